@@ -1,5 +1,6 @@
 #include "wire/url.h"
 
+#include <arpa/inet.h>
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -35,14 +36,9 @@ bool HasScheme(std::string_view text, std::string_view scheme) {
 
 absl::Status CheckScheme(std::string_view text) {
   if (text.empty()) return absl::InvalidArgumentError("there is nothing between two commas");
-  if (HasScheme(text, kScheme)) return absl::OkStatus();
-  if (HasScheme(text, kTlsScheme)) {
-    return Bad(text,
-               "asks for TLS, which arrives with a later release: write http:// and keep the port "
-               "inside a trusted network until then");
-  }
+  if (HasScheme(text, kScheme) || HasScheme(text, kTlsScheme)) return absl::OkStatus();
   if (const size_t end = text.find("://"); end != std::string_view::npos) {
-    return Bad(text, fmt::format("has the scheme '{}': only http:// is supported",
+    return Bad(text, fmt::format("has the scheme '{}': only http:// and https:// are supported",
                                  base::Legible(text.substr(0, end))));
   }
   const std::string whole = fmt::format("{}{}", kScheme, text);
@@ -68,12 +64,22 @@ std::string Url::Address() const {
                                              : fmt::format("[{}]:{}", host, port);
 }
 
-std::string Url::ToString() const { return fmt::format("{}{}", kScheme, Address()); }
+std::string Url::ToString() const {
+  return fmt::format("{}{}", tls ? kTlsScheme : kScheme, Address());
+}
 
 bool Url::IsWildcard() const {
   return host == "0.0.0.0" ||
          (host.find(':') != std::string::npos &&
           std::ranges::all_of(host, [](char c) { return c == ':' || c == '0'; }));
+}
+
+bool Url::IsLoopback() const {
+  if (in_addr v4{}; inet_pton(AF_INET, host.c_str(), &v4) == 1) {
+    return ntohl(v4.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
+  }
+  if (in6_addr v6{}; inet_pton(AF_INET6, host.c_str(), &v6) == 1) return IN6_IS_ADDR_LOOPBACK(&v6);
+  return absl::EqualsIgnoreCase(host, "localhost");
 }
 
 bool Url::Overlaps(const Url& other) const {
@@ -93,16 +99,21 @@ absl::StatusOr<Url> ParseUrl(std::string_view text) {
   if (text.find_first_of(" \t\r\n;") != std::string_view::npos) {
     return Bad(text, "is more than one URL, or has a blank inside: write a comma between two URLs");
   }
-  std::string_view authority = text.substr(kScheme.size());
+  Url url;
+  url.tls = HasScheme(text, kTlsScheme);
+  const std::string_view scheme = url.tls ? kTlsScheme : kScheme;
+  std::string_view authority = text.substr(scheme.size());
   if (authority.ends_with('/')) authority.remove_suffix(1);
   if (authority.find_first_of("/?#@") != std::string_view::npos) {
-    return Bad(text, "has more than a host and a port: write http://HOST:PORT and nothing behind");
+    return Bad(text,
+               fmt::format("has more than a host and a port: write {}HOST:PORT and nothing behind",
+                           scheme));
   }
   const size_t colon = authority.rfind(':');
   if (colon == std::string_view::npos || authority.ends_with(']')) {
-    return Bad(text, "has no port: write http://HOST:PORT, for example http://10.0.0.1:2379");
+    return Bad(
+        text, fmt::format("has no port: write {0}HOST:PORT, for example {0}10.0.0.1:2379", scheme));
   }
-  Url url;
   url.host = HostOf(authority, colon);
   if (url.host.empty()) {
     return Bad(text,
@@ -135,6 +146,13 @@ absl::StatusOr<std::vector<Url>> ParseUrlList(std::string_view text) {
         fmt::format("{} URLs in one list: at most {} are allowed", urls.size(), kUrlsPerListMax));
   }
   return urls;
+}
+
+absl::Status CheckPeerUrl(const Url& url) {
+  if (!url.tls) return absl::OkStatus();
+  return Bad(url.ToString(),
+             "asks for TLS between members, which this release has for clients only: write http:// "
+             "and keep the peer port inside a trusted network");
 }
 
 std::vector<std::string> ToStrings(const std::vector<Url>& urls) {

@@ -233,6 +233,7 @@ absl::StatusOr<std::vector<ClusterMember>> ParseInitialCluster(std::string_view 
     }
     absl::StatusOr<Url> url = ParseUrl(base::Trim(item.substr(equals + 1)));
     if (!url.ok()) return url.status();
+    if (absl::Status plain = CheckPeerUrl(*url); !plain.ok()) return plain;
     if (!seen.insert(url->ToString()).second) {
       return Bad("{} stands twice: write it once, for the one member that is there",
                  url->ToString());
@@ -245,6 +246,15 @@ absl::StatusOr<std::vector<ClusterMember>> ParseInitialCluster(std::string_view 
   }
   return members;
 }
+
+std::vector<Url> Config::ServedUrls() const {
+  std::vector<Url> urls = listen_client_urls;
+  urls.insert(urls.end(), listen_client_http_urls.begin(), listen_client_http_urls.end());
+  urls.insert(urls.end(), listen_metrics_urls.begin(), listen_metrics_urls.end());
+  return urls;
+}
+
+bool Config::ServesTls() const { return std::ranges::any_of(ServedUrls(), &Url::tls); }
 
 absl::Status Config::Complete() {
   if (data_dir.empty()) data_dir = name + ".holdfast";

@@ -14,6 +14,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "server/config/compaction_policy.h"
+#include "wire/tls/tls_options.h"
 #include "wire/url.h"
 
 namespace holdfast::server {
@@ -30,6 +31,12 @@ enum class ClusterState { kNew, kExisting };
 enum class RepairMode {
   kAuto,    // has itself replaced under a new id, and copies the others' data
   kManual,  // says what to do, and stops
+};
+
+// What serves gRPC on the client port.
+enum class ClientTransport {
+  kWire,  // wire/
+  kGrpc,  // the server of gRPC C++: no TLS
 };
 
 struct Config {
@@ -68,6 +75,7 @@ struct Config {
   static constexpr absl::Duration kSessionTtlMax = absl::Hours(24 * 30);
   // Below this, one lost heartbeat and a slow disk write start an election.
   static constexpr int kElectionHeartbeatsMin = 5;
+  static constexpr uint64_t kSelfSignedYearsMax = 100;
 
   std::string name = "default";
   std::string data_dir;  // empty: NAME.holdfast
@@ -75,7 +83,8 @@ struct Config {
   // Empty lists are filled by Complete().
   std::vector<Url> listen_client_urls;
   std::vector<Url> advertise_client_urls;
-  std::vector<Url> listen_metrics_urls;  // may stay empty
+  std::vector<Url> listen_client_http_urls;  // not empty: the client URLs serve gRPC alone
+  std::vector<Url> listen_metrics_urls;      // may stay empty
   std::vector<Url> listen_peer_urls;
   std::vector<Url> initial_advertise_peer_urls;
   std::vector<ClusterMember> initial_cluster;
@@ -90,7 +99,7 @@ struct Config {
   uint64_t snapshot_rate_bytes = uint64_t{64} << 20;  // a second; 0: no limit
   uint64_t mirror_rate_bytes = uint64_t{128} << 20;   // a second, of whole copies; 0: no limit
   uint64_t mirror_loads = 32;                         // whole copies at once
-  uint64_t max_client_connections = 32'768;           // some 25 KB of memory each
+  uint64_t max_client_connections = 32'768;
   uint64_t max_request_bytes = 1536 * 1024;
   uint64_t max_txn_ops = 128;
   int64_t quota_backend_bytes = 0;            // what the store may take; <= 0: no quota
@@ -106,6 +115,19 @@ struct Config {
   bool batch_scheduling = true;  // while many writes are under way (server/start/thread_policy.h)
   // The last resort when a majority is lost for good: start from this member's data alone.
   bool force_new_cluster = false;
+
+  ClientTransport client_transport = ClientTransport::kWire;
+  // These count only if ServesTls() (TLS T1).
+  TlsOptions client_tls;
+  bool auto_tls = false;  // without a certificate, make one
+  uint64_t self_signed_years = 1;
+  std::vector<std::string> cors;            // origins in small letters, or "*"
+  std::vector<std::string> host_whitelist;  // names in small letters, or "*"
+
+  // All that is listened on but the peer URLs: for clients, for their HTTP, and for metrics.
+  std::vector<Url> ServedUrls() const;
+  // One of them is https://.
+  bool ServesTls() const;
 
   // Derives what was not given: URLs from each other, the cluster from name and peer URLs, the data
   // directory from the name. InvalidArgument: something can not be derived.

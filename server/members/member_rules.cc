@@ -102,6 +102,9 @@ absl::StatusOr<std::vector<std::string>> CheckedPeerUrls(const std::vector<std::
     const absl::StatusOr<Url> url = ParseUrl(text);
     // Nobody else could dial these.
     if (!url.ok() || url->port == 0 || url->IsWildcard()) return ErrMemberBadUrls();
+    if (const absl::Status plain = CheckPeerUrl(*url); !plain.ok()) {
+      return absl::InvalidArgumentError("holdfast: " + std::string(plain.message()));
+    }
     checked.push_back(url->ToString());
   }
   std::ranges::sort(checked);
