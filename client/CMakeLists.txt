@@ -6,9 +6,9 @@ include(CMakePackageConfigHelpers)
 # service links libholdfast.a and Debian's packages, whether in this tree or installed.
 add_library(holdfast_client STATIC
   c_api.cc client.cc config_json.cc endpoint.cc error.cc freshness.cc observer.cc options.cc
-  policy.cc process.cc
-  call/call.cc call/call_errors.cc call/call_stats.cc call/connections.cc call/dispatcher.cc
-  call/endpoint_set.cc call/event_loop.cc call/exchange_link.cc call/exchange_wire.cc
+  policy.cc process.cc tls_files.cc
+  call/call.cc call/call_errors.cc call/call_stats.cc call/connections.cc call/credentials.cc
+  call/dispatcher.cc call/endpoint_set.cc call/event_loop.cc call/exchange_link.cc call/exchange_wire.cc
   call/fresh_gate.cc call/grpc_use.cc call/hedge.cc call/hedge_queue.cc call/outcome.cc
   call/retry_budget.cc call/router.cc call/rpc.cc call/send_queue.cc call/session.cc
   call/steady_timers.cc call/try_table.cc call/wire.cc
@@ -38,7 +38,7 @@ target_compile_options(holdfast_client PRIVATE
 target_link_libraries(holdfast_client
   PUBLIC absl::any_invocable absl::status absl::statusor absl::strings absl::time
   PRIVATE absl::flat_hash_map absl::synchronization gRPC::grpc++ protobuf::libprotobuf
-          spdlog::spdlog isal $<BUILD_INTERFACE:nlohmann_json::nlohmann_json>)
+          OpenSSL::Crypto spdlog::spdlog isal $<BUILD_INTERFACE:nlohmann_json::nlohmann_json>)
 add_dependencies(holdfast_client holdfast_api)
 
 # libholdfast.so: the C interface (holdfast/holdfast.h) and nothing else. The C++ interface is in the
@@ -72,7 +72,7 @@ target_link_libraries(holdfast_c PRIVATE
   $<BUILD_INTERFACE:absl::flat_hash_map> $<BUILD_INTERFACE:absl::btree>
   $<BUILD_INTERFACE:absl::synchronization> $<BUILD_INTERFACE:gRPC::grpc++>
   $<BUILD_INTERFACE:protobuf::libprotobuf> $<BUILD_INTERFACE:spdlog::spdlog>
-  $<BUILD_INTERFACE:isal>)
+  $<BUILD_INTERFACE:OpenSSL::Crypto> $<BUILD_INTERFACE:isal>)
 add_dependencies(holdfast_c holdfast_api)
 
 install(TARGETS holdfast_c EXPORT holdfast_c_targets
@@ -98,7 +98,7 @@ if(PROJECT_IS_TOP_LEVEL)
 
   # pkg-config: holdfast (the C interface) and holdfast++ (the C++ one, static).
   set(holdfast_pc_requires grpc++ protobuf spdlog libisal absl_any_invocable absl_statusor absl_time
-      absl_synchronization absl_flat_hash_map absl_btree)
+      absl_synchronization absl_flat_hash_map absl_btree libcrypto)
   # For --static the C one has the libraries themselves: pkg-config looks for the packages of
   # Requires.private whenever it is asked for --cflags, and a C program needs none of them.
   find_package(PkgConfig REQUIRED)

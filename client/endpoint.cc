@@ -9,15 +9,20 @@
 #include "absl/strings/match.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/tls_files.h"
 
 namespace holdfast::internal {
 namespace {
 
-constexpr absl::string_view kScheme = "http://";
+bool TakeScheme(std::string_view& text, absl::string_view scheme) {
+  if (!absl::StartsWithIgnoreCase(base::ToAbsl(text), scheme)) return false;
+  text.remove_prefix(scheme.size());
+  return true;
+}
 
 absl::Status Bad(std::string_view text, std::string_view why) {
   return absl::InvalidArgumentError(fmt::format(
-      "endpoint \"{}\": {}; write it as host:port or http://host:port, e.g. 10.0.0.1:2379",
+      "endpoint \"{}\": {}; write it as host:port or http[s]://host:port, e.g. 10.0.0.1:2379",
       base::Printable(text), why));
 }
 
@@ -38,13 +43,12 @@ bool IsBracketedV6(std::string_view host) {
 
 }  // namespace
 
-absl::StatusOr<Endpoint> ParseEndpoint(std::string_view text) {
+absl::StatusOr<Endpoint> ParseEndpoint(std::string_view text,
+                                       const std::shared_ptr<TlsFiles>& tls) {
   std::string_view rest = base::Trim(text);
   if (rest.empty()) return Bad(text, "it is empty");
-  if (absl::StartsWithIgnoreCase(base::ToAbsl(rest), "https://")) {
-    return Bad(text, "TLS is not supported yet");
-  }
-  if (absl::StartsWithIgnoreCase(base::ToAbsl(rest), kScheme)) rest.remove_prefix(kScheme.size());
+  const bool secure = TakeScheme(rest, "https://") ||
+                      (!TakeScheme(rest, "http://") && tls != nullptr && tls->options().given());
   if (rest.ends_with('/')) rest.remove_suffix(1);
   const size_t colon = rest.rfind(':');
   if (colon == rest.npos) return Bad(text, "the port is missing");
@@ -56,7 +60,9 @@ absl::StatusOr<Endpoint> ParseEndpoint(std::string_view text) {
   if (error != std::errc() || end != port.data() + port.size() || number < 1 || number > 65535) {
     return Bad(text, "the port is not a number from 1 to 65535");
   }
-  return Endpoint{std::string(rest), fmt::format("dns:///{}", rest)};
+  Endpoint endpoint{std::string(rest), fmt::format("dns:///{}", rest)};
+  if (secure) endpoint.tls = tls != nullptr ? tls : std::make_shared<TlsFiles>(TlsOptions());
+  return endpoint;
 }
 
 }  // namespace holdfast::internal

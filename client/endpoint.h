@@ -3,6 +3,7 @@
 
 #include <bitset>
 #include <cstddef>
+#include <memory>
 #include <string>
 #include <string_view>
 
@@ -15,13 +16,18 @@ inline constexpr size_t kEndpointsMax = 32;
 // Some of them, by their order in the client.
 using EndpointFlags = std::bitset<kEndpointsMax>;
 
+class TlsFiles;
+
 struct Endpoint {
-  std::string name;    // "host:port", as error texts show it
-  std::string target;  // for gRPC
+  std::string name;                         // "host:port", as error texts show it
+  std::string target;                       // for gRPC
+  std::shared_ptr<TlsFiles> tls = nullptr;  // null: plain text
 };
 
-// Accepts "host:port", "1.2.3.4:port", "[v6]:port", each with or without "http://", a trailing
-// "/" and blanks around it. InvalidArgument with what is wrong and what to write instead.
-absl::StatusOr<Endpoint> ParseEndpoint(std::string_view text);
+// Accepts "host:port", "1.2.3.4:port", "[v6]:port", each with or without "http://" or "https://",
+// a trailing "/" and blanks around it. InvalidArgument with what is wrong and what to write.
+// Without a scheme it speaks TLS if the options of `tls` are given; null is as if none were.
+absl::StatusOr<Endpoint> ParseEndpoint(std::string_view text,
+                                       const std::shared_ptr<TlsFiles>& tls = nullptr);
 
 }  // namespace holdfast::internal

@@ -8,7 +8,9 @@
 
 #include "absl/strings/numbers.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "client/endpoint.h"
+#include "client/tls_files.h"
 
 namespace holdfast {
 namespace {
@@ -38,6 +40,30 @@ absl::Status RetryPolicy::Validate() const {
   }
   if (!(budget_per_second >= 0) || std::isinf(budget_per_second)) {
     return Invalid("retry.budget_per_second", "must be a number from 0 up");
+  }
+  return absl::OkStatus();
+}
+
+bool TlsOptions::given() const {
+  return !ca_file.empty() || !cert_file.empty() || !key_file.empty() || insecure_skip_verify;
+}
+
+// In words that fit flags and JSON too.
+absl::Status TlsOptions::Validate() const {
+  if (cert_file.empty() != key_file.empty()) {
+    return absl::InvalidArgumentError(
+        fmt::format("TLS: the {} file is missing; a certificate and its key go together",
+                    key_file.empty() ? "key" : "certificate"));
+  }
+  for (const std::string* path : {&ca_file, &cert_file, &key_file}) {
+    // Not shown: it may be the key.
+    if (path->find("-----BEGIN") != std::string::npos) {
+      return absl::InvalidArgumentError("TLS: give the path of a file, not its content");
+    }
+    if (const std::string flaw = base::FlawOf(*path); !flaw.empty()) {
+      return absl::InvalidArgumentError(
+          fmt::format("TLS: the path \"{}\" {}", base::Legible(*path), flaw));
+    }
   }
   return absl::OkStatus();
 }
@@ -89,9 +115,17 @@ absl::Status ClientOptions::Validate() const {
   if (endpoints.size() > internal::kEndpointsMax) {
     return Invalid("endpoints", fmt::format("has more than {} entries", internal::kEndpointsMax));
   }
+  if (absl::Status status = tls.Validate(); !status.ok()) return status;
+  const auto files = std::make_shared<internal::TlsFiles>(tls);
+  bool secure = false;
   for (const std::string& text : endpoints) {
-    const auto endpoint = internal::ParseEndpoint(text);
+    const auto endpoint = internal::ParseEndpoint(text, files);
     if (!endpoint.ok()) return endpoint.status();
+    secure = secure || endpoint->tls != nullptr;
+  }
+  if (tls.given() && !secure) {
+    return absl::InvalidArgumentError(
+        "TLS is set up, but every endpoint is http://, which is plain text: write https://");
   }
   if (!(max_clock_slow >= 0 && max_clock_slow < 1)) {
     return Invalid("max_clock_slow", "must be at least 0 and below 1");

@@ -12,6 +12,7 @@
 #include "client/call/exchange_wire.h"
 #include "client/claim.h"
 #include "client/process.h"
+#include "client/tls_files.h"
 
 namespace holdfast::internal {
 namespace {
@@ -25,10 +26,11 @@ uint64_t SeedOf(const ClientOptions& options) {
 }
 
 // Every client starts at another endpoint, or a restart of a fleet would meet on the first.
-std::vector<Endpoint> Shuffled(const std::vector<std::string>& texts, uint64_t seed) {
-  base::Rng rng(seed);
+std::vector<Endpoint> Shuffled(const ClientOptions& options) {
+  base::Rng rng(SeedOf(options));
+  const auto tls = std::make_shared<TlsFiles>(options.tls);
   std::vector<Endpoint> endpoints;
-  for (const std::string& text : texts) endpoints.push_back(*ParseEndpoint(text));
+  for (const std::string& text : options.endpoints) endpoints.push_back(*ParseEndpoint(text, tls));
   for (size_t i = endpoints.size(); i > 1; --i) {
     std::swap(endpoints[i - 1], endpoints[rng.Below(i)]);
   }
@@ -46,7 +48,7 @@ Dispatcher::Dispatcher(const ClientOptions& options)
       policy_(options.retry),
       max_clock_slow_(options.max_clock_slow),
       clock_(ClockOf(options)),
-      endpoints_(Shuffled(options.endpoints, SeedOf(options))),
+      endpoints_(Shuffled(options)),
       connections_(endpoints_, clock_),
       router_(endpoints_.size(), policy_, options.hedge, clock_, SeedOf(options)) {
   for (size_t i = 0; options.batch_stream && i < endpoints_.size(); ++i) {

@@ -5,8 +5,8 @@
 
 #include <fmt/format.h>
 #include <grpcpp/create_channel.h>
-#include <grpcpp/security/credentials.h>
 
+#include "client/call/credentials.h"
 #include "client/call/grpc_time.h"
 
 namespace holdfast::internal {
@@ -25,6 +25,7 @@ constexpr char kMaxAgeKey[] = "holdfast-max-age-ms";
 // TCP and HTTP/2 settings together: a host that is silent, or a process that is stopped, is given
 // up after this and the call moves on.
 constexpr int kConnectTimeoutMs = 1000;
+constexpr int kConnectTlsTimeoutMs = 1500;  // three round trips in place of two
 constexpr int kReconnectFirstMs = 50;
 constexpr int kReconnectMaxMs = 3000;
 // gRPC connects by itself for ever once a call has asked for it, whether or not anybody calls any
@@ -75,7 +76,8 @@ std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint, Dialing dia
   args.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   args.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   // gRPC uses the "min reconnect backoff" as its connect timeout.
-  args.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, kConnectTimeoutMs);
+  args.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS,
+              endpoint.tls != nullptr ? kConnectTlsTimeoutMs : kConnectTimeoutMs);
   args.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS,
               dialing == Dialing::kOnce ? kReconnectSeldomMs : kReconnectFirstMs);
   args.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS,
@@ -85,7 +87,9 @@ std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint, Dialing dia
   args.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, kKeepaliveTimeoutMs);
   // Pages bound an answer; a limit here would turn a large one into an error after the fact.
   args.SetMaxReceiveMessageSize(-1);
-  return grpc::CreateCustomChannel(endpoint.target, grpc::InsecureChannelCredentials(), args);
+  // Without credentials gRPC makes a channel that dials nothing and fails every call.
+  return grpc::CreateCustomChannel(endpoint.target, CredentialsFor(endpoint).value_or(nullptr),
+                                   args);
 }
 
 AgeReport ParseAgeReport(std::optional<std::string_view> age_ms,

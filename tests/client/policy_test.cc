@@ -334,7 +334,7 @@ TEST(Endpoint, AcceptsTheFormsThatPeopleWrite) {
     EXPECT_EQ(endpoint->name, name);
     EXPECT_EQ(endpoint->target, "dns:///" + name);
   }
-  for (const char* bad : {"", " ", "a", "a:", ":2379", "a:0", "a:65536", "a:23x", "https://a:2379",
+  for (const char* bad : {"", " ", "a", "a:", ":2379", "a:0", "a:65536", "a:23x", "ftp://a:2379",
                           "http://", "a b:1", "::1:2379", "a:2379/path", "a:-1", "[zz]:1"}) {
     const auto endpoint = ParseEndpoint(bad);
     EXPECT_EQ(endpoint.status().code(), absl::StatusCode::kInvalidArgument) << bad;

@@ -61,9 +61,29 @@ struct HedgePolicy {
   absl::Status Validate() const;
 };
 
+// Whom this client trusts, and how it proves who it is (docs/client.md, TLS). The files are PEM or
+// DER. Each new connection takes them as they are then; while they cannot be read, or the key is
+// not the certificate's, the last good ones stay in use.
+struct TlsOptions {
+  // The CAs that may have signed a server's certificate. Empty: the system's.
+  std::string ca_file = {};
+  // This client's certificate with its intermediates behind it, and its key, without a password.
+  // Both or neither.
+  std::string cert_file = {};
+  std::string key_file = {};
+  // Any certificate of any name is accepted: whoever is on the way can pose as the store.
+  bool insecure_skip_verify = false;
+
+  // Whether anything is set.
+  bool given() const;
+  // Opens no file.
+  absl::Status Validate() const;
+};
+
 struct ClientOptions {
   // Seeds: "host:port", "10.0.0.1:2379", "[::1]:2379" or "http://host:port"; 1 to 32, DNS names are
   // resolved again on every reconnect. Name every member: the client knows no others.
+  // "https://host:port" speaks TLS, "http://" never does, one without a scheme if `tls` is given.
   std::vector<std::string> endpoints;
   RetryPolicy retry = {};
   HedgePolicy hedge = {};
@@ -89,7 +109,6 @@ struct ClientOptions {
   // asked while a message is being written goes with the next. False: each is a call of its own.
   // (A server without the batch door, etcd, is found out, and gets calls.)
   bool batch_stream = true;
-  // Connections are plain text for now; run the client and the store in one trusted network.
 
   // By how much this machine's clock may run slow (0.002 = 0.2 %): widens every age.
   double max_clock_slow = 0.002;
@@ -98,6 +117,10 @@ struct ClientOptions {
   // and the seed of all jitter and shuffling (nullopt: from the operating system).
   std::shared_ptr<const base::Clock> clock = nullptr;
   std::optional<uint64_t> seed = std::nullopt;
+
+  // Files that cannot be used fail Open() only without `prefixes`: with them a service starts from
+  // its copy on disk, as in any outage.
+  TlsOptions tls = {};
 
   absl::Status Validate() const;
 };

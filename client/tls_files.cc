@@ -1,0 +1,244 @@
+#include "client/tls_files.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+
+#include <filesystem>
+#include <string_view>
+#include <system_error>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+
+#include "absl/strings/str_replace.h"
+#include "base/check.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/disk/disk_file.h"
+
+namespace holdfast::internal {
+namespace {
+
+template <auto kFree>
+struct FreedBy {
+  void operator()(auto* object) const { kFree(object); }
+};
+using OwnedBio = std::unique_ptr<BIO, FreedBy<BIO_free>>;
+using OwnedCertificate = std::unique_ptr<X509, FreedBy<X509_free>>;
+using OwnedKey = std::unique_ptr<EVP_PKEY, FreedBy<EVP_PKEY_free>>;
+using FileBytes = absl::StatusOr<std::string>;
+
+// What OpenSSL's security level 2, Debian's, asks of a key: RSA of 2048 bits.
+constexpr int kSecurityBitsMin = 112;
+
+absl::Status OfFile(std::string_view role, const std::string& path, const absl::Status& why) {
+  return absl::InvalidArgumentError(
+      fmt::format("the {} file {}: {}", role, base::Legible(path), base::Message(why)));
+}
+
+FileBytes BytesOfFile(const std::string& path) {
+  if (path.empty()) return std::string();
+  struct stat info {};
+  if (stat(path.c_str(), &info) == 0 && !S_ISREG(info.st_mode)) {
+    return absl::InvalidArgumentError(
+        "it is a folder, a pipe or a device; name a file, which can be read again");
+  }
+  if (static_cast<size_t>(info.st_size) > kTlsFileBytesMax) {
+    return absl::InvalidArgumentError(
+        fmt::format("it is larger than {} MiB; name the PEM file", kTlsFileBytesMax >> 20));
+  }
+  const absl::StatusOr<Fd> file = OpenFile(path, O_RDONLY | O_NONBLOCK);
+  if (absl::IsNotFound(file.status())) return absl::NotFoundError("there is no such file");
+  if (absl::IsPermissionDenied(file.status())) {
+    return absl::PermissionDeniedError("this user may not read it; check its owner and mode");
+  }
+  if (!file.ok()) return file.status();
+  FileBytes bytes = ReadFd(file->get(), path, kTlsFileBytesMax);
+  if (bytes.ok() && bytes->empty()) return absl::InvalidArgumentError("it is empty");
+  return bytes;
+}
+
+OwnedBio Reading(const std::string& bytes) {
+  return OwnedBio(BIO_new_mem_buf(bytes.data(), static_cast<int>(bytes.size())));
+}
+
+template <class Write>
+std::string WrittenBy(Write write) {
+  const OwnedBio out(BIO_new(BIO_s_mem()));
+  CHECK(out != nullptr && write(out.get()) == 1);
+  BUF_MEM* memory = nullptr;
+  BIO_get_mem_ptr(out.get(), &memory);
+  return {memory->data, memory->length};
+}
+
+// Without it OpenSSL would ask at the terminal.
+int NoPassword(char*, int, int, void*) { return -1; }
+
+// A sequence whose length is in the long form, or in the short one and that of the rest.
+bool IsDer(const std::string& bytes) {
+  if (bytes.size() < 2 || bytes[0] != 0x30) return false;
+  const auto length = static_cast<unsigned char>(bytes[1]);
+  return length > 0x80 || length == bytes.size() - 2;
+}
+
+// OpenSSL passes over a block that does not begin its line, as in files joined by `cat`.
+absl::StatusOr<std::string> PemText(const std::string& bytes) {
+  const absl::StatusOr<std::string> text = base::DecodeText(bytes);
+  if (!text.ok()) return text.status();
+  return absl::StrReplaceAll(*text, {{"-----BEGIN ", "\n-----BEGIN "}, {"\xEF\xBB\xBF", ""}});
+}
+
+absl::Status OtherDer(std::string_view wanted) {
+  return absl::InvalidArgumentError(fmt::format(
+      "it is DER, but not {}; convert it to PEM (PKCS #12: openssl pkcs12 -noenc)", wanted));
+}
+
+absl::StatusOr<std::vector<OwnedCertificate>> CertificatesIn(const FileBytes& bytes) {
+  if (!bytes.ok()) return bytes.status();
+  std::vector<OwnedCertificate> all;
+  if (IsDer(*bytes)) {
+    for (const OwnedBio in = Reading(*bytes); BIO_eof(in.get()) == 0;) {
+      all.emplace_back(d2i_X509_bio(in.get(), nullptr));
+      if (all.back() == nullptr) return OtherDer("a certificate");
+    }
+    return all;
+  }
+  const absl::StatusOr<std::string> text = PemText(*bytes);
+  if (!text.ok()) return text.status();
+  const OwnedBio in = Reading(*text);
+  while (X509* one = PEM_read_bio_X509(in.get(), nullptr, NoPassword, nullptr)) {
+    all.emplace_back(one);
+  }
+  if (ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE) {
+    return absl::InvalidArgumentError("it is cut short or damaged; copy it again");
+  }
+  if (!all.empty()) return all;
+  return absl::InvalidArgumentError(
+      text->find("PRIVATE KEY-----") != std::string::npos
+          ? "it holds a key and no certificate; are the files swapped?"
+          : "it holds no certificate (-----BEGIN CERTIFICATE-----)");
+}
+
+absl::StatusOr<OwnedKey> PrivateKeyIn(const FileBytes& bytes) {
+  if (!bytes.ok()) return bytes.status();
+  if (IsDer(*bytes)) {
+    OwnedKey key(d2i_PrivateKey_bio(Reading(*bytes).get(), nullptr));
+    if (key == nullptr) return OtherDer("a key without a password");
+    return key;
+  }
+  const absl::StatusOr<std::string> text = PemText(*bytes);
+  if (!text.ok()) return text.status();
+  OwnedKey key(PEM_read_bio_PrivateKey(Reading(*text).get(), nullptr, NoPassword, nullptr));
+  if (key != nullptr) return key;
+  constexpr std::pair<const char*, const char*> kSigns[] = {
+      {"ENCRYPTED", "it is encrypted; save it without a password: openssl pkey -in OLD -out NEW"},
+      {"BEGIN OPENSSH", "it is a key of SSH; name the certificate's key"},
+      {"PRIVATE KEY-----", "it is cut short or damaged; copy it again"},
+      {"CERTIFICATE-----", "it holds a certificate and no key; are the files swapped?"}};
+  for (const auto& [sign, cause] : kSigns) {
+    if (text->find(sign) != std::string::npos) return absl::InvalidArgumentError(cause);
+  }
+  return absl::InvalidArgumentError("it holds no key (-----BEGIN PRIVATE KEY-----)");
+}
+
+std::string AsPem(const std::vector<OwnedCertificate>& certificates) {
+  std::string pem;
+  for (const OwnedCertificate& one : certificates) {
+    pem += WrittenBy([&](BIO* out) { return PEM_write_bio_X509(out, one.get()); });
+  }
+  return pem;
+}
+
+absl::Time DateOf(const ASN1_TIME* date) {
+  std::tm parts{};
+  ASN1_TIME_to_tm(date, &parts);
+  return absl::FromTM(parts, absl::UTCTimeZone());
+}
+
+// This and the next leave `into` as it is if they fail.
+absl::Status TakeRoots(const TlsOptions& files, const FileBytes& ca, TlsMaterial& into) {
+  if (files.ca_file.empty()) return absl::OkStatus();
+  const auto roots = CertificatesIn(ca);
+  if (!roots.ok()) return OfFile("CA", files.ca_file, roots.status());
+  into.roots = AsPem(*roots);
+  return absl::OkStatus();
+}
+
+absl::Status TakeIdentity(const TlsOptions& files, const FileBytes& cert, const FileBytes& key,
+                          TlsMaterial& into) {
+  if (files.cert_file.empty()) return absl::OkStatus();
+  const auto chain = CertificatesIn(cert);
+  if (!chain.ok()) return OfFile("certificate", files.cert_file, chain.status());
+  const absl::StatusOr<OwnedKey> secret = PrivateKeyIn(key);
+  if (!secret.ok()) return OfFile("key", files.key_file, secret.status());
+  X509* const own = chain->front().get();
+  if (X509_check_private_key(own, secret->get()) != 1) {
+    return OfFile("key", files.key_file,
+                  absl::InvalidArgumentError(
+                      fmt::format("it is not the key of the first certificate in {}; replace both",
+                                  base::Legible(files.cert_file))));
+  }
+  if (EVP_PKEY_get_security_bits(secret->get()) < kSecurityBitsMin) {
+    return OfFile("key", files.key_file,
+                  absl::InvalidArgumentError("it is too weak; use P-256, or RSA of 2048 bits"));
+  }
+  const auto write_key = [&](BIO* out) {
+    return PEM_write_bio_PrivateKey(out, secret->get(), nullptr, nullptr, 0, nullptr, nullptr);
+  };
+  into.identity = {.chain = AsPem(*chain),
+                   .key = WrittenBy(write_key),
+                   .begins = DateOf(X509_get0_notBefore(own)),
+                   .ends = DateOf(X509_get0_notAfter(own)),
+                   .for_clients = (X509_get_extended_key_usage(own) & XKU_SSL_CLIENT) != 0};
+  return absl::OkStatus();
+}
+
+// Links are not followed: rotations replace them.
+TlsOptions WithAbsolutePaths(TlsOptions options) {
+  for (std::string* path : {&options.ca_file, &options.cert_file, &options.key_file}) {
+    if (path->empty()) continue;
+    std::error_code error;
+    const std::filesystem::path whole = std::filesystem::absolute(*path, error);
+    if (!error) *path = whole.string();
+  }
+  return options;
+}
+
+}  // namespace
+
+TlsFiles::TlsFiles(TlsOptions options) : options_(WithAbsolutePaths(std::move(options))) {}
+
+TlsFiles::State TlsFiles::Read() {
+  const absl::MutexLock reading(&reading_);
+  std::array bytes = {BytesOfFile(options_.ca_file), BytesOfFile(options_.cert_file),
+                      BytesOfFile(options_.key_file)};
+  State state = last();
+  if (bytes == bytes_) return state;
+  bytes_ = std::move(bytes);
+  // A client that is open at exit() may be in a handshake: OpenSSL must not free its tables then.
+  OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
+  TlsMaterial next = state.material != nullptr ? *state.material : TlsMaterial();
+  // The thread may be the service's, and its next use of OpenSSL would find our errors.
+  ERR_set_mark();
+  state.problem = TakeRoots(options_, bytes_[0], next);
+  state.problem.Update(TakeIdentity(options_, bytes_[1], bytes_[2], next));
+  ERR_pop_to_mark();
+  // A CA file that was never read must not come to mean the system's roots.
+  if (state.material != nullptr ? next != *state.material : state.problem.ok()) {
+    state.material = std::make_shared<const TlsMaterial>(std::move(next));
+  }
+  const absl::MutexLock lock(&mutex_);
+  state_ = state;
+  return state;
+}
+
+TlsFiles::State TlsFiles::last() const {
+  const absl::MutexLock lock(&mutex_);
+  return state_;
+}
+
+}  // namespace holdfast::internal

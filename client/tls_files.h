@@ -1,0 +1,74 @@
+// The files of TlsOptions, read and checked; and the last good ones while they are being replaced.
+//
+// No thread watches them: whoever is about to connect reads them. (gRPC's own watcher sleeps by the
+// wall clock, takes a key that is not the certificate's, and forgets what it had when a file is
+// missing for a moment.) Nothing of gRPC is kept here, so this may outlive it (call/grpc_use.h).
+// Threads: all methods from any thread.
+#pragma once
+
+#include <array>
+#include <cstddef>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "holdfast/options.h"
+
+namespace holdfast::internal {
+
+// Twenty times the bundle of all public CAs.
+inline constexpr size_t kTlsFileBytesMax = size_t{4} << 20;
+
+// A certificate and its key, as plain PEM whatever form the files have.
+struct TlsIdentity {
+  std::string chain;
+  std::string key;
+  absl::Time begins;
+  absl::Time ends;
+  bool for_clients = true;  // by its extended key usage
+
+  bool operator==(const TlsIdentity&) const = default;
+};
+
+struct TlsMaterial {
+  std::string roots;  // PEM; empty: the system's
+  std::optional<TlsIdentity> identity;
+
+  bool operator==(const TlsMaterial&) const = default;
+};
+
+class TlsFiles {
+ public:
+  struct State {
+    // The same object until something has changed. Null: the files have never been usable.
+    std::shared_ptr<const TlsMaterial> material;
+    // InvalidArgument: what is wrong with the files as they are. A certificate's dates are not:
+    // the server judges them.
+    absl::Status problem;
+  };
+
+  // Reads nothing. A relative path is of today's working directory for good.
+  // REQUIRES: options.Validate() is OK.
+  explicit TlsFiles(TlsOptions options);
+
+  // The CA and the pair are taken each by itself.
+  State Read();
+  // What the last Read() found; waits for no disk.
+  State last() const;
+  const TlsOptions& options() const { return options_; }
+
+ private:
+  const TlsOptions options_;
+  absl::Mutex reading_;
+  // Of CA, certificate and key: the same bytes are not parsed again.
+  std::array<absl::StatusOr<std::string>, 3> bytes_ ABSL_GUARDED_BY(reading_);
+  mutable absl::Mutex mutex_ ABSL_ACQUIRED_AFTER(reading_);
+  State state_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace holdfast::internal
