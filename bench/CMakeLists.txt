@@ -1,10 +1,14 @@
 # Servers as child processes: for the bench, the process tests and the drills.
 add_library(holdfast_local_cluster STATIC
+  cluster/dial.cc
   cluster/endpoint.cc
   cluster/local_cluster.cc
+  cluster/member_socket.cc
   cluster/server_process.cc
   cluster/tcp_proxy.cc)
-target_link_libraries(holdfast_local_cluster PUBLIC holdfast_base holdfast_api)
+target_link_libraries(holdfast_local_cluster
+  PUBLIC holdfast_base holdfast_api holdfast_client
+  PRIVATE holdfast_test_certificates OpenSSL::SSL)
 
 # Everything of holdfast-bench but main(), so that tests can link it.
 add_library(holdfast_bench_lib STATIC

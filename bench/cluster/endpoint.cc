@@ -9,19 +9,19 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
 #include "base/strings.h"
+#include "bench/cluster/dial.h"
 #include "etcd/rpc.grpc.pb.h"
 
 namespace holdfast::bench {
 namespace {
 
-absl::StatusOr<std::string> ParseEndpoint(std::string_view text) {
+absl::StatusOr<std::string> ParseEndpoint(std::string_view text, bool tls) {
   const std::string shown = base::Printable(text);
   constexpr std::string_view kHttp = "http://";
-  if (text.starts_with("https://")) {
-    return absl::InvalidArgumentError(
-        fmt::format("endpoint '{}': TLS is not supported by this tool, use http://", shown));
+  if (text.starts_with(kHttps) || text.starts_with(kHttp)) {
+    tls = text.starts_with(kHttps);
+    text.remove_prefix(tls ? kHttps.size() : kHttp.size());
   }
-  if (text.starts_with(kHttp)) text.remove_prefix(kHttp.size());
   if (text.ends_with('/')) text.remove_suffix(1);
   const size_t colon = text.rfind(':');
   const std::string_view host = text.substr(0, colon);
@@ -33,20 +33,25 @@ absl::StatusOr<std::string> ParseEndpoint(std::string_view text) {
     return absl::InvalidArgumentError(
         fmt::format("endpoint '{}': expected host:port, for example 127.0.0.1:2379", shown));
   }
-  return std::string(text);
+  return std::string(tls ? kHttps : "").append(text);
 }
 
 }  // namespace
 
-absl::StatusOr<std::vector<std::string>> ParseEndpoints(std::string_view list) {
+absl::StatusOr<std::vector<std::string>> ParseEndpoints(std::string_view list, bool tls) {
   std::vector<std::string> endpoints;
   for (absl::string_view part : absl::StrSplit(base::ToAbsl(list), ',')) {
-    absl::StatusOr<std::string> endpoint = ParseEndpoint(base::ToStd(part));
+    absl::StatusOr<std::string> endpoint = ParseEndpoint(base::ToStd(part), tls);
     if (!endpoint.ok()) return endpoint.status();
     endpoints.push_back(*std::move(endpoint));
   }
   if (endpoints.size() > kMaxEndpoints) {
     return absl::InvalidArgumentError(fmt::format("more than {} endpoints", kMaxEndpoints));
+  }
+  for (const std::string& endpoint : endpoints) {
+    if (endpoint.starts_with(kHttps) == endpoints[0].starts_with(kHttps)) continue;
+    return absl::InvalidArgumentError(
+        "some endpoints speak TLS and some do not: write https:// before all or none");
   }
   return endpoints;
 }
@@ -56,8 +61,7 @@ absl::StatusOr<EndpointStatus> GetEndpointStatus(const std::string& endpoint,
   grpc::ChannelArguments args;
   args.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   args.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
-  auto stub = etcdserverpb::Maintenance::NewStub(
-      grpc::CreateCustomChannel(endpoint, grpc::InsecureChannelCredentials(), args));
+  auto stub = etcdserverpb::Maintenance::NewStub(Dial(endpoint, args));
   grpc::ClientContext context;
   context.set_deadline(std::chrono::system_clock::now() + absl::ToChronoNanoseconds(timeout));
   etcdserverpb::StatusResponse reply;

@@ -14,9 +14,10 @@ namespace holdfast::bench {
 
 inline constexpr size_t kMaxEndpoints = 100;
 
-// "host:port" separated by commas; "http://" before and "/" behind are dropped.
-// InvalidArgument names the part that is wrong.
-absl::StatusOr<std::vector<std::string>> ParseEndpoints(std::string_view list);
+// "host:port" separated by commas; "http://" before and "/" behind are dropped. "https://" stays,
+// and with `tls` is put before those that name no scheme. InvalidArgument names the part that is
+// wrong.
+absl::StatusOr<std::vector<std::string>> ParseEndpoints(std::string_view list, bool tls = false);
 
 struct EndpointStatus {
   std::string version;

@@ -28,10 +28,12 @@
 #include "absl/time/clock.h"
 #include "base/check.h"
 #include "base/rng.h"
+#include "bench/cluster/dial.h"
 #include "bench/cluster/endpoint.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/cluster/server_process.h"
 #include "etcd/rpc.grpc.pb.h"
+#include "tests/tls/certificates.h"
 
 namespace holdfast::bench {
 namespace {
@@ -91,8 +93,7 @@ void CreateDataDir(const std::string& path) {
 
 absl::Status AddVoter(const std::string& endpoint, const std::string& peer_url,
                       absl::Duration timeout) {
-  auto stub = etcdserverpb::Cluster::NewStub(
-      grpc::CreateChannel(endpoint, grpc::InsecureChannelCredentials()));
+  auto stub = etcdserverpb::Cluster::NewStub(Dial(endpoint));
   grpc::ClientContext context;
   context.set_deadline(std::chrono::system_clock::now() + absl::ToChronoNanoseconds(timeout));
   etcdserverpb::MemberAddRequest request;
@@ -110,6 +111,20 @@ void RemoveFlags(const std::vector<std::string>& overriding, std::vector<std::st
     const std::string flag = other.substr(0, other.find('=')) + "=";
     std::erase_if(args, [&](const std::string& arg) { return arg.starts_with(flag); });
   }
+}
+
+// Makes all certificates below `dir`, adds the members' flags to `args`, and returns a client's.
+TlsOptions IssueCertificates(const std::string& dir, std::vector<std::string>& args) {
+  const test::Authority authority(dir + "/tls");
+  const test::Credentials server = authority.Server();
+  const test::Credentials client = authority.Client();
+  std::vector<std::string> flags = {
+      "--cert-file=" + server.cert_file, "--key-file=" + server.key_file,
+      "--trusted-ca-file=" + authority.ca_file(), "--client-cert-auth=true"};
+  RemoveFlags(args, flags);
+  args.insert(args.end(), flags.begin(), flags.end());
+  return {
+      .ca_file = authority.ca_file(), .cert_file = client.cert_file, .key_file = client.key_file};
 }
 
 absl::Status NotRunning(const std::string& name) {
@@ -191,6 +206,12 @@ absl::StatusOr<int> LocalCluster::NewMember() {
   member.data_dir = fmt::format("{}/{}", dir_, member.name);
   member.log_file = fmt::format("{}/{}.log", dir_, member.name);
   member.joins = true;
+  if (options_.tls) {
+    member.endpoint.insert(0, kHttps);
+    const TlsOptions files =
+        i == 0 ? IssueCertificates(dir_, options_.extra_args) : TlsOf(endpoint(0));
+    if (absl::Status status = SetTlsOf(member.endpoint, files); !status.ok()) return status;
+  }
   if (links_ != nullptr) {
     const absl::Status status = links_->Listen(i, member.peer_port, member.listen_peer_port);
     if (!status.ok()) return status;
@@ -271,7 +292,7 @@ std::vector<std::string> LocalCluster::CommandLine(const Member& member) const {
     if (!is_member && &peer != &member) continue;
     peers.push_back(fmt::format("{}=http://127.0.0.1:{}", peer.name, peer.peer_port));
   }
-  const std::string client_url = fmt::format("http://127.0.0.1:{}", member.client_port);
+  const std::string client_url = options_.tls ? member.endpoint : "http://" + member.endpoint;
   const std::string peer_url = fmt::format("http://127.0.0.1:{}", member.peer_port);
   const std::string inner_url = fmt::format("http://127.0.0.1:{}", member.listen_peer_port);
   std::vector<std::string> args = {

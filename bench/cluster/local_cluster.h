@@ -48,6 +48,9 @@ struct LocalClusterOptions {
   std::vector<std::string> extra_args;  // behind the others, for every member
   std::string log_level = "warn";
   bool proxied_peers = false;
+  // The client ports speak TLS and ask for a certificate of a CA that is made for this cluster.
+  // Endpoints begin with "https://" then; dial.h connects to them, and has a client's files.
+  bool tls = false;
   bool keep_files = false;
   absl::Duration start_timeout = absl::Seconds(30);
   // Start() and WaitForLeader() give up with Cancelled once it is set; may be null.

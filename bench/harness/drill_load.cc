@@ -11,6 +11,7 @@
 #include "base/check.h"
 #include "base/rng.h"
 #include "base/strings.h"
+#include "bench/cluster/dial.h"
 #include "bench/cluster/monotonic.h"
 
 namespace holdfast::bench {
@@ -29,7 +30,7 @@ std::shared_ptr<grpc::Channel> OpenChannel(const std::string& endpoint) {
   args.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, kReconnectMs);
   args.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, kReconnectMaxMs);
   args.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, kReconnectMs);
-  return grpc::CreateCustomChannel(endpoint, grpc::InsecureChannelCredentials(), args);
+  return Dial(endpoint, args);
 }
 
 void SetDeadline(absl::Duration timeout, grpc::ClientContext* context) {

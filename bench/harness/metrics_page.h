@@ -8,7 +8,7 @@
 
 namespace holdfast::bench {
 
-// GET http://endpoint/path, whole. Unavailable: nobody answers in time, or not with 200.
+// A page of a member on this machine, whole. Unavailable: nobody answers in time, or not with 200.
 absl::StatusOr<std::string> HttpGet(const std::string& endpoint, const std::string& path,
                                     absl::Duration timeout);
 // The sum of a metric's samples, whatever their labels, in the Prometheus text format.

@@ -11,6 +11,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
+#include "bench/cluster/dial.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/harness/report.h"
 
@@ -138,7 +139,7 @@ absl::StatusOr<std::unique_ptr<RawChannels>> RawChannels::Open(
       std::chrono::system_clock::now() + absl::ToChronoNanoseconds(kConnectTimeout);
   for (size_t i = 0; i < count; ++i) {
     const std::string& endpoint = endpoints[i % endpoints.size()];
-    auto channel = grpc::CreateCustomChannel(endpoint, grpc::InsecureChannelCredentials(), args);
+    auto channel = Dial(endpoint, args);
     if (!channel->WaitForConnected(deadline)) {
       return absl::UnavailableError(base::ToAbsl(fmt::format("cannot connect to {}", endpoint)));
     }

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "bench/cluster/dial.h"
 #include "bench/cluster/monotonic.h"
 
 namespace holdfast::bench {
@@ -280,8 +281,7 @@ absl::StatusOr<std::unique_ptr<Connections>> Connections::Open(
   args.SetMaxReceiveMessageSize(-1);
   std::vector<std::shared_ptr<grpc::Channel>> channels;
   for (size_t i = 0; i < count; ++i) {
-    channels.push_back(grpc::CreateCustomChannel(endpoints[i % endpoints.size()],
-                                                 grpc::InsecureChannelCredentials(), args));
+    channels.push_back(Dial(endpoints[i % endpoints.size()], args));
     channels.back()->GetState(/*try_to_connect=*/true);
   }
   const auto deadline = std::chrono::system_clock::now() + absl::ToChronoNanoseconds(timeout);

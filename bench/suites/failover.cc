@@ -12,6 +12,7 @@
 
 #include "absl/time/clock.h"
 #include "base/strings.h"
+#include "bench/cluster/dial.h"
 #include "bench/cluster/local_cluster.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/harness/drill_load.h"
@@ -42,8 +43,7 @@ absl::Status MoveLeader(LocalCluster& cluster, int leader) {
   const int to = (leader + 1) % cluster.size();
   const auto target = AskStatus(cluster.endpoint(to), kStatusTimeout);
   if (!target.ok()) return target.status();
-  auto stub = etcdserverpb::Maintenance::NewStub(
-      grpc::CreateChannel(cluster.endpoint(leader), grpc::InsecureChannelCredentials()));
+  auto stub = etcdserverpb::Maintenance::NewStub(Dial(cluster.endpoint(leader)));
   grpc::ClientContext context;
   context.set_deadline(std::chrono::system_clock::now() + absl::ToChronoNanoseconds(kMoveTimeout));
   // The connection is not part of what is measured.

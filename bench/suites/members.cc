@@ -11,6 +11,7 @@
 
 #include "absl/time/clock.h"
 #include "base/strings.h"
+#include "bench/cluster/dial.h"
 #include "bench/cluster/local_cluster.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/harness/drill_load.h"
@@ -28,8 +29,7 @@ constexpr absl::Duration kCallTimeout = absl::Seconds(5);
 constexpr absl::Duration kStepTimeout = absl::Minutes(5);
 
 std::unique_ptr<etcdserverpb::Cluster::Stub> ClusterStub(const std::string& endpoint) {
-  return etcdserverpb::Cluster::NewStub(
-      grpc::CreateChannel(endpoint, grpc::InsecureChannelCredentials()));
+  return etcdserverpb::Cluster::NewStub(Dial(endpoint));
 }
 
 void SetDeadline(grpc::ClientContext* context) {

@@ -14,6 +14,7 @@
 
 #include "absl/time/clock.h"
 #include "base/strings.h"
+#include "bench/cluster/dial.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/harness/raw_calls.h"
 #include "bench/harness/session.h"
@@ -46,8 +47,7 @@ grpc::Status ReadOnce(const std::string& endpoint, const etcdserverpb::RangeRequ
   grpc::ChannelArguments args;
   args.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   args.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
-  auto stub = etcdserverpb::KV::NewStub(
-      grpc::CreateCustomChannel(endpoint, grpc::InsecureChannelCredentials(), args));
+  auto stub = etcdserverpb::KV::NewStub(Dial(endpoint, args));
   grpc::ClientContext context;
   context.set_deadline(std::chrono::system_clock::now() + absl::ToChronoNanoseconds(kTryTimeout));
   etcdserverpb::RangeResponse reply;

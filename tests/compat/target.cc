@@ -4,6 +4,7 @@
 #include <chrono>
 
 #include "absl/time/clock.h"
+#include "bench/cluster/dial.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "session.h"
 
@@ -64,8 +65,7 @@ std::shared_ptr<grpc::Channel> Target::channel(int member) {
     arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 50);
     arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 50);
     arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 200);
-    channel = grpc::CreateCustomChannel(cluster_->endpoint(member),
-                                        grpc::InsecureChannelCredentials(), arguments);
+    channel = bench::Dial(cluster_->endpoint(member), arguments);
   }
   return channel;
 }

@@ -1,0 +1,73 @@
+#include "bench/cluster/dial.h"
+
+#include <grpcpp/create_channel.h>
+#include <grpcpp/security/credentials.h>
+
+#include <map>
+#include <utility>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "base/check.h"
+#include "client/call/credentials.h"
+#include "client/tls_files.h"
+
+namespace holdfast::bench {
+namespace {
+
+// Bounded by the endpoints of a command line and the ports of this machine.
+struct KnownFiles {
+  static KnownFiles& Get() {
+    static auto* const known = new KnownFiles;
+    return *known;
+  }
+
+  absl::Mutex mutex;
+  std::map<std::string, std::shared_ptr<internal::TlsFiles>> by_endpoint ABSL_GUARDED_BY(mutex);
+};
+
+std::shared_ptr<internal::TlsFiles> FilesOf(const std::string& endpoint) {
+  KnownFiles& known = KnownFiles::Get();
+  absl::MutexLock lock(&known.mutex);
+  const auto found = known.by_endpoint.find(endpoint);
+  if (found != known.by_endpoint.end()) return found->second;
+  return std::make_shared<internal::TlsFiles>(TlsOptions{});
+}
+
+}  // namespace
+
+absl::Status SetTlsOf(const std::string& endpoint, const TlsOptions& tls) {
+  if (!endpoint.starts_with(kHttps)) return absl::OkStatus();
+  if (absl::Status status = tls.Validate(); !status.ok()) return status;
+  auto files = std::make_shared<internal::TlsFiles>(tls);
+  if (absl::Status problem = files->Read().problem; !problem.ok()) return problem;
+  KnownFiles& known = KnownFiles::Get();
+  absl::MutexLock lock(&known.mutex);
+  known.by_endpoint[endpoint] = std::move(files);
+  return absl::OkStatus();
+}
+
+TlsOptions TlsOf(const std::string& endpoint) { return FilesOf(endpoint)->options(); }
+
+std::vector<std::string> TlsFlagsOf(const std::string& endpoint, const std::string& prefix) {
+  const TlsOptions tls = TlsOf(endpoint);
+  std::vector<std::string> flags;
+  if (!tls.ca_file.empty()) flags.push_back(prefix + "cacert=" + tls.ca_file);
+  if (!tls.cert_file.empty()) flags.push_back(prefix + "cert=" + tls.cert_file);
+  if (!tls.key_file.empty()) flags.push_back(prefix + "key=" + tls.key_file);
+  return flags;
+}
+
+std::shared_ptr<grpc::Channel> Dial(const std::string& endpoint,
+                                    const grpc::ChannelArguments& arguments) {
+  if (!endpoint.starts_with(kHttps)) {
+    return grpc::CreateCustomChannel(endpoint, grpc::InsecureChannelCredentials(), arguments);
+  }
+  const std::string address = endpoint.substr(kHttps.size());
+  const auto credentials =
+      internal::CredentialsFor({.name = address, .target = address, .tls = FilesOf(endpoint)});
+  CHECK(credentials.ok());  // SetTlsOf() keeps only files that were good once
+  return grpc::CreateCustomChannel(address, *credentials, arguments);
+}
+
+}  // namespace holdfast::bench
