@@ -6,3 +6,4 @@ add_library(holdfast_wire STATIC
 target_link_libraries(holdfast_wire
   PUBLIC holdfast_base absl::any_invocable
   PRIVATE ${HTTP_PARSER})
+add_subdirectory(tls)

@@ -46,8 +46,9 @@ absl::Status AdvertiseWhatListens(std::string_view flag, std::string_view listen
   if (HasWildcard(listen)) {
     return Bad(
         "--{} is missing: --{}={} listens on every address of this machine; say which one "
-        "others shall use, for example --{}=http://10.0.0.1:{}",
-        flag, listen_flag, Joined(listen), flag, listen.front().port);
+        "others shall use, for example --{}={}",
+        flag, listen_flag, Joined(listen), flag,
+        Url{"10.0.0.1", listen.front().port, listen.front().tls}.ToString());
   }
   *advertise = listen;
   return absl::OkStatus();
@@ -86,6 +87,10 @@ absl::Status TakenTwice(std::string_view first_flag, const Url& first, std::stri
           ? fmt::format("{} stands in both --{} and --{}", url.ToString(), first_flag, flag)
           : fmt::format("{} in --{} is also {} in --{}", url.ToString(), flag, first.ToString(),
                         first_flag);
+  if (first_flag == flag && first.tls != url.tls) {
+    return Bad("--{}: {} and {} need a port each: a port speaks TLS always or never", flag,
+               first.ToString(), url.ToString());
+  }
   if (first_flag == flag) {
     return Bad("--{}: {} is also {}: leave {} out", flag, url.ToString(), first.ToString(),
                (url.IsWildcard() ? first : url).ToString());
@@ -94,6 +99,11 @@ absl::Status TakenTwice(std::string_view first_flag, const Url& first, std::stri
     return Bad(
         "{}, which serves clients or peers already: the client port tells the metrics too; "
         "leave it out, or write a port of its own",
+        both);
+  }
+  if (flag == "listen-client-http-urls") {
+    return Bad(
+        "{}: write a port of its own, or leave the flag out: then the client port serves HTTP too",
         both);
   }
   return Bad("{}: clients and peers need a port each, as 2379 and 2380", both);
@@ -106,9 +116,11 @@ absl::Status CheckListen(const Config& config) {
     const Url* url;
   };
   std::vector<Place> seen;
-  for (const auto& [flag, urls] : {std::pair("listen-client-urls", &config.listen_client_urls),
-                                   std::pair("listen-peer-urls", &config.listen_peer_urls),
-                                   std::pair("listen-metrics-urls", &config.listen_metrics_urls)}) {
+  for (const auto& [flag, urls] :
+       {std::pair("listen-client-urls", &config.listen_client_urls),
+        std::pair("listen-peer-urls", &config.listen_peer_urls),
+        std::pair("listen-client-http-urls", &config.listen_client_http_urls),
+        std::pair("listen-metrics-urls", &config.listen_metrics_urls)}) {
     for (const Url& url : *urls) {
       const auto other = std::ranges::find_if(
           seen, [&url](const Place& place) { return place.url->Overlaps(url); });
@@ -117,6 +129,13 @@ absl::Status CheckListen(const Config& config) {
     }
   }
   return absl::OkStatus();
+}
+
+absl::Status CheckTransport(const Config& config) {
+  if (config.client_transport != ClientTransport::kGrpc || !config.ServesTls()) {
+    return absl::OkStatus();
+  }
+  return Bad("--client-transport=grpc speaks no TLS: leave it out to listen on an https:// URL");
 }
 
 absl::Status CheckTimes(const Config& config) {
@@ -294,7 +313,7 @@ absl::Status Config::Validate() const {
         CheckAdvertised("initial-advertise-peer-urls", initial_advertise_peer_urls),
         CheckAdvertisedClientPorts(*this), CheckListen(*this), CheckCluster(*this),
         CheckToken(initial_cluster_token), CheckTimes(*this), CheckWatch(*this),
-        CheckSessions(*this)}) {
+        CheckSessions(*this), CheckTransport(*this)}) {
     if (!status.ok()) return status;
   }
   return absl::OkStatus();

@@ -287,7 +287,9 @@ bool DataDir::IsInUse(const std::string& path) {
   std::error_code error;
   for (fs::directory_iterator it(path, error), end; !error && it != end; it.increment(error)) {
     const std::string name = it->path().filename().string();
-    if (name == kLockFile || name == kMemberFileNew || name == "lost+found") continue;
+    if (name == kLockFile || name == kMemberFileNew || name == "lost+found" || name == kFixtures) {
+      continue;
+    }
     std::error_code ignored;
     if (!IsDirectory(it->path().string()) || !fs::is_empty(it->path(), ignored)) return true;
   }
@@ -316,9 +318,20 @@ absl::StatusOr<std::unique_ptr<DataDir>> DataDir::Hold(const std::string& path) 
   return std::unique_ptr<DataDir>(new DataDir(*clean, *lock));
 }
 
+absl::StatusOr<std::unique_ptr<DataDir>> DataDir::HoldIfOurs(const std::string& path) {
+  const auto has = [&path](std::string_view name) {
+    return Exists(fmt::format("{}/{}", path, name));
+  };
+  // A repair that was cut short may have moved member.json aside, and not yet the rest.
+  if (IsDirectory(path) && !has(kMemberFile) && !has(kRepairFile)) {
+    if (absl::Status status = CheckVirgin(path); !status.ok()) return status;
+  }
+  return Hold(path);
+}
+
 bool DataDir::StaysInPlace(std::string_view name) {
   return name == kLockFile || name == kRepairFile || name.starts_with(kAsidePrefix) ||
-         name == "lost+found";
+         name == "lost+found" || name == kFixtures;
 }
 
 absl::Status DataDir::WriteFile(const std::string& path, std::string_view name,
@@ -333,6 +346,8 @@ absl::Status DataDir::WriteFile(const std::string& path, std::string_view name,
 }
 
 absl::Status DataDir::SyncDirectory(const std::string& path) { return SyncDir(path); }
+
+absl::Status DataDir::MakeDirectory(const std::string& path) { return MakeDir(path); }
 
 absl::StatusOr<std::optional<DataDir::Owner>> DataDir::ReadOwner(const std::string& path) {
   absl::StatusOr<std::string> clean = CleanPath(path);

@@ -7,6 +7,7 @@
 //   DIR/db/          the state machine     (server/apply/state_machine)
 //   DIR/snap/        snapshots on their way in
 //   DIR/peer_disks   whom this member has met (server/peers/peer_disks)
+//   DIR/fixtures/    the certificate of --auto-tls, which may be there before the member is
 //
 // member.json is written last, by rename, and synced with everything before it: a directory that
 // has it is complete, one that lacks it has never been a member, and Open() makes it anew. So a
@@ -59,6 +60,8 @@ class DataDir {
   // Only locks the directory (which is created if need be), for one who repairs it; nothing but the
   // destructor may be called. Same errors.
   static absl::StatusOr<std::unique_ptr<DataDir>> Hold(const std::string& path);
+  // The same, but a directory that holds somebody else's files is refused and stays as it was.
+  static absl::StatusOr<std::unique_ptr<DataDir>> HoldIfOurs(const std::string& path);
   ~DataDir();
   // False if there is no such directory, or nothing in it but what a creation cut short leaves.
   static bool IsInUse(const std::string& path);
@@ -68,12 +71,15 @@ class DataDir {
   // For repair.h, which keeps these beside the member's own. Open leaves them alone.
   static constexpr std::string_view kRepairFile = "repair.json";
   static constexpr std::string_view kAsidePrefix = "damaged-";
+  static constexpr std::string_view kFixtures = "fixtures";
   // What is not to be moved aside with a damaged member's data.
   static bool StaysInPlace(std::string_view name);
   // Replaces `name` in `path` atomically and durably.
   static absl::Status WriteFile(const std::string& path, std::string_view name,
                                 std::string_view text);
   static absl::Status SyncDirectory(const std::string& path);
+  // Durably, and for this user alone, unless it is there.
+  static absl::Status MakeDirectory(const std::string& path);
 
   std::string log_dir() const { return path_ + "/log"; }
   std::string db_dir() const { return path_ + "/db"; }

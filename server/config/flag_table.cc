@@ -19,9 +19,10 @@ namespace {
 constexpr std::string_view kYesOrNo = "BOOL";
 constexpr std::string_view kName = "NAME";
 constexpr std::string_view kDir = "DIR";
+constexpr std::string_view kFile = "FILE";
 constexpr std::string_view kText = "TEXT";
 constexpr std::string_view kUrls = "URLS";
-constexpr std::string_view kMembers = "LIST";
+constexpr std::string_view kList = "LIST";
 constexpr int64_t kMilliMax = int64_t{1} << 31;
 
 template <class... Args>
@@ -97,6 +98,49 @@ absl::Status SetUrls(std::string_view text, std::vector<Url>* out) {
   return Take(ParseUrlList(text), out);
 }
 
+absl::Status SetPeerUrls(std::string_view text, std::vector<Url>* out) {
+  absl::Status status = SetUrls(text, out);
+  for (const Url& url : *out) status.Update(CheckPeerUrl(url));
+  return status;
+}
+
+absl::StatusOr<std::string> AsWritten(std::string_view text) { return std::string(text); }
+
+absl::StatusOr<std::string> HostIn(std::string_view text) {
+  const bool bare_ipv6 = std::ranges::count(text, ':') > 1 && !text.starts_with('[');
+  const absl::StatusOr<Url> url =
+      ParseUrl(bare_ipv6 ? fmt::format("http://[{}]:1", text) : fmt::format("http://{}:1", text));
+  // To OpenSSL a dot in front means every name below.
+  if (url.ok() && !text.starts_with('.')) return absl::AsciiStrToLower(url->host);
+  return Bad("'{}' is no host: write a whole name or an address, without scheme and port",
+             base::Legible(text));
+}
+
+absl::StatusOr<std::string> HostOrAllIn(std::string_view text) {
+  return text == "*" ? AsWritten(text) : HostIn(text);
+}
+
+// As a browser writes it: in small letters, and without the scheme's own port.
+absl::StatusOr<std::string> OriginIn(std::string_view text) {
+  if (text == "*") return AsWritten(text);
+  std::string origin = absl::AsciiStrToLower(base::ToAbsl(text));
+  if (origin.ends_with('/')) origin.pop_back();
+  const std::string usual_port = origin.starts_with("https:") ? ":443" : ":80";
+  if (!ParseUrl(origin).ok() && !ParseUrl(origin + usual_port).ok()) {
+    return Bad("'{}' is no origin: write https://HOST, http://HOST:PORT or *", base::Legible(text));
+  }
+  if (origin.ends_with(usual_port)) origin.resize(origin.size() - usual_port.size());
+  return origin;
+}
+
+absl::Status SetEach(std::string_view text, absl::StatusOr<std::string> (*read)(std::string_view),
+                     std::vector<std::string>* out) {
+  for (const std::string_view item : base::ListItems(text)) {
+    if (absl::Status status = Take(read(item), &out->emplace_back()); !status.ok()) return status;
+  }
+  return absl::OkStatus();
+}
+
 absl::Status SetCluster(std::string_view text, std::vector<ClusterMember>* out) {
   return Take(ParseInitialCluster(text), out);
 }
@@ -116,6 +160,10 @@ constexpr Word<std::string_view> kLogLevels[] = {
 constexpr Word<RepairMode> kRepairModes[] = {{"auto", RepairMode::kAuto},
                                              {"manual", RepairMode::kManual}};
 constexpr Word<bool> kSchedulingModes[] = {{"auto", true}, {"normal", false}};
+constexpr Word<ClientTransport> kClientTransports[] = {{"wire", ClientTransport::kWire},
+                                                       {"grpc", ClientTransport::kGrpc}};
+constexpr Word<TlsVersion> kTlsVersions[] = {{"TLS1.2", TlsVersion::kTls12},
+                                             {"TLS1.3", TlsVersion::kTls13}};
 
 template <const auto& kWords>
 std::vector<std::string_view> NamesOf() {
@@ -147,16 +195,32 @@ absl::Status SetBool(std::string_view text, bool* out) {
   return SetWord(text, kTruths, out);
 }
 
+constexpr Flag OfTls(Flag flag) {
+  flag.needs_tls = true;
+  return flag;
+}
+
 constexpr Flag kFlags[] = {
     {"name", kName, "This member's name, as in --initial-cluster (default: default)",
      [](std::string_view v, Config* c) { return SetText(base::Trim(v), &c->name); }},
     {"data-dir", kDir, "Where everything durable lives (default: NAME.holdfast)",
      [](std::string_view v, Config* c) { return SetText(v, &c->data_dir); }},
     {"listen-client-urls", kUrls,
-     "Where to listen for clients, comma-separated (default: http://localhost:2379)",
+     "Where to listen for clients, http:// or https://, comma-separated (default: "
+     "http://localhost:2379)",
      [](std::string_view v, Config* c) { return SetUrls(v, &c->listen_client_urls); }},
     {"advertise-client-urls", kUrls, "What clients are told (default: --listen-client-urls)",
      [](std::string_view v, Config* c) { return SetUrls(v, &c->advertise_client_urls); }},
+    {"listen-client-http-urls", kUrls,
+     "Where to serve HTTP and JSON, so that --listen-client-urls serve gRPC alone (default: none)",
+     [](std::string_view v, Config* c) { return SetUrls(v, &c->listen_client_http_urls); }},
+    {"client-transport", "MODE",
+     "What serves gRPC to clients: wire, or grpc for the server of gRPC C++, which is slower and "
+     "has no TLS (default: wire)",
+     [](std::string_view v, Config* c) {
+       return SetWord(v, kClientTransports, &c->client_transport);
+     },
+     NamesOf<kClientTransports>},
     {"listen-metrics-urls", kUrls,
      "Where else to serve /metrics, /health, /livez, /readyz and /version, and nothing besides "
      "(default: none; the client port serves them in any case)",
@@ -171,12 +235,12 @@ constexpr Flag kFlags[] = {
      NamesOf<kMetricsLevels>},
     {"listen-peer-urls", kUrls,
      "Where to listen for the other members (default: http://localhost:2380)",
-     [](std::string_view v, Config* c) { return SetUrls(v, &c->listen_peer_urls); }},
+     [](std::string_view v, Config* c) { return SetPeerUrls(v, &c->listen_peer_urls); }},
     {"initial-advertise-peer-urls", kUrls,
      "This member's peer URLs as the others know them (default: as in --initial-cluster, else "
      "--listen-peer-urls)",
-     [](std::string_view v, Config* c) { return SetUrls(v, &c->initial_advertise_peer_urls); }},
-    {"initial-cluster", kMembers,
+     [](std::string_view v, Config* c) { return SetPeerUrls(v, &c->initial_advertise_peer_urls); }},
+    {"initial-cluster", kList,
      "All members as NAME=URL, comma-separated, the same on each "
      "(default: this member alone)",
      [](std::string_view v, Config* c) { return SetCluster(v, &c->initial_cluster); }},
@@ -286,6 +350,63 @@ constexpr Flag kFlags[] = {
      "incarnation of the cluster (default: false)",
      [](std::string_view v, Config* c) { return SetBool(v, &c->force_new_cluster); },
      NamesOf<kTruths>},
+    OfTls({"cert-file", kFile,
+           "The certificate of https:// URLs, then its intermediates. This flag and those down to "
+           "--host-whitelist count only beside an https:// URL to listen on",
+           [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.cert_file); }}),
+    OfTls({"key-file", kFile, "The private key of --cert-file, not encrypted",
+           [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.key_file); }}),
+    OfTls(
+        {"trusted-ca-file", kFile,
+         "Every client of an https:// URL must show a certificate from one of these CAs (default: "
+         "none is asked for)",
+         [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.trusted_ca_file); }}),
+    OfTls(
+        {"client-cert-auth", kYesOrNo,
+         "Insist on client certificates: no start without --trusted-ca-file (default: false)",
+         [](std::string_view v, Config* c) { return SetBool(v, &c->client_tls.client_cert_auth); },
+         NamesOf<kTruths>}),
+    OfTls({"client-crl-file", kFile, "Lists of revoked client certificates (default: none)",
+           [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.crl_file); }}),
+    OfTls({"client-cert-allowed-hostname", kList,
+           "A client's certificate must be for one of these names or addresses (default: any)",
+           [](std::string_view v, Config* c) {
+             return SetEach(v, HostIn, &c->client_tls.allowed_hostnames);
+           }}),
+    OfTls({"auto-tls", kYesOrNo,
+           "Without --cert-file, make a self-signed certificate in the data directory (default: "
+           "false)",
+           [](std::string_view v, Config* c) { return SetBool(v, &c->auto_tls); },
+           NamesOf<kTruths>}),
+    OfTls({"self-signed-cert-validity", "N",
+           "Years that a certificate of --auto-tls is valid (default: 1)",
+           [](std::string_view v, Config* c) {
+             return SetNumber(v, 1, Config::kSelfSignedYearsMax, &c->self_signed_years);
+           }}),
+    OfTls({"tls-min-version", "VERSION", "TLS1.2 or TLS1.3 (default: TLS1.2)",
+           [](std::string_view v, Config* c) {
+             return SetWord(v, kTlsVersions, &c->client_tls.min_version);
+           },
+           NamesOf<kTlsVersions>}),
+    OfTls({"tls-max-version", "VERSION", "TLS1.2 or TLS1.3 (default: TLS1.3)",
+           [](std::string_view v, Config* c) {
+             return SetWord(v, kTlsVersions, &c->client_tls.max_version);
+           },
+           NamesOf<kTlsVersions>}),
+    OfTls({"cipher-suites", kList,
+           "The suites of TLS 1.2 by Go's names, the best first (default: ECDHE with AES-GCM or "
+           "ChaCha20)",
+           [](std::string_view v, Config* c) {
+             return SetEach(v, AsWritten, &c->client_tls.cipher_suites);
+           }}),
+    OfTls({"cors", kList,
+           "Origins of web pages that may call this member, or * for all (default: none)",
+           [](std::string_view v, Config* c) { return SetEach(v, OriginIn, &c->cors); }}),
+    OfTls({"host-whitelist", kList,
+           "Further names by which plain HTTP may call this member, or * for all (default: none)",
+           [](std::string_view v, Config* c) {
+             return SetEach(v, HostOrAllIn, &c->host_whitelist);
+           }}),
 };
 
 // A name that ends in '-' stands for all that begin with it.
@@ -298,17 +419,19 @@ constexpr std::string_view kEtcdOnly[] = {
     "pre-vote",
     "grpc-keepalive-",
     "max-concurrent-streams",
-    "cert-file",
-    "key-file",
-    "trusted-ca-file",
-    "client-cert-auth",
-    "auto-tls",
     "peer-cert-file",
     "peer-key-file",
     "peer-trusted-ca-file",
     "peer-client-cert-auth",
     "peer-auto-tls",
-    "cipher-suites",
+    "peer-client-cert-file",
+    "peer-client-key-file",
+    "peer-crl-file",
+    "peer-cert-allowed-cn",
+    "peer-cert-allowed-hostname",
+    "peer-skip-client-san-verification",
+    "client-cert-file",
+    "client-key-file",
     "logger",
     "log-outputs",
     "enable-v2",
@@ -316,8 +439,6 @@ constexpr std::string_view kEtcdOnly[] = {
     "max-snapshots",
     "max-wals",
     "enable-pprof",
-    "cors",
-    "host-whitelist",
     "backend-batch-limit",
     "backend-batch-interval",
     "socket-",
@@ -344,7 +465,7 @@ constexpr std::string_view kEtcdOnly[] = {
 }  // namespace
 
 bool Flag::IsYesOrNo() const { return value == kYesOrNo; }
-bool Flag::IsList() const { return value == kUrls || value == kMembers; }
+bool Flag::IsList() const { return value == kUrls || value == kList; }
 bool Flag::IsText() const { return value == kName || value == kDir || value == kText; }
 
 absl::Span<const Flag> Flags() { return kFlags; }
@@ -356,6 +477,11 @@ const Flag* FindFlag(std::string_view name) {
 
 bool HasValue(std::string_view name) {
   return name == kConfigFileFlag || FindFlag(name) != nullptr;
+}
+
+bool NeedsTls(std::string_view name) {
+  const Flag* flag = FindFlag(name);
+  return flag != nullptr && flag->needs_tls;
 }
 
 bool HasNoEffect(std::string_view name) {

@@ -25,6 +25,7 @@ struct Flag {
   absl::Status (*set)(std::string_view text, Config* config);
   // What it may be, for completion in a shell; nullptr: not one of a few words.
   std::vector<std::string_view> (*words)() = nullptr;
+  bool needs_tls = false;
 
   // May stand without a value.
   bool IsYesOrNo() const;
@@ -37,6 +38,8 @@ absl::Span<const Flag> Flags();
 // nullptr: unknown, or --config-file.
 const Flag* FindFlag(std::string_view name);
 bool HasValue(std::string_view name);
+// It has an effect only beside an https:// URL to listen on (TLS T1).
+bool NeedsTls(std::string_view name);
 // etcd's flags that may be left out without harm: what they ask for is either always so here, or
 // not there yet.
 bool HasNoEffect(std::string_view name);

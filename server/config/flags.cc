@@ -20,19 +20,33 @@ namespace {
 
 constexpr std::string_view kEtcdPrefix = "ETCD_";
 
-// Variables with our prefix that others set: the build script, and a container orchestrator for a
-// service that is called holdfast.
+// Variables with our prefix that others set: the build script, users of holdfastctl, and a
+// container orchestrator for a service that is called holdfast.
 constexpr std::string_view kForeignVariables[] = {
     "HOLDFAST_BUILD_DIR",    "HOLDFAST_CMAKE_ARGS",   "HOLDFAST_ENDPOINTS",
     "HOLDFAST_KILLS",        "HOLDFAST_SEEDS",        "HOLDFAST_SEED",
     "HOLDFAST_SERVICE_HOST", "HOLDFAST_SERVICE_PORT", "HOLDFAST_SERVICE_PORT_",
-    "HOLDFAST_PORT",         "HOLDFAST_PORT_",
+    "HOLDFAST_PORT",         "HOLDFAST_PORT_",        "HOLDFAST_CACERT",
+    "HOLDFAST_CERT",         "HOLDFAST_KEY",
 };
 
 bool IsForeign(std::string_view variable) {
   return std::ranges::any_of(kForeignVariables, [variable](std::string_view item) {
     return item.ends_with('_') ? variable.starts_with(item) : variable == item;
   });
+}
+
+// Units copied from etcd hold flags of TLS, in any form, beside plain URLs. So all is read without
+// them first, and once more with them only if an https:// URL is listened on (TLS T1).
+enum class TlsFlags { kSkipped, kRead };
+
+bool IsSkipped(std::string_view name, TlsFlags tls) {
+  return HasNoEffect(name) || (tls == TlsFlags::kSkipped && NeedsTls(name));
+}
+
+std::string WhySkipped(std::string_view name) {
+  return fmt::format("{} is a flag of etcd that has no effect here{}", name,
+                     NeedsTls(name) ? " without an https:// URL to listen on" : "");
 }
 
 struct Setting {
@@ -54,23 +68,27 @@ std::optional<std::string_view> FlagNameOf(std::string_view arg) {
 // What CLI11 gets to see: etcd-only flags are gone (with a warning), -name has become --name as Go
 // programs allow, and "--name value" is one token, so that any value is taken as it is.
 absl::StatusOr<std::vector<std::string>> Normalize(const std::vector<std::string>& args,
+                                                   TlsFlags tls,
                                                    std::vector<std::string>* warnings) {
   std::vector<std::string> normal;
   for (size_t i = 0; i < args.size(); ++i) {
     const std::optional<std::string_view> name = FlagNameOf(args[i]);
     const bool joined = args[i].find('=') != std::string::npos;
-    if (name.has_value() && HasNoEffect(*name)) {
-      warnings->push_back(fmt::format("--{} is a flag of etcd that has no effect here", *name));
-      if (!joined && i + 1 < args.size() && !args[i + 1].starts_with('-')) ++i;
+    const bool value_follows = !joined && i + 1 < args.size() && !args[i + 1].starts_with('-');
+    if (name.has_value() && IsSkipped(*name, tls)) {
+      warnings->push_back("--" + WhySkipped(*name));
+      if (value_follows) ++i;
     } else if (name.has_value() && HasValue(*name)) {
       if (args[i].find('=') + 1 == args[i].size()) {
         return absl::InvalidArgumentError(fmt::format("--{}=: the value is empty", *name));
       }
-      if (!joined && FindFlag(*name) != nullptr && FindFlag(*name)->IsYesOrNo()) {
+      if (!joined && FindFlag(*name) != nullptr && FindFlag(*name)->IsYesOrNo() &&
+          !(value_follows && NeedsTls(*name))) {
         normal.push_back("--" + std::string(*name) + "=true");
         continue;
       }
-      if (!joined && (i + 1 == args.size() || FlagNameOf(args[i + 1]).has_value())) {
+      if (!joined && (i + 1 == args.size() || (NeedsTls(*name) && args[i + 1].empty()) ||
+                      FlagNameOf(args[i + 1]).has_value())) {
         return absl::InvalidArgumentError(
             fmt::format("--{0} needs a value: --{0}={1}", *name,
                         FindFlag(*name) ? FindFlag(*name)->value : "FILE"));
@@ -112,9 +130,9 @@ struct FromFlags {
   std::string print;
 };
 
-absl::StatusOr<FromFlags> ReadFlags(const std::vector<std::string>& args,
+absl::StatusOr<FromFlags> ReadFlags(const std::vector<std::string>& args, TlsFlags tls,
                                     std::vector<std::string>* warnings) {
-  absl::StatusOr<std::vector<std::string>> normal = Normalize(args, warnings);
+  absl::StatusOr<std::vector<std::string>> normal = Normalize(args, tls, warnings);
   if (!normal.ok()) return normal.status();
 
   CLI::App app;
@@ -163,7 +181,7 @@ void WarnOfIgnored(std::string_view variable, std::vector<std::string>* warnings
 }
 
 // An empty variable counts as not set: that is how scripts unset one for a child.
-absl::StatusOr<Settings> ReadEnvironment(const std::vector<std::string>& environment,
+absl::StatusOr<Settings> ReadEnvironment(const std::vector<std::string>& environment, TlsFlags tls,
                                          std::vector<std::string>* warnings) {
   Settings settings;
   for (const std::string& entry : environment) {
@@ -176,13 +194,13 @@ absl::StatusOr<Settings> ReadEnvironment(const std::vector<std::string>& environ
       continue;
     }
     const std::string flag = FlagLike(variable.substr(kVariablePrefix.size()));
-    if (HasValue(flag) && variable == fmt::format("{}{}", kVariablePrefix, VariableOf(flag))) {
+    if (IsSkipped(flag, tls)) {
+      warnings->push_back(fmt::format("{}: --{}", variable, WhySkipped(flag)));
+    } else if (HasValue(flag) &&
+               variable == fmt::format("{}{}", kVariablePrefix, VariableOf(flag))) {
       const bool text = FindFlag(flag) == nullptr || FindFlag(flag)->IsText();
       if (!text && Unquoted(value).empty()) continue;
       settings[flag] = {value, fmt::format("{}={}", variable, base::Legible(value))};
-    } else if (HasNoEffect(flag)) {
-      warnings->push_back(
-          fmt::format("{}: --{} is a flag of etcd that has no effect here", variable, flag));
     } else if (!IsForeign(variable)) {
       return absl::InvalidArgumentError(
           fmt::format("the environment variable {} is unknown (it would be the flag --{}): {}",
@@ -192,7 +210,8 @@ absl::StatusOr<Settings> ReadEnvironment(const std::vector<std::string>& environ
   return settings;
 }
 
-absl::StatusOr<Settings> ReadFile(const std::string& path, std::vector<std::string>* warnings) {
+absl::StatusOr<Settings> ReadFile(const std::string& path, TlsFlags tls,
+                                  std::vector<std::string>* warnings) {
   absl::StatusOr<std::vector<FileSetting>> file = ReadConfigFile(path);
   if (!file.ok()) return file.status();
   if (file->empty()) {
@@ -200,9 +219,9 @@ absl::StatusOr<Settings> ReadFile(const std::string& path, std::vector<std::stri
   }
   Settings settings;
   for (FileSetting& setting : *file) {
-    if (HasNoEffect(setting.key)) {
-      warnings->push_back(fmt::format("{} line {}: {} is a flag of etcd that has no effect here",
-                                      path, setting.line, setting.key));
+    if (IsSkipped(setting.key, tls)) {
+      warnings->push_back(
+          fmt::format("{} line {}: {}", path, setting.line, WhySkipped(setting.key)));
       continue;
     }
     const Flag* flag = FindFlag(setting.key);
@@ -283,6 +302,49 @@ void WarnOfEvenCluster(const Config& config, std::vector<std::string>* warnings)
                   members, members - 1));
 }
 
+// No error: a proxy may stand between.
+void WarnOfOtherScheme(const Config& config, std::vector<std::string>* warnings) {
+  for (const Url& url : config.advertise_client_urls) {
+    if (std::ranges::count(config.listen_client_urls, url.tls, &Url::tls) != 0) continue;
+    warnings->push_back(
+        fmt::format("--advertise-client-urls tells clients {}, but none of --listen-client-urls "
+                    "has that scheme",
+                    url.ToString()));
+  }
+}
+
+absl::StatusOr<CommandLine> ReadAll(const std::vector<std::string>& args,
+                                    const std::vector<std::string>& environment, TlsFlags tls) {
+  CommandLine line;
+  absl::StatusOr<FromFlags> flags = ReadFlags(args, tls, &line.warnings);
+  if (!flags.ok()) return flags.status();
+  if (!flags->print.empty()) {
+    line.print = std::move(flags->print);
+    return line;
+  }
+  absl::StatusOr<Settings> variables = ReadEnvironment(environment, tls, &line.warnings);
+  if (!variables.ok()) return variables.status();
+  std::string path = flags->config_file;
+  if (const auto it = variables->find(kConfigFileFlag); path.empty() && it != variables->end()) {
+    path = it->second.value;
+  }
+  // merge() keeps what is there: the strongest layer comes first.
+  Settings settings = std::move(flags->settings);
+  settings.merge(*variables);
+  if (!path.empty()) {
+    absl::StatusOr<Settings> file = ReadFile(path, tls, &line.warnings);
+    if (!file.ok()) return file.status();
+    settings.merge(*file);
+  }
+  if (absl::Status status = Assign(settings, &line.config); !status.ok()) return status;
+  if (absl::Status status = CheckFounding(settings, line.config, &line.warnings); !status.ok()) {
+    return status;
+  }
+  WarnOfEvenCluster(line.config, &line.warnings);
+  WarnOfOtherScheme(line.config, &line.warnings);
+  return line;
+}
+
 }  // namespace
 
 void Declare(CLI::App& app, GivenFlags& given) {
@@ -309,33 +371,9 @@ void Declare(CLI::App& app, GivenFlags& given) {
 
 absl::StatusOr<CommandLine> ParseCommandLine(const std::vector<std::string>& args,
                                              const std::vector<std::string>& environment) {
-  CommandLine line;
-  absl::StatusOr<FromFlags> flags = ReadFlags(args, &line.warnings);
-  if (!flags.ok()) return flags.status();
-  if (!flags->print.empty()) {
-    line.print = std::move(flags->print);
-    return line;
-  }
-  absl::StatusOr<Settings> variables = ReadEnvironment(environment, &line.warnings);
-  if (!variables.ok()) return variables.status();
-  std::string path = flags->config_file;
-  if (const auto it = variables->find(kConfigFileFlag); path.empty() && it != variables->end()) {
-    path = it->second.value;
-  }
-  // merge() keeps what is there: the strongest layer comes first.
-  Settings settings = std::move(flags->settings);
-  settings.merge(*variables);
-  if (!path.empty()) {
-    absl::StatusOr<Settings> file = ReadFile(path, &line.warnings);
-    if (!file.ok()) return file.status();
-    settings.merge(*file);
-  }
-  if (absl::Status status = Assign(settings, &line.config); !status.ok()) return status;
-  if (absl::Status status = CheckFounding(settings, line.config, &line.warnings); !status.ok()) {
-    return status;
-  }
-  WarnOfEvenCluster(line.config, &line.warnings);
-  return line;
+  absl::StatusOr<CommandLine> line = ReadAll(args, environment, TlsFlags::kSkipped);
+  if (!line.ok() || !line->config.ServesTls()) return line;
+  return ReadAll(args, environment, TlsFlags::kRead);
 }
 
 }  // namespace holdfast::server

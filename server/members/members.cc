@@ -26,9 +26,11 @@ void Members::OnServing(const std::vector<Url>& bound,
   std::vector<Url> advertised = options_.advertise_client_urls;
   for (Url& url : advertised) {
     if (url.port != 0) continue;
-    // The system chose: tell the port of the listener that left it the choice.
+    // The system chose: tell the port of the listener that left it the choice, and of several
+    // one with the same scheme.
     for (size_t i = 0; i < bound.size(); ++i) {
-      if (options_.listen_client_urls[i].port == 0) url.port = bound[i].port;
+      const Url& listen = options_.listen_client_urls[i];
+      if (listen.port == 0 && (url.port == 0 || listen.tls == url.tls)) url.port = bound[i].port;
     }
   }
   publisher_ = std::make_unique<Publisher>(

@@ -46,6 +46,7 @@ const std::map<std::string, std::set<std::string>> kRooms = {
     {"server/maintenance", {"config", "rpc", "apply", "request", "metrics", "peers"}},
     {"server/concurrency", {"rpc"}},
     {"server/auth", {"rpc", "apply", "request"}},
+    {"server/tls", {"config", "metrics"}},
     {"server/members", {"config", "rpc", "apply", "request", "peers"}},
     {"server/http", {"config", "rpc", "apply", "metrics"}},
     {"server/start", {"config", "apply", "peers", "members"}},

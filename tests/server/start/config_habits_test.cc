@@ -221,7 +221,7 @@ TEST_F(ConfigHabits, AFileThatIsNoTomlIsToldHowToWriteTheLine) {
        "line 1 is YAML, as in etcd's file, and holdfastd reads TOML: write name = \"a\""},
       {"# etcd\n---\n\nlisten-client-urls: http://h:1,http://h:2 # both\n",
        "write listen-client-urls = \"http://h:1,http://h:2\""},
-      {"client-transport-security:\n  auto-tls: true\nname: 'b'\n", "line 3 is YAML"},
+      {"client-transport-security:\n  auto-tls: true\nname: 'b'\n", "line 2 is YAML"},
       {"listen-client-urls = [\n  http://h:1\n]\nname = \"a\"\n", "line 2 is not TOML: Error"},
       {"snapshot-count: 10000\n", "write snapshot-count = 10000"},
       {"data-dir: '/var/lib/etcd'\n", "write data-dir = \"/var/lib/etcd\""},

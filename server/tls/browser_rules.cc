@@ -1,0 +1,104 @@
+#include "server/tls/browser_rules.h"
+
+#include <arpa/inet.h>
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "absl/strings/ascii.h"
+#include "base/strings.h"
+
+namespace holdfast::server {
+namespace {
+
+constexpr int kForbidden = 403;
+constexpr char kPreflightSeconds[] = "600";
+constexpr std::string_view kProbes[] = {"/health", "/livez", "/readyz", "/metrics", "/version"};
+
+std::string Small(std::string_view text) { return absl::AsciiStrToLower(base::ToAbsl(text)); }
+
+std::string NameOf(std::string_view authority) {
+  std::string_view name = authority.substr(0, authority.find(':'));
+  if (name.ends_with('.')) name.remove_suffix(1);
+  return Small(name);
+}
+
+// Balancers and scrapers ask by names that no member knows, and learn no key.
+bool IsProbe(const HttpRequest& request) {
+  const std::string_view root = std::string_view(request.path).substr(0, request.path.find('/', 1));
+  return (request.method == "GET" || request.method == "HEAD") &&
+         std::ranges::count(kProbes, root) != 0;
+}
+
+// A plain request may have come through a proxy that ends TLS.
+bool IsOwnOrigin(const std::string& origin, const HttpRequest& request) {
+  const std::string host = Small(request.Header("Host"));
+  return origin == "https://" + host || (!request.tls && origin == "http://" + host);
+}
+
+HttpResponse Preflight(const HttpRequest& request) {
+  HttpResponse response;
+  response.headers = {{"Access-Control-Allow-Methods", "GET, HEAD, POST, OPTIONS"},
+                      {"Access-Control-Max-Age", kPreflightSeconds}};
+  // Any may be metadata of a call.
+  const std::string_view asked = request.Header("Access-Control-Request-Headers");
+  if (!asked.empty()) {
+    response.headers.emplace_back("Access-Control-Allow-Headers",
+                                  base::Printable(asked, asked.size()));
+  }
+  return response;
+}
+
+}  // namespace
+
+BrowserRules::BrowserRules(const Config& config)
+    : origins_(config.cors.begin(), config.cors.end()), hosts_({"localhost"}) {
+  for (const std::string& host : config.host_whitelist) hosts_.insert(NameOf(host));
+  const auto add = [this](const std::vector<Url>& urls) {
+    for (const Url& url : urls) {
+      if (url.host.find(':') == std::string::npos) hosts_.insert(NameOf(url.host));
+    }
+  };
+  add(config.ServedUrls());
+  add(config.advertise_client_urls);
+  for (const ClusterMember& member : config.initial_cluster) add(member.peer_urls);
+}
+
+bool BrowserRules::Knows(std::string_view authority) const {
+  // No browser leaves it out, and no name stands in brackets.
+  if (authority.empty() || authority.starts_with('[') || hosts_.contains("*")) return true;
+  const std::string name = NameOf(authority);
+  in_addr address{};
+  return hosts_.contains(name) || inet_pton(AF_INET, name.c_str(), &address) == 1;
+}
+
+std::optional<HttpResponse> BrowserRules::Screen(
+    const HttpRequest& request,
+    std::vector<std::pair<std::string, std::string>>* answer_headers) const {
+  // Over TLS the browser has compared the name with our certificate.
+  if (!request.tls && !IsProbe(request) && !Knows(request.Header("Host"))) {
+    return PlainError(
+        kForbidden,
+        fmt::format("holdfast: this member is not known as '{}': add the name to --host-whitelist",
+                    base::Printable(NameOf(request.Header("Host")))));
+  }
+  const std::string origin = Small(request.Header("Origin"));
+  if (origin.empty() || IsOwnOrigin(origin, request)) return std::nullopt;
+  if (origins_.contains(origin)) {
+    answer_headers->emplace_back("Access-Control-Allow-Origin", origin);
+    // A client certificate is one.
+    answer_headers->emplace_back("Access-Control-Allow-Credentials", "true");
+  } else if (origins_.contains("*")) {
+    answer_headers->emplace_back("Access-Control-Allow-Origin", "*");
+  } else {
+    return PlainError(
+        kForbidden,
+        fmt::format("holdfast: pages of '{}' may not call this member: add the origin to --cors",
+                    base::Printable(origin)));
+  }
+  answer_headers->emplace_back("Vary", "Origin");
+  if (request.method == "OPTIONS") return Preflight(request);
+  return std::nullopt;
+}
+
+}  // namespace holdfast::server

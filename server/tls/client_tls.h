@@ -1,0 +1,69 @@
+// A member's TLS for clients (docs/tls.md): opens the files, keeps them fresh, says what ends soon
+// and what lies open, and screens what browsers send.
+//
+// Threads: all; beside an https:// URL one of its own, until it is destroyed.
+#pragma once
+
+#include <atomic>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "base/ticker.h"
+#include "server/config/config.h"
+#include "server/metrics/metrics.h"
+#include "server/tls/auto_tls.h"
+#include "server/tls/browser_rules.h"
+#include "server/tls/exposure.h"
+#include "wire/http_message.h"
+#include "wire/tls/tls_context.h"
+
+namespace holdfast::server {
+
+class ClientTls {
+ public:
+  static constexpr absl::Duration kReloadInterval = absl::Seconds(10);
+  static constexpr absl::Duration kWarnBeforeEnd = absl::Hours(24 * 14);
+  // Of a line about something that has stayed wrong.
+  static constexpr absl::Duration kRepeatInterval = absl::Hours(6);
+
+  // For every member, with TLS or without: after its ports are checked and BEFORE its data
+  // directory is opened, so that a bad file shows while the disk is untouched. Only --auto-tls
+  // writes: it takes the directory's lock for a moment.
+  static absl::StatusOr<std::unique_ptr<ClientTls>> Open(const Config& config);
+
+  // nullptr unless Config::ServesTls().
+  std::shared_ptr<TlsContext> context() const { return context_; }
+  // This outlives the registry's last scrape.
+  void RegisterMetrics(MetricsRegistry* registry);
+
+  // For each HTTP request, OPTIONS too; HTTP/2's :authority is its Host. A value is the answer.
+  // What is appended to `answer_headers` goes with whatever answer follows, that one too.
+  std::optional<HttpResponse> Screen(
+      const HttpRequest& request,
+      std::vector<std::pair<std::string, std::string>>* answer_headers) const;
+
+  // What its thread does each kReloadInterval. REQUIRES: there is a context.
+  void Refresh(absl::Time now);
+
+ private:
+  explicit ClientTls(const Config& config);
+  absl::Status OpenContext(const Config& config);
+  void Report(const absl::Status& reload, absl::Time now);
+
+  const std::vector<Exposure> exposures_;
+  const BrowserRules browsers_;
+  std::optional<AutoTls> auto_tls_;
+  std::shared_ptr<TlsContext> context_;
+  std::atomic<bool> reload_failing_ = false;
+  std::mutex refresh_mutex_;
+  std::map<std::string, absl::Time> said_;  // what is wrong now, and when that was last logged
+  std::optional<base::Ticker> ticker_;      // last: it uses all the others
+};
+
+}  // namespace holdfast::server

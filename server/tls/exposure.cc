@@ -1,0 +1,39 @@
+#include "server/tls/exposure.h"
+
+#include <fmt/format.h>
+
+#include <string_view>
+
+namespace holdfast::server {
+namespace {
+
+std::string WarningOf(std::vector<Url> urls, std::string_view text) {
+  std::erase_if(urls, [](const Url& url) { return url.IsLoopback(); });
+  if (urls.empty()) return "";
+  return fmt::format("whoever reaches {} {}", fmt::join(ToStrings(urls), " or "), text);
+}
+
+}  // namespace
+
+std::vector<Exposure> ExposuresOf(const Config& config) {
+  const bool certificates = config.ServesTls() && !config.client_tls.trusted_ca_file.empty();
+  std::vector<Url> unchecked;
+  for (const auto* urls : {&config.listen_client_urls, &config.listen_client_http_urls}) {
+    for (const Url& url : *urls) {
+      if (!url.tls || !certificates) unchecked.push_back(url);
+    }
+  }
+  return {{"clients_without_auth",
+           WarningOf(unchecked,
+                     certificates
+                         ? "may read and write every key: client certificates are asked for on "
+                           "https:// URLs only. Drop the http:// URL once all clients have moved"
+                         : "may read and write every key: use https:// with --client-cert-auth "
+                           "(docs/tls.md), or keep the port inside a trusted network")},
+          {"plain_peers",
+           WarningOf(config.listen_peer_urls,
+                     "can act as a member, and what members send is not encrypted: let only the "
+                     "other members get to the peer port")}};
+}
+
+}  // namespace holdfast::server

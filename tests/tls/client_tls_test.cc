@@ -1,0 +1,191 @@
+// TLS T7 to T9, and what a member says of its certificates.
+#include "server/tls/client_tls.h"
+
+#include "absl/time/clock.h"
+#include "base/log.h"
+#include "server/config/data_dir.h"
+#include "server/config/flags.h"
+#include "tests/tls/tls_fixture.h"
+
+namespace holdfast::server {
+namespace {
+
+using testing::Contains;
+using testing::HasSubstr;
+using testing::Pair;
+
+constexpr absl::Duration kDay = absl::Hours(24);
+
+class MemberTls : public TlsFixture {
+ protected:
+  static void SetUpTestSuite() { CHECK_OK(base::SetUpLog("info", "")); }
+
+  absl::Status Start(std::vector<std::string> args) {
+    args.insert(args.begin(), {"--data-dir=" + data_, "--listen-client-urls=https://localhost:1"});
+    const absl::StatusOr<CommandLine> line = ParseCommandLine(args, {});
+    CHECK_OK(line.status());
+    tls_.reset();
+    auto tls = ClientTls::Open(line->config);
+    if (tls.ok()) tls_ = std::move(*tls);
+    return tls.status();
+  }
+  void StartWithFiles(std::vector<std::string> args = {}) {
+    args.insert(args.end(), {"--cert-file", server_.cert_file, "--key-file", server_.key_file});
+    CHECK_OK(Start(std::move(args)));
+  }
+  double Metric(const std::string& name) const {
+    MetricsRegistry registry;
+    tls_->RegisterMetrics(&registry);
+    const std::string page = registry.Scrape();
+    const size_t at = page.find("\n" + name + " ");
+    CHECK_MSG(at != std::string::npos, page);
+    return std::stod(page.substr(at + 1 + name.size()));
+  }
+  std::string LogOfRefreshIn(absl::Duration time) {
+    testing::internal::CaptureStderr();
+    tls_->Refresh(absl::Now() + time);
+    base::FlushLog();
+    return testing::internal::GetCapturedStderr();
+  }
+  // Status 0: it is passed on.
+  HttpResponse Ask(const std::string& method, const std::string& host,
+                   const std::string& origin = "", bool tls = false,
+                   const std::string& path = "/v3/kv/put") const {
+    HttpRequest request;
+    request.method = method;
+    request.path = path;
+    request.tls = tls;
+    request.headers = {
+        {"host", host}, {"origin", origin}, {"access-control-request-headers", "a, b"}};
+    HttpResponse added{.status = 0, .body = ""};
+    std::optional<HttpResponse> answer = tls_->Screen(request, &added.headers);
+    if (!answer.has_value()) return added;
+    answer->headers.insert(answer->headers.end(), added.headers.begin(), added.headers.end());
+    return *answer;
+  }
+
+  const std::string data_ = dir_ + "/data";
+  const std::string own_ = data_ + "/fixtures/client/cert.pem";
+  std::unique_ptr<ClientTls> tls_;
+};
+
+TEST_F(MemberTls, WithoutHttpsNothingIsOpenedMadeOrScreened) {
+  ASSERT_TRUE(Start({"--listen-client-urls=http://localhost:1", "--auto-tls",
+                     "--trusted-ca-file=/nowhere", "--cors=http://a"})
+                  .ok());
+  EXPECT_EQ(tls_->context(), nullptr);
+  EXPECT_FALSE(std::filesystem::exists(data_));
+  EXPECT_EQ(Ask("POST", "strange", "http://b").status, 0);
+}
+
+TEST_F(MemberTls, AnEndIsCountedDownAndWarnedOfWithoutFillingTheLog) {
+  ca_.Issue("server", {.ends = 20 * kDay});
+  StartWithFiles();
+  const std::string metric = "holdfast_tls_expiry_seconds{file=\"" + server_.cert_file + "\"}";
+  EXPECT_NEAR(Metric(metric) / absl::ToDoubleSeconds(kDay), 20, 0.5);
+  EXPECT_EQ(LogOfRefreshIn(5 * kDay), "");
+  EXPECT_THAT(LogOfRefreshIn(7 * kDay), HasSubstr("server.crt ends at"));
+  EXPECT_EQ(LogOfRefreshIn(7 * kDay + absl::Hours(1)), "");
+  EXPECT_THAT(LogOfRefreshIn(8 * kDay), HasSubstr("server.crt ends at"));
+  EXPECT_THAT(LogOfRefreshIn(21 * kDay), HasSubstr("server.crt ended at"));
+  EXPECT_THAT(LogOfRefreshIn(-3 * kDay), HasSubstr("begins only"));
+  ca_.Ended("server");
+  StartWithFiles();
+  EXPECT_LT(Metric(metric), 0);
+}
+
+TEST_F(MemberTls, ABadFileIsAnAlarmUntilItIsMended) {
+  StartWithFiles();
+  test::ReplaceContent(server_.cert_file, "");
+  EXPECT_THAT(LogOfRefreshIn({}), HasSubstr("server.crt is empty"));
+  EXPECT_EQ(Metric("holdfast_tls_reload_failing"), 1);
+  ca_.Server();
+  EXPECT_THAT(LogOfRefreshIn({}), HasSubstr("good again"));
+  EXPECT_EQ(Metric("holdfast_tls_reload_failing"), 0);
+}
+
+TEST_F(MemberTls, AutoTlsKeepsItsCertificateWhileItServes) {
+  ASSERT_TRUE(Start({"--auto-tls"}).ok());
+  const std::string first = test::ContentOf(own_);
+  EXPECT_TRUE(tls_->context()->Warnings().empty());
+  ASSERT_TRUE(Start({"--auto-tls"}).ok());
+  EXPECT_EQ(LogOfRefreshIn(334 * kDay), "");
+  EXPECT_EQ(test::ContentOf(own_), first);
+  EXPECT_THAT(LogOfRefreshIn(336 * kDay), HasSubstr("has changed, and is in use"));
+
+  ASSERT_TRUE(Start({"--auto-tls"}).ok());
+  ASSERT_TRUE(Start({"--auto-tls", "--advertise-client-urls=https://a.example:1"}).ok());
+  EXPECT_EQ(Shake(*tls_->context(), {.trusts = own_, .host = "a.example"}).outcome, "in");
+  test::ReplaceContent(own_, first);  // as after a crash between the two files
+  ASSERT_TRUE(Start({"--auto-tls"}).ok());
+  EXPECT_EQ(Shake(*tls_->context(), {.trusts = own_, .host = "127.0.0.1"}).outcome, "in");
+}
+
+TEST_F(MemberTls, AutoTlsFoundsNoMemberAndWritesIntoNobodyElsesDirectory) {
+  StartWithFiles({"--auto-tls"});
+  EXPECT_FALSE(std::filesystem::exists(data_));
+  ASSERT_TRUE(Start({"--auto-tls"}).ok());
+  EXPECT_FALSE(DataDir::IsInUse(data_));
+  const auto member = DataDir::Open(data_, {.cluster_id = 1, .member_id = NodeId{2}, .name = "a"});
+  ASSERT_TRUE(member.ok()) << member.status();
+  EXPECT_TRUE((*member)->created());
+  EXPECT_THAT(Start({"--auto-tls"}).ToString(), HasSubstr("in use by another process"));
+  EXPECT_THAT(Start({"--auto-tls", "--data-dir", dir_}).ToString(), HasSubstr("is not empty"));
+  EXPECT_FALSE(std::filesystem::exists(dir_ + "/fixtures"));
+}
+
+TEST_F(MemberTls, WhatLiesOpen) {
+  const auto open = [this](std::vector<std::string> args) {
+    StartWithFiles(std::move(args));
+    return std::pair(Metric("holdfast_exposed{what=\"clients_without_auth\"}"),
+                     Metric("holdfast_exposed{what=\"plain_peers\"}"));
+  };
+  const std::string ca = "--trusted-ca-file=" + ca_.ca_file();
+  EXPECT_THAT(open({"--listen-client-urls=http://127.0.0.2:1,http://[::1]:1"}), Pair(0, 0));
+  EXPECT_THAT(open({"--listen-client-urls=http://127.example:1", ca}), Pair(1, 0));
+  EXPECT_THAT(open({"--listen-client-urls=https://h:1"}), Pair(1, 0));
+  EXPECT_THAT(open({"--listen-client-urls=https://h:1", ca}), Pair(0, 0));
+  EXPECT_THAT(open({"--listen-client-urls=https://h:1,http://h:2", ca}), Pair(1, 0));
+  EXPECT_THAT(open({"--listen-client-http-urls=http://h:2", ca}), Pair(1, 0));
+  EXPECT_THAT(open({"--listen-metrics-urls=http://h:2", "--listen-peer-urls=http://h:3"}),
+              Pair(0, 1));
+}
+
+TEST_F(MemberTls, PlainHttpMustCallItByAKnownName) {
+  StartWithFiles({"--host-whitelist=Balancer", "--advertise-client-urls=https://a.example:1"});
+  for (const char* host : {"", "localhost:1", "10.0.0.1", "[::1]:1", "balancer", "A.example.:9"}) {
+    EXPECT_EQ(Ask("POST", host).status, 0) << host;
+  }
+  for (const std::string host : {"strange", "localhost.example", "10.0.0.1.example:1"}) {
+    EXPECT_THAT(Ask("POST", host, "http://" + host).body, HasSubstr("--host-whitelist"));
+    EXPECT_EQ(Ask("GET", host).status, 403);
+    EXPECT_EQ(Ask("POST", host, "", true).status, 0);
+    EXPECT_EQ(Ask("GET", host, "", false, "/metrics").status, 0);
+    EXPECT_EQ(Ask("HEAD", host, "", false, "/readyz/data_corruption").status, 0);
+  }
+  StartWithFiles({"--host-whitelist=*"});
+  EXPECT_EQ(Ask("POST", "strange").status, 0);
+}
+
+TEST_F(MemberTls, APageMustBeItsOwnOrNamed) {
+  StartWithFiles({"--cors=https://ui"});
+  EXPECT_EQ(Ask("POST", "h:1", "https://h:1", true).status, 0);
+  for (const char* origin :
+       {"null", "http://h:1", "https://h:2", "https://ui.example", "http://ui"}) {
+    EXPECT_THAT(Ask("POST", "h:1", origin, true).body, HasSubstr("--cors")) << origin;
+    EXPECT_EQ(Ask("OPTIONS", "h:1", origin, true).status, 403);
+  }
+  const HttpResponse call = Ask("POST", "h:1", "https://ui", true);
+  EXPECT_EQ(call.status, 0);
+  EXPECT_THAT(call.headers, Contains(Pair("Access-Control-Allow-Origin", "https://ui")));
+  const HttpResponse preflight = Ask("OPTIONS", "h:1", "https://ui", true);
+  EXPECT_EQ(preflight.status, 200);
+  EXPECT_THAT(preflight.headers, Contains(Pair("Access-Control-Allow-Headers", "a, b")));
+  StartWithFiles({"--cors=*"});
+  EXPECT_THAT(
+      Ask("POST", "h:1", "https://any", true).headers,
+      testing::ElementsAre(Pair("Access-Control-Allow-Origin", "*"), Pair("Vary", "Origin")));
+}
+
+}  // namespace
+}  // namespace holdfast::server

@@ -1,0 +1,96 @@
+// TLS T1: the flags of TLS, beside an https:// URL and without one.
+#include "server/config/flags.h"
+
+#include "absl/strings/str_cat.h"
+#include "server/config/flag_table.h"
+#include "tests/tls/tls_fixture.h"
+
+namespace holdfast::server {
+namespace {
+
+using testing::ElementsAre;
+using testing::HasSubstr;
+using TlsFlags = TlsFixture;
+
+constexpr char kHttps[] = "--listen-client-urls=https://localhost:1";
+
+TEST_F(TlsFlags, WithoutHttpsNoFormOfThemIsReadAndEachIsWarnedOf) {
+  const auto expect_skipped = [](const std::vector<std::string>& args,
+                                 const std::vector<std::string>& environment = {}) {
+    const absl::StatusOr<CommandLine> line = ParseCommandLine(args, environment);
+    ASSERT_TRUE(line.ok()) << line.status();
+    EXPECT_THAT(line->warnings, ElementsAre(HasSubstr("a flag of etcd that has no effect here")));
+  };
+  const std::string file = dir_ + "/holdfastd.toml";
+  for (const std::string name :
+       {"cert-file", "key-file", "trusted-ca-file", "client-cert-auth", "auto-tls", "cipher-suites",
+        "cors", "host-whitelist", "client-crl-file", "tls-min-version", "peer-cert-file"}) {
+    const std::string flag = "--" + name;
+    expect_skipped({flag});
+    expect_skipped({"-" + name, "--name=a"});
+    for (const char* value : {"", "true", ",, \x01"}) {
+      expect_skipped({flag, value});
+      expect_skipped({absl::StrCat(flag, "=", value)});
+    }
+    expect_skipped({}, {absl::StrCat("HOLDFAST_", VariableOf(name), "=,,")});
+    for (const char* value : {" = ''", " = []", " = ['a', 'b']", " = 7"}) {
+      test::ReplaceContent(file, name + value);
+      expect_skipped({"--config-file", file});
+    }
+  }
+}
+
+TEST_F(TlsFlags, BesideHttpsTheyCountWhereverItStands) {
+  const std::string file = dir_ + "/holdfastd.toml";
+  for (const std::string urls :
+       {"listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"}) {
+    test::ReplaceContent(file,
+                         urls + " = 'HTTPS://h:1'\ncors = ['https://A.b:443/', 'http://c:81']");
+    const absl::StatusOr<CommandLine> line = ParseCommandLine(
+        {"--config-file", file, "--cert-file=c", "--trusted-ca-file", "a", "--client-cert-auth",
+         "true", "--auto-tls", "--client-crl-file=r", "--client-cert-allowed-hostname=X, ::1",
+         "--tls-min-version=tls1.3", "--cipher-suites=A,B", "--self-signed-cert-validity=3",
+         "--peer-auto-tls"},
+        {"HOLDFAST_KEY_FILE=k\r", "HOLDFAST_CACERT=x", "HOLDFAST_CERT=x", "HOLDFAST_KEY=x"});
+    ASSERT_TRUE(line.ok()) << line.status();
+    EXPECT_THAT(line->warnings, ElementsAre(HasSubstr("--peer-auto-tls")));
+    EXPECT_THAT(line->config.client_tls,
+                testing::FieldsAre("c", "k", "a", true, "r", ElementsAre("x", "::1"),
+                                   TlsVersion::kTls13, TlsVersion::kTls13, ElementsAre("A", "B")));
+    EXPECT_TRUE(line->config.auto_tls);
+    EXPECT_EQ(line->config.self_signed_years, 3U);
+    EXPECT_THAT(line->config.cors, ElementsAre("https://a.b", "http://c:81"));
+  }
+}
+
+TEST_F(TlsFlags, BesideHttpsAMistakeIsRefused) {
+  const std::pair<const char*, const char*> cases[] = {
+      {"--trusted-ca-file=", "the value is empty"},
+      {"--trusted-ca-file", "needs a value"},
+      {"--client-cert-auth=maybe", "true or false"},
+      {"--tls-min-version=TLS1.1", "TLS1.2 or TLS1.3"},
+      {"--client-cert-allowed-hostname=,", "is no host"},
+      {"--client-cert-allowed-hostname=.example", "is no host"},
+      {"--host-whitelist=a:80", "without scheme and port"},
+      {"--cors=example.org", "is no origin"},
+      {"--client-transport=grpc", "speaks no TLS"},
+      {"--client-transport=quic", "wire or grpc"},
+      {"--listen-client-urls=https://h:1,http://h:1", "a port each"},
+      {"--listen-client-urls=https://0.0.0.0:1", "--advertise-client-urls=https://10.0.0.1:1"},
+      {"--listen-client-http-urls=http://localhost:1", "a port of its own"},
+      {"--listen-peer-urls=https://h:2", "TLS between members"},
+      {"--initial-advertise-peer-urls=https://h:2", "TLS between members"},
+      {"--initial-cluster=default=https://h:2", "TLS between members"}};
+  for (const auto& [flag, cause] : cases) {
+    EXPECT_THAT(ParseCommandLine({kHttps, flag}, {}).status().ToString(), HasSubstr(cause)) << flag;
+  }
+}
+
+TEST_F(TlsFlags, AnAdvertisedSchemeThatNobodyListensOnIsWarnedOf) {
+  const auto line = ParseCommandLine({kHttps, "--advertise-client-urls=http://h:1"}, {});
+  ASSERT_TRUE(line.ok()) << line.status();
+  EXPECT_THAT(line->warnings, ElementsAre(HasSubstr("tells clients http://h:1")));
+}
+
+}  // namespace
+}  // namespace holdfast::server

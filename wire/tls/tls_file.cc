@@ -1,0 +1,202 @@
+#include "wire/tls/tls_file.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <openssl/pkcs12.h>
+#include <openssl/sha.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstring>
+#include <optional>
+
+#include "absl/strings/escaping.h"
+#include "base/check.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+
+namespace holdfast::server {
+namespace {
+
+constexpr std::string_view kBegin = "-----BEGIN ";
+constexpr std::string_view kEnd = "-----END ";
+constexpr std::string_view kDashes = "-----";
+constexpr std::string_view kEncrypted =
+    "holds an encrypted key, and nobody is there to type its password: write it out with `openssl "
+    "pkey -in FILE -out NEW-FILE`";
+
+struct PemBlock {
+  std::string_view label;
+  std::string_view base64;
+};
+
+// nullopt: a block lacks its first or its last line. OpenSSL's own reader passes silently over a
+// block whose first line has anything before it, as `cat` of files with byte order marks makes it.
+std::optional<std::vector<PemBlock>> BlocksOf(std::string_view text) {
+  std::vector<PemBlock> blocks;
+  while (true) {
+    const size_t begin = text.find(kBegin);
+    const size_t end = text.find(kEnd);
+    if (begin == end) return blocks;
+    if (end == std::string_view::npos || end < begin) return std::nullopt;
+    const std::string_view block = text.substr(0, end).substr(begin + kBegin.size());
+    const size_t label = block.find(kDashes);
+    if (label == std::string_view::npos || block.find(kBegin) != std::string_view::npos) {
+      return std::nullopt;
+    }
+    blocks.push_back({block.substr(0, label), block.substr(label + kDashes.size())});
+    text.remove_prefix(end + kEnd.size());
+  }
+}
+
+const unsigned char* BytesOf(std::string_view text) {
+  return reinterpret_cast<const unsigned char*>(text.data());
+}
+
+// False unless all of `der` is such objects, one behind the other.
+template <class T, class Decode>
+bool AppendDecoded(std::string_view der, Decode decode, std::vector<openssl::Owned<T>>* objects) {
+  const unsigned char* at = BytesOf(der);
+  const unsigned char* const end = at + der.size();
+  do {
+    objects->emplace_back(decode(nullptr, &at, end - at));
+    ERR_clear_error();
+    if (objects->back() == nullptr) return false;
+  } while (at < end);
+  return true;
+}
+
+template <class Decode, class Release>
+bool Decodes(std::string_view der, Decode decode, Release release) {
+  const unsigned char* at = BytesOf(der);
+  auto* object = decode(nullptr, &at, std::ssize(der));
+  const bool decoded = object != nullptr;
+  release(object);
+  ERR_clear_error();
+  return decoded;
+}
+
+// Of a file without PEM that is not `what` in DER either.
+std::string WhatItIsInstead(std::string_view bytes, std::string_view what) {
+  if (base::Trim(bytes).empty()) return fmt::format("is empty: it must hold a {}", what);
+  if (bytes.find(std::string_view("-\0-\0-\0-", 7)) != std::string_view::npos) {
+    return "is UTF-16: save it as UTF-8 or ASCII";
+  }
+  if (Decodes(bytes, d2i_PKCS12, PKCS12_free)) {
+    return "is a PKCS #12 archive: unpack it with `openssl pkcs12 -in FILE -noenc -out NEW-FILE`";
+  }
+  if (Decodes(bytes, d2i_X509_SIG, X509_SIG_free)) return std::string(kEncrypted);
+  // "-----BEGIN", as a secret of Kubernetes shows it.
+  if (bytes.starts_with("LS0tLS1CRUdJT")) return "is PEM in base64: decode it with `base64 -d`";
+  return fmt::format("holds no {} in PEM or DER: is it the right file, and all of it?", what);
+}
+
+// The key itself, pasted where the name of its file belongs, must not get into the log.
+std::string ShownPath(const std::string& path) {
+  return path.find(kBegin) == std::string::npos ? base::Legible(path)
+                                                : "(PEM, where the name of a file belongs)";
+}
+
+}  // namespace
+
+TlsFile::TlsFile(std::string_view flag, const std::string& path)
+    : name_(fmt::format("--{}={}", flag, ShownPath(path))) {
+  // Opening a pipe would wait for its writer.
+  const int fd = open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+  if (fd < 0) {
+    const int error = errno;
+    read_ =
+        Refusal(fmt::format("cannot be read: {}{}", std::strerror(error),
+                            error == EACCES ? ": let the user that runs holdfastd read it" : ""));
+    return;
+  }
+  read_ = ReadFrom(fd);
+  close(fd);
+}
+
+TlsFile::~TlsFile() { OPENSSL_cleanse(bytes_.data(), bytes_.size()); }
+
+absl::Status TlsFile::ReadFrom(int fd) {
+  struct stat about {};
+  if (fstat(fd, &about) != 0 || !S_ISREG(about.st_mode)) {
+    return Refusal("is a directory, a pipe or a device: name a file");
+  }
+  if (static_cast<size_t>(about.st_size) > kBytesMax) {
+    return Refusal(fmt::format("is larger than {} bytes: is it the right file?", kBytesMax));
+  }
+  others_may_read_ = (about.st_mode & S_IROTH) != 0;
+  bytes_.resize(about.st_size);
+  for (size_t have = 0; have < bytes_.size();) {
+    const ssize_t count = read(fd, bytes_.data() + have, bytes_.size() - have);
+    if (count == 0) return Refusal("was cut while it was read: replace it by a rename");
+    if (count < 0 && errno != EINTR) {
+      return Refusal(fmt::format("cannot be read: {}", std::strerror(errno)));
+    }
+    if (count > 0) have += count;
+  }
+  return absl::OkStatus();
+}
+
+absl::Status TlsFile::Refusal(std::string_view why) const {
+  return absl::InvalidArgumentError(fmt::format("{} {}", name_, why));
+}
+
+template <class T, class Decode>
+absl::StatusOr<std::vector<openssl::Owned<T>>> TlsFile::Objects(std::string_view label_end,
+                                                                std::string_view what,
+                                                                Decode decode) const {
+  if (!read_.ok()) return read_;
+  const std::optional<std::vector<PemBlock>> blocks = BlocksOf(bytes_);
+  if (!blocks.has_value()) return Refusal("lacks a BEGIN or an END line: copy all of it");
+  std::vector<openssl::Owned<T>> objects;
+  if (blocks->empty()) {
+    if (AppendDecoded(bytes_, decode, &objects)) return objects;
+    return Refusal(WhatItIsInstead(bytes_, what));
+  }
+  if (bytes_.find('\0') < bytes_.find_last_not_of('\0')) {
+    return Refusal("is PEM mixed with DER or UTF-16: write all of it as PEM");
+  }
+  for (const PemBlock& block : *blocks) {
+    if (!block.label.ends_with(label_end)) continue;
+    if (block.label.starts_with("ENCRYPTED") ||
+        block.base64.find(",ENCRYPTED") != std::string_view::npos) {
+      return Refusal(kEncrypted);
+    }
+    std::string der;
+    const bool whole = absl::Base64Unescape(base::ToAbsl(block.base64), &der) &&
+                       AppendDecoded(der, decode, &objects);
+    OPENSSL_cleanse(der.data(), der.size());
+    if (!whole) {
+      return Refusal(fmt::format("has a block '{}' that is damaged, or is no {} for TLS",
+                                 base::Printable(block.label), what));
+    }
+  }
+  if (!objects.empty()) return objects;
+  return Refusal(fmt::format("holds no {} but a '{}': are two files swapped?", what,
+                             base::Printable(blocks->back().label)));
+}
+
+absl::StatusOr<std::vector<openssl::Owned<X509>>> TlsFile::Certificates() const {
+  return Objects<X509>("CERTIFICATE", "certificate", d2i_X509);
+}
+
+absl::StatusOr<std::vector<openssl::Owned<X509_CRL>>> TlsFile::RevocationLists() const {
+  return Objects<X509_CRL>("CRL", "revocation list", d2i_X509_CRL);
+}
+
+absl::StatusOr<openssl::Owned<EVP_PKEY>> TlsFile::Key() const {
+  auto keys = Objects<EVP_PKEY>("PRIVATE KEY", "private key", d2i_AutoPrivateKey);
+  if (!keys.ok()) return keys.status();
+  return std::move(keys->front());
+}
+
+std::string TlsFile::Digest() const {
+  if (!read_.ok()) return read_.ToString();
+  std::string digest(SHA256_DIGEST_LENGTH, '\0');
+  CHECK(SHA256(BytesOf(bytes_), bytes_.size(), reinterpret_cast<unsigned char*>(digest.data())) !=
+        nullptr);
+  return digest;
+}
+
+}  // namespace holdfast::server
