@@ -157,3 +157,20 @@ groups:
         annotations:
           summary: "clients of {{ $labels.job }} refuse to serve new data"
           runbook: docs/operations.md#holdfastmirrorsrefuse
+
+      # Two weeks outlast a holiday. Lower it where certificates are meant to live shorter.
+      - alert: HoldfastCertificateEnds
+        expr: holdfast_tls_expiry_seconds{job=~".*holdfast.*"} < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "a certificate in {{ $labels.file }} on {{ $labels.instance }} of {{ $labels.job }} has {{ $value | humanizeDuration }} left"
+          runbook: docs/operations.md#holdfastcertificateends
+
+      # In a rotation, certificate and key may not match for a moment.
+      - alert: HoldfastTlsFileUnusable
+        expr: holdfast_tls_reload_failing{job=~".*holdfast.*"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot use a file of TLS, and would not start again"
+          runbook: docs/operations.md#holdfasttlsfileunusable

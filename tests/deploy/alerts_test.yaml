@@ -34,7 +34,11 @@ tests:
       - {series: 'holdfast_clients{job="holdfast", instance="a", link="live"}', values: '120x60'}
       - {series: 'holdfast_clients{job="holdfast", instance="a", link="stale"}', values: '0x30 12 12 0x28'}
       - {series: 'holdfast_client_refusals_total{job="holdfast", instance="a"}', values: '4x60'}
+      - {series: 'holdfast_tls_expiry_seconds{job="holdfast", instance="a", file="a.crt"}', values: '1296000-60x60'}
+      - {series: 'holdfast_tls_reload_failing{job="holdfast", instance="a"}', values: '0x31 1 1 0x26'}
     alert_rule_test: &silent
+      - {alertname: HoldfastCertificateEnds, eval_time: 33m}
+      - {alertname: HoldfastTlsFileUnusable, eval_time: 33m}
       - {alertname: HoldfastNoLeader, eval_time: 33m}
       - {alertname: HoldfastMemberDown, eval_time: 33m}
       - {alertname: HoldfastMemberCutOff, eval_time: 33m}
@@ -273,3 +277,25 @@ tests:
             exp_annotations:
               summary: "clients of holdfast refuse to serve new data"
               runbook: docs/operations.md#holdfastmirrorsrefuse
+
+  - interval: 1m
+    name: a certificate that ends, and a new one that cannot be used
+    input_series:
+      - {series: 'holdfast_tls_expiry_seconds{job="holdfast", instance="a", file="a.crt"}', values: '1209600-60x20'}
+      - {series: 'holdfast_tls_expiry_seconds{job="holdfast", instance="a", file="ca.crt"}', values: '3e8x20'}
+      - {series: 'holdfast_tls_reload_failing{job="holdfast", instance="a"}', values: '0 1x19'}
+    alert_rule_test:
+      - alertname: HoldfastCertificateEnds
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a, file: a.crt}
+            exp_annotations:
+              summary: "a certificate in a.crt on a of holdfast has 13d 23h 52m 0s left"
+              runbook: docs/operations.md#holdfastcertificateends
+      - alertname: HoldfastTlsFileUnusable
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: "a of holdfast cannot use a file of TLS, and would not start again"
+              runbook: docs/operations.md#holdfasttlsfileunusable

@@ -42,7 +42,7 @@ def address(number: int) -> str:
 class Member:
     """A pod of the StatefulSet, as a process."""
 
-    def __init__(self, number: int, folder: str) -> None:
+    def __init__(self, number: int, folder: str, *more: str) -> None:
         self.address = address(number)
         self._log = os.path.join(folder, f"{NAMES[number]}.log")
         hosts = {f"{name}.{SET['serviceName']}": address(other) for other, name in enumerate(NAMES)}
@@ -59,7 +59,7 @@ class Member:
         if strays:
             raise AssertionError(f"{strays[0]} is no pod of the StatefulSet")
         with open(self._log, "w", encoding="utf-8") as log:
-            self._process = subprocess.Popen([PROGRAM, *arguments], stdout=log, stderr=log)
+            self._process = subprocess.Popen([PROGRAM, *arguments, *more], stdout=log, stderr=log)
 
     def get(self, path: str, body: str | None = None) -> tuple[int, str]:
         connection = http.client.HTTPConnection(self.address, PORTS["client"], timeout=PATIENCE)
@@ -96,12 +96,12 @@ class Member:
 
 
 class Deployed(unittest.TestCase):
-    def start(self) -> list[Member]:
+    def start(self, *more: str) -> list[Member]:
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         members = []
         for number in range(len(NAMES)):
-            members.append(Member(number, folder.name))
+            members.append(Member(number, folder.name, *more))
             self.addCleanup(members[-1].close)
         return members
 
@@ -120,7 +120,7 @@ class Deployed(unittest.TestCase):
 
     def test_each_metric_that_is_asked_for_exists(self) -> None:
         """With the labels by which it is chosen."""
-        members = self.start()
+        members = self.start("--auto-tls", "--listen-metrics-urls=https://127.0.0.1:0")
         for member in members:
             member.wait_for("/readyz")
         pages = ""

@@ -4,3 +4,7 @@ target_link_libraries(holdfast_test_certificates PUBLIC holdfast_base PRIVATE Op
 
 holdfast_test(tls_test server SOURCES client_tls_test.cc flags_test.cc handshake_test.cc
   LIBS holdfast_server_tls holdfast_test_certificates)
+
+add_test(NAME tls_process_test COMMAND python3 -B
+  ${CMAKE_CURRENT_SOURCE_DIR}/process_test.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
+set_tests_properties(tls_process_test PROPERTIES LABELS process TIMEOUT 300)

@@ -44,7 +44,8 @@ std::string Shown(const X509_NAME* name) {
   return text;
 }
 
-// Not OpenSSL's own check, which refuses everybody whose CA has no list or one that is overdue.
+// TLS T4. Not OpenSSL's own check, which refuses everybody whose CA has no list or one that is
+// overdue.
 bool AnyListed(const STACK_OF(X509) * chain, const RevocationLists& lists) {
   for (int i = 0; i < sk_X509_num(chain); ++i) {
     for (const auto& list : lists) {

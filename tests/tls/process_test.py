@@ -1,0 +1,237 @@
+#!/usr/bin/env python3
+"""A real holdfastd with TLS, and clients that are not ours. The commands of the manual make the certificates.
+
+process_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl)
+"""
+
+import http.client
+import os
+import queue
+import re
+import ssl
+import subprocess
+import sys
+import tempfile
+import threading
+import unittest
+from pathlib import Path
+
+BUILD, SOURCE = Path(sys.argv[1]).resolve(), Path(sys.argv[2])
+PATIENCE = 60  # seconds
+ENVIRONMENT = {"PATH": f"{BUILD}/bin:{os.environ['PATH']}", "ETCDCTL_API": "3"}
+HTTPS, HTTP = "https://127.0.0.1:0", "http://127.0.0.1:0"
+VERSIONS = ("1.1", "2")
+PUT = """/v3/kv/put -d '{"key": "aw==", "value": "dg=="}'"""  # k, v
+
+
+def commands(page: str, heading: str) -> list[str]:
+    """The lines of the first example under a heading, for this machine."""
+    section = (SOURCE / "docs" / page).read_text(encoding="utf-8").split(f"# {heading}\n")[1]
+    example = section.split("```sh\n")[1].split("```")[0]
+    return example.replace("10.0.0.1", "127.0.0.1").replace(":2379", ":0").splitlines(keepends=True)
+
+
+SET_UP = commands("operations.md", "The first safe set-up")
+FUNCTIONS, ISSUE, SERVE, CALL = ("".join(SET_UP[a:b]) for a, b in ((0, 2), (2, 5), (5, 7), (7, 10)))
+SERVE = SERVE.removesuffix("&\n")
+REVOKE = commands("tls.md", "Revoke")
+
+
+def shown(name: str) -> str:
+    return "--cacert ca.crt" + (f" --cert {name}.crt --key {name}.key" if name else "")
+
+
+class Member:
+    def __init__(self, command: str, folder: Path) -> None:
+        self.log = ""
+        self._lines: queue.Queue[str] = queue.Queue()
+        self._process = subprocess.Popen(f"exec {command} --listen-peer-urls {HTTP}", shell=True, cwd=folder,
+                                         env=ENVIRONMENT, stderr=subprocess.PIPE, text=True)
+        threading.Thread(target=self._read, daemon=True).start()
+
+    def _read(self) -> None:
+        with self._process.stderr as lines:
+            for line in lines:
+                self._lines.put(line)
+        self._lines.put("")
+
+    def says(self, words: str) -> list[str]:
+        """Waits for a line of the log with these words: what follows them."""
+        while not (found := re.search(re.escape(words) + "(.*)", self.log)):
+            try:
+                line = self._lines.get(timeout=PATIENCE)
+            except queue.Empty:
+                line = ""
+            if not line:
+                raise AssertionError(f"no '{words}' in:\n{self.log}")
+            self.log += line
+        return found[1].split()
+
+    def urls(self) -> list[str]:
+        self.says("published")
+        return self.says("ready to serve client requests on")
+
+    def end(self, stop: bool = True) -> int:
+        if stop:
+            self._process.terminate()
+        try:
+            return self._process.wait(PATIENCE)
+        finally:
+            self._process.kill()
+
+
+class Tls(unittest.TestCase):
+    def setUp(self) -> None:
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.shell(ISSUE)
+
+    def shell(self, script: str, succeeds: bool = True) -> str:
+        done = subprocess.run(["sh", "-ec", FUNCTIONS + script], cwd=self.folder, env=ENVIRONMENT, text=True,
+                              timeout=PATIENCE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+        self.assertEqual(done.returncode == 0, succeeds, f"{script}\n{done.stdout}")
+        return done.stdout
+
+    def start(self, command: str, exit_code: int = 0) -> Member:
+        member = Member(command, self.folder)
+        self.addCleanup(lambda: self.assertEqual(member.end(stop=exit_code == 0), exit_code, member.log))
+        return member
+
+    def curl(self, words: str, name: str = "alice", succeeds: bool = True) -> str:
+        return self.shell(f"curl -sSi {shown(name)} {words}", succeeds).lower()
+
+    def etcdctl(self, url: str, words: str, name: str = "alice", succeeds: bool = True) -> str:
+        # One that is refused tries again until its time is over.
+        return self.shell(f"etcdctl --endpoints {url} {shown(name)} --command-timeout {PATIENCE if succeeds else 1}s "
+                          + words, succeeds)
+
+    def connect(self, url: str, name: str) -> http.client.HTTPSConnection:
+        context = ssl.create_default_context(cafile=self.folder / "ca.crt")
+        if name:
+            context.load_cert_chain(self.folder / f"{name}.crt", self.folder / f"{name}.key")
+        connection = http.client.HTTPSConnection(url.removeprefix("https://"), context=context, timeout=PATIENCE)
+        self.addCleanup(connection.close)
+        connection.connect()
+        return connection
+
+    def watch(self, url: str, name: str) -> http.client.HTTPResponse:
+        connection = self.connect(url, name)
+        connection.request("POST", "/v3/watch", '{"create_request": {"key": "aw=="}}')
+        events = connection.getresponse()
+        self.assertIn(b'"created":true', events.readline())
+        return events
+
+    def test_the_ten_lines_serve_every_protocol(self) -> None:
+        self.assertEqual(len(SET_UP), 10)
+        member = self.start(SERVE)
+        [url] = member.urls()
+        self.assertNotRegex(member.log, "TLS:|whoever reaches|no effect")
+        self.assertIn('"health":"true"', self.shell(CALL.replace(HTTPS, url)))
+        self.assertEqual(self.etcdctl(url, "get greeting"), "greeting\nhello\n")
+        for version in VERSIONS:
+            for tls in ("1.2", "1.3"):
+                self.assertIn(f"http/{version} 200", self.curl(f"--http{version} --tls-max {tls} {url}{PUT}"))
+        value = os.urandom(500_000).hex()  # many records each way
+        (self.folder / "value").write_text(value)
+        self.etcdctl(url, "put large < value")
+        self.assertTrue(self.etcdctl(url, "get large") == f"large\n{value}\n")
+
+    def test_the_others_are_told_why_not_and_write_nothing(self) -> None:
+        self.shell("".join(REVOKE) + """
+            issue bob; new foreign; issue ended
+            openssl x509 -in ended.crt -CA ca.crt -CAkey ca.key -days -1 -out old.crt; mv old.crt ended.crt""")
+        member = self.start(f"{SERVE} --client-crl-file revoked.crl")
+        [url] = member.urls()
+        for name, alert in (("", "certificate required"), ("ended", "certificate expired"),
+                            ("alice", "certificate revoked"), ("foreign", "unknown ca")):
+            with self.subTest(alert):
+                with self.assertRaisesRegex(ssl.SSLError, alert):
+                    self.connect(url, name).sock.recv(1)
+                for version in VERSIONS:
+                    self.assertIn(alert, self.curl(f"--http{version} {url}{PUT}", name, succeeds=False))
+                self.etcdctl(url, "put k v", name, succeeds=False)
+        self.assertRegex(self.curl(url.replace("https", "http") + PUT), "(?s) 400 .*https")
+        self.assertEqual(self.etcdctl(url, "get k", "bob"), "")
+        member.says("refused the client certificate /CN=ended, issued by /CN=ca: certificate has expired")
+
+    def test_new_files_count_without_a_restart(self) -> None:
+        self.shell("".join(line for line in REVOKE if " -revoke " not in line) + "issue bob")
+        member = self.start(f"{SERVE} --client-crl-file revoked.crl")
+        [url] = member.urls()
+        alice, bob = self.watch(url, "alice"), self.watch(url, "bob")
+        self.shell("".join(REVOKE) + "issue a -addext subjectAltName=IP:127.0.0.1,DNS:renewed")
+        member.says("a.crt has changed")
+        with self.assertRaises((http.client.IncompleteRead, ConnectionError, ssl.SSLError)):
+            alice.read()
+        self.assertIn(("DNS", "renewed"), self.connect(url, "bob").sock.getpeercert()["subjectAltName"])
+        self.etcdctl(url, "put k v", "bob")
+        self.assertIn(b'"events"', bob.readline())
+
+    def test_a_member_moves_to_https_and_its_peers_do_not(self) -> None:
+        before = self.start(f"{SERVE} --listen-client-urls {HTTP} --key-file nowhere")
+        self.assertIn(" 200", self.curl(f"-H 'Origin: http://page' -H 'Host: any' {before.urls()[0]}{PUT}"))
+        before.end()
+        plain, url = self.start(f"{SERVE} --listen-client-urls {HTTP},{HTTPS}").urls()
+        self.assertEqual(self.etcdctl(url, "get k"), "k\nv\n")
+        listed = self.shell(f"etcdctl --endpoints {plain} member list")
+        self.assertIn(f"{plain},{url}", listed)
+        self.curl(plain.replace("http", "https"), succeeds=False)
+        for change in ("add b --learner", f"update {listed.split(',')[0]}"):
+            self.assertIn("TLS between members",
+                          self.etcdctl(url, f"member {change} --peer-urls {url} --command-timeout {PATIENCE}s",
+                                       succeeds=False))
+
+    def test_auto_tls_founds_and_restores(self) -> None:
+        def serve(name: str) -> str:
+            [url] = self.start(f"holdfastd --data-dir {name} --listen-client-urls {HTTPS} --auto-tls").urls()
+            self.assertIn("self-signed", self.curl(url, "", succeeds=False))
+            self.shell(f"cp {name}/fixtures/client/cert.pem ca.crt")
+            return url
+
+        url = serve("first")
+        self.assertIn(" 200", self.curl(url + PUT, ""))
+        self.shell(f"holdfastctl --endpoints {url} --cacert ca.crt snapshot save backup\n"
+                   f"holdfastctl snapshot restore backup --data-dir second")
+        self.assertEqual(self.etcdctl(serve("second"), "get k", ""), "k\nv\n")
+
+    def test_ports_for_metrics_and_for_http(self) -> None:
+        member = self.start(f"{SERVE} --listen-metrics-urls {HTTP},{HTTPS} --listen-client-http-urls {HTTPS}")
+        [grpc], [web] = member.urls(), member.says("serving HTTP on")
+        plain, metrics = member.says("serving metrics on")
+        self.assertIn('holdfast_tls_expiry_seconds{file="a.crt"} 3', self.curl(f"-H 'Host: any' {plain}/metrics", ""))
+        for version in VERSIONS:
+            self.assertIn(" 200", self.curl(f"--http{version} {web}{PUT}"))
+            self.assertIn("holdfast_exposed", self.curl(f"--http{version} {metrics}/metrics"))
+            for url in (grpc, plain, metrics):
+                self.curl(f"--fail --http{version} {url}{PUT}", succeeds=False)
+        for url in (web, metrics):
+            self.assertIn("certificate required", self.curl(f"{url}/health", "", succeeds=False))
+        self.assertEqual(self.etcdctl(grpc, "get k"), "k\nv\n")
+        self.etcdctl(metrics, "get k", succeeds=False)
+        self.shell(f"etcdctl --endpoints {plain} --command-timeout 1s get k", succeeds=False)
+
+    def test_browsers(self) -> None:
+        plain, url = self.start(f"{SERVE} --listen-client-urls {HTTP},{HTTPS} --cors https://ui").urls()
+        for protocol in ("--http1.1", "--http2-prior-knowledge"):
+            self.assertRegex(self.curl(f"{protocol} -H 'Host: page' {plain}{PUT}"), "(?s) 403.*--host-whitelist")
+        for version in VERSIONS:
+            self.assertRegex(self.curl(f"--http{version} -H 'Origin: https://page' {url}{PUT}"), "(?s) 403.*--cors")
+        self.assertEqual(self.etcdctl(url, "get k"), "")
+        for version in VERSIONS:
+            self.assertIn(" 200", self.curl(f"--http{version} -H 'Origin: https://any' -H 'Host: any' {url}{PUT}"))
+            page = f"--fail --http{version} -H 'Origin: https://ui' {url}"
+            preflight = self.curl(f"-X OPTIONS {page}/v3/kv/put")
+            self.assertIn("access-control-allow-methods", preflight)
+            stream = self.curl(f"{page}/v3/lease/keepalive -d '{{\"ID\": 1}}'")
+            for answer in (preflight, stream, self.curl(page + PUT)):
+                self.assertEqual(answer.count("access-control-allow-origin: https://ui"), 1, answer)
+
+    def test_a_mistake_shows_before_the_disk_is_touched(self) -> None:
+        for command, cause in ((f"{SERVE} --key-file alice.key", "is not the key of --cert-file=a.crt"),
+                               (f"{SERVE} --client-crl-file nowhere", "nowhere cannot be read"),
+                               (SERVE.replace("--trusted-ca-file ca.crt", ""), "needs --trusted-ca-file")):
+            self.start(command, exit_code=1).says(cause)
+            self.assertFalse((self.folder / "a.holdfast").exists())
+
+
+if __name__ == "__main__":
+    unittest.main(argv=sys.argv[:1] + sys.argv[3:])
