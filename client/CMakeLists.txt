@@ -8,10 +8,10 @@ add_library(holdfast_client STATIC
   c_api.cc client.cc config_json.cc endpoint.cc error.cc freshness.cc observer.cc options.cc
   policy.cc process.cc tls_files.cc
   call/call.cc call/call_errors.cc call/call_stats.cc call/connections.cc call/credentials.cc
-  call/dispatcher.cc call/endpoint_set.cc call/event_loop.cc call/exchange_link.cc call/exchange_wire.cc
-  call/fresh_gate.cc call/grpc_use.cc call/hedge.cc call/hedge_queue.cc call/outcome.cc
-  call/retry_budget.cc call/router.cc call/rpc.cc call/send_queue.cc call/session.cc
-  call/steady_timers.cc call/try_table.cc call/wire.cc
+  call/dispatcher.cc call/endpoint_set.cc call/event_loop.cc call/exchange_link.cc
+  call/exchange_wire.cc call/fresh_gate.cc call/grpc_use.cc call/handshake_errors.cc call/hedge.cc
+  call/hedge_queue.cc call/outcome.cc call/retry_budget.cc call/router.cc call/rpc.cc
+  call/send_queue.cc call/session.cc call/steady_timers.cc call/try_table.cc call/wire.cc
   disk/cache_directory.cc disk/descriptor.cc disk/disk_file.cc disk/disk_keeper.cc
   disk/generation_file.cc disk/last_good.cc disk/last_good_snapshot.cc disk/override_file.cc
   disk/scheduler.cc disk/slot_file.cc disk/stored_claim.cc disk/surroundings.cc

@@ -21,6 +21,7 @@
 #include "client/disk/machine_clock.h"
 #include "client/mirror/mirror_set.h"
 #include "client/process.h"
+#include "client/tls_files.h"
 #include "etcd/rpc.pb.h"
 
 namespace holdfast {
@@ -510,6 +511,11 @@ absl::StatusOr<std::unique_ptr<Client>> Client::Open(Options options) {
   if (const absl::Status status = options.Validate(); !status.ok()) return status;
   if (const absl::Status status = internal::GrpcUse::Check(); !status.ok()) return status;
   std::unique_ptr<Client> client(new Client(std::make_unique<Impl>(options)));
+  // With prefixes there may be something to serve until the files are mended.
+  const internal::TlsFiles* const tls = client->impl_->dispatcher().tls();
+  if (tls != nullptr && options.prefixes.empty() && tls->last().material == nullptr) {
+    return tls->last().problem;
+  }
   if (const absl::Status status = client->impl_->OpenMirrors(options); !status.ok()) return status;
   return client;
 }

@@ -235,6 +235,18 @@ absl::Status ParseHedge(const json& object, HedgePolicy* hedge) {
   return fields.Status();
 }
 
+absl::Status ParseTls(const json& object, TlsOptions* tls) {
+  Fields fields(object, "tls.");
+  for (const auto& [name, path] :
+       {std::pair("ca_file", &tls->ca_file), std::pair("cert_file", &tls->cert_file),
+        std::pair("key_file", &tls->key_file)}) {
+    // A variable that was not set must not come to mean plain text.
+    if (fields.Text(name, path) && path->empty()) fields.Fail(name, "is empty: name a file");
+  }
+  fields.Bool("insecure_skip_verify", &tls->insecure_skip_verify);
+  return fields.Status();
+}
+
 }  // namespace
 
 absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view text) {
@@ -261,6 +273,9 @@ absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view text) {
   }
   if (const json* retry = fields.Find("retry"); retry != nullptr) {
     if (absl::Status status = ParseRetry(*retry, &options.retry); !status.ok()) return status;
+  }
+  if (const json* tls = fields.Find("tls"); tls != nullptr) {
+    if (absl::Status status = ParseTls(*tls, &options.tls); !status.ok()) return status;
   }
   if (const json* hedge = fields.Find("hedge"); hedge != nullptr) {
     if (absl::Status status = ParseHedge(*hedge, &options.hedge); !status.ok()) return status;

@@ -15,6 +15,8 @@
 #include <openssl/x509v3.h>
 
 #include "absl/strings/str_replace.h"
+#include "absl/strings/str_split.h"
+#include "absl/time/clock.h"
 #include "base/check.h"
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -85,11 +87,18 @@ bool IsDer(const std::string& bytes) {
   return length > 0x80 || length == bytes.size() - 2;
 }
 
-// OpenSSL passes over a block that does not begin its line, as in files joined by `cat`.
+// OpenSSL passes over a block that does not begin its line: indented, or joined by `cat`.
 absl::StatusOr<std::string> PemText(const std::string& bytes) {
   const absl::StatusOr<std::string> text = base::DecodeText(bytes);
   if (!text.ok()) return text.status();
-  return absl::StrReplaceAll(*text, {{"-----BEGIN ", "\n-----BEGIN "}, {"\xEF\xBB\xBF", ""}});
+  const std::string apart =
+      absl::StrReplaceAll(*text, {{"-----BEGIN ", "\n-----BEGIN "}, {"\xEF\xBB\xBF", ""}});
+  std::string pem;
+  for (const absl::string_view line :
+       absl::StrSplit(apart, absl::ByAnyChar("\r\n"), absl::SkipWhitespace())) {
+    pem.append(base::Trim(base::ToStd(line))).push_back('\n');
+  }
+  return pem;
 }
 
 absl::Status OtherDer(std::string_view wanted) {
@@ -209,6 +218,8 @@ TlsOptions WithAbsolutePaths(TlsOptions options) {
 }
 
 }  // namespace
+
+absl::Duration TlsIdentity::Left() const { return ends - absl::Now(); }
 
 TlsFiles::TlsFiles(TlsOptions options) : options_(WithAbsolutePaths(std::move(options))) {}
 

@@ -32,6 +32,9 @@ struct TlsIdentity {
   absl::Time ends;
   bool for_clients = true;  // by its extended key usage
 
+  // By the wall clock; negative once it has ended.
+  absl::Duration Left() const;
+  bool HasBegun() const { return Left() <= ends - begins; }
   bool operator==(const TlsIdentity&) const = default;
 };
 

@@ -226,8 +226,7 @@ void Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
   if (channel == nullptr) {
     dispatcher_->loop().After(absl::ZeroDuration(), [self = shared_from_this(), hedge] {
       RpcReply reply;
-      reply.status = {grpc::StatusCode::UNAVAILABLE,
-                      "it could not be reached for long, and is not tried again yet"};
+      reply.status = {grpc::StatusCode::UNAVAILABLE, kResting};
       reply.sent = false;
       self->OnTryDone(hedge, reply);
     });
@@ -277,7 +276,9 @@ Call::MaybeVerdict Call::HandleReply(const Try& of, RpcReply& reply) {
   const Asked asked{spec_.write, rung().bounded(), !rung().linearizable, reply.sent,
                     reply.retry_after.has_value()};
   const Outcome outcome = Classify(reply.status, asked);
-  const std::string said = WhatItSaid(reply, of.timeout);
+  const std::string said = reached || no_room
+                               ? WhatItSaid(reply, of.timeout)
+                               : WhyNotReached(*dispatcher_, endpoint, reply, of.timeout);
   if (spec_.fate != nullptr) {
     MaybeVerdict verdict = HandleStamped(endpoint, reply, outcome, said);
     if (verdict.has_value()) return verdict;

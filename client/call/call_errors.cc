@@ -7,6 +7,7 @@
 #include "base/strings.h"
 #include "client/call/call.h"
 #include "client/call/dispatcher.h"
+#include "client/call/handshake_errors.h"
 #include "client/claim.h"
 
 namespace holdfast::internal {
@@ -67,6 +68,18 @@ std::string WhatItSaid(const RpcReply& reply, absl::Duration timeout) {
   if (at != text.npos)
     return "cannot connect: " + base::Printable(text.substr(at + kConnect.size()));
   return base::Printable(text, kSaidMax);
+}
+
+std::string WhyNotReached(Dispatcher& dispatcher, size_t endpoint, const RpcReply& reply,
+                          absl::Duration timeout) {
+  const std::string& said = reply.status.error_message();
+  if (said == kResting) {
+    const std::string before = dispatcher.connections().Cause(endpoint);
+    return before.empty() ? said : fmt::format("{} ({})", said, before);
+  }
+  const std::optional<std::string> cause = ExplainHandshake(dispatcher.endpoints()[endpoint], said);
+  dispatcher.connections().SetCause(endpoint, cause.value_or(""));
+  return cause.has_value() ? *cause : WhatItSaid(reply, timeout);
 }
 
 // ---------------------------------------------------------------- what is learned
@@ -152,12 +165,16 @@ absl::Status CallErrors::GaveUp(RungEnd why, int attempts, bool skipped) const {
                               : dispatcher_.policy().base * (1 << std::min(attempts, 6)));
     return status;
   }
+  const bool all_tls = !log_.empty() && std::ranges::all_of(log_, [](const auto& one) {
+    return one.times == 0 || IsFailedHandshake(one.said);
+  });
   return StatusOf(
       absl::StatusCode::kUnavailable,
       fmt::format("{}: {}{}. {} {}{}", What(),
                   reach_ == Reach::kAnswered ? "no quorum" : "no endpoint can be reached",
                   why == RungEnd::kNoTime ? " within " + deadline : "", tried, effect,
-                  spec_.write         ? "Try again once a majority of the servers is up."
+                  all_tls             ? "Check the set-up of TLS on both sides."
+                  : spec_.write       ? "Try again once a majority of the servers is up."
                   : rung.linearizable ? "Check the servers; OrStale() would serve what a member "
                                         "still has."
                                       : "Check the servers."));

@@ -42,6 +42,11 @@ enum class RungEnd {
 
 // What a try came to that was not good enough, for people.
 std::string WhatItSaid(const RpcReply& reply, absl::Duration timeout);
+// The same of a try that no connection took. The cause of a failed handshake is remembered, and
+// told again by the tries that end with kResting.
+inline constexpr char kResting[] = "it could not be reached for long, and is not tried again yet";
+std::string WhyNotReached(Dispatcher& dispatcher, size_t endpoint, const RpcReply& reply,
+                          absl::Duration timeout);
 
 // Threads: one at a time, as for the call. No memory is taken before a try has failed.
 class CallErrors {

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "client/call/rpc.h"
+#include "client/tls_files.h"
 
 namespace holdfast::internal {
 
@@ -32,7 +33,7 @@ Connections::Connections(std::vector<Endpoint> endpoints, std::shared_ptr<const 
       redial_(endpoints_.size()),
       slots_(endpoints_.size()) {
   for (size_t i = 0; i < slots_.size(); ++i) {
-    slots_[i].channel = MakeChannel(endpoints_[i], Dialing::kLessAndLess);
+    slots_[i] = NewSlot(i, /*patient=*/false);
   }
 }
 
@@ -43,6 +44,31 @@ Connections::~Connections() {
   for (const Slot& slot : slots_) {
     grpc::experimental::ChannelResetConnectionBackoff(slot.channel.get());
   }
+}
+
+Connections::Slot Connections::NewSlot(size_t endpoint, bool patient) const {
+  const Endpoint& to = endpoints_[endpoint];
+  Slot slot{.channel = nullptr, .patient = patient};
+  if (to.tls != nullptr) slot.made_with = to.tls->Read().material;
+  slot.channel = MakeChannel(to, patient ? Dialing::kOnce : Dialing::kLessAndLess);
+  return slot;
+}
+
+void Connections::TakeNewFiles(size_t endpoint) {
+  const absl::Duration now = Now();
+  {
+    const absl::MutexLock lock(&mutex_);
+    Slot& slot = slots_[endpoint];
+    if (now < slot.read_files_at) return;
+    slot.read_files_at = now + kReadFilesEvery;
+    if (slot.channel->GetState(/*try_to_connect=*/false) == GRPC_CHANNEL_READY) return;
+  }
+  const TlsFiles::State files = endpoints_[endpoint].tls->Read();
+  const absl::MutexLock lock(&mutex_);
+  Slot& slot = slots_[endpoint];
+  if (files.material == slot.made_with) return;
+  grpc::experimental::ChannelResetConnectionBackoff(slot.channel.get());  // as in the destructor
+  slot = NewSlot(endpoint, /*patient=*/false);
 }
 
 // gRPC gives an attempt as long as it would wait before the next one: minutes, late in an outage.
@@ -57,6 +83,7 @@ bool Connections::Rests(Slot& slot, absl::Duration now) {
 }
 
 std::shared_ptr<grpc::Channel> Connections::ForTry(size_t endpoint) {
+  if (endpoints_[endpoint].tls != nullptr) TakeNewFiles(endpoint);
   absl::MutexLock lock(&mutex_);
   Slot& slot = slots_[endpoint];
   if (!redial_.IsOut(endpoint)) return slot.channel;
@@ -65,7 +92,7 @@ std::shared_ptr<grpc::Channel> Connections::ForTry(size_t endpoint) {
   if (!out.has_value() || *out < Redial::kOwnFor || !Rests(slot, now)) return slot.channel;
   if (!redial_.Take(endpoint, now)) return nullptr;
   // A fresh one connects at once; calls on the old one keep it.
-  slot = {.channel = MakeChannel(endpoints_[endpoint], Dialing::kOnce), .patient = true};
+  slot = NewSlot(endpoint, /*patient=*/true);
   ++redials_;
   return slot.channel;
 }
@@ -76,7 +103,17 @@ void Connections::OnTry(size_t endpoint, bool reached) {
   Slot& slot = slots_[endpoint];
   if (!redial_.OnUnreachable(endpoint, Now()) || !slot.patient) return;
   // A new outage of what the last one had made patient: it may be short.
-  slot = {.channel = MakeChannel(endpoints_[endpoint], Dialing::kLessAndLess)};
+  slot = NewSlot(endpoint, /*patient=*/false);
+}
+
+void Connections::SetCause(size_t endpoint, std::string cause) {
+  const absl::MutexLock lock(&mutex_);
+  slots_[endpoint].cause = std::move(cause);
+}
+
+std::string Connections::Cause(size_t endpoint) const {
+  const absl::MutexLock lock(&mutex_);
+  return redial_.IsOut(endpoint) ? slots_[endpoint].cause : "";
 }
 
 std::optional<absl::Duration> Connections::OutFor(size_t endpoint) const {

@@ -8,6 +8,8 @@
 // on by itself; until the next dial a call to that endpoint fails at once. Whence:
 //   - an outage's end is noticed within a tenth of its length and 10 s, while there are calls;
 //   - in a long outage a client connects at most once in 10 s, with calls or without.
+// A channel keeps the TLS files that it was made with. One that has no connection is replaced when
+// they have changed; one that has, stays.
 // Threads: all methods from any thread.
 #pragma once
 
@@ -15,6 +17,7 @@
 #include <cstdint>
 #include <memory>
 #include <optional>
+#include <string>
 #include <vector>
 
 #include <grpcpp/channel.h>
@@ -26,6 +29,8 @@
 #include "client/endpoint.h"
 
 namespace holdfast::internal {
+
+struct TlsMaterial;
 
 // When an endpoint that cannot be reached is dialed for a call. Pure. Threads: one.
 class Redial {
@@ -59,12 +64,17 @@ class Connections {
 
   // An endpoint that is out and silent is not waited for longer than this, by all calls together.
   static constexpr absl::Duration kConnectMax = absl::Seconds(1);
+  // The TLS files are read no more often than this for the tries to one endpoint.
+  static constexpr absl::Duration kReadFilesEvery = absl::Milliseconds(250);
 
   // What the next try to this endpoint goes over; null: it has been out for long and rests between
   // two attempts, so the try has failed.
   std::shared_ptr<grpc::Channel> ForTry(size_t endpoint);
   // What became of it: whether the call was taken by a connection.
   void OnTry(size_t endpoint, bool reached);
+  // Why it could not be reached, for the tries that fail while it rests; empty: nothing to tell.
+  void SetCause(size_t endpoint, std::string cause);
+  std::string Cause(size_t endpoint) const;
 
   std::optional<absl::Duration> OutFor(size_t endpoint) const;
   uint64_t redials() const;
@@ -75,9 +85,14 @@ class Connections {
     bool patient = false;  // does not dial again by itself
     // Since when it was always found connecting.
     std::optional<absl::Duration> connecting_since = std::nullopt;
+    std::shared_ptr<const TlsMaterial> made_with = nullptr;  // or with newer ones
+    absl::Duration read_files_at = -absl::InfiniteDuration();
+    std::string cause = {};
   };
 
   absl::Duration Now() const { return absl::Nanoseconds(clock_->Sample().boot_ns); }
+  Slot NewSlot(size_t endpoint, bool patient) const;
+  void TakeNewFiles(size_t endpoint) ABSL_LOCKS_EXCLUDED(mutex_);
   // Whether a call would find no connection there, soon or at once.
   bool Rests(Slot& slot, absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 

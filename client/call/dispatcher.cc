@@ -41,6 +41,37 @@ std::string Rounded(absl::Duration d) {
   return absl::FormatDuration(absl::Trunc(d, absl::Milliseconds(100)));
 }
 
+std::optional<absl::Duration> CertificateLeft(const TlsFiles::State& files) {
+  if (files.material == nullptr || !files.material->identity.has_value()) return std::nullopt;
+  return files.material->identity->Left();
+}
+
+std::string TlsDump(const TlsFiles::State& files) {
+  std::string out = fmt::format(
+      "TLS: {}", files.problem.ok() ? "the files can be used" : base::Message(files.problem));
+  if (const auto left = CertificateLeft(files)) {
+    out += *left > absl::ZeroDuration() ? "; the certificate ends in " + Rounded(*left)
+                                        : "; the certificate has ended";
+  }
+  return out + "\n";
+}
+
+std::string TlsMetrics(const TlsFiles::State& files) {
+  std::string out = fmt::format(
+      "# HELP holdfast_client_tls_files_ok 1 if the TLS files can be used as they are now.\n"
+      "# TYPE holdfast_client_tls_files_ok gauge\n"
+      "holdfast_client_tls_files_ok {}\n",
+      files.problem.ok() ? 1 : 0);
+  if (const auto left = CertificateLeft(files)) {
+    out += fmt::format(
+        "# HELP holdfast_client_tls_expiry_seconds Until the client's certificate ends.\n"
+        "# TYPE holdfast_client_tls_expiry_seconds gauge\n"
+        "holdfast_client_tls_expiry_seconds {}\n",
+        absl::ToInt64Seconds(*left));
+  }
+  return out;
+}
+
 }  // namespace
 
 Dispatcher::Dispatcher(const ClientOptions& options)
@@ -118,6 +149,13 @@ TryHandle Dispatcher::StartTry(size_t endpoint, const std::shared_ptr<grpc::Chan
       [owner = std::move(owner), hedge](RpcReply reply) { owner->OnTryDone(hedge, reply); }));
 }
 
+TlsFiles* Dispatcher::tls() const {
+  for (const Endpoint& endpoint : endpoints_) {
+    if (endpoint.tls != nullptr) return endpoint.tls.get();
+  }
+  return nullptr;
+}
+
 void Dispatcher::DumpTo(std::string* out) {
   stats_.DumpTo(out);
   for (size_t i = 0; i < endpoints_.size(); ++i) {
@@ -131,7 +169,10 @@ void Dispatcher::DumpTo(std::string* out) {
         view.alone_for > absl::ZeroDuration()
             ? fmt::format(", asked to be left alone for {}", Rounded(view.alone_for))
             : "");
+    if (const std::string cause = connections_.Cause(i); !cause.empty())
+      *out += "  " + cause + "\n";
   }
+  if (TlsFiles* const files = tls()) *out += TlsDump(files->Read());
 }
 
 void Dispatcher::MetricsTo(std::string* out) {
@@ -148,6 +189,7 @@ void Dispatcher::MetricsTo(std::string* out) {
     *out += fmt::format("holdfast_client_endpoint_up{{endpoint=\"{}\"}} {}\n", endpoints_[i].name,
                         up ? 1 : 0);
   }
+  if (TlsFiles* const files = tls()) *out += TlsMetrics(files->Read());
 }
 
 void Dispatcher::Forget(const Call& call) {

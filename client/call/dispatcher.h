@@ -49,6 +49,9 @@ class Dispatcher {
   void DumpTo(std::string* out);
   void MetricsTo(std::string* out);
 
+  // Of the endpoints that speak TLS; null: none does.
+  TlsFiles* tls() const;
+
   // For Call only.
   void Forget(const Call& call);
   EventLoop& loop() { return loop_; }

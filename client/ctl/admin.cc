@@ -10,6 +10,7 @@
 #include "base/strings.h"
 #include "client/call/grpc_time.h"
 #include "client/call/rpc.h"
+#include "client/ctl/remote.h"
 #include "client/endpoint.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/client.h"
@@ -20,13 +21,9 @@ namespace {
 // The age of a read does not depend on the key; one that does not exist is the cheapest.
 constexpr char kProbeKey[] = "holdfastctl/status";
 
-absl::Status ToAbsl(const grpc::Status& status) {
-  return absl::Status(static_cast<absl::StatusCode>(status.error_code()),
-                      base::ToAbsl(base::Printable(status.error_message(), 200)));
-}
-
-std::optional<Freshness> AskAge(const std::string& endpoint, absl::Duration timeout) {
-  const auto client = Client::Open({.endpoints = {endpoint}});
+std::optional<Freshness> AskAge(const std::string& endpoint, const TlsOptions& tls,
+                                absl::Duration timeout) {
+  const auto client = Client::Open({.endpoints = {endpoint}, .tls = tls});
   if (!client.ok()) return std::nullopt;
   const auto read =
       (*client)->Get(kProbeKey, ReadOptions::Bounded(absl::InfiniteDuration()).Deadline(timeout));
@@ -34,16 +31,17 @@ std::optional<Freshness> AskAge(const std::string& endpoint, absl::Duration time
   return read->fresh;
 }
 
-EndpointStatus AskOne(const std::string& text, absl::Duration timeout) {
-  const auto endpoint = internal::ParseEndpoint(text);
+EndpointStatus AskOne(const std::string& text, const Common& common) {
+  const auto endpoint = EndpointOf(text, common.tls);
   if (!endpoint.ok()) return {text, endpoint.status(), std::nullopt};
   const auto stub = etcdserverpb::Maintenance::NewStub(internal::MakeChannel(*endpoint));
   grpc::ClientContext context;
-  context.set_deadline(internal::ToGrpcTimespan(timeout));
+  context.set_deadline(internal::ToGrpcTimespan(common.timeout));
   etcdserverpb::StatusResponse response;
   const grpc::Status status = stub->Status(&context, etcdserverpb::StatusRequest(), &response);
-  if (!status.ok()) return {endpoint->name, ToAbsl(status), std::nullopt};
-  return {endpoint->name, response, AskAge(text, timeout)};
+  if (!status.ok()) return {endpoint->name, FromGrpc(status, *endpoint), std::nullopt};
+  return {endpoint->name, response,
+          AskAge(text, endpoint->tls != nullptr ? common.tls : TlsOptions(), common.timeout)};
 }
 
 grpc::Status ListMembers(const internal::Endpoint& endpoint, bool linearizable,
@@ -59,32 +57,31 @@ grpc::Status ListMembers(const internal::Endpoint& endpoint, bool linearizable,
 
 }  // namespace
 
-std::vector<EndpointStatus> AskStatus(const std::vector<std::string>& endpoints,
-                                      absl::Duration timeout) {
+std::vector<EndpointStatus> AskStatus(const Common& common) {
   std::vector<std::future<EndpointStatus>> asked;
-  for (const std::string& endpoint : endpoints) {
-    asked.push_back(std::async(std::launch::async, AskOne, endpoint, timeout));
+  for (const std::string& endpoint : common.endpoints) {
+    asked.push_back(std::async(std::launch::async, AskOne, endpoint, common));
   }
   std::vector<EndpointStatus> all;
   for (auto& one : asked) all.push_back(one.get());
   return all;
 }
 
-absl::StatusOr<MemberList> AskMembers(const std::vector<std::string>& endpoints,
-                                      absl::Duration timeout) {
+absl::StatusOr<MemberList> AskMembers(const Common& common) {
   std::vector<std::string> said;
   for (const bool linearizable : {true, false}) {
-    for (const std::string& text : endpoints) {
-      const auto endpoint = internal::ParseEndpoint(text);
+    for (const std::string& text : common.endpoints) {
+      const auto endpoint = EndpointOf(text, common.tls);
       if (!endpoint.ok()) return endpoint.status();
       MemberList members;
       members.linearizable = linearizable;
       // Each endpoint, in both rounds, has its share, so that a silent one does not eat it all.
-      const absl::Duration share = timeout / static_cast<int64_t>(2 * endpoints.size());
+      const absl::Duration share =
+          common.timeout / static_cast<int64_t>(2 * common.endpoints.size());
       const grpc::Status status = ListMembers(*endpoint, linearizable, share, &members.response);
       if (status.ok()) return members;
       said.push_back(
-          fmt::format("{}: {}", endpoint->name, base::Printable(status.error_message(), 200)));
+          fmt::format("{}: {}", endpoint->name, base::Message(FromGrpc(status, *endpoint))));
     }
   }
   return absl::UnavailableError(base::ToAbsl(

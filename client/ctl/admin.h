@@ -7,6 +7,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "client/ctl/commands.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/freshness.h"
 
@@ -18,10 +19,9 @@ struct EndpointStatus {
   std::optional<Freshness> fresh;  // of a read of this member's own data; nullopt: it failed
 };
 
-// Asks all endpoints at once, each for at most `timeout`; in the order of `endpoints`. One that
+// Asks all endpoints at once, each for at most the timeout; in the order given. One that
 // fails says so in its status. REQUIRES: endpoints that ParseEndpoint accepts.
-std::vector<EndpointStatus> AskStatus(const std::vector<std::string>& endpoints,
-                                      absl::Duration timeout);
+std::vector<EndpointStatus> AskStatus(const Common& common);
 
 struct MemberList {
   etcdserverpb::MemberListResponse response;
@@ -29,7 +29,6 @@ struct MemberList {
 };
 
 // From the first endpoint that answers: with a quorum if there is one, else its own view.
-absl::StatusOr<MemberList> AskMembers(const std::vector<std::string>& endpoints,
-                                      absl::Duration timeout);
+absl::StatusOr<MemberList> AskMembers(const Common& common);
 
 }  // namespace holdfast::ctl

@@ -390,7 +390,7 @@ absl::StatusOr<std::vector<std::string>> ChainTo(const std::string& dir, int64_t
 ExitCode Backup(const Common& common, const BackupArgs& args, Io io) {
   const auto lock = DirectoryLock::Take(args.dir);
   if (!lock.ok()) return Fail(lock.status(), io);
-  const auto remote = Remote::Open(common.endpoints, common.timeout);
+  const auto remote = Remote::Open(common.endpoints, common.timeout, common.tls);
   if (!remote.ok()) return Fail(remote.status(), io);
   BackupArgs once = args;
   bool told = false;

@@ -24,19 +24,19 @@ namespace {
 using nlohmann::json;
 using Reporter = v1::ClientsResponse::Client;
 
-absl::StatusOr<v1::ClientsResponse> AskOne(const std::string& text, absl::Duration timeout) {
-  const auto endpoint = internal::ParseEndpoint(text);
+absl::StatusOr<v1::ClientsResponse> AskOne(const std::string& text, const Common& common) {
+  const auto endpoint = EndpointOf(text, common.tls);
   if (!endpoint.ok()) return endpoint.status();
   const auto stub = v1::Mirror::NewStub(internal::MakeChannel(*endpoint));
   grpc::ClientContext context;
-  context.set_deadline(internal::ToGrpcTimespan(timeout));
+  context.set_deadline(internal::ToGrpcTimespan(common.timeout));
   v1::ClientsResponse response;
   const grpc::Status status = stub->Clients(&context, {}, &response);
   if (status.error_code() == grpc::StatusCode::UNIMPLEMENTED) {
     return absl::UnimplementedError(
         "it keeps no list of clients: it is an etcd, or an old release");
   }
-  if (!status.ok()) return FromGrpc(status);
+  if (!status.ok()) return FromGrpc(status, *endpoint);
   return response;
 }
 
@@ -90,14 +90,15 @@ json ToJson(const Reporter& client) {
 
 }  // namespace
 
-std::vector<EndpointClients> AskClients(const std::vector<std::string>& endpoints,
-                                        absl::Duration timeout) {
+std::vector<EndpointClients> AskClients(const Common& common) {
   std::vector<std::future<absl::StatusOr<v1::ClientsResponse>>> asked;
-  for (const std::string& endpoint : endpoints) {
-    asked.push_back(std::async(std::launch::async, AskOne, endpoint, timeout));
+  for (const std::string& endpoint : common.endpoints) {
+    asked.push_back(std::async(std::launch::async, AskOne, endpoint, common));
   }
   std::vector<EndpointClients> all;
-  for (size_t i = 0; i < endpoints.size(); ++i) all.push_back({endpoints[i], asked[i].get()});
+  for (size_t i = 0; i < common.endpoints.size(); ++i) {
+    all.push_back({common.endpoints[i], asked[i].get()});
+  }
   return all;
 }
 
@@ -119,7 +120,7 @@ std::vector<Reporter> MergeClients(const std::vector<EndpointClients>& all) {
 }
 
 ExitCode Clients(const Common& common, Io io) {
-  const std::vector<EndpointClients> all = AskClients(common.endpoints, common.timeout);
+  const std::vector<EndpointClients> all = AskClients(common);
   size_t answered = 0;
   for (const EndpointClients& one : all) {
     if (one.response.ok()) {

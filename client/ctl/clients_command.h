@@ -20,9 +20,8 @@ struct EndpointClients {
   absl::StatusOr<v1::ClientsResponse> response;
 };
 
-// All endpoints at once, each for at most `timeout`; in the order of `endpoints`.
-std::vector<EndpointClients> AskClients(const std::vector<std::string>& endpoints,
-                                        absl::Duration timeout);
+// All endpoints at once, each for at most the timeout; in the order given.
+std::vector<EndpointClients> AskClients(const Common& common);
 
 // One of each client, ordered by name, then id. `heard_ms_ago` counts from the answer.
 std::vector<v1::ClientsResponse::Client> MergeClients(const std::vector<EndpointClients>& all);

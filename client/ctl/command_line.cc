@@ -45,6 +45,23 @@ void SplitLists(std::vector<std::string>& given) {
   given = std::move(items);
 }
 
+// etcdctl's names, behind `lead`.
+void AddTlsOptions(CLI::App& app, const std::string& lead, const std::string& server,
+                   TlsOptions& tls) {
+  const auto file = [&](const char* name, std::string& path, const std::string& help) {
+    // A variable that was not set must not come to mean plain text.
+    const auto named = [](const std::string& text) {
+      return text.empty() ? "it is empty: name a file" : "";
+    };
+    app.add_option(lead + name, path, help)->type_name("FILE")->check(named)->take_last();
+  };
+  file("cacert", tls.ca_file, "TLS: the CAs that " + server + " is verified by; else the system's");
+  file("cert", tls.cert_file, "TLS: the certificate that is shown to " + server);
+  file("key", tls.key_file, "TLS: the key of that certificate");
+  app.add_flag(lead + "insecure-skip-tls-verify", tls.insecure_skip_verify,
+               "TLS: accept any certificate, so that anybody can pose as " + server);
+}
+
 void AddCommonOptions(CLI::App& app, CommandLine& line) {
   line.common.endpoints = {"127.0.0.1:2379"};
   app.add_option("--endpoints", line.common.endpoints,
@@ -60,6 +77,10 @@ void AddCommonOptions(CLI::App& app, CommandLine& line) {
   app.add_option("--timeout", line.timeout, "For one request, such as 500ms or 5s")
       ->take_last()
       ->capture_default_str();
+  AddTlsOptions(app, "--", "the server", line.common.tls);
+  app.get_option("--cacert")->envname("HOLDFAST_CACERT");
+  app.get_option("--cert")->envname("HOLDFAST_CERT");
+  app.get_option("--key")->envname("HOLDFAST_KEY");
 }
 
 void AddGet(CLI::App& app, CommandLine& line) {
@@ -285,6 +306,7 @@ void AddMigrate(CLI::App& app, CommandLine& line) {
   migrate->add_option("--from", args.from, "The source: host:port[,host:port...]")
       ->allow_extra_args(false)
       ->required();
+  AddTlsOptions(*migrate, "--from-", "the source", args.from_tls);
   migrate->add_option("--prefix", args.prefix, "Only keys that begin so");
   migrate->add_flag("--until-caught-up", args.until_caught_up,
                     "End once nothing is missing; otherwise follow until interrupted");

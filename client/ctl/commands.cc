@@ -49,7 +49,7 @@ ExitCode UsageError(const absl::Status& status, Io io) {
 }
 
 absl::StatusOr<std::unique_ptr<Client>> Open(const Common& common) {
-  Client::Options options{.endpoints = common.endpoints};
+  Client::Options options{.endpoints = common.endpoints, .tls = common.tls};
   // One person's single command is no herd: it may try as often as its time allows.
   options.retry.budget_ratio = 1;
   options.retry.budget_per_second = 10;
@@ -219,7 +219,7 @@ ExitCode RunTxn(const Common& common, Io io) {
 ExitCode Status(const Common& common, Io io) {
   const auto client = Open(common);  // checks the endpoints, once for all
   if (!client.ok()) return UsageError(client.status(), io);
-  const auto all = AskStatus(common.endpoints, common.timeout);
+  const auto all = AskStatus(common);
   io.out << (common.json ? StatusJson(all) : StatusText(all)) << std::flush;
   const bool every =
       std::all_of(all.begin(), all.end(), [](const auto& s) { return s.status.ok(); });
@@ -229,9 +229,9 @@ ExitCode Status(const Common& common, Io io) {
 ExitCode ListMembers(const Common& common, Io io) {
   const auto client = Open(common);  // checks the endpoints, once for all
   if (!client.ok()) return UsageError(client.status(), io);
-  const auto members = AskMembers(common.endpoints, common.timeout);
+  const auto members = AskMembers(common);
   if (!members.ok()) return Fail(members.status(), io);
-  const auto roles = AskRoles(common.endpoints, common.timeout);
+  const auto roles = AskRoles(common);
   io.out << (common.json ? MembersJson(*members, roles) : MembersText(*members, roles))
          << std::flush;
   if (!members->linearizable) {

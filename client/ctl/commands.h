@@ -27,6 +27,7 @@ struct Common {
   std::vector<std::string> endpoints;
   bool json = false;
   absl::Duration timeout = absl::Seconds(5);
+  TlsOptions tls = {};
 };
 
 struct GetArgs {

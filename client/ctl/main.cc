@@ -1,15 +1,24 @@
 // holdfastctl: keys and members of a Holdfast (or etcd v3) store from the command line.
 #include <unistd.h>
 
+#include <atomic>
+#include <cstdio>
+#include <cstdlib>
 #include <iostream>
 #include <string>
+#include <string_view>
+#include <vector>
 
+#include <fmt/format.h>
+#include <grpc/support/log.h>
 #include <CLI/CLI.hpp>
 
 #include "base/standard_output.h"
+#include "base/strings.h"
 #include "client/ctl/clients_command.h"
 #include "client/ctl/command_line.h"
 #include "client/ctl/member_commands.h"
+#include "client/tls_files.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -84,6 +93,39 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line) {
   return RunMember(*app.get_subcommand("member"), line);
 }
 
+// What works on files alone needs no key, whatever the environment names.
+bool Dials(const CLI::App& app) {
+  const CLI::App& command = *app.get_subcommands().front();
+  if (command.get_name() == "snapshot") return command.got_subcommand("save");
+  if (command.get_name() == "backup") return command.get_subcommands().empty();
+  return command.get_name() != "cache";
+}
+
+// Says why not.
+bool TlsIsUsable(std::string_view whose, const std::vector<std::string>& endpoints,
+                 const TlsOptions& tls) {
+  if (!tls.given()) return true;
+  absl::Status status = ClientOptions{.endpoints = endpoints, .tls = tls}.Validate();
+  if (status.ok()) status = internal::TlsFiles(tls).Read().problem;
+  if (!status.ok()) std::cerr << "holdfastctl: " << whose << base::Message(status) << "\n";
+  return status.ok();
+}
+
+// gRPC writes up to three lines for each handshake that fails, and calls a refusal "corruption".
+// Only the server's alert adds to our own message.
+void LogOfGrpc(gpr_log_func_args* entry) {
+  static std::atomic<bool> alert_told = false;
+  const std::string_view file = entry->file;
+  const std::string_view text = entry->message;
+  const size_t alert = text.find(" alert ");
+  if (!file.ends_with("ssl_transport_security.cc") && !file.ends_with("secure_endpoint.cc")) {
+    std::fputs(fmt::format("holdfastctl: gRPC: {}\n", text).c_str(), stderr);
+  } else if (alert != text.npos && !alert_told.exchange(true)) {
+    std::fputs(fmt::format("holdfastctl: a server sent the TLS{}\n", text.substr(alert)).c_str(),
+               stderr);
+  }
+}
+
 int Main(int argc, char** argv) {
   CLI::App app;
   CommandLine line;
@@ -96,6 +138,11 @@ int Main(int argc, char** argv) {
     std::cerr << UsageText(app, error);
     return kUsage;
   }
+  if (Dials(app) && !(TlsIsUsable("", line.common.endpoints, line.common.tls) &&
+                      TlsIsUsable("the source: ", line.migrate.from, line.migrate.from_tls))) {
+    return kUsage;
+  }
+  if (std::getenv("GRPC_VERBOSITY") == nullptr) gpr_set_log_function(LogOfGrpc);
   return RunChosen(app, line);
 }
 

@@ -8,6 +8,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "client/ctl/commands.h"
 #include "etcd/rpc.pb.h"
 
 namespace holdfast::ctl {
@@ -30,16 +31,13 @@ struct MemberAnswer {
 // Asks the first endpoint to which a connection can be made, and nobody else: a change that was
 // sent is never sent twice. Unavailable: nobody was reachable, or the server says that nothing was
 // changed. Aborted: the outcome is unknown. Otherwise what the server said.
-absl::StatusOr<MemberAnswer> ChangeMembers(const std::vector<std::string>& endpoints,
-                                           absl::Duration timeout, const MemberRequest& request);
+absl::StatusOr<MemberAnswer> ChangeMembers(const Common& common, const MemberRequest& request);
 
 // By id: "voter", "learner", "joining", "joining for ID". Empty: nobody could tell, as on an etcd.
-std::map<uint64_t, std::string> AskRoles(const std::vector<std::string>& endpoints,
-                                         absl::Duration timeout);
+std::map<uint64_t, std::string> AskRoles(const Common& common);
 
 // Finds the leader and asks it to hand over; returns who led. NotFound: no endpoint knows a leader,
-// or it cannot be reached under any address known.
-absl::StatusOr<uint64_t> MoveLeader(const std::vector<std::string>& endpoints,
-                                    absl::Duration timeout, uint64_t to);
+// or an address of it. Unavailable: it cannot be reached, and was not asked.
+absl::StatusOr<uint64_t> MoveLeader(const Common& common, uint64_t to);
 
 }  // namespace holdfast::ctl

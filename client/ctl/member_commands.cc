@@ -91,7 +91,7 @@ void PrintHowToStart(const MemberAnswer& answer, const std::string& name, uint64
 // Sends one request; prints the answer in JSON, or one line of text.
 absl::StatusOr<MemberAnswer> Run(const Common& common, const MemberRequest& request,
                                  std::string_view done, Io io) {
-  auto answer = ChangeMembers(common.endpoints, common.timeout, request);
+  auto answer = ChangeMembers(common, request);
   if (!answer.ok()) return answer;
   if (common.json) {
     io.out << MemberAnswerJson(*answer) << std::flush;
@@ -161,7 +161,7 @@ ExitCode ReplaceMember(const Common& common, const std::string& id,
   const auto old = ParseMemberId(id);
   if (!old.ok()) return UsageError(old.status(), io);
   const MemberRequest request = {.kind = Kind::kReplace, .id = *old, .peer_urls = peer_urls};
-  const auto answer = ChangeMembers(common.endpoints, common.timeout, request);
+  const auto answer = ChangeMembers(common, request);
   if (!answer.ok()) return Fail(answer.status(), io);
   if (common.json) {
     io.out << MemberAnswerJson(*answer) << std::flush;
@@ -182,7 +182,7 @@ ExitCode ReplaceMember(const Common& common, const std::string& id,
 ExitCode MoveLeaderTo(const Common& common, const std::string& id, Io io) {
   const auto to = ParseMemberId(id);
   if (!to.ok()) return UsageError(to.status(), io);
-  const auto from = MoveLeader(common.endpoints, common.timeout, *to);
+  const auto from = MoveLeader(common, *to);
   if (!from.ok()) return Fail(from.status(), io);
   if (common.json) {
     nlohmann::json out;

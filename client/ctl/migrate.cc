@@ -349,7 +349,7 @@ absl::Status Migration::PutMarker(const std::string& before, bool create) {
   grpc::ClientContext context;
   context.set_deadline(internal::ToGrpcTimespan(target_.timeout()));
   etcdserverpb::TxnResponse response;
-  const auto stub = etcdserverpb::KV::NewStub(target_.channels().front());
+  const auto stub = etcdserverpb::KV::NewStub(target_.routes().front().channel);
   if (absl::Status status = FromGrpc(stub->Txn(&context, request, &response)); !status.ok()) {
     return status;
   }
@@ -652,7 +652,7 @@ absl::Status Migration::Finish() {
   etcdserverpb::DeleteRangeRequest request;
   request.set_key(MarkerKey());
   etcdserverpb::DeleteRangeResponse response;
-  return FromGrpc(etcdserverpb::KV::NewStub(target_.channels().front())
+  return FromGrpc(etcdserverpb::KV::NewStub(target_.routes().front().channel)
                       ->DeleteRange(&context, request, &response));
 }
 
@@ -679,9 +679,9 @@ absl::Status Migration::Run() {
 }  // namespace
 
 ExitCode Migrate(const Common& common, const MigrateArgs& args, Io io) {
-  const auto source = Remote::Open(args.from, common.timeout);
+  const auto source = Remote::Open(args.from, common.timeout, args.from_tls);
   if (!source.ok()) return Fail(source.status(), io);
-  const auto target = Remote::Open(common.endpoints, common.timeout);
+  const auto target = Remote::Open(common.endpoints, common.timeout, common.tls);
   if (!target.ok()) return Fail(target.status(), io);
   std::signal(SIGINT, &OnSignal);
   std::signal(SIGTERM, &OnSignal);

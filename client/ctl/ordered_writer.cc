@@ -36,7 +36,7 @@ OrderedWriter::OrderedWriter(Remote* target, std::string marker_key, std::string
       marker_key_(std::move(marker_key)),
       acknowledged_(std::move(marker)),
       last_(acknowledged_),
-      stub_(etcdserverpb::KV::NewStub(target->channels().front())),
+      stub_(etcdserverpb::KV::NewStub(target->routes().front().channel)),
       last_progress_(base::SteadyNow()) {}
 
 OrderedWriter::~OrderedWriter() {
@@ -138,7 +138,7 @@ absl::Status OrderedWriter::Recover(const absl::Status& why) {
     marker = ReadMarker();
   }
   // The endpoint that answered just now.
-  stub_ = etcdserverpb::KV::NewStub(target_.channels().front());
+  stub_ = etcdserverpb::KV::NewStub(target_.routes().front().channel);
   size_t done = 0;
   if (*marker != acknowledged_) {
     while (done < old.size() && old[done]->step.marker != *marker) ++done;

@@ -9,6 +9,7 @@
 #include "base/steady.h"
 #include "base/strings.h"
 #include "client/call/grpc_time.h"
+#include "client/call/handshake_errors.h"
 #include "client/call/rpc.h"
 #include "client/endpoint.h"
 
@@ -37,25 +38,49 @@ absl::Status FromGrpc(const grpc::Status& status) {
                       base::ToAbsl(base::Printable(status.error_message(), 400)));
 }
 
+absl::Status FromGrpc(const grpc::Status& status, const internal::Endpoint& from) {
+  if (status.ok()) return absl::OkStatus();
+  const auto cause = internal::ExplainHandshake(from, status.error_message());
+  return cause.has_value() ? absl::UnavailableError(*cause) : FromGrpc(status);
+}
+
+absl::StatusOr<internal::Endpoint> EndpointOf(const std::string& text, const TlsOptions& tls) {
+  return internal::ParseEndpoint(text, std::make_shared<internal::TlsFiles>(tls));
+}
+
 absl::StatusOr<std::unique_ptr<Remote>> Remote::Open(const std::vector<std::string>& endpoints,
-                                                     absl::Duration timeout) {
+                                                     absl::Duration timeout,
+                                                     const TlsOptions& tls) {
   std::unique_ptr<Remote> remote(new Remote);
   remote->timeout_ = timeout;
+  const auto files = std::make_shared<internal::TlsFiles>(tls);
   for (const std::string& text : endpoints) {
-    const auto endpoint = internal::ParseEndpoint(text);
+    const auto endpoint = internal::ParseEndpoint(text, files);
     if (!endpoint.ok()) return endpoint.status();
-    remote->channels_.push_back(internal::MakeChannel(*endpoint));
-    remote->names_.push_back(endpoint->name);
+    remote->routes_.push_back({*endpoint});
   }
-  if (remote->channels_.empty()) return absl::InvalidArgumentError("no endpoint is given");
+  if (remote->routes_.empty()) return absl::InvalidArgumentError("no endpoint is given");
   return remote;
 }
 
-std::vector<std::shared_ptr<grpc::Channel>> Remote::channels() const {
-  std::vector<std::shared_ptr<grpc::Channel>> all;
+Route Remote::RouteTo(size_t endpoint) const {
+  const std::lock_guard lock(mutex_);
+  Route& route = routes_[endpoint];
+  const bool connected = route.channel != nullptr &&
+                         route.channel->GetState(/*try_to_connect=*/false) == GRPC_CHANNEL_READY;
+  if (route.endpoint.tls != nullptr && !connected) {
+    const auto newest = route.endpoint.tls->Read().material;
+    if (std::exchange(route.made_with, newest) != newest) route.channel = nullptr;
+  }
+  if (route.channel == nullptr) route.channel = internal::MakeChannel(route.endpoint);
+  return route;
+}
+
+std::vector<Route> Remote::routes() const {
+  std::vector<Route> all;
   const size_t first = preferred_.load();
-  for (size_t i = 0; i < channels_.size(); ++i) {
-    all.push_back(channels_[(first + i) % channels_.size()]);
+  for (size_t i = 0; i < routes_.size(); ++i) {
+    all.push_back(RouteTo((first + i) % routes_.size()));
   }
   return all;
 }
@@ -64,20 +89,18 @@ absl::Status Remote::Try(const std::function<grpc::Status(const std::shared_ptr<
                                                           grpc::ClientContext*)>& call) {
   std::string said;
   const size_t first = preferred_.load();
-  for (size_t i = 0; i < channels_.size(); ++i) {
-    const size_t at = (first + i) % channels_.size();
+  for (size_t i = 0; i < routes_.size(); ++i) {
+    const size_t at = (first + i) % routes_.size();
     grpc::ClientContext context;
-    context.set_deadline(
-        internal::ToGrpcTimespan(timeout_ / static_cast<int64_t>(channels_.size())));
-    const grpc::Status status = call(channels_[at], &context);
-    const bool answered = status.error_code() != grpc::StatusCode::UNAVAILABLE &&
-                          status.error_code() != grpc::StatusCode::DEADLINE_EXCEEDED;
-    if (answered) {
+    context.set_deadline(internal::ToGrpcTimespan(timeout_ / static_cast<int64_t>(routes_.size())));
+    const Route route = RouteTo(at);
+    absl::Status status = FromGrpc(call(route.channel, &context), route.endpoint);
+    if (!absl::IsUnavailable(status) && !absl::IsDeadlineExceeded(status)) {
       preferred_.store(at);
-      return FromGrpc(status);
+      return status;
     }
-    said += fmt::format("{}{}: {}", said.empty() ? "" : "; ", names_[at],
-                        base::Printable(status.error_message(), 200));
+    said += fmt::format("{}{}: {}", said.empty() ? "" : "; ", route.endpoint.name,
+                        base::Message(status));
   }
   return absl::UnavailableError(base::ToAbsl(said));
 }
@@ -179,12 +202,12 @@ absl::Status RevisionWatch::Run(int64_t from_revision, absl::Duration give_up, c
   last_heard_ = base::SteadyNow();
   absl::Status status;
   while (true) {
-    for (const auto& channel : remote_.channels()) {
+    for (const Route& route : remote_.routes()) {
       {
         std::lock_guard lock(mutex_);
         if (stopped_) return absl::CancelledError("stopped");
       }
-      const End end = RunOnce(channel, visit, &status);
+      const End end = RunOnce(route, visit, &status);
       if (end == End::kEnough) return absl::OkStatus();
       if (end == End::kFailed) return status;
     }
@@ -193,8 +216,8 @@ absl::Status RevisionWatch::Run(int64_t from_revision, absl::Duration give_up, c
   }
 }
 
-RevisionWatch::End RevisionWatch::RunOnce(const std::shared_ptr<grpc::Channel>& channel,
-                                          const Visit& visit, absl::Status* status) {
+RevisionWatch::End RevisionWatch::RunOnce(const Route& route, const Visit& visit,
+                                          absl::Status* status) {
   grpc::ClientContext context;
   // A member that lost its quorum would hold us on old data without a word.
   context.AddMetadata("hasleader", "true");
@@ -206,7 +229,7 @@ RevisionWatch::End RevisionWatch::RunOnce(const std::shared_ptr<grpc::Channel>& 
     }
     context_ = &context;
   }
-  const auto stub = etcdserverpb::Watch::NewStub(channel);
+  const auto stub = etcdserverpb::Watch::NewStub(route.channel);
   const auto stream = stub->Watch(&context);
   etcdserverpb::WatchRequest request;
   request.mutable_create_request()->set_key(AllKeys());
@@ -250,7 +273,7 @@ RevisionWatch::End RevisionWatch::RunOnce(const std::shared_ptr<grpc::Channel>& 
     }
   }
   if (end == End::kBroken) {
-    *status = FromGrpc(finished);
+    *status = FromGrpc(finished, route.endpoint);
     if (status->ok()) *status = absl::UnavailableError("the watch ended");
     if (absl::IsUnimplemented(*status) || absl::IsPermissionDenied(*status) ||
         absl::IsUnauthenticated(*status)) {

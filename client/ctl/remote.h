@@ -20,11 +20,25 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "client/endpoint.h"
+#include "client/tls_files.h"
 #include "etcd/rpc.grpc.pb.h"
 
 namespace holdfast::ctl {
 
 absl::Status FromGrpc(const grpc::Status& status);
+// With the likely cause, if it is a handshake with `from` that failed.
+absl::Status FromGrpc(const grpc::Status& status, const internal::Endpoint& from);
+
+// For one use: it shares its last good files with no other.
+absl::StatusOr<internal::Endpoint> EndpointOf(const std::string& text, const TlsOptions& tls);
+
+// An endpoint and the channel to it.
+struct Route {
+  internal::Endpoint endpoint;
+  std::shared_ptr<grpc::Channel> channel = nullptr;
+  std::shared_ptr<const internal::TlsMaterial> made_with = nullptr;
+};
 
 // Which data answers, and how far it is.
 struct StoreState {
@@ -41,7 +55,8 @@ class Remote {
  public:
   // InvalidArgument: an endpoint is none.
   static absl::StatusOr<std::unique_ptr<Remote>> Open(const std::vector<std::string>& endpoints,
-                                                      absl::Duration timeout);
+                                                      absl::Duration timeout,
+                                                      const TlsOptions& tls = {});
 
   // Tries the endpoints in turn, from the one that answered last, until one gives an answer.
   absl::Status Range(const etcdserverpb::RangeRequest& request,
@@ -56,18 +71,20 @@ class Remote {
   absl::Status Grant(int64_t lease, int64_t ttl_s);
   absl::Status KeepAlive(const std::vector<int64_t>& leases);
 
-  // The channels, for streams; the first is the one that answered last.
-  std::vector<std::shared_ptr<grpc::Channel>> channels() const;
+  // For streams; the first is the one that answered last.
+  std::vector<Route> routes() const;
   absl::Duration timeout() const { return timeout_; }
 
  private:
   Remote() = default;
+  // A channel without a connection is made anew when the TLS files have changed.
+  Route RouteTo(size_t endpoint) const;
   // `call(channel, context)`, on one endpoint after the other.
   absl::Status Try(const std::function<grpc::Status(const std::shared_ptr<grpc::Channel>&,
                                                     grpc::ClientContext*)>& call);
 
-  std::vector<std::shared_ptr<grpc::Channel>> channels_;
-  std::vector<std::string> names_;
+  mutable std::mutex mutex_;
+  mutable std::vector<Route> routes_;  // their number is fixed
   absl::Duration timeout_;
   std::atomic<size_t> preferred_ = 0;
 };
@@ -94,8 +111,7 @@ class RevisionWatch {
 
  private:
   enum class End { kEnough, kBroken, kFailed };
-  End RunOnce(const std::shared_ptr<grpc::Channel>& channel, const Visit& visit,
-              absl::Status* status);
+  End RunOnce(const Route& route, const Visit& visit, absl::Status* status);
 
   Remote& remote_;
   int64_t next_ = 0;

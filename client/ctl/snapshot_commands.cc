@@ -78,9 +78,10 @@ class Watchdog {
 // A backup as one endpoint sends it.
 class ServerBackup {
  public:
-  explicit ServerBackup(const std::shared_ptr<grpc::Channel>& channel)
-      : watchdog_(&context_),
-        stream_(etcdserverpb::Maintenance::NewStub(channel)->Snapshot(&context_, {})) {}
+  explicit ServerBackup(const Route& route)
+      : endpoint_(route.endpoint),
+        watchdog_(&context_),
+        stream_(etcdserverpb::Maintenance::NewStub(route.channel)->Snapshot(&context_, {})) {}
   ~ServerBackup() {
     if (ended_) return;
     context_.TryCancel();
@@ -95,7 +96,9 @@ class ServerBackup {
     while (!ended_) {
       if (!stream_->Read(&response_)) {
         ended_ = true;
-        if (absl::Status status = FromGrpc(stream_->Finish()); !status.ok()) return status;
+        if (absl::Status status = FromGrpc(stream_->Finish(), endpoint_); !status.ok()) {
+          return status;
+        }
         break;
       }
       watchdog_.Heard();
@@ -105,6 +108,7 @@ class ServerBackup {
   }
 
  private:
+  const internal::Endpoint endpoint_;
   grpc::ClientContext context_;
   Watchdog watchdog_;
   const std::unique_ptr<grpc::ClientReader<etcdserverpb::SnapshotResponse>> stream_;
@@ -113,9 +117,8 @@ class ServerBackup {
 };
 
 // `disk` gets the error of the file, if that is what ended it: no other endpoint would help.
-absl::Status StreamInto(const std::shared_ptr<grpc::Channel>& channel, DurableFile* file,
-                        absl::Status* disk) {
-  ServerBackup backup(channel);
+absl::Status StreamInto(const Route& route, DurableFile* file, absl::Status* disk) {
+  ServerBackup backup(route);
   while (true) {
     const absl::StatusOr<std::string_view> piece = backup.Next();
     if (!piece.ok() || piece->empty()) return piece.status();
@@ -169,8 +172,8 @@ absl::StatusOr<std::optional<Stream>> OpenStream(const std::string& path) {
 // Verified while it goes through: whoever reads it has it by then, but not without a word.
 absl::StatusOr<BackupInfo> PassOn(const Remote& remote, int fd, const std::string& path) {
   absl::Status last;
-  for (const auto& channel : remote.channels()) {
-    ServerBackup backup(channel);
+  for (const Route& route : remote.routes()) {
+    ServerBackup backup(route);
     std::string_view rest;
     bool begun = false;
     auto info = ReadBackup([&](char* out, size_t n) -> absl::StatusOr<size_t> {
@@ -256,11 +259,11 @@ std::string FramedTable(const std::vector<std::vector<std::string>>& rows) {
 
 absl::StatusOr<SavedBackup> SaveBackup(const Remote& remote, const std::string& path) {
   absl::Status last;
-  for (const auto& channel : remote.channels()) {
+  for (const Route& route : remote.routes()) {
     auto file = DurableFile::Create(path);
     if (!file.ok()) return file.status();
     absl::Status disk;
-    last = StreamInto(channel, file->get(), &disk);
+    last = StreamInto(route, file->get(), &disk);
     if (!disk.ok()) return disk;
     if (!last.ok()) continue;
     auto info = ReadBackup((*file)->part_path());
@@ -276,7 +279,7 @@ absl::StatusOr<SavedBackup> SaveBackup(const Remote& remote, const std::string& 
 
 ExitCode SnapshotSave(const Common& common, const std::string& path, Io io) {
   if (path.empty()) return Fail(absl::InvalidArgumentError("the name of the file is empty"), io);
-  const auto remote = Remote::Open(common.endpoints, common.timeout);
+  const auto remote = Remote::Open(common.endpoints, common.timeout, common.tls);
   if (!remote.ok()) return Fail(remote.status(), io);
   const auto stream = OpenStream(path);
   if (!stream.ok()) return Fail(stream.status(), io);

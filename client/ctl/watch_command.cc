@@ -20,7 +20,7 @@
 #include "base/ticker.h"
 #include "client/call/rpc.h"
 #include "client/ctl/output.h"
-#include "client/endpoint.h"
+#include "client/ctl/remote.h"
 #include "etcd/rpc.grpc.pb.h"
 
 namespace holdfast::ctl {
@@ -138,7 +138,7 @@ class Watcher {
   }
 
   enum class End { kBroken, kFailed };
-  End RunOnce(const std::shared_ptr<grpc::Channel>& channel);
+  End RunOnce(const Route& route);
   // Since the last stream that was answered.
   absl::Duration silence() const { return base::Elapsed(heard_, clock_->Sample()); }
   const absl::Status& status() const { return status_; }
@@ -175,9 +175,9 @@ WatchRequest Watcher::Create() const {
   return request;
 }
 
-Watcher::End Watcher::RunOnce(const std::shared_ptr<grpc::Channel>& channel) {
+Watcher::End Watcher::RunOnce(const Route& route) {
   grpc::ClientContext context;
-  const auto stub = etcdserverpb::Watch::NewStub(channel);
+  const auto stub = etcdserverpb::Watch::NewStub(route.channel);
   const auto stream = stub->Watch(&context);
   stream->Write(Create());
   std::unique_ptr<Marks> marks;
@@ -195,8 +195,7 @@ Watcher::End Watcher::RunOnce(const std::shared_ptr<grpc::Channel>& channel) {
   marks.reset();
   const grpc::Status finished = stream->Finish();
   if (failed_) return End::kFailed;
-  status_ = absl::Status(static_cast<absl::StatusCode>(finished.error_code()),
-                         base::ToAbsl(base::Printable(finished.error_message(), 400)));
+  status_ = FromGrpc(finished, route.endpoint);
   if (status_.ok()) status_ = absl::UnavailableError("the server ended the watch");
   return absl::IsUnimplemented(status_) || absl::IsPermissionDenied(status_) ? End::kFailed
                                                                              : End::kBroken;
@@ -256,19 +255,15 @@ ExitCode Watch(const Common& common, const WatchArgs& args, Io io) {
               "all keys\n";
     return kUsage;
   }
-  std::vector<std::shared_ptr<grpc::Channel>> channels;
-  for (const std::string& text : common.endpoints) {
-    const auto endpoint = internal::ParseEndpoint(text);
-    if (!endpoint.ok()) {
-      io.err << "holdfastctl: " << base::Message(endpoint.status()) << "\n";
-      return kUsage;
-    }
-    channels.push_back(internal::MakeChannel(*endpoint));
+  const auto remote = Remote::Open(common.endpoints, common.timeout, common.tls);
+  if (!remote.ok()) {
+    io.err << "holdfastctl: " << base::Message(remote.status()) << "\n";
+    return kUsage;
   }
   Watcher watcher(args, common.json, io);
   for (;;) {
-    for (const auto& channel : channels) {
-      if (watcher.RunOnce(channel) == Watcher::End::kFailed) {
+    for (const Route& route : (*remote)->routes()) {
+      if (watcher.RunOnce(route) == Watcher::End::kFailed) {
         watcher.StopTellingAges();
         if (!io.out) return kRefused;  // main() says why
         io.err << "holdfastctl: " << base::Message(watcher.status()) << "\n";

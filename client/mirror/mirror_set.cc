@@ -7,6 +7,7 @@
 
 #include "absl/synchronization/notification.h"
 #include "base/strings.h"
+#include "client/call/handshake_errors.h"
 #include "client/claim.h"
 #include "client/disk/termination.h"
 #include "holdfast/types.h"
@@ -200,6 +201,8 @@ void MirrorSet::Attempt() {
 EndpointTurns::End MirrorSet::HowItEnded(const absl::Status& why, absl::Duration now) const {
   const absl::Duration lasted = now - connected_at_;
   if (!uplink_->answered()) {
+    // A fleet whose certificates ended together must not keep the servers busy with handshakes.
+    if (IsFailedHandshake(base::Message(why))) return EndpointTurns::End::kTrouble;
     return lasted < options_.timing.refused_within ? EndpointTurns::End::kNobody
                                                    : EndpointTurns::End::kTrouble;
   }

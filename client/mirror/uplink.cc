@@ -13,6 +13,7 @@
 #include "base/strings.h"
 #include "client/call/grpc_time.h"
 #include "client/call/grpc_use.h"
+#include "client/call/handshake_errors.h"
 #include "client/call/rpc.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/client.grpc.pb.h"
@@ -31,8 +32,11 @@ constexpr int64_t kPageKeys = 1000;
 constexpr absl::Duration kUnaryDeadline = absl::Seconds(5);
 constexpr size_t kSaidMax = 300;
 
-absl::Status ToStatus(const grpc::Status& status) {
+absl::Status ToStatus(const grpc::Status& status, const Endpoint& from) {
   if (status.ok()) return absl::OkStatus();
+  if (const auto cause = ExplainHandshake(from, status.error_message())) {
+    return absl::UnavailableError(*cause);
+  }
   return absl::Status(static_cast<absl::StatusCode>(status.error_code()),
                       base::ToAbsl(base::Printable(status.error_message(), kSaidMax)));
 }
@@ -60,8 +64,9 @@ std::optional<absl::Duration> AgeOf(const grpc::ClientContext& context) {
 
 // The stubs live as long as any call made by them.
 struct Stubs {
-  explicit Stubs(const std::shared_ptr<grpc::Channel>& channel)
-      : watch(channel), mirror(channel), kv(channel) {}
+  Stubs(Endpoint to, const std::shared_ptr<grpc::Channel>& channel)
+      : endpoint(std::move(to)), watch(channel), mirror(channel), kv(channel) {}
+  const Endpoint endpoint;
   etcdserverpb::Watch::Stub watch;
   v1::Mirror::Stub mirror;
   etcdserverpb::KV::Stub kv;
@@ -163,7 +168,7 @@ class WatchCall : public grpc::ClientBidiReactor<WatchRequest, WatchResponse>,
 
   void OnDone(const grpc::Status& status) override {
     const std::shared_ptr<WatchCall> self = std::move(self_);
-    delivery_.Tell([connection = delivery_.connection(), said = ToStatus(status)](
+    delivery_.Tell([connection = delivery_.connection(), said = ToStatus(status, stubs_->endpoint)](
                        UplinkSink& sink) { sink.OnWatchEnd(connection, said); });
     // The tasks that were posted read a flag of the call: it goes behind them.
     const std::shared_ptr<Scheduler> scheduler = delivery_.scheduler();
@@ -250,7 +255,7 @@ class LoadCall : public grpc::ClientReadReactor<v1::LoadResponse>,
       NextPage();
       return;
     }
-    Finish({ToStatus(status), RetryAfterOf(context_), AgeOf(context_)});
+    Finish({ToStatus(status, stubs_->endpoint), RetryAfterOf(context_), AgeOf(context_)});
   }
 
  private:
@@ -338,7 +343,7 @@ class LoadCall : public grpc::ClientReadReactor<v1::LoadResponse>,
   }
 
   void OnPage(const grpc::Status& status) {
-    if (!status.ok()) return Finish({ToStatus(status)});
+    if (!status.ok()) return Finish({ToStatus(status, stubs_->endpoint)});
     v1::LoadResponse part;
     if (page_revision_ == 0) {
       page_revision_ = page_response_.header().revision();
@@ -390,7 +395,7 @@ class GrpcUplink : public Uplink {
         connection_(connection),
         sink_(std::move(sink)),
         channel_(WithCallbackThreads(MakeChannel(endpoint))),
-        stubs_(std::make_shared<Stubs>(channel_)) {}
+        stubs_(std::make_shared<Stubs>(endpoint, channel_)) {}
 
   ~GrpcUplink() override {
     if (watch_ != nullptr) watch_->Cancel();

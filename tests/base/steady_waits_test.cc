@@ -29,6 +29,7 @@ constexpr std::string_view kWallTimes[] = {"absl::Now()", "gettimeofday(", "time
 const std::map<std::string, std::string> kDates = {
     {"base/steady_absl.cc", "turns Abseil's wall-clock deadlines into durations"},
     {"client/ctl/backup_directory.cc", "the date in a backup's head"},
+    {"client/tls_files.cc", "how long a certificate is valid"},
     {"client/examples/config_service.cc", "prints the time"},
     {"client/disk/surroundings.cc", "estimates an age across a reboot (Freshness 7)"},
     {"client/disk/override_file.cc", "the age of a file, whose times are the wall clock's"},

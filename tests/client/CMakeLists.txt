@@ -56,5 +56,17 @@ holdfast_test(client_exchange_test client
   SOURCES exchange_link_test.cc fake_exchange.cc
   LIBS holdfast_fake_server holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
+# TLS: on a server in the test's process, and on real members.
+holdfast_test(client_tls_test client
+  SOURCES tls_test.cc
+  LIBS holdfast_fake_server holdfast_test_certificates holdfast_client holdfast_base holdfast_api
+       holdfast_warnings OpenSSL::Crypto)
+holdfast_test(client_tls_member_test client
+  SOURCES tls_member_test.cc
+  LIBS holdfast_local_cluster holdfast_test_certificates holdfast_client holdfast_warnings)
+target_compile_definitions(client_tls_member_test PRIVATE
+  "HOLDFAST_RUN_PYTHON=\"HOLDFAST_LIBRARY='$<TARGET_FILE:holdfast_c>' PYTHONPATH='${PROJECT_SOURCE_DIR}/client/python' '${HOLDFAST_PYTHON}' -B\"")
+add_dependencies(client_tls_member_test holdfastd holdfastctl holdfast_c)
+
 # Its testing:: is holdfast::testing, which for the sources beside it would hide gtest's.
 set_source_files_properties(mirror_client_test.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

@@ -181,8 +181,10 @@ class FakeServer::SessionService : public v1::Sessions::CallbackService {
   FakeServer::Service* const service_;
 };
 
-FakeServer::FakeServer(Sessions sessions)
-    : service_(std::make_unique<Service>()), endpoint_("127.0.0.1:0") {
+FakeServer::FakeServer(Sessions sessions, std::shared_ptr<grpc::ServerCredentials> credentials)
+    : service_(std::make_unique<Service>()),
+      endpoint_("127.0.0.1:0"),
+      credentials_(std::move(credentials)) {
   if (sessions == Sessions::kYes) sessions_ = std::make_unique<SessionService>(service_.get());
   Start();
 }
@@ -193,7 +195,7 @@ void FakeServer::Start() {
   CHECK(server_ == nullptr);
   grpc::ServerBuilder builder;
   int port = 0;
-  builder.AddListeningPort(endpoint_, grpc::InsecureServerCredentials(), &port);
+  builder.AddListeningPort(endpoint_, credentials_, &port);
   builder.RegisterService(service_.get());
   if (sessions_ != nullptr) builder.RegisterService(sessions_.get());
   server_ = builder.BuildAndStart();

@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include <grpcpp/security/server_credentials.h>
 #include <grpcpp/server.h>
 #include <grpcpp/support/status.h>
 
@@ -65,7 +66,9 @@ class FakeServer {
   enum class Sessions { kNo, kYes };
   // On a free port of the loopback; every request is answered OK at revision 1 until told
   // otherwise.
-  explicit FakeServer(Sessions sessions = Sessions::kNo);
+  explicit FakeServer(
+      Sessions sessions = Sessions::kNo,
+      std::shared_ptr<grpc::ServerCredentials> credentials = grpc::InsecureServerCredentials());
   ~FakeServer();
 
   const std::string& endpoint() const { return endpoint_; }
@@ -91,6 +94,7 @@ class FakeServer {
   std::unique_ptr<Service> service_;
   std::unique_ptr<SessionService> sessions_;  // null: there is none
   std::string endpoint_;
+  const std::shared_ptr<grpc::ServerCredentials> credentials_;
   std::unique_ptr<grpc::Server> server_;
 };
 

@@ -81,7 +81,7 @@ absl::Status PutWithLease(const std::string& endpoint, const std::string& key, i
   etcdserverpb::PutResponse response;
   const auto remote = Connect({endpoint});
   return ctl::FromGrpc(
-      etcdserverpb::KV::NewStub(remote->channels()[0])->Put(&context, request, &response));
+      etcdserverpb::KV::NewStub(remote->routes()[0].channel)->Put(&context, request, &response));
 }
 
 // key -> value and lease, of the newest revision.

@@ -1,0 +1,104 @@
+#include "client/call/handshake_errors.h"
+
+#include <algorithm>
+#include <initializer_list>
+
+#include <fmt/format.h>
+
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/tls_files.h"
+
+namespace holdfast::internal {
+namespace {
+
+constexpr std::string_view kHandshakeFailed = "TLS handshake failed: ";
+
+bool Mentions(std::string_view said, std::initializer_list<std::string_view> signs) {
+  return std::ranges::any_of(signs, [&](auto sign) { return said.find(sign) != said.npos; });
+}
+
+bool WasHungUpOn(std::string_view said) {
+  return Mentions(said, {"Socket closed", "Connection reset", "Broken pipe", "read failed",
+                         "write failed", "Unwrap failed"});
+}
+
+std::string InUtc(absl::Time time) {
+  return absl::FormatTime("%Y-%m-%d %H:%M:%S UTC", time, absl::UTCTimeZone());
+}
+
+std::string WhyNotLetIn(const TlsOptions& files, const std::optional<TlsIdentity>& own) {
+  if (!own.has_value()) return "it may want a client certificate, and none is given";
+  const std::string ours = "the client certificate " + base::Legible(files.cert_file);
+  if (own->Left() < absl::ZeroDuration()) {
+    return fmt::format("{} ended on {}: renew it", ours, InUtc(own->ends));
+  }
+  if (!own->HasBegun()) {
+    return fmt::format("{} is not valid before {}: check the clocks", ours, InUtc(own->begins));
+  }
+  if (!own->for_clients) return ours + " is not for clients: it needs the usage clientAuth";
+  return fmt::format("it may not accept {} (another CA, revoked, a name that is not allowed)",
+                     ours);
+}
+
+std::optional<std::string> LikelyCause(const Endpoint& endpoint, const TlsMaterial& material,
+                                       std::string_view said) {
+  const TlsOptions& files = endpoint.tls->options();
+  if (Mentions(said, {"is not in peer certificate"})) {
+    return fmt::format(
+        "the server's certificate is not for {}; use a name or address that it lists",
+        endpoint.name.substr(0, endpoint.name.rfind(':')));
+  }
+  if (Mentions(said, {"certificate verify failed"})) {
+    return fmt::format(
+        "the server's certificate is not signed by {}, or it has ended or not begun by this "
+        "machine's clock",
+        files.ca_file.empty() ? "a CA of this system (give the CA file)"
+                              : "a CA in " + base::Legible(files.ca_file));
+  }
+  if (Mentions(said, {"wrong version number", "packet length too long"})) {
+    return "the port does not speak TLS; use the server's https:// port";
+  }
+  if (Mentions(said, {"ALPN", "no application protocol"})) {
+    return "the port does not offer HTTP/2; use the server's port for gRPC";
+  }
+  if (Mentions(said, {"Ssl handshake failed"})) {
+    const std::string reason = base::Printable(said.substr(said.rfind(':') + 1));
+    if (!Mentions(reason, {"certificate", "unknown ca", "handshake failure"})) return reason;
+    return fmt::format("the server refused ({}); {}", reason,
+                       WhyNotLetIn(files, material.identity));
+  }
+  if (!WasHungUpOn(said)) return std::nullopt;
+  // In TLS 1.3 a client's certificate is refused after the client has finished its handshake.
+  return fmt::format(
+      "the server hung up; {}. Else the port does not speak TLS: see the server's log",
+      WhyNotLetIn(files, material.identity));
+}
+
+}  // namespace
+
+std::optional<std::string> ExplainHandshake(const Endpoint& endpoint, std::string_view said) {
+  const bool in_handshake = said.starts_with("failed to connect to all addresses") &&
+                            !Mentions(said, {"Failed to connect to remote host"});
+  if (endpoint.tls == nullptr) {
+    if (!in_handshake ||
+        !(WasHungUpOn(said) || Mentions(said, {"Failed parsing HTTP/2", "http1.x"}))) {
+      return std::nullopt;
+    }
+    return "the connection ended before gRPC began; if the port speaks TLS, write https://";
+  }
+  const TlsFiles::State files = endpoint.tls->last();
+  const std::string_view problem = base::Message(files.problem);
+  if (files.material == nullptr) return fmt::format("not dialed: {}", problem);
+  if (!in_handshake) return std::nullopt;
+  const std::optional<std::string> cause = LikelyCause(endpoint, *files.material, said);
+  if (!cause.has_value()) return std::nullopt;
+  return fmt::format("{}{}{}{}", kHandshakeFailed, *cause,
+                     problem.empty() ? "" : ". Older files are in use because of ", problem);
+}
+
+bool IsFailedHandshake(std::string_view explained) {
+  return explained.starts_with(kHandshakeFailed);
+}
+
+}  // namespace holdfast::internal
