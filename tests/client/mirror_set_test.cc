@@ -136,6 +136,21 @@ TEST_F(MirrorSetTest, ALongOutageCostsFewConnectsAndIsOverAtOnce) {
   EXPECT_EQ(mirror().link(), Link::kLive);
 }
 
+TEST_F(MirrorSetTest, AHandshakeThatFailsIsTriedSeldom) {
+  Serve();
+  Open({{"/a/", Policy::FailStatic()}});
+  const absl::Status refused = absl::UnavailableError("TLS handshake failed: the server hung up");
+  uplinks_->on_load = [refused](Line& to, const Line::Load& load) {
+    to.sink.lock()->OnLoadEnd(to.number, load.feed, {refused});
+  };
+  Fail(line(), refused);
+  scheduler_->Advance(absl::Hours(1));
+  EXPECT_LT(connects(), 360u);
+  Serve(revision_);
+  scheduler_->Advance(absl::Seconds(31));
+  EXPECT_EQ(mirror().link(), Link::kLive);
+}
+
 // There is somebody, who does not manage: he is not asked as often as nobody is.
 TEST_F(MirrorSetTest, MembersThatAnswerWithErrorsAreLeftAlone) {
   Serve();
