@@ -8,7 +8,7 @@ add_library(holdfast_server STATIC replica.cc server.cc)
 target_link_libraries(holdfast_server PUBLIC
   holdfast_server_auth holdfast_server_concurrency holdfast_server_http holdfast_server_kv holdfast_server_lease
   holdfast_server_maintenance holdfast_server_mirror holdfast_server_start holdfast_server_watch
-  holdfast_raft_log)
+  holdfast_server_tls holdfast_raft_log)
 
 add_executable(holdfastd main.cc)
 # jemalloc first, so that RocksDB, gRPC and we all allocate through it.

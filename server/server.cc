@@ -30,6 +30,7 @@
 #include "server/start/fatal.h"
 #include "server/start/first_identity.h"
 #include "server/start/thread_policy.h"
+#include "server/tls/client_tls.h"
 #include "server/watch/watching.h"
 #include "storage/damage.h"
 
@@ -38,6 +39,7 @@ namespace {
 
 constexpr std::string_view kClientFlag = "listen-client-urls";
 constexpr std::string_view kMetricsFlag = "listen-metrics-urls";
+constexpr std::string_view kHttpFlag = "listen-client-http-urls";
 constexpr std::string_view kPeerFlag = "listen-peer-urls";
 
 class ServerImpl : public Server {
@@ -67,6 +69,7 @@ class ServerImpl : public Server {
   const DescriptorPlan descriptors_;
 
   // In the order of their creation; stopped the other way round, and destroyed when nothing runs.
+  std::unique_ptr<ClientTls> tls_;
   std::unique_ptr<Replica> replica_;
   std::unique_ptr<ServerMetrics> metrics_;
   std::vector<std::unique_ptr<Component>> components_;
@@ -77,8 +80,11 @@ class ServerImpl : public Server {
 };
 
 absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
-  // A port that is taken shows before the disk is touched.
+  // A port that is taken, or a bad certificate, shows before the disk is touched.
   if (absl::Status status = CheckPorts(); !status.ok()) return status;
+  absl::StatusOr<std::unique_ptr<ClientTls>> tls = ClientTls::Open(config_);
+  if (!tls.ok()) return tls.status();
+  tls_ = *std::move(tls);
   if (descriptors_.limit < DescriptorPlan::kEnough) {
     LOG_WARN("{}: too few for a member under load; raise LimitNOFILE (ulimit -n)",
              descriptors_.ToString());
@@ -89,6 +95,7 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   metrics_ = std::make_unique<ServerMetrics>(replica_->ids(), replica_->node(), replica_->machine(),
                                              replica_->log(), replica_->metrics(),
                                              descriptors_.clients_end);
+  tls_->RegisterMetrics(metrics_->registry());
   MakeComponents();
   for (const auto& component : components_) component->RegisterMetrics(metrics_->registry());
   replica_->Run();
@@ -107,6 +114,7 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
 absl::Status ServerImpl::CheckPorts() const {
   for (const auto& [flag, urls] : {std::pair{kClientFlag, &config_.listen_client_urls},
                                    {kMetricsFlag, &config_.listen_metrics_urls},
+                                   {kHttpFlag, &config_.listen_client_http_urls},
                                    {kPeerFlag, &config_.listen_peer_urls}}) {
     if (absl::Status status = CheckCanListen(flag, *urls); !status.ok()) return status;
   }
@@ -196,7 +204,6 @@ absl::Status ServerImpl::OpenPeerPort() {
   ListenerOptions options = {
       .flag = kPeerFlag,
       .urls = config_.listen_peer_urls,
-      .callers = Callers::kPeers,
       .services = {replica_->transport()->service()},
       .configure_peers =
           [&transport](grpc::ServerBuilder* builder) {
@@ -236,7 +243,12 @@ absl::Status ServerImpl::OpenClientPort() {
                                  .urls = config_.listen_client_urls,
                                  .metrics_flag = kMetricsFlag,
                                  .metrics_urls = config_.listen_metrics_urls,
+                                 .http_flag = kHttpFlag,
+                                 .http_urls = config_.listen_client_http_urls,
+                                 .tls = tls_->context(),
+                                 .transport = config_.client_transport,
                                  .services = {},
+                                 .screen = std::bind_front(&ClientTls::Screen, tls_.get()),
                                  .max_request_bytes = config_.max_request_bytes,
                                  .health = HealthOf(),
                                  .rpc_metrics = metrics_->rpcs(),
@@ -244,7 +256,7 @@ absl::Status ServerImpl::OpenClientPort() {
                                  .fds_end = descriptors_.clients_end,
                                  .connection_counts = metrics_->clients()};
   for (const auto& component : components_) {
-    for (grpc::Service* service : component->client_services()) options.services.push_back(service);
+    for (RpcService* service : component->client_services()) options.services.push_back(service);
   }
   absl::StatusOr<std::unique_ptr<ClientPort>> port = ClientPort::Open(options);
   if (!port.ok()) return port.status();
@@ -258,6 +270,9 @@ absl::Status ServerImpl::OpenClientPort() {
   // one.
   LOG_INFO("ready to serve client requests on {}",
            fmt::join(ToStrings(client_port_->bound()), " "));
+  if (!client_port_->http_bound().empty()) {
+    LOG_INFO("serving HTTP on {}", fmt::join(ToStrings(client_port_->http_bound()), " "));
+  }
   if (!client_port_->metrics_bound().empty()) {
     LOG_INFO("serving metrics on {}", fmt::join(ToStrings(client_port_->metrics_bound()), " "));
   }
@@ -272,7 +287,7 @@ void ServerImpl::CloseClientPort() {
   std::condition_variable changed;
   bool closed = false;
   std::thread closer([&] {
-    // gRPC's own deadline, at which it cuts connections, comes well after ours.
+    // The port's own deadline, at which it cuts connections, comes well after ours.
     client_port_->Shutdown(absl::ToChronoMilliseconds(2 * kStopGrace));
     std::lock_guard lock(mutex);
     closed = true;

@@ -1,9 +1,18 @@
-# Sockets, event loop, HTTP/1.1: no gRPC, nothing of the store.
+# What a service is written against (Wire W1).
+add_library(holdfast_wire_service STATIC grpc/service.cc)
+target_link_libraries(holdfast_wire_service
+  PUBLIC holdfast_base gRPC::grpc++ protobuf::libprotobuf)
+
+# Sockets, event loops, HTTP/1.1, HTTP/2 and gRPC on it: nothing of the store.
 find_library(HTTP_PARSER http_parser REQUIRED)
+find_library(NGHTTP2 nghttp2 REQUIRED)
+find_package(ZLIB REQUIRED)
 add_library(holdfast_wire STATIC
-  client_acceptor.cc connection_table.cc event_loop.cc http_connection.cc http_message.cc
-  http_server.cc listen_socket.cc url.cc)
+  client_acceptor.cc connection_table.cc event_loop.cc greeting.cc http_connection.cc
+  http_exchange.cc http_message.cc http_server.cc http2_server.cc grpc/call.cc grpc/framing.cc
+  grpc/outgoing.cc http2/connection.cc http2/http_stream.cc http2/ledger.cc http2/session.cc
+  listen_socket.cc socket.cc url.cc)
 target_link_libraries(holdfast_wire
-  PUBLIC holdfast_base absl::any_invocable
-  PRIVATE ${HTTP_PARSER})
+  PUBLIC holdfast_wire_service holdfast_wire_tls absl::any_invocable absl::flat_hash_map
+  PRIVATE ${HTTP_PARSER} ${NGHTTP2} OpenSSL::SSL ZLIB::ZLIB)
 add_subdirectory(tls)

@@ -2,12 +2,10 @@
 
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <nghttp2/nghttp2.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
-#include <algorithm>
-#include <array>
 #include <cerrno>
 #include <cstring>
 #include <utility>
@@ -18,9 +16,6 @@
 namespace holdfast::server {
 namespace {
 
-constexpr std::string_view kHttp2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-// So many bytes of it cannot be anything else, for "PRI" is no method of HTTP/1.1.
-constexpr size_t kEnough = std::string_view("PRI * HTTP/2").size();
 // Accepted in one go, so that the other events of the round are not kept waiting.
 constexpr int kAcceptsPerEvent = 64;
 // So many more than there are for connections may be open for a moment: connections that are being
@@ -30,27 +25,28 @@ constexpr int kBeyondMax = 16;
 // gRPC's clients send the preface at once: whoever is silent for longer may go first.
 constexpr std::chrono::seconds kSpeaksWithin{1};
 // An operator gets through to a metrics port when clients have taken all of theirs.
-constexpr int kHttpOnlyFds = 64;
+constexpr int kMetricsFds = 64;
+// After so long a silence the kernel asks whether the client is still there: a watch that has
+// nothing to tell would never find out.
+constexpr int kProbeAfterSeconds = 300;
+constexpr int kProbeEverySeconds = 20;
 
 void Prepare(int fd, std::chrono::milliseconds unacknowledged_max) {
   const int one = 1;
   setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
+  setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof(one));
+  setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &kProbeAfterSeconds, sizeof(int));
+  setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &kProbeEverySeconds, sizeof(int));
   const auto timeout_ms = static_cast<unsigned>(unacknowledged_max.count());
   setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms, sizeof(timeout_ms));
 }
 
 }  // namespace
 
-Protocol ProtocolOf(std::string_view first_bytes) {
-  const size_t n = std::min(first_bytes.size(), kEnough);
-  if (first_bytes.substr(0, n) != kHttp2Preface.substr(0, n)) return Protocol::kHttp1;
-  return n == kEnough ? Protocol::kHttp2 : Protocol::kUndecided;
-}
-
 absl::StatusOr<std::unique_ptr<ClientAcceptor>> ClientAcceptor::Start(const Options& options,
                                                                       std::vector<Port> ports) {
   std::unique_ptr<ClientAcceptor> acceptor(new ClientAcceptor(options, std::move(ports)));
-  acceptor->loop_ = EventLoop::Start("accept", [raw = acceptor.get()] { raw->Sweep(); });
+  acceptor->loop_ = options.start_loop("accept", [raw = acceptor.get()] { raw->Sweep(); });
   if (acceptor->loop_ == nullptr) return absl::ResourceExhaustedError("no descriptors are left");
   if (absl::Status status = acceptor->WatchPorts(); !status.ok()) return status;
   return acceptor;
@@ -65,9 +61,8 @@ absl::Status ClientAcceptor::WatchPorts() {
   loop_->Post([this] {
     for (const Port& port : ports_) {
       for (const int fd : port.sockets.fds()) {
-        const bool watched = loop_->Watch(
-            fd, EPOLLIN,
-            [this, fd, http_only = port.http_only](uint32_t) { Accept(fd, http_only); });
+        const bool watched =
+            loop_->Watch(fd, EPOLLIN, [this, fd, &port](uint32_t) { Accept(fd, port); });
         if (!watched) LOG_ERROR("cannot wait for connections: epoll refuses descriptor {}", fd);
       }
     }
@@ -82,17 +77,12 @@ void ClientAcceptor::Stop() {
       for (const int fd : port.sockets.fds()) loop_->Forget(fd);
     }
     ports_.clear();
-    for (const auto& [fd, undecided] : undecided_) {
-      loop_->Forget(fd);
-      close(fd);
-    }
-    undecided_.clear();
-    undecided_count_ = 0;
+    while (!undecided_.empty()) Remove(undecided_.begin());
   });
   loop_->Stop();
 }
 
-void ClientAcceptor::Accept(int listen_fd, bool http_only) {
+void ClientAcceptor::Accept(int listen_fd, const Port& port) {
   for (int i = 0; i < kAcceptsPerEvent; ++i) {
     const int fd = accept4(listen_fd, nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK);
     if (fd < 0) {
@@ -107,30 +97,33 @@ void ClientAcceptor::Accept(int listen_fd, bool http_only) {
       }
       return Pause();
     }
-    const Room room = RoomFor(fd, http_only);
-    if (room == Room::kNo) {
-      TurnAway(fd);
-      if (paused_) return;
-      continue;
+    Socket socket(fd, port.serves);
+    if (const Room room = RoomFor(fd, port.serves); room == Room::kNo) {
+      TellTurnedAway();
+    } else {
+      Prepare(fd, options_.unacknowledged_max);
+      Greet(std::move(socket), port, room == Room::kYes);
     }
-    Prepare(fd, options_.unacknowledged_max);
-    if (http_only) {
-      options_.on_http_only(fd);
-      continue;
-    }
-    // Edge-triggered: the bytes stay where they are, and would wake the loop for ever.
-    if (!loop_->Watch(fd, EPOLLIN | EPOLLRDHUP | EPOLLET, [this, fd](uint32_t) { Look(fd); })) {
-      close(fd);
-      continue;
-    }
-    undecided_[fd] = {.since = loop_->now(), .has_room = room == Room::kYes};
-    order_.push_back({loop_->now(), fd});
-    if (undecided_.size() > options_.max_undecided) {
-      if (const auto oldest = Oldest()) Drop(oldest->fd);
-    }
-    undecided_count_ = undecided_.size();
     if (paused_) return;
   }
+}
+
+void ClientAcceptor::Greet(Socket socket, const Port& port, bool has_room) {
+  const bool metrics = port.serves == Serves::kMetrics;
+  if (metrics && port.tls == nullptr) return options_.on_metrics(std::move(socket));
+  const int fd = socket.fd();
+  // Without room, a probe that speaks both protocols gets its brief answer in HTTP/1.1.
+  Greeting greeting(std::move(socket), port.tls, has_room && !metrics, &counts_.refusals);
+  size_t& of_its_host = ++by_host_[greeting.remote().host];
+  const auto one = undecided_.insert(
+      undecided_.end(), {fd, std::move(greeting), loop_->now(), has_room, &of_its_host});
+  // Edge-triggered: the bytes stay where they are, and would wake the loop for ever.
+  if (!loop_->Watch(fd, EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET,
+                    [this, one](uint32_t events) { Look(one, events); })) {
+    Remove(one);
+  }
+  if (undecided_.size() > options_.max_undecided) DropOfBusiestHost(/*in_handshake=*/false);
+  undecided_count_ = undecided_.size();
 }
 
 void ClientAcceptor::Pause() {
@@ -141,10 +134,10 @@ void ClientAcceptor::Pause() {
 }
 
 // The lowest free number is what a new descriptor gets: it tells how many are in use.
-ClientAcceptor::Room ClientAcceptor::RoomFor(int fd, bool http_only) {
+ClientAcceptor::Room ClientAcceptor::RoomFor(int fd, Serves serves) {
   if (fd < options_.fds_end) return Room::kYes;
   const int beyond = fd - options_.fds_end;
-  if (http_only) return beyond < kHttpOnlyFds ? Room::kYes : Room::kNo;
+  if (serves == Serves::kMetrics) return beyond < kMetricsFds ? Room::kYes : Room::kNo;
   const bool made = CloseIdlest();
   // Until those that are being closed have given their descriptors back.
   if (beyond >= kBeyondMax - 1) Pause();
@@ -154,13 +147,14 @@ ClientAcceptor::Room ClientAcceptor::RoomFor(int fd, bool http_only) {
 
 // An open call is what a connection is kept for, whoever has it.
 bool ClientAcceptor::CloseIdlest() {
-  ConnectionTable* const decided = options_.http2_connections;
-  const std::optional<Silent> silent = Oldest();
+  IdleConnections* const decided = options_.http2_connections;
+  const auto silent = undecided_.begin();
   const std::optional<Time> idle = decided == nullptr ? std::nullopt : decided->idle_since();
-  const bool drops_silent = silent.has_value() && loop_->now() - silent->since > kSpeaksWithin &&
+  const bool drops_silent = silent != undecided_.end() &&
+                            loop_->now() - silent->since > kSpeaksWithin &&
                             (!idle.has_value() || silent->since < *idle);
   if (drops_silent) {
-    Drop(silent->fd);
+    Remove(silent);
   } else if (!(idle.has_value() && decided->CloseIdlest()) &&
              !(options_.close_idle_http1 && options_.close_idle_http1())) {
     return false;
@@ -170,79 +164,76 @@ bool ClientAcceptor::CloseIdlest() {
 }
 
 void ClientAcceptor::TellRoom() {
-  if (options_.counts != nullptr) options_.counts->made_room.Add();
+  counts_.made_room.Add();
   if (const auto left_out = made_room_lines_.Pass()) {
     LOG_WARN("{} have all connections that there are for them: the idlest made room{}",
              options_.who, base::LeftOut(*left_out));
   }
 }
 
-void ClientAcceptor::TurnAway(int fd) {
-  if (options_.counts != nullptr) options_.counts->turned_away.Add();
+void ClientAcceptor::TellTurnedAway() {
+  counts_.turned_away.Add();
   if (const auto left_out = turned_away_lines_.Pass()) {
     LOG_WARN("{} have all connections that there are for them, none idle: one is turned away{}",
              options_.who, base::LeftOut(*left_out));
   }
-  close(fd);
 }
 
-void ClientAcceptor::GiveToHttp2(int fd, bool has_room) {
-  if (!has_room && !CloseIdlest()) return TurnAway(fd);
-  ConnectionTable* const table = options_.http2_connections;
-  if (table != nullptr) {
-    if (options_.max_http2 != SIZE_MAX && table->Count() >= options_.max_http2) {
-      if (!table->CloseIdlest()) return TurnAway(fd);
-      TellRoom();
-    }
-    table->Add(fd, loop_->now());
+void ClientAcceptor::GiveToHttp2(Socket socket, bool has_room) {
+  has_room = has_room || CloseIdlest();
+  IdleConnections* const open = options_.http2_connections;
+  if (has_room && open != nullptr && options_.max_http2 != SIZE_MAX &&
+      open->Count() >= options_.max_http2) {
+    has_room = open->CloseIdlest();
+    if (has_room) TellRoom();
   }
-  options_.on_http2(fd);
+  if (has_room) return options_.on_http2(std::move(socket));
+  TellTurnedAway();
+  socket.Write(GoAwayFrame(0, NGHTTP2_REFUSED_STREAM, "too_many_connections"));
+  socket.Discard();
 }
 
-void ClientAcceptor::GiveToHttp1(int fd, bool has_room) {
-  if (has_room) return options_.on_http1(fd);
-  options_.on_brief_http1 ? options_.on_brief_http1(fd) : TurnAway(fd);
+void ClientAcceptor::GiveToHttp1(Socket socket, bool has_room) {
+  const Take& take = has_room ? options_.on_http1 : options_.on_brief_http1;
+  take ? take(std::move(socket)) : TellTurnedAway();
 }
 
-std::optional<ClientAcceptor::Silent> ClientAcceptor::Oldest() {
-  while (!order_.empty()) {
-    const auto it = undecided_.find(order_.front().fd);
-    if (it != undecided_.end() && it->second.since == order_.front().since) return order_.front();
-    order_.pop_front();
+void ClientAcceptor::Look(Waiting one, uint32_t events) {
+  using State = Greeting::State;
+  handshakes_ -= one->greeting.in_handshake() ? 1 : 0;
+  const State state = one->greeting.Step();
+  handshakes_ += one->greeting.in_handshake() ? 1 : 0;
+  if (state == State::kHttp1 || state == State::kHttp2) {
+    const bool has_room = one->has_room;
+    Socket socket = Remove(one);
+    if (socket.serves() == Serves::kMetrics) return options_.on_metrics(std::move(socket));
+    if (state == State::kHttp2) return GiveToHttp2(std::move(socket), has_room);
+    return GiveToHttp1(std::move(socket), has_room);
   }
-  return std::nullopt;
+  if (state == State::kGone || (events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0) Remove(one);
+  if (handshakes_ > options_.max_handshakes) DropOfBusiestHost(/*in_handshake=*/true);
 }
 
-void ClientAcceptor::Look(int fd) {
-  std::array<char, kHttp2Preface.size()> first;
-  const ssize_t n = recv(fd, first.data(), first.size(), MSG_PEEK);
-  if (n < 0 && (errno == EAGAIN || errno == EINTR)) return;
-  if (n <= 0) return Drop(fd);
-  const Protocol protocol = ProtocolOf({first.data(), static_cast<size_t>(n)});
-  switch (protocol) {
-    case Protocol::kUndecided:
-      return;
-    case Protocol::kHttp1:
-    case Protocol::kHttp2:
-      return Decide(fd, protocol);
+// Wire W4: a flood pushes out its own connections, and nobody else's.
+void ClientAcceptor::DropOfBusiestHost(bool in_handshake) {
+  auto chosen = undecided_.end();
+  for (auto one = undecided_.begin(); one != undecided_.end(); ++one) {
+    if (in_handshake && !one->greeting.in_handshake()) continue;
+    if (chosen == undecided_.end() || *one->of_its_host > *chosen->of_its_host) chosen = one;
   }
+  counts_.refusals.Tell(Refusals::kHandshake, chosen->greeting.remote(),
+                        "too many connections have not said what they want");
+  Remove(chosen);
 }
 
-bool ClientAcceptor::Remove(int fd) {
-  if (undecided_.erase(fd) == 0) return false;
+Socket ClientAcceptor::Remove(Waiting one) {
+  loop_->Forget(one->fd);
+  handshakes_ -= one->greeting.in_handshake() ? 1 : 0;
+  if (--*one->of_its_host == 0) by_host_.erase(one->greeting.remote().host);
+  Socket socket = one->greeting.TakeSocket();
+  undecided_.erase(one);
   undecided_count_ = undecided_.size();
-  loop_->Forget(fd);
-  return true;
-}
-
-void ClientAcceptor::Decide(int fd, Protocol protocol) {
-  const bool has_room = undecided_[fd].has_room;
-  Remove(fd);
-  protocol == Protocol::kHttp2 ? GiveToHttp2(fd, has_room) : GiveToHttp1(fd, has_room);
-}
-
-void ClientAcceptor::Drop(int fd) {
-  if (Remove(fd)) close(fd);
+  return socket;
 }
 
 void ClientAcceptor::Sweep() {
@@ -252,9 +243,11 @@ void ClientAcceptor::Sweep() {
     }
   }
   const Time oldest_allowed = loop_->now() - options_.undecided_max;
-  for (auto oldest = Oldest(); oldest.has_value() && oldest->since <= oldest_allowed;
-       oldest = Oldest()) {
-    Drop(oldest->fd);
+  while (!undecided_.empty() && undecided_.front().since <= oldest_allowed) {
+    if (const Greeting& late = undecided_.front().greeting; late.in_handshake()) {
+      counts_.refusals.Tell(Refusals::kTime, late.remote(), "the handshake takes too long");
+    }
+    Remove(undecided_.begin());
   }
 }
 

@@ -1,11 +1,7 @@
-// One port, two protocols: what a connection says first decides who gets it.
+// Accepts connections, and gives each to whoever speaks its protocol (wire/greeting.h).
 //
-// HTTP/2 with prior knowledge (gRPC's h2c) begins with a fixed preface, "PRI * HTTP/2.0"; whatever
-// begins otherwise is taken for HTTP/1.1. The bytes are only looked at (MSG_PEEK): the new owner
-// reads them itself.
-//
-// One loop accepts on all sockets and waits for the first bytes: a connection that has not said
-// anything costs no thread, and is closed after `undecided_max`.
+// One loop accepts on all sockets, shakes hands and waits for the first bytes: a connection that
+// has not said anything costs no thread, and no handshake holds up a call.
 //
 // Connections may not take all descriptors (server/http/descriptor_plan.h). Where their part ends,
 // a new one stays if another can go for it: the one that has been without a call longest. Threads:
@@ -16,10 +12,10 @@
 #include <chrono>
 #include <climits>
 #include <cstdint>
-#include <deque>
 #include <functional>
+#include <list>
 #include <memory>
-#include <optional>
+#include <string>
 #include <string_view>
 #include <unordered_map>
 #include <vector>
@@ -27,36 +23,36 @@
 #include "absl/status/status.h"
 #include "base/counter.h"
 #include "base/log_limit.h"
-#include "wire/connection_table.h"
 #include "wire/event_loop.h"
+#include "wire/greeting.h"
+#include "wire/idle_connections.h"
 #include "wire/listen_socket.h"
 
 namespace holdfast::server {
 
-enum class Protocol { kUndecided, kHttp1, kHttp2 };
-// By the first bytes of a connection.
-Protocol ProtocolOf(std::string_view first_bytes);
-
 struct ConnectionCounts {
   base::Counter made_room;    // idle, and closed for a new one
   base::Counter turned_away;  // new, and nobody could go for it
+  Refusals refusals;
 };
 
 class ClientAcceptor {
  public:
-  // Takes the descriptor over: non-blocking, TCP_NODELAY set.
-  using Take = std::function<void(int fd)>;
+  // The socket has TCP_NODELAY set.
+  using Take = std::function<void(Socket)>;
   struct Options {
     Take on_http2 = nullptr;
     Take on_http1 = nullptr;
     // HTTP/1.1 for which there is no room: for one short answer, such as /health. Null: turned
     // away.
     Take on_brief_http1 = nullptr;
-    Take on_http_only = nullptr;  // connections of ports that speak nothing else, as they come
-    // gRPC's clients send the preface at once, HTTP clients their request.
+    Take on_metrics = nullptr;  // connections of those ports, which speak HTTP/1.1 alone
+    // gRPC's clients send the preface at once, HTTP clients their request. A handshake is a part of
+    // this time.
     std::chrono::milliseconds undecided_max{10'000};
-    // Beyond it the connection that has been silent longest is closed.
+    // Beyond either, the address that has most of them loses its oldest.
     size_t max_undecided = 1024;
+    size_t max_handshakes = 512;
     // How long sent bytes may stay unacknowledged. gRPC's own for the connections that it accepts.
     std::chrono::milliseconds unacknowledged_max{20'000};
 
@@ -65,15 +61,17 @@ class ClientAcceptor {
     int fds_end = INT_MAX;
     // Those that `on_http2` gets, at most.
     size_t max_http2 = SIZE_MAX;
-    // Of what `on_http2` gets: told of each, and asked for one that can go. Null: none can.
-    ConnectionTable* http2_connections = nullptr;
+    // Of what `on_http2` gets: asked for one that can go. Null: none can.
+    IdleConnections* http2_connections = nullptr;
     // The same for `on_http1`: has one closed soon, if one can go. False: there are none.
     std::function<bool()> close_idle_http1 = nullptr;
     ConnectionCounts* counts = nullptr;  // may be null; outlives the acceptor
+    EventLoop::Factory start_loop = EventLoop::Start;
   };
   struct Port {
     ListenSockets sockets;
-    bool http_only = false;
+    Serves serves = Serves::kAll;
+    std::shared_ptr<const TlsContext> tls = nullptr;  // null: plain
   };
   static absl::StatusOr<std::unique_ptr<ClientAcceptor>> Start(const Options& options,
                                                                std::vector<Port> ports);
@@ -85,43 +83,44 @@ class ClientAcceptor {
   size_t undecided() const { return undecided_count_.load(); }
 
  private:
+  using Time = EventLoop::Clock::time_point;
+  struct Undecided {
+    int fd;
+    Greeting greeting;
+    Time since;
+    bool has_room;
+    size_t* of_its_host;  // in `by_host_`
+  };
+  using Waiting = std::list<Undecided>::iterator;
+
   ClientAcceptor(const Options& options, std::vector<Port> ports);
   absl::Status WatchPorts();
-  void Accept(int listen_fd, bool http_only);
+  void Accept(int listen_fd, const Port& port);
+  void Greet(Socket socket, const Port& port, bool has_room);
   void Pause();
   // kToSayWhat: until its first bytes are there.
   enum class Room { kNo, kToSayWhat, kYes };
-  Room RoomFor(int fd, bool http_only);
+  Room RoomFor(int fd, Serves serves);
   bool CloseIdlest();
   void TellRoom();
-  void TurnAway(int fd);
-  void Look(int fd);
-  void Decide(int fd, Protocol protocol);
-  void Drop(int fd);
+  void TellTurnedAway();
+  void Look(Waiting one, uint32_t events);
+  void DropOfBusiestHost(bool in_handshake);
+  // Whoever does not keep the socket closes it.
+  Socket Remove(Waiting one);
   void Sweep();
-  void GiveToHttp2(int fd, bool has_room);
-  void GiveToHttp1(int fd, bool has_room);
-  bool Remove(int fd);
+  void GiveToHttp2(Socket socket, bool has_room);
+  void GiveToHttp1(Socket socket, bool has_room);
 
   const Options options_;
   std::vector<Port> ports_;
+  ConnectionCounts unread_counts_;
+  ConnectionCounts& counts_ = options_.counts != nullptr ? *options_.counts : unread_counts_;
 
-  // Loop thread. The map knows when each came, the queue their order; an entry of the queue whose
-  // time differs is of a connection that is decided or gone. Such entries go when the silent ones
-  // before them do, so the queue holds what came within `undecided_max`.
-  using Time = EventLoop::Clock::time_point;
-  struct Silent {
-    Time since;
-    int fd;
-  };
-  struct Undecided {
-    Time since;
-    bool has_room = true;
-  };
-  // The one that has been silent longest; entries before it are gone then.
-  std::optional<Silent> Oldest();
-  std::unordered_map<int, Undecided> undecided_;
-  std::deque<Silent> order_;
+  // Loop thread.
+  std::list<Undecided> undecided_;  // the oldest first
+  std::unordered_map<std::string, size_t> by_host_;
+  size_t handshakes_ = 0;
   std::atomic<size_t> undecided_count_ = 0;
   bool paused_ = false;  // out of descriptors: no accepting until the next sweep
   base::LogLimit made_room_lines_;

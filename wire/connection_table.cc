@@ -143,7 +143,7 @@ void ConnectionTable::Add(int fd, Clock::time_point now) {
   by_fd_[fd] = caller;
 }
 
-std::optional<ConnectionTable::Clock::time_point> ConnectionTable::idle_since() const {
+std::optional<ConnectionTable::Clock::time_point> ConnectionTable::idle_since() {
   const std::lock_guard lock(mutex_);
   return idle_.empty() ? std::nullopt : std::optional(idle_.front().idle_since);
 }

@@ -5,7 +5,6 @@
 // end), and a connection is closed at its socket, from outside: gRPC takes that for a client that
 // left. That the number of a descriptor still means the same socket is told by the socket's cookie.
 //
-// Idle is a connection without an open call: one with a silent watch is not.
 // Why it can not grow: an entry lives until its descriptor's number is used again.
 // Threads: all.
 #pragma once
@@ -24,6 +23,7 @@
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
+#include "wire/idle_connections.h"
 
 namespace holdfast::server {
 
@@ -43,19 +43,13 @@ struct RemoteAddress {
   }
 };
 
-class ConnectionTable {
+class ConnectionTable final : public IdleConnections {
  public:
-  using Clock = std::chrono::steady_clock;
-
   // `fd` is about to be handed to gRPC.
   void Add(int fd, Clock::time_point now = Clock::now());
-  // Since when the connection has been idle that CloseIdlest would close. It may have ended.
-  std::optional<Clock::time_point> idle_since() const;
-  // Closes the connection that has been idle longest. gRPC gives its descriptor back soon after.
-  // False: every connection has a call.
-  bool CloseIdlest();
-  // Those that are open, after a look at each.
-  size_t Count();
+  std::optional<Clock::time_point> idle_since() override;
+  bool CloseIdlest() override;
+  size_t Count() override;
 
   // Sees the calls of the server that has the connections. Outlived by this object.
   std::unique_ptr<grpc::experimental::ServerInterceptorFactoryInterface> NewInterceptorFactory();

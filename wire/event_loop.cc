@@ -7,6 +7,7 @@
 
 #include <array>
 #include <cerrno>
+#include <csignal>
 #include <utility>
 
 #include "base/check.h"
@@ -15,6 +16,8 @@ namespace holdfast::server {
 namespace {
 
 constexpr int kEventsPerRound = 128;
+// So long tasks that bring further tasks go on before sockets have their turn again.
+constexpr std::chrono::microseconds kPostedSlice{200};
 // The wake-up descriptor's ticket.
 constexpr uint64_t kWakeTicket = 0;
 
@@ -26,7 +29,7 @@ uint64_t Pack(int fd, uint64_t ticket) {
 
 }  // namespace
 
-std::shared_ptr<EventLoop> EventLoop::Start(const char* name, std::function<void()> sweep) {
+std::shared_ptr<EventLoop> EventLoop::Stepped(std::function<void()> sweep) {
   const int epoll_fd = epoll_create1(EPOLL_CLOEXEC);
   if (epoll_fd < 0) return nullptr;
   const int wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -36,9 +39,16 @@ std::shared_ptr<EventLoop> EventLoop::Start(const char* name, std::function<void
   }
   std::shared_ptr<EventLoop> loop(new EventLoop(epoll_fd, wake_fd, std::move(sweep)));
   epoll_event event{};
-  event.events = EPOLLIN;
+  event.events = EPOLLIN | EPOLLET;  // each write is an edge: nobody has to read it
   event.data.u64 = Pack(wake_fd, kWakeTicket);
   if (epoll_ctl(epoll_fd, EPOLL_CTL_ADD, wake_fd, &event) != 0) return nullptr;
+  return loop;
+}
+
+std::shared_ptr<EventLoop> EventLoop::Start(const char* name, std::function<void()> sweep) {
+  std::shared_ptr<EventLoop> loop = Stepped(std::move(sweep));
+  if (loop == nullptr) return nullptr;
+  loop->stepped_ = false;
   {
     // So that OnLoopThread sees the thread from its first instant.
     std::lock_guard lock(loop->mutex_);
@@ -56,32 +66,37 @@ EventLoop::EventLoop(int epoll_fd, int wake_fd, std::function<void()> sweep)
 
 EventLoop::~EventLoop() {
   Stop();
+  while (waking_ > 0) std::this_thread::yield();
   close(wake_fd_);
   close(epoll_fd_);
 }
 
+void EventLoop::Wake() const {
+  const uint64_t one = 1;
+  CHECK(write(wake_fd_, &one, sizeof(one)) == sizeof(one));
+}
+
 bool EventLoop::Post(Task task) {
-  bool wake = false;
   {
     std::lock_guard lock(mutex_);
     if (stopping_) return false;
-    wake = posted_.empty();
     posted_.push_back(std::move(task));
+    if (!std::exchange(asleep_, false)) return true;
+    ++waking_;
   }
-  if (wake) {
-    const uint64_t one = 1;
-    CHECK(write(wake_fd_, &one, sizeof(one)) == sizeof(one));
-  }
+  Wake();
+  --waking_;
   return true;
 }
 
 void EventLoop::Stop() {
+  bool first = false;
   {
     std::lock_guard lock(mutex_);
-    stopping_ = true;
+    first = !std::exchange(stopping_, true);
   }
-  const uint64_t one = 1;
-  CHECK(write(wake_fd_, &one, sizeof(one)) == sizeof(one));
+  if (stepped_ && first) Round(0);
+  Wake();
   std::lock_guard lock(join_mutex_);
   if (!thread_.joinable()) return;
   CHECK(!OnLoopThread());
@@ -112,43 +127,74 @@ void EventLoop::Forget(int fd) {
   epoll_ctl(epoll_fd_, EPOLL_CTL_DEL, fd, nullptr);
 }
 
-void EventLoop::RunPosted() {
-  std::vector<Task> tasks;
+bool EventLoop::RunPosted() {
   {
     std::lock_guard lock(mutex_);
-    tasks.swap(posted_);
+    running_.swap(posted_);
   }
-  for (Task& task : tasks) std::move(task)();
+  if (running_.empty()) return false;
+  for (Task& task : running_) std::exchange(task, nullptr)();
+  running_.clear();
+  return true;
+}
+
+bool EventLoop::Round(int timeout_ms) {
+  std::array<epoll_event, kEventsPerRound> events;
+  const int count = epoll_wait(epoll_fd_, events.data(), kEventsPerRound, timeout_ms);
+  CHECK(count >= 0 || errno == EINTR);
+  if (timeout_ms != 0) {
+    std::lock_guard lock(mutex_);
+    asleep_ = false;
+  }
+  if (!stepped_) now_ = Clock::now();
+  for (int i = 0; i < count; ++i) {
+    const auto it = watched_.find(static_cast<int>(events[i].data.u64 & 0xffffffff));
+    if (it == watched_.end() || it->second.ticket != events[i].data.u64 >> 32) continue;
+    // A copy: the handler may forget its own descriptor.
+    const std::shared_ptr<Handler> handler = it->second.handler;
+    (*handler)(events[i].events);
+  }
+  if (sweep_ != nullptr && now_ - last_sweep_ >= kSweepInterval) {
+    last_sweep_ = now_;
+    sweep_();
+  }
+  const bool had_posts = RunPosted();
+  if (had_posts && !stepped_) {
+    const Clock::time_point until = Clock::now() + kPostedSlice;
+    while (RunPosted() && Clock::now() < until) {
+    }
+  }
+  const bool had_deferred = !deferred_.empty();
+  running_.swap(deferred_);
+  for (Task& task : running_) std::move(task)();
+  running_.clear();
+  return count > 0 || had_posts || had_deferred;
+}
+
+bool EventLoop::Turn(Clock::duration passed) {
+  CHECK(stepped_);
+  now_ += passed;
+  return Round(0);
 }
 
 void EventLoop::Run() {
-  std::array<epoll_event, kEventsPerRound> events;
+  // OpenSSL writes without MSG_NOSIGNAL.
+  sigset_t broken_pipe;
+  sigemptyset(&broken_pipe);
+  sigaddset(&broken_pipe, SIGPIPE);
+  pthread_sigmask(SIG_BLOCK, &broken_pipe, nullptr);
   while (true) {
-    const int timeout =
-        watched_.empty() || sweep_ == nullptr ? -1 : static_cast<int>(kSweepInterval.count());
-    const int count = epoll_wait(epoll_fd_, events.data(), kEventsPerRound, timeout);
-    CHECK(count >= 0 || errno == EINTR);
-    now_ = Clock::now();
-    for (int i = 0; i < count; ++i) {
-      const int fd = static_cast<int>(events[i].data.u64 & 0xffffffff);
-      if (fd == wake_fd_) {
-        uint64_t ignored = 0;
-        [[maybe_unused]] const ssize_t n = read(wake_fd_, &ignored, sizeof(ignored));
-        continue;
+    int timeout_ms = 0;
+    {
+      std::lock_guard lock(mutex_);
+      if (posted_.empty() && deferred_.empty()) {
+        if (stopping_) return;
+        asleep_ = true;
+        const bool sweeps = sweep_ != nullptr && !watched_.empty();
+        timeout_ms = sweeps ? static_cast<int>(kSweepInterval.count()) : -1;
       }
-      const auto it = watched_.find(fd);
-      if (it == watched_.end() || it->second.ticket != events[i].data.u64 >> 32) continue;
-      // A copy: the handler may forget its own descriptor.
-      const std::shared_ptr<Handler> handler = it->second.handler;
-      (*handler)(events[i].events);
     }
-    RunPosted();
-    if (sweep_ != nullptr && now_ - last_sweep_ >= kSweepInterval) {
-      last_sweep_ = now_;
-      sweep_();
-    }
-    std::lock_guard lock(mutex_);
-    if (stopping_ && posted_.empty()) return;
+    Round(timeout_ms);
   }
 }
 

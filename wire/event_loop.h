@@ -7,6 +7,7 @@
 // connection, a request) is bounded by its owner.
 #pragma once
 
+#include <atomic>
 #include <chrono>
 #include <cstdint>
 #include <functional>
@@ -30,12 +31,20 @@ class EventLoop {
   // `name`: of the thread, at most 15 characters. `sweep` (may be null) looks at deadlines.
   // Null: the system has no descriptors left.
   static std::shared_ptr<EventLoop> Start(const char* name, std::function<void()> sweep);
+  // One without a thread or a clock, for tests and fuzzers: whoever has it calls Turn.
+  static std::shared_ptr<EventLoop> Stepped(std::function<void()> sweep);
+  using Factory = std::function<std::shared_ptr<EventLoop>(const char*, std::function<void()>)>;
   ~EventLoop();
   EventLoop(const EventLoop&) = delete;
   EventLoop& operator=(const EventLoop&) = delete;
 
   // False, and the task is dropped: the loop was stopped.
   bool Post(Task task);
+  // Runs it at the end of the round, after what was posted: many answers then share one write. What
+  // such a task defers waits for the next round, so that others have their turn.
+  void Defer(Task task) { deferred_.push_back(std::move(task)); }
+  // One round of a stepped loop, `passed` after the last one. False: there was nothing to do.
+  bool Turn(Clock::duration passed = {});
   // Runs what was posted before, then ends the thread. Idempotent. Not from the loop.
   void Stop();
 
@@ -53,7 +62,10 @@ class EventLoop {
  private:
   EventLoop(int epoll_fd, int wake_fd, std::function<void()> sweep);
   void Run();
-  void RunPosted();
+  // False: there was nothing to do.
+  bool Round(int timeout_ms);
+  bool RunPosted();
+  void Wake() const;
 
   const int epoll_fd_;
   const int wake_fd_;
@@ -68,9 +80,15 @@ class EventLoop {
   uint64_t next_ticket_ = 1;
   Clock::time_point now_ = Clock::now();
   Clock::time_point last_sweep_ = now_;
+  bool stepped_ = true;
+  std::vector<Task> deferred_;
+  std::vector<Task> running_;
 
+  // Threads inside Post whose task may have run already, and have led to the loop's end.
+  std::atomic<int> waking_ = 0;
   std::mutex mutex_;
   std::vector<Task> posted_;
+  bool asleep_ = false;  // only then a post costs a system call
   bool stopping_ = false;
 
   std::mutex join_mutex_;

@@ -2,12 +2,9 @@
 
 #include <fmt/format.h>
 #include <sys/epoll.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <array>
-#include <cerrno>
 #include <utility>
 
 #include "base/user_text.h"
@@ -15,24 +12,29 @@
 namespace holdfast::server {
 namespace {
 
+// A whole record of TLS: a read leaves nothing behind that epoll would not tell of.
 constexpr size_t kReadBytes = 16 * 1024;
 // How long what a client still sends is thrown away after the last answer.
 constexpr std::chrono::milliseconds kLingerMax{2'000};
+constexpr size_t kShortAnswerBytes = 256;
 constexpr std::string_view kContinue = "HTTP/1.1 100 Continue\r\n\r\n";
 
 }  // namespace
 
-HttpConnection::HttpConnection(std::shared_ptr<HttpExchange::Shared> shared, uint64_t id, int fd,
+HttpConnection::HttpConnection(std::shared_ptr<HttpShared> shared, uint64_t id, Socket socket,
                                bool brief)
-    : shared_(std::move(shared)), id_(id), fd_(fd), brief_(brief), since_(shared_->loop->now()) {
+    : shared_(std::move(shared)),
+      id_(id),
+      socket_(std::move(socket)),
+      brief_(brief),
+      since_(shared_->loop->now()) {
   http_parser_init(&parser_, HTTP_REQUEST);
   parser_.data = this;
 }
 
 HttpConnection::~HttpConnection() {
   CountAsIdle(false);
-  shared_->loop->Forget(fd_);
-  close(fd_);
+  shared_->loop->Forget(socket_.fd());
   shared_->buffered_bytes -= output_.size();
   shared_->arriving_bytes -= arriving_bytes_;
   TellClosed();
@@ -41,18 +43,17 @@ HttpConnection::~HttpConnection() {
 bool HttpConnection::Start() {
   events_ = EPOLLIN | EPOLLRDHUP;
   CountAsIdle(true);
-  return shared_->loop->Watch(fd_, events_, [shared = shared_, id = id_](uint32_t events) {
-    const auto it = shared->connections.find(id);
-    if (it != shared->connections.end() && !it->second->OnEvents(events)) {
-      shared->connections.erase(it);
-      shared->connection_count = shared->connections.size();
-    }
-  });
+  const auto on_events = [shared = shared_, id = id_](uint32_t events) {
+    shared->With(id, [events](HttpConnection& connection) { return connection.OnEvents(events); });
+  };
+  if (!shared_->loop->Watch(socket_.fd(), events_, on_events)) return false;
+  // The first bytes were looked at under TLS.
+  return !socket_.HasPending() || OnEvents(EPOLLIN);
 }
 
 bool HttpConnection::OnEvents(uint32_t events) {
   if ((events & (EPOLLHUP | EPOLLERR)) != 0) return false;
-  if (state_ == State::kLingering) return Linger();
+  if (state_ == State::kLingering) return socket_.Discard();
   if ((events & EPOLLIN) != 0 && !Read()) return false;
   if ((events & EPOLLRDHUP) != 0 && state_ != State::kReading) {
     // As Go's server, which etcd's is: whoever stops listening for more has left.
@@ -63,7 +64,8 @@ bool HttpConnection::OnEvents(uint32_t events) {
   return Proceed();
 }
 
-bool HttpConnection::Expired(Time now) const {
+bool HttpConnection::Expired(Time now) {
+  if (socket_.Revoked()) return true;
   const HttpServer::Options& limits = shared_->options;
   const auto waited = now - since_;
   switch (state_) {
@@ -86,11 +88,10 @@ bool HttpConnection::Read() {
       state_ == State::kReading || (state_ == State::kAnswering && streams_body_ && !complete_);
   if (!wanted || !input_.empty()) return true;
   std::array<char, kReadBytes> bytes;
-  const ssize_t n = recv(fd_, bytes.data(), bytes.size(), 0);
-  if (n < 0) return errno == EAGAIN || errno == EINTR;
+  const Socket::Moved count = socket_.Read(bytes);
   // In the middle of a request, or between two of them.
-  if (n == 0) return state_ == State::kAnswering;
-  input_.assign(bytes.data(), static_cast<size_t>(n));
+  if (!count.has_value()) return false;
+  input_.assign(bytes.data(), *count);
   return Parse();
 }
 
@@ -110,11 +111,8 @@ bool HttpConnection::Parse() {
   }
   if (error != HPE_OK && error != HPE_PAUSED) {
     if (state_ == State::kAnswering) return false;  // in the middle of a streamed body
-    const int status = refused_ != 0 ? refused_ : 400;
-    std::string text = fmt::format("{} {}", status, ReasonPhrase(status));
-    if (refused_ == 0) refused_why_ = http_errno_description(error);
-    if (!refused_why_.empty()) text += fmt::format(": {}", refused_why_);
-    Refuse(PlainError(status, text));
+    Refuse(refused_ != 0 ? Refusal(refused_, refused_why_)
+                         : Refusal(400, http_errno_description(error)));
     return true;
   }
   if (complete_ && state_ == State::kReading) Handle();
@@ -136,34 +134,25 @@ void HttpConnection::Handle() {
   told_closed_ = false;
   exchange_number_ = shared_->next_number++;
   head_only_ = request_.method == "HEAD";
-  if (AnswerHere()) return;
-  std::shared_ptr<HttpExchange> exchange(new HttpExchange(shared_, id_, exchange_number_));
+  request_.tls = socket_.tls();
+  auto reach = [shared = shared_, id = id_, number = exchange_number_](HttpExchange::Step step) {
+    shared->loop->Post([shared, id, number, step = std::move(step)]() mutable {
+      shared->With(id, [&](HttpConnection& connection) {
+        if (connection.Present(number)) std::move(step)(static_cast<HttpResponder&>(connection));
+        return connection.Proceed();
+      });
+    });
+  };
+  auto exchange =
+      std::make_shared<HttpExchange>(std::move(reach), shared_->options.stream_buffer_bytes);
   exchange_ = exchange;
-  shared_->options.handler(std::move(request_), std::move(exchange));
-}
-
-bool HttpConnection::AnswerHere() {
-  // As etcd: what proxies ask to see whether the port answers at all.
-  if (request_.method == "OPTIONS") {
-    HttpResponse response;
-    response.headers.emplace_back("Allow", "GET, HEAD, POST, OPTIONS");
-    Send(exchange_number_, response);
-    return true;
-  }
-  // As etcd, and not served at once: a proxy in front may have rules for the path that is meant.
-  std::string meant = WithoutEmptySteps(target_);
-  if (meant.empty()) return false;
-  // 308 keeps a POST what it is.
-  HttpResponse response = PlainError(head_only_ || request_.method == "GET" ? 301 : 308, meant);
-  response.headers.emplace_back("Location", std::move(meant));
-  Send(exchange_number_, response);
-  return true;
+  RouteRequest(shared_->options, socket_.serves(), target_, std::move(request_),
+               std::move(exchange));
 }
 
 void HttpConnection::TellClosed() {
   if (state_ != State::kAnswering || answer_complete_ || std::exchange(told_closed_, true)) return;
-  const std::shared_ptr<HttpExchange> exchange = exchange_.lock();
-  if (exchange != nullptr && exchange->callbacks.on_closed) exchange->callbacks.on_closed();
+  if (const auto exchange = exchange_.lock()) exchange->TellClosed();
 }
 
 bool HttpConnection::Present(uint64_t number) const {
@@ -176,10 +165,12 @@ void HttpConnection::Append(std::string_view bytes) {
   shared_->buffered_bytes += bytes.size();
 }
 
-void HttpConnection::Send(uint64_t number, const HttpResponse& response) {
-  if (!Present(number) || streaming_) return;
-  if (shared_->buffered_bytes + response.body.size() > shared_->options.max_buffered_bytes) {
-    return Send(number, PlainError(503, "too many answers wait for slow clients"));
+void HttpConnection::Send(const HttpResponse& response) {
+  if (streaming_) return;
+  // A short one always passes: the refusal is one.
+  if (response.body.size() > kShortAnswerBytes &&
+      shared_->buffered_bytes + response.body.size() > shared_->options.max_buffered_bytes) {
+    return Send(PlainError(503, "too many answers wait for slow clients"));
   }
   answer_complete_ = true;
   // What is left of a streamed body is not waited for.
@@ -188,8 +179,8 @@ void HttpConnection::Send(uint64_t number, const HttpResponse& response) {
   if (!head_only_) Append(response.body);
 }
 
-void HttpConnection::Begin(uint64_t number, const HttpResponse& head) {
-  if (!Present(number) || streaming_) return;
+void HttpConnection::Begin(const HttpResponse& head) {
+  if (streaming_) return;
   streaming_ = true;
   // HTTP/1.0 knows no chunks: the answer ends with the connection.
   chunked_ = IsHttp11();
@@ -197,16 +188,16 @@ void HttpConnection::Begin(uint64_t number, const HttpResponse& head) {
   Append(EncodeHead(head, -1, chunked_, Fate()));
 }
 
-void HttpConnection::Write(uint64_t number, std::string_view chunk) {
-  if (!Present(number) || !streaming_ || chunk.empty()) return;
+void HttpConnection::Write(std::string_view chunk) {
+  if (!streaming_ || chunk.empty()) return;
   stream_unwritten_ += chunk.size();
   if (chunked_) Append(fmt::format("{:x}\r\n", chunk.size()));
   Append(chunk);
   if (chunked_) Append("\r\n");
 }
 
-void HttpConnection::End(uint64_t number) {
-  if (!Present(number) || !streaming_) return;
+void HttpConnection::End() {
+  if (!streaming_) return;
   if (!complete_) keep_alive_ = false;
   if (chunked_) Append("0\r\n\r\n");
   answer_complete_ = true;
@@ -226,10 +217,10 @@ bool HttpConnection::Proceed() {
       }
     }
     if (state_ == State::kClosing && output_.empty()) {
-      shutdown(fd_, SHUT_WR);
+      socket_.EndWriting();
       state_ = State::kLingering;
       since_ = shared_->loop->now();
-      if (!Linger()) return false;
+      if (!socket_.Discard()) return false;
     }
   } while (!output_.empty());
   UpdateEvents();
@@ -237,37 +228,20 @@ bool HttpConnection::Proceed() {
 }
 
 bool HttpConnection::Flush() {
-  while (written_ < output_.size()) {
-    const ssize_t n = send(fd_, output_.data() + written_, output_.size() - written_, MSG_NOSIGNAL);
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno == EAGAIN || errno == EWOULDBLOCK;
-    written_ += static_cast<size_t>(n);
-    since_ = shared_->loop->now();
-  }
+  const Socket::Moved count = socket_.Write(std::string_view(output_).substr(written_));
+  if (!count.has_value()) return false;
+  if (*count > 0) since_ = shared_->loop->now();
+  written_ += *count;
+  if (written_ < output_.size()) return true;
   shared_->buffered_bytes -= output_.size();
   output_.clear();
   // A large answer's memory is not kept for the small ones that follow.
   if (output_.capacity() > kReadBytes) output_.shrink_to_fit();
   written_ = 0;
   if (const size_t done = std::exchange(stream_unwritten_, 0); done > 0) {
-    const std::shared_ptr<HttpExchange> exchange = exchange_.lock();
-    if (exchange == nullptr) return true;
-    exchange->buffered_ -= done;
-    if (exchange->wants_drain_.exchange(false) && exchange->callbacks.on_drained) {
-      exchange->callbacks.on_drained();
-    }
+    if (const auto exchange = exchange_.lock()) exchange->TellDrained(done);
   }
   return true;
-}
-
-bool HttpConnection::Linger() {
-  std::array<char, kReadBytes> thrown_away;
-  while (true) {
-    const ssize_t n = recv(fd_, thrown_away.data(), thrown_away.size(), 0);
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno == EAGAIN || errno == EWOULDBLOCK;
-    if (n == 0) return false;
-  }
 }
 
 void HttpConnection::CountAsIdle(bool idle) {
@@ -285,7 +259,7 @@ void HttpConnection::UpdateEvents() {
   if (!output_.empty()) wanted |= EPOLLOUT;
   if (wanted == events_) return;
   events_ = wanted;
-  shared_->loop->Change(fd_, wanted);
+  shared_->loop->Change(socket_.fd(), wanted);
 }
 
 void HttpConnection::NextRequest() {
@@ -403,18 +377,14 @@ int HttpConnection::OnBody(std::string_view piece) {
     request_.body += piece;
     return 0;
   }
-  const std::shared_ptr<HttpExchange> exchange = exchange_.lock();
-  // Whoever takes no more of it has answered, or is about to.
-  if (exchange == nullptr || !exchange->callbacks.on_body) return 0;
-  if (!exchange->callbacks.on_body(piece, false)) exchange->callbacks.on_body = nullptr;
+  if (const auto exchange = exchange_.lock()) exchange->TellBody(piece, false);
   return 0;
 }
 
 int HttpConnection::OnComplete() {
   complete_ = true;
   if (streams_body_) {
-    const std::shared_ptr<HttpExchange> exchange = exchange_.lock();
-    if (exchange != nullptr && exchange->callbacks.on_body) exchange->callbacks.on_body({}, true);
+    if (const auto exchange = exchange_.lock()) exchange->TellBody({}, true);
   }
   // The next request stays unread until this one is answered.
   http_parser_pause(&parser_, 1);

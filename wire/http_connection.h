@@ -10,14 +10,17 @@
 #include <string_view>
 #include <unordered_map>
 
+#include "absl/functional/function_ref.h"
 #include "wire/event_loop.h"
 #include "wire/http_server.h"
 
 namespace holdfast::server {
 
+class HttpConnection;
+
 // What exchanges and connections share. Outlives the server: an exchange may be answered late.
-struct HttpExchange::Shared {
-  explicit Shared(const HttpServer::Options& o) : options(o) {}
+struct HttpShared {
+  explicit HttpShared(const HttpServer::Options& o) : options(o) {}
 
   const HttpServer::Options options;
   std::shared_ptr<EventLoop> loop;
@@ -33,37 +36,38 @@ struct HttpExchange::Shared {
 
   // Loop thread. False: none is idle.
   bool CloseIdlest();
+  // Loop thread. Closes that connection, if it is still there, unless it `stays`.
+  void With(uint64_t id, absl::FunctionRef<bool(HttpConnection&)> stays);
 };
 
 // Threads: the loop.
-class HttpConnection {
+class HttpConnection final : private HttpResponder {
  public:
   using Time = EventLoop::Clock::time_point;
-  HttpConnection(std::shared_ptr<HttpExchange::Shared> shared, uint64_t id, int fd, bool brief);
-  ~HttpConnection();
+  HttpConnection(std::shared_ptr<HttpShared> shared, uint64_t id, Socket socket, bool brief);
+  ~HttpConnection() override;
 
   // False: to be closed, here and from everything below that says bool.
   bool Start();
   bool OnEvents(uint32_t events);
-  bool Expired(Time now) const;
+  bool Expired(Time now);
   // True: nothing is under way.
   bool Idle() const { return state_ == State::kReading && !began_ && output_.empty(); }
   bool Streaming() const { return state_ == State::kAnswering && streaming_; }
   Time idle_since() const { return since_; }
-
-  // From the exchange numbered `number`; without effect if that is not the present one.
-  void Send(uint64_t number, const HttpResponse& response);
-  void Begin(uint64_t number, const HttpResponse& head);
-  void Write(uint64_t number, std::string_view chunk);
-  void End(uint64_t number);
-  // After one of those: writes, and goes on to the next request.
-  bool Proceed();
 
  private:
   // kReading: for a request. kAnswering: one is with the handler, or its answer is being written.
   // kClosing: the last answer is being written. kLingering: it is, and what the client still sends
   // is thrown away, for closing with unread bytes would cut the answer off.
   enum class State { kReading, kAnswering, kClosing, kLingering };
+
+  void Send(const HttpResponse& response) override;
+  void Begin(const HttpResponse& head) override;
+  void Write(std::string_view chunk) override;
+  void End() override;
+  // Writes, and goes on to the next request.
+  bool Proceed();
 
   bool Read();
   bool Parse();
@@ -74,7 +78,6 @@ class HttpConnection {
   void NextRequest();
   void Handle();
   void TellClosed();
-  bool Linger();
   bool Present(uint64_t number) const;
   void Append(std::string_view bytes);
   bool KeepAlive() const { return keep_alive_ && !brief_ && !peer_closed_ && !shared_->stopping; }
@@ -97,13 +100,11 @@ class HttpConnection {
   int OnComplete();
   int CountHead(size_t bytes);
   int RefuseWith(int status, std::string_view why = "");
-  // The answers that need no handler. False: this one does.
-  bool AnswerHere();
   bool IsHttp11() const { return parser_.http_major == 1 && parser_.http_minor >= 1; }
 
-  const std::shared_ptr<HttpExchange::Shared> shared_;
+  const std::shared_ptr<HttpShared> shared_;
   const uint64_t id_;
-  const int fd_;
+  Socket socket_;
   const bool brief_;
   uint32_t events_ = 0;
   bool counted_as_idle_ = false;

@@ -37,15 +37,6 @@ std::string Decode(std::string_view text, bool plus_is_space) {
   return out;
 }
 
-std::string HttpDate() {
-  char text[64];
-  const time_t now = time(nullptr);
-  tm parts{};
-  gmtime_r(&now, &parts);
-  const size_t n = strftime(text, sizeof(text), "%a, %d %b %Y %H:%M:%S GMT", &parts);
-  return std::string(text, n);
-}
-
 template <class Pairs, class Equal>
 std::string_view FindFirst(const Pairs& pairs, std::string_view name, const Equal& equal) {
   for (const auto& [key, value] : pairs) {
@@ -94,6 +85,11 @@ HttpResponse PlainError(int status, std::string_view text) {
   return {.status = status,
           .body = fmt::format("{}\n", text),
           .headers = {{"X-Content-Type-Options", "nosniff"}}};
+}
+
+HttpResponse Refusal(int status, std::string_view why) {
+  return PlainError(
+      status, fmt::format("{} {}{}{}", status, ReasonPhrase(status), why.empty() ? "" : ": ", why));
 }
 
 bool ParseTarget(std::string_view target, HttpRequest* request) {
@@ -151,6 +147,15 @@ std::string_view ReasonPhrase(int status) {
 #undef HOLDFAST_REASON
   }
   return "Unknown";
+}
+
+std::string HttpDate() {
+  char text[64];
+  const time_t now = time(nullptr);
+  tm parts{};
+  gmtime_r(&now, &parts);
+  const size_t n = strftime(text, sizeof(text), "%a, %d %b %Y %H:%M:%S GMT", &parts);
+  return std::string(text, n);
 }
 
 std::string EncodeHead(const HttpResponse& response, int64_t length, bool chunked,

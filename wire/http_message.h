@@ -1,4 +1,4 @@
-// What an HTTP/1.1 request and its answer are made of.
+// What an HTTP request and its answer are made of.
 #pragma once
 
 #include <string>
@@ -8,12 +8,15 @@
 
 namespace holdfast::server {
 
+using HttpHeaders = std::vector<std::pair<std::string, std::string>>;
+
 struct HttpRequest {
-  std::string method;                                        // in capitals
-  std::string path;                                          // percent-decoded, without the query
-  std::vector<std::pair<std::string, std::string>> query;    // decoded, in order
-  std::vector<std::pair<std::string, std::string>> headers;  // as written, in order
+  std::string method;                                      // in capitals
+  std::string path;                                        // percent-decoded, without the query
+  std::vector<std::pair<std::string, std::string>> query;  // decoded, in order
+  HttpHeaders headers;                                     // as written, in order
   std::string body;  // of a request whose body is streamed: empty
+  bool tls = false;  // it came under TLS
 
   // The first with that name; empty if there is none.
   std::string_view Header(std::string_view name) const;
@@ -25,11 +28,14 @@ struct HttpResponse {
   int status = 200;
   std::string content_type = "text/plain; charset=utf-8";
   std::string body;
-  std::vector<std::pair<std::string, std::string>> headers = {};
+  HttpHeaders headers = {};
 };
 
 // As Go's http.Error writes it, for etcd's clients match such texts.
 HttpResponse PlainError(int status, std::string_view text);
+
+// Of a request that no handler sees: the status in words, and `why` if there is more to say.
+HttpResponse Refusal(int status, std::string_view why = "");
 
 // The path of a request line, and what its query says. False: not a path.
 bool ParseTarget(std::string_view target, HttpRequest* request);
@@ -44,9 +50,11 @@ std::string WithoutEmptySteps(std::string_view target);
 
 bool EqualsIgnoringCase(std::string_view a, std::string_view b);
 std::string_view ReasonPhrase(int status);
+// Now, for the header Date.
+std::string HttpDate();
 
-// The head of an answer. `length` < 0: none is told (chunked, or until the end). `connection`: what
-// becomes of it; empty: it stays, as HTTP/1.1 takes for granted.
+// The head of an answer in HTTP/1.1. `length` < 0: none is told (chunked, or until the end).
+// `connection`: what becomes of it; empty: it stays, as HTTP/1.1 takes for granted.
 std::string EncodeHead(const HttpResponse& response, int64_t length, bool chunked,
                        std::string_view connection);
 

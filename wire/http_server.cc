@@ -1,69 +1,47 @@
 #include "wire/http_server.h"
 
-#include <unistd.h>
-
 #include <algorithm>
 #include <condition_variable>
 #include <mutex>
 #include <utility>
 #include <vector>
 
-#include "base/log.h"
 #include "wire/http_connection.h"
 
 namespace holdfast::server {
 
-HttpExchange::~HttpExchange() {
-  if (!answered_.exchange(true)) {
-    LOG_ERROR("an HTTP request was forgotten by its handler");
-    Post([number = number_](HttpConnection* connection) {
-      connection->Send(number, PlainError(500, "500 Internal Server Error"));
-      connection->End(number);
-    });
+void RouteRequest(const HttpServer::Options& options, Serves serves, std::string_view target,
+                  HttpRequest request, std::shared_ptr<HttpExchange> exchange) {
+  if (serves == Serves::kGrpc) {
+    return exchange->Send(Refusal(404, "this port serves gRPC alone, and another one HTTP"));
   }
+  if (options.screen) {
+    std::optional<HttpResponse> answer = options.screen(request, &exchange->answer_headers);
+    if (answer.has_value()) return exchange->Send(*std::move(answer));
+  }
+  // As etcd: what proxies ask to see whether the port answers at all.
+  if (request.method == "OPTIONS") {
+    return exchange->Send({.body = {}, .headers = {{"Allow", "GET, HEAD, POST, OPTIONS"}}});
+  }
+  // As etcd, and not served at once: a proxy in front may have rules for the path that is meant.
+  if (std::string meant = WithoutEmptySteps(target); !meant.empty()) {
+    // 308 keeps a POST what it is.
+    const bool reads = request.method == "GET" || request.method == "HEAD";
+    HttpResponse response = PlainError(reads ? 301 : 308, meant);
+    response.headers.emplace_back("Location", std::move(meant));
+    return exchange->Send(std::move(response));
+  }
+  options.handler(std::move(request), std::move(exchange));
 }
 
-void HttpExchange::Post(absl::AnyInvocable<void(HttpConnection*) &&> task) {
-  shared_->loop->Post([shared = shared_, id = connection_, task = std::move(task)]() mutable {
-    const auto it = shared->connections.find(id);
-    if (it == shared->connections.end()) return;
-    std::move(task)(it->second.get());
-    if (it->second->Proceed()) return;
-    shared->connections.erase(it);
-    shared->connection_count = shared->connections.size();
-  });
+void HttpShared::With(uint64_t id, absl::FunctionRef<bool(HttpConnection&)> stays) {
+  const auto it = connections.find(id);
+  if (it == connections.end() || stays(*it->second)) return;
+  connections.erase(it);
+  connection_count = connections.size();
 }
 
-void HttpExchange::Send(HttpResponse response) {
-  answered_ = true;
-  Post([number = number_, response = std::move(response)](HttpConnection* connection) {
-    connection->Send(number, response);
-  });
-}
-
-void HttpExchange::Begin(HttpResponse head) {
-  Post([number = number_, head = std::move(head)](HttpConnection* connection) {
-    connection->Begin(number, head);
-  });
-}
-
-bool HttpExchange::Write(std::string chunk) {
-  const size_t before = buffered_.fetch_add(chunk.size());
-  const bool full = before + chunk.size() > shared_->options.stream_buffer_bytes;
-  // Before the chunk is posted: its writing is what drains.
-  if (full) wants_drain_ = true;
-  Post([number = number_, chunk = std::move(chunk)](HttpConnection* connection) {
-    connection->Write(number, chunk);
-  });
-  return !full;
-}
-
-void HttpExchange::End() {
-  answered_ = true;
-  Post([number = number_](HttpConnection* connection) { connection->End(number); });
-}
-
-bool HttpExchange::Shared::CloseIdlest() {
+bool HttpShared::CloseIdlest() {
   auto idlest = connections.end();
   for (auto it = connections.begin(); it != connections.end(); ++it) {
     if (!it->second->Idle()) continue;
@@ -77,20 +55,19 @@ bool HttpExchange::Shared::CloseIdlest() {
   return true;
 }
 
-HttpServer::HttpServer(const Options& options)
-    : shared_(std::make_shared<HttpExchange::Shared>(options)) {}
+HttpServer::HttpServer(const Options& options) : shared_(std::make_shared<HttpShared>(options)) {}
 
 absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(const Options& options) {
   std::unique_ptr<HttpServer> server(new HttpServer(options));
   // Raw: the loop is a member of what it would keep alive.
-  HttpExchange::Shared* shared = server->shared_.get();
+  HttpShared* shared = server->shared_.get();
   auto sweep = [shared] {
     const EventLoop::Clock::time_point now = shared->loop->now();
     std::erase_if(shared->connections,
                   [now](const auto& entry) { return entry.second->Expired(now); });
     shared->connection_count = shared->connections.size();
   };
-  server->shared_->loop = EventLoop::Start("http", std::move(sweep));
+  server->shared_->loop = options.start_loop("http", std::move(sweep));
   if (server->shared_->loop == nullptr) {
     return absl::ResourceExhaustedError("no descriptors are left");
   }
@@ -99,23 +76,20 @@ absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(const Options& opt
 
 HttpServer::~HttpServer() { Stop(std::chrono::milliseconds(0)); }
 
-void HttpServer::Take(int fd, bool brief) {
-  const bool posted = shared_->loop->Post([shared = shared_, fd, brief] {
+void HttpServer::Take(Socket socket, bool brief) {
+  shared_->loop->Post([shared = shared_, socket = std::move(socket), brief]() mutable {
     auto& connections = shared->connections;
     const HttpServer::Options& limits = shared->options;
     // The one that has waited longest between two requests makes room.
     const bool full = connections.size() >= limits.max_connections && !shared->CloseIdlest();
-    if (full && connections.size() >= limits.max_connections + limits.max_brief_connections) {
-      close(fd);
-      return;
-    }
+    if (full && connections.size() >= limits.max_connections + limits.max_brief_connections) return;
     const uint64_t id = shared->next_number++;
-    auto connection = std::make_unique<HttpConnection>(shared, id, fd, brief || full);
+    auto connection =
+        std::make_unique<HttpConnection>(shared, id, std::move(socket), brief || full);
     if (shared->stopping || !connection->Start()) return;
     connections.emplace(id, std::move(connection));
     shared->connection_count = connections.size();
   });
-  if (!posted) close(fd);
 }
 
 bool HttpServer::CloseIdlest() {

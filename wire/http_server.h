@@ -11,71 +11,32 @@
 // Threads: the handler is called on the loop and must not block; HttpExchange from any thread.
 #pragma once
 
-#include <atomic>
 #include <chrono>
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
-#include <unordered_map>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "wire/event_loop.h"
+#include "wire/http_exchange.h"
 #include "wire/http_message.h"
+#include "wire/socket.h"
 
 namespace holdfast::server {
 
-class HttpConnection;
-class HttpServer;
-
-// One request under way. Its answer is either Send, or Begin, any number of Writes, and End.
-// Forgotten unanswered, it is answered 500. What is done after the client has gone has no effect.
-class HttpExchange {
- public:
-  ~HttpExchange();
-
-  void Send(HttpResponse response);
-
-  // A chunk at a time. False: so much waits for the client already that the caller should pause
-  // until on_drained is called.
-  void Begin(HttpResponse head);
-  bool Write(std::string chunk);
-  void End();
-
-  // Set in the handler, not later. Called on the loop, never after `on_closed` was.
-  struct Callbacks {
-    std::function<void()> on_drained;
-    // The client is gone, or the server stops: once, and only before the answer is complete.
-    std::function<void()> on_closed;
-    // Only if HttpServer::Options::streams_body chose the request: the body as it comes, then once
-    // with `last`. False: it is refused, and not read any further.
-    std::function<bool(std::string_view piece, bool last)> on_body;
-  };
-  Callbacks callbacks;
-
- private:
-  friend class HttpConnection;
-  friend class HttpServer;
-  struct Shared;  // what it needs of the server
-  HttpExchange(std::shared_ptr<Shared> shared, uint64_t connection, uint64_t number)
-      : shared_(std::move(shared)), connection_(connection), number_(number) {}
-  void Post(absl::AnyInvocable<void(HttpConnection*) &&> task);
-
-  const std::shared_ptr<Shared> shared_;
-  const uint64_t connection_;
-  const uint64_t number_;
-  std::atomic<bool> answered_ = false;
-  std::atomic<size_t> buffered_ = 0;       // streamed, and not yet taken by the client
-  std::atomic<bool> wants_drain_ = false;  // somebody waits for on_drained
-};
+struct HttpShared;
 
 class HttpServer {
  public:
   using Handler = std::function<void(HttpRequest, std::shared_ptr<HttpExchange>)>;
   struct Options {
     Handler handler;
+    // Sees each request first, and may answer it or give headers for its answer; null: nobody.
+    std::function<std::optional<HttpResponse>(const HttpRequest&, HttpHeaders*)> screen;
     // Requests that are handled as soon as their head is there; null: none.
     std::function<bool(const HttpRequest&)> streams_body;
     size_t max_connections = 512;
@@ -92,13 +53,14 @@ class HttpServer {
     std::chrono::milliseconds request_max{60'000};  // the whole of it
     std::chrono::milliseconds idle_max{75'000};     // between two requests
     std::chrono::milliseconds stall_max{60'000};    // the client takes nothing of an answer
+    EventLoop::Factory start_loop = EventLoop::Start;
   };
   static absl::StatusOr<std::unique_ptr<HttpServer>> Start(const Options& options);
   ~HttpServer();
 
-  // Any thread. The connection has been accepted; its bytes are unread. Takes `fd`. `brief`: it
+  // Any thread. The connection has been accepted; its bytes are unread. `brief`: it
   // gets one answer, to a GET or HEAD.
-  void Take(int fd, bool brief = false);
+  void Take(Socket socket, bool brief = false);
 
   // Any thread. Has the connection closed soon that has waited longest between two requests. False:
   // none does.
@@ -112,7 +74,11 @@ class HttpServer {
 
  private:
   explicit HttpServer(const Options& options);
-  std::shared_ptr<HttpExchange::Shared> shared_;
+  std::shared_ptr<HttpShared> shared_;
 };
+
+// Answers a request of either protocol, or has the handler do so. `target`: as it was written.
+void RouteRequest(const HttpServer::Options& options, Serves serves, std::string_view target,
+                  HttpRequest request, std::shared_ptr<HttpExchange> exchange);
 
 }  // namespace holdfast::server

@@ -20,7 +20,7 @@ class Auth : public Component {
                 RequestPipeline* pipeline, const Admission* admission)
       : service_(ids, node, machine, pipeline, admission) {}
 
-  std::vector<grpc::Service*> client_services() override { return {&service_}; }
+  std::vector<RpcService*> client_services() override { return {&service_}; }
 
  private:
   AuthService service_;

@@ -23,6 +23,30 @@ absl::Status ErrRoleNotFound() {
 
 }  // namespace
 
+AuthService::AuthService(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
+                         RequestPipeline* pipeline, const Admission* admission)
+    : RpcService(etcdserverpb::Auth::service_full_name()),
+      ids_(ids),
+      node_(node),
+      machine_(machine),
+      pipeline_(pipeline),
+      admission_(admission) {
+  Serve("AuthDisable", &AuthService::AuthDisable);
+  Serve("AuthStatus", &AuthService::AuthStatus);
+  Serve("Authenticate", &AuthService::Authenticate);
+  Serve("UserGet", &AuthService::UserGet);
+  Serve("UserList", &AuthService::UserList);
+  Serve("UserDelete", &AuthService::UserDelete);
+  Serve("UserChangePassword", &AuthService::UserChangePassword);
+  Serve("UserGrantRole", &AuthService::UserGrantRole);
+  Serve("UserRevokeRole", &AuthService::UserRevokeRole);
+  Serve("RoleGet", &AuthService::RoleGet);
+  Serve("RoleList", &AuthService::RoleList);
+  Serve("RoleDelete", &AuthService::RoleDelete);
+  Serve("RoleGrantPermission", &AuthService::RoleGrantPermission);
+  Serve("RoleRevokePermission", &AuthService::RoleRevokePermission);
+}
+
 AuthService::Reactor* AuthService::Answer(Context* context, absl::Status verdict,
                                           etcdserverpb::ResponseHeader* header) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kAdmin); !status.ok()) {

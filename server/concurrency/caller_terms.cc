@@ -3,8 +3,9 @@
 #include <algorithm>
 #include <string_view>
 
+#include "absl/strings/ascii.h"
 #include "absl/time/time.h"
-#include "server/rpc/grpc_deadline.h"
+#include "wire/grpc/deadline.h"
 
 namespace holdfast::server {
 namespace {
@@ -15,15 +16,15 @@ constexpr std::string_view kPassedOn[] = {kHasLeader, "token", "authorization",
 
 }  // namespace
 
-CallerTerms CallerTerms::Of(const grpc::CallbackServerContext& context) {
+CallerTerms CallerTerms::Of(const CallContext& context) {
   CallerTerms terms;
-  terms.deadline = GrpcDeadline(TimeUntil(context.raw_deadline()));
-  for (const auto& [key, value] : context.client_metadata()) {
-    const std::string_view name(key.data(), key.size());
-    if (std::find(std::begin(kPassedOn), std::end(kPassedOn), name) == std::end(kPassedOn)) {
-      continue;
+  terms.deadline = GrpcDeadline(context.TimeLeft());
+  for (const std::string_view key : kPassedOn) {
+    const std::optional<std::string_view> value = context.Metadata(key);
+    // HTTP/2 carries more than gRPC's client takes, which ends the process over it.
+    if (value.has_value() && std::all_of(value->begin(), value->end(), absl::ascii_isprint)) {
+      terms.metadata.emplace_back(key, *value);
     }
-    terms.metadata.emplace_back(name, std::string(value.data(), value.size()));
   }
   return terms;
 }
@@ -51,8 +52,8 @@ std::shared_ptr<grpc::ClientContext> CallerTerms::NewContext(std::chrono::millis
   return context;
 }
 
-absl::Status WhyCancelled(const grpc::CallbackServerContext& context) {
-  if (TimeUntil(context.raw_deadline()) <= absl::ZeroDuration()) {
+absl::Status WhyCancelled(const CallContext& context) {
+  if (context.TimeLeft() <= absl::ZeroDuration()) {
     return absl::DeadlineExceededError("context deadline exceeded");
   }
   return absl::CancelledError("context canceled");

@@ -9,9 +9,9 @@
 
 #include <grpc/support/time.h>
 #include <grpcpp/client_context.h>
-#include <grpcpp/server_context.h>
 
 #include "absl/status/status.h"
+#include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
 
@@ -21,7 +21,7 @@ struct CallerTerms {
   std::vector<std::pair<std::string, std::string>> metadata;
   gpr_timespec deadline = gpr_inf_future(GPR_CLOCK_MONOTONIC);
 
-  static CallerTerms Of(const grpc::CallbackServerContext& context);
+  static CallerTerms Of(const CallContext& context);
 
   bool wants_leader() const;
   // For a call that must be made although the caller has gone: his identity alone.
@@ -32,6 +32,6 @@ struct CallerTerms {
 };
 
 // Why the call of `context` was cancelled: its deadline has passed, or the caller went.
-absl::Status WhyCancelled(const grpc::CallbackServerContext& context);
+absl::Status WhyCancelled(const CallContext& context);
 
 }  // namespace holdfast::server

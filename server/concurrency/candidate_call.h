@@ -10,14 +10,15 @@
 #include "absl/status/status.h"
 #include "server/concurrency/candidacy.h"
 #include "server/rpc/grpc_status.h"
+#include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
 
 class CandidateCall : public grpc::ServerUnaryReactor {
  public:
-  // `fill` writes the answer. Deletes itself when gRPC is done with it.
-  static CandidateCall* Start(const std::shared_ptr<WaitingCalls>& calls,
-                              grpc::CallbackServerContext* context, Candidacy::Options options,
+  // `fill` writes the answer. Deletes itself when the port is done with it.
+  static CandidateCall* Start(const std::shared_ptr<WaitingCalls>& calls, CallContext* context,
+                              Candidacy::Options options,
                               std::function<void(const Candidacy::Won&)> fill) {
     auto* call = new CandidateCall(context);
     call->candidacy_ = Candidacy::Start(
@@ -38,9 +39,9 @@ class CandidateCall : public grpc::ServerUnaryReactor {
   }
 
  private:
-  explicit CandidateCall(grpc::CallbackServerContext* context) : context_(context) {}
+  explicit CandidateCall(CallContext* context) : context_(context) {}
 
-  grpc::CallbackServerContext* const context_;
+  CallContext* const context_;
   std::shared_ptr<Candidacy> candidacy_;
   bool won_ = false;  // set before Finish, read after
 };

@@ -17,7 +17,7 @@ class Coordination : public Component {
   explicit Coordination(absl::Duration grace) : grace_(grace) {}
   ~Coordination() override { Stop(); }
 
-  std::vector<grpc::Service*> client_services() override { return {&election_, &lock_}; }
+  std::vector<RpcService*> client_services() override { return {&election_, &lock_}; }
   // They are clients of this very member.
   void OnServing(const std::vector<Url>& /*bound*/,
                  const std::shared_ptr<InnerChannel>& self) override {

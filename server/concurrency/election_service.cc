@@ -14,7 +14,7 @@ using etcdserverpb::RangeRequest;
 using etcdserverpb::TxnRequest;
 using etcdserverpb::TxnResponse;
 
-grpc::ServerUnaryReactor* Refuse(grpc::CallbackServerContext* context, const absl::Status& status) {
+grpc::ServerUnaryReactor* Refuse(CallContext* context, const absl::Status& status) {
   grpc::ServerUnaryReactor* reactor = context->DefaultReactor();
   reactor->Finish(ToGrpc(status));
   return reactor;
@@ -33,8 +33,8 @@ TxnRequest IfStillThere(const v3electionpb::LeaderKey& leader) {
 
 class ObserveCall : public grpc::ServerWriteReactor<v3electionpb::LeaderResponse> {
  public:
-  static ObserveCall* Start(const std::shared_ptr<WaitingCalls>& calls,
-                            grpc::CallbackServerContext* context, const std::string& name) {
+  static ObserveCall* Start(const std::shared_ptr<WaitingCalls>& calls, CallContext* context,
+                            const std::string& name) {
     auto* call = new ObserveCall(context);
     call->observation_ = Observation::Start(
         calls, CallerTerms::Of(*context), name,
@@ -48,15 +48,24 @@ class ObserveCall : public grpc::ServerWriteReactor<v3electionpb::LeaderResponse
   void OnDone() override { delete this; }
 
  private:
-  explicit ObserveCall(grpc::CallbackServerContext* context) : context_(context) {}
+  explicit ObserveCall(CallContext* context) : context_(context) {}
 
-  grpc::CallbackServerContext* const context_;
+  CallContext* const context_;
   std::shared_ptr<Observation> observation_;
 };
 
 }  // namespace
 
-grpc::ServerUnaryReactor* ElectionService::Campaign(grpc::CallbackServerContext* context,
+ElectionService::ElectionService(std::shared_ptr<WaitingCalls> calls)
+    : RpcService(v3electionpb::Election::service_full_name()), calls_(std::move(calls)) {
+  Serve("Campaign", &ElectionService::Campaign);
+  Serve("Proclaim", &ElectionService::Proclaim);
+  Serve("Leader", &ElectionService::Leader);
+  Serve("Observe", &ElectionService::Observe);
+  Serve("Resign", &ElectionService::Resign);
+}
+
+grpc::ServerUnaryReactor* ElectionService::Campaign(CallContext* context,
                                                     const v3electionpb::CampaignRequest* request,
                                                     v3electionpb::CampaignResponse* response) {
   Candidacy::Options options = {.terms = CallerTerms::Of(*context),
@@ -76,7 +85,7 @@ grpc::ServerUnaryReactor* ElectionService::Campaign(grpc::CallbackServerContext*
                               });
 }
 
-grpc::ServerUnaryReactor* ElectionService::Proclaim(grpc::CallbackServerContext* context,
+grpc::ServerUnaryReactor* ElectionService::Proclaim(CallContext* context,
                                                     const v3electionpb::ProclaimRequest* request,
                                                     v3electionpb::ProclaimResponse* response) {
   if (!request->has_leader()) return Refuse(context, ErrMissingLeaderKey());
@@ -101,7 +110,7 @@ grpc::ServerUnaryReactor* ElectionService::Proclaim(grpc::CallbackServerContext*
   return call;
 }
 
-grpc::ServerUnaryReactor* ElectionService::Leader(grpc::CallbackServerContext* context,
+grpc::ServerUnaryReactor* ElectionService::Leader(CallContext* context,
                                                   const v3electionpb::LeaderRequest* request,
                                                   v3electionpb::LeaderResponse* response) {
   RangeRequest range;
@@ -123,11 +132,11 @@ grpc::ServerUnaryReactor* ElectionService::Leader(grpc::CallbackServerContext* c
 }
 
 grpc::ServerWriteReactor<v3electionpb::LeaderResponse>* ElectionService::Observe(
-    grpc::CallbackServerContext* context, const v3electionpb::LeaderRequest* request) {
+    CallContext* context, const v3electionpb::LeaderRequest* request) {
   return ObserveCall::Start(calls_, context, request->name());
 }
 
-grpc::ServerUnaryReactor* ElectionService::Resign(grpc::CallbackServerContext* context,
+grpc::ServerUnaryReactor* ElectionService::Resign(CallContext* context,
                                                   const v3electionpb::ResignRequest* request,
                                                   v3electionpb::ResignResponse* response) {
   if (!request->has_leader()) return Refuse(context, ErrMissingLeaderKey());

@@ -10,27 +10,26 @@
 
 #include "etcd/election.grpc.pb.h"
 #include "server/concurrency/waiting_calls.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 
-class ElectionService : public v3electionpb::Election::CallbackService {
+class ElectionService : public RpcService {
  public:
-  explicit ElectionService(std::shared_ptr<WaitingCalls> calls) : calls_(std::move(calls)) {}
+  explicit ElectionService(std::shared_ptr<WaitingCalls> calls);
 
-  grpc::ServerUnaryReactor* Campaign(grpc::CallbackServerContext* context,
+  grpc::ServerUnaryReactor* Campaign(CallContext* context,
                                      const v3electionpb::CampaignRequest* request,
-                                     v3electionpb::CampaignResponse* response) override;
-  grpc::ServerUnaryReactor* Proclaim(grpc::CallbackServerContext* context,
+                                     v3electionpb::CampaignResponse* response);
+  grpc::ServerUnaryReactor* Proclaim(CallContext* context,
                                      const v3electionpb::ProclaimRequest* request,
-                                     v3electionpb::ProclaimResponse* response) override;
-  grpc::ServerUnaryReactor* Leader(grpc::CallbackServerContext* context,
-                                   const v3electionpb::LeaderRequest* request,
-                                   v3electionpb::LeaderResponse* response) override;
+                                     v3electionpb::ProclaimResponse* response);
+  grpc::ServerUnaryReactor* Leader(CallContext* context, const v3electionpb::LeaderRequest* request,
+                                   v3electionpb::LeaderResponse* response);
   grpc::ServerWriteReactor<v3electionpb::LeaderResponse>* Observe(
-      grpc::CallbackServerContext* context, const v3electionpb::LeaderRequest* request) override;
-  grpc::ServerUnaryReactor* Resign(grpc::CallbackServerContext* context,
-                                   const v3electionpb::ResignRequest* request,
-                                   v3electionpb::ResignResponse* response) override;
+      CallContext* context, const v3electionpb::LeaderRequest* request);
+  grpc::ServerUnaryReactor* Resign(CallContext* context, const v3electionpb::ResignRequest* request,
+                                   v3electionpb::ResignResponse* response);
 
  private:
   const std::shared_ptr<WaitingCalls> calls_;

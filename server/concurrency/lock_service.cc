@@ -6,7 +6,13 @@
 
 namespace holdfast::server {
 
-grpc::ServerUnaryReactor* LockService::Lock(grpc::CallbackServerContext* context,
+LockService::LockService(std::shared_ptr<WaitingCalls> calls)
+    : RpcService(v3lockpb::Lock::service_full_name()), calls_(std::move(calls)) {
+  Serve("Lock", &LockService::Lock);
+  Serve("Unlock", &LockService::Unlock);
+}
+
+grpc::ServerUnaryReactor* LockService::Lock(CallContext* context,
                                             const v3lockpb::LockRequest* request,
                                             v3lockpb::LockResponse* response) {
   Candidacy::Options options = {.terms = CallerTerms::Of(*context),
@@ -22,7 +28,7 @@ grpc::ServerUnaryReactor* LockService::Lock(grpc::CallbackServerContext* context
                               });
 }
 
-grpc::ServerUnaryReactor* LockService::Unlock(grpc::CallbackServerContext* context,
+grpc::ServerUnaryReactor* LockService::Unlock(CallContext* context,
                                               const v3lockpb::UnlockRequest* request,
                                               v3lockpb::UnlockResponse* response) {
   etcdserverpb::DeleteRangeRequest deletion;

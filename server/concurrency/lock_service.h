@@ -10,19 +10,18 @@
 
 #include "etcd/lock.grpc.pb.h"
 #include "server/concurrency/waiting_calls.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 
-class LockService : public v3lockpb::Lock::CallbackService {
+class LockService : public RpcService {
  public:
-  explicit LockService(std::shared_ptr<WaitingCalls> calls) : calls_(std::move(calls)) {}
+  explicit LockService(std::shared_ptr<WaitingCalls> calls);
 
-  grpc::ServerUnaryReactor* Lock(grpc::CallbackServerContext* context,
-                                 const v3lockpb::LockRequest* request,
-                                 v3lockpb::LockResponse* response) override;
-  grpc::ServerUnaryReactor* Unlock(grpc::CallbackServerContext* context,
-                                   const v3lockpb::UnlockRequest* request,
-                                   v3lockpb::UnlockResponse* response) override;
+  grpc::ServerUnaryReactor* Lock(CallContext* context, const v3lockpb::LockRequest* request,
+                                 v3lockpb::LockResponse* response);
+  grpc::ServerUnaryReactor* Unlock(CallContext* context, const v3lockpb::UnlockRequest* request,
+                                   v3lockpb::UnlockResponse* response);
 
  private:
   const std::shared_ptr<WaitingCalls> calls_;

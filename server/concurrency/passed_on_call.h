@@ -12,7 +12,7 @@ namespace holdfast::server {
 
 class PassedOnCall : public grpc::ServerUnaryReactor {
  public:
-  // Before the reactor is handed to gRPC. The inner call's end calls Finish.
+  // Before the reactor is handed to the port. The inner call's end calls Finish.
   void CancelsWith(InnerClient::Call inner) { inner_ = std::move(inner); }
 
   void OnCancel() override { inner_->TryCancel(); }

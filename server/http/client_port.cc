@@ -1,15 +1,17 @@
 #include "server/http/client_port.h"
 
 #include <fmt/format.h>
+#include <sched.h>
 
 #include <algorithm>
 #include <thread>
 #include <utility>
 
+#include "base/check.h"
 #include "base/log.h"
 #include "base/steady.h"
 #include "server/config/version.h"
-#include "server/rpc/grpc_deadline.h"
+#include "wire/grpc/deadline.h"
 
 namespace holdfast::server {
 namespace {
@@ -21,14 +23,18 @@ constexpr int kAllShares = 4;
 // After the shutdown of the server that they call they are over but for their callbacks.
 constexpr std::chrono::milliseconds kInnerCallsEndMax{10'000};
 
-// The metrics ports' acceptor hands every connection to the second server: the acceptor knows them
-// by `http_only`, and looks at no bytes there.
-HttpServer::Options HttpOptions(size_t max_body_bytes, HttpServer::Handler handler) {
-  HttpServer::Options options;
-  options.handler = std::move(handler);
-  options.max_body_bytes = max_body_bytes;
-  return options;
+// More loops find less to do at once, and the rest of the member needs cores too.
+constexpr size_t kCoresPerLoop = 2;
+constexpr size_t kLoopsMax = 8;
+
+size_t LoopsForThisMachine() {
+  cpu_set_t cores;
+  if (sched_getaffinity(0, sizeof(cores), &cores) != 0) return kLoopsMax;
+  return std::clamp<size_t>(CPU_COUNT(&cores) / kCoresPerLoop, 1, kLoopsMax);
 }
+
+// For HTTP/1.1, and for who is still silent: gRPC's clients keep at least half of the descriptors.
+size_t QuarterOf(int descriptors) { return static_cast<size_t>(descriptors) / 4; }
 
 HttpResponse Version() {
   return {.content_type = "application/json",
@@ -39,7 +45,9 @@ HttpResponse Version() {
 }  // namespace
 
 ClientPort::ClientPort(const Options& options)
-    : metrics_(options.metrics), health_(options.health) {
+    : metrics_(options.metrics),
+      counts_(options.connection_counts != nullptr ? options.connection_counts : &unread_counts_),
+      health_(options.health) {
   if (metrics_ != nullptr) health_.Register(metrics_);
 }
 
@@ -53,36 +61,41 @@ absl::StatusOr<std::unique_ptr<ClientPort>> ClientPort::Open(const Options& opti
 
 absl::StatusOr<std::vector<ClientAcceptor::Port>> ClientPort::OpenSockets(const Options& options) {
   std::vector<ClientAcceptor::Port> ports;
-  const auto open = [&ports](std::string_view flag, std::vector<Url> urls, std::vector<Url>* bound,
-                             bool http_only) {
+  const auto open = [&](std::string_view flag, std::vector<Url> urls, std::vector<Url>* bound,
+                        Serves serves) {
     for (Url& url : urls) {
       absl::StatusOr<ListenSockets> sockets = ListenSockets::Open(flag, &url);
       if (!sockets.ok()) return sockets.status();
-      ports.push_back({.sockets = *std::move(sockets), .http_only = http_only});
+      CHECK(!url.tls || options.tls != nullptr);
+      ports.push_back({*std::move(sockets), serves, url.tls ? options.tls : nullptr});
       bound->push_back(url);
     }
     return absl::OkStatus();
   };
-  absl::Status status = open(options.flag, options.urls, &bound_, false);
+  absl::Status status = open(options.flag, options.urls, &bound_,
+                             options.http_urls.empty() ? Serves::kAll : Serves::kGrpc);
+  if (status.ok()) status = open(options.http_flag, options.http_urls, &http_bound_, Serves::kHttp);
   if (status.ok()) {
-    status = open(options.metrics_flag, options.metrics_urls, &metrics_bound_, true);
+    status = open(options.metrics_flag, options.metrics_urls, &metrics_bound_, Serves::kMetrics);
   }
   if (!status.ok()) return status;
   return ports;
 }
 
 void ClientPort::StartGrpc(const Options& options) {
-  PrepareClientBuilder();
   grpc::ServerBuilder builder;
   ConfigureClientServer(options.max_request_bytes, &builder);
   std::vector<std::unique_ptr<grpc::experimental::ServerInterceptorFactoryInterface>> creators;
-  creators.push_back(grpc_connections_.NewInterceptorFactory());
+  if (options.transport == ClientTransport::kGrpc) {
+    creators.push_back(grpc_connections_.NewInterceptorFactory());
+    grpc_acceptor_ = AddAccepted(&builder);
+  }
   if (options.rpc_metrics != nullptr) {
     creators.push_back(options.rpc_metrics->NewInterceptorFactory());
   }
   builder.experimental().SetInterceptorCreators(std::move(creators));
-  grpc_acceptor_ = AddAccepted(&builder);
-  for (grpc::Service* service : options.services) builder.RegisterService(service);
+  builder.RegisterService(&grpc_health_);
+  for (RpcService* service : options.services) builder.RegisterService(service);
   server_ = builder.BuildAndStart();
 }
 
@@ -91,6 +104,12 @@ absl::Status ClientPort::StartAll(const Options& options) {
   if (!ports.ok()) return ports.status();
   StartGrpc(options);
   if (server_ == nullptr) return absl::InternalError("gRPC could not start its server");
+  if (absl::Status status = StartHttp(options); !status.ok()) return status;
+  if (metrics_ != nullptr) RegisterMetrics();
+  return StartAccepting(options, *std::move(ports));
+}
+
+absl::Status ClientPort::StartHttp(const Options& options) {
   const size_t max_body_bytes = options.max_request_bytes + kMessageOverheadBytes;
   gateway_ =
       std::make_unique<Gateway>(Gateway::Options{.max_request_bytes = max_body_bytes},
@@ -101,34 +120,86 @@ absl::Status ClientPort::StartAll(const Options& options) {
       Handle(std::move(request), std::move(exchange), metrics_only);
     };
   };
-  HttpServer::Options http = HttpOptions(max_body_bytes, handler(false));
-  // gRPC's clients keep at least half of the descriptors.
-  const size_t quarter = static_cast<size_t>(options.fds_end) / 4;
-  http.max_connections = std::min(http.max_connections, quarter);
+  HttpServer::Options http;
+  http.handler = handler(false);
+  http.screen = options.screen;
+  http.max_body_bytes = max_body_bytes;
+  http.max_connections = std::min(http.max_connections, QuarterOf(options.fds_end));
   http.streams_body = [this](const HttpRequest& request) { return gateway_->StreamsBody(request); };
   absl::StatusOr<std::unique_ptr<HttpServer>> started = HttpServer::Start(http);
   if (!started.ok()) return started.status();
   http_ = *std::move(started);
   if (!metrics_bound_.empty()) {
-    HttpServer::Options only = HttpOptions(0, handler(true));
+    HttpServer::Options only;
+    only.handler = handler(true);
+    only.max_body_bytes = 0;
     only.max_connections = kMetricsConnectionsMax;
     started = HttpServer::Start(only);
     if (!started.ok()) return started.status();
     metrics_http_ = *std::move(started);
   }
+  return StartHttp2(options, http);
+}
 
+absl::Status ClientPort::StartHttp2(const Options& options, const HttpServer::Options& http) {
+  Http2Server::Options http2;
+  http2.services = options.services;
+  http2.services.push_back(&grpc_health_);
+  if (options.rpc_metrics != nullptr) {
+    http2.counts_of = std::bind_front(&RpcMetrics::Find, options.rpc_metrics);
+  }
+  http2.http = http;
+  http2.limits.max_message_bytes = http.max_body_bytes;
+  http2.refusals = &counts_->refusals;
+  http2.loops = LoopsForThisMachine();
+  absl::StatusOr<std::unique_ptr<Http2Server>> started = Http2Server::Start(http2);
+  if (!started.ok()) return started.status();
+  http2_ = *std::move(started);
+  return absl::OkStatus();
+}
+
+void ClientPort::RegisterMetrics() {
+  metrics_->AddGauge("holdfast_wire_connections", "Connections of clients that speak HTTP/2.",
+                     [this] { return static_cast<double>(http2_->ledger().Count()); });
+  metrics_->AddGauge("holdfast_wire_bytes", "Memory of the requests and answers under way on them.",
+                     [this] { return static_cast<double>(http2_->ledger().bytes()); });
+  metrics_->AddSamples(
+      "holdfast_wire_refusals_total", "Connections and calls that the client port has refused.",
+      MetricKind::kCounter, [this] {
+        std::vector<MetricSample> samples;
+        for (int reason = 0; reason < Refusals::kReasons; ++reason) {
+          const uint64_t count = counts_->refusals.count(static_cast<Refusals::Reason>(reason));
+          samples.push_back(
+              {{{"reason", std::string(Refusals::kNames[reason])}}, static_cast<double>(count)});
+        }
+        return samples;
+      });
+}
+
+absl::Status ClientPort::StartAccepting(const Options& options,
+                                        std::vector<ClientAcceptor::Port> ports) {
   ClientAcceptor::Options acceptor;
-  acceptor.on_http2 = GiveTo(grpc_acceptor_.get());
-  acceptor.on_http1 = [this](int fd) { http_->Take(fd); };
-  acceptor.on_brief_http1 = [this](int fd) { http_->Take(fd, /*brief=*/true); };
-  acceptor.on_http_only = [this](int fd) { metrics_http_->Take(fd); };
-  acceptor.max_undecided = std::min(acceptor.max_undecided, quarter);
+  acceptor.on_http2 = [this](Socket socket) { http2_->Take(std::move(socket)); };
+  acceptor.http2_connections = &http2_->ledger();
+  if (options.transport == ClientTransport::kGrpc) {
+    acceptor.on_http2 = [ours = acceptor.on_http2,
+                         grpcs = GiveTo(grpc_acceptor_.get(), &grpc_connections_)](Socket socket) {
+      const ClientAcceptor::Take& take = socket.serves() == Serves::kHttp ? ours : grpcs;
+      take(std::move(socket));
+    };
+    acceptor.http2_connections = &grpc_connections_;
+  }
+  acceptor.on_http1 = [this](Socket socket) { http_->Take(std::move(socket)); };
+  acceptor.on_brief_http1 = [this](Socket socket) {
+    http_->Take(std::move(socket), /*brief=*/true);
+  };
+  acceptor.on_metrics = [this](Socket socket) { metrics_http_->Take(std::move(socket)); };
+  acceptor.max_undecided = std::min(acceptor.max_undecided, QuarterOf(options.fds_end));
   acceptor.fds_end = options.fds_end;
-  acceptor.http2_connections = &grpc_connections_;
   acceptor.close_idle_http1 = [this] { return http_->CloseIdlest(); };
-  acceptor.counts = options.connection_counts;
+  acceptor.counts = counts_;
   absl::StatusOr<std::unique_ptr<ClientAcceptor>> accepting =
-      ClientAcceptor::Start(acceptor, *std::move(ports));
+      ClientAcceptor::Start(acceptor, std::move(ports));
   if (!accepting.ok()) return accepting.status();
   acceptor_ = *std::move(accepting);
   return absl::OkStatus();
@@ -173,15 +244,22 @@ void ClientPort::StopHttp(std::chrono::milliseconds grace) {
 void ClientPort::Shutdown(std::chrono::milliseconds grace) {
   const absl::Duration deadline = base::SteadyNow() + absl::FromChrono(grace);
   if (acceptor_ != nullptr) acceptor_->Stop();
+  grpc_health_.Stop();
+  if (http2_ != nullptr) http2_->Drain();
   // While gRPC still serves: HTTP's requests are calls there, and gRPC breaks off those of its own
   // process as soon as it begins to stop.
   StopHttp(grace * kHttpShare / kAllShares);
+  if (http2_ != nullptr &&
+      !http2_->AwaitEnd(absl::ToChronoMilliseconds(deadline - base::SteadyNow()))) {
+    http2_->Cut();
+  }
   if (server_ == nullptr) return;
   for (const auto& channel : inner_channels_) channel->Close();
   server_->Shutdown(GrpcDeadline(deadline - base::SteadyNow()));
   for (const auto& channel : inner_channels_) {
     if (!channel->AwaitCalls(kInnerCallsEndMax)) LOG_WARN("calls of this process do not end");
   }
+  if (http2_ != nullptr) http2_->Stop();
 }
 
 }  // namespace holdfast::server

@@ -1,8 +1,10 @@
-// Where clients come in: gRPC and HTTP/1.1 on one port, and the ports that only serve metrics.
+// Where clients come in: gRPC and HTTP on one port, plain or under TLS, and the ports that serve
+// only HTTP or only metrics. docs/wire.md has the rules.
 //
-//   accept ──► first bytes ──► HTTP/2 ──► gRPC server ◄── in-process channel ── JSON gateway
-//                        └──► HTTP/1.1 ──► /v3/... /health /livez /readyz /version /metrics ──┘
-// Threads: all. Two small loops of its own (accept, http); gRPC's beside them.
+//   accept ──► handshake ──► HTTP/2 ──► gRPC ──► services ◄── gRPC's server, in-process ◄──┐
+//                      │            └──┐                                                   │
+//                      └──► HTTP/1.1 ──┴──► /health /livez /readyz /version /metrics /v3/...
+// Threads: all.
 #pragma once
 
 #include <grpcpp/grpcpp.h>
@@ -16,13 +18,16 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "server/config/config.h"
 #include "server/http/gateway.h"
+#include "server/http/grpc_health.h"
 #include "server/http/health.h"
 #include "server/http/listener.h"
 #include "server/metrics/metrics.h"
 #include "server/metrics/rpc_metrics.h"
 #include "server/rpc/inner_channel.h"
 #include "wire/client_acceptor.h"
+#include "wire/http2_server.h"
 #include "wire/http_server.h"
 #include "wire/url.h"
 
@@ -34,8 +39,13 @@ class ClientPort {
     std::string_view flag;  // where `urls` come from, for errors
     std::vector<Url> urls;
     std::string_view metrics_flag;
-    std::vector<Url> metrics_urls;         // may be empty
-    std::vector<grpc::Service*> services;  // outlive the port
+    std::vector<Url> metrics_urls;  // may be empty
+    std::string_view http_flag;
+    std::vector<Url> http_urls;  // not empty: HTTP is served there, and gRPC alone on `urls`
+    std::shared_ptr<const TlsContext> tls;               // for every https:// URL
+    ClientTransport transport = ClientTransport::kWire;  // kGrpc: none of `urls` is such a one
+    std::vector<RpcService*> services;                   // outlive the port
+    decltype(HttpServer::Options::screen) screen;
     size_t max_request_bytes = 0;
     HealthSources health;
     RpcMetrics* rpc_metrics = nullptr;  // null: calls are not counted; outlives the port
@@ -52,10 +62,11 @@ class ClientPort {
 
   const std::vector<Url>& bound() const { return bound_; }  // port 0 replaced
   const std::vector<Url>& metrics_bound() const { return metrics_bound_; }
+  const std::vector<Url>& http_bound() const { return http_bound_; }
   // A channel from this process to the services; closed by Shutdown. REQUIRES: before Shutdown.
   std::shared_ptr<InnerChannel> OpenInnerChannel(const grpc::ChannelArguments& arguments);
 
-  // No connection is accepted any more; HTTP's requests under way, then gRPC's calls, get until
+  // No connection is accepted any more; requests and calls under way get until
   // `grace` has passed, then they are cut. Blocks until all are gone. Idempotent.
   void Shutdown(std::chrono::milliseconds grace);
 
@@ -64,13 +75,22 @@ class ClientPort {
   absl::Status StartAll(const Options& options);
   absl::StatusOr<std::vector<ClientAcceptor::Port>> OpenSockets(const Options& options);
   void StartGrpc(const Options& options);
+  absl::Status StartHttp(const Options& options);
+  absl::Status StartHttp2(const Options& options, const HttpServer::Options& http);
+  absl::Status StartAccepting(const Options& options, std::vector<ClientAcceptor::Port> ports);
+  void RegisterMetrics();
   void Handle(HttpRequest request, std::shared_ptr<HttpExchange> exchange, bool metrics_only);
   void StopHttp(std::chrono::milliseconds grace);
 
   MetricsRegistry* const metrics_;
+  ConnectionCounts unread_counts_;
+  ConnectionCounts* const counts_;
   Health health_;
+  GrpcHealth grpc_health_;
   std::vector<Url> bound_;
   std::vector<Url> metrics_bound_;
+  std::vector<Url> http_bound_;
+  // gRPC's server has connections only with ClientTransport::kGrpc (Wire W8).
   ConnectionTable grpc_connections_;
   std::unique_ptr<GrpcAcceptor> grpc_acceptor_;
   std::unique_ptr<grpc::Server> server_;
@@ -79,6 +99,7 @@ class ClientPort {
   // Metrics ports have a server of their own, so that clients cannot take its connections away.
   std::unique_ptr<HttpServer> http_;
   std::unique_ptr<HttpServer> metrics_http_;
+  std::unique_ptr<Http2Server> http2_;
   std::unique_ptr<ClientAcceptor> acceptor_;
 };
 

@@ -15,15 +15,14 @@
 #include "absl/time/time.h"
 #include "base/strings.h"
 #include "server/http/gateway_json.h"
-#include "server/rpc/grpc_deadline.h"
+#include "wire/grpc/deadline.h"
+#include "wire/grpc/framing.h"
 
 namespace holdfast::server {
 namespace {
 
 constexpr std::string_view kMetadataPrefix = "grpc-metadata-";
 constexpr std::string_view kBearer = "Bearer ";
-// Of one Grpc-Timeout: eight digits, as gRPC's own header.
-constexpr size_t kTimeoutDigitsMax = 8;
 
 std::string Lower(std::string_view text) {
   std::string lower(text);
@@ -44,32 +43,6 @@ bool Legal(std::string_view key, std::string_view value) {
 
 void Add(grpc::ClientContext* context, const std::string& key, std::string_view value) {
   if (Legal(key, value)) context->AddMetadata(key, std::string(value));
-}
-
-// Digits and one of H M S m u n.
-std::optional<std::chrono::nanoseconds> ParseTimeout(std::string_view text) {
-  if (text.size() < 2 || text.size() > kTimeoutDigitsMax + 1) return std::nullopt;
-  uint64_t count = 0;
-  const char* const last = text.data() + text.size() - 1;
-  const auto [end, error] = std::from_chars(text.data(), last, count);
-  if (error != std::errc() || end != last) return std::nullopt;
-  const auto n = static_cast<int64_t>(count);
-  switch (text.back()) {
-    case 'H':  // more than a hundred years do not fit
-      return std::chrono::hours(std::min<int64_t>(n, 24 * 365 * 100));
-    case 'M':
-      return std::chrono::minutes(n);
-    case 'S':
-      return std::chrono::seconds(n);
-    case 'm':
-      return std::chrono::milliseconds(n);
-    case 'u':
-      return std::chrono::microseconds(n);
-    case 'n':
-      return std::chrono::nanoseconds(n);
-    default:
-      return std::nullopt;
-  }
 }
 
 std::string Quoted(const std::string& text) {
@@ -185,7 +158,7 @@ void SetMetadata(const HttpRequest& request, grpc::ClientContext* context) {
     } else if (lower == "accept") {
       Add(context, "grpcgateway-accept", value);
     } else if (lower == "grpc-timeout") {
-      if (const auto timeout = ParseTimeout(value)) {
+      if (const auto timeout = ParseGrpcTimeout(value)) {
         context->set_deadline(GrpcDeadline(absl::FromChrono(*timeout)));
       }
     }

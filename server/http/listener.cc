@@ -1,14 +1,11 @@
 #include "server/http/listener.h"
 
-#include <grpcpp/health_check_service_interface.h>
 #include <grpcpp/resource_quota.h>
-
-#include <unistd.h>
 
 #include <climits>
 #include <utility>
 
-#include "server/rpc/grpc_deadline.h"
+#include "wire/grpc/deadline.h"
 
 namespace holdfast::server {
 namespace {
@@ -31,9 +28,6 @@ void ConfigurePeerServer(grpc::ServerBuilder* builder) {
 
 }  // namespace
 
-// Builders ask for it when they are made.
-void PrepareClientBuilder() { grpc::EnableDefaultHealthCheckService(true); }
-
 void ConfigureClientServer(size_t max_request_bytes, grpc::ServerBuilder* builder) {
   builder->SetMaxSendMessageSize(INT_MAX);
   builder->SetMaxReceiveMessageSize(static_cast<int>(max_request_bytes + kMessageOverheadBytes));
@@ -53,10 +47,11 @@ std::unique_ptr<GrpcAcceptor> AddAccepted(grpc::ServerBuilder* builder) {
       grpc::InsecureServerCredentials());
 }
 
-ClientAcceptor::Take GiveTo(GrpcAcceptor* acceptor) {
-  return [acceptor](int fd) {
+ClientAcceptor::Take GiveTo(GrpcAcceptor* acceptor, ConnectionTable* table) {
+  return [acceptor, table](Socket socket) {
     GrpcAcceptor::NewConnectionParameters connection;
-    connection.fd = fd;
+    connection.fd = socket.Release();
+    table->Add(connection.fd);
     acceptor->HandleNewConnection(&connection);
   };
 }
@@ -76,14 +71,9 @@ absl::StatusOr<Listener> Listen(const ListenerOptions& options) {
     if (!sockets.ok()) return sockets.status();
     ports.push_back({.sockets = *std::move(sockets)});
   }
-  grpc::EnableDefaultHealthCheckService(options.callers == Callers::kClients);
   grpc::ServerBuilder builder;
-  if (options.callers == Callers::kClients) {
-    ConfigureClientServer(options.max_request_bytes, &builder);
-  } else {
-    ConfigurePeerServer(&builder);
-    options.configure_peers(&builder);
-  }
+  ConfigurePeerServer(&builder);
+  if (options.configure_peers) options.configure_peers(&builder);
   std::vector<std::unique_ptr<grpc::experimental::ServerInterceptorFactoryInterface>> creators;
   creators.push_back(listener.connections->NewInterceptorFactory());
   builder.experimental().SetInterceptorCreators(std::move(creators));
@@ -93,8 +83,8 @@ absl::StatusOr<Listener> Listen(const ListenerOptions& options) {
   if (listener.server == nullptr) return absl::InternalError("gRPC could not start its server");
 
   ClientAcceptor::Options accepting = options.accepting;
-  accepting.on_http2 = GiveTo(listener.grpc_acceptor.get());
-  accepting.on_http1 = [](int fd) { close(fd); };
+  accepting.on_http2 = GiveTo(listener.grpc_acceptor.get(), listener.connections.get());
+  accepting.on_http1 = [](Socket /*closed*/) {};
   accepting.http2_connections = listener.connections.get();
   absl::StatusOr<std::unique_ptr<ClientAcceptor>> acceptor =
       ClientAcceptor::Start(accepting, std::move(ports));

@@ -25,18 +25,14 @@ namespace holdfast::server {
 // gets etcd's own refusal.
 inline constexpr size_t kMessageOverheadBytes = 512 * 1024;
 
-// Limits, keepalive and health service of a server for clients.
-// REQUIRES: PrepareClientBuilder() was called before the builder was made.
-void PrepareClientBuilder();
+// Limits and keepalive of a server for clients.
 void ConfigureClientServer(size_t max_request_bytes, grpc::ServerBuilder* builder);
 
 using GrpcAcceptor = grpc::experimental::ExternalConnectionAcceptor;
 // The way for connections that were accepted here, instead of a port of the builder's.
 std::unique_ptr<GrpcAcceptor> AddAccepted(grpc::ServerBuilder* builder);
 // What ClientAcceptor does with them.
-ClientAcceptor::Take GiveTo(GrpcAcceptor* acceptor);
-
-enum class Callers { kClients, kPeers };
+ClientAcceptor::Take GiveTo(GrpcAcceptor* acceptor, ConnectionTable* table);
 
 // In the order of their creation; destroyed the other way round.
 struct Listener {
@@ -52,15 +48,13 @@ struct Listener {
 struct ListenerOptions {
   std::string_view flag;
   std::vector<Url> urls;
-  Callers callers = Callers::kClients;
   std::vector<grpc::Service*> services;  // outlive the listener
-  size_t max_request_bytes = 0;          // clients only
-  // Peers only: what their transport asks of the server (PeerTransport::ConfigureServer).
+  // What the peers' transport asks of the server (PeerTransport::ConfigureServer).
   std::function<void(grpc::ServerBuilder*)> configure_peers = nullptr;
   // How connections are accepted; who gets them is filled in.
   ClientAcceptor::Options accepting = {};
 };
-// gRPC and nothing else. Clients that may also speak HTTP/1.1: server/http/client_port.h.
+// The port for other members. That for clients: server/http/client_port.h.
 absl::StatusOr<Listener> Listen(const ListenerOptions& options);
 
 }  // namespace holdfast::server

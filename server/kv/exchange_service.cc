@@ -14,18 +14,20 @@
 #include "server/rpc/etcd_errors.h"
 #include "server/rpc/grpc_status.h"
 #include "server/rpc/refused_stream.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 namespace {
 
 using Reactor = grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>;
-using RawService = v1::Exchange::WithRawCallbackMethod_Stream<v1::Exchange::Service>;
 
-class ExchangeServiceImpl : public ExchangeService, public RawService, private ExchangeHost {
+class ExchangeServiceImpl : public ExchangeService, public RpcService, private ExchangeHost {
  public:
   ExchangeServiceImpl(const Options& options_in, raft::RaftNode* node_in,
                       RequestPipeline* pipeline_in, KvStateMachine* machine_in,
-                      const Admission* admission_in, KvReads* reads_in) {
+                      const Admission* admission_in, KvReads* reads_in)
+      : RpcService(v1::Exchange::service_full_name()) {
+    Serve("Stream", &ExchangeServiceImpl::Stream);
     options = options_in;
     node = node_in;
     pipeline = pipeline_in;
@@ -44,7 +46,7 @@ class ExchangeServiceImpl : public ExchangeService, public RawService, private E
     sweeper_.join();
   }
 
-  grpc::Service* service() override { return this; }
+  RpcService* service() override { return this; }
   void RegisterMetrics(MetricsRegistry* registry) override;
 
   void Stop() override {
@@ -53,7 +55,7 @@ class ExchangeServiceImpl : public ExchangeService, public RawService, private E
     for (ExchangeStream* stream : streams_) stream->StopReading();
   }
 
-  Reactor* Stream(grpc::CallbackServerContext* context) override {
+  Reactor* Stream(CallContext* context) {
     // Who may not ask anything at all is told so at once, not request by request.
     absl::Status status = admission->Admit(false, Admission::Call::kLocal);
     {

@@ -8,15 +8,13 @@
 // Limits, of each stream: Options. No queue can grow: requests are not read while
 // max_bytes_under_way of them are unanswered or max_bytes_unread of replies are unsent, and the
 // memory of long answers is KvReads'.
-// Threads: gRPC's, the pipeline's responders, KvReads' scan threads, and one that looks after
+// Threads: the port's, the pipeline's responders, KvReads' scan threads, and one that looks after
 // requests with a timeout of their own.
 #pragma once
 
 #include <cstddef>
 #include <cstdint>
 #include <memory>
-
-#include <grpcpp/impl/codegen/service_type.h>
 
 #include "absl/time/time.h"
 #include "base/clock.h"
@@ -26,6 +24,7 @@
 #include "server/metrics/metrics.h"
 #include "server/request/admission.h"
 #include "server/request/request_pipeline.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 
@@ -49,10 +48,10 @@ class ExchangeService {
   virtual ~ExchangeService() = default;
 
   // To be registered with the server that listens on the client address.
-  virtual grpc::Service* service() = 0;
+  virtual RpcService* service() = 0;
   virtual void RegisterMetrics(MetricsRegistry* registry) = 0;
   // No stream takes requests any more; each ends with ErrStopped once what it took is answered (the
-  // pipeline's Stop sees to that). Before the gRPC server is shut down. Idempotent.
+  // pipeline's Stop sees to that). Before the port is shut down. Idempotent.
   virtual void Stop() = 0;
 };
 

@@ -25,7 +25,7 @@ using v1::ExchangeRequest;
 
 // What a request costs beside its bytes.
 constexpr size_t kRequestOverhead = 64;
-// A batch may hold one request of the largest size, and the envelope. Below what the gRPC server
+// A batch may hold one request of the largest size, and the envelope. Below what the port
 // takes, so that a larger one gets our own text.
 constexpr size_t kBatchOverhead = size_t{64} << 10;
 // Gets that are looked up together. More would be sorted again and again where values are large,
@@ -59,7 +59,7 @@ ReadTerms TermsOf(const ExchangeRequest& request) {
 
 // ---------------------------------------------------------------- life
 
-ExchangeStream* ExchangeStream::Start(ExchangeHost* host, grpc::CallbackServerContext*) {
+ExchangeStream* ExchangeStream::Start(ExchangeHost* host, CallContext*) {
   auto* stream = new ExchangeStream(host);
   stream->self_.reset(stream);
   const bool added = host->Add(stream);

@@ -1,7 +1,7 @@
 // One caller's stream of the batch door (exchange_service.h).
 //
 // Life of a request: read (OnReadDone) -> refused on its face, or handed on with its batch -> told
-// its result (responder, scan or gRPC thread) -> claimed, so that it is answered once, whoever
+// its result (responder, scan or port's thread) -> claimed, so that it is answered once, whoever
 // comes first: its result, its timeout, the end of the stream -> encoded into the message that is
 // sent next.
 //
@@ -15,7 +15,6 @@
 #include <string>
 #include <vector>
 
-#include <grpcpp/server_context.h>
 #include <grpcpp/support/byte_buffer.h>
 #include <grpcpp/support/server_callback.h>
 
@@ -26,6 +25,7 @@
 #include "holdfast/exchange.pb.h"
 #include "server/kv/exchange_codec.h"
 #include "server/kv/exchange_service.h"
+#include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
 
@@ -61,7 +61,7 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
                        public std::enable_shared_from_this<ExchangeStream> {
  public:
   // To be returned to gRPC.
-  static ExchangeStream* Start(ExchangeHost* host, grpc::CallbackServerContext* context);
+  static ExchangeStream* Start(ExchangeHost* host, CallContext* context);
 
   void OnReadDone(bool ok) override;
   void OnWriteDone(bool ok) override;

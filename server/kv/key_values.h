@@ -32,7 +32,7 @@ class KeyValues : public Component {
             KvStateMachine* machine, RequestPipeline* pipeline, const Admission* admission);
   ~KeyValues() override { Stop(); }
 
-  std::vector<grpc::Service*> client_services() override {
+  std::vector<RpcService*> client_services() override {
     return {kv_->service(), exchange_->service(), &sessions_};
   }
   void RegisterMetrics(MetricsRegistry* registry) override { exchange_->RegisterMetrics(registry); }

@@ -17,6 +17,7 @@
 #include "server/kv/session_stamp.h"
 #include "server/request/answer.h"
 #include "server/rpc/etcd_errors.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 namespace {
@@ -33,13 +34,12 @@ using etcdserverpb::RangeResponse;
 using etcdserverpb::RangeStreamResponse;
 using etcdserverpb::TxnRequest;
 using etcdserverpb::TxnResponse;
-using grpc::CallbackServerContext;
 using grpc::ServerUnaryReactor;
 
 // Physical compactions that wait for the next flush; one flush serves all of them.
 constexpr size_t kMaxWaitingFlushes = 1024;
 
-// Of a long read: holds the answer's memory until gRPC is done with the call.
+// Of a long read: holds the answer's memory until the port is done with the call.
 class ScanReactor : public ServerUnaryReactor {
  public:
   explicit ScanReactor(AnswerBudget* budget) : reservation_(budget) {}
@@ -52,11 +52,12 @@ class ScanReactor : public ServerUnaryReactor {
 
 // Of gRPC's default reactors: request, response and context live until Finish, whether or not the
 // caller is still there; Finish is called exactly once on every path.
-class KvServiceImpl : public KvService, public etcdserverpb::KV::CallbackService {
+class KvServiceImpl : public KvService, public RpcService {
  public:
   KvServiceImpl(const Options& options, raft::RaftNode* node, RequestPipeline* pipeline,
                 KvStateMachine* machine, const Admission* admission)
-      : options_(options),
+      : RpcService(etcdserverpb::KV::service_full_name()),
+        options_(options),
         node_(node),
         pipeline_(pipeline),
         machine_(machine),
@@ -70,11 +71,18 @@ class KvServiceImpl : public KvService, public etcdserverpb::KV::CallbackService
                 .on_fatal = options.on_fatal},
                node, machine, admission),
         flushes_(kMaxWaitingFlushes),
-        flusher_([this] { FlushLoop(); }) {}
+        flusher_([this] { FlushLoop(); }) {
+    Serve("Range", &KvServiceImpl::Range);
+    Serve("Put", &KvServiceImpl::Put);
+    Serve("DeleteRange", &KvServiceImpl::DeleteRange);
+    Serve("Txn", &KvServiceImpl::Txn);
+    Serve("Compact", &KvServiceImpl::Compact);
+    Serve("RangeStream", &KvServiceImpl::RangeStream);
+  }
 
   ~KvServiceImpl() override { Stop(); }
 
-  grpc::Service* service() override { return this; }
+  RpcService* service() override { return this; }
   KvReads* reads() override { return &reads_; }
 
   void Stop() override {
@@ -84,18 +92,16 @@ class KvServiceImpl : public KvService, public etcdserverpb::KV::CallbackService
     if (flusher_.joinable()) flusher_.join();
   }
 
-  ServerUnaryReactor* Range(CallbackServerContext* context, const RangeRequest* request,
-                            RangeResponse* response) override;
-  ServerUnaryReactor* Put(CallbackServerContext* context, const PutRequest* request,
-                          PutResponse* response) override;
-  ServerUnaryReactor* DeleteRange(CallbackServerContext* context, const DeleteRangeRequest* request,
-                                  DeleteRangeResponse* response) override;
-  ServerUnaryReactor* Txn(CallbackServerContext* context, const TxnRequest* request,
-                          TxnResponse* response) override;
-  ServerUnaryReactor* Compact(CallbackServerContext* context, const CompactionRequest* request,
-                              CompactionResponse* response) override;
-  grpc::ServerWriteReactor<RangeStreamResponse>* RangeStream(CallbackServerContext* context,
-                                                             const RangeRequest* request) override {
+  ServerUnaryReactor* Range(CallContext* context, const RangeRequest* request,
+                            RangeResponse* response);
+  ServerUnaryReactor* Put(CallContext* context, const PutRequest* request, PutResponse* response);
+  ServerUnaryReactor* DeleteRange(CallContext* context, const DeleteRangeRequest* request,
+                                  DeleteRangeResponse* response);
+  ServerUnaryReactor* Txn(CallContext* context, const TxnRequest* request, TxnResponse* response);
+  ServerUnaryReactor* Compact(CallContext* context, const CompactionRequest* request,
+                              CompactionResponse* response);
+  grpc::ServerWriteReactor<RangeStreamResponse>* RangeStream(CallContext* context,
+                                                             const RangeRequest* request) {
     return StartRangeStream(
         context, request,
         {.cluster_id = options_.cluster_id,
@@ -114,7 +120,7 @@ class KvServiceImpl : public KvService, public etcdserverpb::KV::CallbackService
   // A Range or a read-only Txn under way.
   template <class Request, class Response>
   struct Read {
-    CallbackServerContext* context;
+    CallContext* context;
     const Request* request;
     Response* response;
     ServerUnaryReactor* reactor;
@@ -123,8 +129,8 @@ class KvServiceImpl : public KvService, public etcdserverpb::KV::CallbackService
     base::ClockSample arrival;  // before anything else was done
   };
   template <class Request, class Response>
-  ServerUnaryReactor* StartRead(CallbackServerContext* context, const Request* request,
-                                Response* response, bool serializable);
+  ServerUnaryReactor* StartRead(CallContext* context, const Request* request, Response* response,
+                                bool serializable);
   // Here, or on the scan pool if the read is long.
   template <class R, class Job>
   void Run(const R& read, Job job);
@@ -135,8 +141,7 @@ class KvServiceImpl : public KvService, public etcdserverpb::KV::CallbackService
   template <class R, class AgeOf>
   void Answer(const R& read, const AgeOf& age_of, bool may_refresh);
   template <class Response>
-  ServerUnaryReactor* ProposeWrite(CallbackServerContext* context, Command command,
-                                   Response* response);
+  ServerUnaryReactor* ProposeWrite(CallContext* context, Command command, Response* response);
 
   template <class Request>
   absl::Status CheckSize(const Request& request) const {
@@ -157,15 +162,15 @@ class KvServiceImpl : public KvService, public etcdserverpb::KV::CallbackService
   std::thread flusher_;     // last: it uses everything above
 };
 
-ServerUnaryReactor* KvServiceImpl::Range(CallbackServerContext* context,
-                                         const RangeRequest* request, RangeResponse* response) {
+ServerUnaryReactor* KvServiceImpl::Range(CallContext* context, const RangeRequest* request,
+                                         RangeResponse* response) {
   if (absl::Status status = CheckRange(*request); !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
   return StartRead(context, request, response, request->serializable());
 }
 
-ServerUnaryReactor* KvServiceImpl::Put(CallbackServerContext* context, const PutRequest* request,
+ServerUnaryReactor* KvServiceImpl::Put(CallContext* context, const PutRequest* request,
                                        PutResponse* response) {
   absl::Status status = CheckPut(*request);
   if (status.ok()) status = CheckSize(*request);
@@ -176,7 +181,7 @@ ServerUnaryReactor* KvServiceImpl::Put(CallbackServerContext* context, const Put
   return ProposeWrite(context, std::move(command), response);
 }
 
-ServerUnaryReactor* KvServiceImpl::DeleteRange(CallbackServerContext* context,
+ServerUnaryReactor* KvServiceImpl::DeleteRange(CallContext* context,
                                                const DeleteRangeRequest* request,
                                                DeleteRangeResponse* response) {
   absl::Status status = CheckDeleteRange(*request);
@@ -187,7 +192,7 @@ ServerUnaryReactor* KvServiceImpl::DeleteRange(CallbackServerContext* context,
   return ProposeWrite(context, std::move(command), response);
 }
 
-ServerUnaryReactor* KvServiceImpl::Txn(CallbackServerContext* context, const TxnRequest* request,
+ServerUnaryReactor* KvServiceImpl::Txn(CallContext* context, const TxnRequest* request,
                                        TxnResponse* response) {
   absl::Status status = CheckTxn(*request, {.max_ops = options_.max_txn_ops});
   if (status.ok()) status = CheckSize(*request);
@@ -205,7 +210,7 @@ ServerUnaryReactor* KvServiceImpl::Txn(CallbackServerContext* context, const Txn
 }
 
 template <class Request, class Response>
-ServerUnaryReactor* KvServiceImpl::StartRead(CallbackServerContext* context, const Request* request,
+ServerUnaryReactor* KvServiceImpl::StartRead(CallContext* context, const Request* request,
                                              Response* response, bool serializable) {
   const base::ClockSample arrival = options_.clock->Sample();
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kRead); !status.ok()) {
@@ -273,7 +278,7 @@ void KvServiceImpl::Answer(const R& read, const AgeOf& age_of, bool may_refresh)
   if (!status.has_value()) {
     read.response->Clear();
     if (may_refresh &&
-        RefreshClaim(pipeline_, *read.terms.max_age, TimeLeft(*read.context), [this, read] {
+        RefreshClaim(pipeline_, *read.terms.max_age, read.context->TimeLeft(), [this, read] {
           Run(read, [this, read] { ReadSerializable(read, /*may_refresh=*/false); });
         })) {
       return;
@@ -286,7 +291,7 @@ void KvServiceImpl::Answer(const R& read, const AgeOf& age_of, bool may_refresh)
 }
 
 template <class Response>
-ServerUnaryReactor* KvServiceImpl::ProposeWrite(CallbackServerContext* context, Command command,
+ServerUnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command command,
                                                 Response* response) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kWrite); !status.ok()) {
     return FinishWith(context, ToGrpc(status));
@@ -312,8 +317,7 @@ ServerUnaryReactor* KvServiceImpl::ProposeWrite(CallbackServerContext* context, 
   return reactor;
 }
 
-ServerUnaryReactor* KvServiceImpl::Compact(CallbackServerContext* context,
-                                           const CompactionRequest* request,
+ServerUnaryReactor* KvServiceImpl::Compact(CallContext* context, const CompactionRequest* request,
                                            CompactionResponse* response) {
   // It drops data for good: not while nobody knows whose is right.
   absl::Status status = admission_->Admit(*context, Admission::Call::kAdmin);

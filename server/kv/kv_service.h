@@ -1,7 +1,7 @@
 // etcd's KV service: decodes, validates, asks the pipeline or the store, answers.
 //
 // Reads. A linearizable Range waits for its index (RequestPipeline::LinearizableRead) and reads the
-// store on the responder thread; a serializable one reads on the gRPC thread, with or without a
+// store on the responder thread; a serializable one reads on the port's thread, with or without a
 // leader. A transaction that only reads is not proposed. Whatever may look at more than a few
 // records runs on threads of its own (ScanPool), and the memory of all such answers together is
 // bounded (AnswerBudget).
@@ -27,7 +27,7 @@
 //   holdfast-deduplicated  0 | 1: this is what the stamp is answered for good; 1: it was answered
 //                          before, and the write was not executed now. Absent: nothing is settled
 //
-// Threads: gRPC's, the pipeline's responders, the ScanPool's, and one of its own for physical
+// Threads: the port's, the pipeline's responders, the ScanPool's, and one of its own for physical
 // compactions, whose flush takes long.
 #pragma once
 
@@ -36,8 +36,6 @@
 #include <functional>
 #include <memory>
 
-#include <grpcpp/impl/codegen/service_type.h>
-
 #include "absl/time/time.h"
 #include "base/clock.h"
 #include "replication/raft_node.h"
@@ -45,6 +43,7 @@
 #include "server/kv/kv_reads.h"
 #include "server/request/admission.h"
 #include "server/request/request_pipeline.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 
@@ -81,11 +80,11 @@ class KvService {
   // To be registered with the server that listens on the client address. Set the server's receive
   // limit above max_request_bytes, as etcd does by 512 KiB, so that a request a little too large
   // gets etcd's own refusal.
-  virtual grpc::Service* service() = 0;
+  virtual RpcService* service() = 0;
   // For other doors: they share its threads and limits. As long-lived as the service.
   virtual KvReads* reads() = 0;
 
-  // Answers what waits for a flush, and ends the thread. Before the gRPC server is shut down, or it
+  // Answers what waits for a flush, and ends the thread. Before the port is shut down, or it
   // would wait for those calls; after it no call is left waiting here. Idempotent.
   virtual void Stop() = 0;
 };

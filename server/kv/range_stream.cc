@@ -32,8 +32,7 @@ absl::Status CheckStream(const RangeRequest& request) {
 
 class RangeStream : public grpc::ServerWriteReactor<RangeStreamResponse> {
  public:
-  RangeStream(grpc::CallbackServerContext* context, const RangeRequest* request,
-              RangeStreamOptions options)
+  RangeStream(CallContext* context, const RangeRequest* request, RangeStreamOptions options)
       : context_(context),
         options_(std::move(options)),
         range_(ToRangeOptions(*request, SIZE_MAX)) {
@@ -72,7 +71,7 @@ class RangeStream : public grpc::ServerWriteReactor<RangeStreamResponse> {
     // The claim first, the state after it (RaftNode::claim).
     claim_ = options_.node->claim();
     if (terms_.TooOld(Age()) &&
-        RefreshClaim(options_.pipeline, *terms_.max_age, TimeLeft(*context_), [this] {
+        RefreshClaim(options_.pipeline, *terms_.max_age, context_->TimeLeft(), [this] {
           claim_ = options_.node->claim();
           Post();
         })) {
@@ -164,7 +163,7 @@ class RangeStream : public grpc::ServerWriteReactor<RangeStreamResponse> {
     header->set_raft_term(options_.node->status().term.value);
   }
 
-  grpc::CallbackServerContext* const context_;
+  CallContext* const context_;
   const RangeStreamOptions options_;
   storage::RangeOptions range_;  // of the next part
   ReadTerms terms_;
@@ -177,8 +176,9 @@ class RangeStream : public grpc::ServerWriteReactor<RangeStreamResponse> {
 
 }  // namespace
 
-grpc::ServerWriteReactor<RangeStreamResponse>* StartRangeStream(
-    grpc::CallbackServerContext* context, const RangeRequest* request, RangeStreamOptions options) {
+grpc::ServerWriteReactor<RangeStreamResponse>* StartRangeStream(CallContext* context,
+                                                                const RangeRequest* request,
+                                                                RangeStreamOptions options) {
   return new RangeStream(context, request, std::move(options));
 }
 

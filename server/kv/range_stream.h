@@ -14,7 +14,6 @@
 #include <cstdint>
 #include <functional>
 
-#include <grpcpp/server_context.h>
 #include <grpcpp/support/server_callback.h>
 
 #include "absl/status/status.h"
@@ -25,6 +24,7 @@
 #include "server/request/admission.h"
 #include "server/request/request_pipeline.h"
 #include "server/request/scan_pool.h"
+#include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
 
@@ -43,7 +43,6 @@ struct RangeStreamOptions {
 };
 
 grpc::ServerWriteReactor<etcdserverpb::RangeStreamResponse>* StartRangeStream(
-    grpc::CallbackServerContext* context, const etcdserverpb::RangeRequest* request,
-    RangeStreamOptions options);
+    CallContext* context, const etcdserverpb::RangeRequest* request, RangeStreamOptions options);
 
 }  // namespace holdfast::server

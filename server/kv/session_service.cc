@@ -11,13 +11,26 @@ namespace holdfast::server {
 namespace {
 
 using command::v1::Command;
-using grpc::CallbackServerContext;
 using grpc::ServerUnaryReactor;
 
 }  // namespace
 
+SessionService::SessionService(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
+                               RequestPipeline* pipeline, const Admission* admission,
+                               const Options& options)
+    : RpcService(v1::Sessions::service_full_name()),
+      ids_(ids),
+      node_(node),
+      machine_(machine),
+      pipeline_(pipeline),
+      admission_(admission),
+      options_(options) {
+  Serve("Open", &SessionService::Open);
+  Serve("Close", &SessionService::Close);
+}
+
 template <class Response>
-ServerUnaryReactor* SessionService::Propose(CallbackServerContext* context, Command command,
+ServerUnaryReactor* SessionService::Propose(CallContext* context, Command command,
                                             Response* response) {
   ServerUnaryReactor* reactor = context->DefaultReactor();
   pipeline_->Propose(std::move(command), [this, context, response, reactor](ApplyResult result) {
@@ -34,8 +47,7 @@ ServerUnaryReactor* SessionService::Propose(CallbackServerContext* context, Comm
   return reactor;
 }
 
-ServerUnaryReactor* SessionService::Open(CallbackServerContext* context,
-                                         const v1::SessionOpenRequest*,
+ServerUnaryReactor* SessionService::Open(CallContext* context, const v1::SessionOpenRequest*,
                                          v1::SessionOpenResponse* response) {
   absl::Status status = admission_->Admit(*context, Admission::Call::kWrite);
   if (status.ok()) status = admission_->CheckSpace();
@@ -49,7 +61,7 @@ ServerUnaryReactor* SessionService::Open(CallbackServerContext* context,
   return Propose(context, std::move(command), response);
 }
 
-ServerUnaryReactor* SessionService::Close(CallbackServerContext* context,
+ServerUnaryReactor* SessionService::Close(CallContext* context,
                                           const v1::SessionCloseRequest* request,
                                           v1::SessionCloseResponse* response) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kWrite); !status.ok()) {

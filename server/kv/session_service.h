@@ -9,36 +9,29 @@
 #include "server/request/admission.h"
 #include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 
-// Threads: gRPC's, and the pipeline's responders.
-class SessionService : public v1::Sessions::CallbackService {
+// Threads: the port's, and the pipeline's responders.
+class SessionService : public RpcService {
  public:
   struct Options {
     absl::Duration ttl = absl::Hours(1);  // of the sessions opened here
   };
   // What is pointed at outlives the service.
   SessionService(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                 RequestPipeline* pipeline, const Admission* admission, const Options& options)
-      : ids_(ids),
-        node_(node),
-        machine_(machine),
-        pipeline_(pipeline),
-        admission_(admission),
-        options_(options) {}
+                 RequestPipeline* pipeline, const Admission* admission, const Options& options);
 
-  grpc::ServerUnaryReactor* Open(grpc::CallbackServerContext* context,
-                                 const v1::SessionOpenRequest* request,
-                                 v1::SessionOpenResponse* response) override;
-  grpc::ServerUnaryReactor* Close(grpc::CallbackServerContext* context,
-                                  const v1::SessionCloseRequest* request,
-                                  v1::SessionCloseResponse* response) override;
+  grpc::ServerUnaryReactor* Open(CallContext* context, const v1::SessionOpenRequest* request,
+                                 v1::SessionOpenResponse* response);
+  grpc::ServerUnaryReactor* Close(CallContext* context, const v1::SessionCloseRequest* request,
+                                  v1::SessionCloseResponse* response);
 
  private:
   template <class Response>
-  grpc::ServerUnaryReactor* Propose(grpc::CallbackServerContext* context,
-                                    command::v1::Command command, Response* response);
+  grpc::ServerUnaryReactor* Propose(CallContext* context, command::v1::Command command,
+                                    Response* response);
 
   const MemberIds ids_;
   raft::RaftNode* const node_;

@@ -70,12 +70,11 @@ absl::Status CheckSessionStamp(const command::v1::SessionStamp& stamp) {
 }
 
 absl::StatusOr<std::optional<command::v1::SessionStamp>> SessionStampOf(
-    const grpc::CallbackServerContext& context) {
-  const auto [begin, end] = context.client_metadata().equal_range(kSessionKey);
-  if (begin == end) return std::optional<command::v1::SessionStamp>();
-  const std::string_view text(begin->second.data(), begin->second.size());
-  if (std::next(begin) != end) return Malformed(text, "send it once");
-  absl::StatusOr<command::v1::SessionStamp> stamp = ParseSessionStamp(text);
+    const CallContext& context) {
+  const std::optional<std::string_view> text = context.Metadata(kSessionKey);
+  if (!text.has_value()) return std::optional<command::v1::SessionStamp>();
+  if (context.MetadataAt(kSessionKey, 1).has_value()) return Malformed(*text, "send it once");
+  absl::StatusOr<command::v1::SessionStamp> stamp = ParseSessionStamp(*text);
   if (!stamp.ok()) return stamp.status();
   return std::optional<command::v1::SessionStamp>(*std::move(stamp));
 }

@@ -6,10 +6,9 @@
 #include <optional>
 #include <string_view>
 
-#include <grpcpp/server_context.h>
-
 #include "absl/status/statusor.h"
 #include "holdfast/command.pb.h"
+#include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
 
@@ -21,7 +20,6 @@ absl::StatusOr<command::v1::SessionStamp> ParseSessionStamp(std::string_view tex
 absl::Status CheckSessionStamp(const command::v1::SessionStamp& stamp);
 
 // nullopt: the caller sent none. InvalidArgument: malformed, or more than one.
-absl::StatusOr<std::optional<command::v1::SessionStamp>> SessionStampOf(
-    const grpc::CallbackServerContext& context);
+absl::StatusOr<std::optional<command::v1::SessionStamp>> SessionStampOf(const CallContext& context);
 
 }  // namespace holdfast::server

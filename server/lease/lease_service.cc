@@ -15,6 +15,7 @@
 #include "server/request/scan_pool.h"
 #include "server/rpc/etcd_errors.h"
 #include "storage/damage.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 namespace {
@@ -30,7 +31,6 @@ using etcdserverpb::LeaseRevokeRequest;
 using etcdserverpb::LeaseRevokeResponse;
 using etcdserverpb::LeaseTimeToLiveRequest;
 using etcdserverpb::LeaseTimeToLiveResponse;
-using grpc::CallbackServerContext;
 using grpc::ServerUnaryReactor;
 
 // Positive, as etcd chooses them: clients print ids in hex, and some parse them as signed.
@@ -44,12 +44,13 @@ absl::Status TooLarge() {
   return absl::ResourceExhaustedError("holdfast: the answer is larger than one message may be");
 }
 
-class LeaseServiceImpl : public LeaseService, public etcdserverpb::Lease::CallbackService {
+class LeaseServiceImpl : public LeaseService, public RpcService {
  public:
   LeaseServiceImpl(const Options& options, const MemberIds& ids, raft::RaftNode* node,
                    KvStateMachine* machine, RequestPipeline* pipeline, LeaseRouter* router,
                    const Admission* admission)
-      : options_(options),
+      : RpcService(etcdserverpb::Lease::service_full_name()),
+        options_(options),
         min_ttl_s_(MinTtlS(options.heartbeat_interval, options.election_timeout)),
         ids_(ids),
         node_(node),
@@ -59,27 +60,32 @@ class LeaseServiceImpl : public LeaseService, public etcdserverpb::Lease::Callba
         admission_(admission),
         scans_(/*threads=*/1, kScansQueuedMax),
         // Coarse: the clients in question wait for three election timeouts anyway.
-        leader_watch_(options.election_timeout / 2, [this] { WatchLeader(); }) {}
+        leader_watch_(options.election_timeout / 2, [this] { WatchLeader(); }) {
+    Serve("LeaseGrant", &LeaseServiceImpl::LeaseGrant);
+    Serve("LeaseRevoke", &LeaseServiceImpl::LeaseRevoke);
+    Serve("LeaseKeepAlive", &LeaseServiceImpl::LeaseKeepAlive);
+    Serve("LeaseTimeToLive", &LeaseServiceImpl::LeaseTimeToLive);
+    Serve("LeaseLeases", &LeaseServiceImpl::LeaseLeases);
+  }
   ~LeaseServiceImpl() override { Stop(); }
 
-  grpc::Service* service() override { return this; }
+  RpcService* service() override { return this; }
   void Stop() override;
 
-  ServerUnaryReactor* LeaseGrant(CallbackServerContext* context, const LeaseGrantRequest* request,
-                                 LeaseGrantResponse* response) override;
-  ServerUnaryReactor* LeaseRevoke(CallbackServerContext* context, const LeaseRevokeRequest* request,
-                                  LeaseRevokeResponse* response) override;
+  ServerUnaryReactor* LeaseGrant(CallContext* context, const LeaseGrantRequest* request,
+                                 LeaseGrantResponse* response);
+  ServerUnaryReactor* LeaseRevoke(CallContext* context, const LeaseRevokeRequest* request,
+                                  LeaseRevokeResponse* response);
   grpc::ServerBidiReactor<LeaseKeepAliveRequest, LeaseKeepAliveResponse>* LeaseKeepAlive(
-      CallbackServerContext* context) override;
-  ServerUnaryReactor* LeaseTimeToLive(CallbackServerContext* context,
-                                      const LeaseTimeToLiveRequest* request,
-                                      LeaseTimeToLiveResponse* response) override;
-  ServerUnaryReactor* LeaseLeases(CallbackServerContext* context, const LeaseLeasesRequest* request,
-                                  LeaseLeasesResponse* response) override;
+      CallContext* context);
+  ServerUnaryReactor* LeaseTimeToLive(CallContext* context, const LeaseTimeToLiveRequest* request,
+                                      LeaseTimeToLiveResponse* response);
+  ServerUnaryReactor* LeaseLeases(CallContext* context, const LeaseLeasesRequest* request,
+                                  LeaseLeasesResponse* response);
 
  private:
   template <class Response>
-  ServerUnaryReactor* Propose(CallbackServerContext* context, Command command, Response* response);
+  ServerUnaryReactor* Propose(CallContext* context, Command command, Response* response);
   // On the scanning thread; the reactor is finished with the status that `scan` gives.
   void QueueScan(ServerUnaryReactor* reactor, absl::AnyInvocable<absl::Status() &&> scan);
   void WatchLeader();
@@ -118,7 +124,7 @@ void LeaseServiceImpl::Stop() {
 // ---------------------------------------------------------------- proposals
 
 template <class Response>
-ServerUnaryReactor* LeaseServiceImpl::Propose(CallbackServerContext* context, Command command,
+ServerUnaryReactor* LeaseServiceImpl::Propose(CallContext* context, Command command,
                                               Response* response) {
   ServerUnaryReactor* reactor = context->DefaultReactor();
   pipeline_->Propose(std::move(command), [this, context, response, reactor](ApplyResult result) {
@@ -133,7 +139,7 @@ ServerUnaryReactor* LeaseServiceImpl::Propose(CallbackServerContext* context, Co
   return reactor;
 }
 
-ServerUnaryReactor* LeaseServiceImpl::LeaseGrant(CallbackServerContext* context,
+ServerUnaryReactor* LeaseServiceImpl::LeaseGrant(CallContext* context,
                                                  const LeaseGrantRequest* request,
                                                  LeaseGrantResponse* response) {
   absl::Status status = admission_->Admit(*context, Admission::Call::kWrite);
@@ -146,7 +152,7 @@ ServerUnaryReactor* LeaseServiceImpl::LeaseGrant(CallbackServerContext* context,
   return Propose(context, std::move(command), response);
 }
 
-ServerUnaryReactor* LeaseServiceImpl::LeaseRevoke(CallbackServerContext* context,
+ServerUnaryReactor* LeaseServiceImpl::LeaseRevoke(CallContext* context,
                                                   const LeaseRevokeRequest* request,
                                                   LeaseRevokeResponse* response) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kWrite); !status.ok()) {
@@ -160,7 +166,7 @@ ServerUnaryReactor* LeaseServiceImpl::LeaseRevoke(CallbackServerContext* context
 // ---------------------------------------------------------------- renewals
 
 grpc::ServerBidiReactor<LeaseKeepAliveRequest, LeaseKeepAliveResponse>*
-LeaseServiceImpl::LeaseKeepAlive(CallbackServerContext* context) {
+LeaseServiceImpl::LeaseKeepAlive(CallContext* context) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kWrite); !status.ok()) {
     return NewRefusedLeaseStream(status);
   }
@@ -176,7 +182,7 @@ void LeaseServiceImpl::WatchLeader() {
 
 // ---------------------------------------------------------------- questions
 
-ServerUnaryReactor* LeaseServiceImpl::LeaseTimeToLive(CallbackServerContext* context,
+ServerUnaryReactor* LeaseServiceImpl::LeaseTimeToLive(CallContext* context,
                                                       const LeaseTimeToLiveRequest* request,
                                                       LeaseTimeToLiveResponse* response) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kRead); !status.ok()) {
@@ -227,8 +233,7 @@ absl::Status LeaseServiceImpl::FillTimeToLive(int64_t id, bool keys, const Lease
   return bytes > kKeysAnswerBytesMax ? TooLarge() : absl::OkStatus();
 }
 
-ServerUnaryReactor* LeaseServiceImpl::LeaseLeases(CallbackServerContext* context,
-                                                  const LeaseLeasesRequest*,
+ServerUnaryReactor* LeaseServiceImpl::LeaseLeases(CallContext* context, const LeaseLeasesRequest*,
                                                   LeaseLeasesResponse* response) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kRead); !status.ok()) {
     return FinishWith(context, ToGrpc(status));

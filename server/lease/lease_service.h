@@ -8,15 +8,13 @@
 // not read its answers costs no more. A stream ends with ErrNoLeader when a renewal finds none; one
 // that was opened with `hasleader: true`, also when it is idle (kLeaderlessTimeoutsMax).
 //
-// Threads: gRPC's, the pipeline's and the router's; one of its own for answers that read much of
+// Threads: the port's, the pipeline's and the router's; one of its own for answers that read much of
 // the store, so that none of the others ever does.
 #pragma once
 
 #include <cstdint>
 #include <functional>
 #include <memory>
-
-#include <grpcpp/impl/codegen/service_type.h>
 
 #include "absl/time/time.h"
 #include "replication/raft_node.h"
@@ -25,6 +23,7 @@
 #include "server/request/admission.h"
 #include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 
@@ -59,7 +58,7 @@ class LeaseService {
                                               const Admission* admission);
   virtual ~LeaseService() = default;
 
-  virtual grpc::Service* service() = 0;
+  virtual RpcService* service() = 0;
   // Ends all streams with ErrStopped, and refuses what comes later. Before the router's Stop and
   // the server's Shutdown. Idempotent.
   virtual void Stop() = 0;

@@ -1,6 +1,6 @@
 // One keep-alive stream of a client. See lease_service.h.
 //
-// Threads: gRPC's and the router's; all methods from any thread.
+// Threads: the port's and the router's; all methods from any thread.
 // Lifetime: gRPC's reactor, which deletes itself. What the router still holds of a stream that is
 // gone is a weak reference to its core.
 #pragma once

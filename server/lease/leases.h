@@ -31,7 +31,7 @@ class Leases : public Component {
   ~Leases() override { Stop(); }
 
   std::vector<grpc::Service*> peer_services() override { return {&peer_service_}; }
-  std::vector<grpc::Service*> client_services() override { return {service_->service()}; }
+  std::vector<RpcService*> client_services() override { return {service_->service()}; }
   void RegisterMetrics(MetricsRegistry* registry) override;
   void Stop() override;
 

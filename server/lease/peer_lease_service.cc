@@ -21,17 +21,19 @@ template <class Request, class Reply, class Fill>
 grpc::ServerUnaryReactor* PeerLeaseService::Ask(grpc::CallbackServerContext* context,
                                                 const Request& request, bool renew, Reply* reply,
                                                 Fill fill) {
+  grpc::ServerUnaryReactor* reactor = context->DefaultReactor();
   if (request.cluster_id() != ids_.cluster_id || request.to() != ids_.self.value) {
     Refuse(absl::UnavailableError("holdfast: leases of another member or cluster: check the peer "
                                   "URLs"),
            reply);
-    return FinishWith(context, grpc::Status::OK);
+    reactor->Finish(grpc::Status::OK);
+    return reactor;
   }
   if (static_cast<size_t>(request.ids_size()) > Lessor::kAskIdsMax) {
     Refuse(absl::InvalidArgumentError("holdfast: too many leases in one call"), reply);
-    return FinishWith(context, grpc::Status::OK);
+    reactor->Finish(grpc::Status::OK);
+    return reactor;
   }
-  grpc::ServerUnaryReactor* reactor = context->DefaultReactor();
   lessor_->Ask({request.ids().begin(), request.ids().end()}, renew,
                [reactor, reply, fill](absl::StatusOr<std::vector<LeaseTime>> times) {
                  if (!times.ok()) Refuse(times.status(), reply);

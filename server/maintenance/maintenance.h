@@ -35,7 +35,7 @@ class Maintenance : public Component {
   ~Maintenance() override { Stop(); }
 
   std::vector<grpc::Service*> peer_services() override { return {&peer_checks_}; }
-  std::vector<grpc::Service*> client_services() override { return {&service_}; }
+  std::vector<RpcService*> client_services() override { return {&service_}; }
   void RegisterMetrics(MetricsRegistry* registry) override;
   // The log is replayed: before that, the compactor's first sample would be of an old revision.
   void OnServing(const std::vector<Url>& bound, const std::shared_ptr<InnerChannel>& self) override;

@@ -21,7 +21,6 @@
 namespace holdfast::server {
 namespace {
 
-using grpc::CallbackServerContext;
 using grpc::ServerUnaryReactor;
 
 std::string StorageVersion() { return fmt::format("{}.0", kEtcdClusterVersion); }
@@ -43,13 +42,23 @@ int64_t WallTimeMs() { return absl::ToUnixMillis(absl::Now()); }
 MaintenanceService::MaintenanceService(const MemberIds& ids, raft::RaftNode* node,
                                        KvStateMachine* machine, RequestPipeline* pipeline,
                                        const Admission* admission, const Options& options)
-    : ids_(ids),
+    : RpcService(etcdserverpb::Maintenance::service_full_name()),
+      ids_(ids),
       node_(node),
       machine_(machine),
       pipeline_(pipeline),
       admission_(admission),
       options_(options),
-      snapshots_({.version = StorageVersion(), .on_damage = options.on_fatal}) {}
+      snapshots_({.version = StorageVersion(), .on_damage = options.on_fatal}) {
+  Serve("Status", &MaintenanceService::Status);
+  Serve("Alarm", &MaintenanceService::Alarm);
+  Serve("Defragment", &MaintenanceService::Defragment);
+  Serve("Hash", &MaintenanceService::Hash);
+  Serve("HashKV", &MaintenanceService::HashKV);
+  Serve("Snapshot", &MaintenanceService::Snapshot);
+  Serve("MoveLeader", &MaintenanceService::MoveLeader);
+  Serve("Downgrade", &MaintenanceService::Downgrade);
+}
 
 void MaintenanceService::Stop() {
   snapshots_.Stop();
@@ -57,8 +66,7 @@ void MaintenanceService::Stop() {
   defragmenter_.Stop();
 }
 
-grpc::Status MaintenanceService::Admit(const CallbackServerContext& context,
-                                       Admission::Call call) const {
+grpc::Status MaintenanceService::Admit(const CallContext& context, Admission::Call call) const {
   return ToGrpc(admission_->Admit(context, call));
 }
 
@@ -83,7 +91,7 @@ absl::StatusOr<etcdserverpb::DowngradeInfo> MaintenanceService::ReadDowngrade() 
   return info;
 }
 
-ServerUnaryReactor* MaintenanceService::Status(CallbackServerContext* context,
+ServerUnaryReactor* MaintenanceService::Status(CallContext* context,
                                                const etcdserverpb::StatusRequest*,
                                                etcdserverpb::StatusResponse* response) {
   if (grpc::Status status = Admit(*context, Admission::Call::kLocal); !status.ok()) {
@@ -122,7 +130,7 @@ ServerUnaryReactor* MaintenanceService::Status(CallbackServerContext* context,
   return FinishWith(context, grpc::Status::OK);
 }
 
-ServerUnaryReactor* MaintenanceService::Alarm(CallbackServerContext* context,
+ServerUnaryReactor* MaintenanceService::Alarm(CallContext* context,
                                               const etcdserverpb::AlarmRequest* request,
                                               etcdserverpb::AlarmResponse* response) {
   if (grpc::Status status = Admit(*context, Admission::Call::kAdmin); !status.ok()) {
@@ -145,7 +153,7 @@ ServerUnaryReactor* MaintenanceService::Alarm(CallbackServerContext* context,
   return reactor;
 }
 
-ServerUnaryReactor* MaintenanceService::Defragment(CallbackServerContext* context,
+ServerUnaryReactor* MaintenanceService::Defragment(CallContext* context,
                                                    const etcdserverpb::DefragmentRequest*,
                                                    etcdserverpb::DefragmentResponse*) {
   if (grpc::Status status = Admit(*context, Admission::Call::kAdmin); !status.ok()) {
@@ -167,7 +175,7 @@ ServerUnaryReactor* MaintenanceService::Defragment(CallbackServerContext* contex
 }
 
 template <class Run>
-ServerUnaryReactor* MaintenanceService::OnHashThread(CallbackServerContext* context, Run run) {
+ServerUnaryReactor* MaintenanceService::OnHashThread(CallContext* context, Run run) {
   ServerUnaryReactor* reactor = context->DefaultReactor();
   base::WorkThread::Job job = [this, context, reactor, run](std::atomic<bool>* stop) {
     if (stop->load()) return reactor->Finish(ToGrpc(ErrStopped()));
@@ -186,8 +194,7 @@ ServerUnaryReactor* MaintenanceService::OnHashThread(CallbackServerContext* cont
   return reactor;
 }
 
-ServerUnaryReactor* MaintenanceService::Hash(CallbackServerContext* context,
-                                             const etcdserverpb::HashRequest*,
+ServerUnaryReactor* MaintenanceService::Hash(CallContext* context, const etcdserverpb::HashRequest*,
                                              etcdserverpb::HashResponse* response) {
   if (grpc::Status status = Admit(*context, Admission::Call::kAdmin); !status.ok()) {
     return FinishWith(context, status);
@@ -203,7 +210,7 @@ ServerUnaryReactor* MaintenanceService::Hash(CallbackServerContext* context,
                       });
 }
 
-ServerUnaryReactor* MaintenanceService::HashKV(CallbackServerContext* context,
+ServerUnaryReactor* MaintenanceService::HashKV(CallContext* context,
                                                const etcdserverpb::HashKVRequest* request,
                                                etcdserverpb::HashKVResponse* response) {
   if (grpc::Status status = Admit(*context, Admission::Call::kAdmin); !status.ok()) {
@@ -225,7 +232,7 @@ ServerUnaryReactor* MaintenanceService::HashKV(CallbackServerContext* context,
 }
 
 grpc::ServerWriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Snapshot(
-    CallbackServerContext* context, const etcdserverpb::SnapshotRequest*) {
+    CallContext* context, const etcdserverpb::SnapshotRequest*) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kAdmin); !status.ok()) {
     return SnapshotStreams::Refuse(status);
   }
@@ -241,7 +248,7 @@ grpc::ServerWriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Sn
   });
 }
 
-ServerUnaryReactor* MaintenanceService::MoveLeader(CallbackServerContext* context,
+ServerUnaryReactor* MaintenanceService::MoveLeader(CallContext* context,
                                                    const etcdserverpb::MoveLeaderRequest* request,
                                                    etcdserverpb::MoveLeaderResponse*) {
   if (grpc::Status status = Admit(*context, Admission::Call::kAdmin); !status.ok()) {
@@ -284,7 +291,7 @@ void MaintenanceService::ProposeDowngrade(ServerUnaryReactor* reactor, bool enab
   });
 }
 
-ServerUnaryReactor* MaintenanceService::Downgrade(CallbackServerContext* context,
+ServerUnaryReactor* MaintenanceService::Downgrade(CallContext* context,
                                                   const etcdserverpb::DowngradeRequest* request,
                                                   etcdserverpb::DowngradeResponse* response) {
   using Request = etcdserverpb::DowngradeRequest;

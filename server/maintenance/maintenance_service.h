@@ -1,6 +1,6 @@
 // etcd's Maintenance service. docs/maintenance.md tells where its answers differ from etcd's.
 //
-// Threads: gRPC's. What reads or rewrites everything has threads of its own, with bounds: hashes
+// Threads: the port's. What reads or rewrites everything has threads of its own, with bounds: hashes
 // (kHashesMax waiting), one defragmentation, SnapshotStreams::kStreamsMax snapshots.
 #pragma once
 
@@ -17,10 +17,11 @@
 #include "server/request/admission.h"
 #include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 
-class MaintenanceService final : public etcdserverpb::Maintenance::CallbackService {
+class MaintenanceService final : public RpcService {
  public:
   // The node gives up after an election timeout, which may be long.
   static constexpr absl::Duration kTransferWaitMax = absl::Seconds(10);
@@ -38,50 +39,46 @@ class MaintenanceService final : public etcdserverpb::Maintenance::CallbackServi
                      RequestPipeline* pipeline, const Admission* admission, const Options& options);
   ~MaintenanceService() override { Stop(); }
 
-  // Answers what waits or streams with ErrStopped, and ends the threads. Before the gRPC server is
+  // Answers what waits or streams with ErrStopped, and ends the threads. Before the port is
   // shut down, which would wait for them. Idempotent.
   void Stop();
 
   // Of this member alone, with or without a leader, at once. Carries kv_service.h's freshness
   // trailers.
-  grpc::ServerUnaryReactor* Status(grpc::CallbackServerContext* context,
-                                   const etcdserverpb::StatusRequest* request,
-                                   etcdserverpb::StatusResponse* response) override;
+  grpc::ServerUnaryReactor* Status(CallContext* context, const etcdserverpb::StatusRequest* request,
+                                   etcdserverpb::StatusResponse* response);
   // All three actions through the log, GET too: as etcd, it fails without a quorum.
-  grpc::ServerUnaryReactor* Alarm(grpc::CallbackServerContext* context,
-                                  const etcdserverpb::AlarmRequest* request,
-                                  etcdserverpb::AlarmResponse* response) override;
+  grpc::ServerUnaryReactor* Alarm(CallContext* context, const etcdserverpb::AlarmRequest* request,
+                                  etcdserverpb::AlarmResponse* response);
   // Gives the space of deleted and compacted records back at once, instead of some time. Nobody
   // waits for it but the caller. One at a time: ErrTooManyRequests.
-  grpc::ServerUnaryReactor* Defragment(grpc::CallbackServerContext* context,
+  grpc::ServerUnaryReactor* Defragment(CallContext* context,
                                        const etcdserverpb::DefragmentRequest* request,
-                                       etcdserverpb::DefragmentResponse* response) override;
+                                       etcdserverpb::DefragmentResponse* response);
   // state_hash.h, of this member's own state.
-  grpc::ServerUnaryReactor* Hash(grpc::CallbackServerContext* context,
-                                 const etcdserverpb::HashRequest* request,
-                                 etcdserverpb::HashResponse* response) override;
-  grpc::ServerUnaryReactor* HashKV(grpc::CallbackServerContext* context,
-                                   const etcdserverpb::HashKVRequest* request,
-                                   etcdserverpb::HashKVResponse* response) override;
+  grpc::ServerUnaryReactor* Hash(CallContext* context, const etcdserverpb::HashRequest* request,
+                                 etcdserverpb::HashResponse* response);
+  grpc::ServerUnaryReactor* HashKV(CallContext* context, const etcdserverpb::HashKVRequest* request,
+                                   etcdserverpb::HashKVResponse* response);
   grpc::ServerWriteReactor<etcdserverpb::SnapshotResponse>* Snapshot(
-      grpc::CallbackServerContext* context, const etcdserverpb::SnapshotRequest* request) override;
+      CallContext* context, const etcdserverpb::SnapshotRequest* request);
   // Asked of the leader. ErrNotLeader; ErrBadLeaderTransferee: no voter; ErrTimeoutLeaderTransfer:
   // the other did not take over within an election timeout, and this member leads on.
-  grpc::ServerUnaryReactor* MoveLeader(grpc::CallbackServerContext* context,
+  grpc::ServerUnaryReactor* MoveLeader(CallContext* context,
                                        const etcdserverpb::MoveLeaderRequest* request,
-                                       etcdserverpb::MoveLeaderResponse* response) override;
+                                       etcdserverpb::MoveLeaderResponse* response);
   // downgrade.h. The answer's version is the cluster's.
-  grpc::ServerUnaryReactor* Downgrade(grpc::CallbackServerContext* context,
+  grpc::ServerUnaryReactor* Downgrade(CallContext* context,
                                       const etcdserverpb::DowngradeRequest* request,
-                                      etcdserverpb::DowngradeResponse* response) override;
+                                      etcdserverpb::DowngradeResponse* response);
 
  private:
-  grpc::Status Admit(const grpc::CallbackServerContext& context, Admission::Call call) const;
+  grpc::Status Admit(const CallContext& context, Admission::Call call) const;
   void FillHeader(etcdserverpb::ResponseHeader* header) const;  // all but the revision
   void StopIfFatal(const absl::Status& status) const;
   // Runs `hash` on the thread for it, with a view and its StopScan.
   template <class Run>
-  grpc::ServerUnaryReactor* OnHashThread(grpc::CallbackServerContext* context, Run run);
+  grpc::ServerUnaryReactor* OnHashThread(CallContext* context, Run run);
   void ProposeDowngrade(grpc::ServerUnaryReactor* reactor, bool enabled, std::string target,
                         etcdserverpb::DowngradeResponse* response);
   absl::StatusOr<etcdserverpb::DowngradeInfo> ReadDowngrade() const;

@@ -39,8 +39,7 @@ class Sha256 {
 // Kept alive by its thread and by gRPC: the reactor until OnDone, the rest until both have let go.
 class SnapshotStreams::Stream : public Reactor {
  public:
-  Stream(grpc::CallbackServerContext* context, std::unique_ptr<SnapshotExport> source,
-         const Options& options)
+  Stream(CallContext* context, std::unique_ptr<SnapshotExport> source, const Options& options)
       : context_(context), source_(std::move(source)), options_(options) {}
 
   void HoldUntilDone(std::shared_ptr<Stream> self) { self_ = std::move(self); }
@@ -115,7 +114,7 @@ class SnapshotStreams::Stream : public Reactor {
     return absl::CancelledError("the caller has gone");
   }
 
-  grpc::CallbackServerContext* const context_;
+  CallContext* const context_;
   std::unique_ptr<SnapshotExport> source_;  // the stream's thread
   const Options options_;
   etcdserverpb::SnapshotResponse message_;  // the stream's thread, or gRPC while writing_
@@ -132,8 +131,7 @@ SnapshotStreams::Reactor* SnapshotStreams::Refuse(const absl::Status& status) {
 }
 
 SnapshotStreams::Reactor* SnapshotStreams::Start(
-    grpc::CallbackServerContext* context,
-    const std::function<std::unique_ptr<SnapshotExport>()>& make) {
+    CallContext* context, const std::function<std::unique_ptr<SnapshotExport>()>& make) {
   std::lock_guard lock(mutex_);
   if (stopping_) return Refuse(ErrStopped());
   const auto slot =

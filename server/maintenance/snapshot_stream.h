@@ -22,6 +22,7 @@
 #include "absl/time/time.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "server/maintenance/snapshot_export.h"
+#include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
 
@@ -42,9 +43,9 @@ class SnapshotStreams {
   ~SnapshotStreams() { Stop(); }
 
   // ErrTooManyRequests and ErrStopped are the answer of the reactor, too.
-  Reactor* Start(grpc::CallbackServerContext* context,
+  Reactor* Start(CallContext* context,
                  const std::function<std::unique_ptr<SnapshotExport>()>& make);
-  // Ends all streams with ErrStopped. Before the gRPC server is shut down. Idempotent.
+  // Ends all streams with ErrStopped. Before the port is shut down. Idempotent.
   void Stop();
 
   // A stream that ends with a status before its first message.

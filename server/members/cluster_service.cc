@@ -16,7 +16,18 @@ using Kind = raft::MemberChange::Kind;
 
 }  // namespace
 
-grpc::ServerUnaryReactor* ClusterService::MemberList(grpc::CallbackServerContext* context,
+ClusterService::ClusterService(const MemberAnswers& answers, RequestPipeline* pipeline)
+    : RpcService(etcdserverpb::Cluster::service_full_name()),
+      answers_(answers),
+      pipeline_(pipeline) {
+  Serve("MemberList", &ClusterService::MemberList);
+  Serve("MemberAdd", &ClusterService::MemberAdd);
+  Serve("MemberRemove", &ClusterService::MemberRemove);
+  Serve("MemberUpdate", &ClusterService::MemberUpdate);
+  Serve("MemberPromote", &ClusterService::MemberPromote);
+}
+
+grpc::ServerUnaryReactor* ClusterService::MemberList(CallContext* context,
                                                      const etcdserverpb::MemberListRequest* request,
                                                      etcdserverpb::MemberListResponse* response) {
   if (absl::Status status = answers_.admission->Admit(*context, Admission::Call::kLocal);
@@ -35,7 +46,7 @@ grpc::ServerUnaryReactor* ClusterService::MemberList(grpc::CallbackServerContext
   return reactor;
 }
 
-grpc::ServerUnaryReactor* ClusterService::MemberAdd(grpc::CallbackServerContext* context,
+grpc::ServerUnaryReactor* ClusterService::MemberAdd(CallContext* context,
                                                     const etcdserverpb::MemberAddRequest* request,
                                                     etcdserverpb::MemberAddResponse* response) {
   absl::StatusOr<std::vector<std::string>> urls = CheckedPeerUrls(
@@ -49,7 +60,7 @@ grpc::ServerUnaryReactor* ClusterService::MemberAdd(grpc::CallbackServerContext*
 }
 
 grpc::ServerUnaryReactor* ClusterService::MemberRemove(
-    grpc::CallbackServerContext* context, const etcdserverpb::MemberRemoveRequest* request,
+    CallContext* context, const etcdserverpb::MemberRemoveRequest* request,
     etcdserverpb::MemberRemoveResponse* response) {
   const raft::MemberChange change = {
       .kind = Kind::kRemove, .id = NodeId(request->id()), .peer_urls = {}, .replaces = {}};
@@ -57,7 +68,7 @@ grpc::ServerUnaryReactor* ClusterService::MemberRemove(
 }
 
 grpc::ServerUnaryReactor* ClusterService::MemberUpdate(
-    grpc::CallbackServerContext* context, const etcdserverpb::MemberUpdateRequest* request,
+    CallContext* context, const etcdserverpb::MemberUpdateRequest* request,
     etcdserverpb::MemberUpdateResponse* response) {
   absl::StatusOr<std::vector<std::string>> urls = CheckedPeerUrls(
       std::vector<std::string>(request->peerurls().begin(), request->peerurls().end()));
@@ -70,7 +81,7 @@ grpc::ServerUnaryReactor* ClusterService::MemberUpdate(
 }
 
 grpc::ServerUnaryReactor* ClusterService::MemberPromote(
-    grpc::CallbackServerContext* context, const etcdserverpb::MemberPromoteRequest* request,
+    CallContext* context, const etcdserverpb::MemberPromoteRequest* request,
     etcdserverpb::MemberPromoteResponse* response) {
   const raft::MemberChange change = {
       .kind = Kind::kPromote, .id = NodeId(request->id()), .peer_urls = {}, .replaces = {}};

@@ -1,41 +1,41 @@
 // etcd's Cluster service: who the members are, and changing that. Any member takes the calls.
 //
-// Threads: gRPC's; a linearizable MemberList is answered on the pipeline's responder threads, a
+// Threads: the port's; a linearizable MemberList is answered on the pipeline's responder threads, a
 // change on the changer's.
 #pragma once
 
 #include "etcd/rpc.grpc.pb.h"
 #include "server/members/member_answer.h"
 #include "server/request/request_pipeline.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 
-class ClusterService final : public etcdserverpb::Cluster::CallbackService {
+class ClusterService final : public RpcService {
  public:
   // `changer` outlives the service, and is stopped before the server that carries it is shut down.
-  ClusterService(const MemberAnswers& answers, RequestPipeline* pipeline)
-      : answers_(answers), pipeline_(pipeline) {}
+  ClusterService(const MemberAnswers& answers, RequestPipeline* pipeline);
 
   // Peer URLs come from the log's membership, names and client URLs from what each member has
   // published (empty before that). Linearizable if asked for, else as this member knows it.
-  grpc::ServerUnaryReactor* MemberList(grpc::CallbackServerContext* context,
+  grpc::ServerUnaryReactor* MemberList(CallContext* context,
                                        const etcdserverpb::MemberListRequest* request,
-                                       etcdserverpb::MemberListResponse* response) override;
+                                       etcdserverpb::MemberListResponse* response);
 
   // The new member is a learner when this answers, whatever was asked for; a voter-to-be gets its
   // vote by itself as soon as it keeps up. Errors of all four: member_changer.h.
-  grpc::ServerUnaryReactor* MemberAdd(grpc::CallbackServerContext* context,
+  grpc::ServerUnaryReactor* MemberAdd(CallContext* context,
                                       const etcdserverpb::MemberAddRequest* request,
-                                      etcdserverpb::MemberAddResponse* response) override;
-  grpc::ServerUnaryReactor* MemberRemove(grpc::CallbackServerContext* context,
+                                      etcdserverpb::MemberAddResponse* response);
+  grpc::ServerUnaryReactor* MemberRemove(CallContext* context,
                                          const etcdserverpb::MemberRemoveRequest* request,
-                                         etcdserverpb::MemberRemoveResponse* response) override;
-  grpc::ServerUnaryReactor* MemberUpdate(grpc::CallbackServerContext* context,
+                                         etcdserverpb::MemberRemoveResponse* response);
+  grpc::ServerUnaryReactor* MemberUpdate(CallContext* context,
                                          const etcdserverpb::MemberUpdateRequest* request,
-                                         etcdserverpb::MemberUpdateResponse* response) override;
-  grpc::ServerUnaryReactor* MemberPromote(grpc::CallbackServerContext* context,
+                                         etcdserverpb::MemberUpdateResponse* response);
+  grpc::ServerUnaryReactor* MemberPromote(CallContext* context,
                                           const etcdserverpb::MemberPromoteRequest* request,
-                                          etcdserverpb::MemberPromoteResponse* response) override;
+                                          etcdserverpb::MemberPromoteResponse* response);
 
  private:
   const MemberAnswers answers_;

@@ -10,6 +10,7 @@
 #include "server/request/answer.h"
 #include "server/request/call_terms.h"
 #include "server/rpc/grpc_status.h"
+#include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
 
@@ -33,8 +34,8 @@ struct MemberAnswers {
 
   // Makes the change, then answers with all members, and with the new one where there is one.
   template <class Response>
-  grpc::ServerUnaryReactor* Change(const raft::MemberChange& change,
-                                   grpc::CallbackServerContext* context, Response* response) const {
+  grpc::ServerUnaryReactor* Change(const raft::MemberChange& change, CallContext* context,
+                                   Response* response) const {
     if (absl::Status status = admission->Admit(*context, Admission::Call::kAdmin); !status.ok()) {
       return FinishWith(context, ToGrpc(status));
     }

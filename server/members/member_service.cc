@@ -15,8 +15,15 @@ using holdfast::v1::MemberRole;
 
 }  // namespace
 
+MemberService::MemberService(const MemberAnswers& answers)
+    : RpcService(holdfast::v1::Members::service_full_name()), answers_(answers) {
+  Serve("MemberReplace", &MemberService::MemberReplace);
+  Serve("MemberDemote", &MemberService::MemberDemote);
+  Serve("MemberRoles", &MemberService::MemberRoles);
+}
+
 grpc::ServerUnaryReactor* MemberService::MemberReplace(
-    grpc::CallbackServerContext* context, const holdfast::v1::MemberReplaceRequest* request,
+    CallContext* context, const holdfast::v1::MemberReplaceRequest* request,
     holdfast::v1::MemberReplaceResponse* response) {
   std::vector<std::string> asked(request->peer_urls().begin(), request->peer_urls().end());
   if (asked.empty()) {
@@ -37,14 +44,14 @@ grpc::ServerUnaryReactor* MemberService::MemberReplace(
 }
 
 grpc::ServerUnaryReactor* MemberService::MemberDemote(
-    grpc::CallbackServerContext* context, const holdfast::v1::MemberDemoteRequest* request,
+    CallContext* context, const holdfast::v1::MemberDemoteRequest* request,
     holdfast::v1::MemberDemoteResponse* response) {
   const raft::MemberChange change = {
       .kind = Kind::kDemote, .id = NodeId(request->id()), .peer_urls = {}, .replaces = {}};
   return answers_.Change(change, context, response);
 }
 
-grpc::ServerUnaryReactor* MemberService::MemberRoles(grpc::CallbackServerContext* context,
+grpc::ServerUnaryReactor* MemberService::MemberRoles(CallContext* context,
                                                      const holdfast::v1::MemberRolesRequest*,
                                                      holdfast::v1::MemberRolesResponse* response) {
   if (absl::Status status = answers_.admission->Admit(*context, Admission::Call::kLocal);

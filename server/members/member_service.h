@@ -1,29 +1,30 @@
 // What Holdfast offers beyond etcd's Cluster service (holdfast/members.proto), on the client port.
 //
-// Threads: gRPC's; a change is answered on the changer's.
+// Threads: the port's; a change is answered on the changer's.
 #pragma once
 
 #include "holdfast/members.grpc.pb.h"
 #include "server/members/member_answer.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 
-class MemberService final : public holdfast::v1::Members::CallbackService {
+class MemberService final : public RpcService {
  public:
   // As ClusterService.
-  explicit MemberService(const MemberAnswers& answers) : answers_(answers) {}
+  explicit MemberService(const MemberAnswers& answers);
 
   // Errors of both: member_changer.h.
-  grpc::ServerUnaryReactor* MemberReplace(grpc::CallbackServerContext* context,
+  grpc::ServerUnaryReactor* MemberReplace(CallContext* context,
                                           const holdfast::v1::MemberReplaceRequest* request,
-                                          holdfast::v1::MemberReplaceResponse* response) override;
-  grpc::ServerUnaryReactor* MemberDemote(grpc::CallbackServerContext* context,
+                                          holdfast::v1::MemberReplaceResponse* response);
+  grpc::ServerUnaryReactor* MemberDemote(CallContext* context,
                                          const holdfast::v1::MemberDemoteRequest* request,
-                                         holdfast::v1::MemberDemoteResponse* response) override;
+                                         holdfast::v1::MemberDemoteResponse* response);
   // As this member knows them; at once.
-  grpc::ServerUnaryReactor* MemberRoles(grpc::CallbackServerContext* context,
+  grpc::ServerUnaryReactor* MemberRoles(CallContext* context,
                                         const holdfast::v1::MemberRolesRequest* request,
-                                        holdfast::v1::MemberRolesResponse* response) override;
+                                        holdfast::v1::MemberRolesResponse* response);
 
  private:
   const MemberAnswers answers_;

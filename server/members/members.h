@@ -35,7 +35,7 @@ class Members : public Component {
   ~Members() override { Stop(); }
 
   std::vector<grpc::Service*> peer_services() override { return {&peer_service_}; }
-  std::vector<grpc::Service*> client_services() override { return {&cluster_, &members_}; }
+  std::vector<RpcService*> client_services() override { return {&cluster_, &members_}; }
   void OnServing(const std::vector<Url>& bound, const std::shared_ptr<InnerChannel>& self) override;
   void Stop() override;
 

@@ -10,7 +10,7 @@
 
 #include "absl/synchronization/notification.h"
 #include "base/strings.h"
-#include "server/rpc/grpc_deadline.h"
+#include "wire/grpc/deadline.h"
 
 namespace holdfast::server {
 namespace {

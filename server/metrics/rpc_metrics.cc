@@ -13,7 +13,7 @@ namespace {
 using google::protobuf::MethodDescriptor;
 using grpc::experimental::InterceptionHookPoints;
 
-constexpr std::array<const char*, RpcMetrics::kCodes> kCodeNames = {
+constexpr std::array<const char*, CallCounts::kCodes> kCodeNames = {
     "OK",       "Canceled",       "Unknown",          "InvalidArgument",   "DeadlineExceeded",
     "NotFound", "AlreadyExists",  "PermissionDenied", "ResourceExhausted", "FailedPrecondition",
     "Aborted",  "OutOfRange",     "Unimplemented",    "Internal",          "Unavailable",
@@ -42,7 +42,7 @@ class CountingInterceptor : public grpc::experimental::Interceptor {
     }
     if (batch->QueryInterceptionHookPoint(InterceptionHookPoints::PRE_SEND_STATUS)) {
       const int code = static_cast<int>(batch->GetSendStatus().error_code());
-      const int known = code >= 0 && code < RpcMetrics::kCodes
+      const int known = code >= 0 && code < CallCounts::kCodes
                             ? code
                             : static_cast<int>(grpc::StatusCode::UNKNOWN);
       method_->handled[static_cast<size_t>(known)].Add();

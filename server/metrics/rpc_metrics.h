@@ -1,14 +1,13 @@
 // grpc_server_*: how many calls of each method started, and how each ended.
 //
-// A gRPC interceptor that only counts. Every known method has its counters from the start, so a
-// call looks them up once (a map that never changes) and then adds to atomics.
+// Every known method has its counters from the start. Our port adds to them itself; on a server of
+// gRPC's an interceptor does.
 // Threads: all.
 #pragma once
 
 #include <grpcpp/grpcpp.h>
 #include <grpcpp/support/server_interceptor.h>
 
-#include <array>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -16,6 +15,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "server/metrics/metrics.h"
+#include "wire/grpc/call.h"
 
 namespace holdfast::server {
 
@@ -31,13 +31,8 @@ class RpcMetrics {
 
   void Register(MetricsRegistry* registry) const;
 
-  static constexpr int kCodes = 17;  // OK to UNAUTHENTICATED
-  struct Method {
+  struct Method : CallCounts {
     std::string service, method, type;
-    Counter started;
-    Counter received;  // messages
-    Counter sent;
-    std::array<Counter, kCodes> handled;
   };
   // Null: not a method of those services. `path` as on the wire, "/etcdserverpb.KV/Put".
   Method* Find(std::string_view path) const;

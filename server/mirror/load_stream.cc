@@ -67,18 +67,14 @@ void LoadHost::Stop() {
   scans_.Stop();
 }
 
-LoadStream::LoadStream(grpc::CallbackServerContext* context, const v1::LoadRequest* request,
-                       LoadHost* host)
+LoadStream::LoadStream(CallContext* context, const v1::LoadRequest* request, LoadHost* host)
     : context_(context), request_(request), host_(host) {
   Begin();
 }
 
 void LoadStream::Begin() {
   if (absl::Status status = Check(); !status.ok()) return Fail(status);
-  const auto& metadata = context_->client_metadata();
-  if (const auto found = metadata.find(kLoadClassKey); found != metadata.end()) {
-    class_ = ParseLoadClass({found->second.data(), found->second.size()});
-  }
+  if (const auto named = context_->Metadata(kLoadClassKey)) class_ = ParseLoadClass(*named);
   if (AnswerAtOnce()) return;
   const bool same = request_->incarnation() == host_->machine->incarnation();
   AskForSummary(same ? static_cast<int64_t>(request_->revision()) : 0);

@@ -1,6 +1,6 @@
 // One call of Mirror.Load (mirror_service.h says what it does).
 //
-// A chain of steps, one at a time, each begun by the end of the one before: on a gRPC thread, on a
+// A chain of steps, one at a time, each begun by the end of the one before: on the port's thread, on a
 // scan pool, or by an alarm. Only Abandon comes from the side.
 #pragma once
 
@@ -28,6 +28,7 @@
 #include "server/request/admission.h"
 #include "server/request/answer.h"
 #include "server/request/scan_pool.h"
+#include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
 
@@ -77,7 +78,7 @@ class LoadHost {
 class LoadStream : public grpc::ServerWriteReactor<v1::LoadResponse> {
  public:
   // `request` and `context` live until OnDone, as gRPC has it; `host` outlives the stream.
-  LoadStream(grpc::CallbackServerContext* context, const v1::LoadRequest* request, LoadHost* host);
+  LoadStream(CallContext* context, const v1::LoadRequest* request, LoadHost* host);
 
   void OnWriteDone(bool ok) override;
   void OnDone() override;
@@ -106,7 +107,7 @@ class LoadStream : public grpc::ServerWriteReactor<v1::LoadResponse> {
   void Fail(const absl::Status& status);
   void Refuse(absl::Duration retry_after, const char* why);
 
-  grpc::CallbackServerContext* const context_;
+  CallContext* const context_;
   const v1::LoadRequest* const request_;
   LoadHost* const host_;
   LoadClass class_ = LoadClass::kConfig;

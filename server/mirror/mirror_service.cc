@@ -9,33 +9,28 @@
 #include "holdfast/client.grpc.pb.h"
 #include "server/mirror/load_stream.h"
 #include "server/rpc/etcd_errors.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 namespace {
 
 constexpr absl::Duration kStallCheck = absl::Seconds(1);
 
-// gRPC's "ipv4:10.0.0.1:4711" and "ipv6:%5B::1%5D:4711" as people write them.
-std::string AddressOf(const std::string& peer) {
-  std::string address = peer.substr(peer.find(':') + 1);
-  for (const auto& [code, bracket] : {std::pair{"%5B", "["}, std::pair{"%5D", "]"}}) {
-    if (const size_t at = address.find(code); at != std::string::npos) {
-      address.replace(at, 3, bracket);
-    }
-  }
-  return address;
-}
-
-class MirrorServiceImpl : public MirrorService, public v1::Mirror::CallbackService {
+class MirrorServiceImpl : public MirrorService, public RpcService {
  public:
   MirrorServiceImpl(const Options& options, const MemberIds& ids, raft::RaftNode* node,
                     KvStateMachine* machine, const Admission* admission)
-      : host_(options, ids, node, machine, admission),
+      : RpcService(v1::Mirror::service_full_name()),
+        host_(options, ids, node, machine, admission),
         clients_(options.clients),
-        ticker_(kStallCheck, [this] { host_.CutStalled(LoadHost::Now()); }) {}
+        ticker_(kStallCheck, [this] { host_.CutStalled(LoadHost::Now()); }) {
+    Serve("Load", &MirrorServiceImpl::Load);
+    Serve("Report", &MirrorServiceImpl::Report);
+    Serve("Clients", &MirrorServiceImpl::Clients);
+  }
   ~MirrorServiceImpl() override { Stop(); }
 
-  grpc::Service* service() override { return this; }
+  RpcService* service() override { return this; }
   const Counters& counters() const override { return host_.counters; }
   uint64_t scans() const override { return host_.summaries.scans(); }
   int snapshots_under_way() const override {
@@ -51,20 +46,20 @@ class MirrorServiceImpl : public MirrorService, public v1::Mirror::CallbackServi
     host_.Stop();
   }
 
-  grpc::ServerWriteReactor<v1::LoadResponse>* Load(grpc::CallbackServerContext* context,
-                                                   const v1::LoadRequest* request) override {
+  grpc::ServerWriteReactor<v1::LoadResponse>* Load(CallContext* context,
+                                                   const v1::LoadRequest* request) {
     return new LoadStream(context, request, &host_);
   }
 
-  grpc::ServerUnaryReactor* Report(grpc::CallbackServerContext* context,
-                                   const v1::ReportRequest* request, v1::ReportResponse*) override {
+  grpc::ServerUnaryReactor* Report(CallContext* context, const v1::ReportRequest* request,
+                                   v1::ReportResponse*) {
     absl::Status status = host_.admission->Admit(*context, Admission::Call::kLocal);
-    if (status.ok()) status = clients_.Take(*request, AddressOf(context->peer()));
+    if (status.ok()) status = clients_.Take(*request, context->peer());
     return FinishWith(context, ToGrpc(status));
   }
 
-  grpc::ServerUnaryReactor* Clients(grpc::CallbackServerContext* context, const v1::ClientsRequest*,
-                                    v1::ClientsResponse* response) override {
+  grpc::ServerUnaryReactor* Clients(CallContext* context, const v1::ClientsRequest*,
+                                    v1::ClientsResponse* response) {
     const absl::Status status = host_.admission->Admit(*context, Admission::Call::kLocal);
     if (status.ok()) {
       etcdserverpb::ResponseHeader* header = response->mutable_header();

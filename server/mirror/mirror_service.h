@@ -16,7 +16,7 @@
 //   RESOURCE_EXHAUSTED   not now; trailing metadata holdfast-retry-after-ms says when
 //   ABORTED              what was being sent is gone (compacted, replaced): load again
 //   INVALID_ARGUMENT     a prefix or digest of a wrong size
-// Threads: gRPC's, and scan pools of its own: one thread for auth, `scan_threads` for the others.
+// Threads: the port's, and scan pools of its own: one thread for auth, `scan_threads` for the others.
 #pragma once
 
 #include <cstddef>
@@ -24,8 +24,6 @@
 #include <functional>
 #include <memory>
 #include <optional>
-
-#include <grpcpp/impl/codegen/service_type.h>
 
 #include "absl/time/time.h"
 #include "replication/raft_node.h"
@@ -37,6 +35,7 @@
 #include "server/request/admission.h"
 #include "server/request/answer.h"
 #include "server/rpc/component.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 
@@ -68,17 +67,17 @@ class MirrorService : public Component {
     Counter bytes;  // of records sent: keys and values
   };
 
-  // What is pointed at outlives the service and its gRPC server.
+  // What is pointed at outlives the service and its port.
   static std::unique_ptr<MirrorService> Create(Options options, const MemberIds& ids,
                                                raft::RaftNode* node, KvStateMachine* machine,
                                                const Admission* admission);
   // To be registered with the server that listens on the client address.
-  virtual grpc::Service* service() = 0;
+  virtual RpcService* service() = 0;
   virtual const Counters& counters() const = 0;
   virtual uint64_t scans() const = 0;  // of prefixes, begun
   virtual int snapshots_under_way() const = 0;
 
-  std::vector<grpc::Service*> client_services() override { return {service()}; }
+  std::vector<RpcService*> client_services() override { return {service()}; }
 };
 
 }  // namespace holdfast::server

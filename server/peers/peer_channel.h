@@ -12,8 +12,8 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "server/peers/peer_transport.h"
-#include "server/rpc/grpc_deadline.h"
 #include "server/rpc/grpc_status.h"
+#include "wire/grpc/deadline.h"
 
 namespace holdfast::server {
 

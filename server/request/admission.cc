@@ -5,7 +5,7 @@
 
 namespace holdfast::server {
 
-absl::Status Admission::Admit(const grpc::CallbackServerContext& context, Call call) const {
+absl::Status Admission::Admit(const CallContext& context, Call call) const {
   return Admit(WantsLeader(context), call);
 }
 

@@ -12,11 +12,10 @@
 #include <cstdint>
 #include <string>
 
-#include <grpcpp/server_context.h>
-
 #include "absl/status/status.h"
 #include "replication/raft_node.h"
 #include "server/request/alarm_watch.h"
+#include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
 
@@ -34,7 +33,7 @@ class Admission {
       : node_(node), alarms_(alarms) {}
 
   // Not OK: what the caller is told, and nothing else is done.
-  absl::Status Admit(const grpc::CallbackServerContext& context, Call call) const;
+  absl::Status Admit(const CallContext& context, Call call) const;
   // `wants_leader`: the caller's `hasleader: true`, however it came.
   absl::Status Admit(bool wants_leader, Call call) const;
   // For what is answered later than it was admitted: whether this member's data may still be shown.

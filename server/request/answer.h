@@ -8,6 +8,7 @@
 #include "base/ids.h"
 #include "etcd/rpc.pb.h"
 #include "server/request/admission.h"
+#include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
 
@@ -21,7 +22,6 @@ struct MemberIds {
 void FillClusterHeader(const MemberIds& ids, Term term, etcdserverpb::ResponseHeader* header);
 
 // A call that ends at once.
-grpc::ServerUnaryReactor* FinishWith(grpc::CallbackServerContext* context,
-                                     const grpc::Status& status);
+grpc::ServerUnaryReactor* FinishWith(CallContext* context, const grpc::Status& status);
 
 }  // namespace holdfast::server

@@ -7,22 +7,13 @@
 #include <fmt/format.h>
 
 #include "base/strings.h"
-#include "server/rpc/grpc_deadline.h"
 
 namespace holdfast::server {
 namespace {
 
-std::optional<std::string_view> Find(const grpc::CallbackServerContext& context, const char* key) {
-  const auto& metadata = context.client_metadata();
-  const auto it = metadata.find(key);
-  if (it == metadata.end()) return std::nullopt;
-  return std::string_view(it->second.data(), it->second.size());
-}
-
 // Digits only, and no more than fit.
-absl::StatusOr<std::optional<int64_t>> FindNumber(const grpc::CallbackServerContext& context,
-                                                  const char* key) {
-  const auto text = Find(context, key);
+absl::StatusOr<std::optional<int64_t>> FindNumber(const CallContext& context, const char* key) {
+  const auto text = context.Metadata(key);
   if (!text.has_value()) return std::optional<int64_t>();
   int64_t number = 0;
   const char* const end = text->data() + text->size();
@@ -37,7 +28,7 @@ absl::StatusOr<std::optional<int64_t>> FindNumber(const grpc::CallbackServerCont
 
 }  // namespace
 
-absl::StatusOr<ReadTerms> ParseReadTerms(const grpc::CallbackServerContext& context) {
+absl::StatusOr<ReadTerms> ParseReadTerms(const CallContext& context) {
   const auto max_age = FindNumber(context, kMaxAgeKey);
   if (!max_age.ok()) return max_age.status();
   const auto min_revision = FindNumber(context, kMinRevisionKey);
@@ -48,20 +39,13 @@ absl::StatusOr<ReadTerms> ParseReadTerms(const grpc::CallbackServerContext& cont
   return terms;
 }
 
-bool WantsLeader(const grpc::CallbackServerContext& context) {
-  return Find(context, kHasLeaderKey) == "true";
-}
-
-absl::Duration TimeLeft(const grpc::CallbackServerContext& context) {
-  return TimeUntil(context.raw_deadline());
-}
+bool WantsLeader(const CallContext& context) { return context.Metadata(kHasLeaderKey) == "true"; }
 
 int64_t RoundUpToMs(absl::Duration age) {
   return absl::ToInt64Milliseconds(absl::Ceil(age, absl::Milliseconds(1)));
 }
 
-void AddFreshness(grpc::CallbackServerContext* context, std::optional<absl::Duration> age,
-                  bool is_leader) {
+void AddFreshness(CallContext* context, std::optional<absl::Duration> age, bool is_leader) {
   if (age.has_value()) {
     context->AddTrailingMetadata(kAgeKey, fmt::format("{}", RoundUpToMs(*age)));
   }
@@ -69,7 +53,7 @@ void AddFreshness(grpc::CallbackServerContext* context, std::optional<absl::Dura
   context->AddTrailingMetadata(kSourceKey, is_leader ? "leader" : "follower");
 }
 
-void AddIncarnation(grpc::CallbackServerContext* context, uint64_t incarnation) {
+void AddIncarnation(CallContext* context, uint64_t incarnation) {
   if (incarnation == 0) return;
   context->AddTrailingMetadata(kIncarnationKey, fmt::format("{:x}", incarnation));
 }

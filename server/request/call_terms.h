@@ -6,11 +6,10 @@
 #include <cstdint>
 #include <optional>
 
-#include <grpcpp/server_context.h>
-
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
 
@@ -36,20 +35,16 @@ struct ReadTerms {
 };
 
 // InvalidArgument: a value that is no such number.
-absl::StatusOr<ReadTerms> ParseReadTerms(const grpc::CallbackServerContext& context);
+absl::StatusOr<ReadTerms> ParseReadTerms(const CallContext& context);
 
 // True if the caller sent `hasleader: true`.
-bool WantsLeader(const grpc::CallbackServerContext& context);
-
-// How long the caller still waits; infinite without a deadline.
-absl::Duration TimeLeft(const grpc::CallbackServerContext& context);
+bool WantsLeader(const CallContext& context);
 
 // `age`: nullopt if unknown. Before Finish.
-void AddFreshness(grpc::CallbackServerContext* context, std::optional<absl::Duration> age,
-                  bool is_leader);
+void AddFreshness(CallContext* context, std::optional<absl::Duration> age, bool is_leader);
 
 // Which incarnation of the cluster answers. 0 (none yet): nothing is added. Before Finish.
-void AddIncarnation(grpc::CallbackServerContext* context, uint64_t incarnation);
+void AddIncarnation(CallContext* context, uint64_t incarnation);
 
 // Whole milliseconds, never less than the age.
 int64_t RoundUpToMs(absl::Duration age);

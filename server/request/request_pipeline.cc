@@ -100,7 +100,7 @@ class RequestPipelineImpl : public RequestPipeline {
     std::shared_ptr<Group> group = nullptr;
     std::vector<SlotResult> results = {};
   };
-  // Enough that gRPC's threads seldom meet the apply thread at one lock.
+  // Enough that the port's threads seldom meet the apply thread at one lock.
   static constexpr size_t kShards = 16;
 
   Shard& ShardOf(uint64_t sequence) { return shards_[sequence % kShards]; }

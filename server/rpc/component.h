@@ -10,9 +10,8 @@
 #include <memory>
 #include <vector>
 
-#include <grpcpp/impl/codegen/service_type.h>
-
 #include "server/rpc/inner_channel.h"
+#include "wire/grpc/service.h"
 #include "wire/url.h"
 
 namespace holdfast::server {
@@ -28,7 +27,7 @@ class Component {
 
   // What it answers, to other members and to clients. As long-lived as the component.
   virtual std::vector<grpc::Service*> peer_services() { return {}; }
-  virtual std::vector<grpc::Service*> client_services() { return {}; }
+  virtual std::vector<RpcService*> client_services() { return {}; }
   // The component outlives the registry's last scrape.
   virtual void RegisterMetrics(MetricsRegistry* /*registry*/) {}
 

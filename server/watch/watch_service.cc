@@ -19,6 +19,7 @@
 #include "etcd/rpc.grpc.pb.h"
 #include "server/request/call_terms.h"
 #include "server/rpc/etcd_errors.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 namespace {
@@ -28,7 +29,7 @@ using grpc::ByteBuffer;
 
 // Up to this one copy is cheaper than a list of references.
 constexpr size_t kCopyBytesMax = 16 * 1024;
-// After clients were cut off: gRPC's own threads are all that is left to wait for.
+// After clients were cut off: the port's threads are all that is left to wait for.
 constexpr absl::Duration kCutOffMax = absl::Seconds(5);
 
 absl::Status ErrWatchCanceled() { return absl::CancelledError("etcdserver: watch canceled"); }
@@ -79,7 +80,7 @@ class Reactor : public grpc::ServerBidiReactor<ByteBuffer, ByteBuffer>,
                 public WatchSink,
                 public std::enable_shared_from_this<Reactor> {
  public:
-  Reactor(grpc::CallbackServerContext* context, const Admission* admission, Open* open)
+  Reactor(CallContext* context, const Admission* admission, Open* open)
       : context_(context), admission_(admission), open_(open) {}
 
   // In the method's handler.
@@ -107,7 +108,7 @@ class Reactor : public grpc::ServerBidiReactor<ByteBuffer, ByteBuffer>,
   void ReadOn() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void FinishIfIdle() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
-  grpc::CallbackServerContext* const context_;  // lives until OnDone
+  CallContext* const context_;  // lives until OnDone
   const Admission* const admission_;
   Open* const open_;
   std::shared_ptr<WatchStream> stream_;  // set in Begin, under mutex_; null: not begun
@@ -265,14 +266,15 @@ bool Open::AwaitNone(absl::Duration at_most) {
                            [this] { return reactors_.empty(); });
 }
 
-class WatchServiceImpl
-    : public WatchService,
-      public etcdserverpb::Watch::WithRawCallbackMethod_Watch<etcdserverpb::Watch::Service> {
+class WatchServiceImpl : public WatchService, public RpcService {
  public:
-  WatchServiceImpl(WatchHub* hub, const Admission* admission) : hub_(hub), admission_(admission) {}
+  WatchServiceImpl(WatchHub* hub, const Admission* admission)
+      : RpcService(etcdserverpb::Watch::service_full_name()), hub_(hub), admission_(admission) {
+    Serve("Watch", &WatchServiceImpl::Watch);
+  }
   ~WatchServiceImpl() override { Stop(); }
 
-  grpc::Service* service() override { return this; }
+  RpcService* service() override { return this; }
 
   void Stop() override {
     for (const auto& reactor : open_.Stop()) reactor->OnEnd(ErrStopped());
@@ -281,8 +283,7 @@ class WatchServiceImpl
     open_.AwaitNone(kCutOffMax);
   }
 
-  grpc::ServerBidiReactor<ByteBuffer, ByteBuffer>* Watch(
-      grpc::CallbackServerContext* context) override {
+  grpc::ServerBidiReactor<ByteBuffer, ByteBuffer>* Watch(CallContext* context) {
     auto reactor = std::make_shared<Reactor>(context, admission_, &open_);
     reactor->Begin(hub_);
     return reactor.get();

@@ -21,7 +21,7 @@ class Watching : public Component {
            KvStateMachine* machine, const Admission* admission);
   ~Watching() override { Stop(); }
 
-  std::vector<grpc::Service*> client_services() override { return {service_->service()}; }
+  std::vector<RpcService*> client_services() override { return {service_->service()}; }
   void RegisterMetrics(MetricsRegistry* registry) override;
   void Stop() override;
 

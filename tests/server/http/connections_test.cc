@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "etcd/health.grpc.pb.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "http_test_client.h"
 #include "server/http/client_port.h"
@@ -67,10 +68,11 @@ TEST(RemoteAddressTest, GrpcsNameAndTheSocketsAreTheSame) {
 }
 
 // The watch says that it is there, then nothing.
-class SilentWatch : public etcdserverpb::Watch::CallbackService {
+class SilentWatch : public RpcService {
  public:
+  SilentWatch() : RpcService("etcdserverpb.Watch") { Serve("Watch", &SilentWatch::Watch); }
   using Base = grpc::ServerBidiReactor<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse>;
-  Base* Watch(grpc::CallbackServerContext*) override {
+  Base* Watch(CallContext*) {
     class Stream : public Base {
      public:
       Stream() { StartRead(&request_); }
@@ -92,7 +94,7 @@ class SilentWatch : public etcdserverpb::Watch::CallbackService {
   }
 };
 
-class ConnectionsTest : public testing::Test {
+class ConnectionsTest : public testing::TestWithParam<ClientTransport> {
  protected:
   ConnectionsTest() {
     ClientPort::Options options;
@@ -101,6 +103,7 @@ class ConnectionsTest : public testing::Test {
     options.metrics_urls = {{.host = "127.0.0.1", .port = 0}};
     options.services = {&watch_};
     options.max_request_bytes = 4096;
+    options.transport = GetParam();
     options.fds_end = kEnd;
     options.connection_counts = &counts_;
     auto port = ClientPort::Open(options);
@@ -165,7 +168,7 @@ class Watcher {
       stream_;
 };
 
-TEST_F(ConnectionsTest, ANewOneTakesThePlaceOfTheOneThatWasIdleLongest) {
+TEST_P(ConnectionsTest, ANewOneTakesThePlaceOfTheOneThatWasIdleLongest) {
   // The oldest of all, on each address; silent, and not idle.
   Watcher first(port_->bound()[0].Address());
   Watcher second(port_->bound()[1].Address());
@@ -191,13 +194,13 @@ TEST_F(ConnectionsTest, ANewOneTakesThePlaceOfTheOneThatWasIdleLongest) {
   EXPECT_EQ(counts_.turned_away.value(), 0u);
 }
 
-TEST_F(ConnectionsTest, WhereNobodyIsIdleANewOneIsTurnedAway) {
+TEST_P(ConnectionsTest, WhereNobodyIsIdleANewOneIsTurnedAway) {
   Watcher watcher(port_->bound()[0].Address());
   ASSERT_TRUE(watcher.Answers());
   LeaveFree(0);
   RawClient refused(port_->bound()[0].port);
   refused.Say(kPreface);
-  EXPECT_EQ(refused.ReadAll(), "");
+  EXPECT_THAT(refused.ReadAll(), HasSubstr("too_many_connections"));
   EXPECT_EQ(counts_.turned_away.value(), 1u);
   EXPECT_TRUE(watcher.Answers());
   // Whoever looks after the member gets through.
@@ -210,6 +213,31 @@ TEST_F(ConnectionsTest, WhereNobodyIsIdleANewOneIsTurnedAway) {
   LeaveFree(8);
   EXPECT_NE(Idle(), nullptr);
 }
+
+TEST_P(ConnectionsTest, GrpcsHealthIsToldUntilThePortStops) {
+  using Response = grpc::health::v1::HealthCheckResponse;
+  const auto stub = grpc::health::v1::Health::NewStub(
+      grpc::CreateChannel(port_->bound()[0].Address(), grpc::InsecureChannelCredentials()));
+  grpc::ClientContext check, large, watch;
+  Response health;
+  ASSERT_TRUE(stub->Check(&check, {}, &health).ok());
+  EXPECT_EQ(health.status(), Response::SERVING);
+  grpc::health::v1::HealthCheckRequest request;
+  request.set_service(std::string(4096 + kMessageOverheadBytes, 'x'));
+  EXPECT_EQ(stub->Check(&large, request, &health).error_code(),
+            grpc::StatusCode::RESOURCE_EXHAUSTED);
+
+  const auto reader = stub->Watch(&watch, {});
+  ASSERT_TRUE(reader->Read(&health));
+  EXPECT_EQ(health.status(), Response::SERVING);
+  const std::jthread stopper([this] { port_->Shutdown(std::chrono::seconds(20)); });
+  ASSERT_TRUE(reader->Read(&health));
+  EXPECT_EQ(health.status(), Response::NOT_SERVING);
+  EXPECT_TRUE(reader->Finish().ok());
+}
+
+INSTANTIATE_TEST_SUITE_P(BothPorts, ConnectionsTest,
+                         testing::Values(ClientTransport::kWire, ClientTransport::kGrpc));
 
 // The number of a descriptor that gRPC has closed belongs to somebody else soon.
 TEST(ConnectionTableTest, ClosesNothingThatOnlyHasTheSameNumber) {

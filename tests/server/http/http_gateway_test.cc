@@ -21,23 +21,21 @@ using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-class FakeKv : public etcdserverpb::KV::CallbackService {
+class FakeKv : public RpcService {
  public:
-  grpc::ServerUnaryReactor* Range(grpc::CallbackServerContext* context,
-                                  const etcdserverpb::RangeRequest* request,
-                                  etcdserverpb::RangeResponse* response) override {
+  FakeKv() : RpcService("etcdserverpb.KV") { Serve("Range", &FakeKv::Range); }
+  grpc::ServerUnaryReactor* Range(CallContext* context, const etcdserverpb::RangeRequest* request,
+                                  etcdserverpb::RangeResponse* response) {
     grpc::ServerUnaryReactor* reactor = context->DefaultReactor();
     if (request->key().empty()) {
       reactor->Finish(ToGrpc(ErrEmptyKey()));
       return reactor;
     }
-    const auto& metadata = context->client_metadata();
-    const auto token = metadata.find("token");
     response->mutable_header()->set_cluster_id(14841639068965178418u);
     etcdserverpb::RangeResponse& answer = *response;
     mvccpb::KeyValue* kv = answer.add_kvs();
     kv->set_key(request->key());
-    if (token != metadata.end()) kv->set_value({token->second.data(), token->second.size()});
+    kv->set_value(std::string(context->Metadata("token").value_or("")));
     answer.set_count(request->limit());
     reactor->Finish(grpc::Status::OK);
     return reactor;
@@ -45,10 +43,11 @@ class FakeKv : public etcdserverpb::KV::CallbackService {
 };
 
 // Answers each create; the stream goes on until the client leaves.
-class FakeWatch : public etcdserverpb::Watch::CallbackService {
+class FakeWatch : public RpcService {
  public:
+  FakeWatch() : RpcService("etcdserverpb.Watch") { Serve("Watch", &FakeWatch::Watch); }
   grpc::ServerBidiReactor<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse>* Watch(
-      grpc::CallbackServerContext*) override {
+      CallContext*) {
     class Stream
         : public grpc::ServerBidiReactor<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse> {
      public:

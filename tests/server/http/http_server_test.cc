@@ -46,11 +46,8 @@ class HttpServerTest : public testing::Test {
     ASSERT_TRUE(sockets.ok()) << sockets.status();
     ASSERT_NE(url.port, 0);
     port_ = url.port;
-    acceptor.on_http1 = [this](int fd) { server_->Take(fd); };
-    acceptor.on_http2 = [](int fd) {
-      EXPECT_EQ(send(fd, "two", 3, MSG_NOSIGNAL), 3);
-      close(fd);
-    };
+    acceptor.on_http1 = [this](Socket socket) { server_->Take(std::move(socket)); };
+    acceptor.on_http2 = [](Socket socket) { EXPECT_EQ(socket.Write("two"), 3u); };
     std::vector<ClientAcceptor::Port> ports;
     ports.push_back({.sockets = *std::move(sockets)});
     auto accepting = ClientAcceptor::Start(acceptor, std::move(ports));

@@ -29,11 +29,11 @@ constexpr std::chrono::seconds kPatience(20);
 constexpr std::string_view kRange = R"({"key":"Zm9v"})";
 
 // Answers every key with itself.
-class EchoKv : public etcdserverpb::KV::CallbackService {
+class EchoKv : public RpcService {
  public:
-  grpc::ServerUnaryReactor* Range(grpc::CallbackServerContext* context,
-                                  const etcdserverpb::RangeRequest* request,
-                                  etcdserverpb::RangeResponse* response) override {
+  EchoKv() : RpcService("etcdserverpb.KV") { Serve("Range", &EchoKv::Range); }
+  grpc::ServerUnaryReactor* Range(CallContext* context, const etcdserverpb::RangeRequest* request,
+                                  etcdserverpb::RangeResponse* response) {
     response->add_kvs()->set_key(request->key());
     grpc::ServerUnaryReactor* reactor = context->DefaultReactor();
     reactor->Finish(grpc::Status::OK);
@@ -66,7 +66,7 @@ class InnerChannelTest : public testing::Test {
     int ends[2];
     EXPECT_EQ(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends), 0);
     EXPECT_EQ(fcntl(ends[0], F_SETFL, O_NONBLOCK), 0);
-    (*http)->Take(ends[0]);
+    (*http)->Take(Socket(ends[0]));
     RawClient client(RawClient::Connected{ends[1]});
     client.Say(server::Post(path, body, "Connection: close\r\n"));
     return client.ReadAll();

@@ -12,6 +12,7 @@
 
 #include "server/rpc/etcd_errors.h"
 #include "storage/damage.h"
+#include "wire/grpc/service.h"
 
 namespace holdfast::server {
 namespace {
@@ -44,14 +45,16 @@ class FakeExport : public SnapshotExport {
   size_t at_ = 0;
 };
 
-class SnapshotStreamTest : public testing::Test, public etcdserverpb::Maintenance::CallbackService {
+class SnapshotStreamTest : public testing::Test, public RpcService {
  protected:
   SnapshotStreamTest()
-      : streams_({.version = "3.5.0",
+      : RpcService("etcdserverpb.Maintenance"),
+        streams_({.version = "3.5.0",
                   .stall_max = absl::Milliseconds(300),
                   .on_damage = [this](const absl::Status&) { ++damages_; }}) {
+    Serve("Snapshot", &SnapshotStreamTest::Snapshot);
     grpc::ServerBuilder builder;
-    builder.RegisterService(static_cast<etcdserverpb::Maintenance::CallbackService*>(this));
+    builder.RegisterService(static_cast<RpcService*>(this));
     server_ = builder.BuildAndStart();
     stub_ = etcdserverpb::Maintenance::NewStub(server_->InProcessChannel({}));
   }
@@ -60,8 +63,8 @@ class SnapshotStreamTest : public testing::Test, public etcdserverpb::Maintenanc
     server_->Shutdown();
   }
 
-  grpc::ServerWriteReactor<SnapshotResponse>* Snapshot(
-      grpc::CallbackServerContext* context, const etcdserverpb::SnapshotRequest*) override {
+  grpc::ServerWriteReactor<SnapshotResponse>* Snapshot(CallContext* context,
+                                                       const etcdserverpb::SnapshotRequest*) {
     return streams_.Start(
         context, [this] { return std::make_unique<FakeExport>(size_, fails_after_, &alive_); });
   }

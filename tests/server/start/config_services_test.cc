@@ -15,7 +15,6 @@
 #include <vector>
 
 #include "config_fakes.h"
-#include "etcd/health.grpc.pb.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "server/auth/auth_service.h"
 #include "server/http/listener.h"
@@ -371,33 +370,6 @@ TEST_F(ServicesTest, ATakenPortIsExplained) {
       std::string(CheckCanListen("listen-peer-urls", {{.host = "192.0.2.1", .port = 0}}).message()),
       HasSubstr("no such address"));
   first->server->Shutdown();
-}
-
-TEST_F(ServicesTest, ClientPortAnswersHealthChecksAndCleartextCalls) {
-  absl::StatusOr<Url> any = ParseUrl("http://127.0.0.1:0");
-  ASSERT_TRUE(any.ok());
-  ClusterService service({kIds, &node_, &machine_, &admission_, &changer_}, &pipeline_);
-  absl::StatusOr<Listener> listener = Listen({.flag = "listen-client-urls",
-                                              .urls = {*any},
-                                              .services = {&service},
-                                              .max_request_bytes = 1024});
-  ASSERT_TRUE(listener.ok()) << listener.status();
-  const auto channel =
-      grpc::CreateChannel(listener->bound[0].Address(), grpc::InsecureChannelCredentials());
-  grpc::ClientContext health_context, list_context, large_context;
-  grpc::health::v1::HealthCheckResponse health;
-  ASSERT_TRUE(grpc::health::v1::Health::NewStub(channel)->Check(&health_context, {}, &health).ok());
-  EXPECT_EQ(health.status(), grpc::health::v1::HealthCheckResponse::SERVING);
-  const auto stub = etcdserverpb::Cluster::NewStub(channel);
-  etcdserverpb::MemberListResponse list;
-  EXPECT_TRUE(stub->MemberList(&list_context, {}, &list).ok());
-  // Beyond the request and etcd's 512 KiB for the rest of a message.
-  etcdserverpb::MemberAddRequest large;
-  large.add_peerurls(std::string(513 * 1024 + 1024, 'x'));
-  etcdserverpb::MemberAddResponse added;
-  EXPECT_EQ(stub->MemberAdd(&large_context, large, &added).error_code(),
-            grpc::StatusCode::RESOURCE_EXHAUSTED);
-  listener->server->Shutdown();
 }
 
 TEST(FatalText, TellsTheWayOut) {

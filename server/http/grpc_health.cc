@@ -1,0 +1,67 @@
+#include "server/http/grpc_health.h"
+
+#include <utility>
+
+namespace holdfast::server {
+
+class GrpcHealth::Watcher final : public grpc::ServerWriteReactor<Response> {
+ public:
+  Watcher(GrpcHealth* health, Response::ServingStatus first) : health_(health) {
+    response_.set_status(first);
+    StartWrite(&response_);
+  }
+
+  void SayNotServing() {
+    response_.set_status(Response::NOT_SERVING);
+    StartWriteAndFinish(&response_, {}, grpc::Status::OK);
+  }
+
+ private:
+  void OnWriteDone(bool ok) override {
+    const std::lock_guard lock(health_->mutex_);
+    if (!ok || cancelled_) return Finish(grpc::Status::CANCELLED);
+    if (health_->stopped_) return SayNotServing();
+    health_->waiting_.insert(this);
+  }
+  void OnCancel() override {
+    const std::lock_guard lock(health_->mutex_);
+    cancelled_ = true;
+    if (health_->waiting_.erase(this) > 0) Finish(grpc::Status::CANCELLED);
+  }
+  void OnDone() override { delete this; }
+
+  GrpcHealth* const health_;
+  Response response_;
+  bool cancelled_ = false;
+};
+
+GrpcHealth::GrpcHealth() : RpcService("grpc.health.v1.Health") {
+  Serve("Check", &GrpcHealth::Check);
+  Serve("Watch", &GrpcHealth::Watch);
+}
+
+void GrpcHealth::Stop() {
+  const std::lock_guard lock(mutex_);
+  stopped_ = true;
+  for (Watcher* watcher : std::exchange(waiting_, {})) watcher->SayNotServing();
+}
+
+grpc::ServerUnaryReactor* GrpcHealth::Check(CallContext* context, const Request* request,
+                                            Response* response) {
+  const std::lock_guard lock(mutex_);
+  response->set_status(stopped_ ? Response::NOT_SERVING : Response::SERVING);
+  grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+  reactor->Finish(request->service().empty()
+                      ? grpc::Status::OK
+                      : grpc::Status(grpc::StatusCode::NOT_FOUND, "service name unknown"));
+  return reactor;
+}
+
+grpc::ServerWriteReactor<GrpcHealth::Response>* GrpcHealth::Watch(CallContext* /*context*/,
+                                                                  const Request* request) {
+  const std::lock_guard lock(mutex_);
+  if (!request->service().empty()) return new Watcher(this, Response::SERVICE_UNKNOWN);
+  return new Watcher(this, stopped_ ? Response::NOT_SERVING : Response::SERVING);
+}
+
+}  // namespace holdfast::server

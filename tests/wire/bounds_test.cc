@@ -1,0 +1,210 @@
+// Wire W4: every bound is refused in the protocol's words, and a flood costs the flooder.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <deque>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "tests/wire/frame_client.h"
+
+namespace holdfast::server::frames {
+namespace {
+
+using namespace std::chrono_literals;
+using ::testing::ElementsAre;
+using ::testing::HasSubstr;
+using ::testing::StartsWith;
+
+TEST(Bounds, WhatBreaksTheProtocolEndsItsConnectionAlone) {
+  const std::string open_head = Frame(NGHTTP2_HEADERS, 0, 1, "\x82");
+  std::string endless_head = open_head;
+  for (int i = 0; i < 100; ++i) endless_head += Frame(NGHTTP2_CONTINUATION, 0, 1);
+  // One field of 4,000 bytes goes into the table, and is named 10,000 times by a byte each.
+  const std::string swelling =
+      '\x40' + Literal("a") + Literal(std::string(4000, 'b')) + std::string(10'000, '\xbe');
+  const std::vector<std::pair<std::string, std::string>> cases = {
+      {std::string(100, '\xff'), "FRAME_SIZE_ERROR"},
+      {Data(0, "x"), "PROTOCOL_ERROR"},
+      {Say(2, "even"), "PROTOCOL_ERROR"},
+      {open_head + Ping(), "PROTOCOL_ERROR"},
+      {Frame(NGHTTP2_PING, 0, 0, "short"), "FRAME_SIZE_ERROR"},
+      {Frame(NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, 1, "\xfe"), "COMPRESSION_ERROR"},
+      {Window(0, INT32_MAX), "FLOW_CONTROL_ERROR"},
+      {endless_head, "CONTINUATION"},
+      {Frame(NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, 1, swelling), "too_many_headers"},
+      {Call(1, "Chat") + Call(3, "Chat") + Call(5, "Chat"), "max concurrent streams"},
+  };
+  SteppedPort port({.max_streams = 2});
+  Client other(&port);
+  for (const auto& [bytes, words] : cases) {
+    Client client(&port);
+    client.Send(bytes);
+    EXPECT_THAT(client.goaway, HasSubstr(words));
+    EXPECT_TRUE(client.closed) << words;
+  }
+  EXPECT_EQ(port.refused(Refusals::kProtocol), cases.size());
+  EXPECT_THAT(Client(&port, "PRI * HTTP/2 and so on and on").goaway, HasSubstr("PROTOCOL_ERROR"));
+  EXPECT_TRUE(other.IsServed(1));
+}
+
+TEST(Bounds, AMalformedHeadOrAnIgnoredWindowEndsOnlyItsStream) {
+  SteppedPort port;
+  Client client(&port);
+  client.Send(Call(1, "Chat", {{"hold", ""}}) + Data(1, std::string(2 << 20, '\0'), false));
+  EXPECT_EQ(client.streams[1].reset, NGHTTP2_FLOW_CONTROL_ERROR);
+  client.Send(Call(3, "Say", {{"Capital", "x"}}));
+  EXPECT_EQ(client.streams[3].reset, NGHTTP2_PROTOCOL_ERROR);
+  client.Wait(1min);
+  EXPECT_TRUE(client.IsServed(5));
+}
+
+TEST(Bounds, WhatWasBegunHasToComeInTime) {
+  SteppedPort port;
+  Client preface(&port, "PRI * HTTP/2");
+  Client head(&port, Hello() + Call(1, "Say").substr(0, 20));
+  Client body(&port, Hello() + Call(1, "Say") + Head(3, "POST", "/") + Call(5, "Chat"));
+  preface.Wait(9900ms);
+  EXPECT_FALSE(preface.closed);
+  for (Client* late : {&preface, &head}) {
+    late->Wait(100ms);
+    EXPECT_THAT(late->goaway, HasSubstr("too_slow"));
+  }
+  body.Wait(50s);
+  EXPECT_EQ(body.streams[1].status(), "4 the request takes too long to come");
+  EXPECT_EQ(body.streams[3].fields[":status"], "408");
+  EXPECT_FALSE(body.streams[5].ended) << "a stream may be silent for ever";
+}
+
+TEST(Bounds, HonestCancellationsPassAndAFloodOfThemDoesNot) {
+  SteppedPort port;
+  Client client(&port, Hello() + Call(1, "Chat"));
+  int id = 3;
+  const auto one_second = [&](int calls) {
+    std::string bytes;
+    for (int i = 0; i < calls; ++i, id += 2) bytes += Call(id, "Say") + Cancel(id);
+    client.Send(bytes);
+    client.Wait(1s);
+  };
+  for (int i = 0; i < 6; ++i) one_second(1500);
+  one_second(10'000);
+  one_second(10'000);
+  EXPECT_EQ(client.goaway, "");
+  one_second(10'000);
+  EXPECT_THAT(client.goaway, HasSubstr("ENHANCE_YOUR_CALM too_many_resets"));
+  EXPECT_FALSE(client.IsServed(id));
+  client.Send(Data(1, Message("goes on")));
+  EXPECT_EQ(client.streams[1].body, Message("goes on"));
+}
+
+TEST(Bounds, WhoeverDoesNotReadIsNotReadAndThenCutOff) {
+  SteppedPort port;
+  Client deaf(&port);
+  deaf.reads = false;
+  int id = 1;
+  while (id < 10'000 && deaf.Send(Say(id, std::string(10'000, 'x')))) id += 2;
+  EXPECT_LT(port.http2().ledger().bytes(), size_t{1} << 20);
+  EXPECT_TRUE(Client(&port).IsServed(1));
+  deaf.Wait(60s);
+  EXPECT_EQ(port.refused(Refusals::kTime), 1u);
+  EXPECT_EQ(port.http2().ledger().bytes(), 0u);
+}
+
+TEST(Bounds, AFullConnectionSaysWhetherACallWasCarriedOut) {
+  constexpr size_t kLimit = 10 * SteppedPort::kLargeBytes;
+  SteppedPort port({.max_connection_bytes = kLimit});
+  Client greedy(&port, Hello(100));
+  for (int id = 1; id < 100; id += 2) greedy.Send(Say(id, "", {{"large", ""}, {"hold", ""}}));
+  greedy.Send(Say(101, "small", {{"hold", ""}}));
+  greedy.Release();
+  EXPECT_THAT(greedy.streams[99].status(), StartsWith("14 too many bytes"));
+  EXPECT_EQ(greedy.streams[101].status(), "0 ");
+  for (int id = 103; id < 120; id += 2) greedy.Send(Say(id, "", {{"large", ""}}));
+  const int begun = port.seen.begun;
+  greedy.Send(Say(121, ""));
+  EXPECT_EQ(greedy.streams[121].status(), "8 etcdserver: too many requests");
+  EXPECT_EQ(port.seen.begun, begun);
+  EXPECT_LT(port.http2().ledger().bytes(), kLimit + 2 * SteppedPort::kLargeBytes);
+  EXPECT_TRUE(Client(&port).IsServed(1));
+  greedy.Send(Window(1, 1 << 30) + Window(3, 1 << 30));
+  EXPECT_TRUE(greedy.IsServed(123));
+}
+
+TEST(Bounds, OneLargeAnswerStopsNoCallBesideIt) {
+  SteppedPort port({.max_connection_bytes = SteppedPort::kLargeBytes / 2});
+  Client client(&port, Hello(100) + Say(1, "", {{"large", ""}}));
+  EXPECT_TRUE(client.IsServed(3));
+}
+
+TEST(Bounds, BeyondWhatAllMayHoldTheLargestHoldersGo) {
+  constexpr size_t kLimit = 1'000'000;
+  SteppedPort port({.max_bytes = kLimit});
+  Client modest(&port, Hello() + Call(1, "Chat"));
+  std::deque<Client> hoarders;
+  for (int i = 0; i < 30; ++i) {
+    hoarders.emplace_back(&port,
+                          Hello() + Call(1, "Say") +
+                              Data(1, MessagePrefix(kLimit) + std::string(200'000, 'x'), false));
+    port.Run(100ms);
+    EXPECT_LE(port.http2().ledger().bytes(), kLimit);
+  }
+  int shed = 0;
+  for (Client& hoarder : hoarders) {
+    hoarder.Wait({});
+    shed += hoarder.goaway == "1 ENHANCE_YOUR_CALM too_many_bytes" ? 1 : 0;
+  }
+  EXPECT_GE(shed, 25);
+  EXPECT_TRUE(modest.IsServed(3));
+}
+
+TEST(Bounds, ManySmallConnectionsOfOneAddressGoBeforeTheLargerOneOfAnother) {
+  Ledger ledger(1000, 1000);
+  std::vector<std::string> shed;
+  std::deque<Ledger::Account> accounts;
+  std::deque<Ledger::Charge> charges;
+  const auto hold = [&](const char* host, size_t bytes) {
+    accounts.emplace_back(&ledger, Remote{host}, "",
+                          [&shed, host](auto) { shed.emplace_back(host); });
+    charges.emplace_back(&accounts.back()).Set(bytes);
+  };
+  hold("honest", 310);
+  for (int i = 0; i < 7; ++i) hold("flooder", 100);
+  ledger.ShedIfOver(Ledger::Clock::now());
+  EXPECT_THAT(shed, ElementsAre("flooder", "flooder", "flooder"));
+}
+
+TEST(Bounds, TheIdlestMakesRoomAndASilentWatchIsNotIdle) {
+  SteppedPort port;
+  Client watcher(&port, Hello() + Call(1, "Chat"));
+  Client used(&port);
+  port.Run(1s);
+  Client unused(&port);
+  Ledger& ledger = port.http2().ledger();
+  EXPECT_TRUE(ledger.idle_since().has_value());
+  port.Run(1s);
+  EXPECT_TRUE(used.IsServed(1));
+  for (Client* next : {&unused, &used}) {
+    EXPECT_TRUE(ledger.CloseIdlest());
+    next->Wait({});
+    EXPECT_THAT(next->goaway, HasSubstr("NO_ERROR too_many_connections"));
+  }
+  EXPECT_FALSE(ledger.CloseIdlest());
+}
+
+TEST(Bounds, HttpRequestsCountUntilTheirHandlerIsDoneAndAProbePasses) {
+  SteppedPort port({.max_connection_http_requests = 2, .max_http_requests = 3});
+  const auto post = [](int id) { return Head(id, "POST", "/hold") + Data(id, ""); };
+  Client first(&port, Hello() + post(1) + Cancel(1) + post(3) + post(5));
+  Client second(&port, Hello() + post(1) + post(3));
+  EXPECT_EQ(port.seen.held.size(), 3u);
+  EXPECT_EQ(first.streams[5].fields[":status"], "503");
+  EXPECT_EQ(second.streams[3].fields[":status"], "503");
+  EXPECT_EQ(Client(&port, Hello() + Head(1, "GET", "/")).streams[1].fields[":status"], "200");
+  first.Release();
+  first.Send(post(7) + post(9));
+  EXPECT_EQ(port.seen.held.size(), 2u);
+}
+
+}  // namespace
+}  // namespace holdfast::server::frames

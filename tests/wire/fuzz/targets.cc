@@ -1,0 +1,152 @@
+// A libFuzzer target for each parser of wire/; HOLDFAST_FUZZ names the one to run, as its folder
+// in seeds/ is called. Beside the sanitizers, each CHECKs what must hold for any input.
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cstdlib>
+#include <filesystem>
+#include <map>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/check.h"
+#include "tests/tls/certificates.h"
+#include "tests/wire/stepped_port.h"
+#include "wire/connection_table.h"
+#include "wire/grpc/framing.h"
+#include "wire/tls/tls_context.h"
+#include "wire/url.h"
+
+namespace holdfast::server {
+namespace {
+
+// In the input of a connection: what came before is sent by itself, and the next byte says what
+// happens then.
+constexpr std::string_view kPause = "~~";
+
+void Converse(Protocol protocol, std::string_view input) {
+  // So small that short inputs reach them.
+  SteppedPort port({.max_streams = 8,
+                    .max_head_bytes = 1024,
+                    .max_message_bytes = 32'768,
+                    .max_connection_bytes = 80'000,
+                    .max_bytes = 300'000,
+                    .max_connection_http_requests = 2,
+                    .resets_at_once = 4});
+  Socket client(port.Connect(protocol));
+  while (true) {
+    const size_t pause = input.find(kPause);
+    client.Write(input.substr(0, pause));
+    port.Run();
+    if (pause == std::string_view::npos || input.size() == pause + kPause.size()) return;
+    const char event = input[pause + kPause.size()];
+    input.remove_prefix(pause + kPause.size() + 1);
+    if (event == 'r') client.Discard();
+    if (event == 'a') port.Release();
+    if (event == 's') port.Run(std::chrono::seconds(1));
+    if (event == 'm') port.Run(std::chrono::minutes(1));
+    if (event == 'd') port.http2().Drain();
+    if (event == 'i') port.http2().ledger().CloseIdlest();
+    if (event == 'e') client.EndWriting();
+    if (event == 'c' && port.seen.begun > 0 && port.seen.done == 0) port.seen.cancel_last();
+  }
+}
+
+std::shared_ptr<const TlsContext> MakeTls() {
+  const std::string dir =
+      std::filesystem::temp_directory_path() / ("holdfast-fuzz-" + std::to_string(getpid()));
+  const test::Credentials server = test::Authority(dir).Server();
+  TlsOptions options;
+  options.cert_file = server.cert_file;
+  options.key_file = server.key_file;
+  std::shared_ptr<const TlsContext> context = TlsContext::Open(options).value();
+  std::filesystem::remove_all(dir);
+  return context;
+}
+
+void Greet(std::string_view input) {
+  static const SteppedPort kQuietProcess;
+  static const std::shared_ptr<const TlsContext> kTls = MakeTls();
+  for (const bool secured : {false, true}) {
+    std::array<int, 2> ends{};
+    CHECK(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends.data()) == 0);
+    Refusals refusals;
+    Socket client(ends[0]);
+    Greeting greeting(Socket{ends[1]}, secured ? kTls : nullptr, true, &refusals);
+    for (const auto half : {input.substr(0, input.size() / 2), input.substr(input.size() / 2)}) {
+      client.Write(half);
+      const Greeting::State state = greeting.Step();
+      // Who does not listen cannot finish a handshake.
+      CHECK(!secured || (state != Greeting::State::kHttp1 && state != Greeting::State::kHttp2));
+    }
+  }
+}
+
+std::vector<std::string> MessagesOf(std::string_view input, size_t piece) {
+  constexpr size_t kLimit = 20'000;
+  MessageReader reader(kLimit, /*may_be_packed=*/true);
+  std::vector<std::string> messages;
+  for (size_t at = 0; at < input.size(); at += piece) {
+    reader.Add(input.substr(at, piece));
+    while (reader.NextBytes().value_or(0) > 0) {
+      const absl::StatusOr<std::string_view> message = reader.Take();
+      if (!message.ok()) return messages;
+      CHECK(message->size() <= kLimit);
+      messages.emplace_back(*message);
+      reader.Shrink();
+    }
+  }
+  return messages;
+}
+
+void ReadMessages(std::string_view input) {
+  CHECK(MessagesOf(input, 3) == MessagesOf(input, input.size()));
+}
+
+void ReadValues(std::string_view input) {
+  CHECK(ParseGrpcTimeout(input).value_or(std::chrono::seconds(0)).count() >= 0);
+  CHECK(!IsGrpcContentType(input) || input.starts_with("application/"));
+  CHECK(DecodeBinaryValue(input).value_or("").size() <= input.size());
+  CHECK(DecodeBinaryValue(EncodeBinaryValue(input)) == input);
+  const std::string text = EscapeStatusText(input);
+  CHECK(text.size() <= kStatusTextBytesMax && !text.starts_with(' ') && !text.ends_with(' '));
+  CHECK(std::all_of(text.begin(), text.end(), [](char c) { return c >= ' ' && c <= '~'; }));
+}
+
+void ReadAddresses(std::string_view input) {
+  for (const Url& url : ParseUrlList(input).value_or(std::vector<Url>())) {
+    CHECK(ParseUrl(url.ToString()).value() == url);
+  }
+  HttpRequest request;
+  CHECK(!ParseTarget(input, &request) || request.path.starts_with('/'));
+  CHECK(!WithoutEmptySteps(input).starts_with("//"));
+  RemoteAddress::Parse(input);
+}
+
+using Target = void (*)(std::string_view);
+
+Target ChosenTarget() {
+  const std::map<std::string, Target> targets = {
+      {"addresses", ReadAddresses},
+      {"greeting", Greet},
+      {"http1", [](std::string_view input) { Converse(Protocol::kHttp1, input); }},
+      {"http2", [](std::string_view input) { Converse(Protocol::kHttp2, input); }},
+      {"messages", ReadMessages},
+      {"values", ReadValues},
+  };
+  const char* const name = std::getenv("HOLDFAST_FUZZ");
+  CHECK_MSG(name != nullptr && targets.contains(name), "HOLDFAST_FUZZ names no target");
+  return targets.at(name);
+}
+
+}  // namespace
+}  // namespace holdfast::server
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+  static const auto kTarget = holdfast::server::ChosenTarget();
+  kTarget({reinterpret_cast<const char*>(data), size});
+  return 0;
+}

@@ -1,0 +1,160 @@
+// The seam (Wire W1): gRPC's reactors, which services are written against, bound to calls of ours.
+//
+// A reactor talks to one of gRPC's abstract classes, ServerCallbackUnary and its kin. A binding is
+// such a class for one kind of method: it holds the typed messages, so that the call knows only
+// bytes. It has no state of the call, and no lock.
+#pragma once
+
+#include <google/protobuf/message_lite.h>
+#include <grpcpp/support/byte_buffer.h>
+#include <grpcpp/support/server_callback.h>
+
+#include <functional>
+#include <string_view>
+#include <utility>
+
+#include "wire/grpc/call_context.h"
+
+namespace holdfast::server {
+
+// A call as its binding sees it. Threads: all, with one read and one write at a time. No reaction
+// is called from inside any of these, so they are safe under a lock.
+class BoundCall : public CallContext {
+ public:
+  virtual void SendHead() = 0;
+  virtual void Read() = 0;
+  // Takes the message that the next Write or Finish sends; it is not looked at afterwards.
+  virtual void Stage(const google::protobuf::MessageLite& message) = 0;
+  virtual void Stage(const grpc::ByteBuffer& message) = 0;
+  virtual void Write() = 0;
+  virtual void Finish(grpc::Status status, bool with_message) = 0;
+
+ protected:
+  ~BoundCall() = default;
+};
+
+// Threads: the call's loop.
+class Binding {
+ public:
+  virtual ~Binding() = default;
+  // The one request, or what a read waits for. False: it is not of the method's type.
+  virtual bool Parse(std::string_view message) = 0;
+  // Calls the service, and returns its reactor.
+  virtual grpc::internal::ServerReactor* Start() = 0;
+  virtual void OnHeadSent(bool ok) = 0;
+  virtual void OnRead(bool /*ok*/) {}
+  virtual void OnWritten(bool /*ok*/) {}
+
+ protected:
+  static bool ParseInto(std::string_view bytes, google::protobuf::MessageLite* message) {
+    return message->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+  }
+  static bool ParseInto(std::string_view bytes, grpc::ByteBuffer* message) {
+    const grpc::Slice slice(bytes.data(), bytes.size());
+    grpc::ByteBuffer(&slice, 1).Swap(message);
+    return true;
+  }
+};
+
+// `Arguments`: what the service's method takes after its context.
+template <class Abstract, class Reactor, class... Arguments>
+class BindingOf : public Binding, public Abstract {
+ public:
+  using Handler = std::function<Reactor*(CallContext*, Arguments...)>;
+  BindingOf(const Handler* handler, BoundCall* call) : call_(call), handler_(handler) {}
+
+  void OnHeadSent(bool ok) override { reactor_->OnSendInitialMetadataDone(ok); }
+  void SendInitialMetadata() override { call_->SendHead(); }
+
+ protected:
+  Reactor* Bind(Arguments... arguments) {
+    reactor_ = (*handler_)(call_, arguments...);
+    this->BindReactor(reactor_);
+    return reactor_;
+  }
+
+  BoundCall* const call_;
+  Reactor* reactor_ = nullptr;
+
+ private:
+  // For gRPC's own count of what is outstanding, which would end calls on its threads: unused.
+  grpc::internal::ServerReactor* reactor() override { return reactor_; }
+  void CallOnDone() override {}
+
+  const Handler* const handler_;
+};
+
+template <class Request, class Response>
+class UnaryBinding final : public BindingOf<grpc::ServerCallbackUnary, grpc::ServerUnaryReactor,
+                                            const Request*, Response*> {
+ public:
+  using UnaryBinding::BindingOf::BindingOf;
+
+  bool Parse(std::string_view message) override { return this->ParseInto(message, &request_); }
+  grpc::internal::ServerReactor* Start() override { return this->Bind(&request_, &response_); }
+  void Finish(grpc::Status status) override {
+    const bool ok = status.ok();
+    if (ok) this->call_->Stage(response_);
+    Response().Swap(&response_);  // a slow reader holds its answer once, not twice
+    this->call_->Finish(std::move(status), ok);
+  }
+
+ private:
+  Request request_;
+  Response response_;
+};
+
+template <class Response, class Base>
+class Writing : public Base {
+ public:
+  using Base::Base;
+
+  void OnWritten(bool ok) override { this->reactor_->OnWriteDone(ok); }
+  void Write(const Response* message, grpc::WriteOptions /*options*/) override {
+    this->call_->Stage(*message);
+    this->call_->Write();
+  }
+  void WriteAndFinish(const Response* message, grpc::WriteOptions /*options*/,
+                      grpc::Status status) override {
+    this->call_->Stage(*message);
+    this->call_->Finish(std::move(status), /*with_message=*/true);
+  }
+  void Finish(grpc::Status status) override {
+    this->call_->Finish(std::move(status), /*with_message=*/false);
+  }
+};
+
+template <class Request, class Response>
+class WriterBinding final
+    : public Writing<Response, BindingOf<grpc::ServerCallbackWriter<Response>,
+                                         grpc::ServerWriteReactor<Response>, const Request*>> {
+ public:
+  using WriterBinding::Writing::Writing;
+
+  bool Parse(std::string_view message) override { return this->ParseInto(message, &request_); }
+  grpc::internal::ServerReactor* Start() override { return this->Bind(&request_); }
+
+ private:
+  Request request_;
+};
+
+template <class Request, class Response>
+class BidiBinding final
+    : public Writing<Response, BindingOf<grpc::ServerCallbackReaderWriter<Request, Response>,
+                                         grpc::ServerBidiReactor<Request, Response>>> {
+ public:
+  using BidiBinding::Writing::Writing;
+
+  bool Parse(std::string_view message) override { return this->ParseInto(message, wanted_); }
+  grpc::internal::ServerReactor* Start() override { return this->Bind(); }
+  void OnRead(bool ok) override { this->reactor_->OnReadDone(ok); }
+  void Read(Request* message) override {
+    wanted_ = message;
+    this->call_->Read();
+  }
+
+ private:
+  Request* wanted_ = nullptr;
+};
+
+}  // namespace holdfast::server

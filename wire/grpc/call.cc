@@ -1,0 +1,472 @@
+#include "wire/grpc/call.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <atomic>
+#include <climits>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "base/strings.h"
+#include "wire/grpc/framing.h"
+#include "wire/grpc/outgoing.h"
+#include "wire/grpc/service.h"
+#include "wire/http2/connection.h"
+
+namespace holdfast::server {
+namespace {
+
+constexpr std::string_view kBinarySuffix = "-bin";
+// Unpacking a message up to the limit is about the work of so many calls.
+constexpr uint32_t kWasteOfUnpacking = 1000;
+// A message that is shared with other calls is charged to whoever takes nothing of it for so long.
+constexpr std::chrono::seconds kSharedFreeFor{1};
+
+// etcd's words, which clients know for "nothing was done, try again later".
+absl::Status NoRoomForCall() {
+  return absl::ResourceExhaustedError("etcdserver: too many requests");
+}
+
+// Once a service has the call its outcome is unknown, and UNAVAILABLE is how clients hear that.
+absl::Status NoRoomToGoOn() {
+  return absl::UnavailableError(
+      "too many bytes are under way on this connection: the call was cut off, and may have had "
+      "its effect");
+}
+
+class PlainReactor final : public grpc::ServerUnaryReactor {
+  void OnDone() override {}
+};
+
+class GrpcCall final : public Http2Stream,
+                       public BoundCall,
+                       public std::enable_shared_from_this<GrpcCall> {
+ public:
+  GrpcCall(const CallRoute& route, Http2Connection* connection, int32_t id, Http2Head head)
+      : route_(route),
+        worker_(connection->worker()),
+        id_(id),
+        account_(connection->account()),
+        head_(std::move(head)),
+        staged_charge_(account_.get()),
+        connection_(connection),
+        charge_(account_.get()),
+        since_(worker_->loop->now()) {}
+
+  // Http2Stream.
+  void OnHead() override;
+  void OnData(std::string_view bytes) override;
+  void OnRequestEnd() override;
+  Produced Produce(std::span<char> into) override;
+  Time Look(Time now) override;
+  void OnClosed(bool answered) override;
+
+  // CallContext.
+  std::optional<std::string_view> MetadataAt(std::string_view key, size_t index) const override {
+    return head_.Find(key, index);
+  }
+  absl::Duration TimeLeft() const override;
+  bool IsCancelled() const override { return cancelled_; }
+  std::string peer() const override { return account_->remote().ToString(); }
+  std::string_view certificate_name() const override { return account_->certificate_name(); }
+  void AddTrailingMetadata(std::string_view key, std::string_view value) override;
+  void TryCancel() override;
+  grpc::ServerUnaryReactor* DefaultReactor() override { return &plain_reactor_; }
+
+  // BoundCall.
+  void SendHead() override { Ask<&GrpcCall::OnHeadWanted>(); }
+  void Read() override { Ask<&GrpcCall::OnReadWanted>(); }
+  void Stage(const google::protobuf::MessageLite& message) override;
+  void Stage(const grpc::ByteBuffer& message) override { staged_ = Outgoing(message); }
+  void Write() override { Ask<&GrpcCall::OnWriteWanted>(); }
+  void Finish(grpc::Status status, bool with_message) override;
+
+ private:
+  // From any thread to the loop.
+  template <void (GrpcCall::*kStep)()>
+  void Ask() {
+    ++asked_;
+    worker_->loop->Post([this] {
+      (this->*kStep)();
+      --asked_;
+      EndIfDone();
+    });
+  }
+  void OnHeadWanted();
+  void OnReadWanted();
+  void OnWriteWanted();
+  void OnFinishWanted();
+
+  absl::Status ReadHead();
+  absl::Status DecodeBinaryMetadata();
+  absl::Status ParseNext();
+  void StartService();
+  void Deliver();
+  void QueueStaged();
+  void SendWhatIsQueued();
+  void End(grpc::Status status);
+  void SendStatus();
+  // Ends the call over the head of its service.
+  void Abort(const absl::Status& why);
+  void RefuseForRoom();
+  void TellReactorOfEnd(bool cancelled);
+  void EndIfDone();
+  void UpdateCharge();
+  // Messages still move.
+  bool open() const { return connection_ != nullptr && !status_.has_value(); }
+
+  // Constant once the service has the call.
+  const CallRoute route_;
+  Http2Worker* const worker_;
+  const int32_t id_;
+  const std::shared_ptr<Ledger::Account> account_;
+  Http2Head head_;
+  Time deadline_ = Time::max();
+
+  // The service's, until it asks for the step that takes them.
+  std::optional<Outgoing> staged_;  // nullopt: there was no room for it
+  Ledger::Charge staged_charge_;
+  Http2Head trailers_;
+  grpc::Status service_status_;
+  bool finishes_with_message_ = false;
+
+  std::atomic<int> asked_ = 0;  // steps on their way to the loop
+  std::atomic<bool> cancelled_ = false;
+
+  // The loop's.
+  Http2Connection* connection_;  // null: the stream is closed
+  Ledger::Charge charge_;
+  Time since_;  // the request began; later, the client last took something of the answer
+  PlainReactor plain_reactor_;
+  std::unique_ptr<Binding> binding_;
+  grpc::internal::ServerReactor* reactor_ = nullptr;  // null: the service does not have the call
+  std::shared_ptr<GrpcCall> self_;                    // while it has
+  bool reading_ = false;
+  bool writing_ = false;
+  bool finished_ = false;
+
+  std::optional<MessageReader> in_;  // while open
+  size_t unconsumed_ = 0;            // bytes for which the window was not opened again
+  size_t request_bytes_ = 0;         // of the message that the service has
+  bool request_ended_ = false;
+
+  Outgoing out_;
+  bool head_sent_ = false;
+  bool stalled_ = false;
+  std::optional<grpc::Status> status_;  // goes out behind out_
+};
+
+absl::Status GrpcCall::ReadHead() {
+  const Http2Limits& limits = worker_->limits;
+  if (head_.too_large) {
+    return absl::ResourceExhaustedError(
+        fmt::format("holdfast: the metadata has more than {} bytes or {} entries",
+                    limits.max_head_bytes, limits.max_headers));
+  }
+  if (route_.method == nullptr) {
+    return absl::UnimplementedError("unknown method " +
+                                    base::Printable(head_.Find(":path").value_or("")));
+  }
+  if (const auto text = head_.Find("grpc-timeout")) {
+    const auto timeout = ParseGrpcTimeout(*text);
+    if (!timeout.has_value()) {
+      return absl::InternalError("malformed grpc-timeout: " + base::Printable(*text));
+    }
+    deadline_ = since_ + *timeout;
+    connection_->LookAt(deadline_);
+  }
+  const std::string_view encoding = head_.Find("grpc-encoding").value_or("identity");
+  const bool packed = encoding == "gzip" || encoding == "deflate";
+  if (!packed && encoding != "identity") {
+    return absl::UnimplementedError(fmt::format(
+        "grpc: Decompressor is not installed for grpc-encoding \"{}\"", base::Printable(encoding)));
+  }
+  in_.emplace(limits.max_message_bytes, packed);
+  for (size_t i = 0; i < head_.size(); ++i) {
+    if (head_[i].name.ends_with(kBinarySuffix)) return DecodeBinaryMetadata();
+  }
+  return absl::OkStatus();
+}
+
+absl::Status GrpcCall::DecodeBinaryMetadata() {
+  Http2Head decoded;
+  for (size_t i = 0; i < head_.size(); ++i) {
+    const auto [name, value] = head_[i];
+    if (!name.ends_with(kBinarySuffix)) {
+      decoded.Add(name, value);
+      continue;
+    }
+    // A proxy may have joined several values.
+    const std::optional<std::string> bytes = DecodeBinaryValue(value.substr(0, value.find(',')));
+    if (!bytes.has_value()) {
+      return absl::InternalError("malformed binary metadata " + base::Printable(name));
+    }
+    decoded.Add(name, *bytes);
+  }
+  head_ = std::move(decoded);
+  return absl::OkStatus();
+}
+
+void GrpcCall::OnHead() {
+  route_.counts->started.Add();
+  if (const absl::Status status = ReadHead(); !status.ok()) return Abort(status);
+  if (account_->Full()) return RefuseForRoom();
+  UpdateCharge();
+  binding_ = route_.method->bind(this);
+  if (route_.method->streams_requests) StartService();
+}
+
+void GrpcCall::OnData(std::string_view bytes) {
+  if (!open()) return;
+  in_->Add(bytes);
+  UpdateCharge();
+  if (route_.method->streams_requests) {
+    unconsumed_ += bytes.size();
+    Deliver();
+    // A stream whose service keeps up holds nothing: a lease lives on beside whatever is too much.
+    if (open() && in_->waiting() > kSmallAnswerBytes && account_->Full()) RefuseForRoom();
+    return;
+  }
+  if (account_->Full()) return RefuseForRoom();
+  connection_->Consume(id_, bytes.size());
+  const absl::StatusOr<size_t> whole = in_->NextBytes();
+  if (!whole.ok()) return Abort(whole.status());
+  if (*whole > 0 && *whole < in_->waiting()) {
+    Abort(absl::InternalError("grpc: the request goes on behind its one message"));
+  }
+}
+
+// The one request of a call is carried out only now: a length that lies has shown by then.
+void GrpcCall::OnRequestEnd() {
+  request_ended_ = true;
+  if (!open()) return;
+  if (route_.method->streams_requests) return Deliver();
+  if (const absl::Status status = ParseNext(); !status.ok()) return Abort(status);
+  StartService();
+}
+
+// REQUIRES: a message is whole, or no more will come.
+absl::Status GrpcCall::ParseNext() {
+  if (in_->NextBytes().value_or(0) == 0) {
+    return absl::InternalError("grpc: the request ends before its message does");
+  }
+  const absl::StatusOr<std::string_view> message = in_->Take();
+  if (!message.ok()) {
+    connection_->CountWaste(kWasteOfUnpacking);
+    return message.status();
+  }
+  if (!binding_->Parse(*message)) return absl::InternalError("grpc: error unmarshalling request");
+  route_.counts->received.Add();
+  request_bytes_ = message->size();
+  in_->Shrink();
+  UpdateCharge();
+  return absl::OkStatus();
+}
+
+void GrpcCall::StartService() {
+  self_ = shared_from_this();
+  reactor_ = binding_->Start();
+}
+
+void GrpcCall::OnReadWanted() {
+  if (!open()) return binding_->OnRead(false);
+  reading_ = true;
+  request_bytes_ = 0;
+  UpdateCharge();
+  Deliver();
+}
+
+// Wire W5: the window opens for what the service has taken, and for the message that it waits for.
+void GrpcCall::Deliver() {
+  if (!reading_) return;
+  const absl::StatusOr<size_t> whole = in_->NextBytes();
+  if (!whole.ok()) return Abort(whole.status());
+  const size_t behind = *whole == 0 ? 0 : std::min(unconsumed_, in_->waiting() - *whole);
+  connection_->Consume(id_, std::exchange(unconsumed_, behind) - behind);
+  if (*whole == 0 && !request_ended_) return;
+  const bool has_message = in_->waiting() > 0;
+  if (has_message) {
+    if (const absl::Status status = ParseNext(); !status.ok()) return Abort(status);
+  }
+  reading_ = false;
+  binding_->OnRead(has_message);
+}
+
+absl::Duration GrpcCall::TimeLeft() const {
+  if (deadline_ == Time::max()) return absl::InfiniteDuration();
+  return absl::FromChrono(deadline_ - Time::clock::now());
+}
+
+void GrpcCall::AddTrailingMetadata(std::string_view key, std::string_view value) {
+  if (key.ends_with(kBinarySuffix)) return trailers_.Add(key, EncodeBinaryValue(value));
+  trailers_.Add(key, value);
+}
+
+// Not by Ask: it may come while OnDone runs.
+void GrpcCall::TryCancel() {
+  worker_->loop->Post([weak = weak_from_this()] {
+    const auto self = weak.lock();
+    if (self != nullptr && self->connection_ != nullptr) self->connection_->Reset(self->id_);
+  });
+}
+
+// Charged here and not on the loop: thousands of answers may be made before that has its turn.
+void GrpcCall::Stage(const google::protobuf::MessageLite& message) {
+  const size_t length = message.ByteSizeLong();
+  if (length > kSmallAnswerBytes) {
+    if (cancelled_ || account_->Full() || length > INT_MAX) return;
+    staged_charge_.Set(length);
+  }
+  staged_.emplace(message, length);
+}
+
+void GrpcCall::Finish(grpc::Status status, bool with_message) {
+  service_status_ = std::move(status);
+  finishes_with_message_ = with_message;
+  Ask<&GrpcCall::OnFinishWanted>();
+}
+
+void GrpcCall::OnHeadWanted() {
+  if (open()) SendWhatIsQueued();
+  binding_->OnHeadSent(open());
+}
+
+void GrpcCall::OnWriteWanted() {
+  QueueStaged();
+  writing_ = open() && !out_.HasRoom();
+  if (!writing_) binding_->OnWritten(open());
+}
+
+void GrpcCall::OnFinishWanted() {
+  if (finishes_with_message_) QueueStaged();
+  finished_ = true;
+  if (open()) End(service_status_);
+}
+
+void GrpcCall::QueueStaged() {
+  std::optional<Outgoing> message = std::exchange(staged_, std::nullopt);
+  staged_charge_.Set(0);
+  if (!open()) return;
+  if (!message.has_value()) return RefuseForRoom();
+  if (out_.size() == 0) since_ = worker_->loop->now();
+  out_.Append(*std::move(message));
+  route_.counts->sent.Add();
+  UpdateCharge();
+  SendWhatIsQueued();
+}
+
+void GrpcCall::SendWhatIsQueued() {
+  if (std::exchange(head_sent_, true)) return connection_->Resume(id_);
+  connection_->SendHead(id_, {{":status", "200"}, {"content-type", "application/grpc"}},
+                        /*has_body=*/true);
+}
+
+Http2Stream::Produced GrpcCall::Produce(std::span<char> into) {
+  const size_t bytes = out_.Take(into);
+  since_ = worker_->loop->now();
+  if (out_.size() > 0) return {bytes};
+  stalled_ = false;
+  UpdateCharge();
+  if (std::exchange(writing_, false)) binding_->OnWritten(true);
+  if (!status_.has_value()) return {bytes};
+  SendStatus();
+  return {bytes, Produced::kTrailers};
+}
+
+void GrpcCall::End(grpc::Status status) {
+  status_ = std::move(status);
+  since_ = worker_->loop->now();
+  in_.reset();
+  UpdateCharge();
+  head_sent_ ? connection_->Resume(id_) : SendStatus();
+}
+
+// Without a message before it, in the one frame that gRPC calls trailers-only.
+void GrpcCall::SendStatus() {
+  Http2Fields fields;
+  if (!head_sent_) fields = {{":status", "200"}, {"content-type", "application/grpc"}};
+  const std::string code = std::to_string(status_->error_code());
+  const std::string text = EscapeStatusText(status_->error_message());
+  fields.push_back({"grpc-status", code});
+  if (!text.empty()) fields.push_back({"grpc-message", text});
+  if (status_->error_code() == grpc::StatusCode::UNIMPLEMENTED) {
+    fields.push_back({"grpc-accept-encoding", "identity,deflate,gzip"});
+  }
+  // Of a call that was aborted, the service may still be adding to them.
+  for (size_t i = 0; !cancelled_ && i < trailers_.size(); ++i) fields.push_back(trailers_[i]);
+  if (head_sent_) return connection_->SendTrailers(id_, fields);
+  connection_->SendHead(id_, fields, /*has_body=*/false);
+}
+
+// What is queued still goes out: a status cannot follow half a message.
+void GrpcCall::Abort(const absl::Status& why) {
+  TellReactorOfEnd(/*cancelled=*/true);
+  End({static_cast<grpc::StatusCode>(why.code()), std::string(why.message())});
+}
+
+void GrpcCall::RefuseForRoom() {
+  worker_->refusals->Tell(Refusals::kBytes, account_->remote(),
+                          "a call, for its connection has too many bytes under way");
+  Abort(reactor_ == nullptr ? NoRoomForCall() : NoRoomToGoOn());
+}
+
+Http2Stream::Time GrpcCall::Look(Time now) {
+  const Http2Limits& limits = worker_->limits;
+  Time until = deadline_;
+  // Only what is finished has to be taken in time: a slow watcher loses nothing.
+  if (!open()) until = since_ + limits.stall_max;
+  if (open() && reactor_ == nullptr) until = std::min(until, since_ + limits.request_max);
+  if (now >= until) {
+    if (open() && out_.size() == 0) {
+      Abort(absl::DeadlineExceededError(until == deadline_ ? "context deadline exceeded"
+                                                           : "the request takes too long to come"));
+    } else {
+      connection_->Reset(id_);
+    }
+    return Time::max();
+  }
+  if (out_.shared_bytes() == 0 || stalled_) return until;
+  stalled_ = now >= since_ + kSharedFreeFor;
+  UpdateCharge();
+  return std::min(until, now + kSharedFreeFor);
+}
+
+void GrpcCall::OnClosed(bool answered) {
+  connection_ = nullptr;
+  const int code = answered ? status_->error_code() : grpc::StatusCode::CANCELLED;
+  const bool known = code >= 0 && code < CallCounts::kCodes;
+  route_.counts->handled[known ? code : grpc::StatusCode::UNKNOWN].Add();
+  in_.reset();
+  out_.Clear();
+  UpdateCharge();
+  TellReactorOfEnd(/*cancelled=*/!answered);
+  EndIfDone();
+}
+
+void GrpcCall::TellReactorOfEnd(bool cancelled) {
+  if (cancelled && !cancelled_.exchange(true) && reactor_ != nullptr) reactor_->OnCancel();
+  if (std::exchange(reading_, false)) binding_->OnRead(false);
+  if (std::exchange(writing_, false)) binding_->OnWritten(false);
+}
+
+void GrpcCall::EndIfDone() {
+  if (!finished_ || connection_ != nullptr || asked_ > 0) return;
+  const std::shared_ptr<GrpcCall> last = std::move(self_);
+  reactor_->OnDone();
+}
+
+void GrpcCall::UpdateCharge() {
+  charge_.Set(kOwnBytes + head_.bytes() + (in_.has_value() ? in_->held_bytes() : 0) +
+              request_bytes_ + out_.own_bytes() + (stalled_ ? out_.shared_bytes() : 0));
+}
+
+}  // namespace
+
+std::shared_ptr<Http2Stream> NewGrpcCall(const CallRoute& route, Http2Connection* connection,
+                                         int32_t id, Http2Head head) {
+  return std::make_shared<GrpcCall>(route, connection, id, std::move(head));
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,39 @@
+// A gRPC call on a stream of HTTP/2.
+//
+// It keeps the promises that gRPC makes to a reactor: each read and write is answered once,
+// OnCancel comes at most once and only if the status did not go out, OnDone comes last and only
+// after Finish. Threads: what a reactor starts is posted to the connection's loop, where all else
+// happens.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <memory>
+
+#include "base/counter.h"
+#include "wire/http2/stream.h"
+
+namespace holdfast::server {
+
+class Http2Connection;
+struct RpcMethod;
+
+// Of one method.
+struct CallCounts {
+  static constexpr int kCodes = 17;  // OK to UNAUTHENTICATED
+  base::Counter started;
+  base::Counter received;  // messages
+  base::Counter sent;
+  std::array<base::Counter, kCodes> handled;
+};
+
+// Both outlive the call.
+struct CallRoute {
+  const RpcMethod* method = nullptr;  // null: there is no such method
+  CallCounts* counts = nullptr;
+};
+
+std::shared_ptr<Http2Stream> NewGrpcCall(const CallRoute& route, Http2Connection* connection,
+                                         int32_t id, Http2Head head);
+
+}  // namespace holdfast::server

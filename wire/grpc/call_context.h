@@ -1,0 +1,44 @@
+// What a service knows of a call beside its messages, whichever way the call came (Wire W1).
+//
+// Lives until the OnDone of the call's reactor has returned; with DefaultReactor, until Finish.
+// Threads: all, but AddTrailingMetadata one at a time.
+#pragma once
+
+#include <grpcpp/support/server_callback.h>
+
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "absl/time/time.h"
+
+namespace holdfast::server {
+
+class CallContext {
+ public:
+  // The values of a key as they were sent, the first at 0; of one that ends in -bin, decoded.
+  virtual std::optional<std::string_view> MetadataAt(std::string_view key, size_t index) const = 0;
+  std::optional<std::string_view> Metadata(std::string_view key) const {
+    return MetadataAt(key, 0);
+  }
+  // How long the caller still waits; infinite without a deadline.
+  virtual absl::Duration TimeLeft() const = 0;
+  // The call was broken off before its status went out.
+  virtual bool IsCancelled() const = 0;
+  // HOST:PORT of the caller.
+  virtual std::string peer() const = 0;
+  // The common name of the certificate that the caller's connection proved; empty: none.
+  virtual std::string_view certificate_name() const = 0;
+
+  // Before Finish.
+  virtual void AddTrailingMetadata(std::string_view key, std::string_view value) = 0;
+  // Breaks the call off. Its reactor still has to finish.
+  virtual void TryCancel() = 0;
+  // For a unary call that needs no reaction.
+  virtual grpc::ServerUnaryReactor* DefaultReactor() = 0;
+
+ protected:
+  ~CallContext() = default;
+};
+
+}  // namespace holdfast::server

@@ -1,0 +1,143 @@
+#include "wire/grpc/framing.h"
+
+#include <fmt/format.h>
+#include <zlib.h>
+
+#include <algorithm>
+#include <array>
+#include <charconv>
+#include <cstdint>
+
+#include "absl/strings/escaping.h"
+#include "base/check.h"
+#include "base/strings.h"
+
+namespace holdfast::server {
+namespace {
+
+constexpr size_t kTimeoutDigitsMax = 8;
+constexpr std::chrono::nanoseconds kTimeoutMax = std::chrono::years(100);
+// zlib's way to say: gzip or deflate, as the first bytes tell.
+constexpr int kEitherFormat = MAX_WBITS + 32;
+constexpr size_t kUnpackStepBytes = size_t{16} << 10;
+
+// Stops at the limit, however much more would come out (Wire W6).
+absl::Status Unpack(std::string_view packed, size_t max_bytes, std::string* out) {
+  z_stream stream{};
+  CHECK(inflateInit2(&stream, kEitherFormat) == Z_OK);
+  stream.next_in = reinterpret_cast<Bytef*>(const_cast<char*>(packed.data()));
+  stream.avail_in = static_cast<uInt>(packed.size());
+  std::array<char, kUnpackStepBytes> step;
+  int result = Z_OK;
+  out->clear();
+  while (result == Z_OK && out->size() <= max_bytes) {
+    stream.next_out = reinterpret_cast<Bytef*>(step.data());
+    stream.avail_out = step.size();
+    result = inflate(&stream, Z_NO_FLUSH);
+    out->append(step.data(), step.size() - stream.avail_out);
+  }
+  inflateEnd(&stream);
+  if (out->size() > max_bytes) {
+    return absl::ResourceExhaustedError(
+        fmt::format("Received message larger than max after decompression ({})", max_bytes));
+  }
+  if (result == Z_STREAM_END && stream.avail_in == 0) return absl::OkStatus();
+  return absl::InternalError("grpc: failed to decompress the received message");
+}
+
+}  // namespace
+
+std::string MessagePrefix(size_t length) {
+  std::string prefix(1, '\0');
+  base::AppendBigEndian32(prefix, static_cast<uint32_t>(length));
+  return prefix;
+}
+
+bool IsGrpcContentType(std::string_view type) {
+  constexpr std::string_view kGrpc = "application/grpc";
+  if (!type.starts_with(kGrpc)) return false;
+  type.remove_prefix(kGrpc.size());
+  return type.empty() || type.front() == '+' || type.front() == ';';
+}
+
+std::optional<std::chrono::nanoseconds> ParseGrpcTimeout(std::string_view text) {
+  using namespace std::chrono_literals;
+  constexpr std::string_view kLetters = "HMSmun";
+  constexpr std::array<std::chrono::nanoseconds, 6> kUnits = {1h, 1min, 1s, 1ms, 1us, 1ns};
+  if (text.size() < 2 || text.size() > kTimeoutDigitsMax + 1) return std::nullopt;
+  uint32_t count = 0;
+  const auto [end, error] = std::from_chars(text.data(), &text.back(), count);
+  const size_t unit = kLetters.find(text.back());
+  if (error != std::errc() || end != &text.back() || unit == std::string_view::npos) {
+    return std::nullopt;
+  }
+  return count > kTimeoutMax / kUnits[unit] ? kTimeoutMax : count * kUnits[unit];
+}
+
+std::string EscapeStatusText(std::string_view text) {
+  constexpr size_t kLetterBytesMax = 12;  // four bytes of UTF-8, escaped
+  std::string escaped;
+  for (const char c : text) {
+    const auto byte = static_cast<unsigned char>(c);
+    // Between two letters where it can: some clients throw at half of one.
+    const bool begins_letter = (byte & 0xc0) != 0x80;
+    if (escaped.size() + (begins_letter ? kLetterBytesMax : 3) > kStatusTextBytesMax) break;
+    if (byte < ' ' || byte > '~' || c == '%' || (c == ' ' && escaped.empty())) {
+      escaped += fmt::format("%{:02X}", byte);
+    } else {
+      escaped += c;
+    }
+  }
+  // HTTP/2 allows no blank at either end of a value.
+  if (escaped.ends_with(' ')) escaped.replace(escaped.size() - 1, 1, "%20");
+  return escaped;
+}
+
+std::optional<std::string> DecodeBinaryValue(std::string_view text) {
+  std::string bytes;
+  if (!absl::Base64Unescape(base::ToAbsl(text), &bytes)) return std::nullopt;
+  return bytes;
+}
+
+std::string EncodeBinaryValue(std::string_view bytes) {
+  std::string text = absl::Base64Escape(base::ToAbsl(bytes));
+  text.erase(text.find_last_not_of('=') + 1);
+  return text;
+}
+
+void MessageReader::Add(std::string_view bytes) { buffer_ += bytes; }
+
+absl::StatusOr<size_t> MessageReader::NextBytes() const {
+  const std::string_view rest = std::string_view(buffer_).substr(taken_);
+  if (rest.size() < kMessagePrefixBytes) return 0;
+  if (rest[0] != 0 && (rest[0] != 1 || !may_be_packed_)) {
+    return absl::InternalError("grpc: the compressed flag of a message does not fit grpc-encoding");
+  }
+  const size_t length = base::ReadBigEndian32(rest.substr(1));
+  if (length > max_bytes_) {
+    // The words of gRPC's core, by which clients know that nothing was done.
+    return absl::ResourceExhaustedError(
+        fmt::format("Received message larger than max ({} vs. {})", length, max_bytes_));
+  }
+  return rest.size() < kMessagePrefixBytes + length ? 0 : kMessagePrefixBytes + length;
+}
+
+absl::StatusOr<std::string_view> MessageReader::Take() {
+  const std::string_view whole = std::string_view(buffer_).substr(taken_, NextBytes().value_or(0));
+  CHECK(!whole.empty());
+  taken_ += whole.size();
+  const std::string_view message = whole.substr(kMessagePrefixBytes);
+  if (whole[0] == 0 || message.empty()) return message;
+  if (absl::Status status = Unpack(message, max_bytes_, &unpacked_); !status.ok()) return status;
+  return unpacked_;
+}
+
+void MessageReader::Shrink() {
+  std::string().swap(unpacked_);
+  // Not after each of many small messages: no byte is moved more than once in the mean.
+  if (taken_ < waiting()) return;
+  buffer_.substr(taken_).swap(buffer_);
+  taken_ = 0;
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,72 @@
+#include "wire/grpc/outgoing.h"
+
+#include <algorithm>
+#include <string_view>
+#include <utility>
+
+#include "base/check.h"
+#include "wire/grpc/framing.h"
+
+namespace holdfast::server {
+namespace {
+
+std::string_view ViewOf(const grpc::Slice& slice) {
+  return {reinterpret_cast<const char*>(slice.begin()), slice.size()};
+}
+
+}  // namespace
+
+Outgoing::Outgoing(const google::protobuf::MessageLite& message, size_t length)
+    : own_(MessagePrefix(length)) {
+  own_.resize(kMessagePrefixBytes + length);
+  message.SerializeWithCachedSizesToArray(
+      reinterpret_cast<uint8_t*>(own_.data() + kMessagePrefixBytes));
+}
+
+Outgoing::Outgoing(const grpc::ByteBuffer& message) : own_(MessagePrefix(message.Length())) {
+  if (message.Length() == 0) return;
+  std::vector<grpc::Slice> slices;
+  CHECK(message.Dump(&slices).ok());
+  if (message.Length() < kGatherBytes) {
+    for (const grpc::Slice& slice : slices) own_ += ViewOf(slice);
+    return;
+  }
+  std::reverse(slices.begin(), slices.end());
+  shared_ = std::move(slices);
+  shared_bytes_ = message.Length();
+}
+
+void Outgoing::Append(Outgoing next) {
+  CHECK(HasRoom());
+  if (own_.empty()) {
+    own_.swap(next.own_);
+  } else {
+    own_ += next.own_;
+  }
+  shared_ = std::move(next.shared_);
+  shared_bytes_ = next.shared_bytes_;
+}
+
+size_t Outgoing::Take(std::span<char> into) {
+  size_t moved = own_.copy(into.data(), into.size(), own_taken_);
+  own_taken_ += moved;
+  while (moved < into.size() && !shared_.empty()) {
+    const std::string_view slice = ViewOf(shared_.back());
+    const size_t bytes = slice.copy(into.data() + moved, into.size() - moved, slice_taken_);
+    moved += bytes;
+    shared_bytes_ -= bytes;
+    slice_taken_ += bytes;
+    if (slice_taken_ < slice.size()) break;
+    shared_.pop_back();
+    slice_taken_ = 0;
+  }
+  if (size() == 0) Clear();
+  return moved;
+}
+
+void Outgoing::Clear() {
+  std::string().swap(own_);  // assigning would keep its memory
+  *this = Outgoing();
+}
+
+}  // namespace holdfast::server

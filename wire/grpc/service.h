@@ -1,0 +1,83 @@
+// A service for clients. It names its methods once, and both our port and a server of gRPC's (the
+// way from inside the process, and --client-transport=grpc) can call them (Wire W1):
+//
+//   LockService() : RpcService("v3lockpb.Lock") { Serve("Lock", &LockService::Lock); }
+//   grpc::ServerUnaryReactor* Lock(CallContext*, const LockRequest*, LockResponse*);
+//
+// Methods and reactions run on a loop that serves many connections: they must not block.
+#pragma once
+
+#include <grpcpp/impl/codegen/proto_utils.h>
+#include <grpcpp/impl/codegen/server_callback_handlers.h>
+#include <grpcpp/impl/service_type.h>
+
+#include <deque>
+#include <functional>
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include "wire/grpc/binding.h"
+#include "wire/grpc/call_context.h"
+
+namespace holdfast::server {
+
+struct RpcMethod {
+  std::string path;  // /package.Service/Method
+  bool streams_requests = false;
+  std::function<std::unique_ptr<Binding>(BoundCall*)> bind;
+};
+
+class RpcService : public grpc::Service {
+ public:
+  const std::deque<RpcMethod>& methods() const { return methods_; }
+
+ protected:
+  // `name`: with its package, as the .proto file has it.
+  explicit RpcService(std::string_view name) : name_(name) {}
+
+  template <class Self, class Request, class Response>
+  void Serve(std::string_view name,
+             grpc::ServerUnaryReactor* (Self::*method)(CallContext*, const Request*, Response*)) {
+    Bind<UnaryBinding<Request, Response>, grpc::internal::CallbackUnaryHandler<Request, Response>>(
+        name, RpcType::NORMAL_RPC, method);
+  }
+  template <class Self, class Request, class Response>
+  void Serve(std::string_view name,
+             grpc::ServerWriteReactor<Response>* (Self::*method)(CallContext*, const Request*)) {
+    Bind<WriterBinding<Request, Response>,
+         grpc::internal::CallbackServerStreamingHandler<Request, Response>>(
+        name, RpcType::SERVER_STREAMING, method);
+  }
+  // Either type may be grpc::ByteBuffer, for a service that codes its messages itself.
+  template <class Self, class Request, class Response>
+  void Serve(std::string_view name,
+             grpc::ServerBidiReactor<Request, Response>* (Self::*method)(CallContext*)) {
+    Bind<BidiBinding<Request, Response>, grpc::internal::CallbackBidiHandler<Request, Response>>(
+        name, RpcType::BIDI_STREAMING, method);
+  }
+
+ private:
+  using RpcType = grpc::internal::RpcMethod::RpcType;
+
+  template <class Ours, class Grpcs, class Self, class Reactor, class... Arguments>
+  void Bind(std::string_view name, RpcType kind,
+            Reactor* (Self::*method)(CallContext*, Arguments...)) {
+    const typename Ours::Handler handler = std::bind_front(method, static_cast<Self*>(this));
+    AddBoth(
+        name, kind,
+        [handler](BoundCall* call) { return std::unique_ptr<Binding>(new Ours(&handler, call)); },
+        new Grpcs([handler](grpc::CallbackServerContext* context, Arguments... arguments) {
+          return handler(ContextOf(context), arguments...);
+        }));
+  }
+  // Takes `grpcs`.
+  void AddBoth(std::string_view name, RpcType kind, decltype(RpcMethod::bind) ours,
+               grpc::internal::MethodHandler* grpcs);
+  static CallContext* ContextOf(grpc::CallbackServerContext* context);
+
+  const std::string name_;
+  std::deque<RpcMethod> methods_;  // gRPC keeps pointers to the paths
+};
+
+}  // namespace holdfast::server

@@ -1,0 +1,512 @@
+#include "wire/http2/connection.h"
+
+#include <sys/epoll.h>
+
+#include <algorithm>
+#include <array>
+
+#include "base/check.h"
+#include "wire/greeting.h"
+
+namespace holdfast::server {
+namespace {
+
+// A connection's share of one round.
+constexpr size_t kRoundReadBytes = size_t{32} << 10;
+constexpr size_t kWriteBytes = size_t{64} << 10;
+constexpr int kRoundWrites = 4;
+// Given back at once, so that a stream that waits stops no other: it only has to fill a long line.
+constexpr int32_t kConnectionWindowBytes = int32_t{16} << 20;
+// The few fields that answers repeat fit in.
+constexpr size_t kAnswerTableBytes = 1024;
+// What a field counts beside its text (RFC 9113, 6.5.2).
+constexpr size_t kFieldBytes = 32;
+// A head that unpacks to so many times the limit is no mistake, and is not read to its end.
+constexpr size_t kHeadExcessMax = 4;
+// As gRPC's servers.
+constexpr int kEarlyPingsMax = 2;
+constexpr std::chrono::seconds kRestAfter{1};
+constexpr std::chrono::seconds kRevocationLook{10};
+// For calls that were on their way when the first GOAWAY left, if its ping is not answered.
+constexpr std::chrono::milliseconds kNoticeMax{200};
+constexpr std::chrono::seconds kLastWordMax{2};
+
+std::string_view View(const uint8_t* bytes, size_t length) {
+  return {reinterpret_cast<const char*>(bytes), length};
+}
+
+uint8_t* Bytes(std::string_view text) {
+  return reinterpret_cast<uint8_t*>(const_cast<char*>(text.data()));
+}
+
+absl::InlinedVector<nghttp2_nv, 12> ToNghttp2(const Http2Fields& fields) {
+  absl::InlinedVector<nghttp2_nv, 12> list;
+  for (const auto& [name, value] : fields) {
+    list.push_back({Bytes(name), Bytes(value), name.size(), value.size(), NGHTTP2_NV_FLAG_NONE});
+  }
+  return list;
+}
+
+bool CarriesMessage(const nghttp2_frame& frame) {
+  return frame.hd.type == NGHTTP2_HEADERS || frame.hd.type == NGHTTP2_DATA;
+}
+
+bool EndsStream(const nghttp2_frame& frame) {
+  return CarriesMessage(frame) && (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
+}
+
+}  // namespace
+
+struct Http2Connection::Callbacks {
+  static Http2Connection& Of(void* user) { return *static_cast<Http2Connection*>(user); }
+  static int Verdict(void* user) {
+    return Of(user).fault_.has_value() ? NGHTTP2_ERR_CALLBACK_FAILURE : 0;
+  }
+
+  static int BeginHead(nghttp2_session*, const nghttp2_frame* frame, void* user) {
+    Http2Connection& self = Of(user);
+    self.head_stream_ = frame->hd.stream_id;
+    self.head_ = {};
+    self.head_bytes_ = 0;
+    self.head_until_ = self.now() + self.worker_->limits.head_max;
+    return 0;
+  }
+  static int Field(nghttp2_session*, const nghttp2_frame*, const uint8_t* name, size_t name_bytes,
+                   const uint8_t* value, size_t value_bytes, uint8_t, void* user) {
+    Of(user).OnField(View(name, name_bytes), View(value, value_bytes));
+    return Verdict(user);
+  }
+  static int Frame(nghttp2_session*, const nghttp2_frame* frame, void* user) {
+    Of(user).OnFrame(*frame);
+    return Verdict(user);
+  }
+  static int Data(nghttp2_session* session, uint8_t, int32_t id, const uint8_t* bytes,
+                  size_t length, void* user) {
+    nghttp2_session_consume_connection(session, length);
+    if (const auto stream = Of(user).Find(id)) stream->OnData(View(bytes, length));
+    return 0;
+  }
+  static int FrameSent(nghttp2_session*, const nghttp2_frame* frame, void* user) {
+    Of(user).OnFrameSent(*frame);
+    return 0;
+  }
+  // An answer whose head cannot be sent would leave its stream open for ever.
+  static int FrameNotSent(nghttp2_session*, const nghttp2_frame* frame, int error, void* user) {
+    if (error == NGHTTP2_ERR_FRAME_SIZE_ERROR) Of(user).Reset(frame->hd.stream_id);
+    return 0;
+  }
+  static int StreamClosed(nghttp2_session*, int32_t id, uint32_t, void* user) {
+    Of(user).OnStreamClosed(id);
+    return 0;
+  }
+  static ssize_t Produce(nghttp2_session*, int32_t id, uint8_t* into, size_t room, uint32_t* flags,
+                         nghttp2_data_source*, void* user) {
+    using Produced = Http2Stream::Produced;
+    const auto stream = Of(user).Find(id);
+    if (stream == nullptr) return NGHTTP2_ERR_DEFERRED;  // its RST_STREAM is on the way
+    const Produced produced = stream->Produce({reinterpret_cast<char*>(into), room});
+    if (produced.then == Produced::kMore && produced.bytes == 0) return NGHTTP2_ERR_DEFERRED;
+    if (produced.then != Produced::kMore) *flags |= NGHTTP2_DATA_FLAG_EOF;
+    if (produced.then == Produced::kTrailers) *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
+    return static_cast<ssize_t>(produced.bytes);
+  }
+
+  static const nghttp2_session_callbacks* All() {
+    static const nghttp2_session_callbacks* const kAll = [] {
+      nghttp2_session_callbacks* all = nullptr;
+      CHECK(nghttp2_session_callbacks_new(&all) == 0);
+      nghttp2_session_callbacks_set_on_begin_headers_callback(all, BeginHead);
+      nghttp2_session_callbacks_set_on_header_callback(all, Field);
+      nghttp2_session_callbacks_set_on_frame_recv_callback(all, Frame);
+      nghttp2_session_callbacks_set_on_data_chunk_recv_callback(all, Data);
+      nghttp2_session_callbacks_set_on_frame_send_callback(all, FrameSent);
+      nghttp2_session_callbacks_set_on_frame_not_send_callback(all, FrameNotSent);
+      nghttp2_session_callbacks_set_on_stream_close_callback(all, StreamClosed);
+      return all;
+    }();
+    return kAll;
+  }
+};
+
+void Http2Worker::Sweep() {
+  while (!looks.empty() && looks.begin()->first <= loop->now()) {
+    const std::shared_ptr<Http2Connection> connection = looks.begin()->second->shared_from_this();
+    looks.erase(looks.begin());
+    connection->next_look_ = Http2Stream::Time::max();
+    connection->Look();
+  }
+  ledger->ShedIfOver(loop->now());
+}
+
+void Http2Connection::Open(Http2Worker* worker, Socket socket) {
+  std::shared_ptr<Http2Connection> self(new Http2Connection(worker, std::move(socket)));
+  self->account_ = std::make_shared<Ledger::Account>(
+      worker->ledger, Remote::Of(self->socket_.fd()), self->socket_.CertificateName(),
+      [worker, weak = self->weak_from_this()](Ledger::Order order) {
+        worker->loop->Post([weak, order] {
+          if (const auto present = weak.lock()) present->Obey(order);
+        });
+      });
+  worker->loop->Post([self = std::move(self)] { self->Start(); });
+}
+
+void Http2Connection::Start() {
+  // The loop's handler is what owns a connection.
+  if (!worker_->loop->Watch(socket_.fd(), EPOLLIN,
+                            [self = shared_from_this()](uint32_t e) { self->OnEvents(e); })) {
+    return;
+  }
+  const Http2Limits& limits = worker_->limits;
+  nghttp2_option* option = nullptr;
+  CHECK(nghttp2_option_new(&option) == 0);
+  nghttp2_option_set_no_auto_window_update(option, 1);
+  nghttp2_option_set_no_closed_streams(option, 1);
+  nghttp2_option_set_max_deflate_dynamic_table_size(option, kAnswerTableBytes);
+  // gRPC allows blanks around a value.
+  nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1);
+  // nghttp2's own guard stands behind CountWaste, which tells the client why.
+  nghttp2_option_set_stream_reset_rate_limit(option, uint64_t{2} * limits.resets_at_once,
+                                             uint64_t{2} * limits.resets_per_second);
+  session_.emplace(Callbacks::All(), option, this);
+  nghttp2_option_del(option);
+  const std::array<nghttp2_settings_entry, 4> settings = {{
+      {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, limits.max_streams},
+      {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, limits.stream_window_bytes},
+      {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, static_cast<uint32_t>(limits.max_head_bytes)},
+      // Else a client could keep the loop busy with rebuilding a tree of priorities.
+      {NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1},
+  }};
+  nghttp2_submit_settings(session_->get(), NGHTTP2_FLAG_NONE, settings.data(), settings.size());
+  nghttp2_session_set_local_window_size(session_->get(), NGHTTP2_FLAG_NONE, 0,
+                                        kConnectionWindowBytes);
+  charge_.emplace(account_.get());
+  account_->SetIdle(now());
+  head_until_ = now() + limits.head_max;
+  socket_.ReadAhead();
+  Flush();
+  Read();
+}
+
+void Http2Connection::OnEvents(uint32_t events) {
+  if (state_ == State::kLingering) {
+    if (!socket_.Discard()) Close();
+    return;
+  }
+  if ((events & (EPOLLERR | EPOLLHUP)) != 0) return Close();
+  if (!unsent_.empty()) {
+    std::string unsent;
+    unsent.swap(unsent_);
+    if (!Write(unsent)) return;
+    worker_->loop->Change(socket_.fd(), EPOLLIN);
+    FlushSoon();
+  }
+  Read();
+}
+
+void Http2Connection::Read() {
+  if (!serving() || !unsent_.empty()) return;
+  std::array<char, kRoundReadBytes> bytes;
+  const Socket::Moved count = socket_.Read(bytes);
+  if (!count.has_value()) return Close();
+  if (socket_.HasPending() && !std::exchange(read_due_, true)) {
+    worker_->loop->Defer([self = shared_from_this()] {
+      self->read_due_ = false;
+      self->Read();
+    });
+  }
+  if (*count == 0) return;
+  last_moved_ = now();
+  const ssize_t result =
+      nghttp2_session_mem_recv(session_->get(), Bytes({bytes.data(), *count}), *count);
+  if (result >= 0) return FlushSoon();
+  Fail(fault_.value_or(Fault{Refusals::kProtocol, NGHTTP2_PROTOCOL_ERROR,
+                             nghttp2_strerror(static_cast<int>(result))}));
+}
+
+void Http2Connection::FlushSoon() {
+  if (std::exchange(flush_due_, true)) return;
+  worker_->loop->Defer([self = shared_from_this()] { self->Flush(); });
+}
+
+void Http2Connection::Flush() {
+  if (!serving()) return;
+  std::string& frames = worker_->frames;
+  bool more = unsent_.empty();
+  for (int i = 0; more && i < kRoundWrites; ++i) {
+    frames.clear();
+    while (more && frames.size() < kWriteBytes) {
+      const std::optional<std::string_view> frame = session_->NextFrame();
+      if (!frame.has_value()) return Close();
+      frames += *frame;
+      more = !frame->empty();
+    }
+    more = Write(frames) && more;
+  }
+  if (!serving()) return;
+  flush_due_ = rests_ = false;
+  if (more) FlushSoon();
+  charge_->Set(session_->grown_bytes() + head_.bytes() + unsent_.size());
+  worker_->ledger->ShedIfOver(now());
+  LookAt(now() + kRestAfter);
+  if (unsent_.empty() && nghttp2_session_want_read(session_->get()) == 0 &&
+      nghttp2_session_want_write(session_->get()) == 0) {
+    Linger();
+  }
+}
+
+bool Http2Connection::Write(std::string_view bytes) {
+  const Socket::Moved count = socket_.Write(bytes);
+  if (!count.has_value()) {
+    Close();
+    return false;
+  }
+  if (*count > 0) last_moved_ = now();
+  if (*count == bytes.size()) return true;
+  unsent_ = bytes.substr(*count);
+  worker_->loop->Change(socket_.fd(), EPOLLOUT);
+  return false;
+}
+
+void Http2Connection::LookAt(Time time) {
+  time = std::max(time, now() + Time::duration(1));  // not in the same sweep again
+  if (time >= next_look_) return;
+  worker_->looks.erase({next_look_, this});
+  next_look_ = time;
+  worker_->looks.emplace(time, this);
+}
+
+void Http2Connection::Look() {
+  if (state_ == State::kLingering) {
+    return now() >= state_until_ || socket_.Delivered() ? Close() : LookAt(now());
+  }
+  if (socket_.Revoked()) {
+    return Fail({Refusals::kRevoked, NGHTTP2_INADEQUATE_SECURITY, "certificate_revoked"});
+  }
+  // While nothing is read, the rest of a head may lie in the socket.
+  const Time until = unsent_.empty() ? head_until_ : last_moved_ + worker_->limits.stall_max;
+  if (now() >= until) return Fail({Refusals::kTime, NGHTTP2_ENHANCE_YOUR_CALM, "too_slow"});
+  if (now() >= state_until_) GoAway(NGHTTP2_NO_ERROR, "server_stops");
+  Time next = std::min(until, state_until_);
+  for (const auto& stream : Streams()) next = std::min(next, stream->Look(now()));
+  if (now() < last_moved_ + kRestAfter) {
+    next = std::min(next, now() + kRestAfter);
+  } else if (!std::exchange(rests_, true)) {
+    session_->Rest();
+    streams_.rehash(0);
+  }
+  LookAt(socket_.tls() ? std::min(next, now() + kRevocationLook) : next);
+}
+
+void Http2Connection::Obey(Ledger::Order order) {
+  if (!serving()) return order == Ledger::Order::kDrain ? void() : Close();
+  switch (order) {
+    case Ledger::Order::kMakeRoom:
+      // A call may have come since it was chosen.
+      if (!streams_.empty()) return GoAway(NGHTTP2_NO_ERROR, "too_many_connections");
+      SayLastWord(NGHTTP2_NO_ERROR, "too_many_connections");
+      return Close();
+    case Ledger::Order::kShed:
+      return Fail({Refusals::kBytes, NGHTTP2_ENHANCE_YOUR_CALM, "too_many_bytes"});
+    case Ledger::Order::kDrain:
+      for (const auto& stream : Streams()) stream->OnDrain();
+      if (state_ != State::kOpen) return;
+      // Wire W6: once the ping is answered, no call is on its way any more.
+      state_ = State::kNoticed;
+      state_until_ = now() + kNoticeMax;
+      nghttp2_submit_shutdown_notice(session_->get());
+      LookAt(state_until_);
+      return FlushSoon();
+    case Ledger::Order::kCut:
+      Flush();
+      return Close();
+  }
+}
+
+void Http2Connection::OnField(std::string_view name, std::string_view value) {
+  const Http2Limits& limits = worker_->limits;
+  head_bytes_ += name.size() + value.size() + kFieldBytes;
+  if (head_bytes_ <= limits.max_head_bytes && head_.size() < limits.max_headers) {
+    return head_.Add(name, value);
+  }
+  head_.too_large = true;
+  if (head_bytes_ > kHeadExcessMax * limits.max_head_bytes) {
+    fault_ = {Refusals::kProtocol, NGHTTP2_ENHANCE_YOUR_CALM, "too_many_headers"};
+  }
+}
+
+void Http2Connection::OnFrame(const nghttp2_frame& frame) {
+  head_until_ = Time::max();
+  if (frame.hd.type == NGHTTP2_PING) OnPing((frame.hd.flags & NGHTTP2_FLAG_ACK) != 0);
+  if (frame.hd.type == NGHTTP2_HEADERS) OnHead(frame.headers);
+  if (!EndsStream(frame)) return;
+  if (const auto stream = Find(frame.hd.stream_id)) stream->OnRequestEnd();
+}
+
+void Http2Connection::OnHead(const nghttp2_headers& frame) {
+  const int32_t id = frame.hd.stream_id;
+  Http2Head head = std::exchange(head_, {});
+  // Wire W6: the client sends what GOAWAY did not name again, so it must not be carried out.
+  if (frame.cat != NGHTTP2_HCAT_REQUEST || id > last_stream_) return;
+  // All answers in turn: a snapshot does not hold up the calls that came after it.
+  const nghttp2_extpri in_turn = {.urgency = NGHTTP2_EXTPRI_DEFAULT_URGENCY, .inc = 1};
+  nghttp2_session_change_extpri_stream_priority(session_->get(), id, &in_turn, 1);
+  const std::shared_ptr<Http2Stream> stream = worker_->new_stream(this, id, std::move(head));
+  streams_.emplace(id, stream);
+  account_->SetBusy();
+  stream->OnHead();
+}
+
+// gRPC's rule and its very words, at which its clients slow their pings down (Wire W6).
+void Http2Connection::OnPing(bool is_answer) {
+  if (is_answer) {
+    if (state_ == State::kNoticed) GoAway(NGHTTP2_NO_ERROR, "server_stops");
+    return;
+  }
+  const std::optional<Time> before = std::exchange(last_ping_, now());
+  if (!before.has_value() || now() - *before >= worker_->limits.ping_pause_min) {
+    early_pings_ = 0;
+  } else if (++early_pings_ > kEarlyPingsMax) {
+    fault_ = {Refusals::kPings, NGHTTP2_ENHANCE_YOUR_CALM, "too_many_pings"};
+  }
+}
+
+void Http2Connection::OnFrameSent(const nghttp2_frame& frame) {
+  const int32_t id = frame.hd.stream_id;
+  if (CarriesMessage(frame)) last_ping_.reset();
+  if (EndsStream(frame)) {
+    // The rest of the request is of no use (RFC 9113, 8.1).
+    if (nghttp2_session_get_stream_remote_close(session_->get(), id) == 0) {
+      nghttp2_submit_rst_stream(session_->get(), NGHTTP2_FLAG_NONE, id, NGHTTP2_NO_ERROR);
+    }
+    Detach(id, /*answered=*/true);
+  } else if (frame.hd.type == NGHTTP2_GOAWAY) {
+    const uint32_t error = frame.goaway.error_code;
+    if (error != NGHTTP2_NO_ERROR && state_ != State::kGoing) {  // nghttp2's own
+      worker_->refusals->Tell(Refusals::kProtocol, account_->remote(),
+                              nghttp2_http2_strerror(error));
+    } else if (state_ == State::kNoticed) {
+      // Not earlier: a ping overtakes whatever is queued.
+      nghttp2_submit_ping(session_->get(), NGHTTP2_FLAG_NONE, nullptr);
+    }
+  }
+}
+
+void Http2Connection::OnStreamClosed(int32_t id) {
+  // A malformed head ends its stream, and is never complete.
+  if (id == head_stream_) head_until_ = Time::max();
+  if (Detach(id, /*answered=*/false)) CountWaste(1);
+}
+
+void Http2Connection::CountWaste(uint32_t resets) {
+  const Http2Limits& limits = worker_->limits;
+  const Time::duration each = Time::duration(std::chrono::seconds(1)) / limits.resets_per_second;
+  waste_paid_at_ = std::max(waste_paid_at_, now()) + resets * each;
+  if (waste_paid_at_ - now() <= limits.resets_at_once * each || state_ == State::kGoing) return;
+  worker_->refusals->Tell(Refusals::kResets, account_->remote(), "too_many_resets");
+  GoAway(NGHTTP2_ENHANCE_YOUR_CALM, "too_many_resets");
+}
+
+std::shared_ptr<Http2Stream> Http2Connection::Find(int32_t id) const {
+  const auto it = streams_.find(id);
+  return it == streams_.end() ? nullptr : it->second;
+}
+
+std::vector<std::shared_ptr<Http2Stream>> Http2Connection::Streams() const {
+  std::vector<std::shared_ptr<Http2Stream>> all;
+  all.reserve(streams_.size());
+  for (const auto& [id, stream] : streams_) all.push_back(stream);
+  return all;
+}
+
+bool Http2Connection::Detach(int32_t id, bool answered) {
+  const auto entry = streams_.extract(id);
+  if (entry.empty()) return false;
+  if (streams_.empty()) account_->SetIdle(now());
+  entry.mapped()->OnClosed(answered);
+  return true;
+}
+
+void Http2Connection::SendContinue(int32_t id) {
+  const auto list = ToNghttp2({{":status", "100"}});
+  nghttp2_submit_headers(session_->get(), NGHTTP2_FLAG_NONE, id, nullptr, list.data(), list.size(),
+                         nullptr);
+  FlushSoon();
+}
+
+void Http2Connection::SendHead(int32_t id, const Http2Fields& fields, bool has_body) {
+  const auto list = ToNghttp2(fields);
+  const nghttp2_data_provider body = {.source = {}, .read_callback = Callbacks::Produce};
+  nghttp2_submit_response(session_->get(), id, list.data(), list.size(),
+                          has_body ? &body : nullptr);
+  FlushSoon();
+}
+
+void Http2Connection::SendTrailers(int32_t id, const Http2Fields& fields) {
+  const auto list = ToNghttp2(fields);
+  nghttp2_submit_trailer(session_->get(), id, list.data(), list.size());
+}
+
+void Http2Connection::Resume(int32_t id) {
+  nghttp2_session_resume_data(session_->get(), id);
+  FlushSoon();
+}
+
+void Http2Connection::Consume(int32_t id, size_t bytes) {
+  if (bytes == 0) return;
+  nghttp2_session_consume_stream(session_->get(), id, bytes);
+  FlushSoon();
+}
+
+void Http2Connection::Reset(int32_t id) {
+  nghttp2_submit_rst_stream(session_->get(), NGHTTP2_FLAG_NONE, id, NGHTTP2_CANCEL);
+  FlushSoon();
+  Detach(id, /*answered=*/false);
+}
+
+void Http2Connection::GoAway(uint32_t error, std::string_view why) {
+  if (std::exchange(state_, State::kGoing) == State::kGoing) return;
+  state_until_ = Time::max();
+  last_stream_ = nghttp2_session_get_last_proc_stream_id(session_->get());
+  nghttp2_submit_goaway(session_->get(), NGHTTP2_FLAG_NONE, last_stream_, error, Bytes(why),
+                        why.size());
+  FlushSoon();
+}
+
+void Http2Connection::Fail(const Fault& fault) {
+  worker_->refusals->Tell(fault.reason, account_->remote(), fault.why);
+  SayLastWord(fault.error, fault.why);
+  Linger();
+}
+
+// Past the session, which may be broken. Whoever does not read is not waited for.
+void Http2Connection::SayLastWord(uint32_t error, std::string_view why) {
+  const int32_t last = nghttp2_session_get_last_proc_stream_id(session_->get());
+  socket_.Write(unsent_ + GoAwayFrame(std::min(last, last_stream_), error, why));
+}
+
+void Http2Connection::Linger() {
+  EndSession();
+  state_ = State::kLingering;
+  state_until_ = now() + kLastWordMax;
+  socket_.EndWriting();
+  worker_->loop->Change(socket_.fd(), EPOLLIN);
+  LookAt(now() + EventLoop::kSweepInterval);
+}
+
+void Http2Connection::EndSession() {
+  account_->SetClosed();
+  for (const auto& [id, stream] : std::exchange(streams_, {})) stream->OnClosed(/*answered=*/false);
+  session_.reset();
+  std::string().swap(unsent_);
+  charge_.reset();
+}
+
+void Http2Connection::Close() {
+  if (std::exchange(state_, State::kClosed) == State::kClosed) return;
+  EndSession();
+  worker_->looks.erase({next_look_, this});
+  worker_->loop->Forget(socket_.fd());
+  socket_ = Socket();
+}
+
+}  // namespace holdfast::server

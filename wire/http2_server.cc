@@ -1,0 +1,68 @@
+#include "wire/http2_server.h"
+
+#include <utility>
+
+#include "base/check.h"
+#include "base/log.h"
+#include "base/strings.h"
+#include "wire/grpc/framing.h"
+#include "wire/grpc/service.h"
+#include "wire/http2/connection.h"
+
+namespace holdfast::server {
+
+Http2Server::Http2Server(const Options& options)
+    : ledger_(options.limits.max_connection_bytes, options.limits.max_bytes) {
+  CHECK(options.refusals != nullptr && options.loops > 0);
+  http_.options = options.http;
+  for (const RpcService* service : options.services) {
+    for (const RpcMethod& method : service->methods()) {
+      CallCounts* const counts = options.counts_of ? options.counts_of(method.path) : nullptr;
+      routes_[method.path] = {&method, counts != nullptr ? counts : &unread_counts_};
+    }
+  }
+}
+
+absl::StatusOr<std::unique_ptr<Http2Server>> Http2Server::Start(const Options& options) {
+  const absl::Status no_loop = absl::ResourceExhaustedError("no descriptors are left");
+  std::unique_ptr<Http2Server> server(new Http2Server(options));
+  server->http_.loop = options.start_loop("http2", nullptr);
+  if (server->http_.loop == nullptr) return no_loop;
+  for (size_t i = 0; i < options.loops; ++i) {
+    auto worker = std::make_unique<Http2Worker>();
+    worker->limits = options.limits;
+    worker->ledger = &server->ledger_;
+    worker->refusals = options.refusals;
+    worker->new_stream = std::bind_front(&Http2Server::NewStream, server.get());
+    worker->loop = options.start_loop("hf-wire", [raw = worker.get()] { raw->Sweep(); });
+    if (worker->loop == nullptr) return no_loop;
+    server->workers_.push_back(std::move(worker));
+  }
+  return server;
+}
+
+Http2Server::~Http2Server() { Stop(); }
+
+void Http2Server::Stop() {
+  Cut();
+  while (!AwaitEnd(std::chrono::seconds(10))) LOG_WARN("cancelled calls of clients do not end");
+  if (http_.loop != nullptr) http_.loop->Stop();
+  for (const auto& worker : workers_) worker->loop->Stop();
+}
+
+void Http2Server::Take(Socket socket) {
+  Http2Connection::Open(workers_[taken_++ % workers_.size()].get(), std::move(socket));
+}
+
+std::shared_ptr<Http2Stream> Http2Server::NewStream(Http2Connection* connection, int32_t id,
+                                                    Http2Head head) {
+  if (connection->socket().serves() == Serves::kHttp || head.Find(":method") != "POST" ||
+      !IsGrpcContentType(head.Find("content-type").value_or(""))) {
+    return NewHttpStream(&http_, connection, id, std::move(head));
+  }
+  const auto it = routes_.find(base::ToAbsl(head.Find(":path").value_or("")));
+  return NewGrpcCall(it != routes_.end() ? it->second : CallRoute{nullptr, &unread_counts_},
+                     connection, id, std::move(head));
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,57 @@
+#include "wire/http_exchange.h"
+
+#include <utility>
+
+#include "base/log.h"
+
+namespace holdfast::server {
+
+HttpExchange::~HttpExchange() {
+  if (answered_) return;
+  LOG_ERROR("an HTTP request was forgotten by its handler");
+  Send(PlainError(500, "500 Internal Server Error"));
+  End();
+}
+
+HttpResponse HttpExchange::WithHeaders(HttpResponse response) const {
+  response.headers.insert(response.headers.end(), answer_headers.begin(), answer_headers.end());
+  return response;
+}
+
+void HttpExchange::Send(HttpResponse response) {
+  answered_ = true;
+  reach_([whole = WithHeaders(std::move(response))](HttpResponder& to) { to.Send(whole); });
+}
+
+void HttpExchange::Begin(HttpResponse head) {
+  reach_([whole = WithHeaders(std::move(head))](HttpResponder& to) { to.Begin(whole); });
+}
+
+bool HttpExchange::Write(std::string chunk) {
+  const bool full = buffered_.fetch_add(chunk.size()) + chunk.size() > stream_buffer_bytes_;
+  // Before the chunk is posted: its writing is what drains.
+  if (full) wants_drain_ = true;
+  reach_([chunk = std::move(chunk)](HttpResponder& to) { to.Write(chunk); });
+  return !full;
+}
+
+void HttpExchange::End() {
+  answered_ = true;
+  reach_([](HttpResponder& to) { to.End(); });
+}
+
+void HttpExchange::TellDrained(size_t bytes) {
+  buffered_ -= bytes;
+  if (wants_drain_.exchange(false) && callbacks.on_drained) callbacks.on_drained();
+}
+
+void HttpExchange::TellBody(std::string_view piece, bool last) {
+  // Whoever takes no more of it has answered, or is about to.
+  if (callbacks.on_body && !callbacks.on_body(piece, last)) callbacks.on_body = nullptr;
+}
+
+void HttpExchange::TellClosed() const {
+  if (callbacks.on_closed) callbacks.on_closed();
+}
+
+}  // namespace holdfast::server

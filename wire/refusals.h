@@ -1,0 +1,40 @@
+// What a port tells its operator of the clients that it sends away: a count for each reason, and a
+// bounded number of lines in the log. Threads: all.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <string_view>
+
+#include "base/counter.h"
+#include "base/log.h"
+#include "base/log_limit.h"
+#include "wire/socket.h"
+
+namespace holdfast::server {
+
+class Refusals {
+ public:
+  enum Reason { kHandshake, kProtocol, kPings, kResets, kBytes, kTime, kRevoked, kReasons };
+  static constexpr std::array<std::string_view, kReasons> kNames = {
+      "handshake", "protocol", "pings", "resets", "bytes", "time", "revoked"};
+
+  void Tell(Reason reason, const Remote& who, std::string_view why) {
+    counts_[reason].Add();
+    if (const auto left_out = lines_[reason].limit.Pass()) {
+      LOG_WARN("refused {} ({}): {}{}", who.ToString(), kNames[reason], why,
+               base::LeftOut(*left_out));
+    }
+  }
+  uint64_t count(Reason reason) const { return counts_[reason].value(); }
+
+ private:
+  // One each: a flood of one kind hides no other.
+  struct Lines {
+    base::LogLimit limit{3};
+  };
+  std::array<base::Counter, kReasons> counts_;
+  std::array<Lines, kReasons> lines_;
+};
+
+}  // namespace holdfast::server
