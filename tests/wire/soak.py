@@ -1,0 +1,206 @@
+#!/usr/bin/env python3
+"""Connections that come, flood, stall and vanish, against a member that this starts on 127.0.0.1; an honest client beside them.
+
+soak.py HOLDFASTD [MINUTES]      (./dev soak; ten minutes if none are given)
+
+After each fifth of the time all bad clients leave, and the member is measured at rest. Fails if an honest call fails, if descriptors
+or bytes under way are left, or if memory at the last rest is well above that at the first.
+"""
+
+import collections
+import gzip
+import os
+import random
+import re
+import resource
+import socket
+import ssl
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+
+PARTS = 5
+REST = 25  # seconds: the allocator gives memory back over ten
+GROWTH_MAX = 16  # MiB, from the first rest to the last
+MEMORY_CAP = 3072  # MiB, at any time
+HONEST, BAD = "127.0.0.1", "127.0.0.2"
+DATA, HEADERS, RESET, SETTINGS, PING, GOAWAY, WINDOW = 0, 1, 3, 4, 6, 7, 8
+TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+TLS.check_hostname, TLS.verify_mode = False, ssl.CERT_NONE  # the member signs its own
+TLS.set_alpn_protocols(["h2"])
+
+
+def frame(kind, flags, stream, payload=b""):
+    return struct.pack(">IBI", len(payload) << 8 | kind, flags, stream) + payload
+
+
+def hello(window=1 << 30):
+    return (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0, struct.pack(">HI", 4, window)) +
+            frame(SETTINGS, 1, 0) + frame(WINDOW, 0, 0, struct.pack(">I", 1 << 30)))
+
+
+def field(number, value):
+    """Of Protobuf, with bytes."""
+    length, rest = b"", len(value)
+    while rest > 127:
+        length, rest = length + bytes([rest & 127 | 128]), rest >> 7
+    return bytes([number << 3 | 2]) + length + bytes([rest]) + value
+
+
+def message(body, packed=0, length=None):
+    return struct.pack(">BI", packed, len(body) if length is None else length) + body
+
+
+def request(stream, path, body, ends=True, kind="application/grpc"):
+    fields = [(":method", "POST"), (":scheme", "http"), (":path", path), (":authority", HONEST), ("content-type", kind),
+              ("grpc-encoding", "gzip")]
+    block = b"".join(bytes([0, len(name)]) + name.encode() + bytes([len(value)]) + value.encode() for name, value in fields)
+    return frame(HEADERS, 4, stream, block) + b"".join(
+        frame(DATA, ends and at + 16384 >= len(body), stream, body[at:at + 16384]) for at in range(0, len(body), 16384))
+
+
+def many(count, *what, then=lambda stream: b"", **how):
+    return b"".join(request(stream, *what, **how) + then(stream) for stream in range(1, 2 * count, 2))
+
+
+RANGE, PUT, WATCH = "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch"
+SMALL, LARGE = message(field(1, b"small")), message(field(1, b"large"))
+
+
+def habits():
+    """Name: what is sent, by how many connections at once, and whether a TLS port gets a handshake first."""
+    return {
+        "silent": (b"", 1500, False),
+        "garbage": (random.Random(1).randbytes(5000), 100, False),
+        "half a handshake": (b"\x16\x03\x01\x02\x00\x01", 1200, False),
+        "no handshake": (b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n", 200, False),
+        "garbage in HTTP/2": (hello() + random.Random(2).randbytes(5000), 50, True),
+        "one call": (hello() + many(1, RANGE, SMALL), 300, True),
+        "pings": (hello() + frame(PING, 0, 0, bytes(8)) * 5000, 10, True),
+        "cancels": (hello() + many(30000, RANGE, SMALL, then=lambda stream: frame(RESET, 0, stream, b"\0\0\0\x08")), 1, True),
+        "lying lengths": (hello() + many(40, PUT, message(bytes(500000), length=2000000), ends=False), 4, True),
+        "gzip of a gigabyte": (hello() + many(3, PUT, message(gzip.compress(bytes(1 << 30), 6), packed=1)), 4, True),
+        "no window": (hello(0) + many(2000, RANGE, LARGE), 3, True),
+        "no reading": (hello() + many(2000, RANGE, LARGE), 3, True),
+        "deaf watches": (hello(0) + many(300, WATCH, message(field(1, field(1, b"small"))), ends=False), 2, True),
+        "JSON watches": (hello() + many(200, "/v3/watch", b'{"create_request":{"key":"eA=="}}', kind="text/plain"), 2, True),
+    }
+
+
+def dial(ports, scheme, source, shakes=True):
+    connection = socket.create_connection((HONEST, ports[scheme]), 20, (source, 0))
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return TLS.wrap_socket(connection) if scheme == "https" and shakes else connection
+
+
+def misbehave(ports, all_habits, seed, until):
+    rng, done = random.Random(seed), collections.Counter()
+    while time.monotonic() < until:
+        name, (said, count, shakes) = rng.choice(list(all_habits.items()))
+        connections = []
+        for _ in range(count):
+            try:
+                connections.append(dial(ports, rng.choice(list(ports)), BAD, shakes))
+                connections[-1].settimeout(2)
+                connections[-1].sendall(said)
+            except OSError:
+                pass  # refused, as it should be
+        done[name] += len(connections)
+        time.sleep(max(0, min(rng.choice([0, 0, 1, 3, 12]), until - time.monotonic())))
+        for connection in connections:
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", rng.randrange(2), 0))
+            connection.close()
+    return done
+
+
+class Honest:
+    def __init__(self, ports, scheme):
+        self.connection, self.stream = dial(ports, scheme, HONEST), -1
+        self.connection.sendall(hello())
+        self.reader = self.connection.makefile("rb")
+
+    def call(self, path, body):
+        self.stream, answer = self.stream + 2, b""
+        self.connection.sendall(request(self.stream, path, body))
+        while True:
+            head, flags, _ = struct.unpack(">IBI", self.reader.read(9))
+            kind, payload = head & 255, self.reader.read(head >> 8)
+            assert kind not in (RESET, GOAWAY), payload
+            answer += payload if kind == DATA else b""
+            if kind == HEADERS and flags & 1:
+                assert answer, "an honest call was refused"
+                return answer
+
+
+def behave(ports, until):
+    """How long each round took: a put on a connection that stays, and a get on a new one under TLS."""
+    times, client = [], Honest(ports, "http")
+    while time.monotonic() < until:
+        begin, value = time.monotonic(), b"value %d" % len(times)
+        client.call(PUT, message(field(1, b"small") + field(2, value)))
+        assert value in Honest(ports, "https").call(RANGE, SMALL)
+        times.append(time.monotonic() - begin)
+        time.sleep(0.05)
+    return sorted(times)
+
+
+def measure(pid, ports):
+    with open(f"/proc/{pid}/status", encoding="ascii") as file:
+        memory = {name: int(kib) / 1024 for name, kib in re.findall(r"(Vm\w+):\s+(\d+)", file.read())}
+    sockets = sum(os.readlink(entry).startswith("socket") for entry in os.scandir(f"/proc/{pid}/fd"))
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    page = direct.open(f"http://{HONEST}:{ports['http']}/metrics").read().decode()
+    return {**memory, "sockets": sockets, "descriptors": len(os.listdir(f"/proc/{pid}/fd")),
+            **{name: float(value) for name, value in re.findall(r"^holdfast_wire_(\S+) (\S+)", page, re.MULTILINE)}}
+
+
+def soak(pid, ports, minutes):
+    seed = int(os.environ.get("HOLDFAST_SEED", random.randrange(1 << 30)))
+    Honest(ports, "http").call(PUT, message(field(1, b"large") + field(2, bytes(400000))))
+    all_habits, done = habits(), collections.Counter()
+    before, rests = measure(pid, ports), []
+    print(f"seed {seed}; before: {before['VmRSS']:.0f} MiB, {before['descriptors']} descriptors", flush=True)
+    for part in range(PARTS):
+        until = time.monotonic() + minutes * 60 / PARTS
+        with ProcessPoolExecutor(1) as apart, ThreadPoolExecutor(6) as crowd:
+            honest = apart.submit(behave, ports, until)
+            for one in [crowd.submit(misbehave, ports, all_habits, seed + 6 * part + i, until) for i in range(6)]:
+                done += one.result()
+            times = honest.result()
+        time.sleep(REST)
+        now = measure(pid, ports)
+        rests.append(now["VmRSS"])
+        print(f"rest {part + 1}: {now['VmRSS']:.0f} MiB (peak {now['VmHWM']:.0f}), {now['descriptors']} descriptors; "
+              f"{len(times)} honest rounds, p50 {times[len(times) // 2] * 1e3:.1f} ms, "
+              f"p99 {times[len(times) * 99 // 100] * 1e3:.0f} ms, longest {times[-1] * 1e3:.0f} ms", flush=True)
+        assert now["sockets"] <= before["sockets"] and now["bytes"] == 0 and now["connections"] == 0, now
+        assert now["VmHWM"] < MEMORY_CAP, now
+    print(f"{done.total()} bad connections: {dict(done)}")
+    print("refused:", {name.split('"')[1]: int(count) for name, count in now.items() if name.startswith("refusals")})
+    assert rests[-1] <= rests[0] + GROWTH_MAX, "memory grows"
+
+
+def main():
+    resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
+    with socket.create_server((HONEST, 0)) as free:
+        peer_port = free.getsockname()[1]
+    with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(1) as log:
+        member = subprocess.Popen([sys.argv[1], f"--data-dir={folder}/data", "--auto-tls", f"--listen-peer-urls=http://{HONEST}:{peer_port}",
+                                   f"--listen-client-urls=http://{HONEST}:0,https://{HONEST}:0"], stderr=subprocess.PIPE, text=True)
+        try:
+            ready = next(line for line in member.stderr if "ready to serve" in line)
+            lines = log.submit(member.stderr.readlines)
+            ports = {scheme: int(port) for scheme, port in re.findall(r"(https?)://[\d.]+:(\d+)", ready)}
+            soak(member.pid, ports, float(sys.argv[2]) if len(sys.argv) > 2 else 10)
+        finally:
+            member.terminate()
+        assert member.wait(30) == 0, "".join(lines.result()[-50:])
+        print(f"level; the member wrote {len(lines.result())} lines of log, and stopped in good order")
+
+
+if __name__ == "__main__":
+    main()
