@@ -23,7 +23,7 @@ class MemberTls : public TlsFixture {
   absl::Status Start(std::vector<std::string> args) {
     args.insert(args.begin(), {"--data-dir=" + data_, "--listen-client-urls=https://localhost:1"});
     const absl::StatusOr<CommandLine> line = ParseCommandLine(args, {});
-    CHECK_OK(line.status());
+    CHECK_MSG(line.ok(), line.status().ToString());
     tls_.reset();
     auto tls = ClientTls::Open(line->config);
     if (tls.ok()) tls_ = std::move(*tls);

@@ -35,7 +35,7 @@ class Handshakes : public TlsFixture {
   }
   void Open() {
     auto context = TlsContext::Open(options_);
-    CHECK_OK(context.status());
+    CHECK_MSG(context.ok(), context.status().ToString());
     context_ = *context;
   }
   std::string Refusal() const { return TlsContext::Open(options_).status().ToString(); }
