@@ -12,7 +12,14 @@ add_executable(holdfast-compat main.cc)
 target_link_libraries(holdfast-compat PRIVATE holdfast_compat holdfast_source_path CLI11::CLI11)
 add_dependencies(holdfast-compat holdfastd)
 add_test(NAME holdfast_compat COMMAND holdfast-compat)
-set_tests_properties(holdfast_compat PROPERTIES LABELS compat TIMEOUT 600 SKIP_RETURN_CODE 77)
+add_test(NAME holdfast_compat_tls COMMAND holdfast-compat --tls)
+add_test(NAME holdfast_compat_grpc COMMAND holdfast-compat --holdfastd-arg=--client-transport=grpc)
+set_tests_properties(holdfast_compat holdfast_compat_tls holdfast_compat_grpc
+  PROPERTIES LABELS compat TIMEOUT 600 SKIP_RETURN_CODE 77)
 
 # The suite's own parts, its checklist, and that every reason stands in the documentation.
 holdfast_test(compat_test compat SOURCES compat_test.cc LIBS holdfast_compat holdfast_source_path)
+
+holdfast_test(outside_clients_test compat
+  SOURCES outside_clients_test.cc LIBS holdfast_compat holdfast_source_path)
+add_dependencies(outside_clients_test holdfastd)

@@ -1,14 +1,8 @@
 #include "http_call.h"
 
-#include <arpa/inet.h>
 #include <fmt/format.h>
-#include <netinet/in.h>
-#include <poll.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <cstdlib>
 #include <utility>
 
@@ -18,45 +12,19 @@
 
 namespace holdfast::compat {
 
-HttpCall::HttpCall(int port, const std::string& method, const std::string& path,
-                   const std::string& headers, const std::string& body) {
-  fd_ = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  sockaddr_in address = {};
-  address.sin_family = AF_INET;
-  address.sin_port = htons(uint16_t(port));
-  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  if (connect(fd_, reinterpret_cast<sockaddr*>(&address), sizeof(address)) != 0) return;
-  std::string request =
-      fmt::format("{} {} HTTP/1.1\r\nHost: 127.0.0.1:{}\r\n{}", method, path, port, headers);
+HttpCall::HttpCall(const std::string& endpoint, const std::string& method, const std::string& path,
+                   const std::string& headers, const std::string& body)
+    : socket_(endpoint) {
+  constexpr absl::Duration kSendTimeout = absl::Seconds(30);
+  std::string request = fmt::format("{} {} HTTP/1.1\r\nHost: 127.0.0.1{}\r\n{}", method, path,
+                                    endpoint.substr(endpoint.rfind(':')), headers);
   if (!body.empty()) request += fmt::format("Content-Length: {}\r\n", body.size());
-  request += "\r\n" + body;
-  size_t done = 0;
-  while (done < request.size()) {
-    const ssize_t n = send(fd_, request.data() + done, request.size() - done, MSG_NOSIGNAL);
-    if (n < 0 && errno == EINTR) continue;
-    if (n <= 0) return;
-    done += size_t(n);
-  }
-}
-
-HttpCall::~HttpCall() {
-  if (fd_ >= 0) close(fd_);
+  // A server may answer before it has taken everything: ReadHead() tells.
+  socket_.Send(request + "\r\n" + body, kSendTimeout);
 }
 
 bool HttpCall::Fill(absl::Time deadline) {
-  while (true) {
-    const int64_t left_ms = absl::ToInt64Milliseconds(deadline - absl::Now());
-    pollfd wanted = {.fd = fd_, .events = POLLIN, .revents = 0};
-    const int ready = poll(&wanted, 1, int(std::clamp<int64_t>(left_ms, 0, 60'000)));
-    if (ready < 0 && errno == EINTR) continue;
-    if (ready <= 0) return false;
-    char bytes[16384];
-    const ssize_t n = recv(fd_, bytes, sizeof(bytes), 0);
-    if (n < 0 && errno == EINTR) continue;
-    if (n <= 0) return false;
-    raw_.append(bytes, size_t(n));
-    return true;
-  }
+  return socket_.Receive(&raw_, deadline - absl::Now()) == bench::MemberSocket::Received::kBytes;
 }
 
 bool HttpCall::ReadHead(absl::Duration timeout) {

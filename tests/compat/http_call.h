@@ -6,17 +6,15 @@
 #include <string>
 
 #include "absl/time/time.h"
+#include "bench/cluster/member_socket.h"
 
 namespace holdfast::compat {
 
 class HttpCall {
  public:
   // `headers`: whole lines, each with its "\r\n".
-  HttpCall(int port, const std::string& method, const std::string& path, const std::string& headers,
-           const std::string& body);
-  ~HttpCall();
-  HttpCall(const HttpCall&) = delete;
-  HttpCall& operator=(const HttpCall&) = delete;
+  HttpCall(const std::string& endpoint, const std::string& method, const std::string& path,
+           const std::string& headers, const std::string& body);
 
   // False: no answer, or no HTTP. Everything below needs it first.
   bool ReadHead(absl::Duration timeout);
@@ -32,7 +30,7 @@ class HttpCall {
   bool Fill(absl::Time deadline);
   void Decode();  // moves what is whole from raw_ to body_
 
-  int fd_ = -1;
+  bench::MemberSocket socket_;
   int code_ = 0;
   std::string head_;
   std::string content_type_;

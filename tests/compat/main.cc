@@ -48,6 +48,9 @@ int Main(int argc, char** argv) {
   app.add_option("--cases", options.cases_dir, "Directory of the *.cases");
   app.add_option("--etcd", options.etcd, "etcd's server");
   app.add_option("--holdfastd", options.holdfastd, "Holdfast's server");
+  app.add_option("--holdfastd-arg", options.holdfastd_args, "One more argument for it")
+      ->allow_extra_args(false);
+  app.add_flag("--tls", options.tls, "Both servers speak TLS and ask for client certificates");
   app.add_option("--only", options.only, "Cases whose name contains this");
   app.add_option("--parallel", options.parallel, "Groups of cases at a time");
   app.add_flag("--self", options.self, "etcd beside etcd: shows what the masks leave over");

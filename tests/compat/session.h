@@ -61,7 +61,7 @@ class Target {
  public:
   // `binary`: the server. Waits until every member has published its name.
   static absl::StatusOr<std::unique_ptr<Target>> Start(const std::string& binary,
-                                                       const Group& group);
+                                                       const Group& group, bool tls);
   bench::LocalCluster& cluster() { return *cluster_; }
   const std::string& binary() const { return binary_; }
   std::shared_ptr<grpc::Channel> channel(int member);

@@ -12,6 +12,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "absl/time/clock.h"
+#include "bench/cluster/dial.h"
 #include "session.h"
 
 namespace holdfast::compat {
@@ -50,7 +51,13 @@ std::string WithoutTimes(const std::string& text) {
 
 std::vector<std::string> CtlWords(const std::string& line, const std::string& endpoints) {
   std::vector<std::string> argv = {"etcdctl", "--endpoints=" + endpoints};
-  for (std::string& word : SplitCommand(line)) argv.push_back(std::move(word));
+  const auto add = [&argv](const std::vector<std::string>& words) {
+    argv.insert(argv.end(), words.begin(), words.end());
+  };
+  const std::string first = endpoints.substr(0, endpoints.find(','));
+  add(bench::TlsFlagsOf(first));
+  add(SplitCommand(line));
+  if (line.starts_with("make-mirror ")) add(bench::TlsFlagsOf(first, "--dest-"));
   return argv;
 }
 
@@ -183,7 +190,7 @@ Outcome Session::Binary(const std::string& rest) {
 
 Outcome Session::Http(const std::string& rest) {
   const HttpRequestLine line = ParseHttp(rest);
-  HttpCall call(cluster_.client_port(0), line.method, line.path, line.headers, line.body);
+  HttpCall call(cluster_.endpoint(0), line.method, line.path, line.headers, line.body);
   if (!call.ReadHead(kReadTimeout)) return {"no HTTP answer", false};
   last_text_ = call.ReadBody(kReadTimeout);
   return {fmt::format("{} {}\n{}", call.code(), call.content_type(),
@@ -195,8 +202,8 @@ Outcome Session::HttpStart(const std::string& rest) {
   std::string text = rest;
   const std::string name = Pop(&text);
   const HttpRequestLine line = ParseHttp(text);
-  auto call = std::make_unique<HttpCall>(cluster_.client_port(0), line.method, line.path,
-                                         line.headers, line.body);
+  auto call = std::make_unique<HttpCall>(cluster_.endpoint(0), line.method, line.path, line.headers,
+                                         line.body);
   if (!call->ReadHead(kReadTimeout)) return {"no HTTP answer", false};
   Outcome outcome{fmt::format("{} {}", call->code(), call->content_type()), false};
   https_[name] = std::move(call);
@@ -223,7 +230,7 @@ Outcome Session::HttpClose(const std::string& rest) {
 }
 
 Outcome Session::Metrics(const std::string& rest) {
-  HttpCall call(cluster_.client_port(0), "GET", "/metrics", "", "");
+  HttpCall call(cluster_.endpoint(0), "GET", "/metrics", "", "");
   if (!call.ReadHead(kReadTimeout)) return {"no HTTP answer", false};
   const std::string body = "\n" + call.ReadBody(kReadTimeout);
   std::vector<std::string> lines;

@@ -43,9 +43,10 @@ class ScratchDirectory {
 };
 
 // One server's answers to all cases of a group.
-std::vector<Outcomes> RunSide(const Group& group, const std::string& binary, bool ours) {
+std::vector<Outcomes> RunSide(Group group, const SuiteOptions& options, bool ours) {
+  if (ours) std::ranges::copy(options.holdfastd_args, std::back_inserter(group.args));
   std::vector<Outcomes> all;
-  const auto target = Target::Start(binary, group);
+  const auto target = Target::Start(ours ? options.holdfastd : options.etcd, group, options.tls);
   bool alive = target.ok();
   for (size_t i = 0; i < group.cases.size(); ++i) {
     const Case& one = group.cases[i];
@@ -123,8 +124,8 @@ bool Wanted(const std::string& name, const std::string& only) {
 std::vector<CaseResult> RunGroup(const Group& group, const SuiteOptions& options) {
   std::vector<Outcomes> etcd, ours;
   // Threads of their own: the kernel ends a member when the thread that started it ends.
-  std::thread other([&] { etcd = RunSide(group, options.etcd, false); });
-  ours = RunSide(group, options.self ? options.etcd : options.holdfastd, !options.self);
+  std::thread other([&] { etcd = RunSide(group, options, false); });
+  ours = RunSide(group, options, !options.self);
   other.join();
   std::vector<CaseResult> results;
   for (size_t i = 0; i < group.cases.size(); ++i) {

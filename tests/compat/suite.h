@@ -18,6 +18,8 @@ struct SuiteOptions {
   std::string cases_dir;
   std::string etcd = "/usr/bin/etcd";
   std::string holdfastd;
+  std::vector<std::string> holdfastd_args;  // behind those of a group
+  bool tls = false;                         // both sides, with client certificates
   bool self = false;
   // Only groups with a case whose name contains this, and of those all (they build on each other);
   // the others are run, but not counted. Empty: all.

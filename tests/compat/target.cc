@@ -35,12 +35,13 @@ bool Serves(const std::shared_ptr<grpc::Channel>& channel, int members) {
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<Target>> Target::Start(const std::string& binary,
-                                                      const Group& group) {
+absl::StatusOr<std::unique_ptr<Target>> Target::Start(const std::string& binary, const Group& group,
+                                                      bool tls) {
   bench::LocalClusterOptions options;
   options.binary = binary;
   options.members = group.members;
   options.extra_args = group.args;
+  options.tls = tls;
   options.log_level = "info";
   options.start_timeout = kStartTimeout;
   auto cluster = bench::LocalCluster::Start(options);

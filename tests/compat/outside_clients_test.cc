@@ -1,0 +1,179 @@
+// Clients that others wrote, each with an HTTP/2 of its own, against a real holdfastd: in plain
+// text, and with TLS and a client certificate. What Node and Python check is in clients/.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <csignal>
+#include <filesystem>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/strings/escaping.h"
+#include "bench/cluster/dial.h"
+#include "bench/cluster/local_cluster.h"
+#include "program.h"
+#include "tests/source_path.h"
+
+namespace holdfast::compat {
+namespace {
+
+using testing::AllOf;
+using testing::EndsWith;
+using testing::HasSubstr;
+using testing::Not;
+using Words = std::vector<std::string>;
+
+constexpr absl::Duration kGiveUp = absl::Seconds(60);
+constexpr char kFuture[] = "etcdserver: mvcc: required revision is a future revision";
+
+Words Joined(Words first, const Words& second) {
+  first.insert(first.end(), second.begin(), second.end());
+  return first;
+}
+
+// No two parts of it are alike.
+std::string Megabyte() {
+  std::string value;
+  while (value.size() < (size_t{1} << 20)) value += std::to_string(value.size()) + ",";
+  return value;
+}
+
+std::string OutputOf(const Words& command, const std::string& input = "", bool succeeds = true) {
+  Program program(command);
+  program.Type(input);
+  program.CloseInput();
+  std::string output = program.ReadAll(kGiveUp);
+  EXPECT_EQ(program.Wait() == 0, succeeds) << command[0] << ": " << output.substr(0, 10'000);
+  return output;
+}
+
+std::string NextLine(Program& program) {
+  std::string line;
+  EXPECT_TRUE(program.ReadLine(kGiveUp, &line));
+  return line;
+}
+
+class OutsideClientsTest : public testing::TestWithParam<bool> {
+ protected:
+  void SetUp() override {
+    std::signal(SIGPIPE, SIG_IGN);  // a client may end before it has read its input
+    bench::LocalClusterOptions options;
+    options.binary = bench::BinaryBesideOwn("holdfastd");
+    options.members = 1;
+    options.tls = tls();
+    auto cluster = bench::LocalCluster::Start(options);
+    ASSERT_TRUE(cluster.ok()) << cluster.status();
+    cluster_ = *std::move(cluster);
+    url_ = (tls() ? "" : "http://") + cluster_->endpoint(0);
+  }
+
+  void TearDown() override {
+    if (cluster_ == nullptr) return;
+    EXPECT_TRUE(cluster_->Running(0)) << cluster_->LogTail(0);
+  }
+
+  static bool tls() { return GetParam(); }
+
+  Words Etcdctl(const Words& words) const {
+    return Joined(
+        Joined({"etcdctl", "--endpoints=" + url_, "--dial-timeout=60s", "--command-timeout=60s"},
+               bench::TlsFlagsOf(url_)),
+        words);
+  }
+
+  void ExpectScriptPasses(Words command) const {
+    command.push_back("--endpoint=" + url_);
+    EXPECT_THAT(OutputOf(Joined(command, bench::TlsFlagsOf(url_))), HasSubstr("\nOK\n"));
+  }
+
+  // Behind the body it prints " STATUS VERSION".
+  Words Curl(const std::string& protocol, const std::string& path, bool certificate = true) const {
+    Words words = {
+        "curl",   "-q",       "-sSN", "--noproxy", "*", "-w", " %{http_code} %{http_version}",
+        protocol, url_ + path};
+    const TlsOptions files = bench::TlsOf(url_);
+    if (tls()) words = Joined(words, {"--cacert", files.ca_file});
+    if (tls() && certificate)
+      words = Joined(words, {"--cert", files.cert_file, "--key", files.key_file});
+    return words;
+  }
+
+  void ExpectCurlIsServed(const std::string& protocol, const std::string& version) const {
+    const auto post = [&](const std::string& path, const std::string& body) {
+      return OutputOf(Joined(Curl(protocol, path), {"--data-binary", "@-"}), body);
+    };
+    const auto answers = [&](const std::string& status, const std::string& text) {
+      return AllOf(HasSubstr(text), EndsWith(" " + status + " " + version));
+    };
+    ASSERT_THAT(OutputOf(Curl(protocol, "/health")), answers("200", R"("health":"true")"));
+    EXPECT_THAT(OutputOf(Curl(protocol, "/metrics")), answers("200", "etcd_server_has_leader 1"));
+    EXPECT_THAT(OutputOf(Curl(protocol, "/unknown")), answers("404", ""));
+
+    Program watch(
+        Joined(Curl(protocol, "/v3/watch"), {"-d", R"({"create_request":{"key":"aw=="}})"}));
+    ASSERT_THAT(NextLine(watch), HasSubstr(R"("created":true)"));
+    for (const std::string& value : {std::string("v"), Megabyte()}) {
+      const std::string field = R"("value":")" + absl::Base64Escape(value) + '"';
+      EXPECT_THAT(post("/v3/kv/put", R"({"key":"aw==",)" + field + "}"),
+                  answers("200", "revision"));
+      EXPECT_NE(post("/v3/kv/range", R"({"key":"aw=="})").find(field), std::string::npos);
+      EXPECT_NE(NextLine(watch).find(field), std::string::npos);
+    }
+
+    const auto lease = answers("200", R"("ID":"7","TTL":"600")");
+    EXPECT_THAT(post("/v3/lease/grant", R"({"ID":7,"TTL":600})"), lease);
+    EXPECT_THAT(post("/v3/lease/keepalive", R"({"ID":7})"), lease);
+    EXPECT_THAT(post("/v3/kv/range", R"({"key":"aw==","revision":1000})"),
+                AllOf(answers("400", kFuture), HasSubstr(R"("code":11)")));
+    if (!tls()) return;
+    EXPECT_THAT(OutputOf(Curl(protocol, "/health", /*certificate=*/false), "", /*succeeds=*/false),
+                Not(HasSubstr("true")));
+  }
+
+ private:
+  std::unique_ptr<bench::LocalCluster> cluster_;
+  std::string url_;
+};
+
+TEST_P(OutsideClientsTest, Etcdctl) {
+  Program watch(Etcdctl({"watch", "k", "--rev=1"}));
+  for (const std::string& value : {std::string("v"), Megabyte()}) {
+    ASSERT_EQ(OutputOf(Etcdctl({"put", "k"}), value), "OK\n");
+    EXPECT_TRUE(OutputOf(Etcdctl({"get", "k"})) == "k\n" + value + "\n");
+    ASSERT_EQ(NextLine(watch), "PUT");
+    EXPECT_EQ(NextLine(watch), "k");
+    EXPECT_TRUE(NextLine(watch) == value);
+  }
+  // For this call it sends the whole URL as its :authority, which HTTP/2 does not allow.
+  EXPECT_THAT(OutputOf(Etcdctl({"endpoint", "status"})), HasSubstr(", true, false, "));
+  const std::string lease = SplitCommand(OutputOf(Etcdctl({"lease", "grant", "600"}))).at(1);
+  Program keeper(Etcdctl({"lease", "keep-alive", lease}));
+  EXPECT_EQ(NextLine(keeper), "lease " + lease + " keepalived with TTL(600)");
+  EXPECT_THAT(OutputOf(Etcdctl({"get", "k", "--rev=1000"}), "", /*succeeds=*/false),
+              AllOf(HasSubstr("code = OutOfRange"), HasSubstr(kFuture)));
+}
+
+TEST_P(OutsideClientsTest, NodesEtcd3) {
+  const std::string etcd3 = bench::BinaryBesideOwn("../tools/node/node_modules/etcd3");
+  if (!std::filesystem::exists(etcd3)) GTEST_SKIP() << "there is no etcd3: ./dev setup gets it";
+  ExpectScriptPasses({"node", SourcePath("tests/compat/clients/node_client.js"), etcd3});
+}
+
+TEST_P(OutsideClientsTest, PythonsGrpcio) {
+  // Debian's own Python: python3-grpcio belongs to it.
+  ExpectScriptPasses(
+      {"/usr/bin/python3", "-B", SourcePath("tests/compat/clients/python_client.py")});
+}
+
+TEST_P(OutsideClientsTest, CurlWithHttp1) { ExpectCurlIsServed("--http1.1", "1.1"); }
+
+TEST_P(OutsideClientsTest, CurlWithHttp2) {
+  ExpectCurlIsServed(tls() ? "--http2" : "--http2-prior-knowledge", "2");
+}
+
+INSTANTIATE_TEST_SUITE_P(, OutsideClientsTest, testing::Bool(),
+                         [](const auto& tls) { return tls.param ? "Tls" : "Plain"; });
+
+}  // namespace
+}  // namespace holdfast::compat
