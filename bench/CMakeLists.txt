@@ -13,6 +13,7 @@ target_link_libraries(holdfast_local_cluster
 # Everything of holdfast-bench but main(), so that tests can link it.
 add_library(holdfast_bench_lib STATIC
   harness/drill_load.cc
+  harness/go_load.cc
   harness/goals.cc
   harness/html_report.cc
   harness/lease_streams.cc
@@ -38,6 +39,7 @@ add_library(holdfast_bench_lib STATIC
   load/time_series.cc
   load/workload.cc
   suites/catchup.cc
+  suites/client_port.cc
   suites/compaction.cc
   suites/compare.cc
   suites/compare_report.cc

@@ -13,7 +13,6 @@
 #include "absl/synchronization/mutex.h"
 #include "base/standard_output.h"
 #include "base/strings.h"
-#include "bench/cluster/endpoint.h"
 #include "bench/drills/drills.h"
 #include "bench/drills/service.h"
 #include "bench/harness/html_report.h"
@@ -23,6 +22,7 @@
 #include "bench/scaling/model_command.h"
 #include "bench/scaling/stage_cost.h"
 #include "bench/suites/catchup.h"
+#include "bench/suites/client_port.h"
 #include "bench/suites/compaction.h"
 #include "bench/suites/compare.h"
 #include "bench/suites/failover.h"
@@ -142,7 +142,7 @@ int RunAgainstCluster(const Options& options) {
     endpoints = cluster->Endpoints();
     pids = cluster->Pids();
   } else {
-    auto parsed = ParseEndpoints(options.endpoints);
+    auto parsed = GivenEndpoints(options);
     if (!parsed.ok()) return Fail(parsed.status());
     endpoints = *std::move(parsed);
   }
@@ -175,6 +175,10 @@ absl::StatusOr<BenchReport> RunCommand(const Options& options) {
       return LeaseBench(options, cancelled);
     case Command::kMirror:
       return MirrorBench(options, cancelled);
+    case Command::kGoClient:
+    case Command::kTls:
+    case Command::kIdle:
+      return ClientPortBench(options, cancelled);
     case Command::kDrill:
       return RunDrills(options, cancelled);
     case Command::kStages:

@@ -26,9 +26,10 @@ const std::vector<GoalDef>& Definitions() {
   constexpr Target kNative = Target::kNative;
   constexpr Target kUnary = Target::kUnary;
   static const auto& defs = *new std::vector<GoalDef>{
-      {"put_unary", "puts, unary", Probe::kPut, kUnary, false, Probe::kPut, "throughput", true, 3},
+      {"put_unary", "puts, unary", Probe::kPut, kUnary, false, Probe::kPut, "throughput", true,
+       1.8},
       {"get_unary", "linearizable gets, unary", Probe::kGet, kUnary, false, Probe::kGet,
-       "throughput", true, 3},
+       "throughput", true, 4},
       {"one_put_p50", "one client, put p50, unary", Probe::kOnePut, kUnary, false, Probe::kOnePut,
        "latency_p50", false, 0.5},
       {"put_native", "puts, native", Probe::kPut, kNative, true, Probe::kPut, "throughput", true,

@@ -47,6 +47,8 @@ const char* const kAbout =
     "  holdfast-bench compaction --revisions 1000000 --local 3 --local-etcd 3\n"
     "  holdfast-bench lease --leases 1000000 --local 3 --local-etcd 3\n"
     "  holdfast-bench mirror --mirrors 200 --large 1000000 --local 3\n"
+    "  holdfast-bench put   --endpoints https://a:2379 --cacert ca.crt --cert me.crt --key me.key\n"
+    "  holdfast-bench go-client\n"
     "  holdfast-bench drill june-12 --out figures\n"
     "  holdfast-bench stages --at 1,100,1000 -w json\n"
     "  holdfast-bench model --stages stages.json --out figures\n"
@@ -57,6 +59,9 @@ const char* const kAbout =
 
 constexpr absl::Duration kCompareDuration = absl::Seconds(6);
 constexpr uint32_t kCompareRuns = 3;
+constexpr uint32_t kGoCalls = 1000;
+constexpr uint32_t kGoConnections = 100;
+constexpr absl::Duration kGoDuration = absl::Seconds(4);
 
 void AddDuration(CLI::App* app, const std::string& name, absl::Duration* out,
                  const std::string& help) {
@@ -137,6 +142,11 @@ void AddApi(CLI::App* app, Options& o, bool choose) {
       ->type_name("FILE");
 }
 
+void AddWriteOut(CLI::App* app, Options& o) {
+  AddChoice<bool>(app, "-w,--write-out", &o.json, {{"text", false}, {"json", true}},
+                  "form of the report (default text)");
+}
+
 void AddLoadFlags(CLI::App* app, Options& o) {
   app->add_option("--connections", o.connections,
                   "TCP connections, spread over the endpoints (default: one for each)");
@@ -153,8 +163,7 @@ void AddLoadFlags(CLI::App* app, Options& o) {
   app->add_option("--seed", o.seed, "of keys, values and gaps (default: drawn and printed)");
   AddChoice<bool>(app, "--targets", &o.leader_only, {{"all", false}, {"leader", true}},
                   "talk to all endpoints or to the leader alone (default all)");
-  AddChoice<bool>(app, "-w,--write-out", &o.json, {{"text", false}, {"json", true}},
-                  "form of the report (default text)");
+  AddWriteOut(app, o);
 }
 
 void AddDataFlags(CLI::App* app, Options& o) {
@@ -170,7 +179,20 @@ void AddDataFlags(CLI::App* app, Options& o) {
       ->capture_default_str();
 }
 
+void AddEndpoints(CLI::App* app, Options& o) {
+  app->add_option("--endpoints", o.endpoints, "servers that run already, [https://]host:port,...");
+  app->add_option("--cacert", o.ca_file, "TLS: the CAs of those servers (default: the system's)")
+      ->type_name("FILE");
+  app->add_option("--cert", o.cert_file, "TLS: the certificate to show them")->type_name("FILE");
+  app->add_option("--key", o.key_file, "TLS: its key")->type_name("FILE");
+  AddPids(app, &o.pids);
+}
+
 void AddClusterFlags(CLI::App* app, Options& o) {
+  // A drill's services reach their store through plain proxies; tls measures both ways.
+  if (app->get_name() != "drill" && app->get_name() != "tls") {
+    app->add_flag("--tls", o.tls, "started servers speak TLS and ask for client certificates");
+  }
   app->add_option("--holdfastd", o.holdfastd,
                   "server binary of --local (default: beside holdfast-bench)");
   app->add_option("--etcd", o.etcd, "server binary of --local-etcd")->capture_default_str();
@@ -193,7 +215,7 @@ void AddConsistency(CLI::App* app, Options& o) {
 CLI::App* AddRunCommand(CLI::App& app, Options& o, const std::string& name,
                         const std::string& about) {
   CLI::App* command = app.add_subcommand(name, about);
-  command->add_option("--endpoints", o.endpoints, "servers, host:port,...");
+  AddEndpoints(command, o);
   command->add_option("--local", o.local, "start so many holdfastd on this machine instead");
   command->add_option("--local-etcd", o.local_etcd, "start so many etcd on this machine instead");
   AddLoadFlags(command, o);
@@ -201,7 +223,6 @@ CLI::App* AddRunCommand(CLI::App& app, Options& o, const std::string& name,
   command->add_option("--key-space", o.key_space,
                       "number of different keys (default: --load, or 100000)");
   command->add_option("--load", o.load, "first write so many keys, then measure");
-  AddPids(command, &o.pids);
   AddApi(command, o, /*choose=*/true);
   AddClusterFlags(command, o);
   return command;
@@ -272,8 +293,7 @@ CLI::App* AddDrill(CLI::App& app, Options& o, const std::string& name, const std
   command->add_option("--key-size", o.key_size, "bytes")->capture_default_str();
   command->add_option("--value-size", o.value_size, "bytes (default 256, catchup 16384)");
   command->add_option("--seed", o.seed, "of the values (default: drawn and printed)");
-  AddChoice<bool>(command, "-w,--write-out", &o.json, {{"text", false}, {"json", true}},
-                  "form of the report (default text)");
+  AddWriteOut(command, o);
   command->add_flag("--verbose", o.verbose, "print every round or step as it ends");
   AddClusterFlags(command, o);
   return command;
@@ -302,10 +322,7 @@ void AddCatchup(CLI::App& app, Options& o) {
 // watch, scale, compaction, lease and mirror: one command line for both sides.
 CLI::App* AddSuite(CLI::App& app, Options& o, const std::string& name, const std::string& about) {
   CLI::App* command = app.add_subcommand(name, about);
-  if (name != "scale") {
-    command->add_option("--endpoints", o.endpoints, "servers that run already, host:port,...");
-    AddPids(command, &o.pids);
-  }
+  if (name != "scale") AddEndpoints(command, o);
   command->add_option("--local", o.local,
                       "start so many holdfastd (default 3, if nothing is given)");
   command->add_option("--local-etcd", o.local_etcd, "then the same with so many etcd");
@@ -389,6 +406,36 @@ void AddMirror(CLI::App& app, Options& o) {
            "of a mirror that starts from disk, 0: none (default 10M)");
 }
 
+CLI::App* AddGoSuite(CLI::App& app, Options& o, const std::string& name, const std::string& about) {
+  CLI::App* command = app.add_subcommand(name, about);
+  command->add_option("--local", o.local, "members of Holdfast (default: 3 of it, and 3 of etcd)");
+  command->add_option("--local-etcd", o.local_etcd, "members of etcd");
+  command->add_option("--clients", o.clients, "calls in flight (default 1000)");
+  command->add_option("--connections", o.connections, "that carry them (default 100)");
+  AddDuration(command, "--duration", &o.duration, "of each measurement (default 4s)");
+  AddDuration(command, "--warmup", &o.warmup, "load before each (default 1s)");
+  command->add_option("--runs", o.runs, "turns of each side (default 3)");
+  command->add_option("--key-space", o.key_space, "number of different keys (default 10000)");
+  command->add_option("--value-size", o.value_size, "bytes, random ones")->capture_default_str();
+  command->add_option("--seed", o.seed, "of keys and values (default: drawn and printed)");
+  command
+      ->add_option("--go-load", o.port.go_load,
+                   "the load program (default: holdfast-go-load beside holdfast-bench)")
+      ->type_name("FILE");
+  AddWriteOut(command, o);
+  AddClusterFlags(command, o);
+  return command;
+}
+
+void AddGoSuites(CLI::App& app, Options& o) {
+  AddEndpoints(AddGoSuite(app, o, "go-client", "Puts and gets of etcd's Go client, and their cost"),
+               o);
+  AddGoSuite(app, o, "tls", "Puts and gets of etcd's Go client with TLS, against without");
+  CLI::App* idle = AddGoSuite(app, o, "idle", "Memory of idle connections, and puts beside them");
+  idle->add_option("--idle", o.port.idle, "connections to the leader")->capture_default_str();
+  AddDuration(idle, "--quiet-for", &o.port.quiet, "before memory is read (default 15s)");
+}
+
 void AddDrills(CLI::App& app, Options& o) {
   CLI::App* command = app.add_subcommand(
       "drill", "What a service with the client library goes through when the store fails");
@@ -405,8 +452,7 @@ void AddDrills(CLI::App& app, Options& o) {
   command->add_flag("!--without-etcd", o.drill.beside_etcd,
                     "june-12 and november-18: leave out the plain etcd client");
   command->add_option("--seed", o.seed, "of all that is drawn (default: drawn and printed)");
-  AddChoice<bool>(command, "-w,--write-out", &o.json, {{"text", false}, {"json", true}},
-                  "form of the report (default text)");
+  AddWriteOut(command, o);
   command->add_flag("--verbose", o.verbose, "tell on stderr what happens");
   AddClusterFlags(command, o);
 }
@@ -442,6 +488,15 @@ void AddModel(CLI::App& app, Options& o) {
   command->add_option("--seed", o.seed, "of the simulations (default 1)");
 }
 
+void FillGoDefaults(Options& o) {
+  if (o.endpoints.empty() && o.local == 0 && o.local_etcd == 0) o.local = o.local_etcd = 3;
+  if (o.connections == 0) o.connections = kGoConnections;
+  if (o.duration == absl::ZeroDuration()) o.duration = kGoDuration;
+  if (o.key_space == 0) o.key_space = kDefaultCompareKeys;
+  if (o.port.go_load.empty()) o.port.go_load = BinaryBesideOwn("holdfast-go-load");
+  o.closed = true;
+}
+
 void FillSuiteDefaults(Options& o) {
   if (o.endpoints.empty() && o.local == 0 && o.local_etcd == 0) o.local = 3;
   if (o.scale.keys.empty()) o.scale.keys = {100'000, 1'000'000, 10'000'000};
@@ -462,6 +517,10 @@ void FillSuiteDefaults(Options& o) {
 
 void FillDrillDefaults(const std::string& command, Options& o) {
   if (command == "compare") o.runs = kCompareRuns;
+  if (command == "go-client" || command == "tls" || command == "idle") {
+    o.runs = kCompareRuns;
+    o.clients = kGoCalls;
+  }
   if (command != "failover" && command != "catchup" && command != "members") return;
   o.clients = command == "catchup" ? 16 : kDrillClients;
   o.key_prefix = "drill/";
@@ -474,6 +533,7 @@ void FillDefaults(Options& o) {
     std::replace(o.drill.names.begin(), o.drill.names.end(), std::string("LIST"),
                  std::string("list"));
   }
+  if (UsesGoLoad(o.command)) FillGoDefaults(o);
   if (IsSuite(o.command)) FillSuiteDefaults(o);
   if (IsDrill(o.command)) {
     if (o.local == 0) o.local = 3;
@@ -547,6 +607,7 @@ void Declare(CLI::App& app, Options& o) {
   AddCompaction(app, o);
   AddLease(app, o);
   AddMirror(app, o);
+  AddGoSuites(app, o);
   AddDrills(app, o);
   AddStages(app, o);
   AddModel(app, o);
@@ -590,6 +651,9 @@ ParseResult ParseCommandLine(const std::vector<std::string>& args) {
                                           {"compaction", Command::kCompaction},
                                           {"lease", Command::kLease},
                                           {"mirror", Command::kMirror},
+                                          {"go-client", Command::kGoClient},
+                                          {"tls", Command::kTls},
+                                          {"idle", Command::kIdle},
                                           {"drill", Command::kDrill},
                                           {"stages", Command::kStages},
                                           {"model", Command::kModel}};

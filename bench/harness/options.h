@@ -46,6 +46,9 @@ enum class Command {
   kCompaction,
   kLease,
   kMirror,
+  kGoClient,
+  kTls,
+  kIdle,
   kDrill,
   kStages,
   kModel
@@ -53,6 +56,8 @@ enum class Command {
 
 // One of those that watch a whole cluster while something is done to it, load and all.
 bool IsSuite(Command command);
+// One of the suites whose load is etcd's Go client.
+bool UsesGoLoad(Command command);
 // One of those that harm a cluster of their own and measure what writers notice.
 bool IsDrill(Command command);
 
@@ -123,6 +128,16 @@ struct MirrorOptions {
   uint64_t disk_bytes = uint64_t{10} << 20;  // 0: no start from disk
 };
 
+// Linux has some 28,000 ports for connections from one address to another.
+inline constexpr uint32_t kMaxIdleConnections = 28'000;
+
+// The suites of the client port: go-client, tls, idle.
+struct PortOptions {
+  std::string go_load;  // the program
+  uint32_t idle = 15'000;
+  absl::Duration quiet = absl::Seconds(15);  // before the memory of idle connections is read
+};
+
 inline constexpr uint32_t kMaxSimulatedClients = 20'000;
 
 // The drills of the client library: drill.
@@ -160,6 +175,8 @@ struct Options {
   std::vector<std::string> holdfastd_args;
   std::vector<std::string> etcd_args;
   std::string data_dir_root;
+  std::string ca_file, cert_file, key_file;  // for `endpoints`
+  bool tls = false;                          // of started servers, with client certificates
   bool leader_only = false;
   std::vector<pid_t> pids;
 
@@ -205,6 +222,7 @@ struct Options {
   CompactionOptions compaction;
   LeaseOptions lease;
   MirrorOptions mirror;
+  PortOptions port;
   DrillOptions drill;
   StagesOptions stages;
   ModelOptions model;

@@ -16,7 +16,11 @@ namespace holdfast::bench {
 bool IsSuite(Command command) {
   return command == Command::kWatch || command == Command::kScale ||
          command == Command::kCompaction || command == Command::kLease ||
-         command == Command::kMirror;
+         command == Command::kMirror || UsesGoLoad(command);
+}
+
+bool UsesGoLoad(Command command) {
+  return command == Command::kGoClient || command == Command::kTls || command == Command::kIdle;
 }
 
 bool IsDrill(Command command) {
@@ -54,8 +58,25 @@ absl::Status ValidateTargets(const Options& o) {
         "--pids goes with --endpoints; of started servers they are "
         "known");
   }
+  return absl::OkStatus();
+}
+
+absl::Status ValidateEndpoints(const Options& o) {
+  if (o.cert_file.empty() != o.key_file.empty()) {
+    return absl::InvalidArgumentError("--cert and --key go together");
+  }
+  const bool files = !o.ca_file.empty() || !o.cert_file.empty();
+  if (o.endpoints.empty() ? files : o.tls) {
+    return absl::InvalidArgumentError(
+        "--cacert, --cert and --key go with --endpoints, --tls with servers that are started");
+  }
   if (o.endpoints.empty()) return absl::OkStatus();
-  return ParseEndpoints(o.endpoints).status();
+  const auto endpoints = ParseEndpoints(o.endpoints, files);
+  if (endpoints.ok() && files && !endpoints->front().starts_with("https://")) {
+    return absl::InvalidArgumentError(
+        "http:// is without TLS: write https://, or leave out --cacert, --cert and --key");
+  }
+  return endpoints.status();
 }
 
 absl::Status ValidateLoad(const Options& o) {
@@ -260,6 +281,10 @@ absl::Status ValidateMirror(const Options& o) {
 
 absl::Status ValidateSuite(const Options& o) {
   if (!IsSuite(o.command)) return absl::OkStatus();
+  if (UsesGoLoad(o.command)) {
+    if (o.port.idle >= 1 && o.port.idle <= kMaxIdleConnections) return absl::OkStatus();
+    return OutOfRange("--idle", fmt::format("1 to {}", kMaxIdleConnections));
+  }
   // What they wait for is an event, or the span of time that the puts are compared over.
   if (o.total > 0) return absl::InvalidArgumentError("--total is not for this command");
   if (o.closed && o.rate > 0) {
@@ -308,6 +333,7 @@ absl::Status ValidateStages(const Options& o) {
 
 absl::Status Options::Validate() const {
   absl::Status status = ValidateTargets(*this);
+  if (status.ok()) status = ValidateEndpoints(*this);
   if (status.ok()) status = ValidateLoad(*this);
   if (status.ok()) status = ValidateData(*this);
   if (status.ok()) status = ValidateWorkloads(*this);

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "base/strings.h"
+#include "bench/cluster/dial.h"
 #include "bench/cluster/endpoint.h"
 
 namespace holdfast::bench {
@@ -136,6 +137,17 @@ absl::StatusOr<RunResult> Session::RunOnce(const RunRequest& request) {
   return result;
 }
 
+absl::StatusOr<std::vector<std::string>> GivenEndpoints(const Options& options) {
+  const TlsOptions tls = {
+      .ca_file = options.ca_file, .cert_file = options.cert_file, .key_file = options.key_file};
+  auto endpoints = ParseEndpoints(options.endpoints, tls.given());
+  if (!endpoints.ok()) return endpoints;
+  for (const std::string& endpoint : *endpoints) {
+    if (absl::Status status = SetTlsOf(endpoint, tls); !status.ok()) return status;
+  }
+  return endpoints;
+}
+
 absl::StatusOr<std::unique_ptr<LocalCluster>> StartLocal(const Options& options, bool etcd,
                                                          const std::atomic<bool>& cancelled) {
   LocalClusterOptions cluster;
@@ -143,6 +155,7 @@ absl::StatusOr<std::unique_ptr<LocalCluster>> StartLocal(const Options& options,
   cluster.members = etcd ? options.local_etcd : options.local;
   cluster.extra_args = etcd ? options.etcd_args : options.holdfastd_args;
   cluster.root = options.data_dir_root;
+  cluster.tls = options.tls;
   cluster.cancelled = &cancelled;
   return LocalCluster::Start(cluster);
 }

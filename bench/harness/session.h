@@ -71,6 +71,9 @@ class Session {
   std::map<std::pair<bool, bool>, std::unique_ptr<NativeClients>> native_;  // stamped, mirrored
 };
 
+// Those of --endpoints, ready to be dialed. InvalidArgument: what is wrong with a file of TLS.
+absl::StatusOr<std::vector<std::string>> GivenEndpoints(const Options& options);
+
 // The cluster that --local (`etcd` false) or --local-etcd asks for.
 absl::StatusOr<std::unique_ptr<LocalCluster>> StartLocal(const Options& options, bool etcd,
                                                          const std::atomic<bool>& cancelled);

@@ -137,6 +137,56 @@ nlohmann::json RatiosJson(const SideTurns& a, const SideTurns& b) {
   return json;
 }
 
+// Nothing unless every turn of that side has it.
+std::optional<Metric> MedianFor(const SuiteGoal& goal, const std::vector<SideTurns>& sides,
+                                Side of) {
+  const auto side = std::ranges::find(sides, of, &SideTurns::side);
+  if (side == sides.end()) return std::nullopt;
+  const auto runs = RunsOf(*side, goal.table);
+  if (runs.empty() || runs.size() != side->turns.size()) return std::nullopt;
+  const std::vector<Spread> spreads = SpreadOf(runs);
+  const Spread* spread = Find(spreads, goal.metric);
+  return spread == nullptr ? std::nullopt : std::optional(spread->median);
+}
+
+std::optional<Metric> Reached(const SuiteGoal& goal, const std::vector<SideTurns>& sides) {
+  std::optional<Metric> ours = MedianFor(goal, sides, Side::kHoldfast);
+  if (!ours || !goal.times_etcd) return ours;
+  const std::optional<Metric> theirs = MedianFor(goal, sides, Side::kEtcd);
+  if (!theirs || theirs->value <= 0) return std::nullopt;
+  return Metric{.name = goal.metric, .unit = "x etcd's", .value = ours->value / theirs->value};
+}
+
+const char* VerdictOn(const SuiteGoal& goal, const std::optional<Metric>& reached) {
+  if (!reached) return "not measured";
+  const bool met = goal.at_least ? reached->value >= goal.bound : reached->value <= goal.bound;
+  return met ? "met" : "MISSED";
+}
+
+std::string SuiteGoalsText(const std::vector<SuiteGoal>& goals,
+                           const std::vector<SideTurns>& sides) {
+  std::vector<std::vector<std::string>> rows;
+  for (const SuiteGoal& goal : goals) {
+    const std::optional<Metric> reached = Reached(goal, sides);
+    rows.push_back({goal.table + ": " + goal.metric,
+                    reached ? ShortNumber(reached->value) + " " + reached->unit : "-",
+                    fmt::format("{} {}", goal.at_least ? ">=" : "<=", goal.bound),
+                    VerdictOn(goal, reached)});
+  }
+  return rows.empty() ? "" : "\ngoals\n" + AlignedText(rows);
+}
+
+nlohmann::json SuiteGoalJson(const SuiteGoal& goal, const std::vector<SideTurns>& sides) {
+  const std::optional<Metric> reached = Reached(goal, sides);
+  nlohmann::json json = {{"table", goal.table},
+                         {"metric", goal.metric},
+                         {"times_etcd", goal.times_etcd},
+                         {"goal", {{goal.at_least ? "at_least" : "at_most", goal.bound}}},
+                         {"verdict", VerdictOn(goal, reached)}};
+  if (reached) json["value"] = reached->value;
+  return json;
+}
+
 }  // namespace
 
 std::string SideName(Side side) {
@@ -169,7 +219,7 @@ absl::StatusOr<Servers> OpenServers(const Options& options, Side side,
                                     const std::atomic<bool>& cancelled) {
   Servers servers;
   if (side == Side::kGiven) {
-    auto endpoints = ParseEndpoints(options.endpoints);
+    auto endpoints = GivenEndpoints(options);
     if (!endpoints.ok()) return endpoints.status();
     servers.endpoints = *std::move(endpoints);
     servers.pids = options.pids;
@@ -254,7 +304,7 @@ void Progress(Side side, const std::string& text) {
 }
 
 BenchReport ReportOf(const Options& options, const Hardware& hardware, const std::string& load,
-                     const std::vector<SideTurns>& sides) {
+                     const std::vector<SideTurns>& sides, const std::vector<SuiteGoal>& goals) {
   BenchReport report;
   std::string lines;
   for (const SideTurns& side : sides) {
@@ -275,6 +325,7 @@ BenchReport ReportOf(const Options& options, const Hardware& hardware, const std
     json["passed"] = report.passed;
     for (const SideTurns& side : sides) json["sides"][SideName(side.side)] = SideJson(side);
     if (sides.size() == 2) json["ratio"] = RatiosJson(sides[0], sides[1]);
+    for (const SuiteGoal& goal : goals) json["goals"].push_back(SuiteGoalJson(goal, sides));
     report.text = json.dump(2) + "\n";
     return report;
   }
@@ -282,12 +333,14 @@ BenchReport ReportOf(const Options& options, const Hardware& hardware, const std
   for (const SideTurns& side : sides) report.text += SideText(options, side);
   report.text += fmt::format("load      {}; {} turns each\n", load, options.runs);
   for (const std::string& title : TitlesOf(sides)) report.text += TableText(sides, title);
+  report.text += SuiteGoalsText(goals, sides);
   if (!lines.empty()) report.text += "\n" + lines;
   return report;
 }
 
 absl::StatusOr<BenchReport> SideBySide(const Options& options, const std::string& load,
-                                       const TakeTurn& take_turn) {
+                                       const TakeTurn& take_turn,
+                                       const std::vector<SuiteGoal>& goals) {
   const Hardware hardware = ReadHardware();
   std::vector<SideTurns> sides;
   for (const Side side : SidesOf(options)) sides.push_back({.side = side, .turns = {}});
@@ -303,7 +356,7 @@ absl::StatusOr<BenchReport> SideBySide(const Options& options, const std::string
       side.turns.push_back(*std::move(turn));
     }
   }
-  return ReportOf(options, hardware, load, sides);
+  return ReportOf(options, hardware, load, sides, goals);
 }
 
 }  // namespace holdfast::bench

@@ -87,18 +87,28 @@ struct BenchReport {
 // To stderr: "holdfast  text".
 void Progress(Side side, const std::string& text);
 
+// What is asked of Holdfast's median. One that is missed is a result: the report still passes.
+struct SuiteGoal {
+  std::string table;
+  std::string metric;
+  double bound = 0;
+  bool at_least = true;
+  bool times_etcd = false;  // the median is divided by etcd's first
+};
+
 // Pure: the report of turns taken, by side.
 struct SideTurns {
   Side side = Side::kHoldfast;
   std::vector<Turn> turns;
 };
 BenchReport ReportOf(const Options& options, const Hardware& hardware, const std::string& load,
-                     const std::vector<SideTurns>& sides);
+                     const std::vector<SideTurns>& sides, const std::vector<SuiteGoal>& goals = {});
 
 // options.runs turns of each side. `load` is one line that says what was done. Only Cancelled is an
 // error; what else goes wrong is in the report.
 using TakeTurn = std::function<absl::StatusOr<Turn>(Side side, uint32_t run)>;
 absl::StatusOr<BenchReport> SideBySide(const Options& options, const std::string& load,
-                                       const TakeTurn& take_turn);
+                                       const TakeTurn& take_turn,
+                                       const std::vector<SuiteGoal>& goals = {});
 
 }  // namespace holdfast::bench

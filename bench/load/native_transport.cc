@@ -10,6 +10,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
+#include "bench/cluster/dial.h"
 #include "bench/cluster/monotonic.h"
 #include "holdfast/client.h"
 
@@ -264,6 +265,7 @@ absl::StatusOr<std::unique_ptr<NativeClients>> NativeClients::Open(
     client_options.handle_termination = false;
     client_options.name = "holdfast-bench";
     client_options.exactly_once = options.exactly_once;
+    client_options.tls = TlsOf(options.endpoints[0]);
     client_options.seed = options.seed + i;
     if (!options.mirrored_prefix.empty()) {
       client_options.prefixes = {

@@ -217,6 +217,7 @@ absl::StatusOr<std::string> Catchup(const Options& options, const std::atomic<bo
   local.extra_args = options.holdfastd_args;
   local.root = options.data_dir_root;
   local.log_level = "info";  // SnapshotsIn reads the member's log
+  local.tls = options.tls;
   local.cancelled = &cancelled;
   auto cluster = LocalCluster::Start(local);
   if (!cluster.ok()) return cluster.status();

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "base/strings.h"
+#include "bench/cluster/dial.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/harness/put_load.h"
 #include "bench/harness/session.h"
@@ -186,7 +187,8 @@ class Bench {
   absl::StatusOr<std::unique_ptr<Client>> OpenClient(const std::string& prefix, Policy policy) {
     return Client::Open({.endpoints = servers_.endpoints,
                          .prefixes = {{.prefix = prefix, .policy = std::move(policy)}},
-                         .name = "holdfast-bench"});
+                         .name = "holdfast-bench",
+                         .tls = TlsOf(servers_.endpoints[0])});
   }
 
   // REQUIRES: the prefix has `keys` keys.
@@ -384,11 +386,13 @@ class Bench {
   static ClientOptions FromDisk(const std::string& prefix, const std::string& dir,
                                 std::vector<std::string> endpoints,
                                 std::shared_ptr<Observer> observer) {
+    const TlsOptions tls = TlsOf(endpoints[0]);
     return {.endpoints = std::move(endpoints),
             .prefixes = {{.prefix = prefix, .policy = TakesAll().Probation(absl::ZeroDuration())}},
             .disk_dir = dir,
             .name = "holdfast-bench",
-            .observer = std::move(observer)};
+            .observer = std::move(observer),
+            .tls = tls};
   }
 
   // Runs a client until its data is on disk.

@@ -55,6 +55,7 @@ const std::map<std::string, std::set<std::string>> kRooms = {
     {"client/versions", {}},
     {"client/mirror", {"call", "disk", "versions"}},
     {"bench/cluster", {}},
+    {"bench/go_load", {}},
     {"bench/load", {"cluster"}},
     {"bench/harness", {"cluster", "load"}},
     {"bench/suites", {"cluster", "load", "harness"}},

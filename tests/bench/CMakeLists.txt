@@ -14,3 +14,5 @@ holdfast_test(drill_process_test process
   LIBS holdfast_process_testing holdfast_drills)
 add_dependencies(drill_process_test holdfastd)
 holdfast_test(scaling_test unit SOURCES scaling_test.cc LIBS holdfast_scaling)
+holdfast_test(bench_port_test process SOURCES bench_port_test.cc LIBS holdfast_bench_lib)
+add_dependencies(bench_port_test holdfastd)

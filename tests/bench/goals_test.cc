@@ -60,8 +60,8 @@ TEST(GoalsTest, JustAtTheGoalIsMetAndJustBelowIsMissed) {
                "put_unary")
         .verdict;
   };
-  EXPECT_EQ(verdict(3000), GoalVerdict::kMet);
-  EXPECT_EQ(verdict(2999), GoalVerdict::kMissed);
+  EXPECT_EQ(verdict(1800), GoalVerdict::kMet);
+  EXPECT_EQ(verdict(1799), GoalVerdict::kMissed);
 }
 
 TEST(GoalsTest, WhereLessIsBetterTheRatioMustBeAtMostTheGoal) {
@@ -246,7 +246,7 @@ TEST(CompareTest, JsonHasEverySideStepAndGoal) {
   EXPECT_EQ(json["goals"][0]["name"], "put_unary");
   EXPECT_EQ(json["goals"][0]["ratio"]["median"], 30);
   EXPECT_EQ(json["goals"][0]["verdict"], "met");
-  EXPECT_EQ(json["goals"][0]["goal"]["at_least"], 3);
+  EXPECT_EQ(json["goals"][0]["goal"]["at_least"], 1.8);
 }
 
 }  // namespace

@@ -1,0 +1,128 @@
+#include "bench/harness/go_load.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <poll.h>
+#include <signal.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "absl/strings/str_join.h"
+#include "bench/cluster/dial.h"
+#include "bench/cluster/monotonic.h"
+#include "bench/cluster/server_process.h"
+#include "bench/harness/side_by_side.h"
+
+namespace holdfast::bench {
+namespace {
+
+constexpr absl::Duration kGoConnectLimit = absl::Minutes(5);
+constexpr int kCancelCheckMs = 50;
+constexpr size_t kGoLineBytesMax = 4096;
+
+CpuSample SampleWithLoad(const std::vector<pid_t>& servers, pid_t load) {
+  CpuSample sample = TakeCpuSample(servers);
+  sample.bench = ReadProcessUsage(load).value_or(ProcessUsage{}).cpu_seconds;
+  return sample;
+}
+
+}  // namespace
+
+absl::Status FindGoLoad(const Options& options) {
+  if (access(options.port.go_load.c_str(), X_OK) == 0) return absl::OkStatus();
+  return absl::FailedPreconditionError(fmt::format(
+      "there is no program {}: run this command as `./dev bench ...` in Holdfast's sources, which "
+      "builds it, or name it by --go-load",
+      options.port.go_load));
+}
+
+absl::StatusOr<std::unique_ptr<GoLoad>> GoLoad::Start(const Options& options,
+                                                      const std::string& mode,
+                                                      const std::vector<std::string>& endpoints,
+                                                      uint32_t connections,
+                                                      const std::atomic<bool>& cancelled) {
+  std::vector<std::string> args = TlsFlagsOf(endpoints[0]);
+  args.insert(
+      args.end(),
+      {"--endpoints=" + absl::StrJoin(endpoints, ","), fmt::format("--connections={}", connections),
+       fmt::format("--clients={}", options.clients),
+       "--warmup=" + absl::FormatDuration(options.warmup),
+       "--duration=" + absl::FormatDuration(options.duration), "--key-prefix=" + options.key_prefix,
+       fmt::format("--key-size={}", options.key_size),
+       fmt::format("--key-space={}", options.key_space),
+       fmt::format("--value-size={}", options.value_size),
+       fmt::format("--seed={}", int64_t(options.seed)), mode});
+  int ends[2];
+  if (pipe2(ends, O_CLOEXEC) != 0) return absl::ErrnoToStatus(errno, "a pipe to the Go load");
+  const auto pid =
+      StartServer(options.port.go_load, std::move(args), fmt::format("/proc/self/fd/{}", ends[1]));
+  close(ends[1]);
+  if (!pid.ok()) {
+    close(ends[0]);
+    return pid.status();
+  }
+  std::unique_ptr<GoLoad> load(
+      new GoLoad(*pid, ends[0], kGoConnectLimit + options.warmup + options.duration, cancelled));
+  if (const auto ready = load->AwaitLine("ready"); !ready.ok()) return ready.status();
+  return load;
+}
+
+GoLoad::~GoLoad() {
+  kill(pid_, SIGKILL);
+  TEMP_FAILURE_RETRY(waitpid(pid_, nullptr, 0));
+  close(output_);
+}
+
+absl::StatusOr<std::string> GoLoad::AwaitLine(const std::string& begin) {
+  const int64_t until_ns = MonotonicNs() + absl::ToInt64Nanoseconds(patience_);
+  std::string line, last_line;
+  while (MonotonicNs() < until_ns) {
+    if (cancelled_) return absl::CancelledError("interrupted");
+    pollfd output = {.fd = output_, .events = POLLIN, .revents = 0};
+    if (poll(&output, 1, kCancelCheckMs) != 1) continue;
+    char next = 0;
+    if (read(output_, &next, 1) != 1) {
+      return absl::UnavailableError("the Go load has ended: " + last_line);
+    }
+    if (next == '\n') {
+      if (line.starts_with(begin)) return line;
+      last_line = std::exchange(line, "");
+    } else if (line.size() < kGoLineBytesMax) {
+      line += next;
+    }
+  }
+  return absl::DeadlineExceededError("the Go load hangs: " + last_line);
+}
+
+absl::StatusOr<std::vector<Metric>> GoLoad::Measure(const std::vector<pid_t>& servers) {
+  const CpuSample begin = SampleWithLoad(servers, pid_);
+  if (const auto done = AwaitLine("done"); !done.ok()) return done.status();
+  const CpuSample end = SampleWithLoad(servers, pid_);
+  const auto line = AwaitLine("{\"calls\"");
+  if (!line.ok()) return line.status();
+  const auto told = nlohmann::json::parse(*line, nullptr, /*allow_exceptions=*/false);
+  if (!told.is_object()) return absl::UnavailableError("the Go load tells no JSON: " + *line);
+  const double calls = told.value("calls", 0.0);
+  std::vector<Metric> metrics = {
+      {"throughput", "op/s", calls / told.value("seconds", 0.0), Better::kHigher},
+      {"latency_p50", "ms", told.value("p50_ms", 0.0), Better::kLower},
+      {"latency_p99", "ms", told.value("p99_ms", 0.0), Better::kLower},
+      {"load_cpu", "us/op", (end.bench - begin.bench) * 1e6 / calls, Better::kNeither}};
+  if (servers.empty()) return metrics;
+  metrics.push_back(
+      {"server_cpu", "us/op", (end.servers - begin.servers) * 1e6 / calls, Better::kLower});
+  metrics.push_back({"others_cpu", "cores", OtherCores(begin, end), Better::kNeither});
+  return metrics;
+}
+
+absl::Status GoLoad::StillHolds() {
+  // It says nothing more but why it ends.
+  pollfd output = {.fd = output_, .events = POLLIN, .revents = 0};
+  return poll(&output, 1, 0) == 1 ? AwaitLine("ready").status() : absl::OkStatus();
+}
+
+}  // namespace holdfast::bench

@@ -1,0 +1,135 @@
+// The bench with TLS, and its suites of the client port. A script plays the Go load: no test needs
+// Go.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <atomic>
+#include <string>
+
+#include "absl/strings/str_split.h"
+#include "bench/cluster/dial.h"
+#include "bench/cluster/endpoint.h"
+#include "bench/harness/metrics_page.h"
+#include "bench/harness/session.h"
+#include "bench/suites/client_port.h"
+#include "tests/tls/certificates.h"
+
+namespace holdfast::bench {
+namespace {
+
+using testing::ContainsRegex;
+using testing::HasSubstr;
+
+constexpr absl::Duration kGiveUp = absl::Seconds(60);
+const std::atomic<bool> kGoOn{false};
+
+ParseResult Parse(const std::string& line) { return ParseCommandLine(absl::StrSplit(line, ' ')); }
+
+Options OptionsOf(const std::string& line) {
+  const ParseResult parsed = Parse(line);
+  EXPECT_TRUE(parsed.run) << parsed.text;
+  return parsed.options;
+}
+
+TEST(BenchTlsTest, FlagsThatWouldHaveNoEffectAreRefused) {
+  EXPECT_THAT(Parse("put --endpoints a:1 --cert c").text, HasSubstr("go together"));
+  EXPECT_THAT(Parse("put --endpoints a:1 --tls").text, HasSubstr("that are started"));
+  EXPECT_THAT(Parse("put --local 1 --cacert c").text, HasSubstr("go with --endpoints"));
+  EXPECT_THAT(Parse("put --endpoints http://a:1 --cacert c").text, HasSubstr("write https://"));
+}
+
+TEST(BenchTlsTest, AFileThatIsMissingIsNamed) {
+  EXPECT_THAT(
+      GivenEndpoints(OptionsOf("put --endpoints a:1 --cacert /no/ca.crt")).status().ToString(),
+      HasSubstr("/no/ca.crt"));
+}
+
+TEST(BenchTlsTest, OnlyWithItsCertificateTheBenchGetsIn) {
+  const auto cluster = StartLocal(OptionsOf("put --local 1 --tls"), /*etcd=*/false, kGoOn);
+  ASSERT_TRUE(cluster.ok()) << cluster.status();
+  const std::string endpoint = (*cluster)->endpoint(0);
+  const TlsOptions files = TlsOf(endpoint);
+  const std::string line = "put --total 20 --warmup 0s --endpoints " +
+                           endpoint.substr(kHttps.size()) + " --cacert " + files.ca_file;
+  ASSERT_TRUE(GivenEndpoints(OptionsOf(line)).ok());
+  EXPECT_FALSE(GetEndpointStatus(endpoint, kGiveUp).ok());
+  EXPECT_FALSE(HttpGet(endpoint, "/metrics", kGiveUp).ok());
+
+  const Options options =
+      OptionsOf(line + " --cert " + files.cert_file + " --key " + files.key_file);
+  const auto session = Session::Open(options, GivenEndpoints(options).value(), {}, kGoOn);
+  ASSERT_TRUE(session.ok()) << session.status();
+  for (const Api api : {Api::kUnary, Api::kNative}) {
+    const auto result = (*session)->RunOnce({.workload = PutWorkload(), .api = api});
+    ASSERT_TRUE(result.ok()) << result.status();
+    EXPECT_EQ(result->stats.ok(), 20U);
+  }
+  EXPECT_EQ(SumOfMetric(HttpGet(endpoint, "/metrics", kGiveUp).value(), "etcd_server_has_leader"),
+            1);
+}
+
+TEST(SuiteGoalsTest, MediansAreJudgedUnlessATurnHasFailed) {
+  const auto turn = [](double rate) { return Turn{"1", {{"t", {{"rate", "/s", rate}}}}, {}, {}}; };
+  std::vector<SideTurns> sides = {{Side::kHoldfast, {turn(10), turn(90), turn(20)}},
+                                  {Side::kEtcd, {turn(10), turn(10), turn(10)}}};
+  Options options;
+  const auto judged = [&](double bound, bool at_least, bool times_etcd) {
+    const BenchReport report =
+        ReportOf(options, {}, "", sides, {{"t", "rate", bound, at_least, times_etcd}});
+    EXPECT_TRUE(report.passed);
+    return report.text;
+  };
+  EXPECT_THAT(judged(2, true, true), HasSubstr("2 x etcd's  >= 2  met"));
+  EXPECT_THAT(judged(2.1, true, true), HasSubstr("MISSED"));
+  EXPECT_THAT(judged(20, false, false), HasSubstr("20 /s  <= 20  met"));
+  EXPECT_THAT(judged(19, false, false), HasSubstr("MISSED"));
+  sides[1].turns[0].tables.clear();
+  options.json = true;
+  EXPECT_THAT(judged(2, true, true), HasSubstr(R"("verdict": "not measured")"));
+}
+
+// The load makes 1000 calls in 2 s, unless one of the shell's `cases` for its arguments says more.
+BenchReport WithPlayedLoad(const std::string& line, const std::string& cases) {
+  const std::string script = testing::TempDir() + "played-load-" + std::to_string(getpid());
+  test::ReplaceContent(script, "#!/bin/sh\ncalls=1000\ncase \"$*\" in " + cases + R"( esac
+      printf 'a log line\nready\ndone\n{"calls":%s,"seconds":2}\n' $calls)");
+  chmod(script.c_str(), S_IRWXU);
+  const auto report =
+      ClientPortBench(OptionsOf(line + " --local 1 --key-space 10 --go-load " + script), kGoOn);
+  unlink(script.c_str());
+  return report.value();
+}
+
+TEST(ClientPortBenchTest, TlsStandsAgainstPlainWhicheverCameFirst) {
+  const BenchReport report = WithPlayedLoad(
+      "tls --runs 2", "*--cert=*https://*put) calls=900;; *--cert=*https://*get) calls=700;;");
+  EXPECT_TRUE(report.passed) << report.text;
+  EXPECT_THAT(report.text, ContainsRegex("plain: puts +0.9 x +>= 0.8 +met"));
+  EXPECT_THAT(report.text, ContainsRegex("plain: gets +0.7 x +>= 0.8 +MISSED"));
+}
+
+TEST(ClientPortBenchTest, ALoadThatEndsFailsItsTurnWithTheReason) {
+  const BenchReport report = WithPlayedLoad(
+      "go-client --runs 1", "*--connections=100\\ --clients=1000*put) echo no space; exit;;");
+  EXPECT_FALSE(report.passed);
+  EXPECT_THAT(report.text, HasSubstr("the Go load has ended: no space"));
+}
+
+TEST(ClientPortBenchTest, IdleConnectionsCountOnlyIfAllHaveStayed) {
+  const std::string line = "idle --runs 1 --quiet-for 1ms";
+  EXPECT_THAT(WithPlayedLoad(line, "*=15000*idle) echo ready; exec tail -f /dev/null;;").text,
+              ContainsRegex("puts_beside_to_without +1 x +>= 0.95 +met"));
+  const BenchReport lost = WithPlayedLoad(line, "*idle) printf 'ready\\nlost one\\n'; exit;;");
+  EXPECT_THAT(lost.text, ContainsRegex("WRONG.*lost one"));
+  EXPECT_THAT(lost.text, ContainsRegex("rss_each +- +<= 8 +not measured"));
+}
+
+TEST(ClientPortBenchTest, WithoutTheGoLoadItSaysHowToGetIt) {
+  EXPECT_THAT(ClientPortBench(OptionsOf("idle --go-load /no/load"), kGoOn).status().ToString(),
+              HasSubstr("./dev bench"));
+}
+
+}  // namespace
+}  // namespace holdfast::bench
