@@ -122,6 +122,7 @@ class Tls(unittest.TestCase):
 
     def test_the_ten_lines_serve_every_protocol(self) -> None:
         self.assertEqual(len(SET_UP), 10)
+        self.assertEqual(re.findall(r"CA:\w+", self.shell("openssl x509 -in alice.crt -noout -text")), ["CA:FALSE"])
         member = self.start(SERVE)
         [url] = member.urls()
         self.assertNotRegex(member.log, "TLS:|whoever reaches|no effect")
@@ -137,8 +138,9 @@ class Tls(unittest.TestCase):
 
     def test_the_others_are_told_why_not_and_write_nothing(self) -> None:
         self.shell("".join(REVOKE) + """
-            issue bob; new foreign; issue ended
-            openssl x509 -in ended.crt -CA ca.crt -CAkey ca.key -days -1 -out old.crt; mv old.crt ended.crt""")
+            issue bob; new foreign; new ended
+            openssl req -new -key ended.key -subj /CN=ended -out ended.csr
+            openssl x509 -req -in ended.csr -CA ca.crt -CAkey ca.key -days -1 -out ended.crt""")
         member = self.start(f"{SERVE} --client-crl-file revoked.crl")
         [url] = member.urls()
         for name, alert in (("", "certificate required"), ("ended", "certificate expired"),
@@ -157,9 +159,15 @@ class Tls(unittest.TestCase):
         self.shell("".join(line for line in REVOKE if " -revoke " not in line) + "issue bob")
         member = self.start(f"{SERVE} --client-crl-file revoked.crl")
         [url] = member.urls()
+        self.etcdctl(url, "put k first")
+        grpc = self.enterContext(subprocess.Popen(f"etcdctl --endpoints {url} {shown('alice')} watch --rev 1 k".split(),
+                                                  cwd=self.folder, env=ENVIRONMENT, stdout=subprocess.PIPE))
+        self.addCleanup(grpc.kill)
+        self.assertEqual(grpc.stdout.readline(), b"PUT\n")
         alice, bob = self.watch(url, "alice"), self.watch(url, "bob")
         self.shell("".join(REVOKE) + "issue a -addext subjectAltName=IP:127.0.0.1,DNS:renewed")
         member.says("a.crt has changed")
+        member.says("/CN=alice, issued by /CN=ca: certificate revoked")  # etcdctl was cut off, and came again
         with self.assertRaises((http.client.IncompleteRead, ConnectionError, ssl.SSLError)):
             alice.read()
         self.assertIn(("DNS", "renewed"), self.connect(url, "bob").sock.getpeercert()["subjectAltName"])
