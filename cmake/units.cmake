@@ -76,7 +76,7 @@ function(holdfast_unite target)
   endwhile()
   set_property(TARGET ${target} PROPERTY SOURCES ${kept})
   # It takes each class of an included file for one that other files know.
-  target_compile_options(${target} PRIVATE $<$<COMPILE_LANGUAGE:CXX>:-Wno-subobject-linkage>)
+  target_compile_options(${target} PRIVATE $<$<COMPILE_LANG_AND_ID:CXX,GNU>:-Wno-subobject-linkage>)
 endfunction()
 
 # Unites the sources of each target of a folder and of those below it.

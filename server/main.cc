@@ -31,6 +31,12 @@
 #include "server/server.h"
 #include "server/start/service_manager.h"
 
+// Read by jemalloc. Without a thread of its own it gives memory back only while more is asked for,
+// and a member would keep what a flood has taken until the next one.
+extern "C" {
+const char* malloc_conf = "background_thread:true,max_background_threads:1";
+}
+
 namespace holdfast::server {
 namespace {
 
