@@ -448,7 +448,7 @@ void ExchangeStream::Refresh(const BatchPtr& batch, const Slots& slots) {
 
 ExchangeStream::Slots ExchangeStream::ReadNow(const BatchPtr& batch, const Slots& slots,
                                               const AgeFn& age, bool refuse) {
-  Slots gets, too_old;
+  Slots gets, others, too_old;
   for (const uint32_t slot : slots) {
     const ExchangeRequest& request = batch->request(slot);
     if (Scans(request)) {
@@ -456,9 +456,13 @@ ExchangeStream::Slots ExchangeStream::ReadNow(const BatchPtr& batch, const Slots
       ReadScan(batch, slot, age, refuse);
     } else if (request.has_range() && IsPlainGet(request.range())) {
       gets.push_back(slot);
-    } else if (!ReadOne(batch, slot, age, refuse, nullptr)) {
-      too_old.push_back(slot);
+    } else {
+      others.push_back(slot);
     }
+  }
+  for (absl::Span<const uint32_t> rest = others; MayRead(batch, rest, refuse);
+       rest.remove_prefix(1)) {
+    if (!ReadOne(batch, rest.front(), age, refuse, nullptr)) too_old.push_back(rest.front());
   }
   if (!gets.empty()) ReadGets(batch, std::move(gets), age, refuse, &too_old);
   return too_old;
@@ -489,22 +493,22 @@ void ExchangeStream::ReadGets(const BatchPtr& batch, Slots slots, const AgeFn& a
   } else {
     too_old->insert(too_old->end(), already.begin(), already.end());
   }
-  while (!slots.empty()) {
-    {
-      absl::MutexLock lock(&mutex_);
-      if (end_.has_value()) break;
-      if (!HasRoom()) {
-        const bool serializable = WantsSerializable(batch->request(slots.front()));
-        parked_.push_back({batch, std::move(slots), serializable, !refuse});
-        return;
-      }
-    }
-    ReadSomeGets(batch, &slots, age, refuse, too_old);
+  while (MayRead(batch, slots, refuse)) ReadSomeGets(batch, &slots, age, refuse, too_old);
+}
+
+bool ExchangeStream::MayRead(const BatchPtr& batch, absl::Span<const uint32_t> slots, bool refuse) {
+  if (slots.empty()) return false;
+  if (absl::MutexLock lock(&mutex_); !end_.has_value()) {
+    if (HasRoom()) return true;
+    const bool serializable = WantsSerializable(batch->request(slots.front()));
+    parked_.push_back({batch, Slots(slots.begin(), slots.end()), serializable, !refuse});
+    return false;
   }
   // Nobody is there any more: they are answered for the count's sake.
   for (const uint32_t slot : slots) {
     AnswerError(batch, slot, absl::CancelledError("the caller has gone"));
   }
+  return false;
 }
 
 void ExchangeStream::Unpark() {

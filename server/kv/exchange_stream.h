@@ -148,6 +148,8 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
   void ReadScan(const BatchPtr& batch, uint32_t slot, const AgeFn& age, bool refuse);
   // Goes on with gets that waited for room.
   void Unpark();
+  // False: there are none, or they are parked until the caller has read, or it has gone.
+  bool MayRead(const BatchPtr& batch, absl::Span<const uint32_t> slots, bool refuse);
   // Of a linearizable read of the batch.
   AgeFn AgeSinceArrival(const BatchPtr& batch) const;
   ReplyFreshness FreshnessOf(std::optional<absl::Duration> age) const;

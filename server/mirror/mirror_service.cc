@@ -15,6 +15,7 @@ namespace holdfast::server {
 namespace {
 
 constexpr absl::Duration kStallCheck = absl::Seconds(1);
+constexpr size_t kWaitingListingsMax = 256;
 
 class MirrorServiceImpl : public MirrorService, public RpcService {
  public:
@@ -43,6 +44,7 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
 
   void Stop() override {
     ticker_.Stop();
+    listings_.Stop();
     host_.Stop();
   }
 
@@ -61,20 +63,26 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
   grpc::ServerUnaryReactor* Clients(CallContext* context, const v1::ClientsRequest*,
                                     v1::ClientsResponse* response) {
     const absl::Status status = host_.admission->Admit(*context, Admission::Call::kLocal);
-    if (status.ok()) {
+    if (!status.ok()) return FinishWith(context, ToGrpc(status));
+    grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+    // Megabytes of reports: not on the port's thread.
+    const absl::Status posted = listings_.Post([this, response, reactor] {
       etcdserverpb::ResponseHeader* header = response->mutable_header();
       header->set_cluster_id(host_.ids.cluster_id);
       header->set_member_id(host_.ids.self.value);
       header->set_raft_term(host_.node->status().term.value);
       header->set_revision(host_.machine->applied_state().revision);
       clients_.Fill(response);
-    }
-    return FinishWith(context, ToGrpc(status));
+      reactor->Finish(grpc::Status::OK);
+    });
+    if (!posted.ok()) reactor->Finish(ToGrpc(posted));
+    return reactor;
   }
 
  private:
   mutable LoadHost host_;  // its lock is in it
   ClientTable clients_;
+  ScanPool listings_{1, kWaitingListingsMax};
   base::Ticker ticker_;
 };
 

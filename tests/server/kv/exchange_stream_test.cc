@@ -407,7 +407,8 @@ TEST_F(ExchangeStreamTest, ManyGetsOfALargeValueTakeBoundedMemory) {
   caller->PauseReading();
   ExchangeRequests batch;
   for (uint64_t id = 1; id <= kGets; ++id) {
-    Add(id, id % 2 == 0 ? "range { key: 'large' }" : "range { key: 'large' serializable: true }",
+    // With a limit it is no plain get, and is read by itself.
+    Add(id, fmt::format("range {{ key: 'large' serializable: {} limit: {} }}", id % 2, id / 2 % 2),
         &batch);
   }
   caller->Send(batch);
