@@ -11,7 +11,7 @@ add_library(holdfast_wire STATIC
   client_acceptor.cc connection_table.cc event_loop.cc greeting.cc http_connection.cc
   http_exchange.cc http_message.cc http_server.cc http2_server.cc grpc/call.cc grpc/framing.cc
   grpc/outgoing.cc http2/connection.cc http2/http_stream.cc http2/ledger.cc http2/session.cc
-  listen_socket.cc socket.cc url.cc)
+  http2/head_rules.cc listen_socket.cc socket.cc url.cc)
 target_link_libraries(holdfast_wire
   PUBLIC holdfast_wire_service holdfast_wire_tls absl::any_invocable absl::flat_hash_map
   PRIVATE ${HTTP_PARSER} ${NGHTTP2} OpenSSL::SSL ZLIB::ZLIB)

@@ -221,6 +221,12 @@ void ClientAcceptor::DropOfBusiestHost(bool in_handshake) {
     if (in_handshake && !one->greeting.in_handshake()) continue;
     if (chosen == undecided_.end() || *one->of_its_host > *chosen->of_its_host) chosen = one;
   }
+  // Everybody at once, as after a restart, is no flood: new ones wait in the kernel's queue, and no
+  // handshake is thrown away just before its end.
+  if (in_handshake && loop_->now() - chosen->since < kSpeaksWithin &&
+      *chosen->of_its_host <= options_.max_handshakes / 4) {
+    return Pause();
+  }
   counts_.refusals.Tell(Refusals::kHandshake, chosen->greeting.remote(),
                         "too many connections have not said what they want");
   Remove(chosen);

@@ -170,7 +170,7 @@ void HttpConnection::Send(const HttpResponse& response) {
   // A short one always passes: the refusal is one.
   if (response.body.size() > kShortAnswerBytes &&
       shared_->buffered_bytes + response.body.size() > shared_->options.max_buffered_bytes) {
-    return Send(PlainError(503, "too many answers wait for slow clients"));
+    return Send(PlainError(503, kAnswerDropped));
   }
   answer_complete_ = true;
   // What is left of a streamed body is not waited for.

@@ -137,6 +137,42 @@ TEST(Bounds, OneLargeAnswerStopsNoCallBesideIt) {
   EXPECT_TRUE(client.IsServed(3));
 }
 
+TEST(Bounds, AnEventIsChargedOnceHoweverManyWaitWithIt) {
+  SteppedPort port;
+  Client slow(&port, Hello(SteppedPort::kLargeBytes - 1));
+  for (int id = 1; id < 20; id += 2) slow.Send(Call(id, "Chat", {{"large", ""}}));
+  for (int id = 1; id < 20; id += 2) {
+    slow.Wait(1s);
+    EXPECT_EQ(port.http2().ledger().bytes() / SteppedPort::kLargeBytes, 1u);
+    slow.Send(Window(id, 100));
+  }
+  EXPECT_LT(port.http2().ledger().bytes(), SteppedPort::kLargeBytes);
+}
+
+TEST(Bounds, ARequestIsChargedAsItLiesInMemory) {
+  SteppedPort port;
+  std::string empty_fields;
+  for (int i = 0; i < 10'000; ++i) empty_fields += {'\x12', '\0'};
+  Client client(&port, Hello() + Call(1, "Say", {{"hold", ""}}));
+  client.Send(Data(1, MessagePrefix(empty_fields.size()) + empty_fields));
+  EXPECT_GT(port.http2().ledger().bytes(), 10 * empty_fields.size());
+}
+
+TEST(Bounds, WhoMakesRoomStillGetsItsLastAnswer) {
+  SteppedPort port;
+  // One of these sizes ends just behind what the kernel takes.
+  for (size_t bytes = 100'000; bytes < 500'000; bytes += 20'000) {
+    Client slow(&port);
+    slow.reads = false;
+    slow.Send(Say(1, std::string(bytes, 'v')));
+    port.http2().ledger().CloseIdlest();
+    slow.Wait(10s);
+    slow.reads = true;
+    slow.Wait({});
+    EXPECT_EQ(slow.streams[1].status(), "0 ") << bytes;
+  }
+}
+
 TEST(Bounds, BeyondWhatAllMayHoldTheLargestHoldersGo) {
   constexpr size_t kLimit = 1'000'000;
   SteppedPort port({.max_bytes = kLimit});

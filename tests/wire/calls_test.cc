@@ -94,6 +94,47 @@ TEST_F(Calls, ARequestThatLiesReachesNoService) {
   EXPECT_EQ(client_.streams[105].body, good);
 }
 
+TEST_F(Calls, AMalformedRequestIsReset) {
+  std::vector<std::string> requests = {
+      Fields(1, {{":method", "GET"}, {":scheme", "http"}}, true),
+      Head(1, "GET", ""),
+      Head(1, "GET", "//a\r\nb"),
+      Head(1, "G T", "/"),
+      Head(1, "GET", "/", {{":path", "/"}}),
+      Head(1, "GET", "/", {{":status", "200"}}),
+      Call(1, "Say") + Fields(1, {{"a", "b"}}, false),
+      Call(1, "Say") + Fields(1, {{":path", "/"}}, true),
+      Say(1, "", {{"content-length", "5"}, {"content-length", "5"}})};
+  for (const auto& field : HttpHeaders{{":path", "/late"},
+                                       {"", "x"},
+                                       {"a b", "x"},
+                                       {"a", "x\ny"},
+                                       {"te", "gzip"},
+                                       {"connection", "close"},
+                                       {"content-length", "4"},
+                                       {"content-length", "5x"}}) {
+    requests.push_back(Say(1, "", {field}));
+  }
+  for (const std::string& request : requests) {
+    EXPECT_EQ(Client(&port_, Hello() + request).streams[1].reset, NGHTTP2_PROTOCOL_ERROR)
+        << base::Printable(request, 200);
+  }
+  EXPECT_EQ(port_.seen.begun, 0);
+}
+
+TEST_F(Calls, GrpcTakesAnyAuthority) {
+  for (const char* authority : {"http://127.0.0.1:2379", "#initially=[a:1;b:2]", ""}) {
+    const std::string head = Fields(1,
+                                    {{":method", "POST"},
+                                     {":scheme", "http"},
+                                     {":path", "/t/Say"},
+                                     {":authority", authority},
+                                     {"content-type", "application/grpc"}},
+                                    false);
+    EXPECT_EQ(Client(&port_, Hello() + head + Data(1, Message(""))).streams[1].status(), "0 ");
+  }
+}
+
 TEST_F(Calls, AMessageMayBeLargerThanTheWindow) {
   const std::string message = Message(std::string(2'000'000, 'v'));
   for (const auto& [id, method] : {std::pair{1, "Say"}, {3, "Chat"}}) {

@@ -58,14 +58,18 @@ inline std::string Literal(const std::string& text) {
   return length + text;
 }
 
+inline std::string Fields(int stream, const HttpHeaders& fields, bool ends) {
+  std::string block;
+  for (const auto& [name, value] : fields) block += '\0' + Literal(name) + Literal(value);
+  const int flags = NGHTTP2_FLAG_END_HEADERS | (ends ? NGHTTP2_FLAG_END_STREAM : 0);
+  return Frame(NGHTTP2_HEADERS, flags, stream, block);
+}
+
 inline std::string Head(int stream, const std::string& method, const std::string& path,
                         HttpHeaders fields = {}) {
   fields.insert(fields.begin(),
                 {{":method", method}, {":scheme", "http"}, {":path", path}, {":authority", "x"}});
-  std::string block;
-  for (const auto& [name, value] : fields) block += '\0' + Literal(name) + Literal(value);
-  const int ends = method == "POST" ? 0 : NGHTTP2_FLAG_END_STREAM;
-  return Frame(NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS | ends, stream, block);
+  return Fields(stream, fields, method != "POST");
 }
 
 inline std::string Data(int stream, std::string_view bytes, bool ends = true) {

@@ -168,6 +168,19 @@ TEST_F(Handshakes, AFloodOfHalvesPushesOutOnlyItself) {
   EXPECT_EQ(port_.refused(Refusals::kTime), 3u);
 }
 
+TEST_F(Handshakes, EverybodyAtOnceLosesNoHandshake) {
+  std::deque<Dialer> herd;
+  for (uint32_t i = 0; i < 20; ++i) {
+    herd.emplace_back(&port_, number_, INADDR_LOOPBACK + i).Secure(alice_, "");
+    port_.Run();
+    if (i < 4) continue;
+    herd[i - 4].Send(kGet);
+    EXPECT_THAT(herd[i - 4].ReadUntil("]"), HasSubstr("200 OK"));
+    port_.Run(100ms);
+  }
+  EXPECT_EQ(port_.refused(Refusals::kHandshake), 0u);
+}
+
 TEST_F(Handshakes, ARevocationEndsConnectionsThatAreOpen) {
   Dialer http1(&port_, number_), http2(&port_, number_), bob(&port_, number_);
   http1.Secure(alice_, "");

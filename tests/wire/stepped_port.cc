@@ -99,6 +99,11 @@ class TestService final : public RpcService {
     auto* const reactor = new Chatting(seen_, context);
     return reactor->Begin([=] {
       reactor->StartSendInitialMetadata();
+      static const grpc::Slice kEvent(std::string(SteppedPort::kLargeBytes, 'e'));
+      if (context->Metadata("large")) {
+        reactor->message = grpc::ByteBuffer(&kEvent, 1);
+        return reactor->StartWrite(&reactor->message);
+      }
       reactor->StartRead(&reactor->message);
     });
   }

@@ -6,6 +6,7 @@
 //                                          /t/Chat  answers each message with itself
 // Metadata: `hold` (nothing is done before Release), and for Say `fail` (its request is the text of
 // an error), `large` (the answer has kLargeBytes), `x-bin` (comes back as a trailer).
+// With `large`, Chat begins with a message that all such calls share.
 // HTTP: /hold waits for Release, /chat streams its body back, any other path tells its request.
 #pragma once
 

@@ -5,11 +5,12 @@
 // bytes. It has no state of the call, and no lock.
 #pragma once
 
-#include <google/protobuf/message_lite.h>
+#include <google/protobuf/message.h>
 #include <grpcpp/support/byte_buffer.h>
 #include <grpcpp/support/server_callback.h>
 
 #include <functional>
+#include <optional>
 #include <string_view>
 #include <utility>
 
@@ -37,8 +38,9 @@ class BoundCall : public CallContext {
 class Binding {
  public:
   virtual ~Binding() = default;
-  // The one request, or what a read waits for. False: it is not of the method's type.
-  virtual bool Parse(std::string_view message) = 0;
+  // The one request, or what a read waits for. Returns the memory that it takes then, which can be
+  // thirty times its size; nullopt: it is not of the method's type.
+  virtual std::optional<size_t> Parse(std::string_view message) = 0;
   // Calls the service, and returns its reactor.
   virtual grpc::internal::ServerReactor* Start() = 0;
   virtual void OnHeadSent(bool ok) = 0;
@@ -46,13 +48,15 @@ class Binding {
   virtual void OnWritten(bool /*ok*/) {}
 
  protected:
-  static bool ParseInto(std::string_view bytes, google::protobuf::MessageLite* message) {
-    return message->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+  static std::optional<size_t> ParseInto(std::string_view bytes,
+                                         google::protobuf::Message* message) {
+    if (!message->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return std::nullopt;
+    return message->SpaceUsedLong();
   }
-  static bool ParseInto(std::string_view bytes, grpc::ByteBuffer* message) {
+  static std::optional<size_t> ParseInto(std::string_view bytes, grpc::ByteBuffer* message) {
     const grpc::Slice slice(bytes.data(), bytes.size());
     grpc::ByteBuffer(&slice, 1).Swap(message);
-    return true;
+    return bytes.size();
   }
 };
 
@@ -90,7 +94,9 @@ class UnaryBinding final : public BindingOf<grpc::ServerCallbackUnary, grpc::Ser
  public:
   using UnaryBinding::BindingOf::BindingOf;
 
-  bool Parse(std::string_view message) override { return this->ParseInto(message, &request_); }
+  std::optional<size_t> Parse(std::string_view message) override {
+    return this->ParseInto(message, &request_);
+  }
   grpc::internal::ServerReactor* Start() override { return this->Bind(&request_, &response_); }
   void Finish(grpc::Status status) override {
     const bool ok = status.ok();
@@ -131,7 +137,9 @@ class WriterBinding final
  public:
   using WriterBinding::Writing::Writing;
 
-  bool Parse(std::string_view message) override { return this->ParseInto(message, &request_); }
+  std::optional<size_t> Parse(std::string_view message) override {
+    return this->ParseInto(message, &request_);
+  }
   grpc::internal::ServerReactor* Start() override { return this->Bind(&request_); }
 
  private:
@@ -145,10 +153,13 @@ class BidiBinding final
  public:
   using BidiBinding::Writing::Writing;
 
-  bool Parse(std::string_view message) override { return this->ParseInto(message, wanted_); }
+  std::optional<size_t> Parse(std::string_view message) override {
+    return this->ParseInto(message, wanted_);
+  }
   grpc::internal::ServerReactor* Start() override { return this->Bind(); }
   void OnRead(bool ok) override { this->reactor_->OnReadDone(ok); }
   void Read(Request* message) override {
+    Request().Swap(message);  // the one before is no longer charged
     wanted_ = message;
     this->call_->Read();
   }

@@ -21,8 +21,8 @@ namespace {
 constexpr std::string_view kBinarySuffix = "-bin";
 // Unpacking a message up to the limit is about the work of so many calls.
 constexpr uint32_t kWasteOfUnpacking = 1000;
-// A message that is shared with other calls is charged to whoever takes nothing of it for so long.
-constexpr std::chrono::seconds kSharedFreeFor{1};
+// A call's part of a shared message grows as the others are done with it.
+constexpr std::chrono::seconds kShareLook{1};
 
 // etcd's words, which clients know for "nothing was done, try again later".
 absl::Status NoRoomForCall() {
@@ -113,6 +113,7 @@ class GrpcCall final : public Http2Stream,
   void RefuseForRoom();
   void TellReactorOfEnd(bool cancelled);
   void EndIfDone();
+  void StopSharing();
   void UpdateCharge();
   // Messages still move.
   bool open() const { return connection_ != nullptr && !status_.has_value(); }
@@ -154,7 +155,8 @@ class GrpcCall final : public Http2Stream,
 
   Outgoing out_;
   bool head_sent_ = false;
-  bool stalled_ = false;
+  const void* shared_key_ = nullptr;  // under which it counts among the sharers
+  size_t share_bytes_ = 0;
   std::optional<grpc::Status> status_;  // goes out behind out_
 };
 
@@ -257,9 +259,10 @@ absl::Status GrpcCall::ParseNext() {
     connection_->CountWaste(kWasteOfUnpacking);
     return message.status();
   }
-  if (!binding_->Parse(*message)) return absl::InternalError("grpc: error unmarshalling request");
+  const std::optional<size_t> parsed_bytes = binding_->Parse(*message);
+  if (!parsed_bytes.has_value()) return absl::InternalError("grpc: error unmarshalling request");
   route_.counts->received.Add();
-  request_bytes_ = message->size();
+  request_bytes_ = *parsed_bytes;
   in_->Shrink();
   UpdateCharge();
   return absl::OkStatus();
@@ -352,6 +355,8 @@ void GrpcCall::QueueStaged() {
   if (!message.has_value()) return RefuseForRoom();
   if (out_.size() == 0) since_ = worker_->loop->now();
   out_.Append(*std::move(message));
+  shared_key_ = out_.shared_key();
+  if (shared_key_ != nullptr) ++worker_->sharers[shared_key_];
   route_.counts->sent.Add();
   UpdateCharge();
   SendWhatIsQueued();
@@ -367,7 +372,7 @@ Http2Stream::Produced GrpcCall::Produce(std::span<char> into) {
   const size_t bytes = out_.Take(into);
   since_ = worker_->loop->now();
   if (out_.size() > 0) return {bytes};
-  stalled_ = false;
+  StopSharing();
   UpdateCharge();
   if (std::exchange(writing_, false)) binding_->OnWritten(true);
   if (!status_.has_value()) return {bytes};
@@ -427,10 +432,10 @@ Http2Stream::Time GrpcCall::Look(Time now) {
     }
     return Time::max();
   }
-  if (out_.shared_bytes() == 0 || stalled_) return until;
-  stalled_ = now >= since_ + kSharedFreeFor;
+  if (shared_key_ == nullptr) return until;
+  share_bytes_ = out_.shared_bytes() / worker_->sharers[shared_key_];
   UpdateCharge();
-  return std::min(until, now + kSharedFreeFor);
+  return std::min(until, now + kShareLook);
 }
 
 void GrpcCall::OnClosed(bool answered) {
@@ -440,6 +445,7 @@ void GrpcCall::OnClosed(bool answered) {
   route_.counts->handled[known ? code : grpc::StatusCode::UNKNOWN].Add();
   in_.reset();
   out_.Clear();
+  StopSharing();
   UpdateCharge();
   TellReactorOfEnd(/*cancelled=*/!answered);
   EndIfDone();
@@ -457,9 +463,15 @@ void GrpcCall::EndIfDone() {
   reactor_->OnDone();
 }
 
+void GrpcCall::StopSharing() {
+  const void* const key = std::exchange(shared_key_, nullptr);
+  if (key != nullptr && --worker_->sharers[key] == 0) worker_->sharers.erase(key);
+  share_bytes_ = 0;
+}
+
 void GrpcCall::UpdateCharge() {
   charge_.Set(kOwnBytes + head_.bytes() + (in_.has_value() ? in_->held_bytes() : 0) +
-              request_bytes_ + out_.own_bytes() + (stalled_ ? out_.shared_bytes() : 0));
+              request_bytes_ + out_.own_bytes() + share_bytes_);
 }
 
 }  // namespace

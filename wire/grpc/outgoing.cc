@@ -54,7 +54,7 @@ size_t Outgoing::Take(std::span<char> into) {
     const std::string_view slice = ViewOf(shared_.back());
     const size_t bytes = slice.copy(into.data() + moved, into.size() - moved, slice_taken_);
     moved += bytes;
-    shared_bytes_ -= bytes;
+    shared_taken_ += bytes;
     slice_taken_ += bytes;
     if (slice_taken_ < slice.size()) break;
     shared_.pop_back();

@@ -22,9 +22,12 @@ class Outgoing {
   // A large one is not copied: an event exists once, however many watchers wait for it.
   explicit Outgoing(const grpc::ByteBuffer& message);
 
-  size_t size() const { return own_.size() - own_taken_ + shared_bytes_; }
+  size_t size() const { return own_.size() - own_taken_ + shared_bytes_ - shared_taken_; }
+  // What it holds, until the last byte is taken.
   size_t own_bytes() const { return own_.size(); }
   size_t shared_bytes() const { return shared_bytes_; }
+  // The same for all that wait with the same event. Null: nothing is shared.
+  const void* shared_key() const { return shared_.empty() ? nullptr : shared_.front().begin(); }
   bool HasRoom() const { return own_.size() < kGatherBytes && shared_bytes_ == 0; }
 
   // REQUIRES: HasRoom().
@@ -39,6 +42,7 @@ class Outgoing {
   std::vector<grpc::Slice> shared_;  // behind own_; the next one last
   size_t slice_taken_ = 0;
   size_t shared_bytes_ = 0;
+  size_t shared_taken_ = 0;
 };
 
 }  // namespace holdfast::server

@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "wire/greeting.h"
+#include "wire/http2/head_rules.h"
 
 namespace holdfast::server {
 namespace {
@@ -83,7 +84,7 @@ struct Http2Connection::Callbacks {
   static int Data(nghttp2_session* session, uint8_t, int32_t id, const uint8_t* bytes,
                   size_t length, void* user) {
     nghttp2_session_consume_connection(session, length);
-    if (const auto stream = Of(user).Find(id)) stream->OnData(View(bytes, length));
+    Of(user).OnData(id, View(bytes, length));
     return 0;
   }
   static int FrameSent(nghttp2_session*, const nghttp2_frame* frame, void* user) {
@@ -162,8 +163,7 @@ void Http2Connection::Start() {
   nghttp2_option_set_no_auto_window_update(option, 1);
   nghttp2_option_set_no_closed_streams(option, 1);
   nghttp2_option_set_max_deflate_dynamic_table_size(option, kAnswerTableBytes);
-  // gRPC allows blanks around a value.
-  nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1);
+  nghttp2_option_set_no_http_messaging(option, 1);  // head_rules.h instead
   // nghttp2's own guard stands behind CountWaste, which tells the client why.
   nghttp2_option_set_stream_reset_rate_limit(option, uint64_t{2} * limits.resets_at_once,
                                              uint64_t{2} * limits.resets_per_second);
@@ -250,7 +250,7 @@ void Http2Connection::Flush() {
   LookAt(now() + kRestAfter);
   if (unsent_.empty() && nghttp2_session_want_read(session_->get()) == 0 &&
       nghttp2_session_want_write(session_->get()) == 0) {
-    Linger();
+    Linger(worker_->limits.stall_max);
   }
 }
 
@@ -301,8 +301,10 @@ void Http2Connection::Obey(Ledger::Order order) {
   if (!serving()) return order == Ledger::Order::kDrain ? void() : Close();
   switch (order) {
     case Ledger::Order::kMakeRoom:
-      // A call may have come since it was chosen.
-      if (!streams_.empty()) return GoAway(NGHTTP2_NO_ERROR, "too_many_connections");
+      // A call may have come since it was chosen, or its last answer be on the way.
+      if (!streams_.empty() || !unsent_.empty() || !socket_.Delivered()) {
+        return GoAway(NGHTTP2_NO_ERROR, "too_many_connections");
+      }
       SayLastWord(NGHTTP2_NO_ERROR, "too_many_connections");
       return Close();
     case Ledger::Order::kShed:
@@ -339,18 +341,45 @@ void Http2Connection::OnFrame(const nghttp2_frame& frame) {
   if (frame.hd.type == NGHTTP2_PING) OnPing((frame.hd.flags & NGHTTP2_FLAG_ACK) != 0);
   if (frame.hd.type == NGHTTP2_HEADERS) OnHead(frame.headers);
   if (!EndsStream(frame)) return;
-  if (const auto stream = Find(frame.hd.stream_id)) stream->OnRequestEnd();
+  const auto stream = Find(frame.hd.stream_id);
+  if (stream == nullptr) return;
+  if (stream->bytes_to_come_.value_or(0) > 0) return RefuseMalformed(frame.hd.stream_id);
+  stream->OnRequestEnd();
+}
+
+void Http2Connection::OnData(int32_t id, std::string_view bytes) {
+  const auto stream = Find(id);
+  if (stream == nullptr) return;
+  if (std::optional<uint64_t>& left = stream->bytes_to_come_; left.has_value()) {
+    if (bytes.size() > *left) return RefuseMalformed(id);
+    *left -= bytes.size();
+  }
+  stream->OnData(bytes);
+}
+
+void Http2Connection::RefuseMalformed(int32_t id) {
+  worker_->refusals->Tell(Refusals::kProtocol, account_->remote(), "a malformed request");
+  Reset(id, NGHTTP2_PROTOCOL_ERROR);
+  CountWaste(1);
 }
 
 void Http2Connection::OnHead(const nghttp2_headers& frame) {
   const int32_t id = frame.hd.stream_id;
   Http2Head head = std::exchange(head_, {});
+  if (frame.cat != NGHTTP2_HCAT_REQUEST) {
+    const bool ends = (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
+    if (!ends || !AreWellFormedTrailers(head)) RefuseMalformed(id);
+    return;
+  }
   // Wire W6: the client sends what GOAWAY did not name again, so it must not be carried out.
-  if (frame.cat != NGHTTP2_HCAT_REQUEST || id > last_stream_) return;
+  if (id > last_stream_) return;
+  std::optional<uint64_t> content_length;
+  if (!IsWellFormedHead(head, &content_length)) return RefuseMalformed(id);
   // All answers in turn: a snapshot does not hold up the calls that came after it.
   const nghttp2_extpri in_turn = {.urgency = NGHTTP2_EXTPRI_DEFAULT_URGENCY, .inc = 1};
   nghttp2_session_change_extpri_stream_priority(session_->get(), id, &in_turn, 1);
   const std::shared_ptr<Http2Stream> stream = worker_->new_stream(this, id, std::move(head));
+  stream->bytes_to_come_ = content_length;
   streams_.emplace(id, stream);
   account_->SetBusy();
   stream->OnHead();
@@ -392,7 +421,7 @@ void Http2Connection::OnFrameSent(const nghttp2_frame& frame) {
 }
 
 void Http2Connection::OnStreamClosed(int32_t id) {
-  // A malformed head ends its stream, and is never complete.
+  // The trailers of a stream that ends meanwhile are never complete.
   if (id == head_stream_) head_until_ = Time::max();
   if (Detach(id, /*answered=*/false)) CountWaste(1);
 }
@@ -457,8 +486,8 @@ void Http2Connection::Consume(int32_t id, size_t bytes) {
   FlushSoon();
 }
 
-void Http2Connection::Reset(int32_t id) {
-  nghttp2_submit_rst_stream(session_->get(), NGHTTP2_FLAG_NONE, id, NGHTTP2_CANCEL);
+void Http2Connection::Reset(int32_t id, uint32_t error) {
+  nghttp2_submit_rst_stream(session_->get(), NGHTTP2_FLAG_NONE, id, error);
   FlushSoon();
   Detach(id, /*answered=*/false);
 }
@@ -475,7 +504,7 @@ void Http2Connection::GoAway(uint32_t error, std::string_view why) {
 void Http2Connection::Fail(const Fault& fault) {
   worker_->refusals->Tell(fault.reason, account_->remote(), fault.why);
   SayLastWord(fault.error, fault.why);
-  Linger();
+  Linger(kLastWordMax);
 }
 
 // Past the session, which may be broken. Whoever does not read is not waited for.
@@ -484,10 +513,10 @@ void Http2Connection::SayLastWord(uint32_t error, std::string_view why) {
   socket_.Write(unsent_ + GoAwayFrame(std::min(last, last_stream_), error, why));
 }
 
-void Http2Connection::Linger() {
+void Http2Connection::Linger(Time::duration at_most) {
   EndSession();
   state_ = State::kLingering;
-  state_until_ = now() + kLastWordMax;
+  state_until_ = now() + at_most;
   socket_.EndWriting();
   worker_->loop->Change(socket_.fd(), EPOLLIN);
   LookAt(now() + EventLoop::kSweepInterval);

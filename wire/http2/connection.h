@@ -44,6 +44,8 @@ struct Http2Worker {
   std::shared_ptr<EventLoop> loop;
   // Only who has a deadline is here: idle connections cost no time.
   std::set<std::pair<Http2Stream::Time, Http2Connection*>> looks;
+  // How many calls wait with a message that exists once: each is charged its part.
+  absl::flat_hash_map<const void*, size_t> sharers;
   std::string frames;  // of the one that writes now
 };
 
@@ -68,7 +70,7 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   void Resume(int32_t id);
   void Consume(int32_t id, size_t bytes);
   // Breaks the stream off, and calls its OnClosed.
-  void Reset(int32_t id);
+  void Reset(int32_t id, uint32_t error = NGHTTP2_CANCEL);
   void LookAt(Time time);
   // Counts work that the client asked for in vain, in broken-off calls.
   void CountWaste(uint32_t resets);
@@ -102,6 +104,8 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   void OnField(std::string_view name, std::string_view value);
   void OnFrame(const nghttp2_frame& frame);
   void OnHead(const nghttp2_headers& frame);
+  void OnData(int32_t id, std::string_view bytes);
+  void RefuseMalformed(int32_t id);
   void OnPing(bool is_answer);
   void OnFrameSent(const nghttp2_frame& frame);
   void OnStreamClosed(int32_t id);
@@ -116,7 +120,7 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   // They do not.
   void Fail(const Fault& fault);
   void SayLastWord(uint32_t error, std::string_view why);
-  void Linger();
+  void Linger(Time::duration at_most);
   void EndSession();
   void Close();
 

@@ -196,7 +196,7 @@ void HttpStream::SendFields(const HttpResponse& response, bool streamed) {
 void HttpStream::Send(const HttpResponse& response) {
   if (state_ == State::kStreaming) return;
   if (response.body.size() > kSmallAnswerBytes && account_->Full()) {
-    return Send(PlainError(503, "too many answers wait for slow clients"));
+    return Send(PlainError(503, kAnswerDropped));
   }
   if (head_.Find(":method") != "HEAD") out_ = response.body;
   UpdateCharge();

@@ -90,6 +90,10 @@ class Http2Stream {
   virtual void OnDrain() {}
   // The last call, after which the connection must not be used. `answered`: to its end.
   virtual void OnClosed(bool answered) = 0;
+
+ private:
+  friend class Http2Connection;
+  std::optional<uint64_t> bytes_to_come_;  // by its content-length
 };
 
 }  // namespace holdfast::server
