@@ -10,6 +10,7 @@
 #include <csignal>
 #include <utility>
 
+#include "base/burst.h"
 #include "base/check.h"
 
 namespace holdfast::server {
@@ -147,12 +148,15 @@ bool EventLoop::Round(int timeout_ms) {
     asleep_ = false;
   }
   if (!stepped_) now_ = Clock::now();
-  for (int i = 0; i < count; ++i) {
-    const auto it = watched_.find(static_cast<int>(events[i].data.u64 & 0xffffffff));
-    if (it == watched_.end() || it->second.ticket != events[i].data.u64 >> 32) continue;
-    // A copy: the handler may forget its own descriptor.
-    const std::shared_ptr<Handler> handler = it->second.handler;
-    (*handler)(events[i].events);
+  {
+    base::Burst burst;
+    for (int i = 0; i < count; ++i) {
+      const auto it = watched_.find(static_cast<int>(events[i].data.u64 & 0xffffffff));
+      if (it == watched_.end() || it->second.ticket != events[i].data.u64 >> 32) continue;
+      // A copy: the handler may forget its own descriptor.
+      const std::shared_ptr<Handler> handler = it->second.handler;
+      (*handler)(events[i].events);
+    }
   }
   if (sweep_ != nullptr && now_ - last_sweep_ >= kSweepInterval) {
     last_sweep_ = now_;

@@ -14,6 +14,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/container/btree_map.h"
 #include "absl/synchronization/mutex.h"
+#include "base/burst.h"
 #include "base/check.h"
 #include "server/request/responders.h"
 #include "server/rpc/etcd_errors.h"
@@ -103,6 +104,21 @@ class RequestPipelineImpl : public RequestPipeline {
   // Enough that the port's threads seldom meet the apply thread at one lock.
   static constexpr size_t kShards = 16;
 
+  // What a thread has taken in its present burst, registered and not yet with the node. One by one,
+  // each read would have a round between the members to itself.
+  struct Gathered {
+    static constexpr size_t kBytesMax = size_t{256} << 10;
+    RequestPipelineImpl* by = nullptr;
+    std::vector<uint64_t> reads;
+    std::vector<uint64_t> writes;
+    std::vector<std::string> payloads;  // of `writes`
+    size_t bytes = 0;
+  };
+  // Null: this thread is in no burst.
+  Gathered* Gathering();
+  void ProposeGathered(Gathered* gathered);
+  void AskReadIndex(std::vector<uint64_t> sequences);
+
   Shard& ShardOf(uint64_t sequence) { return shards_[sequence % kShards]; }
   raft::RaftNode* node() const {
     raft::RaftNode* node = node_.load(std::memory_order_acquire);
@@ -134,7 +150,7 @@ class RequestPipelineImpl : public RequestPipeline {
   void Post(uint64_t sequence, Done done, ApplyResult result);
   // What certainly was not proposed.
   void OnRefused(uint64_t sequence, const absl::Status& status);
-  void OnReadIndex(uint64_t sequence, const absl::StatusOr<Index>& index);
+  absl::Status ResultOfRead(const absl::Status& index) const;
 
   void Sweep();
   void SweepShards(const LeaderHistory& history, const base::ClockSample& now,
@@ -187,8 +203,38 @@ void RequestPipelineImpl::ProposeOne(Command command, Waiter waiter) {
     return;
   }
   if (!Register(sequence, std::move(waiter))) return;
+  if (Gathered* const gathered = Gathering()) {
+    if (gathered->bytes + payload.size() > Gathered::kBytesMax) ProposeGathered(gathered);
+    gathered->bytes += payload.size();
+    gathered->writes.push_back(sequence);
+    return gathered->payloads.push_back(std::move(payload));
+  }
   node()->Propose(std::move(payload),
                   [this, sequence](absl::Status status) { OnRefused(sequence, status); });
+}
+
+RequestPipelineImpl::Gathered* RequestPipelineImpl::Gathering() {
+  thread_local Gathered gathered;
+  base::Burst* const burst = base::Burst::Current();
+  if (burst == nullptr) return nullptr;
+  if (gathered.by == nullptr) {
+    gathered.by = this;
+    burst->AtEnd([this] {
+      Gathered all = std::exchange(gathered, {});
+      if (!all.reads.empty()) AskReadIndex(std::move(all.reads));
+      ProposeGathered(&all);
+    });
+  }
+  return gathered.by == this ? &gathered : nullptr;
+}
+
+void RequestPipelineImpl::ProposeGathered(Gathered* gathered) {
+  if (gathered->writes.empty()) return;
+  gathered->bytes = 0;
+  node()->ProposeMany(
+      std::exchange(gathered->payloads, {}),
+      [this, sequences = std::exchange(gathered->writes, {})](
+          size_t payload, const absl::Status& status) { OnRefused(sequences[payload], status); });
 }
 
 void RequestPipelineImpl::ProposeBatch(absl::Span<Command* const> commands, BatchDone done) {
@@ -308,8 +354,24 @@ void RequestPipelineImpl::LinearizableRead(ReadDone done) {
     std::move(done)(std::move(result.status));
   };
   if (!Register(sequence, Waiter{.done = std::move(wrapped)})) return;
-  node()->ReadIndex(options_.request_timeout, [this, sequence](absl::StatusOr<Index> index) {
-    OnReadIndex(sequence, index);
+  if (Gathered* const gathered = Gathering()) return gathered->reads.push_back(sequence);
+  AskReadIndex({sequence});
+}
+
+// Freshness 5: asked for after the last of them has arrived.
+void RequestPipelineImpl::AskReadIndex(std::vector<uint64_t> sequences) {
+  node()->ReadIndex(options_.request_timeout, [this, sequences = std::move(sequences)](
+                                                  const absl::StatusOr<Index>& index) {
+    const absl::Status result = ResultOfRead(index.status());
+    std::vector<std::vector<Responders::Job>> jobs(responders_.threads());
+    for (const uint64_t sequence : sequences) {
+      std::optional<Waiter> waiter = Take(sequence);
+      if (!waiter.has_value()) continue;
+      jobs[sequence % jobs.size()].push_back([done = std::move(waiter->done), result]() mutable {
+        std::move(done)({result, nullptr});
+      });
+    }
+    responders_.PostAll(std::move(jobs));
   });
 }
 
@@ -379,13 +441,10 @@ absl::Status RequestPipelineImpl::RefusalOf(const absl::Status& status) const {
   return stopped_.load() ? ErrStopped() : ErrNoLeader();
 }
 
-void RequestPipelineImpl::OnReadIndex(uint64_t sequence, const absl::StatusOr<Index>& index) {
-  if (index.ok()) return Answer(sequence, {});
-  if (absl::IsDeadlineExceeded(index.status())) {
-    const bool leaderless = !node()->status().leader;
-    return Answer(sequence, {leaderless ? ErrTimeoutDueToConnectionLost() : ErrTimeout(), nullptr});
-  }
-  OnRefused(sequence, index.status());
+absl::Status RequestPipelineImpl::ResultOfRead(const absl::Status& index) const {
+  if (index.ok()) return index;
+  if (!absl::IsDeadlineExceeded(index)) return RefusalOf(index);
+  return node()->status().leader ? ErrTimeout() : ErrTimeoutDueToConnectionLost();
 }
 
 bool RequestPipelineImpl::TellHere(Completion& completion) {

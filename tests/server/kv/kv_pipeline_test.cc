@@ -13,6 +13,7 @@
 
 #include "absl/synchronization/blocking_counter.h"
 #include "absl/synchronization/notification.h"
+#include "base/burst.h"
 #include "base/rng.h"
 #include "kv_fake_node.h"
 #include "kv_test_util.h"
@@ -305,6 +306,25 @@ TEST_F(KvPipeline, Reads) {
   clock_.Advance(absl::Seconds(8));
   EXPECT_EQ(late.Wait(), ErrTimeout());
   node_.AnswerRead(Index(9));  // nobody waits any more
+}
+
+TEST_F(KvPipeline, TheRequestsOfABurstReachTheNodeTogetherAtItsEnd) {
+  Outcome reads[3], writes[2], later;
+  {
+    base::Burst burst;
+    for (Outcome& read : reads) pipeline_->LinearizableRead(read.ReadDone());
+    for (Outcome& write : writes) Propose(&write);
+    EXPECT_EQ(node_.held_reads() + node_.held_proposals(), 0u);
+  }
+  pipeline_->LinearizableRead(later.ReadDone());
+  EXPECT_EQ(node_.held_reads(), 2u);
+  node_.AnswerRead(Index(4));
+  for (Outcome& read : reads) EXPECT_EQ(read.Wait(), absl::OkStatus());
+  node_.RefuseHeld(absl::UnavailableError("no leader"));
+  for (Outcome& write : writes) EXPECT_EQ(write.Wait(), ErrNoLeader());
+  EXPECT_FALSE(later.done()) << "it came after that index was asked for";
+  node_.AnswerRead(Index(4));
+  EXPECT_EQ(later.Wait(), absl::OkStatus());
 }
 
 TEST_F(KvPipeline, FreshClaimComesBackOnAResponder) {
