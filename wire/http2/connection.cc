@@ -19,14 +19,16 @@ constexpr int kRoundWrites = 4;
 // Given back at once, so that a stream that waits stops no other: it only has to fill a long line.
 constexpr int32_t kConnectionWindowBytes = int32_t{16} << 20;
 // The few fields that answers repeat fit in.
-constexpr size_t kAnswerTableBytes = 1024;
+constexpr size_t kAnswerTableBytes = 512;
 // What a field counts beside its text (RFC 9113, 6.5.2).
 constexpr size_t kFieldBytes = 32;
 // A head that unpacks to so many times the limit is no mistake, and is not read to its end.
 constexpr size_t kHeadExcessMax = 4;
 // As gRPC's servers.
 constexpr int kEarlyPingsMax = 2;
-constexpr std::chrono::seconds kRestAfter{1};
+constexpr std::chrono::seconds kBusyLook{1};
+// A rest costs a few page faults: not between the beats of a mirror.
+constexpr std::chrono::seconds kRestAfter{3};
 constexpr std::chrono::seconds kRevocationLook{10};
 // For calls that were on their way when the first GOAWAY left, if its ping is not answered.
 constexpr std::chrono::milliseconds kNoticeMax{200};
@@ -243,11 +245,11 @@ void Http2Connection::Flush() {
     more = Write(frames) && more;
   }
   if (!serving()) return;
-  flush_due_ = rests_ = false;
+  flush_due_ = false;
   if (more) FlushSoon();
   charge_->Set(session_->grown_bytes() + head_.bytes() + unsent_.size());
   worker_->ledger->ShedIfOver(now());
-  LookAt(now() + kRestAfter);
+  LookAt(now() + kBusyLook);
   if (unsent_.empty() && nghttp2_session_want_read(session_->get()) == 0 &&
       nghttp2_session_want_write(session_->get()) == 0) {
     Linger(worker_->limits.stall_max);
@@ -289,10 +291,10 @@ void Http2Connection::Look() {
   Time next = std::min(until, state_until_);
   for (const auto& stream : Streams()) next = std::min(next, stream->Look(now()));
   if (now() < last_moved_ + kRestAfter) {
-    next = std::min(next, now() + kRestAfter);
-  } else if (!std::exchange(rests_, true)) {
+    next = std::min(next, now() + kBusyLook);
+  } else {
     session_->Rest();
-    streams_.rehash(0);
+    if (streams_.empty()) streams_.rehash(0);
   }
   LookAt(socket_.tls() ? std::min(next, now() + kRevocationLook) : next);
 }

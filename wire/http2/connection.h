@@ -145,7 +145,6 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   std::string unsent_;  // what the socket did not take
   bool flush_due_ = false;
   bool read_due_ = false;
-  bool rests_ = false;
   Time last_moved_;  // bytes, either way
   Time next_look_ = Time::max();
 

@@ -5,13 +5,29 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <bit>
 #include <cstdlib>
 #include <cstring>
-#include <functional>
+#include <utility>
 
 #include "base/check.h"
 
 namespace holdfast::server {
+namespace {
+
+// What does not fit in comes from the heap, and stays during a rest.
+constexpr size_t kFirstBytes = size_t{28} << 10;
+constexpr size_t kWordBytes = sizeof(uint64_t);
+constexpr size_t kWordsOfMask = 64;
+
+size_t RoundUp(size_t bytes, size_t unit) { return (bytes + unit - 1) / unit * unit; }
+
+bool Within(std::span<const char> memory, const void* address) {
+  return reinterpret_cast<uintptr_t>(address) - reinterpret_cast<uintptr_t>(memory.data()) <
+         memory.size();
+}
+
+}  // namespace
 
 Http2Session::Http2Session(const nghttp2_session_callbacks* callbacks, const nghttp2_option* option,
                            void* user) {
@@ -19,57 +35,60 @@ Http2Session::Http2Session(const nghttp2_session_callbacks* callbacks, const ngh
   nghttp2_mem memory = {
       .mem_user_data = this,
       .malloc = [](size_t bytes, void* self) { return kOf(self)->Allocate(bytes); },
-      .free =
-          [](void* block, void* self) {
-            kOf(self)->Forget(block);
-            free(block);
-          },
+      .free = [](void* block, void* self) { kOf(self)->Free(block); },
       .calloc =
           [](size_t count, size_t each, void* self) {
             return memset(kOf(self)->Allocate(count * each), 0, count * each);
           },
       .realloc = [](void* block, size_t bytes,
                     void* self) { return kOf(self)->Reallocate(block, bytes); }};
+  const auto page = static_cast<size_t>(sysconf(_SC_PAGESIZE));
+  const size_t bytes = RoundUp(kFirstBytes, page);
+  pages_ = unused_ = {static_cast<char*>(aligned_alloc(page, bytes)), bytes};
+  CHECK(pages_.data() != nullptr);
+  madvise(pages_.data(), bytes, MADV_DONTNEED);  // what others left there would be kept too
   CHECK(nghttp2_session_server_new3(&session_, callbacks, user, option, &memory) == 0);
-  first_bytes_ = bytes_;
+  unused_ = {};
+}
+
+Http2Session::~Http2Session() {
+  nghttp2_session_del(get());
+  free(pages_.data());
 }
 
 void* Http2Session::Allocate(size_t bytes) {
-  static const auto kPage = static_cast<size_t>(sysconf(_SC_PAGESIZE));
-  void* block = nullptr;
-  if (first_bytes_ == 0 && bytes >= kPage && paged_.back().empty()) {
-    bytes = (bytes + kPage - 1) / kPage * kPage;
-    block = aligned_alloc(kPage, bytes);
-    paged_[paged_.front().empty() ? 0 : 1] = {static_cast<char*>(block), bytes};
-  } else {
-    block = malloc(std::max<size_t>(bytes, 1));
+  bytes = RoundUp(std::max<size_t>(bytes, 1), alignof(std::max_align_t));
+  if (bytes <= unused_.size()) {
+    if (bytes > largest_.size()) largest_ = unused_.first(bytes);
+    return std::exchange(unused_, unused_.subspan(bytes)).data();
   }
+  void* const block = malloc(bytes);
   // As with `new`. So nothing that is submitted to a session fails for want of memory.
   CHECK(block != nullptr);
-  bytes_ += malloc_usable_size(block);
+  grown_bytes_ += malloc_usable_size(block);
   return block;
 }
 
 void* Http2Session::Reallocate(void* block, size_t bytes) {
   void* const moved = Allocate(bytes);
   if (block == nullptr) return moved;
-  memcpy(moved, block, std::min(bytes, malloc_usable_size(block)));
-  Forget(block);
-  free(block);
+  const size_t at_most = Within(pages_, block)
+                             ? pages_.data() + pages_.size() - static_cast<char*>(block)
+                             : malloc_usable_size(block);
+  memmove(moved, block, std::min(bytes, at_most));
+  Free(block);
   return moved;
 }
 
-void Http2Session::Forget(void* block) {
-  if (block == nullptr) return;
-  bytes_ -= malloc_usable_size(block);
-  for (std::span<char>& pages : paged_) {
-    if (pages.data() == block) pages = {};
-  }
+void Http2Session::Free(void* block) {
+  if (block == nullptr || Within(pages_, block)) return;
+  grown_bytes_ -= malloc_usable_size(block);
+  free(block);
 }
 
 std::optional<std::string_view> Http2Session::NextFrame() {
   const uint8_t* frame = nullptr;
-  const ssize_t length = nghttp2_session_mem_send(session_, &frame);
+  const ssize_t length = nghttp2_session_mem_send(get(), &frame);
   all_sent_ = length == 0;
   if (length < 0) return std::nullopt;
   if (length > 0) last_frame_ = reinterpret_cast<const char*>(frame);
@@ -77,13 +96,31 @@ std::optional<std::string_view> Http2Session::NextFrame() {
 }
 
 void Http2Session::Rest() {
-  for (const std::span<char> pages : paged_) {
-    if (pages.empty()) continue;
-    const bool is_for_frames = !std::less<>()(last_frame_, pages.data()) &&
-                               std::less<>()(last_frame_, pages.data() + pages.size());
-    if (is_for_frames ? all_sent_
-                      : std::all_of(pages.begin(), pages.end(), [](char c) { return c == 0; })) {
-      madvise(pages.data(), pages.size(), MADV_DONTNEED);
+  if (!kept_.empty() || !all_sent_) return;
+  // A frame that has been taken is never looked at again.
+  const std::span<char> spent = Within(largest_, last_frame_) ? largest_ : std::span<char>();
+  for (size_t begin = 0; begin < pages_.size(); begin += kWordsOfMask * kWordBytes) {
+    const size_t mask = kept_.size();
+    kept_.push_back(0);
+    for (size_t i = 0; i < kWordsOfMask; ++i) {
+      const char* const place = &pages_[begin + i * kWordBytes];
+      uint64_t word = 0;
+      if (!Within(spent, place)) memcpy(&word, place, kWordBytes);
+      if (word == 0) continue;
+      kept_[mask] |= uint64_t{1} << i;
+      kept_.push_back(word);
+    }
+  }
+  kept_.shrink_to_fit();
+  madvise(pages_.data(), pages_.size(), MADV_DONTNEED);
+}
+
+void Http2Session::Wake() {
+  const std::vector<uint64_t> kept = std::exchange(kept_, {});
+  const uint64_t* next = kept.data();
+  for (size_t begin = 0; begin < pages_.size(); begin += kWordsOfMask * kWordBytes) {
+    for (uint64_t mask = *next++; mask != 0; mask &= mask - 1) {
+      memcpy(&pages_[begin + std::countr_zero(mask) * kWordBytes], next++, kWordBytes);
     }
   }
 }
