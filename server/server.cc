@@ -105,7 +105,8 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   if (config_.batch_scheduling) {
     thread_policy_ = std::make_unique<ThreadPolicy>([this] {
       return ApplyCounts{.calls = replica_->metrics()->apply.values().total,
-                         .entries = replica_->machine()->applied().value};
+                         .entries = replica_->machine()->applied().value,
+                         .reads = replica_->pipeline()->linearizable_reads()};
     });
   }
   return absl::OkStatus();

@@ -339,7 +339,7 @@ constexpr Flag kFlags[] = {
      [](std::string_view v, Config* c) { return SetWord(v, kRepairModes, &c->repair); },
      NamesOf<kRepairModes>},
     {"cpu-scheduling", "MODE",
-     "auto asks the system not to let threads interrupt each other while many writes are under "
+     "auto asks the system not to let threads interrupt each other while many calls are under "
      "way (SCHED_BATCH), normal never does (default: auto)",
      [](std::string_view v, Config* c) {
        return SetWord(v, kSchedulingModes, &c->batch_scheduling);

@@ -16,6 +16,7 @@
 #include "absl/synchronization/mutex.h"
 #include "base/burst.h"
 #include "base/check.h"
+#include "base/counter.h"
 #include "server/request/responders.h"
 #include "server/rpc/etcd_errors.h"
 
@@ -72,6 +73,7 @@ class RequestPipelineImpl : public RequestPipeline {
   }
   void ProposeBatch(absl::Span<Command* const> commands, BatchDone done) override;
   void LinearizableRead(ReadDone done) override;
+  uint64_t linearizable_reads() const override { return reads_.value(); }
   void FreshClaim(absl::Duration max_age, absl::Duration timeout,
                   absl::AnyInvocable<void() &&> done) override;
   void Complete(std::vector<Completion> completions) override;
@@ -164,6 +166,7 @@ class RequestPipelineImpl : public RequestPipeline {
   const Options options_;
   std::atomic<raft::RaftNode*> node_ = nullptr;
   std::atomic<uint64_t> last_sequence_ = 0;
+  base::Counter reads_;
   std::atomic<size_t> waiting_ = 0;
   std::atomic<bool> stopped_ = false;
   std::array<Shard, kShards> shards_;
@@ -349,6 +352,7 @@ void RequestPipelineImpl::TellAll(const std::shared_ptr<Group>& group, const abs
 }
 
 void RequestPipelineImpl::LinearizableRead(ReadDone done) {
+  reads_.Add();
   const uint64_t sequence = ++last_sequence_;
   Done wrapped = [done = std::move(done)](ApplyResult result) mutable {
     std::move(done)(std::move(result.status));

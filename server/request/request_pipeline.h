@@ -85,6 +85,8 @@ class RequestPipeline : public Proposer {
   // `done` with OK once a read of the applied state is linearizable.
   using ReadDone = absl::AnyInvocable<void(absl::Status) &&>;
   virtual void LinearizableRead(ReadDone done) = 0;
+  // How often that was called.
+  virtual uint64_t linearizable_reads() const { return 0; }
   // As RaftNode::FreshClaim, on a responder thread.
   virtual void FreshClaim(absl::Duration max_age, absl::Duration timeout,
                           absl::AnyInvocable<void() &&> done) = 0;

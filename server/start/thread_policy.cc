@@ -16,9 +16,10 @@ namespace holdfast::server {
 bool BatchJudge::Look(const ApplyCounts& counts) {
   const uint64_t calls = counts.calls - last_.calls;
   const uint64_t entries = counts.entries - last_.entries;
+  const bool many_reads = counts.reads - last_.reads >= (batch_ ? kReadsToEnd : kReadsToBegin);
   last_ = counts;
   const uint64_t least = batch_ ? kEntriesToEnd : kEntriesToBegin;
-  batch_ = calls >= kCallsMin && entries >= calls * least;
+  batch_ = many_reads || (calls >= kCallsMin && entries >= calls * least);
   return batch_;
 }
 

@@ -24,6 +24,7 @@ namespace holdfast::server {
 struct ApplyCounts {
   uint64_t calls = 0;    // of StateMachine::Apply
   uint64_t entries = 0;  // that they applied
+  uint64_t reads = 0;    // linearizable ones that waited for it
 };
 
 // Whether many writes are under way at once, judged by how many share one Apply: every member sees
@@ -33,6 +34,10 @@ class BatchJudge {
   static constexpr uint64_t kEntriesToBegin = 8;  // an Apply, in the mean of one look's time
   static constexpr uint64_t kEntriesToEnd = 4;
   static constexpr uint64_t kCallsMin = 3;  // fewer say nothing; they end it
+  // Reads are judged by their number in one look: a member that interrupts its callers sees each
+  // alone, and pays a round between the members for it.
+  static constexpr uint64_t kReadsToBegin = 200;
+  static constexpr uint64_t kReadsToEnd = 100;
 
   // True: for throughput, until the next look.
   bool Look(const ApplyCounts& counts);

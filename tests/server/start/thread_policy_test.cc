@@ -30,6 +30,14 @@ TEST(ThreadPolicy, ManyEntriesAnApplyBeginItAndFewEndIt) {
   EXPECT_FALSE(after(0, 0));  // nobody writes any more
 }
 
+TEST(ThreadPolicy, SoDoManyReadsAndFew) {
+  BatchJudge judge;
+  EXPECT_FALSE(judge.Look({.reads = 199}));
+  EXPECT_TRUE(judge.Look({.reads = 399}));
+  EXPECT_TRUE(judge.Look({.reads = 499}));
+  EXPECT_FALSE(judge.Look({.reads = 598}));
+}
+
 TEST(ThreadPolicy, OneLargeApplySaysNothing) {
   BatchJudge judge;
   EXPECT_FALSE(judge.Look({.calls = 2, .entries = 100000}));
