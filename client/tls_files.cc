@@ -224,7 +224,7 @@ absl::Duration TlsIdentity::Left() const { return ends - absl::Now(); }
 TlsFiles::TlsFiles(TlsOptions options) : options_(WithAbsolutePaths(std::move(options))) {}
 
 TlsFiles::State TlsFiles::Read() {
-  const absl::MutexLock reading(&reading_);
+  const std::lock_guard reading(reading_);
   std::array bytes = {BytesOfFile(options_.ca_file), BytesOfFile(options_.cert_file),
                       BytesOfFile(options_.key_file)};
   State state = last();
@@ -242,13 +242,13 @@ TlsFiles::State TlsFiles::Read() {
   if (state.material != nullptr ? next != *state.material : state.problem.ok()) {
     state.material = std::make_shared<const TlsMaterial>(std::move(next));
   }
-  const absl::MutexLock lock(&mutex_);
+  const std::lock_guard lock(mutex_);
   state_ = state;
   return state;
 }
 
 TlsFiles::State TlsFiles::last() const {
-  const absl::MutexLock lock(&mutex_);
+  const std::lock_guard lock(mutex_);
   return state_;
 }
 

@@ -9,13 +9,12 @@
 #include <array>
 #include <cstddef>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <string>
 
-#include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "holdfast/options.h"
 
@@ -67,11 +66,13 @@ class TlsFiles {
 
  private:
   const TlsOptions options_;
-  absl::Mutex reading_;
+  // Not Abseil's, which take a lock of the whole process even to end: options are checked in a
+  // forked child too, where its holder may be gone.
+  std::mutex reading_;
   // Of CA, certificate and key: the same bytes are not parsed again.
-  std::array<absl::StatusOr<std::string>, 3> bytes_ ABSL_GUARDED_BY(reading_);
-  mutable absl::Mutex mutex_ ABSL_ACQUIRED_AFTER(reading_);
-  State state_ ABSL_GUARDED_BY(mutex_);
+  std::array<absl::StatusOr<std::string>, 3> bytes_;
+  mutable std::mutex mutex_;
+  State state_;  // under mutex_
 };
 
 }  // namespace holdfast::internal
