@@ -1,7 +1,7 @@
 // etcd's Maintenance service. docs/maintenance.md tells where its answers differ from etcd's.
 //
-// Threads: the port's. What reads or rewrites everything has threads of its own, with bounds: hashes
-// (kHashesMax waiting), one defragmentation, SnapshotStreams::kStreamsMax snapshots.
+// Threads: the port's. What reads or rewrites everything has threads of its own, with bounds:
+// hashes (kHashesMax waiting), one defragmentation, SnapshotStreams::kStreamsMax snapshots.
 #pragma once
 
 #include <cstdint>

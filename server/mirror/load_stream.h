@@ -1,7 +1,7 @@
 // One call of Mirror.Load (mirror_service.h says what it does).
 //
-// A chain of steps, one at a time, each begun by the end of the one before: on the port's thread, on a
-// scan pool, or by an alarm. Only Abandon comes from the side.
+// A chain of steps, one at a time, each begun by the end of the one before: on the port's thread,
+// on a scan pool, or by an alarm. Only Abandon comes from the side.
 #pragma once
 
 #include <atomic>

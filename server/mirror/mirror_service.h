@@ -16,7 +16,8 @@
 //   RESOURCE_EXHAUSTED   not now; trailing metadata holdfast-retry-after-ms says when
 //   ABORTED              what was being sent is gone (compacted, replaced): load again
 //   INVALID_ARGUMENT     a prefix or digest of a wrong size
-// Threads: the port's, and scan pools of its own: one thread for auth, `scan_threads` for the others.
+// Threads: the port's, and scan pools of its own: one thread for auth, `scan_threads` for the
+// others.
 #pragma once
 
 #include <cstddef>

@@ -1,9 +1,9 @@
 // The memory that answers under way may take together: no number of large ranges at once can
 // exhaust the server.
 //
-// An answer's bytes are held from the read until the port is done with the call (Reservation), because
-// as long the response lives. They are counted once although a message exists up to twice (as an
-// object and encoded): the limit is chosen with that in mind. Threads: AnswerBudget any; a
+// An answer's bytes are held from the read until the port is done with the call (Reservation),
+// because as long the response lives. They are counted once although a message exists up to twice
+// (as an object and encoded): the limit is chosen with that in mind. Threads: AnswerBudget any; a
 // Reservation one at a time.
 #pragma once
 
