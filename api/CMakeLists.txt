@@ -6,9 +6,9 @@ set(messages "")
 set(services "")
 set(protos etcd/kv etcd/rpc etcd/health etcd/election etcd/lock etcd/auth
            holdfast/raft holdfast/command holdfast/members holdfast/backup
-           holdfast/client holdfast/exchange)
+           holdfast/client holdfast/exchange holdfast/access holdfast/auth)
 if(NOT PROJECT_IS_TOP_LEVEL)  # what the client library speaks
-  set(protos etcd/kv etcd/rpc holdfast/command holdfast/client holdfast/exchange)
+  set(protos etcd/kv etcd/rpc etcd/auth holdfast/command holdfast/client holdfast/exchange)
 endif()
 foreach(proto ${protos})
   set(outputs ${proto_out}/${proto}.pb.cc ${proto_out}/${proto}.pb.h
