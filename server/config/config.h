@@ -13,6 +13,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "base/password.h"
 #include "server/config/compaction_policy.h"
 #include "wire/tls/tls_options.h"
 #include "wire/url.h"
@@ -76,6 +77,7 @@ struct Config {
   // Below this, one lost heartbeat and a slow disk write start an election.
   static constexpr int kElectionHeartbeatsMin = 5;
   static constexpr uint64_t kSelfSignedYearsMax = 100;
+  static constexpr absl::Duration kAuthTokenTtlMax = absl::Hours(24 * 365 * 10);
 
   std::string name = "default";
   std::string data_dir;  // empty: NAME.holdfast
@@ -123,6 +125,12 @@ struct Config {
   uint64_t self_signed_years = 1;
   std::vector<std::string> cors;            // origins in small letters, or "*"
   std::vector<std::string> host_whitelist;  // names in small letters, or "*"
+
+  // These count only once there are users.
+  std::string auth_token = "simple";  // or jwt,OPTIONS: server/auth/jwt_tokens.h reads them
+  absl::Duration auth_token_ttl = absl::Hours(24);
+  int bcrypt_cost = base::kBcryptCostDefault;
+  size_t password_min_length = 0;  // bytes
 
   // All that is listened on but the peer URLs: for clients, for their HTTP, and for metrics.
   std::vector<Url> ServedUrls() const;

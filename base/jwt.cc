@@ -1,0 +1,286 @@
+#include "base/jwt.h"
+
+#include <fmt/core.h>
+#include <openssl/crypto.h>
+#include <openssl/ec.h>
+#include <openssl/err.h>
+#include <openssl/evp.h>
+#include <openssl/pem.h>
+#include <openssl/rsa.h>
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+
+#include "absl/strings/escaping.h"
+#include "absl/strings/match.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+
+namespace holdfast::base {
+
+struct JwtMethod {
+  std::string_view name;
+  int key_type;
+  std::string_view key_in_words;
+  const char* digest = nullptr;
+  std::string_view curve = {};
+  int number_bytes = 0;  // of each of ECDSA's two
+};
+
+namespace {
+
+constexpr JwtMethod kMethods[] = {
+    {"HS256", EVP_PKEY_HMAC, "", "SHA256"},
+    {"HS384", EVP_PKEY_HMAC, "", "SHA384"},
+    {"HS512", EVP_PKEY_HMAC, "", "SHA512"},
+    {"RS256", EVP_PKEY_RSA, "RSA", "SHA256"},
+    {"RS384", EVP_PKEY_RSA, "RSA", "SHA384"},
+    {"RS512", EVP_PKEY_RSA, "RSA", "SHA512"},
+    {"PS256", EVP_PKEY_RSA, "RSA", "SHA256"},
+    {"PS384", EVP_PKEY_RSA, "RSA", "SHA384"},
+    {"PS512", EVP_PKEY_RSA, "RSA", "SHA512"},
+    {"ES256", EVP_PKEY_EC, "EC P-256", "SHA256", "prime256v1", 32},
+    {"ES384", EVP_PKEY_EC, "EC P-384", "SHA384", "secp384r1", 48},
+    {"ES512", EVP_PKEY_EC, "EC P-521", "SHA512", "secp521r1", 66},
+    {"EdDSA", EVP_PKEY_ED25519, "Ed25519"},
+};
+constexpr int kRsaBitsMin = 1024;  // Go's, and so etcd's
+
+template <class T, class Result>
+auto Own(T* object, Result (*release)(T*)) {
+  return std::unique_ptr<T, Result (*)(T*)>(object, release);
+}
+using SharedKey = std::shared_ptr<EVP_PKEY>;
+
+// An error left in the thread's queue would be taken for that of its next TLS connection.
+struct LeavesNoError {
+  ~LeavesNoError() { ERR_clear_error(); }
+};
+
+const uint8_t* In(std::string_view text) { return reinterpret_cast<const uint8_t*>(text.data()); }
+uint8_t* Out(std::string& text) { return reinterpret_cast<uint8_t*>(text.data()); }
+
+std::string ToBase64Url(std::string_view bytes) { return absl::WebSafeBase64Escape(ToAbsl(bytes)); }
+
+// Only the one spelling: Abseil alone takes blanks, padding and spare bits too.
+std::optional<std::string> FromBase64Url(std::string_view text) {
+  std::string bytes;
+  if (!absl::WebSafeBase64Unescape(ToAbsl(text), &bytes)) return std::nullopt;
+  if (ToBase64Url(bytes) != text) return std::nullopt;
+  return bytes;
+}
+
+// OpenSSL would ask at the terminal.
+int NoPassphrase(char*, int, int, void*) { return -1; }
+
+template <class T>
+T* FromPem(std::string_view pem, T* (*read)(BIO*, T**, pem_password_cb*, void*)) {
+  const auto bio = Own(BIO_new_mem_buf(pem.data(), static_cast<int>(pem.size())), BIO_free);
+  return read(bio.get(), nullptr, NoPassphrase, nullptr);
+}
+
+EVP_PKEY* PublicKeyIn(std::string_view pem) {
+  const auto certificate = Own(FromPem(pem, PEM_read_bio_X509), X509_free);
+  return certificate ? X509_get_pubkey(certificate.get()) : FromPem(pem, PEM_read_bio_PUBKEY);
+}
+
+EVP_PKEY* PrivateKeyIn(std::string_view pem) { return FromPem(pem, PEM_read_bio_PrivateKey); }
+
+bool Suits(const EVP_PKEY* key, const JwtMethod& method) {
+  if (EVP_PKEY_get_base_id(key) != method.key_type) return false;
+  if (method.curve.empty()) return true;
+  char curve[64] = {};
+  return EVP_PKEY_get_group_name(key, curve, sizeof(curve), nullptr) == 1 && method.curve == curve;
+}
+
+// Null for no bytes. `half`: "public" or "private".
+absl::StatusOr<SharedKey> ReadKey(std::string_view bytes, EVP_PKEY* (*read)(std::string_view),
+                                  std::string_view half, const JwtMethod& method) {
+  if (bytes.empty()) return SharedKey();
+  const auto bad = [half](std::string_view why) {
+    return absl::InvalidArgumentError(fmt::format("the {} key: {}", half, why));
+  };
+  absl::StatusOr<std::string> pem = DecodeText(bytes);
+  if (!pem.ok()) return bad(Message(pem.status()));
+  SharedKey key(read(Trim(*pem)), EVP_PKEY_free);
+  Wipe(&*pem);
+  if (key == nullptr) {
+    return bad(absl::StrContains(ToAbsl(bytes), "ENCRYPTED")
+                   ? "it is encrypted: take the passphrase off with `openssl pkey`"
+                   : fmt::format("there is no {} key in PEM (-----BEGIN ...) in it", half));
+  }
+  if (!Suits(key.get(), method)) {
+    return bad(fmt::format("{} needs an {} key, and this is another kind", method.name,
+                           method.key_in_words));
+  }
+  if (method.key_type == EVP_PKEY_RSA && EVP_PKEY_get_bits(key.get()) < kRsaBitsMin) {
+    return bad("it is too short: make one of 2048 bits or more");
+  }
+  return key;
+}
+
+absl::StatusOr<SharedKey> KeyFor(const JwtMethod& method, std::string_view public_key,
+                                 std::string_view private_key) {
+  if (method.key_type == EVP_PKEY_HMAC) {
+    if (Trim(private_key).empty()) {
+      return absl::InvalidArgumentError(
+          fmt::format("{} needs the shared secret as its private key", method.name));
+    }
+    return SharedKey(
+        EVP_PKEY_new_raw_private_key(EVP_PKEY_HMAC, nullptr, In(private_key), private_key.size()),
+        EVP_PKEY_free);
+  }
+  if (public_key.empty() && private_key.empty()) {
+    return absl::InvalidArgumentError(
+        fmt::format("{} needs a private key, or a public one to verify only", method.name));
+  }
+  absl::StatusOr<SharedKey> verifier = ReadKey(public_key, PublicKeyIn, "public", method);
+  if (!verifier.ok() || private_key.empty()) return verifier;
+  absl::StatusOr<SharedKey> signer = ReadKey(private_key, PrivateKeyIn, "private", method);
+  if (signer.ok() && *verifier != nullptr && EVP_PKEY_eq(signer->get(), verifier->get()) != 1) {
+    return absl::InvalidArgumentError(
+        "the public and the private key are no pair: the private one alone is enough");
+  }
+  return signer;
+}
+
+// `init` is EVP_DigestSignInit_ex or EVP_DigestVerifyInit_ex. Null: it has failed.
+auto Begin(decltype(EVP_DigestSignInit_ex)* init, const JwtMethod& method, EVP_PKEY* key,
+           int pss_salt) {
+  auto context = Own(EVP_MD_CTX_new(), EVP_MD_CTX_free);
+  EVP_PKEY_CTX* options = nullptr;
+  bool ok = context != nullptr &&
+            init(context.get(), &options, method.digest, nullptr, nullptr, key, nullptr) == 1;
+  if (ok && method.name.starts_with("PS")) {
+    ok = EVP_PKEY_CTX_set_rsa_padding(options, RSA_PKCS1_PSS_PADDING) > 0 &&
+         EVP_PKEY_CTX_set_rsa_pss_saltlen(options, pss_salt) > 0;
+  }
+  if (!ok) context.reset();
+  return context;
+}
+
+// OpenSSL has ECDSA's two numbers in DER, a token side by side (RFC 7518 3.4). Empty: malformed.
+std::string SideBySide(std::string_view der, int each) {
+  const uint8_t* at = In(der);
+  const auto pair = Own(d2i_ECDSA_SIG(nullptr, &at, std::ssize(der)), ECDSA_SIG_free);
+  if (pair == nullptr) return "";
+  std::string both(size_t{2} * each, '\0');
+  BN_bn2binpad(ECDSA_SIG_get0_r(pair.get()), Out(both), each);
+  BN_bn2binpad(ECDSA_SIG_get0_s(pair.get()), Out(both) + each, each);
+  return both;
+}
+
+std::string InDer(std::string_view both, int each) {
+  if (both.size() != size_t{2} * each) return "";
+  const auto pair = Own(ECDSA_SIG_new(), ECDSA_SIG_free);
+  if (pair == nullptr || ECDSA_SIG_set0(pair.get(), BN_bin2bn(In(both), each, nullptr),
+                                        BN_bin2bn(In(both) + each, each, nullptr)) != 1) {
+    return "";
+  }
+  std::string der(std::max(0, i2d_ECDSA_SIG(pair.get(), nullptr)), '\0');
+  uint8_t* at = Out(der);
+  if (!der.empty()) i2d_ECDSA_SIG(pair.get(), &at);
+  return der;
+}
+
+bool IsHeaderOf(const JwtMethod& method, const std::string& text) {
+  if (!IsShallowJson(text)) return false;
+  const auto header = nlohmann::json::parse(text, nullptr, /*allow_exceptions=*/false);
+  // RFC 7515 4.1.11: extensions that must be understood. None is.
+  if (!header.contains("alg") || header.contains("crit")) return false;
+  return header["alg"] == std::string(method.name);
+}
+
+}  // namespace
+
+absl::StatusOr<JwtKey> JwtKey::Make(std::string_view method, std::string_view public_key,
+                                    const Secret& private_key) {
+  const LeavesNoError tidy;
+  JwtKey made;
+  made.method_ = std::ranges::find_if(kMethods, [method](const JwtMethod& known) {
+    return absl::EqualsIgnoreCase(ToAbsl(known.name), ToAbsl(method));
+  });
+  if (made.method_ == std::end(kMethods)) {
+    return absl::InvalidArgumentError(fmt::format(
+        "'{}' is no method of signing: write EdDSA, or RS, PS, ES or HS with 256, 384 or 512",
+        Legible(method)));
+  }
+  absl::StatusOr<SharedKey> key = KeyFor(*made.method_, public_key, private_key.Reveal());
+  if (!key.ok()) return key.status();
+  made.key_ = *std::move(key);
+  made.can_sign_ = !private_key.empty();
+  // Better now than at the first login.
+  if (made.can_sign_ && !made.HasSigned("trial", made.SignatureOf("trial"))) {
+    return absl::InvalidArgumentError(
+        fmt::format("the private key is damaged, or too short for {}: make a new one", method));
+  }
+  return made;
+}
+
+std::string JwtKey::SignatureOf(std::string_view input) const {
+  const auto context = Begin(EVP_DigestSignInit_ex, *method_, key_.get(), RSA_PSS_SALTLEN_DIGEST);
+  size_t size = std::max(EVP_PKEY_get_size(key_.get()), EVP_MAX_MD_SIZE);
+  std::string signature(size, '\0');
+  if (context == nullptr ||
+      EVP_DigestSign(context.get(), Out(signature), &size, In(input), input.size()) != 1) {
+    return "";
+  }
+  signature.resize(size);
+  return method_->curve.empty() ? signature : SideBySide(signature, method_->number_bytes);
+}
+
+bool JwtKey::HasSigned(std::string_view input, std::string_view signature) const {
+  if (signature.empty()) return false;
+  if (method_->key_type == EVP_PKEY_HMAC) {
+    const std::string right = SignatureOf(input);
+    return right.size() == signature.size() &&
+           CRYPTO_memcmp(right.data(), signature.data(), signature.size()) == 0;
+  }
+  const std::string given =
+      method_->curve.empty() ? std::string(signature) : InDer(signature, method_->number_bytes);
+  // Any length of salt, as etcd: older Go libraries sign with the longest.
+  const auto context = Begin(EVP_DigestVerifyInit_ex, *method_, key_.get(), RSA_PSS_SALTLEN_AUTO);
+  return context != nullptr &&
+         EVP_DigestVerify(context.get(), In(given), given.size(), In(input), input.size()) == 1;
+}
+
+absl::StatusOr<std::string> JwtKey::Sign(std::string_view payload) const {
+  if (!can_sign_) {
+    return absl::FailedPreconditionError("holdfast: no token can be signed without a private key");
+  }
+  const LeavesNoError tidy;
+  std::string token = ToBase64Url(fmt::format(R"({{"alg":"{}","typ":"JWT"}})", method_->name)) +
+                      '.' + ToBase64Url(payload);
+  const std::string signature = SignatureOf(token);
+  if (signature.empty()) return absl::InternalError("holdfast: OpenSSL has not signed the token");
+  token.append(".").append(ToBase64Url(signature));
+  if (token.size() <= kTokenBytesMax) return token;
+  return absl::InvalidArgumentError(
+      fmt::format("holdfast: the token would be longer than {} bytes", kTokenBytesMax));
+}
+
+std::optional<std::string> JwtKey::Verify(std::string_view token) const {
+  if (token.size() > kTokenBytesMax || std::ranges::count(token, '.') != 2) return std::nullopt;
+  const LeavesNoError tidy;
+  const std::string_view input = token.substr(0, token.rfind('.'));
+  const std::string signature = FromBase64Url(token.substr(input.size() + 1)).value_or("");
+  if (!HasSigned(input, signature)) return std::nullopt;
+  const size_t dot = input.find('.');
+  if (!IsHeaderOf(*method_, FromBase64Url(input.substr(0, dot)).value_or(""))) return std::nullopt;
+  return FromBase64Url(input.substr(dot + 1));
+}
+
+bool IsShallowJson(std::string_view json) {
+  int depth = 0;
+  bool quoted = false;
+  for (size_t i = 0; i < json.size() && depth <= kJwtDepthMax; ++i) {
+    const char c = json[i];
+    if (c == '\\') ++i;
+    if (c == '"') quoted = !quoted;
+    if (!quoted && (c == '{' || c == '[')) ++depth;
+    if (!quoted && (c == '}' || c == ']')) --depth;
+  }
+  return depth <= kJwtDepthMax;
+}
+
+}  // namespace holdfast::base

@@ -1,0 +1,181 @@
+#include "server/auth/jwt_tokens.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <openssl/evp.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <system_error>
+
+#include "absl/time/time.h"
+#include "base/check.h"
+#include "base/log.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+
+namespace holdfast::server {
+namespace {
+
+constexpr absl::Duration kJwtTtlMax = absl::Hours(24 * 365 * 100);
+// Up to here every reader of JSON has the same number.
+constexpr double kExactNumberMax = 0x1p53;
+
+absl::Status BadFlag(std::string_view why) {
+  return absl::InvalidArgumentError(fmt::format("--auth-token: {}", why));
+}
+
+// What is not given is empty.
+using JwtOptions = std::map<std::string_view, std::string_view>;
+
+// Errors name options by their number: somebody may have written a secret among them.
+absl::StatusOr<JwtOptions> OptionsIn(const std::vector<std::string_view>& items) {
+  JwtOptions options = {{"pub-key", ""}, {"priv-key", ""}, {"sign-method", ""}, {"ttl", ""}};
+  for (size_t i = 1; i < items.size(); ++i) {
+    const size_t equals = items[i].find('=');
+    if (equals == std::string_view::npos) {
+      return BadFlag(fmt::format("option {} is not NAME=VALUE", i));
+    }
+    const auto option = options.find(base::Trim(items[i].substr(0, equals)));
+    if (option == options.end()) {  // etcd goes on, too
+      LOG_WARN("--auth-token: option {} is none of pub-key, priv-key, sign-method and ttl", i);
+      continue;
+    }
+    if (!option->second.empty()) return BadFlag(fmt::format("{} stands twice", option->first));
+    option->second = base::Trim(items[i].substr(equals + 1));
+  }
+  return options;
+}
+
+// Empty without a path. Errors leave the path out, which may be the secret itself by mistake.
+absl::StatusOr<base::Secret> ReadKeyFile(const JwtOptions& options, std::string_view name) {
+  const std::string path(options.at(name));
+  if (path.empty()) return base::Secret();
+  // A pipe that nobody writes to must not stop the member.
+  const int fd = open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+  struct stat file = {};
+  std::string bytes(JwtTokens::kKeyFileBytesMax + 1, '\0');
+  const ssize_t size = fd < 0 || fstat(fd, &file) != 0 ? -1 : read(fd, bytes.data(), bytes.size());
+  const int error = errno;
+  if (fd >= 0) close(fd);
+  if (size < 0) {
+    return BadFlag(fmt::format("cannot read the file that {} names: {}", name,
+                               std::generic_category().message(error)));
+  }
+  base::Secret key(std::string_view(bytes).substr(0, size));
+  base::Wipe(&bytes);
+  if (key.empty() || key.Reveal().size() > JwtTokens::kKeyFileBytesMax) {
+    return BadFlag(fmt::format("the file that {} names is {}: is it the right one?", name,
+                               key.empty() ? "empty" : "too large for a key"));
+  }
+  if (name == "priv-key" && (file.st_mode & S_IROTH) != 0) {
+    LOG_WARN("--auth-token: everybody may read {}, and sign as any user: chmod o-r it",
+             base::Legible(path));
+  }
+  return key;
+}
+
+// Times may have a fraction (RFC 7519 2), and Go may write any number with an exponent.
+std::optional<double> NumberIn(const nlohmann::json& claims, const char* name) {
+  const auto it = claims.find(name);
+  if (it == claims.end() || !it->is_number() || it->get<double>() < 0) return std::nullopt;
+  return std::min(it->get<double>(), kExactNumberMax);
+}
+
+}  // namespace
+
+absl::StatusOr<std::unique_ptr<JwtTokens>> JwtTokens::Open(std::string_view auth_token_flag) {
+  if (base::Trim(auth_token_flag).empty()) return nullptr;
+  const std::vector<std::string_view> items = base::ListItems(auth_token_flag);
+  const std::string_view kind = items.empty() ? "" : items.front();
+  if (kind == "simple") return nullptr;
+  if (kind != "jwt") return BadFlag("write simple, or jwt,priv-key=FILE,sign-method=METHOD");
+  const absl::StatusOr<JwtOptions> options = OptionsIn(items);
+  if (!options.ok()) return options.status();
+  const std::string_view method = options->at("sign-method");
+  if (method.empty()) return BadFlag("say how tokens are signed, such as sign-method=RS256");
+
+  absl::Duration ttl;
+  if (const std::string_view text = options->at("ttl"); !text.empty()) {
+    if (!absl::ParseDuration(base::ToAbsl(text), &ttl) || ttl < absl::ZeroDuration() ||
+        ttl > kJwtTtlMax) {
+      return BadFlag(
+          fmt::format("ttl={} is no time to live: write 30s, 10m or 24h", base::Legible(text)));
+    }
+  }
+  const int64_t ttl_s = absl::ToInt64Seconds(absl::Ceil(ttl, absl::Seconds(1)));
+
+  const absl::StatusOr<base::Secret> public_key = ReadKeyFile(*options, "pub-key");
+  if (!public_key.ok()) return public_key.status();
+  const absl::StatusOr<base::Secret> private_key = ReadKeyFile(*options, "priv-key");
+  if (!private_key.ok()) return private_key.status();
+  absl::StatusOr<base::JwtKey> key = base::JwtKey::Make(method, public_key->Reveal(), *private_key);
+  if (!key.ok()) return BadFlag(base::Message(key.status()));
+  return std::make_unique<JwtTokens>(*std::move(key), ttl_s == 0 ? kTtlDefaultSeconds : ttl_s);
+}
+
+absl::StatusOr<std::string> JwtTokens::Sign(std::string_view username, uint64_t revision,
+                                            int64_t now_unix_s) const {
+  const nlohmann::json claims = {
+      {"username", username}, {"revision", revision}, {"exp", now_unix_s + ttl_s_}};
+  try {
+    return key_.Sign(claims.dump());
+  } catch (const nlohmann::json::type_error&) {  // mended, it could be another user's name
+    return absl::InvalidArgumentError("holdfast: a JWT can only name a user whose name is UTF-8");
+  }
+}
+
+std::optional<JwtTokens::Verified> JwtTokens::Read(std::string_view token) const {
+  const std::optional<std::string> payload = key_.Verify(token);
+  if (!payload.has_value() || !base::IsShallowJson(*payload)) return std::nullopt;
+  const auto claims = nlohmann::json::parse(*payload, nullptr, /*allow_exceptions=*/false);
+  if (!claims.contains("username") || !claims["username"].is_string()) return std::nullopt;
+  auto username = claims["username"].get<std::string>();
+  if (username.empty() || username.size() > kUsernameBytesMax) return std::nullopt;
+  const std::optional<double> revision = NumberIn(claims, "revision");
+  const std::optional<double> expires = NumberIn(claims, "exp");
+  const std::optional<double> begins = claims.contains("nbf") ? NumberIn(claims, "nbf") : 0.0;
+  if (!revision.has_value() || !expires.has_value() || !begins.has_value()) return std::nullopt;
+  return Verified{.claims = {.username = std::move(username),
+                             .revision = static_cast<uint64_t>(*revision),
+                             .expires_unix_s = static_cast<int64_t>(*expires)},
+                  .not_before_unix_s = static_cast<int64_t>(*begins)};
+}
+
+std::optional<JwtTokens::Verified> JwtTokens::Recall(std::string_view token) const {
+  // Looking the algorithm up takes longer than running it.
+  static const EVP_MD* const kSha256 = EVP_MD_fetch(nullptr, "SHA256", nullptr);
+  Fingerprint print;
+  CHECK(EVP_Digest(token.data(), token.size(), print.data(), nullptr, kSha256, nullptr) == 1);
+  {
+    const std::lock_guard lock(mutex_);
+    if (const Verified* known = verified_.Find(print)) return *known;
+  }
+  std::optional<Verified> verified = Read(token);
+  // Only what was signed takes room: strangers push nothing out.
+  if (verified.has_value()) {
+    const std::lock_guard lock(mutex_);
+    verified_.FindOrAdd(print) = *verified;
+  }
+  return verified;
+}
+
+std::optional<JwtTokens::Claims> JwtTokens::Verify(std::string_view token,
+                                                   int64_t now_unix_s) const {
+  if (token.size() > base::JwtKey::kTokenBytesMax) return std::nullopt;
+  std::optional<Verified> verified = Recall(token);
+  if (!verified.has_value() || now_unix_s < verified->not_before_unix_s) return std::nullopt;
+  if (now_unix_s >= verified->claims.expires_unix_s) return std::nullopt;
+  return std::move(verified->claims);
+}
+
+size_t JwtTokens::remembered() const {
+  const std::lock_guard lock(mutex_);
+  return verified_.size();
+}
+
+}  // namespace holdfast::server
