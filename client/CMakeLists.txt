@@ -6,7 +6,7 @@ include(CMakePackageConfigHelpers)
 # service links libholdfast.a and Debian's packages, whether in this tree or installed.
 add_library(holdfast_client STATIC
   c_api.cc client.cc config_json.cc endpoint.cc error.cc freshness.cc observer.cc options.cc
-  policy.cc process.cc tls_files.cc
+  login_secret.cc policy.cc process.cc tls_files.cc
   call/call.cc call/call_errors.cc call/call_stats.cc call/connections.cc call/credentials.cc
   call/dispatcher.cc call/endpoint_set.cc call/event_loop.cc call/exchange_link.cc
   call/exchange_wire.cc call/fresh_gate.cc call/grpc_use.cc call/handshake_errors.cc call/hedge.cc

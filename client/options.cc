@@ -116,6 +116,7 @@ absl::Status ClientOptions::Validate() const {
     return Invalid("endpoints", fmt::format("has more than {} entries", internal::kEndpointsMax));
   }
   if (absl::Status status = tls.Validate(); !status.ok()) return status;
+  if (absl::Status status = credentials.Validate(); !status.ok()) return status;
   const auto files = std::make_shared<internal::TlsFiles>(tls);
   bool secure = false;
   for (const std::string& text : endpoints) {

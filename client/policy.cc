@@ -88,6 +88,11 @@ Policy& Policy::Class(std::string name) {
   return *this;
 }
 
+Policy& Policy::ForgetWhenDenied(absl::Duration after) {
+  forget_when_denied_ = after;
+  return *this;
+}
+
 absl::Status Policy::Check() const {
   const auto invalid = [](const char* what) { return absl::InvalidArgumentError(what); };
   if (rule_ == Rule::kFailClosed || rule_ == Rule::kFailOpen) {
@@ -118,6 +123,9 @@ absl::Status Policy::Check() const {
   if (!(hold_if_grows_ >= 1)) return invalid("HoldIfGrows takes a factor of at least 1");
   if (probation_ < absl::ZeroDuration()) return invalid("Probation must not be negative");
   if (startup_wait_ < absl::ZeroDuration()) return invalid("StartupWait must not be negative");
+  if (forget_when_denied_.has_value() && *forget_when_denied_ <= absl::ZeroDuration()) {
+    return invalid("ForgetWhenDenied must be positive");
+  }
   if (class_name_ != "auth" && class_name_ != "config" && class_name_ != "bulk") {
     return invalid("Class must be auth, config or bulk");
   }

@@ -1,8 +1,5 @@
 #include "client/tls_files.h"
 
-#include <fcntl.h>
-#include <sys/stat.h>
-
 #include <filesystem>
 #include <string_view>
 #include <system_error>
@@ -44,24 +41,7 @@ absl::Status OfFile(std::string_view role, const std::string& path, const absl::
 
 FileBytes BytesOfFile(const std::string& path) {
   if (path.empty()) return std::string();
-  struct stat info {};
-  if (stat(path.c_str(), &info) == 0 && !S_ISREG(info.st_mode)) {
-    return absl::InvalidArgumentError(
-        "it is a folder, a pipe or a device; name a file, which can be read again");
-  }
-  if (static_cast<size_t>(info.st_size) > kTlsFileBytesMax) {
-    return absl::InvalidArgumentError(
-        fmt::format("it is larger than {} MiB; name the PEM file", kTlsFileBytesMax >> 20));
-  }
-  const absl::StatusOr<Fd> file = OpenFile(path, O_RDONLY | O_NONBLOCK);
-  if (absl::IsNotFound(file.status())) return absl::NotFoundError("there is no such file");
-  if (absl::IsPermissionDenied(file.status())) {
-    return absl::PermissionDeniedError("this user may not read it; check its owner and mode");
-  }
-  if (!file.ok()) return file.status();
-  FileBytes bytes = ReadFd(file->get(), path, kTlsFileBytesMax);
-  if (bytes.ok() && bytes->empty()) return absl::InvalidArgumentError("it is empty");
-  return bytes;
+  return ReadNamedFile(path, kTlsFileBytesMax, "the PEM file");
 }
 
 OwnedBio Reading(const std::string& bytes) {

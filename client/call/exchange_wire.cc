@@ -52,6 +52,7 @@ int FieldOf(Method method) {
       return ExchangeRequest::kTxnFieldNumber;
     case Method::kSessionOpen:
     case Method::kSessionClose:
+    case Method::kAuthenticate:
       break;
   }
   return 0;

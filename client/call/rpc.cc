@@ -20,6 +20,7 @@ constexpr char kDeduplicatedKey[] = "holdfast-deduplicated";
 constexpr char kRetryAfterKey[] = "holdfast-retry-after-ms";
 constexpr char kRequireLeaderKey[] = "hasleader";
 constexpr char kSessionKey[] = "holdfast-session";
+constexpr char kTokenKey[] = "token";
 constexpr char kMaxAgeKey[] = "holdfast-max-age-ms";
 
 // TCP and HTTP/2 settings together: a host that is silent, or a process that is stopped, is given
@@ -60,8 +61,14 @@ const char* PathOf(Method method) {
       return "/holdfast.v1.Sessions/Open";
     case Method::kSessionClose:
       return "/holdfast.v1.Sessions/Close";
+    case Method::kAuthenticate:
+      return "/etcdserverpb.Auth/Authenticate";
   }
   return "";
+}
+
+void AddToken(const AuthToken& token, grpc::ClientContext& context) {
+  if (token != nullptr) context.AddMetadata(kTokenKey, std::string(token->Reveal()));
 }
 
 std::string Stamp::ToText() const {
@@ -149,6 +156,7 @@ Rpc::Rpc(EventLoop* loop, const std::shared_ptr<grpc::Channel>& channel, RpcRequ
     context_.AddMetadata(kMaxAgeKey, std::to_string(absl::ToInt64Milliseconds(*request_.max_age)));
   }
   if (request_.stamp.has_value()) context_.AddMetadata(kSessionKey, request_.stamp->ToText());
+  AddToken(request_.token, context_);
 }
 
 // Beside gRPC's own, which tells the server, and which a wall clock that is set back stops.

@@ -18,6 +18,7 @@
 #include "absl/time/time.h"
 #include "client/call/event_loop.h"
 #include "client/endpoint.h"
+#include "client/login_secret.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/exchange.pb.h"
 #include "holdfast/freshness.h"
@@ -46,7 +47,15 @@ std::optional<absl::Duration> ParseRetryAfter(std::optional<std::string_view> ms
 // 0: not told, or not readable.
 uint64_t ParseIncarnation(std::optional<std::string_view> hex);
 
-enum class Method : uint8_t { kRange, kPut, kDeleteRange, kTxn, kSessionOpen, kSessionClose };
+enum class Method : uint8_t {
+  kRange,
+  kPut,
+  kDeleteRange,
+  kTxn,
+  kSessionOpen,
+  kSessionClose,
+  kAuthenticate
+};
 // "/package.Service/Method"
 const char* PathOf(Method method);
 
@@ -67,7 +76,11 @@ struct RpcRequest {
   std::optional<absl::Duration> max_age = std::nullopt;
   std::optional<Stamp> stamp = std::nullopt;
   absl::Duration timeout = absl::ZeroDuration();
+  AuthToken token = nullptr;
 };
+
+// Has the call say who makes it, if there is a token.
+void AddToken(const AuthToken& token, grpc::ClientContext& context);
 
 struct RpcReply {
   grpc::Status status;

@@ -1,6 +1,7 @@
 #include "client/disk/cache_directory.h"
 
 #include <dirent.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -82,6 +83,27 @@ absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_vi
     return std::tie(a.stem, b.number, b.good) < std::tie(b.stem, a.number, a.good);
   });
   return files;
+}
+
+absl::Status RemoveGenerations(const std::string& dir, std::string_view stem) {
+  const auto files = ListCacheFiles(dir, stem);
+  if (!files.ok()) return files.status();
+  absl::Status status;
+  const auto remove = [&](std::string_view name) {
+    const std::string path = fmt::format("{}/{}", dir, name);
+    if (unlink(path.c_str()) != 0 && errno != ENOENT)
+      status.Update(DiskError("remove", path, errno));
+  };
+  remove(fmt::format("{}.part", stem));
+  for (GenerationName name : files->generations) {
+    // Another process may end its probation meanwhile.
+    for (const bool good : {false, true}) {
+      name.good = good;
+      remove(FileNameOf(name));
+    }
+  }
+  status.Update(SyncDirectory(dir));
+  return status;
 }
 
 }  // namespace holdfast::internal

@@ -35,5 +35,7 @@ struct CacheFiles {
 };
 // `stem` empty: of all prefixes. Errors: the directory's.
 absl::StatusOr<CacheFiles> ListCacheFiles(const std::string& dir, std::string_view stem);
+// Sound or not, and the one that is half written. Not OK: one is left.
+absl::Status RemoveGenerations(const std::string& dir, std::string_view stem);
 
 }  // namespace holdfast::internal

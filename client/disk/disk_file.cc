@@ -95,6 +95,28 @@ absl::StatusOr<std::string> ReadFd(int fd, const std::string& path, size_t max) 
   }
 }
 
+absl::StatusOr<std::string> ReadNamedFile(const std::string& path, size_t max,
+                                          std::string_view wanted) {
+  struct stat info {};
+  if (stat(path.c_str(), &info) == 0 && !S_ISREG(info.st_mode)) {
+    return absl::InvalidArgumentError(
+        "it is a folder, a pipe or a device; name a file, which can be read again");
+  }
+  if (static_cast<size_t>(info.st_size) > max) {
+    return absl::InvalidArgumentError(
+        fmt::format("it is larger than {} MiB; name {}", max >> 20, wanted));
+  }
+  const absl::StatusOr<Fd> file = OpenFile(path, O_RDONLY | O_NONBLOCK);
+  if (absl::IsNotFound(file.status())) return absl::NotFoundError("there is no such file");
+  if (absl::IsPermissionDenied(file.status())) {
+    return absl::PermissionDeniedError("this user may not read it; check its owner and mode");
+  }
+  if (!file.ok()) return file.status();
+  absl::StatusOr<std::string> bytes = ReadFd(file->get(), path, max);
+  if (bytes.ok() && bytes->empty()) return absl::InvalidArgumentError("it is empty");
+  return bytes;
+}
+
 absl::StatusOr<Fd> OpenFile(const std::string& path, int flags) {
   Fd fd = Fd::Open(path, flags, 0600);
   if (!fd.valid()) return DiskError("open", path, errno);

@@ -30,6 +30,10 @@ absl::Status SyncDirectory(const std::string& path);
 absl::StatusOr<std::string> ReadFd(int fd, const std::string& path, size_t max);
 // Mode 0600, close on exec; and its locks are this process's alone (client/disk/descriptor.h).
 absl::StatusOr<Fd> OpenFile(const std::string& path, int flags);
+// A file that somebody named in the options, to be read again and again: regular, not empty, of at
+// most `max` (whole MiB). Errors leave out the path, and may say to name `wanted` instead.
+absl::StatusOr<std::string> ReadNamedFile(const std::string& path, size_t max,
+                                          std::string_view wanted);
 
 // A file that appears under its name whole, and on the disk, or not at all.
 class PartFile {

@@ -183,6 +183,7 @@ class LastGoodImpl : public LastGood {
                          const std::optional<base::RecordDigest>& set) override;
   absl::Status MarkGood(uint64_t revision) override;
   absl::Status ForgetSuspects() override;
+  absl::Status RemoveAll() override;
   absl::StatusOr<std::optional<Override>> PollOverride() override {
     LeaveIfIdle();
     return override_.Poll();
@@ -705,6 +706,16 @@ absl::Status LastGoodImpl::ForgetSuspects() {
     }
   }
   return absl::OkStatus();
+}
+
+absl::Status LastGoodImpl::RemoveAll() {
+  in_hand_.reset();
+  unproven_.clear();
+  health_.clear();
+  if (absl::MutexLock lock(&trial_mutex_); trial_.empty()) trial_file_.reset();  // it names keys
+  absl::Status status = ForgetSuspects();
+  status.Update(RemoveGenerations(place_.dir, place_.stem));
+  return status;
 }
 
 absl::StatusOr<GenerationListing> Listing(const Place& place, const GenerationName& name,

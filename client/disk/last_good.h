@@ -148,6 +148,9 @@ class LastGood {
   virtual absl::Status MarkGood(uint64_t revision) = 0;
   // Suspects of earlier processes need no longer be remembered.
   virtual absl::Status ForgetSuspects() = 0;
+  // Removes all that holds keys or values of the prefix, whichever process wrote it; the operator's
+  // file stays. Not OK: something is left.
+  virtual absl::Status RemoveAll() = 0;
 
   // The operator's override (R17), if it changed since the last call; nullopt: as before. Not OK:
   // it is there and cannot be used; what was in force stays. The same trouble is told once.

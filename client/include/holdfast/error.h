@@ -16,6 +16,9 @@
 //   RetryAfter().
 //                        A write had no effect. Also a Scan larger than its limit.
 //   CANCELLED            the Client was destroyed before anything was sent.
+//   UNAUTHENTICATED      the store wants a login, and ClientOptions::credentials give none that it
+//                        accepts. A write had no effect.
+//   PERMISSION_DENIED    the user may not do that. A write had no effect.
 //   any other code       the server refused the request: a retry gives the same answer.
 //
 // Every text names the endpoints that were tried, what each of them said, and what to do.

@@ -43,6 +43,10 @@ struct MirrorStatus {
   uint64_t loads = 0;       // whole copies fetched, ever
   uint64_t resumes = 0;     // reconnects that went on where they were, ever
   bool overridden = false;  // an operator's file is in force
+  // Why the store does not give this client the prefix (UNAUTHENTICATED or PERMISSION_DENIED),
+  // until it does again.
+  absl::Status denied;
+  bool forgotten = false;  // by Policy::ForgetWhenDenied, and nothing has come since
 };
 
 // Threads: all methods from any thread. Owned by the Client.

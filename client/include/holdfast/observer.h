@@ -16,12 +16,13 @@ enum class Link {
   kConnecting,  // no data of this run yet, and no connection
   kLive,        // bookmarks come
   kJeopardy,    // none for 3 s
-  kStale,       // none for 10 s, or the connection broke: served as the policy says
+  kStale,       // none for 10 s, no connection, or denied: served as the policy says
   kExpired,     // older than the policy allows: reads are refused, or defaults are served
   kRecovering,  // connected again, and not yet up to date
 };
 std::string_view ToString(Link link);
 
+// Also told, with `from` equal to `to`, when a denial begins and when a copy is forgotten.
 struct StateChange {
   std::string prefix;
   Link from = Link::kConnecting;

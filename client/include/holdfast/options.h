@@ -11,6 +11,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "holdfast/credentials.h"
 #include "holdfast/observer.h"
 #include "holdfast/policy.h"
 
@@ -121,6 +122,9 @@ struct ClientOptions {
   // Files that cannot be used fail Open() only without `prefixes`: with them a service starts from
   // its copy on disk, as in any outage.
   TlsOptions tls = {};
+  // The first call logs in. A store without auth is used as if there were none. A file that cannot
+  // be used: as for `tls`.
+  Credentials credentials = {};
 
   absl::Status Validate() const;
 };

@@ -75,6 +75,10 @@ class Policy {
   // Who comes first when many return to the store at once: "auth", "config" or "bulk". Default:
   // "auth" for FailClosedAfter, else "config".
   Policy& Class(std::string name);
+  // A mirror that the store denies keeps what it has, as in any outage. With this it removes its
+  // copies, in memory and on disk, once every member that can be reached has denied it for so long,
+  // each by rights proven younger than kFreshWithin. Then the defaults are served, or DATA_LOSS.
+  Policy& ForgetWhenDenied(absl::Duration after);
 
   absl::Status Check() const;  // InvalidArgument for settings that make no sense
 
@@ -100,6 +104,7 @@ class Policy {
   absl::Duration startup_wait() const { return startup_wait_; }
   const std::vector<Entry>& defaults() const { return defaults_; }
   const std::string& class_name() const { return class_name_; }
+  std::optional<absl::Duration> forget_when_denied() const { return forget_when_denied_; }
 
  private:
   Policy() = default;
@@ -119,6 +124,7 @@ class Policy {
   absl::Duration startup_wait_ = absl::Seconds(5);
   std::vector<Entry> defaults_;
   std::string class_name_ = "config";
+  std::optional<absl::Duration> forget_when_denied_;
 };
 
 struct PrefixOptions {

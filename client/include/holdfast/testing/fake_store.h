@@ -7,8 +7,8 @@
 //   store.StopServing();                      // every server is gone
 //   EXPECT_EQ(service.limits().rps, 100);     // and the service goes on
 //
-// It answers KV (Range, Put, DeleteRange, Txn, Compact), Watch with Holdfast's marks, Mirror and
-// Sessions. No leases, no authentication, no disk. Link holdfast::testing; it is no part of
+// It answers KV (Range, Put, DeleteRange, Txn, Compact), Watch with Holdfast's marks, Mirror,
+// Sessions and logins. No leases, no roles, no disk. Link holdfast::testing; it is no part of
 // holdfast::holdfast.
 #pragma once
 
@@ -128,12 +128,33 @@ class FakeStore {
   // The session table is lost: the next write of every session is refused.
   void ForgetSessions();
 
+  // --- users; every member knows of a change at once, and ends the watches that it forbids ---
+  enum class Access { kNone, kRead, kReadWrite };
+  // Off at first: nobody is asked who he is.
+  void EnableAuth();
+  void DisableAuth();
+  // Adds the user, without any right; or changes its password, which ends its tokens.
+  void SetUser(std::string_view user, std::string_view password);
+  void DeleteUser(std::string_view user);
+  // In place of what it had on this very prefix. A range must lie in one prefix of the user's.
+  // REQUIRES, as the next two: the user exists.
+  void Permit(std::string_view user, std::string_view prefix, Access access);
+  // A member whose age is above this answers the user RIGHTS_TOO_OLD.
+  void LimitRights(std::string_view user, absl::Duration max_age);
+  // As a login gives it.
+  std::string IssueToken(std::string_view user);
+  // The time of all tokens is over. Open watches go on.
+  void ExpireTokens();
+  // A store gone wrong: it takes no token and no password, however right.
+  void RefuseEverybody(int member = kAll);
+  void StopRefusing(int member = kAll);
+
   FaultInjector& faults();
 
   // --- what the store saw ---
   // Requests that arrived, answered or not. Methods: "Range", "Put", "DeleteRange", "Txn",
-  // "Compact", "Watch" (streams), "Load", "Report", "Clients", "SessionOpen", "SessionClose";
-  // empty: all together.
+  // "Compact", "Watch" (streams), "Load", "Report", "Clients", "SessionOpen", "SessionClose",
+  // "Authenticate"; empty: all together.
   int calls(std::string_view method = "", int member = kAll) const;
   // Connections on which something arrived, ever.
   int connections(int member = kAll) const;
@@ -144,6 +165,8 @@ class FakeStore {
   int loads_whole() const;
   // Writes that took no effect because they had it already.
   int deduplicated() const;
+  // Logins that brought an earlier token along, which spares a server the hashing.
+  int logins_with_token() const;
   // The last report of each client, in the order of their first ones.
   std::vector<ClientReport> reports() const;
   // The report on this prefix by whoever reported last.

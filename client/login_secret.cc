@@ -1,0 +1,135 @@
+#include "client/login_secret.h"
+
+#include <algorithm>
+#include <filesystem>
+#include <string_view>
+#include <system_error>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/check.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/disk/disk_file.h"
+
+namespace holdfast {
+namespace {
+
+base::Secret TakeSecret(std::string* text) {
+  base::Secret secret(*text);
+  base::Wipe(text);
+  return secret;
+}
+
+// In words that follow "it". Empty: nothing.
+std::string FlawOfSecret(std::string_view secret, bool token) {
+  if (secret.empty()) return "is empty";
+  if (secret.size() > internal::kSecretBytesMax) {
+    return fmt::format("is longer than {} bytes", internal::kSecretBytesMax);
+  }
+  // gRPC ends the process for such metadata.
+  if (token && std::ranges::any_of(secret, [](char c) { return c <= ' ' || c > '~'; })) {
+    return "holds a blank or a character that no token has: give the token alone";
+  }
+  if (secret.find('\0') != secret.npos) return "holds a zero byte, which no password has";
+  return base::IsUtf8(secret) ? "" : "is not UTF-8: save it as UTF-8";
+}
+
+// Links are not followed: rotations replace them. What Validate refuses stays as it was written.
+std::string Anchored(std::string path) {
+  if (!base::FlawOf(path).empty()) return path;
+  std::error_code error;
+  const std::filesystem::path whole = std::filesystem::absolute(path, error);
+  return error ? path : whole.string();
+}
+
+absl::StatusOr<std::shared_ptr<const base::Secret>> SecretIn(const std::string& path, bool token) {
+  constexpr size_t kFileBytesMax = size_t{1} << 20;
+  absl::StatusOr<std::string> read =
+      internal::ReadNamedFile(path, kFileBytesMax, "the file that holds it alone");
+  if (!read.ok()) return read.status();
+  const base::Secret bytes = TakeSecret(&*read);
+  absl::StatusOr<std::string> decoded = base::DecodeText(bytes.Reveal());
+  if (!decoded.ok()) return decoded.status();
+  const base::Secret text = TakeSecret(&*decoded);
+  const std::string_view line = base::Trim(text.Reveal());
+  if (line.find_first_of("\r\n") != line.npos) {
+    return absl::InvalidArgumentError("it has several lines: leave the one with the secret");
+  }
+  if (const std::string flaw = FlawOfSecret(line, token); !flaw.empty()) {
+    return absl::InvalidArgumentError("it " + flaw);
+  }
+  return std::make_shared<const base::Secret>(line);
+}
+
+}  // namespace
+
+Credentials Credentials::Password(std::string user, std::string password) {
+  Credentials made = PasswordFile(std::move(user), "");
+  made.secret_ = std::make_shared<const base::Secret>(TakeSecret(&password));
+  return made;
+}
+
+Credentials Credentials::PasswordFile(std::string user, std::string path) {
+  Credentials made;
+  made.kind_ = Kind::kPassword;
+  made.user_ = std::move(user);
+  made.path_ = Anchored(std::move(path));
+  return made;
+}
+
+Credentials Credentials::Token(std::string token) {
+  const base::Secret given = TakeSecret(&token);
+  Credentials made = TokenFile("");
+  made.secret_ = std::make_shared<const base::Secret>(base::Trim(given.Reveal()));
+  return made;
+}
+
+Credentials Credentials::TokenFile(std::string path) {
+  Credentials made;
+  made.kind_ = Kind::kToken;
+  made.path_ = Anchored(std::move(path));
+  return made;
+}
+
+// In words that fit flags and JSON too.
+absl::Status Credentials::Validate() const {
+  if (!given()) return absl::OkStatus();
+  const auto check = [](std::string_view what, const std::string& flaw) {
+    if (flaw.empty()) return absl::OkStatus();
+    return absl::InvalidArgumentError(fmt::format("credentials: the {} {}", what, flaw));
+  };
+  const bool token = kind_ == Kind::kToken;
+  if (!token) {
+    if (user_.empty()) return check("user's name", "is empty");
+    if (!base::IsUtf8(user_)) return check("user's name", "is not UTF-8");
+  }
+  const char* const noun = token ? "token" : "password";
+  if (secret_ != nullptr) return check(noun, FlawOfSecret(secret_->Reveal(), token));
+  return check(fmt::format("path of the {} file", noun),
+               path_.empty() ? "is empty" : base::FlawOf(path_));
+}
+
+namespace internal {
+
+struct CredentialsAccess {
+  static absl::StatusOr<LoginSecret> Read(const Credentials& of) {
+    if (of.secret_ != nullptr) return LoginSecret{of.user_, of.secret_};
+    const bool token = of.kind_ == Credentials::Kind::kToken;
+    auto secret = SecretIn(of.path_, token);
+    if (secret.ok()) return LoginSecret{of.user_, *std::move(secret)};
+    return absl::InvalidArgumentError(
+        fmt::format("the {} file {}: {}", token ? "token" : "password", base::Legible(of.path_),
+                    base::Message(secret.status())));
+  }
+};
+
+absl::StatusOr<LoginSecret> ReadLoginSecret(const Credentials& credentials) {
+  CHECK(credentials.given());
+  if (absl::Status status = credentials.Validate(); !status.ok()) return status;
+  return CredentialsAccess::Read(credentials);
+}
+
+}  // namespace internal
+}  // namespace holdfast
