@@ -29,12 +29,8 @@ class PasswordPool {
   static constexpr size_t kCallersMax = 100'000;
   static constexpr size_t kPassedMax = 100'000;
   static constexpr absl::Duration kPassedFor = absl::Minutes(10);
-  // Of pairs of address and user. A pair's failures are forgotten after kPairsFor without one.
+  // Of address and user: guessing.h has what is kept of each, and the waits.
   static constexpr size_t kPairsMax = 100'000;
-  static constexpr absl::Duration kPairsFor = absl::Hours(1);
-  static constexpr int kHeldFromFailure = 5;
-  static constexpr absl::Duration kHoldMin = absl::Seconds(1);
-  static constexpr absl::Duration kHoldMax = absl::Seconds(30);
   // Beyond it what would be held is refused, which tells nothing of the password.
   static constexpr size_t kHeldMax = 100'000;
 
@@ -54,6 +50,8 @@ class PasswordPool {
     // May be null. True: the caller has left, and the hash may be spared (ErrTooManyRequests).
     // Called with no lock held, and never after `done`.
     std::function<bool()> abandoned = {};
+    // An earlier token proves this password (Auth L3): as good as one that is remembered here.
+    bool proven = false;
   };
 
   using Checked = absl::AnyInvocable<void(absl::StatusOr<bool>) &&>;
@@ -65,10 +63,11 @@ class PasswordPool {
   void Check(Attempt attempt, Checked done);
   // Also with the errors of base::HashPassword.
   void Hash(base::Secret password, Hashed done);
-  // Waits for the hashes that have begun. Then everybody has an answer. Not from within a `done`.
+  // Waits for the hashes that have begun. Then everybody has an answer. By the owner, as often as
+  // it likes, and not from within a `done`.
   void Stop();
 
-  // Tells the held answers that are due, else does one job. False: there was nothing to do.
+  // Tells one held answer that is due, else does one job. False: there was nothing to do.
   bool Step();
 
   uint64_t hashes() const;  // computed so far

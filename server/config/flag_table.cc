@@ -195,6 +195,39 @@ absl::Status SetBool(std::string_view text, bool* out) {
   return SetWord(text, kTruths, out);
 }
 
+// Only its kind: the options name files, which are not opened until they are needed.
+absl::Status SetAuthToken(std::string_view text, std::string* out) {
+  const std::string_view kind = base::Trim(text.substr(0, text.find(',')));
+  if (kind == "simple") return SetText(kind, out);
+  if (kind == "jwt") return SetText(text, out);
+  return Bad("write simple, or jwt,priv-key=FILE,sign-method=METHOD");
+}
+
+// etcd's flag is in seconds.
+absl::Status SetTokenTtl(std::string_view text, absl::Duration* out) {
+  const absl::StatusOr<int64_t> seconds = base::ParseWhole<int64_t>(text);
+  absl::Duration ttl = absl::Seconds(seconds.value_or(0));
+  if ((!seconds.ok() && !SetDuration(text, &ttl).ok()) || ttl < absl::Seconds(1) ||
+      ttl > Config::kAuthTokenTtlMax) {
+    return Bad("write 1 to {} seconds, or a time such as 12h",
+               absl::ToInt64Seconds(Config::kAuthTokenTtlMax));
+  }
+  *out = ttl;
+  return absl::OkStatus();
+}
+
+absl::Status SetBcryptCost(std::string_view text, int* out) {
+  const absl::StatusOr<int64_t> cost =
+      base::ParseWhole<int64_t>(text, base::kBcryptCostMin, base::kBcryptCostMax);
+  if (cost.ok()) *out = static_cast<int>(*cost);
+  return cost.status();
+}
+
+constexpr Flag Lenient(Flag flag) {
+  flag.lenient = true;
+  return flag;
+}
+
 constexpr Flag OfTls(Flag flag) {
   flag.needs_tls = true;
   return flag;
@@ -350,6 +383,21 @@ constexpr Flag kFlags[] = {
      "incarnation of the cluster (default: false)",
      [](std::string_view v, Config* c) { return SetBool(v, &c->force_new_cluster); },
      NamesOf<kTruths>},
+    Lenient({"auth-token", kList,
+             "What a login gives: simple, or as etcd "
+             "jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=5m (default: simple)",
+             [](std::string_view v, Config* c) { return SetAuthToken(v, &c->auth_token); }}),
+    Lenient({"auth-token-ttl", "SECONDS",
+             "How long a simple token lives after its last use, of the time in which there is a "
+             "leader (default: 86400)",
+             [](std::string_view v, Config* c) { return SetTokenTtl(v, &c->auth_token_ttl); }}),
+    Lenient({"bcrypt-cost", "N",
+             "The work of hashing a new password, 4 to 31; each step doubles it (default: 10)",
+             [](std::string_view v, Config* c) { return SetBcryptCost(v, &c->bcrypt_cost); }}),
+    {"password-min-length", "N", "The fewest bytes of a new password, up to 72 (default: 0)",
+     [](std::string_view v, Config* c) {
+       return SetNumber(v, 0, base::kPasswordBytesMax, &c->password_min_length);
+     }},
     OfTls({"cert-file", kFile,
            "The certificate of https:// URLs, then its intermediates. This flag and those down to "
            "--host-whitelist count only beside an https:// URL to listen on",
@@ -412,9 +460,6 @@ constexpr Flag kFlags[] = {
 // A name that ends in '-' stands for all that begin with it.
 constexpr std::string_view kEtcdOnly[] = {
     "wal-dir",
-    "auth-token",
-    "auth-token-ttl",
-    "bcrypt-cost",
     "strict-reconfig-check",
     "pre-vote",
     "grpc-keepalive-",

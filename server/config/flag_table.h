@@ -26,6 +26,9 @@ struct Flag {
   // What it may be, for completion in a shell; nullptr: not one of a few words.
   std::vector<std::string_view> (*words)() = nullptr;
   bool needs_tls = false;
+  // Earlier releases took it without effect, so it stands in units in any form: a value that makes
+  // no sense is warned of, and the default counts.
+  bool lenient = false;
 
   // May stand without a value.
   bool IsYesOrNo() const;

@@ -23,11 +23,12 @@ constexpr std::string_view kEtcdPrefix = "ETCD_";
 // Variables with our prefix that others set: the build script, users of holdfastctl, and a
 // container orchestrator for a service that is called holdfast.
 constexpr std::string_view kForeignVariables[] = {
-    "HOLDFAST_BUILD_DIR",    "HOLDFAST_CMAKE_ARGS",   "HOLDFAST_ENDPOINTS",
-    "HOLDFAST_KILLS",        "HOLDFAST_SEEDS",        "HOLDFAST_SEED",
-    "HOLDFAST_SERVICE_HOST", "HOLDFAST_SERVICE_PORT", "HOLDFAST_SERVICE_PORT_",
-    "HOLDFAST_PORT",         "HOLDFAST_PORT_",        "HOLDFAST_CACERT",
-    "HOLDFAST_CERT",         "HOLDFAST_KEY",
+    "HOLDFAST_BUILD_DIR",    "HOLDFAST_CMAKE_ARGS",    "HOLDFAST_ENDPOINTS",
+    "HOLDFAST_KILLS",        "HOLDFAST_SEEDS",         "HOLDFAST_SEED",
+    "HOLDFAST_SERVICE_HOST", "HOLDFAST_SERVICE_PORT",  "HOLDFAST_SERVICE_PORT_",
+    "HOLDFAST_PORT",         "HOLDFAST_PORT_",         "HOLDFAST_CACERT",
+    "HOLDFAST_CERT",         "HOLDFAST_KEY",           "HOLDFAST_USER",
+    "HOLDFAST_PASSWORD",     "HOLDFAST_PASSWORD_FILE", "HOLDFAST_TOKEN_FILE",
 };
 
 bool IsForeign(std::string_view variable) {
@@ -47,6 +48,16 @@ bool IsSkipped(std::string_view name, TlsFlags tls) {
 std::string WhySkipped(std::string_view name) {
   return fmt::format("{} is a flag of etcd that has no effect here{}", name,
                      NeedsTls(name) ? " without an https:// URL to listen on" : "");
+}
+
+bool IsLenient(std::string_view name) {
+  const Flag* flag = FindFlag(name);
+  return flag != nullptr && flag->lenient;
+}
+
+// For messages. Its name invites people to give --auth-token a secret.
+std::string Shown(std::string_view flag, std::string_view value) {
+  return flag == "auth-token" ? "..." : base::Legible(value);
 }
 
 struct Setting {
@@ -78,6 +89,11 @@ absl::StatusOr<std::vector<std::string>> Normalize(const std::vector<std::string
     if (name.has_value() && IsSkipped(*name, tls)) {
       warnings->push_back("--" + WhySkipped(*name));
       if (value_follows) ++i;
+    } else if (name.has_value() && IsLenient(*name)) {
+      std::string value = joined ? args[i].substr(args[i].find('=') + 1) : "";
+      if (value_follows) value = args[++i];
+      // Behind a bare '=' CLI11 would take the next flag for the value.
+      normal.push_back(fmt::format("--{}={}", *name, value.empty() ? " " : value));
     } else if (name.has_value() && HasValue(*name)) {
       if (args[i].find('=') + 1 == args[i].size()) {
         return absl::InvalidArgumentError(fmt::format("--{}=: the value is empty", *name));
@@ -156,8 +172,7 @@ absl::StatusOr<FromFlags> ReadFlags(const std::vector<std::string>& args, TlsFla
   }
   for (auto& [name, value] : given.values) {
     if (app.count("--" + std::string(name)) == 0) continue;
-    result.settings[std::string(name)] = {value,
-                                          fmt::format("--{}={}", name, base::Legible(value))};
+    result.settings[std::string(name)] = {value, fmt::format("--{}={}", name, Shown(name, value))};
   }
   result.config_file = std::move(given.config_file);
   return result;
@@ -200,7 +215,9 @@ absl::StatusOr<Settings> ReadEnvironment(const std::vector<std::string>& environ
                variable == fmt::format("{}{}", kVariablePrefix, VariableOf(flag))) {
       const bool text = FindFlag(flag) == nullptr || FindFlag(flag)->IsText();
       if (!text && Unquoted(value).empty()) continue;
-      settings[flag] = {value, fmt::format("{}={}", variable, base::Legible(value))};
+      settings[flag] = {value, fmt::format("{}={}", variable, Shown(flag, value))};
+    } else if (IsLenient(flag)) {
+      WarnOfIgnored(variable, warnings);
     } else if (!IsForeign(variable)) {
       return absl::InvalidArgumentError(
           fmt::format("the environment variable {} is unknown (it would be the flag --{}): {}",
@@ -231,8 +248,8 @@ absl::StatusOr<Settings> ReadFile(const std::string& path, TlsFlags tls,
                                                     Hint(setting.key, "")));
     }
     std::string origin = fmt::format("{} line {}: {} = {}", path, setting.line, setting.key,
-                                     base::Legible(setting.value));
-    if (setting.items > 1 && !flag->IsList()) {
+                                     Shown(setting.key, setting.value));
+    if (setting.items > 1 && !flag->IsList() && !flag->lenient) {
       return absl::InvalidArgumentError(
           fmt::format("{}: it takes one value, and not a list", origin));
     }
@@ -275,7 +292,7 @@ absl::Status CheckFounding(const Settings& settings, const Config& config,
   return absl::OkStatus();
 }
 
-absl::Status Assign(const Settings& settings, Config* config) {
+absl::Status Assign(const Settings& settings, Config* config, std::vector<std::string>* warnings) {
   for (const Flag& flag : Flags()) {
     const auto it = settings.find(flag.name);
     if (it == settings.end()) continue;
@@ -284,7 +301,10 @@ absl::Status Assign(const Settings& settings, Config* config) {
         flag.IsText() ? std::string_view(setting.value) : Unquoted(setting.value);
     absl::Status status =
         value.empty() ? absl::InvalidArgumentError("the value is empty") : flag.set(value, config);
-    if (!status.ok()) {
+    if (!status.ok() && flag.lenient) {
+      warnings->push_back(
+          fmt::format("{}: {}; the default counts instead", setting.origin, base::Message(status)));
+    } else if (!status.ok()) {
       return absl::InvalidArgumentError(
           fmt::format("{}: {}", setting.origin, base::Message(status)));
     }
@@ -336,7 +356,9 @@ absl::StatusOr<CommandLine> ReadAll(const std::vector<std::string>& args,
     if (!file.ok()) return file.status();
     settings.merge(*file);
   }
-  if (absl::Status status = Assign(settings, &line.config); !status.ok()) return status;
+  if (absl::Status status = Assign(settings, &line.config, &line.warnings); !status.ok()) {
+    return status;
+  }
   if (absl::Status status = CheckFounding(settings, line.config, &line.warnings); !status.ok()) {
     return status;
   }

@@ -203,7 +203,7 @@ TEST(ConfigFlags, TheDocumentationNamesEveryFlagAndVariable) {
 
 TEST(ConfigFlags, EtcdsHarmlessFlagsAreWarnedAbout) {
   absl::StatusOr<CommandLine> line = ParseCommandLine(
-      {"--logger=zap", "--auth-token", "simple", "--pre-vote", "--experimental-peer-skip-x", "true",
+      {"--logger=zap", "--log-format", "json", "--pre-vote", "--experimental-peer-skip-x", "true",
        "--grpc-keepalive-min-time=5s", "--client-cert-auth", "--name", "a"},
       {"HOLDFAST_ENABLE_V2=true"});
   ASSERT_TRUE(line.ok()) << line.status();
