@@ -1,6 +1,6 @@
 # One folder a job (ARCHITECTURE.md). What is here puts them together.
-foreach(folder config rpc apply peers request metrics kv watch lease mirror members maintenance
-        concurrency auth tls http start)
+foreach(folder config rpc rights apply peers request metrics kv watch lease mirror members
+        maintenance concurrency auth tls http start)
   add_subdirectory(${folder})
 endforeach()
 

@@ -159,7 +159,7 @@ absl::Status Replica::OpenNode() {
   pipeline_->SetNode(node_.get());
   alarm_watch_ = std::make_unique<AlarmWatch>(machine_.get(), identity_.self);
   machine_->AddListener(alarm_watch_.get());
-  admission_ = std::make_unique<Admission>(node_.get(), alarm_watch_.get());
+  admission_ = std::make_unique<Admission>(node_.get(), alarm_watch_.get(), pipeline_.get());
   return absl::OkStatus();
 }
 

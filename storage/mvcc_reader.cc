@@ -7,12 +7,11 @@
 #include <fmt/format.h>
 
 #include "base/check.h"
+#include "base/prefix_end.h"
 #include "base/strings.h"
 
 namespace holdfast::storage::mvcc {
 namespace {
-
-constexpr std::string_view kNoEnd("\0", 1);
 
 absl::Status Undecodable(std::string_view what, std::string_view key) {
   return DamagedData(
@@ -21,19 +20,6 @@ absl::Status Undecodable(std::string_view what, std::string_view key) {
 }
 
 }  // namespace
-
-KeySpan KeySpan::Of(std::string_view key, std::string_view range_end) {
-  KeySpan span;
-  span.begin = key;
-  if (range_end.empty()) return span;
-  if (range_end == kNoEnd) {
-    span.kind = Kind::kUnbounded;
-  } else {
-    span.kind = Kind::kBounded;
-    span.end = range_end;
-  }
-  return span;
-}
 
 std::string UserMetaKey(std::string_view key) {
   std::string out;
@@ -230,8 +216,13 @@ absl::StatusOr<std::optional<std::string>> RecordReader::GetMeta(std::string_vie
 absl::Status RecordReader::ScanMeta(std::string_view prefix, std::string_view from,
                                     const MetaOverlay* metas,
                                     const MvccStore::MetaVisitor& visit) const {
+  // Without a bound, a look behind the last record walks over all that was deleted behind it.
+  const std::string end = base::PrefixEnd(prefix);
+  const rocksdb::Slice bound(end);
+  rocksdb::ReadOptions options = options_;
+  if (end != KeySpan::kZero) options.iterate_upper_bound = &bound;
   const std::unique_ptr<rocksdb::Iterator> base(
-      database_.db()->NewIterator(options_, database_.meta()));
+      database_.db()->NewIterator(options, database_.meta()));
   const std::string_view begin = std::max(prefix, from);
   base->Seek(rocksdb::Slice(begin));
   static const MetaOverlay::Map kNone;

@@ -24,6 +24,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/types/span.h"
+#include "storage/key_span.h"
 #include "storage/mvcc_codec.h"
 #include "storage/mvcc_database.h"
 #include "storage/mvcc_overlay.h"
@@ -31,18 +32,6 @@
 namespace holdfast::storage::mvcc {
 
 inline constexpr int64_t kNewest = INT64_MAX;
-
-// etcd's key and range_end. Points into the strings it was made from.
-struct KeySpan {
-  enum class Kind { kSingle, kBounded, kUnbounded };
-
-  Kind kind = Kind::kSingle;
-  std::string_view begin;
-  std::string_view end;  // of kBounded
-
-  static KeySpan Of(std::string_view key, std::string_view range_end);
-  bool empty() const { return kind == Kind::kBounded && begin >= end; }
-};
 
 // A record with the memory it points into. Reuse one for many reads.
 struct FoundRecord {

@@ -127,6 +127,7 @@ class MvccStore {
   };
 
   using MetaVisitor = std::function<bool(std::string_view key, std::string_view value)>;
+  using KeyVisitor = std::function<bool(std::string_view key)>;
 
   // An immutable view of one applied index. Cheap (a RocksDB snapshot); do not keep it for long.
   // Threads: one at a time. Must not outlive the store.
@@ -169,9 +170,12 @@ class MvccStore {
     //   own events `previous` is not told.
     virtual absl::Status ScanHistory(int64_t from_revision,
                                      const std::function<bool(const EventView&)>& visit) const = 0;
-    //   The keys attached to a lease, in key order.
-    virtual absl::Status ScanLeaseKeys(
-        int64_t lease, const std::function<bool(std::string_view key)>& visit) const = 0;
+    //   The keys attached to a lease, from `from` on, in key order.
+    virtual absl::Status ScanLeaseKeys(int64_t lease, std::string_view from,
+                                       const KeyVisitor& visit) const = 0;
+    absl::Status ScanLeaseKeys(int64_t lease, const KeyVisitor& visit) const {
+      return ScanLeaseKeys(lease, {}, visit);
+    }
   };
 
   // Collects the effect of many log entries and commits them in one WriteBatch.
@@ -221,8 +225,11 @@ class MvccStore {
     }
     virtual absl::Status ScanRecords(
         std::string_view from, const std::function<bool(const KeyValueView&)>& visit) const = 0;
-    virtual absl::Status ScanLeaseKeys(
-        int64_t lease, const std::function<bool(std::string_view key)>& visit) const = 0;
+    virtual absl::Status ScanLeaseKeys(int64_t lease, std::string_view from,
+                                       const KeyVisitor& visit) const = 0;
+    absl::Status ScanLeaseKeys(int64_t lease, const KeyVisitor& visit) const {
+      return ScanLeaseKeys(lease, {}, visit);
+    }
 
     // Called for each event as it is written, in order, before it is committed; null: for none.
     // What it is given lives as long as the call.

@@ -81,9 +81,10 @@ absl::Status RocksView::ScanHistory(int64_t from_revision,
   });
 }
 
-absl::Status RocksView::ScanLeaseKeys(
-    int64_t lease, const std::function<bool(std::string_view key)>& visit) const {
-  return reader_.ScanMeta(EncodeLeasePrefix(lease), {}, /*metas=*/nullptr,
+absl::Status RocksView::ScanLeaseKeys(int64_t lease, std::string_view from,
+                                      const MvccStore::KeyVisitor& visit) const {
+  const std::string prefix = EncodeLeasePrefix(lease);
+  return reader_.ScanMeta(prefix, prefix + std::string(from), /*metas=*/nullptr,
                           [&visit](std::string_view key, std::string_view /*value*/) {
                             return visit(key.substr(kLeasePrefixBytes));
                           });

@@ -54,8 +54,8 @@ class RocksView : public MvccStore::View {
                              const std::function<bool(const KeyValueView&)>& visit) const override;
   absl::Status ScanHistory(int64_t from_revision,
                            const std::function<bool(const EventView&)>& visit) const override;
-  absl::Status ScanLeaseKeys(int64_t lease,
-                             const std::function<bool(std::string_view key)>& visit) const override;
+  absl::Status ScanLeaseKeys(int64_t lease, std::string_view from,
+                             const MvccStore::KeyVisitor& visit) const override;
 
  private:
   const std::shared_ptr<const PinnedState> pinned_;

@@ -234,9 +234,10 @@ absl::Status RocksWriter::ScanRecords(std::string_view from,
   return reader_.ScanRecords(from, visit);
 }
 
-absl::Status RocksWriter::ScanLeaseKeys(
-    int64_t lease, const std::function<bool(std::string_view key)>& visit) const {
-  return reader_.ScanMeta(EncodeLeasePrefix(lease), {}, &metas_,
+absl::Status RocksWriter::ScanLeaseKeys(int64_t lease, std::string_view from,
+                                        const MvccStore::KeyVisitor& visit) const {
+  const std::string prefix = EncodeLeasePrefix(lease);
+  return reader_.ScanMeta(prefix, prefix + std::string(from), &metas_,
                           [&visit](std::string_view key, std::string_view /*value*/) {
                             return visit(key.substr(kLeasePrefixBytes));
                           });

@@ -56,8 +56,8 @@ class RocksWriter : public MvccStore::Writer {
                         const MvccStore::MetaVisitor& visit) const override;
   absl::Status ScanRecords(std::string_view from,
                            const std::function<bool(const KeyValueView&)>& visit) const override;
-  absl::Status ScanLeaseKeys(int64_t lease,
-                             const std::function<bool(std::string_view key)>& visit) const override;
+  absl::Status ScanLeaseKeys(int64_t lease, std::string_view from,
+                             const MvccStore::KeyVisitor& visit) const override;
   void SetEventSink(EventSink sink) override { sink_ = std::move(sink); }
   absl::Status Commit(Index index, Term term) override;
 

@@ -1,7 +1,7 @@
 # What a service is written against (Wire W1).
-add_library(holdfast_wire_service STATIC grpc/service.cc)
+add_library(holdfast_wire_service STATIC grpc/relay.cc grpc/service.cc)
 target_link_libraries(holdfast_wire_service
-  PUBLIC holdfast_base gRPC::grpc++ protobuf::libprotobuf)
+  PUBLIC holdfast_base gRPC::grpc++ protobuf::libprotobuf PRIVATE OpenSSL::Crypto)
 
 # Sockets, event loops, HTTP/1.1, HTTP/2 and gRPC on it: nothing of the store.
 find_library(HTTP_PARSER http_parser REQUIRED)

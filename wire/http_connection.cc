@@ -135,6 +135,8 @@ void HttpConnection::Handle() {
   exchange_number_ = shared_->next_number++;
   head_only_ = request_.method == "HEAD";
   request_.tls = socket_.tls();
+  request_.peer = Remote::Of(socket_.fd()).ToString();
+  request_.certificate_name = socket_.CertificateName();
   auto reach = [shared = shared_, id = id_, number = exchange_number_](HttpExchange::Step step) {
     shared->loop->Post([shared, id, number, step = std::move(step)]() mutable {
       shared->With(id, [&](HttpConnection& connection) {

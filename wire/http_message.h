@@ -15,8 +15,10 @@ struct HttpRequest {
   std::string path;                                        // percent-decoded, without the query
   std::vector<std::pair<std::string, std::string>> query;  // decoded, in order
   HttpHeaders headers;                                     // as written, in order
-  std::string body;  // of a request whose body is streamed: empty
-  bool tls = false;  // it came under TLS
+  std::string body;                   // of a request whose body is streamed: empty
+  bool tls = false;                   // it came under TLS
+  std::string peer = {};              // HOST:PORT
+  std::string certificate_name = {};  // as Socket::CertificateName
 
   // The first with that name; empty if there is none.
   std::string_view Header(std::string_view name) const;

@@ -5,6 +5,7 @@
 #include <linux/sockios.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <openssl/x509v3.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -31,6 +32,37 @@ Socket::Moved AfterPlain(ssize_t result) {
 }
 
 int AsInt(size_t bytes) { return static_cast<int>(std::min<size_t>(bytes, INT_MAX)); }
+
+std::string Utf8Of(const ASN1_STRING* string) {
+  unsigned char* text = nullptr;
+  const int length = ASN1_STRING_to_UTF8(&text, string);
+  if (length < 0) return "";
+  std::string utf8(reinterpret_cast<const char*>(text), static_cast<size_t>(length));
+  OPENSSL_free(text);
+  return utf8;
+}
+
+// Of several the last, as etcd takes it.
+std::string CommonNameOf(const X509* certificate) {
+  const X509_NAME* const subject = X509_get_subject_name(certificate);
+  std::string name;
+  for (int at = -1; (at = X509_NAME_get_index_by_NID(subject, NID_commonName, at)) >= 0;) {
+    name = Utf8Of(X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
+  }
+  return name;
+}
+
+std::string OnlyAlternativeName(const X509* certificate, int type) {
+  auto* const names = static_cast<GENERAL_NAMES*>(
+      X509_get_ext_d2i(certificate, NID_subject_alt_name, nullptr, nullptr));
+  std::string only;
+  for (int i = 0, found = 0; i < sk_GENERAL_NAME_num(names); ++i) {
+    const GENERAL_NAME* const name = sk_GENERAL_NAME_value(names, i);
+    if (name->type == type) only = ++found == 1 ? Utf8Of(name->d.ia5) : "";
+  }
+  GENERAL_NAMES_free(names);
+  return only;
+}
 
 }  // namespace
 
@@ -177,15 +209,9 @@ std::string_view Socket::protocol() const {
 std::string Socket::CertificateName() const {
   const X509* const certificate = tls() ? SSL_get0_peer_certificate(ssl_) : nullptr;
   if (certificate == nullptr || SSL_get_verify_result(ssl_) != X509_V_OK) return "";
-  const X509_NAME* const subject = X509_get_subject_name(certificate);
-  const int at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
-  if (at < 0) return "";
-  unsigned char* text = nullptr;
-  const int length =
-      ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
-  if (length < 0) return "";
-  std::string name(reinterpret_cast<const char*>(text), static_cast<size_t>(length));
-  OPENSSL_free(text);
+  std::string name = CommonNameOf(certificate);
+  if (name.empty()) name = OnlyAlternativeName(certificate, GEN_URI);
+  if (name.empty()) name = OnlyAlternativeName(certificate, GEN_DNS);
   return name;
 }
 

@@ -69,7 +69,8 @@ class Socket {
   bool tls() const { return ssl_ != nullptr; }
   // What ALPN chose; empty: nothing.
   std::string_view protocol() const;
-  // The common name of the client's verified certificate; empty: there is none.
+  // Auth I2: of the client's verified certificate the common name, else its only URI, else its only
+  // DNS name. Empty: there is none.
   std::string CertificateName() const;
   // Cheap unless the revocation lists have changed since the last call.
   bool Revoked();

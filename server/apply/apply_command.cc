@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
+#include "server/apply/apply_auth.h"
 #include "server/apply/apply_check.h"
 #include "server/apply/apply_lease.h"
 #include "server/apply/apply_session.h"
@@ -192,6 +193,7 @@ absl::StatusOr<ApplyResult> ApplyMemberAttributes(const command::v1::MemberAttri
 // Of those that replace the same incarnation (none, at first) only one counts: two leaders in a row
 // may both have proposed.
 absl::StatusOr<ApplyResult> ApplyClusterBirth(const command::v1::ClusterBirth& birth,
+                                              const ApplyContext& context,
                                               MvccStore::Writer& writer) {
   const auto known = writer.GetMeta(kMetaIncarnation);
   if (!known.ok()) return known.status();
@@ -199,6 +201,7 @@ absl::StatusOr<ApplyResult> ApplyClusterBirth(const command::v1::ClusterBirth& b
   if (birth.replaces() == before && birth.incarnation() != 0) {
     if (before != 0) {
       if (absl::Status status = ForgetSessions(writer); !status.ok()) return status;
+      ForgetTokens(birth.incarnation(), context, writer);
     }
     std::string bytes;
     base::AppendBigEndian64(bytes, birth.incarnation());
@@ -212,8 +215,13 @@ bool IsStampable(const Command& command) {
 }
 
 // As ApplyCommand, without the stamp.
-absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, bool want_answer,
-                                           const ApplyContext& context, MvccStore::Writer& writer) {
+absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const Rights& rights,
+                                           bool want_answer, const ApplyContext& context,
+                                           MvccStore::Writer& writer) {
+  if (absl::Status verdict = CheckRights(command, rights, writer); !verdict.ok()) {
+    if (verdict != ErrPermissionDenied()) return verdict;  // the disk's
+    return Refused(std::move(verdict));
+  }
   if (std::optional<absl::Status> refused = RefusedByAlarm(command, *context.alarms)) {
     return Refused(*std::move(refused));
   }
@@ -240,7 +248,7 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, bool want_ans
       return ApplyMemberAttributes(command.member_attributes(), writer);
     case Command::kClusterBirth:
       context.effects->members_changed = true;
-      return ApplyClusterBirth(command.cluster_birth(), writer);
+      return ApplyClusterBirth(command.cluster_birth(), context, writer);
     case Command::kLeaseGrant:
       return ApplyLeaseGrant(command.lease_grant(), context, writer);
     case Command::kLeaseRevoke:
@@ -256,11 +264,13 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, bool want_ans
     case Command::kDowngrade:
       return ApplyDowngrade(command.downgrade(), writer);
     case Command::kSessionOpen:
-      return ApplySessionOpen(command.session_open(), writer);
+      return ApplySessionOpen(command.session_open(), rights, writer);
     case Command::kSessionClose:
-      return ApplySessionClose(command.session_close(), writer);
+      return ApplySessionClose(command.session_close(), rights, writer);
     case Command::kSessionTime:
       return ApplySessionTime(command.session_time(), context, writer);
+    case Command::kAuth:
+      return ApplyAuthChange(command.auth(), context, writer);
     case Command::OP_NOT_SET:
       break;
   }
@@ -278,11 +288,15 @@ std::string MemberMetaKey(uint64_t id) {
 
 absl::StatusOr<ApplyResult> ApplyCommand(const Command& command, bool want_answer,
                                          const ApplyContext& context, MvccStore::Writer& writer) {
+  static const auto* const no_users = new AuthTables;
+  const Rights rights =
+      RightsOfSigner(command, context.auth != nullptr ? *context.auth : *no_users);
+  if (absl::Status status = CheckSigner(command, rights); !status.ok()) return Refused(status);
   if (!command.has_session() || !IsStampable(command)) {
-    return ApplyUnstamped(command, want_answer, context, writer);
+    return ApplyUnstamped(command, rights, want_answer, context, writer);
   }
-  return ApplyStamped(command, writer, [&] {
-    return ApplyUnstamped(command, /*want_answer=*/true, context, writer);
+  return ApplyStamped(command, rights, writer, [&] {
+    return ApplyUnstamped(command, rights, /*want_answer=*/true, context, writer);
   });
 }
 

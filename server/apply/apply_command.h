@@ -29,6 +29,8 @@
 
 namespace holdfast::server {
 
+class AuthTables;
+
 // Limits of one transaction. Part of the state machine: all members must have the same, so they are
 // constants and no settings.
 //   Records in a transaction's answer, all ranges and prev_kvs together. A single-key operation is
@@ -47,7 +49,7 @@ inline constexpr char kMetaIncarnation[] = "incarnation";  // 8 bytes, big endia
 inline constexpr char kMetaMemberPrefix[] = "member/";     // + id, 8 bytes: MemberAttributes
 inline constexpr char kMetaDowngrade[] = "downgrade";      // command.v1.Downgrade
 // Leases: server/apply/lease_record.h. Alarms: server/apply/alarm_set.h. Sessions:
-// server/apply/session_table.h.
+// server/apply/session_table.h. Users and roles: server/rights/auth_records.h.
 std::string MemberMetaKey(uint64_t id);
 
 // Where an entry stands in the log, the alarms in force, and what it changes beside the data.
@@ -56,6 +58,7 @@ struct ApplyContext {
   Term term = {};
   AlarmSet* alarms = nullptr;       // of the writer's state; commands change it
   ApplyEffects* effects = nullptr;  // added to
+  AuthTables* auth = nullptr;  // as `alarms`; null: there are no users, and no command makes one
 };
 
 // Not OK: the disk failed, or the command is none that this program knows (written by a newer one);

@@ -36,6 +36,8 @@ struct CheckResult {
 struct ApplyEffects {
   bool members_changed = false;  // member attributes, incarnation
   bool alarms_changed = false;
+  bool auth_changed = false;
+  uint64_t logged_time_ms = 0;  // what it has moved on to; 0: it has not
   std::vector<LeaseChange> leases;
   std::vector<CheckResult> checks;
 };

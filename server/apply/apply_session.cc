@@ -11,6 +11,7 @@
 #include "base/strings.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/client.pb.h"
+#include "server/apply/apply_auth.h"
 #include "server/apply/session_table.h"
 #include "storage/damage.h"
 
@@ -100,7 +101,8 @@ SessionResult ResultOf(const Command& command, const ApplyResult& applied, uint6
   return result;
 }
 
-absl::StatusOr<ApplyResult> AnswerAgain(const Command& command, const SessionResult& result) {
+absl::StatusOr<ApplyResult> AnswerAgain(const Command& command, const Rights& rights,
+                                        const SessionResult& result) {
   ApplyResult answer;
   answer.stamp = ApplyResult::Stamp::kRepeated;
   switch (result.kind) {
@@ -116,9 +118,18 @@ absl::StatusOr<ApplyResult> AnswerAgain(const Command& command, const SessionRes
       if (!answer.response->ParseFromString(result.text)) {
         return Damaged("a session's stored answer is not in a form this program ever wrote");
       }
+      if (!MayShowAgain(command, *answer.response, rights)) {
+        answer.response.reset();
+        answer.status = ErrSessionAnswerWithheld(command.session().sequence(), result.revision);
+      }
       break;
   }
   return answer;
+}
+
+// Auth P7: to anybody else it is as a session that does not exist.
+bool IsAnothers(const SessionRecord& session, const Rights& rights) {
+  return session.owner != 0 && rights.user() != nullptr && rights.user()->id() != session.owner;
 }
 
 bool IsWellFormed(const SessionStamp& stamp) {
@@ -129,7 +140,8 @@ bool IsWellFormed(const SessionStamp& stamp) {
 
 }  // namespace
 
-absl::StatusOr<ApplyResult> ApplyStamped(const Command& command, MvccStore::Writer& writer,
+absl::StatusOr<ApplyResult> ApplyStamped(const Command& command, const Rights& rights,
+                                         MvccStore::Writer& writer,
                                          absl::FunctionRef<absl::StatusOr<ApplyResult>()> execute) {
   const SessionStamp& stamp = command.session();
   // The services let none through; a log may hold what another program wrote.
@@ -145,6 +157,7 @@ absl::StatusOr<ApplyResult> ApplyStamped(const Command& command, MvccStore::Writ
     return ApplyResult{ErrSessionExpired(stamp.session()), nullptr};
   }
   SessionRecord& session = **found;
+  if (IsAnothers(session, rights)) return ApplyResult{ErrSessionExpired(stamp.session()), nullptr};
   if (stamp.sequence() < session.lowest) {
     return ApplyResult{ErrSessionAcknowledged(stamp.sequence()), nullptr};
   }
@@ -161,7 +174,7 @@ absl::StatusOr<ApplyResult> ApplyStamped(const Command& command, MvccStore::Writ
         (*result)->op != static_cast<uint32_t>(command.op_case())) {
       return ApplyResult{ErrSessionForked(stamp.session(), stamp.sequence()), nullptr};
     }
-    answer = AnswerAgain(command, **result);
+    answer = AnswerAgain(command, rights, **result);
     if (!answer.ok()) return answer.status();
   } else {
     answer = execute();
@@ -182,7 +195,7 @@ absl::StatusOr<ApplyResult> ApplyStamped(const Command& command, MvccStore::Writ
 }
 
 absl::StatusOr<ApplyResult> ApplySessionOpen(const command::v1::SessionOpen& request,
-                                             MvccStore::Writer& writer) {
+                                             const Rights& rights, MvccStore::Writer& writer) {
   if (request.session() == 0 || request.ttl_ms() == 0) {
     return ApplyResult{absl::InvalidArgumentError("holdfast: a session needs an id and a TTL"),
                        nullptr};
@@ -196,10 +209,12 @@ absl::StatusOr<ApplyResult> ApplySessionOpen(const command::v1::SessionOpen& req
     return ApplyResult{absl::UnavailableError("holdfast: the session's id is taken: try again"),
                        nullptr};
   }
+  const uint64_t owner = rights.user() != nullptr ? rights.user()->id() : 0;
   writer.PutMeta(SessionMetaKey(request.session()), Encode(SessionRecord{
                                                         .generation = clock->generation,
                                                         .ttl_ms = request.ttl_ms(),
                                                         .used_ms = clock->now_ms,
+                                                        .owner = owner,
                                                     }));
   ++clock->sessions;
   writer.PutMeta(kMetaSessionClock, Encode(*clock));
@@ -212,10 +227,10 @@ absl::StatusOr<ApplyResult> ApplySessionOpen(const command::v1::SessionOpen& req
 }
 
 absl::StatusOr<ApplyResult> ApplySessionClose(const command::v1::SessionClose& request,
-                                              MvccStore::Writer& writer) {
+                                              const Rights& rights, MvccStore::Writer& writer) {
   const auto found = Find<SessionRecord>(SessionMetaKey(request.session()), writer);
   if (!found.ok()) return found.status();
-  if (found->has_value()) {
+  if (found->has_value() && !IsAnothers(**found, rights)) {
     auto clock = ReadClock(writer);
     if (!clock.ok()) return clock.status();
     Drop(request.session(), **found, &*clock, writer);
@@ -233,6 +248,7 @@ absl::StatusOr<ApplyResult> ApplySessionTime(const command::v1::SessionTime& req
   auto clock = ReadClock(writer);
   if (!clock.ok()) return clock.status();
   clock->now_ms += std::min(request.advance_ms(), kSessionAdvanceMsMax);
+  context.effects->logged_time_ms = clock->now_ms;
 
   std::vector<std::pair<uint64_t, SessionRecord>> idle;
   size_t examined = 0, records = 0;
@@ -265,6 +281,12 @@ absl::StatusOr<ApplyResult> ApplySessionTime(const command::v1::SessionTime& req
   clock->cursor = next;
   writer.PutMeta(kMetaSessionClock, Encode(*clock));
   return ApplyResult{};
+}
+
+absl::StatusOr<uint64_t> LoggedTimeMs(const MvccStore::Writer& writer) {
+  const auto clock = ReadClock(writer);
+  if (!clock.ok()) return clock.status();
+  return clock->now_ms;
 }
 
 absl::Status ForgetSessions(MvccStore::Writer& writer) {

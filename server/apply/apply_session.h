@@ -10,6 +10,7 @@
 #include "absl/status/statusor.h"
 #include "holdfast/command.pb.h"
 #include "server/apply/apply_command.h"
+#include "server/rights/rights.h"
 #include "storage/mvcc_store.h"
 
 namespace holdfast::server {
@@ -17,17 +18,21 @@ namespace holdfast::server {
 // `execute` applies the command without its stamp, and gives the answer whether or not anybody
 // waits for it: every member must keep the same. Not called if the stamp says that the write is not
 // to be executed (again).
-absl::StatusOr<ApplyResult> ApplyStamped(const command::v1::Command& command,
+absl::StatusOr<ApplyResult> ApplyStamped(const command::v1::Command& command, const Rights& rights,
                                          storage::MvccStore::Writer& writer,
                                          absl::FunctionRef<absl::StatusOr<ApplyResult>()> execute);
 
 absl::StatusOr<ApplyResult> ApplySessionOpen(const command::v1::SessionOpen& request,
+                                             const Rights& rights,
                                              storage::MvccStore::Writer& writer);
 absl::StatusOr<ApplyResult> ApplySessionClose(const command::v1::SessionClose& request,
+                                              const Rights& rights,
                                               storage::MvccStore::Writer& writer);
 absl::StatusOr<ApplyResult> ApplySessionTime(const command::v1::SessionTime& request,
                                              const ApplyContext& context,
                                              storage::MvccStore::Writer& writer);
+
+absl::StatusOr<uint64_t> LoggedTimeMs(const storage::MvccStore::Writer& writer);
 
 // Another incarnation took the place of one: no session of before is known from now on. Their
 // records go with the next SessionTimes, a bounded number at a time.

@@ -27,6 +27,13 @@ uint32_t Take32(std::string_view* bytes) {
   return value;
 }
 
+absl::Status TookEffect(uint64_t sequence, uint64_t revision, std::string_view but) {
+  return absl::AlreadyExistsError(
+      fmt::format("holdfast: SESSION_ANSWER_TOO_LARGE: the write with session sequence {} took "
+                  "effect, once, at revision {}; {}",
+                  sequence, revision, but));
+}
+
 }  // namespace
 
 std::string SessionMetaKey(uint64_t session) {
@@ -76,11 +83,13 @@ std::string Encode(const SessionRecord& record) {
   for (size_t word = 0; word < kAnsweredWords; ++word) {
     base::AppendBigEndian64(bytes, (record.answered >> (word * 64) & kLowWord).to_ullong());
   }
+  if (record.owner != 0) base::AppendBigEndian64(bytes, record.owner);
   return bytes;
 }
 
 bool Decode(std::string_view bytes, SessionRecord* record) {
-  if (bytes.size() != (4 + kAnsweredWords) * kWord) return false;
+  constexpr size_t kWithoutOwner = (4 + kAnsweredWords) * kWord;
+  if (bytes.size() != kWithoutOwner && bytes.size() != kWithoutOwner + kWord) return false;
   record->generation = Take64(&bytes);
   record->ttl_ms = Take64(&bytes);
   record->used_ms = Take64(&bytes);
@@ -89,6 +98,7 @@ bool Decode(std::string_view bytes, SessionRecord* record) {
   for (size_t word = 0; word < kAnsweredWords; ++word) {
     record->answered |= std::bitset<kSessionWindow>(Take64(&bytes)) << (word * 64);
   }
+  record->owner = bytes.empty() ? 0 : Take64(&bytes);
   return true;
 }
 
@@ -142,11 +152,13 @@ absl::Status ErrSessionAcknowledged(uint64_t sequence) {
 }
 
 absl::Status ErrSessionAnswerTooLarge(uint64_t sequence, uint64_t revision) {
-  return absl::AlreadyExistsError(
-      fmt::format("holdfast: SESSION_ANSWER_TOO_LARGE: the write with session sequence {} took "
-                  "effect, once, at revision {}; its answer was too large to be kept: read the "
-                  "keys, at that revision if need be",
-                  sequence, revision));
+  return TookEffect(
+      sequence, revision,
+      "its answer was too large to be kept: read the keys, at that revision if need be");
+}
+
+absl::Status ErrSessionAnswerWithheld(uint64_t sequence, uint64_t revision) {
+  return TookEffect(sequence, revision, "its answer shows keys that the caller may no longer read");
 }
 
 absl::Status ErrTooManySessions() {

@@ -57,6 +57,8 @@ struct SessionRecord {
   uint64_t lowest = 1;
   // Bit `sequence % kSessionWindow`: there is a result, for lowest <= sequence < lowest + window.
   std::bitset<kSessionWindow> answered = {};
+  // The id of the user who opened it. 0: auth was off, and no bytes stand for it (Auth G3).
+  uint64_t owner = 0;
 
   bool Answered(uint64_t sequence) const { return answered[sequence % kSessionWindow]; }
 };
@@ -89,7 +91,7 @@ bool Decode(std::string_view bytes, SessionRecord* record);
 bool Decode(std::string_view bytes, SessionResult* result);
 
 // Refusals. The first word after "holdfast: " is the contract: clients go by it. All are ABORTED
-// but the last two.
+// but the last three.
 //   No such session, so nobody can tell whether the write was executed before.
 absl::Status ErrSessionExpired(uint64_t session);
 //   Another writer has used this sequence: the write was not executed, and will not be.
@@ -98,6 +100,8 @@ absl::Status ErrSessionForked(uint64_t session, uint64_t sequence);
 absl::Status ErrSessionAcknowledged(uint64_t sequence);
 //   ALREADY_EXISTS: it took effect once; what it read is not kept.
 absl::Status ErrSessionAnswerTooLarge(uint64_t sequence, uint64_t revision);
+//   The same to a client; the caller has lost the right to read it.
+absl::Status ErrSessionAnswerWithheld(uint64_t sequence, uint64_t revision);
 //   RESOURCE_EXHAUSTED.
 absl::Status ErrTooManySessions();
 

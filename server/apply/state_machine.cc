@@ -16,6 +16,9 @@
 #include "server/apply/apply_command.h"
 #include "server/apply/command_keys.h"
 #include "server/apply/db_directory.h"
+#include "server/apply/level.h"
+#include "server/apply/session_table.h"
+#include "server/rights/auth_records.h"
 #include "storage/damage.h"
 
 namespace holdfast::server {
@@ -47,6 +50,7 @@ struct ClusterRecords {
   uint64_t incarnation = 0;
   std::map<uint64_t, MemberAttributes> members;
   AlarmSet alarms;
+  uint64_t logged_time_ms = 0;
 };
 
 MemberAttributes FromProto(const command::v1::MemberAttributes& proto) {
@@ -77,6 +81,13 @@ absl::StatusOr<ClusterRecords> ReadRecords(const MvccStore& store) {
   const auto incarnation = ReadNumber(*view, kMetaIncarnation);
   if (!incarnation.ok()) return incarnation.status();
   records.incarnation = incarnation->value_or(0);
+  const auto clock_bytes = view->GetMeta(kMetaSessionClock);
+  if (!clock_bytes.ok()) return clock_bytes.status();
+  SessionClockRecord clock;
+  if (clock_bytes->has_value() && !Decode(**clock_bytes, &clock)) {
+    return BadRecord(kMetaSessionClock);
+  }
+  records.logged_time_ms = clock.now_ms;
   absl::Status bad;
   const absl::Status scanned =
       view->ScanMeta(kMetaMemberPrefix, [&](std::string_view key, std::string_view value) {
@@ -113,17 +124,38 @@ absl::Status CheckCluster(const std::string& dir, std::optional<uint64_t> found,
       ours));
 }
 
+absl::Status TellLevel(const KvStateMachine::Options& options, uint32_t level) {
+  if (level > kProgramLevel) {
+    return absl::FailedPreconditionError(fmt::format(
+        "the cluster is at level {}, and this program knows level {}: run a newer version", level,
+        kProgramLevel));
+  }
+  return level > 0 && options.on_level ? options.on_level(level) : absl::OkStatus();
+}
+
+// Of a store that is about to be used.
+absl::StatusOr<AuthTables> AdoptAuth(const KvStateMachine::Options& options,
+                                     const MvccStore& store) {
+  absl::StatusOr<AuthTables> tables = ReadAuthTables(*store.NewView());
+  if (!tables.ok()) return tables;
+  if (absl::Status status = TellLevel(options, tables->state.level()); !status.ok()) return status;
+  return tables;
+}
+
 class KvStateMachineImpl : public KvStateMachine {
  public:
   KvStateMachineImpl(const Options& options, DbDirectory directory,
-                     std::shared_ptr<OpenStore> store, ClusterRecords records)
+                     std::shared_ptr<OpenStore> store, ClusterRecords records, AuthTables tables)
       : options_(options),
         directory_(std::move(directory)),
         applied_(store->store->applied().index.value),
+        logged_time_ms_(records.logged_time_ms),
         alarms_(records.alarms),
+        tables_(std::move(tables)),
         store_(std::move(store)),
         records_(std::move(records)),
-        installed_(directory_.installed()) {
+        installed_(directory_.installed()),
+        auth_(std::make_shared<AuthTables>(tables_)) {
     NewWriter(*store_->store);
   }
 
@@ -175,6 +207,16 @@ class KvStateMachineImpl : public KvStateMachine {
     return records_.alarms;
   }
 
+  uint32_t level() const override { return auth()->state.level(); }
+  uint64_t logged_time_ms() const override { return logged_time_ms_.load(); }
+
+  std::shared_ptr<const AuthTables> auth() const override {
+    absl::MutexLock lock(&mutex_);
+    return auth_;
+  }
+
+  Pinned Pin() const override;
+
   void AddListener(ApplyListener* listener) override { listeners_.push_back(listener); }
 
  private:
@@ -187,16 +229,19 @@ class KvStateMachineImpl : public KvStateMachine {
   // Looks up at once what the commands will look up one by one.
   void Prefetch(absl::Span<const raft::EntryRef> entries);
   absl::Status ReloadRecords();
+  absl::Status PublishAuth(Index since);
 
   const Options options_;
   DbDirectory directory_;  // apply thread, but for CheckpointPath
   std::atomic<uint64_t> checkpoints_ = 0;
   std::atomic<uint64_t> applied_;
+  std::atomic<uint64_t> logged_time_ms_;
   // Apply thread. Of store_: goes before it.
   std::unique_ptr<MvccStore::Writer> writer_;
   Command command_;                     // apply thread; kept for its memory
   std::vector<std::string_view> keys_;  // apply thread; scratch of Prefetch
   AlarmSet alarms_;                     // apply thread; as the writer's state has them
+  AuthTables tables_;                   // the same
   std::vector<ApplyListener*> listeners_;
   // Apply thread: who gets the events of the batch under way, in the order of listeners_.
   std::vector<ApplyListener*> event_listeners_;
@@ -205,6 +250,9 @@ class KvStateMachineImpl : public KvStateMachine {
   std::shared_ptr<OpenStore> store_ ABSL_GUARDED_BY(mutex_);
   ClusterRecords records_ ABSL_GUARDED_BY(mutex_);
   std::optional<storage::LogMark> installed_ ABSL_GUARDED_BY(mutex_);
+  std::shared_ptr<const AuthTables> auth_ ABSL_GUARDED_BY(mutex_);
+  // What auth_ took the place of, for views from before its batch; null: there is none.
+  std::shared_ptr<const AuthTables> auth_before_ ABSL_GUARDED_BY(mutex_);
 };
 
 absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries) {
@@ -223,9 +271,13 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
       return status;
     }
   }
+  if (effects.auth_changed) {
+    if (absl::Status status = PublishAuth(last); !status.ok()) return status;
+  }
   if (absl::Status status = writer_->Commit(last, entries.back()->term); !status.ok()) {
     return status;
   }
+  if (effects.logged_time_ms != 0) logged_time_ms_ = effects.logged_time_ms;
   if (effects.members_changed || effects.alarms_changed) {
     if (absl::Status status = ReloadRecords(); !status.ok()) return status;
   }
@@ -252,8 +304,11 @@ absl::Status KvStateMachineImpl::ApplyEntry(const storage::Entry& entry,
         "entry {} of the log is no command that this version can read", entry.index.value));
   }
   const bool own = options_.pipeline != nullptr && command_.origin() == options_.pipeline->origin();
-  const ApplyContext context = {
-      .index = entry.index, .term = entry.term, .alarms = &alarms_, .effects = effects};
+  const ApplyContext context = {.index = entry.index,
+                                .term = entry.term,
+                                .alarms = &alarms_,
+                                .effects = effects,
+                                .auth = &tables_};
   absl::StatusOr<ApplyResult> result = ApplyCommand(command_, own, context, *writer_);
   if (!result.ok()) {
     return storage::Annotate(result.status(),
@@ -303,6 +358,34 @@ absl::Status KvStateMachineImpl::ReloadRecords() {
   return absl::OkStatus();
 }
 
+// Before the batch is committed: whoever sees its data finds its rights.
+absl::Status KvStateMachineImpl::PublishAuth(Index since) {
+  if (tables_.state.level() != level()) {
+    if (absl::Status told = TellLevel(options_, tables_.state.level()); !told.ok()) return told;
+  }
+  tables_.since = since;
+  std::shared_ptr<const AuthTables> other = std::make_shared<AuthTables>(tables_);
+  absl::MutexLock lock(&mutex_);
+  auth_.swap(other);
+  auth_before_.swap(other);
+  return absl::OkStatus();
+}
+
+// The view's index chooses the tables, so nobody waits for a commit. Begins anew only if a
+// snapshot, or two changes, came in between.
+KvStateMachine::Pinned KvStateMachineImpl::Pin() const {
+  for (;;) {
+    std::shared_ptr<MvccStore> open = store();
+    std::unique_ptr<MvccStore::View> view = open->NewView();
+    absl::MutexLock lock(&mutex_);
+    for (const auto* tables : {&auth_, &auth_before_}) {
+      if (*tables != nullptr && (*tables)->since <= view->applied().index) {
+        return {std::move(open), std::move(view), *tables};
+      }
+    }
+  }
+}
+
 absl::StatusOr<std::shared_ptr<OpenStore>> OpenAt(const KvStateMachine::Options& options,
                                                   const std::string& dir) {
   MvccStore::Options store_options = options.store;
@@ -335,18 +418,24 @@ absl::Status KvStateMachineImpl::InstallCheckpoint(const std::string& dir,
         "the checkpoint in {} is of index {} term {}, and not of index {} term {} as announced",
         dir, state.index.value, state.term.value, mark.index.value, mark.term.value));
   }
+  absl::StatusOr<AuthTables> tables = AdoptAuth(options_, *(*opened)->store);
+  if (!tables.ok()) return tables.status();
   // Should the next step fail, either of the two may be the named one: both stay.
   (*opened)->replaced = false;
   if (absl::Status status = directory_.Use(*path, mark); !status.ok()) return status;
 
   NewWriter(*(*opened)->store);
   alarms_ = records->alarms;
+  logged_time_ms_ = records->logged_time_ms;
+  std::swap(tables_, *tables);  // the old ones are freed outside of the lock
   std::shared_ptr<OpenStore> other = *std::move(opened);
   {
     absl::MutexLock lock(&mutex_);
     store_.swap(other);
     records_ = *std::move(records);
     installed_ = mark;
+    auth_ = std::make_shared<AuthTables>(tables_);
+    auth_before_.reset();
   }
   other->replaced = true;
   for (ApplyListener* listener : listeners_) listener->OnReplaced(state);
@@ -386,8 +475,10 @@ absl::StatusOr<std::unique_ptr<KvStateMachine>> KvStateMachine::Open(const Optio
       !status.ok()) {
     return status;
   }
+  absl::StatusOr<AuthTables> tables = AdoptAuth(options, *(*store)->store);
+  if (!tables.ok()) return tables.status();
   return std::make_unique<KvStateMachineImpl>(options, *std::move(directory), *std::move(store),
-                                              *std::move(records));
+                                              *std::move(records), *std::move(tables));
 }
 
 }  // namespace holdfast::server

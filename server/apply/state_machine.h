@@ -6,8 +6,8 @@
 // On disk below `dir`: `current` names the database directory in use (db-N); a snapshot is
 // installed by renaming it to a new db-N and then replacing `current` (rename + fsync): recovery
 // finishes or forgets either half, and removes what `current` does not name (db_directory.h).
-// Cluster id, incarnation, member attributes, leases and alarms lie in the store's meta records and
-// travel with checkpoints; this member's own id does not.
+// Cluster id, incarnation, member attributes, leases, alarms, users and roles lie in the store's
+// meta records and travel with checkpoints; this member's own id does not.
 // Threads: Apply and InstallCheckpoint on the apply thread; everything else from any thread.
 #pragma once
 
@@ -28,6 +28,8 @@
 
 namespace holdfast::server {
 
+class AuthTables;
+
 // A member's name and client addresses as published by itself.
 struct MemberAttributes {
   std::string name;
@@ -44,6 +46,8 @@ class KvStateMachine : public raft::StateMachine {
     storage::MvccStore::Options store;  // dir is set by us
     // Where own commands' results go; may be null in tests. Completions carry our origin only.
     Proposer* pipeline = nullptr;
+    // Auth G2: told of a level above 0 before the store holds it, and at Open. An error is fatal.
+    std::function<absl::Status(uint32_t level)> on_level = nullptr;
   };
   // DataLoss: the directory is not as this class leaves one. Otherwise the store's errors.
   static absl::StatusOr<std::unique_ptr<KvStateMachine>> Open(const Options& options);
@@ -58,6 +62,19 @@ class KvStateMachine : public raft::StateMachine {
   virtual uint64_t incarnation() const = 0;
   // In force, as of the last Apply.
   virtual AlarmSet alarms() const = 0;
+  virtual uint32_t level() const = 0;  // level.h
+  // Stands still without a quorum (Auth T2).
+  virtual uint64_t logged_time_ms() const = 0;
+
+  // Users and roles: never older than any data that a view or a listener has seen before this call.
+  virtual std::shared_ptr<const AuthTables> auth() const = 0;
+  // Auth P4: data, users and roles of one place of the log.
+  struct Pinned {
+    std::shared_ptr<storage::MvccStore> store;
+    std::unique_ptr<storage::MvccStore::View> view;
+    std::shared_ptr<const AuthTables> auth;
+  };
+  virtual Pinned Pin() const = 0;
 
   // Before the first Apply; the listener must outlive the last one. Called in the order of their
   // adding.

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "server/rpc/etcd_errors.h"
 #include "server/rpc/grpc_status.h"
 
 namespace holdfast::server {
@@ -9,17 +10,6 @@ namespace {
 
 // etcd's number before anything about users or roles has changed.
 constexpr uint64_t kFirstAuthRevision = 1;
-
-// etcd's texts, by which its clients know them.
-absl::Status ErrAuthNotEnabled() {
-  return absl::FailedPreconditionError("etcdserver: authentication is not enabled");
-}
-absl::Status ErrUserNotFound() {
-  return absl::FailedPreconditionError("etcdserver: user name not found");
-}
-absl::Status ErrRoleNotFound() {
-  return absl::FailedPreconditionError("etcdserver: role name not found");
-}
 
 }  // namespace
 

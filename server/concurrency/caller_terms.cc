@@ -6,6 +6,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/time/time.h"
 #include "wire/grpc/deadline.h"
+#include "wire/grpc/relay.h"
 
 namespace holdfast::server {
 namespace {
@@ -19,6 +20,8 @@ constexpr std::string_view kPassedOn[] = {kHasLeader, "token", "authorization",
 CallerTerms CallerTerms::Of(const CallContext& context) {
   CallerTerms terms;
   terms.deadline = GrpcDeadline(context.TimeLeft());
+  terms.metadata.emplace_back(
+      kRelayKey, Relay{context.caller(), context.peer(), context.certificate_name()}.Encode());
   for (const std::string_view key : kPassedOn) {
     const std::optional<std::string_view> value = context.Metadata(key);
     // HTTP/2 carries more than gRPC's client takes, which ends the process over it.

@@ -17,7 +17,7 @@ namespace holdfast::server {
 
 struct CallerTerms {
   // Who the caller is, and whether he wants a leader: etcd's keys `token`, `authorization`,
-  // `hasleader` and `client-api-version`, as they came.
+  // `hasleader` and `client-api-version`, as they came; and what the door has found out (Auth I3).
   std::vector<std::pair<std::string, std::string>> metadata;
   gpr_timespec deadline = gpr_inf_future(GPR_CLOCK_MONOTONIC);
 

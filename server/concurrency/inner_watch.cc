@@ -6,6 +6,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "base/strings.h"
+#include "server/rpc/etcd_errors.h"
 #include "server/rpc/grpc_status.h"
 
 namespace holdfast::server {
@@ -139,6 +140,9 @@ absl::Status CancelStatus(const etcdserverpb::WatchResponse& response) {
   std::string_view reason = response.cancel_reason();
   const size_t at = reason.find(kText);
   if (at != std::string_view::npos) reason.remove_prefix(at + kText.size());
+  for (const absl::Status& known : {ErrPermissionDenied(), ErrInvalidAuthToken(), ErrUserEmpty()}) {
+    if (reason == base::Message(known)) return known;
+  }
   if (reason.empty()) reason = "the server cancelled the watch";
   return absl::FailedPreconditionError(base::ToAbsl(reason));
 }

@@ -100,6 +100,11 @@ void ClientPort::StartGrpc(const Options& options) {
 }
 
 absl::Status ClientPort::StartAll(const Options& options) {
+  if (options.guard) {
+    absl::Status guarded = options.guard(&grpc_health_);
+    for (RpcService* service : options.services) guarded.Update(options.guard(service));
+    if (!guarded.ok()) return guarded;
+  }
   absl::StatusOr<std::vector<ClientAcceptor::Port>> ports = OpenSockets(options);
   if (!ports.ok()) return ports.status();
   StartGrpc(options);

@@ -45,6 +45,8 @@ class ClientPort {
     std::shared_ptr<const TlsContext> tls;               // for every https:// URL
     ClientTransport transport = ClientTransport::kWire;  // kGrpc: none of `urls` is such a one
     std::vector<RpcService*> services;                   // outlive the port
+    // Gives each service its doorkeepers, the port's own too. An error keeps the port shut.
+    std::function<absl::Status(RpcService*)> guard = nullptr;
     decltype(HttpServer::Options::screen) screen;
     size_t max_request_bytes = 0;
     HealthSources health;

@@ -17,6 +17,7 @@
 #include "server/http/gateway_json.h"
 #include "wire/grpc/deadline.h"
 #include "wire/grpc/framing.h"
+#include "wire/grpc/relay.h"
 
 namespace holdfast::server {
 namespace {
@@ -143,6 +144,7 @@ std::string StreamErrorLine(const grpc::Status& status) {
 }
 
 void SetMetadata(const HttpRequest& request, grpc::ClientContext* context) {
+  context->AddMetadata(kRelayKey, Relay{{}, request.peer, request.certificate_name}.Encode());
   for (const auto& [name, value] : request.headers) {
     const std::string lower = Lower(name);
     if (lower == "authorization") {

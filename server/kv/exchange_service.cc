@@ -13,7 +13,7 @@
 #include "server/kv/exchange_stream.h"
 #include "server/rpc/etcd_errors.h"
 #include "server/rpc/grpc_status.h"
-#include "server/rpc/refused_stream.h"
+#include "wire/grpc/refused_stream.h"
 #include "wire/grpc/service.h"
 
 namespace holdfast::server {

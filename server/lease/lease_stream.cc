@@ -6,7 +6,7 @@
 
 #include "server/lease/lease_service.h"
 #include "server/rpc/etcd_errors.h"
-#include "server/rpc/refused_stream.h"
+#include "wire/grpc/refused_stream.h"
 
 namespace holdfast::server {
 

@@ -8,8 +8,8 @@
 #include "base/check.h"
 #include "server/rpc/etcd_errors.h"
 #include "server/rpc/grpc_status.h"
-#include "server/rpc/refused_stream.h"
 #include "storage/damage.h"
+#include "wire/grpc/refused_stream.h"
 
 namespace holdfast::server {
 namespace {

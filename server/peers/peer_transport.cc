@@ -46,7 +46,7 @@
 #include "server/peers/peer_snapshot_receiver.h"
 #include "server/peers/peer_snapshot_sender.h"
 #include "server/peers/peer_stream.h"
-#include "server/rpc/refused_stream.h"
+#include "wire/grpc/refused_stream.h"
 
 namespace holdfast::server {
 namespace {

@@ -1,6 +1,10 @@
 #include "server/request/admission.h"
 
+#include <utility>
+
+#include "base/clock.h"
 #include "server/request/call_terms.h"
+#include "server/rights/auth_change.h"
 #include "server/rpc/etcd_errors.h"
 
 namespace holdfast::server {
@@ -38,6 +42,75 @@ absl::Status Admission::CheckSpace(uint64_t request_bytes) const {
     if (room_.compare_exchange_weak(room, room - cost, std::memory_order_relaxed)) break;
   }
   return absl::OkStatus();
+}
+
+std::optional<absl::Duration> Admission::Age() const {
+  const std::optional<raft::Claim> claim = node_->claim();
+  if (!claim.has_value()) return std::nullopt;
+  return claim->AgeAt(base::RealClock::Get()->Sample());
+}
+
+// A claim holds for what is read after it: so who has a limit is looked up twice, and who has none
+// needs no clock.
+Rights Admission::RightsOf(const Caller& caller, const KvStateMachine& machine) const {
+  Rights rights(machine.auth(), caller);
+  if (rights.limited()) {
+    const std::optional<absl::Duration> age = Age();
+    rights = Rights(machine.auth(), caller);
+    rights.SetAge(age);
+  }
+  DenyIfListed(&rights);
+  return rights;
+}
+
+Admission::Reading Admission::BeginReading(const Caller& caller,
+                                           const KvStateMachine& machine) const {
+  const auto pin = [&] {
+    KvStateMachine::Pinned pinned = machine.Pin();
+    Reading reading = {std::move(pinned.store), std::move(pinned.view),
+                       Rights(std::move(pinned.auth), caller)};
+    DenyIfListed(&reading.rights);
+    return reading;
+  };
+  if (Reading reading = pin(); !reading.rights.limited()) return reading;
+  const std::optional<absl::Duration> age = Age();
+  Reading reading = pin();
+  reading.rights.SetAge(age);
+  return reading;
+}
+
+void Admission::CatchUp(RequestPipeline::ReadDone done) const {
+  if (pipeline_ == nullptr || !node_->status().leader) return std::move(done)(ErrNoLeader());
+  pipeline_->LinearizableRead([this, done = std::move(done)](absl::Status status) mutable {
+    if (!status.ok())
+      return std::move(done)(node_->status().leader ? std::move(status) : ErrNoLeader());
+    // The age of rights goes by the claim, which a ReadIndex does not renew.
+    constexpr absl::Duration kYoung = absl::Milliseconds(kAgeLimitMsMin / 2);
+    if (Age().value_or(absl::InfiniteDuration()) <= kYoung)
+      return std::move(done)(std::move(status));
+    pipeline_->FreshClaim(
+        kYoung, kYoung, [done = std::move(done)]() mutable { std::move(done)(absl::OkStatus()); });
+  });
+}
+
+absl::Status Admission::Settled(absl::Status verdict, const absl::Status& caught_up) {
+  const bool stands =
+      verdict.ok() || absl::IsUnavailable(verdict) || caught_up.ok() || caught_up == ErrNoLeader();
+  if (stands) return verdict;
+  return ErrRightsTooOld(
+      "this member has a leader, and could not ask it for newer users and roles");
+}
+
+void Admission::SetDeniedUsers(std::set<std::string> names) {
+  const std::lock_guard lock(denied_mutex_);
+  denied_users_.swap(names);
+  denies_some_ = !denied_users_.empty();
+}
+
+void Admission::DenyIfListed(Rights* rights) const {
+  if (rights->user() == nullptr || !denies_some_) return;
+  const std::lock_guard lock(denied_mutex_);
+  if (denied_users_.contains(rights->user()->name())) rights->Deny();
 }
 
 }  // namespace holdfast::server

@@ -1,23 +1,35 @@
-// What every call of a client passes before anything else: the one place that may refuse it for who
-// asks, or for the state that this member is in.
+// What a service asks before it does anything for a client: whether the state of this member allows
+// it, and what rights the caller has here and now.
 //
-// Today: `hasleader: true` without a leader; a fence: a member whose data differs from the others'
-// answers nothing but its own status; the alarm CORRUPT, of this member or of all; and a disk that
-// is short of space. Who may do what (authentication, roles) belongs here too; every RPC already
-// names the kind of call that it is.
+// States that refuse: `hasleader: true` without a leader; a fence: a member whose data differs from
+// the others' answers nothing but its own status; the alarm CORRUPT, of this member or of all; and
+// a disk that is short of space.
 // Threads: all methods from any thread.
 #pragma once
 
 #include <atomic>
 #include <cstdint>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <set>
 #include <string>
 
 #include "absl/status/status.h"
 #include "replication/raft_node.h"
+#include "server/apply/state_machine.h"
 #include "server/request/alarm_watch.h"
+#include "server/request/request_pipeline.h"
+#include "server/rights/rights.h"
 #include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
+
+// Auth P3: puts the caller's name to a command.
+inline void Sign(const Caller& caller, command::v1::Command* command) {
+  command->set_user_id(caller.user_id);
+  command->set_password_id(caller.password_id);
+}
 
 class Admission {
  public:
@@ -28,9 +40,10 @@ class Admission {
     kAdmin,  // members, alarms, compaction, backup
   };
 
-  // Both must outlive this. `alarms` null (tests): none is ever in force.
-  explicit Admission(const raft::RaftNode* node, const AlarmWatch* alarms = nullptr)
-      : node_(node), alarms_(alarms) {}
+  // All must outlive this. Null (tests): no alarm is ever in force; there is nobody to ask.
+  explicit Admission(const raft::RaftNode* node, const AlarmWatch* alarms = nullptr,
+                     RequestPipeline* pipeline = nullptr)
+      : node_(node), alarms_(alarms), pipeline_(pipeline) {}
 
   // Not OK: what the caller is told, and nothing else is done.
   absl::Status Admit(const CallContext& context, Call call) const;
@@ -42,6 +55,25 @@ class Admission {
   // short of space, or when a request of so many bytes does not fit into what is left
   // (server/maintenance/space_guard.h). The alarm NOSPACE is looked at when applied.
   absl::Status CheckSpace(uint64_t request_bytes = 0) const;
+
+  // By the newest users and roles, their age, and who is denied on this member.
+  Rights RightsOf(const Caller& caller, const KvStateMachine& machine) const;
+  // Auth P4: the same, with the data of the same instant.
+  struct Reading {
+    std::shared_ptr<storage::MvccStore> store;
+    std::unique_ptr<storage::MvccStore::View> view;
+    Rights rights;
+  };
+  Reading BeginReading(const Caller& caller, const KvStateMachine& machine) const;
+  // Auth O1: of what is looked at after this call. nullopt: unknown.
+  std::optional<absl::Duration> Age() const;
+  // Auth P3: before a no that newer data could turn. `done` at once or on a responder. OK: all that
+  // was acknowledged before is here. ErrNoLeader: nothing newer is to be had.
+  void CatchUp(RequestPipeline::ReadDone done) const;
+  // What the caller is told of a verdict that was reached after CatchUp gave `caught_up`.
+  static absl::Status Settled(absl::Status verdict, const absl::Status& caught_up);
+  // Auth O5.
+  void SetDeniedUsers(std::set<std::string> names);
 
   // For good: until the process ends.
   void Fence() { fenced_.store(true, std::memory_order_release); }
@@ -58,8 +90,14 @@ class Admission {
   bool TakeRefusedForRoom() { return refused_for_room_.exchange(false); }
 
  private:
+  void DenyIfListed(Rights* rights) const;
+
   const raft::RaftNode* const node_;
   const AlarmWatch* const alarms_;
+  RequestPipeline* const pipeline_;
+  std::atomic<bool> denies_some_ = false;
+  mutable std::mutex denied_mutex_;
+  std::set<std::string> denied_users_;
   std::atomic<bool> fenced_ = false;
   std::atomic<bool> short_of_space_ = false;
   mutable std::atomic<int64_t> room_ = kNoLimit;

@@ -115,4 +115,60 @@ absl::Status ErrElectionSessionExpired() {
 }
 absl::Status ErrMutexSessionExpired() { return absl::UnknownError("mutex: session is expired"); }
 
+absl::Status ErrRootUserNotExist() {
+  return absl::FailedPreconditionError("etcdserver: root user does not exist");
+}
+absl::Status ErrRootRoleNotExist() {
+  return absl::FailedPreconditionError("etcdserver: root user does not have root role");
+}
+absl::Status ErrUserAlreadyExist() {
+  return absl::FailedPreconditionError("etcdserver: user name already exists");
+}
+absl::Status ErrUserEmpty() { return absl::InvalidArgumentError("etcdserver: user name is empty"); }
+absl::Status ErrUserNotFound() {
+  return absl::FailedPreconditionError("etcdserver: user name not found");
+}
+absl::Status ErrRoleAlreadyExist() {
+  return absl::FailedPreconditionError("etcdserver: role name already exists");
+}
+absl::Status ErrRoleEmpty() { return absl::InvalidArgumentError("etcdserver: role name is empty"); }
+absl::Status ErrRoleNotFound() {
+  return absl::FailedPreconditionError("etcdserver: role name not found");
+}
+absl::Status ErrRoleNotGranted() {
+  return absl::FailedPreconditionError("etcdserver: role is not granted to the user");
+}
+absl::Status ErrPermissionNotGiven() {
+  return absl::InvalidArgumentError("etcdserver: permission not given");
+}
+absl::Status ErrPermissionNotGranted() {
+  return absl::FailedPreconditionError("etcdserver: permission is not granted to the role");
+}
+absl::Status ErrPermissionDenied() {
+  return absl::PermissionDeniedError("etcdserver: permission denied");
+}
+absl::Status ErrAuthFailed() {
+  return absl::InvalidArgumentError(
+      "etcdserver: authentication failed, invalid user ID or password");
+}
+absl::Status ErrAuthNotEnabled() {
+  return absl::FailedPreconditionError("etcdserver: authentication is not enabled");
+}
+absl::Status ErrAuthOldRevision() {
+  return absl::InvalidArgumentError("etcdserver: revision of auth store is old");
+}
+absl::Status ErrInvalidAuthToken() {
+  return absl::UnauthenticatedError("etcdserver: invalid auth token");
+}
+absl::Status ErrInvalidAuthManagement() {
+  return absl::InvalidArgumentError("etcdserver: invalid auth management");
+}
+absl::Status ErrRightsTooOld(std::string_view why) {
+  return absl::UnavailableError("holdfast: RIGHTS_TOO_OLD: " + std::string(why) +
+                                ": ask another member");
+}
+absl::Status ErrLoginTooNew() {
+  return absl::UnavailableError("holdfast: this login is newer than this member's data");
+}
+
 }  // namespace holdfast::server

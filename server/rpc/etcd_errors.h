@@ -2,6 +2,8 @@
 // rpctypes). The codes are the gRPC codes of the same number; ToGrpc puts them on the wire.
 #pragma once
 
+#include <string_view>
+
 #include "absl/status/status.h"
 #include "server/rpc/grpc_status.h"
 
@@ -57,5 +59,27 @@ absl::Status ErrElectionNoLeader();
 absl::Status ErrElectionNotLeader();
 absl::Status ErrElectionSessionExpired();  // ours: etcd 3.4 calls such a candidate the leader
 absl::Status ErrMutexSessionExpired();
+
+// Of users and roles.
+absl::Status ErrRootUserNotExist();
+absl::Status ErrRootRoleNotExist();
+absl::Status ErrUserAlreadyExist();
+absl::Status ErrUserEmpty();
+absl::Status ErrUserNotFound();
+absl::Status ErrRoleAlreadyExist();
+absl::Status ErrRoleEmpty();
+absl::Status ErrRoleNotFound();
+absl::Status ErrRoleNotGranted();
+absl::Status ErrPermissionNotGiven();
+absl::Status ErrPermissionNotGranted();
+absl::Status ErrPermissionDenied();
+absl::Status ErrAuthFailed();
+absl::Status ErrAuthNotEnabled();
+absl::Status ErrAuthOldRevision();
+absl::Status ErrInvalidAuthToken();
+absl::Status ErrInvalidAuthManagement();
+// Ours, Unavailable: nothing was done, and another member may do it (Auth O3, T4).
+absl::Status ErrRightsTooOld(std::string_view why);
+absl::Status ErrLoginTooNew();
 
 }  // namespace holdfast::server

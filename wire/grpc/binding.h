@@ -41,6 +41,8 @@ class Binding {
   // The one request, or what a read waits for. Returns the memory that it takes then, which can be
   // thirty times its size; nullopt: it is not of the method's type.
   virtual std::optional<size_t> Parse(std::string_view message) = 0;
+  // The one request; null if they come as a stream.
+  virtual const google::protobuf::Message* request() const { return nullptr; }
   // Calls the service, and returns its reactor.
   virtual grpc::internal::ServerReactor* Start() = 0;
   virtual void OnHeadSent(bool ok) = 0;
@@ -97,6 +99,7 @@ class UnaryBinding final : public BindingOf<grpc::ServerCallbackUnary, grpc::Ser
   std::optional<size_t> Parse(std::string_view message) override {
     return this->ParseInto(message, &request_);
   }
+  const google::protobuf::Message* request() const override { return &request_; }
   grpc::internal::ServerReactor* Start() override { return this->Bind(&request_, &response_); }
   void Finish(grpc::Status status) override {
     const bool ok = status.ok();
@@ -140,6 +143,7 @@ class WriterBinding final
   std::optional<size_t> Parse(std::string_view message) override {
     return this->ParseInto(message, &request_);
   }
+  const google::protobuf::Message* request() const override { return &request_; }
   grpc::internal::ServerReactor* Start() override { return this->Bind(&request_); }
 
  private:

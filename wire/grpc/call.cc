@@ -102,6 +102,7 @@ class GrpcCall final : public Http2Stream,
   absl::Status ReadHead();
   absl::Status DecodeBinaryMetadata();
   absl::Status ParseNext();
+  void AskDoorkeeper();
   void StartService();
   void Deliver();
   void QueueStaged();
@@ -143,7 +144,7 @@ class GrpcCall final : public Http2Stream,
   PlainReactor plain_reactor_;
   std::unique_ptr<Binding> binding_;
   grpc::internal::ServerReactor* reactor_ = nullptr;  // null: the service does not have the call
-  std::shared_ptr<GrpcCall> self_;                    // while it has
+  std::shared_ptr<GrpcCall> self_;                    // while it has, or the doorkeeper
   bool reading_ = false;
   bool writing_ = false;
   bool finished_ = false;
@@ -217,7 +218,7 @@ void GrpcCall::OnHead() {
   if (account_->Full()) return RefuseForRoom();
   UpdateCharge();
   binding_ = route_.method->bind(this);
-  if (route_.method->streams_requests) StartService();
+  if (route_.method->streams_requests) AskDoorkeeper();
 }
 
 void GrpcCall::OnData(std::string_view bytes) {
@@ -246,7 +247,7 @@ void GrpcCall::OnRequestEnd() {
   if (!open()) return;
   if (route_.method->streams_requests) return Deliver();
   if (const absl::Status status = ParseNext(); !status.ok()) return Abort(status);
-  StartService();
+  AskDoorkeeper();
 }
 
 // REQUIRES: a message is whole, or no more will come.
@@ -266,6 +267,18 @@ absl::Status GrpcCall::ParseNext() {
   in_->Shrink();
   UpdateCharge();
   return absl::OkStatus();
+}
+
+void GrpcCall::AskDoorkeeper() {
+  const Doorkeeper* const keeper = route_.method->doorkeeper;
+  if (keeper == nullptr || keeper->LetsInAtOnce(this, binding_->request())) return StartService();
+  self_ = shared_from_this();
+  keeper->Consider(this, binding_->request(), [this](grpc::Status verdict) {
+    worker_->loop->Post([this, verdict = std::move(verdict)] {
+      const std::shared_ptr<GrpcCall> self = std::move(self_);
+      if (open()) verdict.ok() ? StartService() : End(verdict);
+    });
+  });
 }
 
 void GrpcCall::StartService() {

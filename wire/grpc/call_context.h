@@ -11,6 +11,7 @@
 #include <string_view>
 
 #include "absl/time/time.h"
+#include "wire/caller.h"
 
 namespace holdfast::server {
 
@@ -27,8 +28,11 @@ class CallContext {
   virtual bool IsCancelled() const = 0;
   // HOST:PORT of the caller.
   virtual std::string peer() const = 0;
-  // The common name of the certificate that the caller's connection proved; empty: none.
+  // The name in the certificate that the caller's connection proved; empty: none.
   virtual std::string_view certificate_name() const = 0;
+  // Set by the doorkeeper, before the service has the call.
+  const Caller& caller() const { return caller_; }
+  void set_caller(const Caller& caller) { caller_ = caller; }
 
   // Before Finish.
   virtual void AddTrailingMetadata(std::string_view key, std::string_view value) = 0;
@@ -39,6 +43,9 @@ class CallContext {
 
  protected:
   ~CallContext() = default;
+
+ private:
+  Caller caller_;
 };
 
 }  // namespace holdfast::server

@@ -19,18 +19,37 @@
 
 #include "wire/grpc/binding.h"
 #include "wire/grpc/call_context.h"
+#include "wire/grpc/refused_stream.h"
 
 namespace holdfast::server {
+
+// Stands before one method, on both ways to it: the service gets no call that this has not let in.
+// `request`: null if the method takes a stream. Neither function blocks.
+class Doorkeeper {
+ public:
+  virtual ~Doorkeeper() = default;
+  virtual bool LetsInAtOnce(CallContext* context,
+                            const google::protobuf::Message* request) const = 0;
+  // For the other calls. `done` once, on any thread: OK, or the status that the call ends with.
+  using Verdict = std::function<void(grpc::Status)>;
+  virtual void Consider(CallContext* context, const google::protobuf::Message* request,
+                        Verdict done) const = 0;
+};
 
 struct RpcMethod {
   std::string path;  // /package.Service/Method
   bool streams_requests = false;
   std::function<std::unique_ptr<Binding>(BoundCall*)> bind;
+  const Doorkeeper* doorkeeper = nullptr;  // null: every call comes in
 };
 
 class RpcService : public grpc::Service {
  public:
   const std::deque<RpcMethod>& methods() const { return methods_; }
+  // Before the first call.
+  void SetDoorkeeper(size_t method, const Doorkeeper* keeper) {
+    methods_[method].doorkeeper = keeper;
+  }
 
  protected:
   // `name`: with its package, as the .proto file has it.
@@ -59,6 +78,13 @@ class RpcService : public grpc::Service {
 
  private:
   using RpcType = grpc::internal::RpcMethod::RpcType;
+  class KeptHandler;
+  // The call that a KeptHandler hands to gRPC's own handler, which passes no argument through.
+  struct Arrival {
+    CallContext* context = nullptr;
+    grpc::Status verdict;
+  };
+  static Arrival& Arriving();  // of this thread
 
   template <class Ours, class Grpcs, class Self, class Reactor, class... Arguments>
   void Bind(std::string_view name, RpcType kind,
@@ -67,14 +93,15 @@ class RpcService : public grpc::Service {
     AddBoth(
         name, kind,
         [handler](BoundCall* call) { return std::unique_ptr<Binding>(new Ours(&handler, call)); },
-        new Grpcs([handler](grpc::CallbackServerContext* context, Arguments... arguments) {
-          return handler(ContextOf(context), arguments...);
+        new Grpcs([handler](grpc::CallbackServerContext*, Arguments... arguments) -> Reactor* {
+          const Arrival& call = Arriving();
+          if (!call.verdict.ok()) return new RefusedStream<Reactor>(call.verdict);
+          return handler(call.context, arguments...);
         }));
   }
   // Takes `grpcs`.
   void AddBoth(std::string_view name, RpcType kind, decltype(RpcMethod::bind) ours,
                grpc::internal::MethodHandler* grpcs);
-  static CallContext* ContextOf(grpc::CallbackServerContext* context);
 
   const std::string name_;
   std::deque<RpcMethod> methods_;  // gRPC keeps pointers to the paths

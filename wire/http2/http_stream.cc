@@ -81,6 +81,8 @@ std::optional<HttpResponse> HttpStream::ReadHead() {
   if (account_->Full()) return Refusal(503, "too much is under way on this connection");
   request_.method = head_.Find(":method").value_or("");
   request_.tls = connection_->socket().tls();
+  request_.peer = connection_->account()->remote().ToString();
+  request_.certificate_name = connection_->account()->certificate_name();
   const std::optional<std::string_view> authority = head_.Find(":authority");
   if (authority.has_value()) request_.headers.emplace_back("host", *authority);
   for (size_t i = 0; i < head_.size(); ++i) {

@@ -15,6 +15,7 @@
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/request/request_pipeline.h"
+#include "server/rights/auth_tables.h"
 #include "server/rpc/etcd_errors.h"
 
 namespace holdfast::server {
@@ -147,7 +148,8 @@ class FakeView : public storage::MvccStore::View {
                            const std::function<bool(const storage::EventView&)>&) const override {
     return absl::OkStatus();
   }
-  absl::Status ScanLeaseKeys(int64_t, const std::function<bool(std::string_view)>&) const override {
+  absl::Status ScanLeaseKeys(int64_t, std::string_view,
+                             const std::function<bool(std::string_view)>&) const override {
     return absl::OkStatus();
   }
 
@@ -205,6 +207,10 @@ class FakeMachine : public KvStateMachine {
     return alarms_;
   }
   void AddListener(ApplyListener*) override {}
+  std::shared_ptr<const AuthTables> auth() const override { return std::make_shared<AuthTables>(); }
+  Pinned Pin() const override { return {store_, store_->NewView(), auth()}; }
+  uint32_t level() const override { return 0; }
+  uint64_t logged_time_ms() const override { return 0; }
 
   void set_member(uint64_t id, MemberAttributes attributes) {
     std::lock_guard lock(mutex_);

@@ -1,0 +1,133 @@
+#include "server/apply/apply_auth.h"
+
+#include <memory>
+#include <utility>
+
+#include "base/strings.h"
+#include "server/apply/apply_session.h"
+#include "server/apply/level.h"
+#include "server/rights/auth_change.h"
+#include "server/rights/auth_records.h"
+#include "server/rpc/etcd_errors.h"
+
+namespace holdfast::server {
+namespace {
+
+using command::v1::Command;
+
+enum class Signer { kNone, kUser, kAdministrator };
+
+// No default: a new command does not compile before it is here.
+Signer SignerNeededBy(const Command& command) {
+  switch (command.op_case()) {
+    case Command::kPut:
+    case Command::kDeleteRange:
+    case Command::kTxn:
+    case Command::kLeaseGrant:
+    case Command::kLeaseRevoke:
+    case Command::kSessionOpen:
+    case Command::kSessionClose:
+      return Signer::kUser;
+    case Command::kAlarm:
+      if (command.alarm().action() == command::v1::Alarm::GET) return Signer::kNone;
+      [[fallthrough]];
+    case Command::kCompaction:
+    case Command::kDowngrade:
+    case Command::kAuth:
+      return command.by_member() ? Signer::kNone : Signer::kAdministrator;
+    // No call of a client becomes one of these.
+    case Command::kMemberAttributes:
+    case Command::kClusterBirth:
+    case Command::kLeaseExpiry:
+    case Command::kLeaseCheckpoint:
+    case Command::kCheck:
+    case Command::kSessionTime:
+    case Command::OP_NOT_SET:
+      break;
+  }
+  return Signer::kNone;
+}
+
+bool VisitAccessesOf(const Command& command, AccessVisitor visit) {
+  if (command.has_put()) return VisitAccesses(command.put(), visit);
+  if (command.has_delete_range()) return VisitAccesses(command.delete_range(), visit);
+  return VisitAccesses(command.txn(), visit);  // of any other command it is empty
+}
+
+}  // namespace
+
+Rights RightsOfSigner(const Command& command, const AuthTables& tables) {
+  const auto kind = command.user_id() == 0 ? Caller::Kind::kNobody : Caller::Kind::kUser;
+  std::shared_ptr<const AuthTables> unowned(std::shared_ptr<void>(), &tables);
+  return {std::move(unowned), {kind, command.user_id(), command.password_id()}};
+}
+
+absl::Status CheckSigner(const Command& command, const Rights& rights) {
+  if (rights.AsUser().ok() || SignerNeededBy(command) == Signer::kNone) return absl::OkStatus();
+  return command.user_id() == 0 ? ErrUserEmpty() : ErrAuthOldRevision();
+}
+
+absl::Status CheckRights(const Command& command, const Rights& rights,
+                         const storage::MvccStore::Writer& writer) {
+  if (!rights.tables().enabled()) return absl::OkStatus();
+  if (SignerNeededBy(command) == Signer::kAdministrator) return rights.AsRoot();
+  if (command.has_lease_revoke()) {
+    return rights.OverLease(Use::kWrite, command.lease_revoke().id(), writer);
+  }
+  absl::Status verdict;
+  int64_t judged_lease = 0;
+  VisitAccessesOf(command, [&](const KeyAccess& access) {
+    verdict = rights.OverKeys(access.use, access.keys);
+    if (verdict.ok() && access.lease != 0 && access.lease != judged_lease) {
+      judged_lease = access.lease;
+      verdict = rights.OverLease(Use::kWrite, access.lease, writer);
+    }
+    return verdict.ok();
+  });
+  return verdict;
+}
+
+// The answer too: that the request is the one of before, only the caller's own digest says.
+bool MayShowAgain(const Command& command, const google::protobuf::Message& answer,
+                  const Rights& rights) {
+  if (!rights.tables().enabled()) return true;
+  const auto readable = [&rights](const KeyAccess& access) {
+    return access.use != Use::kRead || rights.OverKeys(Use::kRead, access.keys).ok();
+  };
+  return VisitAccessesOf(command, readable) && VisitShownRecords(answer, readable);
+}
+
+absl::StatusOr<ApplyResult> ApplyAuthChange(const std::string& encoded, const ApplyContext& context,
+                                            storage::MvccStore::Writer& writer) {
+  auth::v1::Change change;
+  if (!change.ParseFromString(encoded) || !auth::v1::Change::Kind_IsValid(change.kind()) ||
+      change.level() > kProgramLevel) {
+    return absl::DataLossError(
+        "the change of users or roles is none that this version knows: run the version that wrote "
+        "it");
+  }
+  const absl::StatusOr<uint64_t> now_ms = LoggedTimeMs(writer);
+  if (!now_ms.ok()) return now_ms.status();
+  const auto writes = ChangeAuth(change, *now_ms, context.auth);
+  if (!writes.ok()) return ApplyResult{writes.status(), nullptr};
+  for (const MetaWrite& write : *writes) {
+    write.value.has_value() ? writer.PutMeta(write.key, *write.value)
+                            : writer.DeleteMeta(write.key);
+    context.effects->auth_changed = true;
+  }
+  auto header = std::make_unique<etcdserverpb::ResponseHeader>();
+  header->set_revision(writer.revision());
+  return ApplyResult{absl::OkStatus(), std::move(header)};
+}
+
+void ForgetTokens(uint64_t incarnation, const ApplyContext& context,
+                  storage::MvccStore::Writer& writer) {
+  if (context.auth == nullptr || !context.auth->enabled()) return;
+  auth::v1::State& state = context.auth->state;
+  state.set_token_key_number(state.token_key_number() + 1);
+  base::AppendBigEndian64(*state.mutable_token_key(), incarnation);
+  writer.PutMeta(kMetaAuthState, state.SerializeAsString());
+  context.effects->auth_changed = true;
+}
+
+}  // namespace holdfast::server

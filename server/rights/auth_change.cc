@@ -1,0 +1,313 @@
+#include "server/rights/auth_change.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+
+#include "server/rights/auth_records.h"
+#include "server/rpc/etcd_errors.h"
+#include "storage/key_span.h"
+
+namespace holdfast::server {
+namespace {
+
+using auth::v1::Change;
+
+absl::Status TooMany(std::string_view what, size_t most) {
+  return absl::FailedPreconditionError(
+      fmt::format("holdfast: there are {} {}, as many as there may be: remove some", most, what));
+}
+
+absl::Status TooLong(std::string_view what, size_t most) {
+  return absl::InvalidArgumentError(fmt::format("holdfast: {} has {} bytes at most", what, most));
+}
+
+absl::Status CheckPermission(const Change& change) {
+  if (!change.has_permission()) return ErrPermissionNotGiven();
+  const auth::v1::Permission& given = change.permission();
+  if (given.key().empty() || storage::KeySpan::Of(given.key(), given.range_end()).empty() ||
+      !(given.read() || given.write())) {
+    return ErrInvalidAuthManagement();
+  }
+  if (std::max(given.key().size(), given.range_end().size()) > kPermissionKeyBytesMax) {
+    return TooLong("the key or the end of a permission", kPermissionKeyBytesMax);
+  }
+  return absl::OkStatus();
+}
+
+// One change. Each method checks all before it touches anything.
+class AuthEditor {
+ public:
+  AuthEditor(const Change& change, AuthTables* tables)
+      : change_(change),
+        tables_(*tables),
+        user_(tables->FindUser(change.user())),
+        role_(tables->FindRole(change.role())),
+        next_revision_(tables->state.revision() + 1) {}
+
+  absl::Status Run(uint64_t now_ms);
+  std::vector<MetaWrite> TakeWrites() { return std::move(writes_); }
+
+ private:
+  absl::Status RaiseLevel();
+  absl::Status Enable(uint64_t now_ms);
+  absl::Status Disable();
+  absl::Status AddUser();
+  absl::Status DeleteUser();
+  absl::Status ChangePassword();
+  absl::Status GrantRole();
+  absl::Status RevokeRole();
+  absl::Status AddRole();
+  absl::Status DeleteRole();
+  absl::Status GrantPermission();
+  absl::Status RevokePermission();
+  absl::Status Limit();
+
+  // The user, without the change's role and without roles that were deleted.
+  UserRecord UserWithoutRole() const;
+  // The role's, without that of the change's range; and where that one belongs.
+  std::pair<AuthRole::Permissions, ptrdiff_t> OtherPermissions() const;
+  // These four end a change.
+  absl::Status Store(UserRecord user);
+  absl::Status Store(auth::v1::Role head, AuthRole::Permissions permissions);
+  absl::Status CountRevision();
+  absl::Status StoreState();
+
+  const Change& change_;
+  AuthTables& tables_;
+  const UserRecord* const user_;  // that the change names, if there is one
+  const AuthRole* const role_;
+  const uint64_t next_revision_;
+  std::vector<MetaWrite> writes_;
+};
+
+absl::Status AuthEditor::Run(uint64_t now_ms) {
+  switch (change_.kind()) {
+    case Change::RAISE_LEVEL:
+      return RaiseLevel();
+    case Change::ENABLE:
+      return Enable(now_ms);
+    case Change::DISABLE:
+      return Disable();
+    case Change::ADD_USER:
+      return AddUser();
+    case Change::DELETE_USER:
+      return DeleteUser();
+    case Change::CHANGE_PASSWORD:
+      return ChangePassword();
+    case Change::GRANT_ROLE:
+      return GrantRole();
+    case Change::REVOKE_ROLE:
+      return RevokeRole();
+    case Change::ADD_ROLE:
+      return AddRole();
+    case Change::DELETE_ROLE:
+      return DeleteRole();
+    case Change::GRANT_PERMISSION:
+      return GrantPermission();
+    case Change::REVOKE_PERMISSION:
+      return RevokePermission();
+    case Change::LIMIT_USER:
+    case Change::LIMIT_ROLE:
+      return Limit();
+    default:
+      return ErrInvalidAuthManagement();
+  }
+}
+
+absl::Status AuthEditor::RaiseLevel() {
+  if (change_.level() <= tables_.state.level()) return absl::OkStatus();
+  tables_.state.set_level(change_.level());
+  return StoreState();
+}
+
+absl::Status AuthEditor::Enable(uint64_t now_ms) {
+  if (tables_.enabled()) return absl::OkStatus();
+  const UserRecord* const root = tables_.FindUser(kRoot);
+  if (root == nullptr) return ErrRootUserNotExist();
+  if (!tables_.Holds(*root, kRoot)) return ErrRootRoleNotExist();
+  tables_.state.set_enabled(true);
+  tables_.state.set_token_key_number(tables_.state.token_key_number() + 1);
+  tables_.state.set_token_key(change_.token_key());
+  tables_.state.set_token_key_born_ms(now_ms);
+  return StoreState();  // etcd does not count it
+}
+
+absl::Status AuthEditor::Disable() {
+  if (!tables_.enabled()) return absl::OkStatus();
+  tables_.state.set_enabled(false);
+  tables_.state.clear_token_key();
+  return CountRevision();
+}
+
+absl::Status AuthEditor::AddUser() {
+  if (change_.user().empty()) return ErrUserEmpty();
+  if (change_.user().size() > kAuthNameBytesMax) return TooLong("a name", kAuthNameBytesMax);
+  if (user_ != nullptr) return ErrUserAlreadyExist();
+  if (tables_.users().size() >= kUsersMax) return TooMany("users", kUsersMax);
+  UserRecord user;
+  user.set_name(change_.user());
+  user.set_id(next_revision_);
+  user.set_password_id(next_revision_);
+  user.set_no_password(change_.no_password());
+  if (!user.no_password()) user.set_password_hash(change_.password_hash());
+  return Store(std::move(user));
+}
+
+absl::Status AuthEditor::DeleteUser() {
+  if (tables_.enabled() && change_.user() == kRoot) return ErrInvalidAuthManagement();
+  if (user_ == nullptr) return ErrUserNotFound();
+  writes_.push_back({kMetaUserPrefix + change_.user(), std::nullopt});
+  tables_.EraseUser(change_.user());
+  return CountRevision();
+}
+
+absl::Status AuthEditor::ChangePassword() {
+  if (user_ == nullptr) return ErrUserNotFound();
+  UserRecord user = *user_;
+  user.set_password_id(next_revision_);
+  if (!user.no_password()) user.set_password_hash(change_.password_hash());
+  return Store(std::move(user));
+}
+
+UserRecord AuthEditor::UserWithoutRole() const {
+  UserRecord user = *user_;
+  user.clear_grants();
+  for (const UserRecord::Grant& grant : user_->grants()) {
+    if (grant.role() != change_.role() && tables_.Counts(grant, tables_.FindRole(grant.role()))) {
+      *user.add_grants() = grant;
+    }
+  }
+  return user;
+}
+
+absl::Status AuthEditor::GrantRole() {
+  if (user_ == nullptr) return ErrUserNotFound();
+  if (role_ == nullptr && change_.role() != kRoot) return ErrRoleNotFound();
+  if (tables_.Holds(*user_, change_.role())) return absl::OkStatus();
+  UserRecord user = UserWithoutRole();
+  if (static_cast<size_t>(user.grants_size()) >= kRolesOfUserMax) {
+    return TooMany("roles of this user", kRolesOfUserMax);
+  }
+  UserRecord::Grant* const grant = user.add_grants();
+  grant->set_role(change_.role());
+  grant->set_granted_at(next_revision_);
+  std::sort(user.mutable_grants()->pointer_begin(), user.mutable_grants()->pointer_end(),
+            [](const auto* a, const auto* b) { return a->role() < b->role(); });
+  return Store(std::move(user));
+}
+
+absl::Status AuthEditor::RevokeRole() {
+  if (tables_.enabled() && change_.user() == kRoot && change_.role() == kRoot) {
+    return ErrInvalidAuthManagement();
+  }
+  if (user_ == nullptr) return ErrUserNotFound();
+  if (!tables_.Holds(*user_, change_.role())) return ErrRoleNotGranted();
+  return Store(UserWithoutRole());
+}
+
+absl::Status AuthEditor::AddRole() {
+  if (change_.role().empty()) return ErrRoleEmpty();
+  if (change_.role().size() > kAuthNameBytesMax) return TooLong("a name", kAuthNameBytesMax);
+  if (role_ != nullptr) return ErrRoleAlreadyExist();
+  if (tables_.roles().size() >= kRolesMax) return TooMany("roles", kRolesMax);
+  auth::v1::Role head;
+  head.set_name(change_.role());
+  head.set_id(next_revision_);
+  return Store(std::move(head), {});
+}
+
+absl::Status AuthEditor::DeleteRole() {
+  if (tables_.enabled() && change_.role() == kRoot) return ErrInvalidAuthManagement();
+  if (role_ == nullptr) return ErrRoleNotFound();
+  for (const auto& permission : role_->permissions) {
+    writes_.push_back({PermissionMetaKey(role_->record.id(), permission->record), std::nullopt});
+  }
+  writes_.push_back({kMetaRolePrefix + change_.role(), std::nullopt});
+  tables_.EraseRole(change_.role());
+  if (change_.role() == kRoot) tables_.state.set_root_role_deleted_at(next_revision_);
+  return CountRevision();
+}
+
+std::pair<AuthRole::Permissions, ptrdiff_t> AuthEditor::OtherPermissions() const {
+  const KeyPermission named(change_.permission());
+  AuthRole::Permissions others = role_->permissions;
+  const auto it = std::partition_point(
+      others.begin(), others.end(), [&](const auto& one) { return one->range() < named.range(); });
+  const ptrdiff_t place = it - others.begin();
+  if (it != others.end() && (*it)->range() == named.range()) others.erase(it);
+  return {std::move(others), place};
+}
+
+absl::Status AuthEditor::GrantPermission() {
+  if (absl::Status status = CheckPermission(change_); !status.ok()) return status;
+  if (role_ == nullptr) return ErrRoleNotFound();
+  auto [permissions, place] = OtherPermissions();
+  if (permissions.size() >= kPermissionsOfRoleMax) {
+    return TooMany("permissions of this role", kPermissionsOfRoleMax);
+  }
+  const auth::v1::Permission& given = change_.permission();
+  permissions.insert(permissions.begin() + place, std::make_shared<KeyPermission>(given));
+  writes_.push_back({PermissionMetaKey(role_->record.id(), given), given.SerializeAsString()});
+  return Store(role_->record, std::move(permissions));
+}
+
+absl::Status AuthEditor::RevokePermission() {
+  if (role_ == nullptr) return ErrRoleNotFound();
+  AuthRole::Permissions others = OtherPermissions().first;
+  if (others.size() == role_->permissions.size()) return ErrPermissionNotGranted();
+  writes_.push_back({PermissionMetaKey(role_->record.id(), change_.permission()), std::nullopt});
+  return Store(role_->record, std::move(others));
+}
+
+absl::Status AuthEditor::Limit() {
+  if (change_.max_age_ms() != 0 && change_.max_age_ms() < kAgeLimitMsMin) {
+    return absl::InvalidArgumentError(fmt::format(
+        "holdfast: a limit on the age of rights is {} ms or more, or 0 for none", kAgeLimitMsMin));
+  }
+  if (change_.kind() == Change::LIMIT_USER) {
+    if (user_ == nullptr) return ErrUserNotFound();
+    UserRecord user = *user_;
+    user.set_max_age_ms(change_.max_age_ms());
+    return Store(std::move(user));
+  }
+  if (role_ == nullptr) return ErrRoleNotFound();
+  auth::v1::Role head = role_->record;
+  head.set_max_age_ms(change_.max_age_ms());
+  return Store(std::move(head), role_->permissions);
+}
+
+absl::Status AuthEditor::Store(UserRecord user) {
+  writes_.push_back({kMetaUserPrefix + user.name(), user.SerializeAsString()});
+  tables_.Put(std::move(user));
+  return CountRevision();
+}
+
+absl::Status AuthEditor::Store(auth::v1::Role head, AuthRole::Permissions permissions) {
+  writes_.push_back({kMetaRolePrefix + head.name(), head.SerializeAsString()});
+  tables_.Put(std::move(head), std::move(permissions));
+  return CountRevision();
+}
+
+absl::Status AuthEditor::CountRevision() {
+  tables_.state.set_revision(next_revision_);
+  return StoreState();
+}
+
+absl::Status AuthEditor::StoreState() {
+  writes_.push_back({kMetaAuthState, tables_.state.SerializeAsString()});
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+absl::StatusOr<std::vector<MetaWrite>> ChangeAuth(const Change& change, uint64_t now_ms,
+                                                  AuthTables* tables) {
+  AuthEditor editor(change, tables);
+  if (absl::Status status = editor.Run(now_ms); !status.ok()) return status;
+  return editor.TakeWrites();
+}
+
+}  // namespace holdfast::server

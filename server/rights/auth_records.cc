@@ -1,0 +1,63 @@
+#include "server/rights/auth_records.h"
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+#include <vector>
+
+#include "base/strings.h"
+#include "storage/damage.h"
+
+namespace holdfast::server {
+namespace {
+
+std::string PermissionPrefix(uint64_t role_id) {
+  std::string prefix = "auth/permission/";
+  base::AppendBigEndian64(prefix, role_id);
+  return prefix;
+}
+
+template <class Record, class Take>
+absl::Status ReadEach(const storage::MvccStore::View& view, std::string_view prefix, Take take) {
+  bool sound = true;
+  absl::Status status = view.ScanMeta(prefix, [&](std::string_view, std::string_view bytes) {
+    Record record;
+    sound = record.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+    if (sound) take(std::move(record));
+    return sound;
+  });
+  if (sound) return status;
+  return storage::DamageError({.part = storage::Damage::Part::kData,
+                               .what = "a user or role is not in a form this program ever wrote"});
+}
+
+}  // namespace
+
+std::string PermissionMetaKey(uint64_t role_id, const auth::v1::Permission& permission) {
+  std::string key = PermissionPrefix(role_id);
+  base::AppendBigEndian64(key, permission.key().size());
+  return key + permission.key() + permission.range_end();
+}
+
+absl::StatusOr<AuthTables> ReadAuthTables(const storage::MvccStore::View& view) {
+  AuthTables tables;
+  tables.since = view.applied().index;
+  absl::Status status = ReadEach<auth::v1::State>(
+      view, kMetaAuthState, [&](auth::v1::State state) { tables.state = std::move(state); });
+  status.Update(ReadEach<UserRecord>(view, kMetaUserPrefix,
+                                     [&](UserRecord user) { tables.Put(std::move(user)); }));
+  status.Update(ReadEach<auth::v1::Role>(view, kMetaRolePrefix, [&](auth::v1::Role head) {
+    AuthRole::Permissions permissions;
+    status.Update(ReadEach<auth::v1::Permission>(
+        view, PermissionPrefix(head.id()), [&](auth::v1::Permission permission) {
+          permissions.push_back(std::make_shared<KeyPermission>(std::move(permission)));
+        }));
+    std::sort(permissions.begin(), permissions.end(),
+              [](const auto& a, const auto& b) { return a->range() < b->range(); });
+    tables.Put(std::move(head), std::move(permissions));
+  }));
+  if (!status.ok()) return status;
+  return tables;
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,47 @@
+// A union of half-open intervals of keys (Auth P1). It points into its maker's strings.
+#pragma once
+
+#include <algorithm>
+#include <optional>
+#include <string_view>
+#include <vector>
+
+namespace holdfast::server {
+
+class KeyIntervals {
+ public:
+  // As an end: behind every key.
+  static constexpr std::string_view kOpen{};
+
+  static std::string_view Later(std::string_view a, std::string_view b) {
+    return a == kOpen || b == kOpen ? kOpen : std::max(a, b);
+  }
+
+  // REQUIRES: `begin` is not below that of any earlier call.
+  void Append(std::string_view begin, std::string_view end) {
+    if (intervals_.empty() || (intervals_.back().end != kOpen && intervals_.back().end < begin)) {
+      intervals_.push_back({begin, end});
+    } else {
+      intervals_.back().end = Later(intervals_.back().end, end);
+    }
+  }
+
+  // The end of the interval that `key` lies in; nullopt: it lies in none.
+  std::optional<std::string_view> EndAround(std::string_view key) const {
+    const auto behind = std::upper_bound(
+        intervals_.begin(), intervals_.end(), key,
+        [](std::string_view sought, const Interval& interval) { return sought < interval.begin; });
+    if (behind == intervals_.begin()) return std::nullopt;
+    const std::string_view end = (behind - 1)->end;
+    return end == kOpen || key < end ? std::optional(end) : std::nullopt;
+  }
+
+ private:
+  struct Interval {
+    std::string_view begin;
+    std::string_view end;
+  };
+  std::vector<Interval> intervals_;  // ascending, with a gap between any two
+};
+
+}  // namespace holdfast::server

@@ -1,0 +1,133 @@
+#include "server/rights/rights.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <string>
+#include <utility>
+
+#include "base/prefix_end.h"
+#include "server/rpc/etcd_errors.h"
+
+namespace holdfast::server {
+
+Rights::Rights(std::shared_ptr<const AuthTables> tables, const Caller& caller)
+    : tables_(std::move(tables)), everything_(!tables_->enabled()) {
+  if (everything_) return;
+  standing_ = FindUser(caller);
+  if (user_ == nullptr) return;
+  limited_ = user_->max_age_ms() != 0;
+  for (const UserRecord::Grant& grant : user_->grants()) {
+    const AuthRole* const role = tables_->FindRole(grant.role());
+    if (!tables_->Counts(grant, role)) continue;
+    roles_.push_back({.role = role, .is_root = grant.role() == kRoot});
+    everything_ |= roles_.back().is_root;
+    limited_ |= role != nullptr && role->record.max_age_ms() != 0;
+  }
+}
+
+absl::Status Rights::FindUser(const Caller& caller) {
+  if (caller.kind == Caller::Kind::kNobody) return ErrUserEmpty();
+  unknown_certificate_ = caller.kind == Caller::Kind::kUnknownCertificate;
+  if (unknown_certificate_) return ErrPermissionDenied();
+  const UserRecord* const user = tables_->FindUser(caller.user_id);
+  if (caller.kind != Caller::Kind::kUser || user == nullptr ||
+      (caller.password_id != 0 && caller.password_id != user->password_id())) {
+    return ErrInvalidAuthToken();
+  }
+  user_ = user;
+  return absl::OkStatus();
+}
+
+void Rights::SetAge(std::optional<absl::Duration> age) {
+  if (!limited_) return;
+  age_ = age;
+  const auto beyond = [&age](uint64_t limit_ms) {
+    if (limit_ms == 0) return false;
+    return !age.has_value() || absl::ToDoubleMilliseconds(*age) > static_cast<double>(limit_ms);
+  };
+  if (beyond(user_->max_age_ms())) standing_.Update(TooOld());
+  for (HeldRole& held : roles_) {
+    held.too_old = held.role != nullptr && beyond(held.role->record.max_age_ms());
+    if (held.is_root && held.too_old) everything_ = false;
+  }
+}
+
+void Rights::Deny() { standing_ = ErrPermissionDenied(); }
+
+// Auth O3: never "denied", which means revoked.
+absl::Status Rights::TooOld() const {
+  const std::string age = age_.has_value()
+                              ? fmt::format("{} ms old", absl::ToInt64Milliseconds(*age_) + 1)
+                              : "of unknown age";
+  return ErrRightsTooOld(fmt::format(
+      "this member's users and roles are {}, beyond the limit of the caller or its role", age));
+}
+
+bool Rights::SameAs(const Rights& other) const {
+  return standing_.code() == other.standing_.code() && everything_ == other.everything_ &&
+         roles_ == other.roles_;
+}
+
+absl::Status Rights::AsRoot() const {
+  if (unknown_certificate_) return ErrUserNotFound();
+  if (!standing_.ok() || everything_) return standing_;
+  return tables_->Holds(*user_, kRoot) ? TooOld() : ErrPermissionDenied();
+}
+
+absl::Status Rights::AsRootOrUser(std::string_view name) const {
+  return user_ != nullptr && user_->name() == name ? standing_ : AsRoot();
+}
+
+absl::Status Rights::AsRootOrHolder(std::string_view role) const {
+  return user_ != nullptr && tables_->Holds(*user_, role) ? standing_ : AsRoot();
+}
+
+std::optional<std::string_view> Rights::Reach(Use use, std::string_view key,
+                                              Counting counting) const {
+  std::optional<std::string_view> reach;
+  for (const HeldRole& held : roles_) {
+    if (held.too_old && counting == Counting::kYoungRoles) continue;
+    if (held.is_root) return KeyIntervals::kOpen;
+    const auto end = (use == Use::kRead ? held.role->readable : held.role->writable).EndAround(key);
+    if (end.has_value()) reach = reach.has_value() ? KeyIntervals::Later(*reach, *end) : *end;
+  }
+  return reach;
+}
+
+// Auth P1: from the end of one role's interval into the next role's. An empty range ends with the
+// first step, so it counts as its first key.
+bool Rights::Covers(Use use, storage::KeySpan keys, Counting counting) const {
+  using Kind = storage::KeySpan::Kind;
+  for (std::string_view at = keys.begin.empty() ? storage::KeySpan::kZero : keys.begin;;) {
+    const std::optional<std::string_view> reach = Reach(use, at, counting);
+    if (!reach.has_value()) return false;
+    if (keys.kind == Kind::kSingle || *reach == KeyIntervals::kOpen) return true;
+    if (keys.kind == Kind::kBounded && keys.end <= *reach) return true;
+    at = *reach;
+  }
+}
+
+absl::Status Rights::OverKeys(Use use, storage::KeySpan keys) const {
+  if (!standing_.ok() || everything_ || Covers(use, keys, Counting::kYoungRoles)) return standing_;
+  return limited_ && Covers(use, keys, Counting::kAllRoles) ? TooOld() : ErrPermissionDenied();
+}
+
+absl::Status Rights::ToReadPrefix(std::string_view prefix) const {
+  return OverKeys(Use::kRead, storage::KeySpan::Of(prefix, base::PrefixEnd(prefix)));
+}
+
+// Skips what lies in an interval: a lease of a million keys under one prefix costs two lookups.
+absl::Status Rights::OverEachKey(Use use, FirstKeyFrom first_from) const {
+  if (!standing_.ok() || everything_) return standing_;
+  for (std::string_view from;;) {
+    std::optional<std::string> key;
+    if (absl::Status read = first_from(from, &key); !read.ok() || !key.has_value()) return read;
+    const std::optional<std::string_view> reach = Reach(use, *key, Counting::kYoungRoles);
+    if (!reach.has_value()) return OverKeys(use, storage::KeySpan::Of(*key, ""));
+    if (*reach == KeyIntervals::kOpen) return absl::OkStatus();
+    from = *reach;
+  }
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,77 @@
+// A hash map whose copies share all that neither has changed. A copy costs 64 pointers; a change
+// after it 64 more, and one 4,096th of the entries.
+//
+// Threads: as a standard container; copies are independent of each other.
+#pragma once
+
+#include <array>
+#include <cstddef>
+#include <memory>
+#include <utility>
+
+#include "absl/container/flat_hash_map.h"
+#include "absl/hash/hash.h"
+
+namespace holdfast::server {
+
+// A key may point into its value.
+template <class Key, class Value>
+class SharedMap {
+ public:
+  size_t size() const { return size_; }
+
+  const Value* Find(Key key) const {
+    const auto [upper, lower] = PlaceOf(key);
+    const Leaf* const leaf = root_[upper] == nullptr ? nullptr : (*root_[upper])[lower].get();
+    if (leaf == nullptr) return nullptr;
+    const auto it = leaf->find(key);
+    return it == leaf->end() ? nullptr : it->second.get();
+  }
+
+  void Put(Key key, std::shared_ptr<const Value> value) {
+    Erase(key);
+    OwnLeaf(key).emplace(key, std::move(value));
+    ++size_;
+  }
+  void Erase(Key key) { size_ -= OwnLeaf(key).erase(key); }
+
+  // In an order that differs between processes.
+  template <class Visit>
+  void ForEach(Visit visit) const {
+    for (const auto& branch : root_) {
+      if (branch == nullptr) continue;
+      for (const auto& leaf : *branch) {
+        if (leaf == nullptr) continue;
+        for (const auto& [key, value] : *leaf) visit(*value);
+      }
+    }
+  }
+
+ private:
+  static constexpr size_t kWays = 64;
+  using Leaf = absl::flat_hash_map<Key, std::shared_ptr<const Value>>;
+  using Branch = std::array<std::shared_ptr<Leaf>, kWays>;
+
+  // By the upper bits: a leaf goes by the lower ones.
+  static std::pair<size_t, size_t> PlaceOf(Key key) {
+    const size_t bits = absl::Hash<Key>()(key) >> 40;
+    return {bits / kWays % kWays, bits % kWays};
+  }
+  template <class Node>
+  static Node& Own(std::shared_ptr<Node>& node) {
+    if (node == nullptr) node = std::make_shared<Node>();
+    // Counts by taking a share: unlike use_count alone, that orders what follows behind the last
+    // read of whoever has just let go.
+    if (std::shared_ptr<Node>(node).use_count() > 2) node = std::make_shared<Node>(*node);
+    return *node;
+  }
+  Leaf& OwnLeaf(Key key) {
+    const auto [upper, lower] = PlaceOf(key);
+    return Own(Own(root_[upper])[lower]);
+  }
+
+  std::array<std::shared_ptr<Branch>, kWays> root_;
+  size_t size_ = 0;
+};
+
+}  // namespace holdfast::server
