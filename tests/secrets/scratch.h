@@ -1,0 +1,35 @@
+// A folder for a test's files, which goes with it.
+#pragma once
+
+#include <gtest/gtest.h>
+
+#include <cstdlib>
+#include <filesystem>
+#include <string>
+
+#include "base/check.h"
+#include "tests/tls/certificates.h"
+
+namespace holdfast::test {
+
+class Scratch {
+ public:
+  Scratch() { CHECK(mkdtemp(path_.data()) != nullptr); }
+  Scratch(const Scratch&) = delete;
+  ~Scratch() {
+    std::error_code ignored;
+    std::filesystem::remove_all(path_, ignored);
+  }
+
+  std::string Path(const std::string& name) const { return path_ + "/" + name; }
+  std::string Read(const std::string& name) const { return ContentOf(Path(name)); }
+  std::string Write(const std::string& name, const std::string& content) const {
+    ReplaceContent(Path(name), content);
+    return Path(name);
+  }
+
+ private:
+  std::string path_ = testing::TempDir() + "holdfast-secrets-XXXXXX";
+};
+
+}  // namespace holdfast::test
