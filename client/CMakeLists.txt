@@ -10,7 +10,7 @@ add_library(holdfast_client STATIC
   call/call.cc call/call_errors.cc call/call_stats.cc call/connections.cc call/credentials.cc
   call/dispatcher.cc call/endpoint_set.cc call/event_loop.cc call/exchange_link.cc
   call/exchange_wire.cc call/fresh_gate.cc call/grpc_use.cc call/handshake_errors.cc call/hedge.cc
-  call/hedge_queue.cc call/outcome.cc call/retry_budget.cc call/router.cc call/rpc.cc
+  call/hedge_queue.cc call/logins.cc call/outcome.cc call/retry_budget.cc call/router.cc call/rpc.cc
   call/send_queue.cc call/session.cc call/steady_timers.cc call/try_table.cc call/wire.cc
   disk/cache_directory.cc disk/descriptor.cc disk/disk_file.cc disk/disk_keeper.cc
   disk/generation_file.cc disk/last_good.cc disk/last_good_snapshot.cc disk/override_file.cc
@@ -19,7 +19,7 @@ add_library(holdfast_client STATIC
   mirror/endpoint_turns.cc mirror/guards.cc mirror/held_before.cc mirror/judge.cc mirror/live_keys.cc
   mirror/mirror_disk.cc mirror/mirror_impl.cc mirror/mirror_live.cc mirror/mirror_read.cc
   mirror/mirror_set.cc mirror/operators_layer.cc mirror/probation.cc mirror/published.cc
-  mirror/uplink.cc
+  mirror/uplink.cc mirror/denials.cc mirror/mirror_auth.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
   versions/version_store.cc
   $<TARGET_OBJECTS:holdfast_base> $<TARGET_OBJECTS:holdfast_api>)

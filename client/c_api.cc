@@ -520,6 +520,14 @@ char* hf_mirror_refused_why(const hf_mirror* mirror) {
   return Copy(hf::base::Message(ToCpp(mirror)->status().refused_why));
 }
 
+char* hf_mirror_denied_why(const hf_mirror* mirror) {
+  return Copy(hf::base::Message(ToCpp(mirror)->status().denied));
+}
+
+int hf_mirror_forgotten(const hf_mirror* mirror) {
+  return ToCpp(mirror)->status().forgotten ? 1 : 0;
+}
+
 // --- live values ---
 
 hf_code hf_live_open(hf_client* client, hf_bytes key,

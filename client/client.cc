@@ -139,7 +139,8 @@ class Client::Impl {
             .clock = dispatcher_.clock(),
             .max_clock_slow = options.max_clock_slow,
             .seed = options.seed.value_or(base::RandomSeed()),
-            .surroundings = internal::SurroundingsOf(dispatcher_.clock())},
+            .surroundings = internal::SurroundingsOf(dispatcher_.clock()),
+            .logins = dispatcher_.logins()},
         scheduler_, internal::MakeGrpcUplinks(scheduler_));
     return mirrors_->Open();
   }
@@ -515,6 +516,10 @@ absl::StatusOr<std::unique_ptr<Client>> Client::Open(Options options) {
   const internal::TlsFiles* const tls = client->impl_->dispatcher().tls();
   if (tls != nullptr && options.prefixes.empty() && tls->last().material == nullptr) {
     return tls->last().problem;
+  }
+  if (options.credentials.given() && options.prefixes.empty()) {
+    const auto secret = internal::ReadLoginSecret(options.credentials);
+    if (!secret.ok()) return secret.status();
   }
   if (const absl::Status status = client->impl_->OpenMirrors(options); !status.ok()) return status;
   return client;

@@ -12,6 +12,7 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/time/time.h"
+#include "base/secret.h"
 #include "base/strings.h"
 
 namespace holdfast::internal {
@@ -197,6 +198,7 @@ void ParseModifiers(Fields& fields, Policy& policy) {
   if (fields.Number("hold_if_grows", &number)) policy.HoldIfGrows(number);
   if (fields.Duration("probation", &duration)) policy.Probation(duration);
   if (fields.Duration("startup_wait", &duration)) policy.StartupWait(duration);
+  if (fields.Duration("forget_when_denied", &duration)) policy.ForgetWhenDenied(duration);
   if (fields.Text("class", &text)) policy.Class(text);
   if (policy.rule() == Policy::Rule::kFailOpen) return;  // has its defaults
   std::vector<Entry> defaults;
@@ -247,6 +249,32 @@ absl::Status ParseTls(const json& object, TlsOptions* tls) {
   return fields.Status();
 }
 
+absl::Status ParseCredentials(const json& object, Credentials* credentials) {
+  Fields fields(object, "credentials.");
+  std::string user;
+  const bool named = fields.Text("user", &user);
+  std::string text;
+  std::string_view given;
+  for (const char* name : {"password", "password_file", "token", "token_file"}) {
+    if (!fields.Text(name, &text)) continue;
+    if (!given.empty()) fields.Fail(name, fmt::format("stands beside {}: give one of them", given));
+    given = name;
+  }
+  // A misspelt field is told before what is missing for it.
+  if (absl::Status status = fields.Status(); !status.ok()) return status;
+  if (given.empty()) fields.Fail("password", "is missing, or password_file, token or token_file");
+  if (named != given.starts_with("password")) {
+    fields.Fail("user",
+                named ? "goes with a password: a token names its user itself" : "is missing");
+  }
+  *credentials = given == "password"        ? Credentials::Password(user, text)
+                 : given == "password_file" ? Credentials::PasswordFile(user, text)
+                 : given == "token"         ? Credentials::Token(text)
+                                            : Credentials::TokenFile(text);
+  base::Wipe(&text);
+  return fields.Status();
+}
+
 }  // namespace
 
 absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view text) {
@@ -276,6 +304,10 @@ absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view text) {
   }
   if (const json* tls = fields.Find("tls"); tls != nullptr) {
     if (absl::Status status = ParseTls(*tls, &options.tls); !status.ok()) return status;
+  }
+  if (const json* who = fields.Find("credentials"); who != nullptr) {
+    if (absl::Status status = ParseCredentials(*who, &options.credentials); !status.ok())
+      return status;
   }
   if (const json* hedge = fields.Find("hedge"); hedge != nullptr) {
     if (absl::Status status = ParseHedge(*hedge, &options.hedge); !status.ok()) return status;

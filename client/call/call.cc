@@ -107,7 +107,7 @@ void Call::OnTimer() {
   {
     absl::MutexLock lock(&mutex_);
     timer_ = nullptr;
-    verdict = life_ == Life::kCancelled ? MaybeVerdict(errors_.Cancelled()) : NextTry(Now());
+    verdict = life_ == Life::kCancelled ? MaybeVerdict(errors_.Cancelled()) : AfterWait();
   }
   if (verdict.has_value()) Deliver(*std::move(verdict));
 }
@@ -121,6 +121,38 @@ Call::MaybeVerdict Call::Begin() {
   const Instant now = Now();
   deadline_ = now.steady + absl::ToChronoNanoseconds(std::min(spec_.deadline, kLongestWait));
   EnterRung(gate_ == FreshGate::Pass::kNo ? 1 : 0, now.steady);
+  next_endpoint_ = spec_.first_endpoint;
+  const Logins* const logins = dispatcher_->logins();
+  if (logins != nullptr && !spec_.is_login() && logins->pass().number == 0) return AwaitLogin(0);
+  return NextTry(now);
+}
+
+// With all the time that is left: no rung can be had without it.
+Call::MaybeVerdict Call::AwaitLogin(uint64_t refused) {
+  const absl::Duration left = absl::FromChrono(deadline_ - Steady::now());
+  if (left <= absl::ZeroDuration()) return errors_.LoginTooLate();
+  login_ = std::make_shared<std::optional<absl::Status>>();
+  timer_ = dispatcher_->loop().After(left, [self = shared_from_this()] { self->OnTimer(); });
+  // It runs under this lock or on the loop's thread, so never beside OnTimer.
+  auto wake = [login = login_, timer = std::weak_ptr(timer_)](const absl::Status& status) {
+    *login = status;
+    if (const auto waiting = timer.lock()) waiting->Cancel();
+  };
+  dispatcher_->logins()->Renew(refused, next_endpoint_, std::move(wake));
+  return std::nullopt;
+}
+
+Call::MaybeVerdict Call::AfterWait() {
+  const Instant now = Now();
+  if (login_ == nullptr) return NextTry(now);
+  const std::optional<absl::Status> login = *std::exchange(login_, nullptr);
+  if (!login.has_value()) return errors_.LoginTooLate();
+  if (!login->ok()) {
+    if (next_endpoint_.has_value()) Shun(*next_endpoint_);
+    return errors_.LoginFailed(*login);
+  }
+  // A slow login says nothing of the quorum: the rung gets its share of what is left now.
+  progress_.deadline = RungDeadline(progress_.rung, now.steady);
   return NextTry(now);
 }
 
@@ -128,12 +160,20 @@ Call::Instant Call::Now() const { return {Steady::now(), dispatcher_->clock()->S
 
 void Call::EnterRung(size_t rung, Steady::time_point now) {
   CHECK(rung < spec_.rungs.size());
-  // The rungs below must have their chance: each but the last takes half of what is left.
-  progress_ = {.rung = rung, .deadline = IsLast(rung) ? deadline_ : now + (deadline_ - now) / 2};
+  progress_ = {.rung = rung, .deadline = RungDeadline(rung, now)};
+}
+
+// The rungs below must have their chance: each but the last takes half of what is left.
+Call::Steady::time_point Call::RungDeadline(size_t rung, Steady::time_point now) const {
+  return IsLast(rung) ? deadline_ : now + (deadline_ - now) / 2;
 }
 
 Call::MaybeVerdict Call::NextTry(const Instant& now) {
   if (TimeLeft(now.steady) <= absl::ZeroDuration()) return RungOver(RungEnd::kNoTime);
+  if (const std::optional<size_t> endpoint = std::exchange(next_endpoint_, std::nullopt)) {
+    StartTry(*endpoint, /*hedge=*/false, now);
+    return std::nullopt;
+  }
   if (progress_.attempts >= dispatcher_->policy().max_attempts) {
     return RungOver(RungEnd::kNobodyLeft);
   }
@@ -145,6 +185,8 @@ Call::MaybeVerdict Call::NextTry(const Instant& now) {
     pay = progress_.rung > 0 && sent_rung_ != progress_.rung ? Router::Pay::kDebt
                                                              : Router::Pay::kToken;
   }
+  // The rest between logins bounds these.
+  if (spec_.is_login() && !refusal_.ok()) pay = Router::Pay::kFree;
   const Router::Choice choice =
       router.Choose(rung().needs_quorum(), progress_.tried, pay, now.boot());
   switch (choice.kind) {
@@ -166,6 +208,7 @@ Call::MaybeVerdict Call::NextTry(const Instant& now) {
       return RungOver(choice.healthy_left && !progress_.swept ? RungEnd::kNoBudgetEarly
                                                               : RungEnd::kNoBudget);
     case Router::Choice::Kind::kAllTried: {
+      if (!refusal_.ok()) return RungOver(RungEnd::kNobodyLeft);
       // Members that answered "too old" or "behind" will say so again: waiting does not help.
       if (progress_.answered && !rung().linearizable) return RungOver(RungEnd::kNobodyLeft);
       // Every endpoint was asked, and none has served anybody for long: waiting will not help.
@@ -200,6 +243,8 @@ absl::Duration Call::TryTimeout(absl::Duration left) const {
   // there with a single endpoint.
   if (spec_.at_most_once() || dispatcher_->endpoints().size() == 1 || left <= kShortestTry)
     return left;
+  // Nobody was quick: passwords wait in a queue, and who leaves it begins at its end (Auth L4).
+  if (spec_.is_login() && progress_.swept) return left / 2;
   return std::max(std::min(dispatcher_->policy().try_timeout, left / 2), kShortestTry);
 }
 
@@ -221,6 +266,13 @@ void Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
                              .sampled = now.sampled,
                              .since = hedge ? try_->since : now.steady,
                              .timeout = request.timeout});
+  if (const Logins* const logins = dispatcher_->logins()) {
+    Logins::Pass pass = logins->pass();
+    of.pass = pass.number;
+    of.without_token = pass.token == nullptr;
+    // Of a login too: the last token spares the member the hashing (Auth L3).
+    if (pass.number != 0) request.token = std::move(pass.token);
+  }
   dispatcher_->stats().attempts.Add();
   const std::shared_ptr<grpc::Channel> channel = dispatcher_->connections().ForTry(endpoint);
   if (channel == nullptr) {
@@ -294,18 +346,62 @@ Call::MaybeVerdict Call::HandleReply(const Try& of, RpcReply& reply) {
     dispatcher_->router().OnPushBack(endpoint, *reply.retry_after);
     errors_.OnPushBack(*reply.retry_after);
   }
+  // Auth was turned on, and the member took this client for whom its certificate names. (A denial
+  // that is a stamp's answer for good does not come here.)
+  const bool mistaken = of.without_token && AuthWordOf(reply.status) == AuthWord::kDenied;
+  if (outcome == Outcome::kNoLogin || mistaken) return HandleNoLogin(of, reply, said);
   if (outcome == Outcome::kRefused && spec_.in_doubt()) {
     // No answer but the stamp's own settles it: another copy may be under way.
     return Again(endpoint, Outcome::kNoQuorum, said);
   }
-  if (outcome == Outcome::kRefused) {
-    return errors_.Refused(endpoint, reply.status, said);
-  }
+  if (outcome == Outcome::kRefused) return HandleRefusal(endpoint, reply, said);
   if (spec_.at_most_once() && reply.sent && !CertainlyNoEffect(outcome)) {
     return errors_.OutcomeUnknown(endpoint, said);
   }
   if (outcome == Outcome::kTooOld) errors_.OnTooOld(FreshnessOf(reply, 0));
   return Again(endpoint, outcome, said);
+}
+
+Call::MaybeVerdict Call::HandleRefusal(size_t endpoint, const RpcReply& reply,
+                                       const std::string& said) {
+  absl::Status refusal = errors_.Refused(endpoint, reply.status, said);
+  // A member that is cut off may not have heard of a grant, or of AuthEnable.
+  const bool stale = reply.age.age > kFreshWithin;
+  const grpc::StatusCode code = reply.status.error_code();
+  const bool auth_off =
+      code == grpc::StatusCode::FAILED_PRECONDITION || code == grpc::StatusCode::UNIMPLEMENTED;
+  const bool ask_others = spec_.is_login() ? stale || !auth_off  // Auth C2
+                                           : stale && AuthWordOf(reply.status) == AuthWord::kDenied;
+  if (!ask_others) return refusal;
+  if (refusal_.ok() || !stale) refusal_ = std::move(refusal);
+  if (stale) Shun(endpoint);
+  return Again(endpoint, Outcome::kOldRights, said);
+}
+
+Call::MaybeVerdict Call::HandleNoLogin(const Try& of, const RpcReply& reply,
+                                       const std::string& said) {
+  if (spec_.is_login()) return HandleRefusal(of.endpoint, reply, said);
+  errors_.OnTry(of.endpoint, Outcome::kNoLogin, /*sent=*/true, said);
+  if (try_.has_value() || hedge_.has_value()) {
+    // Whichever of two tries comes last goes on, and may come here again.
+    progress_.tried[of.endpoint] = false;
+    return std::nullopt;
+  }
+  Logins* const logins = dispatcher_->logins();
+  if (logins == nullptr) return errors_.NoCredentials();
+  if (!std::exchange(logged_in_again_, true)) {
+    next_endpoint_ = of.endpoint;
+    return AwaitLogin(of.pass);
+  }
+  // It may be this member alone that has gone wrong.
+  refusal_ = errors_.LoginFailed(logins->OnUseless(said));
+  Shun(of.endpoint);
+  return NextTry(Now());
+}
+
+// The next calls begin elsewhere.
+void Call::Shun(size_t endpoint) {
+  dispatcher_->router().Report(endpoint, Outcome::kOldRights, /*needs_quorum=*/false);
 }
 
 Call::MaybeVerdict Call::HandleStamped(size_t endpoint, const RpcReply& reply, Outcome outcome,
@@ -400,6 +496,7 @@ Call::MaybeVerdict Call::Again(size_t endpoint, Outcome outcome, const std::stri
   CHECK(MayDifferElsewhere(outcome));
   errors_.OnTry(endpoint, outcome, sent_rung_.has_value(), said);
   if (outcome == Outcome::kTooOld || outcome == Outcome::kBehind) progress_.answered = true;
+  if (outcome == Outcome::kOldRights) progress_.answered = true;
   // Whichever of two tries comes last goes on.
   if (try_.has_value() || hedge_.has_value()) return std::nullopt;
   return progress_.swept ? PauseAfterRound() : NextTry(Now());
@@ -407,6 +504,7 @@ Call::MaybeVerdict Call::Again(size_t endpoint, Outcome outcome, const std::stri
 
 Call::MaybeVerdict Call::RungOver(RungEnd why) {
   if (IsLast(progress_.rung)) {
+    if (!refusal_.ok() && !spec_.in_doubt()) return refusal_;
     return errors_.GaveUp(why, attempts_, /*skipped=*/gate_ == FreshGate::Pass::kNo);
   }
   if (rung().linearizable) {

@@ -9,6 +9,8 @@
 //   hedge    a second try beside the first, of a read of one member's own data that takes long. The
 //            first answer that is good enough wins and the other try is cancelled; one that is not
 //            good enough waits for the other. Paid for by a budget of its own.
+//   login    waited for before the client's first try, and once more if a member does not know who
+//            is calling; that member is then asked again, for free (Auth C1).
 //
 // The three rules that matter most stand in HandleReply: a write that may have taken effect is
 // never sent again, unless under the stamp of its session, which can not take effect twice; an
@@ -72,11 +74,12 @@ struct CallSpec {
   bool write = false;
   std::vector<Rung> rungs;  // not empty
   absl::Duration deadline;
-  uint64_t past_revision = 0;  // the read is of this revision; 0: of the newest
-  uint64_t cluster_id = 0;     // that a token names; 0: any
-  uint64_t incarnation = 0;    // that a token or an earlier page names; 0: any
-  bool hedge = false;          // its serializable rungs may be hedged
-  absl::Status invalid;        // not OK: the answer, without any try
+  uint64_t past_revision = 0;            // the read is of this revision; 0: of the newest
+  uint64_t cluster_id = 0;               // that a token names; 0: any
+  uint64_t incarnation = 0;              // that a token or an earlier page names; 0: any
+  bool hedge = false;                    // its serializable rungs may be hedged
+  absl::Status invalid;                  // not OK: the answer, without any try
+  std::optional<size_t> first_endpoint;  // nullopt: the router chooses
 
   // Of a write in a session: the stamp, made anew for each try, for what is acknowledged goes on.
   absl::AnyInvocable<Stamp()> stamp;
@@ -89,6 +92,7 @@ struct CallSpec {
   // The last answer that was decoded is the one that the call succeeds with.
   absl::AnyInvocable<bool(RpcReply&, AnswerHeader*)> decode;
 
+  bool is_login() const { return method == Method::kAuthenticate; }
   // Of a write: once it may have taken effect, it is not sent again.
   bool at_most_once() const { return write && !harmless && fate == nullptr; }
   // Of a stamped write: a try may have taken effect.
@@ -148,6 +152,8 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
     absl::Duration timeout = absl::ZeroDuration();
     bool paid = false;  // by a token
     TryHandle handle = {};
+    uint64_t pass = 0;           // the number of the login that it went with
+    bool without_token = false;  // although the client has credentials
   };
   // How far the call is on one rung. Nothing of it is left on the next: that begins with a new one.
   struct Progress {
@@ -165,6 +171,8 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
 
   MaybeVerdict Begin() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void EnterRung(size_t rung, Steady::time_point now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  Steady::time_point RungDeadline(size_t rung, Steady::time_point now) const
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   MaybeVerdict NextTry(const Instant& now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void StartTry(size_t endpoint, bool hedge, const Instant& now)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -178,6 +186,13 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
   // Of a stamped write that the server did not answer with OK. nullopt: treat it as any other.
   MaybeVerdict HandleStamped(size_t endpoint, const RpcReply& reply, Outcome outcome,
                              const std::string& said) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  MaybeVerdict HandleRefusal(size_t endpoint, const RpcReply& reply, const std::string& said)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  MaybeVerdict HandleNoLogin(const Try& of, const RpcReply& reply, const std::string& said)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  MaybeVerdict AwaitLogin(uint64_t refused) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void Shun(size_t endpoint);
+  MaybeVerdict AfterWait() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   MaybeVerdict Success(size_t endpoint, RpcReply& reply) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   MaybeVerdict Again(size_t endpoint, Outcome outcome, const std::string& said)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -215,6 +230,13 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
   std::optional<Try> try_ ABSL_GUARDED_BY(mutex_);
   std::optional<Try> hedge_ ABSL_GUARDED_BY(mutex_);
   std::shared_ptr<EventLoop::Timer> timer_ ABSL_GUARDED_BY(mutex_);
+
+  // With the timer, while a login is waited for; empty inside: it has not ended.
+  std::shared_ptr<std::optional<absl::Status>> login_ ABSL_GUARDED_BY(mutex_);
+  bool logged_in_again_ ABSL_GUARDED_BY(mutex_) = false;
+  std::optional<size_t> next_endpoint_ ABSL_GUARDED_BY(mutex_);  // past the router, once
+  // One member's no, which is the answer unless another says yes.
+  absl::Status refusal_ ABSL_GUARDED_BY(mutex_);
 
   int attempts_ ABSL_GUARDED_BY(mutex_) = 0;
   // The attempt that may be hedged, for as long as it is the last one; one a call. 0: none yet.

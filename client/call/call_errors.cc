@@ -9,6 +9,7 @@
 #include "client/call/dispatcher.h"
 #include "client/call/handshake_errors.h"
 #include "client/claim.h"
+#include "holdfast/error.h"
 
 namespace holdfast::internal {
 namespace {
@@ -22,6 +23,12 @@ std::string_view WayOut(std::string_view said) {
   }
   if (said.find("too many operations in txn") != std::string_view::npos) {
     return "Send fewer at once, or raise --max-txn-ops of all members.";
+  }
+  if (said.find("authentication failed") != std::string_view::npos) {
+    return "Check the user's name and password.";
+  }
+  if (AuthWordIn(said) == AuthWord::kDenied) {
+    return "One of the user's roles must permit it (holdfastctl role grant-permission).";
   }
   return "The same request will be refused again.";
 }
@@ -247,6 +254,30 @@ absl::Status CallErrors::RefusedBySession(size_t endpoint, const grpc::Status& s
   return aborted(
       "SESSION_FORKED: another process acknowledged it in this client's session (fork(), a copied "
       "machine or container). It had no effect. Write again");
+}
+
+absl::Status CallErrors::LoginFailed(const absl::Status& why) const {
+  if (spec_.in_doubt()) return StillInDoubt(fmt::format("not logged in ({})", base::Message(why)));
+  absl::Status status = StatusOf(
+      why.code(), fmt::format("{}: not logged in{}. {}", What(),
+                              spec_.write ? ", so it had no effect" : "", base::Message(why)));
+  if (const auto after = RetryAfter(why)) SetRetryAfter(status, *after);
+  return status;
+}
+
+absl::Status CallErrors::LoginTooLate() const {
+  const absl::Status before = dispatcher_.logins()->failure();
+  if (!before.ok()) return LoginFailed(before);
+  return LoginFailed(
+      absl::DeadlineExceededError(fmt::format("No login was answered within {}. Give it more time, "
+                                              "or check the endpoints and the password: "
+                                              "after wrong ones, answers are held back.",
+                                              absl::FormatDuration(spec_.deadline))));
+}
+
+absl::Status CallErrors::NoCredentials() const {
+  return LoginFailed(absl::UnauthenticatedError(
+      Tried() + " The store has auth turned on: give this client a user and its password."));
 }
 
 absl::Status CallErrors::Unreadable(size_t endpoint) const {

@@ -68,6 +68,10 @@ class CallErrors {
   absl::Status Refused(size_t endpoint, const grpc::Status& status, std::string_view said) const;
   // By the session of a stamped write, with the word that is in its fate.
   absl::Status RefusedBySession(size_t endpoint, const grpc::Status& status) const;
+  // For want of a login. What an earlier try left in doubt stays so.
+  absl::Status LoginFailed(const absl::Status& why) const;
+  absl::Status LoginTooLate() const;
+  absl::Status NoCredentials() const;
   // Of answers that are no use.
   absl::Status Unreadable(size_t endpoint) const;
   absl::Status OtherCluster(size_t endpoint, uint64_t cluster_id) const;

@@ -85,6 +85,9 @@ Dispatcher::Dispatcher(const ClientOptions& options)
   for (size_t i = 0; options.batch_stream && i < endpoints_.size(); ++i) {
     links_.push_back(std::make_unique<ExchangeLink>(&loop_));
   }
+  if (options.credentials.given()) {
+    logins_ = std::make_unique<Logins>(this, options.credentials, SeedOf(options));
+  }
 }
 
 void Dispatcher::Close() {
@@ -173,6 +176,7 @@ void Dispatcher::DumpTo(std::string* out) {
       *out += "  " + cause + "\n";
   }
   if (TlsFiles* const files = tls()) *out += TlsDump(files->Read());
+  if (logins_ != nullptr) logins_->DumpTo(out);
 }
 
 void Dispatcher::MetricsTo(std::string* out) {
@@ -190,6 +194,7 @@ void Dispatcher::MetricsTo(std::string* out) {
                         up ? 1 : 0);
   }
   if (TlsFiles* const files = tls()) *out += TlsMetrics(files->Read());
+  if (logins_ != nullptr) logins_->MetricsTo(out);
 }
 
 void Dispatcher::Forget(const Call& call) {

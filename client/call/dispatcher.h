@@ -17,6 +17,7 @@
 #include "client/call/event_loop.h"
 #include "client/call/exchange_link.h"
 #include "client/call/hedge_queue.h"
+#include "client/call/logins.h"
 #include "client/call/router.h"
 #include "client/endpoint.h"
 #include "holdfast/options.h"
@@ -51,6 +52,8 @@ class Dispatcher {
 
   // Of the endpoints that speak TLS; null: none does.
   TlsFiles* tls() const;
+  // Null: the client has no credentials.
+  Logins* logins() const { return logins_.get(); }
 
   // For Call only.
   void Forget(const Call& call);
@@ -80,6 +83,7 @@ class Dispatcher {
   HedgeQueue hedges_{&loop_};
   // By endpoint; none without ClientOptions::batch_stream.
   std::vector<std::unique_ptr<ExchangeLink>> links_;
+  std::unique_ptr<Logins> logins_;
 
   absl::Mutex mutex_;
   absl::CondVar empty_;

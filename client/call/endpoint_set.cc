@@ -79,7 +79,8 @@ void EndpointSet::Succeed(Health& health, absl::Duration now) {
 void EndpointSet::Report(size_t endpoint, Outcome outcome, bool needs_quorum, absl::Duration now) {
   CHECK(endpoint < states_.size());
   State& state = states_[endpoint];
-  if (!Reached(outcome)) {
+  // Who cannot judge this user is no use for stale reads either.
+  if (!Reached(outcome) || outcome == Outcome::kOldRights) {
     state.timed_out = outcome == Outcome::kTimedOut;
     Fail(state.reach, now);
     return;

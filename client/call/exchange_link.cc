@@ -38,7 +38,8 @@ class ExchangeLink::Stream {
   Stream(ExchangeLink* link, const std::shared_ptr<grpc::Channel>& channel)
       : link_(link), stub_(channel) {}
 
-  void Start(std::shared_ptr<Stream> self) {
+  void Start(std::shared_ptr<Stream> self, const AuthToken& token) {
+    AddToken(token, context_);
     self_ = std::move(self);
     call_ = stub_.PrepareCall(&context_, kPath, link_->loop_.queue());
     call_->StartCall(started_.tag());
@@ -147,6 +148,7 @@ TryHandle ExchangeLink::Start(const std::shared_ptr<grpc::Channel>& channel, Rpc
   {
     absl::MutexLock lock(&mutex_);
     const Steady::time_point now = Steady::now();
+    if (request.token != token_) unary = !TakeToken(request.token);
     if (state_ == State::kNone && unary_until_.has_value()) {
       const bool same = channel == channel_ && channel->GetState(false) == GRPC_CHANNEL_READY;
       if (same && now < *unary_until_) {
@@ -211,7 +213,29 @@ void ExchangeLink::OpenStream(const std::shared_ptr<grpc::Channel>& channel) {
   stream_ = std::make_shared<Stream>(this, channel);
   ++streams_alive_;
   ++counts_.streams;
-  stream_->Start(stream_);
+  stream_->Start(stream_, token_);
+}
+
+void ExchangeLink::LeaveStream() {
+  state_ = State::kNone;
+  stream_ = nullptr;
+  writing_ = false;
+  cancels_.clear();
+  parts_.clear();
+  parts_bytes_ = 0;
+  const auto alive = [this](uint64_t id) ABSL_NO_THREAD_SAFETY_ANALYSIS { return Alive(id); };
+  queue_.TakeAll(alive);
+}
+
+bool ExchangeLink::TakeToken(const AuthToken& token) {
+  if (stream_ != nullptr) {
+    if (tries_.size() > 0) return false;
+    stream_->Cancel();
+    LeaveStream();
+  }
+  token_ = token;
+  unary_until_.reset();  // it may have been the token that was refused
+  return true;
 }
 
 bool ExchangeLink::Fits(const RpcRequest& request, uint64_t id) const {
@@ -389,14 +413,7 @@ void ExchangeLink::OnEnd(Stream* stream, const grpc::Status& status) {
     absl::MutexLock lock(&mutex_);
     if (stream != stream_.get()) return;
     const bool was_open = state_ == State::kOpen;
-    state_ = State::kNone;
-    stream_ = nullptr;
-    writing_ = false;
-    cancels_.clear();
-    parts_.clear();
-    parts_bytes_ = 0;
-    const auto alive = [this](uint64_t id) ABSL_NO_THREAD_SAFETY_ANALYSIS { return Alive(id); };
-    queue_.TakeAll(alive);
+    LeaveStream();
     if (!was_open && IsRefusal(status.error_code())) {
       unary_until_ = Steady::now() + absl::ToChronoNanoseconds(
                                          status.error_code() == grpc::StatusCode::UNIMPLEMENTED
@@ -418,9 +435,13 @@ void ExchangeLink::OnEnd(Stream* stream, const grpc::Status& status) {
     }
   }
   for (Held& one : unary) StartUnary(one.id, std::move(one.request));
-  Tell(&ended, /*refused=*/stream->connected(),
-       {grpc::StatusCode::UNAVAILABLE,
-        status.error_message().empty() ? "the stream of requests ended" : status.error_message()});
+  std::string said = status.error_message();
+  if (said.empty()) said = "the stream of requests ended";
+  // Said of the stream, these words are no proof that a request in it had no effect.
+  if (AuthWordIn(said) != AuthWord::kNone && std::ranges::any_of(ended, &Ended::sent)) {
+    said.insert(0, "the stream of requests ended: ");
+  }
+  Tell(&ended, /*refused=*/stream->connected(), {grpc::StatusCode::UNAVAILABLE, said});
 }
 
 void ExchangeLink::OnGone(Stream*) {

@@ -15,6 +15,10 @@
 // A stream that breaks answers what was handed to gRPC with UNAVAILABLE and `sent`, and what was
 // not with UNAVAILABLE and not `sent`. The next try opens another.
 //
+// A stream is of the token that it was opened with. Tries with another one go as unary calls until
+// the stream has answered all that it has, so that a login leaves no write in doubt; then it is
+// replaced.
+//
 // Memory: what waits to be sent is bounded by kQueueBytesMax, tries by TryTable::kTriesMax; beyond,
 // a try ends with RESOURCE_EXHAUSTED, not sent. Replies in parts are bounded by kPartsBytesMax.
 #pragma once
@@ -128,6 +132,10 @@ class ExchangeLink : private Deferred {
 
   void OpenStream(const std::shared_ptr<grpc::Channel>& channel)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // What was to be sent on it is forgotten, its tries and `held_` are not.
+  void LeaveStream() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // False: not yet; the stream of another token is still at work.
+  bool TakeToken(const AuthToken& token) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Whether a try that waits may be put into the queue, or has to go on as a call of its own.
   bool Fits(const RpcRequest& request, uint64_t id) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Enqueue(uint64_t id, const RpcRequest& request) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -156,6 +164,7 @@ class ExchangeLink : private Deferred {
   State state_ ABSL_GUARDED_BY(mutex_) = State::kNone;
   std::shared_ptr<Stream> stream_ ABSL_GUARDED_BY(mutex_);  // null: kNone
   std::shared_ptr<grpc::Channel> channel_ ABSL_GUARDED_BY(mutex_);
+  AuthToken token_ ABSL_GUARDED_BY(mutex_);
   int streams_alive_ ABSL_GUARDED_BY(mutex_) = 0;
   // Unary only, until then or a reconnect.
   std::optional<Steady::time_point> unary_until_ ABSL_GUARDED_BY(mutex_);

@@ -24,11 +24,46 @@ bool IsLostConnection(grpc::StatusCode code) {
          code == grpc::StatusCode::ABORTED || code == grpc::StatusCode::INTERNAL;
 }
 
+struct AuthText {
+  grpc::StatusCode code;
+  std::string_view text;
+  AuthWord word;
+};
+constexpr AuthText kAuthTexts[] = {
+    {grpc::StatusCode::UNAUTHENTICATED, "etcdserver: invalid auth token", AuthWord::kNoLogin},
+    {grpc::StatusCode::INVALID_ARGUMENT, "etcdserver: user name is empty", AuthWord::kNoLogin},
+    {grpc::StatusCode::INVALID_ARGUMENT, "etcdserver: revision of auth store is old",
+     AuthWord::kNoLogin},
+    {grpc::StatusCode::PERMISSION_DENIED, "etcdserver: permission denied", AuthWord::kDenied},
+    {grpc::StatusCode::UNAVAILABLE, "holdfast: RIGHTS_TOO_OLD", AuthWord::kOldRights},
+    {grpc::StatusCode::UNAVAILABLE, "holdfast: this login is newer", AuthWord::kOldRights},
+};
+
 }  // namespace
+
+AuthWord AuthWordOf(const grpc::Status& status) {
+  for (const AuthText& one : kAuthTexts) {
+    if (status.error_code() == one.code && IsEtcdText(status, one.text)) return one.word;
+  }
+  // In the words of a proxy.
+  if (status.error_code() == grpc::StatusCode::UNAUTHENTICATED) return AuthWord::kNoLogin;
+  if (status.error_code() == grpc::StatusCode::PERMISSION_DENIED) return AuthWord::kDenied;
+  return AuthWord::kNone;
+}
+
+AuthWord AuthWordIn(std::string_view reason) {
+  for (const AuthText& one : kAuthTexts) {
+    if (reason.find(one.text) != reason.npos) return one.word;
+  }
+  return AuthWord::kNone;
+}
 
 Outcome Classify(const grpc::Status& status, const Asked& asked) {
   if (status.ok()) return Outcome::kOk;
   const grpc::StatusCode code = status.error_code();
+  const AuthWord word = AuthWordOf(status);
+  if (word == AuthWord::kOldRights) return Outcome::kOldRights;
+  if (word == AuthWord::kNoLogin) return Outcome::kNoLogin;
   if (!asked.sent) {
     // This client itself holds as much as it may.
     if (code == grpc::StatusCode::RESOURCE_EXHAUSTED) return Outcome::kOverloaded;
@@ -78,6 +113,8 @@ bool CertainlyNoEffect(Outcome outcome) {
     case Outcome::kWrongMember:
     case Outcome::kTooOld:
     case Outcome::kBehind:
+    case Outcome::kOldRights:
+    case Outcome::kNoLogin:
     case Outcome::kRefused:
       return true;
     case Outcome::kOk:
@@ -122,6 +159,10 @@ std::string_view ToString(Outcome outcome) {
       return "timed out";
     case Outcome::kRefused:
       return "refused";
+    case Outcome::kOldRights:
+      return "rights too old";
+    case Outcome::kNoLogin:
+      return "not logged in";
   }
   return "?";
 }

@@ -22,8 +22,10 @@ enum class Outcome {
   kBroken,       // the connection broke, or the server died: no answer
   kTimedOut,     // no answer in time
   kRefused,      // a definite no: the same request gets the same answer everywhere
+  kOldRights,    // this member's users and roles are too old to judge by; it did nothing
+  kNoLogin,      // it does not know who is calling, and did nothing: a login may help
 };
-inline constexpr size_t kOutcomes = 11;
+inline constexpr size_t kOutcomes = 13;
 
 // What was asked, as far as the outcome depends on it.
 struct Asked {
@@ -44,6 +46,12 @@ enum class SessionWord {
   kAnswerTooLarge,  // executed, once
 };
 SessionWord SessionWordOf(const grpc::Status& status);
+
+// What a server says of who is calling and what he may, always before any effect.
+enum class AuthWord { kNone, kNoLogin, kDenied, kOldRights };
+AuthWord AuthWordOf(const grpc::Status& status);
+// Of the reason why a watch was canceled, which has no code.
+AuthWord AuthWordIn(std::string_view reason);
 
 // Pure. The texts are etcd's contract (etcd-api section 9): its clients and we go by them.
 Outcome Classify(const grpc::Status& status, const Asked& asked);

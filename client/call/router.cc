@@ -106,6 +106,7 @@ void Router::Report(size_t endpoint, Outcome outcome, bool needs_quorum) {
   const absl::Duration now = Now();
   endpoints_.Report(endpoint, outcome, needs_quorum, now);
   if (!needs_quorum || outcome == Outcome::kTooOld || outcome == Outcome::kBehind) return;
+  if (outcome == Outcome::kNoLogin) return;  // told with a quorum or without
   if (outcome == Outcome::kOk || outcome == Outcome::kRefused) {
     quorum_failing_since_.reset();
   } else if (!quorum_failing_since_.has_value()) {

@@ -169,6 +169,7 @@ void Rpc::KeepDeadline() {
 
 grpc::ByteBuffer Rpc::TakeBody() {
   const grpc::Slice slice(request_.body);
+  if (request_.method == Method::kAuthenticate) base::Wipe(&request_.body);
   request_.body.clear();
   return grpc::ByteBuffer(&slice, 1);
 }

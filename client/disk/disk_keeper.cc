@@ -56,6 +56,14 @@ void DiskKeeper::ForgetSuspects(size_t slot) {
   wake_.notify_one();
 }
 
+void DiskKeeper::RemoveAll(size_t slot) {
+  std::lock_guard lock(mutex_);
+  slots_[slot]->generation.reset();
+  slots_[slot]->remove_all = true;
+  work_ = true;
+  wake_.notify_one();
+}
+
 void DiskKeeper::Loop() {
   absl::Duration next_poll = scheduler_->Now();
   std::unique_lock lock(mutex_);
@@ -83,6 +91,13 @@ void DiskKeeper::Loop() {
 }
 
 void DiskKeeper::Serve(Slot& slot, std::unique_lock<std::mutex>& lock, bool all) {
+  while (std::exchange(slot.remove_all, false)) {
+    lock.unlock();
+    if (const absl::Status status = slot.files->RemoveAll(); !status.ok()) {
+      scheduler_->Post([events = slot.events, status] { events->written(0, 0, status); });
+    }
+    lock.lock();
+  }
   if (slot.generation.has_value() && (all || scheduler_->Now() >= slot.next_write)) {
     Generation generation = *std::exchange(slot.generation, std::nullopt);
     lock.unlock();

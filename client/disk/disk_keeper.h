@@ -55,6 +55,8 @@ class DiskKeeper {
   void NoteClaim(size_t slot, GenerationInfo info);
   void MarkGood(size_t slot, uint64_t revision);
   void ForgetSuspects(size_t slot);
+  // With what waits to be written. A failure is told as `written`, of build 0.
+  void RemoveAll(size_t slot);
 
  private:
   struct Slot {
@@ -64,6 +66,7 @@ class DiskKeeper {
     std::optional<GenerationInfo> claim;
     std::optional<uint64_t> good;
     bool forget_suspects = false;
+    bool remove_all = false;
     // The thread's own.
     absl::Duration next_write;
   };

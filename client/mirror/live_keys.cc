@@ -45,6 +45,16 @@ std::vector<std::shared_ptr<LiveSlot>> LiveKeys::Take(const std::vector<Verdict:
   return changed;
 }
 
+std::vector<std::shared_ptr<LiveSlot>> LiveKeys::Forget(const MirrorSnapshot& served) {
+  std::vector<Verdict::Parsed> defaults;
+  for (size_t i = 0; i < slots_.size(); ++i) {
+    const LiveSlot& live = *slots_[i];
+    if (live.default_value == nullptr || ContentOf(served, live.key) == live.content) continue;
+    defaults.push_back({i, base::RecordDigest(), live.default_value});
+  }
+  return Take(defaults, served);
+}
+
 void LiveKeys::Show(const MirrorSnapshot& served) {
   auto shown = std::make_shared<LiveValues>();
   of_store_ = true;

@@ -60,6 +60,8 @@ class LiveKeys {
   // The judge's verdict on what is `served` now. Returned: whose users are to be told.
   std::vector<std::shared_ptr<LiveSlot>> Take(const std::vector<Verdict::Parsed>& parsed,
                                               const MirrorSnapshot& served);
+  // The store's values are gone from `served`: who has a default has that. Returned: as Take.
+  std::vector<std::shared_ptr<LiveSlot>> Forget(const MirrorSnapshot& served);
   // As of the last Add or Take; null: there are none.
   const std::shared_ptr<const LiveValues>& values() const { return values_; }
 

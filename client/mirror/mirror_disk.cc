@@ -155,6 +155,7 @@ void MirrorImpl::NoteClaim() {
 
 void MirrorImpl::OnWritten(uint64_t build, uint64_t revision, const absl::Status& status) {
   if (absl::IsAlreadyExists(status)) return;  // another process writes; Tick tries again
+  if (!status.ok() && forgotten_) removal_failed_ = true;
   if (!status.ok()) return TellDiskProblem(status);
   written_build_ = std::max(written_build_, build);
   written_revision_ = revision;

@@ -226,6 +226,18 @@ void MirrorImpl::Refuse(uint64_t revision, const absl::Status& why) {
   }
 }
 
+void MirrorImpl::EndRefusal() {
+  ask_again_at_.reset();
+  ask_again_wait_ = kAskAgainFirst;
+  if (refused_revision_ != 0) {
+    refused_revision_ = 0;
+    ++refusals_seen_;
+    std::lock_guard lock(told_mutex_);
+    told_refused_revision_ = 0;
+    told_refused_why_ = absl::OkStatus();
+  }
+}
+
 void MirrorImpl::Accept(const Version& version, const std::vector<Verdict::Parsed>& parsed) {
   const MirrorSnapshot before = usable_ ? accepted_.records : MirrorSnapshot();
   const bool changed = !usable_ || !SameContent(accepted_.records, version.records);
@@ -253,15 +265,8 @@ void MirrorImpl::Accept(const Version& version, const std::vector<Verdict::Parse
     accepted_.revision = std::max(accepted_.revision, claim->revision);
   }
   if (version.revision > 0) usable_ = true;
-  ask_again_at_.reset();
-  ask_again_wait_ = kAskAgainFirst;
-  if (refused_revision_ != 0) {
-    refused_revision_ = 0;
-    ++refusals_seen_;
-    std::lock_guard lock(told_mutex_);
-    told_refused_revision_ = 0;
-    told_refused_why_ = absl::OkStatus();
-  }
+  if (usable_) forgotten_ = false;
+  EndRefusal();
   if (changed) {
     ++updates_;
     probation_.Change(options_.scheduler->Now());
@@ -347,10 +352,55 @@ void MirrorImpl::MarkAccepted(uint64_t revision) {
 void MirrorImpl::SetLink(Link link, const absl::Status& why) {
   // Whatever the connection does, reads may be over.
   if (usable_ && expired().has_value()) link = Link::kExpired;
+  if (forgotten_) link = Link::kExpired;
   const Link before = link_.exchange(link);
-  if (before == link || options_.observer == nullptr) return;
+  const bool news = std::exchange(news_, false);
+  if ((before == link && !news) || options_.observer == nullptr) return;
   const Freshness now = fresh();
-  options_.observer->OnState({options_.prefix, before, link, now.MaxAge(), now.proof(), why});
+  options_.observer->OnState({options_.prefix, before, link, now.MaxAge(), now.proof(),
+                              told_denied_.ok() ? why : told_denied_});
+}
+
+void MirrorImpl::SetDenied(const absl::Status& why) {
+  news_ = news_ || (!why.ok() && why.code() != told_denied_.code());
+  std::lock_guard lock(told_mutex_);
+  told_denied_ = why;
+}
+
+void MirrorImpl::Forget() {
+  if (candidate_.has_value()) return;
+  // What came since the last time may have been refused, and lie in the head alone.
+  const bool holds = !forgotten_ || head_.revision != 0;
+  if (holds) DropRecords();
+  const bool failed = std::exchange(removal_failed_, false);
+  if (keeper_ != nullptr && (holds || failed)) keeper_->RemoveAll(slot_);
+}
+
+void MirrorImpl::DropRecords() {
+  Build();
+  const Version before = accepted_;
+  const std::shared_ptr<const OperatorsLayer> newest = head_.layer;
+  // The operator's values are not the store's: those in force stay, newer ones are still judged.
+  BeginWith(Loaded());
+  if (before.layer != nullptr) LayOver(before.layer->file);
+  TakeHead();
+  if (newest != before.layer) LayOver(newest != nullptr ? newest->file : Override());
+  const bool served = std::exchange(usable_, false);
+  claim_ = Claim();
+  head_claim_.reset();
+  held_before_.Restore(options_.scheduler->Now(), {});
+  probation_.Clear();
+  if (files_ != nullptr) files_->NoteTrial({}, std::nullopt).IgnoreError();  // its file goes next
+  EndRefusal();
+  const auto fallen_back = lives_.Forget(accepted_.records);
+  Publish();
+  forgotten_ = true;
+  news_ = true;
+  for (const auto& live : fallen_back) {
+    for (auto& tell : live->changed) tell(live->latest);
+  }
+  if (!served) return;
+  for (Mirror::Changed& tell : changed_) tell(before.records, accepted_.records);
 }
 
 void MirrorImpl::Tick() {

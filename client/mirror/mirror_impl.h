@@ -126,6 +126,12 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void TakeClaim(uint64_t revision, Claim claim);
   void SetLink(Link link, const absl::Status& why);
   Link link() const { return link_.load(std::memory_order_relaxed); }
+  // OK: no longer. The next SetLink tells the observer.
+  void SetDenied(const absl::Status& why);
+  // Policy::ForgetWhenDenied: as if it had never had anything of the store. Not while a set is
+  // being judged, and the disk may fail: to be called at each further denial.
+  void Forget();
+  bool forgotten() const { return forgotten_; }  // any thread
   void Tick();
   // What cannot wait for the disk's next turn; then no more is written. ReleaseDisk when it is
   // done.
@@ -170,6 +176,8 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void Accept(const Version& version, const std::vector<Verdict::Parsed>& parsed);
   bool Register(const std::shared_ptr<LiveSlot>& live);
   void Refuse(uint64_t revision, const absl::Status& why);
+  void EndRefusal();
+  void DropRecords();
   void Publish();
   void Notify() const;
   void Reroot();
@@ -200,6 +208,8 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   mutable std::mutex told_mutex_;  // of the refusal, for status()
   uint64_t told_refused_revision_ = 0;
   absl::Status told_refused_why_;
+  absl::Status told_denied_;  // the engine, which alone writes it, reads it without the lock
+  std::atomic<bool> forgotten_ = false;
   mutable std::mutex wait_mutex_;
   mutable std::condition_variable wait_changed_;
   mutable std::atomic<int> waiters_{0};
@@ -216,6 +226,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   Version accepted_;
   Claim claim_;  // of accepted_
   bool usable_ = false;
+  bool news_ = false;  // for the observer, whether or not the link changes
   uint64_t refused_revision_ = 0;
   // The last refusal was for time: asked again, ever more seldom.
   std::optional<absl::Duration> ask_again_at_;
@@ -238,6 +249,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   uint64_t written_build_ = 0;
   uint64_t written_revision_ = 0;
   absl::Duration next_disk_try_;
+  bool removal_failed_ = false;
 };
 
 }  // namespace holdfast::internal

@@ -39,6 +39,13 @@ absl::StatusOr<bool> MirrorImpl::MayServe(const VersionInfo& info) const {
   const Policy& policy = options_.policy;
   if (!info.usable) {
     if (!policy.defaults().empty()) return false;
+    if (forgotten_) {
+      return absl::DataLossError(
+          fmt::format("\"{}\": nothing to serve: the store has denied it for as long as "
+                      "Policy::ForgetWhenDenied "
+                      "allows, and the copies are removed (see Client::Dump)",
+                      base::Printable(options_.prefix)));
+    }
     return absl::DataLossError(base::ToAbsl(fmt::format(
         "\"{}\": nothing to serve: the store was not reached yet, and there is neither a usable "
         "copy on disk nor a default (see Client::Dump)",
@@ -305,7 +312,9 @@ MirrorStatus MirrorImpl::status() const {
     std::lock_guard lock(told_mutex_);
     status.refused_revision = told_refused_revision_;
     status.refused_why = told_refused_why_;
+    status.denied = told_denied_;
   }
+  status.forgotten = forgotten_;
   status.updates = updates_;
   status.rejections = rejections_;
   status.loads = loads_;
@@ -333,6 +342,10 @@ std::string MirrorImpl::Dump() const {
   if (now.refused_revision != 0) {
     text += fmt::format("  held back: revision {}: {}\n", now.refused_revision,
                         base::Message(now.refused_why));
+  }
+  if (!now.denied.ok()) {
+    text += fmt::format("  denied{}: {}\n", now.forgotten ? ", and forgotten" : "",
+                        base::Message(now.denied));
   }
   text += fmt::format("  memory: {} bytes, {} of them for old versions\n", memory_total_.load(),
                       memory_retired_.load());

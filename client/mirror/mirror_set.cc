@@ -7,6 +7,7 @@
 
 #include "absl/synchronization/notification.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "client/call/handshake_errors.h"
 #include "client/claim.h"
 #include "client/disk/termination.h"
@@ -56,6 +57,9 @@ MirrorSet::MirrorSet(Options options, std::shared_ptr<Scheduler> scheduler,
                               .observer = options_.observer,
                               .scheduler = scheduler_});
       mirror = feeds_.back().mirror.get();
+      if (const auto after = one.policy.forget_when_denied()) {
+        feeds_.back().denials.emplace(options_.endpoints.size(), *after);
+      }
     }
     by_prefix_.emplace_back(one.prefix, mirror);
   }
@@ -96,7 +100,7 @@ absl::Status MirrorSet::Open() {
     for (Feed& feed : self->feeds_) feed.mirror->Begin();
     self->next_report_ = self->scheduler_->Now() + self->Jittered(kReportsSpread);
     self->leave_wait_ = self->options_.timing.leave_first;
-    self->Attempt();
+    self->FirstAttempt();
     self->ScheduleTick();
   });
   const absl::Duration begun = scheduler_->Now();
@@ -120,6 +124,8 @@ absl::Status MirrorSet::Open() {
         status.refused_revision != 0
             ? fmt::format("revision {} was refused: {}", status.refused_revision,
                           base::Message(status.refused_why))
+        : !status.denied.ok()
+            ? fmt::format("the store denies it: {}", base::Message(status.denied))
             : fmt::format("the store did not answer within {}: {}",
                           absl::FormatDuration(feed.mirror->policy().startup_wait()),
                           why.ok() ? "no error" : std::string(base::Message(why))),
@@ -138,6 +144,7 @@ void MirrorSet::Close() {
       v1::ReportRequest leaving;
       leaving.set_client_id(self->client_id_);
       leaving.set_leaving(true);
+      self->TakePass();
       self->uplink_->Report(leaving);
     }
     self->closed_ = true;
@@ -194,6 +201,7 @@ void MirrorSet::Attempt() {
   silent_since_ = connected_at_;
   etcd_ = false;
   uplink_ = uplinks_->Connect(endpoint, connection_, weak_from_this());
+  pass_ = TakePass();
   for (Feed& feed : feeds_) feed.heard = connected_at_;
   LoadNext();
 }
@@ -207,16 +215,27 @@ EndpointTurns::End MirrorSet::HowItEnded(const absl::Status& why, absl::Duration
                                                    : EndpointTurns::End::kTrouble;
   }
   if (absl::IsFailedPrecondition(why)) return EndpointTurns::End::kBehind;
+  if (WordOf(why) == AuthWord::kOldRights) return EndpointTurns::End::kBehind;
   const bool live =
       std::any_of(feeds_.begin(), feeds_.end(), [](const Feed& feed) { return feed.live; });
   return live && lasted >= options_.timing.healthy_after ? EndpointTurns::End::kWell
                                                          : EndpointTurns::End::kTrouble;
 }
 
-void MirrorSet::Break(const absl::Status& why) {
-  if (uplink_ == nullptr) return;
-  const absl::Duration now = scheduler_->Now();
-  const EndpointTurns::End how = HowItEnded(why, now);
+void MirrorSet::Feed::Idle() {
+  phase = Phase::kIdle;
+  parts.clear();
+  head.reset();
+  last = false;
+  bytes = 0;
+  marks.clear();
+  unproven.clear();
+  unproven_bytes = 0;
+  live = false;
+  old_since.reset();
+}
+
+void MirrorSet::Disconnect(const absl::Status& why) {
   uplink_.reset();
   ++breaks_;
   why_broken_ = why;
@@ -224,19 +243,26 @@ void MirrorSet::Break(const absl::Status& why) {
     std::lock_guard lock(told_mutex_);
     told_why_ = why;
   }
+  pass_untried_ = logging_in_ = false;
   for (Feed& feed : feeds_) {
-    feed.phase = Feed::Phase::kIdle;
-    feed.parts.clear();
-    feed.head.reset();
-    feed.last = false;
-    feed.bytes = 0;
-    feed.marks.clear();
-    feed.unproven.clear();
-    feed.unproven_bytes = 0;
-    feed.live = false;
-    feed.old_since.reset();
+    feed.Idle();
+    // That was this member's word: the next one is asked at once.
+    if (feed.turned_away_on == connection_) feed.load_after = -absl::InfiniteDuration();
   }
-  UpdateLinks(now, why);
+  UpdateLinks(scheduler_->Now(), why);
+}
+
+void MirrorSet::Break(const absl::Status& why) {
+  if (uplink_ == nullptr) return;
+  const absl::Duration now = scheduler_->Now();
+  const EndpointTurns::End how = HowItEnded(why, now);
+  for (Feed& feed : feeds_) {
+    if (feed.turned_away_on == connection_) continue;
+    // Who is only behind, or could not judge a login, is there all the same.
+    const bool there = how == EndpointTurns::End::kBehind || logging_in_;
+    NoteSaid(feed, there ? Denials::Said::kUnsure : Denials::Said::kNothing);
+  }
+  Disconnect(why);
   const EndpointTurns::Turn next = turns_.After(endpoint_, how, now);
   endpoint_ = next.endpoint;
   scheduler_->After(next.wait, [weak = weak_from_this(), connection = connection_] {
@@ -248,7 +274,7 @@ void MirrorSet::Break(const absl::Status& why) {
 // --- loading ---
 
 void MirrorSet::LoadNext() {
-  if (uplink_ == nullptr) return;
+  if (uplink_ == nullptr || logging_in_) return;
   const absl::Duration now = scheduler_->Now();
   int loading = 0;
   for (const Feed& feed : feeds_) loading += feed.phase == Feed::Phase::kLoading ? 1 : 0;
@@ -298,13 +324,14 @@ void MirrorSet::OnLoadEnd(uint64_t connection, size_t index, const LoadEnd& end)
   if (!current(connection)) return;
   Feed& feed = feeds_[index];
   if (feed.phase != Feed::Phase::kLoading) return;
-  const absl::Duration now = scheduler_->Now();
   const absl::Status& status = end.status;
   if (status.ok()) {
+    OnPermitted(feed);
     FinishLoad(feed, end.age);
     return LoadNext();
   }
   feed.phase = Feed::Phase::kIdle;
+  if (OnTurnedAway(&feed, WordOf(status), end)) return;
   const bool others_live =
       std::any_of(feeds_.begin(), feeds_.end(), [](const Feed& other) { return other.live; });
   // Not now (the server says when); compacted away while it was read; or silent for long, while the
@@ -312,15 +339,18 @@ void MirrorSet::OnLoadEnd(uint64_t connection, size_t index, const LoadEnd& end)
   const bool own_trouble = absl::IsResourceExhausted(status) || absl::IsAborted(status) ||
                            (absl::IsCancelled(status) && others_live);
   if (!own_trouble) return Break(status);
+  LoadLater(feed, end);
+  LoadNext();
+}
+
+void MirrorSet::LoadLater(Feed& feed, const LoadEnd& end) {
+  const absl::Duration now = scheduler_->Now();
   const int doublings = std::min(feed.load_failures++, kLoadDoublingsMax);
   const absl::Duration wait = std::min(options_.timing.load_retry_first * (int64_t{1} << doublings),
                                        options_.timing.load_retry_max);
   feed.load_after = now + end.retry_after.value_or(absl::ZeroDuration()) + Jittered(wait);
-  {
-    std::lock_guard lock(told_mutex_);
-    told_why_ = status;
-  }
-  LoadNext();
+  std::lock_guard lock(told_mutex_);
+  told_why_ = end.status;
 }
 
 void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
@@ -408,7 +438,14 @@ void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
   if (!current(connection)) return;
   silent_since_ = scheduler_->Now();
   const int64_t id = response.watch_id();
-  if (id < 1 || id > static_cast<int64_t>(feeds_.size())) {
+  const bool of_a_feed = id >= 1 && id <= static_cast<int64_t>(feeds_.size());
+  if (response.canceled() &&
+      OnTurnedAway(of_a_feed ? &feeds_[static_cast<size_t>(id) - 1] : nullptr,
+                   AuthWordIn(response.cancel_reason()),
+                   {absl::UnavailableError(base::Legible(response.cancel_reason()))})) {
+    return;
+  }
+  if (!of_a_feed) {
     // etcd's progress has id -1; so has a watch that was refused.
     if (response.canceled()) {
       Break(absl::UnavailableError(base::ToAbsl(fmt::format(
@@ -424,13 +461,10 @@ void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
           "the member ended the watch: {}", base::Printable(response.cancel_reason())))));
     }
     // The history was compacted under a mirror that fell behind: load again.
-    feed.phase = Feed::Phase::kIdle;
-    feed.live = false;
-    feed.unproven.clear();
-    feed.unproven_bytes = 0;
-    feed.marks.clear();
+    feed.Idle();
     return LoadNext();
   }
+  pass_untried_ = false;
   if (response.events_size() > 0 && !feed.live && !etcd_) {
     feed.unproven_bytes += response.ByteSizeLong();
     if (feed.unproven_bytes > kUnprovenBytesMax) {
@@ -507,18 +541,22 @@ void MirrorSet::ConsiderLeaving(Feed& feed, absl::Duration now, bool old) {
     return;
   }
   if (!feed.old_since.has_value()) feed.old_since = now;
-  if (options_.endpoints.size() < 2 || now < next_leave_) return;
   if (now - *feed.old_since < options_.timing.jeopardy_after) return;
+  Leave(now, "the member's data grows older: it may be cut off, and another one may not be");
+}
+
+void MirrorSet::Leave(absl::Duration now, const char* why) {
+  if (options_.endpoints.size() < 2 || now < next_leave_) return;
   next_leave_ = now + leave_wait_ / 2 + Jittered(leave_wait_ / 2);
   leave_wait_ = std::min(2 * leave_wait_, options_.timing.leave_max);
   ++moves_;
   turns_.HurryOnce();
-  Break(absl::UnavailableError(
-      "the member's data grows older: it may be cut off, and another one may not be"));
+  Break(absl::UnavailableError(why));
 }
 
 void MirrorSet::OnWatchEnd(uint64_t connection, const absl::Status& status) {
   if (!current(connection)) return;
+  if (OnTurnedAway(nullptr, WordOf(status), {status})) return;
   Break(status.ok() ? absl::UnavailableError("the member ended the watch stream") : status);
 }
 
@@ -597,6 +635,7 @@ void MirrorSet::Report() {
     feed.mirror->FillReport(report.add_prefixes());
     feed.refusals_reported = feed.mirror->refusals_seen();
   }
+  report_pass_ = TakePass().number;
   uplink_->Report(report);
 }
 
@@ -647,6 +686,8 @@ std::string MirrorSet::Metrics() const {
          [](const MirrorImpl& m) { return m.status().bytes; });
   metric("mirror_superseded", "gauge", "1 if a newer revision was refused or is held back.",
          [](const MirrorImpl& m) { return m.fresh().superseded() ? 1 : 0; });
+  metric("mirror_denied", "gauge", "1 if the store does not give this client the prefix.",
+         [](const MirrorImpl& m) { return m.status().denied.ok() ? 0 : 1; });
   metric("mirror_updates_total", "counter", "Sets taken.",
          [](const MirrorImpl& m) { return m.status().updates; });
   metric("mirror_refusals_total", "counter", "Sets refused.",

@@ -24,9 +24,12 @@
 #include "absl/time/time.h"
 #include "base/clock.h"
 #include "base/rng.h"
+#include "client/call/logins.h"
+#include "client/call/outcome.h"
 #include "client/disk/disk_keeper.h"
 #include "client/disk/scheduler.h"
 #include "client/endpoint.h"
+#include "client/mirror/denials.h"
 #include "client/mirror/endpoint_turns.h"
 #include "client/mirror/mirror_impl.h"
 #include "client/mirror/uplink.h"
@@ -66,6 +69,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     uint64_t seed = 0;
     MirrorTiming timing = {};
     Surroundings surroundings = {};  // of the copies on disk
+    Logins* logins = nullptr;  // with the same endpoints; lives until Close; null: no credentials
   };
 
   // `uplinks` and `scheduler` are shared with whoever wants to.
@@ -93,6 +97,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void OnLoadEnd(uint64_t connection, size_t feed, const LoadEnd& end) override;
   void OnWatch(uint64_t connection, etcdserverpb::WatchResponse response) override;
   void OnWatchEnd(uint64_t connection, const absl::Status& status) override;
+  void OnReportUnknown(uint64_t connection) override;
 
  private:
   static constexpr size_t kMarksMax = 64;
@@ -121,12 +126,20 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     bool live = false;     // one has come
     std::optional<absl::Duration> old_since;
     uint64_t refusals_reported = 0;
+    uint64_t turned_away_on = 0;     // the connection whose last word on it was about rights
+    std::optional<Denials> denials;  // with Policy::ForgetWhenDenied
+
+    void Idle();  // nothing of it is under way any more
   };
 
   void Attempt();
   EndpointTurns::End HowItEnded(const absl::Status& why, absl::Duration now) const;
   void Break(const absl::Status& why);
+  void Disconnect(const absl::Status& why);
+  // For another endpoint, unless that was done lately.
+  void Leave(absl::Duration now, const char* why);
   void LoadNext();
+  void LoadLater(Feed& feed, const LoadEnd& end);
   void StartWatch(Feed& feed);
   void FinishLoad(Feed& feed, std::optional<absl::Duration> age);
   void SendMark(Feed& feed);
@@ -138,6 +151,22 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void Tick();
   void UpdateLinks(absl::Duration now, const absl::Status& why);
   void Report();
+
+  // --- logins and rights: mirror_auth.cc ---
+  static AuthWord WordOf(const absl::Status& status);
+  void FirstAttempt();
+  // What the connection begins from now on goes with the newest token.
+  Logins::Pass TakePass();
+  // `feed`: null, if it is not known which. False: `end` is to be treated as any other error.
+  bool OnTurnedAway(Feed* feed, AuthWord word, const LoadEnd& end);
+  void OnFeedTurnedAway(Feed& feed, AuthWord word, const LoadEnd& end);
+  void OnNoLogin(const LoadEnd& end);
+  void OnLogin(const absl::Status& status, std::optional<absl::Duration> age);
+  void Reconnect();
+  void Deny(Feed& feed, const absl::Status& why, std::optional<absl::Duration> age);
+  void NoteSaid(Feed& feed, Denials::Said said);
+  void OnPermitted(Feed& feed);
+
   size_t IndexOf(const Feed& feed) const { return static_cast<size_t>(&feed - feeds_.data()); }
   absl::Duration Jittered(absl::Duration most) {
     return most * (static_cast<double>(rng_.Below(1'000'000)) / 1e6);
@@ -168,6 +197,11 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   absl::Duration next_leave_;
   absl::Duration leave_wait_;
   absl::Duration next_report_;
+  Logins::Pass pass_;          // that the connection began with
+  bool pass_untried_ = false;  // it was got for this connection, and no member has taken it yet
+  bool logging_in_ = false;    // the connection waits for that
+  uint64_t report_pass_ = 0;   // the number of the last report's
+  absl::Duration repeat_report_from_;
   bool flush_posted_ = false;
   absl::Status why_broken_;
   std::atomic<uint64_t> attempts_{0}, breaks_{0}, moves_{0};

@@ -117,6 +117,13 @@ void Probation::StartOver() {
   checkpoint_build_ = 0;
 }
 
+void Probation::Clear() {
+  StartOver();
+  ForgetSuspects();
+  good_.reset();
+  good_on_trial_ = noted_ = false;
+}
+
 bool Probation::IsBest(const MirrorSnapshot& set) const {
   return good_.has_value() && SameContent(*good_, set);
 }

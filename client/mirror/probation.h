@@ -50,6 +50,8 @@ class Probation {
   void Pass(const Version& served);
   // What was on trial says nothing any more; what is served stays so since it changed.
   void StartOver();
+  // Lets go of every set, the good one too, and of the suspects.
+  void Clear();
 
   bool IsGood(const MirrorSnapshot& set) const { return IsBest(set) && !good_on_trial_; }
   // There is nothing better to go back to: it is good, or a copy on trial with nothing before it.

@@ -14,6 +14,7 @@
 #include "client/call/grpc_time.h"
 #include "client/call/grpc_use.h"
 #include "client/call/handshake_errors.h"
+#include "client/call/outcome.h"
 #include "client/call/rpc.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/client.grpc.pb.h"
@@ -108,7 +109,8 @@ class WatchCall : public grpc::ClientBidiReactor<WatchRequest, WatchResponse>,
             std::weak_ptr<UplinkSink> sink, std::shared_ptr<Stubs> stubs)
       : delivery_(std::move(scheduler), connection, std::move(sink)), stubs_(std::move(stubs)) {}
 
-  void Start() {
+  void Start(const AuthToken& token) {
+    AddToken(token, context_);
     self_ = shared_from_this();
     stubs_->watch.async()->Watch(&context_, this);
     AddHold();
@@ -212,7 +214,9 @@ class LoadCall : public grpc::ClientReadReactor<v1::LoadResponse>,
         stubs_(std::move(stubs)),
         request_(std::move(request)) {}
 
-  void Start(const std::string& klass) {
+  void Start(const std::string& klass, const AuthToken& token) {
+    token_ = token;
+    AddToken(token_, context_);
     self_ = shared_from_this();
     context_.AddMetadata(kClassKey, klass);
     stubs_->mirror.async()->Load(&context_, &request_, this);
@@ -335,6 +339,7 @@ class LoadCall : public grpc::ClientReadReactor<v1::LoadResponse>,
       std::lock_guard lock(mutex_);
       stopped = cancelled_;
       page_context_ = std::make_unique<grpc::ClientContext>();
+      AddToken(token_, *page_context_);
       page_context_->set_deadline(ToGrpcTimespan(kUnaryDeadline));
     }
     if (stopped) return Finish({absl::CancelledError("")});
@@ -368,6 +373,7 @@ class LoadCall : public grpc::ClientReadReactor<v1::LoadResponse>,
   const size_t feed_;
   const std::shared_ptr<Stubs> stubs_;
   const v1::LoadRequest request_;
+  AuthToken token_;
   grpc::ClientContext context_;
   v1::LoadResponse response_;
   std::shared_ptr<LoadCall> self_;  // until Finish
@@ -404,17 +410,19 @@ class GrpcUplink : public Uplink {
     }
   }
 
+  void UseToken(AuthToken token) override { token_ = std::move(token); }
+
   void Load(size_t feed, const v1::LoadRequest& request, const std::string& klass) override {
     auto call = std::make_shared<LoadCall>(scheduler_, connection_, feed, sink_, stubs_, request);
     std::erase_if(loads_, [](const auto& load) { return load.expired(); });
     loads_.push_back(call);
-    call->Start(klass);
+    call->Start(klass, token_);
   }
 
   void Watch(const WatchRequest& request) override {
     if (watch_ == nullptr) {
       watch_ = std::make_shared<WatchCall>(scheduler_, connection_, sink_, stubs_);
-      watch_->Start();
+      watch_->Start(token_);
     }
     watch_->Send(request);
   }
@@ -435,9 +443,17 @@ class GrpcUplink : public Uplink {
     call->stubs = stubs_;
     call->request = request;
     call->context.set_deadline(ToGrpcTimespan(kUnaryDeadline));
+    AddToken(token_, call->context);
     CancelAtEnd({call, &call->context});
     stubs_->mirror.async()->Report(&call->context, &call->request, &call->response,
-                                   [call](const grpc::Status&) {});
+                                   [call, scheduler = scheduler_, sink = sink_,
+                                    connection = connection_](const grpc::Status& status) {
+                                     if (AuthWordOf(status) != AuthWord::kNoLogin) return;
+                                     scheduler->Post([sink, connection] {
+                                       if (const auto to = sink.lock())
+                                         to->OnReportUnknown(connection);
+                                     });
+                                   });
     // gRPC's own deadline may be late (steady_timers.h).
     scheduler_->After(kUnaryDeadline, [weak = std::weak_ptr<Call>(call)] {
       if (const auto late = weak.lock()) late->context.TryCancel();
@@ -450,6 +466,7 @@ class GrpcUplink : public Uplink {
   const std::weak_ptr<UplinkSink> sink_;
   const std::shared_ptr<grpc::Channel> channel_;
   const std::shared_ptr<Stubs> stubs_;
+  AuthToken token_;
   std::shared_ptr<WatchCall> watch_;
   std::vector<std::weak_ptr<LoadCall>> loads_;
 };

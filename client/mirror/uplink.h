@@ -15,6 +15,7 @@
 #include "absl/time/time.h"
 #include "client/disk/scheduler.h"
 #include "client/endpoint.h"
+#include "client/login_secret.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/client.pb.h"
 
@@ -30,11 +31,14 @@ class UplinkSink {
     absl::Status status;
     std::optional<absl::Duration> retry_after = {};  // the server is too busy now
     // Freshness 5: of the data at the head's revision, when the head was made; nullopt: not told.
+    // Of a refusal: of the rights that it rests on.
     std::optional<absl::Duration> age = {};
   };
   virtual void OnLoadEnd(uint64_t connection, size_t feed, const LoadEnd& end) = 0;
   virtual void OnWatch(uint64_t connection, etcdserverpb::WatchResponse response) = 0;
   virtual void OnWatchEnd(uint64_t connection, const absl::Status& status) = 0;
+  // The member did not know whose report it was.
+  virtual void OnReportUnknown(uint64_t /*connection*/) {}
 };
 
 // Threads: the scheduler's.
@@ -43,6 +47,8 @@ class Uplink {
   // Cancels everything; nothing is told any more.
   virtual ~Uplink() = default;
 
+  // For what is begun from now on.
+  virtual void UseToken(AuthToken token) = 0;
   // One load of a feed at a time. A server without the Mirror service (etcd) is read by pages
   // instead: the head then has no incarnation.
   virtual void Load(size_t feed, const v1::LoadRequest& request, const std::string& klass) = 0;

@@ -1,7 +1,7 @@
 # holdfast::testing: what the tests of a service link, and production does not.
 add_library(holdfast_testing STATIC
   fake_clock.cc fake_data.cc fake_services.cc fake_store.cc fake_watch.cc fake_world.cc
-  fault_injector.cc gated_call.cc)
+  fake_users.cc fault_injector.cc gated_call.cc)
 add_library(holdfast::testing ALIAS holdfast_testing)
 set_target_properties(holdfast_testing PROPERTIES EXPORT_NAME testing)
 target_include_directories(holdfast_testing PRIVATE ${PROJECT_SOURCE_DIR})

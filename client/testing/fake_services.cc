@@ -1,4 +1,4 @@
-// KV, Mirror and Sessions of one member of a FakeStore.
+// KV, Mirror, Sessions and logins of one member of a FakeStore.
 #include <algorithm>
 #include <charconv>
 #include <functional>
@@ -17,8 +17,10 @@
 #include "client/testing/fake_watch.h"
 #include "client/testing/fake_world.h"
 #include "client/testing/gated_call.h"
+#include "etcd/auth.grpc.pb.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/client.grpc.pb.h"
+#include "holdfast/types.h"
 
 namespace holdfast::testing::internal {
 namespace {
@@ -55,9 +57,11 @@ bool ParseNumber(std::string_view text, int base, uint64_t* number) {
 class UnaryCall : public ServerUnaryReactor, public GatedCall {
  public:
   // `apply` fills the answer and its trailing metadata; under the world's mutex.
+  // `needs`: nullopt, anybody may call; empty, any user.
   UnaryCall(Member* member, const char* method, CallbackServerContext* context,
-            std::function<grpc::Status(Trailing*)> apply)
-      : GatedCall(member, method, context), apply_(std::move(apply)) {
+            std::function<grpc::Status(Trailing*)> apply,
+            std::optional<std::vector<Need>> needs = std::vector<Need>())
+      : GatedCall(member, method, context), apply_(std::move(apply)), needs_(std::move(needs)) {
     Enter();
   }
   void OnCancel() override { OnCancelled(); }
@@ -69,7 +73,8 @@ class UnaryCall : public ServerUnaryReactor, public GatedCall {
     Trailing trailing;
     {
       std::lock_guard lock(world().mutex);
-      status = apply_(&trailing);
+      if (needs_.has_value()) status = Admit(*needs_);
+      if (status.ok()) status = apply_(&trailing);
       world().Happened();
     }
     if (lose_answer_) return Finish(LostAnswer());
@@ -79,6 +84,7 @@ class UnaryCall : public ServerUnaryReactor, public GatedCall {
   void Refuse(const grpc::Status& status) override { Finish(status); }
 
   const std::function<grpc::Status(Trailing*)> apply_;
+  const std::optional<std::vector<Need>> needs_;
 };
 
 // --- sessions ---
@@ -160,9 +166,10 @@ class FakeKv : public etcdserverpb::KV::CallbackService {
   ServerUnaryReactor* Range(CallbackServerContext* context,
                             const etcdserverpb::RangeRequest* request,
                             etcdserverpb::RangeResponse* response) override {
-    return new UnaryCall(member_, "Range", context, [=, this](Trailing* trailing) {
+    const auto read = [=, this](Trailing* trailing) {
       return DoRange(*context, *request, response, trailing);
-    });
+    };
+    return new UnaryCall(member_, "Range", context, read, NeedsOf(*request));
   }
   ServerUnaryReactor* Put(CallbackServerContext* context, const etcdserverpb::PutRequest* request,
                           etcdserverpb::PutResponse* response) override {
@@ -231,7 +238,7 @@ class FakeKv : public etcdserverpb::KV::CallbackService {
   ServerUnaryReactor* Write(const char* method, CallbackServerContext* context,
                             const Request* request, Response* response,
                             grpc::Status (FakeData::*apply)(const Request&, Response*)) {
-    return new UnaryCall(member_, method, context, [=, this](Trailing* trailing) -> grpc::Status {
+    const auto write = [=, this](Trailing* trailing) -> grpc::Status {
       if (member_->cut.has_value()) return NoLeader();
       std::optional<Stamp> stamp;
       if (grpc::Status status = ParseStamp(*context, &stamp); !status.ok()) return status;
@@ -253,7 +260,8 @@ class FakeKv : public etcdserverpb::KV::CallbackService {
       }
       world().Feed();
       return status;
-    });
+    };
+    return new UnaryCall(member_, method, context, write, NeedsOf(*request));
   }
 
   Member* const member_;
@@ -305,7 +313,8 @@ class LoadCall : public grpc::ServerWriteReactor<LoadResponse>, public GatedCall
     grpc::Status status;
     {
       std::lock_guard lock(world().mutex);
-      status = Answer();
+      status = Admit({{request_.prefix(), PrefixEnd(request_.prefix())}});
+      if (status.ok()) status = Answer();
       world().Happened();
     }
     if (lose_answer_) status = LostAnswer();
@@ -349,11 +358,7 @@ class LoadCall : public grpc::ServerWriteReactor<LoadResponse>, public GatedCall
       head.set_bytes(bytes);
     }
     ++world().loads[head.kind()];
-    if (head.kind() != LoadHead::RESUME) {
-      Trailing trailing;
-      world().AddAge(*member_, &trailing);
-      for (const auto& [key, value] : trailing) context_->AddTrailingMetadata(key, value);
-    }
+    if (head.kind() != LoadHead::RESUME) TellAge();
     *responses_.emplace_back().mutable_head() = head;
     if (head.kind() == LoadHead::SNAPSHOT) {
       for (size_t i = 0; i < records.size(); ++i) {
@@ -450,12 +455,38 @@ class FakeSessions : public holdfast::v1::Sessions::CallbackService {
   Member* const member_;
 };
 
+// --- Auth ---
+
+class FakeAuth : public etcdserverpb::Auth::CallbackService {
+ public:
+  explicit FakeAuth(Member* member) : member_(member) {}
+
+  ServerUnaryReactor* Authenticate(CallbackServerContext* context,
+                                   const etcdserverpb::AuthenticateRequest* request,
+                                   etcdserverpb::AuthenticateResponse* response) override {
+    const auto login = [=, this](Trailing* trailing) {
+      World& world = *member_->world;
+      const FakeUsers::Asking asking = world.AskingOf(*member_, *context);
+      if (asking.token.has_value()) ++world.logins_with_token;
+      world.AddAge(*member_, trailing);
+      world.Fill(*member_, world.ViewOf(*member_).revision, response->mutable_header());
+      return world.users.Login(asking, request->name(), request->password(),
+                               response->mutable_token());
+    };
+    return new UnaryCall(member_, "Authenticate", context, login, std::nullopt);
+  }
+
+ private:
+  Member* const member_;
+};
+
 }  // namespace
 
 std::vector<std::unique_ptr<grpc::Service>> MakeServices(Member* member, bool plain_etcd) {
   std::vector<std::unique_ptr<grpc::Service>> services;
   services.push_back(std::make_unique<FakeKv>(member));
   services.push_back(std::make_unique<FakeWatchService>(member));
+  services.push_back(std::make_unique<FakeAuth>(member));
   if (plain_etcd) return services;
   services.push_back(std::make_unique<FakeMirror>(member));
   services.push_back(std::make_unique<FakeSessions>(member));

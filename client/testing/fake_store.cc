@@ -55,6 +55,13 @@ void StartAnew(World& world) {
   world.Happened();
 }
 
+// Open watches are judged by what comes of it.
+void ChangeRights(World& world, const std::function<void()>& change) {
+  std::lock_guard lock(world.mutex);
+  change();
+  world.Feed();
+}
+
 }  // namespace
 
 FakeStore::FakeStore(Options options)
@@ -220,7 +227,59 @@ void FakeStore::ForgetSessions() {
   world_->sessions.clear();
 }
 
+// --- users ---
+
+void FakeStore::EnableAuth() {
+  ChangeRights(*world_, [&] { world_->users.set_enabled(true); });
+}
+
+void FakeStore::DisableAuth() {
+  ChangeRights(*world_, [&] { world_->users.set_enabled(false); });
+}
+
+void FakeStore::SetUser(std::string_view user, std::string_view password) {
+  ChangeRights(*world_, [&] { world_->users.Set(user, password); });
+}
+
+void FakeStore::DeleteUser(std::string_view user) {
+  ChangeRights(*world_, [&] { world_->users.Delete(user); });
+}
+
+void FakeStore::Permit(std::string_view user, std::string_view prefix, Access access) {
+  ChangeRights(*world_, [&] { world_->users.Named(user).rights[std::string(prefix)] = access; });
+}
+
+void FakeStore::LimitRights(std::string_view user, absl::Duration max_age) {
+  ChangeRights(*world_, [&] { world_->users.Named(user).max_age = max_age; });
+}
+
+void FakeStore::ExpireTokens() {
+  ChangeRights(*world_, [&] { world_->users.ExpireTokens(); });
+}
+
+void FakeStore::RefuseEverybody(int member) {
+  ChangeRights(*world_, [&] {
+    for (Member* one : world_->MembersOf(member)) one->refusing = true;
+  });
+}
+
+void FakeStore::StopRefusing(int member) {
+  ChangeRights(*world_, [&] {
+    for (Member* one : world_->MembersOf(member)) one->refusing = false;
+  });
+}
+
+std::string FakeStore::IssueToken(std::string_view user) {
+  std::lock_guard lock(world_->mutex);
+  return world_->users.Issue(user);
+}
+
 // --- what it saw ---
+
+int FakeStore::logins_with_token() const {
+  std::lock_guard lock(world_->mutex);
+  return world_->logins_with_token;
+}
 
 int FakeStore::calls(std::string_view method, int member) const {
   std::lock_guard lock(world_->mutex);

@@ -10,6 +10,8 @@
 #include <functional>
 #include <iostream>
 #include <map>
+#include <memory>
+#include <set>
 #include <sstream>
 #include <string>
 
@@ -46,7 +48,44 @@ class Line {
 };
 
 // What each word does; gives what is said behind "ok".
-std::map<std::string, std::function<std::string(Line&)>> Commands(FakeStore* store) {
+using CommandTable = std::map<std::string, std::function<std::string(Line&)>>;
+
+CommandTable UserCommands(FakeStore* store) {
+  // A name that is misspelt must not end the process.
+  const auto users = std::make_shared<std::set<std::string>>();
+  const auto of_user = [users](auto action) {
+    return [users, action](Line& line) -> std::string {
+      const std::string user = line.Word();
+      return users->contains(user) ? action(user, line) : "no such user";
+    };
+  };
+  const auto set = [store, users](Line& line) {
+    const std::string user = line.Word();
+    users->insert(user);
+    store->SetUser(user, line.Rest());
+    return "";
+  };
+  const auto remove = [store, users](const std::string& user, Line&) {
+    users->erase(user);
+    store->DeleteUser(user);
+    return "";
+  };
+  const auto permit = [store](const std::string& user, Line& line) {
+    using enum FakeStore::Access;
+    const std::string word = line.Word();
+    if (word != "none" && word != "read" && word != "readwrite")
+      return "not none, read or readwrite";
+    store->Permit(user, line.Word(), word == "none" ? kNone : word == "read" ? kRead : kReadWrite);
+    return "";
+  };
+  const auto token = [store](const std::string& user, Line&) { return store->IssueToken(user); };
+  return {{"user", set},
+          {"delete-user", of_user(remove)},
+          {"permit", of_user(permit)},
+          {"token", of_user(token)}};
+}
+
+CommandTable Commands(FakeStore* store) {
   const auto plain = [](auto action) {
     return [action](Line&) {
       action();
@@ -86,6 +125,11 @@ std::map<std::string, std::function<std::string(Line&)>> Commands(FakeStore* sto
       {"break-watches", plain([store] { store->BreakWatches(); })},
       {"new-incarnation", plain([store] { store->NewIncarnation(); })},
       {"forget-sessions", plain([store] { store->ForgetSessions(); })},
+      {"enable-auth", plain([store] { store->EnableAuth(); })},
+      {"disable-auth", plain([store] { store->DisableAuth(); })},
+      {"expire-tokens", plain([store] { store->ExpireTokens(); })},
+      {"refuse-everybody", plain([store] { store->RefuseEverybody(); })},
+      {"stop-refusing", plain([store] { store->StopRefusing(); })},
       {"age",
        [store](Line& line) -> std::string {
          absl::Duration age;
@@ -126,7 +170,8 @@ int Main(int argc, char** argv) {
     return 2;
   }
   FakeStore store(options);
-  const auto commands = Commands(&store);
+  CommandTable commands = Commands(&store);
+  commands.merge(UserCommands(&store));
   std::cout << "listening " << absl::StrJoin(store.endpoints(), ",") << std::endl;
   for (std::string text; std::getline(std::cin, text);) {
     Line line(text);

@@ -15,6 +15,15 @@ using etcdserverpb::WatchResponse;
 constexpr int64_t kNoWatch = -1;
 constexpr char kCompacted[] = "etcdserver: mvcc: required revision has been compacted";
 
+std::string ReasonOf(const grpc::Status& refusal) {
+  const grpc::StatusCode code = refusal.error_code();
+  const std::string name = code == grpc::StatusCode::PERMISSION_DENIED ? "PermissionDenied"
+                           : code == grpc::StatusCode::UNAUTHENTICATED ? "Unauthenticated"
+                           : code == grpc::StatusCode::UNAVAILABLE     ? "Unavailable"
+                                                                       : "InvalidArgument";
+  return "rpc error: code = " + name + " desc = " + refusal.error_message();
+}
+
 }  // namespace
 
 WatchCall::WatchCall(Member* member, grpc::CallbackServerContext* context)
@@ -91,8 +100,31 @@ void WatchCall::OnWriteDone(bool ok) {
   Write();
 }
 
+void WatchCall::JudgeAgain() {
+  FakeUsers::Asking asking = world().AskingOf(*member_, *context_);
+  asking.open = true;
+  for (auto it = watches_.begin(); it != watches_.end();) {
+    const grpc::Status status =
+        world().users.Judge(asking, {{it->second.key, it->second.range_end}});
+    if (status.ok()) {
+      ++it;
+      continue;
+    }
+    if (status.error_code() != grpc::StatusCode::PERMISSION_DENIED) {
+      return End({grpc::StatusCode::UNAVAILABLE, status.error_message()});
+    }
+    WatchResponse response = Response(it->first, world().ViewOf(*member_).revision);
+    response.set_canceled(true);
+    response.set_cancel_reason(ReasonOf(status));
+    Push(std::move(response));
+    it = watches_.erase(it);
+  }
+}
+
 void WatchCall::Feed() {
   if (silent() || ending_) return;
+  JudgeAgain();
+  if (ending_) return;
   for (auto it = watches_.begin(); it != watches_.end();) {
     it = Feed(it->first, it->second) ? std::next(it) : watches_.erase(it);
   }
@@ -124,12 +156,15 @@ void WatchCall::Handle(const WatchRequest& request) {
 void WatchCall::Create(const WatchCreateRequest& request) {
   const FakeData::View view = world().ViewOf(*member_);
   const bool taken = request.watch_id() != 0 && watches_.contains(request.watch_id());
-  if (taken || request.start_revision() < 0) {
+  const grpc::Status may = world().users.Judge(world().AskingOf(*member_, *context_),
+                                               {{request.key(), request.range_end()}});
+  if (!may.ok() || taken || request.start_revision() < 0) {
     WatchResponse response = Response(kNoWatch, view.revision);
     response.set_created(true);
     response.set_canceled(true);
-    response.set_cancel_reason(taken ? "mvcc: duplicate watch ID provided on the WatchStream"
-                                     : kCompacted);
+    response.set_cancel_reason(!may.ok() ? ReasonOf(may)
+                               : taken   ? "mvcc: duplicate watch ID provided on the WatchStream"
+                                         : kCompacted);
     return Push(std::move(response));
   }
   int64_t id = request.watch_id();

@@ -48,6 +48,8 @@ class WatchCall
   void Handle(const etcdserverpb::WatchRequest& request);
   void Create(const etcdserverpb::WatchCreateRequest& request);
   void Mark(const etcdserverpb::WatchMark& mark);
+  // Ends what the caller may no longer see (Auth P6).
+  void JudgeAgain();
   // False: a compaction has overtaken it.
   bool Feed(int64_t id, Watch& watch);
   etcdserverpb::WatchResponse Response(int64_t watch_id, int64_t revision) const;

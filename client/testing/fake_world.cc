@@ -147,6 +147,17 @@ void World::AddAge(const Member& member, Trailing* trailing) const {
   trailing->emplace_back("holdfast-incarnation", fmt::format("{:x}", IncarnationOf(member)));
 }
 
+FakeUsers::Asking World::AskingOf(const Member& member,
+                                  const grpc::CallbackServerContext& context) const {
+  FakeUsers::Asking asking{.token = std::nullopt,
+                           .age = AgeOf(member).value_or(absl::InfiniteDuration()),
+                           .refusing = member.refusing};
+  const auto token = context.client_metadata().find("token");
+  if (token != context.client_metadata().end())
+    asking.token.emplace(token->second.data(), token->second.size());
+  return asking;
+}
+
 Fault World::Arrive(Member* member, const char* method,
                     const grpc::CallbackServerContext& context) {
   ++member->calls[method];

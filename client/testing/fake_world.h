@@ -21,6 +21,7 @@
 #include "absl/time/time.h"
 #include "base/clock.h"
 #include "client/testing/fake_data.h"
+#include "client/testing/fake_users.h"
 #include "client/testing/fault_list.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/client.pb.h"
@@ -65,6 +66,7 @@ struct Member {
   // Guarded by the world's mutex.
   bool hanging = false;
   bool watch_paused = false;
+  bool refusing = false;
   absl::Duration base_age = absl::ZeroDuration();
   // Set while it is cut off.
   struct Cut {
@@ -93,6 +95,8 @@ class World {
   std::optional<absl::Duration> AgeOf(const Member& member) const;  // nullopt: unknown
   void Fill(const Member& member, int64_t revision, etcdserverpb::ResponseHeader* header) const;
   void AddAge(const Member& member, Trailing* trailing) const;
+  FakeUsers::Asking AskingOf(const Member& member,
+                             const grpc::CallbackServerContext& context) const;
 
   // Counts a call, and says what is to happen to it. REQUIRES: mutex.
   Fault Arrive(Member* member, const char* method, const grpc::CallbackServerContext& context);
@@ -122,6 +126,8 @@ class World {
 
   mutable std::mutex mutex;
   FakeData data;
+  FakeUsers users;
+  int logins_with_token = 0;
   uint64_t incarnation = 1;
   std::map<uint64_t, Session> sessions;
   uint64_t next_session = 1;

@@ -34,6 +34,18 @@ void GatedCall::Enter() {
   Run();
 }
 
+grpc::Status GatedCall::Admit(const std::vector<Need>& needs) const {
+  grpc::Status status = world().users.Judge(world().AskingOf(*member_, *context_), needs);
+  if (!status.ok()) TellAge();
+  return status;
+}
+
+void GatedCall::TellAge() const {
+  Trailing trailing;
+  world().AddAge(*member_, &trailing);
+  for (const auto& [key, value] : trailing) context_->AddTrailingMetadata(key, value);
+}
+
 void GatedCall::GoOn() { Run(); }
 
 bool GatedCall::OnCancelled() {

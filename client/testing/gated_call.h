@@ -26,6 +26,10 @@ class GatedCall : public HeldCall {
   // False: the gate had let it go, so whoever runs it ends it.
   bool OnCancelled();
 
+  // Whether the caller is known, and may; a refusal tells the member's age. REQUIRES: the mutex.
+  grpc::Status Admit(const std::vector<Need>& needs) const;
+  void TellAge() const;
+
   World& world() const { return *member_->world; }
   Member* const member_;
   const char* const method_;

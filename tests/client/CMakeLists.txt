@@ -56,6 +56,11 @@ holdfast_test(client_exchange_test client
   SOURCES exchange_link_test.cc fake_exchange.cc
   LIBS holdfast_fake_server holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
+# Logins and denials: the whole client on a FakeStore, and the mirrors' engine in virtual time.
+holdfast_test(client_auth_test client
+  SOURCES login_test.cc mirror_denied_test.cc
+  LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
+
 # TLS: on a server in the test's process, and on real members.
 holdfast_test(client_tls_test client
   SOURCES tls_test.cc
@@ -69,4 +74,4 @@ target_compile_definitions(client_tls_member_test PRIVATE
 add_dependencies(client_tls_member_test holdfastd holdfastctl holdfast_c)
 
 # Its testing:: is holdfast::testing, which for the sources beside it would hide gtest's.
-set_source_files_properties(mirror_client_test.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+set_source_files_properties(login_test.cc mirror_client_test.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

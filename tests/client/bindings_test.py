@@ -115,6 +115,21 @@ class PythonTest(Test):
         self.assertIn("/c/", client.dump())
         self.assertIn("holdfast_", client.metrics())
 
+    def test_it_logs_in_and_says_why_a_mirror_is_denied(self):
+        for line in ("put /c/a 1", "user ann two words", "permit ann read /c/", "enable-auth"):
+            self.store(line)
+        self.assertEqual(self.store("token bob"), "no such user")
+        with self.open(credentials={"token": self.store("token ann")}) as client:
+            self.assertEqual(client.get("/c/a").value, b"1")
+        denied = threading.Event()
+        client = self.open(credentials={"user": "ann", "password": "two words"},
+                           on_state=lambda *change: "must permit" in change[3] and denied.set())
+        self.store("permit ann none /c/")
+        self.assertTrue(denied.wait(PATIENCE))
+        self.assertIn("permission denied", client.mirror("/c/").status()["denied_why"])
+        self.assertFalse(client.mirror("/c/").status()["forgotten"])
+        self.assertEqual(client.mirror("/c/").get("/c/a").value, b"1")
+
     def test_errors_say_what_they_are(self):
         with self.assertRaises(holdfast.Error) as caught:
             holdfast.Client(endpoints=["a:1"], prefixes=[{"prefix": "/a/", "policy": "none"}])

@@ -12,6 +12,7 @@
 #include <gtest/gtest.h>
 
 #include "absl/synchronization/mutex.h"
+#include "client/call/outcome.h"
 #include "client/endpoint.h"
 #include "holdfast/client.h"
 #include "tests/client/fake_exchange.h"
@@ -104,6 +105,33 @@ class ExchangeLinkTest : public testing::Test {
   TryHandle last_;
   std::vector<std::shared_ptr<Waiter>> waiters_;  // of all tries
 };
+
+TEST_F(ExchangeLinkTest, ANewTokenGetsItsStreamOnceTheOldOneHasAnswered) {
+  FakeExchange server;
+  Connect(server.endpoint());
+  const auto before = Start(Put("before"));
+  v1::ExchangeReplies replies;
+  *replies.add_replies() = FakeExchange::PutReply(server.WaitForRequests(1)[0].id(), 5);
+  RpcRequest renewed = Put("after");
+  renewed.token = std::make_shared<const base::Secret>("new");
+  // As a call of its own, which this server does not have.
+  EXPECT_EQ(Start(renewed)->Wait().status.error_code(), StatusCode::UNIMPLEMENTED);
+  server.Send(std::move(replies));
+  EXPECT_EQ(before->Wait().revision, 5);
+  Start(renewed);
+  Start(renewed);
+  ASSERT_EQ(link_.counts().streams, 2u);
+  server.WaitForRequests(3);
+}
+
+TEST_F(ExchangeLinkTest, OldRightsAtTheEndOfAStreamLeaveItsWritesInDoubt) {
+  FakeExchange server;
+  Connect(server.endpoint());
+  const auto put = Start(Put("k"));
+  server.WaitForRequests(1);
+  server.End({StatusCode::UNAVAILABLE, "holdfast: RIGHTS_TOO_OLD"});
+  EXPECT_FALSE(CertainlyNoEffect(Classify(put->Wait().status, {.write = true})));
+}
 
 TEST_F(ExchangeLinkTest, ARequestCarriesAllThatMetadataWould) {
   FakeExchange server;

@@ -143,6 +143,7 @@ class ScriptedUplinks : public internal::UplinkFactory {
     End(ScriptedUplinks* owner, std::shared_ptr<Line> line)
         : owner_(owner), line_(std::move(line)) {}
     ~End() override { line_->open = false; }
+    void UseToken(internal::AuthToken) override {}
     void Load(size_t feed, const v1::LoadRequest& request, const std::string& klass) override {
       line_->loads.push_back({feed, request, klass});
       if (!owner_->on_load) return;

@@ -370,6 +370,10 @@ typedef struct hf_mirror_status {
 HF_API void hf_mirror_get_status(const hf_mirror* mirror, hf_mirror_status* status);
 /* Why refused_revision is; "" if none is. The caller frees it (hf_string_free). */
 HF_API char* hf_mirror_refused_why(const hf_mirror* mirror);
+/* Why the store does not give this client the prefix; "" if it does. The caller frees it. */
+HF_API char* hf_mirror_denied_why(const hf_mirror* mirror);
+/* Not 0: its copies were removed for that ("forget_when_denied"), and nothing has come since. */
+HF_API int hf_mirror_forgotten(const hf_mirror* mirror);
 
 /* --- live values: one key, always there --- */
 

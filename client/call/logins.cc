@@ -1,0 +1,185 @@
+#include "client/call/logins.h"
+
+#include <utility>
+
+#include <fmt/format.h>
+#include <grpcpp/impl/codegen/proto_utils.h>
+
+#include "absl/strings/match.h"
+#include "base/strings.h"
+#include "client/call/dispatcher.h"
+#include "client/call/endpoint_set.h"
+#include "etcd/auth.pb.h"
+
+namespace holdfast::internal {
+namespace {
+
+bool SaysAuthIsOff(const absl::Status& status) {
+  return absl::IsUnimplemented(status) ||
+         (absl::IsFailedPrecondition(status) &&
+          absl::StrContains(status.message(), "authentication is not enabled"));
+}
+
+}  // namespace
+
+Logins::Logins(Dispatcher* dispatcher, Credentials credentials, uint64_t seed)
+    : dispatcher_(*dispatcher),
+      credentials_(std::move(credentials)),
+      rng_(seed),
+      pass_{.token = std::make_shared<const base::Secret>("none")} {}
+
+absl::Duration Logins::Now() const {
+  return absl::Nanoseconds(dispatcher_.clock()->Sample().boot_ns);
+}
+
+Logins::Pass Logins::pass() const {
+  const absl::MutexLock lock(&mutex_);
+  return pass_;
+}
+
+absl::Status Logins::failure() const {
+  const absl::MutexLock lock(&mutex_);
+  return failure_;
+}
+
+void Logins::Renew(uint64_t refused, std::optional<size_t> first, Done done) {
+  // Before the lock, which every call takes.
+  const absl::StatusOr<LoginSecret> read = ReadLoginSecret(credentials_);
+  absl::ReleasableMutexLock lock(&mutex_);
+  std::optional<absl::Status> answer;
+  if (pass_.number != refused) {
+    answer = absl::OkStatus();
+  } else if (waiting_.empty()) {
+    answer = AnswerNow(read);
+  }
+  if (answer.has_value()) {
+    lock.Release();
+    return std::move(done)(*answer);
+  }
+  waiting_.push_back(std::move(done));
+  if (waiting_.size() > 1) return;
+  const LoginSecret login = tried_;
+  lock.Release();
+  Ask(login, first);
+}
+
+std::optional<absl::Status> Logins::AnswerNow(const absl::StatusOr<LoginSecret>& read) {
+  file_problem_ = read.status();
+  if (read.ok() &&
+      (tried_.secret == nullptr || tried_.secret->Reveal() != read->secret->Reveal())) {
+    // Nothing has been said against this one.
+    tried_ = *read;
+    failure_ = absl::OkStatus();
+    rests_until_ = -absl::InfiniteDuration();
+  }
+  if (tried_.secret == nullptr) {
+    failure_ = absl::UnauthenticatedError(file_problem_.message());
+    return failure_;
+  }
+  if (Now() < rests_until_) return rests_for_;
+  if (!tried_.user.empty()) return std::nullopt;
+  // Another object for the same token too: a stream from before auth was turned on is nobody's.
+  Succeed(std::make_shared<const base::Secret>(*tried_.secret));
+  return absl::OkStatus();
+}
+
+void Logins::Ask(const LoginSecret& login, std::optional<size_t> first) {
+  CallSpec spec;
+  spec.what = {.verb = "The login of", .key = login.user};
+  spec.method = Method::kAuthenticate;
+  spec.rungs = {{.linearizable = false}};  // Auth L1: any member, with a leader or without
+  spec.deadline = kDeadline;
+  spec.first_endpoint = first;
+  spec.encode = [login](const Rung&) {
+    etcdserverpb::AuthenticateRequest request;
+    request.set_name(login.user);
+    request.mutable_password()->assign(login.secret->Reveal());
+    std::string body = request.SerializeAsString();
+    base::Wipe(request.mutable_password());
+    return body;
+  };
+  const auto token = std::make_shared<AuthToken>();
+  spec.decode = [token](RpcReply& reply, AnswerHeader*) {
+    etcdserverpb::AuthenticateResponse response;
+    using Traits = grpc::SerializationTraits<etcdserverpb::AuthenticateResponse>;
+    if (!Traits::Deserialize(&reply.body, &response).ok()) return false;
+    const auto fit = ReadLoginSecret(Credentials::Token(std::move(*response.mutable_token())));
+    if (fit.ok()) *token = fit->secret;
+    return fit.ok();
+  };
+  dispatcher_.Start(std::move(spec), [this, token](const Call::Verdict& verdict) {
+    OnAnswer(verdict.status(), *token);
+  });
+}
+
+void Logins::OnAnswer(const absl::Status& status, AuthToken token) {
+  absl::ReleasableMutexLock lock(&mutex_);
+  if (status.ok() || SaysAuthIsOff(status)) {
+    Succeed(std::move(token));
+  } else if (absl::IsInvalidArgument(status) || absl::IsUnauthenticated(status) ||
+             absl::IsPermissionDenied(status)) {
+    Rest(absl::UnauthenticatedError(status.message()));
+  } else if (absl::IsUnauthenticated(failure_)) {
+    // Servers hold back what they have refused before: silence takes no refusal back.
+    Rest(failure_);
+  } else if (absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status)) {
+    // An outage. The retry budget bounds the load; a rest would only hide its end.
+    failure_ = status;
+    ++failed_;
+  } else {
+    Rest(status);
+  }
+  const absl::Status answer = failure_;
+  std::vector<Done> waiting = std::exchange(waiting_, {});
+  lock.Release();
+  for (Done& done : waiting) std::move(done)(answer);
+}
+
+absl::Status Logins::OnUseless(const std::string& said) {
+  const absl::MutexLock lock(&mutex_);
+  // A hundred calls that fail together are one failure.
+  if (Now() < rests_until_) return rests_for_;
+  Rest(absl::UnauthenticatedError(fmt::format("The store refuses the token: {}. {}", said,
+                                              credentials_.user().empty()
+                                                  ? "Give this client a new one."
+                                                  : "It had just given it: check the servers.")));
+  return rests_for_;
+}
+
+void Logins::Succeed(AuthToken token) {
+  pass_ = {std::move(token), pass_.number + 1};
+  failure_ = absl::OkStatus();
+}
+
+void Logins::Rest(absl::Status why) {
+  if (!file_problem_.ok() && !absl::StrContains(why.message(), file_problem_.message())) {
+    why = absl::Status(why.code(), fmt::format("{} What was read before is in use, because of {}.",
+                                               base::Message(why), base::Message(file_problem_)));
+  }
+  const absl::Duration now = Now();
+  // By time, and not by a login that works: its token may be refused again.
+  if (now > rests_until_ + kRestMax) rests_ = 0;
+  rests_until_ = now + FullJitter({.base = kRestFirst, .cap = kRestMax}, rests_++, rng_);
+  failure_ = rests_for_ = std::move(why);
+  ++failed_;
+}
+
+void Logins::DumpTo(std::string* out) const {
+  const absl::MutexLock lock(&mutex_);
+  *out += fmt::format("logins: {} made, {} failed{}\n", pass_.number, failed_,
+                      pass_.token == nullptr ? "; the store has auth turned off" : "");
+  const absl::Status& trouble = failure_.ok() ? file_problem_ : failure_;
+  if (!trouble.ok()) *out += fmt::format("  the last one: {}\n", base::Message(trouble));
+}
+
+void Logins::MetricsTo(std::string* out) const {
+  const absl::MutexLock lock(&mutex_);
+  *out += fmt::format(
+      "# HELP holdfast_client_logins_total Logins, by what they came to.\n"
+      "# TYPE holdfast_client_logins_total counter\n"
+      "holdfast_client_logins_total{{outcome=\"ok\"}} {}\n"
+      "holdfast_client_logins_total{{outcome=\"failed\"}} {}\n",
+      pass_.number, failed_);
+}
+
+}  // namespace holdfast::internal

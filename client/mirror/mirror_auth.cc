@@ -1,0 +1,171 @@
+// MirrorSet and the store's auth: logging in, and being turned away.
+//
+//   not known   one login, and the same member again; if that does not help, all prefixes are
+//   denied denied      that prefix alone: it keeps what it has and asks again, while the others go
+//   on old rights  the same, but it is no denial
+//
+// A member that gives none of the prefixes is left for the next, as one in any other trouble.
+#include <algorithm>
+#include <string>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/strings.h"
+#include "client/mirror/mirror_set.h"
+
+namespace holdfast::internal {
+namespace {
+
+constexpr absl::Duration kReportAfterLogin = absl::Seconds(1);
+
+}  // namespace
+
+AuthWord MirrorSet::WordOf(const absl::Status& status) {
+  return AuthWordOf({static_cast<grpc::StatusCode>(status.code()), std::string(status.message())});
+}
+
+// Whatever comes of the login: the attempts find out, at their own pace, when the store is back.
+void MirrorSet::FirstAttempt() {
+  if (options_.logins == nullptr || feeds_.empty()) return Attempt();
+  {
+    std::lock_guard lock(told_mutex_);
+    told_why_ = absl::UnavailableError("the login has no answer yet");
+  }
+  options_.logins->Renew(
+      0, std::nullopt,
+      [scheduler = scheduler_, weak = weak_from_this()](const absl::Status& status) {
+        scheduler->Post([weak, status] {
+          const auto self = weak.lock();
+          if (self == nullptr) return;
+          self->Attempt();
+          std::lock_guard lock(self->told_mutex_);
+          self->told_why_ = status;
+        });
+      });
+}
+
+Logins::Pass MirrorSet::TakePass() {
+  if (options_.logins == nullptr) return {};
+  Logins::Pass pass = options_.logins->pass();
+  uplink_->UseToken(pass.token);
+  return pass;
+}
+
+// The end of a token ends no watch (Auth P5), so the connection stays.
+void MirrorSet::OnReportUnknown(uint64_t connection) {
+  if (!current(connection) || options_.logins == nullptr) return;
+  options_.logins->Renew(report_pass_, endpoint_, [](const absl::Status&) {});
+  const absl::Duration now = scheduler_->Now();
+  if (now < repeat_report_from_) return;  // this was the repetition
+  repeat_report_from_ = now + options_.timing.report_every / 2;
+  next_report_ = now + kReportAfterLogin;
+}
+
+bool MirrorSet::OnTurnedAway(Feed* feed, AuthWord word, const LoadEnd& end) {
+  if (word == AuthWord::kNone) return false;
+  // Auth was turned on, and the member took this client for nobody, or for its certificate's user.
+  const bool mistaken =
+      word == AuthWord::kDenied && options_.logins != nullptr && pass_.token == nullptr;
+  if (word == AuthWord::kNoLogin || mistaken) {
+    OnNoLogin(end);
+    return true;
+  }
+  if (feed == nullptr) return false;  // the loads of the next connection tell which
+  OnFeedTurnedAway(*feed, word, end);
+  return true;
+}
+
+void MirrorSet::OnFeedTurnedAway(Feed& feed, AuthWord word, const LoadEnd& end) {
+  feed.Idle();
+  feed.turned_away_on = connection_;
+  if (word == AuthWord::kDenied) {
+    Deny(feed,
+         absl::PermissionDeniedError(fmt::format(
+             "{} says: {}. One of the user's roles must permit it to read the whole prefix",
+             options_.endpoints[endpoint_].name, base::Message(end.status))),
+         end.age);
+  } else {
+    NoteSaid(feed, Denials::Said::kUnsure);
+  }
+  if (std::ranges::all_of(feeds_,
+                          [this](const Feed& one) { return one.turned_away_on == connection_; })) {
+    return Break(end.status);
+  }
+  const absl::Duration now = scheduler_->Now();
+  LoadLater(feed, end);
+  UpdateLinks(now, end.status);
+  // Not before this member has had its word on each of the others.
+  const bool all_heard = std::ranges::all_of(feeds_, [this](const Feed& one) {
+    return one.phase == Feed::Phase::kWatching || one.turned_away_on == connection_ ||
+           one.load_after > scheduler_->Now();
+  });
+  if (all_heard && end.age.has_value() && feed.denials.has_value() && !feed.mirror->forgotten() &&
+      feed.denials->WorthLeaving(endpoint_)) {
+    Leave(now, "a prefix is denied, and every member is asked before it is forgotten");
+  }
+  LoadNext();
+}
+
+void MirrorSet::OnNoLogin(const LoadEnd& end) {
+  if (std::exchange(logging_in_, true)) return;
+  Logins* const logins = options_.logins;
+  const std::string said(end.status.message());
+  if (logins == nullptr) {
+    return OnLogin(
+        absl::UnauthenticatedError(
+            said + ". The store has auth turned on: give this client a user and its password"),
+        end.age);
+  }
+  if (pass_untried_) return OnLogin(logins->OnUseless(said), end.age);
+  if (logins->pass().number != pass_.number) return Reconnect();
+  logins->Renew(pass_.number, endpoint_,
+                [scheduler = scheduler_, weak = weak_from_this(), connection = connection_,
+                 age = end.age](const absl::Status& status) {
+                  scheduler->Post([weak, connection, age, status] {
+                    const auto self = weak.lock();
+                    if (self != nullptr && self->current(connection)) self->OnLogin(status, age);
+                  });
+                });
+}
+
+// `age`: of the rights by which the member refused the token before.
+void MirrorSet::OnLogin(const absl::Status& status, std::optional<absl::Duration> age) {
+  if (status.ok()) {
+    Reconnect();
+    pass_untried_ = true;
+    return;
+  }
+  if (absl::IsUnauthenticated(status)) {
+    for (Feed& feed : feeds_) Deny(feed, status, age);
+  }
+  Break(status);
+}
+
+// A watch stream is of the token that it was opened with.
+void MirrorSet::Reconnect() {
+  Disconnect(absl::UnavailableError("the client has logged in again"));
+  Attempt();
+}
+
+void MirrorSet::Deny(Feed& feed, const absl::Status& why, std::optional<absl::Duration> age) {
+  feed.turned_away_on = connection_;
+  feed.mirror->SetDenied(why);
+  const bool fresh = age.has_value() && *age < kFreshWithin;
+  NoteSaid(feed, fresh ? Denials::Said::kDenied : Denials::Said::kUnsure);
+}
+
+void MirrorSet::NoteSaid(Feed& feed, Denials::Said said) {
+  if (!feed.denials.has_value()) return;
+  feed.denials->Note(endpoint_, said, absl::Nanoseconds(options_.clock->Sample().boot_ns));
+  // Only in the face of a denial: never while the store is going away.
+  if (said == Denials::Said::kDenied && feed.denials->Meant()) feed.mirror->Forget();
+}
+
+void MirrorSet::OnPermitted(Feed& feed) {
+  feed.turned_away_on = 0;
+  feed.mirror->SetDenied(absl::OkStatus());
+  if (feed.denials.has_value()) feed.denials->Clear();
+}
+
+}  // namespace holdfast::internal

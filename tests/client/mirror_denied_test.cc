@@ -1,0 +1,148 @@
+// Mirrors that the store denies, over hours of virtual time.
+#include <fstream>
+#include <map>
+#include <string>
+
+#include "tests/client/mirror_set_fixture.h"
+
+namespace holdfast::test {
+namespace {
+
+using LoadEnd = internal::UplinkSink::LoadEnd;
+
+LoadEnd Denial(std::optional<absl::Duration> age = absl::Milliseconds(100)) {
+  return {.status = absl::PermissionDeniedError("etcdserver: permission denied"), .age = age};
+}
+LoadEnd Away() { return {absl::UnavailableError("refused")}; }
+LoadEnd OldRights() { return {absl::UnavailableError("holdfast: RIGHTS_TOO_OLD")}; }
+Policy Forgetful() { return Policy::FailStatic().ForgetWhenDenied(absl::Hours(1)); }
+
+class MirrorDeniedTest : public MirrorSetTest {
+ protected:
+  // All is well; then all members deny "/a/".
+  void OpenAndRevoke(std::vector<PrefixOptions> prefixes) {
+    Serve();
+    uplinks_->on_load = [this, serve = uplinks_->on_load](Line& to, const Line::Load& load) {
+      const auto said = says_.find(to.endpoint);
+      if (said == says_.end() || load.request.prefix() != "/a/") return serve(to, load);
+      to.answered = said->second.status != Away().status;
+      to.sink.lock()->OnLoadEnd(to.number, load.feed, said->second);
+    };
+    Open(std::move(prefixes));
+    Pass(2);
+    AllSay(Denial());
+    WatchResponse cancel;
+    cancel.set_watch_id(1);
+    cancel.set_canceled(true);
+    cancel.set_cancel_reason(
+        "rpc error: code = PermissionDenied desc = etcdserver: permission denied");
+    set_->OnWatch(line().number, cancel);
+  }
+  void AllSay(const LoadEnd& end) {
+    says_ = {{"member0", end}, {"member1", end}, {"member2", end}};
+  }
+  void Pass(int minutes) { scheduler_->Advance(absl::Minutes(minutes)); }
+
+  std::map<std::string, LoadEnd> says_;  // of "/a/", by member; none: it gives it
+};
+
+TEST_F(MirrorDeniedTest, ItKeepsWhatItHasSaysWhyAndComesBack) {
+  OpenAndRevoke({{"/a/"}});
+  Pass(180);
+  EXPECT_EQ(Value("/a/k"), "v");
+  EXPECT_EQ(mirror().link(), Link::kStale);
+  EXPECT_TRUE(absl::IsPermissionDenied(mirror().status().denied));
+  EXPECT_GE(mirror().fresh().MaxAge(), absl::Hours(3));
+  EXPECT_NE(set_->Metrics().find("mirror_denied{prefix=\"/a/\"} 1"), std::string::npos);
+  EXPECT_LT(connects(), 180u * 6);
+  says_.erase("member1");
+  Pass(2);
+  EXPECT_EQ(mirror().link(), Link::kLive);
+  EXPECT_TRUE(mirror().status().denied.ok());
+}
+
+TEST_F(MirrorDeniedTest, TheOtherPrefixesNoticeNothing) {
+  OpenAndRevoke({{"/a/"}, {"/b/"}});
+  Pass(10);
+  EXPECT_EQ(mirror("/b/").link(), Link::kLive);
+  EXPECT_LT(line().loads.size(), 10u * 20);
+  AllSay(OldRights());
+  Pass(1);
+  says_.clear();
+  Pass(1);
+  EXPECT_EQ(mirror().link(), Link::kLive);
+  EXPECT_EQ(connects(), 1u);
+}
+
+TEST_F(MirrorDeniedTest, ItForgetsInMemoryAndOnDiskButForTheOperatorsValues) {
+  KeepOnDisk();
+  Serve();
+  Open({{"/a/"}, {"/b/"}});
+  Close();
+  std::ofstream(internal::OverridePath(dir_, "/a/")) << R"({"put": {"/a/his": "x"}})";
+  with_defaults_ = false;
+  OpenAndRevoke({{"/a/", Forgetful()}, {"/b/"}});
+  size_t records = 0;
+  mirror().OnChange(
+      [&](const MirrorSnapshot&, const MirrorSnapshot& after) { records = after.size(); });
+  Pass(59);
+  EXPECT_EQ(Value("/a/k"), "v");
+  Pass(5);
+  EXPECT_TRUE(absl::IsDataLoss(mirror().Get("/a/k").status()));
+  EXPECT_EQ(Value("/a/his"), "x");
+  EXPECT_EQ(records, 1u);
+  EXPECT_NE(mirror().Dump().find(", 0 of them for old versions"), std::string::npos)
+      << mirror().Dump();
+  Pass(30);
+  EXPECT_EQ(mirror("/b/").link(), Link::kLive);
+  EXPECT_LT(connects(), 12u);
+  Close();
+  const auto left =
+      internal::ListGenerations(dir_, internal::Surroundings::OfThisMachine()).value();
+  ASSERT_FALSE(left.empty());
+  for (const auto& generation : left) EXPECT_EQ(generation.prefix, "/b/");
+}
+
+TEST_F(MirrorDeniedTest, AMemberThatIsAwayHasNoSayAndWhatWasForgottenComesBack) {
+  KeepOnDisk();
+  OpenAndRevoke({{"/a/", Forgetful()}});
+  says_["member2"] = Away();
+  Pass(65);
+  EXPECT_TRUE(mirror().status().forgotten);
+  EXPECT_EQ(Value("/a/k"), "none");
+  says_.clear();
+  Pass(1);
+  EXPECT_FALSE(mirror().status().forgotten);
+  Close();
+  RefuseAll();
+  Open({{"/a/"}});
+  EXPECT_EQ(Value("/a/k"), "v");
+}
+
+TEST_F(MirrorDeniedTest, OneMemberWithoutFreshRightsKeepsTheCopy) {
+  OpenAndRevoke({{"/a/", Forgetful()}});
+  for (const LoadEnd& said : {Denial(absl::Seconds(4)), Denial(std::nullopt), OldRights()}) {
+    says_["member2"] = said;
+    Pass(70);
+    EXPECT_EQ(Value("/a/k"), "v");
+  }
+}
+
+TEST_F(MirrorDeniedTest, AnOutageOrOneYesBeginsTheTimeAnew) {
+  OpenAndRevoke({{"/a/", Forgetful()}});
+  Pass(50);
+  AllSay(Away());
+  Pass(70);
+  AllSay(Denial());
+  Pass(50);
+  EXPECT_EQ(Value("/a/k"), "v");
+  says_.erase("member0");
+  Pass(3);
+  AllSay(Denial());
+  Fail(line(), Away().status);
+  Pass(50);
+  EXPECT_EQ(Value("/a/k"), "v");
+}
+
+}  // namespace
+}  // namespace holdfast::test
