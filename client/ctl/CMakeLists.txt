@@ -1,17 +1,20 @@
 # holdfastctl: everything but main() is a library, so that the tests can call it.
 add_library(holdfast_ctl STATIC
   admin.cc
+  auth_commands.cc
   backup_directory.cc
   backup_file.cc
   cache_command.cc
   clients_command.cc
   command_line.cc
   commands.cc
+  login.cc
   member_admin.cc
   member_commands.cc
   migrate.cc
   ordered_writer.cc
   output.cc
+  passwords.cc
   remote.cc
   snapshot_commands.cc
   snapshot_restore.cc

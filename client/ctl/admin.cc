@@ -1,5 +1,7 @@
 #include "client/ctl/admin.h"
 
+#include <algorithm>
+#include <functional>
 #include <future>
 #include <memory>
 
@@ -7,8 +9,10 @@
 #include <fmt/ranges.h>
 #include <grpcpp/client_context.h>
 
+#include "base/steady.h"
 #include "base/strings.h"
 #include "client/call/grpc_time.h"
+#include "client/call/handshake_errors.h"
 #include "client/call/rpc.h"
 #include "client/ctl/remote.h"
 #include "client/endpoint.h"
@@ -21,51 +25,133 @@ namespace {
 // The age of a read does not depend on the key; one that does not exist is the cheapest.
 constexpr char kProbeKey[] = "holdfastctl/status";
 
+// For the call that only learns why there is no connection; it fails at once as a rule.
+constexpr absl::Duration kAskWhyMax = absl::Milliseconds(250);
+
+// What the server said, or that it said nothing: then a change may have happened all the same.
+absl::Status OutcomeOf(const grpc::Status& status) {
+  if (status.ok()) return absl::OkStatus();
+  const std::string text = base::Printable(status.error_message(), 400);
+  const bool said = text.starts_with("etcdserver: ") || text.starts_with("holdfast: ") ||
+                    status.error_code() == grpc::StatusCode::UNIMPLEMENTED;
+  if (!said || text.starts_with("etcdserver: request timed out")) {
+    return absl::AbortedError(base::ToAbsl(text));
+  }
+  return absl::Status(static_cast<absl::StatusCode>(status.error_code()), base::ToAbsl(text));
+}
+
+// Empty if it is not known.
+std::string WhyNoConnection(const Route& route, absl::Duration timeout) {
+  grpc::ClientContext context;
+  context.set_deadline(internal::ToGrpcTimespan(std::min(timeout, kAskWhyMax)));
+  etcdserverpb::StatusResponse unused;
+  const grpc::Status why =
+      etcdserverpb::Maintenance::NewStub(route.channel)->Status(&context, {}, &unused);
+  return internal::ExplainHandshake(route.endpoint, why.error_message()).value_or("");
+}
+
 std::optional<Freshness> AskAge(const std::string& endpoint, const TlsOptions& tls,
-                                absl::Duration timeout) {
-  const auto client = Client::Open({.endpoints = {endpoint}, .tls = tls});
+                                const Common& common) {
+  const auto client =
+      Client::Open({.endpoints = {endpoint}, .tls = tls, .credentials = common.credentials});
   if (!client.ok()) return std::nullopt;
-  const auto read =
-      (*client)->Get(kProbeKey, ReadOptions::Bounded(absl::InfiniteDuration()).Deadline(timeout));
-  if (!read.ok()) return std::nullopt;
-  return read->fresh;
+  const auto read = (*client)->Get(
+      kProbeKey, ReadOptions::Bounded(absl::InfiniteDuration()).Deadline(common.timeout));
+  if (read.ok()) return read->fresh;
+  return IsRefusal(read.status()) ? std::optional(Freshness()) : std::nullopt;
 }
 
 EndpointStatus AskOne(const std::string& text, const Common& common) {
   const auto endpoint = EndpointOf(text, common.tls);
   if (!endpoint.ok()) return {text, endpoint.status(), std::nullopt};
-  const auto stub = etcdserverpb::Maintenance::NewStub(internal::MakeChannel(*endpoint));
-  grpc::ClientContext context;
-  context.set_deadline(internal::ToGrpcTimespan(common.timeout));
   etcdserverpb::StatusResponse response;
-  const grpc::Status status = stub->Status(&context, etcdserverpb::StatusRequest(), &response);
-  if (!status.ok()) return {endpoint->name, FromGrpc(status, *endpoint), std::nullopt};
-  return {endpoint->name, response,
-          AskAge(text, endpoint->tls != nullptr ? common.tls : TlsOptions(), common.timeout)};
+  Freshness told;
+  const absl::Status status =
+      AskEndpoint(common, *endpoint, common.timeout, [&](const auto& channel, auto* context) {
+        const base::ClockSample before = base::RealClock::Get()->Sample();
+        grpc::Status said =
+            etcdserverpb::Maintenance::NewStub(channel)->Status(context, {}, &response);
+        told = FreshnessTold(*context, before, response.header().revision());
+        return said;
+      });
+  if (!status.ok()) return {endpoint->name, status, std::nullopt};
+  std::optional<Freshness> fresh =
+      AskAge(text, endpoint->tls != nullptr ? common.tls : TlsOptions(), common);
+  // Most users may not read the probe's key.
+  if (fresh.has_value() && fresh->source() == Source::kUnknown && told.proof() == Proof::kProven)
+    fresh = told;
+  return {endpoint->name, response, fresh};
 }
 
-grpc::Status ListMembers(const internal::Endpoint& endpoint, bool linearizable,
-                         absl::Duration timeout, etcdserverpb::MemberListResponse* response) {
-  const auto stub = etcdserverpb::Cluster::NewStub(internal::MakeChannel(endpoint));
-  grpc::ClientContext context;
-  context.set_deadline(internal::ToGrpcTimespan(timeout));
-  if (linearizable) context.AddMetadata("hasleader", "true");
-  etcdserverpb::MemberListRequest request;
-  request.set_linearizable(linearizable);
-  return stub->MemberList(&context, request, response);
+EndpointHealth ProbeHealth(const std::string& text, const Common& common) {
+  const auto endpoint = EndpointOf(text, common.tls);
+  if (!endpoint.ok()) return {text, endpoint.status(), {}};
+  const absl::Duration began = base::SteadyNow();
+  const absl::Status status =
+      AskEndpoint(common, *endpoint, common.timeout, [](const auto& channel, auto* context) {
+        context->AddMetadata("hasleader", "true");
+        etcdserverpb::RangeRequest request;
+        request.set_key(kProbeKey);
+        etcdserverpb::RangeResponse response;
+        return etcdserverpb::KV::NewStub(channel)->Range(context, request, &response);
+      });
+  return {endpoint->name, absl::IsPermissionDenied(status) ? absl::OkStatus() : status,
+          base::SteadyNow() - began};
+}
+
+template <class Answer>
+std::vector<Answer> AskEach(const Common& common,
+                            Answer (*ask)(const std::string&, const Common&)) {
+  std::vector<std::future<Answer>> asked;
+  for (const std::string& endpoint : common.endpoints) {
+    asked.push_back(std::async(std::launch::async, ask, endpoint, common));
+  }
+  std::vector<Answer> all;
+  for (auto& one : asked) all.push_back(one.get());
+  return all;
 }
 
 }  // namespace
 
-std::vector<EndpointStatus> AskStatus(const Common& common) {
-  std::vector<std::future<EndpointStatus>> asked;
-  for (const std::string& endpoint : common.endpoints) {
-    asked.push_back(std::async(std::launch::async, AskOne, endpoint, common));
-  }
-  std::vector<EndpointStatus> all;
-  for (auto& one : asked) all.push_back(one.get());
-  return all;
+absl::Status AskEndpoint(const Common& common, const internal::Endpoint& endpoint,
+                         absl::Duration timeout, const ChannelCall& call) {
+  const Route route = {endpoint, internal::MakeChannel(endpoint)};
+  return Login(common.credentials).Call(route, timeout, std::bind_front(call, route.channel));
 }
+
+absl::Status SendOnce(const Common& common, const std::vector<std::string>& endpoints,
+                      const ChannelCall& call) {
+  Login login(common.credentials);
+  std::vector<std::string> tried;
+  for (const std::string& text : endpoints) {
+    const auto endpoint = EndpointOf(text, common.tls);
+    if (!endpoint.ok()) return endpoint.status();
+    const Route route = {*endpoint, internal::MakeChannel(*endpoint)};
+    const absl::Duration share = common.timeout / static_cast<int64_t>(endpoints.size());
+    if (!route.channel->WaitForConnected(internal::ToGrpcTimespan(share))) {
+      const std::string cause = WhyNoConnection(route, share);
+      tried.push_back(endpoint->name + (cause.empty() ? "" : ": " + cause));
+      continue;
+    }
+    bool taken = false;
+    absl::Status status = login.With(route, common.timeout, [&](const internal::AuthToken& token) {
+      grpc::ClientContext context;
+      context.set_deadline(internal::ToGrpcTimespan(common.timeout));
+      internal::AddToken(token, context);
+      absl::Status said = OutcomeOf(call(route.channel, &context));
+      taken = !WantsLogin(said) && !CannotJudge(said);
+      return said;
+    });
+    if (taken || IsRefusal(status)) return status;
+    tried.push_back(fmt::format("{}: {}", endpoint->name, base::Message(status)));
+  }
+  return absl::UnavailableError(base::ToAbsl(fmt::format(
+      "no endpoint is reachable; nothing was changed. Tried: {}", fmt::join(tried, ", "))));
+}
+
+std::vector<EndpointStatus> AskStatus(const Common& common) { return AskEach(common, AskOne); }
+
+std::vector<EndpointHealth> AskHealth(const Common& common) { return AskEach(common, ProbeHealth); }
 
 absl::StatusOr<MemberList> AskMembers(const Common& common) {
   std::vector<std::string> said;
@@ -78,10 +164,17 @@ absl::StatusOr<MemberList> AskMembers(const Common& common) {
       // Each endpoint, in both rounds, has its share, so that a silent one does not eat it all.
       const absl::Duration share =
           common.timeout / static_cast<int64_t>(2 * common.endpoints.size());
-      const grpc::Status status = ListMembers(*endpoint, linearizable, share, &members.response);
+      const absl::Status status =
+          AskEndpoint(common, *endpoint, share, [&](const auto& channel, auto* context) {
+            if (linearizable) context->AddMetadata("hasleader", "true");
+            etcdserverpb::MemberListRequest request;
+            request.set_linearizable(linearizable);
+            return etcdserverpb::Cluster::NewStub(channel)->MemberList(context, request,
+                                                                       &members.response);
+          });
       if (status.ok()) return members;
-      said.push_back(
-          fmt::format("{}: {}", endpoint->name, base::Message(FromGrpc(status, *endpoint))));
+      if (IsRefusal(status)) return status;
+      said.push_back(fmt::format("{}: {}", endpoint->name, base::Message(status)));
     }
   }
   return absl::UnavailableError(base::ToAbsl(

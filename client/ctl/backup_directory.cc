@@ -390,13 +390,16 @@ absl::StatusOr<std::vector<std::string>> ChainTo(const std::string& dir, int64_t
 ExitCode Backup(const Common& common, const BackupArgs& args, Io io) {
   const auto lock = DirectoryLock::Take(args.dir);
   if (!lock.ok()) return Fail(lock.status(), io);
-  const auto remote = Remote::Open(common.endpoints, common.timeout, common.tls);
+  const auto remote =
+      Remote::Open(common.endpoints, common.timeout, common.tls, common.credentials);
   if (!remote.ok()) return Fail(remote.status(), io);
   BackupArgs once = args;
   bool told = false;
+  bool warned = false;
   while (true) {
     const absl::Duration began = base::SteadyNow();
     const absl::Status status = DirectoryBackup(common, once, remote->get(), io).Run();
+    if (status.ok() && !warned) warned = WarnOfUsers(**remote, io);
     if (args.every == absl::ZeroDuration()) return status.ok() ? kOk : Fail(status, io);
     // The backups matter more than what is printed of them.
     if (!io.out && !std::exchange(told, true)) {

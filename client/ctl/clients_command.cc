@@ -12,8 +12,7 @@
 
 #include "absl/strings/escaping.h"
 #include "base/strings.h"
-#include "client/call/grpc_time.h"
-#include "client/call/rpc.h"
+#include "client/ctl/admin.h"
 #include "client/ctl/remote.h"
 #include "client/endpoint.h"
 #include "holdfast/client.grpc.pb.h"
@@ -27,16 +26,16 @@ using Reporter = v1::ClientsResponse::Client;
 absl::StatusOr<v1::ClientsResponse> AskOne(const std::string& text, const Common& common) {
   const auto endpoint = EndpointOf(text, common.tls);
   if (!endpoint.ok()) return endpoint.status();
-  const auto stub = v1::Mirror::NewStub(internal::MakeChannel(*endpoint));
-  grpc::ClientContext context;
-  context.set_deadline(internal::ToGrpcTimespan(common.timeout));
   v1::ClientsResponse response;
-  const grpc::Status status = stub->Clients(&context, {}, &response);
-  if (status.error_code() == grpc::StatusCode::UNIMPLEMENTED) {
+  const absl::Status status =
+      AskEndpoint(common, *endpoint, common.timeout, [&](const auto& channel, auto* context) {
+        return v1::Mirror::NewStub(channel)->Clients(context, {}, &response);
+      });
+  if (absl::IsUnimplemented(status)) {
     return absl::UnimplementedError(
         "it keeps no list of clients: it is an etcd, or an old release");
   }
-  if (!status.ok()) return FromGrpc(status, *endpoint);
+  if (!status.ok()) return status;
   return response;
 }
 
@@ -131,6 +130,8 @@ ExitCode Clients(const Common& common, Io io) {
     }
   }
   if (answered == 0) {
+    const auto refused = [](const auto& one) { return IsRefusal(one.response.status()); };
+    if (std::ranges::any_of(all, refused)) return kRefused;
     io.err << "holdfastctl: no endpoint answered: what the clients do without the store, each says "
               "itself (Client::Dump)\n";
     return kUnavailable;

@@ -23,6 +23,10 @@ constexpr char kFooter[] =
     "  4  outcome unknown: the write or the change was sent and may have taken effect\n"
     "  5  refused by the server, or another error";
 
+// Of the age of rights.
+constexpr absl::Duration kLimitMin = absl::Seconds(1);
+constexpr absl::Duration kLimitMax = absl::Hours(10 * 365 * 24);
+
 // A whole number from `min` to `max`. CLI11's own checks print their limits as fractions, of which
 // the greatest has 309 digits.
 CLI::Validator Whole(int64_t min, int64_t max = std::numeric_limits<int64_t>::max()) {
@@ -62,6 +66,34 @@ void AddTlsOptions(CLI::App& app, const std::string& lead, const std::string& se
                "TLS: accept any certificate, so that anybody can pose as " + server);
 }
 
+// For names, passwords and their files. A variable that was not set must not come to mean nobody,
+// or no password. It does not show what it refuses.
+std::string FlawOfWord(const std::string& text) {
+  return text.empty() ? "it is empty" : base::IsUtf8(text) ? "" : "it is not UTF-8";
+}
+
+CLI::Option* AddWord(CLI::App& app, const std::string& name, const char* type, std::string& value,
+                     const std::string& help) {
+  return app.add_option(name, value, help)->type_name(type)->check(FlawOfWord)->take_last();
+}
+
+// The variables are read by WithVariables: an option overrides more than its own.
+void AddLoginOptions(CLI::App& app, const std::string& lead, const std::string& server,
+                     LoginArgs& login) {
+  const auto add = [&](const char* name, const char* type, std::string& value,
+                       const std::string& help, const std::string& variable) {
+    AddWord(app, lead + name, type, value,
+            lead == "--" ? help + "; or the environment's " + variable : help);
+  };
+  add("user", "NAME[:PASSWORD]", login.user,
+      "Who logs in to " + server + "; a password that is not given is asked for", "HOLDFAST_USER");
+  add("password", "TEXT", login.password, "That user's password", "HOLDFAST_PASSWORD");
+  add("password-file", "FILE", login.password_file,
+      "Holds that user's password, and is read for each login", "HOLDFAST_PASSWORD_FILE");
+  add("token-file", "FILE", login.token_file, "Holds a token, in place of user and password",
+      "HOLDFAST_TOKEN_FILE");
+}
+
 void AddCommonOptions(CLI::App& app, CommandLine& line) {
   line.common.endpoints = {"127.0.0.1:2379"};
   app.add_option("--endpoints", line.common.endpoints,
@@ -81,6 +113,7 @@ void AddCommonOptions(CLI::App& app, CommandLine& line) {
   app.get_option("--cacert")->envname("HOLDFAST_CACERT");
   app.get_option("--cert")->envname("HOLDFAST_CERT");
   app.get_option("--key")->envname("HOLDFAST_KEY");
+  AddLoginOptions(app, "--", "the server", line.login);
 }
 
 void AddGet(CLI::App& app, CommandLine& line) {
@@ -307,6 +340,7 @@ void AddMigrate(CLI::App& app, CommandLine& line) {
       ->allow_extra_args(false)
       ->required();
   AddTlsOptions(*migrate, "--from-", "the source", args.from_tls);
+  AddLoginOptions(*migrate, "--from-", "the source", line.from_login);
   migrate->add_option("--prefix", args.prefix, "Only keys that begin so");
   migrate->add_flag("--until-caught-up", args.until_caught_up,
                     "End once nothing is missing; otherwise follow until interrupted");
@@ -320,6 +354,126 @@ void AddMigrate(CLI::App& app, CommandLine& line) {
       ->transform(Whole(2, 100'000))
       ->capture_default_str();
   migrate->footer(kFooter);
+}
+
+CLI::App& AddCommand(CLI::App& parent, const char* name, const char* help) {
+  return *parent.add_subcommand(name, help)->footer(kFooter);
+}
+
+CLI::App& OfUser(CLI::App& command, AuthArgs& args) {
+  command.add_option("USER", args.user, "The user's name")->check(FlawOfWord)->required();
+  return command;
+}
+
+CLI::App& OfRole(CLI::App& command, AuthArgs& args) {
+  command.add_option("ROLE", args.role, "The role's name")->check(FlawOfWord)->required();
+  return command;
+}
+
+ReadOptions ConsistencyOrThrow(const std::string& text) {
+  const auto consistency = ParseConsistency(text);
+  if (consistency.ok()) return *consistency;
+  throw CLI::ValidationError(std::string(base::Message(consistency.status())));
+}
+
+CLI::App& AddAuthRead(CLI::App& parent, const char* name, const char* help, AuthArgs& args) {
+  CLI::App& command = AddCommand(parent, name, help);
+  command
+      .add_option_function<std::string>(
+          "--consistency",
+          [&args](const std::string& text) { args.consistency = ConsistencyOrThrow(text); },
+          "As for get: linearizable, bounded=5s, stale or stale-if-down")
+      ->default_str("stale-if-down");
+  command.add_flag("--freshness", args.freshness,
+                   "Print the answer's age to standard error, as is always done without a quorum");
+  return command;
+}
+
+void AddNewPassword(CLI::App& command, AuthArgs& args) {
+  CLI::Option* text =
+      AddWord(command, "--new-user-password", "TEXT", args.password, "The new password");
+  CLI::Option* file = AddWord(command, "--new-user-password-file", "FILE", args.password_file,
+                              "Holds the new password")
+                          ->excludes(text);
+  AddWord(command, "--password-hash", "HASH", args.password_hash, "The new password's bcrypt hash")
+      ->excludes(text, file);
+  command.add_flag("--interactive", args.interactive,
+                   "With =false a password that is typed is not asked for a second time");
+}
+
+void AddUserCommands(CLI::App& app, AuthArgs& args) {
+  CLI::App& user = *AddCommand(app, "user", "Show and change users").require_subcommand(1);
+  CLI::App& add = AddCommand(
+      user, "add",
+      "Add USER or USER:PASSWORD; a password that is not given is asked for, or read from a pipe");
+  AddNewPassword(OfUser(add, args), args);
+  add.add_flag("--no-password", args.no_password, "For a user whom a TLS certificate names")
+      ->excludes("--new-user-password", "--new-user-password-file", "--password-hash");
+  AddNewPassword(
+      OfUser(AddCommand(user, "passwd", "Change a password, which ends the user's tokens"), args),
+      args);
+  OfUser(AddCommand(user, "delete", "Delete a user"), args);
+  OfUser(AddAuthRead(user, "get", "Print a user's roles", args), args)
+      .add_flag("--detail", args.detail, "With the permissions of each");
+  AddAuthRead(user, "list", "Print the names of all users", args);
+  OfRole(OfUser(AddCommand(user, "grant-role", "Give a user a role"), args), args);
+  OfRole(OfUser(AddCommand(user, "revoke-role", "Take a role from a user"), args), args);
+}
+
+void AddPermittedKeys(CLI::App& command, AuthArgs& args) {
+  command.add_option("KEY", args.key, "The key, or the first key of the range")->required();
+  CLI::Option* end = command.add_option("ENDKEY", args.range_end, "The range ends before this key");
+  CLI::Option* prefix =
+      command.add_flag("--prefix", args.prefix, "All keys that begin with KEY")->excludes(end);
+  command.add_flag("--from-key", args.from_key, "All keys from KEY on")->excludes(end, prefix);
+}
+
+void AddRoleCommands(CLI::App& app, AuthArgs& args) {
+  CLI::App& role = *AddCommand(app, "role", "Show and change roles").require_subcommand(1);
+  OfRole(AddCommand(role, "add", "Add a role without permissions"), args);
+  OfRole(AddCommand(role, "delete", "Delete a role, and take it from all users"), args);
+  OfRole(AddAuthRead(role, "get", "Print a role's permissions", args), args);
+  AddAuthRead(role, "list", "Print the names of all roles", args);
+  CLI::App& grant =
+      OfRole(AddCommand(role, "grant-permission", "Let a role read or write keys"), args);
+  grant.add_option("TYPE", args.permission, "read, write or readwrite")
+      ->check(CLI::IsMember({"read", "write", "readwrite"}, CLI::ignore_case))
+      ->required();
+  AddPermittedKeys(grant, args);
+  CLI::App& revoke =
+      AddCommand(role, "revoke-permission", "Take back a permission, named as it was granted");
+  AddPermittedKeys(OfRole(revoke, args), args);
+}
+
+void AddAuthCommands(CLI::App& app, AuthArgs& args) {
+  CLI::App& auth = *AddCommand(app, "auth", "Turn auth on and off; tokens, and the age of rights")
+                        .require_subcommand(1);
+  AddCommand(auth, "enable", "From now on every caller must log in; needs a user root");
+  AddCommand(auth, "disable", "From now on anybody may do everything; users and roles stay");
+  AddAuthRead(auth, "status", "Print whether auth is on, and its revision", args);
+  CLI::App& limit =
+      *AddCommand(auth, "limit", "For how long a member that is cut off honours rights")
+           .require_subcommand(1);
+  const auto parse = [&args](const std::string& text) {
+    absl::Duration& age = args.max_age;
+    if (absl::ParseDuration(text, &age) &&
+        (age == absl::ZeroDuration() || (age >= kLimitMin && age <= kLimitMax))) {
+      return;
+    }
+    throw CLI::ValidationError(
+        "--max-age",
+        fmt::format("'{}' is not a duration from {} to {}, such as 15m or 4h; 0 removes the limit",
+                    base::Legible(text), absl::FormatDuration(kLimitMin),
+                    absl::FormatDuration(kLimitMax)));
+  };
+  for (CLI::App* of : {&OfUser(AddCommand(limit, "user", "A user's logins and tokens"), args),
+                       &OfRole(AddCommand(limit, "role", "What a role grants"), args)}) {
+    of->add_option_function<std::string>("--max-age", parse, "Such as 15m or 4h; 0: no limit")
+        ->required();
+  }
+  AddAuthRead(auth, "limits", "Print the users and roles that have a limit", args);
+  AddCommand(auth, "whoami", "Print whom the server takes the caller for");
+  AddCommand(auth, "token", "Log in and print the token, for --token-file or for HTTP");
 }
 
 // The command that the line came to, such as `member add`.
@@ -353,9 +507,23 @@ std::vector<std::string> OptionsOf(const CLI::App& command) {
   return names;
 }
 
-std::string TextOfExtra(const CLI::App& command, const std::string& extra) {
+// A word that has no place on the line may be a password.
+std::string ShownOfExtra(const CLI::App& app, const std::string& extra) {
+  if (extra.starts_with("--")) {
+    const size_t equal = extra.find('=');
+    return base::Legible(extra.substr(0, equal)) + (equal == std::string::npos ? "" : "=...");
+  }
+  const CLI::App& command = Chosen(app);
+  const bool logs_in = app.count("--user") + app.count("--password") > 0 ||
+                       (command.get_name() == "migrate" && command.count("--from-user") > 0);
+  const bool sets_one = command.get_option_no_throw("--new-user-password") != nullptr;
+  return logs_in || sets_one ? "..." : base::Legible(extra);
+}
+
+std::string TextOfExtra(const CLI::App& app, const std::string& extra) {
+  const CLI::App& command = Chosen(app);
   const std::string name = NameOf(command);
-  const std::string shown = base::Legible(extra);
+  const std::string shown = ShownOfExtra(app, extra);
   if (extra.size() > 1 && extra.front() == '-') {
     const std::vector<std::string> options = OptionsOf(command);
     const std::string_view meant =
@@ -398,11 +566,26 @@ void Declare(CLI::App& app, CommandLine& line) {
                      "Show what the services that mirror prefixes say of themselves: id, name, "
                      "peer, prefix, link, source, revision, what they refuse and why, heard ago")
       ->footer(kFooter);
+  AddCommand(*AddCommand(app, "endpoint", "Check each endpoint").require_subcommand(1), "health",
+             "Whether each answers a linearizable read, if only with `permission denied`");
   AddMemberCommands(app, line);
+  AddUserCommands(app, line.auth);
+  AddRoleCommands(app, line.auth);
+  AddAuthCommands(app, line.auth);
   AddSnapshotCommands(app, line);
   AddBackupCommands(app, line);
   AddCacheCommands(app, line);
   AddMigrate(app, line);
+}
+
+void RefuseEmptyLogins(int argc, char** argv) {
+  for (int i = 1; i < argc && std::string_view(argv[i]) != "--"; ++i) {
+    const std::string_view word = argv[i];
+    if (!word.starts_with("--") || word.find('=') != word.size() - 1) continue;
+    if (word.ends_with("-password=") || word.ends_with("-user=")) {
+      throw CLI::ValidationError(std::string(word.substr(0, word.size() - 1)), FlawOfWord(""));
+    }
+  }
 }
 
 void FinishCommandLine(CommandLine& line) {
@@ -415,11 +598,7 @@ void FinishCommandLine(CommandLine& line) {
     throw CLI::ValidationError(
         "--timeout", "'" + line.timeout + "' is not a duration above zero, such as 500ms or 5s");
   }
-  const auto consistency = ParseConsistency(line.consistency);
-  if (!consistency.ok()) {
-    throw CLI::ValidationError(std::string(base::Message(consistency.status())));
-  }
-  line.get.consistency = *consistency;
+  line.get.consistency = ConsistencyOrThrow(line.consistency);
   if (!line.every.empty() && (!absl::ParseDuration(line.every, &line.backup.every) ||
                               line.backup.every <= absl::ZeroDuration())) {
     throw CLI::ValidationError("--every",
@@ -436,7 +615,7 @@ std::string UsageText(const CLI::App& app, const CLI::ParseError& error) {
   const std::vector<std::string> unknown = app.remaining(true);
   std::string text = error.what();
   if ((extras || missing) && !unknown.empty()) {
-    text = TextOfExtra(command, unknown.front());
+    text = TextOfExtra(app, unknown.front());
   } else if (missing && command.get_require_subcommand_min() > 0) {
     text =
         fmt::format("a command is missing: {} has {}", name, fmt::join(CommandsOf(command), ", "));

@@ -7,10 +7,12 @@
 
 #include <CLI/CLI.hpp>
 
+#include "client/ctl/auth_commands.h"
 #include "client/ctl/backup_directory.h"
 #include "client/ctl/cache_command.h"
 #include "client/ctl/commands.h"
 #include "client/ctl/migrate.h"
+#include "client/ctl/passwords.h"
 #include "client/ctl/snapshot_commands.h"
 #include "client/ctl/watch_command.h"
 
@@ -36,10 +38,16 @@ struct CommandLine {
   MigrateArgs migrate;
   WatchArgs watch;
   CacheArgs cache;
+  LoginArgs login;
+  LoginArgs from_login;
+  AuthArgs auth;
 };
 
 // Every command and option; what is parsed goes into `line`, which must outlive `app`.
 void Declare(CLI::App& app, CommandLine& line);
+// Before the parse, and throws like it: CLI11 would take the word behind `--password=` for the
+// password.
+void RefuseEmptyLogins(int argc, char** argv);
 // What is left to do after the parse. A bad value is thrown, like CLI11's own.
 void FinishCommandLine(CommandLine& line);
 // What to say of a line that was refused: what is wrong with it, and what was probably meant.

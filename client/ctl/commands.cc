@@ -40,6 +40,8 @@ constexpr size_t kInputMax = 64 << 20;
 ExitCode Fail(const absl::Status& status, Io io) {
   io.err << "holdfastctl: " << absl::StatusCodeToString(status.code()) << ": "
          << base::Message(status) << "\n";
+  if (absl::IsUnauthenticated(status))
+    io.err << "holdfastctl: --user NAME or --token-file FILE says who logs in\n";
   return ExitCodeOf(status);
 }
 
@@ -49,7 +51,8 @@ ExitCode UsageError(const absl::Status& status, Io io) {
 }
 
 absl::StatusOr<std::unique_ptr<Client>> Open(const Common& common) {
-  Client::Options options{.endpoints = common.endpoints, .tls = common.tls};
+  Client::Options options{
+      .endpoints = common.endpoints, .tls = common.tls, .credentials = common.credentials};
   // One person's single command is no herd: it may try as often as its time allows.
   options.retry.budget_ratio = 1;
   options.retry.budget_per_second = 10;
@@ -120,6 +123,11 @@ Result<RangeResult> ReadPages(Client& client, const GetArgs& args, absl::Duratio
     query.revision = all.fresh.revision();
     options = ReadOptions::Bounded(absl::InfiniteDuration()).Deadline(timeout);
   }
+}
+
+// Of a command that asks every endpoint, and has shown what each said.
+ExitCode ExitCodeOfEndpoint(const absl::Status& status) {
+  return status.ok() ? kOk : IsRefusal(status) ? kRefused : kUnavailable;
 }
 
 }  // namespace
@@ -221,9 +229,18 @@ ExitCode Status(const Common& common, Io io) {
   if (!client.ok()) return UsageError(client.status(), io);
   const auto all = AskStatus(common);
   io.out << (common.json ? StatusJson(all) : StatusText(all)) << std::flush;
-  const bool every =
-      std::all_of(all.begin(), all.end(), [](const auto& s) { return s.status.ok(); });
-  return every ? kOk : kUnavailable;
+  ExitCode worst = kOk;
+  for (const auto& one : all) worst = std::max(worst, ExitCodeOfEndpoint(one.status.status()));
+  return worst;
+}
+
+ExitCode Health(const Common& common, Io io) {
+  if (const auto client = Open(common); !client.ok()) return UsageError(client.status(), io);
+  const auto all = AskHealth(common);
+  io.out << (common.json ? HealthJson(all) : HealthText(all)) << std::flush;
+  ExitCode worst = kOk;
+  for (const auto& one : all) worst = std::max(worst, ExitCodeOfEndpoint(one.status));
+  return worst;
 }
 
 ExitCode ListMembers(const Common& common, Io io) {

@@ -28,6 +28,7 @@ struct Common {
   bool json = false;
   absl::Duration timeout = absl::Seconds(5);
   TlsOptions tls = {};
+  Credentials credentials = {};
 };
 
 struct GetArgs {
@@ -54,6 +55,7 @@ ExitCode Put(const Common& common, const std::string& key, std::optional<std::st
 ExitCode Delete(const Common& common, const std::string& key, bool prefix, Io io);
 ExitCode RunTxn(const Common& common, Io io);  // the script is read from io.in
 ExitCode Status(const Common& common, Io io);
+ExitCode Health(const Common& common, Io io);
 ExitCode ListMembers(const Common& common, Io io);
 
 }  // namespace holdfast::ctl

@@ -90,10 +90,14 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line) {
   if (app.got_subcommand("backup")) return RunBackup(*app.get_subcommand("backup"), line);
   if (app.got_subcommand("cache")) return RunCache(*app.get_subcommand("cache"), line);
   if (app.got_subcommand("migrate")) return Migrate(line.common, line.migrate, Console());
-  return RunMember(*app.get_subcommand("member"), line);
+  if (app.got_subcommand("endpoint")) return Health(line.common, Console());
+  const CLI::App& group = *app.get_subcommands().front();
+  if (group.get_name() == "member") return RunMember(group, line);
+  return RunAuthCommand(group.get_name() + " " + group.get_subcommands().front()->get_name(),
+                        line.common, line.auth, Console());
 }
 
-// What works on files alone needs no key, whatever the environment names.
+// What works on files alone needs no key and no password, whatever the environment names.
 bool Dials(const CLI::App& app) {
   const CLI::App& command = *app.get_subcommands().front();
   if (command.get_name() == "snapshot") return command.got_subcommand("save");
@@ -109,6 +113,20 @@ bool TlsIsUsable(std::string_view whose, const std::vector<std::string>& endpoin
   if (status.ok()) status = internal::TlsFiles(tls).Read().problem;
   if (!status.ok()) std::cerr << "holdfastctl: " << whose << base::Message(status) << "\n";
   return status.ok();
+}
+
+// Says why not.
+bool FindCredentials(const CLI::App& app, CommandLine& line) {
+  const bool input_is_data =
+      app.got_subcommand("txn") || (app.got_subcommand("put") && line.value.value_or("-") == "-");
+  const auto find = [&](const LoginArgs& args, const char* lead, Credentials& credentials) {
+    const auto found = CredentialsOf(args, lead, input_is_data, Console());
+    if (!found.ok()) std::cerr << "holdfastctl: " << base::Message(found.status()) << "\n";
+    credentials = found.value_or(Credentials());
+    return found.ok();
+  };
+  return find(WithVariables(line.login), "--", line.common.credentials) &&
+         find(line.from_login, "--from-", line.migrate.from_credentials);
 }
 
 // gRPC writes up to three lines for each handshake that fails, and calls a refusal "corruption".
@@ -131,6 +149,7 @@ int Main(int argc, char** argv) {
   CommandLine line;
   Declare(app, line);
   try {
+    RefuseEmptyLogins(argc, argv);
     app.parse(argc, argv);
     FinishCommandLine(line);
   } catch (const CLI::ParseError& error) {
@@ -139,7 +158,8 @@ int Main(int argc, char** argv) {
     return kUsage;
   }
   if (Dials(app) && !(TlsIsUsable("", line.common.endpoints, line.common.tls) &&
-                      TlsIsUsable("the source: ", line.migrate.from, line.migrate.from_tls))) {
+                      TlsIsUsable("the source: ", line.migrate.from, line.migrate.from_tls) &&
+                      FindCredentials(app, line))) {
     return kUsage;
   }
   if (std::getenv("GRPC_VERBOSITY") == nullptr) gpr_set_log_function(LogOfGrpc);

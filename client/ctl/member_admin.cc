@@ -12,9 +12,7 @@
 #include <grpcpp/client_context.h>
 
 #include "base/strings.h"
-#include "client/call/grpc_time.h"
 #include "client/call/handshake_errors.h"
-#include "client/call/rpc.h"
 #include "client/ctl/admin.h"
 #include "client/ctl/remote.h"
 #include "client/endpoint.h"
@@ -26,37 +24,10 @@ namespace {
 
 using Kind = MemberRequest::Kind;
 
-// For the call that only learns why there is no connection; it fails at once as a rule.
-constexpr absl::Duration kAskWhyMax = absl::Milliseconds(250);
-
-// What the server said, or that it said nothing: then a change may have happened all the same.
-absl::Status StatusOf(const grpc::Status& status) {
-  if (status.ok()) return absl::OkStatus();
-  const std::string text = base::Printable(status.error_message(), 400);
-  const bool said = text.starts_with("etcdserver: ") || text.starts_with("holdfast: ") ||
-                    status.error_code() == grpc::StatusCode::UNIMPLEMENTED;
-  if (!said || text.starts_with("etcdserver: request timed out")) {
-    return absl::AbortedError(base::ToAbsl(text));
-  }
-  return absl::Status(static_cast<absl::StatusCode>(status.error_code()), base::ToAbsl(text));
-}
-
-template <class Response>
-absl::StatusOr<MemberAnswer> AnswerOf(const grpc::Status& status, const Response& response) {
-  if (absl::Status said = StatusOf(status); !said.ok()) return said;
-  MemberAnswer answer;
-  answer.header = response.header();
-  answer.members = {response.members().begin(), response.members().end()};
-  if constexpr (requires { response.member(); }) answer.member = response.member();
-  return answer;
-}
-
-absl::StatusOr<MemberAnswer> Call(const std::shared_ptr<grpc::Channel>& channel,
-                                  absl::Duration timeout, const MemberRequest& what) {
+grpc::Status Call(const MemberRequest& what, MemberAnswer* answer,
+                  const std::shared_ptr<grpc::Channel>& channel, grpc::ClientContext* context) {
   const auto cluster = etcdserverpb::Cluster::NewStub(channel);
   const auto extra = holdfast::v1::Members::NewStub(channel);
-  grpc::ClientContext context;
-  context.set_deadline(internal::ToGrpcTimespan(timeout));
   const auto call = [&](auto& stub, auto method, auto request, auto response) {
     if constexpr (requires { request.set_id(what.id); }) request.set_id(what.id);
     if constexpr (requires { request.mutable_peerurls(); }) {
@@ -66,7 +37,11 @@ absl::StatusOr<MemberAnswer> Call(const std::shared_ptr<grpc::Channel>& channel,
       request.mutable_peer_urls()->Assign(what.peer_urls.begin(), what.peer_urls.end());
     }
     if constexpr (requires { request.set_islearner(true); }) request.set_islearner(what.learner);
-    return AnswerOf((stub.*method)(&context, request, &response), response);
+    grpc::Status status = (stub.*method)(context, request, &response);
+    answer->header = response.header();
+    answer->members = {response.members().begin(), response.members().end()};
+    if constexpr (requires { response.member(); }) answer->member = response.member();
+    return status;
   };
   using Cluster = etcdserverpb::Cluster::StubInterface;
   using Members = holdfast::v1::Members::StubInterface;
@@ -90,29 +65,7 @@ absl::StatusOr<MemberAnswer> Call(const std::shared_ptr<grpc::Channel>& channel,
       return call(*extra, &Members::MemberDemote, holdfast::v1::MemberDemoteRequest(),
                   holdfast::v1::MemberDemoteResponse());
   }
-  return absl::InternalError("unknown kind of request");
-}
-
-// To the first of `endpoints` that takes a connection. Unavailable: nothing was sent.
-absl::StatusOr<std::shared_ptr<grpc::Channel>> FirstConnection(
-    const std::vector<std::string>& endpoints, const Common& common) {
-  std::vector<std::string> tried;
-  for (const std::string& text : endpoints) {
-    const auto endpoint = EndpointOf(text, common.tls);
-    if (!endpoint.ok()) return endpoint.status();
-    const auto channel = internal::MakeChannel(*endpoint);
-    const absl::Duration share = common.timeout / static_cast<int64_t>(endpoints.size());
-    if (channel->WaitForConnected(internal::ToGrpcTimespan(share))) return channel;
-    grpc::ClientContext context;
-    context.set_deadline(internal::ToGrpcTimespan(std::min(share, kAskWhyMax)));
-    etcdserverpb::StatusResponse unused;
-    const grpc::Status why =
-        etcdserverpb::Maintenance::NewStub(channel)->Status(&context, {}, &unused);
-    const auto cause = internal::ExplainHandshake(*endpoint, why.error_message());
-    tried.push_back(endpoint->name + (cause.has_value() ? ": " + *cause : ""));
-  }
-  return absl::UnavailableError(base::ToAbsl(fmt::format(
-      "no endpoint is reachable; nothing was changed. Tried: {}", fmt::join(tried, ", "))));
+  return {grpc::StatusCode::INTERNAL, "unknown kind of request"};
 }
 
 bool SpeaksTls(const std::string& text, const TlsOptions& tls) {
@@ -137,6 +90,7 @@ absl::StatusOr<Leader> FindLeader(const Common& common) {
   }
   if (leader.id == 0) {
     for (const EndpointStatus& one : all) {
+      if (IsRefusal(one.status.status())) return one.status.status();
       const std::string_view said = base::Message(one.status.status());
       if (internal::IsFailedHandshake(said)) {
         return absl::UnavailableError(fmt::format("{}: {}", one.endpoint, said));
@@ -166,9 +120,11 @@ absl::StatusOr<Leader> FindLeader(const Common& common) {
 }  // namespace
 
 absl::StatusOr<MemberAnswer> ChangeMembers(const Common& common, const MemberRequest& request) {
-  const auto channel = FirstConnection(common.endpoints, common);
-  if (!channel.ok()) return channel.status();
-  return Call(*channel, common.timeout, request);
+  MemberAnswer answer;
+  const absl::Status status =
+      SendOnce(common, common.endpoints, std::bind_front(Call, request, &answer));
+  if (!status.ok()) return status;
+  return answer;
 }
 
 std::map<uint64_t, std::string> AskRoles(const Common& common) {
@@ -177,12 +133,12 @@ std::map<uint64_t, std::string> AskRoles(const Common& common) {
   for (const std::string& text : common.endpoints) {
     const auto endpoint = EndpointOf(text, common.tls);
     if (!endpoint.ok()) continue;
-    grpc::ClientContext context;
-    context.set_deadline(
-        internal::ToGrpcTimespan(common.timeout / static_cast<int64_t>(common.endpoints.size())));
+    const absl::Duration share = common.timeout / static_cast<int64_t>(common.endpoints.size());
     holdfast::v1::MemberRolesResponse response;
-    const auto stub = holdfast::v1::Members::NewStub(internal::MakeChannel(*endpoint));
-    if (!stub->MemberRoles(&context, {}, &response).ok()) continue;
+    const auto ask = [&](const auto& channel, auto* context) {
+      return holdfast::v1::Members::NewStub(channel)->MemberRoles(context, {}, &response);
+    };
+    if (!AskEndpoint(common, *endpoint, share, ask).ok()) continue;
     for (const MemberRole& role : response.roles()) {
       std::string& name = roles[role.id()];
       name = role.role() == MemberRole::VOTER     ? "voter"
@@ -198,15 +154,13 @@ std::map<uint64_t, std::string> AskRoles(const Common& common) {
 absl::StatusOr<uint64_t> MoveLeader(const Common& common, uint64_t to) {
   const auto leader = FindLeader(common);
   if (!leader.ok()) return leader.status();
-  const auto channel = FirstConnection(leader->endpoints, common);
-  if (!channel.ok()) return channel.status();
-  grpc::ClientContext context;
-  context.set_deadline(internal::ToGrpcTimespan(common.timeout));
   etcdserverpb::MoveLeaderRequest request;
   request.set_targetid(to);
   etcdserverpb::MoveLeaderResponse response;
-  const absl::Status status = StatusOf(
-      etcdserverpb::Maintenance::NewStub(*channel)->MoveLeader(&context, request, &response));
+  const absl::Status status =
+      SendOnce(common, leader->endpoints, [&](const auto& channel, auto* context) {
+        return etcdserverpb::Maintenance::NewStub(channel)->MoveLeader(context, request, &response);
+      });
   if (!status.ok()) return status;
   return leader->id;
 }

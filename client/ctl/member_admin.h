@@ -28,9 +28,7 @@ struct MemberAnswer {
   std::vector<etcdserverpb::Member> members;
 };
 
-// Asks the first endpoint to which a connection can be made, and nobody else: a change that was
-// sent is never sent twice. Unavailable: nobody was reachable, or the server says that nothing was
-// changed. Aborted: the outcome is unknown. Otherwise what the server said.
+// Errors: those of SendOnce (admin.h).
 absl::StatusOr<MemberAnswer> ChangeMembers(const Common& common, const MemberRequest& request);
 
 // By id: "voter", "learner", "joining", "joining for ID". Empty: nobody could tell, as on an etcd.

@@ -20,7 +20,6 @@
 #include "base/steady.h"
 #include "base/strings.h"
 #include "base/ticker.h"
-#include "client/call/grpc_time.h"
 #include "client/ctl/ordered_writer.h"
 #include "client/ctl/remote.h"
 
@@ -132,7 +131,8 @@ class Scan {
     at_ = 0;
     const absl::Duration begin = base::SteadyNow();
     absl::Status status = remote_.Range(request, &page_);
-    while (absl::IsUnavailable(status) && base::SteadyNow() - begin < kSourceGiveUp) {
+    while ((absl::IsUnavailable(status) || absl::IsUnauthenticated(status)) &&
+           base::SteadyNow() - begin < kSourceGiveUp) {
       std::this_thread::sleep_for(absl::ToChronoMilliseconds(kKeepAliveEvery));
       status = remote_.Range(request, &page_);
     }
@@ -346,13 +346,11 @@ absl::Status Migration::PutMarker(const std::string& before, bool create) {
   auto& put = *request.add_success()->mutable_request_put();
   put.set_key(MarkerKey());
   put.set_value(marker_.Encode());
-  grpc::ClientContext context;
-  context.set_deadline(internal::ToGrpcTimespan(target_.timeout()));
   etcdserverpb::TxnResponse response;
-  const auto stub = etcdserverpb::KV::NewStub(target_.routes().front().channel);
-  if (absl::Status status = FromGrpc(stub->Txn(&context, request, &response)); !status.ok()) {
-    return status;
-  }
+  absl::Status status = target_.Once([&](const auto& channel, grpc::ClientContext* context) {
+    return etcdserverpb::KV::NewStub(channel)->Txn(context, request, &response);
+  });
+  if (!status.ok()) return status;
   if (response.succeeded()) return absl::OkStatus();
   return absl::FailedPreconditionError("another migration into this store has begun just now");
 }
@@ -360,9 +358,13 @@ absl::Status Migration::PutMarker(const std::string& before, bool create) {
 absl::Status Migration::Begin() {
   const auto source = source_.State();
   if (!source.ok()) {
+    const char* const advice =
+        IsRefusal(source.status())
+            ? ". Its login is --from-user, who must be allowed to read all keys"
+            : "";
     return absl::Status(
         source.status().code(),
-        base::ToAbsl(fmt::format("the source: {}", base::Message(source.status()))));
+        base::ToAbsl(fmt::format("the source: {}{}", base::Message(source.status()), advice)));
   }
   const auto target = target_.State();
   if (!target.ok()) return target.status();
@@ -647,13 +649,12 @@ absl::Status Migration::Verify() {
 }
 
 absl::Status Migration::Finish() {
-  grpc::ClientContext context;
-  context.set_deadline(internal::ToGrpcTimespan(target_.timeout()));
   etcdserverpb::DeleteRangeRequest request;
   request.set_key(MarkerKey());
   etcdserverpb::DeleteRangeResponse response;
-  return FromGrpc(etcdserverpb::KV::NewStub(target_.routes().front().channel)
-                      ->DeleteRange(&context, request, &response));
+  return target_.Once([&](const auto& channel, grpc::ClientContext* context) {
+    return etcdserverpb::KV::NewStub(channel)->DeleteRange(context, request, &response);
+  });
 }
 
 absl::Status Migration::Run() {
@@ -679,9 +680,10 @@ absl::Status Migration::Run() {
 }  // namespace
 
 ExitCode Migrate(const Common& common, const MigrateArgs& args, Io io) {
-  const auto source = Remote::Open(args.from, common.timeout, args.from_tls);
+  const auto source = Remote::Open(args.from, common.timeout, args.from_tls, args.from_credentials);
   if (!source.ok()) return Fail(source.status(), io);
-  const auto target = Remote::Open(common.endpoints, common.timeout, common.tls);
+  const auto target =
+      Remote::Open(common.endpoints, common.timeout, common.tls, common.credentials);
   if (!target.ok()) return Fail(target.status(), io);
   std::signal(SIGINT, &OnSignal);
   std::signal(SIGTERM, &OnSignal);

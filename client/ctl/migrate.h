@@ -36,8 +36,9 @@ struct MigrateArgs {
   bool force = false;            // even if there are keys in the target; a marker of another
                                  // migration is replaced
   int max_txn_ops = 128;         // of the target, marker included
-  // Of the source. The target's certificate is never shown to it.
+  // Of the source. The target's certificate and password are never shown to it.
   TlsOptions from_tls = {};
+  Credentials from_credentials = {};
 };
 
 ExitCode Migrate(const Common& common, const MigrateArgs& args, Io io);

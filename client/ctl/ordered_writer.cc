@@ -8,6 +8,7 @@
 #include "base/steady.h"
 #include "base/strings.h"
 #include "client/call/grpc_time.h"
+#include "client/call/rpc.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -23,9 +24,10 @@ bool MayPass(const absl::Status& status) {
     case absl::StatusCode::kCancelled:
     case absl::StatusCode::kUnknown:
     case absl::StatusCode::kAborted:
+    case absl::StatusCode::kUnauthenticated:
       return true;
     default:
-      return false;
+      return WantsLogin(status);  // reading the marker logs in again
   }
 }
 
@@ -79,6 +81,7 @@ void OrderedWriter::Send(Step step, const std::string& before) {
   bytes_ += step.bytes;
   flight->step = std::move(step);
   flight->context.set_deadline(internal::ToGrpcTimespan(target_.timeout()));
+  internal::AddToken(target_.token(), flight->context);
   Flight* const raw = flight.get();
   flights_.push_back(std::move(flight));
   stub_->async()->Txn(&raw->context, &raw->request, &raw->response,

@@ -112,6 +112,8 @@ std::string FreshnessText(const Freshness& fresh) {
                      ToString(fresh.proof()), ToString(fresh.source()));
 }
 
+json FreshnessJson(const Freshness& fresh) { return ToJson(fresh); }
+
 std::string ColumnsText(const std::vector<std::vector<std::string>>& rows) {
   std::vector<size_t> widths;
   for (const auto& row : rows) {
@@ -224,7 +226,8 @@ std::string StatusText(const std::vector<EndpointStatus>& all) {
                                                  "AGE", "ERRORS"}};
   for (const EndpointStatus& one : all) {
     if (!one.status.ok()) {
-      rows.push_back({one.endpoint, "-", "-", "unreachable", "-", "-", "-", "-", "-", "-", "-",
+      const char* const state = IsRefusal(one.status.status()) ? "refused" : "unreachable";
+      rows.push_back({one.endpoint, "-", "-", state, "-", "-", "-", "-", "-", "-", "-",
                       std::string(base::Message(one.status.status()))});
       continue;
     }
@@ -263,6 +266,29 @@ std::string StatusJson(const std::vector<EndpointStatus>& all) {
     for (const std::string& error : s.errors()) item["errors"].push_back(error);
     item["freshness"] = one.fresh.has_value() ? ToJson(*one.fresh) : json(nullptr);
     out.push_back(item);
+  }
+  return Line(out);
+}
+
+std::string HealthText(const std::vector<EndpointHealth>& all) {
+  std::string out;
+  for (const EndpointHealth& one : all) {
+    out += one.status.ok()
+               ? fmt::format("{} is healthy: successfully committed proposal: took = {}\n",
+                             one.endpoint, absl::FormatDuration(one.took))
+               : fmt::format("{} is unhealthy: failed to commit proposal: {}\n", one.endpoint,
+                             base::Message(one.status));
+  }
+  return out;
+}
+
+std::string HealthJson(const std::vector<EndpointHealth>& all) {
+  json out = json::array();
+  for (const EndpointHealth& one : all) {
+    out.push_back({{"endpoint", one.endpoint},
+                   {"health", one.status.ok()},
+                   {"took_seconds", absl::ToDoubleSeconds(one.took)}});
+    if (!one.status.ok()) out.back()["error"] = base::Message(one.status);
   }
   return Line(out);
 }

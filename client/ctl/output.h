@@ -6,6 +6,8 @@
 #include <string>
 #include <vector>
 
+#include <nlohmann/json_fwd.hpp>
+
 #include "client/ctl/admin.h"
 #include "client/ctl/exit_code.h"
 #include "client/ctl/member_admin.h"
@@ -28,6 +30,8 @@ std::string TxnText(const Txn& txn, const TxnResult& result);
 std::string TxnJson(const Txn& txn, const TxnResult& result);
 std::string StatusText(const std::vector<EndpointStatus>& all);
 std::string StatusJson(const std::vector<EndpointStatus>& all);
+std::string HealthText(const std::vector<EndpointHealth>& all);
+std::string HealthJson(const std::vector<EndpointHealth>& all);
 // etcdctl's columns, and behind them the role. `roles` may lack a member.
 std::string MembersText(const MemberList& members, const std::map<uint64_t, std::string>& roles);
 std::string MembersJson(const MemberList& members, const std::map<uint64_t, std::string>& roles);
@@ -44,5 +48,6 @@ std::string ColumnsText(const std::vector<std::vector<std::string>>& rows);
 
 // "rev=5 age=0.003s proof=proven source=leader".
 std::string FreshnessText(const Freshness& fresh);
+nlohmann::json FreshnessJson(const Freshness& fresh);
 
 }  // namespace holdfast::ctl

@@ -8,10 +8,11 @@
 
 #include "base/steady.h"
 #include "base/strings.h"
-#include "client/call/grpc_time.h"
 #include "client/call/handshake_errors.h"
 #include "client/call/rpc.h"
+#include "client/claim.h"
 #include "client/endpoint.h"
+#include "holdfast/access.grpc.pb.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -21,14 +22,33 @@ constexpr absl::Duration kReconnect = absl::Milliseconds(200);
 // Leases of one keep-alive stream that are sent before their answers are read.
 constexpr size_t kKeepAliveBurst = 256;
 
-uint64_t IncarnationOf(const grpc::ClientContext& context) {
+std::optional<std::string_view> Trailer(const grpc::ClientContext& context, const char* key) {
   const auto& trailing = context.GetServerTrailingMetadata();
-  const auto it = trailing.find(kIncarnationKey);
-  if (it == trailing.end()) return 0;
-  return internal::ParseIncarnation(std::string_view(it->second.data(), it->second.size()));
+  const auto it = trailing.find(key);
+  if (it == trailing.end()) return std::nullopt;
+  return std::string_view(it->second.data(), it->second.size());
 }
 
 }  // namespace
+
+Freshness FreshnessTold(const grpc::ClientContext& context, const base::ClockSample& before,
+                        int64_t revision) {
+  const internal::AgeReport told = internal::ParseAgeReport(Trailer(context, "holdfast-age-ms"),
+                                                            Trailer(context, "holdfast-proof"),
+                                                            Trailer(context, "holdfast-source"));
+  const internal::Claim claim = {.at = before,
+                                 .extra = told.age.value_or(absl::InfiniteDuration()),
+                                 .proof = told.age.has_value() ? Proof::kProven : Proof::kUnknown,
+                                 .source = told.source,
+                                 .revision = static_cast<uint64_t>(revision)};
+  return internal::FreshnessAccess::Make(claim, internal::RealClockPtr(),
+                                         base::kDefaultMaxClockSlow);
+}
+
+absl::Status WhyCanceled(const etcdserverpb::WatchResponse& response) {
+  const absl::Status status = absl::FailedPreconditionError(response.cancel_reason());
+  return CannotJudge(status) ? absl::UnavailableError(status.message()) : status;
+}
 
 std::string AllKeys() { return std::string(kFirstKey, 1); }
 
@@ -49,9 +69,9 @@ absl::StatusOr<internal::Endpoint> EndpointOf(const std::string& text, const Tls
 }
 
 absl::StatusOr<std::unique_ptr<Remote>> Remote::Open(const std::vector<std::string>& endpoints,
-                                                     absl::Duration timeout,
-                                                     const TlsOptions& tls) {
-  std::unique_ptr<Remote> remote(new Remote);
+                                                     absl::Duration timeout, const TlsOptions& tls,
+                                                     const Credentials& credentials) {
+  std::unique_ptr<Remote> remote(new Remote(credentials));
   remote->timeout_ = timeout;
   const auto files = std::make_shared<internal::TlsFiles>(tls);
   for (const std::string& text : endpoints) {
@@ -85,16 +105,19 @@ std::vector<Route> Remote::routes() const {
   return all;
 }
 
-absl::Status Remote::Try(const std::function<grpc::Status(const std::shared_ptr<grpc::Channel>&,
-                                                          grpc::ClientContext*)>& call) {
+absl::Status Remote::Once(const ChannelCall& call) {
+  const Route route = RouteTo(preferred_.load());
+  return login_.Call(route, timeout_, std::bind_front(call, route.channel));
+}
+
+absl::Status Remote::Try(const ChannelCall& call) {
+  const absl::Duration share = timeout_ / static_cast<int64_t>(routes_.size());
   std::string said;
   const size_t first = preferred_.load();
   for (size_t i = 0; i < routes_.size(); ++i) {
     const size_t at = (first + i) % routes_.size();
-    grpc::ClientContext context;
-    context.set_deadline(internal::ToGrpcTimespan(timeout_ / static_cast<int64_t>(routes_.size())));
     const Route route = RouteTo(at);
-    absl::Status status = FromGrpc(call(route.channel, &context), route.endpoint);
+    absl::Status status = login_.Call(route, share, std::bind_front(call, route.channel));
     if (!absl::IsUnavailable(status) && !absl::IsDeadlineExceeded(status)) {
       preferred_.store(at);
       return status;
@@ -113,7 +136,7 @@ absl::Status Remote::Range(const etcdserverpb::RangeRequest& request,
     if (status.ok() && state != nullptr) {
       state->cluster_id = response->header().cluster_id();
       state->revision = response->header().revision();
-      state->incarnation = IncarnationOf(*context);
+      state->incarnation = internal::ParseIncarnation(Trailer(*context, kIncarnationKey));
     }
     return status;
   });
@@ -191,6 +214,15 @@ absl::Status Remote::KeepAlive(const std::vector<int64_t>& leases) {
   });
 }
 
+absl::StatusOr<bool> Remote::AuthIsOn() {
+  v1::WhoAmIResponse response;
+  const absl::Status status = Try([&](const auto& channel, grpc::ClientContext* context) {
+    return v1::Access::NewStub(channel)->WhoAmI(context, {}, &response);
+  });
+  if (!status.ok()) return status;
+  return response.auth_enabled();
+}
+
 void RevisionWatch::Stop() {
   std::lock_guard lock(mutex_);
   stopped_ = true;
@@ -207,7 +239,12 @@ absl::Status RevisionWatch::Run(int64_t from_revision, absl::Duration give_up, c
         std::lock_guard lock(mutex_);
         if (stopped_) return absl::CancelledError("stopped");
       }
-      const End end = RunOnce(route, visit, &status);
+      End end = End::kBroken;  // also if the login fails: its file may be about to be replaced
+      status = remote_.LoggedIn(route, [&](const internal::AuthToken& token) {
+        absl::Status said;
+        end = RunOnce(route, token, visit, &said);
+        return said;
+      });
       if (end == End::kEnough) return absl::OkStatus();
       if (end == End::kFailed) return status;
     }
@@ -216,9 +253,10 @@ absl::Status RevisionWatch::Run(int64_t from_revision, absl::Duration give_up, c
   }
 }
 
-RevisionWatch::End RevisionWatch::RunOnce(const Route& route, const Visit& visit,
-                                          absl::Status* status) {
+RevisionWatch::End RevisionWatch::RunOnce(const Route& route, const internal::AuthToken& token,
+                                          const Visit& visit, absl::Status* status) {
   grpc::ClientContext context;
+  internal::AddToken(token, context);
   // A member that lost its quorum would hold us on old data without a word.
   context.AddMetadata("hasleader", "true");
   {
@@ -238,15 +276,16 @@ RevisionWatch::End RevisionWatch::RunOnce(const Route& route, const Visit& visit
   stream->Write(request);
   etcdserverpb::WatchResponse response;
   End end = End::kBroken;
+  bool served = false;
   while (end == End::kBroken && stream->Read(&response)) {
-    last_heard_ = base::SteadyNow();
+    served |= !response.canceled();
     if (response.compact_revision() > 0) {
       *status = absl::OutOfRangeError(
           base::ToAbsl(fmt::format("revision {} was compacted away: history begins behind {}",
                                    next_, response.compact_revision())));
       end = End::kFailed;
     } else if (response.canceled()) {
-      *status = absl::FailedPreconditionError(response.cancel_reason());
+      *status = WhyCanceled(response);
       end = End::kFailed;
     }
     // Without fragments a response holds whole revisions.
@@ -262,6 +301,7 @@ RevisionWatch::End RevisionWatch::RunOnce(const Route& route, const Visit& visit
       if (!visit(std::move(revision))) end = End::kEnough;
     }
   }
+  if (served) last_heard_ = base::SteadyNow();
   if (end != End::kBroken) context.TryCancel();
   const grpc::Status finished = stream->Finish();
   {
@@ -275,12 +315,11 @@ RevisionWatch::End RevisionWatch::RunOnce(const Route& route, const Visit& visit
   if (end == End::kBroken) {
     *status = FromGrpc(finished, route.endpoint);
     if (status->ok()) *status = absl::UnavailableError("the watch ended");
-    if (absl::IsUnimplemented(*status) || absl::IsPermissionDenied(*status) ||
-        absl::IsUnauthenticated(*status)) {
+    if (absl::IsUnimplemented(*status) || absl::IsPermissionDenied(*status)) {
       return End::kFailed;
     }
   }
-  return end;
+  return WantsLogin(*status) || CannotJudge(*status) ? End::kBroken : end;
 }
 
 }  // namespace holdfast::ctl

@@ -20,9 +20,12 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "base/clock.h"
+#include "client/ctl/login.h"
 #include "client/endpoint.h"
 #include "client/tls_files.h"
 #include "etcd/rpc.grpc.pb.h"
+#include "holdfast/freshness.h"
 
 namespace holdfast::ctl {
 
@@ -40,6 +43,16 @@ struct Route {
   std::shared_ptr<const internal::TlsMaterial> made_with = nullptr;
 };
 
+using ChannelCall =
+    std::function<grpc::Status(const std::shared_ptr<grpc::Channel>&, grpc::ClientContext*)>;
+
+// By the trailers of a call that has ended, and was sent after `before`.
+Freshness FreshnessTold(const grpc::ClientContext& context, const base::ClockSample& before,
+                        int64_t revision);
+
+// Of a watch that the server has canceled: Unavailable if another member may serve it.
+absl::Status WhyCanceled(const etcdserverpb::WatchResponse& response);
+
 // Which data answers, and how far it is.
 struct StoreState {
   uint64_t cluster_id = 0;
@@ -56,9 +69,11 @@ class Remote {
   // InvalidArgument: an endpoint is none.
   static absl::StatusOr<std::unique_ptr<Remote>> Open(const std::vector<std::string>& endpoints,
                                                       absl::Duration timeout,
-                                                      const TlsOptions& tls = {});
+                                                      const TlsOptions& tls = {},
+                                                      const Credentials& credentials = {});
 
   // Tries the endpoints in turn, from the one that answered last, until one gives an answer.
+  absl::Status Try(const ChannelCall& call);
   absl::Status Range(const etcdserverpb::RangeRequest& request,
                      etcdserverpb::RangeResponse* response, StoreState* state = nullptr);
   // Linearizable: at least what was acknowledged before the call.
@@ -70,19 +85,25 @@ class Remote {
   // OK also if there is such a lease already.
   absl::Status Grant(int64_t lease, int64_t ttl_s);
   absl::Status KeepAlive(const std::vector<int64_t>& leases);
+  // By a member's own data. Unimplemented: it is an etcd, or an old release.
+  absl::StatusOr<bool> AuthIsOn();
+  // For what may not be done twice: only the endpoint that answered last is asked.
+  absl::Status Once(const ChannelCall& call);
 
   // For streams; the first is the one that answered last.
   std::vector<Route> routes() const;
+  absl::Status LoggedIn(const Route& route, const Login::Attempt& attempt) const {
+    return login_.With(route, timeout_, attempt);
+  }
+  internal::AuthToken token() const { return login_.token(); }
   absl::Duration timeout() const { return timeout_; }
 
  private:
-  Remote() = default;
+  explicit Remote(const Credentials& credentials) : login_(credentials) {}
   // A channel without a connection is made anew when the TLS files have changed.
   Route RouteTo(size_t endpoint) const;
-  // `call(channel, context)`, on one endpoint after the other.
-  absl::Status Try(const std::function<grpc::Status(const std::shared_ptr<grpc::Channel>&,
-                                                    grpc::ClientContext*)>& call);
 
+  mutable Login login_;
   mutable std::mutex mutex_;
   mutable std::vector<Route> routes_;  // their number is fixed
   absl::Duration timeout_;
@@ -111,7 +132,8 @@ class RevisionWatch {
 
  private:
   enum class End { kEnough, kBroken, kFailed };
-  End RunOnce(const Route& route, const Visit& visit, absl::Status* status);
+  End RunOnce(const Route& route, const internal::AuthToken& token, const Visit& visit,
+              absl::Status* status);
 
   Remote& remote_;
   int64_t next_ = 0;

@@ -19,7 +19,7 @@
 
 #include "absl/strings/escaping.h"
 #include "base/strings.h"
-#include "client/call/grpc_time.h"
+#include "client/call/rpc.h"
 #include "client/ctl/json_fields.h"
 
 namespace holdfast::ctl {
@@ -78,10 +78,11 @@ class Watchdog {
 // A backup as one endpoint sends it.
 class ServerBackup {
  public:
-  explicit ServerBackup(const Route& route)
-      : endpoint_(route.endpoint),
-        watchdog_(&context_),
-        stream_(etcdserverpb::Maintenance::NewStub(route.channel)->Snapshot(&context_, {})) {}
+  ServerBackup(const Route& route, const internal::AuthToken& token)
+      : endpoint_(route.endpoint), watchdog_(&context_) {
+    internal::AddToken(token, context_);
+    stream_ = etcdserverpb::Maintenance::NewStub(route.channel)->Snapshot(&context_, {});
+  }
   ~ServerBackup() {
     if (ended_) return;
     context_.TryCancel();
@@ -111,14 +112,15 @@ class ServerBackup {
   const internal::Endpoint endpoint_;
   grpc::ClientContext context_;
   Watchdog watchdog_;
-  const std::unique_ptr<grpc::ClientReader<etcdserverpb::SnapshotResponse>> stream_;
+  std::unique_ptr<grpc::ClientReader<etcdserverpb::SnapshotResponse>> stream_;
   etcdserverpb::SnapshotResponse response_;
   bool ended_ = false;
 };
 
 // `disk` gets the error of the file, if that is what ended it: no other endpoint would help.
-absl::Status StreamInto(const Route& route, DurableFile* file, absl::Status* disk) {
-  ServerBackup backup(route);
+absl::Status StreamInto(const Route& route, const internal::AuthToken& token, DurableFile* file,
+                        absl::Status* disk) {
+  ServerBackup backup(route, token);
   while (true) {
     const absl::StatusOr<std::string_view> piece = backup.Next();
     if (!piece.ok() || piece->empty()) return piece.status();
@@ -173,29 +175,34 @@ absl::StatusOr<std::optional<Stream>> OpenStream(const std::string& path) {
 absl::StatusOr<BackupInfo> PassOn(const Remote& remote, int fd, const std::string& path) {
   absl::Status last;
   for (const Route& route : remote.routes()) {
-    ServerBackup backup(route);
-    std::string_view rest;
     bool begun = false;
-    auto info = ReadBackup([&](char* out, size_t n) -> absl::StatusOr<size_t> {
-      if (rest.empty()) {
-        const absl::StatusOr<std::string_view> piece = backup.Next();
-        if (!piece.ok()) return piece.status();
-        rest = *piece;
-        begun |= !rest.empty();
-        if (absl::Status status = WriteAll(fd, path, rest); !status.ok()) return status;
-      }
-      n = std::min(n, rest.size());
-      std::memcpy(out, rest.data(), n);
-      rest.remove_prefix(n);
-      return n;
+    absl::StatusOr<BackupInfo> info;
+    last = remote.LoggedIn(route, [&](const internal::AuthToken& token) {
+      if (begun) return info.status();  // what was written cannot be taken back
+      ServerBackup backup(route, token);
+      std::string_view rest;
+      info = ReadBackup([&](char* out, size_t n) -> absl::StatusOr<size_t> {
+        if (rest.empty()) {
+          const absl::StatusOr<std::string_view> piece = backup.Next();
+          if (!piece.ok()) return piece.status();
+          rest = *piece;
+          begun |= !rest.empty();
+          if (absl::Status status = WriteAll(fd, path, rest); !status.ok()) return status;
+        }
+        n = std::min(n, rest.size());
+        std::memcpy(out, rest.data(), n);
+        rest.remove_prefix(n);
+        return n;
+      });
+      return info.ok() && !info->had_hash ? CutOff() : info.status();
     });
-    if (info.ok() && info->had_hash) return info;
-    last = info.ok() ? CutOff() : info.status();
+    if (last.ok()) return info;
     if (begun) {
       return absl::Status(last.code(), base::ToAbsl(fmt::format(
                                            "{}; what was written to {} until then is no backup",
                                            base::Message(last), path)));
     }
+    if (IsRefusal(last)) break;
   }
   return last;
 }
@@ -260,11 +267,16 @@ std::string FramedTable(const std::vector<std::vector<std::string>>& rows) {
 absl::StatusOr<SavedBackup> SaveBackup(const Remote& remote, const std::string& path) {
   absl::Status last;
   for (const Route& route : remote.routes()) {
-    auto file = DurableFile::Create(path);
-    if (!file.ok()) return file.status();
+    absl::StatusOr<std::unique_ptr<DurableFile>> file;
     absl::Status disk;
-    last = StreamInto(route, file->get(), &disk);
+    last = remote.LoggedIn(route, [&](const internal::AuthToken& token) {
+      file = nullptr;  // an earlier attempt's part goes first
+      file = DurableFile::Create(path);
+      disk = file.status();
+      return disk.ok() ? StreamInto(route, token, file->get(), &disk) : disk;
+    });
     if (!disk.ok()) return disk;
+    if (IsRefusal(last)) break;
     if (!last.ok()) continue;
     auto info = ReadBackup((*file)->part_path());
     if (!info.ok()) return info.status();
@@ -277,9 +289,18 @@ absl::StatusOr<SavedBackup> SaveBackup(const Remote& remote, const std::string& 
   return last;
 }
 
+bool WarnOfUsers(Remote& remote, Io io) {
+  if (!remote.AuthIsOn().value_or(remote.token() != nullptr)) return false;
+  io.err
+      << "holdfastctl: WARNING: auth is on, but a backup holds no users or roles: a cluster that "
+         "is restored from it is open to anybody until they are added and `auth enable` is run\n";
+  return true;
+}
+
 ExitCode SnapshotSave(const Common& common, const std::string& path, Io io) {
   if (path.empty()) return Fail(absl::InvalidArgumentError("the name of the file is empty"), io);
-  const auto remote = Remote::Open(common.endpoints, common.timeout, common.tls);
+  const auto remote =
+      Remote::Open(common.endpoints, common.timeout, common.tls, common.credentials);
   if (!remote.ok()) return Fail(remote.status(), io);
   const auto stream = OpenStream(path);
   if (!stream.ok()) return Fail(stream.status(), io);
@@ -300,6 +321,7 @@ ExitCode SnapshotSave(const Common& common, const std::string& path, Io io) {
     if (absl::Status status = saved->file->Commit(); !status.ok()) return Fail(status, io);
     info = saved->info;
   }
+  WarnOfUsers(**remote, io);
   std::ostream& out = stream->has_value() && (*stream)->is_output ? io.err : io.out;
   if (common.json) {
     ordered_json json = ToJson(info);

@@ -40,6 +40,9 @@ struct SavedBackup {
 };
 absl::StatusOr<SavedBackup> SaveBackup(const Remote& remote, const std::string& path);
 
+// If auth is on, says that a backup leaves it out, and returns true.
+bool WarnOfUsers(Remote& remote, Io io);
+
 ExitCode SnapshotSave(const Common& common, const std::string& path, Io io);
 ExitCode SnapshotStatus(const Common& common, const std::string& path, TableStyle style, Io io);
 ExitCode SnapshotRestore(const Common& common, const RestoreArgs& args, Io io);

@@ -138,7 +138,7 @@ class Watcher {
   }
 
   enum class End { kBroken, kFailed };
-  End RunOnce(const Route& route);
+  End RunOnce(const Remote& remote, const Route& route);
   // Since the last stream that was answered.
   absl::Duration silence() const { return base::Elapsed(heard_, clock_->Sample()); }
   const absl::Status& status() const { return status_; }
@@ -146,6 +146,8 @@ class Watcher {
 
  private:
   WatchRequest Create() const;
+  // One stream, to its end.
+  absl::Status Follow(const Route& route, const internal::AuthToken& token);
   // False: the watch is over.
   bool OnResponse(const WatchResponse& response, Marks* marks);
   void Print(const WatchResponse& response);
@@ -158,6 +160,7 @@ class Watcher {
   base::ClockSample heard_ = clock_->Sample();
   absl::Status status_;
   bool failed_ = false;
+  bool served_ = false;       // ever
   std::optional<Ages> ages_;  // with --age
 };
 
@@ -175,16 +178,30 @@ WatchRequest Watcher::Create() const {
   return request;
 }
 
-Watcher::End Watcher::RunOnce(const Route& route) {
+Watcher::End Watcher::RunOnce(const Remote& remote, const Route& route) {
+  status_ = remote.LoggedIn(route, [&](const auto& token) { return Follow(route, token); });
+  // A password that was right has been changed: its file may be about to be replaced.
+  if (absl::IsUnauthenticated(status_)) return served_ ? End::kBroken : End::kFailed;
+  return failed_ || absl::IsUnimplemented(status_) || absl::IsPermissionDenied(status_)
+             ? End::kFailed
+             : End::kBroken;
+}
+
+absl::Status Watcher::Follow(const Route& route, const internal::AuthToken& token) {
+  status_ = absl::OkStatus();
+  failed_ = false;
+  bool created = false;
   grpc::ClientContext context;
+  internal::AddToken(token, context);
   const auto stub = etcdserverpb::Watch::NewStub(route.channel);
   const auto stream = stub->Watch(&context);
   stream->Write(Create());
   std::unique_ptr<Marks> marks;
   WatchResponse response;
   while (stream->Read(&response)) {
-    heard_ = clock_->Sample();
+    if (!response.canceled()) heard_ = clock_->Sample();
     if (response.created() && !response.canceled()) {
+      created = served_ = true;
       // What comes after this revision is shown: a broken stream goes on there.
       if (next_ == 0) next_ = response.header().revision() + 1;
       if (args_.age) marks = std::make_unique<Marks>(stream.get(), &context, response.watch_id());
@@ -194,22 +211,24 @@ Watcher::End Watcher::RunOnce(const Route& route) {
   context.TryCancel();
   marks.reset();
   const grpc::Status finished = stream->Finish();
-  if (failed_) return End::kFailed;
-  status_ = FromGrpc(finished, route.endpoint);
-  if (status_.ok()) status_ = absl::UnavailableError("the server ended the watch");
-  return absl::IsUnimplemented(status_) || absl::IsPermissionDenied(status_) ? End::kFailed
-                                                                             : End::kBroken;
+  // A watch without events was served to its end, unless it was given up for its silence.
+  if (created && (!status_.ok() || finished.error_code() != grpc::StatusCode::CANCELLED)) {
+    heard_ = clock_->Sample();
+  }
+  if (failed_ || !status_.ok()) return status_;
+  return finished.ok() ? absl::UnavailableError("the server ended the watch")
+                       : FromGrpc(finished, route.endpoint);
 }
 
 bool Watcher::OnResponse(const WatchResponse& response, Marks* marks) {
   if (response.canceled()) {
-    failed_ = true;
     status_ = response.compact_revision() > 0
                   ? absl::OutOfRangeError(fmt::format(
                         "revision {} was compacted away: history begins behind {}; read the keys, "
                         "and watch from the revision of that answer",
                         next_, response.compact_revision()))
-                  : absl::FailedPreconditionError(response.cancel_reason());
+                  : WhyCanceled(response);
+    failed_ = !WantsLogin(status_) && !CannotJudge(status_);
     return false;
   }
   if (response.events_size() > 0) {
@@ -255,7 +274,8 @@ ExitCode Watch(const Common& common, const WatchArgs& args, Io io) {
               "all keys\n";
     return kUsage;
   }
-  const auto remote = Remote::Open(common.endpoints, common.timeout, common.tls);
+  const auto remote =
+      Remote::Open(common.endpoints, common.timeout, common.tls, common.credentials);
   if (!remote.ok()) {
     io.err << "holdfastctl: " << base::Message(remote.status()) << "\n";
     return kUsage;
@@ -263,7 +283,7 @@ ExitCode Watch(const Common& common, const WatchArgs& args, Io io) {
   Watcher watcher(args, common.json, io);
   for (;;) {
     for (const Route& route : (*remote)->routes()) {
-      if (watcher.RunOnce(route) == Watcher::End::kFailed) {
+      if (watcher.RunOnce(**remote, route) == Watcher::End::kFailed) {
         watcher.StopTellingAges();
         if (!io.out) return kRefused;  // main() says why
         io.err << "holdfastctl: " << base::Message(watcher.status()) << "\n";
@@ -274,7 +294,7 @@ ExitCode Watch(const Common& common, const WatchArgs& args, Io io) {
       watcher.StopTellingAges();
       io.err << "holdfastctl: no endpoint serves the watch: " << base::Message(watcher.status())
              << "\n";
-      return kUnavailable;
+      return IsRefusal(watcher.status()) ? kRefused : kUnavailable;
     }
     std::this_thread::sleep_for(kReconnect);
   }

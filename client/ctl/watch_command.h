@@ -28,7 +28,8 @@ struct WatchArgs {
 // Freshness W2: so long without an answer, and the stream counts as lost.
 inline constexpr absl::Duration kLostAfter = absl::Seconds(10);
 
-// Returns on an error only: the revision was compacted, or no endpoint answers for common.timeout.
+// Returns on an error only: the revision was compacted, the user is refused, or no endpoint answers
+// for common.timeout.
 ExitCode Watch(const Common& common, const WatchArgs& args, Io io);
 
 }  // namespace holdfast::ctl

@@ -15,6 +15,10 @@ holdfast_test(ctl_program_test client
   LIBS holdfast_fake_server holdfast_local_cluster holdfast_base holdfast_api holdfast_warnings)
 add_dependencies(ctl_program_test holdfastctl holdfast-bench holdfast-demo)
 
+add_test(NAME ctl_auth_test
+  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/ctl_auth_test.py ${CMAKE_BINARY_DIR})
+set_tests_properties(ctl_auth_test PROPERTIES LABELS process TIMEOUT 300)
+
 # An outside project finds and links the installed library.
 add_test(NAME find_package_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/find_package_test.sh ${PROJECT_SOURCE_DIR} ${CMAKE_BINARY_DIR})
