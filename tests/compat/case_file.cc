@@ -75,6 +75,8 @@ class Parser {
       if (words[i].starts_with("members=")) {
         const std::string number = words[i].substr(8);
         std::from_chars(number.data(), number.data() + number.size(), group.members);
+      } else if (words[i] == "only=plain" || words[i] == "only=tls") {
+        group.tls = words[i] == "only=tls";
       } else {
         group.args.push_back(words[i]);
       }

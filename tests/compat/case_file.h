@@ -3,6 +3,7 @@
 // One line is one thing; the indentation means nothing, `#` begins a comment line:
 //
 //   server NAME [members=N] [--flag=value ...]   the cases below run on that server (a group)
+//          [only=plain|only=tls]                 left out with --tls, or without it
 //   area NAME                                    the cases below count in that row of the table
 //   case NAME: what it shows                     NAME is unique
 //     STEP                                       see session.h for the verbs
@@ -20,6 +21,7 @@
 // Threads: plain values.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -59,6 +61,8 @@ struct Group {
   int members = 1;
   std::vector<std::string> args;
   std::vector<Case> cases;
+  // Of `only=`. With TLS each caller has a certificate, which names a user: none is a stranger.
+  std::optional<bool> tls = std::nullopt;
 };
 
 // InvalidArgument names file and line. `text` is what stands in the file called `file`.

@@ -83,7 +83,7 @@ TEST(CompatReasons, EveryOneIsARowOfTheDocumentation) {
 TEST(CompatCases, AreReadWithTheirIntendedDifferences) {
   std::vector<Group> groups;
   const absl::Status status = ParseCases("x.cases",
-                                         "server one members=3 --flag=1\narea KV\n"
+                                         "server one members=3 only=tls --flag=1\narea KV\n"
                                          "case a: title\n"
                                          "  KV.Put key: 'a'\n    | value: 'b'\n    mask x => y\n"
                                          "  ! KV.Range\n    = other\n    why a row\n",
@@ -91,6 +91,7 @@ TEST(CompatCases, AreReadWithTheirIntendedDifferences) {
   ASSERT_TRUE(status.ok()) << status;
   ASSERT_EQ(groups.size(), 1u);
   EXPECT_EQ(groups[0].members, 3);
+  EXPECT_EQ(groups[0].tls, true);
   EXPECT_THAT(groups[0].args, ElementsAre("--flag=1"));
   const Case& one = groups[0].cases.at(0);
   EXPECT_EQ(one.steps.at(0).text, "KV.Put key: 'a' value: 'b'");

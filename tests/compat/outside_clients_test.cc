@@ -9,6 +9,8 @@
 #include <string>
 #include <vector>
 
+#include <nlohmann/json.hpp>
+
 #include "absl/strings/escaping.h"
 #include "bench/cluster/dial.h"
 #include "bench/cluster/local_cluster.h"
@@ -26,6 +28,8 @@ using Words = std::vector<std::string>;
 
 constexpr absl::Duration kGiveUp = absl::Seconds(60);
 constexpr char kFuture[] = "etcdserver: mvcc: required revision is a future revision";
+constexpr char kDenied[] = "etcdserver: permission denied";
+constexpr char kWrongPassword[] = "etcdserver: authentication failed";
 
 Words Joined(Words first, const Words& second) {
   first.insert(first.end(), second.begin(), second.end());
@@ -62,6 +66,7 @@ class OutsideClientsTest : public testing::TestWithParam<bool> {
     options.binary = bench::BinaryBesideOwn("holdfastd");
     options.members = 1;
     options.tls = tls();
+    options.extra_args = {"--bcrypt-cost=4"};
     auto cluster = bench::LocalCluster::Start(options);
     ASSERT_TRUE(cluster.ok()) << cluster.status();
     cluster_ = *std::move(cluster);
@@ -131,6 +136,16 @@ class OutsideClientsTest : public testing::TestWithParam<bool> {
                 Not(HasSubstr("true")));
   }
 
+  // Ann may read and write key k. With TLS the certificate names a user who does not exist.
+  void EnableAuth() const {
+    for (const char* line :
+         {"user add root:root-pw", "user add ann:ann-pw", "role add app",
+          "role grant-permission app readwrite k", "user grant-role ann app", "auth enable"}) {
+      OutputOf(Etcdctl(SplitCommand(line)));
+    }
+  }
+  static const char* StrangerIsTold() { return tls() ? kDenied : "etcdserver: user name is empty"; }
+
  private:
   std::unique_ptr<bench::LocalCluster> cluster_;
   std::string url_;
@@ -170,6 +185,54 @@ TEST_P(OutsideClientsTest, CurlWithHttp1) { ExpectCurlIsServed("--http1.1", "1.1
 
 TEST_P(OutsideClientsTest, CurlWithHttp2) {
   ExpectCurlIsServed(tls() ? "--http2" : "--http2-prior-knowledge", "2");
+}
+
+TEST_P(OutsideClientsTest, EtcdctlLogsIn) {
+  EnableAuth();
+  Program watch(Etcdctl({"--user=ann:ann-pw", "watch", "k", "--rev=1"}));
+  ASSERT_EQ(OutputOf(Etcdctl({"--user=ann:ann-pw", "put", "k", "v"})), "OK\n");
+  for (const char* line : {"PUT", "k", "v"}) ASSERT_EQ(NextLine(watch), line);
+  // That ends the watch's token and its stream: etcdctl logs in again, and misses nothing.
+  OutputOf(Etcdctl({"--user=root:root-pw", "user", "passwd", "ann", "--interactive=false"}),
+           "ann-pw\n");
+  OutputOf(Etcdctl({"--user=ann:ann-pw", "put", "k", "w"}));
+  for (const char* line : {"PUT", "k", "w"}) ASSERT_EQ(NextLine(watch), line);
+
+  const auto refusal = [&](const Words& words) {
+    return OutputOf(Etcdctl(words), "", /*succeeds=*/false);
+  };
+  EXPECT_THAT(refusal({"--user=ann:ann-pw", "get", "other"}), HasSubstr(kDenied));
+  EXPECT_THAT(refusal({"--user=ann:wrong", "get", "k"}), HasSubstr(kWrongPassword));
+  EXPECT_THAT(refusal({"get", "k"}), HasSubstr(StrangerIsTold()));
+}
+
+TEST_P(OutsideClientsTest, PythonsEtcd3LogsIn) {
+  EnableAuth();
+  ExpectScriptPasses(
+      {"/usr/bin/python3", "-B", SourcePath("tests/compat/clients/python_login.py")});
+}
+
+TEST_P(OutsideClientsTest, CurlLogsIn) {
+  EnableAuth();
+  for (const char* protocol : {"--http1.1", tls() ? "--http2" : "--http2-prior-knowledge"}) {
+    // curl leaves out a header without a value.
+    const auto post = [&](const char* path, const char* body, const std::string& token = "") {
+      return OutputOf(Joined(Curl(protocol, path), {"-d", body, "-H", "Authorization:" + token}));
+    };
+    EXPECT_THAT(post("/v3/auth/authenticate", R"({"name":"ann","password":"wrong"})"),
+                HasSubstr(kWrongPassword));
+    const std::string login =
+        post("/v3/auth/authenticate", R"({"name":"ann","password":"ann-pw"})");
+    const std::string token =
+        nlohmann::json::parse(login.substr(0, login.rfind('}') + 1)).at("token");
+    const char* const key = R"({"key":"aw=="})";
+    EXPECT_THAT(post("/v3/kv/put", key, token), HasSubstr(" 200 "));
+    EXPECT_THAT(post("/v3/kv/range", key, "Bearer " + token), HasSubstr(R"("count":"1")"));
+    EXPECT_THAT(post("/v3/kv/range", R"({"key":"bA=="})", token), HasSubstr(" 403 "));
+    EXPECT_THAT(post("/v3/kv/range", key, token.substr(0, token.size() - 1)), HasSubstr(" 401 "));
+    EXPECT_THAT(post("/v3/kv/range", key), HasSubstr(StrangerIsTold()));
+    EXPECT_THAT(OutputOf(Curl(protocol, "/health")), HasSubstr(R"("health":"true")"));
+  }
 }
 
 INSTANTIATE_TEST_SUITE_P(, OutsideClientsTest, testing::Bool(),

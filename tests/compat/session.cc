@@ -190,7 +190,8 @@ Outcome Session::Do(const std::string& text) {
       {"binary", &Session::Binary},       {"log", &Session::Log},
       {"term", &Session::Term},           {"kill", &Session::Kill},
       {"restart", &Session::Restart},     {"elected", &Session::Elected},
-      {"newmember", &Session::NewMember}, {"exited", &Session::Exited}};
+      {"newmember", &Session::NewMember}, {"exited", &Session::Exited},
+      {"login", &Session::Login}};
   std::string rest = text;
   const std::string verb = Pop(&rest);
   if (const auto found = verbs->find(verb); found != verbs->end()) {
@@ -479,6 +480,16 @@ Outcome Session::Save(const std::string& rest) {
   // What a server made up by itself: an id, or a name with one in it.
   if (value.size() > 10) masks_.Know(value, "<" + name + ">");
   return {};
+}
+
+Outcome Session::Login(const std::string& rest) {
+  std::string password = rest;
+  const std::string user = Pop(&password);
+  last_message_.reset();
+  const Outcome answer =
+      OneCall(fmt::format("Auth.Authenticate name: '{}' password: '{}'", user, password));
+  if (Save(user + " token").broken) return Broken(answer.text);
+  return {masks_.Print(*last_message_), false};
 }
 
 Outcome Session::Same(const std::string& rest) {

@@ -19,6 +19,7 @@
 //   metrics NAME ...                        the type of each in GET /metrics
 //   snapshot                                the shape of Maintenance.Snapshot's stream
 //   save VAR PATH | save VAR /REGEX/        from the last message, or from the last text as it came
+//   login USER PASSWORD                     Authenticate; the token is {USER} from then on
 //   same A B                                "same" or "different"
 //   until REGEX :: STEP                     again and again until its output contains that
 //   binary ARGS :: REGEX                    the server's program to its end: the lines that match
@@ -124,6 +125,7 @@ class Session {
   Outcome Metrics(const std::string& rest);
   Outcome Snapshot(const std::string& rest);
   Outcome Save(const std::string& rest);
+  Outcome Login(const std::string& rest);
   Outcome Same(const std::string& rest);
   Outcome Until(const std::string& rest);
   Outcome Binary(const std::string& rest);

@@ -139,6 +139,7 @@ absl::StatusOr<std::vector<CaseResult>> RunSuite(const SuiteOptions& options, st
   if (!loaded.ok()) return loaded.status();
   std::vector<Group> groups = *std::move(loaded);
   std::erase_if(groups, [&](const Group& group) {
+    if (group.tls.value_or(options.tls) != options.tls) return true;
     return std::ranges::none_of(group.cases,
                                 [&](const Case& one) { return Wanted(one.name, options.only); });
   });
