@@ -24,7 +24,6 @@ struct JwtMethod {
   std::string_view key_in_words;
   const char* digest = nullptr;
   std::string_view curve = {};
-  int number_bytes = 0;  // of each of ECDSA's two
 };
 
 namespace {
@@ -39,9 +38,9 @@ constexpr JwtMethod kMethods[] = {
     {"PS256", EVP_PKEY_RSA, "RSA", "SHA256"},
     {"PS384", EVP_PKEY_RSA, "RSA", "SHA384"},
     {"PS512", EVP_PKEY_RSA, "RSA", "SHA512"},
-    {"ES256", EVP_PKEY_EC, "EC P-256", "SHA256", "prime256v1", 32},
-    {"ES384", EVP_PKEY_EC, "EC P-384", "SHA384", "secp384r1", 48},
-    {"ES512", EVP_PKEY_EC, "EC P-521", "SHA512", "secp521r1", 66},
+    {"ES256", EVP_PKEY_EC, "EC P-256", "SHA256", "prime256v1"},
+    {"ES384", EVP_PKEY_EC, "EC P-384", "SHA384", "secp384r1"},
+    {"ES512", EVP_PKEY_EC, "EC P-521", "SHA512", "secp521r1"},
     {"EdDSA", EVP_PKEY_ED25519, "Ed25519"},
 };
 constexpr int kRsaBitsMin = 1024;  // Go's, and so etcd's
@@ -159,6 +158,8 @@ auto Begin(decltype(EVP_DigestSignInit_ex)* init, const JwtMethod& method, EVP_P
   return context;
 }
 
+int NumberBytes(const EVP_PKEY* key) { return (EVP_PKEY_get_bits(key) + 7) / 8; }
+
 // OpenSSL has ECDSA's two numbers in DER, a token side by side (RFC 7518 3.4). Empty: malformed.
 std::string SideBySide(std::string_view der, int each) {
   const uint8_t* at = In(der);
@@ -226,7 +227,7 @@ std::string JwtKey::SignatureOf(std::string_view input) const {
     return "";
   }
   signature.resize(size);
-  return method_->curve.empty() ? signature : SideBySide(signature, method_->number_bytes);
+  return method_->curve.empty() ? signature : SideBySide(signature, NumberBytes(key_.get()));
 }
 
 bool JwtKey::HasSigned(std::string_view input, std::string_view signature) const {
@@ -237,7 +238,7 @@ bool JwtKey::HasSigned(std::string_view input, std::string_view signature) const
            CRYPTO_memcmp(right.data(), signature.data(), signature.size()) == 0;
   }
   const std::string given =
-      method_->curve.empty() ? std::string(signature) : InDer(signature, method_->number_bytes);
+      method_->curve.empty() ? std::string(signature) : InDer(signature, NumberBytes(key_.get()));
   // Any length of salt, as etcd: older Go libraries sign with the longest.
   const auto context = Begin(EVP_DigestVerifyInit_ex, *method_, key_.get(), RSA_PSS_SALTLEN_AUTO);
   return context != nullptr &&
