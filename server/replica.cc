@@ -11,6 +11,7 @@
 #include "base/rng.h"
 #include "base/steady.h"
 #include "base/strings.h"
+#include "server/apply/level.h"
 #include "server/start/first_identity.h"
 #include "server/start/force_new_cluster.h"
 #include "storage/damage.h"
@@ -46,7 +47,9 @@ absl::Status Replica::OpenDataDir() {
       .cluster_id = identity_.cluster_id,
       .member_id = identity_.self,
       .name = config.name,
-      .bootstrap = bootstrap.voters.empty() ? std::string() : bootstrap.Encode()};
+      .bootstrap = bootstrap.voters.empty() ? std::string() : bootstrap.Encode(),
+      .level = identity_.level,
+      .joined_at = identity_.joined_at};
   absl::StatusOr<std::unique_ptr<DataDir>> data_dir = DataDir::Open(config.data_dir, owner);
   if (!data_dir.ok()) return data_dir.status();
   data_dir_ = *std::move(data_dir);
@@ -58,6 +61,16 @@ absl::Status Replica::OpenDataDir() {
                          {.dir = {}, .block_cache_bytes = config.cache_bytes});
   }
   RemoveRestoreLeftovers(config.data_dir);
+  return absl::OkStatus();
+}
+
+absl::Status Replica::RaiseLevel(uint32_t level) {
+  if (level <= data_dir_->level()) return absl::OkStatus();
+  if (absl::Status status = data_dir_->RaiseLevel(level); !status.ok()) return status;
+  LOG_INFO(
+      "the data has level {} from now on: a holdfastd that does not know it can neither start on "
+      "it nor be a member",
+      level);
   return absl::OkStatus();
 }
 
@@ -74,6 +87,7 @@ absl::Status Replica::OpenMachine() {
   options.store.block_cache_bytes = config.cache_bytes;
   options.store.open_files_max = options_.store_files_max;
   options.pipeline = pipeline_.get();
+  options.on_level = std::bind_front(&Replica::RaiseLevel, this);
   absl::StatusOr<std::unique_ptr<KvStateMachine>> machine = KvStateMachine::Open(options);
   if (!machine.ok()) return storage::Annotate(machine.status(), "cannot open the store");
   machine_ = *std::move(machine);
@@ -128,6 +142,10 @@ absl::Status Replica::OpenNode() {
     const std::optional<MemberAttributes> published = machine_->member(id.value);
     return published ? published->disk_id : 0;
   };
+  transport_options_.program_level = kProgramLevel;
+  // Not the state machine's, which may rise a moment after a checkpoint has it.
+  transport_options_.data_level = [this] { return data_dir_->level(); };
+  transport_options_.on_level = std::bind_front(&Replica::RaiseLevel, this);
   transport_options_.peer_disks_path = data_dir_->peer_disks_path();
   transport_options_.on_removed = options_.on_removed;
   transport_options_.snapshot_bytes_per_second = config.snapshot_rate_bytes;
@@ -176,6 +194,19 @@ void Replica::WaitForReplay() const {
   }
   LOG_INFO("replayed the log to index {} (known to be committed: {})", machine_->applied().value,
            known_commit_.value);
+  if (machine_->applied() < identity_.joined_at) {
+    LOG_INFO(
+        "clients are refused until index {} is applied, and with it the cluster's users and roles",
+        identity_.joined_at.value);
+  }
+}
+
+bool Replica::awaits_rights() const {
+  if (has_rights_.load()) return false;
+  // The node's index moves only when the state machine has published all of a batch, rights too.
+  if (node_->status().applied < identity_.joined_at) return true;
+  has_rights_.store(true);
+  return false;
 }
 
 void Replica::HandOver(absl::Duration at_most) {

@@ -3,6 +3,7 @@
 // behind an admission.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -47,6 +48,10 @@ class Replica {
   // answers are not older than its last ones. Bounded, because old answers (their age is told) are
   // better than none.
   void WaitForReplay() const;
+  // This member has joined a cluster whose level was above 0, and has not yet applied what was
+  // committed then: its store may be of a time before auth was on, and is for no client's eyes.
+  // Once false, it stays so. Any thread, cheap.
+  bool awaits_rights() const;
 
   MemberIds ids() const { return {.cluster_id = identity_.cluster_id, .self = identity_.self}; }
   const DataDir& data_dir() const { return *data_dir_; }
@@ -70,12 +75,14 @@ class Replica {
  private:
   explicit Replica(Options options) : options_(std::move(options)) {}
   absl::Status OpenDataDir();
+  absl::Status RaiseLevel(uint32_t level);
   absl::Status OpenMachine();
   absl::Status OpenLog();
   absl::Status OpenNode();
 
   const Options options_;
   Identity identity_;
+  mutable std::atomic<bool> has_rights_{false};
   // In the order of their creation; destroyed the other way round.
   std::unique_ptr<DataDir> data_dir_;
   std::unique_ptr<RequestPipeline> pipeline_;

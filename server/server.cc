@@ -181,6 +181,7 @@ void ServerImpl::MakeComponents() {
       ids, node, machine, pipeline, admission));
   add(std::make_unique<Members>(
       Members::Options{.election_timeout = config_.election_timeout,
+                       .data_dir = &replica_->data_dir(),
                        .name = config_.name,
                        .disk_id = replica_->data_dir().disk_id(),
                        .listen_client_urls = config_.listen_client_urls,

@@ -228,10 +228,10 @@ absl::StatusOr<MemberFile> ReadMember(const std::string& path) {
     return unreadable;
   }
   const int format = json["format"].get<int>();
-  if (format < 1 || format > DataDir::kFormat) {
+  if (format < 1 || format > DataDir::kFormatWithLevel) {
     return absl::FailedPreconditionError(fmt::format(
         "{} has format {}, this holdfastd reads formats up to {}: start the release that wrote it",
-        path, format, DataDir::kFormat));
+        path, format, DataDir::kFormatWithLevel));
   }
   member.owner.name = TextOf(json, "name");
   member.created = TextOf(json, "created");
@@ -243,6 +243,15 @@ absl::StatusOr<MemberFile> ReadMember(const std::string& path) {
     return unreadable;
   }
   member.owner.bootstrap = absl::HexStringToBytes(base::ToAbsl(bootstrap));
+  if (format < DataDir::kFormatWithLevel) return member;
+  const nlohmann::json level = json.value("level", nlohmann::json());
+  const nlohmann::json joined_at = json.value("joined_at", nlohmann::json());
+  if (!level.is_number_unsigned() || level == 0 || level.get<uint64_t>() > UINT32_MAX ||
+      !joined_at.is_number_unsigned()) {
+    return unreadable;
+  }
+  member.owner.level = level.get<uint32_t>();
+  member.owner.joined_at = Index(joined_at.get<uint64_t>());
   return member;
 }
 
@@ -379,9 +388,13 @@ absl::Status DataDir::TakeUp(const Owner& owner) {
   }
   if (absl::Status status = MakeDir(snapshot_dir()); !status.ok()) return status;
   disk_id_ = member->disk_id;
+  created_at_ = member->created;
+  owner_ = member->owner;
+  level_ = owner_.level;
   if (disk_id_ != 0) return absl::OkStatus();
+  owner_ = owner;
   disk_id_ = NewDiskId();
-  return WriteMember(owner, member->created);
+  return WriteMember(owner.level);
 }
 
 absl::Status DataDir::Create(const Owner& owner) {
@@ -389,18 +402,29 @@ absl::Status DataDir::Create(const Owner& owner) {
     if (absl::Status status = MakeDir(part); !status.ok()) return status;
   }
   disk_id_ = NewDiskId();
-  return WriteMember(owner, absl::FormatTime(absl::RFC3339_sec, absl::Now(), absl::UTCTimeZone()));
+  created_at_ = absl::FormatTime(absl::RFC3339_sec, absl::Now(), absl::UTCTimeZone());
+  owner_ = owner;
+  return WriteMember(owner.level);
 }
 
-absl::Status DataDir::WriteMember(const Owner& owner, const std::string& created) const {
-  const nlohmann::ordered_json member = {
-      {"format", kFormat},
-      {"cluster_id", Hex(owner.cluster_id)},
-      {"member_id", Hex(owner.member_id.value)},
+absl::Status DataDir::RaiseLevel(uint32_t level) {
+  std::lock_guard lock(raising_);
+  return level > level_ ? WriteMember(level) : absl::OkStatus();
+}
+
+absl::Status DataDir::WriteMember(uint32_t level) {
+  nlohmann::ordered_json member = {
+      {"format", level > 0 ? kFormatWithLevel : kFormat},
+      {"cluster_id", Hex(owner_.cluster_id)},
+      {"member_id", Hex(owner_.member_id.value)},
       {"disk_id", Hex(disk_id_)},
-      {"name", owner.name},
-      {"created", created},
-      {"bootstrap", absl::BytesToHexString(base::ToAbsl(owner.bootstrap))}};
+      {"name", owner_.name},
+      {"created", created_at_},
+      {"bootstrap", absl::BytesToHexString(base::ToAbsl(owner_.bootstrap))}};
+  if (level > 0) {
+    member["level"] = level;
+    member["joined_at"] = owner_.joined_at.value;
+  }
   const std::string fresh = fmt::format("{}/{}", path_, kMemberFileNew);
   const std::string final_name = fmt::format("{}/{}", path_, kMemberFile);
   if (absl::Status status = WriteSynced(fresh, member.dump(2) + "\n"); !status.ok()) return status;
@@ -409,7 +433,9 @@ absl::Status DataDir::WriteMember(const Owner& owner, const std::string& created
   if (rename(fresh.c_str(), final_name.c_str()) != 0) {
     return ExplainFileError(errno, "cannot rename " + fresh);
   }
-  return SyncDir(path_);
+  if (absl::Status status = SyncDir(path_); !status.ok()) return status;
+  level_ = level;
+  return absl::OkStatus();
 }
 
 }  // namespace holdfast::server

@@ -2,7 +2,8 @@
 //
 //   DIR/LOCK         flock()ed by the running member; holds its process id
 //   DIR/member.json  {format, cluster_id, member_id, disk_id, name, created, bootstrap}: whose
-//                    directory this is, and the membership it began with
+//                    directory this is, and the membership it began with; in format 3 also
+//                    {level, joined_at}
 //   DIR/log/         the Raft log          (storage/segmented_log)
 //   DIR/db/          the state machine     (server/apply/state_machine)
 //   DIR/snap/        snapshots on their way in
@@ -14,14 +15,16 @@
 // crash at any point of the creation is repaired by starting again; a directory that lost a part
 // later is refused, because a member that forgot its vote or its log can break the whole cluster.
 //
-// Threads: Open and the destructor from one thread; the rest is immutable.
+// Threads: Open and the destructor from one thread; the rest from any.
 // Errors, all with a text that says what to do: FailedPrecondition (in use; of another member; not
 // ours), DataLoss (a part is missing, with a storage::Damage; or unreadable), PermissionDenied,
 // NotFound (the parent), ResourceExhausted (disk full), Internal (other errors of the file system).
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -38,6 +41,9 @@ class DataDir {
  public:
   // 1, of release 0.1, had neither disk_id nor bootstrap; it is taken up, and written anew as 2.
   static constexpr int kFormat = 2;
+  // Of a member whose level is above 0, and of no other (Auth G2, G3): a program that knows nothing
+  // of levels refuses it, instead of serving the data without any checks.
+  static constexpr int kFormatWithLevel = 3;
   // With less, RocksDB may fail while it opens, in ways that end the process without a word.
   static constexpr uint64_t kFreeBytesMin = uint64_t{16} << 20;
 
@@ -48,6 +54,10 @@ class DataDir {
     // raft::Membership::Encode of the first membership, which is needed until the log has one of
     // its own. Empty: not known (format 1).
     std::string bootstrap = {};
+    // What a program has to know to run this member (server/apply/level.h).
+    uint32_t level = 0;
+    // What was committed when it joined a cluster whose level was above 0; else 0.
+    Index joined_at = {};
     friend bool operator==(const Owner&, const Owner&) = default;
   };
   // What member.json in `path` says; nullopt: there is no member. Changes nothing, takes no lock.
@@ -92,16 +102,26 @@ class DataDir {
   // True if this Open made the member.
   bool created() const { return created_; }
 
+  // As in Owner. The level is never below that of the store, nor of a checkpoint of it.
+  uint32_t level() const { return level_.load(); }
+  Index joined_at() const { return owner_.joined_at; }
+  // Atomic, and durable when it returns OK. Nothing is written unless `level` is above level().
+  absl::Status RaiseLevel(uint32_t level);
+
  private:
   DataDir(std::string path, int lock_fd) : path_(std::move(path)), lock_fd_(lock_fd) {}
   absl::Status TakeUp(const Owner& owner);
   absl::Status Create(const Owner& owner);
-  absl::Status WriteMember(const Owner& owner, const std::string& created) const;
+  absl::Status WriteMember(uint32_t level);
 
   const std::string path_;
   const int lock_fd_;
   uint64_t disk_id_ = 0;
   bool created_ = false;
+  Owner owner_;  // as of Open
+  std::string created_at_;
+  std::mutex raising_;
+  std::atomic<uint32_t> level_{0};
 };
 
 }  // namespace holdfast::server

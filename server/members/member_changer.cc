@@ -16,6 +16,7 @@
 #include "base/rng.h"
 #include "base/strings.h"
 #include "holdfast/raft.grpc.pb.h"
+#include "server/apply/level.h"
 #include "server/members/member_rules.h"
 #include "server/peers/peer_channel.h"
 #include "server/rpc/etcd_errors.h"
@@ -237,6 +238,7 @@ Led MemberChanger::ForwardTo(const std::string& url, NodeId leader, const Member
   request.set_id(change.id.value);
   request.mutable_peer_urls()->Assign(change.peer_urls.begin(), change.peer_urls.end());
   request.set_replaces(change.replaces.value);
+  request.set_level(kProgramLevel);
   grpc::ClientContext context;
   context.set_deadline(GrpcDeadline(timeout));
   raft::v1::ChangeMembersReply reply;

@@ -17,7 +17,8 @@ Members::Members(Options options, const MemberIds& ids, raft::RaftNode* node,
       changer_(ids, node,
                {.timeout = RequestTimeout(options_.election_timeout),
                 .leaderless_max = 2 * options_.election_timeout}),
-      peer_service_(ids, node, machine, &changer_),
+      level_check_(ids, node, machine, pipeline),
+      peer_service_(ids, node, machine, &changer_, options_.data_dir),
       cluster_({ids, node, machine, admission, &changer_}, pipeline),
       members_({ids, node, machine, admission, &changer_}) {}
 
@@ -42,6 +43,7 @@ void Members::OnServing(const std::vector<Url>& bound,
 
 void Members::Stop() {
   if (publisher_ != nullptr) publisher_->Stop();
+  level_check_.Stop();
   changer_.Stop();
 }
 

@@ -3,11 +3,13 @@
 
 #include <memory>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/members/cluster_service.h"
+#include "server/members/level_check.h"
 #include "server/members/member_changer.h"
 #include "server/members/member_service.h"
 #include "server/members/peer_member_service.h"
@@ -23,6 +25,7 @@ class Members : public Component {
  public:
   struct Options {
     absl::Duration election_timeout = absl::Seconds(1);
+    const DataDir* data_dir = nullptr;
     // What this member tells the others of itself, once clients can connect.
     std::string name;
     uint64_t disk_id = 0;
@@ -39,6 +42,11 @@ class Members : public Component {
   void OnServing(const std::vector<Url>& bound, const std::shared_ptr<InnerChannel>& self) override;
   void Stop() override;
 
+  // Before the level is raised (Auth G1): see LevelCheck::Check.
+  void CheckAllKnowLevel(uint32_t level, absl::AnyInvocable<void(absl::Status) &&> done) {
+    level_check_.Check(level, std::move(done));
+  }
+
  private:
   const Options options_;
   const MemberIds ids_;
@@ -46,6 +54,7 @@ class Members : public Component {
   KvStateMachine* const machine_;
   RequestPipeline* const pipeline_;
   MemberChanger changer_;
+  LevelCheck level_check_;
   PeerMemberService peer_service_;
   ClusterService cluster_;
   MemberService members_;

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <chrono>
 #include <memory>
 #include <optional>
@@ -9,7 +10,11 @@
 #include <utility>
 
 #include "absl/synchronization/notification.h"
+#include "base/log.h"
+#include "base/log_limit.h"
 #include "base/strings.h"
+#include "server/apply/level.h"
+#include "server/peers/peer_channel.h"
 #include "wire/grpc/deadline.h"
 
 namespace holdfast::server {
@@ -36,15 +41,32 @@ bool PeerMemberService::ReadRound() const {
   return wait->ok;
 }
 
-grpc::Status PeerMemberService::Members(grpc::ServerContext*,
+absl::Status PeerMemberService::CheckAsker(const grpc::ServerContext& context,
+                                           uint32_t level) const {
+  absl::Status status = CheckProgramLevel(NodeId(), level, data_level());
+  static base::LogLimit limit(/*lines=*/1);  // it asks again and again
+  if (const auto left_out = status.ok() ? std::nullopt : limit.Pass()) {
+    LOG_WARN("peer call from {} refused: {}{}", context.peer(), base::Message(status),
+             base::LeftOut(*left_out));
+  }
+  return status;
+}
+
+grpc::Status PeerMemberService::Members(grpc::ServerContext* context,
                                         const raft::v1::MembersRequest* request,
                                         raft::v1::MembersReply* reply) {
   reply->set_linearizable(ReadRound());
+  if (absl::Status old = CheckAsker(*context, request->level()); !old.ok()) return ToGrpc(old);
   const raft::NodeStatus status = node_->status();
   reply->set_cluster_id(ids_.cluster_id);
   reply->set_member_id(ids_.self.value);
   reply->set_incarnation(machine_->incarnation());
   reply->set_membership(status.membership->Encode());
+  reply->set_level(kProgramLevel);
+  reply->set_data_level(data_level());
+  // The status may be a turn old, and this member may have only just joined itself.
+  const Index joined_at = data_dir_ != nullptr ? data_dir_->joined_at() : Index();
+  reply->set_commit(std::max({status.commit, machine_->applied(), joined_at}).value);
   std::set<NodeId> asked = {NodeId(request->about())};
   for (const NodeId id : status.membership->All()) asked.insert(id);
   for (const NodeId id : asked) {
@@ -71,6 +93,11 @@ grpc::Status PeerMemberService::ChangeMembers(grpc::ServerContext* context,
         "cluster {:x}; nothing was changed: check the peer URLs",
         request->to(), request->cluster_id(), ids_.self.value, ids_.cluster_id));
     reply->set_retry(true);
+    return grpc::Status::OK;
+  }
+  if (absl::Status old = CheckAsker(*context, request->level()); !old.ok()) {
+    reply->set_code(static_cast<uint32_t>(old.code()));
+    reply->set_text(fmt::format("holdfast: {}", base::Message(old)));
     return grpc::Status::OK;
   }
   if (request->kind() > static_cast<uint32_t>(Kind::kReplace)) {

@@ -1,4 +1,5 @@
 // What the other members ask this one about the membership (PeerMembers in holdfast/raft.proto).
+// A program below the level of the data is refused, so it can neither join nor repair itself.
 //
 // Threads: gRPC's, which are blocked meanwhile: these calls are rare. The changer's Stop ends those
 // that wait for a change; a question waits kReadWaitMax at most.
@@ -10,6 +11,7 @@
 #include "holdfast/raft.grpc.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
+#include "server/config/data_dir.h"
 #include "server/members/member_changer.h"
 #include "server/request/answer.h"
 
@@ -20,10 +22,10 @@ class PeerMemberService final : public raft::v1::PeerMembers::Service {
   // For an answer that is certainly not old.
   static constexpr absl::Duration kReadWaitMax = absl::Seconds(1);
 
-  // All outlive the service.
+  // All outlive the service. Without a `data_dir` the level is 0.
   PeerMemberService(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                    MemberChanger* changer)
-      : ids_(ids), node_(node), machine_(machine), changer_(changer) {}
+                    MemberChanger* changer, const DataDir* data_dir = nullptr)
+      : ids_(ids), node_(node), machine_(machine), changer_(changer), data_dir_(data_dir) {}
 
   grpc::Status Members(grpc::ServerContext* context, const raft::v1::MembersRequest* request,
                        raft::v1::MembersReply* reply) override;
@@ -34,11 +36,14 @@ class PeerMemberService final : public raft::v1::PeerMembers::Service {
 
  private:
   bool ReadRound() const;
+  uint32_t data_level() const { return data_dir_ != nullptr ? data_dir_->level() : 0; }
+  absl::Status CheckAsker(const grpc::ServerContext& context, uint32_t level) const;
 
   const MemberIds ids_;
   raft::RaftNode* const node_;
   KvStateMachine* const machine_;
   MemberChanger* const changer_;
+  const DataDir* const data_dir_;
 };
 
 }  // namespace holdfast::server

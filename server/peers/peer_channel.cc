@@ -15,6 +15,16 @@ int MaxGrpcMessageBytes(const PeerTransport::Options& options) {
 
 }  // namespace
 
+absl::Status CheckProgramLevel(NodeId member, uint32_t program_level, uint32_t data_level) {
+  if (program_level >= data_level) return absl::OkStatus();
+  // Release 0.5.0 shows 200 bytes of it.
+  return absl::FailedPreconditionError(
+      fmt::format("the holdfastd of {} is too old for this cluster, in which users and roles have "
+                  "been used (it knows level {}, the data has level {}): upgrade it",
+                  member ? fmt::format("member {:x}", member.value) : "the asking member",
+                  program_level, data_level));
+}
+
 absl::StatusOr<std::string> PeerTarget(std::string_view url) {
   constexpr std::string_view kHttp = "http://";
   std::string_view address = url;

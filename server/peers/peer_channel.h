@@ -25,6 +25,10 @@ inline constexpr size_t kFrameSlackBytes = size_t{64} << 10;
 // How long one attempt to reach one URL may take, TCP and HTTP/2 handshake together.
 inline constexpr absl::Duration kConnectTimeout = absl::Seconds(1);
 
+// FailedPrecondition, in words for the logs of both ends, if the program of `member` (0: of one
+// that has not said who it is) is too old for the cluster's data (Auth G2).
+absl::Status CheckProgramLevel(NodeId member, uint32_t program_level, uint32_t data_level);
+
 // "http://host:port" or "host:port" -> a gRPC target. InvalidArgument for anything else.
 absl::StatusOr<std::string> PeerTarget(std::string_view url);
 

@@ -105,7 +105,9 @@ absl::Status SnapshotReceiver::CheckSender(const SnapshotMeta& meta) const {
         base::ToAbsl(fmt::format("a snapshot from member {} for member {} came to member {}",
                                  meta.from(), meta.to(), options_.self.value)));
   }
-  return absl::OkStatus();
+  absl::Status levels = CheckProgramLevel(NodeId(meta.from()), meta.level(), options_.data_level());
+  levels.Update(CheckProgramLevel(options_.self, options_.program_level, meta.data_level()));
+  return levels;
 }
 
 absl::Status SnapshotReceiver::ReceiveAll(grpc::ServerContext* context, Stream* stream) {
@@ -116,9 +118,12 @@ absl::Status SnapshotReceiver::ReceiveAll(grpc::ServerContext* context, Stream* 
   const SnapshotMeta meta = std::move(*chunk.mutable_meta());
   if (absl::Status status = CheckSender(meta); !status.ok()) return status;
   if (absl::Status status = CheckSnapshotMeta(meta); !status.ok()) return status;
+  // What arrives outlives this process, and an older program would go on with it.
+  if (absl::Status status = options_.on_level(meta.data_level()); !status.ok()) return status;
   if (!Replace(NodeId(meta.from()), context)) return Gone();
 
   SnapshotAnswer answer;
+  answer.set_level(options_.program_level);
   std::shared_ptr<Installation> installation = Find(meta);
   if (installation != nullptr) {
     answer.set_have_bytes(SnapshotBytes(meta));
@@ -145,6 +150,7 @@ absl::StatusOr<std::string> SnapshotReceiver::ReceiveFiles(grpc::ServerContext* 
            meta.index(), meta.from(), meta.files_size(), double(SnapshotBytes(meta)) / kMebibyte,
            double(had) / kMebibyte);
   SnapshotAnswer answer;
+  answer.set_level(options_.program_level);
   answer.set_have_bytes(had);
   absl::Status taken = stream->Write(answer) ? absl::OkStatus() : Gone();
   SnapshotChunk chunk;

@@ -81,6 +81,8 @@ absl::StatusOr<SnapshotMeta> MakeMeta(const PeerTransport::Options& options,
   meta.set_index_term(snapshot.mark.term.value);
   meta.set_membership(snapshot.mark.membership);
   meta.set_snapshot_id(std::max<uint64_t>(1, base::RandomSeed()));
+  meta.set_level(options.program_level);
+  meta.set_data_level(options.data_level());  // read after the checkpoint was taken
   if (absl::Status status = ListFiles(snapshot.dir, &meta); !status.ok()) return status;
   if (absl::Status status = CheckSnapshotMeta(meta); !status.ok()) return status;
   return meta;
@@ -251,6 +253,12 @@ absl::Status SnapshotSender::Push(Job* job, Stream* stream, uint64_t* installed)
   // The receiver may have to read what it has of an earlier life.
   job->stall_at.store(SteadyNow() + stall + TimeFor(job->bytes, kVerifyBytesPerSecond));
   if (!stream->Write(first) || !stream->Read(&answer)) return absl::OkStatus();
+  // Asked of this very call: the program that greeted on the stream may have been replaced since.
+  if (absl::Status old =
+          CheckProgramLevel(job->snapshot.to, answer.level(), job->meta.data_level());
+      !old.ok()) {
+    return old;
+  }
   if (answer.have_bytes() > job->bytes) {
     return absl::InvalidArgumentError(base::ToAbsl(
         fmt::format("the receiver says it has {} of {} bytes", answer.have_bytes(), job->bytes)));

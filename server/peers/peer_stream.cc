@@ -43,12 +43,15 @@ PeerStream::PeerStream(const PeerTransport::Options& options, Owner* owner, bool
       cluster_id_(options.cluster_id),
       disk_id_(options.disk_id),
       incarnation_of_cluster_(options.incarnation),
+      program_level_(options.program_level),
+      data_level_(options.data_level),
       max_queued_bytes_(options.max_queued_bytes),
       max_frame_bytes_(options.max_frame_bytes),
       owner_(owner),
       dialed_(dialed),
       peer_(peer),
       remote_(std::move(remote)),
+      peer_level_(options.program_level),
       // The dialing end writes its Hello first, and nothing may come before that.
       writing_(dialed) {}
 
@@ -67,13 +70,22 @@ bool PeerStream::refused_by_peer() const {
   return refused_by_peer_;
 }
 
+absl::Status PeerStream::CheckLevel() const {
+  const uint32_t level = peer_level_.load();
+  if (level >= program_level_) return absl::OkStatus();  // we hold no data above our own
+  return CheckProgramLevel(peer_, level, data_level_());
+}
+
 void PeerStream::Send(std::vector<raft::Message> messages) {
+  absl::Status level;
   std::deque<Queued> batch;
   size_t dropped = 0, too_long = 0;
   bool warn = false;
   {
     absl::MutexLock lock(&mutex_);
     if (ending_ || (state_ != State::kOpening && state_ != State::kOpen)) return;
+    level = CheckLevel();
+    if (!level.ok()) messages.clear();
     for (raft::Message& message : messages) {
       const size_t bytes = MaxEncodedBytes(message);
       if (bytes > max_frame_bytes_) {
@@ -98,6 +110,7 @@ void PeerStream::Send(std::vector<raft::Message> messages) {
         peer_.value, max_frame_bytes_);
   }
   if (!batch.empty()) WriteBatch(std::move(batch));
+  if (!level.ok()) Close(level);
 }
 
 bool PeerStream::MayWarn() {
@@ -192,6 +205,7 @@ grpc::ByteBuffer PeerStream::OwnHello() const {
   hello.set_to(peer_.value);
   hello.set_disk_id(disk_id_);
   hello.set_incarnation(incarnation());
+  hello.set_level(program_level_);
   return EncodeHello(hello);
 }
 
@@ -242,6 +256,7 @@ absl::Status PeerStream::TakeHello(const PeerFrame& frame) {
   }
   peer_ = NodeId(hello.from());
   peer_disk_ = hello.disk_id();
+  peer_level_.store(hello.level());
   absl::MutexLock lock(&mutex_);
   state_ = State::kGreeted;
   return absl::OkStatus();
@@ -249,6 +264,7 @@ absl::Status PeerStream::TakeHello(const PeerFrame& frame) {
 
 absl::Status PeerStream::TakeMessages(PeerFrame frame) {
   if (frame.hello) return Refusal("a second hello on one stream");
+  if (absl::Status old = CheckLevel(); !old.ok()) return old;
   for (const raft::Message& message : frame.messages) {
     if (message.from != peer_ || message.to != self_) {
       return absl::InvalidArgumentError(base::ToAbsl(

@@ -18,6 +18,7 @@
 #include <grpcpp/generic/generic_stub.h>
 #include <grpcpp/grpcpp.h>
 
+#include <atomic>
 #include <deque>
 #include <functional>
 #include <memory>
@@ -69,6 +70,9 @@ class PeerStream {
   bool opened() const;
   // In OnStreamDone: `why` is what the peer that we dialed answered.
   bool refused_by_peer() const;
+  // Whether the peer's program knows the level that the data has now; OK until it has greeted. A
+  // stream that fails this ends at its next message, in or out, which is not delivered.
+  absl::Status CheckLevel() const;
 
   // Never blocks. Drops what does not fit, and everything unless opened and not ending.
   void Send(std::vector<raft::Message> messages);
@@ -130,6 +134,8 @@ class PeerStream {
   const uint64_t cluster_id_;
   const uint64_t disk_id_;
   const std::function<uint64_t()> incarnation_of_cluster_;
+  const uint32_t program_level_;
+  const std::function<uint32_t()> data_level_;
   const size_t max_queued_bytes_;
   const size_t max_frame_bytes_;
   Owner* const owner_;
@@ -138,6 +144,7 @@ class PeerStream {
   NodeId peer_;             // written once, before OnGreeted
   uint64_t peer_disk_ = 0;  // likewise
   const std::string remote_;
+  std::atomic<uint32_t> peer_level_;  // ours until it has greeted; written after peer_
 
   mutable absl::Mutex mutex_;
   State state_ ABSL_GUARDED_BY(mutex_) = State::kGreeting;

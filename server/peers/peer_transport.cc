@@ -442,6 +442,7 @@ absl::StatusOr<bool> PeerTransportImpl::Admit(PeerStream* stream, const raft::No
   const NodeId id = stream->peer();
   if (stopping_) return absl::UnavailableError("this member is stopping");
   if (absl::Status removed = CheckNotRemoved(id, status); !removed.ok()) return removed;
+  if (absl::Status old = stream->CheckLevel(); !old.ok()) return old;
   if (!disk.ok()) return disk;
   if (stream->dialed()) return true;  // it has been its peer's stream since it was dialed
   if (!peers_.contains(id) && CountStrangers() >= kMaxStrangers) {
@@ -595,6 +596,9 @@ void PeerTransportImpl::Housekeep(SteadyTime now) {
       if (stream->greeting() && now - stream->created() > ToSteady(kGreetingTimeout)) {
         stream->Close(absl::DeadlineExceededError("no hello came in time"));
       }
+      // Two followers may have nothing to say to each other.
+      if (absl::Status old = stream->CheckLevel(); !old.ok() && stream->opened())
+        stream->Close(old);
     }
     CloseRemoved(status);
     CloseForgetful();

@@ -5,7 +5,9 @@
 // Who is let in: members, and members-to-be that this one has not heard of yet. Refused for good
 // are members that were removed (they are told, and stop: on_removed), members of another cluster
 // or incarnation, and whoever comes under a member's id without that member's data (disk_id): it
-// may have voted and acknowledged, and has forgotten it. Limits: `max_queued_bytes` a peer, beyond
+// may have voted and acknowledged, and has forgotten it. A member whose program is below the level
+// of the data is neither told nor believed anything, from the moment the level rises (Auth G2).
+// Limits: `max_queued_bytes` a peer, beyond
 // it messages are dropped (Raft repeats them); one frame in flight a stream, everything queued
 // meanwhile goes into the next (natural batching), cut at `max_frame_bytes`.
 #pragma once
@@ -34,6 +36,13 @@ class PeerTransport : public raft::Transport {
     // What this member knows, 0 if it does not; any thread, cheap. Null: never known.
     std::function<uint64_t()> incarnation = nullptr;
     std::function<uint64_t(NodeId)> published_disk = nullptr;
+    // The highest level that this program knows (server/apply/level.h).
+    uint32_t program_level = 0;
+    // What a peer's program has to know. It rises before any checkpoint can hold data of the new
+    // level. Any thread, cheap.
+    std::function<uint32_t()> data_level = [] { return uint32_t{0}; };
+    // Before a snapshot of this level is received; may block. An error refuses the snapshot.
+    std::function<absl::Status(uint32_t)> on_level = [](uint32_t) { return absl::OkStatus(); };
     // Where the disk ids of peers are kept (peer_disks.h); empty: nowhere.
     std::string peer_disks_path = {};
     // Another member says that this one was removed, and the removal is committed. Called once, on

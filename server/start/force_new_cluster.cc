@@ -89,6 +89,13 @@ absl::StatusOr<bool> ForceNewCluster(const Config& config, const Identity& self,
   if (!old_incarnation.ok()) return old_incarnation.status();
   const auto recovered = raft::Recover(self.bootstrap, log, machine);
   if (!recovered.ok()) return recovered.status();
+  if (recovered->last < self.joined_at) {
+    return absl::FailedPreconditionError(fmt::format(
+        "this member joined at index {} and has only got as far as {}, so it may lack users and "
+        "roles, and show its data to anybody: nothing was changed. Choose another member or a "
+        "backup; if there is none, set \"joined_at\" to 0 in {}/member.json",
+        self.joined_at.value, recovered->last.value, config.data_dir));
+  }
   const absl::StatusOr<raft::Membership> now = raft::MembershipAtEnd(*recovered);
   if (!now.ok()) return now.status();
   if (now->All() == std::vector<NodeId>{self.self} && now->voters.contains(self.self)) {

@@ -28,7 +28,8 @@ namespace holdfast::server {
 
 // REQUIRES: config.force_new_cluster; nothing was appended to `log` since it was opened. True:
 // `log` was appended to and must be opened again. False: it was done before, or there is nothing to
-// do. FailedPrecondition: another member answers, or this one was removed from the cluster.
+// do. FailedPrecondition: another member answers, or this one was removed from the cluster,
+// or never got the users and roles of the cluster that it joined.
 // DataLoss: log and data do not fit each other.
 absl::StatusOr<bool> ForceNewCluster(const Config& config, const Identity& self,
                                      storage::LogStore* log, const KvStateMachine& machine);

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "server/apply/level.h"
 
 namespace holdfast::server {
 namespace {
@@ -59,9 +60,16 @@ absl::StatusOr<Identity> IdentityOf(const Config& config) {
 }
 
 absl::StatusOr<Identity> IdentityOf(const Config& config, const DataDir::Owner& found) {
+  if (found.level > kProgramLevel) {
+    return absl::FailedPreconditionError(fmt::format(
+        "{} has level {}, this holdfastd knows levels up to {}: start the release that wrote it",
+        config.data_dir, found.level, kProgramLevel));
+  }
   Identity identity;
   identity.cluster_id = found.cluster_id;
   identity.self = found.member_id;
+  identity.level = found.level;
+  identity.joined_at = found.joined_at;
   // What the flags say counts no more; but if they are those of this cluster's first start and of
   // another of its members, then two members' directories were mixed up.
   const absl::StatusOr<Identity> flags = IdentityOf(config);

@@ -29,6 +29,9 @@ struct Identity {
   // Every member of the initial cluster, all voters; of one that joined: the members it found.
   // Nobody: not known (a directory of release 0.1 whose flags have changed since).
   raft::Membership bootstrap;
+  // As in DataDir::Owner.
+  uint32_t level = 0;
+  Index joined_at = {};
 };
 
 NodeId MemberId(std::vector<std::string> peer_urls, std::string_view token);
@@ -37,7 +40,8 @@ uint64_t ClusterId(std::vector<NodeId> members);
 // REQUIRES: config.Validate().ok(). InvalidArgument: two members got one id, or an id is 0.
 absl::StatusOr<Identity> IdentityOf(const Config& config);
 
-// Of a member that has a data directory. FailedPrecondition: the flags are another first member's.
+// Of a member that has a data directory. FailedPrecondition: the flags are another first member's,
+// or its level is above this program's.
 // DataLoss: what the directory says of the first membership is damaged.
 absl::StatusOr<Identity> IdentityOf(const Config& config, const DataDir::Owner& found);
 

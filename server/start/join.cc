@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "holdfast/raft.grpc.pb.h"
+#include "server/apply/level.h"
 #include "server/peers/peer_channel.h"
 #include "storage/damage.h"
 
@@ -133,6 +134,8 @@ absl::StatusOr<ClusterView> Decode(const raft::v1::MembersReply& reply) {
   view.teller = NodeId(reply.member_id());
   view.incarnation = reply.incarnation();
   view.linearizable = reply.linearizable();
+  view.level = reply.data_level();
+  if (view.level > 0) view.joined_at = Index(reply.commit());
   absl::StatusOr<raft::Membership> membership = raft::Membership::Decode(reply.membership());
   if (!membership.ok()) return membership.status();
   view.membership = *std::move(membership);
@@ -185,6 +188,7 @@ absl::StatusOr<ClusterView> AskPeer(const std::string& url, NodeId about, absl::
   context.set_deadline(GrpcDeadline(timeout));
   raft::v1::MembersRequest request;
   request.set_about(about.value);
+  request.set_level(kProgramLevel);
   raft::v1::MembersReply reply;
   const grpc::Status status = stub->Members(&context, request, &reply);
   if (!status.ok()) {
@@ -234,6 +238,8 @@ absl::StatusOr<Identity> IdentityIn(const ClusterView& view, const Config& confi
   identity.cluster_id = view.cluster_id;
   identity.self = *self;
   identity.bootstrap = membership;
+  identity.level = view.level;
+  identity.joined_at = view.joined_at;
   return identity;
 }
 

@@ -35,6 +35,9 @@ struct ClusterView {
   raft::Membership membership;
   std::map<NodeId, MemberAttributes> published;
   bool linearizable = false;  // else that member's own view, which may be old
+  // What one that joins now has in its DataDir::Owner.
+  uint32_t level = 0;
+  Index joined_at = {};
 };
 
 struct JoinTimes {

@@ -22,6 +22,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "holdfast/raft.grpc.pb.h"
+#include "server/apply/level.h"
 #include "server/config/data_dir.h"
 #include "server/members/member_changer.h"
 #include "server/peers/peer_channel.h"
@@ -34,6 +35,8 @@ using Kind = raft::MemberChange::Kind;
 using Json = nlohmann::ordered_json;
 
 constexpr int kFormat = 1;
+// Of a plan with a level: a program that knows none must not finish it, and leave the level out.
+constexpr int kFormatWithLevel = 2;
 constexpr std::string_view kMarkerFile = "damage";
 constexpr absl::Duration kLogInterval = absl::Seconds(5);
 constexpr char kTimeFormat[] = "%Y%m%dT%H%M%SZ";
@@ -89,12 +92,20 @@ Json ToJson(const RepairPlan& plan) {
                {"membership", base::ToStd(absl::BytesToHexString(base::ToAbsl(plan.membership)))},
                {"aside", plan.aside}};
   if (plan.kind.has_value()) json["kind"] = static_cast<int>(*plan.kind);
+  if (plan.level > 0) {
+    json["format"] = kFormatWithLevel;
+    json["level"] = plan.level;
+    json["joined_at"] = plan.joined_at.value;
+  }
   return json;
 }
 
 std::optional<RepairPlan> FromJson(const std::string& text) {
   const nlohmann::json json = nlohmann::json::parse(text, nullptr, /*allow_exceptions=*/false);
-  if (!json.is_object() || NumberIn(json, "format") != kFormat) return std::nullopt;
+  if (!json.is_object()) return std::nullopt;
+  const auto level = static_cast<uint32_t>(NumberIn(json, "level"));
+  const uint64_t format = level > 0 ? kFormatWithLevel : kFormat;
+  if (NumberIn(json, "format") != format) return std::nullopt;
   const auto cluster_id = HexIn(json, "cluster_id");
   const auto old_id = HexIn(json, "old_id");
   const auto new_id = HexIn(json, "new_id");
@@ -108,6 +119,8 @@ std::optional<RepairPlan> FromJson(const std::string& text) {
   plan.accepted = json.value("accepted", false);
   plan.membership = absl::HexStringToBytes(TextIn(json, "membership"));
   plan.aside = TextIn(json, "aside");
+  plan.level = level;
+  plan.joined_at = Index(NumberIn(json, "joined_at"));
   return plan;
 }
 
@@ -186,6 +199,7 @@ absl::Status AskFor(const std::string& url, uint64_t cluster_id, NodeId teller,
   request.set_id(change.id.value);
   request.mutable_peer_urls()->Assign(change.peer_urls.begin(), change.peer_urls.end());
   request.set_replaces(change.replaces.value);
+  request.set_level(kProgramLevel);
   raft::v1::ChangeMembersReply reply;
   const grpc::Status status = stub->ChangeMembers(&context, request, &reply);
   if (!status.ok()) return absl::UnavailableError(base::Printable(status.error_message(), 200));
@@ -295,6 +309,8 @@ absl::Status Repair::AskOnce() {
   if (!step->change.has_value()) {
     plan_.accepted = true;
     plan_.membership = newest->membership.Encode();
+    plan_.level = newest->level;
+    plan_.joined_at = newest->joined_at;
     plan_.aside = std::string(DataDir::kAsidePrefix) +
                   absl::FormatTime(kTimeFormat, absl::Now(), absl::UTCTimeZone());
     return WritePlan(dir_, plan_);
@@ -378,7 +394,9 @@ absl::Status Repair::BeBorn() {
       DataDir::Open(dir_, {.cluster_id = plan_.cluster_id,
                            .member_id = plan_.new_id,
                            .name = config_.name,
-                           .bootstrap = plan_.membership});
+                           .bootstrap = plan_.membership,
+                           .level = plan_.level,
+                           .joined_at = plan_.joined_at});
   if (!born.ok()) return born.status();
   std::error_code error;
   fs::remove(PathOf(dir_, DataDir::kRepairFile), error);

@@ -62,6 +62,9 @@ struct RepairPlan {
   bool accepted = false;
   std::string membership;  // Encode()d, once accepted
   std::string aside;       // name below the data directory, once accepted
+  // As in DataDir::Owner, once accepted.
+  uint32_t level = 0;
+  Index joined_at = {};
 
   friend bool operator==(const RepairPlan&, const RepairPlan&) = default;
 };

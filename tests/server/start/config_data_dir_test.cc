@@ -203,8 +203,8 @@ TEST_F(DataDirTest, UnreadableOrNewerIdentityIsRefused) {
               "}");
     ExpectError(absl::StatusCode::kDataLoss, "member.json cannot be read");
   }
-  Write("member.json", "{\"format\": 3, \"cluster_id\": \"c1\", \"member_id\": \"a1\"}");
-  ExpectError(absl::StatusCode::kFailedPrecondition, "has format 3");
+  Write("member.json", "{\"format\": 4, \"cluster_id\": \"c1\", \"member_id\": \"a1\"}");
+  ExpectError(absl::StatusCode::kFailedPrecondition, "has format 4");
 }
 
 TEST_F(DataDirTest, SaysWhoseItIsWithoutALock) {

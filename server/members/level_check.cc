@@ -1,0 +1,177 @@
+#include "server/members/level_check.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+#include <grpcpp/grpcpp.h>
+
+#include <condition_variable>
+#include <list>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/user_text.h"
+#include "holdfast/raft.grpc.pb.h"
+#include "server/apply/level.h"
+#include "server/peers/peer_channel.h"
+#include "server/rpc/etcd_errors.h"
+
+namespace holdfast::server {
+namespace {
+
+// To one URL of one member.
+struct Question {
+  NodeId to;
+  std::unique_ptr<raft::v1::PeerMembers::Stub> stub;
+  grpc::ClientContext context;
+  std::unique_ptr<grpc::ClientAsyncResponseReader<raft::v1::MembersReply>> call;
+  raft::v1::MembersReply reply;
+  grpc::Status status;
+};
+
+// With the id that `member remove` wants. One that never started has no name yet.
+std::string NameOf(NodeId id, const raft::Membership& membership, const KvStateMachine& machine) {
+  if (const std::optional<MemberAttributes> published = machine.member(id.value)) {
+    return fmt::format("{} ({:x})", base::Legible(published->name), id.value);
+  }
+  const auto urls = membership.peer_urls.find(id);
+  if (urls == membership.peer_urls.end()) return fmt::format("{:x}", id.value);
+  return fmt::format("{} ({:x})", fmt::join(urls->second, ","), id.value);
+}
+
+}  // namespace
+
+struct LevelCheck::State {
+  std::mutex mutex;
+  std::condition_variable changed;
+  bool stopping = false;
+  std::vector<std::pair<uint32_t, Done>> waiting;  // for the next round
+  std::optional<absl::Status> read;
+  std::vector<grpc::ClientContext*> asking;  // for Stop to cancel
+};
+
+LevelCheck::LevelCheck(const MemberIds& ids, const raft::RaftNode* node,
+                       const KvStateMachine* machine, RequestPipeline* pipeline,
+                       absl::Duration ask_timeout)
+    : ids_(ids),
+      node_(node),
+      machine_(machine),
+      pipeline_(pipeline),
+      ask_timeout_(ask_timeout),
+      state_(std::make_shared<State>()) {}
+
+void LevelCheck::Check(uint32_t level, Done done) {
+  std::unique_lock lock(state_->mutex);
+  if (state_->stopping || state_->waiting.size() >= kWaitingMax) {
+    const absl::Status refusal = state_->stopping ? ErrStopped() : ErrTooManyRequests();
+    lock.unlock();
+    return std::move(done)(refusal);
+  }
+  state_->waiting.emplace_back(level, std::move(done));
+  if (!thread_.joinable()) thread_ = std::thread([this] { Run(); });
+  state_->changed.notify_all();
+}
+
+void LevelCheck::Stop() {
+  {
+    std::lock_guard lock(state_->mutex);
+    state_->stopping = true;
+    for (grpc::ClientContext* context : state_->asking) context->TryCancel();
+    state_->changed.notify_all();
+  }
+  if (thread_.joinable()) thread_.join();
+}
+
+void LevelCheck::Run() {
+  while (true) {
+    std::unique_lock lock(state_->mutex);
+    state_->changed.wait(lock, [this] { return state_->stopping || !state_->waiting.empty(); });
+    auto round = std::exchange(state_->waiting, {});
+    lock.unlock();
+    if (round.empty()) return;
+    const absl::Status read = AwaitRead();
+    const absl::StatusOr<Levels> said = read.ok() ? AskAll() : read;
+    for (auto& [level, done] : round) {
+      std::move(done)(said.ok() ? Judge(level, *said) : said.status());
+    }
+  }
+}
+
+absl::Status LevelCheck::AwaitRead() {
+  pipeline_->LinearizableRead([state = state_](absl::Status status) {
+    std::lock_guard lock(state->mutex);
+    state->read = std::move(status);
+    state->changed.notify_all();
+  });
+  std::unique_lock lock(state_->mutex);
+  state_->changed.wait(lock, [this] { return state_->stopping || state_->read.has_value(); });
+  return state_->stopping ? ErrStopped() : *std::exchange(state_->read, std::nullopt);
+}
+
+absl::StatusOr<LevelCheck::Levels> LevelCheck::AskAll() {
+  const std::shared_ptr<const raft::Membership> membership = node_->status().membership;
+  raft::v1::MembersRequest request;
+  request.set_level(kProgramLevel);
+  grpc::CompletionQueue answers;
+  std::list<Question> questions;
+  for (const auto& [id, urls] : membership->peer_urls) {
+    if (id == ids_.self || !membership->Contains(id)) continue;
+    for (const std::string& url : urls) {
+      const auto channel = CreatePeerChannel(PeerTransport::Options(), url);
+      if (!channel.ok()) continue;
+      Question& question = questions.emplace_back();
+      question.to = id;
+      question.stub = raft::v1::PeerMembers::NewStub(*channel);
+      question.context.set_deadline(GrpcDeadline(ask_timeout_));
+      question.call = question.stub->AsyncMembers(&question.context, request, &answers);
+      question.call->Finish(&question.reply, &question.status, &question);
+      std::lock_guard lock(state_->mutex);
+      state_->asking.push_back(&question.context);
+      if (state_->stopping) question.context.TryCancel();
+    }
+  }
+  answers.Shutdown();
+  Levels said = {{ids_.self, kProgramLevel}};
+  void* tag = nullptr;
+  for (bool ok = false; answers.Next(&tag, &ok);) {
+    const Question& question = *static_cast<Question*>(tag);
+    // Somebody else may have the member's address by now.
+    if (question.status.ok() && question.reply.cluster_id() == ids_.cluster_id &&
+        question.reply.member_id() == question.to.value) {
+      said[question.to] = question.reply.level();
+    }
+  }
+  std::lock_guard lock(state_->mutex);
+  state_->asking.clear();
+  if (state_->stopping) return ErrStopped();
+  return said;
+}
+
+absl::Status LevelCheck::Judge(uint32_t level, const Levels& said) const {
+  // Read anew: who was added during the round has not answered.
+  const std::shared_ptr<const raft::Membership> membership = node_->status().membership;
+  std::vector<std::string> old, silent;
+  for (const NodeId id : membership->All()) {
+    const auto answer = said.find(id);
+    if (answer == said.end()) {
+      silent.push_back(NameOf(id, *membership, *machine_));
+    } else if (answer->second < level) {
+      old.push_back(NameOf(id, *membership, *machine_));
+    }
+  }
+  std::vector<std::string> to_do;
+  if (!old.empty()) to_do.push_back(fmt::format("upgrade {}", fmt::join(old, ", ")));
+  if (!silent.empty()) {
+    to_do.push_back(
+        fmt::format("start or remove {}, from which no answer came", fmt::join(silent, ", ")));
+  }
+  if (to_do.empty()) return absl::OkStatus();
+  return absl::FailedPreconditionError(fmt::format(
+      "holdfast: before the first use of users and roles every member has to say that its "
+      "holdfastd knows them; nothing was changed: {}",
+      fmt::join(to_do, "; ")));
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,6 @@
+holdfast_test(upgrade_test server SOURCES level_test.cc
+  LIBS holdfast_server_start holdfast_peer_test_util)
+
+add_test(NAME auth_upgrade_test COMMAND python3 -B
+  ${CMAKE_CURRENT_SOURCE_DIR}/auth_upgrade_test.py ${CMAKE_BINARY_DIR})
+set_tests_properties(auth_upgrade_test PROPERTIES LABELS process TIMEOUT 300)

@@ -1,0 +1,338 @@
+#!/usr/bin/env python3
+"""Real members before and after the first use of users and roles (Auth G1 to G3).
+
+auth_upgrade_test.py BUILD_DIR [TEST...]     (built: holdfastd)
+HOLDFAST_OLD_SERVER names a holdfastd of release 0.5.0, plain or .xz; without it, its cases are skipped.
+"""
+
+import base64
+import contextlib
+import http.client
+import json
+import lzma
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+NEW = Path(sys.argv[1]).resolve() / "bin/holdfastd"
+OLD = os.environ.get("HOLDFAST_OLD_SERVER")
+PATIENCE = 60  # seconds
+ENTRIES_KEPT = 5000  # behind a cut of the log
+FAILED_PRECONDITION, UNAVAILABLE = 9, 14
+KEY = "aw=="
+ROOT = {"name": "root", "password": "open sesame"}
+TOO_OLD = "is too old for this cluster"
+
+
+class Refusal(Exception):
+    """The code and the text."""
+
+
+def eventually(holds) -> None:
+    """For a state of another process that no line of its log tells."""
+    give_up = time.monotonic() + PATIENCE
+    while not holds():
+        assert time.monotonic() < give_up, "waited in vain"
+        time.sleep(0.01)
+
+
+class Member:
+    def __init__(self, test: "Cluster", name: str) -> None:
+        self.name, self.data, self.log = name, test.folder / name, ""
+        self.client, self.peer = test.address(), "http://" + test.address()
+        self.flags = []
+        self._process = self._reader = None
+        self._written = threading.Condition()
+        test.addCleanup(self.kill)
+
+    def launch(self, program: Path, *flags: str) -> None:
+        self.log = ""
+        self._process = subprocess.Popen(
+            [program, "--name", self.name, "--data-dir", self.data, "--bcrypt-cost=4", "--snapshot-count=100",
+             f"--listen-client-urls=http://{self.client}", f"--advertise-client-urls=http://{self.client}",
+             "--listen-peer-urls", self.peer, "--initial-advertise-peer-urls", self.peer, *self.flags, *flags],
+            env={}, stderr=subprocess.PIPE, text=True)
+        self._reader = threading.Thread(target=self._listen)
+        self._reader.start()
+
+    def _listen(self) -> None:
+        with self._process.stderr:
+            for line in self._process.stderr:
+                with self._written:
+                    self.log += line
+                    self._written.notify()
+
+    def says(self, words: str) -> None:
+        with self._written:
+            assert self._written.wait_for(lambda: words in self.log, PATIENCE), f"no '{words}' in:\n{self.log}"
+
+    def start(self, program: Path = NEW, *flags: str) -> None:
+        self.launch(program, *flags)
+        self.says("ready to serve client requests")
+
+    def exit_code(self) -> int:
+        code = self._process.wait(PATIENCE)
+        self._reader.join()
+        return code
+
+    def stop(self) -> None:
+        self._process.terminate()
+        assert self.exit_code() == 0, self.log
+
+    def kill(self) -> None:
+        if self._process:
+            self._process.kill()
+            self.exit_code()
+
+    def _request(self, *request) -> tuple[int, bytes]:
+        with contextlib.closing(http.client.HTTPConnection(self.client, timeout=PATIENCE)) as connection:
+            connection.request(*request)
+            response = connection.getresponse()
+            return response.status, response.read()
+
+    def await_vote(self) -> None:
+        self.says("published")
+        eventually(lambda: self._request("GET", "/readyz")[0] == 200)
+
+    def call(self, path: str, token: str = "", **fields) -> dict:
+        status, body = self._request("POST", "/v3/" + path, json.dumps(fields),
+                                     {"Authorization": token} if token else {})
+        answer = json.loads(body)
+        if status != 200:
+            raise Refusal(answer["code"], answer["message"])
+        return answer
+
+    def put(self, value: str, token: str = "") -> None:
+        self.call("kv/put", token, key=KEY, value=base64.b64encode(value.encode()).decode())
+
+    def get(self, token: str = "", **fields) -> str:
+        return base64.b64decode(self.call("kv/range", token, key=KEY, **fields)["kvs"][0]["value"]).decode()
+
+    def login(self) -> str:
+        return self.call("auth/authenticate", **ROOT)["token"]
+
+    def identity(self) -> dict:
+        return json.loads((self.data / "member.json").read_text())
+
+
+class Cluster(unittest.TestCase):
+    def setUp(self) -> None:
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.members, self.token = [], ""
+
+    def address(self) -> str:
+        """Bound and not listening: the port stays ours while its member is down."""
+        holder = self.enterContext(socket.socket())
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+        return "%s:%d" % holder.getsockname()
+
+    def everybody(self) -> str:
+        return "--initial-cluster=" + ",".join(f"{member.name}={member.peer}" for member in self.members)
+
+    def found(self, *programs: Path) -> list[Member]:
+        self.members = [Member(self, name) for name in "abc"[:len(programs)]]
+        for member, program in zip(self.members, programs):
+            member.flags = [self.everybody()]
+            member.start(program)
+        self.settle()
+        self.members[0].put("secret")
+        return self.members[:]
+
+    def settle(self) -> None:
+        for member in self.members:
+            member.await_vote()
+
+    def add(self, learner: bool = False) -> Member:
+        member = Member(self, "late")
+        self.members[0].call("cluster/member/add", self.token, peerURLs=[member.peer], isLearner=learner)
+        self.members.append(member)
+        member.flags = [self.everybody(), "--initial-cluster-state=existing"]
+        return member
+
+    def enable_auth(self) -> None:
+        first = self.members[0]
+        first.call("auth/user/add", **ROOT)
+        first.call("auth/user/grant", user="root", role="root")
+        first.call("auth/enable")
+        self.token = first.login()
+
+    def assert_too_early(self, asked: Member, to_do: str) -> None:
+        with self.assertRaisesRegex(Refusal, rf"^\({FAILED_PRECONDITION}, .holdfast: .*{to_do}"):
+            asked.call("auth/user/add", **ROOT)
+        self.assertEqual(asked.identity()["format"], 2)
+
+    def assert_guards(self, member: Member) -> None:
+        self.assertEqual(member.get(member.login()), "secret")
+        with self.assertRaisesRegex(Refusal, "user name is empty"):
+            member.get(serializable=True)
+        self.assertEqual(member.identity()["format"], 3)
+
+
+class ThisRelease(Cluster):
+    def test_a_silent_member_holds_up_the_first_use_only(self) -> None:
+        [a] = self.found(NEW)
+        late = self.add(learner=True)
+        self.assert_too_early(a, f"start or remove {late.peer}")
+        late.start()
+        late.says("published")
+        late.stop()
+        self.assert_too_early(a, "start or remove late")
+        late.start()
+        a.call("auth/role/add", name="first")
+        late.stop()
+        self.enable_auth()
+        self.assert_guards(a)
+
+    def test_a_second_member_joins_by_the_log_and_keeps_the_users_when_left_alone(self) -> None:
+        [a] = self.found(NEW)
+        self.enable_auth()
+        late = self.add()
+        late.start()
+        self.settle()
+        self.assertNotIn("receiving a snapshot", late.log)
+        self.assert_guards(late)
+        a.kill()
+        late.kill()
+        late.start()
+        self.assertEqual(late.get(late.login(), serializable=True), "secret")
+        late.kill()
+        late.start(NEW, "--force-new-cluster")
+        late.await_vote()
+        self.assert_guards(late)
+
+    def test_a_second_member_joins_by_snapshot(self) -> None:
+        [a] = self.found(NEW)
+        self.enable_auth()
+        with ThreadPoolExecutor(16) as writers:
+            list(writers.map(lambda _: a.put("secret", self.token), range(ENTRIES_KEPT + 1000)))
+        late = self.add()
+        late.start()
+        self.settle()
+        self.assertIn("receiving a snapshot", late.log)
+        self.assert_guards(late)
+
+    def test_who_joins_serves_nobody_before_it_has_the_rights(self) -> None:
+        a, b = self.found(NEW, NEW)
+        self.enable_auth()
+        late = self.add()
+        a.kill()
+        b.kill()
+        a.start()  # tells who the members are, but leads nobody
+        for _ in range(2):
+            late.start()
+            for call in (late.login, lambda: late.get(serializable=True)):
+                with self.assertRaisesRegex(Refusal, rf"^\({UNAVAILABLE}, .holdfast: "):
+                    call()
+            late.kill()
+        late.launch(NEW, "--force-new-cluster")
+        self.assertEqual(late.exit_code(), 1)
+        late.says("may lack users and roles")
+        b.start()
+        late.start()
+        self.settle()
+        self.assert_guards(late)
+
+    def test_a_member_repairs_itself_with_auth_on(self) -> None:
+        _, _, c = self.found(NEW, NEW, NEW)
+        self.enable_auth()
+        c.stop()
+        shutil.rmtree(c.data / "db")
+        c.start()
+        self.assertGreater(c.identity()["joined_at"], 0)
+        self.settle()
+        self.assert_guards(c)
+
+
+@unittest.skipUnless(OLD, "HOLDFAST_OLD_SERVER names no holdfastd of release 0.5.0")
+class WithTheOldRelease(Cluster):
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.old = Path(OLD).resolve()
+        if cls.old.suffix == ".xz":
+            cls.old = Path(cls.enterClassContext(tempfile.TemporaryDirectory())) / "holdfastd"
+            cls.old.write_bytes(lzma.decompress(Path(OLD).read_bytes()))
+            cls.old.chmod(0o700)
+
+    def switch(self, member: Member, program: Path) -> None:
+        member.stop()
+        member.start(program)
+        self.settle()
+        member.put(member.name)
+        self.assertEqual({other.get() for other in self.members}, {member.name})
+
+    def test_one_member_at_a_time_and_users_only_after_the_last(self) -> None:
+        a, b, c = self.found(self.old, self.old, self.old)
+        self.switch(a, NEW)
+        self.assert_too_early(a, r"upgrade [bc] \(\w+\), [bc] ")
+        self.switch(b, NEW)
+        self.assert_too_early(b, r"upgrade c \(\w+\)'")
+        self.switch(c, NEW)
+        a.put("secret")
+        self.enable_auth()
+        for member in self.members:
+            self.assert_guards(member)
+
+    def test_the_way_back_is_open_before_the_first_use(self) -> None:
+        a, _, c = self.found(NEW, NEW, NEW)
+        for only_looks in ("auth/status", "auth/user/list", "auth/role/list"):
+            a.call(only_looks)
+        for member in self.members:
+            self.switch(member, self.old)
+            if member is a:
+                self.assert_too_early(c, "upgrade a ")
+
+    def test_it_refuses_new_data_and_touches_nothing(self) -> None:
+        [a] = self.found(NEW)
+        self.enable_auth()
+        a.kill()
+
+        def files() -> dict:
+            return {path: path.stat().st_mtime_ns for path in a.data.rglob("*")}
+
+        before = files()
+        a.launch(self.old)
+        self.assertEqual(a.exit_code(), 1)
+        a.says("has format 3")
+        self.assertEqual(files(), before)
+
+    def test_it_cannot_join(self) -> None:
+        [a] = self.found(NEW)
+        self.enable_auth()
+        late = self.add()
+        late.launch(self.old)
+        a.says(TOO_OLD)
+        late.says("the data has level 1): upgrade it")
+        late.kill()
+        self.assertFalse((late.data / "member.json").exists())
+        late.start()
+        self.settle()
+        self.assert_guards(late)
+
+    def test_it_gets_nothing_if_it_comes_between_the_question_and_the_command(self) -> None:
+        a, _, c = self.found(NEW, NEW, NEW)
+        self.assertEqual(c.get(), "secret")
+        c.stop()
+        early = shutil.copytree(c.data, self.folder / "early")
+        c.start()
+        self.settle()
+        self.enable_auth()
+        a.put("later", self.token)
+        c.stop()
+        c.data = early  # as if it had said yes, and never heard more
+        c.start(self.old)
+        for member in self.members:
+            member.says(TOO_OLD)
+        self.assertEqual(c.get(serializable=True), "secret")
+
+
+if __name__ == "__main__":
+    unittest.main(argv=[sys.argv[0], "-v", *sys.argv[2:]])

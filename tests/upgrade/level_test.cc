@@ -1,0 +1,349 @@
+// The gate between programs that know a level and those that do not (Auth G1 to G3): who is asked
+// before it rises, what is written then, and what an old program gets afterwards.
+#include "server/apply/level.h"
+
+#include <fmt/format.h>
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <atomic>
+#include <filesystem>
+#include <fstream>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "server/config/data_dir.h"
+#include "server/members/level_check.h"
+#include "server/members/peer_member_service.h"
+#include "server/start/repair.h"
+#include "tests/server/peers/peer_snapshot_test_util.h"
+#include "tests/server/start/config_fakes.h"
+
+namespace holdfast::server {
+namespace {
+
+using test::kCluster;
+using test::Outcome;
+using test::TestMember;
+using ::testing::HasSubstr;
+using ::testing::IsEmpty;
+using ::testing::Not;
+
+constexpr MemberIds kIds = {.cluster_id = kCluster, .self = kSelf};
+
+MATCHER_P(IsRefusal, words, "") {
+  return absl::IsFailedPrecondition(arg) && test::Says(arg, words);
+}
+
+// A member that says what the test wants, when the test wants.
+struct Teller : raft::v1::PeerMembers::Service {
+  explicit Teller(uint64_t member) : id(member) {}
+  grpc::Status Members(grpc::ServerContext* context, const raft::v1::MembersRequest* request,
+                       raft::v1::MembersReply* reply) override {
+    EXPECT_EQ(request->level(), kProgramLevel);
+    ++asked;
+    EXPECT_TRUE(Eventually([&] { return !holds || context->IsCancelled(); }));
+    reply->set_cluster_id(cluster);
+    reply->set_member_id(id);
+    reply->set_level(level);
+    return fails ? grpc::Status::CANCELLED : grpc::Status::OK;
+  }
+  std::atomic<uint64_t> id, cluster{kCluster};
+  std::atomic<uint32_t> level{kAuthLevel}, asked{0};
+  std::atomic<bool> holds{false}, fails{false};
+};
+
+class Asking : public testing::Test {
+ protected:
+  Asking() {
+    machine_.set_member(kOther.value, {.name = "bert", .client_urls = {}});
+    membership_.voters = {kSelf, kOther};
+    membership_.peer_urls[kOther] = {voter_port_.url()};
+    AddLearner(0xc, {learner_port_.url()});
+  }
+  void AddLearner(uint64_t id, const std::vector<std::string>& urls) {
+    membership_.learners.insert(NodeId(id));
+    membership_.peer_urls[NodeId(id)] = urls;
+    raft::NodeStatus status;
+    status.membership = std::make_shared<raft::Membership>(membership_);
+    node_.set_status(status);
+  }
+  Outcome Ask(uint32_t level = kAuthLevel) {
+    Outcome outcome;
+    check_->Check(level, outcome.Done());
+    return outcome;
+  }
+  Outcome AskAndHold() {
+    voter_.holds = true;
+    Outcome outcome = Ask();
+    EXPECT_TRUE(Eventually([&] { return voter_.asked == 1; }));
+    return outcome;
+  }
+
+  Teller voter_{kOther.value}, learner_{0xc};
+  test::TestServer voter_port_{&voter_}, learner_port_{&learner_};
+  raft::Membership membership_;
+  FakeNode node_;
+  FakeMachine machine_;
+  FakePipeline pipeline_{&machine_};
+  std::optional<LevelCheck> check_{std::in_place, kIds,       &node_,
+                                   &machine_,     &pipeline_, absl::Hours(1)};
+};
+
+TEST_F(Asking, AYesIsNotRemembered) {
+  EXPECT_EQ(Ask().Wait(), absl::OkStatus());
+  voter_.level = 0;
+  EXPECT_THAT(Ask().Wait(), IsRefusal(": upgrade bert (b)"));
+}
+
+TEST_F(Asking, ASilentLearnerIsNamedBesideAnOldVoter) {
+  const std::string start = fmt::format("start or remove {} (c)", learner_port_.url());
+  learner_.fails = true;
+  EXPECT_THAT(Ask().Wait(), IsRefusal(": " + start));
+  voter_.level = 0;
+  EXPECT_THAT(Ask().Wait(), IsRefusal(": upgrade bert (b); " + start));
+}
+
+TEST_F(Asking, AMemberThatHangsIsSilent) {
+  check_.emplace(kIds, &node_, &machine_, &pipeline_, absl::Milliseconds(50));
+  voter_.holds = true;
+  EXPECT_THAT(Ask().Wait(), IsRefusal("start or remove bert"));
+}
+
+TEST_F(Asking, NobodyAnswersForAnother) {
+  voter_.id = 0xc;
+  EXPECT_THAT(Ask().Wait(), IsRefusal("start or remove bert"));
+  voter_.id = kOther.value;
+  voter_.cluster = kCluster + 1;
+  EXPECT_THAT(Ask().Wait(), IsRefusal("start or remove bert"));
+}
+
+TEST_F(Asking, OneOfAMembersUrlsIsEnough) {
+  AddLearner(0xc, {"no URL", voter_port_.url(), learner_port_.url()});
+  EXPECT_EQ(Ask().Wait(), absl::OkStatus());
+}
+
+TEST_F(Asking, WithoutALeaderNobodyIsAsked) {
+  pipeline_.read_status_ = ErrNoLeader();
+  EXPECT_EQ(Ask().Wait(), ErrNoLeader());
+  EXPECT_EQ(voter_.asked, 0u);
+}
+
+TEST_F(Asking, WhoIsAddedDuringTheRoundCounts) {
+  Outcome outcome = AskAndHold();
+  AddLearner(0xd, {"late"});
+  voter_.holds = false;
+  EXPECT_THAT(outcome.Wait(), IsRefusal("start or remove late (d)"));
+}
+
+TEST_F(Asking, CallersShareARoundAndEachGetsItsOwnAnswer) {
+  std::vector<Outcome> outcomes = {AskAndHold()};
+  Outcome too_high = Ask(kProgramLevel + 1);
+  while (outcomes.size() < LevelCheck::kWaitingMax) outcomes.push_back(Ask());
+  EXPECT_EQ(Ask().Wait(), ErrTooManyRequests());
+  voter_.holds = false;
+  for (Outcome& outcome : outcomes) ASSERT_EQ(outcome.Wait(), absl::OkStatus());
+  EXPECT_THAT(too_high.Wait(), IsRefusal("upgrade a, bert"));
+  EXPECT_EQ(voter_.asked, 2u);
+}
+
+TEST_F(Asking, StopAnswersEverybody) {
+  const Outcome asking = AskAndHold(), waiting = Ask();
+  check_->Stop();
+  for (Outcome outcome : {asking, waiting, Ask()}) {
+    ASSERT_TRUE(outcome.called());
+    EXPECT_EQ(outcome.Wait(), ErrStopped());
+  }
+}
+
+class Directory : public testing::Test {
+ protected:
+  std::unique_ptr<DataDir> Open() const { return DataDir::Open(path_, owner_).value(); }
+  DataDir::Owner Owner() const { return DataDir::ReadOwner(path_).value().value(); }
+  std::string Text() const {
+    std::string text;
+    std::getline(std::ifstream(file_), text, '\0');
+    return text;
+  }
+
+  const test::Checkpoint folder_{test::Files()};
+  const std::string path_ = folder_.dir(), file_ = path_ + "/member.json";
+  DataDir::Owner owner_ = {
+      .cluster_id = kCluster, .member_id = kSelf, .name = "a", .bootstrap = "first"};
+};
+
+TEST_F(Directory, HasTheOldFormatUntilTheLevelRisesAndNeverAgain) {
+  const uint64_t disk = Open()->disk_id();
+  ASSERT_EQ(Open()->RaiseLevel(0), absl::OkStatus());
+  EXPECT_THAT(Text(), HasSubstr("\"format\": 2"));
+  EXPECT_THAT(Text(), Not(HasSubstr("level")));
+  ASSERT_EQ(Open()->RaiseLevel(1), absl::OkStatus());
+  ASSERT_EQ(Open()->RaiseLevel(0), absl::OkStatus());
+  EXPECT_THAT(Text(), HasSubstr("\"format\": 3"));
+  EXPECT_EQ(Open()->level(), 1u);
+  EXPECT_EQ(Open()->disk_id(), disk);
+  owner_.level = 1;
+  EXPECT_EQ(Owner(), owner_);
+}
+
+TEST_F(Directory, ALevelThatIsNotWrittenDoesNotCount) {
+  const auto dir = Open();
+  std::filesystem::create_directory(file_ + ".new");
+  EXPECT_FALSE(dir->RaiseLevel(1).ok());
+  EXPECT_EQ(dir->level(), 0u);
+  EXPECT_EQ(Owner(), owner_);
+}
+
+TEST_F(Directory, ADamagedLevelIsNotTakenForNone) {
+  const auto read = [this](std::string_view rest) {
+    std::ofstream(file_) << R"({"format": 3, "cluster_id": "1", "member_id": "1", "disk_id": "1", )"
+                         << rest << "}";
+    return DataDir::ReadOwner(path_).status().code();
+  };
+  EXPECT_EQ(read(R"("level": 1, "joined_at": 0)"), absl::StatusCode::kOk);
+  EXPECT_EQ(read(R"("level": 1)"), absl::StatusCode::kDataLoss);
+  for (const std::string level : {"null", "0", "-1", "4294967296", "\"1\""}) {
+    EXPECT_EQ(read(R"("joined_at": 0, "level": )" + level), absl::StatusCode::kDataLoss) << level;
+  }
+}
+
+TEST_F(Directory, OfALaterLevelIsRefused) {
+  ASSERT_EQ(Open()->RaiseLevel(kProgramLevel + 1), absl::OkStatus());
+  EXPECT_THAT(IdentityOf(Config(), Owner()).status(), IsRefusal("start the release that wrote it"));
+}
+
+TEST_F(Directory, ARepairThatWasCutShortKeepsWhatItAwaits) {
+  std::ofstream(path_ + "/repair.json") << R"({"format": 2, "cluster_id": "7", "old_id": "3",
+      "new_id": "1e", "accepted": true, "aside": "damaged-1", "level": 1, "joined_at": 77})";
+  Config config;
+  config.data_dir = path_;
+  ASSERT_EQ(RepairMember(config, Identity(), std::nullopt), absl::OkStatus());
+  EXPECT_EQ(Owner().level, 1u);
+  EXPECT_EQ(Owner().joined_at, Index(77));
+}
+
+TEST_F(Directory, ItsLevelIsToldToNewProgramsAndKeepsOldOnesFromJoining) {
+  const auto dir = Open();
+  FakeNode node;
+  node.set_status(LedStatus());
+  FakeMachine machine;
+  MemberChanger changer(kIds, &node, {});
+  PeerMemberService service(kIds, &node, &machine, &changer, dir.get());
+  const test::TestServer port(&service);
+  raft::v1::ChangeMembersRequest change;
+  change.set_cluster_id(kCluster);
+  change.set_to(kSelf.value);
+  for (const uint32_t level : {0, 1}) {
+    ASSERT_EQ(dir->RaiseLevel(level), absl::OkStatus());
+    const ClusterView view = AskPeer(port.url(), NodeId(), test::kDeadline).value();
+    EXPECT_EQ(view.level, level);
+    EXPECT_EQ(view.joined_at, level == 0 ? Index() : LedStatus().commit);
+    grpc::ServerContext context;
+    const raft::v1::MembersRequest question;
+    raft::v1::MembersReply members;
+    EXPECT_EQ(service.Members(&context, &question, &members).ok(), level == 0);
+    raft::v1::ChangeMembersReply changed;
+    ASSERT_TRUE(service.ChangeMembers(&context, &change, &changed).ok());
+    EXPECT_THAT(changed.text(), HasSubstr(level == 0 ? "does not lead" : "too old"));
+  }
+}
+
+// The new program is member 2; the old one dials it as member 1, and is dialed as member 3.
+class OldPeer : public testing::TestWithParam<uint64_t> {
+ protected:
+  static auto NewProgram(std::atomic<uint32_t>* level) {
+    return [level](PeerTransport::Options* options) {
+      options->program_level = 1;
+      options->data_level = [level] { return level->load(); };
+      options->on_level = [level](uint32_t to) {
+        *level = std::max(level->load(), to);
+        return absl::OkStatus();
+      };
+    };
+  }
+  void SetUp() override {
+    for (TestMember* member : {&new_, &old_}) member->Know({&new_, &old_});
+    ASSERT_TRUE(new_.node().WaitConnected(old_.id()) && old_.node().WaitConnected(2));
+    for (TestMember* member : {&new_, &old_}) member->node().AnswerSnapshots(absl::OkStatus());
+  }
+  absl::Status Snapshot(TestMember& from, uint64_t to) const {
+    return test::Send(from, to, checkpoint_.dir()).Wait();
+  }
+
+  const test::Checkpoint checkpoint_{test::Files{{"a", "secret"}}};
+  std::atomic<uint32_t> level_{0};
+  TestMember new_{2, NewProgram(&level_)}, old_{GetParam()};
+};
+INSTANTIATE_TEST_SUITE_P(, OldPeer, testing::Values(1, 3));
+
+TEST_P(OldPeer, IsToldNothingMoreOnAnOpenStream) {
+  new_.Send(test::Heartbeat(2, old_.id(), 1));
+  ASSERT_TRUE(old_.node().WaitReceived(2, 1));
+  level_ = 1;
+  new_.Send(test::Append(2, old_.id(), 2, 10));
+  ASSERT_TRUE(old_.node().WaitLost(2));
+  EXPECT_THAT(old_.node().rounds(2), testing::ElementsAre(1));
+}
+
+TEST_P(OldPeer, IsNotHeardAnyMoreOnAnOpenStream) {
+  level_ = 1;
+  old_.Send(test::Heartbeat(old_.id(), 2, 1));
+  ASSERT_TRUE(new_.node().WaitLost(old_.id()));
+  EXPECT_THAT(new_.node().rounds(old_.id()), IsEmpty());
+}
+
+TEST_P(OldPeer, LosesAQuietStreamAndIsToldWhyAtItsNextHello) {
+  level_ = 1;
+  ASSERT_TRUE(new_.node().WaitLost(old_.id()));
+  const auto stub = new_.Dial();
+  grpc::ClientContext context;
+  const auto stream = stub->Stream(&context);
+  raft::v1::Frame frame = test::HelloFrame(old_.id(), 2);
+  stream->Write(frame);
+  ASSERT_FALSE(stream->Read(&frame));
+  EXPECT_THAT(stream->Finish().error_message(),
+              HasSubstr(fmt::format("member {} is too old", old_.id())));
+}
+
+TEST_P(OldPeer, ExchangesSnapshotsOnlyUntilTheLevelRises) {
+  EXPECT_EQ(Snapshot(new_, old_.id()), absl::OkStatus());
+  EXPECT_EQ(Snapshot(old_, 2), absl::OkStatus());
+  level_ = 1;
+  EXPECT_THAT(Snapshot(new_, old_.id()), IsRefusal("too old"));
+  EXPECT_THAT(Snapshot(old_, 2), IsRefusal("too old"));
+}
+
+// Release 0.5.0 does not look at a snapshot's level, and would take it.
+TEST_P(OldPeer, GetsNoByteOfASnapshotThatItAsksFor) {
+  struct Taker : raft::v1::Peer::Service {
+    grpc::Status InstallSnapshot(
+        grpc::ServerContext*,
+        grpc::ServerReaderWriter<raft::v1::SnapshotAnswer, raft::v1::SnapshotChunk>* stream)
+        override {
+      for (raft::v1::SnapshotChunk chunk; stream->Read(&chunk); stream->Write({})) {
+        EXPECT_EQ(chunk.data(), "");
+      }
+      return {grpc::StatusCode::ALREADY_EXISTS, "taken"};
+    }
+  } taker;
+  const test::TestServer port(&taker);
+  new_.KnowUrls({{old_.id(), {port.url()}}});
+  level_ = 1;
+  EXPECT_THAT(Snapshot(new_, old_.id()), IsRefusal("too old"));
+}
+
+TEST_P(OldPeer, OnceUpgradedGetsTheLevelWithItsSnapshot) {
+  old_.Stop();
+  level_ = 1;
+  std::atomic<uint32_t> its_level{0};
+  TestMember upgraded(old_.id(), NewProgram(&its_level));
+  for (TestMember* member : {&new_, &upgraded}) member->Know({&new_, &upgraded});
+  ASSERT_TRUE(new_.node().WaitConnected(old_.id(), 2));
+  upgraded.node().AnswerSnapshots(absl::OkStatus());
+  EXPECT_EQ(Snapshot(new_, old_.id()), absl::OkStatus());
+  EXPECT_EQ(its_level, 1u);
+}
+
+}  // namespace
+}  // namespace holdfast::server
