@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <chrono>
 #include <thread>
 #include <utility>
@@ -174,11 +175,21 @@ absl::Status Replica::OpenNode() {
                            measured_machine_.get(), transport_.get());
   if (!node.ok()) return storage::Annotate(node.status(), "cannot start the Raft node");
   node_ = *std::move(node);
+  rights_at_ = IndexOfRights();
   pipeline_->SetNode(node_.get());
   alarm_watch_ = std::make_unique<AlarmWatch>(machine_.get(), identity_.self);
   machine_->AddListener(alarm_watch_.get());
   admission_ = std::make_unique<Admission>(node_.get(), alarm_watch_.get(), pipeline_.get());
   return absl::OkStatus();
+}
+
+Index Replica::IndexOfRights() const {
+  if (data_dir_->level() == 0) return Index();
+  const raft::NodeStatus status = node_->status();
+  // What the log says to be committed lags a moment. The only voter will commit all that it has.
+  const raft::Membership& members = *status.membership;
+  const bool alone = !members.joint() && members.voters.size() == 1 && members.IsVoter(status.id);
+  return std::max(identity_.joined_at, alone ? status.last : status.commit);
 }
 
 void Replica::Run() {
@@ -189,22 +200,23 @@ void Replica::Run() {
 void Replica::WaitForReplay() const {
   const auto deadline =
       std::chrono::steady_clock::now() + absl::ToChronoMilliseconds(kReplayWaitMax);
-  while (machine_->applied() < known_commit_ && std::chrono::steady_clock::now() < deadline) {
+  while ((machine_->applied() < known_commit_ || awaits_rights()) &&
+         std::chrono::steady_clock::now() < deadline) {
     std::this_thread::sleep_for(absl::ToChronoMilliseconds(kReplayPoll));
   }
   LOG_INFO("replayed the log to index {} (known to be committed: {})", machine_->applied().value,
            known_commit_.value);
-  if (machine_->applied() < identity_.joined_at) {
+  if (awaits_rights()) {
     LOG_INFO(
         "clients are refused until index {} is applied, and with it the cluster's users and roles",
-        identity_.joined_at.value);
+        rights_at_.value);
   }
 }
 
 bool Replica::awaits_rights() const {
   if (has_rights_.load()) return false;
   // The node's index moves only when the state machine has published all of a batch, rights too.
-  if (node_->status().applied < identity_.joined_at) return true;
+  if (node_->status().applied < rights_at_) return true;
   has_rights_.store(true);
   return false;
 }

@@ -48,9 +48,9 @@ class Replica {
   // answers are not older than its last ones. Bounded, because old answers (their age is told) are
   // better than none.
   void WaitForReplay() const;
-  // This member has joined a cluster whose level was above 0, and has not yet applied what was
-  // committed then: its store may be of a time before auth was on, and is for no client's eyes.
-  // Once false, it stays so. Any thread, cheap.
+  // The level was above 0 when this member started, and it has not yet applied what was committed
+  // when it joined, or what it knew to be committed before it restarted: its store may be of a time
+  // before auth was on, and is for no client's eyes. Once false, it stays so. Any thread, cheap.
   bool awaits_rights() const;
 
   MemberIds ids() const { return {.cluster_id = identity_.cluster_id, .self = identity_.self}; }
@@ -79,9 +79,11 @@ class Replica {
   absl::Status OpenMachine();
   absl::Status OpenLog();
   absl::Status OpenNode();
+  Index IndexOfRights() const;
 
   const Options options_;
   Identity identity_;
+  Index rights_at_;  // what awaits_rights() waits for
   mutable std::atomic<bool> has_rights_{false};
   // In the order of their creation; destroyed the other way round.
   std::unique_ptr<DataDir> data_dir_;
