@@ -73,6 +73,7 @@ class ServerImpl : public Server {
   std::unique_ptr<Replica> replica_;
   std::unique_ptr<ServerMetrics> metrics_;
   std::vector<std::unique_ptr<Component>> components_;
+  Auth* auth_ = nullptr;  // one of them
   Listener peer_port_;
   std::unique_ptr<ClientPort> client_port_;
   std::unique_ptr<ThreadPolicy> thread_policy_;
@@ -95,12 +96,14 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   metrics_ = std::make_unique<ServerMetrics>(replica_->ids(), replica_->node(), replica_->machine(),
                                              replica_->log(), replica_->metrics(),
                                              descriptors_.clients_end);
-  tls_->RegisterMetrics(metrics_->registry());
+  const auto auth_enabled = [this] { return replica_->machine()->auth()->enabled(); };
+  tls_->RegisterMetrics(metrics_->registry(), auth_enabled);
   MakeComponents();
   for (const auto& component : components_) component->RegisterMetrics(metrics_->registry());
   replica_->Run();
   if (absl::Status status = OpenPeerPort(); !status.ok()) return status;
   replica_->WaitForReplay();
+  tls_->WarnOfExposures(auth_enabled());
   if (absl::Status status = OpenClientPort(); !status.ok()) return status;
   if (config_.batch_scheduling) {
     thread_policy_ = std::make_unique<ThreadPolicy>([this] {
@@ -158,14 +161,19 @@ void ServerImpl::MakeComponents() {
   RequestPipeline* const pipeline = replica_->pipeline();
   Admission* const admission = replica_->admission();
   const auto on_fatal = DieIn(config_.data_dir);
-  const auto add = [this](auto component) { components_.push_back(std::move(component)); };
+  const auto add = [this](auto component) {
+    auto* const added = component.get();
+    components_.push_back(std::move(component));
+    return added;
+  };
   add(std::make_unique<Watching>(
       WatchHub::Options{.max_request_bytes = config_.max_request_bytes,
                         .progress_interval = config_.watch_progress_interval,
                         .election_timeout = config_.election_timeout,
                         .fence = [admission] { return admission->CheckTrust(); },
                         .on_fatal = on_fatal,
-                        .seed = base::RandomSeed()},
+                        .seed = base::RandomSeed(),
+                        .admission = admission},
       ids, node, machine, admission));
   add(MirrorService::Create({.limits = {.snapshots = static_cast<int>(config_.mirror_loads),
                                         .bytes_per_second = config_.mirror_rate_bytes},
@@ -179,7 +187,7 @@ void ServerImpl::MakeComponents() {
                            .compaction = config_.compaction,
                            .on_fatal = on_fatal},
       ids, node, machine, pipeline, admission));
-  add(std::make_unique<Members>(
+  Members* const members = add(std::make_unique<Members>(
       Members::Options{.election_timeout = config_.election_timeout,
                        .data_dir = &replica_->data_dir(),
                        .name = config_.name,
@@ -187,7 +195,16 @@ void ServerImpl::MakeComponents() {
                        .listen_client_urls = config_.listen_client_urls,
                        .advertise_client_urls = config_.advertise_client_urls},
       ids, node, machine, pipeline, admission));
-  add(std::make_unique<Auth>(ids, node, machine, pipeline, admission));
+  auth_ = add(std::make_unique<Auth>(
+      Auth::Options{.data_dir = config_.data_dir,
+                    .identities = {.auth_token = config_.auth_token,
+                                   .token_ttl = config_.auth_token_ttl,
+                                   .by_certificate = config_.client_tls.client_cert_auth},
+                    .bcrypt_cost = config_.bcrypt_cost,
+                    .password_min_length = config_.password_min_length},
+      AuthHost{ids, node, machine, pipeline, admission,
+               std::bind_front(&Members::CheckAllKnowLevel, members),
+               [this] { return replica_->awaits_rights(); }}));
   add(std::make_unique<Leases>(Leases::Options{.heartbeat_interval = config_.heartbeat_interval,
                                                .election_timeout = config_.election_timeout,
                                                .on_fatal = on_fatal},
@@ -250,6 +267,7 @@ absl::Status ServerImpl::OpenClientPort() {
                                  .tls = tls_->context(),
                                  .transport = config_.client_transport,
                                  .services = {},
+                                 .guard = std::bind_front(&Door::Guard, auth_->door()),
                                  .screen = std::bind_front(&ClientTls::Screen, tls_.get()),
                                  .max_request_bytes = config_.max_request_bytes,
                                  .health = HealthOf(),

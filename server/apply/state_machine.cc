@@ -260,6 +260,7 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
   std::vector<Completion> completions;
   ApplyEffects effects;
   const bool events = ChooseEventListeners();
+  const bool auth_was_on = tables_.enabled();
   Prefetch(entries);
   Index last = applied();
   for (const raft::EntryRef& entry : entries) {
@@ -276,6 +277,10 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
   }
   if (absl::Status status = writer_->Commit(last, entries.back()->term); !status.ok()) {
     return status;
+  }
+  // The log's commit hint lags by a heartbeat: killed now and restarted alone, it would be open.
+  if (tables_.enabled() && !auth_was_on) {
+    if (absl::Status status = Flush().status(); !status.ok()) return status;
   }
   if (effects.logged_time_ms != 0) logged_time_ms_ = effects.logged_time_ms;
   if (effects.members_changed || effects.alarms_changed) {

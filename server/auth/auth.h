@@ -1,29 +1,54 @@
-// Who may do what: etcd's Auth service.
+// Who may do what (docs/auth.md): the door before every service, logins, users and roles.
 #pragma once
 
+#include <atomic>
+#include <memory>
+#include <optional>
+#include <string>
 #include <vector>
 
-#include "replication/raft_node.h"
-#include "server/apply/state_machine.h"
-#include "server/auth/auth_service.h"
-#include "server/request/admission.h"
-#include "server/request/answer.h"
-#include "server/request/request_pipeline.h"
+#include "base/ticker.h"
+#include "server/auth/auth_desk.h"
+#include "server/auth/deny_file.h"
+#include "server/auth/door.h"
+#include "server/auth/logins.h"
 #include "server/rpc/component.h"
 
 namespace holdfast::server {
 
 class Auth : public Component {
  public:
-  // What is pointed at outlives this.
-  explicit Auth(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                RequestPipeline* pipeline, const Admission* admission)
-      : service_(ids, node, machine, pipeline, admission) {}
+  static constexpr absl::Duration kDenyFileInterval = absl::Seconds(1);
 
-  std::vector<RpcService*> client_services() override { return {&service_}; }
+  struct Options {
+    std::string data_dir;
+    Identities::Options identities = {};
+    int bcrypt_cost = base::kBcryptCostDefault;
+    size_t password_min_length = 0;
+  };
+  Auth(const Options& options, AuthHost host);
+  ~Auth() override { Auth::Stop(); }
+
+  Door* door() { return &door_; }
+
+  std::vector<RpcService*> client_services() override { return {auth_.get(), access_.get()}; }
+  void RegisterMetrics(MetricsRegistry* registry) override;
+  void Stop() override;
 
  private:
-  AuthService service_;
+  void LookAtDenyFile();
+
+  const AuthHost host_;
+  Identities identities_;
+  PasswordPool pool_;
+  Door door_{&host_, &identities_};
+  Logins logins_{&host_, &identities_, &pool_};
+  AuthDesk desk_;
+  const std::unique_ptr<RpcService> auth_;
+  const std::unique_ptr<RpcService> access_;
+  DenyFile deny_file_;
+  std::atomic<bool> deny_file_failing_ = false;
+  std::optional<base::Ticker> ticker_;
 };
 
 }  // namespace holdfast::server

@@ -1,143 +1,289 @@
 #include "server/auth/auth_service.h"
 
+#include <algorithm>
+#include <string>
 #include <utility>
+#include <vector>
 
+#include "etcd/auth.pb.h"
+#include "holdfast/access.pb.h"
 #include "server/rpc/etcd_errors.h"
-#include "server/rpc/grpc_status.h"
 
 namespace holdfast::server {
 namespace {
 
-// etcd's number before anything about users or roles has changed.
-constexpr uint64_t kFirstAuthRevision = 1;
+namespace pb = etcdserverpb;
+using auth::v1::Change;
+using Question = AuthDesk::Question;
+using Reactor = AuthDesk::Reactor;
+
+Change ChangeOf(Change::Kind kind, const std::string& user = "", const std::string& role = "") {
+  Change change;
+  change.set_kind(kind);
+  change.set_user(user);
+  change.set_role(role);
+  return change;
+}
+
+// The request is this call's alone, and is freed without being cleansed.
+template <class Request>
+base::Secret TakePassword(const Request* request) {
+  base::Secret password(request->password());
+  base::Wipe(const_cast<Request*>(request)->mutable_password());
+  return password;
+}
+
+const UserRecord& RecordOf(const UserRecord& user) { return user; }
+const auth::v1::Role& RecordOf(const AuthRole& role) { return role.record; }
+
+template <class Value>
+auto SortedByName(const SharedMap<std::string_view, Value>& map) {
+  std::vector<decltype(&RecordOf(std::declval<Value>()))> records;
+  map.ForEach([&](const Value& value) { records.push_back(&RecordOf(value)); });
+  std::sort(records.begin(), records.end(), [](auto* a, auto* b) { return a->name() < b->name(); });
+  return records;
+}
+
+void FillPermissions(const AuthRole& role, pb::AuthRoleGetResponse* response) {
+  if (role.record.name() == kRoot) {
+    pb::Permission* const all = response->add_perm();
+    all->set_permtype(pb::Permission::READWRITE);
+    return all->set_range_end(std::string(storage::KeySpan::kZero));
+  }
+  for (const auto& permission : role.permissions) {
+    const auth::v1::Permission& kept = permission->record;
+    pb::Permission* const told = response->add_perm();
+    if (kept.write())
+      told->set_permtype(kept.read() ? pb::Permission::READWRITE : pb::Permission::WRITE);
+    told->set_key(kept.key());
+    told->set_range_end(kept.range_end());
+  }
+}
+
+class AuthService final : public RpcService {
+ public:
+  AuthService(AuthDesk* desk, Logins* logins)
+      : RpcService("etcdserverpb.Auth"), desk_(desk), logins_(logins) {
+    Serve("AuthEnable", &AuthService::AuthEnable);
+    Serve("AuthDisable", &AuthService::AuthDisable);
+    Serve("AuthStatus", &AuthService::AuthStatus);
+    Serve("Authenticate", &AuthService::Authenticate);
+    Serve("UserAdd", &AuthService::UserAdd);
+    Serve("UserGet", &AuthService::UserGet);
+    Serve("UserList", &AuthService::UserList);
+    Serve("UserDelete", &AuthService::UserDelete);
+    Serve("UserChangePassword", &AuthService::UserChangePassword);
+    Serve("UserGrantRole", &AuthService::UserGrantRole);
+    Serve("UserRevokeRole", &AuthService::UserRevokeRole);
+    Serve("RoleAdd", &AuthService::RoleAdd);
+    Serve("RoleGet", &AuthService::RoleGet);
+    Serve("RoleList", &AuthService::RoleList);
+    Serve("RoleDelete", &AuthService::RoleDelete);
+    Serve("RoleGrantPermission", &AuthService::RoleGrantPermission);
+    Serve("RoleRevokePermission", &AuthService::RoleRevokePermission);
+  }
+
+ private:
+  Reactor* AuthEnable(CallContext* context, const pb::AuthEnableRequest*,
+                      pb::AuthEnableResponse* out) {
+    Change change = ChangeOf(Change::ENABLE);
+    change.set_token_key(Tokens::NewKey());
+    return desk_->Change(context, std::move(change), out->mutable_header());
+  }
+
+  Reactor* AuthDisable(CallContext* context, const pb::AuthDisableRequest*,
+                       pb::AuthDisableResponse* out) {
+    return desk_->Change(context, ChangeOf(Change::DISABLE), out->mutable_header());
+  }
+
+  Reactor* AuthStatus(CallContext* context, const pb::AuthStatusRequest*,
+                      pb::AuthStatusResponse* out) {
+    return desk_->Ask(context, Question::kShort, out->mutable_header(), [=](const Rights& rights) {
+      out->set_enabled(rights.tables().enabled());
+      out->set_authrevision(rights.tables().state.revision());
+      return absl::OkStatus();
+    });
+  }
+
+  Reactor* Authenticate(CallContext* context, const pb::AuthenticateRequest* in,
+                        pb::AuthenticateResponse* out) {
+    return logins_->Start(context, in->name(), TakePassword(in), out);
+  }
+
+  Reactor* UserAdd(CallContext* context, const pb::AuthUserAddRequest* in,
+                   pb::AuthUserAddResponse* out) {
+    Change change = ChangeOf(Change::ADD_USER, in->name());
+    change.set_no_password(in->options().no_password());
+    return desk_->ChangeWithPassword(context, std::move(change), TakePassword(in),
+                                     in->hashedpassword(), out->mutable_header());
+  }
+
+  Reactor* UserGet(CallContext* context, const pb::AuthUserGetRequest* in,
+                   pb::AuthUserGetResponse* out) {
+    return desk_->Ask(context, Question::kShort, out->mutable_header(), [=](const Rights& rights) {
+      if (absl::Status status = rights.AsRootOrUser(in->name()); !status.ok()) return status;
+      const UserRecord* const user = rights.tables().FindUser(in->name());
+      if (user == nullptr) return ErrUserNotFound();
+      for (const std::string& role : rights.tables().RolesOf(*user)) out->add_roles(role);
+      return absl::OkStatus();
+    });
+  }
+
+  Reactor* UserList(CallContext* context, const pb::AuthUserListRequest*,
+                    pb::AuthUserListResponse* out) {
+    const auto fill = [out](const Rights& rights) {
+      if (absl::Status status = rights.AsRoot(); !status.ok()) return status;
+      for (const auto* user : SortedByName(rights.tables().users())) out->add_users(user->name());
+      return absl::OkStatus();
+    };
+    return desk_->Ask(context, Question::kListing, out->mutable_header(), fill);
+  }
+
+  Reactor* UserDelete(CallContext* context, const pb::AuthUserDeleteRequest* in,
+                      pb::AuthUserDeleteResponse* out) {
+    return desk_->Change(context, ChangeOf(Change::DELETE_USER, in->name()), out->mutable_header());
+  }
+
+  Reactor* UserChangePassword(CallContext* context, const pb::AuthUserChangePasswordRequest* in,
+                              pb::AuthUserChangePasswordResponse* out) {
+    return desk_->ChangeWithPassword(context, ChangeOf(Change::CHANGE_PASSWORD, in->name()),
+                                     TakePassword(in), in->hashedpassword(), out->mutable_header());
+  }
+
+  Reactor* UserGrantRole(CallContext* context, const pb::AuthUserGrantRoleRequest* in,
+                         pb::AuthUserGrantRoleResponse* out) {
+    return desk_->Change(context, ChangeOf(Change::GRANT_ROLE, in->user(), in->role()),
+                         out->mutable_header());
+  }
+
+  Reactor* UserRevokeRole(CallContext* context, const pb::AuthUserRevokeRoleRequest* in,
+                          pb::AuthUserRevokeRoleResponse* out) {
+    return desk_->Change(context, ChangeOf(Change::REVOKE_ROLE, in->name(), in->role()),
+                         out->mutable_header());
+  }
+
+  Reactor* RoleAdd(CallContext* context, const pb::AuthRoleAddRequest* in,
+                   pb::AuthRoleAddResponse* out) {
+    return desk_->Change(context, ChangeOf(Change::ADD_ROLE, "", in->name()),
+                         out->mutable_header());
+  }
+
+  Reactor* RoleGet(CallContext* context, const pb::AuthRoleGetRequest* in,
+                   pb::AuthRoleGetResponse* out) {
+    const auto fill = [in, out](const Rights& rights) {
+      if (absl::Status status = rights.AsRootOrHolder(in->role()); !status.ok()) return status;
+      const AuthRole* const role = rights.tables().FindRole(in->role());
+      if (role == nullptr) return ErrRoleNotFound();
+      FillPermissions(*role, out);
+      return absl::OkStatus();
+    };
+    return desk_->Ask(context, Question::kListing, out->mutable_header(), fill);
+  }
+
+  Reactor* RoleList(CallContext* context, const pb::AuthRoleListRequest*,
+                    pb::AuthRoleListResponse* out) {
+    const auto fill = [out](const Rights& rights) {
+      if (absl::Status status = rights.AsRoot(); !status.ok()) return status;
+      for (const auto* role : SortedByName(rights.tables().roles())) out->add_roles(role->name());
+      return absl::OkStatus();
+    };
+    return desk_->Ask(context, Question::kListing, out->mutable_header(), fill);
+  }
+
+  Reactor* RoleDelete(CallContext* context, const pb::AuthRoleDeleteRequest* in,
+                      pb::AuthRoleDeleteResponse* out) {
+    return desk_->Change(context, ChangeOf(Change::DELETE_ROLE, "", in->role()),
+                         out->mutable_header());
+  }
+
+  Reactor* RoleGrantPermission(CallContext* context, const pb::AuthRoleGrantPermissionRequest* in,
+                               pb::AuthRoleGrantPermissionResponse* out) {
+    Change change = ChangeOf(Change::GRANT_PERMISSION, "", in->name());
+    if (in->has_perm()) {
+      const pb::Permission::Type type = in->perm().permtype();
+      auth::v1::Permission* const given = change.mutable_permission();
+      given->set_key(in->perm().key());
+      given->set_range_end(in->perm().range_end());
+      given->set_read(type == pb::Permission::READ || type == pb::Permission::READWRITE);
+      given->set_write(type == pb::Permission::WRITE || type == pb::Permission::READWRITE);
+    }
+    return desk_->Change(context, std::move(change), out->mutable_header());
+  }
+
+  Reactor* RoleRevokePermission(CallContext* context, const pb::AuthRoleRevokePermissionRequest* in,
+                                pb::AuthRoleRevokePermissionResponse* out) {
+    Change change = ChangeOf(Change::REVOKE_PERMISSION, "", in->role());
+    change.mutable_permission()->set_key(in->key());
+    change.mutable_permission()->set_range_end(in->range_end());
+    return desk_->Change(context, std::move(change), out->mutable_header());
+  }
+
+  AuthDesk* const desk_;
+  Logins* const logins_;
+};
+
+class AccessService final : public RpcService {
+ public:
+  explicit AccessService(AuthDesk* desk) : RpcService("holdfast.v1.Access"), desk_(desk) {
+    Serve("WhoAmI", &AccessService::WhoAmI);
+    Serve("SetLimit", &AccessService::SetLimit);
+    Serve("Limits", &AccessService::Limits);
+  }
+
+ private:
+  Reactor* WhoAmI(CallContext* context, const v1::WhoAmIRequest*, v1::WhoAmIResponse* out) {
+    const auto fill = [context, out](const Rights& rights) {
+      if (const UserRecord* const user = rights.user()) {
+        out->set_auth_enabled(true);
+        out->set_user(user->name());
+        for (const std::string& role : rights.tables().RolesOf(*user)) out->add_roles(role);
+        out->set_by_certificate(context->caller().password_id == 0);
+        out->set_max_age_ms(user->max_age_ms());
+      }
+      return rights.AsUser();
+    };
+    return desk_->Ask(context, Question::kOfOwnData, out->mutable_header(), fill);
+  }
+
+  Reactor* SetLimit(CallContext* context, const v1::SetLimitRequest* in,
+                    v1::SetLimitResponse* out) {
+    const v1::AgeLimit& limit = in->limit();
+    Change change = ChangeOf(limit.has_role() ? Change::LIMIT_ROLE : Change::LIMIT_USER,
+                             limit.user(), limit.role());
+    change.set_max_age_ms(limit.max_age_ms());
+    return desk_->Change(context, std::move(change), out->mutable_header());
+  }
+
+  Reactor* Limits(CallContext* context, const v1::LimitsRequest*, v1::LimitsResponse* out) {
+    const auto add = [out](uint64_t max_age_ms) {
+      v1::AgeLimit* const limit = out->add_limits();
+      limit->set_max_age_ms(max_age_ms);
+      return limit;
+    };
+    const auto fill = [add](const Rights& rights) {
+      if (absl::Status status = rights.AsRoot(); !status.ok()) return status;
+      for (const auto* user : SortedByName(rights.tables().users())) {
+        if (user->max_age_ms() != 0) add(user->max_age_ms())->set_user(user->name());
+      }
+      for (const auto* role : SortedByName(rights.tables().roles())) {
+        if (role->max_age_ms() != 0) add(role->max_age_ms())->set_role(role->name());
+      }
+      return absl::OkStatus();
+    };
+    return desk_->Ask(context, Question::kListing, out->mutable_header(), fill);
+  }
+
+  AuthDesk* const desk_;
+};
 
 }  // namespace
 
-AuthService::AuthService(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                         RequestPipeline* pipeline, const Admission* admission)
-    : RpcService(etcdserverpb::Auth::service_full_name()),
-      ids_(ids),
-      node_(node),
-      machine_(machine),
-      pipeline_(pipeline),
-      admission_(admission) {
-  Serve("AuthDisable", &AuthService::AuthDisable);
-  Serve("AuthStatus", &AuthService::AuthStatus);
-  Serve("Authenticate", &AuthService::Authenticate);
-  Serve("UserGet", &AuthService::UserGet);
-  Serve("UserList", &AuthService::UserList);
-  Serve("UserDelete", &AuthService::UserDelete);
-  Serve("UserChangePassword", &AuthService::UserChangePassword);
-  Serve("UserGrantRole", &AuthService::UserGrantRole);
-  Serve("UserRevokeRole", &AuthService::UserRevokeRole);
-  Serve("RoleGet", &AuthService::RoleGet);
-  Serve("RoleList", &AuthService::RoleList);
-  Serve("RoleDelete", &AuthService::RoleDelete);
-  Serve("RoleGrantPermission", &AuthService::RoleGrantPermission);
-  Serve("RoleRevokePermission", &AuthService::RoleRevokePermission);
+std::unique_ptr<RpcService> NewAuthService(AuthDesk* desk, Logins* logins) {
+  return std::make_unique<AuthService>(desk, logins);
 }
 
-AuthService::Reactor* AuthService::Answer(Context* context, absl::Status verdict,
-                                          etcdserverpb::ResponseHeader* header) {
-  if (absl::Status status = admission_->Admit(*context, Admission::Call::kAdmin); !status.ok()) {
-    return FinishWith(context, ToGrpc(status));
-  }
-  Reactor* reactor = context->DefaultReactor();
-  pipeline_->LinearizableRead(
-      [this, verdict = std::move(verdict), header, reactor](absl::Status status) {
-        if (status.ok()) status = verdict;
-        if (status.ok()) {
-          FillClusterHeader(ids_, node_->status().term, header);
-          header->set_revision(machine_->applied_state().revision);
-        }
-        reactor->Finish(ToGrpc(status));
-      });
-  return reactor;
-}
-
-AuthService::Reactor* AuthService::AuthDisable(Context* context,
-                                               const etcdserverpb::AuthDisableRequest*,
-                                               etcdserverpb::AuthDisableResponse* response) {
-  return Answer(context, absl::OkStatus(), response->mutable_header());
-}
-
-AuthService::Reactor* AuthService::AuthStatus(Context* context,
-                                              const etcdserverpb::AuthStatusRequest*,
-                                              etcdserverpb::AuthStatusResponse* response) {
-  response->set_authrevision(kFirstAuthRevision);
-  return Answer(context, absl::OkStatus(), response->mutable_header());
-}
-
-AuthService::Reactor* AuthService::UserList(Context* context,
-                                            const etcdserverpb::AuthUserListRequest*,
-                                            etcdserverpb::AuthUserListResponse* response) {
-  return Answer(context, absl::OkStatus(), response->mutable_header());
-}
-
-AuthService::Reactor* AuthService::RoleList(Context* context,
-                                            const etcdserverpb::AuthRoleListRequest*,
-                                            etcdserverpb::AuthRoleListResponse* response) {
-  return Answer(context, absl::OkStatus(), response->mutable_header());
-}
-
-AuthService::Reactor* AuthService::Authenticate(Context* context,
-                                                const etcdserverpb::AuthenticateRequest*,
-                                                etcdserverpb::AuthenticateResponse*) {
-  return Answer(context, ErrAuthNotEnabled(), nullptr);
-}
-
-AuthService::Reactor* AuthService::UserGet(Context* context,
-                                           const etcdserverpb::AuthUserGetRequest*,
-                                           etcdserverpb::AuthUserGetResponse*) {
-  return Answer(context, ErrUserNotFound(), nullptr);
-}
-
-AuthService::Reactor* AuthService::UserDelete(Context* context,
-                                              const etcdserverpb::AuthUserDeleteRequest*,
-                                              etcdserverpb::AuthUserDeleteResponse*) {
-  return Answer(context, ErrUserNotFound(), nullptr);
-}
-
-AuthService::Reactor* AuthService::UserChangePassword(
-    Context* context, const etcdserverpb::AuthUserChangePasswordRequest*,
-    etcdserverpb::AuthUserChangePasswordResponse*) {
-  return Answer(context, ErrUserNotFound(), nullptr);
-}
-
-AuthService::Reactor* AuthService::UserGrantRole(Context* context,
-                                                 const etcdserverpb::AuthUserGrantRoleRequest*,
-                                                 etcdserverpb::AuthUserGrantRoleResponse*) {
-  return Answer(context, ErrUserNotFound(), nullptr);
-}
-
-AuthService::Reactor* AuthService::UserRevokeRole(Context* context,
-                                                  const etcdserverpb::AuthUserRevokeRoleRequest*,
-                                                  etcdserverpb::AuthUserRevokeRoleResponse*) {
-  return Answer(context, ErrUserNotFound(), nullptr);
-}
-
-AuthService::Reactor* AuthService::RoleGet(Context* context,
-                                           const etcdserverpb::AuthRoleGetRequest*,
-                                           etcdserverpb::AuthRoleGetResponse*) {
-  return Answer(context, ErrRoleNotFound(), nullptr);
-}
-
-AuthService::Reactor* AuthService::RoleDelete(Context* context,
-                                              const etcdserverpb::AuthRoleDeleteRequest*,
-                                              etcdserverpb::AuthRoleDeleteResponse*) {
-  return Answer(context, ErrRoleNotFound(), nullptr);
-}
-
-AuthService::Reactor* AuthService::RoleGrantPermission(
-    Context* context, const etcdserverpb::AuthRoleGrantPermissionRequest*,
-    etcdserverpb::AuthRoleGrantPermissionResponse*) {
-  return Answer(context, ErrRoleNotFound(), nullptr);
-}
-
-AuthService::Reactor* AuthService::RoleRevokePermission(
-    Context* context, const etcdserverpb::AuthRoleRevokePermissionRequest*,
-    etcdserverpb::AuthRoleRevokePermissionResponse*) {
-  return Answer(context, ErrRoleNotFound(), nullptr);
+std::unique_ptr<RpcService> NewAccessService(AuthDesk* desk) {
+  return std::make_unique<AccessService>(desk);
 }
 
 }  // namespace holdfast::server

@@ -59,8 +59,8 @@ ReadTerms TermsOf(const ExchangeRequest& request) {
 
 // ---------------------------------------------------------------- life
 
-ExchangeStream* ExchangeStream::Start(ExchangeHost* host, CallContext*) {
-  auto* stream = new ExchangeStream(host);
+ExchangeStream* ExchangeStream::Start(ExchangeHost* host, CallContext* context) {
+  auto* stream = new ExchangeStream(host, context->caller());
   stream->self_.reset(stream);
   const bool added = host->Add(stream);
   absl::MutexLock lock(&stream->mutex_);
@@ -260,7 +260,8 @@ void ExchangeStream::OnBatch(grpc::ByteBuffer bytes) {
 }
 
 void ExchangeStream::Begin(const BatchPtr& batch) {
-  Slots writes, linearizable, serializable;
+  Slots sound;
+  sound.reserve(batch->claimed.size());
   int64_t first_timeout_ns = INT64_MAX;
   for (uint32_t slot = 0; slot < batch->claimed.size(); ++slot) {
     const ExchangeRequest& request = batch->request(slot);
@@ -273,13 +274,7 @@ void ExchangeStream::Begin(const BatchPtr& batch) {
       first_timeout_ns =
           std::min(first_timeout_ns, batch->arrival.boot_ns + absl::ToInt64Nanoseconds(timeout));
     }
-    if (IsWrite(request)) {
-      writes.push_back(slot);
-    } else if (WantsSerializable(request)) {
-      serializable.push_back(slot);
-    } else {
-      linearizable.push_back(slot);
-    }
+    sound.push_back(slot);
   }
   if (first_timeout_ns != INT64_MAX) {
     batch->first_timeout_ns = first_timeout_ns;
@@ -291,15 +286,12 @@ void ExchangeStream::Begin(const BatchPtr& batch) {
   }
   {
     absl::MutexLock lock(&mutex_);
-    for (const Slots* reads : {&linearizable, &serializable}) {
-      for (const uint32_t slot : *reads) {
-        if (Scans(batch->request(slot))) scans_.insert(batch->request(slot).id());
-      }
+    for (const uint32_t slot : sound) {
+      const ExchangeRequest& request = batch->request(slot);
+      if (!IsWrite(request) && Scans(request)) scans_.insert(request.id());
     }
   }
-  if (!writes.empty()) Propose(batch, writes);
-  if (!linearizable.empty()) ReadLinearizable(batch, std::move(linearizable));
-  if (!serializable.empty()) ReadSerializable(batch, serializable, /*may_refresh=*/true);
+  Judge(batch, sound, std::nullopt);
 }
 
 absl::Status ExchangeStream::Check(const ExchangeRequest& request) const {
@@ -357,6 +349,7 @@ void ExchangeStream::Propose(const BatchPtr& batch, const Slots& slots) {
   commands.reserve(slots.size());
   for (const uint32_t slot : slots) {
     commands.push_back(ToCommand(batch->mutable_request(slot), &batch->arena));
+    Sign(caller_, commands.back());
   }
   host_->pipeline->ProposeBatch(commands, [self = shared_from_this(), batch,
                                            slots](absl::Span<RequestPipeline::SlotResult> results) {
@@ -547,8 +540,8 @@ void ExchangeStream::ReadSomeGets(const BatchPtr& batch, Slots* slots, const Age
   std::vector<Piece> pieces;
   std::vector<bool> visited(slots->size());
   pieces.reserve(window);
-  host_->reads->GetMany(gets, [&](size_t i, const absl::Status& status,
-                                  const storage::KeyValueView* kv, int64_t revision) {
+  const auto answer = [&](size_t i, const absl::Status& status, const storage::KeyValueView* kv,
+                          int64_t revision) {
     visited[i] = true;
     const uint32_t slot = (*slots)[i];
     if (!status.ok()) {
@@ -561,7 +554,8 @@ void ExchangeStream::ReadSomeGets(const BatchPtr& batch, Slots* slots, const Age
     AppendGetResponse(kv, revision, &responses);
     pieces.push_back({slot, begin, responses.size()});
     return responses.size() < kMessageBytes;
-  });
+  };
+  host_->reads->GetMany(caller_, gets, answer);
   Slots rest;
   for (size_t i = 0; i < slots->size(); ++i) {
     if (!visited[i]) rest.push_back((*slots)[i]);
@@ -615,12 +609,12 @@ bool ExchangeStream::ReadOne(const BatchPtr& batch, uint32_t slot, const AgeFn& 
   const auto read = [&](bool* past) {
     absl::Status status;
     if (request.has_range()) {
-      status = host_->reads->Evaluate(request.range(), terms.min_revision, reservation.get(),
-                                      reply.mutable_range());
+      status = host_->reads->Evaluate(caller_, request.range(), terms.min_revision,
+                                      reservation.get(), reply.mutable_range());
       *past = status.ok() && TellsOfThePast(request.range(), reply.range());
       ClearHeader(reply.mutable_range()->mutable_header());
     } else {
-      status = host_->reads->Evaluate(request.txn(), terms.min_revision, reservation.get(),
+      status = host_->reads->Evaluate(caller_, request.txn(), terms.min_revision, reservation.get(),
                                       reply.mutable_txn());
       *past = status.ok() && TellsOfThePast(request.txn(), reply.txn());
       ClearHeader(reply.mutable_txn()->mutable_header());

@@ -119,13 +119,16 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
     uint64_t incarnation = 0;
   };
 
-  explicit ExchangeStream(ExchangeHost* host) : host_(host) {}
+  ExchangeStream(ExchangeHost* host, const Caller& caller) : host_(host), caller_(caller) {}
 
   void OnBatch(grpc::ByteBuffer bytes);
   void Begin(const BatchPtr& batch);
   // Refusals on a request's face; OK: hand it on.
   absl::Status Check(const v1::ExchangeRequest& request) const;
   absl::Status CheckTerms(const v1::ExchangeRequest& request) const;
+  // Hands on what the caller may do. `caught_up`: what Admission::CatchUp gave, the second time.
+  void Judge(const BatchPtr& batch, const Slots& slots,
+             const std::optional<absl::Status>& caught_up);
   void Propose(const BatchPtr& batch, const Slots& slots);
   void OnResults(const BatchPtr& batch, const Slots& slots,
                  absl::Span<RequestPipeline::SlotResult> results);
@@ -178,6 +181,7 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
   }
 
   ExchangeHost* const host_;
+  const Caller caller_;
   std::shared_ptr<ExchangeStream> self_;  // until OnDone
   grpc::ByteBuffer incoming_;             // of the read that is out
 

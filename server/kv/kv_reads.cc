@@ -77,21 +77,24 @@ KvReads::KvReads(const Options& options, const raft::RaftNode* node, const KvSta
       answers_(options.max_answers_bytes),
       scans_(options.scan_threads, options.max_waiting_scans) {}
 
-absl::Status KvReads::Evaluate(const RangeRequest& request, int64_t min_revision,
-                               AnswerBudget::Reservation* reservation, RangeResponse* response) {
-  return EvaluateOne(request, min_revision, reservation, response);
+absl::Status KvReads::Evaluate(const Caller& caller, const RangeRequest& request,
+                               int64_t min_revision, AnswerBudget::Reservation* reservation,
+                               RangeResponse* response) {
+  return EvaluateOne(caller, request, min_revision, reservation, response);
 }
 
-absl::Status KvReads::Evaluate(const TxnRequest& request, int64_t min_revision,
-                               AnswerBudget::Reservation* reservation, TxnResponse* response) {
-  return EvaluateOne(request, min_revision, reservation, response);
+absl::Status KvReads::Evaluate(const Caller& caller, const TxnRequest& request,
+                               int64_t min_revision, AnswerBudget::Reservation* reservation,
+                               TxnResponse* response) {
+  return EvaluateOne(caller, request, min_revision, reservation, response);
 }
 
 template <class Request, class Response>
-absl::Status KvReads::EvaluateOne(const Request& request, int64_t min_revision,
-                                  AnswerBudget::Reservation* reservation, Response* response) {
-  const std::shared_ptr<storage::MvccStore> store = machine_->store();
-  const std::unique_ptr<storage::MvccStore::View> view = store->NewView();
+absl::Status KvReads::EvaluateOne(const Caller& caller, const Request& request,
+                                  int64_t min_revision, AnswerBudget::Reservation* reservation,
+                                  Response* response) {
+  const auto [store, view, rights] = admission_->BeginReading(caller, *machine_);
+  if (absl::Status verdict = rights.Over(request); !verdict.ok()) return verdict;
   const int64_t revision = view->applied().revision;
   if (revision < min_revision) return Behind(revision, min_revision);
   if (absl::Status status = admission_->CheckTrust(); !status.ok()) return status;
@@ -113,9 +116,8 @@ absl::Status KvReads::EvaluateOne(const Request& request, int64_t min_revision,
   return absl::OkStatus();
 }
 
-void KvReads::GetMany(absl::Span<const Get> gets, Answer answer) {
-  const std::shared_ptr<storage::MvccStore> store = machine_->store();
-  const std::unique_ptr<storage::MvccStore::View> view = store->NewView();
+void KvReads::GetMany(const Caller& caller, absl::Span<const Get> gets, Answer answer) {
+  const auto [store, view, rights] = admission_->BeginReading(caller, *machine_);
   const int64_t revision = view->applied().revision;
   const absl::Status trusted = admission_->CheckTrust();
   std::vector<std::string_view> keys;
@@ -125,6 +127,7 @@ void KvReads::GetMany(absl::Span<const Get> gets, Answer answer) {
   for (size_t i = 0; i < gets.size(); ++i) {
     absl::Status refused = trusted;
     if (revision < gets[i].min_revision) refused = Behind(revision, gets[i].min_revision);
+    if (refused.ok()) refused = rights.OverKeys(Use::kRead, storage::KeySpan::Of(gets[i].key, ""));
     if (refused.ok()) {
       keys.push_back(gets[i].key);
       index.push_back(i);

@@ -1,6 +1,6 @@
 // Reads of the KV service on this member's own state: what every door (server/kv/kv_service.h,
 // server/kv/exchange_service.h) asks once a read may be answered. Whether it may, and how old the
-// answer is, is the door's business.
+// answer is, is the door's business. The caller's rights are judged here, with the data (Auth P4).
 //
 // Whatever may look at more than a few records (IsScan) belongs on scans(), and takes the memory of
 // its answer from answers(): both are shared by all doors.
@@ -53,11 +53,11 @@ class KvReads {
 
   // Reads the newest state into `response`, header included. FailedPrecondition: it is below
   // `min_revision`. `reservation`: of a scan, else null.
-  absl::Status Evaluate(const etcdserverpb::RangeRequest& request, int64_t min_revision,
-                        AnswerBudget::Reservation* reservation,
+  absl::Status Evaluate(const Caller& caller, const etcdserverpb::RangeRequest& request,
+                        int64_t min_revision, AnswerBudget::Reservation* reservation,
                         etcdserverpb::RangeResponse* response);
-  absl::Status Evaluate(const etcdserverpb::TxnRequest& request, int64_t min_revision,
-                        AnswerBudget::Reservation* reservation,
+  absl::Status Evaluate(const Caller& caller, const etcdserverpb::TxnRequest& request,
+                        int64_t min_revision, AnswerBudget::Reservation* reservation,
                         etcdserverpb::TxnResponse* response);
 
   // Many plain gets of one state, each with a min_revision of its own. `answer` is called once for
@@ -69,7 +69,7 @@ class KvReads {
   };
   using Answer = absl::FunctionRef<bool(size_t index, const absl::Status& status,
                                         const storage::KeyValueView* kv, int64_t revision)>;
-  void GetMany(absl::Span<const Get> gets, Answer answer);
+  void GetMany(const Caller& caller, absl::Span<const Get> gets, Answer answer);
 
   // Everything but the revision.
   void FillHeader(etcdserverpb::ResponseHeader* header) const;
@@ -81,7 +81,7 @@ class KvReads {
 
  private:
   template <class Request, class Response>
-  absl::Status EvaluateOne(const Request& request, int64_t min_revision,
+  absl::Status EvaluateOne(const Caller& caller, const Request& request, int64_t min_revision,
                            AnswerBudget::Reservation* reservation, Response* response);
   absl::Status ReadOn(const storage::MvccStore::View& view,
                       const etcdserverpb::RangeRequest& request,

@@ -269,8 +269,8 @@ template <class R, class AgeOf>
 void KvServiceImpl::Answer(const R& read, const AgeOf& age_of, bool may_refresh) {
   std::optional<absl::Duration> age;
   const auto evaluate = [this, &read](bool* past) {
-    absl::Status status =
-        reads_.Evaluate(*read.request, read.terms.min_revision, read.reservation, read.response);
+    absl::Status status = reads_.Evaluate(read.context->caller(), *read.request,
+                                          read.terms.min_revision, read.reservation, read.response);
     *past = status.ok() && TellsOfThePast(*read.request, *read.response);
     return status;
   };
@@ -299,6 +299,7 @@ ServerUnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command co
   auto stamp = SessionStampOf(*context);
   if (!stamp.ok()) return FinishWith(context, ToGrpc(stamp.status()));
   if (stamp->has_value()) *command.mutable_session() = **std::move(stamp);
+  Sign(context->caller(), &command);
   ServerUnaryReactor* reactor = context->DefaultReactor();
   pipeline_->ProposeShort(
       std::move(command), [this, context, response, reactor](ApplyResult result) {
@@ -325,6 +326,7 @@ ServerUnaryReactor* KvServiceImpl::Compact(CallContext* context, const Compactio
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
   Command command;
   *command.mutable_compaction() = *request;
+  Sign(context->caller(), &command);
   ServerUnaryReactor* reactor = context->DefaultReactor();
   const bool physical = request->physical();
   pipeline_->Propose(std::move(command), [this, response, reactor, physical](ApplyResult result) {

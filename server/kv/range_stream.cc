@@ -34,6 +34,7 @@ class RangeStream : public grpc::ServerWriteReactor<RangeStreamResponse> {
  public:
   RangeStream(CallContext* context, const RangeRequest* request, RangeStreamOptions options)
       : context_(context),
+        request_(request),
         options_(std::move(options)),
         range_(ToRangeOptions(*request, SIZE_MAX)) {
     const base::ClockSample arrival = options_.clock->Sample();
@@ -110,8 +111,9 @@ class RangeStream : public grpc::ServerWriteReactor<RangeStreamResponse> {
 
   absl::Status ReadPart(RangeResponse* response) {
     if (absl::Status status = options_.admission->CheckTrust(); !status.ok()) return status;
-    const std::shared_ptr<storage::MvccStore> store = options_.machine->store();
-    const std::unique_ptr<storage::MvccStore::View> view = store->NewView();
+    const auto [store, view, rights] =
+        options_.admission->BeginReading(context_->caller(), *options_.machine);
+    if (absl::Status verdict = rights.Over(*request_); !verdict.ok()) return verdict;
     if (header_revision_ == 0) {
       if (absl::Status status = Begin(view->applied().revision); !status.ok()) return status;
     }
@@ -164,6 +166,7 @@ class RangeStream : public grpc::ServerWriteReactor<RangeStreamResponse> {
   }
 
   CallContext* const context_;
+  const RangeRequest* const request_;
   const RangeStreamOptions options_;
   storage::RangeOptions range_;  // of the next part
   ReadTerms terms_;

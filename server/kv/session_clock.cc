@@ -6,6 +6,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "server/apply/session_table.h"
+#include "server/rights/auth_tables.h"
 
 namespace holdfast::server {
 namespace {
@@ -66,7 +67,7 @@ void SessionClock::Look() {
   const raft::NodeStatus status = node_->status();
   const bool leads = status.role == raft::Role::kLeader;
   // The lookup is cheap, and still nothing that followers need to do.
-  const bool sessions = leads && HasSessions();
+  const bool sessions = leads && (machine_->auth()->enabled() || HasSessions());
   const std::optional<raft::Claim> claim = node_->claim();
   const base::ClockSample now = options_.clock->Sample();
   const bool alive = claim.has_value() && claim->AgeAt(now) < options_.election_timeout;

@@ -30,7 +30,7 @@ class SessionClockCore {
     bool leads = false;
     Term term = {};
     bool alive = false;
-    bool sessions = false;  // there are some
+    bool sessions = false;  // there are some, or tokens, which age by the same time (Auth T2)
   };
   // The milliseconds to propose; nullopt: nothing now. Whoever proposes calls OnDone.
   std::optional<uint64_t> Turn(const base::ClockSample& now, const Leading& leading);

@@ -32,6 +32,7 @@ SessionService::SessionService(const MemberIds& ids, raft::RaftNode* node, KvSta
 template <class Response>
 ServerUnaryReactor* SessionService::Propose(CallContext* context, Command command,
                                             Response* response) {
+  Sign(context->caller(), &command);
   ServerUnaryReactor* reactor = context->DefaultReactor();
   pipeline_->Propose(std::move(command), [this, context, response, reactor](ApplyResult result) {
     if (result.status.ok()) {

@@ -88,11 +88,13 @@ class LeaseServiceImpl : public LeaseService, public RpcService {
   ServerUnaryReactor* Propose(CallContext* context, Command command, Response* response);
   // On the scanning thread; the reactor is finished with the status that `scan` gives.
   void QueueScan(ServerUnaryReactor* reactor, absl::AnyInvocable<absl::Status() &&> scan);
+  absl::Status MayRenew(const Caller& caller, int64_t id) const;
+  void Renew(const Caller& caller, int64_t id, LeaseRouter::Done done);
   void WatchLeader();
 
-  absl::Status FillTimeToLive(int64_t id, bool keys, const LeaseTime& time,
+  absl::Status FillTimeToLive(const Caller& caller, int64_t id, bool keys, const LeaseTime& time,
                               LeaseTimeToLiveResponse* response) const;
-  absl::Status FillLeases(LeaseLeasesResponse* response) const;
+  absl::Status FillLeases(const Caller& caller, LeaseLeasesResponse* response) const;
   void FillHeader(int64_t revision, etcdserverpb::ResponseHeader* header) const {
     FillClusterHeader(ids_, node_->status().term, header);
     header->set_revision(revision);
@@ -126,6 +128,7 @@ void LeaseServiceImpl::Stop() {
 template <class Response>
 ServerUnaryReactor* LeaseServiceImpl::Propose(CallContext* context, Command command,
                                               Response* response) {
+  Sign(context->caller(), &command);
   ServerUnaryReactor* reactor = context->DefaultReactor();
   pipeline_->Propose(std::move(command), [this, context, response, reactor](ApplyResult result) {
     if (result.status.ok()) {
@@ -170,7 +173,22 @@ LeaseServiceImpl::LeaseKeepAlive(CallContext* context) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kWrite); !status.ok()) {
     return NewRefusedLeaseStream(status);
   }
-  return NewLeaseStream(ids_, node_, machine_, router_, &streams_, WantsLeader(*context));
+  auto renew = std::bind_front(&LeaseServiceImpl::Renew, this, context->caller());
+  return NewLeaseStream(ids_, node_, machine_, std::move(renew), &streams_, WantsLeader(*context));
+}
+
+absl::Status LeaseServiceImpl::MayRenew(const Caller& caller, int64_t id) const {
+  if (!machine_->auth()->enabled()) return absl::OkStatus();
+  const auto [store, view, rights] = admission_->BeginReading(caller, *machine_);
+  return ReadError(rights.OverLease(Use::kWrite, id, *view));
+}
+
+void LeaseServiceImpl::Renew(const Caller& caller, int64_t id, LeaseRouter::Done done) {
+  if (MayRenew(caller, id).ok()) return router_->Renew(id, std::move(done));
+  admission_->CatchUp([=, this, done = std::move(done)](const absl::Status& caught_up) mutable {
+    const absl::Status verdict = Admission::Settled(MayRenew(caller, id), caught_up);
+    verdict.ok() ? router_->Renew(id, std::move(done)) : std::move(done)(verdict);
+  });
 }
 
 void LeaseServiceImpl::WatchLeader() {
@@ -189,28 +207,30 @@ ServerUnaryReactor* LeaseServiceImpl::LeaseTimeToLive(CallContext* context,
     return FinishWith(context, ToGrpc(status));
   }
   ServerUnaryReactor* reactor = context->DefaultReactor();
+  const Caller caller = context->caller();
   // The leader's word first, then a read that is no older than the call: a lease that went in
   // between is told as gone.
-  router_->Times(request->id(), [this, request, response, reactor](absl::StatusOr<LeaseTime> time) {
+  router_->Times(request->id(), [=, this](absl::StatusOr<LeaseTime> time) {
     if (!time.ok()) return reactor->Finish(ToGrpc(time.status()));
-    pipeline_->LinearizableRead(
-        [this, request, response, reactor, time = *time](absl::Status status) {
-          if (!status.ok()) return reactor->Finish(ToGrpc(status));
-          if (!request->keys()) {
-            return reactor->Finish(ToGrpc(FillTimeToLive(request->id(), false, time, response)));
-          }
-          QueueScan(reactor, [this, request, response, time] {
-            return FillTimeToLive(request->id(), true, time, response);
-          });
-        });
+    pipeline_->LinearizableRead([=, this, time = *time](absl::Status status) {
+      if (!status.ok()) return reactor->Finish(ToGrpc(status));
+      if (!request->keys()) {
+        return reactor->Finish(
+            ToGrpc(FillTimeToLive(caller, request->id(), false, time, response)));
+      }
+      QueueScan(reactor,
+                [=, this] { return FillTimeToLive(caller, request->id(), true, time, response); });
+    });
   });
   return reactor;
 }
 
-absl::Status LeaseServiceImpl::FillTimeToLive(int64_t id, bool keys, const LeaseTime& time,
+absl::Status LeaseServiceImpl::FillTimeToLive(const Caller& caller, int64_t id, bool keys,
+                                              const LeaseTime& time,
                                               LeaseTimeToLiveResponse* response) const {
-  const std::shared_ptr<storage::MvccStore> store = machine_->store();
-  const std::unique_ptr<storage::MvccStore::View> view = store->NewView();
+  const auto [store, view, rights] = admission_->BeginReading(caller, *machine_);
+  absl::Status verdict = keys ? rights.OverLease(Use::kRead, id, *view) : rights.AsUser();
+  if (!verdict.ok()) return ReadError(std::move(verdict));
   const auto record = view->GetMeta(LeaseMetaKey(id));
   if (!record.ok()) return ReadError(record.status());
   FillHeader(view->applied().revision, response->mutable_header());
@@ -239,13 +259,20 @@ ServerUnaryReactor* LeaseServiceImpl::LeaseLeases(CallContext* context, const Le
     return FinishWith(context, ToGrpc(status));
   }
   ServerUnaryReactor* reactor = context->DefaultReactor();
-  QueueScan(reactor, [this, response] { return FillLeases(response); });
+  const auto list = [=, this, caller = context->caller()](const absl::Status& caught_up) {
+    QueueScan(reactor,
+              [=, this] { return Admission::Settled(FillLeases(caller, response), caught_up); });
+  };
+  // Auth P3. Beforehand for whoever may be denied: a second scan would cost more.
+  const bool may_read_all =
+      admission_->RightsOf(context->caller(), *machine_).ToReadPrefix("").ok();
+  may_read_all ? list(absl::OkStatus()) : admission_->CatchUp(list);
   return reactor;
 }
 
-absl::Status LeaseServiceImpl::FillLeases(LeaseLeasesResponse* response) const {
-  const std::shared_ptr<storage::MvccStore> store = machine_->store();
-  const std::unique_ptr<storage::MvccStore::View> view = store->NewView();
+absl::Status LeaseServiceImpl::FillLeases(const Caller& caller,
+                                          LeaseLeasesResponse* response) const {
+  const auto [store, view, rights] = admission_->BeginReading(caller, *machine_);
   FillHeader(view->applied().revision, response->mutable_header());
   bool too_many = false;
   const absl::Status scanned =
@@ -257,7 +284,11 @@ absl::Status LeaseServiceImpl::FillLeases(LeaseLeasesResponse* response) const {
         return !too_many;
       });
   if (!scanned.ok()) return ReadError(scanned);
-  return too_many ? TooLarge() : absl::OkStatus();
+  absl::Status verdict = rights.AsUser();
+  for (int i = 0; verdict.ok() && i < response->leases_size(); ++i) {
+    verdict = rights.OverLease(Use::kRead, response->leases(i).id(), *view);
+  }
+  return verdict.ok() && too_many ? TooLarge() : ReadError(std::move(verdict));
 }
 
 void LeaseServiceImpl::QueueScan(ServerUnaryReactor* reactor,

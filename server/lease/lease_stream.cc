@@ -19,11 +19,11 @@ using Reactor = grpc::ServerBidiReactor<LeaseKeepAliveRequest, LeaseKeepAliveRes
 class LeaseStream : public Reactor {
  public:
   LeaseStream(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-              LeaseRouter* router, LeaseStreams* streams, bool wants_leader)
+              LeaseRenewal renew, LeaseStreams* streams, bool wants_leader)
       : ids_(ids),
         node_(node),
         machine_(machine),
-        router_(router),
+        renew_(std::move(renew)),
         streams_(streams),
         wants_leader_(wants_leader) {
     handle_->stream = this;
@@ -76,7 +76,7 @@ class LeaseStream : public Reactor {
   const MemberIds ids_;
   raft::RaftNode* const node_;
   KvStateMachine* const machine_;
-  LeaseRouter* const router_;
+  const LeaseRenewal renew_;
   LeaseStreams* const streams_;
   const bool wants_leader_;
   const std::shared_ptr<Handle> handle_ = std::make_shared<Handle>();
@@ -120,7 +120,7 @@ void LeaseStream::OnReadDone(bool ok) {
 }
 
 void LeaseStream::Renew(int64_t id, uint64_t number) {
-  router_->Renew(id, [handle = handle_, number](absl::StatusOr<LeaseTime> result) {
+  renew_(id, [handle = handle_, number](absl::StatusOr<LeaseTime> result) {
     absl::MutexLock lock(&handle->mutex);
     if (handle->stream != nullptr) handle->stream->OnRenewed(number, std::move(result));
   });
@@ -194,8 +194,8 @@ void LeaseStreams::Close(const absl::Status& status) {
 }
 
 Reactor* NewLeaseStream(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                        LeaseRouter* router, LeaseStreams* streams, bool wants_leader) {
-  return new LeaseStream(ids, node, machine, router, streams, wants_leader);
+                        LeaseRenewal renew, LeaseStreams* streams, bool wants_leader) {
+  return new LeaseStream(ids, node, machine, std::move(renew), streams, wants_leader);
 }
 
 Reactor* NewRefusedLeaseStream(const absl::Status& status) {

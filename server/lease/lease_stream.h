@@ -5,6 +5,7 @@
 // gone is a weak reference to its core.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <set>
 
@@ -38,10 +39,13 @@ class LeaseStreams {
   bool closed_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
+// As LeaseRouter::Renew, if the stream's caller may.
+using LeaseRenewal = std::function<void(int64_t id, LeaseRouter::Done done)>;
+
 // A stream that serves. `wants_leader`: it was opened with hasleader.
 grpc::ServerBidiReactor<etcdserverpb::LeaseKeepAliveRequest, etcdserverpb::LeaseKeepAliveResponse>*
 NewLeaseStream(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-               LeaseRouter* router, LeaseStreams* streams, bool wants_leader);
+               LeaseRenewal renew, LeaseStreams* streams, bool wants_leader);
 // A stream that ends at once.
 grpc::ServerBidiReactor<etcdserverpb::LeaseKeepAliveRequest, etcdserverpb::LeaseKeepAliveResponse>*
 NewRefusedLeaseStream(const absl::Status& status);

@@ -132,6 +132,7 @@ class Compactor::Impl {
     target_ = *target;
     answer_ = std::make_shared<Answer>();
     command::v1::Command command;
+    command.set_by_member(true);
     command.mutable_compaction()->set_revision(*target);
     pipeline_->Propose(std::move(command), [answer = answer_](ApplyResult result) {
       answer->status = std::move(result.status);

@@ -147,6 +147,7 @@ class DivergenceChecker::Impl {
     LOG_WARN("{} the alarm CORRUPT of member {:x}", change.raise ? "raising" : "clearing",
              change.alarm.first);
     command::v1::Command command;
+    command.set_by_member(true);
     command::v1::Alarm* alarm = command.mutable_alarm();
     alarm->set_action(change.raise ? command::v1::Alarm::ACTIVATE : command::v1::Alarm::DEACTIVATE);
     alarm->set_member_id(change.alarm.first);

@@ -49,7 +49,11 @@ MaintenanceService::MaintenanceService(const MemberIds& ids, raft::RaftNode* nod
       pipeline_(pipeline),
       admission_(admission),
       options_(options),
-      snapshots_({.version = StorageVersion(), .on_damage = options.on_fatal}) {
+      snapshots_({.version = StorageVersion(),
+                  .on_damage = options.on_fatal,
+                  .permits = [=](const Caller& caller) {
+                    return admission->RightsOf(caller, *machine).AsRoot();
+                  }}) {
   Serve("Status", &MaintenanceService::Status);
   Serve("Alarm", &MaintenanceService::Alarm);
   Serve("Defragment", &MaintenanceService::Defragment);
@@ -137,6 +141,7 @@ ServerUnaryReactor* MaintenanceService::Alarm(CallContext* context,
     return FinishWith(context, status);
   }
   command::v1::Command command;
+  Sign(context->caller(), &command);
   command::v1::Alarm* alarm = command.mutable_alarm();
   alarm->set_action(static_cast<command::v1::Alarm::Action>(request->action()));
   alarm->set_member_id(request->memberid());
@@ -179,10 +184,10 @@ ServerUnaryReactor* MaintenanceService::OnHashThread(CallContext* context, Run r
   ServerUnaryReactor* reactor = context->DefaultReactor();
   base::WorkThread::Job job = [this, context, reactor, run](std::atomic<bool>* stop) {
     if (stop->load()) return reactor->Finish(ToGrpc(ErrStopped()));
-    const std::shared_ptr<storage::MvccStore> store = machine_->store();
-    const auto view = store->NewView();
+    const auto [store, view, rights] = admission_->BeginReading(context->caller(), *machine_);
     const auto stopped = [context, stop] { return stop->load() || context->IsCancelled(); };
-    absl::Status status = run(*view, stopped);
+    absl::Status status = rights.AsRoot();
+    if (status.ok()) status = run(*view, stopped);
     if (storage::DamageOf(status).has_value()) StopIfFatal(status);
     if (stop->load()) status = ErrStopped();
     hasher_.Answering();
@@ -274,10 +279,11 @@ ServerUnaryReactor* MaintenanceService::MoveLeader(CallContext* context,
   return reactor;
 }
 
-void MaintenanceService::ProposeDowngrade(ServerUnaryReactor* reactor, bool enabled,
-                                          std::string target,
+void MaintenanceService::ProposeDowngrade(const Caller& caller, ServerUnaryReactor* reactor,
+                                          bool enabled, std::string target,
                                           etcdserverpb::DowngradeResponse* response) {
   command::v1::Command command;
+  Sign(caller, &command);
   command.mutable_downgrade()->set_enabled(enabled);
   command.mutable_downgrade()->set_target_version(std::move(target));
   pipeline_->Propose(std::move(command), [this, reactor, response](ApplyResult result) {
@@ -310,18 +316,19 @@ ServerUnaryReactor* MaintenanceService::Downgrade(CallContext* context,
     target = *std::move(checked);
   }
   ServerUnaryReactor* reactor = context->DefaultReactor();
+  const Caller caller = context->caller();
   pipeline_->LinearizableRead(
-      [this, action, reactor, target, response](absl::Status status) mutable {
+      [this, caller, action, reactor, target, response](absl::Status status) mutable {
         if (!status.ok()) return reactor->Finish(ToGrpc(status));
         const absl::StatusOr<etcdserverpb::DowngradeInfo> info = ReadDowngrade();
         if (!info.ok()) return reactor->Finish(ToGrpc(info.status()));
         if (action == Request::CANCEL) {
           if (!info->enabled()) return reactor->Finish(ToGrpc(ErrNoInflightDowngrade()));
-          return ProposeDowngrade(reactor, false, "", response);
+          return ProposeDowngrade(caller, reactor, false, "", response);
         }
         if (info->enabled()) return reactor->Finish(ToGrpc(ErrDowngradeInProcess()));
         if (action == Request::ENABLE) {
-          return ProposeDowngrade(reactor, true, std::move(target), response);
+          return ProposeDowngrade(caller, reactor, true, std::move(target), response);
         }
         FillHeader(response->mutable_header());
         response->mutable_header()->set_revision(machine_->applied_state().revision);

@@ -79,8 +79,8 @@ class MaintenanceService final : public RpcService {
   // Runs `hash` on the thread for it, with a view and its StopScan.
   template <class Run>
   grpc::ServerUnaryReactor* OnHashThread(CallContext* context, Run run);
-  void ProposeDowngrade(grpc::ServerUnaryReactor* reactor, bool enabled, std::string target,
-                        etcdserverpb::DowngradeResponse* response);
+  void ProposeDowngrade(const Caller& caller, grpc::ServerUnaryReactor* reactor, bool enabled,
+                        std::string target, etcdserverpb::DowngradeResponse* response);
   absl::StatusOr<etcdserverpb::DowngradeInfo> ReadDowngrade() const;
 
   const MemberIds ids_;

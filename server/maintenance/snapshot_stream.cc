@@ -48,6 +48,9 @@ class SnapshotStreams::Stream : public Reactor {
   absl::Status Run() {
     Sha256 sha;
     while (!source_->done()) {
+      if (options_.permits) {
+        if (absl::Status may = options_.permits(context_->caller()); !may.ok()) return may;
+      }
       absl::StatusOr<std::string> piece = source_->Next(kPieceBytes);
       if (!piece.ok()) {
         if (options_.on_damage && storage::DamageOf(piece.status())) {

@@ -38,6 +38,8 @@ class SnapshotStreams {
     absl::Duration stall_max = absl::Seconds(60);
     // The store could not be read: must not return to business as usual. Null: the error is told.
     std::function<void(const absl::Status&)> on_damage = nullptr;
+    // Auth P5: asked before each piece. Null: anybody may.
+    std::function<absl::Status(const Caller&)> permits = nullptr;
   };
   explicit SnapshotStreams(Options options) : options_(std::move(options)) {}
   ~SnapshotStreams() { Stop(); }

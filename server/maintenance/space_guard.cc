@@ -134,6 +134,7 @@ class SpaceGuard::Impl {
     // Without a leader nothing can be raised, and nothing is written either.
     if (SteadyNow() < retry_at_ || !node_->status().leader) return;
     command::v1::Command command;
+    command.set_by_member(true);
     command.mutable_alarm()->set_action(command::v1::Alarm::ACTIVATE);
     command.mutable_alarm()->set_member_id(alarm.first);
     command.mutable_alarm()->set_type(static_cast<uint32_t>(alarm.second));

@@ -155,6 +155,9 @@ void LoadStream::OnSummary(const absl::StatusOr<PrefixSummary>& summary) {
   if (context_->IsCancelled()) return Finish(grpc::Status::CANCELLED);
   if (!summary.ok()) return Fail(summary.status());
   if (absl::Status trust = host_->admission->CheckTrust(); !trust.ok()) return Fail(trust);
+  // Auth P5: the summary may be newer than the rights that the door saw.
+  const Rights rights = host_->admission->RightsOf(context_->caller(), *host_->machine);
+  if (absl::Status may = rights.ToReadPrefix(request_->prefix()); !may.ok()) return Fail(may);
   summary_ = *summary;
   AddAge();
   if (!request_->digest().empty() && request_->digest() == summary_.digest.ToBytes()) {
@@ -210,8 +213,9 @@ void LoadStream::ReadPart() {
 
 absl::Status LoadStream::FillPart() {
   if (absl::Status status = host_->admission->CheckTrust(); !status.ok()) return status;
-  const std::shared_ptr<storage::MvccStore> store = host_->machine->store();
-  const std::unique_ptr<storage::MvccStore::View> view = store->NewView();
+  const auto [store, view, rights] =
+      host_->admission->BeginReading(context_->caller(), *host_->machine);
+  if (absl::Status may = rights.ToReadPrefix(request_->prefix()); !may.ok()) return may;
   const absl::StatusOr<uint64_t> incarnation = IncarnationOf(*view);
   if (!incarnation.ok()) return incarnation.status();
   storage::RangeOptions range;

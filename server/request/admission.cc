@@ -105,6 +105,7 @@ void Admission::SetDeniedUsers(std::set<std::string> names) {
   const std::lock_guard lock(denied_mutex_);
   denied_users_.swap(names);
   denies_some_ = !denied_users_.empty();
+  ++denials_version_;
 }
 
 void Admission::DenyIfListed(Rights* rights) const {

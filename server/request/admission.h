@@ -74,6 +74,7 @@ class Admission {
   static absl::Status Settled(absl::Status verdict, const absl::Status& caught_up);
   // Auth O5.
   void SetDeniedUsers(std::set<std::string> names);
+  uint64_t denials_version() const { return denials_version_; }  // moves with each of those
 
   // For good: until the process ends.
   void Fence() { fenced_.store(true, std::memory_order_release); }
@@ -96,6 +97,7 @@ class Admission {
   const AlarmWatch* const alarms_;
   RequestPipeline* const pipeline_;
   std::atomic<bool> denies_some_ = false;
+  std::atomic<uint64_t> denials_version_ = 0;
   mutable std::mutex denied_mutex_;
   std::set<std::string> denied_users_;
   std::atomic<bool> fenced_ = false;

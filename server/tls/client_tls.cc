@@ -26,7 +26,8 @@ std::string DateWarning(const TlsContext::Validity& validity, absl::Time now) {
 
 }  // namespace
 
-ClientTls::ClientTls(const Config& config) : exposures_(ExposuresOf(config)), browsers_(config) {}
+ClientTls::ClientTls(const Config& config)
+    : exposures_{ExposuresOf(config, false), ExposuresOf(config, true)}, browsers_(config) {}
 
 absl::StatusOr<std::unique_ptr<ClientTls>> ClientTls::Open(const Config& config) {
   std::unique_ptr<ClientTls> tls(new ClientTls(config));
@@ -38,10 +39,13 @@ absl::StatusOr<std::unique_ptr<ClientTls>> ClientTls::Open(const Config& config)
       if (!std::exchange(first, false)) self->Refresh(absl::Now());
     });
   }
-  for (const Exposure& exposure : tls->exposures_) {
+  return tls;
+}
+
+void ClientTls::WarnOfExposures(bool auth_enabled) const {
+  for (const Exposure& exposure : exposures_[auth_enabled]) {
     if (!exposure.warning.empty()) LOG_WARN("{}", exposure.warning);
   }
-  return tls;
 }
 
 absl::Status ClientTls::OpenContext(const Config& config) {
@@ -96,14 +100,16 @@ void ClientTls::Report(const absl::Status& reload, absl::Time now) {
   }
 }
 
-void ClientTls::RegisterMetrics(MetricsRegistry* registry) {
-  std::vector<MetricSample> exposed;
-  exposed.reserve(exposures_.size());
-  for (const Exposure& exposure : exposures_) {
-    exposed.push_back({{{"what", exposure.what}}, exposure.warning.empty() ? 0.0 : 1.0});
-  }
+void ClientTls::RegisterMetrics(MetricsRegistry* registry, std::function<bool()> auth_enabled) {
+  const auto samples_of_exposures = [this, auth_enabled = std::move(auth_enabled)] {
+    std::vector<MetricSample> exposed;
+    for (const Exposure& exposure : exposures_[auth_enabled()]) {
+      exposed.push_back({{{"what", exposure.what}}, exposure.warning.empty() ? 0.0 : 1.0});
+    }
+    return exposed;
+  };
   registry->AddSamples("holdfast_exposed", "1 if this lies open to other machines.",
-                       MetricKind::kGauge, [exposed] { return exposed; });
+                       MetricKind::kGauge, samples_of_exposures);
   if (context_ == nullptr) return;
   registry->AddSamples("holdfast_tls_expiry_seconds",
                        "Seconds until the first of the certificates in use from this file ends; "

@@ -4,7 +4,9 @@
 // Threads: all; beside an https:// URL one of its own, until it is destroyed.
 #pragma once
 
+#include <array>
 #include <atomic>
+#include <functional>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -40,7 +42,9 @@ class ClientTls {
   // nullptr unless Config::ServesTls().
   std::shared_ptr<TlsContext> context() const { return context_; }
   // This outlives the registry's last scrape.
-  void RegisterMetrics(MetricsRegistry* registry);
+  void RegisterMetrics(MetricsRegistry* registry, std::function<bool()> auth_enabled);
+  // TLS T9. Once the store says whether auth is on.
+  void WarnOfExposures(bool auth_enabled) const;
 
   // For each HTTP request, OPTIONS too; HTTP/2's :authority is its Host. A value is the answer.
   // What is appended to `answer_headers` goes with whatever answer follows, that one too.
@@ -56,7 +60,7 @@ class ClientTls {
   absl::Status OpenContext(const Config& config);
   void Report(const absl::Status& reload, absl::Time now);
 
-  const std::vector<Exposure> exposures_;
+  const std::array<std::vector<Exposure>, 2> exposures_;  // with auth off, and on
   const BrowserRules browsers_;
   std::optional<AutoTls> auto_tls_;
   std::shared_ptr<TlsContext> context_;

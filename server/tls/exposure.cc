@@ -15,25 +15,31 @@ std::string WarningOf(std::vector<Url> urls, std::string_view text) {
 
 }  // namespace
 
-std::vector<Exposure> ExposuresOf(const Config& config) {
+std::vector<Exposure> ExposuresOf(const Config& config, bool auth_enabled) {
   const bool certificates = config.ServesTls() && !config.client_tls.trusted_ca_file.empty();
-  std::vector<Url> unchecked;
+  std::vector<Url> unchecked, plain;
   for (const auto* urls : {&config.listen_client_urls, &config.listen_client_http_urls}) {
     for (const Url& url : *urls) {
-      if (!url.tls || !certificates) unchecked.push_back(url);
+      if (!auth_enabled && (!url.tls || !certificates)) unchecked.push_back(url);
+      if (auth_enabled && !url.tls) plain.push_back(url);
     }
   }
-  return {{"clients_without_auth",
-           WarningOf(unchecked,
-                     certificates
-                         ? "may read and write every key: client certificates are asked for on "
-                           "https:// URLs only. Drop the http:// URL once all clients have moved"
-                         : "may read and write every key: use https:// with --client-cert-auth "
-                           "(docs/tls.md), or keep the port inside a trusted network")},
-          {"plain_peers",
-           WarningOf(config.listen_peer_urls,
-                     "can act as a member, and what members send is not encrypted: let only the "
-                     "other members get to the peer port")}};
+  return {
+      {"clients_without_auth",
+       WarningOf(
+           unchecked,
+           certificates
+               ? "may read and write every key: client certificates are asked for on "
+                 "https:// URLs only. Drop the http:// URL once all clients have moved"
+               : "may read and write every key: turn auth on (docs/auth.md), use https:// with "
+                 "--client-cert-auth (docs/tls.md), or keep the port inside a trusted network")},
+      {"plain_passwords", WarningOf(plain,
+                                    "sends passwords and tokens that others on the way can read: "
+                                    "use https:// (docs/tls.md)")},
+      {"plain_peers",
+       WarningOf(config.listen_peer_urls,
+                 "can act as a member, and what members send is not encrypted: let only the "
+                 "other members get to the peer port")}};
 }
 
 }  // namespace holdfast::server

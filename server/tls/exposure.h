@@ -14,6 +14,6 @@ struct Exposure {
 };
 
 // Every kind, open or not.
-std::vector<Exposure> ExposuresOf(const Config& config);
+std::vector<Exposure> ExposuresOf(const Config& config, bool auth_enabled);
 
 }  // namespace holdfast::server

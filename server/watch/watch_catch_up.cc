@@ -50,6 +50,7 @@ bool WatchHubImpl::StepCatchUp() {
   std::unique_ptr<Pass> done;
   {
     absl::MutexLock lock(&mutex_);
+    ReviewIfChanged();
     if (pass_ != nullptr) {
       FinishPass(*pass_);
       done = std::move(pass_);

@@ -111,6 +111,7 @@ void WatchHubImpl::Stop() {
   {
     absl::MutexLock lock(&mutex_);
     closed_ = true;
+    for (auto& [sink, why] : std::exchange(dismissed_, {})) sinks.push_back(std::move(sink));
     for (auto& [key, stream] : streams_) {
       if (!stream->ended) sinks.push_back(stream->sink);
       stream->ended = true;
@@ -126,12 +127,14 @@ void WatchHubImpl::Stop() {
 }
 
 absl::StatusOr<std::shared_ptr<WatchStream>> WatchHubImpl::Open(std::shared_ptr<WatchSink> sink,
-                                                                bool needs_leader) {
-  auto stream = std::make_shared<StreamState>(this, std::move(sink), needs_leader);
+                                                                bool needs_leader,
+                                                                const Caller& caller) {
+  auto stream = std::make_shared<StreamState>(this, std::move(sink), needs_leader, caller);
   absl::MutexLock lock(&mutex_);
   if (closed_) return ErrStopped();
   if (streams_.size() >= limits().streams) return ErrTooManyRequests();
   streams_[stream.get()] = stream;
+  JoinAudience(*stream);
   return stream;
 }
 
@@ -145,6 +148,7 @@ void WatchHubImpl::Close(StreamState& stream) {
     while (!stream.watches.empty()) Forget(stream, stream.watches.begin()->first);
     if (progress_owed_.erase(&stream) > 0) progress_waiting_.fetch_sub(1);
     progress_plan_.erase({stream.next_progress_ns, &stream});
+    LeaveAudience(stream);
     last = std::move(it->second);
     streams_.erase(it);
     sink = std::move(stream.sink);
@@ -207,6 +211,7 @@ bool WatchHubImpl::StepDispatch() {
   Sinks sinks;
   {
     absl::MutexLock lock(&mutex_);
+    ReviewIfChanged();
     DispatchChunk();
     AnswerProgress();
     sinks = TakeSinks();

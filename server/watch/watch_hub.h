@@ -110,6 +110,8 @@ class WatchStream {
   virtual ~WatchStream() = default;
   // One message of the client. Its answer, if it has one, comes by Next; unknown kinds have none.
   virtual void Handle(const etcdserverpb::WatchRequest& request) = 0;
+  // Whether the caller has the right as things stand; Handle asks for itself.
+  virtual absl::Status MayWatch(const etcdserverpb::WatchCreateRequest& request) const = 0;
   // Answers a create without watching: created, canceled, watch_id -1.
   virtual void Refuse(const absl::Status& why) = 0;
   // The oldest waiting response; false: none. The one before it is now out of memory.
@@ -134,6 +136,8 @@ class WatchHub : public ApplyListener {
     // The history could not be read: damage, or a disk that fails.
     std::function<void(const absl::Status&)> on_fatal = nullptr;
     uint64_t seed = 0;  // of the jitter
+    // Knows the age of rights, and who is denied here. Null: the tables alone decide.
+    const Admission* admission = nullptr;
   };
   // etcd's least; smaller values are raised to it.
   static constexpr absl::Duration kProgressIntervalMin = absl::Milliseconds(100);
@@ -151,7 +155,8 @@ class WatchHub : public ApplyListener {
   // ResourceExhausted: too many streams. Unavailable: stopped.
   // `needs_leader`: ended with "etcdserver: no leader" once this member has long known none.
   virtual absl::StatusOr<std::shared_ptr<WatchStream>> Open(std::shared_ptr<WatchSink> sink,
-                                                            bool needs_leader) = 0;
+                                                            bool needs_leader,
+                                                            const Caller& caller = {}) = 0;
 
   virtual WatchStats stats() const = 0;
 
@@ -163,7 +168,7 @@ class WatchHub : public ApplyListener {
   // One part of a pass of the catch-up thread: choose, then read, then hand over. False: nothing to
   // do.
   virtual bool StepCatchUp() = 0;
-  // What time alone brings about: progress notifications, leaders missed, fences.
+  // What time alone brings about: progress notifications, leaders missed, fences, rights.
   virtual void Tick() = 0;
   // Checks every invariant that can be seen from within; for tests.
   virtual void CheckInvariants() const = 0;

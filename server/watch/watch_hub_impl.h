@@ -1,5 +1,6 @@
 // The hub itself (internal). watch_hub.cc takes what is applied and dispatches it,
-// watch_catch_up.cc serves those who lag, watch_stream.cc answers what clients ask.
+// watch_catch_up.cc serves those who lag, watch_stream.cc answers what clients ask,
+// watch_rights.cc ends what they may no longer see.
 #pragma once
 
 #include <atomic>
@@ -38,7 +39,8 @@ class WatchHubImpl : public WatchHub {
   void Start(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
              const base::Clock* clock, bool threads) override;
   absl::StatusOr<std::shared_ptr<WatchStream>> Open(std::shared_ptr<WatchSink> sink,
-                                                    bool needs_leader) override;
+                                                    bool needs_leader,
+                                                    const Caller& caller) override;
   WatchStats stats() const override;
   void Stop() override;
   bool StepDispatch() override;
@@ -54,11 +56,13 @@ class WatchHubImpl : public WatchHub {
   void Mark(StreamState& stream, const etcdserverpb::WatchMark& mark);
   void Close(StreamState& stream);
   void WakeCatchUp();
+  Rights RightsOf(const Caller& caller) const;
   const WatchLimits& limits() const { return options_.limits; }
   std::atomic<size_t>* queued_bytes() { return &queued_bytes_; }
 
  private:
   using Sinks = std::vector<std::shared_ptr<WatchSink>>;
+  using Ends = std::vector<std::pair<std::shared_ptr<WatchSink>, absl::Status>>;
 
   // watch_hub.cc: dispatch.
   void AddPending(const storage::AppliedState& state, bool kept);
@@ -123,6 +127,21 @@ class WatchHubImpl : public WatchHub {
   void WakeDispatch();
   ResponseHead Head(int64_t watch_id, int64_t revision) const;
 
+  // watch_rights.cc.
+  void JoinAudience(StreamState& stream) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void LeaveAudience(StreamState& stream) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // False: the client is told why not.
+  bool AdmitWatch(StreamState& stream, const WatchRange& range)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Before events are delivered; costs a lookup a caller if users or roles have changed.
+  void ReviewIfChanged() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // For what changes beside the log: ages, and who is denied.
+  void ReviewOnTick() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void Review(const Caller& caller, Audience& audience) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void ReviewStream(StreamState& stream, const Rights& rights)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void Dismiss(StreamState& stream, const absl::Status& why) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+
   const Options options_;
   // Set by Start.
   MemberIds ids_;
@@ -162,6 +181,10 @@ class WatchHubImpl : public WatchHub {
   mutable absl::Mutex mutex_;
   bool closed_ ABSL_GUARDED_BY(mutex_) = false;
   std::map<const StreamState*, std::shared_ptr<StreamState>> streams_ ABSL_GUARDED_BY(mutex_);
+  std::map<Caller, Audience> audiences_ ABSL_GUARDED_BY(mutex_);
+  Index reviewed_ ABSL_GUARDED_BY(mutex_);  // AuthTables::since
+  uint64_t reviewed_denials_ ABSL_GUARDED_BY(mutex_) = 0;
+  Ends dismissed_ ABSL_GUARDED_BY(mutex_);
   WatchIndex index_ ABSL_GUARDED_BY(mutex_);  // the synced watches
   int64_t dispatched_ ABSL_GUARDED_BY(mutex_) = 0;
   int64_t compact_revision_ ABSL_GUARDED_BY(mutex_) = 0;

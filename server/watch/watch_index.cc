@@ -41,16 +41,10 @@ void TakeOut(WatchIndex::Entry* entry) {
 }  // namespace
 
 WatchRange WatchRange::Of(std::string key, std::string range_end) {
-  static constexpr std::string_view kZero("\0", 1);
   WatchRange range;
-  range.begin = key.empty() ? std::string(kZero) : std::move(key);
-  if (range_end.empty()) return range;
-  if (range_end == kZero) {
-    range.kind = Kind::kUnbounded;
-  } else {
-    range.kind = Kind::kBounded;
-    range.end = std::move(range_end);
-  }
+  range.kind = storage::KeySpan::Of(key, range_end).kind;
+  range.begin = key.empty() ? std::string(storage::KeySpan::kZero) : std::move(key);
+  if (range.kind == Kind::kBounded) range.end = std::move(range_end);
   return range;
 }
 

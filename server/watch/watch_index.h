@@ -17,19 +17,21 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "base/rng.h"
+#include "storage/key_span.h"
 
 namespace holdfast::server {
 
 // etcd's key and range_end, as a watch takes them.
 struct WatchRange {
-  enum class Kind { kSingle, kBounded, kUnbounded };
+  using Kind = storage::KeySpan::Kind;
   Kind kind = Kind::kSingle;
   std::string begin;
   std::string end;  // kBounded; excluded
 
   // An empty key is "\0"; a range_end of "\0" is no end.
   static WatchRange Of(std::string key, std::string range_end);
-  bool empty() const { return kind == Kind::kBounded && begin >= end; }
+  storage::KeySpan span() const { return {kind, begin, end}; }
+  bool empty() const { return span().empty(); }
   bool Contains(std::string_view key) const;
 };
 

@@ -102,6 +102,7 @@ class Reactor : public grpc::ServerBidiReactor<ByteBuffer, ByteBuffer>,
   void OnDone() override;
 
  private:
+  void TakeAndReadOn(const WatchRequest& request);
   void Take(const WatchRequest& request);
   void Write();
   void End(const absl::Status& why);
@@ -132,7 +133,8 @@ void Reactor::Begin(WatchHub* hub) {
   if (status.ok() && !open_->Add(self_)) status = ErrStopped();
   std::shared_ptr<WatchStream> stream;
   if (status.ok()) {
-    absl::StatusOr<std::shared_ptr<WatchStream>> opened = hub->Open(self_, WantsLeader(*context_));
+    absl::StatusOr<std::shared_ptr<WatchStream>> opened =
+        hub->Open(self_, WantsLeader(*context_), context_->caller());
     status = opened.status();
     if (status.ok()) stream = *std::move(opened);
   }
@@ -166,6 +168,18 @@ void Reactor::OnReadDone(bool ok) {
   if (!grpc::SerializationTraits<WatchRequest>::Deserialize(&in_, &request).ok()) {
     return End(absl::InternalError("holdfast: not a WatchRequest"));
   }
+  if (!request.has_create_request() || stream_->MayWatch(request.create_request()).ok()) {
+    return TakeAndReadOn(request);
+  }
+  // Auth P3. No other request is read meanwhile: clients match creates and answers by their order.
+  admission_->CatchUp([this, self = shared_from_this(), request](const absl::Status& caught_up) {
+    const absl::Status verdict =
+        Admission::Settled(stream_->MayWatch(request.create_request()), caught_up);
+    absl::IsUnavailable(verdict) ? End(verdict) : TakeAndReadOn(request);
+  });
+}
+
+void Reactor::TakeAndReadOn(const WatchRequest& request) {
   Take(request);
   absl::MutexLock lock(&mutex_);
   reading_ = false;
@@ -174,9 +188,9 @@ void Reactor::OnReadDone(bool ok) {
 
 void Reactor::Take(const WatchRequest& request) {
   if (request.has_create_request()) {
-    const absl::Status admitted = admission_->Admit(*context_, Admission::Call::kRead);
     // A leader lost a moment ago is the stream's matter: it has its own patience.
-    if (!admitted.ok() && !absl::IsUnavailable(admitted)) return stream_->Refuse(admitted);
+    const absl::Status admitted = admission_->Admit(/*wants_leader=*/false, Admission::Call::kRead);
+    if (!admitted.ok()) return stream_->Refuse(admitted);
   }
   stream_->Handle(request);
 }

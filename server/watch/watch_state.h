@@ -99,9 +99,11 @@ class Outbox {
 
 class StreamState : public WatchStream, public std::enable_shared_from_this<StreamState> {
  public:
-  StreamState(WatchHubImpl* hub, std::shared_ptr<WatchSink> sink, bool needs_leader);
+  StreamState(WatchHubImpl* hub, std::shared_ptr<WatchSink> sink, bool needs_leader,
+              const Caller& caller);
 
   void Handle(const etcdserverpb::WatchRequest& request) override;
+  absl::Status MayWatch(const etcdserverpb::WatchCreateRequest& request) const override;
   void Refuse(const absl::Status& why) override;
   bool Next(WatchMessage* message) override;
   bool MayRead() const override { return !outbox.IsOverLimit(); }
@@ -109,6 +111,7 @@ class StreamState : public WatchStream, public std::enable_shared_from_this<Stre
 
   WatchHubImpl* const hub;
   const bool needs_leader;
+  const Caller caller;
   Outbox outbox;
   // lagging is not empty; a hint for Next, which takes no lock of the hub.
   std::atomic<bool> has_lagging = false;
@@ -129,6 +132,12 @@ class StreamState : public WatchStream, public std::enable_shared_from_this<Stre
   int64_t progress_owed = 0;
   size_t notified_watches = 0;   // with progress_notify
   int64_t next_progress_ns = 0;  // on the member's clock; 0: none planned
+};
+
+// The streams of one caller. Invariant: `rights` permit all their watches.
+struct Audience {
+  Rights rights;
+  std::set<StreamState*> streams = {};
 };
 
 // What is applied and not yet dispatched.

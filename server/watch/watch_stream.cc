@@ -84,8 +84,13 @@ void Outbox::Release(size_t bytes) {
 
 // --- StreamState ---
 
-StreamState::StreamState(WatchHubImpl* h, std::shared_ptr<WatchSink> s, bool leader)
-    : hub(h), needs_leader(leader), outbox(h->limits(), h->queued_bytes()), sink(std::move(s)) {}
+StreamState::StreamState(WatchHubImpl* h, std::shared_ptr<WatchSink> s, bool leader,
+                         const Caller& who)
+    : hub(h),
+      needs_leader(leader),
+      caller(who),
+      outbox(h->limits(), h->queued_bytes()),
+      sink(std::move(s)) {}
 
 void StreamState::Handle(const WatchRequest& request) {
   switch (request.request_union_case()) {
@@ -100,6 +105,10 @@ void StreamState::Handle(const WatchRequest& request) {
     case WatchRequest::REQUEST_UNION_NOT_SET:
       return;  // of a newer client
   }
+}
+
+absl::Status StreamState::MayWatch(const WatchCreateRequest& request) const {
+  return hub->RightsOf(caller).Over(request);
 }
 
 void StreamState::Refuse(const absl::Status& why) { hub->Refuse(*this, why); }
@@ -153,8 +162,9 @@ void WatchHubImpl::Create(StreamState& stream, const WatchCreateRequest& request
   {
     absl::MutexLock lock(&mutex_);
     if (stream.sink == nullptr) return;
+    const bool admitted = AdmitWatch(stream, range);
     const absl::Status checked = CheckCreate(stream, range, request);
-    if (checked.ok()) {
+    if (admitted && checked.ok()) {
       terms.id = request.watch_id();
       if (terms.id == 0) {
         while (stream.watches.contains(stream.next_id)) ++stream.next_id;
@@ -173,7 +183,7 @@ void WatchHubImpl::Create(StreamState& stream, const WatchCreateRequest& request
       if (request.start_revision() == 0) watch->caught_up = now;
       Place(*watch, request.start_revision() == 0 ? now + 1 : request.start_revision());
       if (terms.progress_notify && stream.notified_watches++ == 0) PlanProgress(stream);
-    } else {
+    } else if (admitted) {
       PushRefusal(stream, checked);
     }
     behind = dispatched_ < applied;
@@ -331,9 +341,11 @@ void WatchHubImpl::Tick() {
   const bool leaderless = status.leaderless >= kLeaderlessElections * options_.election_timeout;
   const absl::Status fence = options_.fence ? options_.fence() : absl::OkStatus();
   Sinks sinks;
-  std::vector<std::pair<std::shared_ptr<WatchSink>, absl::Status>> ends;
+  Ends ends;
   {
     absl::MutexLock lock(&mutex_);
+    ReviewOnTick();
+    ends.swap(dismissed_);
     const int64_t now = clock_->Sample().boot_ns;
     while (!progress_plan_.empty() && progress_plan_.begin()->first <= now) {
       StreamState& stream = *progress_plan_.begin()->second;

@@ -33,6 +33,7 @@ const std::map<std::string, std::string> kDates = {
     {"client/examples/config_service.cc", "prints the time"},
     {"client/disk/surroundings.cc", "estimates an age across a reboot (Freshness 7)"},
     {"client/disk/override_file.cc", "the age of a file, whose times are the wall clock's"},
+    {"server/auth/identities.cc", "when a JWT ends"},
     {"server/config/data_dir.cc", "the date in a member's file"},
     {"server/tls/client_tls.cc", "when a certificate ends"},
     {"wire/http_message.cc", "the Date of an answer"},

@@ -35,7 +35,7 @@ class MemberTls : public TlsFixture {
   }
   double Metric(const std::string& name) const {
     MetricsRegistry registry;
-    tls_->RegisterMetrics(&registry);
+    tls_->RegisterMetrics(&registry, [] { return false; });
     const std::string page = registry.Scrape();
     const size_t at = page.find("\n" + name + " ");
     CHECK_MSG(at != std::string::npos, page);

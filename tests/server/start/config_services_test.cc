@@ -15,8 +15,9 @@
 #include <vector>
 
 #include "config_fakes.h"
+#include "etcd/auth.grpc.pb.h"
 #include "etcd/rpc.grpc.pb.h"
-#include "server/auth/auth_service.h"
+#include "server/auth/auth.h"
 #include "server/http/listener.h"
 #include "server/maintenance/maintenance_service.h"
 #include "server/members/cluster_service.h"
@@ -39,7 +40,8 @@ class ServicesTest : public testing::Test {
   ServicesTest()
       : changer_(kIds, &node_, {}),
         cluster_service_({kIds, &node_, &machine_, &admission_, &changer_}, &pipeline_),
-        auth_service_(kIds, &node_, &machine_, &pipeline_, &admission_),
+        auth_services_({.data_dir = testing::TempDir()},
+                       {kIds, &node_, &machine_, &pipeline_, &admission_}),
         maintenance_service_(kIds, &node_, &machine_, &pipeline_, &admission_,
                              {.on_fatal = [this](const absl::Status& status) { fatal_ = status; },
                               .clock = &clock_,
@@ -47,7 +49,7 @@ class ServicesTest : public testing::Test {
     node_.set_status(LedStatus());
     grpc::ServerBuilder builder;
     builder.RegisterService(&cluster_service_);
-    builder.RegisterService(&auth_service_);
+    builder.RegisterService(auth_services_.client_services().front());
     builder.RegisterService(&maintenance_service_);
     server_ = builder.BuildAndStart();
     const auto channel = server_->InProcessChannel(grpc::ChannelArguments());
@@ -75,7 +77,7 @@ class ServicesTest : public testing::Test {
   Admission admission_{&node_};
   MemberChanger changer_;
   ClusterService cluster_service_;
-  AuthService auth_service_;
+  Auth auth_services_;
   MaintenanceService maintenance_service_;
   std::unique_ptr<grpc::Server> server_;
   std::unique_ptr<etcdserverpb::Cluster::Stub> cluster_;

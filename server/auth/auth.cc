@@ -1,0 +1,58 @@
+#include "server/auth/auth.h"
+
+#include <utility>
+
+#include "server/auth/auth_service.h"
+#include "server/metrics/metrics.h"
+
+namespace holdfast::server {
+
+Auth::Auth(const Options& options, AuthHost host)
+    : host_(std::move(host)),
+      identities_(options.identities, host_.machine),
+      pool_({.cost = options.bcrypt_cost}),
+      desk_(&host_, &pool_, options.password_min_length),
+      auth_(NewAuthService(&desk_, &logins_)),
+      access_(NewAccessService(&desk_)),
+      deny_file_(options.data_dir) {
+  LookAtDenyFile();  // before the first call
+  ticker_.emplace(kDenyFileInterval, [this] { LookAtDenyFile(); });
+}
+
+void Auth::LookAtDenyFile() {
+  if (auto names = deny_file_.Look(*host_.machine->auth())) {
+    host_.admission->SetDeniedUsers(*std::move(names));
+  }
+  deny_file_failing_ = deny_file_.failing();
+}
+
+void Auth::RegisterMetrics(MetricsRegistry* registry) {
+  const auto number = [](uint64_t value) { return static_cast<double>(value); };
+  registry->AddGauge("holdfast_auth_enabled", "1 while auth is on.",
+                     [=, this] { return number(host_.machine->auth()->enabled()); });
+  registry->AddGauge("etcd_debugging_auth_revision", "The current revision of auth store.",
+                     [=, this] { return number(host_.machine->auth()->state.revision()); });
+  registry->AddSamples("holdfast_auth_logins_total", "Logins, by how they were judged.",
+                       MetricKind::kCounter, [=, this] {
+                         const Logins::Counts& counts = logins_.counts();
+                         return std::vector<MetricSample>{
+                             {{{"outcome", "hashed"}}, number(counts.hashed.value())},
+                             {{{"outcome", "proof"}}, number(counts.proof.value())},
+                             {{{"outcome", "failed"}}, number(counts.failed.value())}};
+                       });
+  registry->AddCounterOf("holdfast_auth_hashes_total", "Hashes of passwords that were computed.",
+                         [=, this] { return number(pool_.hashes()); });
+  registry->AddGauge("holdfast_auth_checks_waiting", "Calls that wait for such a hash.",
+                     [=, this] { return number(pool_.waiting()); });
+  registry->AddGauge("holdfast_auth_deny_file_failing", "1 while deny-users cannot be read.",
+                     [=, this] { return number(deny_file_failing_); });
+}
+
+void Auth::Stop() {
+  if (ticker_.has_value()) ticker_->Stop();
+  pool_.Stop();
+  logins_.Stop();
+  desk_.Stop();
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,145 @@
+#include "server/auth/auth_desk.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/password.h"
+#include "server/apply/level.h"
+#include "server/rights/auth_change.h"
+#include "server/rpc/etcd_errors.h"
+
+namespace holdfast::server {
+namespace {
+
+// As holdfast-max-age-ms: an unknown age will do too. These calls have no field `serializable`.
+constexpr absl::Duration kAnyAge = absl::Milliseconds(INT64_MAX);
+constexpr absl::Duration kYoungerClaimWait = absl::Milliseconds(500);
+
+}  // namespace
+
+void AuthDesk::End(const Call& call, const absl::Status& status) const {
+  host_.FillHeader(host_.machine->applied_state().revision, call.header);
+  call.reactor->Finish(ToGrpc(status));
+}
+
+AuthDesk::Reactor* AuthDesk::Change(CallContext* context, auth::v1::Change change, Header* header) {
+  const Call call = {context, context->DefaultReactor(), header};
+  Submit(call, std::move(change));
+  return call.reactor;
+}
+
+absl::Status AuthDesk::CheckPassword(const base::Secret& password) const {
+  const std::string_view text = password.Reveal();
+  const auto begins_character = [](unsigned char byte) { return (byte & 0xc0) != 0x80; };
+  if (std::cmp_less(std::count_if(text.begin(), text.end(), begins_character),
+                    password_min_length_)) {
+    return absl::InvalidArgumentError(
+        fmt::format("holdfast: a password has {} characters at least (--password-min-length)",
+                    password_min_length_));
+  }
+  return base::CheckNewPassword(text);
+}
+
+AuthDesk::Reactor* AuthDesk::ChangeWithPassword(CallContext* context, auth::v1::Change change,
+                                                base::Secret password, const std::string& hash,
+                                                Header* header) {
+  const Call call = {context, context->DefaultReactor(), header};
+  auto submit = [this, call, change = std::move(change)](absl::StatusOr<std::string> made) mutable {
+    if (!made.ok()) return End(call, made.status());
+    change.set_password_hash(*std::move(made));
+    Submit(call, std::move(change));
+  };
+  if (password.empty()) {
+    submit(hash.empty() ? hash : base::ImportPasswordHash(hash));
+  } else if (const absl::Status status = CheckPassword(password); !status.ok()) {
+    End(call, status);
+  } else {
+    pool_->Hash(std::move(password), std::move(submit));
+  }
+  return call.reactor;
+}
+
+void AuthDesk::Submit(const Call& call, auth::v1::Change change) {
+  const absl::Status admitted = host_.admission->Admit(*call.context, Admission::Call::kAdmin);
+  if (!admitted.ok()) return End(call, admitted);
+  if (host_.machine->level() >= kAuthLevel) return Propose(call, change);
+  host_.pipeline->LinearizableRead(
+      [this, call, change = std::move(change)](const absl::Status& status) mutable {
+        status.ok() ? SubmitFirst(call, std::move(change)) : End(call, status);
+      });
+}
+
+// Auth G1, G3: older programs stop at these commands. So none is proposed below the level, and the
+// level is raised only for one that will change something.
+void AuthDesk::SubmitFirst(const Call& call, auth::v1::Change change) {
+  AuthTables trial = *host_.machine->auth();
+  if (trial.state.level() >= kAuthLevel) return Propose(call, change);
+  const auto writes = ChangeAuth(change, 0, &trial);
+  if (!writes.ok() || writes->empty()) return End(call, writes.status());
+  host_.check_level(kAuthLevel, [this, call, change = std::move(change)](const absl::Status& all) {
+    if (!all.ok()) return End(call, all);
+    auth::v1::Change raise;
+    raise.set_kind(auth::v1::Change::RAISE_LEVEL);
+    raise.set_level(kAuthLevel);
+    command::v1::Command command;
+    command.set_auth(raise.SerializeAsString());
+    command.set_by_member(true);
+    host_.pipeline->Propose(std::move(command), [this, call, change](const ApplyResult& raised) {
+      raised.status.ok() ? Propose(call, change) : End(call, raised.status);
+    });
+  });
+}
+
+void AuthDesk::Propose(const Call& call, const auth::v1::Change& change) {
+  command::v1::Command command;
+  command.set_auth(change.SerializeAsString());
+  Sign(call.context->caller(), &command);
+  host_.pipeline->Propose(std::move(command), [this, call](const ApplyResult& result) {
+    if (result.status.ok()) {
+      host_.FillHeader(static_cast<const Header&>(*result.response).revision(), call.header);
+    }
+    call.reactor->Finish(ToGrpc(result.status));
+  });
+}
+
+AuthDesk::Reactor* AuthDesk::Ask(CallContext* context, Question question, Header* header,
+                                 Fill fill) {
+  absl::StatusOr<ReadTerms> terms = ParseReadTerms(*context);
+  absl::Status admitted = host_.admission->Admit(*context, Admission::Call::kAdmin);
+  admitted.Update(terms.status());
+  if (!admitted.ok()) return FinishWith(context, ToGrpc(admitted));
+  const bool linearizable = !terms->max_age.has_value() && question != Question::kOfOwnData;
+  if (terms->max_age == kAnyAge) terms->max_age.reset();
+
+  const Call call = {context, context->DefaultReactor(), header};
+  auto answer = [this, call, question, terms = *terms, fill = std::move(fill)] {
+    if (question != Question::kListing) return Answer(call, terms, fill);
+    const absl::Status posted = listings_.Post([=, this] { Answer(call, terms, fill); });
+    if (!posted.ok()) End(call, posted);
+  };
+  if (linearizable) {
+    host_.pipeline->LinearizableRead([this, call, answer](const absl::Status& status) {
+      status.ok() ? answer() : End(call, status);
+    });
+  } else if (terms->TooOld(host_.admission->Age())) {
+    host_.pipeline->FreshClaim(*terms->max_age, kYoungerClaimWait, std::move(answer));
+  } else {
+    answer();
+  }
+  return call.reactor;
+}
+
+void AuthDesk::Answer(const Call& call, const ReadTerms& terms, const Fill& fill) const {
+  // The claim before the tables, its age after the work.
+  const std::optional<raft::Claim> claim = host_.node->claim();
+  absl::Status status = fill(host_.admission->RightsOf(call.context->caller(), *host_.machine));
+  std::optional<absl::Duration> age;
+  if (claim.has_value()) age = claim->AgeAt(base::RealClock::Get()->Sample());
+  if (terms.TooOld(age)) status = TooStale(age, *terms.max_age);
+  host_.TellAge(call.context, age);
+  End(call, status);
+}
+
+}  // namespace holdfast::server

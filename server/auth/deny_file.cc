@@ -1,0 +1,68 @@
+#include "server/auth/deny_file.h"
+
+#include <fmt/format.h>
+
+#include <cerrno>
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+#include <vector>
+
+#include "base/file_error.h"
+#include "base/log.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+
+namespace holdfast::server {
+
+absl::StatusOr<std::string> DenyFile::Read() const {
+  std::error_code error;
+  const uintmax_t size = std::filesystem::file_size(path_, error);  // fails for a pipe too
+  if (error == std::errc::no_such_file_or_directory) return "";
+  if (error) return base::ExplainFileError(error.value(), "cannot read it");
+  if (size > kBytesMax) {
+    return absl::InvalidArgumentError(fmt::format("it has more than {} bytes", kBytesMax));
+  }
+  std::string bytes(size, '\0');
+  std::ifstream in(path_, std::ios::binary);
+  if (!in) return base::ExplainFileError(errno, "cannot open it");
+  if (!in.read(bytes.data(), static_cast<std::streamsize>(size))) {
+    return absl::UnavailableError("it could not be read to its end");
+  }
+  return base::DecodeText(bytes);
+}
+
+std::optional<std::set<std::string>> DenyFile::Look(const AuthTables& tables) {
+  constexpr size_t kLinesToldMax = 20;
+  absl::StatusOr<std::string> text = Read();
+  if (text == text_) return std::nullopt;
+  text_ = std::move(text);
+  if (!text_.ok()) {
+    LOG_ERROR("{} has NO effect, and who was denied stays so: {}", path_,
+              base::Message(text_.status()));
+    return std::nullopt;
+  }
+  std::set<std::string> names;
+  std::vector<size_t> unknown;  // by number: somebody may have pasted the leaked secret itself
+  std::istringstream lines(*text_);
+  std::string line;
+  size_t count = 0;
+  for (size_t number = 1; std::getline(lines, line); ++number) {
+    const std::string name(base::Trim(line));
+    if (name.empty()) continue;
+    ++count;
+    names.insert({name, line});  // a name can have blanks around it
+    const bool known = tables.FindUser(name) != nullptr || tables.FindUser(line) != nullptr;
+    if (!known && tables.enabled() && unknown.size() < kLinesToldMax) unknown.push_back(number);
+  }
+  LOG_WARN("{}: {} names are denied on this member while auth is on", path_, count);
+  if (!unknown.empty()) {
+    LOG_WARN(
+        "{}: no user has the name in line {}: write one name a line, in UTF-8 and in its own "
+        "letter case",
+        path_, fmt::join(unknown, ", "));
+  }
+  return names;
+}
+
+}  // namespace holdfast::server

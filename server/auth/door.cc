@@ -1,0 +1,92 @@
+#include "server/auth/door.h"
+
+#include "server/auth/rpc_rights.h"
+#include "server/rpc/etcd_errors.h"
+
+namespace holdfast::server {
+namespace {
+
+using google::protobuf::Message;
+
+class MethodKeeper final : public Doorkeeper {
+ public:
+  MethodKeeper(const RpcRight& right, const AuthHost& host, Identities* identities)
+      : right_(right), host_(host), identities_(identities) {}
+
+  bool LetsInAtOnce(CallContext* context, const Message* request) const override {
+    return !NeedsNewest() && Judge(context, request, std::nullopt).ok();
+  }
+
+  void Consider(CallContext* context, const Message* request, Verdict done) const override {
+    const bool needs_newest = NeedsNewest();
+    auto decide = [=, this, done = std::move(done)](const absl::Status& caught_up) {
+      const std::optional<absl::Duration> age = host_.admission->Age();
+      absl::Status verdict = Judge(context, request, caught_up);
+      if (needs_newest) verdict.Update(caught_up);
+      if (!verdict.ok()) host_.TellAge(context, age);
+      done(ToGrpc(verdict));
+    };
+    if (needs_newest) return host_.pipeline->LinearizableRead(std::move(decide));
+    if (host_.awaits_rights()) return decide(ErrNoLeader());  // another member answers sooner
+    host_.admission->CatchUp(std::move(decide));
+  }
+
+ private:
+  bool Is(RpcRight::Manner manner) const { return right_.manner == manner; }
+  bool NeedsNewest() const {
+    return Is(RpcRight::Manner::kAfterReadIndex) && host_.machine->level() > 0;
+  }
+
+  // `caught_up`: what Admission::CatchUp gave; nullopt: it was not asked yet.
+  absl::Status Judge(CallContext* context, const Message* request,
+                     const std::optional<absl::Status>& caught_up) const {
+    if (Is(RpcRight::Manner::kHealth)) return absl::OkStatus();
+    if (host_.awaits_rights()) return ErrRightsTooOld("this member is still catching up");
+    if (right_.judge == nullptr) return absl::OkStatus();
+    const std::shared_ptr<const AuthTables> tables = host_.machine->auth();
+    const auto [caller, from_the_future] = identities_->Find(*context, *tables);
+    if (from_the_future && (!caught_up.has_value() || (tables->enabled() && !caught_up->ok()))) {
+      return ErrLoginTooNew();
+    }
+    absl::Status verdict =
+        tables->enabled() ? ByRights(caller, *context, request) : absl::OkStatus();
+    if (caught_up.has_value()) {
+      verdict = Admission::Settled(std::move(verdict), *caught_up);
+      if (Is(RpcRight::Manner::kRefusesInside) && !absl::IsUnavailable(verdict)) verdict = {};
+    }
+    if (verdict.ok()) context->set_caller(caller);
+    return verdict;
+  }
+
+  absl::Status ByRights(const Caller& caller, const CallContext& context,
+                        const Message* request) const {
+    const Rights rights = host_.admission->RightsOf(caller, *host_.machine);
+    absl::Status verdict = right_.judge(rights, request);
+    if (absl::IsPermissionDenied(verdict) && Is(RpcRight::Manner::kStampable) &&
+        context.Metadata(kSessionKey).has_value()) {
+      return rights.AsUser();
+    }
+    return verdict;
+  }
+
+  const RpcRight& right_;
+  const AuthHost& host_;
+  Identities* const identities_;
+};
+
+}  // namespace
+
+absl::Status Door::Guard(RpcService* service) {
+  for (size_t i = 0; i < service->methods().size(); ++i) {
+    const std::string& path = service->methods()[i].path;
+    const RpcRight* const right = FindRpcRight(path);
+    if (right == nullptr) {
+      return absl::InternalError(path + " has no row in server/auth/rpc_rights.cc");
+    }
+    keepers_.push_back(std::make_unique<MethodKeeper>(*right, *host_, identities_));
+    service->SetDoorkeeper(i, keepers_.back().get());
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,86 @@
+#include "server/auth/identities.h"
+
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/time/clock.h"
+#include "base/log.h"
+#include "base/steady.h"
+#include "base/strings.h"
+
+namespace holdfast::server {
+namespace {
+
+// JWTs alone go by the date, as whoever else makes or checks them does.
+int64_t UnixSeconds() { return absl::ToUnixSeconds(absl::Now()); }
+
+}  // namespace
+
+std::string_view TokenOf(const CallContext& context) {
+  constexpr std::string_view kScheme = "Bearer ";
+  std::string_view token = context.Metadata("token").value_or("");
+  if (token.empty()) token = context.Metadata("authorization").value_or("");
+  if (absl::StartsWithIgnoreCase(base::ToAbsl(token), base::ToAbsl(kScheme))) {
+    token.remove_prefix(kScheme.size());
+  }
+  return token;
+}
+
+TokenVerdict Identities::Find(const CallContext& context, const AuthTables& tables) {
+  if (context.caller().kind == Caller::Kind::kUser) return {context.caller()};  // Auth I3
+  const std::string_view token = TokenOf(context);
+  if (token.empty()) return {ByCertificate(context, tables)};
+  if (tables.enabled() && !Tokens::LooksLikeOne(token)) return ByJwt(token, tables);
+  TokenVerdict verdict = tokens_.Check(token, tables, machine_->logged_time_ms());
+  // It names nobody then, but may tell that auth was turned on a moment ago.
+  if (!tables.enabled()) verdict.caller = {};
+  return verdict;
+}
+
+// Also while auth is off: who has no login to repeat keeps his streams when it is turned on.
+Caller Identities::ByCertificate(const CallContext& context, const AuthTables& tables) const {
+  if (!options_.by_certificate || context.certificate_name().empty()) return {};
+  const UserRecord* const user = tables.FindUser(context.certificate_name());
+  if (user != nullptr) return {Caller::Kind::kUser, user->id()};
+  return {tables.enabled() ? Caller::Kind::kUnknownCertificate : Caller::Kind::kNobody};
+}
+
+TokenVerdict Identities::ByJwt(std::string_view token, const AuthTables& tables) {
+  const JwtTokens* const jwt = Jwt();
+  const auto claims = jwt != nullptr ? jwt->Verify(token, UnixSeconds()) : std::nullopt;
+  if (!claims.has_value()) return {};
+  TokenVerdict verdict = {.from_the_future = claims->revision > tables.state.revision()};
+  const UserRecord* const user = tables.FindUser(claims->username);
+  if (user != nullptr && claims->revision >= user->password_id()) {
+    verdict.caller = {Caller::Kind::kUser, user->id(), user->password_id()};
+  }
+  return verdict;
+}
+
+bool Identities::IssuesSlowly() {
+  const JwtTokens* const jwt = Jwt();
+  return jwt != nullptr && jwt->can_sign();
+}
+
+absl::StatusOr<std::string> Identities::Issue(const AuthTables& tables, const UserRecord& user,
+                                              const base::Secret& password) {
+  // The least revision that will do: a member that has missed others' changes takes it too.
+  if (IssuesSlowly()) return Jwt()->Sign(user.name(), user.password_id(), UnixSeconds());
+  return Tokens::Issue(tables, user, password, machine_->logged_time_ms());
+}
+
+const JwtTokens* Identities::Jwt() {
+  const std::lock_guard lock(jwt_mutex_);
+  if (jwt_ != nullptr || base::SteadyNow() < open_jwt_at_) return jwt_.get();
+  absl::StatusOr<std::unique_ptr<JwtTokens>> opened = JwtTokens::Open(options_.auth_token);
+  open_jwt_at_ = opened.ok() ? absl::InfiniteDuration() : base::SteadyNow() + kOpenAgainAfter;
+  if (opened.ok()) {
+    jwt_ = *std::move(opened);
+  } else {
+    LOG_ERROR("this member takes no JWT, and gives logins its own tokens: {}",
+              base::Message(opened.status()));
+  }
+  return jwt_.get();
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,59 @@
+// Who is calling (Auth I1, I2), by a token of either kind or by a certificate; and the token that a
+// login gets.
+//
+// Threads: all.
+#pragma once
+
+#include <memory>
+#include <mutex>
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "absl/status/statusor.h"
+#include "server/apply/state_machine.h"
+#include "server/auth/jwt_tokens.h"
+#include "server/auth/tokens.h"
+#include "wire/grpc/call_context.h"
+
+namespace holdfast::server {
+
+// Empty: the call has none.
+std::string_view TokenOf(const CallContext& context);
+
+class Identities {
+ public:
+  // After --auth-token could not be used.
+  static constexpr absl::Duration kOpenAgainAfter = absl::Minutes(1);
+
+  struct Options {
+    std::string auth_token = {};  // the flag
+    absl::Duration token_ttl = absl::Hours(24);
+    bool by_certificate = false;  // --client-cert-auth
+  };
+  // `machine` outlives this.
+  Identities(Options options, const KvStateMachine* machine)
+      : options_(std::move(options)), machine_(machine), tokens_(options_.token_ttl) {}
+
+  TokenVerdict Find(const CallContext& context, const AuthTables& tables);
+  // REQUIRES: auth is on, and the password is the user's.
+  absl::StatusOr<std::string> Issue(const AuthTables& tables, const UserRecord& user,
+                                    const base::Secret& password);
+  // Whether Issue signs by a private key, which takes too long for a port's loop.
+  bool IssuesSlowly();
+
+ private:
+  Caller ByCertificate(const CallContext& context, const AuthTables& tables) const;
+  TokenVerdict ByJwt(std::string_view token, const AuthTables& tables);
+  // Opens the flag's files at the first need: without auth it has no effect. Null: no JWTs.
+  const JwtTokens* Jwt();
+
+  const Options options_;
+  const KvStateMachine* const machine_;
+  Tokens tokens_;
+  std::mutex jwt_mutex_;
+  std::unique_ptr<JwtTokens> jwt_;
+  absl::Duration open_jwt_at_ = -absl::InfiniteDuration();  // by the steady clock
+};
+
+}  // namespace holdfast::server

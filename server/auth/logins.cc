@@ -1,0 +1,100 @@
+#include "server/auth/logins.h"
+
+#include <utility>
+
+#include "server/rpc/etcd_errors.h"
+
+namespace holdfast::server {
+
+struct Logins::Login {
+  CallContext* context;
+  grpc::ServerUnaryReactor* reactor;
+  const std::string& name;
+  base::Secret password;
+  etcdserverpb::AuthenticateResponse* response;
+  std::optional<absl::Status> caught_up = std::nullopt;
+  // The account and password that were tried last, with ids of 0 if there was none; and how.
+  std::optional<Caller> tried = std::nullopt;
+  bool matched = false;
+  bool proven = false;
+};
+
+grpc::ServerUnaryReactor* Logins::Start(CallContext* context, const std::string& name,
+                                        base::Secret password,
+                                        etcdserverpb::AuthenticateResponse* response) {
+  // Under an alarm and behind a fence too: whoever is to look at those has to log in.
+  const absl::Status admitted = host_.admission->Admit(*context, Admission::Call::kLocal);
+  if (!admitted.ok()) return FinishWith(context, ToGrpc(admitted));
+  grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+  Try(std::make_shared<Login>(Login{context, reactor, name, std::move(password), response}));
+  return reactor;
+}
+
+const UserRecord* Logins::Account(const AuthTables& tables, const std::string& name) const {
+  const UserRecord* const user = tables.FindUser(name);
+  if (user == nullptr) return nullptr;
+  const Rights rights =
+      host_.admission->RightsOf({Caller::Kind::kUser, user->id()}, *host_.machine);
+  return absl::IsPermissionDenied(rights.AsUser()) ? nullptr : user;
+}
+
+// Comes here again after each wait, and hashes anew only if the account is another by then.
+void Logins::Try(const LoginPtr& login) {
+  const std::shared_ptr<const AuthTables> tables = host_.machine->auth();
+  if (!tables->enabled()) return Fail(login, ErrAuthNotEnabled());
+  const UserRecord* const found = Account(*tables, login->name);
+  const UserRecord& user = found != nullptr ? *found : UserRecord::default_instance();
+  const Caller account = {Caller::Kind::kUser, user.id(), user.password_id()};
+  if (login->tried == account) {
+    if (!login->matched) return Fail(login, ErrAuthFailed());
+    if (!identities_->IssuesSlowly()) return Succeed(login);
+    const absl::Status posted = signer_.Post([this, login] { Succeed(login); });
+    if (!posted.ok()) login->reactor->Finish(ToGrpc(posted));
+    return;
+  }
+  login->tried = account;
+  login->proven = Tokens::Proves(TokenOf(*login->context), *tables, user, login->password);
+  const std::string peer = login->context->peer();
+  pool_->Check({.address = peer.substr(0, peer.rfind(':')),
+                .user = login->name,
+                .password_id = user.password_id(),
+                .hash = user.password_hash(),
+                .password = login->password,
+                .abandoned = [context = login->context] { return context->IsCancelled(); },
+                .proven = login->proven},
+               [this, login](const absl::StatusOr<bool>& matched) {
+                 if (!matched.ok()) return login->reactor->Finish(ToGrpc(matched.status()));
+                 login->matched = *matched;
+                 Try(login);
+               });
+}
+
+void Logins::Succeed(const LoginPtr& login) {
+  if (login->context->IsCancelled()) return login->reactor->Finish(grpc::Status::CANCELLED);
+  const Rights rights = host_.admission->RightsOf(login->tried.value_or(Caller()), *host_.machine);
+  // Auth O2. Only now: it tells that there is such a user.
+  if (absl::IsUnavailable(rights.AsUser())) return Fail(login, rights.AsUser());
+  if (rights.user() == nullptr || !rights.AsUser().ok()) return Fail(login, ErrAuthFailed());
+  absl::StatusOr<std::string> token =
+      identities_->Issue(rights.tables(), *rights.user(), login->password);
+  if (!token.ok()) return login->reactor->Finish(ToGrpc(token.status()));
+  (login->proven ? counts_.proof : counts_.hashed).Add();
+  login->response->set_token(*std::move(token));
+  host_.FillHeader(host_.machine->applied_state().revision, login->response->mutable_header());
+  login->reactor->Finish(grpc::Status::OK);
+}
+
+// Auth L2.
+void Logins::Fail(const LoginPtr& login, const absl::Status& why) {
+  if (!login->caught_up.has_value()) {
+    return host_.admission->CatchUp([this, login](absl::Status caught_up) {
+      login->caught_up = std::move(caught_up);
+      Try(login);
+    });
+  }
+  if (why == ErrAuthFailed()) counts_.failed.Add();
+  host_.TellAge(login->context, host_.admission->Age());
+  login->reactor->Finish(ToGrpc(Admission::Settled(why, *login->caught_up)));
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,156 @@
+#include "server/auth/tokens.h"
+
+#include <openssl/crypto.h>
+#include <openssl/hmac.h>
+#include <openssl/rand.h>
+
+#include <algorithm>
+#include <cstring>
+#include <utility>
+
+#include "absl/strings/escaping.h"
+#include "base/check.h"
+#include "base/strings.h"
+
+namespace holdfast::server {
+namespace {
+
+constexpr std::string_view kTokenPrefix = "hf1.";
+constexpr size_t kTokenKeyBytes = 32;
+// Where the parts begin.
+constexpr size_t kUserAt = 4, kPasswordAt = 12, kIssuedAt = 20, kRandomAt = 28, kProofAt = 36,
+                 kMacAt = 44, kTokenBytes = 60;
+// Of the text: a letter that stands for bits of the HMAC.
+constexpr size_t kShardLetter = 70;
+
+std::string DrawBytes(size_t count) {
+  std::string bytes(count, '\0');
+  CHECK(RAND_bytes(reinterpret_cast<unsigned char*>(bytes.data()), static_cast<int>(count)) == 1);
+  return bytes;
+}
+
+// `purpose` keeps a proof, whose end a caller chooses, from ever being a token's HMAC.
+std::string KeyedHash(const AuthTables& tables, char purpose, std::string_view head,
+                      std::string_view tail, size_t bytes) {
+  std::string input(1, purpose);
+  input.append(head).append(tail);
+  const std::string& key = tables.state.token_key();
+  std::string hash(EVP_MAX_MD_SIZE, '\0');
+  CHECK(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()),
+             reinterpret_cast<const unsigned char*>(input.data()), input.size(),
+             reinterpret_cast<unsigned char*>(hash.data()), nullptr) != nullptr);
+  base::Wipe(&input);
+  hash.resize(bytes);
+  return hash;
+}
+
+std::string ProofFor(const AuthTables& tables, std::string_view token,
+                     const base::Secret& password) {
+  return KeyedHash(tables, 'p', token.substr(0, kProofAt), password.Reveal(), kMacAt - kProofAt);
+}
+
+std::string MacFor(const AuthTables& tables, std::string_view token) {
+  return KeyedHash(tables, 't', token.substr(0, kMacAt), "", kTokenBytes - kMacAt);
+}
+
+struct DecodedToken {
+  static std::optional<DecodedToken> Of(std::string_view text) {
+    DecodedToken token;
+    if (!Tokens::LooksLikeOne(text) ||
+        !absl::WebSafeBase64Unescape(base::ToAbsl(text.substr(kTokenPrefix.size())),
+                                     &token.bytes) ||
+        token.bytes.size() != kTokenBytes) {
+      return std::nullopt;
+    }
+    return token;
+  }
+  uint32_t key_number() const { return base::ReadBigEndian32(bytes); }
+  uint64_t Number(size_t at) const {
+    return base::ReadBigEndian64(std::string_view(bytes).substr(at));
+  }
+  bool Has(size_t at, const std::string& part) const {
+    return CRYPTO_memcmp(&bytes[at], part.data(), part.size()) == 0;
+  }
+  bool IsSigned(const AuthTables& tables) const {
+    return tables.enabled() && Has(kMacAt, MacFor(tables, bytes));
+  }
+
+  std::string bytes;
+};
+
+}  // namespace
+
+std::string Tokens::NewKey() { return DrawBytes(kTokenKeyBytes); }
+
+bool Tokens::LooksLikeOne(std::string_view text) {
+  return text.size() == kTextBytes && text.starts_with(kTokenPrefix);
+}
+
+std::string Tokens::Issue(const AuthTables& tables, const UserRecord& user,
+                          const base::Secret& password, uint64_t now_ms) {
+  CHECK(tables.enabled());
+  std::string bytes;
+  base::AppendBigEndian32(bytes, tables.state.token_key_number());
+  for (const uint64_t number : {user.id(), user.password_id(), now_ms}) {
+    base::AppendBigEndian64(bytes, number);
+  }
+  bytes += DrawBytes(kProofAt - kRandomAt);
+  bytes += ProofFor(tables, bytes, password);
+  bytes += MacFor(tables, bytes);
+  return std::string(kTokenPrefix) + absl::WebSafeBase64Escape(bytes);
+}
+
+bool Tokens::Proves(std::string_view token, const AuthTables& tables, const UserRecord& user,
+                    const base::Secret& password) {
+  const std::optional<DecodedToken> decoded = DecodedToken::Of(token);
+  return decoded.has_value() && decoded->IsSigned(tables) &&
+         decoded->Number(kUserAt) == user.id() &&
+         decoded->Number(kPasswordAt) == user.password_id() &&
+         decoded->Has(kProofAt, ProofFor(tables, decoded->bytes, password));
+}
+
+TokenVerdict Tokens::Check(std::string_view token, const AuthTables& tables, uint64_t now_ms) {
+  if (!LooksLikeOne(token)) return {};
+  Text text;
+  std::memcpy(text.bytes.data(), token.data(), kTextBytes);
+  Shard& shard = shards_[static_cast<unsigned char>(token[kShardLetter]) % kShards];
+  const std::lock_guard lock(shard.mutex);
+  Known* known = shard.Find(text);
+  if (known == nullptr) {
+    const std::optional<DecodedToken> decoded = DecodedToken::Of(token);
+    if (!decoded.has_value()) return {};
+    if (decoded->key_number() > tables.state.token_key_number()) return {.from_the_future = true};
+    if (!decoded->IsSigned(tables)) return {};
+    const Caller caller = {Caller::Kind::kUser, decoded->Number(kUserAt),
+                           decoded->Number(kPasswordAt)};
+    known = shard.Add(text, {caller, decoded->key_number(), decoded->Number(kIssuedAt)});
+  }
+  if (known->key_number != tables.state.token_key_number()) return {};
+  if (now_ms >= known->used_ms + ttl_ms_) return {};
+  known->used_ms = std::max(known->used_ms, now_ms);
+  return {known->caller, known->caller.password_id > tables.state.revision()};
+}
+
+// In pieces of 16, which OpenSSL compares by words and not by bytes. All have the same prefix.
+bool Tokens::Text::operator==(const Text& other) const {
+  constexpr size_t kPiece = 16;
+  static_assert((kTextBytes - kTokenPrefix.size()) % kPiece == 0);
+  int differs = 0;
+  for (size_t at = kTokenPrefix.size(); at < kTextBytes; at += kPiece) {
+    differs |= CRYPTO_memcmp(&bytes[at], &other.bytes[at], kPiece);
+  }
+  return differs == 0;
+}
+
+Tokens::Known* Tokens::Shard::Find(const Text& text) {
+  if (const auto it = recent.find(text); it != recent.end()) return &it->second;
+  const auto it = older.find(text);
+  return it == older.end() ? nullptr : Add(text, Known(it->second));
+}
+
+Tokens::Known* Tokens::Shard::Add(const Text& text, const Known& known) {
+  if (recent.size() >= kRemembered / kShards) older = std::exchange(recent, {});
+  return &recent.emplace(text, known).first->second;
+}
+
+}  // namespace holdfast::server

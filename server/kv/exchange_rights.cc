@@ -1,0 +1,62 @@
+// The batch stream judges each request as the door judges its unary twin (Auth P5).
+#include <utility>
+
+#include "server/kv/exchange_request.h"
+#include "server/kv/exchange_stream.h"
+
+namespace holdfast::server {
+namespace {
+
+absl::Status JudgeKeys(const Rights& rights, const v1::ExchangeRequest& request) {
+  switch (request.request_case()) {
+    case v1::ExchangeRequest::kRange:
+      return rights.Over(request.range());
+    case v1::ExchangeRequest::kPut:
+      return rights.Over(request.put());
+    case v1::ExchangeRequest::kDeleteRange:
+      return rights.Over(request.delete_range());
+    case v1::ExchangeRequest::kTxn:
+      return rights.Over(request.txn());
+    case v1::ExchangeRequest::REQUEST_NOT_SET:
+      break;
+  }
+  return rights.AsUser();
+}
+
+}  // namespace
+
+void ExchangeStream::Judge(const BatchPtr& batch, const Slots& slots,
+                           const std::optional<absl::Status>& caught_up) {
+  const Rights rights = host_->admission->RightsOf(caller_, *host_->machine);
+  Slots writes, linearizable, serializable, doubtful;
+  for (const uint32_t slot : slots) {
+    const v1::ExchangeRequest& request = batch->request(slot);
+    const bool write = IsWrite(request);
+    Slots& kind = write ? writes : WantsSerializable(request) ? serializable : linearizable;
+    // A linearizable read is judged when it is read, which is after a ReadIndex anyway.
+    const bool later = &kind == &linearizable && !rights.limited();
+    absl::Status verdict = later ? rights.AsUser() : JudgeKeys(rights, request);
+    // Auth P7: it may have taken effect before, and only apply knows.
+    if (write && request.has_session() && absl::IsPermissionDenied(verdict)) {
+      verdict = rights.AsUser();
+    }
+    if (verdict.ok()) {
+      kind.push_back(slot);
+    } else if (caught_up.has_value()) {
+      AnswerError(batch, slot, Admission::Settled(std::move(verdict), *caught_up));
+    } else {
+      doubtful.push_back(slot);
+    }
+  }
+  if (!writes.empty()) Propose(batch, writes);
+  if (!linearizable.empty()) ReadLinearizable(batch, std::move(linearizable));
+  if (!serializable.empty()) ReadSerializable(batch, serializable, /*may_refresh=*/true);
+  if (doubtful.empty()) return;
+  host_->admission->CatchUp([self = shared_from_this(), batch, doubtful](absl::Status status) {
+    self->Judge(batch, doubtful, std::move(status));
+    absl::MutexLock lock(&self->mutex_);
+    self->Flush();
+  });
+}
+
+}  // namespace holdfast::server

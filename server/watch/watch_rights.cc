@@ -1,0 +1,103 @@
+// Auth P6: a watch ends when its right does. Whoever is about to deliver has its events first and
+// looks at the tables after that, so the rights are never older than an event.
+#include <fmt/format.h>
+
+#include <utility>
+#include <vector>
+
+#include "base/strings.h"
+#include "server/rpc/etcd_errors.h"
+#include "server/watch/watch_hub_impl.h"
+
+namespace holdfast::server::watch {
+namespace {
+
+// As Go prints a gRPC error: by this whole text etcd's clients know that they must log in again.
+absl::Status AsCancelReason(const absl::Status& refusal) {
+  std::string_view code = "InvalidArgument";
+  if (absl::IsPermissionDenied(refusal)) code = "PermissionDenied";
+  if (absl::IsUnauthenticated(refusal)) code = "Unauthenticated";
+  return {refusal.code(),
+          fmt::format("rpc error: code = {} desc = {}", code, base::Message(refusal))};
+}
+
+}  // namespace
+
+Rights WatchHubImpl::RightsOf(const Caller& caller) const {
+  if (options_.admission == nullptr) return {machine_->auth(), caller};
+  return options_.admission->RightsOf(caller, *machine_);
+}
+
+void WatchHubImpl::JoinAudience(StreamState& stream) {
+  const auto [it, first] = audiences_.try_emplace(stream.caller, Audience{RightsOf(stream.caller)});
+  it->second.streams.insert(&stream);
+}
+
+void WatchHubImpl::LeaveAudience(StreamState& stream) {
+  const auto it = audiences_.find(stream.caller);
+  it->second.streams.erase(&stream);
+  if (it->second.streams.empty()) audiences_.erase(it);
+}
+
+bool WatchHubImpl::AdmitWatch(StreamState& stream, const WatchRange& range) {
+  Audience& audience = audiences_.at(stream.caller);
+  Review(stream.caller, audience);
+  const absl::Status verdict = audience.rights.OverKeys(Use::kRead, range.span());
+  if (absl::IsUnavailable(verdict)) {
+    Dismiss(stream, verdict);
+  } else if (!verdict.ok()) {
+    PushRefusal(stream, AsCancelReason(verdict));
+  }
+  return verdict.ok();
+}
+
+void WatchHubImpl::ReviewIfChanged() {
+  const Index since = machine_->auth()->since;
+  if (std::exchange(reviewed_, since) == since) return;
+  for (auto& [caller, audience] : audiences_) Review(caller, audience);
+}
+
+void WatchHubImpl::ReviewOnTick() {
+  const uint64_t denials =
+      options_.admission != nullptr ? options_.admission->denials_version() : 0;
+  const bool all = std::exchange(reviewed_denials_, denials) != denials;
+  for (auto& [caller, audience] : audiences_) {
+    if (all || audience.rights.limited()) Review(caller, audience);
+  }
+}
+
+void WatchHubImpl::Review(const Caller& caller, Audience& audience) {
+  const Rights before = std::exchange(audience.rights, RightsOf(caller));
+  if (audience.rights.SameAs(before)) return;
+  for (StreamState* stream : audience.streams) ReviewStream(*stream, audience.rights);
+}
+
+void WatchHubImpl::ReviewStream(StreamState& stream, const Rights& rights) {
+  const absl::Status& standing = rights.AsUser();
+  if (absl::IsUnavailable(standing)) return Dismiss(stream, standing);
+  if (!standing.ok() && !absl::IsPermissionDenied(standing)) {
+    // On UNAVAILABLE clients open another stream, log in for it, and resume without a gap.
+    return Dismiss(stream, absl::UnavailableError("holdfast: this stream needs a new login"));
+  }
+  for (auto it = stream.watches.begin(); it != stream.watches.end();) {
+    const auto [id, watch] = *it++;
+    const absl::Status verdict = rights.OverKeys(Use::kRead, watch->range.span());
+    if (verdict.ok()) continue;
+    if (absl::IsUnavailable(verdict)) return Dismiss(stream, verdict);
+    etcdserverpb::WatchResponse response;
+    response.set_canceled(true);
+    response.set_cancel_reason(std::string(base::Message(AsCancelReason(verdict))));
+    PushControl(stream, id, Delivered(*watch), response);
+    Forget(stream, id);
+  }
+}
+
+// The sink hears of it at the next tick. Until then nothing may go out: an answer about progress
+// would speak for the watches that are gone.
+void WatchHubImpl::Dismiss(StreamState& stream, const absl::Status& why) {
+  stream.outbox.Close();
+  while (!stream.watches.empty()) Forget(stream, stream.watches.begin()->first);
+  if (!std::exchange(stream.ended, true)) dismissed_.emplace_back(stream.sink, why);
+}
+
+}  // namespace holdfast::server::watch
