@@ -9,6 +9,7 @@
 #include <atomic>
 #include <filesystem>
 #include <fstream>
+#include <functional>
 #include <optional>
 #include <string>
 #include <vector>
@@ -252,7 +253,7 @@ TEST_F(Directory, ItsLevelIsToldToNewProgramsAndKeepsOldOnesFromJoining) {
 // The new program is member 2; the old one dials it as member 1, and is dialed as member 3.
 class OldPeer : public testing::TestWithParam<uint64_t> {
  protected:
-  static auto NewProgram(std::atomic<uint32_t>* level) {
+  static std::function<void(PeerTransport::Options*)> NewProgram(std::atomic<uint32_t>* level) {
     return [level](PeerTransport::Options* options) {
       options->program_level = 1;
       options->data_level = [level] { return level->load(); };
