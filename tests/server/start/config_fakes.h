@@ -154,7 +154,7 @@ class FakeView : public storage::MvccStore::View {
   }
 
  private:
-  const storage::AppliedState applied_;
+  const storage::AppliedState applied_ = {};
 };
 
 class FakeStore : public storage::MvccStore {
