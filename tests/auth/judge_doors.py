@@ -1,0 +1,175 @@
+"""Three real members, and every way of asking one. Nothing here knows what the answer should be."""
+
+import contextlib
+import http.client
+import importlib
+import json
+import os
+import queue
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+
+import grpc
+from google.protobuf import json_format, symbol_database
+
+PATIENCE = 60  # seconds
+PROTOS = ("etcd/kv", "etcd/rpc", "etcd/auth", "holdfast/client", "holdfast/exchange")
+PATHS = {"Range": "kv/range", "Put": "kv/put", "DeleteRange": "kv/deleterange", "Txn": "kv/txn", "Watch": "watch",
+         "LeaseGrant": "lease/grant", "LeaseRevoke": "lease/revoke", "LeaseTimeToLive": "lease/timetolive",
+         "LeaseKeepAlive": "lease/keepalive", "LeaseLeases": "lease/leases", "Authenticate": "auth/authenticate"}
+EXCHANGED = {"Range": "range", "Put": "put", "DeleteRange": "delete_range", "Txn": "txn"}
+METHODS = {}
+
+
+def load_api(api):
+    with tempfile.TemporaryDirectory() as generated:
+        subprocess.run(["protoc", f"-I{api}", f"--python_out={generated}", *api.glob("*/*.proto")], check=True)
+        for package in ("etcd", "holdfast"):  # or an installed module of that name would come first
+            open(f"{generated}/{package}/__init__.py", "x").close()
+        sys.path.insert(0, generated)
+        for proto in PROTOS:
+            module = importlib.import_module(proto.replace("/", ".") + "_pb2")
+            for service in module.DESCRIPTOR.services_by_name.values():
+                METHODS.update(service.methods_by_name)
+
+
+def request_of(method, **fields):
+    return symbol_database.Default().GetSymbol(METHODS[method].input_type.full_name)(**fields)
+
+
+def answer_type(method):
+    return symbol_database.Default().GetSymbol(METHODS[method].output_type.full_name)
+
+
+class Refusal(Exception):
+    """With the server's text."""
+
+
+@contextlib.contextmanager
+def refusals():
+    try:
+        yield
+    except grpc.RpcError as error:
+        raise Refusal(error.details()) from None
+
+
+class Member:
+    def __init__(self, command, address):
+        self.address = address
+        self.log = []
+        self.settled = 0  # the epoch that it is known to have applied
+        self.ready = threading.Event()
+        self.process = subprocess.Popen(command, env={}, stderr=subprocess.PIPE, text=True)
+        self.channel = grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)])
+        threading.Thread(target=self._listen, daemon=True).start()
+
+    def _listen(self):
+        for line in self.process.stderr:
+            self.log.append(line)
+            if "published" in line:
+                self.ready.set()
+        self.ready.set()
+
+    def close(self):
+        if self.process.poll() is not None:
+            print(f"{self.address} has ended by itself:\n", *self.log[-30:])
+        self.process.kill()
+        self.process.wait()
+
+
+def start_members(program, folder, stack):
+    # On an address of this run's own, nobody takes a port between its choice and its use.
+    host = socket.inet_ntoa((127 << 24 | 1 << 23 | os.getpid()).to_bytes(4, "big"))
+    with contextlib.ExitStack() as held:
+        addresses = [f"{host}:{held.enter_context(socket.create_server((host, 0))).getsockname()[1]}" for _ in range(6)]
+    peers = {name: f"http://{addresses.pop()}" for name in "xyz"}
+    members = []
+    for name, address in zip(peers, addresses):
+        command = [program, f"--name={name}", f"--data-dir={folder}/{name}", f"--listen-peer-urls={peers[name]}",
+                   f"--listen-client-urls=http://{address}", "--bcrypt-cost=4", "--auto-compaction-retention=0",
+                   "--election-timeout=3000", "--initial-cluster=" + ",".join(map("=".join, peers.items()))]
+        members.append(stack.enter_context(contextlib.closing(Member(command, address))))
+    for member in members:
+        assert member.ready.wait(PATIENCE), "".join(member.log)
+    return members
+
+
+class Doors:
+    """One token at one member. Its streams stay open from call to call, while rights change under them."""
+
+    def __init__(self, member, token=""):
+        self.member, self.token = member, token
+        self._streams = {}
+
+    def close(self):
+        while self._streams:
+            self._streams.popitem()[1][1].close()
+
+    def _begin(self, shape, method, requests):
+        path = f"/{METHODS[method].containing_service.full_name}/{method}"
+        stub = shape(path, lambda request: request.SerializeToString(), answer_type(method).FromString)
+        return stub(requests, timeout=PATIENCE, metadata=[("token", self.token)] if self.token else [])
+
+    def _answers(self, method, requests):
+        call = self._begin(self.member.channel.stream_stream, method, iter(requests.get, None))
+        try:
+            with refusals():
+                yield from call
+        finally:
+            requests.put(None)
+            call.cancel()
+
+    def unary(self, method, request):
+        with refusals():
+            return self._begin(self.member.channel.unary_unary, method, request)
+
+    def ask(self, method, **fields):
+        return self.unary(method, request_of(method, **fields))
+
+    def parts(self, method, request):
+        whole = answer_type(method)()
+        with refusals():
+            for part in self._begin(self.member.channel.unary_stream, method, request):
+                whole.MergeFrom(part)
+        return getattr(whole, "range_response", whole)
+
+    def stream(self, method, request):
+        if method not in self._streams:
+            requests = queue.SimpleQueue()
+            self._streams[method] = requests, self._answers(method, requests)
+        requests, answers = self._streams.pop(method)  # for good, if it ends
+        requests.put(request)
+        answer = next(answers)
+        if method == "Stream" and answer.HasField("limits"):
+            answer = next(answers)
+        self._streams[method] = requests, answers
+        return answer
+
+    def exchange(self, method, request):
+        [reply] = self.stream("Stream", request_of("Stream", requests=[{"id": 1, EXCHANGED[method]: request}])).replies
+        if reply.code:
+            assert reply.WhichOneof("response") is None, reply
+            raise Refusal(reply.message)
+        return getattr(reply, EXCHANGED[method])
+
+    def watch(self, method, request):
+        requests = queue.SimpleQueue()
+        requests.put(request)
+        return self._answers(method, requests)
+
+    def json_lines(self, method, request):
+        with contextlib.closing(http.client.HTTPConnection(self.member.address, timeout=PATIENCE)) as connection:
+            body = json_format.MessageToJson(request, preserving_proto_field_name=True)
+            headers = {"Authorization": self.token} if self.token else {}
+            connection.request("POST", f"/v3/{PATHS[method]}", body, headers)
+            for line in map(json.loads, connection.getresponse()):
+                if "error" in line:
+                    raise Refusal(line.get("message") or line["error"]["message"])
+                yield json_format.ParseDict(line.get("result", line), answer_type(method)())
+
+    def json(self, method, request):
+        with contextlib.closing(self.json_lines(method, request)) as lines:
+            return next(lines)

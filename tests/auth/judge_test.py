@@ -1,0 +1,423 @@
+#!/usr/bin/python3
+"""Rights change at random under callers of every door of three real members; then the history is judged.
+
+No answer or event may show data, and no write take effect, without the right at that place of the log; nobody who had
+the right throughout may be refused (judge_model.py). HOLDFAST_SEED repeats the choices of a run, not its timing.
+"""
+
+import argparse
+import contextlib
+import copy
+import itertools
+import os
+import random
+import signal
+import sys
+import tempfile
+import threading
+from collections import Counter, defaultdict
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from pathlib import Path
+
+from judge_doors import EXCHANGED, PATIENCE, Doors, Refusal, load_api, request_of, start_members
+from judge_model import ATOMS, KEYS, OPEN, Call, Epoch, Judge, Login, Outcome
+
+ROOT, NOBODY = Login("root", "password-of-root"), Login("", "")
+USERS, ROLES, LEASES = 3, ("r", "s", "t"), (1, 2, 3)
+CALLERS, WATCHERS = 6, 3
+CALLS_PER_TURN = 24
+# Callers try old passwords. With more of them under one name they would be slowed down as guessers (Auth L6).
+PASSWORDS_PER_NAME = 6
+OUTCOMES = {"permission denied": Outcome.DENIED,
+            "invalid auth token": Outcome.STRANGER,
+            "revision of auth store is old": Outcome.STRANGER,
+            "user name is empty": Outcome.STRANGER,
+            "authentication failed, invalid user ID or password": Outcome.STRANGER,
+            "requested lease not found": Outcome.VOID,
+            "lease already exists": Outcome.VOID}
+# Methods of Doors, and what is asked through them.
+WAYS = ([(door, method) for door in ("unary", "exchange", "json") for method in (*EXCHANGED, "Range", "Put", "Txn")]
+        + [(door, f"Lease{verb}") for door in ("unary", "json") for verb in ("Grant", "Revoke", "TimeToLive", "Leases")]
+        + [("parts", "RangeStream"), ("parts", "Load")] * 2
+        + [("stream", "LeaseKeepAlive"), ("json", "LeaseKeepAlive")])
+WATCH_WAYS = [(door, since) for door in ("watch", "json_lines") for since in ("live", "history")]
+
+
+def outcome_of(text, otherwise=Outcome.UNKNOWN):
+    return OUTCOMES.get(text.partition("etcdserver: ")[2], otherwise)
+
+
+class History:
+    """Shared by all threads. Only the administrator writes `epochs` and `proposed`."""
+
+    def __init__(self, members):
+        self.members = members
+        self.epochs, self.calls = [], []
+        self.proposed, self.seen = 0, 1
+        self.numbers = itertools.count()
+        self.progress = threading.Semaphore(0)
+        self.over = False
+
+    def begin(self, door, member, login, request):
+        return Call(door, login, request, member.settled, len(self.epochs) - 1, self.seen)
+
+    def end(self, call, outcome, answer):
+        call = replace(call, proposed=self.proposed, outcome=outcome, answer=answer)
+        self.calls.append(call)
+        if hasattr(answer, "header"):
+            self.seen = max(self.seen, answer.header.revision)
+        return call
+
+    def call(self, doors, login, door, method, fields):
+        name = "root" if login == ROOT else f"{door} {method}{' serializable' if fields.get('serializable') else ''}"
+        call = self.begin(name, doors.member, login, request_of(method, **fields))
+        try:
+            return self.end(call, Outcome.SERVED, getattr(doors, door)(method, call.request))
+        except Refusal as refusal:
+            return self.end(call, outcome_of(str(refusal)), str(refusal))
+
+
+class Actor:
+    """Draws requests."""
+
+    def __init__(self, history, seed):
+        self.history, self.random = history, random.Random(seed)
+
+    def chance(self, share):
+        return self.random.random() < share
+
+    def interval(self):
+        key = self.random.choice(ATOMS)
+        return {"key": key, "range_end": self.random.choice([atom for atom in ATOMS if atom > key] + [OPEN])}
+
+    def span(self):
+        return self.interval() if self.chance(0.35) else {"key": self.random.choice(KEYS)}
+
+    def value(self):
+        return b"value %d" % next(self.history.numbers)
+
+    def put(self, key):
+        return {"key": key, "value": self.value(), "prev_kv": self.chance(0.4),
+                "lease": self.random.choice(LEASES) if self.chance(0.5) else 0}
+
+    def txn(self, unwritten, depth=0):
+        """Small, so that often one hidden access decides. No key is written twice."""
+        def operation():
+            if depth < 3 and self.chance(0.35):
+                return {"request_txn": self.txn(unwritten, depth + 1)}
+            if not unwritten or self.chance(0.4):
+                return {"request_range": self.span() | {"serializable": self.chance(0.5)}}
+            if self.chance(0.7):
+                return {"request_put": self.put(unwritten.pop())}
+            return {"request_delete_range": {"key": unwritten.pop(), "prev_kv": self.chance(0.5)}}
+
+        compare = self.span() | {"result": self.random.choice(("EQUAL", "GREATER")), "version": 0}
+        return {"compare": [compare] if self.chance(0.5) else [], "success": [operation()],
+                "failure": [operation()] if self.chance(0.5) else []}
+
+    def fields(self, method):
+        key, lease = self.random.choice(KEYS), self.random.choice(LEASES)
+        match method:
+            case "Range" | "RangeStream":
+                span = {"key": key, "range_end": KEYS[0]} if self.chance(0.05) else self.span()  # an empty one
+                if self.chance(0.15):
+                    return span | {"revision": self.random.randint(1, self.history.seen)}
+                return span | {"serializable": self.chance(0.6)}
+            case "Put":
+                return self.put(key)
+            case "DeleteRange":
+                return self.span() | {"prev_kv": self.chance(0.5)}
+            case "Txn":
+                return self.txn(self.random.sample(KEYS, len(KEYS)))
+            case "Load":
+                return {"prefix": key}
+            case "LeaseGrant":
+                return {"ID": lease, "TTL": 1_000_000}
+            case "LeaseTimeToLive":
+                return {"ID": lease, "keys": self.chance(0.9)}
+            case "LeaseRevoke" | "LeaseKeepAlive":
+                return {"ID": lease}
+        return {}
+
+
+class Caller(Actor):
+    def log_in(self, earlier):
+        """On any member; perhaps with an earlier token (Auth L3), perhaps with a password that is gone."""
+        if self.chance(0.03):
+            return NOBODY, ""
+        passwords = self.history.epochs[-1].passwords
+        login, token = earlier
+        if login == NOBODY or self.chance(0.7):
+            login = Login(*self.random.choice([pair for pair in passwords.items() if pair != ROOT]))
+        doors = Doors(self.random.choice(self.history.members), token if self.chance(0.5) else "")
+        call = self.history.call(doors, login, self.random.choice(("unary", "json")), "Authenticate",
+                                 {"name": login.user, "password": login.password})
+        return (login, call.answer.token) if call.outcome is Outcome.SERVED else (NOBODY, "")
+
+    def run(self):
+        login, token = NOBODY, ""
+        while not self.history.over:
+            login, token = self.log_in((login, token))
+            with contextlib.closing(Doors(self.random.choice(self.history.members), token)) as doors:
+                self.visit(doors, login)
+
+    def visit(self, doors, login):
+        for _ in range(25):
+            door, method = self.random.choice(WAYS)
+            call = self.history.call(doors, login, door, method, self.fields(method))
+            self.history.progress.release()
+            if call.outcome is Outcome.STRANGER and self.chance(0.3):
+                return
+
+
+class Watcher(Caller):
+    def visit(self, doors, login):
+        history = self.history
+        door, since = self.random.choice(WATCH_WAYS)
+        # Always with a key in it: it is the events that end the visit.
+        key = self.random.choice(KEYS)
+        end = self.random.choice([atom for atom in ATOMS if atom > key] + [OPEN]) if self.chance(0.5) else b""
+        request = request_of("Watch", create_request={
+            "key": key, "range_end": end, "prev_kv": self.chance(0.5),
+            "start_revision": max(1, history.seen - self.random.randrange(50)) if since == "history" else 0})
+        call = history.begin(f"{door} {since}", doors.member, login, request)
+        try:
+            with contextlib.closing(getattr(doors, door)("Watch", request)) as answers:
+                for answer in itertools.islice(answers, 25):
+                    if answer.canceled:
+                        assert not answer.events, answer
+                        history.end(call, outcome_of(answer.cancel_reason), answer.cancel_reason)
+                        return
+                    history.end(call, Outcome.SERVED, answer)
+                    # Opened by old rights, it may be ended by any that its member comes by.
+                    call = replace(call, door=f"{door} {since}, open", acknowledged=call.settled, seen=0)
+        except Refusal as refusal:  # P6: so ends the stream of a user who is gone
+            history.end(call, outcome_of(str(refusal), Outcome.STRANGER), str(refusal))
+
+
+class Administrator(Actor):
+    def __init__(self, history, seed):
+        super().__init__(history, seed)
+        first = Doors(history.members[0])
+        first.ask("UserAdd", name=ROOT.user, password=ROOT.password)
+        first.ask("UserGrantRole", user=ROOT.user, role="root")
+        self.next = Epoch(first.ask("AuthEnable").header.revision, dict([ROOT]), {ROOT.user: {"root"}})
+        history.epochs.append(copy.deepcopy(self.next))
+        self.awake = [Doors(member, Doors(member).ask("Authenticate", name=ROOT.user, password=ROOT.password).token)
+                      for member in history.members]
+        self.passwords_set = Counter()
+        for role in ROLES:
+            self.add_role(role)
+        for number in range(USERS):
+            self.add_user(f"first {number}")
+
+    def commit(self, method, **fields):
+        """Asks for the change that `next` has had."""
+        self.history.proposed += 1
+        doors = self.random.choice(self.awake)
+        self.next.revision = doors.ask(method, **fields).header.revision
+        self.history.epochs.append(copy.deepcopy(self.next))
+
+    def write(self):
+        self.history.call(self.random.choice(self.awake), ROOT, "unary", "Put",
+                          {"key": self.random.choice(KEYS), "value": self.value()})
+
+    def set_password(self, method, user):
+        self.passwords_set[user] += 1
+        self.next.passwords[user] = f"password-of-{next(self.history.numbers)}"
+        self.commit(method, name=user, password=self.next.passwords[user])
+
+    def add_user(self, user):
+        self.next.roles[user] = set()
+        self.set_password("UserAdd", user)
+        for role in self.random.sample(ROLES, 2):
+            self.toggle_role(user, role)
+
+    def add_role(self, role):
+        self.next.grants[role] = {}
+        self.commit("RoleAdd", name=role)
+        for _ in range(3):
+            self.grant(role, **self.interval())
+
+    def toggle_role(self, user, role):
+        self.next.roles[user] ^= {role}
+        if role in self.next.roles[user]:
+            self.commit("UserGrantRole", user=user, role=role)
+        else:
+            self.commit("UserRevokeRole", name=user, role=role)
+
+    def grant(self, role, key, range_end=b""):
+        kinds = self.next.grants[role][key, range_end] = self.random.choice((0, 1, 2, 2))
+        self.commit("RoleGrantPermission", name=role, perm={"permType": kinds, "key": key, "range_end": range_end})
+
+    def change_user(self, user):
+        worn = self.passwords_set[user] == PASSWORDS_PER_NAME
+        if not worn and self.chance(0.6):
+            self.set_password("UserChangePassword", user)
+            return
+        del self.next.passwords[user], self.next.roles[user]
+        self.commit("UserDelete", name=user)
+        self.add_user(f"user {next(self.history.numbers)}" if worn else user)
+
+    def change_role(self, role):
+        grants = self.next.grants[role]
+        if self.chance(0.03):
+            del self.next.grants[role]
+            for roles in self.next.roles.values():
+                roles.discard(role)
+            self.commit("RoleDelete", role=role)
+            self.add_role(role)
+        elif len(grants) < self.random.randint(2, 6):
+            self.grant(role, **(self.interval() if self.chance(0.6) else self.span()))
+        elif self.chance(0.3):
+            self.grant(role, *self.random.choice(list(grants)))
+        else:
+            key, end = self.random.choice(list(grants))
+            del grants[key, end]
+            self.commit("RoleRevokePermission", role=role, key=key, range_end=end)
+
+    def change(self):
+        user = self.random.choice([user for user in self.next.passwords if user != ROOT.user])
+        if self.chance(0.07):
+            self.change_user(user)
+        elif self.chance(0.5 if "root" in self.next.roles[user] else 0.04):
+            self.toggle_role(user, "root")
+        elif self.chance(0.4):
+            self.toggle_role(user, self.random.choice(ROLES))
+        else:
+            self.change_role(self.random.choice(ROLES))
+        self.write()  # a secret, right behind what may be a revocation
+
+    def change_behind_a_followers_back(self):
+        """It then applies revocations, secrets and grants in one batch, amid the calls that have waited for it."""
+        doors = self.random.choice(self.awake)
+        status = doors.ask("Status")
+        if status.leader == status.header.member_id:
+            return
+        self.awake.remove(doors)
+        doors.member.process.send_signal(signal.SIGSTOP)
+        for _ in range(4):
+            self.change()
+        doors.member.process.send_signal(signal.SIGCONT)
+        self.awake.append(doors)
+
+    def turn(self):
+        if self.chance(0.2):
+            self.change_behind_a_followers_back()
+        self.change()
+        for doors in self.awake:
+            doors.ask("Range", key=KEYS[0])
+            doors.member.settled = self.history.proposed
+        for _ in range(CALLS_PER_TURN):
+            assert self.history.progress.acquire(timeout=PATIENCE), "the callers stand still"
+
+    def all_events(self):
+        doors, events = self.awake[0], []
+        last = doors.ask("Range", key=KEYS[0]).header.revision
+        request = request_of("Watch", create_request={"key": OPEN, "range_end": OPEN, "start_revision": 1})
+        with contextlib.closing(doors.watch("Watch", request)) as answers:
+            while not events or events[-1].kv.mod_revision < last:
+                events += next(answers).events
+        return events
+
+
+def play(program, seed, changes):
+    with ThreadPoolExecutor(CALLERS + WATCHERS) as threads, contextlib.ExitStack() as stack:
+        history = History(start_members(program, stack.enter_context(tempfile.TemporaryDirectory()), stack))
+        stack.callback(setattr, history, "over", True)
+        administrator = Administrator(history, seed)
+        running = [threads.submit(kind(history, f"{seed} {number}").run)
+                   for number, kind in enumerate([Caller] * CALLERS + [Watcher] * WATCHERS)]
+        while history.proposed < changes and not any(thread.done() for thread in running):
+            administrator.turn()
+        history.over = True
+        for thread in running:
+            while not thread.done():
+                administrator.write()
+            thread.result()
+        return history, Judge(history.epochs, administrator.all_events())
+
+
+def faults(history, judge):
+    for call in history.calls:
+        if fault := judge.fault_of(call):
+            yield f"{fault}: {call}\nthe last of its epochs: {judge.epochs[call.settled:call.proposed + 1][-4:]}"
+    for revision in judge.unlawful_revisions(history.calls):
+        yield f"written without the right: {judge.changes[revision]}\nin {judge.epochs[judge.epoch_of(revision)]}"
+    secrets = {"password-of-"} | {call.answer.token for call in history.calls if hasattr(call.answer, "token")}
+    for member in history.members:
+        yield from (f"a secret in the log: {line}" for line in member.log if any(word in line for word in secrets))
+
+
+def gaps(history, judge):
+    """Prints what was judged, and tells where it is too little to mean anything."""
+    table = defaultdict(Counter)
+    for call in history.calls:
+        table[call.door][call.outcome] += 1
+    print(f"{'':32}", *(f"{outcome.value:>8}" for outcome in Outcome))
+    for door, counts in sorted(table.items()):
+        print(f"{door:32}", *(f"{counts[outcome]:8}" for outcome in Outcome))
+    for door in ({*table, *map(" ".join, WAYS + WATCH_WAYS)} - {"root"}):
+        refused = table[door][Outcome.DENIED] + table[door][Outcome.STRANGER]
+        if not table[door][Outcome.SERVED] or not refused:
+            yield f"too little: {door} was not both served and refused"
+    for what, count, least in (("answers", len(history.calls), 5000), ("revisions", judge.last, 500),
+                               ("keys shown", judge.tally["keys shown"], 1000),
+                               ("answers whose right was changing", sum(map(judge.raced, history.calls)), 100)):
+        print(f"{count} {what}")
+        if count < least:
+            yield f"too little: fewer than {least} {what}"
+    unknown = Counter(call.answer for call in history.calls if call.outcome is Outcome.UNKNOWN)
+    if unknown:
+        print(f"not judged: {unknown}")
+    if unknown.total() > len(history.calls) / 200:
+        yield "too many errors that are no verdict on rights"
+
+
+def blind_spots(history, judge):
+    """Doctors the history in the ways in which a server could be wrong: each must be found."""
+    served = [call for call in history.calls if call.outcome is Outcome.SERVED]
+    # As if the server had heeded each change too late, and as if it had overlooked one kind of right.
+    late, swapped = copy.copy(judge), copy.copy(judge)
+    late.epochs = judge.epochs[1:] + judge.epochs[-1:]
+    swapped.epochs = [replace(epoch, grants={role: {span: (1, 0, 2)[kinds] for span, kinds in grants.items()}
+                                             for role, grants in epoch.grants.items()}) for epoch in judge.epochs]
+    for how, doctored in (("one change late", late), ("read for write", swapped)):
+        for kind in ("Range", "Put", "Txn", "Watch"):
+            if not any(doctored.fault_of(call) for call in served if call.kind == kind):
+                yield f"blind: {kind}, {how}"
+    for door in {call.door for call in served}:
+        calls = [call for call in served if call.door == door]
+        if not judge.fault_of(replace(calls[0], login=calls[0].login._replace(password="an earlier one"))):
+            yield f"blind: {door} serves the token of another password"
+        for outcome in (Outcome.DENIED, Outcome.STRANGER):
+            if not any(judge.fault_of(replace(call, outcome=outcome)) for call in calls):
+                yield f"blind: {door} says {outcome.value} without a cause"
+    read = copy.deepcopy(next(call for call in served if call.kind == "Range" and call.answer.kvs))
+    read.answer.kvs[0].value = b"of a later revision"
+    if not judge.fault_of(read):
+        yield "blind: newer data under an older revision"
+    put = next(call for call in served if call.kind == "Put")
+    told_no = [replace(call, outcome=Outcome.DENIED) if call is put else call for call in history.calls]
+    if put.answer.header.revision not in judge.unlawful_revisions(told_no):
+        yield "blind: a refused put takes effect"
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("build_dir", type=Path, help="with bin/holdfastd")
+    parser.add_argument("source_dir", type=Path)
+    parser.add_argument("--changes", type=int, default=600, help="of rights: more make a longer run")
+    flags = parser.parse_args()
+    seed = os.environ.get("HOLDFAST_SEED") or str(random.randrange(1 << 32))
+    print(f"HOLDFAST_SEED={seed}", flush=True)
+    load_api(flags.source_dir.resolve() / "api")
+    history, judge = play(flags.build_dir / "bin/holdfastd", seed, flags.changes)
+    found = [*faults(history, judge), *gaps(history, judge)] or list(blind_spots(history, judge))
+    print(*found[:10], f"{history.proposed} changes of rights, {len(found)} faults", sep="\n\n")
+    return 1 if found else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
