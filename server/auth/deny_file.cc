@@ -8,6 +8,7 @@
 #include <sstream>
 #include <vector>
 
+#include "absl/strings/str_replace.h"
 #include "base/file_error.h"
 #include "base/log.h"
 #include "base/strings.h"
@@ -44,7 +45,7 @@ std::optional<std::set<std::string>> DenyFile::Look(const AuthTables& tables) {
   }
   std::set<std::string> names;
   std::vector<size_t> unknown;  // by number: somebody may have pasted the leaked secret itself
-  std::istringstream lines(*text_);
+  std::istringstream lines(absl::StrReplaceAll(*text_, {{"\r", "\n"}}));
   std::string line;
   size_t count = 0;
   for (size_t number = 1; std::getline(lines, line); ++number) {
@@ -55,7 +56,7 @@ std::optional<std::set<std::string>> DenyFile::Look(const AuthTables& tables) {
     const bool known = tables.FindUser(name) != nullptr || tables.FindUser(line) != nullptr;
     if (!known && tables.enabled() && unknown.size() < kLinesToldMax) unknown.push_back(number);
   }
-  LOG_WARN("{}: {} names are denied on this member while auth is on", path_, count);
+  LOG_WARN("{}: names that are denied on this member while auth is on: {}", path_, count);
   if (!unknown.empty()) {
     LOG_WARN(
         "{}: no user has the name in line {}: write one name a line, in UTF-8 and in its own "

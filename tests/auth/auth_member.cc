@@ -1,0 +1,205 @@
+#include "tests/auth/auth_member.h"
+
+#include <utility>
+
+#include "wire/grpc/deadline.h"
+
+namespace holdfast::server::testing {
+namespace {
+
+using google::protobuf::Message;
+
+std::unique_ptr<Message> NewMessage(const google::protobuf::Descriptor* type) {
+  auto* const factory = google::protobuf::MessageFactory::generated_factory();
+  return std::unique_ptr<Message>(factory->GetPrototype(type)->New());
+}
+
+std::unique_ptr<KvStateMachine> OpenMachine(const std::string& dir, Proposer* pipeline) {
+  return KvStateMachine::Open({.dir = dir, .cluster_id = 11, .store = {}, .pipeline = pipeline})
+      .value();
+}
+
+}  // namespace
+
+TextCall::TextCall(const std::shared_ptr<grpc::Channel>& channel, const std::string& method,
+                   const Metadata& metadata) {
+  const auto* const pool = google::protobuf::DescriptorPool::generated_pool();
+  method_ = pool->FindMethodByName("etcdserverpb." + method);
+  if (method_ == nullptr) method_ = pool->FindMethodByName("holdfast.v1." + method);
+  CHECK_MSG(method_ != nullptr, method);
+  for (const auto& [key, value] : metadata) context_.AddMetadata(key, value);
+  context_.set_deadline(GrpcDeadline(absl::Seconds(30)));
+  const std::string path = fmt::format("/{}/{}", method_->service()->full_name(), method_->name());
+  stream_ = grpc::GenericStub(channel).PrepareCall(&context_, path, &queue_);
+  stream_->StartCall(this);
+  Await();
+}
+
+TextCall::~TextCall() { context_.TryCancel(); }
+
+bool TextCall::Await() {
+  void* tag = nullptr;
+  bool ok = false;
+  return queue_.Next(&tag, &ok) && ok;
+}
+
+void TextCall::Write(const std::string& request) {
+  const std::unique_ptr<Message> message = NewMessage(method_->input_type());
+  CHECK_MSG(google::protobuf::TextFormat::ParseFromString(request, message.get()), request);
+  const grpc::Slice bytes(message->SerializeAsString());
+  stream_->Write(grpc::ByteBuffer(&bytes, 1), this);
+  Await();
+}
+
+std::string TextCall::Read() {
+  grpc::ByteBuffer bytes;
+  stream_->Read(&bytes, this);
+  if (!Await()) {
+    grpc::Status status;
+    stream_->Finish(&status, this);
+    Await();
+    return fmt::format("{} {}", static_cast<int>(status.error_code()), status.error_message());
+  }
+  const std::unique_ptr<Message> message = NewMessage(method_->output_type());
+  CHECK(grpc::SerializationTraits<Message>::Deserialize(&bytes, message.get()).ok());
+  if (const auto* header = method_->output_type()->FindFieldByName("header")) {
+    message->GetReflection()->ClearField(message.get(), header);
+  }
+  std::string text = Text(*message);
+  std::replace(text.begin(), text.end(), '"', '\'');
+  return text.empty() ? "OK" : "OK " + text;
+}
+
+void LaggingNode::Propose(std::string payload, absl::AnyInvocable<void(absl::Status) &&> refused) {
+  if (catch_up) std::exchange(catch_up, nullptr)();
+  FakeNode::Propose(std::move(payload), std::move(refused));
+}
+
+void LaggingNode::ReadIndex(absl::Duration timeout, ReadDone done) {
+  if (catch_up) std::exchange(catch_up, nullptr)();
+  FakeNode::ReadIndex(timeout, std::move(done));
+}
+
+AuthMember::AuthMember()
+    : pipeline_(RequestPipeline::Create({.origin = 42})),
+      machine_(OpenMachine(dir_ / "member", pipeline_.get())),
+      node_(machine_.get()),
+      admission_(&node_, nullptr, pipeline_.get()) {
+  const MemberIds ids = {11, FakeNode::kSelf};
+  KvStateMachine* const machine = machine_.get();
+  RequestPipeline* const pipeline = pipeline_.get();
+  pipeline->SetNode(&node_);
+  auth_ = std::make_unique<Auth>(
+      Auth::Options{.data_dir = dir_.path(),
+                    .identities = {.token_ttl = absl::Minutes(1)},
+                    .bcrypt_cost = base::kBcryptCostMin,
+                    .password_min_length = 2},
+      AuthHost{ids, &node_, machine, pipeline, &admission_,
+               [this](uint32_t, auto done) { std::move(done)(all_know_level_); },
+               [this] { return awaits_rights_; }});
+  kv_ = KvService::Create({.stream_part_bytes = 1}, &node_, pipeline, machine, &admission_);
+  exchange_ = ExchangeService::Create({}, &node_, pipeline, machine, &admission_, kv_->reads());
+  sessions_ = std::make_unique<SessionService>(ids, &node_, machine, pipeline, &admission_,
+                                               SessionService::Options());
+  mirrors_ = MirrorService::Create({.part_bytes = 1}, ids, &node_, machine, &admission_);
+  hub_ = WatchHub::Create({.admission = &admission_});
+  machine->AddListener(hub_.get());
+  hub_->Start(ids, &node_, machine, base::RealClock::Get(), /*threads=*/false);
+  watches_ = WatchService::Create(hub_.get(), &admission_);
+
+  std::vector<RpcService*> services = auth_->client_services();
+  services.insert(services.end(), {kv_->service(), exchange_->service(), sessions_.get(),
+                                   mirrors_->service(), watches_->service()});
+  grpc::ServerBuilder builder;
+  for (RpcService* service : services) {
+    CHECK_OK(auth_->door()->Guard(service));
+    builder.RegisterService(service);
+  }
+  server_ = builder.BuildAndStart();
+  channel_ = server_->InProcessChannel({});
+  Apply({"cluster_birth { incarnation: 1 }"});
+}
+
+AuthMember::~AuthMember() {
+  watches_->Stop();
+  mirrors_->Stop();
+  exchange_->Stop();
+  kv_->Stop();
+  auth_->Stop();
+  pipeline_->Stop();
+  server_->Shutdown();
+}
+
+void AuthMember::TurnOn() {
+  Admin("UserAdd", "name: 'root' password: 'pw-root'");
+  Admin("UserGrantRole", "user: 'root' role: 'root'");
+  Admin("UserAdd", "name: 'ann' password: 'pw-ann'");
+  Admin("RoleAdd", "name: 'r'");
+  Admin("RoleGrantPermission", "name: 'r' perm { permType: READWRITE key: 'a' range_end: 'c' }");
+  Admin("UserGrantRole", "user: 'ann' role: 'r'");
+  Admin("AuthEnable");
+  root_ = Login("root", "pw-root");
+  ann_ = Login("ann", "pw-ann");
+}
+
+Metadata AuthMember::Login(const std::string& user, const std::string& password,
+                           const Metadata& with) {
+  const std::string answer =
+      Ask(with, "Auth.Authenticate", fmt::format("name: '{}' password: '{}'", user, password));
+  if (!answer.starts_with("OK")) return {{"refused", answer}};
+  return {{"token", Parse<etcdserverpb::AuthenticateResponse>(answer.substr(2)).token()}};
+}
+
+std::unique_ptr<TextCall> AuthMember::Open(const Metadata& who, const std::string& method,
+                                           const std::string& request) {
+  auto call = std::make_unique<TextCall>(channel_, method, who);
+  call->Write(request);
+  return call;
+}
+
+std::string AuthMember::Ask(const Metadata& who, const std::string& method,
+                            const std::string& request) {
+  return Open(who, method, request)->Read();
+}
+
+void AuthMember::Admin(const std::string& method, const std::string& request) {
+  EXPECT_EQ(Ask(root_, "Auth." + method, request), "OK") << method << " " << request;
+}
+
+void AuthMember::Apply(const std::vector<std::string>& commands, KvStateMachine* to) {
+  KvStateMachine* const machine = to != nullptr ? to : machine_.get();
+  const std::shared_ptr<const AuthTables> tables = machine->auth();
+  std::vector<raft::EntryRef> entries;
+  for (const std::string& text : commands) {
+    const bool is_change = text.starts_with("kind:");
+    auto command = Parse<command::v1::Command>(is_change ? "" : text);
+    if (is_change) command.set_auth(Parse<auth::v1::Change>(text).SerializeAsString());
+    if (const UserRecord* root = tables->FindUser(kRoot)) command.set_user_id(root->id());
+    auto entry = std::make_shared<storage::Entry>();
+    entry->term = Term(3);
+    entry->index = machine->applied() + entries.size() + 1;
+    entry->payload = command.SerializeAsString();
+    entries.push_back(std::move(entry));
+  }
+  CHECK_OK(machine->Apply(entries));
+}
+
+void AuthMember::ApplyWhenAsked(const std::vector<std::string>& commands) {
+  node_.catch_up = [this, commands] { Apply(commands); };
+}
+
+void AuthMember::LoseQuorum(absl::Duration age) {
+  node_.set_leader(NodeId(), Term(3), age);
+  node_.set_reads(FakeNode::Mode::kRefuse);
+  node_.set_proposals(FakeNode::Mode::kRefuse);
+  node_.set_claim(raft::Claim{base::RealClock::Get()->Sample(), age, Index()});
+}
+
+void AuthMember::Dispatch() {
+  while (hub_->StepDispatch() || hub_->StepCatchUp()) {
+  }
+  hub_->Tick();
+  hub_->CheckInvariants();
+}
+
+}  // namespace holdfast::server::testing

@@ -1,0 +1,289 @@
+// What etcd's clients expect of users, roles and logins, and what becomes of it without a quorum.
+#include <fstream>
+
+#include "tests/auth/auth_member.h"
+#include "wire/grpc/relay.h"
+
+namespace holdfast::server::testing {
+namespace {
+
+using ::testing::HasSubstr;
+using ::testing::StartsWith;
+using EtcdAuth = AuthMember;
+using WithoutQuorum = AuthMember;
+
+constexpr char kStaleGet[] = "key: 'a' serializable: true";
+
+TEST_F(EtcdAuth, EnableNeedsRootWithRole) {
+  EXPECT_EQ(Ask({}, "Auth.AuthEnable"), "9 etcdserver: root user does not exist");
+  Admin("UserAdd", "name: 'root'");
+  EXPECT_EQ(Ask({}, "Auth.AuthEnable"), "9 etcdserver: root user does not have root role");
+  Admin("UserGrantRole", "user: 'root' role: 'root'");
+  Admin("UserGrantRole", "user: 'root' role: 'root'");
+  Admin("AuthEnable");
+  EXPECT_EQ(Ask({{"token", "x"}}, "Auth.AuthStatus"), "OK enabled: true authRevision: 3");
+}
+
+TEST_F(EtcdAuth, EachRefusalHasItsCodeAndText) {
+  TurnOn();
+  const std::string before = Ask({}, "Auth.AuthStatus");
+  const char* const no_user = "9 etcdserver: user name not found";
+  const char* const no_role = "9 etcdserver: role name not found";
+  const char* const invalid = "3 etcdserver: invalid auth management";
+  const std::vector<std::array<std::string, 3>> cases = {
+      {"UserAdd", "", kNoName},
+      {"UserAdd", "name: 'ann'", "9 etcdserver: user name already exists"},
+      {"UserAdd", "name: '" + std::string(1025, 'n') + "'", "3 holdfast: a name has 1024 bytes"},
+      {"UserAdd", "name: 'x' password: '" + std::string(73, 'p') + "'", "3 holdfast: "},
+      {"UserAdd", "name: 'x' password: 'a\\000b'", "3 holdfast: "},
+      {"UserAdd", "name: 'x' password: 'é'", "3 holdfast: a password has 2 characters"},
+      {"UserAdd", "name: 'x' hashedPassword: 'plain'", "3 holdfast: "},
+      {"UserDelete", "name: 'root'", invalid},
+      {"UserDelete", "name: 'x'", no_user},
+      {"UserGet", "name: 'x'", no_user},
+      {"UserChangePassword", "name: 'x'", no_user},
+      {"UserGrantRole", "user: 'x' role: 'x'", no_user},
+      {"UserGrantRole", "user: 'ann' role: 'x'", no_role},
+      {"UserRevokeRole", "name: 'root' role: 'root'", invalid},
+      {"UserRevokeRole", "name: 'root' role: 'r'", "9 etcdserver: role is not granted to the user"},
+      {"RoleAdd", "", "3 etcdserver: role name is empty"},
+      {"RoleAdd", "name: 'r'", "9 etcdserver: role name already exists"},
+      {"RoleGet", "role: 'root'", no_role},
+      {"RoleDelete", "role: 'root'", invalid},
+      {"RoleDelete", "role: 'x'", no_role},
+      {"RoleGrantPermission", "name: 'x'", "3 etcdserver: permission not given"},
+      {"RoleGrantPermission", "name: 'x' perm { range_end: '\\000' }", invalid},
+      {"RoleGrantPermission", "name: 'r' perm { key: 'b' range_end: 'b' }", invalid},
+      {"RoleGrantPermission", "name: 'r' perm { key: 'b' permType: 7 }", invalid},
+      {"RoleGrantPermission", "name: 'x' perm { key: 'b' }", no_role},
+      {"RoleRevokePermission", "role: 'r' key: 'a'",
+       "9 etcdserver: permission is not granted to the role"},
+  };
+  for (const auto& [method, request, answer] : cases) {
+    EXPECT_THAT(Ask(root_, "Auth." + method, request), StartsWith(answer)) << method << request;
+  }
+  EXPECT_EQ(Ask({}, "Auth.AuthStatus"), before);
+}
+
+TEST_F(EtcdAuth, DisableOpensAgainAndEndsAllTokens) {
+  TurnOn();
+  EXPECT_EQ(Ask({}, "KV.Range", "key: 'a'"), kNoName);
+  EXPECT_EQ(Ask({{"authorization", "Bearer " + ann_["token"]}}, "KV.Range", "key: 'a'"), "OK");
+  EXPECT_EQ(Ask(ann_, "Auth.AuthDisable"), kDenied);
+  Admin("AuthDisable");
+  EXPECT_EQ(Ask({{"token", "nonsense"}}, "KV.Put", "key: 'z'"), "OK");
+  EXPECT_EQ(Login("ann", "pw-ann")["refused"], "9 etcdserver: authentication is not enabled");
+  Admin("AuthEnable");
+  EXPECT_EQ(Ask(ann_, "KV.Range", "key: 'a'"), kBadToken);
+}
+
+TEST_F(EtcdAuth, SelfAndHoldersMayLookAndLearnOfNobodyElse) {
+  TurnOn();
+  Admin("RoleGrantPermission", "name: 'r' perm { permType: WRITE key: 'a' range_end: 'c' }");
+  Admin("RoleGrantPermission", "name: 'r' perm { key: 'a' }");
+  EXPECT_EQ(Ask(ann_, "Auth.RoleGet", "role: 'r'"),
+            "OK perm { key: 'a' } perm { permType: WRITE key: 'a' range_end: 'c' }");
+  EXPECT_EQ(Ask(ann_, "Auth.UserGet", "name: 'ann'"), "OK roles: 'r'");
+  EXPECT_EQ(Ask(ann_, "Access.WhoAmI"), "OK auth_enabled: true user: 'ann' roles: 'r'");
+  for (const std::string name : {"'root'", "'nobody'"}) {
+    EXPECT_EQ(Ask(ann_, "Auth.UserGet", "name: " + name), kDenied);
+    EXPECT_EQ(Ask(ann_, "Auth.RoleGet", "role: " + name), kDenied);
+  }
+}
+
+TEST_F(EtcdAuth, ARoleMadeAnewHasNoHolders) {
+  TurnOn();
+  Admin("UserGrantRole", "user: 'ann' role: 'root'");
+  Admin("AuthDisable");
+  Admin("RoleAdd", "name: 'root'");
+  EXPECT_EQ(Ask({}, "Auth.UserGet", "name: 'ann'"), "OK roles: 'r' roles: 'root'");
+  for (const std::string name : {"'r'", "'root'"}) {
+    Admin("RoleDelete", "role: " + name);
+    Admin("RoleAdd", "name: " + name);
+  }
+  EXPECT_EQ(Ask({}, "Auth.UserGet", "name: 'ann'"), "OK");
+}
+
+TEST_F(EtcdAuth, AChangeEndsTheTokensOfWhomItIsAboutAndNoOthers) {
+  TurnOn();
+  Admin("RoleGrantPermission", "name: 'r' perm { key: 'x' range_end: '\\000' }");
+  EXPECT_EQ(Ask(ann_, "KV.Range", "key: 'y' range_end: '\\000'"), "OK");
+  Admin("UserChangePassword", "name: 'ann' password: 'new'");
+  EXPECT_EQ(Ask(ann_, "KV.Range", "key: 'a'"), kBadToken);
+  EXPECT_EQ(Login("ann", "pw-ann", ann_)["refused"], kLoginFailed);
+  ann_ = Login("ann", "new", ann_);
+  EXPECT_EQ(Ask(ann_, "KV.Range", "key: 'a'"), "OK");
+  Admin("UserDelete", "name: 'ann'");
+  Admin("UserAdd", "name: 'ann' password: 'new'");
+  EXPECT_EQ(Ask(ann_, "Access.WhoAmI"), kBadToken);
+}
+
+TEST_F(EtcdAuth, EveryFailedLoginSaysTheSame) {
+  TurnOn();
+  Admin("UserAdd", "name: 'empty'");
+  Admin("UserAdd", "name: 'none' options { no_password: true }");
+  Admin("UserChangePassword", "name: 'none' password: 'pw'");
+  for (const auto& [user, password] : {std::pair{"ann", "wrong"},
+                                       {"ann", "pw-ann\\000x"},
+                                       {"nobody", "pw"},
+                                       {"", ""},
+                                       {"empty", ""},
+                                       {"none", "pw"},
+                                       {"root", "pw-ann"}}) {
+    EXPECT_EQ(Login(user, password, ann_)["refused"], kLoginFailed) << user;
+  }
+}
+
+TEST_F(EtcdAuth, NoKeyHidesInARequest) {
+  TurnOn();
+  Admin("RoleGrantPermission", "name: 'r' perm { permType: WRITE key: 'w' }");
+  Apply(
+      {"lease_grant { id: 1 ttl_s: 9 }", "put { key: 'a' lease: 1 }", "put { key: 'z' lease: 1 }"});
+  for (const std::string hidden : {
+           "compare { key: 'w' }",
+           "compare { key: 'a' range_end: 'd' }",
+           "failure { request_range { key: 'c' count_only: true } }",
+           "failure { request_put { key: 'z' } }",
+           "success { request_put { key: 'w' prev_kv: true } }",
+           "success { request_put { key: 'b' lease: 1 } }",
+           "success { request_delete_range { key: 'w' prev_kv: true } }",
+           "success { request_delete_range { key: 'a' range_end: '\\000' } }",
+       }) {
+    EXPECT_EQ(Ask(ann_, "KV.Txn", hidden), kDenied) << hidden;
+    EXPECT_EQ(Ask(ann_, "KV.Txn", "success { request_txn { " + hidden + " } }"), kDenied) << hidden;
+  }
+  EXPECT_EQ(machine_->applied_state().revision, 3);
+  EXPECT_EQ(Ask(ann_, "KV.Put", "key: 'w'"), "OK");
+  EXPECT_EQ(Ask(ann_, "KV.Put"), "3 etcdserver: key is not provided");
+  Apply({"delete_range { key: 'z' }"});
+  EXPECT_EQ(Ask(ann_, "KV.Put", "key: 'b' lease: 1"), "OK");
+}
+
+TEST_F(EtcdAuth, ARefusedWatchLeavesTheOthersAlone) {
+  TurnOn();
+  const auto refused = [](const char* code, std::string_view status) {
+    return fmt::format(
+        "OK watch_id: -1 created: true canceled: true cancel_reason: 'rpc error: code = {} desc "
+        "={}'",
+        code, status.substr(status.find(' ')));
+  };
+  const char* const create = "create_request { key: 'z' }";
+  EXPECT_EQ(Ask({}, "Watch.Watch", create), refused("InvalidArgument", kNoName));
+  EXPECT_EQ(Ask({{"token", "x"}}, "Watch.Watch", create), refused("Unauthenticated", kBadToken));
+  Admin("RoleGrantPermission", "name: 'r' perm { key: 'z' }");
+  const auto watch = Open(ann_, "Watch.Watch", create);
+  EXPECT_EQ(watch->Read(), "OK created: true");
+  watch->Write("create_request { key: 'z' range_end: '\\000' }");
+  EXPECT_EQ(watch->Read(), refused("PermissionDenied", kDenied));
+  Apply({"kind: DISABLE", "put { key: 'z' }"});
+  Dispatch();
+  EXPECT_THAT(watch->Read(), StartsWith("OK events { kv { key: 'z'"));
+}
+
+TEST_F(EtcdAuth, AMethodWithoutARowKeepsThePortShut) {
+  struct Forgotten : RpcService {
+    Forgotten() : RpcService("etcdserverpb.KV") { Serve("Dump", &Forgotten::Dump); }
+    grpc::ServerUnaryReactor* Dump(CallContext*, const mvccpb::KeyValue*, mvccpb::KeyValue*) {
+      return nullptr;
+    }
+  } service;
+  EXPECT_THAT(auth_->door()->Guard(&service).ToString(), HasSubstr("KV/Dump has no row"));
+}
+
+TEST_F(EtcdAuth, OnlyThisProcessCallsInAnothersName) {
+  TurnOn();
+  const Caller root = {Caller::Kind::kUser, machine_->auth()->FindUser(kRoot)->id()};
+  std::string relay = Relay{root, "", ""}.Encode();
+  EXPECT_EQ(Ask({{kRelayKey, relay}}, "KV.Put", "key: 'z'"), "OK");
+  relay[31] ^= 1;
+  EXPECT_EQ(Ask({{kRelayKey, relay}}, "KV.Put", "key: 'z'"), kNoName);
+}
+
+TEST_F(EtcdAuth, NothingIsProposedBeforeAllKnowTheLevel) {
+  const Index before = machine_->applied();
+  Admin("AuthDisable");
+  EXPECT_EQ(Ask({}, "Auth.UserDelete", "name: 'x'"), "9 etcdserver: user name not found");
+  all_know_level_ = absl::FailedPreconditionError("upgrade b");
+  EXPECT_EQ(Ask({}, "Auth.RoleAdd", "name: 'r'"), "9 upgrade b");
+  EXPECT_EQ(machine_->applied(), before);
+}
+
+TEST_F(EtcdAuth, AMemberThatReplaysShowsNothing) {
+  awaits_rights_ = true;
+  EXPECT_THAT(Ask({}, "KV.Range", kStaleGet), StartsWith("14 holdfast: RIGHTS_TOO_OLD"));
+}
+
+TEST_F(EtcdAuth, AnotherIncarnationEndsAllTokens) {
+  TurnOn();
+  Apply({"cluster_birth { incarnation: 2 replaces: 1 }"});
+  EXPECT_EQ(Ask(root_, "KV.Range", "key: 'a'"), kBadToken);
+  EXPECT_EQ(Ask(Login("root", "pw-root"), "KV.Range", "key: 'a'"), "OK");
+}
+
+// Tokens live a minute here.
+TEST_F(WithoutQuorum, DrillA6ThreeHoursLogNobodyOut) {
+  TurnOn();
+  const std::string twenty_seconds = "session_time { term: 3 advance_ms: 20000 }";
+  Apply({twenty_seconds, twenty_seconds});
+  LoseQuorum(absl::Hours(3));
+  EXPECT_EQ(Ask(ann_, "KV.Range", kStaleGet), "OK");
+  EXPECT_EQ(Ask(ann_, "KV.Range", "key: 'z' serializable: true"), kDenied);
+  EXPECT_EQ(Login("ann", "wrong")["refused"], kLoginFailed);
+  Metadata lister = Login("root", "pw-root");
+  EXPECT_EQ(Ask(lister, "Auth.UserList"), "14 etcdserver: no leader");
+  lister[kMaxAgeKey] = "1000";
+  EXPECT_THAT(Ask(lister, "Auth.UserList"), StartsWith("9 holdfast: answer would be"));
+  lister[kMaxAgeKey] = "14400000";
+  EXPECT_EQ(Ask(lister, "Auth.UserList"), "OK users: 'ann' users: 'root'");
+
+  Apply({twenty_seconds});  // the quorum is back, and with it time
+  EXPECT_EQ(Ask(root_, "KV.Range", kStaleGet), kBadToken) << "was never used";
+  EXPECT_EQ(Ask(ann_, "KV.Range", kStaleGet), "OK");
+}
+
+TEST_F(WithoutQuorum, BeyondItsLimitAUserIsSentToAnotherMember) {
+  TurnOn();
+  ASSERT_EQ(Ask(root_, "Access.SetLimit", "limit { user: 'ann' max_age_ms: 3600000 }"), "OK");
+  EXPECT_EQ(Ask(root_, "Access.Limits"), "OK limits { user: 'ann' max_age_ms: 3600000 }");
+  LoseQuorum(absl::Minutes(30));
+  EXPECT_EQ(Ask(ann_, "KV.Range", kStaleGet), "OK");
+  const auto watch = Open(ann_, "Watch.Watch", "create_request { key: 'a' }");
+  EXPECT_EQ(watch->Read(), "OK created: true");
+  LoseQuorum(absl::Minutes(61));
+  Dispatch();
+  for (const std::string& answer :
+       {Ask(ann_, "KV.Range", kStaleGet), Login("ann", "pw-ann")["refused"], watch->Read()}) {
+    EXPECT_THAT(answer, StartsWith("14 holdfast: RIGHTS_TOO_OLD"));
+  }
+  EXPECT_EQ(Login("ann", "wrong")["refused"], kLoginFailed);
+  EXPECT_EQ(Ask(root_, "KV.Range", kStaleGet), "OK");
+}
+
+TEST_F(WithoutQuorum, DenyUsersAsPeopleSaveIt) {
+  TurnOn();
+  LoseQuorum(absl::Hours(1));
+  const auto watch = Open(ann_, "Watch.Watch", "create_request { key: 'a' }");
+  EXPECT_EQ(watch->Read(), "OK created: true");
+  const TempDir dir;
+  DenyFile file(dir.path());
+  const auto ann_after = [&](const std::string& bytes) {
+    std::ofstream(dir / "deny-users") << bytes;
+    if (auto names = file.Look(*machine_->auth())) admission_.SetDeniedUsers(*names);
+    return Ask(ann_, "KV.Range", kStaleGet);
+  };
+  for (const char* text : {"ann", "\uFEFFann\r\n", "bob\n\n ann\t\n", "bob\rann\r"}) {
+    EXPECT_EQ(ann_after("anna\n"), "OK");
+    EXPECT_EQ(ann_after(text), kDenied) << text;
+  }
+  for (const std::string& bad : {std::string("\xff\xfex\0", 4), std::string(5 << 20, 'x')}) {
+    EXPECT_EQ(ann_after(bad), kDenied) << "the list before it stays";
+    EXPECT_TRUE(file.failing());
+  }
+  EXPECT_EQ(Login("ann", "pw-ann", ann_)["refused"], kLoginFailed);
+  EXPECT_EQ(Ask(root_, "KV.Range", kStaleGet), "OK");
+  Dispatch();
+  EXPECT_THAT(watch->Read(), HasSubstr("permission denied"));
+}
+
+}  // namespace
+}  // namespace holdfast::server::testing

@@ -1,0 +1,234 @@
+#!/usr/bin/env python3
+"""Auth on a real holdfastd: every method, leases, locks, certificates, JWTs, and the commands of the manual.
+
+process_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, the examples)
+"""
+
+import base64
+import contextlib
+import hmac
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+import grpc
+from judge_doors import PATIENCE, Doors, Member, Refusal, load_api, request_of
+
+BUILD, SOURCE = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve()
+DENIED, NO_NAME, BAD_TOKEN = (f"etcdserver: {text}" for text in ("permission denied", "user name is empty", "invalid auth token"))
+OPEN = {"Auth/Authenticate", "Auth/AuthStatus", "Health/Check", "Health/Watch"}
+# What an empty request of a user without roles is not denied.
+OF_USERS = re.compile(r"KV/(?!Compact)|Lease/|Sessions/|Exchange/|Mirror/Report|Maintenance/(Status|Alarm)|Access/WhoAmI"
+                      r"|Cluster/MemberList|Members/MemberRoles|Election/(Proclaim|Resign)|Lock/Unlock")
+
+
+def example(page, heading):
+    return (SOURCE / "docs" / page).read_text().split(f"# {heading}\n")[1].split("```sh\n")[1].split("```")[0]
+
+
+def client_methods():
+    """By the files of the API, not by the server's table."""
+    for proto in SOURCE.glob("api/*/*.proto"):
+        text = proto.read_text()
+        for service, body in re.findall(r"^service (?!Peer)(\w+) \{(.*?)^\}", text, re.M | re.S):
+            for method in re.findall(r"^ +rpc (\w+)", body, re.M):
+                yield re.search(r"^package (.*);", text, re.M)[1], f"{service}/{method}"
+
+
+def b64(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+class Auth(unittest.TestCase):
+    def setUp(self):
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.enterContext(contextlib.chdir(self.folder))
+
+    def start(self, *flags, urls="http://127.0.0.1:0"):
+        command = [BUILD / "bin/holdfastd", "--data-dir=data", "--listen-peer-urls=http://127.0.0.1:0", "--bcrypt-cost=4",
+                   f"--listen-client-urls={urls}", "--log-level=debug", *flags]
+        self.member = member = self.enterContext(contextlib.closing(Member(command, "127.0.0.1:0")))
+        self.assertTrue(member.ready.wait(PATIENCE))
+        [self.url] = re.findall(r"ready to serve client requests on (\S+)", "".join(member.log))
+        member.address = self.url.split("//")[1]
+        member.channel = self.enterContext(grpc.insecure_channel(member.address, [("grpc.enable_http_proxy", 0)]))
+
+    def doors(self, token=""):
+        return self.enterContext(contextlib.closing(Doors(self.member, token)))
+
+    def turn_on(self):
+        """ann may read and write [a, c); bob has no role."""
+        nobody = self.doors()
+        for name in ("root", "ann", "bob"):
+            nobody.ask("UserAdd", name=name, password=f"hush-{name}")
+        nobody.ask("UserGrantRole", user="root", role="root")
+        nobody.ask("RoleAdd", name="r")
+        nobody.ask("RoleGrantPermission", name="r", perm={"permType": "READWRITE", "key": b"a", "range_end": b"c"})
+        nobody.ask("UserGrantRole", user="ann", role="r")
+        nobody.ask("AuthEnable")
+        return [self.doors(nobody.ask("Authenticate", name=name, password=f"hush-{name}").token) for name in ("root", "ann", "bob")]
+
+    def shell(self, script):
+        environment = {"PATH": f"{BUILD}/bin:{os.environ['PATH']}", "HOLDFAST_ENDPOINTS": getattr(self, "url", "")}
+        done = subprocess.run(["sh", "-ec", script], env=environment, text=True, timeout=PATIENCE, capture_output=True)
+        self.assertEqual(done.returncode, 0, script + done.stderr)
+        return done.stdout
+
+    def post(self, path, options="", **fields):
+        return json.loads(self.shell(f"curl -sS {options} {self.url}/v3/{path} -d '{json.dumps(fields)}'"))
+
+    def refused(self, text):
+        return self.assertRaisesRegex(Refusal, f"^{text}$")
+
+    def raw(self, package, method, token):
+        request = request_of("Watch", create_request={}).SerializeToString() if method == "Watch/Watch" else b""
+        call = self.member.channel.stream_stream(f"/{package}.{method}")(iter([request]), PATIENCE, [("token", token)])
+        try:
+            return next(call).decode("latin-1")
+        except grpc.RpcError as error:
+            return error.details()
+        finally:
+            call.cancel()
+
+    def every_method_is_guarded(self, *flags):
+        self.start(*flags)
+        _, _, bob = self.turn_on()
+        methods = list(client_methods())
+        self.assertGreater(len(methods), 60)
+        for package, method in methods:
+            for token, text in (("", NO_NAME), (bob.token[:-1], BAD_TOKEN), (bob.token, DENIED)):
+                let_in = method in OPEN or (text == DENIED and OF_USERS.match(method))
+                answer = self.raw(package, method, token)
+                self.assertEqual(text in answer, not let_in, f"{method}: {answer}")
+
+    def test_every_method_is_guarded_on_our_port(self):
+        self.every_method_is_guarded()
+
+    def test_every_method_is_guarded_on_grpcs_port(self):
+        self.every_method_is_guarded("--client-transport=grpc")
+
+    def test_a_lease_is_as_guarded_as_its_keys(self):
+        self.start()
+        root, ann, _ = self.turn_on()
+        ann.ask("LeaseGrant", ID=1, TTL=600)
+        ann.ask("Put", key=b"a", lease=1)
+        uses = (lambda: ann.stream("LeaseKeepAlive", request_of("LeaseKeepAlive", ID=1)), lambda: ann.ask("LeaseLeases"),
+                lambda: ann.ask("LeaseTimeToLive", ID=1, keys=True), lambda: ann.ask("Put", key=b"b", lease=1))
+        for use in uses:
+            use()
+        root.ask("Put", key=b"z", lease=1)
+        for use in (*uses, lambda: ann.ask("LeaseRevoke", ID=1)):
+            with self.refused(DENIED):
+                use()
+        self.assertEqual(ann.ask("LeaseTimeToLive", ID=1).grantedTTL, 600)
+
+    def test_what_a_member_does_by_itself_needs_nobody(self):
+        self.start()
+        root, ann, _ = self.turn_on()
+        ann.ask("Put", key=b"a", lease=ann.ask("LeaseGrant", TTL=2).ID)
+        create = request_of("Watch", create_request={"key": b"a", "start_revision": 1, "filters": ["NOPUT"]})
+        with contextlib.closing(ann.watch("Watch", create)) as answers:
+            self.assertTrue(next(answers).created)
+            self.assertEqual(next(answers).events[0].kv.key, b"a")
+        with self.refused(DENIED):
+            ann.ask("Alarm", action="ACTIVATE", alarm="NOSPACE")
+        root.ask("Alarm", action="ACTIVATE", alarm="NOSPACE")
+        self.assertEqual(len(ann.ask("Alarm").alarms), 1)
+        root.ask("Compact", revision=2)
+
+    def test_who_waits_for_a_lock_loses_it_with_the_right(self):
+        self.start()
+        root, ann, _ = self.turn_on()
+        self.assertIn("key", self.post("lock/lock", f"-H Authorization:{root.token}", name=b64("a")))
+        with contextlib.closing(root.watch("Watch", request_of("Watch", create_request={"key": b"a", "range_end": b"b"}))) as queue:
+            next(queue)
+            name_a = b"\n\x01a"
+            waiting = self.member.channel.unary_unary("/v3lockpb.Lock/Lock").future(name_a, PATIENCE, [("token", ann.token)])
+            next(queue)
+        root.ask("RoleDelete", role="r")
+        self.assertEqual((waiting.code(), waiting.details()), (grpc.StatusCode.PERMISSION_DENIED, DENIED))
+
+    def test_no_secret_reaches_a_log_an_error_or_the_disk(self):
+        self.start()
+        root, _, _ = self.turn_on()
+        told = self.shell(f"curl -sS {self.url}/metrics")
+        for body in ('{"name":"ann","password":"hush-wrong"}', '{"name":"hush-as-name"}', '{"password":hush-bare}',
+                     '{"name":"ann" "password":"hush-comma"}', '{"password":["hush-list"]}', '{"password":"hush-cut',
+                     '{"name":"x","password":"hush-\\u0000"}', '{"name":"x","hashedPassword":"hush-hash"}'):
+            paths = ["authenticate"] if "as-name" in body else ["authenticate", "user/add", "user/changepw"]
+            for path in paths:
+                told += self.shell(f"curl -sS -H Authorization:{root.token} {self.url}/v3/auth/{path} -d '{body}'")
+        told += str(self.post("kv/range", "-H Authorization:hush-token", key="YQ=="))
+        self.member.process.terminate()
+        self.assertEqual(self.member.process.wait(PATIENCE), 0)
+        self.assertNotRegex(told[told.index('{"'):] + "".join(self.member.log), r"hush|hf1\.")
+        for file in filter(Path.is_file, self.folder.rglob("*")):
+            self.assertFalse(b"hush" in file.read_bytes(), file)
+
+    def test_jwts_of_a_login_and_of_somebody_with_the_key(self):
+        secret = os.urandom(32).hex()
+        Path("key").write_text(secret)
+        self.start("--auth-token=jwt,priv-key=key,sign-method=HS256")
+        root, ann, _ = self.turn_on()
+
+        def signed(**claims):
+            def part(data):
+                return base64.urlsafe_b64encode(data).decode().rstrip("=")
+            text = ".".join(part(json.dumps(fields).encode()) for fields in ({"alg": "HS256"}, claims))
+            return self.doors(f"{text}.{part(hmac.digest(secret.encode(), text.encode(), 'sha256'))}")
+
+        revision = root.ask("AuthStatus").authRevision
+        foreign = signed(username="ann", revision=revision, exp=2**33)
+        self.assertEqual(ann.token.count("."), 2)
+        root.ask("RoleAdd", name="elsewhere")
+        for doors in (ann, foreign):
+            doors.ask("Put", key=b"a")
+        root.ask("UserChangePassword", name="ann", password="new")
+        for doors in (ann, foreign, signed(username="root", revision=revision, exp=1), signed(username="x", revision=99, exp=2**33)):
+            with self.refused(BAD_TOKEN):
+                doors.ask("Put", key=b"a")
+
+    def start_with_tls(self, *flags):
+        self.issuing = "".join(example("operations.md", "The first safe set-up").splitlines(keepends=True)[:2])
+        self.shell(self.issuing + "new ca; issue a -addext subjectAltName=IP:127.0.0.1")
+        self.start("--cert-file=a.crt", "--key-file=a.key", *flags, urls="https://127.0.0.1:0")
+
+    def test_the_manual_and_the_example_of_the_readme(self):
+        self.start_with_tls()
+        self.assertRegex(self.shell("export HOLDFAST_CACERT=ca.crt\n" + example("auth.md", "Set it up")), "200\n$")
+        command = [BUILD / "bin/holdfast_example_edge_service", self.url, self.folder / "cache", "ca.crt", "edge.password"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as service:
+            line = service.stdout.readline()
+            service.kill()
+        self.assertIn("max_rps=200", line)
+
+    def test_a_certificate_names_the_user(self):
+        self.start_with_tls("--trusted-ca-file=ca.crt", "--client-cert-auth")
+        self.shell(self.issuing + """issue root; issue stranger
+            issue uri -subj /O=x -addext subjectAltName=URI:spiffe://x/y,DNS:root
+            issue dns -subj /O=x -addext subjectAltName=DNS:root
+            issue two -subj /O=x -addext subjectAltName=DNS:root,DNS:other
+            export HOLDFAST_CACERT=ca.crt HOLDFAST_CERT=root.crt HOLDFAST_KEY=root.key
+            holdfastctl user add root --no-password; holdfastctl auth enable
+            holdfastctl user add spiffe://x/y --no-password; holdfastctl user add bob:pw""")
+        for version in ("1.1", "2"):
+            def shown(name):
+                return f"--http{version} --cacert ca.crt --cert {name}.crt --key {name}.key"
+            for name, error in (("root", None), ("dns", None), ("uri", DENIED), ("stranger", DENIED), ("two", NO_NAME)):
+                self.assertEqual(self.post("kv/put", shown(name), key="YQ==").get("message"), error, name)
+            self.assertIn("header", self.post("auth/user/get", shown("uri"), name="spiffe://x/y"))
+            self.assertIn("header", self.post("maintenance/status", shown("stranger")))
+            self.assertIn("key", self.post("lock/lock", shown("root"), name=b64(version)))
+            bob = self.post("auth/authenticate", shown("root"), name="bob", password="pw")["token"]
+            for token, error in ((bob, DENIED), ("nonsense", BAD_TOKEN)):
+                self.assertEqual(self.post("kv/put", f"{shown('root')} -H Authorization:{token}", key="YQ==")["message"], error)
+
+
+if __name__ == "__main__":
+    load_api(SOURCE / "api")
+    unittest.main(argv=[sys.argv[0], *sys.argv[3:]], warnings="ignore")

@@ -1,0 +1,229 @@
+// Rights that change while a call is under way, each at the worst moment.
+#include <atomic>
+#include <thread>
+
+#include "holdfast/client.pb.h"
+#include "tests/auth/auth_member.h"
+
+namespace holdfast::server::testing {
+namespace {
+
+class AuthRace : public AuthMember {
+ protected:
+  static constexpr char kRevoke[] = "kind: REVOKE_ROLE user: 'ann' role: 'r'";
+  static constexpr char kGrant[] = "kind: GRANT_ROLE user: 'ann' role: 'r'";
+  static constexpr char kPutSecret[] = "put { key: 'a' value: 'secret' }";
+  static constexpr char kOld[] = "3 etcdserver: revision of auth store is old";
+
+  void SetUp() override { TurnOn(); }
+
+  static auto Says(const char* words) { return ::testing::HasSubstr(words); }
+  static std::string NewPassword(const char* password) {
+    return fmt::format("kind: CHANGE_PASSWORD user: 'ann' password_hash: '{}'",
+                       base::HashPassword(base::Secret(password), base::kBcryptCostMin).value());
+  }
+  std::unique_ptr<TextCall> Watch(const Metadata& who, const std::string& terms = "") {
+    auto watch = Open(who, "Watch.Watch", "create_request { key: 'a' " + terms + "}");
+    EXPECT_EQ(watch->Read(), "OK created: true");
+    return watch;
+  }
+  std::string Exchange(const std::string& request) {
+    TextCall stream(channel_, "Exchange.Stream", ann_);
+    EXPECT_THAT(stream.Read(), Says("limits"));
+    stream.Write("requests { id: 1 " + request + " }");
+    return stream.Read();
+  }
+  uint64_t OpenSession() {
+    return Parse<v1::SessionOpenResponse>(Ask(ann_, "Sessions.Open").substr(2)).session();
+  }
+  static Metadata Stamped(Metadata who, uint64_t session, int sequence) {
+    who[kSessionKey] = fmt::format("{:x}-{}-1-d", session, sequence);
+    return who;
+  }
+};
+
+TEST_F(AuthRace, RevokeBehindTheDoor) {
+  for (const auto& [method, request] : {std::pair{"KV.Put", "key: 'b'"},
+                                        {"KV.DeleteRange", "key: 'a'"},
+                                        {"KV.Txn", "success { request_put { key: 'b' } }"},
+                                        {"KV.Txn", "compare { key: 'a' }"},
+                                        {"KV.Range", "key: 'a'"},
+                                        {"KV.RangeStream", "key: 'a'"},
+                                        {"Auth.RoleGet", "role: 'r'"}}) {
+    ApplyWhenAsked({kRevoke, kPutSecret});
+    EXPECT_EQ(Ask(ann_, method, request), kDenied) << method;
+    Apply({kGrant});
+  }
+  for (const char* request :
+       {"put { key: 'b' }", "range { key: 'a' }", "range { key: 'a' range_end: 'b' }"}) {
+    ApplyWhenAsked({kRevoke, kPutSecret});
+    EXPECT_THAT(Exchange(request), Says("code: 7")) << request;
+    Apply({kGrant});
+  }
+  EXPECT_EQ(Ask(root_, "KV.Range", "key: 'b'"), "OK");
+}
+
+TEST_F(AuthRace, RootIsRevokedBehindTheDoor) {
+  for (const auto& [method, request] :
+       {std::pair{"KV.Compact", "revision: 1"}, {"Auth.AuthDisable", ""}, {"Auth.UserList", ""}}) {
+    Apply({"kind: GRANT_ROLE user: 'ann' role: 'root'"});
+    ApplyWhenAsked({"kind: REVOKE_ROLE user: 'ann' role: 'root'"});
+    EXPECT_EQ(Ask(ann_, method, request), kDenied) << method;
+  }
+}
+
+TEST_F(AuthRace, AGrantThroughAnotherMemberCountsAtOnce) {
+  const auto granted_elsewhere = [this] {
+    Apply({kRevoke});
+    ApplyWhenAsked({kGrant});
+  };
+  granted_elsewhere();
+  EXPECT_EQ(Ask(ann_, "KV.Range", "key: 'a' serializable: true"), "OK");
+  granted_elsewhere();
+  EXPECT_THAT(Exchange("put { key: 'a' }"), Says("put { header"));
+  granted_elsewhere();
+  Watch(ann_);
+  ApplyWhenAsked({NewPassword("new")});
+  EXPECT_TRUE(Login("ann", "new").contains("token"));
+}
+
+TEST_F(AuthRace, ATokenFromTheFutureIsNeverInvalidForBeingUnknown) {
+  const auto issued_elsewhere = [this] {
+    UserRecord user = *machine_->auth()->FindUser("ann");
+    user.set_password_id(machine_->auth()->state.revision() + 1);
+    return Metadata{{"token", Tokens::Issue(*machine_->auth(), user, base::Secret("new"), 0)}};
+  };
+  const char* const get = "key: 'a' serializable: true";
+  ApplyWhenAsked({NewPassword("new")});
+  EXPECT_EQ(Ask(issued_elsewhere(), "KV.Range", get), "OK");
+  EXPECT_EQ(Ask(issued_elsewhere(), "KV.Range", get), kBadToken) << "the leader knows no more";
+  LoseQuorum(absl::Minutes(1));
+  EXPECT_EQ(Ask(issued_elsewhere(), "KV.Range", get),
+            "14 holdfast: this login is newer than this member's data");
+}
+
+TEST_F(AuthRace, UserMadeAnewUnderAnOldEntry) {
+  ApplyWhenAsked({"kind: DELETE_USER user: 'ann'", "kind: ADD_USER user: 'ann'", kGrant});
+  EXPECT_EQ(Ask(ann_, "KV.Put", "key: 'a'"), kOld);
+}
+
+TEST_F(AuthRace, EnableUnderCallsOfNobody) {
+  for (const char* method : {"KV.Put", "KV.Range"}) {
+    Apply({"kind: DISABLE"});
+    const auto watch = Watch({});
+    ApplyWhenAsked({"kind: ENABLE token_key: 'k'", kPutSecret});
+    EXPECT_EQ(Ask({}, method, "key: 'a'"), kNoName);
+    Dispatch();
+    EXPECT_EQ(watch->Read(), "14 holdfast: this stream needs a new login");
+  }
+}
+
+TEST_F(AuthRace, PasswordChangedBetweenDoorAndApplyIsNoStampsAnswer) {
+  const uint64_t session = OpenSession();
+  ApplyWhenAsked({NewPassword("new")});
+  EXPECT_EQ(Ask(Stamped(ann_, session, 1), "KV.Put", "key: 'a'"), kOld);
+  EXPECT_EQ(Ask(Stamped(Login("ann", "new"), session, 1), "KV.Put", "key: 'a'"), "OK");
+}
+
+TEST_F(AuthRace, RepeatedStampAfterRevoke) {
+  const uint64_t session = OpenSession();
+  const auto put = [&](int sequence, const char* request) {
+    return Ask(Stamped(ann_, session, sequence), "KV.Put", request);
+  };
+  EXPECT_EQ(put(1, "key: 'a' value: 'secret'"), "OK");
+  EXPECT_THAT(put(2, "key: 'a' prev_kv: true"), Says("secret"));
+  Apply({kRevoke});
+  EXPECT_EQ(put(1, "key: 'a' value: 'secret'"), "OK") << "it did take effect";
+  EXPECT_THAT(Exchange(fmt::format("put {{ key: 'a' }} session {{ session: {} sequence: 1 "
+                                   "lowest_unacknowledged: 1 digest: 13 }}",
+                                   session)),
+              Says("deduplicated: true"));
+  EXPECT_THAT(put(2, "key: 'a' prev_kv: true"), Says("took effect, once, at revision 3"));
+  EXPECT_THAT(put(2, "key: 'b'"), Says("may no longer read")) << "whatever the digest claims";
+  EXPECT_EQ(put(3, "key: 'a'"), kDenied);
+  Apply({kGrant});
+  EXPECT_EQ(put(3, "key: 'a'"), kDenied) << "a late copy must not make that a lie";
+  EXPECT_EQ(machine_->applied_state().revision, 3);
+}
+
+TEST_F(AuthRace, ASessionIsItsOwners) {
+  const uint64_t session = OpenSession();
+  EXPECT_THAT(Ask(Stamped(root_, session, 1), "KV.Put", "key: 'a'"), Says("SESSION_EXPIRED"));
+  EXPECT_EQ(Ask(root_, "Sessions.Close", fmt::format("session: {}", session)), "OK");
+  EXPECT_EQ(Ask(Stamped(ann_, session, 1), "KV.Put", "key: 'a'"), "OK");
+}
+
+TEST_F(AuthRace, RevokeThenSecretInOneBatchBeforeAWatcher) {
+  const auto watch = Watch(ann_), bystander = Watch(root_);
+  Apply({kRevoke, kPutSecret});
+  Dispatch();
+  EXPECT_EQ(watch->Read(),
+            "OK canceled: true cancel_reason: 'rpc error: code = PermissionDenied desc = "
+            "etcdserver: permission denied'");
+  EXPECT_THAT(bystander->Read(), Says("secret"));
+}
+
+TEST_F(AuthRace, RevokeThenSecretWhileAWatcherReadsTheHistory) {
+  Apply({"put { key: 'b' }"});
+  Dispatch();
+  const auto watch = Watch(ann_, "start_revision: 1");
+  ASSERT_TRUE(hub_->StepCatchUp());  // plans its pass
+  Apply({kRevoke, kPutSecret});
+  while (hub_->StepCatchUp()) {
+  }
+  EXPECT_THAT(watch->Read(), Says("permission denied"));
+}
+
+TEST_F(AuthRace, ANewPasswordEndsAWatchWithNoWordOfProgress) {
+  const auto watch = Watch(ann_);
+  Apply({NewPassword("new"), kPutSecret});
+  // The second is read only when the first has been handled.
+  for (int i = 0; i < 2; ++i) watch->Write("progress_request {}");
+  Dispatch();
+  EXPECT_EQ(watch->Read(), "14 holdfast: this stream needs a new login");
+}
+
+TEST_F(AuthRace, RevokeBetweenTheParts) {
+  for (int i = 0; i < 20; ++i) Apply({fmt::format("put {{ key: 'a{}' }}", i)});
+  for (const auto& [method, request] :
+       {std::pair{"Mirror.Load", "prefix: 'a'"}, {"KV.RangeStream", "key: 'a' range_end: 'b'"}}) {
+    const auto stream = Open(ann_, method, request);
+    std::string part = stream->Read();
+    ASSERT_TRUE(part.starts_with("OK")) << part;
+    Apply({kRevoke});
+    for (int i = 0; i < 3 && part.starts_with("OK"); ++i) part = stream->Read();
+    EXPECT_EQ(part, kDenied) << method;
+    Apply({kGrant});
+  }
+  EXPECT_EQ(Ask(ann_, "Mirror.Load", "prefix: ''"), kDenied);
+}
+
+// At every place of the log ann either has her role, or the secret is there. Snapshots come too.
+TEST_F(AuthRace, DataAndRightsAreOfOneInstant) {
+  const auto other =
+      KvStateMachine::Open({.dir = dir_ / "other", .cluster_id = 11, .store = {}}).value();
+  const auto copy = [](KvStateMachine& from, KvStateMachine& to) {
+    const auto checkpoint = from.TakeCheckpoint().value();
+    CHECK_OK(to.InstallCheckpoint(checkpoint.dir, {checkpoint.index, checkpoint.term, "m"}));
+  };
+  const Caller ann = {Caller::Kind::kUser, machine_->auth()->FindUser("ann")->id()};
+  std::atomic<bool> done = false;
+  std::thread reader([&] {
+    while (!done) {
+      const Admission::Reading reading = admission_.BeginReading(ann, *machine_);
+      ASSERT_NE(reading.rights.ToReadPrefix("a").ok(), reading.view->Get("a")->has_value());
+    }
+  });
+  for (int round = 0; round < 3000; ++round) {
+    const bool by_snapshot = round % 1000 == 0;
+    if (by_snapshot) copy(*machine_, *other);
+    Apply({kRevoke, kPutSecret}, by_snapshot ? other.get() : nullptr);
+    if (by_snapshot) copy(*other, *machine_);
+    Apply({"delete_range { key: 'a' }", kGrant});
+  }
+  done = true;
+  reader.join();
+}
+
+}  // namespace
+}  // namespace holdfast::server::testing

@@ -1,0 +1,82 @@
+#include "server/auth/tokens.h"
+
+#include <gtest/gtest.h>
+
+namespace holdfast::server {
+namespace {
+
+class TokensTest : public ::testing::Test {
+ protected:
+  TokensTest() {
+    tables_.state.set_enabled(true);
+    tables_.state.set_revision(9);
+    tables_.state.set_token_key_number(2);
+    tables_.state.set_token_key(Tokens::NewKey());
+    user_.set_id(5);
+    user_.set_password_id(7);
+    token_ = Tokens::Issue(tables_, user_, password_, 1000);
+  }
+  bool Holds(std::string_view token, uint64_t now_ms = 1000) {
+    return tokens_.Check(token, tables_, now_ms).caller.kind != Caller::Kind::kBadToken;
+  }
+
+  const base::Secret password_{"secret"};
+  AuthTables tables_;
+  UserRecord user_;
+  Tokens tokens_{absl::Seconds(10)};
+  std::string token_;
+};
+
+TEST_F(TokensTest, NamesItsUserAndPassword) {
+  const TokenVerdict verdict = tokens_.Check(token_, tables_, 0);  // on a member whose time lags
+  EXPECT_EQ(verdict.caller, (Caller{Caller::Kind::kUser, 5, 7}));
+  EXPECT_FALSE(verdict.from_the_future);
+  EXPECT_NE(Tokens::Issue(tables_, user_, password_, 1000), token_);
+}
+
+TEST_F(TokensTest, NoOtherTextHolds) {
+  ASSERT_TRUE(Holds(token_));
+  EXPECT_FALSE(Holds(token_ + "="));
+  for (size_t at = 0; at < token_.size(); ++at) {
+    EXPECT_FALSE(Holds(token_.substr(0, at)));
+    for (int bits = 1; bits < 256; ++bits) {
+      std::string other = token_;
+      other[at] = static_cast<char>(other[at] ^ bits);
+      ASSERT_FALSE(Holds(other) || Tokens::Proves(other, tables_, user_, password_)) << at;
+    }
+  }
+}
+
+TEST_F(TokensTest, OfAnotherClusterIsBad) {
+  tables_.state.set_token_key(Tokens::NewKey());
+  EXPECT_FALSE(Holds(token_));
+  EXPECT_FALSE(tokens_.Check(token_, tables_, 1000).from_the_future);
+}
+
+TEST_F(TokensTest, WhatIsUnknownYetIsFromTheFuture) {
+  tables_.state.set_token_key_number(1);
+  EXPECT_TRUE(tokens_.Check(token_, tables_, 1000).from_the_future);
+  tables_.state.set_token_key_number(2);
+  tables_.state.set_revision(6);
+  EXPECT_TRUE(tokens_.Check(token_, tables_, 1000).from_the_future);
+}
+
+TEST_F(TokensTest, LivesFromItsLastUseOnThisMember) {
+  EXPECT_TRUE(Holds(token_, 10'999));
+  EXPECT_TRUE(Holds(token_, 20'998));
+  Tokens elsewhere(absl::Seconds(10));
+  EXPECT_EQ(elsewhere.Check(token_, tables_, 11'000).caller.kind, Caller::Kind::kBadToken);
+  EXPECT_FALSE(Holds(token_, 30'998));
+  EXPECT_FALSE(Holds(token_, 30'998)) << "a refusal is no use";
+}
+
+TEST_F(TokensTest, ProvesOnlyThePasswordThatItWasIssuedFor) {
+  EXPECT_TRUE(Tokens::Proves(token_, tables_, user_, password_));
+  EXPECT_FALSE(Tokens::Proves(token_, tables_, user_, base::Secret("secre")));
+  EXPECT_FALSE(Tokens::Proves(token_, tables_, user_, base::Secret({"secret\0", 7})));
+  user_.set_password_id(8);
+  EXPECT_FALSE(Tokens::Proves(token_, tables_, user_, password_));
+}
+
+}  // namespace
+}  // namespace holdfast::server
