@@ -271,7 +271,8 @@ void Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
     of.pass = pass.number;
     of.without_token = pass.token == nullptr;
     // Of a login too: the last token spares the member the hashing (Auth L3).
-    if (pass.number != 0) request.token = std::move(pass.token);
+    const bool bare = pass.number == 0 || (spec_.is_login() && logged_in_again_);
+    if (!bare) request.token = std::move(pass.token);
   }
   dispatcher_->stats().attempts.Add();
   const std::shared_ptr<grpc::Channel> channel = dispatcher_->connections().ForTry(endpoint);
@@ -380,7 +381,12 @@ Call::MaybeVerdict Call::HandleRefusal(size_t endpoint, const RpcReply& reply,
 
 Call::MaybeVerdict Call::HandleNoLogin(const Try& of, const RpcReply& reply,
                                        const std::string& said) {
-  if (spec_.is_login()) return HandleRefusal(of.endpoint, reply, said);
+  if (spec_.is_login()) {
+    if (std::exchange(logged_in_again_, true)) return HandleRefusal(of.endpoint, reply, said);
+    // etcd 3.4 fails a login for the token that it brings along: once more, without.
+    next_endpoint_ = of.endpoint;
+    return NextTry(Now());
+  }
   errors_.OnTry(of.endpoint, Outcome::kNoLogin, /*sent=*/true, said);
   if (try_.has_value() || hedge_.has_value()) {
     // Whichever of two tries comes last goes on, and may come here again.

@@ -63,15 +63,19 @@ void Logins::Renew(uint64_t refused, std::optional<size_t> first, Done done) {
   Ask(login, first);
 }
 
-std::optional<absl::Status> Logins::AnswerNow(const absl::StatusOr<LoginSecret>& read) {
+bool Logins::TakeIfNew(const absl::StatusOr<LoginSecret>& read) {
   file_problem_ = read.status();
-  if (read.ok() &&
-      (tried_.secret == nullptr || tried_.secret->Reveal() != read->secret->Reveal())) {
-    // Nothing has been said against this one.
-    tried_ = *read;
-    failure_ = absl::OkStatus();
-    rests_until_ = -absl::InfiniteDuration();
-  }
+  if (!read.ok()) return false;
+  if (tried_.secret != nullptr && tried_.secret->Reveal() == read->secret->Reveal()) return false;
+  // Nothing has been said against this one.
+  tried_ = *read;
+  failure_ = absl::OkStatus();
+  rests_until_ = -absl::InfiniteDuration();
+  return true;
+}
+
+std::optional<absl::Status> Logins::AnswerNow(const absl::StatusOr<LoginSecret>& read) {
+  TakeIfNew(read);
   if (tried_.secret == nullptr) {
     failure_ = absl::UnauthenticatedError(file_problem_.message());
     return failure_;
@@ -113,9 +117,15 @@ void Logins::Ask(const LoginSecret& login, std::optional<size_t> first) {
 }
 
 void Logins::OnAnswer(const absl::Status& status, AuthToken token) {
+  const absl::StatusOr<LoginSecret> read = ReadLoginSecret(credentials_);
   absl::ReleasableMutexLock lock(&mutex_);
   if (status.ok() || SaysAuthIsOff(status)) {
     Succeed(std::move(token));
+  } else if (TakeIfNew(read)) {
+    // Whoever came after the file was replaced must not fail for the password before it.
+    ++failed_;
+    lock.Release();
+    return Ask(*read, std::nullopt);
   } else if (absl::IsInvalidArgument(status) || absl::IsUnauthenticated(status) ||
              absl::IsPermissionDenied(status)) {
     Rest(absl::UnauthenticatedError(status.message()));

@@ -59,6 +59,7 @@ class Logins {
   void MetricsTo(std::string* out) const;
 
  private:
+  bool TakeIfNew(const absl::StatusOr<LoginSecret>& read) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // What Renew is answered without asking anybody; nullopt: it takes a login.
   std::optional<absl::Status> AnswerNow(const absl::StatusOr<LoginSecret>& read)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);

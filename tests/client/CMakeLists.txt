@@ -39,7 +39,9 @@ holdfast_test(mirror_test client
 find_program(HOLDFAST_PYTHON python3 REQUIRED)
 add_test(NAME bindings_test COMMAND ${HOLDFAST_PYTHON} -B
   ${CMAKE_CURRENT_SOURCE_DIR}/bindings_test.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
-set_tests_properties(bindings_test PROPERTIES LABELS client TIMEOUT 300)
+add_test(NAME login_process_test COMMAND ${HOLDFAST_PYTHON} -B
+  ${CMAKE_CURRENT_SOURCE_DIR}/login_process_test.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
+set_tests_properties(bindings_test login_process_test PROPERTIES LABELS client TIMEOUT 300)
 
 # Processes that crash with new data, and their successors.
 holdfast_test(client_probation_test client

@@ -4,6 +4,7 @@
 #include <condition_variable>
 #include <filesystem>
 #include <fstream>
+#include <future>
 #include <latch>
 #include <mutex>
 #include <string>
@@ -314,6 +315,17 @@ TEST_F(LoginTest, ANewPasswordInTheFileEndsTheRestAndAMissingFileHarmsNobody) {
   EXPECT_TRUE(Says(Get(), kUnauthenticated, "no such file"));
   Save("s3cret two");
   EXPECT_EQ(Get(), absl::OkStatus());
+}
+
+TEST_F(LoginTest, APasswordThatIsMendedDuringALoginCountsForThoseWhoWait) {
+  options_.credentials = Credentials::PasswordFile("ann", Save("yesterday's"));
+  Open();
+  store_.Hang();
+  auto get = std::async(std::launch::async, [this] { return Get(); });
+  ASSERT_TRUE(store_.WaitForCalls("Authenticate", 1));
+  Save("s3cret");
+  store_.Unhang();
+  EXPECT_EQ(get.get(), absl::OkStatus());
 }
 
 TEST_F(LoginTest, ATokenNeedsNoLoginAndItsFileRotates) {

@@ -1,0 +1,166 @@
+#!/usr/bin/env python3
+"""The library's logins on a real holdfastd, and on etcd. etcdctl manages the users.
+
+login_process_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfast_c)
+"""
+
+import os
+import queue
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import threading
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+BUILD = Path(sys.argv[1]).resolve()
+os.environ["HOLDFAST_LIBRARY"] = str(BUILD / "client/libholdfast.so")
+sys.path.insert(0, f"{sys.argv[2]}/client/python")
+
+import holdfast  # noqa: E402
+
+PATIENCE = 60  # seconds
+ANY_PORT = "http://127.0.0.1:0"
+
+
+class OnAnyServer:
+    def setUp(self):
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.endpoint = self.serve()
+        self.root = []
+        self.states = queue.Queue()
+        self.password = self.folder / "password"
+        self.password.write_bytes(b"first\r\n")
+        self.ctl("put /c/k 1", "user add root:r", "user grant-role root root", "role add edge",
+                 "role grant-permission edge --prefix read /c/",
+                 "role grant-permission edge --prefix readwrite /w/",
+                 "user add ann:first", "user grant-role ann edge")
+
+    def serve(self):
+        server = self.enterContext(subprocess.Popen(
+            [*self.command, f"--data-dir={self.folder}/data", "--bcrypt-cost=4",
+             f"--advertise-client-urls={ANY_PORT}",
+             f"--listen-client-urls={ANY_PORT}", f"--listen-peer-urls={ANY_PORT}"],
+            env={"PATH": os.environ["PATH"]}, stderr=subprocess.PIPE, text=True))
+        found, log = queue.Queue(), []
+
+        def read():
+            for line in server.stderr:
+                log.append(line)
+                if ready := re.search(r"serv.* client requests on \S*?(127[\d.:]+)", line):
+                    found.put(ready[1])
+            found.put(None)
+
+        reader = threading.Thread(target=read)
+        reader.start()
+        self.addCleanup(reader.join)
+        self.addCleanup(server.kill)
+        return found.get(timeout=PATIENCE) or self.fail("".join(log))
+
+    def ctl(self, *lines, typed=""):
+        for line in lines:
+            done = subprocess.run(
+                ["etcdctl", f"--endpoints={self.endpoint}", *self.root, *line.split()],
+                input=typed, text=True, capture_output=True, timeout=PATIENCE, check=False)
+            self.assertEqual(done.returncode, 0, f"{line}: {done.stderr}")
+
+    def auth(self, on):
+        self.ctl("auth enable" if on else "auth disable")
+        self.root = ["--user=root:r"] if on else []
+
+    def open(self, **policy):
+        return self.enterContext(holdfast.Client(
+            endpoints=[self.endpoint], disk_dir=self.folder / "cache",
+            credentials={"user": "ann", "password_file": self.password},
+            prefixes=[{"prefix": "/c/", **policy}, {"prefix": "/w/"}],
+            on_state=lambda prefix, _, to, why: self.states.put(f"{prefix} {to} {why}")))
+
+    def await_state(self, pattern):
+        while not re.match(pattern, self.states.get(timeout=PATIENCE)):
+            pass
+
+    def writes_and_sees_it(self, client):
+        client.mirror("/w/").wait_for(client.put("/w/k", "v").token, PATIENCE)
+
+    def refusal(self, call, *arguments):
+        with self.assertRaises(holdfast.Error) as caught:
+            call(*arguments)
+        self.assertFalse(caught.exception.maybe_committed)
+        return caught.exception.code
+
+    def test_the_password_rotates(self):
+        self.auth(True)
+        client = self.open()
+        self.assertEqual(client.mirror("/c/").get("/c/k").value, b"1")
+        self.assertEqual(self.refusal(client.put, "/c/k", "2"), "PERMISSION_DENIED")
+        self.ctl("user passwd ann --interactive=false", typed="second\n")
+        self.assertEqual(self.refusal(client.put, "/w/k", "v"), "UNAUTHENTICATED")
+        self.password.write_text("second")
+        self.writes_and_sees_it(client)
+
+    def test_auth_comes_and_goes(self):
+        client = self.open()
+        for on in (True, False, True):
+            self.writes_and_sees_it(client)
+            self.auth(on)
+        self.writes_and_sees_it(client)
+
+
+@unittest.skipUnless(shutil.which("etcd"), "etcd is not installed")
+class OnEtcd(OnAnyServer, unittest.TestCase):
+    command = ["etcd", "--enable-grpc-gateway=false",
+               f"--initial-advertise-peer-urls={ANY_PORT}", f"--initial-cluster=default={ANY_PORT}"]
+
+
+class OnHoldfast(OnAnyServer, unittest.TestCase):
+    command = [BUILD / "bin/holdfastd"]
+
+    def test_no_batched_write_is_lost_or_doubled_by_new_logins(self):
+        client = self.open()
+        over = threading.Event()
+
+        def write():
+            count = 0
+            while not over.is_set():
+                client.put("/w/count", "v", deadline=PATIENCE)
+                count += 1
+            return count
+
+        with ThreadPoolExecutor(4) as pool:
+            writers = [pool.submit(write) for _ in range(4)]
+            try:
+                self.auth(True)
+                self.writes_and_sees_it(client)
+            finally:
+                over.set()
+        self.assertEqual(client.get("/w/count").entries[0].version,
+                         sum(writer.result() for writer in writers))
+
+    def test_a_user_that_is_made_anew_writes_on(self):
+        self.auth(True)
+        client = self.open()
+        self.writes_and_sees_it(client)
+        self.ctl("user delete ann", "user add ann:second", "user grant-role ann edge")
+        self.password.write_text("second")
+        self.writes_and_sees_it(client)
+
+    def test_a_revoked_prefix_is_forgotten_and_comes_back(self):
+        self.auth(True)
+        client = self.open(forget_when_denied="1ms")
+        self.ctl("role revoke-permission edge --prefix /c/")
+        self.await_state("/c/ expired .*permission denied")
+        self.assertEqual(self.refusal(client.mirror("/c/").get, "/c/k"), "DATA_LOSS")
+        self.writes_and_sees_it(client)
+        self.ctl("role grant-permission edge --prefix read /c/")
+        self.await_state("/c/ live")
+        self.assertEqual(client.mirror("/c/").get("/c/k").value, b"1")
+        self.ctl("user delete ann")
+        self.await_state("/c/ expired .*authentication failed")
+        self.assertEqual(client.mirror("/w/").get("/w/k").value, b"v")
+
+
+if __name__ == "__main__":
+    unittest.main(argv=sys.argv[:1] + sys.argv[3:], verbosity=2)
