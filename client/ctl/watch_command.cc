@@ -208,7 +208,8 @@ absl::Status Watcher::Follow(const Route& route, const internal::AuthToken& toke
     }
     if (!OnResponse(response, marks.get())) break;
   }
-  context.TryCancel();
+  // Not a stream that has ended: that would hide why.
+  if (failed_ || !status_.ok()) context.TryCancel();
   marks.reset();
   const grpc::Status finished = stream->Finish();
   // A watch without events was served to its end, unless it was given up for its silence.
