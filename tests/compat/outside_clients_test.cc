@@ -207,6 +207,7 @@ TEST_P(OutsideClientsTest, EtcdctlLogsIn) {
 }
 
 TEST_P(OutsideClientsTest, PythonsEtcd3LogsIn) {
+  if (!tls()) GTEST_SKIP() << "its grpcio sends no call credentials in plain text";
   EnableAuth();
   ExpectScriptPasses(
       {"/usr/bin/python3", "-B", SourcePath("tests/compat/clients/python_login.py")});
