@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "base/steady.h"
 #include "base/strings.h"
+#include "server/apply/session_table.h"
 
 namespace holdfast::server {
 namespace {
@@ -25,6 +26,12 @@ std::string_view TokenOf(const CallContext& context) {
   }
   return token;
 }
+
+// Logged time moves in steps: one more of them, or a token could end the moment after its use.
+Identities::Identities(Options options, const KvStateMachine* machine)
+    : options_(std::move(options)),
+      machine_(machine),
+      tokens_(options_.token_ttl + absl::Milliseconds(kSessionAdvanceMsMax)) {}
 
 TokenVerdict Identities::Find(const CallContext& context, const AuthTables& tables) {
   if (context.caller().kind == Caller::Kind::kUser) return {context.caller()};  // Auth I3

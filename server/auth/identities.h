@@ -8,7 +8,6 @@
 #include <mutex>
 #include <string>
 #include <string_view>
-#include <utility>
 
 #include "absl/status/statusor.h"
 #include "server/apply/state_machine.h"
@@ -32,8 +31,7 @@ class Identities {
     bool by_certificate = false;  // --client-cert-auth
   };
   // `machine` outlives this.
-  Identities(Options options, const KvStateMachine* machine)
-      : options_(std::move(options)), machine_(machine), tokens_(options_.token_ttl) {}
+  Identities(Options options, const KvStateMachine* machine);
 
   TokenVerdict Find(const CallContext& context, const AuthTables& tables);
   // REQUIRES: auth is on, and the password is the user's.

@@ -79,6 +79,8 @@ absl::Status CheckValue(const FieldDescriptor& field, json& value) {
     case FieldDescriptor::CPPTYPE_UINT64:
       return CheckInteger(field, value);
     case FieldDescriptor::CPPTYPE_STRING:
+      // Auth L7: Protobuf's refusal would repeat the value.
+      if (field.name() == "password" && !value.is_string()) return Wrong(field, "put it in quotes");
       return field.type() == FieldDescriptor::TYPE_BYTES && value.is_string()
                  ? CheckBytes(field, value.get_ref<std::string&>())
                  : absl::OkStatus();

@@ -1,6 +1,8 @@
 // What etcd's clients expect of users, roles and logins, and what becomes of it without a quorum.
 #include <fstream>
+#include <future>
 
+#include "server/kv/session_clock.h"
 #include "tests/auth/auth_member.h"
 #include "wire/grpc/relay.h"
 
@@ -220,11 +222,34 @@ TEST_F(EtcdAuth, AnotherIncarnationEndsAllTokens) {
   EXPECT_EQ(Ask(Login("root", "pw-root"), "KV.Range", "key: 'a'"), "OK");
 }
 
-// Tokens live a minute here.
+TEST_F(EtcdAuth, TimeIsLoggedWhileAuthIsOn) {
+  TurnOn();
+  const Index before = machine_->applied();
+  node_.set_claim(raft::Claim{base::RealClock::Get()->Sample(), absl::ZeroDuration(), before});
+  std::promise<void> proposes;
+  node_.catch_up = [&proposes] { proposes.set_value(); };
+  SessionClock clock(&node_, machine_.get(), pipeline_.get(), {.election_timeout = absl::Hours(1)});
+  proposes.get_future().wait();
+  clock.Stop();
+  EXPECT_EQ(machine_->applied(), before + 1);
+}
+
+TEST_F(EtcdAuth, OnlyRootAndMembersCompact) {
+  TurnOn();
+  Apply({"put { key: 'a' }"});
+  for (const bool by_member : {false, true}) {
+    auto command = Parse<command::v1::Command>("compaction { revision: 2 }");
+    command.set_by_member(by_member);
+    node_.ApplyForeign(command.SerializeAsString());
+    EXPECT_EQ(machine_->applied_state().compact_revision, by_member ? 2 : 0);
+  }
+}
+
+// Tokens live a minute here, and a step of logged time.
 TEST_F(WithoutQuorum, DrillA6ThreeHoursLogNobodyOut) {
   TurnOn();
   const std::string twenty_seconds = "session_time { term: 3 advance_ms: 20000 }";
-  Apply({twenty_seconds, twenty_seconds});
+  Apply({twenty_seconds, twenty_seconds, twenty_seconds});
   LoseQuorum(absl::Hours(3));
   EXPECT_EQ(Ask(ann_, "KV.Range", kStaleGet), "OK");
   EXPECT_EQ(Ask(ann_, "KV.Range", "key: 'z' serializable: true"), kDenied);

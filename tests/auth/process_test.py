@@ -158,7 +158,7 @@ class Auth(unittest.TestCase):
         root, _, _ = self.turn_on()
         told = self.shell(f"curl -sS {self.url}/metrics")
         for body in ('{"name":"ann","password":"hush-wrong"}', '{"name":"hush-as-name"}', '{"password":hush-bare}',
-                     '{"name":"ann" "password":"hush-comma"}', '{"password":["hush-list"]}', '{"password":"hush-cut',
+                     '{"name":"ann" "password":"hush-comma"}', '{"password":["hush-list"]}', '{"password":"hush-cut', '{"password":4711081547110815}',
                      '{"name":"x","password":"hush-\\u0000"}', '{"name":"x","hashedPassword":"hush-hash"}'):
             paths = ["authenticate"] if "as-name" in body else ["authenticate", "user/add", "user/changepw"]
             for path in paths:
@@ -166,7 +166,8 @@ class Auth(unittest.TestCase):
         told += str(self.post("kv/range", "-H Authorization:hush-token", key="YQ=="))
         self.member.process.terminate()
         self.assertEqual(self.member.process.wait(PATIENCE), 0)
-        self.assertNotRegex(told[told.index('{"'):] + "".join(self.member.log), r"hush|hf1\.")
+        self.assertNotRegex(told + "".join(self.member.log), r"hush|4711081547110815|hf1\.")
+        self.member.log.clear()  # or its end is shown as a surprise
         for file in filter(Path.is_file, self.folder.rglob("*")):
             self.assertFalse(b"hush" in file.read_bytes(), file)
 
