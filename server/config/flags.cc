@@ -29,6 +29,7 @@ constexpr std::string_view kForeignVariables[] = {
     "HOLDFAST_PORT",         "HOLDFAST_PORT_",         "HOLDFAST_CACERT",
     "HOLDFAST_CERT",         "HOLDFAST_KEY",           "HOLDFAST_USER",
     "HOLDFAST_PASSWORD",     "HOLDFAST_PASSWORD_FILE", "HOLDFAST_TOKEN_FILE",
+    "HOLDFAST_LIBRARY",
 };
 
 bool IsForeign(std::string_view variable) {
