@@ -12,6 +12,7 @@ target_link_libraries(holdfast_local_cluster
 
 # Everything of holdfast-bench but main(), so that tests can link it.
 add_library(holdfast_bench_lib STATIC
+  harness/auth_calls.cc
   harness/drill_load.cc
   harness/go_load.cc
   harness/goals.cc
@@ -54,6 +55,16 @@ target_link_libraries(holdfast_bench_lib PUBLIC
 # suites/mirror.cc looks into what a mirror holds; load/native_transport.cc calls through the library.
 target_link_libraries(holdfast_bench_lib PRIVATE holdfast_client absl::function_ref)
 
+# holdfast-bench auth: what users and roles cost.
+find_library(NGHTTP2 nghttp2 REQUIRED)
+add_library(holdfast_bench_auth STATIC
+  harness/crowd.cc
+  suites/auth.cc
+  suites/auth_cost.cc
+  suites/auth_storm.cc
+  suites/auth_users.cc)
+target_link_libraries(holdfast_bench_auth PUBLIC holdfast_bench_lib PRIVATE holdfast_crypto ${NGHTTP2})
+
 # Figures of the drills.
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(CAIRO REQUIRED IMPORTED_TARGET cairo)
@@ -95,7 +106,13 @@ add_library(holdfast_drills STATIC
   drills/standard.cc
   drills/store.cc
   drills/timeline.cc
-  drills/unavailable.cc)
+  drills/unavailable.cc
+  # With auth turned on.
+  drills/auth_store.cc
+  drills/clocks_apart.cc
+  drills/june_12_logins.cc
+  drills/logins.cc
+  drills/rights_cut_off.cc)
 target_link_libraries(holdfast_drills PUBLIC
   holdfast_plot holdfast_bench_lib holdfast::holdfast CLI11::CLI11)
 
@@ -113,7 +130,8 @@ target_link_libraries(holdfast_scaling PUBLIC
   holdfast_drills holdfast_load_admission nlohmann_json::nlohmann_json)
 
 add_executable(holdfast-bench main.cc)
-target_link_libraries(holdfast-bench PRIVATE holdfast_drills holdfast_scaling)
+target_link_libraries(holdfast-bench PRIVATE holdfast_bench_auth holdfast_drills holdfast_scaling)
+add_dependencies(holdfast-bench holdfast_wall_clock)  # the drill clocks-apart
 include(GNUInstallDirs)
 install(TARGETS holdfast-bench RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT holdfast_bench)
 

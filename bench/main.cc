@@ -21,6 +21,7 @@
 #include "bench/harness/session.h"
 #include "bench/scaling/model_command.h"
 #include "bench/scaling/stage_cost.h"
+#include "bench/suites/auth.h"
 #include "bench/suites/catchup.h"
 #include "bench/suites/client_port.h"
 #include "bench/suites/compaction.h"
@@ -179,6 +180,8 @@ absl::StatusOr<BenchReport> RunCommand(const Options& options) {
     case Command::kTls:
     case Command::kIdle:
       return ClientPortBench(options, cancelled);
+    case Command::kAuth:
+      return AuthBench(options, cancelled);
     case Command::kDrill:
       return RunDrills(options, cancelled);
     case Command::kStages:

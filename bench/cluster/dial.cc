@@ -16,21 +16,22 @@ namespace holdfast::bench {
 namespace {
 
 // Bounded by the endpoints of a command line and the ports of this machine.
-struct KnownFiles {
-  static KnownFiles& Get() {
-    static auto* const known = new KnownFiles;
+struct KnownEndpoints {
+  static KnownEndpoints& Get() {
+    static auto* const known = new KnownEndpoints;
     return *known;
   }
 
   absl::Mutex mutex;
-  std::map<std::string, std::shared_ptr<internal::TlsFiles>> by_endpoint ABSL_GUARDED_BY(mutex);
+  std::map<std::string, std::shared_ptr<internal::TlsFiles>> files ABSL_GUARDED_BY(mutex);
+  std::map<std::string, EndpointLogin> logins ABSL_GUARDED_BY(mutex);
 };
 
 std::shared_ptr<internal::TlsFiles> FilesOf(const std::string& endpoint) {
-  KnownFiles& known = KnownFiles::Get();
+  KnownEndpoints& known = KnownEndpoints::Get();
   absl::MutexLock lock(&known.mutex);
-  const auto found = known.by_endpoint.find(endpoint);
-  if (found != known.by_endpoint.end()) return found->second;
+  const auto found = known.files.find(endpoint);
+  if (found != known.files.end()) return found->second;
   return std::make_shared<internal::TlsFiles>(TlsOptions{});
 }
 
@@ -41,9 +42,9 @@ absl::Status SetTlsOf(const std::string& endpoint, const TlsOptions& tls) {
   if (absl::Status status = tls.Validate(); !status.ok()) return status;
   auto files = std::make_shared<internal::TlsFiles>(tls);
   if (absl::Status problem = files->Read().problem; !problem.ok()) return problem;
-  KnownFiles& known = KnownFiles::Get();
+  KnownEndpoints& known = KnownEndpoints::Get();
   absl::MutexLock lock(&known.mutex);
-  known.by_endpoint[endpoint] = std::move(files);
+  known.files[endpoint] = std::move(files);
   return absl::OkStatus();
 }
 
@@ -56,6 +57,18 @@ std::vector<std::string> TlsFlagsOf(const std::string& endpoint, const std::stri
   if (!tls.cert_file.empty()) flags.push_back(prefix + "cert=" + tls.cert_file);
   if (!tls.key_file.empty()) flags.push_back(prefix + "key=" + tls.key_file);
   return flags;
+}
+
+void SetLoginOf(const std::vector<std::string>& endpoints, const EndpointLogin& login) {
+  KnownEndpoints& known = KnownEndpoints::Get();
+  absl::MutexLock lock(&known.mutex);
+  for (const std::string& endpoint : endpoints) known.logins[endpoint] = login;
+}
+
+EndpointLogin LoginOf(const std::string& endpoint) {
+  KnownEndpoints& known = KnownEndpoints::Get();
+  absl::MutexLock lock(&known.mutex);
+  return known.logins[endpoint];
 }
 
 std::shared_ptr<grpc::Channel> Dial(const std::string& endpoint,

@@ -64,8 +64,15 @@ absl::StatusOr<EndpointStatus> GetEndpointStatus(const std::string& endpoint,
   auto stub = etcdserverpb::Maintenance::NewStub(Dial(endpoint, args));
   grpc::ClientContext context;
   context.set_deadline(std::chrono::system_clock::now() + absl::ToChronoNanoseconds(timeout));
+  ShowToken(LoginOf(endpoint).token, context);
   etcdserverpb::StatusResponse reply;
   const grpc::Status status = stub->Status(&context, etcdserverpb::StatusRequest(), &reply);
+  if (status.error_code() == grpc::StatusCode::UNAUTHENTICATED ||
+      status.error_message() == "etcdserver: user name is empty") {
+    return absl::UnauthenticatedError(fmt::format(
+        "{} wants a login ({}): give --user and --password-file, or a valid --token-file", endpoint,
+        status.error_message()));
+  }
   if (!status.ok()) {
     return absl::UnavailableError(
         fmt::format("no server answers at {}: {}", endpoint, status.error_message()));

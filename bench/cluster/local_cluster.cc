@@ -164,6 +164,7 @@ LocalCluster::~LocalCluster() {
     if (member.pid != 0) kill(member.pid, SIGKILL);
   }
   for (Member& member : members_) Reap(member);
+  SetLoginOf(Endpoints(), {});  // the next cluster may draw the same ports
   for (const int fd : reservations_) close(fd);
   std::error_code ignored;
   if (!options_.keep_files && !dir_.empty()) fs::remove_all(dir_, ignored);
@@ -394,7 +395,8 @@ absl::Status LocalCluster::Resume(int i) {
   return absl::OkStatus();
 }
 
-absl::Status LocalCluster::Restart(int i, const std::vector<std::string>& more_args) {
+absl::Status LocalCluster::Restart(int i, const std::vector<std::string>& more_args,
+                                   const std::vector<std::string>& variables) {
   if (Running(i)) {
     return absl::FailedPreconditionError(fmt::format("member {} is running", At(i).name));
   }
@@ -404,7 +406,7 @@ absl::Status LocalCluster::Restart(int i, const std::vector<std::string>& more_a
   args.insert(args.end(), more_args.begin(), more_args.end());
   absl::StatusOr<pid_t> pid = 0;
   const auto spawn = [&] {
-    pid = StartServer(options_.binary, std::move(args), member.log_file);
+    pid = StartServer(options_.binary, std::move(args), member.log_file, variables);
     return pid.value_or(0);
   };
   if (links_ == nullptr) {

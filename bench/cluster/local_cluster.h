@@ -95,8 +95,10 @@ class LocalCluster {
   absl::Status Pause(int i);   // SIGSTOP
   absl::Status Resume(int i);  // SIGCONT
   // The same command line, data and ports. Does not wait until it serves. A flag of `more_args`
-  // ("--name=value") takes the place of the cluster's own of that name, this time.
-  absl::Status Restart(int i, const std::vector<std::string>& more_args = {});
+  // ("--name=value") takes the place of the cluster's own of that name, this time; so do
+  // `variables` ("NAME=value") in its environment.
+  absl::Status Restart(int i, const std::vector<std::string>& more_args = {},
+                       const std::vector<std::string>& variables = {});
   // Removes the data of a member that does not run. It starts again as one that joins
   // (--initial-cluster-state=existing).
   absl::Status Wipe(int i);

@@ -89,7 +89,7 @@ class ForkingThread {
 }  // namespace
 
 absl::StatusOr<pid_t> StartServer(const std::string& binary, std::vector<std::string> args,
-                                  const std::string& log_file) {
+                                  const std::string& log_file, std::vector<std::string> variables) {
   const int log_fd = open(log_file.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
   if (log_fd < 0) return Failed(log_file);
   std::vector<char*> argv = {const_cast<char*>(binary.c_str())};
@@ -99,8 +99,13 @@ absl::StatusOr<pid_t> StartServer(const std::string& binary, std::vector<std::st
   // tests, say) is not meant for them.
   std::vector<char*> environment;
   for (char** variable = environ; *variable != nullptr; ++variable) {
-    if (!std::string_view(*variable).starts_with("HOLDFAST_")) environment.push_back(*variable);
+    const std::string_view inherited = *variable;
+    const bool replaced = std::ranges::any_of(variables, [inherited](const std::string& given) {
+      return inherited.starts_with(given.substr(0, given.find('=') + 1));
+    });
+    if (!replaced && !inherited.starts_with("HOLDFAST_")) environment.push_back(*variable);
   }
+  for (std::string& variable : variables) environment.push_back(variable.data());
   environment.push_back(nullptr);
   const pid_t parent = getpid();
   absl::StatusOr<pid_t> pid;

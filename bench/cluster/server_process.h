@@ -12,9 +12,10 @@
 namespace holdfast::bench {
 
 // Its output is added to `log_file`. The caller reaps it. Any thread may start one and end before
-// it does.
+// it does. `variables` ("NAME=value") are set in its environment.
 absl::StatusOr<pid_t> StartServer(const std::string& binary, std::vector<std::string> args,
-                                  const std::string& log_file);
+                                  const std::string& log_file,
+                                  std::vector<std::string> variables = {});
 
 // False if the process still runs after `timeout`. It is not reaped.
 bool WaitForEnd(pid_t pid, absl::Duration timeout);

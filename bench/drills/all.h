@@ -21,6 +21,12 @@ absl::Status AlwaysUnavailable(DrillRun& run);
 absl::Status Restore(DrillRun& run);
 absl::Status DiskDamage(DrillRun& run);
 absl::Status Fork(DrillRun& run);
+absl::Status LoginsWithoutQuorum(DrillRun& run);
+absl::Status LoginsAfterRestart(DrillRun& run);
+absl::Status RightsTooOld(DrillRun& run);
+absl::Status DenyUsers(DrillRun& run);
+absl::Status ClocksApart(DrillRun& run);
+absl::Status CanSetClocks();
 absl::Status June12(DrillRun& run);
 absl::Status November18(DrillRun& run);
 

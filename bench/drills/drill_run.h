@@ -97,6 +97,8 @@ struct DrillEntry {
   const char* title;
   // Returns an error only if the drill could not be carried out.
   absl::Status (*run)(DrillRun& run);
+  // What this installation lacks for it; "all" leaves it out then. May be null.
+  absl::Status (*possible)() = nullptr;
 };
 
 // All drills, in the order of the table, replays last.

@@ -71,6 +71,13 @@ constexpr double kStallWorthANote_s = 0.3;
 
 void PrintNow(const std::string& text) { std::cout << text << std::flush; }
 
+bool LeftOut(const DrillEntry* entry) {
+  const absl::Status possible = entry->possible != nullptr ? entry->possible() : absl::OkStatus();
+  if (!possible.ok())
+    fmt::print(stderr, "drill {} is left out: {}\n", entry->name, base::Message(possible));
+  return !possible.ok();
+}
+
 // Ends early only if the bench was interrupted: one drill that could not be carried out does not
 // take the others with it.
 absl::Status RunOne(const DrillEntry& entry, const Options& options, const Hardware& hardware,
@@ -105,8 +112,9 @@ absl::StatusOr<BenchReport> RunDrills(const Options& options, const std::atomic<
   if (options.drill.names == std::vector<std::string>{"list"}) {
     return BenchReport{.text = ListText(), .passed = true};
   }
-  const auto drills = DrillsNamed(options.drill.names);
+  auto drills = DrillsNamed(options.drill.names);
   if (!drills.ok()) return drills.status();
+  if (std::ranges::count(options.drill.names, "all") > 0) std::erase_if(*drills, LeftOut);
   std::error_code error;
   std::filesystem::create_directories(options.drill.out, error);
   if (error) {

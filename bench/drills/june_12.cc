@@ -37,8 +37,9 @@ absl::Status June12Replay::Play() {
           absl::ToDoubleSeconds(outage_) * absl::FDivDuration(kIdentityReduced, kOutageInLife),
           absl::ToDoubleSeconds(outage_) * absl::FDivDuration(kIdentityBound, kOutageInLife),
           absl::ToDoubleSeconds(outage_) * absl::FDivDuration(kSessionBound, kOutageInLife)));
-  for (const auto step : {&June12Replay::StartStore, &June12Replay::StartClients,
-                          &June12Replay::Outage, &June12Replay::Return}) {
+  for (const auto step :
+       {&June12Replay::StartStore, &June12Replay::StartLogins, &June12Replay::StartClients,
+        &June12Replay::Outage, &June12Replay::Return}) {
     if (absl::Status status = (this->*step)(); !status.ok()) return status;
   }
   StopAll();
@@ -64,6 +65,20 @@ absl::Status June12Replay::StartStore() {
   }
   if (!etcd.ok()) return etcd.status();
   etcd_ = *std::move(etcd);
+  return absl::OkStatus();
+}
+
+absl::Status June12Replay::StartLogins() {
+  for (const bool etcd : {false, true}) {
+    if (etcd && etcd_ == nullptr) break;
+    auto town = LoginTown::Start(run_, etcd, kCalls);
+    if (!etcd && absl::IsUnimplemented(town.status())) {
+      run_.Note("this holdfastd has no users: the row of logins is left out");
+      break;
+    }
+    if (!town.ok()) return town.status();
+    logins_.push_back(*std::move(town));
+  }
   return absl::OkStatus();
 }
 
@@ -148,7 +163,11 @@ absl::Status June12Replay::Outage() {
   timeline.Begin("all well");
   begin_ns_ = Timeline::Now();
   if (absl::Status status = run_.Sleep(std::min(kCalm, outage_)); !status.ok()) return status;
-  timeline.Begin("no quorum", true);
+  timeline.Begin(kNoQuorum, true);
+  // First, so that the time it takes is not added to the ages of the other rows.
+  for (const auto& town : logins_) {
+    if (absl::Status status = town->KillTwo(); !status.ok()) return status;
+  }
   if (absl::Status status = store_->KillTwo(); !status.ok()) return status;
   if (etcd_ != nullptr) {
     if (absl::Status status = etcd_->store().KillTwo(); !status.ok()) return status;
@@ -158,6 +177,7 @@ absl::Status June12Replay::Outage() {
   timeline.Begin("every server gone", true);
   store_->KillAll();
   if (etcd_ != nullptr) etcd_->store().KillAll();
+  for (const auto& town : logins_) town->KillAll();
   gone_ns_ = Timeline::Now();
   if (absl::Status status = run_.Sleep(outage_ * 2 / 3); !status.ok()) return status;
   timeline.Begin("back");
@@ -166,6 +186,9 @@ absl::Status June12Replay::Outage() {
 }
 
 absl::Status June12Replay::Return() {
+  for (const auto& town : logins_) {
+    if (absl::Status status = town->Restart(); !status.ok()) return status;
+  }
   if (absl::Status status = store_->BringBack(); !status.ok()) return status;
   const auto write_ns = store_->FirstWriteNs();
   if (!write_ns.ok()) return write_ns.status();
@@ -188,6 +211,7 @@ void June12Replay::StopAll() {
   for (const auto& reader : readers_) reader->Stop();
   for (const auto& caller : callers_) caller->Stop();
   if (etcd_ != nullptr) etcd_->Stop();
+  for (const auto& town : logins_) town->Stop();
   rate_->Stop();
 }
 

@@ -11,6 +11,7 @@
 #include "absl/time/time.h"
 #include "bench/drills/june_12.h"
 #include "bench/drills/june_12_etcd.h"
+#include "bench/drills/june_12_logins.h"
 #include "bench/drills/request_rate.h"
 #include "bench/drills/standard.h"
 
@@ -29,7 +30,10 @@ class June12Replay {
   absl::Status Play();
 
  private:
+  static constexpr char kNoQuorum[] = "no quorum";  // a phase
+
   absl::Status StartStore();
+  absl::Status StartLogins();
   absl::Status StartClients();
   bool AllLive() const;
   void StartProduct(size_t number);
@@ -40,7 +44,9 @@ class June12Replay {
   void ReportClass(const std::string& what, Need need, bool refusals);
   void ReportWrites();
   void ReportReturn();
+  void ReportLogins();
   void AddTable();
+  void AddLoginsTable();
   void AddPlot();
   Track::Totals During(Need need) const;
   std::vector<const Track*> TracksOf(Need need) const;
@@ -49,6 +55,8 @@ class June12Replay {
   absl::Duration outage_;
   std::unique_ptr<DrillStore> store_;
   std::unique_ptr<EtcdTown> etcd_;
+  // Holdfast's, then etcd's if there is one. None with a holdfastd from before users and roles.
+  std::vector<std::unique_ptr<LoginTown>> logins_;
   std::unique_ptr<RequestRate> rate_;
   std::unique_ptr<Client> writers_client_;
   std::vector<std::unique_ptr<Client>> clients_;

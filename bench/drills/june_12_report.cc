@@ -87,6 +87,13 @@ void June12Replay::ReportReturn() {
                fmt::format("{}", unproven), "0");
 }
 
+void June12Replay::ReportLogins() {
+  if (logins_.empty()) return;
+  logins_[0]
+      ->Within(fault_ns_, run_.timeline().PhaseOf(kNoQuorum).to_ns)
+      .WantAll(run_, "logins served while one member is left");
+}
+
 void June12Replay::Report() {
   ReportClass("config reads served in the outage", Need::kConfig, false);
   ReportClass("identity reads served in the outage", Need::kIdentity, false);
@@ -99,9 +106,11 @@ void June12Replay::Report() {
                fmt::format("<= {:.1f} s", session_s));
   ReportClass("single-use tokens refused in the outage, with a type", Need::kToken, true);
   ReportWrites();
+  ReportLogins();
   ReportReturn();
   run_.Judge();
   AddTable();
+  AddLoginsTable();
   AddPlot();
 }
 
@@ -116,23 +125,49 @@ void June12Replay::AddTable() {
     table.columns.insert(table.columns.end(), {"etcd linearizable served", "failed",
                                                "serializable served, age unknown", "failed"});
   }
+  const auto add_own = [&](const std::string& name, const std::string& needs, const Track& track) {
+    const Track::Totals own = track.Between(fault_ns_, back_ns_);
+    table.rows.push_back({name, needs, percent(own.ServedPercent()), percent(own.RefusedPercent()),
+                          percent(own.FailedPercent())});
+  };
+  const auto add_etcds = [&](const Track& track, const char* remark = "") {
+    const Track::Totals other = track.Between(fault_ns_, back_ns_);
+    table.rows.back().push_back(percent(other.ServedPercent()) + remark);
+    table.rows.back().push_back(percent(other.FailedPercent()));
+  };
   for (size_t i = 0; i < tracks_.size(); ++i) {
     const Product& product = ProductsOfJune12()[i];
-    const Track::Totals own = tracks_[i]->Between(fault_ns_, back_ns_);
-    std::vector<std::string> row = {product.name, NeedText(product.need),
-                                    percent(own.ServedPercent()), percent(own.RefusedPercent()),
-                                    percent(own.FailedPercent())};
-    if (etcd_ != nullptr) {
-      for (const Track* track : {&etcd_->linearizable(i), &etcd_->serializable(i)}) {
-        const Track::Totals other = track->Between(fault_ns_, back_ns_);
-        row.push_back(
-            percent(other.ServedPercent()) +
-            (product.need == Need::kToken && track == &etcd_->serializable(i) ? " stale!" : ""));
-        row.push_back(percent(other.FailedPercent()));
-      }
-    }
-    table.rows.push_back(std::move(row));
+    add_own(product.name, NeedText(product.need), *tracks_[i]);
+    if (etcd_ == nullptr) continue;
+    add_etcds(etcd_->linearizable(i));
+    add_etcds(etcd_->serializable(i), product.need == Need::kToken ? " stale!" : "");
   }
+  if (!logins_.empty())
+    add_own("services that log in", "a login, a read", logins_[0]->of_any_age());
+  if (logins_.size() > 1) {
+    add_etcds(logins_[1]->linearizable());
+    add_etcds(logins_[1]->of_any_age());
+  }
+  run_.AddTable(std::move(table));
+}
+
+void June12Replay::AddLoginsTable() {
+  if (logins_.empty()) return;
+  DrillTable table = {.title = "services that log in to the store and read, served",
+                      .columns = {"store"}};
+  for (const auto& town : logins_) table.rows.push_back({town->name()});
+  const auto add = [&](const char* phase, int64_t from_ns, int64_t to_ns) {
+    table.columns.emplace_back(phase);
+    for (size_t i = 0; i < logins_.size(); ++i) {
+      // Without the last slot: a call of it may be cut short by the next fault.
+      const Track::Totals totals = logins_[i]->of_any_age().Between(from_ns, to_ns - kSlotNs);
+      table.rows[i].push_back(ShareText(totals.ServedPercent(), totals.offered()));
+    }
+  };
+  // A phase begins before its members are killed; fault_ns_ and gone_ns_ are after that.
+  add("all well", begin_ns_, run_.timeline().PhaseOf(kNoQuorum).from_ns);
+  add(kNoQuorum, fault_ns_, run_.timeline().PhaseOf(kNoQuorum).to_ns);
+  add("every server gone", gone_ns_, back_ns_);
   run_.AddTable(std::move(table));
 }
 
@@ -156,6 +191,14 @@ void June12Replay::AddPlot() {
   add("sessions", Need::kSession, PlotColor::kPurple, PlotDash::kSolid);
   add("identity", Need::kIdentity, PlotColor::kGreen, PlotDash::kSolid);
   add("config", Need::kConfig, PlotColor::kBlue, PlotDash::kDashed);
+  const auto add_logins = [&](size_t town, PlotPanel& panel) {
+    if (town >= logins_.size()) return;
+    panel.lines.push_back({.name = "new logins",
+                           .color = PlotColor::kGray,
+                           .dash = PlotDash::kDotted,
+                           .points = logins_[town]->of_any_age().ServedPercent(end_ns_)});
+  };
+  add_logins(0, own);
   plot.panels.push_back(std::move(own));
   if (etcd_ != nullptr) {
     PlotPanel other = {.title = "Plain etcd client: served", .y_label = "% of reads"};
@@ -167,6 +210,7 @@ void June12Replay::AddPlot() {
                            .color = PlotColor::kSky,
                            .dash = PlotDash::kDashed,
                            .points = Track::ServedPercent(etcd_->Reads(true), end_ns_)});
+    add_logins(1, other);
     plot.panels.push_back(std::move(other));
   }
   PlotPanel age = {.title = "Holdfast client: age that each answer told, at most",

@@ -116,8 +116,22 @@ func (l *latencies) reset() {
 	l.all = nil
 }
 
+// token goes with each call, in the way that etcd's client sends the one of its own login.
+type token string
+
+func (t token) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{"token": string(t)}, nil
+}
+
+func (token) RequireTransportSecurity() bool { return false }
+
 // connect makes a client for each connection, as etcd's own benchmark does.
 func connect(endpoints []string) []*clientv3.Client {
+	options := []grpc.DialOption{grpc.WithBlock()}
+	// Not a flag: everybody on the machine can read those.
+	if given := os.Getenv("HOLDFAST_GO_LOAD_TOKEN"); given != "" {
+		options = append(options, grpc.WithPerRPCCredentials(token(given)))
+	}
 	clients := make([]*clientv3.Client, *connections)
 	for i := range clients {
 		endpoint := endpoints[i%len(endpoints)]
@@ -125,7 +139,7 @@ func connect(endpoints []string) []*clientv3.Client {
 			Endpoints:   []string{endpoint},
 			TLS:         tlsFor(endpoint),
 			DialTimeout: connectTimeout,
-			DialOptions: []grpc.DialOption{grpc.WithBlock()},
+			DialOptions: options,
 		})
 		check(err, "connecting to "+endpoint)
 		clients[i] = client

@@ -59,7 +59,8 @@ absl::StatusOr<std::unique_ptr<GoLoad>> GoLoad::Start(const Options& options,
   int ends[2];
   if (pipe2(ends, O_CLOEXEC) != 0) return absl::ErrnoToStatus(errno, "a pipe to the Go load");
   const auto pid =
-      StartServer(options.port.go_load, std::move(args), fmt::format("/proc/self/fd/{}", ends[1]));
+      StartServer(options.port.go_load, std::move(args), fmt::format("/proc/self/fd/{}", ends[1]),
+                  {"HOLDFAST_GO_LOAD_TOKEN=" + LoginOf(endpoints[0]).token});
   close(ends[1]);
   if (!pid.ok()) {
     close(ends[0]);

@@ -52,4 +52,15 @@ double SumOfMetric(const std::string& text, const std::string& name) {
   return sum;
 }
 
+std::map<double, double> BucketsOfMetric(const std::string& text, const std::string& name) {
+  const std::string begin = "\n" + name + "_bucket{le=\"";
+  std::map<double, double> buckets;
+  for (size_t at = text.find(begin); at != std::string::npos; at = text.find(begin, at + 1)) {
+    const size_t count = text.find(' ', at);
+    if (count == std::string::npos) break;
+    buckets[std::strtod(&text[at + begin.size()], nullptr)] = std::strtod(&text[count], nullptr);
+  }
+  return buckets;
+}
+
 }  // namespace holdfast::bench

@@ -48,7 +48,9 @@ const char* const kAbout =
     "  holdfast-bench lease --leases 1000000 --local 3 --local-etcd 3\n"
     "  holdfast-bench mirror --mirrors 200 --large 1000000 --local 3\n"
     "  holdfast-bench put   --endpoints https://a:2379 --cacert ca.crt --cert me.crt --key me.key\n"
+    "  holdfast-bench put   --endpoints a:2379 --user bench --password-file bench.password\n"
     "  holdfast-bench go-client\n"
+    "  holdfast-bench auth --parts cost\n"
     "  holdfast-bench drill june-12 --out figures\n"
     "  holdfast-bench stages --at 1,100,1000 -w json\n"
     "  holdfast-bench model --stages stages.json --out figures\n"
@@ -185,12 +187,25 @@ void AddEndpoints(CLI::App* app, Options& o) {
       ->type_name("FILE");
   app->add_option("--cert", o.cert_file, "TLS: the certificate to show them")->type_name("FILE");
   app->add_option("--key", o.key_file, "TLS: its key")->type_name("FILE");
+  app->add_option("--user", o.user, "log in to those servers as this user")->type_name("NAME");
+  app->add_option("--password-file", o.password_file, "holds its password")->type_name("FILE");
+  app->add_option("--token-file", o.token_file, "holds a token, in place of a login")
+      ->type_name("FILE");
+  // Known, for the complaint about an unknown flag would repeat the password.
+  app->add_option_function<std::string>(
+      "--password",
+      [](const std::string&) {
+        throw CLI::ValidationError("--password",
+                                   "reports show the command line: give --password-file");
+      },
+      "refused, since reports show the command line");
   AddPids(app, &o.pids);
 }
 
 void AddClusterFlags(CLI::App* app, Options& o) {
-  // A drill's services reach their store through plain proxies; tls measures both ways.
-  if (app->get_name() != "drill" && app->get_name() != "tls") {
+  // A drill's services reach their store through plain proxies, auth's crowd by plain sockets; tls
+  // measures both ways.
+  if (app->get_name() != "drill" && app->get_name() != "auth" && app->get_name() != "tls") {
     app->add_flag("--tls", o.tls, "started servers speak TLS and ask for client certificates");
   }
   app->add_option("--holdfastd", o.holdfastd,
@@ -436,6 +451,33 @@ void AddGoSuites(CLI::App& app, Options& o) {
   AddDuration(idle, "--quiet-for", &o.port.quiet, "before memory is read (default 15s)");
 }
 
+void AddAuth(CLI::App& app, Options& o) {
+  CLI::App* command = app.add_subcommand(
+      "auth", "What users and roles cost: each call, a storm of logins, many users");
+  const auto add = [command](const char* name, auto& number, uint32_t least, uint32_t most,
+                             const char* help) {
+    command->add_option(name, number, help)->check(CLI::Range(least, most))->capture_default_str();
+  };
+  command->add_option("--parts", o.auth.parts, "which to measure (default: all)")
+      ->delimiter(',')
+      ->check(CLI::IsMember(AuthOptions().parts))
+      ->type_name("LIST");
+  add("--pairs", o.auth.pairs, 1, kMaxRuns, "cost: pairs of auth on and off");
+  add("--slices", o.auth.slices, 1, kMaxRounds, "cost: slices of each side of a pair");
+  AddDuration(command, "--slice", &o.auth.slice, "cost: about how long each is (default 80ms)");
+  AddChoice<Api>(command, "--api", &o.api, {{"unary", Api::kUnary}, {"native", Api::kNative}},
+                 "cost: etcd's unary API, or the client library (default unary)");
+  add("--clients", o.clients, 1, kMaxClients, "cost, users: requests in flight");
+  add("--crowd", o.auth.crowd, 1, kMaxIdleConnections, "storm: clients, a connection each");
+  add("--storms", o.auth.storms, 1, kMaxRuns, "storm: how many of each kind");
+  AddDuration(command, "--spread", &o.auth.spread, "storm: over which they arrive (default 2s)");
+  add("--crowd-cost", o.auth.crowd_cost, 4, 12, "storm: bcrypt's cost of the many users' hashes");
+  add("--users", o.auth.users, 2, kMaxStoreUsers, "users: how many, root included");
+  command->add_option("--seed", o.seed, "of keys and values (default: drawn and printed)");
+  AddWriteOut(command, o);
+  AddClusterFlags(command, o);
+}
+
 void AddDrills(CLI::App& app, Options& o) {
   CLI::App* command = app.add_subcommand(
       "drill", "What a service with the client library goes through when the store fails");
@@ -533,6 +575,10 @@ void FillDefaults(Options& o) {
     std::replace(o.drill.names.begin(), o.drill.names.end(), std::string("LIST"),
                  std::string("list"));
   }
+  if (o.command == Command::kAuth) {
+    o.local = 3;
+    o.key_space = kDefaultCompareKeys;
+  }
   if (UsesGoLoad(o.command)) FillGoDefaults(o);
   if (IsSuite(o.command)) FillSuiteDefaults(o);
   if (IsDrill(o.command)) {
@@ -608,6 +654,7 @@ void Declare(CLI::App& app, Options& o) {
   AddLease(app, o);
   AddMirror(app, o);
   AddGoSuites(app, o);
+  AddAuth(app, o);
   AddDrills(app, o);
   AddStages(app, o);
   AddModel(app, o);
@@ -654,6 +701,7 @@ ParseResult ParseCommandLine(const std::vector<std::string>& args) {
                                           {"go-client", Command::kGoClient},
                                           {"tls", Command::kTls},
                                           {"idle", Command::kIdle},
+                                          {"auth", Command::kAuth},
                                           {"drill", Command::kDrill},
                                           {"stages", Command::kStages},
                                           {"model", Command::kModel}};

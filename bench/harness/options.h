@@ -49,6 +49,7 @@ enum class Command {
   kGoClient,
   kTls,
   kIdle,
+  kAuth,
   kDrill,
   kStages,
   kModel
@@ -138,6 +139,21 @@ struct PortOptions {
   absl::Duration quiet = absl::Seconds(15);  // before the memory of idle connections is read
 };
 
+inline constexpr uint32_t kMaxStoreUsers = 100'000;  // what a store takes, root included
+
+// What users and roles cost: auth.
+struct AuthOptions {
+  std::vector<std::string> parts = {"cost", "storm", "users"};
+  uint32_t pairs = 10;
+  uint32_t slices = 12;  // of each side of a pair
+  absl::Duration slice = absl::Milliseconds(80);
+  uint32_t crowd = 10'000;
+  uint32_t storms = 3;                       // of each kind
+  absl::Duration spread = absl::Seconds(2);  // over which the crowd arrives
+  int crowd_cost = 4;                        // bcrypt's, of the crowd's many users
+  uint32_t users = kMaxStoreUsers;
+};
+
 inline constexpr uint32_t kMaxSimulatedClients = 20'000;
 
 // The drills of the client library: drill.
@@ -175,8 +191,9 @@ struct Options {
   std::vector<std::string> holdfastd_args;
   std::vector<std::string> etcd_args;
   std::string data_dir_root;
-  std::string ca_file, cert_file, key_file;  // for `endpoints`
-  bool tls = false;                          // of started servers, with client certificates
+  std::string ca_file, cert_file, key_file;     // for `endpoints`
+  std::string user, password_file, token_file;  // likewise
+  bool tls = false;                             // of started servers, with client certificates
   bool leader_only = false;
   std::vector<pid_t> pids;
 
@@ -223,6 +240,7 @@ struct Options {
   LeaseOptions lease;
   MirrorOptions mirror;
   PortOptions port;
+  AuthOptions auth;
   DrillOptions drill;
   StagesOptions stages;
   ModelOptions model;

@@ -79,6 +79,21 @@ absl::Status ValidateEndpoints(const Options& o) {
   return endpoints.status();
 }
 
+absl::Status ValidateLogin(const Options& o) {
+  if (o.user.empty() != o.password_file.empty()) {
+    return absl::InvalidArgumentError("--user NAME and --password-file FILE go together");
+  }
+  if (!o.user.empty() && !o.token_file.empty()) {
+    return absl::InvalidArgumentError("--user and --token-file exclude each other");
+  }
+  if (o.endpoints.empty() && !(o.user.empty() && o.token_file.empty())) {
+    return absl::InvalidArgumentError(
+        "--user and --token-file go with --endpoints; `holdfast-bench auth` starts servers with "
+        "auth");
+  }
+  return absl::OkStatus();
+}
+
 absl::Status ValidateLoad(const Options& o) {
   if (o.connections > kMaxConnections) {
     return OutOfRange("--connections", fmt::format("at most {}", kMaxConnections));
@@ -334,6 +349,7 @@ absl::Status ValidateStages(const Options& o) {
 absl::Status Options::Validate() const {
   absl::Status status = ValidateTargets(*this);
   if (status.ok()) status = ValidateEndpoints(*this);
+  if (status.ok()) status = ValidateLogin(*this);
   if (status.ok()) status = ValidateLoad(*this);
   if (status.ok()) status = ValidateData(*this);
   if (status.ok()) status = ValidateWorkloads(*this);

@@ -75,7 +75,7 @@ class CallLoop {
     call.n = next_++;
     call.reader.reset();
     call.reply.Clear();
-    call.context.emplace();
+    ShowToken(channels_.token(), call.context.emplace());
     call.context->set_deadline(InNs(absl::ToInt64Nanoseconds(plan_.timeout)));
     call.sent_ns = MonotonicNs();
     call.reader =
@@ -135,6 +135,7 @@ absl::StatusOr<std::unique_ptr<RawChannels>> RawChannels::Open(
   args.SetInt(GRPC_ARG_SERVICE_CONFIG_DISABLE_RESOLUTION, 1);
   args.SetMaxReceiveMessageSize(-1);
   auto channels = std::make_unique<RawChannels>();
+  channels->token_ = LoginOf(endpoints[0]).token;
   const auto deadline =
       std::chrono::system_clock::now() + absl::ToChronoNanoseconds(kConnectTimeout);
   for (size_t i = 0; i < count; ++i) {
@@ -190,6 +191,7 @@ std::unique_ptr<RawStreams> RawStreams::Open(const RawChannels& channels, const 
     auto stream = std::make_unique<Stream>();
     stream->index = i;
     for (int kind = 0; kind < kKinds; ++kind) stream->tags[kind] = {stream.get(), kind};
+    ShowToken(channels.token(), stream->context);
     stream->call = channels.stub(i).PrepareCall(&stream->context, method,
                                                 all->queues_[i % all->queues_.size()].get());
     stream->call->StartCall(&stream->tags[kStarted]);

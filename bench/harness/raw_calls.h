@@ -31,8 +31,11 @@ class RawChannels {
       const std::vector<std::string>& endpoints, size_t count);
   size_t size() const { return stubs_.size(); }
   grpc::GenericStub& stub(size_t i) const { return *stubs_[i % stubs_.size()]; }
+  // That of their endpoints' login when they were opened.
+  const std::string& token() const { return token_; }
 
  private:
+  std::string token_;
   std::vector<std::unique_ptr<grpc::GenericStub>> stubs_;
 };
 

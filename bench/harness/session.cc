@@ -9,6 +9,7 @@
 #include "base/strings.h"
 #include "bench/cluster/dial.h"
 #include "bench/cluster/endpoint.h"
+#include "bench/harness/auth_calls.h"
 
 namespace holdfast::bench {
 namespace {
@@ -145,6 +146,12 @@ absl::StatusOr<std::vector<std::string>> GivenEndpoints(const Options& options) 
   for (const std::string& endpoint : *endpoints) {
     if (absl::Status status = SetTlsOf(endpoint, tls); !status.ok()) return status;
   }
+  if (options.user.empty() && options.token_file.empty()) return endpoints;
+  const absl::Status status =
+      LogInTo(*endpoints, options.user.empty()
+                              ? Credentials::TokenFile(options.token_file)
+                              : Credentials::PasswordFile(options.user, options.password_file));
+  if (!status.ok()) return status;
   return endpoints;
 }
 

@@ -71,7 +71,8 @@ class Session {
   std::map<std::pair<bool, bool>, std::unique_ptr<NativeClients>> native_;  // stamped, mirrored
 };
 
-// Those of --endpoints, ready to be dialed. InvalidArgument: what is wrong with a file of TLS.
+// Those of --endpoints, ready to be dialed, and logged in to if the options name somebody. An error
+// says what is wrong with a file, or why the login failed.
 absl::StatusOr<std::vector<std::string>> GivenEndpoints(const Options& options);
 
 // The cluster that --local (`etcd` false) or --local-etcd asks for.

@@ -137,13 +137,14 @@ nlohmann::json RatiosJson(const SideTurns& a, const SideTurns& b) {
   return json;
 }
 
-// Nothing unless every turn of that side has it.
+// Nothing unless every turn of that side has it that should.
 std::optional<Metric> MedianFor(const SuiteGoal& goal, const std::vector<SideTurns>& sides,
                                 Side of) {
   const auto side = std::ranges::find(sides, of, &SideTurns::side);
   if (side == sides.end()) return std::nullopt;
   const auto runs = RunsOf(*side, goal.table);
-  if (runs.empty() || runs.size() != side->turns.size()) return std::nullopt;
+  if (runs.empty() || runs.size() != (goal.turns > 0 ? goal.turns : side->turns.size()))
+    return std::nullopt;
   const std::vector<Spread> spreads = SpreadOf(runs);
   const Spread* spread = Find(spreads, goal.metric);
   return spread == nullptr ? std::nullopt : std::optional(spread->median);
@@ -331,7 +332,10 @@ BenchReport ReportOf(const Options& options, const Hardware& hardware, const std
   }
   report.text = HeaderText(options, hardware);
   for (const SideTurns& side : sides) report.text += SideText(options, side);
-  report.text += fmt::format("load      {}; {} turns each\n", load, options.runs);
+  report.text += "load      " + load;
+  // The parts of auth have numbers of turns of their own, which `load` tells.
+  report.text +=
+      options.command == Command::kAuth ? "\n" : fmt::format("; {} turns each\n", options.runs);
   for (const std::string& title : TitlesOf(sides)) report.text += TableText(sides, title);
   report.text += SuiteGoalsText(goals, sides);
   if (!lines.empty()) report.text += "\n" + lines;

@@ -94,6 +94,7 @@ struct SuiteGoal {
   double bound = 0;
   bool at_least = true;
   bool times_etcd = false;  // the median is divided by etcd's first
+  size_t turns = 0;         // so many must have the table; 0: all
 };
 
 // Pure: the report of turns taken, by side.

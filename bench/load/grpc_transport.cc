@@ -50,7 +50,11 @@ class GrpcTransport : public Transport {
  public:
   GrpcTransport(const Connections& connections, const DataShape& shape,
                 const TransportOptions& options)
-      : connections_(connections), shape_(shape), options_(options), slots_(options.slots) {
+      : connections_(connections),
+        shape_(shape),
+        options_(options),
+        token_(connections.token()),
+        slots_(options.slots) {
     CHECK(options.read != ReadLevel::kMirror);
   }
 
@@ -144,7 +148,7 @@ class GrpcTransport : public Transport {
     slot.put.reader.reset();
     slot.get.reader.reset();
     slot.txn.reader.reset();
-    slot.context.emplace();
+    ShowToken(token_, slot.context.emplace());
     return connections_.stub((options_.first_connection + index) % connections_.size());
   }
   static void* TagOf(uint32_t index) { return reinterpret_cast<void*>(uintptr_t{index}); }
@@ -260,6 +264,7 @@ class GrpcTransport : public Transport {
   const Connections& connections_;
   const DataShape& shape_;
   const TransportOptions options_;
+  const std::string token_;
   std::vector<Slot> slots_;
   grpc::CompletionQueue queue_;
 };
@@ -286,6 +291,7 @@ absl::StatusOr<std::unique_ptr<Connections>> Connections::Open(
   }
   const auto deadline = std::chrono::system_clock::now() + absl::ToChronoNanoseconds(timeout);
   auto connections = std::make_unique<Connections>();
+  connections->first_endpoint_ = endpoints[0];
   for (size_t i = 0; i < count; ++i) {
     if (!channels[i]->WaitForConnected(deadline)) {
       return absl::UnavailableError(fmt::format("cannot connect to {} within {}",
@@ -296,6 +302,8 @@ absl::StatusOr<std::unique_ptr<Connections>> Connections::Open(
   }
   return connections;
 }
+
+std::string Connections::token() const { return LoginOf(first_endpoint_).token; }
 
 std::unique_ptr<Transport> NewGrpcTransport(const Connections& connections, const DataShape& shape,
                                             const TransportOptions& options) {

@@ -24,8 +24,11 @@ class Connections {
 
   size_t size() const { return stubs_.size(); }
   etcdserverpb::KV::Stub& stub(size_t i) const { return *stubs_[i]; }
+  // That of their endpoints' login, as it is now.
+  std::string token() const;
 
  private:
+  std::string first_endpoint_;
   std::vector<std::unique_ptr<etcdserverpb::KV::Stub>> stubs_;
 };
 

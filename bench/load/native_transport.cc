@@ -266,6 +266,7 @@ absl::StatusOr<std::unique_ptr<NativeClients>> NativeClients::Open(
     client_options.name = "holdfast-bench";
     client_options.exactly_once = options.exactly_once;
     client_options.tls = TlsOf(options.endpoints[0]);
+    client_options.credentials = LoginOf(options.endpoints[0]).credentials;
     client_options.seed = options.seed + i;
     if (!options.mirrored_prefix.empty()) {
       client_options.prefixes = {
@@ -275,7 +276,8 @@ absl::StatusOr<std::unique_ptr<NativeClients>> NativeClients::Open(
     if (!client.ok()) return client.status();
     const auto answered =
         (*client)->Get("holdfast-bench", ReadOptions::Linearizable().Deadline(timeout));
-    if (!answered.ok()) return answered.status();
+    // A denial is an answer too: the user needs no right beyond the keys of the load.
+    if (!answered.ok() && !absl::IsPermissionDenied(answered.status())) return answered.status();
     if (Mirror* mirror = (*client)->mirror(options.mirrored_prefix)) {
       const absl::Status fresh = mirror->WaitFresh(kBoundedAge, timeout);
       if (!fresh.ok()) return fresh;

@@ -188,7 +188,8 @@ class Bench {
     return Client::Open({.endpoints = servers_.endpoints,
                          .prefixes = {{.prefix = prefix, .policy = std::move(policy)}},
                          .name = "holdfast-bench",
-                         .tls = TlsOf(servers_.endpoints[0])});
+                         .tls = TlsOf(servers_.endpoints[0]),
+                         .credentials = LoginOf(servers_.endpoints[0]).credentials});
   }
 
   // REQUIRES: the prefix has `keys` keys.
@@ -387,12 +388,14 @@ class Bench {
                                 std::vector<std::string> endpoints,
                                 std::shared_ptr<Observer> observer) {
     const TlsOptions tls = TlsOf(endpoints[0]);
+    const Credentials credentials = LoginOf(endpoints[0]).credentials;
     return {.endpoints = std::move(endpoints),
             .prefixes = {{.prefix = prefix, .policy = TakesAll().Probation(absl::ZeroDuration())}},
             .disk_dir = dir,
             .name = "holdfast-bench",
             .observer = std::move(observer),
-            .tls = tls};
+            .tls = tls,
+            .credentials = credentials};
   }
 
   // Runs a client until its data is on disk.

@@ -16,3 +16,6 @@ add_dependencies(drill_process_test holdfastd)
 holdfast_test(scaling_test unit SOURCES scaling_test.cc LIBS holdfast_scaling)
 holdfast_test(bench_port_test process SOURCES bench_port_test.cc LIBS holdfast_bench_lib)
 add_dependencies(bench_port_test holdfastd)
+add_test(NAME bench_auth_test COMMAND python3 -B
+  ${CMAKE_CURRENT_SOURCE_DIR}/auth_process_test.py ${CMAKE_BINARY_DIR})
+set_tests_properties(bench_auth_test PROPERTIES LABELS process TIMEOUT 600)

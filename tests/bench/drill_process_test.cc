@@ -67,7 +67,8 @@ TEST_F(DrillProcessTest, June12) {
   ExpectMet(drill, "registrations that failed without a type");
   ExpectMet(drill, "oracle: ages that were too small");
   ExpectMet(drill, "oracle: reads taken back");
-  EXPECT_EQ(drill["tables"][0]["rows"].size(), 14u);
+  ExpectMet(drill, "logins served while one member is left");
+  EXPECT_EQ(drill["tables"][0]["rows"].size(), 15u);
   for (const char* const file : {"/june-12.svg", "/june-12.png"}) {
     EXPECT_TRUE(std::filesystem::exists(out_ + file)) << file;
   }

@@ -1,0 +1,136 @@
+#include "bench/drills/auth_store.h"
+
+#include <array>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "bench/cluster/dial.h"
+#include "bench/drills/standard.h"
+#include "etcd/rpc.grpc.pb.h"
+
+namespace holdfast::bench {
+namespace {
+
+constexpr size_t kAnswerShownBytes = 88;
+
+}  // namespace
+
+absl::StatusOr<std::unique_ptr<DrillStore>> StartAuthStore(const DrillRun& run,
+                                                           const DrillStore::Terms& terms,
+                                                           const std::vector<std::string>& users) {
+  auto store = DrillStore::Start(run, terms);
+  if (!store.ok()) return store;
+  absl::Status status = UserCalls((*store)->direct()[0]).Put(kConfigKey, "0");
+  if (status.ok()) status = SetUpAuth((*store)->direct(), kConfigPrefix, users);
+  if (!status.ok()) return status;
+  return store;
+}
+
+UserCalls RootAt(const std::string& endpoint) {
+  return UserCalls(endpoint, LoginOf(endpoint).token);
+}
+
+absl::Status StartAndRead(const std::vector<std::string>& endpoints, const std::string& user,
+                          absl::Duration deadline) {
+  const auto client = Client::Open(
+      {.endpoints = endpoints, .credentials = Credentials::Password(user, kBenchPassword)});
+  if (!client.ok()) return client.status();
+  return (*client)
+      ->Get(kConfigKey, ReadOptions::Bounded(absl::InfiniteDuration()).Deadline(deadline))
+      .status();
+}
+
+absl::Duration LengthOr(const DrillRun& run, absl::Duration own) {
+  const absl::Duration asked = run.options().drill.length;
+  return asked > absl::ZeroDuration() ? asked : own;
+}
+
+void WantAnswer(DrillRun& run, const std::string& what, const absl::Status& answer,
+                absl::StatusCode code, const std::string& words) {
+  const bool met = answer.code() == code && absl::StrContains(answer.message(), words);
+  std::string shown = answer.ToString();
+  if (met && shown.size() > kAnswerShownBytes)
+    shown.replace(kAnswerShownBytes, shown.size(), "...");
+  run.AddGoal(what, met, shown, words.empty() ? absl::StatusCodeToString(code) : words);
+}
+
+void PlotServed(DrillRun& run, const std::string& title, const std::vector<const Track*>& tracks) {
+  constexpr std::array kColors = {PlotColor::kGreen, PlotColor::kBlue, PlotColor::kOrange,
+                                  PlotColor::kPurple};
+  run.timeline().End();
+  PlotPanel panel = {.title = "Served", .y_label = "% of calls"};
+  panel.y_max = 105;
+  for (size_t i = 0; i < tracks.size(); ++i) {
+    panel.lines.push_back({.name = tracks[i]->name(),
+                           .color = kColors.at(i),
+                           .dash = i == 0 ? PlotDash::kSolid : PlotDash::kDashed,
+                           .points = tracks[i]->ServedPercent(run.timeline().end_ns())});
+  }
+  Plot plot = run.timeline().NewPlot(title, run.factor_text());
+  plot.panels.push_back(std::move(panel));
+  run.SetPlot(std::move(plot));
+}
+
+CallTally CallTally::Of(const Caller& caller, int64_t from_ns, int64_t to_ns) {
+  CallTally tally;
+  for (const Caller::Made& call : caller.Between(from_ns, to_ns)) {
+    // Of texts, a Caller keeps the last alone.
+    if (call.at_ns + call.took_ns < to_ns) tally.Count({call.code, caller.last_error().message()});
+  }
+  return tally;
+}
+
+void CallTally::Count(const absl::Status& answer) {
+  ++calls;
+  if (answer.ok()) ++served;
+  first_error.Update(answer);
+}
+
+std::string CallTally::Text() const {
+  return ShareText(calls == 0 ? 0 : 100.0 * double(served) / double(calls), calls);
+}
+
+void CallTally::WantAll(DrillRun& run, const std::string& what) const {
+  run.AddGoal(what, calls > 0 && served == calls, Text(), "100 %");
+  if (!first_error.ok()) run.Note(what + ": " + first_error.ToString());
+}
+
+OpenWatch::OpenWatch(const UserCalls& calls) {
+  ShowToken(calls.token(), context_);
+  thread_ = std::thread(&OpenWatch::Run, this, calls.channel());
+}
+
+OpenWatch::~OpenWatch() {
+  context_.TryCancel();
+  thread_.join();
+}
+
+absl::Status OpenWatch::AwaitCreated(const DrillRun& run) const {
+  const absl::Status answered =
+      run.Await("a watch is created", kAuthPatience, [this] { return created_ || ended_ns_ != 0; });
+  return answered.ok() ? status() : answered;
+}
+
+void OpenWatch::Run(const std::shared_ptr<grpc::Channel>& channel) {
+  const auto stub = etcdserverpb::Watch::NewStub(channel);
+  const auto stream = stub->Watch(&context_);
+  etcdserverpb::WatchRequest request;
+  request.mutable_create_request()->set_key(kConfigKey);
+  stream->Write(request);
+  etcdserverpb::WatchResponse response;
+  while (stream->Read(&response)) {
+    events_ += uint64_t(response.events_size());
+    if (response.canceled()) {
+      end_ = absl::CancelledError(response.cancel_reason());
+      context_.TryCancel();
+    } else {
+      created_ = true;
+    }
+  }
+  const grpc::Status status = stream->Finish();
+  end_.Update({absl::StatusCode(status.error_code()), status.error_message()});
+  end_.Update(absl::UnknownError("the stream ended without a reason"));
+  ended_ns_ = Timeline::Now();
+}
+
+}  // namespace holdfast::bench

@@ -1,0 +1,170 @@
+// Drill 20: the members' wall clocks are hours apart, and jump. Tokens that live for ten minutes
+// notice nothing (Auth T2).
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <fstream>
+#include <iterator>
+
+#include "bench/cluster/endpoint.h"
+#include "bench/drills/all.h"
+#include "bench/drills/auth_store.h"
+#include "etcd/rpc.pb.h"
+#include "tests/wall_clock/wall_clock.h"
+
+namespace holdfast::bench {
+namespace {
+
+constexpr char kClockLibrary[] = "libholdfast_wall_clock.so";
+constexpr char kClockUser[] = "billing";
+constexpr double kClockReads = 20;
+// A leader tells the logged time every 10 s. All stages together must stay below the tokens' life.
+constexpr absl::Duration kStageLength = absl::Seconds(11);
+constexpr absl::Duration kStageLengthMax = absl::Minutes(2);
+
+using HoursAhead = std::array<int64_t, 3>;  // by member
+struct ClockStage {
+  const char* name;
+  HoursAhead hours;
+  int leader;  // -1: none, and one member is left
+};
+constexpr ClockStage kClockStages[] = {
+    {"the leader is behind", {-1, 0, 1}, 0},
+    {"clocks jump, a new leader is ahead", {1, 2, -1}, 1},
+    {"no quorum, a day ahead", {24, 24, 24}, -1},
+};
+
+class ClockDrill {
+ public:
+  explicit ClockDrill(DrillRun& run) : run_(run) {}
+
+  absl::Status Play() {
+    auto store =
+        StartAuthStore(run_, {.args = {kCheapHashesFlag, "--auth-token-ttl=600"}}, {kClockUser});
+    if (!store.ok()) return store.status();
+    store_ = *std::move(store);
+    absl::Status status = RestartWithClocks();
+    // Each stage gets tokens that were never used: a use would renew their life (Auth T3).
+    std::array<std::vector<std::string>, std::size(kClockStages)> tokens;
+    for (std::vector<std::string>& of_stage : tokens) {
+      for (const std::string& endpoint : store_->direct()) {
+        UserCalls calls(endpoint);
+        if (status.ok()) status = calls.LogIn(kClockUser);
+        of_stage.push_back(calls.token());
+      }
+    }
+    UserCalls once(store_->direct()[0]);
+    if (status.ok()) status = once.LogIn(kClockUser);
+    if (!status.ok()) return status;
+    // Without the password, it could not log in again unseen.
+    const auto client = Client::Open(
+        {.endpoints = store_->direct(), .credentials = Credentials::Token(once.token())});
+    if (!client.ok()) return client.status();
+    Track* const track = run_.timeline().AddTrack("a service with one token");
+    Caller service(kClockReads, track, [&](int64_t) {
+      return (*client)->Get(kConfigKey, ReadOptions::Bounded(absl::InfiniteDuration())).status();
+    });
+    for (size_t i = 0; status.ok() && i < tokens.size(); ++i)
+      status = PlayStage(kClockStages[i], tokens[i]);
+    service.Stop();
+    CallTally::Of(service).WantAll(run_, "reads of a service with one token");
+    PlotServed(run_, "Drill 20: wall clocks hours apart", {track});
+    return status;
+  }
+
+ private:
+  std::string ClockFile(size_t member) const {
+    return store_->Directory(fmt::format("clock-{}", member));
+  }
+
+  absl::Status SetClocks(const HoursAhead& hours, std::ios::openmode mode) const {
+    for (size_t i = 0; i < hours.size(); ++i) {
+      const int64_t seconds = absl::ToInt64Seconds(absl::Hours(hours[i]));
+      std::ofstream file(ClockFile(i), mode);
+      file.write(reinterpret_cast<const char*>(&seconds), sizeof(seconds));
+      if (!file.flush()) return absl::UnavailableError("cannot write " + ClockFile(i));
+    }
+    return absl::OkStatus();
+  }
+
+  absl::Status RestartWithClocks() {
+    LocalCluster& cluster = store_->cluster();
+    store_->KillAll();
+    absl::Status status = SetClocks(kClockStages[0].hours, std::ios::trunc);
+    for (int i = 0; status.ok() && i < cluster.size(); ++i) {
+      status =
+          cluster.Restart(i, {},
+                          {"LD_PRELOAD=" + BinaryBesideOwn(kClockLibrary),
+                           fmt::format("{}={}", kWallAheadFile, ClockFile(size_t(i))),
+                           // A sanitizer of the member's wants to be the first of its libraries.
+                           "ASAN_OPTIONS=verify_asan_link_order=0"});
+    }
+    if (status.ok()) status = cluster.WaitForLeader(kAuthPatience);
+    // The loader goes on without a library that it cannot preload, and the drill would pass.
+    for (const pid_t pid : cluster.Pids()) {
+      std::ifstream maps(fmt::format("/proc/{}/maps", pid));
+      if (std::string(std::istreambuf_iterator<char>(maps), {}).find(kClockLibrary) ==
+          std::string::npos) {
+        status.Update(
+            absl::InternalError(fmt::format("a member has not loaded {}", kClockLibrary)));
+      }
+    }
+    return status;
+  }
+
+  absl::Status LetLead(int member) {
+    LocalCluster& cluster = store_->cluster();
+    const absl::StatusOr<int> leader = cluster.Leader();
+    if (!leader.ok() || *leader == member) return leader.status();
+    const auto next = GetEndpointStatus(cluster.endpoint(member), kAuthPatience);
+    if (!next.ok()) return next.status();
+    etcdserverpb::MoveLeaderRequest request;
+    request.set_targetid(next->member_id);
+    const absl::Status moved =
+        RootAt(cluster.endpoint(*leader)).Call("/etcdserverpb.Maintenance/MoveLeader", request);
+    return moved.ok() ? cluster.WaitForLeader(kAuthPatience) : moved;
+  }
+
+  absl::Status PlayStage(const ClockStage& stage, const std::vector<std::string>& tokens) {
+    const bool quorum = stage.leader >= 0;
+    run_.timeline().Begin(stage.name, !quorum);
+    const absl::Duration length = std::min(LengthOr(run_, kStageLength), kStageLengthMax);
+    absl::Status status = quorum ? LetLead(stage.leader) : store_->KillTwo();
+    if (status.ok()) status = SetClocks(stage.hours, std::ios::in);  // in place: it is mapped
+    if (status.ok()) status = run_.Sleep(quorum ? length : length / 4);
+    if (!status.ok()) return status;
+    CallTally tally;
+    for (int i = 0; i < store_->cluster().size(); ++i) {
+      if (!quorum && i != store_->survivor()) continue;
+      for (const std::string& token : tokens) {
+        const UserCalls calls(store_->cluster().endpoint(i), token);
+        tally.Count(calls.Get(kConfigKey));
+        if (quorum) tally.Count(calls.Put(kConfigKey, stage.name));
+      }
+    }
+    tally.WantAll(run_, fmt::format("tokens served: {}", stage.name));
+    return absl::OkStatus();
+  }
+
+  DrillRun& run_;
+  std::unique_ptr<DrillStore> store_;
+};
+
+}  // namespace
+
+absl::Status CanSetClocks() {
+  if (access(BinaryBesideOwn(kClockLibrary).c_str(), R_OK) == 0) return absl::OkStatus();
+  return absl::FailedPreconditionError(
+      fmt::format("it needs {}, which is in no package: run `./dev bench drill clocks-apart` in "
+                  "Holdfast's sources",
+                  kClockLibrary));
+}
+
+absl::Status ClocksApart(DrillRun& run) {
+  const absl::Status possible = CanSetClocks();
+  return possible.ok() ? ClockDrill(run).Play() : possible;
+}
+
+}  // namespace holdfast::bench

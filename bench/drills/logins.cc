@@ -1,0 +1,180 @@
+// Drills 16 and 17: logins at the one member that is left, and after it has restarted alone
+// (Auth L1, T3).
+#include <fmt/format.h>
+#include <signal.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdlib>
+#include <fstream>
+#include <iterator>
+#include <list>
+
+#include "bench/cluster/server_process.h"
+#include "bench/drills/all.h"
+#include "bench/drills/auth_store.h"
+#include "bench/drills/standard.h"
+
+namespace holdfast::bench {
+namespace {
+
+constexpr absl::Duration kLoginsFor = absl::Seconds(8);
+constexpr double kLoginsPerSecond = 10;
+constexpr int kNoSuchProgram = 127;  // env(1)
+// A user for each kind of client, so that each one's first login is a real check of its password.
+constexpr char kEtcdctlUser[] = "etcdctl";
+constexpr char kGoUser[] = "Go-like";
+constexpr char kLibraryUser[] = "libholdfast";
+constexpr char kEarlyUser[] = "early";
+
+// Without the ETCDCTL_ variables of whoever runs the drill. NotFound: it is not installed.
+absl::Status RunEtcdctl(std::vector<std::string> args, const std::string& output) {
+  const char* const path = std::getenv("PATH");
+  args.insert(args.begin(), {"-i", fmt::format("PATH={}", path == nullptr ? "" : path),
+                             "ETCDCTL_API=3", "etcdctl"});
+  unlink(output.c_str());
+  const auto pid = StartServer("/usr/bin/env", std::move(args), output);
+  if (!pid.ok()) return pid.status();
+  if (!WaitForEnd(*pid, kAuthPatience)) kill(*pid, SIGKILL);
+  int end = 0;
+  TEMP_FAILURE_RETRY(waitpid(*pid, &end, 0));
+  if (end == 0) return absl::OkStatus();
+  std::ifstream file(output);
+  const std::string said(std::istreambuf_iterator<char>(file), {});
+  return WEXITSTATUS(end) == kNoSuchProgram ? absl::NotFoundError(said) : absl::UnknownError(said);
+}
+
+class LoginDrill {
+ public:
+  explicit LoginDrill(DrillRun& run) : run_(run) {}
+
+  absl::Status Play(bool restart, const std::string& title) {
+    absl::Status status = LoseQuorum();
+    if (status.ok() && restart) status = RestartAlone();
+    if (!status.ok()) return status;
+    CallTally old;
+    for (const std::string& token : tokens_) old.Count(UserCalls(survivor_, token).Get(kConfigKey));
+    old.WantAll(run_, "earlier tokens of all members served");
+    status = LogInAllTheTime();
+    if (!status.ok()) return status;
+    PlotServed(run_, title, tracks_);
+    WantStillLocked();
+    return absl::OkStatus();
+  }
+
+ private:
+  absl::Status LoseQuorum() {
+    auto store = StartAuthStore(run_, {}, {kEtcdctlUser, kGoUser, kLibraryUser, kEarlyUser});
+    if (!store.ok()) return store.status();
+    store_ = *std::move(store);
+    run_.timeline().Begin("all well");
+    for (const std::string& endpoint : store_->direct()) {
+      UserCalls early(endpoint);
+      if (absl::Status status = early.LogIn(kEarlyUser); !status.ok()) return status;
+      tokens_.push_back(early.token());
+    }
+    if (absl::Status status = store_->KillTwo(); !status.ok()) return status;
+    run_.timeline().Begin("no quorum", true);
+    survivor_ = store_->cluster().endpoint(store_->survivor());
+    return absl::OkStatus();
+  }
+
+  absl::Status RestartAlone() {
+    store_->KillAll();
+    run_.timeline().Begin("restarted alone", true);
+    const int64_t begin_ns = Timeline::Now();
+    absl::Status status = store_->cluster().Restart(store_->survivor());
+    absl::Status login;
+    uint64_t strangers = 0;
+    if (!status.ok()) return status;
+    status = run_.Await("the member answers a login", kAuthPatience, [&] {
+      // While the log is replayed, the data is from before auth was turned on.
+      UserCalls calls(survivor_);
+      const absl::Status read = calls.Get(kConfigKey);
+      if (read.ok() || absl::IsNotFound(read)) ++strangers;
+      login = calls.LogIn(kEarlyUser);
+      return !absl::IsUnavailable(login);
+    });
+    run_.AddGoal(
+        "first login after the start", login.ok(),
+        login.ok() ? SecondsText(double(Timeline::Now() - begin_ns) * 1e-9) : login.ToString(),
+        "served");
+    run_.AddGoal("strangers served while it started", strangers == 0, fmt::to_string(strangers),
+                 "0");
+    return status;
+  }
+
+  absl::Status LogInAllTheTime() {
+    UserCalls go(survivor_);
+    const std::string output = store_->Directory("etcdctl.out");
+    std::list<Caller> callers;
+    const auto add = [&](const char* name, Caller::Call call) {
+      Track* const track = run_.timeline().AddTrack(name);
+      tracks_.push_back(track);
+      callers.emplace_back(kLoginsPerSecond, track, std::move(call));
+    };
+    add(kLibraryUser,
+        [&](int64_t) { return StartAndRead(store_->direct(), kLibraryUser, kAuthPatience); });
+    // etcd's Go client logs in for each stream that it opens.
+    add(kGoUser, [&](int64_t) {
+      absl::Status status = go.LogIn(kGoUser);
+      if (status.ok()) status = OpenWatch(go).AwaitCreated(run_);
+      return status.ok() ? go.Get(kConfigKey) : status;
+    });
+    if (absl::IsNotFound(RunEtcdctl({"version"}, output))) {
+      run_.Note("no etcdctl here: its logins were not tried");
+    } else {
+      add(kEtcdctlUser, [&](int64_t) {
+        return RunEtcdctl({"--endpoints=" + survivor_, "--dial-timeout=20s",
+                           fmt::format("--user={}:{}", kEtcdctlUser, kBenchPassword), "get",
+                           "--consistency=s", kConfigKey},
+                          output);
+      });
+    }
+    absl::Status status = run_.Sleep(LengthOr(run_, kLoginsFor));
+    DrillTable table = {.title = "a login and a read took",
+                        .columns = {"client", "median", "longest"}};
+    for (Caller& caller : callers) {
+      caller.Stop();
+      const std::string& name = tracks_[table.rows.size()]->name();
+      CallTally::Of(caller).WantAll(run_, name + " logins served");
+      const std::vector<Caller::Made> calls = caller.Between(0, INT64_MAX);
+      table.rows.push_back(
+          {name, fmt::format("{:.1f} ms", 1e3 * QuantileSeconds(calls, 0.5)),
+           fmt::format("{:.1f} ms", 1e3 * LongestSeconds(calls, CallOutcome::kServed))});
+    }
+    run_.AddTable(std::move(table));
+    return status;
+  }
+
+  // A member that let everybody in would have served all of the above, too.
+  void WantStillLocked() {
+    UserCalls stranger(survivor_);
+    WantAnswer(run_, "a read without a login", stranger.Get(kConfigKey),
+               absl::StatusCode::kInvalidArgument, "user name is empty");
+    WantAnswer(run_, "a wrong password", stranger.LogIn(kEarlyUser, "wrong"),
+               absl::StatusCode::kInvalidArgument, "authentication failed");
+    WantAnswer(run_, "a read outside the role", UserCalls(survivor_, tokens_[0]).Get(kAuthKey),
+               absl::StatusCode::kPermissionDenied, "permission denied");
+  }
+
+  DrillRun& run_;
+  std::unique_ptr<DrillStore> store_;
+  std::string survivor_;
+  std::vector<std::string> tokens_;  // one of each member
+  std::vector<const Track*> tracks_;
+};
+
+}  // namespace
+
+absl::Status LoginsWithoutQuorum(DrillRun& run) {
+  return LoginDrill(run).Play(/*restart=*/false, "Drill 16: logins without a quorum");
+}
+
+absl::Status LoginsAfterRestart(DrillRun& run) {
+  return LoginDrill(run).Play(/*restart=*/true,
+                              "Drill 17: logins at a member that restarted alone");
+}
+
+}  // namespace holdfast::bench

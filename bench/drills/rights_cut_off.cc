@@ -1,0 +1,223 @@
+// Drills 18 and 19: a member that is cut off hears of no revocation. There a user's access ends at
+// its limit (Auth O2, O3), or by the file deny-users (Auth O5).
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cstdio>
+#include <fstream>
+
+#include "bench/drills/all.h"
+#include "bench/drills/auth_store.h"
+#include "bench/drills/standard.h"
+#include "etcd/auth.pb.h"
+#include "holdfast/access.pb.h"
+
+namespace holdfast::bench {
+namespace {
+
+constexpr char kLeaver[] = "ann";
+constexpr char kStayer[] = "billing";
+constexpr absl::Duration kLimitInLife = absl::Hours(4);
+constexpr absl::Duration kLimitPlayed = absl::Seconds(6);
+constexpr absl::Duration kDenyWithin = absl::Seconds(5);
+constexpr absl::Duration kWatchGrace = absl::Seconds(2);  // idle watches are looked at now and then
+constexpr absl::Duration kSteadyFor = absl::Seconds(1);
+constexpr double kUserReads = 50;
+
+// Somebody who reads all the time, and has a watch open.
+struct Visitor {
+  Visitor(DrillRun& run, const std::string& name, UserCalls logged_in)
+      : calls(std::move(logged_in)),
+        watch(calls),
+        track(run.timeline().AddTrack(name)),
+        reader(kUserReads, track, [this](int64_t) { return calls.Get(kConfigKey); }) {}
+
+  const UserCalls calls;
+  const OpenWatch watch;
+  Track* const track;
+  Caller reader;
+};
+
+class CutOffDrill {
+ public:
+  explicit CutOffDrill(DrillRun& run) : run_(run) {}
+
+  absl::Status ByLimit(absl::Duration limit) {
+    v1::SetLimitRequest set_limit;
+    set_limit.mutable_limit()->set_user(kLeaver);
+    set_limit.mutable_limit()->set_max_age_ms(uint64_t(absl::ToInt64Milliseconds(limit)));
+    etcdserverpb::AuthUserDeleteRequest deletion;
+    deletion.set_name(kLeaver);
+    absl::Status status = Start();
+    if (status.ok()) status = AsRoot("/holdfast.v1.Access/SetLimit", set_limit);
+    if (status.ok()) status = Cut();
+    if (status.ok()) status = AsRoot("/etcdserverpb.Auth/UserDelete", deletion);
+    if (!status.ok()) return status;
+    const int64_t deleted_ns = Timeline::Now();
+    run_.timeline().Mark("deleted");
+    WantAnswer(run_, "its read at the leader", elsewhere_->calls.Get(kConfigKey),
+               absl::StatusCode::kUnauthenticated, "invalid auth token");
+    status = WantShutOut(deleted_ns, limit, limit + kWatchGrace);
+    if (!status.ok()) return status;
+    const auto want_too_old = [&](const char* what, const absl::Status& answer) {
+      WantAnswer(run_, what, answer, absl::StatusCode::kUnavailable, "RIGHTS_TOO_OLD");
+    };
+    want_too_old("its read then", leaver_->calls.Get(kConfigKey));
+    want_too_old("its login then", UserCalls(cut_off_).LogIn(kLeaver));
+    want_too_old("its watch was told", leaver_->watch.status());
+    status = Heal();
+    if (!status.ok()) return status;
+    WantAnswer(run_, "its read once the member is back", leaver_->calls.Get(kConfigKey),
+               absl::StatusCode::kUnauthenticated, "invalid auth token");
+    WantAnswer(run_, "its watch at the leader was told", elsewhere_->watch.status(),
+               absl::StatusCode::kUnavailable);
+    Finish("Drill 18: deleted while a member is cut off",
+           leaver_->watch.events() + elsewhere_->watch.events());
+    return absl::OkStatus();
+  }
+
+  absl::Status ByFile() {
+    absl::Status status = Start();
+    if (status.ok()) status = Cut();
+    if (!status.ok()) return status;
+    const std::string file = store_->cluster().data_dir(member_) + "/deny-users";
+    if (!(std::ofstream(file) << kLeaver << std::endl))
+      return absl::UnavailableError("cannot write " + file);
+    run_.timeline().Mark("denied");
+    status = WantShutOut(Timeline::Now(), kDenyWithin, kDenyWithin);
+    if (!status.ok()) return status;
+    WantAnswer(run_, "its read then", leaver_->calls.Get(kConfigKey),
+               absl::StatusCode::kPermissionDenied, "permission denied");
+    WantAnswer(run_, "its login then", UserCalls(cut_off_).LogIn(kLeaver),
+               absl::StatusCode::kInvalidArgument, "authentication failed");
+    WantAnswer(run_, "its watch was told", leaver_->watch.status(), absl::StatusCode::kCancelled,
+               "permission denied");
+    status = Heal();
+    if (!status.ok()) return status;
+    WantAnswer(run_, "its read once the member is back", leaver_->calls.Get(kConfigKey),
+               absl::StatusCode::kPermissionDenied, "permission denied");
+    std::remove(file.c_str());
+    run_.timeline().Mark("file removed");
+    WantAnswer(run_, "its token once the file is gone",
+               run_.Await("it is served", kAuthPatience,
+                          [&] { return leaver_->calls.Get(kConfigKey).ok(); }),
+               absl::StatusCode::kOk);
+    status = run_.Sleep(kSteadyFor);
+    CallTally::Of(elsewhere_->reader).WantAll(run_, "its reads at a member without the file");
+    Finish("Drill 19: deny-users on a member that is cut off", leaver_->watch.events());
+    return status;
+  }
+
+ private:
+  absl::Status Start() {
+    auto store = StartAuthStore(run_, {.proxied_peers = true, .args = {kCheapHashesFlag}},
+                                {kLeaver, kStayer});
+    if (!store.ok()) return store.status();
+    store_ = *std::move(store);
+    const absl::StatusOr<int> leader = store_->cluster().Leader();
+    if (!leader.ok()) return leader.status();
+    member_ = (*leader + 1) % store_->cluster().size();
+    leader_ = store_->cluster().endpoint(*leader);
+    cut_off_ = store_->cluster().endpoint(member_);
+    return absl::OkStatus();
+  }
+
+  // Waits out an election, which a stall of either of the two members left brings about.
+  absl::Status AsRoot(const char* method, const google::protobuf::MessageLite& request) {
+    absl::Status answer;
+    const absl::Status led = run_.Await("there is a leader", kAuthPatience, [&] {
+      answer = RootAt(leader_).Call(method, request);
+      return answer.message() != "etcdserver: no leader";
+    });
+    return led.ok() ? answer : led;
+  }
+
+  absl::Status Visit(const std::string& endpoint, const std::string& user,
+                     std::unique_ptr<Visitor>& visitor) {
+    UserCalls calls(endpoint);
+    if (absl::Status status = calls.LogIn(user); !status.ok()) return status;
+    visitor = std::make_unique<Visitor>(run_, user + (endpoint == leader_ ? " at the leader" : ""),
+                                        std::move(calls));
+    return visitor->watch.AwaitCreated(run_);
+  }
+
+  absl::Status Cut() {
+    run_.timeline().Begin("all well");
+    absl::Status status = AwaitApplied(store_->direct(), kConfigKey);
+    if (status.ok()) status = Visit(cut_off_, kStayer, stayer_);
+    if (status.ok()) status = Visit(cut_off_, kLeaver, leaver_);
+    if (status.ok()) status = Visit(leader_, kLeaver, elsewhere_);
+    if (status.ok()) status = run_.Sleep(kSteadyFor);
+    if (!status.ok()) return status;
+    run_.timeline().Begin("the member is cut off", true);
+    store_->cluster().links().Cut(member_, TcpProxy::kAll);
+    WantAnswer(run_, "the user's read just after the cut", leaver_->calls.Get(kConfigKey),
+               absl::StatusCode::kOk);
+    return absl::OkStatus();
+  }
+
+  absl::Status WantShutOut(int64_t from_ns, absl::Duration reads_within,
+                           absl::Duration watch_within) {
+    // If it never is, the goals say so.
+    run_.Await("the user is shut out", reads_within + kAuthPatience,
+               [&] { return leaver_->watch.ended_ns() != 0 && !leaver_->reader.last_error().ok(); })
+        .IgnoreError();
+    if (absl::Status status = run_.Sleep(kSteadyFor); !status.ok()) return status;
+    // By when it was sent: an answer that is slow to arrive was not given too late.
+    int64_t served_ns = from_ns;
+    for (const Caller::Made& read : leaver_->reader.Between(from_ns, INT64_MAX)) {
+      if (read.outcome == CallOutcome::kServed) served_ns = read.at_ns;
+    }
+    const auto want = [&](const char* what, int64_t at_ns, absl::Duration within) {
+      const absl::Duration took = absl::Nanoseconds(at_ns - from_ns);
+      run_.AddGoal(what, at_ns != 0 && took <= within,
+                   at_ns == 0 ? "never" : SecondsText(absl::ToDoubleSeconds(took)),
+                   fmt::format("<= {} s", absl::ToDoubleSeconds(within)));
+    };
+    want("its reads there end after", served_ns, reads_within);
+    want("its watch there ends after", leaver_->watch.ended_ns(), watch_within);
+    return absl::OkStatus();
+  }
+
+  // With a put that the member learns together with all it has missed.
+  absl::Status Heal() {
+    etcdserverpb::PutRequest put;
+    put.set_key(kConfigKey);
+    if (absl::Status status = AsRoot(kKvPutMethod, put); !status.ok()) return status;
+    run_.timeline().Begin("back");
+    store_->cluster().links().HealAll();
+    const absl::Status heard = run_.Await("the other user's watch shows a later put", kAuthPatience,
+                                          [&] { return stayer_->watch.events() > 0; });
+    return heard.ok() ? run_.Sleep(kSteadyFor) : heard;
+  }
+
+  void Finish(const std::string& title, uint64_t leaked) {
+    run_.AddGoal("later events that it was shown", leaked == 0, fmt::to_string(leaked), "0");
+    CallTally::Of(stayer_->reader).WantAll(run_, "another user's reads there");
+    WantAnswer(run_, "another user's watch there", stayer_->watch.status(), absl::StatusCode::kOk);
+    PlotServed(run_, title, {stayer_->track, leaver_->track, elsewhere_->track});
+  }
+
+  DrillRun& run_;
+  std::unique_ptr<DrillStore> store_;
+  int member_ = 0;                // the one that is cut off
+  std::string cut_off_, leader_;  // endpoints
+  std::unique_ptr<Visitor> stayer_, leaver_;
+  std::unique_ptr<Visitor> elsewhere_;  // the leaver, at the leader
+};
+
+}  // namespace
+
+absl::Status RightsTooOld(DrillRun& run) {
+  // Not shorter: on a busy machine a follower's rights would be too old before the cut.
+  const absl::Duration limit = std::max(LengthOr(run, kLimitPlayed), kLimitPlayed);
+  const double factor = absl::FDivDuration(kLimitInLife, limit);
+  run.SetFactor(factor,
+                fmt::format("{:.0f} times as fast as life: the user's limit of 4 h is {} here",
+                            factor, absl::FormatDuration(limit)));
+  return CutOffDrill(run).ByLimit(limit);
+}
+
+absl::Status DenyUsers(DrillRun& run) { return CutOffDrill(run).ByFile(); }
+
+}  // namespace holdfast::bench

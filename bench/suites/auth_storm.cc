@@ -1,0 +1,258 @@
+// A crowd fails over to the one member that is left: how many hashes it runs, and how the reads of
+// a client that was there already fare meanwhile.
+#include <fmt/format.h>
+
+#include <future>
+#include <utility>
+
+#include "base/password.h"
+#include "bench/cluster/monotonic.h"
+#include "bench/harness/auth_calls.h"
+#include "bench/harness/crowd.h"
+#include "bench/harness/metrics_page.h"
+#include "bench/suites/auth.h"
+#include "etcd/auth.pb.h"
+
+namespace holdfast::bench {
+namespace {
+
+constexpr char kBystander[] = "bystander";
+constexpr int kStormMember = 0;  // the others are killed
+constexpr int kTokenMember = 1;
+constexpr int64_t kReadPeriodNs = 1'000'000;
+constexpr int64_t kBystanderThreads = 32;  // by turns, so that a slow read holds up no other
+constexpr int64_t kRestartLimitNs = 60'000'000'000;
+constexpr absl::Duration kRestartPoll = absl::Milliseconds(20);
+constexpr double kStormGoal = 2;
+
+struct StormKind {
+  const char* title;
+  bool one_account;
+  bool has_token;
+  bool logs_in;
+
+  bool auth() const { return has_token || logs_in; }
+};
+// The one without auth first: the others are set against it.
+constexpr StormKind kStormKinds[] = {
+    {"storm, auth off", false, false, false},           {"one account, tokens", true, true, false},
+    {"one account, logins", true, false, true},         {"many users, tokens", false, true, false},
+    {"many users, token and login", false, true, true}, {"many users, logins", false, false, true},
+};
+
+double P99Ms(const LatencyHistogram& latency) { return double(latency.QuantileNs(0.99)) * 1e-6; }
+
+// One thread's reads that are due until `over` is set, each counted from that moment.
+absl::StatusOr<LatencyHistogram> ReadSteadily(const UserCalls& calls, const std::string& key,
+                                              int64_t first_ns, const std::atomic<bool>& over) {
+  LatencyHistogram latency;
+  int64_t end_ns = INT64_MAX;
+  for (int64_t due_ns = first_ns; due_ns < end_ns; due_ns += kBystanderThreads * kReadPeriodNs) {
+    SleepUntilNs(due_ns);
+    if (absl::Status status = calls.Get(key); !status.ok()) return status;
+    latency.Record(MonotonicNs() - due_ns);
+    if (over) end_ns = std::min(end_ns, MonotonicNs());
+  }
+  return latency;
+}
+
+class Storms {
+ public:
+  explicit Storms(AuthRun& run)
+      : run_(run), crowd_(run.options.auth.crowd), key_(run.options.key_prefix + "config") {}
+
+  absl::Status Prepare() {
+    for (const bool auth : {false, true}) {
+      auto started = run_.Start();
+      if (!started.ok()) return started.status();
+      const Servers& servers = (auth ? guarded_ : open_) = *std::move(started);
+      absl::Status status =
+          UserCalls(servers.endpoints[0]).Put(key_, std::string(run_.options.value_size, 'x'));
+      if (status.ok() && auth) status = AddUsers();
+      if (status.ok() && auth) status = GetTokens();
+      if (status.ok()) status = AwaitApplied(servers.endpoints, key_);
+      if (status.ok()) status = servers.cluster->Stop(kStormMember);
+      for (int i = 0; status.ok() && i < servers.cluster->size(); ++i) {
+        if (i != kStormMember) status = servers.cluster->Kill(i);
+      }
+      if (!status.ok()) return status;
+    }
+    return absl::OkStatus();
+  }
+
+  // A new process for each storm, which remembers no password and no token of the one before.
+  absl::Status Play(const StormKind& kind, uint32_t turn) {
+    LocalCluster& cluster = *(kind.auth() ? guarded_ : open_).cluster;
+    if (absl::Status status = cluster.Restart(kStormMember); !status.ok()) return status;
+    const auto bystander = AwaitMember(cluster.endpoint(kStormMember), kind.auth());
+    if (!bystander.ok()) return bystander.status();
+    const auto metrics = Measure(kind, cluster, *bystander);
+    if (!metrics.ok()) return metrics.status();
+    run_.Add(turn, {kind.title, *metrics});
+    return cluster.Kill(kStormMember);
+  }
+
+ private:
+  // The many users are those below crowd_; the one account comes behind them.
+  std::string UserOf(uint64_t client) const { return NumberedUser(std::min(client, crowd_)); }
+
+  absl::Status AddUsers() {
+    Progress(Side::kHoldfast, fmt::format("{} users are made, and log in", crowd_));
+    absl::Status status = SetUpAuth(guarded_.endpoints, run_.options.key_prefix, {kBystander});
+    for (const auto& plan : {UsersFromHash(0, crowd_, run_.options.auth.crowd_cost),
+                             UsersFromHash(crowd_, 1, base::kBcryptCostDefault)}) {
+      if (status.ok())
+        status = plan.ok() ? run_.Call(guarded_.endpoints, *plan).status() : plan.status();
+    }
+    CallPlan grants;
+    grants.method = kUserGrantRoleMethod;
+    grants.calls = crowd_ + 1;
+    grants.request = [](uint64_t n) {
+      etcdserverpb::AuthUserGrantRoleRequest request;
+      request.set_user(NumberedUser(n));
+      request.set_role(kBenchRole);
+      return Pack(request);
+    };
+    return status.ok() ? run_.Call(guarded_.endpoints, grants).status() : status;
+  }
+
+  absl::Status GetTokens() {
+    tokens_.resize(2 * crowd_);
+    CallPlan logins;
+    logins.method = kAuthenticateMethod;
+    logins.calls = tokens_.size();
+    logins.request = [this](uint64_t n) {
+      etcdserverpb::AuthenticateRequest request;
+      request.set_name(UserOf(n));
+      request.set_password(kBenchPassword);
+      return Pack(request);
+    };
+    logins.reply = [this](uint64_t n, int64_t, int64_t, const grpc::ByteBuffer& bytes) {
+      etcdserverpb::AuthenticateResponse response;
+      if (!Unpack(bytes, &response)) return absl::InternalError("a login's answer does not parse");
+      tokens_[n] = response.token();
+      return absl::OkStatus();
+    };
+    return run_.Call({guarded_.endpoints[kTokenMember]}, logins).status();
+  }
+
+  absl::StatusOr<UserCalls> AwaitMember(const std::string& endpoint, bool auth) const {
+    const int64_t until_ns = MonotonicNs() + kRestartLimitNs;
+    while (true) {
+      UserCalls calls(endpoint);
+      absl::Status status = auth ? calls.LogIn(kBystander) : absl::OkStatus();
+      if (status.ok()) status = calls.Get(key_);
+      if (status.ok()) return calls;
+      if (MonotonicNs() < until_ns) status = SleepFor(kRestartPoll, run_.cancelled);
+      if (!status.ok()) return status;
+    }
+  }
+
+  CrowdPlan PlanOf(const StormKind& kind, int port) const {
+    CrowdPlan plan = {.port = port, .clients = {}, .key = key_, .spread = run_.options.auth.spread};
+    const uint64_t first = kind.one_account ? crowd_ : 0;
+    for (uint64_t n = first; n < first + crowd_; ++n) {
+      plan.clients.push_back({kind.logs_in ? UserOf(n) : "", kind.has_token ? tokens_[n] : ""});
+    }
+    return plan;
+  }
+
+  absl::StatusOr<double> Hashes(const LocalCluster& cluster) const {
+    const auto page = HttpGet(cluster.endpoint(kStormMember), "/metrics", run_.options.timeout);
+    if (!page.ok()) return page.status();
+    return SumOfMetric(*page, "holdfast_auth_hashes_total");
+  }
+
+  // The bystander's reads while `meanwhile` runs, which may end them sooner.
+  absl::StatusOr<LatencyHistogram> ReadsBeside(
+      const UserCalls& bystander,
+      const std::function<absl::Status(std::atomic<bool>& over)>& meanwhile) const {
+    std::atomic<bool> over = false;
+    std::vector<std::future<absl::StatusOr<LatencyHistogram>>> readers(kBystanderThreads);
+    int64_t first_ns = MonotonicNs();
+    for (auto& reader : readers) {
+      first_ns += kReadPeriodNs;
+      reader = std::async(std::launch::async,
+                          [&, first_ns] { return ReadSteadily(bystander, key_, first_ns, over); });
+    }
+    const absl::Status status = meanwhile(over);
+    over = true;
+    if (!status.ok()) return status;
+    LatencyHistogram all;
+    for (auto& reader : readers) {
+      const auto latency = reader.get();
+      if (!latency.ok()) return latency.status();
+      all.Merge(*latency);
+    }
+    return all;
+  }
+
+  absl::StatusOr<std::vector<Metric>> Measure(const StormKind& kind, const LocalCluster& cluster,
+                                              const UserCalls& bystander) {
+    const CrowdPlan plan = PlanOf(kind, cluster.client_port(kStormMember));
+    const auto hashes_before = Hashes(cluster);
+    if (!hashes_before.ok()) return hashes_before.status();
+    const auto calm =
+        ReadsBeside(bystander, [&](auto&) { return SleepFor(plan.spread, run_.cancelled); });
+    if (!calm.ok()) return calm.status();
+    const CpuSample begin = TakeCpuSample(cluster.Pids());
+    absl::StatusOr<LatencyHistogram> waits;
+    const auto beside = ReadsBeside(bystander, [&](std::atomic<bool>& over) {
+      waits = RunCrowd(plan, over, run_.cancelled);
+      return waits.status();
+    });
+    if (!beside.ok()) return beside.status();
+    const CpuSample end = TakeCpuSample(cluster.Pids());
+    run_.NoteDisturbance(kind.title, begin, cluster.Pids());
+    const auto hashes = Hashes(cluster);
+    if (!hashes.ok()) return hashes.status();
+    const double p99_ms = P99Ms(*beside);
+    if (!kind.auth()) p99_off_ms_ = p99_ms;
+    Progress(Side::kHoldfast, fmt::format("{}: p99 {:.2f} ms", kind.title, p99_ms));
+    return std::vector<Metric>{
+        {"hashes", "", *hashes - *hashes_before},
+        {"longest_wait", "ms", double(waits->max_ns()) * 1e-6},
+        {"server_cpu_each", "us", (end.servers - begin.servers) * 1e6 / double(crowd_)},
+        {"p99_without", "ms", P99Ms(*calm)},
+        {"p99_beside", "ms", p99_ms},
+        {"p99_to_without", "x", p99_ms / P99Ms(*calm)},
+        {"p99_to_auth_off", "x", p99_ms / p99_off_ms_}};
+  }
+
+  AuthRun& run_;
+  const uint64_t crowd_;
+  const std::string key_;
+  Servers open_, guarded_;
+  std::vector<std::string> tokens_;  // by client, as for UserOf()
+  double p99_off_ms_ = 0;            // of this turn
+};
+
+}  // namespace
+
+absl::Status MeasureLoginStorms(AuthRun& run) {
+  const AuthOptions& auth = run.options.auth;
+  run.loads.push_back(fmt::format(
+      "{} storms each of {} clients in {}, bcrypt's cost {} (one account) and {} (many users)",
+      auth.storms, auth.crowd, absl::FormatDuration(auth.spread), base::kBcryptCostDefault,
+      auth.crowd_cost));
+  for (const StormKind& kind : kStormKinds) {
+    if (!kind.one_account) continue;
+    for (const char* const metric : {"p99_to_without", "p99_to_auth_off"}) {
+      run.goals.push_back({.table = kind.title,
+                           .metric = metric,
+                           .bound = kStormGoal,
+                           .at_least = false,
+                           .turns = auth.storms});
+    }
+  }
+  Storms storms(run);
+  absl::Status status = storms.Prepare();
+  for (uint32_t turn = 0; turn < auth.storms; ++turn) {
+    for (const StormKind& kind : kStormKinds) {
+      if (status.ok()) status = storms.Play(kind, turn);
+    }
+  }
+  return status;
+}
+
+}  // namespace holdfast::bench
