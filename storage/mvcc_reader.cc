@@ -213,14 +213,25 @@ absl::StatusOr<std::optional<std::string>> RecordReader::GetMeta(std::string_vie
   return std::optional<std::string>(bytes.ToString());
 }
 
+absl::Status RecordReader::ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
+                                         const MetaOverlay* metas,
+                                         const MvccStore::KeyVisitor& visit) const {
+  const std::string prefix = EncodeLeasePrefix(lease);
+  const auto visit_key = [&visit](std::string_view key, std::string_view /*value*/) {
+    return visit(key.substr(kLeasePrefixBytes));
+  };
+  return ScanMeta(prefix, prefix + std::string(from), metas, visit_key,
+                  end.empty() ? "" : prefix + std::string(end));
+}
+
 absl::Status RecordReader::ScanMeta(std::string_view prefix, std::string_view from,
-                                    const MetaOverlay* metas,
-                                    const MvccStore::MetaVisitor& visit) const {
+                                    const MetaOverlay* metas, const MvccStore::MetaVisitor& visit,
+                                    std::string end) const {
   // Without a bound, a look behind the last record walks over all that was deleted behind it.
-  const std::string end = base::PrefixEnd(prefix);
+  if (end.empty()) end = base::PrefixEnd(prefix);
   const rocksdb::Slice bound(end);
   rocksdb::ReadOptions options = options_;
-  if (end != KeySpan::kZero) options.iterate_upper_bound = &bound;
+  options.iterate_upper_bound = &bound;
   const std::unique_ptr<rocksdb::Iterator> base(
       database_.db()->NewIterator(options, database_.meta()));
   const std::string_view begin = std::max(prefix, from);
@@ -230,7 +241,7 @@ absl::Status RecordReader::ScanMeta(std::string_view prefix, std::string_view fr
   auto pending = entries.lower_bound(begin);
   for (;;) {
     const bool in_base = base->Valid() && base->key().ToStringView().starts_with(prefix);
-    const bool in_pending = pending != entries.end() && pending->first.starts_with(prefix);
+    const bool in_pending = pending != entries.end() && pending->first < end;
     if (!in_base && !in_pending) break;
     const int order = !in_pending ? -1
                       : !in_base  ? 1

@@ -63,9 +63,11 @@ class RecordReader {
   // A record of the state machine's own, of the database alone.
   absl::StatusOr<std::optional<std::string>> GetMeta(std::string_view key) const;
   // Keys of the meta family as they lie there, prefix byte included, in order; `metas`, if not
-  // null, goes before the database.
+  // null, goes before the database. `end`, if not empty, has the prefix too.
   absl::Status ScanMeta(std::string_view prefix, std::string_view from, const MetaOverlay* metas,
-                        const MvccStore::MetaVisitor& visit) const;
+                        const MvccStore::MetaVisitor& visit, std::string end = {}) const;
+  absl::Status ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
+                             const MetaOverlay* metas, const MvccStore::KeyVisitor& visit) const;
   // See MvccStore::View.
   absl::Status ScanRecords(std::string_view from,
                            const std::function<bool(const KeyValueView&)>& visit) const;

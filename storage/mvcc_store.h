@@ -170,11 +170,11 @@ class MvccStore {
     //   own events `previous` is not told.
     virtual absl::Status ScanHistory(int64_t from_revision,
                                      const std::function<bool(const EventView&)>& visit) const = 0;
-    //   The keys attached to a lease, from `from` on, in key order.
-    virtual absl::Status ScanLeaseKeys(int64_t lease, std::string_view from,
+    //   The keys attached to a lease that lie in [from, end), in key order. An empty end is none.
+    virtual absl::Status ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
                                        const KeyVisitor& visit) const = 0;
     absl::Status ScanLeaseKeys(int64_t lease, const KeyVisitor& visit) const {
-      return ScanLeaseKeys(lease, {}, visit);
+      return ScanLeaseKeys(lease, {}, {}, visit);
     }
   };
 
@@ -225,10 +225,10 @@ class MvccStore {
     }
     virtual absl::Status ScanRecords(
         std::string_view from, const std::function<bool(const KeyValueView&)>& visit) const = 0;
-    virtual absl::Status ScanLeaseKeys(int64_t lease, std::string_view from,
+    virtual absl::Status ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
                                        const KeyVisitor& visit) const = 0;
     absl::Status ScanLeaseKeys(int64_t lease, const KeyVisitor& visit) const {
-      return ScanLeaseKeys(lease, {}, visit);
+      return ScanLeaseKeys(lease, {}, {}, visit);
     }
 
     // Called for each event as it is written, in order, before it is committed; null: for none.

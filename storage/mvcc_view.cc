@@ -81,13 +81,9 @@ absl::Status RocksView::ScanHistory(int64_t from_revision,
   });
 }
 
-absl::Status RocksView::ScanLeaseKeys(int64_t lease, std::string_view from,
+absl::Status RocksView::ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
                                       const MvccStore::KeyVisitor& visit) const {
-  const std::string prefix = EncodeLeasePrefix(lease);
-  return reader_.ScanMeta(prefix, prefix + std::string(from), /*metas=*/nullptr,
-                          [&visit](std::string_view key, std::string_view /*value*/) {
-                            return visit(key.substr(kLeasePrefixBytes));
-                          });
+  return reader_.ScanLeaseKeys(lease, from, end, /*metas=*/nullptr, visit);
 }
 
 }  // namespace holdfast::storage::mvcc

@@ -54,7 +54,7 @@ class RocksView : public MvccStore::View {
                              const std::function<bool(const KeyValueView&)>& visit) const override;
   absl::Status ScanHistory(int64_t from_revision,
                            const std::function<bool(const EventView&)>& visit) const override;
-  absl::Status ScanLeaseKeys(int64_t lease, std::string_view from,
+  absl::Status ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
                              const MvccStore::KeyVisitor& visit) const override;
 
  private:

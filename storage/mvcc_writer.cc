@@ -234,13 +234,9 @@ absl::Status RocksWriter::ScanRecords(std::string_view from,
   return reader_.ScanRecords(from, visit);
 }
 
-absl::Status RocksWriter::ScanLeaseKeys(int64_t lease, std::string_view from,
+absl::Status RocksWriter::ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
                                         const MvccStore::KeyVisitor& visit) const {
-  const std::string prefix = EncodeLeasePrefix(lease);
-  return reader_.ScanMeta(prefix, prefix + std::string(from), &metas_,
-                          [&visit](std::string_view key, std::string_view /*value*/) {
-                            return visit(key.substr(kLeasePrefixBytes));
-                          });
+  return reader_.ScanLeaseKeys(lease, from, end, &metas_, visit);
 }
 
 absl::Status RocksWriter::FillBatch() {

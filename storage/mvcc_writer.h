@@ -56,7 +56,7 @@ class RocksWriter : public MvccStore::Writer {
                         const MvccStore::MetaVisitor& visit) const override;
   absl::Status ScanRecords(std::string_view from,
                            const std::function<bool(const KeyValueView&)>& visit) const override;
-  absl::Status ScanLeaseKeys(int64_t lease, std::string_view from,
+  absl::Status ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
                              const MvccStore::KeyVisitor& visit) const override;
   void SetEventSink(EventSink sink) override { sink_ = std::move(sink); }
   absl::Status Commit(Index index, Term term) override;

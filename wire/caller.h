@@ -13,6 +13,8 @@ struct Caller {
     kUser,
     kUnknownCertificate,  // verified, and no user has its name
     kBadToken,
+    kDeniedUser,  // let in only to learn what became of a stamp (Auth P7)
+    kMember,      // this process, in nobody's name
   };
   Kind kind = Kind::kNobody;
   uint64_t user_id = 0;

@@ -3,6 +3,7 @@
 #include <memory>
 #include <utility>
 
+#include "absl/container/flat_hash_set.h"
 #include "base/strings.h"
 #include "server/apply/apply_session.h"
 #include "server/apply/level.h"
@@ -34,7 +35,7 @@ Signer SignerNeededBy(const Command& command) {
     case Command::kCompaction:
     case Command::kDowngrade:
     case Command::kAuth:
-      return command.by_member() ? Signer::kNone : Signer::kAdministrator;
+      return Signer::kAdministrator;
     // No call of a client becomes one of these.
     case Command::kMemberAttributes:
     case Command::kClusterBirth:
@@ -57,7 +58,8 @@ bool VisitAccessesOf(const Command& command, AccessVisitor visit) {
 }  // namespace
 
 Rights RightsOfSigner(const Command& command, const AuthTables& tables) {
-  const auto kind = command.user_id() == 0 ? Caller::Kind::kNobody : Caller::Kind::kUser;
+  auto kind = command.user_id() == 0 ? Caller::Kind::kNobody : Caller::Kind::kUser;
+  if (command.by_member()) kind = Caller::Kind::kMember;
   std::shared_ptr<const AuthTables> unowned(std::shared_ptr<void>(), &tables);
   return {std::move(unowned), {kind, command.user_id(), command.password_id()}};
 }
@@ -69,17 +71,17 @@ absl::Status CheckSigner(const Command& command, const Rights& rights) {
 
 absl::Status CheckRights(const Command& command, const Rights& rights,
                          const storage::MvccStore::Writer& writer) {
+  if (command.denied()) return ErrPermissionDenied();
   if (!rights.tables().enabled()) return absl::OkStatus();
   if (SignerNeededBy(command) == Signer::kAdministrator) return rights.AsRoot();
   if (command.has_lease_revoke()) {
     return rights.OverLease(Use::kWrite, command.lease_revoke().id(), writer);
   }
   absl::Status verdict;
-  int64_t judged_lease = 0;
+  absl::flat_hash_set<int64_t> judged_leases;
   VisitAccessesOf(command, [&](const KeyAccess& access) {
     verdict = rights.OverKeys(access.use, access.keys);
-    if (verdict.ok() && access.lease != 0 && access.lease != judged_lease) {
-      judged_lease = access.lease;
+    if (verdict.ok() && access.lease != 0 && judged_leases.insert(access.lease).second) {
       verdict = rights.OverLease(Use::kWrite, access.lease, writer);
     }
     return verdict.ok();
@@ -91,6 +93,9 @@ absl::Status CheckRights(const Command& command, const Rights& rights,
 bool MayShowAgain(const Command& command, const google::protobuf::Message& answer,
                   const Rights& rights) {
   if (!rights.tables().enabled()) return true;
+  if (command.denied()) {
+    return !command.has_txn() && VisitShownRecords(answer, [](const KeyAccess&) { return false; });
+  }
   const auto readable = [&rights](const KeyAccess& access) {
     return access.use != Use::kRead || rights.OverKeys(Use::kRead, access.keys).ok();
   };

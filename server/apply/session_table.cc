@@ -158,7 +158,7 @@ absl::Status ErrSessionAnswerTooLarge(uint64_t sequence, uint64_t revision) {
 }
 
 absl::Status ErrSessionAnswerWithheld(uint64_t sequence, uint64_t revision) {
-  return TookEffect(sequence, revision, "its answer shows keys that the caller may no longer read");
+  return TookEffect(sequence, revision, "the caller may no longer read its answer");
 }
 
 absl::Status ErrTooManySessions() {

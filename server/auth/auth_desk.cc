@@ -46,12 +46,13 @@ AuthDesk::Reactor* AuthDesk::ChangeWithPassword(CallContext* context, auth::v1::
                                                 base::Secret password, const std::string& hash,
                                                 Header* header) {
   const Call call = {context, context->DefaultReactor(), header};
+  const bool may_be_empty = !hash.empty() || change.no_password() || password_min_length_ == 0;
   auto submit = [this, call, change = std::move(change)](absl::StatusOr<std::string> made) mutable {
     if (!made.ok()) return End(call, made.status());
     change.set_password_hash(*std::move(made));
     Submit(call, std::move(change));
   };
-  if (password.empty()) {
+  if (password.empty() && may_be_empty) {
     submit(hash.empty() ? hash : base::ImportPasswordHash(hash));
   } else if (const absl::Status status = CheckPassword(password); !status.ok()) {
     End(call, status);

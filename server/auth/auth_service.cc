@@ -17,6 +17,9 @@ using auth::v1::Change;
 using Question = AuthDesk::Question;
 using Reactor = AuthDesk::Reactor;
 
+// Anybody can make a login wait for its hash, and it holds its request so long.
+constexpr size_t kLoginBytesMax = 4096;
+
 Change ChangeOf(Change::Kind kind, const std::string& user = "", const std::string& role = "") {
   Change change;
   change.set_kind(kind);
@@ -107,6 +110,7 @@ class AuthService final : public RpcService {
 
   Reactor* Authenticate(CallContext* context, const pb::AuthenticateRequest* in,
                         pb::AuthenticateResponse* out) {
+    if (in->SpaceUsedLong() > kLoginBytesMax) return FinishWith(context, ToGrpc(ErrAuthFailed()));
     return logins_->Start(context, in->name(), TakePassword(in), out);
   }
 

@@ -44,28 +44,24 @@ class MethodKeeper final : public Doorkeeper {
     if (host_.awaits_rights()) return ErrRightsTooOld("this member is still catching up");
     if (right_.judge == nullptr) return absl::OkStatus();
     const std::shared_ptr<const AuthTables> tables = host_.machine->auth();
-    const auto [caller, from_the_future] = identities_->Find(*context, *tables);
+    auto [caller, from_the_future] = identities_->Find(*context, *tables);
     if (from_the_future && (!caught_up.has_value() || (tables->enabled() && !caught_up->ok()))) {
       return ErrLoginTooNew();
     }
-    absl::Status verdict =
-        tables->enabled() ? ByRights(caller, *context, request) : absl::OkStatus();
+    absl::Status verdict;
+    if (tables->enabled()) {
+      verdict = right_.judge(host_.admission->RightsOf(caller, *host_.machine), request);
+    }
     if (caught_up.has_value()) {
       verdict = Admission::Settled(std::move(verdict), *caught_up);
       if (Is(RpcRight::Manner::kRefusesInside) && !absl::IsUnavailable(verdict)) verdict = {};
+      if (Is(RpcRight::Manner::kStampable) && absl::IsPermissionDenied(verdict) &&
+          caller.kind == Caller::Kind::kUser && context->Metadata(kSessionKey).has_value()) {
+        caller.kind = Caller::Kind::kDeniedUser;
+        verdict = {};
+      }
     }
     if (verdict.ok()) context->set_caller(caller);
-    return verdict;
-  }
-
-  absl::Status ByRights(const Caller& caller, const CallContext& context,
-                        const Message* request) const {
-    const Rights rights = host_.admission->RightsOf(caller, *host_.machine);
-    absl::Status verdict = right_.judge(rights, request);
-    if (absl::IsPermissionDenied(verdict) && Is(RpcRight::Manner::kStampable) &&
-        context.Metadata(kSessionKey).has_value()) {
-      return rights.AsUser();
-    }
     return verdict;
   }
 

@@ -34,7 +34,9 @@ Identities::Identities(Options options, const KvStateMachine* machine)
       tokens_(options_.token_ttl + absl::Milliseconds(kSessionAdvanceMsMax)) {}
 
 TokenVerdict Identities::Find(const CallContext& context, const AuthTables& tables) {
-  if (context.caller().kind == Caller::Kind::kUser) return {context.caller()};  // Auth I3
+  const Caller& relayed = context.caller();  // Auth I3
+  if (relayed.kind == Caller::Kind::kUser || relayed.kind == Caller::Kind::kMember)
+    return {relayed};
   const std::string_view token = TokenOf(context);
   if (token.empty()) return {ByCertificate(context, tables)};
   if (tables.enabled() && !Tokens::LooksLikeOne(token)) return ByJwt(token, tables);

@@ -41,8 +41,9 @@ bool CallerTerms::wants_leader() const {
 CallerTerms CallerTerms::Detached() const {
   CallerTerms terms;
   for (const auto& entry : metadata) {
-    if (entry.first != kHasLeader) terms.metadata.push_back(entry);
+    if (entry.first != kHasLeader && entry.first != kRelayKey) terms.metadata.push_back(entry);
   }
+  terms.metadata.emplace_back(kRelayKey, Relay{{Caller::Kind::kMember}, "", ""}.Encode());
   return terms;
 }
 

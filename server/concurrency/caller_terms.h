@@ -24,7 +24,8 @@ struct CallerTerms {
   static CallerTerms Of(const CallContext& context);
 
   bool wants_leader() const;
-  // For a call that must be made although the caller has gone: his identity alone.
+  // For taking back what was made for the caller, who may have gone or lost his rights: the call is
+  // the member's own (Auth I3).
   CallerTerms Detached() const;
   // A context for one inner call, which ends by the caller's deadline and after `max` at most;
   // max <= 0: by the deadline alone.

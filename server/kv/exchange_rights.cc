@@ -1,6 +1,7 @@
 // The batch stream judges each request as the door judges its unary twin (Auth P5).
 #include <utility>
 
+#include "server/apply/kv_validate.h"
 #include "server/kv/exchange_request.h"
 #include "server/kv/exchange_stream.h"
 
@@ -28,7 +29,7 @@ absl::Status JudgeKeys(const Rights& rights, const v1::ExchangeRequest& request)
 void ExchangeStream::Judge(const BatchPtr& batch, const Slots& slots,
                            const std::optional<absl::Status>& caught_up) {
   const Rights rights = host_->admission->RightsOf(caller_, *host_->machine);
-  Slots writes, linearizable, serializable, doubtful;
+  Slots writes, linearizable, serializable, doubtful, denied;
   for (const uint32_t slot : slots) {
     const v1::ExchangeRequest& request = batch->request(slot);
     const bool write = IsWrite(request);
@@ -36,19 +37,27 @@ void ExchangeStream::Judge(const BatchPtr& batch, const Slots& slots,
     // A linearizable read is judged when it is read, which is after a ReadIndex anyway.
     const bool later = &kind == &linearizable && !rights.limited();
     absl::Status verdict = later ? rights.AsUser() : JudgeKeys(rights, request);
-    // Auth P7: it may have taken effect before, and only apply knows.
-    if (write && request.has_session() && absl::IsPermissionDenied(verdict)) {
-      verdict = rights.AsUser();
+    if (!verdict.ok() && !caught_up.has_value()) {
+      doubtful.push_back(slot);
+      continue;
+    }
+    if (caught_up.has_value()) verdict = Admission::Settled(std::move(verdict), *caught_up);
+    // Only now: what is denied must not use up the room.
+    if (verdict.ok() && write && (request.has_put() || Puts(request.txn()))) {
+      verdict = host_->admission->CheckSpace(SizeOf(request));
     }
     if (verdict.ok()) {
       kind.push_back(slot);
-    } else if (caught_up.has_value()) {
-      AnswerError(batch, slot, Admission::Settled(std::move(verdict), *caught_up));
+    } else if (write && request.has_session() && absl::IsPermissionDenied(verdict)) {
+      denied.push_back(slot);  // Auth P7: it may have taken effect before, and only apply knows
     } else {
-      doubtful.push_back(slot);
+      AnswerError(batch, slot, verdict);
     }
   }
-  if (!writes.empty()) Propose(batch, writes);
+  if (!writes.empty()) Propose(batch, writes, caller_);
+  if (!denied.empty()) {
+    Propose(batch, denied, {Caller::Kind::kDeniedUser, caller_.user_id, caller_.password_id});
+  }
   if (!linearizable.empty()) ReadLinearizable(batch, std::move(linearizable));
   if (!serializable.empty()) ReadSerializable(batch, serializable, /*may_refresh=*/true);
   if (doubtful.empty()) return;

@@ -296,14 +296,12 @@ void ExchangeStream::Begin(const BatchPtr& batch) {
 
 absl::Status ExchangeStream::Check(const ExchangeRequest& request) const {
   absl::Status status;
-  bool puts = false;
   switch (request.request_case()) {
     case ExchangeRequest::kRange:
       status = CheckRange(request.range());
       break;
     case ExchangeRequest::kPut:
       status = CheckPut(request.put());
-      puts = true;
       break;
     case ExchangeRequest::kDeleteRange:
       status = CheckDeleteRange(request.delete_range());
@@ -319,9 +317,6 @@ absl::Status ExchangeStream::Check(const ExchangeRequest& request) const {
   const bool write = status.ok() && IsWrite(request);
   if (status.ok() && SizeOf(request) > host_->options.max_request_bytes) {
     status = ErrRequestTooLarge();
-  }
-  if (status.ok() && write && (puts || (request.has_txn() && Puts(request.txn())))) {
-    status = host_->admission->CheckSpace(SizeOf(request));
   }
   if (status.ok()) {
     status = host_->admission->Admit(request.require_leader(),
@@ -344,12 +339,12 @@ absl::Status ExchangeStream::CheckTerms(const ExchangeRequest& request) const {
 
 // ---------------------------------------------------------------- writes
 
-void ExchangeStream::Propose(const BatchPtr& batch, const Slots& slots) {
+void ExchangeStream::Propose(const BatchPtr& batch, const Slots& slots, const Caller& caller) {
   std::vector<Command*> commands;
   commands.reserve(slots.size());
   for (const uint32_t slot : slots) {
     commands.push_back(ToCommand(batch->mutable_request(slot), &batch->arena));
-    Sign(caller_, commands.back());
+    Sign(caller, commands.back());
   }
   host_->pipeline->ProposeBatch(commands, [self = shared_from_this(), batch,
                                            slots](absl::Span<RequestPipeline::SlotResult> results) {

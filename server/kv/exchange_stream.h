@@ -129,7 +129,7 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
   // Hands on what the caller may do. `caught_up`: what Admission::CatchUp gave, the second time.
   void Judge(const BatchPtr& batch, const Slots& slots,
              const std::optional<absl::Status>& caught_up);
-  void Propose(const BatchPtr& batch, const Slots& slots);
+  void Propose(const BatchPtr& batch, const Slots& slots, const Caller& caller);
   void OnResults(const BatchPtr& batch, const Slots& slots,
                  absl::Span<RequestPipeline::SlotResult> results);
   void ReadLinearizable(const BatchPtr& batch, Slots slots);

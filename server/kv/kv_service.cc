@@ -174,7 +174,7 @@ ServerUnaryReactor* KvServiceImpl::Put(CallContext* context, const PutRequest* r
                                        PutResponse* response) {
   absl::Status status = CheckPut(*request);
   if (status.ok()) status = CheckSize(*request);
-  if (status.ok()) status = admission_->CheckSpace(request->ByteSizeLong());
+  if (status.ok()) status = admission_->CheckSpace(context->caller(), request->ByteSizeLong());
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
   Command command;
   *command.mutable_put() = *request;
@@ -201,7 +201,7 @@ ServerUnaryReactor* KvServiceImpl::Txn(CallContext* context, const TxnRequest* r
     return StartRead(context, request, response, IsSerializable(*request));
   }
   if (Puts(*request)) {
-    status = admission_->CheckSpace(request->ByteSizeLong());
+    status = admission_->CheckSpace(context->caller(), request->ByteSizeLong());
     if (!status.ok()) return FinishWith(context, ToGrpc(status));
   }
   Command command;

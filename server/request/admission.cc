@@ -9,6 +9,17 @@
 
 namespace holdfast::server {
 
+void Sign(const Caller& caller, command::v1::Command* command) {
+  command->set_user_id(caller.user_id);
+  command->set_password_id(caller.password_id);
+  command->set_by_member(caller.kind == Caller::Kind::kMember);
+  if (caller.kind != Caller::Kind::kDeniedUser) return;
+  command->set_denied(true);
+  if (command->has_put()) command->mutable_put()->Clear();
+  if (command->has_delete_range()) command->mutable_delete_range()->Clear();
+  if (command->has_txn()) command->mutable_txn()->Clear();
+}
+
 absl::Status Admission::Admit(const CallContext& context, Call call) const {
   return Admit(WantsLeader(context), call);
 }

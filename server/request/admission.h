@@ -26,10 +26,7 @@
 namespace holdfast::server {
 
 // Auth P3: puts the caller's name to a command.
-inline void Sign(const Caller& caller, command::v1::Command* command) {
-  command->set_user_id(caller.user_id);
-  command->set_password_id(caller.password_id);
-}
+void Sign(const Caller& caller, command::v1::Command* command);
 
 class Admission {
  public:
@@ -55,6 +52,10 @@ class Admission {
   // short of space, or when a request of so many bytes does not fit into what is left
   // (server/maintenance/space_guard.h). The alarm NOSPACE is looked at when applied.
   absl::Status CheckSpace(uint64_t request_bytes = 0) const;
+  // Who is denied writes nothing, and must not use up the room.
+  absl::Status CheckSpace(const Caller& caller, uint64_t request_bytes) const {
+    return caller.kind == Caller::Kind::kDeniedUser ? absl::OkStatus() : CheckSpace(request_bytes);
+  }
 
   // By the newest users and roles, their age, and who is denied on this member.
   Rights RightsOf(const Caller& caller, const KvStateMachine& machine) const;

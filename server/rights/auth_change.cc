@@ -24,6 +24,14 @@ absl::Status TooLong(std::string_view what, size_t most) {
   return absl::InvalidArgumentError(fmt::format("holdfast: {} has {} bytes at most", what, most));
 }
 
+// An unset variable in a script must not lock everybody out.
+absl::Status CheckRootCanLogIn(const UserRecord& root) {
+  if (root.no_password() || !root.password_hash().empty()) return absl::OkStatus();
+  return absl::FailedPreconditionError(
+      "holdfast: nobody could log in as root with an empty password: give it one, or add root with "
+      "--no-password if a certificate names it");
+}
+
 absl::Status CheckPermission(const Change& change) {
   if (!change.has_permission()) return ErrPermissionNotGiven();
   const auth::v1::Permission& given = change.permission();
@@ -128,6 +136,7 @@ absl::Status AuthEditor::Enable(uint64_t now_ms) {
   const UserRecord* const root = tables_.FindUser(kRoot);
   if (root == nullptr) return ErrRootUserNotExist();
   if (!tables_.Holds(*root, kRoot)) return ErrRootRoleNotExist();
+  if (absl::Status status = CheckRootCanLogIn(*root); !status.ok()) return status;
   tables_.state.set_enabled(true);
   tables_.state.set_token_key_number(tables_.state.token_key_number() + 1);
   tables_.state.set_token_key(change_.token_key());
@@ -169,6 +178,9 @@ absl::Status AuthEditor::ChangePassword() {
   UserRecord user = *user_;
   user.set_password_id(next_revision_);
   if (!user.no_password()) user.set_password_hash(change_.password_hash());
+  if (tables_.enabled() && user.name() == kRoot) {
+    if (absl::Status status = CheckRootCanLogIn(user); !status.ok()) return status;
+  }
   return Store(std::move(user));
 }
 

@@ -28,12 +28,27 @@ class KeyIntervals {
 
   // The end of the interval that `key` lies in; nullopt: it lies in none.
   std::optional<std::string_view> EndAround(std::string_view key) const {
-    const auto behind = std::upper_bound(
-        intervals_.begin(), intervals_.end(), key,
-        [](std::string_view sought, const Interval& interval) { return sought < interval.begin; });
+    const auto behind = FirstBehind(key);
     if (behind == intervals_.begin()) return std::nullopt;
     const std::string_view end = (behind - 1)->end;
     return end == kOpen || key < end ? std::optional(end) : std::nullopt;
+  }
+
+  // Where the first interval behind `key` begins; kOpen: there is none.
+  std::string_view BeginBehind(std::string_view key) const {
+    const auto behind = FirstBehind(key);
+    return behind == intervals_.end() ? kOpen : behind->begin;
+  }
+
+  static KeyIntervals UnionOf(const std::vector<const KeyIntervals*>& parts) {
+    std::vector<Interval> all;
+    for (const KeyIntervals* part : parts) {
+      all.insert(all.end(), part->intervals_.begin(), part->intervals_.end());
+    }
+    std::ranges::sort(all, {}, &Interval::begin);
+    KeyIntervals whole;
+    for (const Interval& interval : all) whole.Append(interval.begin, interval.end);
+    return whole;
   }
 
  private:
@@ -41,6 +56,10 @@ class KeyIntervals {
     std::string_view begin;
     std::string_view end;
   };
+  std::vector<Interval>::const_iterator FirstBehind(std::string_view key) const {
+    return std::ranges::upper_bound(intervals_, key, {}, &Interval::begin);
+  }
+
   std::vector<Interval> intervals_;  // ascending, with a gap between any two
 };
 

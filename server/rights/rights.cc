@@ -12,7 +12,8 @@
 namespace holdfast::server {
 
 Rights::Rights(std::shared_ptr<const AuthTables> tables, const Caller& caller)
-    : tables_(std::move(tables)), everything_(!tables_->enabled()) {
+    : tables_(std::move(tables)),
+      everything_(!tables_->enabled() || caller.kind == Caller::Kind::kMember) {
   if (everything_) return;
   standing_ = FindUser(caller);
   if (user_ == nullptr) return;
@@ -22,14 +23,17 @@ Rights::Rights(std::shared_ptr<const AuthTables> tables, const Caller& caller)
     if (!tables_->Counts(grant, role)) continue;
     roles_.push_back({.role = role, .is_root = grant.role() == kRoot});
     everything_ |= roles_.back().is_root;
-    limited_ |= role != nullptr && role->record.max_age_ms() != 0;
+    if (role == nullptr) continue;
+    limited_ |= role->record.max_age_ms() != 0;
+    lookups_before_union_ += std::ssize(role->permissions);
   }
 }
 
 absl::Status Rights::FindUser(const Caller& caller) {
   if (caller.kind == Caller::Kind::kNobody) return ErrUserEmpty();
   unknown_certificate_ = caller.kind == Caller::Kind::kUnknownCertificate;
-  if (unknown_certificate_) return ErrPermissionDenied();
+  if (unknown_certificate_ || caller.kind == Caller::Kind::kDeniedUser)
+    return ErrPermissionDenied();
   const UserRecord* const user = tables_->FindUser(caller.user_id);
   if (caller.kind != Caller::Kind::kUser || user == nullptr ||
       (caller.password_id != 0 && caller.password_id != user->password_id())) {
@@ -42,6 +46,7 @@ absl::Status Rights::FindUser(const Caller& caller) {
 void Rights::SetAge(std::optional<absl::Duration> age) {
   if (!limited_) return;
   age_ = age;
+  unions_.clear();
   const auto beyond = [&age](uint64_t limit_ms) {
     if (limit_ms == 0) return false;
     return !age.has_value() || absl::ToDoubleMilliseconds(*age) > static_cast<double>(limit_ms);
@@ -83,15 +88,31 @@ absl::Status Rights::AsRootOrHolder(std::string_view role) const {
   return user_ != nullptr && tables_->Holds(*user_, role) ? standing_ : AsRoot();
 }
 
+template <class Visit>
+void Rights::ForEachIntervals(Use use, Counting counting, Visit visit) const {
+  const auto each_role = [&](auto take) {
+    for (const HeldRole& held : roles_) {
+      if (!held.too_old || counting == Counting::kAllRoles) take(held.keys(use));
+    }
+  };
+  lookups_before_union_ -= std::ssize(roles_);
+  if (roles_.size() < 2 || lookups_before_union_ > 0) return each_role(visit);
+  const auto [it, is_new] = unions_.try_emplace({use, counting});
+  if (is_new) {
+    std::vector<const KeyIntervals*> parts;
+    each_role([&parts](const KeyIntervals& keys) { parts.push_back(&keys); });
+    it->second = KeyIntervals::UnionOf(parts);
+  }
+  visit(it->second);
+}
+
 std::optional<std::string_view> Rights::Reach(Use use, std::string_view key,
                                               Counting counting) const {
   std::optional<std::string_view> reach;
-  for (const HeldRole& held : roles_) {
-    if (held.too_old && counting == Counting::kYoungRoles) continue;
-    if (held.is_root) return KeyIntervals::kOpen;
-    const auto end = (use == Use::kRead ? held.role->readable : held.role->writable).EndAround(key);
+  ForEachIntervals(use, counting, [&](const KeyIntervals& keys) {
+    const std::optional<std::string_view> end = keys.EndAround(key);
     if (end.has_value()) reach = reach.has_value() ? KeyIntervals::Later(*reach, *end) : *end;
-  }
+  });
   return reach;
 }
 
@@ -110,23 +131,38 @@ bool Rights::Covers(Use use, storage::KeySpan keys, Counting counting) const {
 
 absl::Status Rights::OverKeys(Use use, storage::KeySpan keys) const {
   if (!standing_.ok() || everything_ || Covers(use, keys, Counting::kYoungRoles)) return standing_;
-  return limited_ && Covers(use, keys, Counting::kAllRoles) ? TooOld() : ErrPermissionDenied();
+  const bool once =
+      limited_ && (tables_->Holds(*user_, kRoot) || Covers(use, keys, Counting::kAllRoles));
+  return once ? TooOld() : ErrPermissionDenied();
 }
 
 absl::Status Rights::ToReadPrefix(std::string_view prefix) const {
   return OverKeys(Use::kRead, storage::KeySpan::Of(prefix, base::PrefixEnd(prefix)));
 }
 
-// Skips what lies in an interval: a lease of a million keys under one prefix costs two lookups.
-absl::Status Rights::OverEachKey(Use use, FirstKeyFrom first_from) const {
+// Looks only into the gaps between the caller's intervals, so what the lease has in them, or had,
+// costs nothing. Where there are many gaps, the lease's next key says which is worth a look.
+absl::Status Rights::OverEachKey(Use use, FirstKeyIn first_in) const {
+  constexpr int kGapsOneByOne = 16;
   if (!standing_.ok() || everything_) return standing_;
-  for (std::string_view from;;) {
+  std::string at(storage::KeySpan::kZero);
+  for (int gaps = 0;; ++gaps) {
+    while (const auto reach = Reach(use, at, Counting::kYoungRoles)) {
+      if (*reach == KeyIntervals::kOpen) return absl::OkStatus();
+      at = *reach;
+    }
+    std::string_view end = KeyIntervals::kOpen;
+    if (gaps < kGapsOneByOne) {
+      ForEachIntervals(use, Counting::kYoungRoles, [&](const KeyIntervals& keys) {
+        const std::string_view begin = keys.BeginBehind(at);
+        if (KeyIntervals::Later(begin, end) == end) end = begin;
+      });
+    }
     std::optional<std::string> key;
-    if (absl::Status read = first_from(from, &key); !read.ok() || !key.has_value()) return read;
-    const std::optional<std::string_view> reach = Reach(use, *key, Counting::kYoungRoles);
-    if (!reach.has_value()) return OverKeys(use, storage::KeySpan::Of(*key, ""));
-    if (*reach == KeyIntervals::kOpen) return absl::OkStatus();
-    from = *reach;
+    absl::Status status = first_in(at, end, &key);
+    if (key.has_value()) status.Update(OverKeys(use, storage::KeySpan::Of(*key, "")));
+    if (!status.ok() || (!key.has_value() && end == KeyIntervals::kOpen)) return status;
+    at = key.value_or(std::string(end));
   }
 }
 

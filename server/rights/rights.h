@@ -2,17 +2,19 @@
 // the doors and at apply. While auth is off all is permitted.
 //
 // Each question is answered OK, or with what the caller is told. Cheap to make: a lookup for the
-// user, and one for each of its roles.
+// user, and one for each of its roles. Threads: one at a time.
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
+#include <string>
 #include <string_view>
+#include <utility>
 
 #include "absl/container/inlined_vector.h"
 #include "absl/status/status.h"
-#include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "server/rights/accesses.h"
 #include "server/rights/auth_tables.h"
@@ -61,8 +63,8 @@ class Rights {
   // All keys that are attached to it in `store`, a View or a Writer; or that one's error.
   template <class Store>
   absl::Status OverLease(Use use, int64_t lease, const Store& store) const {
-    return OverEachKey(use, [&](std::string_view from, std::optional<std::string>* first) {
-      return store.ScanLeaseKeys(lease, from, [first](std::string_view key) {
+    return OverEachKey(use, [&](std::string_view from, std::string_view end, auto* first) {
+      return store.ScanLeaseKeys(lease, from, end, [first](std::string_view key) {
         first->emplace(key);
         return false;
       });
@@ -74,22 +76,31 @@ class Rights {
     const AuthRole* role = nullptr;  // null: root, which was never added
     bool is_root = false;
     bool too_old = false;
+    const KeyIntervals& keys(Use use) const {
+      return use == Use::kRead ? role->readable : role->writable;
+    }
     bool operator==(const HeldRole&) const = default;
   };
   enum class Counting { kYoungRoles, kAllRoles };
-  using FirstKeyFrom =
-      absl::FunctionRef<absl::Status(std::string_view from, std::optional<std::string>* first)>;
+  using FirstKeyIn = absl::FunctionRef<absl::Status(std::string_view from, std::string_view end,
+                                                    std::optional<std::string>* first)>;
 
   absl::Status FindUser(const Caller& caller);
-  // How far the right on `key` goes on in one role; nullopt: there is none.
+  // What the roles permit: each by itself, or all as one once that has become cheaper.
+  // REQUIRES: root is not among those that count.
+  template <class Visit>
+  void ForEachIntervals(Use use, Counting counting, Visit visit) const;
+  // How far the right on `key` goes on at least; nullopt: there is none.
   std::optional<std::string_view> Reach(Use use, std::string_view key, Counting counting) const;
   bool Covers(Use use, storage::KeySpan keys, Counting counting) const;
-  absl::Status OverEachKey(Use use, FirstKeyFrom first_from) const;
+  absl::Status OverEachKey(Use use, FirstKeyIn first_in) const;
   absl::Status TooOld() const;
 
   std::shared_ptr<const AuthTables> tables_;
   const UserRecord* user_ = nullptr;
   absl::InlinedVector<HeldRole, 4> roles_;
+  mutable int64_t lookups_before_union_ = 64;  // and one for each permission: about its price
+  mutable std::map<std::pair<Use, Counting>, KeyIntervals> unions_;
   absl::Status standing_;
   std::optional<absl::Duration> age_;
   bool everything_ = false;  // if standing_ is OK

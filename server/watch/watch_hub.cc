@@ -133,8 +133,8 @@ absl::StatusOr<std::shared_ptr<WatchStream>> WatchHubImpl::Open(std::shared_ptr<
   absl::MutexLock lock(&mutex_);
   if (closed_) return ErrStopped();
   if (streams_.size() >= limits().streams) return ErrTooManyRequests();
+  if (absl::Status joined = JoinAudience(*stream); !joined.ok()) return joined;
   streams_[stream.get()] = stream;
-  JoinAudience(*stream);
   return stream;
 }
 

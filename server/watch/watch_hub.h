@@ -53,6 +53,8 @@ struct WatchLimits {
   size_t watches_per_stream = 100'000;
   size_t watches = 1'000'000;
   size_t streams = 100'000;
+  // Of those, of one caller that is refused everything: they stay open only to be told why.
+  size_t refused_streams = 1000;
   // Keys and range ends of one stream's watches.
   size_t key_bytes_per_stream = size_t{16} << 20;
   // Encoded responses that wait in one stream's queue, and in all together.

@@ -128,7 +128,7 @@ class WatchHubImpl : public WatchHub {
   ResponseHead Head(int64_t watch_id, int64_t revision) const;
 
   // watch_rights.cc.
-  void JoinAudience(StreamState& stream) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  absl::Status JoinAudience(StreamState& stream) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void LeaveAudience(StreamState& stream) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // False: the client is told why not.
   bool AdmitWatch(StreamState& stream, const WatchRange& range)

@@ -28,9 +28,12 @@ Rights WatchHubImpl::RightsOf(const Caller& caller) const {
   return options_.admission->RightsOf(caller, *machine_);
 }
 
-void WatchHubImpl::JoinAudience(StreamState& stream) {
+absl::Status WatchHubImpl::JoinAudience(StreamState& stream) {
   const auto [it, first] = audiences_.try_emplace(stream.caller, Audience{RightsOf(stream.caller)});
-  it->second.streams.insert(&stream);
+  auto& [rights, streams] = it->second;
+  if (!rights.AsUser().ok() && streams.size() >= limits().refused_streams) return rights.AsUser();
+  streams.insert(&stream);
+  return absl::OkStatus();
 }
 
 void WatchHubImpl::LeaveAudience(StreamState& stream) {

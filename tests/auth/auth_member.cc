@@ -102,7 +102,7 @@ AuthMember::AuthMember()
   sessions_ = std::make_unique<SessionService>(ids, &node_, machine, pipeline, &admission_,
                                                SessionService::Options());
   mirrors_ = MirrorService::Create({.part_bytes = 1}, ids, &node_, machine, &admission_);
-  hub_ = WatchHub::Create({.admission = &admission_});
+  hub_ = WatchHub::Create({.limits = {.refused_streams = 2}, .admission = &admission_});
   machine->AddListener(hub_.get());
   hub_->Start(ids, &node_, machine, base::RealClock::Get(), /*threads=*/false);
   watches_ = WatchService::Create(hub_.get(), &admission_);

@@ -18,7 +18,7 @@ constexpr char kStaleGet[] = "key: 'a' serializable: true";
 
 TEST_F(EtcdAuth, EnableNeedsRootWithRole) {
   EXPECT_EQ(Ask({}, "Auth.AuthEnable"), "9 etcdserver: root user does not exist");
-  Admin("UserAdd", "name: 'root'");
+  Admin("UserAdd", "name: 'root' password: 'pw'");
   EXPECT_EQ(Ask({}, "Auth.AuthEnable"), "9 etcdserver: root user does not have root role");
   Admin("UserGrantRole", "user: 'root' role: 'root'");
   Admin("UserGrantRole", "user: 'root' role: 'root'");
@@ -33,9 +33,11 @@ TEST_F(EtcdAuth, EachRefusalHasItsCodeAndText) {
   const char* const no_role = "9 etcdserver: role name not found";
   const char* const invalid = "3 etcdserver: invalid auth management";
   const std::vector<std::array<std::string, 3>> cases = {
-      {"UserAdd", "", kNoName},
-      {"UserAdd", "name: 'ann'", "9 etcdserver: user name already exists"},
-      {"UserAdd", "name: '" + std::string(1025, 'n') + "'", "3 holdfast: a name has 1024 bytes"},
+      {"UserAdd", "password: 'pw'", kNoName},
+      {"UserAdd", "name: 'x'", "3 holdfast: a password has 2 characters"},
+      {"UserAdd", "name: 'ann' password: 'pw'", "9 etcdserver: user name already exists"},
+      {"UserAdd", "password: 'pw' name: '" + std::string(1025, 'n') + "'",
+       "3 holdfast: a name has 1024 bytes"},
       {"UserAdd", "name: 'x' password: '" + std::string(73, 'p') + "'", "3 holdfast: "},
       {"UserAdd", "name: 'x' password: 'a\\000b'", "3 holdfast: "},
       {"UserAdd", "name: 'x' password: 'é'", "3 holdfast: a password has 2 characters"},
@@ -43,7 +45,7 @@ TEST_F(EtcdAuth, EachRefusalHasItsCodeAndText) {
       {"UserDelete", "name: 'root'", invalid},
       {"UserDelete", "name: 'x'", no_user},
       {"UserGet", "name: 'x'", no_user},
-      {"UserChangePassword", "name: 'x'", no_user},
+      {"UserChangePassword", "name: 'x' password: 'pw'", no_user},
       {"UserGrantRole", "user: 'x' role: 'x'", no_user},
       {"UserGrantRole", "user: 'ann' role: 'x'", no_role},
       {"UserRevokeRole", "name: 'root' role: 'root'", invalid},
@@ -122,7 +124,7 @@ TEST_F(EtcdAuth, AChangeEndsTheTokensOfWhomItIsAboutAndNoOthers) {
 
 TEST_F(EtcdAuth, EveryFailedLoginSaysTheSame) {
   TurnOn();
-  Admin("UserAdd", "name: 'empty'");
+  Apply({"kind: ADD_USER user: 'empty'"});
   Admin("UserAdd", "name: 'none' options { no_password: true }");
   Admin("UserChangePassword", "name: 'none' password: 'pw'");
   for (const auto& [user, password] : {std::pair{"ann", "wrong"},
@@ -180,6 +182,19 @@ TEST_F(EtcdAuth, ARefusedWatchLeavesTheOthersAlone) {
   Apply({"kind: DISABLE", "put { key: 'z' }"});
   Dispatch();
   EXPECT_THAT(watch->Read(), StartsWith("OK events { kv { key: 'z'"));
+}
+
+TEST_F(EtcdAuth, StrangersHoldNeitherManyStreamsNorMuchMemory) {
+  TurnOn();
+  std::array<std::unique_ptr<TextCall>, 2> held;
+  for (auto& stream : held) {
+    stream = Open({}, "Watch.Watch", "create_request {}");
+    EXPECT_THAT(stream->Read(), HasSubstr("canceled: true"));
+  }
+  EXPECT_EQ(Ask({}, "Watch.Watch", "create_request {}"), kNoName);
+  EXPECT_EQ(Ask(ann_, "Watch.Watch", "create_request { key: 'a' }"), "OK created: true");
+  node_.set_reads(FakeNode::Mode::kHold);  // any other login that fails would wait
+  EXPECT_EQ(Login(std::string(5000, 'n'), "pw")["refused"], kLoginFailed);
 }
 
 TEST_F(EtcdAuth, AMethodWithoutARowKeepsThePortShut) {

@@ -147,10 +147,13 @@ class Auth(unittest.TestCase):
         self.assertIn("key", self.post("lock/lock", f"-H Authorization:{root.token}", name=b64("a")))
         with contextlib.closing(root.watch("Watch", request_of("Watch", create_request={"key": b"a", "range_end": b"b"}))) as queue:
             next(queue)
-            name_a = b"\n\x01a"
+            ann.ask("LeaseGrant", ID=7, TTL=600)
+            name_a = b"\n\x01a\x10\x07"  # and lease 7
             waiting = self.member.channel.unary_unary("/v3lockpb.Lock/Lock").future(name_a, PATIENCE, [("token", ann.token)])
             next(queue)
-        root.ask("RoleDelete", role="r")
+            root.ask("RoleDelete", role="r")
+            [gone] = next(queue).events
+        self.assertEqual((gone.type, gone.kv.key), (gone.DELETE, b"a/7"), "or nobody would hold the lock, for good")
         self.assertEqual((waiting.code(), waiting.details()), (grpc.StatusCode.PERMISSION_DENIED, DENIED))
 
     def test_no_secret_reaches_a_log_an_error_or_the_disk(self):

@@ -139,11 +139,29 @@ TEST_F(AuthRace, RepeatedStampAfterRevoke) {
                                    session)),
               Says("deduplicated: true"));
   EXPECT_THAT(put(2, "key: 'a' prev_kv: true"), Says("took effect, once, at revision 3"));
+  Apply({"kind: ADD_ROLE role: 'b'", "kind: GRANT_ROLE user: 'ann' role: 'b'",
+         "kind: GRANT_PERMISSION role: 'b' permission { key: 'b' write: true }"});
   EXPECT_THAT(put(2, "key: 'b'"), Says("may no longer read")) << "whatever the digest claims";
   EXPECT_EQ(put(3, "key: 'a'"), kDenied);
   Apply({kGrant});
   EXPECT_EQ(put(3, "key: 'a'"), kDenied) << "a late copy must not make that a lie";
+  admission_.SetDeniedUsers({"ann"});
+  EXPECT_EQ(put(1, "key: 'a' value: 'secret'"), "OK");
+  EXPECT_THAT(put(2, "key: 'a' prev_kv: true"), Says("may no longer read"));
+  EXPECT_EQ(put(4, "key: 'a'"), kDenied);
+  EXPECT_EQ(Ask(Stamped(ann_, session, 5), "KV.Txn", "compare { key: 'a' }"), kDenied);
   EXPECT_EQ(machine_->applied_state().revision, 3);
+}
+
+TEST_F(AuthRace, WhatIsDeniedTakesNoRoom) {
+  const uint64_t session = OpenSession();
+  admission_.SetRoom(1);
+  EXPECT_EQ(Ask(Stamped(ann_, session, 1), "KV.Put", "key: 'z'"), kDenied);
+  EXPECT_THAT(Exchange("put { key: 'z' }"), Says("code: 7"));
+  EXPECT_FALSE(admission_.TakeRefusedForRoom());
+  auto command = Parse<command::v1::Command>("put { key: 'z' value: 'large' }");
+  Sign({Caller::Kind::kDeniedUser, 5}, &command);
+  EXPECT_EQ(Text(command), "put { } user_id: 5 denied: true");
 }
 
 TEST_F(AuthRace, ASessionIsItsOwners) {

@@ -21,7 +21,7 @@ using storage::KeySpan;
 // Auth is on; ann holds the roles r0, r1 and r2, which permit nothing yet.
 struct Directory {
   Directory() {
-    Do("kind: ADD_USER user: 'root'");
+    Do("kind: ADD_USER user: 'root' password_hash: 'h'");
     Do("kind: GRANT_ROLE user: 'root' role: 'root'");
     Do("kind: ENABLE token_key: 'k'");
     Do("kind: ADD_USER user: 'ann'");
@@ -170,25 +170,44 @@ TEST(Rights, ARoleBeyondItsLimitIsTooOldAndNotDenied) {
   EXPECT_EQ(read(absl::Seconds(2), "d", ""), absl::StatusCode::kOk);
 }
 
-TEST(Rights, ALeaseCostsALookupAnInterval) {
-  struct {
-    absl::Status ScanLeaseKeys(int64_t, std::string_view from,
-                               const storage::MvccStore::KeyVisitor& visit) const {
-      for (auto it = keys.lower_bound(std::string(from)); it != keys.end(); ++it) {
-        if (++looks; !visit(*it)) break;
-      }
-      return absl::OkStatus();
-    }
-    std::set<std::string> keys;
-    mutable int looks = 0;
-  } lease;
-  for (int i = 0; i < 1000; ++i) lease.keys.insert(fmt::format("{}{}", "ac"[i % 2], i));
+struct LeaseOfKeys {
+  absl::Status ScanLeaseKeys(int64_t, std::string_view from, std::string_view end,
+                             const storage::MvccStore::KeyVisitor& visit) const {
+    looks.push_back(fmt::format("{}-{}", from, end));
+    const auto it = keys.lower_bound(std::string(from));
+    if (it != keys.end() && (end.empty() || *it < end)) visit(*it);
+    return absl::OkStatus();
+  }
+  std::set<std::string> keys;
+  mutable std::vector<std::string> looks = {};
+};
+
+TEST(Rights, ALeaseIsSearchedOnlyWhereTheCallerHasNoRight) {
   Directory directory;
   ASSERT_TRUE(directory.Grant(0, "a", "b").ok() && directory.Grant(1, "c", "d").ok());
+  const LeaseOfKeys lease = {{"a", "a1", "c1"}};
   EXPECT_TRUE(directory.OfAnn().OverLease(Use::kRead, 1, lease).ok());
-  EXPECT_EQ(lease.looks, 2);
-  lease.keys.insert("b");
-  EXPECT_EQ(directory.OfAnn().OverLease(Use::kRead, 1, lease), ErrPermissionDenied());
+  EXPECT_THAT(lease.looks, ::testing::ElementsAre(std::string("\0-a", 3), "b-c", "d-"));
+}
+
+TEST(Rights, AKeyOfALeaseIsFoundInAnyOfManyGaps) {
+  Directory directory;
+  for (int i = 100; i < 300; i += 2)
+    ASSERT_TRUE(directory.Grant(i % 3, std::to_string(i), "").ok());
+  for (int i = 100; i < 300; ++i) {
+    const LeaseOfKeys lease = {{"110", "200", std::to_string(i)}};
+    EXPECT_EQ(directory.OfAnn().OverLease(Use::kRead, 1, lease).ok(), i % 2 == 0) << i;
+    EXPECT_LT(lease.looks.size(), 20u);
+  }
+}
+
+TEST(AuthTables, RootIsNotLockedOutByAnEmptyPassword) {
+  Directory directory;
+  const auto empty = Parse<Change>("kind: CHANGE_PASSWORD user: 'root'");
+  EXPECT_TRUE(absl::IsFailedPrecondition(directory.Try(empty)));
+  directory.Do("kind: DISABLE");
+  EXPECT_TRUE(directory.Try(empty).ok());
+  EXPECT_TRUE(absl::IsFailedPrecondition(directory.Try(Parse<Change>("kind: ENABLE"))));
 }
 
 std::set<std::string> ContentOf(const AuthTables& tables) {

@@ -148,7 +148,7 @@ class FakeView : public storage::MvccStore::View {
                            const std::function<bool(const storage::EventView&)>&) const override {
     return absl::OkStatus();
   }
-  absl::Status ScanLeaseKeys(int64_t, std::string_view,
+  absl::Status ScanLeaseKeys(int64_t, std::string_view, std::string_view,
                              const std::function<bool(std::string_view)>&) const override {
     return absl::OkStatus();
   }
