@@ -208,6 +208,12 @@ Call::MaybeVerdict Call::NextTry(const Instant& now) {
       return RungOver(choice.healthy_left && !progress_.swept ? RungEnd::kNoBudgetEarly
                                                               : RungEnd::kNoBudget);
     case Router::Choice::Kind::kAllTried: {
+      // Only members that are cut off have refused the password, and another was still hashing.
+      if (spec_.is_login() && a_try_timed_out_ && !refusal_.ok() && !refused_by_fresh_rights_ &&
+          !std::exchange(progress_.swept, true)) {
+        progress_.tried.reset();
+        return PauseAfterRound();
+      }
       if (!refusal_.ok()) return RungOver(RungEnd::kNobodyLeft);
       // Members that answered "too old" or "behind" will say so again: waiting does not help.
       if (progress_.answered && !rung().linearizable) return RungOver(RungEnd::kNobodyLeft);
@@ -273,6 +279,9 @@ void Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
     // Of a login too: the last token spares the member the hashing (Auth L3).
     const bool bare = pass.number == 0 || (spec_.is_login() && logged_in_again_);
     if (!bare) request.token = std::move(pass.token);
+  } else if (logged_in_again_) {
+    // No token, but not the one that the batch stream has: the try goes another way.
+    request.token = std::make_shared<const base::Secret>();
   }
   dispatcher_->stats().attempts.Add();
   const std::shared_ptr<grpc::Channel> channel = dispatcher_->connections().ForTry(endpoint);
@@ -332,8 +341,15 @@ Call::MaybeVerdict Call::HandleReply(const Try& of, RpcReply& reply) {
   const std::string said = reached || no_room
                                ? WhatItSaid(reply, of.timeout)
                                : WhyNotReached(*dispatcher_, endpoint, reply, of.timeout);
+  a_try_timed_out_ |= outcome == Outcome::kTimedOut;
+  // Auth was turned on, and the member took this client for whom its certificate names.
+  const bool mistaken = of.without_token && AuthWordOf(reply.status) == AuthWord::kDenied;
   if (spec_.fate != nullptr) {
     MaybeVerdict verdict = HandleStamped(endpoint, reply, outcome, said);
+    // This stamp is denied for good; the next ones shall not be.
+    if (verdict.has_value() && mistaken) {
+      dispatcher_->logins()->Renew(of.pass, endpoint, [](const absl::Status&) {});
+    }
     if (verdict.has_value()) return verdict;
   }
   if (life_ == Life::kCancelled) {
@@ -347,9 +363,6 @@ Call::MaybeVerdict Call::HandleReply(const Try& of, RpcReply& reply) {
     dispatcher_->router().OnPushBack(endpoint, *reply.retry_after);
     errors_.OnPushBack(*reply.retry_after);
   }
-  // Auth was turned on, and the member took this client for whom its certificate names. (A denial
-  // that is a stamp's answer for good does not come here.)
-  const bool mistaken = of.without_token && AuthWordOf(reply.status) == AuthWord::kDenied;
   if (outcome == Outcome::kNoLogin || mistaken) return HandleNoLogin(of, reply, said);
   if (outcome == Outcome::kRefused && spec_.in_doubt()) {
     // No answer but the stamp's own settles it: another copy may be under way.
@@ -375,6 +388,7 @@ Call::MaybeVerdict Call::HandleRefusal(size_t endpoint, const RpcReply& reply,
                                            : stale && AuthWordOf(reply.status) == AuthWord::kDenied;
   if (!ask_others) return refusal;
   if (refusal_.ok() || !stale) refusal_ = std::move(refusal);
+  refused_by_fresh_rights_ |= !stale;
   if (stale) Shun(endpoint);
   return Again(endpoint, Outcome::kOldRights, said);
 }
@@ -394,7 +408,13 @@ Call::MaybeVerdict Call::HandleNoLogin(const Try& of, const RpcReply& reply,
     return std::nullopt;
   }
   Logins* const logins = dispatcher_->logins();
-  if (logins == nullptr) return errors_.NoCredentials();
+  if (logins == nullptr) {
+    // The certificate may name a user that is younger than the batch stream.
+    const bool plain = dispatcher_->endpoints()[of.endpoint].tls == nullptr;
+    if (plain || std::exchange(logged_in_again_, true)) return errors_.NoCredentials();
+    next_endpoint_ = of.endpoint;
+    return NextTry(Now());
+  }
   if (!std::exchange(logged_in_again_, true)) {
     next_endpoint_ = of.endpoint;
     return AwaitLogin(of.pass);

@@ -237,6 +237,8 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
   std::optional<size_t> next_endpoint_ ABSL_GUARDED_BY(mutex_);  // past the router, once
   // One member's no, which is the answer unless another says yes.
   absl::Status refusal_ ABSL_GUARDED_BY(mutex_);
+  bool refused_by_fresh_rights_ ABSL_GUARDED_BY(mutex_) = false;
+  bool a_try_timed_out_ ABSL_GUARDED_BY(mutex_) = false;
 
   int attempts_ ABSL_GUARDED_BY(mutex_) = 0;
   // The attempt that may be hedged, for as long as it is the last one; one a call. 0: none yet.

@@ -42,6 +42,11 @@ absl::Status Logins::failure() const {
   return failure_;
 }
 
+bool Logins::has_secret() const {
+  const absl::MutexLock lock(&mutex_);
+  return tried_.secret != nullptr;
+}
+
 void Logins::Renew(uint64_t refused, std::optional<size_t> first, Done done) {
   // Before the lock, which every call takes.
   const absl::StatusOr<LoginSecret> read = ReadLoginSecret(credentials_);

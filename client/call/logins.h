@@ -54,6 +54,8 @@ class Logins {
   // A pass that was just got was refused too: as a login that failed. Returns what to tell.
   absl::Status OnUseless(const std::string& said);
   absl::Status failure() const;  // of the last login
+  // False: the file was never readable, so no store has had a word on these credentials.
+  bool has_secret() const;
 
   void DumpTo(std::string* out) const;
   void MetricsTo(std::string* out) const;

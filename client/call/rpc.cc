@@ -68,7 +68,8 @@ const char* PathOf(Method method) {
 }
 
 void AddToken(const AuthToken& token, grpc::ClientContext& context) {
-  if (token != nullptr) context.AddMetadata(kTokenKey, std::string(token->Reveal()));
+  if (token == nullptr || token->empty()) return;
+  context.AddMetadata(kTokenKey, std::string(token->Reveal()));
 }
 
 std::string Stamp::ToText() const {

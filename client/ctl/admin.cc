@@ -34,7 +34,8 @@ absl::Status OutcomeOf(const grpc::Status& status) {
   const std::string text = base::Printable(status.error_message(), 400);
   const bool said = text.starts_with("etcdserver: ") || text.starts_with("holdfast: ") ||
                     status.error_code() == grpc::StatusCode::UNIMPLEMENTED;
-  if (!said || text.starts_with("etcdserver: request timed out")) {
+  if (!said || text.starts_with("etcdserver: request timed out") ||
+      text == "etcdserver: server stopped" || text == "etcdserver: leader changed") {
     return absl::AbortedError(base::ToAbsl(text));
   }
   return absl::Status(static_cast<absl::StatusCode>(status.error_code()), base::ToAbsl(text));

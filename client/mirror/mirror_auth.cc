@@ -137,6 +137,8 @@ void MirrorSet::OnLogin(const absl::Status& status, std::optional<absl::Duration
     return;
   }
   if (absl::IsUnauthenticated(status)) {
+    // A file that cannot be read is no denial, and must not make a mirror forget.
+    if (options_.logins != nullptr && !options_.logins->has_secret()) age.reset();
     for (Feed& feed : feeds_) Deny(feed, status, age);
   }
   Break(status);

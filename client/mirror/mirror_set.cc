@@ -258,8 +258,8 @@ void MirrorSet::Break(const absl::Status& why) {
   const EndpointTurns::End how = HowItEnded(why, now);
   for (Feed& feed : feeds_) {
     if (feed.turned_away_on == connection_) continue;
-    // Who is only behind, or could not judge a login, is there all the same.
-    const bool there = how == EndpointTurns::End::kBehind || logging_in_;
+    // Who answers anything, or could not judge a login, is there all the same.
+    const bool there = uplink_->answered() || logging_in_;
     NoteSaid(feed, there ? Denials::Said::kUnsure : Denials::Said::kNothing);
   }
   Disconnect(why);

@@ -211,6 +211,30 @@ class Auth(unittest.TestCase):
             service.kill()
         self.assertIn("max_rps=200", line)
 
+    def test_services_with_a_certificate_live_through_the_set_up(self):
+        self.start_with_tls("--trusted-ca-file=ca.crt", "--client-cert-auth")
+        as_root = "export HOLDFAST_CACERT=ca.crt HOLDFAST_CERT=root.crt HOLDFAST_KEY=root.key\n"
+        self.shell(self.issuing + as_root + "issue root; issue edge; issue weak; holdfastctl user add weak --no-password")
+        script = f"""if True:
+            import contextlib, holdfast, subprocess
+            def service(name, **more):
+                tls = dict(ca_file="ca.crt", cert_file=name + ".crt", key_file=name + ".key")
+                return holdfast.Client(endpoints=[{self.url!r}], tls=tls, **more)
+            with service("edge") as alone, service("weak", credentials=dict(user="root", password="r")) as both:
+                for client in (alone, both):
+                    client.put("k", "before")
+                subprocess.run({as_root!r} + "holdfastctl user add root:r; holdfastctl user add edge --no-password;"
+                               "holdfastctl user grant-role edge root; holdfastctl auth enable", shell=True, check=True)
+                alone.put("k", "after")
+                # It is its certificate's user until the login that its first denial has begun.
+                for _ in range(10_000):
+                    with contextlib.suppress(holdfast.Error):
+                        both.put("k", "after")
+                        break
+                both.put("k", "again")"""
+        Path("services.py").write_text(script)
+        self.shell(f"HOLDFAST_LIBRARY={next(BUILD.glob('*/libholdfast.so'))} PYTHONPATH={SOURCE}/client/python python3 -B services.py")
+
     def test_a_certificate_names_the_user(self):
         self.start_with_tls("--trusted-ca-file=ca.crt", "--client-cert-auth")
         self.shell(self.issuing + """issue root; issue stranger

@@ -469,6 +469,21 @@ TEST_F(LoginTest, ARestartBeginsFromDiskWhateverKeepsItOut) {
   EXPECT_EQ(Follows(*client_->mirror("/a/")), absl::OkStatus());
 }
 
+TEST_F(LoginTest, AFileThatCannotBeReadMakesNoMirrorForget) {
+  options_.endpoints.resize(1);
+  const std::string file = Save("s3cret");
+  options_.credentials = Credentials::PasswordFile("ann", file);
+  OpenMirror();
+  std::filesystem::remove(file);
+  const Mirror& mirror = OpenMirror(Policy::FailStatic().ForgetWhenDenied(absl::Hours(1)));
+  ASSERT_TRUE(states_->Await(Link::kStale, kUnauthenticated));
+  for (int hour = 0; hour < 2; ++hour) {
+    clock_.Advance(absl::Hours(1));
+    ASSERT_TRUE(store_.WaitForCalls("Load", store_.calls("Load") + 2));
+  }
+  EXPECT_FALSE(mirror.status().forgotten);
+}
+
 TEST_F(LoginTest, ADeletedUserForgetsAndLiveValuesFallBackToTheirDefaults) {
   options_.endpoints.resize(1);
   const Mirror& mirror = OpenMirror(Policy::FailStatic()

@@ -121,7 +121,10 @@ TEST_F(MirrorDeniedTest, AMemberThatIsAwayHasNoSayAndWhatWasForgottenComesBack) 
 
 TEST_F(MirrorDeniedTest, OneMemberWithoutFreshRightsKeepsTheCopy) {
   OpenAndRevoke({{"/a/", Forgetful()}});
-  for (const LoadEnd& said : {Denial(absl::Seconds(4)), Denial(std::nullopt), OldRights()}) {
+  LoadEnd fenced = OldRights();
+  fenced.status = absl::DataLossError("etcdserver: corrupt cluster");
+  for (const LoadEnd& said :
+       {Denial(absl::Seconds(4)), Denial(std::nullopt), OldRights(), fenced}) {
     says_["member2"] = said;
     Pass(70);
     EXPECT_EQ(Value("/a/k"), "v");
