@@ -17,6 +17,7 @@ namespace holdfast::server {
 namespace {
 
 constexpr int kEventsPerRound = 128;
+constexpr int kWorkPerChores = 8;
 // So long tasks that bring further tasks go on before sockets have their turn again.
 constexpr std::chrono::microseconds kPostedSlice{200};
 // The wake-up descriptor's ticket.
@@ -139,6 +140,18 @@ bool EventLoop::RunPosted() {
   return true;
 }
 
+bool EventLoop::RunChores() {
+  if (chores_.empty()) return false;
+  const Clock::time_point begin = Clock::now();
+  const Clock::time_point until = begin + (begin - now_) / kWorkPerChores;
+  do {
+    Task task = std::move(chores_.front());
+    chores_.pop_front();
+    std::move(task)();
+  } while (!chores_.empty() && !stepped_ && Clock::now() < until);
+  return true;
+}
+
 bool EventLoop::Round(int timeout_ms) {
   std::array<epoll_event, kEventsPerRound> events;
   const int count = epoll_wait(epoll_fd_, events.data(), kEventsPerRound, timeout_ms);
@@ -172,7 +185,7 @@ bool EventLoop::Round(int timeout_ms) {
   running_.swap(deferred_);
   for (Task& task : running_) std::move(task)();
   running_.clear();
-  return count > 0 || had_posts || had_deferred;
+  return RunChores() || count > 0 || had_posts || had_deferred;
 }
 
 bool EventLoop::Turn(Clock::duration passed) {
@@ -191,7 +204,7 @@ void EventLoop::Run() {
     int timeout_ms = 0;
     {
       std::lock_guard lock(mutex_);
-      if (posted_.empty() && deferred_.empty()) {
+      if (posted_.empty() && deferred_.empty() && chores_.empty()) {
         if (stopping_) return;
         asleep_ = true;
         const bool sweeps = sweep_ != nullptr && !watched_.empty();

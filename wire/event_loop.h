@@ -10,6 +10,7 @@
 #include <atomic>
 #include <chrono>
 #include <cstdint>
+#include <deque>
 #include <functional>
 #include <memory>
 #include <mutex>
@@ -43,6 +44,10 @@ class EventLoop {
   // Runs it at the end of the round, after what was posted: many answers then share one write. What
   // such a task defers waits for the next round, so that others have their turn.
   void Defer(Task task) { deferred_.push_back(std::move(task)); }
+  // For what comes by the thousand and can wait: a round does one chore, and more for an eighth of
+  // the time that its other work took. So a crowd that connects does not stand before those who are
+  // in.
+  void AddChore(Task task) { chores_.push_back(std::move(task)); }
   // One round of a stepped loop, `passed` after the last one. False: there was nothing to do.
   bool Turn(Clock::duration passed = {});
   // Runs what was posted before, then ends the thread. Idempotent. Not from the loop.
@@ -65,6 +70,7 @@ class EventLoop {
   // False: there was nothing to do.
   bool Round(int timeout_ms);
   bool RunPosted();
+  bool RunChores();
   void Wake() const;
 
   const int epoll_fd_;
@@ -82,6 +88,7 @@ class EventLoop {
   Clock::time_point last_sweep_ = now_;
   bool stepped_ = true;
   std::vector<Task> deferred_;
+  std::deque<Task> chores_;  // one for each connection at most, and the sweep's
   std::vector<Task> running_;
 
   // Threads inside Post whose task may have run already, and have led to the loop's end.

@@ -242,5 +242,16 @@ TEST(Bounds, HttpRequestsCountUntilTheirHandlerIsDoneAndAProbePasses) {
   EXPECT_EQ(port.seen.held.size(), 2u);
 }
 
+TEST(Bounds, ChoresLetOtherWorkPassAndAreAllDone) {
+  const std::shared_ptr<EventLoop> loop = EventLoop::Stepped(nullptr);
+  std::string order;
+  for (const char chore : {'1', '2', '3'}) loop->AddChore([&order, chore] { order += chore; });
+  loop->Turn();
+  loop->Post([&order] { order += 'p'; });
+  while (loop->Turn()) {
+  }
+  EXPECT_EQ(order, "1p23");
+}
+
 }  // namespace
 }  // namespace holdfast::server::frames

@@ -132,13 +132,20 @@ struct Http2Connection::Callbacks {
 };
 
 void Http2Worker::Sweep() {
-  while (!looks.empty() && looks.begin()->first <= loop->now()) {
+  if (!std::exchange(sweeping_until, loop->now()).has_value()) SweepOn();
+  ledger->ShedIfOver(loop->now());
+}
+
+void Http2Worker::SweepOn() {
+  constexpr int kLooksAtOnce = 16;
+  for (int done = 0; !looks.empty() && looks.begin()->first <= sweeping_until; ++done) {
+    if (done == kLooksAtOnce) return loop->AddChore([this] { SweepOn(); });
     const std::shared_ptr<Http2Connection> connection = looks.begin()->second->shared_from_this();
     looks.erase(looks.begin());
     connection->next_look_ = Http2Stream::Time::max();
     connection->Look();
   }
-  ledger->ShedIfOver(loop->now());
+  sweeping_until.reset();
 }
 
 void Http2Connection::Open(Http2Worker* worker, Socket socket) {
@@ -150,10 +157,12 @@ void Http2Connection::Open(Http2Worker* worker, Socket socket) {
           if (const auto present = weak.lock()) present->Obey(order);
         });
       });
-  worker->loop->Post([self = std::move(self)] { self->Start(); });
+  worker->loop->Post(
+      [worker, self = std::move(self)] { worker->loop->AddChore([self] { self->Start(); }); });
 }
 
 void Http2Connection::Start() {
+  if (std::exchange(started_, true)) return;
   // The loop's handler is what owns a connection.
   if (!worker_->loop->Watch(socket_.fd(), EPOLLIN,
                             [self = shared_from_this()](uint32_t e) { self->OnEvents(e); })) {
@@ -300,6 +309,7 @@ void Http2Connection::Look() {
 }
 
 void Http2Connection::Obey(Ledger::Order order) {
+  Start();  // it may still wait for its turn
   if (!serving()) return order == Ledger::Order::kDrain ? void() : Close();
   switch (order) {
     case Ledger::Order::kMakeRoom:

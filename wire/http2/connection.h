@@ -36,6 +36,8 @@ class Http2Connection;
 struct Http2Worker {
   // Lets every connection whose time has come look at its deadlines.
   void Sweep();
+  // A few of them; the rest as chores of the loop.
+  void SweepOn();
 
   Http2Limits limits;
   Ledger* ledger = nullptr;
@@ -44,6 +46,7 @@ struct Http2Worker {
   std::shared_ptr<EventLoop> loop;
   // Only who has a deadline is here: idle connections cost no time.
   std::set<std::pair<Http2Stream::Time, Http2Connection*>> looks;
+  std::optional<Http2Stream::Time> sweeping_until = std::nullopt;  // of a sweep under way
   // How many calls wait with a message that exists once: each is charged its part.
   absl::flat_hash_map<const void*, size_t> sharers;
   std::string frames;  // of the one that writes now
@@ -87,7 +90,7 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
 
   Http2Connection(Http2Worker* worker, Socket socket)
       : worker_(worker), socket_(std::move(socket)) {}
-  void Start();
+  void Start();  // idempotent
   Time now() const { return worker_->loop->now(); }
   bool serving() const { return session_.has_value(); }
 
@@ -131,6 +134,7 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   std::optional<Http2Session> session_;
   absl::flat_hash_map<int32_t, std::shared_ptr<Http2Stream>> streams_;
   std::weak_ptr<const void> http_ticket_;
+  bool started_ = false;
   State state_ = State::kOpen;
   Time state_until_ = Time::max();   // of kNoticed and kLingering
   int32_t last_stream_ = INT32_MAX;  // as GOAWAY told it

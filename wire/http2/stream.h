@@ -51,7 +51,7 @@ class Http2Head {
   bool too_large = false;
 
  private:
-  static constexpr size_t kUsualBytes = 319;
+  static constexpr size_t kUsualBytes = 447;  // with a token
   static constexpr size_t kUsualFields = 16;
   struct Place {
     uint32_t at, name_bytes, value_bytes;
