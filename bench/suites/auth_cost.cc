@@ -88,6 +88,7 @@ class CostPairs {
   // Microseconds of all members for a call.
   absl::StatusOr<double> Slice(bool on) {
     absl::Status status = Switch(on);
+    if (status.ok()) status = AwaitRest();
     if (status.ok()) status = Calls(calls_ / kLeadInShare + 1).status();
     if (!status.ok()) return status;
     const CpuSample begin = TakeCpuSample(servers_.pids);
@@ -96,10 +97,14 @@ class CostPairs {
     return (TakeCpuSample(servers_.pids).servers - begin.servers) * 1e6 / double(calls_);
   }
 
-  // Also if it is so already: every slice has the same pause before it.
+  // Always by way of off and on: members flush their store when auth is turned on, and every slice
+  // is to have the same work behind it.
   absl::Status Switch(bool on) {
     UserCalls root(servers_.endpoints[0]);
     absl::Status status = on_ ? root.LogIn("root") : absl::OkStatus();
+    if (status.ok()) status = root.SwitchAuth(false);
+    if (status.ok()) status = root.SwitchAuth(true);
+    if (status.ok()) status = root.LogIn("root");
     if (status.ok()) status = root.SwitchAuth(on);
     if (status.ok())
       status = LogInTo(servers_.endpoints, Credentials::Password(kCostUser, kBenchPassword));
@@ -108,6 +113,18 @@ class CostPairs {
       return absl::InternalError("auth is not as it was switched");
     }
     return status.ok() ? AwaitApplied(servers_.endpoints, load_.key_prefix) : status;
+  }
+
+  // Until the compactions that a flush has begun are over.
+  absl::Status AwaitRest() {
+    constexpr absl::Duration kLook = absl::Milliseconds(10);
+    constexpr int kLooksMax = 200;
+    for (int look = 0; look < kLooksMax; ++look) {
+      const double before = TakeCpuSample(servers_.pids).servers;
+      if (absl::Status slept = SleepFor(kLook, run_.cancelled); !slept.ok()) return slept;
+      if (absl::Seconds(TakeCpuSample(servers_.pids).servers - before) < kLook / 10) break;
+    }
+    return absl::OkStatus();
   }
 
   absl::StatusOr<RunResult> Calls(uint64_t count) {
