@@ -1,7 +1,6 @@
 // The batch stream judges each request as the door judges its unary twin (Auth P5).
 #include <utility>
 
-#include "server/apply/kv_validate.h"
 #include "server/kv/exchange_request.h"
 #include "server/kv/exchange_stream.h"
 
@@ -29,6 +28,7 @@ absl::Status JudgeKeys(const Rights& rights, const v1::ExchangeRequest& request)
 void ExchangeStream::Judge(const BatchPtr& batch, const Slots& slots,
                            const std::optional<absl::Status>& caught_up) {
   const Rights rights = host_->admission->RightsOf(caller_, *host_->machine);
+  const Caller as_denied = {Caller::Kind::kDeniedUser, caller_.user_id, caller_.password_id};
   Slots writes, linearizable, serializable, doubtful, denied;
   for (const uint32_t slot : slots) {
     const v1::ExchangeRequest& request = batch->request(slot);
@@ -42,22 +42,17 @@ void ExchangeStream::Judge(const BatchPtr& batch, const Slots& slots,
       continue;
     }
     if (caught_up.has_value()) verdict = Admission::Settled(std::move(verdict), *caught_up);
-    // Only now: what is denied must not use up the room.
-    if (verdict.ok() && write && (request.has_put() || Puts(request.txn()))) {
-      verdict = host_->admission->CheckSpace(SizeOf(request));
-    }
+    // Auth P7: it may have taken effect before, and only apply knows.
+    const bool stamp_only = write && request.has_session() && absl::IsPermissionDenied(verdict);
+    if (verdict.ok() || stamp_only) verdict = Admit(request, stamp_only ? as_denied : caller_);
     if (verdict.ok()) {
-      kind.push_back(slot);
-    } else if (write && request.has_session() && absl::IsPermissionDenied(verdict)) {
-      denied.push_back(slot);  // Auth P7: it may have taken effect before, and only apply knows
+      (stamp_only ? denied : kind).push_back(slot);
     } else {
       AnswerError(batch, slot, verdict);
     }
   }
   if (!writes.empty()) Propose(batch, writes, caller_);
-  if (!denied.empty()) {
-    Propose(batch, denied, {Caller::Kind::kDeniedUser, caller_.user_id, caller_.password_id});
-  }
+  if (!denied.empty()) Propose(batch, denied, as_denied);
   if (!linearizable.empty()) ReadLinearizable(batch, std::move(linearizable));
   if (!serializable.empty()) ReadSerializable(batch, serializable, /*may_refresh=*/true);
   if (doubtful.empty()) return;

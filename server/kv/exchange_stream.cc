@@ -314,9 +314,17 @@ absl::Status ExchangeStream::Check(const ExchangeRequest& request) const {
           "holdfast: a request of a kind that this server does not know in a batch: use the unary "
           "call");
   }
-  const bool write = status.ok() && IsWrite(request);
   if (status.ok() && SizeOf(request) > host_->options.max_request_bytes) {
     status = ErrRequestTooLarge();
+  }
+  return status;
+}
+
+absl::Status ExchangeStream::Admit(const ExchangeRequest& request, const Caller& caller) const {
+  absl::Status status;
+  const bool write = IsWrite(request);
+  if (write && (request.has_put() || Puts(request.txn()))) {
+    status = host_->admission->CheckSpace(caller, SizeOf(request));
   }
   if (status.ok()) {
     status = host_->admission->Admit(request.require_leader(),

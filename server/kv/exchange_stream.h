@@ -125,6 +125,8 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
   void Begin(const BatchPtr& batch);
   // Refusals on a request's face; OK: hand it on.
   absl::Status Check(const v1::ExchangeRequest& request) const;
+  // Those for the state of this member, and for its terms. After the caller's rights.
+  absl::Status Admit(const v1::ExchangeRequest& request, const Caller& caller) const;
   absl::Status CheckTerms(const v1::ExchangeRequest& request) const;
   // Hands on what the caller may do. `caught_up`: what Admission::CatchUp gave, the second time.
   void Judge(const BatchPtr& batch, const Slots& slots,

@@ -122,7 +122,7 @@ class Tls(unittest.TestCase):
 
     def test_the_ten_lines_serve_every_protocol(self) -> None:
         self.assertEqual(len(SET_UP), 10)
-        self.assertEqual(re.findall(r"CA:\w+", self.shell("openssl x509 -in alice.crt -noout -text")), ["CA:FALSE"])
+        self.assertEqual(re.findall(r"CA:(?:TRUE|FALSE)", self.shell("openssl x509 -in alice.crt -noout -text")), ["CA:FALSE"])
         member = self.start(SERVE)
         [url] = member.urls()
         self.assertNotRegex(member.log, "TLS:|whoever reaches|no effect")
