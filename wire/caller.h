@@ -20,7 +20,7 @@ struct Caller {
   uint64_t user_id = 0;
   uint64_t password_id = 0;  // that it logged in with; 0: it came by certificate
 
-  auto operator<=>(const Caller&) const = default;
+  auto operator<=>(const Caller&) const = default;  // NOLINT(modernize-use-nullptr): no pointer
 };
 
 }  // namespace holdfast::server

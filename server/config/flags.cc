@@ -23,13 +23,13 @@ constexpr std::string_view kEtcdPrefix = "ETCD_";
 // Variables with our prefix that others set: the build script, users of holdfastctl, and a
 // container orchestrator for a service that is called holdfast.
 constexpr std::string_view kForeignVariables[] = {
-    "HOLDFAST_BUILD_DIR",    "HOLDFAST_CMAKE_ARGS",    "HOLDFAST_ENDPOINTS",
-    "HOLDFAST_KILLS",        "HOLDFAST_SEEDS",         "HOLDFAST_SEED",
-    "HOLDFAST_SERVICE_HOST", "HOLDFAST_SERVICE_PORT",  "HOLDFAST_SERVICE_PORT_",
-    "HOLDFAST_PORT",         "HOLDFAST_PORT_",         "HOLDFAST_CACERT",
-    "HOLDFAST_CERT",         "HOLDFAST_KEY",           "HOLDFAST_USER",
-    "HOLDFAST_PASSWORD",     "HOLDFAST_PASSWORD_FILE", "HOLDFAST_TOKEN_FILE",
-    "HOLDFAST_LIBRARY",
+    "HOLDFAST_BUILD_DIR",     "HOLDFAST_CMAKE_ARGS",   "HOLDFAST_ENDPOINTS",
+    "HOLDFAST_KILLS",         "HOLDFAST_SEEDS",        "HOLDFAST_OLD_SERVER",
+    "HOLDFAST_SEED",          "HOLDFAST_SERVICE_HOST", "HOLDFAST_SERVICE_PORT",
+    "HOLDFAST_SERVICE_PORT_", "HOLDFAST_PORT",         "HOLDFAST_PORT_",
+    "HOLDFAST_CACERT",        "HOLDFAST_CERT",         "HOLDFAST_KEY",
+    "HOLDFAST_USER",          "HOLDFAST_PASSWORD",     "HOLDFAST_PASSWORD_FILE",
+    "HOLDFAST_TOKEN_FILE",    "HOLDFAST_LIBRARY",
 };
 
 bool IsForeign(std::string_view variable) {

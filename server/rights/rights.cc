@@ -77,7 +77,7 @@ bool Rights::SameAs(const Rights& other) const {
 absl::Status Rights::AsRoot() const {
   if (unknown_certificate_) return ErrUserNotFound();
   if (!standing_.ok() || everything_) return standing_;
-  return tables_->Holds(*user_, kRoot) ? TooOld() : ErrPermissionDenied();
+  return std::ranges::any_of(roles_, &HeldRole::is_root) ? TooOld() : ErrPermissionDenied();
 }
 
 absl::Status Rights::AsRootOrUser(std::string_view name) const {
@@ -131,8 +131,8 @@ bool Rights::Covers(Use use, storage::KeySpan keys, Counting counting) const {
 
 absl::Status Rights::OverKeys(Use use, storage::KeySpan keys) const {
   if (!standing_.ok() || everything_ || Covers(use, keys, Counting::kYoungRoles)) return standing_;
-  const bool once =
-      limited_ && (tables_->Holds(*user_, kRoot) || Covers(use, keys, Counting::kAllRoles));
+  const bool once = limited_ && (std::ranges::any_of(roles_, &HeldRole::is_root) ||
+                                 Covers(use, keys, Counting::kAllRoles));
   return once ? TooOld() : ErrPermissionDenied();
 }
 
