@@ -98,7 +98,7 @@ bool ParseTarget(std::string_view target, HttpRequest* request) {
   target = local.substr(0, local.find('#'));
   const size_t mark = target.find('?');
   request->path = Decode(target.substr(0, mark), false);
-  if (request->path.empty()) request->path = "/";
+  if (request->path.empty()) request->path.push_back('/');
   if (mark == std::string_view::npos) return true;
   std::string_view rest = target.substr(mark + 1);
   while (!rest.empty()) {

@@ -394,7 +394,7 @@ constexpr Flag kFlags[] = {
     Lenient({"bcrypt-cost", "N",
              "The work of hashing a new password, 4 to 31; each step doubles it (default: 10)",
              [](std::string_view v, Config* c) { return SetBcryptCost(v, &c->bcrypt_cost); }}),
-    {"password-min-length", "N", "The fewest bytes of a new password, up to 72 (default: 0)",
+    {"password-min-length", "N", "The fewest characters of a new password, up to 72 (default: 0)",
      [](std::string_view v, Config* c) {
        return SetNumber(v, 0, base::kPasswordBytesMax, &c->password_min_length);
      }},
