@@ -10,6 +10,7 @@
 
 #include "base/check.h"
 #include "client/call/exchange_wire.h"
+#include "client/call/outcome.h"
 
 namespace holdfast::internal {
 namespace {
