@@ -1,5 +1,7 @@
 #include "client/call/grpc_use.h"
 
+#include <pthread.h>
+
 #include <atomic>
 #include <chrono>
 #include <condition_variable>
@@ -18,6 +20,7 @@
 #include <grpcpp/security/credentials.h>
 #include <grpcpp/support/client_callback.h>
 
+#include "absl/synchronization/mutex.h"
 #include "absl/synchronization/notification.h"
 #include "base/check.h"
 #include "base/strings.h"
@@ -146,6 +149,11 @@ Life* TheLife() {
 }
 
 const uint64_t loaded_in = ProcessGeneration();
+
+// Debian's Abseil looks for deadlocks under one lock of the whole process, at each use of any
+// mutex. If a thread holds it at a fork, the child would wait for it for good.
+[[maybe_unused]] const int spares_children = pthread_atfork(
+    nullptr, nullptr, [] { absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore); });
 
 // Whether somebody else's gRPC (a server of the service's own, say) was alive at the fork that made
 // this process: it is then said to be there, and none of its threads is.

@@ -18,11 +18,13 @@
 #include <map>
 #include <memory>
 #include <string>
+#include <thread>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "absl/synchronization/blocking_counter.h"
+#include "absl/synchronization/mutex.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/strings.h"
@@ -102,6 +104,13 @@ void OpenAtTheFork(const Terms& terms) {
     Say("inherited", client->Put("/c/k", "2").status());
     InChild([&] { Say("grandchild's own", terms.Open().status()); });
   });
+  {
+    // As a thread of the client may, only all the time.
+    const std::jthread locking([](const std::stop_token& stop) {
+      for (absl::Mutex mutex; !stop.stop_requested();) const absl::MutexLock lock(&mutex);
+    });
+    for (int i = 0; i < 50; ++i) InChild([] { CHECK(!client->Put("/c/k", "2").ok()); });
+  }
   InChild([] { client.reset(); });
   InChild([] {});  // ends with the client as it is
   Say("parent", client->Put("/c/k", "3").status());

@@ -77,7 +77,8 @@ TEST_F(MirrorDeniedTest, TheOtherPrefixesNoticeNothing) {
 TEST_F(MirrorDeniedTest, ItForgetsInMemoryAndOnDiskButForTheOperatorsValues) {
   KeepOnDisk();
   Serve();
-  Open({{"/a/"}, {"/b/"}});
+  Open({{"/a/", Policy::FailStatic().Probation(absl::ZeroDuration())}, {"/b/"}});
+  Pass(2);  // what has passed its probation has another name on disk
   Close();
   std::ofstream(internal::OverridePath(dir_, "/a/")) << R"({"put": {"/a/his": "x"}})";
   with_defaults_ = false;
