@@ -17,6 +17,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "wire/tls/openssl_objects.h"
 #include "wire/tls/tls_context.h"
 
 namespace holdfast::server {
@@ -33,23 +34,31 @@ Socket::Moved AfterPlain(ssize_t result) {
 
 int AsInt(size_t bytes) { return static_cast<int>(std::min<size_t>(bytes, INT_MAX)); }
 
-std::string Utf8Of(const ASN1_STRING* string) {
-  unsigned char* text = nullptr;
-  const int length = ASN1_STRING_to_UTF8(&text, string);
-  if (length < 0) return "";
-  std::string utf8(reinterpret_cast<const char*>(text), static_cast<size_t>(length));
-  OPENSSL_free(text);
-  return utf8;
+int* DescriptorOf(BIO* bio) { return static_cast<int*>(BIO_get_data(bio)); }
+
+int AfterTransfer(BIO* bio, int direction, ssize_t result) {
+  BIO_clear_retry_flags(bio);
+  if (AfterPlain(result) == 0) BIO_set_flags(bio, direction | BIO_FLAGS_SHOULD_RETRY);
+  return static_cast<int>(result);
 }
 
-// Of several the last, as etcd takes it.
-std::string CommonNameOf(const X509* certificate) {
-  const X509_NAME* const subject = X509_get_subject_name(certificate);
-  std::string name;
-  for (int at = -1; (at = X509_NAME_get_index_by_NID(subject, NID_commonName, at)) >= 0;) {
-    name = Utf8Of(X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
-  }
-  return name;
+// OpenSSL's own BIO for sockets calls write(), which raises SIGPIPE.
+BIO_METHOD* NewQuietMethod() {
+  BIO_METHOD* const method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "socket");
+  CHECK(method != nullptr);
+  BIO_meth_set_read(method, [](BIO* bio, char* into, int size) {
+    return AfterTransfer(bio, BIO_FLAGS_READ, recv(*DescriptorOf(bio), into, size, 0));
+  });
+  BIO_meth_set_write(method, [](BIO* bio, const char* bytes, int size) {
+    return AfterTransfer(bio, BIO_FLAGS_WRITE, send(*DescriptorOf(bio), bytes, size, MSG_NOSIGNAL));
+  });
+  BIO_meth_set_ctrl(
+      method, [](BIO*, int command, auto, void*) { return command == BIO_CTRL_FLUSH ? 1L : 0L; });
+  BIO_meth_set_destroy(method, [](BIO* bio) {
+    delete DescriptorOf(bio);
+    return 1;
+  });
+  return method;
 }
 
 std::string OnlyAlternativeName(const X509* certificate, int type) {
@@ -58,7 +67,7 @@ std::string OnlyAlternativeName(const X509* certificate, int type) {
   std::string only;
   for (int i = 0, found = 0; i < sk_GENERAL_NAME_num(names); ++i) {
     const GENERAL_NAME* const name = sk_GENERAL_NAME_value(names, i);
-    if (name->type == type) only = ++found == 1 ? Utf8Of(name->d.ia5) : "";
+    if (name->type == type) only = ++found == 1 ? openssl::Utf8Of(name->d.ia5) : "";
   }
   GENERAL_NAMES_free(names);
   return only;
@@ -100,6 +109,7 @@ Socket& Socket::operator=(Socket&& other) noexcept {
   std::swap(ssl_, other.ssl_);
   std::swap(context_, other.context_);
   std::swap(revocations_seen_, other.revocations_seen_);
+  std::swap(failure_, other.failure_);
   return *this;
 }
 
@@ -114,6 +124,10 @@ Socket::Moved Socket::AfterTls(int result) {
   if (result < 0 && (SSL_want_read(ssl_) || SSL_want_write(ssl_)) &&
       BIO_should_retry(SSL_get_rbio(ssl_))) {
     return 0;
+  }
+  if (const auto error = ERR_peek_last_error();
+      failure_.empty() && ERR_GET_LIB(error) == ERR_LIB_SSL) {
+    if (const char* const reason = ERR_reason_error_string(error)) failure_ = reason;
   }
   ERR_clear_error();
   return std::nullopt;
@@ -169,16 +183,34 @@ bool Socket::Delivered() const {
 }
 
 bool Socket::BeginTls(std::shared_ptr<const TlsContext> context, bool offers_http2) {
+  Use(std::move(context));
+  return Attach(context_->NewSession(offers_http2));
+}
+
+bool Socket::BeginTlsTo(std::shared_ptr<const TlsContext> context, const std::string& host) {
+  Use(std::move(context));
+  return Attach(context_->NewSessionTo(host));
+}
+
+void Socket::Use(std::shared_ptr<const TlsContext> context) {
   context_ = std::move(context);
   // Before the session is made: a list that comes during the handshake is looked at afterwards.
   revocations_seen_ = context_->revocations_version();
-  ssl_ = context_->NewSession(offers_http2);
+}
+
+bool Socket::Attach(ssl_st* session) {
+  ssl_ = session;
   if (ssl_ == nullptr) return false;
   SSL_set_mode(ssl_, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
                          SSL_MODE_RELEASE_BUFFERS);
   // Else one read goes on for as long as the other end sends records that hold no data.
   SSL_clear_mode(ssl_, SSL_MODE_AUTO_RETRY);
-  return SSL_set_fd(ssl_, fd_) == 1;
+  static const BIO_METHOD* const method = NewQuietMethod();
+  BIO* const bio = BIO_new(method);
+  if (bio == nullptr) return false;
+  BIO_set_data(bio, new int(fd_));
+  SSL_set_bio(ssl_, bio, bio);
+  return true;
 }
 
 absl::StatusOr<bool> Socket::Handshake() {
@@ -189,8 +221,11 @@ absl::StatusOr<bool> Socket::Handshake() {
   if (kind == SSL_ERROR_WANT_READ || kind == SSL_ERROR_WANT_WRITE) return false;
   const auto error = ERR_peek_last_error();
   ERR_clear_error();
-  if (kind != SSL_ERROR_SSL || ERR_GET_REASON(error) == SSL_R_UNEXPECTED_EOF_WHILE_READING) {
-    return absl::CancelledError("the client left");
+  if (kind != SSL_ERROR_SSL) {
+    return absl::CancelledError(
+        SSL_is_server(ssl_) == 1
+            ? "the client left"
+            : "the connection ended in the handshake: does that port speak TLS?");
   }
   if (const auto verdict = SSL_get_verify_result(ssl_); verdict != X509_V_OK) {
     return absl::PermissionDeniedError(X509_verify_cert_error_string(verdict));
@@ -209,7 +244,7 @@ std::string_view Socket::protocol() const {
 std::string Socket::CertificateName() const {
   const X509* const certificate = tls() ? SSL_get0_peer_certificate(ssl_) : nullptr;
   if (certificate == nullptr || SSL_get_verify_result(ssl_) != X509_V_OK) return "";
-  std::string name = CommonNameOf(certificate);
+  std::string name = openssl::CommonNameOf(certificate);
   if (name.empty()) name = OnlyAlternativeName(certificate, GEN_URI);
   if (name.empty()) name = OnlyAlternativeName(certificate, GEN_DNS);
   return name;

@@ -1,7 +1,8 @@
-// One accepted connection, plain or under TLS: what HTTP/1.1 and HTTP/2 read from and write to.
+// One connection, plain or under TLS: what HTTP/1.1, HTTP/2 and the links between members read from
+// and write to.
 //
-// Nothing blocks. Threads: one at a time, and under TLS an EventLoop's, where a write to a
-// connection that has ended raises no signal.
+// Nothing blocks, and nothing raises a signal. Threads: any, one at a time. Reads may go on while a
+// write waits to be offered again.
 #pragma once
 
 #include <cstdint>
@@ -51,6 +52,9 @@ class Socket {
   Moved Peek(std::span<char> into);
   // What it does not take must be offered again before anything else.
   Moved Write(std::string_view bytes);
+  // OpenSSL's reason why a read or write found the connection ended; empty: it has none. In TLS 1.3
+  // a dialer hears only with its first read that its certificate is refused.
+  std::string_view failure() const { return failure_; }
   // Bytes have left the kernel and were not read yet: epoll does not tell of them.
   bool HasPending() const;
 
@@ -64,7 +68,9 @@ class Socket {
 
   // False: out of memory.
   bool BeginTls(std::shared_ptr<const TlsContext> context, bool offers_http2);
-  // False: wait for epoll. Cancelled: the other end left. Else why it was sent an alert.
+  // As the end that dialed `host`, a Url's. False: out of memory, or that is no host.
+  bool BeginTlsTo(std::shared_ptr<const TlsContext> context, const std::string& host);
+  // False: wait for epoll. Cancelled: the other end left. Else the cause of the alert.
   absl::StatusOr<bool> Handshake();
   bool tls() const { return ssl_ != nullptr; }
   // What ALPN chose; empty: nothing.
@@ -78,6 +84,8 @@ class Socket {
   void ReadAhead();
 
  private:
+  void Use(std::shared_ptr<const TlsContext> context);
+  bool Attach(ssl_st* session);
   Moved AfterTls(int result);
 
   int fd_ = -1;
@@ -86,6 +94,7 @@ class Socket {
   ssl_st* ssl_ = nullptr;
   std::shared_ptr<const TlsContext> context_;
   uint64_t revocations_seen_ = 0;
+  std::string_view failure_;  // a constant of OpenSSL
 };
 
 }  // namespace holdfast::server

@@ -148,13 +148,6 @@ absl::StatusOr<std::vector<Url>> ParseUrlList(std::string_view text) {
   return urls;
 }
 
-absl::Status CheckPeerUrl(const Url& url) {
-  if (!url.tls) return absl::OkStatus();
-  return Bad(url.ToString(),
-             "asks for TLS between members, which this release has for clients only: write http:// "
-             "and keep the peer port inside a trusted network");
-}
-
 std::vector<std::string> ToStrings(const std::vector<Url>& urls) {
   std::vector<std::string> texts;
   texts.reserve(urls.size());

@@ -37,8 +37,6 @@ struct Url {
 absl::StatusOr<Url> ParseUrl(std::string_view text);
 // Comma-separated, at least one, none twice. Blanks after a comma and a comma at the end are fine.
 absl::StatusOr<std::vector<Url>> ParseUrlList(std::string_view text);
-// Members speak no TLS among themselves: https:// is refused.
-absl::Status CheckPeerUrl(const Url& url);
 
 std::vector<std::string> ToStrings(const std::vector<Url>& urls);
 

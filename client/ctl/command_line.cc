@@ -211,7 +211,7 @@ void AddMemberCommands(CLI::App& app, CommandLine& line) {
   CLI::App* add = member->add_subcommand(
       "add", "Make room for a new member, and print how to start it; it gets its vote by itself");
   add->add_option("NAME", line.member_name, "The new member's name")->required();
-  AddPeerUrls(add, line, "Where the others reach it: http://HOST:PORT")->required();
+  AddPeerUrls(add, line, "Where the others reach it: http[s]://HOST:PORT")->required();
   add->add_flag("--learner", line.learner, "A non-voting standby: it stays a learner");
   add->footer(kFooter);
   CLI::App* replace = member->add_subcommand(
@@ -224,7 +224,7 @@ void AddMemberCommands(CLI::App& app, CommandLine& line) {
   AddId(member->add_subcommand("promote", "Give a learner that keeps up a vote"), line);
   AddId(member->add_subcommand("demote", "Make a voter a learner"), line);
   CLI::App* update = member->add_subcommand("update", "Change where the others reach a member");
-  AddPeerUrls(update, line, "The new addresses: http://HOST:PORT")->required();
+  AddPeerUrls(update, line, "The new addresses: http[s]://HOST:PORT")->required();
   AddId(update, line);
   AddId(app.add_subcommand("move-leader", "Have the leader hand over to another voter"), line);
 }

@@ -252,7 +252,6 @@ absl::StatusOr<std::vector<ClusterMember>> ParseInitialCluster(std::string_view 
     }
     absl::StatusOr<Url> url = ParseUrl(base::Trim(item.substr(equals + 1)));
     if (!url.ok()) return url.status();
-    if (absl::Status plain = CheckPeerUrl(*url); !plain.ok()) return plain;
     if (!seen.insert(url->ToString()).second) {
       return Bad("{} stands twice: write it once, for the one member that is there",
                  url->ToString());
@@ -274,6 +273,14 @@ std::vector<Url> Config::ServedUrls() const {
 }
 
 bool Config::ServesTls() const { return std::ranges::any_of(ServedUrls(), &Url::tls); }
+
+bool Config::HasPeerTls() const {
+  const auto any_tls = [](const std::vector<Url>& urls) {
+    return std::ranges::any_of(urls, &Url::tls);
+  };
+  return any_tls(listen_peer_urls) || any_tls(initial_advertise_peer_urls) ||
+         std::ranges::any_of(initial_cluster, any_tls, &ClusterMember::peer_urls);
+}
 
 absl::Status Config::Complete() {
   if (data_dir.empty()) data_dir = name + ".holdfast";

@@ -126,6 +126,11 @@ struct Config {
   std::vector<std::string> cors;            // origins in small letters, or "*"
   std::vector<std::string> host_whitelist;  // names in small letters, or "*"
 
+  // These count only if HasPeerTls() (TLS T10). Then so do self_signed_years and the versions and
+  // suites of client_tls, which are for both ports.
+  TlsOptions peer_tls;
+  bool peer_auto_tls = false;
+
   // These count only once there are users.
   std::string auth_token = "simple";  // or jwt,OPTIONS: server/auth/jwt_tokens.h reads them
   absl::Duration auth_token_ttl = absl::Hours(24);
@@ -136,6 +141,8 @@ struct Config {
   std::vector<Url> ServedUrls() const;
   // One of them is https://.
   bool ServesTls() const;
+  // A peer URL is https://: one to listen on, to advertise, or of --initial-cluster.
+  bool HasPeerTls() const;
 
   // Derives what was not given: URLs from each other, the cluster from name and peer URLs, the data
   // directory from the name. InvalidArgument: something can not be derived.

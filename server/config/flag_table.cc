@@ -98,13 +98,13 @@ absl::Status SetUrls(std::string_view text, std::vector<Url>* out) {
   return Take(ParseUrlList(text), out);
 }
 
-absl::Status SetPeerUrls(std::string_view text, std::vector<Url>* out) {
-  absl::Status status = SetUrls(text, out);
-  for (const Url& url : *out) status.Update(CheckPeerUrl(url));
-  return status;
-}
-
 absl::StatusOr<std::string> AsWritten(std::string_view text) { return std::string(text); }
+
+// An empty one would let in every certificate that has none.
+absl::StatusOr<std::string> CommonNameIn(std::string_view text) {
+  if (text.empty()) return Bad("a name is empty: write one comma between two names");
+  return AsWritten(text);
+}
 
 absl::StatusOr<std::string> HostIn(std::string_view text) {
   const bool bare_ipv6 = std::ranges::count(text, ':') > 1 && !text.starts_with('[');
@@ -229,9 +229,16 @@ constexpr Flag Lenient(Flag flag) {
 }
 
 constexpr Flag OfTls(Flag flag) {
-  flag.needs_tls = true;
+  flag.needs_tls.clients = true;
   return flag;
 }
+
+constexpr Flag OfPeerTls(Flag flag) {
+  flag.needs_tls.peers = true;
+  return flag;
+}
+
+constexpr Flag OfAnyTls(Flag flag) { return OfTls(OfPeerTls(flag)); }
 
 constexpr Flag kFlags[] = {
     {"name", kName, "This member's name, as in --initial-cluster (default: default)",
@@ -267,12 +274,12 @@ constexpr Flag kFlags[] = {
      },
      NamesOf<kMetricsLevels>},
     {"listen-peer-urls", kUrls,
-     "Where to listen for the other members (default: http://localhost:2380)",
-     [](std::string_view v, Config* c) { return SetPeerUrls(v, &c->listen_peer_urls); }},
+     "Where to listen for the other members, http:// or https:// (default: http://localhost:2380)",
+     [](std::string_view v, Config* c) { return SetUrls(v, &c->listen_peer_urls); }},
     {"initial-advertise-peer-urls", kUrls,
      "This member's peer URLs as the others know them (default: as in --initial-cluster, else "
      "--listen-peer-urls)",
-     [](std::string_view v, Config* c) { return SetPeerUrls(v, &c->initial_advertise_peer_urls); }},
+     [](std::string_view v, Config* c) { return SetUrls(v, &c->initial_advertise_peer_urls); }},
     {"initial-cluster", kList,
      "All members as NAME=URL, comma-separated, the same on each "
      "(default: this member alone)",
@@ -426,27 +433,6 @@ constexpr Flag kFlags[] = {
            "false)",
            [](std::string_view v, Config* c) { return SetBool(v, &c->auto_tls); },
            NamesOf<kTruths>}),
-    OfTls({"self-signed-cert-validity", "N",
-           "Years that a certificate of --auto-tls is valid (default: 1)",
-           [](std::string_view v, Config* c) {
-             return SetNumber(v, 1, Config::kSelfSignedYearsMax, &c->self_signed_years);
-           }}),
-    OfTls({"tls-min-version", "VERSION", "TLS1.2 or TLS1.3 (default: TLS1.2)",
-           [](std::string_view v, Config* c) {
-             return SetWord(v, kTlsVersions, &c->client_tls.min_version);
-           },
-           NamesOf<kTlsVersions>}),
-    OfTls({"tls-max-version", "VERSION", "TLS1.2 or TLS1.3 (default: TLS1.3)",
-           [](std::string_view v, Config* c) {
-             return SetWord(v, kTlsVersions, &c->client_tls.max_version);
-           },
-           NamesOf<kTlsVersions>}),
-    OfTls({"cipher-suites", kList,
-           "The suites of TLS 1.2 by Go's names, the best first (default: ECDHE with AES-GCM or "
-           "ChaCha20)",
-           [](std::string_view v, Config* c) {
-             return SetEach(v, AsWritten, &c->client_tls.cipher_suites);
-           }}),
     OfTls({"cors", kList,
            "Origins of web pages that may call this member, or * for all (default: none)",
            [](std::string_view v, Config* c) { return SetEach(v, OriginIn, &c->cors); }}),
@@ -455,6 +441,68 @@ constexpr Flag kFlags[] = {
            [](std::string_view v, Config* c) {
              return SetEach(v, HostOrAllIn, &c->host_whitelist);
            }}),
+    OfPeerTls({"peer-cert-file", kFile,
+               "The certificate shown to other members, then its intermediates. This flag and "
+               "those down to --peer-auto-tls count only beside an https:// peer URL",
+               [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.cert_file); }}),
+    OfPeerTls({"peer-key-file", kFile, "The private key of --peer-cert-file, not encrypted",
+               [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.key_file); }}),
+    OfPeerTls(
+        {"peer-trusted-ca-file", kFile,
+         "Every other member must show a certificate from one of these CAs; --peer-cert-file needs "
+         "it",
+         [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.trusted_ca_file); }}),
+    OfPeerTls(
+        {"peer-client-cert-auth", kYesOrNo,
+         "Insist on checking the members' certificates, as is always done but with --peer-auto-tls "
+         "(default: false)",
+         [](std::string_view v, Config* c) { return SetBool(v, &c->peer_tls.client_cert_auth); },
+         NamesOf<kTruths>}),
+    OfPeerTls(
+        {"peer-client-cert-file", kFile,
+         "The certificate shown to members that this one dials (default: --peer-cert-file)",
+         [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.dialing_cert_file); }}),
+    OfPeerTls(
+        {"peer-client-key-file", kFile, "The private key of --peer-client-cert-file, not encrypted",
+         [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.dialing_key_file); }}),
+    OfPeerTls({"peer-crl-file", kFile, "Lists of revoked certificates of members (default: none)",
+               [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.crl_file); }}),
+    OfPeerTls({"peer-cert-allowed-cn", kList,
+               "A member's certificate must have one of these common names (default: any)",
+               [](std::string_view v, Config* c) {
+                 return SetEach(v, CommonNameIn, &c->peer_tls.allowed_common_names);
+               }}),
+    OfPeerTls({"peer-cert-allowed-hostname", kList,
+               "A member's certificate must be for one of these names or addresses (default: any)",
+               [](std::string_view v, Config* c) {
+                 return SetEach(v, HostIn, &c->peer_tls.allowed_hostnames);
+               }}),
+    OfPeerTls({"peer-auto-tls", kYesOrNo,
+               "Without --peer-cert-file, encrypt with a self-signed certificate and check nobody "
+               "(default: false)",
+               [](std::string_view v, Config* c) { return SetBool(v, &c->peer_auto_tls); },
+               NamesOf<kTruths>}),
+    OfAnyTls({"self-signed-cert-validity", "N",
+              "Years that a certificate of --auto-tls or --peer-auto-tls is valid (default: 1)",
+              [](std::string_view v, Config* c) {
+                return SetNumber(v, 1, Config::kSelfSignedYearsMax, &c->self_signed_years);
+              }}),
+    OfAnyTls({"tls-min-version", "VERSION", "TLS1.2 or TLS1.3 (default: TLS1.2)",
+              [](std::string_view v, Config* c) {
+                return SetWord(v, kTlsVersions, &c->client_tls.min_version);
+              },
+              NamesOf<kTlsVersions>}),
+    OfAnyTls({"tls-max-version", "VERSION", "TLS1.2 or TLS1.3 (default: TLS1.3)",
+              [](std::string_view v, Config* c) {
+                return SetWord(v, kTlsVersions, &c->client_tls.max_version);
+              },
+              NamesOf<kTlsVersions>}),
+    OfAnyTls({"cipher-suites", kList,
+              "The suites of TLS 1.2 by Go's names, the best first (default: ECDHE with AES-GCM or "
+              "ChaCha20)",
+              [](std::string_view v, Config* c) {
+                return SetEach(v, AsWritten, &c->client_tls.cipher_suites);
+              }}),
 };
 
 // A name that ends in '-' stands for all that begin with it.
@@ -464,16 +512,6 @@ constexpr std::string_view kEtcdOnly[] = {
     "pre-vote",
     "grpc-keepalive-",
     "max-concurrent-streams",
-    "peer-cert-file",
-    "peer-key-file",
-    "peer-trusted-ca-file",
-    "peer-client-cert-auth",
-    "peer-auto-tls",
-    "peer-client-cert-file",
-    "peer-client-key-file",
-    "peer-crl-file",
-    "peer-cert-allowed-cn",
-    "peer-cert-allowed-hostname",
     "peer-skip-client-san-verification",
     "client-cert-file",
     "client-key-file",
@@ -526,7 +564,7 @@ bool HasValue(std::string_view name) {
 
 bool NeedsTls(std::string_view name) {
   const Flag* flag = FindFlag(name);
-  return flag != nullptr && flag->needs_tls;
+  return flag != nullptr && (flag->needs_tls.clients || flag->needs_tls.peers);
 }
 
 bool HasNoEffect(std::string_view name) {

@@ -17,6 +17,12 @@ namespace holdfast::server {
 inline constexpr std::string_view kConfigFileFlag = "config-file";
 inline constexpr std::string_view kVariablePrefix = "HOLDFAST_";
 
+// Kinds of https:// URLs.
+struct TlsSides {
+  bool clients = false;
+  bool peers = false;
+};
+
 struct Flag {
   std::string_view name;
   std::string_view value;  // what --help shows in its place
@@ -25,7 +31,7 @@ struct Flag {
   absl::Status (*set)(std::string_view text, Config* config);
   // What it may be, for completion in a shell; nullptr: not one of a few words.
   std::vector<std::string_view> (*words)() = nullptr;
-  bool needs_tls = false;
+  TlsSides needs_tls = {};  // it counts beside any of these; none: always
   // Earlier releases took it without effect, so it stands in units in any form: a value that makes
   // no sense is warned of, and the default counts.
   bool lenient = false;
@@ -41,7 +47,7 @@ absl::Span<const Flag> Flags();
 // nullptr: unknown, or --config-file.
 const Flag* FindFlag(std::string_view name);
 bool HasValue(std::string_view name);
-// It has an effect only beside an https:// URL to listen on (TLS T1).
+// It has an effect only beside an https:// URL (TLS T1, T10).
 bool NeedsTls(std::string_view name);
 // etcd's flags that may be left out without harm: what they ask for is either always so here, or
 // not there yet.

@@ -39,16 +39,19 @@ bool IsForeign(std::string_view variable) {
 }
 
 // Units copied from etcd hold flags of TLS, in any form, beside plain URLs. So all is read without
-// them first, and once more with them only if an https:// URL is listened on (TLS T1).
-enum class TlsFlags { kSkipped, kRead };
-
-bool IsSkipped(std::string_view name, TlsFlags tls) {
-  return HasNoEffect(name) || (tls == TlsFlags::kSkipped && NeedsTls(name));
+// them first, and once more with those of the sides that have an https:// URL (TLS T1, T10).
+bool IsSkipped(std::string_view name, TlsSides tls) {
+  if (!NeedsTls(name)) return HasNoEffect(name);
+  const TlsSides needs = FindFlag(name)->needs_tls;
+  return !(needs.clients && tls.clients) && !(needs.peers && tls.peers);
 }
 
 std::string WhySkipped(std::string_view name) {
-  return fmt::format("{} is a flag of etcd that has no effect here{}", name,
-                     NeedsTls(name) ? " without an https:// URL to listen on" : "");
+  std::string why = fmt::format("{} is a flag of etcd that has no effect here", name);
+  if (!NeedsTls(name)) return why;
+  const TlsSides needs = FindFlag(name)->needs_tls;
+  if (!needs.clients) return why + " without an https:// peer URL";
+  return why + " without an https:// URL to listen on" + (needs.peers ? "" : " for clients");
 }
 
 bool IsLenient(std::string_view name) {
@@ -80,7 +83,7 @@ std::optional<std::string_view> FlagNameOf(std::string_view arg) {
 // What CLI11 gets to see: etcd-only flags are gone (with a warning), -name has become --name as Go
 // programs allow, and "--name value" is one token, so that any value is taken as it is.
 absl::StatusOr<std::vector<std::string>> Normalize(const std::vector<std::string>& args,
-                                                   TlsFlags tls,
+                                                   TlsSides tls,
                                                    std::vector<std::string>* warnings) {
   std::vector<std::string> normal;
   for (size_t i = 0; i < args.size(); ++i) {
@@ -147,7 +150,7 @@ struct FromFlags {
   std::string print;
 };
 
-absl::StatusOr<FromFlags> ReadFlags(const std::vector<std::string>& args, TlsFlags tls,
+absl::StatusOr<FromFlags> ReadFlags(const std::vector<std::string>& args, TlsSides tls,
                                     std::vector<std::string>* warnings) {
   absl::StatusOr<std::vector<std::string>> normal = Normalize(args, tls, warnings);
   if (!normal.ok()) return normal.status();
@@ -197,7 +200,7 @@ void WarnOfIgnored(std::string_view variable, std::vector<std::string>* warnings
 }
 
 // An empty variable counts as not set: that is how scripts unset one for a child.
-absl::StatusOr<Settings> ReadEnvironment(const std::vector<std::string>& environment, TlsFlags tls,
+absl::StatusOr<Settings> ReadEnvironment(const std::vector<std::string>& environment, TlsSides tls,
                                          std::vector<std::string>* warnings) {
   Settings settings;
   for (const std::string& entry : environment) {
@@ -228,7 +231,7 @@ absl::StatusOr<Settings> ReadEnvironment(const std::vector<std::string>& environ
   return settings;
 }
 
-absl::StatusOr<Settings> ReadFile(const std::string& path, TlsFlags tls,
+absl::StatusOr<Settings> ReadFile(const std::string& path, TlsSides tls,
                                   std::vector<std::string>* warnings) {
   absl::StatusOr<std::vector<FileSetting>> file = ReadConfigFile(path);
   if (!file.ok()) return file.status();
@@ -332,10 +335,17 @@ void WarnOfOtherScheme(const Config& config, std::vector<std::string>* warnings)
                     "has that scheme",
                     url.ToString()));
   }
+  for (const Url& url : config.initial_advertise_peer_urls) {
+    if (std::ranges::count(config.listen_peer_urls, url.tls, &Url::tls) != 0) continue;
+    warnings->push_back(
+        fmt::format("--initial-advertise-peer-urls or --initial-cluster has this member at {}, but "
+                    "none of --listen-peer-urls has that scheme",
+                    url.ToString()));
+  }
 }
 
 absl::StatusOr<CommandLine> ReadAll(const std::vector<std::string>& args,
-                                    const std::vector<std::string>& environment, TlsFlags tls) {
+                                    const std::vector<std::string>& environment, TlsSides tls) {
   CommandLine line;
   absl::StatusOr<FromFlags> flags = ReadFlags(args, tls, &line.warnings);
   if (!flags.ok()) return flags.status();
@@ -394,9 +404,11 @@ void Declare(CLI::App& app, GivenFlags& given) {
 
 absl::StatusOr<CommandLine> ParseCommandLine(const std::vector<std::string>& args,
                                              const std::vector<std::string>& environment) {
-  absl::StatusOr<CommandLine> line = ReadAll(args, environment, TlsFlags::kSkipped);
-  if (!line.ok() || !line->config.ServesTls()) return line;
-  return ReadAll(args, environment, TlsFlags::kRead);
+  absl::StatusOr<CommandLine> line = ReadAll(args, environment, {});
+  if (!line.ok()) return line;
+  const TlsSides tls = {.clients = line->config.ServesTls(), .peers = line->config.HasPeerTls()};
+  if (!tls.clients && !tls.peers) return line;
+  return ReadAll(args, environment, tls);
 }
 
 }  // namespace holdfast::server

@@ -50,7 +50,8 @@ grpc::ServerUnaryReactor* ClusterService::MemberAdd(CallContext* context,
                                                     const etcdserverpb::MemberAddRequest* request,
                                                     etcdserverpb::MemberAddResponse* response) {
   absl::StatusOr<std::vector<std::string>> urls = CheckedPeerUrls(
-      std::vector<std::string>(request->peerurls().begin(), request->peerurls().end()));
+      std::vector<std::string>(request->peerurls().begin(), request->peerurls().end()),
+      answers_.peer_tls);
   if (!urls.ok()) return FinishWith(context, ToGrpc(urls.status()));
   const raft::MemberChange change = {.kind = request->islearner() ? Kind::kAddLearner : Kind::kAdd,
                                      .id = MemberChanger::NewId(),
@@ -71,7 +72,8 @@ grpc::ServerUnaryReactor* ClusterService::MemberUpdate(
     CallContext* context, const etcdserverpb::MemberUpdateRequest* request,
     etcdserverpb::MemberUpdateResponse* response) {
   absl::StatusOr<std::vector<std::string>> urls = CheckedPeerUrls(
-      std::vector<std::string>(request->peerurls().begin(), request->peerurls().end()));
+      std::vector<std::string>(request->peerurls().begin(), request->peerurls().end()),
+      answers_.peer_tls);
   if (!urls.ok()) return FinishWith(context, ToGrpc(urls.status()));
   const raft::MemberChange change = {.kind = Kind::kUpdate,
                                      .id = NodeId(request->id()),

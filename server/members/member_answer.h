@@ -21,6 +21,7 @@ struct MemberAnswers {
   KvStateMachine* machine = nullptr;
   const Admission* admission = nullptr;
   MemberChanger* changer = nullptr;
+  bool peer_tls = false;  // this member can dial https:// peer URLs
 
   // Header and members.
   template <class Response>

@@ -95,15 +95,20 @@ absl::Status CheckChange(const raft::Membership& now, const raft::MemberChange& 
   return absl::InvalidArgumentError("holdfast: unknown kind of membership change");
 }
 
-absl::StatusOr<std::vector<std::string>> CheckedPeerUrls(const std::vector<std::string>& urls) {
+absl::StatusOr<std::vector<std::string>> CheckedPeerUrls(const std::vector<std::string>& urls,
+                                                         bool peer_tls) {
   if (urls.empty() || urls.size() > kUrlsPerListMax) return ErrMemberBadUrls();
   std::vector<std::string> checked;
   for (const std::string& text : urls) {
     const absl::StatusOr<Url> url = ParseUrl(text);
     // Nobody else could dial these.
     if (!url.ok() || url->port == 0 || url->IsWildcard()) return ErrMemberBadUrls();
-    if (const absl::Status plain = CheckPeerUrl(*url); !plain.ok()) {
-      return absl::InvalidArgumentError("holdfast: " + std::string(plain.message()));
+    if (url->tls && !peer_tls) {
+      return absl::InvalidArgumentError(fmt::format(
+          "holdfast: '{}' asks for TLS between members, which this member is not set up for: first "
+          "restart each with an https:// URL in --listen-peer-urls, --peer-cert-file, "
+          "--peer-key-file and --peer-trusted-ca-file (docs/operations.md)",
+          url->ToString()));
     }
     checked.push_back(url->ToString());
   }

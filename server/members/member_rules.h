@@ -27,8 +27,10 @@ namespace holdfast::server {
 absl::Status CheckChange(const raft::Membership& now, const raft::MemberChange& change,
                          const std::set<NodeId>& active);
 
-// The peer URLs of a request, as etcd keeps them: sorted. ErrMemberBadUrls.
-absl::StatusOr<std::vector<std::string>> CheckedPeerUrls(const std::vector<std::string>& urls);
+// The peer URLs of a request, as etcd keeps them: sorted. ErrMemberBadUrls; InvalidArgument for
+// https:// unless this member has `peer_tls` to dial it with.
+absl::StatusOr<std::vector<std::string>> CheckedPeerUrls(const std::vector<std::string>& urls,
+                                                         bool peer_tls = false);
 
 // True once `membership` shows what `change` asked for.
 bool Shows(const raft::Membership& membership, const raft::MemberChange& change);

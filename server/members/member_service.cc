@@ -34,7 +34,7 @@ grpc::ServerUnaryReactor* MemberService::MemberReplace(
     }
     asked = old->second;
   }
-  absl::StatusOr<std::vector<std::string>> urls = CheckedPeerUrls(asked);
+  absl::StatusOr<std::vector<std::string>> urls = CheckedPeerUrls(asked, answers_.peer_tls);
   if (!urls.ok()) return FinishWith(context, ToGrpc(urls.status()));
   const raft::MemberChange change = {.kind = Kind::kReplace,
                                      .id = MemberChanger::NewId(),

@@ -19,12 +19,15 @@ constexpr absl::Duration kBackdating = absl::Hours(24);
 
 }  // namespace
 
-AutoTls::AutoTls(const Config& config)
-    : fixtures_(fmt::format("{}/{}", config.data_dir, DataDir::kFixtures)),
-      dir_(fixtures_ + "/client"),
+AutoTls::AutoTls(const Config& config, bool between_members)
+    : flag_(between_members ? "peer-auto-tls" : "auto-tls"),
+      fixtures_(fmt::format("{}/{}", config.data_dir, DataDir::kFixtures)),
+      dir_(fixtures_ + (between_members ? "/peer" : "/client")),
       lifetime_(kYear * static_cast<int64_t>(config.self_signed_years)),
       hosts_({"localhost", "127.0.0.1", "::1"}) {
-  for (const std::vector<Url>& urls : {config.ServedUrls(), config.advertise_client_urls}) {
+  for (const std::vector<Url>& urls :
+       {between_members ? config.listen_peer_urls : config.ServedUrls(),
+        between_members ? config.initial_advertise_peer_urls : config.advertise_client_urls}) {
     for (const Url& url : urls) {
       const std::string host = url.host.substr(0, url.host.find('%'));  // without an IPv6 zone
       if (!url.IsWildcard() && std::ranges::count(hosts_, host) == 0) hosts_.push_back(host);
@@ -43,7 +46,7 @@ absl::Status AutoTls::Renew(absl::Time now) const {
     if (status.ok()) status = DataDir::MakeDirectory(dir_);
     if (status.ok()) status = DataDir::WriteFile(dir_, kKeyName, key);
     if (status.ok()) status = DataDir::WriteFile(dir_, kCertName, certificate);
-    if (status.ok()) LOG_INFO("--auto-tls: made {} for {}", cert_file(), fmt::join(hosts_, ", "));
+    if (status.ok()) LOG_INFO("--{}: made {} for {}", flag_, cert_file(), fmt::join(hosts_, ", "));
     return status;
   };
   return MakeSelfSigned(hosts_, now - kBackdating, now + lifetime_, keep);

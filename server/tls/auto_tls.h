@@ -1,4 +1,5 @@
-// --auto-tls: the member's own certificate, in DATA-DIR/fixtures/client as etcd's is (TLS T7).
+// --auto-tls and --peer-auto-tls: the member's own certificate, in DATA-DIR/fixtures/client or peer
+// as etcd's is (TLS T7, T14).
 //
 // Threads: one at a time.
 #pragma once
@@ -16,7 +17,7 @@ class AutoTls {
  public:
   static constexpr absl::Duration kRenewBefore = absl::Hours(24 * 30);
 
-  explicit AutoTls(const Config& config);
+  AutoTls(const Config& config, bool between_members);
 
   // Makes a new pair unless the one that is there is good for the member's URLs and for
   // kRenewBefore. REQUIRES: this process holds the data directory.
@@ -26,6 +27,7 @@ class AutoTls {
   std::string key_file() const;
 
  private:
+  std::string flag_;
   std::string fixtures_;
   std::string dir_;
   absl::Duration lifetime_;

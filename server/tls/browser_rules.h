@@ -21,7 +21,7 @@ class BrowserRules {
  public:
   explicit BrowserRules(const Config& config);
 
-  // As ClientTls::Screen.
+  // As MemberTls::Screen.
   std::optional<HttpResponse> Screen(
       const HttpRequest& request,
       std::vector<std::pair<std::string, std::string>>* answer_headers) const;

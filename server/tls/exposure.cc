@@ -13,6 +13,24 @@ std::string WarningOf(std::vector<Url> urls, std::string_view text) {
   return fmt::format("whoever reaches {} {}", fmt::join(ToStrings(urls), " or "), text);
 }
 
+std::string WarningOfPeers(const Config& config) {
+  std::vector<Url> urls = config.listen_peer_urls;
+  if (!config.HasPeerTls()) {
+    return WarningOf(urls,
+                     "can act as a member, and what members send is not encrypted: use https:// "
+                     "peer URLs (docs/tls.md), or let only the other members get to the peer port");
+  }
+  if (config.peer_tls.trusted_ca_file.empty()) {
+    return WarningOf(urls,
+                     "can act as a member, since --peer-auto-tls checks nobody: use certificates "
+                     "of a CA (docs/tls.md), or let only the other members get to the peer port");
+  }
+  std::erase_if(urls, [](const Url& url) { return url.tls; });
+  return WarningOf(urls,
+                   "can act as a member: certificates are asked for on https:// URLs only. Drop "
+                   "the http:// URL once all members have moved");
+}
+
 }  // namespace
 
 std::vector<Exposure> ExposuresOf(const Config& config, bool auth_enabled) {
@@ -36,10 +54,7 @@ std::vector<Exposure> ExposuresOf(const Config& config, bool auth_enabled) {
       {"plain_passwords", WarningOf(plain,
                                     "sends passwords and tokens that others on the way can read: "
                                     "use https:// (docs/tls.md)")},
-      {"plain_peers",
-       WarningOf(config.listen_peer_urls,
-                 "can act as a member, and what members send is not encrypted: let only the "
-                 "other members get to the peer port")}};
+      {"plain_peers", WarningOfPeers(config)}};
 }
 
 }  // namespace holdfast::server

@@ -54,7 +54,10 @@ TEST_F(TlsFlags, BesideHttpsTheyCountWhereverItStands) {
         {"HOLDFAST_KEY_FILE=k\r", "HOLDFAST_CACERT=x", "HOLDFAST_CERT=x", "HOLDFAST_KEY=x"});
     ASSERT_TRUE(line.ok()) << line.status();
     EXPECT_THAT(line->warnings, ElementsAre(HasSubstr("--peer-auto-tls")));
-    EXPECT_THAT(line->config.client_tls,
+    const TlsOptions& tls = line->config.client_tls;
+    EXPECT_THAT(std::tie(tls.cert_file, tls.key_file, tls.trusted_ca_file, tls.client_cert_auth,
+                         tls.crl_file, tls.allowed_hostnames, tls.min_version, tls.max_version,
+                         tls.cipher_suites),
                 testing::FieldsAre("c", "k", "a", true, "r", ElementsAre("x", "::1"),
                                    TlsVersion::kTls13, TlsVersion::kTls13, ElementsAre("A", "B")));
     EXPECT_TRUE(line->config.auto_tls);
@@ -77,10 +80,7 @@ TEST_F(TlsFlags, BesideHttpsAMistakeIsRefused) {
       {"--client-transport=quic", "wire or grpc"},
       {"--listen-client-urls=https://h:1,http://h:1", "a port each"},
       {"--listen-client-urls=https://0.0.0.0:1", "--advertise-client-urls=https://10.0.0.1:1"},
-      {"--listen-client-http-urls=http://localhost:1", "a port of its own"},
-      {"--listen-peer-urls=https://h:2", "TLS between members"},
-      {"--initial-advertise-peer-urls=https://h:2", "TLS between members"},
-      {"--initial-cluster=default=https://h:2", "TLS between members"}};
+      {"--listen-client-http-urls=http://localhost:1", "a port of its own"}};
   for (const auto& [flag, cause] : cases) {
     EXPECT_THAT(ParseCommandLine({kHttps, flag}, {}).status().ToString(), HasSubstr(cause)) << flag;
   }

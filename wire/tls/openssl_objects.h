@@ -20,6 +20,7 @@ struct Free {
   void operator()(X509* certificate) const { X509_free(certificate); }
   void operator()(X509_CRL* list) const { X509_CRL_free(list); }
   void operator()(X509_EXTENSION* extension) const { X509_EXTENSION_free(extension); }
+  void operator()(X509_STORE_CTX* verification) const { X509_STORE_CTX_free(verification); }
 };
 template <class T>
 using Owned = std::unique_ptr<T, Free>;
@@ -38,14 +39,41 @@ inline absl::Time TimeOf(const ASN1_TIME* time) {
                                             : absl::UnixEpoch();
 }
 
+inline std::string Utf8Of(const ASN1_STRING* string) {
+  unsigned char* text = nullptr;
+  const int length = ASN1_STRING_to_UTF8(&text, string);
+  if (length < 0) return "";
+  std::string utf8(reinterpret_cast<const char*>(text), static_cast<size_t>(length));
+  OPENSSL_free(text);
+  return utf8;
+}
+
+// Of several the last, as etcd takes it.
+inline std::string CommonNameOf(const X509* certificate) {
+  const X509_NAME* const subject = X509_get_subject_name(certificate);
+  std::string name;
+  for (int at = -1; (at = X509_NAME_get_index_by_NID(subject, NID_commonName, at)) >= 0;) {
+    name = Utf8Of(X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
+  }
+  return name;
+}
+
+// A URL's host as a certificate names it: without an IPv6 zone, or the dot of the root.
+inline std::string BareHost(const std::string& host) {
+  std::string bare = host.substr(0, host.find('%'));
+  if (bare.ends_with('.')) bare.pop_back();
+  return bare;
+}
+
 // As Go's VerifyHostname, which etcd asks: the common name does not count.
+inline constexpr unsigned kHostRules =
+    X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
+
 inline bool IsFor(X509* certificate, const std::string& host) {
-  constexpr unsigned kRules =
-      X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
   constexpr int kNoAddress = -2;
   const int as_address = X509_check_ip_asc(certificate, host.c_str(), 0);
   if (as_address != kNoAddress) return as_address == 1;
-  return X509_check_host(certificate, host.data(), host.size(), kRules, nullptr) == 1;
+  return X509_check_host(certificate, host.data(), host.size(), kHostRules, nullptr) == 1;
 }
 
 }  // namespace holdfast::server::openssl

@@ -42,7 +42,7 @@ bool FillIn(X509* certificate, const std::vector<std::string>& hosts, absl::Time
          ASN1_TIME_set(X509_getm_notBefore(certificate), absl::ToTimeT(begin)) != nullptr &&
          ASN1_TIME_set(X509_getm_notAfter(certificate), absl::ToTimeT(end)) != nullptr &&
          Extend(certificate, NID_basic_constraints, "critical,CA:FALSE") &&
-         Extend(certificate, NID_ext_key_usage, "serverAuth") &&
+         Extend(certificate, NID_ext_key_usage, "serverAuth,clientAuth") &&
          Extend(certificate, NID_subject_alt_name, AlternativeNames(hosts));
 }
 

@@ -1,4 +1,4 @@
-// The certificate of --auto-tls (TLS T7): P-256, signed by its own key.
+// The certificate of --auto-tls and --peer-auto-tls (TLS T7): P-256, signed by its own key.
 #pragma once
 
 #include <functional>

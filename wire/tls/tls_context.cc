@@ -7,7 +7,6 @@
 #include <utility>
 
 #include "base/log.h"
-#include "base/log_limit.h"
 #include "wire/tls/cipher_suites.h"
 #include "wire/tls/tls_file.h"
 
@@ -56,22 +55,139 @@ bool AnyListed(const STACK_OF(X509) * chain, const RevocationLists& lists) {
   return false;
 }
 
-// Whoever asks for a check that cannot be made must not get an open port (TLS T2).
+// What messages call things.
+struct Wording {
+  std::string_view other_end, cert, key, ca, cert_auth, crl, hostnames, auto_tls;
+};
+
+Wording WordingOf(const TlsOptions& options) {
+  if (options.between_members) {
+    return {"member",
+            "peer-cert-file",
+            "peer-key-file",
+            "peer-trusted-ca-file",
+            "peer-client-cert-auth",
+            "peer-crl-file",
+            "peer-cert-allowed-hostname",
+            "peer-auto-tls"};
+  }
+  return {"client",
+          "cert-file",
+          "key-file",
+          "trusted-ca-file",
+          "client-cert-auth",
+          "client-crl-file",
+          "client-cert-allowed-hostname",
+          "auto-tls"};
+}
+
+struct IdentityFiles {
+  std::string_view cert_flag, key_flag;
+  std::string cert, key;
+};
+
+// One or two: the port shows the first, a dialer the last.
+std::vector<IdentityFiles> IdentityFilesOf(const TlsOptions& options) {
+  const Wording words = WordingOf(options);
+  std::vector<IdentityFiles> files = {{words.cert, words.key, options.cert_file, options.key_file}};
+  if (!options.dialing_cert_file.empty()) {
+    files.push_back({"peer-client-cert-file", "peer-client-key-file", options.dialing_cert_file,
+                     options.dialing_key_file});
+  }
+  return files;
+}
+
+// Whoever asks for a check that cannot be made must not get an open port (TLS T2, T11).
 absl::Status CheckComplete(const TlsOptions& options) {
+  const Wording words = WordingOf(options);
   if (options.cert_file.empty() || options.key_file.empty()) {
     return absl::InvalidArgumentError(
-        "an https:// URL needs both --cert-file and --key-file, or --auto-tls without them");
+        fmt::format("an https:// {}URL needs both --{} and --{}, or --{} without them",
+                    options.between_members ? "peer " : "", words.cert, words.key, words.auto_tls));
   }
-  for (const auto& [flag, given] :
-       {std::pair("client-cert-auth", options.client_cert_auth),
-        std::pair("client-crl-file", !options.crl_file.empty()),
-        std::pair("client-cert-allowed-hostname", !options.allowed_hostnames.empty())}) {
+  if (options.dialing_cert_file.empty() != options.dialing_key_file.empty()) {
+    return absl::InvalidArgumentError(
+        "--peer-client-cert-file and --peer-client-key-file go together: give both or neither");
+  }
+  const std::pair<std::string_view, bool> checks[] = {
+      {words.ca, !options.trusted_ca_file.empty()},
+      {words.cert_auth, options.client_cert_auth},
+      {words.crl, !options.crl_file.empty()},
+      {words.hostnames, !options.allowed_hostnames.empty()},
+      {"peer-cert-allowed-cn", !options.allowed_common_names.empty()}};
+  for (const auto& [flag, given] : checks) {
+    if (given && options.trusts_anybody) {
+      return absl::InvalidArgumentError(
+          fmt::format("--{} asks for a check, and --{} checks nobody: leave it out, or give --{} "
+                      "and --{} from a CA",
+                      flag, words.auto_tls, words.cert, words.key));
+    }
     if (given && options.trusted_ca_file.empty()) {
-      return absl::InvalidArgumentError(fmt::format(
-          "--{} needs --trusted-ca-file: name the CA that issues the clients' certificates", flag));
+      return absl::InvalidArgumentError(
+          fmt::format("--{} needs --{}: name the CA that issues the {}s' certificates", flag,
+                      words.ca, words.other_end));
     }
   }
+  if (options.between_members && options.trusted_ca_file.empty() && !options.trusts_anybody) {
+    return absl::InvalidArgumentError(
+        "--peer-cert-file needs --peer-trusted-ca-file, since whoever passes the peer port can "
+        "read and change everything: name the CA that issues the members' certificates");
+  }
   return absl::OkStatus();
+}
+
+// Why a certificate is refused; empty: it is not. The error that is left in `verification` chooses
+// the alert.
+std::string Objection(X509_STORE_CTX* verification, const TlsOptions& options,
+                      const RevocationLists& revocations) {
+  if (X509_verify_cert(verification) != 1) {
+    return X509_verify_cert_error_string(X509_STORE_CTX_get_error(verification));
+  }
+  const auto refuse = [verification](int error, std::string_view flag) {
+    X509_STORE_CTX_set_error(verification, error);
+    return fmt::format("{} (--{})", X509_verify_cert_error_string(error), flag);
+  };
+  if (AnyListed(X509_STORE_CTX_get0_chain(verification), revocations)) {
+    return refuse(X509_V_ERR_CERT_REVOKED, WordingOf(options).crl);
+  }
+  X509* shown = X509_STORE_CTX_get0_cert(verification);
+  const std::vector<std::string>& hosts = options.allowed_hostnames;
+  const auto is_for = [shown](const std::string& host) { return openssl::IsFor(shown, host); };
+  if (!hosts.empty() && std::ranges::none_of(hosts, is_for)) {
+    return refuse(X509_V_ERR_HOSTNAME_MISMATCH, WordingOf(options).hostnames);
+  }
+  const std::vector<std::string>& names = options.allowed_common_names;
+  if (!names.empty() && std::ranges::count(names, openssl::CommonNameOf(shown)) == 0) {
+    return refuse(X509_V_ERR_CERT_REJECTED, "peer-cert-allowed-cn");
+  }
+  return "";
+}
+
+// What `context` would say of `certificate` with those `above` it, dates and usages aside.
+std::string ObjectionTo(X509* certificate, const Certificates& above, const SSL_CTX* context,
+                        const TlsOptions& options, const RevocationLists& revocations) {
+  STACK_OF(X509)* untrusted = sk_X509_new_null();
+  for (const auto& one : above) sk_X509_push(untrusted, one.get());
+  const openssl::Owned<X509_STORE_CTX> verification(X509_STORE_CTX_new());
+  std::string objection = "out of memory";
+  if (verification != nullptr &&
+      X509_STORE_CTX_init(verification.get(), SSL_CTX_get_cert_store(context), certificate,
+                          untrusted) == 1) {
+    X509_STORE_CTX_set_flags(verification.get(), X509_V_FLAG_NO_CHECK_TIME);
+    objection = Objection(verification.get(), options, revocations);
+  }
+  sk_X509_free(untrusted);
+  ERR_clear_error();
+  return objection;
+}
+
+bool ExpectHost(SSL* session, const std::string& host) {
+  // To OpenSSL no name means any, and a dot in front every name below.
+  if (host.empty() || host.starts_with('.')) return false;
+  if (X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(session), host.c_str()) == 1) return true;
+  SSL_set_hostflags(session, openssl::kHostRules);
+  return SSL_set1_host(session, host.c_str()) == 1 &&
+         SSL_set_tlsext_host_name(session, host.c_str()) == 1;
 }
 
 bool SetProtocol(SSL_CTX* context, const std::string& tls12_suites, TlsVersion max) {
@@ -136,22 +252,55 @@ struct Loaded {
   std::string digest;
 };
 
+struct OwnIdentity {
+  IdentityFiles files;
+  Loaded<Certificates> chain;  // its digest is of the key's file too
+  std::shared_ptr<EVP_PKEY> key;
+  bool others_may_read_key = false;
+  std::shared_ptr<SSL_CTX> context;
+
+  X509* certificate() const { return chain.all->front().get(); }
+};
+
+// The members of a cluster are usually set up alike, so each can tell what the others will say.
+void WarnOfRefusalByMembers(const std::vector<OwnIdentity>& identities, const TlsOptions& options,
+                            const RevocationLists& revocations,
+                            std::vector<std::string>* warnings) {
+  const auto warn = [warnings](std::string_view who, const OwnIdentity& own, std::string_view why) {
+    warnings->push_back(fmt::format("members {} will refuse --{}={}: {}", who, own.files.cert_flag,
+                                    own.files.cert, why));
+  };
+  if (X509_check_purpose(identities.back().certificate(), X509_PURPOSE_SSL_CLIENT, 0) != 1) {
+    warn("that this one dials", identities.back(), "it needs the usage clientAuth");
+  }
+  for (const std::string& host : options.own_hosts) {
+    if (openssl::IsFor(identities.front().certificate(), openssl::BareHost(host))) continue;
+    warn("that dial this one", identities.front(),
+         fmt::format("it needs {} in subjectAltName", host));
+  }
+  for (const OwnIdentity& own : identities) {
+    const std::string objection =
+        ObjectionTo(own.certificate(), *own.chain.all, own.context.get(), options, revocations);
+    if (!objection.empty()) warn("with this one's CAs and flags", own, objection);
+  }
+}
+
 }  // namespace
 
 // Never changed once it is in use: a reload makes another, which shares what has stayed.
 struct TlsContext::State {
-  Loaded<Certificates> chain;  // its digest is of the key's file too
-  std::shared_ptr<EVP_PKEY> key;
-  bool others_may_read_key = false;
+  std::vector<OwnIdentity> identities;  // as IdentityFilesOf
   Loaded<Certificates> authorities;
   Loaded<RevocationLists> revocations;
-  std::shared_ptr<SSL_CTX> context;
 };
 
 TlsContext::TlsContext(TlsOptions options, std::string tls12_suites)
-    : options_(std::move(options)),
-      tls12_suites_(std::move(tls12_suites)),
-      state_(std::make_shared<State>()) {}
+    : options_(std::move(options)), tls12_suites_(std::move(tls12_suites)) {
+  const auto empty = std::make_shared<State>();
+  for (IdentityFiles& files : IdentityFilesOf(options_))
+    empty->identities.emplace_back().files = std::move(files);
+  state_ = empty;
+}
 
 absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::Open(const TlsOptions& options) {
   if (absl::Status status = CheckComplete(options); !status.ok()) return status;
@@ -168,7 +317,7 @@ std::shared_ptr<const TlsContext::State> TlsContext::state() const {
 }
 
 ssl_st* TlsContext::NewSession(bool offers_http2) const {
-  openssl::Owned<SSL> session(SSL_new(state()->context.get()));
+  openssl::Owned<SSL> session(SSL_new(state()->identities.front().context.get()));
   auto* protocols = const_cast<std::string_view*>(offers_http2 ? &kWithHttp2 : &kWithoutHttp2);
   if (session == nullptr || SSL_set_ex_data(session.get(), ProtocolsSlot(), protocols) != 1) {
     ERR_clear_error();
@@ -178,37 +327,53 @@ ssl_st* TlsContext::NewSession(bool offers_http2) const {
   return session.release();
 }
 
+ssl_st* TlsContext::NewSessionTo(const std::string& host) const {
+  openssl::Owned<SSL> session(SSL_new(state()->identities.back().context.get()));
+  const bool made = session != nullptr && ExpectHost(session.get(), openssl::BareHost(host));
+  ERR_clear_error();
+  if (!made) return nullptr;
+  // Also without a CA, where nobody passes.
+  SSL_set_verify(session.get(), SSL_VERIFY_PEER, nullptr);
+  SSL_set_connect_state(session.get());
+  return session.release();
+}
+
 absl::Status TlsContext::Reload() {
   const std::lock_guard reloading(reload_mutex_);
   const std::shared_ptr<const State> before = state();
   const auto next = std::make_shared<State>(*before);
   std::vector<std::string> faults;
-  for (const absl::Status& status :
-       {LoadAuthorities(next.get()), LoadIdentity(next.get()), LoadRevocations(next.get())}) {
+  const auto note = [&faults](const absl::Status& status) {
     if (!status.ok()) faults.emplace_back(status.message());
-  }
+  };
+  note(LoadAuthorities(next.get()));
+  for (size_t i = 0; i < next->identities.size(); ++i) note(LoadIdentity(i, next.get()));
+  note(LoadRevocations(next.get()));
   {
     const std::lock_guard lock(mutex_);
     state_ = next;
   }
-  const auto tell = [&](auto part, const std::string& file) {
-    if (before->context == nullptr || (*before.*part).all == (*next.*part).all) return false;
+  const auto tell = [](const auto& was, const auto& is, const std::string& file) {
+    if (was.digest.empty() || was.all == is.all) return false;
     LOG_INFO("TLS: {} has changed, and is in use", file);
     return true;
   };
-  tell(&State::chain, options_.cert_file);
-  tell(&State::authorities, options_.trusted_ca_file);
-  if (tell(&State::revocations, options_.crl_file)) ++revocations_version_;
+  for (size_t i = 0; i < next->identities.size(); ++i) {
+    tell(before->identities[i].chain, next->identities[i].chain, next->identities[i].files.cert);
+  }
+  tell(before->authorities, next->authorities, options_.trusted_ca_file);
+  if (tell(before->revocations, next->revocations, options_.crl_file)) ++revocations_version_;
   if (faults.empty()) return absl::OkStatus();
   return absl::InvalidArgumentError(fmt::format("{}", fmt::join(faults, "; ")));
 }
 
-absl::Status TlsContext::LoadIdentity(State* state) const {
-  const TlsFile cert_file("cert-file", options_.cert_file);
-  const TlsFile key_file("key-file", options_.key_file);
-  state->others_may_read_key = key_file.others_may_read();
+absl::Status TlsContext::LoadIdentity(size_t index, State* state) const {
+  OwnIdentity& identity = state->identities[index];
+  const TlsFile cert_file(identity.files.cert_flag, identity.files.cert);
+  const TlsFile key_file(identity.files.key_flag, identity.files.key);
+  identity.others_may_read_key = key_file.others_may_read();
   const std::string digest = cert_file.Digest() + key_file.Digest();
-  if (digest == state->chain.digest) return absl::OkStatus();
+  if (digest == identity.chain.digest) return absl::OkStatus();
   auto chain = cert_file.Certificates();
   if (!chain.ok()) return chain.status();
   auto key = key_file.Key();
@@ -224,14 +389,14 @@ absl::Status TlsContext::LoadIdentity(State* state) const {
   }
   std::rotate(chain->begin(), own, own + 1);  // some write the CA first
   State next = *state;
-  next.chain = {std::make_shared<Certificates>(*std::move(chain)), digest};
-  next.key = *std::move(key);
+  next.identities[index].chain = {std::make_shared<Certificates>(*std::move(chain)), digest};
+  next.identities[index].key = *std::move(key);
   return Rebuild(std::move(next), state);
 }
 
 absl::Status TlsContext::LoadAuthorities(State* state) const {
   if (options_.trusted_ca_file.empty()) return absl::OkStatus();
-  const TlsFile file("trusted-ca-file", options_.trusted_ca_file);
+  const TlsFile file(WordingOf(options_).ca, options_.trusted_ca_file);
   if (file.Digest() == state->authorities.digest) return absl::OkStatus();
   auto authorities = file.Certificates();
   if (!authorities.ok()) return authorities.status();
@@ -242,7 +407,7 @@ absl::Status TlsContext::LoadAuthorities(State* state) const {
 
 absl::Status TlsContext::LoadRevocations(State* state) const {
   if (options_.crl_file.empty()) return absl::OkStatus();
-  const TlsFile file("client-crl-file", options_.crl_file);
+  const TlsFile file(WordingOf(options_).crl, options_.crl_file);
   if (file.Digest() == state->revocations.digest) return absl::OkStatus();
   auto lists = file.RevocationLists();
   if (!lists.ok()) return lists.status();
@@ -253,47 +418,40 @@ absl::Status TlsContext::LoadRevocations(State* state) const {
 }
 
 absl::Status TlsContext::Rebuild(State next, State* state) const {
-  next.context = openssl::Owned<SSL_CTX>(SSL_CTX_new(TLS_server_method()));
-  SSL_CTX* context = next.context.get();
-  if (context == nullptr || !SetProtocol(context, tls12_suites_, options_.max_version) ||
-      (!options_.trusted_ca_file.empty() && !DemandCertificates(context, *next.authorities.all))) {
-    return absl::InvalidArgumentError(
-        fmt::format("cannot set up TLS: {}: check OpenSSL's configuration (openssl.cnf)",
-                    openssl::TakeError()));
+  const bool demands = !options_.trusted_ca_file.empty() || options_.between_members;
+  for (OwnIdentity& own : next.identities) {
+    own.context = openssl::Owned<SSL_CTX>(SSL_CTX_new(TLS_method()));
+    SSL_CTX* context = own.context.get();
+    if (context == nullptr || !SetProtocol(context, tls12_suites_, options_.max_version) ||
+        (demands && !DemandCertificates(context, *next.authorities.all))) {
+      return absl::InvalidArgumentError(
+          fmt::format("cannot set up TLS: {}: check OpenSSL's configuration (openssl.cnf)",
+                      openssl::TakeError()));
+    }
+    // Open reads the CAs before there is a key.
+    if (own.key != nullptr && !SetIdentity(context, *own.chain.all, own.key.get())) {
+      return absl::InvalidArgumentError(
+          fmt::format("--{}={} is refused by OpenSSL ({}): have one issued for a key of P-256, "
+                      "or of RSA with 2048 bits or more, and signed with SHA-256",
+                      own.files.cert_flag, own.files.cert, openssl::TakeError()));
+    }
+    SSL_CTX_set_cert_verify_callback(context, VerifyOtherEnd, const_cast<TlsContext*>(this));
   }
-  // Open reads the CAs before there is a key.
-  if (next.key != nullptr && !SetIdentity(context, *next.chain.all, next.key.get())) {
-    return absl::InvalidArgumentError(fmt::format(
-        "--cert-file={} is refused by OpenSSL ({}): have one issued for a key of P-256, "
-        "or of RSA with 2048 bits or more, and signed with SHA-256",
-        options_.cert_file, openssl::TakeError()));
-  }
-  SSL_CTX_set_cert_verify_callback(context, VerifyClient, const_cast<TlsContext*>(this));
   *state = std::move(next);
   return absl::OkStatus();
 }
 
-// The error that is left in `verification` chooses the alert.
-int TlsContext::VerifyClient(x509_store_ctx_st* verification, void* context) {
-  const auto* self = static_cast<const TlsContext*>(context);
-  X509* client = X509_STORE_CTX_get0_cert(verification);
-  if (X509_verify_cert(verification) == 1) {
-    const std::vector<std::string>& hosts = self->options_.allowed_hostnames;
-    const auto is_for = [client](const std::string& host) { return openssl::IsFor(client, host); };
-    if (AnyListed(X509_STORE_CTX_get0_chain(verification), *self->state()->revocations.all)) {
-      X509_STORE_CTX_set_error(verification, X509_V_ERR_CERT_REVOKED);
-    } else if (!hosts.empty() && std::ranges::none_of(hosts, is_for)) {
-      X509_STORE_CTX_set_error(verification, X509_V_ERR_HOSTNAME_MISMATCH);
-    } else {
-      return 1;
-    }
-  }
-  static base::LogLimit limit;
-  if (const auto left_out = limit.Pass()) {
-    LOG_WARN("TLS: refused the client certificate {}, issued by {}: {}{}",
-             Shown(X509_get_subject_name(client)), Shown(X509_get_issuer_name(client)),
-             X509_verify_cert_error_string(X509_STORE_CTX_get_error(verification)),
-             base::LeftOut(*left_out));
+int TlsContext::VerifyOtherEnd(x509_store_ctx_st* verification, void* context) {
+  auto* self = static_cast<TlsContext*>(context);
+  if (self->options_.trusts_anybody) return 1;
+  const std::string objection =
+      Objection(verification, self->options_, *self->state()->revocations.all);
+  if (objection.empty()) return 1;
+  if (const auto left_out = self->refusals_.Pass()) {
+    const X509* shown = X509_STORE_CTX_get0_cert(verification);
+    LOG_WARN("TLS: refused the {} certificate {}, issued by {}: {}{}",
+             WordingOf(self->options_).other_end, Shown(X509_get_subject_name(shown)),
+             Shown(X509_get_issuer_name(shown)), objection, base::LeftOut(*left_out));
   }
   return 0;
 }
@@ -304,35 +462,41 @@ bool TlsContext::IsRevoked(const ssl_st* session) const {
 
 std::vector<TlsContext::Validity> TlsContext::validities() const {
   const std::shared_ptr<const State> now = state();
-  std::vector<Validity> files = {{.file = options_.cert_file}};
-  Narrow(*now->chain.all, &files.back());
-  if (!options_.trusted_ca_file.empty() && options_.trusted_ca_file != options_.cert_file) {
-    files.push_back({.file = options_.trusted_ca_file});
-    Narrow(*now->authorities.all, &files.back());
-  }
+  std::vector<Validity> files;
+  const auto add = [&files](const std::string& file, const Certificates& certificates) {
+    if (file.empty() || std::ranges::count(files, file, &Validity::file) != 0) return;
+    files.push_back({.file = file});
+    Narrow(certificates, &files.back());
+  };
+  for (const OwnIdentity& own : now->identities) add(own.files.cert, *own.chain.all);
+  add(options_.trusted_ca_file, *now->authorities.all);
   return files;
 }
 
 std::vector<std::string> TlsContext::Warnings() const {
   const std::shared_ptr<const State> now = state();
   std::vector<std::string> warnings;
-  if (now->others_may_read_key) {
-    warnings.push_back(fmt::format("every user of this machine may read the key: chmod o-r {}",
-                                   options_.key_file));
-  }
-  X509* own = now->chain.all->front().get();
-  if (X509_check_purpose(own, X509_PURPOSE_SSL_SERVER, 0) != 1 ||
-      X509_get_ext_by_NID(own, NID_subject_alt_name, -1) < 0) {
+  const Wording words = WordingOf(options_);
+  for (const OwnIdentity& own : now->identities) {
+    if (!own.others_may_read_key) continue;
     warnings.push_back(
-        fmt::format("clients will refuse --cert-file={}: a server's certificate needs the usage "
-                    "serverAuth, and "
-                    "the member's names or addresses in subjectAltName",
-                    options_.cert_file));
+        fmt::format("every user of this machine may read the key: chmod o-r {}", own.files.key));
   }
-  if (!tls12_suites_.empty() && !HasTls12SuiteFor(now->context.get(), now->key.get())) {
+  const OwnIdentity& port = now->identities.front();
+  if (X509_check_purpose(port.certificate(), X509_PURPOSE_SSL_SERVER, 0) != 1 ||
+      X509_get_ext_by_NID(port.certificate(), NID_subject_alt_name, -1) < 0) {
+    warnings.push_back(
+        fmt::format("{}s will refuse --{}={}: a server's certificate needs the usage serverAuth, "
+                    "and the member's names or addresses in subjectAltName",
+                    words.other_end, words.cert, options_.cert_file));
+  }
+  if (options_.between_members && !options_.trusts_anybody) {
+    WarnOfRefusalByMembers(now->identities, options_, *now->revocations.all, &warnings);
+  }
+  if (!tls12_suites_.empty() && !HasTls12SuiteFor(port.context.get(), port.key.get())) {
     warnings.push_back(fmt::format(
-        "no client of TLS 1.2 gets in: add one to --cipher-suites that fits the {} key in {}",
-        EVP_PKEY_get0_type_name(now->key.get()), options_.key_file));
+        "no {} of TLS 1.2 gets in: add one to --cipher-suites that fits the {} key in {}",
+        words.other_end, EVP_PKEY_get0_type_name(port.key.get()), options_.key_file));
   }
   for (const auto& list : *now->revocations.all) {
     const X509_NAME* issuer = X509_CRL_get_issuer(list.get());
@@ -340,13 +504,23 @@ std::vector<std::string> TlsContext::Warnings() const {
           return X509_NAME_cmp(issuer, X509_get_subject_name(authority.get())) == 0;
         })) {
       warnings.push_back(
-          fmt::format("--client-crl-file={} has a list of {}, which is not in --trusted-ca-file: "
-                      "unless that is "
-                      "an intermediate CA, the list revokes nobody",
-                      options_.crl_file, Shown(issuer)));
+          fmt::format("--{}={} has a list of {}, which is not in --{}: unless that is an "
+                      "intermediate CA, the list revokes nobody",
+                      words.crl, options_.crl_file, Shown(issuer), words.ca));
     }
   }
   return warnings;
+}
+
+bool TlsContext::LetsInClientsOf(const TlsContext& other) const {
+  if (!options_.allowed_common_names.empty() || !options_.allowed_hostnames.empty()) return false;
+  const std::shared_ptr<const State> now = state();
+  const std::shared_ptr<const Certificates> theirs = other.state()->authorities.all;
+  return std::ranges::any_of(*theirs, [&](const auto& authority) {
+    return ObjectionTo(authority.get(), *theirs, now->identities.front().context.get(), options_,
+                       *now->revocations.all)
+        .empty();
+  });
 }
 
 }  // namespace holdfast::server

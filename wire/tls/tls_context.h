@@ -1,4 +1,4 @@
-// What a port shows in a TLS handshake, and whom it lets in (docs/tls.md).
+// What a port or a dialing member shows in a TLS handshake, and whom it lets in (docs/tls.md).
 //
 // Everything is decided inside the handshake, so that a client is told why by an alert. No session
 // is resumed or renegotiated: each connection is verified once, in full (TLS T3).
@@ -16,6 +16,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "base/log_limit.h"
 #include "wire/tls/tls_options.h"
 
 struct ssl_st;
@@ -36,6 +37,9 @@ class TlsContext {
   // In accept state and without a BIO; the caller frees it. nullptr: no memory. ALPN chooses h2 if
   // both offer it, else http/1.1. The session's app data is the caller's.
   ssl_st* NewSession(bool offers_http2) const;
+  // The same in connect state, without ALPN. The other end must pass what a client must, and be
+  // `host`. nullptr also if that is no host.
+  ssl_st* NewSessionTo(const std::string& host) const;
 
   // Reads the files again. Certificate with key, CAs and revocation lists are taken each by
   // themselves; of one that is bad the last good state stays, and the error says so (TLS T5).
@@ -43,8 +47,8 @@ class TlsContext {
 
   // Changes when the revocation lists do. One atomic load.
   uint64_t revocations_version() const { return revocations_version_.load(); }
-  // A certificate of the client's chain is on the lists of now. Ask when the version has changed,
-  // and when a handshake ends during which it did.
+  // A certificate of the other end's chain is on the lists of now. Ask when the version has
+  // changed, and when a handshake ends during which it did.
   bool IsRevoked(const ssl_st* session) const;
 
   // Of the certificates in use from one file: when all of them are valid.
@@ -56,6 +60,8 @@ class TlsContext {
   std::vector<Validity> validities() const;
   // What is in use and looks like a mistake.
   std::vector<std::string> Warnings() const;
+  // Whoever has a certificate of some CA that `other` trusts gets in here too.
+  bool LetsInClientsOf(const TlsContext& other) const;
 
  private:
   struct State;
@@ -63,11 +69,11 @@ class TlsContext {
   TlsContext(TlsOptions options, std::string tls12_suites);
   std::shared_ptr<const State> state() const;
   // Each leaves `state` as it was if it fails.
-  absl::Status LoadIdentity(State* state) const;
+  absl::Status LoadIdentity(size_t index, State* state) const;
   absl::Status LoadAuthorities(State* state) const;
   absl::Status LoadRevocations(State* state) const;
   absl::Status Rebuild(State next, State* state) const;
-  static int VerifyClient(x509_store_ctx_st* verification, void* context);
+  static int VerifyOtherEnd(x509_store_ctx_st* verification, void* context);
 
   const TlsOptions options_;
   const std::string tls12_suites_;
@@ -75,6 +81,7 @@ class TlsContext {
   mutable std::mutex mutex_;
   std::shared_ptr<const State> state_;  // under mutex_
   std::atomic<uint64_t> revocations_version_ = 0;
+  base::LogLimit refusals_;
 };
 
 }  // namespace holdfast::server

@@ -1,5 +1,5 @@
 // TLS T7 to T9, and what a member says of its certificates.
-#include "server/tls/client_tls.h"
+#include "server/tls/member_tls.h"
 
 #include "absl/time/clock.h"
 #include "base/log.h"
@@ -16,7 +16,7 @@ using testing::Pair;
 
 constexpr absl::Duration kDay = absl::Hours(24);
 
-class MemberTls : public TlsFixture {
+class TlsOfMember : public TlsFixture {
  protected:
   static void SetUpTestSuite() { CHECK_OK(base::SetUpLog("info", "")); }
 
@@ -25,7 +25,7 @@ class MemberTls : public TlsFixture {
     const absl::StatusOr<CommandLine> line = ParseCommandLine(args, {});
     CHECK_MSG(line.ok(), line.status().ToString());
     tls_.reset();
-    auto tls = ClientTls::Open(line->config);
+    auto tls = MemberTls::Open(line->config);
     if (tls.ok()) tls_ = std::move(*tls);
     return tls.status();
   }
@@ -66,10 +66,10 @@ class MemberTls : public TlsFixture {
 
   const std::string data_ = dir_ + "/data";
   const std::string own_ = data_ + "/fixtures/client/cert.pem";
-  std::unique_ptr<ClientTls> tls_;
+  std::unique_ptr<MemberTls> tls_;
 };
 
-TEST_F(MemberTls, WithoutHttpsNothingIsOpenedMadeOrScreened) {
+TEST_F(TlsOfMember, WithoutHttpsNothingIsOpenedMadeOrScreened) {
   ASSERT_TRUE(Start({"--listen-client-urls=http://localhost:1", "--auto-tls",
                      "--trusted-ca-file=/nowhere", "--cors=http://a"})
                   .ok());
@@ -78,7 +78,7 @@ TEST_F(MemberTls, WithoutHttpsNothingIsOpenedMadeOrScreened) {
   EXPECT_EQ(Ask("POST", "strange", "http://b").status, 0);
 }
 
-TEST_F(MemberTls, AnEndIsCountedDownAndWarnedOfWithoutFillingTheLog) {
+TEST_F(TlsOfMember, AnEndIsCountedDownAndWarnedOfWithoutFillingTheLog) {
   ca_.Issue("server", {.ends = 20 * kDay});
   StartWithFiles();
   const std::string metric = "holdfast_tls_expiry_seconds{file=\"" + server_.cert_file + "\"}";
@@ -94,7 +94,7 @@ TEST_F(MemberTls, AnEndIsCountedDownAndWarnedOfWithoutFillingTheLog) {
   EXPECT_LT(Metric(metric), 0);
 }
 
-TEST_F(MemberTls, ABadFileIsAnAlarmUntilItIsMended) {
+TEST_F(TlsOfMember, ABadFileIsAnAlarmUntilItIsMended) {
   StartWithFiles();
   test::ReplaceContent(server_.cert_file, "");
   EXPECT_THAT(LogOfRefreshIn({}), HasSubstr("server.crt is empty"));
@@ -104,7 +104,7 @@ TEST_F(MemberTls, ABadFileIsAnAlarmUntilItIsMended) {
   EXPECT_EQ(Metric("holdfast_tls_reload_failing"), 0);
 }
 
-TEST_F(MemberTls, AutoTlsKeepsItsCertificateWhileItServes) {
+TEST_F(TlsOfMember, AutoTlsKeepsItsCertificateWhileItServes) {
   ASSERT_TRUE(Start({"--auto-tls"}).ok());
   const std::string first = test::ContentOf(own_);
   EXPECT_TRUE(tls_->context()->Warnings().empty());
@@ -121,7 +121,7 @@ TEST_F(MemberTls, AutoTlsKeepsItsCertificateWhileItServes) {
   EXPECT_EQ(Shake(*tls_->context(), {.trusts = own_, .host = "127.0.0.1"}).outcome, "in");
 }
 
-TEST_F(MemberTls, AutoTlsFoundsNoMemberAndWritesIntoNobodyElsesDirectory) {
+TEST_F(TlsOfMember, AutoTlsFoundsNoMemberAndWritesIntoNobodyElsesDirectory) {
   StartWithFiles({"--auto-tls"});
   EXPECT_FALSE(std::filesystem::exists(data_));
   ASSERT_TRUE(Start({"--auto-tls"}).ok());
@@ -134,7 +134,7 @@ TEST_F(MemberTls, AutoTlsFoundsNoMemberAndWritesIntoNobodyElsesDirectory) {
   EXPECT_FALSE(std::filesystem::exists(dir_ + "/fixtures"));
 }
 
-TEST_F(MemberTls, WhatLiesOpen) {
+TEST_F(TlsOfMember, WhatLiesOpen) {
   const auto open = [this](std::vector<std::string> args) {
     StartWithFiles(std::move(args));
     return std::pair(Metric("holdfast_exposed{what=\"clients_without_auth\"}"),
@@ -151,7 +151,7 @@ TEST_F(MemberTls, WhatLiesOpen) {
               Pair(0, 1));
 }
 
-TEST_F(MemberTls, PlainHttpMustCallItByAKnownName) {
+TEST_F(TlsOfMember, PlainHttpMustCallItByAKnownName) {
   StartWithFiles({"--host-whitelist=Balancer", "--advertise-client-urls=https://a.example:1"});
   for (const char* host : {"", "localhost:1", "10.0.0.1", "[::1]:1", "balancer", "A.example.:9"}) {
     EXPECT_EQ(Ask("POST", host).status, 0) << host;
@@ -167,7 +167,7 @@ TEST_F(MemberTls, PlainHttpMustCallItByAKnownName) {
   EXPECT_EQ(Ask("POST", "strange").status, 0);
 }
 
-TEST_F(MemberTls, APageMustBeItsOwnOrNamed) {
+TEST_F(TlsOfMember, APageMustBeItsOwnOrNamed) {
   StartWithFiles({"--cors=https://ui"});
   EXPECT_EQ(Ask("POST", "h:1", "https://h:1", true).status, 0);
   for (const char* origin :

@@ -1,5 +1,5 @@
-// A member's TLS for clients (docs/tls.md): opens the files, keeps them fresh, says what ends soon
-// and what lies open, and screens what browsers send.
+// A member's TLS, for clients and between members (docs/tls.md): opens the files, keeps them fresh,
+// says what ends soon and what lies open, and screens what browsers send.
 //
 // Threads: all; beside an https:// URL one of its own, until it is destroyed.
 #pragma once
@@ -27,7 +27,7 @@
 
 namespace holdfast::server {
 
-class ClientTls {
+class MemberTls {
  public:
   static constexpr absl::Duration kReloadInterval = absl::Seconds(10);
   static constexpr absl::Duration kWarnBeforeEnd = absl::Hours(24 * 14);
@@ -35,12 +35,15 @@ class ClientTls {
   static constexpr absl::Duration kRepeatInterval = absl::Hours(6);
 
   // For every member, with TLS or without: after its ports are checked and BEFORE its data
-  // directory is opened, so that a bad file shows while the disk is untouched. Only --auto-tls
-  // writes: it takes the directory's lock for a moment.
-  static absl::StatusOr<std::unique_ptr<ClientTls>> Open(const Config& config);
+  // directory is opened, so that a bad file shows while the disk is untouched. Only --auto-tls and
+  // --peer-auto-tls write: they take the directory's lock for a moment.
+  static absl::StatusOr<std::unique_ptr<MemberTls>> Open(const Config& config);
 
   // nullptr unless Config::ServesTls().
-  std::shared_ptr<TlsContext> context() const { return context_; }
+  std::shared_ptr<TlsContext> context() const { return clients_.context; }
+  // nullptr unless Config::HasPeerTls(). One context knows both ends of a handshake.
+  std::shared_ptr<TlsContext> peer_accepting() const { return peers_.context; }
+  std::shared_ptr<TlsContext> peer_dialing() const { return peers_.context; }
   // This outlives the registry's last scrape.
   void RegisterMetrics(MetricsRegistry* registry, std::function<bool()> auth_enabled);
   // TLS T9. Once the store says whether auth is on.
@@ -52,18 +55,26 @@ class ClientTls {
       const HttpRequest& request,
       std::vector<std::pair<std::string, std::string>>* answer_headers) const;
 
-  // What its thread does each kReloadInterval. REQUIRES: there is a context.
+  // What its thread does each kReloadInterval.
   void Refresh(absl::Time now);
 
  private:
-  explicit ClientTls(const Config& config);
-  absl::Status OpenContext(const Config& config);
+  struct Side {
+    std::optional<AutoTls> auto_tls;
+    std::shared_ptr<TlsContext> context;
+  };
+
+  explicit MemberTls(const Config& config);
+  absl::Status OpenSide(const Config& config, TlsOptions options, bool auto_tls, Side* side);
+  // Each file once, though both sides may use it.
+  std::vector<TlsContext::Validity> validities() const;
   void Report(const absl::Status& reload, absl::Time now);
 
   const std::array<std::vector<Exposure>, 2> exposures_;  // with auth off, and on
   const BrowserRules browsers_;
-  std::optional<AutoTls> auto_tls_;
-  std::shared_ptr<TlsContext> context_;
+  Side clients_;
+  Side peers_;
+  std::vector<const Side*> open_;  // those with a context
   std::atomic<bool> reload_failing_ = false;
   std::mutex refresh_mutex_;
   std::map<std::string, absl::Time> said_;  // what is wrong now, and when that was last logged

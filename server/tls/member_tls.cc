@@ -1,6 +1,8 @@
-#include "server/tls/client_tls.h"
+#include "server/tls/member_tls.h"
 
 #include <fmt/format.h>
+
+#include <algorithm>
 
 #include "absl/time/clock.h"
 #include "base/log.h"
@@ -20,19 +22,37 @@ std::string DateWarning(const TlsContext::Validity& validity, absl::Time now) {
   constexpr std::string_view kReplace = "replace it; the file is read again without a restart";
   if (validity.end <= now) return text("ended", validity.end, kReplace);
   if (validity.begin > now) return text("begins only", validity.begin, "check the clocks");
-  if (validity.end <= now + ClientTls::kWarnBeforeEnd) return text("ends", validity.end, kReplace);
+  if (validity.end <= now + MemberTls::kWarnBeforeEnd) return text("ends", validity.end, kReplace);
   return "";
+}
+
+TlsOptions PeerOptionsOf(const Config& config) {
+  TlsOptions options = config.peer_tls;
+  options.between_members = true;
+  options.min_version = config.client_tls.min_version;
+  options.max_version = config.client_tls.max_version;
+  options.cipher_suites = config.client_tls.cipher_suites;
+  // Plain ones too: on the way to TLS the warning should come before `member update`.
+  for (const Url& url : config.initial_advertise_peer_urls) options.own_hosts.push_back(url.host);
+  return options;
 }
 
 }  // namespace
 
-ClientTls::ClientTls(const Config& config)
+MemberTls::MemberTls(const Config& config)
     : exposures_{ExposuresOf(config, false), ExposuresOf(config, true)}, browsers_(config) {}
 
-absl::StatusOr<std::unique_ptr<ClientTls>> ClientTls::Open(const Config& config) {
-  std::unique_ptr<ClientTls> tls(new ClientTls(config));
+absl::StatusOr<std::unique_ptr<MemberTls>> MemberTls::Open(const Config& config) {
+  std::unique_ptr<MemberTls> tls(new MemberTls(config));
+  absl::Status status;
   if (config.ServesTls()) {
-    if (absl::Status status = tls->OpenContext(config); !status.ok()) return status;
+    status = tls->OpenSide(config, config.client_tls, config.auto_tls, &tls->clients_);
+  }
+  if (status.ok() && config.HasPeerTls()) {
+    status = tls->OpenSide(config, PeerOptionsOf(config), config.peer_auto_tls, &tls->peers_);
+  }
+  if (!status.ok()) return status;
+  if (!tls->open_.empty()) {
     tls->Report(absl::OkStatus(), absl::Now());
     // The first tick comes at once, and the files have only just been read.
     tls->ticker_.emplace(kReloadInterval, [self = tls.get(), first = true]() mutable {
@@ -42,47 +62,74 @@ absl::StatusOr<std::unique_ptr<ClientTls>> ClientTls::Open(const Config& config)
   return tls;
 }
 
-void ClientTls::WarnOfExposures(bool auth_enabled) const {
+void MemberTls::WarnOfExposures(bool auth_enabled) const {
   for (const Exposure& exposure : exposures_[auth_enabled]) {
     if (!exposure.warning.empty()) LOG_WARN("{}", exposure.warning);
   }
 }
 
-absl::Status ClientTls::OpenContext(const Config& config) {
-  TlsOptions options = config.client_tls;
-  if (config.auto_tls && options.cert_file.empty() && options.key_file.empty()) {
+absl::Status MemberTls::OpenSide(const Config& config, TlsOptions options, bool auto_tls,
+                                 Side* side) {
+  if (auto_tls && options.cert_file.empty() && options.key_file.empty()) {
     const absl::StatusOr<std::unique_ptr<DataDir>> held = DataDir::HoldIfOurs(config.data_dir);
     if (!held.ok()) return held.status();
-    const AutoTls& own = auto_tls_.emplace(config);
+    const AutoTls& own = side->auto_tls.emplace(config, options.between_members);
     if (absl::Status status = own.Renew(absl::Now()); !status.ok()) return status;
     options.cert_file = own.cert_file();
     options.key_file = own.key_file();
-    LOG_WARN(
-        "--auto-tls encrypts, and proves this member's identity to nobody who has no copy of {}",
-        options.cert_file);
-  } else if (config.auto_tls) {
-    LOG_WARN("--auto-tls has no effect beside --cert-file and --key-file");
+    options.trusts_anybody = options.between_members;
+    if (options.trusts_anybody) {
+      LOG_WARN(
+          "--peer-auto-tls encrypts, and checks nobody: whoever reaches the peer port can act as a "
+          "member");
+    } else {
+      LOG_WARN(
+          "--auto-tls encrypts, and proves this member's identity to nobody who has no copy of {}",
+          options.cert_file);
+    }
+  } else if (auto_tls) {
+    LOG_WARN("--{0}auto-tls has no effect beside --{0}cert-file and --{0}key-file",
+             options.between_members ? "peer-" : "");
   }
   absl::StatusOr<std::shared_ptr<TlsContext>> context = TlsContext::Open(options);
   if (!context.ok()) return context.status();
-  context_ = *std::move(context);
+  side->context = *std::move(context);
+  open_.push_back(side);
   return absl::OkStatus();
 }
 
-void ClientTls::Refresh(absl::Time now) {
+std::vector<TlsContext::Validity> MemberTls::validities() const {
+  std::vector<TlsContext::Validity> all;
+  for (const Side* side : open_) {
+    for (const TlsContext::Validity& one : side->context->validities()) {
+      const auto same = std::ranges::find(all, one.file, &TlsContext::Validity::file);
+      if (same == all.end()) {
+        all.push_back(one);
+      } else if (one.end < same->end) {
+        *same = one;
+      }
+    }
+  }
+  return all;
+}
+
+void MemberTls::Refresh(absl::Time now) {
   const std::lock_guard lock(refresh_mutex_);
-  absl::Status status = auto_tls_.has_value() ? auto_tls_->Renew(now) : absl::OkStatus();
-  status.Update(context_->Reload());
+  absl::Status status;
+  for (const Side* side : open_) {
+    if (side->auto_tls.has_value()) status.Update(side->auto_tls->Renew(now));
+    status.Update(side->context->Reload());
+  }
   if (reload_failing_.exchange(!status.ok()) && status.ok()) {
     LOG_INFO("TLS: all files are good again");
   }
   Report(status, now);
 }
 
-void ClientTls::Report(const absl::Status& reload, absl::Time now) {
+void MemberTls::Report(const absl::Status& reload, absl::Time now) {
   const std::map<std::string, absl::Time> before = std::exchange(said_, {});
   const auto say = [&](base::LogLevel level, const std::string& line) {
-    if (line.empty()) return;
+    if (line.empty() || said_.contains(line)) return;
     const auto last = before.find(line);
     const bool due =
         last == before.end() || absl::AbsDuration(now - last->second) >= kRepeatInterval;
@@ -94,13 +141,22 @@ void ClientTls::Report(const absl::Status& reload, absl::Time now) {
         fmt::format("what was last read well stays in use, but a restart would fail: {}",
                     base::Message(reload)));
   }
-  for (const std::string& warning : context_->Warnings()) say(base::LogLevel::kWarn, warning);
-  for (const TlsContext::Validity& validity : context_->validities()) {
+  for (const Side* side : open_) {
+    for (const std::string& line : side->context->Warnings()) say(base::LogLevel::kWarn, line);
+  }
+  if (clients_.context != nullptr && peers_.context != nullptr &&
+      peers_.context->LetsInClientsOf(*clients_.context)) {
+    say(base::LogLevel::kWarn,
+        "--peer-trusted-ca-file trusts a CA of --trusted-ca-file, so a client can act as a member, "
+        "past all auth: give the members a CA of their own, or name them by --peer-cert-allowed-cn "
+        "or --peer-cert-allowed-hostname");
+  }
+  for (const TlsContext::Validity& validity : validities()) {
     say(base::LogLevel::kWarn, DateWarning(validity, now));
   }
 }
 
-void ClientTls::RegisterMetrics(MetricsRegistry* registry, std::function<bool()> auth_enabled) {
+void MemberTls::RegisterMetrics(MetricsRegistry* registry, std::function<bool()> auth_enabled) {
   const auto samples_of_exposures = [this, auth_enabled = std::move(auth_enabled)] {
     std::vector<MetricSample> exposed;
     for (const Exposure& exposure : exposures_[auth_enabled()]) {
@@ -110,13 +166,13 @@ void ClientTls::RegisterMetrics(MetricsRegistry* registry, std::function<bool()>
   };
   registry->AddSamples("holdfast_exposed", "1 if this lies open to other machines.",
                        MetricKind::kGauge, samples_of_exposures);
-  if (context_ == nullptr) return;
+  if (open_.empty()) return;
   registry->AddSamples("holdfast_tls_expiry_seconds",
                        "Seconds until the first of the certificates in use from this file ends; "
                        "below 0 once it has.",
                        MetricKind::kGauge, [this] {
                          std::vector<MetricSample> samples;
-                         for (const TlsContext::Validity& validity : context_->validities()) {
+                         for (const TlsContext::Validity& validity : validities()) {
                            samples.push_back({{{"file", validity.file}},
                                               absl::ToDoubleSeconds(validity.end - absl::Now())});
                          }
@@ -127,10 +183,10 @@ void ClientTls::RegisterMetrics(MetricsRegistry* registry, std::function<bool()>
                      [this] { return reload_failing_ ? 1.0 : 0.0; });
 }
 
-std::optional<HttpResponse> ClientTls::Screen(
+std::optional<HttpResponse> MemberTls::Screen(
     const HttpRequest& request,
     std::vector<std::pair<std::string, std::string>>* answer_headers) const {
-  if (context_ == nullptr) return std::nullopt;  // TLS T1
+  if (clients_.context == nullptr) return std::nullopt;  // TLS T1
   return browsers_.Screen(request, answer_headers);
 }
 
