@@ -30,12 +30,12 @@ constexpr absl::Duration kReplayPoll = absl::Milliseconds(2);
 
 absl::StatusOr<std::unique_ptr<Replica>> Replica::Open(Options options) {
   std::unique_ptr<Replica> replica(new Replica(std::move(options)));
-  absl::StatusOr<Identity> identity =
-      FindIdentity(replica->options_.config, replica->options_.restore);
+  absl::StatusOr<Identity> identity = FindIdentity(
+      replica->options_.messenger, replica->options_.config, replica->options_.restore);
   if (!identity.ok()) return identity.status();
   replica->identity_ = *std::move(identity);
-  for (const auto step :
-       {&Replica::OpenDataDir, &Replica::OpenMachine, &Replica::OpenLog, &Replica::OpenNode}) {
+  for (const auto step : {&Replica::OpenDataDir, &Replica::OpenMachine, &Replica::OpenLog,
+                          &Replica::OpenTransport, &Replica::OpenNode}) {
     if (absl::Status status = (replica.get()->*step)(); !status.ok()) return status;
   }
   return replica;
@@ -112,7 +112,8 @@ absl::Status Replica::OpenLog() {
         config.data_dir));
   }
   if (config.force_new_cluster) {
-    const absl::StatusOr<bool> forced = ForceNewCluster(config, identity_, log_.get(), *machine_);
+    const absl::StatusOr<bool> forced =
+        ForceNewCluster(options_.messenger, config, identity_, log_.get(), *machine_);
     if (!forced.ok()) return storage::Annotate(forced.status(), "cannot go on alone");
     if (*forced) {
       log_.reset();
@@ -132,29 +133,33 @@ absl::Status Replica::OpenLog() {
   return absl::OkStatus();
 }
 
-absl::Status Replica::OpenNode() {
-  const Config& config = options_.config;
-  transport_options_.self = identity_.self;
-  transport_options_.cluster_id = identity_.cluster_id;
-  transport_options_.snapshot_dir = data_dir_->snapshot_dir();
-  transport_options_.disk_id = data_dir_->disk_id();
-  transport_options_.incarnation = [this] { return machine_->incarnation(); };
-  transport_options_.published_disk = [this](NodeId id) {
+absl::Status Replica::OpenTransport() {
+  PeerTransport::Options options;
+  options.self = identity_.self;
+  options.cluster_id = identity_.cluster_id;
+  options.snapshot_dir = data_dir_->snapshot_dir();
+  options.disk_id = data_dir_->disk_id();
+  options.incarnation = [this] { return machine_->incarnation(); };
+  options.published_disk = [this](NodeId id) {
     const std::optional<MemberAttributes> published = machine_->member(id.value);
     return published ? published->disk_id : 0;
   };
-  transport_options_.program_level = kProgramLevel;
+  options.program_level = kProgramLevel;
   // Not the state machine's, which may rise a moment after a checkpoint has it.
-  transport_options_.data_level = [this] { return data_dir_->level(); };
-  transport_options_.on_level = std::bind_front(&Replica::RaiseLevel, this);
-  transport_options_.peer_disks_path = data_dir_->peer_disks_path();
-  transport_options_.on_removed = options_.on_removed;
-  transport_options_.snapshot_bytes_per_second = config.snapshot_rate_bytes;
+  options.data_level = [this] { return data_dir_->level(); };
+  options.on_level = std::bind_front(&Replica::RaiseLevel, this);
+  options.peer_disks_path = data_dir_->peer_disks_path();
+  options.on_removed = options_.on_removed;
+  options.snapshot_bytes_per_second = options_.config.snapshot_rate_bytes;
   absl::StatusOr<std::unique_ptr<PeerTransport>> transport =
-      PeerTransport::Create(transport_options_);
+      PeerTransport::Create(options, options_.messenger);
   if (!transport.ok()) return transport.status();
   transport_ = *std::move(transport);
+  return absl::OkStatus();
+}
 
+absl::Status Replica::OpenNode() {
+  const Config& config = options_.config;
   raft::NodeOptions options;
   options.core.id = identity_.self;
   options.tick = config.heartbeat_interval / kTicksPerHeartbeat;

@@ -31,7 +31,8 @@ class Replica {
  public:
   struct Options {
     Config config;
-    int store_files_max = 0;  // that RocksDB keeps open
+    Messenger* messenger = nullptr;  // once this has run, stopped before it is destroyed
+    int store_files_max = 0;         // that RocksDB keeps open
     std::optional<RestorePlan>
         restore;  // what the data directory is to be filled from, if anything
     std::function<void()> on_removed;
@@ -61,13 +62,11 @@ class Replica {
   KvStateMachine* machine() const { return machine_.get(); }
   RequestPipeline* pipeline() const { return pipeline_.get(); }
   Admission* admission() const { return admission_.get(); }
-  PeerTransport* transport() const { return transport_.get(); }
-  const PeerTransport::Options& transport_options() const { return transport_options_; }
 
   // So that a planned stop costs the cluster no election: looks for a successor, for `at_most`.
   // Clients are served meanwhile: what they ask for waits for the successor, and goes on to it.
   void HandOver(absl::Duration at_most);
-  // Ends the peers' streams; without those the peer port closes at once.
+  // Ends the peers' streams, before the messenger stops.
   void LeavePeers() { transport_->Stop(); }
   // After both ports are closed. Idempotent.
   void Stop();
@@ -78,6 +77,7 @@ class Replica {
   absl::Status RaiseLevel(uint32_t level);
   absl::Status OpenMachine();
   absl::Status OpenLog();
+  absl::Status OpenTransport();
   absl::Status OpenNode();
   Index IndexOfRights() const;
 
@@ -92,7 +92,6 @@ class Replica {
   std::unique_ptr<storage::LogStore> log_;
   Index known_commit_;  // as recovered; a hint
   std::unique_ptr<raft::FreshnessFile> freshness_file_;
-  PeerTransport::Options transport_options_;
   std::unique_ptr<PeerTransport> transport_;
   StorageMetrics metrics_;
   std::unique_ptr<storage::LogStore> measured_log_;

@@ -19,18 +19,18 @@
 #include "server/config/version.h"
 #include "server/http/client_port.h"
 #include "server/http/descriptor_plan.h"
-#include "server/http/listener.h"
 #include "server/kv/key_values.h"
 #include "server/lease/leases.h"
 #include "server/maintenance/maintenance.h"
 #include "server/members/members.h"
 #include "server/metrics/server_metrics.h"
 #include "server/mirror/mirror_service.h"
+#include "server/peers/peer_port.h"
 #include "server/replica.h"
 #include "server/start/fatal.h"
 #include "server/start/first_identity.h"
 #include "server/start/thread_policy.h"
-#include "server/tls/client_tls.h"
+#include "server/tls/member_tls.h"
 #include "server/watch/watching.h"
 #include "storage/damage.h"
 
@@ -40,7 +40,6 @@ namespace {
 constexpr std::string_view kClientFlag = "listen-client-urls";
 constexpr std::string_view kMetricsFlag = "listen-metrics-urls";
 constexpr std::string_view kHttpFlag = "listen-client-http-urls";
-constexpr std::string_view kPeerFlag = "listen-peer-urls";
 
 class ServerImpl : public Server {
  public:
@@ -69,12 +68,13 @@ class ServerImpl : public Server {
   const DescriptorPlan descriptors_;
 
   // In the order of their creation; stopped the other way round, and destroyed when nothing runs.
-  std::unique_ptr<ClientTls> tls_;
+  std::unique_ptr<MemberTls> tls_;
+  std::unique_ptr<Messenger> messenger_;
   std::unique_ptr<Replica> replica_;
   std::unique_ptr<ServerMetrics> metrics_;
   std::vector<std::unique_ptr<Component>> components_;
   Auth* auth_ = nullptr;  // one of them
-  Listener peer_port_;
+  PeerPort peer_port_;
   std::unique_ptr<ClientPort> client_port_;
   std::unique_ptr<ThreadPolicy> thread_policy_;
   std::once_flag stop_once_;
@@ -83,7 +83,7 @@ class ServerImpl : public Server {
 absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   // A port that is taken, or a bad certificate, shows before the disk is touched.
   if (absl::Status status = CheckPorts(); !status.ok()) return status;
-  absl::StatusOr<std::unique_ptr<ClientTls>> tls = ClientTls::Open(config_);
+  absl::StatusOr<std::unique_ptr<MemberTls>> tls = MemberTls::Open(config_);
   if (!tls.ok()) return tls.status();
   tls_ = *std::move(tls);
   if (descriptors_.limit < DescriptorPlan::kEnough) {
@@ -92,6 +92,9 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   } else {
     LOG_INFO("{}", descriptors_.ToString());
   }
+  absl::StatusOr<std::unique_ptr<Messenger>> messenger = Messenger::Start({tls_->peer_dialing()});
+  if (!messenger.ok()) return messenger.status();
+  messenger_ = *std::move(messenger);
   if (absl::Status status = OpenReplica(restore); !status.ok()) return status;
   metrics_ = std::make_unique<ServerMetrics>(replica_->ids(), replica_->node(), replica_->machine(),
                                              replica_->log(), replica_->metrics(),
@@ -119,7 +122,7 @@ absl::Status ServerImpl::CheckPorts() const {
   for (const auto& [flag, urls] : {std::pair{kClientFlag, &config_.listen_client_urls},
                                    {kMetricsFlag, &config_.listen_metrics_urls},
                                    {kHttpFlag, &config_.listen_client_http_urls},
-                                   {kPeerFlag, &config_.listen_peer_urls}}) {
+                                   {PeerPort::kFlag, &config_.listen_peer_urls}}) {
     if (absl::Status status = CheckCanListen(flag, *urls); !status.ok()) return status;
   }
   return absl::OkStatus();
@@ -130,6 +133,7 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
   const auto open = [&]() -> absl::Status {
     absl::StatusOr<std::unique_ptr<Replica>> replica =
         Replica::Open({.config = config_,
+                       .messenger = messenger_.get(),
                        .store_files_max = descriptors_.store_files,
                        .restore = restore,
                        .on_removed = on_removed_,
@@ -149,7 +153,7 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
         "member that is left",
         Describe(*damage)));
   }
-  if (status = RepairSelf(config_, *damage); !status.ok()) return status;
+  if (status = RepairSelf(messenger_.get(), config_, *damage); !status.ok()) return status;
   return open();
 }
 
@@ -186,15 +190,16 @@ void ServerImpl::MakeComponents() {
                                      .reserve_bytes = config_.disk_reserve_bytes},
                            .compaction = config_.compaction,
                            .on_fatal = on_fatal},
-      ids, node, machine, pipeline, admission));
+      ids, node, machine, pipeline, admission, messenger_.get()));
   Members* const members = add(std::make_unique<Members>(
       Members::Options{.election_timeout = config_.election_timeout,
                        .data_dir = &replica_->data_dir(),
                        .name = config_.name,
                        .disk_id = replica_->data_dir().disk_id(),
                        .listen_client_urls = config_.listen_client_urls,
-                       .advertise_client_urls = config_.advertise_client_urls},
-      ids, node, machine, pipeline, admission));
+                       .advertise_client_urls = config_.advertise_client_urls,
+                       .peer_tls = tls_->peer_dialing() != nullptr},
+      ids, node, machine, pipeline, admission, messenger_.get()));
   auth_ = add(std::make_unique<Auth>(
       Auth::Options{.data_dir = config_.data_dir,
                     .identities = {.auth_token = config_.auth_token,
@@ -208,7 +213,7 @@ void ServerImpl::MakeComponents() {
   add(std::make_unique<Leases>(Leases::Options{.heartbeat_interval = config_.heartbeat_interval,
                                                .election_timeout = config_.election_timeout,
                                                .on_fatal = on_fatal},
-                               ids, node, machine, pipeline, admission));
+                               ids, node, machine, pipeline, admission, messenger_.get()));
   add(std::make_unique<KeyValues>(KeyValues::Options{.max_txn_ops = config_.max_txn_ops,
                                                      .max_request_bytes = config_.max_request_bytes,
                                                      .session_ttl = config_.session_ttl,
@@ -219,25 +224,22 @@ void ServerImpl::MakeComponents() {
 }
 
 absl::Status ServerImpl::OpenPeerPort() {
-  const PeerTransport::Options& transport = replica_->transport_options();
-  ListenerOptions options = {
-      .flag = kPeerFlag,
-      .urls = config_.listen_peer_urls,
-      .services = {replica_->transport()->service()},
-      .configure_peers =
-          [&transport](grpc::ServerBuilder* builder) {
-            PeerTransport::ConfigureServer(transport, builder);
-          },
-      .accepting = {.max_undecided = static_cast<size_t>(descriptors_.peer_connections),
-                    .unacknowledged_max = absl::ToChronoMilliseconds(transport.keepalive),
-                    .who = "other members, or strangers on the peer port,",
-                    .fds_end = descriptors_.peers_end,
-                    .max_http2 = static_cast<size_t>(descriptors_.peer_connections),
-                    .counts = metrics_->peers()}};
-  for (const auto& component : components_) {
-    for (grpc::Service* service : component->peer_services()) options.services.push_back(service);
-  }
-  absl::StatusOr<Listener> port = Listen(options);
+  metrics_->registry()->AddSamples(
+      "holdfast_peer_links", "Other members that this one is connected to, by protocol.",
+      MetricKind::kGauge, [this] {
+        std::vector<MetricSample> samples;
+        for (const char* protocol : {"frames", "tls", "grpc"}) {
+          samples.push_back({{{"protocol", protocol}}, double(messenger_->CountMembers(protocol))});
+        }
+        return samples;
+      });
+  const auto connections = static_cast<size_t>(descriptors_.peer_connections);
+  absl::StatusOr<PeerPort> port =
+      PeerPort::Open(config_.listen_peer_urls, messenger_.get(), tls_->peer_accepting(),
+                     {.max_undecided = connections,
+                      .fds_end = descriptors_.peers_end,
+                      .max_http2 = connections,
+                      .counts = metrics_->peers()});
   if (!port.ok()) return port.status();
   peer_port_ = *std::move(port);
   LOG_INFO("listening for peers on {}", fmt::join(ToStrings(peer_port_.bound), " "));
@@ -268,7 +270,7 @@ absl::Status ServerImpl::OpenClientPort() {
                                  .transport = config_.client_transport,
                                  .services = {},
                                  .guard = std::bind_front(&Door::Guard, auth_->door()),
-                                 .screen = std::bind_front(&ClientTls::Screen, tls_.get()),
+                                 .screen = std::bind_front(&MemberTls::Screen, tls_.get()),
                                  .max_request_bytes = config_.max_request_bytes,
                                  .health = HealthOf(),
                                  .rpc_metrics = metrics_->rpcs(),
@@ -328,8 +330,9 @@ void ServerImpl::Stop() {
     if (thread_policy_ != nullptr) thread_policy_->Stop();
     for (const auto& component : std::views::reverse(components_)) component->Stop();
     CloseClientPort();
+    peer_port_.acceptor.reset();
     replica_->LeavePeers();
-    peer_port_.Shutdown();
+    messenger_->Stop();
     replica_->Stop();
   });
 }

@@ -15,4 +15,5 @@ add_library(holdfast_wire STATIC
 target_link_libraries(holdfast_wire
   PUBLIC holdfast_wire_service holdfast_wire_tls absl::any_invocable absl::flat_hash_map
   PRIVATE ${HTTP_PARSER} ${NGHTTP2} OpenSSL::SSL ZLIB::ZLIB)
+add_subdirectory(link)
 add_subdirectory(tls)

@@ -9,7 +9,6 @@
 // members' threads by kind; microseconds from a batch's proposal to its apply at the leader.
 #include <benchmark/benchmark.h>
 #include <fmt/format.h>
-#include <grpcpp/grpcpp.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -31,6 +30,7 @@
 #include "base/check.h"
 #include "base/rng.h"
 #include "replication/raft_node.h"
+#include "server/peers/peer_port.h"
 #include "server/peers/peer_transport.h"
 #include "storage/segmented_log.h"
 
@@ -103,7 +103,8 @@ struct Member {
   std::unique_ptr<storage::LogStore> log;
   std::unique_ptr<CountingMachine> machine;
   std::unique_ptr<server::PeerTransport> transport;
-  std::unique_ptr<grpc::Server> server;
+  std::unique_ptr<server::Messenger> messenger = server::Messenger::Start({}).value();
+  server::PeerPort port;
   std::unique_ptr<RaftNode> node;
   std::string url;
 };
@@ -126,10 +127,9 @@ class Cluster {
   }
   ~Cluster() {
     for (Member& m : members_) m.transport->Stop();
-    for (Member& m : members_) m.server->Shutdown();
+    for (Member& m : members_) m.messenger->Stop();
     for (Member& m : members_) m.node->Stop();
     for (Member& m : members_) {
-      m.server.reset();
       m.node.reset();
       m.transport.reset();
       m.log.reset();
@@ -151,17 +151,11 @@ class Cluster {
     options.self = NodeId(i + 1);
     options.cluster_id = 1;
     options.snapshot_dir = fmt::format("{}/snap{}", dir_, i);
-    auto transport = server::PeerTransport::Create(options);
+    auto transport = server::PeerTransport::Create(options, m.messenger.get());
     CHECK_OK(transport.status());
     m.transport = *std::move(transport);
-    grpc::ServerBuilder builder;
-    int port = 0;
-    builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port);
-    server::PeerTransport::ConfigureServer(options, &builder);
-    builder.RegisterService(m.transport->service());
-    m.server = builder.BuildAndStart();
-    CHECK(m.server != nullptr);
-    m.url = fmt::format("http://127.0.0.1:{}", port);
+    m.port = server::PeerPort::Open({{.host = "127.0.0.1"}}, m.messenger.get()).value();
+    m.url = m.port.bound.front().ToString();
   }
 
   void StartNode(size_t i, const raft::Membership& membership) {
@@ -209,7 +203,7 @@ std::map<std::string, double> CpuByThread() {
     std::string name;
     double ns = 0;
     if (!std::getline(comm, name) || !(sched >> ns)) continue;
-    out[name.starts_with("hf-") ? name.substr(3) : "grpc"] += ns;
+    out[name.starts_with("hf-") ? name.substr(3) : "other"] += ns;
   }
   return out;
 }

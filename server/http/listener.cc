@@ -3,9 +3,6 @@
 #include <grpcpp/resource_quota.h>
 
 #include <climits>
-#include <utility>
-
-#include "wire/grpc/deadline.h"
 
 namespace holdfast::server {
 namespace {
@@ -16,15 +13,6 @@ constexpr int kStreamsPerConnectionMax = 10'000;
 constexpr size_t kClientMessagesBytesMax = size_t{512} << 20;
 // etcd's --grpc-keepalive-min-time.
 constexpr int kClientPingMinMs = 5'000;
-// Some calls between members keep a thread until they are answered.
-constexpr int kPeerThreadsMax = 128;
-
-void ConfigurePeerServer(grpc::ServerBuilder* builder) {
-  builder->SetMaxSendMessageSize(INT_MAX);
-  grpc::ResourceQuota quota("peers");
-  quota.SetMaxThreads(kPeerThreadsMax);
-  builder->SetResourceQuota(quota);
-}
 
 }  // namespace
 
@@ -54,43 +42,6 @@ ClientAcceptor::Take GiveTo(GrpcAcceptor* acceptor, ConnectionTable* table) {
     table->Add(connection.fd);
     acceptor->HandleNewConnection(&connection);
   };
-}
-
-void Listener::Shutdown() {
-  if (acceptor != nullptr) acceptor->Stop();
-  if (server != nullptr) server->Shutdown(GrpcDeadline(absl::ZeroDuration()));
-}
-
-absl::StatusOr<Listener> Listen(const ListenerOptions& options) {
-  Listener listener;
-  listener.connections = std::make_unique<ConnectionTable>();
-  listener.bound = options.urls;
-  std::vector<ClientAcceptor::Port> ports;
-  for (Url& url : listener.bound) {
-    absl::StatusOr<ListenSockets> sockets = ListenSockets::Open(options.flag, &url);
-    if (!sockets.ok()) return sockets.status();
-    ports.push_back({.sockets = *std::move(sockets)});
-  }
-  grpc::ServerBuilder builder;
-  ConfigurePeerServer(&builder);
-  if (options.configure_peers) options.configure_peers(&builder);
-  std::vector<std::unique_ptr<grpc::experimental::ServerInterceptorFactoryInterface>> creators;
-  creators.push_back(listener.connections->NewInterceptorFactory());
-  builder.experimental().SetInterceptorCreators(std::move(creators));
-  for (grpc::Service* service : options.services) builder.RegisterService(service);
-  listener.grpc_acceptor = AddAccepted(&builder);
-  listener.server = builder.BuildAndStart();
-  if (listener.server == nullptr) return absl::InternalError("gRPC could not start its server");
-
-  ClientAcceptor::Options accepting = options.accepting;
-  accepting.on_http2 = GiveTo(listener.grpc_acceptor.get(), listener.connections.get());
-  accepting.on_http1 = [](Socket /*closed*/) {};
-  accepting.http2_connections = listener.connections.get();
-  absl::StatusOr<std::unique_ptr<ClientAcceptor>> acceptor =
-      ClientAcceptor::Start(accepting, std::move(ports));
-  if (!acceptor.ok()) return acceptor.status();
-  listener.acceptor = *std::move(acceptor);
-  return listener;
 }
 
 }  // namespace holdfast::server

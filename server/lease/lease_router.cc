@@ -1,7 +1,5 @@
 #include "server/lease/lease_router.h"
 
-#include <grpcpp/grpcpp.h>
-
 #include <algorithm>
 #include <array>
 #include <chrono>
@@ -12,10 +10,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/log.h"
-#include "base/strings.h"
-#include "holdfast/raft.grpc.pb.h"
-#include "server/peers/peer_channel.h"
+#include "server/peers/peer_calls.h"
 #include "server/rpc/etcd_errors.h"
 
 namespace holdfast::server {
@@ -32,28 +27,23 @@ LeaseTime FromWire(int64_t ttl_s) {
       .granted_s = ttl_s, .left_ms = std::max<int64_t>(ttl_s, 0) * 1000, .ask_again = ttl_s < 0};
 }
 
-// One call to the leader, kept by itself until its callback.
-struct Call {
-  grpc::ClientContext context;
-  std::unique_ptr<raft::v1::PeerLeases::Stub> stub;
-  raft::v1::RenewLeasesRequest renew;
-  raft::v1::RenewLeasesReply renewed;
-  raft::v1::LeaseTimesRequest ask;
-  raft::v1::LeaseTimesReply told;
-};
+template <class Reply>
+absl::Status RefusalIn(const absl::StatusOr<Reply>& reply) {
+  if (!reply.ok()) return absl::UnavailableError(reply.status().message());
+  return {static_cast<absl::StatusCode>(reply->code()), reply->text()};
+}
 
-Batch ResultOf(Kind kind, const Call& call, const grpc::Status& status) {
-  if (!status.ok()) return absl::UnavailableError(status.error_message());
-  const uint32_t code = kind == kRenew ? call.renewed.code() : call.told.code();
-  if (code != 0) {
-    return absl::Status(static_cast<absl::StatusCode>(code),
-                        kind == kRenew ? call.renewed.text() : call.told.text());
-  }
+// Of a call that is over.
+Batch ResultOf(Kind kind, const LinkCallRef& call) {
   std::vector<LeaseTime> times;
   if (kind == kRenew) {
-    for (const int64_t ttl_s : call.renewed.ttl_s()) times.push_back(FromWire(ttl_s));
+    const auto reply = kAskRenew.Await(call);
+    if (absl::Status refusal = RefusalIn(reply); !refusal.ok()) return refusal;
+    for (const int64_t ttl_s : reply->ttl_s()) times.push_back(FromWire(ttl_s));
   } else {
-    for (const auto& one : call.told.times()) {
+    const auto reply = kAskTimes.Await(call);
+    if (absl::Status refusal = RefusalIn(reply); !refusal.ok()) return refusal;
+    for (const auto& one : reply->times()) {
       times.push_back({.granted_s = one.granted_s(), .left_ms = one.left_ms()});
     }
   }
@@ -76,12 +66,14 @@ struct LeaseRouter::State {
     bool over_the_wire = false;
   };
 
-  State(const MemberIds& ids, raft::RaftNode* node, Lessor* lessor, const Options& options)
-      : ids(ids), node(node), lessor(lessor), options(options) {}
+  State(const MemberIds& ids, raft::RaftNode* node, Lessor* lessor, Messenger* messenger,
+        const Options& options)
+      : ids(ids), node(node), lessor(lessor), messenger(messenger), options(options) {}
 
   const MemberIds ids;
   raft::RaftNode* const node;
   Lessor* const lessor;
+  Messenger* const messenger;
   const Options options;
 
   std::mutex mutex;
@@ -115,8 +107,7 @@ class LeaseRouter::Loop {
   void Dispatch(Kind kind, const raft::NodeStatus& status);
   std::vector<Item> TakeDue(Kind kind);
   void AskHere(Kind kind, std::vector<Item> items);
-  void AskLeader(Kind kind, NodeId leader, std::vector<Item> items);
-  bool Connect(const raft::NodeStatus& status);
+  void AskLeader(Kind kind, const Messenger::Destination& leader, std::vector<Item> items);
   void Finish(State::Ended ended);
   void GiveUpLate(Kind kind, const raft::NodeStatus& status);
   void Answer(Item item, absl::StatusOr<LeaseTime> result);
@@ -126,17 +117,13 @@ class LeaseRouter::Loop {
   // In the order of their coming, those to be tried again in front.
   std::array<std::deque<Item>, kKinds> queues_;
   std::array<bool, kKinds> in_flight_ = {};
-  // Theirs is perhaps the last reference to a channel, which must not go on a gRPC thread
-  // (peer_channel.h).
-  std::array<std::unique_ptr<Call>, kKinds> calls_;
-  std::shared_ptr<grpc::Channel> channel_;
-  std::string url_;        // of channel_
+  std::array<LinkCallRef, kKinds> calls_;
   size_t url_number_ = 0;  // which of the leader's URLs is tried
 };
 
 LeaseRouter::LeaseRouter(const MemberIds& ids, raft::RaftNode* node, Lessor* lessor,
-                         const Options& options)
-    : state_(std::make_shared<State>(ids, node, lessor, options)),
+                         Messenger* messenger, const Options& options)
+    : state_(std::make_shared<State>(ids, node, lessor, messenger, options)),
       thread_([state = state_] { Loop(state).Run(); }) {}
 
 void LeaseRouter::Renew(int64_t id, Done done) { Add(/*renew=*/true, id, std::move(done)); }
@@ -230,14 +217,16 @@ void LeaseRouter::Loop::GiveUpLate(Kind kind, const raft::NodeStatus& status) {
 void LeaseRouter::Loop::Dispatch(Kind kind, const raft::NodeStatus& status) {
   if (in_flight_[kind] || !status.leader) return;
   const bool here = status.leader == state_->ids.self;
-  if (!here && !Connect(status)) return;
+  const auto urls = status.membership->peer_urls.find(status.leader);
+  if (!here && (urls == status.membership->peer_urls.end() || urls->second.empty())) return;
   std::vector<Item> items = TakeDue(kind);
   if (items.empty()) return;
   in_flight_[kind] = true;
   if (here) {
     AskHere(kind, std::move(items));
   } else {
-    AskLeader(kind, status.leader, std::move(items));
+    AskLeader(kind, {urls->second[url_number_ % urls->second.size()], status.leader},
+              std::move(items));
   }
 }
 
@@ -270,45 +259,21 @@ void LeaseRouter::Loop::AskHere(Kind kind, std::vector<Item> items) {
                       });
 }
 
-bool LeaseRouter::Loop::Connect(const raft::NodeStatus& status) {
-  const auto urls = status.membership->peer_urls.find(status.leader);
-  if (urls == status.membership->peer_urls.end() || urls->second.empty()) return false;
-  const std::string& url = *std::next(urls->second.begin(), url_number_ % urls->second.size());
-  if (channel_ != nullptr && url == url_) return true;
-  absl::StatusOr<std::shared_ptr<grpc::Channel>> channel =
-      CreatePeerChannel(PeerTransport::Options(), url);
-  if (!channel.ok()) {
-    LOG_WARN("cannot ask the leader for leases: {}", base::Message(channel.status()));
-    ++url_number_;
-    return false;
-  }
-  channel_ = *std::move(channel);
-  url_ = url;
-  return true;
-}
-
-void LeaseRouter::Loop::AskLeader(Kind kind, NodeId leader, std::vector<Item> items) {
-  calls_[kind] = std::make_unique<Call>();
-  Call* const call = calls_[kind].get();
-  call->stub = raft::v1::PeerLeases::NewStub(channel_);
-  call->context.set_deadline(GrpcDeadline(kCallTimeout));
-  const auto fill = [&](auto* request) {
-    request->set_cluster_id(state_->ids.cluster_id);
-    request->set_to(leader.value);
-    for (const Item& item : items) request->add_ids(item.id);
+void LeaseRouter::Loop::AskLeader(Kind kind, const Messenger::Destination& leader,
+                                  std::vector<Item> items) {
+  const auto ask = [&](const auto& question, auto request) {
+    request.set_cluster_id(state_->ids.cluster_id);
+    request.set_to(leader.member.value);
+    for (const Item& item : items) request.add_ids(item.id);
+    return question.Ask(state_->messenger, leader, request, kCallTimeout);
   };
-  kind == kRenew ? fill(&call->renew) : fill(&call->ask);
-  // Shared, because gRPC wants a function that can be copied.
-  auto done = [state = state_, kind, call,
-               items = std::make_shared<std::vector<Item>>(std::move(items))](
-                  const grpc::Status& status) {
-    state->End({kind, std::move(*items), ResultOf(kind, *call, status), /*over_the_wire=*/true});
+  const LinkCallRef call = kind == kRenew ? ask(kAskRenew, raft::v1::RenewLeasesRequest())
+                                          : ask(kAskTimes, raft::v1::LeaseTimesRequest());
+  calls_[kind] = call;
+  auto done = [state = state_, kind, call, items = std::move(items)](const absl::Status&) mutable {
+    state->End({kind, std::move(items), ResultOf(kind, call), /*over_the_wire=*/true});
   };
-  if (kind == kRenew) {
-    call->stub->async()->Renew(&call->context, &call->renew, &call->renewed, std::move(done));
-  } else {
-    call->stub->async()->Times(&call->context, &call->ask, &call->told, std::move(done));
-  }
+  call->Listen({.on_end = std::move(done)});
 }
 
 void LeaseRouter::Loop::Finish(State::Ended ended) {
@@ -321,11 +286,7 @@ void LeaseRouter::Loop::Finish(State::Ended ended) {
     for (Item& item : ended.items) Answer(std::move(item), ended.result.status());
     return;
   }
-  if (!whole && ended.over_the_wire) {
-    // Another URL of the leader, or a new connection to the one it has.
-    ++url_number_;
-    channel_.reset();
-  }
+  if (!whole && ended.over_the_wire) ++url_number_;
   const SteadyTime again = SteadyNow() + ToSteady(kRetryInterval);
   std::vector<Item> later;
   for (size_t i = 0; i < ended.items.size(); ++i) {
@@ -350,8 +311,8 @@ void LeaseRouter::Loop::Answer(Item item, absl::StatusOr<LeaseTime> result) {
 }
 
 void LeaseRouter::Loop::AnswerAllStopped() {
-  for (const std::unique_ptr<Call>& call : calls_) {
-    if (call != nullptr) call->context.TryCancel();
+  for (const LinkCallRef& call : calls_) {
+    if (call != nullptr) call->Cancel(ErrStopped());
   }
   // A cancelled call ends at once; what the lessor has, it answers at its own Stop at the latest.
   while (in_flight_[kRenew] || in_flight_[kTimes]) TakeInbox(/*wait=*/true);

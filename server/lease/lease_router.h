@@ -24,6 +24,8 @@
 
 namespace holdfast::server {
 
+class Messenger;
+
 class LeaseRouter {
  public:
   static constexpr size_t kQueuedMax = 200'000;
@@ -38,7 +40,8 @@ class LeaseRouter {
     absl::Duration leaderless_max = absl::Seconds(2);
   };
   // What is pointed at outlives the router's Stop.
-  LeaseRouter(const MemberIds& ids, raft::RaftNode* node, Lessor* lessor, const Options& options);
+  LeaseRouter(const MemberIds& ids, raft::RaftNode* node, Lessor* lessor, Messenger* messenger,
+              const Options& options);
   ~LeaseRouter() { Stop(); }
 
   // `done` once. OK: what the leader knew at some instant after the call; of a renewal, found()

@@ -6,12 +6,13 @@
 namespace holdfast::server {
 
 Leases::Leases(const Options& options, const MemberIds& ids, raft::RaftNode* node,
-               KvStateMachine* machine, RequestPipeline* pipeline, const Admission* admission)
+               KvStateMachine* machine, RequestPipeline* pipeline, const Admission* admission,
+               Messenger* messenger)
     : lessor_({.election_timeout = options.election_timeout, .on_fatal = options.on_fatal}),
-      router_(ids, node, &lessor_,
+      router_(ids, node, &lessor_, messenger,
               {.timeout = RequestTimeout(options.election_timeout),
                .leaderless_max = 2 * options.election_timeout}),
-      peer_service_(ids, &lessor_),
+      peer_service_(ids, &lessor_, messenger),
       service_(LeaseService::Create({.heartbeat_interval = options.heartbeat_interval,
                                      .election_timeout = options.election_timeout,
                                      .on_fatal = options.on_fatal},

@@ -27,10 +27,10 @@ class Leases : public Component {
   };
   // What is pointed at outlives this.
   Leases(const Options& options, const MemberIds& ids, raft::RaftNode* node,
-         KvStateMachine* machine, RequestPipeline* pipeline, const Admission* admission);
+         KvStateMachine* machine, RequestPipeline* pipeline, const Admission* admission,
+         Messenger* messenger);
   ~Leases() override { Stop(); }
 
-  std::vector<grpc::Service*> peer_services() override { return {&peer_service_}; }
   std::vector<RpcService*> client_services() override { return {service_->service()}; }
   void RegisterMetrics(MetricsRegistry* registry) override;
   void Stop() override;

@@ -5,65 +5,54 @@
 #include <vector>
 
 #include "base/strings.h"
+#include "server/peers/peer_calls.h"
 
 namespace holdfast::server {
 namespace {
 
-template <class Reply>
-void Refuse(const absl::Status& status, Reply* reply) {
-  reply->set_code(static_cast<uint32_t>(status.code()));
-  reply->set_text(std::string(base::Message(status)));
+void AddRenewal(const LeaseTime& time, raft::v1::RenewLeasesReply* reply) {
+  const int64_t granted_s = time.found() ? time.granted_s : 0;
+  reply->add_ttl_s(time.ask_again ? -1 : granted_s);
+}
+
+void AddTimes(const LeaseTime& time, raft::v1::LeaseTimesReply* reply) {
+  auto* one = reply->add_times();
+  one->set_granted_s(time.granted_s);
+  one->set_left_ms(time.left_ms);
 }
 
 }  // namespace
 
-template <class Request, class Reply, class Fill>
-grpc::ServerUnaryReactor* PeerLeaseService::Ask(grpc::CallbackServerContext* context,
-                                                const Request& request, bool renew, Reply* reply,
-                                                Fill fill) {
-  grpc::ServerUnaryReactor* reactor = context->DefaultReactor();
+template <class Request, class Reply>
+void PeerLeaseService::Ask(const LinkCallRef& call, const Request& request, bool renew,
+                           void (*fill)(const LeaseTime&, Reply*)) {
+  const auto answer = [call, fill](const absl::StatusOr<std::vector<LeaseTime>>& times) {
+    Reply reply;
+    reply.set_code(static_cast<uint32_t>(times.status().code()));
+    reply.set_text(std::string(base::Message(times.status())));
+    if (times.ok()) {
+      for (const LeaseTime& time : *times) fill(time, &reply);
+    }
+    call->WriteLast(reply.SerializeAsString());
+  };
   if (request.cluster_id() != ids_.cluster_id || request.to() != ids_.self.value) {
-    Refuse(absl::UnavailableError("holdfast: leases of another member or cluster: check the peer "
-                                  "URLs"),
-           reply);
-    reactor->Finish(grpc::Status::OK);
-    return reactor;
+    return answer(absl::UnavailableError(
+        "holdfast: leases of another member or cluster: check the peer URLs"));
   }
   if (static_cast<size_t>(request.ids_size()) > Lessor::kAskIdsMax) {
-    Refuse(absl::InvalidArgumentError("holdfast: too many leases in one call"), reply);
-    reactor->Finish(grpc::Status::OK);
-    return reactor;
+    return answer(absl::InvalidArgumentError("holdfast: too many leases in one call"));
   }
-  lessor_->Ask({request.ids().begin(), request.ids().end()}, renew,
-               [reactor, reply, fill](absl::StatusOr<std::vector<LeaseTime>> times) {
-                 if (!times.ok()) Refuse(times.status(), reply);
-                 if (times.ok()) {
-                   for (const LeaseTime& time : *times) fill(time, reply);
-                 }
-                 reactor->Finish(grpc::Status::OK);
-               });
-  return reactor;
+  lessor_->Ask({request.ids().begin(), request.ids().end()}, renew, answer);
 }
 
-grpc::ServerUnaryReactor* PeerLeaseService::Renew(grpc::CallbackServerContext* context,
-                                                  const raft::v1::RenewLeasesRequest* request,
-                                                  raft::v1::RenewLeasesReply* reply) {
-  return Ask(context, *request, /*renew=*/true, reply,
-             [](const LeaseTime& time, raft::v1::RenewLeasesReply* out) {
-               const int64_t granted_s = time.found() ? time.granted_s : 0;
-               out->add_ttl_s(time.ask_again ? -1 : granted_s);
-             });
-}
-
-grpc::ServerUnaryReactor* PeerLeaseService::Times(grpc::CallbackServerContext* context,
-                                                  const raft::v1::LeaseTimesRequest* request,
-                                                  raft::v1::LeaseTimesReply* reply) {
-  return Ask(context, *request, /*renew=*/false, reply,
-             [](const LeaseTime& time, raft::v1::LeaseTimesReply* out) {
-               auto* one = out->add_times();
-               one->set_granted_s(time.granted_s);
-               one->set_left_ms(time.left_ms);
-             });
+PeerLeaseService::PeerLeaseService(const MemberIds& ids, Lessor* lessor, Messenger* messenger)
+    : ids_(ids), lessor_(lessor) {
+  kAskRenew.Serve(messenger, [this](const LinkCallRef& call, const auto& request) {
+    Ask(call, request, /*renew=*/true, AddRenewal);
+  });
+  kAskTimes.Serve(messenger, [this](const LinkCallRef& call, const auto& request) {
+    Ask(call, request, /*renew=*/false, AddTimes);
+  });
 }
 
 }  // namespace holdfast::server

@@ -8,8 +8,8 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/ticker.h"
-#include "server/peers/peer_channel.h"
 #include "server/rpc/etcd_errors.h"
+#include "wire/steady_time.h"
 
 namespace holdfast::server {
 

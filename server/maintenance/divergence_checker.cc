@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <atomic>
-#include <map>
 #include <mutex>
 #include <utility>
 #include <vector>
@@ -13,7 +12,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/ticker.h"
-#include "server/peers/peer_channel.h"
+#include "server/peers/peer_calls.h"
 #include "storage/damage.h"
 
 namespace holdfast::server {
@@ -45,13 +44,14 @@ class DivergenceChecker::Impl {
  public:
   Impl(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
        RequestPipeline* pipeline, const CheckLog* checks, Admission* admission,
-       const Options& options)
+       Messenger* messenger, const Options& options)
       : ids_(ids),
         node_(node),
         machine_(machine),
         pipeline_(pipeline),
         checks_(checks),
         admission_(admission),
+        messenger_(messenger),
         options_(options),
         ticker_(kTick, [this] { Tick(); }) {}
 
@@ -61,7 +61,7 @@ class DivergenceChecker::Impl {
     {
       std::lock_guard lock(mutex_);
       stopping_ = true;
-      if (calling_ != nullptr) calling_->TryCancel();
+      if (calling_ != nullptr) calling_->Cancel(absl::CancelledError("this member is stopping"));
     }
     ticker_.Stop();
   }
@@ -73,8 +73,6 @@ class DivergenceChecker::Impl {
   }
 
  private:
-  using Peers = raft::v1::PeerChecks;
-
   // Shared with the pipeline's callback, which may come after Stop.
   struct Proposal {
     std::atomic<bool> answered = false;
@@ -98,7 +96,6 @@ class DivergenceChecker::Impl {
     for (const Divergence::Fence& fence : actions.fences) TellToFence(fence);
     for (const Divergence::AlarmChange& change : actions.alarms) Propose(change);
     for (const Divergence::Question& question : actions.questions) Ask(question);
-    Forget();
   }
 
   Divergence::Cluster LookAtCluster() {
@@ -168,10 +165,7 @@ class DivergenceChecker::Impl {
     request.set_term(status_.term.value);
     request.set_index(fence.index.value);
     request.set_why(fence.why);
-    raft::v1::FenceReply reply;
-    Call(fence.member, [&](Peers::Stub* stub, grpc::ClientContext* context) {
-      return stub->Fence(context, request, &reply);
-    });
+    Call(fence.member, kAskFence, request);
   }
 
   void Ask(const Divergence::Question& question) {
@@ -179,11 +173,7 @@ class DivergenceChecker::Impl {
     request.set_cluster_id(ids_.cluster_id);
     request.set_to(question.to.value);
     for (const Index index : question.indexes) request.add_indexes(index.value);
-    raft::v1::DigestsReply reply;
-    const bool answered = Call(question.to, [&](Peers::Stub* stub, grpc::ClientContext* context) {
-      return stub->Digests(context, request, &reply);
-    });
-    if (!answered) return;
+    const raft::v1::DigestsReply reply = Call(question.to, kAskDigests, request);
     for (const raft::v1::DigestsReply::Digest& digest : reply.digests()) {
       if (!digest.known()) continue;
       divergence_.OnDigest(question.to, Index(digest.index()),
@@ -191,42 +181,20 @@ class DivergenceChecker::Impl {
     }
   }
 
-  // True: `call` succeeded at one of the member's URLs.
-  template <class Body>
-  bool Call(NodeId member, Body call) {
+  // Empty: the member answered at none of its URLs.
+  template <class Request, class Reply>
+  Reply Call(NodeId member, const PeerQuestion<Request, Reply>& question, const Request& request) {
     const auto urls = status_.membership->peer_urls.find(member);
-    if (urls == status_.membership->peer_urls.end()) return false;
+    if (urls == status_.membership->peer_urls.end()) return {};
     for (const std::string& url : urls->second) {
-      std::shared_ptr<grpc::Channel>& channel = channels_[{member, url}];
-      if (channel == nullptr) {
-        auto created = CreatePeerChannel(PeerTransport::Options(), url);
-        if (!created.ok()) continue;
-        channel = *std::move(created);
-      }
-      grpc::ClientContext context;
-      context.set_deadline(GrpcDeadline(kCallMax));
-      {
-        std::lock_guard lock(mutex_);
-        if (stopping_) return false;
-        calling_ = &context;
-      }
-      const grpc::Status status = call(Peers::NewStub(channel).get(), &context);
-      {
-        std::lock_guard lock(mutex_);
-        calling_ = nullptr;
-      }
-      if (status.ok()) return true;
+      std::unique_lock lock(mutex_);
+      if (stopping_) break;
+      const LinkCallRef call = question.Ask(messenger_, {url, member}, request, kCallMax);
+      calling_ = call;
+      lock.unlock();
+      if (absl::StatusOr<Reply> reply = question.Await(call); reply.ok()) return *std::move(reply);
     }
-    return false;
-  }
-
-  // Channels to members that have left.
-  void Forget() {
-    std::erase_if(channels_, [this](const auto& entry) {
-      const auto urls = status_.membership->peer_urls.find(entry.first.first);
-      return urls == status_.membership->peer_urls.end() ||
-             std::ranges::find(urls->second, entry.first.second) == urls->second.end();
-    });
+    return {};
   }
 
   bool SleepUntil(const std::function<bool()>& condition, absl::Duration at_most) {
@@ -275,11 +243,12 @@ class DivergenceChecker::Impl {
   RequestPipeline* const pipeline_;
   const CheckLog* const checks_;
   Admission* const admission_;
+  Messenger* const messenger_;
   const Options options_;
 
   std::mutex mutex_;
   bool stopping_ = false;                     // under mutex_
-  grpc::ClientContext* calling_ = nullptr;    // under mutex_
+  LinkCallRef calling_;                       // under mutex_
   std::optional<Divergence::Fence> ordered_;  // under mutex_
 
   // The ticker's thread.
@@ -288,40 +257,51 @@ class DivergenceChecker::Impl {
   std::shared_ptr<Proposal> check_;
   Index before_;
   bool ended_ = false;
-  std::map<std::pair<NodeId, std::string>, std::shared_ptr<grpc::Channel>> channels_;
   base::Ticker ticker_;  // last: it uses everything above
 };
 
 DivergenceChecker::DivergenceChecker(const MemberIds& ids, raft::RaftNode* node,
                                      KvStateMachine* machine, RequestPipeline* pipeline,
                                      const CheckLog* checks, Admission* admission,
-                                     const Options& options)
-    : impl_(std::make_unique<Impl>(ids, node, machine, pipeline, checks, admission, options)) {}
+                                     Messenger* messenger, const Options& options)
+    : impl_(std::make_unique<Impl>(ids, node, machine, pipeline, checks, admission, messenger,
+                                   options)) {}
 DivergenceChecker::~DivergenceChecker() = default;
 void DivergenceChecker::FenceSelf(Index index, const std::string& why) {
   impl_->FenceSelf(index, why);
 }
 void DivergenceChecker::Stop() { impl_->Stop(); }
 
-grpc::Status PeerCheckService::CheckAddressee(uint64_t cluster_id, uint64_t to) const {
-  if (cluster_id == ids_.cluster_id && to == ids_.self.value) return grpc::Status::OK;
-  return {grpc::StatusCode::FAILED_PRECONDITION,
+PeerCheckService::PeerCheckService(const MemberIds& ids, const CheckLog* checks,
+                                   DivergenceChecker* checker, Messenger* messenger)
+    : ids_(ids), checks_(checks), checker_(checker) {
+  kAskDigests.Serve(messenger, [this](const LinkCallRef& call, const auto& request) {
+    kAskDigests.Answer(call, Digests(request));
+  });
+  kAskFence.Serve(messenger, [this](const LinkCallRef& call, const auto& request) {
+    kAskFence.Answer(call, Fence(request));
+  });
+}
+
+absl::Status PeerCheckService::CheckAddressee(uint64_t cluster_id, uint64_t to) const {
+  if (cluster_id == ids_.cluster_id && to == ids_.self.value) return absl::OkStatus();
+  return {absl::StatusCode::kFailedPrecondition,
           fmt::format("a check for member {:x} of cluster {:x} came to member {:x} of cluster {:x}",
                       to, cluster_id, ids_.self.value, ids_.cluster_id)};
 }
 
-grpc::Status PeerCheckService::Digests(grpc::ServerContext*,
-                                       const raft::v1::DigestsRequest* request,
-                                       raft::v1::DigestsReply* reply) {
-  if (grpc::Status status = CheckAddressee(request->cluster_id(), request->to()); !status.ok()) {
+absl::StatusOr<raft::v1::DigestsReply> PeerCheckService::Digests(
+    const raft::v1::DigestsRequest& request) const {
+  if (absl::Status status = CheckAddressee(request.cluster_id(), request.to()); !status.ok()) {
     return status;
   }
-  if (request->indexes_size() > kIndexesMax) {
-    return {grpc::StatusCode::INVALID_ARGUMENT,
-            fmt::format("{} checks at a time; at most {}", request->indexes_size(), kIndexesMax)};
+  if (request.indexes_size() > kIndexesMax) {
+    return absl::InvalidArgumentError(
+        fmt::format("{} checks at a time; at most {}", request.indexes_size(), kIndexesMax));
   }
-  for (const uint64_t index : request->indexes()) {
-    raft::v1::DigestsReply::Digest* digest = reply->add_digests();
+  raft::v1::DigestsReply reply;
+  for (const uint64_t index : request.indexes()) {
+    raft::v1::DigestsReply::Digest* digest = reply.add_digests();
     digest->set_index(index);
     const std::optional<CheckDigest> found = checks_->Find(Index(index));
     if (!found.has_value()) continue;
@@ -330,18 +310,18 @@ grpc::Status PeerCheckService::Digests(grpc::ServerContext*,
     digest->set_high(found->high);
     digest->set_records(found->records);
   }
-  return grpc::Status::OK;
+  return reply;
 }
 
-grpc::Status PeerCheckService::Fence(grpc::ServerContext*, const raft::v1::FenceRequest* request,
-                                     raft::v1::FenceReply*) {
-  if (grpc::Status status = CheckAddressee(request->cluster_id(), request->to()); !status.ok()) {
+absl::StatusOr<raft::v1::FenceReply> PeerCheckService::Fence(
+    const raft::v1::FenceRequest& request) {
+  if (absl::Status status = CheckAddressee(request.cluster_id(), request.to()); !status.ok()) {
     return status;
   }
-  LOG_ERROR("the leader of term {} fences this member: {}", request->term(),
-            base::Printable(request->why(), 1000));
-  checker_->FenceSelf(Index(request->index()), request->why());
-  return grpc::Status::OK;
+  LOG_ERROR("the leader of term {} fences this member: {}", request.term(),
+            base::Printable(request.why(), 1000));
+  checker_->FenceSelf(Index(request.index()), request.why());
+  return raft::v1::FenceReply();
 }
 
 }  // namespace holdfast::server

@@ -17,7 +17,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
-#include "holdfast/raft.grpc.pb.h"
+#include "holdfast/raft.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/apply_listener.h"
 #include "server/apply/state_machine.h"
@@ -27,6 +27,8 @@
 #include "server/request/request_pipeline.h"
 
 namespace holdfast::server {
+
+class Messenger;
 
 // Threads: the listener's calls on the apply thread, the rest from any.
 class CheckLog : public ApplyListener {
@@ -70,7 +72,7 @@ class DivergenceChecker {
   // All outlive the checker.
   DivergenceChecker(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
                     RequestPipeline* pipeline, const CheckLog* checks, Admission* admission,
-                    const Options& options);
+                    Messenger* messenger, const Options& options);
   ~DivergenceChecker();
 
   // This member differs from the majority, says the leader. Returns at once; no client is answered
@@ -86,24 +88,22 @@ class DivergenceChecker {
 };
 
 // What the leader asks (PeerChecks in holdfast/raft.proto).
-// Threads: gRPC's; nothing waits here.
-class PeerCheckService final : public raft::v1::PeerChecks::Service {
+// Threads: the messenger's loop; nothing waits here.
+class PeerCheckService {
  public:
   // A question about more is not the leader's.
   static constexpr int kIndexesMax = 4 * static_cast<int>(Divergence::kRoundsMax);
 
-  // All outlive the service.
-  PeerCheckService(const MemberIds& ids, const CheckLog* checks, DivergenceChecker* checker)
-      : ids_(ids), checks_(checks), checker_(checker) {}
+  // All, and this, live until the messenger is stopped.
+  PeerCheckService(const MemberIds& ids, const CheckLog* checks, DivergenceChecker* checker,
+                   Messenger* messenger);
 
   // FailedPrecondition: meant for another member or cluster.
-  grpc::Status Digests(grpc::ServerContext* context, const raft::v1::DigestsRequest* request,
-                       raft::v1::DigestsReply* reply) override;
-  grpc::Status Fence(grpc::ServerContext* context, const raft::v1::FenceRequest* request,
-                     raft::v1::FenceReply* reply) override;
+  absl::StatusOr<raft::v1::DigestsReply> Digests(const raft::v1::DigestsRequest& request) const;
+  absl::StatusOr<raft::v1::FenceReply> Fence(const raft::v1::FenceRequest& request);
 
  private:
-  grpc::Status CheckAddressee(uint64_t cluster_id, uint64_t to) const;
+  absl::Status CheckAddressee(uint64_t cluster_id, uint64_t to) const;
 
   const MemberIds ids_;
   const CheckLog* const checks_;

@@ -7,15 +7,16 @@
 namespace holdfast::server {
 
 Maintenance::Maintenance(const Options& options, const MemberIds& ids, raft::RaftNode* node,
-                         KvStateMachine* machine, RequestPipeline* pipeline, Admission* admission)
+                         KvStateMachine* machine, RequestPipeline* pipeline, Admission* admission,
+                         Messenger* messenger)
     : quota_bytes_(std::max<int64_t>(options.space.quota_bytes, 0)),
       compaction_(options.compaction),
       node_(node),
       machine_(machine),
       pipeline_(pipeline),
-      divergence_checker_(ids, node, machine, pipeline, &check_log_, admission,
+      divergence_checker_(ids, node, machine, pipeline, &check_log_, admission, messenger,
                           {.data_dir = options.data_dir, .on_fatal = options.on_fatal}),
-      peer_checks_(ids, &check_log_, &divergence_checker_),
+      peer_checks_(ids, &check_log_, &divergence_checker_, messenger),
       space_guard_(ids, node, machine, pipeline, admission, options.data_dir, options.space),
       service_(ids, node, machine, pipeline, admission,
                {.on_fatal = options.on_fatal, .quota_bytes = quota_bytes_}) {

@@ -31,10 +31,10 @@ class Maintenance : public Component {
   // What is pointed at outlives this. `admission` is told of lacking space and of data that
   // differs.
   Maintenance(const Options& options, const MemberIds& ids, raft::RaftNode* node,
-              KvStateMachine* machine, RequestPipeline* pipeline, Admission* admission);
+              KvStateMachine* machine, RequestPipeline* pipeline, Admission* admission,
+              Messenger* messenger);
   ~Maintenance() override { Stop(); }
 
-  std::vector<grpc::Service*> peer_services() override { return {&peer_checks_}; }
   std::vector<RpcService*> client_services() override { return {&service_}; }
   void RegisterMetrics(MetricsRegistry* registry) override;
   // The log is replayed: before that, the compactor's first sample would be of an old revision.

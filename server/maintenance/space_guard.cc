@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/ticker.h"
-#include "server/peers/peer_channel.h"
+#include "wire/steady_time.h"
 
 namespace holdfast::server {
 namespace {

@@ -2,10 +2,8 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
-#include <grpcpp/grpcpp.h>
 
 #include <condition_variable>
-#include <list>
 #include <mutex>
 #include <optional>
 #include <string>
@@ -13,23 +11,12 @@
 #include <vector>
 
 #include "base/user_text.h"
-#include "holdfast/raft.grpc.pb.h"
 #include "server/apply/level.h"
-#include "server/peers/peer_channel.h"
+#include "server/peers/peer_calls.h"
 #include "server/rpc/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {
-
-// To one URL of one member.
-struct Question {
-  NodeId to;
-  std::unique_ptr<raft::v1::PeerMembers::Stub> stub;
-  grpc::ClientContext context;
-  std::unique_ptr<grpc::ClientAsyncResponseReader<raft::v1::MembersReply>> call;
-  raft::v1::MembersReply reply;
-  grpc::Status status;
-};
 
 // With the id that `member remove` wants. One that never started has no name yet.
 std::string NameOf(NodeId id, const raft::Membership& membership, const KvStateMachine& machine) {
@@ -49,16 +36,17 @@ struct LevelCheck::State {
   bool stopping = false;
   std::vector<std::pair<uint32_t, Done>> waiting;  // for the next round
   std::optional<absl::Status> read;
-  std::vector<grpc::ClientContext*> asking;  // for Stop to cancel
+  std::vector<LinkCallRef> asking;  // for Stop to cancel
 };
 
 LevelCheck::LevelCheck(const MemberIds& ids, const raft::RaftNode* node,
                        const KvStateMachine* machine, RequestPipeline* pipeline,
-                       absl::Duration ask_timeout)
+                       Messenger* messenger, absl::Duration ask_timeout)
     : ids_(ids),
       node_(node),
       machine_(machine),
       pipeline_(pipeline),
+      messenger_(messenger),
       ask_timeout_(ask_timeout),
       state_(std::make_shared<State>()) {}
 
@@ -78,7 +66,7 @@ void LevelCheck::Stop() {
   {
     std::lock_guard lock(state_->mutex);
     state_->stopping = true;
-    for (grpc::ClientContext* context : state_->asking) context->TryCancel();
+    for (const LinkCallRef& call : state_->asking) call->Cancel(ErrStopped());
     state_->changed.notify_all();
   }
   if (thread_.joinable()) thread_.join();
@@ -114,33 +102,23 @@ absl::StatusOr<LevelCheck::Levels> LevelCheck::AskAll() {
   const std::shared_ptr<const raft::Membership> membership = node_->status().membership;
   raft::v1::MembersRequest request;
   request.set_level(kProgramLevel);
-  grpc::CompletionQueue answers;
-  std::list<Question> questions;
+  std::vector<std::pair<NodeId, LinkCallRef>> questions;
   for (const auto& [id, urls] : membership->peer_urls) {
     if (id == ids_.self || !membership->Contains(id)) continue;
     for (const std::string& url : urls) {
-      const auto channel = CreatePeerChannel(PeerTransport::Options(), url);
-      if (!channel.ok()) continue;
-      Question& question = questions.emplace_back();
-      question.to = id;
-      question.stub = raft::v1::PeerMembers::NewStub(*channel);
-      question.context.set_deadline(GrpcDeadline(ask_timeout_));
-      question.call = question.stub->AsyncMembers(&question.context, request, &answers);
-      question.call->Finish(&question.reply, &question.status, &question);
+      const LinkCallRef call = kAskMembers.Ask(messenger_, {url, id}, request, ask_timeout_);
+      questions.emplace_back(id, call);
       std::lock_guard lock(state_->mutex);
-      state_->asking.push_back(&question.context);
-      if (state_->stopping) question.context.TryCancel();
+      state_->asking.push_back(call);
+      if (state_->stopping) call->Cancel(ErrStopped());
     }
   }
-  answers.Shutdown();
   Levels said = {{ids_.self, kProgramLevel}};
-  void* tag = nullptr;
-  for (bool ok = false; answers.Next(&tag, &ok);) {
-    const Question& question = *static_cast<Question*>(tag);
+  for (const auto& [id, call] : questions) {
+    const auto reply = kAskMembers.Await(call);
     // Somebody else may have the member's address by now.
-    if (question.status.ok() && question.reply.cluster_id() == ids_.cluster_id &&
-        question.reply.member_id() == question.to.value) {
-      said[question.to] = question.reply.level();
+    if (reply.ok() && reply->cluster_id() == ids_.cluster_id && reply->member_id() == id.value) {
+      said[id] = reply->level();
     }
   }
   std::lock_guard lock(state_->mutex);

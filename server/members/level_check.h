@@ -25,6 +25,8 @@
 
 namespace holdfast::server {
 
+class Messenger;
+
 class LevelCheck {
  public:
   static constexpr size_t kWaitingMax = 10000;
@@ -33,7 +35,8 @@ class LevelCheck {
 
   // What is pointed at outlives this.
   LevelCheck(const MemberIds& ids, const raft::RaftNode* node, const KvStateMachine* machine,
-             RequestPipeline* pipeline, absl::Duration ask_timeout = kAskTimeout);
+             RequestPipeline* pipeline, Messenger* messenger,
+             absl::Duration ask_timeout = kAskTimeout);
   ~LevelCheck() { Stop(); }
 
   // Never blocks. `done` once, on the thread of this class, or at once with ErrTooManyRequests or
@@ -60,6 +63,7 @@ class LevelCheck {
   const raft::RaftNode* const node_;
   const KvStateMachine* const machine_;
   RequestPipeline* const pipeline_;
+  Messenger* const messenger_;
   const absl::Duration ask_timeout_;
   const std::shared_ptr<State> state_;
   std::thread thread_;

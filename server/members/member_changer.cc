@@ -1,7 +1,6 @@
 #include "server/members/member_changer.h"
 
 #include <fmt/format.h>
-#include <grpcpp/grpcpp.h>
 
 #include <algorithm>
 #include <condition_variable>
@@ -15,10 +14,9 @@
 #include "base/log.h"
 #include "base/rng.h"
 #include "base/strings.h"
-#include "holdfast/raft.grpc.pb.h"
 #include "server/apply/level.h"
 #include "server/members/member_rules.h"
-#include "server/peers/peer_channel.h"
+#include "server/peers/peer_calls.h"
 #include "server/rpc/etcd_errors.h"
 
 namespace holdfast::server {
@@ -84,8 +82,13 @@ struct MemberChanger::State {
   std::list<std::thread> finished;
 };
 
-MemberChanger::MemberChanger(const MemberIds& ids, raft::RaftNode* node, const Options& options)
-    : ids_(ids), node_(node), options_(options), state_(std::make_shared<State>()) {}
+MemberChanger::MemberChanger(const MemberIds& ids, raft::RaftNode* node, Messenger* messenger,
+                             const Options& options)
+    : ids_(ids),
+      node_(node),
+      messenger_(messenger),
+      options_(options),
+      state_(std::make_shared<State>()) {}
 
 NodeId MemberChanger::NewId() {
   uint64_t id = 0;
@@ -224,13 +227,6 @@ Led MemberChanger::Forward(NodeId leader, const MemberChange& change, absl::Dura
 
 Led MemberChanger::ForwardTo(const std::string& url, NodeId leader, const MemberChange& change,
                              absl::Duration timeout) {
-  absl::StatusOr<std::shared_ptr<grpc::Channel>> channel =
-      CreatePeerChannel(PeerTransport::Options(), url);
-  if (!channel.ok()) return TryAgain(channel.status());
-  // Without a connection nothing has left: that much is certain.
-  if (!(*channel)->WaitForConnected(GrpcDeadline(std::min(timeout, kConnectTimeout)))) {
-    return TryAgain(absl::UnavailableError(fmt::format("the leader does not answer at {}", url)));
-  }
   raft::v1::ChangeMembersRequest request;
   request.set_cluster_id(ids_.cluster_id);
   request.set_to(leader.value);
@@ -239,17 +235,17 @@ Led MemberChanger::ForwardTo(const std::string& url, NodeId leader, const Member
   request.mutable_peer_urls()->Assign(change.peer_urls.begin(), change.peer_urls.end());
   request.set_replaces(change.replaces.value);
   request.set_level(kProgramLevel);
-  grpc::ClientContext context;
-  context.set_deadline(GrpcDeadline(timeout));
-  raft::v1::ChangeMembersReply reply;
-  const grpc::Status status =
-      raft::v1::PeerMembers::NewStub(*channel)->ChangeMembers(&context, request, &reply);
-  if (status.ok()) return FromWire(reply);
+  const LinkCallRef call = kAskChange.Ask(messenger_, {url, leader}, request, timeout);
+  const auto reply = kAskChange.Await(call);
+  if (reply.ok()) return FromWire(*reply);
+  // Peers N5: without a connection nothing has left; that much is certain.
+  if (!call->sent()) {
+    return TryAgain(absl::UnavailableError(fmt::format("the leader does not answer at {}", url)));
+  }
   LOG_WARN("the leader at {} did not answer a membership change: {}", url,
-           base::Printable(status.error_message(), 200));
-  return {status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED
-              ? ErrTimeout()
-              : ErrTimeoutDueToConnectionLost()};
+           base::Printable(base::Message(reply.status()), 200));
+  return {absl::IsDeadlineExceeded(reply.status()) ? ErrTimeout()
+                                                   : ErrTimeoutDueToConnectionLost()};
 }
 
 void MemberChanger::WaitUntilShown(const MemberChange& change) {

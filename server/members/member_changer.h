@@ -27,6 +27,8 @@
 
 namespace holdfast::server {
 
+class Messenger;
+
 class MemberChanger {
  public:
   static constexpr size_t kWaitingMax = 16;
@@ -39,7 +41,8 @@ class MemberChanger {
     // Without a leader for so long a change fails, as a write does.
     absl::Duration leaderless_max = absl::Seconds(2);
   };
-  MemberChanger(const MemberIds& ids, raft::RaftNode* node, const Options& options);
+  MemberChanger(const MemberIds& ids, raft::RaftNode* node, Messenger* messenger,
+                const Options& options);
   ~MemberChanger() { Stop(); }
 
   // `done` once, on a thread of this class, or at once with ErrTooManyRequests or ErrStopped. OK:
@@ -78,6 +81,7 @@ class MemberChanger {
 
   const MemberIds ids_;
   raft::RaftNode* const node_;
+  Messenger* const messenger_;
   const Options options_;
   const std::shared_ptr<State> state_;
 };

@@ -8,19 +8,20 @@
 namespace holdfast::server {
 
 Members::Members(Options options, const MemberIds& ids, raft::RaftNode* node,
-                 KvStateMachine* machine, RequestPipeline* pipeline, const Admission* admission)
+                 KvStateMachine* machine, RequestPipeline* pipeline, const Admission* admission,
+                 Messenger* messenger)
     : options_(std::move(options)),
       ids_(ids),
       node_(node),
       machine_(machine),
       pipeline_(pipeline),
-      changer_(ids, node,
+      changer_(ids, node, messenger,
                {.timeout = RequestTimeout(options_.election_timeout),
                 .leaderless_max = 2 * options_.election_timeout}),
-      level_check_(ids, node, machine, pipeline),
-      peer_service_(ids, node, machine, &changer_, options_.data_dir),
-      cluster_({ids, node, machine, admission, &changer_}, pipeline),
-      members_({ids, node, machine, admission, &changer_}) {}
+      level_check_(ids, node, machine, pipeline, messenger),
+      peer_service_(ids, node, machine, &changer_, messenger, options_.data_dir),
+      cluster_({ids, node, machine, admission, &changer_, options_.peer_tls}, pipeline),
+      members_({ids, node, machine, admission, &changer_, options_.peer_tls}) {}
 
 void Members::OnServing(const std::vector<Url>& bound,
                         const std::shared_ptr<InnerChannel>& /*self*/) {

@@ -31,13 +31,13 @@ class Members : public Component {
     uint64_t disk_id = 0;
     std::vector<Url> listen_client_urls;  // as given: port 0 is the system's choice
     std::vector<Url> advertise_client_urls;
+    bool peer_tls = false;  // this member can dial https:// URLs
   };
   // What is pointed at outlives this.
   Members(Options options, const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-          RequestPipeline* pipeline, const Admission* admission);
+          RequestPipeline* pipeline, const Admission* admission, Messenger* messenger);
   ~Members() override { Stop(); }
 
-  std::vector<grpc::Service*> peer_services() override { return {&peer_service_}; }
   std::vector<RpcService*> client_services() override { return {&cluster_, &members_}; }
   void OnServing(const std::vector<Url>& bound, const std::shared_ptr<InnerChannel>& self) override;
   void Stop() override;

@@ -14,8 +14,7 @@
 #include "base/log_limit.h"
 #include "base/strings.h"
 #include "server/apply/level.h"
-#include "server/peers/peer_channel.h"
-#include "wire/grpc/deadline.h"
+#include "server/peers/peer_calls.h"
 
 namespace holdfast::server {
 namespace {
@@ -23,6 +22,14 @@ namespace {
 using Kind = raft::MemberChange::Kind;
 
 }  // namespace
+
+PeerMemberService::PeerMemberService(const MemberIds& ids, raft::RaftNode* node,
+                                     KvStateMachine* machine, MemberChanger* changer,
+                                     Messenger* messenger, const DataDir* data_dir)
+    : ids_(ids), node_(node), machine_(machine), changer_(changer), data_dir_(data_dir) {
+  kAskMembers.ServeOnThread(messenger, std::bind_front(&PeerMemberService::Members, this));
+  kAskChange.ServeOnThread(messenger, std::bind_front(&PeerMemberService::ChangeMembers, this));
+}
 
 // Linearizable, if this member has a leader and hears from it: after the round, what this member
 // knows is no older than this call.
@@ -41,86 +48,85 @@ bool PeerMemberService::ReadRound() const {
   return wait->ok;
 }
 
-absl::Status PeerMemberService::CheckAsker(const grpc::ServerContext& context,
-                                           uint32_t level) const {
+absl::Status PeerMemberService::CheckAsker(const LinkCall& call, uint32_t level) const {
   absl::Status status = CheckProgramLevel(NodeId(), level, data_level());
   static base::LogLimit limit(/*lines=*/1);  // it asks again and again
   if (const auto left_out = status.ok() ? std::nullopt : limit.Pass()) {
-    LOG_WARN("peer call from {} refused: {}{}", context.peer(), base::Message(status),
+    LOG_WARN("peer call from {} refused: {}{}", call.remote(), base::Message(status),
              base::LeftOut(*left_out));
   }
   return status;
 }
 
-grpc::Status PeerMemberService::Members(grpc::ServerContext* context,
-                                        const raft::v1::MembersRequest* request,
-                                        raft::v1::MembersReply* reply) {
-  reply->set_linearizable(ReadRound());
-  if (absl::Status old = CheckAsker(*context, request->level()); !old.ok()) return ToGrpc(old);
+absl::StatusOr<raft::v1::MembersReply> PeerMemberService::Members(
+    const LinkCall& call, const raft::v1::MembersRequest& request) {
+  raft::v1::MembersReply reply;
+  reply.set_linearizable(ReadRound());
+  if (absl::Status old = CheckAsker(call, request.level()); !old.ok()) return old;
   const raft::NodeStatus status = node_->status();
-  reply->set_cluster_id(ids_.cluster_id);
-  reply->set_member_id(ids_.self.value);
-  reply->set_incarnation(machine_->incarnation());
-  reply->set_membership(status.membership->Encode());
-  reply->set_level(kProgramLevel);
-  reply->set_data_level(data_level());
+  reply.set_cluster_id(ids_.cluster_id);
+  reply.set_member_id(ids_.self.value);
+  reply.set_incarnation(machine_->incarnation());
+  reply.set_membership(status.membership->Encode());
+  reply.set_level(kProgramLevel);
+  reply.set_data_level(data_level());
   // The status may be a turn old, and this member may have only just joined itself.
   const Index joined_at = data_dir_ != nullptr ? data_dir_->joined_at() : Index();
-  reply->set_commit(std::max({status.commit, machine_->applied(), joined_at}).value);
-  std::set<NodeId> asked = {NodeId(request->about())};
+  reply.set_commit(std::max({status.commit, machine_->applied(), joined_at}).value);
+  std::set<NodeId> asked = {NodeId(request.about())};
   for (const NodeId id : status.membership->All()) asked.insert(id);
   for (const NodeId id : asked) {
     std::optional<MemberAttributes> attributes = machine_->member(id.value);
     if (!attributes) continue;
-    raft::v1::PublishedMember* published = reply->add_published();
+    raft::v1::PublishedMember* published = reply.add_published();
     published->set_id(id.value);
     published->set_name(std::move(attributes->name));
     published->mutable_client_urls()->Assign(attributes->client_urls.begin(),
                                              attributes->client_urls.end());
     published->set_disk_id(attributes->disk_id);
   }
-  return grpc::Status::OK;
+  return reply;
 }
 
-grpc::Status PeerMemberService::ChangeMembers(grpc::ServerContext* context,
-                                              const raft::v1::ChangeMembersRequest* request,
-                                              raft::v1::ChangeMembersReply* reply) {
-  if (request->cluster_id() != ids_.cluster_id || request->to() != ids_.self.value) {
+raft::v1::ChangeMembersReply PeerMemberService::ChangeMembers(
+    const LinkCall& call, const raft::v1::ChangeMembersRequest& request) {
+  raft::v1::ChangeMembersReply reply;
+  if (request.cluster_id() != ids_.cluster_id || request.to() != ids_.self.value) {
     // An answer, and no error of the call: nothing was done, and the caller can be sure of it.
-    reply->set_code(static_cast<uint32_t>(absl::StatusCode::kUnavailable));
-    reply->set_text(fmt::format(
+    reply.set_code(static_cast<uint32_t>(absl::StatusCode::kUnavailable));
+    reply.set_text(fmt::format(
         "holdfast: a membership change for member {:x} of cluster {:x} came to member {:x} of "
         "cluster {:x}; nothing was changed: check the peer URLs",
-        request->to(), request->cluster_id(), ids_.self.value, ids_.cluster_id));
-    reply->set_retry(true);
-    return grpc::Status::OK;
+        request.to(), request.cluster_id(), ids_.self.value, ids_.cluster_id));
+    reply.set_retry(true);
+    return reply;
   }
-  if (absl::Status old = CheckAsker(*context, request->level()); !old.ok()) {
-    reply->set_code(static_cast<uint32_t>(old.code()));
-    reply->set_text(fmt::format("holdfast: {}", base::Message(old)));
-    return grpc::Status::OK;
+  if (absl::Status old = CheckAsker(call, request.level()); !old.ok()) {
+    reply.set_code(static_cast<uint32_t>(old.code()));
+    reply.set_text(fmt::format("holdfast: {}", base::Message(old)));
+    return reply;
   }
-  if (request->kind() > static_cast<uint32_t>(Kind::kReplace)) {
-    reply->set_code(static_cast<uint32_t>(absl::StatusCode::kUnimplemented));
-    reply->set_text(
+  if (request.kind() > static_cast<uint32_t>(Kind::kReplace)) {
+    reply.set_code(static_cast<uint32_t>(absl::StatusCode::kUnimplemented));
+    reply.set_text(
         "holdfast: the leader does not know this kind of membership change: it runs "
         "another release");
-    return grpc::Status::OK;
+    return reply;
   }
   raft::MemberChange change;
-  change.kind = static_cast<Kind>(request->kind());
-  change.id = NodeId(request->id());
-  change.peer_urls.assign(request->peer_urls().begin(), request->peer_urls().end());
-  change.replaces = NodeId(request->replaces());
-  MemberChanger::Led led = changer_->Lead(change, TimeUntil(context->raw_deadline()));
+  change.kind = static_cast<Kind>(request.kind());
+  change.id = NodeId(request.id());
+  change.peer_urls.assign(request.peer_urls().begin(), request.peer_urls().end());
+  change.replaces = NodeId(request.replaces());
+  MemberChanger::Led led = changer_->Lead(change, call.timeout());
   if (led.result.ok()) {
-    reply->set_membership(led.result->Encode());
-    return grpc::Status::OK;
+    reply.set_membership(led.result->Encode());
+    return reply;
   }
-  reply->set_code(static_cast<uint32_t>(led.result.status().code()));
-  reply->set_text(std::string(base::Message(led.result.status())));
-  reply->set_retry(led.retry);
-  return grpc::Status::OK;
+  reply.set_code(static_cast<uint32_t>(led.result.status().code()));
+  reply.set_text(std::string(base::Message(led.result.status())));
+  reply.set_retry(led.retry);
+  return reply;
 }
 
 }  // namespace holdfast::server

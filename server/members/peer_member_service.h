@@ -1,43 +1,41 @@
 // What the other members ask this one about the membership (PeerMembers in holdfast/raft.proto).
 // A program below the level of the data is refused, so it can neither join nor repair itself.
 //
-// Threads: gRPC's, which are blocked meanwhile: these calls are rare. The changer's Stop ends those
-// that wait for a change; a question waits kReadWaitMax at most.
+// Threads: one for each call, blocked meanwhile: these calls are rare. The changer's Stop ends
+// those that wait for a change; a question waits kReadWaitMax at most.
 #pragma once
 
 #include <functional>
 
 #include "absl/time/time.h"
-#include "holdfast/raft.grpc.pb.h"
+#include "holdfast/raft.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/config/data_dir.h"
 #include "server/members/member_changer.h"
 #include "server/request/answer.h"
+#include "wire/link/link_call.h"
 
 namespace holdfast::server {
 
-class PeerMemberService final : public raft::v1::PeerMembers::Service {
+class PeerMemberService {
  public:
   // For an answer that is certainly not old.
   static constexpr absl::Duration kReadWaitMax = absl::Seconds(1);
 
-  // All outlive the service. Without a `data_dir` the level is 0.
+  // All, and this, live until the messenger is stopped. Without a `data_dir` the level is 0.
   PeerMemberService(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                    MemberChanger* changer, const DataDir* data_dir = nullptr)
-      : ids_(ids), node_(node), machine_(machine), changer_(changer), data_dir_(data_dir) {}
-
-  grpc::Status Members(grpc::ServerContext* context, const raft::v1::MembersRequest* request,
-                       raft::v1::MembersReply* reply) override;
-  // FailedPrecondition: meant for another member or cluster.
-  grpc::Status ChangeMembers(grpc::ServerContext* context,
-                             const raft::v1::ChangeMembersRequest* request,
-                             raft::v1::ChangeMembersReply* reply) override;
+                    MemberChanger* changer, Messenger* messenger,
+                    const DataDir* data_dir = nullptr);
 
  private:
+  absl::StatusOr<raft::v1::MembersReply> Members(const LinkCall& call,
+                                                 const raft::v1::MembersRequest& request);
+  raft::v1::ChangeMembersReply ChangeMembers(const LinkCall& call,
+                                             const raft::v1::ChangeMembersRequest& request);
   bool ReadRound() const;
   uint32_t data_level() const { return data_dir_ != nullptr ? data_dir_->level() : 0; }
-  absl::Status CheckAsker(const grpc::ServerContext& context, uint32_t level) const;
+  absl::Status CheckAsker(const LinkCall& call, uint32_t level) const;
 
   const MemberIds ids_;
   raft::RaftNode* const node_;

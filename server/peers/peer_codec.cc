@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 #include <google/protobuf/io/coded_stream.h>
 #include <google/protobuf/wire_format_lite.h>
-#include <grpcpp/support/proto_buffer_reader.h>
 
 #include <algorithm>
 #include <memory>
@@ -367,41 +366,31 @@ size_t MaxEncodedBytes(const raft::Message& message) {
   return bytes;
 }
 
-FrameWriter::FrameWriter(size_t max_bytes)
-    : slice_(grpc_slice_malloc(max_bytes)), at_(GRPC_SLICE_START_PTR(slice_)) {}
-
-FrameWriter::~FrameWriter() { grpc_slice_unref(slice_); }
-
-void FrameWriter::Add(const raft::Message& message) {
+void AppendMessage(const raft::Message& message, std::string* frame) {
   CHECK(message.type != MessageType::kSnapshot);
   Counter length;
   PutMessage(length, message);
-  Writer out(at_);
+  const size_t before = frame->size();
+  frame->resize(before + MaxEncodedBytes(message));
+  auto* const begin = reinterpret_cast<uint8_t*>(frame->data());
+  Writer out(begin + before);
   out.Tag(BytesTag(kFrameMessages));
   out.Varint(length.bytes());
   PutMessage(out, message);
-  at_ = out.at();
-  CHECK(at_ <= GRPC_SLICE_END_PTR(slice_));
+  CHECK(out.at() <= begin + frame->size());
+  frame->resize(out.at() - begin);
 }
 
-grpc::ByteBuffer FrameWriter::Finish() && {
-  const auto bytes = static_cast<size_t>(at_ - GRPC_SLICE_START_PTR(slice_));
-  const grpc::Slice slice(grpc_slice_sub(slice_, 0, bytes), grpc::Slice::STEAL_REF);
-  return grpc::ByteBuffer(&slice, 1);
-}
-
-grpc::ByteBuffer EncodeHello(const raft::v1::Hello& hello) {
+std::string EncodeHello(const raft::v1::Hello& hello) {
   raft::v1::Frame frame;
   *frame.mutable_hello() = hello;
-  const grpc::Slice slice(frame.SerializeAsString());
-  return grpc::ByteBuffer(&slice, 1);
+  return frame.SerializeAsString();
 }
 
-absl::StatusOr<PeerFrame> DecodeFrame(grpc::ByteBuffer* bytes) {
-  grpc::ProtoBufferReader reader(bytes);
-  if (!reader.status().ok()) return Malformed("the frame can not be read");
-  CodedInputStream in(&reader);
-  const auto limit = in.PushLimit(static_cast<int>(bytes->Length()));
+absl::StatusOr<PeerFrame> DecodeFrame(std::string_view bytes) {
+  const auto size = static_cast<int>(bytes.size());
+  CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()), size);
+  const auto limit = in.PushLimit(size);
   PeerFrame frame;
   while (const uint32_t tag = in.ReadTag()) {
     bool ok = true;

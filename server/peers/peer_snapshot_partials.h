@@ -16,9 +16,9 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "holdfast/raft.pb.h"
-#include "server/peers/peer_channel.h"
 #include "server/peers/peer_snapshot_assembler.h"
 #include "storage/file.h"
+#include "wire/steady_time.h"
 
 namespace holdfast::server {
 

@@ -10,7 +10,7 @@
 #include <cstdint>
 #include <mutex>
 
-#include "server/peers/peer_channel.h"
+#include "wire/steady_time.h"
 
 namespace holdfast::server {
 

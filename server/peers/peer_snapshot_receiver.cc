@@ -9,7 +9,7 @@
 #include "base/log.h"
 #include "base/log_limit.h"
 #include "base/strings.h"
-#include "server/peers/peer_channel.h"
+#include "server/peers/peer_calls.h"
 #include "server/peers/peer_snapshot_assembler.h"
 
 namespace holdfast::server {
@@ -19,8 +19,7 @@ using raft::v1::SnapshotAnswer;
 using raft::v1::SnapshotChunk;
 using raft::v1::SnapshotMeta;
 
-// How often a handler that waits for the node looks whether its sender has given up: a synchronous
-// gRPC call is not told.
+// How often a handler that waits for the node looks whether its sender has given up.
 constexpr std::chrono::milliseconds kCancelPoll(50);
 constexpr double kMebibyte = 1 << 20;
 
@@ -37,21 +36,21 @@ struct SnapshotReceiver::Installation {
   std::optional<absl::Status> result;  // guarded by mutex
 };
 
-grpc::Status SnapshotReceiver::Receive(grpc::ServerContext* context, Stream* stream) {
+absl::Status SnapshotReceiver::Receive(LinkCall* call) {
   absl::Status status;
-  if (Enter(context, &status)) {
-    status = ReceiveAll(context, stream);
-    Leave(context);
+  if (Enter(call, &status)) {
+    status = ReceiveAll(call);
+    Leave(call);
   }
   static base::LogLimit limit;  // strangers may ask too
   if (const auto left_out = status.ok() ? std::nullopt : limit.Pass()) {
-    LOG_WARN("snapshot from {} not installed: {}{}", context->peer(), base::Message(status),
+    LOG_WARN("snapshot from {} not installed: {}{}", call->remote(), base::Message(status),
              base::LeftOut(*left_out));
   }
-  return ToGrpc(status);
+  return status;
 }
 
-bool SnapshotReceiver::Enter(grpc::ServerContext* context, absl::Status* refused) {
+bool SnapshotReceiver::Enter(LinkCall* call, absl::Status* refused) {
   std::lock_guard lock(mutex_);
   if (stopping_ || node_.load() == nullptr) {
     *refused = absl::UnavailableError(stopping_ ? "this member is stopping"
@@ -63,33 +62,33 @@ bool SnapshotReceiver::Enter(grpc::ServerContext* context, absl::Status* refused
         fmt::format("{} snapshots are being received already", kMaxIncomingSnapshots)));
     return false;
   }
-  active_.insert(context);
+  active_.insert(call);
   return true;
 }
 
-void SnapshotReceiver::Leave(grpc::ServerContext* context) {
+void SnapshotReceiver::Leave(LinkCall* call) {
   std::lock_guard lock(mutex_);
-  active_.erase(context);
-  std::erase_if(by_sender_, [context](const auto& item) { return item.second == context; });
+  active_.erase(call);
+  std::erase_if(by_sender_, [call](const auto& item) { return item.second == call; });
   left_.notify_all();
 }
 
-bool SnapshotReceiver::Replace(NodeId from, grpc::ServerContext* context) {
+bool SnapshotReceiver::Replace(NodeId from, LinkCall* call) {
   std::unique_lock lock(mutex_);
   // The older one leaves what it received, for this one to go on with.
   while (by_sender_.contains(from)) {
-    if (context->IsCancelled()) return false;
-    by_sender_[from]->TryCancel();
+    if (call->over()) return false;
+    by_sender_[from]->Cancel(Gone());
     left_.wait_for(lock, kCancelPoll);
   }
-  by_sender_[from] = context;
+  by_sender_[from] = call;
   return !stopping_;
 }
 
 void SnapshotReceiver::Stop() {
   std::unique_lock lock(mutex_);
   stopping_ = true;
-  for (grpc::ServerContext* context : active_) context->TryCancel();
+  for (LinkCall* call : active_) call->Cancel(Gone());
   left_.wait(lock, [this] { return active_.empty(); });
 }
 
@@ -110,9 +109,9 @@ absl::Status SnapshotReceiver::CheckSender(const SnapshotMeta& meta) const {
   return levels;
 }
 
-absl::Status SnapshotReceiver::ReceiveAll(grpc::ServerContext* context, Stream* stream) {
+absl::Status SnapshotReceiver::ReceiveAll(LinkCall* call) {
   SnapshotChunk chunk;
-  if (!stream->Read(&chunk) || !chunk.has_meta()) {
+  if (!ReadMessage(call, &chunk) || !chunk.has_meta()) {
     return absl::InvalidArgumentError("a snapshot must start with its meta data");
   }
   const SnapshotMeta meta = std::move(*chunk.mutable_meta());
@@ -120,27 +119,26 @@ absl::Status SnapshotReceiver::ReceiveAll(grpc::ServerContext* context, Stream* 
   if (absl::Status status = CheckSnapshotMeta(meta); !status.ok()) return status;
   // What arrives outlives this process, and an older program would go on with it.
   if (absl::Status status = options_.on_level(meta.data_level()); !status.ok()) return status;
-  if (!Replace(NodeId(meta.from()), context)) return Gone();
+  if (!Replace(NodeId(meta.from()), call)) return Gone();
 
   SnapshotAnswer answer;
   answer.set_level(options_.program_level);
   std::shared_ptr<Installation> installation = Find(meta);
   if (installation != nullptr) {
     answer.set_have_bytes(SnapshotBytes(meta));
-    if (!stream->Write(answer) || stream->Read(&chunk)) return Gone();
+    if (!call->Write(answer.SerializeAsString()) || ReadMessage(call, &chunk)) return Gone();
   } else {
-    absl::StatusOr<std::string> dir = ReceiveFiles(context, stream, meta);
+    absl::StatusOr<std::string> dir = ReceiveFiles(call, meta);
     if (!dir.ok()) return dir.status();
     installation = Install(meta, *std::move(dir));
   }
-  if (absl::Status status = Await(context, installation.get()); !status.ok()) return status;
+  if (absl::Status status = Await(call, installation.get()); !status.ok()) return status;
   answer.set_have_bytes(SnapshotBytes(meta));
   answer.set_installed_index(meta.index());
-  return stream->Write(answer) ? absl::OkStatus() : Gone();
+  return call->Write(answer.SerializeAsString()) ? absl::OkStatus() : Gone();
 }
 
-absl::StatusOr<std::string> SnapshotReceiver::ReceiveFiles(grpc::ServerContext* context,
-                                                           Stream* stream,
+absl::StatusOr<std::string> SnapshotReceiver::ReceiveFiles(LinkCall* call,
                                                            const SnapshotMeta& meta) {
   auto assembler = partials_.Claim(meta);
   if (!assembler.ok()) return assembler.status();
@@ -152,14 +150,14 @@ absl::StatusOr<std::string> SnapshotReceiver::ReceiveFiles(grpc::ServerContext* 
   SnapshotAnswer answer;
   answer.set_level(options_.program_level);
   answer.set_have_bytes(had);
-  absl::Status taken = stream->Write(answer) ? absl::OkStatus() : Gone();
+  absl::Status taken = call->Write(answer.SerializeAsString()) ? absl::OkStatus() : Gone();
   SnapshotChunk chunk;
-  while (taken.ok() && stream->Read(&chunk)) {
+  while (taken.ok() && ReadMessage(call, &chunk)) {
     taken = chunk.has_meta() ? absl::InvalidArgumentError("a second snapshot on one call")
                              : (*assembler)->Take(chunk);
   }
   const bool incomplete = (*assembler)->have_bytes() < SnapshotBytes(meta);
-  if (taken.ok() && context->IsCancelled()) taken = Gone();
+  if (taken.ok() && call->over()) taken = Gone();
   if (taken.ok() && incomplete) taken = (*assembler)->Finish().status();  // says what is missing
   if (!taken.ok()) {
     // What came before a break or a damaged chunk is good. After anything else nothing is: the
@@ -209,12 +207,11 @@ std::shared_ptr<SnapshotReceiver::Installation> SnapshotReceiver::Install(const 
   return installation;
 }
 
-absl::Status SnapshotReceiver::Await(grpc::ServerContext* context,
-                                     Installation* installation) const {
+absl::Status SnapshotReceiver::Await(LinkCall* call, Installation* installation) const {
   std::unique_lock lock(installation->mutex);
   while (!installation->result) {
     // Stop and Replace cancel the call, so this sees them too.
-    if (context->IsCancelled()) {
+    if (call->over()) {
       return absl::CancelledError("nobody waits for the installation any more");
     }
     installation->changed.wait_for(lock, kCancelPoll);

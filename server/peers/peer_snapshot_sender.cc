@@ -21,7 +21,6 @@ using raft::v1::SnapshotAnswer;
 using raft::v1::SnapshotChunk;
 using raft::v1::SnapshotMeta;
 
-constexpr absl::Duration kConnectPoll = absl::Milliseconds(50);
 constexpr std::chrono::seconds kReportInterval(10);
 constexpr std::chrono::milliseconds kRetryMin(100);
 constexpr std::chrono::seconds kRetryMax(5);
@@ -194,65 +193,45 @@ absl::Status SnapshotSender::SendWithRetries(Job* job) {
   }
 }
 
-absl::StatusOr<std::shared_ptr<grpc::Channel>> SnapshotSender::Connect(Job* job) {
+absl::Status SnapshotSender::Try(Job* job) {
   absl::Status status = absl::NotFoundError("this member is not in the membership");
   for (const std::string& url : world_.urls(job->snapshot.to)) {
-    auto channel = CreatePeerChannel(options_, url);
-    if (!channel.ok()) {
-      status = channel.status();
-      continue;
-    }
-    const SteadyTime give_up = SteadyNow() + ToSteady(kConnectTimeout);
-    while (SteadyNow() < give_up) {
-      if (absl::Status over = WaitUntil(job, SteadyTime()); !over.ok()) return over;
-      if ((*channel)->WaitForConnected(GrpcDeadline(kConnectPoll))) {
-        return *channel;
-      }
-    }
-    status = absl::UnavailableError(base::ToAbsl("cannot connect to " + url));
+    const LinkCallRef call =
+        messenger_->Call({url, job->snapshot.to}, {kSnapshotPath, kQuestionBytesMax},
+                         absl::FromChrono(job->deadline - SteadyNow()));
+    status = TryOn(job, call);
+    if (call->sent()) break;
   }
   return status;
 }
 
-absl::Status SnapshotSender::Try(Job* job) {
-  const absl::StatusOr<std::shared_ptr<grpc::Channel>> channel = Connect(job);
-  if (!channel.ok()) return channel.status();
-  grpc::ClientContext context;
-  const auto left =
-      std::chrono::duration_cast<std::chrono::milliseconds>(job->deadline - SteadyNow());
-  context.set_deadline(
-      gpr_time_add(gpr_now(GPR_CLOCK_MONOTONIC),
-                   gpr_time_from_millis(std::max<int64_t>(1, left.count()), GPR_TIMESPAN)));
-  if (absl::Status over = SetContext(job, &context); !over.ok()) return over;
-  auto stub = raft::v1::Peer::NewStub(*channel);
-  std::unique_ptr<Stream> stream = stub->InstallSnapshot(&context);
-
-  uint64_t installed = 0;
-  const absl::Status error = Push(job, stream.get(), &installed);
-  if (!error.ok()) context.TryCancel();
-  const absl::Status answer = FromGrpc(stream->Finish());
-  job->stall_at.store(SteadyTime::max());
-  if (absl::Status over = SetContext(job, nullptr); !over.ok()) return over;
-  if (!error.ok()) return error;
-  if (job->stalled.exchange(false)) {
-    return absl::DeadlineExceededError(
-        base::ToAbsl(fmt::format("the receiver took nothing for {}",
-                                 absl::FormatDuration(options_.snapshot_stall_timeout))));
+absl::Status SnapshotSender::TryOn(Job* job, const LinkCallRef& call) {
+  {
+    std::lock_guard lock(mutex_);
+    job->call = call;
+    if (!job->over.ok()) call->Cancel(job->over);
   }
+  uint64_t installed = 0;
+  const absl::Status error = Push(job, call.get(), &installed);
+  if (!error.ok()) call->Cancel(error);
+  const absl::Status answer = call->Wait();
+  job->stall_at.store(SteadyTime::max());
+  if (!error.ok()) return error;
   if (answer.ok() && installed != job->snapshot.mark.index.value) {
     return absl::InternalError(base::ToAbsl(fmt::format("the receipt is for index {}", installed)));
   }
   return answer;
 }
 
-absl::Status SnapshotSender::Push(Job* job, Stream* stream, uint64_t* installed) {
+absl::Status SnapshotSender::Push(Job* job, LinkCall* call, uint64_t* installed) {
   const SteadyTime::duration stall = ToSteady(options_.snapshot_stall_timeout);
   SnapshotChunk first;
   *first.mutable_meta() = job->meta;
   SnapshotAnswer answer;
   // The receiver may have to read what it has of an earlier life.
   job->stall_at.store(SteadyNow() + stall + TimeFor(job->bytes, kVerifyBytesPerSecond));
-  if (!stream->Write(first) || !stream->Read(&answer)) return absl::OkStatus();
+  if (!call->Write(first.SerializeAsString()) || !ReadMessage(call, &answer))
+    return absl::OkStatus();
   // Asked of this very call: the program that greeted on the stream may have been replaced since.
   if (absl::Status old =
           CheckProgramLevel(job->snapshot.to, answer.level(), job->meta.data_level());
@@ -268,25 +247,25 @@ absl::Status SnapshotSender::Push(Job* job, Stream* stream, uint64_t* installed)
              double(answer.have_bytes()) / kMebibyte, double(job->bytes) / kMebibyte);
   }
   absl::Status error;
-  if (!SendFiles(job, answer.have_bytes(), stream, &error)) return error;
+  if (!SendFiles(job, answer.have_bytes(), call, &error)) return error;
   job->stall_at.store(SteadyTime::max());  // installing takes what it takes
-  stream->WritesDone();
-  while (stream->Read(&answer)) *installed = answer.installed_index();
+  call->Finish();
+  while (ReadMessage(call, &answer)) *installed = answer.installed_index();
   return absl::OkStatus();
 }
 
-bool SnapshotSender::SendFiles(Job* job, uint64_t have_bytes, Stream* stream, absl::Status* error) {
+bool SnapshotSender::SendFiles(Job* job, uint64_t have_bytes, LinkCall* call, absl::Status* error) {
   uint64_t before = 0;
   for (int i = 0; i < job->meta.files_size(); ++i) {
     const uint64_t size = job->meta.files(i).size();
     const uint64_t skip = std::min(size, have_bytes - std::min(have_bytes, before));
-    if (skip < size && !SendFile(job, i, skip, before, stream, error)) return false;
+    if (skip < size && !SendFile(job, i, skip, before, call, error)) return false;
     before += size;
   }
   return true;
 }
 
-bool SnapshotSender::SendFile(Job* job, int number, uint64_t skip, uint64_t before, Stream* stream,
+bool SnapshotSender::SendFile(Job* job, int number, uint64_t skip, uint64_t before, LinkCall* call,
                               absl::Status* error) {
   const raft::v1::SnapshotFile& due = job->meta.files(number);
   const std::string path = job->snapshot.dir + "/" + due.name();
@@ -315,7 +294,7 @@ bool SnapshotSender::SendFile(Job* job, int number, uint64_t skip, uint64_t befo
     if (*error = WaitUntil(job, moment); !error->ok()) return false;
     const SteadyTime now = SteadyNow();
     job->stall_at.store(now + ToSteady(options_.snapshot_stall_timeout));
-    if (!stream->Write(chunk)) return false;
+    if (!call->WriteAndWait(chunk.SerializeAsString())) return false;
     const uint64_t at = before + offset + chunk.data().size();
     job->furthest = std::max(job->furthest, at);
     job->sent += chunk.data().size();
@@ -337,17 +316,10 @@ absl::Status SnapshotSender::WaitUntil(Job* job, SteadyTime moment) {
   return job->over;
 }
 
-absl::Status SnapshotSender::SetContext(Job* job, grpc::ClientContext* context) {
-  std::lock_guard lock(mutex_);
-  if (context != nullptr && !job->over.ok()) return job->over;
-  job->context = context;
-  return job->over;
-}
-
 void SnapshotSender::GiveUp(Job* job, absl::Status why) {
   if (!job->over.ok() || job->finished) return;
   job->over = std::move(why);
-  if (job->context != nullptr) job->context->TryCancel();
+  if (job->call != nullptr) job->call->Cancel(job->over);
   changed_.notify_all();
 }
 
@@ -373,9 +345,10 @@ void SnapshotSender::Tend(SteadyTime now) {
         GiveUp(&job, absl::AbortedError("this member no longer leads in the snapshot's term, or "
                                         "the receiver is no longer a member"));
       }
-      if (job.context != nullptr && now > job.stall_at.load()) {
-        job.stalled.store(true);
-        job.context->TryCancel();
+      if (job.call != nullptr && now > job.stall_at.load()) {
+        job.call->Cancel(absl::DeadlineExceededError(
+            fmt::format("the receiver took nothing for {}",
+                        absl::FormatDuration(options_.snapshot_stall_timeout))));
       }
       auto next = std::next(it);
       if (job.exited) exited.splice(exited.end(), jobs_, it);

@@ -1,4 +1,4 @@
-// The sending end of InstallSnapshot: one thread and one connection a snapshot.
+// The sending end of InstallSnapshot: one thread and one call a snapshot.
 //
 // A transfer that breaks is tried again, from where the receiver's last synced byte is, with the
 // same checkpoint: a new one would cost a flush, and share no byte with what is there already. It
@@ -23,8 +23,8 @@
 
 #include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
-#include "holdfast/raft.grpc.pb.h"
-#include "server/peers/peer_channel.h"
+#include "holdfast/raft.pb.h"
+#include "server/peers/peer_calls.h"
 #include "server/peers/peer_snapshot_rate.h"
 #include "server/peers/peer_transport.h"
 
@@ -37,13 +37,16 @@ class SnapshotSender {
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
   // What the world is like, asked again and again. Called without a lock of ours.
   struct World {
-    // The best first; none: it is no member.
+    // None: it is no member.
     std::function<std::vector<std::string>(NodeId)> urls;
     std::function<bool(Term)> leads_in;
   };
 
-  SnapshotSender(const PeerTransport::Options& options, World world)
-      : options_(options), world_(std::move(world)), rate_(options.snapshot_bytes_per_second) {}
+  SnapshotSender(const PeerTransport::Options& options, Messenger* messenger, World world)
+      : options_(options),
+        messenger_(messenger),
+        world_(std::move(world)),
+        rate_(options.snapshot_bytes_per_second) {}
 
   // Any thread, does not block. Calls `done` exactly once: on a thread of ours, or at once with
   // ResourceExhausted, AlreadyExists (one is on its way to this peer) or Unavailable (stopping).
@@ -55,19 +58,16 @@ class SnapshotSender {
   void Stop();
 
  private:
-  using Stream = grpc::ClientReaderWriter<raft::v1::SnapshotChunk, raft::v1::SnapshotAnswer>;
-
   struct Job {
     raft::Transport::SnapshotToSend snapshot;
     Done done;
     std::thread thread;
     // When Tend cancels the call, unless it moves before.
     std::atomic<SteadyTime> stall_at{SteadyTime::max()};
-    std::atomic<bool> stalled{false};
-    grpc::ClientContext* context = nullptr;  // guarded by mutex_; while its call runs
-    absl::Status over;                       // guarded by mutex_; not OK: give up, and why
-    bool finished = false;                   // guarded by mutex_; about to call `done`
-    bool exited = false;                     // guarded by mutex_; the thread may be joined
+    LinkCallRef call;       // guarded by mutex_; of the last try
+    absl::Status over;      // guarded by mutex_; not OK: give up, and why
+    bool finished = false;  // guarded by mutex_; about to call `done`
+    bool exited = false;    // guarded by mutex_; the thread may be joined
 
     // The thread's own.
     raft::v1::SnapshotMeta meta;
@@ -81,23 +81,22 @@ class SnapshotSender {
   void Run(Job* job);
   absl::Status SendWithRetries(Job* job);
   absl::Status Try(Job* job);
-  absl::StatusOr<std::shared_ptr<grpc::Channel>> Connect(Job* job);
+  absl::Status TryOn(Job* job, const LinkCallRef& call);
   // An error of ours. OK: everything was sent and answered with `installed`, or the call is over
   // and its status tells why.
-  absl::Status Push(Job* job, Stream* stream, uint64_t* installed);
+  absl::Status Push(Job* job, LinkCall* call, uint64_t* installed);
   // False, with `*error` still OK, when the receiver has ended the call.
-  bool SendFiles(Job* job, uint64_t have_bytes, Stream* stream, absl::Status* error);
-  bool SendFile(Job* job, int number, uint64_t skip, uint64_t before, Stream* stream,
+  bool SendFiles(Job* job, uint64_t have_bytes, LinkCall* call, absl::Status* error);
+  bool SendFile(Job* job, int number, uint64_t skip, uint64_t before, LinkCall* call,
                 absl::Status* error);
   void Report(Job* job, uint64_t at, SteadyTime now) const;
   // Until `moment`, or until the job is over, whose reason is returned then.
   absl::Status WaitUntil(Job* job, SteadyTime moment);
-  // Null: the call is over. Not OK, with nothing done, if the job is over.
-  absl::Status SetContext(Job* job, grpc::ClientContext* context);
   // REQUIRES: mutex_ is held.
   void GiveUp(Job* job, absl::Status why);
 
   const PeerTransport::Options options_;
+  Messenger* const messenger_;
   const World world_;
   SnapshotRate rate_;
   mutable std::mutex mutex_;

@@ -5,22 +5,15 @@
 // those may be the leader that has to tell it. So the larger id dials too when it has had no stream
 // for kReverseDialAfter; the smaller accepts that unless its own stream stands.
 //
-// Lifetimes. Every stream is in live_ from its creation until the last line of OnStreamDone, which
-// moves it to dead_; the housekeeping thread destroys what is there (never a gRPC thread, see
-// CreatePeerChannel). A stream is only touched under mutex_ while in live_, from one of its own
-// reactions, between its BeginOpen and FinishOpen, or by a holder of a shared_ptr. Stop closes all
-// of live_, lets no new stream in, and waits until live_ is empty: the node is called only from
-// within those reactions, so it is not called afterwards.
+// Every stream is in live_ from its creation until the last line of OnStreamDone. Stop closes all
+// of them, lets no new one in, and waits until live_ is empty: only streams call the node, so it is
+// not called afterwards. They do so on one thread, the messenger's loop, so OnPeerConnected,
+// Receive and OnPeerLost of one peer come in order and in pairs.
 //
-// A peer's streams never overlap: a newer one waits as `next` until the older one's OnStreamDone
-// has told the node that the peer is lost. So OnPeerConnected, Receive and OnPeerLost of one peer
-// come in order and in pairs without any lock held while the node is called.
-//
-// Locks: mutex_ before a stream's own mutex; never held while calling the node.
+// Locks: mutex_ before the messenger's; never held while calling the node.
 #include "server/peers/peer_transport.h"
 
 #include <fmt/format.h>
-#include <grpcpp/grpcpp.h>
 
 #include <algorithm>
 #include <atomic>
@@ -40,23 +33,18 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/strings.h"
-#include "holdfast/raft.grpc.pb.h"
-#include "server/peers/peer_channel.h"
+#include "server/peers/peer_calls.h"
 #include "server/peers/peer_disks.h"
 #include "server/peers/peer_snapshot_receiver.h"
 #include "server/peers/peer_snapshot_sender.h"
 #include "server/peers/peer_stream.h"
-#include "wire/grpc/refused_stream.h"
 
 namespace holdfast::server {
 namespace {
 
-// A frame as it stands on the wire (peer_codec.h).
-using Frame = grpc::ByteBuffer;
-
 constexpr absl::Duration kReverseDialAfter = absl::Seconds(2);
 // From the creation of a stream to the peer's Hello, connecting included.
-constexpr absl::Duration kGreetingTimeout = absl::Seconds(3);
+constexpr absl::Duration kGreetingTimeout = absl::Seconds(5);
 constexpr absl::Duration kHousekeepingInterval = absl::Seconds(1);
 constexpr absl::Duration kWarnInterval = absl::Seconds(10);
 constexpr absl::Duration kSameRefusalInterval = absl::Minutes(10);
@@ -115,13 +103,14 @@ class WarnLimiter {
 
 class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
  public:
-  explicit PeerTransportImpl(const Options& options)
+  PeerTransportImpl(const Options& options, Messenger* messenger)
       : options_(options),
+        messenger_(messenger),
         disks_(options.peer_disks_path),
         receiver_(options),
-        sender_(options, {.urls = [this](NodeId to) { return UrlsOf(to); },
-                          .leads_in = [this](Term term) { return LeadsIn(term); }}),
-        service_(this) {
+        sender_(options, messenger,
+                {.urls = [this](NodeId to) { return UrlsOf(to); },
+                 .leads_in = [this](Term term) { return LeadsIn(term); }}) {
     housekeeper_ = std::thread([this] { HousekeepingLoop(); });
   }
   ~PeerTransportImpl() override { Stop(); }
@@ -129,7 +118,6 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   absl::Status OpenReceiver() { return receiver_.Open(); }
 
   void SetNode(raft::RaftNode* node) override;
-  grpc::Service* service() override { return &service_; }
   void Stop() override {
     std::call_once(stop_once_, [this] { StopOnce(); });
   }
@@ -147,7 +135,6 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
     bool member = false;
     std::vector<std::string> urls;
     StreamRef stream;  // dialing, open, or ending
-    StreamRef next;    // accepted; opens when `stream` is done
     // When to dial, if there is no stream by then.
     SteadyTime dial_at;
     size_t next_url = 0;
@@ -155,37 +142,23 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   };
   using PeerMap = std::map<NodeId, Peer>;
 
-  class Service final
-      : public raft::v1::Peer::WithRawCallbackMethod_Stream<raft::v1::Peer::Service> {
-   public:
-    explicit Service(PeerTransportImpl* transport) : transport_(transport) {}
-    grpc::ServerBidiReactor<Frame, Frame>* Stream(grpc::CallbackServerContext* context) override {
-      return transport_->Accept(context);
-    }
-    grpc::Status InstallSnapshot(grpc::ServerContext* context,
-                                 SnapshotReceiver::Stream* stream) override {
-      return transport_->receiver_.Receive(context, stream);
-    }
-
-   private:
-    PeerTransportImpl* const transport_;
-  };
-
   void OnGreeted(PeerStream* stream) override;
   void OnMessages(std::vector<raft::Message> messages) override;
   void OnStreamDone(PeerStream* stream, const absl::Status& why) override;
 
-  grpc::ServerBidiReactor<Frame, Frame>* Accept(grpc::CallbackServerContext* context);
-  // OK: `stream` is now its peer's stream or its next one; true if it is to be opened at once.
+  LinkMethod Method(std::string_view path) const {
+    return {path, options_.max_frame_bytes + kFrameSlackBytes};
+  }
+  void Accept(const LinkCallRef& call);
+  // OK: `stream` is now its peer's stream; true if it has taken the place of an open one.
   absl::StatusOr<bool> Admit(PeerStream* stream, const raft::NodeStatus& status,
                              const absl::Status& disk) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Status CheckNotRemoved(NodeId id, const raft::NodeStatus& status)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  // May write to the disk.
+  // Writes to the disk when a peer is met for the first time in its life.
   absl::Status CheckDisk(const PeerStream& stream);
-  void Announce(PeerStream* stream);
-  // The peer's stream is over; returns the one that takes its place, with BeginOpen done.
-  StreamRef Succeed(PeerStream* stream, bool refused) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // False: it was not its peer's stream, or another has taken its place.
+  bool Detach(PeerStream* stream, bool refused) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void ScheduleDial(NodeId id, const PeerStream& stream, bool refused, Peer* peer)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void LogEnd(const PeerStream& stream, const absl::Status& why);
@@ -202,19 +175,15 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   void StopOnce();
   void HousekeepingLoop();
   void Housekeep(SteadyTime now);
-  std::vector<std::shared_ptr<DialedStream>> DialDue(SteadyTime now)
-      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  std::vector<StreamRef> DialDue(SteadyTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   SteadyTime NextWake(SteadyTime now) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  // Those that nobody else holds: whoever sends at this moment may be a gRPC thread, and must not
-  // be the last to let go.
-  std::vector<StreamRef> TakeDead() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const Options options_;
+  Messenger* const messenger_;
   std::atomic<raft::RaftNode*> node_{nullptr};
   PeerDisks disks_;
   SnapshotReceiver receiver_;
   SnapshotSender sender_;
-  Service service_;
   WarnLimiter warnings_;
   std::once_flag stop_once_;
   std::atomic<bool> told_removed_{false};
@@ -227,7 +196,6 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   // Where the log ended when a removal was first seen here: committed up to there, the removal is.
   std::map<NodeId, Index> removal_seen_ ABSL_GUARDED_BY(mutex_);
   absl::flat_hash_map<PeerStream*, StreamRef> live_ ABSL_GUARDED_BY(mutex_);
-  std::vector<StreamRef> dead_ ABSL_GUARDED_BY(mutex_);
 
   Wakeup wakeup_;
   std::atomic<bool> housekeeping_{true};
@@ -238,7 +206,12 @@ void PeerTransportImpl::SetNode(raft::RaftNode* node) {
   CHECK(node != nullptr);
   CHECK(node_.load() == nullptr);
   receiver_.SetNode(node);
+  absl::MutexLock lock(&mutex_);  // no link is dialed before its calls can be served
   node_.store(node);
+  messenger_->Serve(Method(kStreamPath), [this](const LinkCallRef& call) { Accept(call); });
+  messenger_->Serve(Method(kSnapshotPath), [this](const LinkCallRef& call) {
+    messenger_->RunOnThread(call, [this, call] { call->Finish(receiver_.Receive(call.get())); });
+  });
   wakeup_.Wake();
 }
 
@@ -248,14 +221,14 @@ void PeerTransportImpl::Send(std::vector<raft::Message> messages) {
   struct Outgoing {
     NodeId to;
     StreamRef stream;
-    std::vector<raft::Message> messages;
+    std::vector<const raft::Message*> messages;
   };
   std::vector<Outgoing> outgoing;  // a handful of peers: a linear search is the fastest
-  for (raft::Message& message : messages) {
+  for (const raft::Message& message : messages) {
     auto it = std::find_if(outgoing.begin(), outgoing.end(),
                            [&message](const Outgoing& o) { return o.to == message.to; });
     if (it == outgoing.end()) it = outgoing.insert(it, {message.to, nullptr, {}});
-    it->messages.push_back(std::move(message));
+    it->messages.push_back(&message);
   }
   {
     absl::MutexLock lock(&mutex_);
@@ -265,7 +238,7 @@ void PeerTransportImpl::Send(std::vector<raft::Message> messages) {
   }
   // Without a connection everything is dropped at once: Raft repeats what still matters.
   for (Outgoing& o : outgoing) {
-    if (o.stream != nullptr) o.stream->Send(std::move(o.messages));
+    if (o.stream != nullptr) o.stream->Send(o.messages);
   }
 }
 
@@ -277,15 +250,7 @@ void PeerTransportImpl::SendSnapshot(SnapshotToSend snapshot,
 std::vector<std::string> PeerTransportImpl::UrlsOf(NodeId to) {
   absl::MutexLock lock(&mutex_);
   const auto it = peers_.find(to);
-  if (it == peers_.end()) return {};
-  std::vector<std::string> urls = it->second.urls;
-  // The address that works comes first.
-  const StreamRef& stream = it->second.stream;
-  if (stream != nullptr && stream->dialed() && stream->opened()) {
-    std::stable_partition(urls.begin(), urls.end(),
-                          [&stream](const std::string& url) { return url == stream->remote(); });
-  }
-  return urls;
+  return it == peers_.end() ? std::vector<std::string>() : it->second.urls;
 }
 
 bool PeerTransportImpl::LeadsIn(Term term) const {
@@ -328,7 +293,7 @@ void PeerTransportImpl::AddMember(NodeId id, const std::vector<std::string>& url
   Peer& peer = peers_[id];
   std::vector<std::string> usable;
   for (const std::string& url : urls) {
-    const absl::StatusOr<std::string> target = PeerTarget(url);
+    const absl::StatusOr<Url> target = ParseUrl(url);
     if (target.ok()) {
       usable.push_back(url);
     } else {
@@ -358,7 +323,6 @@ void PeerTransportImpl::DropMember(NodeId id, bool removed, Peer* peer) {
   if (removed) return;
   if (removed_.size() < kMaxRemovedRemembered) removed_.insert(id);
   const absl::Status why = absl::AbortedError("it is no longer a member");
-  if (peer->next != nullptr) peer->next->Close(why);
   if (peer->stream != nullptr) peer->stream->Close(why);
 }
 
@@ -367,7 +331,6 @@ void PeerTransportImpl::CloseRemoved(const raft::NodeStatus& status) {
     if (peer.member) continue;
     const absl::Status why = CheckNotRemoved(id, status);
     if (!absl::IsPermissionDenied(why)) continue;
-    if (peer.next != nullptr) peer.next->Close(why);
     if (peer.stream != nullptr) peer.stream->Close(why);
   }
 }
@@ -386,23 +349,17 @@ void PeerTransportImpl::CloseForgetful() {
 
 // --- streams ---
 
-grpc::ServerBidiReactor<Frame, Frame>* PeerTransportImpl::Accept(
-    grpc::CallbackServerContext* context) {
-  using Refused = RefusedStream<grpc::ServerBidiReactor<Frame, Frame>>;
-  if (node_.load() == nullptr) {
-    return new Refused(ToGrpc(absl::UnavailableError("this member is starting")));
+void PeerTransportImpl::Accept(const LinkCallRef& call) {
+  const auto stream = std::make_shared<PeerStream>(options_, this, call, NodeId());
+  {
+    absl::MutexLock lock(&mutex_);
+    if (stopping_) return call->Finish(absl::UnavailableError("this member is stopping"));
+    if (live_.size() >= kMaxStreams) {
+      return call->Finish(absl::ResourceExhaustedError("too many peer streams"));
+    }
+    live_.emplace(stream.get(), stream);
   }
-  absl::MutexLock lock(&mutex_);
-  if (stopping_) {
-    return new Refused(ToGrpc(absl::UnavailableError("this member is stopping")));
-  }
-  if (live_.size() >= kMaxStreams) {
-    return new Refused(ToGrpc(absl::ResourceExhaustedError("too many peer streams")));
-  }
-  auto stream = std::make_shared<AcceptedStream>(options_, this, context);
-  live_.emplace(stream.get(), stream);
   stream->Start();
-  return stream.get();
 }
 
 // A membership counts from the moment it is in the log, but a member must not stop for good over a
@@ -444,7 +401,7 @@ absl::StatusOr<bool> PeerTransportImpl::Admit(PeerStream* stream, const raft::No
   if (absl::Status removed = CheckNotRemoved(id, status); !removed.ok()) return removed;
   if (absl::Status old = stream->CheckLevel(); !old.ok()) return old;
   if (!disk.ok()) return disk;
-  if (stream->dialed()) return true;  // it has been its peer's stream since it was dialed
+  if (stream->dialed()) return false;  // it has been its peer's stream since it was dialed
   if (!peers_.contains(id) && CountStrangers() >= kMaxStrangers) {
     return absl::ResourceExhaustedError("too many streams of members that are not known here");
   }
@@ -452,41 +409,32 @@ absl::StatusOr<bool> PeerTransportImpl::Admit(PeerStream* stream, const raft::No
   const StreamRef& ref = live_.at(stream);
   if (peer.stream == nullptr) {
     peer.stream = ref;
-    return true;
+    return false;
   }
   if (options_.self < id && peer.stream->dialed() && peer.stream->opened()) {
     return absl::AlreadyExistsError(base::ToAbsl(
         fmt::format("member {:x} has dialed member {:x} itself", options_.self.value, id.value)));
   }
-  const absl::Status why = absl::AbortedError("replaced by a newer stream of the same member");
-  if (peer.next != nullptr) peer.next->Close(why);
-  peer.next = ref;
-  peer.stream->Close(why);
-  return false;
+  const StreamRef older = std::exchange(peer.stream, ref);
+  older->Close(absl::AbortedError("replaced by a newer stream of the same member"));
+  return older->opened();
 }
 
 void PeerTransportImpl::OnGreeted(PeerStream* stream) {
-  absl::StatusOr<bool> admitted = false;
-  bool open = false;
-  const raft::NodeStatus status = node_.load()->status();
+  raft::RaftNode* const node = node_.load();
+  const raft::NodeStatus status = node->status();
   const absl::Status disk = CheckDisk(*stream);
+  absl::StatusOr<bool> replaces;
   {
     absl::MutexLock lock(&mutex_);
-    admitted = Admit(stream, status, disk);
-    open = admitted.ok() && *admitted && stream->BeginOpen();
+    replaces = Admit(stream, status, disk);
   }
-  if (!admitted.ok()) {
-    stream->Refuse(admitted.status());
-  } else if (open) {
-    Announce(stream);
-  }
-}
-
-void PeerTransportImpl::Announce(PeerStream* stream) {
-  LOG_INFO("connected to member {:x} ({} {})", stream->peer().value,
-           stream->dialed() ? "dialed" : "accepted from", stream->remote());
-  node_.load()->OnPeerConnected(stream->peer());
-  stream->FinishOpen();
+  if (!replaces.ok()) return stream->Refuse(replaces.status());
+  if (*replaces) node->OnPeerLost(stream->peer());
+  stream->Open();
+  LOG_INFO("connected to member {:x} ({} {}, {})", stream->peer().value,
+           stream->dialed() ? "dialed" : "accepted from", stream->remote(), stream->protocol());
+  node->OnPeerConnected(stream->peer());
 }
 
 void PeerTransportImpl::OnMessages(std::vector<raft::Message> messages) {
@@ -498,35 +446,27 @@ void PeerTransportImpl::OnStreamDone(PeerStream* stream, const absl::Status& why
   const bool removed = stream->refused_by_peer() && absl::IsPermissionDenied(why) &&
                        base::Message(why).starts_with(kRemovedText);
   if (removed && !told_removed_.exchange(true) && options_.on_removed) options_.on_removed();
-  if (stream->opened()) node_.load()->OnPeerLost(stream->peer());
-  StreamRef successor;  // an accepted one, which any thread may destroy
+  bool current = false;
   {
     absl::MutexLock lock(&mutex_);
-    successor = Succeed(stream, removed || absl::IsFailedPrecondition(why));
+    current = Detach(stream, removed || absl::IsFailedPrecondition(why));
   }
-  if (successor != nullptr) Announce(successor.get());
+  if (current && stream->opened()) node_.load()->OnPeerLost(stream->peer());
   wakeup_.Wake();
   absl::MutexLock lock(&mutex_);
-  auto it = live_.find(stream);
-  dead_.push_back(std::move(it->second));
-  live_.erase(it);
+  live_.erase(stream);
 }
 
-PeerTransportImpl::StreamRef PeerTransportImpl::Succeed(PeerStream* stream, bool refused) {
-  auto it = peers_.find(stream->peer());
-  if (it == peers_.end()) return nullptr;
-  Peer& peer = it->second;
-  if (peer.next.get() == stream) peer.next = nullptr;
-  if (peer.stream.get() != stream) return nullptr;
-  peer.stream = std::exchange(peer.next, nullptr);
-  // One that is ending already has its own OnStreamDone, which comes here again.
-  if (peer.stream != nullptr) return peer.stream->BeginOpen() ? peer.stream : nullptr;
-  if (!peer.member) {
-    peers_.erase(it);
+bool PeerTransportImpl::Detach(PeerStream* stream, bool refused) {
+  const auto it = peers_.find(stream->peer());
+  if (it == peers_.end() || it->second.stream.get() != stream) return false;
+  it->second.stream = nullptr;
+  if (it->second.member) {
+    ScheduleDial(it->first, *stream, refused, &it->second);
   } else {
-    ScheduleDial(it->first, *stream, refused, &peer);
+    peers_.erase(it);
   }
-  return nullptr;
+  return true;
 }
 
 void PeerTransportImpl::ScheduleDial(NodeId id, const PeerStream& stream, bool refused,
@@ -587,13 +527,11 @@ void PeerTransportImpl::HousekeepingLoop() {
 void PeerTransportImpl::Housekeep(SteadyTime now) {
   const raft::RaftNode* const node = node_.load();
   const raft::NodeStatus status = node != nullptr ? node->status() : raft::NodeStatus();
-  std::vector<StreamRef> dead;
-  std::vector<std::shared_ptr<DialedStream>> dialing;
+  std::vector<StreamRef> dialing;
   {
     absl::MutexLock lock(&mutex_);
-    dead = TakeDead();
     for (const auto& [stream, ref] : live_) {
-      if (stream->greeting() && now - stream->created() > ToSteady(kGreetingTimeout)) {
+      if (!stream->opened() && now - stream->created() > ToSteady(kGreetingTimeout)) {
         stream->Close(absl::DeadlineExceededError("no hello came in time"));
       }
       // Two followers may have nothing to say to each other.
@@ -604,33 +542,24 @@ void PeerTransportImpl::Housekeep(SteadyTime now) {
     CloseForgetful();
     if (!stopping_ && node != nullptr) dialing = DialDue(now);
   }
-  dead.clear();
   // In live_ already: Stop waits for them. A stream closed meanwhile ends by itself.
-  for (const std::shared_ptr<DialedStream>& stream : dialing) stream->Start();
+  for (const StreamRef& stream : dialing) stream->Start();
   sender_.Tend(now);
   receiver_.Tend(now);
 }
 
-std::vector<std::shared_ptr<DialedStream>> PeerTransportImpl::DialDue(SteadyTime now) {
-  std::vector<std::shared_ptr<DialedStream>> dialing;
+std::vector<PeerTransportImpl::StreamRef> PeerTransportImpl::DialDue(SteadyTime now) {
+  std::vector<StreamRef> dialing;
   for (auto& [id, peer] : peers_) {
     if (!peer.member || peer.urls.empty() || peer.stream != nullptr || now < peer.dial_at) continue;
     const std::string& url = peer.urls[peer.next_url % peer.urls.size()];
-    auto stream = std::make_shared<DialedStream>(options_, this, id, url);
+    auto stream = std::make_shared<PeerStream>(options_, this,
+                                               messenger_->Dial(url, Method(kStreamPath)), id);
     peer.stream = stream;
     live_.emplace(stream.get(), stream);
     dialing.push_back(std::move(stream));
   }
   return dialing;
-}
-
-std::vector<PeerTransportImpl::StreamRef> PeerTransportImpl::TakeDead() {
-  const auto held = std::stable_partition(
-      dead_.begin(), dead_.end(), [](const StreamRef& ref) { return ref.use_count() == 1; });
-  std::vector<StreamRef> dead(std::make_move_iterator(dead_.begin()),
-                              std::make_move_iterator(held));
-  dead_.erase(dead_.begin(), held);
-  return dead;
 }
 
 SteadyTime PeerTransportImpl::NextWake(SteadyTime now) const {
@@ -658,20 +587,10 @@ void PeerTransportImpl::StopOnce() {
     mutex_.Await(absl::Condition(
         +[](PeerTransportImpl* self) ABSL_NO_THREAD_SAFETY_ANALYSIS { return self->live_.empty(); },
         this));
-    for (auto& [id, peer] : peers_) peer.stream = peer.next = nullptr;
   }
   housekeeping_.store(false);
   wakeup_.Wake();
   housekeeper_.join();
-  std::vector<StreamRef> dead;  // destroyed without the lock
-  {
-    absl::MutexLock lock(&mutex_);
-    dead.swap(dead_);
-  }
-  // Whoever is still within Send (it never waits) must not be the last to let go: see TakeDead.
-  for (const StreamRef& ref : dead) {
-    while (ref.use_count() > 1) std::this_thread::yield();
-  }
 }
 
 absl::Status Validate(const PeerTransport::Options& options) {
@@ -691,17 +610,15 @@ absl::Status Validate(const PeerTransport::Options& options) {
       options.reconnect_max < options.reconnect_min) {
     return absl::InvalidArgumentError("peer transport: 0 < reconnect_min <= reconnect_max");
   }
-  if (options.keepalive < absl::Milliseconds(10)) {
-    return absl::InvalidArgumentError("peer transport: keepalive must be at least 10 ms");
-  }
   return absl::OkStatus();
 }
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<PeerTransport>> PeerTransport::Create(const Options& options) {
+absl::StatusOr<std::unique_ptr<PeerTransport>> PeerTransport::Create(const Options& options,
+                                                                     Messenger* messenger) {
   if (absl::Status status = Validate(options); !status.ok()) return status;
-  auto transport = std::make_unique<PeerTransportImpl>(options);
+  auto transport = std::make_unique<PeerTransportImpl>(options, messenger);
   if (absl::Status status = transport->OpenReceiver(); !status.ok()) return status;
   return transport;
 }

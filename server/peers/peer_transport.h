@@ -1,15 +1,13 @@
-// Members talk over gRPC: one bidirectional stream per pair (the smaller id dials), carrying frames
-// of everything one raft turn had to say; snapshots on a call of their own.
+// Raft's transport (docs/peers.md): one stream a pair, carrying frames of everything one raft turn
+// had to say; snapshots are calls beside it, on the same link.
 //
-// Threads: raft::Transport's methods on the raft thread; gRPC's threads call back into the node.
+// Threads: raft::Transport's methods as it says; the messenger's loop calls back into the node.
 // Who is let in: members, and members-to-be that this one has not heard of yet. Refused for good
 // are members that were removed (they are told, and stop: on_removed), members of another cluster
 // or incarnation, and whoever comes under a member's id without that member's data (disk_id): it
 // may have voted and acknowledged, and has forgotten it. A member whose program is below the level
 // of the data is neither told nor believed anything, from the moment the level rises (Auth G2).
-// Limits: `max_queued_bytes` a peer, beyond
-// it messages are dropped (Raft repeats them); one frame in flight a stream, everything queued
-// meanwhile goes into the next (natural batching), cut at `max_frame_bytes`.
+// Limits: `max_queued_bytes` a peer; beyond it messages are dropped, and Raft repeats them.
 #pragma once
 
 #include <cstdint>
@@ -20,12 +18,9 @@
 #include "absl/status/statusor.h"
 #include "replication/raft_node.h"
 
-namespace grpc {
-class ServerBuilder;
-class Service;
-}  // namespace grpc
-
 namespace holdfast::server {
+
+class Messenger;
 
 class PeerTransport : public raft::Transport {
  public:
@@ -46,7 +41,7 @@ class PeerTransport : public raft::Transport {
     // Where the disk ids of peers are kept (peer_disks.h); empty: nowhere.
     std::string peer_disks_path = {};
     // Another member says that this one was removed, and the removal is committed. Called once, on
-    // a gRPC thread; must not block.
+    // the messenger's loop; must not block.
     std::function<void()> on_removed = nullptr;
     // Where received snapshots are assembled; emptied at start but for one that broke off.
     std::string snapshot_dir;
@@ -68,23 +63,17 @@ class PeerTransport : public raft::Transport {
     // For so long without progress is a snapshot tried again and its checkpoint kept (and with it
     // the log behind it), and what the receiver has of it.
     absl::Duration snapshot_retry_for = absl::Minutes(3);
-    // Keepalive so that a half-open connection is noticed: one ping an interval.
-    absl::Duration keepalive = absl::Seconds(2);
   };
+  // The messenger is stopped after Stop(), and, once there is a node, before this is destroyed.
   // InvalidArgument, or what went wrong with snapshot_dir.
-  static absl::StatusOr<std::unique_ptr<PeerTransport>> Create(const Options& options);
-  // Message limits and keepalive of the server that will carry service(): gRPC's defaults refuse
-  // our frames and our pings. REQUIRES: called for every such server, before BuildAndStart.
-  static void ConfigureServer(const Options& options, grpc::ServerBuilder* builder);
+  static absl::StatusOr<std::unique_ptr<PeerTransport>> Create(const Options& options,
+                                                               Messenger* messenger);
 
-  // Once. Until then nobody is dialed and incoming streams are refused, so that the node may be
+  // Once. Until then nobody is dialed and no call is served, so that the node may be
   // started with this transport first. The node must outlive the transport's Stop().
   virtual void SetNode(raft::RaftNode* node) = 0;
-  // To be registered with the server that listens on the peer address. That server must be shut
-  // down after Stop() (it waits for streams to end) and before the transport is destroyed.
-  virtual grpc::Service* service() = 0;
-  // Ends all streams and snapshots; no call into the node after it returns. Idempotent; never on a
-  // gRPC callback thread. Later incoming calls are refused.
+  // Ends all streams and snapshots; no call into the node after it returns. Idempotent; never on
+  // the messenger's loop. Later incoming calls are refused.
   virtual void Stop() = 0;
 };
 

@@ -1,7 +1,9 @@
 // A job of the member that has a folder of its own, with all its parts: `KeyValues`, `Watching`,
 // `Leases` ... The server knows them by this interface alone: a new one is a line in its list.
 //
-//   made      the node is there and does not run yet: what listens to the state machine says so now
+//   made      the node is there and does not run yet: what listens to the state machine says so
+//   now,
+//             and what answers other members tells the messenger
 //   served    both ports are open, first the peers' one
 //   stopped   in the reverse order of their making, while the ports still answer
 //   destroyed the ports are closed, and nothing is applied any more
@@ -25,8 +27,7 @@ class Component {
   Component(const Component&) = delete;
   Component& operator=(const Component&) = delete;
 
-  // What it answers, to other members and to clients. As long-lived as the component.
-  virtual std::vector<grpc::Service*> peer_services() { return {}; }
+  // What it answers to clients. As long-lived as the component.
   virtual std::vector<RpcService*> client_services() { return {}; }
   // The component outlives the registry's last scrape.
   virtual void RegisterMetrics(MetricsRegistry* /*registry*/) {}

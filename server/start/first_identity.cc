@@ -10,17 +10,18 @@
 
 namespace holdfast::server {
 
-absl::StatusOr<Identity> FindIdentity(const Config& config,
+absl::StatusOr<Identity> FindIdentity(Messenger* messenger, const Config& config,
                                       const std::optional<RestorePlan>& restore) {
   const absl::StatusOr<std::optional<DataDir::Owner>> found = DataDir::ReadOwner(config.data_dir);
   if (!found.ok()) return found.status();
   if (found->has_value()) return IdentityOf(config, **found);
   const bool joins = config.initial_cluster_state == ClusterState::kExisting;
   absl::StatusOr<Identity> identity = restore.has_value() ? RestoredIdentity(config, *restore)
-                                      : joins             ? Join(config)
+                                      : joins             ? Join(messenger, config)
                                                           : IdentityOf(config);
   if (!identity.ok() || joins) return identity;
-  if (absl::Status fresh = CheckNeverStarted(config, *identity); !fresh.ok()) return fresh;
+  if (absl::Status fresh = CheckNeverStarted(messenger, config, *identity); !fresh.ok())
+    return fresh;
   return identity;
 }
 
@@ -36,7 +37,7 @@ absl::Status CheckForDamage(const std::string& data_dir) {
   return damage.has_value() ? storage::DamageError(*damage) : absl::OkStatus();
 }
 
-absl::Status RepairSelf(const Config& config, const storage::Damage& damage) {
+absl::Status RepairSelf(Messenger* messenger, const Config& config, const storage::Damage& damage) {
   absl::StatusOr<std::optional<DataDir::Owner>> owner = DataDir::ReadOwner(config.data_dir);
   // Who it was, the others know.
   if (storage::DamageOf(owner.status()).has_value()) owner = std::optional<DataDir::Owner>();
@@ -53,10 +54,10 @@ absl::Status RepairSelf(const Config& config, const storage::Damage& damage) {
   } else if (plan->has_value()) {
     self = Identity{.cluster_id = (*plan)->cluster_id, .self = (*plan)->old_id, .bootstrap = {}};
   } else {
-    self = FormerIdentity(config);
+    self = FormerIdentity(messenger, config);
   }
   if (!self.ok()) return self.status();
-  return RepairMember(config, *self, damage);
+  return RepairMember(messenger, config, *self, damage);
 }
 
 }  // namespace holdfast::server

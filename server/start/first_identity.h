@@ -17,15 +17,17 @@
 
 namespace holdfast::server {
 
+class Messenger;
+
 // `restore`: what the data directory is to be filled from, if anything. Errors: a text for the
 // operator.
-absl::StatusOr<Identity> FindIdentity(const Config& config,
+absl::StatusOr<Identity> FindIdentity(Messenger* messenger, const Config& config,
                                       const std::optional<RestorePlan>& restore);
 
 // A storage::DamageError: noticed earlier, and not repaired yet.
 absl::Status CheckForDamage(const std::string& data_dir);
 // OK: the directory is that of the new member that this one has become. REQUIRES: nothing of it is
 // open.
-absl::Status RepairSelf(const Config& config, const storage::Damage& damage);
+absl::Status RepairSelf(Messenger* messenger, const Config& config, const storage::Damage& damage);
 
 }  // namespace holdfast::server

@@ -36,11 +36,12 @@ absl::Status NoteDone(const std::string& data_dir) {
       absl::FormatTime(absl::RFC3339_sec, absl::Now(), absl::UTCTimeZone()) + "\n");
 }
 
-absl::Status CheckNobodyAnswers(const raft::Membership& membership, const Identity& self) {
+absl::Status CheckNobodyAnswers(Messenger* messenger, const raft::Membership& membership,
+                                const Identity& self) {
   for (const auto& [id, urls] : membership.peer_urls) {
     if (id == self.self) continue;
     for (const std::string& url : urls) {
-      const absl::StatusOr<ClusterView> view = AskPeer(url, NodeId(), kAskTimeout);
+      const absl::StatusOr<ClusterView> view = AskPeer(messenger, url, NodeId(), kAskTimeout);
       if (!view.ok() || view->cluster_id != self.cluster_id) continue;
       return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
           "--force-new-cluster is for the case that a majority is lost for good, and member {:x} "
@@ -78,8 +79,9 @@ absl::StatusOr<uint64_t> IncarnationAtEnd(const storage::LogStore& log,
   return incarnation;
 }
 
-absl::StatusOr<bool> ForceNewCluster(const Config& config, const Identity& self,
-                                     storage::LogStore* log, const KvStateMachine& machine) {
+absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
+                                     const Identity& self, storage::LogStore* log,
+                                     const KvStateMachine& machine) {
   if (std::error_code ignored; std::filesystem::exists(DonePath(config.data_dir), ignored)) {
     LOG_WARN(
         "--force-new-cluster was carried out at an earlier start and is left out: remove the flag");
@@ -103,7 +105,7 @@ absl::StatusOr<bool> ForceNewCluster(const Config& config, const Identity& self,
     if (absl::Status status = NoteDone(config.data_dir); !status.ok()) return status;
     return true;  // Recover may have appended
   }
-  if (absl::Status status = CheckNobodyAnswers(*now, self); !status.ok()) return status;
+  if (absl::Status status = CheckNobodyAnswers(messenger, *now, self); !status.ok()) return status;
 
   uint64_t incarnation = 0;
   while (incarnation == 0 || incarnation == *old_incarnation) incarnation = base::RandomSeed();

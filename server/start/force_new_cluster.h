@@ -26,13 +26,16 @@
 
 namespace holdfast::server {
 
+class Messenger;
+
 // REQUIRES: config.force_new_cluster; nothing was appended to `log` since it was opened. True:
 // `log` was appended to and must be opened again. False: it was done before, or there is nothing to
 // do. FailedPrecondition: another member answers, or this one was removed from the cluster,
 // or never got the users and roles of the cluster that it joined.
 // DataLoss: log and data do not fit each other.
-absl::StatusOr<bool> ForceNewCluster(const Config& config, const Identity& self,
-                                     storage::LogStore* log, const KvStateMachine& machine);
+absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
+                                     const Identity& self, storage::LogStore* log,
+                                     const KvStateMachine& machine);
 
 // Of a start without the flag.
 void ForgetForcedNewCluster(const std::string& data_dir);

@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
-#include <grpcpp/grpcpp.h>
 
 #include <algorithm>
 #include <chrono>
@@ -14,9 +13,8 @@
 
 #include "base/log.h"
 #include "base/strings.h"
-#include "holdfast/raft.grpc.pb.h"
 #include "server/apply/level.h"
-#include "server/peers/peer_channel.h"
+#include "server/peers/peer_calls.h"
 #include "storage/damage.h"
 
 namespace holdfast::server {
@@ -70,11 +68,11 @@ struct Answer {
   absl::StatusOr<ClusterView> view;
 };
 
-std::vector<Answer> AskAll(const std::vector<std::string>& urls, NodeId about,
+std::vector<Answer> AskAll(Messenger* messenger, const std::vector<std::string>& urls, NodeId about,
                            absl::Duration timeout) {
   std::vector<std::future<absl::StatusOr<ClusterView>>> asked;
   for (const std::string& url : urls) {
-    asked.push_back(std::async(std::launch::async, AskPeer, url, about, timeout));
+    asked.push_back(std::async(std::launch::async, AskPeer, messenger, url, about, timeout));
   }
   std::vector<Answer> answers;
   for (size_t i = 0; i < urls.size(); ++i) answers.push_back({urls[i], asked[i].get()});
@@ -150,9 +148,9 @@ absl::StatusOr<ClusterView> Decode(const raft::v1::MembersReply& reply) {
 
 // One round of questions: the identity, a refusal that is final, or Unavailable while asking again
 // may help.
-absl::StatusOr<Identity> TryJoin(const Config& config, const std::vector<std::string>& urls,
-                                 const JoinTimes& times) {
-  const std::vector<Answer> answers = AskAll(urls, NodeId(), times.ask);
+absl::StatusOr<Identity> TryJoin(Messenger* messenger, const Config& config,
+                                 const std::vector<std::string>& urls, const JoinTimes& times) {
+  const std::vector<Answer> answers = AskAll(messenger, urls, NodeId(), times.ask);
   std::optional<absl::Status> refusal;
   // A view that is certainly not old decides; without one, any that knows us will do.
   for (const bool linearizable : {true, false}) {
@@ -179,22 +177,14 @@ absl::StatusOr<Identity> TryJoin(const Config& config, const std::vector<std::st
 
 }  // namespace
 
-absl::StatusOr<ClusterView> AskPeer(const std::string& url, NodeId about, absl::Duration timeout) {
-  PeerTransport::Options options;
-  absl::StatusOr<std::shared_ptr<grpc::Channel>> channel = CreatePeerChannel(options, url);
-  if (!channel.ok()) return channel.status();
-  const auto stub = raft::v1::PeerMembers::NewStub(*channel);
-  grpc::ClientContext context;
-  context.set_deadline(GrpcDeadline(timeout));
+absl::StatusOr<ClusterView> AskPeer(Messenger* messenger, const std::string& url, NodeId about,
+                                    absl::Duration timeout) {
   raft::v1::MembersRequest request;
   request.set_about(about.value);
   request.set_level(kProgramLevel);
-  raft::v1::MembersReply reply;
-  const grpc::Status status = stub->Members(&context, request, &reply);
-  if (!status.ok()) {
-    return absl::UnavailableError(base::ToAbsl(base::Printable(status.error_message(), 200)));
-  }
-  return Decode(reply);
+  const auto reply = kAskMembers.Await(kAskMembers.Ask(messenger, {url}, request, timeout));
+  if (reply.ok()) return Decode(*reply);
+  return absl::UnavailableError(base::Printable(base::Message(reply.status()), 200));
 }
 
 absl::StatusOr<Identity> IdentityIn(const ClusterView& view, const Config& config) {
@@ -285,7 +275,7 @@ absl::Status CheckNeverStartedIn(const ClusterView& view, const Config& config,
   return DataGone(config, AlreadyBootstrapped(config, identity.self, identity.cluster_id));
 }
 
-absl::StatusOr<Identity> Join(const Config& config, const JoinTimes& times) {
+absl::StatusOr<Identity> Join(Messenger* messenger, const Config& config, const JoinTimes& times) {
   const std::vector<std::string> urls = OtherUrls(config);
   if (urls.empty()) {
     return absl::FailedPreconditionError(
@@ -296,7 +286,7 @@ absl::StatusOr<Identity> Join(const Config& config, const JoinTimes& times) {
   const SteadyTime give_up = SteadyNow() + ToSteady(times.give_up);
   SteadyTime next_log = SteadyNow() + ToSteady(kLogInterval);
   while (true) {
-    absl::StatusOr<Identity> identity = TryJoin(config, urls, times);
+    absl::StatusOr<Identity> identity = TryJoin(messenger, config, urls, times);
     if (!absl::IsUnavailable(identity.status())) return identity;
     const SteadyTime now = SteadyNow();
     if (now + ToSteady(times.retry) > give_up) {
@@ -312,9 +302,10 @@ absl::StatusOr<Identity> Join(const Config& config, const JoinTimes& times) {
   }
 }
 
-absl::Status CheckNeverStarted(const Config& config, const Identity& identity,
+absl::Status CheckNeverStarted(Messenger* messenger, const Config& config, const Identity& identity,
                                const JoinTimes& times) {
-  const std::vector<Answer> answers = AskAll(OtherUrls(config), identity.self, times.ask);
+  const std::vector<Answer> answers =
+      AskAll(messenger, OtherUrls(config), identity.self, times.ask);
   // One that may be old can know that we were removed, and not yet who came in our place.
   for (const bool linearizable : {true, false}) {
     for (const Answer& answer : answers) {

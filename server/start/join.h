@@ -27,6 +27,8 @@
 
 namespace holdfast::server {
 
+class Messenger;
+
 // What one member says of the cluster.
 struct ClusterView {
   uint64_t cluster_id = 0;
@@ -48,17 +50,19 @@ struct JoinTimes {
 
 // Asks the member at `url` about the cluster, and about `about` in particular (0: nobody).
 // Unavailable: no answer in time.
-absl::StatusOr<ClusterView> AskPeer(const std::string& url, NodeId about, absl::Duration timeout);
+absl::StatusOr<ClusterView> AskPeer(Messenger* messenger, const std::string& url, NodeId about,
+                                    absl::Duration timeout);
 
 // REQUIRES: config is valid, its state is existing, and there is no data directory. Blocks until
 // the others have answered, at most times.give_up. FailedPrecondition: they do not know us, or not
 // as one that may start here; the text says what to do. Unavailable: nobody answers.
-absl::StatusOr<Identity> Join(const Config& config, const JoinTimes& times = {});
+absl::StatusOr<Identity> Join(Messenger* messenger, const Config& config,
+                              const JoinTimes& times = {});
 
 // REQUIRES: config is valid, its state is new, there is no data directory, `identity` is ours.
 // FailedPrecondition: the cluster runs already, and this member was part of it, or is not any more;
 // or the others are a different cluster.
-absl::Status CheckNeverStarted(const Config& config, const Identity& identity,
+absl::Status CheckNeverStarted(Messenger* messenger, const Config& config, const Identity& identity,
                                const JoinTimes& times = {});
 
 // The decisions of the two, for tests. Pure.

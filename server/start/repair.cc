@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
-#include <grpcpp/grpcpp.h>
 
 #include <algorithm>
 #include <charconv>
@@ -21,11 +20,10 @@
 #include "absl/time/clock.h"
 #include "base/log.h"
 #include "base/strings.h"
-#include "holdfast/raft.grpc.pb.h"
 #include "server/apply/level.h"
 #include "server/config/data_dir.h"
 #include "server/members/member_changer.h"
-#include "server/peers/peer_channel.h"
+#include "server/peers/peer_calls.h"
 
 namespace holdfast::server {
 namespace {
@@ -172,11 +170,12 @@ struct Answer {
   absl::StatusOr<ClusterView> view;
 };
 
-std::vector<Answer> AskAll(const std::set<std::string>& urls, NodeId about,
+std::vector<Answer> AskAll(Messenger* messenger, const std::set<std::string>& urls, NodeId about,
                            absl::Duration timeout) {
   std::vector<std::pair<std::string, std::future<absl::StatusOr<ClusterView>>>> asked;
   for (const std::string& url : urls) {
-    asked.emplace_back(url, std::async(std::launch::async, AskPeer, url, about, timeout));
+    asked.emplace_back(url,
+                       std::async(std::launch::async, AskPeer, messenger, url, about, timeout));
   }
   std::vector<Answer> answers;
   for (auto& [url, view] : asked) answers.push_back({url, view.get()});
@@ -184,14 +183,8 @@ std::vector<Answer> AskAll(const std::set<std::string>& urls, NodeId about,
 }
 
 // OK: done, or certainly overtaken; the next view tells. Unavailable: not done, or nobody knows.
-absl::Status AskFor(const std::string& url, uint64_t cluster_id, NodeId teller,
-                    const raft::MemberChange& change, absl::Duration timeout) {
-  PeerTransport::Options options;
-  absl::StatusOr<std::shared_ptr<grpc::Channel>> channel = CreatePeerChannel(options, url);
-  if (!channel.ok()) return channel.status();
-  const auto stub = raft::v1::PeerMembers::NewStub(*channel);
-  grpc::ClientContext context;
-  context.set_deadline(GrpcDeadline(timeout));
+absl::Status AskFor(Messenger* messenger, const std::string& url, uint64_t cluster_id,
+                    NodeId teller, const raft::MemberChange& change, absl::Duration timeout) {
   raft::v1::ChangeMembersRequest request;
   request.set_cluster_id(cluster_id);
   request.set_to(teller.value);
@@ -200,9 +193,11 @@ absl::Status AskFor(const std::string& url, uint64_t cluster_id, NodeId teller,
   request.mutable_peer_urls()->Assign(change.peer_urls.begin(), change.peer_urls.end());
   request.set_replaces(change.replaces.value);
   request.set_level(kProgramLevel);
-  raft::v1::ChangeMembersReply reply;
-  const grpc::Status status = stub->ChangeMembers(&context, request, &reply);
-  if (!status.ok()) return absl::UnavailableError(base::Printable(status.error_message(), 200));
+  const auto answer = kAskChange.Await(kAskChange.Ask(messenger, {url}, request, timeout));
+  if (!answer.ok()) {
+    return absl::UnavailableError(base::Printable(base::Message(answer.status()), 200));
+  }
+  const raft::v1::ChangeMembersReply& reply = *answer;
   if (reply.code() == 0) return absl::OkStatus();
   if (reply.retry()) return absl::UnavailableError(reply.text());
   return absl::Status(static_cast<absl::StatusCode>(reply.code()), reply.text());
@@ -210,8 +205,8 @@ absl::Status AskFor(const std::string& url, uint64_t cluster_id, NodeId teller,
 
 class Repair {
  public:
-  Repair(const Config& config, const Identity& self, const RepairTimes& times)
-      : config_(config), self_(self), times_(times), dir_(config.data_dir) {
+  Repair(Messenger* messenger, const Config& config, const Identity& self, const RepairTimes& times)
+      : messenger_(messenger), config_(config), self_(self), times_(times), dir_(config.data_dir) {
     own_urls_ = ToStrings(config.initial_advertise_peer_urls);
     std::ranges::sort(own_urls_);
     AddUrls(self.bootstrap);
@@ -244,6 +239,7 @@ class Repair {
     for (const std::string& own : own_urls_) urls_.erase(own);
   }
 
+  Messenger* const messenger_;
   const Config& config_;
   const Identity& self_;
   const RepairTimes times_;
@@ -277,7 +273,7 @@ absl::Status Repair::Begin(const std::optional<storage::Damage>& damage) {
 }
 
 absl::Status Repair::AskOnce() {
-  const std::vector<Answer> answers = AskAll(urls_, plan_.old_id, times_.ask);
+  const std::vector<Answer> answers = AskAll(messenger_, urls_, plan_.old_id, times_.ask);
   std::vector<std::string> said;
   const ClusterView* newest = nullptr;
   for (const Answer& answer : answers) {
@@ -318,8 +314,8 @@ absl::Status Repair::AskOnce() {
   absl::Status refused = absl::UnavailableError("no member answers");
   for (const Answer& answer : answers) {
     if (!answer.view.ok() || answer.view->cluster_id != plan_.cluster_id) continue;
-    refused =
-        AskFor(answer.url, plan_.cluster_id, answer.view->teller, *step->change, times_.change);
+    refused = AskFor(messenger_, answer.url, plan_.cluster_id, answer.view->teller, *step->change,
+                     times_.change);
     if (refused.ok()) break;
     if (!absl::IsUnavailable(refused)) break;
   }
@@ -424,11 +420,12 @@ absl::Status Repair::Run(const std::optional<storage::Damage>& damage) {
 }
 
 // Unavailable: no member with a quorum answers now.
-absl::StatusOr<Identity> AskFormerIdentity(const std::set<std::string>& others,
+absl::StatusOr<Identity> AskFormerIdentity(Messenger* messenger,
+                                           const std::set<std::string>& others,
                                            const std::set<std::string>& ours,
                                            absl::Duration timeout) {
   absl::Status status = absl::UnavailableError("no other member answers that has a quorum");
-  for (const Answer& answer : AskAll(others, NodeId(), timeout)) {
+  for (const Answer& answer : AskAll(messenger, others, NodeId(), timeout)) {
     if (!answer.view.ok() || !answer.view->linearizable) continue;
     for (const auto& [id, urls] : answer.view->membership.peer_urls) {
       const bool at_ours = std::set<std::string>(urls.begin(), urls.end()) == ours;
@@ -554,7 +551,8 @@ absl::StatusOr<RepairStep> NextStep(const RepairPlan& plan, const ClusterView& v
   return step;
 }
 
-absl::StatusOr<Identity> FormerIdentity(const Config& config, const RepairTimes& times) {
+absl::StatusOr<Identity> FormerIdentity(Messenger* messenger, const Config& config,
+                                        const RepairTimes& times) {
   std::set<std::string> others, ours;
   for (const ClusterMember& member : config.initial_cluster) {
     if (member.name == config.name) continue;
@@ -564,14 +562,14 @@ absl::StatusOr<Identity> FormerIdentity(const Config& config, const RepairTimes&
   // If this member led, the others are only just electing its successor.
   const SteadyTime give_up = SteadyNow() + ToSteady(times.give_up);
   for (;;) {
-    absl::StatusOr<Identity> former = AskFormerIdentity(others, ours, times.ask);
+    absl::StatusOr<Identity> former = AskFormerIdentity(messenger, others, ours, times.ask);
     if (!absl::IsUnavailable(former.status())) return former;
     if (SteadyNow() + ToSteady(times.retry) > give_up) return former;
     std::this_thread::sleep_for(ToSteady(times.retry));
   }
 }
 
-absl::Status RepairMember(const Config& config, const Identity& self,
+absl::Status RepairMember(Messenger* messenger, const Config& config, const Identity& self,
                           const std::optional<storage::Damage>& damage, const RepairTimes& times) {
   if (damage.has_value()) {
     LOG_ERROR(
@@ -579,7 +577,7 @@ absl::Status RepairMember(const Config& config, const Identity& self,
         "it, and is to be replaced by itself under a new id",
         PartName(damage->part), Describe(*damage));
   }
-  return Repair(config, self, times).Run(damage);
+  return Repair(messenger, config, self, times).Run(damage);
 }
 
 }  // namespace holdfast::server

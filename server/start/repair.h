@@ -37,6 +37,8 @@
 
 namespace holdfast::server {
 
+class Messenger;
+
 inline constexpr size_t kAsideKept = 3;
 // More than this within kRepairWindow, and the disk or the program is at fault, not a single bit:
 // the member stays down for somebody to look at it.
@@ -94,7 +96,8 @@ struct RepairTimes {
 
 // Who a member without data was: the one that has started before at our URLs, say the members named
 // in --initial-cluster. FailedPrecondition: they know none. Unavailable: none of them answers.
-absl::StatusOr<Identity> FormerIdentity(const Config& config, const RepairTimes& times = {});
+absl::StatusOr<Identity> FormerIdentity(Messenger* messenger, const Config& config,
+                                        const RepairTimes& times = {});
 
 // Repairs the member `self`, or goes on repairing it; on OK the data directory is that of a new
 // member. REQUIRES: no process has the data directory open; `self` is what it says, or would.
@@ -102,7 +105,7 @@ absl::StatusOr<Identity> FormerIdentity(const Config& config, const RepairTimes&
 // our URLs in the old one's place, it is taken up. Errors: FailedPrecondition and Unavailable with
 // a text for the operator (nothing was moved, the next start goes on), and those of the file
 // system.
-absl::Status RepairMember(const Config& config, const Identity& self,
+absl::Status RepairMember(Messenger* messenger, const Config& config, const Identity& self,
                           const std::optional<storage::Damage>& damage,
                           const RepairTimes& times = {});
 

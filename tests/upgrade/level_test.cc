@@ -17,8 +17,10 @@
 #include "server/config/data_dir.h"
 #include "server/members/level_check.h"
 #include "server/members/peer_member_service.h"
+#include "server/peers/peer_calls.h"
 #include "server/start/repair.h"
 #include "tests/server/peers/peer_snapshot_test_util.h"
+#include "tests/server/peers/test_port.h"
 #include "tests/server/start/config_fakes.h"
 
 namespace holdfast::server {
@@ -88,8 +90,9 @@ class Asking : public testing::Test {
   FakeNode node_;
   FakeMachine machine_;
   FakePipeline pipeline_{&machine_};
-  std::optional<LevelCheck> check_{std::in_place, kIds,       &node_,
-                                   &machine_,     &pipeline_, absl::Hours(1)};
+  TestPort peers_;
+  std::optional<LevelCheck> check_{std::in_place,      kIds,          &node_, &machine_, &pipeline_,
+                                   peers_.messenger(), absl::Hours(1)};
 };
 
 TEST_F(Asking, AYesIsNotRemembered) {
@@ -107,7 +110,7 @@ TEST_F(Asking, ASilentLearnerIsNamedBesideAnOldVoter) {
 }
 
 TEST_F(Asking, AMemberThatHangsIsSilent) {
-  check_.emplace(kIds, &node_, &machine_, &pipeline_, absl::Milliseconds(50));
+  check_.emplace(kIds, &node_, &machine_, &pipeline_, peers_.messenger(), absl::Milliseconds(50));
   voter_.holds = true;
   EXPECT_THAT(Ask().Wait(), IsRefusal("start or remove bert"));
 }
@@ -219,7 +222,8 @@ TEST_F(Directory, ARepairThatWasCutShortKeepsWhatItAwaits) {
       "new_id": "1e", "accepted": true, "aside": "damaged-1", "level": 1, "joined_at": 77})";
   Config config;
   config.data_dir = path_;
-  ASSERT_EQ(RepairMember(config, Identity(), std::nullopt), absl::OkStatus());
+  ASSERT_EQ(RepairMember(TestPort().messenger(), config, Identity(), std::nullopt),
+            absl::OkStatus());
   EXPECT_EQ(Owner().level, 1u);
   EXPECT_EQ(Owner().joined_at, Index(77));
 }
@@ -229,23 +233,25 @@ TEST_F(Directory, ItsLevelIsToldToNewProgramsAndKeepsOldOnesFromJoining) {
   FakeNode node;
   node.set_status(LedStatus());
   FakeMachine machine;
-  MemberChanger changer(kIds, &node, {});
-  PeerMemberService service(kIds, &node, &machine, &changer, dir.get());
-  const test::TestServer port(&service);
+  const TestPort port;
+  MemberChanger changer(kIds, &node, port.messenger(), {});
+  PeerMemberService service(kIds, &node, &machine, &changer, port.messenger(), dir.get());
+  const auto old = raft::v1::PeerMembers::NewStub(port.OldChannel());
   raft::v1::ChangeMembersRequest change;
   change.set_cluster_id(kCluster);
   change.set_to(kSelf.value);
   for (const uint32_t level : {0, 1}) {
     ASSERT_EQ(dir->RaiseLevel(level), absl::OkStatus());
-    const ClusterView view = AskPeer(port.url(), NodeId(), test::kDeadline).value();
+    const ClusterView view =
+        AskPeer(TestPort().messenger(), port.url(), NodeId(), test::kDeadline).value();
     EXPECT_EQ(view.level, level);
     EXPECT_EQ(view.joined_at, level == 0 ? Index() : LedStatus().commit);
-    grpc::ServerContext context;
+    grpc::ClientContext asking, changing;
     const raft::v1::MembersRequest question;
     raft::v1::MembersReply members;
-    EXPECT_EQ(service.Members(&context, &question, &members).ok(), level == 0);
+    EXPECT_EQ(old->Members(&asking, question, &members).ok(), level == 0);
     raft::v1::ChangeMembersReply changed;
-    ASSERT_TRUE(service.ChangeMembers(&context, &change, &changed).ok());
+    ASSERT_TRUE(old->ChangeMembers(&changing, change, &changed).ok());
     EXPECT_THAT(changed.text(), HasSubstr(level == 0 ? "does not lead" : "too old"));
   }
 }

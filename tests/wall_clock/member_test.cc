@@ -8,9 +8,10 @@
 #include <grpcpp/grpcpp.h>
 
 #include "etcd/rpc.grpc.pb.h"
-#include "server/peers/peer_channel.h"
 #include "tests/process/process_util.h"
 #include "tests/wall_clock/wall_clock.h"
+#include "wire/grpc/deadline.h"
+#include "wire/steady_time.h"
 
 namespace holdfast {
 namespace {

@@ -10,12 +10,15 @@
 #include <gtest/gtest.h>
 
 #include "etcd/rpc.grpc.pb.h"
+#include "holdfast/raft.grpc.pb.h"
 #include "server/lease/lease_router.h"
 #include "server/lease/lessor.h"
 #include "server/lease/peer_lease_service.h"
-#include "server/peers/peer_channel.h"
+#include "server/peers/peer_calls.h"
 #include "tests/server/kv/kv_fake_node.h"
 #include "tests/server/kv/kv_test_util.h"
+#include "tests/server/peers/test_port.h"
+#include "wire/grpc/deadline.h"
 
 namespace holdfast::server {
 namespace {
@@ -44,17 +47,17 @@ class LeaseServiceTest : public ::testing::Test {
     pipeline_->SetNode(node_.get());
     const MemberIds ids = {.cluster_id = 11, .self = FakeNode::kSelf};
     lessor_.Start(node_.get(), pipeline_.get(), machine_.get());
-    router_ = std::make_unique<LeaseRouter>(ids, node_.get(), &lessor_, LeaseRouter::Options{});
+    router_ = std::make_unique<LeaseRouter>(ids, node_.get(), &lessor_, peers_.messenger(),
+                                            LeaseRouter::Options{});
     admission_ = std::make_unique<Admission>(node_.get());
     service_ = LeaseService::Create({}, ids, node_.get(), machine_.get(), pipeline_.get(),
                                     router_.get(), admission_.get());
-    peer_service_ = std::make_unique<PeerLeaseService>(ids, &lessor_);
+    peer_service_ = std::make_unique<PeerLeaseService>(ids, &lessor_, peers_.messenger());
     grpc::ServerBuilder builder;
     builder.RegisterService(service_->service());
-    builder.RegisterService(peer_service_.get());
     server_ = builder.BuildAndStart();
     stub_ = etcdserverpb::Lease::NewStub(server_->InProcessChannel({}));
-    peer_stub_ = raft::v1::PeerLeases::NewStub(server_->InProcessChannel({}));
+    peer_stub_ = raft::v1::PeerLeases::NewStub(peers_.OldChannel());
   }
   ~LeaseServiceTest() override {
     service_->Stop();
@@ -101,6 +104,7 @@ class LeaseServiceTest : public ::testing::Test {
   std::unique_ptr<Admission> admission_;
   std::unique_ptr<LeaseService> service_;
   std::unique_ptr<PeerLeaseService> peer_service_;
+  TestPort peers_;
   std::unique_ptr<grpc::Server> server_;
   std::unique_ptr<etcdserverpb::Lease::Stub> stub_;
   std::unique_ptr<raft::v1::PeerLeases::Stub> peer_stub_;

@@ -14,6 +14,7 @@
 #include "server/request/admission.h"
 #include "server/rpc/etcd_errors.h"
 #include "storage/damage.h"
+#include "tests/server/peers/test_port.h"
 #include "tests/server/start/config_fakes.h"
 
 namespace holdfast::server {
@@ -194,19 +195,19 @@ TEST(PeerCheckService, AnswersItsOwnClusterAlone) {
   Admission admission(&node);
   absl::Notification ended;
   absl::Status fatal;
-  DivergenceChecker checker(kIds, &node, &machine, &pipeline, &log, &admission,
+  const TestPort peers;
+  DivergenceChecker checker(kIds, &node, &machine, &pipeline, &log, &admission, peers.messenger(),
                             {.data_dir = "dir", .on_fatal = [&](const absl::Status& status) {
                                fatal = status;
                                ended.Notify();
                              }});
-  PeerCheckService service(kIds, &log, &checker);
+  PeerCheckService service(kIds, &log, &checker, peers.messenger());
   raft::v1::DigestsRequest request;
-  raft::v1::DigestsReply reply;
   request.set_cluster_id(0xc);
   request.set_to(kSelf.value);
   request.add_indexes(5);
   request.add_indexes(6);
-  ASSERT_TRUE(service.Digests(nullptr, &request, &reply).ok());
+  const raft::v1::DigestsReply reply = service.Digests(request).value();
   ASSERT_EQ(reply.digests_size(), 2);
   EXPECT_TRUE(reply.digests(0).known());
   EXPECT_EQ(reply.digests(0).low(), 7u);
@@ -214,17 +215,16 @@ TEST(PeerCheckService, AnswersItsOwnClusterAlone) {
   EXPECT_EQ(reply.digests(0).records(), 9u);
   EXPECT_FALSE(reply.digests(1).known());
   request.set_to(kOther.value);
-  EXPECT_FALSE(service.Digests(nullptr, &request, &reply).ok());
+  EXPECT_FALSE(service.Digests(request).ok());
 
   raft::v1::FenceRequest fence;
-  raft::v1::FenceReply fenced;
   fence.set_cluster_id(0xd);
   fence.set_to(kSelf.value);
   fence.set_why("because");
-  EXPECT_FALSE(service.Fence(nullptr, &fence, &fenced).ok());
+  EXPECT_FALSE(service.Fence(fence).ok());
   EXPECT_FALSE(admission.fenced());
   fence.set_cluster_id(0xc);
-  EXPECT_TRUE(service.Fence(nullptr, &fence, &fenced).ok());
+  EXPECT_TRUE(service.Fence(fence).ok());
   EXPECT_TRUE(admission.fenced()) << "at once, not when the process ends";
   ended.WaitForNotification();
   EXPECT_TRUE(storage::DamageOf(fatal).has_value()) << "else the next start would not repair it";

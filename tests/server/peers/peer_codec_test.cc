@@ -90,29 +90,10 @@ void ExpectEqual(const raft::Message& a, const raft::Message& b) {
   }
 }
 
-std::string BytesOf(const grpc::ByteBuffer& buffer) {
-  std::vector<grpc::Slice> slices;
-  EXPECT_TRUE(buffer.Dump(&slices).ok());
-  std::string bytes;
-  for (const grpc::Slice& slice : slices) {
-    bytes.append(reinterpret_cast<const char*>(slice.begin()), slice.size());
-  }
-  return bytes;
-}
-
-// In slices of at most `slice_bytes`, as a network may cut it.
-grpc::ByteBuffer BufferOf(const std::string& bytes, size_t slice_bytes = 1 << 20) {
-  std::vector<grpc::Slice> slices;
-  for (size_t at = 0; at < bytes.size(); at += slice_bytes) {
-    slices.emplace_back(bytes.substr(at, slice_bytes));
-  }
-  return grpc::ByteBuffer(slices.data(), slices.size());
-}
-
 std::string FrameOf(const raft::Message& message) {
-  FrameWriter frame(MaxEncodedBytes(message));
-  frame.Add(message);
-  return BytesOf(std::move(frame).Finish());
+  std::string frame;
+  AppendMessage(message, &frame);
+  return frame;
 }
 
 raft::v1::Message Encoded(const raft::Message& message) {
@@ -125,8 +106,7 @@ raft::v1::Message Encoded(const raft::Message& message) {
 absl::StatusOr<raft::Message> DecodeMessage(raft::v1::Message wire) {
   raft::v1::Frame frame;
   *frame.add_messages() = std::move(wire);
-  grpc::ByteBuffer bytes = BufferOf(frame.SerializeAsString());
-  absl::StatusOr<PeerFrame> decoded = DecodeFrame(&bytes);
+  absl::StatusOr<PeerFrame> decoded = DecodeFrame(frame.SerializeAsString());
   if (!decoded.ok()) return decoded.status();
   EXPECT_EQ(decoded->messages.size(), 1u);
   return std::move(decoded->messages.at(0));
@@ -159,8 +139,7 @@ TEST(PeerCodec, EveryFieldOfEveryTypeSurvivesTheWire) {
       raft::v1::Frame proto;
       ASSERT_TRUE(proto.ParseFromString(bytes));
       EXPECT_EQ(proto.SerializeAsString(), bytes);
-      grpc::ByteBuffer buffer = BufferOf(bytes, 1 + rng.Below(40));
-      absl::StatusOr<PeerFrame> back = DecodeFrame(&buffer);
+      absl::StatusOr<PeerFrame> back = DecodeFrame(bytes);
       ASSERT_TRUE(back.ok()) << back.status();
       ASSERT_EQ(back->messages.size(), 1u);
       EXPECT_FALSE(back->hello.has_value());
@@ -224,16 +203,13 @@ TEST(PeerCodec, OnlyAppendsCarryEntriesAndOnlyProposalsPayloads) {
 TEST(PeerCodec, AFrameHoldsManyMessagesAndLargePayloads) {
   base::Rng rng(TestSeed());
   std::vector<raft::Message> messages;
-  size_t bytes = 0;
   for (int i = 0; i < 20; ++i) {
     messages.push_back(RandomMessage(rng, static_cast<MessageType>(1 + rng.Below(13))));
   }
   messages.push_back(Append(1, 2, 10, size_t{3} << 20));
-  for (const raft::Message& message : messages) bytes += MaxEncodedBytes(message);
-  FrameWriter writer(bytes);
-  for (const raft::Message& message : messages) writer.Add(message);
-  grpc::ByteBuffer buffer = std::move(writer).Finish();
-  const absl::StatusOr<PeerFrame> back = DecodeFrame(&buffer);
+  std::string frame;
+  for (const raft::Message& message : messages) AppendMessage(message, &frame);
+  const absl::StatusOr<PeerFrame> back = DecodeFrame(frame);
   ASSERT_TRUE(back.ok()) << back.status();
   ASSERT_EQ(back->messages.size(), messages.size());
   for (size_t i = 0; i < messages.size(); ++i) ExpectEqual(messages[i], back->messages[i]);
@@ -244,14 +220,12 @@ TEST(PeerCodec, AHelloIsAFrameAndFieldsOfALaterVersionAreSkipped) {
   hello.set_protocol(2);
   hello.set_from(7);
   hello.set_disk_id(99);
-  grpc::ByteBuffer buffer = EncodeHello(hello);
   // Fields 77 (varint) and 78 (bytes), in the frame itself and in a message.
   const std::string unknown("\xe8\x04\x05\xf2\x04\x02xy", 8);
-  std::string with_more = BytesOf(buffer) + unknown;
+  std::string with_more = EncodeHello(hello) + unknown;
   const std::string message = Encoded(Heartbeat(1, 2, 3)).SerializeAsString() + unknown;
   with_more += "\x12" + std::string(1, static_cast<char>(message.size())) + message;
-  grpc::ByteBuffer bytes = BufferOf(with_more, 3);
-  const absl::StatusOr<PeerFrame> back = DecodeFrame(&bytes);
+  const absl::StatusOr<PeerFrame> back = DecodeFrame(with_more);
   ASSERT_TRUE(back.ok()) << back.status();
   ASSERT_TRUE(back->hello.has_value());
   EXPECT_EQ(back->hello->SerializeAsString(), hello.SerializeAsString());
@@ -263,8 +237,7 @@ TEST(PeerCodec, CutOffAnywhereItIsRefusedOrAShorterFrame) {
   raft::v1::Frame proto;
   const std::string whole = FrameOf(Append(1, 2, 10, 50));
   for (size_t n = 0; n < whole.size(); ++n) {
-    grpc::ByteBuffer bytes = BufferOf(whole.substr(0, n), 7);
-    const absl::StatusOr<PeerFrame> cut = DecodeFrame(&bytes);
+    const absl::StatusOr<PeerFrame> cut = DecodeFrame(whole.substr(0, n));
     EXPECT_EQ(cut.ok(), proto.ParseFromString(whole.substr(0, n))) << n;
     EXPECT_TRUE(!cut.ok() || cut->messages.empty()) << n;
   }
@@ -288,8 +261,7 @@ TEST(PeerCodec, DamagedBytesAreReadAsProtobufReadsThem) {
     raft::v1::Frame proto;
     const bool is_frame = proto.ParseFromString(bytes);
     if (is_frame) ++parsed;
-    grpc::ByteBuffer buffer = BufferOf(bytes, 1 + rng.Below(60));
-    const absl::StatusOr<PeerFrame> frame = DecodeFrame(&buffer);
+    const absl::StatusOr<PeerFrame> frame = DecodeFrame(bytes);
     if (!frame.ok()) continue;
     // Ours also takes varints that are longer than they need to be where protobuf's newer parser
     // does not; whatever is taken has passed every check, and means one thing.

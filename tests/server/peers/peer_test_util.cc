@@ -10,7 +10,7 @@
 #include "absl/synchronization/notification.h"
 #include "base/check.h"
 #include "base/rng.h"
-#include "server/peers/peer_channel.h"
+#include "server/peers/peer_calls.h"
 
 namespace holdfast::server::test {
 
@@ -180,7 +180,9 @@ void FakeNode::OnSnapshotReceived(NodeId from, Term term, const storage::LogMark
 
 // --- TestMember ---
 
-TestMember::TestMember(uint64_t id, std::function<void(PeerTransport::Options*)> adjust) {
+TestMember::TestMember(uint64_t id, std::function<void(PeerTransport::Options*)> adjust,
+                       Messenger::Options links)
+    : links_(std::move(links)) {
   static std::atomic<int> next{0};
   options_.self = NodeId(id);
   options_.cluster_id = kCluster;
@@ -196,17 +198,10 @@ TestMember::~TestMember() {
 }
 
 void TestMember::Start() {
-  auto transport = PeerTransport::Create(options_);
-  CHECK_OK(transport.status());
-  transport_ = *std::move(transport);
-  grpc::ServerBuilder builder;
-  PeerTransport::ConfigureServer(options_, &builder);
   // The second start takes the port of the first: a port that the system gave us.
-  builder.AddListeningPort(fmt::format("127.0.0.1:{}", port_), grpc::InsecureServerCredentials(),
-                           &port_);
-  builder.RegisterService(transport_->service());
-  server_ = builder.BuildAndStart();
-  CHECK(server_ != nullptr);
+  server_ = std::make_unique<TestPort>(port_, links_);
+  port_ = server_->number();
+  transport_ = PeerTransport::Create(options_, &messenger()).value();
   node_ = std::make_unique<FakeNode>();
   transport_->SetNode(node_.get());
 }
@@ -215,7 +210,6 @@ void TestMember::Stop() {
   if (transport_ == nullptr) return;
   transport_->Stop();
   node_->ExpectNoMoreCalls();
-  server_->Shutdown(std::chrono::system_clock::now());
   server_.reset();
   transport_.reset();
 }
@@ -244,9 +238,7 @@ void TestMember::Send(raft::Message message) {
 }
 
 std::unique_ptr<raft::v1::Peer::Stub> TestMember::Dial() const {
-  auto channel = CreatePeerChannel(options_, url());
-  CHECK_OK(channel.status());
-  return raft::v1::Peer::NewStub(*channel);
+  return raft::v1::Peer::NewStub(server_->OldChannel());
 }
 
 std::vector<std::string> TestMember::SnapshotDirs() const {

@@ -1,4 +1,4 @@
-// Members in one process: a real PeerTransport and gRPC server each, with a node that only notes
+// Members in one process: a real PeerTransport and peer port each, with a node that only notes
 // what it is told.
 #pragma once
 
@@ -19,6 +19,7 @@
 #include "replication/raft_node.h"
 #include "server/peers/peer_transport.h"
 #include "tests/eventually.h"
+#include "tests/server/peers/test_port.h"
 
 namespace holdfast::server::test {
 
@@ -110,7 +111,8 @@ class FakeNode : public raft::RaftNode {
 // One member; its server can be stopped and started again on the same port.
 class TestMember {
  public:
-  explicit TestMember(uint64_t id, std::function<void(PeerTransport::Options*)> adjust = nullptr);
+  explicit TestMember(uint64_t id, std::function<void(PeerTransport::Options*)> adjust = nullptr,
+                      Messenger::Options links = {});
   ~TestMember();
 
   void Start();
@@ -120,24 +122,26 @@ class TestMember {
   uint64_t id() const { return options_.self.value; }
   std::string url() const;
   FakeNode& node() { return *node_; }
+  Messenger& messenger() { return *server_->messenger(); }
   PeerTransport& transport() { return *transport_; }
   const PeerTransport::Options& options() const { return options_; }
   void Know(const std::vector<const TestMember*>& members);
   void KnowUrls(const std::map<uint64_t, std::vector<std::string>>& urls);
   void Send(raft::Message message);
-  // A stub of the member's own peer service, for tests that play a peer by hand.
+  // For tests that play a peer by hand, as one of an older release: in gRPC.
   std::unique_ptr<raft::v1::Peer::Stub> Dial() const;
   std::vector<std::string> SnapshotDirs() const;
 
  private:
   PeerTransport::Options options_;
+  const Messenger::Options links_;
   int port_ = 0;
   std::unique_ptr<FakeNode> node_;
   std::unique_ptr<PeerTransport> transport_;
-  std::unique_ptr<grpc::Server> server_;
+  std::unique_ptr<TestPort> server_;
 };
 
-// A server in whose place the test answers.
+// A member of an older release, in whose place the test answers.
 class TestServer {
  public:
   explicit TestServer(grpc::Service* service);

@@ -16,7 +16,7 @@
 #include "base/rng.h"
 #include "peer_test_proxy.h"
 #include "peer_test_util.h"
-#include "server/peers/peer_channel.h"
+#include "server/peers/peer_calls.h"
 #include "server/peers/peer_disks.h"
 
 namespace holdfast::server::test {
@@ -177,8 +177,8 @@ TEST(PeerTransport, ARestartedPeerIsLostAndFoundAgain) {
 }
 
 TEST(PeerTransport, AResetConnectionIsNoticedAtOnceByBothEnds) {
-  const auto no_keepalive = [](Options* options) { options->keepalive = absl::Hours(1); };
-  TestMember one(1, no_keepalive), two(2, no_keepalive);
+  const Messenger::Options no_keepalive = {.keepalive = absl::Hours(1)};
+  TestMember one(1, nullptr, no_keepalive), two(2, nullptr, no_keepalive);
   TcpProxy proxy(PortOf(two.url()));
   one.KnowUrls({{2, {proxy.url()}}});
   two.Know({&one});
@@ -190,8 +190,8 @@ TEST(PeerTransport, AResetConnectionIsNoticedAtOnceByBothEnds) {
 }
 
 TEST(PeerTransport, AHalfOpenConnectionIsNoticedByKeepalive) {
-  const auto keepalive = [](Options* options) { options->keepalive = absl::Milliseconds(300); };
-  TestMember one(1, keepalive), two(2, keepalive);
+  const Messenger::Options keepalive = {.keepalive = absl::Milliseconds(300)};
+  TestMember one(1, nullptr, keepalive), two(2, nullptr, keepalive);
   TcpProxy proxy(PortOf(two.url()));
   one.KnowUrls({{2, {proxy.url()}}});
   two.Know({&one});
@@ -209,13 +209,13 @@ TEST(PeerTransport, AHalfOpenConnectionIsNoticedByKeepalive) {
 }
 
 TEST(PeerTransport, PingsOnAQuietStreamAreNoAbuse) {
-  const auto keepalive = [](Options* options) { options->keepalive = absl::Milliseconds(250); };
-  TestMember one(1, keepalive), two(2, keepalive);
+  const Messenger::Options keepalive = {.keepalive = absl::Milliseconds(250)};
+  TestMember one(1, nullptr, keepalive), two(2, nullptr, keepalive);
   TcpProxy proxy(PortOf(two.url()));
   one.KnowUrls({{2, {proxy.url()}}});
   two.Know({&one});
   ExpectConnected(one, two);
-  // Only pings of both ends and their answers pass now; gRPC's own limit is two in five minutes.
+  // Only pings of both ends and their answers pass now.
   const uint64_t before = proxy.reads_from_client();
   ASSERT_TRUE(Eventually([&] { return proxy.reads_from_client() >= before + 24; }));
   EXPECT_EQ(one.node().lost(2), 0);
@@ -707,12 +707,12 @@ TEST(PeerTransport, BadOptionsAreRefused) {
       [](Options* o) { o->max_frame_bytes = 0; },
       [](Options* o) { o->snapshot_chunk_bytes = o->max_frame_bytes + 1; },
       [](Options* o) { o->reconnect_max = o->reconnect_min / 2; },
-      [](Options* o) { o->keepalive = absl::ZeroDuration(); },
   };
   for (const auto& spoil : spoils) {
     Options options = good.options();
     spoil(&options);
-    EXPECT_EQ(PeerTransport::Create(options).status().code(), absl::StatusCode::kInvalidArgument);
+    EXPECT_EQ(PeerTransport::Create(options, &good.messenger()).status().code(),
+              absl::StatusCode::kInvalidArgument);
   }
 }
 

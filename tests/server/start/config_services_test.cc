@@ -25,6 +25,7 @@
 #include "server/request/admission.h"
 #include "server/rpc/etcd_errors.h"
 #include "server/start/fatal.h"
+#include "tests/server/peers/test_port.h"
 
 namespace holdfast::server {
 namespace {
@@ -38,7 +39,7 @@ const MemberIds kIds = {.cluster_id = 0xc, .self = kSelf};
 class ServicesTest : public testing::Test {
  protected:
   ServicesTest()
-      : changer_(kIds, &node_, {}),
+      : changer_(kIds, &node_, peers_.messenger(), {}),
         cluster_service_({kIds, &node_, &machine_, &admission_, &changer_}, &pipeline_),
         auth_services_({.data_dir = testing::TempDir()},
                        {kIds, &node_, &machine_, &pipeline_, &admission_}),
@@ -75,6 +76,7 @@ class ServicesTest : public testing::Test {
   FakePipeline pipeline_{&machine_};
   absl::Status fatal_;
   Admission admission_{&node_};
+  TestPort peers_;
   MemberChanger changer_;
   ClusterService cluster_service_;
   Auth auth_services_;
@@ -355,12 +357,10 @@ TEST_F(ServicesTest, PublisherStopsWhileThereIsNoLeader) {
 
 TEST_F(ServicesTest, ATakenPortIsExplained) {
   absl::StatusOr<Url> any = ParseUrl("http://127.0.0.1:0");
-  absl::StatusOr<Listener> first =
-      Listen({.flag = "listen-client-urls", .urls = {*any}, .services = {&cluster_service_}});
+  const absl::StatusOr<PeerPort> first = PeerPort::Open({*any}, peers_.messenger());
   ASSERT_TRUE(first.ok()) << first.status();
   ASSERT_NE(first->bound[0].port, 0);
-  const absl::Status second =
-      Listen({.flag = "listen-client-urls", .urls = {first->bound[0]}, .services = {}}).status();
+  const absl::Status second = PeerPort::Open(first->bound, peers_.messenger()).status();
   EXPECT_THAT(std::string(second.message()),
               HasSubstr("cannot listen on " + first->bound[0].ToString() +
                         ": address in use by another process"));
@@ -371,7 +371,6 @@ TEST_F(ServicesTest, ATakenPortIsExplained) {
   EXPECT_THAT(
       std::string(CheckCanListen("listen-peer-urls", {{.host = "192.0.2.1", .port = 0}}).message()),
       HasSubstr("no such address"));
-  first->server->Shutdown();
 }
 
 TEST(FatalText, TellsTheWayOut) {

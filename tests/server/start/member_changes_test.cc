@@ -12,6 +12,7 @@
 #include "config_fakes.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/members.grpc.pb.h"
+#include "holdfast/raft.grpc.pb.h"
 #include "server/config/config.h"
 #include "server/maintenance/maintenance_service.h"
 #include "server/members/cluster_service.h"
@@ -19,6 +20,7 @@
 #include "server/members/member_service.h"
 #include "server/members/peer_member_service.h"
 #include "server/request/admission.h"
+#include "tests/server/peers/test_port.h"
 
 namespace holdfast::server {
 namespace {
@@ -57,15 +59,15 @@ raft::NodeStatus StatusOf(NodeId id, NodeId leader, const raft::Membership& memb
 struct Member {
   explicit Member(NodeId id, absl::Duration timeout = absl::Seconds(30))
       : self(id),
-        changer(Ids(), &node, {.timeout = timeout, .leaderless_max = absl::Seconds(2)}),
-        peers(Ids(), &node, &machine, &changer),
+        changer(Ids(), &node, port.messenger(),
+                {.timeout = timeout, .leaderless_max = absl::Seconds(2)}),
+        peers(Ids(), &node, &machine, &changer, port.messenger()),
         cluster(Answers(), &pipeline),
         members(Answers()),
         maintenance(Ids(), &node, &machine, &pipeline, &admission, MaintenanceService::Options()) {
     grpc::ServerBuilder builder;
-    builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port);
     for (grpc::Service* service :
-         std::initializer_list<grpc::Service*>{&peers, &cluster, &members, &maintenance}) {
+         std::initializer_list<grpc::Service*>{&cluster, &members, &maintenance}) {
       builder.RegisterService(service);
     }
     server = builder.BuildAndStart();
@@ -76,23 +78,24 @@ struct Member {
   }
   ~Member() {
     changer.Stop();
+    port.messenger()->Stop();
     server->Shutdown();
   }
   MemberIds Ids() const { return {.cluster_id = 0xc1, .self = self}; }
   MemberAnswers Answers() { return {Ids(), &node, &machine, &admission, &changer}; }
-  std::string url() const { return "http://127.0.0.1:" + std::to_string(port); }
+  std::string url() const { return port.url(); }
 
   const NodeId self;
   FakeNode node;
   FakeMachine machine;
   FakePipeline pipeline{&machine};
   Admission admission{&node};
+  TestPort port;
   MemberChanger changer;
   PeerMemberService peers;
   ClusterService cluster;
   MemberService members;
   MaintenanceService maintenance;
-  int port = 0;
   std::unique_ptr<grpc::Server> server;
   std::unique_ptr<etcdserverpb::Cluster::Stub> cluster_stub;
   std::unique_ptr<v1::Members::Stub> members_stub;
@@ -435,8 +438,7 @@ TEST_F(MemberChangesTest, PeersAreToldWhoTheMembersAre) {
                              {.name = "b", .client_urls = {"http://b:2379"}, .disk_id = 0xd2});
   leader_.machine.set_member(9, {.name = "gone", .client_urls = {}});
   leader_.machine.set_incarnation(7);
-  const auto stub =
-      raft::v1::PeerMembers::NewStub(leader_.server->InProcessChannel(grpc::ChannelArguments()));
+  const auto stub = raft::v1::PeerMembers::NewStub(leader_.port.OldChannel());
   grpc::ClientContext first, second;
   raft::v1::MembersRequest request;
   request.set_about(9);

@@ -10,6 +10,7 @@
 #include "holdfast/raft.grpc.pb.h"
 #include "server/config/flags.h"
 #include "server/start/join.h"
+#include "tests/server/peers/test_port.h"
 
 namespace holdfast::server {
 namespace {
@@ -202,7 +203,7 @@ TEST(Join, AsksUntilAMemberKnows) {
   old.membership.promotions.clear();
   old.membership.peer_urls.erase(kNew);
   teller.Say({ClusterView(), old, right});
-  const auto identity = Join(ConfigOfD(teller), kFast);
+  const auto identity = Join(TestPort().messenger(), ConfigOfD(teller), kFast);
   ASSERT_TRUE(identity.ok()) << identity.status();
   EXPECT_EQ(identity->self, kNew);
   EXPECT_EQ(teller.asked(), 3u);
@@ -214,7 +215,7 @@ TEST(Join, ACertainNoIsFinal) {
   view.membership.learners.clear();
   view.membership.peer_urls.erase(kNew);
   teller.Say({view});
-  const auto identity = Join(ConfigOfD(teller), kFast);
+  const auto identity = Join(TestPort().messenger(), ConfigOfD(teller), kFast);
   EXPECT_EQ(identity.status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(TextOf(identity.status()), HasSubstr("holdfastctl member add d"));
   EXPECT_EQ(teller.asked(), 1u);
@@ -223,19 +224,21 @@ TEST(Join, ACertainNoIsFinal) {
 TEST(Join, WithoutAnAnswerItSaysWhomItAsked) {
   JoinTimes times = kFast;
   times.give_up = absl::Milliseconds(50);
-  const auto identity = Join(ConfigOf("d", "a=http://127.0.0.1:1,d=http://127.0.0.1:4"), times);
+  const auto identity = Join(TestPort().messenger(),
+                             ConfigOf("d", "a=http://127.0.0.1:1,d=http://127.0.0.1:4"), times);
   EXPECT_THAT(TextOf(identity.status()),
               AllOf(HasSubstr("tried http://127.0.0.1:1 ("), HasSubstr("gave up after")));
 }
 
 TEST(Join, AloneThereIsNobodyToAsk) {
-  EXPECT_THAT(TextOf(Join(ConfigOf("d", "d=http://127.0.0.1:4"), kFast).status()),
-              HasSubstr("names no other member"));
+  EXPECT_THAT(
+      TextOf(Join(TestPort().messenger(), ConfigOf("d", "d=http://127.0.0.1:4"), kFast).status()),
+      HasSubstr("names no other member"));
 }
 
 TEST(Founding, WhoeverIsNotUpDoesNotMatter) {
   const Config config = ConfigOf("c", kThree, "new");
-  EXPECT_TRUE(CheckNeverStarted(config, *IdentityOf(config), kFast).ok());
+  EXPECT_TRUE(CheckNeverStarted(TestPort().messenger(), config, *IdentityOf(config), kFast).ok());
 }
 
 TEST(Founding, OnePeerThatKnowsUsIsEnough) {
@@ -248,7 +251,7 @@ TEST(Founding, OnePeerThatKnowsUsIsEnough) {
   view.linearizable = false;  // old news is news enough
   view.published[identity.self] = {.name = "c", .client_urls = {}};
   teller.Say({view});
-  EXPECT_THAT(TextOf(CheckNeverStarted(config, identity, kFast)),
+  EXPECT_THAT(TextOf(CheckNeverStarted(TestPort().messenger(), config, identity, kFast)),
               HasSubstr("has already been bootstrapped"));
 }
 

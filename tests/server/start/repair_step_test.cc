@@ -20,6 +20,7 @@
 #include "server/start/fatal.h"
 #include "server/start/force_new_cluster.h"
 #include "storage/memory_log.h"
+#include "tests/server/peers/test_port.h"
 
 namespace holdfast::server {
 namespace {
@@ -271,7 +272,7 @@ TEST_F(RepairFiles, AnAcceptedRepairGoesOnFromEveryPlace) {
       fs::create_directories(dir_ + "/log");
       fs::create_directories(dir_ + "/db");
     }
-    const absl::Status repaired = RepairMember(config, self, std::nullopt);
+    const absl::Status repaired = RepairMember(TestPort().messenger(), config, self, std::nullopt);
     ASSERT_TRUE(repaired.ok()) << repaired;
     const auto owner = DataDir::ReadOwner(dir_);
     ASSERT_TRUE(owner.ok() && owner->has_value());
@@ -299,7 +300,7 @@ TEST_F(RepairFiles, AMemberThatIsBornKeepsItsData) {
   config.name = "m3";
   config.data_dir = dir_;
   const Identity self{.cluster_id = 7, .self = kOld, .bootstrap = {}};
-  const absl::Status repaired = RepairMember(config, self, std::nullopt);
+  const absl::Status repaired = RepairMember(TestPort().messenger(), config, self, std::nullopt);
   ASSERT_TRUE(repaired.ok()) << repaired;
   EXPECT_TRUE(fs::exists(dir_ + "/log/new"));
   EXPECT_FALSE(fs::exists(dir_ + "/repair.json"));
@@ -311,7 +312,8 @@ TEST_F(RepairFiles, AMemberAloneIsLeftAsItIs) {
   config.initial_cluster = {{.name = config.name, .peer_urls = {}}};
   Write("damage", "{}");
   const Identity self{.cluster_id = 7, .self = kOld, .bootstrap = {}};
-  const absl::Status repaired = RepairMember(config, self, ReadDamageMarker(dir_));
+  const absl::Status repaired =
+      RepairMember(TestPort().messenger(), config, self, ReadDamageMarker(dir_));
   EXPECT_TRUE(absl::IsFailedPrecondition(repaired)) << repaired;
   EXPECT_THAT(std::string(base::Message(repaired)), testing::HasSubstr("nothing was changed"));
   EXPECT_TRUE(fs::exists(dir_ + "/damage"));

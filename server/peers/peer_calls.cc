@@ -1,0 +1,25 @@
+#include "server/peers/peer_calls.h"
+
+#include <fmt/format.h>
+
+namespace holdfast::server {
+
+absl::Status CheckProgramLevel(NodeId member, uint32_t program_level, uint32_t data_level) {
+  if (program_level >= data_level) return absl::OkStatus();
+  // Release 0.5.0 shows 200 bytes of it.
+  return absl::FailedPreconditionError(
+      fmt::format("the holdfastd of {} is too old for this cluster, in which users and roles have "
+                  "been used (it knows level {}, the data has level {}): upgrade it",
+                  member ? fmt::format("member {:x}", member.value) : "the asking member",
+                  program_level, data_level));
+}
+
+bool ReadMessage(LinkCall* call, google::protobuf::MessageLite* message) {
+  const std::optional<std::string> bytes = call->Read();
+  if (!bytes.has_value()) return false;
+  if (message->ParseFromString(*bytes)) return true;
+  call->Cancel(absl::InternalError("a message cannot be read"));
+  return false;
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,88 @@
+// A call as its link keeps it. Everything in it is under the link's lock.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "wire/grpc/framing.h"
+#include "wire/link/link.h"
+
+namespace holdfast::server {
+
+class PeerLink::Call final : public LinkCall, public std::enable_shared_from_this<Call> {
+ public:
+  Call(std::shared_ptr<PeerLink> link, const LinkMethod& method, absl::Duration timeout)
+      : link_(std::move(link)),
+        path_(method.path),
+        timeout_(timeout),
+        in_(method.message_bytes_max, /*may_be_packed=*/false) {}
+
+  bool Write(std::string message) override;
+  bool WriteAndWait(std::string message) override;
+  void WriteLast(std::string message) override;
+  size_t unsent() const override;
+  void Finish(const absl::Status& status) override;
+  void Cancel(const absl::Status& why) override;
+  void Listen(Listener listener) override;
+  std::optional<std::string> Read() override;
+  absl::Status Wait() override;
+  bool over() const override;
+  bool sent() const override;
+  void Vouch(NodeId member) override;
+  absl::Duration timeout() const override { return timeout_; }
+  const std::string& remote() const override { return link_->remote_; }
+  std::string_view protocol() const override { return link_->facts().protocol; }
+
+  // For the link. REQUIRES: its lock is held, and a reference to the call.
+  // One of ours, once the link stands.
+  void Begin();
+  // One of the other end's.
+  void Accept(uint32_t number, std::function<void(const LinkCallRef&)> handler);
+  void OnData(std::string_view bytes);
+  void OnWritesDone() { reads_done_ = true; }
+  // What has come can still be read.
+  void End(const absl::Status& status);
+  void CheckDeadline(SteadyTime now);
+  // Tells its handler and its listener what is new, without the lock.
+  void Deliver(Lock& lock);
+  bool Is(uint32_t number) const { return begun_ && number_ == number; }
+  NodeId member() const { return member_; }
+  size_t held_bytes() const { return in_.held_bytes(); }
+
+ private:
+  void Queue(std::string message);
+  void QueueFinish(const absl::Status& status);
+  void BreakOff(const absl::Status& why);
+  size_t Unsent() const;
+  bool HasMessage() const { return in_.NextBytes().value_or(0) > 0; }
+  std::string TakeMessage();
+  void OpenWindow();
+  void MarkDue();
+
+  const std::shared_ptr<PeerLink> link_;
+  const std::string_view path_;
+  const absl::Duration timeout_;
+  std::optional<SteadyTime> since_;  // the first sweep that saw it
+  bool ours_ = true;
+  bool begun_ = false;
+  uint32_t number_ = 0;
+  NodeId member_;
+
+  std::vector<std::string> early_;  // written before the link stood
+  bool writes_done_ = false;
+  MessageReader in_;
+  size_t uncredited_ = 0;
+  bool reads_done_ = false;
+  bool over_ = false;
+  absl::Status status_;
+
+  std::function<void(const LinkCallRef&)> handler_;  // until it is called
+  std::unique_ptr<Listener> listener_;
+  bool due_ = false;
+};
+
+}  // namespace holdfast::server

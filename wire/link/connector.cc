@@ -1,0 +1,120 @@
+#include "wire/link/connector.h"
+
+#include <fmt/format.h>
+#include <netdb.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <sys/epoll.h>
+
+#include <cerrno>
+#include <cstring>
+#include <thread>
+
+#include "base/strings.h"
+#include "wire/link/limits.h"
+
+namespace holdfast::server {
+
+Connector::Addresses Connector::LookUp(const Url& url, int flags) {
+  addrinfo hints{};
+  hints.ai_flags = flags | AI_NUMERICSERV;
+  hints.ai_socktype = SOCK_STREAM;
+  addrinfo* found = nullptr;
+  const int error = getaddrinfo(url.host.c_str(), std::to_string(url.port).c_str(), &hints, &found);
+  if (error != 0) {
+    return absl::UnavailableError(
+        fmt::format("cannot look up {}: {}", url.host, gai_strerror(error)));
+  }
+  std::vector<sockaddr_storage> addresses;
+  for (const addrinfo* one = found; one != nullptr; one = one->ai_next) {
+    std::memcpy(&addresses.emplace_back(), one->ai_addr, one->ai_addrlen);
+  }
+  freeaddrinfo(found);
+  return addresses;
+}
+
+void Connector::Connect(const Url& url, Done done) {
+  if (url.tls && tls_ == nullptr) {
+    return done(
+        absl::UnavailableError("this member has no TLS for its peers: start it with an https:// "
+                               "URL in --listen-peer-urls, "
+                               "and --peer-cert-file, --peer-key-file and --peer-trusted-ca-file"));
+  }
+  attempts_.push_back({url, std::move(done), loop_->now() + LinkLimits::kLookUp});
+  if (const Addresses literal = LookUp(url, AI_NUMERICHOST); literal.ok()) {
+    return OnAddresses(url, literal);
+  }
+  // A slow answer serves whichever attempt waits by then.
+  if (!looking_up_.insert(url.ToString()).second) return;
+  std::thread([this, loop = loop_, url] {
+    loop->Post([this, url, addresses = LookUp(url, 0)] { OnAddresses(url, addresses); });
+  }).detach();
+}
+
+void Connector::OnAddresses(const Url& url, const Addresses& addresses) {
+  looking_up_.erase(url.ToString());
+  for (auto next = attempts_.begin(); next != attempts_.end();) {
+    const One one = next++;
+    if (one->url != url || one->socket.fd() >= 0) continue;
+    if (addresses.ok()) one->untried.assign(addresses->rbegin(), addresses->rend());
+    TryNext(one, std::string(addresses.status().message()));
+  }
+}
+
+void Connector::TryNext(One one, std::string why) {
+  loop_->Forget(one->socket.fd());
+  while (!one->untried.empty()) {
+    const sockaddr_storage address = one->untried.back();
+    one->untried.pop_back();
+    const int fd = socket(address.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    one->socket = Socket(fd);
+    one->give_up = loop_->now() + LinkLimits::kConnect;
+    const int on = 1;
+    if (fd >= 0 && setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on)) == 0 &&
+        (connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof(address)) == 0 ||
+         errno == EINPROGRESS) &&
+        loop_->Watch(fd, EPOLLIN | EPOLLOUT | EPOLLET, [this, one](uint32_t) { OnEvent(one); })) {
+      return;
+    }
+    why = fmt::format("cannot connect: {}", strerror(errno));
+  }
+  End(one, absl::UnavailableError(why));
+}
+
+void Connector::OnEvent(One one) {
+  Socket& socket = one->socket;
+  if (!socket.tls()) {
+    int error = 0;
+    socklen_t size = sizeof(error);
+    getsockopt(socket.fd(), SOL_SOCKET, SO_ERROR, &error, &size);
+    if (error != 0) return TryNext(one, fmt::format("cannot connect: {}", strerror(error)));
+    if (!one->url.tls) return End(one, absl::OkStatus());
+    if (!socket.BeginTlsTo(tls_, one->url.host)) return TryNext(one, "cannot begin TLS");
+    one->give_up = loop_->now() + LinkLimits::kHandshake;
+  }
+  const absl::StatusOr<bool> done = socket.Handshake();
+  if (!done.ok()) {
+    End(one, absl::UnavailableError(fmt::format("TLS: {}", base::Message(done.status()))));
+  } else if (*done) {
+    End(one, absl::OkStatus());
+  }
+}
+
+void Connector::Sweep() {
+  for (auto next = attempts_.begin(); next != attempts_.end();) {
+    const One one = next++;
+    if (loop_->now() < one->give_up) continue;
+    TryNext(one, one->socket.tls()      ? "TLS: the handshake takes too long"
+                 : one->socket.fd() < 0 ? fmt::format("cannot look up {} in time", one->url.host)
+                                        : "cannot connect: no answer in time");
+  }
+}
+
+void Connector::End(One one, const absl::Status& status) {
+  loop_->Forget(one->socket.fd());
+  Attempt ended = std::move(*one);
+  attempts_.erase(one);
+  status.ok() ? ended.done(std::move(ended.socket)) : ended.done(status);
+}
+
+}  // namespace holdfast::server
