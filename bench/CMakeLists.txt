@@ -125,12 +125,17 @@ add_library(holdfast_scaling STATIC
   scaling/scale_parameters.cc
   scaling/scale_simulation.cc
   scaling/stage_cost.cc
-  scaling/thread_usage.cc)
+  load/thread_usage.cc)
 target_link_libraries(holdfast_scaling PUBLIC
   holdfast_drills holdfast_load_admission nlohmann_json::nlohmann_json)
 
+# holdfast-bench write-path: three goals of a put, and what the kernel counts of it.
+add_library(holdfast_bench_write_path STATIC load/kernel_counts.cc suites/write_path.cc)
+target_link_libraries(holdfast_bench_write_path PUBLIC holdfast_scaling)
+
 add_executable(holdfast-bench main.cc)
-target_link_libraries(holdfast-bench PRIVATE holdfast_bench_auth holdfast_drills holdfast_scaling)
+target_link_libraries(holdfast-bench PRIVATE
+  holdfast_bench_auth holdfast_bench_write_path holdfast_drills holdfast_scaling)
 add_dependencies(holdfast-bench holdfast_wall_clock)  # the drill clocks-apart
 include(GNUInstallDirs)
 install(TARGETS holdfast-bench RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT holdfast_bench)

@@ -32,6 +32,7 @@
 #include "bench/suites/mirror.h"
 #include "bench/suites/scale.h"
 #include "bench/suites/watch.h"
+#include "bench/suites/write_path.h"
 
 namespace holdfast::bench {
 namespace {
@@ -182,6 +183,8 @@ absl::StatusOr<BenchReport> RunCommand(const Options& options) {
       return ClientPortBench(options, cancelled);
     case Command::kAuth:
       return AuthBench(options, cancelled);
+    case Command::kWritePath:
+      return WritePathBench(options, cancelled);
     case Command::kDrill:
       return RunDrills(options, cancelled);
     case Command::kStages:

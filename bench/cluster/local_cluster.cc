@@ -113,16 +113,22 @@ void RemoveFlags(const std::vector<std::string>& overriding, std::vector<std::st
   }
 }
 
+// Adds the flags of a port that asks for certificates, but for those that `args` has.
+void AddTlsFlags(const test::Authority& authority, const std::string& prefix,
+                 std::vector<std::string>& args) {
+  const test::Credentials server = authority.Server();
+  std::vector<std::string> flags = {
+      prefix + "cert-file=" + server.cert_file, prefix + "key-file=" + server.key_file,
+      prefix + "trusted-ca-file=" + authority.ca_file(), prefix + "client-cert-auth=true"};
+  RemoveFlags(args, flags);
+  args.insert(args.end(), flags.begin(), flags.end());
+}
+
 // Makes all certificates below `dir`, adds the members' flags to `args`, and returns a client's.
 TlsOptions IssueCertificates(const std::string& dir, std::vector<std::string>& args) {
   const test::Authority authority(dir + "/tls");
-  const test::Credentials server = authority.Server();
+  AddTlsFlags(authority, "--", args);
   const test::Credentials client = authority.Client();
-  std::vector<std::string> flags = {
-      "--cert-file=" + server.cert_file, "--key-file=" + server.key_file,
-      "--trusted-ca-file=" + authority.ca_file(), "--client-cert-auth=true"};
-  RemoveFlags(args, flags);
-  args.insert(args.end(), flags.begin(), flags.end());
   return {
       .ca_file = authority.ca_file(), .cert_file = client.cert_file, .key_file = client.key_file};
 }
@@ -180,6 +186,9 @@ absl::Status LocalCluster::CreateDirectory() {
     return absl::InvalidArgumentError(ErrnoText(fmt::format("data directory {}", pattern)));
   }
   dir_ = pattern;
+  if (options_.peer_tls) {
+    AddTlsFlags(test::Authority(dir_ + "/peer-tls"), "--peer-", options_.extra_args);
+  }
   if (!options_.proxied_peers) return absl::OkStatus();
   absl::StatusOr<std::unique_ptr<TcpProxy>> links = TcpProxy::Start();
   if (links.ok()) links_ = *std::move(links);
@@ -258,8 +267,10 @@ TcpProxy& LocalCluster::links() {
   return *links_;
 }
 
-std::string LocalCluster::peer_url(int i) const {
-  return fmt::format("http://127.0.0.1:{}", peer_port(i));
+std::string LocalCluster::peer_url(int i) const { return PeerUrlAt(peer_port(i)); }
+
+std::string LocalCluster::PeerUrlAt(int port) const {
+  return fmt::format("{}://127.0.0.1:{}", options_.peer_tls ? "https" : "http", port);
 }
 
 // A socket in the abstract Unix namespace, named after the port, keeps other LocalClusters from
@@ -291,11 +302,11 @@ std::vector<std::string> LocalCluster::CommandLine(const Member& member) const {
     // One that was created only is no member yet.
     const bool is_member = !peer.retired && (peer.started || !peer.joins);
     if (!is_member && &peer != &member) continue;
-    peers.push_back(fmt::format("{}=http://127.0.0.1:{}", peer.name, peer.peer_port));
+    peers.push_back(peer.name + "=" + PeerUrlAt(peer.peer_port));
   }
   const std::string client_url = options_.tls ? member.endpoint : "http://" + member.endpoint;
-  const std::string peer_url = fmt::format("http://127.0.0.1:{}", member.peer_port);
-  const std::string inner_url = fmt::format("http://127.0.0.1:{}", member.listen_peer_port);
+  const std::string peer_url = PeerUrlAt(member.peer_port);
+  const std::string inner_url = PeerUrlAt(member.listen_peer_port);
   std::vector<std::string> args = {
       "--name=" + member.name,
       "--data-dir=" + member.data_dir,

@@ -51,6 +51,8 @@ struct LocalClusterOptions {
   // The client ports speak TLS and ask for a certificate of a CA that is made for this cluster.
   // Endpoints begin with "https://" then; dial.h connects to them, and has a client's files.
   bool tls = false;
+  // The members speak TLS to each other, and both ends show a certificate of another such CA.
+  bool peer_tls = false;
   bool keep_files = false;
   absl::Duration start_timeout = absl::Seconds(30);
   // Start() and WaitForLeader() give up with Cancelled once it is set; may be null.
@@ -147,6 +149,7 @@ class LocalCluster {
   explicit LocalCluster(const LocalClusterOptions& options) : options_(options) {}
   absl::Status CreateDirectory();
   absl::StatusOr<int> ReservePort();
+  std::string PeerUrlAt(int port) const;
   std::vector<std::string> CommandLine(const Member& member) const;
   const Member& At(int i) const;
   Member& At(int i);

@@ -51,6 +51,7 @@ const char* const kAbout =
     "  holdfast-bench put   --endpoints a:2379 --user bench --password-file bench.password\n"
     "  holdfast-bench go-client\n"
     "  holdfast-bench auth --parts cost\n"
+    "  holdfast-bench write-path --before /usr/bin/holdfastd\n"
     "  holdfast-bench drill june-12 --out figures\n"
     "  holdfast-bench stages --at 1,100,1000 -w json\n"
     "  holdfast-bench model --stages stages.json --out figures\n"
@@ -63,7 +64,7 @@ constexpr absl::Duration kCompareDuration = absl::Seconds(6);
 constexpr uint32_t kCompareRuns = 3;
 constexpr uint32_t kGoCalls = 1000;
 constexpr uint32_t kGoConnections = 100;
-constexpr absl::Duration kGoDuration = absl::Seconds(4);
+constexpr absl::Duration kTurnDuration = absl::Seconds(4);
 
 void AddDuration(CLI::App* app, const std::string& name, absl::Duration* out,
                  const std::string& help) {
@@ -207,6 +208,10 @@ void AddClusterFlags(CLI::App* app, Options& o) {
   // measures both ways.
   if (app->get_name() != "drill" && app->get_name() != "auth" && app->get_name() != "tls") {
     app->add_flag("--tls", o.tls, "started servers speak TLS and ask for client certificates");
+  }
+  if (app->get_name() != "drill") {
+    app->add_flag("--peer-tls", o.peer_tls,
+                  "started members speak TLS to each other, with certificates on both ends");
   }
   app->add_option("--holdfastd", o.holdfastd,
                   "server binary of --local (default: beside holdfast-bench)");
@@ -421,18 +426,23 @@ void AddMirror(CLI::App& app, Options& o) {
            "of a mirror that starts from disk, 0: none (default 10M)");
 }
 
-CLI::App* AddGoSuite(CLI::App& app, Options& o, const std::string& name, const std::string& about) {
-  CLI::App* command = app.add_subcommand(name, about);
+// Of the suites that measure beside etcd unless they are told otherwise.
+void AddTurns(CLI::App* command, Options& o) {
   command->add_option("--local", o.local, "members of Holdfast (default: 3 of it, and 3 of etcd)");
   command->add_option("--local-etcd", o.local_etcd, "members of etcd");
-  command->add_option("--clients", o.clients, "calls in flight (default 1000)");
-  command->add_option("--connections", o.connections, "that carry them (default 100)");
   AddDuration(command, "--duration", &o.duration, "of each measurement (default 4s)");
   AddDuration(command, "--warmup", &o.warmup, "load before each (default 1s)");
   command->add_option("--runs", o.runs, "turns of each side (default 3)");
+  command->add_option("--seed", o.seed, "of keys and values (default: drawn and printed)");
+}
+
+CLI::App* AddGoSuite(CLI::App& app, Options& o, const std::string& name, const std::string& about) {
+  CLI::App* command = app.add_subcommand(name, about);
+  AddTurns(command, o);
+  command->add_option("--clients", o.clients, "calls in flight (default 1000)");
+  command->add_option("--connections", o.connections, "that carry them (default 100)");
   command->add_option("--key-space", o.key_space, "number of different keys (default 10000)");
   command->add_option("--value-size", o.value_size, "bytes, random ones")->capture_default_str();
-  command->add_option("--seed", o.seed, "of keys and values (default: drawn and printed)");
   command
       ->add_option("--go-load", o.port.go_load,
                    "the load program (default: holdfast-go-load beside holdfast-bench)")
@@ -451,6 +461,29 @@ void AddGoSuites(CLI::App& app, Options& o) {
   AddDuration(idle, "--quiet-for", &o.port.quiet, "before memory is read (default 15s)");
 }
 
+// `parts` holds all there are.
+void AddParts(CLI::App* app, std::vector<std::string>& parts) {
+  app->add_option("--parts", parts, "which to measure (default: all)")
+      ->delimiter(',')
+      ->check(CLI::IsMember(parts))
+      ->type_name("LIST");
+}
+
+void AddWritePath(CLI::App& app, Options& o) {
+  CLI::App* command = app.add_subcommand(
+      "write-path", "A lone put, puts of many clients, and puts with watchers: goals and costs");
+  AddTurns(command, o);
+  AddParts(command, o.write_path.parts);
+  command
+      ->add_option("--before", o.write_path.before,
+                   "another holdfastd that takes the same turns, never with --peer-tls")
+      ->type_name("PROGRAM");
+  command->add_flag("!--no-counts", o.write_path.counts,
+                    "leave out the passes that count context switches and system calls");
+  AddWriteOut(command, o);
+  AddClusterFlags(command, o);
+}
+
 void AddAuth(CLI::App& app, Options& o) {
   CLI::App* command = app.add_subcommand(
       "auth", "What users and roles cost: each call, a storm of logins, many users");
@@ -458,10 +491,7 @@ void AddAuth(CLI::App& app, Options& o) {
                              const char* help) {
     command->add_option(name, number, help)->check(CLI::Range(least, most))->capture_default_str();
   };
-  command->add_option("--parts", o.auth.parts, "which to measure (default: all)")
-      ->delimiter(',')
-      ->check(CLI::IsMember(AuthOptions().parts))
-      ->type_name("LIST");
+  AddParts(command, o.auth.parts);
   add("--pairs", o.auth.pairs, 1, kMaxRuns, "cost: pairs of auth on and off");
   add("--slices", o.auth.slices, 1, kMaxRounds, "cost: slices of each side of a pair");
   AddDuration(command, "--slice", &o.auth.slice, "cost: about how long each is (default 80ms)");
@@ -530,11 +560,15 @@ void AddModel(CLI::App& app, Options& o) {
   command->add_option("--seed", o.seed, "of the simulations (default 1)");
 }
 
-void FillGoDefaults(Options& o) {
+void FillTurnDefaults(Options& o) {
   if (o.endpoints.empty() && o.local == 0 && o.local_etcd == 0) o.local = o.local_etcd = 3;
-  if (o.connections == 0) o.connections = kGoConnections;
-  if (o.duration == absl::ZeroDuration()) o.duration = kGoDuration;
+  if (o.duration == absl::ZeroDuration()) o.duration = kTurnDuration;
   if (o.key_space == 0) o.key_space = kDefaultCompareKeys;
+}
+
+void FillGoDefaults(Options& o) {
+  FillTurnDefaults(o);
+  if (o.connections == 0) o.connections = kGoConnections;
   if (o.port.go_load.empty()) o.port.go_load = BinaryBesideOwn("holdfast-go-load");
   o.closed = true;
 }
@@ -558,7 +592,7 @@ void FillSuiteDefaults(Options& o) {
 }
 
 void FillDrillDefaults(const std::string& command, Options& o) {
-  if (command == "compare") o.runs = kCompareRuns;
+  if (command == "compare" || command == "write-path") o.runs = kCompareRuns;
   if (command == "go-client" || command == "tls" || command == "idle") {
     o.runs = kCompareRuns;
     o.clients = kGoCalls;
@@ -579,6 +613,7 @@ void FillDefaults(Options& o) {
     o.local = 3;
     o.key_space = kDefaultCompareKeys;
   }
+  if (o.command == Command::kWritePath) FillTurnDefaults(o);
   if (UsesGoLoad(o.command)) FillGoDefaults(o);
   if (IsSuite(o.command)) FillSuiteDefaults(o);
   if (IsDrill(o.command)) {
@@ -655,6 +690,7 @@ void Declare(CLI::App& app, Options& o) {
   AddMirror(app, o);
   AddGoSuites(app, o);
   AddAuth(app, o);
+  AddWritePath(app, o);
   AddDrills(app, o);
   AddStages(app, o);
   AddModel(app, o);
@@ -702,6 +738,7 @@ ParseResult ParseCommandLine(const std::vector<std::string>& args) {
                                           {"tls", Command::kTls},
                                           {"idle", Command::kIdle},
                                           {"auth", Command::kAuth},
+                                          {"write-path", Command::kWritePath},
                                           {"drill", Command::kDrill},
                                           {"stages", Command::kStages},
                                           {"model", Command::kModel}};

@@ -50,6 +50,7 @@ enum class Command {
   kTls,
   kIdle,
   kAuth,
+  kWritePath,
   kDrill,
   kStages,
   kModel
@@ -154,6 +155,13 @@ struct AuthOptions {
   uint32_t users = kMaxStoreUsers;
 };
 
+// The goals of a put: write-path.
+struct WritePathOptions {
+  std::vector<std::string> parts = {"lone", "many", "watched"};
+  std::string before;  // another holdfastd, as a side of its own
+  bool counts = true;  // of context switches and system calls
+};
+
 inline constexpr uint32_t kMaxSimulatedClients = 20'000;
 
 // The drills of the client library: drill.
@@ -194,6 +202,7 @@ struct Options {
   std::string ca_file, cert_file, key_file;     // for `endpoints`
   std::string user, password_file, token_file;  // likewise
   bool tls = false;                             // of started servers, with client certificates
+  bool peer_tls = false;                        // between started members
   bool leader_only = false;
   std::vector<pid_t> pids;
 
@@ -241,6 +250,7 @@ struct Options {
   MirrorOptions mirror;
   PortOptions port;
   AuthOptions auth;
+  WritePathOptions write_path;
   DrillOptions drill;
   StagesOptions stages;
   ModelOptions model;

@@ -16,7 +16,7 @@ namespace holdfast::bench {
 bool IsSuite(Command command) {
   return command == Command::kWatch || command == Command::kScale ||
          command == Command::kCompaction || command == Command::kLease ||
-         command == Command::kMirror || UsesGoLoad(command);
+         command == Command::kMirror || command == Command::kWritePath || UsesGoLoad(command);
 }
 
 bool UsesGoLoad(Command command) {
@@ -71,6 +71,10 @@ absl::Status ValidateEndpoints(const Options& o) {
         "--cacert, --cert and --key go with --endpoints, --tls with servers that are started");
   }
   if (o.endpoints.empty()) return absl::OkStatus();
+  if (o.peer_tls) {
+    return absl::InvalidArgumentError(
+        "--peer-tls goes with servers that are started, not with --endpoints");
+  }
   const auto endpoints = ParseEndpoints(o.endpoints, files);
   if (endpoints.ok() && files && !endpoints->front().starts_with("https://")) {
     return absl::InvalidArgumentError(
@@ -312,6 +316,9 @@ absl::Status ValidateSuite(const Options& o) {
   switch (o.command) {
     case Command::kWatch:
       return ValidateWatch(o);
+    case Command::kWritePath:
+      if (o.local > 0 || o.write_path.before.empty()) return absl::OkStatus();
+      return absl::InvalidArgumentError("--before is compared with Holdfast: give --local too");
     case Command::kScale:
       return ValidateScale(o);
     case Command::kLease:

@@ -326,13 +326,13 @@ std::string Cell(const Spread& spread, size_t runs) {
 
 // Where the two sides' runs overlap nobody wins: the same server on both sides gives ratios of 0.9
 // and 1.1 as well.
-std::string Verdict(const Spread& a, const Spread& b, size_t runs) {
+std::string Verdict(const Spread& a, const Spread& b, size_t runs, const std::string& name_of_b) {
   if (a.median.value <= 0 || b.median.value <= 0) return "";
   const std::string ratio = fmt::format("{:.2f}", a.median.value / b.median.value);
   if (a.median.better == Better::kNeither || runs == 1) return ratio;
   if (a.min <= b.max && b.min <= a.max) return ratio + "  runs overlap";
   const bool a_wins = (a.median.better == Better::kHigher) == (a.min > b.max);
-  return ratio + (a_wins ? "  holdfast better" : "  etcd better");
+  return ratio + (a_wins ? "  holdfast better" : "  " + name_of_b + " better");
 }
 
 }  // namespace holdfast::bench

@@ -58,6 +58,7 @@ std::string AlignedText(const std::vector<std::vector<std::string>>& rows);
 
 // One metric on two sides: a side's cell of a table, and the ratio with who wins.
 std::string Cell(const Spread& spread, size_t runs);
-std::string Verdict(const Spread& a, const Spread& b, size_t runs);
+std::string Verdict(const Spread& a, const Spread& b, size_t runs,
+                    const std::string& name_of_b = "etcd");
 
 }  // namespace holdfast::bench

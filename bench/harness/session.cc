@@ -163,6 +163,7 @@ absl::StatusOr<std::unique_ptr<LocalCluster>> StartLocal(const Options& options,
   cluster.extra_args = etcd ? options.etcd_args : options.holdfastd_args;
   cluster.root = options.data_dir_root;
   cluster.tls = options.tls;
+  cluster.peer_tls = options.peer_tls;
   cluster.cancelled = &cancelled;
   return LocalCluster::Start(cluster);
 }

@@ -20,7 +20,6 @@ namespace {
 constexpr double kMebibyte = 1024.0 * 1024.0;
 constexpr absl::Duration kStatusTimeout = absl::Seconds(5);
 constexpr absl::Duration kPoll = absl::Milliseconds(10);
-constexpr absl::Duration kQuietFor = absl::Seconds(2);
 constexpr double kQuietCores = 0.1;
 
 // One metric of one side, over its turns.
@@ -53,6 +52,21 @@ std::vector<std::string> TitlesOf(const std::vector<SideTurns>& sides) {
   return titles;
 }
 
+void EndLine(std::string& text) {
+  text.erase(text.find_last_not_of(' ') + 1);
+  text += "\n";
+}
+
+// What starts the cluster of that side.
+Options OptionsOfSide(Options options, Side side) {
+  if (side == Side::kBefore) {
+    options.holdfastd = options.write_path.before;
+    // It may be a release that has none; and the same program so shows what TLS costs.
+    options.peer_tls = false;
+  }
+  return options;
+}
+
 std::string TableText(const std::vector<SideTurns>& sides, const std::string& title) {
   std::vector<std::vector<Spread>> spreads;
   std::vector<size_t> counts;
@@ -63,7 +77,10 @@ std::string TableText(const std::vector<SideTurns>& sides, const std::string& ti
     counts.push_back(runs.size());
     text += fmt::format("{:<28}", SideName(side.side));
   }
-  text += sides.size() == 2 ? "holdfast/etcd\n" : "\n";
+  for (size_t i = 1; i < sides.size(); ++i) {
+    text += fmt::format("holdfast/{:<15}", SideName(sides[i].side));
+  }
+  EndLine(text);
   std::vector<Metric> rows;
   for (const std::vector<Spread>& side : spreads) {
     for (const Spread& spread : side) {
@@ -77,13 +94,14 @@ std::string TableText(const std::vector<SideTurns>& sides, const std::string& ti
       const Spread* spread = Find(spreads[i], row.name);
       text += fmt::format("{:<28}", spread == nullptr ? "-" : Cell(*spread, counts[i]));
     }
-    if (sides.size() == 2) {
+    for (size_t i = 1; i < sides.size(); ++i) {
       const Spread* a = Find(spreads[0], row.name);
-      const Spread* b = Find(spreads[1], row.name);
-      if (a != nullptr && b != nullptr) text += Verdict(*a, *b, std::min(counts[0], counts[1]));
+      const Spread* b = Find(spreads[i], row.name);
+      const size_t runs = std::min(counts[0], counts[i]);
+      const bool both = a != nullptr && b != nullptr;
+      text += fmt::format("{:<24}", both ? Verdict(*a, *b, runs, SideName(sides[i].side)) : "");
     }
-    text.erase(text.find_last_not_of(' ') + 1);
-    text += "\n";
+    EndLine(text);
   }
   return text;
 }
@@ -100,7 +118,7 @@ std::string SideText(const Options& options, const SideTurns& side) {
   for (const std::string& arg : etcd ? options.etcd_args : options.holdfastd_args) {
     text += " " + arg;
   }
-  return text + "\n";
+  return text + (options.peer_tls ? ", TLS between them\n" : "\n");
 }
 
 nlohmann::json SideJson(const SideTurns& side) {
@@ -150,8 +168,9 @@ std::optional<Metric> MedianFor(const SuiteGoal& goal, const std::vector<SideTur
   return spread == nullptr ? std::nullopt : std::optional(spread->median);
 }
 
-std::optional<Metric> Reached(const SuiteGoal& goal, const std::vector<SideTurns>& sides) {
-  std::optional<Metric> ours = MedianFor(goal, sides, Side::kHoldfast);
+std::optional<Metric> Reached(const SuiteGoal& goal, const std::vector<SideTurns>& sides,
+                              Side by = Side::kHoldfast) {
+  std::optional<Metric> ours = MedianFor(goal, sides, by);
   if (!ours || !goal.times_etcd) return ours;
   const std::optional<Metric> theirs = MedianFor(goal, sides, Side::kEtcd);
   if (!theirs || theirs->value <= 0) return std::nullopt;
@@ -173,6 +192,10 @@ std::string SuiteGoalsText(const std::vector<SuiteGoal>& goals,
                     reached ? ShortNumber(reached->value) + " " + reached->unit : "-",
                     fmt::format("{} {}", goal.at_least ? ">=" : "<=", goal.bound),
                     VerdictOn(goal, reached)});
+    if (!sides.empty() && sides.back().side == Side::kBefore) {
+      const std::optional<Metric> before = Reached(goal, sides, Side::kBefore);
+      rows.back().push_back("before: " + (before ? ShortNumber(before->value) : "-"));
+    }
   }
   return rows.empty() ? "" : "\ngoals\n" + AlignedText(rows);
 }
@@ -185,6 +208,7 @@ nlohmann::json SuiteGoalJson(const SuiteGoal& goal, const std::vector<SideTurns>
                          {"goal", {{goal.at_least ? "at_least" : "at_most", goal.bound}}},
                          {"verdict", VerdictOn(goal, reached)}};
   if (reached) json["value"] = reached->value;
+  if (const auto before = Reached(goal, sides, Side::kBefore)) json["before"] = before->value;
   return json;
 }
 
@@ -198,6 +222,8 @@ std::string SideName(Side side) {
       return "etcd";
     case Side::kGiven:
       return "servers";
+    case Side::kBefore:
+      return "before";
   }
   return "";
 }
@@ -207,6 +233,7 @@ std::vector<Side> SidesOf(const Options& options) {
   std::vector<Side> sides;
   if (options.local > 0) sides.push_back(Side::kHoldfast);
   if (options.local_etcd > 0) sides.push_back(Side::kEtcd);
+  if (!options.write_path.before.empty()) sides.push_back(Side::kBefore);
   return sides;
 }
 
@@ -225,7 +252,7 @@ absl::StatusOr<Servers> OpenServers(const Options& options, Side side,
     servers.endpoints = *std::move(endpoints);
     servers.pids = options.pids;
   } else {
-    auto cluster = StartLocal(options, side == Side::kEtcd, cancelled);
+    auto cluster = StartLocal(OptionsOfSide(options, side), side == Side::kEtcd, cancelled);
     if (!cluster.ok()) return cluster.status();
     servers.cluster = *std::move(cluster);
     servers.endpoints = servers.cluster->Endpoints();
@@ -285,12 +312,12 @@ absl::Status SleepFor(absl::Duration duration, const std::atomic<bool>& cancelle
 }
 
 absl::StatusOr<double> SleepUntilQuiet(const std::vector<pid_t>& pids, absl::Duration limit,
-                                       const std::atomic<bool>& cancelled) {
+                                       const std::atomic<bool>& cancelled, absl::Duration span) {
   const int64_t begin_ns = MonotonicNs();
   const auto waited = [begin_ns] { return double(MonotonicNs() - begin_ns) * 1e-9; };
   while (waited() < absl::ToDoubleSeconds(limit)) {
     const CpuSample before = TakeCpuSample(pids);
-    if (absl::Status status = SleepFor(std::min(kQuietFor, limit), cancelled); !status.ok()) {
+    if (absl::Status status = SleepFor(std::min(span, limit), cancelled); !status.ok()) {
       return status;
     }
     const CpuSample after = TakeCpuSample(pids);
@@ -298,6 +325,15 @@ absl::StatusOr<double> SleepUntilQuiet(const std::vector<pid_t>& pids, absl::Dur
     if (after.servers - before.servers < kQuietCores * seconds) break;
   }
   return waited();
+}
+
+void AddMeasured(Table table, Turn& turn) {
+  const auto others = std::ranges::find(table.metrics, "others_cpu", &Metric::name);
+  if (others != table.metrics.end() && others->value > kUndisturbedCores) {
+    turn.notes.push_back(
+        fmt::format("{}: DISTURBED, other programs took {:.2f} cores", table.title, others->value));
+  }
+  turn.tables.push_back(std::move(table));
 }
 
 void Progress(Side side, const std::string& text) {
@@ -325,13 +361,18 @@ BenchReport ReportOf(const Options& options, const Hardware& hardware, const std
     json["load"] = load;
     json["passed"] = report.passed;
     for (const SideTurns& side : sides) json["sides"][SideName(side.side)] = SideJson(side);
-    if (sides.size() == 2) json["ratio"] = RatiosJson(sides[0], sides[1]);
+    for (size_t i = 1; i < sides.size(); ++i) {
+      json[sides[i].side == Side::kBefore ? "ratio_to_before" : "ratio"] =
+          RatiosJson(sides[0], sides[i]);
+    }
     for (const SuiteGoal& goal : goals) json["goals"].push_back(SuiteGoalJson(goal, sides));
     report.text = json.dump(2) + "\n";
     return report;
   }
   report.text = HeaderText(options, hardware);
-  for (const SideTurns& side : sides) report.text += SideText(options, side);
+  for (const SideTurns& side : sides) {
+    report.text += SideText(OptionsOfSide(options, side.side), side);
+  }
   report.text += "load      " + load;
   // The parts of auth have numbers of turns of their own, which `load` tells.
   report.text +=
@@ -349,7 +390,8 @@ absl::StatusOr<BenchReport> SideBySide(const Options& options, const std::string
   std::vector<SideTurns> sides;
   for (const Side side : SidesOf(options)) sides.push_back({.side = side, .turns = {}});
   for (uint32_t run = 0; run < options.runs; ++run) {
-    for (SideTurns& side : sides) {
+    for (size_t i = 0; i < sides.size(); ++i) {
+      SideTurns& side = sides[(run + i) % sides.size()];
       absl::StatusOr<Turn> turn = take_turn(side.side, run);
       if (absl::IsCancelled(turn.status())) return turn.status();
       if (!turn.ok()) {

@@ -22,7 +22,8 @@
 
 namespace holdfast::bench {
 
-enum class Side { kHoldfast, kEtcd, kGiven };  // kGiven: the servers of --endpoints
+// kGiven: the servers of --endpoints. kBefore: the holdfastd of --before.
+enum class Side { kHoldfast, kEtcd, kGiven, kBefore };
 std::string SideName(Side side);
 // Those that the options ask for, in the order of their turns.
 std::vector<Side> SidesOf(const Options& options);
@@ -62,10 +63,13 @@ double OtherCores(const CpuSample& begin, const CpuSample& end);
 
 // In 10 ms steps. Cancelled if that was set.
 absl::Status SleepFor(absl::Duration duration, const std::atomic<bool>& cancelled);
-// Until the processes have used less than a tenth of a core over 2 s: what a load has started
+// Until the processes have used less than a tenth of a core over `span`: what a load has started
 // (flushes, compactions) has come to an end. Gives up at `limit`; returns how long it took.
 absl::StatusOr<double> SleepUntilQuiet(const std::vector<pid_t>& pids, absl::Duration limit,
-                                       const std::atomic<bool>& cancelled);
+                                       const std::atomic<bool>& cancelled,
+                                       absl::Duration span = absl::Seconds(2));
+// A span that will do where little was written, and a warm-up follows.
+inline constexpr absl::Duration kBrieflyQuiet = absl::Milliseconds(250);
 
 struct Table {
   std::string title;
@@ -78,6 +82,9 @@ struct Turn {
   std::vector<std::string> wrong;  // promises that the servers broke, and steps that failed
   std::vector<std::string> notes;  // what a reader of the figures must know
 };
+
+// With a note if its "others_cpu" says that the machine was busy with something else.
+void AddMeasured(Table table, Turn& turn);
 
 struct BenchReport {
   std::string text;  // or JSON
@@ -105,8 +112,8 @@ struct SideTurns {
 BenchReport ReportOf(const Options& options, const Hardware& hardware, const std::string& load,
                      const std::vector<SideTurns>& sides, const std::vector<SuiteGoal>& goals = {});
 
-// options.runs turns of each side. `load` is one line that says what was done. Only Cancelled is an
-// error; what else goes wrong is in the report.
+// options.runs turns of each side; who comes first goes round. `load` is one line that says what
+// was done. Only Cancelled is an error; what else goes wrong is in the report.
 using TakeTurn = std::function<absl::StatusOr<Turn>(Side side, uint32_t run)>;
 absl::StatusOr<BenchReport> SideBySide(const Options& options, const std::string& load,
                                        const TakeTurn& take_turn,

@@ -19,7 +19,7 @@
 #include "absl/status/statusor.h"
 #include "bench/harness/options.h"
 #include "bench/harness/side_by_side.h"
-#include "bench/scaling/thread_usage.h"
+#include "bench/load/thread_usage.h"
 
 namespace holdfast::bench {
 

@@ -218,6 +218,7 @@ absl::StatusOr<std::string> Catchup(const Options& options, const std::atomic<bo
   local.root = options.data_dir_root;
   local.log_level = "info";  // SnapshotsIn reads the member's log
   local.tls = options.tls;
+  local.peer_tls = options.peer_tls;
   local.cancelled = &cancelled;
   auto cluster = LocalCluster::Start(local);
   if (!cluster.ok()) return cluster.status();

@@ -124,13 +124,8 @@ class PortTurn {
     auto metrics = (*load)->Measure(servers.pids);
     if (!metrics.ok()) return metrics.status();
     Progress(side_, fmt::format("{}: {:.0f} a second", title, metrics->front().value));
-    const auto others = std::ranges::find(*metrics, "others_cpu", &Metric::name);
-    if (others != metrics->end() && others->value > kUndisturbedCores) {
-      turn_.notes.push_back(
-          fmt::format("{}: DISTURBED, other programs took {:.2f} cores", title, others->value));
-    }
     turn_.version = servers.version;
-    turn_.tables.push_back({title, *std::move(metrics)});
+    AddMeasured({title, *std::move(metrics)}, turn_);
     return absl::OkStatus();
   }
 

@@ -53,10 +53,7 @@ class Bench {
         shape_(options.key_prefix, options.key_size, options.value_size, options.seed) {}
 
   absl::StatusOr<Turn> Run() {
-    auto servers = OpenServers(options_, side_, cancelled_);
-    if (!servers.ok()) return servers.status();
-    servers_ = *std::move(servers);
-    turn_.version = servers_.version;
+    if (absl::Status status = Open(); !status.ok()) return status;
     const auto quiet = SleepUntilQuiet(servers_.pids, kSettleLimit, cancelled_);
     if (!quiet.ok()) return quiet.status();
 
@@ -99,7 +96,44 @@ class Bench {
     return turn_;
   }
 
+  absl::StatusOr<WatchedPuts> RunWatchedOnly(const WhilePutsGoOn& afterwards) {
+    if (absl::Status status = Open(); !status.ok()) return status;
+    const auto channels = RawChannels::Open(servers_.endpoints, Connections());
+    if (!channels.ok()) return channels.status();
+    const auto watchers = OpenWatchers(**channels);
+    if (!watchers.ok()) return watchers.status();
+    Phase phase;
+    std::unique_ptr<PutLoad> puts;
+    absl::Status status =
+        SleepUntilQuiet(servers_.pids, kSettleLimit, cancelled_, kBrieflyQuiet).status();
+    if (status.ok()) status = RunPuts(watchers->get(), &phase, &puts, afterwards);
+    if (status.ok()) status = Drain(**watchers, *puts);
+    if (!status.ok()) return status;
+    if (phase.puts.ok == 0) return absl::UnavailableError("no put succeeded: " + puts->Complaint());
+    const Watchers::Result events = (*watchers)->Close(puts->puts(), layout_.fan_out());
+    Judge(events);
+    ReportPuts("puts with watchers", phase);
+    Table* table = &turn_.tables.back();
+    const double bench_us = (phase.end.bench - phase.begin.bench) * 1e6;
+    Add(table, "bench_cpu", "us/put", bench_us / double(phase.puts.ok), Better::kNeither);
+    Add(table, "event_p50", "ms", Milliseconds(events.latency.QuantileNs(0.5)), Better::kLower);
+    Add(table, "event_p99", "ms", Milliseconds(events.latency.QuantileNs(0.99)), Better::kLower);
+    WatchedPuts watched = {.turn = turn_, .answered_ns = {}};
+    for (const PutLoad::Put& put : puts->puts()) {
+      if (put.done_ns > 0 && !put.failed) watched.answered_ns.push_back(put.done_ns);
+    }
+    return watched;
+  }
+
  private:
+  absl::Status Open() {
+    auto servers = OpenServers(options_, side_, cancelled_);
+    if (!servers.ok()) return servers.status();
+    servers_ = *std::move(servers);
+    turn_.version = servers_.version;
+    return absl::OkStatus();
+  }
+
   size_t Streams() const { return options_.watch.streams; }
   size_t Connections() const {
     return options_.connections > 0 ? options_.connections : servers_.endpoints.size();
@@ -128,7 +162,8 @@ class Bench {
   }
 
   // `watchers` may be null.
-  absl::Status RunPuts(Watchers* watchers, Phase* phase, std::unique_ptr<PutLoad>* out) {
+  absl::Status RunPuts(Watchers* watchers, Phase* phase, std::unique_ptr<PutLoad>* out,
+                       const WhilePutsGoOn& afterwards = nullptr) {
     PutLoadOptions load = PutLoadOptionsOf(options_, servers_.endpoints);
     load.key = [this](uint64_t n) { return layout_.KeyOf(n); };
     load.stamps = watchers != nullptr;
@@ -142,6 +177,7 @@ class Bench {
     phase->begin = TakeCpuSample(servers_.pids);
     if (status.ok()) status = SleepFor(absl::Nanoseconds(to_ns - MonotonicNs()), cancelled_);
     phase->end = TakeCpuSample(servers_.pids);
+    if (status.ok() && afterwards) status = afterwards(servers_);
     (*puts)->Stop();
     if (!status.ok()) return status;
     phase->puts = (*puts)->Between(from_ns, to_ns);
@@ -241,6 +277,12 @@ WatchLayout::WatchLayout(const Options& options) : seed_(options.seed) {
 }
 
 uint64_t WatchLayout::KeyOf(uint64_t put) const { return Mix(put + seed_) % keys(); }
+
+absl::StatusOr<WatchedPuts> PutWithWatchers(const Options& options, Side side,
+                                            const WhilePutsGoOn& afterwards,
+                                            const std::atomic<bool>& cancelled) {
+  return Bench(options, side, cancelled).RunWatchedOnly(afterwards);
+}
 
 absl::StatusOr<BenchReport> WatchBench(const Options& options, const std::atomic<bool>& cancelled) {
   const WatchLayout layout(options);

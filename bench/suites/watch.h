@@ -7,6 +7,8 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "bench/harness/options.h"
@@ -43,6 +45,17 @@ class WatchLayout {
   uint64_t keys_per_range_;
   uint64_t seed_;
 };
+
+struct WatchedPuts {
+  Turn turn;                         // its one table: the puts, their events and their cost
+  std::vector<int64_t> answered_ns;  // when each put that succeeded did
+};
+// The puts with watchers alone, on a fresh cluster. `afterwards` is called behind the measured
+// time, while they go on; it has two seconds.
+using WhilePutsGoOn = std::function<absl::Status(const Servers&)>;
+absl::StatusOr<WatchedPuts> PutWithWatchers(const Options& options, Side side,
+                                            const WhilePutsGoOn& afterwards,
+                                            const std::atomic<bool>& cancelled);
 
 // Not passed if an event was missing, doubled or out of order, or a watcher was lost. Progress goes
 // to stderr.

@@ -19,3 +19,6 @@ add_dependencies(bench_port_test holdfastd)
 add_test(NAME bench_auth_test COMMAND python3 -B
   ${CMAKE_CURRENT_SOURCE_DIR}/auth_process_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(bench_auth_test PROPERTIES LABELS process TIMEOUT 600)
+add_test(NAME bench_write_path_test COMMAND python3 -B
+  ${CMAKE_CURRENT_SOURCE_DIR}/write_path_test.py ${CMAKE_BINARY_DIR})
+set_tests_properties(bench_write_path_test PROPERTIES LABELS process TIMEOUT 600)

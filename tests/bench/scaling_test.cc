@@ -9,12 +9,12 @@
 #include <thread>
 
 #include "absl/synchronization/notification.h"
+#include "bench/load/thread_usage.h"
 #include "bench/scaling/fan_out_model.h"
 #include "bench/scaling/scale_model.h"
 #include "bench/scaling/scale_parameters.h"
 #include "bench/scaling/scale_simulation.h"
 #include "bench/scaling/stage_cost.h"
-#include "bench/scaling/thread_usage.h"
 
 namespace holdfast::bench {
 namespace {

@@ -1,4 +1,4 @@
-#include "bench/scaling/thread_usage.h"
+#include "bench/load/thread_usage.h"
 
 #include <dirent.h>
 #include <fmt/format.h>

@@ -1,0 +1,222 @@
+#include "bench/suites/write_path.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <functional>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "base/strings.h"
+#include "bench/cluster/monotonic.h"
+#include "bench/harness/session.h"
+#include "bench/load/kernel_counts.h"
+#include "bench/suites/watch.h"
+
+namespace holdfast::bench {
+namespace {
+
+constexpr absl::Duration kLoadedSettleLimit = absl::Seconds(10);
+constexpr absl::Duration kCountingWarmup = absl::Milliseconds(100);
+constexpr absl::Duration kLongestCounting = absl::Seconds(1);
+
+struct Part {
+  const char* name;  // in --parts
+  const char* title;
+  const char* metric;
+  double times_etcd;
+  bool at_least;
+};
+constexpr Part kLone = {"lone", "a lone put", "latency_p50", 0.7, false};
+constexpr Part kMany = {"many", "many clients", "throughput", 2.2, true};
+constexpr Part kWatched = {"watched", "with watchers", "server_cpu", 0.6, false};
+
+bool Chosen(const Options& options, const Part& part) {
+  return std::ranges::count(options.write_path.parts, std::string_view(part.name)) > 0;
+}
+
+// What the kernel counts of the members in a pass of its own, behind the one that is timed.
+class CountingPass {
+ public:
+  explicit CountingPass(const std::vector<pid_t>& pids)
+      : switches_(KernelCounter::Open(KernelEvent::kContextSwitch, pids)),
+        calls_(KernelCounter::Open(KernelEvent::kSystemCall, pids)) {}
+
+  void Observe(bool begin) {
+    (begin ? begin_ : end_) = {.ns = MonotonicNs(),
+                               .switches = switches_.ok() ? (*switches_)->Read() : 0,
+                               .calls = calls_.ok() ? (*calls_)->Read() : 0};
+  }
+
+  bool Covers(int64_t ns) const { return begin_.ns <= ns && ns < end_.ns; }
+
+  // A table for each count: a turn may lack one, and the tables of one title must be alike.
+  void Report(const Part& part, uint64_t puts, Turn& turn) const {
+    const auto add = [&](const char* name, const absl::Status& opened, int64_t count) {
+      if (opened.ok() && puts > 0) {
+        turn.tables.push_back(
+            {fmt::format("{}, {}", part.title, name),
+             {{"all_members", "a put", double(count) / double(puts), Better::kLower}}});
+        return;
+      }
+      const std::string note =
+          fmt::format("{} are not counted: {}", name,
+                      opened.ok() ? "no put was answered meanwhile" : base::Message(opened));
+      if (std::ranges::count(turn.notes, note) == 0) turn.notes.push_back(note);
+    };
+    add("switches", switches_.status(), end_.switches - begin_.switches);
+    add("system calls", calls_.status(), end_.calls - begin_.calls);
+  }
+
+ private:
+  struct Reading {
+    int64_t ns = 0;
+    int64_t switches = 0;
+    int64_t calls = 0;
+  };
+
+  const absl::StatusOr<std::unique_ptr<KernelCounter>> switches_;
+  const absl::StatusOr<std::unique_ptr<KernelCounter>> calls_;
+  Reading begin_;
+  Reading end_;
+};
+
+class WriteTurn {
+ public:
+  WriteTurn(const Options& options, Side side, uint32_t run, const std::atomic<bool>& cancelled)
+      : options_(options), side_(side), run_(run), cancelled_(cancelled) {}
+
+  absl::StatusOr<Turn> Take() {
+    absl::Status status;
+    if (Chosen(options_, kLone) || Chosen(options_, kMany)) status = ClosedLoops();
+    if (status.ok() && Chosen(options_, kWatched)) status = Watched();
+    if (absl::IsCancelled(status)) return status;
+    if (!status.ok()) turn_.wrong.emplace_back(base::Message(status));
+    return turn_;
+  }
+
+ private:
+  absl::Duration CountingTime() const { return std::min(options_.duration, kLongestCounting); }
+
+  // As in compare, they share a cluster whose keys were loaded.
+  absl::Status ClosedLoops() {
+    const auto servers = OpenServers(options_, side_, cancelled_);
+    if (!servers.ok()) return servers.status();
+    turn_.version = servers->version;
+    const auto loader = Session::Open(options_, servers->endpoints, servers->pids, cancelled_);
+    absl::Status status =
+        loader.ok() ? (*loader)->Load(options_.key_space).status() : loader.status();
+    if (!status.ok()) return status;
+    status = SleepUntilQuiet(servers->pids, kLoadedSettleLimit, cancelled_, kBrieflyQuiet).status();
+    if (status.ok() && Chosen(options_, kLone)) status = ClosedLoop(*servers, kLone, 1);
+    if (status.ok() && Chosen(options_, kMany)) {
+      status = ClosedLoop(*servers, kMany, options_.clients);
+    }
+    return status;
+  }
+
+  absl::Status ClosedLoop(const Servers& servers, const Part& part, uint32_t clients) {
+    Options load = options_;
+    load.rate = 0;
+    load.clients = clients;
+    load.leader_only = clients == 1;  // else the luck of who leads would decide
+    const auto timed = Put(servers, load, nullptr);
+    if (!timed.ok()) return timed.status();
+    if (timed->stats.ok() == 0) return absl::UnavailableError("no put was made within --duration");
+    Add(part, MetricsOf(*timed));
+    if (!options_.write_path.counts) return absl::OkStatus();
+
+    load.warmup = kCountingWarmup;
+    load.duration = CountingTime();
+    CountingPass pass(servers.pids);
+    const auto counted = Put(servers, load, [&pass](bool begin) { pass.Observe(begin); });
+    if (counted.ok()) pass.Report(part, counted->stats.CompletedInWindow(), turn_);
+    return counted.status();
+  }
+
+  absl::StatusOr<RunResult> Put(const Servers& servers, const Options& load,
+                                const std::function<void(bool)>& observe) const {
+    const auto session = Session::Open(load, servers.endpoints, servers.pids, cancelled_);
+    if (!session.ok()) return session.status();
+    auto result = (*session)->RunOnce({.workload = PutWorkload(), .run = run_, .observe = observe});
+    if (!result.ok() || result->stats.errors().empty()) return result;
+    const auto& [code, error] = *result->stats.errors().begin();
+    return absl::UnavailableError(
+        fmt::format("{} puts failed with {}: {}", error.count, CodeName(code), error.example));
+  }
+
+  absl::Status Watched() {
+    std::unique_ptr<CountingPass> pass;
+    const auto count = [&](const Servers& servers) {
+      if (!options_.write_path.counts) return absl::OkStatus();
+      pass = std::make_unique<CountingPass>(servers.pids);
+      absl::Status status = SleepFor(kCountingWarmup, cancelled_);
+      pass->Observe(/*begin=*/true);
+      status.Update(SleepFor(CountingTime(), cancelled_));
+      pass->Observe(/*begin=*/false);
+      return status;
+    };
+    const auto watched = PutWithWatchers(options_, side_, count, cancelled_);
+    if (!watched.ok()) return watched.status();
+    const Turn& turn = watched->turn;
+    turn_.version = turn.version;
+    turn_.wrong = turn.wrong;
+    turn_.notes.insert(turn_.notes.end(), turn.notes.begin(), turn.notes.end());
+    Add(kWatched, turn.tables.front().metrics);
+    if (pass != nullptr) {
+      const auto covered = [&pass](int64_t ns) { return pass->Covers(ns); };
+      pass->Report(kWatched, uint64_t(std::ranges::count_if(watched->answered_ns, covered)), turn_);
+    }
+    return absl::OkStatus();
+  }
+
+  // Of all that a load tells, the rate, two quantiles and the use of CPU.
+  void Add(const Part& part, std::vector<Metric> metrics) {
+    std::erase_if(metrics, [](const Metric& metric) {
+      const std::string& name = metric.name;
+      return !metric.unit.ends_with("/s") && !name.ends_with("p50") && !name.ends_with("p99") &&
+             !name.ends_with("_cpu");
+    });
+    for (const Metric& metric : metrics) {
+      if (metric.name != part.metric) continue;
+      Progress(side_, fmt::format("{}: {} {} {}", part.title, metric.name,
+                                  ShortNumber(metric.value), metric.unit));
+    }
+    AddMeasured({part.title, std::move(metrics)}, turn_);
+  }
+
+  const Options& options_;
+  const Side side_;
+  const uint32_t run_;
+  const std::atomic<bool>& cancelled_;
+  Turn turn_;
+};
+
+}  // namespace
+
+absl::StatusOr<BenchReport> WritePathBench(const Options& options,
+                                           const std::atomic<bool>& cancelled) {
+  std::vector<SuiteGoal> goals;
+  for (const Part& part : {kLone, kMany, kWatched}) {
+    if (!Chosen(options, part)) continue;
+    goals.push_back({.table = part.title,
+                     .metric = part.metric,
+                     .bound = part.times_etcd,
+                     .at_least = part.at_least,
+                     .times_etcd = true});
+  }
+  const std::string load = fmt::format(
+      "unary puts of {} B for {}: one client at the leader; {} at all members; {} a second with {} "
+      "watchers on {} streams",
+      options.value_size, absl::FormatDuration(options.duration), options.clients, options.rate,
+      options.watch.watchers, options.watch.streams);
+  return SideBySide(
+      options, load,
+      [&](Side side, uint32_t run) { return WriteTurn(options, side, run, cancelled).Take(); },
+      goals);
+}
+
+}  // namespace holdfast::bench

@@ -1,0 +1,62 @@
+#!/usr/bin/env python3
+"""holdfast-bench write-path, and --peer-tls: what is reported, not how fast it was.
+
+write_path_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd)
+"""
+
+import re
+import sys
+import unittest
+
+from auth_process_test import BIN, SEED, BenchTest, bench
+
+BRIEFLY = "write-path --warmup 0s --duration 400ms"
+
+
+class WritePath(BenchTest):
+    def noting(self, name):
+        """A holdfastd that leaves its arguments in NAME.args."""
+        program = self.folder / name
+        program.write_text(f'#!/bin/sh\necho "$@" >> "$0.args"\nexec "{BIN}/holdfastd" "$@"\n')
+        program.chmod(0o700)
+        return program
+
+    def test_the_goals_are_ratios_and_every_part_tells_its_costs(self):
+        report = self.report(bench(f"{BRIEFLY} --runs 1 --local 1 --local-etcd 1", self.folder))
+        self.assertEqual([goal["goal"] for goal in report["goals"]],
+                         [{"at_most": 0.7}, {"at_least": 2.2}, {"at_most": 0.6}])
+        turns = [report["sides"][side]["runs"][0] for side in ("holdfast", "etcd")]
+        for goal in report["goals"]:
+            part = goal["table"]
+            ours, theirs = (turn["tables"][part][goal["metric"]]["value"] for turn in turns)
+            self.assertEqual(goal.get("value"), ours / theirs if theirs else None)
+            for turn in turns:
+                self.assertLessEqual({"server_cpu", "bench_cpu"}, turn["tables"][part].keys())
+                for count in ("switches", "system calls"):
+                    if table := turn["tables"].get(f"{part}, {count}"):
+                        self.assertGreater(table["all_members"]["value"], 0)
+                    else:
+                        self.assertIn(f"{count} are not counted: ", str(turn["notes"]))
+
+    def test_another_program_takes_turns_and_stays_without_tls(self):
+        done = bench(f"{BRIEFLY} --runs 2 --local 2 --parts lone --no-counts --peer-tls "
+                     f"--holdfastd {self.noting('new')} --before {self.noting('old')}", self.folder)
+        report = self.report(done)
+        self.assertEqual(re.findall(r"(\w+) +a lone put", done.stderr), ["holdfast", "before", "before", "holdfast"])
+        self.assertEqual(list(report["ratio_to_before"]), ["a lone put"])
+        self.assertEqual([goal["verdict"] for goal in report["goals"]], ["not measured"])
+        self.assertRegex((self.folder / "new.args").read_text(), "listen-peer-urls=https://.*peer-client-cert-auth")
+        self.assertNotIn("https://", (self.folder / "old.args").read_text())
+
+    def test_mistakes_are_named(self):
+        for words, code, cause in (("write-path --parts all", 2, "lone,many,watched"),
+                                   ("write-path --local-etcd 3 --before x", 2, "give --local too"),
+                                   ("write-path --local 1 --holdfastd ./none", 1, "./none: No such file")):
+            done = bench(words, self.folder)
+            self.assertEqual(done.returncode, code, words)
+            self.assertIn(cause, done.stdout + done.stderr)
+
+
+if __name__ == "__main__":
+    print(f"HOLDFAST_SEED={SEED}", file=sys.stderr)
+    unittest.main(argv=[sys.argv[0], "-v", *sys.argv[2:]])
