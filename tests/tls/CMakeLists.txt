@@ -2,9 +2,12 @@
 add_library(holdfast_test_certificates STATIC certificates.cc)
 target_link_libraries(holdfast_test_certificates PUBLIC holdfast_base PRIVATE OpenSSL::Crypto)
 
-holdfast_test(tls_test server SOURCES member_tls_test.cc flags_test.cc handshake_test.cc
+holdfast_test(tls_test server
+  SOURCES dialing_test.cc flags_test.cc handshake_test.cc member_tls_test.cc
   LIBS holdfast_server_tls holdfast_test_certificates)
 
 add_test(NAME tls_process_test COMMAND python3 -B
-  ${CMAKE_CURRENT_SOURCE_DIR}/process_test.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
-set_tests_properties(tls_process_test PROPERTIES LABELS process TIMEOUT 300)
+  ${CMAKE_CURRENT_SOURCE_DIR}/process_test.py ${CMAKE_BINARY_DIR})
+add_test(NAME tls_peers_test COMMAND python3 -B
+  ${CMAKE_CURRENT_SOURCE_DIR}/peers_test.py ${CMAKE_BINARY_DIR})
+set_tests_properties(tls_process_test tls_peers_test PROPERTIES LABELS process TIMEOUT 300)

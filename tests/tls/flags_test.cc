@@ -24,7 +24,8 @@ TEST_F(TlsFlags, WithoutHttpsNoFormOfThemIsReadAndEachIsWarnedOf) {
   const std::string file = dir_ + "/holdfastd.toml";
   for (const std::string name :
        {"cert-file", "key-file", "trusted-ca-file", "client-cert-auth", "auto-tls", "cipher-suites",
-        "cors", "host-whitelist", "client-crl-file", "tls-min-version", "peer-cert-file"}) {
+        "cors", "host-whitelist", "client-crl-file", "tls-min-version", "peer-cert-file",
+        "peer-auto-tls", "peer-client-cert-auth", "peer-cert-allowed-cn"}) {
     const std::string flag = "--" + name;
     expect_skipped({flag});
     expect_skipped({"-" + name, "--name=a"});
@@ -90,6 +91,35 @@ TEST_F(TlsFlags, AnAdvertisedSchemeThatNobodyListensOnIsWarnedOf) {
   const auto line = ParseCommandLine({kHttps, "--advertise-client-urls=http://h:1"}, {});
   ASSERT_TRUE(line.ok()) << line.status();
   EXPECT_THAT(line->warnings, ElementsAre(HasSubstr("tells clients http://h:1")));
+  EXPECT_THAT(ParseCommandLine(
+                  {"--listen-peer-urls=https://h:2", "--initial-cluster=default=http://h:1"}, {})
+                  .value()
+                  .warnings,
+              ElementsAre(HasSubstr("has this member at http://h:1")));
+}
+
+TEST_F(TlsFlags, ThoseOfPeersCountBesideAnyHttpsPeerUrlAndThoseOfClientsDoNot) {
+  const std::string file = dir_ + "/holdfastd.toml";
+  test::ReplaceContent(file, "peer-cert-allowed-cn = ['Member A', 'b']");
+  for (const char* url :
+       {"--listen-peer-urls=https://h:2", "--initial-advertise-peer-urls=https://h:2",
+        "--initial-cluster=default=http://h:2,b=https://b:2"}) {
+    const absl::StatusOr<CommandLine> line = ParseCommandLine(
+        {url, "--config-file", file, "--peer-cert-file=c", "--peer-trusted-ca-file=a",
+         "--peer-client-cert-auth", "--peer-client-cert-file=dc", "--peer-client-key-file=dk",
+         "--peer-crl-file=r", "--peer-cert-allowed-hostname=X",
+         "--peer-skip-client-san-verification", "--client-cert-auth=maybe"},
+        {"HOLDFAST_PEER_KEY_FILE=k\r"});
+    ASSERT_TRUE(line.ok()) << line.status();
+    const TlsOptions& tls = line->config.peer_tls;
+    EXPECT_THAT(std::tie(tls.cert_file, tls.key_file, tls.trusted_ca_file, tls.client_cert_auth,
+                         tls.dialing_cert_file, tls.dialing_key_file, tls.crl_file,
+                         tls.allowed_hostnames, tls.allowed_common_names),
+                testing::FieldsAre("c", "k", "a", true, "dc", "dk", "r", ElementsAre("x"),
+                                   ElementsAre("Member A", "b")));
+    EXPECT_THAT(ParseCommandLine({url, "--peer-cert-allowed-cn=a,,b"}, {}).status().ToString(),
+                HasSubstr("a name is empty"));
+  }
 }
 
 }  // namespace

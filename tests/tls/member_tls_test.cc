@@ -1,4 +1,4 @@
-// TLS T7 to T9, and what a member says of its certificates.
+// TLS T7 to T14, and what a member says of its certificates.
 #include "server/tls/member_tls.h"
 
 #include "absl/time/clock.h"
@@ -15,6 +15,7 @@ using testing::HasSubstr;
 using testing::Pair;
 
 constexpr absl::Duration kDay = absl::Hours(24);
+constexpr char kPeerHttps[] = "--listen-peer-urls=https://localhost:2";
 
 class TlsOfMember : public TlsFixture {
  protected:
@@ -33,12 +34,23 @@ class TlsOfMember : public TlsFixture {
     args.insert(args.end(), {"--cert-file", server_.cert_file, "--key-file", server_.key_file});
     CHECK_OK(Start(std::move(args)));
   }
+  // What the start logs.
+  std::string StartAsPeer(const test::Credentials& own, std::vector<std::string> args = {}) {
+    args.insert(args.begin(), {kPeerHttps, "--peer-cert-file", own.cert_file, "--peer-key-file",
+                               own.key_file, "--peer-trusted-ca-file", ca_.ca_file()});
+    base::FlushLog();
+    testing::internal::CaptureStderr();
+    StartWithFiles(std::move(args));
+    base::FlushLog();
+    return testing::internal::GetCapturedStderr();
+  }
   double Metric(const std::string& name) const {
     MetricsRegistry registry;
     tls_->RegisterMetrics(&registry, [] { return false; });
     const std::string page = registry.Scrape();
     const size_t at = page.find("\n" + name + " ");
     CHECK_MSG(at != std::string::npos, page);
+    EXPECT_EQ(at, page.rfind("\n" + name + " ")) << "it stands twice";
     return std::stod(page.substr(at + 1 + name.size()));
   }
   std::string LogOfRefreshIn(absl::Duration time) {
@@ -71,9 +83,10 @@ class TlsOfMember : public TlsFixture {
 
 TEST_F(TlsOfMember, WithoutHttpsNothingIsOpenedMadeOrScreened) {
   ASSERT_TRUE(Start({"--listen-client-urls=http://localhost:1", "--auto-tls",
-                     "--trusted-ca-file=/nowhere", "--cors=http://a"})
+                     "--trusted-ca-file=/nowhere", "--cors=http://a", "--peer-auto-tls"})
                   .ok());
   EXPECT_EQ(tls_->context(), nullptr);
+  EXPECT_EQ(tls_->peer_dialing(), nullptr);
   EXPECT_FALSE(std::filesystem::exists(data_));
   EXPECT_EQ(Ask("POST", "strange", "http://b").status, 0);
 }
@@ -185,6 +198,76 @@ TEST_F(TlsOfMember, APageMustBeItsOwnOrNamed) {
   EXPECT_THAT(
       Ask("POST", "h:1", "https://any", true).headers,
       testing::ElementsAre(Pair("Access-Control-Allow-Origin", "*"), Pair("Vary", "Origin")));
+}
+
+TEST_F(TlsOfMember, APeerPortThatWouldCheckLessThanItSeemsToDoesNotOpen) {
+  const std::string cert = "--peer-cert-file=" + server_.cert_file;
+  const std::string key = "--peer-key-file=" + server_.key_file;
+  const std::string ca = "--peer-trusted-ca-file=" + ca_.ca_file();
+  const std::pair<std::vector<std::string>, const char*> cases[] = {
+      {{ca}, "needs both --peer-cert-file and --peer-key-file"},
+      {{cert, key}, "needs --peer-trusted-ca-file"},
+      {{cert, key, "--peer-auto-tls"}, "needs --peer-trusted-ca-file"},
+      {{"--peer-auto-tls", ca}, "--peer-trusted-ca-file asks for a check"},
+      {{"--peer-auto-tls", "--peer-cert-allowed-cn=a"}, "--peer-cert-allowed-cn asks for a check"},
+      {{cert, key, ca, "--peer-client-key-file=k"}, "both or neither"},
+      {{cert, key, ca, "--peer-crl-file=/nowhere"}, "--peer-crl-file=/nowhere cannot be read"},
+      {{cert, ca, "--peer-key-file=" + ca_.Client().key_file}, "not the key of --peer-cert-file"},
+      {{cert, key, ca, "--cipher-suites=NONE"}, "unknown or unsafe"},
+      {{cert, key, ca, "--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2"}, "is above"}};
+  for (auto [args, cause] : cases) {
+    args.insert(args.end(), {kPeerHttps, "--listen-client-urls=http://localhost:1"});
+    EXPECT_THAT(Start(args).ToString(), HasSubstr(cause));
+  }
+}
+
+TEST_F(TlsOfMember, APeerCertificateThatTheOthersWillRefuseIsWarnedOf) {
+  EXPECT_EQ(StartAsPeer(test::Authority(ca_, "below").Server("peer")), "");
+  EXPECT_THAT(StartAsPeer(ca_.Client("localhost")), HasSubstr("needs the usage serverAuth"));
+  EXPECT_THAT(StartAsPeer(server_, {"--listen-peer-urls=https://h:2"}),
+              HasSubstr("it needs h in subjectAltName"));
+  EXPECT_THAT(StartAsPeer(server_, {"--peer-cert-allowed-cn=a"}),
+              HasSubstr("(--peer-cert-allowed-cn)"));
+  EXPECT_THAT(StartAsPeer(test::Authority(dir_, "other").Server("peer")),
+              HasSubstr("peer.crt: unable to get local issuer"));
+}
+
+TEST_F(TlsOfMember, ClientsThatCouldActAsPeersAreWarnedOf) {
+  for (const std::string& ca : {ca_.ca_file(), test::Authority(ca_, "below").ca_file()}) {
+    EXPECT_THAT(StartAsPeer(server_, {"--trusted-ca-file", ca}),
+                HasSubstr("a client can act as a member"));
+    EXPECT_EQ(StartAsPeer(server_, {"--trusted-ca-file", ca, "--peer-cert-allowed-cn=server"}), "");
+  }
+  EXPECT_EQ(StartAsPeer(server_, {"--trusted-ca-file", test::Authority(dir_, "other").ca_file()}),
+            "");
+}
+
+TEST_F(TlsOfMember, PeerFilesAreKeptFreshWithoutTlsForClients) {
+  const test::Credentials own = ca_.Ended("peer");
+  EXPECT_THAT(StartAsPeer(own, {"--listen-client-urls=http://localhost:1"}),
+              HasSubstr("peer.crt ended at"));
+  EXPECT_EQ(Ask("POST", "strange", "http://b").status, 0);
+  ca_.Server("peer");
+  EXPECT_THAT(LogOfRefreshIn({}), HasSubstr("peer.crt has changed"));
+  EXPECT_GT(Metric("holdfast_tls_expiry_seconds{file=\"" + own.cert_file + "\"}"), 0);
+  test::ReplaceContent(own.key_file, "");
+  EXPECT_THAT(LogOfRefreshIn({}), HasSubstr("--peer-key-file="));
+  EXPECT_EQ(Metric("holdfast_tls_reload_failing"), 1);
+}
+
+TEST_F(TlsOfMember, APeerPortLiesOpenUnlessEveryUrlAsksForACertificateOfACa) {
+  const std::string exposed = "holdfast_exposed{what=\"plain_peers\"}";
+  StartAsPeer(server_, {"--listen-peer-urls=https://h:2"});
+  EXPECT_EQ(Metric(exposed), 0);
+  EXPECT_GT(Metric("holdfast_tls_expiry_seconds{file=\"" + server_.cert_file + "\"}"), 0);
+  StartAsPeer(server_, {"--listen-peer-urls=https://h:2,http://h:3"});
+  EXPECT_EQ(Metric(exposed), 1);
+  ASSERT_TRUE(Start({"--listen-peer-urls=https://h:2", "--peer-auto-tls", "--auto-tls"}).ok());
+  EXPECT_EQ(Metric(exposed), 1);
+  EXPECT_EQ(Shake(*tls_->peer_accepting(),
+                  {.shows = server_, .trusts = data_ + "/fixtures/peer/cert.pem", .host = "h"})
+                .outcome,
+            "in");
 }
 
 }  // namespace

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A real holdfastd with TLS, and clients that are not ours. The commands of the manual make the certificates.
 
-process_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl)
+process_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 """
 
 import http.client
@@ -16,25 +16,16 @@ import threading
 import unittest
 from pathlib import Path
 
-BUILD, SOURCE = Path(sys.argv[1]).resolve(), Path(sys.argv[2])
+from manual import FUNCTIONS, REVOKE, SET_UP
+
+BUILD = Path(sys.argv[1]).resolve()
 PATIENCE = 60  # seconds
 ENVIRONMENT = {"PATH": f"{BUILD}/bin:{os.environ['PATH']}", "ETCDCTL_API": "3"}
 HTTPS, HTTP = "https://127.0.0.1:0", "http://127.0.0.1:0"
 VERSIONS = ("1.1", "2")
 PUT = """/v3/kv/put -d '{"key": "aw==", "value": "dg=="}'"""  # k, v
-
-
-def commands(page: str, heading: str) -> list[str]:
-    """The lines of the first example under a heading, for this machine."""
-    section = (SOURCE / "docs" / page).read_text(encoding="utf-8").split(f"# {heading}\n")[1]
-    example = section.split("```sh\n")[1].split("```")[0]
-    return example.replace("10.0.0.1", "127.0.0.1").replace(":2379", ":0").splitlines(keepends=True)
-
-
-SET_UP = commands("operations.md", "The first safe set-up")
-FUNCTIONS, ISSUE, SERVE, CALL = ("".join(SET_UP[a:b]) for a, b in ((0, 2), (2, 5), (5, 7), (7, 10)))
+ISSUE, SERVE, CALL = ("".join(SET_UP[a:b]) for a, b in ((2, 5), (5, 7), (7, 10)))
 SERVE = SERVE.removesuffix("&\n")
-REVOKE = commands("tls.md", "Revoke")
 
 
 def shown(name: str) -> str:
@@ -242,4 +233,4 @@ class Tls(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    unittest.main(argv=sys.argv[:1] + sys.argv[3:])
+    unittest.main(argv=sys.argv[:1] + sys.argv[2:])

@@ -274,7 +274,6 @@ const std::vector<ErrorCase> kErrorCases = {
     {"NotANumber", {"--max-txn-ops=many"}, {"--max-txn-ops=many", "not a whole number"}},
     {"Negative", {"--max-txn-ops=-1"}, {"out of range", "1 to 100000"}},
     {"NoDuration", {"--heartbeat-interval=100mm"}, {"'100mm'", "not a number of milliseconds"}},
-    {"Https", {"--listen-peer-urls=https://h:1"}, {"TLS between members", "http://"}},
     {"OtherScheme", {"--listen-client-urls=unix://h:1"}, {"unix", "only http://"}},
     {"NoScheme", {"--listen-client-urls=h:1"}, {"not a URL", "write http://h:1"}},
     {"NoPort", {"--listen-client-urls=http://h"}, {"no port"}},

@@ -191,7 +191,7 @@ TEST_F(ConfigHabits, ATokenThatHidesSomethingFoundsNoCluster) {
 
 TEST_F(ConfigHabits, VariablesThatHaveNoEffectAreTold) {
   const CommandLine line =
-      Read({}, {"ETCD_NAME=x", "ETCD_DATA_DIR=/x", "ETCD_PEER_AUTO_TLS=true", "ETCDCTL_API=3",
+      Read({}, {"ETCD_NAME=x", "ETCD_DATA_DIR=/x", "ETCD_ENABLE_PPROF=true", "ETCDCTL_API=3",
                 "ETCD_VERSION=3.5", "ETCD_PORT_2379_TCP=tcp://10.0.0.1:2379",
                 "ETCD_LOG_LEVEL=", "holdfast_log_level=debug"});
   EXPECT_EQ(line.config.name, "default");
@@ -199,7 +199,7 @@ TEST_F(ConfigHabits, VariablesThatHaveNoEffectAreTold) {
   EXPECT_THAT(line.warnings,
               ElementsAre(AllOf(HasSubstr("ETCD_NAME"), HasSubstr("HOLDFAST_NAME")),
                           AllOf(HasSubstr("ETCD_DATA_DIR"), HasSubstr("HOLDFAST_DATA_DIR")),
-                          AllOf(HasSubstr("ETCD_PEER_AUTO_TLS"), HasSubstr("no setting")),
+                          AllOf(HasSubstr("ETCD_ENABLE_PPROF"), HasSubstr("no setting")),
                           AllOf(HasSubstr("holdfast_log_level"), HasSubstr("HOLDFAST_LOG_LEVEL"))));
 }
 

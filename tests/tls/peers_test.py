@@ -1,0 +1,238 @@
+#!/usr/bin/env python3
+"""Real members with TLS between them, under load (TLS T10 to T14). The commands of the manual make the certificates.
+
+peers_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
+"""
+
+import os
+import shutil
+import socket
+import ssl
+import subprocess
+import sys
+import time
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from manual import FUNCTIONS, REVOKE, commands
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
+from members import NEW, PATIENCE, Member, eventually  # noqa: E402
+from under_load import LARGE, ClusterUnderLoad, main  # noqa: E402
+
+_, NEW_CA, ISSUE, *_ = commands("operations.md", "TLS between members")
+SHORT_LIFE = 4  # seconds
+
+
+class Peers(ClusterUnderLoad):
+    def setUp(self) -> None:
+        super().setUp()
+        self.scheme, self.auto = "https", False
+        self.shell(NEW_CA)
+
+    def shell(self, script: str) -> None:
+        done = subprocess.run(["sh", "-ec", FUNCTIONS + script], cwd=self.folder, text=True, timeout=PATIENCE,
+                              env={"PATH": f"{NEW.parent}:{os.environ['PATH']}"}, capture_output=True, check=False)
+        self.assertEqual(done.returncode, 0, f"{script}\n{done.stderr}")
+
+    def issue(self, name: str, host: str = "IP:127.0.0.1") -> None:
+        self.shell(ISSUE.replace("issue a ", f"issue {name} ").replace("IP:127.0.0.1", host))
+
+    def issue_ending(self, name: str, seconds: int) -> None:
+        """Only `openssl ca` takes an end that is no whole day away."""
+        self.issue(name)
+        end = time.strftime("%y%m%d%H%M%SZ", time.gmtime(time.time() + seconds))
+        self.shell("".join(REVOKE[:2]) + f"""
+            printf 'rand_serial=yes\\ncopy_extensions=copy\\npolicy=any\\n[any]\\ncommonName=supplied\\n' >> ca.cnf
+            openssl req -new -key {name}.key -subj /CN={name} -addext subjectAltName=IP:127.0.0.1 -out request
+            openssl ca -config ca.cnf -batch -outdir . -in request -out {name}.crt \\
+              -startdate 200101000000Z -enddate {end}""")
+
+    def files_of(self, name: str) -> list[str]:
+        return [f"--peer-cert-file={self.folder}/{name}.crt", f"--peer-key-file={self.folder}/{name}.key",
+                f"--peer-trusted-ca-file={self.folder}/ca.crt"]
+
+    def new_member(self, name: str) -> Member:
+        member = super().new_member(name)
+        member.peer = member.peer.replace("http", self.scheme)
+        self.issue(name)
+        member.flags += ["--peer-auto-tls"] if self.auto else self.files_of(name)
+        return member
+
+    def await_links(self) -> None:
+        due = {"tls" if self.scheme == "https" else "frames": len(self.members) - 1}
+        eventually(lambda: all(member.links() == due for member in self.members))
+
+    def three_under_load(self) -> list[Member]:
+        """The first leads."""
+        self.writers.start(self.found_steady(NEW, NEW, NEW))
+        self.await_links()
+        return self.members[:]
+
+    def restart(self, member: Member) -> None:
+        member.stop()
+        member.start()
+        self.settle()
+        self.writers.go_on(self.members)
+
+    def repair(self, member: Member, lost: Path) -> None:
+        before = member.id()
+        member.stop()
+        shutil.rmtree(lost)
+        member.start()
+        self.settle()
+        self.assertNotEqual(member.id(), before)
+        due = sorted([one.peer] for one in self.members)
+        eventually(lambda: sorted(one["peerURLs"] for one in member.call("cluster/member/list")["members"]) == due)
+
+    def assert_shut_out(self, member: Member) -> None:
+        """It runs, and gets nothing of what the others go on writing."""
+        others = [other for other in self.members if other is not member]
+        newest = int(others[0].status()["header"]["revision"])
+        self.writers.go_on(others, puts=10)
+        self.assertLessEqual(int(member.status()["header"]["revision"]), newest)
+        self.assertEqual(member.links(), {})
+        self.assertEqual([other.links() for other in others], [{"tls": 1}] * 2)
+
+    def move(self, scheme: str) -> None:
+        """The steps of docs/operations.md."""
+        urls = {member: f"{scheme}://{self.address()}" for member in self.members}
+        for member in self.rng.sample(self.members, 3):
+            member.listen = f"{member.peer},{urls[member]}"
+            self.restart(member)
+        for member in self.rng.sample(self.members, 3):
+            self.shell(f"holdfastctl --endpoints {self.rng.choice(self.members).client} --timeout {PATIENCE}s "
+                       f"member update {int(member.id()):x} --peer-urls={urls[member]}")
+            member.peer = urls[member]
+            self.writers.go_on(self.members)
+        self.scheme = scheme
+        self.await_links()
+        for member in self.rng.sample(self.members, 3):
+            member.listen = None
+            member.flags += [self.everybody(), "--initial-cluster-state=existing"]
+            self.restart(member)
+
+    def test_every_call_of_the_peer_port(self) -> None:
+        a, b, c = self.three_under_load()
+        for member in self.members:
+            self.assertNotRegex(member.log, "W TLS:|no effect")
+            self.use_a_lease(member)
+            self.writers.put(member, LARGE)
+        self.outrun_the_log(a, away=c)
+        c.start()
+        self.settle()
+        c.says("receiving a snapshot")
+        self.join_and_leave(NEW, through=b).says("receiving a snapshot")
+        self.repair(b, b.data / "db")
+        self.judge()
+
+    def test_a_running_cluster_moves_to_tls_and_back(self) -> None:
+        self.scheme = "http"
+        a, b, _ = self.three_under_load()
+        self.move("https")
+        # None of the URLs that their data directories began with answers any more.
+        self.repair(a, a.data / "db")
+        self.repair(b, b.data)
+        self.move("http")
+        self.judge()
+
+    def test_a_backup_is_restored_to_https_urls(self) -> None:
+        [source] = self.found(NEW)
+        self.shell(f"holdfastctl --endpoints {source.client} --timeout {PATIENCE}s snapshot save backup")
+        self.members = [self.new_member(name) for name in "xyz"]
+        for member in self.members:
+            self.shell(f"holdfastctl snapshot restore backup --data-dir {member.data} --name {member.name} "
+                       f"{self.everybody()} --initial-advertise-peer-urls {member.peer}")
+            member.start(NEW, self.everybody())
+        self.writers.start(self.members)
+        self.judge()
+        self.assertEqual({member.get() for member in self.members}, {"secret"})
+
+    def test_auto_tls(self) -> None:
+        self.auto = True
+        _, _, c = self.three_under_load()
+        c.says("--peer-auto-tls encrypts, and checks nobody")
+        self.repair(c, c.data)
+        self.judge()
+
+    def test_a_certificate_ends_and_is_renewed_while_its_member_runs(self) -> None:
+        _, b, c = self.three_under_load()
+        c.stop()
+        self.issue_ending("c", SHORT_LIFE)
+        c.start()
+
+        def ended() -> bool:
+            return c.metrics()[f'holdfast_tls_expiry_seconds{{file="{self.folder}/c.crt"}}'] < -1
+
+        eventually(lambda: c.links() == {"tls": 2} or ended())
+        in_time = c.links() == {"tls": 2}  # on a stalled machine no link has an end to outlive
+        eventually(ended)
+        if in_time:
+            self.writers.go_on(self.members)
+        b.stop()
+        b.start()
+        b.says("refused the member certificate /CN=c, issued by /CN=ca: certificate has expired")
+        self.issue("c")
+        c.says("c.crt has changed, and is in use")
+        self.judge()
+
+    def test_a_revocation_ends_the_links_that_stand(self) -> None:
+        self.shell("".join(line for line in REVOKE if " -revoke " not in line) + "cp revoked.crl empty.crl")
+        self.flags.append(f"--peer-crl-file={self.folder}/revoked.crl")
+        a, b, c = self.three_under_load()
+        c.flags.append(f"--peer-crl-file={self.folder}/empty.crl")  # it does not leave of itself
+        self.restart(c)
+        self.await_links()
+        self.shell("".join(REVOKE).replace("alice", "c"))
+        for member in (a, b):
+            member.says("/CN=c, issued by /CN=ca: certificate revoked")
+        self.assert_shut_out(c)
+        self.issue("c")
+        self.restart(c)
+        self.judge()
+
+    def test_a_member_behind_a_wrong_certificate_harms_nobody(self) -> None:
+        self.flags += ["--peer-cert-allowed-cn=a,b,c,ended,elsewhere", "--peer-cert-allowed-hostname=127.0.0.1"]
+        self.shell("mkdir other; cd other\n" + NEW_CA + ISSUE)
+        self.issue("stranger")
+        self.issue("elsewhere", "DNS:elsewhere")
+        self.issue_ending("ended", -60)
+        a, b, c = self.three_under_load()
+        term, refused_before = a.status()["raftTerm"], len(self.writers.failures)
+        for flags, own_words, others_words in (
+                (self.files_of("other/a"), "CAs and flags will refuse", "unable to get local issuer"),
+                (self.files_of("stranger"), "(--peer-cert-allowed-cn)", "certificate rejected"),
+                (self.files_of("elsewhere"), "needs 127.0.0.1 in subjectAltName", "mismatch"),
+                (self.files_of("ended"), "ended.crt ended at", "certificate has expired"),
+                ([flag.replace("https", "http") for flag in (
+                    self.everybody(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")],
+                 "this member has no TLS for its peers", "")):
+            c.stop()
+            since = len(a.log), len(b.log)
+            # So short that it asks for votes meanwhile.
+            c.start(NEW, *flags, "--heartbeat-interval=10", "--election-timeout=50")
+            c.says(own_words)
+            eventually(lambda: others_words in a.log[since[0]:] + b.log[since[1]:])
+            self.assert_shut_out(c)
+
+        anonymous = ssl.create_default_context(cafile=self.folder / "ca.crt")
+        with socket.create_connection(("127.0.0.1", urlsplit(a.peer).port), PATIENCE) as plain:
+            with anonymous.wrap_socket(plain, server_hostname="127.0.0.1") as connection:
+                self.assertRaisesRegex(ssl.SSLError, "certificate required", connection.recv, 1)
+
+        self.restart(c)
+        self.judge()
+        self.assertEqual({(one.status()["raftTerm"], one.status()["leader"]) for one in self.members}, {(term, a.id())})
+        self.assertFalse([text for text in self.writers.failures[refused_before:] if not text.startswith("c:")])
+
+    def test_a_certificate_for_another_host_gets_in_by_dialing(self) -> None:
+        _, _, c = self.three_under_load()
+        self.issue("c", "DNS:elsewhere")
+        self.restart(c)
+        c.says("needs 127.0.0.1 in subjectAltName")
+        self.judge()
+        self.assertNotIn("accepted from", c.log)
+
+
+if __name__ == "__main__":
+    main()
