@@ -4,3 +4,8 @@ holdfast_test(upgrade_test server SOURCES level_test.cc
 add_test(NAME auth_upgrade_test COMMAND python3 -B
   ${CMAKE_CURRENT_SOURCE_DIR}/auth_upgrade_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(auth_upgrade_test PROPERTIES LABELS process TIMEOUT 300)
+
+add_test(NAME rolling_test COMMAND python3 -B
+  ${CMAKE_CURRENT_SOURCE_DIR}/rolling_test.py ${CMAKE_BINARY_DIR})
+set_tests_properties(rolling_test PROPERTIES LABELS process TIMEOUT 600
+  SKIP_REGULAR_EXPRESSION "HOLDFAST_OLD_SERVER names no")
