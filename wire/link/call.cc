@@ -21,7 +21,7 @@ void PeerLink::Call::QueueFinish(const absl::Status& status) {
   if (over_ || std::exchange(writes_done_, true)) return;
   if (begun_) link_->dialect_->Finish(number_, status);
   if (ours_) return;
-  in_ = MessageReader(0, false);
+  DropInput();
   End(status);
 }
 
@@ -67,27 +67,46 @@ void PeerLink::Call::Finish(const absl::Status& status) {
 
 // --- reading ---
 
+// Each message is judged as it comes: by the time it is read, the call may have ended as OK.
 void PeerLink::Call::OnData(std::string_view bytes) {
   in_.Add(bytes);
   uncredited_ += bytes.size();
+  while (true) {
+    const absl::StatusOr<size_t> next = in_.NextBytes();
+    if (!next.ok()) return BreakOff(next.status());
+    if (*next == 0) break;
+    unread_.emplace_back(in_.Take().value());
+    unread_bytes_ += *next;
+  }
+  in_.Shrink();
   OpenWindow();
   if (HasMessage()) MarkDue();
 }
 
+void PeerLink::Call::OnWritesDone() {
+  reads_done_ = true;
+  if (in_.waiting() > 0) BreakOff(absl::InternalError("the last message is cut short"));
+}
+
 // Only whole messages that nobody takes hold the sender back: one may be larger than the window.
 void PeerLink::Call::OpenWindow() {
-  const absl::StatusOr<size_t> next = in_.NextBytes();
-  if (!next.ok()) return BreakOff(next.status());
   if (over_) return;
-  const size_t withheld = *next > 0 ? std::min(uncredited_, in_.waiting()) : 0;
+  const size_t withheld = HasMessage() ? std::min(uncredited_, unread_bytes_ + in_.waiting()) : 0;
   link_->dialect_->Consume(number_, std::exchange(uncredited_, withheld) - withheld);
 }
 
 std::string PeerLink::Call::TakeMessage() {
-  std::string message(in_.Take().value());
-  in_.Shrink();
+  std::string message = std::move(unread_.front());
+  unread_.pop_front();
+  unread_bytes_ -= kMessagePrefixBytes + message.size();
   OpenWindow();
   return message;
+}
+
+void PeerLink::Call::DropInput() {
+  std::exchange(in_, MessageReader(0, false));  // an assignment would keep the memory
+  unread_.clear();
+  unread_bytes_ = 0;
 }
 
 std::optional<std::string> PeerLink::Call::Read() {
@@ -164,7 +183,7 @@ void PeerLink::Call::End(const absl::Status& status) {
 }
 
 void PeerLink::Call::BreakOff(const absl::Status& why) {
-  in_ = MessageReader(0, false);
+  DropInput();
   if (begun_ && !over_) link_->dialect_->Cancel(number_, base::Message(why));
   End(why);
 }

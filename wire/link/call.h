@@ -1,6 +1,7 @@
 // A call as its link keeps it. Everything in it is under the link's lock.
 #pragma once
 
+#include <deque>
 #include <memory>
 #include <optional>
 #include <string>
@@ -43,7 +44,7 @@ class PeerLink::Call final : public LinkCall, public std::enable_shared_from_thi
   // One of the other end's.
   void Accept(uint32_t number, std::function<void(const LinkCallRef&)> handler);
   void OnData(std::string_view bytes);
-  void OnWritesDone() { reads_done_ = true; }
+  void OnWritesDone();
   // What has come can still be read.
   void End(const absl::Status& status);
   void CheckDeadline(SteadyTime now);
@@ -51,15 +52,18 @@ class PeerLink::Call final : public LinkCall, public std::enable_shared_from_thi
   void Deliver(Lock& lock);
   bool Is(uint32_t number) const { return begun_ && number_ == number; }
   NodeId member() const { return member_; }
-  size_t held_bytes() const { return in_.held_bytes(); }
+  size_t held_bytes() const {
+    return in_.held_bytes() + unread_bytes_ + unread_.size() * sizeof(std::string);
+  }
 
  private:
   void Queue(std::string message);
   void QueueFinish(const absl::Status& status);
   void BreakOff(const absl::Status& why);
   size_t Unsent() const;
-  bool HasMessage() const { return in_.NextBytes().value_or(0) > 0; }
+  bool HasMessage() const { return !unread_.empty(); }
   std::string TakeMessage();
+  void DropInput();
   void OpenWindow();
   void MarkDue();
 
@@ -74,7 +78,9 @@ class PeerLink::Call final : public LinkCall, public std::enable_shared_from_thi
 
   std::vector<std::string> early_;  // written before the link stood
   bool writes_done_ = false;
-  MessageReader in_;
+  MessageReader in_;  // the message that is not whole yet
+  std::deque<std::string> unread_;
+  size_t unread_bytes_ = 0;  // with their prefixes
   size_t uncredited_ = 0;
   bool reads_done_ = false;
   bool over_ = false;

@@ -1,10 +1,13 @@
 #include "wire/link/dialect.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <utility>
 
 #include "absl/strings/ascii.h"
 #include "wire/grpc/framing.h"
+#include "wire/link/limits.h"
 
 namespace holdfast::server {
 
@@ -24,6 +27,10 @@ void MessageQueue::MoveTo(char* into, size_t count) {
     parts_.pop_front();
     taken_ = 0;
   }
+}
+
+absl::Status TooManyCalls() {
+  return absl::UnavailableError(fmt::format("{} calls are open on this link", LinkLimits::kCalls));
 }
 
 absl::Status StatusFromWire(uint32_t code, std::string_view text) {

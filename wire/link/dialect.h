@@ -44,6 +44,8 @@ class Dialect {
   virtual void Finish(uint32_t call, const absl::Status& status) = 0;
   virtual void Cancel(uint32_t call, std::string_view why) = 0;
   virtual size_t unsent(uint32_t call) const = 0;
+  // Of all calls, also of those whose status waits behind their messages.
+  virtual size_t unsent() const = 0;
   // Lets the other end send so many more.
   virtual void Consume(uint32_t call, size_t bytes) = 0;
   // Makes the other end say something.
@@ -80,6 +82,8 @@ class MessageQueue {
   size_t bytes_ = 0;
 };
 
+// For a call beyond LinkLimits::kCalls.
+absl::Status TooManyCalls();
 // A status as the other end gave it, with a text that is safe in a line of the log.
 absl::Status StatusFromWire(uint32_t code, std::string_view text);
 

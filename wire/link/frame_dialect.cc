@@ -1,6 +1,4 @@
 // The frames of a link; docs/peers.md has the format.
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <map>
 #include <optional>
@@ -49,10 +47,6 @@ void AppendEnd(std::string* out, uint32_t call, const absl::Status& status) {
   AppendControl(out, FrameType::kEnd, call, uint32_t(status.code()), base::Message(status));
 }
 
-absl::Status TooManyCalls() {
-  return absl::UnavailableError(fmt::format("{} calls are open on this link", LinkLimits::kCalls));
-}
-
 class FrameDialect final : public Dialect {
  public:
   FrameDialect(bool dialed, Sink* sink) : sink_(sink), last_call_(dialed ? UINT32_MAX : 0) {}
@@ -72,6 +66,11 @@ class FrameDialect final : public Dialect {
   size_t unsent(uint32_t call) const override {
     const auto it = lanes_.find(call);
     return it == lanes_.end() ? 0 : it->second.queue.bytes();
+  }
+  size_t unsent() const override {
+    size_t bytes = 0;
+    for (const auto& [call, lane] : lanes_) bytes += lane.queue.bytes();
+    return bytes;
   }
   void Consume(uint32_t call, size_t bytes) override;
   void Ping() override { AppendControl(&control_, FrameType::kPing, 0); }

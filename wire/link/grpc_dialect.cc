@@ -75,6 +75,11 @@ class GrpcDialect final : public Dialect {
   size_t unsent(uint32_t call) const override {
     return streams_.contains(call) ? streams_.at(call).queue.bytes() : 0;
   }
+  size_t unsent() const override {
+    size_t bytes = 0;
+    for (const auto& [call, stream] : streams_) bytes += stream.queue.bytes();
+    return bytes;
+  }
   void Consume(uint32_t call, size_t bytes) override {
     nghttp2_session_consume_stream(session_, call, bytes);
   }
@@ -89,8 +94,8 @@ class GrpcDialect final : public Dialect {
   struct Fields {
     std::string path;
     absl::Duration timeout = absl::InfiniteDuration();
-    uint32_t code = uint32_t(absl::StatusCode::kUnavailable);
-    std::string text = "the answer has no gRPC status";
+    std::optional<uint32_t> code;
+    std::string text;
   };
 
   static GrpcDialect& Of(void* self) { return *static_cast<GrpcDialect*>(self); }
@@ -144,12 +149,14 @@ const nghttp2_session_callbacks* GrpcDialect::Callbacks() {
         }
         return 0;
       });
-  nghttp2_session_callbacks_set_on_stream_close_callback(
-      all, [](auto*, int32_t call, uint32_t /*error*/, void* self) {
-        Of(self).streams_.erase(call);
-        Of(self).sink_->OnEnd(call, absl::CancelledError("the call was broken off"));
-        return 0;
-      });
+  nghttp2_session_callbacks_set_on_stream_close_callback(all, [](auto*, int32_t call,
+                                                                 uint32_t error, void* self) {
+    Of(self).streams_.erase(call);
+    Of(self).sink_->OnEnd(call, error == NGHTTP2_REFUSED_STREAM
+                                    ? absl::UnavailableError("the other end takes no more calls")
+                                    : absl::CancelledError("the call was broken off"));
+    return 0;
+  });
   return all;
 }
 
@@ -199,6 +206,7 @@ absl::Status GrpcDialect::Produce(std::string* out, size_t bytes) {
 }
 
 absl::StatusOr<uint32_t> GrpcDialect::Open(std::string_view path, absl::Duration timeout) {
+  if (streams_.size() >= LinkLimits::kCalls) return TooManyCalls();
   const int64_t ms = std::max<int64_t>(absl::ToInt64Milliseconds(timeout), 1);
   const std::string limit = fmt::format("{}m", ms);
   const std::array fields = {Field(":method", "POST"),    Field(":scheme", "http"),
@@ -246,7 +254,10 @@ ssize_t GrpcDialect::Provide(nghttp2_session* session, int32_t call, uint8_t* in
 
 void GrpcDialect::OnField(std::string_view name, std::string_view value) {
   if (name == ":path") fields_.path = value;
-  if (name == "grpc-status") std::from_chars(value.begin(), value.end(), fields_.code);
+  if (name == "grpc-status") {
+    fields_.code = uint32_t(absl::StatusCode::kUnknown);
+    std::from_chars(value.begin(), value.end(), *fields_.code);
+  }
   if (name == "grpc-message") fields_.text = UnescapeStatusText(value);
   if (name != "grpc-timeout") return;
   if (const auto timeout = ParseGrpcTimeout(value)) fields_.timeout = absl::FromChrono(*timeout);
@@ -262,7 +273,9 @@ void GrpcDialect::OnFrame(const nghttp2_frame& frame) {
   }
   if (!EndsStream(frame)) return;
   if (!dialed()) return sink_->OnWritesDone(call);
-  sink_->OnEnd(call, StatusFromWire(fields_.code, fields_.text));
+  sink_->OnEnd(call, fields_.code.has_value()
+                         ? StatusFromWire(*fields_.code, fields_.text)
+                         : absl::UnavailableError("the answer has no gRPC status"));
   if (nghttp2_session_get_stream_local_close(session_, call) == 0) Cancel(call, "");
 }
 

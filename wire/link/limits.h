@@ -17,8 +17,8 @@ struct LinkLimits {
   static constexpr int kUnsentKernelBytes = 128 << 10;
   // Of answers to pings, credits and refusals, for an end that does not read.
   static constexpr size_t kControlBytes = size_t{256} << 10;
-  // Of unread messages, on all links together that carry no member's stream. One that holds no more
-  // than kSmallBytes is not closed for what the others hold.
+  // Of unread and unsent messages, on all links together that carry no member's stream. One that
+  // holds no more than kSmallBytes is not closed for what the others hold.
   static constexpr size_t kStrangersBytes = size_t{64} << 20;
   static constexpr size_t kSmallBytes = size_t{64} << 10;
   // For calls whose answer waits for a disk or for the log.

@@ -50,10 +50,12 @@ LinkCallRef PeerLink::Open(const LinkMethod& method, absl::Duration timeout) {
 
 PeerLink::Facts PeerLink::facts() const {
   const Lock lock(mutex_);
-  return {!failure_.ok(), can_call(), !calls_.empty(), member(), protocol_};
+  return {!failure_.ok(), can_call(), !young_ && !busy(), member(), protocol_};
 }
 
 bool PeerLink::can_call() const { return dialed() || protocol_ != kGrpcProtocol; }
+
+size_t PeerLink::unsent() const { return dialect_ == nullptr ? 0 : dialect_->unsent(); }
 
 NodeId PeerLink::member() const {
   for (const CallRef& call : calls_) {
@@ -145,10 +147,12 @@ void PeerLink::Receive() {
     if (*count > 0) Feed({bytes.data(), *count});
     if (*count < bytes.size() && !socket_.HasPending()) return;
   }
-  // Comes back for what TLS has read ahead, of which epoll does not tell.
-  if (!failure_.ok() || !socket_.HasPending()) return;
+  // Comes back for what TLS has read ahead, of which epoll does not tell. Once, or each round of a
+  // busy link would be longer than the last.
+  if (!failure_.ok() || !socket_.HasPending() || std::exchange(read_deferred_, true)) return;
   loop_->Defer([self = shared_from_this()] {
     Lock lock(self->mutex_);
+    self->read_deferred_ = false;
     if (self->socket_.HasPending()) self->Receive();
     self->Tend(lock);
   });
@@ -184,13 +188,15 @@ void PeerLink::OnWritesDone(uint32_t number) {
 }
 
 void PeerLink::OnEnd(uint32_t number, const absl::Status& status) {
+  if (status.ok()) OnWritesDone(number);
   if (const CallRef call = Find(number)) call->End(status);
 }
 
 // Peers N6.
 void PeerLink::CountStrangersBytes() {
   size_t held = 0;
-  if (!dialed() && !member()) {
+  if (failure_.ok() && !dialed() && !member()) {
+    held = unsent();
     for (const CallRef& call : calls_) held += call->held_bytes();
   }
   size_t& all = common_->strangers_bytes;
@@ -216,7 +222,11 @@ void PeerLink::Flush() {
   if (batch_.empty()) return;
   changed_.notify_all();
   const Socket::Moved count = socket_.Write(std::string_view(batch_).substr(batch_sent_));
-  if (!count.has_value()) return FailWithSocket();
+  if (!count.has_value()) {
+    std::array<char, 1> byte;
+    socket_.Read(byte);  // an alert of TLS may lie there, and say why
+    return FailWithSocket();
+  }
   batch_sent_ += *count;
   if (batch_sent_ == batch_.size()) {
     batch_.clear();
@@ -274,7 +284,7 @@ void PeerLink::Sweep() {
   Lock lock(mutex_);
   tender_ = std::this_thread::get_id();
   const SteadyTime now = loop_->now();
-  if (std::exchange(used_, false) || !calls_.empty()) last_used_ = now;
+  if (std::exchange(used_, false) || busy()) last_used_ = now;
   if (now - last_used_ >= (dialed() ? LinkLimits::kIdleDialed : LinkLimits::kIdleAccepted)) {
     Fail("the connection was idle");
   }
@@ -286,14 +296,15 @@ void PeerLink::Sweep() {
 
 // Peers N4.
 void PeerLink::KeepAlive(SteadyTime now) {
+  young_ = now - begun_ < LinkLimits::kGreeting;
   if (dialect_ == nullptr) {
-    if (now - begun_ >= LinkLimits::kGreeting) Fail("connected, but no greeting came in time");
+    if (!young_) Fail("connected, but no greeting came in time");
     return;
   }
   if (now - pinged_ < common_->keepalive) return;
   pinged_ = now;
   // A client of gRPC's looks at its connection only while it has a call.
-  if (!can_call() && calls_.empty()) return;
+  if (!can_call() && !busy()) return;
   if (!heard_) Receive();  // it may be this process that stood still
   if (!std::exchange(heard_, false)) return Fail("connection lost: no answer to a ping");
   dialect_->Ping();

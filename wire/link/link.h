@@ -63,7 +63,7 @@ class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Di
   struct Facts {
     bool closed;
     bool can_call;  // from this end
-    bool busy;
+    bool idle;      // has no call, and has had the time for its first
     NodeId member;  // 0: nobody vouches for it
     std::string_view protocol;
   };
@@ -98,6 +98,9 @@ class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Di
   CallRef Find(uint32_t number) const;
   NodeId member() const;
   bool can_call() const;
+  size_t unsent() const;
+  // An answer may still be on its way out when its call is over.
+  bool busy() const { return !calls_.empty() || unsent() > 0; }
 
   const std::shared_ptr<EventLoop> loop_;
   Common* const common_;
@@ -117,6 +120,7 @@ class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Di
   std::thread::id tender_;      // the loop's, while it is about to flush anyway
   bool tending_wanted_ = false;
   bool delivering_ = false;
+  bool read_deferred_ = false;
 
   std::string batch_;
   size_t batch_sent_ = 0;
@@ -125,6 +129,7 @@ class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Di
 
   bool heard_ = true;  // since the last ping
   bool used_ = true;   // by a call, since the last sweep
+  bool young_ = true;
   SteadyTime begun_;
   SteadyTime pinged_;
   SteadyTime last_used_;

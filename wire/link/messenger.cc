@@ -19,7 +19,9 @@ absl::StatusOr<std::unique_ptr<Messenger>> Messenger::Start(const Options& optio
   std::unique_ptr<Messenger> messenger(new Messenger(options));
   Messenger* const self = messenger.get();
   self->keeps_sweeping_ = Socket(eventfd(0, EFD_CLOEXEC));
-  self->loop_ = options.start_loop("hf-peers", [self] { self->Sweep(); });
+  if (self->keeps_sweeping_.fd() >= 0) {
+    self->loop_ = options.start_loop("hf-peers", [self] { self->Sweep(); });
+  }
   if (self->loop_ == nullptr) return absl::ResourceExhaustedError("no descriptors are left");
   self->connector_ = std::make_unique<Connector>(self->loop_, options.tls);
   self->loop_->Post([self] { self->loop_->Watch(self->keeps_sweeping_.fd(), 0, [](uint32_t) {}); });
@@ -67,7 +69,12 @@ LinkCallRef Messenger::Call(const Destination& to, const LinkMethod& method,
     if (to.member && facts.member == to.member) return entry.link->Open(method, timeout);
     if (entry.link->dialed() && entry.link->remote() == to.url) to_url = entry.link;
   }
-  return (to_url != nullptr ? to_url : NewLinkTo(to.url))->Open(method, timeout);
+  if (to_url != nullptr) {
+    LinkCallRef call = to_url->Open(method, timeout);
+    // The loop may have closed it as idle since the look above.
+    if (!to_url->facts().closed || call->sent()) return call;
+  }
+  return NewLinkTo(to.url)->Open(method, timeout);
 }
 
 LinkCallRef Messenger::Dial(std::string_view url, const LinkMethod& method) {
@@ -126,8 +133,7 @@ std::optional<Messenger::Entry> Messenger::Idlest() const {
   for (const Entry& entry : links()) {
     const PeerLink::Facts facts = entry.link->facts();
     if (entry.link->dialed() || facts.closed || facts.member) continue;
-    // One that is young may not have had the time for its first call.
-    if (!facts.busy && Clock::now() - entry.since > LinkLimits::kGreeting) return entry;
+    if (facts.idle) return entry;
     if (!busy.has_value()) busy = entry;
   }
   return busy;
