@@ -24,7 +24,7 @@ target_include_directories(holdfast_source_path PUBLIC ${PROJECT_SOURCE_DIR})
 target_compile_definitions(holdfast_source_path PRIVATE
   HOLDFAST_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
 
-foreach(folder wall_clock history mutants tls secrets base storage replication wire server client bench process
+foreach(folder wall_clock history mutants tls secrets base storage replication wire link server client bench process
         auth compat headers deploy upgrade peers)
   add_subdirectory(${folder})
 endforeach()

@@ -8,5 +8,5 @@ holdfast_test(wire_test server
 
 # Built by ./dev fuzz, with clang.
 add_executable(holdfast-fuzz EXCLUDE_FROM_ALL fuzz/targets.cc)
-target_link_libraries(holdfast-fuzz PRIVATE holdfast_stepped_port)
+target_link_libraries(holdfast-fuzz PRIVATE holdfast_stepped_link holdfast_stepped_port)
 target_link_options(holdfast-fuzz PRIVATE -fsanitize=fuzzer)

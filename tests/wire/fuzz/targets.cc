@@ -12,11 +12,15 @@
 #include <string_view>
 #include <vector>
 
+#include "absl/strings/str_split.h"
 #include "base/check.h"
+#include "base/strings.h"
+#include "tests/link/stepped_link.h"
 #include "tests/tls/certificates.h"
 #include "tests/wire/stepped_port.h"
 #include "wire/connection_table.h"
 #include "wire/grpc/framing.h"
+#include "wire/link/limits.h"
 #include "wire/tls/tls_context.h"
 #include "wire/url.h"
 
@@ -52,6 +56,48 @@ void Converse(Protocol protocol, std::string_view input) {
     if (event == 'i') port.http2().ledger().CloseIdlest();
     if (event == 'e') client.EndWriting();
     if (event == 'c' && port.seen.begun > 0 && port.seen.done == 0) port.seen.cancel_last();
+  }
+}
+
+// The first bytes choose the dialect, as in life. After the event 'f' come a type, a call and a
+// body, which get their checksums here: no fuzzer would find those.
+void ConverseOnLink(std::string_view input) {
+  for (const bool dialed : {false, true}) {
+    size_t open = 0;
+    LinkCallRef last;
+    const auto echo = [&](const LinkCallRef& call) {
+      ++open;
+      last = call;
+      call->Listen({[call](const std::vector<std::string>& messages) {
+                      for (const std::string& message : messages) {
+                        CHECK(message.size() <= kSmallMethod.message_bytes_max);
+                        call->Write(message);
+                      }
+                    },
+                    [&open](const absl::Status& status) {
+                      CHECK(open-- > 0 && status.message().find('\n') == std::string::npos);
+                    }});
+    };
+    SteppedLink end(dialed);
+    end.common.methods.back().handler = echo;
+    end.Begin();
+    for (const auto step : absl::StrSplit(base::ToAbsl(input), base::ToAbsl(kPause))) {
+      if (step.empty()) continue;
+      const char event = step[0];
+      const std::string_view bytes(step.data() + 1, step.size() - 1);
+      if (event == 'r') end.Said();
+      if (event == 's') end.Run(std::chrono::seconds(1));
+      if (event == 'e') end.far.EndWriting();
+      if (event == 'o' && dialed) echo(end.link->Open(kSmallMethod, absl::Seconds(1)));
+      if (event == 'a' && last != nullptr) last->WriteLast("answer");
+      if (event == 'c' && last != nullptr) last->Cancel(absl::AbortedError("enough"));
+      const bool seals = event == 'f' && bytes.size() >= 2;
+      end.Tell(seals ? LinkFrame(bytes[0], bytes[1], bytes.substr(2)) : bytes);
+      CHECK(end.link->facts().protocol.empty() || open <= LinkLimits::kCalls);
+    }
+    // Whatever was said, silence ends everything.
+    for (int i = 0; i < 3; ++i) end.Run(LinkLimits::kIdleAccepted);
+    CHECK(end.closed() && open == 0 && end.common.strangers_bytes == 0);
   }
 }
 
@@ -134,6 +180,7 @@ Target ChosenTarget() {
       {"greeting", Greet},
       {"http1", [](std::string_view input) { Converse(Protocol::kHttp1, input); }},
       {"http2", [](std::string_view input) { Converse(Protocol::kHttp2, input); }},
+      {"link", ConverseOnLink},
       {"messages", ReadMessages},
       {"values", ReadValues},
   };
