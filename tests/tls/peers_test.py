@@ -112,6 +112,8 @@ class Peers(ClusterUnderLoad):
             member.flags += [self.everybody(), "--initial-cluster-state=existing"]
             self.restart(member)
 
+
+class GoodCertificates(Peers):
     def test_every_call_of_the_peer_port(self) -> None:
         a, b, c = self.three_under_load()
         for member in self.members:
@@ -155,6 +157,8 @@ class Peers(ClusterUnderLoad):
         self.repair(c, c.data)
         self.judge()
 
+
+class BadCertificates(Peers):
     def test_a_certificate_ends_and_is_renewed_while_its_member_runs(self) -> None:
         _, b, c = self.three_under_load()
         c.stop()
