@@ -298,12 +298,13 @@ std::string_view StageOf(std::string_view name) {
     std::string_view begins, stage;
   };
   static constexpr Known kKnown[] = {
-      {"hf-wire", "grpc"},         {"nexting_thread", "grpc"}, {"default-execut", "grpc"},
-      {"event_engine", "grpc"},    {"grpc", "grpc"},           {"timer_manager", "grpc"},
-      {"resolver-execut", "grpc"}, {"hf-raft", "raft"},        {"hf-log", "log"},
-      {"hf-apply", "apply"},       {"hf-answer", "answer"},    {"hf-scan", "answer"},
-      {"hf-watch", "watch"},       {"hf-catchup", "watch"},    {"hf-task", "upkeep"},
-      {"accept", "grpc"},          {"http", "upkeep"},         {"rocksdb:", "store"}};
+      {"hf-wire", "grpc"},        {"hf-peers", "grpc"},        {"nexting_thread", "grpc"},
+      {"default-execut", "grpc"}, {"event_engine", "grpc"},    {"grpc", "grpc"},
+      {"timer_manager", "grpc"},  {"resolver-execut", "grpc"}, {"hf-raft", "raft"},
+      {"hf-log", "log"},          {"hf-apply", "apply"},       {"hf-answer", "answer"},
+      {"hf-scan", "answer"},      {"hf-watch", "watch"},       {"hf-catchup", "watch"},
+      {"hf-task", "upkeep"},      {"accept", "grpc"},          {"http", "upkeep"},
+      {"rocksdb:", "store"}};
   for (const Known& known : kKnown) {
     if (name.starts_with(known.begins)) return known.stage;
   }

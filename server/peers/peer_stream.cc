@@ -174,8 +174,8 @@ absl::Status PeerStream::CheckMessages(const PeerFrame& frame) const {
 }
 
 void PeerStream::Open() {
-  if (!dialed_) call_->Write(OwnHello());
   call_->Vouch(peer_);
+  if (!dialed_) call_->Write(OwnHello());
   opened_ = true;
 }
 

@@ -291,6 +291,16 @@ TEST_P(LinkRules, ADeadlineEndsBothEndsAndThenTheDialerClosesTheIdleLink) {
   EXPECT_TRUE(dialer.closed() && acceptor.closed());
 }
 
+TEST_P(LinkRules, ACallThatBringsNoMessageIsEnded) {
+  const auto [caller, callee] = Call(kSmallMethod, absl::InfiniteDuration());
+  caller->Write("one");
+  const LinkCallRef mute = dialer.link->Open(kSmallMethod, absl::InfiniteDuration());
+  mute->Finish();
+  Pass(LinkLimits::kFirstMessage + 2 * kSweep);
+  EXPECT_THAT(Outcome(mute), HasSubstr("CANCELLED"));
+  EXPECT_EQ(Outcome(caller), "open");
+}
+
 TEST_P(LinkRules, TheAcceptorWaitsLongerForACall) {
   for (int i = 0; i <= LinkLimits::kIdleAccepted / kSweep; ++i) {
     Settle();

@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
+#include "wire/link/limits.h"
 
 namespace holdfast::server {
 
@@ -77,6 +78,7 @@ void PeerLink::Call::OnData(std::string_view bytes) {
     if (*next == 0) break;
     unread_.emplace_back(in_.Take().value());
     unread_bytes_ += *next;
+    had_message_ = true;
   }
   in_.Shrink();
   OpenWindow();
@@ -195,10 +197,12 @@ void PeerLink::Call::Cancel(const absl::Status& why) {
 }
 
 void PeerLink::Call::CheckDeadline(SteadyTime now) {
-  // The callee keeps none: it is cancelled, or its link falls silent.
-  if (!ours_) return;
   if (!since_.has_value()) since_ = now;
-  if (absl::FromChrono(now - *since_) < timeout_) return;
+  if (!ours_ && !had_message_ && now - *since_ >= LinkLimits::kFirstMessage) {
+    return BreakOff(absl::DeadlineExceededError("a call was opened, and no message came"));
+  }
+  // The callee keeps no other deadline: it is cancelled, or its link falls silent.
+  if (!ours_ || absl::FromChrono(now - *since_) < timeout_) return;
   BreakOff(absl::DeadlineExceededError(
       fmt::format("no answer within {}", absl::FormatDuration(timeout_))));
 }

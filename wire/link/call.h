@@ -82,6 +82,7 @@ class PeerLink::Call final : public LinkCall, public std::enable_shared_from_thi
   std::deque<std::string> unread_;
   size_t unread_bytes_ = 0;  // with their prefixes
   size_t uncredited_ = 0;
+  bool had_message_ = false;
   bool reads_done_ = false;
   bool over_ = false;
   absl::Status status_;

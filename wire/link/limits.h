@@ -28,6 +28,7 @@ struct LinkLimits {
   static constexpr std::chrono::seconds kConnect{1};  // to each address of a host
   static constexpr std::chrono::seconds kHandshake{2};
   static constexpr std::chrono::seconds kGreeting{2};
+  static constexpr std::chrono::seconds kFirstMessage{30};  // of a call that the other end opens
   // Without a call. The dialer's is the shorter one, so that none of its calls meets a close.
   static constexpr std::chrono::seconds kIdleDialed{2};
   static constexpr std::chrono::seconds kIdleAccepted{60};
