@@ -31,17 +31,17 @@ class BoundedQueue {
 
   // False if the queue is full or closed; the item is then untouched.
   [[nodiscard]] bool TryPush(T&& item, size_t bytes) {
-    absl::MutexLock lock(&mutex_);
+    absl::ReleasableMutexLock lock(&mutex_);
     if (closed_ || (bytes_ + bytes > max_bytes_ && !items_.empty())) return false;
-    Add(std::move(item), bytes);
+    Add(std::move(item), bytes, &lock);
     return true;
   }
 
   // For items that are bounded elsewhere (acknowledgements, ticks): never refused unless closed.
   void Push(T&& item, size_t bytes = 0) {
-    absl::MutexLock lock(&mutex_);
+    absl::ReleasableMutexLock lock(&mutex_);
     if (closed_) return;
-    Add(std::move(item), bytes);
+    Add(std::move(item), bytes, &lock);
   }
 
   // True if the consumer sleeps in DrainFor and nothing is queued: its place is the caller's, who
@@ -60,9 +60,9 @@ class BoundedQueue {
   }
   // By the borrower, once. What was pushed meanwhile is the consumer's, who is woken for it.
   void GiveBack() {
-    absl::MutexLock lock(&mutex_);
+    absl::ReleasableMutexLock lock(&mutex_);
     lent_ = false;
-    if (!items_.empty() || closed_ || overdue_) ready_.Signal();
+    if (!items_.empty() || closed_ || overdue_) ready_.ReleaseAndSignal(&lock);
   }
 
   // Waits for at least one item or Close(), then takes everything. Empty means closed.
@@ -117,12 +117,13 @@ class BoundedQueue {
   }
 
  private:
-  void Add(T&& item, size_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+  void Add(T&& item, size_t bytes, absl::ReleasableMutexLock* lock)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
     items_.push_back(std::move(item));
     bytes_ += bytes;
     // A futex wake is the dearest part of a push: only the first item of a batch pays it.
     // While the place is lent, GiveBack pays it.
-    if (waiting_ && !lent_ && items_.size() == 1) ready_.Signal();
+    if (waiting_ && !lent_ && items_.size() == 1) ready_.ReleaseAndSignal(lock);
   }
   std::vector<T> TakeLocked() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
     bytes_ = 0;

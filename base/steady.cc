@@ -33,6 +33,14 @@ void SteadyCondVar::Signal() {
   FutexWake(&signals_, 1);
 }
 
+void SteadyCondVar::ReleaseAndSignal(absl::ReleasableMutexLock* lock) {
+  std::atomic<int32_t>* const word = &signals_;
+  const bool sleeps = waiting_.load(std::memory_order_relaxed) > 0;
+  word->fetch_add(1, std::memory_order_relaxed);
+  lock->Release();
+  if (sleeps) FutexWake(word, 1);  // the kernel only uses the address
+}
+
 void SteadyCondVar::SignalAll() {
   if (waiting_.load(std::memory_order_relaxed) == 0) return;
   signals_.fetch_add(1, std::memory_order_relaxed);

@@ -48,6 +48,10 @@ class SteadyCondVar {
   // REQUIRES: the mutex is held, or was since what is waited for has changed.
   void Signal();
   void SignalAll();
+  // Lets go of the mutex first: a sleeper that is woken under it takes the signaller's core, and
+  // then spins on the lock that the signaller cannot give back. Touches neither once the mutex is
+  // free.
+  void ReleaseAndSignal(absl::ReleasableMutexLock* lock);
 
  private:
   // A sleeper that has let go of the mutex and is not asleep yet finds another number here.

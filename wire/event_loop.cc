@@ -86,8 +86,13 @@ bool EventLoop::Post(Task task) {
     if (!std::exchange(asleep_, false)) return true;
     ++waking_;
   }
-  Wake();
-  --waking_;
+  const auto wake = [this] {
+    Wake();
+    --waking_;
+  };
+  // Once for all that this thread has for it: woken now, the loop would find the first alone.
+  base::Burst* const burst = base::Burst::Current();
+  burst != nullptr ? burst->AtEnd(wake) : wake();
   return true;
 }
 

@@ -10,6 +10,7 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
+#include "base/burst.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "base/strings.h"
@@ -286,6 +287,7 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
   if (effects.members_changed || effects.alarms_changed) {
     if (absl::Status status = ReloadRecords(); !status.ok()) return status;
   }
+  base::Burst burst;  // events and answers wake a loop once
   if (!listeners_.empty()) {
     const AppliedState state = store()->applied();
     for (ApplyListener* listener : listeners_) {

@@ -21,10 +21,10 @@ Responders::Responders(int threads) {
 void Responders::Post(uint64_t lane_number, Job job) {
   Lane& lane = *lanes_[lane_number % lanes_.size()];
   {
-    absl::MutexLock lock(&lane.mutex);
+    absl::ReleasableMutexLock lock(&lane.mutex);
     if (!lane.stopped) {
       lane.jobs.push_back(std::move(job));
-      if (lane.jobs.size() == 1) lane.ready.Signal();
+      if (lane.jobs.size() == 1) lane.ready.ReleaseAndSignal(&lock);
       return;
     }
   }
@@ -37,11 +37,11 @@ void Responders::PostAll(std::vector<std::vector<Job>> jobs) {
     if (jobs[i].empty()) continue;
     Lane& lane = *lanes_[i];
     {
-      absl::MutexLock lock(&lane.mutex);
+      absl::ReleasableMutexLock lock(&lane.mutex);
       if (!lane.stopped) {
         lane.jobs.insert(lane.jobs.end(), std::make_move_iterator(jobs[i].begin()),
                          std::make_move_iterator(jobs[i].end()));
-        lane.ready.Signal();
+        lane.ready.ReleaseAndSignal(&lock);
         continue;
       }
     }

@@ -11,6 +11,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/functional/any_invocable.h"
 #include "absl/synchronization/mutex.h"
+#include "base/steady.h"
 
 namespace holdfast::server {
 
@@ -35,7 +36,7 @@ class Responders {
  private:
   struct Lane {
     absl::Mutex mutex;
-    absl::CondVar ready;
+    base::SteadyCondVar ready;
     std::vector<Job> jobs ABSL_GUARDED_BY(mutex);
     bool stopped ABSL_GUARDED_BY(mutex) = false;
     std::thread thread;

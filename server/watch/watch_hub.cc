@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <chrono>
 
+#include "absl/cleanup/cleanup.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "server/rpc/etcd_errors.h"
@@ -50,7 +51,41 @@ void WatchHubImpl::OnEvent(const storage::EventView& event) {
 
 void WatchHubImpl::OnApplied(const storage::AppliedState& state, const ApplyEffects& /*effects*/,
                              bool events) {
-  AddPending(state, /*kept=*/events && !collecting_overflow_);
+  const bool kept = events && !collecting_overflow_;
+  if (!kept || !DispatchHere(state)) AddPending(state, kept);
+}
+
+// Takes the dispatcher's place for a light batch, if nothing stands before it. Waits for nobody.
+bool WatchHubImpl::DispatchHere(const storage::AppliedState& state) {
+  Sinks sinks;
+  {
+    std::lock_guard lock(pending_mutex_);
+    if (dispatching_ || pending_.state.revision != 0 || !mutex_.TryLock()) return false;
+    const absl::Cleanup unlock = [this] { mutex_.Unlock(); };
+    if (!IsLight()) return false;
+    RefreshTerm();
+    current_.events.swap(collecting_);
+    current_.state = state;
+    collecting_bytes_ = 0;
+    while (current_.state.revision != 0) DispatchChunk();
+    sinks = TakeSinks();
+  }
+  Wake(sinks);
+  return true;
+}
+
+bool WatchHubImpl::IsLight() {
+  // Auth P6: changed rights have every audience reviewed first.
+  if (collecting_.size() >= limits().light_deliveries || !progress_owed_.empty() || closed_ ||
+      reviewed_ != machine_->auth()->since) {
+    return false;
+  }
+  found_.clear();
+  for (const EncodedEvent& event : collecting_) {
+    index_.Find(event.key(), &found_);
+    if (found_.size() >= limits().light_deliveries) return false;
+  }
+  return true;
 }
 
 void WatchHubImpl::OnReplaced(const storage::AppliedState& state) {
@@ -60,6 +95,7 @@ void WatchHubImpl::OnReplaced(const storage::AppliedState& state) {
 
 void WatchHubImpl::AddPending(const storage::AppliedState& state, bool kept) {
   const bool watched = watches_.load(std::memory_order_relaxed) > 0;
+  bool wake = false;
   {
     std::lock_guard lock(pending_mutex_);
     const bool changed = state.revision != pending_.state.revision;
@@ -75,10 +111,10 @@ void WatchHubImpl::AddPending(const storage::AppliedState& state, bool kept) {
     }
     pending_.state = state;
     if (watched || progress_waiting_.load(std::memory_order_relaxed) > 0) {
-      if (!wake_dispatch_) pending_ready_.notify_one();
-      wake_dispatch_ = true;
+      wake = !std::exchange(wake_dispatch_, true);
     }
   }
+  if (wake) pending_ready_.notify_one();
   collecting_.clear();
   collecting_bytes_ = 0;
   collecting_overflow_ = false;
@@ -199,10 +235,10 @@ void WatchHubImpl::RefreshTerm() {
 }
 
 bool WatchHubImpl::TakePending() {
-  if (current_.state.revision != 0) return true;
   std::lock_guard lock(pending_mutex_);
-  std::swap(current_, pending_);
-  return current_.state.revision != 0;
+  if (current_.state.revision == 0) std::swap(current_, pending_);
+  dispatching_ = current_.state.revision != 0;
+  return dispatching_;
 }
 
 bool WatchHubImpl::StepDispatch() {

@@ -26,7 +26,8 @@
 // (max_response_bytes, or one revision) a stream.
 //
 // Locks: mutex_ (watches and who lags), then a stream's queue; pending_mutex_ alone. Sinks are
-// called without any. The apply thread takes only pending_mutex_, for a few moves of pointers.
+// called without any. The apply thread waits only for pending_mutex_, for a few moves of pointers;
+// a light batch it dispatches itself, if nothing stands before it and mutex_ is free.
 #pragma once
 
 #include <cstddef>
@@ -69,6 +70,8 @@ struct WatchLimits {
   // One hold of the lock: events, and deliveries.
   size_t chunk_events = 1024;
   size_t chunk_deliveries = 16'384;
+  // Fewer events and deliveries cost the apply thread less than waking the dispatcher does.
+  size_t light_deliveries = 8;
   // One pass through the history: events read, and bytes kept for delivery.
   size_t pass_events = 10'000;
   size_t pass_bytes = size_t{4} << 20;

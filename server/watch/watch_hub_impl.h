@@ -125,6 +125,8 @@ class WatchHubImpl : public WatchHub {
   void NotifyProgress(StreamState& stream) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   std::optional<Index> IndexFor(int64_t delivered) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void WakeDispatch();
+  bool DispatchHere(const storage::AppliedState& state);
+  bool IsLight() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   ResponseHead Head(int64_t watch_id, int64_t revision) const;
 
   // watch_rights.cc.
@@ -155,7 +157,7 @@ class WatchHubImpl : public WatchHub {
   bool collecting_previous_ = false;
   bool collecting_overflow_ = false;
 
-  // Hints for the apply thread, which must not take mutex_.
+  // Hints for the apply thread, which must not wait for mutex_.
   std::atomic<size_t> watches_ = 0;
   std::atomic<size_t> previous_watches_ = 0;  // with prev_kv
   std::atomic<size_t> progress_waiting_ = 0;
@@ -167,12 +169,13 @@ class WatchHubImpl : public WatchHub {
   std::condition_variable pending_ready_;
   PendingBatch pending_;  // pending_mutex_
   bool wake_dispatch_ = false;
+  bool dispatching_ = false;  // pending_mutex_
   std::mutex catch_up_mutex_;
   std::condition_variable catch_up_ready_;
   bool wake_catch_up_ = false;
   std::atomic<bool> stopping_ = false;
 
-  // --- the dispatch thread's ---
+  // --- the dispatch thread's; unless `dispatching_`, of whoever holds pending_mutex_ ---
   PendingBatch current_;
 
   // --- the catch-up thread's ---

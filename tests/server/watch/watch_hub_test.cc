@@ -57,6 +57,22 @@ class WatchHubTest : public ::testing::Test {
   WatchWorld world_{{.progress_interval = absl::Seconds(1)}};
 };
 
+TEST_F(WatchHubTest, ALightBatchNeedsNoDispatcherAndOvertakesNothing) {
+  WatchWorld world({}, /*light=*/true);
+  auto stream = world.Open();
+  stream->Send("create_request { key: 'light' }");
+  const size_t many = WatchLimits().light_deliveries;
+  for (size_t i = 0; i < many; ++i) stream->Send("create_request { key: 'heavy' }");
+  stream->TakeAll();
+  world.Put("light", "1");
+  EXPECT_THAT(Keys(stream->TakeAll()), ElementsAre("light"));
+  world.Put("heavy", "1");
+  world.Put("light", "2");
+  EXPECT_THAT(stream->TakeAll(), IsEmpty());
+  world.Settle();
+  EXPECT_THAT(Keys(stream->TakeAll()), SizeIs(many + 1));
+}
+
 TEST_F(WatchHubTest, AnEmptyStoreIsAtRevisionOne) {
   const auto stream = world_.Open();
   stream->Send(R"(create_request { key: "a" })");

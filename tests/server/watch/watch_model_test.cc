@@ -33,6 +33,7 @@ WatchLimits TightLimits(base::Rng& rng) {
   limits.recent_bytes = rng.OneIn(4) ? 1 : 1000 + rng.Below(8000);
   limits.chunk_events = 1 + rng.Below(8);
   limits.chunk_deliveries = 1 + rng.Below(16);
+  limits.light_deliveries = rng.Below(10);
   limits.pass_events = 1 + rng.Below(12);
   limits.pass_bytes = 200 + rng.Below(1000);
   limits.pass_near_revisions = static_cast<int64_t>(rng.Below(30));
@@ -367,7 +368,8 @@ class History {
         world_({.limits = limits_,
                 .max_request_bytes = kMaxRequestBytes,
                 .progress_interval = absl::Milliseconds(200),
-                .seed = seed}) {}
+                .seed = seed},
+               /*light=*/true) {}
 
   void Go(Figures* figures) {
     for (int step = 0; step < 1500 && !::testing::Test::HasFailure(); ++step) Step(figures);

@@ -60,8 +60,11 @@ std::vector<etcdserverpb::WatchResponse> TestStream::TakeAll() {
   return all;
 }
 
-WatchWorld::WatchWorld(WatchHub::Options options)
-    : hub_(WatchHub::Create(std::move(options))),
+WatchWorld::WatchWorld(WatchHub::Options options, bool light)
+    : hub_([&] {
+        if (!light) options.limits.light_deliveries = 0;
+        return WatchHub::Create(std::move(options));
+      }()),
       machine_(OpenMachine(dir_ / "member")),
       node_(std::make_unique<ClaimingNode>(machine_.get(), &clock_)) {
   machine_->AddListener(&recorder_);

@@ -91,7 +91,8 @@ class WatchWorld {
   static constexpr uint64_t kCluster = 11;
   static constexpr uint64_t kMember = 22;
 
-  explicit WatchWorld(WatchHub::Options options = {});
+  // Unless `light`, every batch waits for a step of the dispatcher.
+  explicit WatchWorld(WatchHub::Options options = {}, bool light = false);
 
   // One batch, on both; the revision after it.
   int64_t Apply(const std::vector<command::v1::Command>& commands);
