@@ -204,6 +204,7 @@ void RaftCore::Campaign() {
 // ---------------------------------------------------------------- inputs
 
 void RaftCore::Tick() {
+  released_ = Index();
   if (++heartbeat_elapsed_ >= options_.heartbeat_ticks) {
     heartbeat_elapsed_ = 0;
     if (hard_state_given_.commit < commit_) commit_hint_due_ = true;
@@ -689,17 +690,24 @@ bool RaftCore::HasReady() const {
                     hard_state_.vote != hard_state_given_.vote;
   const bool apply = applying_ < std::min(commit_, log_.durable()) &&
                      applying_bytes_ < options_.max_apply_bytes && !apply_fetch_pending_;
-  return output || disk || apply || sends_due_ || commit_to_spread_ || RoundDue();
+  return output || (disk && !HoldsEntriesBack()) || apply || sends_due_ || commit_to_spread_ ||
+         RoundDue();
 }
 
 Ready RaftCore::TakeReady() {
+  const bool release = !HoldsEntriesBack();
   if (role_ == Role::kLeader) {
     if (RoundDue()) StartRound();
-    for (auto& [peer, progress] : progress_) SendAppends(peer, progress);
+    for (auto& [peer, progress] : progress_) {
+      if (release) SendAppends(peer, progress);
+    }
     SpreadCommit();
   }
   sends_due_ = false;
-  BuildAppendBatch();
+  if (release) {
+    BuildAppendBatch();
+    if (std::exchange(gathered_bytes_, 0) > 0) released_ = log_.last();
+  }
   BuildApply();
   log_.EvictTo(std::min(applied_, log_.durable()), options_.cached_entry_bytes);
   // When apply falls far behind, what waits for it is fetched back from the disk in its turn.

@@ -31,6 +31,8 @@
 //   C6 Reads: ReadIndex over shared, numbered rounds; followers ask the leader.
 //   C7 A snapshot is installed before its batch is written (see AppendBatch::snapshot).
 //   C8 Membership is derived from the log, never cached as a second truth.
+//   C10 A leader that gathers keeps new entries from disk and peers until those before them are
+//      applied; at most until the next tick, or max_gathered_bytes.
 //
 // Threads: one. Ownership: entries are shared and immutable.
 #pragma once
@@ -79,6 +81,7 @@ struct CoreOptions {
   size_t cached_entry_bytes = size_t{16} << 20;     // applied entries kept for slow peers
   size_t max_pending_reads = 65536;                 // beyond it followers' questions are dropped
   size_t max_pending_probes = 1024;
+  size_t max_gathered_bytes = size_t{64} << 10;  // C10: more in one write would save little
   absl::Status Validate() const;
 };
 
@@ -156,6 +159,9 @@ class RaftCore {
 
   // --- inputs ---
   void Tick();
+  // C10: fewer and larger writes and messages, at the price of their overlap.
+  void SetGathering(bool on) { gathering_ = on; }
+  bool gathering() const { return gathering_; }
   void Step(Message message);
   ProposeOutcome Propose(uint64_t propose_id, std::vector<std::string> payloads);
   // The same at the leader, without an id: nobody has to be told. Payloads are moved from if they
@@ -281,6 +287,7 @@ class RaftCore {
   void MaybeCommit();
   void StartRound();
   bool RoundDue() const;
+  bool HoldsEntriesBack() const;
   static bool AnyUrgent(const std::vector<PendingProbe>& probes);
   void ConfirmRounds();
   void SendAppends(NodeId peer, Progress& progress);
@@ -360,6 +367,9 @@ class RaftCore {
   NodeId transfer_to_;
   uint32_t transfer_elapsed_ = 0;
   bool sends_due_ = false;  // a peer's progress changed: look whether it can be sent more
+  bool gathering_ = false;
+  Index released_;  // C10: the last entry that has left since the last tick
+  size_t gathered_bytes_ = 0;
 
   // Follower: read ids forwarded to leader_ and not yet answered.
   std::vector<uint64_t> forwarded_reads_;

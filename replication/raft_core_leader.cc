@@ -43,8 +43,15 @@ void RaftCore::AppendAsLeader(std::vector<EntryRef> entries) {
   size_t bytes = 0;
   for (const EntryRef& entry : entries) bytes += entry->bytes();
   uncommitted_bytes_ += bytes;
+  gathered_bytes_ += bytes;
   uncommitted_sizes_.emplace_back(entries.back()->index, bytes);
   AppendToLog(std::move(entries));
+}
+
+// C10. Only ever a delay: to the others it looks like a turn that took longer.
+bool RaftCore::HoldsEntriesBack() const {
+  return gathering_ && role_ == Role::kLeader && log_.has_unwritten() && applied_ < released_ &&
+         gathered_bytes_ < options_.max_gathered_bytes;
 }
 
 void RaftCore::MaybeCommit() {

@@ -41,8 +41,8 @@ constexpr size_t kInputOverhead = 128;  // bytes that an input costs beside its 
 constexpr size_t kMaxInlineBytes = size_t{16} << 10;
 // Entries that are not committed, beside which an input is still a lone one. With more, several
 // writers are at work, and inputs that wait for the raft thread's turn together share its work:
-// taken one by one they made rounds smaller, and a put of 100 clients an eighth dearer.
-constexpr uint64_t kMaxLoneEntries = 1;
+// taken one by one they make rounds smaller, unless the core gathers them itself.
+constexpr uint64_t kMaxLoneEntries = 4;
 constexpr absl::Duration kUrgentProbeEvery = absl::Milliseconds(20);
 constexpr absl::Duration kRecordEvery = absl::Seconds(1);
 
@@ -70,6 +70,9 @@ class RaftNodeImpl final : public SteppedNode {
   }
 
   void Run() override;
+  void SetGathering(bool on) override {
+    Post([this, on] { core_.SetGathering(on); });
+  }
 
   void Propose(std::string payload, absl::AnyInvocable<void(absl::Status) &&> refused) override;
   void ProposeMany(std::vector<std::string> payloads, RefusedMany refused) override;
@@ -490,7 +493,7 @@ void RaftNodeImpl::Turn(absl::Span<Input> inputs, Ticks ticks) {
   Publish();
   // Whoever is told here finds what it was told in status().
   members_.Offer(core_, now_.boot_ns);
-  lone_ = core_.log().last().value - core_.commit().value <= kMaxLoneEntries;
+  lone_ = core_.gathering() || core_.log().last().value - core_.commit().value <= kMaxLoneEntries;
 }
 
 void RaftNodeImpl::RunTicks() {

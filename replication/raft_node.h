@@ -6,7 +6,7 @@
 //                                    |              -> after_durable, OnDurable
 //                                    | apply    -> [apply thread] one Apply call -> waiters
 //   a fetch thread reads old entries for slow members.
-// A lone input: while the raft thread sleeps, its inbox is empty and at most one entry is not
+// A lone input: while the raft thread sleeps, its inbox is empty and only a few entries are not
 // committed, whoever brings a small input (caller, transport, log or apply thread) takes the turn
 // itself on the raft thread's place, and so saves the wake of a thread. One turn at a time, whoever
 // has it; "raft thread" below means that place, except for ticks and snapshots, which stay with the
@@ -41,7 +41,7 @@
 
 namespace holdfast::raft {
 
-// How members reach each other. Implemented over gRPC in server/, over nothing in tests.
+// How members reach each other. Implemented in server/peers/, and over nothing in tests.
 class Transport {
  public:
   virtual ~Transport() = default;
@@ -151,6 +151,8 @@ class RaftNode {
   virtual ~RaftNode() = default;
   // Starts the threads. Once.
   virtual void Run() {}
+  // Any thread. For while processor time is what writes wait for: contract C10.
+  virtual void SetGathering(bool /*on*/) {}
 
   // Any thread, never blocks. The payload goes into one log entry. `refused` is called (on the raft
   // thread, or at once) only if it was certainly NOT proposed: Unavailable (no leader, stopping) or

@@ -109,11 +109,13 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   tls_->WarnOfExposures(auth_enabled());
   if (absl::Status status = OpenClientPort(); !status.ok()) return status;
   if (config_.batch_scheduling) {
-    thread_policy_ = std::make_unique<ThreadPolicy>([this] {
-      return ApplyCounts{.calls = replica_->metrics()->apply.values().total,
-                         .entries = replica_->machine()->applied().value,
-                         .reads = replica_->pipeline()->linearizable_reads()};
-    });
+    thread_policy_ = std::make_unique<ThreadPolicy>(
+        [this] {
+          return ApplyCounts{.calls = replica_->metrics()->apply.values().total,
+                             .entries = replica_->machine()->applied().value,
+                             .reads = replica_->pipeline()->linearizable_reads()};
+        },
+        std::bind_front(&raft::RaftNode::SetGathering, replica_->node()));
   }
   return absl::OkStatus();
 }

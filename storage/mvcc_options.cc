@@ -32,6 +32,7 @@ constexpr uint64_t kTombstoneSweepSeconds = 24 * 3600;
 // Point reads fetch one small block; the history is read in order or seldom.
 constexpr size_t kPointBlockBytes = size_t{4} << 10;
 constexpr size_t kHistoryBlockBytes = size_t{16} << 10;
+constexpr uint64_t kWriteBackBytes = uint64_t{512} << 10;
 // One place for all keys, from which the next insert into a memtable looks on.
 constexpr size_t kInsertHintPrefixBytes = 0;
 
@@ -108,6 +109,8 @@ rocksdb::DBOptions MakeDbOptions(const MvccStore::Options& options) {
   db.enable_write_thread_adaptive_yield = false;
   // A background error is final here, so RocksDB must not hide it by trying again.
   db.max_bgerror_resume_count = 0;
+  // A table goes to the disk as it is made: all at its end, it would stand before the log's syncs.
+  db.bytes_per_sync = kWriteBackBytes;
   db.max_open_files = options.open_files_max;
   db.max_background_jobs = kBackgroundJobsMax;
   db.max_manifest_file_size = kManifestBytesMax;

@@ -5,6 +5,7 @@
 #include <cerrno>
 #include <charconv>
 #include <filesystem>
+#include <fstream>
 #include <string>
 #include <system_error>
 #include <utility>
@@ -12,6 +13,19 @@
 #include "base/log.h"
 
 namespace holdfast::server {
+
+CoreTimes CoreTimes::Read() {
+  CoreTimes all;
+  std::error_code error;
+  for (std::filesystem::directory_iterator task("/proc/self/task", error), end;
+       !error && task != end; task.increment(error)) {
+    CoreTimes one;
+    std::ifstream(task->path() / "schedstat") >> one.running_ns >> one.waiting_ns;
+    all.running_ns += one.running_ns;
+    all.waiting_ns += one.waiting_ns;
+  }
+  return all;
+}
 
 bool BatchJudge::Look(const ApplyCounts& counts) {
   const uint64_t calls = counts.calls - last_.calls;
@@ -23,13 +37,23 @@ bool BatchJudge::Look(const ApplyCounts& counts) {
   return batch_;
 }
 
-ThreadPolicy::ThreadPolicy(std::function<ApplyCounts()> counts)
+ThreadPolicy::ThreadPolicy(std::function<ApplyCounts()> counts, std::function<void(bool)> gather)
     : counts_(std::move(counts)),
+      gather_(std::move(gather)),
       usable_(sched_getscheduler(0) == SCHED_OTHER),
       ticker_(kInterval, [this] { Look(); }) {}
 
+void ThreadPolicy::LookAtCores(bool batch) {
+  const uint64_t looks = std::exchange(batch_looks_, batch ? batch_looks_ + 1 : 0);
+  if (!batch && looks > 0) gather_(false);
+  if (!batch || looks % kLooksPerCoreTimes != 0) return;
+  const CoreTimes before = std::exchange(times_, CoreTimes::Read());
+  if (looks > 0) gather_(times_.ScarceSince(before));
+}
+
 void ThreadPolicy::Look() {
   const bool batch = judge_.Look(counts_());
+  LookAtCores(batch && usable_);
   // Once more after a change: a thread that was born while it was made may have been passed over.
   if (!usable_ || (batch == batch_ && !again_)) return;
   again_ = batch != batch_;

@@ -8,6 +8,9 @@
 // for whoever has the core, also for other programs, so it is no policy for lone requests: there
 // each of the seven would wait. Hence it is chosen by what is under way, ten times a second.
 //
+// Where the threads then still wait for cores, the leader also gathers writes (raft_core.h, C10).
+// With cores to spare that would only cost time.
+//
 // Only SCHED_OTHER and SCHED_BATCH are ever exchanged, which needs no privilege; nice values stay.
 // Source: sched(7).
 #pragma once
@@ -47,14 +50,29 @@ class BatchJudge {
   ApplyCounts last_;
 };
 
+// Of the process's threads together, since they began. Zero where the kernel does not tell.
+struct CoreTimes {
+  int64_t running_ns = 0;
+  int64_t waiting_ns = 0;  // able to run, and without a core
+
+  static CoreTimes Read();
+  // Since `before` they have waited for more than half as long as they ran.
+  bool ScarceSince(const CoreTimes& before) const {
+    const int64_t ran = running_ns - before.running_ns;
+    return ran > 0 && 2 * (waiting_ns - before.waiting_ns) > ran;
+  }
+};
+
 // Threads: Stop from any thread.
 class ThreadPolicy {
  public:
   static constexpr absl::Duration kInterval = absl::Milliseconds(100);
+  static constexpr uint64_t kLooksPerCoreTimes = 3;  // they cost a file for each thread
 
-  // `counts` is called on a thread of its own. Does nothing if this process was started with
+  // Both are called on a thread of its own. Does nothing if this process was started with
   // another policy than SCHED_OTHER: somebody has chosen already.
-  explicit ThreadPolicy(std::function<ApplyCounts()> counts);
+  explicit ThreadPolicy(
+      std::function<ApplyCounts()> counts, std::function<void(bool)> gather = [](bool) {});
   // Sets SCHED_OTHER again, so that a stop is not slow.
   ~ThreadPolicy() { Stop(); }
   void Stop();
@@ -66,8 +84,12 @@ class ThreadPolicy {
 
  private:
   void Look();
+  void LookAtCores(bool batch);
 
   const std::function<ApplyCounts()> counts_;
+  const std::function<void(bool)> gather_;
+  uint64_t batch_looks_ = 0;  // in a row
+  CoreTimes times_;
   BatchJudge judge_;
   bool batch_ = false;   // as set last
   bool again_ = false;   // set in the last look: threads may have been born meanwhile

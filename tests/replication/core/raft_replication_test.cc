@@ -356,6 +356,53 @@ TEST(FlowControl, ATurnWithManyProposalsMakesOneMessageForEachPeer) {
   EXPECT_EQ(out[0].entries.size(), 100u);
 }
 
+// C10.
+class Gathering : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    m_->SetGathering(true);
+    m_->Propose(1, {"first"});
+    ASSERT_EQ(Sent(), 1u) << "alone it waits for nothing";
+    for (int i = 0; i < 2; ++i) {
+      m_->Propose(1, {"x"});
+      ASSERT_EQ(Sent(), 0u);
+    }
+    ASSERT_EQ(m_->log().durable(), m_->log().last() - 2);
+  }
+  // To one peer.
+  size_t Sent() {
+    const auto out = OfType(m_.Run(), MessageType::kAppend);
+    return out.empty() ? 0 : out[0].entries.size();
+  }
+  Member m_ = Established(3);
+};
+
+TEST_F(Gathering, EndsWhenWhatWentBeforeIsApplied) {
+  Message reply;
+  reply.type = MessageType::kAppendReply;
+  reply.from = NodeId(2);
+  reply.to = NodeId(1);
+  reply.term = m_->term();
+  reply.match_index = m_->log().durable();
+  m_->Step(reply);
+  EXPECT_EQ(Sent(), 2u);
+}
+
+TEST_F(Gathering, EndsAtTheNextTick) {
+  m_->Tick();
+  EXPECT_EQ(Sent(), 2u);
+}
+
+TEST_F(Gathering, EndsWithEnoughBytes) {
+  m_->Propose(1, {std::string(CoreOptions().max_gathered_bytes, 'x')});
+  EXPECT_EQ(Sent(), 3u);
+}
+
+TEST_F(Gathering, EndsWhenItIsTurnedOff) {
+  m_->SetGathering(false);
+  EXPECT_EQ(Sent(), 2u);
+}
+
 // ---------------------------------------------------------------- proposals
 
 TEST(Proposals, WithoutALeaderAreRefusedAtOnce) {

@@ -81,6 +81,7 @@ void Member::Start() {
         fmt::format("member {} does not start: {}", id_.value, started.status().ToString()));
   }
   node_ = *std::move(started);
+  if ((id_.value + life_) % 2 == 0) node_->SetGathering(true);
   if (core().term() < before.term ||
       (core().term() == before.term && before.vote && core().vote() != before.vote)) {
     world_.witness.Fail(

@@ -38,6 +38,14 @@ TEST(ThreadPolicy, SoDoManyReadsAndFew) {
   EXPECT_FALSE(judge.Look({.reads = 598}));
 }
 
+TEST(ThreadPolicy, CoresAreScarceWhereThreadsWaitHalfAsLongAsTheyRun) {
+  const CoreTimes before = {.running_ns = 1000, .waiting_ns = 9000};
+  EXPECT_FALSE(CoreTimes({1100, 9050}).ScarceSince(before));
+  EXPECT_TRUE(CoreTimes({1100, 9051}).ScarceSince(before));
+  EXPECT_FALSE(CoreTimes({900, 9000}).ScarceSince(before)) << "a thread has ended";
+  EXPECT_FALSE(CoreTimes().ScarceSince({})) << "the kernel does not tell";
+}
+
 TEST(ThreadPolicy, OneLargeApplySaysNothing) {
   BatchJudge judge;
   EXPECT_FALSE(judge.Look({.calls = 2, .entries = 100000}));
