@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 3.25)
-project(holdfast VERSION 0.7.0 LANGUAGES C CXX
+project(holdfast VERSION 0.8.0 LANGUAGES C CXX
         DESCRIPTION "Configuration and auth that hold fast when the quorum does not")
 
 set(CMAKE_CXX_STANDARD 20)
@@ -40,6 +40,8 @@ if(NOT CMAKE_BUILD_TYPE)
 endif()
 # -g1 keeps line numbers for perf and stack traces at half the link time; CHECKs stay on always.
 set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O2 -g1 -fno-omit-frame-pointer")
+# For what only holdfastd runs: nobody replaces its functions, so no call needs a detour.
+set(HOLDFAST_MEMBER_OPTIONS -fno-plt -fno-semantic-interposition)
 # No program names a folder of the machine that built it.
 add_compile_options(-ffile-prefix-map=${PROJECT_SOURCE_DIR}=.)
 # A second clone finds in the cache what the first has compiled.

@@ -1,3 +1,5 @@
+add_compile_options(${HOLDFAST_MEMBER_OPTIONS})
+
 # One folder a job (ARCHITECTURE.md). What is here puts them together.
 foreach(folder config rpc rights apply peers request metrics kv watch lease mirror members
         maintenance concurrency auth tls http start)

@@ -1,3 +1,5 @@
+add_compile_options(${HOLDFAST_MEMBER_OPTIONS})
+
 # What a service is written against (Wire W1).
 add_library(holdfast_wire_service STATIC grpc/relay.cc grpc/service.cc)
 target_link_libraries(holdfast_wire_service
