@@ -18,6 +18,7 @@
 #include "replication/recovery.h"
 #include "server/config/data_dir.h"
 #include "server/start/join.h"
+#include "wire/link/connector.h"
 
 namespace holdfast::server {
 namespace {
@@ -42,6 +43,13 @@ absl::Status CheckNobodyAnswers(Messenger* messenger, const raft::Membership& me
     if (id == self.self) continue;
     for (const std::string& url : urls) {
       const absl::StatusOr<ClusterView> view = AskPeer(messenger, url, NodeId(), kAskTimeout);
+      if (IsBarred(view.status())) {
+        return absl::FailedPreconditionError(fmt::format(
+            "--force-new-cluster is for the case that a majority is lost for good, and something "
+            "runs at {} that cannot be asked ({}): nothing was changed. Mend this member's TLS. "
+            "If that is no member, stop it or block the address",
+            url, base::Message(view.status())));
+      }
       if (!view.ok() || view->cluster_id != self.cluster_id) continue;
       return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
           "--force-new-cluster is for the case that a majority is lost for good, and member {:x} "

@@ -184,6 +184,7 @@ absl::StatusOr<ClusterView> AskPeer(Messenger* messenger, const std::string& url
   request.set_level(kProgramLevel);
   const auto reply = kAskMembers.Await(kAskMembers.Ask(messenger, {url}, request, timeout));
   if (reply.ok()) return Decode(*reply);
+  if (IsBarred(reply.status())) return reply.status();
   return absl::UnavailableError(base::Printable(base::Message(reply.status()), 200));
 }
 
@@ -306,6 +307,15 @@ absl::Status CheckNeverStarted(Messenger* messenger, const Config& config, const
                                const JoinTimes& times) {
   const std::vector<Answer> answers =
       AskAll(messenger, OtherUrls(config), identity.self, times.ask);
+  // Not for one of several: a member with a wrong certificate would keep the sound ones from
+  // starting.
+  const auto barred = [](const Answer& answer) { return IsBarred(answer.view.status()); };
+  if (answers.size() > 1 && std::ranges::all_of(answers, barred)) {
+    return Refuse(
+        "the other members run, and none can be asked whether this one has started before: "
+        "tried {}. Check the peer URLs and the --peer- flags",
+        Tried(answers));
+  }
   // One that may be old can know that we were removed, and not yet who came in our place.
   for (const bool linearizable : {true, false}) {
     for (const Answer& answer : answers) {

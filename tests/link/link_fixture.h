@@ -18,7 +18,7 @@ inline constexpr auto kSweep = EventLoop::kSweepInterval;
 
 // Never blocks.
 inline std::string Outcome(const LinkCallRef& call) {
-  return call->over() ? call->Wait().ToString() : "open";
+  return call->over() ? call->Wait().ToString(absl::StatusToStringMode::kWithNoExtraData) : "open";
 }
 
 struct Told {

@@ -229,6 +229,22 @@ class BadCertificates(Peers):
         self.assertEqual({(one.status()["raftTerm"], one.status()["leader"]) for one in self.members}, {(term, a.id())})
         self.assertFalse([text for text in self.writers.failures[refused_before:] if not text.startswith("c:")])
 
+    def test_a_member_that_is_refused_does_not_take_the_others_for_gone(self) -> None:
+        self.shell("mkdir other; cd other\n" + NEW_CA + ISSUE)
+        _, _, c = self.three_under_load()
+        c.stop()
+        foreign = self.files_of("other/a")
+        plain = [flag.replace("https", "http") for flag in (
+            self.everybody(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")]
+        for start, words in (("--force-new-cluster", "that cannot be asked"),
+                             (f"--data-dir={self.folder}/empty", "none can be asked")):
+            for flags in (foreign, [f"--peer-trusted-ca-file={self.folder}/other/ca.crt"], plain):
+                c.launch(NEW, *flags, start)
+                c.says(words)
+                self.assertNotEqual(c.exit_code(), 0)
+        c.start()
+        self.judge()
+
     def test_a_certificate_for_another_host_gets_in_by_dialing(self) -> None:
         _, _, c = self.three_under_load()
         self.issue("c", "DNS:elsewhere")

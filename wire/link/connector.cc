@@ -10,10 +10,21 @@
 #include <cstring>
 #include <thread>
 
+#include "absl/strings/cord.h"
 #include "base/strings.h"
 #include "wire/link/limits.h"
 
 namespace holdfast::server {
+
+constexpr char kBarredPayload[] = "holdfast/barred";
+
+absl::Status BarredError(std::string_view why) {
+  absl::Status status = absl::UnavailableError(base::ToAbsl(why));
+  status.SetPayload(kBarredPayload, absl::Cord());
+  return status;
+}
+
+bool IsBarred(const absl::Status& status) { return status.GetPayload(kBarredPayload).has_value(); }
 
 Connector::Addresses Connector::LookUp(const Url& url, int flags) {
   addrinfo hints{};
@@ -34,12 +45,6 @@ Connector::Addresses Connector::LookUp(const Url& url, int flags) {
 }
 
 void Connector::Connect(const Url& url, Done done) {
-  if (url.tls && tls_ == nullptr) {
-    return done(
-        absl::UnavailableError("this member has no TLS for its peers: start it with an https:// "
-                               "URL in --listen-peer-urls, "
-                               "and --peer-cert-file, --peer-key-file and --peer-trusted-ca-file"));
-  }
   attempts_.push_back({url, std::move(done), loop_->now() + LinkLimits::kLookUp});
   if (const Addresses literal = LookUp(url, AI_NUMERICHOST); literal.ok()) {
     return OnAddresses(url, literal);
@@ -89,12 +94,19 @@ void Connector::OnEvent(One one) {
     getsockopt(socket.fd(), SOL_SOCKET, SO_ERROR, &error, &size);
     if (error != 0) return TryNext(one, fmt::format("cannot connect: {}", strerror(error)));
     if (!one->url.tls) return End(one, absl::OkStatus());
+    if (tls_ == nullptr) {
+      return End(one, BarredError("this member has no TLS for its peers: start it with an https:// "
+                                  "URL in --listen-peer-urls, and --peer-cert-file, "
+                                  "--peer-key-file and --peer-trusted-ca-file"));
+    }
     if (!socket.BeginTlsTo(tls_, one->url.host)) return TryNext(one, "cannot begin TLS");
     one->give_up = loop_->now() + LinkLimits::kHandshake;
   }
   const absl::StatusOr<bool> done = socket.Handshake();
   if (!done.ok()) {
-    End(one, absl::UnavailableError(fmt::format("TLS: {}", base::Message(done.status()))));
+    const std::string why = fmt::format("TLS: {}", base::Message(done.status()));
+    // A proxy before a member that is gone just closes.
+    End(one, absl::IsCancelled(done.status()) ? absl::UnavailableError(why) : BarredError(why));
   } else if (*done) {
     End(one, absl::OkStatus());
   }

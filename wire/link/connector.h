@@ -22,6 +22,11 @@
 
 namespace holdfast::server {
 
+// Unavailable, where something listens at the URL and TLS, or the want of it, keeps the two apart.
+// So it does not show that the member there is gone.
+absl::Status BarredError(std::string_view why);
+bool IsBarred(const absl::Status& status);
+
 class Connector {
  public:
   // `tls`: for https:// URLs, or null. The loop is stopped before this is destroyed.

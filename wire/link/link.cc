@@ -11,6 +11,7 @@
 
 #include "base/strings.h"
 #include "wire/link/call.h"
+#include "wire/link/connector.h"
 #include "wire/link/limits.h"
 
 namespace holdfast::server {
@@ -105,7 +106,8 @@ void PeerLink::Greet() {
   if (dialed() && first[kTypeAt] != NGHTTP2_SETTINGS) {
     const size_t text = first[kTypeAt] == NGHTTP2_GOAWAY ? kGoAwayTextAt : 0;
     if (first.size() < text) return;
-    return Fail(fmt::format("the other end answers '{}'", base::Printable(first.substr(text))));
+    return Fail(fmt::format("the other end answers '{}'", base::Printable(first.substr(text))),
+                /*barred=*/text > 0);
   }
   if (socket_.tls()) return Fail("the other end is no member's peer port: it speaks HTTP/2");
   Stand(NewGrpcDialect(authority_, this), kGrpcProtocol, first);
@@ -120,21 +122,22 @@ void PeerLink::Stand(std::unique_ptr<Dialect> dialect, std::string_view protocol
   std::string().swap(first_bytes_);
 }
 
-void PeerLink::Close(std::string_view why) {
+void PeerLink::Close(std::string_view why, bool barred) {
   const Lock lock(mutex_);
-  Fail(why);
+  Fail(why, barred);
 }
 
-void PeerLink::Fail(std::string_view why) {
+void PeerLink::Fail(std::string_view why, bool barred) {
   if (!failure_.ok()) return;
-  failure_ = absl::UnavailableError(base::ToAbsl(why));
+  failure_ = barred ? BarredError(why) : absl::UnavailableError(base::ToAbsl(why));
   for (const CallRef& call : std::exchange(calls_, {})) call->End(failure_);
   WantTending();
 }
 
 void PeerLink::FailWithSocket() {
   const std::string_view why = socket_.failure();
-  Fail(why.empty() ? "connection lost" : fmt::format("connection lost: TLS: {}", why));
+  Fail(why.empty() ? "connection lost" : fmt::format("connection lost: TLS: {}", why),
+       /*barred=*/!why.empty());
 }
 
 // --- inwards ---

@@ -47,8 +47,8 @@ class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Di
 
   // Any thread. The call waits until the link stands, and goes out with its first message.
   LinkCallRef Open(const LinkMethod& method, absl::Duration timeout);
-  // Any thread. Every call ends as Unavailable.
-  void Close(std::string_view why);
+  // Any thread. Every call ends as Unavailable. `barred`: as wire/link/connector.h says.
+  void Close(std::string_view why, bool barred = false);
 
   // The loop. Once, with the connection.
   void Begin(Socket socket);
@@ -85,7 +85,7 @@ class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Di
   void Greet();
   void Stand(std::unique_ptr<Dialect> dialect, std::string_view protocol, std::string_view rest);
   void Flush();
-  void Fail(std::string_view why);
+  void Fail(std::string_view why, bool barred = false);
   void FailWithSocket();
   void KeepAlive(SteadyTime now);
   void CountStrangersBytes();

@@ -53,7 +53,8 @@ std::shared_ptr<PeerLink> Messenger::NewLinkTo(std::string_view url) {
   links_.push_back({link});
   loop_->Post([this, link, to = *parsed] {
     connector_->Connect(to, [link](absl::StatusOr<Socket> socket) {
-      socket.ok() ? link->Begin(*std::move(socket)) : link->Close(base::Message(socket.status()));
+      socket.ok() ? link->Begin(*std::move(socket))
+                  : link->Close(base::Message(socket.status()), IsBarred(socket.status()));
     });
   });
   return link;
