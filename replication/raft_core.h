@@ -31,8 +31,8 @@
 //   C6 Reads: ReadIndex over shared, numbered rounds; followers ask the leader.
 //   C7 A snapshot is installed before its batch is written (see AppendBatch::snapshot).
 //   C8 Membership is derived from the log, never cached as a second truth.
-//   C10 A leader that gathers keeps new entries from disk and peers until those before them are
-//      applied; at most until the next tick, or max_gathered_bytes.
+//   C10 A leader that gathers writes and sends no entries until its last ones are applied; at most
+//      until the next tick, or max_gathered_bytes.
 //
 // Threads: one. Ownership: entries are shared and immutable.
 #pragma once

@@ -48,10 +48,11 @@ void RaftCore::AppendAsLeader(std::vector<EntryRef> entries) {
   AppendToLog(std::move(entries));
 }
 
-// C10. Only ever a delay: to the others it looks like a turn that took longer.
+// C10. Only ever a delay: to the others it looks like a turn that took longer. A leader that
+// may be about to leave holds nothing, for it would take it along.
 bool RaftCore::HoldsEntriesBack() const {
   return gathering_ && role_ == Role::kLeader && log_.has_unwritten() && applied_ < released_ &&
-         gathered_bytes_ < options_.max_gathered_bytes;
+         gathered_bytes_ < options_.max_gathered_bytes && membership_settled() && !transfer_to_;
 }
 
 void RaftCore::MaybeCommit() {

@@ -398,6 +398,11 @@ TEST_F(Gathering, EndsWithEnoughBytes) {
   EXPECT_EQ(Sent(), 3u);
 }
 
+TEST_F(Gathering, EndsWhenTheLeaderIsAboutToLeave) {
+  ASSERT_TRUE(m_->TransferLeadership(NodeId(2)).ok());
+  EXPECT_EQ(Sent(), 2u);
+}
+
 TEST_F(Gathering, EndsWhenItIsTurnedOff) {
   m_->SetGathering(false);
   EXPECT_EQ(Sent(), 2u);
