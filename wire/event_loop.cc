@@ -7,7 +7,6 @@
 
 #include <array>
 #include <cerrno>
-#include <csignal>
 #include <utility>
 
 #include "base/burst.h"
@@ -83,11 +82,15 @@ bool EventLoop::Post(Task task) {
     std::lock_guard lock(mutex_);
     if (stopping_) return false;
     posted_.push_back(std::move(task));
-    if (!std::exchange(asleep_, false)) return true;
+    if (!asleep_) return true;
     ++waking_;
   }
+  // The loop counts as asleep until then, so that no other thread's post waits for our burst.
   const auto wake = [this] {
-    Wake();
+    std::unique_lock lock(mutex_);
+    const bool needed = !posted_.empty() && std::exchange(asleep_, false);
+    lock.unlock();
+    if (needed) Wake();
     --waking_;
   };
   // Once for all that this thread has for it: woken now, the loop would find the first alone.
@@ -200,11 +203,6 @@ bool EventLoop::Turn(Clock::duration passed) {
 }
 
 void EventLoop::Run() {
-  // OpenSSL writes without MSG_NOSIGNAL.
-  sigset_t broken_pipe;
-  sigemptyset(&broken_pipe);
-  sigaddset(&broken_pipe, SIGPIPE);
-  pthread_sigmask(SIG_BLOCK, &broken_pipe, nullptr);
   while (true) {
     int timeout_ms = 0;
     {

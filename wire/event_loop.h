@@ -39,7 +39,8 @@ class EventLoop {
   EventLoop(const EventLoop&) = delete;
   EventLoop& operator=(const EventLoop&) = delete;
 
-  // False, and the task is dropped: the loop was stopped.
+  // False, and the task is dropped: the loop was stopped. In a base::Burst the loop is woken at its
+  // end: until then the caller neither waits for the task nor destroys the loop.
   bool Post(Task task);
   // Runs it at the end of the round, after what was posted: many answers then share one write. What
   // such a task defers waits for the next round, so that others have their turn.

@@ -25,6 +25,9 @@ namespace {
 using raft::MemberChange;
 using Led = MemberChanger::Led;
 
+// Above PeerMemberService::kReadWaitMax.
+constexpr absl::Duration kSignOfLifeMax = absl::Milliseconds(1500);
+
 bool BeginsWith(const absl::Status& status, std::string_view text) {
   return base::Message(status).starts_with(text);
 }
@@ -227,6 +230,15 @@ Led MemberChanger::Forward(NodeId leader, const MemberChange& change, absl::Dura
 
 Led MemberChanger::ForwardTo(const std::string& url, NodeId leader, const MemberChange& change,
                              absl::Duration timeout) {
+  const auto silent = [&url] {
+    return TryAgain(absl::UnavailableError(fmt::format("the leader does not answer at {}", url)));
+  };
+  // The link to a dead machine stands for some seconds, and a change sent there would be unknown.
+  raft::v1::MembersRequest probe;
+  probe.set_level(kProgramLevel);
+  const absl::Status alive =
+      kAskMembers.Ask(messenger_, {url, leader}, probe, std::min(timeout, kSignOfLifeMax))->Wait();
+  if (absl::IsUnavailable(alive) || absl::IsDeadlineExceeded(alive)) return silent();
   raft::v1::ChangeMembersRequest request;
   request.set_cluster_id(ids_.cluster_id);
   request.set_to(leader.value);
@@ -239,9 +251,7 @@ Led MemberChanger::ForwardTo(const std::string& url, NodeId leader, const Member
   const auto reply = kAskChange.Await(call);
   if (reply.ok()) return FromWire(*reply);
   // Peers N5: without a connection nothing has left; that much is certain.
-  if (!call->sent()) {
-    return TryAgain(absl::UnavailableError(fmt::format("the leader does not answer at {}", url)));
-  }
+  if (!call->sent()) return silent();
   LOG_WARN("the leader at {} did not answer a membership change: {}", url,
            base::Printable(base::Message(reply.status()), 200));
   return {absl::IsDeadlineExceeded(reply.status()) ? ErrTimeout()

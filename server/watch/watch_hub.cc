@@ -55,7 +55,7 @@ void WatchHubImpl::OnApplied(const storage::AppliedState& state, const ApplyEffe
   if (!kept || !DispatchHere(state)) AddPending(state, kept);
 }
 
-// Takes the dispatcher's place for a light batch, if nothing stands before it. Waits for nobody.
+// Takes the dispatcher's place for a light batch, if nothing stands before it.
 bool WatchHubImpl::DispatchHere(const storage::AppliedState& state) {
   Sinks sinks;
   {

@@ -25,9 +25,9 @@
 // empty may always take one response, so the sum of all may pass its limit by one response
 // (max_response_bytes, or one revision) a stream.
 //
-// Locks: mutex_ (watches and who lags), then a stream's queue; pending_mutex_ alone. Sinks are
-// called without any. The apply thread waits only for pending_mutex_, for a few moves of pointers;
-// a light batch it dispatches itself, if nothing stands before it and mutex_ is free.
+// Locks: mutex_ (watches and who lags), then a stream's queue. Sinks are called without any. The
+// apply thread takes pending_mutex_ and never waits for mutex_: if that is free and nothing is
+// pending, it dispatches a light batch itself, under both.
 #pragma once
 
 #include <cstddef>
