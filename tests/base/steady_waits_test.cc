@@ -35,7 +35,7 @@ const std::map<std::string, std::string> kDates = {
     {"client/disk/override_file.cc", "the age of a file, whose times are the wall clock's"},
     {"server/auth/identities.cc", "when a JWT ends"},
     {"server/config/data_dir.cc", "the date in a member's file"},
-    {"server/tls/client_tls.cc", "when a certificate ends"},
+    {"server/tls/member_tls.cc", "when a certificate ends"},
     {"wire/http_message.cc", "the Date of an answer"},
     {"server/start/force_new_cluster.cc", "the date of a line in the log"},
     {"server/maintenance/maintenance_service.cc", "the date in a backup's head"},

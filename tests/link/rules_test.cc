@@ -268,6 +268,7 @@ TEST_P(LinkRules, WhoDoesNotReadHoldsUpOnlyHisOwnCall) {
 // Peers N4.
 TEST_P(LinkRules, PingsKeepAQuietLinkAndEndASilentOne) {
   const auto [caller, callee] = Call();
+  caller->Write("one");
   Pass(2 * LinkLimits::kIdleAccepted);
   for (SteppedLink* end : {&dialer, &acceptor}) {
     end->Run(std::chrono::hours(1));  // a process that stood still asks first

@@ -239,7 +239,7 @@ class BadCertificates(Peers):
         for start, words in (("--force-new-cluster", "that cannot be asked"),
                              (f"--data-dir={self.folder}/empty", "none can be asked")):
             for flags in (foreign, [f"--peer-trusted-ca-file={self.folder}/other/ca.crt"], plain):
-                c.launch(NEW, *flags, start)
+                c.launch(NEW, *flags, "--initial-cluster-state=new", start)
                 c.says(words)
                 self.assertNotEqual(c.exit_code(), 0)
         c.start()
