@@ -493,8 +493,8 @@ void RaftNodeImpl::Turn(absl::Span<Input> inputs, Ticks ticks) {
   Publish();
   // Whoever is told here finds what it was told in status().
   members_.Offer(core_, now_.boot_ns);
-  lone_ = (core_.gathering() && core_.role() == Role::kLeader) ||
-          core_.log().last().value - core_.commit().value <= kMaxLoneEntries;
+  // Followers too: short of cores, a wake of the raft thread costs more than a shared turn saves.
+  lone_ = core_.gathering() || core_.log().last().value - core_.commit().value <= kMaxLoneEntries;
 }
 
 void RaftNodeImpl::RunTicks() {

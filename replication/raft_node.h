@@ -7,7 +7,7 @@
 //                                    | apply    -> [apply thread] one Apply call -> waiters
 //   a fetch thread reads old entries for slow members.
 // A lone input: while the raft thread sleeps, its inbox is empty and few entries are not committed
-// (or the leader gathers), whoever brings a small input (caller, transport, log or apply thread)
+// (or gathering is on), whoever brings a small input (caller, transport, log or apply thread)
 // takes the turn itself on the raft thread's place, and so saves the wake of a thread. One turn at
 // a time, whoever has it; "raft thread" below means that place, except for ticks and snapshots,
 // which stay with the thread itself. So callbacks may run within the call that brought the input:

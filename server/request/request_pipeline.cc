@@ -460,7 +460,10 @@ bool RequestPipelineImpl::TellHere(Completion& completion) {
 }
 
 void RequestPipelineImpl::Complete(std::vector<Completion> completions) {
-  if (completions.size() == 1 && TellHere(completions.front())) return;
+  if (completions.size() <= kToldHereMax) {
+    std::erase_if(completions, [this](Completion& one) { return TellHere(one); });
+    if (completions.empty()) return;
+  }
   std::vector<std::vector<Responders::Job>> jobs(responders_.threads());
   // A group's results lie close together, in their order: it is looked up once for each run.
   std::vector<GroupResults> groups;

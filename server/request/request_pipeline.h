@@ -64,9 +64,10 @@ class RequestPipeline : public Proposer {
   // ErrStopped for what waited when Stop came).
   using Done = absl::AnyInvocable<void(ApplyResult) &&>;
   virtual void Propose(holdfast::command::v1::Command command, Done done) = 0;
-  // As Propose, for a `done` that is as short as handing it over would be: the result of a command
-  // that is applied all alone is told right there, on the apply thread, which saves a lone caller
-  // the wake of a responder. It must not call Stop, nor wait for anything.
+  // As Propose, for a `done` that is as short as handing it over would be: where one step of
+  // applying has at most kToldHereMax results, it is told right there, on the apply thread, which
+  // saves the wake of a responder. It must not call Stop, nor wait for anything.
+  static constexpr size_t kToldHereMax = 64;
   virtual void ProposeShort(holdfast::command::v1::Command command, Done done) {
     Propose(std::move(command), std::move(done));
   }

@@ -339,7 +339,7 @@ TEST_F(KvPipeline, FreshClaimComesBackOnAResponder) {
   EXPECT_EQ(node_.last_fresh_claim_timeout(), absl::Milliseconds(200));
 }
 
-TEST_F(KvPipeline, ALoneShortResultIsToldWhereItIsAppliedAndNoOtherIs) {
+TEST_F(KvPipeline, FewShortResultsAreToldWhereTheyAreAppliedAndNoOthersAre) {
   const auto propose_short = [this](Outcome* outcome) {
     pipeline_->ProposeShort(Parse<Command>("put { key: 'k' }"), outcome->Done());
   };
@@ -353,10 +353,10 @@ TEST_F(KvPipeline, ALoneShortResultIsToldWhereItIsAppliedAndNoOtherIs) {
   Complete(2);
   EXPECT_TRUE(plain.Wait().ok());
   EXPECT_NE(plain.thread(), std::this_thread::get_id());
-  // Two in one step of applying: the apply thread goes on at once.
+  // Many in one step of applying: the apply thread goes on at once.
   propose_short(&first);
   propose_short(&second);
-  std::vector<Completion> completions(2);
+  std::vector<Completion> completions(RequestPipeline::kToldHereMax + 1);
   completions[0].sequence = 3;
   completions[1].sequence = 4;
   pipeline_->Complete(std::move(completions));
