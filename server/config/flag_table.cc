@@ -380,7 +380,8 @@ constexpr Flag kFlags[] = {
      NamesOf<kRepairModes>},
     {"cpu-scheduling", "MODE",
      "auto asks the system not to let threads interrupt each other while many calls are under "
-     "way (SCHED_BATCH), normal never does (default: auto)",
+     "way (SCHED_BATCH), and lets writes gather if cores are scarce; normal does neither "
+     "(default: auto)",
      [](std::string_view v, Config* c) {
        return SetWord(v, kSchedulingModes, &c->batch_scheduling);
      },

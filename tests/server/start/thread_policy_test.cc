@@ -6,8 +6,11 @@
 #include <atomic>
 #include <chrono>
 #include <thread>
+#include <vector>
 
 #include <gtest/gtest.h>
+
+#include "absl/synchronization/notification.h"
 
 namespace holdfast::server {
 namespace {
@@ -115,6 +118,25 @@ TEST(ThreadPolicy, ItFollowsTheCountsAndEndsWithItsStop) {
   EXPECT_TRUE(becomes(SCHED_BATCH));
   policy.Stop();
   EXPECT_EQ(sched_getscheduler(0), SCHED_OTHER);
+}
+
+TEST(ThreadPolicy, GatheringIsJudgedUnderLoadAndEndsWithIt) {
+  constexpr uint64_t kBusyLooks = ThreadPolicy::kLooksPerCoreTimes + 1;
+  uint64_t looks = 0;
+  ApplyCounts counts;
+  std::vector<bool> told;
+  absl::Notification quiet;
+  ThreadPolicy policy(
+      [&] {
+        if (++looks <= kBusyLooks) counts = {.calls = 10 * looks, .entries = 1000 * looks};
+        if (looks == kBusyLooks + 2) quiet.Notify();
+        return counts;
+      },
+      [&](bool on) { told.push_back(on); });
+  quiet.WaitForNotification();
+  policy.Stop();
+  ASSERT_EQ(told.size(), 2u) << "the machine's verdict, then the end";
+  EXPECT_FALSE(told.back());
 }
 
 TEST(ThreadPolicy, WhoeverStartedUsWithAPolicyHasItsWay) {
