@@ -1,6 +1,6 @@
 add_library(holdfast_base STATIC
   backup_rules.cc boot_identity.cc check.cc clock.cc crc32c.cc file_error.cc frames.cc futex.cc log.cc log_limit.cc
-  record_digest.cc rng.cc standard_output.cc steady.cc strings.cc user_text.cc)
+  record_digest.cc rng.cc secret_text.cc standard_output.cc steady.cc strings.cc user_text.cc)
 target_include_directories(holdfast_base PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(holdfast_base PUBLIC
   holdfast_warnings absl::status absl::statusor absl::strings absl::synchronization absl::time
@@ -13,7 +13,7 @@ target_link_libraries(holdfast_steady_absl PUBLIC holdfast_base)
 
 # Passwords and JWTs. Apart, so that whoever builds the client library alone needs no libcrypt.
 if(PROJECT_IS_TOP_LEVEL)
-  add_library(holdfast_crypto STATIC jwt.cc password.cc)
+  add_library(holdfast_crypto STATIC jwt.cc password.cc recovery_request.cc)
   target_link_libraries(holdfast_crypto
     PUBLIC holdfast_base
     PRIVATE crypt OpenSSL::Crypto nlohmann_json::nlohmann_json)

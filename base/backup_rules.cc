@@ -48,14 +48,17 @@ absl::Status BackupRules::CheckOpen(std::string_view what) const {
 
 absl::Status BackupRules::OnHeader(const Header& header) {
   if (state_ != State::kEmpty) return Broken("a second header");
-  if (header.format != kBackupFormat) {
+  if (header.format != kBackupFormat && header.format != kBackupFormatWithAuth) {
     return absl::FailedPreconditionError(ToAbsl(
-        fmt::format("the backup has format {}, and this program reads format {}: use the release "
+        fmt::format("the backup has format {}, and this program reads up to {}: use the release "
                     "that wrote it, or a newer one",
-                    header.format, kBackupFormat)));
+                    header.format, kBackupFormatWithAuth)));
   }
-  if (header.revision < 1 || header.after_revision < 0 ||
-      header.after_revision >= header.revision) {
+  // Users and roles change without a revision.
+  const bool holds_nothing =
+      header.format == kBackupFormat && header.after_revision == header.revision;
+  if (header.revision < 1 || header.after_revision < 0 || header.after_revision > header.revision ||
+      holds_nothing) {
     return Broken("it is of revision {}, after {}", header.revision, header.after_revision);
   }
   header_ = header;
@@ -113,8 +116,27 @@ absl::Status BackupRules::OnEvent(const Record& record, bool deletion) {
   return absl::OkStatus();
 }
 
+absl::Status BackupRules::OnAuthItem(AuthPlace place) {
+  if (absl::Status status = CheckOpen("a user or role"); !status.ok()) return status;
+  if (header_.format != kBackupFormatWithAuth) return Broken("format 1 holds a user or role");
+  const bool is_state = std::get<AuthPart>(place) == AuthPart::kState;
+  if (place <= last_auth_ || is_state != (counts_.auth_items == 0) ||
+      is_state != std::get<1>(place).empty()) {
+    return Broken("item {} of its users and roles is out of place, or has no name",
+                  counts_.auth_items + 1);
+  }
+  last_auth_ = std::move(place);
+  ++counts_.auth_items;
+  return absl::OkStatus();
+}
+
 absl::Status BackupRules::OnEnd(const Counts& told) {
   if (absl::Status status = CheckOpen("an end"); !status.ok()) return status;
+  if (told.auth_items != counts_.auth_items ||
+      (header_.format == kBackupFormatWithAuth && counts_.auth_items == 0)) {
+    return Broken("its users and roles are not whole: it tells of {} items, and holds {}",
+                  told.auth_items, counts_.auth_items);
+  }
   if (!(told == counts_)) {
     return Broken("it tells of {} records, {} leases, {} events, and holds {}, {}, {}",
                   told.records, told.leases, told.events, counts_.records, counts_.leases,

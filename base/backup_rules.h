@@ -5,7 +5,7 @@
 // server/ do not know each other; so each turns its frames into these calls, and the rules stay
 // here. What is written is checked by the same rules.
 //
-//   header · records (full) or revisions (increment), leases, in any order · end · padding
+//   header · records (full) or revisions (increment), leases, auth, in any order · end · padding
 //
 // Threads: one at a time. Errors: DataLoss, with what rule was broken; then the object is of no
 // use.
@@ -14,6 +14,8 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <tuple>
+#include <utility>
 
 #include "absl/status/status.h"
 
@@ -21,6 +23,11 @@ namespace holdfast::base {
 
 // Of api/holdfast/backup.proto's Header.
 inline constexpr uint32_t kBackupFormat = 1;
+// With users and roles: an older program refuses it, and so restores no store without its locks.
+inline constexpr uint32_t kBackupFormatWithAuth = 2;
+// Metadata of Maintenance.Snapshot, of any value: asks for users and roles alone, as an increment
+// whose after_revision is its revision. A cluster that never had any sends its usual format 1.
+inline constexpr char kAuthOnlyKey[] = "holdfast-auth-only";
 // Behind the padding: etcdctl takes size % 512 == 32 for "there is a SHA-256 at the end".
 inline constexpr uint64_t kBackupAlignment = 512;
 inline constexpr uint64_t kBackupHashBytes = 32;
@@ -47,6 +54,7 @@ class BackupRules {
     uint64_t records = 0;
     uint64_t leases = 0;
     uint64_t events = 0;
+    uint64_t auth_items = 0;
     friend bool operator==(const Counts&, const Counts&) = default;
   };
 
@@ -58,6 +66,22 @@ class BackupRules {
   absl::Status OnRevision(int64_t revision, int events);
   // Of the revision begun last. A deletion has key and mod revision only.
   absl::Status OnEvent(const Record& record, bool deletion);
+  // `auth`: a backup::v1::Auth.
+  template <class Auth>
+  absl::Status OnAuth(const Auth& auth) {
+    for (const auto& item : auth.items()) {
+      AuthPlace place;
+      if (item.has_state()) place = {AuthPart::kState, "", "", ""};
+      if (item.has_role()) place = {AuthPart::kRoles, item.role().name(), "", ""};
+      if (item.has_user()) place = {AuthPart::kUsers, item.user().name(), "", ""};
+      if (item.has_permission()) {
+        place = {AuthPart::kRoles, std::get<1>(last_auth_), item.permission().key(),
+                 item.permission().range_end()};
+      }
+      if (absl::Status status = OnAuthItem(std::move(place)); !status.ok()) return status;
+    }
+    return absl::OkStatus();
+  }
   absl::Status OnEnd(const Counts& told);
   absl::Status OnPadding();
   // The sequence ended between two frames. Not OK: before the end of the backup.
@@ -69,6 +93,9 @@ class BackupRules {
  private:
   enum class State { kEmpty, kOpen, kEnded };
   absl::Status CheckOpen(std::string_view what) const;
+  enum class AuthPart { kNone, kState, kRoles, kUsers };
+  using AuthPlace = std::tuple<AuthPart, std::string, std::string, std::string>;  // name, key, end
+  absl::Status OnAuthItem(AuthPlace place);
 
   State state_ = State::kEmpty;
   Header header_;
@@ -76,6 +103,7 @@ class BackupRules {
   bool any_key_ = false;
   std::string last_key_;
   int64_t last_revision_ = 0;
+  AuthPlace last_auth_;
 };
 
 }  // namespace holdfast::base

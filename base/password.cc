@@ -63,6 +63,10 @@ absl::Status CheckNewPassword(std::string_view password) {
 }
 
 absl::StatusOr<std::string> HashPassword(const Secret& password, int cost) {
+  return HashPassword(password, cost, {});
+}
+
+absl::StatusOr<std::string> HashPassword(const Secret& password, int cost, std::string_view seed) {
   if (absl::Status status = CheckNewPassword(password.Reveal()); !status.ok()) return status;
   if (cost < kBcryptCostMin || cost > kBcryptCostMax) {
     return absl::InvalidArgumentError(fmt::format("holdfast: bcrypt's cost is {} to {}, not {}",
@@ -70,7 +74,8 @@ absl::StatusOr<std::string> HashPassword(const Secret& password, int cost) {
   }
   char setting[CRYPT_GENSALT_OUTPUT_SIZE];
   // Given no random bytes, it asks the kernel.
-  if (crypt_gensalt_rn("$2b$", cost, nullptr, 0, setting, sizeof(setting)) != nullptr) {
+  if (crypt_gensalt_rn("$2b$", cost, seed.data(), static_cast<int>(seed.size()), setting,
+                       sizeof(setting)) != nullptr) {
     if (std::string hash = Crypt(password.Reveal(), setting); !hash.empty()) return hash;
   }
   const std::string cause = std::generic_category().message(errno);

@@ -26,6 +26,8 @@ absl::Status CheckNewPassword(std::string_view password);
 
 // "$2b$...", with a new salt. InvalidArgument: CheckNewPassword, or no cost of bcrypt.
 absl::StatusOr<std::string> HashPassword(const Secret& password, int cost);
+// With a salt from the first 16 bytes of `seed`, where several machines must come to one hash.
+absl::StatusOr<std::string> HashPassword(const Secret& password, int cost, std::string_view seed);
 
 // Never for a password that is empty or fails CheckNewPassword, which takes as long to tell as any
 // other. At once false if `hash` is not bcrypt's.

@@ -1,6 +1,5 @@
 #include "client/login_secret.h"
 
-#include <algorithm>
 #include <filesystem>
 #include <string_view>
 #include <system_error>
@@ -16,25 +15,8 @@
 namespace holdfast {
 namespace {
 
-base::Secret TakeSecret(std::string* text) {
-  base::Secret secret(*text);
-  base::Wipe(text);
-  return secret;
-}
-
-// In words that follow "it". Empty: nothing.
-std::string FlawOfSecret(std::string_view secret, bool token) {
-  if (secret.empty()) return "is empty";
-  if (secret.size() > internal::kSecretBytesMax) {
-    return fmt::format("is longer than {} bytes", internal::kSecretBytesMax);
-  }
-  // gRPC ends the process for such metadata.
-  if (token && std::ranges::any_of(secret, [](char c) { return c <= ' ' || c > '~'; })) {
-    return "holds a blank or a character that no token has: give the token alone";
-  }
-  if (secret.find('\0') != secret.npos) return "holds a zero byte, which no password has";
-  return base::IsUtf8(secret) ? "" : "is not UTF-8: save it as UTF-8";
-}
+using base::FlawOfSecret;
+using base::TakeSecret;
 
 // Links are not followed: rotations replace them. What Validate refuses stays as it was written.
 std::string Anchored(std::string path) {
@@ -45,22 +27,12 @@ std::string Anchored(std::string path) {
 }
 
 absl::StatusOr<std::shared_ptr<const base::Secret>> SecretIn(const std::string& path, bool token) {
-  constexpr size_t kFileBytesMax = size_t{1} << 20;
   absl::StatusOr<std::string> read =
-      internal::ReadNamedFile(path, kFileBytesMax, "the file that holds it alone");
+      internal::ReadNamedFile(path, base::kSecretFileBytesMax, "the file that holds it alone");
   if (!read.ok()) return read.status();
-  const base::Secret bytes = TakeSecret(&*read);
-  absl::StatusOr<std::string> decoded = base::DecodeText(bytes.Reveal());
-  if (!decoded.ok()) return decoded.status();
-  const base::Secret text = TakeSecret(&*decoded);
-  const std::string_view line = base::Trim(text.Reveal());
-  if (line.find_first_of("\r\n") != line.npos) {
-    return absl::InvalidArgumentError("it has several lines: leave the one with the secret");
-  }
-  if (const std::string flaw = FlawOfSecret(line, token); !flaw.empty()) {
-    return absl::InvalidArgumentError("it " + flaw);
-  }
-  return std::make_shared<const base::Secret>(line);
+  const absl::StatusOr<base::Secret> line = base::SecretOfFile(&*read, token);
+  if (!line.ok()) return line.status();
+  return std::make_shared<const base::Secret>(*line);
 }
 
 }  // namespace

@@ -1,18 +1,16 @@
 // What Credentials stand for at this moment. Threads: any.
 #pragma once
 
-#include <cstddef>
 #include <memory>
 #include <string>
 
 #include "absl/status/statusor.h"
-#include "base/secret.h"
+#include "base/secret_text.h"
 #include "holdfast/credentials.h"
 
 namespace holdfast::internal {
 
-// Of a password or a token: half of the 8 KiB of metadata that gRPC takes.
-inline constexpr size_t kSecretBytesMax = 4096;
+using base::kSecretBytesMax;
 
 // What a request says who makes it by; null: nothing. Each login gives another object.
 using AuthToken = std::shared_ptr<const base::Secret>;

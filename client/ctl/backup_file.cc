@@ -83,8 +83,11 @@ absl::Status CheckFrame(const Frame& frame, BackupRules& rules) {
       return status;
     case Frame::kRevisions:
       return CheckRevisions(frame.revisions(), rules);
+    case Frame::kAuth:
+      return rules.OnAuth(frame.auth());
     case Frame::kEnd:
-      return rules.OnEnd({frame.end().records(), frame.end().leases(), frame.end().events()});
+      return rules.OnEnd({frame.end().records(), frame.end().leases(), frame.end().events(),
+                          frame.end().auth_items()});
     case Frame::kPadding:
       return rules.OnPadding();
     case Frame::PART_NOT_SET:

@@ -63,8 +63,11 @@ absl::Status BackupReader::Check(const Frame& frame) {
       return absl::OkStatus();
     case Frame::kRevisions:
       return CheckRevisions(frame.revisions(), rules_);
+    case Frame::kAuth:
+      return rules_.OnAuth(frame.auth());
     case Frame::kEnd:
-      return rules_.OnEnd({frame.end().records(), frame.end().leases(), frame.end().events()});
+      return rules_.OnEnd({frame.end().records(), frame.end().leases(), frame.end().events(),
+                           frame.end().auth_items()});
     case Frame::kPadding:
       return rules_.OnPadding();
     case Frame::PART_NOT_SET:

@@ -1,0 +1,45 @@
+#include "base/secret_text.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/user_text.h"
+
+namespace holdfast::base {
+
+Secret TakeSecret(std::string* text) {
+  Secret secret(*text);
+  Wipe(text);
+  return secret;
+}
+
+std::string FlawOfSecret(std::string_view secret, bool token) {
+  if (secret.empty()) return "is empty";
+  if (secret.size() > kSecretBytesMax) {
+    return fmt::format("is longer than {} bytes", kSecretBytesMax);
+  }
+  // gRPC ends the process for such metadata.
+  if (token && std::ranges::any_of(secret, [](char c) { return c <= ' ' || c > '~'; })) {
+    return "holds a blank or a character that no token has: give the token alone";
+  }
+  if (secret.find('\0') != secret.npos) return "holds a zero byte, which no password has";
+  return IsUtf8(secret) ? "" : "is not UTF-8: save it as UTF-8";
+}
+
+absl::StatusOr<Secret> SecretOfFile(std::string* bytes, bool token) {
+  const Secret saved = TakeSecret(bytes);
+  absl::StatusOr<std::string> decoded = DecodeText(saved.Reveal());
+  if (!decoded.ok()) return decoded.status();
+  const Secret text = TakeSecret(&*decoded);
+  const std::string_view line = Trim(text.Reveal());
+  if (line.find_first_of("\r\n") != line.npos) {
+    return absl::InvalidArgumentError("it has several lines: leave the one with the secret");
+  }
+  if (const std::string flaw = FlawOfSecret(line, token); !flaw.empty()) {
+    return absl::InvalidArgumentError("it " + flaw);
+  }
+  return Secret(line);
+}
+
+}  // namespace holdfast::base
