@@ -2,6 +2,7 @@
 add_library(holdfast_ctl STATIC
   admin.cc
   auth_commands.cc
+  auth_recover.cc
   backup_directory.cc
   backup_file.cc
   cache_command.cc
@@ -27,7 +28,7 @@ target_include_directories(holdfast_ctl SYSTEM PUBLIC
 target_link_libraries(holdfast_ctl PUBLIC
   holdfast::holdfast holdfast_warnings gRPC::grpc++ protobuf::libprotobuf spdlog::spdlog
   nlohmann_json::nlohmann_json CLI11::CLI11
-  PRIVATE OpenSSL::Crypto)
+  PRIVATE holdfast_crypto OpenSSL::Crypto)
 add_dependencies(holdfast_ctl holdfast_api)
 
 add_executable(holdfastctl main.cc)

@@ -103,11 +103,12 @@ class AuthCommand {
   absl::Status Limits();
   absl::Status WhoAmI();
   absl::Status ShowToken();
+  absl::Status EndTokens();
+  absl::Status RotateKey();
 
   absl::Status AddRole(const std::string& role);
   absl::Status Grant(const std::string& user, const std::string& role);
   absl::StatusOr<pb::AuthRoleGetResponse> ReadRole(const std::string& role);
-  absl::StatusOr<Credentials> NewPassword(const std::string& user, const std::string& given);
   template <class Request>
   absl::Status SetPassword(Request* request, const std::string& given);
   template <class Range>
@@ -185,23 +186,6 @@ absl::Status AuthCommand::AskAsFreshAsWanted(const ChannelCall& call) {
   return remote_.Try(on_terms);
 }
 
-absl::StatusOr<Credentials> AuthCommand::NewPassword(const std::string& user,
-                                                     const std::string& given) {
-  if (!args_.password_file.empty()) return Credentials::PasswordFile(user, args_.password_file);
-  if (!given.empty()) return Credentials::Password(user, given);
-  const auto typed = AskPassword(fmt::format("Password of {}: ", user), io_);
-  if (!typed.ok()) return typed.status();
-  if (args_.interactive && io_.terminal) {
-    const auto again =
-        AskPassword(fmt::format("Type password of {} again for confirmation: ", user), io_);
-    if (!again.ok()) return again.status();
-    if (again->Reveal() != typed->Reveal()) {
-      return absl::InvalidArgumentError("the two passwords differ; nothing was changed");
-    }
-  }
-  return Credentials::Password(user, std::string(typed->Reveal()));
-}
-
 template <class Request>
 absl::Status AuthCommand::SetPassword(Request* request, const std::string& given) {
   if (!args_.password_hash.empty()) {
@@ -210,11 +194,9 @@ absl::Status AuthCommand::SetPassword(Request* request, const std::string& given
     sent_ = true;
     return remote_.AuthIsOn().status();
   }
-  // Read as a login reads it, so that the same file serves for both.
-  const auto credentials = NewPassword(request->name(), given);
-  if (!credentials.ok()) return credentials.status();
-  const auto read = internal::ReadLoginSecret(*credentials);
-  if (read.ok()) request->mutable_password()->assign(read->secret->Reveal());
+  const auto read =
+      NewPasswordOf(request->name(), {args_.password_file, given, args_.interactive}, io_);
+  if (read.ok()) request->mutable_password()->assign(read->Reveal());
   return read.status();
 }
 
@@ -461,6 +443,22 @@ absl::Status AuthCommand::ShowToken() {
   return absl::OkStatus();
 }
 
+absl::Status AuthCommand::EndTokens() {
+  if (args_.user.empty() && !args_.all) {
+    return absl::InvalidArgumentError("whose tokens? Name a USER, or add --all");
+  }
+  v1::EndTokensRequest request;
+  request.set_user(args_.user);
+  request.set_all(args_.all);
+  return Change(
+      &AccessStub::EndTokens, request,
+      args_.all ? "All tokens ended" : fmt::format("Tokens of user {} ended", args_.user));
+}
+
+absl::Status AuthCommand::RotateKey() {
+  return Change(&AccessStub::RotateKey, {}, "Token key rotated");
+}
+
 ExitCode AuthCommand::Failed(const absl::Status& status) {
   io_.err << "holdfastctl: " << base::Message(status) << "\n";
   if (absl::IsUnimplemented(status)) {
@@ -493,6 +491,8 @@ ExitCode AuthCommand::Run(const std::string& command) {
       {"auth limit", &AuthCommand::SetLimit},
       {"auth limits", &AuthCommand::Limits},
       {"auth whoami", &AuthCommand::WhoAmI},
+      {"auth end-tokens", &AuthCommand::EndTokens},
+      {"auth rotate-key", &AuthCommand::RotateKey},
       {"auth token", &AuthCommand::ShowToken}};
   const absl::Status status = (this->*commands.at(command))();
   if (fresh_.has_value()) {

@@ -12,6 +12,7 @@ namespace holdfast::ctl {
 struct AuthArgs {
   std::string user;  // of `user add` also NAME:PASSWORD
   std::string role;
+  bool all = false;  // users
 
   std::string password;
   std::string password_file;

@@ -474,6 +474,24 @@ void AddAuthCommands(CLI::App& app, AuthArgs& args) {
   AddAuthRead(auth, "limits", "Print the users and roles that have a limit", args);
   AddCommand(auth, "whoami", "Print whom the server takes the caller for");
   AddCommand(auth, "token", "Log in and print the token, for --token-file or for HTTP");
+  CLI::App& end = AddCommand(auth, "end-tokens", "End a user's logins now; the password stays");
+  CLI::Option* user = end.add_option("USER", args.user, "The user's name")->check(FlawOfWord);
+  end.add_flag("--all", args.all, "Those of all users")->excludes(user);
+  AddCommand(auth, "rotate-key", "Sign tokens with a new key; nobody is logged out");
+}
+
+void AddRecover(CLI::App& auth, RecoverArgs& args) {
+  CLI::App& recover = AddCommand(
+      auth, "recover", "Replace root's lost password, on a majority of the members' machines");
+  AddWord(recover, "--request", "FILE", args.request, "The same for all members")->required();
+  CLI::Option* make = recover.add_flag("--new", args.make,
+                                       "First: write the request, for the cluster at --endpoints");
+  AddWord(recover, "--new-user-password-file", "FILE", args.password_file,
+          "Holds root's new password; without it that is asked for")
+      ->needs(make);
+  AddWord(recover, "--data-dir", "DIR", args.data_dir,
+          "Then: hand the request to the member that runs on this directory")
+      ->excludes(make);
 }
 
 // The command that the line came to, such as `member add`.
@@ -516,7 +534,7 @@ std::string ShownOfExtra(const CLI::App& app, const std::string& extra) {
   const CLI::App& command = Chosen(app);
   const bool logs_in = app.count("--user") + app.count("--password") > 0 ||
                        (command.get_name() == "migrate" && command.count("--from-user") > 0);
-  const bool sets_one = command.get_option_no_throw("--new-user-password") != nullptr;
+  const bool sets_one = command.get_option_no_throw("--new-user-password-file") != nullptr;
   return logs_in || sets_one ? "..." : base::Legible(extra);
 }
 
@@ -572,6 +590,7 @@ void Declare(CLI::App& app, CommandLine& line) {
   AddUserCommands(app, line.auth);
   AddRoleCommands(app, line.auth);
   AddAuthCommands(app, line.auth);
+  AddRecover(*app.get_subcommand("auth"), line.recover);
   AddSnapshotCommands(app, line);
   AddBackupCommands(app, line);
   AddCacheCommands(app, line);

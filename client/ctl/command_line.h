@@ -8,6 +8,7 @@
 #include <CLI/CLI.hpp>
 
 #include "client/ctl/auth_commands.h"
+#include "client/ctl/auth_recover.h"
 #include "client/ctl/backup_directory.h"
 #include "client/ctl/cache_command.h"
 #include "client/ctl/commands.h"
@@ -41,6 +42,7 @@ struct CommandLine {
   LoginArgs login;
   LoginArgs from_login;
   AuthArgs auth;
+  RecoverArgs recover;
 };
 
 // Every command and option; what is parsed goes into `line`, which must outlive `app`.

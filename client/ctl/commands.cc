@@ -31,6 +31,15 @@ ExitCode ExitCodeOf(const absl::Status& status) {
   }
 }
 
+ExitCode Complain(const absl::Status& status, std::ostream& err) {
+  err << "holdfastctl: " << base::Message(status) << "\n";
+  return absl::IsInvalidArgument(status) ? kUsage : ExitCodeOf(status);
+}
+
+absl::Status About(std::string_view what, const absl::Status& status) {
+  return absl::Status(status.code(), fmt::format("{}: {}", what, base::Message(status)));
+}
+
 namespace {
 
 constexpr int64_t kPage = 1000;

@@ -1,6 +1,9 @@
 // What holdfastctl tells the script that called it.
 #pragma once
 
+#include <ostream>
+#include <string_view>
+
 #include "absl/status/status.h"
 
 namespace holdfast::ctl {
@@ -16,5 +19,9 @@ enum ExitCode {
 
 // Of a call that failed.
 ExitCode ExitCodeOf(const absl::Status& status);
+// Prints the error. InvalidArgument is taken for wrong usage.
+ExitCode Complain(const absl::Status& status, std::ostream& err);
+// The same code, with "`what`: " before the text of an error.
+absl::Status About(std::string_view what, const absl::Status& status);
 
 }  // namespace holdfast::ctl

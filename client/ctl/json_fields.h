@@ -54,4 +54,10 @@ void AddSnakeCase(Json& out) {
   }
 }
 
+// Bytes that are no UTF-8, as a path may have them, must not end the program.
+template <typename Json>
+std::string JsonLine(const Json& out) {
+  return out.dump(-1, ' ', false, Json::error_handler_t::replace) + "\n";
+}
+
 }  // namespace holdfast::ctl

@@ -75,7 +75,10 @@ ExitCode RunMember(const CLI::App& member, const CommandLine& line) {
   return ListMembers(common, Console());
 }
 
+bool Recovers(const CLI::App& app) { return app.get_subcommand("auth")->got_subcommand("recover"); }
+
 ExitCode RunChosen(const CLI::App& app, CommandLine& line) {
+  if (Recovers(app)) return RecoverRoot(line.common, line.recover, Console());
   if (app.got_subcommand("get")) return Get(line.common, line.get, Console());
   if (app.got_subcommand("put")) return Put(line.common, line.key, line.value, Console());
   if (app.got_subcommand("del")) return Delete(line.common, line.key, line.prefix, Console());
@@ -100,6 +103,7 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line) {
 // What works on files alone needs no key and no password, whatever the environment names.
 bool Dials(const CLI::App& app) {
   const CLI::App& command = *app.get_subcommands().front();
+  if (Recovers(app)) return command.get_subcommand("recover")->count("--new") > 0;
   if (command.get_name() == "snapshot") return command.got_subcommand("save");
   if (command.get_name() == "backup") return command.get_subcommands().empty();
   return command.get_name() != "cache";
@@ -117,6 +121,7 @@ bool TlsIsUsable(std::string_view whose, const std::vector<std::string>& endpoin
 
 // Says why not.
 bool FindCredentials(const CLI::App& app, CommandLine& line) {
+  if (Recovers(app)) return true;  // what the environment names is the password that was lost
   const bool input_is_data =
       app.got_subcommand("txn") || (app.got_subcommand("put") && line.value.value_or("-") == "-");
   const auto find = [&](const LoginArgs& args, const char* lead, Credentials& credentials) {

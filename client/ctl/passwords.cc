@@ -72,6 +72,27 @@ absl::StatusOr<base::Secret> AskPassword(const std::string& prompt, Io io) {
   return password;
 }
 
+absl::StatusOr<base::Secret> NewPasswordOf(const std::string& user, PasswordSource from, Io io) {
+  if (from.file.empty() && from.text.empty()) {
+    const auto typed = AskPassword(fmt::format("Password of {}: ", user), io);
+    if (!typed.ok()) return typed.status();
+    if (from.confirm && io.terminal) {
+      const auto again =
+          AskPassword(fmt::format("Type password of {} again for confirmation: ", user), io);
+      if (!again.ok()) return again.status();
+      if (again->Reveal() != typed->Reveal()) {
+        return absl::InvalidArgumentError("the two passwords differ; nothing was changed");
+      }
+    }
+    from.text = typed->Reveal();
+  }
+  const auto read = internal::ReadLoginSecret(
+      from.file.empty() ? Credentials::Password(user, std::move(from.text))
+                        : Credentials::PasswordFile(user, from.file));
+  if (!read.ok()) return read.status();
+  return *read->secret;
+}
+
 bool SplitPassword(std::string* name, std::string* password) {
   const size_t colon = name->find(':');
   if (colon == std::string::npos) return false;

@@ -29,6 +29,15 @@ absl::StatusOr<Credentials> CredentialsOf(LoginArgs args, const std::string& lea
 // From the terminal, without echo; if io.in is none, its next line.
 absl::StatusOr<base::Secret> AskPassword(const std::string& prompt, Io io);
 
+// If neither a file nor a text is given, it is asked for.
+struct PasswordSource {
+  std::string file = {};
+  std::string text = {};
+  bool confirm = true;  // one that is typed is asked for twice
+};
+// Never empty. Read as a login reads it, so that the same file serves for both.
+absl::StatusOr<base::Secret> NewPasswordOf(const std::string& user, PasswordSource from, Io io);
+
 // "NAME:PASSWORD" becomes NAME; false if there is no colon.
 bool SplitPassword(std::string* name, std::string* password);
 
