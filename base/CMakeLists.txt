@@ -11,10 +11,8 @@ target_link_libraries(holdfast_base PUBLIC
 add_library(holdfast_steady_absl OBJECT steady_absl.cc)
 target_link_libraries(holdfast_steady_absl PUBLIC holdfast_base)
 
-# Passwords and JWTs. Apart, so that whoever builds the client library alone needs no libcrypt.
-if(PROJECT_IS_TOP_LEVEL)
-  add_library(holdfast_crypto STATIC jwt.cc password.cc recovery_request.cc)
-  target_link_libraries(holdfast_crypto
-    PUBLIC holdfast_base
-    PRIVATE crypt OpenSSL::Crypto nlohmann_json::nlohmann_json)
-endif()
+# Passwords and JWTs. Apart, so that a program that uses neither links without libcrypt.
+add_library(holdfast_crypto STATIC jwt.cc password.cc recovery_request.cc)
+target_link_libraries(holdfast_crypto
+  PUBLIC holdfast_base
+  PRIVATE crypt OpenSSL::Crypto nlohmann_json::nlohmann_json)

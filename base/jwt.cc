@@ -59,16 +59,6 @@ struct LeavesNoError {
 const uint8_t* In(std::string_view text) { return reinterpret_cast<const uint8_t*>(text.data()); }
 uint8_t* Out(std::string& text) { return reinterpret_cast<uint8_t*>(text.data()); }
 
-std::string ToBase64Url(std::string_view bytes) { return absl::WebSafeBase64Escape(ToAbsl(bytes)); }
-
-// Only the one spelling: Abseil alone takes blanks, padding and spare bits too.
-std::optional<std::string> FromBase64Url(std::string_view text) {
-  std::string bytes;
-  if (!absl::WebSafeBase64Unescape(ToAbsl(text), &bytes)) return std::nullopt;
-  if (ToBase64Url(bytes) != text) return std::nullopt;
-  return bytes;
-}
-
 // OpenSSL would ask at the terminal.
 int NoPassphrase(char*, int, int, void*) { return -1; }
 
@@ -194,6 +184,34 @@ bool IsHeaderOf(const JwtMethod& method, const std::string& text) {
 
 }  // namespace
 
+std::string ToBase64Url(std::string_view bytes) { return absl::WebSafeBase64Escape(ToAbsl(bytes)); }
+
+// Only the one spelling: Abseil alone takes blanks, padding and spare bits too.
+std::optional<std::string> FromBase64Url(std::string_view text) {
+  std::string bytes;
+  if (!absl::WebSafeBase64Unescape(ToAbsl(text), &bytes)) return std::nullopt;
+  if (ToBase64Url(bytes) != text) return std::nullopt;
+  return bytes;
+}
+
+std::optional<JwtKey> JwtKey::Ed25519(std::string_view bytes, bool is_private) {
+  const LeavesNoError tidy;
+  const auto read = is_private ? EVP_PKEY_new_raw_private_key : EVP_PKEY_new_raw_public_key;
+  JwtKey made;
+  made.method_ = std::ranges::find(kMethods, EVP_PKEY_ED25519, &JwtMethod::key_type);
+  made.key_ = SharedKey(read(EVP_PKEY_ED25519, nullptr, In(bytes), bytes.size()), EVP_PKEY_free);
+  made.can_sign_ = is_private;
+  if (made.key_ == nullptr) return std::nullopt;
+  return made;
+}
+
+std::string JwtKey::RawPublicKey() const {
+  const LeavesNoError tidy;
+  std::string bytes(kEd25519Bytes, '\0');
+  size_t size = bytes.size();
+  return EVP_PKEY_get_raw_public_key(key_.get(), Out(bytes), &size) == 1 ? bytes : "";
+}
+
 absl::StatusOr<JwtKey> JwtKey::Make(std::string_view method, std::string_view public_key,
                                     const Secret& private_key) {
   const LeavesNoError tidy;
@@ -245,13 +263,15 @@ bool JwtKey::HasSigned(std::string_view input, std::string_view signature) const
          EVP_DigestVerify(context.get(), In(given), given.size(), In(input), input.size()) == 1;
 }
 
-absl::StatusOr<std::string> JwtKey::Sign(std::string_view payload) const {
+absl::StatusOr<std::string> JwtKey::Sign(std::string_view payload, std::string_view key_id) const {
   if (!can_sign_) {
     return absl::FailedPreconditionError("holdfast: no token can be signed without a private key");
   }
   const LeavesNoError tidy;
-  std::string token = ToBase64Url(fmt::format(R"({{"alg":"{}","typ":"JWT"}})", method_->name)) +
-                      '.' + ToBase64Url(payload);
+  const std::string kid = key_id.empty() ? "" : fmt::format(R"("kid":"{}",)", key_id);
+  std::string token =
+      ToBase64Url(fmt::format(R"({{"alg":"{}",{}"typ":"JWT"}})", method_->name, kid)) + '.' +
+      ToBase64Url(payload);
   const std::string signature = SignatureOf(token);
   if (signature.empty()) return absl::InternalError("holdfast: OpenSSL has not signed the token");
   token.append(".").append(ToBase64Url(signature));

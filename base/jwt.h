@@ -30,14 +30,26 @@ class JwtKey {
   static absl::StatusOr<JwtKey> Make(std::string_view method, std::string_view public_key,
                                      const Secret& private_key);
 
+  // EdDSA from the bare bytes of RFC 8032, which OpenSSL reads far faster than PEM.
+  static constexpr size_t kEd25519Bytes = 32;
+  static std::optional<JwtKey> Ed25519Public(std::string_view bytes) {
+    return Ed25519(bytes, false);
+  }
+  static std::optional<JwtKey> Ed25519Private(std::string_view bytes) {
+    return Ed25519(bytes, true);
+  }
+  std::string RawPublicKey() const;  // empty: it is of another method
+
   bool can_sign() const { return can_sign_; }
   // FailedPrecondition without a private key; InvalidArgument beyond kTokenBytesMax.
-  absl::StatusOr<std::string> Sign(std::string_view payload) const;
+  // REQUIRES: `key_id`, the header's kid, has nothing that JSON escapes.
+  absl::StatusOr<std::string> Sign(std::string_view payload, std::string_view key_id = {}) const;
   // The payload, if this key has signed it. No JSON is read before that is known.
   std::optional<std::string> Verify(std::string_view token) const;
 
  private:
   JwtKey() = default;
+  static std::optional<JwtKey> Ed25519(std::string_view bytes, bool is_private);
   std::string SignatureOf(std::string_view input) const;  // empty: OpenSSL has failed
   bool HasSigned(std::string_view input, std::string_view signature) const;
 
@@ -45,6 +57,10 @@ class JwtKey {
   std::shared_ptr<evp_pkey_st> key_;
   bool can_sign_ = false;
 };
+
+// Without padding, as in a token.
+std::string ToBase64Url(std::string_view bytes);
+std::optional<std::string> FromBase64Url(std::string_view text);
 
 // Whether a header or a payload is nested no deeper than anybody needs. To be asked before parsing.
 inline constexpr int kJwtDepthMax = 16;

@@ -23,19 +23,6 @@ constexpr size_t kHashBytes = 60;
 constexpr std::string_view kLetters =
     "./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
 
-// nullopt: no hash of bcrypt. libcrypt would take DES and MD5 too.
-std::optional<int> CostOf(std::string_view hash) {
-  if (hash.size() != kHashBytes ||
-      !(hash.starts_with("$2a$") || hash.starts_with("$2b$") || hash.starts_with("$2y$")) ||
-      hash.find_first_not_of("0123456789", 4) != kSaltAt - 1 || hash[kSaltAt - 1] != '$' ||
-      hash.find_first_not_of(kLetters, kSaltAt) != std::string_view::npos) {
-    return std::nullopt;
-  }
-  const int cost = (hash[4] - '0') * 10 + (hash[5] - '0');
-  if (cost < kBcryptCostMin || cost > kBcryptCostMax) return std::nullopt;
-  return cost;
-}
-
 // Empty: libcrypt has failed.
 std::string Crypt(std::string_view password, const char* setting) {
   const auto data = std::make_unique<crypt_data>();  // zeroes: they end the password
@@ -47,6 +34,18 @@ std::string Crypt(std::string_view password, const char* setting) {
 }
 
 }  // namespace
+
+std::optional<int> BcryptCostOf(std::string_view hash) {
+  if (hash.size() != kHashBytes ||
+      !(hash.starts_with("$2a$") || hash.starts_with("$2b$") || hash.starts_with("$2y$")) ||
+      hash.find_first_not_of("0123456789", 4) != kSaltAt - 1 || hash[kSaltAt - 1] != '$' ||
+      hash.find_first_not_of(kLetters, kSaltAt) != std::string_view::npos) {
+    return std::nullopt;
+  }
+  const int cost = (hash[4] - '0') * 10 + (hash[5] - '0');
+  if (cost < kBcryptCostMin || cost > kBcryptCostMax) return std::nullopt;
+  return cost;
+}
 
 absl::Status CheckNewPassword(std::string_view password) {
   if (password.size() > kPasswordBytesMax) {
@@ -83,7 +82,7 @@ absl::StatusOr<std::string> HashPassword(const Secret& password, int cost, std::
 }
 
 bool PasswordMatches(const Secret& password, std::string_view hash) {
-  if (!CostOf(hash).has_value()) return false;
+  if (!BcryptCostOf(hash).has_value()) return false;
   // What Go and OpenBSD call $2a$ is $2b$. libcrypt's own $2a$ differs for some bytes 0xFF.
   std::string setting(hash);
   setting[2] = 'b';
@@ -101,7 +100,7 @@ std::string UnmatchableHash(int cost) {
 absl::StatusOr<std::string> ImportPasswordHash(std::string_view text) {
   std::string decoded;
   const std::string_view hash = Trim(absl::Base64Unescape(ToAbsl(text), &decoded) ? decoded : text);
-  const std::optional<int> cost = CostOf(hash);
+  const std::optional<int> cost = BcryptCostOf(hash);
   if (!cost.has_value()) {
     return absl::InvalidArgumentError(
         "holdfast: the hashed password is not bcrypt's: give its 60 characters, which begin with "

@@ -5,6 +5,7 @@
 #pragma once
 
 #include <cstddef>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -32,6 +33,9 @@ absl::StatusOr<std::string> HashPassword(const Secret& password, int cost, std::
 // Never for a password that is empty or fails CheckNewPassword, which takes as long to tell as any
 // other. At once false if `hash` is not bcrypt's.
 bool PasswordMatches(const Secret& password, std::string_view hash);
+
+// nullopt: no hash of bcrypt. libcrypt would take DES and MD5 too.
+std::optional<int> BcryptCostOf(std::string_view hash);
 
 // What no password matches, after the work of `cost`: for users that do not exist.
 std::string UnmatchableHash(int cost);

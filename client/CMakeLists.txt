@@ -2,6 +2,18 @@
 include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 
+# Objects of their own, never in a unit with others: a program that links the archive by hand needs
+# libcrypt only if it uses Accounts.
+add_library(holdfast_accounts OBJECT
+  accounts/book.cc accounts/digests.cc accounts/fields.cc accounts/grant.cc accounts/loss_guard.cc
+  accounts/make_records.cc accounts/names.cc accounts/read_records.cc accounts/accounts.cc
+  accounts/c_accounts.cc accounts/remembered.cc accounts/signing.cc)
+target_include_directories(holdfast_accounts PRIVATE include)
+target_link_libraries(holdfast_accounts PRIVATE
+  holdfast_base holdfast_api OpenSSL::Crypto nlohmann_json::nlohmann_json)
+set(holdfast_inner_objects $<TARGET_OBJECTS:holdfast_base> $<TARGET_OBJECTS:holdfast_api>
+    $<TARGET_OBJECTS:holdfast_accounts> $<TARGET_OBJECTS:holdfast_crypto>)
+
 # One archive that needs no other of ours: the objects of base/ and api/ are inside, so that a
 # service links libholdfast.a and Debian's packages, whether in this tree or installed.
 add_library(holdfast_client STATIC
@@ -22,7 +34,7 @@ add_library(holdfast_client STATIC
   mirror/uplink.cc mirror/denials.cc mirror/mirror_auth.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
   versions/version_store.cc
-  $<TARGET_OBJECTS:holdfast_base> $<TARGET_OBJECTS:holdfast_api>)
+  ${holdfast_inner_objects})
 add_library(holdfast::holdfast ALIAS holdfast_client)
 set_target_properties(holdfast_client PROPERTIES OUTPUT_NAME holdfast EXPORT_NAME holdfast)
 target_include_directories(holdfast_client
@@ -38,7 +50,7 @@ target_compile_options(holdfast_client PRIVATE
 target_link_libraries(holdfast_client
   PUBLIC absl::any_invocable absl::status absl::statusor absl::strings absl::time
   PRIVATE absl::flat_hash_map absl::synchronization gRPC::grpc++ protobuf::libprotobuf
-          OpenSSL::Crypto spdlog::spdlog isal $<BUILD_INTERFACE:nlohmann_json::nlohmann_json>)
+          OpenSSL::Crypto spdlog::spdlog isal crypt $<BUILD_INTERFACE:nlohmann_json::nlohmann_json>)
 add_dependencies(holdfast_client holdfast_api)
 
 # libholdfast.so: the C interface (holdfast/holdfast.h) and nothing else. The C++ interface is in the
@@ -52,7 +64,7 @@ set(holdfast_soversion 0.5)
 
 # The objects of the static library: nothing is compiled twice.
 add_library(holdfast_c SHARED
-  $<TARGET_OBJECTS:holdfast_client> $<TARGET_OBJECTS:holdfast_base> $<TARGET_OBJECTS:holdfast_api>)
+  $<TARGET_OBJECTS:holdfast_client> ${holdfast_inner_objects})
 add_library(holdfast::c ALIAS holdfast_c)
 set_target_properties(holdfast_c PROPERTIES
   OUTPUT_NAME holdfast EXPORT_NAME c
@@ -72,7 +84,7 @@ target_link_libraries(holdfast_c PRIVATE
   $<BUILD_INTERFACE:absl::flat_hash_map> $<BUILD_INTERFACE:absl::btree>
   $<BUILD_INTERFACE:absl::synchronization> $<BUILD_INTERFACE:gRPC::grpc++>
   $<BUILD_INTERFACE:protobuf::libprotobuf> $<BUILD_INTERFACE:spdlog::spdlog>
-  $<BUILD_INTERFACE:OpenSSL::Crypto> $<BUILD_INTERFACE:isal>)
+  $<BUILD_INTERFACE:OpenSSL::Crypto> $<BUILD_INTERFACE:isal> $<BUILD_INTERFACE:crypt>)
 add_dependencies(holdfast_c holdfast_api)
 
 install(TARGETS holdfast_c EXPORT holdfast_c_targets
@@ -98,7 +110,7 @@ if(PROJECT_IS_TOP_LEVEL)
 
   # pkg-config: holdfast (the C interface) and holdfast++ (the C++ one, static).
   set(holdfast_pc_requires grpc++ protobuf spdlog libisal absl_any_invocable absl_statusor absl_time
-      absl_synchronization absl_flat_hash_map absl_btree libcrypto)
+      absl_synchronization absl_flat_hash_map absl_btree libcrypto libcrypt)
   # For --static the C one has the libraries themselves: pkg-config looks for the packages of
   # Requires.private whenever it is asked for --cflags, and a C program needs none of them.
   find_package(PkgConfig REQUIRED)

@@ -13,6 +13,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
+#include "client/c_bridge.h"
 #include "client/config_json.h"
 #include "holdfast/client.h"
 #include "holdfast/holdfast.h"
@@ -20,15 +21,6 @@
 namespace hf = holdfast;
 
 // --- the opaque objects ---
-
-struct hf_error {
-  absl::Status status;
-  std::string text;
-};
-
-struct hf_client {
-  std::unique_ptr<hf::Client> client;
-};
 
 struct hf_read {
   std::vector<hf::Entry> entries;
@@ -50,6 +42,13 @@ struct hf_value {
 
 namespace {
 
+using hf::c_bridge::Copy;
+using hf::c_bridge::Fail;
+using hf::c_bridge::FromMs;
+using hf::c_bridge::ToC;
+using hf::c_bridge::ToNs;
+using hf::c_bridge::View;
+
 static_assert(HF_OK == static_cast<int>(absl::StatusCode::kOk));
 static_assert(HF_UNAUTHENTICATED == static_cast<int>(absl::StatusCode::kUnauthenticated));
 static_assert(HF_PROOF_UNKNOWN == static_cast<int>(hf::Proof::kUnknown));
@@ -65,48 +64,10 @@ static_assert(std::string_view(HF_DOTTED(HF_VERSION_MAJOR, HF_VERSION_MINOR, HF_
 
 constexpr size_t kWhySize = 512;  // of a callback's text
 
-std::string_view View(hf_bytes bytes) {
-  return bytes.size == 0 ? std::string_view() : std::string_view(bytes.data, bytes.size);
-}
 hf_bytes Bytes(std::string_view view) { return {view.data(), view.size()}; }
-
-hf_code Fail(absl::Status status, hf_error** error) {
-  const auto code = static_cast<hf_code>(status.code());
-  if (error == nullptr) return code;
-  std::string text(hf::base::Message(status));
-  *error = new hf_error{std::move(status), std::move(text)};
-  return code;
-}
 
 hf_code Finish(absl::Status status, hf_error** error) {
   return status.ok() ? HF_OK : Fail(std::move(status), error);
-}
-
-char* Copy(std::string_view text) {
-  auto* const copy = static_cast<char*>(std::malloc(text.size() + 1));
-  CHECK(copy != nullptr);
-  std::memcpy(copy, text.data(), text.size());
-  copy[text.size()] = '\0';
-  return copy;
-}
-
-uint64_t ToNs(absl::Duration age) {
-  if (age == absl::InfiniteDuration()) return HF_UNKNOWN_AGE;
-  return static_cast<uint64_t>(absl::ToInt64Nanoseconds(absl::Ceil(age, absl::Nanoseconds(1))));
-}
-
-absl::Duration FromMs(uint64_t ms) {
-  constexpr uint64_t kLongest = uint64_t{1} << 53;  // what is longer is for ever
-  return ms > kLongest ? absl::InfiniteDuration() : absl::Milliseconds(static_cast<int64_t>(ms));
-}
-
-hf_freshness ToC(const hf::Freshness& fresh) {
-  return {.max_age_ns = ToNs(fresh.MaxAge()),
-          .revision = fresh.revision(),
-          .proof = static_cast<int32_t>(fresh.proof()),
-          .source = static_cast<int32_t>(fresh.source()),
-          .grade = static_cast<int32_t>(fresh.grade()),
-          .superseded = fresh.superseded() ? 1 : 0};
 }
 
 template <class AnyEntry>

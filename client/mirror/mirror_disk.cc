@@ -116,12 +116,15 @@ void MirrorImpl::OnGood(uint64_t revision) {
   if (refused_revision_ == 0 && probation_.ForgetSuspects()) keeper_->ForgetSuspects(slot_);
 }
 
+void MirrorImpl::EndProbation() {
+  if (!usable_ || accepted_.layer != nullptr) return;  // as Probation::Advance
+  probation_.Pass(accepted_);
+  OnGood(accepted_.revision);
+}
+
 void MirrorImpl::MarkGood(uint64_t revision) {
   options_.scheduler->Post([self = shared_from_this(), revision] {
-    if (!self->usable_ || self->accepted_.revision < revision) return;
-    if (self->accepted_.layer != nullptr) return;  // as Probation::Advance
-    self->probation_.Pass(self->accepted_);
-    self->OnGood(self->accepted_.revision);
+    if (self->accepted_.revision >= revision) self->EndProbation();
   });
 }
 

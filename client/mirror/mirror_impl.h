@@ -30,6 +30,7 @@
 #include "client/mirror/live_keys.h"
 #include "client/mirror/probation.h"
 #include "client/mirror/version.h"
+#include "client/process.h"
 #include "client/versions/version_store.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/client.pb.h"
@@ -96,6 +97,15 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   const Policy& policy() const { return options_.policy; }
   Mirror* handle() { return &handle_; }
   std::string Dump() const;
+
+  // --- for a reader inside this library (Accounts); any thread ---
+  static MirrorImpl* Behind(Mirror* mirror) { return mirror->impl_; }
+  const std::shared_ptr<const base::Clock>& clock() const { return options_.clock; }
+  // The reader survives any data, and going back would bring back rights: so from now on nothing is
+  // on trial. `guard` runs on the engine's thread, in place of the guards of deletion and growth.
+  void Adopt(Validator guard);
+  // Of an adopted mirror: the newest set, for at least as long as what is served is superseded.
+  std::optional<MirrorSnapshot> HeldBack() const;
 
   // --- engine ---
   struct Position {
@@ -182,6 +192,8 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void Notify() const;
   void Reroot();
   void NoteTrial();
+  void EndProbation();
+  void TellHeldBack(MirrorSnapshot set);
   void OnGood(uint64_t revision);
   void WriteSoon();
   GenerationInfo Generation() const;
@@ -209,6 +221,8 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   uint64_t told_refused_revision_ = 0;
   absl::Status told_refused_why_;
   absl::Status told_denied_;  // the engine, which alone writes it, reads it without the lock
+  MirrorSnapshot told_held_back_;
+  const uint64_t process_ = ProcessGeneration();
   std::atomic<bool> forgotten_ = false;
   mutable std::mutex wait_mutex_;
   mutable std::condition_variable wait_changed_;
@@ -235,6 +249,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   uint64_t guards_waived_to_ = 0;  // a revision: somebody has looked
   HeldBefore held_before_{options_.policy.hold_if_grows(), options_.policy.hold_if_deletes()};
 
+  Validator adopters_guard_;  // null: not adopted
   std::unique_ptr<Judge> judge_;
   std::vector<Mirror::Changed> changed_;
   LiveKeys lives_;

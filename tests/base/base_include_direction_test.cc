@@ -51,6 +51,7 @@ const std::map<std::string, std::set<std::string>> kRooms = {
     {"server/members", {"config", "rpc", "apply", "request", "peers"}},
     {"server/http", {"config", "rpc", "apply", "metrics"}},
     {"server/start", {"config", "apply", "peers", "members"}},
+    {"client/accounts", {"disk", "mirror", "versions"}},
     {"client/call", {}},
     {"client/disk", {}},
     {"client/versions", {}},

@@ -406,6 +406,46 @@ HF_API void hf_live_free(hf_live* live);
 HF_API hf_bytes hf_value_bytes(const hf_value* value);
 HF_API void hf_value_free(hf_value* value);
 
+/* --- the service's own users: docs/accounts.md --- */
+
+typedef struct hf_accounts hf_accounts;
+/* Who has passed a check, and what he may do as of that check. May be kept after hf_close. */
+typedef struct hf_identity hf_identity;
+
+/* Right after hf_open, on a prefix of its configuration. `signing_prefix` of size 0:
+ * "/accounts-signing/" for "/accounts/", if that is mirrored. */
+HF_API hf_code hf_accounts_open(hf_client* client, hf_bytes prefix, hf_bytes signing_prefix,
+                                hf_accounts** out, hf_error** error);
+/* The one call on it that may follow hf_close. */
+HF_API void hf_accounts_free(hf_accounts* accounts);
+
+/* Only HF_OK lets somebody in. None uses the network; a password takes some 50 ms. */
+HF_API hf_code hf_accounts_check_password(const hf_accounts* accounts, hf_bytes name,
+                                          hf_bytes password, hf_identity** out, hf_error** error);
+HF_API hf_code hf_accounts_check_api_key(const hf_accounts* accounts, hf_bytes key,
+                                         hf_identity** out, hf_error** error);
+HF_API hf_code hf_accounts_check_session(const hf_accounts* accounts, hf_bytes token,
+                                         hf_identity** out, hf_error** error);
+/* `scopes`: NULL for all of `who`, or those to keep, with NULL behind the last. The token is freed
+ * with hf_string_free. */
+HF_API hf_code hf_accounts_issue_session(const hf_accounts* accounts, const hf_identity* who,
+                                         uint64_t life_ms, const char* const* scopes, char** token,
+                                         hf_error** error);
+/* The "hash" of a user's record, freed with hf_string_free. `cost`: 4 to 16, or 0 for 10. */
+HF_API hf_code hf_hash_password(hf_bytes password, int cost, char** hash, hf_error** error);
+
+HF_API const char* hf_identity_name(const hf_identity* who);
+HF_API int hf_identity_has(const hf_identity* who, hf_bytes scope);
+/* NULL behind the last. Withheld: he would have it if the data were younger. */
+HF_API const char* hf_identity_scope(const hf_identity* who, size_t index);
+HF_API const char* hf_identity_withheld_scope(const hf_identity* who, size_t index);
+/* Unix seconds; INT64_MAX: never. */
+HF_API int64_t hf_identity_expires(const hf_identity* who);
+HF_API hf_freshness hf_identity_freshness(const hf_identity* who);
+/* 0: the kernel does not vouch for the clock that the expiry was compared with. */
+HF_API int hf_identity_clock_synchronized(const hf_identity* who);
+HF_API void hf_identity_free(hf_identity* who);
+
 #ifdef __cplusplus
 } /* extern "C" */
 #endif

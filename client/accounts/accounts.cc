@@ -1,0 +1,241 @@
+// Accounts: proves secrets. What a proven one allows is the book's to say.
+#include "holdfast/accounts.h"
+
+#include <algorithm>
+#include <atomic>
+#include <optional>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/jwt.h"
+#include "base/password.h"
+#include "client/accounts/book.h"
+#include "client/accounts/digests.h"
+#include "client/accounts/loss_guard.h"
+#include "client/accounts/names.h"
+#include "client/accounts/remembered.h"
+#include "client/accounts/signing.h"
+#include "client/disk/machine_clock.h"
+#include "client/mirror/mirror_impl.h"
+#include "holdfast/client.h"
+
+namespace holdfast {
+namespace {
+
+using internal::AccountBook;
+using internal::AccountGrant;
+using internal::MirrorImpl;
+
+// Shorter ones can be guessed from their plain hash; and a script that hashes a variable which is
+// not set makes a record for the empty one.
+constexpr size_t kApiSecretLettersMin = 22;
+constexpr size_t kApiKeyBytesMax = 512;
+
+std::atomic<uint64_t> accounts_opened = 0;
+
+absl::StatusOr<MirrorImpl*> OwnMirrorOf(const Client& client, std::string_view prefix) {
+  Mirror* const mirror = client.mirror(prefix);
+  if (mirror == nullptr || mirror->prefix() != prefix) {
+    return absl::FailedPreconditionError(fmt::format(
+        "\"{}\" has no mirror of its own: name exactly this prefix in the client's prefixes, with "
+        "FailClosedAfter or FailStatic (NeverStale keeps no copy)",
+        prefix));
+  }
+  MirrorImpl* const impl = MirrorImpl::Behind(mirror);
+  if (impl->policy().rule() != Policy::Rule::kFailOpen) return impl;
+  return absl::FailedPreconditionError(fmt::format(
+      "\"{}\": under FailOpenAfter an outage would let in users whom nobody can disable: take "
+      "FailClosedAfter",
+      prefix));
+}
+
+}  // namespace
+
+class Accounts::Impl {
+ public:
+  // What one call sees.
+  struct View {
+    AccountBook book;
+    std::optional<MirrorSnapshot> held_back;
+    bool clock_synchronized = false;
+    int64_t boot_ns = 0;
+  };
+
+  Impl(const MirrorImpl* records, absl::StatusOr<MirrorImpl*> keys)
+      : mirror(records), signing(std::move(keys)) {}
+
+  absl::StatusOr<View> Look() const {
+    Result<MirrorSnapshot> read = mirror->Snapshot();
+    std::optional<MirrorSnapshot> held_back;
+    if (read.ok() && read->fresh.superseded()) {
+      held_back = mirror->HeldBack();
+      if (!held_back.has_value()) read = mirror->Snapshot();  // it has just been let through
+    }
+    if (!read.ok()) return read.status();
+    const internal::WallReading wall = machine.wall();
+    return View{{mirror->prefix(), std::move(read->value), read->fresh, wall.now},
+                std::move(held_back),
+                wall.synchronized,
+                machine.clock->Sample().boot_ns};
+  }
+
+  // The one way to an Identity.
+  absl::StatusOr<Identity> Admit(const View& view, AccountGrant grant,
+                                 const absl::StatusOr<internal::Standing>& standing) const {
+    if (!standing.ok()) return standing.status();
+    const bool young =
+        view.book.fresh.Within(mirror->policy().reduced_after().value_or(kFreshScopesWithin));
+    absl::StatusOr<Identity> who = view.book.Admit(grant, *standing, young);
+    if (!who.ok()) return who;
+    if (view.held_back.has_value()) {
+      // Accounts U4: a set that is held back gives nothing, but its sound records take away.
+      AccountBook later = view.book;
+      later.newer = *view.held_back;
+      const auto then = later.Of(grant);
+      if (!then.ok()) return then.status();
+      const absl::StatusOr<Identity> left = later.Admit(grant, *then, young);
+      if (!left.ok()) return left.status();
+      std::erase_if(who->scopes, [&](const std::string& scope) { return !left->Has(scope); });
+      who->expires = std::min(who->expires, left->expires);
+    }
+    grant.scopes = who->scopes;
+    grant.expires = who->expires;
+    grant.checker = id;
+    grant.checked_ns = view.boot_ns;
+    who->grant = std::make_shared<const AccountGrant>(std::move(grant));
+    who->fresh = view.book.fresh;
+    who->clock_synchronized = view.clock_synchronized;
+    return who;
+  }
+
+  const MirrorImpl* const mirror;
+  const absl::StatusOr<MirrorImpl*> signing;
+  const internal::Surroundings machine = internal::SurroundingsOf(mirror->clock());
+  const uint64_t id = ++accounts_opened;
+  // Apart, so that many sessions push out no password, which is 500 times as dear.
+  internal::RememberedChecks passwords;
+  internal::RememberedChecks signatures;
+};
+
+bool Identity::Has(std::string_view scope) const {
+  return std::ranges::find(scopes, scope) != scopes.end();
+}
+
+Accounts::Accounts(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
+Accounts::~Accounts() = default;
+
+absl::StatusOr<std::unique_ptr<Accounts>> Accounts::Open(Client* client, std::string_view prefix,
+                                                         const AccountsOptions& options) {
+  if (client == nullptr) return absl::InvalidArgumentError("Accounts need an open client");
+  const bool named = !options.signing_prefix.empty();
+  const std::string signing_prefix =
+      named ? options.signing_prefix : accounts::SigningPrefixOf(prefix);
+  if (const std::string flaw = internal::FlawOfPrefixes(prefix, signing_prefix); !flaw.empty()) {
+    return absl::InvalidArgumentError(flaw);
+  }
+  const absl::StatusOr<MirrorImpl*> mirror = OwnMirrorOf(*client, prefix);
+  if (!mirror.ok()) return mirror.status();
+  const absl::StatusOr<MirrorImpl*> signing = OwnMirrorOf(*client, signing_prefix);
+  if (named && !signing.ok()) return signing.status();
+  (*mirror)->Adopt([prefix = std::string(prefix), share = (*mirror)->policy().hold_if_deletes()](
+                       const MirrorSnapshot& before, const MirrorSnapshot& after) {
+    return internal::CheckAccountLosses(prefix, share, before, after);
+  });
+  if (signing.ok()) (*signing)->Adopt([](const auto&, const auto&) { return absl::OkStatus(); });
+  return std::unique_ptr<Accounts>(new Accounts(std::make_unique<Impl>(*mirror, signing)));
+}
+
+absl::StatusOr<Identity> Accounts::CheckPassword(std::string_view name,
+                                                 std::string_view password) const {
+  const auto view = impl_->Look();
+  if (!view.ok()) return view.status();
+  const auto standing = view->book.OfUser(name);
+  const std::string hash = standing.ok() ? standing->user.hash : "";
+  // One byte too many is as wrong as a million.
+  const base::Secret secret(password.substr(0, base::kPasswordBytesMax + 1));
+  const auto compute = [&] {
+    // Accounts U9: the same work for a name without a hash.
+    const std::string none = base::UnmatchableHash(view->book.UsualCost());
+    return base::PasswordMatches(secret, hash.empty() ? none : hash);
+  };
+  const bool right = hash.empty()
+                         ? compute()
+                         : impl_->passwords.Passes(hash, secret.Reveal(), view->boot_ns, compute);
+  if (!standing.ok()) return standing.status();
+  if (!right) return view->book.No("the password is wrong");
+  return impl_->Admit(*view, {.name = standing->name, .stamp = standing->stamp}, standing);
+}
+
+absl::StatusOr<Identity> Accounts::CheckApiKey(std::string_view key) const {
+  const auto view = impl_->Look();
+  if (!view.ok()) return view.status();
+  const std::string_view id = key.substr(0, key.find('.'));
+  if (key.size() <= id.size() + kApiSecretLettersMin || key.size() > kApiKeyBytesMax ||
+      !internal::FlawOfRecordId(id).empty()) {
+    return absl::UnauthenticatedError(
+        fmt::format("that is no API key: one is ID.SECRET, with a secret of {} characters or more",
+                    kApiSecretLettersMin));
+  }
+  const auto standing = view->book.OfKey(id);
+  if (!standing.ok()) return standing.status();
+  if (!internal::SameSecret(internal::Sha256Hex({key.substr(id.size() + 1)}),
+                            standing->key->sha256)) {
+    return view->book.No("the API key's secret is wrong");
+  }
+  return impl_->Admit(
+      *view, {.name = standing->name, .stamp = standing->stamp, .key = std::string(id)}, standing);
+}
+
+absl::StatusOr<Identity> Accounts::CheckSession(std::string_view token) const {
+  const auto view = impl_->Look();
+  if (!view.ok()) return view.status();
+  const AccountBook& book = view->book;
+  const std::string id = internal::SignerNamedBy(token);
+  if (id.empty()) return absl::UnauthenticatedError("that is no session: one is a JWT with a kid");
+  const auto signer = book.SignerOf(id);
+  if (!signer.ok()) return signer.status();
+  const bool is_signed = impl_->signatures.Passes(signer->public_key, token, view->boot_ns, [&] {
+    const std::optional<base::JwtKey> key = base::JwtKey::Ed25519Public(signer->public_key);
+    return key.has_value() && key->Verify(token).has_value();
+  });
+  if (!is_signed) return book.No("the session's signature is wrong");
+  const std::string_view payload = token.substr(0, token.rfind('.')).substr(token.find('.') + 1);
+  auto grant =
+      internal::GrantOfClaims(base::FromBase64Url(payload).value_or(""), book.prefix, book.now);
+  if (!grant.ok()) return grant.status();
+  grant->signer = id;
+  return impl_->Admit(*view, *grant, book.Of(*grant));
+}
+
+absl::StatusOr<std::string> Accounts::IssueSession(const Identity& who, absl::Duration life) const {
+  if (who.grant == nullptr || who.grant->checker != impl_->id || who.grant->name != who.name) {
+    return absl::InvalidArgumentError(
+        "a session needs an Identity as a check of these Accounts gave it");
+  }
+  if (life < absl::Seconds(1) || life > kSessionLifeMax) {
+    return absl::InvalidArgumentError(fmt::format("a session lives from 1s to {}, not {}",
+                                                  absl::FormatDuration(kSessionLifeMax),
+                                                  absl::FormatDuration(life)));
+  }
+  if (!impl_->signing.ok()) return impl_->signing.status();
+  const auto view = impl_->Look();
+  if (!view.ok()) return view.status();
+  if (absl::Nanoseconds(view->boot_ns - who.grant->checked_ns) > kIssueWithin) {
+    return absl::UnauthenticatedError(fmt::format("the Identity is older than {}: check again",
+                                                  absl::FormatDuration(kIssueWithin)));
+  }
+  const AccountBook& book = view->book;
+  const absl::StatusOr<Identity> today = impl_->Admit(*view, *who.grant, book.Of(*who.grant));
+  if (!today.ok()) return today.status();
+  // Accounts U6.
+  AccountGrant grant = *today->grant;
+  std::erase_if(*grant.scopes, [&](const std::string& scope) { return !who.Has(scope); });
+  grant.expires = std::min(grant.expires, book.now + life);
+  if (grant.expires <= book.now) return book.No("the session has expired");
+  const Result<MirrorSnapshot> keys = (*impl_->signing)->Snapshot();
+  if (!keys.ok()) return keys.status();
+  return internal::SignSession(book, (*impl_->signing)->prefix(), keys->value, std::move(grant));
+}
+
+}  // namespace holdfast

@@ -1,0 +1,62 @@
+// The records of a prefix at one revision, for the time of one check, and what they allow whoever
+// has proven a secret. Every record is parsed where it is used: a copy on disk, an operator's file
+// and defaults come by no other judge.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "absl/status/statusor.h"
+#include "absl/time/time.h"
+#include "client/accounts/grant.h"
+#include "holdfast/account_records.h"
+#include "holdfast/accounts.h"
+#include "holdfast/snapshot.h"
+
+namespace holdfast::internal {
+
+// The records that one credential stands on.
+struct Standing {
+  std::string name;
+  accounts::User user;
+  std::optional<accounts::ApiKey> key;
+  std::string stamp;
+};
+
+// Errors: those of holdfast/accounts.h.
+struct AccountBook {
+  std::string_view prefix;
+  MirrorSnapshot records;
+  Freshness fresh;
+  absl::Time now;
+  MirrorSnapshot newer = {};  // its sound records stand in the place of those in `records`
+
+  absl::StatusOr<Standing> OfUser(std::string_view name) const;
+  absl::StatusOr<Standing> OfKey(std::string_view id) const;
+  absl::StatusOr<Standing> Of(const AccountGrant& grant) const;
+  // One that is not retired.
+  absl::StatusOr<accounts::Signer> SignerOf(std::string_view id) const;
+
+  // Fills name, scopes and expiry. `young`: fresh scopes are granted.
+  absl::StatusOr<Identity> Admit(const AccountGrant& grant, const Standing& standing,
+                                 bool young) const;
+
+  // What most passwords here cost to check.
+  int UsualCost() const;
+  // UNAUTHENTICATED, with the copy's age.
+  absl::Status No(std::string_view why) const;
+};
+
+// Whether the key was made for this user, and not for an earlier one of his name. Records written
+// by hand may have no ids: then the revisions at which they were created tell.
+inline bool IsKeyOf(const accounts::ApiKey& key, uint64_t key_created, const accounts::User& user,
+                    uint64_t user_created) {
+  return key.user_id.empty() ? key_created >= user_created : key.user_id == user.id;
+}
+
+// InfiniteFuture for none.
+absl::Time EndAt(std::optional<int64_t> unix_seconds);
+
+}  // namespace holdfast::internal

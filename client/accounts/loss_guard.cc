@@ -1,0 +1,114 @@
+#include "client/accounts/loss_guard.h"
+
+#include <algorithm>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include <fmt/format.h>
+
+#include "base/strings.h"
+#include "client/versions/version_store.h"
+#include "holdfast/account_records.h"
+#include "holdfast/policy.h"
+
+namespace holdfast::internal {
+namespace {
+
+// One folder of the prefix, before and after.
+template <class Record>
+struct FolderChange {
+  const MirrorSnapshot& before;
+  const MirrorSnapshot& after;
+  std::string folder;
+  double share;
+  std::vector<EntryView> touched = {};  // as they were
+
+  // Counts no further than it must.
+  bool TooMany(size_t lost) const {
+    size_t had = 0;
+    const auto exceeds = [&] {
+      return static_cast<double>(lost) > share * static_cast<double>(had);
+    };
+    before.Scan(folder, [&](const EntryView&) {
+      ++had;
+      return exceeds();
+    });
+    return had >= Policy::kDeleteGuardFloor && exceeds();
+  }
+
+  // A service that was down may see an approval and a later accident as one change.
+  bool Approved(int64_t approved) const {
+    const double needed = (1 - share) * static_cast<double>(approved);
+    double sound = 0;
+    after.Scan(folder, [&](const EntryView& entry) {
+      if (accounts::Parse<Record>(entry).ok()) ++sound;
+      return sound < needed;
+    });
+    return sound >= needed;
+  }
+
+  // `missed`: whether the deletion of this record is a loss. Empty: nothing speaks against it.
+  std::string Objection(std::optional<int64_t> approved,
+                        absl::FunctionRef<bool(const EntryView&)> missed) const {
+    if (!TooMany(touched.size()) || (approved.has_value() && Approved(*approved))) return "";
+    absl::Status damage;
+    const auto lost = std::ranges::count_if(touched, [&](const EntryView& was) {
+      const std::optional<EntryView> is = after.Find(was.key);
+      if (!is.has_value()) return missed(was);
+      const absl::Status status = accounts::Parse<Record>(*is).status();
+      damage.Update(status);
+      return !status.ok();
+    });
+    if (!TooMany(lost)) return "";
+    return fmt::format("{} records of \"{}\" are gone{}", lost, folder,
+                       damage.ok() ? "" : fmt::format(" or bad ({})", base::Message(damage)));
+  }
+};
+
+// One that came with this change: an old one speaks of another.
+std::optional<accounts::Approval> NewApproval(const std::string& key, const MirrorSnapshot& before,
+                                              const MirrorSnapshot& after) {
+  const std::optional<EntryView> was = before.Find(key);
+  const std::optional<EntryView> is = after.Find(key);
+  if (!is || (was && was->mod_revision == is->mod_revision && was->value == is->value)) {
+    return std::nullopt;
+  }
+  const auto approval = accounts::Parse<accounts::Approval>(*is);
+  return approval.ok() ? std::optional(*approval) : std::nullopt;
+}
+
+}  // namespace
+
+absl::Status CheckAccountLosses(std::string_view prefix, double share, const MirrorSnapshot& before,
+                                const MirrorSnapshot& after) {
+  if (share >= 1) return absl::OkStatus();
+  FolderChange<accounts::User> users{before, after, accounts::UserPath(prefix, ""), share};
+  FolderChange<accounts::ApiKey> keys{before, after, accounts::ApiKeyPath(prefix, ""), share};
+  VersionStore::Diff(
+      before, after, SIZE_MAX,
+      [&](std::string_view key, const EntryView* was, const EntryView* is) {
+        if (was == nullptr || (is != nullptr && is->value == was->value && is->lease == was->lease))
+          return;
+        if (key.starts_with(users.folder)) users.touched.push_back(*was);
+        if (key.starts_with(keys.folder)) keys.touched.push_back(*was);
+      });
+  const auto approval = NewApproval(accounts::ApprovalPath(prefix), before, after);
+  std::string why = users.Objection(approval ? std::optional(approval->users) : std::nullopt,
+                                    [](const EntryView&) { return true; });
+  // Whoever is removed takes his keys along, however many of all they are.
+  const auto user_stays = [&](const EntryView& was) {
+    const auto key = accounts::Parse<accounts::ApiKey>(was);
+    return key.ok() && after.Find(users.folder + key->user).has_value();
+  };
+  if (why.empty())
+    why = keys.Objection(approval ? std::optional(approval->keys) : std::nullopt, user_stays);
+  if (why.empty()) return absl::OkStatus();
+  return absl::FailedPreconditionError(fmt::format(
+      "{}, more than the share of {} that Policy::HoldIfDeletes allows: put them back, or let it "
+      "through with `holdfastctl accounts approve --prefix {}`",
+      why, share, prefix));
+}
+
+}  // namespace holdfast::internal

@@ -1,0 +1,139 @@
+// holdfast/account_records.h: what a sound record is.
+#include <fmt/format.h>
+
+#include "base/jwt.h"
+#include "base/password.h"
+#include "base/user_text.h"
+#include "client/accounts/digests.h"
+#include "client/accounts/fields.h"
+#include "client/accounts/names.h"
+#include "holdfast/account_records.h"
+
+namespace holdfast::accounts {
+namespace {
+
+using internal::Fields;
+
+absl::Status BadRecord(const EntryView& entry, std::string_view why) {
+  return absl::InvalidArgumentError(
+      fmt::format("\"{}\": {}", base::Legible(entry.key, 2 * kNameBytesMax), why));
+}
+
+std::string CheckedText(Fields& fields, const char* name,
+                        std::string (*flaw_of)(std::string_view)) {
+  std::string text = fields.Text(name);
+  if (!fields.Has(name)) return text;
+  if (const std::string flaw = flaw_of(text); !flaw.empty()) fields.Fault(name, flaw);
+  return text;
+}
+
+std::string FlawOfHash(std::string_view hash) {
+  const std::optional<int> cost = base::BcryptCostOf(hash);
+  if (!cost.has_value()) {
+    return "must be bcrypt's 60 characters, which begin with $2a$, $2b$ or $2y$";
+  }
+  if (*cost <= base::kImportedCostMax) return "";
+  return fmt::format("has cost {}, and may have at most {}", *cost, base::kImportedCostMax);
+}
+
+std::string FlawOfDigest(std::string_view hex) {
+  const bool sound = hex.size() == 2 * internal::kSha256Bytes &&
+                     hex.find_first_not_of("0123456789abcdef") == std::string_view::npos;
+  return sound ? "" : "must be 64 hex digits in lower case";
+}
+
+std::vector<std::string> ScopesIn(Fields& fields, const char* name) {
+  std::vector<std::string> scopes = fields.Texts(name);
+  if (scopes.size() > kScopesMax) {
+    fields.Fault(name, fmt::format("has more than {} scopes", kScopesMax));
+  }
+  for (const std::string& scope : scopes) {
+    const std::string flaw = internal::FlawOfScope(scope);
+    if (!flaw.empty()) fields.Fault(name, "has a bad scope: each " + flaw);
+  }
+  return scopes;
+}
+
+void ReadFields(Fields& fields, User& user) {
+  user.id = CheckedText(fields, "id", internal::FlawOfRecordId);
+  user.hash = CheckedText(fields, "hash", FlawOfHash);
+  user.scopes = ScopesIn(fields, "scopes");
+  user.fresh_scopes = ScopesIn(fields, "fresh_scopes");
+  user.disabled = fields.Flag("disabled");
+  user.sessions_after = fields.Number("sessions_after");
+  user.note = fields.Text("note");
+}
+
+void ReadFields(Fields& fields, ApiKey& key) {
+  fields.Require("sha256");
+  fields.Require("user");
+  key.sha256 = CheckedText(fields, "sha256", FlawOfDigest);
+  key.user = CheckedText(fields, "user", internal::FlawOfUserName);
+  key.user_id = CheckedText(fields, "user_id", internal::FlawOfRecordId);
+  key.scopes = ScopesIn(fields, "scopes");
+  key.expires = fields.Number("expires");
+  key.note = fields.Text("note");
+}
+
+void ReadFields(Fields& fields, Signer& signer) {
+  signer.public_key = fields.Base64Url("public_key", base::JwtKey::kEd25519Bytes);
+  // "AAAA...", as a template has it, is a point for which anybody can sign.
+  if (signer.public_key.find_first_not_of('\0', 1) == std::string::npos) {
+    fields.Fault("public_key", "is a placeholder: `holdfastctl accounts signer` makes a key");
+  }
+  signer.from = fields.Number("from");
+  signer.until = fields.Number("until");
+}
+
+void ReadFields(Fields& fields, SigningKey& key) {
+  key.private_key = fields.Base64Url("private_key", base::JwtKey::kEd25519Bytes);
+}
+
+void ReadFields(Fields& fields, Approval& approval) {
+  fields.Require("users");
+  fields.Require("keys");
+  approval.users = fields.Number("users").value_or(0);
+  approval.keys = fields.Number("keys").value_or(0);
+}
+
+template <class Record>
+absl::Status CheckNamed(const EntryView& entry, const std::string& flaw_of_name) {
+  return flaw_of_name.empty() ? Parse<Record>(entry).status()
+                              : BadRecord(entry, "its name " + flaw_of_name);
+}
+
+}  // namespace
+
+template <class Record>
+absl::StatusOr<Record> Parse(const EntryView& entry) {
+  if (entry.lease != 0) {
+    return BadRecord(entry, "it has a lease, whose end no copy sees in an outage: put it without");
+  }
+  Fields fields(entry.value);
+  Record record;
+  ReadFields(fields, record);
+  fields.RefuseOthers();
+  if (!fields.flaw().empty()) return BadRecord(entry, fields.flaw());
+  return record;
+}
+template absl::StatusOr<User> Parse(const EntryView&);
+template absl::StatusOr<ApiKey> Parse(const EntryView&);
+template absl::StatusOr<Signer> Parse(const EntryView&);
+template absl::StatusOr<SigningKey> Parse(const EntryView&);
+template absl::StatusOr<Approval> Parse(const EntryView&);
+
+absl::Status CheckRecord(std::string_view prefix, const EntryView& entry) {
+  std::string_view name;
+  const auto in = [&](const std::string& folder) {
+    if (!entry.key.starts_with(folder)) return false;
+    name = entry.key.substr(folder.size());
+    return true;
+  };
+  if (in(UserPath(prefix, ""))) return CheckNamed<User>(entry, internal::FlawOfUserName(name));
+  if (in(ApiKeyPath(prefix, ""))) return CheckNamed<ApiKey>(entry, internal::FlawOfRecordId(name));
+  if (in(SignerPath(prefix, ""))) return CheckNamed<Signer>(entry, internal::FlawOfRecordId(name));
+  if (entry.key == ApprovalPath(prefix)) return Parse<Approval>(entry).status();
+  return BadRecord(entry, "nothing reads this key: records lie in users/, keys/ and signers/");
+}
+
+}  // namespace holdfast::accounts

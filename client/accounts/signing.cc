@@ -1,0 +1,65 @@
+#include "client/accounts/signing.h"
+
+#include <algorithm>
+#include <optional>
+#include <tuple>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/accounts/names.h"
+
+namespace holdfast::internal {
+
+absl::StatusOr<base::JwtKey> PrivateKeyOf(const accounts::Signer& signer, const EntryView& entry) {
+  const auto record = accounts::Parse<accounts::SigningKey>(entry);
+  if (!record.ok()) return record.status();
+  std::optional<base::JwtKey> key = base::JwtKey::Ed25519Private(record->private_key);
+  if (key.has_value() && key->RawPublicKey() == signer.public_key) return *std::move(key);
+  return absl::InvalidArgumentError(
+      fmt::format("\"{}\": it is not the private key of its signer", base::Legible(entry.key)));
+}
+
+absl::StatusOr<std::string> SignSession(const AccountBook& book, std::string_view signing_prefix,
+                                        const MirrorSnapshot& keys, AccountGrant grant) {
+  struct Candidate {
+    std::string_view id;
+    accounts::Signer signer;
+    EntryView key;
+  };
+  std::vector<Candidate> candidates;
+  absl::Status why = absl::NotFoundError("there is none");
+  keys.Scan(signing_prefix, [&](const EntryView& entry) {
+    const std::string_view id = entry.key.substr(signing_prefix.size());
+    // A renewal stays with its signer: it must not outlive the removal of a key that was stolen.
+    if (!FlawOfRecordId(id).empty() || (!grant.signer.empty() && id != grant.signer)) return true;
+    if (auto signer = book.SignerOf(id); signer.ok()) {
+      candidates.push_back({id, *std::move(signer), entry});
+    } else {
+      why = signer.status();
+    }
+    return true;
+  });
+  // The newest of those that are due; if none is, the one that has been known for longest.
+  std::ranges::sort(candidates, std::greater(), [&](const Candidate& one) {
+    const int64_t from = one.signer.from.value_or(0);
+    const bool due = absl::FromUnixSeconds(from) <= book.now;
+    return std::tuple(due, due ? from : -from, one.key.create_revision);
+  });
+  for (const Candidate& one : candidates) {
+    const absl::StatusOr<base::JwtKey> key = PrivateKeyOf(one.signer, one.key);
+    why = key.status();
+    if (!key.ok()) continue;
+    grant.expires = std::min(grant.expires, EndAt(one.signer.until));
+    return key->Sign(SessionClaims(grant, book.prefix, book.now), one.id);
+  }
+  return absl::FailedPreconditionError(
+      fmt::format("no key under \"{}\" can sign this session ({}): `holdfastctl accounts signer "
+                  "--prefix {}` makes one",
+                  signing_prefix, base::Message(why), book.prefix));
+}
+
+}  // namespace holdfast::internal
