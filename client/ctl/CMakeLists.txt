@@ -5,6 +5,7 @@ add_library(holdfast_ctl STATIC
   auth_recover.cc
   backup_directory.cc
   backup_file.cc
+  backup_users.cc
   cache_command.cc
   clients_command.cc
   command_line.cc
@@ -19,6 +20,7 @@ add_library(holdfast_ctl STATIC
   remote.cc
   snapshot_commands.cc
   snapshot_restore.cc
+  snapshot_stream.cc
   txn_script.cc
   watch_command.cc)
 target_compile_definitions(holdfast_ctl PRIVATE HOLDFAST_VERSION="${PROJECT_VERSION}")

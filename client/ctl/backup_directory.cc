@@ -25,6 +25,7 @@
 #include "base/steady.h"
 #include "base/strings.h"
 #include "client/ctl/backup_file.h"
+#include "client/ctl/backup_users.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/remote.h"
 #include "client/ctl/snapshot_commands.h"
@@ -74,8 +75,35 @@ std::optional<BackupFile> ParseName(std::string_view name) {
   } else if (!TakeText(&name, "-full-")) {
     return std::nullopt;
   }
-  if (!TakeNumber(&name, &file.revision) || name != kSuffix) return std::nullopt;
+  if (!TakeNumber(&name, &file.revision)) return std::nullopt;
+  if (file.users_alone() && TakeText(&name, "-") &&
+      (!TakeNumber(&name, &file.repeat) || file.repeat > INT32_MAX)) {
+    return std::nullopt;
+  }
+  if (name != kSuffix) return std::nullopt;
   return file;
+}
+
+// Those of users alone do not count: they must not push old generations out.
+int64_t IncrementsOf(const Generation& generation) {
+  return std::count_if(generation.files.begin() + 1, generation.files.end(),
+                       [](const BackupFile& file) { return !file.users_alone(); });
+}
+
+// What a restore of all of it would have.
+absl::StatusOr<std::optional<AuthSummary>> AuthOf(const Generation& generation) {
+  for (auto file = generation.files.rbegin(); file != generation.files.rend(); ++file) {
+    auto auth = ReadBackupAuth(file->path);
+    if (!auth.ok() || auth->has_value()) return auth;
+  }
+  return std::nullopt;
+}
+
+absl::Status RemoveBackup(const BackupFile& file) {
+  std::error_code error;
+  fs::remove(file.path, error);
+  if (!error) return absl::OkStatus();
+  return absl::InternalError(fmt::format("cannot remove {}: {}", file.path, error.message()));
 }
 
 // The one process that adds to the directory.
@@ -134,6 +162,7 @@ absl::Status WriteLeases(const std::map<int64_t, int64_t>& leases, BackupWriter*
 
 // Every event with after < revision <= up_to.
 absl::Status WriteEvents(Remote& remote, int64_t after, int64_t up_to, BackupWriter* writer) {
+  if (after == up_to) return absl::OkStatus();
   Frame frame;
   size_t bytes = 0;
   absl::Status written;
@@ -162,14 +191,19 @@ class DirectoryBackup {
       : common_(common), args_(args), remote_(*remote), io_(io) {}
 
   absl::Status Run();
+  // After Run: the directory has the users of today.
+  bool has_users() const { return has_users_; }
 
  private:
   // Why an increment will not do; empty: it will.
   absl::StatusOr<std::string> WhyFull(const std::vector<Generation>& all, const StoreState& now,
                                       backup::v1::Header* tail);
   absl::Status AddFull(int generation);
+  // Adds an increment, if keys or users have changed.
+  absl::Status Continue(const Generation& generation, const backup::v1::Header& tail,
+                        const StoreState& now);
   absl::Status AddIncrement(const Generation& generation, const backup::v1::Header& tail,
-                            const StoreState& now);
+                            const StoreState& now, const AuthPart& auth);
   absl::Status DropOld();
   void Report(const std::string& path, const BackupInfo& info);
 
@@ -177,6 +211,7 @@ class DirectoryBackup {
   const BackupArgs& args_;
   Remote& remote_;
   Io io_;
+  bool has_users_ = false;
 };
 
 absl::StatusOr<std::string> DirectoryBackup::WhyFull(const std::vector<Generation>& all,
@@ -199,8 +234,8 @@ absl::StatusOr<std::string> DirectoryBackup::WhyFull(const std::vector<Generatio
   if (now.revision < tail->revision()) {
     return fmt::format("the revision went back, from {} to {}", tail->revision(), now.revision);
   }
-  if (static_cast<int>(newest.files.size()) > args_.increments_max) {
-    return fmt::format("the generation has {} increments", newest.files.size() - 1);
+  if (IncrementsOf(newest) >= args_.increments_max) {
+    return fmt::format("the generation has {} increments", IncrementsOf(newest));
   }
   return std::string();
 }
@@ -214,14 +249,7 @@ absl::Status DirectoryBackup::Run() {
   auto why = WhyFull(*all, *now, &tail);
   if (!why.ok()) return why.status();
   if (why->empty()) {
-    if (now->revision == tail.revision()) {
-      if (!common_.json) {
-        io_.out << fmt::format("nothing new since revision {}\n", tail.revision());
-      }
-      return absl::OkStatus();
-    }
-    const absl::Status added = AddIncrement(all->back(), tail, *now);
-    if (added.ok()) return DropOld();
+    absl::Status added = Continue(all->back(), tail, *now);
     if (!absl::IsOutOfRange(added) && !absl::IsFailedPrecondition(added)) return added;
     *why = std::string(base::Message(added));
   }
@@ -231,18 +259,43 @@ absl::Status DirectoryBackup::Run() {
   return DropOld();
 }
 
+absl::Status DirectoryBackup::Continue(const Generation& generation, const backup::v1::Header& tail,
+                                       const StoreState& now) {
+  const bool same_keys = now.revision == tail.revision();
+  if (same_keys) {
+    const auto saved = AuthOf(generation);
+    if (!saved.ok()) return absl::FailedPreconditionError(saved.status().message());
+    has_users_ = saved->has_value() &&
+                 remote_.AuthStatus() ==
+                     absl::StatusOr<AuthState>(AuthState{(*saved)->enabled, (*saved)->revision});
+  }
+  // After `now` is fixed: no key is restored under rights that ended before it was written.
+  absl::StatusOr<AuthPart> auth = has_users_ ? AuthPart() : FetchAuthPart(remote_, now);
+  if (absl::IsUnimplemented(auth.status())) auth = AuthPart();
+  if (!auth.ok()) return auth.status();
+  if (same_keys && !auth->summary.has_value()) {
+    if (!common_.json) io_.out << fmt::format("nothing new since revision {}\n", tail.revision());
+    return absl::OkStatus();
+  }
+  if (absl::Status status = AddIncrement(generation, tail, now, *auth); !status.ok()) return status;
+  has_users_ = auth->summary.has_value();
+  return DropOld();
+}
+
 absl::Status DirectoryBackup::AddFull(int generation) {
   const auto saved = SaveBackup(remote_, args_.dir + "/new-full");
   if (!saved.ok()) return saved.status();
   const std::string path =
       fmt::format("{}/{}", args_.dir, BackupName(generation, 0, saved->info.header.revision()));
   if (absl::Status status = saved->file->Commit(path); !status.ok()) return status;
+  has_users_ = saved->info.auth.has_value();
   Report(path, saved->info);
   return absl::OkStatus();
 }
 
 absl::Status DirectoryBackup::AddIncrement(const Generation& generation,
-                                           const backup::v1::Header& tail, const StoreState& now) {
+                                           const backup::v1::Header& tail, const StoreState& now,
+                                           const AuthPart& auth) {
   auto file = DurableFile::Create(args_.dir + "/new-inc");
   if (!file.ok()) return file.status();
   backup::v1::Header header = tail;
@@ -250,7 +303,11 @@ absl::Status DirectoryBackup::AddIncrement(const Generation& generation,
   header.set_revision(now.revision);
   header.set_wall_time_unix_ms(absl::ToUnixMillis(absl::Now()));
   header.set_version("holdfastctl " HOLDFAST_VERSION);
+  header.set_format(auth.summary.has_value() ? base::kBackupFormatWithAuth : base::kBackupFormat);
   BackupWriter writer(file->get(), header);
+  for (const Frame& frame : auth.frames) {
+    if (absl::Status status = writer.Write(frame); !status.ok()) return status;
+  }
   // What was alive at `now` was so before or is so after, but for what lived only between.
   std::map<int64_t, int64_t> leases;
   if (absl::Status status = AddLeases(remote_, &leases); !status.ok()) return status;
@@ -269,8 +326,10 @@ absl::Status DirectoryBackup::AddIncrement(const Generation& generation,
   }
   const auto info = ReadBackup((*file)->part_path());
   if (!info.ok()) return info.status();
-  const std::string path =
-      fmt::format("{}/{}", args_.dir, BackupName(generation.number, tail.revision(), now.revision));
+  const BackupFile& last = generation.files.back();
+  const int64_t repeat = last.after == now.revision ? last.repeat + 1 : 0;
+  const std::string path = fmt::format(
+      "{}/{}", args_.dir, BackupName(generation.number, tail.revision(), now.revision, repeat));
   if (absl::Status status = (*file)->Commit(path); !status.ok()) return status;
   Report(path, *info);
   return absl::OkStatus();
@@ -285,14 +344,19 @@ absl::Status DirectoryBackup::DropOld() {
   for (size_t i = 0; i + static_cast<size_t>(args_.keep) < all->size(); ++i) {
     const Generation& old = (*all)[i];
     for (auto file = old.files.rbegin(); file != old.files.rend(); ++file) {
-      std::error_code error;
-      fs::remove(file->path, error);
-      if (error) {
-        return absl::InternalError(
-            base::ToAbsl(fmt::format("cannot remove {}: {}", file->path, error.message())));
-      }
+      if (absl::Status status = RemoveBackup(*file); !status.ok()) return status;
     }
     io_.err << fmt::format("holdfastctl: removed generation {}\n", old.number);
+  }
+  if (all->empty()) return absl::OkStatus();
+  // Where only users ever change, no generation ends.
+  const std::vector<BackupFile>& files = all->back().files;
+  for (const BackupFile& file : files) {
+    if (file.revision != files.back().revision || file.repeat == 0 ||
+        file.repeat + args_.increments_max > files.back().repeat) {
+      continue;
+    }
+    if (absl::Status status = RemoveBackup(file); !status.ok()) return status;
   }
   return SyncDirectory(args_.dir);
 }
@@ -306,24 +370,25 @@ void DirectoryBackup::Report(const std::string& path, const BackupInfo& info) {
                         {"totalEvents", info.counts.events},
                         {"totalSize", info.file_bytes}};
     AddSnakeCase(out);
+    AddAuthFields(out, info.auth);
     io_.out << out.dump(-1, ' ', false, ordered_json::error_handler_t::replace) << std::endl;
   } else if (info.header.after_revision() == 0) {
     io_.out << fmt::format("{}: {} keys at revision {}, {} bytes", path, info.counts.records,
                            info.header.revision(), info.file_bytes)
-            << std::endl;
+            << AuthText(info.auth) << std::endl;
   } else {
     io_.out << fmt::format("{}: {} events up to revision {}, {} bytes", path, info.counts.events,
                            info.header.revision(), info.file_bytes)
-            << std::endl;
+            << AuthText(info.auth) << std::endl;
   }
 }
 
 }  // namespace
 
-std::string BackupName(int generation, int64_t after, int64_t revision) {
-  return after == 0
-             ? fmt::format("g{:05}-full-{:012}{}", generation, revision, kSuffix)
-             : fmt::format("g{:05}-inc-{:012}-{:012}{}", generation, after, revision, kSuffix);
+std::string BackupName(int generation, int64_t after, int64_t revision, int64_t repeat) {
+  return after == 0 ? fmt::format("g{:05}-full-{:012}{}", generation, revision, kSuffix)
+                    : fmt::format("g{:05}-inc-{:012}-{:012}{}{}", generation, after, revision,
+                                  repeat == 0 ? "" : fmt::format("-{}", repeat), kSuffix);
 }
 
 absl::StatusOr<std::vector<Generation>> ListBackups(const std::string& dir,
@@ -348,8 +413,8 @@ absl::StatusOr<std::vector<Generation>> ListBackups(const std::string& dir,
         base::ToAbsl(fmt::format("cannot list {}: {}", dir, error.message())));
   }
   std::sort(files.begin(), files.end(), [](const BackupFile& a, const BackupFile& b) {
-    return std::tie(a.generation, a.after, a.revision) <
-           std::tie(b.generation, b.after, b.revision);
+    return std::tie(a.generation, a.after, a.revision, a.repeat) <
+           std::tie(b.generation, b.after, b.revision, b.repeat);
   });
   std::vector<Generation> all;
   for (BackupFile& file : files) {
@@ -374,8 +439,12 @@ absl::StatusOr<std::vector<std::string>> ChainTo(const std::string& dir, int64_t
       continue;
     }
     std::vector<std::string> chain;
+    int64_t users_at = 0;
     for (const BackupFile& file : files) {
-      if (revision != 0 && file.after >= revision) break;
+      if (revision != 0 && file.after >= revision && file.revision > revision) break;
+      if (file.users_alone() && std::exchange(users_at, file.revision) == file.revision) {
+        chain.pop_back();  // this one has all of it anew
+      }
       chain.push_back(file.path);
     }
     return chain;
@@ -398,8 +467,9 @@ ExitCode Backup(const Common& common, const BackupArgs& args, Io io) {
   bool warned = false;
   while (true) {
     const absl::Duration began = base::SteadyNow();
-    const absl::Status status = DirectoryBackup(common, once, remote->get(), io).Run();
-    if (status.ok() && !warned) warned = WarnOfUsers(**remote, io);
+    DirectoryBackup round(common, once, remote->get(), io);
+    const absl::Status status = round.Run();
+    if (status.ok() && !round.has_users() && !warned) warned = WarnOfUsers(**remote, io);
     if (args.every == absl::ZeroDuration()) return status.ok() ? kOk : Fail(status, io);
     // The backups matter more than what is printed of them.
     if (!io.out && !std::exchange(told, true)) {
@@ -420,7 +490,9 @@ ExitCode BackupVerify(const Common& common, const std::string& dir, Io io) {
   for (const std::string& line : left_out) io.err << "holdfastctl: " << line << "\n";
   if (all->empty()) return Fail(absl::NotFoundError(base::ToAbsl(dir + " holds no backup")), io);
   size_t bad = left_out.size(), files = left_out.size();
+  std::optional<AuthSummary> newest;
   for (const Generation& generation : *all) {
+    newest.reset();
     backup::v1::Header before;
     for (const BackupFile& file : generation.files) {
       ++files;
@@ -436,15 +508,18 @@ ExitCode BackupVerify(const Common& common, const std::string& dir, Io io) {
         status = absl::DataLossError("it is of another incarnation than the one before");
       }
       if (status.ok()) before = info->header;
+      if (status.ok() && info->auth.has_value()) newest = info->auth;
       if (!status.ok()) ++bad;
       if (!status.ok()) {
         io.err << "holdfastctl: " << file.path << ": " << base::Message(status) << "\n";
       } else if (!common.json) {
-        io.out << fmt::format("{}: sound\n", file.path);
+        io.out << fmt::format("{}: sound{}\n", file.path, AuthText(info->auth));
       }
     }
   }
-  if (common.json) io.out << ordered_json{{"files", files}, {"damaged", bad}}.dump() << "\n";
+  ordered_json out = {{"files", files}, {"damaged", bad}};
+  AddAuthFields(out, newest);
+  if (common.json) io.out << JsonLine(out);
   return bad == 0 ? kOk : kRefused;
 }
 
@@ -460,7 +535,9 @@ ExitCode BackupList(const Common& common, const std::string& dir, Io io) {
       std::error_code ignored;
       bytes += fs::file_size(file.path, ignored);
     }
-    const size_t increments = generation.files.size() - 1;
+    const int64_t increments = IncrementsOf(generation);
+    const auto auth = AuthOf(generation);
+    if (!auth.ok()) Fail(About("the users are unknown", auth.status()), io);
     if (common.json) {
       ordered_json item = {{"generation", generation.number},
                            {"firstRevision", first},
@@ -468,10 +545,12 @@ ExitCode BackupList(const Common& common, const std::string& dir, Io io) {
                            {"increments", increments},
                            {"bytes", bytes}};
       AddSnakeCase(item);
+      if (auth.ok()) AddAuthFields(item, *auth);
       list.push_back(std::move(item));
     } else {
-      io.out << fmt::format("generation {}: revisions {} to {}, {} increments, {} bytes\n",
-                            generation.number, first, last, increments, bytes);
+      io.out << fmt::format("generation {}: revisions {} to {}, {} increments, {} bytes{}\n",
+                            generation.number, first, last, increments, bytes,
+                            auth.ok() ? AuthText(*auth) : "");
     }
   }
   if (common.json) io.out << list.dump() << "\n";

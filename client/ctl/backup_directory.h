@@ -2,6 +2,8 @@
 //
 //   DIR/g00001-full-000000004711.hfb
 //   DIR/g00001-inc-000000004711-000000005000.hfb    events with 4711 < revision <= 5000
+//   DIR/g00001-inc-000000005000-000000005000.hfb    users and roles changed, and no key
+//   DIR/g00001-inc-000000005000-000000005000-1.hfb  and once more
 //   DIR/g00002-full-000000006100.hfb                the next generation
 //   DIR/LOCK                                        held by the one process that adds to it
 //
@@ -9,6 +11,9 @@
 // header says what it continues. So nothing can disagree with the files, and they may be copied
 // one by one, in any order, by whatever tool. Generations are counted, because revisions alone do
 // not tell which came later: they may go back with a new incarnation.
+//
+// A release that knows no users takes the first of those two for an increment, and refuses its
+// format: so it restores no store without its locks.
 //
 // Threads: one at a time.
 #pragma once
@@ -30,6 +35,9 @@ struct BackupFile {
   int generation = 0;
   int64_t after = 0;  // 0: full
   int64_t revision = 0;
+  int64_t repeat = 0;  // tells those of users alone at one revision apart
+
+  bool users_alone() const { return after == revision; }
 };
 
 struct Generation {
@@ -42,9 +50,10 @@ struct Generation {
 // what a restore will not have. NotFound: there is no such directory.
 absl::StatusOr<std::vector<Generation>> ListBackups(const std::string& dir,
                                                     std::vector<std::string>* left_out = nullptr);
-std::string BackupName(int generation, int64_t after, int64_t revision);
+std::string BackupName(int generation, int64_t after, int64_t revision, int64_t repeat = 0);
 
-// The files that lead to `revision` (0: the newest), of the newest generation that holds it.
+// The files that lead to `revision` (0: the newest), of the newest generation that holds it. The
+// last has the users: the newest that were saved at that revision, or else the first behind it.
 absl::StatusOr<std::vector<std::string>> ChainTo(const std::string& dir, int64_t revision);
 
 struct BackupArgs {

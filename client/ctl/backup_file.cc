@@ -178,12 +178,32 @@ absl::Status ReadFrames(const base::FrameReader::Source& source,
     }
     if (absl::Status status = CheckFrame(frame, rules); !status.ok()) return status;
     if (frame.has_header()) info->header = frame.header();
+    for (const auto& item : frame.auth().items()) {
+      // The rules have seen to it that the state comes first.
+      if (item.has_state()) info->auth = {item.state().enabled(), item.state().revision()};
+      if (item.has_user()) ++info->auth->users;
+      if (item.has_role()) ++info->auth->roles;
+    }
     if (visit && !frame.has_padding()) {
       if (absl::Status status = visit(frame); !status.ok()) return status;
     }
   }
   info->counts = rules.counts();
   return rules.OnFinish();
+}
+
+// Up to the first frame with which it is `enough`.
+absl::StatusOr<BackupInfo> ReadBeginning(const std::string& path,
+                                         bool (*enough)(const BackupInfo&, const Frame&)) {
+  const auto source = OpenSource(path);
+  if (!source.ok()) return source.status();
+  BackupInfo info;
+  const auto visit = [&](const Frame& frame) {
+    return enough(info, frame) ? absl::CancelledError("enough") : absl::OkStatus();
+  };
+  const absl::Status status = ReadFrames(*source, visit, &info);
+  if (!status.ok() && !absl::IsCancelled(status)) return WithPath(status, path);
+  return info;
 }
 
 }  // namespace
@@ -229,7 +249,8 @@ absl::Status WriteAll(int fd, const std::string& path, std::string_view bytes) {
 absl::StatusOr<std::unique_ptr<DurableFile>> DurableFile::Create(const std::string& name) {
   const std::string path = Followed(name);
   const std::string part = path + ".part";
-  const int fd = open(part.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+  unlink(part.c_str());  // one that is there would keep its mode
+  const int fd = open(part.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
   if (fd < 0) return FileError("create", part, errno);
   return std::unique_ptr<DurableFile>(new DurableFile(fd, path));
 }
@@ -319,14 +340,18 @@ absl::StatusOr<BackupInfo> ReadBackup(const std::string& path,
 }
 
 absl::StatusOr<backup::v1::Header> ReadBackupHeader(const std::string& path) {
-  const auto source = OpenSource(path);
-  if (!source.ok()) return source.status();
-  BackupInfo info;
-  const absl::Status enough = absl::CancelledError("enough");
-  const absl::Status status = ReadFrames(
-      *source, [&](const Frame&) { return enough; }, &info);
-  if (!absl::IsCancelled(status)) return WithPath(status, path);
-  return info.header;
+  const auto info = ReadBeginning(path, [](const BackupInfo&, const Frame&) { return true; });
+  if (!info.ok()) return info.status();
+  return info->header;
+}
+
+absl::StatusOr<std::optional<AuthSummary>> ReadBackupAuth(const std::string& path) {
+  const auto info = ReadBeginning(path, [](const BackupInfo& seen, const Frame& frame) {
+    return seen.header.format() == base::kBackupFormat ||
+           (seen.auth.has_value() && !frame.has_auth());
+  });
+  if (!info.ok()) return info.status();
+  return info->auth;
 }
 
 BackupWriter::BackupWriter(DurableFile* file, const backup::v1::Header& header)
@@ -358,6 +383,7 @@ absl::Status BackupWriter::Finish() {
   frame.mutable_end()->set_records(rules_.counts().records);
   frame.mutable_end()->set_leases(rules_.counts().leases);
   frame.mutable_end()->set_events(rules_.counts().events);
+  frame.mutable_end()->set_auth_items(rules_.counts().auth_items);
   if (absl::Status status = Put(frame); !status.ok()) return status;
   if (const uint64_t padding = base::BackupPadding(frames_.bytes()); padding != base::kNoPadding) {
     frame.set_padding(std::string(padding, '\0'));

@@ -18,6 +18,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -49,7 +50,7 @@ absl::Status WriteAll(int fd, const std::string& path, std::string_view bytes);
 // symbolic link is followed, and stays: NAME is what it leads to.
 class DurableFile {
  public:
-  // Replaces a NAME.part that is left of an earlier run.
+  // Mode 0600. Replaces a NAME.part that is left of an earlier run.
   static absl::StatusOr<std::unique_ptr<DurableFile>> Create(const std::string& path);
   ~DurableFile();  // without Commit: removes NAME.part
   DurableFile(const DurableFile&) = delete;
@@ -73,11 +74,19 @@ class DurableFile {
 absl::Status SyncDirectory(const std::string& path);
 std::string DirectoryOf(const std::string& path);
 
+struct AuthSummary {
+  bool enabled = false;
+  uint64_t revision = 0;
+  uint64_t users = 0;
+  uint64_t roles = 0;
+};
+
 // What a backup says, once all of it was found sound.
 struct BackupInfo {
   backup::v1::Header header;
   base::BackupRules::Counts counts;
-  uint64_t frame_bytes = 0;  // without the hash
+  std::optional<AuthSummary> auth;  // in format 2
+  uint64_t frame_bytes = 0;         // without the hash
   uint64_t file_bytes = 0;
   std::string sha256;     // of the frames, 32 bytes
   bool had_hash = false;  // and it was right
@@ -98,12 +107,14 @@ absl::StatusOr<BackupInfo> ReadBackup(
     const std::function<absl::Status(const backup::v1::Frame&)>& visit = {});
 // Only the header, of a file that was verified when it was made.
 absl::StatusOr<backup::v1::Header> ReadBackupHeader(const std::string& path);
+// The same, as far as its users and roles reach.
+absl::StatusOr<std::optional<AuthSummary>> ReadBackupAuth(const std::string& path);
 
 // Writes a backup by the same rules.
 class BackupWriter {
  public:
   BackupWriter(DurableFile* file, const backup::v1::Header& header);
-  // Records, leases or revisions.
+  // Records, leases, revisions or auth.
   absl::Status Write(const backup::v1::Frame& frame);
   // End, padding, hash. The file is not committed.
   absl::Status Finish();

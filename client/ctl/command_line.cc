@@ -235,7 +235,7 @@ void AddSnapshotCommands(CLI::App& app, CommandLine& line) {
   snapshot->require_subcommand(1);
   snapshot->footer(kFooter);
   CLI::App* save = snapshot->add_subcommand(
-      "save", "Write all keys and leases of one revision to a file, whole or not at all");
+      "save", "Write all keys, leases and users of one revision to a file, whole or not at all");
   save->add_option("FILE", line.path, "The file; '-': standard output")->required();
   save->footer(kFooter);
   CLI::App* status = snapshot->add_subcommand("status", "Verify a backup, and say what it holds");
@@ -273,6 +273,11 @@ void AddSnapshotCommands(CLI::App& app, CommandLine& line) {
       ->capture_default_str();
   restore->add_flag("--mark-compacted", args.mark_compacted,
                     "What --bump-revision does anyway; for etcdutl's users");
+  restore->add_flag(
+      "--without-users", args.without_users,
+      "Leave out all users and roles; auth is off then, unless root is given a password");
+  AddWord(*restore, "--root-password-file", "FILE", args.root_password_file,
+          "Holds a new password for root, who is made if need be; turns auth on");
   restore->footer(kFooter);
 }
 

@@ -12,6 +12,7 @@
 #include "client/call/rpc.h"
 #include "client/claim.h"
 #include "client/endpoint.h"
+#include "etcd/auth.grpc.pb.h"
 #include "holdfast/access.grpc.pb.h"
 
 namespace holdfast::ctl {
@@ -221,6 +222,15 @@ absl::StatusOr<bool> Remote::AuthIsOn() {
   });
   if (!status.ok()) return status;
   return response.auth_enabled();
+}
+
+absl::StatusOr<AuthState> Remote::AuthStatus() {
+  etcdserverpb::AuthStatusResponse response;
+  const absl::Status status = Try([&](const auto& channel, grpc::ClientContext* context) {
+    return etcdserverpb::Auth::NewStub(channel)->AuthStatus(context, {}, &response);
+  });
+  if (!status.ok()) return status;
+  return AuthState{response.enabled(), response.authrevision()};
 }
 
 void RevisionWatch::Stop() {

@@ -60,6 +60,13 @@ struct StoreState {
   int64_t revision = 0;
 };
 
+// One of the two moves with each change of users and roles: `auth enable` counts no revision.
+struct AuthState {
+  bool enabled = false;
+  uint64_t revision = 0;
+  friend bool operator==(const AuthState&, const AuthState&) = default;
+};
+
 // Everything: etcd's form of "from the first key on".
 inline constexpr char kFirstKey[] = {'\0'};
 std::string AllKeys();
@@ -87,6 +94,8 @@ class Remote {
   absl::Status KeepAlive(const std::vector<int64_t>& leases);
   // By a member's own data. Unimplemented: it is an etcd, or an old release.
   absl::StatusOr<bool> AuthIsOn();
+  // Linearizable. Unimplemented: it is an etcd 3.4, or a release without auth.
+  absl::StatusOr<AuthState> AuthStatus();
   // For what may not be done twice: only the endpoint that answered last is asked.
   absl::Status Once(const ChannelCall& call);
 

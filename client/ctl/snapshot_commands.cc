@@ -6,11 +6,8 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <condition_variable>
 #include <cstring>
-#include <mutex>
 #include <optional>
-#include <thread>
 #include <utility>
 
 #include <fmt/format.h>
@@ -19,21 +16,14 @@
 
 #include "absl/strings/escaping.h"
 #include "base/strings.h"
-#include "client/call/rpc.h"
+#include "client/ctl/backup_users.h"
 #include "client/ctl/json_fields.h"
+#include "client/ctl/snapshot_stream.h"
 
 namespace holdfast::ctl {
 namespace {
 
 using nlohmann::ordered_json;
-
-// A server that sends nothing for so long is taken for dead; the whole may take hours.
-constexpr absl::Duration kSilenceMax = absl::Seconds(60);
-
-ExitCode Fail(const absl::Status& status, Io io) {
-  io.err << "holdfastctl: " << base::Message(status) << "\n";
-  return absl::IsInvalidArgument(status) ? kUsage : ExitCodeOf(status);
-}
 
 std::string Hex(const std::string& bytes) { return absl::BytesToHexString(base::ToAbsl(bytes)); }
 
@@ -42,85 +32,10 @@ std::string TimeText(int64_t unix_ms) {
   return absl::FormatTime(absl::RFC3339_sec, absl::FromUnixMillis(unix_ms), absl::UTCTimeZone());
 }
 
-// Cancels a stream that has gone silent.
-class Watchdog {
- public:
-  explicit Watchdog(grpc::ClientContext* context) : context_(context), thread_([this] { Run(); }) {}
-  ~Watchdog() {
-    {
-      std::lock_guard lock(mutex_);
-      done_ = true;
-    }
-    changed_.notify_one();
-    thread_.join();
-  }
-  void Heard() {
-    std::lock_guard lock(mutex_);
-    heard_ = true;
-  }
-
- private:
-  void Run() {
-    std::unique_lock lock(mutex_);
-    while (!changed_.wait_for(lock, absl::ToChronoSeconds(kSilenceMax), [this] { return done_; })) {
-      if (!std::exchange(heard_, false)) context_->TryCancel();
-    }
-  }
-
-  grpc::ClientContext* const context_;
-  std::mutex mutex_;
-  std::condition_variable changed_;
-  bool heard_ = true;
-  bool done_ = false;
-  std::thread thread_;
-};
-
-// A backup as one endpoint sends it.
-class ServerBackup {
- public:
-  ServerBackup(const Route& route, const internal::AuthToken& token)
-      : endpoint_(route.endpoint), watchdog_(&context_) {
-    internal::AddToken(token, context_);
-    stream_ = etcdserverpb::Maintenance::NewStub(route.channel)->Snapshot(&context_, {});
-  }
-  ~ServerBackup() {
-    if (ended_) return;
-    context_.TryCancel();
-    while (stream_->Read(&response_)) continue;
-    stream_->Finish();
-  }
-  ServerBackup(const ServerBackup&) = delete;
-  ServerBackup& operator=(const ServerBackup&) = delete;
-
-  // The next piece, until the next call; empty at the end.
-  absl::StatusOr<std::string_view> Next() {
-    while (!ended_) {
-      if (!stream_->Read(&response_)) {
-        ended_ = true;
-        if (absl::Status status = FromGrpc(stream_->Finish(), endpoint_); !status.ok()) {
-          return status;
-        }
-        break;
-      }
-      watchdog_.Heard();
-      if (!response_.blob().empty()) return std::string_view(response_.blob());
-    }
-    return std::string_view();
-  }
-
- private:
-  const internal::Endpoint endpoint_;
-  grpc::ClientContext context_;
-  Watchdog watchdog_;
-  std::unique_ptr<grpc::ClientReader<etcdserverpb::SnapshotResponse>> stream_;
-  etcdserverpb::SnapshotResponse response_;
-  bool ended_ = false;
-};
-
 // `disk` gets the error of the file, if that is what ended it: no other endpoint would help.
 absl::Status StreamInto(const Route& route, const internal::AuthToken& token, DurableFile* file,
                         absl::Status* disk) {
-  ServerBackup backup(route, token);
+  SnapshotStream backup(route, token);
   while (true) {
     const absl::StatusOr<std::string_view> piece = backup.Next();
     if (!piece.ok() || piece->empty()) return piece.status();
@@ -179,20 +94,13 @@ absl::StatusOr<BackupInfo> PassOn(const Remote& remote, int fd, const std::strin
     absl::StatusOr<BackupInfo> info;
     last = remote.LoggedIn(route, [&](const internal::AuthToken& token) {
       if (begun) return info.status();  // what was written cannot be taken back
-      ServerBackup backup(route, token);
-      std::string_view rest;
+      SnapshotStream backup(route, token);
       info = ReadBackup([&](char* out, size_t n) -> absl::StatusOr<size_t> {
-        if (rest.empty()) {
-          const absl::StatusOr<std::string_view> piece = backup.Next();
-          if (!piece.ok()) return piece.status();
-          rest = *piece;
-          begun |= !rest.empty();
-          if (absl::Status status = WriteAll(fd, path, rest); !status.ok()) return status;
-        }
-        n = std::min(n, rest.size());
-        std::memcpy(out, rest.data(), n);
-        rest.remove_prefix(n);
-        return n;
+        const absl::StatusOr<size_t> got = backup.Read(out, n);
+        if (!got.ok()) return got.status();
+        begun |= *got > 0;
+        if (absl::Status status = WriteAll(fd, path, {out, *got}); !status.ok()) return status;
+        return *got;
       });
       return info.ok() && !info->had_hash ? CutOff() : info.status();
     });
@@ -231,14 +139,16 @@ ordered_json ToJson(const BackupInfo& info) {
 
 std::vector<std::vector<std::string>> ToRows(const BackupInfo& info) {
   const auto& header = info.header;
+  const AuthSummary auth = info.auth.value_or(AuthSummary());
   return {
       {"HASH", "REVISION", "TOTAL KEYS", "LEASES", "TOTAL SIZE", "CLUSTER", "INCARNATION", "TIME",
-       "VERSION"},
+       "VERSION", "USERS", "ROLES", "AUTH"},
       {Hex(info.sha256).substr(0, 16), fmt::format("{}", header.revision()),
        fmt::format("{}", header.after_revision() == 0 ? info.counts.records : info.counts.events),
        fmt::format("{}", info.counts.leases), fmt::format("{}", info.file_bytes),
        fmt::format("{:x}", header.cluster_id()), fmt::format("{:x}", header.incarnation()),
-       TimeText(header.wall_time_unix_ms()), header.version()}};
+       TimeText(header.wall_time_unix_ms()), header.version(), fmt::to_string(auth.users),
+       fmt::to_string(auth.roles), auth.enabled ? "on" : "off"}};
 }
 
 }  // namespace
@@ -291,19 +201,20 @@ absl::StatusOr<SavedBackup> SaveBackup(const Remote& remote, const std::string& 
 
 bool WarnOfUsers(Remote& remote, Io io) {
   if (!remote.AuthIsOn().value_or(remote.token() != nullptr)) return false;
-  io.err
-      << "holdfastctl: WARNING: auth is on, but a backup holds no users or roles: a cluster that "
-         "is restored from it is open to anybody until they are added and `auth enable` is run\n";
+  io.err << "holdfastctl: WARNING: auth is on, but this server's backup holds no users or roles: a "
+            "cluster that is restored from it is open to anybody until they are added and `auth "
+            "enable` is run. Upgrade the server to 0.9.0 or later\n";
   return true;
 }
 
 ExitCode SnapshotSave(const Common& common, const std::string& path, Io io) {
-  if (path.empty()) return Fail(absl::InvalidArgumentError("the name of the file is empty"), io);
+  if (path.empty())
+    return Complain(absl::InvalidArgumentError("the name of the file is empty"), io.err);
   const auto remote =
       Remote::Open(common.endpoints, common.timeout, common.tls, common.credentials);
-  if (!remote.ok()) return Fail(remote.status(), io);
+  if (!remote.ok()) return Complain(remote.status(), io.err);
   const auto stream = OpenStream(path);
-  if (!stream.ok()) return Fail(stream.status(), io);
+  if (!stream.ok()) return Complain(stream.status(), io.err);
   BackupInfo info;
   if (stream->has_value()) {
     const auto passed = PassOn(**remote, (*stream)->fd, path == "-" ? "standard output" : path);
@@ -312,20 +223,21 @@ ExitCode SnapshotSave(const Common& common, const std::string& path, Io io) {
     const absl::Status closed = close((*stream)->fd) == 0 && synced
                                     ? absl::OkStatus()
                                     : absl::InternalError("the backup did not reach the disk");
-    if (!passed.ok()) return Fail(passed.status(), io);
-    if (!closed.ok()) return Fail(closed, io);
+    if (!passed.ok()) return Complain(passed.status(), io.err);
+    if (!closed.ok()) return Complain(closed, io.err);
     info = *passed;
   } else {
     const auto saved = SaveBackup(**remote, path);
-    if (!saved.ok()) return Fail(saved.status(), io);
-    if (absl::Status status = saved->file->Commit(); !status.ok()) return Fail(status, io);
+    if (!saved.ok()) return Complain(saved.status(), io.err);
+    if (absl::Status status = saved->file->Commit(); !status.ok()) return Complain(status, io.err);
     info = saved->info;
   }
-  WarnOfUsers(**remote, io);
+  if (!info.auth.has_value()) WarnOfUsers(**remote, io);
   std::ostream& out = stream->has_value() && (*stream)->is_output ? io.err : io.out;
   if (common.json) {
     ordered_json json = ToJson(info);
     json["path"] = path;
+    AddAuthFields(json, info.auth);
     out << json.dump(-1, ' ', false, ordered_json::error_handler_t::replace) << "\n";
   } else {
     out << "Snapshot saved at " << (path == "-" ? "standard output" : path) << "\n";
@@ -335,9 +247,11 @@ ExitCode SnapshotSave(const Common& common, const std::string& path, Io io) {
 
 ExitCode SnapshotStatus(const Common& common, const std::string& path, TableStyle style, Io io) {
   const auto info = ReadBackup(path);
-  if (!info.ok()) return Fail(info.status(), io);
+  if (!info.ok()) return Complain(info.status(), io.err);
   if (common.json) {
-    io.out << ToJson(*info).dump(-1, ' ', false, ordered_json::error_handler_t::replace) << "\n";
+    ordered_json json = ToJson(*info);
+    AddAuthFields(json, info->auth);
+    io.out << JsonLine(json);
   } else if (style == TableStyle::kTable) {
     io.out << FramedTable(ToRows(*info));
   } else {

@@ -28,6 +28,8 @@ struct RestoreArgs {
   int64_t revision = 0;  // 0: the newest there is
   int64_t bump_revision = kDefaultBumpRevision;
   bool mark_compacted = true;  // always done: a backup has no history
+  bool without_users = false;
+  std::string root_password_file;  // empty: root stays as the backup has it
 };
 
 enum class TableStyle { kSimple, kTable };
@@ -40,7 +42,7 @@ struct SavedBackup {
 };
 absl::StatusOr<SavedBackup> SaveBackup(const Remote& remote, const std::string& path);
 
-// If auth is on, says that a backup leaves it out, and returns true.
+// For a backup without users, as an older server sends it: if auth is on, says so and returns true.
 bool WarnOfUsers(Remote& remote, Io io);
 
 ExitCode SnapshotSave(const Common& common, const std::string& path, Io io);

@@ -13,10 +13,13 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_split.h"
+#include "base/password.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/backup_directory.h"
+#include "client/ctl/backup_users.h"
 #include "client/ctl/json_fields.h"
+#include "client/ctl/passwords.h"
 #include "client/ctl/snapshot_commands.h"
 
 namespace holdfast::ctl {
@@ -24,11 +27,6 @@ namespace {
 
 namespace fs = std::filesystem;
 using nlohmann::ordered_json;
-
-ExitCode Fail(const absl::Status& status, Io io) {
-  io.err << "holdfastctl: " << base::Message(status) << "\n";
-  return absl::IsInvalidArgument(status) ? kUsage : ExitCodeOf(status);
-}
 
 std::string Hex(const std::string& bytes) { return absl::BytesToHexString(base::ToAbsl(bytes)); }
 
@@ -213,9 +211,39 @@ absl::StatusOr<std::vector<Source>> Sources(const RestoreArgs& args, const std::
   return sources;
 }
 
+// Empty: none is given.
+absl::StatusOr<base::Secret> RootPassword(const RestoreArgs& args, Io io) {
+  if (args.root_password_file.empty()) return base::Secret();
+  auto password = NewPasswordOf("root", {.file = args.root_password_file}, io);
+  const absl::Status status =
+      password.ok() ? base::CheckNewPassword(password->Reveal()) : password.status();
+  if (!status.ok()) return About("--root-password-file", status);
+  return password;
+}
+
+// Each member is restored by itself, and all must come to the same hash.
+absl::StatusOr<std::string> RootHash(const base::Secret& password, const RestoreArgs& args,
+                                     const std::vector<Source>& sources) {
+  if (password.empty()) return std::string();
+  Sha256 seed;
+  for (const Source& source : sources) seed.Add(source.info.sha256);
+  seed.Add(args.initial_cluster_token);
+  return base::HashPassword(password, base::kBcryptCostDefault, seed.Finish());
+}
+
+// What the new cluster takes from the backup, and whether its auth is on.
+AuthSummary RestoredAuth(const RestoreArgs& args, const std::vector<Source>& sources) {
+  AuthSummary auth;
+  for (const Source& source : sources) {
+    if (!args.without_users) auth = source.info.auth.value_or(auth);
+  }
+  auth.enabled |= !args.root_password_file.empty();
+  return auth;
+}
+
 // Everything durable before the plan, which is what makes it count.
 absl::Status LayDown(const RestoreArgs& args, int64_t revision, const std::vector<Source>& sources,
-                     const std::string& dir) {
+                     const std::string& root_hash, const std::string& dir) {
   ordered_json files = ordered_json::array();
   for (size_t i = 0; i < sources.size(); ++i) {
     const std::string name = fmt::format("backup-{:05}", i);
@@ -232,14 +260,20 @@ absl::Status LayDown(const RestoreArgs& args, int64_t revision, const std::vecto
     files.push_back(
         {{"name", name}, {"bytes", source.info.frame_bytes}, {"sha256", Hex(source.info.sha256)}});
   }
-  const ordered_json plan = {{"format", 1},
-                             {"name", args.name},
-                             {"initial_cluster", args.initial_cluster},
-                             {"initial_cluster_token", args.initial_cluster_token},
-                             {"initial_advertise_peer_urls", args.initial_advertise_peer_urls},
-                             {"revision", revision},
-                             {"bump_revision", args.bump_revision},
-                             {"files", files}};
+  ordered_json plan = {{"format", 1},
+                       {"name", args.name},
+                       {"initial_cluster", args.initial_cluster},
+                       {"initial_cluster_token", args.initial_cluster_token},
+                       {"initial_advertise_peer_urls", args.initial_advertise_peer_urls},
+                       {"revision", revision},
+                       {"bump_revision", args.bump_revision},
+                       {"files", files}};
+  // An older holdfastd would pass over these fields; it refuses the format.
+  if (args.without_users || !root_hash.empty()) {
+    plan["format"] = 2;
+    plan["without_users"] = args.without_users;
+    plan["root_password_hash"] = root_hash;
+  }
   std::error_code error;
   const std::string parent = DirectoryOf(fs::absolute(args.data_dir, error).lexically_normal());
   for (const std::string& path : {args.data_dir, parent}) {
@@ -262,11 +296,13 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
   RestoreArgs args = given;
   args.initial_cluster = Tidy(given.initial_cluster);
   args.initial_advertise_peer_urls = Tidy(given.initial_advertise_peer_urls);
-  if (absl::Status status = CheckCluster(args); !status.ok()) return Fail(status, io);
+  if (absl::Status status = CheckCluster(args); !status.ok()) return Complain(status, io.err);
+  const auto password = RootPassword(args, io);
+  if (!password.ok()) return Complain(password.status(), io.err);
   // A pipe has to be kept while it is verified. Nothing is written for a file that is unsound.
   absl::StatusOr<std::unique_ptr<RestoreDirectory>> directory(nullptr);
   if (IsStream(args.source)) directory = RestoreDirectory::Make(args.data_dir);
-  if (!directory.ok()) return Fail(directory.status(), io);
+  if (!directory.ok()) return Complain(directory.status(), io.err);
   const std::string dir = args.data_dir + "/restore";
   std::vector<std::string> left_out;
   if (std::error_code ignored; fs::is_directory(args.source, ignored)) {
@@ -274,29 +310,38 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
   }
   for (const std::string& line : left_out) io.err << "holdfastctl: left out: " << line << "\n";
   const auto sources = Sources(args, dir);
-  if (!sources.ok()) return Fail(sources.status(), io);
+  if (!sources.ok()) return Complain(sources.status(), io.err);
   if (*directory == nullptr) directory = RestoreDirectory::Make(args.data_dir);
-  if (!directory.ok()) return Fail(directory.status(), io);
+  if (!directory.ok()) return Complain(directory.status(), io.err);
   const int64_t revision =
       args.revision != 0 ? args.revision : sources->back().info.header.revision();
-  if (absl::Status status = LayDown(args, revision, *sources, dir); !status.ok()) {
-    return Fail(status, io);
+  const auto root_hash = RootHash(*password, args, *sources);
+  if (!root_hash.ok()) return Complain(root_hash.status(), io.err);
+  if (absl::Status status = LayDown(args, revision, *sources, *root_hash, dir); !status.ok()) {
+    return Complain(status, io.err);
   }
   (*directory)->Keep();
   const int64_t begins = revision + args.bump_revision;
+  const AuthSummary auth = RestoredAuth(args, *sources);
   if (common.json) {
     ordered_json out = {{"dataDir", args.data_dir},
                         {"revision", revision},
                         {"firstRevision", begins},
                         {"files", sources->size()}};
     AddSnakeCase(out);
-    io.out << out.dump() << "\n";
+    AddAuthFields(out, auth);
+    io.out << JsonLine(out);
     return kOk;
   }
   io.out << fmt::format(
       "{} is ready for member '{}': start holdfastd with --data-dir={} --name={}.\n"
       "It will hold revision {}, and go on from {}.\n",
       args.data_dir, args.name, args.data_dir, args.name, revision, begins);
+  io.out << fmt::format("It takes {} users and {} roles from the backup. Auth will be {}.\n",
+                        auth.users, auth.roles,
+                        !auth.enabled       ? "off: anybody who reaches it may do everything"
+                        : password->empty() ? "on"
+                                            : "on, and root has the new password");
   return kOk;
 }
 

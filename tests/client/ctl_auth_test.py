@@ -330,14 +330,14 @@ class LongRunning(Base):
         self.assertEqual((watch.returncode, out), (REFUSED, b""))
         self.assertIn(b"permission denied", said)
 
-    def test_backups_take_a_new_token_and_say_what_they_lack(self) -> None:
+    def test_backups_take_a_new_token(self) -> None:
         self.serve()
         self.enable()
         self.ctl(f"{ROOT} snapshot save file")
-        self.assertIn("no users or roles", self.said)
+        self.assertEqual(self.said, "")
         self.write("token", self.ctl(f"{ROOT} auth token").encode())
         backup = self.start("--token-file token backup dir --every 100ms")
-        read_until(backup.stderr.fileno(), "no users or roles")
+        read_until(backup.stdout.fileno(), "auth on")
         self.ctl(f"{ROOT} user passwd root --new-user-password sesame-r")
         read_until(backup.stderr.fileno(), "invalid auth token")
         revision = self.json(f"{ROOT} put k v")["header"]["revision"]
