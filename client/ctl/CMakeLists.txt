@@ -22,7 +22,15 @@ add_library(holdfast_ctl STATIC
   snapshot_restore.cc
   snapshot_stream.cc
   txn_script.cc
-  watch_command.cc)
+  watch_command.cc
+  # migrate --users
+  bolt_file.cc
+  etcd_snapshot.cc
+  etcd_users.cc
+  holdfast_users.cc
+  migrate_users.cc
+  user_plan.cc
+  user_set.cc)
 target_compile_definitions(holdfast_ctl PRIVATE HOLDFAST_VERSION="${PROJECT_VERSION}")
 target_include_directories(holdfast_ctl PUBLIC ${PROJECT_SOURCE_DIR})
 target_include_directories(holdfast_ctl SYSTEM PUBLIC
@@ -30,7 +38,7 @@ target_include_directories(holdfast_ctl SYSTEM PUBLIC
 target_link_libraries(holdfast_ctl PUBLIC
   holdfast::holdfast holdfast_warnings gRPC::grpc++ protobuf::libprotobuf spdlog::spdlog
   nlohmann_json::nlohmann_json CLI11::CLI11
-  PRIVATE holdfast_crypto OpenSSL::Crypto)
+  PRIVATE holdfast_crypto crypt OpenSSL::Crypto)
 add_dependencies(holdfast_ctl holdfast_api)
 
 add_executable(holdfastctl main.cc)

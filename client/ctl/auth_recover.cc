@@ -37,9 +37,7 @@ absl::StatusOr<base::RecoveryRequest> RequestFor(const Common& common) {
   const auto remote = Remote::Open(common.endpoints, common.timeout, common.tls);
   if (!remote.ok()) return remote.status();
   etcdserverpb::AuthStatusResponse auth;
-  const absl::Status status = (*remote)->Try([&](const auto& channel, auto* context) {
-    return etcdserverpb::Auth::Stub(channel).AuthStatus(context, {}, &auth);
-  });
+  const absl::Status status = (*remote)->Call(&etcdserverpb::Auth::Stub::AuthStatus, {}, &auth);
   if (absl::IsUnimplemented(status) || IsRefusal(status)) {
     return absl::UnimplementedError("this server cannot do that: it is an etcd, or an old release");
   }

@@ -355,6 +355,12 @@ void AddMigrate(CLI::App& app, CommandLine& line) {
   migrate->add_flag("--force", args.force,
                     "Begin anew, even if the target is not empty: keys of the same name are "
                     "overwritten, others are left alone");
+  CLI::Option* users = migrate->add_flag(
+      "--users", args.users,
+      "Also users with their passwords, and roles; --finish turns auth on if the source has it on");
+  AddWord(*migrate, "--etcd-snapshot", "FILE", args.etcd_snapshot,
+          "A current snapshot of the source, for the passwords; without it one is fetched")
+      ->needs(users);
   migrate->add_option("--max-txn-ops", args.max_txn_ops, "As the target has it")
       ->transform(Whole(2, 100'000))
       ->capture_default_str();

@@ -20,6 +20,7 @@
 #include "base/steady.h"
 #include "base/strings.h"
 #include "base/ticker.h"
+#include "client/ctl/migrate_users.h"
 #include "client/ctl/ordered_writer.h"
 #include "client/ctl/remote.h"
 
@@ -45,13 +46,22 @@ constexpr size_t kAheadBytesMax = size_t{32} << 20;
 volatile std::sig_atomic_t g_interrupted = 0;
 void OnSignal(int) { g_interrupted = 1; }
 
+void HandleSignals(void (*handler)(int)) {
+  std::signal(SIGINT, handler);
+  std::signal(SIGTERM, handler);
+}
+
 ExitCode Fail(const absl::Status& status, Io io) {
   io.err << "holdfastctl: " << absl::StatusCodeToString(status.code()) << ": "
          << base::Message(status) << "\n";
-  return ExitCodeOf(status);
+  return absl::IsAborted(status) ? kMaybeCommitted : ExitCodeOf(status);
 }
 
 std::string MarkerKey() { return std::string(kMarkerKey, kMarkerKeyBytes); }
+
+bool IsOfMigration(const std::string& key) {
+  return key.starts_with('\0') && (key == MarkerKey() || key.starts_with(MadeKeysPrefix()));
+}
 
 // What the marker in the target says.
 struct Marker {
@@ -116,7 +126,7 @@ class Scan {
         continue;
       }
       *kv = std::move(*page_.mutable_kvs(at_++));
-      if (kv->key() != MarkerKey()) return true;
+      if (!IsOfMigration(kv->key())) return true;
     }
   }
   int64_t revision() const { return revision_; }
@@ -291,13 +301,17 @@ class Inbox {
 
 class Migration {
  public:
-  Migration(const MigrateArgs& args, Remote* source, Remote* target, Io io)
-      : args_(args), source_(*source), target_(*target), io_(io), leases_(source, target) {}
+  Migration(const Common& common, const MigrateArgs& args, Remote* source, Remote* target, Io io)
+      : args_(args), source_(*source), target_(*target), io_(io), leases_(source, target) {
+    if (args.users) users_.emplace(common, args, source, io);
+  }
 
   absl::Status Run();
 
  private:
   absl::Status Begin();
+  // Before anything is written.
+  absl::Status LookAtUsers();
   // Of an earlier run: keeps its leases alive from here on, and brings back what has expired in
   // the target since, and not in the source.
   absl::Status TakeUpLeases();
@@ -311,7 +325,7 @@ class Migration {
   absl::Status Finish();
   absl::Status PutMarker(const std::string& before, bool create);
   bool Wanted(const std::string& key) const {
-    return key != MarkerKey() && key.starts_with(marker_.prefix);
+    return !IsOfMigration(key) && key.starts_with(marker_.prefix);
   }
   bool Full(const OrderedWriter::Step& step, size_t more) const {
     return static_cast<int>(step.ops.size()) + 2 > args_.max_txn_ops ||
@@ -326,6 +340,7 @@ class Migration {
   Marker marker_;  // after the youngest step
   std::unique_ptr<OrderedWriter> writer_;
   LeaseCopier leases_;
+  std::optional<UserMigration> users_;
   uint64_t keys_ = 0;
   uint64_t events_ = 0;
   absl::Duration reported_ = -absl::InfiniteDuration();
@@ -355,8 +370,18 @@ absl::Status Migration::PutMarker(const std::string& before, bool create) {
   return absl::FailedPreconditionError("another migration into this store has begun just now");
 }
 
+absl::Status Migration::LookAtUsers() {
+  if (users_.has_value()) return users_->Plan();
+  if (AsksForLogins(source_).value_or(false)) {
+    io_.err
+        << "holdfastctl: WARNING: the source has auth on, and without --users its users and roles "
+           "stay behind: unless the target has its own, the keys are open to anybody there\n";
+  }
+  return absl::OkStatus();
+}
+
 absl::Status Migration::Begin() {
-  const auto source = source_.State();
+  auto source = source_.State();
   if (!source.ok()) {
     const char* const advice =
         IsRefusal(source.status())
@@ -382,6 +407,7 @@ absl::Status Migration::Begin() {
     const bool same = marker.has_value() && marker->source_cluster == source->cluster_id &&
                       marker->prefix == args_.prefix;
     if (same && !args_.force) {
+      if (absl::Status status = LookAtUsers(); !status.ok()) return status;
       marker_ = *marker;
       io_.err << fmt::format("holdfastctl: going on with the migration that is at revision {}{}\n",
                              marker_.revision, marker_.copying ? ", not yet all copied" : "");
@@ -405,6 +431,9 @@ absl::Status Migration::Begin() {
           found.count(), args_.prefix.empty() ? "" : " with that prefix")));
     }
   }
+  if (absl::Status status = LookAtUsers(); !status.ok()) return status;
+  // That may have taken minutes, in which the source compacts.
+  if (users_.has_value()) source = source_.State().value_or(*source);
   marker_ = {.source_cluster = source->cluster_id,
              .prefix = args_.prefix,
              .revision = source->revision,
@@ -650,15 +679,27 @@ absl::Status Migration::Verify() {
 
 absl::Status Migration::Finish() {
   etcdserverpb::DeleteRangeRequest request;
-  request.set_key(MarkerKey());
   etcdserverpb::DeleteRangeResponse response;
+  // Also without --users, which an earlier run may have had; but then the login may lack the right.
+  request.set_key(MadeKeysPrefix());
+  request.set_range_end(base::PrefixEnd(request.key()));
+  absl::Status status = target_.Call(&etcdserverpb::KV::Stub::DeleteRange, request, &response);
+  if (!status.ok() && users_.has_value()) return status;
+  request.set_key(MarkerKey());
+  request.clear_range_end();
   return target_.Once([&](const auto& channel, grpc::ClientContext* context) {
     return etcdserverpb::KV::NewStub(channel)->DeleteRange(context, request, &response);
   });
 }
 
 absl::Status Migration::Run() {
+  // The work on users may be long, and may be cut off anywhere: there a signal ends the process.
+  if (!users_.has_value()) HandleSignals(&OnSignal);
   if (absl::Status status = Begin(); !status.ok()) return status;
+  if (users_.has_value()) {
+    if (absl::Status status = users_->Write(); !status.ok()) return status;
+    HandleSignals(&OnSignal);
+  }
   if (marker_.copying) {
     if (absl::Status status = Copy(); !status.ok()) return status;
   }
@@ -668,10 +709,20 @@ absl::Status Migration::Run() {
   if (args_.verify) {
     if (absl::Status status = Verify(); !status.ok()) return status;
   }
+  if (users_.has_value()) {  // once more, so that a late change counts
+    HandleSignals(SIG_DFL);
+    if (absl::Status status = users_->Plan(); !status.ok()) return status;
+    if (absl::Status status = users_->Write(); !status.ok()) return status;
+    users_->Report();
+    HandleSignals(&OnSignal);
+  }
   if (args_.finish) {
     if (absl::Status status = Finish(); !status.ok()) return status;
   }
   const auto now = target_.State();
+  if (args_.finish && users_.has_value()) {
+    if (absl::Status status = users_->CutOver(); !status.ok()) return status;
+  }
   io_.out << fmt::format("migrated up to revision {} of the source; the target is at {}\n",
                          marker_.revision, now.ok() ? now->revision : 0);
   return absl::OkStatus();
@@ -685,9 +736,7 @@ ExitCode Migrate(const Common& common, const MigrateArgs& args, Io io) {
   const auto target =
       Remote::Open(common.endpoints, common.timeout, common.tls, common.credentials);
   if (!target.ok()) return Fail(target.status(), io);
-  std::signal(SIGINT, &OnSignal);
-  std::signal(SIGTERM, &OnSignal);
-  const absl::Status status = Migration(args, source->get(), target->get(), io).Run();
+  const absl::Status status = Migration(common, args, source->get(), target->get(), io).Run();
   return status.ok() ? kOk : Fail(status, io);
 }
 

@@ -39,6 +39,8 @@ struct MigrateArgs {
   // Of the source. The target's certificate and password are never shown to it.
   TlsOptions from_tls = {};
   Credentials from_credentials = {};
+  bool users = false;              // and roles (migrate_users.h)
+  std::string etcd_snapshot = {};  // has their hashes; empty: they are fetched
 };
 
 ExitCode Migrate(const Common& common, const MigrateArgs& args, Io io);

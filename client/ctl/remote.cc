@@ -226,9 +226,7 @@ absl::StatusOr<bool> Remote::AuthIsOn() {
 
 absl::StatusOr<AuthState> Remote::AuthStatus() {
   etcdserverpb::AuthStatusResponse response;
-  const absl::Status status = Try([&](const auto& channel, grpc::ClientContext* context) {
-    return etcdserverpb::Auth::NewStub(channel)->AuthStatus(context, {}, &response);
-  });
+  const absl::Status status = Call(&etcdserverpb::Auth::Stub::AuthStatus, {}, &response);
   if (!status.ok()) return status;
   return AuthState{response.enabled(), response.authrevision()};
 }

@@ -81,6 +81,13 @@ class Remote {
 
   // Tries the endpoints in turn, from the one that answered last, until one gives an answer.
   absl::Status Try(const ChannelCall& call);
+  template <class Stub, class Request, class Response>
+  absl::Status Call(grpc::Status (Stub::*method)(grpc::ClientContext*, const Request&, Response*),
+                    const Request& request, Response* response) {
+    return Try([&](const auto& channel, grpc::ClientContext* context) {
+      return (Stub(channel).*method)(context, request, response);
+    });
+  }
   absl::Status Range(const etcdserverpb::RangeRequest& request,
                      etcdserverpb::RangeResponse* response, StoreState* state = nullptr);
   // Linearizable: at least what was acknowledged before the call.

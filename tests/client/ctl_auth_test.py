@@ -56,15 +56,18 @@ class Base(unittest.TestCase):
         self.addCleanup(process.kill)
         return process
 
-    def serve(self, size: int = 1, program: str = "holdfastd", scheme: str = "http") -> str:
+    def serve(self, size: int = 1, program: str = "holdfastd", scheme: str = "http", prepare=None) -> str:
+        """`prepare` gets each member's flags for `snapshot restore`, before it starts."""
         places = {f"m{len(self.members) + i}": (f"{scheme}://{self.address()}", f"http://{self.address()}")
                   for i in range(size)}
         cluster = ",".join(f"{name}={peer}" for name, (_, peer) in places.items())
         for name, (client, peer) in places.items():
+            who = f"--name {name} --data-dir {name} --initial-cluster {cluster} --initial-advertise-peer-urls {peer}"
+            if prepare:
+                prepare(who)
             self.members.append(self.spawn(
-                f"{program} --name {name} --data-dir {name} --initial-cluster {cluster} --bcrypt-cost 4 "
-                f"--listen-client-urls {client} --advertise-client-urls {client} "
-                f"--listen-peer-urls {peer} --initial-advertise-peer-urls {peer}", pipesize=1 << 20))
+                f"{program} {who} --bcrypt-cost 4 --listen-peer-urls {peer} "
+                f"--listen-client-urls {client} --advertise-client-urls {client}", pipesize=1 << 20))
         for member in self.members[-size:]:
             read_until(member.stderr.fileno(), "published")
         self.endpoints = ",".join(client for client, _ in places.values())

@@ -2,15 +2,29 @@
 
 import sys
 import unittest
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in ("client", "peers")]
 
-from ctl_auth_test import (ANN, HASH, PATIENCE, REFUSED, ROOT, UNAVAILABLE, USAGE,  # noqa: E402, F401
+from ctl_auth_test import (ANN, PATIENCE, REFUSED, ROOT, UNAVAILABLE, USAGE,  # noqa: E402, F401
                            Base, read_until)
 from members import eventually  # noqa: E402, F401
 
 UNKNOWN = 4
+
+
+def http(endpoint: str, *request) -> tuple[int, bytes]:
+    with closing(HTTPConnection(endpoint.removeprefix("http://"), timeout=PATIENCE)) as connection:
+        connection.request(*request)
+        response = connection.getresponse()
+        return response.status, response.read()
+
+
+def await_health(endpoints: str) -> None:
+    """A cluster that begins with auth on lets nobody in before it has a token key."""
+    eventually(lambda: all(http(one, "GET", "/health")[0] == 200 for one in endpoints.split(",")))
 
 
 def main() -> None:

@@ -1,0 +1,40 @@
+// Many small jobs that do not depend on each other, some at a time.
+#pragma once
+
+#include <algorithm>
+#include <cstddef>
+#include <mutex>
+#include <thread>
+#include <vector>
+
+#include "absl/status/status.h"
+
+namespace holdfast::ctl {
+
+// Calls about users go through the log: those that are under way together share a sync.
+inline constexpr size_t kCallsAtOnce = 16;
+
+// `job(item)` for each of `items`. The first error is returned, and no job begins after it.
+template <class Items, class Job>
+absl::Status InParallel(Items& items, size_t at_once, const Job& job) {
+  std::mutex mutex;
+  auto next = items.begin();
+  absl::Status result;
+  const auto work = [&] {
+    std::unique_lock lock(mutex);
+    while (result.ok() && next != items.end()) {
+      auto& item = *next++;
+      lock.unlock();
+      const absl::Status status = job(item);
+      lock.lock();
+      result.Update(status);
+    }
+  };
+  std::vector<std::thread> others;
+  for (size_t i = 1; i < std::min(at_once, items.size()); ++i) others.emplace_back(work);
+  work();
+  for (std::thread& thread : others) thread.join();
+  return result;
+}
+
+}  // namespace holdfast::ctl

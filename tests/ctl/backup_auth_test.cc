@@ -1,0 +1,54 @@
+// The order and the count that the users of a backup must have.
+#include <string>
+
+#include <google/protobuf/text_format.h>
+#include <gtest/gtest.h>
+
+#include "base/backup_rules.h"
+#include "holdfast/backup.pb.h"
+
+namespace holdfast::base {
+namespace {
+
+bool IsSoundAuth(const std::string& items, uint32_t format = kBackupFormatWithAuth,
+                 int more_told = 0) {
+  backup::v1::Auth all;
+  EXPECT_TRUE(google::protobuf::TextFormat::ParseFromString("items: [" + items + "]", &all));
+  BackupRules rules;
+  absl::Status status = rules.OnHeader({format, 7, 0});
+  for (const auto& item : all.items()) {  // a frame each: the order holds across them
+    backup::v1::Auth one;
+    *one.add_items() = item;
+    status.Update(rules.OnAuth(one));
+  }
+  const int told = all.items_size() + more_told;
+  status.Update(rules.OnEnd({.auth_items = static_cast<uint64_t>(told)}));
+  return status.ok();
+}
+
+TEST(BackupAuth, StateThenRolesWithTheirPermissionsThenUsers) {
+  EXPECT_TRUE(IsSoundAuth(R"({state{}}, {role{name:'a'}}, {permission{key:'k'}},
+      {permission{key:'k' range_end:'l'}}, {role{name:'b'}}, {permission{key:'j'}},
+      {user{name:'a'}}, {user{name:'b'}})"));
+  EXPECT_FALSE(IsSoundAuth("{user{name:'a'}}"));
+  for (const std::string rest :
+       {"{state{}}", "{}", "{user{}}", "{role{}}", "{permission{key:'k'}}",
+        "{user{name:'a'}}, {user{name:'a'}}", "{role{name:'b'}}, {role{name:'a'}}",
+        "{user{name:'a'}}, {role{name:'b'}}", "{user{name:'a'}}, {permission{key:'k'}}",
+        "{role{name:'a'}}, {permission{}}",
+        "{role{name:'a'}}, {permission{key:'k'}}, {permission{key:'k'}}"}) {
+    EXPECT_FALSE(IsSoundAuth("{state{}}, " + rest)) << rest;
+  }
+}
+
+TEST(BackupAuth, TheFormatAndTheEndAgreeWithIt) {
+  EXPECT_TRUE(IsSoundAuth("", kBackupFormat));
+  EXPECT_FALSE(IsSoundAuth(""));
+  EXPECT_FALSE(IsSoundAuth("{state{}}", kBackupFormat));
+  EXPECT_FALSE(IsSoundAuth("{state{}}", kBackupFormatWithAuth, 1));
+  EXPECT_FALSE(BackupRules().OnHeader({kBackupFormat, 7, 7}).ok());
+  EXPECT_TRUE(BackupRules().OnHeader({kBackupFormatWithAuth, 7, 7}).ok());
+}
+
+}  // namespace
+}  // namespace holdfast::base

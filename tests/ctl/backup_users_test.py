@@ -1,0 +1,95 @@
+#!/usr/bin/env python3
+"""Users and roles through backups and restores of real clusters."""
+
+import json
+
+from shell import ANN, REFUSED, ROOT, USAGE, Base, await_health, main
+
+
+class Backups(Base):
+    def restore(self, words: str, size: int = 1) -> str:
+        """Ends all members and starts a new cluster; what the command said."""
+        for member in self.members:
+            member.kill()
+        said = []
+        self.serve(size, prepare=lambda flags: said.append(self.ctl(f"snapshot restore {words} {flags}")))
+        await_health(self.endpoints)
+        return said[0]
+
+    def told(self, words: str) -> tuple:
+        fields = self.json(words)
+        fields = fields[-1] if isinstance(fields, list) else fields
+        return fields["users"], fields["roles"], fields["auth_enabled"]
+
+    def test_three_members_get_users_rights_and_limits_and_no_token(self) -> None:
+        self.serve(3)
+        self.enable()
+        self.ctl(f"{ROOT} auth limit role app --max-age 4h")
+        self.write("token", self.ctl(f"{ANN} auth token").encode())
+        self.write("file.part", b"left by another program")
+        self.assertEqual(self.told(f"{ROOT} snapshot save file"), (2, 2, True))
+        self.assertEqual((self.folder / "file").stat().st_mode & 0o777, 0o600)
+        self.assertEqual(self.ctl("snapshot status file").split(", ")[9:], ["2", "2", "on\n"])
+        self.assertIn("2 users and 2 roles from the backup. Auth will be on.", self.restore("file", 3))
+        for endpoint in self.endpoints.split(","):
+            self.assertEqual(self.ctl(f"{ANN} get app/k --raw", ENDPOINTS=endpoint), "v")
+            for line in ("get app/k", f"{ANN} get other", "--token-file token get app/k"):
+                self.ctl(line, REFUSED, ENDPOINTS=endpoint)
+        self.assertEqual(self.ctl(f"{ROOT} auth limits"), "role, app, 4h\n")
+
+    def test_no_token_key_is_in_the_file(self) -> None:
+        self.serve()
+        self.enable()
+        self.ctl(f"{ROOT} snapshot save before")
+        self.ctl(f"{ROOT} auth rotate-key")
+        self.ctl(f"{ROOT} auth end-tokens --all")
+        self.ctl(f"{ROOT} snapshot save after")
+        before, after = ((self.folder / name).read_bytes()[:-32] for name in ("before", "after"))
+        # The time, a revision, and the checksums of their frames: a key has 32 bytes.
+        self.assertLess(sum(a != b for a, b in zip(before, after, strict=True)), 28)
+
+    def test_a_restore_sets_roots_password_or_leaves_users_out(self) -> None:
+        self.serve()
+        self.assertEqual(self.told("snapshot save plain"), (0, 0, False))
+        self.enable()
+        self.ctl(f"{ROOT} snapshot save file")
+        for content in (b"\n", b"sesame" * 13, "sesame".encode("utf-16")):
+            self.write("pw", content)
+            self.ctl("snapshot restore file --root-password-file pw --data-dir new", USAGE)
+        self.ctl("snapshot restore file --data-dir new")
+        self.assertEqual(json.loads((self.folder / "new/restore/plan.json").read_text())["format"], 1)
+        self.write("pw", "sesame-n\r\n".encode("utf-8-sig"))
+        for words, size, users in (("file", 3, "ann\nroot\n"), ("file --without-users", 1, "root\n"),
+                                   ("plain", 1, "root\n")):
+            self.assertIn("Auth will be on", self.restore(f"{words} --root-password-file pw", size))
+            self.assertEqual(self.ctl("--user root:sesame-n user list"), users)
+            self.ctl(f"{ROOT} user list", REFUSED)
+        self.assertIn("Auth will be off", self.restore("file --without-users"))
+        self.assertEqual((self.ctl("user list"), self.ctl("get app/k --raw")), ("", "v"))
+
+    def test_a_change_of_users_alone_is_saved_and_ends_no_generation(self) -> None:
+        self.serve()
+        backup = f"{ROOT} backup dir --keep 1 --increments 2"
+        self.ctl(backup)
+        for line, told in (("user add root:sesame-r", (1, 0, False)), ("user grant-role root root", (1, 0, False)),
+                           ("auth enable", (1, 0, True)), ("role add app", (1, 1, True))):
+            self.assertIn("nothing new", self.ctl(backup))
+            self.ctl(f"{ROOT} {line}")
+            self.assertEqual((self.told(backup), self.said), (told, ""))
+        users_alone = "g00001-inc-000000000001-000000000001"  # a name that older releases read
+        self.assertEqual(sorted(path.stem for path in self.folder.glob("dir/*.hfb")),
+                         ["g00001-full-000000000001", users_alone, users_alone + "-2", users_alone + "-3"])
+        for lines in (("put k 2", "user add bob:sesame", "put k 3"), ("user add ann:sesame-a",)):
+            for line in lines:
+                self.ctl(f"{ROOT} {line}")
+            self.ctl(backup)
+        self.assertRegex(self.ctl("backup list dir"), r"^generation 1: .* 1 increments, .* 3 users, 1 roles, auth on\n$")
+        self.assertEqual([self.told(f"backup {verb} dir") for verb in ("list", "verify")], [(3, 1, True)] * 2)
+        for revision, users in ((1, "root"), (2, "bob root"), (0, "ann bob root")):
+            self.assertIn(f"{len(users.split())} users", self.restore(f"dir --revision {revision}"))
+            self.assertEqual(self.ctl(f"{ROOT} user list").split(), users.split())
+            self.ctl("get k", REFUSED)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,174 @@
+#!/usr/bin/python3
+"""`holdfastctl migrate --users`, from a real etcd and from Holdfast."""
+
+import gzip
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import grpc
+
+from shell import ANN, PATIENCE, REFUSED, ROOT, Base, await_health, http, main, read_until
+
+FINISH = "--until-caught-up --verify --finish"
+
+
+class Relay(grpc.GenericRpcHandler):
+    """Before an etcd 3.4. It gives no snapshots, and with an `auth_revision` answers AuthStatus as 3.5 does."""
+
+    def __init__(self, channel: grpc.Channel) -> None:
+        self.channel, self.auth_revision = channel, None
+
+    def service(self, details):
+        def answer(requests, context):
+            if details.method.endswith("/AuthStatus") and self.auth_revision:
+                yield bytes([0x10, 1, 0x18, self.auth_revision])
+                return
+            try:
+                yield from self.channel.stream_stream(details.method)(requests, metadata=details.invocation_metadata)
+            except grpc.RpcError as error:
+                context.abort(error.code(), error.details())
+        return None if details.method.endswith("/Snapshot") else grpc.stream_stream_rpc_method_handler(answer)
+
+
+class Moves(Base):
+    def sides(self, source: str = "etcd --heartbeat-interval 20 --election-timeout 200", target: str = "holdfastd",
+              size: int = 1) -> None:
+        self.source = self.serve(program=source)
+        self.enable()
+        self.serve(size, target)
+        self.migrate = f"migrate --from {self.source} --from-user root:sesame-r --users"
+
+    def there(self, *lines: str) -> None:
+        for line in lines:
+            self.ctl(f"{ROOT} {line}", ENDPOINTS=self.source)
+
+    def post(self, path: str, *requests: dict) -> None:
+        """To the source: what holdfastctl would refuse, or takes too long for."""
+        token = {"Authorization": self.ctl(f"{ROOT} auth token", ENDPOINTS=self.source).strip()}
+        for request in requests:
+            status, body = http(self.source, "POST", f"/v3/auth/{path}", json.dumps(request), token)
+            self.assertEqual(status, 200, body)
+
+    def save(self) -> bytes:
+        self.assertEqual(self.spawn(f"etcdctl --endpoints {self.source} --dial-timeout {PATIENCE}s {ROOT} "
+                                    "snapshot save file").wait(PATIENCE), 0)
+        return (self.folder / "file").read_bytes()
+
+    def refused(self, more: str, words: str) -> None:
+        """And nothing is written."""
+        before = self.json("auth status")
+        self.assertIn(words, self.ctl(f"{self.migrate} {FINISH} {more}", REFUSED))
+        after = self.json("auth status")
+        self.assertEqual(*((seen["auth_revision"], seen["header"]["revision"]) for seen in (before, after)))
+
+    def test_one_command_and_every_login_is_as_before(self) -> None:
+        self.sides(target="holdfastd --password-min-length 20", size=3)
+        self.post("user/add", {"name": "empty"}, *({"name": f"u{i}", "password": f"sesame{i}"} for i in range(150)))
+        self.there("user add cert --no-password", "user add Zoë:sesame-ü", "role add odd", "user grant-role Zoë odd",
+                   f"role grant-permission app read {'b' * 4000} {'c' * 4000}",
+                   "role grant-permission app write x --from-key")
+        self.post("role/grant", *({"name": "odd", "perm": {"range_end": end}} for end in ("", "AA==", "eg==")))
+        self.ctl(f"{self.migrate} {FINISH}")
+        self.assertRegex(self.said, r"(?s)'odd': 3 permissions.*'empty' is left without.*155 users and 3 roles.*auth is on")
+        self.assertEqual(self.said.count("WARNING"), 2)
+        for line in (f"{ANN} get app/k", f"{ANN} user get ann --detail", f"{ROOT} user list", f"{ANN} put y 1",
+                     "--user u149:sesame149 user get u149", f"{ROOT} get '' --prefix"):
+            self.assertEqual(self.ctl(line), self.ctl(line, ENDPOINTS=self.source))
+        for side in (self.source, self.endpoints):
+            for line in (f"{ANN} get y", "--user Zoë:sesame-ü get app/k"):
+                self.assertIn("permission denied", self.ctl(line, REFUSED, ENDPOINTS=side))
+        for name, code in (("cert", REFUSED), ("empty", 0)):
+            self.ctl(f"{ROOT} user passwd {name} --new-user-password {'sesame' * 4}")
+            self.ctl(f"--user {name}:{'sesame' * 4} auth whoami", code)
+
+    def test_it_converges_and_spares_the_targets_own(self) -> None:
+        self.sides()
+        self.there("user add bob:sesame", "user add eve:sesame", "role add old", "user grant-role ann old",
+                   "user grant-role ann root", "role grant-permission app read gone")
+        self.ctl("user add own:sesame")
+        self.ctl("role add app")
+        self.refused("--force", "role 'app' is the target's own")
+        self.ctl("role delete app")
+        killed = self.start(self.migrate)
+        self.assertIn("open to anybody", read_until(killed.stderr.fileno(), "lag 0"))
+        killed.kill()
+        self.assertEqual(self.ctl("user list").split(), ["ann", "bob", "eve", "own", "root"])
+        self.there("user delete bob", "role delete old", "user revoke-role ann root", "role revoke-permission app gone",
+                   "user delete eve", "user add eve --no-password", "role grant-permission app read app/ --prefix")
+        following = self.start(f"{self.migrate} --verify --finish")
+        read_until(following.stderr.fileno(), "lag 0")
+        self.there("user passwd ann --new-user-password sesame-late")
+        following.terminate()
+        self.assertEqual(following.wait(PATIENCE), 0)
+        self.assertEqual(self.ctl(f"{ROOT} user list").split(), ["ann", "eve", "own", "root"])
+        rights = "--user ann:sesame-late user get ann --detail"
+        self.assertEqual(self.ctl(rights), self.ctl(rights, ENDPOINTS=self.source))
+        for login, code in ((ANN, REFUSED), ("--user eve:sesame", REFUSED), ("--user own:sesame", 0)):
+            self.ctl(f"{login} auth whoami", code)
+
+    def test_a_file_must_be_whole_current_and_of_this_etcd(self) -> None:
+        self.sides()
+        whole = self.save()
+        member = self.json(f"{ROOT} user list", ENDPOINTS=self.source)["header"]["member_id_hex"].encode()
+        for content, words in ((whole[:9000], "cut off"), (whole.replace(b"$2a$", b"$2b$"), "SHA-256"),
+                               (gzip.compress(whole), "no snapshot of etcd"), (b"", "no snapshot of etcd"),
+                               (whole[:-32].replace(b"authUsers", b"authUserz"), "not etcd's"),
+                               (whole[:-32].replace(member, b"f" * len(member)), "another cluster")):
+            self.write("bad", content)
+            self.refused("--etcd-snapshot bad", words)
+        self.refused("--etcd-snapshot m0", "a directory")
+        for lines in (["user passwd ann --new-user-password sesame-2"], ["role add new"],
+                      ["user delete ann", "user add ann:sesame-3", "user grant-role ann app"]):
+            self.there(*lines)
+            self.refused("--etcd-snapshot file", "older than the last change")
+            self.save()
+        self.ctl(f"{self.migrate} --until-caught-up --etcd-snapshot file")
+        self.write("db", (self.folder / "m0/member/snap/db").read_bytes())
+        self.ctl(f"{self.migrate} {FINISH} --etcd-snapshot db")
+        self.assertIn("after 0 changes", self.said)
+        self.ctl("--user ann:sesame-3 get app/k")
+
+    def test_where_no_snapshot_can_be_fetched_the_auth_revision_judges_a_file(self) -> None:
+        self.sides()
+        revision = max(rest[7] for rest in self.save().split(b"authRevision")[1:])
+        relay = Relay(self.enterContext(grpc.insecure_channel(self.source.removeprefix("http://"))))
+        server = grpc.server(ThreadPoolExecutor(8), [relay])
+        self.migrate = self.migrate.replace(self.source, f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}")
+        server.start()
+        self.addCleanup(server.stop, None)
+        self.refused("", "fetching its snapshot")
+        relay.auth_revision = revision + 1
+        self.refused("--etcd-snapshot file", "older than the last change")
+        for relay.auth_revision in (revision, None):
+            self.ctl(f"{self.migrate} --until-caught-up --etcd-snapshot file")
+            self.assertEqual("OLD password" in self.said, relay.auth_revision is None)
+
+    def test_what_cannot_work_is_told_before_anything_is_written(self) -> None:
+        self.sides()
+        self.refused(f"--endpoints {self.endpoints},{self.source}", "is an etcd")
+        self.there("role grant-permission app read '' --prefix", f"role add {'n' * 1025}")
+        self.refused("--from-user ann:sesame-a", "--from-user with role root")
+        self.refused("", "1025 bytes in its name")
+        keys_alone = self.migrate.replace("--users", "--until-caught-up")
+        self.ctl(keys_alone)
+        self.assertIn("WARNING: the source has auth on", self.said)
+        self.there("auth disable", f"role delete {'n' * 1025}")
+        self.ctl(keys_alone)
+        self.assertNotIn("WARNING", self.said)
+        self.ctl(f"{self.migrate} {FINISH}")
+        self.assertEqual(self.ctl("user list"), "ann\nroot\n")
+
+    def test_from_holdfast_into_one_that_was_founded_with_auth_on(self) -> None:
+        self.write("pw", b"sesame-t")
+        self.sides("holdfastd", "holdfastd --root-password-file pw")
+        await_health(self.endpoints)
+        self.there("auth limit user ann --max-age 4h", "auth limit role app --max-age 5m")
+        for words in ("--until-caught-up", FINISH):
+            self.ctl(f"--user root:sesame-t {self.migrate} {words}")
+            self.ctl(f"{ANN} get app/k")
+        self.ctl("--user root:sesame-t auth whoami", REFUSED)
+        self.assertEqual(self.ctl(f"{ROOT} auth limits"), "user, ann, 4h\nrole, app, 5m\n")
+
+
+if __name__ == "__main__":
+    main()

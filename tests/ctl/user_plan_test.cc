@@ -1,0 +1,100 @@
+#include "client/ctl/user_plan.h"
+
+#include <gmock/gmock.h>
+
+#include "base/password.h"
+
+namespace holdfast::ctl {
+namespace {
+
+using ::testing::ElementsAre;
+using ::testing::HasSubstr;
+using ::testing::Key;
+
+UserSet SomeUsers() {
+  UserSet set = {.users = {{"root", {"r", {"root"}}}, {"ann", {"a", {"app"}}}}, .enabled = true};
+  set.roles["app"].permissions[{"k", ""}] = {.read = true};
+  return set;
+}
+
+std::string Obstacles(const UserSet& source, const UserSet& target = {}) {
+  return PlanUsers(source, target, {}).status().ToString();
+}
+
+TEST(UserPlan, WhatItMadeFollowsTheSourceAndTheTargetsOwnStay) {
+  UserSet source = SomeUsers();
+  const UserPlan first = PlanUsers(source, {}, {}).value();
+  EXPECT_TRUE(first.enable);
+  UserSet target = first.wanted;
+  target.users["own"] = {"o", {"app"}};
+  target.users["ann"].max_age_ms = 5000;  // of which an etcd says nothing
+  EXPECT_EQ(PlanUsers(source, target, first.made).value().wanted, target);
+  source.users.erase("ann");
+  source.roles.clear();
+  const UserPlan second = PlanUsers(source, target, first.made).value();
+  ASSERT_THAT(second.wanted.users, ElementsAre(Key("own"), Key("root")));
+  EXPECT_TRUE(second.wanted.users.at("own").roles.empty());
+  EXPECT_THAT(second.made, ElementsAre("user/root"));
+}
+
+TEST(UserPlan, ANamesakeMustBeEqualAndStaysTheTargets) {
+  UserSet target = SomeUsers();
+  EXPECT_TRUE(PlanUsers(SomeUsers(), target, {}).value().made.empty());
+  target.roles["app"].permissions[{"k", ""}].write = true;
+  target.users["ann"].hash = "other";
+  EXPECT_THAT(Obstacles(SomeUsers(), target), HasSubstr("role 'app' is the target's own"));
+  EXPECT_THAT(Obstacles(SomeUsers(), target), HasSubstr("user 'ann' is the target's own"));
+}
+
+TEST(UserPlan, RootIsNeverLockedOut) {
+  UserSet source = SomeUsers();
+  const UserSet target = {.users = {{"root", {"t", {"root"}}}}, .enabled = true};
+  const UserPlan plan = PlanUsers(source, target, {}).value();
+  EXPECT_EQ(plan.wanted.users.at("root").hash, "t");
+  EXPECT_EQ(plan.root_hash, "r");
+  for (const bool no_password : {false, true}) {
+    source.users["root"] = {"", {"root"}, no_password};
+    EXPECT_THAT(Obstacles(source), HasSubstr("lock everybody out"));
+    EXPECT_EQ(PlanUsers(source, target, {}).value().wanted.users.at("root"),
+              target.users.at("root"));
+  }
+  source.users["ann"].roles.insert("root");
+  EXPECT_EQ(Obstacles(source), "OK");
+}
+
+TEST(UserPlan, RightsEndBeforeOthersBegin) {
+  UserSet wanted = SomeUsers();
+  EXPECT_TRUE(ChangesBetween(wanted, wanted).empty());
+  wanted.users["ann"] = {"new", {"root"}};
+  wanted.roles["app"].permissions = {{{"l", ""}, {.write = true}}};
+  EXPECT_THAT(ChangesBetween(SomeUsers(), wanted),
+              ElementsAre(Key(UserStep::kRevokeRole), Key(UserStep::kRevokePermission),
+                          Key(UserStep::kSetPassword), Key(UserStep::kGrantPermission),
+                          Key(UserStep::kGrantRole)));
+}
+
+TEST(UserPlan, WhatHoldfastRefusesIsFoundBeforehand) {
+  UserSet set = SomeUsers();
+  const std::string good = base::HashPassword(base::Secret("x"), 4).value();
+  set.users = {{"cert", {good, {}, true}},
+               {"dear", {base::UnmatchableHash(17)}},
+               {"empty", {base::HashPassword({}, 4).value()}},
+               {"root", {good, {"gone", "root"}}}};
+  set.roles["app"].permissions[{"", "z"}] = set.roles["app"].permissions[{"b", "a"}] = {true, true};
+  std::set<std::string> sound;
+  EXPECT_THAT(DropUnfit(&set, &sound),
+              ElementsAre(HasSubstr("'app': 2 permissions"), HasSubstr("cost 16"),
+                          HasSubstr("user 'empty'")));
+  EXPECT_EQ(set.roles, SomeUsers().roles);
+  for (const auto& [name, user] : set.users) EXPECT_EQ(user.hash, name == "root" ? good : "");
+  EXPECT_THAT(set.users["root"].roles, ElementsAre("root"));
+  set.users[std::string(1024, 'n')] = {};
+  EXPECT_EQ(Obstacles(set), "OK");
+  set.users[std::string(1025, 'n')] = {};
+  set.roles["\xff"].permissions[{"a", std::string(4097, 'z')}] = {true};
+  EXPECT_THAT(BeyondLimits(set),
+              ElementsAre(HasSubstr("1025 bytes"), HasSubstr("UTF-8"), HasSubstr("4097 bytes")));
+}
+
+}  // namespace
+}  // namespace holdfast::ctl
