@@ -33,7 +33,7 @@ add_library(holdfast_client STATIC
   mirror/mirror_set.cc mirror/operators_layer.cc mirror/probation.cc mirror/published.cc
   mirror/uplink.cc mirror/denials.cc mirror/mirror_auth.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
-  versions/version_store.cc
+  versions/version_store.cc mirror/mirror_adopted.cc c_bridge.cc
   ${holdfast_inner_objects})
 add_library(holdfast::holdfast ALIAS holdfast_client)
 set_target_properties(holdfast_client PROPERTIES OUTPUT_NAME holdfast EXPORT_NAME holdfast)

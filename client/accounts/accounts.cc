@@ -57,7 +57,7 @@ class Accounts::Impl {
   // What one call sees.
   struct View {
     AccountBook book;
-    std::optional<MirrorSnapshot> held_back;
+    std::optional<internal::RefusedSet> held_back;
     bool clock_synchronized = false;
     int64_t boot_ns = 0;
   };
@@ -67,7 +67,7 @@ class Accounts::Impl {
 
   absl::StatusOr<View> Look() const {
     Result<MirrorSnapshot> read = mirror->Snapshot();
-    std::optional<MirrorSnapshot> held_back;
+    std::optional<internal::RefusedSet> held_back;
     if (read.ok() && read->fresh.superseded()) {
       held_back = mirror->HeldBack();
       if (!held_back.has_value()) read = mirror->Snapshot();  // it has just been let through
@@ -89,7 +89,7 @@ class Accounts::Impl {
     absl::StatusOr<Identity> who = view.book.Admit(grant, *standing, young);
     if (!who.ok()) return who;
     if (view.held_back.has_value()) {
-      // Accounts U4: a set that is held back gives nothing, but its sound records take away.
+      // Accounts U4: a set that is held back gives nothing, but it takes away.
       AccountBook later = view.book;
       later.newer = *view.held_back;
       const auto then = later.Of(grant);

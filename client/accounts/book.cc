@@ -34,12 +34,12 @@ struct Found {
 template <class Record>
 absl::StatusOr<Found<Record>> LookUp(const AccountBook& book, const std::string& key,
                                      const char* what) {
-  if (const std::optional<EntryView> entry = book.newer.Find(key)) {
-    if (auto record = accounts::Parse<Record>(*entry); record.ok()) {
-      return Found<Record>{*std::move(record), entry->create_revision};
-    }
+  std::optional<EntryView> entry = book.newer.records.Find(key);
+  if (book.newer.IsMeant(key)) {
+    if (!entry.has_value()) return book.No(fmt::format("the {} is removed", what));
+  } else if (!entry.has_value() || !accounts::Parse<Record>(*entry).ok()) {
+    entry = book.records.Find(key);
   }
-  const std::optional<EntryView> entry = book.records.Find(key);
   if (!entry.has_value()) {
     // Accounts U2.
     if (book.fresh.Within(kFreshWithin) && !book.fresh.superseded()) {

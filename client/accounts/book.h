@@ -11,6 +11,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "client/accounts/grant.h"
+#include "client/mirror/refused_set.h"
 #include "holdfast/account_records.h"
 #include "holdfast/accounts.h"
 #include "holdfast/snapshot.h"
@@ -31,7 +32,7 @@ struct AccountBook {
   MirrorSnapshot records;
   Freshness fresh;
   absl::Time now;
-  MirrorSnapshot newer = {};  // its sound records stand in the place of those in `records`
+  RefusedSet newer = {};  // what is sound or meant in it stands in the place of `records`
 
   absl::StatusOr<Standing> OfUser(std::string_view name) const;
   absl::StatusOr<Standing> OfKey(std::string_view id) const;

@@ -30,7 +30,14 @@ add_library(holdfast_ctl STATIC
   holdfast_users.cc
   migrate_users.cc
   user_plan.cc
-  user_set.cc)
+  user_set.cc
+  accounts_command.cc
+  accounts_desk.cc
+  accounts_import.cc
+  accounts_options.cc
+  accounts_signers.cc
+  accounts_survey.cc
+  accounts_users.cc)
 target_compile_definitions(holdfast_ctl PRIVATE HOLDFAST_VERSION="${PROJECT_VERSION}")
 target_include_directories(holdfast_ctl PUBLIC ${PROJECT_SOURCE_DIR})
 target_include_directories(holdfast_ctl SYSTEM PUBLIC

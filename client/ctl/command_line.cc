@@ -602,6 +602,8 @@ void Declare(CLI::App& app, CommandLine& line) {
   AddRoleCommands(app, line.auth);
   AddAuthCommands(app, line.auth);
   AddRecover(*app.get_subcommand("auth"), line.recover);
+  DeclareAccounts(AddCommand(app, "accounts", "A service's own users, API keys and signers"),
+                  line.accounts);
   AddSnapshotCommands(app, line);
   AddBackupCommands(app, line);
   AddCacheCommands(app, line);

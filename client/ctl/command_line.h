@@ -7,6 +7,7 @@
 
 #include <CLI/CLI.hpp>
 
+#include "client/ctl/accounts_command.h"
 #include "client/ctl/auth_commands.h"
 #include "client/ctl/auth_recover.h"
 #include "client/ctl/backup_directory.h"
@@ -41,6 +42,7 @@ struct CommandLine {
   CacheArgs cache;
   LoginArgs login;
   LoginArgs from_login;
+  AccountsArgs accounts;
   AuthArgs auth;
   RecoverArgs recover;
 };

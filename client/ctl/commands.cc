@@ -40,6 +40,15 @@ absl::Status About(std::string_view what, const absl::Status& status) {
   return absl::Status(status.code(), fmt::format("{}: {}", what, base::Message(status)));
 }
 
+absl::StatusOr<std::unique_ptr<Client>> OpenClient(const Common& common) {
+  Client::Options options{
+      .endpoints = common.endpoints, .tls = common.tls, .credentials = common.credentials};
+  // One person's single command is no herd: it may try as often as its time allows.
+  options.retry.budget_ratio = 1;
+  options.retry.budget_per_second = 10;
+  return Client::Open(std::move(options));
+}
+
 namespace {
 
 constexpr int64_t kPage = 1000;
@@ -57,15 +66,6 @@ ExitCode Fail(const absl::Status& status, Io io) {
 ExitCode UsageError(const absl::Status& status, Io io) {
   io.err << "holdfastctl: " << base::Message(status) << "\n";
   return kUsage;
-}
-
-absl::StatusOr<std::unique_ptr<Client>> Open(const Common& common) {
-  Client::Options options{
-      .endpoints = common.endpoints, .tls = common.tls, .credentials = common.credentials};
-  // One person's single command is no herd: it may try as often as its time allows.
-  options.retry.budget_ratio = 1;
-  options.retry.budget_per_second = 10;
-  return Client::Open(std::move(options));
 }
 
 absl::StatusOr<std::string> ReadAll(std::istream& in) {
@@ -164,7 +164,7 @@ ExitCode Get(const Common& common, const GetArgs& args, Io io) {
   if (args.raw && common.json) {
     return UsageError(absl::InvalidArgumentError("--raw goes without -w json"), io);
   }
-  const auto client = Open(common);
+  const auto client = OpenClient(common);
   if (!client.ok()) return UsageError(client.status(), io);
   const auto read = ReadPages(**client, args, common.timeout);
   if (!read.ok()) return Fail(read.status(), io);
@@ -186,7 +186,7 @@ ExitCode Get(const Common& common, const GetArgs& args, Io io) {
 
 ExitCode Put(const Common& common, const std::string& key, std::optional<std::string> value,
              Io io) {
-  const auto client = Open(common);
+  const auto client = OpenClient(common);
   if (!client.ok()) return UsageError(client.status(), io);
   if (!value.has_value() || value == "-") {
     auto input = ReadAll(io.in);
@@ -206,7 +206,7 @@ ExitCode Put(const Common& common, const std::string& key, std::optional<std::st
 }
 
 ExitCode Delete(const Common& common, const std::string& key, bool prefix, Io io) {
-  const auto client = Open(common);
+  const auto client = OpenClient(common);
   if (!client.ok()) return UsageError(client.status(), io);
   if (prefix && key.empty() && io.terminal && !Confirmed(**client, common.timeout, io)) {
     return UsageError(absl::CancelledError("nothing was deleted"), io);
@@ -221,7 +221,7 @@ ExitCode Delete(const Common& common, const std::string& key, bool prefix, Io io
 }
 
 ExitCode RunTxn(const Common& common, Io io) {
-  const auto client = Open(common);
+  const auto client = OpenClient(common);
   if (!client.ok()) return UsageError(client.status(), io);
   const auto script = ReadAll(io.in);
   if (!script.ok()) return UsageError(script.status(), io);
@@ -234,7 +234,7 @@ ExitCode RunTxn(const Common& common, Io io) {
 }
 
 ExitCode Status(const Common& common, Io io) {
-  const auto client = Open(common);  // checks the endpoints, once for all
+  const auto client = OpenClient(common);  // checks the endpoints, once for all
   if (!client.ok()) return UsageError(client.status(), io);
   const auto all = AskStatus(common);
   io.out << (common.json ? StatusJson(all) : StatusText(all)) << std::flush;
@@ -244,7 +244,7 @@ ExitCode Status(const Common& common, Io io) {
 }
 
 ExitCode Health(const Common& common, Io io) {
-  if (const auto client = Open(common); !client.ok()) return UsageError(client.status(), io);
+  if (const auto client = OpenClient(common); !client.ok()) return UsageError(client.status(), io);
   const auto all = AskHealth(common);
   io.out << (common.json ? HealthJson(all) : HealthText(all)) << std::flush;
   ExitCode worst = kOk;
@@ -253,7 +253,7 @@ ExitCode Health(const Common& common, Io io) {
 }
 
 ExitCode ListMembers(const Common& common, Io io) {
-  const auto client = Open(common);  // checks the endpoints, once for all
+  const auto client = OpenClient(common);  // checks the endpoints, once for all
   if (!client.ok()) return UsageError(client.status(), io);
   const auto members = AskMembers(common);
   if (!members.ok()) return Fail(members.status(), io);

@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <istream>
+#include <memory>
 #include <optional>
 #include <ostream>
 #include <string>
@@ -30,6 +31,8 @@ struct Common {
   TlsOptions tls = {};
   Credentials credentials = {};
 };
+
+absl::StatusOr<std::unique_ptr<Client>> OpenClient(const Common& common);
 
 struct GetArgs {
   std::string key = {};

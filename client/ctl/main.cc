@@ -96,6 +96,10 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line) {
   if (app.got_subcommand("endpoint")) return Health(line.common, Console());
   const CLI::App& group = *app.get_subcommands().front();
   if (group.get_name() == "member") return RunMember(group, line);
+  if (group.get_name() == "accounts") {
+    return RunAccounts(group.get_subcommands().front()->get_name(), line.common, line.accounts,
+                       Console());
+  }
   return RunAuthCommand(group.get_name() + " " + group.get_subcommands().front()->get_name(),
                         line.common, line.auth, Console());
 }

@@ -5,7 +5,6 @@
 
 #include <fmt/format.h>
 
-#include "absl/synchronization/notification.h"
 #include "base/strings.h"
 #include "client/claim.h"
 #include "client/mirror/guards.h"
@@ -292,7 +291,7 @@ void MirrorImpl::Accept(const Version& version, const std::vector<Verdict::Parse
 }
 
 void MirrorImpl::Publish() {
-  if (refused_revision_ != 0) TellHeldBack(head_.records);
+  if (refused_revision_ != 0) TellHeldBack();
   claim_.source = accepted_.from_disk ? Source::kDisk : Source::kMirror;
   store_.Publish(accepted_.records, {.revision = accepted_.revision,
                                      .incarnation = accepted_.incarnation,
@@ -302,7 +301,7 @@ void MirrorImpl::Publish() {
                                      .usable = usable_,
                                      .layer = accepted_.layer,
                                      .lives = lives_.values()});
-  if (refused_revision_ == 0) TellHeldBack({});
+  if (refused_revision_ == 0) TellHeldBack();
   Notify();
 }
 
@@ -358,38 +357,6 @@ void MirrorImpl::MarkAccepted(uint64_t revision) {
     if (!self->candidate_.has_value()) self->judged_build_ = 0;
     self->Consider();
   });
-}
-
-void MirrorImpl::Adopt(Validator guard) {
-  if (process_ != ProcessGeneration()) return;  // a forked child has no engine
-  const auto done = std::make_shared<absl::Notification>();
-  const bool posted =
-      options_.scheduler->Post([self = shared_from_this(), guard = std::move(guard), done] {
-        self->adopters_guard_ = guard;
-        if (self->probation_.ForgetSuspects() && self->keeper_ != nullptr) {
-          self->keeper_->ForgetSuspects(self->slot_);
-        }
-        self->EndProbation();
-        if (self->refused_revision_ != 0 && !self->candidate_.has_value()) self->judged_build_ = 0;
-        self->take_from_ = -absl::InfiniteDuration();  // its reader has come
-        self->Consider();
-        done->Notify();
-      });
-  if (posted && !options_.scheduler->OnThread()) done->WaitForNotification();
-}
-
-void MirrorImpl::TellHeldBack(MirrorSnapshot set) {
-  if (adopters_guard_ == nullptr) return;
-  std::lock_guard lock(told_mutex_);
-  std::swap(told_held_back_, set);
-}
-
-std::optional<MirrorSnapshot> MirrorImpl::HeldBack() const {
-  std::unique_lock lock(told_mutex_, std::defer_lock);
-  // In a forked child nobody writes, and the lock may be held by a thread that is not there.
-  if (process_ == ProcessGeneration()) lock.lock();
-  if (told_held_back_.revision() == 0) return std::nullopt;
-  return told_held_back_;
 }
 
 void MirrorImpl::SetLink(Link link, const absl::Status& why) {

@@ -29,6 +29,7 @@
 #include "client/mirror/judge.h"
 #include "client/mirror/live_keys.h"
 #include "client/mirror/probation.h"
+#include "client/mirror/refused_set.h"
 #include "client/mirror/version.h"
 #include "client/process.h"
 #include "client/versions/version_store.h"
@@ -105,7 +106,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   // on trial. `guard` runs on the engine's thread, in place of the guards of deletion and growth.
   void Adopt(Validator guard);
   // Of an adopted mirror: the newest set, for at least as long as what is served is superseded.
-  std::optional<MirrorSnapshot> HeldBack() const;
+  std::optional<RefusedSet> HeldBack() const;
 
   // --- engine ---
   struct Position {
@@ -193,7 +194,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void Reroot();
   void NoteTrial();
   void EndProbation();
-  void TellHeldBack(MirrorSnapshot set);
+  void TellHeldBack();
   void OnGood(uint64_t revision);
   void WriteSoon();
   GenerationInfo Generation() const;
@@ -220,8 +221,8 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   mutable std::mutex told_mutex_;  // of the refusal, for status()
   uint64_t told_refused_revision_ = 0;
   absl::Status told_refused_why_;
-  absl::Status told_denied_;  // the engine, which alone writes it, reads it without the lock
-  MirrorSnapshot told_held_back_;
+  absl::Status told_denied_;   // the engine, which alone writes it, reads it without the lock
+  RefusedSet told_held_back_;  // and so this
   const uint64_t process_ = ProcessGeneration();
   std::atomic<bool> forgotten_ = false;
   mutable std::mutex wait_mutex_;

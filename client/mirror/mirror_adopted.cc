@@ -1,0 +1,54 @@
+// MirrorImpl and a reader inside this library, who brings his own guard.
+#include <utility>
+
+#include "absl/synchronization/notification.h"
+#include "client/mirror/mirror_impl.h"
+
+namespace holdfast::internal {
+
+void MirrorImpl::Adopt(Validator guard) {
+  if (process_ != ProcessGeneration()) return;  // a forked child has no engine
+  const auto done = std::make_shared<absl::Notification>();
+  const bool posted =
+      options_.scheduler->Post([self = shared_from_this(), guard = std::move(guard), done] {
+        self->adopters_guard_ = guard;
+        if (self->probation_.ForgetSuspects() && self->keeper_ != nullptr) {
+          self->keeper_->ForgetSuspects(self->slot_);
+        }
+        self->EndProbation();
+        if (self->refused_revision_ != 0 && !self->candidate_.has_value()) self->judged_build_ = 0;
+        self->take_from_ = -absl::InfiniteDuration();  // its reader has come
+        self->Consider();
+        done->Notify();
+      });
+  if (posted && !options_.scheduler->OnThread()) done->WaitForNotification();
+}
+
+void MirrorImpl::TellHeldBack() {
+  if (adopters_guard_ == nullptr) return;
+  RefusedSet next;
+  if (refused_revision_ != 0) next = {head_.records, told_held_back_.meant};
+  const MirrorSnapshot& last = told_held_back_.records;
+  if (refused_revision_ != 0 && last.revision() != 0 && adopters_guard_(last, next.records).ok()) {
+    auto meant = std::make_shared<std::set<std::string>>();
+    if (next.meant != nullptr) *meant = *next.meant;
+    VersionStore::Diff(last, next.records, SIZE_MAX,
+                       [&](std::string_view key, const EntryView* was, const EntryView*) {
+                         if (was != nullptr && meant->size() < RefusedSet::kMeantMax)
+                           meant->emplace(key);
+                       });
+    next.meant = std::move(meant);
+  }
+  std::lock_guard lock(told_mutex_);
+  std::swap(told_held_back_, next);
+}
+
+std::optional<RefusedSet> MirrorImpl::HeldBack() const {
+  std::unique_lock lock(told_mutex_, std::defer_lock);
+  // In a forked child nobody writes, and the lock may be held by a thread that is not there.
+  if (process_ == ProcessGeneration()) lock.lock();
+  if (told_held_back_.records.revision() == 0) return std::nullopt;
+  return told_held_back_;
+}
+
+}  // namespace holdfast::internal

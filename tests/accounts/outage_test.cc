@@ -1,0 +1,128 @@
+// Accounts U1, U2 and U4: a copy that grows old, because the store is gone or a set is held back.
+#include <utility>
+
+#include "tests/accounts/service.h"
+
+namespace holdfast::accounts {
+namespace {
+
+using Outage = Service;
+
+TEST_F(Outage, PeopleLogInAndNobodyRisesUntilThePolicyEndsIt) {
+  ann.scopes.emplace_back("admin");  // in both lists: the stricter one counts
+  Put("users/ann", ann);
+  const std::string before = Issue(Login());
+  store.StopServing();
+  clock.Advance(absl::Seconds(30));
+  EXPECT_TRUE(Login().value().Has("admin"));
+  clock.Advance(absl::Minutes(1));
+  for (const auto& who : {Login(), accounts->CheckSession(before)}) {
+    EXPECT_EQ(who.value().scopes, (Scopes{"read", "write"}));
+    EXPECT_EQ(who.value().withheld_scopes, Scopes{"admin"});
+  }
+  const std::string during = Issue(Login(), absl::Hours(48));
+  EXPECT_TRUE(Refused(Login("bob"), "may be newer", Code::kUnavailable));
+  EXPECT_TRUE(Refused(accounts->CheckApiKey("x" + key.text), "may be newer", Code::kUnavailable));
+  EXPECT_TRUE(Refused(accounts->CheckPassword("ann", "x"), "up to 1m3"));
+  clock.Advance(absl::Hours(24));
+  for (const auto& who :
+       {Login(), accounts->CheckApiKey(key.text), accounts->CheckSession(during)}) {
+    EXPECT_TRUE(Refused(who, "policy", Code::kFailedPrecondition));
+  }
+  store.ResumeServing();
+  Start();
+  EXPECT_FALSE(accounts->CheckSession(during).value().Has("admin"));
+}
+
+TEST_F(Outage, FreshScopesEndWithoutReducedAfterToo) {
+  Start(Policy::FailStatic());
+  store.StopServing();
+  clock.Advance(absl::Minutes(4));
+  EXPECT_TRUE(Login().value().Has("admin"));
+  clock.Advance(absl::Minutes(2));
+  EXPECT_FALSE(Login().value().Has("admin"));
+}
+
+TEST_F(Outage, ASignerThatACopyLacksMayBeNew) {
+  const std::string token = Issue(Login());
+  Await(store.Delete("/a/signers/" + signer.id));
+  store.StopServing();
+  clock.Advance(absl::Minutes(1));
+  EXPECT_TRUE(Refused(accounts->CheckSession(token), "may be newer", Code::kUnavailable));
+}
+
+struct Losses : Service {
+  // A hundred users, at once: growth is never held.
+  Losses() {
+    Await(PutMany("users/x", 69, ToJson(ann)));
+    Await(PutMany("users/y", 30, ToJson(ann)));
+  }
+
+  uint64_t PutMany(const std::string& stem, int count, const std::string& value) {
+    std::vector<std::pair<std::string, std::string>> records(count, {"/a/" + stem, value});
+    for (int i = 0; i < count; ++i) records[i].first += std::to_string(i);
+    return store.Put(records);
+  }
+
+  void ExpectHeld(uint64_t revision, std::string_view why) {
+    const Mirror* mirror = client->mirror("/a/");
+    ASSERT_TRUE(
+        store.WaitUntil([&] { return mirror->status().refused_revision == revision; }, kPatience));
+    EXPECT_TRUE(Says(mirror->status().refused_why, Code::kFailedPrecondition, why));
+  }
+};
+
+TEST_F(Losses, ThirtyPerCentPassAndMoreWaitForAnApprovalThatFits) {
+  Put("approved", Approval{});  // of another day
+  Await(store.DeletePrefix("/a/users/y"));
+  ExpectHeld(store.DeletePrefix("/a/users/x"), "accounts approve");
+  EXPECT_TRUE(Login("x1").ok());
+  ExpectHeld(store.Put("/a/approved", ToJson(Approval{.users = 70})), "69 records");
+  Put("approved", Approval{.users = 1});
+  EXPECT_TRUE(Refused(Login("x1"), "no such user"));
+}
+
+TEST_F(Losses, WhatIsHeldBackAgesAndGivesNothingButStillTakesAway) {
+  ExpectHeld(PutMany("users/x", 31, "{"), "no JSON");
+  store.Put("/a/users/new", ToJson(ann));
+  ann.scopes = {"read", "more"};
+  store.Put("/a/users/y1", ToJson(ann));
+  ann.disabled = true;
+  const uint64_t last = store.Put("/a/users/ann", ToJson(ann));
+  ExpectHeld(last, "31 records");
+  EXPECT_TRUE(Refused(Login(), "disabled"));
+  EXPECT_TRUE(Refused(accounts->CheckApiKey(key.text), "disabled"));
+  EXPECT_TRUE(Refused(Login("new"), "may be newer", Code::kUnavailable));
+  clock.Advance(absl::Minutes(2));
+  const int marks = store.marks();
+  ASSERT_TRUE(store.WaitUntil([&] { return store.marks() > marks + 2; }, kPatience));
+  EXPECT_GE(Login("x1").value().fresh.MaxAge(), absl::Minutes(2));
+  EXPECT_EQ(Login("y1").value().scopes, Scopes{"read"});
+  client->mirror("/a/")->MarkAccepted(last);
+  Await(last);
+  EXPECT_TRUE(Login("new").ok());
+}
+
+TEST_F(Losses, WhatIsRemovedOrSpoiltAfterTheAccidentCountsButNoSecondAccident) {
+  const std::string session = Issue(Login("x1"));
+  ExpectHeld(store.DeletePrefix("/a/users/x"), "gone");
+  store.Delete("/a/keys/" + key.id);
+  store.Delete("/a/signers/" + signer.id);
+  store.Put("/a/users/y2", R"({"disabled": "true"})");
+  ExpectHeld(store.Delete("/a/users/y1"), "gone");
+  ExpectHeld(store.DeletePrefix("/a/users/y"), "gone");
+  EXPECT_TRUE(Refused(accounts->CheckApiKey(key.text), "API key is removed"));
+  EXPECT_TRUE(Refused(accounts->CheckSession(session), "signer is removed"));
+  for (const char* name : {"y1", "y2"}) EXPECT_TRUE(Refused(Login(name), "removed"));
+  for (const char* name : {"x1", "y3"}) EXPECT_TRUE(Login(name).ok());
+}
+
+TEST_F(Losses, KeysAreMissedUnlessTheyGoWithTheirUser) {
+  Await(PutMany("keys/k", 200, ToJson(key.record)));
+  ExpectHeld(store.DeletePrefix("/a/keys/"), "201 records");
+  EXPECT_TRUE(accounts->CheckApiKey(key.text).ok());
+  Await(store.Delete("/a/users/ann"));
+}
+
+}  // namespace
+}  // namespace holdfast::accounts

@@ -1,0 +1,287 @@
+#!/usr/bin/env python3
+"""holdfastctl accounts, the Python module (and so the C interface) and docs/accounts.md, on a real member.
+
+process_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast_c)
+"""
+
+import base64
+import copy
+import hashlib
+import json
+import os
+import re
+import sys
+import time
+from pathlib import Path
+
+import jwt
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+SOURCE = Path(__file__).resolve().parents[2]
+MODULE = {"HOLDFAST_LIBRARY": str(Path(sys.argv[1]).resolve() / "client/libholdfast.so"),
+          "PYTHONPATH": str(SOURCE / "client/python")}
+os.environ.update(MODULE)
+sys.path[1:1] = [MODULE["PYTHONPATH"], str(SOURCE / "tests/ctl")]
+
+import holdfast  # noqa: E402
+from shell import PATIENCE, REFUSED, UNAVAILABLE, USAGE, Base, eventually, main, read_until  # noqa: E402
+from ctl_auth_test import HASH  # noqa: E402
+
+NOT_FOUND = 1
+PREFIXES = [{"prefix": prefix, "policy": "fail-static"} for prefix in ("/accounts/", "/accounts-signing/")]
+
+
+class Store(Base):
+    def setUp(self) -> None:
+        super().setUp()
+        self.serve()
+        self.client = None
+
+    def config(self, prefixes: list = PREFIXES) -> dict:
+        return {"endpoints": [self.endpoints], "disk_dir": str(self.folder / "cache"), "prefixes": prefixes}
+
+    def open(self, prefixes: list = PREFIXES) -> None:
+        self.client = self.enterContext(holdfast.Client(**self.config(prefixes)))
+        self.accounts = holdfast.Accounts(self.client, "/accounts/")
+
+    def do(self, words: str, given: bytes = b""):
+        """Returns when the service has seen it."""
+        answer = self.json("accounts " + words, given=given)
+        for key in ("/accounts/seen", "/accounts-signing/seen") if self.client else ():
+            self.client.put(key, "")
+            self.client.mirror(key).wait_for(self.client.delete(key).token, PATIENCE)
+        return answer
+
+    def fill(self) -> None:
+        self.signer = self.do("signer")["id"]
+        self.do("add ann --cost 4 --scopes 'read, write' --fresh-scopes admin", b"sesame-h\n")
+
+    def login(self, name: str = "ann", password: str = "sesame-h") -> holdfast.Identity:
+        return self.accounts.check_password(name, password)
+
+    def session(self) -> str:
+        return self.accounts.issue_session(self.login(), 3600)
+
+    def refused(self, why: str, check, *arguments) -> None:
+        self.assertRaisesRegex(holdfast.Error, why, check, *arguments)
+
+    def python(self, program: str):
+        self.write("service.py", program.encode())
+        return self.spawn(f"{sys.executable} -Bu service.py", MODULE)
+
+
+class Manual(Store):
+    def test_its_commands_and_programs_run(self) -> None:
+        page = (SOURCE / "docs/accounts.md").read_text().replace("127.0.0.1:2379", self.endpoints)
+        script, program = ("".join(re.findall(rf"(?s)```{kind}\n(.*?)```", page)) for kind in ("sh", "python"))
+        self.write("start.sh", script.encode())
+        shell = self.spawn("sh -e start.sh", {"HOLDFAST_ENDPOINTS": self.endpoints})
+        self.assertEqual(shell.wait(PATIENCE), 0, shell.stderr.read())
+        for _ in ("with the store", "without"):
+            out, errors = self.python(program).communicate(timeout=PATIENCE)
+            self.assertEqual(out.decode().splitlines(), re.findall(r"(?m)^print.*# (.*)", program), errors)
+            self.members[0].kill()
+
+
+class Commands(Store):
+    def test_a_users_life(self) -> None:
+        self.open()
+        self.fill()
+        key = self.do("key ann --expires-in 1h --note deploys")
+        self.assertEqual(self.accounts.check_api_key(key["key"]).scopes, ["read", "write"])
+        self.assertEqual(self.accounts.check_api_key(key["key"]).expires, self.do("show ann")["keys"][0]["expires"])
+        self.assertNotIn(key["key"].split(".")[1], self.ctl("get / --prefix"))
+        self.assertRegex(self.ctl("accounts list"), "^user ann  fresh_scopes=admin  scopes=read,write\nkey .*\nsigner ")
+        self.write("new", b"\xef\xbb\xbfsesame-h\r\n")
+        for command in ("end-sessions ann", "end-sessions ann", "password ann --new-user-password-file new", "disable ann"):
+            session = self.session()
+            self.do("enable ann")
+            self.accounts.check_session(session)
+            self.do(command)
+            self.refused("ended|disabled", self.accounts.check_session, session)
+        self.refused("disabled", self.login)
+        self.do("enable ann")
+        self.refused("ended", self.accounts.check_session, session)
+        self.do("scopes ann --scopes ''")
+        self.client.mirror("/accounts/").wait_fresh(PATIENCE, PATIENCE)  # a member that has just started tells no age
+        self.assertEqual(self.login().scopes, ["admin"])
+        self.do("password ann --no-password")
+        self.refused("wrong", self.login)
+        self.do("remove-key " + key["key"])
+        self.refused("API key", self.accounts.check_api_key, key["key"])
+        for number in range(150):
+            self.client.put(f"/accounts/keys/{number}", json.dumps({"user": "ann", "sha256": "0" * 64}))
+        self.assertEqual(self.do("remove ann")["keys"], 150)
+        self.assertEqual(self.do("check"), {"users": 0, "keys": 0, "signers": 1, "bad": []})
+
+    def test_what_is_refused_writes_nothing(self) -> None:
+        self.fill()
+        before = self.ctl("get / --prefix")
+        for words, code, why in [
+                ("add ann --no-password", REFUSED, "exists"), ("add bob", USAGE, "no password"),
+                ("add bob:sesame", USAGE, "colon"), ("add bob sesame", USAGE, "too many"),
+                ("add 'bob ' --no-password", USAGE, "blank"), ("add bob --password-hash sesame", USAGE, "bcrypt"),
+                ("add bob --password-hash ''", USAGE, "empty"), ("add bob --cost 17", USAGE, "16"),
+                ("add bob --scopes 'a b'", USAGE, "each scope"), ("scopes ann", USAGE, "--scopes"),
+                ("key ann --scopes root", REFUSED, "no scope root"), ("key ann --expires-in 0", USAGE, "duration"),
+                ("key ann --expires-in ''", USAGE, "duration"), ("disable bob", NOT_FOUND, "users/bob"),
+                ("remove ''", USAGE, "empty"), ("remove-key k.sesame", NOT_FOUND, "keys/k"),
+                ("remove-signer s", NOT_FOUND, "signers/s"), ("list --prefix /accounts", USAGE, "ends with"),
+                ("disable ann --prefix ''", USAGE, "ends with"), ("--prefix /other/ check", NOT_FOUND, "/other/"),
+                ("signer --signing-prefix /accounts/x/", USAGE, "overlaps"), ("import nowhere", USAGE, "No such file"),
+                ("import .", USAGE, "directory")]:
+            with self.subTest(words):
+                self.assertIn(why, self.ctl("accounts " + words, code))
+        good = f"bob:{HASH}\n"
+        for content, why in [(good.encode("utf-16"), "UTF-16"), (good.encode() * 2, "same name"), (b"", "no user"),
+                             (f"{good}eve:sesame".encode(), "line 2"), (b"eve:\n", "NAME:HASH"), (b"x" * 99999, "long")]:
+            self.write("users", content)
+            self.assertIn(why, self.ctl("accounts import users", USAGE))
+        self.assertEqual(self.ctl("get / --prefix"), before)
+        self.members[0].kill()
+        self.members[0].wait()
+        self.ctl("accounts disable ann --timeout 200ms", UNAVAILABLE)
+
+    def test_no_change_is_lost_to_another(self) -> None:
+        far = 10**11
+        self.ctl("put /accounts/users/ann", given=json.dumps({"sessions_after": far}).encode())
+        for process in [self.start("accounts end-sessions ann") for _ in range(10)]:
+            self.assertEqual(process.wait(PATIENCE), 0)
+        self.assertEqual(self.do("show ann")["users"][0]["sessions_after"], far + 10)
+
+    def test_check_names_each_bad_record(self) -> None:
+        self.fill()
+        orphan = "/accounts/keys/" + self.do("key ann")["id"]
+        bad = ["/accounts/users/ann", "/accounts/stray", "/accounts-signing/" + self.signer, "/accounts-signing/x"]
+        for key in bad:
+            self.ctl(f"put {key} sesame")
+        self.assertCountEqual([one["key"] for one in self.json("accounts check", code=REFUSED)["bad"]], bad + [orphan])
+        for words in ("check", "show ann", "enable ann"):
+            self.assertIn('"/accounts/users/ann": it is no JSON', self.ctl("accounts " + words, REFUSED))
+        self.do("remove ann")
+
+    def test_an_import_passes_and_a_mass_removal_once_approved(self) -> None:
+        self.open()
+        self.fill()
+        names = ["ann"] + [f"u{number}" for number in range(2500)]
+        self.write("users", "\r\n".join(["# staff", ""] + [f"{name}:{HASH}" for name in names]).encode("utf-8-sig"))
+        self.assertEqual(self.do("import users --scopes read"), {"added": 2500, "existing": 1})
+        self.assertEqual(self.do("import users")["existing"], 2501)
+        self.client.delete_prefix("/accounts/users/u")
+        eventually(lambda: "accounts approve" in self.ctl("clients"))
+        self.assertEqual(self.login("u2499").scopes, ["read"])
+        self.do("approve")
+        self.refused("user", self.login, "u2499")
+
+    def test_rotation_logs_nobody_out_unless_asked_to(self) -> None:
+        self.open()
+        self.fill()
+        self.do("signer")
+        first = self.session()
+        self.assertEqual(jwt.get_unverified_header(first)["kid"], self.signer)
+        self.accounts.check_session(first)
+        third = self.do("signer --after 0 --keep 0")["id"]
+        self.refused("retired", self.accounts.check_session, first)
+        self.assertEqual([key["kid"] for key in self.do("jwks")["keys"]], [third])
+        self.do("remove-signer " + third)
+        self.refused("accounts signer", self.session)
+        self.do("signer")
+        self.assertEqual(self.do("check")["signers"], 1)
+
+
+class Services(Store):
+    def setUp(self) -> None:
+        super().setUp()
+        self.fill()
+
+    def test_a_kill_brings_nobody_back(self) -> None:
+        self.do(f"add eve --password-hash {HASH}")
+        self.open()
+        self.client = self.client.close()
+        service = self.python(f"import holdfast\nclient = holdfast.Client(**{self.config()})\n"
+                              "holdfast.Accounts(client, '/accounts/')\ninput('ready')")
+        read_until(service.stdout.fileno(), "ready")
+        self.do("disable eve")
+        signer = self.do("signer --after 0 --keep 0")["id"]
+        for key in (f"/accounts/signers/{signer}", f"/accounts-signing/{signer}"):
+            eventually(lambda: any(key.encode() in self.bytes_of(file) for file in (self.folder / "cache").iterdir()
+                                   if not file.suffix.startswith((".part", ".trial"))))
+        for process in (self.members[0], service):
+            process.kill()
+            process.wait()
+        self.open()
+        self.refused("disabled", self.login, "eve")
+        self.assertEqual(jwt.get_unverified_header(self.session())["kid"], signer)
+        self.assertEqual(self.accounts.check_session(self.session()).freshness().source, "disk")
+
+    @staticmethod
+    def bytes_of(file: Path) -> bytes:
+        try:
+            return file.read_bytes()
+        except FileNotFoundError:
+            return b""
+
+    def test_an_operators_file_shuts_out_without_the_store_however_it_is_spelt(self) -> None:
+        self.do(f"add eve --password-hash {HASH}")
+        self.open()
+        self.members[0].kill()
+        self.ctl("""cache override cache --note why --prefix /accounts/ --put '/accounts/users/eve={"disabled":"yes"}'""")
+        eventually(lambda: self.client.mirror("/accounts/").status()["overridden"])
+        self.refused("true or false", self.login, "eve")
+        self.assertEqual(self.login().withheld_scopes, ["admin"])
+
+    def test_a_forked_child_checks_and_issues(self) -> None:
+        self.open()
+        if (child := os.fork()) == 0:
+            try:
+                inherited = self.session()
+                os._exit(holdfast.Accounts(self.client, "/accounts/").check_session(inherited).name != "ann")
+            finally:
+                os._exit(2)
+        self.assertEqual(os.waitpid(child, 0)[1], 0)
+
+    def test_the_module(self) -> None:
+        self.open()
+        self.do("password ann --password-hash " + holdfast.hash_password("sesame-h", 4))
+        who = self.login()
+        self.assertIsNone(who.expires)
+        self.assertEqual([holdfast._lib.hf_identity_has(who._handle, holdfast._bytes(scope))
+                          for scope in ("read", "rea")], [1, 0])  # the one C function that the module does without
+        who.scopes = ["read", "root"]
+        session = self.accounts.issue_session(who, 600)
+        self.assertRaises(TypeError, copy.copy, who)
+        self.assertRaises(TypeError, self.login, "ann", 7)
+        self.refused("wrong", self.login, "ann", "\ud800")
+        self.client.close()
+        self.assertRaises(ValueError, self.login)
+        self.refused("open client", holdfast.Accounts, self.client, "/accounts/")
+        self.open(PREFIXES[:1])
+        self.assertEqual(self.accounts.check_session(session).scopes, ["read"])
+        self.refused("accounts-signing.* no mirror", self.session)
+
+    def test_sessions_by_pyjwt(self) -> None:
+        self.open()
+        ann, private, public = (json.loads(self.client.get(key).value) for key in (
+            "/accounts/users/ann", "/accounts-signing/" + self.signer, "/accounts/signers/" + self.signer))
+        right = Ed25519PrivateKey.from_private_bytes(base64.urlsafe_b64decode(private["private_key"] + "="))
+        now = int(time.time())
+        claims = {"aud": "/accounts/", "sub": "ann", "iat": now, "exp": now + 3600, "scope": "read root", "jti": "x",
+                  "stamp": hashlib.sha256(f"{ann['id']}\n{ann['hash']}\n0\n".encode()).hexdigest()[:32]}
+
+        def token(key=right, algorithm="EdDSA", kid=self.signer, **changes) -> str:
+            kept = {name: value for name, value in (claims | changes).items() if value is not None}
+            return jwt.encode(kept, key, algorithm, {"kid": kid})
+
+        self.assertEqual(self.accounts.check_session(token()).scopes, ["read"])
+        self.assertEqual(self.accounts.check_session(token(scope=None)).scopes, [])
+        for wrong, why in [(token(None, "none"), "signature"), (token(Ed25519PrivateKey.generate()), "signature"),
+                           (token(base64.urlsafe_b64decode(public["public_key"] + "="), "HS256"), "signature"),
+                           (token(kid="../users/ann"), "no session"), (token(kid=""), "no session"),
+                           (token(kid="other"), "signer"), (token(aud="/other/"), "aud"), (token(aud=None), "aud"),
+                           (token(exp=None), "exp"), (token(exp="never"), "exp"), (token(exp=2 * now), "exp"),
+                           (token(nbf=now + 3000), "future"), (token(stamp=None), "stamp"), (token(stamp=""), "ended")]:
+            self.refused(why, self.accounts.check_session, wrong)
+
+
+if __name__ == "__main__":
+    main()

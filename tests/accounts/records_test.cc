@@ -1,0 +1,94 @@
+// Records as people write them.
+#include <utility>
+
+#include "base/password.h"
+#include "client/accounts/remembered.h"
+#include "tests/accounts/service.h"
+
+namespace holdfast::accounts {
+namespace {
+
+void ExpectBad(const EntryView& entry, std::string_view cause) {
+  const absl::Status status = CheckRecord("/a/", entry);
+  EXPECT_TRUE(Says(status, absl::StatusCode::kInvalidArgument, cause)) << entry.value.substr(0, 99);
+  EXPECT_TRUE(Says(status, absl::StatusCode::kInvalidArgument, entry.key));
+}
+
+TEST(AccountRecords, ABadUserIsNamedWithItsCause) {
+  const std::pair<std::string, const char*> cases[] = {
+      {R"({"disabled": "true"})", "true or false"},
+      {R"({"disabled": 1})", "true or false"},
+      {R"({"disabled": null})", "true or false"},
+      {R"({"disable": true})", R"(did you mean "disabled")"},
+      {R"({"Disabled": true})", "unknown field"},
+      {R"({"password": "sesame"})", "unknown field"},
+      {R"({"disabled": true, "disabled": false})", "stands twice"},
+      {R"({}{"disabled": true})", "no JSON at byte 3"},
+      {R"({"hash": "sesame)", "no JSON at byte"},
+      {R"({"hash": ""})", "bcrypt"},
+      {R"({"hash": "sesame"})", "bcrypt"},
+      {R"({"hash": "abJnggxhB/yWI"})", "bcrypt"},
+      {ToJson(User{.hash = base::UnmatchableHash(17)}), "cost 17"},
+      {R"({"scopes": "read"})", "a list"},
+      {R"({"scopes": [["read"]]})", "texts only"},
+      {R"({"scopes": ["read admin"]})", "bad scope"},
+      {R"({"scopes": [""]})", "bad scope"},
+      {ToJson(User{.scopes = std::vector<std::string>(kScopesMax + 1, "x")}), "more than 64"},
+      {R"({"sessions_after": 1767225600000})", "milliseconds"},
+      {R"({"sessions_after": -1})", "whole number"},
+      {R"({"sessions_after": 1.5})", "whole number"},
+      {R"({"sessions_after": 1e999})", "too large"},
+      {"{\"note\": \"\xe9\"}", "UTF-8"},
+      {std::string("\xff\xfe{\0}\0", 6), "UTF-16"},
+      {R"({"note": "some words"})" + std::string(1, '\0') + "more", "zero byte"},
+      {std::string(10'000, '['), "nested"},
+      {std::string(1 << 20, ' '), "at most 16384"},
+      {" \n", "empty"},
+      {"[]", "no JSON object"}};
+  for (const auto& [value, cause] : cases) ExpectBad({"/a/users/ann", value}, cause);
+}
+
+TEST(AccountRecords, SoAreOtherKindsPlacesAndLeases) {
+  ExpectBad({"/a/user/ann", "{}"}, "nothing reads");
+  ExpectBad({"/a/users/", "{}"}, "its name");
+  ExpectBad({"/a/users/ann ", "{}"}, "blank");
+  ExpectBad({"/a/keys/a.b", "{}"}, "its name");
+  ExpectBad({.key = "/a/users/ann", .value = "{}", .lease = 7}, "lease");
+  ExpectBad({"/a/keys/k", R"({"user": "ann"})"}, R"("sha256" is missing)");
+  ExpectBad({"/a/keys/k", R"({"user": "ann", "sha256": "sesame"})"}, "hex");
+  ExpectBad({"/a/signers/s", R"({"public_key": "sesame"})"}, "32 bytes");
+  ExpectBad({"/a/signers/s", ToJson(Signer{std::string(32, '\0')})}, "placeholder");
+  ExpectBad({"/a/approved", "{}"}, "missing");
+}
+
+TEST(AccountRecords, WhatEditorsAddIsHarmlessAndZeroIsKept) {
+  EXPECT_TRUE(Parse<User>({"k", "\xef\xbb\xbf {\r\n\"disabled\": true}\r\n"}).value().disabled);
+  EXPECT_TRUE(CheckRecord("/a/", {"/a/users/Zoë B", "{}"}).ok());
+  ApiKey key = NewApiKey("ann", NewUser()).record;
+  key.expires = 0;
+  EXPECT_EQ(Parse<ApiKey>({"k", ToJson(key)}).value().expires, 0);
+  EXPECT_FALSE(NewUser("").ok());
+  EXPECT_FALSE(NewUser(kPassword, 17).ok());
+}
+
+TEST(RememberedChecks, OnlyAYesIsKeptForAWhileAndOnlySoMany) {
+  using internal::RememberedChecks;
+  RememberedChecks checks;
+  const auto yes = [] { return true; };
+  const auto no = [] { return false; };
+  EXPECT_FALSE(checks.Passes("h", "p", 0, no));
+  EXPECT_FALSE(checks.Passes("h", "p", 0, no));
+  EXPECT_TRUE(checks.Passes("h", "p", 0, yes));
+  EXPECT_TRUE(checks.Passes("h", "p", 1, no));
+  EXPECT_FALSE(checks.Passes("i", "p", 1, no));
+  EXPECT_FALSE(checks.Passes("h", "p", absl::ToInt64Nanoseconds(RememberedChecks::kKeptFor), no));
+  constexpr int64_t kMany = 2 * RememberedChecks::kEntriesMax;
+  size_t kept = 0;
+  for (int64_t i = 0; i < kMany; ++i) checks.Passes("h", std::to_string(i), i, yes);
+  for (int64_t i = 0; i < kMany; ++i) kept += checks.Passes("h", std::to_string(i), i, no) ? 1 : 0;
+  EXPECT_LE(kept, RememberedChecks::kEntriesMax);
+  EXPECT_GT(kept, RememberedChecks::kEntriesMax / 2);
+}
+
+}  // namespace
+}  // namespace holdfast::accounts

@@ -1,0 +1,103 @@
+// A service with Accounts on a fake store, by a clock that the test moves.
+#pragma once
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "holdfast/account_records.h"
+#include "holdfast/accounts.h"
+#include "holdfast/client.h"
+#include "holdfast/testing/fake_clock.h"
+#include "holdfast/testing/fake_store.h"
+
+namespace holdfast::accounts {
+
+inline constexpr absl::Duration kPatience = absl::Seconds(60);
+inline constexpr char kPassword[] = "sesame";
+
+inline ::testing::AssertionResult Says(const absl::Status& status, absl::StatusCode code,
+                                       std::string_view words) {
+  const std::string text(status.message());
+  if (status.code() == code && text.find(words) != text.npos && text.find(kPassword) == text.npos) {
+    return ::testing::AssertionSuccess();
+  }
+  return ::testing::AssertionFailure() << status << "; expected: " << words;
+}
+
+template <class T>
+::testing::AssertionResult Refused(const absl::StatusOr<T>& result, std::string_view words,
+                                   absl::StatusCode code = absl::StatusCode::kUnauthenticated) {
+  return Says(result.status(), code, words);
+}
+
+struct Service : ::testing::Test {
+  using Code = absl::StatusCode;
+  using Scopes = std::vector<std::string>;
+
+  Service() {
+    ann.scopes = {"write", "read"};
+    ann.fresh_scopes = {"admin"};
+    key.record.scopes = {"read", "other"};
+    Put("users/ann", ann);
+    Put("keys/" + key.id, key.record);
+    PutSigner(signer);
+    Start();
+  }
+
+  void Connect(Policy policy) {
+    accounts.reset();
+    client = Client::Open({.endpoints = store.endpoints(),
+                           .prefixes = {{"/a/", policy.MemoryOnly().StartupWait(kPatience)},
+                                        {"/a-signing/",
+                                         Policy::FailStatic().MemoryOnly().StartupWait(kPatience)}},
+                           .handle_termination = false,
+                           .clock = clock.clock()})
+                 .value();
+  }
+  void Start(const Policy& policy =
+                 Policy::FailClosedAfter(absl::Hours(24)).ReducedAfter(absl::Minutes(1))) {
+    Connect(policy);
+    accounts = Accounts::Open(client.get(), "/a/").value();
+    ASSERT_TRUE(client->mirror("/a/")->WaitFresh(kFreshWithin, kPatience).ok());
+  }
+
+  void Await(uint64_t revision, std::string_view prefix = "/a/") const {
+    if (client == nullptr) return;
+    ASSERT_EQ(client->mirror(prefix)->WaitFor({revision}, kPatience), absl::OkStatus());
+  }
+  template <class Record>
+  void Put(const std::string& path, const Record& record) {
+    Await(store.Put("/a/" + path, ToJson(record)));
+  }
+  void PutSigner(const MadeSigner& made) {
+    Put("signers/" + made.id, made.record);
+    Await(store.Put("/a-signing/" + made.id, ToJson(made.key)), "/a-signing/");
+  }
+
+  absl::StatusOr<Identity> Login(std::string_view name = "ann") const {
+    return accounts->CheckPassword(name, kPassword);
+  }
+  std::string Issue(const absl::StatusOr<Identity>& who,
+                    absl::Duration life = absl::Hours(1)) const {
+    return accounts->IssueSession(who.value(), life).value();
+  }
+  int64_t In(absl::Duration time) const { return absl::ToUnixSeconds(clock.wall() + time); }
+  // The wall clock alone, so that the copy stays fresh.
+  void Shift(absl::Duration by) { clock.SetWall(clock.wall() + by); }
+
+  testing::FakeClock clock;
+  testing::FakeStore store{{.clock = clock.clock()}};
+  User ann = NewUser(kPassword, 4).value();
+  MadeApiKey key = NewApiKey("ann", ann);
+  MadeSigner signer = NewSigner();
+  std::unique_ptr<Client> client;
+  std::unique_ptr<Accounts> accounts;
+};
+
+}  // namespace holdfast::accounts
