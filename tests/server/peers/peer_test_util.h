@@ -55,6 +55,11 @@ class FakeNode : public raft::RaftNode {
   size_t receive_calls();
   size_t most_bytes_at_once();
   Snapshot TakeSnapshot();
+  // Calls from the transport wait until `work` is done.
+  void WhileBusy(const std::function<void()>& work) {
+    absl::MutexLock lock(&mutex_);
+    work();
+  }
   // From here on a call from the transport is a failure.
   void ExpectNoMoreCalls() { closed_ = true; }
   // While true, a snapshot is answered at once with snapshot_answer.
