@@ -1,7 +1,7 @@
 add_compile_options(${HOLDFAST_MEMBER_OPTIONS})
 
 # What a service is written against (Wire W1).
-add_library(holdfast_wire_service STATIC grpc/relay.cc grpc/service.cc)
+add_library(holdfast_wire_service STATIC grpc/relay.cc grpc/service.cc grpc/witness.cc)
 target_link_libraries(holdfast_wire_service
   PUBLIC holdfast_base gRPC::grpc++ protobuf::libprotobuf PRIVATE OpenSSL::Crypto)
 

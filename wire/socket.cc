@@ -52,8 +52,10 @@ BIO_METHOD* NewQuietMethod() {
   BIO_meth_set_write(method, [](BIO* bio, const char* bytes, int size) {
     return AfterTransfer(bio, BIO_FLAGS_WRITE, send(*DescriptorOf(bio), bytes, size, MSG_NOSIGNAL));
   });
-  BIO_meth_set_ctrl(
-      method, [](BIO*, int command, auto, void*) { return command == BIO_CTRL_FLUSH ? 1L : 0L; });
+  BIO_meth_set_ctrl(method, [](BIO* bio, int command, auto, void* out) {
+    if (command == BIO_C_GET_FD && out != nullptr) *static_cast<int*>(out) = *DescriptorOf(bio);
+    return command == BIO_CTRL_FLUSH ? 1L : 0L;
+  });
   BIO_meth_set_destroy(method, [](BIO* bio) {
     delete DescriptorOf(bio);
     return 1;

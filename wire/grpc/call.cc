@@ -53,7 +53,9 @@ class GrpcCall final : public Http2Stream,
         staged_charge_(account_.get()),
         connection_(connection),
         charge_(account_.get()),
-        since_(worker_->loop->now()) {}
+        since_(worker_->loop->now()) {
+    witness_seat_ = &witness_;
+  }
 
   // Http2Stream.
   void OnHead() override;
@@ -126,6 +128,7 @@ class GrpcCall final : public Http2Stream,
   const std::shared_ptr<Ledger::Account> account_;
   Http2Head head_;
   Time deadline_ = Time::max();
+  std::shared_ptr<Witness> witness_;
 
   // The service's, until it asks for the step that takes them.
   std::optional<Outgoing> staged_;  // nullopt: there was no room for it
@@ -339,6 +342,9 @@ void GrpcCall::Stage(const google::protobuf::MessageLite& message) {
 }
 
 void GrpcCall::Finish(grpc::Status status, bool with_message) {
+  if (witness_ != nullptr) {
+    witness_->OnEnd({static_cast<absl::StatusCode>(status.error_code()), status.error_message()});
+  }
   service_status_ = std::move(status);
   finishes_with_message_ = with_message;
   Ask<&GrpcCall::OnFinishWanted>();

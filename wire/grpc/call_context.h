@@ -6,12 +6,14 @@
 
 #include <grpcpp/support/server_callback.h>
 
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 
 #include "absl/time/time.h"
 #include "wire/caller.h"
+#include "wire/grpc/witness.h"
 
 namespace holdfast::server {
 
@@ -33,6 +35,13 @@ class CallContext {
   // Set by the doorkeeper, before the service has the call.
   const Caller& caller() const { return caller_; }
   void set_caller(const Caller& caller) { caller_ = caller; }
+  // Likewise. Null: nobody listens.
+  std::shared_ptr<Witness> witness() const {
+    return witness_seat_ != nullptr ? *witness_seat_ : nullptr;
+  }
+  void set_witness(std::shared_ptr<Witness> witness) {
+    if (witness_seat_ != nullptr) witness_seat_->swap(witness);
+  }
 
   // Before Finish.
   virtual void AddTrailingMetadata(std::string_view key, std::string_view value) = 0;
@@ -43,6 +52,8 @@ class CallContext {
 
  protected:
   ~CallContext() = default;
+
+  std::shared_ptr<Witness>* witness_seat_ = nullptr;  // of whoever sees the call end
 
  private:
   Caller caller_;

@@ -17,6 +17,7 @@ namespace {
 class GrpcsContext final : public CallContext {
  public:
   explicit GrpcsContext(grpc::CallbackServerContext* context) : context_(context) {
+    witness_seat_ = WitnessSeatOf(context);
     relay_ = Relay::Decode(MetadataAt(kRelayKey, 0).value_or(""));
     if (relay_.has_value()) set_caller(relay_->caller);
   }

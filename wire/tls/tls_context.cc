@@ -447,12 +447,19 @@ int TlsContext::VerifyOtherEnd(x509_store_ctx_st* verification, void* context) {
   const std::string objection =
       Objection(verification, self->options_, *self->state()->revocations.all);
   if (objection.empty()) return 1;
+  const X509* shown = X509_STORE_CTX_get0_cert(verification);
+  const auto* session = static_cast<const SSL*>(
+      X509_STORE_CTX_get_ex_data(verification, SSL_get_ex_data_X509_STORE_CTX_idx()));
+  int fd = -1;
+  BIO_get_fd(SSL_get_rbio(session), &fd);
+  const Refused refused = {fd, Shown(X509_get_subject_name(shown)),
+                           Shown(X509_get_issuer_name(shown)), objection};
   if (const auto left_out = self->refusals_.Pass()) {
-    const X509* shown = X509_STORE_CTX_get0_cert(verification);
     LOG_WARN("TLS: refused the {} certificate {}, issued by {}: {}{}",
-             WordingOf(self->options_).other_end, Shown(X509_get_subject_name(shown)),
-             Shown(X509_get_issuer_name(shown)), objection, base::LeftOut(*left_out));
+             WordingOf(self->options_).other_end, refused.subject, refused.issuer, objection,
+             base::LeftOut(*left_out));
   }
+  if (self->on_refused_) self->on_refused_(refused);
   return 0;
 }
 

@@ -9,9 +9,11 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/status/statusor.h"
@@ -40,6 +42,16 @@ class TlsContext {
   // The same in connect state, without ALPN. The other end must pass what a client must, and be
   // `host`. nullptr also if that is no host.
   ssl_st* NewSessionTo(const std::string& host) const;
+
+  // Hears of each certificate that a handshake refuses, on that one's thread. Before the first
+  // session. `fd`: its connection, or -1.
+  struct Refused {
+    int fd;
+    std::string subject;
+    std::string issuer;
+    std::string why;
+  };
+  void OnRefused(std::function<void(const Refused&)> hear) { on_refused_ = std::move(hear); }
 
   // Reads the files again. Certificate with key, CAs and revocation lists are taken each by
   // themselves; of one that is bad the last good state stays, and the error says so (TLS T5).
@@ -82,6 +94,7 @@ class TlsContext {
   std::shared_ptr<const State> state_;  // under mutex_
   std::atomic<uint64_t> revocations_version_ = 0;
   base::LogLimit refusals_;
+  std::function<void(const Refused&)> on_refused_;
 };
 
 }  // namespace holdfast::server
