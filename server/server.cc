@@ -15,6 +15,8 @@
 #include "base/rng.h"
 #include "base/strings.h"
 #include "server/auth/auth.h"
+#include "server/auth/call_audit.h"
+#include "server/auth/operator_files.h"
 #include "server/concurrency/coordination.h"
 #include "server/config/version.h"
 #include "server/http/client_port.h"
@@ -57,7 +59,9 @@ class ServerImpl : public Server {
  private:
   absl::Status CheckPorts() const;
   absl::Status OpenReplica(const std::optional<RestorePlan>& restore);
-  void MakeComponents();
+  absl::Status OpenAuditLog();
+  absl::StatusOr<std::string> FoundersHash() const;
+  void MakeComponents(const std::string& root_hash);
   absl::Status OpenPeerPort();
   absl::Status OpenClientPort();
   HealthSources HealthOf() const;
@@ -69,6 +73,7 @@ class ServerImpl : public Server {
 
   // In the order of their creation; stopped the other way round, and destroyed when nothing runs.
   std::unique_ptr<MemberTls> tls_;
+  std::unique_ptr<AuditLog> audit_;  // may be null
   std::unique_ptr<Messenger> messenger_;
   std::unique_ptr<Replica> replica_;
   std::unique_ptr<ServerMetrics> metrics_;
@@ -86,6 +91,7 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   absl::StatusOr<std::unique_ptr<MemberTls>> tls = MemberTls::Open(config_);
   if (!tls.ok()) return tls.status();
   tls_ = *std::move(tls);
+  if (absl::Status status = OpenAuditLog(); !status.ok()) return status;
   if (descriptors_.limit < DescriptorPlan::kEnough) {
     LOG_WARN("{}: too few for a member under load; raise LimitNOFILE (ulimit -n)",
              descriptors_.ToString());
@@ -96,17 +102,25 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   if (!messenger.ok()) return messenger.status();
   messenger_ = *std::move(messenger);
   if (absl::Status status = OpenReplica(restore); !status.ok()) return status;
+  const absl::StatusOr<std::string> root_hash = FoundersHash();
+  if (!root_hash.ok()) return root_hash.status();
   metrics_ = std::make_unique<ServerMetrics>(replica_->ids(), replica_->node(), replica_->machine(),
                                              replica_->log(), replica_->metrics(),
                                              descriptors_.clients_end);
   const auto auth_enabled = [this] { return replica_->machine()->auth()->enabled(); };
   tls_->RegisterMetrics(metrics_->registry(), auth_enabled);
-  MakeComponents();
+  MakeComponents(*root_hash);
   for (const auto& component : components_) component->RegisterMetrics(metrics_->registry());
   replica_->Run();
   if (absl::Status status = OpenPeerPort(); !status.ok()) return status;
   replica_->WaitForReplay();
-  tls_->WarnOfExposures(auth_enabled());
+  const bool guarded = auth_enabled() || !auth_->CheckSetUp().ok();
+  if (!guarded && !config_.root_password_file.empty()) {
+    LOG_WARN(
+        "auth is OFF: --root-password-file has no effect on a cluster that has had users or roles. "
+        "Run `holdfastctl auth enable`");
+  }
+  tls_->WarnOfExposures(guarded);
   if (absl::Status status = OpenClientPort(); !status.ok()) return status;
   if (config_.batch_scheduling) {
     thread_policy_ = std::make_unique<ThreadPolicy>(
@@ -128,6 +142,24 @@ absl::Status ServerImpl::CheckPorts() const {
     if (absl::Status status = CheckCanListen(flag, *urls); !status.ok()) return status;
   }
   return absl::OkStatus();
+}
+
+absl::Status ServerImpl::OpenAuditLog() {
+  if (config_.audit_log.empty()) return absl::OkStatus();
+  absl::StatusOr<std::unique_ptr<AuditLog>> audit = AuditLog::Open(config_.audit_log, config_.name);
+  if (!audit.ok()) return audit.status();
+  audit_ = *std::move(audit);
+  audit_->Start();
+  AuditHandshakes("client", tls_->context().get(), audit_.get());
+  AuditHandshakes("peer", tls_->peer_accepting().get(), audit_.get());
+  return absl::OkStatus();
+}
+
+// Auth F1. Empty once there are users: the file may be gone by then.
+absl::StatusOr<std::string> ServerImpl::FoundersHash() const {
+  if (config_.root_password_file.empty() || !replica_->machine()->auth()->untouched()) return "";
+  return HashRootPasswordFile(config_.root_password_file, config_.bcrypt_cost,
+                              config_.password_min_length);
 }
 
 // A member that finds damage is repaired once, and starts as the new one that it has become.
@@ -160,7 +192,7 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
 }
 
 // Whoever waits in one may call those above it, and is stopped first.
-void ServerImpl::MakeComponents() {
+void ServerImpl::MakeComponents(const std::string& root_hash) {
   const MemberIds ids = replica_->ids();
   raft::RaftNode* const node = replica_->node();
   KvStateMachine* const machine = replica_->machine();
@@ -208,10 +240,12 @@ void ServerImpl::MakeComponents() {
                                    .token_ttl = config_.auth_token_ttl,
                                    .by_certificate = config_.client_tls.client_cert_auth},
                     .bcrypt_cost = config_.bcrypt_cost,
-                    .password_min_length = config_.password_min_length},
+                    .password_min_length = config_.password_min_length,
+                    .root_hash = root_hash},
       AuthHost{ids, node, machine, pipeline, admission,
-               std::bind_front(&Members::CheckAllKnowLevel, members),
-               [this] { return replica_->awaits_rights(); }}));
+               std::bind_front(&Members::CheckLevelIsKnown, members),
+               [this] { return replica_->awaits_rights(); }, audit_.get(),
+               /*founds=*/!root_hash.empty()}));
   add(std::make_unique<Leases>(Leases::Options{.heartbeat_interval = config_.heartbeat_interval,
                                                .election_timeout = config_.election_timeout,
                                                .on_fatal = on_fatal},
@@ -254,7 +288,11 @@ HealthSources ServerImpl::HealthOf() const {
           .is_learner = [this] { return replica_->node()->status().is_learner; },
           .read =
               [this](bool serializable, HealthSources::ReadDone done) {
-                if (!serializable) return replica_->pipeline()->LinearizableRead(std::move(done));
+                if (!serializable) {
+                  if (absl::Status shut = auth_->CheckSetUp(); !shut.ok())
+                    return std::move(done)(shut);
+                  return replica_->pipeline()->LinearizableRead(std::move(done));
+                }
                 // One lookup: a range, as etcd's check has it, would count every key here.
                 const std::shared_ptr<storage::MvccStore> store = replica_->machine()->store();
                 std::move(done)(store->NewView()->Get("health").status());

@@ -127,10 +127,12 @@ absl::StatusOr<ApplyResult> ApplyAuthChange(const std::string& encoded, const Ap
 
 void ForgetTokens(uint64_t incarnation, const ApplyContext& context,
                   storage::MvccStore::Writer& writer) {
-  if (context.auth == nullptr || !context.auth->enabled()) return;
+  // Of no key none is derived: everybody knows the incarnation.
+  if (context.auth == nullptr || context.auth->state.token_key().empty()) return;
   auth::v1::State& state = context.auth->state;
-  state.set_token_key_number(state.token_key_number() + 1);
-  base::AppendBigEndian64(*state.mutable_token_key(), incarnation);
+  std::string key = state.token_key();
+  base::AppendBigEndian64(key, incarnation);
+  ReplaceTokenKey(std::move(key), &state);
   writer.PutMeta(kMetaAuthState, state.SerializeAsString());
   context.effects->auth_changed = true;
 }

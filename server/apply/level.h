@@ -6,7 +6,11 @@
 
 namespace holdfast::server {
 
-inline constexpr uint32_t kAuthLevel = 1;  // users and roles
-inline constexpr uint32_t kProgramLevel = kAuthLevel;
+inline constexpr uint32_t kAuthLevel = 1;    // users and roles
+inline constexpr uint32_t kUpkeepLevel = 2;  // keys that rotate, ending tokens, recovery of root
+inline constexpr uint32_t kProgramLevel = kUpkeepLevel;
+
+// Who has to say so. A member that answers, and does not know the level, always prevents it.
+enum class Consent { kAll, kMajority };
 
 }  // namespace holdfast::server

@@ -261,7 +261,10 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
   std::vector<Completion> completions;
   ApplyEffects effects;
   const bool events = ChooseEventListeners();
-  const bool auth_was_on = tables_.enabled();
+  const auto milestones = [this] {
+    return std::pair(tables_.state.token_key_number(), tables_.state.recoveries());
+  };
+  const auto milestones_before = milestones();
   Prefetch(entries);
   Index last = applied();
   for (const raft::EntryRef& entry : entries) {
@@ -279,8 +282,9 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
   if (absl::Status status = writer_->Commit(last, entries.back()->term); !status.ok()) {
     return status;
   }
-  // The log's commit hint lags by a heartbeat: killed now and restarted alone, it would be open.
-  if (tables_.enabled() && !auth_was_on) {
+  // The log's commit hint lags by a heartbeat: killed now and restarted alone, it would be open,
+  // or without a key. Each `auth enable` brings a new one. And a recovery is told of only once.
+  if (milestones() != milestones_before) {
     if (absl::Status status = Flush().status(); !status.ok()) return status;
   }
   if (effects.logged_time_ms != 0) logged_time_ms_ = effects.logged_time_ms;

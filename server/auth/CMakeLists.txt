@@ -1,10 +1,11 @@
-# The door before every service, logins, and the services for users and roles.
+# The door before every service, logins, the services for users and roles, and the audit log.
 add_library(holdfast_server_auth STATIC
-  auth.cc auth_desk.cc auth_service.cc deny_file.cc door.cc identities.cc logins.cc rpc_rights.cc
-  tokens.cc)
+  audit_file.cc audit_log.cc auth.cc auth_desk.cc auth_host.cc auth_service.cc call_audit.cc
+  deny_file.cc door.cc identities.cc logins.cc operator_files.cc root_recovery.cc rpc_rights.cc
+  tokens.cc upkeep.cc)
 target_link_libraries(holdfast_server_auth
   PUBLIC holdfast_server_request holdfast_server_metrics holdfast_server_secrets
-  PRIVATE OpenSSL::Crypto)
+  PRIVATE holdfast_server_config OpenSSL::Crypto nlohmann_json::nlohmann_json)
 
 # What logins compute, without the rest of a member.
 add_library(holdfast_server_secrets STATIC jwt_tokens.cc password_pool.cc)

@@ -14,13 +14,25 @@ Auth::Auth(const Options& options, AuthHost host)
       desk_(&host_, &pool_, options.password_min_length),
       auth_(NewAuthService(&desk_, &logins_)),
       access_(NewAccessService(&desk_)),
-      deny_file_(options.data_dir) {
+      deny_file_(options.data_dir),
+      upkeep_(&host_, &errands_, options.root_hash),
+      recovery_(&host_, &errands_, options.data_dir) {
   LookAtDenyFile();  // before the first call
-  ticker_.emplace(kDenyFileInterval, [this] { LookAtDenyFile(); });
+  deny_ticker_.emplace(kLookInterval, [this] { LookAtDenyFile(); });
+}
+
+void Auth::OnServing(const std::vector<Url>&, const std::shared_ptr<InnerChannel>&) {
+  errands_ticker_.emplace(kLookInterval, [this] { RunErrands(); });
+}
+
+void Auth::RunErrands() {
+  upkeep_.Step();
+  recovery_.Step();
 }
 
 void Auth::LookAtDenyFile() {
   if (auto names = deny_file_.Look(*host_.machine->auth())) {
+    host_.Audit("deny-users-changed", {});
     host_.admission->SetDeniedUsers(*std::move(names));
   }
   deny_file_failing_ = deny_file_.failing();
@@ -46,10 +58,23 @@ void Auth::RegisterMetrics(MetricsRegistry* registry) {
                      [=, this] { return number(pool_.waiting()); });
   registry->AddGauge("holdfast_auth_deny_file_failing", "1 while deny-users cannot be read.",
                      [=, this] { return number(deny_file_failing_); });
+  registry->AddGauge("holdfast_auth_token_key_age_seconds",
+                     "Of the key that signs tokens, in logged time.",
+                     [=, this] { return number(TokenKeyAgeMs(*host_.machine) / 1000); });
+  registry->AddCounterOf("holdfast_auth_root_recoveries_total",
+                         "How often a majority of the members has set root's password.",
+                         [=, this] { return number(host_.machine->auth()->state.recoveries()); });
+  const AuditLog* const audit = host_.audit;
+  registry->AddGauge("holdfast_audit_failing", "1 while the audit log cannot be written.",
+                     [=] { return number(audit != nullptr && audit->failing()); });
+  registry->AddCounterOf("holdfast_audit_lost_total", "Lines that were left out of the audit log.",
+                         [=] { return number(audit != nullptr ? audit->lost() : 0); });
 }
 
 void Auth::Stop() {
-  if (ticker_.has_value()) ticker_->Stop();
+  if (deny_ticker_.has_value()) deny_ticker_->Stop();
+  errands_.Stop();
+  if (errands_ticker_.has_value()) errands_ticker_->Stop();
   pool_.Stop();
   logins_.Stop();
   desk_.Stop();

@@ -12,27 +12,35 @@
 #include "server/auth/deny_file.h"
 #include "server/auth/door.h"
 #include "server/auth/logins.h"
+#include "server/auth/root_recovery.h"
+#include "server/auth/upkeep.h"
 #include "server/rpc/component.h"
 
 namespace holdfast::server {
 
 class Auth : public Component {
  public:
-  static constexpr absl::Duration kDenyFileInterval = absl::Seconds(1);
+  static constexpr absl::Duration kLookInterval = absl::Seconds(1);
 
   struct Options {
     std::string data_dir;
     Identities::Options identities = {};
     int bcrypt_cost = base::kBcryptCostDefault;
     size_t password_min_length = 0;
+    std::string root_hash = {};  // for a host that founds
   };
   Auth(const Options& options, AuthHost host);
   ~Auth() override { Auth::Stop(); }
 
   Door* door() { return &door_; }
+  // Not OK: why the door is still shut (Auth F1, T1).
+  absl::Status CheckSetUp() const { return host_.CheckSetUp(*host_.machine->auth()); }
+  // What a thread of its own does each kLookInterval, from OnServing on.
+  void RunErrands();
 
   std::vector<RpcService*> client_services() override { return {auth_.get(), access_.get()}; }
   void RegisterMetrics(MetricsRegistry* registry) override;
+  void OnServing(const std::vector<Url>& bound, const std::shared_ptr<InnerChannel>& self) override;
   void Stop() override;
 
  private:
@@ -48,7 +56,12 @@ class Auth : public Component {
   const std::unique_ptr<RpcService> access_;
   DenyFile deny_file_;
   std::atomic<bool> deny_file_failing_ = false;
-  std::optional<base::Ticker> ticker_;
+  Errands errands_{&host_};
+  Upkeep upkeep_;
+  RootRecovery recovery_;
+  // Two: deny-users must not wait for a leader.
+  std::optional<base::Ticker> deny_ticker_;
+  std::optional<base::Ticker> errands_ticker_;
 };
 
 }  // namespace holdfast::server

@@ -17,6 +17,10 @@ namespace {
 constexpr absl::Duration kAnyAge = absl::Milliseconds(INT64_MAX);
 constexpr absl::Duration kYoungerClaimWait = absl::Milliseconds(500);
 
+uint32_t LevelOf(const auth::v1::Change& change) {
+  return change.kind() >= auth::v1::Change::ROTATE_KEY ? kUpkeepLevel : kAuthLevel;
+}
+
 }  // namespace
 
 void AuthDesk::End(const Call& call, const absl::Status& status) const {
@@ -30,14 +34,12 @@ AuthDesk::Reactor* AuthDesk::Change(CallContext* context, auth::v1::Change chang
   return call.reactor;
 }
 
-absl::Status AuthDesk::CheckPassword(const base::Secret& password) const {
+absl::Status CheckPassword(const base::Secret& password, size_t min_length) {
   const std::string_view text = password.Reveal();
   const auto begins_character = [](unsigned char byte) { return (byte & 0xc0) != 0x80; };
-  if (std::cmp_less(std::count_if(text.begin(), text.end(), begins_character),
-                    password_min_length_)) {
-    return absl::InvalidArgumentError(
-        fmt::format("holdfast: a password has {} characters at least (--password-min-length)",
-                    password_min_length_));
+  if (std::cmp_less(std::count_if(text.begin(), text.end(), begins_character), min_length)) {
+    return absl::InvalidArgumentError(fmt::format(
+        "holdfast: a password has {} characters at least (--password-min-length)", min_length));
   }
   return base::CheckNewPassword(text);
 }
@@ -54,7 +56,8 @@ AuthDesk::Reactor* AuthDesk::ChangeWithPassword(CallContext* context, auth::v1::
   };
   if (password.empty() && may_be_empty) {
     submit(hash.empty() ? hash : base::ImportPasswordHash(hash));
-  } else if (const absl::Status status = CheckPassword(password); !status.ok()) {
+  } else if (const absl::Status status = CheckPassword(password, password_min_length_);
+             !status.ok()) {
     End(call, status);
   } else {
     pool_->Hash(std::move(password), std::move(submit));
@@ -65,7 +68,7 @@ AuthDesk::Reactor* AuthDesk::ChangeWithPassword(CallContext* context, auth::v1::
 void AuthDesk::Submit(const Call& call, auth::v1::Change change) {
   const absl::Status admitted = host_.admission->Admit(*call.context, Admission::Call::kAdmin);
   if (!admitted.ok()) return End(call, admitted);
-  if (host_.machine->level() >= kAuthLevel) return Propose(call, change);
+  if (host_.machine->level() >= LevelOf(change)) return Propose(call, change);
   host_.pipeline->LinearizableRead(
       [this, call, change = std::move(change)](const absl::Status& status) mutable {
         status.ok() ? SubmitFirst(call, std::move(change)) : End(call, status);
@@ -76,21 +79,13 @@ void AuthDesk::Submit(const Call& call, auth::v1::Change change) {
 // level is raised only for one that will change something.
 void AuthDesk::SubmitFirst(const Call& call, auth::v1::Change change) {
   AuthTables trial = *host_.machine->auth();
-  if (trial.state.level() >= kAuthLevel) return Propose(call, change);
+  if (trial.state.level() >= LevelOf(change)) return Propose(call, change);
   const auto writes = ChangeAuth(change, 0, &trial);
   if (!writes.ok() || writes->empty()) return End(call, writes.status());
-  host_.check_level(kAuthLevel, [this, call, change = std::move(change)](const absl::Status& all) {
-    if (!all.ok()) return End(call, all);
-    auth::v1::Change raise;
-    raise.set_kind(auth::v1::Change::RAISE_LEVEL);
-    raise.set_level(kAuthLevel);
-    command::v1::Command command;
-    command.set_auth(raise.SerializeAsString());
-    command.set_by_member(true);
-    host_.pipeline->Propose(std::move(command), [this, call, change](const ApplyResult& raised) {
-      raised.status.ok() ? Propose(call, change) : End(call, raised.status);
-    });
-  });
+  host_.RaiseLevel(Consent::kAll,
+                   [this, call, change = std::move(change)](const absl::Status& raised) {
+                     raised.ok() ? Propose(call, change) : End(call, raised);
+                   });
 }
 
 void AuthDesk::Propose(const Call& call, const auth::v1::Change& change) {

@@ -16,6 +16,9 @@
 
 namespace holdfast::server {
 
+// Whether it will do as a new one. `min_length`: in characters.
+absl::Status CheckPassword(const base::Secret& password, size_t min_length);
+
 class AuthDesk {
  public:
   using Reactor = grpc::ServerUnaryReactor;
@@ -45,7 +48,6 @@ class AuthDesk {
     Reactor* reactor;
     Header* header;
   };
-  absl::Status CheckPassword(const base::Secret& password) const;
   void Submit(const Call& call, auth::v1::Change change);
   void SubmitFirst(const Call& call, auth::v1::Change change);
   void Propose(const Call& call, const auth::v1::Change& change);

@@ -1,6 +1,5 @@
 #include "server/auth/auth_service.h"
 
-#include <algorithm>
 #include <string>
 #include <utility>
 #include <vector>
@@ -28,23 +27,18 @@ Change ChangeOf(Change::Kind kind, const std::string& user = "", const std::stri
   return change;
 }
 
+Change WithNewKey(Change::Kind kind) {
+  Change change = ChangeOf(kind);
+  change.set_token_key(Tokens::NewKey());
+  return change;
+}
+
 // The request is this call's alone, and is freed without being cleansed.
 template <class Request>
 base::Secret TakePassword(const Request* request) {
   base::Secret password(request->password());
   base::Wipe(const_cast<Request*>(request)->mutable_password());
   return password;
-}
-
-const UserRecord& RecordOf(const UserRecord& user) { return user; }
-const auth::v1::Role& RecordOf(const AuthRole& role) { return role.record; }
-
-template <class Value>
-auto SortedByName(const SharedMap<std::string_view, Value>& map) {
-  std::vector<decltype(&RecordOf(std::declval<Value>()))> records;
-  map.ForEach([&](const Value& value) { records.push_back(&RecordOf(value)); });
-  std::sort(records.begin(), records.end(), [](auto* a, auto* b) { return a->name() < b->name(); });
-  return records;
 }
 
 void FillPermissions(const AuthRole& role, pb::AuthRoleGetResponse* response) {
@@ -89,9 +83,7 @@ class AuthService final : public RpcService {
  private:
   Reactor* AuthEnable(CallContext* context, const pb::AuthEnableRequest*,
                       pb::AuthEnableResponse* out) {
-    Change change = ChangeOf(Change::ENABLE);
-    change.set_token_key(Tokens::NewKey());
-    return desk_->Change(context, std::move(change), out->mutable_header());
+    return desk_->Change(context, WithNewKey(Change::ENABLE), out->mutable_header());
   }
 
   Reactor* AuthDisable(CallContext* context, const pb::AuthDisableRequest*,
@@ -137,7 +129,7 @@ class AuthService final : public RpcService {
                     pb::AuthUserListResponse* out) {
     const auto fill = [out](const Rights& rights) {
       if (absl::Status status = rights.AsRoot(); !status.ok()) return status;
-      for (const auto* user : SortedByName(rights.tables().users())) out->add_users(user->name());
+      for (const auto* user : rights.tables().SortedUsers()) out->add_users(user->name());
       return absl::OkStatus();
     };
     return desk_->Ask(context, Question::kListing, out->mutable_header(), fill);
@@ -188,7 +180,7 @@ class AuthService final : public RpcService {
                     pb::AuthRoleListResponse* out) {
     const auto fill = [out](const Rights& rights) {
       if (absl::Status status = rights.AsRoot(); !status.ok()) return status;
-      for (const auto* role : SortedByName(rights.tables().roles())) out->add_roles(role->name());
+      for (const auto* role : rights.tables().SortedRoles()) out->add_roles(role->record.name());
       return absl::OkStatus();
     };
     return desk_->Ask(context, Question::kListing, out->mutable_header(), fill);
@@ -232,6 +224,8 @@ class AccessService final : public RpcService {
     Serve("WhoAmI", &AccessService::WhoAmI);
     Serve("SetLimit", &AccessService::SetLimit);
     Serve("Limits", &AccessService::Limits);
+    Serve("EndTokens", &AccessService::EndTokens);
+    Serve("RotateKey", &AccessService::RotateKey);
   }
 
  private:
@@ -266,15 +260,33 @@ class AccessService final : public RpcService {
     };
     const auto fill = [add](const Rights& rights) {
       if (absl::Status status = rights.AsRoot(); !status.ok()) return status;
-      for (const auto* user : SortedByName(rights.tables().users())) {
+      for (const auto* user : rights.tables().SortedUsers()) {
         if (user->max_age_ms() != 0) add(user->max_age_ms())->set_user(user->name());
       }
-      for (const auto* role : SortedByName(rights.tables().roles())) {
-        if (role->max_age_ms() != 0) add(role->max_age_ms())->set_role(role->name());
+      for (const auto* role : rights.tables().SortedRoles()) {
+        if (role->record.max_age_ms() != 0)
+          add(role->record.max_age_ms())->set_role(role->record.name());
       }
       return absl::OkStatus();
     };
     return desk_->Ask(context, Question::kListing, out->mutable_header(), fill);
+  }
+
+  Reactor* EndTokens(CallContext* context, const v1::EndTokensRequest* in,
+                     v1::EndTokensResponse* out) {
+    if (in->all() != in->user().empty()) {
+      return FinishWith(
+          context, {grpc::StatusCode::INVALID_ARGUMENT, "holdfast: name either one user or all"});
+    }
+    return desk_->Change(
+        context,
+        in->all() ? WithNewKey(Change::END_ALL_TOKENS) : ChangeOf(Change::END_TOKENS, in->user()),
+        out->mutable_header());
+  }
+
+  Reactor* RotateKey(CallContext* context, const v1::RotateKeyRequest*,
+                     v1::RotateKeyResponse* out) {
+    return desk_->Change(context, WithNewKey(Change::ROTATE_KEY), out->mutable_header());
   }
 
   AuthDesk* const desk_;

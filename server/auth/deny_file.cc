@@ -2,35 +2,21 @@
 
 #include <fmt/format.h>
 
-#include <cerrno>
-#include <filesystem>
-#include <fstream>
 #include <sstream>
 #include <vector>
 
 #include "absl/strings/str_replace.h"
-#include "base/file_error.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "server/auth/operator_files.h"
 
 namespace holdfast::server {
 
 absl::StatusOr<std::string> DenyFile::Read() const {
-  std::error_code error;
-  const uintmax_t size = std::filesystem::file_size(path_, error);  // fails for a pipe too
-  if (error == std::errc::no_such_file_or_directory) return "";
-  if (error) return base::ExplainFileError(error.value(), "cannot read it");
-  if (size > kBytesMax) {
-    return absl::InvalidArgumentError(fmt::format("it has more than {} bytes", kBytesMax));
-  }
-  std::string bytes(size, '\0');
-  std::ifstream in(path_, std::ios::binary);
-  if (!in) return base::ExplainFileError(errno, "cannot open it");
-  if (!in.read(bytes.data(), static_cast<std::streamsize>(size))) {
-    return absl::UnavailableError("it could not be read to its end");
-  }
-  return base::DecodeText(bytes);
+  const absl::StatusOr<std::string> bytes = ReadOperatorsFile(path_, kBytesMax);
+  if (absl::IsNotFound(bytes.status())) return "";
+  return bytes.ok() ? base::DecodeText(*bytes) : bytes;
 }
 
 std::optional<std::set<std::string>> DenyFile::Look(const AuthTables& tables) {

@@ -1,5 +1,6 @@
 #include "server/auth/door.h"
 
+#include "server/auth/call_audit.h"
 #include "server/auth/rpc_rights.h"
 #include "server/rpc/etcd_errors.h"
 
@@ -14,16 +15,21 @@ class MethodKeeper final : public Doorkeeper {
       : right_(right), host_(host), identities_(identities) {}
 
   bool LetsInAtOnce(CallContext* context, const Message* request) const override {
-    return !NeedsNewest() && Judge(context, request, std::nullopt).ok();
+    Caller caller;
+    if (NeedsNewest() || !Judge(*context, request, std::nullopt, &caller).ok()) return false;
+    Conclude(context, request, caller, absl::OkStatus());
+    return true;
   }
 
   void Consider(CallContext* context, const Message* request, Verdict done) const override {
     const bool needs_newest = NeedsNewest();
     auto decide = [=, this, done = std::move(done)](const absl::Status& caught_up) {
       const std::optional<absl::Duration> age = host_.admission->Age();
-      absl::Status verdict = Judge(context, request, caught_up);
+      Caller caller;
+      absl::Status verdict = Judge(*context, request, caught_up, &caller);
       if (needs_newest) verdict.Update(caught_up);
       if (!verdict.ok()) host_.TellAge(context, age);
+      Conclude(context, request, caller, verdict);
       done(ToGrpc(verdict));
     };
     if (needs_newest) return host_.pipeline->LinearizableRead(std::move(decide));
@@ -37,14 +43,23 @@ class MethodKeeper final : public Doorkeeper {
     return Is(RpcRight::Manner::kAfterReadIndex) && host_.machine->level() > 0;
   }
 
+  void Conclude(CallContext* context, const Message* request, const Caller& caller,
+                const absl::Status& verdict) const {
+    if (verdict.ok()) context->set_caller(caller);
+    if (host_.audit == nullptr) return;
+    std::shared_ptr<Witness> witness = AuditCall(host_, right_, *context, caller, request);
+    verdict.ok() ? context->set_witness(std::move(witness)) : witness->OnEnd(verdict);
+  }
+
   // `caught_up`: what Admission::CatchUp gave; nullopt: it was not asked yet.
-  absl::Status Judge(CallContext* context, const Message* request,
-                     const std::optional<absl::Status>& caught_up) const {
+  absl::Status Judge(const CallContext& context, const Message* request,
+                     const std::optional<absl::Status>& caught_up, Caller* found) const {
     if (Is(RpcRight::Manner::kHealth)) return absl::OkStatus();
     if (host_.awaits_rights()) return ErrRightsTooOld("this member is still catching up");
-    if (right_.judge == nullptr) return absl::OkStatus();
     const std::shared_ptr<const AuthTables> tables = host_.machine->auth();
-    auto [caller, from_the_future] = identities_->Find(*context, *tables);
+    if (absl::Status status = host_.CheckSetUp(*tables); !status.ok()) return status;
+    if (right_.judge == nullptr) return absl::OkStatus();
+    auto [caller, from_the_future] = identities_->Find(context, *tables);
     if (from_the_future && (!caught_up.has_value() || (tables->enabled() && !caught_up->ok()))) {
       return ErrLoginTooNew();
     }
@@ -56,12 +71,12 @@ class MethodKeeper final : public Doorkeeper {
       verdict = Admission::Settled(std::move(verdict), *caught_up);
       if (Is(RpcRight::Manner::kRefusesInside) && !absl::IsUnavailable(verdict)) verdict = {};
       if (Is(RpcRight::Manner::kStampable) && absl::IsPermissionDenied(verdict) &&
-          caller.kind == Caller::Kind::kUser && context->Metadata(kSessionKey).has_value()) {
+          caller.kind == Caller::Kind::kUser && context.Metadata(kSessionKey).has_value()) {
         caller.kind = Caller::Kind::kDeniedUser;
         verdict = {};
       }
     }
-    if (verdict.ok()) context->set_caller(caller);
+    *found = caller;
     return verdict;
   }
 

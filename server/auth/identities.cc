@@ -60,8 +60,8 @@ TokenVerdict Identities::ByJwt(std::string_view token, const AuthTables& tables)
   if (!claims.has_value()) return {};
   TokenVerdict verdict = {.from_the_future = claims->revision > tables.state.revision()};
   const UserRecord* const user = tables.FindUser(claims->username);
-  if (user != nullptr && claims->revision >= user->password_id()) {
-    verdict.caller = {Caller::Kind::kUser, user->id(), user->password_id()};
+  if (user != nullptr && claims->revision >= tables.PasswordId(*user)) {
+    verdict.caller = {Caller::Kind::kUser, user->id(), tables.PasswordId(*user)};
   }
   return verdict;
 }
@@ -74,7 +74,7 @@ bool Identities::IssuesSlowly() {
 absl::StatusOr<std::string> Identities::Issue(const AuthTables& tables, const UserRecord& user,
                                               const base::Secret& password) {
   // The least revision that will do: a member that has missed others' changes takes it too.
-  if (IssuesSlowly()) return Jwt()->Sign(user.name(), user.password_id(), UnixSeconds());
+  if (IssuesSlowly()) return Jwt()->Sign(user.name(), tables.PasswordId(user), UnixSeconds());
   return Tokens::Issue(tables, user, password, machine_->logged_time_ms());
 }
 

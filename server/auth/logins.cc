@@ -2,9 +2,19 @@
 
 #include <utility>
 
+#include "base/password.h"
 #include "server/rpc/etcd_errors.h"
 
 namespace holdfast::server {
+namespace {
+
+// etcd takes a longer password, and hashes its beginning. Our own hashes are $2b$.
+base::Secret AsItWasHashed(const base::Secret& password, const UserRecord& user) {
+  if (!user.password_hash().starts_with("$2a$")) return password;
+  return base::Secret(password.Reveal().substr(0, base::kPasswordBytesMax));
+}
+
+}  // namespace
 
 struct Logins::Login {
   CallContext* context;
@@ -13,7 +23,7 @@ struct Logins::Login {
   base::Secret password;
   etcdserverpb::AuthenticateResponse* response;
   std::optional<absl::Status> caught_up = std::nullopt;
-  // The account and password that were tried last, with ids of 0 if there was none; and how.
+  // The account and password that were tried last, with an id of 0 if there was none; and how.
   std::optional<Caller> tried = std::nullopt;
   bool matched = false;
   bool proven = false;
@@ -22,6 +32,10 @@ struct Logins::Login {
 grpc::ServerUnaryReactor* Logins::Start(CallContext* context, const std::string& name,
                                         base::Secret password,
                                         etcdserverpb::AuthenticateResponse* response) {
+  const std::shared_ptr<Witness> witness = context->witness();
+  // Audit A2: any other name may be a password in the wrong box.
+  if (witness != nullptr && host_.machine->auth()->FindUser(name) != nullptr)
+    witness->Note("user", name);
   // Under an alarm and behind a fence too: whoever is to look at those has to log in.
   const absl::Status admitted = host_.admission->Admit(*context, Admission::Call::kLocal);
   if (!admitted.ok()) return FinishWith(context, ToGrpc(admitted));
@@ -44,7 +58,7 @@ void Logins::Try(const LoginPtr& login) {
   if (!tables->enabled()) return Fail(login, ErrAuthNotEnabled());
   const UserRecord* const found = Account(*tables, login->name);
   const UserRecord& user = found != nullptr ? *found : UserRecord::default_instance();
-  const Caller account = {Caller::Kind::kUser, user.id(), user.password_id()};
+  const Caller account = {Caller::Kind::kUser, user.id(), tables->PasswordId(user)};
   if (login->tried == account) {
     if (!login->matched) return Fail(login, ErrAuthFailed());
     if (!identities_->IssuesSlowly()) return Succeed(login);
@@ -59,7 +73,7 @@ void Logins::Try(const LoginPtr& login) {
                 .user = login->name,
                 .password_id = user.password_id(),
                 .hash = user.password_hash(),
-                .password = login->password,
+                .password = AsItWasHashed(login->password, user),
                 .abandoned = [context = login->context] { return context->IsCancelled(); },
                 .proven = login->proven},
                [this, login](const absl::StatusOr<bool>& matched) {
@@ -79,6 +93,11 @@ void Logins::Succeed(const LoginPtr& login) {
       identities_->Issue(rights.tables(), *rights.user(), login->password);
   if (!token.ok()) return login->reactor->Finish(ToGrpc(token.status()));
   (login->proven ? counts_.proof : counts_.hashed).Add();
+  if (const std::shared_ptr<Witness> witness = login->context->witness()) {
+    witness->Note("user", login->name);
+    witness->Note("by", login->proven ? "proof" : "hash");
+    witness->Note("token", Tokens::SerialOf(*token));
+  }
   login->response->set_token(*std::move(token));
   host_.FillHeader(host_.machine->applied_state().revision, login->response->mutable_header());
   login->reactor->Finish(grpc::Status::OK);

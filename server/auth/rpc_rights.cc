@@ -36,10 +36,12 @@ absl::Status ByPrefix(const Rights& rights, const Message* request) {
   return rights.ToReadPrefix(As<v1::LoadRequest>(request).prefix());
 }
 
+bool ChangesAlarm(const Message* request) {
+  return As<etcdserverpb::AlarmRequest>(request).action() != etcdserverpb::AlarmRequest::GET;
+}
+
 absl::Status ByAction(const Rights& rights, const Message* request) {
-  using etcdserverpb::AlarmRequest;
-  return As<AlarmRequest>(request).action() == AlarmRequest::GET ? rights.AsKnown()
-                                                                 : rights.AsRoot();
+  return ChangesAlarm(request) ? rights.AsRoot() : rights.AsKnown();
 }
 
 absl::Status RootOrSelf(const Rights& rights, const Message* request) {
@@ -121,9 +123,15 @@ constexpr RpcRight kRpcRights[] = {
     {"/holdfast.v1.Access/WhoAmI", AnyUser},
     {"/holdfast.v1.Access/SetLimit", RootOnly},
     {"/holdfast.v1.Access/Limits", RootOnly},
+    {"/holdfast.v1.Access/EndTokens", RootOnly},
+    {"/holdfast.v1.Access/RotateKey", RootOnly},
 };
 
 }  // namespace
+
+bool RpcRight::Administers(const Message* request) const {
+  return judge == RootOnly || (judge == ByAction && ChangesAlarm(request));
+}
 
 const RpcRight* FindRpcRight(std::string_view path) {
   for (const RpcRight& right : kRpcRights) {

@@ -27,6 +27,9 @@ struct RpcRight {
   // Null: open, and a token is not looked at. `request`: of the method's type; null for a stream.
   absl::Status (*judge)(const Rights& rights, const google::protobuf::Message* request);
   Manner manner = Manner::kPlain;
+
+  // Whether this request is for role root alone.
+  bool Administers(const google::protobuf::Message* request) const;
 };
 
 // Null: it is not in the table.

@@ -30,11 +30,10 @@ std::string DrawBytes(size_t count) {
 }
 
 // `purpose` keeps a proof, whose end a caller chooses, from ever being a token's HMAC.
-std::string KeyedHash(const AuthTables& tables, char purpose, std::string_view head,
+std::string KeyedHash(const std::string& key, char purpose, std::string_view head,
                       std::string_view tail, size_t bytes) {
   std::string input(1, purpose);
   input.append(head).append(tail);
-  const std::string& key = tables.state.token_key();
   std::string hash(EVP_MAX_MD_SIZE, '\0');
   CHECK(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()),
              reinterpret_cast<const unsigned char*>(input.data()), input.size(),
@@ -46,11 +45,12 @@ std::string KeyedHash(const AuthTables& tables, char purpose, std::string_view h
 
 std::string ProofFor(const AuthTables& tables, std::string_view token,
                      const base::Secret& password) {
-  return KeyedHash(tables, 'p', token.substr(0, kProofAt), password.Reveal(), kMacAt - kProofAt);
+  return KeyedHash(tables.state.token_key(), 'p', token.substr(0, kProofAt), password.Reveal(),
+                   kMacAt - kProofAt);
 }
 
-std::string MacFor(const AuthTables& tables, std::string_view token) {
-  return KeyedHash(tables, 't', token.substr(0, kMacAt), "", kTokenBytes - kMacAt);
+std::string MacFor(const std::string& key, std::string_view token) {
+  return KeyedHash(key, 't', token.substr(0, kMacAt), "", kTokenBytes - kMacAt);
 }
 
 struct DecodedToken {
@@ -72,7 +72,15 @@ struct DecodedToken {
     return CRYPTO_memcmp(&bytes[at], part.data(), part.size()) == 0;
   }
   bool IsSigned(const AuthTables& tables) const {
-    return tables.enabled() && Has(kMacAt, MacFor(tables, bytes));
+    const uint32_t behind = tables.state.token_key_number() - key_number();
+    const std::string& key =
+        behind == 0 ? tables.state.token_key() : tables.state.previous_token_key();
+    return behind <= 1 && !key.empty() && Has(kMacAt, MacFor(key, bytes));
+  }
+  // Auth T7: whatever it says, nothing is younger than the end of its key.
+  uint64_t IssuedMs(const auth::v1::State& state) const {
+    if (key_number() == state.token_key_number()) return Number(kIssuedAt);
+    return std::min(Number(kIssuedAt), state.token_key_born_ms());
   }
 
   std::string bytes;
@@ -86,17 +94,23 @@ bool Tokens::LooksLikeOne(std::string_view text) {
   return text.size() == kTextBytes && text.starts_with(kTokenPrefix);
 }
 
+std::string Tokens::SerialOf(std::string_view text) {
+  const std::optional<DecodedToken> decoded = DecodedToken::Of(text);
+  if (!decoded.has_value()) return "";
+  return absl::BytesToHexString(decoded->bytes.substr(kRandomAt, kProofAt - kRandomAt));
+}
+
 std::string Tokens::Issue(const AuthTables& tables, const UserRecord& user,
                           const base::Secret& password, uint64_t now_ms) {
-  CHECK(tables.enabled());
+  CHECK(!tables.state.token_key().empty());
   std::string bytes;
   base::AppendBigEndian32(bytes, tables.state.token_key_number());
-  for (const uint64_t number : {user.id(), user.password_id(), now_ms}) {
+  for (const uint64_t number : {user.id(), tables.PasswordId(user), now_ms}) {
     base::AppendBigEndian64(bytes, number);
   }
   bytes += DrawBytes(kProofAt - kRandomAt);
   bytes += ProofFor(tables, bytes, password);
-  bytes += MacFor(tables, bytes);
+  bytes += MacFor(tables.state.token_key(), bytes);
   return std::string(kTokenPrefix) + absl::WebSafeBase64Escape(bytes);
 }
 
@@ -105,7 +119,7 @@ bool Tokens::Proves(std::string_view token, const AuthTables& tables, const User
   const std::optional<DecodedToken> decoded = DecodedToken::Of(token);
   return decoded.has_value() && decoded->IsSigned(tables) &&
          decoded->Number(kUserAt) == user.id() &&
-         decoded->Number(kPasswordAt) == user.password_id() &&
+         decoded->Number(kPasswordAt) == tables.PasswordId(user) &&
          decoded->Has(kProofAt, ProofFor(tables, decoded->bytes, password));
 }
 
@@ -123,9 +137,11 @@ TokenVerdict Tokens::Check(std::string_view token, const AuthTables& tables, uin
     if (!decoded->IsSigned(tables)) return {};
     const Caller caller = {Caller::Kind::kUser, decoded->Number(kUserAt),
                            decoded->Number(kPasswordAt)};
-    known = shard.Add(text, {caller, decoded->key_number(), decoded->Number(kIssuedAt)});
+    known = shard.Add(text, {caller, decoded->key_number(), decoded->IssuedMs(tables.state)});
   }
-  if (known->key_number != tables.state.token_key_number()) return {};
+  // Another thread may have had newer tables.
+  if (known->key_number > tables.state.token_key_number()) return {.from_the_future = true};
+  if (known->key_number + tables.state.rotations() < tables.state.token_key_number()) return {};
   if (now_ms >= known->used_ms + ttl_ms_) return {};
   known->used_ms = std::max(known->used_ms, now_ms);
   return {known->caller, known->caller.password_id > tables.state.revision()};

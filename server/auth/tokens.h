@@ -36,10 +36,13 @@ class Tokens {
 
   static std::string NewKey();
   static bool LooksLikeOne(std::string_view text);
-  // REQUIRES: auth is on, and the password is the user's.
+  // Its random number, in hex: names it in the audit log, and opens nothing. Empty: it is none.
+  static std::string SerialOf(std::string_view text);
+  // REQUIRES: there is a key, and the password is the user's.
   static std::string Issue(const AuthTables& tables, const UserRecord& user,
                            const base::Secret& password, uint64_t now_ms);
-  // Auth L3: whether it was issued, however long ago, for this password, which is still the user's.
+  // Auth L3: whether it was issued under the present key for this password, which is still the
+  // user's.
   static bool Proves(std::string_view token, const AuthTables& tables, const UserRecord& user,
                      const base::Secret& password);
 

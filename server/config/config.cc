@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <filesystem>
 #include <set>
 #include <utility>
 
@@ -129,6 +130,18 @@ absl::Status CheckListen(const Config& config) {
     }
   }
   return absl::OkStatus();
+}
+
+absl::Status CheckAuditLog(const Config& config) {
+  if (config.audit_log.empty() || config.audit_log == "stderr") return absl::OkStatus();
+  const auto whole = [](const std::string& path) {
+    std::error_code ignored;
+    return (std::filesystem::absolute(path, ignored) / "").lexically_normal().string();
+  };
+  if (!whole(config.audit_log).starts_with(whole(config.data_dir))) return absl::OkStatus();
+  return absl::InvalidArgumentError(
+      "--audit-log lies in --data-dir, which a repair sets aside: name a file outside it, best on "
+      "another disk");
 }
 
 absl::Status CheckTransport(const Config& config) {
@@ -320,7 +333,7 @@ absl::Status Config::Validate() const {
         CheckAdvertised("initial-advertise-peer-urls", initial_advertise_peer_urls),
         CheckAdvertisedClientPorts(*this), CheckListen(*this), CheckCluster(*this),
         CheckToken(initial_cluster_token), CheckTimes(*this), CheckWatch(*this),
-        CheckSessions(*this), CheckTransport(*this)}) {
+        CheckSessions(*this), CheckTransport(*this), CheckAuditLog(*this)}) {
     if (!status.ok()) return status;
   }
   return absl::OkStatus();

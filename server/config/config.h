@@ -135,7 +135,10 @@ struct Config {
   std::string auth_token = "simple";  // or jwt,OPTIONS: server/auth/jwt_tokens.h reads them
   absl::Duration auth_token_ttl = absl::Hours(24);
   int bcrypt_cost = base::kBcryptCostDefault;
-  size_t password_min_length = 0;  // bytes
+  size_t password_min_length = 0;  // characters
+
+  std::string root_password_file;
+  std::string audit_log;  // a file, or "stderr"; empty: none
 
   // All that is listened on but the peer URLs: for clients, for their HTTP, and for metrics.
   std::vector<Url> ServedUrls() const;

@@ -406,6 +406,14 @@ constexpr Flag kFlags[] = {
      [](std::string_view v, Config* c) {
        return SetNumber(v, 0, base::kPasswordBytesMax, &c->password_min_length);
      }},
+    {"root-password-file", kFile,
+     "Turns auth on before the first client is served, with this password for root; no effect once "
+     "the cluster has had a user or a role",
+     [](std::string_view v, Config* c) { return SetText(v, &c->root_password_file); }},
+    {"audit-log", kFile,
+     "Where logins, root's calls and denials are written, as JSON lines; or stderr (default: "
+     "nowhere)",
+     [](std::string_view v, Config* c) { return SetText(v, &c->audit_log); }},
     OfTls({"cert-file", kFile,
            "The certificate of https:// URLs, then its intermediates. This flag and those down to "
            "--host-whitelist count only beside an https:// URL to listen on",

@@ -86,6 +86,7 @@ void ClientPort::StartGrpc(const Options& options) {
   grpc::ServerBuilder builder;
   ConfigureClientServer(options.max_request_bytes, &builder);
   std::vector<std::unique_ptr<grpc::experimental::ServerInterceptorFactoryInterface>> creators;
+  creators.push_back(NewWitnessInterceptors());
   if (options.transport == ClientTransport::kGrpc) {
     creators.push_back(grpc_connections_.NewInterceptorFactory());
     grpc_acceptor_ = AddAccepted(&builder);

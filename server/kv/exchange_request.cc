@@ -97,4 +97,11 @@ void ClearHeader(etcdserverpb::ResponseHeader* header) {
   header->clear_raft_term();
 }
 
+const google::protobuf::Message& RequestIn(const v1::ExchangeRequest& request) {
+  if (request.has_put()) return request.put();
+  if (request.has_delete_range()) return request.delete_range();
+  if (request.has_txn()) return request.txn();
+  return request.range();
+}
+
 }  // namespace holdfast::server

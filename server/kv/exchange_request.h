@@ -30,4 +30,7 @@ void ClearHeader(etcdserverpb::ResponseHeader* header);
 void FillResponse(std::unique_ptr<google::protobuf::Message> response, v1::ExchangeReply* reply);
 v1::ExchangeReply ErrorReply(uint64_t id, const absl::Status& status);
 
+// The one that its unary twin would have.
+const google::protobuf::Message& RequestIn(const v1::ExchangeRequest& request);
+
 }  // namespace holdfast::server

@@ -35,13 +35,14 @@ void ExchangeStream::Judge(const BatchPtr& batch, const Slots& slots,
     const bool write = IsWrite(request);
     Slots& kind = write ? writes : WantsSerializable(request) ? serializable : linearizable;
     // A linearizable read is judged when it is read, which is after a ReadIndex anyway.
-    const bool later = &kind == &linearizable && !rights.limited();
+    const bool later = &kind == &linearizable && !rights.limited() && witness_ == nullptr;
     absl::Status verdict = later ? rights.AsUser() : JudgeKeys(rights, request);
     if (!verdict.ok() && !caught_up.has_value()) {
       doubtful.push_back(slot);
       continue;
     }
     if (caught_up.has_value()) verdict = Admission::Settled(std::move(verdict), *caught_up);
+    if (!verdict.ok() && witness_ != nullptr) witness_->OnRefused(RequestIn(request), verdict);
     // Auth P7: it may have taken effect before, and only apply knows.
     const bool stamp_only = write && request.has_session() && absl::IsPermissionDenied(verdict);
     if (verdict.ok() || stamp_only) verdict = Admit(request, stamp_only ? as_denied : caller_);

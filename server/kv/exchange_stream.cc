@@ -60,7 +60,7 @@ ReadTerms TermsOf(const ExchangeRequest& request) {
 // ---------------------------------------------------------------- life
 
 ExchangeStream* ExchangeStream::Start(ExchangeHost* host, CallContext* context) {
-  auto* stream = new ExchangeStream(host, context->caller());
+  auto* stream = new ExchangeStream(host, *context);
   stream->self_.reset(stream);
   const bool added = host->Add(stream);
   absl::MutexLock lock(&stream->mutex_);
@@ -354,8 +354,14 @@ void ExchangeStream::Propose(const BatchPtr& batch, const Slots& slots, const Ca
     commands.push_back(ToCommand(batch->mutable_request(slot), &batch->arena));
     Sign(caller, commands.back());
   }
-  host_->pipeline->ProposeBatch(commands, [self = shared_from_this(), batch,
-                                           slots](absl::Span<RequestPipeline::SlotResult> results) {
+  // Of a caller that is denied already, the witness has heard.
+  Witness* const witness = caller == caller_ ? witness_.get() : nullptr;
+  host_->pipeline->ProposeBatch(commands, [self = shared_from_this(), batch, slots, witness](
+                                              absl::Span<RequestPipeline::SlotResult> results) {
+    for (const RequestPipeline::SlotResult& one : results) {
+      if (witness == nullptr || one.result.status.ok()) continue;
+      witness->OnRefused(RequestIn(batch->request(slots[one.slot])), one.result.status);
+    }
     self->OnResults(batch, slots, results);
   });
 }

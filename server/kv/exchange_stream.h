@@ -119,7 +119,8 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
     uint64_t incarnation = 0;
   };
 
-  ExchangeStream(ExchangeHost* host, const Caller& caller) : host_(host), caller_(caller) {}
+  ExchangeStream(ExchangeHost* host, const CallContext& context)
+      : host_(host), caller_(context.caller()), witness_(context.witness()) {}
 
   void OnBatch(grpc::ByteBuffer bytes);
   void Begin(const BatchPtr& batch);
@@ -184,8 +185,9 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
 
   ExchangeHost* const host_;
   const Caller caller_;
-  std::shared_ptr<ExchangeStream> self_;  // until OnDone
-  grpc::ByteBuffer incoming_;             // of the read that is out
+  const std::shared_ptr<Witness> witness_;  // may be null
+  std::shared_ptr<ExchangeStream> self_;    // until OnDone
+  grpc::ByteBuffer incoming_;               // of the read that is out
 
   absl::Mutex mutex_;
   std::vector<BatchPtr> timed_ ABSL_GUARDED_BY(mutex_);  // batches with a timeout in them

@@ -7,6 +7,7 @@
 
 #include <fmt/format.h>
 
+#include "base/backup_rules.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "base/strings.h"
@@ -241,15 +242,17 @@ grpc::ServerWriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Sn
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kAdmin); !status.ok()) {
     return SnapshotStreams::Refuse(status);
   }
-  return snapshots_.Start(context, [this] {
-    std::shared_ptr<storage::MvccStore> store = machine_->store();
-    auto view = store->NewView();
+  const bool auth_only = context->Metadata(base::kAuthOnlyKey).has_value();
+  return snapshots_.Start(context, [this, auth_only] {
+    auto [store, view, auth] = machine_->Pin();
     LOG_INFO("a backup of revision {} is read from this member", view->applied().revision);
     return SnapshotExport::Create(std::move(store), std::move(view),
                                   {.cluster_id = ids_.cluster_id,
                                    .incarnation = machine_->incarnation(),
                                    .version = std::string(kVersion),
-                                   .wall_time_unix_ms = WallTimeMs()});
+                                   .wall_time_unix_ms = WallTimeMs(),
+                                   .auth = std::move(auth),
+                                   .auth_only = auth_only});
   });
 }
 

@@ -9,6 +9,7 @@
 #include "base/frames.h"
 #include "holdfast/backup.pb.h"
 #include "server/apply/lease_record.h"
+#include "server/rights/auth_backup.h"
 
 namespace holdfast::server {
 namespace {
@@ -42,13 +43,14 @@ class SnapshotExportImpl : public SnapshotExport {
   }
 
  private:
-  enum class Step { kHeader, kRecords, kLeases, kEnd, kDone };
+  enum class Step { kHeader, kAuth, kRecords, kLeases, kEnd, kDone };
 
   // Adds at least one frame to ready_, or comes to kDone.
   absl::Status MakeFrame();
   absl::Status AddHeader();
   absl::Status AddRecords();
   absl::Status AddLeases();
+  absl::Status AddAuth();
   absl::Status AddEnd();
   absl::Status Add(const Frame& frame);
 
@@ -59,6 +61,7 @@ class SnapshotExportImpl : public SnapshotExport {
   Step step_ = Step::kHeader;
   std::string next_key_;    // the first record that is still to come
   std::string next_lease_;  // likewise, as a key of the meta records
+  std::unique_ptr<AuthExport> auth_;
   backup::v1::End counts_;
   std::string ready_;
   size_t taken_ = 0;  // of ready_
@@ -90,6 +93,8 @@ absl::Status SnapshotExportImpl::MakeFrame() {
       return AddRecords();
     case Step::kLeases:
       return AddLeases();
+    case Step::kAuth:
+      return AddAuth();
     case Step::kEnd:
       return AddEnd();
     case Step::kDone:
@@ -109,6 +114,12 @@ absl::Status SnapshotExportImpl::AddHeader() {
   header.set_version(origin_.version);
   header.set_wall_time_unix_ms(origin_.wall_time_unix_ms);
   step_ = Step::kRecords;
+  if (origin_.auth != nullptr && !origin_.auth->untouched()) {
+    auth_ = std::make_unique<AuthExport>(origin_.auth);
+    header.set_format(base::kBackupFormatWithAuth);
+    if (origin_.auth_only) header.set_after_revision(header.revision());
+    step_ = Step::kAuth;
+  }
   return Add(frame);
 }
 
@@ -167,6 +178,21 @@ absl::Status SnapshotExportImpl::AddLeases() {
   if (!more) step_ = Step::kEnd;
   counts_.set_leases(counts_.leases() + static_cast<uint64_t>(frame.leases().leases_size()));
   return frame.has_leases() ? Add(frame) : absl::OkStatus();
+}
+
+absl::Status SnapshotExportImpl::AddAuth() {
+  Frame frame;
+  for (size_t bytes = 0; bytes < kExportFrameBytes;) {
+    auto item = auth_->Next();
+    if (!item.has_value()) {
+      step_ = origin_.auth_only ? Step::kEnd : Step::kRecords;
+      break;
+    }
+    bytes += item->ByteSizeLong();
+    *frame.mutable_auth()->add_items() = *std::move(item);
+    counts_.set_auth_items(counts_.auth_items() + 1);
+  }
+  return frame.has_auth() ? Add(frame) : absl::OkStatus();
 }
 
 absl::Status SnapshotExportImpl::AddEnd() {

@@ -1,5 +1,6 @@
 // A view of the store as a backup stream (api/holdfast/backup.proto over base/frames.h), piece by
-// piece: header, live records in key order, leases, end, padding to a multiple of 512 bytes.
+// piece: header, live records in key order, leases, users and roles, end, padding to a multiple of
+// 512 bytes.
 //
 // The stream depends on nothing but the view and Origin: two exports of one view are the same
 // bytes. No hash is in it; Maintenance.Snapshot sends the SHA-256 of the stream behind it.
@@ -17,6 +18,7 @@
 #include <string>
 
 #include "absl/status/statusor.h"
+#include "server/rights/auth_tables.h"
 #include "storage/mvcc_store.h"
 
 namespace holdfast::server {
@@ -28,12 +30,14 @@ inline constexpr size_t kExportAlignment = 512;
 
 class SnapshotExport {
  public:
-  // Goes into the header of the backup.
+  // What goes into the backup beside the view.
   struct Origin {
     uint64_t cluster_id = 0;
     uint64_t incarnation = 0;
-    std::string version;            // of this program
-    int64_t wall_time_unix_ms = 0;  // for people
+    std::string version;                               // of this program
+    int64_t wall_time_unix_ms = 0;                     // for people
+    std::shared_ptr<const AuthTables> auth = nullptr;  // of the same instant as the view
+    bool auth_only = false;                            // base::kAuthOnlyKey
   };
 
   virtual ~SnapshotExport() = default;

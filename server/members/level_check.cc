@@ -3,10 +3,12 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include <algorithm>
 #include <condition_variable>
 #include <mutex>
 #include <optional>
 #include <string>
+#include <tuple>
 #include <utility>
 #include <vector>
 
@@ -34,7 +36,7 @@ struct LevelCheck::State {
   std::mutex mutex;
   std::condition_variable changed;
   bool stopping = false;
-  std::vector<std::pair<uint32_t, Done>> waiting;  // for the next round
+  std::vector<std::tuple<uint32_t, Consent, Done>> waiting;  // for the next round
   std::optional<absl::Status> read;
   std::vector<LinkCallRef> asking;  // for Stop to cancel
 };
@@ -50,14 +52,14 @@ LevelCheck::LevelCheck(const MemberIds& ids, const raft::RaftNode* node,
       ask_timeout_(ask_timeout),
       state_(std::make_shared<State>()) {}
 
-void LevelCheck::Check(uint32_t level, Done done) {
+void LevelCheck::Check(uint32_t level, Consent consent, Done done) {
   std::unique_lock lock(state_->mutex);
   if (state_->stopping || state_->waiting.size() >= kWaitingMax) {
     const absl::Status refusal = state_->stopping ? ErrStopped() : ErrTooManyRequests();
     lock.unlock();
     return std::move(done)(refusal);
   }
-  state_->waiting.emplace_back(level, std::move(done));
+  state_->waiting.emplace_back(level, consent, std::move(done));
   if (!thread_.joinable()) thread_ = std::thread([this] { Run(); });
   state_->changed.notify_all();
 }
@@ -81,8 +83,8 @@ void LevelCheck::Run() {
     if (round.empty()) return;
     const absl::Status read = AwaitRead();
     const absl::StatusOr<Levels> said = read.ok() ? AskAll() : read;
-    for (auto& [level, done] : round) {
-      std::move(done)(said.ok() ? Judge(level, *said) : said.status());
+    for (auto& [level, consent, done] : round) {
+      std::move(done)(said.ok() ? Judge(level, consent, *said) : said.status());
     }
   }
 }
@@ -127,7 +129,7 @@ absl::StatusOr<LevelCheck::Levels> LevelCheck::AskAll() {
   return said;
 }
 
-absl::Status LevelCheck::Judge(uint32_t level, const Levels& said) const {
+absl::Status LevelCheck::Judge(uint32_t level, Consent consent, const Levels& said) const {
   // Read anew: who was added during the round has not answered.
   const std::shared_ptr<const raft::Membership> membership = node_->status().membership;
   std::vector<std::string> old, silent;
@@ -141,15 +143,20 @@ absl::Status LevelCheck::Judge(uint32_t level, const Levels& said) const {
   }
   std::vector<std::string> to_do;
   if (!old.empty()) to_do.push_back(fmt::format("upgrade {}", fmt::join(old, ", ")));
-  if (!silent.empty()) {
+  const auto heard =
+      std::ranges::count_if(membership->voters, [&](NodeId id) { return said.contains(id); });
+  const bool enough = consent == Consent::kMajority && !membership->joint() &&
+                      2 * heard > std::ssize(membership->voters);
+  if (!silent.empty() && !enough) {
     to_do.push_back(
         fmt::format("start or remove {}, from which no answer came", fmt::join(silent, ", ")));
   }
   if (to_do.empty()) return absl::OkStatus();
-  return absl::FailedPreconditionError(fmt::format(
-      "holdfast: before the first use of users and roles every member has to say that its "
-      "holdfastd knows them; nothing was changed: {}",
-      fmt::join(to_do, "; ")));
+  return absl::FailedPreconditionError(
+      fmt::format("holdfast: before the first use of {} every member has to say that its holdfastd "
+                  "knows them; nothing was changed: {}",
+                  machine_->level() == 0 ? "users and roles" : "rotate-key, end-tokens and recover",
+                  fmt::join(to_do, "; ")));
 }
 
 }  // namespace holdfast::server

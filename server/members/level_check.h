@@ -19,6 +19,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "replication/raft_node.h"
+#include "server/apply/level.h"
 #include "server/apply/state_machine.h"
 #include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
@@ -40,11 +41,12 @@ class LevelCheck {
   ~LevelCheck() { Stop(); }
 
   // Never blocks. `done` once, on the thread of this class, or at once with ErrTooManyRequests or
-  // ErrStopped. OK: every member, learners too, has said since this call that it knows `level`.
+  // ErrStopped. OK: every member, learners too, has said since this call that it knows `level`;
+  // or a majority of the voters, if that is enough, and nobody that it does not.
   // FailedPrecondition: names those to upgrade and those to start. Else the error of the read, such
   // as ErrNoLeader.
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
-  void Check(uint32_t level, Done done);
+  void Check(uint32_t level, Consent consent, Done done);
 
   // Every `done` has been called when it returns. Idempotent; from one thread, and not from a
   // `done`.
@@ -57,7 +59,7 @@ class LevelCheck {
   void Run();
   absl::Status AwaitRead();
   absl::StatusOr<Levels> AskAll();
-  absl::Status Judge(uint32_t level, const Levels& said) const;
+  absl::Status Judge(uint32_t level, Consent consent, const Levels& said) const;
 
   const MemberIds ids_;
   const raft::RaftNode* const node_;

@@ -43,8 +43,9 @@ class Members : public Component {
   void Stop() override;
 
   // Before the level is raised (Auth G1): see LevelCheck::Check.
-  void CheckAllKnowLevel(uint32_t level, absl::AnyInvocable<void(absl::Status) &&> done) {
-    level_check_.Check(level, std::move(done));
+  void CheckLevelIsKnown(uint32_t level, Consent consent,
+                         absl::AnyInvocable<void(absl::Status) &&> done) {
+    level_check_.Check(level, consent, std::move(done));
   }
 
  private:

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "server/rights/auth_records.h"
+#include "server/rights/recovery_votes.h"
 #include "server/rpc/etcd_errors.h"
 #include "storage/key_span.h"
 
@@ -32,17 +33,12 @@ absl::Status CheckRootCanLogIn(const UserRecord& root) {
       "--no-password if a certificate names it");
 }
 
-absl::Status CheckPermission(const Change& change) {
-  if (!change.has_permission()) return ErrPermissionNotGiven();
-  const auth::v1::Permission& given = change.permission();
-  if (given.key().empty() || storage::KeySpan::Of(given.key(), given.range_end()).empty() ||
-      !(given.read() || given.write())) {
-    return ErrInvalidAuthManagement();
-  }
-  if (std::max(given.key().size(), given.range_end().size()) > kPermissionKeyBytesMax) {
-    return TooLong("the key or the end of a permission", kPermissionKeyBytesMax);
-  }
-  return absl::OkStatus();
+void AddGrant(std::string_view role, uint64_t revision, UserRecord* user) {
+  UserRecord::Grant* const grant = user->add_grants();
+  grant->set_role(std::string(role));
+  grant->set_granted_at(revision);
+  std::sort(user->mutable_grants()->pointer_begin(), user->mutable_grants()->pointer_end(),
+            [](const auto* a, const auto* b) { return a->role() < b->role(); });
 }
 
 // One change. Each method checks all before it touches anything.
@@ -72,12 +68,19 @@ class AuthEditor {
   absl::Status GrantPermission();
   absl::Status RevokePermission();
   absl::Status Limit();
+  absl::Status RotateKey(uint64_t now_ms);
+  absl::Status EndTokens();
+  absl::Status EndAllTokens(uint64_t now_ms);
+  absl::Status Found(uint64_t now_ms);
+  absl::Status RecoverRoot(uint64_t now_ms);
 
+  void TakeKey(uint64_t now_ms);
   // The user, without the change's role and without roles that were deleted.
   UserRecord UserWithoutRole() const;
   // The role's, without that of the change's range; and where that one belongs.
   std::pair<AuthRole::Permissions, ptrdiff_t> OtherPermissions() const;
-  // These four end a change.
+  // These end a change.
+  absl::Status StoreRoot();
   absl::Status Store(UserRecord user);
   absl::Status Store(auth::v1::Role head, AuthRole::Permissions permissions);
   absl::Status CountRevision();
@@ -120,6 +123,16 @@ absl::Status AuthEditor::Run(uint64_t now_ms) {
     case Change::LIMIT_USER:
     case Change::LIMIT_ROLE:
       return Limit();
+    case Change::ROTATE_KEY:
+      return RotateKey(now_ms);
+    case Change::END_TOKENS:
+      return EndTokens();
+    case Change::END_ALL_TOKENS:
+      return EndAllTokens(now_ms);
+    case Change::FOUND:
+      return Found(now_ms);
+    case Change::RECOVER_ROOT:
+      return RecoverRoot(now_ms);
     default:
       return ErrInvalidAuthManagement();
   }
@@ -138,9 +151,7 @@ absl::Status AuthEditor::Enable(uint64_t now_ms) {
   if (!tables_.Holds(*root, kRoot)) return ErrRootRoleNotExist();
   if (absl::Status status = CheckRootCanLogIn(*root); !status.ok()) return status;
   tables_.state.set_enabled(true);
-  tables_.state.set_token_key_number(tables_.state.token_key_number() + 1);
-  tables_.state.set_token_key(change_.token_key());
-  tables_.state.set_token_key_born_ms(now_ms);
+  TakeKey(now_ms);
   return StoreState();  // etcd does not count it
 }
 
@@ -148,6 +159,8 @@ absl::Status AuthEditor::Disable() {
   if (!tables_.enabled()) return absl::OkStatus();
   tables_.state.set_enabled(false);
   tables_.state.clear_token_key();
+  tables_.state.clear_previous_token_key();
+  tables_.state.clear_recovery_votes();  // logged time may stand still from here on
   return CountRevision();
 }
 
@@ -203,11 +216,7 @@ absl::Status AuthEditor::GrantRole() {
   if (static_cast<size_t>(user.grants_size()) >= kRolesOfUserMax) {
     return TooMany("roles of this user", kRolesOfUserMax);
   }
-  UserRecord::Grant* const grant = user.add_grants();
-  grant->set_role(change_.role());
-  grant->set_granted_at(next_revision_);
-  std::sort(user.mutable_grants()->pointer_begin(), user.mutable_grants()->pointer_end(),
-            [](const auto* a, const auto* b) { return a->role() < b->role(); });
+  AddGrant(change_.role(), next_revision_, &user);
   return Store(std::move(user));
 }
 
@@ -254,7 +263,8 @@ std::pair<AuthRole::Permissions, ptrdiff_t> AuthEditor::OtherPermissions() const
 }
 
 absl::Status AuthEditor::GrantPermission() {
-  if (absl::Status status = CheckPermission(change_); !status.ok()) return status;
+  if (!change_.has_permission()) return ErrPermissionNotGiven();
+  if (absl::Status status = CheckPermission(change_.permission()); !status.ok()) return status;
   if (role_ == nullptr) return ErrRoleNotFound();
   auto [permissions, place] = OtherPermissions();
   if (permissions.size() >= kPermissionsOfRoleMax) {
@@ -291,7 +301,61 @@ absl::Status AuthEditor::Limit() {
   return Store(std::move(head), role_->permissions);
 }
 
+void AuthEditor::TakeKey(uint64_t now_ms) {
+  ReplaceTokenKey(change_.token_key(), &tables_.state);
+  tables_.state.set_token_key_born_ms(now_ms);
+}
+
+absl::Status AuthEditor::RotateKey(uint64_t now_ms) {
+  if (!tables_.enabled()) return ErrAuthNotEnabled();
+  const auth::v1::State before = tables_.state;
+  const uint32_t number = change_.token_key_number();
+  if (number != 0 && number != before.token_key_number() + 1) return absl::OkStatus();
+  TakeKey(now_ms);
+  tables_.state.set_previous_token_key(before.token_key());
+  tables_.state.set_rotations(before.rotations() + 1);
+  return StoreState();
+}
+
+absl::Status AuthEditor::EndTokens() {
+  if (user_ == nullptr) return ErrUserNotFound();
+  UserRecord ended = *user_;
+  ended.set_password_id(next_revision_);
+  return Store(std::move(ended));
+}
+
+absl::Status AuthEditor::EndAllTokens(uint64_t now_ms) {
+  if (!tables_.enabled()) return ErrAuthNotEnabled();
+  TakeKey(now_ms);
+  tables_.state.set_tokens_ended_at(next_revision_);
+  return CountRevision();
+}
+
+absl::Status AuthEditor::Found(uint64_t now_ms) {
+  if (!tables_.untouched()) return absl::OkStatus();
+  TakeKey(now_ms);
+  return StoreRoot();
+}
+
+absl::Status AuthEditor::RecoverRoot(uint64_t now_ms) {
+  if (absl::Status status = RecordVote(change_, now_ms, &tables_); !status.ok()) return status;
+  const Tally tally = CountVotes(change_, tables_.state);
+  if (tally.votes < tally.needed) return StoreState();
+  tables_.state.set_recoveries(tables_.state.recoveries() + 1);
+  return StoreRoot();
+}
+
+absl::Status AuthEditor::StoreRoot() {
+  InstallRoot(change_.password_hash(), &tables_);
+  const auth::v1::Role& role = tables_.FindRole(kRoot)->record;
+  writes_.push_back({kMetaRolePrefix + role.name(), role.SerializeAsString()});
+  return Store(*tables_.FindUser(kRoot));
+}
+
 absl::Status AuthEditor::Store(UserRecord user) {
+  // Auth R3: their requests are out of date now.
+  if (user.name() == kRoot && user.password_id() == next_revision_)
+    tables_.state.clear_recovery_votes();
   writes_.push_back({kMetaUserPrefix + user.name(), user.SerializeAsString()});
   tables_.Put(std::move(user));
   return CountRevision();
@@ -320,6 +384,43 @@ absl::StatusOr<std::vector<MetaWrite>> ChangeAuth(const Change& change, uint64_t
   AuthEditor editor(change, tables);
   if (absl::Status status = editor.Run(now_ms); !status.ok()) return status;
   return editor.TakeWrites();
+}
+
+absl::Status CheckPermission(const auth::v1::Permission& given) {
+  if (given.key().empty() || storage::KeySpan::Of(given.key(), given.range_end()).empty() ||
+      !(given.read() || given.write())) {
+    return ErrInvalidAuthManagement();
+  }
+  if (std::max(given.key().size(), given.range_end().size()) > kPermissionKeyBytesMax) {
+    return TooLong("the key or the end of a permission", kPermissionKeyBytesMax);
+  }
+  return absl::OkStatus();
+}
+
+void InstallRoot(const std::string& password_hash, AuthTables* tables) {
+  const uint64_t revision = tables->state.revision() + 1;
+  const auto named_root = [revision](auto record) {
+    record.set_name(std::string(kRoot));
+    record.set_id(revision);
+    return record;
+  };
+  if (tables->FindRole(kRoot) == nullptr) tables->Put(named_root(auth::v1::Role()), {});
+  const UserRecord* const before = tables->FindUser(kRoot);
+  UserRecord root = before != nullptr ? *before : named_root(UserRecord());
+  root.set_password_id(revision);
+  root.set_password_hash(password_hash);
+  root.set_no_password(false);
+  if (!tables->Holds(root, kRoot)) AddGrant(kRoot, revision, &root);
+  tables->Put(std::move(root));
+  tables->state.set_enabled(true);
+  tables->state.set_revision(revision);
+}
+
+void ReplaceTokenKey(std::string key, auth::v1::State* state) {
+  state->set_token_key_number(state->token_key_number() + 1);
+  state->set_token_key(std::move(key));
+  state->clear_previous_token_key();
+  state->clear_rotations();
 }
 
 }  // namespace holdfast::server

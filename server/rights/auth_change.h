@@ -33,4 +33,13 @@ struct MetaWrite {
 absl::StatusOr<std::vector<MetaWrite>> ChangeAuth(const auth::v1::Change& change, uint64_t now_ms,
                                                   AuthTables* tables);
 
+// What a grant demands of it.
+absl::Status CheckPermission(const auth::v1::Permission& given);
+
+// Turns auth on, with a user root that has this password and role root, whatever there was.
+void InstallRoot(const std::string& password_hash, AuthTables* tables);
+
+// Auth T1: no token of before holds under it.
+void ReplaceTokenKey(std::string key, auth::v1::State* state);
+
 }  // namespace holdfast::server

@@ -60,4 +60,22 @@ absl::StatusOr<AuthTables> ReadAuthTables(const storage::MvccStore::View& view) 
   return tables;
 }
 
+absl::Status WriteAuthTables(
+    const AuthTables& tables,
+    absl::FunctionRef<absl::Status(const std::string& key, const std::string& value)> put) {
+  absl::Status status;
+  const auto write = [&](const std::string& key, const auto& record) {
+    if (status.ok()) status = put(key, record.SerializeAsString());
+  };
+  write(kMetaAuthState, tables.state);
+  tables.users().ForEach(
+      [&](const UserRecord& user) { write(kMetaUserPrefix + user.name(), user); });
+  tables.roles().ForEach([&](const AuthRole& role) {
+    write(kMetaRolePrefix + role.record.name(), role.record);
+    for (const auto& one : role.permissions)
+      write(PermissionMetaKey(role.record.id(), one->record), one->record);
+  });
+  return status;
+}
+
 }  // namespace holdfast::server

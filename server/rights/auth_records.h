@@ -12,6 +12,7 @@
 #include <cstdint>
 #include <string>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
 #include "server/rights/auth_tables.h"
 #include "storage/mvcc_store.h"
@@ -25,5 +26,9 @@ std::string PermissionMetaKey(uint64_t role_id, const auth::v1::Permission& perm
 
 // Errors: the store's, and damage.
 absl::StatusOr<AuthTables> ReadAuthTables(const storage::MvccStore::View& view);
+// All of them, into a store that has none. Errors: those of `put`.
+absl::Status WriteAuthTables(
+    const AuthTables& tables,
+    absl::FunctionRef<absl::Status(const std::string& key, const std::string& value)> put);
 
 }  // namespace holdfast::server

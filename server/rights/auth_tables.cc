@@ -15,6 +15,14 @@ std::string EndOfPermission(const auth::v1::Permission& permission) {
   return std::string(span.kind == Kind::kBounded ? span.end : KeyIntervals::kOpen);
 }
 
+template <class Value, class Name>
+std::vector<const Value*> SortedBy(Name name, const SharedMap<std::string_view, Value>& map) {
+  std::vector<const Value*> values;
+  map.ForEach([&](const Value& value) { values.push_back(&value); });
+  std::ranges::sort(values, {}, name);
+  return values;
+}
+
 }  // namespace
 
 KeyPermission::KeyPermission(auth::v1::Permission given)
@@ -26,6 +34,15 @@ AuthRole::AuthRole(auth::v1::Role head, Permissions sorted)
     if (permission->record.read()) readable.Append(permission->record.key(), permission->end);
     if (permission->record.write()) writable.Append(permission->record.key(), permission->end);
   }
+}
+
+std::vector<const UserRecord*> AuthTables::SortedUsers() const {
+  return SortedBy(&UserRecord::name, users_);
+}
+
+std::vector<const AuthRole*> AuthTables::SortedRoles() const {
+  return SortedBy([](const AuthRole* role) { return std::string_view(role->record.name()); },
+                  roles_);
 }
 
 bool AuthTables::Counts(const UserRecord::Grant& grant, const AuthRole* role) const {

@@ -2,6 +2,7 @@
 // own, and publishes copies, which are cheap and never change.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -45,11 +46,22 @@ class AuthTables {
   AuthTables() { state.set_revision(1); }  // as etcd begins
 
   bool enabled() const { return state.enabled(); }
+  bool untouched() const { return state.revision() == 1; }  // there never was a user or a role
+  bool lacks_token_key() const {
+    return enabled() && state.token_key().empty();
+  }  // after a restore
+  // What the user's tokens must name. Ending all tokens need not rewrite every user (Auth T8).
+  uint64_t PasswordId(const UserRecord& user) const {
+    return std::max(user.password_id(), state.tokens_ended_at());
+  }
   const UserRecord* FindUser(uint64_t id) const { return users_by_id_.Find(id); }
   const UserRecord* FindUser(std::string_view name) const { return users_.Find(name); }
   const AuthRole* FindRole(std::string_view name) const { return roles_.Find(name); }
   const SharedMap<std::string_view, UserRecord>& users() const { return users_; }
   const SharedMap<std::string_view, AuthRole>& roles() const { return roles_; }
+  // By name.
+  std::vector<const UserRecord*> SortedUsers() const;
+  std::vector<const AuthRole*> SortedRoles() const;
 
   // Whether its role was not deleted since. `role`: FindRole of its name.
   bool Counts(const UserRecord::Grant& grant, const AuthRole* role) const;

@@ -36,7 +36,7 @@ absl::Status Rights::FindUser(const Caller& caller) {
     return ErrPermissionDenied();
   const UserRecord* const user = tables_->FindUser(caller.user_id);
   if (caller.kind != Caller::Kind::kUser || user == nullptr ||
-      (caller.password_id != 0 && caller.password_id != user->password_id())) {
+      (caller.password_id != 0 && caller.password_id != tables_->PasswordId(*user))) {
     return ErrInvalidAuthToken();
   }
   user_ = user;

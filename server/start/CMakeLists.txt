@@ -4,4 +4,4 @@ add_library(holdfast_server_start STATIC
   restore_import.cc service_manager.cc thread_policy.cc)
 target_link_libraries(holdfast_server_start
   PUBLIC holdfast_server_members
-  PRIVATE holdfast_raft_log OpenSSL::Crypto nlohmann_json::nlohmann_json)
+  PRIVATE holdfast_crypto holdfast_raft_log OpenSSL::Crypto nlohmann_json::nlohmann_json)

@@ -21,11 +21,15 @@
 #include "absl/strings/escaping.h"
 #include "base/frames.h"
 #include "base/log.h"
+#include "base/password.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "server/apply/apply_command.h"
 #include "server/apply/db_directory.h"
 #include "server/apply/lease_record.h"
+#include "server/apply/level.h"
+#include "server/rights/auth_backup.h"
+#include "server/rights/auth_records.h"
 #include "server/start/backup_reader.h"
 #include "storage/mvcc_import.h"
 #include "storage/segmented_log.h"
@@ -39,7 +43,7 @@ using storage::MvccImport;
 
 constexpr std::string_view kRestoreDir = "restore";
 constexpr std::string_view kPlanFile = "plan.json";
-constexpr int kPlanFormat = 1;
+constexpr int kPlanFormat = 2;
 // The snapshot that the restored state is.
 constexpr Index kFirstIndex{1};
 constexpr Term kFirstTerm{1};
@@ -93,6 +97,11 @@ absl::StatusOr<RestorePlan> Parse(const nlohmann::json& json) {
   plan.initial_advertise_peer_urls = json.at("initial_advertise_peer_urls").get<std::string>();
   plan.revision = json.at("revision").get<int64_t>();
   plan.bump_revision = json.at("bump_revision").get<int64_t>();
+  plan.without_users = json.value("without_users", false);
+  plan.root_password_hash = json.value("root_password_hash", "");
+  if (base::ImportPasswordHash(plan.root_password_hash).value_or("") != plan.root_password_hash) {
+    return absl::DataLossError("its root_password_hash is not bcrypt's");
+  }
   for (const nlohmann::json& item : json.at("files")) {
     RestorePlan::File file;
     file.name = item.at("name").get<std::string>();
@@ -135,6 +144,7 @@ class Importer {
   absl::Status TakeFrame(const Frame& frame);
   absl::Status TakeEvents(const backup::v1::Revisions& revisions);
   absl::Status WriteLeases();
+  absl::Status WriteAuth();
   absl::Status Put(const mvccpb::KeyValue& kv) {
     return store_.Put(
         {kv.key(), kv.value(), kv.create_revision(), kv.mod_revision(), kv.version(), kv.lease()});
@@ -146,6 +156,7 @@ class Importer {
   const RestoreStep& step_;
   backup::v1::Header header_;          // of the file before
   std::map<int64_t, int64_t> leases_;  // id -> TTL in seconds
+  AuthImport auth_;
 };
 
 absl::Status Importer::Run() {
@@ -164,6 +175,7 @@ absl::Status Importer::Run() {
     return absl::DataLossError(fmt::format("the backups end at revision {}, before {}",
                                            header_.revision(), plan_.revision));
   }
+  if (absl::Status status = WriteAuth(); !status.ok()) return status;
   return WriteLeases();
 }
 
@@ -230,6 +242,9 @@ absl::Status Importer::TakeFrame(const Frame& frame) {
   for (const backup::v1::Leases::Lease& lease : frame.leases().leases()) {
     leases_[lease.id()] = lease.granted_ttl_s();
   }
+  for (const backup::v1::Auth::Item& item : frame.auth().items()) {
+    if (absl::Status status = auth_.Take(item); !status.ok()) return status;
+  }
   return TakeEvents(frame.revisions());
 }
 
@@ -256,6 +271,18 @@ absl::Status Importer::WriteLeases() {
     }
   }
   return absl::OkStatus();
+}
+
+absl::Status Importer::WriteAuth() {
+  if (plan_.without_users) auth_.DropUsers();
+  absl::StatusOr<AuthTables> tables = std::move(auth_).Finish(plan_.root_password_hash);
+  if (!tables.ok() || tables->untouched()) return tables.status();
+  tables->state.set_level(kUpkeepLevel);
+  LOG_INFO("restoring {} user(s) and {} role(s); auth is {}", tables->users().size(),
+           tables->roles().size(), tables->enabled() ? "on" : "off");
+  return WriteAuthTables(*tables, [this](const std::string& key, const std::string& value) {
+    return store_.PutMeta(key, value);
+  });
 }
 
 absl::Status ImportData(const RestorePlan& plan, const std::string& data_dir,
@@ -308,9 +335,9 @@ absl::StatusOr<std::optional<RestorePlan>> ReadRestorePlan(const std::string& da
   try {
     const nlohmann::json json = nlohmann::json::parse(text);
     const int format = json.at("format").get<int>();
-    if (format != kPlanFormat) {
+    if (format < 1 || format > kPlanFormat) {
       return absl::FailedPreconditionError(
-          fmt::format("{} has format {}, and this holdfastd reads format {}: restore with the "
+          fmt::format("{} has format {}, and this holdfastd reads up to {}: restore with the "
                       "holdfastctl of the same release",
                       path, format, kPlanFormat));
     }
@@ -358,6 +385,7 @@ absl::StatusOr<Identity> RestoredIdentity(const Config& config, const RestorePla
   hash.Add(fmt::format("holdfast restore\n{:016x}\n{}\n{}\n", identity->cluster_id, plan.revision,
                        plan.bump_revision));
   for (const RestorePlan::File& file : plan.files) hash.Add(file.sha256 + "\n");
+  hash.Add((plan.without_users ? "without users\n" : "") + plan.root_password_hash);
   identity->cluster_id = base::ReadBigEndian64(hash.Finish());
   return identity;
 }

@@ -5,6 +5,7 @@
 //   plan.json: {format: 1, name, initial_cluster, initial_cluster_token,
 //               initial_advertise_peer_urls, revision, bump_revision,
 //               files: [{name, bytes, sha256}]}   (bytes: of the frames; sha256: of those, hex)
+//   format 2 adds {without_users, root_password_hash}, and is written only if one of them is asked
 //
 // While plan.json is there, nothing else in DIR counts: a start wipes what an earlier one left of
 // db/ and log/, imports from the beginning, syncs, and removes plan.json last. So a crash at any
@@ -22,7 +23,8 @@
 // lease that a record has and the backup does not know (an increment lists the leases a moment
 // after its events) gets kUnknownLeaseTtlSeconds, so that no key outlives its owner for good.
 //
-// Threads: one, at start, before the node's. Memory: 16 bytes a lease, one frame, the store's.
+// Threads: one, at start, before the node's. Memory: 16 bytes a lease, users and roles, one frame,
+// the store's.
 #pragma once
 
 #include <cstdint>
@@ -56,6 +58,8 @@ struct RestorePlan {
   int64_t revision = 0;
   int64_t bump_revision = 0;
   std::vector<File> files;
+  bool without_users = false;
+  std::string root_password_hash;  // empty: as in the backup
 };
 
 // nullopt: nothing is to be restored. DataLoss: plan.json cannot be read. FailedPrecondition: of a

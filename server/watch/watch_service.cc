@@ -81,7 +81,7 @@ class Reactor : public grpc::ServerBidiReactor<ByteBuffer, ByteBuffer>,
                 public std::enable_shared_from_this<Reactor> {
  public:
   Reactor(CallContext* context, const Admission* admission, Open* open)
-      : context_(context), admission_(admission), open_(open) {}
+      : context_(context), witness_(context->witness()), admission_(admission), open_(open) {}
 
   // In the method's handler.
   void Begin(WatchHub* hub);
@@ -109,7 +109,8 @@ class Reactor : public grpc::ServerBidiReactor<ByteBuffer, ByteBuffer>,
   void ReadOn() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void FinishIfIdle() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
-  CallContext* const context_;  // lives until OnDone
+  CallContext* const context_;              // lives until OnDone
+  const std::shared_ptr<Witness> witness_;  // may be null
   const Admission* const admission_;
   Open* const open_;
   std::shared_ptr<WatchStream> stream_;  // set in Begin, under mutex_; null: not begun
@@ -175,6 +176,8 @@ void Reactor::OnReadDone(bool ok) {
   admission_->CatchUp([this, self = shared_from_this(), request](const absl::Status& caught_up) {
     const absl::Status verdict =
         Admission::Settled(stream_->MayWatch(request.create_request()), caught_up);
+    if (!verdict.ok() && witness_ != nullptr)
+      witness_->OnRefused(request.create_request(), verdict);
     absl::IsUnavailable(verdict) ? End(verdict) : TakeAndReadOn(request);
   });
 }

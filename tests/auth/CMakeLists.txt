@@ -1,9 +1,10 @@
 holdfast_test(auth_rights_test unit SOURCES rights_test.cc tokens_test.cc LIBS holdfast_server_auth)
-holdfast_test(auth_member_test server SOURCES auth_member.cc etcd_auth_test.cc race_test.cc
+holdfast_test(auth_member_test server
+  SOURCES audit_log_test.cc auth_member.cc etcd_auth_test.cc race_test.cc upkeep_test.cc
   LIBS holdfast_server_auth holdfast_server_kv holdfast_server_mirror holdfast_server_watch)
 
 # Debian's Python: they need its grpcio.
-foreach(test judge_test process_test)
+foreach(test audit_test judge_test process_test root_test)
   add_test(NAME auth_${test} COMMAND /usr/bin/python3 -B
     ${CMAKE_CURRENT_SOURCE_DIR}/${test}.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
   set_tests_properties(auth_${test} PROPERTIES LABELS process TIMEOUT 600)

@@ -95,7 +95,7 @@ AuthMember::AuthMember()
                     .bcrypt_cost = base::kBcryptCostMin,
                     .password_min_length = 2},
       AuthHost{ids, &node_, machine, pipeline, &admission_,
-               [this](uint32_t, auto done) { std::move(done)(all_know_level_); },
+               [this](uint32_t, Consent, auto done) { std::move(done)(all_know_level_); },
                [this] { return awaits_rights_; }});
   kv_ = KvService::Create({.stream_part_bytes = 1}, &node_, pipeline, machine, &admission_);
   exchange_ = ExchangeService::Create({}, &node_, pipeline, machine, &admission_, kv_->reads());

@@ -74,7 +74,7 @@ class Member:
         self.ready.set()
 
     def close(self):
-        if self.process.poll() is not None:
+        if self.process.poll() not in (None, 0):
             print(f"{self.address} has ended by itself:\n", *self.log[-30:])
         self.process.kill()
         self.process.wait()

@@ -44,7 +44,7 @@ def b64(text):
     return base64.b64encode(text.encode()).decode()
 
 
-class Auth(unittest.TestCase):
+class OneMember(unittest.TestCase):
     def setUp(self):
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.enterContext(contextlib.chdir(self.folder))
@@ -95,6 +95,13 @@ class Auth(unittest.TestCase):
         finally:
             call.cancel()
 
+    def start_with_tls(self, *flags):
+        self.issuing = "".join(example("operations.md", "The first safe set-up").splitlines(keepends=True)[:2])
+        self.shell(self.issuing + "new ca; issue a -addext subjectAltName=IP:127.0.0.1")
+        self.start("--cert-file=a.crt", "--key-file=a.key", *flags, urls="https://127.0.0.1:0")
+
+
+class Auth(OneMember):
     def every_method_is_guarded(self, *flags):
         self.start(*flags)
         _, _, bob = self.turn_on()
@@ -170,7 +177,6 @@ class Auth(unittest.TestCase):
         self.member.process.terminate()
         self.assertEqual(self.member.process.wait(PATIENCE), 0)
         self.assertNotRegex(told + "".join(self.member.log), r"hush|4711081547110815|hf1\.")
-        self.member.log.clear()  # or its end is shown as a surprise
         for file in filter(Path.is_file, self.folder.rglob("*")):
             self.assertFalse(b"hush" in file.read_bytes(), file)
 
@@ -196,11 +202,9 @@ class Auth(unittest.TestCase):
         for doors in (ann, foreign, signed(username="root", revision=revision, exp=1), signed(username="x", revision=99, exp=2**33)):
             with self.refused(BAD_TOKEN):
                 doors.ask("Put", key=b"a")
-
-    def start_with_tls(self, *flags):
-        self.issuing = "".join(example("operations.md", "The first safe set-up").splitlines(keepends=True)[:2])
-        self.shell(self.issuing + "new ca; issue a -addext subjectAltName=IP:127.0.0.1")
-        self.start("--cert-file=a.crt", "--key-file=a.key", *flags, urls="https://127.0.0.1:0")
+        self.shell("export HOLDFAST_USER=root:hush-root; holdfastctl auth end-tokens --all; holdfastctl put a again")
+        with self.refused(BAD_TOKEN):
+            root.ask("Put", key=b"a")
 
     def test_the_manual_and_the_example_of_the_readme(self):
         self.start_with_tls()

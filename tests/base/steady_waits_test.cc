@@ -35,6 +35,8 @@ const std::map<std::string, std::string> kDates = {
     {"client/disk/surroundings.cc", "estimates an age across a reboot (Freshness 7)"},
     {"client/disk/override_file.cc", "the age of a file, whose times are the wall clock's"},
     {"server/auth/identities.cc", "when a JWT ends"},
+    {"server/auth/audit_log.cc", "the date of a line"},
+    {"server/auth/root_recovery.cc", "how old a request is"},
     {"server/config/data_dir.cc", "the date in a member's file"},
     {"server/tls/member_tls.cc", "when a certificate ends"},
     {"wire/http_message.cc", "the Date of an answer"},

@@ -72,9 +72,9 @@ class Asking : public testing::Test {
     status.membership = std::make_shared<raft::Membership>(membership_);
     node_.set_status(status);
   }
-  Outcome Ask(uint32_t level = kAuthLevel) {
+  Outcome Ask(uint32_t level = kAuthLevel, Consent consent = Consent::kAll) {
     Outcome outcome;
-    check_->Check(level, outcome.Done());
+    check_->Check(level, consent, outcome.Done());
     return outcome;
   }
   Outcome AskAndHold() {
@@ -107,6 +107,15 @@ TEST_F(Asking, ASilentLearnerIsNamedBesideAnOldVoter) {
   EXPECT_THAT(Ask().Wait(), IsRefusal(": " + start));
   voter_.level = 0;
   EXPECT_THAT(Ask().Wait(), IsRefusal(": upgrade bert (b); " + start));
+}
+
+TEST_F(Asking, AMajorityPassesOverWhoIsSilentAndNotOverWhoIsOld) {
+  learner_.level = 0;
+  EXPECT_THAT(Ask(kAuthLevel, Consent::kMajority).Wait(), IsRefusal(": upgrade "));
+  learner_.fails = true;
+  EXPECT_EQ(Ask(kAuthLevel, Consent::kMajority).Wait(), absl::OkStatus());
+  voter_.fails = true;
+  EXPECT_THAT(Ask(kAuthLevel, Consent::kMajority).Wait(), IsRefusal("start or remove bert"));
 }
 
 TEST_F(Asking, AMemberThatHangsIsSilent) {

@@ -1,0 +1,73 @@
+#include "server/auth/audit_file.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <fstream>
+#include <system_error>
+
+#include "base/user_text.h"
+
+namespace holdfast::server {
+
+absl::Status AuditFile::Failure(std::string_view verb) const {
+  const bool full = errno == ENOSPC || errno == EDQUOT;
+  const std::string cause = std::generic_category().message(errno);
+  return {full ? absl::StatusCode::kResourceExhausted : absl::StatusCode::kFailedPrecondition,
+          fmt::format("cannot {} --audit-log={}: {}", verb, base::Legible(path_), cause)};
+}
+
+void AuditFile::Close() {
+  if (fd_ >= 0 && path_ != kStandardError) close(fd_);
+  fd_ = -1;
+}
+
+absl::Status AuditFile::Follow() {
+  if (path_ == kStandardError) {
+    fd_ = STDERR_FILENO;
+    return absl::OkStatus();
+  }
+  struct stat named = {};
+  struct stat held = {};
+  if (stat(path_.c_str(), &named) == 0 && fstat(fd_, &held) == 0 && named.st_dev == held.st_dev &&
+      named.st_ino == held.st_ino) {
+    return absl::OkStatus();
+  }
+  Close();
+  // Non-blocking: a pipe whose reader stalls is like a full disk.
+  fd_ =
+      open(path_.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK | O_NOCTTY, 0600);
+  if (fd_ < 0) return Failure("open");
+  char last = '\n';
+  if (S_ISREG(named.st_mode)) std::ifstream(path_).seekg(-1, std::ios::end).get(last);
+  torn_ = last != '\n';
+  return absl::OkStatus();
+}
+
+absl::Status AuditFile::Append(std::string_view line) {
+  if (torn_ && write(fd_, "\n", 1) != 1) return Failure("write");
+  torn_ = false;
+  for (size_t done = 0; done < line.size();) {
+    const ssize_t wrote = write(fd_, &line[done], line.size() - done);
+    if (wrote < 0 && errno == EINTR) continue;
+    if (wrote <= 0) {
+      absl::Status failure = Failure("write");
+      // Takes half a line back, where nobody else writes.
+      torn_ = done > 0 && (path_ == kStandardError ||
+                           ftruncate(fd_, lseek(fd_, 0, SEEK_END) - static_cast<off_t>(done)) != 0);
+      return failure;
+    }
+    done += static_cast<size_t>(wrote);
+  }
+  return absl::OkStatus();
+}
+
+absl::Status AuditFile::Sync() {
+  // EINVAL: a pipe, a socket or a terminal.
+  return fdatasync(fd_) == 0 || errno == EINVAL ? absl::OkStatus() : Failure("sync");
+}
+
+}  // namespace holdfast::server

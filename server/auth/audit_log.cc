@@ -1,0 +1,96 @@
+#include "server/auth/audit_log.h"
+
+#include <nlohmann/json.hpp>
+
+#include "absl/time/clock.h"
+#include "base/log.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+
+namespace holdfast::server {
+
+absl::StatusOr<std::unique_ptr<AuditLog>> AuditLog::Open(const std::string& path,
+                                                         std::string member) {
+  std::unique_ptr<AuditLog> log(new AuditLog(path, std::move(member)));
+  absl::Status status = log->file_.Follow();
+  if (!status.ok() && !absl::IsResourceExhausted(status)) return status;
+  return log;
+}
+
+// A `start` without a `stop` before it shows that lines may be missing.
+void AuditLog::Start() {
+  Add(Rank::kAdministration, "start", {});
+  ticker_.emplace(kFlushInterval, [this] { Flush(); });
+}
+
+AuditLog::~AuditLog() {
+  if (!ticker_.has_value()) return;
+  ticker_.reset();
+  Add(Rank::kAdministration, "stop", {});
+  Flush();
+  if (!queue_.empty()) LOG_ERROR("the audit log's last {} lines are lost", queue_.size());
+}
+
+std::string AuditLog::Line(std::string_view event, const AuditFields& fields) const {
+  nlohmann::ordered_json line = {
+      {"time", absl::FormatTime("%Y-%m-%dT%H:%M:%E3SZ", absl::Now(), absl::UTCTimeZone())},
+      {"member", member_},
+      {"event", event}};
+  for (const auto& [name, value] : fields) {
+    if (!value.empty()) line[std::string(name)] = base::Legible(value, kValueBytesMax);
+  }
+  return line.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace) + '\n';
+}
+
+void AuditLog::Add(Rank rank, std::string_view event, const AuditFields& fields) {
+  if ((rank == Rank::kRefusalOfUser && !users_.Pass()) ||
+      (rank == Rank::kRefusalOfStranger && !strangers_.Pass())) {
+    ++lost_;
+    return;
+  }
+  std::string line = Line(event, fields);
+  const size_t room = rank == Rank::kAdministration ? kQueueBytesMax : kQueueBytesMax / 2;
+  const std::lock_guard lock(mutex_);
+  if (queue_bytes_ + line.size() > room) {
+    ++lost_;
+    return;
+  }
+  queue_bytes_ += line.size();
+  queue_.push_back(std::move(line));
+}
+
+// A line leaves the queue only when it is written.
+absl::Status AuditLog::WriteWaiting() {
+  if (absl::Status status = file_.Follow(); !status.ok()) return status;
+  std::unique_lock lock(mutex_);
+  const uint64_t lost = lost_;
+  if (queue_.empty() && lost == lost_told_ && !failing_) return absl::OkStatus();
+  for (size_t left = queue_.size(); left > 0; --left) {
+    const std::string& line = queue_.front();  // stays in place while others are added
+    lock.unlock();
+    if (absl::Status status = file_.Append(line); !status.ok()) return status;
+    lock.lock();
+    queue_bytes_ -= line.size();
+    queue_.pop_front();
+  }
+  lock.unlock();
+  if (lost != lost_told_) {
+    absl::Status status =
+        file_.Append(Line("lost", {{"lines", std::to_string(lost - lost_told_)}}));
+    if (!status.ok()) return status;
+    lost_told_ = lost;
+  }
+  return file_.Sync();
+}
+
+void AuditLog::Flush() {
+  const absl::Status status = WriteWaiting();
+  if (failing_.exchange(!status.ok()) && status.ok()) LOG_INFO("the audit log is written again");
+  if (!status.ok() && complaints_.Pass()) {
+    LOG_ERROR(
+        "{}. Clients are served as before; up to {} MiB of lines wait, and {} are lost so far",
+        base::Message(status), kQueueBytesMax >> 20, lost_ - lost_told_);
+  }
+}
+
+}  // namespace holdfast::server

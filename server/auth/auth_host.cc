@@ -1,0 +1,44 @@
+#include "server/auth/auth_host.h"
+
+#include <utility>
+
+#include "server/auth/audit_log.h"
+#include "server/rpc/etcd_errors.h"
+
+namespace holdfast::server {
+
+absl::Status AuthHost::CheckSetUp(const AuthTables& tables) const {
+  if (founds && tables.untouched()) {
+    return ErrRightsTooOld("this member serves nobody until the cluster has turned auth on");
+  }
+  if (tables.lacks_token_key()) {
+    return ErrRightsTooOld("this cluster was restored, and needs a leader before its first login");
+  }
+  return absl::OkStatus();
+}
+
+void AuthHost::ProposeOwn(const auth::v1::Change& change, Done done) const {
+  command::v1::Command command;
+  command.set_auth(change.SerializeAsString());
+  command.set_by_member(true);
+  pipeline->Propose(std::move(command), [done = std::move(done)](ApplyResult result) mutable {
+    std::move(done)(std::move(result.status));
+  });
+}
+
+void AuthHost::RaiseLevel(Consent consent, Done done) const {
+  if (machine->level() == kProgramLevel) return std::move(done)(absl::OkStatus());
+  check_level(kProgramLevel, consent, [this, done = std::move(done)](absl::Status known) mutable {
+    if (!known.ok()) return std::move(done)(std::move(known));
+    auth::v1::Change raise;
+    raise.set_kind(auth::v1::Change::RAISE_LEVEL);
+    raise.set_level(kProgramLevel);
+    ProposeOwn(raise, std::move(done));
+  });
+}
+
+void AuthHost::Audit(std::string_view event, const AuditFields& fields) const {
+  if (audit != nullptr) audit->Add(AuditLog::Rank::kAdministration, event, fields);
+}
+
+}  // namespace holdfast::server

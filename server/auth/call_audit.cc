@@ -1,0 +1,217 @@
+#include "server/auth/call_audit.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/strings.h"
+#include "server/auth/audit_log.h"
+#include "server/auth/identities.h"
+#include "server/rpc/etcd_errors.h"
+#include "wire/socket.h"
+
+namespace holdfast::server {
+namespace {
+
+using google::protobuf::FieldDescriptor;
+using google::protobuf::Message;
+
+// Audit A2: of a request only these fields are shown, so a new one is secret until it stands here.
+// The second name is the line's; none: a message to look into.
+using ShownField = std::pair<std::string_view, std::string_view>;
+constexpr ShownField kShownFields[] = {
+    {"name", "name"},
+    {"user", "name"},
+    {"role", "role"},
+    {"all", "all"},
+    {"key", "key"},
+    {"range_end", "range_end"},
+    {"prefix", "prefix"},
+    {"perm", ""},
+    {"limit", ""},
+    {"options", ""},
+    {"permtype", "permission"},
+    {"max_age_ms", "max_age_ms"},
+    {"no_password", "no_password"},
+    {"id", "id"},
+    {"targetid", "id"},
+    {"memberid", "id"},
+    {"peerurls", "peer_urls"},
+    {"peer_urls", "peer_urls"},
+    {"islearner", "learner"},
+    {"revision", "revision"},
+    {"action", "action"},
+    {"alarm", "alarm"},
+    {"version", "version"},
+};
+
+// Ids in hex, as the command lines have them.
+std::string ShownValue(const Message& message, const FieldDescriptor* field, bool hex) {
+  const google::protobuf::Reflection& read = *message.GetReflection();
+  const auto number = [hex](auto value) {
+    if (value == 0) return std::string();
+    return hex ? fmt::format("{:x}", value) : std::to_string(value);
+  };
+  if (field->is_repeated()) {
+    if (field->cpp_type() != FieldDescriptor::CPPTYPE_STRING) return "";
+    std::string list;
+    for (int i = 0; i < read.FieldSize(message, field); ++i) {
+      list += (i == 0 ? "" : ",") + read.GetRepeatedString(message, field, i);
+    }
+    return list;
+  }
+  switch (field->cpp_type()) {
+    case FieldDescriptor::CPPTYPE_STRING:
+      return read.GetString(message, field);
+    case FieldDescriptor::CPPTYPE_INT64:
+      return number(read.GetInt64(message, field));
+    case FieldDescriptor::CPPTYPE_UINT64:
+      return number(read.GetUInt64(message, field));
+    case FieldDescriptor::CPPTYPE_BOOL:
+      return read.GetBool(message, field) ? "true" : "";
+    case FieldDescriptor::CPPTYPE_ENUM: {
+      // Not GetEnum, which keeps a descriptor of each unknown number for good.
+      const auto* known = field->enum_type()->FindValueByNumber(read.GetEnumValue(message, field));
+      return known != nullptr ? known->name() : "";
+    }
+    default:
+      return "";
+  }
+}
+
+void ShowFields(const Message& message, AuditFields* fields) {
+  const google::protobuf::Descriptor& type = *message.GetDescriptor();
+  for (int i = 0; i < type.field_count(); ++i) {
+    const FieldDescriptor* const field = type.field(i);
+    const auto* shown =
+        std::ranges::find(kShownFields, field->lowercase_name(), &ShownField::first);
+    if (shown == std::end(kShownFields)) continue;
+    std::string_view name = shown->second;
+    if (name == "name" && type.name().starts_with("AuthRole")) name = "role";
+    if (!name.empty()) {
+      fields->emplace_back(name, ShownValue(message, field, name == "id"));
+    } else if (field->message_type() != nullptr && !field->is_repeated()) {
+      ShowFields(message.GetReflection()->GetMessage(message, field), fields);
+    }
+  }
+}
+
+bool IsDenial(const absl::Status& status) {
+  if (!absl::IsInvalidArgument(status)) {
+    return absl::IsPermissionDenied(status) || absl::IsUnauthenticated(status);
+  }
+  return status == ErrUserEmpty() || status == ErrAuthFailed() || status == ErrAuthOldRevision();
+}
+
+// An unknown outcome is never called a failure.
+const char* OutcomeWord(const absl::Status& status, bool may_have_effect) {
+  if (status.ok()) return "ok";
+  if (IsDenial(status)) return "denied";
+  const bool certain = absl::IsInvalidArgument(status) || absl::IsFailedPrecondition(status) ||
+                       absl::IsNotFound(status) || absl::IsOutOfRange(status);
+  return certain || !may_have_effect ? "refused" : "unknown";
+}
+
+class CallAudit final : public Witness {
+ public:
+  CallAudit(const AuthHost& host, const RpcRight& method, const CallContext& context,
+            const Caller& caller, const Message* request);
+
+  void Note(std::string_view field, std::string_view value) override {
+    fields_.emplace_back(field, value);
+  }
+  void OnRefused(const Message& request, const absl::Status& why) override {
+    if (IsDenial(why)) Write(&request, why);
+  }
+  void OnEnd(const absl::Status& status) override {
+    if (administers_ || logs_in_ || IsDenial(status)) Write(unshown_, status);
+  }
+
+ private:
+  void Show(const Message& request, AuditFields* fields) const;
+  void Write(const Message* request, const absl::Status& status) const;
+
+  const AuthHost& host_;
+  const std::string_view path_;
+  Caller caller_;
+  const bool logs_in_;
+  const bool administers_;
+  bool is_root_ = false;
+  const Message* unshown_ = nullptr;  // most calls get no line, and their request is never read
+  AuditFields fields_;
+};
+
+// Names the caller now: the call may delete it.
+CallAudit::CallAudit(const AuthHost& host, const RpcRight& method, const CallContext& context,
+                     const Caller& caller, const Message* request)
+    : host_(host),
+      path_(method.path),
+      caller_(caller),
+      logs_in_(path_.ends_with("/Authenticate")),
+      administers_(method.Administers(request)) {
+  const std::shared_ptr<const AuthTables> tables = host.machine->auth();
+  const UserRecord* const user = tables->FindUser(caller.user_id);
+  fields_ = {{"address", context.peer()},
+             {"user", user != nullptr ? user->name() : ""},
+             {"certificate", std::string(context.certificate_name())}};
+  if (logs_in_) return;  // its name may be a password in the wrong box
+  fields_.emplace_back("token", Tokens::SerialOf(TokenOf(context)));
+  is_root_ = administers_ && host.admission->RightsOf(caller, *host.machine).AsRoot().ok();
+  const bool denied = caller.kind == Caller::Kind::kDeniedUser;
+  if (denied) caller_.kind = Caller::Kind::kUser;
+  unshown_ = request;
+  // A service may take the request apart.
+  if (request != nullptr && (administers_ || denied))
+    Show(*std::exchange(unshown_, nullptr), &fields_);
+}
+
+// Of a transaction, the first keys that its caller may not touch.
+void CallAudit::Show(const Message& request, AuditFields* fields) const {
+  const auto* const txn = dynamic_cast<const etcdserverpb::TxnRequest*>(&request);
+  if (txn == nullptr) return ShowFields(request, fields);
+  const Rights rights = host_.admission->RightsOf(caller_, *host_.machine);
+  VisitAccesses(*txn, [&](const KeyAccess& access) {
+    if (rights.OverKeys(access.use, access.keys).ok()) return true;
+    fields->emplace_back("key", access.keys.begin);
+    fields->emplace_back("range_end", access.keys.end);
+    return false;
+  });
+}
+
+void CallAudit::Write(const Message* request, const absl::Status& status) const {
+  using Rank = AuditLog::Rank;
+  AuditFields fields = {{"call", std::string(path_.substr(path_.rfind('.') + 1))},
+                        {"outcome", OutcomeWord(status, administers_)}};
+  fields.insert(fields.end(), fields_.begin(), fields_.end());
+  if (request != nullptr) Show(*request, &fields);
+  fields.emplace_back("error", base::Message(status));
+  Rank rank = caller_.user_id != 0 ? Rank::kRefusalOfUser : Rank::kRefusalOfStranger;
+  if (status.ok() || is_root_) rank = logs_in_ ? Rank::kLogin : Rank::kAdministration;
+  host_.audit->Add(rank, logs_in_ ? "login" : "call", fields);
+}
+
+}  // namespace
+
+std::shared_ptr<Witness> AuditCall(const AuthHost& host, const RpcRight& method,
+                                   const CallContext& context, const Caller& caller,
+                                   const Message* request) {
+  return std::make_shared<CallAudit>(host, method, context, caller, request);
+}
+
+void AuditHandshakes(const char* port, TlsContext* tls, AuditLog* audit) {
+  if (tls == nullptr) return;
+  tls->OnRefused([port, audit](const TlsContext::Refused& refused) {
+    audit->Add(AuditLog::Rank::kRefusalOfStranger, "handshake",
+               {{"port", port},
+                {"outcome", "denied"},
+                {"address", Remote::Of(refused.fd).ToString()},
+                {"certificate", refused.subject},
+                {"issuer", refused.issuer},
+                {"error", refused.why}});
+  });
+}
+
+}  // namespace holdfast::server

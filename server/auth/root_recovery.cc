@@ -1,0 +1,128 @@
+#include "server/auth/root_recovery.h"
+
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <utility>
+
+#include "absl/time/clock.h"
+#include "base/log.h"
+#include "base/strings.h"
+#include "server/auth/operator_files.h"
+#include "server/config/data_dir.h"
+#include "server/rights/auth_change.h"
+#include "server/rights/recovery_votes.h"
+
+namespace holdfast::server {
+namespace {
+
+std::string AnswerOf(std::string_view word, std::string_view text) {
+  return fmt::format("{}: {}", word, text);
+}
+
+bool IsCarriedOut(const auth::v1::Change& vote, const AuthTables& tables) {
+  const UserRecord* const root = tables.FindUser(kRoot);
+  return root != nullptr && root->password_hash() == vote.password_hash();
+}
+
+}  // namespace
+
+RootRecovery::RootRecovery(const AuthHost* host, Errands* errands, std::string data_dir)
+    : host_(*host),
+      errands_(*errands),
+      data_dir_(std::move(data_dir)),
+      recoveries_told_(host->machine->auth()->state.recoveries()) {}
+
+void RootRecovery::Step() {
+  TakeRequest();
+  const uint64_t recoveries = host_.machine->auth()->state.recoveries();
+  if (std::exchange(recoveries_told_, recoveries) == recoveries) return;
+  LOG_WARN("a majority of the members has set root's password: recovery {} of this cluster",
+           recoveries);
+  host_.Audit("root-recovered", {{"number", std::to_string(recoveries)}});
+}
+
+void RootRecovery::TakeRequest() {
+  const std::string path = fmt::format("{}/{}", data_dir_, base::kRecoveryRequestFile);
+  const absl::StatusOr<std::string> file = ReadOperatorsFile(path, base::kRecoveryBytesMax);
+  if (absl::IsNotFound(file.status()) || unlink(path.c_str()) != 0) return;  // or withdrawn
+  const absl::StatusOr<auth::v1::Change> vote = PrepareVote(file);
+  const std::string answer =
+      vote.ok() ? Cast(*vote) : AnswerOf(base::kRecoveryRefused, base::Message(vote.status()));
+  LOG_WARN("a request to recover root's password: {}", answer);
+  const size_t colon = answer.find(": ");
+  host_.Audit("recovery-vote",
+              {{"outcome", answer.substr(0, colon)}, {"answer", answer.substr(colon + 2)}});
+  const absl::Status told = DataDir::WriteFile(data_dir_, base::kRecoveryAnswerFile, answer + "\n");
+  if (!told.ok()) LOG_ERROR("{}", base::Message(told));
+}
+
+// The date decides only whether this member votes: apply looks at none.
+absl::Status RootRecovery::CheckOrigin(const base::RecoveryRequest& request) const {
+  if (request.cluster_id != host_.ids.cluster_id) {
+    return absl::FailedPreconditionError(fmt::format(
+        "the request is for cluster {:x}, and this member is of cluster {:x}: make a new one with "
+        "this cluster's --endpoints",
+        request.cluster_id, host_.ids.cluster_id));
+  }
+  const absl::Time made = absl::FromUnixSeconds(request.made_unix_s);
+  const absl::Duration life = absl::Seconds(base::kRecoveryLifeSeconds);
+  if (absl::AbsDuration(absl::Now() - made) <= life) return absl::OkStatus();
+  return absl::FailedPreconditionError(
+      fmt::format("the request is of {}, and holds for {}: make a new one, or check the clocks",
+                  absl::FormatTime("%Y-%m-%d %H:%M UTC", made, absl::UTCTimeZone()),
+                  absl::FormatDuration(life)));
+}
+
+absl::StatusOr<auth::v1::Change> RootRecovery::PrepareVote(
+    const absl::StatusOr<std::string>& file) {
+  const auto request = file.ok() ? base::RecoveryRequest::Parse(*file) : file.status();
+  if (!request.ok()) return request.status();
+  if (absl::Status status = CheckOrigin(*request); !status.ok()) return status;
+  if (const absl::Status status = errands_.CatchUp(); !status.ok()) {
+    return absl::UnavailableError(fmt::format(
+        "a recovery needs a leader ({}): start a majority of the members", base::Message(status)));
+  }
+  const std::shared_ptr<const raft::Membership> members = host_.node->status().membership;
+  if (members->joint()) return absl::UnavailableError("the members are being changed: try again");
+  auth::v1::Change vote;
+  vote.set_kind(auth::v1::Change::RECOVER_ROOT);
+  vote.set_password_hash(request->password_hash);
+  auth::v1::Recovery& recovery = *vote.mutable_recovery();
+  recovery.set_member(host_.ids.self.value);
+  recovery.set_auth_revision(request->auth_revision);
+  for (const NodeId voter : members->voters) recovery.add_voters(voter.value);
+  return vote;
+}
+
+std::string RootRecovery::Cast(const auth::v1::Change& vote) {
+  AuthTables trial = *host_.machine->auth();
+  if (IsCarriedOut(vote, trial)) {
+    return AnswerOf(base::kRecoveryDone,
+                    "root has this request's password already; nothing was changed");
+  }
+  // Auth G3: a request that is refused raises no level.
+  absl::Status status = ChangeAuth(vote, 0, &trial).status();
+  if (status.ok()) status = errands_.RaiseLevel();
+  if (!status.ok()) return AnswerOf(base::kRecoveryRefused, base::Message(status));
+
+  status = errands_.Propose(vote);
+  const std::shared_ptr<const AuthTables> tables = host_.machine->auth();
+  if (IsCarriedOut(vote, *tables)) {
+    return AnswerOf(base::kRecoveryDone,
+                    "root has the new password, and its earlier logins have ended");
+  }
+  if (absl::IsFailedPrecondition(status))
+    return AnswerOf(base::kRecoveryRefused, base::Message(status));
+  if (!status.ok()) {
+    return AnswerOf(base::kRecoveryUnknown,
+                    fmt::format("{}; it is safe to run the command again", base::Message(status)));
+  }
+  const Tally tally = CountVotes(vote, tables->state);
+  return AnswerOf(
+      base::kRecoveryCounted,
+      fmt::format("{} of {} votes; within an hour, give the same request to another voting member",
+                  tally.votes, tally.needed));
+}
+
+}  // namespace holdfast::server

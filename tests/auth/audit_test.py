@@ -1,0 +1,131 @@
+#!/usr/bin/env python3
+"""The audit log of a real holdfastd (docs/audit.md).
+
+audit_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl)
+"""
+
+import contextlib
+import json
+import re
+import sys
+import unittest
+from pathlib import Path
+
+from judge_doors import PATIENCE, load_api, request_of
+from process_test import BAD_TOKEN, DENIED, NO_NAME, SOURCE, OneMember, client_methods
+
+sys.path.append(str(SOURCE / "tests/peers"))
+from members import eventually  # noqa: E402
+
+
+class Audit(OneMember):
+    def lines(self):
+        """Stops the member, which writes what waits."""
+        self.member.process.terminate()
+        self.assertEqual(self.member.process.wait(PATIENCE), 0)
+        text = Path("audit").read_text()
+        self.assertNotRegex(text, r"hush|hf1\.|\$2")
+        self.assertEqual(Path("audit").stat().st_mode & 0o777, 0o600)
+        lines = [json.loads(line) for line in text.splitlines()]
+        self.assertEqual((lines[0]["event"], lines[-1]["event"]), ("start", "stop"))
+        return lines[1:-1]
+
+    def one(self, lines, **fields):
+        found = [line for line in lines if fields.items() <= line.items()]
+        self.assertEqual(len(found), 1, f"{fields} in {lines}")
+        return found[0]
+
+    def tells_who_did_what(self, *flags):
+        self.start("--audit-log=audit", *flags)
+        root, ann, _ = self.turn_on()
+        ann.ask("Put", key=b"a-ordinary", value=b"hush")
+        root.ask("Range", key=b"a-ordinary")
+        ann.ask("Authenticate", name="ann", password="hush-ann")
+        for name in ("bob", "hush-in-the-wrong-box"):
+            with self.refused(".*authentication failed.*"):
+                self.doors().json("Authenticate", request_of("Authenticate", name=name, password="hush"))
+        with self.refused(".*already exists"):
+            root.ask("UserAdd", name="bob", hashedPassword="$2b$04$" + "." * 53)
+        root.ask("Compact", revision=2)
+        root.ask("UserGrantRole", user="ann", role="root")
+        self.post("auth/user/delete", f"-H Authorization:{ann.token}", name="ann")
+        lines = self.lines()
+        self.assertNotIn("ordinary", str(lines))
+        for line in lines:
+            self.assertRegex(line["address"], r"^127\.0\.0\.1:\d+$")
+        self.one(lines, call="Auth/RoleGrantPermission", role="r", permission="READWRITE", key="a", range_end="c", outcome="ok")
+        self.one(lines, call="Auth/UserAdd", user="root", name="bob", outcome="refused")
+        self.one(lines, call="KV/Compact", revision="2")
+        self.one(lines, event="login", user="ann", by="proof")
+        self.assertEqual([line.get("user") for line in lines if line["outcome"] == "denied"], ["bob", None])
+        login = self.one(lines, event="login", user="ann", by="hash")
+        self.one(lines, call="Auth/UserDelete", user="ann", name="ann", outcome="ok", token=login["token"])
+
+    def test_who_did_what_on_our_port(self):
+        self.tells_who_did_what()
+
+    def test_who_did_what_on_grpcs_port(self):
+        self.tells_who_did_what("--client-transport=grpc")
+
+    def test_a_denial_has_one_line_by_every_way(self):
+        self.start("--audit-log=audit")
+        root, ann, _ = self.turn_on()
+        root.ask("Put", key=b"z", lease=root.ask("LeaseGrant", ID=255, TTL=600).ID)
+        keys = []
+        for way in (ann.unary, ann.json, ann.exchange):
+            for method in ("Range", "Put", "Txn"):
+                keys.append(f"z {way.__name__} {method}")
+                fields = {"key": keys[-1].encode()}
+                if method == "Txn":
+                    fields = {"compare": [{"key": b"a"}], "failure": [{"request_put": {"value": b"hush", **fields}}]}
+                with self.refused(DENIED):
+                    way(method, request_of(method, **fields))
+            with self.refused(DENIED):  # only apply knows
+                way("Put", request_of("Put", key=b"a", value=b"hush", lease=255))
+        with contextlib.closing(ann.watch("Watch", request_of("Watch", create_request={"key": b"z watch"}))) as answers:
+            self.assertTrue(next(answers).canceled)
+        self.shell("! holdfastctl --user ann:hush-ann put 'z stamped' hush")
+        with self.refused(DENIED):
+            ann.ask("LeaseRevoke", ID=255)
+        with self.refused(BAD_TOKEN):
+            self.doors("hush-token").ask("UserList")
+        denials = [line for line in self.lines() if line["outcome"] == "denied"]
+        for key in (*keys, "z watch", "z stamped"):
+            self.one(denials, key=key, user="ann", error=DENIED)
+        self.one(denials, call="Lease/LeaseRevoke", id="ff")
+        self.assertEqual(len(denials), len(keys) + 3 + 4, denials)
+
+    def test_every_method_tells_of_a_stranger(self):
+        self.start("--audit-log=audit")
+        self.turn_on()
+        refused = [method for package, method in client_methods() if NO_NAME in self.raw(package, method, "")]
+        self.assertGreater(len(refused), 55)
+        self.assertEqual([line["call"] for line in self.lines() if line.get("error") == NO_NAME], refused)
+
+    def test_a_full_disk_stops_nobody_and_lets_nobody_in(self):
+        Path("audit").symlink_to("/dev/full")
+        self.start("--audit-log=audit")
+        _, ann, _ = self.turn_on()
+        with self.refused(DENIED):
+            ann.ask("Put", key=b"z")
+        eventually(lambda: re.search("cannot write --audit-log=audit: No space left", "".join(self.member.log)))
+        self.assertIn("\nholdfast_audit_failing 1\n", self.shell(f"curl -sS {self.url}/metrics"))
+        Path("audit").unlink()
+        self.one(self.lines(), key="z", outcome="denied")
+
+    def test_a_file_that_cannot_be_is_told_before_the_disk_is_touched(self):
+        for path, words in (("nowhere/audit", "No such file"), (".", "Is a directory"), ("./data/audit", "lies in --data-dir")):
+            self.assertIn(words, self.shell(f"! holdfastd --data-dir data/ --audit-log {path} "
+                                            "--listen-client-urls http://127.0.0.1:0 --listen-peer-urls http://127.0.0.1:0 2>&1"))
+        self.assertFalse(Path("data").exists())
+
+    def test_a_refused_certificate(self):
+        self.start_with_tls("--trusted-ca-file=ca.crt", "--audit-log=audit")
+        self.shell(self.issuing + f"new own; ! curl -s --cacert ca.crt --cert own.crt --key own.key {self.url}/health")
+        line = self.one(self.lines(), event="handshake", port="client")
+        self.assertRegex("{address} {certificate} {error}".format(**line), r"^127\.0\.0\.1:\d+ .*own.* self.signed")
+
+
+if __name__ == "__main__":
+    load_api(SOURCE / "api")
+    unittest.main(argv=[sys.argv[0], *sys.argv[3:]], warnings="ignore")

@@ -1,0 +1,166 @@
+#!/usr/bin/env python3
+"""Root's password on real members: from a new cluster's first second, and after it was lost (Auth F1, R1 to R3).
+
+root_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl)
+"""
+
+import os
+import subprocess
+import sys
+import unittest
+from pathlib import Path
+
+sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in ("peers", "tls")]
+from manual import commands  # noqa: E402
+from members import NEW, PATIENCE, ROOT, Cluster, Refusal, eventually  # noqa: E402
+
+MAKE, VOTE = commands("auth.md", "Root's password is lost")
+NO_NAME, SHUT = "user name is empty", "until the cluster has turned auth on"
+
+
+def crc32c(data):
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return crc ^ 0xFFFFFFFF
+
+
+class Founded(Cluster):
+    def plan(self, names):
+        self.password = self.folder / "root.password"
+        self.password.write_bytes(b"\xef\xbb\xbf" + ROOT["password"].encode() + b" \r\n")
+        self.members = [self.new_member(name) for name in names]
+        for member in self.members:
+            member.flags += [self.everybody(), f"--root-password-file={self.password}", "--audit-log=stderr"]
+        return self.members[:]
+
+    def start(self, members):
+        for member in members:
+            member.start()
+        for member in members:
+            member.await_vote()
+        return members
+
+    def refused(self, words):
+        return self.assertRaisesRegex(Refusal, words)
+
+
+class FirstSecond(Founded):
+    def test_nobody_is_served_before_auth_is_on(self):
+        a, b, c = self.plan("abc")
+        a.start()
+        for call in (lambda: a.get(serializable=True), lambda: a.put("x"), lambda: a.call("auth/user/add", name="eve")):
+            with self.refused(SHUT):
+                call()
+
+        def tries_until_it_is_on(member):
+            with self.refused(f"{SHUT}|{NO_NAME}|catching up") as caught:
+                member.get(serializable=True)
+            return NO_NAME in str(caught.exception)
+
+        for member in (b, c):  # the first two are a majority
+            member.start()
+            eventually(lambda: tries_until_it_is_on(member))
+        a.put("first", c.login())
+        self.assertEqual(b.call("auth/user/list", a.login())["users"], ["root"])
+
+    def test_afterwards_the_file_counts_for_nothing(self):
+        [a] = self.start(self.plan("a"))
+        a.kill()
+        self.password.unlink()
+        self.start([a])
+        a.call("auth/disable", a.login())
+        a.stop()
+        self.password.write_text("another")
+        self.start([a])
+        a.says("auth is OFF")
+        a.call("auth/enable")
+        a.put("as before", a.login())
+
+    def test_a_member_that_joins_with_another_password_changes_nothing(self):
+        [a] = self.start(self.plan("a"))
+        self.token = a.login()
+        self.password.write_text("another")
+        late = self.add(learner=True)
+        late.start(NEW, f"--root-password-file={self.password}")
+        late.says("published")
+        a.put("as before", late.login())
+
+    def test_a_bad_file_keeps_it_from_starting(self):
+        [a] = self.plan("a")
+        for content, words in ((b" \n", "is empty"), (b"hush\nhush", "several lines"), ("hush".encode("utf-16"), "UTF-16"),
+                               (b"hush\xe4", "not UTF-8"), (b"hush" * 19, "72 bytes"), (b"hush", "5 characters"), (None, "no such file")):
+            self.password.write_bytes(content) if content else self.password.unlink()
+            a.launch(NEW, "--password-min-length=5")
+            self.assertEqual(a.exit_code(), 1)
+            self.assertRegex(a.log, f"--root-password-file=.*{words}")
+            self.assertNotRegex(a.log, "hush|ready to serve")
+
+
+class Recovery(Founded):
+    def shell(self, line, member, code=0):
+        environment = {"PATH": f"{NEW.parent}:{os.environ['PATH']}", "HOLDFAST_ENDPOINTS": member.client}
+        done = subprocess.run(line, shell=True, cwd=self.folder, env=environment, text=True, timeout=PATIENCE, capture_output=True)
+        self.assertEqual(done.returncode, code, done.stdout + done.stderr)
+        return done.stdout + done.stderr
+
+    def make(self, member):
+        (self.folder / "new.password").write_text("found again\n")
+        self.request = self.folder / "recovery.request"
+        self.shell(MAKE, member)
+
+    def vote(self, member, code=0):
+        return self.shell(VOTE.replace("sudo ", "").replace("/var/lib/holdfast/data", str(member.data)), member, code)
+
+    def login(self, member):
+        return member.call("auth/authenticate", name="root", password="found again")["token"]
+
+    def test_two_of_three_as_the_manual_tells_it(self):
+        a, b, c = self.start(self.plan("abc"))
+        before = a.login()
+        self.make(a)
+        for _ in range(2):
+            self.assertIn("1 of 2 votes", self.vote(a))
+        with self.refused("authentication failed"):
+            self.login(a)
+        a.stop()  # its vote is in the log
+        b.await_vote()
+        self.request.write_bytes(b"\xef\xbb\xbf  " + self.request.read_bytes().replace(b"\n", b"\r\n\r\n"))
+        self.assertIn("root has the new password", self.vote(b))
+        self.assertIn("nothing was changed", self.vote(c))
+        self.start([a])
+        for member in self.members:
+            member.says('"event":"root-recovered"')
+            self.assertEqual(member.metrics()["holdfast_auth_root_recoveries_total"], 1)
+            member.put("mine", self.login(member))
+            with self.refused("invalid auth token"):
+                member.get(before)
+            with self.refused("authentication failed"):
+                member.login()
+            self.assertNotRegex(member.log, r"found again|\$2b")
+
+        a.call("auth/user/changepw", self.login(a), **ROOT)
+        for member in (a, b):
+            self.assertIn("out of date", self.vote(member, code=5))
+        b.login()
+
+    def test_a_foreign_an_old_and_a_changed_request(self):
+        [a] = self.start(self.plan("a"))
+        self.make(a)
+        sound = self.request.read_text()
+        made = int(sound.split()[3])
+        for place, word, told in ((1, "bad", "is for cluster bad"), (3, made - 25 * 3600, "holds for 24h"), (3, 2**63 - 1, "holds for 24h")):
+            words = sound.split()[:-1]
+            words[place] = str(word)
+            self.request.write_text(f"{' '.join(words)} {crc32c(' '.join(words).encode()):08x}")
+            self.assertIn(told, self.vote(a, code=5))
+        (a.data / "by-hand").write_text(sound.replace("$2b$10", "$2b$04"))
+        (a.data / "by-hand").rename(a.data / "recover-root")
+        a.says("refused: the request was cut or changed")
+        a.put("as before", a.login())
+
+
+if __name__ == "__main__":
+    unittest.main(argv=[sys.argv[0], *sys.argv[3:]])
