@@ -174,3 +174,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} cannot use a file of TLS, and would not start again"
           runbook: docs/operations.md#holdfasttlsfileunusable
+
+      - alert: HoldfastAuditLogIncomplete
+        expr: holdfast_audit_failing{job=~".*holdfast.*"} == 1 or increase(holdfast_audit_lost_total{job=~".*holdfast.*"}[15m]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "the audit log of {{ $labels.instance }} of {{ $labels.job }} lacks lines"
+          runbook: docs/operations.md#holdfastauditlogincomplete
+
+      # The cluster's count, not a member's: one that catches up counts the old ones again.
+      - alert: HoldfastRootRecovered
+        expr: max by (job) (holdfast_auth_root_recoveries_total{job=~".*holdfast.*"}) > max by (job) (holdfast_auth_root_recoveries_total{job=~".*holdfast.*"} offset 15m)
+        labels: {severity: warning}
+        annotations:
+          summary: "root of {{ $labels.job }} has a new password, by a recovery"
+          runbook: docs/operations.md#holdfastrootrecovered

@@ -36,7 +36,12 @@ tests:
       - {series: 'holdfast_client_refusals_total{job="holdfast", instance="a"}', values: '4x60'}
       - {series: 'holdfast_tls_expiry_seconds{job="holdfast", instance="a", file="a.crt"}', values: '1296000-60x60'}
       - {series: 'holdfast_tls_reload_failing{job="holdfast", instance="a"}', values: '0x31 1 1 0x26'}
+      - {series: 'holdfast_audit_lost_total{job="holdfast", instance="a"}', values: '9x60'}
+      - {series: 'holdfast_auth_root_recoveries_total{job="holdfast", instance="a"}', values: '1x60'}
+      - {series: 'holdfast_auth_root_recoveries_total{job="holdfast", instance="b"}', values: '1x30 0 1x28'}
     alert_rule_test: &silent
+      - {alertname: HoldfastAuditLogIncomplete, eval_time: 33m}
+      - {alertname: HoldfastRootRecovered, eval_time: 33m}
       - {alertname: HoldfastCertificateEnds, eval_time: 33m}
       - {alertname: HoldfastTlsFileUnusable, eval_time: 33m}
       - {alertname: HoldfastNoLeader, eval_time: 33m}
@@ -299,3 +304,24 @@ tests:
             exp_annotations:
               summary: "a of holdfast cannot use a file of TLS, and would not start again"
               runbook: docs/operations.md#holdfasttlsfileunusable
+
+  - interval: 1m
+    name: root is recovered while the audit disk is full
+    input_series:
+      - {series: 'holdfast_audit_failing{job="holdfast", instance="a"}', values: '0 1x30'}
+      - {series: 'holdfast_auth_root_recoveries_total{job="holdfast", instance="a"}', values: '0x20 1x10'}
+    alert_rule_test:
+      - alertname: HoldfastAuditLogIncomplete
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: "the audit log of a of holdfast lacks lines"
+              runbook: docs/operations.md#holdfastauditlogincomplete
+      - alertname: HoldfastRootRecovered
+        eval_time: 23m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: "root of holdfast has a new password, by a recovery"
+              runbook: docs/operations.md#holdfastrootrecovered
