@@ -61,7 +61,7 @@ class ServerImpl : public Server {
   absl::Status OpenReplica(const std::optional<RestorePlan>& restore);
   absl::Status OpenAuditLog();
   absl::StatusOr<std::string> FoundersHash() const;
-  void MakeComponents(const std::string& root_hash);
+  void MakeComponents(const absl::StatusOr<std::string>& root_hash);
   absl::Status OpenPeerPort();
   absl::Status OpenClientPort();
   HealthSources HealthOf() const;
@@ -103,24 +103,19 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   messenger_ = *std::move(messenger);
   if (absl::Status status = OpenReplica(restore); !status.ok()) return status;
   const absl::StatusOr<std::string> root_hash = FoundersHash();
-  if (!root_hash.ok()) return root_hash.status();
+  // One that joins, or was repaired, gets its users from the others: its file may be long gone.
+  if (!root_hash.ok() && replica_->data_dir().level() == 0) return root_hash.status();
   metrics_ = std::make_unique<ServerMetrics>(replica_->ids(), replica_->node(), replica_->machine(),
                                              replica_->log(), replica_->metrics(),
                                              descriptors_.clients_end);
   const auto auth_enabled = [this] { return replica_->machine()->auth()->enabled(); };
   tls_->RegisterMetrics(metrics_->registry(), auth_enabled);
-  MakeComponents(*root_hash);
+  MakeComponents(root_hash);
   for (const auto& component : components_) component->RegisterMetrics(metrics_->registry());
   replica_->Run();
   if (absl::Status status = OpenPeerPort(); !status.ok()) return status;
   replica_->WaitForReplay();
-  const bool guarded = auth_enabled() || !auth_->CheckSetUp().ok();
-  if (!guarded && !config_.root_password_file.empty()) {
-    LOG_WARN(
-        "auth is OFF: --root-password-file has no effect on a cluster that has had users or roles. "
-        "Run `holdfastctl auth enable`");
-  }
-  tls_->WarnOfExposures(guarded);
+  tls_->WarnOfExposures(auth_enabled() || !auth_->CheckSetUp().ok());
   if (absl::Status status = OpenClientPort(); !status.ok()) return status;
   if (config_.batch_scheduling) {
     thread_policy_ = std::make_unique<ThreadPolicy>(
@@ -155,7 +150,7 @@ absl::Status ServerImpl::OpenAuditLog() {
   return absl::OkStatus();
 }
 
-// Auth F1. Empty once there are users: the file may be gone by then.
+// Auth F1. Empty once there are users.
 absl::StatusOr<std::string> ServerImpl::FoundersHash() const {
   if (config_.root_password_file.empty() || !replica_->machine()->auth()->untouched()) return "";
   return HashRootPasswordFile(config_.root_password_file, config_.bcrypt_cost,
@@ -192,7 +187,7 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
 }
 
 // Whoever waits in one may call those above it, and is stopped first.
-void ServerImpl::MakeComponents(const std::string& root_hash) {
+void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   const MemberIds ids = replica_->ids();
   raft::RaftNode* const node = replica_->node();
   KvStateMachine* const machine = replica_->machine();
@@ -245,7 +240,7 @@ void ServerImpl::MakeComponents(const std::string& root_hash) {
       AuthHost{ids, node, machine, pipeline, admission,
                std::bind_front(&Members::CheckLevelIsKnown, members),
                [this] { return replica_->awaits_rights(); }, audit_.get(),
-               /*founds=*/!root_hash.empty()}));
+               /*founds=*/!config_.root_password_file.empty()}));
   add(std::make_unique<Leases>(Leases::Options{.heartbeat_interval = config_.heartbeat_interval,
                                                .election_timeout = config_.election_timeout,
                                                .on_fatal = on_fatal},

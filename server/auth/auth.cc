@@ -27,7 +27,8 @@ void Auth::OnServing(const std::vector<Url>&, const std::shared_ptr<InnerChannel
 
 void Auth::RunErrands() {
   upkeep_.Step();
-  recovery_.Step();
+  recovery_.TakeRequest();
+  recovery_.TellOfRecovery();
 }
 
 void Auth::LookAtDenyFile() {
@@ -75,6 +76,7 @@ void Auth::Stop() {
   if (deny_ticker_.has_value()) deny_ticker_->Stop();
   errands_.Stop();
   if (errands_ticker_.has_value()) errands_ticker_->Stop();
+  recovery_.TellOfRecovery();
   pool_.Stop();
   logins_.Stop();
   desk_.Stop();

@@ -27,7 +27,7 @@ class Auth : public Component {
     Identities::Options identities = {};
     int bcrypt_cost = base::kBcryptCostDefault;
     size_t password_min_length = 0;
-    std::string root_hash = {};  // for a host that founds
+    absl::StatusOr<std::string> root_hash = std::string();  // for a host that founds
   };
   Auth(const Options& options, AuthHost host);
   ~Auth() override { Auth::Stop(); }

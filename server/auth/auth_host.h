@@ -29,7 +29,7 @@ struct AuthHost {
   // Auth G4: the store is being replayed, and may show a time before auth was on.
   std::function<bool()> awaits_rights = [] { return false; };
   AuditLog* audit = nullptr;  // null: none is kept
-  bool founds = false;        // Auth F1: it has a password for root, and no users
+  bool founds = false;        // Auth F1: it has --root-password-file
 
   // Not OK: auth is still to be turned on, or lacks its key; until then no client is served.
   absl::Status CheckSetUp(const AuthTables& tables) const;

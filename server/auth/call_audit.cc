@@ -118,7 +118,7 @@ const char* OutcomeWord(const absl::Status& status, bool may_have_effect) {
 class CallAudit final : public Witness {
  public:
   CallAudit(const AuthHost& host, const RpcRight& method, const CallContext& context,
-            const Caller& caller, const Message* request);
+            const Caller& caller, const Message* request, bool let_in);
 
   void Note(std::string_view field, std::string_view value) override {
     fields_.emplace_back(field, value);
@@ -139,19 +139,18 @@ class CallAudit final : public Witness {
   Caller caller_;
   const bool logs_in_;
   const bool administers_;
-  bool is_root_ = false;
   const Message* unshown_ = nullptr;  // most calls get no line, and their request is never read
   AuditFields fields_;
 };
 
 // Names the caller now: the call may delete it.
 CallAudit::CallAudit(const AuthHost& host, const RpcRight& method, const CallContext& context,
-                     const Caller& caller, const Message* request)
+                     const Caller& caller, const Message* request, bool let_in)
     : host_(host),
       path_(method.path),
       caller_(caller),
       logs_in_(path_.ends_with("/Authenticate")),
-      administers_(method.Administers(request)) {
+      administers_(let_in && method.Administers(request)) {
   const std::shared_ptr<const AuthTables> tables = host.machine->auth();
   const UserRecord* const user = tables->FindUser(caller.user_id);
   fields_ = {{"address", context.peer()},
@@ -159,7 +158,6 @@ CallAudit::CallAudit(const AuthHost& host, const RpcRight& method, const CallCon
              {"certificate", std::string(context.certificate_name())}};
   if (logs_in_) return;  // its name may be a password in the wrong box
   fields_.emplace_back("token", Tokens::SerialOf(TokenOf(context)));
-  is_root_ = administers_ && host.admission->RightsOf(caller, *host.machine).AsRoot().ok();
   const bool denied = caller.kind == Caller::Kind::kDeniedUser;
   if (denied) caller_.kind = Caller::Kind::kUser;
   unshown_ = request;
@@ -189,7 +187,7 @@ void CallAudit::Write(const Message* request, const absl::Status& status) const 
   if (request != nullptr) Show(*request, &fields);
   fields.emplace_back("error", base::Message(status));
   Rank rank = caller_.user_id != 0 ? Rank::kRefusalOfUser : Rank::kRefusalOfStranger;
-  if (status.ok() || is_root_) rank = logs_in_ ? Rank::kLogin : Rank::kAdministration;
+  if (status.ok() || administers_) rank = logs_in_ ? Rank::kLogin : Rank::kAdministration;
   host_.audit->Add(rank, logs_in_ ? "login" : "call", fields);
 }
 
@@ -197,8 +195,8 @@ void CallAudit::Write(const Message* request, const absl::Status& status) const 
 
 std::shared_ptr<Witness> AuditCall(const AuthHost& host, const RpcRight& method,
                                    const CallContext& context, const Caller& caller,
-                                   const Message* request) {
-  return std::make_shared<CallAudit>(host, method, context, caller, request);
+                                   const Message* request, bool let_in) {
+  return std::make_shared<CallAudit>(host, method, context, caller, request, let_in);
 }
 
 void AuditHandshakes(const char* port, TlsContext* tls, AuditLog* audit) {

@@ -13,7 +13,7 @@ namespace holdfast::server {
 // For a call that the door has judged. `request`: null for a stream. REQUIRES: host.audit.
 std::shared_ptr<Witness> AuditCall(const AuthHost& host, const RpcRight& method,
                                    const CallContext& context, const Caller& caller,
-                                   const google::protobuf::Message* request);
+                                   const google::protobuf::Message* request, bool let_in);
 
 // Each certificate that `tls` refuses, unless that is null. `port`: a literal.
 void AuditHandshakes(const char* port, TlsContext* tls, AuditLog* audit);

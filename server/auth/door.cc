@@ -47,7 +47,8 @@ class MethodKeeper final : public Doorkeeper {
                 const absl::Status& verdict) const {
     if (verdict.ok()) context->set_caller(caller);
     if (host_.audit == nullptr) return;
-    std::shared_ptr<Witness> witness = AuditCall(host_, right_, *context, caller, request);
+    std::shared_ptr<Witness> witness =
+        AuditCall(host_, right_, *context, caller, request, verdict.ok());
     verdict.ok() ? context->set_witness(std::move(witness)) : witness->OnEnd(verdict);
   }
 

@@ -21,9 +21,8 @@ class Errands {
   absl::Status CatchUp() {
     return Await([&](auto done) { host_.pipeline->LinearizableRead(std::move(done)); });
   }
-  // By a majority: whoever has lost root's password cannot remove a dead member (Auth G1).
-  absl::Status RaiseLevel() {
-    return Await([&](auto done) { host_.RaiseLevel(Consent::kMajority, std::move(done)); });
+  absl::Status RaiseLevel(Consent consent) {
+    return Await([&](auto done) { host_.RaiseLevel(consent, std::move(done)); });
   }
   absl::Status Propose(const auth::v1::Change& change) {
     return Await([&](auto done) { host_.ProposeOwn(change, std::move(done)); });

@@ -33,8 +33,7 @@ RootRecovery::RootRecovery(const AuthHost* host, Errands* errands, std::string d
       data_dir_(std::move(data_dir)),
       recoveries_told_(host->machine->auth()->state.recoveries()) {}
 
-void RootRecovery::Step() {
-  TakeRequest();
+void RootRecovery::TellOfRecovery() {
   const uint64_t recoveries = host_.machine->auth()->state.recoveries();
   if (std::exchange(recoveries_told_, recoveries) == recoveries) return;
   LOG_WARN("a majority of the members has set root's password: recovery {} of this cluster",
@@ -103,7 +102,8 @@ std::string RootRecovery::Cast(const auth::v1::Change& vote) {
   }
   // Auth G3: a request that is refused raises no level.
   absl::Status status = ChangeAuth(vote, 0, &trial).status();
-  if (status.ok()) status = errands_.RaiseLevel();
+  // Auth G1: whoever has lost root's password cannot remove a dead member.
+  if (status.ok()) status = errands_.RaiseLevel(Consent::kMajority);
   if (!status.ok()) return AnswerOf(base::kRecoveryRefused, base::Message(status));
 
   status = errands_.Propose(vote);

@@ -17,11 +17,11 @@ class RootRecovery {
   // Both outlive this.
   RootRecovery(const AuthHost* host, Errands* errands, std::string data_dir);
 
-  // Also tells of a recovery that other members have brought about.
-  void Step();
+  void TakeRequest();
+  // Of one that was applied since the last call, whoever brought it about.
+  void TellOfRecovery();
 
  private:
-  void TakeRequest();
   absl::Status CheckOrigin(const base::RecoveryRequest& request) const;
   absl::StatusOr<auth::v1::Change> PrepareVote(const absl::StatusOr<std::string>& file);
   // The answer.

@@ -21,6 +21,12 @@ void Upkeep::Step() {
     if (!errands_.Pause(kLeaderLook)) return;
   }
   const std::shared_ptr<const AuthTables> tables = host_.machine->auth();
+  const bool open = !host_.awaits_rights() && !tables->untouched() && !tables->enabled();
+  if (!std::exchange(was_open_, open) && open && host_.founds) {
+    LOG_WARN(
+        "auth is OFF: --root-password-file has no effect on a cluster that has had users or roles. "
+        "Run `holdfastctl auth enable`");
+  }
   const bool key_is_due = host_.node->status().role == raft::Role::kLeader &&
                           TokenKeyAgeMs(*host_.machine) >= kKeyLifeMs;
   absl::Status status;
@@ -39,10 +45,14 @@ absl::Status Upkeep::Found() {
   // A member that joins has no users yet, though its cluster may.
   absl::Status status = errands_.CatchUp();
   if (!status.ok() || !host_.machine->auth()->untouched()) return status;
-  if (status = errands_.RaiseLevel(); !status.ok()) return status;
+  if (!root_hash_.ok()) return root_hash_.status();
+  // Auth G1: an older member that is passed over goes on showing its keys to anybody.
+  const bool had_keys = host_.machine->applied_state().revision > 1;
+  if (status = errands_.RaiseLevel(had_keys ? Consent::kAll : Consent::kMajority); !status.ok())
+    return status;
   auth::v1::Change change;
   change.set_kind(auth::v1::Change::FOUND);
-  change.set_password_hash(root_hash_);
+  change.set_password_hash(*root_hash_);
   change.set_token_key(Tokens::NewKey());
   status = errands_.Propose(change);
   if (host_.machine->auth()->state.token_key() == change.token_key()) {

@@ -18,8 +18,8 @@ class Upkeep {
  public:
   static constexpr uint64_t kKeyLifeMs = uint64_t{30} * 24 * 3600 * 1000;  // of logged time
 
-  // Both outlive this. `root_hash`: for a host that founds.
-  Upkeep(const AuthHost* host, Errands* errands, std::string root_hash)
+  // Both outlive this. `root_hash`: for a host that founds, or why there is none.
+  Upkeep(const AuthHost* host, Errands* errands, absl::StatusOr<std::string> root_hash)
       : host_(*host), errands_(*errands), root_hash_(std::move(root_hash)) {}
 
   // Does what is due. Waits for a leader as long as clients wait for that.
@@ -31,7 +31,8 @@ class Upkeep {
 
   const AuthHost& host_;
   Errands& errands_;
-  const std::string root_hash_;
+  const absl::StatusOr<std::string> root_hash_;
+  bool was_open_ = false;
   base::LogLimit failures_{1};
   base::LogLimit reminders_{1, std::chrono::hours(24)};
 };

@@ -1,5 +1,5 @@
 // A view of the store as a backup stream (api/holdfast/backup.proto over base/frames.h), piece by
-// piece: header, live records in key order, leases, users and roles, end, padding to a multiple of
+// piece: header, users and roles, live records in key order, leases, end, padding to a multiple of
 // 512 bytes.
 //
 // The stream depends on nothing but the view and Origin: two exports of one view are the same

@@ -12,6 +12,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/log.h"
 #include "base/user_text.h"
 #include "server/apply/level.h"
 #include "server/peers/peer_calls.h"
@@ -150,6 +151,10 @@ absl::Status LevelCheck::Judge(uint32_t level, Consent consent, const Levels& sa
   if (!silent.empty() && !enough) {
     to_do.push_back(
         fmt::format("start or remove {}, from which no answer came", fmt::join(silent, ", ")));
+  }
+  if (to_do.empty() && !silent.empty()) {
+    LOG_WARN("going on to level {} without an answer of {}: start no older holdfastd there", level,
+             fmt::join(silent, ", "));
   }
   if (to_do.empty()) return absl::OkStatus();
   return absl::FailedPreconditionError(

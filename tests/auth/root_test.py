@@ -79,14 +79,26 @@ class FirstSecond(Founded):
         a.call("auth/enable")
         a.put("as before", a.login())
 
-    def test_a_member_that_joins_with_another_password_changes_nothing(self):
+    def test_a_member_that_joins_with_another_password_or_none_changes_nothing(self):
         [a] = self.start(self.plan("a"))
         self.token = a.login()
         self.password.write_text("another")
-        late = self.add(learner=True)
-        late.start(NEW, f"--root-password-file={self.password}")
-        late.says("published")
-        a.put("as before", late.login())
+        for name, file in (("b", self.password), ("c", self.folder / "long gone")):
+            late = self.add(learner=True, name=name)
+            late.start(NEW, f"--root-password-file={file}")
+            late.says("published")
+            a.put("as before", late.login())
+
+    def test_a_cluster_with_keys_waits_for_every_member(self):
+        a, b, c = self.found(NEW, NEW, NEW)
+        (self.folder / "password").write_text(ROOT["password"])
+        c.stop()
+        a.stop()
+        a.start(NEW, f"--root-password-file={self.folder}/password")
+        a.says("start or remove c")
+        c.start()
+        a.await_vote()
+        self.assertEqual(b.get(b.login()), "secret")
 
     def test_a_bad_file_keeps_it_from_starting(self):
         [a] = self.plan("a")
@@ -130,8 +142,10 @@ class Recovery(Founded):
         self.request.write_bytes(b"\xef\xbb\xbf  " + self.request.read_bytes().replace(b"\n", b"\r\n\r\n"))
         self.assertIn("root has the new password", self.vote(b))
         self.assertIn("nothing was changed", self.vote(c))
+        c.stop()
+        c.says('"event":"root-recovered"')
         self.start([a])
-        for member in self.members:
+        for member in (a, b):
             member.says('"event":"root-recovered"')
             self.assertEqual(member.metrics()["holdfast_auth_root_recoveries_total"], 1)
             member.put("mine", self.login(member))
