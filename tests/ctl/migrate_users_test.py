@@ -66,13 +66,14 @@ class Moves(Base):
         self.post("user/add", {"name": "empty"}, *({"name": f"u{i}", "password": f"sesame{i}"} for i in range(150)))
         self.there("user add cert --no-password", "user add Zoë:sesame-ü", "role add odd", "user grant-role Zoë odd",
                    f"role grant-permission app read {'b' * 4000} {'c' * 4000}",
-                   "role grant-permission app write x --from-key")
+                   "role grant-permission app write x --from-key", f"user add long:{'sesame' * 20}")
         self.post("role/grant", *({"name": "odd", "perm": {"range_end": end}} for end in ("", "AA==", "eg==")))
         self.ctl(f"{self.migrate} {FINISH}")
-        self.assertRegex(self.said, r"(?s)'odd': 3 permissions.*'empty' is left without.*155 users and 3 roles.*auth is on")
+        self.assertRegex(self.said, r"(?s)'odd': 3 permissions.*'empty' is left without.*156 users and 3 roles.*auth is on")
         self.assertEqual(self.said.count("WARNING"), 2)
         for line in (f"{ANN} get app/k", f"{ANN} user get ann --detail", f"{ROOT} user list", f"{ANN} put y 1",
-                     "--user u149:sesame149 user get u149", f"{ROOT} get '' --prefix"):
+                     "--user u149:sesame149 user get u149", f"{ROOT} get '' --prefix",
+                     f"--user long:{'sesame' * 20} user get long"):
             self.assertEqual(self.ctl(line), self.ctl(line, ENDPOINTS=self.source))
         for side in (self.source, self.endpoints):
             for line in (f"{ANN} get y", "--user Zoë:sesame-ü get app/k"):
