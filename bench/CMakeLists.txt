@@ -65,6 +65,15 @@ add_library(holdfast_bench_auth STATIC
   suites/auth_users.cc)
 target_link_libraries(holdfast_bench_auth PUBLIC holdfast_bench_lib PRIVATE holdfast_crypto ${NGHTTP2})
 
+# holdfast-bench accounts: what the checks of a service's own users cost.
+add_library(holdfast_bench_accounts STATIC
+  harness/account_set.cc
+  suites/accounts.cc
+  suites/accounts_checks.cc
+  suites/bare_crypto.cc)
+target_link_libraries(holdfast_bench_accounts
+  PUBLIC holdfast_bench_lib holdfast_crypto OpenSSL::Crypto PRIVATE crypt)
+
 # Figures of the drills.
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(CAIRO REQUIRED IMPORTED_TARGET cairo)
@@ -112,9 +121,14 @@ add_library(holdfast_drills STATIC
   drills/clocks_apart.cc
   drills/june_12_logins.cc
   drills/logins.cc
-  drills/rights_cut_off.cc)
+  drills/rights_cut_off.cc
+  # With a service's own users.
+  drills/june_12_people.cc
+  drills/login_process.cc
+  drills/login_site.cc
+  drills/people_restart.cc)
 target_link_libraries(holdfast_drills PUBLIC
-  holdfast_plot holdfast_bench_lib holdfast::holdfast CLI11::CLI11)
+  holdfast_plot holdfast_bench_accounts holdfast_bench_lib holdfast::holdfast CLI11::CLI11)
 
 # holdfast-bench stages and model: what an operation costs, and what other machines would give.
 add_library(holdfast_scaling STATIC
@@ -135,10 +149,14 @@ target_link_libraries(holdfast_bench_write_path PUBLIC holdfast_scaling)
 
 add_executable(holdfast-bench main.cc)
 target_link_libraries(holdfast-bench PRIVATE
-  holdfast_bench_auth holdfast_bench_write_path holdfast_drills holdfast_scaling)
+  holdfast_bench_accounts holdfast_bench_auth holdfast_bench_write_path holdfast_drills holdfast_scaling)
 add_dependencies(holdfast-bench holdfast_wall_clock)  # the drill clocks-apart
 include(GNUInstallDirs)
 install(TARGETS holdfast-bench RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT holdfast_bench)
+# The drills run this example; drills/login_process.cc looks for it there.
+add_dependencies(holdfast-bench holdfast_example_login_service)
+install(TARGETS holdfast_example_login_service
+        RUNTIME DESTINATION libexec/holdfast COMPONENT holdfast_bench)
 
 # Micro benchmarks. Each is left out while its file or the library it measures does not exist.
 function(holdfast_micro_bench name needed_target)

@@ -21,6 +21,7 @@
 #include "bench/harness/session.h"
 #include "bench/scaling/model_command.h"
 #include "bench/scaling/stage_cost.h"
+#include "bench/suites/accounts.h"
 #include "bench/suites/auth.h"
 #include "bench/suites/catchup.h"
 #include "bench/suites/client_port.h"
@@ -183,6 +184,8 @@ absl::StatusOr<BenchReport> RunCommand(const Options& options) {
       return ClientPortBench(options, cancelled);
     case Command::kAuth:
       return AuthBench(options, cancelled);
+    case Command::kAccounts:
+      return AccountsBench(options, cancelled);
     case Command::kWritePath:
       return WritePathBench(options, cancelled);
     case Command::kDrill:

@@ -101,6 +101,8 @@ if(PROJECT_IS_TOP_LEVEL)
   target_link_libraries(holdfast_example_config_service PRIVATE holdfast::holdfast holdfast_warnings)
   add_executable(holdfast_example_edge_service examples/edge_service.cc)
   target_link_libraries(holdfast_example_edge_service PRIVATE holdfast::holdfast holdfast_warnings)
+  add_executable(holdfast_example_login_service examples/login_service.cc)
+  target_link_libraries(holdfast_example_login_service PRIVATE holdfast::holdfast holdfast_warnings)
   # In C99, and on the shared library: what another language does.
   add_executable(holdfast_example_c examples/config_service.c)
   set_target_properties(holdfast_example_c PROPERTIES C_STANDARD 99 C_STANDARD_REQUIRED ON

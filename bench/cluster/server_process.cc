@@ -71,16 +71,15 @@ class ForkingThread {
 
 // Only async-signal-safe calls between fork and exec: other threads may hold any lock.
 [[noreturn]] void RunChild(pid_t parent, const char* binary, char* const* argv,
-                           char* const* environment, int log_fd) {
+                           char* const* environment, int log_fd, int talk_fd) {
   prctl(PR_SET_PDEATHSIG, SIGKILL);
   if (getppid() != parent) _exit(127);  // the parent died before the line above
   setpgid(0, 0);                        // Ctrl-C is for the bench, which then ends its servers
   sigset_t none;
   sigemptyset(&none);
   sigprocmask(SIG_SETMASK, &none, nullptr);
-  const int null_fd = open("/dev/null", O_RDONLY);
-  dup2(null_fd, STDIN_FILENO);
-  dup2(log_fd, STDOUT_FILENO);
+  dup2(talk_fd >= 0 ? talk_fd : open("/dev/null", O_RDONLY), STDIN_FILENO);
+  dup2(talk_fd >= 0 ? talk_fd : log_fd, STDOUT_FILENO);
   dup2(log_fd, STDERR_FILENO);
   execve(binary, argv, environment);
   _exit(127);
@@ -89,7 +88,8 @@ class ForkingThread {
 }  // namespace
 
 absl::StatusOr<pid_t> StartServer(const std::string& binary, std::vector<std::string> args,
-                                  const std::string& log_file, std::vector<std::string> variables) {
+                                  const std::string& log_file, std::vector<std::string> variables,
+                                  int talk_fd) {
   const int log_fd = open(log_file.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
   if (log_fd < 0) return Failed(log_file);
   std::vector<char*> argv = {const_cast<char*>(binary.c_str())};
@@ -111,7 +111,8 @@ absl::StatusOr<pid_t> StartServer(const std::string& binary, std::vector<std::st
   absl::StatusOr<pid_t> pid;
   ForkingThread::Get().Run([&] {
     const pid_t child = fork();
-    if (child == 0) RunChild(parent, binary.c_str(), argv.data(), environment.data(), log_fd);
+    if (child == 0)
+      RunChild(parent, binary.c_str(), argv.data(), environment.data(), log_fd, talk_fd);
     pid = child < 0 ? absl::StatusOr<pid_t>(Failed("fork")) : child;
   });
   close(log_fd);

@@ -27,6 +27,8 @@ absl::Status RightsTooOld(DrillRun& run);
 absl::Status DenyUsers(DrillRun& run);
 absl::Status ClocksApart(DrillRun& run);
 absl::Status CanSetClocks();
+absl::Status PeopleAfterRestart(DrillRun& run);
+absl::Status HasLoginService();
 absl::Status June12(DrillRun& run);
 absl::Status November18(DrillRun& run);
 

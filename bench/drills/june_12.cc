@@ -6,6 +6,7 @@
 
 #include <algorithm>
 
+#include "base/strings.h"
 #include "bench/drills/all.h"
 #include "bench/drills/june_12_replay.h"
 
@@ -38,8 +39,8 @@ absl::Status June12Replay::Play() {
           absl::ToDoubleSeconds(outage_) * absl::FDivDuration(kIdentityBound, kOutageInLife),
           absl::ToDoubleSeconds(outage_) * absl::FDivDuration(kSessionBound, kOutageInLife)));
   for (const auto step :
-       {&June12Replay::StartStore, &June12Replay::StartLogins, &June12Replay::StartClients,
-        &June12Replay::Outage, &June12Replay::Return}) {
+       {&June12Replay::StartStore, &June12Replay::StartLogins, &June12Replay::StartPeople,
+        &June12Replay::StartClients, &June12Replay::Outage, &June12Replay::Return}) {
     if (absl::Status status = (this->*step)(); !status.ok()) return status;
   }
   StopAll();
@@ -79,6 +80,18 @@ absl::Status June12Replay::StartLogins() {
     if (!town.ok()) return town.status();
     logins_.push_back(*std::move(town));
   }
+  return absl::OkStatus();
+}
+
+absl::Status June12Replay::StartPeople() {
+  if (const absl::Status there = HasLoginService(); !there.ok()) {
+    run_.Note(fmt::format("the row of people is left out: {}", base::Message(there)));
+    return absl::OkStatus();
+  }
+  auto town =
+      PeopleTown::Start(run_, *store_, etcd_ != nullptr ? &etcd_->store() : nullptr, outage_);
+  if (!town.ok()) return town.status();
+  people_ = *std::move(town);
   return absl::OkStatus();
 }
 
@@ -173,13 +186,17 @@ absl::Status June12Replay::Outage() {
     if (absl::Status status = etcd_->store().KillTwo(); !status.ok()) return status;
   }
   fault_ns_ = Timeline::Now();
+  if (people_ != nullptr) people_->StartNewcomers();
   if (absl::Status status = run_.Sleep(outage_ / 3); !status.ok()) return status;
   timeline.Begin("every server gone", true);
   store_->KillAll();
   if (etcd_ != nullptr) etcd_->store().KillAll();
   for (const auto& town : logins_) town->KillAll();
   gone_ns_ = Timeline::Now();
-  if (absl::Status status = run_.Sleep(outage_ * 2 / 3); !status.ok()) return status;
+  if (absl::Status status = run_.Sleep(outage_ / 6); !status.ok()) return status;
+  if (people_ != nullptr) people_->Crash();
+  const absl::Duration gone_for = absl::Nanoseconds(Timeline::Now() - gone_ns_);
+  if (absl::Status status = run_.Sleep(outage_ * 2 / 3 - gone_for); !status.ok()) return status;
   timeline.Begin("back");
   back_ns_ = Timeline::Now();
   return absl::OkStatus();
@@ -212,6 +229,7 @@ void June12Replay::StopAll() {
   for (const auto& caller : callers_) caller->Stop();
   if (etcd_ != nullptr) etcd_->Stop();
   for (const auto& town : logins_) town->Stop();
+  if (people_ != nullptr) people_->Stop();
   rate_->Stop();
 }
 

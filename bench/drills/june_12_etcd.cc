@@ -19,10 +19,6 @@ std::string KeyOf(Need need) {
   return "/registrations/1";
 }
 
-CallOutcome Failed(const absl::Status& status) {
-  return status.ok() ? CallOutcome::kServed : CallOutcome::kFailed;
-}
-
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<EtcdTown>> EtcdTown::Start(DrillRun& run, double calls_per_second) {
@@ -47,7 +43,7 @@ absl::StatusOr<std::unique_ptr<EtcdTown>> EtcdTown::Start(DrillRun& run, double 
             if (need == Need::kRegistration) return reader->Put(key, "registered");
             return reader->Get(key, serializable).status();
           },
-          Failed));
+          ServedOrFailed));
     }
   }
   return town;

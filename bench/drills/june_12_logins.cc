@@ -49,9 +49,7 @@ absl::StatusOr<std::unique_ptr<LoginTown>> LoginTown::Start(DrillRun& run, bool 
     return std::make_unique<Caller>(
         calls_per_second, track,
         [endpoints, serializable](int64_t) { return LogInToEtcd(endpoints, serializable); },
-        [](const absl::Status& status) {
-          return status.ok() ? CallOutcome::kServed : CallOutcome::kFailed;
-        });
+        ServedOrFailed);
   };
   town->linearizable_track_ = run.timeline().AddTrack("logins");
   town->any_age_ = start(town->any_age_track_, true);

@@ -1,4 +1,4 @@
-// The last row of june-12: services that start in the outage, log in to the store, and read a key.
+// A row of june-12: services that start in the outage, log in to the store, and read a key.
 #pragma once
 
 #include <atomic>

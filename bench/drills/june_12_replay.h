@@ -12,6 +12,7 @@
 #include "bench/drills/june_12.h"
 #include "bench/drills/june_12_etcd.h"
 #include "bench/drills/june_12_logins.h"
+#include "bench/drills/june_12_people.h"
 #include "bench/drills/request_rate.h"
 #include "bench/drills/standard.h"
 
@@ -34,6 +35,7 @@ class June12Replay {
 
   absl::Status StartStore();
   absl::Status StartLogins();
+  absl::Status StartPeople();
   absl::Status StartClients();
   bool AllLive() const;
   void StartProduct(size_t number);
@@ -57,6 +59,7 @@ class June12Replay {
   std::unique_ptr<EtcdTown> etcd_;
   // Holdfast's, then etcd's if there is one. None with a holdfastd from before users and roles.
   std::vector<std::unique_ptr<LoginTown>> logins_;
+  std::unique_ptr<PeopleTown> people_;  // null without the example service
   std::unique_ptr<RequestRate> rate_;
   std::unique_ptr<Client> writers_client_;
   std::vector<std::unique_ptr<Client>> clients_;

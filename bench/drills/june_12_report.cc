@@ -14,6 +14,14 @@ constexpr absl::Duration kKnown = absl::Seconds(6);
 constexpr double kAtOnce_s = 1;
 constexpr double kHerdGoal = 2;
 
+// Broad, and drawn first: other lines run along it.
+PlotLine PeopleLine(const Track& track, const char* how, int64_t end_ns) {
+  return {.name = track.name() + how,
+          .color = PlotColor::kYellow,
+          .width = 7,
+          .points = track.ServedPercent(end_ns)};
+}
+
 }  // namespace
 
 std::vector<const Track*> June12Replay::TracksOf(Need need) const {
@@ -109,6 +117,7 @@ void June12Replay::Report() {
   ReportLogins();
   ReportReturn();
   run_.Judge();
+  if (people_ != nullptr) people_->Report(fault_ns_, back_ns_);
   AddTable();
   AddLoginsTable();
   AddPlot();
@@ -148,6 +157,10 @@ void June12Replay::AddTable() {
     add_etcds(logins_[1]->linearizable());
     add_etcds(logins_[1]->of_any_age());
   }
+  if (people_ != nullptr) add_own(people_->track().name(), "accounts, 24 h", people_->track());
+  if (people_ != nullptr && etcd_ != nullptr) {
+    for (const bool serializable : {false, true}) add_etcds(people_->on_etcd(serializable));
+  }
   run_.AddTable(std::move(table));
 }
 
@@ -179,6 +192,7 @@ void June12Replay::AddPlot() {
                   run_.factor()));
   PlotPanel own = {.title = "Holdfast client: served", .y_label = "% of calls"};
   own.y_max = 105;
+  if (people_ != nullptr) own.lines.push_back(PeopleLine(people_->track(), "", end_ns_));
   const auto add = [&](const char* name, Need need, PlotColor color, PlotDash dash) {
     own.lines.push_back({.name = name,
                          .color = color,
@@ -193,7 +207,7 @@ void June12Replay::AddPlot() {
   add("config", Need::kConfig, PlotColor::kBlue, PlotDash::kDashed);
   const auto add_logins = [&](size_t town, PlotPanel& panel) {
     if (town >= logins_.size()) return;
-    panel.lines.push_back({.name = "new logins",
+    panel.lines.push_back({.name = "services log in",
                            .color = PlotColor::kGray,
                            .dash = PlotDash::kDotted,
                            .points = logins_[town]->of_any_age().ServedPercent(end_ns_)});
@@ -203,6 +217,8 @@ void June12Replay::AddPlot() {
   if (etcd_ != nullptr) {
     PlotPanel other = {.title = "Plain etcd client: served", .y_label = "% of reads"};
     other.y_max = 105;
+    if (people_ != nullptr)
+      other.lines.push_back(PeopleLine(people_->on_etcd(true), ", serializable", end_ns_));
     other.lines.push_back({.name = "linearizable",
                            .color = PlotColor::kBlack,
                            .points = Track::ServedPercent(etcd_->Reads(false), end_ns_)});

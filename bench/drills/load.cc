@@ -37,6 +37,10 @@ CallOutcome OutcomeOf(const absl::Status& status) {
   }
 }
 
+CallOutcome ServedOrFailed(const absl::Status& status) {
+  return status.ok() ? CallOutcome::kServed : CallOutcome::kFailed;
+}
+
 // --- MirrorReader ---
 
 MirrorReader::MirrorReader(Mirror* mirror, std::string key, double per_second, Track* track,

@@ -23,6 +23,8 @@ namespace holdfast::bench {
 
 // What a policy or a lost quorum makes of a call, in the terms of holdfast/error.h.
 CallOutcome OutcomeOf(const absl::Status& status);
+// For a plain etcd client, which has no policy that could refuse.
+CallOutcome ServedOrFailed(const absl::Status& status);
 
 // Reads one key of a mirrored prefix.
 class MirrorReader {

@@ -37,6 +37,8 @@ const std::vector<DrillEntry>& AllDrills() {
       {19, "deny-users", "a user is shut out of a member that is cut off", DenyUsers},
       {20, "clocks-apart", "the members' wall clocks are hours apart, and jump", ClocksApart,
        CanSetClocks},
+      {21, "people-restart", "the service that logs people in is killed while every server is gone",
+       PeopleAfterRestart, HasLoginService},
       {0, "june-12", "12 June 2025: the store is away for 2 h 36 min", June12},
       {0, "november-18", "18 November 2025: a poisoned file every five minutes", November18},
   };

@@ -51,6 +51,7 @@ const char* const kAbout =
     "  holdfast-bench put   --endpoints a:2379 --user bench --password-file bench.password\n"
     "  holdfast-bench go-client\n"
     "  holdfast-bench auth --parts cost\n"
+    "  holdfast-bench accounts --accounts 10000\n"
     "  holdfast-bench write-path --before /usr/bin/holdfastd\n"
     "  holdfast-bench drill june-12 --out figures\n"
     "  holdfast-bench stages --at 1,100,1000 -w json\n"
@@ -205,8 +206,9 @@ void AddEndpoints(CLI::App* app, Options& o) {
 
 void AddClusterFlags(CLI::App* app, Options& o) {
   // A drill's services reach their store through plain proxies, auth's crowd by plain sockets; tls
-  // measures both ways.
-  if (app->get_name() != "drill" && app->get_name() != "auth" && app->get_name() != "tls") {
+  // measures both ways; the checks of accounts use no network.
+  if (app->get_name() != "drill" && app->get_name() != "auth" && app->get_name() != "tls" &&
+      app->get_name() != "accounts") {
     app->add_flag("--tls", o.tls, "started servers speak TLS and ask for client certificates");
   }
   if (app->get_name() != "drill") {
@@ -508,6 +510,23 @@ void AddAuth(CLI::App& app, Options& o) {
   AddClusterFlags(command, o);
 }
 
+void AddAccounts(CLI::App& app, Options& o) {
+  CLI::App* command = app.add_subcommand(
+      "accounts", "Checks of a service's own users, beside libcrypt and OpenSSL alone");
+  command->add_option("--accounts", o.accounts.sizes, "how many there are (default 10000,100000)")
+      ->delimiter(',')
+      ->check(CLI::Range(kMinBenchAccounts, kMaxBenchAccounts))
+      ->type_name("LIST");
+  command->add_option("--cost", o.accounts.cost, "bcrypt's, of their passwords")
+      ->check(CLI::Range(4, 12))
+      ->capture_default_str();
+  command->add_option("--runs", o.runs, "turns at each size (default 5)")
+      ->check(CLI::Range(1u, kMaxAccountsRuns));
+  command->add_option("--seed", o.seed, "of the writing client (default: drawn and printed)");
+  AddWriteOut(command, o);
+  AddClusterFlags(command, o);
+}
+
 void AddDrills(CLI::App& app, Options& o) {
   CLI::App* command = app.add_subcommand(
       "drill", "What a service with the client library goes through when the store fails");
@@ -592,6 +611,7 @@ void FillSuiteDefaults(Options& o) {
 }
 
 void FillDrillDefaults(const std::string& command, Options& o) {
+  if (command == "accounts") o.runs = kAccountsRuns;
   if (command == "compare" || command == "write-path") o.runs = kCompareRuns;
   if (command == "go-client" || command == "tls" || command == "idle") {
     o.runs = kCompareRuns;
@@ -609,7 +629,7 @@ void FillDefaults(Options& o) {
     std::replace(o.drill.names.begin(), o.drill.names.end(), std::string("LIST"),
                  std::string("list"));
   }
-  if (o.command == Command::kAuth) {
+  if (o.command == Command::kAuth || o.command == Command::kAccounts) {
     o.local = 3;
     o.key_space = kDefaultCompareKeys;
   }
@@ -690,6 +710,7 @@ void Declare(CLI::App& app, Options& o) {
   AddMirror(app, o);
   AddGoSuites(app, o);
   AddAuth(app, o);
+  AddAccounts(app, o);
   AddWritePath(app, o);
   AddDrills(app, o);
   AddStages(app, o);
@@ -738,6 +759,7 @@ ParseResult ParseCommandLine(const std::vector<std::string>& args) {
                                           {"tls", Command::kTls},
                                           {"idle", Command::kIdle},
                                           {"auth", Command::kAuth},
+                                          {"accounts", Command::kAccounts},
                                           {"write-path", Command::kWritePath},
                                           {"drill", Command::kDrill},
                                           {"stages", Command::kStages},

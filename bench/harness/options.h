@@ -50,6 +50,7 @@ enum class Command {
   kTls,
   kIdle,
   kAuth,
+  kAccounts,
   kWritePath,
   kDrill,
   kStages,
@@ -155,6 +156,18 @@ struct AuthOptions {
   uint32_t users = kMaxStoreUsers;
 };
 
+// Each turn needs accounts that no turn before it has used.
+inline constexpr uint32_t kMinBenchAccounts = 300;
+inline constexpr uint32_t kMaxBenchAccounts = 1'000'000;
+inline constexpr uint32_t kAccountsRuns = 5;
+inline constexpr uint32_t kMaxAccountsRuns = 25;
+
+// What the checks of a service's own users cost: accounts.
+struct AccountsBenchOptions {
+  std::vector<uint32_t> sizes = {10'000, 100'000};
+  int cost = 10;  // bcrypt's
+};
+
 // The goals of a put: write-path.
 struct WritePathOptions {
   std::vector<std::string> parts = {"lone", "many", "watched"};
@@ -250,6 +263,7 @@ struct Options {
   MirrorOptions mirror;
   PortOptions port;
   AuthOptions auth;
+  AccountsBenchOptions accounts;
   WritePathOptions write_path;
   DrillOptions drill;
   StagesOptions stages;

@@ -63,6 +63,8 @@ Rgb ColorOf(PlotColor color) {
       return Hex(0x56b4e9);
     case PlotColor::kGray:
       return Hex(0x8c959f);
+    case PlotColor::kYellow:
+      return Hex(0xf0e442);
     case PlotColor::kBlack:
       break;
   }

@@ -20,7 +20,7 @@ struct PlotPoint {
   double y = 0;
 };
 
-enum class PlotColor { kBlue, kOrange, kGreen, kPurple, kRed, kSky, kBlack, kGray };
+enum class PlotColor { kBlue, kOrange, kGreen, kPurple, kRed, kSky, kBlack, kGray, kYellow };
 enum class PlotDash { kSolid, kDashed, kDotted };
 
 struct PlotLine {

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""holdfast-bench and stores with auth on: its credentials, its command `auth`, and drills 16 to 20.
+"""holdfast-bench and stores with auth on: its credentials, its command `auth`, and drills 16 to 21.
 
 auth_process_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd)
 """
@@ -24,8 +24,8 @@ PASSWORD = "correct horse"
 BRIEFLY = "--warmup 0s --duration 200ms --clients 4"
 
 
-def bench(words, folder):
-    return subprocess.run([BIN / "holdfast-bench", *words.split(), "--seed", SEED, "-w", "json"],
+def bench(words, folder, programs=BIN):
+    return subprocess.run([programs / "holdfast-bench", *words.split(), "--seed", SEED, "-w", "json"],
                           cwd=folder, capture_output=True, text=True, timeout=PATIENCE, check=False)
 
 
@@ -148,11 +148,12 @@ class Measuring(BenchTest):
 class Drills(BenchTest):
     def test_their_promises_hold(self):
         drills = ["logins --duration 2s", "logins-restart --duration 2s", "rights-too-old",
-                  "deny-users", "clocks-apart --duration 6s"]
+                  "deny-users", "clocks-apart --duration 6s", "people-restart"]
         # How soon is for a quiet machine to tell; that both end, other goals show.
         timed = {("rights-too-old", "its watch there ends after"),
                  ("deny-users", "its watch there ends after"),
-                 ("deny-users", "its reads there end after")}
+                 ("deny-users", "its reads there end after"),
+                 ("people-restart", "time from the start to that login")}
         for done in self.together([f"drill {drill} --out ." for drill in drills]):
             with self.subTest(done.args[2]):
                 self.assertTrue(done.stdout, done.stderr)

@@ -68,7 +68,9 @@ TEST_F(DrillProcessTest, June12) {
   ExpectMet(drill, "oracle: ages that were too small");
   ExpectMet(drill, "oracle: reads taken back");
   ExpectMet(drill, "logins served while one member is left");
-  EXPECT_EQ(drill["tables"][0]["rows"].size(), 15u);
+  ExpectMet(drill, "people log in");
+  ExpectMet(drill, "let in though disabled");
+  EXPECT_EQ(drill["tables"][0]["rows"].size(), 16u);
   for (const char* const file : {"/june-12.svg", "/june-12.png"}) {
     EXPECT_TRUE(std::filesystem::exists(out_ + file)) << file;
   }
