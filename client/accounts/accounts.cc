@@ -65,7 +65,7 @@ class Accounts::Impl {
   Impl(const MirrorImpl* records, absl::StatusOr<MirrorImpl*> keys)
       : mirror(records), signing(std::move(keys)) {}
 
-  absl::StatusOr<View> Look() const {
+  absl::StatusOr<View> Look() {
     Result<MirrorSnapshot> read = mirror->Snapshot();
     std::optional<internal::RefusedSet> held_back;
     if (read.ok() && read->fresh.superseded()) {
@@ -74,7 +74,7 @@ class Accounts::Impl {
     }
     if (!read.ok()) return read.status();
     const internal::WallReading wall = machine.wall();
-    return View{{mirror->prefix(), std::move(read->value), read->fresh, wall.now},
+    return View{{mirror->prefix(), std::move(read->value), read->fresh, wall.now, &memos},
                 std::move(held_back),
                 wall.synchronized,
                 machine.clock->Sample().boot_ns};
@@ -116,6 +116,9 @@ class Accounts::Impl {
   // Apart, so that many sessions push out no password, which is 500 times as dear.
   internal::RememberedChecks passwords;
   internal::RememberedChecks signatures;
+  internal::RecordMemos memos;
+  internal::ParseMemo<std::string> headers;
+  internal::ParseMemo<AccountGrant> claims;
 };
 
 bool Identity::Has(std::string_view scope) const {
@@ -191,8 +194,12 @@ absl::StatusOr<Identity> Accounts::CheckSession(std::string_view token) const {
   const auto view = impl_->Look();
   if (!view.ok()) return view.status();
   const AccountBook& book = view->book;
-  const std::string id = internal::SignerNamedBy(token);
-  if (id.empty()) return absl::UnauthenticatedError("that is no session: one is a JWT with a kid");
+  const std::string_view header = token.substr(0, token.find('.') + 1);  // with its dot, or empty
+  const std::string id =
+      *impl_->headers.Get(header, [&] { return internal::SignerNamedBy(header); });
+  if (id.empty() || token.size() > base::JwtKey::kTokenBytesMax) {
+    return absl::UnauthenticatedError("that is no session: one is a JWT with a kid");
+  }
   const auto signer = book.SignerOf(id);
   if (!signer.ok()) return signer.status();
   const bool is_signed = impl_->signatures.Passes(signer->public_key, token, view->boot_ns, [&] {
@@ -200,9 +207,10 @@ absl::StatusOr<Identity> Accounts::CheckSession(std::string_view token) const {
     return key.has_value() && key->Verify(token).has_value();
   });
   if (!is_signed) return book.No("the session's signature is wrong");
-  const std::string_view payload = token.substr(0, token.rfind('.')).substr(token.find('.') + 1);
-  auto grant =
-      internal::GrantOfClaims(base::FromBase64Url(payload).value_or(""), book.prefix, book.now);
+  const std::string_view payload = token.substr(0, token.rfind('.')).substr(header.size());
+  auto grant = impl_->claims.Get(payload, [&] {
+    return internal::GrantOfClaims(base::FromBase64Url(payload).value_or(""), book.prefix);
+  });
   if (!grant.ok()) return grant.status();
   grant->signer = id;
   return impl_->Admit(*view, *grant, book.Of(*grant));

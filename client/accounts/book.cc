@@ -30,6 +30,13 @@ struct Found {
   uint64_t created = 0;
 };
 
+template <class Record>
+absl::StatusOr<Record> RecordIn(const AccountBook& book, const EntryView& entry) {
+  const auto parse = [&] { return accounts::Parse<Record>(entry); };
+  if (entry.lease != 0) return parse();  // the one flaw that is not in the bytes
+  return std::get<ParseMemo<Record>>(*book.memos).Get(entry.value, parse);
+}
+
 // What is unknown is not quoted: people type their password for their name.
 template <class Record>
 absl::StatusOr<Found<Record>> LookUp(const AccountBook& book, const std::string& key,
@@ -37,7 +44,7 @@ absl::StatusOr<Found<Record>> LookUp(const AccountBook& book, const std::string&
   std::optional<EntryView> entry = book.newer.records.Find(key);
   if (book.newer.IsMeant(key)) {
     if (!entry.has_value()) return book.No(fmt::format("the {} is removed", what));
-  } else if (!entry.has_value() || !accounts::Parse<Record>(*entry).ok()) {
+  } else if (!entry.has_value() || !RecordIn<Record>(book, *entry).ok()) {
     entry = book.records.Find(key);
   }
   if (!entry.has_value()) {
@@ -49,7 +56,7 @@ absl::StatusOr<Found<Record>> LookUp(const AccountBook& book, const std::string&
         "the {} is unknown, and may be newer than this copy, which is {}: try again later", what,
         AgeOfCopy(book.fresh)));
   }
-  auto record = accounts::Parse<Record>(*entry);
+  auto record = RecordIn<Record>(book, *entry);
   if (record.ok()) return Found<Record>{*std::move(record), entry->create_revision};
   return absl::DataLossError(
       fmt::format("a bad record lets nobody in (`holdfastctl accounts check` names all): {}",
@@ -121,6 +128,10 @@ absl::StatusOr<Identity> AccountBook::Admit(const AccountGrant& grant, const Sta
   if (grant.stamp != standing.stamp || grant.name != standing.name) {
     return No("the user has another password now, was made anew, or had his sessions ended");
   }
+  // An issuer whose clock is years ahead must not make sessions for years.
+  if (now < grant.begins - Accounts::kClockGrace) {
+    return No("the session begins in the future: this machine's clock, or the issuer's, is wrong");
+  }
   if (now >= grant.expires + Accounts::kClockGrace) return No("the session has expired");
   Identity who{.name = grant.name, .expires = grant.expires};
   if (standing.key.has_value()) {
@@ -151,7 +162,7 @@ int AccountBook::UsualCost() const {
   int usual = accounts::kCostDefault;
   int seen = 0;
   records.Scan(accounts::UserPath(prefix, ""), [&](const EntryView& entry) {
-    const auto user = accounts::Parse<accounts::User>(entry);
+    const auto user = RecordIn<accounts::User>(*this, entry);
     const std::optional<int> cost = user.ok() ? base::BcryptCostOf(user->hash) : std::nullopt;
     if (cost.has_value()) {
       ++users_at[*cost];

@@ -7,10 +7,12 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <tuple>
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "client/accounts/grant.h"
+#include "client/accounts/parse_memo.h"
 #include "client/mirror/refused_set.h"
 #include "holdfast/account_records.h"
 #include "holdfast/accounts.h"
@@ -26,12 +28,16 @@ struct Standing {
   std::string stamp;
 };
 
+using RecordMemos =
+    std::tuple<ParseMemo<accounts::User>, ParseMemo<accounts::ApiKey>, ParseMemo<accounts::Signer>>;
+
 // Errors: those of holdfast/accounts.h.
 struct AccountBook {
   std::string_view prefix;
   MirrorSnapshot records;
   Freshness fresh;
   absl::Time now;
+  RecordMemos* memos;
   RefusedSet newer = {};  // what is sound or meant in it stands in the place of `records`
 
   absl::StatusOr<Standing> OfUser(std::string_view name) const;

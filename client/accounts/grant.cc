@@ -1,5 +1,7 @@
 #include "client/accounts/grant.h"
 
+#include <algorithm>
+
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "base/jwt.h"
@@ -20,8 +22,7 @@ std::string SessionClaims(const AccountGrant& grant, std::string_view prefix, ab
   return claims.dump();
 }
 
-absl::StatusOr<AccountGrant> GrantOfClaims(std::string_view claims, std::string_view prefix,
-                                           absl::Time now) {
+absl::StatusOr<AccountGrant> GrantOfClaims(std::string_view claims, std::string_view prefix) {
   Fields fields(claims);
   for (const char* name : {"sub", "iat", "exp", "stamp"}) fields.Require(name);
   const auto time = [&](const char* name) {
@@ -32,14 +33,9 @@ absl::StatusOr<AccountGrant> GrantOfClaims(std::string_view claims, std::string_
                      .stamp = fields.Text("stamp"),
                      .key = fields.Text("key"),
                      .scopes = scopes,
+                     .begins = std::max(time("iat"), time("nbf")),
                      .expires = time("exp")};
   if (fields.Text("aud") != prefix) fields.Fault("aud", "is not this prefix");
-  for (const char* name : {"iat", "nbf"}) {
-    // An issuer whose clock is years ahead must not make sessions for years.
-    if (time(name) > now + Accounts::kClockGrace) {
-      fields.Fault(name, "lies in the future: this machine's clock, or the issuer's, is wrong");
-    }
-  }
   if (grant.expires - time("iat") > Accounts::kSessionLifeMax) {
     fields.Fault("exp", "lies beyond Accounts::kSessionLifeMax");
   }
@@ -50,7 +46,7 @@ absl::StatusOr<AccountGrant> GrantOfClaims(std::string_view claims, std::string_
 std::string SignerNamedBy(std::string_view token) {
   constexpr size_t kHeaderBytesMax = 512;  // it is parsed before anything is proven
   const size_t dot = token.find('.');
-  if (token.size() > base::JwtKey::kTokenBytesMax || dot > kHeaderBytesMax) return "";
+  if (dot > kHeaderBytesMax) return "";
   Fields header(base::FromBase64Url(token.substr(0, dot)).value_or(""));
   const std::string id = header.Text("kid");
   return header.flaw().empty() && FlawOfRecordId(id).empty() ? id : "";

@@ -19,6 +19,7 @@ struct AccountGrant {
   std::string key = {};     // the API key that it goes back to, if any
   std::string signer = {};  // if it is a session
   std::optional<std::vector<std::string>> scopes = {};  // at most these
+  absl::Time begins = absl::InfinitePast();
   absl::Time expires = absl::InfiniteFuture();
 
   // Which Accounts checked it, and when, by the boot clock.
@@ -28,8 +29,7 @@ struct AccountGrant {
 
 std::string SessionClaims(const AccountGrant& grant, std::string_view prefix, absl::Time now);
 // Of claims whose signature holds. UNAUTHENTICATED: they are no session of this prefix.
-absl::StatusOr<AccountGrant> GrantOfClaims(std::string_view claims, std::string_view prefix,
-                                           absl::Time now);
+absl::StatusOr<AccountGrant> GrantOfClaims(std::string_view claims, std::string_view prefix);
 // The signer that a token names, unproven. Empty: it is no session.
 std::string SignerNamedBy(std::string_view token);
 

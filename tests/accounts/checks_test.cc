@@ -43,7 +43,9 @@ TEST_F(Checks, OnlyThePasswordOfTodayOpens) {
 
 TEST_F(Checks, AnUnknownNameCostsWhatMostUsersDo) {
   for (const char* name : {"users/b", "users/c"}) Put(name, NewUser(kPassword, 5).value());
-  const internal::AccountBook book{"/a/", client->mirror("/a/")->Snapshot().value().value, {}, {}};
+  internal::RecordMemos memos;
+  const internal::AccountBook book{
+      "/a/", client->mirror("/a/")->Snapshot().value().value, {}, {}, &memos};
   EXPECT_EQ(book.UsualCost(), 5);
 }
 

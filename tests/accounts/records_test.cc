@@ -2,6 +2,7 @@
 #include <utility>
 
 #include "base/password.h"
+#include "client/accounts/parse_memo.h"
 #include "client/accounts/remembered.h"
 #include "tests/accounts/service.h"
 
@@ -69,6 +70,16 @@ TEST(AccountRecords, WhatEditorsAddIsHarmlessAndZeroIsKept) {
   EXPECT_EQ(Parse<ApiKey>({"k", ToJson(key)}).value().expires, 0);
   EXPECT_FALSE(NewUser("").ok());
   EXPECT_FALSE(NewUser(kPassword, 17).ok());
+}
+
+TEST(ParseMemo, NoTextGetsTheMeaningOfAnotherAndABusySlotHoldsNobodyUp) {
+  using Memo = internal::ParseMemo<size_t>;
+  Memo memo;
+  for (size_t i = 1; i < 3 * Memo::kEntriesMax; ++i) {
+    const std::string text = std::to_string(i);
+    ASSERT_EQ(memo.Get(text, [&] { return memo.Get(text, [i] { return i; }); }).value(), i);
+    ASSERT_EQ(memo.Get(text, [] { return size_t{0}; }).value(), i);
+  }
 }
 
 TEST(RememberedChecks, OnlyAYesIsKeptForAWhileAndOnlySoMany) {
