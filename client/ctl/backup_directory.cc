@@ -220,7 +220,12 @@ absl::StatusOr<std::string> DirectoryBackup::WhyFull(const std::vector<Generatio
   if (all.empty()) return std::string("the directory has none yet");
   if (args_.full) return std::string("--full");
   const Generation& newest = all.back();
-  const auto header = ReadBackupHeader(newest.files.back().path);
+  auto header = ReadBackupHeader(newest.files.back().path);
+  // An increment is small enough to be read whole each time.
+  if (newest.files.size() > 1) {
+    if (const auto whole = ReadBackup(newest.files.back().path); !whole.ok())
+      header = whole.status();
+  }
   if (!header.ok()) {
     return fmt::format("the newest backup cannot be continued ({})",
                        base::Message(header.status()));

@@ -138,6 +138,9 @@ absl::Status EtcdUsers::ReadFile(const std::optional<AuthState>& now) {
     const auto live = FetchEtcdSnapshot(etcd_);
     if (live.ok()) {
       current = live->auth_revision == saved->auth_revision;
+    } else if (!absl::IsUnimplemented(live.status())) {
+      return About("etcd 3.4 shows only by a snapshot of now whether the file is current",
+                   live.status());
     } else {
       err_ << fmt::format(
           "holdfastctl: WARNING: this etcd cannot tell whether {} is current ({}). If a password "

@@ -317,7 +317,9 @@ class Migration {
   absl::Status TakeUpLeases();
   absl::Status Mend(const std::string& key, OrderedWriter::Step* step);
   absl::Status Copy();
-  absl::Status Follow();
+  // Until a signal, --until-caught-up, or this revision of the source.
+  absl::Status Follow(int64_t until = INT64_MAX);
+  absl::Status FollowToTheEnd();
   absl::Status Apply(const WatchedRevision& revision);
   absl::Status AddOp(const mvccpb::Event& event, OrderedWriter::Step* step);
   absl::Status Flush(OrderedWriter::Step* step);
@@ -371,6 +373,11 @@ absl::Status Migration::PutMarker(const std::string& before, bool create) {
 }
 
 absl::Status Migration::LookAtUsers() {
+  if (args_.finish && !users_.has_value() && HasMovedUsers(target_)) {
+    return absl::FailedPreconditionError(
+        "an earlier run has moved users: finish with --users too, so that their last changes count "
+        "and auth is turned on");
+  }
   if (users_.has_value()) return users_->Plan();
   if (AsksForLogins(source_).value_or(false)) {
     io_.err
@@ -586,7 +593,7 @@ absl::Status Migration::Apply(const WatchedRevision& revision) {
   return any ? Flush(&step) : absl::OkStatus();
 }
 
-absl::Status Migration::Follow() {
+absl::Status Migration::Follow(int64_t until) {
   Inbox inbox;
   RevisionWatch watch(&source_);
   const int64_t from = marker_.part != 0 ? marker_.revision : marker_.revision + 1;
@@ -598,7 +605,7 @@ absl::Status Migration::Follow() {
   absl::Status status;
   int64_t source_revision = INT64_MAX;
   absl::Duration asked = -absl::InfiniteDuration();
-  while (status.ok() && !g_interrupted) {
+  while (status.ok() && !g_interrupted && marker_.revision < until) {
     std::optional<WatchedRevision> revision = inbox.Take(absl::Milliseconds(100));
     if (revision.has_value()) {
       status = Apply(*revision);
@@ -623,6 +630,23 @@ absl::Status Migration::Follow() {
   receiver.join();
   if (status.ok()) status = writer_->Drain();
   return status;
+}
+
+// No signal makes a cut over of a target that lags.
+absl::Status Migration::FollowToTheEnd() {
+  if (absl::Status status = Follow(); !status.ok()) return status;
+  int64_t lag = 0;
+  if (!args_.until_caught_up) {
+    g_interrupted = 0;  // it was the way to end
+    const auto now = source_.State();
+    if (now.ok() && args_.finish && marker_.revision < now->revision) {
+      if (absl::Status status = Follow(now->revision); !status.ok()) return status;
+    }
+    lag = now.ok() ? now->revision - marker_.revision : -1;
+  }
+  if (g_interrupted) return absl::CancelledError("interrupted before it caught up: start it again");
+  Report(lag, /*always=*/true);
+  return absl::OkStatus();
 }
 
 void Migration::Report(int64_t lag, bool always) {
@@ -680,11 +704,12 @@ absl::Status Migration::Verify() {
 absl::Status Migration::Finish() {
   etcdserverpb::DeleteRangeRequest request;
   etcdserverpb::DeleteRangeResponse response;
-  // Also without --users, which an earlier run may have had; but then the login may lack the right.
-  request.set_key(MadeKeysPrefix());
-  request.set_range_end(base::PrefixEnd(request.key()));
-  absl::Status status = target_.Call(&etcdserverpb::KV::Stub::DeleteRange, request, &response);
-  if (!status.ok() && users_.has_value()) return status;
+  if (users_.has_value()) {
+    request.set_key(MadeKeysPrefix());
+    request.set_range_end(base::PrefixEnd(request.key()));
+    absl::Status status = target_.Call(&etcdserverpb::KV::Stub::DeleteRange, request, &response);
+    if (!status.ok()) return status;
+  }
   request.set_key(MarkerKey());
   request.clear_range_end();
   return target_.Once([&](const auto& channel, grpc::ClientContext* context) {
@@ -704,8 +729,7 @@ absl::Status Migration::Run() {
     if (absl::Status status = Copy(); !status.ok()) return status;
   }
   if (marker_.copying) return absl::CancelledError("interrupted while copying: start it again");
-  if (absl::Status status = Follow(); !status.ok()) return status;
-  Report(0, /*always=*/true);
+  if (absl::Status status = FollowToTheEnd(); !status.ok()) return status;
   if (args_.verify) {
     if (absl::Status status = Verify(); !status.ok()) return status;
   }

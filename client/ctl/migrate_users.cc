@@ -31,6 +31,15 @@ absl::Status OfSide(const char* side, const char* login, const absl::Status& sta
 
 std::string MadeKeysPrefix() { return std::string(kMarkerKey, kMarkerKeyBytes) + "/"; }
 
+bool HasMovedUsers(Remote& target) {
+  etcdserverpb::RangeRequest request;
+  request.set_key(MadeKeysPrefix());
+  request.set_range_end(base::PrefixEnd(request.key()));
+  request.set_count_only(true);
+  etcdserverpb::RangeResponse found;
+  return target.Range(request, &found).ok() && found.count() > 0;
+}
+
 UserMigration::UserMigration(Common common, const MigrateArgs& args, Remote* source, Io io)
     : common_(std::move(common)),
       args_(args),

@@ -20,6 +20,8 @@
 namespace holdfast::ctl {
 
 std::string MadeKeysPrefix();
+// Whether there is such a key, as far as this login may see.
+bool HasMovedUsers(Remote& target);
 
 class UserMigration {
  public:

@@ -139,16 +139,21 @@ ordered_json ToJson(const BackupInfo& info) {
 
 std::vector<std::vector<std::string>> ToRows(const BackupInfo& info) {
   const auto& header = info.header;
-  const AuthSummary auth = info.auth.value_or(AuthSummary());
-  return {
+  std::vector<std::vector<std::string>> rows = {
       {"HASH", "REVISION", "TOTAL KEYS", "LEASES", "TOTAL SIZE", "CLUSTER", "INCARNATION", "TIME",
-       "VERSION", "USERS", "ROLES", "AUTH"},
+       "VERSION"},
       {Hex(info.sha256).substr(0, 16), fmt::format("{}", header.revision()),
        fmt::format("{}", header.after_revision() == 0 ? info.counts.records : info.counts.events),
        fmt::format("{}", info.counts.leases), fmt::format("{}", info.file_bytes),
        fmt::format("{:x}", header.cluster_id()), fmt::format("{:x}", header.incarnation()),
-       TimeText(header.wall_time_unix_ms()), header.version(), fmt::to_string(auth.users),
-       fmt::to_string(auth.roles), auth.enabled ? "on" : "off"}};
+       TimeText(header.wall_time_unix_ms()), header.version()}};
+  // A backup of format 1 keeps the columns that scripts know.
+  if (const auto& auth = info.auth) {
+    rows[0].insert(rows[0].end(), {"USERS", "ROLES", "AUTH"});
+    rows[1].insert(rows[1].end(), {fmt::to_string(auth->users), fmt::to_string(auth->roles),
+                                   auth->enabled ? "on" : "off"});
+  }
+  return rows;
 }
 
 }  // namespace

@@ -241,6 +241,19 @@ AuthSummary RestoredAuth(const RestoreArgs& args, const std::vector<Source>& sou
   return auth;
 }
 
+// Users have no history, and who goes back to before a mishap must know if they do not go along.
+void WarnOfLaterUsers(int64_t revision, const std::vector<Source>& sources, Io io) {
+  const BackupInfo& last = sources.back().info;
+  if (sources.size() < 2 || last.header.revision() <= revision) return;
+  const AuthSummary after = last.auth.value_or(AuthSummary());
+  const AuthSummary before = sources[sources.size() - 2].info.auth.value_or(AuthSummary());
+  if (after.revision == before.revision && after.enabled == before.enabled) return;
+  io.err << fmt::format(
+      "holdfastctl: WARNING: users and roles are those of revision {}, and may have changed after "
+      "{}. For the earlier ones: --revision {}\n",
+      last.header.revision(), revision, last.header.after_revision());
+}
+
 // Everything durable before the plan, which is what makes it count.
 absl::Status LayDown(const RestoreArgs& args, int64_t revision, const std::vector<Source>& sources,
                      const std::string& root_hash, const std::string& dir) {
@@ -321,6 +334,7 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
     return Complain(status, io.err);
   }
   (*directory)->Keep();
+  if (!args.without_users) WarnOfLaterUsers(revision, *sources, io);
   const int64_t begins = revision + args.bump_revision;
   const AuthSummary auth = RestoredAuth(args, *sources);
   if (common.json) {

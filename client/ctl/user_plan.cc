@@ -20,6 +20,7 @@ class UserPlanner {
   void Merge(Map UserSet::*part, const std::string& kind,
              std::string (*called)(const std::string&));
   void PlanRoot();
+  void RefuseDormantAdministrators();
   bool AdministratorCanLogIn() const;
 
   const UserSet& source_;
@@ -72,6 +73,16 @@ void UserPlanner::PlanRoot() {
   root.no_password = ours.no_password;
 }
 
+// Where auth is off, a user that was made for a trial is easily forgotten.
+void UserPlanner::RefuseDormantAdministrators() {
+  for (const auto& [name, user] : source_.users) {
+    if (!user.roles.contains(kRootName) || target_.users.contains(name)) continue;
+    obstacles_.push_back(
+        UserCalled(name) +
+        " would administer the target, though the source has auth off: revoke its role root there");
+  }
+}
+
 // Whether the target would take a certificate for a user cannot be seen while its auth is off.
 bool UserPlanner::AdministratorCanLogIn() const {
   if (!plan_.root_hash.empty()) return true;
@@ -97,6 +108,7 @@ absl::StatusOr<UserPlan> UserPlanner::Run() {
     });
   }
   PlanRoot();
+  if (target_.enabled && !source_.enabled) RefuseDormantAdministrators();
   plan_.enable = source_.enabled && !target_.enabled;
   if (plan_.enable && !AdministratorCanLogIn()) {
     obstacles_.emplace_back(

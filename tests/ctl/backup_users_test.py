@@ -51,6 +51,7 @@ class Backups(Base):
     def test_a_restore_sets_roots_password_or_leaves_users_out(self) -> None:
         self.serve()
         self.assertEqual(self.told("snapshot save plain"), (0, 0, False))
+        self.assertEqual(len(self.ctl("snapshot status plain").split(", ")), 9)
         self.enable()
         self.ctl(f"{ROOT} snapshot save file")
         for content in (b"\n", b"sesame" * 13, "sesame".encode("utf-16")):
@@ -87,8 +88,19 @@ class Backups(Base):
         self.assertEqual([self.told(f"backup {verb} dir") for verb in ("list", "verify")], [(3, 1, True)] * 2)
         for revision, users in ((1, "root"), (2, "bob root"), (0, "ann bob root")):
             self.assertIn(f"{len(users.split())} users", self.restore(f"dir --revision {revision}"))
+            self.assertEqual("earlier ones: --revision 1" in self.said, revision == 2)
             self.assertEqual(self.ctl(f"{ROOT} user list").split(), users.split())
             self.ctl("get k", REFUSED)
+
+    def test_an_increment_that_was_cut_is_not_continued(self) -> None:
+        self.serve()
+        for line in ("backup dir", "role add app", "backup dir"):
+            self.ctl(line)
+        [increment] = self.folder.glob("dir/*-inc-*")
+        increment.write_bytes(increment.read_bytes()[:-40])
+        self.ctl("backup dir")
+        self.assertIn("cannot be continued", self.said)
+        self.assertIn("1 roles", self.restore("dir"))
 
 
 if __name__ == "__main__":

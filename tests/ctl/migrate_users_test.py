@@ -93,6 +93,7 @@ class Moves(Base):
         killed = self.start(self.migrate)
         self.assertIn("open to anybody", read_until(killed.stderr.fileno(), "lag 0"))
         killed.kill()
+        self.assertIn("finish with --users", self.ctl(self.migrate.replace("--users", FINISH), REFUSED))
         self.assertEqual(self.ctl("user list").split(), ["ann", "bob", "eve", "own", "root"])
         self.there("user delete bob", "role delete old", "user revoke-role ann root", "role revoke-permission app gone",
                    "user delete eve", "user add eve --no-password", "role grant-permission app read app/ --prefix")
@@ -107,6 +108,23 @@ class Moves(Base):
         for login, code in ((ANN, REFUSED), ("--user eve:sesame", REFUSED), ("--user own:sesame", 0)):
             self.ctl(f"{login} auth whoami", code)
 
+    def test_no_signal_cuts_over_a_target_that_lags(self) -> None:
+        self.sides("holdfastd")
+        self.there("auth disable")
+        migrate = f"migrate --from {self.source} --finish"
+        self.ctl(migrate.replace("--finish", "--until-caught-up"))
+        for number in range(1000, 1500):
+            self.assertEqual(http(self.source, "POST", "/v3/kv/put", json.dumps({"key": str(number)}))[0], 200)
+        for words in (" --until-caught-up", ""):
+            running = self.start(migrate + words)
+            read_until(running.stderr.fileno(), "going on")
+            running.terminate()
+            if running.wait(PATIENCE) == 0:
+                break
+        self.assertEqual(running.returncode, 0)
+        count = json.dumps({"key": "AA==", "range_end": "AA==", "count_only": True})
+        self.assertEqual(*(json.loads(http(side, "POST", "/v3/kv/range", count)[1])["count"] for side in (self.source, self.endpoints)))
+
     def test_a_file_must_be_whole_current_and_of_this_etcd(self) -> None:
         self.sides()
         whole = self.save()
@@ -117,6 +135,8 @@ class Moves(Base):
                                (whole[:-32].replace(member, b"f" * len(member)), "another cluster")):
             self.write("bad", content)
             self.refused("--etcd-snapshot bad", words)
+        no_room = self.spawn(f"holdfastctl --endpoints {self.endpoints} {self.migrate} {FINISH} --etcd-snapshot file", {"TMPDIR": "nowhere"})
+        self.assertIn(b"snapshot of now", no_room.communicate(timeout=PATIENCE)[1])
         self.refused("--etcd-snapshot m0", "a directory")
         for lines in (["user passwd ann --new-user-password sesame-2"], ["role add new"],
                       ["user delete ann", "user add ann:sesame-3", "user grant-role ann app"]):
@@ -163,6 +183,9 @@ class Moves(Base):
         self.write("pw", b"sesame-t")
         self.sides("holdfastd", "holdfastd --root-password-file pw")
         await_health(self.endpoints)
+        self.there("user add trial:sesame", "user grant-role trial root", "auth disable")
+        self.refused("--user root:sesame-t", "'trial' would administer")
+        self.there("user delete trial", "auth enable")
         self.there("auth limit user ann --max-age 4h", "auth limit role app --max-age 5m")
         for words in ("--until-caught-up", FINISH):
             self.ctl(f"--user root:sesame-t {self.migrate} {words}")
