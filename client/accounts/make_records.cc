@@ -22,7 +22,8 @@ std::string NewId() { return absl::BytesToHexString(internal::RandomBytes(kIdByt
 std::string WithoutDefaults(const nlohmann::json& fields) {
   nlohmann::json set = nlohmann::json::object();
   for (const auto& [name, value] : fields.items()) {
-    if (!value.empty() && value != std::string() && value != false) set[name] = value;
+    const bool empty = value.is_string() ? value.get<std::string>().empty() : value.empty();
+    if (!empty && value != false) set[name] = value;
   }
   return set.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
 }

@@ -72,7 +72,8 @@ absl::StatusOr<Survey> SurveyOf(Desk& desk, const std::string& folder) {
 void AddRow(Report& report, const std::string& kind, const char* id, nlohmann::json row) {
   report.text += kind + " " + row[id].get<std::string>();
   for (const auto& [name, value] : row.items()) {
-    if (name == id || value.empty() || value == false || value == std::string()) continue;
+    const bool empty = value.is_string() ? value.get<std::string>().empty() : value.empty();
+    if (name == id || empty || value == false) continue;
     report.text += "  " + name;
     if (value.is_number()) report.text += "=" + UtcText(value.get<int64_t>());
     if (value.is_string()) report.text += "=" + base::Legible(value.get<std::string>());
