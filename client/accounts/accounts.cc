@@ -60,10 +60,27 @@ class Accounts::Impl {
     std::optional<internal::RefusedSet> held_back;
     bool clock_synchronized = false;
     int64_t boot_ns = 0;
+
+    AccountBook Later() const {
+      AccountBook later = book;
+      if (held_back.has_value()) later.newer = *held_back;
+      return later;
+    }
   };
 
   Impl(const MirrorImpl* records, absl::StatusOr<MirrorImpl*> keys)
       : mirror(records), signing(std::move(keys)) {}
+
+  // Or the store would get the blame.
+  absl::Status NamingTheHold(const absl::Status& status) const {
+    if (!mirror->HeldBack().has_value()) return status;
+    absl::Status named(status.code(),
+                       fmt::format("newer accounts are held back (`holdfastctl clients` says why, "
+                                   "`accounts approve` lets a loss through), so: {}",
+                                   std::string(status.message())));
+    status.ForEachPayload([&](auto type, const auto& payload) { named.SetPayload(type, payload); });
+    return named;
+  }
 
   absl::StatusOr<View> Look() {
     Result<MirrorSnapshot> read = mirror->Snapshot();
@@ -72,7 +89,7 @@ class Accounts::Impl {
       held_back = mirror->HeldBack();
       if (!held_back.has_value()) read = mirror->Snapshot();  // it has just been let through
     }
-    if (!read.ok()) return read.status();
+    if (!read.ok()) return NamingTheHold(read.status());
     const internal::WallReading wall = machine.wall();
     return View{{mirror->prefix(), std::move(read->value), read->fresh, wall.now, &memos},
                 std::move(held_back),
@@ -90,8 +107,7 @@ class Accounts::Impl {
     if (!who.ok()) return who;
     if (view.held_back.has_value()) {
       // Accounts U4: a set that is held back gives nothing, but it takes away.
-      AccountBook later = view.book;
-      later.newer = *view.held_back;
+      const AccountBook later = view.Later();
       const auto then = later.Of(grant);
       if (!then.ok()) return then.status();
       const absl::StatusOr<Identity> left = later.Admit(grant, *then, young);
@@ -145,7 +161,7 @@ absl::StatusOr<std::unique_ptr<Accounts>> Accounts::Open(Client* client, std::st
                        const MirrorSnapshot& before, const MirrorSnapshot& after) {
     return internal::CheckAccountLosses(prefix, share, before, after);
   });
-  if (signing.ok()) (*signing)->Adopt([](const auto&, const auto&) { return absl::OkStatus(); });
+  if (signing.ok()) (*signing)->Adopt(internal::CheckSigningLosses);
   return std::unique_ptr<Accounts>(new Accounts(std::make_unique<Impl>(*mirror, signing)));
 }
 
@@ -166,7 +182,10 @@ absl::StatusOr<Identity> Accounts::CheckPassword(std::string_view name,
                          ? compute()
                          : impl_->passwords.Passes(hash, secret.Reveal(), view->boot_ns, compute);
   if (!standing.ok()) return standing.status();
-  if (!right) return view->book.No("the password is wrong");
+  if (!right) {
+    return view->book.No(standing->user.disabled ? "the user is disabled"
+                                                 : "the password is wrong");
+  }
   return impl_->Admit(*view, {.name = standing->name, .stamp = standing->stamp}, standing);
 }
 
@@ -243,7 +262,10 @@ absl::StatusOr<std::string> Accounts::IssueSession(const Identity& who, absl::Du
   if (grant.expires <= book.now) return book.No("the session has expired");
   const Result<MirrorSnapshot> keys = (*impl_->signing)->Snapshot();
   if (!keys.ok()) return keys.status();
-  return internal::SignSession(book, (*impl_->signing)->prefix(), keys->value, std::move(grant));
+  auto token = internal::SignSession(book, view->Later(), (*impl_->signing)->prefix(), keys->value,
+                                     std::move(grant));
+  if (!token.ok()) return impl_->NamingTheHold(token.status());
+  return token;
 }
 
 }  // namespace holdfast

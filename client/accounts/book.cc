@@ -10,6 +10,7 @@
 #include "base/password.h"
 #include "base/strings.h"
 #include "client/accounts/digests.h"
+#include "client/accounts/loss_guard.h"
 #include "client/accounts/names.h"
 
 namespace holdfast::internal {
@@ -42,7 +43,8 @@ template <class Record>
 absl::StatusOr<Found<Record>> LookUp(const AccountBook& book, const std::string& key,
                                      const char* what) {
   std::optional<EntryView> entry = book.newer.records.Find(key);
-  if (book.newer.IsMeant(key)) {
+  if (book.newer.IsMeant(key) ||
+      RemovedOnPurpose(book.prefix, key, book.records, book.newer.records)) {
     if (!entry.has_value()) return book.No(fmt::format("the {} is removed", what));
   } else if (!entry.has_value() || !RecordIn<Record>(book, *entry).ok()) {
     entry = book.records.Find(key);

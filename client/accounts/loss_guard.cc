@@ -4,6 +4,8 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <type_traits>
+#include <utility>
 #include <vector>
 
 #include <fmt/format.h>
@@ -19,6 +21,7 @@ namespace {
 // One folder of the prefix, before and after.
 template <class Record>
 struct FolderChange {
+  std::string_view prefix;
   const MirrorSnapshot& before;
   const MirrorSnapshot& after;
   std::string folder;
@@ -35,7 +38,8 @@ struct FolderChange {
       ++had;
       return exceeds();
     });
-    return had >= Policy::kDeleteGuardFloor && exceeds();
+    const bool everybody = std::is_same_v<Record, accounts::User> && lost == had && had > 1;
+    return (everybody || had >= Policy::kDeleteGuardFloor) && exceeds();
   }
 
   // A service that was down may see an approval and a later accident as one change.
@@ -54,14 +58,20 @@ struct FolderChange {
                         absl::FunctionRef<bool(const EntryView&)> missed) const {
     if (!TooMany(touched.size()) || (approved.has_value() && Approved(*approved))) return "";
     absl::Status damage;
+    int64_t meant = 0;
     const auto lost = std::ranges::count_if(touched, [&](const EntryView& was) {
       const std::optional<EntryView> is = after.Find(was.key);
-      if (!is.has_value()) return missed(was);
+      if (!is.has_value()) {
+        if (!missed(was)) return false;
+        if (RemovedOnPurpose(prefix, was.key, before, after)) ++meant;
+        return true;
+      }
       const absl::Status status = accounts::Parse<Record>(*is).status();
       damage.Update(status);
       return !status.ok();
     });
-    if (!TooMany(lost)) return "";
+    // Those that are meant count along with others: shutting out a lost user must not end a hold.
+    if (lost == meant || !TooMany(lost)) return "";
     return fmt::format("{} records of \"{}\" are gone{}", lost, folder,
                        damage.ok() ? "" : fmt::format(" or bad ({})", base::Message(damage)));
   }
@@ -72,20 +82,39 @@ std::optional<accounts::Approval> NewApproval(const std::string& key, const Mirr
                                               const MirrorSnapshot& after) {
   const std::optional<EntryView> was = before.Find(key);
   const std::optional<EntryView> is = after.Find(key);
-  if (!is || (was && was->mod_revision == is->mod_revision && was->value == is->value)) {
-    return std::nullopt;
-  }
+  if (!is.has_value()) return std::nullopt;
   const auto approval = accounts::Parse<accounts::Approval>(*is);
-  return approval.ok() ? std::optional(*approval) : std::nullopt;
+  if (!approval.ok()) return std::nullopt;
+  if (!was.has_value()) return *approval;
+  const auto last = accounts::Parse<accounts::Approval>(*was).value_or(accounts::Approval());
+  // By the date first: a store that was founded anew counts its revisions anew.
+  const bool later =
+      std::pair(approval->at, is->mod_revision) > std::pair(last.at, was->mod_revision);
+  return later ? std::optional(*approval) : std::nullopt;
 }
 
 }  // namespace
 
+bool RemovedOnPurpose(std::string_view prefix, std::string_view key, const MirrorSnapshot& before,
+                      const MirrorSnapshot& after) {
+  if (after.size() == 0) return false;
+  const std::string mark = accounts::RemovalPath(prefix, key);
+  const std::optional<EntryView> is = after.Find(mark);
+  return is.has_value() && is->mod_revision != before.Find(mark).value_or(EntryView()).mod_revision;
+}
+
+absl::Status CheckSigningLosses(const MirrorSnapshot& before, const MirrorSnapshot& after) {
+  if (before.size() == 0 || after.size() > 0) return absl::OkStatus();
+  return absl::FailedPreconditionError(
+      "all private keys are gone: put them back, or make one with `holdfastctl accounts signer`");
+}
+
 absl::Status CheckAccountLosses(std::string_view prefix, double share, const MirrorSnapshot& before,
                                 const MirrorSnapshot& after) {
   if (share >= 1) return absl::OkStatus();
-  FolderChange<accounts::User> users{before, after, accounts::UserPath(prefix, ""), share};
-  FolderChange<accounts::ApiKey> keys{before, after, accounts::ApiKeyPath(prefix, ""), share};
+  FolderChange<accounts::User> users{prefix, before, after, accounts::UserPath(prefix, ""), share};
+  FolderChange<accounts::ApiKey> keys{prefix, before, after, accounts::ApiKeyPath(prefix, ""),
+                                      share};
   VersionStore::Diff(
       before, after, SIZE_MAX,
       [&](std::string_view key, const EntryView* was, const EntryView* is) {
@@ -104,6 +133,7 @@ absl::Status CheckAccountLosses(std::string_view prefix, double share, const Mir
   };
   if (why.empty())
     why = keys.Objection(approval ? std::optional(approval->keys) : std::nullopt, user_stays);
+  if (why.empty() && after.size() == 0 && before.size() > 1) why = "all records are gone";
   if (why.empty()) return absl::OkStatus();
   return absl::FailedPreconditionError(fmt::format(
       "{}, more than the share of {} that Policy::HoldIfDeletes allows: put them back, or let it "

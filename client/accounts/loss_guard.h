@@ -14,4 +14,11 @@ namespace holdfast::internal {
 absl::Status CheckAccountLosses(std::string_view prefix, double share, const MirrorSnapshot& before,
                                 const MirrorSnapshot& after);
 
+// Of the signing prefix: an emptied one is held. A private key without its signer signs nothing.
+absl::Status CheckSigningLosses(const MirrorSnapshot& before, const MirrorSnapshot& after);
+
+// Whether somebody has said, since `before`, that he removes the record at `key`.
+bool RemovedOnPurpose(std::string_view prefix, std::string_view key, const MirrorSnapshot& before,
+                      const MirrorSnapshot& after);
+
 }  // namespace holdfast::internal

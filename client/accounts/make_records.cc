@@ -44,6 +44,10 @@ std::string SignerPath(std::string_view prefix, std::string_view id) {
   return fmt::format("{}signers/{}", prefix, id);
 }
 std::string ApprovalPath(std::string_view prefix) { return fmt::format("{}approved", prefix); }
+std::string RemovalPath(std::string_view prefix, std::string_view path) {
+  if (path.starts_with(prefix)) path.remove_prefix(prefix.size());
+  return fmt::format("{}removed/{}", prefix, path);
+}
 std::string SigningPrefixOf(std::string_view prefix) {
   if (prefix.ends_with('/')) prefix.remove_suffix(1);
   return fmt::format("{}-signing/", prefix);
@@ -114,7 +118,8 @@ std::string ToJson(const SigningKey& key) {
 }
 
 std::string ToJson(const Approval& approval) {
-  return WithoutDefaults({{"users", approval.users}, {"keys", approval.keys}});
+  return WithoutDefaults(
+      {{"users", approval.users}, {"keys", approval.keys}, {"at", OrNull(approval.at)}});
 }
 
 }  // namespace holdfast::accounts

@@ -92,6 +92,7 @@ void ReadFields(Fields& fields, SigningKey& key) {
 void ReadFields(Fields& fields, Approval& approval) {
   fields.Require("users");
   fields.Require("keys");
+  approval.at = fields.Number("at");
   approval.users = fields.Number("users").value_or(0);
   approval.keys = fields.Number("keys").value_or(0);
 }
@@ -132,6 +133,7 @@ absl::Status CheckRecord(std::string_view prefix, const EntryView& entry) {
   if (in(UserPath(prefix, ""))) return CheckNamed<User>(entry, internal::FlawOfUserName(name));
   if (in(ApiKeyPath(prefix, ""))) return CheckNamed<ApiKey>(entry, internal::FlawOfRecordId(name));
   if (in(SignerPath(prefix, ""))) return CheckNamed<Signer>(entry, internal::FlawOfRecordId(name));
+  if (in(RemovalPath(prefix, ""))) return absl::OkStatus();
   if (entry.key == ApprovalPath(prefix)) return Parse<Approval>(entry).status();
   return BadRecord(entry, "nothing reads this key: records lie in users/, keys/ and signers/");
 }

@@ -23,8 +23,9 @@ absl::StatusOr<base::JwtKey> PrivateKeyOf(const accounts::Signer& signer, const 
       fmt::format("\"{}\": it is not the private key of its signer", base::Legible(entry.key)));
 }
 
-absl::StatusOr<std::string> SignSession(const AccountBook& book, std::string_view signing_prefix,
-                                        const MirrorSnapshot& keys, AccountGrant grant) {
+absl::StatusOr<std::string> SignSession(const AccountBook& book, const AccountBook& later,
+                                        std::string_view signing_prefix, const MirrorSnapshot& keys,
+                                        AccountGrant grant) {
   struct Candidate {
     std::string_view id;
     accounts::Signer signer;
@@ -36,7 +37,9 @@ absl::StatusOr<std::string> SignSession(const AccountBook& book, std::string_vie
     const std::string_view id = entry.key.substr(signing_prefix.size());
     // A renewal stays with its signer: it must not outlive the removal of a key that was stolen.
     if (!FlawOfRecordId(id).empty() || (!grant.signer.empty() && id != grant.signer)) return true;
-    if (auto signer = book.SignerOf(id); signer.ok()) {
+    auto signer = book.SignerOf(id);
+    if (signer.ok()) signer = later.SignerOf(id);
+    if (signer.ok()) {
       candidates.push_back({id, *std::move(signer), entry});
     } else {
       why = signer.status();

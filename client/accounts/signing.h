@@ -13,8 +13,10 @@ namespace holdfast::internal {
 // The private key in `entry`. INVALID_ARGUMENT: the record is bad, or not this signer's.
 absl::StatusOr<base::JwtKey> PrivateKeyOf(const accounts::Signer& signer, const EntryView& entry);
 
+// `later`: the book with what is held back, which must know the signer too.
 // `keys`: all of `signing_prefix`. FAILED_PRECONDITION: none of them may sign.
-absl::StatusOr<std::string> SignSession(const AccountBook& book, std::string_view signing_prefix,
-                                        const MirrorSnapshot& keys, AccountGrant grant);
+absl::StatusOr<std::string> SignSession(const AccountBook& book, const AccountBook& later,
+                                        std::string_view signing_prefix, const MirrorSnapshot& keys,
+                                        AccountGrant grant);
 
 }  // namespace holdfast::internal

@@ -30,6 +30,7 @@ struct AccountsArgs {
   std::optional<std::vector<std::string>> scopes;
   std::optional<std::vector<std::string>> fresh_scopes;
   std::string note;
+  bool lost = false;
 
   absl::Duration expires_in = absl::InfiniteDuration();
   absl::Duration after = absl::Minutes(5);

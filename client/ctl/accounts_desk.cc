@@ -26,8 +26,15 @@ absl::StatusOr<Entry> Desk::Fetch(const std::string& key) {
   auto found = client.Get(key, read);
   if (!found.ok()) return found.status();
   if (found->value.has_value()) return *std::move(found->value);
-  return absl::NotFoundError(fmt::format(
-      "there is no \"{}\": `holdfastctl accounts list` shows what there is", base::Legible(key)));
+  if (args.lost) return Entry{key};
+  return absl::NotFoundError(
+      fmt::format("there is no \"{}\": `holdfastctl accounts list` shows what there is. What "
+                  "services still have after a loss is removed with --lost",
+                  base::Legible(key)));
+}
+
+std::vector<Op> Desk::Removal(const std::string& key) const {
+  return {Op::Delete(key), Op::Put(accounts::RemovalPath(args.prefix, key), "")};
 }
 
 absl::Status Desk::Each(const std::string& prefix,

@@ -31,8 +31,10 @@ struct Desk {
   bool overtaken = false;
   bool stale = false;  // some answer was
 
-  // NOT_FOUND if there is none.
+  // NOT_FOUND if there is none; with --lost, an entry with nothing but the key.
   absl::StatusOr<Entry> Fetch(const std::string& key);
+  // The record at `key` goes, with the word that this is meant (Accounts U4).
+  std::vector<Op> Removal(const std::string& key) const;
   // At one revision, page by page.
   absl::Status Each(const std::string& prefix, absl::FunctionRef<void(const EntryView&)> visit);
   // Writes no record that a service would call bad.

@@ -18,6 +18,9 @@ absl::Status TakeUserLine(const AccountsArgs& args, std::string_view bytes, Reco
   const auto text = base::DecodeText(bytes);
   if (!text.ok()) return text.status();
   const std::string_view line = base::Trim(*text);
+  if (line.find_first_of("\r\n") != line.npos) {
+    return absl::InvalidArgumentError("lines end with CR alone: save the file with LF or CR LF");
+  }
   if (line.empty() || line.starts_with('#')) return absl::OkStatus();
   const size_t colon = line.find(':');
   if (colon >= line.size() - 1) return absl::InvalidArgumentError("it is not NAME:HASH");
@@ -40,7 +43,9 @@ absl::StatusOr<RecordsByKey> UsersOfFile(const AccountsArgs& args) {
   }
   if (!file.is_open() || file.bad())
     return absl::InvalidArgumentError(std::generic_category().message(errno));
-  if (!file.eof()) return absl::InvalidArgumentError(fmt::format("line {} is too long", number));
+  if (!file.eof())
+    return absl::InvalidArgumentError(
+        fmt::format("line {} is too long, or lines end with CR alone", number));
   if (users.empty()) return absl::InvalidArgumentError("it holds no user");
   return users;
 }

@@ -114,6 +114,11 @@ void DeclareAccounts(CLI::App& group, AccountsArgs& args) {
   AddSpan(signer, "--keep", args.keep, absl::ZeroDuration(),
           "For how long after that the others' sessions hold; default 720h");
   add("remove-signer", "ID", "Remove a signer, which ends all sessions that it signed");
+  for (const char* name : {"remove", "remove-key", "remove-signer"}) {
+    group.get_subcommand(name)->add_flag(
+        "--lost", args.lost,
+        "Also if the store has lost it: for services that hold that loss back");
+  }
   add("list", nullptr, "Print all users, API keys and signers, without hashes");
   add("show", "USER", "Print a user and his API keys, without hashes");
   add("jwks", nullptr, "Print the signers' public keys as a JSON Web Key Set");

@@ -19,8 +19,10 @@ absl::Status EachSigner(
   });
 }
 
-std::vector<Op> BothHalvesGo(const AccountsArgs& args, const std::string& id) {
-  return {Op::Delete(accounts::SignerPath(args.prefix, id)), Op::Delete(args.signing_prefix + id)};
+std::vector<Op> BothHalvesGo(const Desk& desk, const std::string& id) {
+  std::vector<Op> ops = desk.Removal(accounts::SignerPath(desk.args.prefix, id));
+  ops.push_back(Op::Delete(desk.args.signing_prefix + id));
+  return ops;
 }
 
 }  // namespace
@@ -39,7 +41,7 @@ Reported AddSigner(Desk& desk) {
           old.until = end;
           txn.If({Unchanged(entry)}).Then({Op::Put(entry.key, accounts::ToJson(old))});
         } else if (until <= desk.now && txn.then_ops().size() < kWritesPerTxn / 2) {
-          txn.If({Unchanged(entry)}).Then(BothHalvesGo(args, id));
+          txn.If({Unchanged(entry)}).Then(BothHalvesGo(desk, id));
         }
       });
   accounts::MadeSigner made = accounts::NewSigner();
@@ -59,7 +61,7 @@ Reported RemoveSigner(Desk& desk) {
   absl::Status status = desk.Fetch(accounts::SignerPath(desk.args.prefix, id)).status();
   if (absl::IsNotFound(status) && desk.Fetch(desk.args.signing_prefix + id).ok())
     status = absl::OkStatus();
-  if (status.ok()) status = desk.Commit(Txn().Then(BothHalvesGo(desk.args, id)));
+  if (status.ok()) status = desk.Commit(Txn().Then(BothHalvesGo(desk, id)));
   if (!status.ok()) return status;
   return Report{fmt::format("Signer {} removed; its sessions are ended\n", id), {{"id", id}}};
 }

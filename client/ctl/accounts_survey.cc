@@ -1,4 +1,5 @@
 // holdfastctl accounts: what looks at many records.
+#include <algorithm>
 #include <map>
 #include <utility>
 
@@ -20,6 +21,7 @@ struct Survey {
   Shelf<accounts::User> users = {};
   Shelf<accounts::ApiKey> keys = {};
   Shelf<accounts::Signer> signers = {};
+  int64_t approved_at = 0;
   nlohmann::json bad = nlohmann::json::array();
 
   void Blame(std::string_view key, const absl::Status& status) {
@@ -39,6 +41,9 @@ struct Survey {
   void Take(const EntryView& entry) {
     const absl::Status status = accounts::CheckRecord(prefix, entry);
     if (!status.ok()) return Blame(entry.key, status);
+    if (entry.key == accounts::ApprovalPath(prefix)) {
+      approved_at = accounts::Parse<accounts::Approval>(entry)->at.value_or(0);
+    }
     Shelve(entry, accounts::UserPath(prefix, ""), users);
     Shelve(entry, accounts::ApiKeyPath(prefix, ""), keys);
     Shelve(entry, accounts::SignerPath(prefix, ""), signers);
@@ -173,9 +178,11 @@ Reported CheckAll(Desk& desk) {
 Reported Approve(Desk& desk) {
   const auto survey = SurveyOf(desk, desk.args.prefix);
   if (!survey.ok()) return survey.status();
-  const accounts::Approval approval{std::ssize(survey->users), std::ssize(survey->keys)};
+  const accounts::Approval approval{std::ssize(survey->users), std::ssize(survey->keys),
+                                    std::max(desk.now, survey->approved_at)};
   const absl::Status status = desk.Commit(
-      Txn().Then({Op::Put(accounts::ApprovalPath(desk.args.prefix), accounts::ToJson(approval))}));
+      Txn().Then({Op::Put(accounts::ApprovalPath(desk.args.prefix), accounts::ToJson(approval)),
+                  Op::DeletePrefix(accounts::RemovalPath(desk.args.prefix, ""))}));
   if (!status.ok()) return status;
   Report report = survey->Counts();
   report.text.insert(0, "Approved: ");

@@ -113,7 +113,7 @@ Reported RemoveUser(Desk& desk) {
   if (!user.ok()) return user.status();
   // He goes first: keys that an interruption leaves behind open nothing.
   std::vector<Txn> steps = {
-      Txn().If({Unchanged(ViewOfEntry(*user))}).Then({Op::Delete(user->key)})};
+      Txn().If({Unchanged(ViewOfEntry(*user))}).Then(desk.Removal(user->key))};
   int keys = 0;
   absl::Status status =
       desk.Each(accounts::ApiKeyPath(desk.args.prefix, ""), [&](const EntryView& entry) {
@@ -165,7 +165,7 @@ Reported RemoveKey(Desk& desk) {
   const std::string id = given.substr(0, given.find('.'));
   const auto key = desk.Fetch(accounts::ApiKeyPath(desk.args.prefix, id));
   const absl::Status status =
-      key.ok() ? desk.Commit(Txn().Then({Op::Delete(key->key)})) : key.status();
+      key.ok() ? desk.Commit(Txn().Then(desk.Removal(key->key))) : key.status();
   if (!status.ok()) return status;
   return Report{fmt::format("API key {} removed\n", id), {{"id", id}}};
 }

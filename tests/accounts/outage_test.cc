@@ -51,6 +51,19 @@ TEST_F(Outage, ASignerThatACopyLacksMayBeNew) {
   EXPECT_TRUE(Refused(accounts->CheckSession(token), "may be newer", Code::kUnavailable));
 }
 
+TEST_F(Outage, AWipeOfFewUsersAndOfThePrivateKeysIsHeldToo) {
+  Put("users/bob", ann);
+  for (const char* lost : {"/a/users/", "/a/", "/a-signing/"}) {
+    const uint64_t revision = store.DeletePrefix(lost);
+    ASSERT_TRUE(store.WaitUntil(
+        [&] { return client->mirror(lost)->status().refused_revision == revision; }, kPatience));
+    EXPECT_TRUE(accounts->CheckSession(Issue(Login())).ok());
+  }
+  clock.Advance(absl::Hours(25));
+  EXPECT_TRUE(Refused(Login(), "accounts approve", Code::kFailedPrecondition));
+  EXPECT_TRUE(BestAvailable(Login().status()).has_value());
+}
+
 struct Losses : Service {
   // A hundred users, at once: growth is never held.
   Losses() {
@@ -73,12 +86,13 @@ struct Losses : Service {
 };
 
 TEST_F(Losses, ThirtyPerCentPassAndMoreWaitForAnApprovalThatFits) {
-  Put("approved", Approval{});  // of another day
+  Put("approved", Approval{.at = 2});  // of another day
   Await(store.DeletePrefix("/a/users/y"));
   ExpectHeld(store.DeletePrefix("/a/users/x"), "accounts approve");
   EXPECT_TRUE(Login("x1").ok());
-  ExpectHeld(store.Put("/a/approved", ToJson(Approval{.users = 70})), "69 records");
-  Put("approved", Approval{.users = 1});
+  ExpectHeld(store.Put("/a/approved", ToJson(Approval{.users = 70, .at = 3})), "69 records");
+  ExpectHeld(store.Put("/a/approved", ToJson(Approval{.at = 1})), "69 records");  // of a backup
+  Put("approved", Approval{.users = 1, .at = 3});
   EXPECT_TRUE(Refused(Login("x1"), "no such user"));
 }
 

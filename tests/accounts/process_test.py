@@ -134,6 +134,7 @@ class Commands(Store):
                 self.assertIn(why, self.ctl("accounts " + words, code))
         good = f"bob:{HASH}\n"
         for content, why in [(good.encode("utf-16"), "UTF-16"), (good.encode() * 2, "same name"), (b"", "no user"),
+                             (b"# staff\reve:x\r", "CR alone"),
                              (f"{good}eve:sesame".encode(), "line 2"), (b"eve:\n", "NAME:HASH"), (b"x" * 99999, "long")]:
             self.write("users", content)
             self.assertIn(why, self.ctl("accounts import users", USAGE))
@@ -230,6 +231,40 @@ class Services(Store):
         self.refused("true or false", self.login, "eve")
         self.assertEqual(self.login().withheld_scopes, ["admin"])
 
+    def test_removals_during_a_hold_outlast_a_restart(self) -> None:
+        self.write("users", "".join(f"{name}:{HASH}\n" for name in ["eve", *(f"u{i}" for i in range(9))]).encode())
+        self.do("import users")
+        key = self.do("key ann")["key"]
+        self.open()
+        session = self.session()
+        self.client = self.client.close()
+        self.ctl("del --prefix /accounts/users/u")
+        for words in ("remove eve", "remove u1 --lost", "remove-key " + key, "remove-signer " + self.signer):
+            self.do(words)
+        self.open()
+        revision = self.client.put("/accounts/seen", "").revision
+        eventually(lambda: self.client.mirror("/accounts/").status()["refused_revision"] == revision)
+        self.login("u2")
+        for check, what in [(self.login, "eve"), (self.login, "u1"), (self.accounts.check_api_key, key),
+                            (self.accounts.check_session, session)]:
+            self.refused("is removed", check, what)
+        self.refused("accounts approve", self.session)
+        self.ctl("accounts approve")
+        self.assertEqual(self.client.scan("/accounts/removed/").entries, [])
+
+    def test_a_call_under_way_survives_close(self) -> None:
+        self.open()
+        client, mirror = self.client, self.client.mirror("/accounts/")
+
+        class ClosesMeanwhile(str):
+            def encode(self) -> bytes:
+                client.close()
+                return super().encode()
+
+        self.assertIsNotNone(client.get(ClosesMeanwhile("/accounts/users/ann")).value)
+        for call in (client.dump, mirror.status, self.login):
+            self.assertRaises(ValueError, call)
+
     def test_a_forked_child_checks_and_issues(self) -> None:
         self.open()
         if (child := os.fork()) == 0:
@@ -249,12 +284,13 @@ class Services(Store):
                           for scope in ("read", "rea")], [1, 0])  # the one C function that the module does without
         who.scopes = ["read", "root"]
         session = self.accounts.issue_session(who, 600)
-        self.assertRaises(TypeError, copy.copy, who)
+        for owner in (who, self.accounts, self.client, self.client.get("k")):
+            self.assertRaises(TypeError, copy.copy, owner)
         self.assertRaises(TypeError, self.login, "ann", 7)
         self.refused("wrong", self.login, "ann", "\ud800")
         self.client.close()
         self.assertRaises(ValueError, self.login)
-        self.refused("open client", holdfast.Accounts, self.client, "/accounts/")
+        self.assertRaises(ValueError, holdfast.Accounts, self.client, "/accounts/")
         self.open(PREFIXES[:1])
         self.assertEqual(self.accounts.check_session(session).scopes, ["read"])
         self.refused("accounts-signing.* no mirror", self.session)

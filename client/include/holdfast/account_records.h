@@ -59,6 +59,7 @@ struct SigningKey {
 struct Approval {
   int64_t users = 0;
   int64_t keys = 0;
+  std::optional<int64_t> at = {};  // an earlier one, as a backup brings it back, does not count
 };
 
 // Where they lie. A SigningKey lies at the signing prefix + its signer's id.
@@ -66,6 +67,8 @@ std::string UserPath(std::string_view prefix, std::string_view name);
 std::string ApiKeyPath(std::string_view prefix, std::string_view id);
 std::string SignerPath(std::string_view prefix, std::string_view id);
 std::string ApprovalPath(std::string_view prefix);
+// A key of any value, put along with the deletion of the record at `path`: it is meant (U4).
+std::string RemovalPath(std::string_view prefix, std::string_view path);
 std::string SigningPrefixOf(std::string_view prefix);  // "/accounts/": "/accounts-signing/"
 
 absl::StatusOr<std::string> HashPassword(std::string_view password, int cost = kCostDefault);
