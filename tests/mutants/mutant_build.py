@@ -116,8 +116,8 @@ class Frozen:
         words = [self.in_tree(word) for word in self.compiles[file]]
         words[words.index("-o") + 1] = str(out)
         words[words.index("-c") + 1] = str(source)
-        # A planted bug may leave a variable unused.
-        words += ["-Wno-error", "-iquote", str(self.tree / file.rsplit("/", 1)[0])]
+        # A planted bug may leave a variable unused. Its folder comes last: it may have a limits.h.
+        words += ["-Wno-error", "-idirafter", str(self.tree / file.rsplit("/", 1)[0])]
         run(([self.ccache] if self.ccache else []) + words, self.build_dir)
         return out
 
