@@ -77,6 +77,8 @@ def by_hand(binary, check, scratch):
     wanted = check.test_filter or "*"
     command = [binary, "--gtest_fail_fast", f"--gtest_filter={wanted}-RaftSimulation.*"]
     done = execute(command, scratch)
+    if "Running 0 tests" in done.output:
+        raise SystemExit(f"mutants: {check.program} has no test {wanted}")
     outcome = Outcome(check.program, done.code != 0, done.hung, seconds=done.seconds)
     if done.code == 0:
         return outcome

@@ -335,10 +335,15 @@ class DyingLeader : public raft::v1::PeerMembers::Service {
  public:
   grpc::Status ChangeMembers(grpc::ServerContext* context, const raft::v1::ChangeMembersRequest*,
                              raft::v1::ChangeMembersReply*) override {
-    ++asked;
+    if (++asked > 1) return grpc::Status::OK;  // whoever repeats it is not kept at it
     return {grpc::StatusCode::UNAVAILABLE, "Socket closed"};
   }
+  grpc::Status Members(grpc::ServerContext*, const raft::v1::MembersRequest*,
+                       raft::v1::MembersReply*) override {
+    return {dead ? grpc::StatusCode::UNAVAILABLE : grpc::StatusCode::OK, ""};
+  }
   std::atomic<int> asked = 0;
+  std::atomic<bool> dead = false;
 };
 
 TEST_F(MemberChangesTest, ALeaderThatDiesWithTheQuestionLeavesTheOutcomeUnknown) {
@@ -355,6 +360,12 @@ TEST_F(MemberChangesTest, ALeaderThatDiesWithTheQuestionLeavesTheOutcomeUnknown)
   Expect(Remove(follower, kThird), grpc::StatusCode::UNAVAILABLE,
          "etcdserver: request timed out, possibly due to connection lost");
   EXPECT_EQ(dying.asked, 1) << "never sent twice";
+
+  dying.dead = true;
+  Member later(kOther, /*timeout=*/absl::Milliseconds(300));
+  later.node.set_status(StatusOf(kOther, kSelf, membership));
+  EXPECT_THAT(Remove(later, kThird).error_message(), HasSubstr("nothing was changed"));
+  EXPECT_EQ(dying.asked, 1) << "nothing is sent without a sign of life";
   server->Shutdown();
 }
 
