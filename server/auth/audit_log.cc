@@ -23,7 +23,7 @@ void AuditLog::Start() {
   ticker_.emplace(kFlushInterval, [this] { Flush(); });
 }
 
-AuditLog::~AuditLog() {
+AuditLog::~AuditLog() {  // NOLINT(bugprone-exception-escape): JSON of strings throws nothing
   if (!ticker_.has_value()) return;
   ticker_.reset();
   Add(Rank::kAdministration, "stop", {});

@@ -40,7 +40,7 @@ class AuditLog {
   // FailedPrecondition: the file cannot be opened. A full disk keeps no member from starting.
   static absl::StatusOr<std::unique_ptr<AuditLog>> Open(const std::string& path,
                                                         std::string member);
-  ~AuditLog();
+  ~AuditLog();  // NOLINT(bugprone-exception-escape): see its definition
 
   // From here on a thread of its own calls Flush.
   void Start();
