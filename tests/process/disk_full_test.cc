@@ -19,6 +19,10 @@ TEST(DiskFull, StopsTheMemberAndLosesNothing) {
   options.extra_args = {"--disk-reserve-bytes=-1"};
   auto cluster = bench::LocalCluster::Start(options);
   ASSERT_TRUE(cluster.ok()) << cluster.status();
+  // Its log lies on that disk too, and needs room for its last words.
+  ASSERT_EQ(RunToEnd({"/usr/bin/fallocate", "--keep-size", "--length=1M", (*cluster)->log_file(0)})
+                .exit_code,
+            0);
   auto client = OpenClient((*cluster)->Endpoints());
   const std::string value(256 * 1024, 'v');
   int acked = 0;

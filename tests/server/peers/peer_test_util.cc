@@ -199,11 +199,12 @@ TestMember::~TestMember() {
 
 void TestMember::Start() {
   // The second start takes the port of the first: a port that the system gave us.
-  server_ = std::make_unique<TestPort>(port_, links_);
+  server_ = std::make_unique<TestPort>(port_, links_, [this](Messenger* links) {
+    transport_ = PeerTransport::Create(options_, links).value();
+    node_ = std::make_unique<FakeNode>();
+    transport_->SetNode(node_.get());
+  });
   port_ = server_->number();
-  transport_ = PeerTransport::Create(options_, &messenger()).value();
-  node_ = std::make_unique<FakeNode>();
-  transport_->SetNode(node_.get());
 }
 
 void TestMember::Stop() {

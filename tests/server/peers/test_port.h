@@ -3,6 +3,7 @@
 
 #include <grpcpp/grpcpp.h>
 
+#include <functional>
 #include <memory>
 #include <string>
 
@@ -12,9 +13,14 @@ namespace holdfast::server {
 
 class TestPort {
  public:
-  explicit TestPort(uint16_t number = 0, const Messenger::Options& options = {})
-      : messenger_(Messenger::Start(options).value()),
-        port_(PeerPort::Open({{.host = "127.0.0.1", .port = number}}, messenger()).value()) {}
+  // `prepare` runs before the port opens, as in a member: a link knows the calls that were served
+  // when it began.
+  explicit TestPort(uint16_t number = 0, const Messenger::Options& options = {},
+                    const std::function<void(Messenger*)>& prepare = nullptr)
+      : messenger_(Messenger::Start(options).value()) {
+    if (prepare) prepare(messenger());
+    port_ = PeerPort::Open({{.host = "127.0.0.1", .port = number}}, messenger()).value();
+  }
 
   Messenger* messenger() const { return messenger_.get(); }
   uint16_t number() const { return port_.bound.front().port; }
@@ -30,7 +36,7 @@ class TestPort {
 
  private:
   const std::unique_ptr<Messenger> messenger_;
-  const PeerPort port_;
+  PeerPort port_;
 };
 
 }  // namespace holdfast::server
