@@ -6,11 +6,12 @@ target_link_libraries(holdfast_manual PUBLIC holdfast_base CLI11::CLI11)
 
 add_executable(holdfast-manual main.cc)
 target_link_libraries(holdfast-manual PRIVATE
-  holdfast_manual holdfast_bench_lib holdfast_ctl holdfast_server_config)
+  holdfast_manual holdfast_agent_flags holdfast_bench_lib holdfast_ctl holdfast_server_config)
 
 set(manual ${CMAKE_BINARY_DIR}/manual)
 set(files "")
-foreach(item holdfastd:8:holdfast_server holdfastctl:1:holdfastctl holdfast-bench:1:holdfast_bench)
+foreach(item holdfastd:8:holdfast_server holdfast-agent:8:holdfast_agent holdfastctl:1:holdfastctl
+             holdfast-bench:1:holdfast_bench)
   string(REPLACE ":" ";" item ${item})
   list(GET item 0 program)
   list(GET item 1 section)

@@ -1,4 +1,4 @@
-// holdfast-manual DIR: the man pages and the completions in bash of the three programs, into
+// holdfast-manual DIR: the man pages and the completions in bash of the four programs, into
 // DIR/man and DIR/completions. The build runs it.
 #include <filesystem>
 #include <fstream>
@@ -9,6 +9,7 @@
 #include <fmt/format.h>
 #include <CLI/CLI.hpp>
 
+#include "agent/command_line.h"
 #include "bench/harness/options.h"
 #include "client/ctl/command_line.h"
 #include "deploy/manual/bash_completion.h"
@@ -56,8 +57,21 @@ void WriteAll(const std::filesystem::path& dir) {
              .files = {{"/etc/holdfast/holdfastd.toml",
                         "The settings of the service: what --config-file names"},
                        {"/var/lib/holdfast", "The data of the service: what --data-dir names"}},
-             .see_also = {"holdfastctl(1)", "holdfast-bench(1)"}},
+             .see_also = {"holdfast-agent(8)", "holdfastctl(1)", "holdfast-bench(1)"}},
             WordsOfServer());
+
+  CLI::App holdfast_agent;
+  agent::CommandLine agent_line;
+  agent::Declare(holdfast_agent, agent_line);
+  WriteBoth(dir, holdfast_agent,
+            {.section = 8,
+             .version = "",
+             .files = {{"/etc/holdfast/agent.json", "The settings: what --config names"},
+                       {"/run/holdfast-agent/agent.sock",
+                        "The socket of the service, for root and the group holdfast-readers"},
+                       {"/var/lib/holdfast-agent/copies", "The copies of the service"}},
+             .see_also = {"holdfastd(8)", "holdfastctl(1)"}},
+            {});
 
   CLI::App holdfastctl;
   ctl::CommandLine line;

@@ -3,6 +3,7 @@
 #   rule_files: [holdfast-alerts.yaml]        in prometheus.yml
 #
 # One job a cluster, with `holdfast` in its name: real etcds use some of the same names.
+# Agents have jobs of their own, with `holdfast-agent` in their names.
 groups:
   - name: holdfast
     rules:
@@ -12,7 +13,7 @@ groups:
           (
             max by (job) (etcd_server_has_leader{job=~".*holdfast.*"})
             or
-            0 * max by (job) (up{job=~".*holdfast.*"})
+            0 * max by (job) (up{job=~".*holdfast.*", job!~".*holdfast-agent.*"})
           ) == 0
         for: 1m
         labels: {severity: critical}
@@ -22,7 +23,7 @@ groups:
 
       # A restart takes seconds, that of a machine a few minutes.
       - alert: HoldfastMemberDown
-        expr: up{job=~".*holdfast.*"} == 0
+        expr: up{job=~".*holdfast.*", job!~".*holdfast-agent.*"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -42,7 +43,7 @@ groups:
 
       # Once for an upgrade, twice with its correction.
       - alert: HoldfastMemberRestarts
-        expr: resets(process_cpu_seconds_total{job=~".*holdfast.*"}[1h]) >= 3
+        expr: resets(process_cpu_seconds_total{job=~".*holdfast.*", job!~".*holdfast-agent.*"}[1h]) >= 3
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} was started {{ $value }} times within an hour"
@@ -53,7 +54,7 @@ groups:
         expr: |
           holdfast_age_seconds{job=~".*holdfast.*"} > 10
           or
-          up{job=~".*holdfast.*"} == 1 unless on (job, instance) holdfast_age_seconds{job=~".*holdfast.*"}
+          up{job=~".*holdfast.*", job!~".*holdfast-agent.*"} == 1 unless on (job, instance) holdfast_age_seconds{job=~".*holdfast.*"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -190,3 +191,27 @@ groups:
         annotations:
           summary: "root of {{ $labels.job }} has a new password, by a recovery"
           runbook: docs/operations.md#holdfastrootrecovered
+
+      # A restart takes seconds, that of a machine a few minutes.
+      - alert: HoldfastAgentDown
+        expr: up{job=~".*holdfast.*", job=~".*holdfast-agent.*"} == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} does not answer"
+          runbook: docs/operations.md#holdfastagentdown
+
+      # An agent that lost its member has another one after 10 s. -1: nobody knows how old. One alert for a prefix,
+      # not for each machine: an outage or a bad change meets them all.
+      - alert: HoldfastAgentsBehind
+        expr: |
+          count by (job, prefix) (
+            holdfast_client_mirror_age_seconds{job=~".*holdfast.*"} > 60
+            or holdfast_client_mirror_age_seconds{job=~".*holdfast.*"} == -1
+            or holdfast_client_mirror_superseded{job=~".*holdfast.*"} == 1
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} of {{ $labels.job }} have an old copy of {{ $labels.prefix }}, or none"
+          runbook: docs/operations.md#holdfastagentsbehind

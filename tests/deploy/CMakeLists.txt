@@ -1,6 +1,6 @@
 # What operators are given in deploy/. Debian's own Python: python3-yaml belongs to it.
 find_program(HOLDFAST_DEBIAN_PYTHON python3 PATHS /usr/bin NO_DEFAULT_PATH REQUIRED)
-foreach(name alerts_test deploy_test)
+foreach(name agent_deploy_test alerts_test deploy_test)
   add_test(NAME ${name} COMMAND ${HOLDFAST_DEBIAN_PYTHON} -B
     ${CMAKE_CURRENT_SOURCE_DIR}/${name}.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
   # 77: promtool is missing.

@@ -39,7 +39,14 @@ tests:
       - {series: 'holdfast_audit_lost_total{job="holdfast", instance="a"}', values: '9x60'}
       - {series: 'holdfast_auth_root_recoveries_total{job="holdfast", instance="a"}', values: '1x60'}
       - {series: 'holdfast_auth_root_recoveries_total{job="holdfast", instance="b"}', values: '1x30 0 1x28'}
+      - {series: 'up{job="holdfast-agent", instance="m"}', values: '1x30 0 0 1x28'}
+      - {series: 'process_cpu_seconds_total{job="holdfast-agent", instance="m"}', values: '1 0 1 0 1 0 1 0 1x50'}
+      - {series: 'up{job="holdfast-agent", instance="n"}', values: '1x60'}
+      - {series: 'holdfast_client_mirror_age_seconds{job="holdfast-agent", instance="n", prefix="/config/"}', values: '0.3x30 60 120 180 0.3x27'}
+      - {series: 'holdfast_client_mirror_superseded{job="holdfast-agent", instance="n", prefix="/config/"}', values: '0x60'}
     alert_rule_test: &silent
+      - {alertname: HoldfastAgentDown, eval_time: 33m}
+      - {alertname: HoldfastAgentsBehind, eval_time: 33m}
       - {alertname: HoldfastAuditLogIncomplete, eval_time: 33m}
       - {alertname: HoldfastRootRecovered, eval_time: 33m}
       - {alertname: HoldfastCertificateEnds, eval_time: 33m}
@@ -325,3 +332,33 @@ tests:
             exp_annotations:
               summary: "root of holdfast has a new password, by a recovery"
               runbook: docs/operations.md#holdfastrootrecovered
+
+  - interval: 1m
+    name: of five agents one is down, one cut off, one without a copy and two refuse a change; none is taken for a member
+    input_series:
+      - {series: 'up{job="holdfast-agent", instance="m"}', values: '1 0x20'}
+      - {series: 'up{job="holdfast-agent", instance="n"}', values: '1x21'}
+      - {series: 'holdfast_client_mirror_age_seconds{job="holdfast-agent", instance="n", prefix="/config/"}', values: '0+60x21'}
+      - {series: 'holdfast_client_mirror_age_seconds{job="holdfast-agent", instance="n", prefix="/auth/"}', values: '0.3x21'}
+      - {series: 'holdfast_client_mirror_age_seconds{job="holdfast-agent", instance="o", prefix="/config/"}', values: '-1x21'}
+      - {series: 'holdfast_client_mirror_superseded{job="holdfast-agent", instance="p", prefix="/config/"}', values: '0 1x20'}
+      - {series: 'holdfast_client_mirror_superseded{job="holdfast-agent", instance="q", prefix="/config/"}', values: '0 1x20'}
+      - {series: 'holdfast_client_mirror_age_seconds{job="holdfast-agent", instance="q", prefix="/config/"}', values: '0+60x21'}
+    alert_rule_test:
+      - alertname: HoldfastAgentDown
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast-agent, instance: m}
+            exp_annotations:
+              summary: "m of holdfast-agent does not answer"
+              runbook: docs/operations.md#holdfastagentdown
+      - alertname: HoldfastAgentsBehind
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast-agent, prefix: /config/}
+            exp_annotations:
+              summary: "4 of holdfast-agent have an old copy of /config/, or none"
+              runbook: docs/operations.md#holdfastagentsbehind
+      - {alertname: HoldfastNoLeader, eval_time: 8m}
+      - {alertname: HoldfastMemberDown, eval_time: 8m}
+      - {alertname: HoldfastDataOld, eval_time: 8m}

@@ -17,6 +17,10 @@ def alerts(source: str) -> list[dict[str, Any]]:
         return [rule for group in yaml.safe_load(file)["groups"] for rule in group["rules"]]
 
 
+def is_about_agents(alert: dict[str, Any]) -> bool:
+    return alert["alert"].startswith("HoldfastAgent")
+
+
 def dashboard(source: str) -> dict[str, Any]:
     with open(os.path.join(source, "deploy/grafana/holdfast.json"), encoding="utf-8") as file:
         return json.load(file)
@@ -35,7 +39,7 @@ def metrics_in(query: str) -> set[str]:
     return set(METRIC.findall(re.sub(r'"[^"]*"', '""', query)))
 
 
-def manifests(source: str) -> dict[tuple[str, str], dict[str, Any]]:
+def manifests(source: str, name: str = "holdfast.yaml") -> dict[tuple[str, str], dict[str, Any]]:
     """What Kubernetes is given, by kind and name."""
-    with open(os.path.join(source, "deploy/kubernetes/holdfast.yaml"), encoding="utf-8") as file:
+    with open(os.path.join(source, "deploy/kubernetes", name), encoding="utf-8") as file:
         return {(part["kind"], part["metadata"]["name"]): part for part in yaml.safe_load_all(file)}

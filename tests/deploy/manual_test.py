@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The man pages and the completions in bash, held against --help and a real bash.
 
-manual_test.py BUILD_DIR     (built: holdfastd, holdfastctl, holdfast-bench, manual)
+manual_test.py BUILD_DIR     (built: holdfastd, holdfast-agent, holdfastctl, holdfast-bench, manual)
 """
 
 import os
@@ -17,6 +17,7 @@ from collections.abc import Iterator
 BUILD = os.path.abspath(sys.argv[1])
 PAGES = {
     "holdfastd": "holdfastd.8",
+    "holdfast-agent": "holdfast-agent.8",
     "holdfastctl": "holdfastctl.1",
     "holdfast-bench": "holdfast-bench.1",
 }
@@ -169,6 +170,7 @@ class Completion(unittest.TestCase):
         self.assertEqual(self.typed(f"holdfast-bench put --keys z{TAB}")[-1], "zipf")
         self.assertEqual(self.typed(f"holdfast-bench scale --keys z{TAB}")[-1], "z")
         self.assertEqual(self.typed(f"holdfastd --log-level w{TAB}"), ["--log-level", "warn"])
+        self.assertEqual(self.typed(f"holdfast-agent --log-level w{TAB}"), ["--log-level", "warn"])
         self.assertEqual(self.typed(f"holdfastd --force-new-cluster=t{TAB}"), ["--force-new-cluster=true"])
         # It has no word of its own behind it.
         self.assertEqual(self.typed(f"holdfastd --force-new-cluster --dat{TAB}")[-1], "--data-dir")
@@ -181,7 +183,7 @@ class Completion(unittest.TestCase):
 
     def test_files_elsewhere(self) -> None:
         for line in ("holdfastctl snapshot status no", "holdfastctl backup no", "holdfastctl put -- no",
-                     "holdfastd --config-file no", "holdfastd --config-file=no"):
+                     "holdfastd --config-file no", "holdfastd --config-file=no", "holdfast-agent --config no"):
             with self.subTest(line):
                 self.assertTrue(self.typed(line + TAB)[-1].endswith("notes.txt"))
         for line in ("holdfastctl no", "holdfastctl -w no", "holdfastd no"):

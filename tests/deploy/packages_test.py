@@ -3,7 +3,8 @@
 
 One goes from the first install to the purge. Members are started as the unit says, by its ExecStart and with a
 NOTIFY_SOCKET; the three of them, with the lines that the settings file has for three machines. One builds programs
-against the packages, in C++, C and Python. One becomes what the Containerfile says.
+against the packages, in C++, C and Python. One becomes what the Containerfile says. One has the agent, first alone
+and then beside a member.
 
 packages_test.py PACKAGES_DIR SOURCE_DIR [OLD_HOLDFASTD]     (as root, with debootstrap; ./dev package --try)
   OLD_HOLDFASTD: what the members run before the upgrade; else it is the same program.
@@ -23,12 +24,17 @@ import tempfile
 import time
 import unittest
 
+import service_manager
+from agent_calls import probe, read
+
 PACKAGES, SOURCE = sys.argv[1], sys.argv[2]
 OLD_PROGRAM = sys.argv[3] if len(sys.argv) > 3 else None
 OLD_VERSION = "0.0.1"
 PATIENCE = 60  # seconds, for a start and an election on a busy machine
 FIRST_ANSWER = 60  # seconds, from `apt install` on: what README promises
 DATA = "/var/lib/holdfast"
+COPIES = "/var/lib/holdfast-agent"
+AGENT_FILE = "/etc/holdfast/agent.json"
 TOOLS = ["cmake", "g++", "make", "pkg-config"]  # what the programs of users are built with
 
 
@@ -100,8 +106,7 @@ class Member:
         self._log = machine.path(f"/root/{name}.log")
         with open(self._log, "w", encoding="utf-8") as log:
             self._process = subprocess.Popen(
-                machine.command("setpriv", f"--reuid={service['User']}", f"--regid={service['User']}", "--init-groups",
-                                "--bounding-set=-all", "--no-new-privs", *words),
+                machine.command(*as_user(service["User"]), *words),
                 stdout=log, stderr=log, env={"PATH": os.environ["PATH"], "NOTIFY_SOCKET": notify, **environment})
         self._notify = machine.path(notify)
 
@@ -129,16 +134,63 @@ class Member:
             os.unlink(self._notify)
 
 
-def old_package(folder: str) -> str:
-    """The server's package as an earlier release."""
-    [package] = glob.glob(f"{PACKAGES}/holdfast-server_*.deb")
+class Agent(service_manager.Service):
+    """The agent and its socket, as systemd would make them of their units."""
+
+    def __init__(self, machine: Machine) -> None:
+        super().__init__(machine.path("/run/agent.notify"), machine.path("/root/agent.log"))
+        self._machine = machine
+        self._unit = service_manager.unit(machine.path("/lib/systemd/system/holdfast-agent.service"))
+        unit = service_manager.unit(machine.path("/lib/systemd/system/holdfast-agent.socket"))
+        [self.path] = unit["ListenStream"]
+        self.address = f"unix:{machine.path(self.path)}"
+        machine.run("install", "-d", "-m", *unit["DirectoryMode"], os.path.dirname(self.path))
+        # The agent knows a socket by its name, so it is bound from inside.
+        outside = os.open("/", os.O_RDONLY)
+        here = os.getcwd()
+        os.chroot(machine.root)
+        try:
+            self._socket = service_manager.listen_at(self.path)
+        finally:
+            os.fchdir(outside)
+            os.chroot(".")
+            os.chdir(here)
+            os.close(outside)
+        machine.run("chgrp", *unit["SocketGroup"], self.path)
+        machine.run("chmod", *unit["SocketMode"], self.path)
+
+    def _words(self, line: str) -> list[str]:
+        return [*as_user(*self._unit["User"]), *shlex.split(line.replace("$MAINPID", str(self.main)))]
+
+    def start_unit(self) -> None:
+        self.start(self._machine.command(*self._words(*self._unit["ExecStart"])), {"NOTIFY_SOCKET": "/run/agent.notify"}, self._socket)
+        self.wait_for("READY")
+
+    def reload_unit(self) -> None:
+        for line in self._unit["ExecReload"]:
+            self._machine.run(*self._words(line))
+        self.wait_for("READY")
+
+    def close(self) -> None:
+        super().close()
+        self._socket.close()
+
+
+def as_user(name: str) -> list[str]:
+    return ["setpriv", f"--reuid={name}", f"--regid={name}", "--init-groups", "--bounding-set=-all", "--no-new-privs"]
+
+
+def old_package(folder: str, name: str = "holdfast-server") -> str:
+    """A package as an earlier release."""
+    [package] = glob.glob(f"{PACKAGES}/{name}_*.deb")
+    shutil.rmtree(f"{folder}/old", ignore_errors=True)
     subprocess.run(["dpkg-deb", "-R", package, f"{folder}/old"], check=True)
     control = f"{folder}/old/DEBIAN/control"
     with open(control, encoding="utf-8") as file:
         text = re.sub(r"^Version: .*", f"Version: {OLD_VERSION}", file.read(), flags=re.MULTILINE)
     with open(control, "w", encoding="utf-8") as file:
         file.write(text)
-    if OLD_PROGRAM is not None:
+    if OLD_PROGRAM is not None and name == "holdfast-server":
         shutil.copy(OLD_PROGRAM, f"{folder}/old/usr/bin/holdfastd")
     subprocess.run(["dpkg-deb", "--root-owner-group", "-Znone", "-b", f"{folder}/old", f"{folder}/old.deb"], check=True,
                    stdout=subprocess.DEVNULL)
@@ -222,6 +274,86 @@ class Packages(unittest.TestCase):
         self.assertIn(f"deleting this member's data: {DATA}/", machine.run("apt-get", "purge", "-y", "holdfast-server"))
         self.assertFalse(os.path.exists(machine.path(DATA)))
 
+    def point_agent_at(self, endpoint: str) -> None:
+        """The packaged file with another member. It keeps its owner and mode."""
+        with open(self.machine.path(AGENT_FILE), encoding="utf-8") as file:
+            text, found = re.subn(r'"endpoints": \[.*?\]', f'"endpoints": ["{endpoint}"]', file.read())
+        self.assertEqual(found, 1)
+        with open(self.machine.path(AGENT_FILE), "w", encoding="utf-8") as file:
+            file.write(text)
+
+    def told_to_systemd(self, *words: str, active: bool) -> tuple[list[str], str]:
+        """What a command has systemctl do to the agent on a machine where systemd seems to run, and its output."""
+        machine = self.machine
+        program, told = machine.path("/bin/systemctl"), machine.path("/root/told")
+        os.rename(program, f"{program}.real")
+        with open(program, "w", encoding="ascii") as file:
+            file.write(f'#!/bin/sh\ncase "$*" in *is-active*) exit {0 if active else 3} ;; esac\necho "$*" >>/root/told\n')
+        os.chmod(program, 0o755)
+        os.makedirs(machine.path("/run/systemd/system"))
+        with open(told, "w+", encoding="utf-8") as file:
+            output = machine.run(*words)
+            lines = [line.strip() for line in file if "holdfast-agent" in line]
+        os.rmdir(machine.path("/run/systemd/system"))
+        os.rename(f"{program}.real", program)
+        return lines, output
+
+    def test_an_agent_from_install_to_purge(self) -> None:
+        machine = self.machine
+        machine.install("systemd", "man-db")
+        shutil.copy(old_package(self.folder, "holdfast-agent"), machine.path("/root/old.deb"))
+        told, _ = self.told_to_systemd("apt-get", "install", "-y", "/root/old.deb", active=False)
+        self.assertEqual((told, glob.glob(machine.path("/etc/systemd/system/*/holdfast-agent.*"))), ([], []), "installing starts it")
+        self.assertFalse(os.path.exists(machine.path("/usr/bin/holdfastd")))
+        self.assertEqual(machine.run("systemd-analyze", "verify", "holdfast-agent.service", "holdfast-agent.socket"), "")
+        self.assertEqual(machine.run("stat", "-c", "%U:%G %a", AGENT_FILE, COPIES),
+                         "root:holdfast-agent 640\nholdfast-agent:holdfast-agent 700\n")
+
+        machine.install("holdfast-server", "holdfast-client", "curl")
+        endpoint = f"{address(0)}:{service_manager.port_at(address(0))}"
+        member = self.start("alone", HOLDFAST_LISTEN_CLIENT_URLS=f"http://{endpoint}",
+                            HOLDFAST_LISTEN_PEER_URLS=f"http://{address(1)}:{service_manager.port_at(address(1))}")
+        member.wait_until_ready()
+        machine.run("holdfastctl", "--timeout", f"{PATIENCE}s", "--endpoints", endpoint, "put", "/config/limits", "200")
+        self.point_agent_at(endpoint)
+        agent = Agent(machine)
+        self.addCleanup(agent.close)
+        agent.start_unit()
+        probe(agent.address, "/readyz")
+        self.assertEqual([member.stop(), agent.stop()], [0, 0])
+        agent.start_unit()
+        answer = read(agent.address, "/config/limits")
+        self.assertEqual((answer.value(), answer.source), ("200", "disk"))
+
+        machine.run("useradd", "--user-group", "service")
+        ask = [*as_user("service"), "curl", "-fsS", "--unix-socket", agent.path, "http://localhost/v3/kv/range",
+               "-d", '{"key": "L2NvbmZpZy9saW1pdHM="}']
+        self.assertRaisesRegex(AssertionError, "exit code 7", machine.run, *ask)
+        machine.run("usermod", "-aG", "holdfast-readers", "service")
+        self.assertIn('"MjAw"', machine.run(*ask))
+        self.assertRaisesRegex(AssertionError, "Permission denied", machine.run, *as_user("service"), "cat", AGENT_FILE)
+
+        [package] = glob.glob(f"{PACKAGES}/holdfast-agent_*.deb")
+        shutil.copy(package, machine.path("/root/new.deb"))
+        upgrade = ("apt-get", "install", "-y", "--reinstall", "/root/new.deb")
+        self.assertEqual(self.told_to_systemd(*upgrade, active=False)[0], [])
+        self.assertEqual(self.told_to_systemd(*upgrade, active=True)[0], ["reload holdfast-agent.service"])
+        old = agent.main
+        self.assertTrue(os.readlink(f"/proc/{old}/exe").endswith(" (deleted)"))
+        agent.reload_unit()
+        self.assertTrue(os.path.samefile(f"/proc/{agent.main}/exe", machine.path("/usr/bin/holdfast-agent")), agent.log())
+        self.assertEqual(agent.exit_code(old), 0)
+        self.assertEqual(read(agent.address, "/config/limits").value(), "200")
+        self.assertEqual(agent.stop(), 0)
+
+        told, output = self.told_to_systemd("apt-get", "remove", "-y", "holdfast-agent", active=True)
+        self.assertEqual(told, ["stop holdfast-agent.socket holdfast-agent.service"])
+        self.assertIn(f"the copies stay in {COPIES}", output)
+        self.assertTrue(os.listdir(machine.path(f"{COPIES}/copies")))
+        self.assertIn(f"deleting this machine's copies: {COPIES}/", machine.run("apt-get", "purge", "-y", "holdfast-agent"))
+        self.assertEqual([os.path.exists(machine.path(path)) for path in (COPIES, AGENT_FILE, f"{DATA}/data", "/etc/holdfast/holdfastd.toml")],
+                         [False, False, True, True])
+
     def test_programs_are_built_against_the_packages(self) -> None:
         machine = self.machine
         machine.install("libholdfast-dev", "libholdfast0.5", "python3-holdfast", *TOOLS)
@@ -261,6 +393,18 @@ class Packages(unittest.TestCase):
         try:
             self.assertEqual(machine.run("holdfastctl", "--timeout", f"{PATIENCE}s", "--endpoints", f"{address(0)}:2379",
                                          "put", "greeting", "hello"), "OK\n")
+            # The same image is an agent, with the user that the file's head names.
+            self.point_agent_at(f"{address(0)}:2379")
+            machine.run("install", "-d", "-o", "2479", "/run/holdfast-agent")
+            agent = service_manager.Service(machine.path("/run/agent.notify"), machine.path("/root/agent.log"))
+            self.addCleanup(agent.close)
+            agent.start(machine.command("setpriv", "--reuid=2479", "--regid=2479", "--clear-groups", "holdfast-agent"),
+                        {**environment, "NOTIFY_SOCKET": "/run/agent.notify"})
+            agent.wait_for("READY")
+            there = f"unix:{machine.path('/run/holdfast-agent/agent.sock')}"
+            probe(there, "/readyz")
+            self.assertEqual((read(there, "greeting").value(), agent.stop()), ("hello", 0))
+            self.assertTrue(glob.glob(machine.path(f"{COPIES}/copies/*.good")))
         finally:
             member.terminate()
             self.assertEqual(member.wait(PATIENCE), 0)

@@ -1,0 +1,110 @@
+# An agent on every node: kubectl apply -n NAMESPACE -f agent-daemonset.yaml
+# Replace the image's name and the prefixes. docs/agent-deploy.md has the rest, and what a pod needs to reach it.
+
+# An agent reads it at its start: kubectl rollout restart daemonset/holdfast-agent
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: holdfast-agent
+  labels: {app.kubernetes.io/name: holdfast-agent}
+data:
+  agent.json: |
+    {
+      // The members of holdfast.yaml. From another namespace: holdfast-0.holdfast-peers.NAMESPACE.svc:2379
+      "endpoints": ["holdfast-0.holdfast-peers:2379", "holdfast-1.holdfast-peers:2379", "holdfast-2.holdfast-peers:2379"],
+      "listen": [
+        // For pods that mount the directory and are in group 2479.
+        {"address": "unix:/run/holdfast-agent/agent.sock", "mode": "0660"},
+        {"address": "0.0.0.0:2481", "serves": "health"}
+      ],
+      "disk_dir": "/var/lib/holdfast-agent/copies",
+      "prefixes": [{"prefix": "/config/", "policy": "fail-static"}]
+    }
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: holdfast-agent
+  labels: {app.kubernetes.io/name: holdfast-agent}
+spec:
+  selector:
+    matchLabels: {app.kubernetes.io/name: holdfast-agent}
+  # The old pod goes first: one agent uses a directory.
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate: {maxUnavailable: 1, maxSurge: 0}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: holdfast-agent}
+    spec:
+      # Wherever a service may run, and not evicted before it.
+      priorityClassName: system-node-critical
+      tolerations:
+        - operator: Exists
+      # As in the systemd unit. It needs up to 13 s.
+      terminationGracePeriodSeconds: 30
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 2479
+        runAsGroup: 2479
+      initContainers:
+        # The kubelet makes a hostPath for root, and fsGroup does not apply to it.
+        - name: directories
+          image: REGISTRY/holdfast:0.10.0
+          command: [chown, "2479:2479", /run/holdfast-agent, /var/lib/holdfast-agent]
+          securityContext:
+            runAsNonRoot: false
+            runAsUser: 0
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL], add: [CHOWN]}
+          volumeMounts:
+            - {name: socket, mountPath: /run/holdfast-agent}
+            - {name: copies, mountPath: /var/lib/holdfast-agent}
+      containers:
+        - name: holdfast-agent
+          image: REGISTRY/holdfast:0.10.0
+          command: [holdfast-agent]
+          args: [--config, /etc/holdfast/agent.json]
+          ports:
+            - {name: health, containerPort: 2481}
+          # It listens once its copies are read from disk, and checked.
+          startupProbe:
+            httpGet: {path: /livez, port: health}
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 300
+          # The store is not asked for: ending agents in an outage would finish what the outage began.
+          livenessProbe:
+            httpGet: {path: /livez, port: health}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # Has every prefix something to serve, of any age? The next node is updated only then.
+          readinessProbe:
+            httpGet: {path: /readyz, port: health}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 2
+          # The copies may take half of the limit.
+          resources:
+            requests: {cpu: 100m, memory: 128Mi}
+            limits: {memory: 512Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: settings, mountPath: /etc/holdfast, readOnly: true}
+            - {name: socket, mountPath: /run/holdfast-agent}
+            - {name: copies, mountPath: /var/lib/holdfast-agent}
+      volumes:
+        - name: settings
+          configMap: {name: holdfast-agent}
+        - name: socket
+          hostPath: {path: /run/holdfast-agent, type: DirectoryOrCreate}
+        # They outlast the pod, and a reboot of the node.
+        - name: copies
+          hostPath: {path: /var/lib/holdfast-agent, type: DirectoryOrCreate}
