@@ -74,11 +74,26 @@ add_library(holdfast_bench_accounts STATIC
 target_link_libraries(holdfast_bench_accounts
   PUBLIC holdfast_bench_lib holdfast_crypto OpenSSL::Crypto PRIVATE crypt)
 
+# holdfast-bench agent: holdfast-agent beside a member.
+add_library(holdfast_bench_agent STATIC
+  harness/agent_process.cc
+  suites/agent.cc
+  suites/agent_calls.cc)
+target_link_libraries(holdfast_bench_agent PUBLIC holdfast_bench_lib)
+
 # Figures of the drills.
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(CAIRO REQUIRED IMPORTED_TARGET cairo)
 add_library(holdfast_plot STATIC harness/plot.cc)
 target_link_libraries(holdfast_plot PUBLIC holdfast_base PRIVATE PkgConfig::CAIRO)
+
+# The services in other languages are built into the drills.
+foreach(language js py)
+  set(script ${CMAKE_CURRENT_SOURCE_DIR}/drills/services/config_reader.${language})
+  file(READ ${script} config_reader_${language})
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${script})
+endforeach()
+configure_file(drills/service_scripts.cc.in service_scripts.cc @ONLY)
 
 # holdfast-bench drill: what services with the client library go through.
 add_library(holdfast_drills STATIC
@@ -126,9 +141,15 @@ add_library(holdfast_drills STATIC
   drills/june_12_people.cc
   drills/login_process.cc
   drills/login_site.cc
-  drills/people_restart.cc)
+  drills/people_restart.cc
+  # Other programs as services.
+  drills/etcdctl.cc
+  drills/line_process.cc
+  drills/june_12_agent.cc
+  ${CMAKE_CURRENT_BINARY_DIR}/service_scripts.cc)
 target_link_libraries(holdfast_drills PUBLIC
-  holdfast_plot holdfast_bench_accounts holdfast_bench_lib holdfast::holdfast CLI11::CLI11)
+  holdfast_plot holdfast_bench_accounts holdfast_bench_agent holdfast_bench_lib holdfast::holdfast
+  CLI11::CLI11)
 
 # holdfast-bench stages and model: what an operation costs, and what other machines would give.
 add_library(holdfast_scaling STATIC

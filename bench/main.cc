@@ -22,6 +22,7 @@
 #include "bench/scaling/model_command.h"
 #include "bench/scaling/stage_cost.h"
 #include "bench/suites/accounts.h"
+#include "bench/suites/agent.h"
 #include "bench/suites/auth.h"
 #include "bench/suites/catchup.h"
 #include "bench/suites/client_port.h"
@@ -188,6 +189,8 @@ absl::StatusOr<BenchReport> RunCommand(const Options& options) {
       return AccountsBench(options, cancelled);
     case Command::kWritePath:
       return WritePathBench(options, cancelled);
+    case Command::kAgent:
+      return AgentBench(options, cancelled);
     case Command::kDrill:
       return RunDrills(options, cancelled);
     case Command::kStages:

@@ -124,6 +124,9 @@ class LocalCluster {
   // That leader, without waiting; NotFound while there is none.
   absl::StatusOr<int> Leader();
 
+  // A loopback port for a program beside the members, reserved as theirs are.
+  absl::StatusOr<int> ReservePort();
+
   // Bytes that the data directories of all members take on the disk.
   uint64_t DiskBytes() const;
   // The end of the member's log, for messages.
@@ -148,7 +151,6 @@ class LocalCluster {
 
   explicit LocalCluster(const LocalClusterOptions& options) : options_(options) {}
   absl::Status CreateDirectory();
-  absl::StatusOr<int> ReservePort();
   std::string PeerUrlAt(int port) const;
   std::vector<std::string> CommandLine(const Member& member) const;
   const Member& At(int i) const;

@@ -10,6 +10,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstdint>
+#include <fstream>
 #include <functional>
 #include <string_view>
 #include <system_error>
@@ -133,6 +134,13 @@ bool WaitForEnd(pid_t pid, absl::Duration timeout) {
   }
   close(fd);
   return ended;
+}
+
+std::string LastLineOf(const std::string& file) {
+  std::ifstream in(file);
+  std::string last;
+  for (std::string line; std::getline(in, line);) last = line;
+  return last;
 }
 
 }  // namespace holdfast::bench

@@ -21,4 +21,7 @@ absl::StatusOr<pid_t> StartServer(const std::string& binary, std::vector<std::st
 // False if the process still runs after `timeout`. It is not reaped.
 bool WaitForEnd(pid_t pid, absl::Duration timeout);
 
+// Of a log, for messages; empty if there is none.
+std::string LastLineOf(const std::string& file);
+
 }  // namespace holdfast::bench

@@ -40,7 +40,8 @@ absl::Status June12Replay::Play() {
           absl::ToDoubleSeconds(outage_) * absl::FDivDuration(kSessionBound, kOutageInLife)));
   for (const auto step :
        {&June12Replay::StartStore, &June12Replay::StartLogins, &June12Replay::StartPeople,
-        &June12Replay::StartClients, &June12Replay::Outage, &June12Replay::Return}) {
+        &June12Replay::StartClients, &June12Replay::StartAgent, &June12Replay::Outage,
+        &June12Replay::Return}) {
     if (absl::Status status = (this->*step)(); !status.ok()) return status;
   }
   StopAll();
@@ -126,6 +127,17 @@ absl::Status June12Replay::StartClients() {
   if (!live.ok()) return live;
   rate_ = std::make_unique<RequestRate>(store_->direct(), &run_.timeline());
   for (size_t i = 0; i < ProductsOfJune12().size(); ++i) StartProduct(i);
+  return absl::OkStatus();
+}
+
+absl::Status June12Replay::StartAgent() {
+  if (const absl::Status there = HasAgent(run_.options().agent.program); !there.ok()) {
+    run_.Note(fmt::format("the rows of the agent are left out: {}", base::Message(there)));
+    return absl::OkStatus();
+  }
+  auto town = AgentTown::Start(run_, *store_, histories_.at(Need::kConfig));
+  if (!town.ok()) return town.status();
+  agent_ = *std::move(town);
   return absl::OkStatus();
 }
 
@@ -230,6 +242,7 @@ void June12Replay::StopAll() {
   if (etcd_ != nullptr) etcd_->Stop();
   for (const auto& town : logins_) town->Stop();
   if (people_ != nullptr) people_->Stop();
+  if (agent_ != nullptr) agent_->Stop();
   rate_->Stop();
 }
 

@@ -10,6 +10,7 @@
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "bench/drills/june_12.h"
+#include "bench/drills/june_12_agent.h"
 #include "bench/drills/june_12_etcd.h"
 #include "bench/drills/june_12_logins.h"
 #include "bench/drills/june_12_people.h"
@@ -37,6 +38,7 @@ class June12Replay {
   absl::Status StartLogins();
   absl::Status StartPeople();
   absl::Status StartClients();
+  absl::Status StartAgent();
   bool AllLive() const;
   void StartProduct(size_t number);
   absl::Status Outage();
@@ -60,6 +62,7 @@ class June12Replay {
   // Holdfast's, then etcd's if there is one. None with a holdfastd from before users and roles.
   std::vector<std::unique_ptr<LoginTown>> logins_;
   std::unique_ptr<PeopleTown> people_;  // null without the example service
+  std::unique_ptr<AgentTown> agent_;    // null without holdfast-agent
   std::unique_ptr<RequestRate> rate_;
   std::unique_ptr<Client> writers_client_;
   std::vector<std::unique_ptr<Client>> clients_;

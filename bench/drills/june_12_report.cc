@@ -118,8 +118,10 @@ void June12Replay::Report() {
   ReportReturn();
   run_.Judge();
   if (people_ != nullptr) people_->Report(fault_ns_, back_ns_);
+  if (agent_ != nullptr) agent_->Report(fault_ns_, back_ns_);
   AddTable();
   AddLoginsTable();
+  if (agent_ != nullptr) agent_->AddTable();
   AddPlot();
 }
 
@@ -150,6 +152,9 @@ void June12Replay::AddTable() {
     if (etcd_ == nullptr) continue;
     add_etcds(etcd_->linearizable(i));
     add_etcds(etcd_->serializable(i), product.need == Need::kToken ? " stale!" : "");
+  }
+  if (agent_ != nullptr) {
+    for (const Track* track : agent_->tracks()) add_own(track->name(), "config", *track);
   }
   if (!logins_.empty())
     add_own("services that log in", "a login, a read", logins_[0]->of_any_age());
@@ -205,6 +210,12 @@ void June12Replay::AddPlot() {
   add("sessions", Need::kSession, PlotColor::kPurple, PlotDash::kSolid);
   add("identity", Need::kIdentity, PlotColor::kGreen, PlotDash::kSolid);
   add("config", Need::kConfig, PlotColor::kBlue, PlotDash::kDashed);
+  if (agent_ != nullptr && !agent_->tracks().empty()) {
+    own.lines.push_back({.name = "through the agent",
+                         .color = PlotColor::kBlack,
+                         .dash = PlotDash::kDotted,
+                         .points = Track::ServedPercent(agent_->tracks(), end_ns_)});
+  }
   const auto add_logins = [&](size_t town, PlotPanel& panel) {
     if (town >= logins_.size()) return;
     panel.lines.push_back({.name = "services log in",

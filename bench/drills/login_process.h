@@ -1,13 +1,12 @@
 // client/examples/login_service.cc as a child process, asked as a person would ask it.
 #pragma once
 
-#include <sys/types.h>
-
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "bench/drills/line_process.h"
 
 namespace holdfast::bench {
 
@@ -24,24 +23,17 @@ struct Welcome {
 class LoginProcess {
  public:
   LoginProcess(std::vector<std::string> args, std::string log_file)
-      : args_(std::move(args)), log_file_(std::move(log_file)) {}
-  ~LoginProcess() { Kill(); }
-  LoginProcess(const LoginProcess&) = delete;
-  LoginProcess& operator=(const LoginProcess&) = delete;
+      : args_(std::move(args)), process_("the login service", std::move(log_file)) {}
 
   absl::Status Start();  // REQUIRES: it does not run. It can be asked at once.
-  void Kill();           // SIGKILL, and waits for its end; nothing if it does not run
+  void Kill() { process_.Kill(); }
   // Unauthenticated: it said "no". FailedPrecondition: "later". Internal: anything else, or
   // nothing.
   absl::StatusOr<Welcome> Ask(const std::string& request);
 
  private:
-  absl::StatusOr<std::string> Exchange(const std::string& line);
-
   const std::vector<std::string> args_;
-  const std::string log_file_;
-  pid_t pid_ = 0;
-  int fd_ = -1;
+  LineProcess process_;
 };
 
 }  // namespace holdfast::bench

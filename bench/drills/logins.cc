@@ -1,19 +1,12 @@
 // Drills 16 and 17: logins at the one member that is left, and after it has restarted alone
 // (Auth L1, T3).
 #include <fmt/format.h>
-#include <signal.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
-#include <cerrno>
-#include <cstdlib>
-#include <fstream>
-#include <iterator>
 #include <list>
 
-#include "bench/cluster/server_process.h"
 #include "bench/drills/all.h"
 #include "bench/drills/auth_store.h"
+#include "bench/drills/etcdctl.h"
 #include "bench/drills/standard.h"
 
 namespace holdfast::bench {
@@ -21,29 +14,11 @@ namespace {
 
 constexpr absl::Duration kLoginsFor = absl::Seconds(8);
 constexpr double kLoginsPerSecond = 10;
-constexpr int kNoSuchProgram = 127;  // env(1)
 // A user for each kind of client, so that each one's first login is a real check of its password.
 constexpr char kEtcdctlUser[] = "etcdctl";
 constexpr char kGoUser[] = "Go-like";
 constexpr char kLibraryUser[] = "libholdfast";
 constexpr char kEarlyUser[] = "early";
-
-// Without the ETCDCTL_ variables of whoever runs the drill. NotFound: it is not installed.
-absl::Status RunEtcdctl(std::vector<std::string> args, const std::string& output) {
-  const char* const path = std::getenv("PATH");
-  args.insert(args.begin(), {"-i", fmt::format("PATH={}", path == nullptr ? "" : path),
-                             "ETCDCTL_API=3", "etcdctl"});
-  unlink(output.c_str());
-  const auto pid = StartServer("/usr/bin/env", std::move(args), output);
-  if (!pid.ok()) return pid.status();
-  if (!WaitForEnd(*pid, kAuthPatience)) kill(*pid, SIGKILL);
-  int end = 0;
-  TEMP_FAILURE_RETRY(waitpid(*pid, &end, 0));
-  if (end == 0) return absl::OkStatus();
-  std::ifstream file(output);
-  const std::string said(std::istreambuf_iterator<char>(file), {});
-  return WEXITSTATUS(end) == kNoSuchProgram ? absl::NotFoundError(said) : absl::UnknownError(said);
-}
 
 class LoginDrill {
  public:
@@ -122,14 +97,15 @@ class LoginDrill {
       if (status.ok()) status = OpenWatch(go).AwaitCreated(run_);
       return status.ok() ? go.Get(kConfigKey) : status;
     });
-    if (absl::IsNotFound(RunEtcdctl({"version"}, output))) {
+    if (absl::IsNotFound(RunEtcdctl({"version"}, output).status())) {
       run_.Note("no etcdctl here: its logins were not tried");
     } else {
       add(kEtcdctlUser, [&](int64_t) {
         return RunEtcdctl({"--endpoints=" + survivor_, "--dial-timeout=20s",
                            fmt::format("--user={}:{}", kEtcdctlUser, kBenchPassword), "get",
                            "--consistency=s", kConfigKey},
-                          output);
+                          output)
+            .status();
       });
     }
     absl::Status status = run_.Sleep(LengthOr(run_, kLoginsFor));

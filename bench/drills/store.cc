@@ -151,8 +151,13 @@ void DrillStore::KillAll() {
 }
 
 absl::Status DrillStore::KillTwo() {
-  const absl::StatusOr<int> leader = cluster_->Leader();
-  if (!leader.ok()) return leader.status();
+  // On a crowded machine one round of questions may come back without an answer.
+  absl::StatusOr<int> leader;
+  absl::Status agreed = run_.Await("the members name one leader", kLeaderTimeout, [&] {
+    leader = cluster_->Leader();
+    return leader.ok();
+  });
+  if (!agreed.ok()) return agreed;
   survivor_ = (*leader + 1) % cluster_->size();
   for (int i = 0; i < cluster_->size(); ++i) {
     if (i == survivor_) continue;

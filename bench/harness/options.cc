@@ -53,6 +53,7 @@ const char* const kAbout =
     "  holdfast-bench auth --parts cost\n"
     "  holdfast-bench accounts --accounts 10000\n"
     "  holdfast-bench write-path --before /usr/bin/holdfastd\n"
+    "  holdfast-bench agent --parts calls\n"
     "  holdfast-bench drill june-12 --out figures\n"
     "  holdfast-bench stages --at 1,100,1000 -w json\n"
     "  holdfast-bench model --stages stages.json --out figures\n"
@@ -206,9 +207,9 @@ void AddEndpoints(CLI::App* app, Options& o) {
 
 void AddClusterFlags(CLI::App* app, Options& o) {
   // A drill's services reach their store through plain proxies, auth's crowd by plain sockets; tls
-  // measures both ways; the checks of accounts use no network.
+  // measures both ways; the checks of accounts use no network; an agent listens in plain text.
   if (app->get_name() != "drill" && app->get_name() != "auth" && app->get_name() != "tls" &&
-      app->get_name() != "accounts") {
+      app->get_name() != "accounts" && app->get_name() != "agent") {
     app->add_flag("--tls", o.tls, "started servers speak TLS and ask for client certificates");
   }
   if (app->get_name() != "drill") {
@@ -527,6 +528,30 @@ void AddAccounts(CLI::App& app, Options& o) {
   AddClusterFlags(command, o);
 }
 
+void AddAgentProgram(CLI::App* command, Options& o) {
+  command->add_option("--agent", o.agent.program, "holdfast-agent (default: beside holdfast-bench)")
+      ->type_name("PROGRAM");
+}
+
+void AddAgent(CLI::App& app, Options& o) {
+  CLI::App* command = app.add_subcommand("agent", "Calls, watches and memory of holdfast-agent");
+  AddParts(command, o.agent.parts);
+  command->add_option("--runs", o.runs, "turns, each on a fresh cluster (default 3)");
+  command->add_option("--slices", o.agent.slices, "calls: of each way in a turn (default 10)");
+  AddDuration(command, "--slice", &o.agent.slice, "calls: how long each is (default 100ms)");
+  command->add_option("--rate", o.rate, "calls: puts a second of other keys (default 1000)");
+  command->add_option("--watches", o.agent.watches, "watches: how many (default 1000,10000)")
+      ->delimiter(',')
+      ->type_name("N,...");
+  AddDuration(command, "--duration", &o.duration, "watches: of the puts (default 4s)");
+  AddDuration(command, "--warmup", &o.warmup, "before watches and memory count (default 1s)");
+  AddBytes(command, "--copy-bytes", &o.agent.copy_bytes, "memory: the large copy (default 10M)");
+  command->add_option("--seed", o.seed, "of keys and values (default: drawn and printed)");
+  AddAgentProgram(command, o);
+  AddWriteOut(command, o);
+  AddClusterFlags(command, o);
+}
+
 void AddDrills(CLI::App& app, Options& o) {
   CLI::App* command = app.add_subcommand(
       "drill", "What a service with the client library goes through when the store fails");
@@ -542,6 +567,7 @@ void AddDrills(CLI::App& app, Options& o) {
                       "of herd (default: its own number)");
   command->add_flag("!--without-etcd", o.drill.beside_etcd,
                     "june-12 and november-18: leave out the plain etcd client");
+  AddAgentProgram(command, o);
   command->add_option("--seed", o.seed, "of all that is drawn (default: drawn and printed)");
   AddWriteOut(command, o);
   command->add_flag("--verbose", o.verbose, "tell on stderr what happens");
@@ -612,7 +638,8 @@ void FillSuiteDefaults(Options& o) {
 
 void FillDrillDefaults(const std::string& command, Options& o) {
   if (command == "accounts") o.runs = kAccountsRuns;
-  if (command == "compare" || command == "write-path") o.runs = kCompareRuns;
+  if (command == "compare" || command == "write-path" || command == "agent") o.runs = kCompareRuns;
+  if (command == "agent") o.rate = kSuiteRate;
   if (command == "go-client" || command == "tls" || command == "idle") {
     o.runs = kCompareRuns;
     o.clients = kGoCalls;
@@ -629,11 +656,12 @@ void FillDefaults(Options& o) {
     std::replace(o.drill.names.begin(), o.drill.names.end(), std::string("LIST"),
                  std::string("list"));
   }
-  if (o.command == Command::kAuth || o.command == Command::kAccounts) {
+  if (o.command == Command::kAuth || o.command == Command::kAccounts ||
+      o.command == Command::kAgent) {
     o.local = 3;
     o.key_space = kDefaultCompareKeys;
   }
-  if (o.command == Command::kWritePath) FillTurnDefaults(o);
+  if (o.command == Command::kWritePath || o.command == Command::kAgent) FillTurnDefaults(o);
   if (UsesGoLoad(o.command)) FillGoDefaults(o);
   if (IsSuite(o.command)) FillSuiteDefaults(o);
   if (IsDrill(o.command)) {
@@ -671,6 +699,7 @@ void FillDefaults(Options& o) {
   }
   if (o.key_space == 0) o.key_space = o.load > 0 ? o.load : kDefaultKeySpace;
   if (o.holdfastd.empty()) o.holdfastd = BinaryBesideOwn("holdfastd");
+  if (o.agent.program.empty()) o.agent.program = BinaryBesideOwn("holdfast-agent");
 }
 
 ParseResult UsageError(std::string_view text) {
@@ -712,6 +741,7 @@ void Declare(CLI::App& app, Options& o) {
   AddAuth(app, o);
   AddAccounts(app, o);
   AddWritePath(app, o);
+  AddAgent(app, o);
   AddDrills(app, o);
   AddStages(app, o);
   AddModel(app, o);
@@ -761,6 +791,7 @@ ParseResult ParseCommandLine(const std::vector<std::string>& args) {
                                           {"auth", Command::kAuth},
                                           {"accounts", Command::kAccounts},
                                           {"write-path", Command::kWritePath},
+                                          {"agent", Command::kAgent},
                                           {"drill", Command::kDrill},
                                           {"stages", Command::kStages},
                                           {"model", Command::kModel}};

@@ -52,6 +52,7 @@ enum class Command {
   kAuth,
   kAccounts,
   kWritePath,
+  kAgent,
   kDrill,
   kStages,
   kModel
@@ -175,6 +176,16 @@ struct WritePathOptions {
   bool counts = true;  // of context switches and system calls
 };
 
+// The goals of holdfast-agent: agent.
+struct AgentBenchOptions {
+  std::string program;  // also of the drill june-12
+  std::vector<std::string> parts = {"calls", "memory", "watches"};
+  uint32_t slices = 10;  // of each side of a call, in each run
+  absl::Duration slice = absl::Milliseconds(100);
+  uint64_t copy_bytes = uint64_t{10} << 20;
+  std::vector<uint32_t> watches = {1'000, 10'000};
+};
+
 inline constexpr uint32_t kMaxSimulatedClients = 20'000;
 
 // The drills of the client library: drill.
@@ -265,6 +276,7 @@ struct Options {
   AuthOptions auth;
   AccountsBenchOptions accounts;
   WritePathOptions write_path;
+  AgentBenchOptions agent;
   DrillOptions drill;
   StagesOptions stages;
   ModelOptions model;

@@ -1,4 +1,5 @@
 // What of a command line cannot be meant: everything but what the parser sees by itself.
+#include <algorithm>
 #include <string_view>
 
 #include <fmt/format.h>
@@ -351,6 +352,24 @@ absl::Status ValidateStages(const Options& o) {
   return absl::OkStatus();
 }
 
+absl::Status ValidateAgent(const Options& o) {
+  if (o.command != Command::kAgent) return absl::OkStatus();
+  constexpr uint32_t kMaxWatches = 100'000;  // on one stream, if it comes to that
+  const AgentBenchOptions& agent = o.agent;
+  if (agent.slices < 1 || agent.slices > kMaxRounds) {
+    return OutOfRange("--slices", fmt::format("1 to {}", kMaxRounds));
+  }
+  if (o.rate == 0) return OutOfRange("--rate", "above 0");
+  for (const uint32_t watches : agent.watches) {
+    if (watches < 1 || watches > kMaxWatches || std::ranges::count(agent.watches, watches) > 1) {
+      return OutOfRange("--watches", fmt::format("different numbers of 1 to {}", kMaxWatches));
+    }
+  }
+  // A copy takes more than its keys and values, and an agent's may take 1 GiB.
+  if (agent.copy_bytes > uint64_t{512} << 20) return OutOfRange("--copy-bytes", "at most 512M");
+  return absl::OkStatus();
+}
+
 }  // namespace
 
 absl::Status Options::Validate() const {
@@ -364,6 +383,7 @@ absl::Status Options::Validate() const {
   if (status.ok()) status = ValidateSuite(*this);
   if (status.ok()) status = ValidateDrills(*this);
   if (status.ok()) status = ValidateStages(*this);
+  if (status.ok()) status = ValidateAgent(*this);
   return status;
 }
 

@@ -12,7 +12,7 @@ holdfast_test(drill_test unit
 holdfast_test(drill_process_test process
   SOURCES drill_process_test.cc
   LIBS holdfast_process_testing holdfast_drills)
-add_dependencies(drill_process_test holdfastd holdfast_example_login_service)
+add_dependencies(drill_process_test holdfastd holdfast-agent holdfast_example_login_service)
 holdfast_test(scaling_test unit SOURCES scaling_test.cc LIBS holdfast_scaling)
 holdfast_test(bench_port_test process SOURCES bench_port_test.cc LIBS holdfast_bench_lib)
 add_dependencies(bench_port_test holdfastd)
@@ -25,3 +25,6 @@ set_tests_properties(bench_accounts_test PROPERTIES LABELS process TIMEOUT 600)
 add_test(NAME bench_write_path_test COMMAND python3 -B
   ${CMAKE_CURRENT_SOURCE_DIR}/write_path_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(bench_write_path_test PROPERTIES LABELS process TIMEOUT 600)
+add_test(NAME bench_agent_test COMMAND python3 -B
+  ${CMAKE_CURRENT_SOURCE_DIR}/agent_process_test.py ${CMAKE_BINARY_DIR})
+set_tests_properties(bench_agent_test PROPERTIES LABELS process TIMEOUT 600)

@@ -70,7 +70,13 @@ TEST_F(DrillProcessTest, June12) {
   ExpectMet(drill, "logins served while one member is left");
   ExpectMet(drill, "people log in");
   ExpectMet(drill, "let in though disabled");
-  EXPECT_EQ(drill["tables"][0]["rows"].size(), 16u);
+  size_t rows = 16;
+  for (const std::string language : {"Node", "Go", "Python"}) {
+    if (drill["notes"].dump().find("the row of " + language) != std::string::npos) continue;
+    ExpectMet(drill, language + " through the agent");
+    ++rows;
+  }
+  EXPECT_EQ(drill["tables"][0]["rows"].size(), rows);
   for (const char* const file : {"/june-12.svg", "/june-12.png"}) {
     EXPECT_TRUE(std::filesystem::exists(out_ + file)) << file;
   }

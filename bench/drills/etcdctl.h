@@ -1,0 +1,16 @@
+// etcdctl, as the client of a drill.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+
+namespace holdfast::bench {
+
+// Runs it without the ETCDCTL_ variables of whoever runs the drill, for 30 s at most, and returns
+// all that it printed; the file `output` holds that meanwhile. NotFound: it is not installed.
+// Unknown: it failed. Threads: all, each with a file of its own.
+absl::StatusOr<std::string> RunEtcdctl(std::vector<std::string> args, const std::string& output);
+
+}  // namespace holdfast::bench

@@ -1,0 +1,238 @@
+#include "bench/drills/june_12_agent.h"
+
+#include <fmt/format.h>
+
+#include <cstdlib>
+#include <filesystem>
+#include <optional>
+#include <string_view>
+#include <system_error>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_split.h"
+#include "base/strings.h"
+#include "bench/drills/auth_store.h"
+#include "bench/drills/etcdctl.h"
+#include "bench/drills/service_scripts.h"
+#include "bench/drills/standard.h"
+
+namespace holdfast::bench {
+namespace {
+
+constexpr double kScriptReads = 10;  // a second
+constexpr double kEtcdctlReads = 2;  // each is a process
+// Debian's packages of Python are for this one, whichever comes first in $PATH.
+constexpr char kDebianPython[] = "/usr/bin/python3";
+constexpr char kDebianEtcd3[] = "/usr/lib/python3/dist-packages/etcd3";
+
+bool IsThere(const std::string& path) {
+  std::error_code ignored;
+  return std::filesystem::exists(path, ignored);
+}
+
+// In the folders of a variable such as PATH.
+std::optional<std::string> FindAlong(const char* variable, const std::string& name) {
+  const char* const folders = std::getenv(variable);
+  for (const absl::string_view folder :
+       absl::StrSplit(folders == nullptr ? "" : folders, ':', absl::SkipEmpty())) {
+    std::error_code ignored;
+    std::string path = std::filesystem::absolute(std::string(folder), ignored) / name;
+    if (IsThere(path)) return path;
+  }
+  return std::nullopt;
+}
+
+absl::StatusOr<AgentAnswer> ParseEtcdctlFields(const std::string& said) {
+  constexpr std::string_view kField = "\"ModRevision\" : ";
+  const size_t at = said.find(kField);
+  if (at == std::string::npos) return absl::UnknownError("etcdctl showed no key: " + said);
+  return AgentAnswer{.mod_revision = std::strtoull(&said[at + kField.size()], nullptr, 10)};
+}
+
+}  // namespace
+
+absl::StatusOr<AgentAnswer> ParseAgentAnswer(const std::string& line) {
+  const absl::string_view text = absl::StripAsciiWhitespace(line);
+  const std::vector<std::string> words = absl::StrSplit(text, ' ');
+  AgentAnswer answer;
+  if (words.size() != 5 || words[0] != "ok" || !absl::SimpleAtoi(words[1], &answer.mod_revision)) {
+    return absl::UnknownError(text);
+  }
+  uint64_t age_ms = 0;
+  if (words[3] == "proven" && absl::SimpleAtoi(words[2], &age_ms)) {
+    answer.age = absl::Milliseconds(age_ms);
+  }
+  answer.linearizable = words[4] == "linearizable";
+  return answer;
+}
+
+absl::StatusOr<std::unique_ptr<AgentTown>> AgentTown::Start(DrillRun& run, DrillStore& store,
+                                                            const DrillOracle::History* history) {
+  auto agent = AgentProcess::Start({.program = run.options().agent.program,
+                                    .endpoints = store.direct(),
+                                    .prefix = kConfigPrefix},
+                                   store.cluster(), run.cancelled());
+  if (!agent.ok()) return agent.status();
+  std::unique_ptr<AgentTown> town(new AgentTown(run, store, history));
+  town->agent_ = *std::move(agent);
+  for (const auto start : {&AgentTown::StartNode, &AgentTown::StartGo, &AgentTown::StartPython}) {
+    if (absl::Status status = (town.get()->*start)(); !status.ok()) return status;
+  }
+  return town;
+}
+
+absl::Status AgentTown::StartNode() {
+  const std::optional<std::string> node = FindAlong("PATH", "node");
+  std::optional<std::string> etcd3 = BinaryBesideOwn("../tools/node/node_modules/etcd3");
+  if (!IsThere(*etcd3)) etcd3 = FindAlong("NODE_PATH", "etcd3");
+  if (!node || !etcd3) {
+    run_.Note(
+        "the row of Node is left out: it needs node, and npm's etcd3 in a folder of $NODE_PATH or "
+        "from `./dev setup`");
+    return absl::OkStatus();
+  }
+  return StartScript("Node", *node, {"-e", kNodeConfigReader, *etcd3});
+}
+
+absl::Status AgentTown::StartGo() {
+  if (!FindAlong("PATH", "etcdctl")) {
+    run_.Note("the row of Go is left out: it needs etcdctl, of the package etcd-client");
+    return absl::OkStatus();
+  }
+  return Add("Go", "etcdctl", /*tells_age=*/false, kEtcdctlReads,
+             [endpoint = agent_->endpoint(),
+              output = store_.Directory("etcdctl.out")]() -> absl::StatusOr<AgentAnswer> {
+               const auto said =
+                   RunEtcdctl({"--endpoints", endpoint, "get", kConfigKey, "-w", "fields"}, output);
+               if (!said.ok()) return said.status();
+               return ParseEtcdctlFields(*said);
+             });
+}
+
+absl::Status AgentTown::StartPython() {
+  if (!IsThere(kDebianPython) || !IsThere(kDebianEtcd3)) {
+    run_.Note("the row of Python is left out: it needs the package python3-etcd3");
+    return absl::OkStatus();
+  }
+  return StartScript("Python", kDebianPython, {"-I", "-c", kPythonConfigReader});
+}
+
+absl::Status AgentTown::StartScript(const std::string& language, const std::string& program,
+                                    std::vector<std::string> args) {
+  LineProcess& script = scripts_.emplace_back(fmt::format("the service in {}", language),
+                                              store_.Directory(language + ".log"));
+  args.push_back(std::to_string(agent_->port()));
+  // gRPC would take even loopback to the proxy of whoever runs the drill.
+  absl::Status status = script.Start(program, std::move(args), {"no_grpc_proxy=127.0.0.1"});
+  if (!status.ok()) return status;
+  return Add(language, "etcd3", /*tells_age=*/true, kScriptReads,
+             [&script]() -> absl::StatusOr<AgentAnswer> {
+               const auto line = script.Exchange(fmt::format("{}\n", kConfigKey));
+               if (!line.ok()) return line.status();
+               return ParseAgentAnswer(*line);
+             });
+}
+
+absl::Status AgentTown::Add(const std::string& language, const std::string& client, bool tells_age,
+                            double per_second, Read read) {
+  // The start of an interpreter is no part of any phase.
+  if (const auto first = read(); !first.ok()) {
+    return absl::UnavailableError(fmt::format("{} cannot read through the agent: {}", language,
+                                              base::Message(first.status())));
+  }
+  Service& service = services_.emplace_back();
+  service.client = fmt::format("{} ({})", language, client);
+  service.tells_age = tells_age;
+  Track* const track = service.track = run_.timeline().AddTrack(language + " through the agent");
+  DrillOracle::Reader* const judge = service.oracle.AddReader(history_, track->name());
+  service.caller = std::make_unique<Caller>(
+      per_second, track,
+      [read = std::move(read), &service, judge](int64_t due_ns) {
+        const int64_t asked_ns = BootNs();
+        const absl::StatusOr<AgentAnswer> answer = read();
+        if (!answer.ok()) return answer.status();
+        service.track->AddAge(due_ns, answer->age);
+        // To be linearizable is the stronger claim: an age of 0 at the moment of asking.
+        const absl::Duration age = answer->linearizable ? absl::ZeroDuration() : answer->age;
+        judge->Read(answer->mod_revision, asked_ns, age, Proof::kProven);
+        service.claims.push_back({asked_ns, BootNs(), age});
+        return absl::OkStatus();
+      },
+      ServedOrFailed);
+  return absl::OkStatus();
+}
+
+void AgentTown::Stop() {
+  for (const Service& service : services_) service.caller->Stop();
+}
+
+std::vector<const Track*> AgentTown::tracks() const {
+  std::vector<const Track*> tracks;
+  tracks.reserve(services_.size());
+  for (const Service& service : services_) tracks.push_back(service.track);
+  return tracks;
+}
+
+// Nobody writes in the outage, so there the oracle would let any age pass.
+void AgentTown::WantAgesToGrow(const Service& service, int64_t fault_ns, int64_t back_ns) const {
+  uint64_t answers = 0, wrong = 0;
+  for (const Claim& claim : service.claims) {
+    if (claim.asked_ns < fault_ns || claim.answered_ns >= back_ns) continue;
+    ++answers;
+    if (claim.age == absl::InfiniteDuration() ||
+        claim.age < absl::Nanoseconds(claim.asked_ns - fault_ns)) {
+      ++wrong;
+    }
+  }
+  run_.AddGoal(service.track->name() + ": ages short of the outage, or none", wrong == 0,
+               fmt::format("{} of {}", wrong, answers), "0");
+}
+
+void AgentTown::Report(int64_t fault_ns, int64_t back_ns) const {
+  bool all_served = true;
+  for (const Service& service : services_) {
+    const std::string& name = service.track->name();
+    const CallTally reads = CallTally::Of(*service.caller);
+    reads.WantAll(run_, name + ": served in every phase");
+    all_served = all_served && reads.served == reads.calls;
+    const DrillOracle::Verdict verdict = service.oracle.Check();
+    if (service.tells_age) {
+      run_.AddGoal(name + ": ages too small", verdict.claims > 0 && verdict.violations == 0,
+                   fmt::format("{} of {} claims", verdict.violations, verdict.claims), "0");
+      WantAgesToGrow(service, fault_ns, back_ns);
+    }
+    run_.AddGoal(name + ": reads taken back", verdict.backwards == 0,
+                 fmt::format("{}", verdict.backwards), "0");
+    for (const std::string& example : verdict.examples) run_.Note("VIOLATION: " + example);
+    if (service.tells_age && verdict.unproven > 0) {
+      run_.Note(fmt::format("{}: {} answers had no proven age", name, verdict.unproven));
+    }
+  }
+  if (!all_served) run_.Note("the agent's log ends with: " + agent_->LastLogLine());
+}
+
+void AgentTown::AddTable() const {
+  if (services_.empty()) return;
+  const std::vector<Phase> phases = run_.timeline().phases();
+  DrillTable table = {.title = "config reads of unmodified etcd clients through the agent, served",
+                      .columns = {"client"}};
+  for (const Phase& phase : phases) table.columns.push_back(phase.name);
+  table.columns.insert(table.columns.end(), {"longest wait", "oldest age told"});
+  for (const Service& service : services_) {
+    std::vector<std::string> row = {service.client};
+    for (const Phase& phase : phases) {
+      const Track::Totals totals = service.track->Between(phase.from_ns, phase.to_ns);
+      row.push_back(ShareText(totals.ServedPercent(), totals.offered()));
+    }
+    row.push_back(
+        SecondsText(LongestSeconds(service.caller->Between(0, INT64_MAX), CallOutcome::kServed)));
+    row.push_back(service.tells_age ? SecondsText(service.track->All().age_s_max)
+                                    : "it shows none");
+    table.rows.push_back(std::move(row));
+  }
+  run_.AddTable(std::move(table));
+}
+
+}  // namespace holdfast::bench

@@ -1,0 +1,14 @@
+// What the services use of Node. It stands in for npm's @types/node, whose syntax is too new for
+// Debian's TypeScript.
+declare module 'node:module' {
+  export function createRequire(path: string): (name: string) => any;
+}
+declare module 'node:process' {
+  export const argv: string[];
+  export const stdin: object;
+  export const stdout: { write(text: string): boolean };
+}
+declare module 'node:readline' {
+  export function createInterface(options: { input: object }): AsyncIterable<string>;
+}
+declare function require(name: string): unknown;

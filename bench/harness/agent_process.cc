@@ -1,0 +1,83 @@
+#include "bench/harness/agent_process.h"
+
+#include <fmt/format.h>
+#include <signal.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdint>
+#include <filesystem>
+#include <fstream>
+#include <nlohmann/json.hpp>
+
+#include "bench/cluster/monotonic.h"
+#include "bench/cluster/server_process.h"
+#include "bench/harness/metrics_page.h"
+
+namespace holdfast::bench {
+namespace {
+
+constexpr int64_t kAgentReadyLimitNs = 60'000'000'000;
+constexpr absl::Duration kAgentProbeTimeout = absl::Seconds(1);
+constexpr absl::Duration kAgentProbePause = absl::Milliseconds(10);
+
+}  // namespace
+
+absl::Status HasAgent(const std::string& program) {
+  if (access(program.c_str(), X_OK) == 0) return absl::OkStatus();
+  return absl::FailedPreconditionError(
+      fmt::format("there is no program {}: install the package holdfast-agent, run `./dev build "
+                  "holdfast-agent`, or give --agent",
+                  program));
+}
+
+absl::StatusOr<std::unique_ptr<AgentProcess>> AgentProcess::Start(
+    const Terms& terms, LocalCluster& cluster, const std::atomic<bool>& cancelled) {
+  if (absl::Status there = HasAgent(terms.program); !there.ok()) return there;
+  const absl::StatusOr<int> port = cluster.ReservePort();
+  if (!port.ok()) return port.status();
+  const std::string files =
+      std::filesystem::path(cluster.log_file(0)).replace_filename(fmt::format("agent-{}", *port));
+  std::unique_ptr<AgentProcess> agent(new AgentProcess);
+  agent->port_ = *port;
+  agent->log_file_ = files + ".log";
+
+  nlohmann::json config = {{"endpoints", terms.endpoints}, {"disk_dir", files}};
+  config["listen"][0]["address"] = agent->endpoint();
+  config["prefixes"][0]["prefix"] = terms.prefix;
+  const std::string config_file = files + ".json";
+  if (!(std::ofstream(config_file) << config << std::flush)) {
+    return absl::UnavailableError("cannot write " + config_file);
+  }
+  const auto pid = StartServer(terms.program, {"--config", config_file}, agent->log_file_);
+  if (!pid.ok()) return pid.status();
+  agent->pid_ = *pid;
+  if (absl::Status ready = agent->AwaitReady(cancelled); !ready.ok()) return ready;
+  return agent;
+}
+
+AgentProcess::~AgentProcess() {
+  if (pid_ == 0) return;
+  kill(pid_, SIGKILL);
+  TEMP_FAILURE_RETRY(waitpid(pid_, nullptr, 0));
+}
+
+std::string AgentProcess::endpoint() const { return fmt::format("127.0.0.1:{}", port_); }
+
+std::string AgentProcess::LastLogLine() const { return LastLineOf(log_file_); }
+
+absl::Status AgentProcess::AwaitReady(const std::atomic<bool>& cancelled) const {
+  const int64_t give_up_ns = MonotonicNs() + kAgentReadyLimitNs;
+  while (!HttpGet(endpoint(), "/readyz", kAgentProbeTimeout).ok()) {
+    if (cancelled) return absl::CancelledError("interrupted");
+    const bool ended = WaitForEnd(pid_, kAgentProbePause);
+    if (ended || MonotonicNs() > give_up_ns) {
+      return absl::UnavailableError(fmt::format("the agent {}; its log ends with: {}",
+                                                ended ? "ended" : "is not ready", LastLogLine()));
+    }
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace holdfast::bench

@@ -1,0 +1,317 @@
+#include "bench/suites/agent.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <functional>
+#include <numeric>
+#include <string_view>
+#include <utility>
+
+#include "base/strings.h"
+#include "bench/cluster/monotonic.h"
+#include "bench/harness/metrics_page.h"
+#include "bench/harness/put_load.h"
+#include "bench/harness/session.h"
+#include "bench/harness/watchers.h"
+#include "etcd/rpc.pb.h"
+
+namespace holdfast::bench {
+namespace {
+
+constexpr absl::Duration kAgentSettleLimit = absl::Seconds(10);
+constexpr int64_t kTurnPatienceNs = 30'000'000'000;
+constexpr absl::Duration kTurnPoll = absl::Milliseconds(10);
+
+absl::Status AwaitInTurn(const char* what, const std::atomic<bool>& cancelled,
+                         const std::function<bool()>& done) {
+  const int64_t give_up_ns = MonotonicNs() + kTurnPatienceNs;
+  while (!done()) {
+    if (MonotonicNs() > give_up_ns) {
+      return absl::DeadlineExceededError(fmt::format("not within 30s: {}", what));
+    }
+    if (absl::Status status = SleepFor(kTurnPoll, cancelled); !status.ok()) return status;
+  }
+  return absl::OkStatus();
+}
+
+// --- memory ---
+
+constexpr char kEmptyTitle[] = "memory, one key";
+constexpr char kCopyTitle[] = "memory, a large copy";
+constexpr double kMegabyte = 1e6;
+constexpr double kMemoryGoalMb = 20;
+// Memory is that of an agent in use: so many gets and passed calls come first.
+constexpr uint64_t kCallsBeforeMemory = 1000;
+
+absl::Status UseAgent(const AgentSite& site, const AgentProcess& agent, const DataShape& shape,
+                      uint64_t keys) {
+  const auto channels = RawChannels::Open({agent.endpoint()}, 1);
+  if (!channels.ok()) return channels.status();
+  CallPlan plan;
+  plan.method = "/etcdserverpb.KV/Range";
+  plan.calls = kCallsBeforeMemory;
+  plan.request = [&shape, keys](uint64_t n) {
+    etcdserverpb::RangeRequest request;
+    request.set_key("not copied");
+    if (n % 2 == 0) shape.WriteKey(n % keys, request.mutable_key());
+    return Pack(request);
+  };
+  return RunCalls(**channels, plan, site.cancelled).status();
+}
+
+absl::Status MeasureAgentMemory(const AgentSite& site, const char* title, const std::string& prefix,
+                                uint64_t bytes, Turn& turn) {
+  const uint64_t record = site.options.key_size + site.options.value_size;
+  const uint64_t keys = std::max<uint64_t>(1, bytes / record);
+  const auto agent = site.StartAgent(prefix, keys);
+  if (!agent.ok()) return agent.status();
+  absl::Status status = UseAgent(site, **agent, site.Shape(prefix), keys);
+  if (!status.ok()) return status;
+  // Until the copy is on disk.
+  status = SleepUntilQuiet({(*agent)->pid()}, kAgentSettleLimit, site.cancelled,
+                           std::max(site.options.warmup, kBrieflyQuiet))
+               .status();
+  if (!status.ok()) return status;
+  const absl::StatusOr<ProcessUsage> usage = ReadProcessUsage((*agent)->pid());
+  if (!usage.ok()) return usage.status();
+  const double rss = double(usage->rss_bytes) / kMegabyte;
+  const double anon = double(usage->rss_anon_bytes) / kMegabyte;
+  const double data = double(keys * record) / kMegabyte;
+  Progress(Side::kHoldfast, fmt::format("{}: {} MB", title, ShortNumber(rss)));
+  turn.tables.push_back({title,
+                         {{"keys", "", double(keys), Better::kNeither},
+                          {"data", "MB", data, Better::kNeither},
+                          {"rss", "MB", rss, Better::kLower},
+                          {"anon", "MB", anon, Better::kLower},
+                          {"rss_less_data", "MB", rss - data, Better::kLower},
+                          {"anon_less_data", "MB", anon - data, Better::kLower}}});
+  return absl::OkStatus();
+}
+
+// --- watches ---
+
+constexpr char kWatchedPrefix[] = "watched/";
+constexpr uint64_t kWatchedKeys = 100;
+constexpr uint32_t kWatchConnectionsMax = 100;
+// A second: what this process reads with a fraction of a core. It sets the rate of the puts.
+constexpr double kDeliveries = 20'000;
+constexpr double kWatchedPutsMax = 100;
+
+std::string WatchesTitle(uint32_t watches) { return fmt::format("{} watches", watches); }
+
+// Watches of the whole prefix: every put is for all of them.
+class WatchCrowd {
+ public:
+  WatchCrowd(const AgentSite& site, uint32_t watches)
+      : site_(site),
+        watches_(watches),
+        rate_(std::min(kDeliveries / watches, kWatchedPutsMax)),
+        shape_(site.Shape(kWatchedPrefix)) {}
+
+  // Adds metrics whose names begin with `name`.
+  absl::Status Measure(const std::string& name, const std::string& endpoint, Table& table,
+                       Turn& turn) const {
+    const size_t streams = std::gcd(watches_, kWatchConnectionsMax);
+    const auto channels = RawChannels::Open({endpoint}, streams);
+    if (!channels.ok()) return channels.status();
+    const auto watchers = Watchers::Open(**channels, Plan(streams), site_.cancelled);
+    if (!watchers.ok()) return watchers.status();
+    const auto puts = Put(**watchers);
+    if (!puts.ok()) return puts.status();
+    const absl::StatusOr<double> in_store = StoreWatches();
+    if (!in_store.ok()) return in_store.status();
+    const Watchers::Result events = (*watchers)->Close((*puts)->puts(), watches_);
+
+    const std::string where = fmt::format("{} at the {}", table.title, name);
+    if (std::string text = (*puts)->Complaint(); !text.empty()) turn.notes.push_back(text);
+    if (events.missed + events.doubled + events.out_of_order + events.strangers > 0) {
+      turn.wrong.push_back(
+          fmt::format("{}: {} events missed, {} doubled, {} out of order, {} of no put", where,
+                      events.missed, events.doubled, events.out_of_order, events.strangers));
+    }
+    for (const std::string& error : events.errors) {
+      turn.wrong.push_back(fmt::format("{}: {}", where, error));
+    }
+    const auto ms = [&events](double q) { return double(events.latency.QuantileNs(q)) * 1e-6; };
+    Progress(Side::kHoldfast, fmt::format("{}: {} in the store", where, *in_store));
+    table.metrics.insert(table.metrics.end(),
+                         {{name + "_store_watches", "", *in_store, Better::kLower},
+                          {name + "_puts", "", double((*puts)->puts().size()), Better::kNeither},
+                          {name + "_events", "", double(events.events), Better::kNeither},
+                          {name + "_p50", "ms", ms(0.5), Better::kLower},
+                          {name + "_p99", "ms", ms(0.99), Better::kLower}});
+    return absl::OkStatus();
+  }
+
+  absl::Status AwaitNoWatches() const {
+    return AwaitInTurn("the members have no watches", site_.cancelled,
+                       [this] { return StoreWatches().value_or(1) == 0; });
+  }
+
+ private:
+  // Of all members.
+  absl::StatusOr<double> StoreWatches() const {
+    double watches = 0;
+    for (const std::string& endpoint : site_.servers.endpoints) {
+      const auto page = HttpGet(endpoint, "/metrics", site_.options.timeout);
+      if (!page.ok()) return page.status();
+      watches += SumOfMetric(*page, "etcd_debugging_mvcc_watcher_total");
+    }
+    return watches;
+  }
+
+  absl::Duration PutsFor() const { return site_.options.warmup + site_.options.duration; }
+
+  WatcherPlan Plan(size_t streams) const {
+    WatcherPlan plan;
+    plan.watchers = watches_;
+    plan.streams = streams;
+    plan.range = [this](uint64_t) {
+      return std::pair<std::string, std::string>(kWatchedPrefix, shape_.PrefixEnd());
+    };
+    plan.is_for = [](uint64_t, uint64_t) { return true; };
+    plan.puts_max = uint64_t(rate_ * absl::ToDoubleSeconds(PutsFor())) + 1000;
+    return plan;
+  }
+
+  // To the member, whoever is watched. Returns when their events have come, or will not.
+  absl::StatusOr<std::unique_ptr<PutLoad>> Put(Watchers& watchers) const {
+    PutLoadOptions load = PutLoadOptionsOf(site_.options, {site_.member()});
+    load.rate = rate_;
+    load.stamps = true;
+    load.key = [](uint64_t n) { return n % kWatchedKeys; };
+    load.limit = PutsFor() + absl::Seconds(2);
+    watchers.SetWindow(MonotonicNs() + absl::ToInt64Nanoseconds(site_.options.warmup), INT64_MAX);
+    auto puts = PutLoad::Start(shape_, load, site_.cancelled);
+    if (!puts.ok()) return puts;
+    if (absl::Status status = SleepFor(PutsFor(), site_.cancelled); !status.ok()) return status;
+    (*puts)->Stop();
+    const uint64_t made = (*puts)->Between(0, INT64_MAX).ok;
+    if (made == 0) return absl::UnavailableError("no put was made within --duration");
+    absl::Status all = AwaitInTurn("all events come", site_.cancelled,
+                                   [&] { return watchers.events() >= made * watches_; });
+    if (absl::IsCancelled(all)) return all;  // Close() counts what is missing
+    return puts;
+  }
+
+  const AgentSite& site_;
+  const uint32_t watches_;
+  const double rate_;
+  const DataShape shape_;
+};
+
+absl::Status MeasureAgentWatches(const AgentSite& site, Turn& turn) {
+  for (const uint32_t watches : site.options.agent.watches) {
+    const WatchCrowd crowd(site, watches);
+    Table table = {.title = WatchesTitle(watches), .metrics = {}};
+    for (const bool through_agent : {site.run % 2 == 1, site.run % 2 == 0}) {
+      // Neither agents nor watches of what came before are counted.
+      if (absl::Status status = crowd.AwaitNoWatches(); !status.ok()) return status;
+      absl::StatusOr<std::unique_ptr<AgentProcess>> agent = nullptr;
+      if (through_agent) agent = site.StartAgent(kWatchedPrefix, kWatchedKeys);
+      if (!agent.ok()) return agent.status();
+      absl::Status status = through_agent
+                                ? crowd.Measure("agent", (*agent)->endpoint(), table, turn)
+                                : crowd.Measure("member", site.member(), table, turn);
+      if (!status.ok()) return status;
+    }
+    // The same order in every turn.
+    std::ranges::stable_partition(
+        table.metrics, [](const Metric& metric) { return metric.name.starts_with("member"); });
+    turn.tables.push_back(std::move(table));
+  }
+  return absl::OkStatus();
+}
+
+// --- all of it ---
+
+bool HasAgentPart(const Options& options, std::string_view part) {
+  return std::ranges::count(options.agent.parts, part) > 0;
+}
+
+absl::StatusOr<Turn> TakeAgentTurn(const Options& options, uint32_t run,
+                                   const std::atomic<bool>& cancelled) {
+  const auto servers = OpenServers(options, Side::kHoldfast, cancelled);
+  if (!servers.ok()) return servers.status();
+  absl::StatusOr<int> leader;
+  absl::Status status = AwaitInTurn("the members name one leader", cancelled, [&] {
+    leader = servers->cluster->Leader();
+    return leader.ok();
+  });
+  if (!status.ok()) return status;
+  const AgentSite site = {options, cancelled, *servers, *leader, run};
+  Turn turn;
+  turn.version = servers->version;
+  if (HasAgentPart(options, "calls")) status = MeasureAgentCalls(site, turn);
+  if (status.ok() && HasAgentPart(options, "watches")) status = MeasureAgentWatches(site, turn);
+  // Last: the members go on working off its load.
+  if (status.ok() && HasAgentPart(options, "memory")) {
+    status = MeasureAgentMemory(site, kEmptyTitle, "small/", 0, turn);
+    if (status.ok()) {
+      status = MeasureAgentMemory(site, kCopyTitle, "large/", options.agent.copy_bytes, turn);
+    }
+  }
+  if (absl::IsCancelled(status)) return status;
+  if (!status.ok()) turn.wrong.emplace_back(base::Message(status));
+  if (servers->cluster->Leader().value_or(-1) != *leader) {
+    turn.notes.emplace_back("the member did not lead to the end");
+  }
+  return turn;
+}
+
+std::vector<SuiteGoal> AgentGoals(const Options& options) {
+  std::vector<SuiteGoal> goals;
+  const auto at_most = [&goals](const std::string& table, const char* metric, double bound) {
+    goals.push_back({.table = table, .metric = metric, .bound = bound, .at_least = false});
+  };
+  if (HasAgentPart(options, "calls")) AddAgentCallGoals(goals);
+  if (HasAgentPart(options, "watches")) {
+    for (const uint32_t watches : options.agent.watches) {
+      at_most(WatchesTitle(watches), "agent_store_watches", 1);
+    }
+  }
+  if (HasAgentPart(options, "memory")) {
+    for (const char* const metric : {"rss", "anon"}) at_most(kEmptyTitle, metric, kMemoryGoalMb);
+    for (const char* const metric : {"rss_less_data", "anon_less_data"}) {
+      at_most(kCopyTitle, metric, kMemoryGoalMb);
+    }
+  }
+  return goals;
+}
+
+}  // namespace
+
+DataShape AgentSite::Shape(const std::string& prefix) const {
+  return {prefix, options.key_size, options.value_size, options.seed};
+}
+
+absl::StatusOr<std::unique_ptr<AgentProcess>> AgentSite::StartAgent(const std::string& prefix,
+                                                                    uint64_t keys) const {
+  Options load = options;
+  load.key_prefix = prefix;
+  const auto session = Session::Open(load, {member()}, {}, cancelled);
+  if (!session.ok()) return session.status();
+  if (const auto loaded = (*session)->Load(keys); !loaded.ok()) return loaded.status();
+  auto agent = AgentProcess::Start(
+      {.program = options.agent.program, .endpoints = {member()}, .prefix = prefix},
+      *servers.cluster, cancelled);
+  if (!agent.ok()) return agent;
+  const auto quiet = SleepUntilQuiet(servers.pids, kAgentSettleLimit, cancelled, kBrieflyQuiet);
+  if (!quiet.ok()) return quiet.status();
+  return agent;
+}
+
+absl::StatusOr<BenchReport> AgentBench(const Options& options, const std::atomic<bool>& cancelled) {
+  if (absl::Status there = HasAgent(options.agent.program); !there.ok()) return there;
+  const std::string load = fmt::format(
+      "{} and one client, both at the leader; values of {} B; {} slices of {} each way; amid puts: "
+      "{} a second",
+      options.agent.program, options.value_size, options.agent.slices,
+      absl::FormatDuration(options.agent.slice), options.rate);
+  return SideBySide(
+      options, load, [&](Side, uint32_t run) { return TakeAgentTurn(options, run, cancelled); },
+      AgentGoals(options));
+}
+
+}  // namespace holdfast::bench

@@ -1,0 +1,222 @@
+// One client, one call at a time: to the member and through the agent in alternating slices, so
+// that whatever else the machine does hits both.
+#include <fmt/format.h>
+
+#include <chrono>
+#include <utility>
+
+#include "base/rng.h"
+#include "bench/cluster/dial.h"
+#include "bench/cluster/monotonic.h"
+#include "bench/harness/put_load.h"
+#include "bench/suites/agent.h"
+#include "etcd/rpc.grpc.pb.h"
+
+namespace holdfast::bench {
+namespace {
+
+constexpr char kCopiedPrefix[] = "calls/";
+constexpr char kOtherPrefix[] = "other/";
+constexpr uint64_t kCallKeys = 1000;
+
+enum class CallOp { kSerializable, kLinearizable, kPutOutside, kPutInside };
+// Of keys outside the agent's prefix, at the member.
+enum class OtherWrites { kNone, kAtRate, kBeforeEach };
+
+struct CallKind {
+  const char* title;
+  CallOp op;
+  OtherWrites others;
+  const char* goal_metric;  // null: it has no goal
+  double bound;
+
+  bool reads() const { return op == CallOp::kSerializable || op == CallOp::kLinearizable; }
+};
+constexpr CallKind kCallKinds[] = {
+    {"serializable get", CallOp::kSerializable, OtherWrites::kNone, "ratio", 0.6},
+    {"linearizable get", CallOp::kLinearizable, OtherWrites::kNone, "ratio", 1.7},
+    {"linearizable, amid puts", CallOp::kLinearizable, OtherWrites::kAtRate, "ratio", 1.7},
+    {"linearizable, behind a put", CallOp::kLinearizable, OtherWrites::kBeforeEach, nullptr, 0},
+    {"put outside the prefix", CallOp::kPutOutside, OtherWrites::kNone, "added", 0.2},
+    {"put inside the prefix", CallOp::kPutInside, OtherWrites::kNone, nullptr, 0}};
+
+// To the member, or through the agent.
+struct CallWay {
+  std::unique_ptr<etcdserverpb::KV::Stub> stub;
+  LatencyHistogram latency = {};
+  uint64_t from_copy = 0;  // reads that were marked as they should be
+};
+
+bool HasTrailer(const grpc::ClientContext& context, const char* name, const char* value) {
+  const auto& trailers = context.GetServerTrailingMetadata();
+  const auto found = trailers.find(name);
+  return found != trailers.end() && found->second == value;
+}
+
+class CallPairs {
+ public:
+  CallPairs(const AgentSite& site, const AgentProcess& agent, const CallKind& kind)
+      : site_(site),
+        kind_(kind),
+        agent_pid_(agent.pid()),
+        copied_(site.Shape(kCopiedPrefix)),
+        other_(site.Shape(kOtherPrefix)),
+        rng_(site.options.seed + site.run),
+        member_{.stub = etcdserverpb::KV::NewStub(Dial(site.member()))},
+        agent_{.stub = etcdserverpb::KV::NewStub(Dial(agent.endpoint()))} {}
+
+  absl::Status Measure(Turn& turn) {
+    std::unique_ptr<PutLoad> puts;
+    if (kind_.others == OtherWrites::kAtRate) {
+      PutLoadOptions load = PutLoadOptionsOf(site_.options, {site_.member()});
+      load.key = [](uint64_t n) { return n % kCallKeys; };
+      auto started = PutLoad::Start(other_, load, site_.cancelled);
+      if (!started.ok()) return started.status();
+      puts = *std::move(started);
+    }
+    if (absl::Status warm = Slices(1); !warm.ok()) return warm;
+    for (CallWay* way : {&member_, &agent_}) *way = {.stub = std::move(way->stub)};
+
+    std::vector<pid_t> pids = site_.servers.pids;
+    pids.push_back(agent_pid_);
+    const CpuSample begin = TakeCpuSample(pids);
+    if (absl::Status status = Slices(site_.options.agent.slices); !status.ok()) return status;
+    const double others = OtherCores(begin, TakeCpuSample(pids));
+    if (puts != nullptr) {
+      puts->Stop();
+      if (std::string text = puts->Complaint(); !text.empty()) turn.notes.push_back(text);
+    }
+    Report(others, turn);
+    return absl::OkStatus();
+  }
+
+ private:
+  absl::Status Slices(uint32_t pairs) {
+    for (uint32_t i = 0; i < 2 * pairs; ++i) {
+      // Member, agent, agent, member: neither always comes first.
+      CallWay& way = (i + 1) / 2 % 2 == 0 ? member_ : agent_;
+      const int64_t end_ns = MonotonicNs() + absl::ToInt64Nanoseconds(site_.options.agent.slice);
+      do {
+        if (site_.cancelled) return absl::CancelledError("interrupted");
+        if (absl::Status status = Call(way); !status.ok()) return status;
+      } while (MonotonicNs() < end_ns);
+    }
+    return absl::OkStatus();
+  }
+
+  absl::Status Call(CallWay& way) {
+    if (!kind_.reads()) {
+      return Put(way, kind_.op == CallOp::kPutInside ? copied_ : other_, &way.latency);
+    }
+    if (kind_.others == OtherWrites::kBeforeEach) {
+      if (absl::Status status = Put(member_, other_, nullptr); !status.ok()) return status;
+    }
+    return Get(way);
+  }
+
+  absl::Status Get(CallWay& way) {
+    etcdserverpb::RangeRequest request;
+    copied_.WriteKey(rng_.Below(kCallKeys), request.mutable_key());
+    request.set_serializable(kind_.op == CallOp::kSerializable);
+    etcdserverpb::RangeResponse reply;
+    grpc::ClientContext context;
+    SetDeadline(context);
+    const int64_t sent_ns = MonotonicNs();
+    const grpc::Status status = way.stub->Range(&context, request, &reply);
+    way.latency.Record(MonotonicNs() - sent_ns);
+    if (!status.ok()) return Failure(way, status.error_message());
+    if (reply.kvs_size() != 1 || reply.kvs(0).value().size() != copied_.value_size()) {
+      return Failure(way, "the answer lacks " + request.key());
+    }
+    // An answer that was passed on, or that nobody confirmed, is not the one to be measured.
+    if (HasTrailer(context, "holdfast-source", "mirror") &&
+        (request.serializable() || HasTrailer(context, "holdfast-consistency", "linearizable"))) {
+      ++way.from_copy;
+    }
+    return absl::OkStatus();
+  }
+
+  absl::Status Put(const CallWay& way, const DataShape& shape, LatencyHistogram* latency) {
+    const uint64_t key = rng_.Below(kCallKeys);
+    etcdserverpb::PutRequest request;
+    shape.WriteKey(key, request.mutable_key());
+    request.set_value(std::string(shape.Value(key, ++puts_)));
+    etcdserverpb::PutResponse reply;
+    grpc::ClientContext context;
+    SetDeadline(context);
+    const int64_t sent_ns = MonotonicNs();
+    const grpc::Status status = way.stub->Put(&context, request, &reply);
+    if (latency != nullptr) latency->Record(MonotonicNs() - sent_ns);
+    return status.ok() ? absl::OkStatus() : Failure(way, status.error_message());
+  }
+
+  void SetDeadline(grpc::ClientContext& context) const {
+    context.set_deadline(std::chrono::system_clock::now() +
+                         absl::ToChronoNanoseconds(site_.options.timeout));
+  }
+
+  absl::Status Failure(const CallWay& way, const std::string& why) const {
+    return absl::UnavailableError(
+        fmt::format("{}, at the {}: {}", kind_.title, &way == &agent_ ? "agent" : "member", why));
+  }
+
+  void Report(double others, Turn& turn) const {
+    const auto ms = [](const CallWay& way, double q) {
+      return double(way.latency.QuantileNs(q)) * 1e-6;
+    };
+    const double direct = ms(member_, 0.5), through = ms(agent_, 0.5);
+    const uint64_t calls = agent_.latency.count();
+    Table table = {kind_.title,
+                   {{"member_p50", "ms", direct, Better::kLower},
+                    {"agent_p50", "ms", through, Better::kLower},
+                    {"ratio", "x", through / direct, Better::kLower},
+                    {"added", "ms", through - direct, Better::kLower},
+                    {"member_p99", "ms", ms(member_, 0.99), Better::kLower},
+                    {"agent_p99", "ms", ms(agent_, 0.99), Better::kLower},
+                    {"agent_calls", "", double(calls), Better::kNeither}}};
+    if (kind_.reads()) {
+      table.metrics.push_back({"from_copy", "", double(agent_.from_copy), Better::kNeither});
+      if (agent_.from_copy < calls) {
+        turn.notes.push_back(fmt::format("{}: {} of {} answers were passed on, or not confirmed",
+                                         kind_.title, calls - agent_.from_copy, calls));
+      }
+    }
+    table.metrics.push_back({"others_cpu", "cores", others, Better::kNeither});
+    Progress(Side::kHoldfast, fmt::format("{}: {} ms at the member, {} ms at the agent",
+                                          kind_.title, ShortNumber(direct), ShortNumber(through)));
+    AddMeasured(std::move(table), turn);
+  }
+
+  const AgentSite& site_;
+  const CallKind& kind_;
+  const pid_t agent_pid_;
+  const DataShape copied_;
+  const DataShape other_;
+  base::Rng rng_;
+  CallWay member_;
+  CallWay agent_;
+  uint64_t puts_ = 0;
+};
+
+}  // namespace
+
+absl::Status MeasureAgentCalls(const AgentSite& site, Turn& turn) {
+  const auto agent = site.StartAgent(kCopiedPrefix, kCallKeys);
+  if (!agent.ok()) return agent.status();
+  for (const CallKind& kind : kCallKinds) {
+    if (absl::Status status = CallPairs(site, **agent, kind).Measure(turn); !status.ok()) {
+      return status;
+    }
+  }
+  return absl::OkStatus();
+}
+
+void AddAgentCallGoals(std::vector<SuiteGoal>& goals) {
+  for (const CallKind& kind : kCallKinds) {
+    if (kind.goal_metric == nullptr) continue;
+    goals.push_back(
+        {.table = kind.title, .metric = kind.goal_metric, .bound = kind.bound, .at_least = false});
+  }
+}
+
+}  // namespace holdfast::bench

@@ -1,0 +1,84 @@
+#!/usr/bin/env python3
+"""holdfast-bench agent, and the agent's rows of june-12: what is reported, not how fast it was.
+
+agent_process_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd, holdfast-agent)
+"""
+
+import json
+import os
+import sys
+import unittest
+from unittest import mock
+
+from auth_process_test import SEED, BenchTest, bench
+
+BRIEFLY = "agent --slices 2 --slice 10ms --rate 100 --warmup 0s --duration 300ms --copy-bytes 280K"
+GETS = ["serializable get", "linearizable get", "linearizable, amid puts", "linearizable, behind a put"]
+PUTS = ["put outside the prefix", "put inside the prefix"]
+
+
+class Suite(BenchTest):
+    def test_every_part_tells_its_figures_and_goals(self):
+        report = self.report(bench(f"{BRIEFLY} --runs 2 --watches 7,1000", self.folder))
+        self.assertEqual([(goal["metric"], goal["goal"]["at_most"]) for goal in report["goals"]],
+                         [("ratio", 0.6), ("ratio", 1.7), ("ratio", 1.7), ("added", 0.2),
+                          ("agent_store_watches", 1), ("agent_store_watches", 1),
+                          ("rss", 20), ("anon", 20), ("rss_less_data", 20), ("anon_less_data", 20)])
+        self.assertNotIn("not measured", [goal["verdict"] for goal in report["goals"]])
+        turns = report["sides"]["holdfast"]["runs"]
+        self.assertEqual(len(turns), 2)
+        for turn in turns:
+            tables = {title: {name: metric["value"] for name, metric in table.items()}
+                      for title, table in turn["tables"].items()}
+            for title in GETS + PUTS:
+                calls = tables[title]
+                self.assertGreaterEqual(calls["agent_calls"], 2)
+                self.assertEqual(calls["ratio"], calls["agent_p50"] / calls["member_p50"])
+                self.assertEqual(calls["added"], calls["agent_p50"] - calls["member_p50"])
+                self.assertEqual("from_copy" in calls, title in GETS)
+            self.assertEqual(tables[GETS[0]]["from_copy"], tables[GETS[0]]["agent_calls"])
+            for count in (7, 1000):
+                watches = tables[f"{count} watches"]
+                self.assertEqual((watches["agent_store_watches"], watches["member_store_watches"]), (1, count))
+                for way in ("agent", "member"):
+                    self.assertEqual(watches[f"{way}_events"], count * watches[f"{way}_puts"])
+            for title, keys in (("memory, one key", 1), ("memory, a large copy", 1024)):
+                self.assertEqual(tables[title]["keys"], keys)
+                self.assertTrue(0 < tables[title]["anon"] < tables[title]["rss"])
+
+    def test_mistakes_are_named(self):
+        ends = self.folder / "ends"
+        ends.write_text("#!/bin/sh\necho no room >&2\n")
+        ends.chmod(0o700)
+        for words, code, cause in (("--parts all", 2, "calls,memory,watches"), ("--slices 0", 2, "--slices"),
+                                   ("--watches 0", 2, "--watches"), ("--watches 5,5", 2, "--watches"),
+                                   ("--rate 0", 2, "--rate"), ("--copy-bytes 1G", 2, "--copy-bytes"),
+                                   ("--tls", 2, "--tls"), ("--agent ./none", 1, "no program ./none"),
+                                   ("--runs 1 --agent ./ends", 1, "the agent ended; its log ends with: no room")):
+            done = bench("agent " + words, self.folder)
+            self.assertEqual(done.returncode, code, words)
+            self.assertIn(cause, done.stdout + done.stderr)
+
+
+class June12(BenchTest):
+    """That the rows pass is shown by drill_process_test."""
+
+    def test_a_client_that_lies_fails_and_one_that_is_missing_is_named(self):
+        # In place of Node, and without etcdctl: always the first revision, and always fresh.
+        node = self.folder / "node"
+        node.write_text("#!/bin/sh\nwhile read -r key; do echo ok 1 0 proven stale; done\n")
+        node.chmod(0o700)
+        (self.folder / "etcd3").mkdir()
+        with mock.patch.dict(os.environ, PATH=str(self.folder), NODE_PATH=str(self.folder)):
+            done = bench("drill june-12 --duration 4s --without-etcd", self.folder)
+        self.assertEqual(done.returncode, 1, done.stderr)
+        drill, = json.loads(done.stdout)["drills"]
+        self.assertEqual([goal["what"] for goal in drill["goals"] if "agent" in goal["what"] and not goal["met"]],
+                         ["Node through the agent: ages too small",
+                          "Node through the agent: ages short of the outage, or none"])
+        self.assertIn("the row of Go is left out", str(drill["notes"]))
+
+
+if __name__ == "__main__":
+    print(f"HOLDFAST_SEED={SEED}", file=sys.stderr)
+    unittest.main(argv=[sys.argv[0], "-v", *sys.argv[2:]])
