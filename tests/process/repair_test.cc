@@ -143,6 +143,9 @@ bool WaitForVoters(const bench::LocalCluster& cluster, int ask, size_t members,
 }
 
 void ExpectEqual(bench::LocalCluster& cluster, const std::set<std::string>& acked) {
+  // The list of members calls one a voter that was repaired in an earlier life, and does not listen
+  // yet in this one.
+  ASSERT_TRUE(cluster.WaitForLeader(kGiveUp).ok());
   uint64_t revision = 0;
   {
     auto client = OpenClient(cluster.Endpoints());
