@@ -17,7 +17,7 @@ set(holdfast_inner_objects $<TARGET_OBJECTS:holdfast_base> $<TARGET_OBJECTS:hold
 # One archive that needs no other of ours: the objects of base/ and api/ are inside, so that a
 # service links libholdfast.a and Debian's packages, whether in this tree or installed.
 add_library(holdfast_client STATIC
-  c_api.cc client.cc config_json.cc endpoint.cc error.cc freshness.cc observer.cc options.cc
+  c_api.cc client.cc config_json.cc endpoint.cc engine.cc error.cc freshness.cc observer.cc options.cc
   login_secret.cc policy.cc process.cc tls_files.cc
   call/call.cc call/call_errors.cc call/call_stats.cc call/connections.cc call/credentials.cc
   call/dispatcher.cc call/endpoint_set.cc call/event_loop.cc call/exchange_link.cc

@@ -3,6 +3,7 @@
 
 #include <memory>
 #include <optional>
+#include <string>
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
@@ -44,6 +45,9 @@ void SetMaybeCommitted(absl::Status& status);
 // By which Client::Resolve knows the write again; 0: not in the status. Numbers are of one process.
 void SetWriteTicket(absl::Status& status, uint64_t ticket);
 uint64_t WriteTicket(const absl::Status& status);
+// The server's own words, of a refusal; nullopt: the status is none.
+void SetServerSaid(absl::Status& status, const std::string& text);
+std::optional<std::string> ServerSaid(const absl::Status& status);
 void SetRetryAfter(absl::Status& status, absl::Duration delay);
 void SetBestAvailable(absl::Status& status, const Freshness& fresh);
 

@@ -11,14 +11,13 @@
 
 #include "absl/synchronization/notification.h"
 #include "base/check.h"
-#include "base/rng.h"
 #include "base/strings.h"
 #include "client/call/dispatcher.h"
 #include "client/call/grpc_use.h"
 #include "client/call/session.h"
 #include "client/call/wire.h"
 #include "client/claim.h"
-#include "client/disk/machine_clock.h"
+#include "client/engine.h"
 #include "client/mirror/mirror_set.h"
 #include "client/process.h"
 #include "client/tls_files.h"
@@ -121,34 +120,14 @@ absl::StatusOr<T> WaitFor(const internal::EventLoop& loop, StartFunction start) 
 
 class Client::Impl {
  public:
-  explicit Impl(const ClientOptions& options)
-      : dispatcher_(options), sessions_(&dispatcher_, options.exactly_once) {}
+  explicit Impl(const ClientOptions& options) : engine_(options) {}
 
-  // As Client::Open says.
-  absl::Status OpenMirrors(const ClientOptions& options) {
-    if (options.prefixes.empty()) return absl::OkStatus();
-    scheduler_ = std::make_shared<internal::ThreadScheduler>();
-    mirrors_ = std::make_shared<internal::MirrorSet>(
-        internal::MirrorSet::Options{
-            .endpoints = dispatcher_.endpoints(),
-            .prefixes = options.prefixes,
-            .disk_dir = options.disk_dir.empty() ? internal::DefaultCacheDir() : options.disk_dir,
-            .handle_termination = options.handle_termination,
-            .name = options.name.empty() ? internal::ProgramName() : options.name,
-            .observer = options.observer,
-            .clock = dispatcher_.clock(),
-            .max_clock_slow = options.max_clock_slow,
-            .seed = options.seed.value_or(base::RandomSeed()),
-            .surroundings = internal::SurroundingsOf(dispatcher_.clock()),
-            .logins = dispatcher_.logins()},
-        scheduler_, internal::MakeGrpcUplinks(scheduler_));
-    return mirrors_->Open();
-  }
+  absl::Status OpenMirrors(const ClientOptions& options) { return engine_.OpenMirrors(options); }
 
   internal::MirrorImpl* FindMirror(std::string_view key) const {
-    return mirrors_ == nullptr ? nullptr : mirrors_->Find(key);
+    return mirrors() == nullptr ? nullptr : mirrors()->Find(key);
   }
-  const internal::MirrorSet* mirrors() const { return mirrors_.get(); }
+  const internal::MirrorSet* mirrors() const { return engine_.mirrors(); }
 
   // The answer that this process's own copy gives at once to a read with these options; nullopt:
   // the store is asked. `read(mirror)` reads it.
@@ -216,7 +195,7 @@ class Client::Impl {
 
   // Without the rungs that a never-stale prefix does not have.
   bool NeverStaleIn(std::string_view key, std::string_view range_end) const {
-    return mirrors_ != nullptr && mirrors_->NeverStaleIn(key, range_end);
+    return mirrors() != nullptr && mirrors()->NeverStaleIn(key, range_end);
   }
   ReadOptions Allowed(std::string_view key, std::string_view range_end,
                       const ReadOptions& options) const {
@@ -243,12 +222,7 @@ class Client::Impl {
   const internal::EventLoop& loop() { return dispatcher_.loop(); }
   bool InOwnProcess() const { return dispatcher_.InOwnProcess(); }
   internal::Dispatcher& dispatcher() { return dispatcher_; }
-  void Close() {
-    sessions_.Close();
-    if (mirrors_ != nullptr) mirrors_->Close();
-    if (scheduler_ != nullptr) scheduler_->Stop();
-    dispatcher_.Close();
-  }
+  void Close() { engine_.Close(); }
 
   void Range(CallName what, const RangeQuery& query, const ReadOptions& options,
              Done<Read<RangeResult>> done) {
@@ -501,11 +475,9 @@ class Client::Impl {
     dispatcher_.Start(std::move(spec), std::move(tell));
   }
 
-  const internal::GrpcUse grpc_;  // first: it goes last
-  internal::Dispatcher dispatcher_;
-  internal::WriteSessions sessions_;
-  std::shared_ptr<internal::ThreadScheduler> scheduler_;  // null without mirrors
-  std::shared_ptr<internal::MirrorSet> mirrors_;
+  internal::Engine engine_;
+  internal::Dispatcher& dispatcher_ = engine_.dispatcher();
+  internal::WriteSessions& sessions_ = engine_.sessions();
 };
 
 absl::StatusOr<std::unique_ptr<Client>> Client::Open(Options options) {

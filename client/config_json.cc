@@ -14,124 +14,13 @@
 #include "absl/time/time.h"
 #include "base/secret.h"
 #include "base/strings.h"
+#include "client/config_fields.h"
 
 namespace holdfast::internal {
 namespace {
 
 using nlohmann::json;
-
-// The fields of one object, read once each; what was wrong first is what is told. `path` is of the
-// object, with a dot at its end.
-class Fields {
- public:
-  Fields(const json& object, std::string path) : object_(object), path_(std::move(path)) {
-    if (object.is_object()) return;
-    status_ = absl::InvalidArgumentError(base::ToAbsl(
-        fmt::format("the client's configuration: {} must be an object: {{\"field\": value}}",
-                    path_.empty() ? std::string_view("it")
-                                  : std::string_view(path_).substr(0, path_.size() - 1))));
-  }
-
-  // Each gives false, and leaves `*out` alone, if the field is not there.
-  bool Text(const char* name, std::string* out) {
-    const json* const value = Find(name);
-    if (value == nullptr) return false;
-    if (!value->is_string()) return Fail(name, "must be a text");
-    *out = value->get<std::string>();
-    return true;
-  }
-  bool Bool(const char* name, bool* out) {
-    const json* const value = Find(name);
-    if (value == nullptr) return false;
-    if (!value->is_boolean()) return Fail(name, "must be true or false");
-    *out = value->get<bool>();
-    return true;
-  }
-  bool Number(const char* name, double* out) {
-    const json* const value = Find(name);
-    if (value == nullptr) return false;
-    if (!value->is_number()) return Fail(name, "must be a number");
-    *out = value->get<double>();
-    return true;
-  }
-  template <class Integer>
-  bool Whole(const char* name, Integer* out) {
-    const json* const value = Find(name);
-    if (value == nullptr) return false;
-    if (!value->is_number_unsigned() ||
-        value->get<uint64_t>() > uint64_t{std::numeric_limits<int32_t>::max()}) {
-      return Fail(name, "must be a whole number, from 0 to 2147483647");
-    }
-    *out = static_cast<Integer>(value->get<uint64_t>());
-    return true;
-  }
-  // "250ms", "5m", "4h30m", "inf".
-  bool Duration(const char* name, absl::Duration* out) {
-    const json* const value = Find(name);
-    if (value == nullptr) return false;
-    absl::Duration parsed;
-    if (!value->is_string() || !absl::ParseDuration(value->get<std::string>(), &parsed) ||
-        parsed < absl::ZeroDuration()) {
-      return Fail(name, "must be a duration, as \"250ms\", \"5m\" or \"4h30m\"");
-    }
-    *out = parsed;
-    return true;
-  }
-  bool Texts(const char* name, std::vector<std::string>* out) {
-    const json* const value = Find(name);
-    if (value == nullptr) return false;
-    if (!value->is_array()) return Fail(name, "must be a list of texts");
-    for (const json& one : *value) {
-      if (!one.is_string()) return Fail(name, "must be a list of texts");
-      out->push_back(one.get<std::string>());
-    }
-    return true;
-  }
-  bool Entries(const char* name, std::vector<Entry>* out) {
-    const json* const value = Find(name);
-    if (value == nullptr) return false;
-    if (!value->is_object()) return Fail(name, "must be an object: {\"key\": \"value\"}");
-    for (const auto& [key, text] : value->items()) {
-      if (!text.is_string()) return Fail(name, "must hold texts: {\"key\": \"value\"}");
-      out->push_back({.key = key, .value = text.get<std::string>()});
-    }
-    return true;
-  }
-  const json* Find(const char* name) {
-    known_.push_back(name);
-    if (!object_.is_object()) return nullptr;
-    const auto it = object_.find(name);
-    return it == object_.end() ? nullptr : &*it;
-  }
-
-  // False always, for the functions above.
-  bool Fail(std::string_view name, std::string_view why) {
-    if (status_.ok()) {
-      status_ = absl::InvalidArgumentError(base::ToAbsl(
-          fmt::format("the client's configuration: {}{} {}", path_, base::Printable(name), why)));
-    }
-    return false;
-  }
-  // After all fields were read.
-  absl::Status Status() {
-    if (!object_.is_object()) return status_;
-    for (const auto& [name, value] : object_.items()) {
-      if (std::find(known_.begin(), known_.end(), name) != known_.end()) continue;
-      std::string fields;
-      for (const std::string_view field : known_) {
-        fields += fmt::format("{}{}", fields.empty() ? "" : ", ", field);
-      }
-      Fail(name, fmt::format("is unknown; known are {}", fields));
-    }
-    return status_;
-  }
-
- private:
-  const json& object_;
-  const std::string path_;
-  std::vector<std::string_view> known_;
-  absl::Status status_;
-};
+using Fields = ConfigFields;
 
 // Which fields belong to which rule; a rule's own field anywhere else is a mistake.
 absl::StatusOr<Policy> ParseRule(Fields& fields) {
@@ -205,15 +94,18 @@ void ParseModifiers(Fields& fields, Policy& policy) {
   if (fields.Entries("defaults", &defaults)) policy.Defaults(std::move(defaults));
 }
 
-absl::StatusOr<PrefixOptions> ParsePrefix(const json& object, const std::string& path) {
+absl::StatusOr<PrefixOptions> ParsePrefix(const json& object, const std::string& path,
+                                          const MoreConfig& more) {
   Fields fields(object, path);
   std::string prefix;
   if (!fields.Text("prefix", &prefix)) fields.Fail("prefix", "is missing");
   absl::StatusOr<Policy> policy = ParseRule(fields);
   if (!policy.ok()) return policy.status();
   ParseModifiers(fields, *policy);
+  PrefixOptions options = {std::move(prefix), *std::move(policy)};
+  if (more.of_prefix != nullptr) more.of_prefix(fields, options);
   if (absl::Status status = fields.Status(); !status.ok()) return status;
-  return PrefixOptions{std::move(prefix), *std::move(policy)};
+  return options;
 }
 
 absl::Status ParseRetry(const json& object, RetryPolicy* retry) {
@@ -282,6 +174,10 @@ absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view text) {
   if (root.is_discarded()) {
     return absl::InvalidArgumentError("the client's configuration is not JSON");
   }
+  return ParseClientConfigTree(root, {});
+}
+
+absl::StatusOr<ClientOptions> ParseClientConfigTree(const json& root, const MoreConfig& more) {
   ClientOptions options;
   Fields fields(root, "");
   fields.Texts("endpoints", &options.endpoints);
@@ -294,7 +190,7 @@ absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view text) {
   if (const json* prefixes = fields.Find("prefixes"); prefixes != nullptr) {
     if (!prefixes->is_array()) fields.Fail("prefixes", "must be a list of objects");
     for (size_t i = 0; prefixes->is_array() && i < prefixes->size(); ++i) {
-      auto prefix = ParsePrefix((*prefixes)[i], fmt::format("prefixes[{}].", i));
+      auto prefix = ParsePrefix((*prefixes)[i], fmt::format("prefixes[{}].", i), more);
       if (!prefix.ok()) return prefix.status();
       options.prefixes.push_back(*std::move(prefix));
     }
@@ -312,6 +208,7 @@ absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view text) {
   if (const json* hedge = fields.Find("hedge"); hedge != nullptr) {
     if (absl::Status status = ParseHedge(*hedge, &options.hedge); !status.ok()) return status;
   }
+  if (more.of_root != nullptr) more.of_root(fields);
   if (absl::Status status = fields.Status(); !status.ok()) return status;
   return options;
 }

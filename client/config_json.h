@@ -1,7 +1,10 @@
-// A client's configuration as text, for the C interface.
+// A client's configuration as text, for the C interface and the agent.
 #pragma once
 
+#include <functional>
 #include <string_view>
+
+#include <nlohmann/json_fwd.hpp>
 
 #include "absl/status/statusor.h"
 #include "holdfast/options.h"
@@ -11,5 +14,14 @@ namespace holdfast::internal {
 // The fields are listed in docs/c-api.md. InvalidArgument names the field that is unknown, of the
 // wrong type, or makes no sense; no field is passed over in silence.
 absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view json);
+
+class ConfigFields;
+// For a program whose file has fields of its own among the library's.
+struct MoreConfig {
+  std::function<void(ConfigFields&)> of_root = nullptr;
+  std::function<void(ConfigFields&, PrefixOptions&)> of_prefix = nullptr;
+};
+absl::StatusOr<ClientOptions> ParseClientConfigTree(const nlohmann::json& root,
+                                                    const MoreConfig& more);
 
 }  // namespace holdfast::internal

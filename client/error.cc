@@ -24,6 +24,7 @@ namespace {
 constexpr char kMaybeCommittedUrl[] = "holdfast/maybe-committed";
 constexpr char kWriteTicketUrl[] = "holdfast/write-ticket";
 constexpr char kRetryAfterUrl[] = "holdfast/retry-after-ns";
+constexpr char kServerSaidUrl[] = "holdfast/server-said";
 constexpr char kBestAvailableUrl[] = "holdfast/best-available";
 
 // A payload is bytes, and a clock is not: this gives clocks names. It holds one weak pointer per
@@ -134,6 +135,14 @@ uint64_t WriteTicket(const absl::Status& status) {
   std::vector<uint64_t> f;
   if (!payload || !ParseAll(absl::StrSplit(*payload, ' '), f) || f.size() != 2) return 0;
   return f[0] == ClockNames::Get().process ? f[1] : 0;
+}
+
+void SetServerSaid(absl::Status& status, const std::string& text) {
+  status.SetPayload(kServerSaidUrl, absl::Cord(text));
+}
+
+std::optional<std::string> ServerSaid(const absl::Status& status) {
+  return Payload(status, kServerSaidUrl);
 }
 
 void SetRetryAfter(absl::Status& status, absl::Duration delay) {

@@ -27,9 +27,9 @@
 #include "server/config/data_dir.h"
 #include "server/config/flags.h"
 #include "server/config/version.h"
-#include "server/rpc/grpc_log.h"
 #include "server/server.h"
-#include "server/start/service_manager.h"
+#include "wire/grpc/grpc_log.h"
+#include "wire/service_manager.h"
 
 // Read by jemalloc. Without a thread of its own it gives memory back only while more is asked for,
 // and a member would keep what a flood has taken until the next one.

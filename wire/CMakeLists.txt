@@ -1,7 +1,9 @@
 add_compile_options(${HOLDFAST_MEMBER_OPTIONS})
 
 # What a service is written against (Wire W1).
-add_library(holdfast_wire_service STATIC grpc/relay.cc grpc/service.cc grpc/witness.cc)
+add_library(holdfast_wire_service STATIC
+  grpc/grpc_log.cc grpc/grpc_status.cc grpc/inner_channel.cc grpc/relay.cc grpc/service.cc
+  grpc/witness.cc)
 target_link_libraries(holdfast_wire_service
   PUBLIC holdfast_base gRPC::grpc++ protobuf::libprotobuf PRIVATE OpenSSL::Crypto)
 
@@ -13,9 +15,10 @@ add_library(holdfast_wire STATIC
   client_acceptor.cc connection_table.cc event_loop.cc greeting.cc http_connection.cc
   http_exchange.cc http_message.cc http_server.cc http2_server.cc grpc/call.cc grpc/framing.cc
   grpc/outgoing.cc http2/connection.cc http2/http_stream.cc http2/ledger.cc http2/session.cc
-  http2/head_rules.cc listen_socket.cc socket.cc url.cc)
+  http2/head_rules.cc listen_socket.cc service_manager.cc socket.cc url.cc)
 target_link_libraries(holdfast_wire
   PUBLIC holdfast_wire_service holdfast_wire_tls absl::any_invocable absl::flat_hash_map
   PRIVATE ${HTTP_PARSER} ${NGHTTP2} OpenSSL::SSL ZLIB::ZLIB)
+add_subdirectory(etcd)
 add_subdirectory(link)
 add_subdirectory(tls)

@@ -70,13 +70,21 @@ absl::Status ClientAcceptor::WatchPorts() {
   return absl::OkStatus();
 }
 
+void ClientAcceptor::ClosePorts() {
+  for (const Port& port : ports_) {
+    for (const int fd : port.sockets.fds()) loop_->Forget(fd);
+  }
+  ports_.clear();
+}
+
+void ClientAcceptor::StopListening() {
+  loop_->Post([this] { ClosePorts(); });
+}
+
 void ClientAcceptor::Stop() {
   if (loop_ == nullptr) return;
   loop_->Post([this] {
-    for (const Port& port : ports_) {
-      for (const int fd : port.sockets.fds()) loop_->Forget(fd);
-    }
-    ports_.clear();
+    ClosePorts();
     while (!undecided_.empty()) Remove(undecided_.begin());
   });
   loop_->Stop();

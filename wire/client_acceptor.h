@@ -77,6 +77,9 @@ class ClientAcceptor {
                                                                std::vector<Port> ports);
   ~ClientAcceptor();
 
+  // Closes the listening sockets; who was accepted is still handed on. For sockets that another
+  // process goes on with.
+  void StopListening();
   // Closes the listening sockets and what is undecided; no callback runs after it. Idempotent.
   void Stop();
   // Accepted, and silent until now. Any thread.
@@ -95,6 +98,7 @@ class ClientAcceptor {
 
   ClientAcceptor(const Options& options, std::vector<Port> ports);
   absl::Status WatchPorts();
+  void ClosePorts();
   void Accept(int listen_fd, const Port& port);
   void Greet(Socket socket, const Port& port, bool has_room);
   void Pause();

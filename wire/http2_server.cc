@@ -12,7 +12,8 @@
 namespace holdfast::server {
 
 Http2Server::Http2Server(const Options& options)
-    : ledger_(options.limits.max_connection_bytes, options.limits.max_bytes) {
+    : other_route_{options.other_methods, &unread_counts_},
+      ledger_(options.limits.max_connection_bytes, options.limits.max_bytes) {
   CHECK(options.refusals != nullptr && options.loops > 0);
   http_.options = options.http;
   for (const RpcService* service : options.services) {
@@ -61,8 +62,8 @@ std::shared_ptr<Http2Stream> Http2Server::NewStream(Http2Connection* connection,
     return NewHttpStream(&http_, connection, id, std::move(head));
   }
   const auto it = routes_.find(base::ToAbsl(head.Find(":path").value_or("")));
-  return NewGrpcCall(it != routes_.end() ? it->second : CallRoute{nullptr, &unread_counts_},
-                     connection, id, std::move(head));
+  return NewGrpcCall(it != routes_.end() ? it->second : other_route_, connection, id,
+                     std::move(head));
 }
 
 }  // namespace holdfast::server

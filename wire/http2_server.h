@@ -36,6 +36,8 @@ class Http2Server {
   // What is pointed to outlives the server.
   struct Options {
     std::vector<RpcService*> services;
+    // Takes the calls that no service names. Null: they are UNIMPLEMENTED.
+    const RpcMethod* other_methods = nullptr;
     // Where the calls of a path are counted; null, or a null result: nowhere.
     std::function<CallCounts*(std::string_view path)> counts_of;
     // Its handlers, and the sizes of a body and of a stream's buffer.
@@ -67,6 +69,7 @@ class Http2Server {
 
   absl::flat_hash_map<std::string, CallRoute> routes_;
   CallCounts unread_counts_;
+  const CallRoute other_route_;
   Ledger ledger_;
   HttpHandling http_;
   std::vector<std::unique_ptr<Http2Worker>> workers_;

@@ -23,6 +23,8 @@ absl::Status CheckCanListen(std::string_view flag, const std::vector<Url>& urls)
 class ListenSockets {
  public:
   ListenSockets() = default;
+  // Takes sockets that listen already, and do not block.
+  explicit ListenSockets(std::vector<int> fds) : fds_(std::move(fds)) {}
   ~ListenSockets();
   ListenSockets(ListenSockets&& other) noexcept : fds_(std::exchange(other.fds_, {})) {}
   ListenSockets& operator=(ListenSockets&& other) noexcept {

@@ -220,9 +220,11 @@ absl::Status CallErrors::StillInDoubt(std::string_view why) const {
 absl::Status CallErrors::Refused(size_t endpoint, const grpc::Status& status,
                                  std::string_view said) const {
   // gRPC's and Abseil's codes are the same numbers.
-  return StatusOf(
+  absl::Status refused = StatusOf(
       static_cast<absl::StatusCode>(status.error_code()),
       fmt::format("{} was refused by {}: {}. {}", What(), NameOf(endpoint), said, WayOut(said)));
+  SetServerSaid(refused, status.error_message());
+  return refused;
 }
 
 absl::Status CallErrors::RefusedBySession(size_t endpoint, const grpc::Status& status) const {

@@ -48,8 +48,10 @@ std::string HeardAgo(const Reporter& client) {
 // A line for each prefix of each client; one without prefixes has one too.
 std::vector<std::string> LinesOf(const Reporter& client) {
   const v1::ReportRequest& report = client.report();
-  const std::string who = fmt::format("{}, {}, {}", OrDash(report.client_id()),
-                                      OrDash(report.name()), OrDash(client.peer()));
+  const std::string callers =
+      report.has_callers() ? fmt::format(" ({} callers)", report.callers()) : "";
+  const std::string who = fmt::format("{}, {}{}, {}", OrDash(report.client_id()),
+                                      OrDash(report.name()), callers, OrDash(client.peer()));
   std::vector<std::string> lines;
   for (const v1::PrefixReport& prefix : report.prefixes()) {
     const std::string refused = prefix.refused_revision() == 0
@@ -71,6 +73,7 @@ json ToJson(const Reporter& client) {
   json out = {{"client", report.client_id()},          {"name", report.name()},
               {"version", report.version()},           {"peer", client.peer()},
               {"heard_ms_ago", client.heard_ms_ago()}, {"prefixes", json::array()}};
+  if (report.has_callers()) out["callers"] = report.callers();
   for (const v1::PrefixReport& prefix : report.prefixes()) {
     json one = {{"prefix", absl::Base64Escape(prefix.prefix())},
                 {"link", prefix.link()},

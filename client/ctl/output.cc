@@ -6,19 +6,17 @@
 #include <google/protobuf/util/json_util.h>
 #include <nlohmann/json.hpp>
 
-#include "absl/strings/escaping.h"
 #include "base/check.h"
 #include "base/strings.h"
 #include "client/call/wire.h"
 #include "client/ctl/json_fields.h"
+#include "client/entry_json.h"
 
 namespace holdfast::ctl {
 namespace {
 
 using nlohmann::json;
 using nlohmann::ordered_json;
-
-std::string Base64(const std::string& bytes) { return absl::Base64Escape(bytes); }
 
 // nlohmann throws on text that is not UTF-8; what a server says is not ours to trust.
 template <typename Json = json>
@@ -36,15 +34,7 @@ json ToJson(const Freshness& fresh) {
   return out;
 }
 
-json ToJson(const Entry& entry, bool keys_only) {
-  json out = {{"key", Base64(entry.key)},
-              {"create_revision", entry.create_revision},
-              {"mod_revision", entry.mod_revision},
-              {"version", entry.version}};
-  if (!keys_only) out["value"] = Base64(entry.value);
-  if (entry.lease != 0) SetId(out, "lease", entry.lease);
-  return out;
-}
+json ToJson(const Entry& entry, bool keys_only) { return internal::RecordJson(entry, keys_only); }
 
 json ToJson(const RangeResult& range, bool keys_only) {
   json out = {{"count", range.count}, {"kvs", json::array()}};

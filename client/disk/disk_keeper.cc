@@ -64,6 +64,15 @@ void DiskKeeper::RemoveAll(size_t slot) {
   wake_.notify_one();
 }
 
+void DiskKeeper::Flush() {
+  if (!thread_.joinable()) return;
+  std::unique_lock lock(mutex_);
+  const uint64_t mine = ++flushes_asked_;
+  work_ = true;
+  wake_.notify_one();
+  flushed_.wait(lock, [&] { return flushes_done_ >= mine; });
+}
+
 void DiskKeeper::Loop() {
   absl::Duration next_poll = scheduler_->Now();
   std::unique_lock lock(mutex_);
@@ -71,7 +80,9 @@ void DiskKeeper::Loop() {
     work_ = false;
     // The last round begins after the end was asked for: what came during the one before is in it.
     const bool last = stop_;
-    for (const auto& slot : slots_) Serve(*slot, lock, /*all=*/last);
+    const uint64_t flushes = flushes_asked_;
+    for (const auto& slot : slots_) Serve(*slot, lock, /*all=*/last || flushes > flushes_done_);
+    if (std::exchange(flushes_done_, flushes) != flushes) flushed_.notify_all();
     if (last) return;
     if (stop_) continue;
     if (scheduler_->Now() >= next_poll) {

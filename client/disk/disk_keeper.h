@@ -57,6 +57,8 @@ class DiskKeeper {
   void ForgetSuspects(size_t slot);
   // With what waits to be written. A failure is told as `written`, of build 0.
   void RemoveAll(size_t slot);
+  // Blocks until all that was asked for has been tried, due or not. From any thread but its own.
+  void Flush();
 
  private:
   struct Slot {
@@ -80,6 +82,9 @@ class DiskKeeper {
   std::condition_variable wake_;
   bool stop_ = false;
   bool work_ = false;
+  std::condition_variable flushed_;
+  uint64_t flushes_asked_ = 0;
+  uint64_t flushes_done_ = 0;
   std::vector<std::unique_ptr<Slot>> slots_;
   std::thread thread_;
 };

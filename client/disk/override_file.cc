@@ -219,6 +219,14 @@ bool Override::Names(std::string_view key) const {
          std::binary_search(deleted.begin(), deleted.end(), key, std::less<>());
 }
 
+bool Override::NamesAnyBetween(std::string_view begin, std::string_view end) const {
+  const auto inside = [end](std::string_view key) { return end.empty() || key < end; };
+  const auto first_put = std::ranges::lower_bound(put, begin, std::less<>(), &Entry::key);
+  const auto first_deleted = std::ranges::lower_bound(deleted, begin, std::less<>());
+  return (first_put != put.end() && inside(first_put->key)) ||
+         (first_deleted != deleted.end() && inside(*first_deleted));
+}
+
 bool Override::NamesAnyIn(std::string_view prefix) const {
   const auto at = std::lower_bound(put.begin(), put.end(), prefix, KeyBefore);
   if (at != put.end() && at->key.starts_with(prefix)) return true;

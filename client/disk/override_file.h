@@ -35,6 +35,8 @@ struct Override {
 
   bool Names(std::string_view key) const;          // puts or deletes it
   bool NamesAnyIn(std::string_view prefix) const;  // a key that begins so
+  // A key in [begin, end); an empty end: none.
+  bool NamesAnyBetween(std::string_view begin, std::string_view end) const;
 };
 
 std::string OverridePath(const std::string& dir, std::string_view prefix);

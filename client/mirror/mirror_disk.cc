@@ -100,7 +100,7 @@ absl::Status MirrorImpl::LoadFromDisk(std::unique_ptr<LastGood> files) {
 // --- probation ---
 
 void MirrorImpl::NoteTrial() {
-  if (files_ == nullptr) return;
+  if (files_ == nullptr || without_probation()) return;
   const std::optional<Trial> trial = probation_.NextTrial(accepted_);
   if (!trial.has_value()) return;
   if (absl::Status status = files_->NoteTrial(trial->changes, trial->set); !status.ok()) {

@@ -86,6 +86,7 @@ bool MirrorImpl::TakeOrigin(const v1::LoadHead& head) {
   head_.revision = head.revision();
   head_.incarnation = head.incarnation();
   head_.cluster_id = head.cluster_id();
+  if (options_.tap != nullptr) options_.tap->OnLoaded(head);
   return another;
 }
 
@@ -115,6 +116,7 @@ void MirrorImpl::Apply(const etcdserverpb::WatchResponse& response) {
     }
     head_changed_ = true;
   }
+  if (options_.tap != nullptr) options_.tap->OnEvents(response);
 }
 
 void MirrorImpl::Build() {
@@ -277,7 +279,7 @@ void MirrorImpl::Accept(const Version& version, const std::vector<Verdict::Parse
   if (changed) {
     ++updates_;
     probation_.Change(options_.scheduler->Now());
-    if (adopters_guard_ != nullptr) EndProbation();
+    if (adopters_guard_ != nullptr || without_probation()) EndProbation();
     NoteTrial();
   }
   const auto parsed_anew = lives_.Take(parsed, accepted_.records);
@@ -302,6 +304,7 @@ void MirrorImpl::Publish() {
                                      .layer = accepted_.layer,
                                      .lives = lives_.values()});
   if (refused_revision_ == 0) TellHeldBack();
+  if (options_.tap != nullptr) options_.tap->OnPublished(accepted_.records, Info());
   Notify();
 }
 

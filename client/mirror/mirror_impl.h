@@ -15,6 +15,7 @@
 #include <atomic>
 #include <condition_variable>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -28,6 +29,7 @@
 #include "client/mirror/held_before.h"
 #include "client/mirror/judge.h"
 #include "client/mirror/live_keys.h"
+#include "client/mirror/mirror_tap.h"
 #include "client/mirror/probation.h"
 #include "client/mirror/refused_set.h"
 #include "client/mirror/version.h"
@@ -62,6 +64,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
     double max_clock_slow = base::kDefaultMaxClockSlow;
     std::shared_ptr<Observer> observer;  // may be null
     std::shared_ptr<Scheduler> scheduler;
+    MirrorTap* tap = nullptr;  // may be null
   };
 
   explicit MirrorImpl(Options options);
@@ -74,15 +77,23 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   LastGood* files() const { return files_.get(); }
   DiskKeeper::Events DiskEvents();
   void AttachDisk(DiskKeeper* keeper, size_t slot);
+  // Whom Hurry tells, on its caller's thread.
+  void AttachFeed(std::function<void(uint64_t revision)> hurry) { hurry_ = std::move(hurry); }
 
   // --- readers ---
   absl::StatusOr<Freshness> Visit(std::string_view key,
                                   absl::FunctionRef<void(const EntryView*)> visit) const;
   Result<std::optional<Entry>> Get(std::string_view key) const;
   Result<MirrorSnapshot> Snapshot() const;
+  // For a read of the keys in [begin, end) alone (an empty end: none): an operator's values beside
+  // them take nothing from its age. One key of his is served whatever the policy says, as by Get.
+  Result<MirrorSnapshot> SnapshotFor(std::string_view begin, std::string_view end) const;
   Result<std::vector<Entry>> Scan(std::string_view prefix) const;
   absl::Status WaitFresh(absl::Duration max_age, absl::Duration timeout) const;
   absl::Status WaitFor(const Token& token, absl::Duration timeout) const;
+  // Has marks sent now, not at the next beat, until the head is at `revision`: a write to other
+  // keys brings no event. 0: one mark.
+  void Hurry(uint64_t revision) const;
   // Waits until data may be served under the policy, its age included; false: not within `timeout`.
   bool WaitServing(absl::Duration timeout) const;
   // Waits until what came from the store in this run has an age; nothing to wait for otherwise.
@@ -144,6 +155,8 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void Forget();
   bool forgotten() const { return forgotten_; }  // any thread
   void Tick();
+  // Hands what is served to the disk's thread, unless that has it.
+  void WriteSoon();
   // What cannot wait for the disk's next turn; then no more is written. ReleaseDisk when it is
   // done.
   void Close();
@@ -192,11 +205,12 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void Publish();
   void Notify() const;
   void Reroot();
+  // Not even until the next tick: a crash is then held against no data.
+  bool without_probation() const { return options_.policy.probation() == absl::ZeroDuration(); }
   void NoteTrial();
   void EndProbation();
   void TellHeldBack();
   void OnGood(uint64_t revision);
-  void WriteSoon();
   GenerationInfo Generation() const;
   void NoteClaim();
   void OnWritten(uint64_t build, uint64_t revision, const absl::Status& status);
@@ -209,6 +223,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void TellDiskProblem(const absl::Status& status);
 
   const Options options_;
+  std::function<void(uint64_t revision)> hurry_;  // constant after the start; may be null
   Mirror handle_{this};
   VersionStore store_;
   Overlay overlay_{&store_, &options_.policy.defaults()};

@@ -162,12 +162,16 @@ Freshness MirrorImpl::FreshnessIn(std::string_view prefix, const VersionInfo& in
   return defaults ? Ageless(Source::kDefault) : FreshnessOf(info);
 }
 
-Result<MirrorSnapshot> MirrorImpl::Snapshot() const {
+Result<MirrorSnapshot> MirrorImpl::Snapshot() const { return SnapshotFor("", ""); }
+
+Result<MirrorSnapshot> MirrorImpl::SnapshotFor(std::string_view begin, std::string_view end) const {
+  const bool one_key = end.size() == begin.size() + 1 && end.starts_with(begin) && end.back() == 0;
   absl::Status status;
   std::optional<MirrorSnapshot> defaults;
   Read<MirrorSnapshot> read;
   read.value = store_.Current([&](const VersionInfo& info) {
-    const absl::StatusOr<bool> may = MayServe(info);
+    const bool overridden = info.layer != nullptr && info.layer->file.NamesAnyBetween(begin, end);
+    const absl::StatusOr<bool> may = overridden && one_key ? true : MayServe(info);
     status = may.status();
     if (!may.ok()) return;
     if (*may) {
@@ -175,7 +179,9 @@ Result<MirrorSnapshot> MirrorImpl::Snapshot() const {
     } else {
       defaults = DefaultsOf(info);
     }
-    read.fresh = FreshnessIn(options_.prefix, info, !*may);
+    read.fresh = overridden ? Ageless(Source::kOverride, &info)
+                 : *may     ? FreshnessOf(info)
+                            : Ageless(Source::kDefault);
   });
   if (!status.ok()) return status;
   if (defaults.has_value()) read.value = *std::move(defaults);
@@ -244,8 +250,14 @@ absl::Status MirrorImpl::WaitFresh(absl::Duration max_age, absl::Duration timeou
       timeout, "fresh data");
 }
 
+void MirrorImpl::Hurry(uint64_t revision) const {
+  // A forked child has no engine.
+  if (hurry_ != nullptr && process_ == ProcessGeneration()) hurry_(revision);
+}
+
 absl::Status MirrorImpl::WaitFor(const Token& token, absl::Duration timeout) const {
   if (absl::Status status = CheckMayWait(timeout); !status.ok()) return status;
+  if (timeout > absl::ZeroDuration() && Info().revision < token.revision) Hurry(token.revision);
   const auto other = [](uint64_t a, uint64_t b) { return a != 0 && b != 0 && a != b; };
   return WaitUntil(
       [&]() -> std::optional<absl::Status> {

@@ -30,6 +30,28 @@ constexpr absl::Duration kTooLargeRetry = absl::Seconds(60);
 
 int RankOf(const std::string& klass) { return klass == "auth" ? 0 : klass == "config" ? 1 : 2; }
 
+// Of records and events: a copy that took them would be refused by the next start, on disk.
+absl::Status NotOfPrefix(const mvccpb::KeyValue& kv, const std::string& prefix) {
+  return absl::InternalError(fmt::format("the member sent the key \"{}\" for the prefix \"{}\"",
+                                         base::Printable(kv.key()), base::Printable(prefix)));
+}
+
+// Moves `*through` behind the events, if they follow it in order.
+absl::Status CheckEvents(const WatchResponse& response, const std::string& prefix,
+                         uint64_t* through) {
+  int64_t least = static_cast<int64_t>(*through) + 1;
+  for (const mvccpb::Event& event : response.events()) {
+    if (!event.kv().key().starts_with(prefix)) return NotOfPrefix(event.kv(), prefix);
+    if (event.kv().mod_revision() < least) {
+      return absl::InternalError(fmt::format(
+          "the member sent an event of revision {}, and was past that", event.kv().mod_revision()));
+    }
+    least = event.kv().mod_revision();
+    *through = static_cast<uint64_t>(least);
+  }
+  return absl::OkStatus();
+}
+
 }  // namespace
 
 MirrorSet::MirrorSet(Options options, std::shared_ptr<Scheduler> scheduler,
@@ -45,6 +67,7 @@ MirrorSet::MirrorSet(Options options, std::shared_ptr<Scheduler> scheduler,
                    [](const PrefixOptions& a, const PrefixOptions& b) {
                      return RankOf(a.policy.class_name()) < RankOf(b.policy.class_name());
                    });
+  const auto& tap_of = options_.hosting.tap_of;
   for (const PrefixOptions& one : prefixes) {
     MirrorImpl* mirror = nullptr;
     if (one.policy.rule() != Policy::Rule::kNeverStale) {
@@ -55,7 +78,8 @@ MirrorSet::MirrorSet(Options options, std::shared_ptr<Scheduler> scheduler,
                               .clock = options_.clock,
                               .max_clock_slow = options_.max_clock_slow,
                               .observer = options_.observer,
-                              .scheduler = scheduler_});
+                              .scheduler = scheduler_,
+                              .tap = tap_of != nullptr ? tap_of(one.prefix) : nullptr});
       mirror = feeds_.back().mirror.get();
       if (const auto after = one.policy.forget_when_denied()) {
         feeds_.back().denials.emplace(options_.endpoints.size(), *after);
@@ -72,6 +96,12 @@ absl::Status MirrorSet::Open() {
   disk_ = std::make_unique<DiskKeeper>(scheduler_);
   bool any_disk = false;
   for (Feed& feed : feeds_) {
+    feed.mirror->AttachFeed([weak = weak_from_this(), scheduler = scheduler_,
+                             index = IndexOf(feed)](uint64_t revision) {
+      scheduler->Post([weak, index, revision] {
+        if (const auto self = weak.lock()) self->Hurry(self->feeds_[index], revision);
+      });
+    });
     const Policy& policy = feed.mirror->policy();
     const std::string dir = policy.disk_dir().value_or(options_.disk_dir);
     if (policy.memory_only() || dir.empty()) continue;
@@ -97,12 +127,19 @@ absl::Status MirrorSet::Open() {
   if (any_disk) disk_->Start();
   if (any_disk && options_.handle_termination) HandleTermination();
   scheduler_->Post([self = shared_from_this()] {
-    for (Feed& feed : self->feeds_) feed.mirror->Begin();
+    for (Feed& feed : self->feeds_) {
+      // No parser of a live value will come.
+      if (!self->options_.hosting.start_empty) feed.mirror->Begin();
+    }
     self->next_report_ = self->scheduler_->Now() + self->Jittered(kReportsSpread);
     self->leave_wait_ = self->options_.timing.leave_first;
     self->FirstAttempt();
     self->ScheduleTick();
   });
+  return options_.hosting.start_empty ? absl::OkStatus() : AwaitFirstData();
+}
+
+absl::Status MirrorSet::AwaitFirstData() {
   const absl::Duration begun = scheduler_->Now();
   for (Feed& feed : feeds_) {
     const absl::Duration left = feed.mirror->policy().startup_wait() - (scheduler_->Now() - begun);
@@ -161,6 +198,16 @@ void MirrorSet::Close() {
     released->Notify();
   });
   released->WaitForNotification();
+}
+
+void MirrorSet::WriteCopies() {
+  const auto handed = std::make_shared<absl::Notification>();
+  scheduler_->Post([self = shared_from_this(), handed] {
+    for (Feed& feed : self->feeds_) feed.mirror->WriteSoon();
+    handed->Notify();
+  });
+  handed->WaitForNotification();
+  disk_->Flush();
 }
 
 MirrorImpl* MirrorSet::Find(std::string_view key_or_prefix) const {
@@ -310,8 +357,11 @@ void MirrorSet::OnLoadPart(uint64_t connection, size_t index, v1::LoadResponse p
   }
   if (!feed.head.has_value()) return Break(absl::InternalError("a load began without its head"));
   feed.last = part.last();
-  for (const mvccpb::KeyValue& kv : part.records())
+  const std::string& prefix = feed.mirror->prefix();
+  for (const mvccpb::KeyValue& kv : part.records()) {
+    if (!kv.key().starts_with(prefix)) return Break(NotOfPrefix(kv, prefix));
     feed.bytes += kv.key().size() + kv.value().size();
+  }
   if (feed.bytes > feed.mirror->policy().max_bytes()) {
     // Kept to itself: the rest of the connection is well.
     feed.parts.clear();
@@ -409,6 +459,7 @@ void MirrorSet::StartWatch(Feed& feed) {
   feed.phase = Feed::Phase::kWatching;
   feed.live = false;
   feed.heard = scheduler_->Now();
+  feed.told_through = feed.mirror->position().revision;
   WatchRequest request;
   etcdserverpb::WatchCreateRequest* create = request.mutable_create_request();
   create->set_key(feed.mirror->prefix());
@@ -432,6 +483,34 @@ void MirrorSet::SendMark(Feed& feed) {
   request.mutable_holdfast_mark()->set_nonce(nonce);
   feed.marks[nonce] = options_.clock->Sample();  // Freshness 5: before it is sent
   uplink_->Watch(request);
+}
+
+void MirrorSet::Hurry(Feed& feed, uint64_t revision) {
+  if (revision == 0) {
+    if (feed.live && !etcd_ && !closed_ && feed.marks.empty()) SendMark(feed);
+    return;
+  }
+  const absl::Duration now = scheduler_->Now();
+  feed.wanted = now < feed.wanted_until ? std::max(feed.wanted, revision) : revision;
+  feed.wanted_until = now + options_.timing.hurry_for;
+  feed.hurry_pause = absl::ZeroDuration();
+  MarkIfWanted(feed);
+}
+
+// One at a time: the answer to the one under way has this looked at again.
+void MirrorSet::MarkIfWanted(Feed& feed) {
+  if (scheduler_->Now() >= feed.wanted_until) return;
+  if (feed.mirror->position().revision < feed.wanted) Hurry(feed, 0);
+}
+
+void MirrorSet::MarkAgainIfWanted(Feed& feed) {
+  if (scheduler_->Now() >= feed.wanted_until) return;
+  if (feed.mirror->position().revision >= feed.wanted) return;
+  const absl::Duration pause = feed.hurry_pause;
+  feed.hurry_pause = std::max(2 * pause, options_.timing.hurry_pause);
+  scheduler_->After(pause, [weak = weak_from_this(), index = IndexOf(feed)] {
+    if (const auto self = weak.lock()) self->MarkIfWanted(self->feeds_[index]);
+  });
 }
 
 void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
@@ -464,6 +543,8 @@ void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
     feed.Idle();
     return LoadNext();
   }
+  const absl::Status sound = CheckEvents(response, feed.mirror->prefix(), &feed.told_through);
+  if (!sound.ok()) return Break(sound);
   pass_untried_ = false;
   if (response.events_size() > 0 && !feed.live && !etcd_) {
     feed.unproven_bytes += response.ByteSizeLong();
@@ -524,6 +605,8 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
                          claim);
   feed.heard = now;
   feed.live = true;
+  feed.told_through = std::max(feed.told_through, feed.mirror->position().revision);
+  MarkAgainIfWanted(feed);
   UpdateLinks(now, absl::OkStatus());
   const absl::Duration age =
       claim.extra + base::Elapsed(sent, options_.clock->Sample(), options_.max_clock_slow);
@@ -631,6 +714,7 @@ void MirrorSet::Report() {
   report.set_client_id(client_id_);
   report.set_name(options_.name);
   report.set_version(HOLDFAST_VERSION);
+  if (options_.hosting.callers != nullptr) report.set_callers(options_.hosting.callers());
   for (Feed& feed : feeds_) {
     feed.mirror->FillReport(report.add_prefixes());
     feed.refusals_reported = feed.mirror->refusals_seen();

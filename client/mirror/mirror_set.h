@@ -39,6 +39,10 @@ namespace holdfast::internal {
 
 struct MirrorTiming {
   absl::Duration mark_every = absl::Seconds(1);  // Freshness W1
+  // For somebody who waits for a revision: marks follow each other for so long, with pauses that
+  // double while the member is not that far.
+  absl::Duration hurry_for = absl::Seconds(1);
+  absl::Duration hurry_pause = absl::Microseconds(500);
   absl::Duration jeopardy_after = absl::Seconds(3);
   absl::Duration lost_after = absl::Seconds(10);
   absl::Duration tick = absl::Milliseconds(250);
@@ -70,6 +74,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     MirrorTiming timing = {};
     Surroundings surroundings = {};  // of the copies on disk
     Logins* logins = nullptr;  // with the same endpoints; lives until Close; null: no credentials
+    MirrorHosting hosting = {};
   };
 
   // `uplinks` and `scheduler` are shared with whoever wants to.
@@ -83,6 +88,10 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   // Ends everything; mirrors keep what they have. Blocks until the disk has what it should.
   // REQUIRES: not on the scheduler's thread.
   void Close();
+
+  // Blocks until the disk has what is served now, or has refused it. REQUIRES: between Open and
+  // Close, and not on the scheduler's thread.
+  void WriteCopies();
 
   // Any thread.
   MirrorImpl* Find(std::string_view key_or_prefix) const;
@@ -122,6 +131,10 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     size_t unproven_bytes = 0;
     // Marks on their way.
     std::map<uint64_t, base::ClockSample> marks;
+    uint64_t told_through = 0;  // the watch has brought every event up to this revision
+    uint64_t wanted = 0;        // the revision that somebody waits for
+    absl::Duration wanted_until;
+    absl::Duration hurry_pause;
     absl::Duration heard;  // the last bookmark of this connection
     bool live = false;     // one has come
     std::optional<absl::Duration> old_since;
@@ -132,6 +145,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     void Idle();  // nothing of it is under way any more
   };
 
+  absl::Status AwaitFirstData();
   void Attempt();
   EndpointTurns::End HowItEnded(const absl::Status& why, absl::Duration now) const;
   void Break(const absl::Status& why);
@@ -143,6 +157,9 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void StartWatch(Feed& feed);
   void FinishLoad(Feed& feed, std::optional<absl::Duration> age);
   void SendMark(Feed& feed);
+  void Hurry(Feed& feed, uint64_t revision);
+  void MarkIfWanted(Feed& feed);
+  void MarkAgainIfWanted(Feed& feed);
   void ApplyUnproven(Feed& feed);
   void OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookmark);
   void ConsiderLeaving(Feed& feed, absl::Duration now, bool old);

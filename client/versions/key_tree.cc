@@ -192,27 +192,31 @@ struct KeyTreeOps {
   }
 
   // False: `visit` stopped it, or what follows does not begin with the prefix.
-  static bool Scan(const Node* node, std::string_view prefix,
+  static bool Scan(const Node* node, std::string_view from, std::string_view prefix,
                    absl::FunctionRef<bool(const Record*)> visit) {
     if (node->level == 0) {
       const Leaf* leaf = static_cast<const Leaf*>(node);
-      for (size_t i = LowerBound(leaf, prefix); i < leaf->count; ++i) {
+      for (size_t i = LowerBound(leaf, from); i < leaf->count; ++i) {
         if (!leaf->entries[i]->key().starts_with(prefix) || !visit(leaf->entries[i])) return false;
       }
       return true;
     }
     const Inner* inner = static_cast<const Inner*>(node);
-    const size_t begin = ChildFor(inner, prefix);
+    const size_t begin = ChildFor(inner, from);
     for (size_t i = begin; i < inner->count; ++i) {
       if (i > begin && !Inner::KeyOf(inner->entries[i]).starts_with(prefix)) return false;
-      if (!Scan(inner->entries[i].child, prefix, visit)) return false;
+      if (!Scan(inner->entries[i].child, from, prefix, visit)) return false;
     }
     return true;
   }
 };
 
 void KeyTree::Scan(std::string_view prefix, absl::FunctionRef<bool(const Record*)> visit) const {
-  if (root_ != nullptr) KeyTreeOps::Scan(root_, prefix, visit);
+  if (root_ != nullptr) KeyTreeOps::Scan(root_, prefix, prefix, visit);
+}
+
+void KeyTree::ScanFrom(std::string_view from, absl::FunctionRef<bool(const Record*)> visit) const {
+  if (root_ != nullptr) KeyTreeOps::Scan(root_, from, "", visit);
 }
 
 void KeyTree::Set(VersionMemory& memory, const Record* record) {

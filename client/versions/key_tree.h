@@ -23,6 +23,8 @@ class KeyTree {
  public:
   // Records whose key begins with `prefix`, in key order; `visit` returns false to stop.
   void Scan(std::string_view prefix, absl::FunctionRef<bool(const Record*)> visit) const;
+  // The same from the first key that is not below `from` on.
+  void ScanFrom(std::string_view from, absl::FunctionRef<bool(const Record*)> visit) const;
 
   // Puts `record` in, in the place of one with its key.
   void Set(VersionMemory& memory, const Record* record);

@@ -32,6 +32,13 @@ void MirrorSnapshot::Scan(std::string_view prefix,
       prefix, [&](const internal::Record* record) { return visit(internal::ViewOf(*record)); });
 }
 
+void MirrorSnapshot::ScanFrom(std::string_view from,
+                              absl::FunctionRef<bool(const EntryView&)> visit) const {
+  if (node_ == nullptr) return;
+  node_->tree.ScanFrom(
+      from, [&](const internal::Record* record) { return visit(internal::ViewOf(*record)); });
+}
+
 std::vector<Entry> MirrorSnapshot::Entries(std::string_view prefix) const {
   std::vector<Entry> entries;
   if (prefix.empty()) entries.reserve(size());

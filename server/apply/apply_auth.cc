@@ -9,7 +9,7 @@
 #include "server/apply/level.h"
 #include "server/rights/auth_change.h"
 #include "server/rights/auth_records.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -14,7 +14,7 @@
 #include "server/apply/kv_validate.h"
 #include "server/apply/lease_record.h"
 #include "server/apply/txn_execution.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

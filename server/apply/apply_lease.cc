@@ -8,8 +8,8 @@
 
 #include "etcd/rpc.pb.h"
 #include "server/apply/lease_record.h"
-#include "server/rpc/etcd_errors.h"
 #include "storage/damage.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

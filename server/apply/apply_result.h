@@ -11,7 +11,7 @@
 
 namespace holdfast::server {
 
-// Of one command: a status with etcd's exact text (server/rpc/etcd_errors.h) or one of the
+// Of one command: a status with etcd's exact text (wire/etcd/etcd_errors.h) or one of the
 // responses (of the header, only the revision is filled).
 struct ApplyResult {
   absl::Status status;

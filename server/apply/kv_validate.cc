@@ -10,7 +10,7 @@
 
 #include "base/log.h"
 #include "base/log_limit.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -10,7 +10,7 @@
 #include "base/strings.h"
 #include "server/apply/apply_command.h"
 #include "server/apply/kv_codec.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

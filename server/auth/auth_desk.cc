@@ -8,7 +8,7 @@
 #include "base/password.h"
 #include "server/apply/level.h"
 #include "server/rights/auth_change.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

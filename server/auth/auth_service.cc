@@ -6,7 +6,7 @@
 
 #include "etcd/auth.pb.h"
 #include "holdfast/access.pb.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {
@@ -55,6 +55,15 @@ void FillPermissions(const AuthRole& role, pb::AuthRoleGetResponse* response) {
     told->set_key(kept.key());
     told->set_range_end(kept.range_end());
   }
+}
+
+void FillReadable(const Rights& rights, v1::Readable* out) {
+  rights.ForEachReadable([out](std::string_view begin, std::string_view end, uint64_t max_age_ms) {
+    v1::Readable::Interval* const interval = out->add_intervals();
+    interval->set_begin(std::string(begin));
+    interval->set_end(std::string(end));
+    interval->set_max_age_ms(max_age_ms);
+  });
 }
 
 class AuthService final : public RpcService {
@@ -229,14 +238,15 @@ class AccessService final : public RpcService {
   }
 
  private:
-  Reactor* WhoAmI(CallContext* context, const v1::WhoAmIRequest*, v1::WhoAmIResponse* out) {
-    const auto fill = [context, out](const Rights& rights) {
+  Reactor* WhoAmI(CallContext* context, const v1::WhoAmIRequest* in, v1::WhoAmIResponse* out) {
+    const auto fill = [context, in, out](const Rights& rights) {
       if (const UserRecord* const user = rights.user()) {
         out->set_auth_enabled(true);
         out->set_user(user->name());
         for (const std::string& role : rights.tables().RolesOf(*user)) out->add_roles(role);
         out->set_by_certificate(context->caller().password_id == 0);
         out->set_max_age_ms(user->max_age_ms());
+        if (in->with_readable()) FillReadable(rights, out->mutable_readable());
       }
       return rights.AsUser();
     };

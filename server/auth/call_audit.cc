@@ -10,7 +10,7 @@
 #include "base/strings.h"
 #include "server/auth/audit_log.h"
 #include "server/auth/identities.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 #include "wire/socket.h"
 
 namespace holdfast::server {

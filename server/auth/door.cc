@@ -2,7 +2,7 @@
 
 #include "server/auth/call_audit.h"
 #include "server/auth/rpc_rights.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "server/auth/auth_host.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 

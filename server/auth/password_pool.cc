@@ -21,7 +21,7 @@
 #include "base/strings.h"
 #include "server/auth/fingerprints.h"
 #include "server/auth/guessing.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -4,7 +4,7 @@
 
 #include <utility>
 
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -9,8 +9,8 @@
 
 #include "absl/status/status.h"
 #include "server/concurrency/candidacy.h"
-#include "server/rpc/grpc_status.h"
 #include "wire/grpc/call_context.h"
+#include "wire/grpc/grpc_status.h"
 
 namespace holdfast::server {
 

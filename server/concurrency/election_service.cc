@@ -4,7 +4,7 @@
 #include "server/concurrency/observation.h"
 #include "server/concurrency/passed_on_call.h"
 #include "server/concurrency/queue_wait.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

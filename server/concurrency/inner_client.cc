@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "base/check.h"
-#include "server/rpc/grpc_status.h"
+#include "wire/grpc/grpc_status.h"
 
 namespace holdfast::server {
 namespace {

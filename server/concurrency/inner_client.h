@@ -17,7 +17,7 @@
 #include "absl/synchronization/mutex.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "server/concurrency/caller_terms.h"
-#include "server/rpc/inner_channel.h"
+#include "wire/grpc/inner_channel.h"
 
 namespace holdfast::server {
 

@@ -6,8 +6,8 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "base/strings.h"
-#include "server/rpc/etcd_errors.h"
-#include "server/rpc/grpc_status.h"
+#include "wire/etcd/etcd_errors.h"
+#include "wire/grpc/grpc_status.h"
 
 namespace holdfast::server {
 namespace {

@@ -2,7 +2,7 @@
 
 #include "server/concurrency/candidate_call.h"
 #include "server/concurrency/passed_on_call.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 

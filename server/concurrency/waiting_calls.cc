@@ -3,7 +3,7 @@
 #include <utility>
 #include <vector>
 
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 

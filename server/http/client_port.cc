@@ -36,11 +36,7 @@ size_t LoopsForThisMachine() {
 // For HTTP/1.1, and for who is still silent: gRPC's clients keep at least half of the descriptors.
 size_t QuarterOf(int descriptors) { return static_cast<size_t>(descriptors) / 4; }
 
-HttpResponse Version() {
-  return {.content_type = "application/json",
-          .body = fmt::format(R"({{"etcdserver":"{}","etcdcluster":"{}.0"}})", kEtcdApiVersion,
-                              kEtcdClusterVersion)};
-}
+HttpResponse Version() { return {.content_type = "application/json", .body = VersionJson()}; }
 
 }  // namespace
 

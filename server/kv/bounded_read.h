@@ -14,8 +14,8 @@
 #include "base/clock.h"
 #include "replication/raft_node.h"
 #include "server/kv/kv_service.h"
-#include "server/request/call_terms.h"
 #include "server/request/request_pipeline.h"
+#include "wire/etcd/call_terms.h"
 
 namespace holdfast::server {
 

@@ -11,8 +11,8 @@
 #include "absl/container/flat_hash_set.h"
 #include "holdfast/exchange.grpc.pb.h"
 #include "server/kv/exchange_stream.h"
-#include "server/rpc/etcd_errors.h"
-#include "server/rpc/grpc_status.h"
+#include "wire/etcd/etcd_errors.h"
+#include "wire/grpc/grpc_status.h"
 #include "wire/grpc/refused_stream.h"
 #include "wire/grpc/service.h"
 

@@ -12,8 +12,8 @@
 #include "server/kv/bounded_read.h"
 #include "server/kv/exchange_request.h"
 #include "server/kv/session_stamp.h"
-#include "server/rpc/etcd_errors.h"
-#include "server/rpc/grpc_status.h"
+#include "wire/etcd/etcd_errors.h"
+#include "wire/grpc/grpc_status.h"
 
 namespace holdfast::server {
 namespace {

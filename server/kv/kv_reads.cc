@@ -9,8 +9,8 @@
 
 #include "server/apply/apply_command.h"
 #include "server/apply/kv_codec.h"
-#include "server/request/call_terms.h"
 #include "storage/damage.h"
+#include "wire/etcd/call_terms.h"
 
 namespace holdfast::server {
 

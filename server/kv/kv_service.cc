@@ -16,7 +16,7 @@
 #include "server/kv/range_stream.h"
 #include "server/kv/session_stamp.h"
 #include "server/request/answer.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
 
 namespace holdfast::server {

@@ -8,8 +8,8 @@
 #include "server/apply/kv_codec.h"
 #include "server/apply/kv_validate.h"
 #include "server/kv/bounded_read.h"
-#include "server/request/call_terms.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/call_terms.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

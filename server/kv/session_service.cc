@@ -4,8 +4,8 @@
 
 #include "base/check.h"
 #include "base/rng.h"
-#include "server/request/call_terms.h"
-#include "server/rpc/grpc_status.h"
+#include "wire/etcd/call_terms.h"
+#include "wire/grpc/grpc_status.h"
 
 namespace holdfast::server {
 namespace {

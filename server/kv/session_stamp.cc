@@ -7,7 +7,7 @@
 
 #include "base/strings.h"
 #include "server/apply/session_table.h"
-#include "server/request/call_terms.h"
+#include "wire/etcd/call_terms.h"
 
 namespace holdfast::server {
 namespace {

@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "server/peers/peer_calls.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -11,10 +11,10 @@
 #include "etcd/rpc.grpc.pb.h"
 #include "server/apply/lease_record.h"
 #include "server/lease/lease_stream.h"
-#include "server/request/call_terms.h"
 #include "server/request/scan_pool.h"
-#include "server/rpc/etcd_errors.h"
 #include "storage/damage.h"
+#include "wire/etcd/call_terms.h"
+#include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
 
 namespace holdfast::server {

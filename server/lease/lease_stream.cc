@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "server/lease/lease_service.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/refused_stream.h"
 
 namespace holdfast::server {

@@ -9,7 +9,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "server/apply/lease_record.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

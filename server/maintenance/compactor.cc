@@ -8,7 +8,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/ticker.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 #include "wire/steady_time.h"
 
 namespace holdfast::server {

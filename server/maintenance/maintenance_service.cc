@@ -15,9 +15,9 @@
 #include "server/config/version.h"
 #include "server/maintenance/downgrade.h"
 #include "server/maintenance/state_hash.h"
-#include "server/request/call_terms.h"
-#include "server/rpc/etcd_errors.h"
 #include "storage/damage.h"
+#include "wire/etcd/call_terms.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -6,9 +6,9 @@
 #include <utility>
 
 #include "base/check.h"
-#include "server/rpc/etcd_errors.h"
-#include "server/rpc/grpc_status.h"
 #include "storage/damage.h"
+#include "wire/etcd/etcd_errors.h"
+#include "wire/grpc/grpc_status.h"
 #include "wire/grpc/refused_stream.h"
 
 namespace holdfast::server {

@@ -5,7 +5,7 @@
 
 #include "base/crc32c.h"
 #include "server/apply/kv_codec.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -6,8 +6,8 @@
 
 #include "server/members/member_answer.h"
 #include "server/members/member_rules.h"
-#include "server/request/call_terms.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/call_terms.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -16,7 +16,7 @@
 #include "base/user_text.h"
 #include "server/apply/level.h"
 #include "server/peers/peer_calls.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

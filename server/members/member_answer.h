@@ -8,9 +8,9 @@
 #include "server/members/member_changer.h"
 #include "server/request/admission.h"
 #include "server/request/answer.h"
-#include "server/request/call_terms.h"
-#include "server/rpc/grpc_status.h"
+#include "wire/etcd/call_terms.h"
 #include "wire/grpc/call_context.h"
+#include "wire/grpc/grpc_status.h"
 
 namespace holdfast::server {
 

@@ -17,7 +17,7 @@
 #include "server/apply/level.h"
 #include "server/members/member_rules.h"
 #include "server/peers/peer_calls.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "server/config/config.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 #include "wire/url.h"
 
 namespace holdfast::server {

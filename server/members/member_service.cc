@@ -5,7 +5,7 @@
 
 #include "server/members/member_answer.h"
 #include "server/members/member_rules.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -9,9 +9,9 @@
 
 #include "base/prefix_end.h"
 #include "server/apply/kv_codec.h"
-#include "server/request/call_terms.h"
-#include "server/rpc/etcd_errors.h"
 #include "storage/damage.h"
+#include "wire/etcd/call_terms.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -8,7 +8,7 @@
 #include "base/ticker.h"
 #include "holdfast/client.grpc.pb.h"
 #include "server/mirror/load_stream.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
 
 namespace holdfast::server {

@@ -3,9 +3,9 @@
 #include <utility>
 
 #include "base/clock.h"
-#include "server/request/call_terms.h"
 #include "server/rights/auth_change.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/call_terms.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 

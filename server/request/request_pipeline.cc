@@ -18,7 +18,7 @@
 #include "base/check.h"
 #include "base/counter.h"
 #include "server/request/responders.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

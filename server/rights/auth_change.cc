@@ -8,8 +8,8 @@
 
 #include "server/rights/auth_records.h"
 #include "server/rights/recovery_votes.h"
-#include "server/rpc/etcd_errors.h"
 #include "storage/key_span.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

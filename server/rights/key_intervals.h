@@ -40,6 +40,11 @@ class KeyIntervals {
     return behind == intervals_.end() ? kOpen : behind->begin;
   }
 
+  template <class Visit>
+  void ForEach(Visit visit) const {
+    for (const Interval& interval : intervals_) visit(interval.begin, interval.end);
+  }
+
   static KeyIntervals UnionOf(const std::vector<const KeyIntervals*>& parts) {
     std::vector<Interval> all;
     for (const KeyIntervals* part : parts) {

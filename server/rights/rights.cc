@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "base/prefix_end.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 
@@ -138,6 +138,19 @@ absl::Status Rights::OverKeys(Use use, storage::KeySpan keys) const {
 
 absl::Status Rights::ToReadPrefix(std::string_view prefix) const {
   return OverKeys(Use::kRead, storage::KeySpan::Of(prefix, base::PrefixEnd(prefix)));
+}
+
+void Rights::ForEachReadable(ReadableVisitor visit) const {
+  for (const HeldRole& held : roles_) {
+    const uint64_t max_age_ms = held.role != nullptr ? held.role->record.max_age_ms() : 0;
+    if (held.is_root) {
+      visit(storage::KeySpan::kZero, KeyIntervals::kOpen, max_age_ms);
+      continue;
+    }
+    held.keys(Use::kRead).ForEach([&](std::string_view begin, std::string_view end) {
+      visit(begin, end, max_age_ms);
+    });
+  }
 }
 
 // Looks only into the gaps between the caller's intervals, so what the lease has in them, or had,

@@ -49,6 +49,10 @@ class Rights {
 
   absl::Status OverKeys(Use use, storage::KeySpan keys) const;
   absl::Status ToReadPrefix(std::string_view prefix) const;
+  // What each of the user's roles lets it read, with that role's limit on the age; 0: none.
+  using ReadableVisitor =
+      absl::FunctionRef<void(std::string_view begin, std::string_view end, uint64_t max_age_ms)>;
+  void ForEachReadable(ReadableVisitor visit) const;
   // The keys that it names. What its leases hold, only a store knows.
   template <class Request>
   absl::Status Over(const Request& request) const {

@@ -12,7 +12,7 @@
 #include <memory>
 #include <vector>
 
-#include "server/rpc/inner_channel.h"
+#include "wire/grpc/inner_channel.h"
 #include "wire/grpc/service.h"
 #include "wire/url.h"
 

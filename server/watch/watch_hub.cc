@@ -8,8 +8,8 @@
 #include "absl/cleanup/cleanup.h"
 #include "base/check.h"
 #include "base/log.h"
-#include "server/rpc/etcd_errors.h"
 #include "server/watch/watch_hub_impl.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 

@@ -6,22 +6,11 @@
 #include <vector>
 
 #include "base/strings.h"
-#include "server/rpc/etcd_errors.h"
 #include "server/watch/watch_hub_impl.h"
+#include "wire/etcd/cancel_reason.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server::watch {
-namespace {
-
-// As Go prints a gRPC error: by this whole text etcd's clients know that they must log in again.
-absl::Status AsCancelReason(const absl::Status& refusal) {
-  std::string_view code = "InvalidArgument";
-  if (absl::IsPermissionDenied(refusal)) code = "PermissionDenied";
-  if (absl::IsUnauthenticated(refusal)) code = "Unauthenticated";
-  return {refusal.code(),
-          fmt::format("rpc error: code = {} desc = {}", code, base::Message(refusal))};
-}
-
-}  // namespace
 
 Rights WatchHubImpl::RightsOf(const Caller& caller) const {
   if (options_.admission == nullptr) return {machine_->auth(), caller};

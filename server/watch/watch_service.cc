@@ -17,8 +17,8 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "etcd/rpc.grpc.pb.h"
-#include "server/request/call_terms.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/call_terms.h"
+#include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
 
 namespace holdfast::server {

@@ -4,8 +4,8 @@
 
 #include "base/check.h"
 #include "base/strings.h"
-#include "server/rpc/etcd_errors.h"
 #include "server/watch/watch_hub_impl.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server::watch {
 namespace {

@@ -9,8 +9,8 @@
 
 #include "server/rights/auth_change.h"
 #include "server/rights/auth_records.h"
-#include "server/rpc/etcd_errors.h"
 #include "tests/server/kv/kv_test_util.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server::testing {
 namespace {

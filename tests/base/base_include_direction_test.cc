@@ -17,8 +17,8 @@
 namespace holdfast {
 namespace {
 
-const std::set<std::string> kFolders = {"api",    "base",    "bench", "client", "replication",
-                                        "server", "storage", "tests", "wire"};
+const std::set<std::string> kFolders = {"agent",       "api",    "base",    "bench", "client",
+                                        "replication", "server", "storage", "tests", "wire"};
 
 // Who may include whom, besides itself. bench and tests may include everything.
 const std::map<std::string, std::set<std::string>> kArrows = {
@@ -26,6 +26,7 @@ const std::map<std::string, std::set<std::string>> kArrows = {
     {"storage", {"base"}},
     {"replication", {"storage/log_store.h", "storage/damage.h", "base"}},
     {"wire", {"base"}},
+    {"agent", {"client", "wire", "api", "base"}},
     {"server", {"replication", "storage", "wire", "api", "base"}},
     {"client", {"api", "base"}},
 };
@@ -132,9 +133,11 @@ TEST(IncludeDirection, IsKeptByEverySourceFile) {
       for (int number = 1; std::getline(in, line); ++number) {
         const std::string include = IncludeOf(line);
         includes += include.empty() ? 0 : 1;
+        const std::string path = folder + "/" + fs::relative(file.path(), root).string();
+        // That room alone of wire/ knows etcd's messages.
+        if (RoomOf(path) == "wire/etcd" && FolderOf(include) == "api") continue;
         EXPECT_TRUE(Allowed(folder, include))
             << name << ":" << number << ": " << folder << "/ must not include " << include;
-        const std::string path = folder + "/" + fs::relative(file.path(), root).string();
         EXPECT_TRUE(RoomAllowed(path, include))
             << name << ":" << number << ": " << RoomOf(path) << "/ must not include " << include;
       }

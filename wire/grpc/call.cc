@@ -69,6 +69,9 @@ class GrpcCall final : public Http2Stream,
   std::optional<std::string_view> MetadataAt(std::string_view key, size_t index) const override {
     return head_.Find(key, index);
   }
+  void ForEachMetadata(MetadataVisitor visit) const override {
+    for (size_t i = 0; i < head_.size(); ++i) visit(head_[i].name, head_[i].value);
+  }
   absl::Duration TimeLeft() const override;
   bool IsCancelled() const override { return cancelled_; }
   std::string peer() const override { return account_->remote().ToString(); }

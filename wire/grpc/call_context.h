@@ -11,6 +11,7 @@
 #include <string>
 #include <string_view>
 
+#include "absl/functional/function_ref.h"
 #include "absl/time/time.h"
 #include "wire/caller.h"
 #include "wire/grpc/witness.h"
@@ -24,6 +25,9 @@ class CallContext {
   std::optional<std::string_view> Metadata(std::string_view key) const {
     return MetadataAt(key, 0);
   }
+  // All that was sent, as MetadataAt has it. HTTP/2's own fields may be among them.
+  using MetadataVisitor = absl::FunctionRef<void(std::string_view key, std::string_view value)>;
+  virtual void ForEachMetadata(MetadataVisitor visit) const = 0;
   // How long the caller still waits; infinite without a deadline.
   virtual absl::Duration TimeLeft() const = 0;
   // The call was broken off before its status went out.

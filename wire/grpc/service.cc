@@ -28,6 +28,11 @@ class GrpcsContext final : public CallContext {
     if (first == end) return std::nullopt;
     return std::string_view(first->second.data(), first->second.size());
   }
+  void ForEachMetadata(MetadataVisitor visit) const override {
+    for (const auto& [key, value] : context_->client_metadata()) {
+      visit({key.data(), key.size()}, {value.data(), value.size()});
+    }
+  }
   absl::Duration TimeLeft() const override { return TimeUntil(context_->raw_deadline()); }
   bool IsCancelled() const override { return context_->IsCancelled(); }
   std::string peer() const override {

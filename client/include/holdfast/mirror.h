@@ -67,8 +67,9 @@ class Mirror {
 
   // Waits until the data is proven to be at most so old. DEADLINE_EXCEEDED after `timeout`.
   absl::Status WaitFresh(absl::Duration max_age, absl::Duration timeout) const;
-  // Waits until the data shows the write that the token is of. FAILED_PRECONDITION at once if the
-  // token is of another cluster or incarnation than the data.
+  // Waits until the data shows the write that the token is of, which takes a round trip if it was
+  // to other keys. FAILED_PRECONDITION at once if the token is of another cluster or incarnation
+  // than the data.
   absl::Status WaitFor(const Token& token, absl::Duration timeout) const;
 
   // `changed` runs after each set that was taken, on the thread that feeds the mirrors, and must

@@ -33,6 +33,8 @@ class MirrorSnapshot {
   std::optional<EntryView> Find(std::string_view key) const;
   // Records whose key begins with `prefix`, in key order; `visit` returns false to stop.
   void Scan(std::string_view prefix, absl::FunctionRef<bool(const EntryView&)> visit) const;
+  // The same from the first key that is not below `from` on, to the last one.
+  void ScanFrom(std::string_view from, absl::FunctionRef<bool(const EntryView&)> visit) const;
   std::vector<Entry> Entries(std::string_view prefix = "") const;
 
   size_t size() const;        // records

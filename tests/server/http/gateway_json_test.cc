@@ -1,5 +1,5 @@
 // What the JSON gateway refuses rather than guess, and what it takes because etcd does.
-#include "server/http/gateway_json.h"
+#include "wire/etcd/gateway_json.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -7,7 +7,7 @@
 #include <string>
 
 #include "etcd/rpc.pb.h"
-#include "server/http/gateway_codec.h"
+#include "wire/etcd/gateway_codec.h"
 
 namespace holdfast::server {
 namespace {

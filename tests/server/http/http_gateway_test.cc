@@ -11,8 +11,8 @@
 #include "etcd/rpc.grpc.pb.h"
 #include "http_test_client.h"
 #include "server/http/client_port.h"
-#include "server/http/gateway_codec.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
+#include "wire/etcd/gateway_codec.h"
 
 namespace holdfast::server {
 namespace {

@@ -16,8 +16,8 @@
 #include "server/concurrency/inner_watch.h"
 #include "server/concurrency/retry_pause.h"
 #include "server/http/client_port.h"
-#include "server/http/gateway.h"
 #include "tests/eventually.h"
+#include "wire/etcd/gateway.h"
 
 namespace holdfast::server {
 namespace {

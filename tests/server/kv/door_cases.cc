@@ -4,7 +4,7 @@
 
 #include "kv_test_util.h"
 #include "server/apply/kv_validate.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server::testing {
 namespace {

@@ -18,8 +18,8 @@
 #include "kv_test_util.h"
 #include "server/apply/apply_command.h"
 #include "server/apply/session_table.h"
-#include "server/request/call_terms.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/call_terms.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -8,7 +8,7 @@
 #include "base/strings.h"
 #include "kv_test_util.h"
 #include "server/apply/kv_validate.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

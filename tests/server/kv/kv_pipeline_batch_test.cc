@@ -16,7 +16,7 @@
 #include "kv_fake_node.h"
 #include "kv_test_util.h"
 #include "server/request/request_pipeline.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

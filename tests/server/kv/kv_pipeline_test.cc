@@ -17,7 +17,7 @@
 #include "base/rng.h"
 #include "kv_fake_node.h"
 #include "kv_test_util.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

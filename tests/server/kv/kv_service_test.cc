@@ -16,9 +16,9 @@
 #include "kv_test_member.h"
 #include "kv_test_util.h"
 #include "server/apply/state_machine.h"
-#include "server/request/call_terms.h"
-#include "server/rpc/etcd_errors.h"
 #include "tests/storage/mvcc/copy_directory.h"
+#include "wire/etcd/call_terms.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -10,7 +10,7 @@
 
 #include "holdfast/command.pb.h"
 #include "kv_test_util.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -16,7 +16,7 @@
 #include "kv_test_util.h"
 #include "server/apply/txn_execution.h"
 #include "server/request/answer_budget.h"
-#include "server/request/call_terms.h"
+#include "wire/etcd/call_terms.h"
 
 namespace holdfast::server {
 namespace {

@@ -19,7 +19,7 @@
 #include "server/apply/apply_session.h"
 #include "server/apply/session_table.h"
 #include "server/apply/state_machine.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -9,8 +9,8 @@
 #include "server/apply/apply_command.h"
 #include "server/apply/lease_record.h"
 #include "server/apply/state_machine.h"
-#include "server/rpc/etcd_errors.h"
 #include "tests/server/kv/kv_test_util.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -12,10 +12,10 @@
 #include "server/maintenance/downgrade.h"
 #include "server/maintenance/space_guard.h"
 #include "server/request/admission.h"
-#include "server/rpc/etcd_errors.h"
 #include "storage/damage.h"
 #include "tests/server/peers/test_port.h"
 #include "tests/server/start/config_fakes.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

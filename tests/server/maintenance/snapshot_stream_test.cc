@@ -10,8 +10,8 @@
 #include <string>
 #include <vector>
 
-#include "server/rpc/etcd_errors.h"
 #include "storage/damage.h"
+#include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
 
 namespace holdfast::server {

@@ -7,8 +7,8 @@
 #include <atomic>
 #include <string>
 
-#include "server/rpc/etcd_errors.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -17,9 +17,9 @@
 
 #include "base/record_digest.h"
 #include "holdfast/client.grpc.pb.h"
-#include "server/request/call_terms.h"
 #include "tests/server/kv/kv_test_member.h"
 #include "tests/server/kv/kv_test_util.h"
+#include "wire/etcd/call_terms.h"
 
 namespace holdfast::server {
 namespace {

@@ -16,7 +16,7 @@
 #include "server/apply/state_machine.h"
 #include "server/request/request_pipeline.h"
 #include "server/rights/auth_tables.h"
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 

@@ -23,9 +23,9 @@
 #include "server/members/cluster_service.h"
 #include "server/members/publisher.h"
 #include "server/request/admission.h"
-#include "server/rpc/etcd_errors.h"
 #include "server/start/fatal.h"
 #include "tests/server/peers/test_port.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

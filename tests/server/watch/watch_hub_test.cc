@@ -5,8 +5,8 @@
 #include <gtest/gtest.h>
 
 #include "base/strings.h"
-#include "server/rpc/etcd_errors.h"
 #include "watch_test_world.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

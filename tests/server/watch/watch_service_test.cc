@@ -7,11 +7,11 @@
 #include <gtest/gtest.h>
 
 #include "etcd/rpc.grpc.pb.h"
-#include "server/rpc/etcd_errors.h"
 #include "server/watch/watch_hub.h"
 #include "server/watch/watch_service.h"
 #include "tests/server/kv/kv_fake_node.h"
 #include "tests/server/kv/kv_test_util.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {

@@ -1,4 +1,4 @@
-#include "server/http/grpc_health.h"
+#include "wire/etcd/grpc_health.h"
 
 #include <utility>
 

@@ -1,4 +1,4 @@
-#include "server/http/gateway_codec.h"
+#include "wire/etcd/gateway_codec.h"
 
 #include <fmt/format.h>
 #include <google/protobuf/message.h>
@@ -14,7 +14,7 @@
 
 #include "absl/time/time.h"
 #include "base/strings.h"
-#include "server/http/gateway_json.h"
+#include "wire/etcd/gateway_json.h"
 #include "wire/grpc/deadline.h"
 #include "wire/grpc/framing.h"
 #include "wire/grpc/relay.h"

@@ -24,7 +24,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "google/protobuf/descriptor.h"
-#include "server/rpc/inner_channel.h"
+#include "wire/grpc/inner_channel.h"
 #include "wire/http_server.h"
 
 namespace holdfast::server {

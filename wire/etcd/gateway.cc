@@ -1,4 +1,4 @@
-#include "server/http/gateway.h"
+#include "wire/etcd/gateway.h"
 
 #include <fmt/format.h>
 
@@ -12,10 +12,10 @@
 #include "etcd/election.pb.h"
 #include "etcd/lock.pb.h"
 #include "etcd/rpc.pb.h"
-#include "server/http/gateway_codec.h"
-#include "server/http/gateway_stream.h"
-#include "server/rpc/etcd_errors.h"
-#include "server/rpc/grpc_status.h"
+#include "wire/etcd/etcd_errors.h"
+#include "wire/etcd/gateway_codec.h"
+#include "wire/etcd/gateway_stream.h"
+#include "wire/grpc/grpc_status.h"
 
 namespace holdfast::server {
 namespace {

@@ -13,7 +13,7 @@
 
 namespace holdfast::server {
 
-// What they mean: kv_service.h.
+// What they mean: server/kv/kv_service.h.
 inline constexpr char kAgeKey[] = "holdfast-age-ms";
 inline constexpr char kProofKey[] = "holdfast-proof";
 inline constexpr char kSourceKey[] = "holdfast-source";

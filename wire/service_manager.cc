@@ -1,4 +1,4 @@
-#include "server/start/service_manager.h"
+#include "wire/service_manager.h"
 
 #include <sys/socket.h>
 #include <sys/time.h>

@@ -8,7 +8,7 @@
 #include <string>
 
 #include "google/protobuf/descriptor.h"
-#include "server/rpc/inner_channel.h"
+#include "wire/grpc/inner_channel.h"
 #include "wire/http_server.h"
 
 namespace holdfast::server {

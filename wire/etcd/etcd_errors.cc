@@ -1,4 +1,4 @@
-#include "server/rpc/etcd_errors.h"
+#include "wire/etcd/etcd_errors.h"
 
 #include <string>
 

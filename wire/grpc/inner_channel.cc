@@ -1,4 +1,4 @@
-#include "server/rpc/inner_channel.h"
+#include "wire/grpc/inner_channel.h"
 
 #include <utility>
 

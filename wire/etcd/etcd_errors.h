@@ -5,7 +5,7 @@
 #include <string_view>
 
 #include "absl/status/status.h"
-#include "server/rpc/grpc_status.h"
+#include "wire/grpc/grpc_status.h"
 
 namespace holdfast::server {
 

@@ -1,4 +1,4 @@
-#include "server/request/call_terms.h"
+#include "wire/etcd/call_terms.h"
 
 #include <charconv>
 #include <string>

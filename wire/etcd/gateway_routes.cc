@@ -1,4 +1,4 @@
-#include "server/http/gateway.h"
+#include "wire/etcd/gateway.h"
 
 namespace holdfast::server {
 

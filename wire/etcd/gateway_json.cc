@@ -1,4 +1,4 @@
-#include "server/http/gateway_json.h"
+#include "wire/etcd/gateway_json.h"
 
 #include <fmt/format.h>
 

@@ -1,4 +1,4 @@
-#include "server/http/gateway_stream.h"
+#include "wire/etcd/gateway_stream.h"
 
 #include <grpcpp/generic/generic_stub.h>
 
@@ -7,8 +7,8 @@
 #include <utility>
 #include <vector>
 
-#include "server/http/gateway_codec.h"
-#include "server/rpc/grpc_status.h"
+#include "wire/etcd/gateway_codec.h"
+#include "wire/grpc/grpc_status.h"
 
 namespace holdfast::server {
 namespace {

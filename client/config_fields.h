@@ -1,0 +1,150 @@
+// One object of a configuration in JSON, field by field: none is passed over in silence.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <limits>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+#include <nlohmann/json.hpp>
+
+#include "absl/status/status.h"
+#include "absl/strings/cord.h"
+#include "absl/time/time.h"
+#include "base/strings.h"
+#include "holdfast/entry.h"
+
+namespace holdfast::internal {
+
+// Of an error's payload: the field that it is about, as in `prefixes[0].policy`.
+inline constexpr char kConfigPathUrl[] = "holdfast/config-path";
+
+// The fields of one object, read once each; what was wrong first is what is told. `path` is of the
+// object, with a dot at its end.
+class ConfigFields {
+ public:
+  using json = nlohmann::json;
+
+  ConfigFields(const json& object, std::string path) : object_(object), path_(std::move(path)) {
+    if (object.is_object()) return;
+    status_ = absl::InvalidArgumentError(base::ToAbsl(
+        fmt::format("the client's configuration: {} must be an object: {{\"field\": value}}",
+                    path_.empty() ? std::string_view("it")
+                                  : std::string_view(path_).substr(0, path_.size() - 1))));
+    status_.SetPayload(kConfigPathUrl, absl::Cord(path_.substr(0, path_.size() - 1)));
+  }
+
+  // Each gives false, and leaves `*out` alone, if the field is not there.
+  bool Text(const char* name, std::string* out) {
+    const json* const value = Find(name);
+    if (value == nullptr) return false;
+    if (!value->is_string()) return Fail(name, "must be a text");
+    *out = value->get<std::string>();
+    return true;
+  }
+  bool Bool(const char* name, bool* out) {
+    const json* const value = Find(name);
+    if (value == nullptr) return false;
+    if (!value->is_boolean()) return Fail(name, "must be true or false");
+    *out = value->get<bool>();
+    return true;
+  }
+  bool Number(const char* name, double* out) {
+    const json* const value = Find(name);
+    if (value == nullptr) return false;
+    if (!value->is_number()) return Fail(name, "must be a number");
+    *out = value->get<double>();
+    return true;
+  }
+  template <class Integer>
+  bool Whole(const char* name, Integer* out) {
+    const json* const value = Find(name);
+    if (value == nullptr) return false;
+    if (!value->is_number_unsigned() ||
+        value->get<uint64_t>() > uint64_t{std::numeric_limits<int32_t>::max()}) {
+      return Fail(name, "must be a whole number, from 0 to 2147483647");
+    }
+    *out = static_cast<Integer>(value->get<uint64_t>());
+    return true;
+  }
+  // "250ms", "5m", "4h30m", "inf".
+  bool Duration(const char* name, absl::Duration* out) {
+    const json* const value = Find(name);
+    if (value == nullptr) return false;
+    absl::Duration parsed;
+    if (!value->is_string() || !absl::ParseDuration(value->get<std::string>(), &parsed) ||
+        parsed < absl::ZeroDuration()) {
+      return Fail(name, "must be a duration, as \"250ms\", \"5m\" or \"4h30m\"");
+    }
+    *out = parsed;
+    return true;
+  }
+  bool Texts(const char* name, std::vector<std::string>* out) {
+    const json* const value = Find(name);
+    if (value == nullptr) return false;
+    if (!value->is_array()) return Fail(name, "must be a list of texts");
+    for (const json& one : *value) {
+      if (!one.is_string()) return Fail(name, "must be a list of texts");
+      out->push_back(one.get<std::string>());
+    }
+    return true;
+  }
+  bool Entries(const char* name, std::vector<Entry>* out) {
+    const json* const value = Find(name);
+    if (value == nullptr) return false;
+    if (!value->is_object()) return Fail(name, "must be an object: {\"key\": \"value\"}");
+    for (const auto& [key, text] : value->items()) {
+      if (!text.is_string()) return Fail(name, "must hold texts: {\"key\": \"value\"}");
+      out->push_back({.key = key, .value = text.get<std::string>()});
+    }
+    return true;
+  }
+  const json* Find(const char* name) {
+    known_.push_back(name);
+    if (!object_.is_object()) return nullptr;
+    const auto it = object_.find(name);
+    return it == object_.end() ? nullptr : &*it;
+  }
+
+  bool Has(const char* name) const { return object_.is_object() && object_.contains(name); }
+  // A field that has no place here after all. True: it is there.
+  bool Withdraw(const char* name) {
+    std::erase(known_, name);
+    return Has(name);
+  }
+
+  // False always, for the functions above.
+  bool Fail(std::string_view name, std::string_view why) {
+    if (status_.ok()) {
+      status_ = absl::InvalidArgumentError(base::ToAbsl(
+          fmt::format("the client's configuration: {}{} {}", path_, base::Printable(name), why)));
+      status_.SetPayload(kConfigPathUrl, absl::Cord(path_ + std::string(name)));
+    }
+    return false;
+  }
+  // After all fields were read.
+  absl::Status Status() {
+    if (!object_.is_object()) return status_;
+    for (const auto& [name, value] : object_.items()) {
+      if (std::find(known_.begin(), known_.end(), name) != known_.end()) continue;
+      std::string fields;
+      for (const std::string_view field : known_) {
+        fields += fmt::format("{}{}", fields.empty() ? "" : ", ", field);
+      }
+      Fail(name, fmt::format("is unknown; known are {}", fields));
+    }
+    return status_;
+  }
+
+ private:
+  const json& object_;
+  const std::string path_;
+  std::vector<std::string_view> known_;
+  absl::Status status_;
+};
+
+}  // namespace holdfast::internal

@@ -1,0 +1,39 @@
+#include "client/engine.h"
+
+#include <utility>
+
+#include "base/rng.h"
+#include "client/disk/machine_clock.h"
+#include "client/process.h"
+
+namespace holdfast::internal {
+
+absl::Status Engine::OpenMirrors(const ClientOptions& options, MirrorHosting hosting) {
+  if (options.prefixes.empty()) return absl::OkStatus();
+  scheduler_ = std::make_shared<ThreadScheduler>();
+  mirrors_ = std::make_shared<MirrorSet>(
+      MirrorSet::Options{
+          .endpoints = dispatcher_.endpoints(),
+          .prefixes = options.prefixes,
+          .disk_dir = options.disk_dir.empty() ? DefaultCacheDir() : options.disk_dir,
+          .handle_termination = options.handle_termination,
+          .name = options.name.empty() ? ProgramName() : options.name,
+          .observer = options.observer,
+          .clock = dispatcher_.clock(),
+          .max_clock_slow = options.max_clock_slow,
+          .seed = options.seed.value_or(base::RandomSeed()),
+          .surroundings = SurroundingsOf(dispatcher_.clock()),
+          .logins = dispatcher_.logins(),
+          .hosting = std::move(hosting)},
+      scheduler_, MakeGrpcUplinks(scheduler_));
+  return mirrors_->Open();
+}
+
+void Engine::Close() {
+  sessions_.Close();
+  if (mirrors_ != nullptr) mirrors_->Close();
+  if (scheduler_ != nullptr) scheduler_->Stop();
+  dispatcher_.Close();
+}
+
+}  // namespace holdfast::internal

@@ -1,0 +1,28 @@
+// A record as JSON: what holdfastctl prints, and what the agent gives to a check.
+#pragma once
+
+#include <fmt/format.h>
+#include <nlohmann/json.hpp>
+
+#include "absl/strings/escaping.h"
+#include "holdfast/entry.h"
+
+namespace holdfast::internal {
+
+// For an Entry or an EntryView.
+template <class Record>
+nlohmann::json RecordJson(const Record& record, bool keys_only = false) {
+  nlohmann::json out = {{"key", absl::Base64Escape({record.key.data(), record.key.size()})},
+                        {"create_revision", record.create_revision},
+                        {"mod_revision", record.mod_revision},
+                        {"version", record.version}};
+  if (!keys_only) out["value"] = absl::Base64Escape({record.value.data(), record.value.size()});
+  if (record.lease != 0) {
+    out["lease"] = record.lease;
+    // JavaScript and jq round numbers beyond 2^53.
+    out["lease_hex"] = fmt::format("{:x}", static_cast<uint64_t>(record.lease));
+  }
+  return out;
+}
+
+}  // namespace holdfast::internal
