@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 3.25)
-project(holdfast VERSION 0.9.0 LANGUAGES C CXX
+project(holdfast VERSION 0.10.0 LANGUAGES C CXX
         DESCRIPTION "Configuration and auth that hold fast when the quorum does not")
 
 set(CMAKE_CXX_STANDARD 20)
@@ -70,6 +70,7 @@ add_subdirectory(replication)
 add_subdirectory(wire)
 add_subdirectory(server)
 add_subdirectory(client)
+add_subdirectory(agent)
 add_subdirectory(bench)
 add_subdirectory(deploy/manual)
 add_subdirectory(deploy/systemd)

@@ -1,0 +1,21 @@
+# holdfast-agent: the client library behind the wire of a member (docs/agent.md).
+include(GNUInstallDirs)
+
+# Apart, for the man page.
+add_library(holdfast_agent_flags STATIC command_line.cc)
+target_compile_definitions(holdfast_agent_flags PUBLIC HOLDFAST_VERSION="${PROJECT_VERSION}")
+target_link_libraries(holdfast_agent_flags PUBLIC holdfast_base CLI11::CLI11)
+
+add_library(holdfast_agent STATIC
+  config/check_program.cc config/commented_json.cc config/config.cc child.cc
+  start/directory.cc start/estate.cc start/hand_over.cc start/inheritance.cc
+  copy/catch_up.cc copy/copies.cc copy/local_read.cc copy/ring.cc copy/watch_hub.cc
+  store/envelope.cc store/member_call.cc store/members.cc store/readers.cc
+  serve/call.cc serve/endless_streams.cc serve/pass_on.cc serve/reads.cc serve/routes.cc
+  serve/watch_call.cc serve/writes.cc serve/listener.cc start/sockets.cc agent.cc)
+target_compile_definitions(holdfast_agent PRIVATE HOLDFAST_VERSION="${PROJECT_VERSION}")
+target_link_libraries(holdfast_agent PUBLIC holdfast_wire_gateway holdfast::holdfast OpenSSL::Crypto)
+
+add_executable(holdfast-agent main.cc)
+target_link_libraries(holdfast-agent PRIVATE holdfast_agent holdfast_agent_flags holdfast_steady_absl)
+install(TARGETS holdfast-agent RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT holdfast_agent)

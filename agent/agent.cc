@@ -1,0 +1,192 @@
+#include "agent/agent.h"
+
+#include <malloc.h>
+#include <sys/resource.h>
+
+#include <algorithm>
+#include <climits>
+#include <latch>
+#include <thread>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/steady.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+
+namespace holdfast::agent {
+namespace {
+
+using std::chrono::milliseconds;
+
+// For members, copies on disk, checks and a successor, whatever callers take.
+constexpr int kOwnDescriptors = 192;
+// Early enough for the predecessor to hear why.
+constexpr absl::Duration kCatchUpTimeMax = absl::Seconds(20);
+constexpr milliseconds kLookAgainAfter{5};
+// For a connection that was accepted in the last moment: to say what it speaks, and to be read.
+constexpr absl::Duration kGreetingTimeMax = absl::Seconds(1);
+constexpr milliseconds kFirstRequestTime{100};
+constexpr milliseconds kCallsTimeMax{10'000};
+constexpr absl::Duration kTrimEvery = absl::Seconds(2);
+
+int DescriptorsForCallers() {
+  rlimit limit{};
+  getrlimit(RLIMIT_NOFILE, &limit);
+  limit.rlim_cur = limit.rlim_max;
+  if (setrlimit(RLIMIT_NOFILE, &limit) != 0) getrlimit(RLIMIT_NOFILE, &limit);
+  const int all = static_cast<int>(std::min<rlim_t>(limit.rlim_cur, INT_MAX));
+  return std::max(all - kOwnDescriptors, all / 2);
+}
+
+// What a load or a large answer has taken, glibc keeps by itself: twice the size of a copy.
+void GiveMemoryBack(internal::Scheduler* timers) {
+  malloc_trim(0);
+  timers->After(kTrimEvery, [timers] { GiveMemoryBack(timers); });
+}
+
+// Agent H2. Data of another store is not behind, only other.
+bool Shows(const Copy& copy, const v1::AgentEstate::Ring& old) {
+  if (old.changed_at() == 0) return true;
+  const Position now = copy.position();
+  return now.revision != 0 && (now.origin != Origin{old.cluster_id(), old.incarnation()} ||
+                               now.revision >= old.changed_at());
+}
+
+}  // namespace
+
+Agent::Agent(Config config, Directory directory, std::vector<server::ListenSockets> sockets)
+    : config_(std::move(config)),
+      directory_(std::move(directory)),
+      sockets_(std::move(sockets)),
+      engine_(config_.client),
+      members_(&engine_.dispatcher(), !config_.client.tls.cert_file.empty()),
+      copies_(config_, &engine_, &timers_, [this] { return Callers(); }) {}
+
+absl::Status Agent::Serve(const Predecessor& predecessor) {
+  const int fds_end = DescriptorsForCallers();
+  for (const ListenerConfig& config : config_.listeners) {
+    auto listener = Listener::Make({parts_, config, [this] { return Callers(); }, fds_end});
+    if (!listener.ok()) return listener.status();
+    listeners_.push_back(*std::move(listener));
+  }
+  has_listeners_ = true;
+  if (!predecessor.exists()) {
+    InheritRings(directory_.TakeRings());
+  } else if (absl::Status status = Succeed(predecessor); !status.ok()) {
+    return status;
+  }
+  for (size_t i = 0; i < listeners_.size(); ++i) {
+    listening_.insert(listening_.end(), sockets_[i].fds().begin(), sockets_[i].fds().end());
+    if (absl::Status status = listeners_[i]->Accept(std::move(sockets_[i])); !status.ok())
+      return status;
+  }
+  directory_.SignLock();
+  GiveMemoryBack(&timers_);
+  return absl::OkStatus();
+}
+
+absl::Status Agent::Succeed(const Predecessor& predecessor) {
+  const base::ClockSample asked = base::RealClock::Get()->Sample();
+  const absl::StatusOr<v1::AgentEstate> estate = predecessor.AskForEstate();
+  if (!estate.ok()) {
+    return absl::InternalError(fmt::format("what the agent before has sent cannot be read: {}",
+                                           base::Message(estate.status())));
+  }
+  if (absl::Status status = AwaitCopies(*estate); !status.ok()) return status;
+  InheritRings(*estate);
+  readers_.Inherit(*estate, asked);
+  return absl::OkStatus();
+}
+
+absl::Status Agent::AwaitCopies(const v1::AgentEstate& estate) {
+  const absl::Duration give_up = base::SteadyNow() + kCatchUpTimeMax;
+  for (const v1::AgentEstate::Ring& ring : estate.rings()) {
+    const Copy* const copy = CopyOf(ring);
+    while (copy != nullptr && !Shows(*copy, ring)) {
+      const MirrorStatus status = copy->mirror().status();
+      if (status.refused_revision == 0 && base::SteadyNow() < give_up) {
+        std::this_thread::sleep_for(kLookAgainAfter);
+        continue;
+      }
+      return absl::FailedPreconditionError(fmt::format(
+          "the successor would not serve what {} has now: {}", base::Legible(copy->prefix()),
+          status.refused_revision != 0 ? base::Message(status.refused_why)
+                                       : "neither the disk nor the store gives it"));
+    }
+  }
+  // The predecessor has gone on meanwhile, unless the store is away.
+  const auto current = std::make_shared<std::latch>(std::ssize(copies_.all()));
+  for (const auto& copy : copies_.all()) {
+    copy->catch_up().AwaitCurrent(CatchUp::kQuestionTimeMax,
+                                  [current](CatchUp::Verdict) { current->count_down(); });
+  }
+  current->wait();
+  return absl::OkStatus();
+}
+
+Copy* Agent::CopyOf(const v1::AgentEstate::Ring& ring) const {
+  Copy* const copy = copies_.Holding(KeySpan::OfPrefix(ring.prefix()));
+  return copy != nullptr && copy->prefix() == ring.prefix() ? copy : nullptr;
+}
+
+void Agent::InheritRings(const v1::AgentEstate& estate) {
+  for (const v1::AgentEstate::Ring& ring : estate.rings()) {
+    if (const Copy* const copy = CopyOf(ring)) copies_.hub().Inherit(copy->topic(), ring);
+  }
+}
+
+v1::AgentEstate Agent::Rings(bool for_disk) {
+  v1::AgentEstate estate;
+  for (const auto& copy : copies_.all()) {
+    if (for_disk && !copy->on_disk()) continue;
+    v1::AgentEstate::Ring* const ring = estate.add_rings();
+    ring->set_prefix(copy->prefix());
+    copies_.hub().Bequeath(copy->topic(), ring);
+  }
+  return estate;
+}
+
+uint32_t Agent::Callers() const {
+  uint32_t callers = 0;
+  if (!has_listeners_) return callers;
+  for (const auto& listener : listeners_) callers += listener->callers();
+  return callers;
+}
+
+absl::StatusOr<pid_t> Agent::HandOver(Succession succession) {
+  if (engine_.mirrors() != nullptr) engine_.mirrors()->WriteCopies();
+  succession.descriptors = listening_;
+  if (directory_.lock().valid()) succession.descriptors.push_back(directory_.lock().get());
+  absl::StatusOr<pid_t> successor = StartSuccessor(succession, [this] {
+    v1::AgentEstate estate = Rings(/*for_disk=*/false);
+    readers_.Bequeath(&estate);
+    return estate;
+  });
+  successor.ok() ? directory_.LetGo() : directory_.SignLock();
+  return successor;
+}
+
+void Agent::Stop() {
+  for (const auto& listener : listeners_) listener->StopAccepting();
+  const absl::Duration give_up = base::SteadyNow() + kGreetingTimeMax;
+  do {
+    std::this_thread::sleep_for(kLookAgainAfter);
+  } while (base::SteadyNow() < give_up && std::ranges::any_of(listeners_, &Listener::HasUndecided));
+  std::this_thread::sleep_for(kFirstRequestTime);
+  for (const auto& listener : listeners_) listener->Drain();
+  endless_.EndAll();
+  std::vector<std::thread> waits;
+  waits.reserve(listeners_.size());
+  for (const auto& listener : listeners_) {
+    waits.emplace_back(&Listener::AwaitCalls, listener.get(), kCallsTimeMax);
+  }
+  for (std::thread& wait : waits) wait.join();
+  engine_.sessions().Close();
+  if (engine_.mirrors() == nullptr) return;
+  engine_.mirrors()->Close();
+  directory_.LeaveRings(Rings(/*for_disk=*/true));
+}
+
+}  // namespace holdfast::agent

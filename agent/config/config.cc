@@ -1,0 +1,344 @@
+#include "agent/config/config.h"
+
+#include <grp.h>
+#include <pwd.h>
+#include <sys/un.h>
+
+#include <algorithm>
+#include <array>
+#include <charconv>
+#include <fstream>
+#include <utility>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include "absl/strings/strip.h"
+#include "agent/config/check_program.h"
+#include "agent/config/commented_json.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/config_fields.h"
+#include "client/config_json.h"
+#include "client/disk/disk_file.h"
+#include "client/endpoint.h"
+#include "client/login_secret.h"
+#include "client/process.h"
+#include "client/tls_files.h"
+
+namespace holdfast::agent {
+namespace {
+
+using internal::ConfigFields;
+using nlohmann::json;
+
+constexpr uint16_t kEtcdPort = 2379;
+constexpr mode_t kModeMax = 0777;
+constexpr absl::Duration kProgressIntervalMin = absl::Milliseconds(100);
+constexpr size_t kNameLookupBytes = size_t{64} << 10;
+
+// True if the field says `other`; `usual` is also what it means if it is left out.
+bool Either(ConfigFields& fields, const char* name, std::string_view usual,
+            std::string_view other) {
+  std::string word(usual);
+  fields.Text(name, &word);
+  if (word != usual && word != other) {
+    fields.Fail(name, fmt::format(R"(must be "{}" or "{}")", usual, other));
+  }
+  return word == other;
+}
+
+void RefuseField(ConfigFields& fields, const char* name, std::string_view why) {
+  if (fields.Withdraw(name)) fields.Fail(name, why);
+}
+
+// A number, or a name that `find` (getpwnam_r or getgrnam_r) knows.
+template <class Record, class Find>
+std::optional<uint32_t> IdOf(const json& value, Find find, uint32_t Record::*id) {
+  if (value.is_number_unsigned() && value.get<uint64_t>() < UINT32_MAX)
+    return value.get<uint32_t>();
+  if (!value.is_string()) return std::nullopt;
+  const auto& name = value.get_ref<const std::string&>();
+  Record record{};
+  Record* found = nullptr;
+  std::vector<char> room(kNameLookupBytes);
+  find(name.c_str(), &record, room.data(), room.size(), &found);
+  if (found != nullptr) return found->*id;
+  const auto number = base::ParseWhole<uint64_t>(name, 0, UINT32_MAX - 1);
+  return number.ok() ? std::optional(static_cast<uint32_t>(*number)) : std::nullopt;
+}
+
+void ParseAddress(ConfigFields& fields, ListenerConfig& listener) {
+  std::string text;
+  if (!fields.Text("address", &text)) return void(fields.Fail("address", "is missing"));
+  absl::string_view address = base::ToAbsl(base::Trim(text));
+  if (absl::ConsumePrefix(&address, "unix:")) {
+    absl::ConsumePrefix(&address, "//");
+    listener.path = std::string(address);
+    if (address.empty() || address.size() >= sizeof(sockaddr_un::sun_path) ||
+        !base::FlawOf(listener.path).empty()) {
+      fields.Fail("address", fmt::format("must be unix: and a plain path of less than {} bytes",
+                                         sizeof(sockaddr_un::sun_path)));
+    }
+    return;
+  }
+  const char* const scheme = address.find("://") == absl::string_view::npos ? "http://" : "";
+  const absl::StatusOr<server::Url> url = server::ParseUrl(scheme + std::string(address));
+  if (!url.ok() || url->tls || url->port == 0) {
+    return void(fields.Fail("address", R"(must be as "127.0.0.1:2379" or "unix:/run/agent.sock")"));
+  }
+  listener.url = *url;
+  if (!url->IsLoopback() && !listener.health_only) {
+    fields.Fail("address",
+                R"(is not on loopback, where the copies would be open to other machines: write )"
+                R"(127.0.0.1 or unix:, or "serves": "health" for probes)");
+  }
+}
+
+void ParseAccess(ConfigFields& fields, ListenerConfig& listener) {
+  if (std::string text; fields.Text("mode", &text)) {
+    mode_t mode = 0;
+    const char* const end = text.data() + text.size();
+    const auto [stop, error] = std::from_chars(text.data(), end, mode, 8);
+    if (error != std::errc() || stop != end || mode > kModeMax) {
+      fields.Fail("mode", R"(must be octal digits, as "0660")");
+    }
+    listener.mode = mode;
+  }
+  if (const json* const name = fields.Find("group")) {
+    listener.group = IdOf(*name, getgrnam_r, &group::gr_gid);
+    if (!listener.group.has_value()) fields.Fail("group", "is no group of this machine");
+  }
+  if (const json* const users = fields.Find("allow_users")) {
+    std::vector<uid_t>& allowed = listener.allow_users.emplace();
+    if (!users->is_array()) return void(fields.Fail("allow_users", "must be a list"));
+    for (const json& user : *users) {
+      const std::optional<uint32_t> id = IdOf(user, getpwnam_r, &passwd::pw_uid);
+      if (!id.has_value()) {
+        fields.Fail("allow_users", fmt::format("names {}, who is no user of this machine",
+                                               base::Legible(user.dump())));
+      }
+      allowed.push_back(id.value_or(0));
+    }
+  }
+  if (listener.is_unix()) return;
+  for (const char* name : {"mode", "group", "allow_users"}) {
+    RefuseField(fields, name, "is for a unix socket: TCP does not tell who calls");
+  }
+}
+
+absl::StatusOr<ListenerConfig> ParseListener(const json& object, size_t index,
+                                             const std::vector<ListenerConfig>& before) {
+  ConfigFields fields(object, fmt::format("listen[{}].", index));
+  ListenerConfig listener;
+  listener.health_only = Either(fields, "serves", "all", "health");
+  ParseAddress(fields, listener);
+  ParseAccess(fields, listener);
+  if (Either(fields, "identity", "caller", "agent")) listener.identity = Identity::kAgent;
+  listener.by_token = Either(fields, "readers", "anybody", "by-token");
+  if (listener.by_token && listener.identity == Identity::kAgent) {
+    fields.Fail("readers", R"(cannot be "by-token" where every caller has the agent's identity)");
+  }
+  for (const ListenerConfig& other : before) {
+    if (other.path != listener.path) continue;
+    if (listener.is_unix() || other.url.Overlaps(listener.url)) {
+      fields.Fail("address", "is that of an earlier listener");
+    }
+  }
+  if (absl::Status status = fields.Status(); !status.ok()) return status;
+  return listener;
+}
+
+absl::Status ParseListeners(const json* list, std::vector<ListenerConfig>* listeners) {
+  if (list == nullptr) {
+    listeners->emplace_back().url = {.host = "127.0.0.1", .port = kEtcdPort};
+    return absl::OkStatus();
+  }
+  for (size_t i = 0; i < list->size(); ++i) {
+    absl::StatusOr<ListenerConfig> listener = ParseListener((*list)[i], i, *listeners);
+    if (!listener.ok()) return listener.status();
+    listeners->push_back(*std::move(listener));
+  }
+  return absl::OkStatus();
+}
+
+PrefixTerms ParseTerms(ConfigFields& fields, const PrefixOptions& prefix) {
+  PrefixTerms terms;
+  if (fields.Texts("check", &terms.check) && (terms.check.empty() || terms.check[0].empty())) {
+    fields.Fail("check", R"(must name a program, as ["/usr/local/bin/check-config"])");
+  }
+  terms.strict = Either(fields, "linearizable", "or-stale", "strict");
+  terms.keep_leased = Either(fields, "leased", "fresh", "keep");
+  RefuseField(fields, "probation", "has no meaning for an agent, which data cannot crash");
+  RefuseField(fields, "startup_wait", "has no meaning for an agent, which waits for no store");
+  if (prefix.policy.rule() == Policy::Rule::kNeverStale) {
+    for (const char* name : {"check", "linearizable", "leased"}) {
+      RefuseField(fields, name, R"(is for a copy, and "never-stale" keeps none)");
+    }
+  }
+  return terms;
+}
+
+// Each call would go round through the agent until its deadline.
+absl::Status CheckNotOwnEndpoint(const std::vector<std::string>& endpoints,
+                                 const ListenerConfig& listener) {
+  for (size_t i = 0; i < endpoints.size() && !listener.is_unix() && !listener.health_only; ++i) {
+    const auto endpoint = internal::ParseEndpoint(endpoints[i]);
+    const auto url = server::ParseUrl("http://" + (endpoint.ok() ? endpoint->name : ""));
+    if (!url.ok() || !url->IsLoopback() || !url->Overlaps(listener.url)) continue;
+    absl::Status status = absl::InvalidArgumentError(fmt::format(
+        R"(the endpoint {} is where this agent would listen: name another port in "listen")",
+        url->Address()));
+    status.SetPayload(internal::kConfigPathUrl, absl::Cord(fmt::format("endpoints[{}]", i)));
+    return status;
+  }
+  return absl::OkStatus();
+}
+
+absl::Status AtLine(const absl::Status& status, const CommentedJson& file,
+                    const std::string& name) {
+  const absl::string_view text =
+      absl::StripPrefix(status.message(), "the client's configuration: ");
+  const auto path = status.GetPayload(internal::kConfigPathUrl);
+  const std::string line = path ? fmt::format(":{}", file.LineOf(std::string(*path))) : "";
+  return absl::InvalidArgumentError(fmt::format("{}{}: {}", name, line, base::ToStd(text)));
+}
+
+// The lowest limit of this process's cgroup and of those above it.
+std::optional<size_t> CgroupMemory() {
+  std::optional<size_t> lowest;
+  const auto look = [&lowest](const std::string& file) {
+    size_t bytes = 0;
+    if (std::ifstream(file) >> bytes) lowest = std::min(lowest.value_or(bytes), bytes);
+  };
+  look("/sys/fs/cgroup/memory/memory.limit_in_bytes");  // version 1, as a container sees it
+  std::ifstream groups("/proc/self/cgroup");
+  for (std::string line; std::getline(groups, line);) {
+    if (!line.starts_with("0::/")) continue;
+    for (std::string path = line.substr(3);; path.resize(path.rfind('/'))) {
+      look("/sys/fs/cgroup" + path + "/memory.max");
+      if (path.empty()) break;
+    }
+  }
+  return lowest;
+}
+
+std::string DescribeListener(const ListenerConfig& listener) {
+  std::string text = "listen " + listener.Address();
+  if (listener.mode.has_value()) text += fmt::format(", mode {:04o}", *listener.mode);
+  if (listener.group.has_value()) text += fmt::format(", group {}", *listener.group);
+  if (listener.allow_users.has_value()) {
+    text += fmt::format(", users {}", fmt::join(*listener.allow_users, " "));
+  }
+  if (listener.health_only) return text + ", serves health\n";
+  return text + fmt::format(", readers {}, identity {}\n",
+                            listener.by_token ? "by-token" : "anybody",
+                            listener.identity == Identity::kAgent ? "agent" : "caller");
+}
+
+std::string DescribePrefix(const PrefixOptions& one, const PrefixTerms& terms) {
+  constexpr std::array kRules = {"fail-static", "fail-closed", "fail-open", "never-stale"};
+  const Policy& policy = one.policy;
+  std::string text = fmt::format("prefix {}: {}", base::Legible(one.prefix),
+                                 kRules.at(static_cast<size_t>(policy.rule())));
+  if (policy.rule() == Policy::Rule::kNeverStale) return text + "\n";
+  if (policy.rule() != Policy::Rule::kFailStatic) {
+    text += " after " + absl::FormatDuration(policy.max_age());
+  }
+  text += fmt::format(
+      ", linearizable {}, leased {}, max_bytes {}, hold_if_deletes {}, hold_if_grows {}",
+      terms.strict ? "strict" : "or-stale", terms.keep_leased ? "keep" : "fresh",
+      policy.max_bytes(), policy.hold_if_deletes(), policy.hold_if_grows());
+  if (policy.memory_only()) text += ", memory only";
+  if (!policy.defaults().empty()) text += fmt::format(", {} defaults", policy.defaults().size());
+  if (!terms.check.empty()) text += ", check " + base::Legible(terms.check.front());
+  return text + "\n";
+}
+
+}  // namespace
+
+absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& name,
+                                   std::optional<size_t> memory) {
+  const absl::StatusOr<CommentedJson> file = CommentedJson::Parse(bytes, name);
+  if (!file.ok()) return file.status();
+  Config config;
+  const json* listen = nullptr;
+  std::vector<size_t> unbounded;  // copies whose size the file leaves open
+  const auto of_root = [&](ConfigFields& fields) {
+    listen = fields.Find("listen");
+    if (listen != nullptr &&
+        (!listen->is_array() || listen->empty() || listen->size() > kListenersMax)) {
+      fields.Fail("listen", fmt::format(R"(must be a list of 1 to {} objects, as [{{"address": )"
+                                        R"("127.0.0.1:2379"}}])",
+                                        kListenersMax));
+    }
+    fields.Duration("progress_notify_interval", &config.progress_notify_interval);
+    if (config.progress_notify_interval < kProgressIntervalMin) {
+      fields.Fail("progress_notify_interval", R"(must be at least "100ms")");
+    }
+    RefuseField(fields, "handle_termination", "has no meaning for an agent, which has handlers");
+  };
+  const auto of_prefix = [&](ConfigFields& fields, PrefixOptions& prefix) {
+    if (prefix.policy.rule() != Policy::Rule::kNeverStale && !fields.Has("max_bytes")) {
+      unbounded.push_back(config.terms.size());
+    }
+    config.terms.push_back(ParseTerms(fields, prefix));
+    // The library takes a kill for a crash on the newest data. An agent interprets none, and is
+    // killed for its memory.
+    prefix.policy.Probation(absl::ZeroDuration());
+  };
+  auto client = internal::ParseClientConfigTree(file->root, {of_root, of_prefix});
+  absl::Status status = client.status();
+  if (status.ok()) status = ParseListeners(listen, &config.listeners);
+  if (status.ok()) status = client->Validate();
+  for (const ListenerConfig& listener : config.listeners) {
+    if (status.ok()) status = CheckNotOwnEndpoint(client->endpoints, listener);
+  }
+  if (!status.ok()) return AtLine(status, *file, name);
+  config.client = *std::move(client);
+  config.client.handle_termination = false;
+  if (config.client.disk_dir.empty()) config.client.disk_dir = internal::DefaultCacheDir();
+  for (const size_t index : unbounded) {
+    Policy& policy = config.client.prefixes[index].policy;
+    policy.MaxBytes(std::min(policy.max_bytes(), memory.value_or(SIZE_MAX) / 2 / unbounded.size()));
+  }
+  return config;
+}
+
+absl::StatusOr<Config> LoadConfig(const std::string& path) {
+  const absl::StatusOr<std::string> bytes =
+      internal::ReadNamedFile(path, kConfigBytesMax, "the agent's settings");
+  const std::string name = base::Legible(path, path.size());
+  if (bytes.ok()) return ParseConfig(*bytes, name, CgroupMemory());
+  return absl::InvalidArgumentError(fmt::format("{}: {}", name, base::Message(bytes.status())));
+}
+
+absl::Status CheckNamedFiles(const Config& config) {
+  absl::Status status;
+  for (const PrefixTerms& terms : config.terms) {
+    if (!terms.check.empty()) status.Update(CheckCanRun(terms.check.front()));
+  }
+  if (config.client.tls.given())
+    status.Update(internal::TlsFiles(config.client.tls).Read().problem);
+  if (config.client.credentials.given()) {
+    status.Update(internal::ReadLoginSecret(config.client.credentials).status());
+  }
+  return status;
+}
+
+std::string Describe(const Config& config) {
+  const ClientOptions& client = config.client;
+  std::string text = fmt::format("endpoints {}\n", fmt::join(client.endpoints, " "));
+  if (client.credentials.given()) {
+    const std::string& user = client.credentials.user();
+    text += user.empty() ? "logs in by a token\n" : "logs in as " + base::Legible(user) + "\n";
+  }
+  text += fmt::format("disk_dir {}\n", client.disk_dir.empty() ? "(none)" : client.disk_dir);
+  for (const ListenerConfig& listener : config.listeners) text += DescribeListener(listener);
+  for (size_t i = 0; i < config.terms.size(); ++i) {
+    text += DescribePrefix(client.prefixes[i], config.terms[i]);
+  }
+  return text;
+}
+
+}  // namespace holdfast::agent

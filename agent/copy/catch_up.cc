@@ -1,0 +1,146 @@
+#include "agent/copy/catch_up.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace holdfast::agent {
+namespace {
+
+// One timer for all waiters: nearly all are done long before their time.
+constexpr absl::Duration kSweepEvery = absl::Milliseconds(10);
+// More than the beat of a mirror's marks, which show a quorum by themselves.
+constexpr absl::Duration kAskWhenUnseenFor = absl::Seconds(2);
+
+}  // namespace
+
+// Holds the lock, and does at its end what must not be done under it.
+class CatchUp::Turn {
+ public:
+  explicit Turn(CatchUp* owner) : owner_(*owner), lock_(owner->mutex_) {}
+  ~Turn() {  // NOLINT(bugprone-exception-escape): no callback throws
+    const bool waits =
+        !owner_.unasked_.empty() || !owner_.asked_.empty() || !owner_.following_.empty();
+    const bool sweep = waits && !std::exchange(owner_.sweeping_, true);
+    lock_.unlock();
+    const Ports& ports = owner_.ports_;
+    if (ask) ports.ask();
+    if (hurry.has_value()) ports.hurry(*hurry);
+    if (sweep) ports.scheduler->After(kSweepEvery, [owner = &owner_] { owner->Sweep(); });
+    for (auto& [done, verdict] : told_) std::move(done)(verdict);
+  }
+  Turn(const Turn&) = delete;
+  Turn& operator=(const Turn&) = delete;
+
+  void Tell(Done done, Verdict verdict) { told_.emplace_back(std::move(done), verdict); }
+  // Takes those out of `waiters` that `over` holds for.
+  template <class Over>
+  void TellAll(std::vector<Waiter>& waiters, Verdict verdict, Over over) {
+    std::erase_if(waiters, [&](Waiter& waiter) {
+      if (!over(waiter)) return false;
+      Tell(std::move(waiter.done), verdict);
+      return true;
+    });
+  }
+
+ private:
+  CatchUp& owner_;
+  std::unique_lock<std::mutex> lock_;
+  std::vector<std::pair<Done, Verdict>> told_;
+
+ public:
+  const absl::Duration now = owner_.ports_.scheduler->Now();
+  bool ask = false;
+  std::optional<int64_t> hurry;
+};
+
+void CatchUp::AwaitCurrent(absl::Duration patience, Done done) {
+  Turn turn(this);
+  if (missing_since_.has_value() && patience != absl::InfiniteDuration()) {
+    if (turn.now - asked_at_ >= kAskAgainAfter) Ask(turn);
+    return turn.Tell(std::move(done), Verdict::kNoQuorum);
+  }
+  unasked_.push_back({turn.now + patience, std::move(done)});
+  Ask(turn);
+}
+
+void CatchUp::Ask(Turn& turn) {
+  if (std::exchange(asking_, true)) return;
+  asked_at_ = turn.now;
+  asked_ = std::exchange(unasked_, {});
+  turn.ask = true;
+  // Where a mark will be needed it goes with the question, and not a round trip later.
+  if (store_is_busy_ && !asked_.empty() && !turn.hurry.has_value()) turn.hurry = 0;
+}
+
+void CatchUp::OnAnswer(std::optional<Position> store) {
+  Turn turn(this);
+  asking_ = false;
+  if (store.has_value()) {
+    SawQuorum(turn.now);
+    store_is_busy_ = store->revision > std::exchange(last_answer_, store->revision);
+    for (Waiter& waiter : std::exchange(asked_, {})) {
+      waiter.target = *store;
+      waiter.overdue_at = turn.now + kFollowTimeMax;
+      waiter.give_up = std::min(waiter.give_up, waiter.overdue_at);
+      Follow(turn, std::move(waiter));
+    }
+  } else {
+    missing_since_ = turn.now;
+    turn.TellAll(asked_, Verdict::kNoQuorum, [](const Waiter&) { return true; });
+    turn.TellAll(unasked_, Verdict::kNoQuorum,
+                 [](const Waiter& waiter) { return waiter.give_up != absl::InfiniteDuration(); });
+  }
+  if (!unasked_.empty()) Ask(turn);
+}
+
+void CatchUp::AwaitWrite(int64_t revision, Done done) {
+  Turn turn(this);
+  SawQuorum(turn.now);
+  Follow(turn, {turn.now + kWriteWaitMax, std::move(done), {copy_.origin, revision}});
+}
+
+void CatchUp::Follow(Turn& turn, Waiter waiter) {
+  if (copy_.Reaches(waiter.target)) return turn.Tell(std::move(waiter.done), Verdict::kCurrent);
+  turn.hurry = waiter.target.revision;
+  if (held_ || overdue_.has_value()) return turn.Tell(std::move(waiter.done), Verdict::kBehind);
+  following_.push_back(std::move(waiter));
+}
+
+void CatchUp::OnPublished(const Position& copy, bool held, absl::Duration age) {
+  Turn turn(this);
+  if (overdue_.has_value() && (copy.Reaches(*overdue_) || copy.origin != copy_.origin)) {
+    overdue_.reset();
+  }
+  copy_ = copy;
+  held_ = held;
+  SawQuorum(turn.now - age);
+  turn.TellAll(following_, Verdict::kCurrent,
+               [&copy](const Waiter& waiter) { return copy.Reaches(waiter.target); });
+  turn.TellAll(following_, Verdict::kBehind, [held](const Waiter&) { return held; });
+}
+
+void CatchUp::SawQuorum(absl::Duration at) {
+  quorum_seen_at_ = std::max(quorum_seen_at_, at);
+  if (missing_since_.has_value() && at >= *missing_since_) missing_since_.reset();
+}
+
+bool CatchUp::HasNoLeader() {
+  Turn turn(this);
+  const absl::Duration unseen = turn.now - quorum_seen_at_;
+  if (unseen >= kAskWhenUnseenFor && turn.now - asked_at_ >= kAskAgainAfter) Ask(turn);
+  return missing_since_.has_value() && unseen >= kNoLeaderAfter;
+}
+
+void CatchUp::Sweep() {
+  Turn turn(this);
+  sweeping_ = false;
+  const auto late = [&turn](const Waiter& waiter) { return turn.now >= waiter.give_up; };
+  turn.TellAll(unasked_, Verdict::kNoQuorum, late);
+  turn.TellAll(asked_, Verdict::kNoQuorum, late);
+  turn.TellAll(following_, Verdict::kBehind, [&](const Waiter& waiter) {
+    if (turn.now >= waiter.overdue_at) overdue_ = waiter.target;
+    return late(waiter);
+  });
+}
+
+}  // namespace holdfast::agent

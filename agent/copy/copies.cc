@@ -1,0 +1,204 @@
+#include "agent/copy/copies.h"
+
+#include <algorithm>
+#include <thread>
+#include <utility>
+
+#include "agent/config/check_program.h"
+#include "agent/messages.h"
+#include "base/log.h"
+#include "base/log_limit.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/claim.h"
+
+namespace holdfast::agent {
+namespace {
+
+// Never reached by a check, which is killed sooner: it is for writing a large set to it.
+constexpr absl::Duration kCheckBudget = absl::Minutes(1);
+
+class MirrorLog final : public Observer {
+ public:
+  void OnState(const StateChange& change) override {
+    const auto level = change.why.ok() ? base::LogLevel::kInfo : base::LogLevel::kWarn;
+    base::Log(level, "{} is {}{}{}", base::Legible(change.prefix), ToString(change.to),
+              change.why.ok() ? "" : ": ", base::Legible(base::Message(change.why), kReasonMax));
+  }
+  void OnRejected(const Rejection& set) override {
+    if (const auto left_out = refusals_.Pass()) {
+      LOG_WARN("{}: revision {} is refused, and what was before it stays: {}{}",
+               base::Legible(set.prefix), set.revision, base::Message(set.why),
+               base::LeftOut(*left_out));
+    }
+  }
+  void OnDiskProblem(std::string_view prefix, const absl::Status& why) override {
+    if (const auto left_out = disk_problems_.Pass()) {
+      LOG_WARN("{} on disk: {}{}", base::Legible(prefix), base::Message(why),
+               base::LeftOut(*left_out));
+    }
+  }
+
+ private:
+  static constexpr size_t kReasonMax = 500;
+  base::LogLimit refusals_;
+  base::LogLimit disk_problems_;
+};
+
+Validator ValidatorOf(const std::vector<std::string>& command, const std::string& prefix) {
+  // Copies on disk are judged on the thread that opens the mirrors.
+  return [command, prefix, opener = std::this_thread::get_id()](const MirrorSnapshot& /*before*/,
+                                                                const MirrorSnapshot& after) {
+    absl::Status verdict = RunCheck(command, prefix, after);
+    if (!absl::IsDeadlineExceeded(verdict) || std::this_thread::get_id() != opener) return verdict;
+    // A machine that is slow to boot must not come up without its configuration.
+    LOG_WARN("{}: the copy on disk is served unchecked: {}", base::Legible(prefix),
+             base::Message(verdict));
+    return absl::OkStatus();
+  };
+}
+
+}  // namespace
+
+Copy::Copy(const PrefixOptions& options, const PrefixTerms& terms, internal::Engine* engine,
+           internal::Scheduler* scheduler, WatchHub* hub)
+    : options_(options),
+      terms_(terms),
+      span_(KeySpan::OfPrefix(options.prefix)),
+      engine_(*engine),
+      scheduler_(*scheduler),
+      hub_(*hub),
+      topic_(hub->AddTopic(/*checked=*/!terms.check.empty())),
+      catch_up_({.scheduler = scheduler,
+                 .ask = [this] { AskStore(); },
+                 .hurry = [this](int64_t revision) { mirror_->Hurry(revision); }}) {}
+
+bool Copy::Shields() const {
+  if (!terms_.check.empty()) return true;
+  const MirrorStatus status = mirror_->status();
+  return status.refused_revision != 0 || status.fresh.superseded() || status.overridden;
+}
+
+// The prefix itself is a key that the agent may read, and that costs a member one lookup.
+void Copy::AskStore() {
+  internal::CallSpec spec;
+  spec.what = {.verb = "The revision of", .key = prefix()};
+  spec.rungs = {{}};
+  spec.deadline = CatchUp::kQuestionTimeMax;
+  spec.encode = [this](const internal::Rung&) {
+    etcdserverpb::RangeRequest request;
+    request.set_key(prefix());
+    request.set_count_only(true);
+    return request.SerializeAsString();
+  };
+  spec.decode = [](internal::RpcReply& reply, internal::AnswerHeader* header) {
+    etcdserverpb::RangeResponse response;
+    if (!TakeAnswer(reply, &response)) return false;
+    *header = {response.header().cluster_id(), response.header().revision()};
+    return header->revision > 0;
+  };
+  engine_.dispatcher().Start(std::move(spec), [this](const internal::Call::Verdict& answer) {
+    if (!answer.ok()) {
+      LOG_DEBUG("{}", base::Message(answer.status()));
+      return catch_up_.OnAnswer(std::nullopt);
+    }
+    catch_up_.OnAnswer(Position{{answer->cluster_id, answer->incarnation},
+                                static_cast<int64_t>(answer->revision)});
+  });
+}
+
+void Copy::OnLoaded(const v1::LoadHead& head) {
+  hub_.OnLoaded(topic_,
+                {{head.cluster_id(), head.incarnation()}, static_cast<int64_t>(head.revision())});
+}
+
+void Copy::OnEvents(const etcdserverpb::WatchResponse& response) {
+  hub_.OnEvents(topic_, response);
+}
+
+void Copy::OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info) {
+  const Position now = PositionOf(info);
+  {
+    const std::lock_guard lock(mutex_);
+    position_ = now;
+  }
+  const internal::Dispatcher& dispatcher = engine_.dispatcher();
+  const Freshness fresh =
+      internal::FreshnessAccess::Make(info.claim, dispatcher.clock(), dispatcher.max_clock_slow());
+  // Freshness W6: with an operator's values in it, the whole has no age.
+  hub_.OnPublished(topic_, records, info, info.layer == nullptr ? fresh : Freshness());
+  catch_up_.OnPublished(
+      now, info.superseded,
+      fresh.proof() == Proof::kProven ? fresh.MaxAge() : absl::InfiniteDuration());
+}
+
+Position Copy::position() const {
+  const std::lock_guard lock(mutex_);
+  return position_;
+}
+
+void Copy::Keep(const Read<MirrorSnapshot>& version) {
+  const std::lock_guard lock(mutex_);
+  std::erase_if(kept_, [&version](const KeptVersion& kept) {
+    return kept.version.fresh.revision() == version.fresh.revision();
+  });
+  if (kept_.size() == kKeptVersions) kept_.pop_front();
+  kept_.push_back({version, scheduler_.Now() + kKeptFor});
+  if (!std::exchange(dropping_, true)) scheduler_.After(kKeptFor, [this] { DropOldVersions(); });
+}
+
+std::optional<Read<MirrorSnapshot>> Copy::Kept(uint64_t incarnation, int64_t revision) {
+  const std::lock_guard lock(mutex_);
+  for (const auto& [version, until] : kept_) {
+    if (version.incarnation == incarnation && std::cmp_equal(version.fresh.revision(), revision)) {
+      return version;
+    }
+  }
+  return std::nullopt;
+}
+
+// A version holds all that was replaced since.
+void Copy::DropOldVersions() {
+  const std::lock_guard lock(mutex_);
+  while (!kept_.empty() && kept_.front().until <= scheduler_.Now()) kept_.pop_front();
+  dropping_ = !kept_.empty();
+  if (dropping_) scheduler_.At(kept_.front().until, [this] { DropOldVersions(); });
+}
+
+Copies::Copies(const Config& config, internal::Engine* engine, internal::Scheduler* scheduler,
+               std::function<uint32_t()> callers) {
+  ClientOptions options = config.client;
+  options.observer = std::make_shared<MirrorLog>();
+  for (size_t i = 0; i < options.prefixes.size(); ++i) {
+    auto& [prefix, policy] = options.prefixes[i];
+    const PrefixTerms& terms = config.terms[i];
+    if (policy.rule() == Policy::Rule::kNeverStale) {
+      never_stale_.push_back(KeySpan::OfPrefix(prefix));
+      continue;
+    }
+    if (!terms.check.empty()) policy.Validate(ValidatorOf(terms.check, prefix), kCheckBudget);
+    copies_.push_back(
+        std::make_unique<Copy>(config.client.prefixes[i], terms, engine, scheduler, &hub_));
+  }
+  const auto tap_of = [this](std::string_view prefix) -> internal::MirrorTap* {
+    return Holding(KeySpan::OfPrefix(std::string(prefix)));
+  };
+  // With start_empty it has no error.
+  engine
+      ->OpenMirrors(options, {.start_empty = true, .tap_of = tap_of, .callers = std::move(callers)})
+      .IgnoreError();
+  for (const auto& copy : copies_) copy->Attach(engine->mirrors()->Find(copy->prefix()));
+}
+
+Copy* Copies::Holding(const KeySpan& keys) const {
+  for (const auto& copy : copies_) {
+    if (copy->span().Contains(keys)) return copy.get();
+  }
+  return nullptr;
+}
+
+bool Copies::NeverStale(const KeySpan& keys) const {
+  return std::ranges::any_of(never_stale_, [&](const KeySpan& one) { return one.Overlaps(keys); });
+}
+
+}  // namespace holdfast::agent

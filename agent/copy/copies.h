@@ -1,0 +1,97 @@
+// The agent's copies: for each mirrored prefix the library's mirror, with the ring that it feeds
+// and those who wait for it. Threads: all.
+#pragma once
+
+#include <deque>
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "agent/config/config.h"
+#include "agent/copy/catch_up.h"
+#include "agent/copy/watch_hub.h"
+#include "agent/key_span.h"
+#include "client/engine.h"
+
+namespace holdfast::agent {
+
+inline constexpr size_t kKeptVersions = 64;
+inline constexpr absl::Duration kKeptFor = absl::Seconds(30);
+
+class Copy final : public internal::MirrorTap {
+ public:
+  // All outlive it.
+  Copy(const PrefixOptions& options, const PrefixTerms& terms, internal::Engine* engine,
+       internal::Scheduler* scheduler, WatchHub* hub);
+  // Once the engine's mirrors are open, and before anybody reads.
+  void Attach(internal::MirrorImpl* mirror) { mirror_ = mirror; }
+
+  const std::string& prefix() const { return options_.prefix; }
+  const KeySpan& span() const { return span_; }
+  const PrefixTerms& terms() const { return terms_; }
+  const internal::MirrorImpl& mirror() const { return *mirror_; }
+  CatchUp& catch_up() { return catch_up_; }
+  WatchHub::Topic* topic() const { return topic_; }
+  // Of what is served; revision 0: nothing of the store.
+  Position position() const;
+  bool on_disk() const { return !options_.policy.memory_only(); }
+
+  // Agent R6: the store may have what nobody on this machine is to get.
+  bool Shields() const;
+
+  // For a client that pages: it will ask for this revision again.
+  void Keep(const Read<MirrorSnapshot>& version);
+  std::optional<Read<MirrorSnapshot>> Kept(uint64_t incarnation, int64_t revision);
+
+  void OnLoaded(const v1::LoadHead& head) override;
+  void OnEvents(const etcdserverpb::WatchResponse& response) override;
+  void OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info) override;
+
+ private:
+  struct KeptVersion {
+    Read<MirrorSnapshot> version;
+    absl::Duration until;
+  };
+  void AskStore();
+  void DropOldVersions();
+
+  const PrefixOptions& options_;
+  const PrefixTerms& terms_;
+  const KeySpan span_;
+  internal::Engine& engine_;
+  internal::Scheduler& scheduler_;
+  WatchHub& hub_;
+  WatchHub::Topic* const topic_;
+  internal::MirrorImpl* mirror_ = nullptr;
+  CatchUp catch_up_;
+
+  mutable std::mutex mutex_;
+  Position position_;
+  std::deque<KeptVersion> kept_;  // by `until`
+  bool dropping_ = false;         // a timer is set
+};
+
+class Copies {
+ public:
+  // Loads what is on disk and begins to follow the store, for which it does not wait (Agent R7).
+  // All outlive it.
+  Copies(const Config& config, internal::Engine* engine, internal::Scheduler* scheduler,
+         std::function<uint32_t()> callers);
+
+  // The one that has all of these keys; null: none has.
+  Copy* Holding(const KeySpan& keys) const;
+  bool NeverStale(const KeySpan& keys) const;
+  const std::vector<std::unique_ptr<Copy>>& all() const { return copies_; }
+  WatchHub& hub() { return hub_; }
+
+ private:
+  WatchHub hub_;
+  std::vector<std::unique_ptr<Copy>> copies_;
+  std::vector<KeySpan> never_stale_;
+};
+
+}  // namespace holdfast::agent

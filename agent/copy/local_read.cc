@@ -1,0 +1,181 @@
+#include "agent/copy/local_read.h"
+
+#include <algorithm>
+#include <compare>
+#include <deque>
+
+#include <fmt/format.h>
+
+namespace holdfast::agent {
+namespace {
+
+using etcdserverpb::Compare;
+using etcdserverpb::RangeRequest;
+using etcdserverpb::RequestOp;
+using etcdserverpb::TxnRequest;
+
+// A member's default for --max-txn-ops, counted as it does. It judges what is beyond.
+constexpr int kTxnOpsMax = 128;
+constexpr int kTxnDepthMax = 8;
+
+bool CopyCanAnswer(const RangeRequest& request) {
+  return !request.key().empty() && request.sort_target() == RangeRequest::KEY &&
+         RangeRequest::SortOrder_IsValid(request.sort_order()) && request.min_mod_revision() == 0 &&
+         request.max_mod_revision() == 0 && request.min_create_revision() == 0 &&
+         request.max_create_revision() == 0;
+}
+
+struct TxnSurvey {
+  ReadPlan plan;
+  int ranges = 0;
+  int serializable = 0;
+
+  bool Add(const RequestOp& op, int ops_left, int depth) {
+    if (op.has_request_txn()) return Add(op.request_txn(), ops_left, depth + 1);
+    const RangeRequest& range = op.request_range();  // of a write: one without a key
+    if (!CopyCanAnswer(range) || range.revision() > 0) return false;
+    plan.spans.push_back(KeySpan::Of(range.key(), range.range_end()));
+    ++ranges;
+    serializable += range.serializable() ? 1 : 0;
+    return true;
+  }
+
+  bool Add(const TxnRequest& txn, int ops_left, int depth) {
+    ops_left -= std::max({txn.compare_size(), txn.success_size(), txn.failure_size()});
+    if (ops_left < 0 || depth > kTxnDepthMax) return false;
+    for (const Compare& compare : txn.compare()) {
+      if (compare.key().empty() || !Compare::CompareTarget_IsValid(compare.target()) ||
+          !Compare::CompareResult_IsValid(compare.result())) {
+        return false;
+      }
+      plan.spans.push_back(KeySpan::Of(compare.key(), compare.range_end()));
+    }
+    const auto add = [&](const RequestOp& op) { return Add(op, ops_left, depth); };
+    return std::ranges::all_of(txn.success(), add) && std::ranges::all_of(txn.failure(), add);
+  }
+};
+
+std::strong_ordering Against(const Compare& compare, const EntryView& record) {
+  switch (compare.target()) {
+    case Compare::VERSION:
+      return static_cast<int64_t>(record.version) <=> compare.version();
+    case Compare::CREATE:
+      return static_cast<int64_t>(record.create_revision) <=> compare.create_revision();
+    case Compare::MOD:
+      return static_cast<int64_t>(record.mod_revision) <=> compare.mod_revision();
+    case Compare::VALUE:
+      return record.value <=> std::string_view(compare.value());
+    default:
+      return record.lease <=> compare.lease();
+  }
+}
+
+bool HoldsOf(const Compare& compare, const EntryView& record) {
+  const std::strong_ordering order = Against(compare, record);
+  switch (compare.result()) {
+    case Compare::EQUAL:
+      return std::is_eq(order);
+    case Compare::GREATER:
+      return std::is_gt(order);
+    case Compare::LESS:
+      return std::is_lt(order);
+    default:
+      return std::is_neq(order);
+  }
+}
+
+}  // namespace
+
+std::optional<ReadPlan> PlanOf(const RangeRequest& request) {
+  if (!CopyCanAnswer(request)) return std::nullopt;
+  return ReadPlan{.spans = {KeySpan::Of(request.key(), request.range_end())},
+                  .serializable = request.serializable(),
+                  .revision = std::max<int64_t>(request.revision(), 0)};
+}
+
+std::optional<ReadPlan> PlanOf(const TxnRequest& request) {
+  TxnSurvey survey;
+  if (!survey.Add(request, kTxnOpsMax, /*depth=*/1) || survey.plan.spans.empty()) {
+    return std::nullopt;
+  }
+  survey.plan.serializable = survey.ranges > 0 && survey.serializable == survey.ranges;
+  return std::move(survey.plan);
+}
+
+void FillKeyValue(const EntryView& record, mvccpb::KeyValue* out, bool keys_only) {
+  out->set_key(record.key.data(), record.key.size());
+  if (!keys_only) out->set_value(record.value.data(), record.value.size());
+  out->set_create_revision(static_cast<int64_t>(record.create_revision));
+  out->set_mod_revision(static_cast<int64_t>(record.mod_revision));
+  out->set_version(static_cast<int64_t>(record.version));
+  out->set_lease(record.lease);
+}
+
+void LocalRead::Walk(const KeySpan& span, absl::FunctionRef<bool(const EntryView&)> visit) {
+  const auto meet = [&](const EntryView& record) {
+    if (!span.open() && record.key >= span.end) return false;
+    if (record.lease != 0 && leased_key_.empty()) leased_key_ = record.key;
+    return visit(record);
+  };
+  if (!span.single()) return records_.ScanFrom(span.begin, meet);
+  if (const std::optional<EntryView> record = records_.Find(span.begin)) meet(*record);
+}
+
+absl::Status LocalRead::Answer(const RangeRequest& request, etcdserverpb::RangeResponse* out) {
+  const size_t limit = request.count_only()  ? 0
+                       : request.limit() > 0 ? static_cast<size_t>(request.limit())
+                                             : SIZE_MAX;
+  const bool descending = request.sort_order() == RangeRequest::DESCEND;
+  std::deque<EntryView> chosen;
+  size_t count = 0;
+  Walk(KeySpan::Of(request.key(), request.range_end()), [&](const EntryView& record) {
+    ++count;
+    if (descending) {
+      chosen.push_front(record);
+    } else if (count <= limit) {
+      chosen.push_back(record);
+    }
+    if (chosen.size() > limit) chosen.pop_back();
+    return true;
+  });
+  for (const EntryView& record : chosen) {
+    bytes_ += sizeof(mvccpb::KeyValue) + record.key.size();
+    bytes_ += request.keys_only() ? 0 : record.value.size();
+  }
+  if (bytes_ > bytes_max_) {
+    return absl::ResourceExhaustedError(
+        fmt::format("holdfast: the answer is larger than {} bytes: page through the range with "
+                    "limit, or ask for keys_only or count_only",
+                    bytes_max_));
+  }
+  out->mutable_kvs()->Reserve(static_cast<int>(chosen.size()));
+  for (const EntryView& record : chosen) FillKeyValue(record, out->add_kvs(), request.keys_only());
+  out->mutable_header()->set_revision(revision_);
+  out->set_count(static_cast<int64_t>(count));
+  out->set_more(!request.count_only() && count > limit);
+  return absl::OkStatus();
+}
+
+bool LocalRead::Holds(const Compare& compare) {
+  std::optional<bool> holds;
+  Walk(KeySpan::Of(compare.key(), compare.range_end()),
+       [&](const EntryView& record) { return holds.emplace(HoldsOf(compare, record)); });
+  // As in etcd, a missing key has version, revisions and lease 0, but no value to compare.
+  return holds.value_or(compare.target() != Compare::VALUE && HoldsOf(compare, EntryView()));
+}
+
+absl::Status LocalRead::Answer(const TxnRequest& request, etcdserverpb::TxnResponse* out) {
+  out->set_succeeded(
+      std::ranges::all_of(request.compare(), [this](const Compare& one) { return Holds(one); }));
+  out->mutable_header();
+  for (const RequestOp& op : out->succeeded() ? request.success() : request.failure()) {
+    etcdserverpb::ResponseOp* const answer = out->add_responses();
+    absl::Status status = op.has_request_txn()
+                              ? Answer(op.request_txn(), answer->mutable_response_txn())
+                              : Answer(op.request_range(), answer->mutable_response_range());
+    if (!status.ok()) return status;
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace holdfast::agent

@@ -1,0 +1,25 @@
+// A place in a store's history.
+#pragma once
+
+#include <cstdint>
+
+namespace holdfast::agent {
+
+// Revisions can be compared only within one (Freshness 7).
+struct Origin {
+  uint64_t cluster_id = 0;
+  uint64_t incarnation = 0;
+
+  bool operator==(const Origin&) const = default;
+};
+
+struct Position {
+  Origin origin;
+  int64_t revision = 0;
+
+  bool Reaches(const Position& other) const {
+    return origin == other.origin && revision >= other.revision;
+  }
+};
+
+}  // namespace holdfast::agent

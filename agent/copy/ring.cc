@@ -1,0 +1,148 @@
+#include "agent/copy/ring.h"
+
+#include <algorithm>
+#include <iterator>
+#include <string_view>
+#include <unordered_map>
+#include <utility>
+
+#include "agent/copy/local_read.h"
+#include "client/mirror/operators_layer.h"
+
+namespace holdfast::agent {
+namespace {
+
+// What the objects of an event take beside its keys and values.
+constexpr size_t kEventOwnBytes = 320;
+
+size_t BytesOf(const mvccpb::Event& event) {
+  return kEventOwnBytes + event.kv().key().size() + event.kv().value().size() +
+         event.prev_kv().key().size() + event.prev_kv().value().size();
+}
+
+}  // namespace
+
+void Ring::OnLoaded(const Position& head) {
+  pending_.clear();
+  pending_bytes_ = 0;
+  pending_after_ = head;
+}
+
+void Ring::OnEvents(const etcdserverpb::WatchResponse& response) {
+  for (const mvccpb::Event& event : response.events()) {
+    pending_.push_back(event);
+    pending_bytes_ += BytesOf(event);
+  }
+  if (pending_bytes_ <= bytes_max_ || RevisionOf(pending_.front()) == RevisionOf(pending_.back())) {
+    return;
+  }
+  OnLoaded({pending_after_ ? pending_after_->origin : origin_, RevisionOf(pending_.back())});
+}
+
+Ring::Events Ring::TakePending(int64_t through) {
+  Events batch;
+  while (!pending_.empty() && RevisionOf(pending_.front()) <= through) {
+    pending_bytes_ -= BytesOf(pending_.front());
+    batch.push_back(std::move(pending_.front()));
+    pending_.pop_front();
+  }
+  return batch;
+}
+
+bool Ring::Complete(Events& batch, const MirrorSnapshot& before) const {
+  std::unordered_map<std::string_view, const mvccpb::Event*> newest;
+  for (mvccpb::Event& event : batch) {
+    const std::string& key = event.kv().key();
+    if (layer_ != nullptr && layer_->file.Names(key)) return false;
+    const mvccpb::Event* const earlier = std::exchange(newest[key], &event);
+    if (earlier == nullptr) {
+      if (const auto was = before.Find(key)) FillKeyValue(*was, event.mutable_prev_kv());
+      continue;
+    }
+    // Agent W1: the earlier value stood in no set that was accepted, and may be what was refused.
+    if (checked_ || held_) return false;
+    if (earlier->type() == mvccpb::Event::PUT) *event.mutable_prev_kv() = earlier->kv();
+  }
+  return true;
+}
+
+Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info) {
+  const Position now = PositionOf(info);
+  const bool other_history = !info.usable || !usable_ || now.origin != origin_;
+  const bool other_file = info.layer != layer_;
+  const bool anew = other_file || (usable_ && other_history);
+  if (usable_ && !info.usable) OnLoaded(now);  // forgotten
+
+  bool gap = other_history || other_file;
+  Events batch;
+  if (pending_after_.has_value() && !now.Reaches(*pending_after_)) {
+    gap = gap || now.revision != last_;  // a set from before the load
+  } else {
+    gap = gap || (pending_after_.has_value() && pending_after_->revision > last_);
+    pending_after_.reset();
+    batch = TakePending(now.revision);
+  }
+  const bool unfit = !gap && !Complete(batch, records_);
+  if (other_history) withheld_through_ = 0;
+  if (unfit || other_file || (gap && held_)) withheld_through_ = now.revision;
+
+  usable_ = info.usable;
+  held_ = info.superseded;
+  origin_ = now.origin;
+  records_ = records;
+  layer_ = info.layer;
+  if (gap || unfit) {
+    BeginAnew(now.revision);
+    return {anew ? Change::kAnew : Change::kGap};
+  }
+  last_ = std::max(last_, now.revision);
+  for (mvccpb::Event& event : batch) bytes_ += BytesOf(events_.emplace_back(std::move(event)));
+  return {Change::kEvents, batch.size()};
+}
+
+void Ring::BeginAnew(int64_t revision) {
+  events_.clear();
+  bytes_ = 0;
+  first_ = revision + 1;
+  last_ = revision;
+}
+
+void Ring::Trim() {
+  while (bytes_ > bytes_max_ && RevisionOf(events_.front()) < RevisionOf(events_.back())) {
+    first_ = RevisionOf(events_.front()) + 1;
+    for (; RevisionOf(events_.front()) < first_; events_.pop_front()) {
+      bytes_ -= BytesOf(events_.front());
+    }
+  }
+}
+
+Ring::Events::const_iterator Ring::From(int64_t revision) const {
+  return std::ranges::lower_bound(events_, revision, {}, RevisionOf);
+}
+
+void Ring::Bequeath(v1::AgentEstate::Ring* out) const {
+  out->set_cluster_id(origin_.cluster_id);
+  out->set_incarnation(origin_.incarnation);
+  out->set_first(first_);
+  out->set_last(last_);
+  out->set_withheld_through(withheld_through_);
+  // Under an operator's file no copy is written, so no successor could have this one.
+  if (usable_ && layer_ == nullptr) out->set_changed_at(static_cast<int64_t>(records_.revision()));
+  out->mutable_events()->Add(events_.begin(), events_.end());
+}
+
+void Ring::Inherit(const v1::AgentEstate::Ring& old) {
+  if (!usable_ || Origin{old.cluster_id(), old.incarnation()} != origin_) return;
+  const bool own_gap = layer_ != nullptr || withheld_through_ != 0;
+  withheld_through_ = std::max(withheld_through_, old.withheld_through());
+  if (own_gap || old.first() >= first_ || old.last() < first_ - 1) return;
+  if (!std::ranges::is_sorted(old.events(), {}, RevisionOf)) return;
+  const auto end = std::ranges::lower_bound(old.events(), first_, {}, RevisionOf);
+  for (auto event = std::make_reverse_iterator(end); event != old.events().rend(); ++event) {
+    bytes_ += BytesOf(events_.emplace_front(*event));
+  }
+  first_ = old.first();
+  Trim();
+}
+
+}  // namespace holdfast::agent

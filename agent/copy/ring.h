@@ -1,0 +1,98 @@
+// The recent events of one prefix, as far as its readers have been given their effects.
+//
+//   the store's events ──► pending ──their set is accepted──► ring ──► watches
+//
+// It holds every event from first() to last(), or begins anew: there is never a hole (Agent W4).
+// Pure. Threads: one at a time.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <memory>
+#include <optional>
+
+#include "agent/copy/position.h"
+#include "client/versions/version_store.h"
+#include "etcd/rpc.pb.h"
+#include "holdfast/agent.pb.h"
+
+namespace holdfast::agent {
+
+inline constexpr size_t kRingBytes = size_t{16} << 20;
+
+inline int64_t RevisionOf(const mvccpb::Event& event) { return event.kv().mod_revision(); }
+
+inline Position PositionOf(const internal::VersionInfo& info) {
+  return {{info.cluster_id, info.incarnation},
+          info.usable ? static_cast<int64_t>(info.revision) : 0};
+}
+
+class Ring {
+ public:
+  // By revision; each has its prev_kv.
+  using Events = std::deque<mvccpb::Event>;
+
+  // `checked`: a program judges the sets. `bytes_max`: of the ring, and of what is pending.
+  explicit Ring(bool checked, size_t bytes_max = kRingBytes)
+      : checked_(checked), bytes_max_(bytes_max) {}
+
+  // As MirrorTap has them.
+  void OnLoaded(const Position& head);
+  void OnEvents(const etcdserverpb::WatchResponse& response);
+  struct Change {
+    enum Kind {
+      kEvents,  // `added` of them, at the end
+      kGap,     // nothing is known up to last()
+      kAnew,    // and what a client has read is void, whatever its revision
+    };
+    Kind kind = kEvents;
+    size_t added = 0;
+  };
+  Change OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info);
+  // Drops the oldest revisions beyond the limit. Apart, so that all that was added can be seen.
+  void Trim();
+
+  // False: the prefix has nothing of the store, and last() is 0.
+  bool usable() const { return usable_; }
+  const Origin& origin() const { return origin_; }
+  int64_t first() const { return first_; }
+  int64_t last() const { return last_; }
+  // The store has events up to here that no watcher may hear.
+  int64_t withheld_through() const { return withheld_through_; }
+  const Events& events() const { return events_; }
+  Events::const_iterator From(int64_t revision) const;
+
+  void Bequeath(v1::AgentEstate::Ring* out) const;
+  // Puts a predecessor's events before its own, if they lead up to them.
+  void Inherit(const v1::AgentEstate::Ring& old);
+
+ private:
+  Events TakePending(int64_t through);
+  // Gives each its prev_kv. False: one of them may not be heard.
+  bool Complete(Events& batch, const MirrorSnapshot& before) const;
+  void BeginAnew(int64_t revision);
+
+  const bool checked_;
+  const size_t bytes_max_;
+
+  Events pending_;
+  size_t pending_bytes_ = 0;
+  // Where `pending_` begins, if that is not where the ring ends.
+  std::optional<Position> pending_after_;
+
+  Events events_;
+  size_t bytes_ = 0;
+  int64_t first_ = 1;
+  int64_t last_ = 0;
+  int64_t withheld_through_ = 0;
+
+  // What readers get.
+  bool usable_ = false;
+  bool held_ = false;
+  Origin origin_;
+  MirrorSnapshot records_;
+  std::shared_ptr<const internal::OperatorsLayer> layer_;
+};
+
+}  // namespace holdfast::agent

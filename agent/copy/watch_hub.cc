@@ -1,0 +1,334 @@
+#include "agent/copy/watch_hub.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/strings.h"
+#include "wire/etcd/etcd_errors.h"
+
+namespace holdfast::agent {
+namespace {
+
+using etcdserverpb::WatchCreateRequest;
+using etcdserverpb::WatchResponse;
+
+// A response is cut at the next revision. Who allows fragments gets one in parts of this size, if
+// it is as large as a member's would be by default.
+constexpr size_t kResponseBytes = size_t{1} << 20;
+constexpr size_t kFragmentAbove = kResponseBytes * 3 / 2;
+// Unanswered, of a client that does not read. Further ones get no answer.
+constexpr size_t kMarksPerWatch = 64;
+
+template <class Index, class Key, class Item>
+void Unlist(Index& index, const Key& key, Item* item) {
+  const auto it = index.find(key);
+  it->second.erase(item);
+  if (it->second.empty()) index.erase(it);
+}
+
+// The last of `queue` becomes several.
+void Fragment(std::deque<WatchResponse>& queue) {
+  google::protobuf::RepeatedPtrField<mvccpb::Event> events;
+  events.Swap(queue.back().mutable_events());
+  const WatchResponse head = queue.back();
+  size_t bytes = 0;
+  for (mvccpb::Event& event : events) {
+    const size_t size = event.ByteSizeLong();
+    if (bytes > 0 && bytes + size > kResponseBytes) {
+      queue.back().set_fragment(true);
+      queue.push_back(head);
+      bytes = 0;
+    }
+    bytes += size;
+    *queue.back().add_events() = std::move(event);
+  }
+}
+
+}  // namespace
+
+WatchHub::Topic* WatchHub::AddTopic(bool checked, size_t ring_bytes) {
+  const std::lock_guard lock(mutex_);
+  return &topics_.emplace_back(checked, ring_bytes);
+}
+
+void WatchHub::OnLoaded(Topic* topic, const Position& head) {
+  const std::lock_guard lock(mutex_);
+  topic->ring_.OnLoaded(head);
+}
+
+void WatchHub::OnEvents(Topic* topic, const WatchResponse& response) {
+  const std::lock_guard lock(mutex_);
+  topic->ring_.OnEvents(response);
+}
+
+void WatchHub::OnPublished(Topic* topic, const MirrorSnapshot& records,
+                           const internal::VersionInfo& info, Freshness fresh) {
+  std::vector<std::function<void()>> wakes;
+  const auto alert = [&wakes](Watch* watch) {
+    if (watch->stream->ready_.empty()) wakes.push_back(watch->stream->wake_);
+    watch->stream->MakeReady(*watch);
+  };
+  std::unique_lock lock(mutex_);
+  Ring& ring = topic->ring_;
+  const Ring::Change change = ring.OnPublished(records, info);
+  topic->fresh_ = std::move(fresh);
+  const auto cut_off = [&](const auto& index) {
+    for (const auto& [keys, watches] : index) {
+      for (Watch* const watch : watches) {
+        watch->lost |= change.kind == Ring::Change::kAnew || watch->next <= ring.last();
+        if (watch->lost) alert(watch);
+      }
+    }
+  };
+  if (change.kind != Ring::Change::kEvents) {
+    cut_off(topic->by_key_);
+    cut_off(topic->by_span_);
+  }
+  const auto tell = [&](const std::set<Watch*>& watches, const mvccpb::Event& event) {
+    for (Watch* const watch : watches) {
+      if (watch->behind || !watch->Wants(event)) continue;
+      watch->behind = true;
+      watch->next = RevisionOf(event);
+      alert(watch);
+    }
+  };
+  for (size_t i = ring.events().size() - change.added; i < ring.events().size(); ++i) {
+    const mvccpb::Event& event = ring.events()[i];
+    const std::string& key = event.kv().key();
+    if (const auto it = topic->by_key_.find(key); it != topic->by_key_.end()) {
+      tell(it->second, event);
+    }
+    for (const auto& [span, watches] : topic->by_span_) {
+      if (span.begin > key) break;
+      if (span.Contains(key)) tell(watches, event);
+    }
+  }
+  ring.Trim();
+  lock.unlock();
+  for (const auto& wake : wakes) wake();
+}
+
+void WatchHub::Bequeath(const Topic* topic, v1::AgentEstate::Ring* out) {
+  const std::lock_guard lock(mutex_);
+  topic->ring_.Bequeath(out);
+}
+
+void WatchHub::Inherit(Topic* topic, const v1::AgentEstate::Ring& old) {
+  const std::lock_guard lock(mutex_);
+  topic->ring_.Inherit(old);
+}
+
+size_t WatchHub::watches() {
+  const std::lock_guard lock(mutex_);
+  return watches_;
+}
+
+// --- what a stream is told ---
+
+WatchHub::Stream::~Stream() {
+  const std::lock_guard lock(hub_.mutex_);
+  while (!watches_.empty()) Remove(*watches_.begin()->second);
+}
+
+bool WatchHub::Stream::IsForMember(const Topic* topic, int64_t start_revision) const {
+  const std::lock_guard lock(hub_.mutex_);
+  const Ring& ring = topic->ring_;
+  return !ring.usable() ||
+         (start_revision > ring.withheld_through() && start_revision < ring.first());
+}
+
+absl::Status WatchHub::Stream::Create(Topic* topic, int64_t id, const WatchCreateRequest& request) {
+  auto watch = std::make_unique<Watch>();
+  watch->stream = this;
+  watch->topic = topic;
+  watch->id = id;
+  watch->span = KeySpan::Of(request.key(), request.range_end());
+  watch->no_put = std::ranges::count(request.filters(), WatchCreateRequest::NOPUT) > 0;
+  watch->no_delete = std::ranges::count(request.filters(), WatchCreateRequest::NODELETE) > 0;
+  watch->prev_kv = request.prev_kv();
+  watch->fragment = request.fragment();
+  watch->progress_notify = request.progress_notify();
+  const KeySpan& span = watch->span;
+  // A member's texts; etcd's own have no prefix here.
+  if (span.empty()) return absl::InvalidArgumentError("mvcc: watcher range is empty");
+  if (request.start_revision() < 0) return server::ErrCompacted();
+  if (watches_.size() >= kWatchesPerStream) {
+    return absl::ResourceExhaustedError("holdfast: too many watches on this stream");
+  }
+  if (key_bytes_ + span.begin.size() + span.end.size() > kWatchKeyBytesPerStream) {
+    return absl::ResourceExhaustedError("holdfast: too many bytes of keys watched on this stream");
+  }
+  const std::lock_guard lock(hub_.mutex_);
+  if (hub_.watches_ >= kWatchesMax) {
+    return absl::ResourceExhaustedError("holdfast: too many watches on this agent");
+  }
+  ++hub_.watches_;
+  key_bytes_ += span.begin.size() + span.end.size();
+  (span.single() ? topic->by_key_[span.begin] : topic->by_span_[span]).insert(watch.get());
+  // Agent W2.
+  const int64_t now = topic->ring_.last();
+  Queue(*watch, now).set_created(true);
+  watch->next = request.start_revision() == 0 ? now + 1 : request.start_revision();
+  watch->behind = watch->next <= now;
+  if (watch->behind) MakeReady(*watch);
+  watches_[id] = std::move(watch);
+  return absl::OkStatus();
+}
+
+void WatchHub::Stream::Cancel(int64_t id) {
+  if (!Has(id)) return;
+  Watch& watch = *watches_[id];
+  const std::lock_guard lock(hub_.mutex_);
+  Queue(watch, watch.topic->ring_.last()).set_canceled(true);
+  Remove(watch);
+}
+
+void WatchHub::Stream::Mark(const etcdserverpb::WatchMark& mark) {
+  if (!Has(mark.watch_id())) return;
+  Watch& watch = *watches_[mark.watch_id()];
+  const std::lock_guard lock(hub_.mutex_);
+  if (watch.marks.size() < kMarksPerWatch) watch.marks.push_back(mark.nonce());
+  MakeReady(watch);
+}
+
+void WatchHub::Stream::RequestProgress() { progress_owed_ = true; }
+
+void WatchHub::Stream::NotifyProgress() {
+  if (!queue_.empty()) return;  // it has not taken the last ones
+  const std::lock_guard lock(hub_.mutex_);
+  for (const auto& [id, watch] : watches_) {
+    const Ring& ring = watch->topic->ring_;
+    const bool told_all = !watch->ready.has_value() && watch->next <= ring.last() + 1;
+    if (std::exchange(watch->quiet, true) && watch->progress_notify && told_all && ring.usable()) {
+      Queue(*watch, ring.last());
+    }
+  }
+}
+
+void WatchHub::Stream::SetShared(bool shared) { shared_ = shared; }
+
+void WatchHub::Stream::Push(WatchResponse response) {
+  // In turns: else a busy watch at a member would keep the queue from ever being empty.
+  if (queue_.empty()) {
+    const std::lock_guard lock(hub_.mutex_);
+    if (!ready_.empty()) ServeNext();
+  }
+  queue_.push_back(std::move(response));
+}
+
+std::vector<KeySpan> WatchHub::Stream::Spans() const {
+  std::set<KeySpan> spans;
+  for (const auto& [id, watch] : watches_) spans.insert(watch->span);
+  return {spans.begin(), spans.end()};
+}
+
+// --- what it tells ---
+
+bool WatchHub::Stream::Next(WatchResponse* out) {
+  while (queue_.empty()) {
+    const std::lock_guard lock(hub_.mutex_);
+    if (ready_.empty()) {
+      if (!std::exchange(progress_owed_, false)) return false;
+      QueueProgress();
+      continue;
+    }
+    ServeNext();
+  }
+  *out = std::move(queue_.front());
+  queue_.pop_front();
+  return true;
+}
+
+void WatchHub::Stream::MakeReady(Watch& watch) {
+  if (!watch.ready.has_value()) watch.ready = ready_.insert(ready_.end(), &watch);
+}
+
+void WatchHub::Stream::ServeNext() {
+  Watch& watch = *ready_.front();
+  ready_.pop_front();
+  watch.ready.reset();
+  const Ring& ring = watch.topic->ring_;
+  if (watch.lost || (watch.behind && watch.next < ring.first())) {
+    WatchResponse& end = Queue(watch, ring.last());
+    end.set_canceled(true);
+    end.set_compact_revision(ring.first());
+    end.set_cancel_reason(std::string(base::Message(server::ErrCompacted())));
+    return Remove(watch);
+  }
+  if (watch.behind) QueueEvents(watch);
+  // Freshness W1: behind the events that it speaks for, and with an age only if those are all.
+  const int64_t delivered = watch.behind ? watch.next - 1 : ring.last();
+  const Freshness& fresh = watch.topic->fresh_;
+  for (const uint64_t nonce : std::exchange(watch.marks, {})) {
+    etcdserverpb::WatchBookmark* const bookmark =
+        Queue(watch, delivered).mutable_holdfast_bookmark();
+    bookmark->set_nonce(nonce);
+    bookmark->set_delivered_revision(delivered);
+    bookmark->set_incarnation(ring.origin().incarnation);
+    if (watch.behind || fresh.proof() != Proof::kProven) continue;
+    bookmark->set_age_us(
+        absl::ToInt64Microseconds(absl::Ceil(fresh.MaxAge(), absl::Microseconds(1))));
+  }
+  if (watch.behind) MakeReady(watch);
+}
+
+void WatchHub::Stream::QueueEvents(Watch& watch) {
+  const Ring& ring = watch.topic->ring_;
+  google::protobuf::RepeatedPtrField<mvccpb::Event> events;
+  size_t bytes = 0;
+  auto event = ring.From(watch.next);
+  for (; event != ring.events().end(); ++event) {
+    if (bytes >= kResponseBytes && RevisionOf(*event) > RevisionOf(*events.rbegin())) break;
+    if (!watch.Wants(*event) || !watch.span.Contains(event->kv().key())) continue;
+    mvccpb::Event* const told = events.Add();
+    told->set_type(event->type());
+    *told->mutable_kv() = event->kv();
+    if (watch.prev_kv && event->has_prev_kv()) *told->mutable_prev_kv() = event->prev_kv();
+    bytes += told->ByteSizeLong();
+  }
+  watch.behind = event != ring.events().end();
+  watch.next = watch.behind ? RevisionOf(*event) : ring.last() + 1;
+  if (events.empty()) return;
+  watch.quiet = false;
+  Queue(watch, watch.next - 1).mutable_events()->Swap(&events);
+  if (watch.fragment && bytes > kFragmentAbove) Fragment(queue_);
+}
+
+// Agent W5. A client resumes behind the revision that it is told: one that is too low for a watch
+// would bring that watch's events again. REQUIRES: no watch is behind.
+void WatchHub::Stream::QueueProgress() {
+  std::vector<const Watch*> told;
+  std::set<int64_t> revisions;
+  for (const auto& [id, watch] : watches_) {
+    const Ring& ring = watch->topic->ring_;
+    if (!ring.usable() || watch->next > ring.last() + 1) continue;
+    told.push_back(watch.get());
+    revisions.insert(ring.last());
+  }
+  if (!shared_ && told.size() == watches_.size() && revisions.size() == 1) {
+    return Queue(*told.front(), *revisions.begin()).set_watch_id(kNoWatchId);
+  }
+  for (const Watch* const watch : told) Queue(*watch, watch->topic->ring_.last());
+}
+
+WatchResponse& WatchHub::Stream::Queue(const Watch& watch, int64_t revision) {
+  WatchResponse& response = queue_.emplace_back();
+  response.mutable_header()->set_cluster_id(watch.topic->ring_.origin().cluster_id);
+  response.mutable_header()->set_revision(revision);
+  response.set_watch_id(watch.id);
+  return response;
+}
+
+void WatchHub::Stream::Remove(Watch& watch) {
+  if (watch.ready.has_value()) ready_.erase(*watch.ready);
+  if (watch.span.single()) {
+    Unlist(watch.topic->by_key_, watch.span.begin, &watch);
+  } else {
+    Unlist(watch.topic->by_span_, watch.span, &watch);
+  }
+  --hub_.watches_;
+  key_bytes_ -= watch.span.begin.size() + watch.span.end.size();
+  watches_.erase(int64_t{watch.id});
+}
+
+}  // namespace holdfast::agent

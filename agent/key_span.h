@@ -1,0 +1,45 @@
+// The keys that a request names, as one half-open interval.
+#pragma once
+
+#include <algorithm>
+#include <compare>
+#include <string>
+#include <string_view>
+
+#include "base/prefix_end.h"
+
+namespace holdfast::agent {
+
+struct KeySpan {
+  std::string begin;
+  std::string end;  // not included; empty: behind every key
+
+  // From etcd's `key` and `range_end`.
+  static KeySpan Of(const std::string& key, const std::string& range_end) {
+    if (range_end.empty()) return {key, key + '\0'};
+    return {key, range_end == std::string_view("\0", 1) ? "" : range_end};
+  }
+  static KeySpan OfPrefix(const std::string& prefix) { return Of(prefix, base::PrefixEnd(prefix)); }
+
+  bool open() const { return end.empty(); }
+  bool empty() const { return !open() && end <= begin; }
+  bool single() const {
+    return end.size() == begin.size() + 1 && end.back() == '\0' && end.starts_with(begin);
+  }
+  bool Contains(std::string_view key) const { return key >= begin && (open() || key < end); }
+  // An empty span is where it begins.
+  bool Contains(const KeySpan& other) const {
+    return Contains(other.begin) && (open() || (!other.open() && other.end <= end));
+  }
+  bool Overlaps(const KeySpan& other) const {
+    return Contains(other.begin) || other.Contains(begin);
+  }
+  // The smallest that holds both.
+  KeySpan With(const KeySpan& other) const {
+    return {std::min(begin, other.begin), open() || other.open() ? "" : std::max(end, other.end)};
+  }
+
+  auto operator<=>(const KeySpan&) const = default;  // NOLINT(modernize-use-nullptr): no pointer
+};
+
+}  // namespace holdfast::agent

@@ -1,0 +1,218 @@
+// holdfast-agent: etcd's API for the programs of one machine, from its own copies (docs/agent.md).
+#include <unistd.h>
+
+#include <csignal>
+#include <cstring>
+#include <iostream>
+#include <optional>
+#include <string>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+#include <CLI/CLI.hpp>
+
+#include "absl/strings/str_join.h"
+#include "absl/synchronization/mutex.h"
+#include "agent/agent.h"
+#include "agent/command_line.h"
+#include "agent/start/inheritance.h"
+#include "agent/start/sockets.h"
+#include "base/log.h"
+#include "base/standard_output.h"
+#include "base/strings.h"
+#include "wire/grpc/grpc_log.h"
+#include "wire/service_manager.h"
+
+namespace holdfast::agent {
+namespace {
+
+constexpr int kExitFailed = 1;
+constexpr int kExitUsage = 2;
+
+int Complain(const absl::Status& why, int exit_code) {
+  std::cerr << "holdfast-agent: " << why.message() << "\n";
+  return exit_code;
+}
+
+// --check-config and --dump.
+int Inspect(const CommandLine& line) {
+  const absl::StatusOr<Config> config = LoadConfig(line.config);
+  if (!config.ok()) return Complain(config.status(), kExitUsage);
+  if (line.check_config) {
+    const absl::Status named = CheckNamedFiles(*config);
+    if (!named.ok()) return Complain(named, kExitUsage);
+    std::cout << line.config << " can be used\n";
+    return 0;
+  }
+  std::cout << Describe(*config) << "\n";
+  std::string tried;
+  for (const ListenerConfig& listener : config->listeners) {
+    if (listener.health_only || listener.by_token) continue;
+    const absl::StatusOr<std::string> page = FetchPage(listener, "/dump");
+    if (page.ok()) return std::cout << *page, 0;
+    tried += fmt::format("no agent answers on {}: {}\n", listener.Address(),
+                         base::Message(page.status()));
+  }
+  std::cout << (tried.empty()
+                    ? "an agent shows its state only on a listener whose readers are anybody\n"
+                    : tried);
+  return 0;
+}
+
+// The life of the process. Signals are taken by its main thread alone.
+class Life {
+ public:
+  // REQUIRES: no other thread is there yet.
+  Life(CommandLine line, std::vector<std::string> command)
+      : line_(std::move(line)), succession_{std::move(command), Environment(), {}} {
+    signal(SIGXFSZ, SIG_IGN);  // a file beyond its limit is an error of the disk's
+    signal(SIGCHLD, SIG_DFL);  // ignored, it would take a check's exit code along
+    sigemptyset(&signals_);
+    for (const int number : {SIGTERM, SIGINT, SIGHUP, SIGUSR1, SIGUSR2})
+      sigaddset(&signals_, number);
+    pthread_sigmask(SIG_BLOCK, &signals_, nullptr);
+  }
+
+  int Run() {
+    absl::StatusOr<Config> config = LoadConfig(line_.config);
+    if (!config.ok()) return CannotStart(config.status(), kExitUsage);
+    const std::string addresses = absl::StrJoin(
+        config->listeners, ", ",
+        [](std::string* out, const ListenerConfig& listener) { out->append(listener.Address()); });
+    if (const absl::Status status = Start(*std::move(config)); !status.ok()) {
+      return CannotStart(status, kExitFailed);
+    }
+    serving_ = "serving on " + addresses;
+    // The manager first: it must not see the predecessor end as the main process.
+    manager_.Tell(fmt::format("READY=1\nMAINPID={}", getpid()), serving_);
+    LOG_INFO("holdfast-agent {}, pid {}: ready to serve on {}", HOLDFAST_VERSION, getpid(),
+             addresses);
+    predecessor_.SayReady();
+    AwaitEnd();
+    // Once more, and it ends where it stands: as safe as a kill.
+    std::thread([this] {
+      while (!IsEnd(sigwaitinfo(&signals_, nullptr))) {
+      }
+      _exit(0);
+    }).detach();
+    agent_->Stop();
+    LOG_INFO("pid {} has stopped", getpid());
+    return 0;
+  }
+
+ private:
+  static bool IsEnd(int signal_number) {
+    return signal_number == SIGTERM || signal_number == SIGINT;
+  }
+
+  absl::Status Start(Config config) {
+    if (const absl::Status named = CheckNamedFiles(config); !named.ok()) {
+      LOG_WARN("{}", base::Message(named));
+    }
+    auto directory = Directory::Claim(config.client.disk_dir, std::move(inheritance_.lock));
+    if (!directory.ok()) return directory.status();
+    auto sockets =
+        OpenSockets(config.listeners, std::move(inheritance_.sockets), predecessor_.exists());
+    if (!sockets.ok()) return sockets.status();
+    agent_ = new Agent(std::move(config), *std::move(directory), *std::move(sockets));
+    return agent_->Serve(predecessor_);
+  }
+
+  int CannotStart(const absl::Status& why, int exit_code) {
+    const std::string text = fmt::format("cannot start: {}", base::Message(why));
+    LOG_ERROR("{}", text);
+    if (!predecessor_.exists()) manager_.Tell("", text);
+    predecessor_.SayFailed(base::Message(why));
+    return exit_code;
+  }
+
+  // Returns when this process is to stop.
+  void AwaitEnd() {
+    for (;;) {
+      const int signal_number = sigwaitinfo(&signals_, nullptr);
+      if (IsEnd(signal_number)) {
+        LOG_INFO("received {}: stopping", strsignal(signal_number));
+        return manager_.Tell("STOPPING=1", "stopping");
+      }
+      if (signal_number != SIGHUP) continue;
+      manager_.Tell("RELOADING=1", "starting a successor");
+      const absl::StatusOr<pid_t> successor = Reload();
+      if (successor.ok()) return Leave(*successor);
+      const std::string text = fmt::format("reload failed: {}", base::Message(successor.status()));
+      LOG_ERROR("{}; this agent goes on as it was", text);
+      manager_.Tell(fmt::format("READY=1\nMAINPID={}", getpid()), serving_ + "; " + text);
+    }
+  }
+
+  absl::StatusOr<pid_t> Reload() {
+    if (getpid() == 1) {
+      return absl::FailedPreconditionError(
+          "this is the first process of its container, which would end with it: replace the "
+          "container");
+    }
+    // The successor has the last word on the file: it may be of a release with more fields. But it
+    // would start without a check or a password that is not there.
+    const absl::StatusOr<Config> config = LoadConfig(line_.config);
+    if (config.ok()) {
+      if (absl::Status named = CheckNamedFiles(*config); !named.ok()) return named;
+    }
+    return agent_->HandOver(succession_);
+  }
+
+  void Leave(pid_t successor) {
+    LOG_INFO("handed over to pid {}", successor);
+    // What came during the hand-over was meant for the agent, whichever process that is.
+    const timespec no_wait = {};
+    for (int pending = 0; (pending = sigtimedwait(&signals_, nullptr, &no_wait)) > 0;) {
+      kill(successor, pending);
+    }
+  }
+
+  const CommandLine line_;
+  // In this order: a successor gets the manager's variable, and none of this one's descriptors.
+  Inheritance inheritance_ = Inheritance::Take();
+  const Succession succession_;
+  server::ServiceManager manager_;
+  Predecessor predecessor_{std::move(inheritance_.predecessor)};
+  sigset_t signals_{};
+  Agent* agent_ = nullptr;
+  std::string serving_;
+};
+
+int Main(int argc, char** argv) {
+  CommandLine line;
+  {
+    base::StandardOutput output("holdfast-agent");
+    CLI::App app;
+    Declare(app, line);
+    std::optional<int> exit_code;
+    try {
+      app.parse(argc, argv);
+      if (line.check_config || line.dump) exit_code = Inspect(line);
+    } catch (const CLI::ParseError& error) {
+      exit_code = app.exit(error) == 0 ? 0 : kExitUsage;
+    }
+    if (exit_code.has_value()) return output.Finish() ? *exit_code : kExitFailed;
+  }
+  if (const absl::Status status = base::SetUpLog(line.log_level, ""); !status.ok()) {
+    return Complain(status, kExitUsage);
+  }
+  // Debian's Abseil keeps a graph of all locks behind one global lock unless it is told not to.
+  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
+  const server::GrpcLog grpc_log;
+  Life life(line, {argv, argv + argc});
+  const int exit_code = life.Run();
+  base::FlushLog();
+  _exit(exit_code);  // the agent's threads run until here
+}
+
+}  // namespace
+}  // namespace holdfast::agent
+
+// NOLINTNEXTLINE(bugprone-exception-escape): only out of memory
+int main(int argc, char** argv) {
+  signal(SIGPIPE, SIG_IGN);
+  return holdfast::agent::Main(argc, argv);
+}

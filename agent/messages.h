@@ -1,0 +1,55 @@
+// Between messages and their bytes. The agent holds bytes wherever it can, so that what it passes
+// on stays as it came.
+#pragma once
+
+#include <type_traits>
+#include <utility>
+
+#include <grpcpp/impl/codegen/proto_utils.h>
+#include <grpcpp/support/byte_buffer.h>
+
+#include "absl/status/status.h"
+#include "client/call/rpc.h"
+
+namespace holdfast::agent {
+
+// A copy of a buffer shares its bytes.
+inline bool Decode(grpc::ByteBuffer bytes, google::protobuf::MessageLite* message) {
+  return grpc::SerializationTraits<google::protobuf::MessageLite>::Deserialize(&bytes, message)
+      .ok();
+}
+
+inline grpc::ByteBuffer Encode(const google::protobuf::MessageLite& message) {
+  grpc::Slice slice(message.ByteSizeLong());
+  message.SerializeWithCachedSizesToArray(const_cast<uint8_t*>(slice.begin()));
+  return {&slice, 1};
+}
+
+// For the caller, if a member's bytes or its own are not of their type.
+inline absl::Status Unreadable() {
+  return absl::InternalError("holdfast: the member gave an answer that cannot be read");
+}
+inline absl::Status Malformed() { return absl::InternalError("grpc: error unmarshalling request"); }
+
+// The answer to one of the library's calls, whichever way it came. False: it is of another type.
+template <class Response>
+bool TakeAnswer(internal::RpcReply& reply, Response* response) {
+  if (reply.exchange == nullptr) return Decode(reply.body, response);
+  v1::ExchangeReply& batched = *reply.exchange;
+  const auto take = [&](Response* answer) {
+    *response = std::move(*answer);
+    response->mutable_header()->MergeFrom(*reply.header);
+    return true;
+  };
+  if constexpr (std::is_same_v<Response, etcdserverpb::RangeResponse>) {
+    return batched.has_range() && take(batched.mutable_range());
+  } else if constexpr (std::is_same_v<Response, etcdserverpb::PutResponse>) {
+    return batched.has_put() && take(batched.mutable_put());
+  } else if constexpr (std::is_same_v<Response, etcdserverpb::DeleteRangeResponse>) {
+    return batched.has_delete_range() && take(batched.mutable_delete_range());
+  } else {
+    return batched.has_txn() && take(batched.mutable_txn());
+  }
+}
+
+}  // namespace holdfast::agent

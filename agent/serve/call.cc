@@ -1,0 +1,127 @@
+#include "agent/serve/call.h"
+
+#include <utility>
+
+#include "base/check.h"
+#include "wire/grpc/grpc_status.h"
+
+namespace holdfast::agent {
+namespace {
+
+using Reactor = grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>;
+
+}  // namespace
+
+std::shared_ptr<Call> Call::Make(server::CallContext* context, std::string path,
+                                 const ListenerConfig* listener) {
+  std::shared_ptr<Call> call(new Call(context, std::move(path), listener));
+  call->self_ = call;
+  return call;
+}
+
+void Call::Read(OnRead then) {
+  const std::lock_guard lock(mutex_);
+  if (finished_) return;
+  on_read_ = std::move(then);
+  StartRead(&incoming_);
+}
+
+void Call::ReadRequest(const std::shared_ptr<Call>& call,
+                       absl::AnyInvocable<void(const grpc::ByteBuffer&) &&> then) {
+  call->Read([call, then = std::move(then)](const grpc::ByteBuffer* request) mutable {
+    if (request == nullptr) {
+      return call->Refuse(absl::InternalError("grpc: the request ends before its message does"));
+    }
+    call->Read([call, request = *request, then = std::move(then)](const auto* more) mutable {
+      if (more != nullptr) {
+        return call->Refuse(
+            absl::InternalError("grpc: the request goes on behind its one message"));
+      }
+      if (call->gone()) return call->Finish(grpc::Status::CANCELLED);
+      std::move(then)(request);
+    });
+  });
+}
+
+void Call::Write(const grpc::ByteBuffer& message, absl::AnyInvocable<void(bool) &&> then) {
+  const std::lock_guard lock(mutex_);
+  if (finished_) return;
+  on_written_ = std::move(then);
+  outgoing_ = message;
+  StartWrite(&outgoing_);
+}
+
+bool Call::BeginFinish(const Metadata& trailers) {
+  if (std::exchange(finished_, true)) return false;
+  for (const auto& [key, value] : trailers) context_.AddTrailingMetadata(key, value);
+  return true;
+}
+
+void Call::Finish(const grpc::Status& status, const Metadata& trailers) {
+  const std::lock_guard lock(mutex_);
+  if (!BeginFinish(trailers)) return;
+  if (on_written_ == nullptr) return Reactor::Finish(status);
+  after_write_ = status;
+}
+
+void Call::Answer(const grpc::ByteBuffer& message, const Metadata& trailers) {
+  const std::lock_guard lock(mutex_);
+  CHECK(on_written_ == nullptr);
+  if (!BeginFinish(trailers)) return;
+  outgoing_ = message;
+  StartWriteAndFinish(&outgoing_, {}, grpc::Status::OK);
+}
+
+void Call::Refuse(const absl::Status& why, const Metadata& trailers) {
+  Finish(server::ToGrpc(why), trailers);
+}
+
+void Call::OnGone(absl::AnyInvocable<void() &&> then) {
+  std::unique_lock lock(mutex_);
+  if (finished_) return;
+  if (!gone_) return on_gone_.swap(then);
+  lock.unlock();
+  std::move(then)();
+}
+
+bool Call::gone() const {
+  const std::lock_guard lock(mutex_);
+  return gone_;
+}
+
+void Call::OnReadDone(bool ok) {
+  std::unique_lock lock(mutex_);
+  OnRead then = std::exchange(on_read_, nullptr);
+  const bool finished = finished_;
+  grpc::ByteBuffer message;
+  message.Swap(&incoming_);
+  lock.unlock();
+  if (!finished) std::move(then)(ok ? &message : nullptr);
+}
+
+void Call::OnWriteDone(bool ok) {
+  std::unique_lock lock(mutex_);
+  auto then = std::exchange(on_written_, nullptr);
+  outgoing_.Clear();
+  if (after_write_.has_value()) Reactor::Finish(*after_write_);
+  const bool finished = finished_;
+  lock.unlock();
+  if (!finished) std::move(then)(ok);
+}
+
+void Call::OnCancel() {
+  std::unique_lock lock(mutex_);
+  gone_ = true;
+  auto then = std::exchange(on_gone_, nullptr);
+  lock.unlock();
+  if (then != nullptr) std::move(then)();
+}
+
+void Call::OnDone() {
+  const std::shared_ptr<Call> self = std::move(self_);
+  absl::AnyInvocable<void() &&> unused;  // may hold this call; goes outside the lock
+  const std::lock_guard lock(mutex_);
+  unused.swap(on_gone_);
+}
+
+}  // namespace holdfast::agent

@@ -1,0 +1,252 @@
+#include "agent/serve/listener.h"
+
+#include <arpa/inet.h>
+#include <sys/socket.h>
+
+#include <algorithm>
+#include <deque>
+#include <set>
+#include <string>
+#include <thread>
+#include <utility>
+
+#include <grpcpp/server_builder.h>
+
+#include "absl/strings/match.h"
+#include "agent/serve/routes.h"
+#include "base/strings.h"
+#include "wire/etcd/etcd_errors.h"
+#include "wire/etcd/gateway.h"
+#include "wire/etcd/gateway_codec.h"
+#include "wire/etcd/grpc_health.h"
+#include "wire/grpc/service.h"
+#include "wire/http2_server.h"
+
+namespace holdfast::agent {
+namespace {
+
+using server::HttpRequest;
+using server::HttpResponse;
+
+constexpr size_t kHttpConnectionsMax = 4096;
+constexpr int kForbidden = 403;
+constexpr int kNotFound = 404;
+constexpr int kNotAllowed = 405;
+
+// One method, whose messages are bytes and come as a stream: on the wire every method is such a
+// one.
+class AnyMethod final : public server::RpcService {
+ public:
+  using Take = std::function<void(const std::shared_ptr<Call>&)>;
+  // `method`: as descriptors name it; empty: whatever a call of HTTP/2 names.
+  AnyMethod(std::string_view method, const ListenerConfig* listener, Take take)
+      : RpcService(method.substr(0, method.rfind('.'))),
+        named_(!method.empty()),
+        listener_(listener),
+        take_(std::move(take)) {
+    Serve(method.substr(method.rfind('.') + 1), &AnyMethod::Begin);
+  }
+
+ private:
+  grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* Begin(server::CallContext* context) {
+    std::string path(named_ ? methods().front().path : context->Metadata(":path").value_or(""));
+    const std::shared_ptr<Call> call = Call::Make(context, std::move(path), listener_);
+    take_(call);
+    return call.get();
+  }
+
+  const bool named_;
+  const ListenerConfig* const listener_;
+  const Take take_;
+};
+
+bool IsProbe(const HttpRequest& request) {
+  return request.path == "/livez" || request.path == "/readyz" || request.path == "/metrics";
+}
+
+// Agent A3. A browser names the page in Origin; a page whose own name was pointed at loopback shows
+// in Host.
+bool IsOfWebPage(const HttpRequest& request, const ListenerConfig& listener) {
+  if (IsProbe(request)) return false;
+  if (!request.Header("Origin").empty()) return true;
+  const std::string_view authority = request.Header("Host");
+  if (listener.is_unix() || authority.empty() || authority.starts_with('[')) return false;
+  const std::string name(authority.substr(0, authority.find(':')));
+  in_addr address{};
+  return !absl::EqualsIgnoreCase(name, "localhost") &&
+         inet_pton(AF_INET, name.c_str(), &address) != 1;
+}
+
+}  // namespace
+
+// The servers behind a listener. Not `open`: they refuse everything.
+class Listener::Door {
+ public:
+  Door(const Options& options, bool open)
+      : options_(options),
+        open_(open),
+        take_([this](const std::shared_ptr<Call>& call) { Take(call); }),
+        any_method_("", &options.config, take_) {}
+
+  absl::Status Start(server::Refusals* refusals) {
+    if (serves_store()) StartGateway();
+    server::HttpServer::Options http;
+    http.handler = std::bind_front(&Door::Handle, this);
+    http.screen = [this](const HttpRequest& request, server::HttpHeaders*) {
+      return Screen(request);
+    };
+    http.streams_body = [this](const HttpRequest& request) {
+      return gateway_ != nullptr && gateway_->StreamsBody(request);
+    };
+    http.max_body_bytes = serves_store() ? kRequestBytesMax : http.max_body_bytes;
+    http.max_connections = std::min<size_t>(kHttpConnectionsMax, options_.fds_end / 2);
+    auto http1 = server::HttpServer::Start(http);
+    if (!http1.ok()) return http1.status();
+    http1_ = *std::move(http1);
+
+    server::Http2Server::Options http2;
+    if (open_) http2.services = {&health_};
+    http2.other_methods = &any_method_.methods().front();
+    http2.http = http;
+    http2.limits.max_message_bytes = http.max_body_bytes;
+    http2.refusals = refusals;
+    auto started = server::Http2Server::Start(http2);
+    if (started.ok()) http2_ = *std::move(started);
+    return started.status();
+  }
+
+  server::HttpServer& http1() const { return *http1_; }
+  server::Http2Server& http2() const { return *http2_; }
+  server::GrpcHealth& health() { return health_; }
+
+ private:
+  bool serves_store() const { return open_ && !options_.config.health_only; }
+
+  void StartGateway() {
+    std::set<std::string_view> names;
+    for (const server::GatewayRoute& route : server::GatewayRoutes()) names.insert(route.method);
+    grpc::ServerBuilder builder;
+    builder.SetMaxReceiveMessageSize(kRequestBytesMax);
+    for (const std::string_view name : names) {
+      builder.RegisterService(&gateway_methods_.emplace_back(name, &options_.config, take_));
+    }
+    inner_server_ = builder.BuildAndStart();
+    gateway_ = std::make_unique<server::Gateway>(
+        server::Gateway::Options{.max_request_bytes = kRequestBytesMax}, server::GatewayRoutes(),
+        std::make_shared<server::InnerChannel>(
+            inner_server_->InProcessChannel(server::Gateway::ChannelArguments())));
+  }
+
+  void Take(const std::shared_ptr<Call>& call) const {
+    if (serves_store()) return Route(options_.parts, call);
+    call->Refuse(open_ ? absl::UnimplementedError("holdfast: this listener serves health alone")
+                       : server::ErrPermissionDenied());
+  }
+
+  std::optional<HttpResponse> Screen(const HttpRequest& request) const {
+    if (!open_) return server::ErrorResponse(server::ToGrpc(server::ErrPermissionDenied()));
+    if (!IsOfWebPage(request, options_.config)) return std::nullopt;
+    return server::PlainError(kForbidden,
+                              "holdfast: no web page may call an agent: send no Origin, and call "
+                              "it by its address or as localhost");
+  }
+
+  void Handle(HttpRequest request, const std::shared_ptr<server::HttpExchange>& exchange) {
+    if (gateway_ != nullptr && server::Gateway::Serves(request.path)) {
+      return gateway_->Handle(std::move(request), exchange);
+    }
+    std::optional<HttpResponse> page =
+        PageOf(options_.parts, options_.config, request.path, options_.all_callers());
+    if (!page.has_value())
+      return exchange->Send(server::PlainError(kNotFound, "404 page not found"));
+    if (request.method != "GET" && request.method != "HEAD") {
+      page = server::PlainError(kNotAllowed, "Method Not Allowed");
+      page->headers.emplace_back("Allow", "GET, HEAD");
+    }
+    exchange->Send(*std::move(page));
+  }
+
+  const Options& options_;
+  const bool open_;
+  const AnyMethod::Take take_;
+  AnyMethod any_method_;
+  server::GrpcHealth health_;
+  std::deque<AnyMethod> gateway_methods_;
+  std::unique_ptr<grpc::Server> inner_server_;
+  std::unique_ptr<server::Gateway> gateway_;
+  std::unique_ptr<server::HttpServer> http1_;
+  std::unique_ptr<server::Http2Server> http2_;
+};
+
+Listener::Listener(Options options) : options_(std::move(options)) {}
+Listener::~Listener() = default;
+
+absl::StatusOr<std::unique_ptr<Listener>> Listener::Make(const Options& options) {
+  std::unique_ptr<Listener> listener(new Listener(options));
+  listener->door_ = std::make_unique<Door>(listener->options_, /*open=*/true);
+  absl::Status status = listener->door_->Start(&listener->counts_.refusals);
+  if (status.ok() && options.config.allow_users.has_value()) {
+    listener->closed_door_ = std::make_unique<Door>(listener->options_, /*open=*/false);
+    status = listener->closed_door_->Start(&listener->counts_.refusals);
+  }
+  if (!status.ok()) return status;
+  return listener;
+}
+
+Listener::Door& Listener::DoorFor(const server::Socket& socket) const {
+  const auto& allowed = options_.config.allow_users;
+  if (!allowed.has_value()) return *door_;
+  ucred who{};
+  socklen_t size = sizeof(who);
+  const bool known = getsockopt(socket.fd(), SOL_SOCKET, SO_PEERCRED, &who, &size) == 0;
+  return known && std::ranges::count(*allowed, who.uid) > 0 ? *door_ : *closed_door_;
+}
+
+absl::Status Listener::Accept(server::ListenSockets sockets) {
+  server::ClientAcceptor::Options options;
+  options.on_http2 = [this](server::Socket socket) {
+    server::Http2Server& server = DoorFor(socket).http2();
+    server.Take(std::move(socket));
+  };
+  const auto to_http1 = [this](bool brief, server::Socket socket) {
+    server::HttpServer& server = DoorFor(socket).http1();
+    server.Take(std::move(socket), brief);
+  };
+  options.on_http1 = std::bind_front(to_http1, /*brief=*/false);
+  options.on_brief_http1 = std::bind_front(to_http1, /*brief=*/true);
+  options.http2_connections = &door_->http2().ledger();
+  options.close_idle_http1 = [this] {
+    // Whoever is refused keeps no room from those who are not.
+    if (closed_door_ != nullptr && closed_door_->http2().ledger().CloseIdlest()) return true;
+    return door_->http1().CloseIdlest();
+  };
+  options.who = "callers";
+  options.fds_end = options_.fds_end;
+  options.counts = &counts_;
+  std::vector<server::ClientAcceptor::Port> ports;
+  ports.push_back({std::move(sockets)});
+  auto acceptor = server::ClientAcceptor::Start(options, std::move(ports));
+  if (acceptor.ok()) acceptor_ = *std::move(acceptor);
+  return acceptor.status();
+}
+
+uint32_t Listener::callers() const {
+  if (options_.config.health_only) return 0;
+  return static_cast<uint32_t>(door_->http2().ledger().Count() + door_->http1().connections());
+}
+
+void Listener::StopAccepting() { acceptor_->StopListening(); }
+
+void Listener::Drain() {
+  acceptor_->Stop();
+  door_->health().Stop();
+  door_->http2().Drain();
+}
+
+void Listener::AwaitCalls(std::chrono::milliseconds grace) {
+  std::thread http1([this, grace] { door_->http1().Stop(grace); });
+  door_->http2().AwaitEnd(grace);
+  http1.join();
+}
+
+}  // namespace holdfast::agent

@@ -1,0 +1,60 @@
+// One address of the agent, on the same wire as a member's client port.
+//
+//   accept ──► allow_users ──► HTTP/2 ──► gRPC ──► Route ◄── gRPC's server, in-process ◄──┐
+//                          │          └──┐                                                │
+//                          └──► HTTP/1.1 ┴──► /livez /readyz /metrics /version /dump /v3/...
+// Threads: its own. It lives as long as the process.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <functional>
+#include <memory>
+
+#include "absl/status/statusor.h"
+#include "agent/serve/parts.h"
+#include "wire/client_acceptor.h"
+
+namespace holdfast::agent {
+
+inline constexpr size_t kRequestBytesMax = size_t{16} << 20;
+
+class Listener {
+ public:
+  // All outlive it. `all_callers`: of all listeners. Descriptors from `fds_end` on are not for
+  // callers.
+  struct Options {
+    const Parts& parts;
+    const ListenerConfig& config;
+    std::function<uint32_t()> all_callers;
+    int fds_end;
+  };
+  // Nobody is accepted yet.
+  static absl::StatusOr<std::unique_ptr<Listener>> Make(const Options& options);
+  ~Listener();
+
+  absl::Status Accept(server::ListenSockets sockets);
+  uint32_t callers() const;
+
+  // The steps of a stop (Agent H3). Those who were accepted are served, and new ones wait in the
+  // sockets for whoever else has them.
+  void StopAccepting();
+  bool HasUndecided() const { return acceptor_ != nullptr && acceptor_->undecided() > 0; }
+  // Tells clients to begin no more calls.
+  void Drain();
+  // Blocks until the calls are over, for `grace` at most.
+  void AwaitCalls(std::chrono::milliseconds grace);
+
+ private:
+  class Door;
+  explicit Listener(Options options);
+  Door& DoorFor(const server::Socket& socket) const;
+
+  const Options options_;
+  server::ConnectionCounts counts_;
+  std::unique_ptr<Door> door_;
+  std::unique_ptr<Door> closed_door_;  // for whom allow_users does not name; null without it
+  std::unique_ptr<server::ClientAcceptor> acceptor_;
+};
+
+}  // namespace holdfast::agent

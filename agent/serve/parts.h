@@ -1,0 +1,35 @@
+// What serving a call takes.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+
+#include "agent/config/config.h"
+#include "agent/copy/copies.h"
+#include "agent/serve/endless_streams.h"
+#include "agent/store/members.h"
+#include "agent/store/readers.h"
+#include "client/engine.h"
+
+namespace holdfast::agent {
+
+// Of reads that a copy has answered (Agent R2).
+struct ReadCounts {
+  std::atomic<uint64_t> linearizable = 0;
+  std::atomic<uint64_t> stale = 0;
+  std::atomic<uint64_t> held = 0;
+};
+
+// All live as long as the process.
+struct Parts {
+  const Config& config;
+  internal::Engine& engine;
+  internal::Scheduler& timers;
+  Copies& copies;
+  Members& members;
+  Readers& readers;
+  EndlessStreams& endless;
+  ReadCounts& reads;
+};
+
+}  // namespace holdfast::agent

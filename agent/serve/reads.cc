@@ -1,0 +1,338 @@
+#include "agent/serve/reads.h"
+
+#include <algorithm>
+#include <deque>
+#include <string>
+#include <utility>
+#include <variant>
+#include <vector>
+
+#include <fmt/format.h>
+
+#include "agent/copy/local_read.h"
+#include "agent/messages.h"
+#include "agent/serve/pass_on.h"
+#include "base/steady.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/claim.h"
+#include "holdfast/error.h"
+#include "wire/etcd/call_terms.h"
+#include "wire/etcd/etcd_errors.h"
+
+namespace holdfast::agent {
+namespace {
+
+using etcdserverpb::RangeRequest;
+using etcdserverpb::RangeResponse;
+using etcdserverpb::TxnRequest;
+using Verdict = CatchUp::Verdict;
+
+constexpr char kConsistencyKey[] = "holdfast-consistency";
+constexpr size_t kStreamPartBytes = size_t{1} << 20;
+
+// The ranges of a request, and whether any of its keys is never to be served stale (Agent R3).
+struct StalenessSurvey {
+  const Copies& copies;
+  std::vector<RangeRequest*> serializable = {};
+  bool never_stale = false;
+
+  void Add(RangeRequest* range) {
+    never_stale |= copies.NeverStale(KeySpan::Of(range->key(), range->range_end()));
+    if (range->serializable()) serializable.push_back(range);
+  }
+  void Add(TxnRequest* txn) {
+    for (const etcdserverpb::Compare& compare : txn->compare()) {
+      never_stale |= copies.NeverStale(KeySpan::Of(compare.key(), compare.range_end()));
+    }
+    for (auto* const branch : {txn->mutable_success(), txn->mutable_failure()}) {
+      for (etcdserverpb::RequestOp& op : *branch) {
+        if (op.has_request_txn()) Add(op.mutable_request_txn());
+        if (op.has_request_range()) Add(op.mutable_request_range());
+      }
+    }
+  }
+};
+
+// Merged, the parts give the answer: header, more and count are in the last.
+std::deque<grpc::ByteBuffer> PartsOf(RangeResponse& whole) {
+  std::deque<grpc::ByteBuffer> parts;
+  etcdserverpb::RangeStreamResponse part;
+  size_t bytes = 0;
+  for (mvccpb::KeyValue& record : *whole.mutable_kvs()) {
+    const size_t size = record.ByteSizeLong();
+    if (bytes > 0 && bytes + size > kStreamPartBytes) {
+      parts.push_back(Encode(std::exchange(part, {})));
+      bytes = 0;
+    }
+    bytes += size;
+    *part.mutable_range_response()->add_kvs() = std::move(record);
+  }
+  whole.clear_kvs();
+  part.mutable_range_response()->MergeFrom(whole);
+  parts.push_back(Encode(part));
+  return parts;
+}
+
+// Agent R2.
+Metadata MarksOf(const Freshness& fresh, uint64_t incarnation) {
+  Metadata marks;
+  if (const absl::Duration age = fresh.MaxAge(); age != absl::InfiniteDuration()) {
+    marks.emplace_back(server::kAgeKey, std::to_string(server::RoundUpToMs(age)));
+  }
+  marks.emplace_back(server::kProofKey, ToString(fresh.proof()));
+  marks.emplace_back(server::kSourceKey, ToString(fresh.source()));
+  if (incarnation != 0)
+    marks.emplace_back(server::kIncarnationKey, fmt::format("{:x}", incarnation));
+  return marks;
+}
+
+// One read on its way. Each step is the last one's continuation: no two run at once.
+class Reading : public std::enable_shared_from_this<Reading> {
+ public:
+  Reading(const Parts& parts, std::shared_ptr<Call> call, const grpc::ByteBuffer& bytes,
+          std::variant<RangeRequest, TxnRequest> request, bool in_parts)
+      : parts_(parts),
+        call_(std::move(call)),
+        bytes_(bytes),
+        request_(std::move(request)),
+        in_parts_(in_parts) {}
+
+  void Start();
+
+ private:
+  void Begin();
+  void OnVerdict(Verdict verdict);
+  // What becomes of a read that the store has not confirmed.
+  void WithoutStore(const absl::Status& if_strict);
+  // `or_copy`: a failure there is not the last word.
+  void AskMember(bool or_copy);
+  void AnswerFromCopy(bool confirmed);
+  void Answer(Read<MirrorSnapshot> version, bool confirmed, int64_t newest);
+  absl::Status CheckTerms(const Freshness& fresh) const;
+  absl::Status NothingKnown() const;
+  void SendNext();
+
+  Result<MirrorSnapshot> Look() const {
+    return copy_->mirror().SnapshotFor(keys_.begin, keys_.end);
+  }
+  bool strict() const { return copy_->terms().strict && !plan_.serializable; }
+  absl::Duration Patience() const {
+    return std::min(call_->context().TimeLeft() / 2, CatchUp::kQuestionTimeMax);
+  }
+
+  const Parts& parts_;
+  const std::shared_ptr<Call> call_;
+  grpc::ByteBuffer bytes_;
+  std::variant<RangeRequest, TxnRequest> request_;
+  const bool in_parts_;
+  const base::ClockSample arrival_ = base::RealClock::Get()->Sample();
+  ReadPlan plan_;
+  KeySpan keys_;  // around all of the plan's
+  Copy* copy_ = nullptr;
+  server::ReadTerms terms_;
+  std::deque<grpc::ByteBuffer> unsent_;
+  Metadata marks_;
+};
+
+void Reading::Start() {
+  auto plan = std::visit([](const auto& request) { return PlanOf(request); }, request_);
+  // A member has the words for that: a stream is never sorted.
+  if (in_parts_ && std::get<RangeRequest>(request_).sort_order() == RangeRequest::DESCEND)
+    plan.reset();
+  if (plan.has_value()) {
+    plan_ = *std::move(plan);
+    keys_ = plan_.spans.front();
+    for (const KeySpan& span : plan_.spans) keys_ = keys_.With(span);
+    copy_ = parts_.copies.Holding(keys_);
+  }
+  if (copy_ == nullptr) {
+    std::visit(
+        [this](auto& request) {
+          StalenessSurvey survey = {parts_.copies};
+          survey.Add(&request);
+          if (!survey.never_stale || survey.serializable.empty()) return;
+          for (RangeRequest* const range : survey.serializable) range->set_serializable(false);
+          bytes_ = Encode(request);
+        },
+        request_);
+    return AskMember(/*or_copy=*/false);
+  }
+  const absl::StatusOr<server::ReadTerms> terms = server::ParseReadTerms(call_->context());
+  if (!terms.ok()) return call_->Refuse(terms.status());
+  terms_ = *terms;
+  if (!call_->listener().by_token) return Begin();
+  parts_.readers.Judge(TokenOf(call_->context()), plan_.spans,
+                       [self = shared_from_this()](const absl::Status& verdict) {
+                         verdict.ok() ? self->Begin() : self->call_->Refuse(verdict);
+                       });
+}
+
+void Reading::Begin() {
+  const Result<MirrorSnapshot> now = Look();
+  if (plan_.revision != 0) {
+    if (!now.ok()) return AskMember(/*or_copy=*/false);
+    const auto newest = static_cast<int64_t>(now->fresh.revision());
+    const auto version =
+        plan_.revision == newest ? *now : copy_->Kept(now->incarnation, plan_.revision);
+    return version ? Answer(*version, /*confirmed=*/false, newest) : AskMember(/*or_copy=*/false);
+  }
+  if (absl::IsDataLoss(now.status()) && !copy_->Shields()) return AskMember(/*or_copy=*/true);
+  if (plan_.serializable && now.ok() && CheckTerms(now->fresh).ok()) {
+    return Answer(*now, /*confirmed=*/false, static_cast<int64_t>(now->fresh.revision()));
+  }
+  // A serializable one too, if only a word from the store can make the copy good enough for it.
+  copy_->catch_up().AwaitCurrent(strict() ? absl::InfiniteDuration() : Patience(),
+                                 [self = shared_from_this()](Verdict v) { self->OnVerdict(v); });
+}
+
+void Reading::OnVerdict(Verdict verdict) {
+  if (call_->gone()) return call_->Finish(grpc::Status::CANCELLED);
+  if (verdict == Verdict::kCurrent) return AnswerFromCopy(/*confirmed=*/true);
+  if (verdict == Verdict::kNoQuorum) {
+    if (server::WantsLeader(call_->context())) return call_->Refuse(server::ErrNoLeader());
+    return WithoutStore(server::ErrNoLeader());
+  }
+  if (!copy_->Shields()) return AskMember(/*or_copy=*/!strict());
+  WithoutStore(absl::UnavailableError(
+      fmt::format("holdfast: the store has a newer state of {}, which this agent holds back",
+                  base::Legible(copy_->prefix()))));
+}
+
+void Reading::WithoutStore(const absl::Status& if_strict) {
+  strict() ? call_->Refuse(if_strict) : AnswerFromCopy(/*confirmed=*/false);
+}
+
+void Reading::AskMember(bool or_copy) {
+  Envelope envelope = call_->ToEnvelope();
+  OnReply then = [self = shared_from_this(), or_copy](const Reply& reply) {
+    if (reply.status.ok() || !or_copy || self->call_->gone()) return Relay(*self->call_, reply);
+    const bool has_copy = !absl::IsDataLoss(self->Look().status());
+    const bool wants_leader = server::WantsLeader(self->call_->context());
+    if (reply.sent && (!has_copy || wants_leader)) return Relay(*self->call_, reply);
+    if (!has_copy) return self->call_->Refuse(self->NothingKnown());
+    if (wants_leader) return self->call_->Refuse(server::ErrNoLeader());
+    self->WithoutStore(server::ErrNoLeader());
+  };
+  if (in_parts_) {
+    return PassOnStream(parts_, call_, std::move(envelope),
+                        {.request = bytes_, .failed_early = std::move(then)});
+  }
+  if (or_copy && Look().ok()) envelope.deadline = base::SteadyNow() + Patience();
+  PassOn(parts_, call_, std::move(envelope), bytes_, std::move(then));
+}
+
+void Reading::AnswerFromCopy(bool confirmed) {
+  const Result<MirrorSnapshot> now = Look();
+  if (now.ok()) return Answer(*now, confirmed, static_cast<int64_t>(now->fresh.revision()));
+  // The store is back, and the mirror has not heard of it yet.
+  if (confirmed && !copy_->Shields()) return AskMember(/*or_copy=*/true);
+  if (absl::IsDataLoss(now.status())) return call_->Refuse(NothingKnown());
+  call_->Refuse({now.status().code(), fmt::format("holdfast: {}", base::Message(now.status()))},
+                MarksOf(BestAvailable(now.status()).value_or(Freshness()), 0));
+}
+
+absl::Status Reading::NothingKnown() const {
+  const MirrorStatus status = copy_->mirror().status();
+  const absl::Status& why = status.refused_revision != 0 ? status.refused_why : status.denied;
+  return absl::UnavailableError(fmt::format("holdfast: nothing known of {} yet{}{}",
+                                            base::Legible(copy_->prefix()), why.ok() ? "" : ": ",
+                                            base::Message(why)));
+}
+
+absl::Status Reading::CheckTerms(const Freshness& fresh) const {
+  if (std::cmp_less(fresh.revision(), terms_.min_revision)) {
+    return server::Behind(static_cast<int64_t>(fresh.revision()), terms_.min_revision);
+  }
+  if (!terms_.max_age.has_value() || fresh.Within(*terms_.max_age)) return absl::OkStatus();
+  const bool proven = fresh.proof() == Proof::kProven;
+  return server::TooStale(proven ? std::optional(fresh.MaxAge()) : std::nullopt, *terms_.max_age);
+}
+
+void Reading::Answer(Read<MirrorSnapshot> version, bool confirmed, int64_t newest) {
+  const bool past = std::cmp_not_equal(version.fresh.revision(), newest);
+  const Source source = version.fresh.source();
+  confirmed = confirmed && (source == Source::kMirror || source == Source::kDisk);
+  if (confirmed) {
+    // Freshness 5: the question was sent after the arrival.
+    internal::Claim claim = internal::FreshnessAccess::ToClaim(version.fresh);
+    claim.at = arrival_;
+    claim.extra = absl::ZeroDuration();
+    claim.proof = Proof::kProven;
+    const internal::Dispatcher& dispatcher = parts_.engine.dispatcher();
+    version.fresh =
+        internal::FreshnessAccess::Make(claim, dispatcher.clock(), dispatcher.max_clock_slow());
+    terms_.max_age.reset();  // it is as young as its caller's question
+  }
+  if (past && terms_.max_age.has_value()) return call_->Refuse(server::PastHasNoAge());
+  const Freshness told =
+      past ? internal::OfPastRevision(version.fresh, plan_.revision) : version.fresh;
+
+  LocalRead read(version.value, newest);
+  absl::Status status = past ? absl::OkStatus() : CheckTerms(told);
+  const auto head = [&](auto& response) {
+    response.mutable_header()->set_cluster_id(copy_->position().origin.cluster_id);
+    response.mutable_header()->set_revision(newest);
+  };
+  if (const auto* const range = std::get_if<RangeRequest>(&request_); status.ok() && range) {
+    RangeResponse response;
+    status = read.Answer(*range, &response);
+    if (response.more()) copy_->Keep(version);
+    head(response);
+    unsent_ = in_parts_ ? PartsOf(response) : std::deque{Encode(response)};
+  } else if (status.ok()) {
+    etcdserverpb::TxnResponse response;
+    status = read.Answer(std::get<TxnRequest>(request_), &response);
+    head(response);
+    unsent_ = {Encode(response)};
+  }
+  // Agent R3: an expiry needs a quorum, so an old copy would show the dead for ever.
+  if (status.ok() && !read.leased_key().empty() && !copy_->terms().keep_leased && !confirmed &&
+      !version.fresh.Within(kFreshWithin)) {
+    status = absl::FailedPreconditionError(fmt::format(
+        "holdfast: \"{}\" has a lease, which may have ended: such a key is served only from data "
+        "that is proven to be at most {} old, or with \"leased\": \"keep\"",
+        base::Printable(read.leased_key()), absl::FormatDuration(kFreshWithin)));
+  }
+  marks_ = MarksOf(told, version.incarnation);
+  if (!status.ok()) return call_->Refuse(status, marks_);
+  const bool held = version.fresh.superseded();
+  ++(confirmed ? parts_.reads.linearizable : held ? parts_.reads.held : parts_.reads.stale);
+  marks_.emplace_back(kConsistencyKey, confirmed ? "linearizable" : held ? "held" : "stale");
+  SendNext();
+}
+
+void Reading::SendNext() {
+  const grpc::ByteBuffer part = unsent_.front();
+  unsent_.pop_front();
+  if (unsent_.empty()) return call_->Answer(part, marks_);
+  call_->Write(part, [self = shared_from_this()](bool ok) {
+    ok ? self->SendNext() : self->call_->Finish(grpc::Status::CANCELLED);
+  });
+}
+
+void StartRange(const Parts& parts, const std::shared_ptr<Call>& call,
+                const grpc::ByteBuffer& bytes, bool in_parts) {
+  RangeRequest request;
+  if (!Decode(bytes, &request)) return call->Refuse(Malformed());
+  std::make_shared<Reading>(parts, call, bytes, std::move(request), in_parts)->Start();
+}
+
+}  // namespace
+
+void ServeRange(const Parts& parts, const std::shared_ptr<Call>& call,
+                const grpc::ByteBuffer& bytes) {
+  StartRange(parts, call, bytes, /*in_parts=*/false);
+}
+
+void ServeRangeStream(const Parts& parts, const std::shared_ptr<Call>& call,
+                      const grpc::ByteBuffer& bytes) {
+  StartRange(parts, call, bytes, /*in_parts=*/true);
+}
+
+void ServeReadingTxn(const Parts& parts, const std::shared_ptr<Call>& call,
+                     const grpc::ByteBuffer& bytes, TxnRequest request) {
+  std::make_shared<Reading>(parts, call, bytes, std::move(request), /*in_parts=*/false)->Start();
+}
+
+}  // namespace holdfast::agent

@@ -1,0 +1,21 @@
+// Range, RangeStream and Txn without writes: from a copy where one can answer, else from a member
+// (Agent R1 to R3, R6, R7). Threads: all.
+#pragma once
+
+#include <memory>
+
+#include "agent/serve/call.h"
+#include "agent/serve/parts.h"
+#include "etcd/rpc.pb.h"
+
+namespace holdfast::agent {
+
+void ServeRange(const Parts& parts, const std::shared_ptr<Call>& call,
+                const grpc::ByteBuffer& bytes);
+void ServeRangeStream(const Parts& parts, const std::shared_ptr<Call>& call,
+                      const grpc::ByteBuffer& bytes);
+// `request`: what `bytes` say.
+void ServeReadingTxn(const Parts& parts, const std::shared_ptr<Call>& call,
+                     const grpc::ByteBuffer& bytes, etcdserverpb::TxnRequest request);
+
+}  // namespace holdfast::agent

@@ -1,0 +1,139 @@
+#include "agent/serve/routes.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <string_view>
+#include <unordered_map>
+
+#include <fmt/format.h>
+#include <google/protobuf/descriptor.h>
+
+#include "absl/strings/ascii.h"
+#include "agent/serve/pass_on.h"
+#include "agent/serve/reads.h"
+#include "agent/serve/watch_call.h"
+#include "agent/serve/writes.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "wire/etcd/api_version.h"
+#include "wire/etcd/gateway.h"
+
+namespace holdfast::agent {
+namespace {
+
+using ServeRequest = void (*)(const Parts&, const std::shared_ptr<Call>&, const grpc::ByteBuffer&);
+
+constexpr std::string_view kWatchPath = "/etcdserverpb.Watch/Watch";
+constexpr std::string_view kExchangePath = "/holdfast.v1.Exchange/Stream";
+constexpr std::string_view kEndlessPaths[] = {"/etcdserverpb.Lease/LeaseKeepAlive",
+                                              "/v3electionpb.Election/Observe"};
+constexpr int kServiceUnavailable = 503;
+
+// The methods that take one request. Any other goes through as a stream, which is right for all,
+// and slower.
+const std::unordered_map<std::string, ServeRequest>& OneRequestMethods() {
+  static const auto& methods = *[] {
+    auto* const table = new std::unordered_map<std::string, ServeRequest>{
+        {"/etcdserverpb.KV/Range", ServeRange},
+        {"/etcdserverpb.KV/RangeStream", ServeRangeStream},
+        {"/etcdserverpb.KV/Put", ServePut},
+        {"/etcdserverpb.KV/DeleteRange", ServeDeleteRange},
+        {"/etcdserverpb.KV/Txn", ServeTxn},
+        {"/etcdserverpb.Cluster/MemberList", ServeMemberList},
+        {internal::PathOf(internal::Method::kSessionOpen), PassOn},
+        {internal::PathOf(internal::Method::kSessionClose), PassOn}};
+    for (const server::GatewayRoute& route : server::GatewayRoutes()) {
+      const auto* const method =
+          google::protobuf::DescriptorPool::generated_pool()->FindMethodByName(
+              std::string(route.method));
+      if (method->client_streaming() || method->server_streaming()) continue;
+      table->insert(
+          {fmt::format("/{}/{}", method->service()->full_name(), method->name()), PassOn});
+    }
+    return table;
+  }();
+  return methods;
+}
+
+server::HttpResponse Readiness(const Parts& parts) {
+  std::string missing;
+  for (const auto& copy : parts.copies.all()) {
+    if (copy->mirror().has_data()) continue;
+    missing += fmt::format("nothing known of {} yet\n", base::Legible(copy->prefix()));
+  }
+  if (missing.empty()) return {.body = "ok\n"};
+  return {.status = kServiceUnavailable, .body = missing};
+}
+
+std::string MetricsText(const Parts& parts, uint32_t callers) {
+  std::string text = parts.engine.mirrors() != nullptr ? parts.engine.mirrors()->Metrics() : "";
+  parts.engine.dispatcher().MetricsTo(&text);
+  const auto family = [&text](std::string_view name, std::string_view type, std::string_view help) {
+    text += fmt::format("# HELP holdfast_agent_{0} {2}\n# TYPE holdfast_agent_{0} {1}\n", name,
+                        type, help);
+  };
+  const auto sample = [&text](std::string_view name, uint64_t value) {
+    text += fmt::format("holdfast_agent_{} {}\n", name, value);
+  };
+  family("reads_total", "counter", "Reads that a copy has answered.");
+  sample(R"(reads_total{consistency="linearizable"})", parts.reads.linearizable);
+  sample(R"(reads_total{consistency="stale"})", parts.reads.stale);
+  sample(R"(reads_total{consistency="held"})", parts.reads.held);
+  family("passed_on_total", "counter", "Calls that were to go to a member.");
+  sample("passed_on_total", parts.members.passed_on());
+  family("watches", "gauge", "Watches that the copies serve.");
+  sample("watches", parts.copies.hub().watches());
+  family("connections", "gauge", "Connections of callers.");
+  sample("connections", callers);
+  return text;
+}
+
+std::string DumpText(const Parts& parts, uint32_t callers) {
+  std::string text = fmt::format(
+      "agent {}, pid {}: {} connections, {} watches of copies, {} calls passed on\n",
+      HOLDFAST_VERSION, getpid(), callers, parts.copies.hub().watches(), parts.members.passed_on());
+  parts.engine.dispatcher().DumpTo(&text);
+  if (parts.engine.mirrors() != nullptr) text += parts.engine.mirrors()->Dump();
+  return text;
+}
+
+}  // namespace
+
+void Route(const Parts& parts, const std::shared_ptr<Call>& call) {
+  const std::string& path = call->path();
+  if (const auto it = OneRequestMethods().find(path); it != OneRequestMethods().end()) {
+    return Call::ReadRequest(call,
+                             [&parts, call, serve = it->second](const grpc::ByteBuffer& bytes) {
+                               serve(parts, call, bytes);
+                             });
+  }
+  if (path == kWatchPath) return ServeWatch(parts, call);
+  // What travels on the batch stream would go past the copies.
+  if (path == kExchangePath || !path.starts_with('/') ||
+      !std::ranges::all_of(path, absl::ascii_isgraph)) {
+    return call->Refuse(absl::UnimplementedError("unknown method " + base::Printable(path)));
+  }
+  PassOnStream(parts, call, call->ToEnvelope(),
+               {.endless = std::ranges::count(kEndlessPaths, path) > 0});
+}
+
+std::optional<server::HttpResponse> PageOf(const Parts& parts, const ListenerConfig& listener,
+                                           const std::string& path, uint32_t callers) {
+  if (path == "/livez") return server::HttpResponse{.body = "ok\n"};
+  if (path == "/readyz") return Readiness(parts);
+  if (path == "/metrics") {
+    return server::HttpResponse{.content_type = "text/plain; version=0.0.4; charset=utf-8",
+                                .body = MetricsText(parts, callers)};
+  }
+  if (listener.health_only) return std::nullopt;
+  if (path == "/version") {
+    return server::HttpResponse{.content_type = "application/json", .body = server::VersionJson()};
+  }
+  // The reason of a refusal may quote a value.
+  if (path == "/dump" && !listener.by_token)
+    return server::HttpResponse{.body = DumpText(parts, callers)};
+  return std::nullopt;
+}
+
+}  // namespace holdfast::agent

@@ -1,0 +1,395 @@
+#include "agent/serve/watch_call.h"
+
+#include <algorithm>
+#include <map>
+#include <optional>
+#include <set>
+#include <utility>
+
+#include "agent/messages.h"
+#include "agent/serve/strand.h"
+#include "agent/store/member_call.h"
+#include "base/steady.h"
+#include "base/strings.h"
+#include "client/call/outcome.h"
+#include "wire/etcd/call_terms.h"
+#include "wire/etcd/cancel_reason.h"
+#include "wire/etcd/etcd_errors.h"
+
+namespace holdfast::agent {
+namespace {
+
+using etcdserverpb::WatchCreateRequest;
+using etcdserverpb::WatchRequest;
+using etcdserverpb::WatchResponse;
+
+constexpr absl::Duration kReviewEvery = absl::Seconds(1);
+constexpr absl::Duration kCreateAgainAfter = absl::Milliseconds(500);
+// With so many responses unsent, neither the caller's requests nor the member's answers are read.
+constexpr size_t kQueuedForRequests = 64;
+constexpr size_t kQueuedForMember = 1;
+
+// Requests are taken one after the other: clients match each `created` to the oldest create.
+class WatchCall : public Strand<WatchCall> {
+ public:
+  WatchCall(const Parts& parts, std::shared_ptr<Call> call)
+      : parts_(parts),
+        call_(std::move(call)),
+        envelope_(call_->ToEnvelope()),
+        wants_leader_(server::WantsLeader(call_->context())) {}
+
+  void Start();
+
+ private:
+  // The stream to a member. Its ids are the member's choice.
+  struct Onward {
+    std::shared_ptr<MemberStream> stream;
+    std::map<int64_t, int64_t> callers_id;
+    std::map<int64_t, int64_t> members_id;
+    bool open = false;
+    bool reading = false;
+    bool writing = false;
+  };
+  // The create that has no answer yet.
+  struct Creating {
+    WatchCreateRequest request;
+    Copy* copy = nullptr;  // null: its keys are of none
+    bool at_member = false;
+    absl::Duration since = base::SteadyNow();
+  };
+
+  void Pump();
+  void OnWritten(bool ok);
+  void OnRequest(const std::optional<grpc::ByteBuffer>& bytes);
+  void End(const grpc::Status& status);
+  void OnGone() { End(grpc::Status::CANCELLED); }
+
+  void Create();
+  void OnJudged(const absl::Status& verdict);
+  void CreateHere();
+  void CreateLater() { parts_.timers.After(kCreateAgainAfter, WeakStep(&WatchCall::Create)); }
+  void RefuseCreate(const absl::Status& why);
+  int64_t NewId();
+  bool Has(int64_t id) const { return local_->Has(id) || onward_.members_id.contains(id); }
+
+  void CreateAtMember();
+  void ToMember(const WatchRequest& request);
+  // Each with the number of the stream that it is of.
+  void OnOpened(uint64_t number);
+  void OnSent(uint64_t number);
+  void OnAnswer(uint64_t number, const grpc::ByteBuffer& bytes);
+  void OnEnded(uint64_t number, const Reply& reply);
+  void OnCreated(WatchResponse response);
+  void OnLogin(const WatchResponse& refusal, bool again);
+  void OnProgress(WatchResponse response);
+  void DropOnward();
+  bool IsOnward(uint64_t number) const { return number == onward_number_ && !ended(); }
+
+  void Review();
+  void OnReviewed(const absl::Status& verdict);
+  void NotifyProgress();
+  bool ended() const { return !local_.has_value(); }
+
+  const Parts& parts_;
+  const std::shared_ptr<Call> call_;
+  const Envelope envelope_;
+  const bool wants_leader_;
+  std::optional<WatchHub::Stream> local_;  // until the end
+  EndlessStreams::Entry endless_;
+  std::set<Copy*> copies_;  // that it has had a watch of
+  std::optional<Creating> creating_;
+  int64_t next_id_ = 0;
+  Onward onward_;
+  uint64_t onward_number_ = 0;
+  bool reading_ = false;  // or the caller sends no more
+  bool writing_ = false;
+  bool notifying_ = false;
+};
+
+void WatchCall::Start() {
+  local_.emplace(&parts_.copies.hub(), WeakStep(&WatchCall::Pump));
+  endless_ = parts_.endless.Add(WeakStep(&WatchCall::End));
+  call_->OnGone(Step(&WatchCall::OnGone));  // which keeps this alive as long as the call is
+  if (wants_leader_ || call_->listener().by_token) OnReviewed(absl::OkStatus());
+  Pump();
+}
+
+void WatchCall::Pump() {
+  if (ended()) return;
+  local_->SetShared(!onward_.members_id.empty());
+  if (WatchResponse response; !writing_ && local_->Next(&response)) {
+    writing_ = true;
+    call_->Write(Encode(response), Step(&WatchCall::OnWritten));
+  }
+  if (!reading_ && !creating_ && !onward_.writing && local_->queued() < kQueuedForRequests) {
+    reading_ = true;
+    call_->Read([step = Step(&WatchCall::OnRequest)](const grpc::ByteBuffer* bytes) {
+      step(bytes != nullptr ? std::optional(*bytes) : std::nullopt);
+    });
+  }
+  if (onward_.open && !onward_.reading && local_->queued() < kQueuedForMember) {
+    onward_.reading = true;
+    onward_.stream->Read(std::bind_front(Step(&WatchCall::OnAnswer), onward_number_));
+  }
+}
+
+void WatchCall::OnWritten(bool ok) {
+  writing_ = false;
+  ok ? Pump() : OnGone();
+}
+
+void WatchCall::OnRequest(const std::optional<grpc::ByteBuffer>& bytes) {
+  if (ended() || !bytes.has_value()) return;  // the end of its requests is not that of its watches
+  reading_ = false;
+  WatchRequest request;
+  if (!Decode(*bytes, &request)) return End(server::ToGrpc(Malformed()));
+  // True: the watch is the member's, and the request has gone there.
+  const auto sent_on = [&](auto* about) {
+    const auto it = onward_.members_id.find(about->watch_id());
+    if (it == onward_.members_id.end()) return false;
+    about->set_watch_id(it->second);
+    ToMember(request);
+    return true;
+  };
+  if (request.has_create_request()) {
+    const WatchCreateRequest& create = request.create_request();
+    creating_ = {create, parts_.copies.Holding(KeySpan::Of(create.key(), create.range_end()))};
+    Create();
+  } else if (request.has_cancel_request()) {
+    if (!sent_on(request.mutable_cancel_request()))
+      local_->Cancel(request.cancel_request().watch_id());
+  } else if (request.has_holdfast_mark()) {
+    if (!sent_on(request.mutable_holdfast_mark())) local_->Mark(request.holdfast_mark());
+  } else if (request.has_progress_request()) {
+    local_->RequestProgress();
+    if (!onward_.members_id.empty()) ToMember(request);
+  }
+  Pump();
+}
+
+void WatchCall::End(const grpc::Status& status) {
+  if (ended()) return;
+  DropOnward();
+  local_.reset();
+  call_->Finish(status);
+}
+
+// --- creating ---
+
+void WatchCall::Create() {
+  if (ended() || !creating_.has_value()) return;
+  const WatchCreateRequest& request = creating_->request;
+  if (request.watch_id() == kNoWatchId) {
+    return RefuseCreate(absl::InvalidArgumentError("holdfast: watch ID -1 is not for watches"));
+  }
+  if (request.watch_id() != 0 && Has(request.watch_id())) {
+    return RefuseCreate(
+        absl::InvalidArgumentError("mvcc: duplicate watch ID provided on the WatchStream"));
+  }
+  if (creating_->copy == nullptr) return CreateAtMember();
+  if (!call_->listener().by_token) return OnJudged(absl::OkStatus());
+  parts_.readers.Judge(envelope_.token, {KeySpan::Of(request.key(), request.range_end())},
+                       Step(&WatchCall::OnJudged));
+}
+
+void WatchCall::OnJudged(const absl::Status& verdict) {
+  if (ended() || !creating_.has_value()) return;
+  if (absl::IsUnavailable(verdict)) {
+    // Not at once: some clients come back without a pause.
+    return parts_.timers.After(kCreateAgainAfter,
+                               std::bind_front(WeakStep(&WatchCall::End), server::ToGrpc(verdict)));
+  }
+  if (!verdict.ok()) return RefuseCreate(server::AsCancelReason(verdict));
+  const Copy& copy = *creating_->copy;
+  const bool early = local_->IsForMember(copy.topic(), creating_->request.start_revision());
+  early && !copy.Shields() ? CreateAtMember() : CreateHere();
+}
+
+void WatchCall::CreateHere() {
+  if (!creating_.has_value()) return;
+  const WatchCreateRequest& request = creating_->request;
+  const absl::Status status = local_->Create(creating_->copy->topic(), NewId(), request);
+  if (!status.ok()) return RefuseCreate(status);
+  copies_.insert(creating_->copy);
+  if (request.progress_notify() && !std::exchange(notifying_, true)) {
+    parts_.timers.After(parts_.config.progress_notify_interval,
+                        WeakStep(&WatchCall::NotifyProgress));
+  }
+  creating_.reset();
+  Pump();
+}
+
+void WatchCall::RefuseCreate(const absl::Status& why) {
+  WatchResponse response;
+  response.mutable_header();
+  response.set_watch_id(kNoWatchId);
+  response.set_created(true);
+  response.set_canceled(true);
+  response.set_cancel_reason(std::string(base::Message(why)));
+  local_->Push(std::move(response));
+  creating_.reset();
+  Pump();
+}
+
+int64_t WatchCall::NewId() {
+  if (creating_.has_value() && creating_->request.watch_id() != 0)
+    return creating_->request.watch_id();
+  while (Has(next_id_)) ++next_id_;
+  return next_id_++;
+}
+
+// --- at a member ---
+
+void WatchCall::CreateAtMember() {
+  if (!creating_.has_value()) return;
+  creating_->at_member = true;
+  if (onward_.stream == nullptr) {
+    onward_.stream = MemberStream::Start(
+        &parts_.members, envelope_, std::bind_front(Step(&WatchCall::OnOpened), onward_number_),
+        std::bind_front(Step(&WatchCall::OnEnded), onward_number_));
+    return;
+  }
+  WatchRequest request;
+  *request.mutable_create_request() = creating_->request;
+  request.mutable_create_request()->set_watch_id(0);
+  ToMember(request);
+}
+
+void WatchCall::ToMember(const WatchRequest& request) {
+  onward_.writing = true;
+  onward_.stream->Write(Encode(request), std::bind_front(Step(&WatchCall::OnSent), onward_number_));
+}
+
+void WatchCall::OnOpened(uint64_t number) {
+  if (!IsOnward(number)) return;
+  onward_.open = true;
+  CreateAtMember();
+  Pump();
+}
+
+void WatchCall::OnSent(uint64_t number) {
+  if (!IsOnward(number)) return;
+  onward_.writing = false;
+  Pump();
+}
+
+void WatchCall::OnAnswer(uint64_t number, const grpc::ByteBuffer& bytes) {
+  if (!IsOnward(number)) return;
+  onward_.reading = false;
+  WatchResponse response;
+  if (!Decode(bytes, &response)) return End(server::ToGrpc(Unreadable()));
+  if (response.created()) {
+    OnCreated(std::move(response));
+  } else if (response.watch_id() == kNoWatchId) {
+    OnProgress(std::move(response));
+  } else if (const auto it = onward_.callers_id.find(response.watch_id());
+             it != onward_.callers_id.end()) {
+    response.set_watch_id(it->second);
+    if (response.canceled()) {
+      onward_.members_id.erase(it->second);
+      onward_.callers_id.erase(it);
+    }
+    local_->Push(std::move(response));
+  }
+  if (onward_.members_id.empty() && !(creating_ && creating_->at_member)) DropOnward();
+  Pump();
+}
+
+void WatchCall::OnCreated(WatchResponse response) {
+  if (!creating_.has_value() || !std::exchange(creating_->at_member, false)) {
+    return End(server::ToGrpc(Unreadable()));
+  }
+  if (!response.canceled()) {
+    const int64_t id = NewId();
+    onward_.callers_id[response.watch_id()] = id;
+    onward_.members_id[id] = response.watch_id();
+    response.set_watch_id(id);
+  } else if (creating_->copy != nullptr) {
+    return CreateHere();  // the member denies what the copy allows
+  } else {
+    response.set_watch_id(kNoWatchId);
+    if (envelope_.identity == Identity::kAgent &&
+        internal::AuthWordIn(response.cancel_reason()) == internal::AuthWord::kNoLogin) {
+      return onward_.stream->LogInAgain(std::bind_front(Step(&WatchCall::OnLogin), response));
+    }
+  }
+  local_->Push(std::move(response));
+  creating_.reset();
+}
+
+void WatchCall::OnLogin(const WatchResponse& refusal, bool again) {
+  if (ended()) return;
+  if (again) return End(LoggedInAgain());
+  local_->Push(refusal);
+  creating_.reset();
+  Pump();
+}
+
+// Agent W5: the member speaks only for the watches that it has.
+void WatchCall::OnProgress(WatchResponse response) {
+  if (local_->empty()) return local_->Push(std::move(response));
+  for (const auto& [id, members_id] : onward_.members_id) {
+    response.set_watch_id(id);
+    local_->Push(response);
+  }
+}
+
+void WatchCall::OnEnded(uint64_t number, const Reply& reply) {
+  if (!IsOnward(number)) return;
+  const bool away = reply.status.error_code() == grpc::StatusCode::UNAVAILABLE;
+  const bool had_watches = !onward_.members_id.empty();
+  DropOnward();
+  if (!had_watches && creating_.has_value() && creating_->at_member) {
+    creating_->at_member = false;
+    if (creating_->copy != nullptr) return CreateHere();  // Agent W3
+    // Agent W6.
+    const bool patient =
+        !wants_leader_ || base::SteadyNow() - creating_->since < CatchUp::kNoLeaderAfter;
+    if (away && patient) return CreateLater();
+  }
+  // A member that ends a stream of watches without an error has gone all the same.
+  grpc::Status status = reply.status.ok() ? server::ToGrpc(server::ErrStopped()) : reply.status;
+  if (away && !reply.sent && wants_leader_) status = server::ToGrpc(server::ErrNoLeader());
+  if (had_watches) return End(status);
+  parts_.timers.After(kCreateAgainAfter, std::bind_front(WeakStep(&WatchCall::End), status));
+}
+
+void WatchCall::DropOnward() {
+  if (onward_.stream != nullptr) onward_.stream->Cancel();
+  onward_ = {};
+  ++onward_number_;
+}
+
+// --- in time ---
+
+void WatchCall::Review() {
+  if (ended()) return;
+  const auto has_no_leader = [](Copy* copy) { return copy->catch_up().HasNoLeader(); };
+  if (wants_leader_ && std::ranges::any_of(copies_, has_no_leader)) {
+    return End(server::ToGrpc(server::ErrNoLeader()));
+  }
+  if (!call_->listener().by_token || local_->empty()) return OnReviewed(absl::OkStatus());
+  parts_.readers.Judge(envelope_.token, local_->Spans(), Step(&WatchCall::OnReviewed));
+}
+
+// Agent A2. The client resumes, and hears then which of its watches is refused, and why.
+void WatchCall::OnReviewed(const absl::Status& verdict) {
+  if (!verdict.ok()) return End({grpc::StatusCode::UNAVAILABLE, std::string(verdict.message())});
+  parts_.timers.After(kReviewEvery, WeakStep(&WatchCall::Review));
+}
+
+void WatchCall::NotifyProgress() {
+  if (ended()) return;
+  local_->NotifyProgress();
+  parts_.timers.After(parts_.config.progress_notify_interval, WeakStep(&WatchCall::NotifyProgress));
+  Pump();
+}
+
+}  // namespace
+
+void ServeWatch(const Parts& parts, const std::shared_ptr<Call>& call) {
+  const auto watch = std::make_shared<WatchCall>(parts, call);
+  watch->Run([watch] { watch->Start(); });
+}
+
+}  // namespace holdfast::agent

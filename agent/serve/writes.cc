@@ -1,0 +1,140 @@
+#include "agent/serve/writes.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+
+#include "agent/messages.h"
+#include "agent/serve/pass_on.h"
+#include "agent/serve/reads.h"
+#include "base/strings.h"
+#include "client/claim.h"
+#include "holdfast/error.h"
+#include "wire/etcd/call_terms.h"
+#include "wire/etcd/etcd_errors.h"
+
+namespace holdfast::agent {
+namespace {
+
+namespace pb = etcdserverpb;
+
+// Of a write in a session whose caller would wait longer: etcd's own time for a request.
+constexpr absl::Duration kSessionWriteTimeMax = absl::Seconds(7);
+
+void AddWritten(const pb::PutRequest& put, std::vector<KeySpan>* keys) {
+  keys->push_back(KeySpan::Of(put.key(), ""));
+}
+
+void AddWritten(const pb::DeleteRangeRequest& removal, std::vector<KeySpan>* keys) {
+  keys->push_back(KeySpan::Of(removal.key(), removal.range_end()));
+}
+
+void AddWritten(const pb::TxnRequest& txn, std::vector<KeySpan>* keys) {
+  for (const auto* const branch : {&txn.success(), &txn.failure()}) {
+    for (const pb::RequestOp& op : *branch) {
+      if (op.has_request_put()) AddWritten(op.request_put(), keys);
+      if (op.has_request_delete_range()) AddWritten(op.request_delete_range(), keys);
+      if (op.has_request_txn()) AddWritten(op.request_txn(), keys);
+    }
+  }
+}
+
+// The library's error in the words of a server.
+grpc::Status AsServerWould(const absl::Status& error) {
+  if (MaybeCommitted(error)) return server::ToGrpc(server::ErrTimeout());
+  return {static_cast<grpc::StatusCode>(error.code()),
+          internal::ServerSaid(error).value_or(fmt::format("holdfast: {}", base::Message(error)))};
+}
+
+// Agent R5: exactly once, through a change of leader.
+template <class Response>
+void WriteInSession(const Parts& parts, const Call& call, internal::Method method, std::string body,
+                    OnReply then) {
+  Members::Ticket ticket = parts.members.Admit(body.size());
+  if (ticket == nullptr) return std::move(then)(Members::NoRoom());
+  const auto response = std::make_shared<Response>();
+  const auto decode = [response](internal::RpcReply& reply, internal::AnswerHeader* header) {
+    if (!TakeAnswer(reply, response.get())) return false;
+    *header = {response->header().cluster_id(), response->header().revision()};
+    return true;
+  };
+  parts.engine.sessions().Start(
+      {.what = {.verb = "The write"},
+       .method = method,
+       .body = std::move(body),
+       .deadline = std::min(call.context().TimeLeft(), kSessionWriteTimeMax),
+       .decode = decode},
+      [response, ticket = std::move(ticket),
+       then = std::move(then)](const internal::Call::Verdict& answer) mutable {
+        if (!answer.ok()) return std::move(then)({.status = AsServerWould(answer.status())});
+        Reply reply = {.status = {}, .body = Encode(*response)};
+        if (answer->incarnation != 0) {
+          reply.trailers.emplace_back(server::kIncarnationKey,
+                                      fmt::format("{:x}", answer->incarnation));
+        }
+        std::move(then)(std::move(reply));
+      });
+}
+
+void AnswerWhenShown(const std::shared_ptr<Call>& call, const std::vector<Copy*>& changed,
+                     const Reply& reply) {
+  pb::CompactionResponse head;  // every answer begins as this one, with its header
+  if (changed.empty() || !reply.status.ok() || !Decode(reply.body, &head))
+    return Relay(*call, reply);
+  // The last one to let go of it answers.
+  const std::shared_ptr<const void> answer(nullptr,
+                                           [call, reply](const void*) { Relay(*call, reply); });
+  for (Copy* const copy : changed) {
+    copy->catch_up().AwaitWrite(head.header().revision(), [answer](CatchUp::Verdict) {});
+  }
+}
+
+template <class Response, class Request>
+void Write(const Parts& parts, const std::shared_ptr<Call>& call, const grpc::ByteBuffer& bytes,
+           internal::Method method) {
+  Request request;
+  if (!Decode(bytes, &request)) return call->Refuse(Malformed());
+  std::vector<KeySpan> written;
+  AddWritten(request, &written);
+  if constexpr (std::is_same_v<Request, pb::TxnRequest>) {
+    if (written.empty()) return ServeReadingTxn(parts, call, bytes, std::move(request));
+  }
+  std::vector<Copy*> changed;
+  for (const auto& copy : parts.copies.all()) {
+    const auto touches = [&copy](const KeySpan& keys) { return copy->span().Overlaps(keys); };
+    if (std::ranges::any_of(written, touches)) changed.push_back(copy.get());
+  }
+  OnReply then = [call, changed = std::move(changed)](const Reply& reply) {
+    AnswerWhenShown(call, changed, reply);
+  };
+  // A caller with a stamp has a session of its own.
+  if (call->listener().identity == Identity::kAgent &&
+      !call->context().Metadata(server::kSessionKey)) {
+    return WriteInSession<Response>(parts, *call, method, request.SerializeAsString(),
+                                    std::move(then));
+  }
+  PassOn(parts, call, call->ToEnvelope(), bytes, std::move(then));
+}
+
+}  // namespace
+
+void ServePut(const Parts& parts, const std::shared_ptr<Call>& call,
+              const grpc::ByteBuffer& bytes) {
+  Write<pb::PutResponse, pb::PutRequest>(parts, call, bytes, internal::Method::kPut);
+}
+
+void ServeDeleteRange(const Parts& parts, const std::shared_ptr<Call>& call,
+                      const grpc::ByteBuffer& bytes) {
+  Write<pb::DeleteRangeResponse, pb::DeleteRangeRequest>(parts, call, bytes,
+                                                         internal::Method::kDeleteRange);
+}
+
+void ServeTxn(const Parts& parts, const std::shared_ptr<Call>& call,
+              const grpc::ByteBuffer& bytes) {
+  Write<pb::TxnResponse, pb::TxnRequest>(parts, call, bytes, internal::Method::kTxn);
+}
+
+}  // namespace holdfast::agent

@@ -1,0 +1,99 @@
+#include "agent/start/directory.h"
+
+#include <fcntl.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+
+#include <cerrno>
+#include <cstring>
+#include <fstream>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "agent/start/estate.h"
+#include "base/log.h"
+#include "base/strings.h"
+#include "client/disk/disk_file.h"
+
+namespace holdfast::agent {
+namespace {
+
+constexpr char kLockFile[] = "/agent.lock";
+constexpr char kEventsFile[] = "/agent.events";
+
+bool IsFile(const OwnedFd& fd, const std::string& path) {
+  struct stat opened = {};
+  struct stat named = {};
+  return fstat(fd.get(), &opened) == 0 && stat(path.c_str(), &named) == 0 &&
+         opened.st_dev == named.st_dev && opened.st_ino == named.st_ino;
+}
+
+}  // namespace
+
+absl::StatusOr<Directory> Directory::Claim(const std::string& path, OwnedFd inherited) {
+  Directory directory(path);
+  if (path.empty()) {
+    LOG_WARN("there is no \"disk_dir\" and no $HOME: a restart in an outage will have no data");
+    return directory;
+  }
+  const std::string file = path + kLockFile;
+  if (IsFile(inherited, file)) {
+    directory.lock_ = std::move(inherited);
+    return directory;
+  }
+  internal::MakeDirectories(path).IgnoreError();  // the next step tells
+  OwnedFd lock(open(file.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, S_IRUSR | S_IWUSR));
+  if (lock.valid() && flock(lock.get(), LOCK_EX | LOCK_NB) == 0) {
+    directory.lock_ = std::move(lock);
+    directory.SignLock();
+    return directory;
+  }
+  if (errno != EWOULDBLOCK) {
+    LOG_WARN("cannot lock {}: {}; going on without", file, strerror(errno));
+    return directory;
+  }
+  pid_t other = 0;
+  std::ifstream(file) >> other;
+  return absl::FailedPreconditionError(
+      fmt::format("another agent (pid {}) uses {}: reload that one with SIGHUP, or give this one a "
+                  "\"disk_dir\" "
+                  "of its own",
+                  other, path));
+}
+
+void Directory::SignLock() const {
+  if (!lock_.valid()) return;
+  const std::string pid = fmt::format("{:<10}\n", getpid());
+  if (pwrite(lock_.get(), pid.data(), pid.size(), 0) < 0)
+    LOG_DEBUG("cannot write to the lock file");
+}
+
+void Directory::LeaveRings(const v1::AgentEstate& estate) const {
+  if (!lock_.valid()) return;
+  const std::string file = path_ + kEventsFile;
+  const auto part = internal::PartFile::Create(file + ".part", nullptr);
+  absl::Status status = part.status();
+  if (status.ok()) {
+    status =
+        WriteEstate(estate, [&part](std::string_view bytes) { return (*part)->Append(bytes); });
+  }
+  if (status.ok()) status = (*part)->Sync();
+  if (status.ok()) status = (*part)->Commit(file);
+  if (!status.ok()) LOG_WARN("recent events are not kept: {}", base::Message(status));
+}
+
+v1::AgentEstate Directory::TakeRings() const {
+  if (!lock_.valid()) return {};
+  const std::string file = path_ + kEventsFile;
+  const OwnedFd fd(open(file.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
+  if (!fd.valid()) return {};
+  unlink(file.c_str());
+  base::FrameReader frames(base::SourceOf(fd.get(), UINT64_MAX));
+  absl::StatusOr<v1::AgentEstate> estate = ReadEstate(&frames);
+  if (estate.ok()) return *std::move(estate);
+  LOG_WARN("{} is passed over: {}", file, base::Message(estate.status()));
+  return {};
+}
+
+}  // namespace holdfast::agent

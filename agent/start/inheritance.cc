@@ -1,0 +1,47 @@
+#include "agent/start/inheritance.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+
+#include <cstdlib>
+
+#include "base/user_text.h"
+
+namespace holdfast::agent {
+namespace {
+
+constexpr int kFirstInherited = 3;
+
+// 0: it is not there, or no number.
+int TakeNumber(const char* variable) {
+  const char* const text = getenv(variable);
+  const int64_t number = base::ParseWhole<int64_t>(text ? text : "", 0, INT32_MAX).value_or(0);
+  unsetenv(variable);
+  return static_cast<int>(number);
+}
+
+}  // namespace
+
+Inheritance Inheritance::Take() {
+  const int from_predecessor = TakeNumber(kInheritsVariable);
+  const int from_manager = TakeNumber("LISTEN_FDS");
+  const bool meant = TakeNumber("LISTEN_PID") == getpid();
+  unsetenv("LISTEN_FDNAMES");
+  const int count = from_predecessor > 0 ? from_predecessor : meant ? from_manager : 0;
+  Inheritance inheritance;
+  for (int fd = kFirstInherited; fd - kFirstInherited < count; ++fd) {
+    struct stat info = {};
+    if (fstat(fd, &info) != 0) break;
+    fcntl(fd, F_SETFD, FD_CLOEXEC);
+    if (from_predecessor > 0 && fd == kFirstInherited) {
+      inheritance.predecessor = OwnedFd(fd);
+    } else if (from_predecessor > 0 && !S_ISSOCK(info.st_mode)) {
+      inheritance.lock = OwnedFd(fd);
+    } else {
+      inheritance.sockets.emplace_back(fd);
+    }
+  }
+  return inheritance;
+}
+
+}  // namespace holdfast::agent

@@ -1,0 +1,24 @@
+// The descriptors that an agent is started with: by a service manager (sd_listen_fds(3)), or by its
+// predecessor (Agent H1).
+#pragma once
+
+#include <vector>
+
+#include "agent/child.h"
+
+namespace holdfast::agent {
+
+// How many there are, from descriptor 3 on, which is the channel. Not LISTEN_FDS: that goes with
+// the child's own pid, which nobody knows before posix_spawn.
+inline constexpr char kInheritsVariable[] = "HOLDFAST_AGENT_INHERITS";
+
+struct Inheritance {
+  std::vector<OwnedFd> sockets;
+  OwnedFd predecessor;  // a channel; invalid: there is none
+  OwnedFd lock;         // of its directory
+
+  // Takes the variables out of the environment. REQUIRES: no other thread is there yet.
+  static Inheritance Take();
+};
+
+}  // namespace holdfast::agent

@@ -1,0 +1,54 @@
+#include "agent/store/envelope.h"
+
+#include <algorithm>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
+#include "base/steady.h"
+#include "base/strings.h"
+#include "wire/grpc/relay.h"
+
+namespace holdfast::agent {
+namespace {
+
+constexpr std::string_view kOfOneHop[] = {"content-length", "content-type",   "host", "te",
+                                          "user-agent",     server::kRelayKey};
+
+bool IsOfKey(char c) {
+  return absl::ascii_islower(c) || absl::ascii_isdigit(c) || c == '-' || c == '_' || c == '.';
+}
+
+}  // namespace
+
+Envelope Envelope::Of(std::string path, Identity identity, const server::CallContext& context) {
+  Envelope envelope = {.path = std::move(path),
+                       .identity = identity,
+                       .token = std::string(TokenOf(context)),
+                       .deadline = base::SteadyNow() + context.TimeLeft()};
+  context.ForEachMetadata([&envelope](std::string_view key, std::string_view value) {
+    if (key != "token" && key != "authorization" && MayPassOn(key, value)) {
+      envelope.metadata.emplace_back(key, value);
+    }
+  });
+  return envelope;
+}
+
+std::string_view TokenOf(const server::CallContext& context) {
+  constexpr absl::string_view kScheme = "Bearer ";
+  std::string_view token = context.Metadata("token").value_or("");
+  if (token.empty()) token = context.Metadata("authorization").value_or("");
+  // Until a member would drop no more: what it took for no token would be the agent's certificate.
+  while (absl::StartsWithIgnoreCase(base::ToAbsl(token), kScheme)) {
+    token.remove_prefix(kScheme.size());
+  }
+  return base::ToStd(absl::StripAsciiWhitespace(base::ToAbsl(token)));
+}
+
+bool MayPassOn(std::string_view key, std::string_view value) {
+  if (key.empty() || !std::ranges::all_of(key, IsOfKey)) return false;
+  if (key.starts_with("grpc-") && key != "grpc-status-details-bin") return false;
+  if (std::ranges::count(kOfOneHop, key) > 0) return false;
+  return key.ends_with("-bin") || std::ranges::all_of(value, absl::ascii_isprint);
+}
+
+}  // namespace holdfast::agent

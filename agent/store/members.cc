@@ -1,0 +1,182 @@
+#include "agent/store/members.h"
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include "base/steady.h"
+#include "base/strings.h"
+#include "client/call/grpc_time.h"
+#include "client/call/outcome.h"
+#include "wire/etcd/etcd_errors.h"
+
+namespace holdfast::agent {
+namespace {
+
+using internal::Outcome;
+
+// What a channel allows itself for connecting, with TLS.
+constexpr absl::Duration kConnectTimeMax = absl::Milliseconds(1500);
+// No store takes it, and none without auth minds it.
+constexpr char kNobodysToken[] = "none";
+
+class Step final : public internal::Event {
+ public:
+  explicit Step(absl::AnyInvocable<void(bool) &&> then) : then_(std::move(then)) {}
+  void Run(bool ok) override {
+    const std::unique_ptr<Step> self(this);
+    std::move(then_)(ok);
+  }
+
+ private:
+  absl::AnyInvocable<void(bool) &&> then_;
+};
+
+}  // namespace
+
+void* Tag(absl::AnyInvocable<void(bool ok) &&> then) {
+  return static_cast<internal::Event*>(new Step(std::move(then)));
+}
+
+Reply NotSent(absl::StatusCode code, std::string_view why) {
+  return {
+      .status = {static_cast<grpc::StatusCode>(code), fmt::format("holdfast: not sent: {}", why)},
+      .sent = false};
+}
+
+Members::Ticket Members::Admit(size_t bytes) {
+  Ticket ticket(this, [this, bytes](const void*) {
+    --calls_;
+    bytes_ -= bytes;
+  });
+  const bool has_place = ++calls_ <= kPassedCallsMax;
+  if ((bytes_ += bytes) > kPassedBytesMax || !has_place) return nullptr;
+  ++passed_on_;
+  return ticket;
+}
+
+Reply Members::NoRoom() {
+  return NotSent(absl::StatusCode::kResourceExhausted,
+                 fmt::format("this agent passes on {} calls and {} MiB at once at most",
+                             kPassedCallsMax, kPassedBytesMax >> 20));
+}
+
+struct Members::Search {
+  Identity identity;
+  Found found;
+  internal::EndpointFlags tried = {};
+  absl::Duration give_up = {};  // on the endpoint that is being tried
+};
+
+void Members::Find(Identity identity, Found found) {
+  auto search = std::make_unique<Search>(Search{identity, std::move(found)});
+  internal::Logins* const logins = dispatcher_.logins();
+  if (identity == Identity::kCaller || logins == nullptr || logins->pass().number != 0) {
+    return TryNext(std::move(search));
+  }
+  // If that fails, the member or its absence says what is to be said.
+  logins->Renew(0, std::nullopt, [this, search = std::move(search)](const absl::Status&) mutable {
+    TryNext(std::move(search));
+  });
+}
+
+void Members::TryNext(std::unique_ptr<Search> search) {
+  using Router = internal::Router;
+  const absl::Duration now = absl::Nanoseconds(dispatcher_.clock()->Sample().boot_ns);
+  const Router::Choice choice =
+      dispatcher_.router().Choose(/*needs_quorum=*/true, search->tried, Router::Pay::kFree, now);
+  if (choice.kind != Router::Choice::Kind::kTry) {
+    std::vector<std::string> names;
+    for (size_t i = 0; i < dispatcher_.endpoints().size(); ++i) {
+      const std::string cause = dispatcher_.connections().Cause(i);
+      names.push_back(dispatcher_.endpoints()[i].name + (cause.empty() ? "" : " (" + cause + ")"));
+    }
+    return std::move(search->found)(absl::UnavailableError(
+        fmt::format("no member can be reached: {}", fmt::join(names, ", "))));
+  }
+  search->tried[choice.endpoint] = true;
+  search->give_up = base::SteadyNow() + kConnectTimeMax;
+  Await(std::move(search),
+        {choice.endpoint, dispatcher_.connections().ForTry(choice.endpoint), {}});
+}
+
+void Members::Await(std::unique_ptr<Search> search, Way way) {
+  const grpc_connectivity_state state =
+      way.channel ? way.channel->GetState(/*try_to_connect=*/true) : GRPC_CHANNEL_TRANSIENT_FAILURE;
+  const absl::Duration left = search->give_up - base::SteadyNow();
+  if ((state == GRPC_CHANNEL_IDLE || state == GRPC_CHANNEL_CONNECTING) &&
+      left > absl::ZeroDuration()) {
+    const std::shared_ptr<grpc::Channel> channel = way.channel;
+    return channel->NotifyOnStateChange(
+        state, internal::ToGrpcTimespan(left), queue(),
+        Tag([this, search = std::move(search), way = std::move(way)](bool) mutable {
+          Await(std::move(search), std::move(way));
+        }));
+  }
+  dispatcher_.connections().OnTry(way.endpoint, /*reached=*/state == GRPC_CHANNEL_READY);
+  if (state != GRPC_CHANNEL_READY) {
+    dispatcher_.router().Report(way.endpoint, Outcome::kNotSent, /*needs_quorum=*/false);
+    return TryNext(std::move(search));
+  }
+  if (search->identity == Identity::kAgent && dispatcher_.logins() != nullptr) {
+    way.pass = dispatcher_.logins()->pass();
+  }
+  std::move(search->found)(std::move(way));
+}
+
+void Members::Address(const Envelope& envelope, const Way& way,
+                      grpc::ClientContext* context) const {
+  // Beyond what gRPC is told of, the caller's own end cancels the call.
+  if (const absl::Duration left = envelope.deadline - base::SteadyNow();
+      left < internal::kLongestWait) {
+    context->set_deadline(internal::ToGrpcTimespan(left));
+  }
+  for (const auto& [key, value] : envelope.metadata) context->AddMetadata(key, value);
+  if (envelope.identity == Identity::kAgent) return internal::AddToken(way.pass.token, *context);
+  if (!envelope.token.empty()) {
+    const bool legal = MayPassOn("token", envelope.token);
+    return context->AddMetadata("token", legal ? envelope.token : kNobodysToken);
+  }
+  // Agent A1: a call without a token would be taken for whom the certificate names.
+  if (has_certificate_ && envelope.path != internal::PathOf(internal::Method::kAuthenticate)) {
+    context->AddMetadata("token", kNobodysToken);
+  }
+}
+
+Reply Members::Conclude(const Envelope& envelope, const Way& way,
+                        const grpc::ClientContext& context, const grpc::Status& status) {
+  const bool of_keys = envelope.path.starts_with("/etcdserverpb.KV/");
+  const bool writes = of_keys && !envelope.path.ends_with("/Range");
+  const Outcome outcome = internal::Classify(status, {.write = writes});
+  // Callers hang up, and a lock may take as long as it likes: neither is the member's fault.
+  const bool tells = status.error_code() == grpc::StatusCode::UNAVAILABLE ||
+                     (of_keys && status.error_code() != grpc::StatusCode::CANCELLED);
+  if (tells) {
+    const bool answered = outcome == Outcome::kOk || outcome == Outcome::kRefused;
+    dispatcher_.router().Report(way.endpoint, outcome, /*needs_quorum=*/writes || !answered);
+  }
+  Reply reply = {.status = status};
+  if (envelope.identity == Identity::kCaller && envelope.token.empty() &&
+      status.error_message() == server::ErrInvalidAuthToken().message()) {
+    reply.status = server::ToGrpc(server::ErrUserEmpty());  // the token was not the caller's
+  }
+  for (const auto& [key, value] : context.GetServerTrailingMetadata()) {
+    const std::string_view name(key.data(), key.size());
+    const std::string_view text(value.data(), value.size());
+    if (MayPassOn(name, text)) reply.trailers.emplace_back(name, text);
+  }
+  return reply;
+}
+
+void Members::LogInAgain(const Way& way, absl::AnyInvocable<void(bool) &&> done) {
+  if (dispatcher_.logins() == nullptr) return std::move(done)(false);
+  dispatcher_.logins()->Renew(way.pass.number, way.endpoint,
+                              [done = std::move(done)](const absl::Status& status) mutable {
+                                std::move(done)(status.ok());
+                              });
+}
+
+}  // namespace holdfast::agent

@@ -1,0 +1,141 @@
+// The agent's file, its checks, and what it leaves to a successor.
+#include "agent/config/config.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include "agent/config/check_program.h"
+#include "agent/start/estate.h"
+#include "client/versions/version_store.h"
+
+namespace holdfast::agent {
+namespace {
+
+using testing::HasSubstr;
+using testing::Not;
+using testing::StartsWith;
+
+// `fields` begin in line 3.
+absl::StatusOr<Config> Parsed(const std::string& fields, std::optional<size_t> memory = {}) {
+  return ParseConfig("// one\n{\"endpoints\": [\"a:1\"], /* two */\n" + fields + "}", "f", memory);
+}
+
+std::string FaultOf(const std::string& fields) {
+  return std::string(Parsed(fields).status().message());
+}
+
+TEST(AgentFile, HasNoProbationAndListensWhereEtcdsClientsLook) {
+  const auto config = Parsed(R"("prefixes": [{"prefix": "/a/"}])");
+  ASSERT_TRUE(config.ok()) << config.status();
+  EXPECT_EQ(config->client.prefixes.at(0).policy.probation(), absl::ZeroDuration());
+  EXPECT_EQ(config->listeners.at(0).ClientUrl(), "http://127.0.0.1:2379");
+  EXPECT_EQ(config->listeners.at(0).identity, Identity::kCaller);
+}
+
+TEST(AgentFile, AFaultIsToldWithItsLine) {
+  for (const auto& [fields, fault] : std::vector<std::pair<std::string, std::string>>{
+           {"\n\"prefixs\": []", "f:4: prefixs is unknown"},
+           {"\"prefixes\": [{\"prefix\": \"/a/\"},\n{\"prefix\": \"/b/\",\n\"chek\": 1}]",
+            "f:5: prefixes[1].chek is unknown"},
+           {"\"prefixes\": [\n{\"policy\": \"fail-static\"}]",
+            "f:4: prefixes[0].prefix is missing"},
+           {"\"endpoints\": []", "f:3: endpoints stands twice: first in line 2"},
+           {"\"name\": \"a\",\n", "f:4: this is not JSON"},
+           {R"("prefixes": [{"prefix": "/a/", "probation": "1s"}])",
+            "f:3: prefixes[0].probation has no"},
+           {R"("prefixes": [{"prefix": "/a/", "check": []}])", "f:3: prefixes[0].check must name"},
+           {R"("listen": [{"address": "0.0.0.0:1"}])", "f:3: listen[0].address is not on loopback"},
+           {R"("listen": [{"address": "[::1]:1", "allow_users": [0]}])",
+            "f:3: listen[0].allow_users is for"},
+           {R"("listen": [{"address": "unix:s", "mode": "0999"}])",
+            "f:3: listen[0].mode must be octal"},
+           {R"("listen": [{"address": "unix:s", "readers": "By-Token"}])",
+            "f:3: listen[0].readers must be"},
+           {R"("listen": [{"address": "unix:s"}, {"address": "unix://s"}])",
+            "f:3: listen[1].address is that"},
+           {"\"retry\": " + std::string(100'000, '['), "f:3: no setting is nested so deeply"}}) {
+    EXPECT_THAT(FaultOf(fields), StartsWith(fault));
+  }
+}
+
+TEST(AgentFile, AnAgentIsNotItsOwnStore) {
+  for (const char* host : {"127.0.0.1", "http://localhost"}) {
+    const auto config =
+        ParseConfig("{\"endpoints\": [\"a:2379\",\n\"" + std::string(host) + ":2379\"]}", "f");
+    EXPECT_THAT(std::string(config.status().message()), StartsWith("f:2: the endpoint"));
+  }
+  EXPECT_TRUE(ParseConfig(R"({"endpoints": ["a:2379", "127.0.0.2:2379"]})", "f").ok());
+}
+
+TEST(AgentFile, NoPasswordIsShown) {
+  const std::string login = R"("credentials": {"user": "u", "password": "sesame)";
+  EXPECT_THAT(FaultOf(login + "\n"),
+              testing::AllOf(HasSubstr("not JSON"), Not(HasSubstr("sesame"))));
+  const auto config = Parsed(login + "\"}");
+  ASSERT_TRUE(config.ok()) << config.status();
+  EXPECT_THAT(Describe(*config),
+              testing::AllOf(HasSubstr("logs in as u"), Not(HasSubstr("sesame"))));
+}
+
+TEST(AgentFile, CopiesWithoutALimitShareHalfOfTheMemory) {
+  const auto config =
+      Parsed(R"("prefixes": [{"prefix": "/a/"}, {"prefix": "/b/", "max_bytes": 9000},
+      {"prefix": "/c/", "policy": "never-stale"}, {"prefix": "/d/"}])",
+             4000);
+  ASSERT_TRUE(config.ok()) << config.status();
+  const auto& prefixes = config->client.prefixes;
+  EXPECT_EQ(prefixes.at(0).policy.max_bytes(), 1000u);
+  EXPECT_EQ(prefixes.at(1).policy.max_bytes(), 9000u);
+  EXPECT_EQ(prefixes.at(3).policy.max_bytes(), 1000u);
+}
+
+absl::Status Checked(const std::string& script, absl::Duration time_max = absl::Minutes(1)) {
+  internal::VersionStore store;
+  store.Put({.key = "/a/k", .value = std::string_view("\0\n", 2), .mod_revision = 3});
+  return RunCheck({"sh", "-c", script}, "/a/", store.Build(3), time_max);
+}
+
+TEST(CheckProgram, GetsTheSetAndItsPrefixAndGivesItsFirstLine) {
+  EXPECT_EQ(
+      Checked("cat >&2; echo more >&2; exit 1"),
+      absl::FailedPreconditionError(
+          R"({"create_revision":0,"key":"L2Evaw==","mod_revision":3,"value":"AAo=","version":0})"));
+  EXPECT_EQ(Checked(R"(test "$HOLDFAST_CHECK_PREFIX" = /a/)"), absl::OkStatus());
+  EXPECT_EQ(Checked("kill -9 $$"),
+            absl::FailedPreconditionError("the check sh was killed by signal 9"));
+}
+
+TEST(CheckProgram, NeitherAFloodNorAChildThatStaysHoldsItUp) {
+  EXPECT_EQ(Checked("head -c 3000000 /dev/zero >&2; tail -f /dev/null &"), absl::OkStatus());
+}
+
+TEST(CheckProgram, OneThatSaysNothingIsAskedAgain) {
+  EXPECT_TRUE(absl::IsDeadlineExceeded(Checked("tail -f /dev/null", absl::Milliseconds(1))));
+  EXPECT_TRUE(absl::IsDeadlineExceeded(RunCheck({"/no/such"}, "/a/", MirrorSnapshot())));
+  EXPECT_FALSE(CheckCanRun("/no/such").ok());
+  EXPECT_FALSE(CheckCanRun("/").ok());
+  EXPECT_TRUE(CheckCanRun("sh").ok());
+}
+
+TEST(Estate, ComesBackWholeOrNotAtAll) {
+  v1::AgentEstate estate;
+  estate.add_rings()->add_events()->mutable_kv()->set_key("/a/k");
+  std::string bytes;
+  ASSERT_TRUE(WriteEstate(estate, [&](std::string_view more) {
+                return bytes += more, absl::OkStatus();
+              }).ok());
+  const auto read = [](const std::string& from) {
+    base::FrameReader frames(base::SourceOf(from));
+    return ReadEstate(&frames);
+  };
+  EXPECT_EQ(read(bytes).value().SerializeAsString(), estate.SerializeAsString());
+  for (size_t at = 0; at < bytes.size(); ++at) {
+    std::string flipped = bytes;
+    flipped[at] ^= 1;
+    EXPECT_FALSE(read(flipped).ok()) << at;
+    EXPECT_FALSE(read(bytes.substr(0, at)).ok()) << at;
+  }
+}
+
+}  // namespace
+}  // namespace holdfast::agent

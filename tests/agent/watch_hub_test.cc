@@ -1,0 +1,299 @@
+// Agent W1 to W5, rule by rule, and against a model.
+#include <cstdlib>
+#include <map>
+#include <optional>
+
+#include <gmock/gmock.h>
+
+#include "base/rng.h"
+#include "client/claim.h"
+#include "tests/agent/watch_world.h"
+
+namespace holdfast::agent {
+namespace {
+
+using etcdserverpb::WatchCreateRequest;
+using etcdserverpb::WatchResponse;
+using testing::ElementsAre;
+using testing::IsEmpty;
+
+class Hub : public testing::Test {
+ protected:
+  // Without its `created`.
+  void Watch(const FakePrefix& prefix, int64_t id, const WatchCreateRequest& request) {
+    ASSERT_TRUE(stream_.Create(prefix.topic(), id, request).ok());
+    WatchResponse created;
+    ASSERT_TRUE(stream_.Next(&created) && created.created());
+  }
+
+  WatchHub hub_;
+  int wakes_ = 0;
+  WatchHub::Stream stream_{&hub_, [this] { ++wakes_; }};
+};
+
+TEST_F(Hub, AnEventIsHeardOnlyOnceItsSetIsAccepted) {
+  FakePrefix a(&hub_);
+  ASSERT_TRUE(stream_.Create(a.topic(), 1, OfPrefix("/a/")).ok());
+  EXPECT_THAT(Heard(stream_), ElementsAre("1@10 created"));
+  a.Send("/a/x", "1");
+  const FakePrefix::Set first = a.Candidate();
+  a.Send("/a/y", "2");
+  EXPECT_THAT(Heard(stream_), IsEmpty());
+  a.Accept(first);
+  EXPECT_THAT(Heard(stream_), ElementsAre("1@11 /a/x=1"));
+  a.Refuse();
+  EXPECT_THAT(Heard(stream_), IsEmpty());
+  a.Send("/a/z", "what y needs");
+  a.Accept();
+  EXPECT_THAT(Heard(stream_), ElementsAre("1@13 /a/y=2 /a/z=what y needs"));
+  EXPECT_EQ(wakes_, 2);
+}
+
+TEST_F(Hub, ARefusedValueThatWasMendedIsNeverHeardNorAskedOfAMember) {
+  FakePrefix a(&hub_);
+  Watch(a, 1, OfPrefix("/a/"));
+  a.Send("/a/x", "poison");
+  a.Refuse();
+  a.Send("/a/x", "good");
+  a.Accept();
+  EXPECT_THAT(Heard(stream_), ElementsAre("1@12 canceled 13"));
+  EXPECT_FALSE(stream_.IsForMember(a.topic(), 11));
+  Watch(a, 2, OfPrefix("/a/", 11));
+  EXPECT_THAT(Heard(stream_), ElementsAre("2@12 canceled 13"));
+}
+
+TEST_F(Hub, AValueThatNoCheckHasSeenIsAGapAndWithoutACheckAnEvent) {
+  FakePrefix checked(&hub_, /*checked=*/true);
+  FakePrefix plain(&hub_);
+  WatchCreateRequest with_previous = OfPrefix("/b/");
+  with_previous.set_prev_kv(true);
+  Watch(checked, 1, OfPrefix("/a/"));
+  Watch(plain, 2, with_previous);
+  for (const char* value : {"1", "2", "", "3"}) {
+    checked.Send("/a/x", value);
+    plain.Send("/b/x", value);
+  }
+  checked.Accept();
+  plain.Accept();
+  plain.Send("/b/x", "4");
+  plain.Accept();
+  EXPECT_THAT(Heard(stream_),
+              ElementsAre("1@14 canceled 15",
+                          "2@15 /b/x=1 /b/x=2(was 1) /b/x=(was 2) /b/x=3 /b/x=4(was 3)"));
+}
+
+TEST_F(Hub, ALoadIsAGapForThoseBelowItAndAnotherIncarnationForAll) {
+  FakePrefix a(&hub_);
+  Watch(a, 1, OfPrefix("/a/"));
+  Watch(a, 2, OfPrefix("/a/", 21));
+  a.Load(10);
+  a.Accept();
+  EXPECT_THAT(Heard(stream_), IsEmpty()) << "nothing lies between";
+  a.Load(20);
+  a.Accept();
+  EXPECT_THAT(Heard(stream_), ElementsAre("1@20 canceled 21"));
+  EXPECT_TRUE(stream_.IsForMember(a.topic(), 20));
+  EXPECT_FALSE(stream_.IsForMember(a.topic(), 21));
+  EXPECT_FALSE(stream_.IsForMember(a.topic(), 0));
+  a.Load(5, /*incarnation=*/2);
+  a.Accept();
+  EXPECT_THAT(Heard(stream_), ElementsAre("2@5 canceled 6"));
+}
+
+TEST_F(Hub, TheOperatorsFileAndEventsOfItsKeysAreGaps) {
+  FakePrefix a(&hub_);
+  Watch(a, 1, OfPrefix("/a/"));
+  a.Override("/a/x");
+  EXPECT_THAT(Heard(stream_), ElementsAre("1@10 canceled 11"));
+  Watch(a, 2, OfPrefix("/a/"));
+  a.Send("/a/y", "1");
+  a.Accept();
+  EXPECT_THAT(Heard(stream_), ElementsAre("2@11 /a/y=1"));
+  a.Send("/a/x", "hidden");
+  a.Accept();
+  EXPECT_THAT(Heard(stream_), ElementsAre("2@12 canceled 13"));
+}
+
+TEST_F(Hub, OnlyAWatchThatMissesSomethingFallsOffTheRing) {
+  FakePrefix a(&hub_, /*checked=*/false, /*ring_bytes=*/2000);
+  Watch(a, 1, OfPrefix("/a/busy"));
+  Watch(a, 2, OfPrefix("/a/idle"));
+  for (int i = 0; i < 20; ++i) {
+    a.Send("/a/busy", "v");
+    a.Accept();
+  }
+  a.Send("/a/idle", "v");
+  a.Accept();
+  EXPECT_THAT(Heard(stream_), ElementsAre(testing::StartsWith("1@31 canceled"), "2@31 /a/idle=v"));
+}
+
+TEST_F(Hub, ProgressIsNeitherAheadOfAWatchNorBehindOne) {
+  FakePrefix a(&hub_);
+  FakePrefix b(&hub_);
+  Watch(a, 1, OfPrefix("/a/"));
+  Watch(b, 2, OfPrefix("/b/"));
+  a.Send("/a/x", "not judged yet");
+  stream_.RequestProgress();
+  EXPECT_THAT(Heard(stream_), ElementsAre("-1@10"));
+  stream_.RequestProgress();
+  a.Accept();
+  EXPECT_THAT(Heard(stream_), ElementsAre("1@11 /a/x=not judged yet", "1@11", "2@10"));
+  b.Skip(1);
+  b.Accept();
+  Watch(a, 3, OfPrefix("/a/", 100));
+  stream_.RequestProgress();
+  EXPECT_THAT(Heard(stream_), ElementsAre("1@11", "2@11")) << "the third would resume too early";
+  stream_.Cancel(3);
+  stream_.SetShared(true);
+  stream_.RequestProgress();
+  EXPECT_THAT(Heard(stream_), ElementsAre("3@11 canceled 0", "1@11", "2@11"));
+}
+
+TEST_F(Hub, ALargeRevisionStaysWholeAndABookmarkBeforeTheRestHasNoAge) {
+  FakePrefix a(&hub_);
+  WatchCreateRequest in_fragments = OfPrefix("/a/");
+  in_fragments.set_fragment(true);
+  Watch(a, 1, OfPrefix("/a/"));
+  const std::string large(size_t{900} << 10, 'v');
+  a.Send({{"/a/1", large}, {"/a/2", large}, {"/a/3", large}});
+  a.Send("/a/4", "v");
+  const auto clock = std::make_shared<base::FakeClock>();
+  a.Accept(a.Candidate(), internal::FreshnessAccess::Make(
+                              {clock->Sample(), absl::Seconds(2), Proof::kProven}, clock, 0));
+  etcdserverpb::WatchMark mark;
+  mark.set_watch_id(1);
+  WatchResponse response;
+  for (const auto& [events, delivered, aged] :
+       {std::tuple(3, 11, false), std::tuple(1, 12, true)}) {
+    stream_.Mark(mark);
+    ASSERT_TRUE(stream_.Next(&response));
+    EXPECT_EQ(response.events_size(), events);
+    ASSERT_TRUE(stream_.Next(&response));
+    EXPECT_EQ(response.holdfast_bookmark().delivered_revision(), delivered);
+    EXPECT_EQ(response.holdfast_bookmark().age_us() >= 2'000'000, aged);
+    EXPECT_EQ(response.holdfast_bookmark().has_age_us(), aged);
+  }
+  in_fragments.set_start_revision(11);
+  Watch(a, 2, in_fragments);
+  std::vector<bool> fragments;
+  while (stream_.Next(&response)) fragments.push_back(response.fragment());
+  EXPECT_THAT(fragments, ElementsAre(true, true, false, false));
+}
+
+TEST_F(Hub, AFloodFromAMemberDoesNotStarveTheRing) {
+  FakePrefix a(&hub_);
+  Watch(a, 1, OfPrefix("/a/"));
+  a.Send("/a/x", "1");
+  a.Accept();
+  stream_.Push({});
+  EXPECT_THAT(Heard(stream_), ElementsAre("1@11 /a/x=1", "0@0"));
+}
+
+TEST_F(Hub, APredecessorsEventsCountOnlyIfTheyLeadUpToTheRing) {
+  FakePrefix old(&hub_);
+  for (const char* value : {"1", "2", "3"}) old.Send("/a/x", value);
+  old.Accept();
+  v1::AgentEstate::Ring estate;
+  hub_.Bequeath(old.topic(), &estate);
+  for (const auto& [revision, incarnation, first] :
+       {std::tuple(12, 1, 11), std::tuple(14, 1, 15), std::tuple(12, 2, 13)}) {
+    FakePrefix next(&hub_);
+    next.Load(revision, incarnation);
+    next.Accept();
+    hub_.Inherit(next.topic(), estate);
+    Watch(next, 1, OfPrefix("/a/", 11));
+    EXPECT_THAT(Heard(stream_),
+                ElementsAre(first == 11 ? "1@12 /a/x=1 /a/x=2"
+                                        : fmt::format("1@{} canceled {}", revision, first)));
+    stream_.Cancel(1);
+    Heard(stream_);
+  }
+}
+
+// A client believes all that it is told: that it has every event up to each revision in a header.
+TEST(HubModel, EachEventOnceAndInOrderOrTheWordToListAnew) {
+  const char* const given = getenv("HOLDFAST_SEED");
+  const uint64_t first_seed = given != nullptr ? strtoull(given, nullptr, 10) : base::RandomSeed();
+  size_t events_heard = 0;
+  size_t lists = 0;
+  for (uint64_t seed = first_seed; seed != first_seed + 100; ++seed) {
+    SCOPED_TRACE(fmt::format("HOLDFAST_SEED={}", seed));
+    base::Rng rng(seed);
+    WatchHub hub;
+    FakePrefix store(&hub, /*checked=*/rng.Below(4) == 0, /*ring_bytes=*/5000 + rng.Below(50'000));
+    bool woken = false;
+    bool idle = true;  // Next has said false, and the stream was told nothing since
+    WatchHub::Stream stream(&hub, [&woken] { woken = true; });
+    std::map<int64_t, std::string> history;  // the key of each revision, sent or not
+    struct Client {
+      std::string prefix;
+      int64_t next;
+    };
+    std::map<int64_t, Client> clients;
+    int64_t accepted = store.head();
+    std::optional<FakePrefix::Set> judged;
+    const auto believe = [&](Client& client, int64_t through) {
+      ASSERT_LE(through, accepted);
+      ASSERT_GE(through + 1, client.next) << "it would resume too early";
+      for (; client.next <= through; ++client.next) {
+        ASSERT_FALSE(history[client.next].starts_with(client.prefix)) << "missed " << client.next;
+      }
+    };
+    for (int step = 0; step < 400 && !HasFailure(); ++step) {
+      const std::string key = fmt::format("/{}{}", rng.Below(3), rng.Below(3));
+      const uint64_t choice = rng.Below(100);
+      if (choice < 30) {
+        store.Send(key, rng.Below(4) == 0 ? "" : "v");
+        history[store.head()] = key;
+      } else if (choice < 36) {
+        store.Skip(1);
+      } else if (choice < 37) {
+        history[store.head() + 1] = key;
+        store.Load(store.head() + 1);
+      } else if (choice < 60 && !judged.has_value()) {
+        judged = store.Candidate();
+      } else if (choice < 60) {
+        if (choice >= 40) accepted = judged->revision;
+        choice < 40 ? store.Refuse() : store.Accept(*judged);
+        judged.reset();
+      } else if (choice < 65) {
+        const int64_t start =
+            rng.Below(2) == 0 ? 0 : accepted + 3 - static_cast<int64_t>(rng.Below(10));
+        const std::string prefix = key.substr(0, 1 + rng.Below(3));
+        clients[step] = {prefix, start == 0 ? accepted + 1 : start};
+        WatchCreateRequest request = OfPrefix(prefix, start);
+        if (prefix == key) request.clear_range_end();
+        ASSERT_TRUE(stream.Create(store.topic(), step, request).ok());
+        idle = false;
+      } else if (choice < 70) {
+        stream.RequestProgress();
+        idle = false;
+      } else if (WatchResponse response; !stream.Next(&response)) {
+        for (const auto& [id, client] : clients) {
+          if (Client told = client; told.next <= accepted) believe(told, accepted);  // all is said
+        }
+        idle = true;
+        woken = false;
+      } else {
+        ASSERT_TRUE(woken || !idle) << "nobody would have asked for this";
+        if (response.canceled()) lists += clients.erase(response.watch_id());
+        if (response.canceled() || response.created()) continue;
+        for (auto& [id, client] : clients) {
+          if (id != response.watch_id() && response.watch_id() != kNoWatchId) continue;
+          for (const mvccpb::Event& event : response.events()) {
+            believe(client, RevisionOf(event) - 1);
+            ASSERT_EQ(history[client.next++], event.kv().key());
+            ASSERT_TRUE(event.kv().key().starts_with(client.prefix));
+            ++events_heard;
+          }
+          believe(client, response.header().revision());
+        }
+      }
+    }
+  }
+  EXPECT_GT(events_heard, 1000u);
+  EXPECT_GT(lists, 100u);
+}
+
+}  // namespace
+}  // namespace holdfast::agent

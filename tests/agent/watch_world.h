@@ -1,0 +1,113 @@
+// One prefix as a mirror would show it to the hub, without a mirror: the test says what the store
+// has sent, and what of it is accepted.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+#include <gtest/gtest.h>
+
+#include "agent/copy/watch_hub.h"
+#include "client/mirror/operators_layer.h"
+
+namespace holdfast::agent {
+
+class FakePrefix {
+ public:
+  // Loaded at revision 10, with nothing in it.
+  explicit FakePrefix(WatchHub* hub, bool checked = false, size_t ring_bytes = kRingBytes)
+      : hub_(*hub), topic_(hub->AddTopic(checked, ring_bytes)) {
+    Load(10);
+    Accept();
+  }
+
+  WatchHub::Topic* topic() const { return topic_; }
+  int64_t head() const { return head_; }
+
+  void Load(int64_t revision, uint64_t incarnation = 1) {
+    head_ = revision;
+    info_.incarnation = incarnation;
+    hub_.OnLoaded(topic_, {{0, incarnation}, revision});
+  }
+  // One revision. An empty value deletes.
+  void Send(const std::vector<std::pair<std::string, std::string>>& changes) {
+    ++head_;
+    etcdserverpb::WatchResponse response;
+    for (const auto& [key, value] : changes) {
+      mvccpb::Event* const event = response.add_events();
+      event->set_type(value.empty() ? mvccpb::Event::DELETE : mvccpb::Event::PUT);
+      event->mutable_kv()->set_key(key);
+      event->mutable_kv()->set_value(value);
+      event->mutable_kv()->set_mod_revision(head_);
+      value.empty() ? store_.Delete(key) : store_.Put({.key = key, .value = value});
+    }
+    hub_.OnEvents(topic_, response);
+  }
+  void Send(const std::string& key, const std::string& value) { Send({{key, value}}); }
+  // The store has gone on with other keys, as a bookmark tells.
+  void Skip(int64_t revisions) { head_ += revisions; }
+
+  struct Set {
+    MirrorSnapshot records;
+    int64_t revision = 0;
+  };
+  Set Candidate() { return {store_.Build(head_), head_}; }
+  void Accept(const Set& set, Freshness fresh = {}) {
+    served_ = set.records;
+    info_.revision = set.revision;
+    info_.usable = true;
+    info_.superseded = false;
+    hub_.OnPublished(topic_, served_, info_, std::move(fresh));
+  }
+  void Accept() { Accept(Candidate()); }
+  void Refuse() {
+    info_.superseded = true;
+    hub_.OnPublished(topic_, served_, info_, {});
+  }
+  void Override(const std::string& key) {
+    auto layer = std::make_shared<internal::OperatorsLayer>();
+    layer->file.deleted = {key};
+    info_.layer = std::move(layer);
+    Accept();
+  }
+
+ private:
+  WatchHub& hub_;
+  WatchHub::Topic* const topic_;
+  internal::VersionStore store_;
+  MirrorSnapshot served_;
+  internal::VersionInfo info_;
+  int64_t head_ = 0;
+};
+
+inline etcdserverpb::WatchCreateRequest OfPrefix(const std::string& prefix, int64_t start = 0) {
+  etcdserverpb::WatchCreateRequest request;
+  request.set_key(prefix);
+  request.set_range_end(base::PrefixEnd(prefix));
+  request.set_start_revision(start);
+  return request;
+}
+
+// "ID@REVISION", and what the response says.
+inline std::string TextOf(const etcdserverpb::WatchResponse& response) {
+  std::string text = fmt::format("{}@{}", response.watch_id(), response.header().revision());
+  if (response.created()) text += " created";
+  if (response.canceled()) text += fmt::format(" canceled {}", response.compact_revision());
+  for (const mvccpb::Event& event : response.events()) {
+    text += fmt::format(" {}={}", event.kv().key(), event.kv().value());
+    if (event.has_prev_kv()) text += fmt::format("(was {})", event.prev_kv().value());
+  }
+  return text;
+}
+
+inline std::vector<std::string> Heard(WatchHub::Stream& stream) {
+  std::vector<std::string> heard;
+  for (etcdserverpb::WatchResponse response; stream.Next(&response);)
+    heard.push_back(TextOf(response));
+  return heard;
+}
+
+}  // namespace holdfast::agent
