@@ -1,0 +1,342 @@
+"""Real agents in front of real members. For tests whose arguments are the build and the source directory."""
+
+import contextlib
+import ctypes
+import itertools
+import json
+import os
+import random
+import re
+import signal
+import subprocess
+import sys
+import threading
+import unittest
+from pathlib import Path
+
+BUILD, SOURCE = (Path(argument).resolve() for argument in sys.argv[1:3])
+sys.path += [str(SOURCE / "tests" / folder) for folder in ("peers", "auth", "tls")]
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # children only exec
+
+import members
+from calls import NOT_SENT, Client, Refusal, load_api
+from members import PATIENCE, eventually
+from stand_ins import Line, Relay
+
+AGENT = BUILD / "bin/holdfast-agent"
+ENVIRONMENT = {"PATH": f"{BUILD}/bin:{os.environ['PATH']}", "ETCDCTL_API": "3",
+               "ETCDCTL_DIAL_TIMEOUT": f"{PATIENCE}s", "ETCDCTL_COMMAND_TIMEOUT": f"{PATIENCE}s"}
+SEED = os.environ.get("HOLDFAST_SEED") or str(random.randrange(1 << 32))
+PR_SET_CHILD_SUBREAPER = 36
+NO_GUARDS = {"hold_if_deletes": 1, "hold_if_grows": 1e9}
+
+
+def prefix(name: str = "/config/", **fields) -> dict:
+    return {"prefix": name, **fields}
+
+
+def run(*command, cwd: Path | None = None) -> subprocess.CompletedProcess:
+    return subprocess.run(command, cwd=cwd, env=ENVIRONMENT, stdin=subprocess.DEVNULL, capture_output=True,
+                          text=True, errors="replace", timeout=PATIENCE, check=False)
+
+
+def output(*command, cwd: Path | None = None) -> str:
+    done = run(*command, cwd=cwd)
+    assert done.returncode == 0, done
+    return done.stdout
+
+
+def holdfastctl(*words) -> str:
+    return output("holdfastctl", f"--timeout={PATIENCE}s", *words)
+
+
+def once(attempt):
+    """What `attempt` gives first that is true. For a state in which it is no longer refused."""
+    last = None
+
+    def succeeds() -> bool:
+        nonlocal last
+        try:
+            last = attempt()
+        except Refusal as refusal:
+            last = refusal
+            return False
+        return bool(last)
+
+    try:
+        eventually(succeeds)
+    except AssertionError as error:
+        error.add_note(f"the last attempt: {last!r}")
+        raise
+    return last
+
+
+def refusal_of(attempt) -> Refusal | None:
+    try:
+        attempt()
+    except Refusal as refusal:
+        return refusal
+    return None
+
+
+def reaches_a_member(client: Client) -> bool:
+    refusal = refusal_of(lambda: client.ask("Status"))
+    return not refusal or refusal.code != "UNAVAILABLE"
+
+
+class Loops(contextlib.ExitStack):
+    """Threads that each repeat a step until the block ends. What one of them raises fails the test."""
+
+    def __init__(self, *steps, pace: float = 0.002) -> None:
+        super().__init__()
+        self._steps, self._pace = steps, pace  # the pace leaves the cores to the programs
+        self._rounds, self._errors, self._over = [0] * len(steps), [], threading.Event()
+
+    def __enter__(self) -> "Loops":
+        self.callback(self._raise)
+        for index in range(len(self._steps)):
+            thread = threading.Thread(target=self._repeat, args=[index], daemon=True)
+            thread.start()
+            self.callback(thread.join)
+        self.callback(self._over.set)
+        return self
+
+    def _repeat(self, index: int) -> None:
+        try:
+            while not self._over.wait(self._pace):
+                self._steps[index]()
+                self._rounds[index] += 1
+        except Exception as error:
+            self._errors.append(error)
+
+    def _raise(self) -> None:
+        if self._errors:
+            raise self._errors.pop(0)
+
+    def until(self, holds) -> None:
+        eventually(lambda: self._errors or holds())
+        self._raise()
+
+    def go_on(self, rounds: int) -> None:
+        """Until each has made so many more steps."""
+        before = self._rounds[:]
+        self.until(lambda: all(now >= then + rounds for now, then in zip(self._rounds, before)))
+
+
+class Agent:
+    """One address and one directory, and the processes that follow each other there."""
+
+    def __init__(self, test: "AgentTest", name: str, **settings) -> None:
+        self.address, self._program = test.address(), AGENT
+        self.file, self.disk = test.folder / f"{name}.json", test.folder / name
+        self.settings = {"name": name, "listen": [{"address": self.address}], "disk_dir": str(self.disk), **settings}
+        self.log, self.pid = "", None
+        self._test, self._process, self._reader = test, None, None
+        self._leaving = []  # predecessors whose end nobody has looked at
+        self._written = threading.Condition()
+        self.write()
+        test.addCleanup(self.kill)
+
+    def write(self) -> None:
+        self.file.write_text(json.dumps(self.settings, indent=1))
+
+    def listen(self, **fields) -> str:
+        """One more listener: its address."""
+        self.settings["listen"].append(fields if "address" in fields else {"address": self._test.address(), **fields})
+        self.write()
+        return self.settings["listen"][-1]["address"]
+
+    def install(self, program: str | Path) -> None:
+        """As a package does: under the name that the agent is started by."""
+        self._program = self.file.with_suffix(".program")
+        self._program.unlink(missing_ok=True)
+        self._program.symlink_to(program)
+
+    def start(self) -> "Agent":
+        since = len(self.log)
+        self._process = subprocess.Popen([self._program, "--config", self.file], cwd=self.file.parent, env=ENVIRONMENT,
+                                         stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True,
+                                         errors="replace", process_group=0)
+        self.pid = self._process.pid
+        self._reader = threading.Thread(target=self._listen, args=[self._process.stderr], daemon=True)
+        self._reader.start()
+        line = self.says(r".*ready to serve.*", since)[0]
+        assert re.search(rf"pid {self.pid}\b", line), line
+        return self
+
+    def _listen(self, lines) -> None:
+        with lines:
+            for line in lines:
+                with self._written:
+                    self.log += line
+                    self._written.notify_all()
+        with self._written:
+            self._written.notify_all()
+
+    def says(self, pattern: str, since: int = 0) -> re.Match:
+        def found() -> re.Match | None:
+            return re.compile(pattern).search(self.log, since)
+
+        with self._written:
+            self._written.wait_for(lambda: found() or self._process.stderr.closed, PATIENCE)
+            assert found(), f"no '{pattern}' in the agent's log"
+            return found()
+
+    def try_reload(self) -> str | None:
+        """Why it stays, if it does."""
+        since = len(self.log)
+        os.kill(self.pid, signal.SIGHUP)
+        successor, reason = self.says(r"handed over to pid (\d+)|reload failed: (.*)", since).groups()
+        if successor:
+            predecessor, self.pid = self.pid, int(successor)
+            self._leaving.append(predecessor)
+        return reason
+
+    def reload(self) -> None:
+        """The old process may still be finishing its calls: see `await_predecessors`."""
+        reason = self.try_reload()
+        assert reason is None, reason
+
+    def _exit_code(self, pid: int) -> int:
+        """Leaves the process unreaped, so that its number and that of the group stay ours."""
+        ended = once(lambda: os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT))
+        return ended.si_status if ended.si_code == os.CLD_EXITED else -ended.si_status
+
+    def await_predecessors(self) -> None:
+        while self._leaving:
+            code = self._exit_code(self._leaving.pop(0))
+            assert code == 0, f"an agent that had handed over ended with {code}"
+
+    def stop(self) -> None:
+        self.await_predecessors()
+        os.kill(self.pid, signal.SIGTERM)
+        code = self._exit_code(self.pid)
+        assert code == 0, f"an agent that was told to stop ended with {code}"
+        self.kill()
+
+    def kill(self) -> None:
+        """With all its successors and predecessors."""
+        if not self._process:
+            return
+        first, self._process = self._process, None
+        os.killpg(first.pid, signal.SIGKILL)
+        os.kill(self.pid, signal.SIGKILL)
+        first.wait()
+        with contextlib.suppress(ChildProcessError):
+            os.waitpid(self.pid, 0)
+        with contextlib.suppress(ChildProcessError):
+            while True:
+                os.waitpid(-first.pid, 0)
+        self._leaving.clear()
+        self._reader.join(PATIENCE)
+
+    def client(self, token: str = "", address: str = "") -> Client:
+        return self._test.client(address or self.address, token)
+
+    def await_store(self) -> "Agent":
+        """Until every copy is confirmed by the store, and calls are passed on."""
+        with contextlib.closing(Client(self.address)) as client:
+            for one in self.settings["prefixes"]:
+                if one.get("policy") != "never-stale":
+                    once(lambda: client.get(one["prefix"]).consistency == "linearizable")
+            eventually(lambda: reaches_a_member(client))
+        return self
+
+    def revision_on_disk(self, name: str = "/config/") -> int:
+        shown = run("holdfastctl", "cache", "show", self.disk, "--prefix", name, "-w", "json").stdout
+        generations = json.loads(shown or "{}").get("generations", [])
+        return max((int(generation.get("revision", 0)) for generation in generations), default=0)
+
+    def await_disk(self, revision: int, name: str = "/config/") -> None:
+        eventually(lambda: self.revision_on_disk(name) >= revision)
+
+    def override(self, *words: str) -> None:
+        holdfastctl("cache", "override", self.disk, "--prefix", "/config/", *words)
+
+
+class AgentTest(members.Cluster):
+    def setUp(self) -> None:
+        super().setUp()
+        self.random = random.Random(f"{SEED} {self.id()}")
+        self._agents = []
+        self._names = (f"agent-{number}" for number in itertools.count(1))
+
+    def run(self, result=None):
+        """Adds the agents' logs to what went wrong."""
+        lists = (result.failures, result.errors)
+        before = [len(one) for one in lists]
+        super().run(result)
+        for one, length in zip(lists, before):
+            if len(one) > length:
+                logs = "".join(f"\n{agent.settings['name']}:\n{agent.log[-4000:]}" for agent in self._agents)
+                one[-1] = (one[-1][0], one[-1][1] + logs)
+
+    def found_store(self, size: int = 1, *flags: str) -> None:
+        """Sets `member`, and `store`, a client of it."""
+        self.members = [self.new_member(name) for name in "abc"[:size]]
+        for member in self.members:
+            member.flags += [self.everybody(), *flags]
+            member.launch(members.NEW)
+        self.settle()
+        self.member = self.members[0]
+        self.store = self.client(self.member.client)
+
+    def kill_store(self) -> None:
+        for member in self.members:
+            member.kill()
+
+    def revive_store(self) -> None:
+        for member in self.members:
+            member.launch(members.NEW)
+        self.settle()
+        self.store = self.client(self.member.client, self.store.token)
+
+    def await_no_member(self, client: Client) -> None:
+        """Until its agent has noticed. Before, a call may still go out on a connection that is dead."""
+        eventually(lambda: (refusal := refusal_of(lambda: client.ask("Status"))) and refusal.text.startswith(NOT_SENT))
+
+    def client(self, address: str, token: str = "") -> Client:
+        return self.enterContext(contextlib.closing(Client(address, token)))
+
+    def line(self) -> Line:
+        return self.enterContext(Line(self.address(), self.member.client))
+
+    def relay(self) -> Relay:
+        return self.enterContext(contextlib.closing(Relay(self.member.client)))
+
+    def new_agent(self, *prefixes: dict, through: Line | Relay | None = None, **settings) -> Agent:
+        endpoints = [through.address] if through else [member.client for member in self.members]
+        settings = {"endpoints": endpoints, "prefixes": list(prefixes or [prefix()]), **settings}
+        self._agents.append(Agent(self, next(self._names), **settings))
+        return self._agents[-1]
+
+    def agent(self, *prefixes: dict, **settings) -> Agent:
+        return self.new_agent(*prefixes, **settings).start().await_store()
+
+    def script(self, name: str, text: str) -> str:
+        path = self.folder / name
+        path.write_text("#!/bin/sh\n" + text + "\n")
+        path.chmod(0o700)
+        return str(path)
+
+    def refusing_check(self) -> list[str]:
+        """Says no to a set that has the value `bad`."""
+        return [self.script("check", """if grep -q '"YmFk"'; then
+                                          printf 'no bad values in %s\\nsecond line\\n' "$HOLDFAST_CHECK_PREFIX" >&2
+                                          exit 3
+                                        fi""")]
+
+    @contextlib.contextmanager
+    def refused(self, code: str, text: str = ""):
+        """With this code, and a text that begins so."""
+        with self.assertRaises(Refusal) as caught:
+            yield caught
+        self.assertEqual((caught.exception.code, caught.exception.text[:len(text)]), (code, text), caught.exception)
+
+
+def main() -> None:
+    print(f"HOLDFAST_SEED={SEED}", flush=True)
+    # A successor whose predecessor has left becomes our child, and not that of init.
+    assert ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0
+    load_api(SOURCE / "api")
+    unittest.main(argv=[sys.argv[0], *sys.argv[3:]], verbosity=2)

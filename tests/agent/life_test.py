@@ -1,0 +1,534 @@
+#!/usr/bin/python3
+"""The agent's checks, its file, its death and its hand-over: R6 and H1 to H4 of docs/agent-rules.md.
+
+life_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, holdfastd, holdfastctl)
+"""
+
+import codecs
+import concurrent.futures
+import contextlib
+import json
+import os
+import re
+import select
+import stat
+import threading
+from pathlib import Path
+
+from agents import (AGENT, NO_GUARDS, PATIENCE, SOURCE, AgentTest, Loops, eventually, holdfastctl, main, once, output,
+                    prefix, run)
+
+from calls import Client, Refusal, fetch, get_op, put_op, span
+from watch_model import History
+
+KEY = "/config/k"
+COULD_NOT_START, WRONG_FILE = 1, 2
+
+
+def opened_for_its_reader(fifo: Path) -> int | None:
+    with contextlib.suppress(OSError):
+        return os.open(fifo, os.O_WRONLY | os.O_NONBLOCK)
+    return None
+
+
+class WithStore(AgentTest):
+    def setUp(self) -> None:
+        super().setUp()
+        self.found_store()
+        self.first = self.store.put(KEY, "good")
+
+    def clients(self) -> str:
+        return holdfastctl("--endpoints", self.member.client, "clients")
+
+
+class Checks(WithStore):
+    def test_a_check_gets_the_set_as_export_prints_it(self) -> None:
+        check = self.script("check", 'cat >"$1.part"; echo "$HOLDFAST_CHECK_PREFIX $2" >"$1.words"; mv "$1.part" "$1"')
+        given = self.folder / "given"
+        agent = self.agent(prefix(check=[check, str(given), "two words"], **NO_GUARDS))
+        client = agent.client()
+        revision = self.store.ask("Put", key=b"/config/\xff\n", value=self.random.randbytes(200_000)).revision
+        eventually(lambda: client.local(KEY).revision == revision)
+        agent.await_disk(revision)
+        self.assertTrue(given.read_text() == holdfastctl("cache", "export", agent.disk))
+        self.assertEqual(given.with_suffix(".words").read_text(), "/config/ two words\n")
+
+    def test_a_check_need_not_read_its_input(self) -> None:
+        self.store.put("/config/large", "x" * 1_000_000)
+        self.assertEqual(self.agent(prefix(check=["/bin/true"])).client().local(KEY).value, "good")
+
+    def test_the_check_of_the_manual(self) -> None:
+        check = Path(self.script("check", ""))
+        check.write_text(re.search(r"(?s)```python\n(.*?)```", (SOURCE / "docs/agent.md").read_text("utf-8"))[1])
+        self.store.put("/config/limits", "200")
+        agent = self.agent(prefix(check=[str(check)]))
+        self.store.put("/config/limits", "many")
+        agent.says("refused.*limits must be a whole number")
+        self.assertEqual(agent.client().get("/config/limits").value, "200")
+
+    def test_a_refused_set_is_served_to_nobody(self) -> None:
+        self.store.put("/strict/k", "good")
+        check = self.refusing_check()
+        agent = self.agent(prefix(check=check), prefix("/strict/", check=check, linearizable="strict"))
+        client = agent.client()
+        watch = client.watch("/config/")
+        bad = client.put_all({KEY: "bad", "/config/with-it": "1", "/strict/k": "bad"})
+        for name in ("/config/", "/strict/"):
+            agent.says(f"refused.*no bad values in {name}")
+            eventually(lambda: client.local(name).consistency == "held")
+        for answer in (client.get("/config/"), client.range_stream(**span("/config/"))):
+            self.assertEqual((answer.values, answer.consistency), ({KEY: "good"}, "held"))
+            self.assertLess(answer.revision, bad)
+        answer = client.ask("Txn", success=[get_op(KEY)])
+        self.assertEqual((answer.body.responses[0].response_range.kvs[0].value, answer.consistency), (b"good", "held"))
+        with self.refused("UNAVAILABLE"):
+            client.get("/strict/k")
+        self.assertIn("no bad values in /config/", output(AGENT, "--config", agent.file, "--dump"))
+        listed = once(lambda: re.search(rf"agent-1 \(\d+ callers\).*/config/.* {bad} \((.*)\)", self.clients()))
+        self.assertIn("no bad values in /config/", listed[1])
+        self.assertNotIn("second line", listed[1])
+
+        self.store.put(KEY, "mended")
+        self.assertGreater(watch.canceled().compact_revision, bad)
+        self.assertEqual(client.local("/config/").values, {KEY: "mended", "/config/with-it": "1"})
+        for start in (self.first, bad):
+            watch.ask(KEY, start_revision=start)
+            self.assertGreater(watch.canceled().compact_revision, bad)
+
+    def test_a_refused_set_stays_refused_after_a_kill(self) -> None:
+        agent = self.agent(prefix(check=self.refusing_check()))
+        agent.await_disk(self.first)
+        self.store.put(KEY, "bad")
+        agent.says("refused")
+        agent.kill()
+        client = agent.start().client()
+
+        def held() -> bool:
+            answer = client.get(KEY)
+            self.assertEqual(answer.value, "good")
+            return answer.consistency == "held"
+
+        eventually(held)
+
+    def test_what_was_never_accepted_is_not_fetched_from_a_member(self) -> None:
+        self.store.put(KEY, "bad")
+        agent = self.new_agent(prefix(check=self.refusing_check())).start()
+        client = agent.client()
+        agent.says("refused")
+        once(lambda: client.get("/other"))
+        for read in (client.get, client.local):
+            with self.refused("UNAVAILABLE"):
+                read(KEY)
+        self.assertEqual(fetch(agent.address, "/readyz").status, 503)
+        self.store.put(KEY, "mended")
+        self.assertEqual(once(lambda: client.get(KEY)).value, "mended")
+
+    def test_a_check_that_hangs_is_killed_with_its_children_and_tried_again(self) -> None:
+        def next_of_the_child() -> bytes | None:
+            select.select([reader], [], [], PATIENCE)
+            return reader.read(1)
+
+        alive, hang = self.folder / "alive", self.folder / "hang"
+        os.mkfifo(alive)
+        reader = self.enterContext(open(os.open(alive, os.O_RDONLY | os.O_NONBLOCK), "rb", buffering=0))
+        check = self.script("check", f"rm {hang} || exit 0; (echo; exec sleep {2 * PATIENCE}) >{alive} & wait")
+        agent = self.agent(prefix(check=[check]))
+        client = agent.client()
+        watch = client.watch(KEY)
+        hang.touch()
+        revision = self.store.put(KEY, "slow")
+        self.assertEqual(next_of_the_child(), b"\n")
+        answer = client.get(KEY)
+        if answer.value != "good":
+            self.assertEqual(reader.read(1), b"", "served while its check still runs")
+        self.assertEqual(next_of_the_child(), b"", "the end of the file, when nobody has it open any more")
+        agent.says("refused")
+        self.assertEqual(watch.events(revision), [(revision, KEY, "slow")])
+
+    def test_a_check_that_cannot_start_refuses(self) -> None:
+        check = Path(self.script("check", "true"))
+        agent = self.agent(prefix(check=[str(check)]))
+        client = agent.client()
+        away = check.rename(self.folder / "away")
+        self.store.put(KEY, "new")
+        agent.says("refused.*" + re.escape(str(check)))
+        self.assertEqual(client.get(KEY).value, "good")
+        away.rename(check)
+        eventually(lambda: client.get(KEY).value == "new")
+
+    def test_only_a_no_keeps_the_copy_on_disk_from_being_served(self) -> None:
+        agent = self.agent(prefix(check=[self.script("check", "true")]))
+        agent.stop()
+        self.kill_store()
+        Path(self.script("check", "")).write_text("#!/no/such/interpreter\n")
+        self.assertEqual(agent.start().client().get(KEY).value, "good")
+        agent.stop()
+        self.script("check", "exit 1")
+        with self.refused("UNAVAILABLE"):
+            agent.start().client().get(KEY)
+
+    def test_a_guard_holds_until_it_is_raised(self) -> None:
+        values = {f"/config/many/{number}": "1" for number in range(20)}
+        self.store.put_all(values)
+        agent = self.agent()
+        client = agent.client()
+        self.store.delete("/config/many/")
+        eventually(lambda: client.local(KEY).consistency == "held")
+        answer = client.get("/config/many/")
+        self.assertEqual((answer.values, answer.consistency), (values, "held"))
+        agent.settings["prefixes"] = [prefix(hold_if_deletes=1)]
+        agent.write()
+        agent.reload()
+        eventually(lambda: client.local("/config/").values == {KEY: "good"})
+
+
+class File(AgentTest):
+    def text(self, more: str = "") -> str:
+        return ('{ // what a comment says is "nothing": {\n'
+                f'  "endpoints": ["{self.nobody}"],\n'
+                f'  "listen": [{{"address": "{self.address()}"}}], /* nor this */\n'
+                f'  "disk_dir": "{self.folder}/copies",\n'
+                f'  {more}\n'
+                '  "prefixes": [{"prefix": "/config//*/"}] }\n')
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.file, self.nobody = self.folder / "agent.json", self.address()
+
+    def complaint(self, content: str | bytes, *flags: str) -> str:
+        self.file.write_bytes(content if isinstance(content, bytes) else content.encode())
+        done = run(AGENT, "--config", self.file, *flags)
+        self.assertEqual(done.returncode, WRONG_FILE, done)
+        return done.stderr
+
+    def test_a_wrong_field_is_named_with_its_line(self) -> None:
+        for content, field, line in ((self.text('"endpionts": [],'), "endpionts", 5),
+                                     (self.text('"disk_dir": "again",'), "disk_dir", 5),
+                                     (self.text().replace('/"}] }', '/",\n"polcy": "fail-static"}] }'), "polcy", 7),
+                                     (self.text().replace('/"}] }', '/",\n\n"prefix": "/b/"}] }'), "prefix", 8),
+                                     (self.text().replace('"address"', '"reader": "by-token", "address"'), "reader", 3),
+                                     (self.text('"endpionts": [],').replace("\n", "\r\n"), "endpionts", 5)):
+            for flags in ((), ("--check-config",)):
+                with self.subTest(field, flags=flags):
+                    complaint = self.complaint(content, *flags)
+                    self.assertIn(field, complaint)
+                    self.assertRegex(complaint, rf"(line |json:){line}\b")
+
+    def test_what_has_no_meaning_or_cannot_work_is_refused(self) -> None:
+        def of_prefix(fields: str) -> str:
+            return self.text().replace('{"prefix"', "{" + fields + ', "prefix"')
+
+        def listening(fields: str) -> str:
+            return re.sub(r'\{"address".*?\}', "{" + fields + "}", self.text())
+
+        for content, words in ((of_prefix('"probation": "1s"'), "probation"),
+                               (of_prefix('"startup_wait": "1s"'), "startup_wait"),
+                               (self.text('"handle_termination": true,'), "handle_termination"),
+                               (self.text('"progress_notify_interval": "99ms",'), "progress_notify_interval"),
+                               (of_prefix('"linearizable": "perhaps"'), "linearizable"),
+                               (of_prefix(f'"check": ["{self.folder}/no-program"]'), "no-program"),
+                               (self.text(f'"credentials": {{"user": "u", "password_file": "{self.folder}/no-word"}},'),
+                                "no-word"),
+                               (self.text(f'"tls": {{"ca_file": "{self.folder}/no-ca"}},')
+                                .replace(self.nobody, "https://" + self.nobody), "no-ca"),
+                               (listening('"address": "0.0.0.0:2379"'), "loopback"),
+                               (listening(f'"address": "{self.nobody}", "allow_users": ["root"]'), "allow_users"),
+                               (self.text()[:-3], "agent.json"), ("", "agent.json"), ("[]", "agent.json"),
+                               (self.text(" " * (4 << 20)), "agent.json")):
+            with self.subTest(words):
+                self.assertIn(words, self.complaint(content, "--check-config"))
+        self.assertEqual(run(AGENT, "--config", self.folder / "none.json").returncode, WRONG_FILE)
+        self.assertEqual(run(AGENT, "--config", self.file, "--no-such-flag").returncode, WRONG_FILE)
+
+    def test_a_file_from_windows(self) -> None:
+        self.file.write_bytes(codecs.BOM_UTF8 + self.text().replace("\n", "\r\n").encode())
+        output(AGENT, "--config", self.file, "--check-config")
+        for encoding in ("utf-16", "utf-16-le", "utf-16-be"):
+            with self.subTest(encoding):
+                self.assertRegex(self.complaint(self.text().encode(encoding), "--check-config"), "UTF-(8|16)")
+
+    def test_check_config_asks_no_server_and_disturbs_no_agent(self) -> None:
+        self.found_store()
+        line = self.line()
+        agent = self.new_agent(through=line)
+        output(AGENT, "--config", agent.file, "--check-config")
+        self.assertEqual((line.connections, agent.disk.exists()), ([], False))
+        agent.start().await_store()
+        output(AGENT, "--config", agent.file, "--check-config")
+        agent.stop()
+
+    def test_dump_shows_no_secret(self) -> None:
+        self.found_store()
+        secret, file = "open-sesame-4711", self.folder / "secret"
+        file.write_text(secret)
+        for credentials in ({"user": "edge-7", "password": secret}, {"user": "edge-7", "password_file": str(file)},
+                            {"token": secret}):
+            agent = self.new_agent(credentials=credentials)
+            alone = run(AGENT, "--config", agent.file, "--dump")
+            agent.start().await_store()
+            beside = output(AGENT, "--config", agent.file, "--dump")
+            for text in (alone.stdout, beside):
+                self.assertIn("/config/", text)
+                self.assertIn(agent.address, text)
+            self.assertGreater(len(beside), len(alone.stdout))
+            for text in (alone.stdout, alone.stderr, beside, agent.log, fetch(agent.address, "/metrics").text):
+                self.assertNotIn(secret, text)
+            agent.kill()
+
+
+class Deaths(WithStore):
+    def test_a_directory_and_a_socket_have_one_agent(self) -> None:
+        first = self.new_agent()
+        unix = first.listen(address=f"unix:{self.folder}/agent.sock", mode="0600")
+        first.start().await_store()
+        self.assertEqual(stat.S_IMODE((self.folder / "agent.sock").stat().st_mode), 0o600)
+        second = self.new_agent(disk_dir=str(first.disk))
+        for _ in range(2):
+            done = run(AGENT, "--config", second.file)
+            self.assertEqual(done.returncode, COULD_NOT_START, done)
+            self.assertRegex(done.stderr, rf"\b{first.pid}\b")
+            first.reload()
+            first.await_predecessors()
+        for address in (first.address, unix):
+            done = run(AGENT, "--config", self.new_agent(listen=[{"address": address}]).file)
+            self.assertEqual(done.returncode, COULD_NOT_START, done)
+            self.assertEqual(first.client(address=address).local(KEY).value, "good")
+        first.kill()
+        second.listen(address=unix)
+        self.assertEqual(second.start().client(address=unix).local(KEY).value, "good")
+
+    def test_kill_at_any_instant(self) -> None:
+        self.store.delete(KEY)
+        history, line = History(self.store, self.random), self.line()
+        agent = self.new_agent(prefix(**NO_GUARDS), through=line)
+        for _ in range(5):
+            wanted = history.write({"/config/round": str(history.revision)})
+            with Loops(history.write_something) as writer:
+                agent.start().await_disk(wanted)
+                writer.go_on(self.random.randrange(150))
+                on_disk = agent.revision_on_disk()
+                agent.kill()
+            line.cut()
+            answer = agent.start().client().get("/config/")
+            self.assertGreaterEqual(answer.revision, on_disk, "however young: there is no probation")
+            self.assertEqual((answer.values, answer.source), (history.state("/config/", answer.revision), "disk"))
+            holdfastctl("cache", "verify", agent.disk)
+            agent.kill()
+            line.mend()
+        client = agent.start().client()
+        eventually(lambda: client.local("/config/").values == history.state("/config/", history.revision))
+
+    def test_a_stop_leaves_the_newest_on_disk(self) -> None:
+        agent = self.agent()
+        client = agent.client()
+        for value in "abc":
+            self.store.put(KEY, value)
+            eventually(lambda: client.local(KEY).value == value)
+        agent.stop()
+        self.kill_store()
+        self.assertEqual(agent.start().client().get(KEY).value, "c")
+
+
+class HandOver(WithStore):
+    def test_no_call_fails_under_load(self) -> None:
+        agent = self.new_agent()
+        unix = agent.listen(address=f"unix:{self.folder}/agent.sock")
+        agent.start().await_store()
+        written, served, before_the_reload, writer = [self.first], [0], 0, agent.client()
+
+        def reader(address: str, serializable: bool):
+            client = agent.client(address=address)
+
+            def read() -> None:
+                acknowledged, least = written[-1], before_the_reload
+                answer = client.get(KEY, serializable=serializable)
+                revision = answer.body.kvs[0].mod_revision
+                self.assertGreaterEqual(revision, least if answer.consistency == "stale" else acknowledged)
+                if answer.of_copy:
+                    served.append(revision)
+            return read
+
+        def newcomer() -> None:
+            with contextlib.closing(Client(agent.address)) as client:
+                self.assertTrue(client.local(KEY).of_copy)
+
+        with Loops(lambda: written.append(writer.put(KEY, "load")), newcomer, reader(agent.address, True),
+                   reader(agent.address, False), reader(unix, True)) as load:
+            for _ in range(2):
+                load.go_on(20)
+                before_the_reload = max(served)
+                agent.reload()
+                agent.await_predecessors()
+            load.go_on(20)
+        self.assertEqual(self.store.get(KEY).body.kvs[0].version, len(written))
+
+    def test_what_was_served_while_the_successor_started_is_not_taken_back(self) -> None:
+        relay, waiting = self.relay(), self.folder / "waiting"
+        agent = self.new_agent(through=relay)
+        agent.install(AGENT)
+        agent.start().await_store()
+        agent.install(self.script("slow", f'read -r word <{waiting}; exec {AGENT} "$@"'))
+        os.mkfifo(waiting)
+        loads = relay.hold("Load")
+
+        def read() -> str:
+            with contextlib.closing(Client(agent.address)) as client:
+                return client.local(KEY).value
+
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            reloaded = pool.submit(agent.reload)
+            with open(once(lambda: opened_for_its_reader(waiting)), "w") as word:
+                self.store.put(KEY, "meanwhile")
+                eventually(lambda: read() == "meanwhile")
+                word.write("go on\n")
+            with Loops(lambda: self.assertEqual(read(), "meanwhile")) as reads:
+                reads.until(loads.reached.is_set)
+                reads.go_on(20)
+                loads.open()
+                reloaded.result()
+                reads.go_on(20)
+
+    def test_a_call_under_way_is_finished_by_the_old_one(self) -> None:
+        agent = self.agent()
+        held = self.store.ask("Lock", name=b"/locks/a", lease=self.store.lease()).body.key
+        lease = self.store.lease()
+        waiter = agent.client().begin("Lock", name=b"/locks/a", lease=lease)
+        eventually(lambda: self.store.get("/locks/").body.count == 2)
+        agent.reload()
+        self.store.ask("Unlock", key=held)
+        self.assertEqual(waiter().body.key, b"/locks/a/%x" % lease)
+        agent.await_predecessors()
+
+    def test_a_new_prefix_and_a_new_listener(self) -> None:
+        self.store.put_all({"/flags/k": "1", "/gone/k": "2"})
+        agent = self.agent(prefix(), prefix("/gone/"))
+        client = agent.client()
+        self.assertEqual([client.local(key).of_copy for key in ("/flags/k", "/gone/k")], [False, True])
+        agent.settings["prefixes"] = [prefix(), prefix("/flags/")]
+        added = agent.listen()
+        agent.reload()
+        agent.await_predecessors()
+        agent.await_store()
+        self.assertEqual([client.local(key).of_copy for key in ("/flags/k", "/gone/k")], [True, False])
+        self.kill_store()
+        self.assertEqual(agent.client(address=added).get("/flags/k").value, "1")
+
+    def test_in_an_outage_with_a_watch(self) -> None:
+        agent = self.agent()
+        client = agent.client()
+        watch = client.watch(KEY)
+        events = [(self.store.put(KEY, value), KEY, value) for value in "abc"]
+        self.assertEqual(watch.events(events[-1][0]), events)
+        self.kill_store()
+        agent.settings["prefixes"].append(prefix("/unknown/"))
+        agent.write()
+        with Loops(lambda: self.assertEqual(client.get(KEY).value, "c")) as reads:
+            agent.reload()
+            with self.refused("UNAVAILABLE"):
+                watch.next()
+            agent.await_predecessors()
+            reads.go_on(5)
+        self.assertEqual(client.watch(KEY, start_revision=events[0][0]).events(events[-1][0]), events)
+
+    def test_a_reload_that_fails_changes_nothing(self) -> None:
+        agent = self.new_agent()
+        agent.install(AGENT)
+        client = agent.start().await_store().client()
+        watch, good = client.watch(KEY), agent.file.read_text()
+
+        def changed(**settings) -> str:
+            return json.dumps({**agent.settings, **settings})
+
+        taken = [*agent.settings["listen"], {"address": self.member.client}]
+        for text, program, reason in ((changed(surprise=1), AGENT, "surprise"), (good[:-5], AGENT, "."),
+                                      (changed(prefixes=[prefix(check=["/bin/false"])]), AGENT, "."),
+                                      (changed(listen=taken), AGENT, "."),
+                                      (good, "/bin/false", "."), (good, "/bin/true", "."),
+                                      (good, self.folder / "nothing", "program")):
+            agent.file.write_text(text)
+            agent.install(program)
+            self.assertRegex(agent.try_reload() or "", reason, (text, program))
+            revision = client.put(KEY, value := str(self.random.random()))
+            self.assertEqual(watch.events(revision), [(revision, KEY, value)])
+            self.assertEqual(client.local(KEY).value, value)
+        agent.await_disk(revision)
+        agent.install(AGENT)
+        watch.close()
+        agent.reload()
+        self.assertEqual(client.local(KEY).value, value)
+        agent.stop()
+
+
+class Locks(WithStore):
+    """The locks lie under a mirrored prefix that keeps leased keys: the worst that a file can say."""
+
+    def test_a_lock_is_never_held_twice_through_two_agents_and_an_outage(self) -> None:
+        lines = [self.line(), self.line()]
+        agents = [self.agent(prefix("/locks/", leased="keep", **NO_GUARDS), through=line) for line in lines]
+        holder, turns = threading.Lock(), []
+
+        def by_service(client: Client, lease: int, key: str) -> bool:
+            return client.ask("Lock", name=b"/locks/a", lease=lease).body.key == key.encode()
+
+        def by_recipe(client: Client, lease: int, key: str) -> bool:
+            """As Go's concurrency.Mutex, which would watch where this asks again."""
+            created = client.ask("Txn", compare=[{"key": key.encode(), "target": "CREATE", "create_revision": 0}],
+                                 success=[put_op(key, "", lease=lease), get_op(key)], failure=[get_op(key)])
+            mine = created.body.responses[-1].response_range.kvs[0].create_revision
+            return not client.get("/locks/a/", max_create_revision=mine - 1, sort_target="CREATE",
+                                  sort_order="DESCEND", limit=1).body.kvs
+
+        def contender(agent, take):
+            client, lease = agent.client(), self.store.lease()
+
+            def turn() -> None:
+                nonlocal lease
+                try:
+                    if not take(client, lease, f"/locks/a/{lease:x}"):
+                        return
+                    self.assertTrue(holder.acquire(blocking=False), "somebody else holds it")
+                    oldest = self.store.get("/locks/a/", sort_target="CREATE", limit=1).body.kvs[0].lease
+                    turns.append(agent)
+                    holder.release()
+                    self.assertEqual(oldest, lease)
+                except Refusal as refusal:
+                    self.assertEqual(refusal.code, "UNAVAILABLE", refusal)
+                self.store.ask("LeaseRevoke", ID=lease)  # as its time would do, for one that is cut off
+                lease = self.store.lease()
+
+            return turn
+
+        def each_has_turns(*some) -> None:
+            since = len(turns)
+            contest.until(lambda: all(turns[since:].count(agent) >= 5 for agent in some))
+
+        with Loops(*(contender(agent, take) for agent in agents for take in (by_service, by_recipe))) as contest:
+            each_has_turns(*agents)
+            lines[0].cut()
+            each_has_turns(agents[1])
+            lines[1].cut()
+            contest.go_on(5)
+            for line in lines:
+                line.mend()
+            each_has_turns(*agents)
+            for line in lines:  # lets go who waits
+                line.cut()
+
+    def test_a_copy_that_shows_no_holder_gives_no_lock(self) -> None:
+        line = self.line()
+        client = self.agent(prefix("/locks/", leased="keep"), through=line).client()
+        line.cut()
+        lease = self.store.lease()
+        self.store.ask("Lock", name=b"/locks/a", lease=self.store.lease())
+        self.assertEqual(client.get("/locks/").values, {})
+        for attempt in (lambda: client.ask("Lock", name=b"/locks/a", lease=lease),
+                        lambda: client.get("/locks/a/", sort_target="CREATE", sort_order="ASCEND", limit=1),
+                        lambda: client.get("/locks/a/", max_create_revision=1000),
+                        lambda: client.ask("Txn", success=[put_op("/locks/a/1", "")], failure=[get_op("/locks/a/")],
+                                           compare=[{**span("/locks/a/"), "result": "GREATER", "version": 0}])):
+            with self.refused("UNAVAILABLE"):
+                attempt()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,706 @@
+#!/usr/bin/python3
+"""Who answers a call to the agent, and what the answer says of itself: R1 to R5 and R7 of docs/agent-rules.md.
+
+reads_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, holdfastd, holdfastctl)
+"""
+
+import base64
+import contextlib
+import json
+import re
+import threading
+import time
+
+from agents import (BUILD, NO_GUARDS, PATIENCE, SOURCE, AgentTest, eventually, holdfastctl, main, once, output, prefix,
+                    refusal_of)
+
+import grpc
+from calls import (HAS_LEADER, NO_LEADER, NOT_SENT, Refusal, Stream, answer_type, base64_of, connect, fetch, get_op,
+                   path_of, put_op, span, told)
+
+KEY = "/config/limits"
+LEASED_AGE_MS = 3000  # Agent R3
+OWN_WRITE_WAIT = 0.1  # seconds, Agent R4
+
+
+def plain(body):
+    """Without what tells who answered."""
+    body.header.ClearField("member_id")
+    body.header.ClearField("raft_term")
+    for response in getattr(body, "responses", ()):
+        plain(getattr(response, response.WhichOneof("response")))
+    return body
+
+
+def outcome(attempt):
+    try:
+        return plain(attempt().body)
+    except Refusal as refusal:
+        return refusal.args
+
+
+class WhoAnswers(AgentTest):
+    def setUp(self) -> None:
+        super().setUp()
+        self.found_store()
+
+    def test_the_table(self) -> None:
+        old = self.store.put_all({"/config/a": "2", "/config/b": "1", "/flags/a": "3", "/other": "4", "/config0": "5"})
+        now = self.store.put_all({"/config/a": "6", "/flags/b": "7"})
+        client = self.agent(prefix(), prefix("/flags/")).client()
+        whole = span("/config/")
+        copied = [span("/config/a"), span("/config/none"), whole, span("/flags/"), {**whole, "revision": now},
+                  {**whole, "sort_order": "DESCEND"}, {"key": b"/config/a", "range_end": b"/config/b"}]
+        passed = [span("/other"), span("/config0"), span("/config"), span("/"), {**whole, "range_end": b"\0"},
+                  {**whole, "range_end": b"/config0\0"}, {**whole, "range_end": b"/flags0"}, {**whole, "revision": old},
+                  *({**whole, "sort_order": order, "sort_target": by} for by in ("VERSION", "CREATE", "MOD", "VALUE")
+                    for order in ("NONE", "ASCEND")),
+                  *({**whole, f"{end}_{of}_revision": old} for end in ("min", "max") for of in ("mod", "create"))]
+        for keys in copied + passed:
+            request = {**keys, "serializable": True}
+            for shape, ask in (("Range", lambda who: who.ask("Range", **request)),
+                               ("RangeStream", lambda who: who.range_stream(**request)),
+                               ("Txn", lambda who: who.ask("Txn", success=[{"request_range": request}]))):
+                with self.subTest(shape, **request):
+                    self.assertEqual(outcome(lambda: ask(client)), outcome(lambda: ask(self.store)))
+                    if not refusal_of(lambda: ask(self.store)):
+                        txn_at_a_revision = shape == "Txn" and "revision" in keys
+                        self.assertEqual(ask(client).of_copy, keys in copied and not txn_at_a_revision)
+
+    def test_a_txn_is_the_copys_only_if_each_part_could_be(self) -> None:
+        self.store.put_all({"/config/a": "1", "/flags/a": "2", "/other": "3"})
+        client = self.agent(prefix(), prefix("/flags/")).client()
+        inside, exists = get_op("/config/a", serializable=True), {"result": "GREATER", "version": 0}
+        for request in ({"success": [inside, get_op("/other", serializable=True)]},
+                        {"success": [inside, get_op("/flags/a", serializable=True)]},
+                        {"success": [inside], "compare": [{"key": b"/other", **exists}]},
+                        {"success": [inside, {"request_txn": {"success": [get_op("/other", serializable=True)]}}]},
+                        {"success": [inside], "failure": [put_op("/config/a", "never")]}):
+            with self.subTest(**request):
+                answer = client.ask("Txn", **request)
+                self.assertFalse(answer.of_copy)
+                self.assertEqual(plain(answer.body), plain(self.store.ask("Txn", **request).body))
+
+    def test_what_a_member_refuses_is_refused_in_its_words(self) -> None:
+        now = self.store.put(KEY, "1")
+        client = self.agent().client()
+        for request in ({"key": b""}, {**span(KEY), "sort_order": 7}, {**span(KEY), "sort_target": 9},
+                        {**span(KEY), "revision": now + 1}):
+            for method, fields in (("Range", request), ("Txn", {"success": [get_op(KEY), {"request_range": request}]})):
+                with self.subTest(method, **request):
+                    self.assertEqual(outcome(lambda: client.ask(method, **fields)),
+                                     refusal_of(lambda: self.store.ask(method, **fields)).args)
+
+    def test_random_reads_of_the_copy_equal_a_members(self) -> None:
+        choose, lease = self.random.choice, self.store.lease()
+        keys = [b"/config/" + tail for tail in (b"", b"\0", b"\xff", b"\xff\xff", b"a/", b"a/b", b"a\0")]
+        keys += [b"/config/%03d" % number for number in range(150)]  # more than a node of the copy's tree
+        agent = self.agent(prefix(leased="keep", **NO_GUARDS))
+        client = agent.client()
+
+        def some_keys() -> dict:
+            return {"key": choose(keys), "range_end": choose([b"", b"/config0", choose(keys), choose(keys)])}
+
+        def some_range() -> dict:
+            return {**choose([some_keys(), some_keys(), span("/config/")]), "limit": choose([0, 0, -1, 1, 2, 70, 1000]),
+                    "sort_order": choose(["NONE", "ASCEND", "DESCEND"]), "serializable": choose([True, False]),
+                    "keys_only": self.random.random() < 0.2, "count_only": self.random.random() < 0.2}
+
+        def some_compare() -> dict:
+            target, field, values = choose([("VERSION", "version", range(3)), ("VALUE", "value", [b"", b"1", b"2"]),
+                                            ("CREATE", "create_revision", range(now + 2)),
+                                            ("MOD", "mod_revision", range(now + 2)), ("LEASE", "lease", [0, lease])])
+            return {**choose([some_keys(), {"key": choose(keys)}]), "target": target, field: choose(values),
+                    "result": choose(["EQUAL", "GREATER", "LESS", "NOT_EQUAL"])}
+
+        def some_txn(depth: int) -> dict:
+            def branch() -> list:
+                return [{"request_txn": some_txn(depth - 1)} if depth and self.random.random() < 0.3
+                        else {"request_range": some_range()} for _ in range(choose([1, 1, 2, 3]))]
+            return {"compare": [some_compare() for _ in range(choose([0, 1, 1, 2]))], "success": branch(),
+                    "failure": branch()}
+
+        of_copy = 0
+        for _ in range(5):
+            self.store.ask("DeleteRange", **some_keys())
+            now = self.store.ask("Txn", success=[
+                {"request_put": {"key": key, "value": choose([b"", b"1", b"2"]), "lease": choose([0, 0, lease])}}
+                for key in self.random.sample(keys, 80)]).revision
+            eventually(lambda: client.local(KEY).revision == now)
+            for _ in range(50):
+                request, txn = some_range(), some_txn(2)
+                for fields, ask in ((request, lambda who: who.ask("Range", **request)),
+                                    (request, lambda who: who.range_stream(**{**request, "sort_order": "NONE"})),
+                                    (txn, lambda who: who.ask("Txn", **txn))):
+                    answer = ask(client)
+                    of_copy += answer.of_copy
+                    self.assertEqual(plain(answer.body), plain(ask(self.store).body), fields)
+        self.assertGreater(of_copy, 600, "of 750; a range that ends before it begins may be passed on")
+
+    def test_a_large_range_comes_in_parts(self) -> None:
+        for number in range(12):
+            self.store.put(f"/config/{number:02}", chr(ord("a") + number) * 500_000)
+        client = self.agent().client()
+        request = {**span("/config/"), "serializable": True, "limit": 11}
+        parts = client.parts("RangeStream", **request)
+        self.assertTrue(parts.of_copy)
+        self.assertLess(max(part.ByteSize() for part in parts.body), 4 << 20, "what gRPC's clients take")
+        self.assertEqual([(part.range_response.more, part.range_response.count) for part in parts.body],
+                         [(False, 0)] * (len(parts.body) - 1) + [(True, 12)])
+        self.assertTrue(plain(client.range_stream(**request).body) == plain(self.store.ask("Range", **request).body))
+
+    def test_pages_are_of_one_revision_while_the_copy_moves_on(self) -> None:
+        values = {f"/config/{number}": "old" for number in range(9)}
+        self.store.put_all(values)
+        client = self.agent().client()
+        page = client.local("/config/", limit=2)
+        revision, listed = page.revision, page.values
+        now = self.store.put_all(dict.fromkeys([*values, "/config/99"], "new"))
+        eventually(lambda: client.local(KEY).revision == now)
+        self.kill_store()
+        while page.body.more:
+            page = client.ask("Range", key=page.body.kvs[-1].key + b"\0", range_end=b"/config0", limit=2,
+                              revision=revision)
+            self.assertTrue(page.ageless, "a past revision has no age")
+            listed |= page.values
+        self.assertEqual(listed, values)
+
+    def test_member_list_keeps_a_client_at_its_listener(self) -> None:
+        agent = self.new_agent()
+        second = agent.listen()
+        agent.start().await_store()
+        real = self.store.ask("MemberList").body.members
+        self.assertEqual(agent.client().ask("MemberList", [("holdfast-direct", "1")]).body.members, real)
+        for address in (agent.address, second):
+            real[0].clientURLs[:] = [f"http://{address}"]
+            self.assertEqual(agent.client(address=address).ask("MemberList").body.members, real)
+
+    def test_the_batch_stream_is_not_there(self) -> None:
+        stream = Stream(self.agent().client(), "Stream")
+        stream.send(requests=[{"id": 1, "range": span(KEY)}])
+        with self.refused("UNIMPLEMENTED"):
+            stream.next()
+
+    def test_leases_locks_and_snapshots_go_through(self) -> None:
+        client = self.agent().client()
+        lease, other = client.lease(), client.lease()
+        keep_alive = Stream(client, "LeaseKeepAlive")
+        for one in (lease, other, lease):
+            keep_alive.send(ID=one)
+            answer = keep_alive.next()
+            self.assertEqual((answer.ID, answer.TTL), (one, 3600))
+        held = client.ask("Lock", name=b"/locks/a", lease=lease).body.key
+        waiter = client.begin("Lock", name=b"/locks/a", lease=other)
+        eventually(lambda: self.store.get("/locks/").body.count == 2)
+        self.assertEqual(client.ask("LeaseTimeToLive", ID=lease, keys=True).body.keys, [held])
+        client.ask("LeaseRevoke", ID=lease)
+        taken = waiter().body.key
+        self.assertEqual(list(self.store.get("/locks/").values), [taken.decode()])
+        with self.refused("NOT_FOUND", "etcdserver: requested lease not found"):
+            client.put(KEY, "1", lease=lease)
+
+        now = client.put("/large", self.random.randbytes(500_000).hex())
+        (self.folder / "snapshot").write_bytes(b"".join(part.blob for part in client.parts("Snapshot").body))
+        status = json.loads(holdfastctl("snapshot", "status", self.folder / "snapshot", "-w", "json"))
+        self.assertEqual(status["revision"], now)
+
+
+class BehindARelay(AgentTest):
+    def setUp(self) -> None:
+        super().setUp()
+        self.found_store()
+        self.store.put(KEY, "old")
+        self.mock = self.relay()
+
+    def reads_of(self, key: str) -> list:
+        return [request for request in self.mock.requests("Range") if request.key == key.encode()]
+
+
+class Linearizable(BehindARelay):
+    """R1. On a machine that stalls any read may be `stale`: only one that does not say so has to be new."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.reader = self.agent(through=self.mock).client()
+
+    def confirmed(self, answer, value: str, revision: int) -> bool:
+        if answer.consistency == "stale":
+            return False
+        self.assertEqual(answer.value, value, answer)
+        self.assertGreaterEqual(answer.revision, revision)
+        return True
+
+    def test_the_next_read_sees_a_write_at_a_member(self) -> None:
+        def confirmed_by_the_copy() -> bool:
+            value = str(self.random.random())
+            revision = self.store.put(KEY, value)
+            if self.random.random() < 0.5:
+                revision = self.store.put("/other", value)  # of which the mirror hears no event
+            answer = self.reader.get(KEY)
+            return self.confirmed(answer, value, revision) and answer.of_copy
+
+        for _ in range(50):
+            eventually(confirmed_by_the_copy)
+
+    def test_a_read_waits_for_a_copy_that_lags(self) -> None:
+        def answered_by_the_copy() -> bool:
+            events, value = self.mock.hold("Watch"), str(self.random.random())
+            revision = self.store.put(KEY, value)
+            read = self.reader.begin("Range", **span(KEY))
+            for _ in range(10):  # by when the question has as a rule been answered
+                self.assertNotEqual(self.reader.local(KEY).value, value)
+                self.reader.ask("Status")
+            events.open()
+            answer = read()
+            return self.confirmed(answer, value, revision) and answer.of_copy
+
+        eventually(answered_by_the_copy)
+
+    def test_a_read_is_passed_on_if_the_copy_does_not_follow(self) -> None:
+        self.mock.hold("Watch")
+        revision = self.store.put(KEY, "new")
+        eventually(lambda: self.confirmed(self.reader.get(KEY), "new", revision))
+        self.assertEqual(self.reader.local(KEY).value, "old")
+
+    def test_if_that_fails_it_gets_the_copy(self) -> None:
+        def fail(call, answer) -> list:
+            if answer.kvs and answer.kvs[0].value == b"new":
+                failed.set()
+                call.context.abort(grpc.StatusCode.UNAVAILABLE, "etcdserver: request timed out")
+            return [answer]
+
+        def gets_the_copy() -> bool:
+            answer = self.reader.get(KEY)
+            self.assertEqual((answer.value, answer.consistency), ("old", "stale"))
+            return failed.is_set()
+
+        failed = threading.Event()
+        self.mock.hold("Watch")
+        self.mock.filter("Range", fail)
+        self.store.put(KEY, "new")
+        eventually(gets_the_copy)
+
+    def test_a_question_that_is_under_way_does_not_count_for_who_comes_later(self) -> None:
+        questions = self.mock.hold("Range")
+        self.reader.begin("Range", **span(KEY))
+        self.assertTrue(questions.reached.wait(PATIENCE))
+        self.mock.hold("Watch")
+        revision = self.store.put(KEY, "new")
+        late = self.reader.begin("Range", **span(KEY))
+        self.assertEqual(self.reader.local(KEY).value, "old")  # behind it on one connection
+        questions.open()
+        self.confirmed(late(), "new", revision)
+
+    def test_a_store_that_is_silent_costs_few_questions(self) -> None:
+        self.mock.hold("Range")
+        before, began = len(self.mock.requests("Range")), time.monotonic()
+        answers = [read() for read in [self.reader.begin("Range", **span(KEY)) for _ in range(100)]]
+        answers += [self.reader.get(KEY) for _ in range(100)]
+        self.assertEqual({(answer.value, answer.consistency) for answer in answers}, {("old", "stale")})
+        self.assertLessEqual(len(self.mock.requests("Range")) - before, 5 + time.monotonic() - began)
+
+
+class PassingOn(BehindARelay):
+    def test_an_own_write_is_seen_or_has_waited(self) -> None:
+        def late(call, answer) -> list:
+            time.sleep(OWN_WRITE_WAIT / 10 if answer.events else 0)  # the member's slowness
+            return [answer]
+
+        client = self.agent(prefix(**NO_GUARDS), through=self.mock).client()
+        writes = [lambda: client.put(KEY, "1"), lambda: client.delete(KEY),
+                  lambda: client.put_all({KEY: "2", "/other": ""}),
+                  lambda: client.ask("DeleteRange", key=b"/", range_end=b"\0").revision]
+
+        def seen_after(write) -> bool:
+            began = time.monotonic()
+            revision = write()
+            waited, seen = time.monotonic() - began, client.local(KEY).revision >= revision
+            self.assertTrue(seen or waited >= OWN_WRITE_WAIT, f"not seen, and answered after {waited} s")
+            return seen
+
+        self.mock.filter("Watch", late)
+        eventually(lambda: all([seen_after(write) for write in writes]))
+        self.mock.hold("Watch")
+        self.assertFalse(seen_after(writes[0]))
+
+    def test_never_stale_is_read_linearizably(self) -> None:
+        self.store.put("/locks/a", "mine")
+        client = self.agent(prefix(), prefix("/locks/", policy="never-stale"), through=self.mock).client()
+        for key, serializable in (("/locks/a", False), ("/", False), ("/other", True)):
+            self.assertFalse(client.local(key).of_copy)
+            self.assertEqual([request.serializable for request in self.reads_of(key)], [serializable], key)
+        client.range_stream(**span("/locks/"), serializable=True)
+        self.assertFalse(self.mock.requests("RangeStream")[-1].serializable)
+        answer = client.ask("Txn", success=[get_op("/locks/a", serializable=True)])
+        self.assertEqual(answer.body.responses[0].response_range.kvs[0].value, b"mine")
+        self.assertFalse(self.mock.requests("Txn")[-1].success[0].request_range.serializable)
+
+    def test_an_unknown_method_goes_through_unchanged(self) -> None:
+        def echo(call, requests):
+            yield from (request[::-1] for request in requests)
+            call.context.set_trailing_metadata([("tail", "last"), ("tail-bin", b"\xff\0")])
+            call.context.abort(grpc.StatusCode.DATA_LOSS, "100 % ünknown")
+
+        path = "/later.v9.Service/Method"
+        self.mock.mocks[path] = echo
+        messages = [b"\xff no message", b"", self.random.randbytes(1 << 20)]
+        metadata = {"token": "the caller's", "own": "1", "own-bin": b"\0\1"}
+        channel = self.agent(through=self.mock).client().channel
+        call = channel.stream_stream(path)(iter(messages), 1000, metadata.items())
+        self.assertTrue([next(call) for _ in messages] == [message[::-1] for message in messages])
+        self.assertRaises(grpc.RpcError, next, call)
+        self.assertEqual((call.code(), call.details()), (grpc.StatusCode.DATA_LOSS, "100 % ünknown"))
+        self.assertEqual(dict(call.trailing_metadata()), {"tail": "last", "tail-bin": b"\xff\0"})
+        [seen] = [one for one in self.mock.calls if one.path == path]
+        self.assertEqual({name: seen.metadata.get(name) for name in metadata}, metadata)
+        self.assertAlmostEqual(seen.seconds_left, 1000, delta=PATIENCE)
+
+    def test_fields_of_later_releases_go_through(self) -> None:
+        later = b"\xc0\xbb\x01\x07"  # field 3000
+        request, answer = b"\x0a\x09/config/k" + later, b"\x0a\x02\x18\x02" + later
+        self.mock.mocks[path_of("Put")] = lambda call, requests: (answer for _ in requests)
+        put = self.agent(through=self.mock).client().channel.unary_unary(path_of("Put"))
+        self.assertEqual(put(request, PATIENCE), answer)
+        self.assertEqual([call.requests for call in self.mock.calls if call.path == path_of("Put")], [[request]])
+
+    def test_a_caller_that_leaves_ends_its_call_at_the_member(self) -> None:
+        stream = Stream(self.agent(through=self.mock).client(), "LeaseKeepAlive")
+        stream.send(ID=1)
+        stream.next()
+        [call] = [one for one in self.mock.calls if one.path == path_of("LeaseKeepAlive")]
+        self.assertTrue(call.context.is_active())
+        stream.close()
+        eventually(lambda: not call.context.is_active())
+
+    def test_a_write_whose_answer_is_lost_is_not_sent_again(self) -> None:
+        relays = [self.mock, self.relay()]
+        client = self.agent(endpoints=[relay.address for relay in relays]).client()
+        gates = [relay.hold("Put") for relay in relays]
+        put = client.begin("Put", key=b"/once", value=b"1")
+        eventually(lambda: any(gate.reached.is_set() for gate in gates))
+        used = [gate.reached.is_set() for gate in gates].index(True)
+        gates[1 - used].open()
+        relays[used].vanish()
+        with self.refused("UNAVAILABLE") as caught:
+            put()
+        self.assertNotIn("not sent", caught.exception.text)
+        once(lambda: client.put("/next", "1"))
+        self.assertEqual({request.key for request in relays[1 - used].requests("Put")}, {b"/next"})
+        self.assertEqual(self.store.get("/once").body.kvs[0].version, 1)
+
+
+class Nonsense(BehindARelay):
+    """Each lie is told once, to an agent of its own: one that is lied to again and again waits ever longer."""
+
+    GARBAGE = b"\xff\xff\xff"
+
+    def survives(self, method: str, lie, provoke) -> None:
+        """`lie(answer)` gives what is sent in its place, or None if it is not the one."""
+        def tell(call, answer) -> list:
+            if lied.is_set() or (answers := lie(answer)) is None:
+                return [answer]
+            lied.set()
+            return answers
+
+        def shows(revision: int) -> bool:
+            answer = client.local("/config/")
+            self.assertGreaterEqual(answer.revision, seen[-1])
+            seen.append(answer.revision)
+            self.assertEqual(answer.body.kvs, self.store.get("/config/", revision=answer.revision).body.kvs)
+            return answer.revision >= revision
+
+        agent, lied = self.agent(through=self.mock), threading.Event()
+        client, seen = agent.client(), [self.store.get(KEY).revision]
+        watch = client.watch("/config/")
+        self.mock.filter(method, tell)
+        provoke(client)
+        eventually(lambda: shows(0) and lied.is_set())
+        last = self.store.put("/config/last", str(self.random.random()))
+        eventually(lambda: shows(last))
+
+        true, heard = self.store.watch("/config/", start_revision=seen[0] + 1).events(last), []
+        while heard != true and not (answer := watch.next()).canceled:
+            heard += map(told, answer.events)
+            self.assertEqual(heard, true[:len(heard)])
+        client.close()
+        agent.stop()
+        holdfastctl("cache", "verify", agent.disk)
+        records = map(json.loads, holdfastctl("cache", "export", agent.disk).splitlines())
+        self.assertEqual({base64.b64decode(one["key"]).decode(): base64.b64decode(one["value"]).decode()
+                          for one in records}, self.store.get("/config/").values)
+
+    def in_events(self, lie) -> None:
+        self.survives("Watch", lambda answer: lie(answer) if answer.events else None,
+                      lambda client: self.store.put(KEY, "true"))
+
+    def in_a_load(self, *records: dict, revision: int) -> None:
+        def lie(answer) -> list:
+            head = {"kind": "SNAPSHOT", "revision": revision, "incarnation": answer.head.incarnation,
+                    "cluster_id": answer.head.cluster_id, "records": len(records),
+                    "bytes": sum(len(record["key"] + record["value"]) for record in records)}
+            return [answer_type("Load")(head=head), answer_type("Load")(records=records, last=True)]
+
+        self.survives("Load", lie, lambda client: self.mock.hang_up("Watch"))
+
+    @staticmethod
+    def record(key: str, revision: int) -> dict:
+        return {"key": key.encode(), "value": b"a lie", "version": 1, "create_revision": revision,
+                "mod_revision": revision}
+
+    def test_events_that_do_not_parse(self) -> None:
+        def lie(answer):
+            yield self.GARBAGE
+            self.mock.hang_up("Watch")  # or the mirror would sit out its ten seconds of silence
+
+        self.in_events(lie)
+
+    def test_an_event_outside_the_prefix(self) -> None:
+        def lie(answer) -> list:
+            answer.events.add(kv=self.record("/other", answer.events[0].kv.mod_revision))
+            return [answer]
+
+        self.in_events(lie)
+
+    def test_an_event_of_a_revision_that_is_past(self) -> None:
+        self.in_events(lambda answer: [answer, answer_type("Watch")(header=answer.header, watch_id=answer.watch_id,
+                                                                    events=[{"kv": self.record(KEY, 2)}])])
+
+    def test_a_load_that_does_not_parse(self) -> None:
+        self.survives("Load", lambda answer: [self.GARBAGE], lambda client: self.mock.hang_up("Watch"))
+
+    def test_a_load_with_a_key_outside_the_prefix(self) -> None:
+        now = self.store.put(KEY, "true")
+        self.in_a_load(self.record(KEY, now), self.record("/other", now), revision=now)
+
+    def test_a_load_of_a_revision_that_is_past(self) -> None:
+        now = self.store.put(KEY, "true")
+        self.in_a_load(self.record(KEY, now - 1), revision=now - 1)
+
+    def test_answers_to_the_question(self) -> None:
+        def read(client) -> None:
+            self.assertEqual(client.get(KEY).value, "old")
+
+        for lie in (self.GARBAGE, b"", answer_type("Range")(header={"revision": -5}),
+                    answer_type("Range")(header={"revision": (1 << 63) - 1})):
+            with self.subTest(lie):
+                self.survives("Range", lambda answer: [lie], read)
+
+    def test_answers_to_what_is_passed_on(self) -> None:
+        agent = self.agent(through=self.mock)
+        client = agent.client()
+        for method, request in (("Put", b"\x0a\x09/config/k"), ("MemberList", b"")):
+            self.mock.filter(method, lambda call, answer: [self.GARBAGE])
+            with contextlib.suppress(grpc.RpcError):  # an error is as good as the member's own bytes
+                self.assertEqual(client.channel.unary_unary(path_of(method))(request, PATIENCE), self.GARBAGE)
+        self.assertGreaterEqual(fetch(agent.address, "/v3/kv/put", {"key": base64_of("/config/k")}).status, 400)
+        self.assertEqual(client.local(KEY).value, "old")
+        agent.stop()
+
+
+class Outage(AgentTest):
+    def test_no_age_is_too_small(self) -> None:
+        self.found_store()
+        revision = self.store.put(KEY, "old")
+        line = self.line()
+        agent = self.agent(through=line)
+        client = agent.client()
+        answer = once(lambda: client.get(KEY, metadata=[("holdfast-max-age-ms", "60000")]))
+        self.assertEqual((answer.source, answer.marks["holdfast-proof"]), ("mirror", "proven"))
+        self.assertEqual((answer.revision, answer.body.header.cluster_id),
+                         (revision, self.store.get(KEY).body.header.cluster_id))
+        self.assertEqual(client.local(KEY).consistency, "stale")
+        self.assertEqual(client.get("/other").source, "leader")
+        agent.await_disk(revision)
+        line.cut()
+        self.store.put(KEY, "missed")
+        missed = time.monotonic()
+
+        def age_ms(source: str) -> int:
+            least = (time.monotonic() - missed) * 1000
+            answers = [client.get(KEY), client.range_stream(**span(KEY)), client.ask("Txn", success=[get_op(KEY)])]
+            for answer in answers:
+                self.assertEqual((answer.revision, answer.source, answer.consistency), (revision, source, "stale"))
+                self.assertGreaterEqual(answer.age_ms, least)
+            return least
+
+        eventually(lambda: age_ms("mirror") > 1000)
+        with self.refused("FAILED_PRECONDITION"):
+            client.local(KEY, metadata=[("holdfast-max-age-ms", "1000")])
+        for end in (agent.stop, agent.kill):
+            end()
+            client = agent.start().client()
+            age_ms("disk")
+        line.mend()
+        eventually(lambda: client.get(KEY).value == "missed")
+
+    def test_every_policy(self) -> None:
+        self.found_store()
+        lease = self.store.lease()
+        names = ("/config/", "/auth/", "/limits/", "/locks/", "/strict/", "/services/", "/other/")
+        self.store.put_all({name + "k": "stored" for name in names})
+        for name in ("/config/", "/services/"):
+            self.store.put(name + "leased", "alive", lease=lease)
+        client = self.agent(prefix(), prefix("/auth/", policy="fail-closed", max_age="2s"),
+                            prefix("/limits/", policy="fail-open", max_age="2s", defaults={"/limits/k": "safe"}),
+                            prefix("/locks/", policy="never-stale"), prefix("/strict/", linearizable="strict"),
+                            prefix("/services/", leased="keep")).client()
+        for name in names:
+            once(lambda: client.get(name + "k", metadata=HAS_LEADER).value == "stored")
+        self.assertEqual(once(lambda: client.local("/config/leased")).value, "alive")
+        self.kill_store()
+
+        def expired(key: str, age_ms: int) -> bool:
+            try:
+                answer = client.local(key, metadata=[("holdfast-max-age-ms", "3600000")])  # which loosens nothing
+            except Refusal:
+                return True
+            self.assertLessEqual(answer.age_ms, age_ms + 1)  # ages are rounded up
+            return False
+
+        eventually(lambda: expired("/auth/k", 2000) & expired("/config/leased", LEASED_AGE_MS))
+        with self.refused("FAILED_PRECONDITION"):
+            client.get("/auth/k")
+        self.assertRaises(Refusal, client.get, "/config/")
+        self.assertRaises(Refusal, client.ask, "Txn", success=[get_op("/config/k")],
+                          compare=[{**span("/config/leased"), "result": "GREATER", "version": 0}])
+        eventually(lambda: client.get("/limits/k").value == "safe")
+        answer = client.get("/limits/k")
+        self.assertEqual((answer.source, answer.ageless), ("default", True))
+        self.assertEqual([client.get("/config/k").value, client.local("/strict/k").value,
+                          client.get("/services/leased").value], ["stored", "stored", "alive"])
+        for read in (lambda: client.get("/strict/k"), lambda: client.get("/config/k", metadata=HAS_LEADER)):
+            with self.refused("UNAVAILABLE", NO_LEADER):
+                read()
+        for call in (lambda: client.local("/locks/k"), lambda: client.local("/other/k"), client.lease,
+                     lambda: client.put(KEY, "1"), lambda: client.local("/services/", sort_target="CREATE")):
+            with self.refused("UNAVAILABLE", NOT_SENT):
+                call()
+
+        self.revive_store()
+        for name in names:
+            once(lambda: client.get(name + "k", metadata=HAS_LEADER).value == "stored")
+        self.assertIsNone(self.store.get(KEY).value, "a write that was not sent")
+
+    def test_a_member_without_a_quorum(self) -> None:
+        self.found_store(2)
+        once(lambda: self.store.put_all({KEY: "1", "/strict/k": "2", "/other": "3"}))
+        client = self.agent(prefix(), prefix("/strict/", linearizable="strict"),
+                            endpoints=[self.member.client]).client()
+        self.members[1].kill()
+        answer = client.get(KEY)
+        self.assertEqual((answer.value, answer.consistency), ("1", "stale"))
+        with self.refused("UNAVAILABLE", NO_LEADER):
+            client.get("/strict/k")
+        self.assertEqual(client.local("/other").value, "3")
+        self.members[1].start()
+        eventually(lambda: client.get(KEY).consistency == "linearizable")
+
+    def test_nothing_is_known_yet(self) -> None:
+        self.found_store()
+        self.store.put_all({KEY: "1", "/flags/k": "stored"})
+        line = self.line()
+        line.cut()
+        agent = self.new_agent(prefix(), prefix("/flags/", defaults={"/flags/k": "default"}), through=line).start()
+        client = agent.client()
+        for read in (client.get, client.local):
+            with self.refused("UNAVAILABLE", "holdfast: nothing known of /config/ yet"):
+                read(KEY)
+        answer = client.get("/flags/k")
+        self.assertEqual((answer.value, answer.source, answer.ageless), ("default", "default", True))
+        self.assertEqual([fetch(agent.address, path).status for path in ("/livez", "/readyz")], [200, 503])
+        line.mend()
+        eventually(lambda: fetch(agent.address, "/readyz").status == 200)
+        self.assertEqual(client.local(KEY).value, "1")
+        eventually(lambda: client.local("/flags/k").value == "stored")
+        line.cut()
+        self.assertEqual(fetch(agent.address, "/readyz").status, 200)
+
+    def test_reads_are_passed_on_until_there_is_a_copy(self) -> None:
+        self.found_store()
+        self.store.put(KEY, "1")
+        relay = self.relay()
+        loads = relay.hold("Load")
+        client = self.new_agent(through=relay).start().client()
+        answer = once(lambda: client.local(KEY))
+        self.assertEqual((answer.value, answer.source), ("1", "leader"))
+        loads.open()
+        eventually(lambda: client.local(KEY).of_copy)
+
+
+class Clients(AgentTest):
+    def test_json_and_grpc_on_both_kinds_of_socket(self) -> None:
+        self.found_store()
+        agent = self.new_agent()
+        unix = agent.listen(address=f"unix:{self.folder}/agent.sock")
+        agent.start().await_store()
+        key = {"key": base64_of(KEY)}
+        for address in (agent.address, unix):
+            with contextlib.closing(connect(address)) as connection:
+                connection.request("POST", "/v3/watch", json.dumps({"create_request": key}))
+                lines = connection.getresponse()
+                self.assertTrue(json.loads(lines.readline())["result"]["created"])
+                self.assertEqual(fetch(address, "/v3/kv/put", {**key, "value": base64_of(address)}).status, 200)
+                kvs = self.member.call("kv/range", **key)["kvs"]
+                self.assertEqual(json.loads(lines.readline())["result"]["events"], [{"kv": kvs[0]}])
+            self.assertEqual(fetch(address, "/v3/kv/range", {**key, "serializable": True}).json["kvs"], kvs)
+            self.assertEqual(agent.client(address=address).local(KEY).value, address)
+            self.assertEqual(fetch(address, "/v3/kv/put", {}).json, fetch(self.member.client, "/v3/kv/put", {}).json)
+        self.kill_store()
+        for address in (agent.address, unix):
+            page = fetch(address, "/v3/kv/range", key)
+            self.assertEqual(page.json["kvs"], kvs)
+            self.assertEqual([page.headers[f"Grpc-Metadata-Holdfast-{name}"] for name in ("Source", "Consistency")],
+                             ["mirror", "stale"])
+            self.assertRegex(page.headers["Grpc-Metadata-Holdfast-Age-Ms"], r"^\d+$")
+            self.assertEqual(fetch(address, "/v3/kv/put", key).status, 503)
+
+    def reads_with_every_server_killed(self, command) -> None:
+        self.found_store()
+        revision = self.store.put(KEY, "200")
+        agent = self.agent()
+        agent.await_disk(revision)
+        self.kill_store()
+        self.assertIn("200", output(*command(agent.address)).split())
+        agent.kill()
+        self.assertIn("200", output(*command(agent.start().address)).split())
+
+    def test_holdfastctl(self) -> None:
+        self.reads_with_every_server_killed(
+            lambda address: ["holdfastctl", "--endpoints", address, f"--timeout={PATIENCE}s", "get", KEY])
+
+    def test_node(self) -> None:
+        module = BUILD / "tools/node/node_modules/etcd3"
+        if not module.exists():
+            self.skipTest("Node's etcd3 is not there: ./dev setup")
+        self.reads_with_every_server_killed(
+            lambda address: ["node", SOURCE / "tests/agent/node_reader.js", module, address, KEY])
+
+    def test_the_five_minutes_of_the_manual_with_etcdctl_python_and_curl(self) -> None:
+        self.found_store(3)
+        agent = self.new_agent()
+        section = (SOURCE / "docs/agent.md").read_text(encoding="utf-8").split("## Five minutes\n")[1].split("\n## ")[0]
+        ports = dict(zip(("2379", "22379", "32379", "2479"), [*(one.client for one in self.members), agent.address]))
+        section = re.sub(r"\b(%s)\b" % "|".join(ports), lambda port: ports[port[0]].split(":")[1], section)
+        before, after = re.findall(r"(?s)```sh\n(.*?)```", section)
+        # What starts and ends processes is done here.
+        up, write, use = re.fullmatch(r"(?s)(.*?)\n(.*)build/bin/holdfast-agent --config agent.json &\n(.*)",
+                                      before).groups()
+        down, read = after.split("\n", 1)
+        self.assertEqual((up, down), ("./dev up && ./dev build holdfast-agent", "./dev down"))
+        output("sh", "-ec", write, cwd=self.folder)
+        agent.file, agent.disk = self.folder / "agent.json", self.folder / ".cluster/agent"
+        agent.start()
+        self.assertIn("OK", output("sh", "-ec", use))
+        agent.await_disk(once(lambda: self.store.get(KEY)).revision)
+        self.kill_store()
+        for source in ("mirror", "disk"):
+            printed = output("sh", "-ec", read).lower()
+            self.assertRegex(printed, rf"^{KEY}\n200\nb'200'\n")
+            self.assertRegex(printed, r"holdfast-age-ms: \d+\n")
+            self.assertIn(f"holdfast-source: {source}\n", printed)
+            agent.kill()
+            agent.start()
+
+
+if __name__ == "__main__":
+    main()
