@@ -276,7 +276,7 @@ class AgentTest(members.Cluster):
         self.members = [self.new_member(name) for name in "abc"[:size]]
         for member in self.members:
             member.flags += [self.everybody(), *flags]
-            member.launch(members.NEW)
+            member.start()
         self.settle()
         self.member = self.members[0]
         self.store = self.client(self.member.client)
@@ -287,7 +287,7 @@ class AgentTest(members.Cluster):
 
     def revive_store(self) -> None:
         for member in self.members:
-            member.launch(members.NEW)
+            member.start()
         self.settle()
         self.store = self.client(self.member.client, self.store.token)
 
