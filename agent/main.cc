@@ -113,8 +113,8 @@ class Life {
     }
     auto directory = Directory::Claim(config.client.disk_dir, std::move(inheritance_.lock));
     if (!directory.ok()) return directory.status();
-    auto sockets =
-        OpenSockets(config.listeners, std::move(inheritance_.sockets), predecessor_.exists());
+    auto sockets = OpenSockets(config.listeners, std::move(inheritance_.sockets),
+                               predecessor_.exists(), inheritance_.managed);
     if (!sockets.ok()) return sockets.status();
     agent_ = new Agent(std::move(config), *std::move(directory), *std::move(sockets));
     return agent_->Serve(predecessor_);
@@ -158,7 +158,10 @@ class Life {
     if (config.ok()) {
       if (absl::Status named = CheckNamedFiles(*config); !named.ok()) return named;
     }
-    return agent_->HandOver(succession_);
+    Succession succession = succession_;
+    if (inheritance_.managed)
+      succession.environment.push_back(fmt::format("{}=1", kManagedVariable));
+    return agent_->HandOver(std::move(succession));
   }
 
   void Leave(pid_t successor) {

@@ -127,18 +127,7 @@ class ConfigFields {
     return false;
   }
   // After all fields were read.
-  absl::Status Status() {
-    if (!object_.is_object()) return status_;
-    for (const auto& [name, value] : object_.items()) {
-      if (std::find(known_.begin(), known_.end(), name) != known_.end()) continue;
-      std::string fields;
-      for (const std::string_view field : known_) {
-        fields += fmt::format("{}{}", fields.empty() ? "" : ", ", field);
-      }
-      Fail(name, fmt::format("is unknown; known are {}", fields));
-    }
-    return status_;
-  }
+  absl::Status Status();
 
  private:
   const json& object_;

@@ -169,6 +169,19 @@ absl::Status ParseCredentials(const json& object, Credentials* credentials) {
 
 }  // namespace
 
+absl::Status ConfigFields::Status() {
+  if (!object_.is_object()) return status_;
+  for (const auto& [name, value] : object_.items()) {
+    if (std::find(known_.begin(), known_.end(), name) != known_.end()) continue;
+    std::string fields;
+    for (const std::string_view field : known_) {
+      fields += fmt::format("{}{}", fields.empty() ? "" : ", ", field);
+    }
+    Fail(name, fmt::format("is unknown; known are {}", fields));
+  }
+  return status_;
+}
+
 absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view text) {
   const json root = json::parse(text, nullptr, /*allow_exceptions=*/false);
   if (root.is_discarded()) {

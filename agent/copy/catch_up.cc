@@ -59,7 +59,9 @@ void CatchUp::AwaitCurrent(absl::Duration patience, Done done) {
     if (turn.now - asked_at_ >= kAskAgainAfter) Ask(turn);
     return turn.Tell(std::move(done), Verdict::kNoQuorum);
   }
-  unasked_.push_back({turn.now + patience, std::move(done)});
+  const bool insists = patience == absl::InfiniteDuration();
+  const absl::Duration for_answer = insists ? patience : std::min(patience, kQuestionTimeMax);
+  unasked_.push_back({turn.now + for_answer, std::move(done), turn.now + patience});
   Ask(turn);
 }
 
@@ -77,11 +79,12 @@ void CatchUp::OnAnswer(std::optional<Position> store) {
   asking_ = false;
   if (store.has_value()) {
     SawQuorum(turn.now);
+    if (overdue_.has_value() && overdue_->origin != store->origin) overdue_.reset();
     store_is_busy_ = store->revision > std::exchange(last_answer_, store->revision);
     for (Waiter& waiter : std::exchange(asked_, {})) {
       waiter.target = *store;
-      waiter.overdue_at = turn.now + kFollowTimeMax;
-      waiter.give_up = std::min(waiter.give_up, waiter.overdue_at);
+      waiter.overdue_at = turn.now + ports_.follow_time_max;
+      waiter.give_up = std::min(waiter.patient_until, waiter.overdue_at);
       Follow(turn, std::move(waiter));
     }
   } else {
@@ -96,7 +99,7 @@ void CatchUp::OnAnswer(std::optional<Position> store) {
 void CatchUp::AwaitWrite(int64_t revision, Done done) {
   Turn turn(this);
   SawQuorum(turn.now);
-  Follow(turn, {turn.now + kWriteWaitMax, std::move(done), {copy_.origin, revision}});
+  Follow(turn, {turn.now + kWriteWaitMax, std::move(done), {}, {copy_.origin, revision}});
 }
 
 void CatchUp::Follow(Turn& turn, Waiter waiter) {

@@ -40,10 +40,12 @@ class CatchUp {
     // Asks the store for its revision, linearizably. OnAnswer follows within kQuestionTimeMax.
     std::function<void()> ask;
     std::function<void(int64_t revision)> hurry;  // as MirrorImpl::Hurry
+    absl::Duration follow_time_max = kFollowTimeMax;
   };
   explicit CatchUp(Ports ports) : ports_(std::move(ports)) {}
 
-  // With an infinite `patience` it waits for a question also while the quorum is missing.
+  // `patience`: for all of it. With an infinite one it waits for a question also while the quorum
+  // is missing.
   void AwaitCurrent(absl::Duration patience, Done done);
   // The store has acknowledged a write at this revision.
   void AwaitWrite(int64_t revision, Done done);
@@ -58,6 +60,7 @@ class CatchUp {
   struct Waiter {
     absl::Duration give_up;
     Done done;
+    absl::Duration patient_until = {};
     // Once it follows. A short patience does not make the copy overdue.
     Position target = {};
     absl::Duration overdue_at = absl::InfiniteDuration();

@@ -71,7 +71,10 @@ Copy::Copy(const PrefixOptions& options, const PrefixTerms& terms, internal::Eng
       topic_(hub->AddTopic(/*checked=*/!terms.check.empty())),
       catch_up_({.scheduler = scheduler,
                  .ask = [this] { AskStore(); },
-                 .hurry = [this](int64_t revision) { mirror_->Hurry(revision); }}) {}
+                 .hurry = [this](int64_t revision) { mirror_->Hurry(revision); },
+                 .follow_time_max = CatchUp::kFollowTimeMax +
+                                    (terms.check.empty() ? absl::ZeroDuration() : kCheckTimeMax)}) {
+}
 
 bool Copy::Shields() const {
   if (!terms_.check.empty()) return true;

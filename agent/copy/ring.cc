@@ -73,7 +73,7 @@ Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::Ve
   const bool anew = other_file || (usable_ && other_history);
   if (usable_ && !info.usable) OnLoaded(now);  // forgotten
 
-  bool gap = other_history || other_file;
+  bool gap = other_history;
   Events batch;
   if (pending_after_.has_value() && !now.Reaches(*pending_after_)) {
     gap = gap || now.revision != last_;  // a set from before the load
@@ -82,6 +82,8 @@ Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::Ve
     pending_after_.reset();
     batch = TakePending(now.revision);
   }
+  if (gap || !batch.empty()) changed_at_ = gap ? now.revision : RevisionOf(batch.back());
+  gap = gap || other_file;
   const bool unfit = !gap && !Complete(batch, records_);
   if (other_history) withheld_through_ = 0;
   if (unfit || other_file || (gap && held_)) withheld_through_ = now.revision;
@@ -102,6 +104,7 @@ Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::Ve
 
 void Ring::BeginAnew(int64_t revision) {
   events_.clear();
+  opening_.reset();
   bytes_ = 0;
   first_ = revision + 1;
   last_ = revision;
@@ -110,10 +113,32 @@ void Ring::BeginAnew(int64_t revision) {
 void Ring::Trim() {
   while (bytes_ > bytes_max_ && RevisionOf(events_.front()) < RevisionOf(events_.back())) {
     first_ = RevisionOf(events_.front()) + 1;
+    opening_.reset();
     for (; RevisionOf(events_.front()) < first_; events_.pop_front()) {
       bytes_ -= BytesOf(events_.front());
     }
   }
+}
+
+bool Ring::Announce() {
+  if (!usable_ || layer_ != nullptr || last_ >= first_) return false;
+  if (opening_.has_value()) return true;
+  Events& puts = opening_.emplace();
+  records_.Scan("", [&](const EntryView& record) {
+    if (std::cmp_equal(record.mod_revision, last_))
+      FillKeyValue(record, puts.emplace_back().mutable_kv());
+    return true;
+  });
+  return true;
+}
+
+void Ring::Reopen() {
+  if (!opening_.has_value()) return;
+  for (auto put = opening_->rbegin(); put != opening_->rend(); ++put) {
+    bytes_ += BytesOf(events_.emplace_front(std::move(*put)));
+  }
+  opening_.reset();
+  --first_;
 }
 
 Ring::Events::const_iterator Ring::From(int64_t revision) const {
@@ -123,11 +148,12 @@ Ring::Events::const_iterator Ring::From(int64_t revision) const {
 void Ring::Bequeath(v1::AgentEstate::Ring* out) const {
   out->set_cluster_id(origin_.cluster_id);
   out->set_incarnation(origin_.incarnation);
-  out->set_first(first_);
+  // Every watch is about to be cut off.
+  out->set_first(opening_.has_value() ? first_ - 1 : first_);
   out->set_last(last_);
   out->set_withheld_through(withheld_through_);
-  // Under an operator's file no copy is written, so no successor could have this one.
-  if (usable_ && layer_ == nullptr) out->set_changed_at(static_cast<int64_t>(records_.revision()));
+  out->set_changed_at(changed_at_);
+  if (opening_.has_value()) out->mutable_events()->Add(opening_->begin(), opening_->end());
   out->mutable_events()->Add(events_.begin(), events_.end());
 }
 
@@ -142,6 +168,7 @@ void Ring::Inherit(const v1::AgentEstate::Ring& old) {
     bytes_ += BytesOf(events_.emplace_front(*event));
   }
   first_ = old.first();
+  opening_.reset();
   Trim();
 }
 

@@ -53,6 +53,12 @@ class Ring {
   // Drops the oldest revisions beyond the limit. Apart, so that all that was added can be seen.
   void Trim();
 
+  // Agent W2. A `created` names last(); Go's client resumes at that revision, not behind it, until
+  // it has heard an event. True: the ring begins only behind it.
+  bool Announce();
+  // Such a watch was cut off: the ring now begins with the puts of that revision.
+  void Reopen();
+
   // False: the prefix has nothing of the store, and last() is 0.
   bool usable() const { return usable_; }
   const Origin& origin() const { return origin_; }
@@ -86,6 +92,8 @@ class Ring {
   int64_t first_ = 1;
   int64_t last_ = 0;
   int64_t withheld_through_ = 0;
+  int64_t changed_at_ = 0;         // of the last event or load
+  std::optional<Events> opening_;  // of the revision before first_, if that was announced
 
   // What readers get.
   bool usable_ = false;

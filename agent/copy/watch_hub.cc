@@ -127,7 +127,12 @@ size_t WatchHub::watches() {
 
 WatchHub::Stream::~Stream() {
   const std::lock_guard lock(hub_.mutex_);
-  while (!watches_.empty()) Remove(*watches_.begin()->second);
+  while (!watches_.empty()) {
+    Watch& watch = *watches_.begin()->second;
+    Ring& ring = watch.topic->ring_;
+    if (watch.announced == ring.first() - 1 && !watch.lost) ring.Reopen();
+    Remove(watch);
+  }
 }
 
 bool WatchHub::Stream::IsForMember(const Topic* topic, int64_t start_revision) const {
@@ -137,7 +142,8 @@ bool WatchHub::Stream::IsForMember(const Topic* topic, int64_t start_revision) c
          (start_revision > ring.withheld_through() && start_revision < ring.first());
 }
 
-absl::Status WatchHub::Stream::Create(Topic* topic, int64_t id, const WatchCreateRequest& request) {
+absl::Status WatchHub::Stream::Create(Topic* topic, int64_t id, const WatchCreateRequest& request,
+                                      bool moved) {
   auto watch = std::make_unique<Watch>();
   watch->stream = this;
   watch->topic = topic;
@@ -167,7 +173,8 @@ absl::Status WatchHub::Stream::Create(Topic* topic, int64_t id, const WatchCreat
   (span.single() ? topic->by_key_[span.begin] : topic->by_span_[span]).insert(watch.get());
   // Agent W2.
   const int64_t now = topic->ring_.last();
-  Queue(*watch, now).set_created(true);
+  if (!moved) Queue(*watch, now).set_created(true);
+  if (request.start_revision() == 0 && topic->ring_.Announce()) watch->announced = now;
   watch->next = request.start_revision() == 0 ? now + 1 : request.start_revision();
   watch->behind = watch->next <= now;
   if (watch->behind) MakeReady(*watch);
@@ -290,6 +297,7 @@ void WatchHub::Stream::QueueEvents(Watch& watch) {
   watch.next = watch.behind ? RevisionOf(*event) : ring.last() + 1;
   if (events.empty()) return;
   watch.quiet = false;
+  watch.announced = 0;
   Queue(watch, watch.next - 1).mutable_events()->Swap(&events);
   if (watch.fragment && bytes > kFragmentAbove) Fragment(queue_);
 }

@@ -78,7 +78,9 @@ class WatchHub {
     bool IsForMember(const Topic* topic, int64_t start_revision) const;
     // Answers `created`. An error is the reason of a refusal, which is the caller's to send.
     // REQUIRES: the keys are the topic's, and the id is free.
-    absl::Status Create(Topic* topic, int64_t id, const etcdserverpb::WatchCreateRequest& request);
+    // `moved`: it comes from a member, which has answered that.
+    absl::Status Create(Topic* topic, int64_t id, const etcdserverpb::WatchCreateRequest& request,
+                        bool moved = false);
     // Of an id that it does not have: nothing.
     void Cancel(int64_t id);
     void Mark(const etcdserverpb::WatchMark& mark);
@@ -135,10 +137,11 @@ struct WatchHub::Watch {
   bool fragment = false;
   bool progress_notify = false;
 
-  int64_t next = 0;     // it wants no event below
-  bool behind = false;  // there may be events for it from `next` on
-  bool lost = false;    // whatever its revision
-  bool quiet = true;    // since the last NotifyProgress
+  int64_t next = 0;       // it wants no event below
+  bool behind = false;    // there may be events for it from `next` on
+  int64_t announced = 0;  // by its `created`, if the ring began only behind that
+  bool lost = false;      // whatever its revision
+  bool quiet = true;      // since the last NotifyProgress
   std::vector<uint64_t> marks;
   std::optional<std::list<Watch*>::iterator> ready;
 

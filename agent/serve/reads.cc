@@ -1,7 +1,6 @@
 #include "agent/serve/reads.h"
 
 #include <algorithm>
-#include <deque>
 #include <string>
 #include <utility>
 #include <variant>
@@ -54,26 +53,6 @@ struct StalenessSurvey {
   }
 };
 
-// Merged, the parts give the answer: header, more and count are in the last.
-std::deque<grpc::ByteBuffer> PartsOf(RangeResponse& whole) {
-  std::deque<grpc::ByteBuffer> parts;
-  etcdserverpb::RangeStreamResponse part;
-  size_t bytes = 0;
-  for (mvccpb::KeyValue& record : *whole.mutable_kvs()) {
-    const size_t size = record.ByteSizeLong();
-    if (bytes > 0 && bytes + size > kStreamPartBytes) {
-      parts.push_back(Encode(std::exchange(part, {})));
-      bytes = 0;
-    }
-    bytes += size;
-    *part.mutable_range_response()->add_kvs() = std::move(record);
-  }
-  whole.clear_kvs();
-  part.mutable_range_response()->MergeFrom(whole);
-  parts.push_back(Encode(part));
-  return parts;
-}
-
 // Agent R2.
 Metadata MarksOf(const Freshness& fresh, uint64_t incarnation) {
   Metadata marks;
@@ -108,17 +87,20 @@ class Reading : public std::enable_shared_from_this<Reading> {
   // `or_copy`: a failure there is not the last word.
   void AskMember(bool or_copy);
   void AnswerFromCopy(bool confirmed);
-  void Answer(Read<MirrorSnapshot> version, bool confirmed, int64_t newest);
+  // `now`: of the copy, which may be beyond the version.
+  void Answer(Read<MirrorSnapshot> version, const Freshness& now, bool confirmed);
+  absl::Status Evaluate(LocalRead& read, const Read<MirrorSnapshot>& version, int64_t newest);
   absl::Status CheckTerms(const Freshness& fresh) const;
   absl::Status NothingKnown() const;
-  void SendNext();
+  void SendPart();
 
   Result<MirrorSnapshot> Look() const {
     return copy_->mirror().SnapshotFor(keys_.begin, keys_.end);
   }
   bool strict() const { return copy_->terms().strict && !plan_.serializable; }
+  // Finite: that is for a strict prefix.
   absl::Duration Patience() const {
-    return std::min(call_->context().TimeLeft() / 2, CatchUp::kQuestionTimeMax);
+    return std::min(call_->context().TimeLeft() / 2, absl::Hours(1));
   }
 
   const Parts& parts_;
@@ -131,7 +113,17 @@ class Reading : public std::enable_shared_from_this<Reading> {
   KeySpan keys_;  // around all of the plan's
   Copy* copy_ = nullptr;
   server::ReadTerms terms_;
-  std::deque<grpc::ByteBuffer> unsent_;
+  grpc::ByteBuffer answer_;
+  // Of a stream: what its last part says, and what is left to send. It holds no version, for a
+  // caller may never read.
+  struct Rest {
+    RangeResponse end;
+    KeySpan keys;
+    int64_t records = 0;
+    uint64_t incarnation = 0;
+    int64_t revision = 0;
+  };
+  std::optional<Rest> rest_;
   Metadata marks_;
 };
 
@@ -175,11 +167,12 @@ void Reading::Begin() {
     const auto newest = static_cast<int64_t>(now->fresh.revision());
     const auto version =
         plan_.revision == newest ? *now : copy_->Kept(now->incarnation, plan_.revision);
-    return version ? Answer(*version, /*confirmed=*/false, newest) : AskMember(/*or_copy=*/false);
+    return version ? Answer(*version, now->fresh, /*confirmed=*/false)
+                   : AskMember(/*or_copy=*/false);
   }
   if (absl::IsDataLoss(now.status()) && !copy_->Shields()) return AskMember(/*or_copy=*/true);
   if (plan_.serializable && now.ok() && CheckTerms(now->fresh).ok()) {
-    return Answer(*now, /*confirmed=*/false, static_cast<int64_t>(now->fresh.revision()));
+    return Answer(*now, now->fresh, /*confirmed=*/false);
   }
   // A serializable one too, if only a word from the store can make the copy good enough for it.
   copy_->catch_up().AwaitCurrent(strict() ? absl::InfiniteDuration() : Patience(),
@@ -194,9 +187,14 @@ void Reading::OnVerdict(Verdict verdict) {
     return WithoutStore(server::ErrNoLeader());
   }
   if (!copy_->Shields()) return AskMember(/*or_copy=*/!strict());
-  WithoutStore(absl::UnavailableError(
+  const absl::Status held_back = absl::UnavailableError(
       fmt::format("holdfast: the store has a newer state of {}, which this agent holds back",
-                  base::Legible(copy_->prefix()))));
+                  base::Legible(copy_->prefix())));
+  // It has asked for no stale answer; a held one is what the check is for.
+  if (server::WantsLeader(call_->context()) && !copy_->mirror().fresh().superseded()) {
+    return call_->Refuse(held_back);
+  }
+  WithoutStore(held_back);
 }
 
 void Reading::WithoutStore(const absl::Status& if_strict) {
@@ -218,13 +216,14 @@ void Reading::AskMember(bool or_copy) {
     return PassOnStream(parts_, call_, std::move(envelope),
                         {.request = bytes_, .failed_early = std::move(then)});
   }
-  if (or_copy && Look().ok()) envelope.deadline = base::SteadyNow() + Patience();
+  if (or_copy && Look().ok())
+    envelope.deadline = base::SteadyNow() + std::min(Patience(), CatchUp::kQuestionTimeMax);
   PassOn(parts_, call_, std::move(envelope), bytes_, std::move(then));
 }
 
 void Reading::AnswerFromCopy(bool confirmed) {
   const Result<MirrorSnapshot> now = Look();
-  if (now.ok()) return Answer(*now, confirmed, static_cast<int64_t>(now->fresh.revision()));
+  if (now.ok()) return Answer(*now, now->fresh, confirmed);
   // The store is back, and the mirror has not heard of it yet.
   if (confirmed && !copy_->Shields()) return AskMember(/*or_copy=*/true);
   if (absl::IsDataLoss(now.status())) return call_->Refuse(NothingKnown());
@@ -234,7 +233,9 @@ void Reading::AnswerFromCopy(bool confirmed) {
 
 absl::Status Reading::NothingKnown() const {
   const MirrorStatus status = copy_->mirror().status();
-  const absl::Status& why = status.refused_revision != 0 ? status.refused_why : status.denied;
+  // The reason of a refusal may quote any value of the prefix.
+  const bool refused = status.refused_revision != 0 && !call_->listener().by_token;
+  const absl::Status& why = refused ? status.refused_why : status.denied;
   return absl::UnavailableError(fmt::format("holdfast: nothing known of {} yet{}{}",
                                             base::Legible(copy_->prefix()), why.ok() ? "" : ": ",
                                             base::Message(why)));
@@ -249,7 +250,38 @@ absl::Status Reading::CheckTerms(const Freshness& fresh) const {
   return server::TooStale(proven ? std::optional(fresh.MaxAge()) : std::nullopt, *terms_.max_age);
 }
 
-void Reading::Answer(Read<MirrorSnapshot> version, bool confirmed, int64_t newest) {
+absl::Status Reading::Evaluate(LocalRead& read, const Read<MirrorSnapshot>& version,
+                               int64_t newest) {
+  etcdserverpb::ResponseHeader header;
+  header.set_cluster_id(copy_->position().origin.cluster_id);
+  header.set_revision(newest);
+  if (const auto* const txn = std::get_if<TxnRequest>(&request_)) {
+    etcdserverpb::TxnResponse response;
+    absl::Status status = read.Answer(*txn, &response);
+    *response.mutable_header() = header;
+    answer_ = Encode(response);
+    return status;
+  }
+  RangeRequest range = std::get<RangeRequest>(request_);
+  const int64_t limit = range.count_only() ? 0 : range.limit() > 0 ? range.limit() : INT64_MAX;
+  if (in_parts_) range.set_count_only(true);
+  RangeResponse response;
+  absl::Status status = read.Answer(range, &response);
+  *response.mutable_header() = header;
+  const auto revision = static_cast<int64_t>(version.fresh.revision());
+  // A past one is not kept any longer: it holds all that was replaced since.
+  if ((response.more() || in_parts_) && revision == newest) copy_->Keep(version);
+  if (in_parts_) {
+    response.set_more(limit > 0 && response.count() > limit);
+    rest_ = {response, keys_, std::min(limit, response.count()), version.incarnation, revision};
+  } else {
+    answer_ = Encode(response);
+  }
+  return status;
+}
+
+void Reading::Answer(Read<MirrorSnapshot> version, const Freshness& now, bool confirmed) {
+  const auto newest = static_cast<int64_t>(now.revision());
   const bool past = std::cmp_not_equal(version.fresh.revision(), newest);
   const Source source = version.fresh.source();
   confirmed = confirmed && (source == Source::kMirror || source == Source::kDisk);
@@ -270,25 +302,10 @@ void Reading::Answer(Read<MirrorSnapshot> version, bool confirmed, int64_t newes
 
   LocalRead read(version.value, newest);
   absl::Status status = past ? absl::OkStatus() : CheckTerms(told);
-  const auto head = [&](auto& response) {
-    response.mutable_header()->set_cluster_id(copy_->position().origin.cluster_id);
-    response.mutable_header()->set_revision(newest);
-  };
-  if (const auto* const range = std::get_if<RangeRequest>(&request_); status.ok() && range) {
-    RangeResponse response;
-    status = read.Answer(*range, &response);
-    if (response.more()) copy_->Keep(version);
-    head(response);
-    unsent_ = in_parts_ ? PartsOf(response) : std::deque{Encode(response)};
-  } else if (status.ok()) {
-    etcdserverpb::TxnResponse response;
-    status = read.Answer(std::get<TxnRequest>(request_), &response);
-    head(response);
-    unsent_ = {Encode(response)};
-  }
+  if (status.ok()) status = Evaluate(read, version, newest);
   // Agent R3: an expiry needs a quorum, so an old copy would show the dead for ever.
   if (status.ok() && !read.leased_key().empty() && !copy_->terms().keep_leased && !confirmed &&
-      !version.fresh.Within(kFreshWithin)) {
+      !now.Within(kFreshWithin)) {
     status = absl::FailedPreconditionError(fmt::format(
         "holdfast: \"{}\" has a lease, which may have ended: such a key is served only from data "
         "that is proven to be at most {} old, or with \"leased\": \"keep\"",
@@ -299,15 +316,38 @@ void Reading::Answer(Read<MirrorSnapshot> version, bool confirmed, int64_t newes
   const bool held = version.fresh.superseded();
   ++(confirmed ? parts_.reads.linearizable : held ? parts_.reads.held : parts_.reads.stale);
   marks_.emplace_back(kConsistencyKey, confirmed ? "linearizable" : held ? "held" : "stale");
-  SendNext();
+  in_parts_ ? SendPart() : call_->Answer(answer_, marks_);
 }
 
-void Reading::SendNext() {
-  const grpc::ByteBuffer part = unsent_.front();
-  unsent_.pop_front();
-  if (unsent_.empty()) return call_->Answer(part, marks_);
-  call_->Write(part, [self = shared_from_this()](bool ok) {
-    ok ? self->SendNext() : self->call_->Finish(grpc::Status::CANCELLED);
+// Merged, the parts give the answer: header, more and count are in the last.
+void Reading::SendPart() {
+  if (!rest_.has_value()) return;
+  Rest& rest = *rest_;
+  const auto version = copy_->Kept(rest.incarnation, rest.revision);
+  if (!version.has_value()) {
+    return call_->Refuse(
+        absl::UnavailableError("holdfast: the stream was read too slowly, and its version of the "
+                               "copy is gone: read anew"));
+  }
+  etcdserverpb::RangeStreamResponse part;
+  RangeResponse& records = *part.mutable_range_response();
+  const bool keys_only = std::get<RangeRequest>(request_).keys_only();
+  size_t bytes = 0;
+  version->value.ScanFrom(rest.keys.begin, [&](const EntryView& record) {
+    bytes += sizeof(mvccpb::KeyValue) + record.key.size() + (keys_only ? 0 : record.value.size());
+    if (rest.records == 0 || !rest.keys.Contains(record.key)) return false;
+    if (bytes > kStreamPartBytes && records.kvs_size() > 0) return false;
+    FillKeyValue(record, records.add_kvs(), keys_only);
+    --rest.records;
+    return true;
+  });
+  if (rest.records == 0 || records.kvs_size() == 0) {
+    records.MergeFrom(rest.end);
+    return call_->Answer(Encode(part), marks_);
+  }
+  rest.keys.begin = records.kvs().rbegin()->key() + '\0';
+  call_->Write(Encode(part), [self = shared_from_this()](bool ok) {
+    ok ? self->SendPart() : self->call_->Finish(grpc::Status::CANCELLED);
   });
 }
 

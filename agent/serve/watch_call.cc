@@ -1,6 +1,7 @@
 #include "agent/serve/watch_call.h"
 
 #include <algorithm>
+#include <deque>
 #include <map>
 #include <optional>
 #include <set>
@@ -23,6 +24,8 @@ using etcdserverpb::WatchCreateRequest;
 using etcdserverpb::WatchRequest;
 using etcdserverpb::WatchResponse;
 
+// Of the agent's own mark, which asks how far a member has served a watch of a copy.
+constexpr uint64_t kOwnNonce = UINT64_MAX;
 constexpr absl::Duration kReviewEvery = absl::Seconds(1);
 constexpr absl::Duration kCreateAgainAfter = absl::Milliseconds(500);
 // With so many responses unsent, neither the caller's requests nor the member's answers are read.
@@ -41,14 +44,22 @@ class WatchCall : public Strand<WatchCall> {
   void Start();
 
  private:
+  // A watch of a copy that a member serves, as far as the ring does not reach (Agent W3).
+  struct Early {
+    WatchCreateRequest request;
+    Copy* copy = nullptr;
+    int64_t last_event = 0;
+  };
   // The stream to a member. Its ids are the member's choice.
   struct Onward {
     std::shared_ptr<MemberStream> stream;
     std::map<int64_t, int64_t> callers_id;
     std::map<int64_t, int64_t> members_id;
+    std::map<int64_t, Early> early;       // by the caller's id
+    std::deque<WatchRequest> unsent;      // one for each watch at most; the first is being written
+    etcdserverpb::ResponseHeader header;  // the last that came
     bool open = false;
     bool reading = false;
-    bool writing = false;
   };
   // The create that has no answer yet.
   struct Creating {
@@ -67,6 +78,7 @@ class WatchCall : public Strand<WatchCall> {
   void Create();
   void OnJudged(const absl::Status& verdict);
   void CreateHere();
+  absl::Status AddToRing(Copy* copy, int64_t id, const WatchCreateRequest& request, bool moved);
   void CreateLater() { parts_.timers.After(kCreateAgainAfter, WeakStep(&WatchCall::Create)); }
   void RefuseCreate(const absl::Status& why);
   int64_t NewId();
@@ -79,6 +91,12 @@ class WatchCall : public Strand<WatchCall> {
   void OnSent(uint64_t number);
   void OnAnswer(uint64_t number, const grpc::ByteBuffer& bytes);
   void OnEnded(uint64_t number, const Reply& reply);
+  void OnWatchAnswer(int64_t id, WatchResponse response);
+  // Takes out of the response what the ring is to tell; the revision from which it does, if any.
+  std::optional<int64_t> CutAtRing(Early& early, WatchResponse& response) const;
+  void Cancel(int64_t id);
+  void CancelAtMember(int64_t id);
+  void DropOnwardIfIdle();
   void OnCreated(WatchResponse response);
   void OnLogin(const WatchResponse& refusal, bool again);
   void OnProgress(WatchResponse response);
@@ -121,7 +139,7 @@ void WatchCall::Pump() {
     writing_ = true;
     call_->Write(Encode(response), Step(&WatchCall::OnWritten));
   }
-  if (!reading_ && !creating_ && !onward_.writing && local_->queued() < kQueuedForRequests) {
+  if (!reading_ && !creating_ && onward_.unsent.empty() && local_->queued() < kQueuedForRequests) {
     reading_ = true;
     call_->Read([step = Step(&WatchCall::OnRequest)](const grpc::ByteBuffer* bytes) {
       step(bytes != nullptr ? std::optional(*bytes) : std::nullopt);
@@ -143,28 +161,36 @@ void WatchCall::OnRequest(const std::optional<grpc::ByteBuffer>& bytes) {
   reading_ = false;
   WatchRequest request;
   if (!Decode(*bytes, &request)) return End(server::ToGrpc(Malformed()));
-  // True: the watch is the member's, and the request has gone there.
-  const auto sent_on = [&](auto* about) {
-    const auto it = onward_.members_id.find(about->watch_id());
-    if (it == onward_.members_id.end()) return false;
-    about->set_watch_id(it->second);
-    ToMember(request);
-    return true;
-  };
   if (request.has_create_request()) {
     const WatchCreateRequest& create = request.create_request();
     creating_ = {create, parts_.copies.Holding(KeySpan::Of(create.key(), create.range_end()))};
     Create();
   } else if (request.has_cancel_request()) {
-    if (!sent_on(request.mutable_cancel_request()))
-      local_->Cancel(request.cancel_request().watch_id());
+    Cancel(request.cancel_request().watch_id());
   } else if (request.has_holdfast_mark()) {
-    if (!sent_on(request.mutable_holdfast_mark())) local_->Mark(request.holdfast_mark());
+    local_->Mark(request.holdfast_mark());
+    if (const auto it = onward_.members_id.find(request.holdfast_mark().watch_id());
+        it != onward_.members_id.end()) {
+      request.mutable_holdfast_mark()->set_watch_id(it->second);
+      ToMember(request);
+    }
   } else if (request.has_progress_request()) {
     local_->RequestProgress();
     if (!onward_.members_id.empty()) ToMember(request);
   }
   Pump();
+}
+
+// Answered here in either case: the id is free for the next request.
+void WatchCall::Cancel(int64_t id) {
+  if (!onward_.members_id.contains(id)) return local_->Cancel(id);
+  WatchResponse response;
+  *response.mutable_header() = onward_.header;
+  response.set_watch_id(id);
+  response.set_canceled(true);
+  local_->Push(std::move(response));
+  CancelAtMember(id);
+  DropOnwardIfIdle();
 }
 
 void WatchCall::End(const grpc::Status& status) {
@@ -207,16 +233,21 @@ void WatchCall::OnJudged(const absl::Status& verdict) {
 
 void WatchCall::CreateHere() {
   if (!creating_.has_value()) return;
-  const WatchCreateRequest& request = creating_->request;
-  const absl::Status status = local_->Create(creating_->copy->topic(), NewId(), request);
+  const absl::Status status =
+      AddToRing(creating_->copy, NewId(), creating_->request, /*moved=*/false);
   if (!status.ok()) return RefuseCreate(status);
-  copies_.insert(creating_->copy);
+  creating_.reset();
+  Pump();
+}
+
+absl::Status WatchCall::AddToRing(Copy* copy, int64_t id, const WatchCreateRequest& request,
+                                  bool moved) {
+  copies_.insert(copy);
   if (request.progress_notify() && !std::exchange(notifying_, true)) {
     parts_.timers.After(parts_.config.progress_notify_interval,
                         WeakStep(&WatchCall::NotifyProgress));
   }
-  creating_.reset();
-  Pump();
+  return local_->Create(copy->topic(), id, request, moved);
 }
 
 void WatchCall::RefuseCreate(const absl::Status& why) {
@@ -256,8 +287,19 @@ void WatchCall::CreateAtMember() {
 }
 
 void WatchCall::ToMember(const WatchRequest& request) {
-  onward_.writing = true;
+  onward_.unsent.push_back(request);
+  if (onward_.unsent.size() > 1) return;
   onward_.stream->Write(Encode(request), std::bind_front(Step(&WatchCall::OnSent), onward_number_));
+}
+
+// What the member still says of it finds no id.
+void WatchCall::CancelAtMember(int64_t id) {
+  WatchRequest request;
+  request.mutable_cancel_request()->set_watch_id(onward_.members_id[id]);
+  onward_.callers_id.erase(onward_.members_id[id]);
+  onward_.members_id.erase(id);
+  onward_.early.erase(id);
+  ToMember(request);
 }
 
 void WatchCall::OnOpened(uint64_t number) {
@@ -269,7 +311,11 @@ void WatchCall::OnOpened(uint64_t number) {
 
 void WatchCall::OnSent(uint64_t number) {
   if (!IsOnward(number)) return;
-  onward_.writing = false;
+  onward_.unsent.pop_front();
+  if (!onward_.unsent.empty()) {
+    onward_.stream->Write(Encode(onward_.unsent.front()),
+                          std::bind_front(Step(&WatchCall::OnSent), number));
+  }
   Pump();
 }
 
@@ -278,21 +324,59 @@ void WatchCall::OnAnswer(uint64_t number, const grpc::ByteBuffer& bytes) {
   onward_.reading = false;
   WatchResponse response;
   if (!Decode(bytes, &response)) return End(server::ToGrpc(Unreadable()));
+  onward_.header = response.header();
   if (response.created()) {
     OnCreated(std::move(response));
   } else if (response.watch_id() == kNoWatchId) {
     OnProgress(std::move(response));
   } else if (const auto it = onward_.callers_id.find(response.watch_id());
              it != onward_.callers_id.end()) {
-    response.set_watch_id(it->second);
-    if (response.canceled()) {
-      onward_.members_id.erase(it->second);
-      onward_.callers_id.erase(it);
-    }
-    local_->Push(std::move(response));
+    OnWatchAnswer(it->second, std::move(response));
   }
-  if (onward_.members_id.empty() && !(creating_ && creating_->at_member)) DropOnward();
+  DropOnwardIfIdle();
   Pump();
+}
+
+void WatchCall::OnWatchAnswer(int64_t id, WatchResponse response) {
+  response.set_watch_id(id);
+  const auto early = onward_.early.find(id);
+  if (early == onward_.early.end() || response.canceled()) {
+    if (response.canceled()) CancelAtMember(id);
+    return local_->Push(std::move(response));
+  }
+  const bool had_events = response.events_size() > 0;
+  const bool own_mark = response.holdfast_bookmark().nonce() == kOwnNonce;
+  const std::optional<int64_t> from = CutAtRing(early->second, response);
+  if (had_events ? response.events_size() > 0 : !own_mark) local_->Push(std::move(response));
+  if (!from.has_value()) return;
+  // At the member it would hear what the guards refuse, and fall silent with the store.
+  Early moving = std::move(early->second);
+  CancelAtMember(id);
+  moving.request.set_start_revision(std::max(*from, moving.request.start_revision()));
+  const absl::Status status = AddToRing(moving.copy, id, moving.request, /*moved=*/true);
+  if (!status.ok()) End({grpc::StatusCode::UNAVAILABLE, std::string(status.message())});
+}
+
+std::optional<int64_t> WatchCall::CutAtRing(Early& early, WatchResponse& response) const {
+  const auto of_ring = [&](int64_t revision) {
+    return revision > early.last_event && !local_->IsForMember(early.copy->topic(), revision);
+  };
+  if (response.has_holdfast_bookmark()) {
+    const int64_t next = response.holdfast_bookmark().delivered_revision() + 1;
+    return of_ring(next) ? std::optional(next) : std::nullopt;
+  }
+  auto& events = *response.mutable_events();
+  for (auto event = events.begin(); event != events.end(); ++event) {
+    const int64_t revision = RevisionOf(*event);
+    if (of_ring(revision)) {
+      events.erase(event, events.end());
+      response.set_fragment(false);
+      response.mutable_header()->set_revision(revision - 1);
+      return revision;
+    }
+    early.last_event = revision;
+  }
+  return std::nullopt;
 }
 
 void WatchCall::OnCreated(WatchResponse response) {
@@ -303,6 +387,13 @@ void WatchCall::OnCreated(WatchResponse response) {
     const int64_t id = NewId();
     onward_.callers_id[response.watch_id()] = id;
     onward_.members_id[id] = response.watch_id();
+    if (creating_->copy != nullptr) {
+      onward_.early[id] = {creating_->request, creating_->copy};
+      WatchRequest how_far;
+      how_far.mutable_holdfast_mark()->set_watch_id(response.watch_id());
+      how_far.mutable_holdfast_mark()->set_nonce(kOwnNonce);
+      ToMember(how_far);
+    }
     response.set_watch_id(id);
   } else if (creating_->copy != nullptr) {
     return CreateHere();  // the member denies what the copy allows
@@ -352,6 +443,10 @@ void WatchCall::OnEnded(uint64_t number, const Reply& reply) {
   if (away && !reply.sent && wants_leader_) status = server::ToGrpc(server::ErrNoLeader());
   if (had_watches) return End(status);
   parts_.timers.After(kCreateAgainAfter, std::bind_front(WeakStep(&WatchCall::End), status));
+}
+
+void WatchCall::DropOnwardIfIdle() {
+  if (onward_.members_id.empty() && !(creating_ && creating_->at_member)) DropOnward();
 }
 
 void WatchCall::DropOnward() {

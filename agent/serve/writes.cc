@@ -7,6 +7,7 @@
 
 #include <fmt/format.h>
 
+#include "absl/strings/match.h"
 #include "agent/messages.h"
 #include "agent/serve/pass_on.h"
 #include "agent/serve/reads.h"
@@ -45,8 +46,17 @@ void AddWritten(const pb::TxnRequest& txn, std::vector<KeySpan>* keys) {
 // The library's error in the words of a server.
 grpc::Status AsServerWould(const absl::Status& error) {
   if (MaybeCommitted(error)) return server::ToGrpc(server::ErrTimeout());
-  return {static_cast<grpc::StatusCode>(error.code()),
-          internal::ServerSaid(error).value_or(fmt::format("holdfast: {}", base::Message(error)))};
+  const auto code = static_cast<grpc::StatusCode>(error.code());
+  if (const auto said = internal::ServerSaid(error)) return {code, *said};
+  if (absl::IsUnavailable(error)) {
+    if (absl::StrContains(error.message(), "etcdserver: no leader"))
+      return server::ToGrpc(server::ErrNoLeader());
+    return NotSent(error.code(), base::Message(error)).status;
+  }
+  // It took effect, and its answer is lost: to etcd's clients any other code would say that it had
+  // none.
+  return {absl::IsAlreadyExists(error) ? grpc::StatusCode::UNAVAILABLE : code,
+          fmt::format("holdfast: {}", base::Message(error))};
 }
 
 // Agent R5: exactly once, through a change of leader.

@@ -29,6 +29,7 @@ Inheritance Inheritance::Take() {
   unsetenv("LISTEN_FDNAMES");
   const int count = from_predecessor > 0 ? from_predecessor : meant ? from_manager : 0;
   Inheritance inheritance;
+  inheritance.managed = TakeNumber(kManagedVariable) > 0 || (from_predecessor == 0 && count > 0);
   for (int fd = kFirstInherited; fd - kFirstInherited < count; ++fd) {
     struct stat info = {};
     if (fstat(fd, &info) != 0) break;

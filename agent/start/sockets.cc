@@ -102,15 +102,22 @@ absl::Status CannotListen(const ListenerConfig& listener, std::string_view why) 
       fmt::format("cannot listen on {}: {}", listener.Address(), why));
 }
 
-absl::Status SetAccess(const ListenerConfig& listener, std::optional<mode_t> mode) {
+absl::Status SetAccess(const ListenerConfig& listener, std::optional<mode_t> mode,
+                       std::optional<gid_t> group) {
   const char* const path = listener.path.c_str();
-  if (listener.group.has_value() && chown(path, static_cast<uid_t>(-1), *listener.group) != 0) {
+  if (group.has_value() && chown(path, static_cast<uid_t>(-1), *group) != 0) {
     return CannotListen(listener, fmt::format("its group cannot be set: {}", strerror(errno)));
   }
   if (mode.has_value() && chmod(path, *mode) != 0) {
     return CannotListen(listener, fmt::format("its mode cannot be set: {}", strerror(errno)));
   }
   return absl::OkStatus();
+}
+
+// With the defaults too: what the file no longer says no longer holds.
+absl::Status SetAllAccess(const ListenerConfig& listener) {
+  return SetAccess(listener, listener.mode.value_or(ListenerConfig::kDefaultMode),
+                   listener.group.value_or(getegid()));
 }
 
 absl::StatusOr<server::ListenSockets> OpenUnix(const ListenerConfig& listener) {
@@ -127,8 +134,7 @@ absl::StatusOr<server::ListenSockets> OpenUnix(const ListenerConfig& listener) {
                         errno == ENOENT ? "its directory does not exist" : strerror(errno));
   }
   // Before anybody can connect.
-  const absl::Status status =
-      SetAccess(listener, listener.mode.value_or(ListenerConfig::kDefaultMode));
+  absl::Status status = SetAllAccess(listener);
   if (!status.ok()) return status;
   if (listen(socket_fd.get(), SOMAXCONN) != 0) return CannotListen(listener, strerror(errno));
   return server::ListenSockets({socket_fd.Release()});
@@ -151,7 +157,8 @@ bool IsOwn(const ListenerConfig& listener) {
 }  // namespace
 
 absl::StatusOr<std::vector<server::ListenSockets>> OpenSockets(
-    const std::vector<ListenerConfig>& listeners, std::vector<OwnedFd> given, bool by_predecessor) {
+    const std::vector<ListenerConfig>& listeners, std::vector<OwnedFd> given, bool by_predecessor,
+    bool managed) {
   std::vector<std::vector<int>> inherited(listeners.size());
   for (OwnedFd& socket : given) {
     const ListenerConfig place = PlaceOf(socket);
@@ -172,7 +179,9 @@ absl::StatusOr<std::vector<server::ListenSockets>> OpenSockets(
     if (inherited[i].empty()) {
       sockets = listener.is_unix() ? OpenUnix(listener) : OpenTcp(listener);
     } else if (by_predecessor && IsOwn(listener)) {
-      if (absl::Status status = SetAccess(listener, listener.mode); !status.ok()) return status;
+      absl::Status status =
+          managed ? SetAccess(listener, listener.mode, listener.group) : SetAllAccess(listener);
+      if (!status.ok()) return status;
     }
     if (!sockets.ok()) return sockets.status();
     all.push_back(*std::move(sockets));

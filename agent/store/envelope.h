@@ -24,6 +24,8 @@ struct Envelope {
   std::string token = {};                              // the caller's; empty: it has none
   Metadata metadata = {};                              // without a token
   absl::Duration deadline = absl::InfiniteDuration();  // by base::SteadyNow()
+  // The agent asks for itself: callers who take all places must not keep rights from ending.
+  bool own = false;
 
   static Envelope Of(std::string path, Identity identity, const server::CallContext& context);
 };

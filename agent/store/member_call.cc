@@ -30,14 +30,14 @@ MemberCall::MemberCall(Members* members, Envelope envelope, const grpc::ByteBuff
     : members_(*members),
       envelope_(std::move(envelope)),
       request_(request),
-      ticket_(members->Admit(request.Length())),
+      ticket_(envelope_.own ? nullptr : members->Admit(request.Length())),
       done_(std::move(done)) {}
 
 std::shared_ptr<MemberCall> MemberCall::Start(Members* members, Envelope envelope,
                                               const grpc::ByteBuffer& request, OnReply done) {
   std::shared_ptr<MemberCall> call(
       new MemberCall(members, std::move(envelope), request, std::move(done)));
-  call->ticket_ != nullptr ? call->Find() : call->End(Members::NoRoom());
+  call->ticket_ != nullptr || call->envelope_.own ? call->Find() : call->End(Members::NoRoom());
   return call;
 }
 

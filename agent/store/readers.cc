@@ -18,8 +18,8 @@ namespace {
 
 constexpr char kWhoAmIPath[] = "/holdfast.v1.Access/WhoAmI";
 constexpr absl::Duration kWhoAmITimeMax = absl::Seconds(2);
-// A grant is to count soon, and whoever is refused again and again is to cost the store little.
-constexpr absl::Duration kRefusalStandsFor = absl::Milliseconds(250);
+// After a refusal, or no answer: a change is to count soon, and to cost the store little.
+constexpr absl::Duration kAskAgainAfter = absl::Milliseconds(250);
 
 std::string DigestOf(std::string_view token) {
   std::string digest(SHA256_DIGEST_LENGTH, '\0');
@@ -88,10 +88,11 @@ void Readers::Judge(std::string_view token, std::vector<KeySpan> keys, Done done
   bool due = true;
   if (const Known* const known = Use(digest)) {
     verdict = known->Verdict(keys);
-    due = base::SteadyNow() - known->tried_at >=
-          (verdict->ok() ? kRightsStandFor : kRefusalStandsFor);
-    // In an outage nobody waits for the question.
-    if (due && !known->in_vain) verdict.reset();
+    const absl::Duration since = base::SteadyNow() - known->tried_at;
+    due = since >= (verdict->ok() && !known->in_vain ? kRightsStandFor : kAskAgainAfter);
+    // In an outage nobody waits for the question, if the last one has shown that there still is
+    // one.
+    if (known->in_vain ? since >= kRightsStandFor : due) verdict.reset();
   }
   const bool asks = due && asking_.try_emplace(digest).second;
   if (!verdict.has_value())
@@ -107,7 +108,8 @@ void Readers::Ask(std::string_view token, const std::string& digest) {
   MemberCall::Start(&members_,
                     {.path = kWhoAmIPath,
                      .token = std::string(token),
-                     .deadline = base::SteadyNow() + kWhoAmITimeMax},
+                     .deadline = base::SteadyNow() + kWhoAmITimeMax,
+                     .own = true},
                     Encode(request),
                     [this, digest, asked = base::RealClock::Get()->Sample()](const Reply& reply) {
                       OnAnswer(digest, asked, reply);
@@ -128,7 +130,7 @@ void Readers::OnAnswer(const std::string& digest, const base::ClockSample& asked
     known = nullptr;
   }
   // A member that is cut off brings back no right that another one has ended.
-  if (answered && (known == nullptr || told.Age() <= known->Age() + kRefusalStandsFor)) {
+  if (answered && (known == nullptr || told.Age() <= known->Age() + kAskAgainAfter)) {
     known = Remember(std::move(told));
   }
   if (known != nullptr) {

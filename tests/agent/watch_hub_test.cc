@@ -210,6 +210,38 @@ TEST_F(Hub, APredecessorsEventsCountOnlyIfTheyLeadUpToTheRing) {
   }
 }
 
+TEST_F(Hub, AWatchThatHeardNothingCanResumeAtTheRevisionOfItsCreated) {
+  FakePrefix a(&hub_, /*checked=*/true);
+  a.Send("/a/x", "loaded");
+  a.Load(11);
+  a.Accept();
+  auto cut_off = std::make_unique<WatchHub::Stream>(&hub_, [] {});
+  ASSERT_TRUE(cut_off->Create(a.topic(), 1, OfPrefix("/a/")).ok());
+  EXPECT_THAT(Heard(*cut_off), ElementsAre("1@11 created"));
+  v1::AgentEstate::Ring estate;
+  hub_.Bequeath(a.topic(), &estate);
+  EXPECT_EQ(estate.first(), 11);
+  EXPECT_EQ(estate.events_size(), 1);
+  Watch(a, 1, OfPrefix("/a/", 11));
+  EXPECT_THAT(Heard(stream_), ElementsAre("1@11 canceled 12")) << "this one is somebody else";
+  cut_off.reset();
+  Watch(a, 2, OfPrefix("/a/", 11));
+  EXPECT_THAT(Heard(stream_), ElementsAre("2@11 /a/x=loaded"));
+}
+
+TEST_F(Hub, ASuccessorMustReachTheLastChangeUnderAnOperatorsFileToo) {
+  FakePrefix a(&hub_);
+  a.Skip(1);
+  a.Override("/a/x");
+  v1::AgentEstate::Ring estate;
+  hub_.Bequeath(a.topic(), &estate);
+  EXPECT_EQ(estate.changed_at(), 10);
+  a.Send("/a/y", "new");
+  a.Accept();
+  hub_.Bequeath(a.topic(), &estate);
+  EXPECT_EQ(estate.changed_at(), 12);
+}
+
 // A client believes all that it is told: that it has every event up to each revision in a header.
 TEST(HubModel, EachEventOnceAndInOrderOrTheWordToListAnew) {
   const char* const given = getenv("HOLDFAST_SEED");

@@ -42,7 +42,9 @@ class FakePrefix {
       event->mutable_kv()->set_key(key);
       event->mutable_kv()->set_value(value);
       event->mutable_kv()->set_mod_revision(head_);
-      value.empty() ? store_.Delete(key) : store_.Put({.key = key, .value = value});
+      value.empty()
+          ? store_.Delete(key)
+          : store_.Put({.key = key, .value = value, .mod_revision = static_cast<uint64_t>(head_)});
     }
     hub_.OnEvents(topic_, response);
   }

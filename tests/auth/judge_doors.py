@@ -67,9 +67,11 @@ class Member:
         threading.Thread(target=self._listen, daemon=True).start()
 
     def _listen(self):
+        awaited = {"published", "ready to serve"}  # by two threads, in either order
         for line in self.process.stderr:
             self.log.append(line)
-            if "published" in line:
+            awaited = {words for words in awaited if words not in line}
+            if not awaited:
                 self.ready.set()
         self.ready.set()
 

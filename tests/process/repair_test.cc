@@ -11,6 +11,7 @@
 #include <fmt/format.h>
 
 #include "base/rng.h"
+#include "bench/cluster/endpoint.h"
 #include "tests/process/process_util.h"
 
 namespace holdfast {
@@ -400,6 +401,16 @@ TEST(LastResort, OneOfThreeGoesOnAsANewIncarnation) {
 
   // The old members come back with their data: the new incarnation does not hear them, nor they it.
   for (const int old : {1, 2}) ASSERT_TRUE(cluster->Restart(old).ok());
+  // Else the writes may be over, and the two killed, before they have said a word.
+  const auto back_or_ended = [&](int old) {
+    return !cluster->Running(old) ||
+           bench::GetEndpointStatus(cluster->endpoint(old), absl::Seconds(5)).ok();
+  };
+  ASSERT_TRUE(Eventually([&] {
+    const bool first = back_or_ended(1);
+    return back_or_ended(2) && first;  // both are looked at: Running() reaps
+  })) << cluster->LogTail(1)
+      << cluster->LogTail(2);
   for (int i = 0; i < 20; ++i) {
     ASSERT_TRUE(client->Put("/c", std::to_string(i), {.deadline = kGiveUp}).ok());
   }

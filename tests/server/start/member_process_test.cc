@@ -79,6 +79,10 @@ class MemberProcessTest : public testing::Test {
   bool HasRole(int asked, int i, const std::string& role) {
     return Eventually([&] { return Row(asked, i)[6] == role; });
   }
+  // Before it has told the others that it runs, they cannot tell a lost disk from a first start.
+  bool KnownAsStarted(int asked, int i) {
+    return Eventually([&] { return Row(asked, i)[1] == "started"; });
+  }
   bool Ended(int i) {
     return Eventually([&] { return !cluster_->Running(i); });
   }
@@ -157,6 +161,7 @@ TEST_F(MemberProcessTest, AMemberThatLostItsDiskIsReplaced) {
   ASSERT_NO_FATAL_FAILURE(StartCluster(3));
   ASSERT_EQ(Ctl(0, "put k v").exit_code, 0);
   const std::string old_id = IdOf(2);
+  ASSERT_TRUE(KnownAsStarted(0, 2));
   ASSERT_TRUE(cluster_->Kill(2).ok());
   ASSERT_TRUE(cluster_->Wipe(2).ok());
   // However it is started, it says what to do. (With --repair=auto it does that itself.)
@@ -191,6 +196,7 @@ TEST_F(MemberProcessTest, AnAmnesiacThatStartsFirstIsLetInByNobody) {
   ASSERT_NO_FATAL_FAILURE(StartCluster(3));
   ASSERT_EQ(Ctl(0, "put k v").exit_code, 0);
   const std::string old_id = IdOf(2);
+  for (const int asked : {0, 1}) ASSERT_TRUE(KnownAsStarted(asked, 2));
   for (int i = 0; i < 3; ++i) ASSERT_TRUE(cluster_->Kill(i).ok());
   ASSERT_TRUE(cluster_->Wipe(2).ok());
   ASSERT_TRUE(cluster_->Restart(2, {"--initial-cluster-state=new"}).ok());
