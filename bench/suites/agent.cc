@@ -68,9 +68,9 @@ absl::Status MeasureAgentMemory(const AgentSite& site, const char* title, const 
   if (!agent.ok()) return agent.status();
   absl::Status status = UseAgent(site, **agent, site.Shape(prefix), keys);
   if (!status.ok()) return status;
-  // Until the copy is on disk.
+  // Until the copy is on disk, and the agent has given back what its load needed: that takes 2 s.
   status = SleepUntilQuiet({(*agent)->pid()}, kAgentSettleLimit, site.cancelled,
-                           std::max(site.options.warmup, kBrieflyQuiet))
+                           std::max(3 * site.options.warmup, kBrieflyQuiet))
                .status();
   if (!status.ok()) return status;
   const absl::StatusOr<ProcessUsage> usage = ReadProcessUsage((*agent)->pid());

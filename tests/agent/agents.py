@@ -19,7 +19,7 @@ sys.path += [str(SOURCE / "tests" / folder) for folder in ("peers", "auth", "tls
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # children only exec
 
 import members
-from calls import NOT_SENT, Client, Refusal, load_api
+from calls import NOT_SENT, Client, Refusal, fetch, load_api
 from members import PATIENCE, eventually
 from stand_ins import Line, Relay
 
@@ -241,6 +241,9 @@ class Agent:
                     once(lambda: client.get(one["prefix"]).consistency == "linearizable")
             eventually(lambda: reaches_a_member(client))
         return self
+
+    def await_watches(self, count: int) -> None:
+        eventually(lambda: f"\nholdfast_agent_watches {count}\n" in fetch(self.address, "/metrics").text)
 
     def revision_on_disk(self, name: str = "/config/") -> int:
         shown = run("holdfastctl", "cache", "show", self.disk, "--prefix", name, "-w", "json").stdout

@@ -57,6 +57,12 @@ class Checks(WithStore):
         self.store.put("/config/large", "x" * 1_000_000)
         self.assertEqual(self.agent(prefix(check=["/bin/true"])).client().local(KEY).value, "good")
 
+    def test_a_read_waits_for_a_slow_check(self) -> None:
+        client = self.agent(prefix(check=[self.script("check", "if grep -q bmV3; then sleep 1.5; fi")])).client()
+        self.store.put(KEY, "new")  # bmV3
+        answer = client.get(KEY)
+        self.assertEqual((answer.value, answer.consistency), ("new", "linearizable"))
+
     def test_the_check_of_the_manual(self) -> None:
         check = Path(self.script("check", ""))
         check.write_text(re.search(r"(?s)```python\n(.*?)```", (SOURCE / "docs/agent.md").read_text("utf-8"))[1])
@@ -429,6 +435,17 @@ class HandOver(WithStore):
             agent.await_predecessors()
             reads.go_on(5)
         self.assertEqual(client.watch(KEY, start_revision=events[0][0]).events(events[-1][0]), events)
+
+    def test_what_came_beneath_the_operators_file_is_not_given_up_in_an_outage(self) -> None:
+        agent = self.agent()
+        client = agent.client()
+        agent.override("--put", "/config/forced=1", "--note", "a")
+        eventually(lambda: client.local("/config/forced").value == "1")
+        self.store.put(KEY, "newest")
+        eventually(lambda: client.local(KEY).value == "newest")
+        self.kill_store()
+        self.assertIn("neither the disk nor the store gives it", agent.try_reload())
+        self.assertEqual(client.local("/config/").values, {"/config/forced": "1", KEY: "newest"})
 
     def test_a_reload_that_fails_changes_nothing(self) -> None:
         agent = self.new_agent()

@@ -165,6 +165,22 @@ class WhoAnswers(AgentTest):
             listed |= page.values
         self.assertEqual(listed, values)
 
+    def test_a_page_with_a_lease_is_as_alive_as_the_copy(self) -> None:
+        lease = self.store.lease()
+        for key in ("/config/0", "/config/1"):
+            self.store.put(key, "alive", lease=lease)
+        client = self.agent().client()
+        revision = client.local("/config/", limit=1).revision
+        now, begin = self.store.put(KEY, "later"), time.monotonic()
+        eventually(lambda: client.local(KEY).revision == now)
+
+        def is_served() -> float:
+            page = client.get("/config/1", revision=revision)
+            self.assertEqual((page.value, page.of_copy), ("alive", True))
+            return time.monotonic() - begin
+
+        eventually(lambda: is_served() > 3.5)  # R3's limit is 3 s
+
     def test_member_list_keeps_a_client_at_its_listener(self) -> None:
         agent = self.new_agent()
         second = agent.listen()
@@ -282,7 +298,7 @@ class Linearizable(BehindARelay):
 
     def test_a_question_that_is_under_way_does_not_count_for_who_comes_later(self) -> None:
         questions = self.mock.hold("Range")
-        self.reader.begin("Range", **span(KEY))
+        early = self.reader.begin("Range", **span(KEY))  # a call that nobody holds is canceled
         self.assertTrue(questions.reached.wait(PATIENCE))
         self.mock.hold("Watch")
         revision = self.store.put(KEY, "new")
@@ -290,6 +306,7 @@ class Linearizable(BehindARelay):
         self.assertEqual(self.reader.local(KEY).value, "old")  # behind it on one connection
         questions.open()
         self.confirmed(late(), "new", revision)
+        early()
 
     def test_a_store_that_is_silent_costs_few_questions(self) -> None:
         self.mock.hold("Range")

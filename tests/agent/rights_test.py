@@ -259,6 +259,21 @@ class ByToken(WithUsers):
         revision = self.store.put(KEY, "later")
         self.assertEqual(untouched.events(revision), [(revision, KEY, "later")])
 
+    def test_an_outage_that_is_over_keeps_no_right_alive(self) -> None:
+        """Once `clock` is denied, more time has passed than an answer stands for."""
+        idle, clock = self.caller("alice"), self.caller("alice")
+        self.assertEqual(idle.local(KEY).value, "plain")
+        self.cable.cut()
+        self.subject.reload()  # a successor asks anew, here in vain
+        self.subject.await_predecessors()
+        self.assertEqual(idle.local(KEY).value, "plain")
+        self.cable.mend()
+        once(lambda: clock.local(KEY))
+        self.store.ask("UserRevokeRole", name="alice", role="alice")
+        eventually(lambda: refusal_of(lambda: clock.local(KEY)))
+        with self.refused("PERMISSION_DENIED", DENIED):
+            idle.local(KEY)
+
     def test_rights_are_no_older_than_their_limits_also_at_a_successor(self) -> None:
         limit = 2  # seconds
         self.add_role("bob", "limited", "/config/")
@@ -310,6 +325,16 @@ class Listeners(AgentTest):
         page = fetch(others, "/v3/kv/range", read)
         self.assertEqual((page.status, page.json["message"]), (403, DENIED))
         self.assertEqual(self.store.get(KEY).value, "plain")
+
+    def test_a_mode_that_is_taken_out_of_the_file_is_gone_after_a_reload(self) -> None:
+        agent, path = self.new_agent(), self.folder / "socket"
+        agent.listen(address=f"unix:{path}", mode="0666")
+        agent.start()
+        self.assertEqual(path.stat().st_mode & 0o777, 0o666)
+        del agent.settings["listen"][-1]["mode"]
+        agent.write()
+        agent.reload()
+        self.assertEqual(path.stat().st_mode & 0o777, 0o660)
 
     def test_by_token_without_auth_lets_everybody_read(self) -> None:
         address = self.subject.listen(readers="by-token")

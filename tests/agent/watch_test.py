@@ -8,10 +8,11 @@ watch_test.py BUILD_DIR SOURCE_DIR [--rounds=N] [TEST...]     (built: holdfast-a
 
 import contextlib
 import random
+import subprocess
 import sys
 import time
 
-from agents import NO_GUARDS, AgentTest, Loops, eventually, holdfastctl, main, once, prefix
+from agents import ENVIRONMENT, NO_GUARDS, AgentTest, Loops, eventually, holdfastctl, main, once, prefix
 
 from calls import HAS_LEADER, NO_LEADER, span, told
 from watch_model import Follower, History
@@ -122,15 +123,46 @@ class Ring(Watching):
         third = self.shown(client, self.store.put(KEY, "third"))
         self.assertEqual(passed.events(third),
                          [(self.first, KEY, "first"), (second, KEY, "second"), (third, KEY, "third")])
+        eventually(lambda: self.watchers() == 1)  # it has moved to the ring
         line.cut()
-        with self.refused("UNAVAILABLE"):
-            passed.next()
         self.await_no_member(client)
         stream = client.watches()
         stream.ask(KEY, start_revision=self.first)
         self.assertEqual(stream.canceled().compact_revision, third)
         stream.create(KEY, start_revision=third)
         self.assertEqual(stream.events(third), [(third, KEY, "third")])
+        line.mend()
+        fourth = self.store.put(KEY, "fourth")
+        self.assertEqual(passed.events(fourth), [(fourth, KEY, "fourth")])
+
+    def test_a_start_before_the_ring_leads_past_no_guard(self) -> None:
+        last = self.store.put_all({f"/config/many/{number:02}": "1" for number in range(20)})
+        client = self.agent().client()
+        watch = client.watch("/config/", start_revision=self.first)
+        self.assertEqual(len(watch.events(last)), 21)
+        self.store.delete("/config/many/")
+        eventually(lambda: client.local(KEY).consistency == "held")
+        watch.send(progress_request={})
+        answer = watch.next()
+        self.assertEqual((list(answer.events), answer.header.revision), ([], last))
+
+    def test_etcdctl_on_a_quiet_store_outlasts_a_reload(self) -> None:
+        """W2: it resumes at the revision of its `created`, which is before the ring."""
+        for terms in ({}, {"check": ["/bin/true"]}):
+            agent = self.agent(prefix(**terms))
+            with subprocess.Popen(["etcdctl", "--endpoints", agent.address, "watch", "/config/quiet"], text=True,
+                                  env=ENVIRONMENT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as etcdctl:
+                try:
+                    agent.await_watches(1)
+                    agent.reload()
+                    agent.await_predecessors()
+                    agent.await_watches(1)
+                    self.store.put("/config/quiet", "heard")
+                    self.assertEqual([etcdctl.stdout.readline() for _ in range(3)],
+                                     ["PUT\n", "/config/quiet\n", "heard\n"])
+                finally:
+                    etcdctl.kill()
+            self.store.delete("/config/quiet")
 
     def test_the_ring_outlasts_a_compaction_and_a_stop_but_not_a_kill(self) -> None:
         agent = self.agent()
@@ -199,6 +231,17 @@ class Streams(Watching):
             self.assertEqual(stream.canceled().watch_id, ids.pop(key))
             all_hear(f"without {key}")
         eventually(lambda: self.watchers() == 1)
+
+    def test_an_id_is_free_right_behind_its_cancel(self) -> None:
+        stream = self.agent().client().watches()
+        stream.create("/other", watch_id=7)
+        stream.send(cancel_request={"watch_id": 7})
+        stream.ask("/another", watch_id=7)
+        answers = stream.next(), stream.next()
+        self.assertEqual([(answer.watch_id, answer.created, answer.canceled) for answer in answers],
+                         [(7, False, True), (7, True, False)])
+        revision = self.store.put_all({"/other": "1", "/another": "2"})
+        self.assertEqual(stream.events(revision), [(revision, "/another", "2")])
 
     def test_a_stream_goes_on_after_a_compaction(self) -> None:
         self.store.put(KEY, "second")
