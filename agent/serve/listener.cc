@@ -111,8 +111,9 @@ class Listener::Door {
     http2.limits.max_message_bytes = http.max_body_bytes;
     http2.refusals = refusals;
     auto started = server::Http2Server::Start(http2);
-    if (started.ok()) http2_ = *std::move(started);
-    return started.status();
+    if (!started.ok()) return started.status();
+    http2_ = *std::move(started);
+    return absl::OkStatus();
   }
 
   server::HttpServer& http1() const { return *http1_; }
@@ -226,8 +227,9 @@ absl::Status Listener::Accept(server::ListenSockets sockets) {
   std::vector<server::ClientAcceptor::Port> ports;
   ports.push_back({std::move(sockets)});
   auto acceptor = server::ClientAcceptor::Start(options, std::move(ports));
-  if (acceptor.ok()) acceptor_ = *std::move(acceptor);
-  return acceptor.status();
+  if (!acceptor.ok()) return acceptor.status();
+  acceptor_ = *std::move(acceptor);
+  return absl::OkStatus();
 }
 
 uint32_t Listener::callers() const {

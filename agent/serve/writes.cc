@@ -61,8 +61,8 @@ grpc::Status AsServerWould(const absl::Status& error) {
 
 // Agent R5: exactly once, through a change of leader.
 template <class Response>
-void WriteInSession(const Parts& parts, const Call& call, internal::Method method, std::string body,
-                    OnReply then) {
+void WriteInSession(const Parts& parts, const Call& call, internal::Method method,
+                    std::string&& body, OnReply then) {
   Members::Ticket ticket = parts.members.Admit(body.size());
   if (ticket == nullptr) return std::move(then)(Members::NoRoom());
   const auto response = std::make_shared<Response>();

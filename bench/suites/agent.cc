@@ -217,8 +217,8 @@ absl::Status MeasureAgentWatches(const AgentSite& site, Turn& turn) {
       if (!status.ok()) return status;
     }
     // The same order in every turn.
-    std::ranges::stable_partition(
-        table.metrics, [](const Metric& metric) { return metric.name.starts_with("member"); });
+    std::stable_partition(table.metrics.begin(), table.metrics.end(),
+                          [](const Metric& metric) { return metric.name.starts_with("member"); });
     turn.tables.push_back(std::move(table));
   }
   return absl::OkStatus();

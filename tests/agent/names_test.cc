@@ -74,7 +74,7 @@ TEST(MemberList, LeadsNoClientAwayFromTheAgent) {
 
 TEST(ByToken, KeysMustLieInTheUnionOfTheRolesThatAreYoungEnough) {
   v1::WhoAmIResponse rights;
-  const auto code = [&rights](KeySpan keys, int age_ms = 0) {
+  const auto code = [&rights](const KeySpan& keys, int age_ms = 0) {
     return MayRead(rights, absl::Milliseconds(age_ms), keys).code();
   };
   EXPECT_EQ(code({"a", ""}), absl::StatusCode::kOk) << "auth is off";
