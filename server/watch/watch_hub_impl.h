@@ -114,6 +114,8 @@ class WatchHubImpl : public WatchHub {
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   // watch_stream.cc.
+  // For the answer to a request: not below what any answer of this member has shown.
+  int64_t Newest() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Status CheckCreate(const StreamState& stream, const WatchRange& range,
                            const etcdserverpb::WatchCreateRequest& request) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);

@@ -123,6 +123,10 @@ void StreamState::Close() { hub->Close(*this); }
 
 // --- requests ---
 
+int64_t WatchHubImpl::Newest() const {
+  return std::max(machine_->applied_state().revision, dispatched_);
+}
+
 absl::Status WatchHubImpl::CheckCreate(const StreamState& stream, const WatchRange& range,
                                        const WatchCreateRequest& request) const {
   // etcd's texts, which have no prefix here.
@@ -156,7 +160,6 @@ void WatchHubImpl::Create(StreamState& stream, const WatchCreateRequest& request
     terms.no_put |= filter == WatchCreateRequest::NOPUT;
     terms.no_delete |= filter == WatchCreateRequest::NODELETE;
   }
-  const int64_t applied = machine_->applied_state().revision;
   Sinks sinks;
   bool behind = false;
   {
@@ -175,8 +178,7 @@ void WatchHubImpl::Create(StreamState& stream, const WatchCreateRequest& request
       stream.key_bytes += watch->key_bytes();
       watches_.fetch_add(1);
       if (terms.prev_kv) previous_watches_.fetch_add(1);
-      // Not below what any answer of this member has shown: that is the past.
-      const int64_t now = std::max(applied, dispatched_);
+      const int64_t now = Newest();
       WatchResponse created;
       created.set_created(true);
       PushControl(stream, terms.id, now, created);
@@ -186,7 +188,7 @@ void WatchHubImpl::Create(StreamState& stream, const WatchCreateRequest& request
     } else if (admitted) {
       PushRefusal(stream, checked);
     }
-    behind = dispatched_ < applied;
+    behind = dispatched_ < Newest();
     sinks = TakeSinks();
   }
   Wake(sinks);
@@ -209,7 +211,7 @@ void WatchHubImpl::PushRefusal(StreamState& stream, const absl::Status& why) {
   response.set_created(true);
   response.set_canceled(true);
   response.set_cancel_reason(std::string(base::Message(why)));
-  PushControl(stream, kNoWatch, dispatched_, response);
+  PushControl(stream, kNoWatch, Newest(), response);
 }
 
 void WatchHubImpl::Cancel(StreamState& stream, int64_t watch_id) {
@@ -220,7 +222,7 @@ void WatchHubImpl::Cancel(StreamState& stream, int64_t watch_id) {
     Forget(stream, watch_id);
     WatchResponse response;
     response.set_canceled(true);
-    PushControl(stream, watch_id, dispatched_, response);
+    PushControl(stream, watch_id, Newest(), response);
     AnswerProgress();
     sinks = TakeSinks();
   }

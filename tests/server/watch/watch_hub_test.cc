@@ -187,6 +187,18 @@ TEST_F(WatchHubTest, IdsAreTheStreamsOwn) {
   EXPECT_THAT(Lines(*other), ElementsAre("header { revision: 1 } created: true"));
 }
 
+TEST_F(WatchHubTest, NoAnswerTellsOfThePastWhileDispatchIsBehind) {
+  const auto stream = world_.Open();
+  world_.Put("a");
+  world_.Put("a");
+  stream->Send("create_request { key: 'a' }");
+  stream->Send("create_request { key: 'b' range_end: 'b' }");
+  stream->Send("cancel_request { watch_id: 0 }");
+  std::vector<int64_t> revisions;
+  for (const WatchResponse& r : stream->TakeAll()) revisions.push_back(r.header().revision());
+  EXPECT_THAT(revisions, ElementsAre(3, 3, 3));
+}
+
 TEST_F(WatchHubTest, WhatCannotBeWatchedIsCreatedAndCanceled) {
   const auto stream = world_.Open();
   stream->Send("create_request { key: 'b' range_end: 'b' }");
