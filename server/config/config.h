@@ -58,6 +58,7 @@ struct Config {
   static constexpr uint64_t kMirrorLoadsMax = 4096;
   static constexpr uint64_t kCacheBytesMin = uint64_t{1} << 20;
   static constexpr uint64_t kCacheBytesMax = uint64_t{1} << 42;
+  static constexpr uint64_t kHistoryBytesMax = uint64_t{1} << 42;
   static constexpr uint64_t kClientConnectionsMin = 16;
   static constexpr uint64_t kClientConnectionsMax = 1'000'000;
   // Every voter more makes each write wait for more of them; learners only cost the leader's
@@ -110,6 +111,7 @@ struct Config {
   std::string auto_compaction_mode;
   std::string auto_compaction_retention;
   CompactionPolicy compaction;
+  uint64_t history_bytes = uint64_t{1} << 30;  // kept besides by the default policy (Changes H10)
   absl::Duration watch_progress_interval = absl::Minutes(10);
   absl::Duration session_ttl = absl::Hours(1);
   std::string log_level = "info";
@@ -118,6 +120,7 @@ struct Config {
   // The last resort when a majority is lost for good: start from this member's data alone.
   bool force_new_cluster = false;
 
+  bool ui = true;  // the operators' page, at /ui/
   ClientTransport client_transport = ClientTransport::kWire;
   // These count only if ServesTls() (TLS T1).
   TlsOptions client_tls;

@@ -261,6 +261,8 @@ constexpr Flag kFlags[] = {
        return SetWord(v, kClientTransports, &c->client_transport);
      },
      NamesOf<kClientTransports>},
+    {"ui", kYesOrNo, "Serve the operators' page at /ui/ on the client port (default: true)",
+     [](std::string_view v, Config* c) { return SetBool(v, &c->ui); }, NamesOf<kTruths>},
     {"listen-metrics-urls", kUrls,
      "Where else to serve /metrics, /health, /livez, /readyz and /version, and nothing besides "
      "(default: none; the client port serves them in any case)",
@@ -358,8 +360,14 @@ constexpr Flag kFlags[] = {
      NamesOf<kCompactionModes>},
     {"auto-compaction-retention", "N",
      "History to keep: hours, a time such as 10m, or a number of revisions; 0: all of it (default: "
-     "15 minutes and 100000 revisions, whichever is more)",
+     "15 minutes, 100000 revisions or --history-bytes, whichever is most)",
      [](std::string_view v, Config* c) { return SetText(v, &c->auto_compaction_retention); }},
+    {"history-bytes", "BYTES",
+     "Without --auto-compaction-retention, nothing is compacted while the history takes less; "
+     "lowered on a small or full disk and under a quota (default: 1073741824)",
+     [](std::string_view v, Config* c) {
+       return SetSize(v, 0, Config::kHistoryBytesMax, &c->history_bytes);
+     }},
     {"watch-progress-notify-interval", "DURATION",
      "How often watches that ask for it are told of progress, at least 100ms (default: 10m)",
      [](std::string_view v, Config* c) { return SetDuration(v, &c->watch_progress_interval); }},

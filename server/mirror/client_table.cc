@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <utility>
+#include <vector>
 
 #include "base/strings.h"
 
@@ -64,16 +65,14 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
   Expire();
   const auto known = lookup_.find(id);
   const bool is_known = known != lookup_.end();
-  refusals_ += NewRefusals(is_known ? &known->second->report : nullptr, report);
+  refusals_ += NewRefusals(is_known ? &(*known->second)->report : nullptr, report);
   if (is_known) Remove(known->second);
   if (report.leaving()) return absl::OkStatus();
-  Client& client = clients_.emplace_front();
-  client.bytes = report.ByteSizeLong() + peer.size() + kEntryBytes;
-  client.report = std::move(report);
-  client.peer = peer;
-  client.heard = options_.clock->Sample();
+  const size_t bytes = report.ByteSizeLong() + peer.size() + kEntryBytes;
+  clients_.push_front(std::make_shared<Client>(
+      Client{std::move(report), std::string(peer), bytes, options_.clock->Sample()}));
   lookup_[id] = clients_.begin();
-  bytes_ += client.bytes;
+  bytes_ += bytes;
   while (clients_.size() > options_.clients || bytes_ > options_.bytes) {
     Remove(std::prev(clients_.end()));
   }
@@ -81,14 +80,14 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
 }
 
 void ClientTable::Remove(Clients::iterator client) {
-  bytes_ -= client->bytes;
-  lookup_.erase(client->report.client_id());
+  bytes_ -= (*client)->bytes;
+  lookup_.erase((*client)->report.client_id());
   clients_.erase(client);
 }
 
 void ClientTable::Expire() {
   const base::ClockSample now = options_.clock->Sample();
-  while (!clients_.empty() && base::Elapsed(clients_.back().heard, now) > options_.forget_after) {
+  while (!clients_.empty() && base::Elapsed(clients_.back()->heard, now) > options_.forget_after) {
     Remove(std::prev(clients_.end()));
   }
 }
@@ -108,15 +107,24 @@ uint64_t ClientTable::NewRefusals(const v1::ReportRequest* before, const v1::Rep
 }
 
 void ClientTable::Fill(v1::ClientsResponse* response) {
-  std::lock_guard lock(mutex_);
-  Expire();
-  const base::ClockSample now = options_.clock->Sample();
-  for (const Client& client : clients_) {
+  Visit([response](const v1::ReportRequest& report, std::string_view peer, absl::Duration ago) {
     v1::ClientsResponse::Client* out = response->add_clients();
-    *out->mutable_report() = client.report;
-    out->set_peer(client.peer);
-    out->set_heard_ms_ago(
-        static_cast<uint64_t>(absl::ToInt64Milliseconds(base::Elapsed(client.heard, now))));
+    *out->mutable_report() = report;
+    out->set_peer(std::string(peer));
+    out->set_heard_ms_ago(static_cast<uint64_t>(absl::ToInt64Milliseconds(ago)));
+  });
+}
+
+void ClientTable::Visit(const Visitor& visit) {
+  std::vector<std::shared_ptr<const Client>> all;
+  {
+    std::lock_guard lock(mutex_);
+    Expire();
+    all.assign(clients_.begin(), clients_.end());
+  }
+  const base::ClockSample now = options_.clock->Sample();
+  for (const auto& client : all) {
+    visit(client->report, client->peer, base::Elapsed(client->heard, now));
   }
 }
 
@@ -124,8 +132,8 @@ std::array<uint64_t, ClientTable::kLinks.size()> ClientTable::CountByLink() {
   std::lock_guard lock(mutex_);
   Expire();
   std::array<uint64_t, kLinks.size()> counts{};
-  for (const Client& client : clients_) {
-    for (const v1::PrefixReport& prefix : client.report.prefixes()) {
+  for (const auto& client : clients_) {
+    for (const v1::PrefixReport& prefix : client->report.prefixes()) {
       ++counts[LinkIndex(prefix.link())];
     }
   }

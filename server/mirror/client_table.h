@@ -10,7 +10,9 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <list>
+#include <memory>
 #include <mutex>
 #include <string>
 #include <string_view>
@@ -43,6 +45,11 @@ class ClientTable {
   // The longest-known last.
   void Fill(v1::ClientsResponse* response);
 
+  // In the same order. No report waits for `visit`.
+  using Visitor = std::function<void(const v1::ReportRequest& report, std::string_view peer,
+                                     absl::Duration heard_ago)>;
+  void Visit(const Visitor& visit);
+
   // The links that are told apart; everything else counts as `other`.
   static constexpr std::array<std::string_view, 7> kLinks = {
       "connecting", "live", "jeopardy", "stale", "expired", "recovering", "other"};
@@ -59,7 +66,8 @@ class ClientTable {
     size_t bytes = 0;
     base::ClockSample heard = {};
   };
-  using Clients = std::list<Client>;  // the last heard first
+  // The last heard first. Shared with those who visit.
+  using Clients = std::list<std::shared_ptr<const Client>>;
 
   void Remove(Clients::iterator client);
   void Expire();

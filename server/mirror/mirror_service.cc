@@ -33,6 +33,7 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
 
   RpcService* service() override { return this; }
   const Counters& counters() const override { return host_.counters; }
+  ClientTable* client_table() override { return &clients_; }
   uint64_t scans() const override { return host_.summaries.scans(); }
   int snapshots_under_way() const override {
     return host_.WithAdmission([](LoadAdmission& admission) {

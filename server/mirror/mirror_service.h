@@ -53,6 +53,9 @@ class MirrorService : public Component {
     absl::Duration stall_max = absl::Seconds(30);
     int scan_threads = 2;
     ClientTable::Options clients = {};
+    // A copy from before this revision is not resumed, though the history may be there: so far
+    // behind, a digest is cheaper (Changes H10). Does not block. Null: the history alone decides.
+    std::function<int64_t()> resume_from = nullptr;
     absl::Duration keep_summaries = absl::Seconds(2);
     uint64_t seed = 0;
     // A read met rot: the process must stop. Null (tests only): the error is the answer.
@@ -75,6 +78,7 @@ class MirrorService : public Component {
   // To be registered with the server that listens on the client address.
   virtual RpcService* service() = 0;
   virtual const Counters& counters() const = 0;
+  virtual ClientTable* client_table() = 0;
   virtual uint64_t scans() const = 0;  // of prefixes, begun
   virtual int snapshots_under_way() const = 0;
 
