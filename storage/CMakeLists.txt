@@ -4,7 +4,7 @@ add_library(holdfast_damage STATIC damage.cc)
 target_link_libraries(holdfast_damage PUBLIC holdfast_base)
 add_library(holdfast_mvcc STATIC
   mvcc_record_cache.cc
-  mvcc_codec.cc mvcc_database.cc mvcc_import.cc mvcc_options.cc mvcc_overlay.cc mvcc_range.cc mvcc_reader.cc mvcc_rewrite.cc
+  mvcc_codec.cc mvcc_database.cc mvcc_import.cc mvcc_notes.cc mvcc_options.cc mvcc_overlay.cc mvcc_range.cc mvcc_reader.cc mvcc_rewrite.cc
   mvcc_store.cc mvcc_view.cc mvcc_writer.cc)
 target_link_libraries(holdfast_mvcc
   PUBLIC holdfast_damage holdfast_base PRIVATE RocksDB::rocksdb-shared)

@@ -10,20 +10,6 @@ constexpr char kLiveKind = 'L';
 constexpr char kTombstoneKind = 'T';
 constexpr size_t kAppliedStateBytes = 4 * 8;
 
-bool TakeVarint(std::string_view* in, uint64_t* value) {
-  uint64_t result = 0;
-  for (size_t i = 0; i < in->size() && i < kVarintBytesMax; ++i) {
-    const auto byte = static_cast<uint8_t>((*in)[i]);
-    result |= static_cast<uint64_t>(byte & 0x7f) << (7 * i);
-    if (byte < 0x80) {
-      in->remove_prefix(i + 1);
-      *value = result;
-      return true;
-    }
-  }
-  return false;
-}
-
 bool TakeInt64(std::string_view* in, int64_t* value) {
   uint64_t bits = 0;
   if (!TakeVarint(in, &bits)) return false;
@@ -38,6 +24,22 @@ bool TakeUint32(std::string_view* in, uint32_t* value) {
   return true;
 }
 
+}  // namespace
+
+bool TakeVarint(std::string_view* in, uint64_t* value) {
+  uint64_t result = 0;
+  for (size_t i = 0; i < in->size() && i < kVarintBytesMax; ++i) {
+    const auto byte = static_cast<uint8_t>((*in)[i]);
+    result |= static_cast<uint64_t>(byte & 0x7f) << (7 * i);
+    if (byte < 0x80) {
+      in->remove_prefix(i + 1);
+      *value = result;
+      return true;
+    }
+  }
+  return false;
+}
+
 bool TakeSized(std::string_view* in, std::string_view* part) {
   uint64_t size = 0;
   if (!TakeVarint(in, &size) || size > in->size()) return false;
@@ -45,8 +47,6 @@ bool TakeSized(std::string_view* in, std::string_view* part) {
   in->remove_prefix(size);
   return true;
 }
-
-}  // namespace
 
 size_t EncodeVarint(uint64_t value, char* out) {
   size_t n = 0;

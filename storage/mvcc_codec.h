@@ -5,7 +5,8 @@
 //   history:  main (8 bytes, big endian), sub (4 bytes, big endian) ->
 //             key length, key, record length, record after the event, record before it (or nothing)
 //   meta:     kOwnMetaPrefix + name -> the store's; kUserMetaPrefix + key -> the state machine's;
-//             kLeasePrefix + lease (8 bytes, big endian) + key -> nothing: the key is attached
+//             kLeasePrefix + lease (8 bytes, big endian) + key -> nothing: the key is attached;
+//             kNotesPrefix: storage/mvcc_notes.h
 //
 // Integers inside values are varints (7 bits a byte, low first). A history entry holds both records
 // in exactly the form of `current`: an undo step is a decode and nothing else.
@@ -30,6 +31,7 @@ inline constexpr uint32_t kFormatVersion = 2;
 inline constexpr char kOwnMetaPrefix = '\0';
 inline constexpr char kUserMetaPrefix = '\1';
 inline constexpr char kLeasePrefix = '\2';
+inline constexpr char kNotesPrefix = '\3';
 inline constexpr std::string_view kFormatKey{"\0format", 7};
 inline constexpr std::string_view kAppliedKey{"\0applied", 8};
 
@@ -61,6 +63,9 @@ bool DecodeRecord(std::string_view bytes, Record* record);
 
 // REQUIRES: `out` has kVarintBytesMax bytes. Returns the number written.
 size_t EncodeVarint(uint64_t value, char* out);
+// Both take what they decode off the front of `in`. Sized: a varint, and so many bytes.
+bool TakeVarint(std::string_view* in, uint64_t* value);
+bool TakeSized(std::string_view* in, std::string_view* part);
 
 using HistoryKey = std::array<char, 12>;
 HistoryKey EncodeHistoryKey(ModRevision mod);

@@ -21,6 +21,7 @@
 #include "base/strings.h"
 #include "storage/damage.h"
 #include "storage/mvcc_codec.h"
+#include "storage/mvcc_notes.h"
 #include "storage/mvcc_options.h"
 #include "storage/mvcc_rewrite.h"
 
@@ -383,6 +384,13 @@ void Database::ReclaimHistory() {
   if (status.ok()) {
     status = rocksdb::experimental::SuggestCompactRange(db_.get(), history_, &begin, &end);
   }
+  if (status.ok()) {
+    const std::string newest = EncodeNotesKey(horizon - 1);
+    const std::string oldest = EncodeNotesKey(0);
+    const rocksdb::Slice notes_begin(newest);
+    const rocksdb::Slice notes_end(oldest);
+    status = rocksdb::DeleteFilesInRange(db_.get(), meta_, &notes_begin, &notes_end);
+  }
   // Only space is lost: the range delete of the compaction itself has been committed.
   if (!status.ok()) LOG_WARN("freeing compacted history in {}: {}", dir_, status.ToString());
 }
@@ -396,6 +404,18 @@ absl::Status Database::RewriteFiles(std::atomic<bool>* stop) {
   if (status.ok()) status = FileRewriter(db_.get(), meta_, stop).Run(nullptr, false);
   if (!status.ok()) return ToStatus(status, "cannot rewrite the files of the MVCC store");
   return errors_->Check();
+}
+
+uint64_t Database::HistoryBytes(int64_t from_revision) const {
+  const HistoryKey first = EncodeHistoryKey({from_revision, 0});
+  const HistoryKey end = EncodeHistoryKey({INT64_MAX, 0});
+  const rocksdb::Range range{rocksdb::Slice(AsView(first)), rocksdb::Slice(AsView(end))};
+  rocksdb::SizeApproximationOptions options;
+  options.include_memtables = true;
+  uint64_t bytes = 0;
+  // It fails for options that ask for nothing, and for no other reason.
+  CHECK(db_->GetApproximateSizes(options, history_, &range, 1, &bytes).ok());
+  return bytes;
 }
 
 uint64_t Database::SumProperty(const std::string& name) const {

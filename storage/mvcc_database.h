@@ -76,12 +76,13 @@ class Database {
   // All column families at one point between two writes, synced.
   absl::Status Flush();
   absl::Status Checkpoint(const std::string& dir, AppliedState* applied);
-  // Frees history behind the horizon: whole files now, the rest when RocksDB comes by.
+  // Frees history and notes behind the horizon: whole files now, the rest when RocksDB comes by.
   void ReclaimHistory();
 
   // Rewrites the files that hold what may go (MvccStore::Defragment).
   absl::Status RewriteFiles(std::atomic<bool>* stop);
 
+  uint64_t HistoryBytes(int64_t from_revision) const;
   // Of all column families together.
   uint64_t SumProperty(const std::string& name) const;
 

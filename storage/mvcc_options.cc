@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "storage/mvcc_codec.h"
+#include "storage/mvcc_notes.h"
 
 namespace holdfast::storage::mvcc {
 namespace {
@@ -55,17 +56,35 @@ class TombstoneFilter : public rocksdb::CompactionFilter {
   const int64_t horizon_;
 };
 
-class TombstoneFilterFactory : public rocksdb::CompactionFilterFactory {
+// In place of a range delete, which every lookup of a lease or a session would have to look at.
+class NotesFilter : public rocksdb::CompactionFilter {
  public:
-  explicit TombstoneFilterFactory(std::shared_ptr<ReclaimHorizon> horizon)
+  explicit NotesFilter(int64_t horizon) : horizon_(horizon) {}
+
+  const char* Name() const override { return "holdfast.NotesFilter"; }
+  Decision FilterV2(int /*level*/, const rocksdb::Slice& key, ValueType /*type*/,
+                    const rocksdb::Slice& /*value*/, std::string* /*new_value*/,
+                    std::string* /*skip_until*/) const override {
+    const std::optional<int64_t> last = DecodeNotesKey(key.ToStringView());
+    return last.has_value() && *last < horizon_ ? Decision::kRemove : Decision::kKeep;
+  }
+
+ private:
+  const int64_t horizon_;
+};
+
+template <class Filter>
+class HorizonFilterFactory : public rocksdb::CompactionFilterFactory {
+ public:
+  explicit HorizonFilterFactory(std::shared_ptr<ReclaimHorizon> horizon)
       : horizon_(std::move(horizon)) {}
 
-  const char* Name() const override { return "holdfast.TombstoneFilterFactory"; }
+  const char* Name() const override { return "holdfast.HorizonFilterFactory"; }
   // One horizon for a whole compaction is safe: a view made while it runs is newer than the
   // horizon.
   std::unique_ptr<rocksdb::CompactionFilter> CreateCompactionFilter(
       const rocksdb::CompactionFilter::Context& /*context*/) override {
-    return std::make_unique<TombstoneFilter>(horizon_->Current());
+    return std::make_unique<Filter>(horizon_->Current());
   }
 
  private:
@@ -158,10 +177,11 @@ RocksOptions MakeRocksOptions(const MvccStore::Options& options,
   if (options.memtables != nullptr) family.memtable_factory = options.memtables;
 
   out.meta = family;
+  out.meta.compaction_filter_factory = std::make_shared<HorizonFilterFactory<NotesFilter>>(horizon);
 
   out.current = family;
   out.current.compaction_filter_factory =
-      std::make_shared<TombstoneFilterFactory>(std::move(horizon));
+      std::make_shared<HorizonFilterFactory<TombstoneFilter>>(std::move(horizon));
   out.current.periodic_compaction_seconds = kTombstoneSweepSeconds;
   // A put first looks for its key: a new one, or one on disk, need not walk the memtable.
   out.current.memtable_prefix_bloom_size_ratio = kMemtableBloomRatio;

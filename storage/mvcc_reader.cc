@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/prefix_end.h"
 #include "base/strings.h"
+#include "storage/mvcc_notes.h"
 
 namespace holdfast::storage::mvcc {
 namespace {
@@ -17,6 +18,13 @@ absl::Status Undecodable(std::string_view what, std::string_view key) {
   return DamagedData(
       "", fmt::format("the {} of key \"{}\" is not in a form this program ever wrote", what,
                       base::Printable(key)));
+}
+
+bool DecodeEvent(std::string_view history_entry, EventView* event) {
+  HistoryEntry entry;
+  Record record;
+  return DecodeHistoryEntry(history_entry, &entry) && DecodeRecord(entry.record, &record) &&
+         MakeEventView(entry.key, record, entry.previous, event);
 }
 
 }  // namespace
@@ -168,24 +176,30 @@ absl::StatusOr<bool> RecordReader::FindAt(std::string_view key, int64_t at,
   return *result && found->record.live;
 }
 
+absl::Status RecordReader::ReadEntry(FoundRecord* found, HistoryEntry* entry) const {
+  const ModRevision mod = found->record.mod;
+  const HistoryKey key = EncodeHistoryKey(mod);
+  rocksdb::PinnableSlice undo;
+  const rocksdb::Status status =
+      database_.db()->Get(options_, database_.history(), rocksdb::Slice(AsView(key)), &undo);
+  if (status.IsNotFound()) {
+    return DamagedData("",
+                       fmt::format("the history of revision {}.{} is missing", mod.main, mod.sub));
+  }
+  if (!status.ok()) return ToStatus(status, "cannot read the history");
+  // Decoded after the move: a short slice keeps its bytes inside itself.
+  found->pin = std::move(undo);
+  if (!DecodeHistoryEntry(found->pin.ToStringView(), entry)) {
+    return Undecodable("history", AsView(key));
+  }
+  return absl::OkStatus();
+}
+
 absl::StatusOr<bool> RecordReader::WalkBack(int64_t at, FoundRecord* found) const {
   while (found->record.mod.main > at) {
     const ModRevision mod = found->record.mod;
-    const HistoryKey key = EncodeHistoryKey(mod);
-    rocksdb::PinnableSlice undo;
-    const rocksdb::Status status =
-        database_.db()->Get(options_, database_.history(), rocksdb::Slice(AsView(key)), &undo);
-    if (status.IsNotFound()) {
-      return DamagedData(
-          "", fmt::format("the history of revision {}.{} is missing", mod.main, mod.sub));
-    }
-    if (!status.ok()) return ToStatus(status, "cannot read the history");
-    // Decoded after the move: a short slice keeps its bytes inside itself.
-    found->pin = std::move(undo);
     HistoryEntry entry;
-    if (!DecodeHistoryEntry(found->pin.ToStringView(), &entry)) {
-      return Undecodable("history", AsView(key));
-    }
+    if (absl::Status status = ReadEntry(found, &entry); !status.ok()) return status;
     if (entry.previous.empty()) return false;
     found->bytes = entry.previous;
     if (!DecodeRecord(found->bytes, &found->record)) return Undecodable("history", entry.key);
@@ -283,17 +297,84 @@ absl::Status RecordReader::ScanHistory(int64_t from_revision,
       database_.db()->NewIterator(options_, database_.history()));
   const HistoryKey first = EncodeHistoryKey({from_revision, 0});
   for (it->Seek(rocksdb::Slice(AsView(first))); it->Valid(); it->Next()) {
-    HistoryEntry entry;
-    Record record;
     EventView event;
-    if (!DecodeHistoryEntry(it->value().ToStringView(), &entry) ||
-        !DecodeRecord(entry.record, &record) ||
-        !MakeEventView(entry.key, record, entry.previous, &event)) {
+    if (!DecodeEvent(it->value().ToStringView(), &event)) {
       return Undecodable("history", it->key().ToStringView());
     }
     if (!visit(event)) return absl::OkStatus();
   }
   return ToStatus(it->status(), "cannot read the history");
+}
+
+absl::Status RecordReader::ScanHistoryBack(int64_t before, int64_t since,
+                                           MvccStore::View::EventVisitor visit) const {
+  if (before - 1 <= since) return absl::OkStatus();
+  // Without a bound the last step would walk over all that is compacted.
+  const HistoryKey first = EncodeHistoryKey({since + 1, 0});
+  const HistoryKey last = EncodeHistoryKey({before - 1, UINT32_MAX});
+  const rocksdb::Slice bound(AsView(first));
+  rocksdb::ReadOptions options = options_;
+  options.iterate_lower_bound = &bound;
+  const std::unique_ptr<rocksdb::Iterator> it(
+      database_.db()->NewIterator(options, database_.history()));
+  for (it->SeekForPrev(rocksdb::Slice(AsView(last))); it->Valid(); it->Prev()) {
+    EventView event;
+    if (!DecodeEvent(it->value().ToStringView(), &event)) {
+      return Undecodable("history", it->key().ToStringView());
+    }
+    if (!visit(event)) return absl::OkStatus();
+  }
+  return ToStatus(it->status(), "cannot read the history");
+}
+
+absl::Status RecordReader::ScanKeyHistory(std::string_view key, int64_t since,
+                                          MvccStore::View::EventVisitor visit) const {
+  FoundRecord found;
+  const absl::StatusOr<bool> exists = FindBase(key, &found);
+  if (!exists.ok() || !*exists) return exists.status();
+  while (found.record.mod.main > since) {
+    const ModRevision mod = found.record.mod;
+    HistoryEntry entry;
+    EventView event;
+    if (absl::Status status = ReadEntry(&found, &entry); !status.ok()) return status;
+    if (!DecodeEvent(found.pin.ToStringView(), &event)) return Undecodable("history", key);
+    if (!visit(event) || entry.previous.empty()) break;
+    CHECK(DecodeRecord(entry.previous, &found.record) && found.record.mod < mod);
+  }
+  return absl::OkStatus();
+}
+
+absl::Status RecordReader::ScanChanged(const KeySpan& keys, int64_t since,
+                                       MvccStore::View::ChangeVisitor visit) const {
+  if (keys.empty()) return absl::OkStatus();
+  std::string end(keys.end);
+  if (keys.kind == KeySpan::Kind::kSingle) end.assign(keys.begin).push_back('\0');
+  const rocksdb::Slice bound(end);
+  rocksdb::ReadOptions options = options_;
+  if (keys.kind != KeySpan::Kind::kUnbounded) options.iterate_upper_bound = &bound;
+  const std::unique_ptr<rocksdb::Iterator> it(
+      database_.db()->NewIterator(options, database_.current()));
+  for (it->Seek(rocksdb::Slice(keys.begin)); it->Valid(); it->Next()) {
+    const std::string_view key = it->key().ToStringView();
+    Record record;
+    if (!DecodeRecord(it->value().ToStringView(), &record)) return Undecodable("record", key);
+    if (record.mod.main > since && !visit(key, record.mod.main)) return absl::OkStatus();
+  }
+  return ToStatus(it->status(), "cannot read a range");
+}
+
+absl::StatusOr<std::optional<RevisionNote>> RecordReader::FindNote(int64_t revision) const {
+  const rocksdb::Slice bound(&kNotesPrefix, 1);
+  rocksdb::ReadOptions options = options_;
+  options.iterate_lower_bound = &bound;
+  const std::unique_ptr<rocksdb::Iterator> it(
+      database_.db()->NewIterator(options, database_.meta()));
+  it->SeekForPrev(EncodeNotesKey(revision));
+  if (!it->status().ok()) return ToStatus(it->status(), "cannot read the notes");
+  if (!it->Valid()) return std::optional<RevisionNote>();
+  std::optional<RevisionNote> note = DecodeNote(it->value().ToStringView(), revision);
+  if (!note.has_value()) return Undecodable("notes", it->key().ToStringView());
+  return note;
 }
 
 RecordCursor::RecordCursor(const RecordReader& reader, const KeySpan& span, int64_t at)

@@ -66,6 +66,8 @@ class RecordReader {
   // null, goes before the database. `end`, if not empty, has the prefix too.
   absl::Status ScanMeta(std::string_view prefix, std::string_view from, const MetaOverlay* metas,
                         const MvccStore::MetaVisitor& visit, std::string end = {}) const;
+  // As MvccStore::View's, whatever is compacted.
+  absl::StatusOr<std::optional<RevisionNote>> FindNote(int64_t revision) const;
   absl::Status ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
                              const MetaOverlay* metas, const MvccStore::KeyVisitor& visit) const;
   // See MvccStore::View.
@@ -77,6 +79,13 @@ class RecordReader {
   // Of the database alone. REQUIRES: from_revision is not below the compact revision.
   absl::Status ScanHistory(int64_t from_revision,
                            const std::function<bool(const EventView&)>& visit) const;
+  // The next three too, and REQUIRES: `since` is not below the compact revision.
+  absl::Status ScanHistoryBack(int64_t before, int64_t since,
+                               MvccStore::View::EventVisitor visit) const;
+  absl::Status ScanKeyHistory(std::string_view key, int64_t since,
+                              MvccStore::View::EventVisitor visit) const;
+  absl::Status ScanChanged(const KeySpan& keys, int64_t since,
+                           MvccStore::View::ChangeVisitor visit) const;
 
  private:
   friend class RecordCursor;
@@ -93,6 +102,8 @@ class RecordReader {
   absl::StatusOr<bool> FindBase(std::string_view key, FoundRecord* found) const;
   absl::StatusOr<bool> FindUncommitted(const PendingRecord* newest, int64_t at,
                                        FoundRecord* found) const;
+  // The history entry of found->record; `entry` points into found->pin.
+  absl::Status ReadEntry(FoundRecord* found, HistoryEntry* entry) const;
   // From found->record back to the last one not younger than `at`. False: there was none.
   absl::StatusOr<bool> WalkBack(int64_t at, FoundRecord* found) const;
 

@@ -113,6 +113,10 @@ class RocksMvccStore : public MvccStore {
            database_->SumProperty(rocksdb::DB::Properties::kCurSizeActiveMemTable);
   }
 
+  uint64_t history_bytes(int64_t from_revision) const override {
+    return database_->HistoryBytes(from_revision);
+  }
+
  private:
   std::shared_ptr<const mvcc::PinnedState> Pin() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
     if (pinned_ == nullptr) {

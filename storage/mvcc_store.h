@@ -7,7 +7,7 @@
 //            revision order. A read at revision R walks a key back from its current record;
 //            compaction is one range delete of a sorted prefix.
 //   meta:    applied {index, term, revision, compact revision}, which keys are attached to which
-//            lease, and the state machine's own records.
+//            lease, the notes of revisions, and the state machine's own records.
 // The applied index is written in the same WriteBatch as the data it belongs to.
 //
 // Threads: one Writer at a time (the apply thread). Views, Checkpoint and Flush from any thread,
@@ -29,6 +29,7 @@
 #include "absl/status/statusor.h"
 #include "absl/types/span.h"
 #include "base/ids.h"
+#include "storage/key_span.h"
 
 namespace rocksdb {
 class MemTableRepFactory;
@@ -64,6 +65,12 @@ struct EventView {
   KeyValueView kv = {};
   // What the key held before; nullopt: nothing, or it was deleted.
   std::optional<KeyValueView> previous = std::nullopt;
+};
+
+// What the state machine has said of a revision (Writer::NoteRevisions).
+struct RevisionNote {
+  int64_t revision = 0;
+  std::string bytes;
 };
 
 // As of the last committed batch. An empty store is at revision 1, as etcd's is.
@@ -176,6 +183,20 @@ class MvccStore {
     absl::Status ScanLeaseKeys(int64_t lease, const KeyVisitor& visit) const {
       return ScanLeaseKeys(lease, {}, {}, visit);
     }
+
+    // The past, newest first. As the four above; nothing up to the compact revision is told.
+    using EventVisitor = absl::FunctionRef<bool(const EventView&)>;
+    //   Every event with a revision below `before`.
+    virtual absl::Status ScanHistoryBack(int64_t before, EventVisitor visit) const = 0;
+    //   The events of one key with a revision above `since`.
+    virtual absl::Status ScanKeyHistory(std::string_view key, int64_t since,
+                                        EventVisitor visit) const = 0;
+    //   In key order: the keys, deleted ones too, whose last event has a revision above `since`.
+    using ChangeVisitor = absl::FunctionRef<bool(std::string_view key, int64_t revision)>;
+    virtual absl::Status ScanChanged(const KeySpan& keys, int64_t since,
+                                     ChangeVisitor visit) const = 0;
+    // Of the first revision from this one on that has a note and is not below the compact revision.
+    virtual absl::StatusOr<std::optional<RevisionNote>> FindNote(int64_t revision) const = 0;
   };
 
   // Collects the effect of many log entries and commits them in one WriteBatch.
@@ -191,6 +212,10 @@ class MvccStore {
     virtual void BeginRevision() = 0;
     // True if anything was written (then revision() is one more).
     virtual bool EndRevision() = 0;
+    // Keeps these bytes with the revisions behind `since`, for as long as their history. Equal
+    // notes in a row take the room of one. They are no part of the state: no digest and no backup
+    // has them. REQUIRES: no revision is open; those are not committed, and have no note yet.
+    virtual void NoteRevisions(int64_t since, std::string_view note) = 0;
 
     // A hint, between two revisions: these keys are about to be written or read. Looks up at once
     // what the commands of a batch would look up one by one. An error shows when they do.
@@ -268,6 +293,8 @@ class MvccStore {
   // The same without what is kept only for those who still read it: what a quota counts.
   virtual uint64_t current_bytes() const { return disk_bytes(); }
   virtual uint64_t in_use_bytes() const = 0;  // estimated live data
+  // About what the history from this revision on takes, in files and memtables.
+  virtual uint64_t history_bytes(int64_t from_revision) const = 0;
 };
 
 }  // namespace holdfast::storage

@@ -1,5 +1,6 @@
 #include "storage/mvcc_view.h"
 
+#include <algorithm>
 #include <memory>
 #include <utility>
 
@@ -84,6 +85,27 @@ absl::Status RocksView::ScanHistory(int64_t from_revision,
 absl::Status RocksView::ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
                                       const MvccStore::KeyVisitor& visit) const {
   return reader_.ScanLeaseKeys(lease, from, end, /*metas=*/nullptr, visit);
+}
+
+int64_t RocksView::NotCompacted(int64_t revision) const {
+  return std::max(revision, applied().compact_revision);
+}
+
+absl::Status RocksView::ScanHistoryBack(int64_t before, EventVisitor visit) const {
+  return reader_.ScanHistoryBack(NotCompacted(before), applied().compact_revision, visit);
+}
+
+absl::Status RocksView::ScanKeyHistory(std::string_view key, int64_t since,
+                                       EventVisitor visit) const {
+  return reader_.ScanKeyHistory(key, NotCompacted(since), visit);
+}
+
+absl::Status RocksView::ScanChanged(const KeySpan& keys, int64_t since, ChangeVisitor visit) const {
+  return reader_.ScanChanged(keys, NotCompacted(since), visit);
+}
+
+absl::StatusOr<std::optional<RevisionNote>> RocksView::FindNote(int64_t revision) const {
+  return reader_.FindNote(NotCompacted(revision));
 }
 
 }  // namespace holdfast::storage::mvcc

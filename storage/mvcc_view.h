@@ -56,8 +56,15 @@ class RocksView : public MvccStore::View {
                            const std::function<bool(const EventView&)>& visit) const override;
   absl::Status ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
                              const MvccStore::KeyVisitor& visit) const override;
+  absl::Status ScanHistoryBack(int64_t before, EventVisitor visit) const override;
+  absl::Status ScanKeyHistory(std::string_view key, int64_t since,
+                              EventVisitor visit) const override;
+  absl::Status ScanChanged(const KeySpan& keys, int64_t since, ChangeVisitor visit) const override;
+  absl::StatusOr<std::optional<RevisionNote>> FindNote(int64_t revision) const override;
 
  private:
+  int64_t NotCompacted(int64_t revision) const;
+
   const std::shared_ptr<const PinnedState> pinned_;
   const RecordReader reader_;
 };

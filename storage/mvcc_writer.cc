@@ -43,6 +43,11 @@ bool RocksWriter::EndRevision() {
   return true;
 }
 
+void RocksWriter::NoteRevisions(int64_t since, std::string_view note) {
+  CHECK(!open_);
+  if (since < state_.revision) notes_.Add(since + 1, state_.revision, note);
+}
+
 ModRevision RocksWriter::NextMod() {
   CHECK(open_);
   CHECK(next_sub_ < UINT32_MAX);
@@ -254,6 +259,9 @@ absl::Status RocksWriter::FillBatch() {
   if (status.ok()) {
     status = batch_.Put(database_.meta(), rocksdb::Slice(kAppliedKey), EncodeAppliedState(state_));
   }
+  if (status.ok() && !notes_.empty()) {
+    status = batch_.Put(database_.meta(), EncodeNotesKey(notes_.last()), notes_.Finish());
+  }
   return ToStatus(status, "cannot collect a commit");
 }
 
@@ -287,6 +295,7 @@ void RocksWriter::Clear() {
   previous_.pin.Reset();
   records_.Clear();
   metas_.Clear();
+  notes_.Clear();
   if (batch_.GetDataSize() > kBatchBytesKeptMax) {
     batch_ = rocksdb::WriteBatch();
   } else {

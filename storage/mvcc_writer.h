@@ -20,6 +20,7 @@
 #include "absl/status/statusor.h"
 #include "storage/mvcc_codec.h"
 #include "storage/mvcc_database.h"
+#include "storage/mvcc_notes.h"
 #include "storage/mvcc_overlay.h"
 #include "storage/mvcc_reader.h"
 #include "storage/mvcc_store.h"
@@ -40,6 +41,7 @@ class RocksWriter : public MvccStore::Writer {
   int64_t compact_revision() const override { return state_.compact_revision; }
   void BeginRevision() override;
   bool EndRevision() override;
+  void NoteRevisions(int64_t since, std::string_view note) override;
   void Prefetch(absl::Span<const std::string_view> keys) override;
   absl::Status Put(std::string_view key, std::string_view value, int64_t lease,
                    std::optional<KeyValue>* prev) override;
@@ -81,6 +83,7 @@ class RocksWriter : public MvccStore::Writer {
   uint32_t next_sub_ = 0;  // of the open revision; 0: nothing written in it
   RecordOverlay records_;
   MetaOverlay metas_;  // by key of the meta family, prefix byte included
+  NoteRuns notes_;
   // What the database holds of meta records that were asked for, so that the next batch need not
   // look for them again. Right because one writer makes all changes. Emptied when it is full.
   mutable absl::flat_hash_map<std::string, std::optional<std::string>> known_metas_;

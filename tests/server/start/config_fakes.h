@@ -152,6 +152,16 @@ class FakeView : public storage::MvccStore::View {
                              const std::function<bool(std::string_view)>&) const override {
     return absl::OkStatus();
   }
+  absl::Status ScanHistoryBack(int64_t, EventVisitor) const override { return absl::OkStatus(); }
+  absl::Status ScanKeyHistory(std::string_view, int64_t, EventVisitor) const override {
+    return absl::OkStatus();
+  }
+  absl::Status ScanChanged(const storage::KeySpan&, int64_t, ChangeVisitor) const override {
+    return absl::OkStatus();
+  }
+  absl::StatusOr<std::optional<storage::RevisionNote>> FindNote(int64_t) const override {
+    return std::optional<storage::RevisionNote>();
+  }
 
  private:
   const storage::AppliedState applied_ = {};
@@ -173,6 +183,7 @@ class FakeStore : public storage::MvccStore {
   absl::Status Defragment(std::atomic<bool>*) override { return Flush().status(); }
   uint64_t disk_bytes() const override { return 4096; }
   uint64_t in_use_bytes() const override { return 1000; }
+  uint64_t history_bytes(int64_t) const override { return 0; }
 
   int flushes_ = 0;
   absl::Status flush_status_;
