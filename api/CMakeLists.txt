@@ -6,7 +6,8 @@ set(messages "")
 set(services "")
 set(protos etcd/kv etcd/rpc etcd/health etcd/election etcd/lock etcd/auth
            holdfast/raft holdfast/command holdfast/members holdfast/backup
-           holdfast/client holdfast/exchange holdfast/access holdfast/auth holdfast/agent)
+           holdfast/client holdfast/exchange holdfast/access holdfast/auth holdfast/agent
+           holdfast/changes holdfast/overview)
 if(NOT PROJECT_IS_TOP_LEVEL)  # what the client library speaks
   set(protos etcd/kv etcd/rpc etcd/auth holdfast/command holdfast/client holdfast/exchange)
 endif()
