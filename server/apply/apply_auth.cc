@@ -7,6 +7,7 @@
 #include "base/strings.h"
 #include "server/apply/apply_session.h"
 #include "server/apply/level.h"
+#include "server/apply/marks.h"
 #include "server/rights/auth_change.h"
 #include "server/rights/auth_records.h"
 #include "wire/etcd/etcd_errors.h"
@@ -79,7 +80,13 @@ absl::Status CheckRights(const Command& command, const Rights& rights,
   }
   absl::Status verdict;
   absl::flat_hash_set<int64_t> judged_leases;
+  // Changes M2: below the level it is judged as an older member judges it.
+  const bool with_marks = command.with_marks() && rights.tables().state.level() >= kMarksLevel;
   VisitAccessesOf(command, [&](const KeyAccess& access) {
+    if (with_marks && access.keys.kind == storage::KeySpan::Kind::kSingle &&
+        IsMarkKey(access.keys.begin)) {
+      return true;
+    }
     verdict = rights.OverKeys(access.use, access.keys);
     if (verdict.ok() && access.lease != 0 && judged_leases.insert(access.lease).second) {
       verdict = rights.OverLease(Use::kWrite, access.lease, writer);

@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "server/apply/apply_auth.h"
 #include "server/apply/apply_check.h"
 #include "server/apply/apply_lease.h"
@@ -278,6 +279,37 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const Rights&
       "the command is none that this version knows: run the version that wrote it");
 }
 
+// Changes H1: the door's note, and behind it the name that the signer has at this place of the log.
+// Two encoded messages in a row are one, so nothing is parsed.
+void NoteRevisions(const Command& command, const Rights& rights, int64_t since,
+                   MvccStore::Writer& writer) {
+  if (rights.user() == nullptr) {
+    if (!command.note().empty()) writer.NoteRevisions(since, command.note());
+    return;
+  }
+  thread_local command::v1::Note name;  // both are kept for their memory
+  thread_local std::string note;
+  const std::string& user = rights.user()->name();
+  if (base::IsUtf8(user)) {
+    name.set_user(user);
+  } else {
+    name.set_user(base::Legible(user));  // else the whole note could not be read
+  }
+  note.assign(command.note());
+  name.AppendToString(&note);
+  writer.NoteRevisions(since, note);
+}
+
+absl::StatusOr<ApplyResult> ApplyNoted(const Command& command, const Rights& rights,
+                                       bool want_answer, const ApplyContext& context,
+                                       MvccStore::Writer& writer) {
+  const int64_t since = writer.revision();
+  absl::StatusOr<ApplyResult> result =
+      ApplyUnstamped(command, rights, want_answer, context, writer);
+  if (result.ok() && writer.revision() != since) NoteRevisions(command, rights, since, writer);
+  return result;
+}
+
 }  // namespace
 
 std::string MemberMetaKey(uint64_t id) {
@@ -293,10 +325,10 @@ absl::StatusOr<ApplyResult> ApplyCommand(const Command& command, bool want_answe
       RightsOfSigner(command, context.auth != nullptr ? *context.auth : *no_users);
   if (absl::Status status = CheckSigner(command, rights); !status.ok()) return Refused(status);
   if (!command.has_session() || !IsStampable(command)) {
-    return ApplyUnstamped(command, rights, want_answer, context, writer);
+    return ApplyNoted(command, rights, want_answer, context, writer);
   }
   return ApplyStamped(command, rights, writer, [&] {
-    return ApplyUnstamped(command, rights, /*want_answer=*/true, context, writer);
+    return ApplyNoted(command, rights, /*want_answer=*/true, context, writer);
   });
 }
 

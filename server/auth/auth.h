@@ -35,6 +35,8 @@ class Auth : public Component {
   Door* door() { return &door_; }
   // Not OK: why the door is still shut (Auth F1, T1).
   absl::Status CheckSetUp() const { return host_.CheckSetUp(*host_.machine->auth()); }
+  // To this program's, if every member knows it (Auth G1).
+  void RaiseLevel(AuthHost::Done done) const { host_.RaiseLevel(Consent::kAll, std::move(done)); }
   // What a thread of its own does each kLookInterval, from OnServing on.
   void RunErrands();
 

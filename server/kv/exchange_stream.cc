@@ -350,8 +350,10 @@ absl::Status ExchangeStream::CheckTerms(const ExchangeRequest& request) const {
 void ExchangeStream::Propose(const BatchPtr& batch, const Slots& slots, const Caller& caller) {
   std::vector<Command*> commands;
   commands.reserve(slots.size());
+  const std::string note = Dated(note_);
   for (const uint32_t slot : slots) {
     commands.push_back(ToCommand(batch->mutable_request(slot), &batch->arena));
+    commands.back()->set_note(note);
     Sign(caller, commands.back());
   }
   // Of a caller that is denied already, the witness has heard.

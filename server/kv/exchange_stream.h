@@ -25,6 +25,7 @@
 #include "holdfast/exchange.pb.h"
 #include "server/kv/exchange_codec.h"
 #include "server/kv/exchange_service.h"
+#include "server/request/note.h"
 #include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
@@ -120,7 +121,10 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
   };
 
   ExchangeStream(ExchangeHost* host, const CallContext& context)
-      : host_(host), caller_(context.caller()), witness_(context.witness()) {}
+      : host_(host),
+        caller_(context.caller()),
+        note_(NoteOf(context)),
+        witness_(context.witness()) {}
 
   void OnBatch(grpc::ByteBuffer bytes);
   void Begin(const BatchPtr& batch);
@@ -185,6 +189,7 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
 
   ExchangeHost* const host_;
   const Caller caller_;
+  const command::v1::Note note_;
   const std::shared_ptr<Witness> witness_;  // may be null
   std::shared_ptr<ExchangeStream> self_;    // until OnDone
   grpc::ByteBuffer incoming_;               // of the read that is out

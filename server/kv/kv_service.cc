@@ -16,6 +16,7 @@
 #include "server/kv/range_stream.h"
 #include "server/kv/session_stamp.h"
 #include "server/request/answer.h"
+#include "server/request/note.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
 
@@ -299,6 +300,9 @@ ServerUnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command co
   auto stamp = SessionStampOf(*context);
   if (!stamp.ok()) return FinishWith(context, ToGrpc(stamp.status()));
   if (stamp->has_value()) *command.mutable_session() = **std::move(stamp);
+  const absl::StatusOr<std::string> why = WhyOf(*context);
+  if (!why.ok()) return FinishWith(context, ToGrpc(why.status()));
+  command.set_note(Dated(NoteOf(*context, *why)));
   Sign(context->caller(), &command);
   ServerUnaryReactor* reactor = context->DefaultReactor();
   pipeline_->ProposeShort(

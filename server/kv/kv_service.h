@@ -21,6 +21,8 @@
 //   holdfast-min-revision  all reads: not below this revision, or FAILED_PRECONDITION at once
 //   hasleader: true        all calls: "etcdserver: no leader" if this member knows none (etcd's)
 //
+// Writes obey holdfast-why (server/request/note.h).
+//
 // Sessions (docs/sessions.md): Put, DeleteRange and a Txn that writes obey request metadata
 //   holdfast-session       the write's stamp: it takes effect once, however often it is sent
 // and their answers, refusals too, then carry trailing metadata

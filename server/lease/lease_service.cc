@@ -11,6 +11,7 @@
 #include "etcd/rpc.grpc.pb.h"
 #include "server/apply/lease_record.h"
 #include "server/lease/lease_stream.h"
+#include "server/request/note.h"
 #include "server/request/scan_pool.h"
 #include "storage/damage.h"
 #include "wire/etcd/call_terms.h"
@@ -129,6 +130,7 @@ template <class Response>
 ServerUnaryReactor* LeaseServiceImpl::Propose(CallContext* context, Command command,
                                               Response* response) {
   Sign(context->caller(), &command);
+  if (command.has_lease_revoke()) command.set_note(DatedLeaseEnd(NoteOf(*context)));
   ServerUnaryReactor* reactor = context->DefaultReactor();
   pipeline_->Propose(std::move(command), [this, context, response, reactor](ApplyResult result) {
     if (result.status.ok()) {

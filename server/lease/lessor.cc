@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "server/apply/lease_record.h"
+#include "server/request/note.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -306,6 +307,7 @@ void Lessor::Loop::ProposeExpiry(const std::vector<int64_t>& ids) {
   command.mutable_lease_expiry()->set_term(core_.term().value);
   command.mutable_lease_expiry()->set_as_of(core_.as_of().value);
   command.mutable_lease_expiry()->mutable_ids()->Assign(ids.begin(), ids.end());
+  command.set_note(DatedLeaseEnd({}));
   lessor_.pipeline_->Propose(std::move(command),
                              [this, state = state_, term = core_.term(), ids](ApplyResult result) {
                                state->Post([this, term, ids, ok = result.status.ok()] {

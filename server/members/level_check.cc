@@ -31,6 +31,13 @@ std::string NameOf(NodeId id, const raft::Membership& membership, const KvStateM
   return fmt::format("{} ({:x})", fmt::join(urls->second, ","), id.value);
 }
 
+const char* WhatIsNewAbove(uint32_t level) {
+  if (level < kAuthLevel) return "users and roles";
+  if (level < kUpkeepLevel)
+    return "rollbacks without root, and of rotate-key, end-tokens and recover";
+  return "rollbacks without root";
+}
+
 }  // namespace
 
 struct LevelCheck::State {
@@ -160,8 +167,7 @@ absl::Status LevelCheck::Judge(uint32_t level, Consent consent, const Levels& sa
   return absl::FailedPreconditionError(
       fmt::format("holdfast: before the first use of {} every member has to say that its holdfastd "
                   "knows them; nothing was changed: {}",
-                  machine_->level() == 0 ? "users and roles" : "rotate-key, end-tokens and recover",
-                  fmt::join(to_do, "; ")));
+                  WhatIsNewAbove(machine_->level()), fmt::join(to_do, "; ")));
 }
 
 }  // namespace holdfast::server

@@ -2,6 +2,6 @@
 add_library(holdfast_load_admission STATIC load_admission.cc)
 target_link_libraries(holdfast_load_admission PUBLIC holdfast_base)
 add_library(holdfast_server_mirror STATIC
-  client_table.cc load_stream.cc mirror_service.cc prefix_summaries.cc)
+  acceptances.cc client_table.cc load_stream.cc mirror_service.cc prefix_summaries.cc)
 target_link_libraries(holdfast_server_mirror
   PUBLIC holdfast_load_admission holdfast_server_metrics holdfast_server_request)

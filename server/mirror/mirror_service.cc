@@ -7,6 +7,7 @@
 #include "base/strings.h"
 #include "base/ticker.h"
 #include "holdfast/client.grpc.pb.h"
+#include "server/mirror/acceptances.h"
 #include "server/mirror/load_stream.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
@@ -24,6 +25,7 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
       : RpcService(v1::Mirror::service_full_name()),
         host_(options, ids, node, machine, admission),
         clients_(options.clients),
+        acceptances_(machine, admission),
         ticker_(kStallCheck, [this] { host_.CutStalled(LoadHost::Now()); }) {
     Serve("Load", &MirrorServiceImpl::Load);
     Serve("Report", &MirrorServiceImpl::Report);
@@ -55,9 +57,10 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
   }
 
   grpc::ServerUnaryReactor* Report(CallContext* context, const v1::ReportRequest* request,
-                                   v1::ReportResponse*) {
+                                   v1::ReportResponse* response) {
     absl::Status status = host_.admission->Admit(*context, Admission::Call::kLocal);
     if (status.ok()) status = clients_.Take(*request, context->peer());
+    if (status.ok()) status = acceptances_.Fill(context->caller(), *request, response);
     return FinishWith(context, ToGrpc(status));
   }
 
@@ -83,6 +86,7 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
  private:
   mutable LoadHost host_;  // its lock is in it
   ClientTable clients_;
+  Acceptances acceptances_;
   ScanPool listings_{1, kWaitingListingsMax};
   base::Ticker ticker_;
 };

@@ -25,6 +25,16 @@ namespace {
 
 using command::v1::Command;
 
+// The note is none of the caller's bytes, and what a member writes itself has limits of its own
+// (Changes H6).
+bool Fits(const Command& command, size_t payload_bytes, size_t max_bytes) {
+  if (payload_bytes <= max_bytes || command.with_marks()) return true;
+  if (command.note().empty()) return false;
+  Command note;
+  note.set_note(command.note());
+  return payload_bytes - note.ByteSizeLong() <= max_bytes;
+}
+
 // Why a request that waits is given up.
 enum class Verdict { kWait, kLate, kLeaderless };
 
@@ -194,7 +204,7 @@ void RequestPipelineImpl::ProposeOne(Command command, Waiter waiter) {
   command.set_origin(options_.origin);
   command.set_sequence(sequence);
   std::string payload = command.SerializeAsString();
-  if (payload.size() > options_.max_request_bytes) {
+  if (!Fits(command, payload.size(), options_.max_request_bytes)) {
     Post(sequence, std::move(waiter.done), {ErrRequestTooLarge(), nullptr});
     return;
   }
@@ -261,7 +271,7 @@ void RequestPipelineImpl::ProposeBatch(absl::Span<Command* const> commands, Batc
     command.set_sequence(group->first + slot);
     CHECK(!command.has_member_attributes());  // see Propose
     std::string payload = command.SerializeAsString();
-    if (payload.size() <= options_.max_request_bytes) {
+    if (Fits(command, payload.size(), options_.max_request_bytes)) {
       payloads.push_back(std::move(payload));
       slots.push_back(slot);
       continue;

@@ -167,7 +167,7 @@ class WithTheOldRelease(AuthCluster):
         late = self.add()
         late.launch(self.old)
         a.says(TOO_OLD)
-        late.says("the data has level 2): upgrade it")
+        late.says("the data has level 3): upgrade it")
         late.kill()
         self.assertFalse((late.data / "member.json").exists())
         late.start()

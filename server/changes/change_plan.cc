@@ -1,0 +1,383 @@
+#include "server/changes/change_plan.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/user_text.h"
+#include "server/apply/marks.h"
+#include "server/changes/changed_keys.h"
+#include "server/changes/differences.h"
+#include "server/changes/mark_writes.h"
+#include "server/changes/moments.h"
+#include "server/request/note.h"
+
+namespace holdfast::server {
+namespace {
+
+using command::v1::Note;
+
+// The tags and lengths of one key's compare and operation.
+constexpr size_t kKeyOverheadBytes = 40;
+
+absl::Status MayChange(const Rights& rights, storage::KeySpan keys) {
+  absl::Status verdict = rights.OverKeys(Use::kRead, keys);
+  return verdict.ok() ? rights.OverKeys(Use::kWrite, keys) : verdict;
+}
+
+absl::Status CheckPrefixAndWhy(std::string_view prefix, std::string_view why) {
+  if (prefix.size() <= kChangePrefixBytesMax) return CheckWhy(why);
+  return absl::InvalidArgumentError(fmt::format(
+      "holdfast: the prefix has {} bytes, and may have {}", prefix.size(), kChangePrefixBytesMax));
+}
+
+const RepairMark* FindRepair(const std::vector<RepairMark>& marks, std::string_view prefix) {
+  const auto it = std::find_if(marks.begin(), marks.end(), [prefix](const RepairMark& mark) {
+    return mark.repair.prefix() == prefix;
+  });
+  return it == marks.end() ? nullptr : &*it;
+}
+
+absl::Status NoRepair(std::string_view prefix) {
+  return absl::FailedPreconditionError(
+      fmt::format("holdfast: no rollback of '{}' is unfinished", base::Legible(prefix)));
+}
+
+bool Leased(const KeyState& state) { return state.has_value() && state->lease != 0; }
+
+class RestorePlanner {
+ public:
+  RestorePlanner(Search* search, const PlanTerms& terms, const v1::RestoreRequest& request,
+                 v1::RestoreResponse* response)
+      : search_(search),
+        terms_(terms),
+        request_(request),
+        response_(response),
+        scope_(request.prefix(), request.one_key()),
+        page_(request.limit(), request.max_value_bytes(), response->mutable_differences()) {}
+
+  absl::StatusOr<ChangePlan> Run();
+
+ private:
+  absl::Status ChooseTask();
+  absl::Status ChooseUndo();
+  absl::Status ChooseResumed();
+  bool LookAt(const ChangedKey& changed);
+  absl::Status CheckUntouched(const ChangedKey& changed);
+  // True: it belongs to the part that is being planned.
+  bool Place(const ChangedKey& changed);
+  void AddWrite(const ChangedKey& changed);
+  absl::Status TellOfTarget();
+  absl::Status AddRepairMark();
+  absl::Status AddLastMarks();
+
+  bool Writes() const { return !plan_.txn.success().empty(); }
+
+  Search* const search_;
+  const PlanTerms& terms_;
+  const v1::RestoreRequest& request_;
+  v1::RestoreResponse* const response_;
+  const KeyScope scope_;
+  DifferencePage page_;
+  std::vector<RepairMark> repairs_;
+  v1::Repair task_;  // as it stands before this part
+  ChangePlan plan_;
+
+  int64_t parts_ = 0;
+  int64_t part_keys_ = 0;
+  size_t part_bytes_ = 0;
+  std::string next_key_;               // the first of the second part
+  std::optional<std::string> common_;  // prefix of all keys that differ
+};
+
+absl::StatusOr<ChangePlan> RestorePlanner::Run() {
+  auto repairs = ReadRepairs(search_->view(), terms_.incarnation);
+  if (!repairs.ok()) return repairs.status();
+  repairs_ = *std::move(repairs);
+  if (absl::Status status = ChooseTask(); !status.ok()) return status;
+  const int64_t newer = task_.undo() ? task_.to_revision() + 1 : search_->state().revision;
+  absl::Status status =
+      ForEachChangedKey(search_, scope_, task_.to_revision(), newer, task_.next_key(),
+                        [this](const ChangedKey& changed) { return LookAt(changed); });
+  if (status.ok()) status = TellOfTarget();
+  if (!status.ok()) return status;
+  if (request_.dry_run()) {
+    // The last part of one that is resumed is written even if it has no keys.
+    response_->set_parts(request_.resume() ? std::max<int64_t>(parts_, 1) : parts_);
+    return ChangePlan();
+  }
+  status = next_key_.empty() ? AddLastMarks() : AddRepairMark();
+  if (!status.ok()) return status;
+  plan_.note.set_kind(task_.undo() ? Note::UNDO : Note::ROLLBACK);
+  plan_.note.set_revision(task_.undo() ? newer : task_.to_revision());
+  plan_.note.set_why(task_.why());
+  return std::move(plan_);
+}
+
+absl::Status RestorePlanner::ChooseTask() {
+  task_.set_prefix(request_.prefix());
+  task_.set_why(request_.why());
+  task_.set_force(request_.force());
+  task_.set_incarnation(terms_.incarnation);
+  // An undo concerns the keys of its revision alone: those are judged one by one.
+  if (request_.has_undo()) return ChooseUndo();
+  if (absl::Status verdict = MayChange(*terms_.rights, scope_.span()); !verdict.ok()) {
+    return verdict;
+  }
+  if (request_.resume()) return ChooseResumed();
+  const absl::StatusOr<int64_t> to = RevisionOf(search_->view(), request_.to(), terms_.now);
+  task_.set_to_revision(to.value_or(0));
+  return to.status();
+}
+
+absl::Status RestorePlanner::ChooseUndo() {
+  const int64_t revision = request_.undo();
+  if (absl::Status status = CheckReadable(search_->state(), revision); !status.ok()) return status;
+  if (!CheckReadable(search_->state(), revision - 1).ok()) {
+    return absl::OutOfRangeError(fmt::format(
+        "holdfast: revision {} cannot be undone: the history begins with it", revision));
+  }
+  task_.set_undo(true);
+  task_.set_to_revision(revision - 1);
+  return absl::OkStatus();
+}
+
+absl::Status RestorePlanner::ChooseResumed() {
+  const RepairMark* const mark = FindRepair(repairs_, scope_.prefix());
+  if (mark == nullptr) return NoRepair(scope_.prefix());
+  if (mark->repair.lost()) {
+    return absl::OutOfRangeError(
+        fmt::format("holdfast: the rollback of '{}' cannot be finished, for revision {} is "
+                    "compacted, or of the "
+                    "time before a restore: roll back to a later one, or abandon it",
+                    base::Legible(scope_.prefix()), mark->repair.to_revision()));
+  }
+  task_ = mark->repair;
+  if (request_.force()) task_.set_force(true);
+  if (!request_.why().empty()) task_.set_why(request_.why());
+  return absl::OkStatus();
+}
+
+bool RestorePlanner::LookAt(const ChangedKey& changed) {
+  // First: nothing is told of a key that the caller may not read.
+  if (task_.undo() &&
+      !search_->Keep(MayChange(*terms_.rights, storage::KeySpan::Of(changed.key, "")))) {
+    return false;
+  }
+  if (!common_.has_value()) common_.emplace(changed.key.substr(0, kChangePrefixBytesMax));
+  while (!changed.key.starts_with(*common_)) common_->pop_back();
+  if (SameContent(changed.now, changed.older)) return true;  // an undo finds it taken back
+  v1::Tally* const tally = response_->mutable_tally();
+  // Changes H7: a dead session's lock must not come back, nor a live service's registration go.
+  if (Leased(changed.now) || Leased(changed.older) || Leased(changed.newer)) {
+    if (request_.dry_run() || next_key_.empty()) tally->set_leased(tally->leased() + 1);
+    return true;
+  }
+  if (!search_->Keep(CheckUntouched(changed))) return false;
+  const bool in_this_part = Place(changed);
+  if (request_.dry_run() || in_this_part) Count(changed.now, changed.older, tally);
+  if (request_.dry_run()) {
+    page_.Add(changed.key, changed.now, changed.older);
+  } else if (in_this_part) {
+    AddWrite(changed);
+  }
+  // The first call looks at all parts: what would stop a later one is better known before any.
+  return in_this_part || request_.dry_run() || !request_.resume();
+}
+
+absl::Status RestorePlanner::CheckUntouched(const ChangedKey& changed) {
+  const auto who = [&] {
+    return fmt::format("'{}' was changed {}", base::Legible(changed.key),
+                       DescribeRevision(search_->view(), changed.last_revision));
+  };
+  const char* const effect =
+      request_.resume() ? "this part was not written" : "nothing was written";
+  if (request_.seen_revision() != 0 && changed.last_revision > request_.seen_revision()) {
+    return absl::AbortedError(
+        fmt::format("holdfast: {}, after it was shown; {}: look again", who(), effect));
+  }
+  // By content, so that revisions can be undone one after the other, the newest first.
+  if (!task_.undo() || SameContent(changed.now, changed.newer)) return absl::OkStatus();
+  if (!request_.dry_run()) {
+    if (task_.force()) return absl::OkStatus();
+    return absl::FailedPreconditionError(
+        fmt::format("holdfast: {}, after revision {}; {}: undo that first, or force it", who(),
+                    task_.to_revision() + 1, effect));
+  }
+  response_->set_changed_since(response_->changed_since() + 1);
+  if (response_->conflicts_size() == kConflictsShownMax) return absl::OkStatus();
+  v1::Conflict* const conflict = response_->add_conflicts();
+  conflict->set_key(std::string(changed.key));
+  conflict->set_revision(changed.last_revision);
+  auto note = NoteAt(search_->view(), changed.last_revision);
+  if (note.ok() && note->has_value()) conflict->mutable_note()->Swap(&**note);
+  return note.status();
+}
+
+bool RestorePlanner::Place(const ChangedKey& changed) {
+  const SearchLimits& limits = search_->limits();
+  const size_t bytes = 2 * changed.key.size() + kKeyOverheadBytes +
+                       (changed.older.has_value() ? changed.older->value.size() : 0);
+  if (parts_ == 0 || part_keys_ == limits.part_keys || part_bytes_ + bytes > limits.part_bytes) {
+    if (++parts_ == 2) next_key_ = changed.key;
+    part_keys_ = 0;
+    part_bytes_ = 0;
+  }
+  ++part_keys_;
+  part_bytes_ += bytes;
+  return parts_ == 1;
+}
+
+void RestorePlanner::AddWrite(const ChangedKey& changed) {
+  RequireUnchanged(changed.key, changed.now.has_value() ? changed.now->mod_revision : 0,
+                   &plan_.txn);
+  if (request_.seen_revision() == 0 && (!task_.undo() || task_.force())) {
+    // Whatever it holds is to go, and a job that writes it without a pause must not prevent that.
+    etcdserverpb::Compare& compare = *plan_.txn.mutable_compare()->rbegin();
+    compare.set_target(etcdserverpb::Compare::LEASE);
+    compare.set_lease(0);
+  }
+  if (changed.older.has_value()) {
+    AddPut(changed.key, changed.older->value, &plan_.txn);
+  } else {
+    AddDelete(changed.key, &plan_.txn);
+  }
+  task_.set_keys_done(task_.keys_done() + 1);
+}
+
+absl::Status RestorePlanner::TellOfTarget() {
+  response_->set_to_revision(task_.to_revision());
+  response_->set_first_revision(task_.first_revision());
+  response_->mutable_tally();
+  const auto note = NoteAt(search_->view(), task_.to_revision() + (task_.undo() ? 1 : 0));
+  if (!note.ok() || !note->has_value()) return note.status();
+  // Author and reason are for those who may read what the revision changed.
+  if (task_.undo() && common_.has_value()) {
+    *response_->mutable_to_note() = **note;
+  } else {
+    response_->mutable_to_note()->set_at_ms((*note)->at_ms());
+  }
+  return absl::OkStatus();
+}
+
+// Changes H6: in the part's own transaction, so that no half is ever done unseen.
+absl::Status RestorePlanner::AddRepairMark() {
+  if (!request_.in_parts() && !request_.resume()) {
+    return absl::FailedPreconditionError(fmt::format(
+        "holdfast: this takes {} revisions, for one holds {} keys and {} bytes; nothing was "
+        "written: allow it with in_parts",
+        parts_, search_->limits().part_keys, search_->limits().part_bytes));
+  }
+  if (request_.has_undo()) {
+    task_.set_prefix(*common_);
+    absl::Status verdict = MayChange(*terms_.rights, KeyScope(*common_, false).span());
+    if (!verdict.ok()) return verdict;  // it could not be resumed
+  }
+  const RepairMark* const mark = FindRepair(repairs_, task_.prefix());
+  if (mark != nullptr && request_.has_undo() &&
+      !(mark->repair.undo() && mark->repair.to_revision() == task_.to_revision())) {
+    return absl::FailedPreconditionError(
+        fmt::format("holdfast: a rollback of '{}' is unfinished; nothing was written: resume or "
+                    "abandon it first",
+                    base::Legible(task_.prefix())));
+  }
+  if (mark == nullptr && repairs_.size() >= kRepairsMax) {
+    return absl::ResourceExhaustedError(fmt::format(
+        "holdfast: {} rollbacks are unfinished; nothing was written: resume or abandon some",
+        repairs_.size()));
+  }
+  task_.set_next_key(next_key_);
+  task_.set_at_ms(absl::ToUnixMillis(terms_.now));
+  const std::string key = RepairKey(task_.prefix());
+  if (mark != nullptr) RequireUnchanged(key, mark->mod_revision, &plan_.txn);
+  AddPut(key, EncodeMark(task_), &plan_.txn);
+  *response_->mutable_unfinished() = task_;
+  return absl::OkStatus();
+}
+
+absl::Status RestorePlanner::AddLastMarks() {
+  // A whole rollback of the prefix leaves nothing of an earlier one to finish.
+  const bool whole = !task_.undo() && !scope_.one_key();
+  const RepairMark* mark =
+      whole || request_.resume() ? FindRepair(repairs_, scope_.prefix()) : nullptr;
+  if (mark != nullptr) {
+    RequireUnchanged(RepairKey(scope_.prefix()), mark->mod_revision, &plan_.txn);
+    AddDelete(RepairKey(scope_.prefix()), &plan_.txn);
+  }
+  if (!Writes()) return absl::OkStatus();
+  // Changes K1: only who has put a whole prefix in order speaks for all that happened to it.
+  v1::Acceptance acceptance;
+  acceptance.set_incarnation(terms_.incarnation);
+  acceptance.set_prefix(whole || request_.resume() ? scope_.prefix() : *common_);
+  if (!whole) acceptance.set_first_revision(task_.first_revision());
+  const std::string key =
+      whole ? AcceptedKey(scope_.prefix()) : AcceptedOnlyKey(search_->state().revision);
+  if (!whole) RequireUnchanged(key, 0, &plan_.txn);  // two that begin at once take turns
+  return AddAcceptance(search_->view(), key, acceptance, &plan_.txn);
+}
+
+}  // namespace
+
+absl::StatusOr<ChangePlan> PlanRestore(Search* search, const PlanTerms& terms,
+                                       const v1::RestoreRequest& request,
+                                       v1::RestoreResponse* response) {
+  absl::Status valid = CheckPrefixAndWhy(request.one_key() ? "" : request.prefix(), request.why());
+  valid.Update(DifferencePage::Check(request.limit(), request.max_value_bytes()));
+  if (!valid.ok()) return valid;
+  if (request.to().at_case() == v1::Moment::AT_NOT_SET && !request.has_undo() &&
+      !request.resume()) {
+    return absl::InvalidArgumentError("holdfast: say what is to be done: to, undo or resume");
+  }
+  if (request.one_key() && (request.prefix().empty() || request.resume())) {
+    return absl::InvalidArgumentError("holdfast: one_key needs a key, and has nothing to resume");
+  }
+  response->Clear();
+  return RestorePlanner(search, terms, request, response).Run();
+}
+
+void FinishRestore(int64_t written_revision, v1::RestoreResponse* response) {
+  response->set_revision(written_revision);
+  if (response->first_revision() == 0) response->set_first_revision(written_revision);
+  if (response->has_unfinished()) {
+    response->mutable_unfinished()->set_first_revision(response->first_revision());
+  }
+}
+
+absl::StatusOr<ChangePlan> PlanAccept(const Search& search, const PlanTerms& terms,
+                                      const v1::AcceptRequest& request) {
+  absl::Status status = CheckPrefixAndWhy(request.prefix(), request.why());
+  status.Update(MayChange(*terms.rights, KeyScope(request.prefix(), false).span()));
+  if (!status.ok()) return status;
+  ChangePlan plan;
+  plan.note.set_kind(Note::ACCEPT);
+  plan.note.set_why(request.why());
+  v1::Acceptance acceptance;
+  acceptance.set_prefix(request.prefix());
+  acceptance.set_incarnation(terms.incarnation);
+  status = AddAcceptance(search.view(), AcceptedKey(request.prefix()), acceptance, &plan.txn);
+  if (!status.ok()) return status;
+  return plan;
+}
+
+absl::StatusOr<ChangePlan> PlanAbandon(const Search& search, const PlanTerms& terms,
+                                       const v1::AbandonRequest& request) {
+  absl::Status status = CheckPrefixAndWhy(request.prefix(), request.why());
+  status.Update(MayChange(*terms.rights, KeyScope(request.prefix(), false).span()));
+  if (!status.ok()) return status;
+  const auto repairs = ReadRepairs(search.view(), terms.incarnation);
+  if (!repairs.ok()) return repairs.status();
+  const RepairMark* const mark = FindRepair(*repairs, request.prefix());
+  if (mark == nullptr) return NoRepair(request.prefix());
+  ChangePlan plan;
+  plan.note.set_kind(Note::ABANDON);
+  plan.note.set_why(request.why());
+  RequireUnchanged(RepairKey(request.prefix()), mark->mod_revision, &plan.txn);
+  AddDelete(RepairKey(request.prefix()), &plan.txn);
+  return plan;
+}
+
+}  // namespace holdfast::server

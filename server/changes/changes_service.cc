@@ -1,0 +1,282 @@
+#include "server/changes/changes_service.h"
+
+#include <fmt/format.h>
+
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "absl/time/clock.h"
+#include "base/clock.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "holdfast/changes.grpc.pb.h"
+#include "server/apply/kv_validate.h"
+#include "server/apply/level.h"
+#include "server/apply/marks.h"
+#include "server/changes/differences.h"
+#include "server/changes/history_list.h"
+#include "server/changes/moments.h"
+#include "server/request/note.h"
+#include "storage/damage.h"
+#include "wire/etcd/call_terms.h"
+#include "wire/etcd/etcd_errors.h"
+
+namespace holdfast::server {
+namespace {
+
+absl::StatusOr<ChangePlan> NothingToWrite(const absl::Status& status) {
+  if (!status.ok()) return status;
+  return ChangePlan();
+}
+
+template <class Request>
+absl::Status MayRead(const Rights& rights, const Request& request) {
+  return rights.OverKeys(Use::kRead, KeyScope(request.prefix(), request.one_key()).span());
+}
+
+// Names the key of a plan that was written last since the plan was made.
+absl::Status Overtaken(const storage::MvccStore::View& view, const etcdserverpb::TxnRequest& txn,
+                       int64_t since) {
+  std::string who = "its keys are changed all the time";
+  for (const etcdserverpb::Compare& compare : txn.compare()) {
+    const auto name = [&](const storage::EventView& event) {
+      since = event.revision;
+      who = fmt::format("'{}' was changed again {}", base::Legible(compare.key()),
+                        DescribeRevision(view, since));
+      return false;
+    };
+    if (IsMarkKey(compare.key())) continue;
+    if (absl::Status read = view.ScanKeyHistory(compare.key(), since, name); !read.ok())
+      return read;
+  }
+  return absl::AbortedError(fmt::format("holdfast: tried {} times, and {}; nothing was written",
+                                        ChangesService::kAttemptsMax, who));
+}
+
+}  // namespace
+
+struct ChangesService::Call {
+  CallContext* context = nullptr;
+  Reactor* reactor = nullptr;
+  Manner manner = Manner::kWrite;
+  Work work;
+  std::function<void(int64_t revision)> on_written;
+  std::function<etcdserverpb::ResponseHeader*()> header;
+  ReadTerms terms;
+  // The data was at most `age` old at `aged_from`; nullopt: unknown.
+  base::ClockSample aged_from;
+  std::optional<absl::Duration> age = absl::ZeroDuration();
+  std::optional<absl::Status> caught_up;  // of a serializable read that was denied at first
+  int attempts = 0;
+  int64_t planned_at = 0;  // the revision of the last attempt's view
+};
+
+ChangesService::ChangesService(Options options, const MemberIds& ids, raft::RaftNode* node,
+                               KvStateMachine* machine, RequestPipeline* pipeline,
+                               const Admission* admission)
+    : RpcService(v1::Changes::service_full_name()),
+      options_(std::move(options)),
+      ids_(ids),
+      node_(node),
+      machine_(machine),
+      pipeline_(pipeline),
+      admission_(admission) {
+  Serve("History", &ChangesService::History);
+  Serve("Diff", &ChangesService::Diff);
+  Serve("Restore", &ChangesService::Restore);
+  Serve("Accept", &ChangesService::Accept);
+  Serve("Repairs", &ChangesService::Repairs);
+  Serve("Abandon", &ChangesService::Abandon);
+}
+
+void ChangesService::Stop() {
+  stopping_ = true;
+  reads_.Stop();
+  plans_.Stop();
+}
+
+// ---------------------------------------------------------------- the calls
+
+ChangesService::Reactor* ChangesService::History(CallContext* context,
+                                                 const v1::HistoryRequest* request,
+                                                 v1::HistoryResponse* response) {
+  const Manner manner = request->serializable() ? Manner::kSerializable : Manner::kLinearizable;
+  return Begin(context, manner, response, [=](Search* search, const PlanTerms& terms) {
+    const absl::Status verdict = MayRead(*terms.rights, *request);
+    return NothingToWrite(verdict.ok() ? ListHistory(search, *request, response) : verdict);
+  });
+}
+
+ChangesService::Reactor* ChangesService::Diff(CallContext* context, const v1::DiffRequest* request,
+                                              v1::DiffResponse* response) {
+  const Manner manner = request->serializable() ? Manner::kSerializable : Manner::kLinearizable;
+  return Begin(context, manner, response, [=](Search* search, const PlanTerms& terms) {
+    const absl::Status verdict = MayRead(*terms.rights, *request);
+    return NothingToWrite(verdict.ok() ? ListDifferences(search, *request, terms.now, response)
+                                       : verdict);
+  });
+}
+
+ChangesService::Reactor* ChangesService::Restore(CallContext* context,
+                                                 const v1::RestoreRequest* request,
+                                                 v1::RestoreResponse* response) {
+  const Manner look = request->serializable() ? Manner::kSerializable : Manner::kLinearizable;
+  return Begin(
+      context, request->dry_run() ? look : Manner::kWrite, response,
+      [=](Search* search, const PlanTerms& terms) {
+        return PlanRestore(search, terms, *request, response);
+      },
+      [response](int64_t revision) { FinishRestore(revision, response); });
+}
+
+ChangesService::Reactor* ChangesService::Accept(CallContext* context,
+                                                const v1::AcceptRequest* request,
+                                                v1::AcceptResponse* response) {
+  return Begin(context, Manner::kWrite, response, [=](Search* search, const PlanTerms& terms) {
+    return PlanAccept(*search, terms, *request);
+  });
+}
+
+ChangesService::Reactor* ChangesService::Abandon(CallContext* context,
+                                                 const v1::AbandonRequest* request,
+                                                 v1::AbandonResponse* response) {
+  return Begin(context, Manner::kWrite, response, [=](Search* search, const PlanTerms& terms) {
+    return PlanAbandon(*search, terms, *request);
+  });
+}
+
+ChangesService::Reactor* ChangesService::Repairs(CallContext* context,
+                                                 const v1::RepairsRequest* /*request*/,
+                                                 v1::RepairsResponse* response) {
+  return Begin(context, Manner::kSerializable, response,
+               [=](Search* search, const PlanTerms& terms) {
+                 const auto marks = ReadRepairs(search->view(), terms.incarnation);
+                 if (!marks.ok()) return NothingToWrite(marks.status());
+                 for (const RepairMark& mark : *marks) {
+                   if (!terms.rights->ToReadPrefix(mark.repair.prefix()).ok()) continue;
+                   *response->add_repairs() = mark.repair;
+                 }
+                 return NothingToWrite(absl::OkStatus());
+               });
+}
+
+// ---------------------------------------------------------------- their steps
+
+template <class Response>
+ChangesService::Reactor* ChangesService::Begin(CallContext* context, Manner manner,
+                                               Response* response, Work work,
+                                               std::function<void(int64_t)> on_written) {
+  const absl::StatusOr<ReadTerms> terms = ParseReadTerms(*context);
+  absl::Status admitted = admission_->Admit(
+      *context, manner == Manner::kWrite ? Admission::Call::kWrite : Admission::Call::kRead);
+  admitted.Update(terms.status());
+  if (!admitted.ok()) return FinishWith(context, ToGrpc(admitted));
+  const auto call = std::make_shared<Call>();
+  call->context = context;
+  call->reactor = context->DefaultReactor();
+  call->manner = manner;
+  call->work = std::move(work);
+  call->on_written = std::move(on_written);
+  call->header = [response] { return response->mutable_header(); };
+  call->terms = *terms;
+  call->aged_from = base::RealClock::Get()->Sample();
+  AwaitState(call);
+  return call->reactor;
+}
+
+void ChangesService::AwaitState(const CallPtr& call) {
+  if (call->manner == Manner::kSerializable) return Queue(call);
+  pipeline_->LinearizableRead(
+      [this, call](const absl::Status& status) { status.ok() ? Queue(call) : End(call, status); });
+}
+
+void ChangesService::Queue(const CallPtr& call) {
+  ScanPool& pool = call->manner == Manner::kWrite ? plans_ : reads_;
+  if (absl::Status posted = pool.Post([this, call] { Evaluate(call); }); !posted.ok()) {
+    End(call, posted);
+  }
+}
+
+void ChangesService::Evaluate(const CallPtr& call) {
+  const auto wanted = [this, &call] { return !stopping_ && !call->context->IsCancelled(); };
+  if (!wanted()) return End(call, ErrStopped());
+  if (call->manner == Manner::kSerializable) {
+    call->aged_from = base::RealClock::Get()->Sample();
+    call->age = admission_->Age();
+  }
+  const Admission::Reading reading = admission_->BeginReading(call->context->caller(), *machine_);
+  const int64_t revision = reading.view->applied().revision;
+  if (!reading.rights.AsUser().ok()) return End(call, reading.rights.AsUser());
+  if (revision < call->terms.min_revision) {
+    return End(call, Behind(revision, call->terms.min_revision));
+  }
+  Search search(reading.view.get(), wanted);
+  absl::StatusOr<ChangePlan> plan =
+      call->work(&search, {&reading.rights, machine_->incarnation(), absl::Now()});
+  if (!plan.ok()) return End(call, absl::IsCancelled(plan.status()) ? ErrStopped() : plan.status());
+  if (plan->txn.success().empty()) return End(call, admission_->CheckTrust(), revision);
+  if (machine_->incarnation() == 0) return End(call, ErrNoLeader());  // a mark names one
+  if (++call->attempts > kAttemptsMax) {
+    return End(call, Overtaken(*reading.view, plan->txn, call->planned_at));
+  }
+  call->planned_at = revision;
+  // Changes M2: older members would judge the marks by the caller's rights, and deny it.
+  if (machine_->level() >= kMarksLevel || reading.rights.Over(plan->txn).ok()) {
+    return Propose(call, *std::move(plan));
+  }
+  options_.raise_level([this, call](const absl::Status& raised) {
+    raised.ok() ? AwaitState(call) : End(call, raised);
+  });
+}
+
+void ChangesService::Propose(const CallPtr& call, ChangePlan plan) {
+  const Caller& caller = call->context->caller();
+  if (Puts(plan.txn)) {
+    const absl::Status room = admission_->CheckSpace(caller, plan.txn.ByteSizeLong());
+    if (!room.ok()) return End(call, room);
+  }
+  plan.note.MergeFrom(NoteOf(*call->context));
+  command::v1::Command command;
+  command.mutable_txn()->Swap(&plan.txn);
+  command.set_with_marks(true);
+  command.set_note(Dated(plan.note));
+  Sign(caller, &command);
+  pipeline_->Propose(std::move(command), [this, call](const ApplyResult& result) {
+    if (!result.status.ok()) return End(call, result.status);
+    const auto& answer = dynamic_cast<const etcdserverpb::TxnResponse&>(*result.response);
+    // What overtook it is applied here already.
+    if (!answer.succeeded()) return Queue(call);
+    if (call->on_written) call->on_written(answer.header().revision());
+    End(call, absl::OkStatus(), answer.header().revision());
+  });
+}
+
+void ChangesService::End(const CallPtr& call, absl::Status status, int64_t revision) {
+  if (storage::DamageOf(status).has_value() && options_.on_fatal) options_.on_fatal(status);
+  if (call->manner == Manner::kSerializable && absl::IsPermissionDenied(status)) {
+    // Auth P3: newer rights could turn this no.
+    if (!call->caught_up.has_value()) {
+      return admission_->CatchUp([this, call](absl::Status caught_up) {
+        call->caught_up = std::move(caught_up);
+        Queue(call);
+      });
+    }
+    status = Admission::Settled(status, *call->caught_up);
+  }
+  const raft::NodeStatus node = node_->status();
+  if (call->manner != Manner::kWrite && status.ok()) {
+    std::optional<absl::Duration> age = call->age;
+    if (age.has_value()) *age += base::Elapsed(call->aged_from, base::RealClock::Get()->Sample());
+    AddFreshness(call->context, age, node.role == raft::Role::kLeader);
+    if (call->manner == Manner::kSerializable && call->terms.TooOld(age)) {
+      status = TooStale(age, *call->terms.max_age);
+    }
+  }
+  AddIncarnation(call->context, machine_->incarnation());
+  FillClusterHeader(ids_, node.term, call->header());
+  call->header()->set_revision(revision);
+  call->reactor->Finish(ToGrpc(status));
+}
+
+}  // namespace holdfast::server

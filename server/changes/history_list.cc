@@ -1,0 +1,166 @@
+#include "server/changes/history_list.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+#include <set>
+#include <string>
+#include <utility>
+
+#include "server/changes/moments.h"
+
+namespace holdfast::server {
+namespace {
+
+using storage::EventView;
+
+// Of the events that it is given in any order, those of the newest `limit` revisions.
+class NewestRevisions {
+ public:
+  NewestRevisions(size_t limit, size_t keys) : limit_(limit), keys_(keys) {}
+
+  size_t limit() const { return limit_; }
+  // No event up to this revision changes the list.
+  int64_t floor() const { return passed_over_; }
+  // There is an event of this revision, and `limit` newer revisions.
+  void PassOver(int64_t revision) { passed_over_ = std::max(passed_over_, revision); }
+
+  void Add(const EventView& event) {
+    if (event.revision <= passed_over_) return;
+    Entry& entry = revisions_[event.revision];
+    ++entry.count;
+    Name(event, &entry);
+    if (revisions_.size() <= limit_) return;
+    PassOver(revisions_.begin()->first);
+    Forget(passed_over_);
+  }
+
+  void Forget(int64_t revision) {
+    const auto entry = revisions_.extract(revision);
+    if (entry.empty()) return;
+    for (const auto& [key, change] : entry.mapped().keys) key_bytes_ -= key.size();
+  }
+
+  void Fill(v1::HistoryResponse* response) const {
+    response->set_more(passed_over_ != 0);
+    for (auto it = revisions_.rbegin(); it != revisions_.rend(); ++it) {
+      v1::Revision* const revision = response->add_revisions();
+      revision->set_revision(it->first);
+      revision->set_count(it->second.count);
+      for (const auto& [key, change] : it->second.keys) {
+        v1::Revision::Key* const named = revision->add_keys();
+        *named = change;
+        named->set_key(key);
+      }
+    }
+  }
+
+ private:
+  struct Entry {
+    int64_t count = 0;
+    std::map<std::string, v1::Revision::Key, std::less<>> keys;  // the first `keys_`
+  };
+
+  void Name(const EventView& event, Entry* entry) {
+    const std::string_view key = event.kv.key;
+    auto& keys = entry->keys;
+    if (keys.size() == keys_ && key >= keys.rbegin()->first) return;
+    if (key_bytes_ + key.size() > kHistoryKeyBytesMax) return;
+    const auto [it, is_new] = keys.try_emplace(std::string(key));
+    if (!is_new) return;
+    key_bytes_ += key.size();
+    const storage::KeyValueView before = event.previous.value_or(storage::KeyValueView());
+    v1::Revision::Key& change = it->second;
+    change.set_deleted(event.is_delete);
+    change.set_existed(event.previous.has_value());
+    change.set_size(std::ssize(event.kv.value));
+    change.set_size_before(std::ssize(before.value));
+    change.set_leased(event.kv.lease != 0 || before.lease != 0);
+    if (keys.size() <= keys_) return;
+    key_bytes_ -= keys.rbegin()->first.size();
+    keys.erase(std::prev(keys.end()));
+  }
+
+  const size_t limit_;
+  const size_t keys_;
+  std::map<int64_t, Entry> revisions_;
+  int64_t passed_over_ = 0;
+  size_t key_bytes_ = 0;
+};
+
+// Returns below which revision the rest has to be looked for; 0: there is no rest.
+int64_t CollectFromHistory(Search* search, const KeyScope& scope, int64_t before,
+                           NewestRevisions* newest) {
+  size_t events = 0;  // of other keys
+  size_t bytes = 0;
+  int64_t rest = 0;
+  search->Keep(search->view().ScanHistoryBack(before, [&](const EventView& event) {
+    if (scope.Contains(event.kv.key)) {
+      newest->Add(event);
+      return newest->floor() == 0 && search->Step();
+    }
+    bytes += BytesOf(event);
+    if (++events <= search->limits().events && bytes <= search->limits().bytes) {
+      return search->Step();
+    }
+    newest->Forget(event.revision);  // it is seen in part
+    rest = event.revision + 1;
+    return false;
+  }));
+  return rest;
+}
+
+void CollectFromKeys(Search* search, const KeyScope& scope, int64_t before,
+                     NewestRevisions* newest) {
+  const storage::MvccStore::View& view = search->view();
+  // A first pass finds how far back the list can reach at most, so that no older key is looked up.
+  std::set<int64_t> lasts;
+  search->Keep(view.ScanChanged(scope.span(), 0, [&](std::string_view key, int64_t last) {
+    if (last < before && last > newest->floor() && scope.Contains(key)) lasts.insert(last);
+    if (lasts.size() > newest->limit()) newest->PassOver(lasts.extract(lasts.begin()).value());
+    return search->Step();
+  }));
+  const auto add = [&](const EventView& event) {
+    if (event.revision < before) newest->Add(event);
+    return event.revision > newest->floor() && search->Step();
+  };
+  search->Keep(view.ScanChanged(scope.span(), newest->floor(), [&](std::string_view key, int64_t) {
+    return !scope.Contains(key) || search->Keep(view.ScanKeyHistory(key, newest->floor(), add));
+  }));
+}
+
+absl::Status CheckNumber(std::string_view name, int64_t number, int64_t max) {
+  if (number >= 0 && number <= max) return absl::OkStatus();
+  return absl::InvalidArgumentError(
+      fmt::format("holdfast: {} is {}: use a number from 0 to {}", name, number, max));
+}
+
+}  // namespace
+
+absl::Status ListHistory(Search* search, const v1::HistoryRequest& request,
+                         v1::HistoryResponse* response) {
+  absl::Status valid = CheckNumber("limit", request.limit(), kHistoryLimitMax);
+  valid.Update(CheckNumber("keys", request.keys(), kHistoryKeysMax));
+  valid.Update(CheckNumber("before", request.before(), INT64_MAX));
+  if (!valid.ok()) return valid;
+  const KeyScope scope(request.prefix(), request.one_key());
+  NewestRevisions newest(request.limit() != 0 ? request.limit() : kHistoryDefaultLimit,
+                         request.keys() != 0 ? request.keys() : kHistoryDefaultKeys);
+  int64_t before = search->state().revision + 1;
+  if (request.before() != 0) before = std::min(before, request.before());
+  if (!scope.one_key()) before = CollectFromHistory(search, scope, before, &newest);
+  if (before != 0) CollectFromKeys(search, scope, before, &newest);
+  if (!search->status().ok()) return search->status();
+
+  newest.Fill(response);
+  response->set_compact_revision(search->state().compact_revision);
+  for (v1::Revision& revision : *response->mutable_revisions()) {
+    auto note = NoteAt(search->view(), revision.revision());
+    if (!note.ok()) return note.status();
+    if (note->has_value()) revision.mutable_note()->Swap(&**note);
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace holdfast::server

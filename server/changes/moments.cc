@@ -1,0 +1,124 @@
+#include "server/changes/moments.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/user_text.h"
+
+namespace holdfast::server {
+namespace {
+
+using command::v1::Note;
+using storage::MvccStore;
+
+// The caller's clock may be so far ahead of the member's.
+constexpr absl::Duration kClockSlack = absl::Seconds(5);
+
+int64_t OldestReadable(const storage::AppliedState& state) {
+  return std::max<int64_t>(state.compact_revision, 1);
+}
+
+std::string TimeText(int64_t unix_ms) {
+  return absl::FormatTime("%Y-%m-%dT%H:%M:%SZ", absl::FromUnixMillis(unix_ms), absl::UTCTimeZone());
+}
+
+// 0: unknown.
+absl::StatusOr<int64_t> TimeOf(const MvccStore::View& view, int64_t revision) {
+  const auto note = NoteAt(view, revision);
+  if (!note.ok()) return note.status();
+  return note->has_value() ? (*note)->at_ms() : 0;
+}
+
+// The first revision that is, or is followed by, a note of a later time; one behind the newest if
+// there is none. Members' clocks differ, so there may be other such places: this is one of them.
+absl::StatusOr<int64_t> FirstAfter(const MvccStore::View& view, int64_t unix_ms) {
+  int64_t low = OldestReadable(view.applied());
+  int64_t high = view.applied().revision + 1;
+  while (low < high) {
+    const int64_t middle = low + (high - low) / 2;
+    const auto found = view.FindNote(middle);
+    if (!found.ok()) return found.status();
+    Note note;
+    if (!found->has_value() || (note.ParseFromString((*found)->bytes) && note.at_ms() > unix_ms)) {
+      high = middle;
+    } else {
+      low = middle + 1;
+    }
+  }
+  return low;
+}
+
+absl::StatusOr<int64_t> RevisionAtTime(const MvccStore::View& view, int64_t unix_ms) {
+  const storage::AppliedState& state = view.applied();
+  const absl::StatusOr<int64_t> after = FirstAfter(view, unix_ms);
+  if (!after.ok()) return after.status();
+  // The empty store has been there at any time.
+  const int64_t revision = std::max<int64_t>(*after - 1, 1);
+  const absl::StatusOr<int64_t> own = TimeOf(view, revision);
+  if (!own.ok()) return own.status();
+  const absl::StatusOr<int64_t> next = TimeOf(view, revision + 1);
+  if (!next.ok()) return next.status();
+  if (revision < OldestReadable(state)) {
+    return absl::OutOfRangeError(fmt::format(
+        "holdfast: the history does not reach back to {}: it begins at revision {}{}",
+        TimeText(unix_ms), OldestReadable(state), *next != 0 ? ", of " + TimeText(*next) : ""));
+  }
+  if ((revision == 1 || *own != 0) && (revision == state.revision || *next != 0)) return revision;
+  return absl::OutOfRangeError(
+      fmt::format("holdfast: the revisions around {} have no times, for an earlier release wrote "
+                  "them: name a revision",
+                  TimeText(unix_ms)));
+}
+
+}  // namespace
+
+absl::StatusOr<std::optional<Note>> NoteAt(const MvccStore::View& view, int64_t revision) {
+  const auto found = view.FindNote(revision);
+  if (!found.ok()) return found.status();
+  Note note;
+  if (!found->has_value() || (*found)->revision != revision ||
+      !note.ParseFromString((*found)->bytes)) {
+    return std::nullopt;
+  }
+  return note;
+}
+
+std::string DescribeRevision(const MvccStore::View& view, int64_t revision) {
+  std::string text = fmt::format("at revision {}", revision);
+  const auto found = NoteAt(view, revision);
+  if (!found.ok() || !found->has_value()) return text;
+  const Note& note = **found;
+  const std::string& who = note.user().empty() ? note.certificate() : note.user();
+  if (!who.empty()) text += " by " + base::Legible(who);
+  if (!note.from().empty()) text += " from " + base::Legible(note.from());
+  return text;
+}
+
+absl::Status CheckReadable(const storage::AppliedState& state, int64_t revision) {
+  if (revision > state.revision) {
+    return absl::OutOfRangeError(fmt::format(
+        "holdfast: revision {} is in the future: the newest is {}", revision, state.revision));
+  }
+  if (revision >= OldestReadable(state)) return absl::OkStatus();
+  return absl::OutOfRangeError(
+      fmt::format("holdfast: revision {} {}: the oldest to go back to is {}", revision,
+                  revision < 1 ? "does not exist" : "has been compacted", OldestReadable(state)));
+}
+
+absl::StatusOr<int64_t> RevisionOf(const MvccStore::View& view, const v1::Moment& moment,
+                                   absl::Time now) {
+  if (moment.has_unix_ms()) {
+    if (absl::FromUnixMillis(moment.unix_ms()) <= now + kClockSlack) {
+      return RevisionAtTime(view, moment.unix_ms());
+    }
+    return absl::OutOfRangeError(
+        fmt::format("holdfast: {} is in the future: this member's clock shows {}",
+                    TimeText(moment.unix_ms()), TimeText(absl::ToUnixMillis(now))));
+  }
+  const int64_t revision = moment.has_revision() ? moment.revision() : view.applied().revision;
+  if (absl::Status status = CheckReadable(view.applied(), revision); !status.ok()) return status;
+  return revision;
+}
+
+}  // namespace holdfast::server
