@@ -1,1 +1,1141 @@
-export {};
+// The operators' page. docs/ui.md has its rules U1 to U4, server/ui/types.d.ts its types.
+// Answers are kept in Sources; draw() makes all that is shown from them, and patches it in.
+
+const POLL_MS = 2000;
+const READ_MS = 30000;
+const WRITE_MS = 20000;
+const PAGE_KEYS = 200;
+const PAGE_REVISIONS = 20;
+// A Range counts, and a History reads, every key of the prefix: beyond this, only when asked.
+const LIVE_KEYS = 5000;
+const VALUE_BYTES = 65536;
+const KEY_BYTES = 512;
+const KEY_PARTS = 16;
+const WHY_BYTES = 256;
+const MARKED_ESCAPES = 500;
+const DIFF = {limit: 20, max_value_bytes: VALUE_BYTES};
+const DIFF_LINES = 300;
+const DIFF_CELLS = 4e6;
+const SKEW_MS = 5000;
+const OLD_MS = 5000;
+
+// ---- Elements
+
+/** @param {string} id */
+const $ = id => /** @type {HTMLInputElement} */ (document.getElementById(id));
+
+/** @type {(child: Child) => (Node | string)[]} */
+const flat = child => Array.isArray(child) ? child.flatMap(flat) : child ? [child] : [];
+
+/**
+ * Makes every element, of 'tag.class'. Strings become text nodes (Page U3).
+ * @param {string} name @param {Props} props @param {Child[]} children
+ */
+function el(name, props, ...children) {
+  const [tag, ...classes] = name.split('.');
+  const node = document.createElement(tag);
+  node.classList.add(...classes.filter(Boolean));
+  for (const [key, value] of Object.entries(props)) {
+    if (typeof value === 'function') node.onclick = value;
+    else if (value) node.setAttribute(key, String(value));
+  }
+  node.append(...flat(children));
+  return node;
+}
+
+/** @type {(name: string, ...children: Child[]) => HTMLElement} */
+const h = (name, ...children) => el(name, {}, children);
+
+/** @param {Node} node */
+const identity = node => node.nodeName + (node instanceof HTMLElement ? node.dataset.id : '');
+
+/**
+ * Changes only what differs, so that focus and selection stay. `data-id` tells siblings apart.
+ * @param {Node} parent @param {Child} children
+ */
+function patch(parent, children) {
+  const old = [...parent.childNodes];
+  const nodes = flat(children).map(child => {
+    const fresh = typeof child === 'string' ? new Text(child) : child;
+    const at = old.findIndex(node => identity(node) === identity(fresh));
+    if (at < 0) return fresh;
+    const [kept] = old.splice(at, 1);
+    if (kept instanceof HTMLElement && fresh instanceof HTMLElement) {
+      for (const name of kept.getAttributeNames()) {
+        if (!fresh.hasAttribute(name)) kept.removeAttribute(name);
+      }
+      for (const {name, value} of fresh.attributes) {
+        if (kept.getAttribute(name) !== value) kept.setAttribute(name, value);
+      }
+      kept.onclick = fresh.onclick;
+      patch(kept, [...fresh.childNodes]);
+    } else if (kept.nodeValue !== fresh.nodeValue) {
+      kept.nodeValue = fresh.nodeValue;
+    }
+    return kept;
+  });
+  for (const node of old) node.remove();
+  /** @type {Node | null} */
+  let next = parent.firstChild;
+  for (const node of nodes) {
+    if (node === next) next = node.nextSibling;
+    else parent.insertBefore(node, next);
+  }
+}
+
+/** @type {(label: string, onclick: () => unknown, props?: Props) => HTMLElement} */
+const button = (label, onclick, props) =>
+  el('button.small', {'type': 'button', 'data-id': label, onclick, ...props}, label);
+
+/** @type {(tone: string, words: Child, ...buttons: Child[]) => HTMLElement} */
+const notice = (tone, words, ...buttons) => h(`div.notice.row.${tone}`, h('p', words), buttons);
+
+// ---- Bytes and text (Page U3)
+
+const DECODER = new TextDecoder('utf-8', {fatal: true, ignoreBOM: true});
+// What cannot be seen, looks like a space and is none, or moves other characters about.
+const ODD = /((?:(?! )[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}])+)/u;
+const ODD_IN_LINES = /((?:(?![ \t\n])[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}])+)/u;
+
+/** @type {(base64?: Base64) => Bytes} */
+const bytesOf = (base64 = '') => atob(base64);
+/** @param {Bytes} bytes */
+const octets = bytes => Uint8Array.from(bytes, c => c.charCodeAt(0));
+/** @param {string} string */
+const encode = string =>
+  Array.from(new TextEncoder().encode(string), b => String.fromCharCode(b)).join('');
+/** @param {string} c */
+const hex = (c, digits = 2) => (c.codePointAt(0) ?? 0).toString(16).padStart(digits, '0');
+/** @param {Bytes} bytes */
+const hexEscaped = bytes => bytes.replace(/[^]/g, c => '\\x' + hex(c));
+/** @type {(all: string, digits: string) => Bytes} */
+const unhex = (_, digits) => String.fromCharCode(parseInt(digits, 16));
+
+/** @param {Bytes} bytes @returns {string | null} null: it is not UTF-8 */
+function decode(bytes) {
+  try {
+    return DECODER.decode(octets(bytes));
+  } catch {
+    return null;
+  }
+}
+
+/** @param {string} run */
+const escaped = run =>
+  run.replace(/[^]/gu, c => c.length > 1 ? `\\u{${hex(c)}}` : '\\u' + hex(c, 4));
+
+/** Somebody's text. Escapes are marked, so that one that was typed looks different. */
+function text(string = '', odd = ODD, escape = escaped) {
+  const runs = string.split(odd).map((run, i) => i % 2 ? escape(run) : run);
+  if (runs.length > 2 * MARKED_ESCAPES) return h('bdi.escape', runs.join(''));
+  return h('bdi', runs.map((run, i) => i % 2 ? h('span.escape', run) : run));
+}
+
+/** @param {Bytes} bytes */
+function keyText(bytes) {
+  const string = decode(bytes);
+  return string === null ? text(bytes, /([^ -~]+)/, hexEscaped) : text(string);
+}
+
+/**
+ * Cuts between characters.
+ * @param {Bytes} bytes @param {number} most
+ */
+function cut(bytes, most) {
+  let end = most;
+  while (end > most - 3 && (bytes.charCodeAt(end) & 0xc0) === 0x80) end--;
+  return bytes.slice(0, end);
+}
+
+/** @param {Bytes} key */
+function partsOf(key) {
+  const parts = cut(key, KEY_BYTES).match(/\/*[^/]+\/?|\/+/g) ?? [];
+  return parts.concat(parts.splice(KEY_PARTS).join('') || []);
+}
+
+/** @param {Bytes} key */
+const keyName = key =>
+  key ? h('code', partsOf(key).map(keyText), key.length > KEY_BYTES && '…') : 'all keys';
+
+/**
+ * As it is typed into the prefix field.
+ * @param {Bytes} bytes
+ */
+function typed(bytes) {
+  const safe = bytes.replace(/\\(?=x[0-9a-f]{2})/gi, hexEscaped);
+  const runs = decode(safe)?.split(ODD).map((run, i) => i % 2 ? hexEscaped(encode(run)) : run);
+  return runs?.join('') ?? safe.replace(/[^ -~]/g, hexEscaped);
+}
+
+/** @param {Bytes} bytes */
+const hexDump = bytes =>
+  (bytes.match(/[^]{1,16}/g) ?? []).map(row => Array.from(row, c => hex(c)).join(' ')).join('\n');
+
+/**
+ * The first key behind all that begin so; empty if there is none.
+ * @param {Bytes} prefix
+ */
+function endOf(prefix) {
+  let n = prefix.length;
+  while (prefix[n - 1] === '\xff') n--;
+  return n ? prefix.slice(0, n - 1) + String.fromCharCode(prefix.charCodeAt(n - 1) + 1) : '';
+}
+
+// ---- Numbers and times
+
+/** @param {Int64 | number} [n] */
+const num = n => Number(n ?? 0);
+/** @type {(n: Int64 | number | undefined, noun: string) => string} */
+const count = (n, noun) => `${num(n).toLocaleString('en')} ${noun}${num(n) === 1 ? '' : 's'}`;
+
+/** @param {Int64 | number} [bytes] */
+function size(bytes) {
+  const power = Math.min(4, Math.floor(Math.log2(num(bytes) || 1) / 10));
+  return power ? `${(num(bytes) / 1024 ** power).toFixed(1)} ${' KMGT'[power]}iB` :
+    `${num(bytes)} B`;
+}
+
+/**
+ * An age is rounded up: it is a bound.
+ * @param {number} ms
+ */
+function span(ms, round = Math.ceil) {
+  if (ms < 1000) return `${round(ms)} ms`;
+  if (ms < 120e3) return `${round(ms / 1000)} s`;
+  if (ms < 7200e3) return `${round(ms / 60e3)} min`;
+  return ms < 172800e3 ? `${round(ms / 3600e3)} h` : `${round(ms / 86400e3)} days`;
+}
+
+/** @param {Int64} [ms] */
+function when(ms) {
+  const date = new Date(num(ms));
+  if (!num(ms) || isNaN(+date)) return null;
+  const ago = num(me()?.state?.clock_ms ?? Date.now()) - +date;
+  return el('time', {title: date.toISOString()}, date.toLocaleString('sv'),
+    ago >= 60e3 && ` (${span(ago, Math.floor)} ago)`);
+}
+
+// ---- Calls
+
+class Refusal extends Error {
+  /** @param {number} code gRPC's; 0: no answer came @param {string} message */
+  constructor(code, message) {
+    super(code === 7 ? 'not allowed' : message.replace(/^(etcdserver|holdfast): /, ''));
+    this.denied = code === 7;
+    // Whether a write may have taken effect all the same.
+    this.unknown = [0, 1, 2, 4, 13, 14].includes(code) &&
+      !/: no leader$|RIGHTS_TOO_OLD|login is newer|nothing was changed$/.test(message);
+  }
+}
+
+/** @param {unknown} error */
+const refusal = error => error instanceof Refusal ? error : new Refusal(0, String(error));
+
+/**
+ * @param {string} path @param {object} request @param {string} [why] of a write
+ * @returns {Promise<any>}
+ */
+async function call(path, request, why) {
+  const token = sessionStorage.getItem('token');  // Page U2
+  const patience = why === undefined ? READ_MS : WRITE_MS;
+  const headers = new Headers({'Content-Type': 'application/json'});
+  if (token) headers.set('Authorization', token);
+  if (why) headers.set('Grpc-Metadata-holdfast-why', percent(encode(why)));
+  const signal = /** @type {any} */ (AbortSignal).timeout(patience);
+  let response, body;
+  try {
+    response = await fetch(`../v3/${path}`,
+      {method: 'POST', headers, body: JSON.stringify(request), signal});
+    body = await response.text();
+  } catch {
+    throw new Refusal(0, signal.aborted ? `no answer in ${span(patience)}` : 'no connection');
+  }
+  if (response.ok) return JSON.parse(body);
+  const {code, message} = body.startsWith('{') ? JSON.parse(body) :
+    {code: 0, message: `HTTP ${response.status}: ${body.slice(0, 200)}`};
+  const nobody = code === 16 || /user name is empty|auth store is old/.test(message);
+  if (nobody && !loggedOut && token === sessionStorage.getItem('token')) {
+    logOut(token ? 'Your login has ended.' : '');
+  }
+  throw new Refusal(code, message);
+}
+
+/**
+ * An answer that is kept while newer ones fail (Page U1).
+ * @template {Answer} T
+ */
+class Source {
+  /** @param {string} path @param {object} request */
+  constructor(path, request) {
+    this.ask = () => call(path, request);
+    /** @type {T | undefined} */
+    this.data = undefined;
+    /** @type {Refusal | undefined} */
+    this.error = undefined;
+    this.at = 0;
+    this.busy = this.again = false;
+  }
+
+  /** @param {boolean} [anew] an answer that is on its way will not do */
+  async load(anew = false) {
+    this.again = this.again || anew;
+    if (this.busy) return;
+    this.busy = true;
+    this.again = false;
+    const slow = setTimeout(() => {
+      this.error = new Refusal(0, 'no answer yet');
+      draw();
+    }, POLL_MS);
+    try {
+      this.data = await this.ask();
+      this.error = undefined;
+      this.at = Date.now();
+    } catch (error) {
+      this.error = refusal(error);
+      if (this.error.denied) this.data = undefined;
+    }
+    clearTimeout(slow);
+    this.busy = false;
+    if (this.again) this.load();
+    draw();
+  }
+
+  trouble() {
+    if (this.error?.denied) return h('p.dim', 'You are not allowed to read this.');
+    if (!this.error) return !this.data && h('p.dim', 'Loading…');
+    return h('p.warn', 'Could not be read: ', text(this.error.message), '.',
+      this.data && ` This is what was read ${span(Date.now() - this.at)} ago.`);
+  }
+}
+
+// ---- State
+
+const clusterSources = () => ({
+  /** @type {Source<WhoAmI>} */
+  who: new Source('holdfast/whoami', {with_readable: true}),
+  /** @type {Source<Overview>} */
+  overview: new Source('holdfast/overview', {with_clients: true}),
+  /** @type {Source<Repairs>} */
+  repairs: new Source('holdfast/change/repairs', {}),
+});
+
+/** @param {Place} place */
+function browse(place) {
+  const one = place.key !== undefined;
+  const prefix = place.key ?? place.keys;
+  if (prefix === undefined) return null;
+  const scope = {prefix: btoa(prefix), one_key: one};
+  const range = one ? {key: scope.prefix} : {
+    key: btoa(place.from || prefix || '\0'), range_end: btoa(place.to || endOf(prefix) || '\0'),
+    limit: PAGE_KEYS, keys_only: true,
+  };
+  return {
+    place, prefix, scope,
+    /** @type {Source<RangeAnswer>} */
+    range: new Source('kv/range', {...range, serializable: true}),
+    /** @type {Source<HistoryAnswer>} */
+    history: new Source('holdfast/change/history',
+      {...scope, before: place.before, limit: PAGE_REVISIONS, keys: 5, serializable: true}),
+    /** @type {Map<Int64, Source<Answer & Diff>>} the revisions whose diff is open */
+    diffs: new Map(),
+  };
+}
+/** @typedef {NonNullable<ReturnType<browse>>} Browser */
+
+let cluster = clusterSources();
+/** @type {Browser | null} */
+let browser = null;
+let loggedOut = false;
+/** @type {{key: Base64, value: string} | null} an edit that was closed, and not saved */
+let draft = null;
+/** @type {Map<Bytes, Bytes | undefined>} where the page before a page begins */
+const pageBefore = new Map();
+
+/** @param {Int64} [id] */
+const member = id => cluster.overview.data?.members?.find(one => one.id === id);
+const me = () => member(cluster.overview.data?.header.member_id);
+const leaderless = () => !cluster.overview.error && !!me()?.state && !me()?.state?.leader;
+/** @param {Int64} [id] */
+const nameOf = id => text(member(id)?.name || BigInt(id ?? 0).toString(16));
+
+/** @param {Bytes} bytes */
+const percent = bytes => bytes.replace(/[^\w/.~:-]/g, c => '%' + hex(c));
+
+/** @param {Place} place */
+const address = place => '#' + Object.entries(place).filter(([, value]) => value !== undefined)
+  .map(([name, value]) => `${name}=${percent(value)}`).join('&');
+
+/** @type {(place: Place, ...children: Child[]) => HTMLElement} */
+const link = (place, ...children) => el('a', {href: address(place)}, children);
+
+function navigate() {
+  const fields = [...location.hash.matchAll(/[#&](keys?|from|to|before)=([^&]*)/g)];
+  browser = browse(Object.fromEntries(fields.map(([, name, value]) =>
+    [name, encode(value).replace(/%([0-9a-f]{2})/gi, unhex)])));
+  $('prefix').value = typed(browser?.prefix ?? '');
+  refresh(true);
+  draw();
+}
+
+/** @param {boolean} [anew] all of it, whatever it costs */
+function refresh(anew = false) {
+  if (loggedOut) return;
+  for (const source of Object.values(cluster)) source.load(anew);
+  if (!browser) return;
+  const newest = num(cluster.overview.data?.header.revision);
+  const live = follows(browser);
+  for (const source of [browser.range, browser.history]) {
+    // An open diff is being read: it is not to move.
+    const behind = num(source.data?.header.revision) < newest &&
+      (source === browser.range || !browser.diffs.size);
+    if (anew || (source.error ? !source.error.denied : live && behind)) source.load(anew);
+  }
+}
+
+/** @param {Browser} browser */
+const follows = ({range, place}) =>
+  !!range.data && num(range.data.count) <= LIVE_KEYS && !place.from;
+
+/** @param {string} why */
+function logOut(why) {
+  sessionStorage.removeItem('token');
+  loggedOut = true;
+  for (const dialog of document.querySelectorAll('dialog')) dialog.close();
+  cluster = clusterSources();
+  browser = null;
+  $('refused').textContent = why;
+  draw();
+  $('name').focus();
+}
+
+async function logIn() {
+  try {
+    const request = {name: $('name').value, password: $('password').value};
+    sessionStorage.setItem('token', (await call('auth/authenticate', request)).token);
+    $('password').value = '';
+    loggedOut = false;
+    navigate();
+    $('main').focus();
+  } catch (error) {
+    patch($('refused'), ['Not logged in: ', text(refusal(error).message)]);
+  }
+}
+
+// ---- Diffs
+
+/**
+ * By the longest common subsequence.
+ * @param {string[]} a @param {string[]} b
+ */
+function compare(a, b) {
+  let head = 0, n = a.length, m = b.length;
+  while (head < n && head < m && a[head] === b[head]) head++;
+  while (n > head && m > head && a[n - 1] === b[m - 1]) n--, m--;
+  const width = m - head + 1, cells = (n - head + 1) * width;
+  // Too many lines to match: all of them go, and all come. That is longer, and as true.
+  const common = new Uint16Array(cells > DIFF_CELLS ? 0 : cells);
+  /** @type {(i: number, j: number) => number} */
+  const at = (i, j) => (i - head) * width + j - head;
+  for (let i = n - 1; common.length && i >= head; i--) {
+    for (let j = m - 1; j >= head; j--) {
+      common[at(i, j)] = a[i] === b[j] ? common[at(i + 1, j + 1)] + 1 :
+        Math.max(common[at(i + 1, j)], common[at(i, j + 1)]);
+    }
+  }
+  /** @type {Line[]} */
+  const lines = [];
+  for (let i = 0, j = 0; i < a.length || j < b.length;) {
+    if (i < head || (i >= n && j >= m) || (i < n && j < m && a[i] === b[j])) {
+      lines.push([' ', a[i++]]);
+      j++;
+    } else if (j >= m || (i < n && !(common[at(i + 1, j)] < common[at(i, j + 1)]))) {
+      lines.push(['-', a[i++]]);
+    } else {
+      lines.push(['+', b[j++]]);
+    }
+  }
+  return lines;
+}
+
+/** @param {string} sign */
+const toneOf = sign => ({'+': 'good', '-': 'bad', '~': 'warn'})[sign] ?? 'dim';
+
+/**
+ * Marks where it differs: a value is often one long line.
+ * @param {string} line @param {string} [other] the line in its place
+ */
+function lineText(line, other) {
+  if (!other) return text(line, ODD_IN_LINES);
+  const [a, b] = [line, other].map(one => one.split(/\b/));
+  const most = Math.min(a.length, b.length);
+  let head = 0, tail = 0;
+  while (head < most && a[head] === b[head]) head++;
+  while (head + tail < most && a[a.length - 1 - tail] === b[b.length - 1 - tail]) tail++;
+  const [start, middle, end] =
+    [a.splice(0, head), a.splice(0, a.length - tail), a].map(p => text(p.join(''), ODD_IN_LINES));
+  return h('span', start, head + tail > 0 ? h('mark', middle) : middle, end);
+}
+
+/** @param {(Bytes | undefined)[]} values before and after */
+function lineDiff(values) {
+  const binary = values.some(value => decode(value ?? '') === null);
+  const texts = values.map(value => value && (binary ? hexDump(value) : decode(value)));
+  const ended = texts.every(one => one?.endsWith('\n') ?? true);
+  const [a, b] = texts.map(one => one?.slice(0, ended ? -1 : undefined).split('\n') ?? []);
+  const lines = compare(a, b);
+  const near = lines.map((_, i) => lines.slice(Math.max(0, i - 3), i + 4).some(l => l[0] !== ' '));
+  const rows = lines.map((line, i) => near[i] ? line : near[i - 1] || !i ? [' ', '⋯'] : [])
+    .filter(row => row.length);
+  // Where as many lines come as go, each has a partner.
+  /** @type {string[]} */
+  const partners = [];
+  const signs = rows.map(([sign]) => sign).join('');
+  for (const {index = 0, 1: {length}, 2: come} of signs.matchAll(/(-+)(\+*)/g)) {
+    for (let i = index; length === come.length && i < index + length; i++) {
+      [partners[i], partners[i + length]] = [rows[i + length][1], rows[i][1]];
+    }
+  }
+  return [
+    h('pre', rows.slice(0, DIFF_LINES).map(([sign, line], i) =>
+      h(`div.${toneOf(sign)}`, h('span.sign', sign), lineText(line, partners[i])))),
+    rows.length > DIFF_LINES && h('p.warn', `${count(rows.length - DIFF_LINES, 'more line')}.`),
+  ];
+}
+
+/** @type {(name: Child, before?: Int64 | false, after?: Int64 | false) => Child} */
+function changeLine(name, before, after) {
+  const sign = !before ? '+' : !after ? '-' : '~';
+  return h('div.row', h('span.grow', h(`span.sign.${toneOf(sign)}`, sign), name),
+    h('small', before ? size(before) : 'new', ' → ', after ? size(after) : 'deleted'));
+}
+
+/** @type {WeakMap<Difference, Node>} so that draw() does not compare again */
+const compared = new WeakMap();
+
+/** @param {Difference} change */
+function difference(change) {
+  const {key, before, after} = change;
+  const sides = [before, after];
+  const node = compared.get(change) ?? h('div.diff',
+    changeLine(keyName(bytesOf(key)), before && (before.size ?? '0'), after && (after.size ?? '0')),
+    sides.some(side => num(side?.size) > bytesOf(side?.value).length) ?
+      h('p.dim', `Values above ${size(VALUE_BYTES)} are not compared here.`) :
+      before && after && before.value === after.value ? h('p.dim', 'The value is the same.') :
+        lineDiff(sides.map(side => side && bytesOf(side.value))),
+    before && after && before.lease !== after.lease && h('p.dim', 'Its lease is another.'));
+  compared.set(change, node);
+  return node.cloneNode(true);
+}
+
+/** @param {Tally} [tally] */
+const total = tally => num(tally?.added) + num(tally?.changed) + num(tally?.removed);
+
+/** @param {Diff} diff */
+function differences({differences: first = [], tally}) {
+  const rest = total(tally) - first.length;
+  return [first.map(difference),
+    rest > 0 && h('p.dim', `And ${count(rest, 'more key')}: holdfastctl diff shows all.`)];
+}
+
+/**
+ * Who, and when.
+ * @param {Note} [note]
+ */
+function author(note) {
+  const parts = flat([text(note?.user || note?.certificate), text(note?.from), when(note?.at_ms)])
+    .filter(part => part instanceof Node && part.textContent);
+  return parts.length ? parts.map((part, i) => [i > 0 && ' · ', part]) : 'no author is known';
+}
+
+// ---- Dialogs: whatever writes is shown first
+
+/**
+ * Stays until it is dismissed.
+ * @param {string} tone @param {Child} words
+ */
+function say(tone, words) {
+  $('said').replaceChildren(notice(tone, words, button('Dismiss', () => patch($('said'), []))));
+}
+
+/** @type {(label: string, onclick: () => unknown) => HTMLElement} */
+const writeButton = (label, onclick) => !leaderless() ? button(label, onclick) :
+  button(label, () => say('warn', `${label} needs a leader, and there is none.`),
+    {'aria-disabled': 'true', 'title': 'Needs a leader'});
+
+class Dialog {
+  /** @param {Child[]} title */
+  constructor(...title) {
+    this.body = el('div.stack', {tabindex: '0'}, h('p.dim', 'Loading…'));
+    this.why = /** @type {HTMLInputElement} */ (el('input', {autocomplete: 'off'}));
+    this.reason = el('label', {hidden: true}, h('small', 'Why, for the history'), this.why);
+    this.status = el('div', {role: 'alert'});
+    this.buttons = h('div.row');
+    const form = h('form.stack', this.status, this.reason, this.buttons);
+    this.node = /** @type {HTMLDialogElement} */ (el('dialog', {'aria-labelledby': 'title'},
+      el('h2', {id: 'title'}, title), this.body, form));
+    /** @type {(() => unknown) | undefined} */
+    this.next = undefined;
+    this.busy = false;
+    form.onsubmit = event => {
+      event.preventDefault();
+      if (!this.busy) this.next?.();
+    };
+    // A key that is held down, or the second of a double click, confirms nothing.
+    form.onkeydown = event => !(event.repeat && event.key === 'Enter');
+    form.onclick = event => event.detail < 2;
+    this.node.onclose = () => this.node.remove();
+    this.offer();
+    document.body.append(this.node);
+    this.node.showModal();
+  }
+
+  /** @param {string} [label] @param {() => unknown} [next] @param {Child} [other] a button */
+  offer(label, next, other) {
+    this.next = next;
+    this.reason.hidden = true;
+    this.buttons.replaceChildren(...flat([other, h('span.grow'),
+      el('button', {type: 'button', onclick: () => this.node.close()}, next ? 'Cancel' : 'Close'),
+      next && h('button.primary', label)]));
+    this.body.focus();
+  }
+
+  /** @param {Child[]} children */
+  show(...children) {
+    this.body.replaceChildren(...flat(children));
+    patch(this.status, []);
+  }
+
+  /** @param {string} tone @param {Child[]} words */
+  tell(tone, ...words) {
+    if (this.node.open) patch(this.status, notice(tone, words));
+    else say(tone, words);
+  }
+
+  /**
+   * Asks for a reason. `write` returns what was done, or nothing if the dialog goes on.
+   * @param {string} label @param {(why: string) => Promise<Child>} write @param {Child} [other]
+   */
+  confirm(label, write, other) {
+    this.offer(label, async () => {
+      if (encode(this.why.value).length > WHY_BYTES) {
+        return this.tell('warn', `A reason has at most ${WHY_BYTES} bytes.`);
+      }
+      this.busy = true;
+      this.tell('dim', 'Writing… Closing this does not stop it.');
+      try {
+        const done = await write(this.why.value);
+        if (done) {
+          this.node.close();
+          say('good', done);
+        }
+      } catch (error) {
+        this.failed(refusal(error));
+      }
+      this.busy = false;
+      refresh(true);
+    }, other);
+    this.reason.hidden = false;
+    this.why.focus();
+  }
+
+  /** @param {Refusal} error @param {Child} [before] what is written already */
+  failed({unknown, message}, before) {
+    if (!unknown) return this.tell('bad', before, 'Refused: ', text(message), '.');
+    this.tell('warn', before, 'The outcome is unknown (', text(message),
+      '): it may have been written, or may still be. The history will tell.');
+  }
+}
+
+/**
+ * A rollback, an undo, or the rest of one.
+ * @param {string} verb @param {RestoreRequest} what
+ */
+async function restore(verb, what) {
+  const dialog = new Dialog(verb, ' ', what.undo && `revision ${what.undo} for `,
+    keyName(bytesOf(what.prefix)), what.to && ` to revision ${what.to.revision}`);
+  /** @type {Restored} */
+  let plan;
+  try {
+    plan = await call('holdfast/change/restore', {...what, ...DIFF, dry_run: true, in_parts: true});
+  } catch (error) {
+    return dialog.show(notice('bad', ['Nothing was written: ', text(refusal(error).message), '.']));
+  }
+  const {tally = {}, changed_since: changed, parts} = plan;
+  const sums = flat([tally.changed && `${tally.changed} changed`,
+    tally.added && `${tally.added} brought back`, tally.removed && `${tally.removed} deleted`]);
+  const force = /** @type {HTMLInputElement} */ (el('input', {type: 'checkbox'}));
+  dialog.show(
+    h('p', !parts ? 'There is nothing to do.' : [h('b', count(total(tally), 'key')),
+      ` will be as in revision ${plan.to_revision}: ${sums.join(', ')}.`]),
+    tally.leased && notice('warn', `Left alone for having a lease: ${count(tally.leased, 'key')}.`),
+    num(parts) > 1 && notice('warn',
+      `This takes ${parts} revisions, and clients see the states between them.`),
+    changed && notice('warn', [h('b', `Changed again since: ${count(changed, 'key')}.`),
+      plan.conflicts?.map(({key, revision, note}) =>
+        [h('br'), keyName(bytesOf(key)), ` in revision ${revision}, `, author(note)])]),
+    changed && h('label.row', force, 'Overwrite those later changes too'),
+    differences(plan));
+  if (!parts) return;
+  dialog.confirm(verb, async why => {
+    if (changed && !force.checked) {
+      dialog.tell('warn', 'This would overwrite later changes. Tick the box if that is meant.');
+      force.focus();
+      return null;
+    }
+    // Nothing that came after the diff that was shown is overwritten.
+    const terms = {seen_revision: plan.header.revision, in_parts: true, force: force.checked, why};
+    let keys = 0, last = '';
+    const written = () => keys > 0 && `Written so far: ${count(keys, 'key')}. `;
+    try {
+      for (let request = what; ;) {
+        /** @type {Restored} */
+        const part = await call('holdfast/change/restore', {...request, ...terms}, '');
+        keys += total(part.tally);
+        last = part.revision ?? last;
+        if (!part.unfinished) break;
+        dialog.tell('dim', written());
+        request = {prefix: part.unfinished.prefix ?? '', resume: true};
+      }
+    } catch (error) {
+      dialog.failed(refusal(error), written());
+      dialog.offer('Look again', () => {
+        dialog.node.close();
+        restore(verb, what);
+      });
+      return null;
+    }
+    return last ? `Done: ${count(keys, 'key')} restored, as of revision ${last}.` :
+      'Nothing was left to write.';
+  });
+}
+
+/** @param {ClientGroup} group */
+async function accept({prefix = '', name, refused_why: refused, lowest_revision: revision}) {
+  const dialog = new Dialog('Accept what is in ', keyName(bytesOf(prefix)));
+  const diff = revision && await call('holdfast/change/diff', {prefix, from: {revision}, ...DIFF})
+    .then(differences, error => h('p.warn', 'No diff: ', text(refusal(error).message), '.'));
+  dialog.show(notice('warn', [text(name), ' refuses it: ', text(refused)]),
+    h('p', 'Every mirror lets it past its guards. Validators still have their say.'),
+    diff && [h('p.dim', `Since revision ${revision}, which is served:`), diff]);
+  dialog.confirm('Accept', async why => {
+    const {header} = await call('holdfast/change/accept', {prefix, why}, '');
+    return `Accepted, up to revision ${header.revision}.`;
+  });
+}
+
+/** @param {Base64} prefix */
+function abandon(prefix) {
+  const dialog = new Dialog('Abandon the repair of ', keyName(bytesOf(prefix)));
+  dialog.show(h('p', 'The keys stay as they are: some restored, and the others not.'));
+  dialog.confirm('Abandon', async why => {
+    await call('holdfast/change/abandon', {prefix, why}, '');
+    return 'Abandoned.';
+  });
+}
+
+/** @param {KeyValue} base what the edit replaces @param {string} original */
+function edit(base, original) {
+  const {key} = base;
+  const dialog = new Dialog('Edit ', keyName(bytesOf(key)));
+  const area = /** @type {HTMLTextAreaElement} */ (
+    el('textarea', {'aria-label': 'Value', 'spellcheck': 'false'}));
+  area.value = draft?.key === key ? draft.value : original;
+  area.oninput = () => draft = {key, value: area.value};
+  /** @param {Base64} [value] */
+  const side = value => ({value, size: String(bytesOf(value).length)});
+  const compose = () => {
+    dialog.show(area);
+    dialog.offer('Review', review, button('Reset', () => {
+      area.value = original;
+      draft = null;
+    }));
+    area.focus();
+  };
+  const review = () => {
+    const value = btoa(encode(area.value));
+    if (value === (base.value ?? '')) return dialog.tell('dim', 'Nothing is changed.');
+    dialog.show(difference({key, before: side(base.value), after: side(value)}));
+    dialog.confirm('Save', why => save(value, why), button('Back', compose));
+  };
+  /** @param {Base64} value @param {string} why */
+  const save = async (value, why) => {
+    /** @type {TxnAnswer} */
+    const {succeeded, header, responses} = await call('kv/txn', {
+      compare: [{key, target: 'MOD', result: 'EQUAL', mod_revision: base.mod_revision}],
+      success: [{request_put: {key, value, lease: base.lease}}],
+      failure: [{request_range: {key}}],
+    }, why);
+    const now = succeeded ? undefined : responses[0].response_range.kvs?.[0];
+    // A request that is sent again, also by the browser, finds what the first one wrote.
+    if (succeeded || (now && (now.value ?? '') === value)) {
+      draft = null;
+      return `Saved in revision ${now?.mod_revision ?? header.revision}.`;
+    }
+    if (now) base = now;
+    (now ? review : compose)();
+    dialog.tell('warn', 'Not saved: meanwhile the key was ', !now ? 'deleted.' :
+      `changed, in revision ${now.mod_revision}. The diff now shows what you would overwrite.`);
+    return null;
+  };
+  compose();
+  if (area.value !== original) dialog.tell('dim', 'This is the text that you did not save.');
+}
+
+// ---- The head
+
+function head() {
+  const {overview, who} = cluster;
+  const state = me()?.state;
+  const [tone, words] = overview.error ? ['bad', 'No answer'] : !state ? ['dim', ''] :
+    state.leader ? ['good', [nameOf(state.leader), ' leads']] : ['bad', 'No leader'];
+  return h('div.row', words && h(`span.dot.${tone}`, words),
+    state && h('small', 'seen from ', nameOf(me()?.id), !overview.error && ` · data ${age(state)}`),
+    who.data?.user && h('span.pill', text(who.data.user)),
+    sessionStorage.getItem('token') && button('Log out', () => {
+      draft = null;
+      patch($('said'), []);
+      logOut('');
+    }));
+}
+
+/** @param {MemberState} state */
+const age = ({age_ms: ms}) =>
+  ms === undefined ? 'of unknown age' : `at most ${span(Math.max(num(ms), 1000))} old`;
+
+/** @type {Record<string, string>} */
+const ALARMS = {
+  NOSPACE: 'is out of space. Nothing that makes the store grow is taken.',
+  CORRUPT: 'holds data that differs from the others’.',
+};
+
+function notices() {
+  const {overview, repairs} = cluster;
+  const state = me()?.state;
+  const refusing = overview.data?.clients?.filter(group => group.refused_revision) ?? [];
+  return [
+    overview.error && notice('bad', [h('b', 'This member does not tell how it is: '),
+      text(overview.error.message), '.',
+      overview.data && ` What is shown was read ${span(Date.now() - overview.at)} ago.`]),
+    state && leaderless() && notice('bad', [h('b', 'No leader: nothing can be written. '),
+      `This member’s data can still be read, and is ${age(state)}.`]),
+    overview.data?.alarms?.map(({memberID, alarm = ''}) =>
+      notice('bad', [h('b', `Alarm ${alarm}: `), nameOf(memberID), ' ', ALARMS[alarm]])),
+    !overview.error && repairs.error && !repairs.error.denied &&
+      notice('warn', ['Unfinished repairs could not be read: ', text(repairs.error.message), '.']),
+    repairs.data?.repairs?.map(repairNotice),
+    browser && refusing.slice(0, 3).map(group => notice('warn', [h('b', text(group.name)),
+      ` refuses revision ${group.refused_revision} of `, prefixLink(group.prefix), ': ',
+      text(group.refused_why)])),
+  ];
+}
+
+/** @param {Base64} [prefix] */
+const prefixLink = prefix => link({keys: bytesOf(prefix)}, keyName(bytesOf(prefix)));
+
+/** @param {Repair} repair */
+function repairNotice({prefix = '', to_revision: to, undo, keys_done: done, why, lost}) {
+  const node = notice('warn', [h('b', `Unfinished ${undo ? 'undo' : 'rollback'}`), ' of ',
+    prefixLink(prefix), ` to revision ${to}: ${count(done, 'key')} done. `,
+    why && h('q', text(why)), lost && ' It cannot be resumed: that revision is gone.'],
+  !lost && writeButton('Resume', () => restore('Resume', {prefix, resume: true})),
+  writeButton('Abandon', () => abandon(prefix)));
+  node.dataset.id = prefix;
+  return node;
+}
+
+// ---- The cluster
+
+/** @type {(id: string, title: Child, ...children: Child[]) => HTMLElement} */
+const card = (id, title, ...children) =>
+  el('section.card', {id, 'data-id': id}, h('div.row', title), children);
+
+/** @type {(names: string[], rows: Child) => HTMLElement} */
+const table = (names, rows) => h('div.scroll',
+  h('table', h('thead', h('tr', names.map(name => h('th', name)))), h('tbody', rows)));
+
+/** @type {(id: string, ...cells: Child[]) => HTMLElement} */
+const row = (id, ...cells) => el('tr', {'data-id': id}, cells.map(cell => h('td', cell)));
+
+/**
+ * Members say their URLs themselves: no other scheme becomes a link.
+ * @param {Member} one
+ */
+function pageOf({client_urls: urls = []}) {
+  const origin = urls.map(url => /^https?:\/\/[\w.:[\]-]+(?=\/|$)/.exec(url)?.[0]).find(Boolean);
+  return origin && `${origin}/ui/`;
+}
+
+/** @param {Member} one */
+function memberRow(one) {
+  const {id, state, role} = one;
+  const href = one !== me() && pageOf(one);
+  const name = [h('b', href ? el('a', {href}, nameOf(id)) : nameOf(id)),
+    one === me() && h('small', ' this one')];
+  if (!state) {
+    return el('tr', {'data-id': id}, h('td', name), h('td', h('span.pill.bad', 'silent')),
+      el('td', {colspan: '5'}, h('p.dim', text(one.silent_why))));
+  }
+  const skew = num(state.clock_ms) - num(me()?.state?.clock_ms ?? state.clock_ms);
+  const [free, disk] = [num(state.disk_free_bytes), num(state.disk_total_bytes)];
+  const old = state.age_ms === undefined || num(state.age_ms) > OLD_MS;
+  return row(id, name,
+    [state.leader === id ? h('span.pill.good', 'leader') :
+      h('span.pill', role?.toLowerCase() ?? (state.leader ? 'follower' : 'voter')),
+    state.fenced && h('span.pill.bad', 'fenced'),
+    Math.abs(skew) > SKEW_MS && h('p.warn',
+      `Its clock is ${span(Math.abs(skew), Math.round)} ${skew > 0 ? 'ahead' : 'behind'}`)],
+    h(old ? 'p.warn' : 'p', state.age_ms ? `≤ ${span(num(state.age_ms))}` : 'unknown'),
+    state.revision, size(state.store_bytes),
+    disk > 0 && [h(free < disk / 10 ? 'span.warn' : 'span', size(free)),
+      h('small', ` of ${size(disk)}`)],
+    text(state.version));
+}
+
+/** @param {ClientGroup} group */
+function clientRow(group) {
+  const {name, prefix, link: state, source, refused_revision: refused} = group;
+  const [low, high] = [num(group.lowest_revision), num(group.highest_revision)];
+  return row(JSON.stringify([name, prefix, state, source, !refused]),
+    h('p', h('b', text(name || 'unnamed')), el('small', {title: lastHeard(group)},
+      ` ×\u00a0${group.count}`)),
+    h('p', prefixLink(prefix)),
+    [h(`span.pill.${state === 'live' ? 'good' : 'warn'}`, text(state)),
+      source && source !== 'mirror' && h('small', ' from ', text(source))],
+    low === high ? `${low}` : `${low} – ${high}`,
+    refused && h('p', h('span.warn', `Revision ${refused}: `), text(group.refused_why)),
+    refused && writeButton('Accept', () => accept(group)));
+}
+
+/** @param {ClientGroup} group */
+const lastHeard = ({peers = [], heard_ms_ago: ms}) =>
+  `${peers.join(', ')}; last heard ${span(num(ms))} ago`;
+
+function clusterView() {
+  const {data} = cluster.overview;
+  if (!data) return !cluster.overview.error && h('p.dim', 'Loading…');
+  const {members = [], clients} = data;
+  const answer = members.filter(one => one.state).length;
+  return [
+    card('members', [h('h2.grow', 'Members'), h('small', `${answer} of ${members.length} answer`)],
+      table(['Name', 'Role', 'Age of data', 'Revision', 'Store', 'Disk free', 'Version'],
+        members.map(memberRow))),
+    card('clients', [h('h2.grow', 'Clients'), h('small', 'as their mirrors report')],
+      clients ? table(['Name', 'Prefix', 'Link', 'Serves', 'Refuses', ''], clients.map(clientRow)) :
+        h('p.dim', data.clients_denied ? 'Not allowed: only role root sees clients.' :
+          'No mirror has reported in the last two minutes.'),
+      data.clients_cut && h('p.dim', 'There are more: holdfastctl clients lists all.')),
+  ];
+}
+
+// ---- Keys
+
+/**
+ * Each part narrows to the prefix that it ends. Those that `above` has too are no tab stops.
+ * @param {Bytes} key @param {Bytes} prefix what is left out @param {Bytes} above
+ */
+function keyLinks(key, prefix, above, last = /** @type {Place} */ ({key})) {
+  let path = prefix.slice(0, prefix.lastIndexOf('/') + 1);
+  if (path === key) path = '';
+  const parts = partsOf(key.slice(path.length));
+  const long = key.length - path.length > KEY_BYTES;
+  return h('code', parts.map((part, i) => {
+    path += part;
+    if (i === parts.length - 1) return link(last, keyText(part), long && '…');
+    const same = above.startsWith(path);
+    return el(same ? 'a.same' : 'a', {href: address({keys: path}), tabindex: same && '-1'},
+      keyText(part));
+  }));
+}
+
+/**
+ * What a user may read, for whom a wider prefix is denied (Page U2).
+ * @param {Interval} range
+ */
+function readableLink(range) {
+  const [from, to] = [bytesOf(range.begin), bytesOf(range.end)];
+  if (to === from + '\0') return link({key: from}, keyName(from));
+  if (to === endOf(from)) return link({keys: from}, keyName(from));
+  return link({keys: '', from, to}, keyName(from || '\0'), ' up to ', to ? keyName(to) : 'the end');
+}
+
+/** @param {Browser} browser */
+function keysCard({place, prefix, range}) {
+  const {data} = range;
+  const keys = data?.kvs?.map(kv => bytesOf(kv.key)) ?? [];
+  const last = keys[keys.length - 1] ?? '';
+  const folder = last.slice(0, last.indexOf('/', prefix.length + 1) + 1);
+  /** @type {(label: string, from: Bytes | undefined, title?: string) => Child} */
+  const turn = (label, from, title) => button(label, () => {
+    if (from && from > (place.from ?? '')) pageBefore.set(from, place.from);
+    location.hash = address({...place, from});
+  }, {title});
+  const {from = ''} = place;
+  const readable = range.error?.denied && cluster.who.data?.readable?.intervals;
+  return card('keys',
+    [h('h2.grow', data ? [count(data.count, 'key'), from && h('small', ' from here on')] : 'Keys'),
+      pageBefore.has(from) ? turn('Previous', pageBefore.get(from)) :
+        from && !place.to && turn('First', undefined),
+      (data?.more || (from && !data)) && turn('Next', data ? last + '\0' : from),
+      data?.more && endOf(folder) && turn('Skip', endOf(folder), `Go on behind ${typed(folder)}`)],
+    readable ? [h('p.dim', 'You may read:'),
+      h('ul.keys', readable.map(one => h('li', readableLink(one))))] : range.trouble(),
+    data && (!keys.length ? h('p.dim', 'There is no key here.') : h('ul.keys', keys.map((key, i) =>
+      el('li', {'data-id': data.kvs?.[i].key}, keyLinks(key, prefix, keys[i - 1] ?? ''))))));
+}
+
+/** @param {Bytes} bytes */
+function download(bytes) {
+  const href = URL.createObjectURL(new Blob([octets(bytes)], {type: 'application/octet-stream'}));
+  el('a', {href, download: 'value.bin'}).click();
+  setTimeout(() => URL.revokeObjectURL(href), READ_MS);
+}
+
+/** @param {Browser} browser */
+function valueCard({range}) {
+  const kv = range.data?.kvs?.[0];
+  const title = h('h2.grow', 'Value');
+  if (!kv) {
+    return card('value', title, range.trouble(), range.data && h('p.dim', 'There is no such key.'));
+  }
+  const bytes = bytesOf(kv.value);
+  const large = bytes.length > VALUE_BYTES;
+  const shown = large ? cut(bytes, 2048) : bytes;
+  const string = decode(shown);
+  // A text field would silently turn each carriage return into a line feed.
+  const fixed = large ? 'Only its beginning is shown.' : string === null ?
+    'It is not UTF-8, and is shown in hex.' : string.includes('\r') && 'It has carriage returns.';
+  return card('value',
+    [title, button('Download', () => download(bytes)),
+      !fixed && writeButton('Edit', () => edit(kv, string ?? ''))],
+    range.trouble(), fixed && h('p.dim', fixed, ' It cannot be edited here.'),
+    bytes && el('pre.value', {tabindex: '0'},
+      text(string ?? hexDump(shown), ODD_IN_LINES)),
+    h('p', h('small', `${size(bytes.length)} · revision ${kv.mod_revision} · `,
+      `version ${kv.version} · created in ${kv.create_revision}`,
+      kv.lease && ` · lease ${BigInt(kv.lease).toString(16)}`)));
+}
+
+// ---- History
+
+/** @type {Record<string, string>} */
+const KINDS = {
+  LEASE_END: 'lease ended', ROLLBACK: 'rollback to', UNDO: 'undo of', ACCEPT: 'accepted',
+  ABANDON: 'repair abandoned',
+};
+
+/** @param {Browser} browser @param {Revision} entry @param {boolean} newest */
+function historyEntry({scope, diffs}, {revision, note, count: all, keys = []}, newest) {
+  const diff = diffs.get(revision);
+  const kind = note?.kind;
+  const toggle = () => {
+    if (!diffs.delete(revision)) {
+      diffs.set(revision, new Source('holdfast/change/diff', {
+        ...scope, ...DIFF, from: {revision: num(revision) - 1}, to: {revision}, serializable: true,
+      }));
+      diffs.get(revision)?.load();
+    }
+    draw();
+  };
+  const rest = num(all) - keys.length;
+  return el('li', {'data-id': revision},
+    h('div.row', h('h3', `Revision ${revision}`),
+      kind && h('span.pill', KINDS[kind] ?? kind, note.revision && ` ${note.revision}`),
+      h('span.actions',
+        !newest &&
+          writeButton('Back to here', () => restore('Roll back', {...scope, to: {revision}})),
+        (!kind || kind === 'ROLLBACK' || kind === 'UNDO') &&
+          writeButton('Undo', () => restore('Undo', {...scope, undo: revision})),
+        button('Diff', toggle, {'aria-expanded': String(!!diff)}))),
+    note?.why && h('p', text(note.why)),
+    h('small', author(note)),
+    diff?.data?.differences ? differences(diff.data) : [
+      keys.map(one => changeLine(link({key: bytesOf(one.key)}, keyName(bytesOf(one.key))),
+        one.existed && (one.size_before ?? '0'), !one.deleted && (one.size ?? '0'))),
+      rest > 0 && h('small', `and ${count(rest, 'more key')}`),
+      diff?.data ? h('p.dim', 'No value is another than before.') : diff?.trouble()]);
+}
+
+/** @param {Browser} browser */
+function historyCard(browser) {
+  const {place, history} = browser;
+  const {more, compact_revision: compacted} = history.data ?? {};
+  const revisions = history.data?.revisions ?? [];
+  /** @type {(label: string, before?: Int64) => Child} */
+  const turn = (label, before) => button(label, () => {
+    location.hash = address({...place, before});
+  });
+  return card('history',
+    [h('h2.grow', 'History'), leaderless() && h('small', 'Undo and rollback need a leader'),
+      place.before && turn('Newest'),
+      (more || (place.before && !history.data)) &&
+        turn('Older', revisions[revisions.length - 1]?.revision ?? place.before)],
+    history.trouble(),
+    revisions.length > 0 && h('ul.list',
+      revisions.map((entry, i) => historyEntry(browser, entry, !i && !place.before))),
+    history.data && !more && (num(compacted) > 0 ?
+      h('p.dim', `What happened up to revision ${compacted} is compacted.`) :
+      !revisions.length && h('p.dim', 'Nothing has happened here.')));
+}
+
+/** @param {Browser} browser */
+function keysView(browser) {
+  const {place, prefix, range, scope} = browser;
+  return [
+    el('nav.row', {'aria-label': 'Path'},
+      h('span.grow', link({keys: ''}, 'All keys'), prefix && [h('span.dim', ' › '),
+        keyLinks(prefix, '', '', scope.one_key ? {key: prefix} : {keys: prefix})]),
+      range.data && !follows(browser) && h('small', `As of revision ${range.data.header.revision}`),
+      button('Refresh', () => refresh(true))),
+    h('div.columns', place.key === undefined ? keysCard(browser) : valueCard(browser),
+      historyCard(browser)),
+  ];
+}
+
+// ---- All together
+
+function draw() {
+  const focused = document.activeElement;
+  const around = focused?.closest('section');
+  $('login').hidden = !loggedOut;
+  $('find').hidden = !browser;
+  patch($('tabs'), !loggedOut && [
+    el('a', {'href': '#', 'aria-current': !browser && 'page'}, 'Cluster'),
+    el('a', {'href': '#keys=', 'aria-current': !!browser && 'page'}, 'Keys')]);
+  patch($('head'), head());
+  patch($('notices'), notices());
+  patch($('view'), !loggedOut && (browser ? keysView(browser) : clusterView()));
+  document.title = `${leaderless() ? 'No leader · ' : ''}Holdfast`;
+  if (focused instanceof HTMLElement && focused !== document.activeElement) {
+    // It was moved, or it is gone: then the keyboard goes on from near by.
+    const near = around?.isConnected && around.querySelector('button, a');
+    const heir = focused.isConnected ? focused : near instanceof HTMLElement ? near : $('main');
+    heir.focus({preventScroll: true});
+  }
+}
+
+$('login').onsubmit = event => {
+  event.preventDefault();
+  logIn();
+};
+$('find').onsubmit = event => {
+  event.preventDefault();
+  location.hash = address({keys: encode($('prefix').value).replace(/\\x([0-9a-f]{2})/gi, unhex)});
+};
+document.onkeydown = event => {
+  const busy = document.querySelector('dialog, input:focus');
+  if (busy || loggedOut || event.ctrlKey || event.metaKey) return;
+  if (event.key === 'Escape') patch($('said'), []);
+  if (event.key === 'h') $('history')?.querySelector('button')?.focus();
+  if (event.key !== '/') return;
+  event.preventDefault();
+  if (!browser) {
+    history.pushState(null, '', '#keys=');
+    navigate();
+  }
+  $('prefix').focus();
+};
+window.onhashchange = navigate;
+const poll = () => document.hidden || refresh();  // Page U1
+document.onvisibilitychange = poll;
+setInterval(poll, POLL_MS);
+navigate();
