@@ -1,3 +1,3 @@
-foreach(folder concurrency http kv lease maintenance mirror peers start watch)
+foreach(folder changes concurrency http kv lease maintenance mirror peers start ui watch)
   add_subdirectory(${folder})
 endforeach()

@@ -1,0 +1,262 @@
+// What the model does not draw: refusals, races, rights, marks, and limits.
+#include <string>
+#include <vector>
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include "server/apply/level.h"
+#include "server/apply/marks.h"
+#include "server/changes/differences.h"
+#include "server/changes/history_list.h"
+#include "tests/server/changes/change_world.h"
+
+namespace holdfast::server {
+namespace {
+
+using absl::StatusCode;
+using ::testing::ElementsAre;
+using testing::Parse;
+
+void ExpectRefused(const absl::Status& status, StatusCode code, const std::string& words) {
+  EXPECT_EQ(status.code(), code) << status;
+  EXPECT_THAT(std::string(status.message()), ::testing::HasSubstr(words));
+}
+
+class ChangePlans : public ::testing::Test, protected testing::ChangeWorld {
+ protected:
+  using ChangeWorld::Run;
+
+  void ExpectNothingDone(const std::string& request, StatusCode code, const std::string& words) {
+    const int64_t before = revision();
+    ExpectRefused(Restore(request).status(), code, words);
+    EXPECT_EQ(revision(), before);
+  }
+  ChangePlan Planned(const std::string& request) {
+    v1::RestoreResponse response;
+    return Plan(Parse<v1::RestoreRequest>(request), &response).value();
+  }
+  // "prefix first..last", the newest first.
+  std::vector<std::string> Accepted() const {
+    std::vector<std::string> all;
+    const auto marks = ReadAcceptances(*view());
+    for (const AcceptanceMark& mark : marks.value()) {
+      const v1::Acceptance& one = mark.acceptance;
+      all.push_back(
+          fmt::format("{} {}..{}", one.prefix(), one.first_revision(), one.last_revision()));
+    }
+    return all;
+  }
+  std::vector<RepairMark> Repairs() const { return ReadRepairs(*view(), kIncarnation).value(); }
+  // Three keys in revision 2, and parts of one.
+  void PutThree() {
+    Run("txn { success { request_put { key: 'a/1' } } success { request_put { key: 'a/2' } } "
+        "success { request_put { key: 'a/3' } } }");
+    limits.part_keys = 1;
+  }
+};
+
+TEST_F(ChangePlans, RevisionsThatCannotBeReadAreRefusedInWords) {
+  for (const char* value : {"1", "2", "3"}) Put("a/k", value);
+  Run("compaction { revision: 3 }");
+  ExpectNothingDone("to { revision: 2 }", StatusCode::kOutOfRange,
+                    "revision 2 has been compacted: the oldest to go back to is 3");
+  ExpectNothingDone("to { revision: 5 }", StatusCode::kOutOfRange,
+                    "in the future: the newest is 4");
+  ExpectNothingDone("to { revision: 0 }", StatusCode::kOutOfRange, "revision 0 does not exist");
+  ExpectNothingDone("undo: 3", StatusCode::kOutOfRange, "the history begins with it");
+  ExpectNothingDone("undo: -9223372036854775808", StatusCode::kOutOfRange, "does not exist");
+  EXPECT_EQ(Restore("to { revision: 3 }").value().revision(), 5);
+  EXPECT_EQ(contents().at("a/k").first, "2");
+}
+
+TEST_F(ChangePlans, RequestsThatMakeNoSenseAreRefused) {
+  for (const std::string& request : std::vector<std::string>{
+           "", "to {}", "resume: false", "undo: 1 one_key: true", "undo: 1 limit: 10001",
+           "undo: 1 why: '" + std::string(257, 'x') + "'",
+           "undo: 1 prefix: '" + std::string(kChangePrefixBytesMax + 1, 'x') + "'"}) {
+    ExpectNothingDone(request, StatusCode::kInvalidArgument, "holdfast: ");
+  }
+  ExpectRefused(History(Parse<v1::HistoryRequest>("limit: 1001")).status(),
+                StatusCode::kInvalidArgument, "from 0 to 1000");
+}
+
+TEST_F(ChangePlans, WhatWasChangedAfterItWasShownIsNamedWithItsAuthor) {
+  EnableAuth(kProgramLevel);
+  user = "root";
+  Put("a/k", "good");
+  Put("a/k", "bad");
+  user = "a";
+  Put("a/\x1b[2J", "new");
+  ExpectNothingDone("prefix: 'a/' to { revision: 2 } seen_revision: 3", StatusCode::kAborted,
+                    "'a/\\x1b[2J' was changed at revision 4 by a, after it was shown");
+}
+
+TEST_F(ChangePlans, AWriteBetweenPlanAndApplyFailsWhatWasShown) {
+  Put("a/k", "good");
+  Put("a/k", "bad");
+  const ChangePlan shown = Planned("to { revision: 2 } seen_revision: 3");
+  const ChangePlan undo = Planned("undo: 3");
+  Put("a/k", "mended by hand");
+  EXPECT_FALSE(Write(shown).value());
+  EXPECT_FALSE(Write(undo).value());
+  EXPECT_EQ(revision(), 4);
+}
+
+TEST_F(ChangePlans, AJobThatKeepsWritingStopsNoBlindRollbackButALeaseDoes) {
+  Run("lease_grant { id: 5 ttl_s: 60 }");
+  Put("a/k", "good");
+  Put("a/k", "bad");
+  const ChangePlan blind = Planned("to { revision: 2 }");
+  Put("a/k", "worse");
+  EXPECT_TRUE(Write(blind).value());
+  EXPECT_EQ(contents().at("a/k").first, "good");
+  Put("a/k", "registered", 5);
+  EXPECT_FALSE(Write(blind).value());
+  EXPECT_EQ(Restore("to { revision: 2 }").value().tally().leased(), 1);
+}
+
+TEST_F(ChangePlans, AnUndoNamesWhatWasChangedSince) {
+  Put("a/k", "1");
+  Put("a/k", "2");
+  Put("a/k", "3");
+  ExpectNothingDone("undo: 3", StatusCode::kFailedPrecondition, "'a/k' was changed at revision 4");
+  const v1::RestoreResponse shown = Restore("undo: 3 dry_run: true").value();
+  EXPECT_EQ(shown.changed_since(), 1);
+  EXPECT_EQ(shown.conflicts(0).revision(), 4);
+  EXPECT_TRUE(Restore("undo: 4").ok());
+  EXPECT_TRUE(Restore("undo: 3").ok());
+  EXPECT_EQ(contents().at("a/k").first, "1");
+  EXPECT_EQ(Restore("undo: 3").value().revision(), 0);  // as after an unknown outcome
+}
+
+TEST_F(ChangePlans, ARollbackAcceptsItsPrefixAndAnUndoOnlyItself) {
+  Put("a/x/1", "1");
+  Put("a/x/1", "2");
+  ASSERT_TRUE(Restore("undo: 3").ok());
+  ASSERT_TRUE(Restore("prefix: 'a/x/1' one_key: true to { revision: 3 }").ok());
+  ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 2 }").ok());
+  ASSERT_TRUE(Accept("b/").ok());
+  EXPECT_THAT(Accepted(), ElementsAre("b/ 0..7", "a/ 0..6", "a/x/1 5..5", "a/x/1 4..4"));
+  // Marks are never taken back.
+  ASSERT_TRUE(Restore("to { revision: 1 }").ok());
+  EXPECT_EQ(Accepted().size(), 5);
+}
+
+TEST_F(ChangePlans, TheOldestAcceptancesGoAndForeignKeysArePassedOver) {
+  Put(AcceptedKey("junk"), "not json");
+  Put(AcceptedKey("mine/"), R"({"prefix": "", "incarnation": "77"})");
+  for (size_t i = 0; i < kAcceptancesMax + 3; ++i) ASSERT_TRUE(Accept(std::to_string(i)).ok());
+  const std::vector<std::string> all = Accepted();
+  ASSERT_EQ(all.size(), kAcceptancesMax);
+  EXPECT_EQ(all.back(), "3 0..7");
+}
+
+TEST_F(ChangePlans, PartsNeedConsentAndAreAcceptedOnlyAtTheEnd) {
+  PutThree();
+  ExpectNothingDone("undo: 2", StatusCode::kFailedPrecondition, "this takes 3 revisions");
+  ASSERT_EQ(Restore("undo: 2 in_parts: true why: 'typo'").value().unfinished().prefix(), "a/");
+  EXPECT_EQ(Repairs().at(0).repair.next_key(), "a/2");
+  // Two who resume at once do not both write.
+  const ChangePlan second = Planned("prefix: 'a/' resume: true");
+  EXPECT_TRUE(Write(second).value());
+  EXPECT_FALSE(Write(second).value());
+  EXPECT_THAT(Accepted(), ElementsAre());
+  EXPECT_FALSE(Restore("prefix: 'a/' resume: true").value().has_unfinished());
+  EXPECT_THAT(Accepted(), ElementsAre("a/ 3..5"));
+  const command::v1::Note note = History({}).value().revisions(0).note();
+  EXPECT_EQ(fmt::format("{} {}", note.why(), note.revision()), "typo 2");
+  ExpectNothingDone("prefix: 'a/' resume: true", StatusCode::kFailedPrecondition, "no rollback of");
+}
+
+TEST_F(ChangePlans, BytesEndAPartAndALargerValueGoesAlone) {
+  for (const char* key : {"a/1", "a/2", "a/3"}) Put(key, std::string(400, 'v'));
+  Put("a/4", std::string(2000, 'v'));
+  Run("delete_range { key: 'a/' range_end: 'a0' }");
+  limits.part_bytes = 1000;
+  EXPECT_EQ(Restore("undo: 6 dry_run: true").value().parts(), 3);
+}
+
+TEST_F(ChangePlans, ARollbackThatACompactionHasPassedIsLostAndSaysSo) {
+  PutThree();
+  ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 1 } in_parts: true").ok());
+  EXPECT_FALSE(Repairs().at(0).repair.lost());
+  EXPECT_TRUE(ReadRepairs(*view(), kIncarnation + 1).value().at(0).repair.lost());
+  ExpectNothingDone("undo: 2 in_parts: true", StatusCode::kFailedPrecondition, "is unfinished");
+  Run("compaction { revision: 3 }");
+  ExpectNothingDone("prefix: 'a/' resume: true", StatusCode::kOutOfRange, "cannot be finished");
+  ASSERT_TRUE(Abandon("a/").ok());
+  EXPECT_TRUE(Repairs().empty());
+  EXPECT_EQ(contents().size(), 2);
+}
+
+TEST_F(ChangePlans, AWholeRollbackTakesThePlaceOfAnUnfinishedOne) {
+  PutThree();
+  ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 1 } in_parts: true").ok());
+  ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 2 }").ok());
+  EXPECT_TRUE(Repairs().empty());
+  EXPECT_EQ(contents().size(), 3);
+}
+
+TEST_F(ChangePlans, AUserOfOnePrefixChangesAndLearnsNothingElsewhere) {
+  EnableAuth(kProgramLevel);
+  user = "root";
+  Run("txn { success { request_put { key: 'a/k' } } success { request_put { key: 'b/secret' } } }");
+  Put("b/secret", "later");
+  user = "a";
+  for (const char* request : {"undo: 2", "undo: 2 dry_run: true", "to { revision: 1 }",
+                              "prefix: 'b/' resume: true", "prefix: 'a' to { revision: 1 }"}) {
+    ExpectNothingDone(request, StatusCode::kPermissionDenied, "permission denied");
+  }
+  EXPECT_TRUE(absl::IsPermissionDenied(Accept("b/")));
+  EXPECT_TRUE(absl::IsPermissionDenied(Abandon("b/")));
+  for (const char* request : {"undo: 3", "to { revision: 3 }"}) {
+    const auto shown = Restore(fmt::format("prefix: 'a/' dry_run: true {}", request));
+    EXPECT_EQ(shown.value().to_note().user(), "");
+  }
+  EXPECT_EQ(Restore("prefix: 'a/' undo: 2").value().to_note().user(), "root");
+  EXPECT_EQ(History({}).value().revisions(0).note().user(), "a");
+  EXPECT_FALSE(contents().contains("a/k"));
+}
+
+TEST_F(ChangePlans, TheRightsAtItsPlaceInTheLogDecide) {
+  EnableAuth(kProgramLevel);
+  user = "a";
+  Put("a/k", "1");
+  const ChangePlan plan = Planned("undo: 2");
+  RunAuth("kind: REVOKE_ROLE user: 'a' role: 'a'");
+  EXPECT_TRUE(absl::IsPermissionDenied(Write(plan).status()));
+}
+
+TEST_F(ChangePlans, MarksNeedARightBelowTheLevelAndInAnyOtherWrite) {
+  EnableAuth(kMarksLevel - 1);
+  user = "a";
+  EXPECT_TRUE(absl::IsPermissionDenied(Accept("a/")));
+  RunAuth(fmt::format("kind: RAISE_LEVEL level: {}", kMarksLevel));
+  EXPECT_TRUE(Accept("a/").ok());
+  const auto own = Parse<command::v1::Command>("put { key: 'holdfast/accepted/b/' }");
+  EXPECT_TRUE(absl::IsPermissionDenied(Apply(own).status));
+}
+
+TEST_F(ChangePlans, LargeValuesEndAPageAndAreCutOnRequest) {
+  for (int i = 0; i < 10; ++i) Put(fmt::format("a/{}", i), std::string(size_t{1} << 20, 'v'));
+  const v1::DiffResponse whole = Diff(Parse<v1::DiffRequest>("from { revision: 1 }")).value();
+  EXPECT_EQ(whole.next_key(), "a/8");
+  EXPECT_EQ(whole.tally().added(), 10);
+  const v1::DiffResponse cut =
+      Diff(Parse<v1::DiffRequest>("from { revision: 1 } max_value_bytes: 2")).value();
+  EXPECT_EQ(testing::Text(cut.differences(9).after()),
+            R"(value: "vv" size: 1048576 mod_revision: 11)");
+}
+
+TEST_F(ChangePlans, ASearchEndsWhenNobodyWaits) {
+  for (int i = 0; i < 300; ++i) Put("a/k", std::to_string(i));
+  const auto seen = view();
+  Search search(seen.get(), [] { return false; });
+  v1::HistoryResponse response;
+  EXPECT_TRUE(
+      absl::IsCancelled(ListHistory(&search, Parse<v1::HistoryRequest>("limit: 1000"), &response)));
+}
+
+}  // namespace
+}  // namespace holdfast::server

@@ -1,0 +1,147 @@
+#!/usr/bin/env python3
+"""Notes and the service Changes on real members, by HTTP and JSON; also beside older releases.
+
+process_test.py BUILD_DIR [TEST...]     (built: holdfastd)
+HOLDFAST_OLD_SERVER names a holdfastd of release 0.5.0, and HOLDFAST_LEVEL_2_SERVER one of 0.9.0 or
+0.10.0; without them their cases are skipped.
+"""
+
+import base64
+import json
+import os
+import sys
+import unittest
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "peers"))
+from members import KEY, NEW, OLD, ROOT, Cluster, Member, Refusal, eventually, old_program  # noqa: E402
+
+LEVEL_2 = os.environ.get("HOLDFAST_LEVEL_2_SERVER")
+
+
+def b64(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+def change(member, call, token="", **fields):
+    return member.call("holdfast/change/" + call, token, **fields)
+
+
+def newest(member, token="", **fields):
+    return change(member, "history", token, limit=1, **fields)["revisions"][0]
+
+
+class ChangeCluster(Cluster):
+    def enable_auth(self, member):
+        """User `one` may read and write KEY and what begins with it."""
+        member.call("auth/user/add", **ROOT)
+        member.call("auth/user/grant", user="root", role="root")
+        member.call("auth/role/add", name="one")
+        member.call("auth/role/grant", name="one", perm={"permType": "READWRITE", "key": KEY, "range_end": b64("l")})
+        member.call("auth/user/add", name="one", password="of one prefix")
+        member.call("auth/user/grant", user="one", role="one")
+        member.call("auth/enable")
+        self.token = member.login()
+        return member.call("auth/authenticate", name="one", password="of one prefix")["token"]
+
+
+class ThisRelease(ChangeCluster):
+    def put_because(self, member: Member, why):
+        status, body = member._request("POST", "/v3/kv/put", json.dumps({"key": KEY}), {"Grpc-Metadata-holdfast-why": why})
+        return status, json.loads(body)
+
+    def test_every_member_tells_the_same_note(self):
+        a, b, c = self.found(NEW, NEW, NEW)
+        self.put_because(b, "caf%C3%A9 at 100%, %zz and %4")
+        note = newest(a)["note"]
+        self.assertEqual((note["why"], note["from"]), ("café at 100%, %zz and %4", "127.0.0.1"))
+        c.kill()
+        c.start()
+        self.assertEqual([newest(member)["note"] for member in (b, c)], [note, note])
+
+    def test_a_reason_that_cannot_be_kept_refuses_the_write(self):
+        [a] = self.found(NEW)
+        for why, cause in (("x" * 257, "257 bytes"), ("%FF", "not UTF-8")):
+            status, answer = self.put_because(a, why)
+            self.assertEqual(status, 400)
+            self.assertIn(cause, answer["message"])
+        self.assertEqual(a.get(), "secret")
+
+    def test_the_note_takes_nothing_from_the_size_of_a_request(self):
+        a = self.new_member("a")
+        self.members = [a]
+        a.start(NEW, self.everybody(), "--max-request-bytes=65536")
+        a.await_vote()
+        # Beside the value: the command's origin and sequence, the key, tags and lengths.
+        request = json.dumps({"key": KEY, "value": b64("v" * (65536 - 25))})
+        self.assertEqual(a._request("POST", "/v3/kv/put", request, {"Grpc-Metadata-holdfast-why": "x" * 256})[0], 200)
+        # Nor does the limit hold for what the member writes itself.
+        a.call("kv/put", key=b64("k2"), value=b64("v" * 60000))
+        gone = a.call("kv/deleterange", key=KEY, range_end=b64("l"))["header"]["revision"]
+        self.assertEqual(change(a, "restore", undo=gone)["tally"], {"added": "2"})
+
+    def test_the_end_of_a_lease_is_told_as_such(self):
+        [a] = self.found(NEW)
+        for ends in (lambda lease: a.call("lease/revoke", ID=lease),
+                     lambda _: eventually(lambda: "kvs" not in a.call("kv/range", key=KEY))):
+            lease = a.call("lease/grant", TTL=2)["ID"]
+            a.call("kv/put", key=KEY, lease=lease)
+            ends(lease)
+            self.assertEqual(newest(a)["note"]["kind"], "LEASE_END")
+            self.assertIn("at_ms", newest(a)["note"])
+
+    def test_the_survivor_shows_all_and_writes_nothing(self):
+        a, b, c = self.found(NEW, NEW, NEW)
+        one = self.enable_auth(a)
+        a.put("bad", one)
+        b.kill()
+        c.kill()
+        self.assertEqual(newest(a, one, prefix=KEY, serializable=True)["note"]["user"], "one")
+        self.assertEqual(change(a, "restore", one, undo=3, dry_run=True, serializable=True)["parts"], "1")
+        self.assertNotIn("repairs", change(a, "repairs", one))
+        with self.assertRaisesRegex(Refusal, r"^\(14, "):
+            change(a, "restore", one, undo=3)
+        for call in ("history", "diff"):
+            with self.assertRaisesRegex(Refusal, "permission denied"):
+                change(a, call, one, serializable=True)
+
+
+@unittest.skipUnless(OLD, "HOLDFAST_OLD_SERVER names no holdfastd of release 0.5.0")
+class WithTheFirstRelease(ChangeCluster):
+    def test_a_rollback_works_half_way_and_the_way_back_stays_open(self):
+        old = old_program(type(self))
+        a, b, c = self.found(NEW, old, old)
+        b.put("bad")
+        self.assertNotIn("note", newest(a))
+        change(a, "restore", undo=3, why="half way")
+        self.assertEqual({member.get() for member in self.members}, {"secret"})
+        for program in (old, NEW):
+            a.stop()
+            a.start(program)
+            self.settle()
+            self.assertEqual(a.get(), "secret")
+            self.assertEqual(len({member.call("maintenance/hashkv", revision=4)["hash"] for member in (a, c)}), 1)
+        self.assertEqual(newest(a)["note"]["why"], "half way")
+
+
+@unittest.skipUnless(LEVEL_2, "HOLDFAST_LEVEL_2_SERVER names no holdfastd of release 0.9.0 or 0.10.0")
+class WithLevelTwo(ChangeCluster):
+    def test_root_needs_no_level_and_others_raise_it_once_all_know_it(self):
+        a, b, c = self.found(*[Path(LEVEL_2)] * 3)
+        one = self.enable_auth(a)
+        for member in (a, b, c):
+            member.stop()
+            member.start()
+            self.settle()
+            a.put("bad", one)
+            bad = newest(a, one, prefix=KEY)["revision"]
+            if member is not c:
+                with self.assertRaisesRegex(Refusal, "rollbacks without root.*upgrade"):
+                    change(a, "restore", one, undo=bad)
+            change(a, "restore", one if member is c else self.token, undo=bad)
+            self.assertEqual({other.get(one) for other in self.members}, {"secret"})
+            self.assertEqual(a.identity()["level"], 3 if member is c else 2)
+
+
+if __name__ == "__main__":
+    unittest.main(argv=[sys.argv[0], "-v", *sys.argv[2:]])
