@@ -17,6 +17,7 @@
 #include "server/auth/auth.h"
 #include "server/auth/call_audit.h"
 #include "server/auth/operator_files.h"
+#include "server/changes/changes_service.h"
 #include "server/concurrency/coordination.h"
 #include "server/config/version.h"
 #include "server/http/client_port.h"
@@ -33,6 +34,8 @@
 #include "server/start/first_identity.h"
 #include "server/start/thread_policy.h"
 #include "server/tls/member_tls.h"
+#include "server/ui/overview_service.h"
+#include "server/ui/page_files.h"
 #include "server/watch/watching.h"
 #include "storage/damage.h"
 
@@ -78,7 +81,8 @@ class ServerImpl : public Server {
   std::unique_ptr<Replica> replica_;
   std::unique_ptr<ServerMetrics> metrics_;
   std::vector<std::unique_ptr<Component>> components_;
-  Auth* auth_ = nullptr;  // one of them
+  Auth* auth_ = nullptr;                // one of them
+  Maintenance* maintenance_ = nullptr;  // likewise
   PeerPort peer_port_;
   std::unique_ptr<ClientPort> client_port_;
   std::unique_ptr<ThreadPolicy> thread_policy_;
@@ -208,16 +212,19 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                         .seed = base::RandomSeed(),
                         .admission = admission},
       ids, node, machine, admission));
-  add(MirrorService::Create({.limits = {.snapshots = static_cast<int>(config_.mirror_loads),
-                                        .bytes_per_second = config_.mirror_rate_bytes},
-                             .seed = base::RandomSeed(),
-                             .on_fatal = on_fatal},
-                            ids, node, machine, admission));
-  add(std::make_unique<Maintenance>(
+  MirrorService* const mirrors =
+      add(MirrorService::Create({.limits = {.snapshots = static_cast<int>(config_.mirror_loads),
+                                            .bytes_per_second = config_.mirror_rate_bytes},
+                                 .resume_from = [this] { return maintenance_->history_horizon(); },
+                                 .seed = base::RandomSeed(),
+                                 .on_fatal = on_fatal},
+                                ids, node, machine, admission));
+  maintenance_ = add(std::make_unique<Maintenance>(
       Maintenance::Options{.data_dir = config_.data_dir,
                            .space = {.quota_bytes = config_.quota_backend_bytes,
                                      .reserve_bytes = config_.disk_reserve_bytes},
                            .compaction = config_.compaction,
+                           .history_bytes = config_.history_bytes,
                            .on_fatal = on_fatal},
       ids, node, machine, pipeline, admission, messenger_.get()));
   Members* const members = add(std::make_unique<Members>(
@@ -241,6 +248,11 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                std::bind_front(&Members::CheckLevelIsKnown, members),
                [this] { return replica_->awaits_rights(); }, audit_.get(),
                /*founds=*/!config_.root_password_file.empty()}));
+  add(std::make_unique<ChangesService>(
+      ChangesService::Options{
+          .raise_level = [this](auto done) { auth_->RaiseLevel(std::move(done)); },
+          .on_fatal = on_fatal},
+      ids, node, machine, pipeline, admission));
   add(std::make_unique<Leases>(Leases::Options{.heartbeat_interval = config_.heartbeat_interval,
                                                .election_timeout = config_.election_timeout,
                                                .on_fatal = on_fatal},
@@ -251,6 +263,11 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                                                      .election_timeout = config_.election_timeout,
                                                      .on_fatal = on_fatal},
                                   ids, node, machine, pipeline, admission));
+  add(std::make_unique<OverviewService>(
+      OverviewService::Options{
+          .data_dir = config_.data_dir,
+          .clients = std::bind_front(&ClientTable::Visit, mirrors->client_table())},
+      ids, node, machine, admission, messenger_.get()));
   add(std::make_unique<Coordination>(kStopGrace));
 }
 
@@ -306,6 +323,7 @@ absl::Status ServerImpl::OpenClientPort() {
                                  .services = {},
                                  .guard = std::bind_front(&Door::Guard, auth_->door()),
                                  .screen = std::bind_front(&MemberTls::Screen, tls_.get()),
+                                 .files = config_.ui ? AnswerForPage : nullptr,
                                  .max_request_bytes = config_.max_request_bytes,
                                  .health = HealthOf(),
                                  .rpc_metrics = metrics_->rpcs(),

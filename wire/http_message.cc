@@ -82,9 +82,7 @@ bool HttpRequest::HasQuery(std::string_view name) const {
 }
 
 HttpResponse PlainError(int status, std::string_view text) {
-  return {.status = status,
-          .body = fmt::format("{}\n", text),
-          .headers = {{"X-Content-Type-Options", "nosniff"}}};
+  return {.status = status, .body = fmt::format("{}\n", text)};
 }
 
 HttpResponse Refusal(int status, std::string_view why) {
@@ -163,6 +161,7 @@ std::string EncodeHead(const HttpResponse& response, int64_t length, bool chunke
   std::string head =
       fmt::format("HTTP/1.1 {} {}\r\nContent-Type: {}\r\nDate: {}\r\n", response.status,
                   ReasonPhrase(response.status), response.content_type, HttpDate());
+  head += "X-Content-Type-Options: nosniff\r\n";  // Page U3
   if (length >= 0) head += fmt::format("Content-Length: {}\r\n", length);
   if (chunked) head += "Transfer-Encoding: chunked\r\n";
   if (!connection.empty()) head += fmt::format("Connection: {}\r\n", connection);

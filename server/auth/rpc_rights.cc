@@ -71,6 +71,13 @@ constexpr RpcRight kRpcRights[] = {
     {"/holdfast.v1.Mirror/Report", AnyUser},
     {"/holdfast.v1.Mirror/Clients", RootOnly},
 
+    {"/holdfast.v1.Changes/History", kKeysInside},
+    {"/holdfast.v1.Changes/Diff", kKeysInside},
+    {"/holdfast.v1.Changes/Restore", kKeysInside},
+    {"/holdfast.v1.Changes/Accept", kKeysInside},
+    {"/holdfast.v1.Changes/Repairs", kKeysInside},
+    {"/holdfast.v1.Changes/Abandon", kKeysInside},
+
     {"/etcdserverpb.Lease/LeaseGrant", AnyUser},
     {"/etcdserverpb.Lease/LeaseRevoke", kKeysInside},
     {"/etcdserverpb.Lease/LeaseKeepAlive", kKeysInside},
@@ -93,6 +100,7 @@ constexpr RpcRight kRpcRights[] = {
     {"/holdfast.v1.Members/MemberReplace", RootOnly, Manner::kAfterReadIndex},
     {"/holdfast.v1.Members/MemberDemote", RootOnly, Manner::kAfterReadIndex},
     {"/holdfast.v1.Members/MemberRoles", AnyKnown},
+    {"/holdfast.v1.Overview/Get", AnyKnown},
 
     {"/etcdserverpb.Maintenance/Status", AnyKnown},
     {"/etcdserverpb.Maintenance/Alarm", ByAction},

@@ -42,6 +42,7 @@ HttpResponse Version() { return {.content_type = "application/json", .body = Ver
 
 ClientPort::ClientPort(const Options& options)
     : metrics_(options.metrics),
+      files_(options.files),
       counts_(options.connection_counts != nullptr ? options.connection_counts : &unread_counts_),
       health_(options.health) {
   if (metrics_ != nullptr) health_.Register(metrics_);
@@ -224,6 +225,9 @@ void ClientPort::Handle(HttpRequest request, std::shared_ptr<HttpExchange> excha
   }
   if (!metrics_only && Gateway::Serves(request.path)) {
     return gateway_->Handle(std::move(request), std::move(exchange));
+  }
+  if (!metrics_only && files_ != nullptr) {
+    if (std::optional<HttpResponse> file = files_(request)) return exchange->Send(*std::move(file));
   }
   exchange->Send(PlainError(404, "404 page not found"));
 }

@@ -3,7 +3,7 @@
 //
 //   accept ──► handshake ──► HTTP/2 ──► gRPC ──► services ◄── gRPC's server, in-process ◄──┐
 //                      │            └──┐                                                   │
-//                      └──► HTTP/1.1 ──┴──► /health /livez /readyz /version /metrics /v3/...
+//                      └──► HTTP/1.1 ──┴──► /health /livez /readyz /version /metrics /v3/ /ui/
 // Threads: all.
 #pragma once
 
@@ -13,6 +13,7 @@
 #include <climits>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -48,6 +49,9 @@ class ClientPort {
     // Gives each service its doorkeepers, the port's own too. An error keeps the port shut.
     std::function<absl::Status(RpcService*)> guard = nullptr;
     decltype(HttpServer::Options::screen) screen;
+    // Answers for further paths, wherever the gateway is served; nullopt: not one of them. May be
+    // null. Does not block.
+    std::function<std::optional<HttpResponse>(const HttpRequest&)> files = nullptr;
     size_t max_request_bytes = 0;
     HealthSources health;
     RpcMetrics* rpc_metrics = nullptr;  // null: calls are not counted; outlives the port
@@ -85,6 +89,7 @@ class ClientPort {
   void StopHttp(std::chrono::milliseconds grace);
 
   MetricsRegistry* const metrics_;
+  const decltype(Options::files) files_;
   ConnectionCounts unread_counts_;
   ConnectionCounts* const counts_;
   Health health_;

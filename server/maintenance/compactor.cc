@@ -4,10 +4,13 @@
 #include <atomic>
 #include <utility>
 
+#include "absl/time/clock.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/ticker.h"
+#include "server/apply/marks.h"
+#include "server/maintenance/history_limits.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/steady_time.h"
 
@@ -27,7 +30,7 @@ CompactionSchedule::CompactionSchedule(const CompactionPolicy& policy, absl::Dur
       break;
     case Mode::kDefault:
     case Mode::kOff:
-      interval_ = sample_interval_ = kDefaultInterval;
+      interval_ = sample_interval_ = policy.period / kDefaultIntervalsPerPeriod;
       break;
   }
   CHECK(sample_interval_ > absl::ZeroDuration());
@@ -38,6 +41,8 @@ void CompactionSchedule::TakeSample(absl::Duration now, int64_t revision) {
   samples_.push_back({now, revision});
   // Of those that are old enough only the newest counts.
   while (samples_.size() > 1 && now - samples_[1].at >= policy_.period) samples_.pop_front();
+  if (policy_.mode != Mode::kDefault) return;
+  horizon_ = std::exchange(next_horizon_, std::max<int64_t>(Target(now, revision), 0));
 }
 
 int64_t CompactionSchedule::RevisionBefore(absl::Duration now) const {
@@ -66,15 +71,17 @@ int64_t CompactionSchedule::Target(absl::Duration now, int64_t revision) const {
 std::optional<int64_t> CompactionSchedule::Tick(absl::Duration now, const State& state) {
   if (policy_.mode == Mode::kOff) return std::nullopt;
   if (policy_.mode != Mode::kRevision) TakeSample(now, state.revision);
-  if (under_way_ || !state.leading) return std::nullopt;
+  if (under_way_ || !state.proposes) return std::nullopt;
   if (now - last_try_ < sample_interval_) return std::nullopt;
   const absl::Duration wait =
       first_ && policy_.mode == Mode::kPeriodic ? policy_.period : interval_;
   if (now - last_done_ < wait) return std::nullopt;
   last_try_ = now;
-  const int64_t target = Target(now, state.revision);
-  if (target <= std::max<int64_t>(state.compact_revision, 0)) {
-    // Nothing was written since. In etcd, too, that counts as done.
+  const int64_t compacted = std::max<int64_t>(state.compact_revision, 0);
+  int64_t target = Target(now, state.revision);
+  if (target > compacted && state.restrain != nullptr) target = state.restrain(target);
+  if (target <= compacted) {
+    // Nothing was written since, or all of it stays. In etcd, too, that counts as done.
     if (target > 0) OnDone(now, true);
     return std::nullopt;
   }
@@ -91,17 +98,23 @@ void CompactionSchedule::OnDone(absl::Duration now, bool done) {
 
 class Compactor::Impl {
  public:
-  Impl(raft::RaftNode* node, KvStateMachine* machine, RequestPipeline* pipeline,
-       const CompactionPolicy& policy)
-      : node_(node),
+  Impl(const Options& options, raft::RaftNode* node, KvStateMachine* machine,
+       RequestPipeline* pipeline, HistoryFigures* figures)
+      : options_(options),
+        keeps_more_(options.policy.mode == Mode::kDefault && options.history_bytes > 0),
+        node_(node),
         machine_(machine),
         pipeline_(pipeline),
-        schedule_(policy, Now()),
+        figures_(figures),
+        schedule_(options.policy, Now()),
         ticker_(std::min(absl::Seconds(1), schedule_.sample_interval()), [this] { Tick(); }) {}
 
   void Stop() { ticker_.Stop(); }
 
  private:
+  // A follower whose data is older may not know of a rollback that has begun.
+  static constexpr absl::Duration kFollowerAgeMax = absl::Seconds(2);
+
   // Shared with the pipeline's callback, which may come after Stop.
   struct Answer {
     std::atomic<bool> there = false;
@@ -123,11 +136,7 @@ class Compactor::Impl {
       schedule_.OnDone(Now(), done);
       answer_ = nullptr;
     }
-    const storage::AppliedState applied = machine_->applied_state();
-    const std::optional<int64_t> target =
-        schedule_.Tick(Now(), {.revision = applied.revision,
-                               .compact_revision = applied.compact_revision,
-                               .leading = node_->status().role == raft::Role::kLeader});
+    const std::optional<int64_t> target = Look();
     if (!target.has_value()) return;
     target_ = *target;
     answer_ = std::make_shared<Answer>();
@@ -140,9 +149,56 @@ class Compactor::Impl {
     });
   }
 
+  std::optional<int64_t> Look() {
+    const storage::AppliedState applied = machine_->applied_state();
+    const std::shared_ptr<storage::MvccStore> store = machine_->store();
+    const uint64_t bytes = store->history_bytes(applied.compact_revision);
+    const uint64_t room = keeps_more_
+                              ? RoomForHistory(options_.space, ReadDiskSpace(options_.data_dir),
+                                               store->current_bytes(), bytes)
+                              : 0;
+    const uint64_t bytes_max = std::min(options_.history_bytes, room);
+    const bool leading = node_->status().role == raft::Role::kLeader;
+    // The leader does not know how full this member's disk is.
+    const bool cramped = keeps_more_ && bytes > room && IsCurrent();
+    const auto restrain = [&](int64_t furthest) {
+      if (keeps_more_) {
+        furthest = LeastCompaction(applied.compact_revision, furthest, leading ? bytes_max : room,
+                                   [&](int64_t from) { return store->history_bytes(from); });
+      }
+      return BeforeRepairs(*store, furthest);
+    };
+    const std::optional<int64_t> target =
+        schedule_.Tick(Now(), {.revision = applied.revision,
+                               .compact_revision = applied.compact_revision,
+                               .proposes = leading || cramped,
+                               .restrain = restrain});
+    figures_->bytes = bytes;
+    figures_->bytes_max = bytes_max;
+    figures_->horizon = keeps_more_ ? schedule_.horizon() : 0;
+    return target;
+  }
+
+  bool IsCurrent() const {
+    const std::optional<raft::Claim> claim = node_->claim();
+    return claim.has_value() && claim->AgeAt(base::RealClock::Get()->Sample()) <= kFollowerAgeMax;
+  }
+
+  int64_t BeforeRepairs(storage::MvccStore& store, int64_t furthest) const {
+    const absl::StatusOr<std::vector<RepairMark>> repairs =
+        ReadRepairs(*store.NewView(), machine_->incarnation());
+    if (repairs.ok()) return SpareRepairs(furthest, *repairs, absl::Now());
+    LOG_WARN("nothing is compacted, for unfinished rollbacks cannot be looked up: {}",
+             base::Message(repairs.status()));
+    return 0;
+  }
+
+  const Options options_;
+  const bool keeps_more_;  // than the schedule would, for its size
   raft::RaftNode* const node_;
   KvStateMachine* const machine_;
   RequestPipeline* const pipeline_;
+  HistoryFigures* const figures_;
   // The ticker's thread.
   CompactionSchedule schedule_;
   int64_t target_ = 0;
@@ -150,9 +206,9 @@ class Compactor::Impl {
   base::Ticker ticker_;  // last: it uses everything above
 };
 
-Compactor::Compactor(raft::RaftNode* node, KvStateMachine* machine, RequestPipeline* pipeline,
-                     const CompactionPolicy& policy)
-    : impl_(std::make_unique<Impl>(node, machine, pipeline, policy)) {}
+Compactor::Compactor(const Options& options, raft::RaftNode* node, KvStateMachine* machine,
+                     RequestPipeline* pipeline, HistoryFigures* figures)
+    : impl_(std::make_unique<Impl>(options, node, machine, pipeline, figures)) {}
 Compactor::~Compactor() = default;
 void Compactor::Stop() { impl_->Stop(); }
 

@@ -5,21 +5,28 @@
 //   revision  etcd's: every five minutes everything but the newest so many revisions goes.
 //   default   (no flag) what is older than kDefaultPeriod AND behind the newest kDefaultRevisions:
 //             history does not grow for ever, and whoever resumes within the period, or within the
-//             revisions, finds everything.
+//             revisions, finds everything. Of that only as much goes as the history takes more
+//             than --history-bytes (history_limits.h).
 //   off
-// Only the leader proposes; all sample, so that a new leader knows what the old one did. Compaction
-// is one entry in the log, and a range delete when it is applied: nobody waits for it.
+// None passes what an unfinished rollback still has to read.
+// The leader proposes, and a follower that has less room for history than there is of it. All
+// sample, so that a new leader knows what the old one did. Compaction is one entry in the log, and
+// a range delete when it is applied: nobody waits for it.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <memory>
 #include <optional>
+#include <string>
 
 #include "absl/time/time.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/config/compaction_policy.h"
+#include "server/maintenance/space_guard.h"
 #include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
 
@@ -33,8 +40,8 @@ class CompactionSchedule {
   static constexpr absl::Duration kIntervalMax = absl::Hours(1);  // periodic
   static constexpr int kSamplesPerInterval = 10;
   static constexpr absl::Duration kRevisionInterval = absl::Minutes(5);
-  // Of the default.
-  static constexpr absl::Duration kDefaultInterval = absl::Minutes(1);
+  // Of the default: once a minute.
+  static constexpr int kDefaultIntervalsPerPeriod = 15;
 
   // `now`: since any instant that stays the same, never going back.
   CompactionSchedule(const CompactionPolicy& policy, absl::Duration now);
@@ -44,13 +51,18 @@ class CompactionSchedule {
   struct State {
     int64_t revision = 0;          // the newest
     int64_t compact_revision = 0;  // the last compaction
-    bool leading = false;
+    bool proposes = false;
+    // Asked when a compaction is due: how far it may go, `furthest` at most. Null: all the way.
+    std::function<int64_t(int64_t furthest)> restrain = nullptr;
   };
   std::optional<int64_t> Tick(absl::Duration now, const State& state);
   // Not done: it is tried again with the next sample.
   void OnDone(absl::Duration now, bool done);
 
   absl::Duration sample_interval() const { return sample_interval_; }
+  // Of the default: up to here it would have compacted by now, were it not restrained. It lags by
+  // one to two intervals, and so is never ahead of such a compaction. 0: not known.
+  int64_t horizon() const { return horizon_; }
 
  private:
   struct Sample {
@@ -70,15 +82,32 @@ class CompactionSchedule {
   absl::Duration last_done_;
   bool first_ = true;  // the first compaction waits a whole period
   bool under_way_ = false;
+  int64_t horizon_ = 0;
+  int64_t next_horizon_ = 0;
   // Oldest first; at most one older than the period. At most period / sample_interval + 2.
   std::deque<Sample> samples_;
+};
+
+// What a compactor has found at its last look. Threads: all.
+struct HistoryFigures {
+  std::atomic<uint64_t> bytes = 0;      // about
+  std::atomic<uint64_t> bytes_max = 0;  // below which nothing is compacted
+  // CompactionSchedule::horizon if history is kept beyond it for its size, else 0.
+  std::atomic<int64_t> horizon = 0;
 };
 
 // Threads: one of its own, until Stop.
 class Compactor {
  public:
-  Compactor(raft::RaftNode* node, KvStateMachine* machine, RequestPipeline* pipeline,
-            const CompactionPolicy& policy);
+  struct Options {
+    CompactionPolicy policy;
+    uint64_t history_bytes = 0;  // counts with the default policy alone
+    std::string data_dir;
+    SpaceLimits space;
+  };
+  // What is pointed at outlives this.
+  Compactor(const Options& options, raft::RaftNode* node, KvStateMachine* machine,
+            RequestPipeline* pipeline, HistoryFigures* figures);
   ~Compactor();
   void Stop();
 

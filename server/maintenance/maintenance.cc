@@ -10,7 +10,10 @@ Maintenance::Maintenance(const Options& options, const MemberIds& ids, raft::Raf
                          KvStateMachine* machine, RequestPipeline* pipeline, Admission* admission,
                          Messenger* messenger)
     : quota_bytes_(std::max<int64_t>(options.space.quota_bytes, 0)),
-      compaction_(options.compaction),
+      compaction_{.policy = options.compaction,
+                  .history_bytes = options.history_bytes,
+                  .data_dir = options.data_dir,
+                  .space = options.space},
       node_(node),
       machine_(machine),
       pipeline_(pipeline),
@@ -27,11 +30,18 @@ void Maintenance::RegisterMetrics(MetricsRegistry* registry) {
   registry->AddGauge("etcd_server_quota_backend_bytes",
                      "Current backend storage quota size in bytes.",
                      [this] { return static_cast<double>(quota_bytes_); });
+  registry->AddGauge("holdfast_history_bytes",
+                     "About what the revisions since the last compaction take.",
+                     [this] { return static_cast<double>(history_.bytes); });
+  registry->AddGauge(
+      "holdfast_history_max_bytes",
+      "Nothing is compacted while the history takes less; 0: its size does not count.",
+      [this] { return static_cast<double>(history_.bytes_max); });
 }
 
 void Maintenance::OnServing(const std::vector<Url>& /*bound*/,
                             const std::shared_ptr<InnerChannel>& /*self*/) {
-  compactor_ = std::make_unique<Compactor>(node_, machine_, pipeline_, compaction_);
+  compactor_ = std::make_unique<Compactor>(compaction_, node_, machine_, pipeline_, &history_);
 }
 
 void Maintenance::Stop() {

@@ -26,6 +26,7 @@ class Maintenance : public Component {
     std::string data_dir;
     SpaceLimits space;
     CompactionPolicy compaction;
+    uint64_t history_bytes = 0;
     std::function<void(const absl::Status&)> on_fatal;
   };
   // What is pointed at outlives this. `admission` is told of lacking space and of data that
@@ -41,9 +42,13 @@ class Maintenance : public Component {
   void OnServing(const std::vector<Url>& bound, const std::shared_ptr<InnerChannel>& self) override;
   void Stop() override;
 
+  // History before this revision is kept for people to go back to, not for mirrors to resume from
+  // (Changes H10). Any thread.
+  int64_t history_horizon() const { return history_.horizon; }
+
  private:
   const int64_t quota_bytes_;
-  const CompactionPolicy compaction_;
+  const Compactor::Options compaction_;
   raft::RaftNode* const node_;
   KvStateMachine* const machine_;
   RequestPipeline* const pipeline_;
@@ -51,6 +56,7 @@ class Maintenance : public Component {
   DivergenceChecker divergence_checker_;
   PeerCheckService peer_checks_;
   SpaceGuard space_guard_;
+  HistoryFigures history_;
   std::unique_ptr<Compactor> compactor_;  // once clients can connect
   MaintenanceService service_;
 };

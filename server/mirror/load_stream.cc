@@ -125,6 +125,8 @@ bool LoadStream::AnswerAtOnce() {
   const auto revision = static_cast<int64_t>(request_->revision());
   // What a watch from the next revision on needs (server/watch/watch_hub.h).
   if (revision + 1 < state.compact_revision) return false;
+  const auto& resume_from = host_->options.resume_from;
+  if (resume_from != nullptr && revision + 1 < resume_from()) return false;
   const std::optional<absl::Duration> refused = host_->WithAdmission(
       [](LoadAdmission& admission) { return admission.AdmitResume(LoadHost::Now()); });
   if (refused.has_value()) {

@@ -38,6 +38,8 @@ const std::map<std::string, std::string> kDates = {
     {"server/auth/audit_log.cc", "the date of a line"},
     {"server/auth/root_recovery.cc", "how old a request is"},
     {"server/config/data_dir.cc", "the date in a member's file"},
+    {"server/maintenance/compactor.cc", "how long ago a rollback was moved, by whichever member"},
+    {"server/ui/overview_service.cc", "shows people what time a member takes it to be"},
     {"server/tls/member_tls.cc", "when a certificate ends"},
     {"wire/http_message.cc", "the Date of an answer"},
     {"server/start/force_new_cluster.cc", "the date of a line in the log"},

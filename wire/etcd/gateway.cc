@@ -12,6 +12,9 @@
 #include "etcd/election.pb.h"
 #include "etcd/lock.pb.h"
 #include "etcd/rpc.pb.h"
+#include "holdfast/access.pb.h"
+#include "holdfast/changes.pb.h"
+#include "holdfast/overview.pb.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/etcd/gateway_codec.h"
 #include "wire/etcd/gateway_stream.h"
@@ -26,6 +29,9 @@ void LinkDescriptors() {
   etcdserverpb::AuthStatusRequest::descriptor();
   v3electionpb::LeaderRequest::descriptor();
   v3lockpb::LockRequest::descriptor();
+  v1::HistoryRequest::descriptor();
+  v1::OverviewRequest::descriptor();
+  v1::WhoAmIRequest::descriptor();
 }
 
 struct UnaryCall {

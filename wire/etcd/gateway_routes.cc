@@ -62,6 +62,15 @@ const std::vector<GatewayRoute>& GatewayRoutes() {
 
       {"/v3/lock/lock", "v3lockpb.Lock.Lock"},
       {"/v3/lock/unlock", "v3lockpb.Lock.Unlock"},
+
+      {"/v3/holdfast/change/history", "holdfast.v1.Changes.History"},
+      {"/v3/holdfast/change/diff", "holdfast.v1.Changes.Diff"},
+      {"/v3/holdfast/change/restore", "holdfast.v1.Changes.Restore"},
+      {"/v3/holdfast/change/accept", "holdfast.v1.Changes.Accept"},
+      {"/v3/holdfast/change/repairs", "holdfast.v1.Changes.Repairs"},
+      {"/v3/holdfast/change/abandon", "holdfast.v1.Changes.Abandon"},
+      {"/v3/holdfast/overview", "holdfast.v1.Overview.Get"},
+      {"/v3/holdfast/whoami", "holdfast.v1.Access.WhoAmI"},
   };
   return *routes;
 }

@@ -185,8 +185,10 @@ void HttpStream::SendFields(const HttpResponse& response, bool streamed) {
   const std::string status = std::to_string(response.status);
   const std::string length = std::to_string(response.body.size());
   const std::string date = HttpDate();
-  Http2Fields fields = {
-      {":status", status}, {"content-type", response.content_type}, {"date", date}};
+  Http2Fields fields = {{":status", status},
+                        {"content-type", response.content_type},
+                        {"date", date},
+                        {"x-content-type-options", "nosniff"}};  // Page U3
   if (!streamed) fields.push_back({"content-length", length});
   // nghttp2 makes their letters small.
   for (const auto& [name, value] : response.headers) fields.push_back({name, value});

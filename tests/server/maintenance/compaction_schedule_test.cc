@@ -1,12 +1,14 @@
 // Automatic compaction in virtual time: when it comes, and to which revision.
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <functional>
 #include <map>
 #include <utility>
 #include <vector>
 
 #include "server/maintenance/compactor.h"
+#include "server/maintenance/history_limits.h"
 
 namespace holdfast::server {
 namespace {
@@ -21,9 +23,10 @@ class World {
 
   void RunUntil(absl::Duration end) {
     for (; now_ <= end; now_ += absl::Seconds(1)) {
-      const auto target = schedule_.Tick(
-          now_,
-          {.revision = revision_at_(now_), .compact_revision = compacted_, .leading = leading_});
+      const auto target = schedule_.Tick(now_, {.revision = revision_at_(now_),
+                                                .compact_revision = compacted_,
+                                                .proposes = leading_,
+                                                .restrain = restrain_});
       if (!target.has_value()) continue;
       EXPECT_GT(*target, compacted_);
       EXPECT_LE(*target, revision_at_(now_));
@@ -43,6 +46,7 @@ class World {
   absl::Duration now_ = absl::ZeroDuration();
   int64_t compacted_ = 0;
   bool leading_ = true;
+  std::function<int64_t(int64_t)> restrain_;
   int failures_ = 0;
   std::vector<std::pair<absl::Duration, int64_t>> compactions_;
 };
@@ -133,6 +137,64 @@ TEST(CompactionSchedule, TheDefaultKeepsWhicheverReachesFurtherBack) {
     EXPECT_LE(revision, slow.revision_at_(at) - 100'000);
   }
   EXPECT_GT(slow.compacted_, slow.revision_at_(absl::Hours(6)) - 100'000 - 2000);
+}
+
+// Each revision takes 500 bytes.
+void KeepBytes(World* world, uint64_t bytes_max) {
+  world->restrain_ = [world, bytes_max](int64_t furthest) {
+    return LeastCompaction(world->compacted_, furthest, bytes_max, [world](int64_t from) {
+      return static_cast<uint64_t>(world->revision_at_(world->now_) - from) * 500;
+    });
+  };
+}
+
+TEST(CompactionSchedule, WithRoomForMoreTheHistoryGrowsToThatAndStaysThere) {
+  World world({}, PerSecond(100));
+  KeepBytes(&world, 500'000'000);  // a million revisions, of 10,000 s
+  world.RunUntil(absl::Seconds(9'999));
+  EXPECT_TRUE(world.compactions_.empty());
+  world.RunUntil(absl::Hours(5));
+  EXPECT_GT(world.compactions_.size(), 120u);
+  for (const auto& [at, revision] : world.compactions_) {
+    EXPECT_EQ(revision, world.revision_at_(at) - 1'000'000);
+  }
+}
+
+TEST(CompactionSchedule, WithLittleRoomNoMoreGoesThanWithout) {
+  World tight({}, PerSecond(1000));
+  World plain({}, PerSecond(1000));
+  KeepBytes(&tight, 1000);
+  tight.RunUntil(absl::Hours(1));
+  plain.RunUntil(absl::Hours(1));
+  EXPECT_EQ(tight.compactions_, plain.compactions_);
+}
+
+TEST(CompactionSchedule, EveryModeStopsWhereItIsHeldAndGoesOnAfterwards) {
+  for (const Mode mode : {Mode::kPeriodic, Mode::kRevision, Mode::kDefault}) {
+    World world({.mode = mode, .revisions = 100}, PerSecond(1));
+    world.restrain_ = [](int64_t furthest) { return std::min<int64_t>(furthest, 1000); };
+    world.RunUntil(absl::Hours(2));
+    EXPECT_EQ(world.compacted_, 1000);
+    world.restrain_ = nullptr;
+    world.RunUntil(absl::Hours(2) + absl::Minutes(20));
+    EXPECT_GT(world.compacted_, 6000);
+  }
+}
+
+TEST(CompactionSchedule, TheHorizonFollowsWhatWouldBeCompactedAndIsNeverAhead) {
+  for (const int64_t rate : {20, 1000}) {
+    World plain({}, PerSecond(rate));
+    World follower({}, PerSecond(rate));
+    follower.leading_ = false;
+    follower.now_ = absl::Seconds(37);  // its samples are of other instants
+    for (absl::Duration now; now < absl::Hours(2); now += absl::Seconds(1)) {
+      plain.RunUntil(now);
+      follower.RunUntil(now);
+      ASSERT_LE(follower.schedule_.horizon(), plain.compacted_) << now;
+      ASSERT_GE(follower.schedule_.horizon(), plain.compacted_ - 180 * rate) << now;
+    }
+    EXPECT_GT(follower.schedule_.horizon(), 0);
+  }
 }
 
 TEST(CompactionSchedule, ARestartForgetsTheTimesAndKeepsAWholePeriodMore) {

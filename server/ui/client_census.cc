@@ -1,0 +1,181 @@
+#include "server/ui/client_census.h"
+
+#include <algorithm>
+#include <cstdint>
+#include <map>
+#include <string>
+#include <tuple>
+#include <utility>
+#include <vector>
+
+#include "absl/container/flat_hash_map.h"
+#include "absl/container/flat_hash_set.h"
+
+namespace holdfast::server {
+namespace {
+
+using raft::v1::ClientCensus;
+
+// The tag and the length before an entry, or the mark of a cut.
+constexpr size_t kEntryHeadBytes = 4;
+
+// The same in every process, as Abseil's hash is not.
+uint64_t Fnv1a(std::string_view text) {
+  constexpr uint64_t kBasis = 0xcbf29ce484222325;
+  constexpr uint64_t kPrime = 0x100000001b3;
+  uint64_t hash = kBasis;
+  for (const char c : text) hash = (hash ^ static_cast<unsigned char>(c)) * kPrime;
+  return hash;
+}
+
+bool Refuses(const v1::ReportRequest& report) {
+  return std::ranges::any_of(report.prefixes(), [](const v1::PrefixReport& mirror) {
+    return mirror.refused_revision() != 0;
+  });
+}
+
+class CensusWriter {
+ public:
+  explicit CensusWriter(size_t bytes_max) : bytes_max_(bytes_max) {}
+
+  // Once one has not fitted, nobody is taken any more: those behind it matter less.
+  void Add(const v1::ReportRequest& report, std::string_view peer, absl::Duration heard_ago) {
+    if (census_.cut()) return;
+    ClientCensus::Client client;
+    client.set_id(Fnv1a(report.client_id()));
+    if (!taken_.insert(client.id()).second) return;
+    client.set_heard_ms_ago(static_cast<uint64_t>(absl::ToInt64Milliseconds(heard_ago)));
+    const int sayings_before = census_.sayings_size();
+    for (const v1::PrefixReport& mirror : report.prefixes()) {
+      Known& known = Intern(report.name(), mirror);
+      if (++known.sayers <= kGroupPeersMax) client.set_peer(std::string(peer));
+      client.add_sayings(known.index);
+      client.add_revisions(mirror.revision());
+    }
+    bytes_ += kEntryHeadBytes + client.ByteSizeLong();
+    if (bytes_ <= bytes_max_) return census_.mutable_clients()->Add(std::move(client));
+    census_.mutable_sayings()->DeleteSubrange(sayings_before,
+                                              census_.sayings_size() - sayings_before);
+    census_.set_cut(true);
+  }
+
+  ClientCensus Take() && { return std::move(census_); }
+
+ private:
+  struct Known {
+    uint32_t index = 0;
+    int sayers = 0;
+  };
+  // Name, prefix, link, source, refused revision. Not the reason, which may differ in a detail for
+  // each client: a group shows one.
+  using Key =
+      std::tuple<std::string_view, std::string_view, std::string_view, std::string_view, uint64_t>;
+
+  template <class Mirror>
+  static Key KeyOf(std::string_view name, const Mirror& mirror) {
+    return {name, mirror.prefix(), mirror.link(), mirror.source(), mirror.refused_revision()};
+  }
+
+  Known& Intern(const std::string& name, const v1::PrefixReport& mirror) {
+    if (const auto it = known_.find(KeyOf(name, mirror)); it != known_.end()) return it->second;
+    const auto index = static_cast<uint32_t>(census_.sayings_size());
+    ClientCensus::Saying& saying = *census_.add_sayings();
+    saying.set_name(name);
+    saying.set_prefix(mirror.prefix());
+    saying.set_link(mirror.link());
+    saying.set_source(mirror.source());
+    saying.set_refused_revision(mirror.refused_revision());
+    if (mirror.refused_revision() != 0) saying.set_refused_why(mirror.refused_why());
+    bytes_ += kEntryHeadBytes + saying.ByteSizeLong();
+    return known_[KeyOf(saying.name(), saying)] = {.index = index};
+  }
+
+  const size_t bytes_max_;
+  size_t bytes_ = kEntryHeadBytes;
+  ClientCensus census_;
+  absl::flat_hash_map<Key, Known> known_;  // points into census_, until that is cut
+  absl::flat_hash_set<uint64_t> taken_;
+};
+
+// In the order of the answer: whether it refuses nothing, name, prefix, link, source.
+using GroupKey =
+    std::tuple<bool, std::string_view, std::string_view, std::string_view, std::string_view>;
+
+void AddToGroup(const ClientCensus::Client& client, const ClientCensus::Saying& saying,
+                uint64_t revision, v1::ClientGroup* group) {
+  if (group->count() == 0) {
+    group->set_name(saying.name());
+    group->set_prefix(saying.prefix());
+    group->set_link(saying.link());
+    group->set_source(saying.source());
+    group->set_lowest_revision(revision);
+    group->set_heard_ms_ago(client.heard_ms_ago());
+  }
+  group->set_count(group->count() + 1);
+  group->set_lowest_revision(std::min(group->lowest_revision(), revision));
+  group->set_highest_revision(std::max(group->highest_revision(), revision));
+  group->set_heard_ms_ago(std::min(group->heard_ms_ago(), client.heard_ms_ago()));
+  if (saying.refused_revision() > group->refused_revision()) {
+    group->set_refused_revision(saying.refused_revision());
+    group->set_refused_why(saying.refused_why());
+  }
+  if (!client.peer().empty() && group->peers_size() < kGroupPeersMax &&
+      std::ranges::count(group->peers(), client.peer()) == 0) {
+    group->add_peers(client.peer());
+  }
+}
+
+absl::flat_hash_map<uint64_t, const ClientCensus::Client*> NewestWords(
+    absl::Span<const ClientCensus> censuses) {
+  absl::flat_hash_map<uint64_t, const ClientCensus::Client*> newest;
+  for (const ClientCensus& census : censuses) {
+    for (const ClientCensus::Client& client : census.clients()) {
+      const ClientCensus::Client*& word = newest[client.id()];
+      if (word == nullptr || client.heard_ms_ago() < word->heard_ms_ago()) word = &client;
+    }
+  }
+  return newest;
+}
+
+}  // namespace
+
+ClientCensus TakeCensus(const ClientSource& source, size_t bytes_max) {
+  CensusWriter writer(bytes_max);
+  source([&](const v1::ReportRequest& report, std::string_view peer, absl::Duration heard_ago) {
+    if (Refuses(report)) writer.Add(report, peer, heard_ago);
+  });
+  source(std::bind_front(&CensusWriter::Add, &writer));
+  return std::move(writer).Take();
+}
+
+void GroupClients(absl::Span<const ClientCensus> censuses, v1::OverviewResponse* overview) {
+  const auto newest = NewestWords(censuses);
+  std::map<GroupKey, v1::ClientGroup> groups;
+  bool cut = false;
+  for (const ClientCensus& census : censuses) {
+    cut = cut || census.cut();
+    for (const ClientCensus::Client& client : census.clients()) {
+      if (newest.at(client.id()) != &client) continue;
+      for (int i = 0; i < std::min(client.sayings_size(), client.revisions_size()); ++i) {
+        // It came from another process.
+        if (std::cmp_greater_equal(client.sayings(i), census.sayings_size())) continue;
+        const ClientCensus::Saying& saying = census.sayings(static_cast<int>(client.sayings(i)));
+        const GroupKey key = {saying.refused_revision() == 0, saying.name(), saying.prefix(),
+                              saying.link(), saying.source()};
+        AddToGroup(client, saying, client.revisions(i), &groups[key]);
+        if (std::ssize(groups) <= kClientGroupsMax) continue;
+        // The last one can never be among the first again, so those that stay are complete.
+        groups.erase(std::prev(groups.end()));
+        cut = true;
+      }
+    }
+  }
+  for (auto& [key, group] : groups) {
+    // Else they would change places whenever one of them reports.
+    std::sort(group.mutable_peers()->begin(), group.mutable_peers()->end());
+    overview->mutable_clients()->Add(std::move(group));
+  }
+  overview->set_clients_cut(cut);
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,201 @@
+#include "server/ui/overview_service.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <optional>
+#include <system_error>
+#include <utility>
+
+#include "absl/time/clock.h"
+#include "base/strings.h"
+#include "server/config/version.h"
+#include "server/peers/peer_calls.h"
+#include "wire/etcd/etcd_errors.h"
+#include "wire/grpc/grpc_status.h"
+
+namespace holdfast::server {
+namespace {
+
+constexpr size_t kWhyBytesMax = 200;
+constexpr size_t kStateBytesMax = 1024;
+static_assert(kCensusBytesMax + kStateBytesMax <= kQuestionBytesMax);
+
+void FillAlarms(const AlarmSet& alarms, v1::OverviewResponse* overview) {
+  for (const auto& [member, type] : alarms.alarms()) {
+    etcdserverpb::AlarmMember* const alarm = overview->add_alarms();
+    alarm->set_memberid(member);
+    alarm->set_alarm(static_cast<etcdserverpb::AlarmType>(type));
+  }
+}
+
+}  // namespace
+
+std::string WhySilent(const absl::Status& status) {
+  if (absl::IsUnimplemented(status)) return "it runs an older release, which cannot be asked";
+  if (absl::IsDeadlineExceeded(status)) return "no answer within 1 s";
+  return base::Printable(base::Message(status), kWhyBytesMax);
+}
+
+OverviewService::OverviewService(Options options, const MemberIds& ids, const raft::RaftNode* node,
+                                 const KvStateMachine* machine, const Admission* admission,
+                                 Messenger* messenger)
+    : RpcService("holdfast.v1.Overview"),
+      options_(std::move(options)),
+      ids_(ids),
+      node_(node),
+      machine_(machine),
+      admission_(admission),
+      messenger_(messenger) {
+  Serve("Get", &OverviewService::Get);
+  kAskGlance.Serve(messenger, std::bind_front(&OverviewService::AnswerMember, this));
+}
+
+void OverviewService::Stop() {
+  {
+    std::lock_guard lock(mutex_);
+    stopping_ = true;
+    for (const LinkCallRef& call : asking_) call->Cancel(ErrStopped());
+  }
+  with_clients_.Stop();
+  without_clients_.Stop();
+  answers_.Stop();
+}
+
+grpc::ServerUnaryReactor* OverviewService::Get(CallContext* context,
+                                               const v1::OverviewRequest* request,
+                                               v1::OverviewResponse* response) {
+  if (absl::Status status = admission_->Admit(*context, Admission::Call::kLocal); !status.ok()) {
+    return FinishWith(context, ToGrpc(status));
+  }
+  // As Mirror.Clients: they name prefixes, and the reason of a refusal may quote a value.
+  const bool denied =
+      request->with_clients() && !admission_->RightsOf(context->caller(), *machine_).AsRoot().ok();
+  SharedRounds& rounds = request->with_clients() && !denied ? with_clients_ : without_clients_;
+  grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+  rounds.Join([denied, response, reactor](const SharedRounds::Result& overview) {
+    if (overview.ok()) {
+      *response = *overview;
+      response->set_clients_denied(denied);
+    }
+    reactor->Finish(ToGrpc(overview.status()));
+  });
+  return reactor;
+}
+
+SharedRounds::Result OverviewService::Round(bool with_clients) {
+  const raft::NodeStatus status = node_->status();
+  const Questions questions = AskOthers(*status.membership, with_clients);
+  // Before the wait, so that all speak of the same moment.
+  const raft::v1::GlanceReply own = Glance(with_clients);
+
+  v1::OverviewResponse overview;
+  std::vector<raft::v1::ClientCensus> censuses;
+  for (const NodeId id : status.membership->All()) {
+    absl::StatusOr<raft::v1::GlanceReply> reply = absl::NotFoundError("it has no peer URL");
+    if (id == ids_.self) reply = own;
+    if (const auto it = questions.find(id); it != questions.end()) {
+      reply = kAskGlance.Await(it->second);
+    }
+    v1::MemberOverview& member = *overview.add_members() = Describe(id, *status.membership);
+    if (reply.ok() && member.mutable_state()->ParseFromString(reply->state())) {
+      censuses.push_back(std::move(*reply->mutable_clients()));
+      continue;
+    }
+    member.clear_state();
+    member.set_silent_why(reply.ok() ? "the answer cannot be read" : WhySilent(reply.status()));
+  }
+  if (!Forget(questions)) return ErrStopped();
+
+  std::stable_sort(overview.mutable_members()->begin(), overview.mutable_members()->end(),
+                   [](const auto& a, const auto& b) { return a.name() < b.name(); });
+  GroupClients(censuses, &overview);
+  FillAlarms(machine_->alarms(), &overview);
+  FillClusterHeader(ids_, status.term, overview.mutable_header());
+  overview.mutable_header()->set_revision(machine_->applied_state().revision);
+  return overview;
+}
+
+OverviewService::Questions OverviewService::AskOthers(const raft::Membership& membership,
+                                                      bool with_clients) {
+  raft::v1::GlanceRequest request;
+  request.set_cluster_id(ids_.cluster_id);
+  request.set_with_clients(with_clients);
+  Questions questions;
+  for (const auto& [id, urls] : membership.peer_urls) {
+    if (id == ids_.self || !membership.Contains(id) || urls.empty()) continue;
+    request.set_to(id.value);
+    // A member that any of its URLs reaches has a link already, and the question takes that.
+    const LinkCallRef call = kAskGlance.Ask(messenger_, {urls.front(), id}, request, kAskTimeout);
+    questions[id] = call;
+    std::lock_guard lock(mutex_);
+    asking_.insert(call);
+    if (stopping_) call->Cancel(ErrStopped());
+  }
+  return questions;
+}
+
+bool OverviewService::Forget(const Questions& questions) {
+  std::lock_guard lock(mutex_);
+  for (const auto& [id, call] : questions) asking_.erase(call);
+  return !stopping_;
+}
+
+v1::MemberOverview OverviewService::Describe(NodeId id, const raft::Membership& membership) const {
+  v1::MemberOverview member;
+  member.set_id(id.value);
+  if (const std::optional<MemberAttributes> published = machine_->member(id.value)) {
+    member.set_name(published->name);
+    for (const std::string& url : published->client_urls) member.add_client_urls(url);
+  }
+  if (!membership.IsVoter(id)) {
+    member.set_role(membership.promotions.contains(id) ? v1::MemberRole::JOINING
+                                                       : v1::MemberRole::LEARNER);
+  }
+  return member;
+}
+
+void OverviewService::AnswerMember(const LinkCallRef& call,
+                                   const raft::v1::GlanceRequest& request) {
+  if (request.cluster_id() != ids_.cluster_id || request.to() != ids_.self.value) {
+    return call->Finish(absl::FailedPreconditionError(
+        fmt::format("its address is now that of member {:x} of cluster {:x}", ids_.self.value,
+                    ids_.cluster_id)));
+  }
+  const absl::Status posted = answers_.Post([this, call, with_clients = request.with_clients()] {
+    if (!call->over()) kAskGlance.Answer(call, Glance(with_clients));
+  });
+  if (!posted.ok()) call->Finish(posted);
+}
+
+raft::v1::GlanceReply OverviewService::Glance(bool with_clients) const {
+  v1::MemberState state;
+  // The age first: what is looked at after it is at least as new.
+  if (const std::optional<absl::Duration> age = admission_->Age()) {
+    state.set_age_ms(
+        static_cast<uint64_t>(absl::ToInt64Milliseconds(absl::Ceil(*age, absl::Milliseconds(1)))));
+  }
+  const raft::NodeStatus status = node_->status();
+  const storage::AppliedState applied = machine_->applied_state();
+  state.set_version(std::string(kVersion));
+  state.set_leader(status.leader.value);
+  state.set_term(status.term.value);
+  state.set_revision(applied.revision);
+  state.set_compact_revision(std::max<int64_t>(applied.compact_revision, 0));
+  state.set_store_bytes(machine_->store()->disk_bytes());
+  std::error_code error;
+  if (const auto disk = std::filesystem::space(options_.data_dir, error); !error) {
+    state.set_disk_free_bytes(disk.available);
+    state.set_disk_total_bytes(disk.capacity);
+  }
+  state.set_clock_ms(absl::ToUnixMillis(absl::Now()));
+  state.set_fenced(admission_->fenced());
+
+  raft::v1::GlanceReply reply;
+  reply.set_state(state.SerializeAsString());
+  if (with_clients) *reply.mutable_clients() = TakeCensus(options_.clients);
+  return reply;
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,15 @@
+# Writes the source that page_bytes.h declares:  cmake -DPAGE=FOLDER -DOUTPUT=FILE -P page_bytes.cmake
+set(names kPageHtml kPageCss kPageScript)
+set(files index.html ui.css ui.js)
+string(REPEAT "...." 24 line)
+set(source "#include \"server/ui/page_bytes.h\"\n\nnamespace holdfast::server {\n")
+foreach(name file IN ZIP_LISTS names files)
+  file(READ ${PAGE}/${file} hex HEX)
+  string(LENGTH "${hex}" digits)
+  math(EXPR size "${digits} / 2")
+  # Every byte as an escape, so that none can end the literal or lengthen the escape before it.
+  string(REGEX REPLACE "(..)" "\\\\x\\1" text "${hex}")
+  string(REGEX REPLACE "(${line})" "\\1\"\n    \"" text "${text}")
+  string(APPEND source "\nconstinit const std::string_view ${name}(\n    \"${text}\", ${size});\n")
+endforeach()
+file(WRITE ${OUTPUT} "${source}\n}  // namespace holdfast::server\n")

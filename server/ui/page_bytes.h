@@ -1,0 +1,12 @@
+// The files of server/ui/page/, byte for byte. The build makes their source (page_bytes.cmake).
+#pragma once
+
+#include <string_view>
+
+namespace holdfast::server {
+
+extern const std::string_view kPageHtml;
+extern const std::string_view kPageCss;
+extern const std::string_view kPageScript;
+
+}  // namespace holdfast::server

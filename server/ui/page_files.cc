@@ -1,0 +1,65 @@
+#include "server/ui/page_files.h"
+
+#include <algorithm>
+#include <string>
+#include <string_view>
+
+#include "server/ui/page_bytes.h"
+
+namespace holdfast::server {
+namespace {
+
+constexpr int kMovedForGood = 301;
+constexpr int kNotAllowed = 405;
+constexpr char kHome[] = "/ui/";
+constexpr std::string_view kHomeWithoutSlash = "/ui";
+
+struct PageFile {
+  std::string_view path;
+  const char* content_type;
+  const std::string_view* bytes;
+};
+constexpr PageFile kPageFiles[] = {
+    {kHome, "text/html; charset=utf-8", &kPageHtml},
+    {"/ui/ui.css", "text/css; charset=utf-8", &kPageCss},
+    {"/ui/ui.js", "text/javascript; charset=utf-8", &kPageScript},
+};
+
+// Page U3.
+constexpr char kContentPolicy[] =
+    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; "
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+    "require-trusted-types-for 'script'; trusted-types 'none'";
+
+HttpHeaders HeadersOfFiles() {
+  return {{"Content-Security-Policy", kContentPolicy},
+          {"X-Frame-Options", "DENY"},
+          // Under no-referrer a browser may send `Origin: null`, which TLS T8 refuses.
+          {"Referrer-Policy", "same-origin"},
+          // They are small, and a kept one could meet the others of a newer release.
+          {"Cache-Control", "no-store"}};
+}
+
+}  // namespace
+
+std::optional<HttpResponse> AnswerForPage(const HttpRequest& request) {
+  const PageFile* const file = std::ranges::find(kPageFiles, request.path, &PageFile::path);
+  const bool is_file = file != std::end(kPageFiles);
+  if (!is_file && request.path != kHomeWithoutSlash) return std::nullopt;
+  if (request.method != "GET" && request.method != "HEAD") {
+    HttpResponse refusal = PlainError(kNotAllowed, "Method Not Allowed");
+    refusal.headers.emplace_back("Allow", "GET, HEAD");
+    return refusal;
+  }
+  // The page names its files relative to itself.
+  if (!is_file) {
+    HttpResponse redirect = PlainError(kMovedForGood, kHome);
+    redirect.headers.emplace_back("Location", kHome);
+    return redirect;
+  }
+  return HttpResponse{.content_type = file->content_type,
+                      .body = std::string(*file->bytes),
+                      .headers = HeadersOfFiles()};
+}
+
+}  // namespace holdfast::server
