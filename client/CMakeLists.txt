@@ -31,7 +31,8 @@ add_library(holdfast_client STATIC
   mirror/endpoint_turns.cc mirror/guards.cc mirror/held_before.cc mirror/judge.cc mirror/live_keys.cc
   mirror/mirror_disk.cc mirror/mirror_impl.cc mirror/mirror_live.cc mirror/mirror_read.cc
   mirror/mirror_set.cc mirror/operators_layer.cc mirror/probation.cc mirror/published.cc
-  mirror/uplink.cc mirror/denials.cc mirror/mirror_auth.cc
+  mirror/uplink.cc mirror/denials.cc mirror/mirror_auth.cc mirror/excuses.cc
+  mirror/mirror_guarded.cc mirror/mirror_report.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
   versions/version_store.cc mirror/mirror_adopted.cc c_bridge.cc
   ${holdfast_inner_objects})

@@ -85,6 +85,7 @@ void ParseModifiers(Fields& fields, Policy& policy) {
   if (fields.Bool("memory_only", &flag) && flag) policy.MemoryOnly();
   if (fields.Number("hold_if_deletes", &number)) policy.HoldIfDeletes(number);
   if (fields.Number("hold_if_grows", &number)) policy.HoldIfGrows(number);
+  if (fields.Bool("ignore_accept", &flag) && flag) policy.IgnoreAccept();
   if (fields.Duration("probation", &duration)) policy.Probation(duration);
   if (fields.Duration("startup_wait", &duration)) policy.StartupWait(duration);
   if (fields.Duration("forget_when_denied", &duration)) policy.ForgetWhenDenied(duration);

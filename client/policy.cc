@@ -68,6 +68,11 @@ Policy& Policy::HoldIfGrows(double factor) {
   return *this;
 }
 
+Policy& Policy::IgnoreAccept() {
+  ignore_accept_ = true;
+  return *this;
+}
+
 Policy& Policy::Probation(absl::Duration duration) {
   probation_ = duration;
   return *this;

@@ -249,6 +249,7 @@ std::string DescribePrefix(const PrefixOptions& one, const PrefixTerms& terms) {
       ", linearizable {}, leased {}, max_bytes {}, hold_if_deletes {}, hold_if_grows {}",
       terms.strict ? "strict" : "or-stale", terms.keep_leased ? "keep" : "fresh",
       policy.max_bytes(), policy.hold_if_deletes(), policy.hold_if_grows());
+  if (policy.ignore_accept()) text += ", ignore_accept";
   if (policy.memory_only()) text += ", memory only";
   if (!policy.defaults().empty()) text += fmt::format(", {} defaults", policy.defaults().size());
   if (!terms.check.empty()) text += ", check " + base::Legible(terms.check.front());

@@ -158,8 +158,9 @@ absl::StatusOr<std::unique_ptr<Accounts>> Accounts::Open(Client* client, std::st
   const absl::StatusOr<MirrorImpl*> signing = OwnMirrorOf(*client, signing_prefix);
   if (named && !signing.ok()) return signing.status();
   (*mirror)->Adopt([prefix = std::string(prefix), share = (*mirror)->policy().hold_if_deletes()](
-                       const MirrorSnapshot& before, const MirrorSnapshot& after) {
-    return internal::CheckAccountLosses(prefix, share, before, after);
+                       const MirrorSnapshot& before, const MirrorSnapshot& after,
+                       const internal::Excused& excused) {
+    return internal::CheckAccountLosses(prefix, share, before, after, excused);
   });
   if (signing.ok()) (*signing)->Adopt(internal::CheckSigningLosses);
   return std::unique_ptr<Accounts>(new Accounts(std::make_unique<Impl>(*mirror, signing)));

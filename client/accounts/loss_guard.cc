@@ -24,18 +24,21 @@ struct FolderChange {
   std::string_view prefix;
   const MirrorSnapshot& before;
   const MirrorSnapshot& after;
+  const Excused& excused;
   std::string folder;
   double share;
   std::vector<EntryView> touched = {};  // as they were
 
   // Counts no further than it must.
   bool TooMany(size_t lost) const {
-    size_t had = 0;
+    size_t had = std::ranges::count_if(excused, [this](const auto& one) {
+      return one.first.starts_with(folder) && one.second.bytes.has_value();
+    });
     const auto exceeds = [&] {
       return static_cast<double>(lost) > share * static_cast<double>(had);
     };
-    before.Scan(folder, [&](const EntryView&) {
-      ++had;
+    before.Scan(folder, [&](const EntryView& entry) {
+      if (!excused.contains(entry.key)) ++had;
       return exceeds();
     });
     const bool everybody = std::is_same_v<Record, accounts::User> && lost == had && had > 1;
@@ -103,26 +106,38 @@ bool RemovedOnPurpose(std::string_view prefix, std::string_view key, const Mirro
   return is.has_value() && is->mod_revision != before.Find(mark).value_or(EntryView()).mod_revision;
 }
 
-absl::Status CheckSigningLosses(const MirrorSnapshot& before, const MirrorSnapshot& after) {
-  if (before.size() == 0 || after.size() > 0) return absl::OkStatus();
+absl::Status CheckSigningLosses(const MirrorSnapshot& before, const MirrorSnapshot& after,
+                                const Excused& excused) {
+  if (after.size() > 0 || KeysWith(before, excused) == 0) return absl::OkStatus();
   return absl::FailedPreconditionError(
       "all private keys are gone: put them back, or make one with `holdfastctl accounts signer`");
 }
 
 absl::Status CheckAccountLosses(std::string_view prefix, double share, const MirrorSnapshot& before,
-                                const MirrorSnapshot& after) {
+                                const MirrorSnapshot& after, const Excused& excused) {
   if (share >= 1) return absl::OkStatus();
-  FolderChange<accounts::User> users{prefix, before, after, accounts::UserPath(prefix, ""), share};
-  FolderChange<accounts::ApiKey> keys{prefix, before, after, accounts::ApiKeyPath(prefix, ""),
-                                      share};
+  FolderChange<accounts::User> users{prefix, before, after, excused, accounts::UserPath(prefix, ""),
+                                     share};
+  FolderChange<accounts::ApiKey> keys{
+      prefix, before, after, excused, accounts::ApiKeyPath(prefix, ""), share};
+  const auto touch = [&](const EntryView& was) {
+    if (was.key.starts_with(users.folder)) users.touched.push_back(was);
+    if (was.key.starts_with(keys.folder)) keys.touched.push_back(was);
+  };
   VersionStore::Diff(
       before, after, SIZE_MAX,
       [&](std::string_view key, const EntryView* was, const EntryView* is) {
         if (was == nullptr || (is != nullptr && is->value == was->value && is->lease == was->lease))
           return;
-        if (key.starts_with(users.folder)) users.touched.push_back(*was);
-        if (key.starts_with(keys.folder)) keys.touched.push_back(*was);
+        if (!excused.contains(key)) touch(*was);
       });
+  for (const auto& [key, change] : excused) {
+    const std::optional<EntryView> is = after.Find(key);
+    if (!change.bytes.has_value() || (is.has_value() && is->mod_revision <= change.revision))
+      continue;
+    // What it held when somebody looked is not kept: the served record stands for it, if any.
+    touch(before.Find(key).value_or(EntryView{.key = key}));
+  }
   const auto approval = NewApproval(accounts::ApprovalPath(prefix), before, after);
   std::string why = users.Objection(approval ? std::optional(approval->users) : std::nullopt,
                                     [](const EntryView&) { return true; });
@@ -133,7 +148,8 @@ absl::Status CheckAccountLosses(std::string_view prefix, double share, const Mir
   };
   if (why.empty())
     why = keys.Objection(approval ? std::optional(approval->keys) : std::nullopt, user_stays);
-  if (why.empty() && after.size() == 0 && before.size() > 1) why = "all records are gone";
+  if (why.empty() && after.size() == 0 && KeysWith(before, excused) > 1)
+    why = "all records are gone";
   if (why.empty()) return absl::OkStatus();
   return absl::FailedPreconditionError(fmt::format(
       "{}, more than the share of {} that Policy::HoldIfDeletes allows: put them back, or let it "

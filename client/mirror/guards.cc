@@ -10,14 +10,30 @@
 namespace holdfast::internal {
 namespace {
 
-constexpr char kRelease[] = "look at it, then let it through with Mirror::MarkAccepted";
-
-size_t BytesWithout(const MirrorSnapshot& set, const std::set<std::string, std::less<>>& ignored) {
+size_t BytesWithout(const MirrorSnapshot& set, const HeldBefore::Keys& ignored,
+                    const Excused& excused = {}) {
   size_t bytes = set.bytes();
-  for (const std::string& key : ignored) {
-    if (const auto entry = set.Find(key)) bytes -= entry->key.size() + entry->value.size();
+  for (const std::string& key : ignored) bytes -= BytesOf(set.Find(key)).value_or(0);
+  for (const auto& [key, change] : excused) {
+    if (ignored.contains(key)) continue;
+    bytes += change.bytes.value_or(0);
+    bytes -= BytesOf(set.Find(key)).value_or(0);
   }
   return bytes;
+}
+
+size_t KeysGone(const MirrorSnapshot& before, const MirrorSnapshot& after,
+                const HeldBefore::Keys& ignored, const Excused& excused) {
+  size_t gone = 0;
+  VersionStore::Diff(before, after, SIZE_MAX,
+                     [&](std::string_view key, const EntryView* was, const EntryView* is) {
+                       if (excused.contains(key)) return;
+                       if (was != nullptr && is == nullptr && !ignored.contains(key)) ++gone;
+                     });
+  for (const auto& [key, change] : excused) {
+    if (change.bytes.has_value() && !after.Find(key).has_value() && !ignored.contains(key)) ++gone;
+  }
+  return gone;
 }
 
 }  // namespace
@@ -32,32 +48,30 @@ absl::Status CheckSize(const Policy& policy, const MirrorSnapshot& after) {
 absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
                          const MirrorSnapshot& after,
                          const std::set<std::string, std::less<>>& ignored, const HeldBefore& held,
-                         absl::Duration now) {
-  const size_t bytes_before = BytesWithout(before, ignored);
+                         absl::Duration now, const Excused& excused) {
+  const size_t bytes_served = BytesWithout(before, ignored);
+  if (before.size() == 0 || bytes_served == 0) return absl::OkStatus();
+  const size_t bytes_before = BytesWithout(before, ignored, excused);
   const size_t bytes_after = BytesWithout(after, ignored);
-  if (before.size() == 0 || bytes_before == 0) return absl::OkStatus();
-  const size_t measure = std::max(bytes_before, held.MeasureOfGrowth(now));
+  const size_t measure = std::max({bytes_served, bytes_before, held.MeasureOfGrowth(now)});
   if (bytes_after > Policy::kGrowthGuardFloor &&
       static_cast<double>(bytes_after) > policy.hold_if_grows() * static_cast<double>(measure)) {
     return absl::FailedPreconditionError(fmt::format(
-        "the set has grown from {} to {} bytes, more than {} times (Policy::HoldIfGrows): {}",
-        bytes_before, bytes_after, policy.hold_if_grows(), kRelease));
+        "the set has grown from {} to {} bytes, more than {} times (Policy::HoldIfGrows)",
+        bytes_before, bytes_after, policy.hold_if_grows()));
   }
   if (policy.hold_if_deletes() >= 1) return absl::OkStatus();
   // An auth prefix of a few users must be able to lose its last one at once.
   const bool emptied = after.size() == 0 && policy.rule() == Policy::Rule::kFailStatic;
-  if (before.size() < Policy::kDeleteGuardFloor && !emptied) return absl::OkStatus();
-  size_t gone = 0;
-  VersionStore::Diff(before, after, SIZE_MAX,
-                     [&](std::string_view key, const EntryView* was, const EntryView* is) {
-                       if (was != nullptr && is == nullptr && !ignored.contains(key)) ++gone;
-                     });
-  if (static_cast<double>(gone) > policy.hold_if_deletes() * static_cast<double>(before.size()) &&
+  const size_t keys_before = KeysWith(before, excused);
+  if (keys_before < Policy::kDeleteGuardFloor && !emptied) return absl::OkStatus();
+  const size_t gone = KeysGone(before, after, ignored, excused);
+  if (static_cast<double>(gone) > policy.hold_if_deletes() * static_cast<double>(keys_before) &&
       !held.HadKeysOf(now, after, ignored)) {
     return absl::FailedPreconditionError(
         fmt::format("{} of {} keys are gone at once, more than the share of {} that "
-                    "Policy::HoldIfDeletes allows: {}",
-                    gone, before.size(), policy.hold_if_deletes(), kRelease));
+                    "Policy::HoldIfDeletes allows",
+                    gone, keys_before, policy.hold_if_deletes()));
   }
   return absl::OkStatus();
 }

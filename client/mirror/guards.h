@@ -1,5 +1,5 @@
 // What is refused whatever a validator says: a set that has lost too many keys at once, or has
-// grown too much, or is larger than the process allows. Each names what lets it through.
+// grown too much, or is larger than the process allows.
 #pragma once
 
 #include <functional>
@@ -8,6 +8,7 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
+#include "client/mirror/excused.h"
 #include "client/mirror/held_before.h"
 #include "holdfast/policy.h"
 #include "holdfast/snapshot.h"
@@ -16,12 +17,12 @@ namespace holdfast::internal {
 
 // Always: too large. REQUIRES: both of one VersionStore's chain, `before` the older one.
 absl::Status CheckSize(const Policy& policy, const MirrorSnapshot& after);
-// Until somebody has looked (Mirror::MarkAccepted). What happens to the keys in `ignored` counts
-// for nothing: an operator's own changes. What leads back to a set that was served lately, as of
-// `now`, is a repair, and is let through.
+// Until somebody has looked: `before` counts with `excused` laid over it. What happens to the keys
+// in `ignored` counts for nothing: an operator's own changes. What leads back to a set that was
+// served lately, as of `now`, is a repair, and is let through.
 absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
                          const MirrorSnapshot& after,
                          const std::set<std::string, std::less<>>& ignored, const HeldBefore& held,
-                         absl::Duration now);
+                         absl::Duration now, const Excused& excused = {});
 
 }  // namespace holdfast::internal

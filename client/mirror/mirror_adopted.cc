@@ -6,7 +6,7 @@
 
 namespace holdfast::internal {
 
-void MirrorImpl::Adopt(Validator guard) {
+void MirrorImpl::Adopt(Guard guard) {
   if (process_ != ProcessGeneration()) return;  // a forked child has no engine
   const auto done = std::make_shared<absl::Notification>();
   const bool posted =
@@ -29,7 +29,8 @@ void MirrorImpl::TellHeldBack() {
   RefusedSet next;
   if (refused_revision_ != 0) next = {head_.records, told_held_back_.meant};
   const MirrorSnapshot& last = told_held_back_.records;
-  if (refused_revision_ != 0 && last.revision() != 0 && adopters_guard_(last, next.records).ok()) {
+  if (refused_revision_ != 0 && last.revision() != 0 &&
+      adopters_guard_(last, next.records, {}).ok()) {
     auto meant = std::make_shared<std::set<std::string>>();
     if (next.meant != nullptr) *meant = *next.meant;
     VersionStore::Diff(last, next.records, SIZE_MAX,

@@ -31,6 +31,7 @@ void MirrorImpl::BeginWith(const Loaded& copy) {
            .incarnation = copy.info.incarnation,
            .cluster_id = copy.info.cluster_id,
            .from_disk = copy.generation > 0};
+  excuses_ = Excuses();
 }
 
 // Judges a copy as it would be served: what the operator's file puts right is right. If only the

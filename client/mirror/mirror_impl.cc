@@ -63,6 +63,8 @@ MirrorImpl::Position MirrorImpl::position() {
 
 void MirrorImpl::TakeSnapshot(const v1::LoadHead& head, std::vector<v1::LoadResponse> parts) {
   Build();
+  excuses_.Settle(accepted_.records, head_);  // up to the last bookmark
+  excuses_.OnLoaded(head.revision());
   overlay_.Clear();
   for (const v1::LoadResponse& part : parts) {
     for (const mvccpb::KeyValue& kv : part.records()) overlay_.Put(ToView(kv));
@@ -82,6 +84,8 @@ bool MirrorImpl::TakeOrigin(const v1::LoadHead& head) {
   if (another) {
     head_claim_.reset();
     guards_waived_to_ = 0;  // it was of other revisions
+    excuses_ = Excuses();
+    excuses_.OnLoaded(head.revision());
   }
   head_.revision = head.revision();
   head_.incarnation = head.incarnation();
@@ -109,11 +113,13 @@ void MirrorImpl::Apply(const etcdserverpb::WatchResponse& response) {
   for (const mvccpb::Event& event : response.events()) {
     const uint64_t revision = static_cast<uint64_t>(event.kv().mod_revision());
     head_.revision = std::max(head_.revision, revision);
+    std::optional<EntryView> entry;
     if (event.type() == mvccpb::Event::DELETE) {
       overlay_.Delete(event.kv().key());
     } else {
-      overlay_.Put(ToView(event.kv()));
+      overlay_.Put(entry.emplace(ToView(event.kv())));
     }
+    if (heeds_accept()) excuses_.OnEvent(head_, revision, event.kv().key(), BytesOf(entry));
     head_changed_ = true;
   }
   if (options_.tap != nullptr) options_.tap->OnEvents(response);
@@ -124,6 +130,7 @@ void MirrorImpl::Build() {
   head_changed_ = false;
   head_.records = store_.Build(head_.revision);
   ++head_.build;
+  excuses_.Settle(accepted_.records, head_);
 }
 
 void MirrorImpl::Flush() {
@@ -156,23 +163,9 @@ bool MirrorImpl::Better(const Claim& claim) const {
 
 // --- judging ---
 
-absl::Status MirrorImpl::CheckHead(bool same_content) const {
+absl::Status MirrorImpl::CheckHead(bool looked_at) const {
   if (absl::Status status = CheckSize(options_.policy, head_.records); !status.ok()) return status;
-  if (same_content) return absl::OkStatus();
-  // Not head_.revision, to which a bookmark may have added.
-  const uint64_t built_at = head_.records.revision();
-  if (built_at != 0 && built_at <= guards_waived_to_) return absl::OkStatus();
-  if (absl::Status status = probation_.CheckSuspects(head_, accepted_); !status.ok()) return status;
-  if (!usable_) return absl::OkStatus();
-  if (adopters_guard_ != nullptr) {
-    // The operator's file alone has changed: those are his own changes.
-    if (head_.layer != accepted_.layer && head_.revision == accepted_.revision &&
-        head_.incarnation == accepted_.incarnation)
-      return absl::OkStatus();
-    return adopters_guard_(accepted_.records, head_.records);
-  }
-  return CheckChange(options_.policy, accepted_.records, head_.records, overlay_.keys(),
-                     held_before_, options_.scheduler->Now());
+  return looked_at ? absl::OkStatus() : probation_.CheckSuspects(head_, accepted_);
 }
 
 void MirrorImpl::Consider() {
@@ -184,8 +177,14 @@ void MirrorImpl::Consider() {
   if (options_.scheduler->Now() < take_from_ && usable_ && !expired().has_value()) return;
   judged_build_ = head_.build;
   const bool same = usable_ && SameContent(head_.records, accepted_.records);
-  if (absl::Status status = CheckHead(same); !status.ok()) {
-    return Refuse(head_.records.revision(), status);
+  // Not head_.revision, to which a bookmark may have added.
+  const uint64_t built_at = head_.records.revision();
+  const bool looked_at = same || (built_at != 0 && built_at <= guards_waived_to_);
+  if (absl::Status status = CheckHead(looked_at); !status.ok()) return Refuse(built_at, status);
+  if (absl::Status status = looked_at ? absl::OkStatus() : CheckGuards(); !status.ok()) {
+    Refuse(built_at, status);
+    held_by_guard_ = true;
+    return;
   }
   const bool validate = !same && !options_.policy.validators().empty();
   candidate_claim_ = head_claim_;
@@ -218,6 +217,7 @@ void MirrorImpl::OnVerdict(const Verdict& verdict) {
 void MirrorImpl::Refuse(uint64_t revision, const absl::Status& why) {
   const bool again = refused_revision_ == revision;
   refused_revision_ = revision;
+  held_by_guard_ = false;
   ask_again_at_.reset();
   if (!again) {
     ++rejections_;
@@ -236,6 +236,7 @@ void MirrorImpl::Refuse(uint64_t revision, const absl::Status& why) {
 }
 
 void MirrorImpl::EndRefusal() {
+  held_by_guard_ = false;
   ask_again_at_.reset();
   ask_again_wait_ = kAskAgainFirst;
   if (refused_revision_ != 0) {
@@ -250,8 +251,7 @@ void MirrorImpl::EndRefusal() {
 void MirrorImpl::Accept(const Version& version, const std::vector<Verdict::Parsed>& parsed) {
   const MirrorSnapshot before = usable_ ? accepted_.records : MirrorSnapshot();
   const bool changed = !usable_ || !SameContent(accepted_.records, version.records);
-  const bool another =
-      version.incarnation != accepted_.incarnation || version.cluster_id != accepted_.cluster_id;
+  const bool another = !version.SameHistory(accepted_);
   if (changed && usable_ && accepted_.layer == nullptr) {
     const bool stood =
         probation_.IsGood(accepted_.records) || accepted_.records.revision() <= guards_waived_to_;
@@ -293,6 +293,7 @@ void MirrorImpl::Accept(const Version& version, const std::vector<Verdict::Parse
 }
 
 void MirrorImpl::Publish() {
+  if (accepted_.SameHistory(head_)) excuses_.OnServed(accepted_.revision);
   if (refused_revision_ != 0) TellHeldBack();
   claim_.source = accepted_.from_disk ? Source::kDisk : Source::kMirror;
   store_.Publish(accepted_.records, {.revision = accepted_.revision,
@@ -444,7 +445,9 @@ void MirrorImpl::FillReport(v1::PrefixReport* report) const {
   const MirrorStatus now = status();
   report->set_prefix(options_.prefix);
   report->set_link(std::string(ToString(now.link)));
-  report->set_revision(now.fresh.revision());
+  // The member tells what was accepted behind it: a revision of another history would hide that.
+  const bool foreign = awaits_acceptance() && !accepted_.SameHistory(head_);
+  report->set_revision(foreign ? 0 : now.fresh.revision());
   report->set_refused_revision(now.refused_revision);
   if (now.refused_revision != 0)
     report->set_refused_why(std::string(base::Message(now.refused_why)));

@@ -26,6 +26,7 @@
 #include "client/disk/disk_keeper.h"
 #include "client/disk/last_good.h"
 #include "client/disk/scheduler.h"
+#include "client/mirror/excuses.h"
 #include "client/mirror/held_before.h"
 #include "client/mirror/judge.h"
 #include "client/mirror/live_keys.h"
@@ -115,7 +116,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   const std::shared_ptr<const base::Clock>& clock() const { return options_.clock; }
   // The reader survives any data, and going back would bring back rights: so from now on nothing is
   // on trial. `guard` runs on the engine's thread, in place of the guards of deletion and growth.
-  void Adopt(Validator guard);
+  void Adopt(Guard guard);
   // Of an adopted mirror: the newest set, for at least as long as what is served is superseded.
   std::optional<RefusedSet> HeldBack() const;
 
@@ -162,6 +163,9 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void Close();
   void ReleaseDisk() { files_.reset(); }
   void FillReport(v1::PrefixReport* report) const;
+  // Changes K1: a guard holds the head, and the answer to a report may let it through.
+  bool awaits_acceptance() const { return held_by_guard_ && heeds_accept(); }
+  void TakeAcceptances(const v1::ReportResponse& response);
   // Changes with every refusal and its end: a reason to report soon.
   uint64_t refusals_seen() const { return refusals_seen_; }
   std::optional<absl::Status> expired() const;  // why reads are refused now
@@ -195,7 +199,11 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   bool TakeOrigin(const v1::LoadHead& head);
   void Build();
   void Consider();
-  absl::Status CheckHead(bool same_content) const;
+  absl::Status CheckHead(bool looked_at) const;  // all that is no guard, and needs no judge
+  absl::Status CheckGuards() const;
+  absl::Status AskGuards(const Excused& excused) const;
+  // An etcd has no incarnation, and accepts nothing.
+  bool heeds_accept() const { return !options_.policy.ignore_accept() && head_.incarnation != 0; }
   void OnVerdict(const Verdict& verdict);
   void Accept(const Version& version, const std::vector<Verdict::Parsed>& parsed);
   bool Register(const std::shared_ptr<LiveSlot>& live);
@@ -258,14 +266,16 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   bool usable_ = false;
   bool news_ = false;  // for the observer, whether or not the link changes
   uint64_t refused_revision_ = 0;
+  bool held_by_guard_ = false;  // that refusal is a guard's
   // The last refusal was for time: asked again, ever more seldom.
   std::optional<absl::Duration> ask_again_at_;
   absl::Duration ask_again_wait_ = kAskAgainFirst;
   uint64_t refusals_seen_ = 0;
   uint64_t guards_waived_to_ = 0;  // a revision: somebody has looked
+  Excuses excuses_;                // of the head's history
   HeldBefore held_before_{options_.policy.hold_if_grows(), options_.policy.hold_if_deletes()};
 
-  Validator adopters_guard_;  // null: not adopted
+  Guard adopters_guard_;  // null: not adopted
   std::unique_ptr<Judge> judge_;
   std::vector<Mirror::Changed> changed_;
   LiveKeys lives_;

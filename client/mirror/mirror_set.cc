@@ -20,7 +20,6 @@ using etcdserverpb::WatchRequest;
 using etcdserverpb::WatchResponse;
 
 constexpr int kLoadDoublingsMax = 20;
-constexpr absl::Duration kReportSoon = absl::Seconds(1);
 constexpr absl::Duration kReportsSpread = absl::Seconds(5);  // of all clients, after a start
 // What was just loaded has no age before the first bookmark, some milliseconds later. (An etcd
 // never sends one.)
@@ -680,12 +679,7 @@ void MirrorSet::Tick() {
     }
   }
   UpdateLinks(now, why_broken_);
-  bool refusals = false;
-  for (const Feed& feed : feeds_) {
-    refusals = refusals || feed.refusals_reported != feed.mirror->refusals_seen();
-  }
-  if (refusals) next_report_ = std::min(next_report_, now + kReportSoon);
-  if (uplink_ != nullptr && now >= next_report_) Report();
+  ReportIfDue(now);
 }
 
 void MirrorSet::UpdateLinks(absl::Duration now, const absl::Status& why) {
@@ -704,23 +698,6 @@ void MirrorSet::UpdateLinks(absl::Duration now, const absl::Status& why) {
     }
     feed.mirror->SetLink(link, link == Link::kLive ? absl::OkStatus() : why);
   }
-}
-
-void MirrorSet::Report() {
-  next_report_ =
-      scheduler_->Now() + options_.timing.report_every / 2 + Jittered(options_.timing.report_every);
-  if (etcd_) return;
-  v1::ReportRequest report;
-  report.set_client_id(client_id_);
-  report.set_name(options_.name);
-  report.set_version(HOLDFAST_VERSION);
-  if (options_.hosting.callers != nullptr) report.set_callers(options_.hosting.callers());
-  for (Feed& feed : feeds_) {
-    feed.mirror->FillReport(report.add_prefixes());
-    feed.refusals_reported = feed.mirror->refusals_seen();
-  }
-  report_pass_ = TakePass().number;
-  uplink_->Report(report);
 }
 
 // --- for people ---

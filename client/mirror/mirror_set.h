@@ -57,6 +57,9 @@ struct MirrorTiming {
   absl::Duration leave_first = absl::Seconds(10);  // between two such moves; doubles
   absl::Duration leave_max = absl::Seconds(60);
   absl::Duration report_every = absl::Seconds(30);
+  // While a guard holds a set (Changes K1): after so long, and up to `ask_spread` and a tick more.
+  absl::Duration ask_every = absl::Seconds(1);
+  absl::Duration ask_spread = absl::Milliseconds(750);
 };
 
 class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorSet> {
@@ -106,6 +109,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void OnLoadEnd(uint64_t connection, size_t feed, const LoadEnd& end) override;
   void OnWatch(uint64_t connection, etcdserverpb::WatchResponse response) override;
   void OnWatchEnd(uint64_t connection, const absl::Status& status) override;
+  void OnReportAnswer(uint64_t connection, const v1::ReportResponse& response) override;
   void OnReportUnknown(uint64_t connection) override;
 
  private:
@@ -167,6 +171,9 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void ScheduleTick();
   void Tick();
   void UpdateLinks(absl::Duration now, const absl::Status& why);
+
+  // --- reports: mirror_report.cc ---
+  void ReportIfDue(absl::Duration now);
   void Report();
 
   // --- logins and rights: mirror_auth.cc ---
@@ -214,7 +221,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   absl::Duration next_leave_;
   absl::Duration leave_wait_;
   absl::Duration next_report_;
-  Logins::Pass pass_;          // that the connection began with
+  absl::Duration next_ask_ = -absl::InfiniteDuration();  // the next report, if a guard holds a set
+  Logins::Pass pass_;                                    // that the connection began with
   bool pass_untried_ = false;  // it was got for this connection, and no member has taken it yet
   bool logging_in_ = false;    // the connection waits for that
   uint64_t report_pass_ = 0;   // the number of the last report's

@@ -445,15 +445,20 @@ class GrpcUplink : public Uplink {
     call->context.set_deadline(ToGrpcTimespan(kUnaryDeadline));
     AddToken(token_, call->context);
     CancelAtEnd({call, &call->context});
-    stubs_->mirror.async()->Report(&call->context, &call->request, &call->response,
-                                   [call, scheduler = scheduler_, sink = sink_,
-                                    connection = connection_](const grpc::Status& status) {
-                                     if (AuthWordOf(status) != AuthWord::kNoLogin) return;
-                                     scheduler->Post([sink, connection] {
-                                       if (const auto to = sink.lock())
-                                         to->OnReportUnknown(connection);
-                                     });
-                                   });
+    stubs_->mirror.async()->Report(
+        &call->context, &call->request, &call->response,
+        [call, scheduler = scheduler_, sink = sink_,
+         connection = connection_](const grpc::Status& status) {
+          if (status.ok() && call->response.accepted_size() > 0) {
+            scheduler->Post([sink, connection, response = std::move(call->response)] {
+              if (const auto to = sink.lock()) to->OnReportAnswer(connection, response);
+            });
+          }
+          if (AuthWordOf(status) != AuthWord::kNoLogin) return;
+          scheduler->Post([sink, connection] {
+            if (const auto to = sink.lock()) to->OnReportUnknown(connection);
+          });
+        });
     // gRPC's own deadline may be late (steady_timers.h).
     scheduler_->After(kUnaryDeadline, [weak = std::weak_ptr<Call>(call)] {
       if (const auto late = weak.lock()) late->context.TryCancel();

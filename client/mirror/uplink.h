@@ -37,6 +37,8 @@ class UplinkSink {
   virtual void OnLoadEnd(uint64_t connection, size_t feed, const LoadEnd& end) = 0;
   virtual void OnWatch(uint64_t connection, etcdserverpb::WatchResponse response) = 0;
   virtual void OnWatchEnd(uint64_t connection, const absl::Status& status) = 0;
+  // Only an answer that says something.
+  virtual void OnReportAnswer(uint64_t /*connection*/, const v1::ReportResponse& /*response*/) {}
   // The member did not know whose report it was.
   virtual void OnReportUnknown(uint64_t /*connection*/) {}
 };

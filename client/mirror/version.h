@@ -20,6 +20,10 @@ struct Version {
   bool from_disk = false;                                 // nothing of this run is in it
   std::shared_ptr<const OperatorsLayer> layer = nullptr;  // null: no operator's file is in it
 
+  // Whether their revisions can be compared.
+  bool SameHistory(const Version& other) const {
+    return incarnation == other.incarnation && cluster_id == other.cluster_id;
+  }
   const Override* file() const { return layer == nullptr ? nullptr : &layer->file; }
   // What it comes to for who reads it, and so for who judges it: while there is nothing of the
   // store, an operator's values stand among the defaults.

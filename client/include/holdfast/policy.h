@@ -58,12 +58,15 @@ class Policy {
   // judged again later. A copy on disk is judged before Client::Open returns, without that limit.
   Policy& Validate(Validator validator, absl::Duration budget = absl::Milliseconds(200));
   // Refuses a set in which more than this share of the keys served now is gone (default 0.3; of at
-  // least kDeleteGuardFloor keys; for FailStatic, also if all are gone), until MarkAccepted. 1:
+  // least kDeleteGuardFloor keys; for FailStatic, also if all are gone), until it is accepted. 1:
   // never. What leads back to keys that were served lately is a repair, and passes.
   Policy& HoldIfDeletes(double fraction);
   // Refuses a set more than so many times as large as any that was served lately (default 2; sets
-  // above kGrowthGuardFloor bytes), until MarkAccepted. Infinity: never.
+  // above kGrowthGuardFloor bytes), until it is accepted. Infinity: never.
   Policy& HoldIfGrows(double factor);
+  // What these two guards hold is accepted by Mirror::MarkAccepted in this process, or for all
+  // mirrors by `holdfastctl accept`, `rollback` and `undo`. With this the store has no such say.
+  Policy& IgnoreAccept();
   // New data becomes last-known-good once the process has served it for so long (default 60 s), or
   // by MarkGood. If the process ends before, the next start begins with what was good before it.
   Policy& Probation(absl::Duration duration);
@@ -100,6 +103,7 @@ class Policy {
   const std::vector<ValidatorTerms>& validators() const { return validators_; }
   double hold_if_deletes() const { return hold_if_deletes_; }
   double hold_if_grows() const { return hold_if_grows_; }
+  bool ignore_accept() const { return ignore_accept_; }
   absl::Duration probation() const { return probation_; }
   absl::Duration startup_wait() const { return startup_wait_; }
   const std::vector<Entry>& defaults() const { return defaults_; }
@@ -117,6 +121,7 @@ class Policy {
   std::optional<std::string> disk_dir_;
   int keep_generations_ = 3;
   bool memory_only_ = false;
+  bool ignore_accept_ = false;
   std::vector<ValidatorTerms> validators_;
   double hold_if_deletes_ = 0.3;
   double hold_if_grows_ = 2.0;

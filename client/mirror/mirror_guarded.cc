@@ -1,0 +1,73 @@
+// MirrorImpl and its guards, and the store's word that lets a change past them (Changes K1).
+#include <algorithm>
+
+#include <fmt/format.h>
+
+#include "absl/strings/ascii.h"
+#include "base/strings.h"
+#include "client/mirror/guards.h"
+#include "client/mirror/mirror_impl.h"
+
+namespace holdfast::internal {
+namespace {
+
+// A member keeps 256 bytes of a refusal, and a prefix that was cut short names more keys.
+constexpr size_t kPrefixInCommandMax = 64;
+
+// To be pasted into a shell.
+std::string AcceptCommand(const std::string& prefix) {
+  const bool plain = prefix.size() <= kPrefixInCommandMax && !prefix.starts_with('-') &&
+                     std::ranges::all_of(prefix, [](char c) {
+                       return absl::ascii_isalnum(static_cast<unsigned char>(c)) ||
+                              std::string_view("/_.:-").find(c) != std::string_view::npos;
+                     });
+  return fmt::format("`holdfastctl accept {}`", plain ? prefix : "PREFIX");
+}
+
+}  // namespace
+
+absl::Status MirrorImpl::AskGuards(const Excused& excused) const {
+  if (adopters_guard_ == nullptr) {
+    return CheckChange(options_.policy, accepted_.records, head_.records, overlay_.keys(),
+                       held_before_, options_.scheduler->Now(), excused);
+  }
+  // The operator's file alone has changed: those are his own changes.
+  if (head_.layer != accepted_.layer && head_.revision == accepted_.revision &&
+      head_.incarnation == accepted_.incarnation)
+    return absl::OkStatus();
+  return adopters_guard_(accepted_.records, head_.records, excused);
+}
+
+absl::Status MirrorImpl::CheckGuards() const {
+  if (!usable_) return absl::OkStatus();
+  // An acceptance holds nothing that would pass without it.
+  absl::Status status = AskGuards({});
+  if (!status.ok() && !excuses_.excused().empty()) status = AskGuards(excuses_.excused());
+  if (status.ok()) return status;
+  std::string why(base::Message(status));
+  if (adopters_guard_ == nullptr) {
+    why += fmt::format(": look at it, then let it through with {}Mirror::MarkAccepted",
+                       heeds_accept() ? AcceptCommand(prefix()) + " or " : "");
+  } else if (heeds_accept()) {
+    why += fmt::format("; {} takes it as it is", AcceptCommand(prefix()));
+  }
+  return absl::Status(status.code(), why);
+}
+
+void MirrorImpl::TakeAcceptances(const v1::ReportResponse& response) {
+  if (!heeds_accept()) return;
+  bool news = false;
+  for (const v1::Acceptance& one : response.accepted()) {
+    if (one.incarnation() != head_.incarnation) continue;
+    if (!one.prefix().starts_with(prefix()) && !prefix().starts_with(one.prefix())) continue;
+    news |= excuses_.Add(
+        {.last = one.last_revision(), .first = one.first_revision(), .prefix = one.prefix()});
+  }
+  if (!news) return;
+  Build();
+  excuses_.Settle(accepted_.records, head_);
+  if (held_by_guard_ && !candidate_.has_value()) judged_build_ = 0;
+  Consider();
+}
+
+}  // namespace holdfast::internal

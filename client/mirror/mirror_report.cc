@@ -1,0 +1,48 @@
+// What a MirrorSet tells the store of its mirrors, and what it hears in answer.
+#include <algorithm>
+
+#include "client/mirror/mirror_set.h"
+
+namespace holdfast::internal {
+namespace {
+
+constexpr absl::Duration kReportSoon = absl::Seconds(1);
+
+}  // namespace
+
+void MirrorSet::ReportIfDue(absl::Duration now) {
+  bool refusals = false;
+  for (const Feed& feed : feeds_) {
+    refusals = refusals || feed.refusals_reported != feed.mirror->refusals_seen();
+    // Only a member that feeds it is asked: an outage adds no calls.
+    if (feed.live && feed.mirror->awaits_acceptance())
+      next_report_ = std::min(next_report_, next_ask_);
+  }
+  if (refusals) next_report_ = std::min(next_report_, now + kReportSoon);
+  if (uplink_ != nullptr && now >= next_report_) Report();
+}
+
+void MirrorSet::Report() {
+  next_report_ =
+      scheduler_->Now() + options_.timing.report_every / 2 + Jittered(options_.timing.report_every);
+  next_ask_ = scheduler_->Now() + options_.timing.ask_every + Jittered(options_.timing.ask_spread);
+  if (etcd_) return;
+  v1::ReportRequest report;
+  report.set_client_id(client_id_);
+  report.set_name(options_.name);
+  report.set_version(HOLDFAST_VERSION);
+  if (options_.hosting.callers != nullptr) report.set_callers(options_.hosting.callers());
+  for (Feed& feed : feeds_) {
+    feed.mirror->FillReport(report.add_prefixes());
+    feed.refusals_reported = feed.mirror->refusals_seen();
+  }
+  report_pass_ = TakePass().number;
+  uplink_->Report(report);
+}
+
+void MirrorSet::OnReportAnswer(uint64_t connection, const v1::ReportResponse& response) {
+  if (!current(connection)) return;
+  for (Feed& feed : feeds_) feed.mirror->TakeAcceptances(response);
+}
+
+}  // namespace holdfast::internal
