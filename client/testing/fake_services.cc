@@ -375,6 +375,18 @@ class LoadCall : public grpc::ServerWriteReactor<LoadResponse>, public GatedCall
   size_t next_ = 0;
 };
 
+void AddAccepted(const World& world, const holdfast::v1::ReportRequest& request,
+                 holdfast::v1::ReportResponse* response) {
+  for (const auto& one : world.accepted) {
+    const auto wants = [&one](const holdfast::v1::PrefixReport& mirror) {
+      return mirror.refused_revision() != 0 && mirror.revision() < one.last_revision() &&
+             (mirror.prefix().starts_with(one.prefix()) ||
+              one.prefix().starts_with(mirror.prefix()));
+    };
+    if (std::ranges::any_of(request.prefixes(), wants)) *response->add_accepted() = one;
+  }
+}
+
 class FakeMirror : public holdfast::v1::Mirror::CallbackService {
  public:
   explicit FakeMirror(Member* member) : member_(member) {}
@@ -386,7 +398,7 @@ class FakeMirror : public holdfast::v1::Mirror::CallbackService {
 
   ServerUnaryReactor* Report(CallbackServerContext* context,
                              const holdfast::v1::ReportRequest* request,
-                             holdfast::v1::ReportResponse*) override {
+                             holdfast::v1::ReportResponse* response) override {
     return new UnaryCall(member_, "Report", context, [=, this](Trailing*) {
       World& world = *member_->world;
       const auto it = std::find_if(
@@ -399,6 +411,8 @@ class FakeMirror : public holdfast::v1::Mirror::CallbackService {
       }
       std::erase(world.report_order, request->client_id());
       world.report_order.push_back(request->client_id());
+      // A member that is cut off hears of none.
+      if (!member_->cut.has_value()) AddAccepted(world, *request, response);
       return grpc::Status::OK;
     });
   }

@@ -117,6 +117,15 @@ void FakeStore::Compact(uint64_t revision) {
   world_->Feed();
 }
 
+void FakeStore::Accept(std::string_view prefix) {
+  std::lock_guard lock(world_->mutex);
+  std::erase_if(world_->accepted, [prefix](const auto& one) { return one.prefix() == prefix; });
+  holdfast::v1::Acceptance& acceptance = world_->accepted.emplace_back();
+  acceptance.set_prefix(std::string(prefix));
+  acceptance.set_last_revision(static_cast<uint64_t>(world_->data.newest().revision));
+  acceptance.set_incarnation(world_->incarnation);
+}
+
 std::optional<Entry> FakeStore::Get(std::string_view key) const {
   for (Entry& entry : Scan(key)) {
     if (entry.key == key) return std::move(entry);

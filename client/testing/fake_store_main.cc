@@ -114,6 +114,11 @@ CommandTable Commands(FakeStore* store) {
       {"delete", [store](Line& line) { return std::to_string(store->Delete(line.Word())); }},
       {"delete-prefix",
        [store](Line& line) { return std::to_string(store->DeletePrefix(line.Word())); }},
+      {"accept",
+       [store](Line& line) {
+         store->Accept(line.Word());
+         return std::string();
+       }},
       {"compact", plain([store] { store->Compact(); })},
       {"revision", [store](Line&) { return std::to_string(store->revision()); }},
       {"lose-quorum", plain([store] { store->LoseQuorum(); })},

@@ -134,6 +134,7 @@ class World {
   FaultList faults{this};
   std::vector<holdfast::v1::ReportRequest> reports;  // the last of each client
   std::vector<std::string> report_order;             // client ids, the latest reporter last
+  std::vector<holdfast::v1::Acceptance> accepted;    // the last of each prefix
   int marks = 0;
   int deduplicated = 0;
   std::map<holdfast::v1::LoadHead::Kind, int> loads;

@@ -94,6 +94,10 @@ class FakeStore {
   uint64_t revision() const;
   uint64_t incarnation() const;
 
+  // As `holdfastctl accept`: no mirror's guard holds what has changed below `prefix` up to now,
+  // once the mirror has asked (within 2 s). It takes no revision.
+  void Accept(std::string_view prefix);
+
   // --- outages ---
   // No leader: writes and linearizable reads are UNAVAILABLE, ages grow, and the rest goes on. What
   // Put() and Delete() write meanwhile happened on the other side of the cut, and shows up after
