@@ -131,6 +131,35 @@ TEST_F(Losses, WhatIsRemovedOrSpoiltAfterTheAccidentCountsButNoSecondAccident) {
   for (const char* name : {"x1", "y3"}) EXPECT_TRUE(Login(name).ok());
 }
 
+TEST_F(Losses, AnAcceptanceLetsALossThroughAndNoneThatFollowsIt) {
+  ExpectHeld(store.DeletePrefix("/a/users/x"), "`holdfastctl accept /a/`");
+  const uint64_t second = store.DeletePrefix("/a/users/y1");
+  store.Accept("/a/users/x");
+  // 11 of 100 would pass.
+  ASSERT_TRUE(store.WaitUntil(
+      [&] {
+        return Says(client->mirror("/a/")->status().refused_why, Code::kFailedPrecondition,
+                    "11 records");
+      },
+      kPatience));
+  EXPECT_TRUE(Login("x1").ok());
+  store.Accept("/");
+  Await(second);
+  EXPECT_TRUE(Refused(Login("x1"), "no such user"));
+}
+
+TEST_F(Losses, AnAcceptanceLetsDamageAndAWipeThrough) {
+  const uint64_t damaged = PutMany("users/x", 69, "{");
+  ExpectHeld(damaged, "no JSON");
+  store.Accept("/a/");
+  Await(damaged);
+  store.DeletePrefix("/a/");
+  const uint64_t wiped = store.DeletePrefix("/a-signing/");
+  store.Accept("/a");
+  Await(wiped);
+  Await(wiped, "/a-signing/");
+}
+
 TEST_F(Losses, KeysAreMissedUnlessTheyGoWithTheirUser) {
   Await(PutMany("keys/k", 200, ToJson(key.record)));
   ExpectHeld(store.DeletePrefix("/a/keys/"), "201 records");

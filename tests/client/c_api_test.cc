@@ -157,7 +157,7 @@ TEST(ClientConfig, EveryFieldReachesTheOptions) {
       {"prefix": "/auth/", "policy": "fail-closed", "max_age": "4h", "at_least": "estimated",
        "reduced_after": "5m", "class": "auth", "startup_wait": "1s", "max_bytes": 1000},
       {"prefix": "/c/", "hold_if_deletes": 0.5, "hold_if_grows": 3, "probation": "2m",
-       "disk_dir": "/e", "keep_generations": 5, "defaults": {"/c/a": "1"}},
+       "disk_dir": "/e", "keep_generations": 5, "defaults": {"/c/a": "1"}, "ignore_accept": true},
       {"prefix": "/flags/", "policy": "fail-open", "max_age": "1m", "defaults": {"/flags/x": "on"},
        "memory_only": true},
       {"prefix": "/tokens/", "policy": "never-stale"}]})");
@@ -183,6 +183,8 @@ TEST(ClientConfig, EveryFieldReachesTheOptions) {
   EXPECT_EQ(config.rule(), Policy::Rule::kFailStatic);
   EXPECT_EQ(config.hold_if_deletes(), 0.5);
   EXPECT_EQ(config.hold_if_grows(), 3.0);
+  EXPECT_TRUE(config.ignore_accept());
+  EXPECT_FALSE(auth.ignore_accept());
   EXPECT_EQ(config.probation(), absl::Minutes(2));
   EXPECT_EQ(config.disk_dir(), "/e");
   EXPECT_EQ(config.keep_generations(), 5);

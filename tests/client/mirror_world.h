@@ -136,6 +136,7 @@ class ScriptedUplinks : public internal::UplinkFactory {
   std::function<void(Line&)> on_connect;                  // may be null
   std::function<void(Line&, const Line::Load&)> on_load;  // may be null
   std::function<void(Line&, const etcdserverpb::WatchRequest&)> on_request;
+  std::function<void(Line&, const v1::ReportRequest&)> on_report;  // may be null
 
  private:
   class End : public internal::Uplink {
@@ -159,7 +160,10 @@ class ScriptedUplinks : public internal::UplinkFactory {
       });
     }
     bool answered() const override { return line_->answered; }
-    void Report(const v1::ReportRequest& request) override { line_->reports.push_back(request); }
+    void Report(const v1::ReportRequest& request) override {
+      line_->reports.push_back(request);
+      if (owner_->on_report) owner_->on_report(*line_, request);
+    }
 
    private:
     ScriptedUplinks* const owner_;

@@ -1,0 +1,73 @@
+// A mirror in virtual time whose member answers reports with what was accepted (Changes K1).
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "tests/client/guarded_fixture.h"
+
+namespace holdfast::test {
+
+// After so long a held mirror has asked.
+inline constexpr absl::Duration kAsked = absl::Seconds(2);
+
+class AcceptTest : public GuardedTest {
+ protected:
+  AcceptTest() {
+    store_ = {{"/a/file", File(20'000)}};
+    uplinks_->on_report = [this](Line& to, const v1::ReportRequest& request) {
+      v1::ReportResponse response;
+      for (const v1::PrefixReport& report : request.prefixes()) {
+        for (const v1::Acceptance& one : accepted_) {
+          // Of whatever prefix: a client's mirrors share one answer.
+          if (report.refused_revision() != 0 && one.last_revision() > report.revision()) {
+            *response.add_accepted() = one;
+          }
+        }
+      }
+      scheduler_->Post([sink = to.sink, number = to.number, response] {
+        if (const auto set = sink.lock()) set->OnReportAnswer(number, response);
+      });
+    };
+  }
+
+  // `holdfastctl accept`, which takes a revision. No time passes.
+  void Accept(const std::string& prefix = "/a/") { Mark(prefix, 0, ++revision_); }
+  void Rollback(const Records& changes) {
+    Commit(changes, absl::ZeroDuration());
+    Mark("/a/", 0, revision_);
+  }
+  void Undo(const Records& changes) {
+    Commit(changes, absl::ZeroDuration());
+    Mark("/a/", revision_, revision_);
+  }
+  void Mark(const std::string& prefix, uint64_t first, uint64_t last) {
+    v1::Acceptance& one = accepted_.emplace_back();
+    one.set_prefix(prefix);
+    one.set_first_revision(first);
+    one.set_last_revision(last);
+    one.set_incarnation(incarnation_);
+  }
+
+  void Add(const Records& records) { store_.insert(records.begin(), records.end()); }
+  // The next load is of a whole copy.
+  void Reload() {
+    ++revision_;
+    Fail(line(), absl::UnavailableError("gone"));
+    scheduler_->Advance(absl::Seconds(3));
+  }
+  bool TakenOnceAsked() {
+    scheduler_->Advance(kAsked);
+    return Taken();
+  }
+  std::string Why() { return std::string(mirror().status().refused_why.message()); }
+  size_t ReportsIn(absl::Duration time) {
+    const size_t before = line().reports.size();
+    scheduler_->Advance(time);
+    return line().reports.size() - before;
+  }
+
+  std::vector<v1::Acceptance> accepted_;
+};
+
+}  // namespace holdfast::test
