@@ -256,11 +256,11 @@ absl::Status RocksWriter::FillBatch() {
                  ? batch_.Put(database_.meta(), key, rocksdb::Slice(*it->second.value))
                  : batch_.Delete(database_.meta(), key);
   }
-  if (status.ok()) {
-    status = batch_.Put(database_.meta(), rocksdb::Slice(kAppliedKey), EncodeAppliedState(state_));
-  }
   if (status.ok() && !notes_.empty()) {
     status = batch_.Put(database_.meta(), EncodeNotesKey(notes_.last()), notes_.Finish());
+  }
+  if (status.ok()) {
+    status = batch_.Put(database_.meta(), rocksdb::Slice(kAppliedKey), EncodeAppliedState(state_));
   }
   return ToStatus(status, "cannot collect a commit");
 }
