@@ -25,6 +25,6 @@ target_compile_definitions(holdfast_source_path PRIVATE
   HOLDFAST_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
 
 foreach(folder wall_clock history mutants tls secrets base storage replication wire link server client bench process
-        accounts auth ctl compat headers deploy upgrade peers agent)
+        accounts auth ctl compat headers deploy upgrade peers agent ui)
   add_subdirectory(${folder})
 endforeach()

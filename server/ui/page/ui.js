@@ -354,7 +354,7 @@ const pageBefore = new Map();
 /** @param {Int64} [id] */
 const member = id => cluster.overview.data?.members?.find(one => one.id === id);
 const me = () => member(cluster.overview.data?.header.member_id);
-const leaderless = () => !cluster.overview.error && !!me()?.state && !me()?.state?.leader;
+const leaderless = () => !!me()?.state && !me()?.state?.leader;
 /** @param {Int64} [id] */
 const nameOf = id => text(member(id)?.name || BigInt(id ?? 0).toString(16));
 
@@ -498,6 +498,7 @@ function lineDiff(values) {
   return [
     h('pre', rows.slice(0, DIFF_LINES).map(([sign, line], i) =>
       h(`div.${toneOf(sign)}`, h('span.sign', sign), lineText(line, partners[i])))),
+    binary && h('p.dim', 'In hex: not all of it is UTF-8.'),
     rows.length > DIFF_LINES && h('p.warn', `${count(rows.length - DIFF_LINES, 'more line')}.`),
   ];
 }
@@ -816,7 +817,8 @@ function notices() {
     overview.error && notice('bad', [h('b', 'This member does not tell how it is: '),
       text(overview.error.message), '.',
       overview.data && ` What is shown was read ${span(Date.now() - overview.at)} ago.`]),
-    state && leaderless() && notice('bad', [h('b', 'No leader: nothing can be written. '),
+    state && !state.leader && !overview.error && notice('bad', [
+      h('b', 'No leader: nothing can be written. '),
       `This member’s data can still be read, and is ${age(state)}.`]),
     overview.data?.alarms?.map(({memberID, alarm = ''}) =>
       notice('bad', [h('b', `Alarm ${alarm}: `), nameOf(memberID), ' ', ALARMS[alarm]])),

@@ -1,0 +1,122 @@
+"""Real members, and a tab on their page. For programs whose first argument is the build directory."""
+
+import base64
+import json
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+from urllib.parse import quote
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
+
+import members  # noqa: E402
+from chromium import PATIENCE, Chromium, Tab  # noqa: E402
+
+Text = str | bytes
+
+
+def raw(text: Text) -> bytes:
+    return text.encode() if isinstance(text, str) else text
+
+
+def b64(text: Text) -> str:
+    return base64.b64encode(raw(text)).decode()
+
+
+def varint(number: int) -> bytes:
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+
+
+def message(*fields: Text | int) -> bytes:
+    """Of Protobuf, with the fields 1, 2 and so on."""
+    return b"".join(varint(number << 3) + varint(value) if isinstance(value, int) else
+                    varint(number << 3 | 2) + varint(len(raw(value))) + raw(value)
+                    for number, value in enumerate(fields, 1))
+
+
+class Member(members.Member):
+    def write(self, changes: dict[Text, Text | None], why: str = "", token: str = "", **more) -> int:
+        """In one revision, which is returned. None deletes."""
+        steps = [{"request_delete_range": {"key": b64(key)}} if value is None else
+                 {"request_put": {"key": b64(key), "value": b64(value), **more}} for key, value in changes.items()]
+        headers = {"Authorization": token, "Grpc-Metadata-holdfast-why": quote(why)}
+        status, body = self._request("POST", "/v3/kv/txn", json.dumps({"success": steps}),
+                                     {name: value for name, value in headers.items() if value})
+        assert status == 200, body
+        return int(json.loads(body)["header"]["revision"])
+
+    def fill(self, prefix: str, keys: int, value: str = "v") -> int:
+        for first in range(0, keys, 5000):
+            revision = self.write({f"{prefix}{n:06}": value for n in range(first, min(keys, first + 5000))})
+        return revision
+
+    def record(self, key: Text, token: str = "") -> dict:
+        return self.call("kv/range", token, key=b64(key)).get("kvs", [{}])[0]
+
+    def value(self, key: Text, token: str = "") -> str | None:
+        record = self.record(key, token)
+        return base64.b64decode(record.get("value", "")).decode() if record else None
+
+    def note(self, prefix: str, token: str = "") -> dict:
+        """Of the newest revision."""
+        return self.call("holdfast/change/history", token, prefix=b64(prefix))["revisions"][0]["note"]
+
+    def file(self, path: str) -> bytes:
+        status, body = self._request("GET", path)
+        assert status == 200, body
+        return body
+
+    def report(self, client: int, name: str, prefix: Text, revision: int, refused: int = 0, why: str = "",
+               link: str = "live", token: str = "") -> None:
+        """As a mirror does, but with whatever the test wants it to say. The call has no path in the JSON gateway."""
+        request = message(f"{client:016x}", name, "test", message(prefix, link, revision, refused, why, "mirror"))
+        done = subprocess.run(
+            ["curl", "-sSi", "--noproxy", "*", "--http2-prior-knowledge", "-H", "content-type: application/grpc",
+             "-H", "te: trailers", "-H", f"token: {token}", "--data-binary", "@-",
+             f"http://{self.client}/holdfast.v1.Mirror/Report"],
+            input=b"\0" + len(request).to_bytes(4, "big") + request, capture_output=True, timeout=PATIENCE)
+        assert b"grpc-status: 0" in done.stdout, done
+
+    def add_user(self, name: str, role: str, *permissions: dict) -> None:
+        """Its password is its name, backwards."""
+        self.call("auth/user/add", name=name, password=name[::-1])
+        self.call("auth/role/add", name=role)
+        for permission in permissions:
+            self.call("auth/role/grant", name=role, perm=permission)
+        self.call("auth/user/grant", user=name, role=role)
+
+    def token(self, name: str) -> str:
+        return self.call("auth/authenticate", name=name, password=name[::-1])["token"]
+
+
+class Pages(members.Cluster):
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.browser = cls.enterClassContext(closing(Chromium()))
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.tab = self.enterContext(closing(Tab(self.browser)))
+
+    def start(self, *names: str) -> Member:
+        """Returns the first of them."""
+        self.members = [Member(self, name) for name in names or ["a"]]
+        for member in self.members:
+            member.start(members.NEW, self.everybody(), "--max-txn-ops=5000")
+        self.settle()
+        return self.members[0]
+
+    def visit(self, **place: Text) -> None:
+        self.tab.go(f"http://{self.members[0].client}/ui/#" + "&".join(f"{name}={quote(at)}" for name, at in place.items()))
+
+    def log_in(self, name: str, password: str | None = None) -> None:
+        self.tab.until(lambda: self.tab.focused() == "name", "the login")
+        self.tab.type(name)
+        self.tab.press("Tab")
+        self.tab.type(password or name[::-1])
+        self.tab.press("Enter")
+
+
+def entry(revision: int) -> str:
+    return f'#history li[data-id="{revision}"]'

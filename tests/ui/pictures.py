@@ -1,0 +1,77 @@
+"""The screenshots and the figure of docs/ui.md: ui_test.py BUILD_DIR --pictures DIR."""
+
+import json
+import statistics
+import sys
+from contextlib import closing
+from pathlib import Path
+
+from chromium import Tab
+from pages import Pages, entry
+
+LOADS = 21
+# Notes when the frame with the members' table has been drawn.
+STOPWATCH = """window.shown = new Promise(done => new MutationObserver(() => document.querySelector('#members') &&
+    requestAnimationFrame(() => setTimeout(() => done(performance.now())))).observe(document, {childList: true, subtree: true}))"""
+
+
+def limits(rate: int, burst: int) -> str:
+    return json.dumps({"requests_per_second": rate, "burst": burst, "timeout_ms": 2500}, indent=2)
+
+
+class Pictures(Pages):
+    def shoot(self, name: str, scheme: str, height: int) -> None:
+        self.tab.resize(1100, height)
+        self.tab.scheme(scheme)
+        self.tab.js("scrollTo(0, 0)")
+        self.tab.send("Input.dispatchMouseEvent", type="mouseMoved", x=0, y=0)
+        (Path(sys.argv[3]) / f"ui-{name}.png").write_bytes(self.tab.screenshot())
+
+    def test_pictures(self):
+        tab, member = self.tab, self.start("node1", "node2", "node3")
+        for name in ("root", "deploy", "oncall"):
+            member.call("auth/user/add", name=name, password=name[::-1])
+            member.call("auth/user/grant", user=name, role="root")
+        member.call("auth/enable")
+        deploy, oncall = member.token("deploy"), member.token("oncall")
+        features = "".join(f"feature_{n:02}\n" for n in range(60))
+        member.write({"/config/bots/features": features, "/config/bots/threshold": "30", "/config/edge/limits": limits(200, 50),
+                      "/config/edge/tls/ciphers": "modern", "/config/edge/tls/min-version": "1.2",
+                      **{f"/config/edge/routes/{name}": f"{name}.internal:443" for name in ("api", "assets", "login", "www")},
+                      **{f"/config/flags/{name}": "off" for name in ("dark-launch", "new-checkout")}}, "first import", deploy)
+        raised = member.write({"/config/edge/limits": limits(500, 120)}, "more room for the sale", oncall)
+        good = member.write({"/config/flags/new-checkout": "on"}, "release 2.14", deploy)
+        bad = member.write({"/config/bots/features": features * 3}, "features made anew", deploy)
+        for client in range(24):
+            self.members[client % 3].report(client, "proxy", "/config/bots/", good, bad, "180 features, at most 100 fit", token=deploy)
+        for client, (name, prefix) in enumerate([("edge", "/config/edge/")] * 12 + [("checkout", "/config/flags/")] * 6, 100):
+            member.report(client, name, prefix, bad, token=deploy)
+
+        self.visit()
+        self.log_in("oncall")
+        tab.sees("×\u00a024", "#clients")
+        self.shoot("cluster", "light", 545)
+        self.visit(keys="/config/")
+        tab.click("Diff", entry(raised))
+        tab.sees("burst", "#history")
+        self.shoot("keys", "dark", 806)
+        self.visit(keys="/config/edge/")
+        tab.sees("7 keys", "#keys")
+        tab.click("Undo", entry(raised))
+        tab.sees("Why", "dialog")
+        tab.type("the sale is over")
+        self.shoot("undo", "light", 620)
+
+    def test_time_to_load(self):
+        self.start("node1", "node2", "node3")
+        times = {"in a new window, whose processes have to start": [], "in a tab that is open": []}
+        for _ in range(LOADS):
+            with closing(Tab(self.browser)) as tab:
+                tab.send("Network.setCacheDisabled", cacheDisabled=True)
+                tab.send("Page.addScriptToEvaluateOnNewDocument", source=STOPWATCH)
+                for taken in times.values():
+                    tab.go(f"http://{self.members[0].client}/ui/")
+                    taken.append(tab.js("shown"))
+        print(f"\nfrom the request to the members' table, without a cache, {LOADS} loads each (goal: 200 ms)")
+        for how, taken in times.items():
+            print(f"{how}: median {statistics.median(taken):.0f} ms, {min(taken):.0f} to {max(taken):.0f} ms")

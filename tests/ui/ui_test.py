@@ -1,0 +1,523 @@
+#!/usr/bin/env python3
+"""The operators' page in a real Chromium, before real members (Page U4).
+
+ui_test.py BUILD_DIR [TEST...]          (built: holdfastd)
+ui_test.py BUILD_DIR --pictures DIR     the screenshots of docs/ui.md, and the time to load
+"""
+
+import http.server
+import json
+import signal
+import sys
+import threading
+import unittest
+from pathlib import Path
+
+import chromium
+from pages import Pages, b64, entry
+
+HTML = '<img src=x onerror="window.hacked=1"><script>window.hacked=1</script>'
+FILES = {"": "index.html", "ui.css": "ui.css", "ui.js": "ui.js"}
+
+
+class OwnOrigin(Pages):
+    """Whatever a test does, the page asks nobody else, breaks no rule of its CSP, and throws nothing."""
+
+    def tearDown(self):
+        origin = f"http://{self.members[0].client}/"
+        for url in (event["request"]["url"] for event in self.tab.events("Network.requestWillBeSent")):
+            self.assertTrue(url.startswith((origin + "ui/", origin + "v3/", "blob:" + origin)), url)
+        # The browser logs each call that is refused or not answered, and tests cause those.
+        logged = [event["entry"] for event in self.tab.events("Log.entryAdded") if event["entry"]["level"] != "verbose"]
+        self.assertEqual([line for line in logged if line["source"] != "network" or "/v3/" not in line["url"]], [])
+        self.assertEqual(self.tab.events("Runtime.exceptionThrown"), [])
+        self.assertIsNone(self.tab.js("window.hacked"))
+
+    def confirm(self, label, why=""):
+        self.tab.sees("Why", "dialog")
+        self.tab.type(why)
+        self.tab.click(label, "dialog")
+
+    def diff(self, within="dialog"):
+        return self.tab.until(lambda: self.tab.texts(f"{within} .diff pre > div"), "a diff")
+
+    def lose_next_answer(self, path, act):
+        """The member does what `act` asks for, and the page never hears of it."""
+        before = len(self.tab.events("Fetch.requestPaused"))
+        self.tab.send("Fetch.enable", patterns=[{"urlPattern": f"*/v3/{path}", "requestStage": "Response"}])
+        act()
+        [paused] = self.tab.until(lambda: self.tab.events("Fetch.requestPaused")[before:], "the answer")
+        self.tab.send("Fetch.failRequest", requestId=paused["requestId"], errorReason="ConnectionReset")
+        self.tab.send("Fetch.disable")
+
+    def assert_fits_a_phone(self):
+        self.tab.resize(360, 700)
+        self.assertLessEqual(self.tab.js("document.documentElement.scrollWidth"), 360)
+        self.tab.resize(1200, 800)
+
+
+class Looking(OwnOrigin):
+    def test_three_files_below_60_kib(self):
+        member = self.start()
+        served = {name: member.file(f"/ui/{path}") for path, name in FILES.items()}
+        self.assertLess(sum(map(len, served.values())), 60 * 1024)
+        self.assertEqual(served, {path.name: path.read_bytes() for path in (Path(__file__).parents[2] / "server/ui/page").iterdir()})
+        self.visit()
+        self.tab.sees("a leads", "#head")
+        self.assertEqual(self.tab.events("Log.entryAdded"), [])
+
+    def test_a_hidden_page_asks_nothing(self):
+        self.start()
+        self.visit()
+        self.tab.sees("a leads", "#head")
+        self.tab.js("""Object.defineProperty(document, 'hidden', {value: true, configurable: true});
+                       window.asked = 0; window.fetch = (real => (...all) => (asked++, real(...all)))(fetch)""")
+        self.tab.send("Emulation.setVirtualTimePolicy", policy="pauseIfNetworkFetchesPending", budget=20_000)
+        self.tab.until(lambda: self.tab.events("Emulation.virtualTimeBudgetExpired"), "20 s of virtual time")
+        self.assertEqual(self.tab.js("asked"), 0)
+        self.assertGreater(self.tab.js("delete document.hidden; document.dispatchEvent(new Event('visibilitychange')); asked"), 0)
+
+    def test_hostile_text_stays_text(self):
+        tab, member = self.tab, self.start()
+        shown = {"/h/<b>&amp;#%41&key=x": "<b>&amp;#%41&key=x", "/h/a\u202egnp.exe": "a\\u202egnp.exe", "/h/grüße": "grüße",
+                 "/h/nul\0\n": "nul\\u0000\\u000a", "/h/typed\\x41": "typed\\x41", b"/h/\xff\xfe": "\\xff\\xfe"}
+        revision = member.write({key: f"{HTML}\n{n}" for n, key in enumerate(shown)}, why=HTML + "\u202e\x1b")
+        self.visit(keys="/h/")
+        tab.sees(HTML + "\\u202e\\u001b", "#history")
+        tab.sees("6 keys", "#keys")
+        self.assertEqual(tab.texts("#keys li"), list(shown.values()))
+        self.assertEqual(tab.texts("#keys .escape"), ["\\u202e", "\\u0000\\u000a", "\\xff\\xfe"])
+        tab.click("Diff", entry(revision))
+        self.assertIn("+" + HTML, self.diff("#history"))
+        self.assert_fits_a_phone()
+        for n, label in enumerate(shown.values()):
+            self.visit(keys="/h/")
+            tab.click(label, "#keys")
+            tab.sees(f"{HTML}\n{n}", "#value")
+            # What the field shows names the same bytes.
+            tab.click("Show")
+            tab.sees("1 key", "#keys")
+            self.assertEqual(tab.texts("#keys li"), [label])
+
+        member.report(1, HTML, "/h/\u202e", revision, revision + 1, HTML + "\u2066", link="<i>live")
+        self.visit()
+        tab.sees(f"Revision {revision + 1}: {HTML}", "#clients")
+        self.assertNotIn("\u2066", tab.text())
+        self.assertEqual(tab.texts("#clients td")[:3], [HTML + " ×\u00a01", "/h/\\u202e", "<i>live"])
+        self.assertEqual(tab.texts("main :is(img, script, i)"), [])
+        self.assert_fits_a_phone()
+
+    def test_values_that_are_no_plain_text(self):
+        tab, member = self.tab, self.start()
+        large = "ü".encode() * (1 << 19)
+        for key, value, shown, editable in [
+                ("controls", "\ufeffa\x1b[2J\u202e\tb\n", "\\ufeffa\\u001b[2J\\u202e\tb\n", True),
+                ("many", "a\0" * 30000, "a\\u0000" * 30000, True),
+                ("returns", "a\r\nb", "a\\u000d\nb", False),
+                ("binary", b"\xff\x00<b>", "ff 00 3c 62 3e", False),
+                ("k" * 100_000, large, "ü" * 1024, False)]:
+            revision = member.write({key: value})
+            self.visit(key=key)
+            tab.sees(f"revision {revision}", "#value")
+            self.assertEqual(tab.texts("#value pre"), [shown])
+            self.assertEqual("Edit" in tab.texts("#value button"), editable, key[:20])
+            self.assert_fits_a_phone()
+        tab.click("Diff", entry(revision))
+        tab.sees("not compared", "#history")
+        self.browser.send("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(self.folder), **tab.context)
+        tab.click("Download")
+        file = self.folder / "value.bin"
+        tab.until(lambda: file.exists() and file.read_bytes() == large, "the download")
+
+    def test_100000_keys(self):
+        tab, member = self.tab, self.start()
+        member.fill("/big/", 100_000)
+        member.write({"/small/a/b": "1", "no-slash": "2"})
+        self.visit(keys="")
+        tab.sees("100,002 keys", "#keys")
+        tab.sees("and 4,995 more keys", "#history")
+        self.assertEqual(tab.texts("#keys li"), [f"/big/{n:06}" for n in range(200)])
+        self.assertLess(tab.js("document.querySelectorAll('*').length"), 4000)
+
+        # The head follows the store; so large a prefix is not counted again for that.
+        def asked(path):
+            return sum(event["request"]["url"].endswith(path) for event in tab.events("Network.requestWillBeSent"))
+        member.write({"/a": "1"})
+        overviews = asked("overview")
+        tab.until(lambda: asked("overview") >= overviews + 2, "two refreshes")
+        self.assertEqual((asked("range"), asked("history")), (1, 1))
+        tab.click("Refresh")
+        tab.sees("100,003 keys", "#keys")
+
+        tab.click("Next")
+        tab.sees("/big/000398", "#keys")
+        self.assertEqual(tab.texts("#keys li")[0], "/big/000199")
+        tab.click("Previous")
+        tab.sees("/big/000000", "#keys")
+        tab.click("Skip")
+        tab.sees("no-slash", "#keys")
+        tab.click("/small/", "#keys")
+        tab.until(lambda: tab.texts("#keys li") == ["a/b"], "the narrower prefix")
+
+    def test_older_history_and_its_end(self):
+        tab, member = self.tab, self.start()
+        revisions = [member.write({"k": str(n)}) for n in range(25)]
+        member.call("kv/compaction", revision=revisions[1])
+        self.visit(key="k")
+        tab.click("Older")
+        tab.sees(f"up to revision {revisions[1]} is compacted", "#history")
+        self.assertEqual(tab.texts("#history h3"), [f"Revision {n}" for n in revisions[4:1:-1]])
+        member.call("kv/compaction", revision=revisions[-1])
+        tab.click("Back to here", entry(revisions[2]))
+        tab.sees("compacted", "dialog")
+        self.assertEqual(tab.texts("dialog button"), ["Close"])
+
+    def test_alarms_skew_and_links(self):
+        tab, member = self.tab, self.start()
+        member.call("maintenance/alarm", action="ACTIVATE", memberID=member.id(), alarm="CORRUPT")
+        self.visit()
+        tab.sees("Alarm CORRUPT: a ", "#notices")
+        # No real member can be made to say this.
+        tab.js("""window.fetch = (real => async (url, options) => {
+            const response = await real(url, options);
+            if (!url.endsWith('overview')) return response;
+            const answer = await response.json(), {state} = answer.members[0];
+            answer.members.push(
+                {id: '1', name: 'script', client_urls: ['javascript:alert(1)//http://127.0.0.1', 'unix:///tmp/s']},
+                {id: '2', name: 'late', client_urls: ['data:,', 'https://127.0.0.1:1/x'],
+                 state: {...state, clock_ms: state.clock_ms - 3 * 3600e3}});
+            return Response.json(answer);
+        })(fetch)""")
+        tab.sees("Its clock is 3 h behind", "#members")
+        self.assertEqual(tab.js("[...document.querySelectorAll('#members a')].map(a => a.href)"), ["https://127.0.0.1:1/ui/"])
+
+
+class Writing(OwnOrigin):
+    def test_undo_and_rollback_by_click(self):
+        tab, member = self.tab, self.start()
+        lines = [f"line {n}" for n in range(20)]
+        good = member.write({"/c/limits": "\n".join(lines), "/c/gone": "1", "/other": "1"})
+        bad = member.write({"/c/limits": "\n".join(lines[:9] + ["new", "line 10"] + lines[12:]), "/other": "2"})
+        self.visit(keys="/c/")
+        tab.click("Undo", entry(bad))
+        self.assertEqual(self.diff(), [" ⋯", " line 6", " line 7", " line 8", "-new", "+line 9", " line 10", "+line 11",
+                                       " line 12", " line 13", " line 14", " ⋯"])
+        self.confirm("Undo", "ü" * 129)
+        tab.sees("at most 256 bytes", "dialog")
+        self.assertEqual(member.record("/c/limits")["mod_revision"], str(bad))
+        tab.click("Why, for the history")
+        self.confirm("Undo", "zu früh")
+        tab.sees(f"undo of {bad}", "#history")
+        tab.sees("zu früh", "#history")
+        self.assertEqual((member.value("/c/limits"), member.value("/other")), ("\n".join(lines), "2"))
+
+        member.write({"/c/gone": None, "/c/new": "1"})
+        member.write({"/c/lock": "held"}, lease=member.call("lease/grant", TTL=600)["ID"])
+        tab.sees("/c/lock", "#history")
+        tab.click("Back to here", entry(good))
+        tab.sees(": 1 brought back, 1 deleted", "dialog")
+        tab.sees("lease: 1 key", "dialog")
+        self.confirm("Roll back")
+        tab.sees("Done: 2 keys", "#said")
+        self.assertEqual([member.value(key) for key in ("/c/gone", "/c/new", "/c/lock")], ["1", None, "held"])
+
+    def test_nothing_is_overwritten_that_was_not_shown(self):
+        tab, member = self.tab, self.start()
+        first, second, third = (member.write({"k": value}) for value in "123")
+        self.visit(key="k")
+        tab.click("Back to here", entry(first))
+        self.assertEqual(self.diff(), ["-3", "+1"])
+        member.write({"k": "4"})
+        self.confirm("Roll back")
+        tab.sees("Refused", "dialog")
+        tab.click("Look again")
+        tab.until(lambda: self.diff() == ["-4", "+1"], "the new diff")
+        tab.click("Cancel")
+
+        tab.sees("4", "#value pre")
+        tab.click("Undo", entry(third))
+        tab.sees("Changed again since: 1 key", "dialog")
+        self.confirm("Undo")
+        tab.sees("Tick the box", "dialog")
+        self.assertEqual(member.value("k"), "4")
+        tab.click("Overwrite those later changes too")
+        tab.click("Undo", "dialog")
+        tab.sees("Done", "#said")
+        self.assertEqual(member.value("k"), "2")
+
+    def test_rollbacks_in_parts(self):
+        tab, member = self.tab, self.start()
+        old = member.fill("/p/", 10_500, "old")
+        new = member.fill("/p/", 10_500, "new")
+        self.visit(keys="/p/")
+        tab.click("Back to here", entry(old))
+        tab.sees("This takes 2 revisions", "dialog")
+        self.confirm("Roll back")
+        tab.sees("Done: 10,500 keys", "#said")
+        self.assertEqual(member.value("/p/010499"), "old")
+
+        tab.sees("rollback to", "#history")
+        tab.click("Back to here", entry(new))
+        self.lose_next_answer("holdfast/change/restore", lambda: self.confirm("Roll back", "half"))
+        tab.sees("The outcome is unknown", "dialog")
+        tab.press("Escape")
+        tab.sees("Unfinished rollback of /p/", "#notices")
+        self.assertEqual([member.value(key) for key in ("/p/000000", "/p/010499")], ["new", "old"])
+        tab.click("Resume")
+        self.confirm("Resume")
+        tab.loses("Unfinished")
+        self.assertEqual(member.value("/p/010499"), "new")
+
+        member.call("holdfast/change/restore", prefix=b64("/p/"), to={"revision": old}, in_parts=True)
+        tab.click("Abandon")
+        self.confirm("Abandon")
+        tab.loses("Unfinished")
+        self.assertEqual([member.value(key) for key in ("/p/000000", "/p/010499")], ["old", "new"])
+
+    def test_accept(self):
+        tab, member = self.tab, self.start()
+        served, refused = member.write({"/c/a": "1"}), member.write({"/c/a": "1\n2"})
+        for client in range(3):
+            member.report(client, "edge", "/c/", served, refused, "the set has grown")
+        self.visit()
+        tab.sees("edge ×\u00a03", "#clients")
+        tab.click("Accept")
+        self.assertEqual(self.diff(), [" 1", "+2"])
+        self.confirm("Accept", "meant")
+        tab.sees("Accepted", "#said")
+        self.assertEqual(member.record("holdfast/accepted//c/")["mod_revision"], str(refused + 1))
+
+    def test_an_edit_that_loses_a_race_and_then_its_answer(self):
+        tab, member = self.tab, self.start()
+        lease = member.call("lease/grant", TTL=600)["ID"]
+        member.write({"k": "first ✓"}, lease=lease)
+        self.visit(key="k")
+        tab.click("Edit")
+        tab.type("mine ✓")
+        tab.click("Review")
+        self.assertEqual((self.diff(), tab.texts("dialog mark")), (["-first ✓", "+mine ✓"], ["first", "mine"]))
+        tab.click("Save", count=2)
+        self.assertEqual(tab.text("dialog [role=alert]"), "")
+        tab.click("Why, for the history")
+        theirs = member.write({"k": "theirs"}, lease=lease)
+        self.confirm("Save", "100 % sure ✓")
+        tab.sees(f"Not saved: meanwhile the key was changed, in revision {theirs}", "dialog")
+        self.assertEqual((self.diff(), member.value("k")), (["-theirs", "+mine ✓"], "theirs"))
+
+        self.lose_next_answer("kv/txn", lambda: tab.click("Save"))
+        tab.sees("The outcome is unknown", "dialog")
+        self.assertNotRegex(tab.text("dialog"), "(?i)fail|refused|not saved")
+        tab.click("Save")
+        tab.sees(f"Saved in revision {theirs + 1}", "#said")
+        self.assertEqual((member.value("k"), member.record("k")["lease"], member.note("k")["why"]), ("mine ✓", lease, "100 % sure ✓"))
+
+        tab.sees("mine", "#value")
+        tab.click("Edit")
+        tab.type("too late")
+        tab.click("Review")
+        member.write({"k": None})
+        self.confirm("Save")
+        tab.sees("was deleted", "dialog")
+        self.assertEqual((tab.js("document.activeElement.value"), member.value("k")), ("too late", None))
+
+    def test_by_keyboard_alone(self):
+        tab, member = self.tab, self.start()
+        member.write({"/c/k": "old", "/d": "1"})
+        self.visit()
+        tab.press("/")
+        tab.type("/c/")
+        tab.press("Enter")
+        tab.sees("1 key", "#keys")
+        tab.tab_to("k")
+        self.assertEqual(tab.js("getComputedStyle(document.activeElement).outlineStyle"), "solid")
+        member.write({"/c/a": "comes before it"})
+        tab.sees("2 keys", "#keys")
+        self.assertEqual(tab.focused(), "k")
+        tab.press("Enter")
+        tab.sees("old", "#value")
+        tab.tab_to("Edit")
+        tab.press("Enter")
+        tab.type("new")
+        tab.press("Escape")
+        tab.until(lambda: not tab.texts("dialog"), "the dialog to go")
+        self.assertEqual(tab.focused(), "Edit")
+        tab.press("Enter")
+        tab.sees("the text that you did not save", "dialog")
+        tab.tab_to("Review")
+        tab.press("Enter")
+        tab.press("Enter", autoRepeat=True)
+        self.assertEqual((self.diff(), tab.text("dialog [role=alert]")), (["-old", "+new"], ""))
+        tab.press("Enter")
+        tab.sees("Back to here", "#history")
+
+        tab.press("h")
+        self.assertEqual(tab.focused(), "Undo")
+        # The button stays that of its revision when a newer one comes above it.
+        edited, newer = member.record("/c/k")["mod_revision"], member.write({"/c/k": "new"})
+        tab.sees(f"Revision {newer}", "#history")
+        self.assertEqual(tab.js("document.activeElement.closest('li').dataset.id"), edited)
+        tab.press("Enter")
+        tab.sees("Why", "dialog")
+        tab.press("Enter")
+        tab.sees("old", "#value")
+
+
+class Outage(OwnOrigin):
+    def test_two_of_three_are_killed_while_it_is_open_and_before(self):
+        tab, member = self.tab, self.start("a", "b", "c")
+        revision = member.write({"k": "still here"})
+        self.visit()
+        tab.sees("3 of 3 answer")
+        tab.sees("leader", "#members")
+        self.assertEqual(tab.js("[...document.querySelectorAll('#members a')].map(a => a.href)"),
+                         [f"http://{other.client}/ui/" for other in self.members[1:]])
+        for other in self.members[1:]:
+            other.kill()
+        for _ in ("while it is open", "before"):
+            tab.sees("No leader: nothing can be written", "#notices")
+            tab.sees("1 of 3 answer")
+            tab.sees("can still be read, and is at most", "#notices")
+            self.assertEqual(tab.texts("#members .pill.bad"), ["silent"] * 2)
+            self.visit(key="k")
+            tab.sees("still here", "#value")
+            tab.click("Diff", entry(revision))
+            self.assertEqual(self.diff("#history"), ["+still here"])
+            tab.click("Undo")
+            tab.sees("Undo needs a leader", "#said")
+            tab.go(f"http://{member.client}/ui/")  # without a #, it is loaded anew
+
+        self.visit(key="k")
+        tab.sees("still here", "#value")
+        member.signal(signal.SIGSTOP)
+        tab.sees("no answer yet", "#notices")
+        member.kill()
+        tab.sees("no connection", "#notices")
+        tab.click("Refresh")
+        tab.sees("This is what was read", "#value")
+        self.assertEqual(tab.texts("#value pre"), ["still here"])
+        for one in self.members:
+            one.start()
+        tab.sees("leads", "#head")
+        tab.loses("Could not be read")
+        tab.until(lambda: not tab.text("#notices"), "the notices to go")
+
+    def test_a_user_of_one_prefix_and_a_login_on_the_survivor(self):
+        tab, member = self.tab, self.start("a", "b", "c")
+        member.write({"/team/k": "1", "/secret": "hush", "/shared": "read only", "m1": "", "x": ""})
+        member.add_user("root", "root")
+        member.add_user("deploy", "team", {"permType": "READWRITE", "key": b64("/team/"), "range_end": b64("/team0")},
+                        {"key": b64("/shared")}, {"key": b64("m"), "range_end": b64("p")})
+        member.call("auth/enable")
+        root = member.token("root")
+        revision = member.write({"/team/k": "2", "/secret": "hush hush"}, token=root)
+        self.visit()
+        self.log_in("deploy", "wrong")
+        tab.sees("authentication failed", "#login")
+        tab.click("User")
+        self.log_in("deploy")
+        tab.sees("only role root", "#clients")
+        self.assertEqual(tab.js("[document.cookie, localStorage.length]"), ["", 0])
+        tab.click("Keys")
+        tab.sees("You may read", "#keys")
+        self.assertEqual(tab.texts("#keys li"), ["/shared", "/team/", "m up to p"])
+        tab.click("m up to p")
+        tab.until(lambda: tab.texts("#keys li") == ["m1"], "the range")
+        self.visit(key="/secret")
+        tab.sees("not allowed", "#value")
+        tab.sees("not allowed", "#history")
+        self.visit(key="/shared")
+        tab.click("Edit")
+        tab.type("mine")
+        tab.click("Review")
+        self.confirm("Save")
+        tab.sees("Refused: not allowed", "dialog")
+        tab.click("Cancel")
+        self.visit(keys="/team/")
+        tab.click("Undo", entry(revision))
+        self.confirm("Undo")
+        tab.sees("deploy", "#history")
+        self.assertEqual([member.value(key, root) for key in ("/team/k", "/secret")], ["1", "hush hush"])
+
+        member.call("auth/user/changepw", root, name="deploy", password="another")
+        tab.sees("Your login has ended", "#login")
+        self.assertNotIn("/team/k", json.dumps(tab.texts("body")))
+        for other in self.members[1:]:
+            other.kill()
+        self.log_in("deploy", "another")
+        tab.sees("No leader", "#head")
+        tab.sees("/team/k", "#history")
+        tab.click("Log out")
+        tab.sees("Password")
+        self.assertEqual(tab.js("sessionStorage.length"), 0)
+
+
+class OtherSite(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.send_header("Content-Type", "text/html")
+        self.end_headers()
+        self.wfile.write(b"<!doctype html><body>another site")
+
+    def log_message(self, *_):
+        pass
+
+
+class OtherOrigin(Pages):
+    def visit_another_site(self):
+        site = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), OtherSite))
+        threading.Thread(target=site.serve_forever).start()
+        self.addCleanup(site.shutdown)
+        self.tab.go(f"http://127.0.0.1:{site.server_port}/")
+
+    def test_another_site_cannot_frame_it(self):
+        tab, member = self.tab, self.start()
+        self.visit_another_site()
+        tab.js(f"document.body.append(Object.assign(document.createElement('iframe'), {{src: 'http://{member.client}/ui/'}}))")
+        tab.until(lambda: "frame-ancestors" in json.dumps(tab.events("Log.entryAdded")), "the browser's refusal")
+
+    def only_its_own_page_calls(self, member):
+        tab = self.tab
+        revision = member.write({"k": "own"})
+        self.visit(key="k")
+        tab.click("Undo", entry(revision))
+        tab.sees("Why", "dialog")
+        tab.press("Enter")
+        tab.sees("no such key", "#value")
+
+        self.visit_another_site()
+        self.assertEqual(tab.js(f"""fetch('http://{member.client}/v3/holdfast/overview', {{method: 'POST', body: '{{}}'}})
+            .then(() => 'read', () => 'refused')"""), "refused")
+        # Without a preflight the browser sends it, and only hides the answer.
+        put = json.dumps({"key": b64("k"), "value": b64("forged")})
+        self.assertEqual(tab.js(f"""fetch('http://{member.client}/v3/kv/put', {{method: 'POST', mode: 'no-cors', body: '{put}'}})
+            .then(response => response.type)"""), "opaque")
+        self.assertIsNone(member.value("k"))
+
+    def test_another_site_cannot_call_a_plain_member(self):
+        self.only_its_own_page_calls(self.start())
+
+    def test_another_site_cannot_call_a_member_that_has_tls_too(self):
+        member, secure = self.start(), self.address()
+        member.stop()
+        member.start(member.program, "--auto-tls", f"--listen-client-urls=http://{member.client},https://{secure}")
+        self.settle()
+        self.only_its_own_page_calls(member)
+        self.tab.send("Security.setIgnoreCertificateErrors", ignore=True)  # it has signed its own
+        self.tab.go(f"https://{secure}/ui/#key=k")
+        self.tab.sees("undo of", "#history")
+
+    def test_the_policy_holds_the_page_itself_back(self):
+        member = self.start()
+        self.visit()
+        self.assertEqual(self.tab.js("try { document.body.innerHTML = '<b>' } catch (error) { error.name }"), "TypeError")
+        self.tab.js(f"fetch('{member.peer}').catch(() => {{}})")
+        self.tab.until(lambda: "connect-src" in json.dumps(self.tab.events("Log.entryAdded")), "the browser's refusal")
+
+
+if __name__ == "__main__":
+    if not chromium.PROGRAM:
+        print("skipped: there is no chromium")
+        sys.exit(77)
+    if sys.argv[2:3] == ["--pictures"]:
+        unittest.main("pictures", argv=sys.argv[:1])
+    unittest.main(argv=[sys.argv[0], *sys.argv[2:]])
