@@ -662,6 +662,8 @@ class Clients(AgentTest):
             self.assertEqual(fetch(address, "/v3/kv/range", {**key, "serializable": True}).json["kvs"], kvs)
             self.assertEqual(agent.client(address=address).local(KEY).value, address)
             self.assertEqual(fetch(address, "/v3/kv/put", {}).json, fetch(self.member.client, "/v3/kv/put", {}).json)
+            self.assertEqual(fetch(address, "/v3/holdfast/overview", {}).json["header"]["member_id"], self.member.id())
+            self.assertEqual(fetch(address, "/ui/").status, 404)
         self.kill_store()
         for address in (agent.address, unix):
             page = fetch(address, "/v3/kv/range", key)

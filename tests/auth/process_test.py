@@ -24,7 +24,8 @@ DENIED, NO_NAME, BAD_TOKEN = (f"etcdserver: {text}" for text in ("permission den
 OPEN = {"Auth/Authenticate", "Auth/AuthStatus", "Health/Check", "Health/Watch"}
 # What an empty request of a user without roles is not denied.
 OF_USERS = re.compile(r"KV/(?!Compact)|Lease/|Sessions/|Exchange/|Mirror/Report|Maintenance/(Status|Alarm)|Access/WhoAmI"
-                      r"|Cluster/MemberList|Members/MemberRoles|Election/(Proclaim|Resign)|Lock/Unlock")
+                      r"|Cluster/MemberList|Members/MemberRoles|Election/(Proclaim|Resign)|Lock/Unlock"
+                      r"|Overview/|Changes/(Restore|Repairs)")
 
 
 def example(page, heading):

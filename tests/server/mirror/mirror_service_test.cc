@@ -202,6 +202,17 @@ TEST_F(MirrorServiceTest, ResumesExactlyWhileAWatchCouldGoOn) {
   EXPECT_EQ(service_->counters().snapshots.value(), 1u);
 }
 
+// Changes H10.
+TEST_F(MirrorServiceTest, WhoIsFarBehindIsNotResumedThoughTheHistoryIsThere) {
+  Open({.resume_from = [] { return 6; }});
+  Put("/c/a", "1");
+  const base::RecordDigest digest = Load(With("/c/", 0)).digest();
+  for (int i = 0; i < 9; ++i) Put("/other", "v");
+  EXPECT_EQ(Load(With("/c/", 5, &digest)).head.kind(), LoadHead::RESUME);
+  EXPECT_EQ(Load(With("/c/", 4, &digest)).head.kind(), LoadHead::UNCHANGED);
+  EXPECT_EQ(Load(With("/other", 4, &digest)).head.kind(), LoadHead::SNAPSHOT);
+}
+
 TEST_F(MirrorServiceTest, AMemberBehindTheCallerSaysSo) {
   Open();
   Put("/c/a", "1");

@@ -152,6 +152,8 @@ TEST(ConfigFlags, EveryFlagSetsItsField) {
                                 "--cache-bytes=3000000",
                                 "--mirror-rate-bytes=80000",
                                 "--mirror-loads=5",
+                                "--history-bytes=0",
+                                "--ui=false",
                                 "--max-client-connections=100",
                                 "--max-request-bytes=4096",
                                 "--max-txn-ops=9",
@@ -173,6 +175,8 @@ TEST(ConfigFlags, EveryFlagSetsItsField) {
   EXPECT_EQ(config.cache_bytes, 3000000u);
   EXPECT_EQ(config.mirror_rate_bytes, 80000u);
   EXPECT_EQ(config.mirror_loads, 5u);
+  EXPECT_EQ(config.history_bytes, 0u);
+  EXPECT_FALSE(config.ui);
   EXPECT_EQ(config.max_client_connections, 100u);
   EXPECT_EQ(config.max_request_bytes, 4096u);
   EXPECT_EQ(config.max_txn_ops, 9u);
@@ -187,7 +191,7 @@ TEST(ConfigFlags, HelpNamesEveryFlagAndVersionHasBothNumbers) {
   }
   absl::StatusOr<CommandLine> version = ParseCommandLine({"--version"}, {});
   ASSERT_TRUE(version.ok());
-  EXPECT_EQ(version->print, "holdfastd 0.10.0\netcd Version: 3.5.17\n");
+  EXPECT_EQ(version->print, "holdfastd 0.11.0\netcd Version: 3.5.17\n");
 }
 
 TEST(ConfigFlags, TheDocumentationNamesEveryFlagAndVariable) {

@@ -1,0 +1,149 @@
+// The compactor on a real store (Changes H10); Raft is a fake, and the period is short. When what
+// is due, compaction_schedule_test.cc says.
+#include "server/maintenance/compactor.h"
+
+#include <gtest/gtest.h>
+
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "absl/time/clock.h"
+#include "base/rng.h"
+#include "server/apply/marks.h"
+#include "tests/eventually.h"
+#include "tests/server/kv/kv_test_member.h"
+#include "tests/storage/mvcc/mvcc_test_util.h"
+
+namespace holdfast::server {
+namespace {
+
+class CompactorTest : public ::testing::Test, protected testing::TestMember {
+ protected:
+  static constexpr uint64_t kIncarnation = 77;
+  static constexpr int64_t kNewest = 1001;
+  static constexpr int64_t kRevisionsKept = 100;
+  static constexpr int64_t kFurthest = kNewest - kRevisionsKept;
+  static constexpr CompactionPolicy kShort = {.period = absl::Milliseconds(30),
+                                              .revisions = kRevisionsKept};
+
+  CompactorTest() : TestMember(KvService::Options()) {
+    command::v1::Command birth;
+    birth.mutable_cluster_birth()->set_incarnation(kIncarnation);
+    node_->ApplyForeign(birth.SerializeAsString());
+    base::Rng rng(storage::TestSeed());
+    std::string value(1000, '\0');
+    while (machine_->applied_state().revision < kNewest) {
+      for (char& c : value) c = static_cast<char>(rng.Next());
+      Put("k", value);
+    }
+    CHECK_OK(machine_->store()->Flush().status());
+  }
+
+  void Put(const std::string& key, const std::string& value) {
+    command::v1::Command command;
+    command.mutable_put()->set_key(key);
+    command.mutable_put()->set_value(value);
+    node_->ApplyForeign(command.SerializeAsString());
+  }
+  void Start(const CompactionPolicy& policy, uint64_t history_bytes, int64_t quota_bytes = 0) {
+    // No disk is known, so that of the test's machine does not count.
+    compactor_.emplace(Compactor::Options{.policy = policy,
+                                          .history_bytes = history_bytes,
+                                          .data_dir = "",
+                                          .space = {.quota_bytes = quota_bytes}},
+                       node_.get(), machine_.get(), pipeline_.get(), &figures_);
+  }
+  int64_t compacted() const { return machine_->applied_state().compact_revision; }
+  // The horizon follows the first compaction that was due.
+  int64_t CompactedAfterItsTime() {
+    EXPECT_TRUE(Eventually([this] { return figures_.horizon == kFurthest; }));
+    compactor_->Stop();
+    return compacted();
+  }
+  bool ComesTo(int64_t revision) const {
+    return Eventually([&] { return compacted() >= revision; }) && compacted() == revision;
+  }
+  void Follow(absl::Duration age) {
+    node_->set_leader(NodeId(2), Term(3));
+    raft::Claim claim;
+    claim.at = base::RealClock::Get()->Sample();
+    claim.extra = age;
+    node_->set_claim(claim);
+  }
+
+  HistoryFigures figures_;
+  std::optional<Compactor> compactor_;
+};
+
+TEST_F(CompactorTest, NothingGoesWhileTheHistoryIsSmall) {
+  Start(kShort, 3'000'000);
+  EXPECT_EQ(CompactedAfterItsTime(), 0);
+  EXPECT_NEAR(static_cast<double>(figures_.bytes), 2e6, 2e5);
+  EXPECT_EQ(figures_.bytes_max, 3'000'000u);
+}
+
+TEST_F(CompactorTest, OnlyAsMuchGoesAsIsTooMuch) {
+  Start(kShort, 1'000'000);
+  ASSERT_TRUE(Eventually([this] { return compacted() > 0; }));
+  EXPECT_NEAR(static_cast<double>(CompactedAfterItsTime()), 500, 60);
+}
+
+TEST_F(CompactorTest, TheNewestRevisionsStayWhateverTheyTake) {
+  Start(kShort, 1);
+  EXPECT_TRUE(ComesTo(kFurthest));
+}
+
+TEST_F(CompactorTest, WithoutHistoryBytesTheScheduleAloneDecides) {
+  Start(kShort, 0);
+  EXPECT_TRUE(ComesTo(kFurthest));
+  EXPECT_EQ(figures_.horizon, 0);
+}
+
+TEST_F(CompactorTest, AnExplicitRetentionCountsAsItIs) {
+  Start({.mode = CompactionPolicy::Mode::kPeriodic, .period = kShort.period}, 3'000'000);
+  EXPECT_TRUE(ComesTo(kNewest));
+  EXPECT_EQ(figures_.bytes_max, 0u);
+  EXPECT_EQ(figures_.horizon, 0);
+}
+
+TEST_F(CompactorTest, AQuotaLowersTheLimit) {
+  Start(kShort, 3'000'000, /*quota_bytes=*/1);
+  EXPECT_TRUE(ComesTo(kFurthest));
+}
+
+TEST_F(CompactorTest, AFollowerLeavesTheFlagToTheLeader) {
+  Follow(absl::ZeroDuration());
+  Start(kShort, 1);
+  EXPECT_EQ(CompactedAfterItsTime(), 0);
+}
+
+TEST_F(CompactorTest, AFollowerThatIsShortOfRoomCompacts) {
+  Follow(-absl::Hours(1));  // still young on the slowest machine
+  Start(kShort, 3'000'000, /*quota_bytes=*/1);
+  EXPECT_TRUE(ComesTo(kFurthest));
+}
+
+TEST_F(CompactorTest, ButNotOneThatIsBehind) {
+  Follow(absl::Minutes(1));
+  Start(kShort, 3'000'000, /*quota_bytes=*/1);
+  EXPECT_EQ(CompactedAfterItsTime(), 0);
+}
+
+TEST_F(CompactorTest, StopsAtAnUnfinishedRollbackUntilThatIsOld) {
+  v1::Repair repair;
+  repair.set_prefix("k");
+  repair.set_to_revision(300);
+  repair.set_incarnation(kIncarnation);
+  repair.set_at_ms(absl::ToUnixMillis(absl::Now()));
+  Put(RepairKey("k"), EncodeMark(repair));
+  Start({.mode = CompactionPolicy::Mode::kPeriodic, .period = kShort.period}, 0);
+  EXPECT_TRUE(ComesTo(300));
+
+  repair.set_at_ms(absl::ToUnixMillis(absl::Now() - absl::Hours(25)));
+  Put(RepairKey("k"), EncodeMark(repair));
+  EXPECT_TRUE(Eventually([this] { return compacted() == kNewest + 2; }));
+}
+
+}  // namespace
+}  // namespace holdfast::server
