@@ -459,12 +459,14 @@ class Client::Impl {
       return DecodeReply<Response>(reply, header, [&](auto& response) { answer->Keep(response); });
     };
     auto tell = [answer](const absl::StatusOr<CallAnswer>& call) { answer->Tell(call); };
+    spec.invalid.Update(internal::CheckWhy(options.why));
     if (spec.write && spec.invalid.ok() && InOwnProcess()) {
       return sessions_.Start({.what = std::move(spec.what),
                               .method = method,
                               .body = std::move(body),
                               .deadline = options.deadline,
-                              .decode = std::move(decode)},
+                              .decode = std::move(decode),
+                              .why = options.why},
                              std::move(tell));
     }
     spec.method = method;

@@ -199,4 +199,9 @@ ReadOptions& ReadOptions::MaxEntries(int64_t entries) {
   return *this;
 }
 
+WriteOptions& WriteOptions::Why(std::string_view reason) {
+  why = reason;
+  return *this;
+}
+
 }  // namespace holdfast

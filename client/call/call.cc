@@ -266,6 +266,7 @@ void Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
   request.require_leader = spec_.write || (rung().linearizable && !IsLast(progress_.rung));
   if (rung().bounded()) request.max_age = std::max(rung().max_age, absl::ZeroDuration());
   if (spec_.stamp) request.stamp = spec_.stamp();
+  request.why = spec_.why;
   request.timeout = TryTimeout(TimeLeft(now.steady));
   Try& of = (hedge ? hedge_ : try_)
                 .emplace(Try{.endpoint = endpoint,

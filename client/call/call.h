@@ -86,6 +86,7 @@ struct CallSpec {
   std::shared_ptr<WriteFate> fate;  // with `stamp`
   // Of a write: that it takes effect twice, or unheard, harms nobody (the opening of a session).
   bool harmless = false;
+  std::string why;  // of a write: its reason
 
   absl::AnyInvocable<std::string(const Rung&)> encode;
   // Keeps the answer for the caller and says what its header holds; false if it cannot be parsed.

@@ -144,7 +144,7 @@ void Dispatcher::Start(CallSpec&& spec, Call::Done&& done) {
 
 TryHandle Dispatcher::StartTry(size_t endpoint, const std::shared_ptr<grpc::Channel>& channel,
                                RpcRequest request, std::shared_ptr<TryOwner> owner, bool hedge) {
-  if (!links_.empty() && OnStream(request.method)) {
+  if (!links_.empty() && OnStream(request.method) && request.why.empty()) {
     return links_[endpoint]->Start(channel, std::move(request), std::move(owner), hedge);
   }
   return TryHandle(Rpc::Start(

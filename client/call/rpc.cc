@@ -22,6 +22,7 @@ constexpr char kRequireLeaderKey[] = "hasleader";
 constexpr char kSessionKey[] = "holdfast-session";
 constexpr char kTokenKey[] = "token";
 constexpr char kMaxAgeKey[] = "holdfast-max-age-ms";
+constexpr char kWhyKey[] = "holdfast-why";
 
 // TCP and HTTP/2 settings together: a host that is silent, or a process that is stopped, is given
 // up after this and the call moves on.
@@ -70,6 +71,20 @@ const char* PathOf(Method method) {
 void AddToken(const AuthToken& token, grpc::ClientContext& context) {
   if (token == nullptr || token->empty()) return;
   context.AddMetadata(kTokenKey, std::string(token->Reveal()));
+}
+
+std::string EncodeWhy(std::string_view why) {
+  std::string out;
+  for (size_t i = 0; i < why.size(); ++i) {
+    const auto c = static_cast<unsigned char>(why[i]);
+    const bool inside = i > 0 && i + 1 < why.size();
+    if (c == ' ' ? inside : c > ' ' && c <= '~' && c != '%') {
+      out += why[i];
+    } else {
+      out += fmt::format("%{:02X}", c);
+    }
+  }
+  return out;
 }
 
 std::string Stamp::ToText() const {
@@ -157,6 +172,7 @@ Rpc::Rpc(EventLoop* loop, const std::shared_ptr<grpc::Channel>& channel, RpcRequ
     context_.AddMetadata(kMaxAgeKey, std::to_string(absl::ToInt64Milliseconds(*request_.max_age)));
   }
   if (request_.stamp.has_value()) context_.AddMetadata(kSessionKey, request_.stamp->ToText());
+  if (!request_.why.empty()) context_.AddMetadata(kWhyKey, EncodeWhy(request_.why));
   AddToken(request_.token, context_);
 }
 

@@ -77,7 +77,12 @@ struct RpcRequest {
   std::optional<Stamp> stamp = std::nullopt;
   absl::Duration timeout = absl::ZeroDuration();
   AuthToken token = nullptr;
+  std::string why = {};  // of a write; the batch stream has no place for it
 };
+
+// A reason as metadata has it: %XX for what is no printable ASCII, for '%', and for a blank at
+// either end, which HTTP/2 does not allow.
+std::string EncodeWhy(std::string_view why);
 
 // Has the call say who makes it, if there is a token.
 void AddToken(const AuthToken& token, grpc::ClientContext& context);

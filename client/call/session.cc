@@ -274,6 +274,7 @@ void WriteSessions::Launch(const std::shared_ptr<Job>& job) {
   CallSpec spec;
   spec.what = job->request.what;
   spec.method = job->request.method;
+  spec.why = job->request.why;
   spec.write = true;
   spec.rungs = {{}};
   spec.deadline = TimeTo(job->deadline);
@@ -402,6 +403,7 @@ uint64_t WriteSessions::Keep(const Job& job, Work* work) {
   unresolved_.emplace(ticket, Unresolved{.what = job.request.what,
                                          .method = job.request.method,
                                          .body = job.request.body,
+                                         .why = job.request.why,
                                          .digest = job.digest,
                                          .session = job.session,
                                          .sequence = job.sequence});
@@ -433,6 +435,7 @@ bool WriteSessions::Resolve(uint64_t ticket, absl::Duration deadline, DecodeAny 
     write.session->open.Set(write.sequence, true);
     spec.what = write.what;
     spec.method = write.method;
+    spec.why = write.why;
     spec.encode = [body = write.body](const Rung&) { return body; };
     spec.decode = [decode = std::move(decode), method = write.method](RpcReply& reply,
                                                                       AnswerHeader* header) {

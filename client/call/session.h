@@ -38,6 +38,7 @@ struct WriteRequest {
   absl::Duration deadline;
   // Keeps the answer for the caller; false if it cannot be parsed.
   absl::AnyInvocable<bool(RpcReply&, AnswerHeader*)> decode;
+  std::string why = {};
 };
 
 // The writes of one session that are not settled. Pure. Threads: one at a time.
@@ -121,6 +122,7 @@ class WriteSessions {
     CallName what;
     Method method = Method::kPut;
     std::string body;
+    std::string why;
     uint64_t digest = 0;
     std::shared_ptr<Session> session = nullptr;
     uint64_t sequence = 0;

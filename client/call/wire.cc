@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/prefix_end.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 
 namespace holdfast {
 
@@ -279,6 +280,15 @@ std::vector<Rung> RungsOf(const ReadOptions& options) {
 absl::Status CheckKey(std::string_view key) {
   if (!key.empty()) return absl::OkStatus();
   return absl::InvalidArgumentError("the key is empty; a key has at least one byte");
+}
+
+absl::Status CheckWhy(std::string_view why) {
+  if (why.size() > kWhyBytesMax) {
+    return absl::InvalidArgumentError(fmt::format(
+        "the reason has {} bytes; the history keeps {} at most", why.size(), kWhyBytesMax));
+  }
+  return base::IsUtf8(why) ? absl::OkStatus()
+                           : absl::InvalidArgumentError("the reason is not UTF-8");
 }
 
 absl::Status Check(const RangeQuery& query, const ReadOptions& options) {

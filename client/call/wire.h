@@ -30,5 +30,6 @@ std::vector<Rung> RungsOf(const ReadOptions& options);
 absl::Status Check(const RangeQuery& query, const ReadOptions& options);
 absl::Status Check(const Txn& txn);
 absl::Status CheckKey(std::string_view key);
+absl::Status CheckWhy(std::string_view why);
 
 }  // namespace holdfast::internal

@@ -1,6 +1,7 @@
 // How a client, a read and a write behave. All defaults are meant for production.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -191,8 +192,16 @@ class ReadOptions {
   int64_t max_entries_ = 100'000;
 };
 
+inline constexpr size_t kWhyBytesMax = 256;
+
 struct WriteOptions {
   absl::Duration deadline = kDefaultDeadline;
+  // The reason, which the store's history keeps with the revision (docs/changes.md); an etcd passes
+  // it over. UTF-8 of at most kWhyBytesMax, else the write is INVALID_ARGUMENT and is not sent. A
+  // write that has one is a call of its own, never part of a batch.
+  std::string why = {};
+
+  WriteOptions& Why(std::string_view reason);
 };
 
 }  // namespace holdfast
