@@ -23,6 +23,17 @@ add_library(holdfast_ctl STATIC
   snapshot_stream.cc
   txn_script.cc
   watch_command.cc
+  # history, diff, rollback, undo, accept
+  changes_command.cc
+  changes_json.cc
+  changes_options.cc
+  changes_remote.cc
+  changes_text.cc
+  last_words.cc
+  line_diff.cc
+  moment.cc
+  shell_line.cc
+  take_back.cc
   # migrate --users
   bolt_file.cc
   etcd_snapshot.cc

@@ -17,6 +17,7 @@
 #include "client/ctl/remote.h"
 #include "client/endpoint.h"
 #include "etcd/rpc.grpc.pb.h"
+#include "holdfast/changes.grpc.pb.h"
 #include "holdfast/client.h"
 
 namespace holdfast::ctl {
@@ -67,21 +68,27 @@ EndpointStatus AskOne(const std::string& text, const Common& common) {
   if (!endpoint.ok()) return {text, endpoint.status(), std::nullopt};
   etcdserverpb::StatusResponse response;
   Freshness told;
-  const absl::Status status =
-      AskEndpoint(common, *endpoint, common.timeout, [&](const auto& channel, auto* context) {
-        const base::ClockSample before = base::RealClock::Get()->Sample();
-        grpc::Status said =
-            etcdserverpb::Maintenance::NewStub(channel)->Status(context, {}, &response);
-        told = FreshnessTold(*context, before, response.header().revision());
-        return said;
-      });
+  const Route route = {*endpoint, internal::MakeChannel(*endpoint)};
+  Login login(common.credentials);
+  const absl::Status status = login.Call(route, common.timeout, [&](grpc::ClientContext* context) {
+    const base::ClockSample before = base::RealClock::Get()->Sample();
+    grpc::Status said =
+        etcdserverpb::Maintenance::NewStub(route.channel)->Status(context, {}, &response);
+    told = FreshnessTold(*context, before, response.header().revision());
+    return said;
+  });
   if (!status.ok()) return {endpoint->name, status, std::nullopt};
   std::optional<Freshness> fresh =
       AskAge(text, endpoint->tls != nullptr ? common.tls : TlsOptions(), common);
   // Most users may not read the probe's key.
   if (fresh.has_value() && fresh->source() == Source::kUnknown && told.proof() == Proof::kProven)
     fresh = told;
-  return {endpoint->name, response, fresh};
+  v1::RepairsResponse repairs;
+  const auto ask_repairs = [&](grpc::ClientContext* context) {
+    return v1::Changes::NewStub(route.channel)->Repairs(context, {}, &repairs);
+  };
+  login.Call(route, common.timeout, ask_repairs).IgnoreError();
+  return {endpoint->name, response, fresh, repairs};
 }
 
 EndpointHealth ProbeHealth(const std::string& text, const Common& common) {

@@ -11,6 +11,7 @@
 #include "client/ctl/commands.h"
 #include "client/ctl/remote.h"
 #include "etcd/rpc.pb.h"
+#include "holdfast/changes.pb.h"
 #include "holdfast/freshness.h"
 
 namespace holdfast::ctl {
@@ -28,7 +29,8 @@ absl::Status SendOnce(const Common& common, const std::vector<std::string>& endp
 struct EndpointStatus {
   std::string endpoint;
   absl::StatusOr<etcdserverpb::StatusResponse> status;
-  std::optional<Freshness> fresh;  // of a read of this member's own data; nullopt: it failed
+  std::optional<Freshness> fresh;    // of a read of this member's own data; nullopt: it failed
+  v1::RepairsResponse repairs = {};  // empty also if it cannot tell, or does not tell this caller
 };
 
 // Asks all endpoints at once, each for at most the timeout; in the order given. One that

@@ -1,7 +1,7 @@
 #include "client/ctl/command_line.h"
 
 #include <cstdint>
-#include <limits>
+#include <cstdlib>
 #include <utility>
 
 #include <fmt/format.h>
@@ -9,6 +9,8 @@
 
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/ctl/changes_options.h"
+#include "client/ctl/shell_line.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -20,25 +22,13 @@ constexpr char kFooter[] =
     "  2  wrong usage, nothing was sent\n"
     "  3  unavailable: no quorum, no endpoint reachable, or too old for the bound; a write or a "
     "change of members had no effect\n"
-    "  4  outcome unknown: the write or the change was sent and may have taken effect\n"
+    "  4  outcome unknown: the write or the change was sent and may have taken effect; a rollback "
+    "is half done\n"
     "  5  refused by the server, or another error";
 
 // Of the age of rights.
 constexpr absl::Duration kLimitMin = absl::Seconds(1);
 constexpr absl::Duration kLimitMax = absl::Hours(10 * 365 * 24);
-
-// A whole number from `min` to `max`. CLI11's own checks print their limits as fractions, of which
-// the greatest has 309 digits.
-CLI::Validator Whole(int64_t min, int64_t max = std::numeric_limits<int64_t>::max()) {
-  return CLI::Validator(
-      [min, max](std::string& text) {
-        const auto number = base::ParseWhole<int64_t>(text, min, max);
-        if (!number.ok()) return std::string(base::Message(number.status()));
-        text = fmt::to_string(*number);
-        return std::string();
-      },
-      "");
-}
 
 // An option given twice adds to its list.
 void SplitLists(std::vector<std::string>& given) {
@@ -106,7 +96,9 @@ void AddCommonOptions(CLI::App& app, CommandLine& line) {
       ->check(CLI::IsMember({"simple", "json", "table"}))
       ->take_last()  // an alias may have one already
       ->capture_default_str();
-  app.add_option("--timeout", line.timeout, "For one request, such as 500ms or 5s")
+  app.add_option("--timeout", line.timeout,
+                 "For one request, such as 500ms or 5s; history, diff, rollback and undo wait 1m "
+                 "without it")
       ->take_last()
       ->capture_default_str();
   AddTlsOptions(app, "--", "the server", line.common.tls);
@@ -576,7 +568,44 @@ std::string TextOfExtra(const CLI::App& app, const std::string& extra) {
       shown, name);
 }
 
+// With the options that say which store is meant, and who calls; what the environment says, it
+// will say again. Never with a password.
+std::string ProgramOf(const CLI::App& app, const CommandLine& line) {
+  std::string out = app.get_name();
+  const auto add = [&](const std::string& name, const std::string& value) {
+    const CLI::Option& option = *app.get_option(name);
+    const char* const variable = std::getenv(option.get_envname().c_str());
+    if (option.empty() || (variable != nullptr && option.results() == CLI::results_t{variable})) {
+      return;
+    }
+    out += fmt::format(" {} {}", name, ShellWord(value));
+  };
+  const TlsOptions& tls = line.common.tls;
+  add("--endpoints", fmt::to_string(fmt::join(line.common.endpoints, ",")));
+  add("--cacert", tls.ca_file);
+  add("--cert", tls.cert_file);
+  add("--key", tls.key_file);
+  if (tls.insecure_skip_verify) out += " --insecure-skip-tls-verify";
+  const LoginArgs& login = line.login;
+  add("--user",
+      login.password_file.empty() ? login.user.substr(0, login.user.find(':')) : login.user);
+  add("--password-file", login.password_file);
+  add("--token-file", login.token_file);
+  return out;
+}
+
 }  // namespace
+
+CLI::Validator Whole(int64_t min, int64_t max) {
+  return CLI::Validator(
+      [min, max](std::string& text) {
+        const auto number = base::ParseWhole<int64_t>(text, min, max);
+        if (!number.ok()) return std::string(base::Message(number.status()));
+        text = fmt::to_string(*number);
+        return std::string();
+      },
+      "");
+}
 
 void Declare(CLI::App& app, CommandLine& line) {
   app.name("holdfastctl");
@@ -589,6 +618,7 @@ void Declare(CLI::App& app, CommandLine& line) {
   AddGet(app, line);
   AddWrites(app, line);
   AddWatch(app, line);
+  DeclareChanges(app, line);
   app.add_subcommand("status", "Show what each endpoint says about itself, and the age of its data")
       ->footer(kFooter);
   app.add_subcommand("clients",
@@ -614,13 +644,13 @@ void RefuseEmptyLogins(int argc, char** argv) {
   for (int i = 1; i < argc && std::string_view(argv[i]) != "--"; ++i) {
     const std::string_view word = argv[i];
     if (!word.starts_with("--") || word.find('=') != word.size() - 1) continue;
-    if (word.ends_with("-password=") || word.ends_with("-user=")) {
+    if (word.ends_with("-password=") || word.ends_with("-user=") || word == "--why=") {
       throw CLI::ValidationError(std::string(word.substr(0, word.size() - 1)), FlawOfWord(""));
     }
   }
 }
 
-void FinishCommandLine(CommandLine& line) {
+void FinishCommandLine(const CLI::App& app, CommandLine& line) {
   for (auto* list : {&line.common.endpoints, &line.peer_urls, &line.migrate.from}) {
     SplitLists(*list);
   }
@@ -630,6 +660,8 @@ void FinishCommandLine(CommandLine& line) {
     throw CLI::ValidationError(
         "--timeout", "'" + line.timeout + "' is not a duration above zero, such as 500ms or 5s");
   }
+  if (app.count("--timeout") > 0) line.changes.work = line.common.timeout;
+  line.common.program = ProgramOf(app, line);
   line.get.consistency = ConsistencyOrThrow(line.consistency);
   if (!line.every.empty() && (!absl::ParseDuration(line.every, &line.backup.every) ||
                               line.backup.every <= absl::ZeroDuration())) {

@@ -1,6 +1,8 @@
 // The command line of holdfastctl: its commands and options, and what they gave.
 #pragma once
 
+#include <cstdint>
+#include <limits>
 #include <optional>
 #include <string>
 #include <vector>
@@ -12,6 +14,7 @@
 #include "client/ctl/auth_recover.h"
 #include "client/ctl/backup_directory.h"
 #include "client/ctl/cache_command.h"
+#include "client/ctl/changes_command.h"
 #include "client/ctl/commands.h"
 #include "client/ctl/migrate.h"
 #include "client/ctl/passwords.h"
@@ -45,15 +48,20 @@ struct CommandLine {
   AccountsArgs accounts;
   AuthArgs auth;
   RecoverArgs recover;
+  ChangesArgs changes;
 };
+
+// A whole number from `min` to `max`. CLI11's own checks print their limits as fractions, of which
+// the greatest has 309 digits.
+CLI::Validator Whole(int64_t min, int64_t max = std::numeric_limits<int64_t>::max());
 
 // Every command and option; what is parsed goes into `line`, which must outlive `app`.
 void Declare(CLI::App& app, CommandLine& line);
 // Before the parse, and throws like it: CLI11 would take the word behind `--password=` for the
-// password.
+// password, and that behind `--why=` for the reason.
 void RefuseEmptyLogins(int argc, char** argv);
 // What is left to do after the parse. A bad value is thrown, like CLI11's own.
-void FinishCommandLine(CommandLine& line);
+void FinishCommandLine(const CLI::App& app, CommandLine& line);
 // What to say of a line that was refused: what is wrong with it, and what was probably meant.
 std::string UsageText(const CLI::App& app, const CLI::ParseError& error);
 

@@ -13,6 +13,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/admin.h"
+#include "client/ctl/changes_text.h"
 #include "client/ctl/output.h"
 #include "client/ctl/txn_script.h"
 
@@ -47,6 +48,14 @@ absl::StatusOr<std::unique_ptr<Client>> OpenClient(const Common& common) {
   options.retry.budget_ratio = 1;
   options.retry.budget_per_second = 10;
   return Client::Open(std::move(options));
+}
+
+bool SaysYes(Io io) {
+  io.err << "Type yes to go on: " << std::flush;
+  std::string answer;
+  std::getline(io.in, answer);
+  const absl::string_view word = base::ToAbsl(base::Trim(answer));
+  return absl::EqualsIgnoreCase(word, "yes") || absl::EqualsIgnoreCase(word, "y");
 }
 
 namespace {
@@ -91,12 +100,21 @@ bool Confirmed(Client& client, absl::Duration timeout, Io io) {
   all.count_only = true;
   const auto count = client.Range(all, ReadOptions::Linearizable().Deadline(timeout));
   io.err << "The prefix is empty: this deletes all "
-         << (count.ok() ? fmt::format("{} keys", count->value.count) : std::string("keys"))
-         << ". Type yes to go on: " << std::flush;
-  std::string answer;
-  std::getline(io.in, answer);
-  const absl::string_view word = base::ToAbsl(base::Trim(answer));
-  return absl::EqualsIgnoreCase(word, "yes") || absl::EqualsIgnoreCase(word, "y");
+         << (count.ok() ? fmt::format("{} keys", count->value.count) : std::string("keys")) << ". ";
+  return SaysYes(io);
+}
+
+WriteOptions WriteOptionsOf(const Common& common) {
+  return {.deadline = common.timeout, .why = common.why};
+}
+
+// As the member has them that is furthest: one that lags may not know that they are done.
+std::string UnfinishedText(const Common& common, const std::vector<EndpointStatus>& all) {
+  const auto furthest = std::ranges::max_element(
+      all, {}, [](const EndpointStatus& one) { return one.repairs.header().revision(); });
+  std::string out;
+  for (const v1::Repair& repair : furthest->repairs.repairs()) out += RepairText(common, repair);
+  return out.empty() ? out : "\n" + out;
 }
 
 RangeQuery QueryOf(const GetArgs& args) {
@@ -199,7 +217,7 @@ ExitCode Put(const Common& common, const std::string& key, std::optional<std::st
     }
     value = *std::move(input);
   }
-  const auto result = (*client)->Put(key, *value, {.deadline = common.timeout});
+  const auto result = (*client)->Put(key, *value, WriteOptionsOf(common));
   if (!result.ok()) return Fail(result.status(), io);
   io.out << (common.json ? PutJson(*result) : "OK\n") << std::flush;
   return kOk;
@@ -211,7 +229,7 @@ ExitCode Delete(const Common& common, const std::string& key, bool prefix, Io io
   if (prefix && key.empty() && io.terminal && !Confirmed(**client, common.timeout, io)) {
     return UsageError(absl::CancelledError("nothing was deleted"), io);
   }
-  const WriteOptions options{.deadline = common.timeout};
+  const WriteOptions options = WriteOptionsOf(common);
   const auto result =
       prefix ? (*client)->DeletePrefix(key, options) : (*client)->Delete(key, options);
   if (!result.ok()) return Fail(result.status(), io);
@@ -227,7 +245,7 @@ ExitCode RunTxn(const Common& common, Io io) {
   if (!script.ok()) return UsageError(script.status(), io);
   const auto txn = ParseTxnScript(*script);
   if (!txn.ok()) return UsageError(txn.status(), io);
-  const auto result = (*client)->Commit(*txn, {.deadline = common.timeout});
+  const auto result = (*client)->Commit(*txn, WriteOptionsOf(common));
   if (!result.ok()) return Fail(result.status(), io);
   io.out << (common.json ? TxnJson(*txn, *result) : TxnText(*txn, *result)) << std::flush;
   return result->succeeded ? kOk : kNotFound;
@@ -237,7 +255,8 @@ ExitCode Status(const Common& common, Io io) {
   const auto client = OpenClient(common);  // checks the endpoints, once for all
   if (!client.ok()) return UsageError(client.status(), io);
   const auto all = AskStatus(common);
-  io.out << (common.json ? StatusJson(all) : StatusText(all)) << std::flush;
+  io.out << (common.json ? StatusJson(all) : StatusText(all) + UnfinishedText(common, all))
+         << std::flush;
   ExitCode worst = kOk;
   for (const auto& one : all) worst = std::max(worst, ExitCodeOfEndpoint(one.status.status()));
   return worst;

@@ -30,7 +30,13 @@ struct Common {
   absl::Duration timeout = absl::Seconds(5);
   TlsOptions tls = {};
   Credentials credentials = {};
+  std::string why = {};  // of what is written, for the history
+  // How a command line begins that is printed for copying: it reaches the same store.
+  std::string program = "holdfastctl";
 };
+
+// Asks whoever sits at the terminal whether to go on.
+bool SaysYes(Io io);
 
 absl::StatusOr<std::unique_ptr<Client>> OpenClient(const Common& common);
 

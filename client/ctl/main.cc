@@ -84,6 +84,13 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line) {
   if (app.got_subcommand("del")) return Delete(line.common, line.key, line.prefix, Console());
   if (app.got_subcommand("txn")) return RunTxn(line.common, Console());
   if (app.got_subcommand("watch")) return Watch(line.common, line.watch, Console());
+  if (app.got_subcommand("history")) return ShowHistory(line.common, line.changes, Console());
+  if (app.got_subcommand("diff")) return ShowDiff(line.common, line.changes, Console());
+  if (app.got_subcommand("accept")) return AcceptPrefix(line.common, line.changes, Console());
+  if (app.got_subcommand("rollback") || app.got_subcommand("undo")) {
+    return (line.changes.abandon ? AbandonRollback : TakeBack)(line.common, line.changes,
+                                                               Console());
+  }
   if (app.got_subcommand("clients")) return Clients(line.common, Console());
   if (app.got_subcommand("status")) return Status(line.common, Console());
   if (app.got_subcommand("move-leader")) {
@@ -160,7 +167,7 @@ int Main(int argc, char** argv) {
   try {
     RefuseEmptyLogins(argc, argv);
     app.parse(argc, argv);
-    FinishCommandLine(line);
+    FinishCommandLine(app, line);
   } catch (const CLI::ParseError& error) {
     if (error.get_exit_code() == 0) return app.exit(error, std::cout, std::cerr);  // --help
     std::cerr << UsageText(app, error);

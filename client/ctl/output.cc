@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "client/call/wire.h"
+#include "client/ctl/changes_json.h"
 #include "client/ctl/json_fields.h"
 #include "client/entry_json.h"
 
@@ -255,9 +256,12 @@ std::string StatusJson(const std::vector<EndpointStatus>& all) {
     item["errors"] = json::array();
     for (const std::string& error : s.errors()) item["errors"].push_back(error);
     item["freshness"] = one.fresh.has_value() ? ToJson(*one.fresh) : json(nullptr);
+    for (const v1::Repair& repair : one.repairs.repairs()) {
+      item["unfinished_rollbacks"].push_back(RepairJson(repair));
+    }
     out.push_back(item);
   }
-  return Line(out);
+  return SafeJson(out) + "\n";
 }
 
 std::string HealthText(const std::vector<EndpointHealth>& all) {

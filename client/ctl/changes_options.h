@@ -1,0 +1,11 @@
+// The command line of holdfastctl history, diff, rollback, undo and accept.
+#pragma once
+
+#include "client/ctl/command_line.h"
+
+namespace holdfast::ctl {
+
+// Those commands, and --why for all that write. REQUIRES: put, del and txn are declared.
+void DeclareChanges(CLI::App& app, CommandLine& line);
+
+}  // namespace holdfast::ctl

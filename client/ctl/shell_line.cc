@@ -1,0 +1,41 @@
+#include "client/ctl/shell_line.h"
+
+#include <algorithm>
+
+#include <fmt/format.h>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_replace.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+
+namespace holdfast::ctl {
+namespace {
+
+bool MeansNothingToShells(char c) {
+  return absl::ascii_isalnum(static_cast<unsigned char>(c)) ||
+         std::string_view("_-./:,@+").find(c) != std::string_view::npos;
+}
+
+}  // namespace
+
+std::string ShellWord(std::string_view bytes) {
+  if (!bytes.empty() && std::ranges::all_of(bytes, MeansNothingToShells)) return std::string(bytes);
+  if (base::Legible(bytes, bytes.size()) == bytes) {
+    return "'" + absl::StrReplaceAll(base::ToAbsl(bytes), {{"'", R"('\'')"}}) + "'";
+  }
+  const std::string escaped =
+      absl::StrReplaceAll(base::ToAbsl(bytes), {{"'", R"(\')"}, {R"(\)", R"(\\)"}});
+  return "$'" + base::Legible(escaped, escaped.size()) + "'";
+}
+
+std::string ShellLine(std::string_view command, std::string_view prefix, std::string_view options) {
+  const std::string behind = options.empty() ? "" : fmt::format(" {}", options);
+  // For CLI11 "++" ends a command.
+  if (prefix.starts_with('-') || prefix == "++") {
+    return fmt::format("{}{} -- {}", command, behind, ShellWord(prefix));
+  }
+  return fmt::format("{} {}{}", command, ShellWord(prefix), behind);
+}
+
+}  // namespace holdfast::ctl
