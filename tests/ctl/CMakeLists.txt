@@ -2,8 +2,12 @@ holdfast_test(ctl_users_test client
   SOURCES backup_auth_test.cc bolt_file_test.cc user_plan_test.cc
   LIBS holdfast_ctl holdfast_crypto)
 
-# Debian's Python: one needs its grpcio.
-foreach(test backup_users_test migrate_users_test recover_test)
+holdfast_test(ctl_changes_units_test client
+  SOURCES line_diff_test.cc moment_test.cc shell_line_test.cc why_test.cc
+  LIBS holdfast_fake_server holdfast_ctl)
+
+# Debian's Python: some need its grpcio.
+foreach(test backup_users_test changes_test changes_parts_test migrate_users_test recover_test)
   add_test(NAME ctl_${test} COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/${test}.py ${CMAKE_BINARY_DIR})
   set_tests_properties(ctl_${test} PROPERTIES LABELS process TIMEOUT 300)
 endforeach()

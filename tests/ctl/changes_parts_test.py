@@ -1,0 +1,201 @@
+#!/usr/bin/env python3
+"""A rollback that is cut short: members and holdfastctl die, answers are lost."""
+
+import queue
+import signal
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import grpc
+
+from changes_base import MIB, Changes, b64
+from shell import PATIENCE, UNKNOWN, main
+
+KEYS = 26  # of 1 MiB each: four parts
+WHY = "cut short"
+
+
+class Relay(grpc.GenericRpcHandler):
+    """Stands before a member. Each call that writes, known by its reason, waits for the test's word."""
+
+    def __init__(self, test: Changes, member: str) -> None:
+        self._member = test.enterContext(
+            grpc.insecure_channel(member.removeprefix("http://"), [("grpc.max_receive_message_length", -1)]))
+        self._waiting = queue.Queue()
+        server = grpc.server(ThreadPoolExecutor(4), [self])
+        self.endpoint = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+        server.start()
+        self.stop = lambda: server.stop(None).wait()
+        test.addCleanup(self.stop)
+
+    def service(self, details):
+        def answer(request: bytes, context):
+            def forward() -> bytes:
+                return self._member.unary_unary(details.method)(request, PATIENCE)
+
+            try:
+                if WHY.encode() not in request:
+                    return forward()
+                write = Write(forward)
+                if context.add_callback(write.lose):
+                    self._waiting.put(write)
+                    write.over.wait()
+                if write.answer is not None:
+                    return write.answer()
+            except grpc.RpcError as refusal:
+                context.abort(refusal.code(), refusal.details())
+            context.abort(grpc.StatusCode.UNAVAILABLE, "Socket closed")
+
+        return grpc.unary_unary_rpc_method_handler(answer)
+
+    def next(self) -> "Write":
+        return self._waiting.get(timeout=PATIENCE)
+
+
+class Write:
+    def __init__(self, forward) -> None:
+        self.forward, self.answer, self.over = forward, None, threading.Event()
+
+    def let_pass(self) -> None:
+        self.answer = self.forward
+        self.over.set()
+
+    def lose(self) -> None:
+        self.over.set()
+
+    def lose_answer(self) -> None:
+        self.forward()
+        self.lose()
+
+
+class CutShort(Changes):
+    def spoil(self, keys: int = KEYS, members: int = 1) -> None:
+        self.serve(members)
+        for i in range(keys):
+            self.then = self.put(f"/big/{i:02}", bytes([i]) * MIB)
+        self.good = self.held("/big/")
+        self.ctl("del /big/ --prefix")
+
+    def begin(self, words: str = "", member: str = "", others: str = "") -> None:
+        self.relay = Relay(self, member or self.endpoints)
+        self.command = self.start(f"{words or f'rollback /big/ --to {self.then}'} --yes --why '{WHY}'",
+                                  {"HOLDFAST_ENDPOINTS": f"{self.relay.endpoint},{others}"})
+
+    def end(self, code: int = 0) -> str:
+        said = b"".join(self.command.communicate(timeout=PATIENCE)).decode()
+        self.assertEqual(self.command.returncode, code, said)
+        self.assertNotRegex(said, "nothing|No key")
+        return said
+
+    def assert_whole(self, said: str) -> None:
+        """And that what it offers takes back all of it."""
+        self.assertTrue(self.held("/big/") == self.good)
+        self.assertNotIn("unfinished_rollbacks", self.json("status")[-1])
+        self.paste(self.offered("To take it back", said))
+        self.assertEqual(list(self.held("/big/")), [])
+
+    def test_holdfastctl_is_killed_and_anybody_goes_on(self) -> None:
+        self.spoil()
+        self.begin()
+        self.relay.next().let_pass()
+        self.relay.next()
+        self.command.kill()
+        said = self.end(-signal.SIGKILL)
+        self.assertIn("in 4 parts", said)
+        done = len(self.held("/big/"))
+        status = self.ctl("status")
+        self.assertRegex(status, f"Unfinished rollback of /big/ to revision {self.then}: {done} keys done.*\n.*{WHY}")
+        self.assertEqual(self.json("status")[0]["unfinished_rollbacks"][0]["keys_done"], done)
+        self.assertEqual(self.offered("If this is cut short", said), self.offered("To go on", status))
+        self.assert_whole(self.paste(self.offered("To go on", status)))
+
+    def test_the_leader_is_killed_in_the_middle(self) -> None:
+        self.spoil(members=3)
+        places = self.endpoints.split(",")
+        leader = [one["role"] for one in self.json("status")].index("leader")
+        self.endpoints = ",".join(places[:leader] + places[leader + 1:])
+        self.begin(member=places[leader], others=self.endpoints)
+        self.relay.next().let_pass()
+        second = self.relay.next()
+        second.forward()
+        self.assertIn("Unfinished rollback", self.ctl("status", ENDPOINTS=places[leader]))
+        self.members[leader].kill()
+        second.lose()
+        self.assert_whole(self.end())
+
+    def test_the_answers_of_the_first_and_the_last_part_are_lost(self) -> None:
+        self.spoil(keys=17)
+        self.begin()
+        self.relay.next().lose_answer()
+        self.relay.next().let_pass()
+        self.relay.next().lose_answer()
+        self.relay.next().let_pass()
+        self.assert_whole(self.end())
+
+    def test_what_is_left_after_a_lost_answer_fits_into_one_revision(self) -> None:
+        self.spoil(keys=9)
+        self.begin()
+        self.relay.next().lose_answer()
+        self.relay.next().let_pass()
+        self.assert_whole(self.end())
+
+    def test_the_only_answer_is_lost(self) -> None:
+        self.spoil(keys=1)
+        self.begin(f"undo {self.then + 1}")
+        self.relay.next().lose_answer()
+        self.relay.next().let_pass()
+        said = self.end()
+        self.assertIn(f"holdfastctl undo {self.then + 2}\n", said)
+        self.assert_whole(said)
+
+    def test_with_nobody_left_to_ask_the_outcome_is_unknown(self) -> None:
+        self.spoil(keys=1)
+        self.begin()
+        self.relay.next().forward()
+        self.relay.stop()
+        said = self.end(UNKNOWN)
+        self.assertIn("may be done", said)
+        self.assertIn(WHY, self.paste(self.offered("To see", said), ""))
+
+    def test_an_undo_is_interrupted_and_resumed(self) -> None:
+        self.spoil(keys=9)
+        self.begin(f"undo {self.then + 1}")
+        self.relay.next().let_pass()
+        self.relay.next()
+        self.command.terminate()
+        said = self.end(UNKNOWN)
+        self.assertIn("may be half done", said)
+        self.assertIn(f"Unfinished undo of revision {self.then + 1}", self.ctl("status"))
+        self.assert_whole(self.paste(self.offered("To go on", said)))
+
+    def test_it_does_not_finish_another_rollback_that_took_its_place(self) -> None:
+        self.spoil(keys=17)
+        self.begin()
+        self.relay.next().let_pass()
+        second = self.relay.next()
+        self.call("holdfast/change/restore", prefix=b64("/big/"), to={"revision": self.then - 1}, in_parts=True)
+        second.let_pass()
+        said = self.end(UNKNOWN)
+        self.assertNotRegex(said.split("is half done")[1], "--resume|--abandon")
+        self.assertIn(f"to revision {self.then - 1}", self.ctl("status"))
+        self.paste(self.offered("To begin anew", said))
+        self.assert_whole(said)
+
+    def test_a_compaction_stops_it_and_it_is_abandoned(self) -> None:
+        self.spoil(keys=9)
+        self.begin()
+        self.relay.next().let_pass()
+        second = self.relay.next()
+        self.call("kv/compaction", revision=self.then + 1)
+        second.let_pass()
+        said = self.end(UNKNOWN)
+        self.assertIn("is half done", said)
+        self.assertIn("It cannot go on", self.ctl("status"))
+        self.paste(self.offered("To leave it so", said))
+        self.assertNotIn("Unfinished", self.ctl("status"))
+        self.paste(self.offered("To take it back", said))
+        self.assertEqual(list(self.held("/big/")), [])
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,251 @@
+#!/usr/bin/env python3
+"""holdfastctl history, diff, rollback, undo and accept, against real members."""
+
+import hashlib
+import json
+import re
+import shlex
+import time
+import unicodedata
+
+from changes_base import MIB, Changes, b64
+from shell import REFUSED, ROOT, UNAVAILABLE, USAGE, main, read_until
+
+DEPLOY = "--user deploy:sesame-d"
+
+
+class OneMember(Changes):
+    def setUp(self) -> None:
+        super().setUp()
+        self.serve()
+
+    def test_a_bad_change_is_found_and_taken_back(self) -> None:
+        self.put("/c/gone", "here")
+        good = self.put("/c/limits", "rps 100\nburst 5\n")
+        before, began = self.held("/c/"), time.time()
+        self.ctl("txn --why 'größer, by 100% '", given=b'\nput /c/limits "rps 1000\\nburst 5\\n"\nput /c/new 1\ndel /c/gone\n')
+        self.ctl("put /other 1 --why elsewhere")
+        bad, after = good + 1, self.held("/c/")
+
+        self.assertRegex(self.ctl("history /c/"), rf"""^revision {bad}  \d{{4}}-\S+Z  write  from 127\.0\.0\.1\S*
+    why: größer, by 100%[ ]
+    removed  /c/gone  \(had 4 bytes\)
+    changed  /c/limits  \(16 -> 17 bytes\)
+    added    /c/new  \(1 byte\)
+revision {good} """)
+        self.assertIn("history ends here", self.said)
+        note = self.json("history /c/")["revisions"][0]["note"]
+        self.assertTrue(began - 1 <= note["time_unix_ms"] / 1000 <= time.time(), note)
+        self.assertIn("and 2 more keys", self.ctl("history /c/ --limit 1 --keys 1"))
+        self.assertRegex(self.paste(self.offered("Older ones", self.said), ""), f"^revision {good} ")
+
+        diff = self.ctl(f"diff {good} /c/")
+        self.assertIn(f"--- /c/limits  (revision {good}, 16 bytes)\n+++ /c/limits  (revision {bad}, 17 bytes)\n"
+                      "@@ -1,2 +1,2 @@\n-rps 100\n+rps 1000\n burst 5\n", diff)
+        self.assertIn("1 key added, 1 changed, 1 removed", self.said)
+        then = re.search(rf"revision {good}  (\S+)", self.ctl("history /c/"))[1]
+        self.assertEqual(self.ctl(f"diff {then} NOW /c/"), diff)
+        self.assertEqual(self.ctl("diff '0s ago'"), "")
+
+        self.assertIn("+rps 100\n", self.ctl(f"rollback /c/ --to {good} --dry-run --yes"))
+        self.assertIn("no --yes", self.ctl(f"rollback /c/ --to {good}", USAGE, b"yes\n"))
+        self.assertIn("nothing was changed", self.ask(f"rollback /c/ --to {good}", "\n", USAGE))
+        self.assertEqual(self.revision(), bad + 1)
+        said = self.ask(f"rollback /c/ --to {then} --why 'too much'", " Yes\n")
+        self.assertIn(f"Done, as revision {bad + 2}: 1 key added, 1 changed, 1 removed.", said)
+        self.assertEqual((self.held("/c/"), self.held("/other")), (before, {"": b"1"}))
+        self.assertRegex(self.ctl("history /c/"), f"rollback to {good} .*\n    why: too much")
+        self.assertIn("No key has to be changed", self.ctl(f"rollback /c/ --to {good}"))
+
+        for expected in (after, before):
+            said = self.paste(self.offered("To take it back", said))
+            self.assertEqual(self.held("/c/"), expected)
+        self.assertIn(f"undo of {bad + 3}", self.ctl("history /c/ --limit 1"))
+
+    def test_json_one_key_and_accept(self) -> None:
+        self.put("/k2", "old")
+        old = self.put("/k", "old")
+        self.put("/k2", "new")
+        self.ctl("del /k --why unused")
+        (last, _) = self.json("history /k --one-key")["revisions"]
+        self.assertEqual((last["note"]["why"], last["keys"][0]["key"], last["keys"][0]["deleted"]),
+                         ("unused", b64("/k"), True))
+        (difference,) = self.json(f"diff {old} /k --one-key")["differences"]
+        self.assertEqual((difference["before"]["value"], difference["after"]), (b64("old"), None))
+        self.assertFalse(self.json(f"rollback /k --one-key --to {old} --dry-run")["changed"])
+        done = self.json(f"rollback /k --one-key --to {old} -y")
+        self.assertEqual((done["revision"], done["tally"]["added"]), (self.revision(), 1))
+        self.assertEqual(self.held("/k"), {"": b"old", "2": b"new"})
+        self.paste(done["take_back"])
+        self.assertEqual(self.held("/k"), {"2": b"new"})
+        self.assertEqual(self.json("accept /k --why looked")["header"]["revision"], self.revision())
+        self.assertRegex(self.ctl("history --limit 1"), "  accept  .*\n    why: looked")
+
+    def test_a_diff_has_all_its_pages(self) -> None:
+        first = self.revision()
+        for block in range(11):
+            self.call("kv/txn", success=[{"request_put": {"key": b64(f"/p/{block}.{i}")}} for i in range(100)])
+        keys = [one["key"] for one in self.json(f"diff {first}")["differences"]]
+        self.assertEqual((len(keys), len(set(keys))), (1100, 1100))
+        plan = self.ctl(f"rollback /p/ --to {first} --dry-run")
+        self.assertEqual(self.paste(self.offered("And 1080 more keys", plan), "").count("\n+++ /p/"), 1100)
+
+    def test_across_a_compaction_and_to_the_future(self) -> None:
+        first, second, third = (self.put("/k", value) for value in "123")
+        self.call("kv/compaction", revision=second)
+        for line in (f"rollback /k --to {first} -y", f"undo {second} -y", f"diff {first}", "rollback /k --to 1h -y"):
+            self.assertRegex(self.ctl(line, REFUSED), "compacted|begins")
+        for line in ("rollback /k --to 999 -y", "undo 999 -y", f"diff {second} 999",
+                     "rollback /k --to 2999-01-01T00:00Z -y"):
+            self.assertRegex(self.ctl(line, REFUSED), "future|yet")
+        for line in ("rollback /k --resume -y", "rollback /k --abandon"):
+            self.ctl(line, REFUSED)
+        self.assertEqual(self.revision(), third)
+        self.ctl("history")
+        self.assertIn(f"Revision {second} is the oldest", self.said)
+        self.ctl(f"rollback /k --to {second} -y")
+        self.assertEqual(self.held("/k"), {"": b"2"})
+
+    def test_what_nobody_has_seen_is_not_overwritten(self) -> None:
+        good, bad = self.put("/c/a", "good"), self.put("/c/a", "bad")
+        for key in ("/c/a", "/c/unseen"):
+            said = self.ask(f"rollback /c/ --to {good}", "y\n", REFUSED, lambda: self.put(key, "mended"))
+            self.assertRegex(said.split("Type yes")[1], f"(?s){key}.*nothing was changed")
+        said = self.ctl(f"undo {bad} -y", REFUSED)
+        self.assertRegex(said, f"/c/a was changed since, in revision {bad + 1} .* from 127")
+        self.assertEqual(self.held("/c/"), {"a": b"mended", "unseen": b"mended"})
+        self.paste(self.offered("later changes too", said))
+        self.assertEqual(self.held("/c/"), {"a": b"good", "unseen": b"mended"})
+
+    def test_leases_are_left_alone(self) -> None:
+        dead, live = (self.call("lease/grant", TTL=600)["ID"] for _ in range(2))
+        self.put("/s/lock", "held", lease=dead)
+        then = self.put("/s/plain", "old")
+        self.call("lease/revoke", ID=dead)
+        self.put("/s/service", "up", lease=live)
+        self.put("/s/plain", "new")
+        self.assertRegex(self.ctl("history /s/"), "(?s)with a lease.*end of a lease")
+        self.assertIn("Left alone: 2 keys with a lease", self.ctl(f"rollback /s/ --to {then} -y"))
+        self.assertEqual(self.held("/s/"), {"plain": b"old", "service": b"up"})
+
+    def test_large_values_and_bytes_that_are_no_text(self) -> None:
+        half, blob = "x" * (MIB // 2), bytes(range(256)) * 4096
+        self.put("/v/blob", blob)
+        then, before = self.put("/v/line", f"{half}old{half}"), self.held("/v/")
+        self.put("/v/blob", "text")
+        self.put("/v/line", f"{half}new{half}")
+        self.put("/v/lines", "line\n" * (MIB // 5))
+        said = self.ctl(f"rollback /v/ --to {then} -y")
+        self.assertLess(len(said), 4000)
+        for words in (hashlib.sha256(blob).hexdigest(), "xnewx", "xoldx", "more lines]"):
+            self.assertIn(words, said)
+        self.assertEqual(self.held("/v/"), before)
+
+    def test_anybodys_text_stays_text_and_every_line_can_be_pasted(self) -> None:
+        hostile = "\x1b[2J\x9b\u202e\r\n<img src=x onerror=alert(1)>"
+        for prefix in (f"/{hostile}/", "/it's $(touch made) `x` \\ *!/", "--yes", "-", "++", "~", "status"):
+            with self.subTest(ascii(prefix)):
+                then, word = self.put(prefix + "k", "good"), shlex.quote(prefix)
+                self.ctl(f"put --why {shlex.quote(hostile)} -- {shlex.quote(prefix + 'k')} {shlex.quote(hostile)}")
+                shown = ""
+                for line in ("history", "-w json history", f"diff {then} now", f"rollback --to {then} -y"):
+                    shown += self.ctl(f"{line} -- {word}") + self.said
+                self.assertIn(r"\x1b[2J\xc2\x9b\xe2\x80\xae\x0d\x0a<img src=x onerror=alert(1)>", shown)
+                self.assertEqual({c for c in shown if unicodedata.category(c)[0] == "C"}, {"\n"})
+                self.assertEqual(self.held(prefix + "k"), {"": b"good"})
+                self.paste(self.offered("To take it back", shown))
+                self.assertEqual(self.held(prefix + "k"), {"": hostile.encode()})
+        self.assertFalse((self.folder / "made").exists())
+
+    def test_a_user_of_one_prefix(self) -> None:
+        then = self.put("/theirs/k", "old")
+        theirs = self.put("/theirs/k", "private")
+        for line in ("user add root:sesame-r", "user add deploy:sesame-d", "role add app", "user grant-role deploy app",
+                     "role grant-permission app readwrite /app/ --prefix", "auth enable", f"{DEPLOY} put /app/k 1"):
+            self.ctl(line)
+        self.write("password", b"sesame-d")
+        said = self.ctl(f"--endpoints {self.endpoints} --user deploy --password-file password "
+                        f"rollback /app/ --to {then} -y", ENDPOINTS=self.address())
+        back = self.offered("To take it back", said)
+        self.assertIn(f"--endpoints {self.endpoints} --user deploy --password-file password undo", back)
+        self.paste(back)
+        self.assertEqual([(one["note"]["kind"], one["note"]["user"])
+                          for one in self.json(f"{DEPLOY} history /app/")["revisions"]],
+                         [("undo", "deploy"), ("rollback", "deploy"), ("write", "deploy")])
+        self.assertIn("  by deploy  ", self.ctl(f"{ROOT} history"))
+        self.assertIn("--user deploy undo", self.ctl(f"{DEPLOY} rollback /app/ --to {then} -y"))
+        self.ctl(f"{DEPLOY} accept /app/")
+        self.assertNotIn("denied", self.ctl(f"{DEPLOY} status"))
+        for line in ("history", "history /theirs/", f"diff {then} /theirs/", f"rollback /theirs/ --to {then} -y",
+                     f"rollback /app --to {then} -y", f"undo {theirs} -y", "accept /theirs/"):
+            said = self.ctl(f"{DEPLOY} {line}", REFUSED)
+            self.assertIn("permission denied", said)
+            self.assertNotIn("private", said)
+        self.assertIn("--user NAME", self.ctl("history /app/", REFUSED))
+        self.assertIn("authentication failed", self.ctl("--user deploy:sesame-x history /app/", REFUSED))
+
+
+class Elsewhere(Changes):
+    def test_the_survivor_of_three_tells_the_history_and_its_age(self) -> None:
+        self.serve(3)
+        then = self.put("/k", "good")
+        self.put("/k", "bad")
+        self.ctl("history")
+        self.assertNotIn("quorum", self.said)
+        for member in self.members[:2]:
+            member.kill()
+            member.wait()
+        for line, words in (("history", "(4 -> 3 bytes)"), (f"diff {then}", "+bad"),
+                            (f"rollback /k --to {then} --dry-run", "+good")):
+            self.assertIn(words, self.ctl(line))
+            self.assertRegex(self.said, r"no quorum.* age=\d")
+        for line in (f"rollback /k --to {then} -y", "accept /k"):
+            self.assertIn("no leader", self.ctl(f"{line} --timeout 1s", UNAVAILABLE))
+
+    def test_an_etcd_is_named_and_passed_over(self) -> None:
+        etcd = self.serve(program="etcd")
+        for line in ("history", "diff 1", "rollback /k --to 1 -y", "undo 1 -y", "accept /k"):
+            self.assertIn("it is an etcd", self.ctl(line, REFUSED))
+        self.ctl("put k v --why unheard")
+        self.assertEqual((len(self.ctl("status").splitlines()), self.said), (2, ""))
+        self.endpoints = f"{etcd},{self.address()},{self.serve()}"
+        self.ctl(f"undo {self.put('/k', 'v')} -y")
+        self.assertEqual(self.held("/k"), {})
+
+    def test_with_tls(self) -> None:
+        self.serve(program="holdfastd --auto-tls", scheme="https")
+        self.assertIn("certificate", self.ctl("history", UNAVAILABLE))
+        self.ctl("--insecure-skip-tls-verify put /k v --why secured")
+        self.paste(self.offered("To take it back", self.ctl("--insecure-skip-tls-verify undo 2 -y")))
+        self.assertRegex(self.ctl("--insecure-skip-tls-verify history"), "(?s)undo of 3.*undo of 2.*why: secured")
+
+    def test_through_an_agent(self) -> None:
+        place = self.address()
+        self.write("agent.json", json.dumps({"endpoints": [self.serve()], "listen": [{"address": place}],
+                                             "disk_dir": str(self.folder / "disk"),
+                                             "prefixes": [{"prefix": "/c/"}]}).encode())
+        agent = self.spawn("holdfast-agent --config agent.json")
+        read_until(agent.stderr.fileno(), "ready to serve")
+        self.endpoints = place
+        self.ctl("put /c/k v --why 'größer'")
+        self.ctl("undo 2 -y")
+        self.assertRegex(self.ctl("history /c/"), "(?s)undo of 2.*why: größer")
+
+    def test_wrong_usage_names_its_cause(self) -> None:
+        for line, words in {
+            "rollback /k": "needs --to", "rollback --to 5": "PREFIX", "rollback /k --to now": "nothing to go back to",
+            "rollback /k --to '2025-11-18 11:20'": "no zone", "rollback /k --to 10m ago": "in quotes",
+            "rollback /k --to 5 --resume": "excludes", "rollback /k --abandon --dry-run": "excludes",
+            "rollback '' --one-key --to 5": "key is missing", "undo 0": "out of range", "undo 10m": "whole number",
+            "diff /k": "no revision and no time", "diff 5 nwo": "diff FROM now PREFIX", "diff 5 2025/11/18": "no time",
+            "history --limit 1001": "1 to 1000", "accept": "PREFIX", f"put k v --why {'ö' * 129}": "258 bytes",
+            "del k --why \udcff": "UTF-8", "undo 5 -y --why --dry-run": "no text", "undo 5 --why= /k": "it is empty",
+        }.items():
+            with self.subTest(ascii(line)):
+                self.assertIn(words, self.ctl(line, USAGE))
+        for line in ("history", "undo 5 -y", "accept /k"):
+            self.assertIn("no endpoint could answer", self.ctl(line, UNAVAILABLE))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,67 @@
+// The reason of a write, from the library to the wire. changes_test.py finds it in the history.
+#include <memory>
+#include <set>
+#include <string>
+#include <vector>
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include "holdfast/client.h"
+#include "tests/client/fake_server.h"
+
+namespace holdfast {
+namespace {
+
+class WhyTest : public testing::Test {
+ protected:
+  // Of each write that came; "none" if it had no such metadata.
+  std::vector<std::string> Sent(const std::string& key) const {
+    std::vector<std::string> all;
+    for (const test::Seen& seen : server_.seen()) {
+      if (seen.method.starts_with("Session")) continue;
+      all.push_back(seen.metadata.contains(key) ? seen.metadata.at(key) : "none");
+    }
+    return all;
+  }
+
+  test::FakeServer server_{test::FakeServer::Sessions::kYes};
+  const std::unique_ptr<Client> client_ =
+      Client::Open({.endpoints = {server_.endpoint()}, .retry = {.max_attempts = 2}}).value();
+};
+
+TEST_F(WhyTest, EveryKindOfWriteCarriesItEncoded) {
+  EXPECT_TRUE(client_->Put("k", "v", WriteOptions().Why("new limits")).ok());
+  EXPECT_TRUE(client_->Delete("k", {.why = " 100% "}).ok());
+  EXPECT_TRUE(client_->DeletePrefix("k", {.why = "ö\n\x7f~"}).ok());
+  EXPECT_TRUE(client_->Commit(Txn().Then({Op::Put("k", "v")}), {.why = " "}).ok());
+  EXPECT_TRUE(client_->Put("k", "v").ok());
+  EXPECT_THAT(Sent("holdfast-why"),
+              testing::ElementsAre("new limits", "%20100%25%20", "%C3%B6%0A%7F~", "%20", "none"));
+}
+
+TEST_F(WhyTest, OneThatTheHistoryCannotKeepIsNotSent) {
+  for (const std::string& why : {std::string(kWhyBytesMax + 1, 'x'), std::string("\xff")}) {
+    EXPECT_TRUE(absl::IsInvalidArgument(client_->Put("k", "v", {.why = why}).status()));
+  }
+  EXPECT_EQ(server_.calls(), 0);
+  EXPECT_TRUE(client_->Put("k", "v", {.why = std::string(kWhyBytesMax, 'x')}).ok());
+}
+
+TEST_F(WhyTest, ItGoesWithEveryTryUnderOneStamp) {
+  server_.SetHandler([](const test::Seen& seen) {
+    return seen.method == "Put"
+               ? test::Answer::Error(grpc::StatusCode::UNAVAILABLE, "Socket closed")
+               : test::Answer::Ok();
+  });
+  const absl::Status unknown = client_->Put("k", "v", {.why = "once"}).status();
+  ASSERT_TRUE(MaybeCommitted(unknown)) << unknown;
+  server_.Always(test::Answer::Ok());
+  EXPECT_TRUE(client_->Resolve(unknown).ok());
+  EXPECT_THAT(Sent("holdfast-why"), testing::ElementsAre("once", "once", "once"));
+  const std::vector<std::string> stamps = Sent("holdfast-session");
+  EXPECT_THAT(std::set(stamps.begin(), stamps.end()), testing::ElementsAre(testing::Ne("none")));
+}
+
+}  // namespace
+}  // namespace holdfast
