@@ -176,6 +176,7 @@ ExitCode Restoration::Carry() {
   v1::RestoreRequest request = PlannedRequest();
   if (args_.resume) request.set_resume(true);
   request.set_resume_to(plan_.to_revision());
+  request.set_resume_to(plan_.to_revision());
   request.set_why(common_.why);
   request.set_seen_revision(args_.yes ? 0 : plan_.header().revision());
   LastWords last_words(InterruptedText());

@@ -48,7 +48,9 @@ bool IsMarkKey(std::string_view key) {
 }
 
 std::string AcceptedKey(std::string_view prefix) { return std::string(kAccepted).append(prefix); }
-std::string AcceptedOnlyKey(int64_t number) { return fmt::format("{}{}", kAcceptedOnly, number); }
+std::string AcceptedOnlyKey(int64_t planned_at_revision) {
+  return fmt::format("{}{}", kAcceptedOnly, planned_at_revision);
+}
 std::string RepairKey(std::string_view prefix) { return std::string(kRepair).append(prefix); }
 
 std::string EncodeMark(const google::protobuf::Message& mark) {
@@ -67,7 +69,7 @@ absl::StatusOr<std::vector<AcceptanceMark>> ReadAcceptances(const storage::MvccS
       if (kind == kAccepted) {
         // Who may write this key must not speak for another prefix.
         if (record.key != AcceptedKey(acceptance.prefix())) return;
-      } else if (acceptance.first_revision() == 0) {
+      } else {
         acceptance.set_first_revision(record.mod_revision);
       }
       marks.push_back({record.key, std::move(acceptance)});

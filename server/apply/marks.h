@@ -2,7 +2,7 @@
 // replicated, backed up, and readable by any client and without a quorum.
 //
 //   holdfast/accepted/PREFIX    an Acceptance of all that happened below PREFIX
-//   holdfast/accepted-only/N    an Acceptance of an undo's own revisions; N makes the key unique
+//   holdfast/accepted-only/N    an Acceptance of one revision of a rollback or an undo
 //   holdfast/repair/PREFIX      a Repair: a rollback in parts that is not finished
 //
 // Nothing reserves these keys: a value that a member did not write is passed over.
@@ -30,11 +30,10 @@ inline constexpr size_t kRepairsMax = 64;
 
 bool IsMarkKey(std::string_view key);
 std::string AcceptedKey(std::string_view prefix);
-std::string AcceptedOnlyKey(int64_t number);
+std::string AcceptedOnlyKey(int64_t planned_at_revision);
 std::string RepairKey(std::string_view prefix);
 
-// A `first_revision` of 0 stands for the revision that writes the mark, which its author cannot
-// know; but not under AcceptedKey.
+// Without the revision that writes it, which its author cannot know: that is the key's.
 std::string EncodeMark(const google::protobuf::Message& mark);
 
 struct AcceptanceMark {

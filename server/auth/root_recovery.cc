@@ -103,7 +103,9 @@ std::string RootRecovery::Cast(const auth::v1::Change& vote) {
   // Auth G3: a request that is refused raises no level.
   absl::Status status = ChangeAuth(vote, 0, &trial).status();
   // Auth G1: whoever has lost root's password cannot remove a dead member.
-  if (status.ok()) status = errands_.RaiseLevel(Consent::kMajority);
+  if (status.ok() && host_.machine->level() < kUpkeepLevel) {
+    status = errands_.RaiseLevel(Consent::kMajority);
+  }
   if (!status.ok()) return AnswerOf(base::kRecoveryRefused, base::Message(status));
 
   status = errands_.Propose(vote);

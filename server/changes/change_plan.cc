@@ -73,9 +73,9 @@ class RestorePlanner {
   void AddWrite(const ChangedKey& changed);
   absl::Status TellOfTarget();
   absl::Status AddRepairMark();
-  absl::Status AddLastMarks();
-
-  bool Writes() const { return !plan_.txn.success().empty(); }
+  absl::Status AddOwnAcceptance();
+  // The unfinished one that this goes on with, or takes the place of.
+  const RepairMark* OwnMark() const;
 
   Search* const search_;
   const PlanTerms& terms_;
@@ -103,15 +103,26 @@ absl::StatusOr<ChangePlan> RestorePlanner::Run() {
   absl::Status status =
       ForEachChangedKey(search_, scope_, task_.to_revision(), newer, task_.next_key(),
                         [this](const ChangedKey& changed) { return LookAt(changed); });
-  if (status.ok()) status = TellOfTarget();
   if (!status.ok()) return status;
+  const RepairMark* const mark = OwnMark();
+  // Also if its first call is sent again.
+  if (mark != nullptr && !mark->repair.lost() && mark->repair.undo() == task_.undo() &&
+      mark->repair.to_revision() == task_.to_revision()) {
+    task_.set_first_revision(mark->repair.first_revision());
+  }
+  if (status = TellOfTarget(); !status.ok()) return status;
   if (request_.dry_run()) {
-    // The last part of one that is resumed is written even if it has no keys.
-    response_->set_parts(request_.resume() ? std::max<int64_t>(parts_, 1) : parts_);
+    // The mark has to go, even if no key is left.
+    response_->set_parts(std::max<int64_t>(parts_, mark != nullptr ? 1 : 0));
     return ChangePlan();
   }
-  status = next_key_.empty() ? AddLastMarks() : AddRepairMark();
+  status = AddOwnAcceptance();
+  if (status.ok() && !next_key_.empty()) status = AddRepairMark();
   if (!status.ok()) return status;
+  if (next_key_.empty() && mark != nullptr) {
+    RequireUnchanged(RepairKey(mark->repair.prefix()), mark->mod_revision, &plan_.txn);
+    AddDelete(RepairKey(mark->repair.prefix()), &plan_.txn);
+  }
   plan_.note.set_kind(task_.undo() ? Note::UNDO : Note::ROLLBACK);
   plan_.note.set_revision(task_.undo() ? newer : task_.to_revision());
   plan_.note.set_why(task_.why());
@@ -135,6 +146,11 @@ absl::Status RestorePlanner::ChooseTask() {
 }
 
 absl::Status RestorePlanner::ChooseUndo() {
+  // Else "denied" and "nothing to do" would spell out the names of keys, letter by letter.
+  if (!scope_.prefix().empty()) {
+    absl::Status verdict = terms_.rights->OverKeys(Use::kRead, scope_.span());
+    if (!verdict.ok()) return verdict;
+  }
   const int64_t revision = request_.undo();
   if (absl::Status status = CheckReadable(search_->state(), revision); !status.ok()) return status;
   if (!CheckReadable(search_->state(), revision - 1).ok()) {
@@ -149,6 +165,12 @@ absl::Status RestorePlanner::ChooseUndo() {
 absl::Status RestorePlanner::ChooseResumed() {
   const RepairMark* const mark = FindRepair(repairs_, scope_.prefix());
   if (mark == nullptr) return NoRepair(scope_.prefix());
+  if (request_.resume_to() != 0 && request_.resume_to() != mark->repair.to_revision()) {
+    return absl::AbortedError(fmt::format(
+        "holdfast: another rollback of '{}', to revision {}, has taken this one's place {}",
+        base::Legible(scope_.prefix()), mark->repair.to_revision(),
+        DescribeRevision(search_->view(), mark->repair.first_revision())));
+  }
   if (mark->repair.lost()) {
     return absl::OutOfRangeError(
         fmt::format("holdfast: the rollback of '{}' cannot be finished, for revision {} is "
@@ -278,8 +300,7 @@ absl::Status RestorePlanner::AddRepairMark() {
     if (!verdict.ok()) return verdict;  // it could not be resumed
   }
   const RepairMark* const mark = FindRepair(repairs_, task_.prefix());
-  if (mark != nullptr && request_.has_undo() &&
-      !(mark->repair.undo() && mark->repair.to_revision() == task_.to_revision())) {
+  if (mark != OwnMark()) {
     return absl::FailedPreconditionError(
         fmt::format("holdfast: a rollback of '{}' is unfinished; nothing was written: resume or "
                     "abandon it first",
@@ -290,34 +311,38 @@ absl::Status RestorePlanner::AddRepairMark() {
         "holdfast: {} rollbacks are unfinished; nothing was written: resume or abandon some",
         repairs_.size()));
   }
-  task_.set_next_key(next_key_);
+  // Keys that are done are not written twice, so an earlier key will do for a very long one.
+  task_.set_next_key(next_key_.substr(0, kChangePrefixBytesMax));
   task_.set_at_ms(absl::ToUnixMillis(terms_.now));
   const std::string key = RepairKey(task_.prefix());
-  if (mark != nullptr) RequireUnchanged(key, mark->mod_revision, &plan_.txn);
+  if (absl::Status status = RequireAsInView(search_->view(), key, &plan_.txn); !status.ok()) {
+    return status;
+  }
   AddPut(key, EncodeMark(task_), &plan_.txn);
   *response_->mutable_unfinished() = task_;
   return absl::OkStatus();
 }
 
-absl::Status RestorePlanner::AddLastMarks() {
-  // A whole rollback of the prefix leaves nothing of an earlier one to finish.
-  const bool whole = !task_.undo() && !scope_.one_key();
-  const RepairMark* mark =
-      whole || request_.resume() ? FindRepair(repairs_, scope_.prefix()) : nullptr;
-  if (mark != nullptr) {
-    RequireUnchanged(RepairKey(scope_.prefix()), mark->mod_revision, &plan_.txn);
-    AddDelete(RepairKey(scope_.prefix()), &plan_.txn);
-  }
-  if (!Writes()) return absl::OkStatus();
-  // Changes K1: only who has put a whole prefix in order speaks for all that happened to it.
+const RepairMark* RestorePlanner::OwnMark() const {
+  if (scope_.one_key()) return nullptr;
+  if (!request_.has_undo()) return FindRepair(repairs_, scope_.prefix());
+  const RepairMark* const mark = common_.has_value() ? FindRepair(repairs_, *common_) : nullptr;
+  const bool same =
+      mark != nullptr && mark->repair.undo() && mark->repair.to_revision() == task_.to_revision();
+  return same ? mark : nullptr;
+}
+
+// Changes K1: of this revision alone. What came before it is what is being taken back, and what
+// others write meanwhile nobody has looked at.
+absl::Status RestorePlanner::AddOwnAcceptance() {
+  if (plan_.txn.success().empty()) return absl::OkStatus();
   v1::Acceptance acceptance;
   acceptance.set_incarnation(terms_.incarnation);
-  acceptance.set_prefix(whole || request_.resume() ? scope_.prefix() : *common_);
-  if (!whole) acceptance.set_first_revision(task_.first_revision());
-  const std::string key =
-      whole ? AcceptedKey(scope_.prefix()) : AcceptedOnlyKey(search_->state().revision);
-  if (!whole) RequireUnchanged(key, 0, &plan_.txn);  // two that begin at once take turns
-  return AddAcceptance(search_->view(), key, acceptance, &plan_.txn);
+  acceptance.set_prefix(*common_);
+  const std::string key = AcceptedOnlyKey(search_->state().revision);
+  // Two that begin at once take turns.
+  const absl::Status status = RequireAsInView(search_->view(), key, &plan_.txn);
+  return status.ok() ? AddAcceptance(search_->view(), key, acceptance, &plan_.txn) : status;
 }
 
 }  // namespace

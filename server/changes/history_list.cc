@@ -130,6 +130,29 @@ void CollectFromKeys(Search* search, const KeyScope& scope, int64_t before,
   }));
 }
 
+// An accept and an abandon change no key of the prefix. Their marks stand for them.
+void CollectMarks(Search* search, const KeyScope& scope, int64_t before, NewestRevisions* newest) {
+  const storage::MvccStore::View& view = search->view();
+  const auto collect = [&](const std::string& marks, command::v1::Note::Kind kind) {
+    const auto add = [&](const EventView& event) {
+      // The accept that pushes an old mark out is of another prefix.
+      if (event.revision < before && event.is_delete == (kind == command::v1::Note::ABANDON)) {
+        const auto note = NoteAt(view, event.revision);
+        if (!search->Keep(note.status())) return false;
+        if (note->has_value() && (*note)->kind() == kind) newest->Add(event);
+      }
+      return event.revision > newest->floor() && search->Step();
+    };
+    search->Keep(view.ScanChanged(KeyScope(marks, false).span(), newest->floor(),
+                                  [&](std::string_view key, int64_t /*revision*/) {
+                                    return search->Keep(
+                                        view.ScanKeyHistory(key, newest->floor(), add));
+                                  }));
+  };
+  collect(AcceptedKey(scope.prefix()), command::v1::Note::ACCEPT);
+  collect(RepairKey(scope.prefix()), command::v1::Note::ABANDON);
+}
+
 absl::Status CheckNumber(std::string_view name, int64_t number, int64_t max) {
   if (number >= 0 && number <= max) return absl::OkStatus();
   return absl::InvalidArgumentError(
@@ -149,8 +172,10 @@ absl::Status ListHistory(Search* search, const v1::HistoryRequest& request,
                          request.keys() != 0 ? request.keys() : kHistoryDefaultKeys);
   int64_t before = search->state().revision + 1;
   if (request.before() != 0) before = std::min(before, request.before());
-  if (!scope.one_key()) before = CollectFromHistory(search, scope, before, &newest);
-  if (before != 0) CollectFromKeys(search, scope, before, &newest);
+  const int64_t rest =
+      scope.one_key() ? before : CollectFromHistory(search, scope, before, &newest);
+  if (rest != 0) CollectFromKeys(search, scope, rest, &newest);
+  if (!scope.one_key()) CollectMarks(search, scope, before, &newest);
   if (!search->status().ok()) return search->status();
 
   newest.Fill(response);

@@ -21,6 +21,13 @@ void RequireUnchanged(std::string_view key, int64_t mod_revision, etcdserverpb::
   compare->set_mod_revision(mod_revision);
 }
 
+absl::Status RequireAsInView(const storage::MvccStore::View& view, std::string_view key,
+                             etcdserverpb::TxnRequest* txn) {
+  const auto found = view.Get(key);
+  if (found.ok()) RequireUnchanged(key, found->has_value() ? (*found)->mod_revision : 0, txn);
+  return found.status();
+}
+
 absl::Status AddAcceptance(const storage::MvccStore::View& view, const std::string& key,
                            const v1::Acceptance& acceptance, etcdserverpb::TxnRequest* txn) {
   const auto marks = ReadAcceptances(view);

@@ -19,6 +19,9 @@ void AddPut(std::string_view key, std::string_view value, etcdserverpb::TxnReque
 void AddDelete(std::string_view key, etcdserverpb::TxnRequest* txn);
 // `mod_revision` 0: there is no such key.
 void RequireUnchanged(std::string_view key, int64_t mod_revision, etcdserverpb::TxnRequest* txn);
+// The same, of whatever the key holds. Errors: the disk's.
+absl::Status RequireAsInView(const storage::MvccStore::View& view, std::string_view key,
+                             etcdserverpb::TxnRequest* txn);
 
 // Puts it under `key`, and deletes the oldest ones that are beyond kAcceptancesMax then. Errors:
 // the disk's.

@@ -130,17 +130,36 @@ TEST_F(ChangePlans, AnUndoNamesWhatWasChangedSince) {
   EXPECT_EQ(Restore("undo: 3").value().revision(), 0);  // as after an unknown outcome
 }
 
-TEST_F(ChangePlans, ARollbackAcceptsItsPrefixAndAnUndoOnlyItself) {
+TEST_F(ChangePlans, AnAcceptSpeaksForItsPrefixAndARollbackOnlyForItself) {
   Put("a/x/1", "1");
   Put("a/x/1", "2");
   ASSERT_TRUE(Restore("undo: 3").ok());
-  ASSERT_TRUE(Restore("prefix: 'a/x/1' one_key: true to { revision: 3 }").ok());
-  ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 2 }").ok());
+  ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 3 }").ok());
   ASSERT_TRUE(Accept("b/").ok());
-  EXPECT_THAT(Accepted(), ElementsAre("b/ 0..7", "a/ 0..6", "a/x/1 5..5", "a/x/1 4..4"));
+  EXPECT_THAT(Accepted(), ElementsAre("b/ 0..6", "a/x/1 5..5", "a/x/1 4..4"));
   // Marks are never taken back.
   ASSERT_TRUE(Restore("to { revision: 1 }").ok());
-  EXPECT_EQ(Accepted().size(), 5);
+  EXPECT_EQ(Accepted().size(), 4);
+}
+
+TEST_F(ChangePlans, AcceptsAndAbandonsStandInTheHistoryOfTheirPrefix) {
+  PutThree();
+  ASSERT_TRUE(Accept("a/").ok());
+  ASSERT_TRUE(Accept("b/").ok());
+  ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 1 } in_parts: true").ok());
+  ASSERT_TRUE(Abandon("a/").ok());
+  ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 2 }").ok());
+  const auto listed = [this](const std::string& request) {
+    const v1::HistoryResponse history = History(Parse<v1::HistoryRequest>(request)).value();
+    std::string all;
+    for (const v1::Revision& one : history.revisions()) {
+      all += fmt::format("{} {} {}; ", one.revision(), one.count(), one.keys(0).key());
+    }
+    return history.more() ? all + "more" : all;
+  };
+  EXPECT_EQ(listed("prefix: 'a/'"),
+            "7 1 a/1; 6 1 holdfast/repair/a/; 5 1 a/1; 3 1 holdfast/accepted/a/; 2 3 a/1; ");
+  EXPECT_EQ(listed("prefix: 'a/' before: 6 limit: 2"), "5 1 a/1; 3 1 holdfast/accepted/a/; more");
 }
 
 TEST_F(ChangePlans, TheOldestAcceptancesGoAndForeignKeysArePassedOver) {
@@ -152,7 +171,7 @@ TEST_F(ChangePlans, TheOldestAcceptancesGoAndForeignKeysArePassedOver) {
   EXPECT_EQ(all.back(), "3 0..7");
 }
 
-TEST_F(ChangePlans, PartsNeedConsentAndAreAcceptedOnlyAtTheEnd) {
+TEST_F(ChangePlans, PartsNeedConsentAndExcuseNothingBetweenThem) {
   PutThree();
   ExpectNothingDone("undo: 2", StatusCode::kFailedPrecondition, "this takes 3 revisions");
   ASSERT_EQ(Restore("undo: 2 in_parts: true why: 'typo'").value().unfinished().prefix(), "a/");
@@ -161,12 +180,46 @@ TEST_F(ChangePlans, PartsNeedConsentAndAreAcceptedOnlyAtTheEnd) {
   const ChangePlan second = Planned("prefix: 'a/' resume: true");
   EXPECT_TRUE(Write(second).value());
   EXPECT_FALSE(Write(second).value());
-  EXPECT_THAT(Accepted(), ElementsAre());
+  Put("a/1", "pushed again");
   EXPECT_FALSE(Restore("prefix: 'a/' resume: true").value().has_unfinished());
-  EXPECT_THAT(Accepted(), ElementsAre("a/ 3..5"));
+  EXPECT_THAT(Accepted(), ElementsAre("a/3 6..6", "a/ 4..4", "a/ 3..3"));
   const command::v1::Note note = History({}).value().revisions(0).note();
   EXPECT_EQ(fmt::format("{} {}", note.why(), note.revision()), "typo 2");
   ExpectNothingDone("prefix: 'a/' resume: true", StatusCode::kFailedPrecondition, "no rollback of");
+}
+
+TEST_F(ChangePlans, AFirstCallThatIsSentAgainGoesOnAndLeavesNoMark) {
+  for (const char* request : {"undo: 2", "prefix: 'a/' to { revision: 1 }"}) {
+    PutThree();
+    const int64_t first = revision() + 1;
+    for (int part = 0; part < 3; ++part) {
+      const auto done = Restore(fmt::format("{} in_parts: true force: true", request));
+      EXPECT_EQ(done.value().first_revision(), first);
+      EXPECT_EQ(Repairs().size(), part < 2 ? 1 : 0);
+    }
+  }
+}
+
+TEST_F(ChangePlans, NobodyFinishesAnothersRollbackForHisOwn) {
+  PutThree();
+  Run("txn { success { request_put { key: 'a/4' } } success { request_put { key: 'a/5' } } }");
+  const ChangePlan at_once = Planned("undo: 2 in_parts: true");
+  Put("elsewhere", "");
+  ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 2 } in_parts: true").ok());
+  EXPECT_FALSE(Write(at_once).value());
+  ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 1 } in_parts: true").ok());
+  ExpectNothingDone("prefix: 'a/' resume: true resume_to: 2", StatusCode::kAborted,
+                    "to revision 1, has taken this one's place at revision 6");
+}
+
+TEST_F(ChangePlans, VeryLongKeysMakeNoLargeMark) {
+  for (const char* end : {"1", "2", "3"}) Put(std::string(100'000, 'k') + end, "");
+  limits.part_keys = 1;
+  ASSERT_TRUE(Restore("to { revision: 1 } in_parts: true").ok());
+  EXPECT_EQ(Repairs().at(0).repair.next_key().size(), kChangePrefixBytesMax);
+  EXPECT_TRUE(Restore("resume: true").value().has_unfinished());
+  EXPECT_FALSE(Restore("resume: true").value().has_unfinished());
+  EXPECT_TRUE(contents().empty());
 }
 
 TEST_F(ChangePlans, BytesEndAPartAndALargerValueGoesAlone) {
@@ -193,6 +246,7 @@ TEST_F(ChangePlans, ARollbackThatACompactionHasPassedIsLostAndSaysSo) {
 TEST_F(ChangePlans, AWholeRollbackTakesThePlaceOfAnUnfinishedOne) {
   PutThree();
   ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 1 } in_parts: true").ok());
+  EXPECT_EQ(Restore("prefix: 'a/' to { revision: 3 } dry_run: true").value().parts(), 1);
   ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 2 }").ok());
   EXPECT_TRUE(Repairs().empty());
   EXPECT_EQ(contents().size(), 3);
@@ -204,8 +258,9 @@ TEST_F(ChangePlans, AUserOfOnePrefixChangesAndLearnsNothingElsewhere) {
   Run("txn { success { request_put { key: 'a/k' } } success { request_put { key: 'b/secret' } } }");
   Put("b/secret", "later");
   user = "a";
-  for (const char* request : {"undo: 2", "undo: 2 dry_run: true", "to { revision: 1 }",
-                              "prefix: 'b/' resume: true", "prefix: 'a' to { revision: 1 }"}) {
+  for (const char* request :
+       {"undo: 2", "undo: 2 dry_run: true", "prefix: 'b/t' undo: 2", "to { revision: 1 }",
+        "prefix: 'b/' resume: true", "prefix: 'a' to { revision: 1 }"}) {
     ExpectNothingDone(request, StatusCode::kPermissionDenied, "permission denied");
   }
   EXPECT_TRUE(absl::IsPermissionDenied(Accept("b/")));

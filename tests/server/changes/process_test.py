@@ -80,6 +80,13 @@ class ThisRelease(ChangeCluster):
         gone = a.call("kv/deleterange", key=KEY, range_end=b64("l"))["header"]["revision"]
         self.assertEqual(change(a, "restore", undo=gone)["tally"], {"added": "2"})
 
+    def test_no_page_of_another_site_takes_anything_back(self):
+        [a] = self.found(NEW)
+        for origin, status in (("http://elsewhere.example", 403), ("null", 403), (f"http://{a.client}", 200)):
+            self.assertEqual(a.get(), "secret")
+            answer = a._request("POST", "/v3/holdfast/change/restore", '{"undo": 2}', {"Origin": origin})
+            self.assertEqual(answer[0], status)
+
     def test_the_end_of_a_lease_is_told_as_such(self):
         [a] = self.found(NEW)
         for ends in (lambda lease: a.call("lease/revoke", ID=lease),
