@@ -51,6 +51,16 @@ HttpResponse Preflight(const HttpRequest& request) {
 
 }  // namespace
 
+std::optional<HttpResponse> ScreenOwnRoutes(const HttpRequest& request) {
+  if (!request.path.starts_with("/v3/holdfast/")) return std::nullopt;
+  const std::string origin = Small(request.Header("Origin"));
+  if (origin.empty() || IsOwnOrigin(origin, request)) return std::nullopt;
+  return PlainError(
+      kForbidden, fmt::format("holdfast: pages of '{}' may not call this: a proxy has to pass the "
+                              "header Host on, and --cors needs TLS",
+                              base::Printable(origin)));
+}
+
 BrowserRules::BrowserRules(const Config& config)
     : origins_(config.cors.begin(), config.cors.end()), hosts_({"localhost"}) {
   for (const std::string& host : config.host_whitelist) hosts_.insert(NameOf(host));

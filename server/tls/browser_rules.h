@@ -33,4 +33,8 @@ class BrowserRules {
   std::set<std::string> hosts_;
 };
 
+// Page U2, for a member without TLS: only its own page may call /v3/holdfast/. etcd's routes stay
+// as open as they have always been there.
+std::optional<HttpResponse> ScreenOwnRoutes(const HttpRequest& request);
+
 }  // namespace holdfast::server
