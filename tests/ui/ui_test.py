@@ -285,7 +285,9 @@ class Writing(OwnOrigin):
         self.assertEqual(self.diff(), [" 1", "+2"])
         self.confirm("Accept", "meant")
         tab.sees("Accepted", "#said")
-        self.assertEqual(member.record("holdfast/accepted//c/")["mod_revision"], str(refused + 1))
+        tab.click("/c/", "#clients")
+        tab.sees("meant", entry(refused + 1))
+        self.assertEqual(tab.texts(entry(refused + 1) + " :is(.pill, button)"), ["accepted"])
 
     def test_an_edit_that_loses_a_race_and_then_its_answer(self):
         tab, member = self.tab, self.start()

@@ -1029,6 +1029,7 @@ const KINDS = {
 function historyEntry({scope, diffs}, {revision, note, count: all, keys = []}, newest) {
   const diff = diffs.get(revision);
   const kind = note?.kind;
+  const mark = kind === 'ACCEPT' || kind === 'ABANDON';  // it changes no key of the prefix
   const toggle = () => {
     if (!diffs.delete(revision)) {
       diffs.set(revision, new Source('holdfast/change/diff', {
@@ -1047,10 +1048,10 @@ function historyEntry({scope, diffs}, {revision, note, count: all, keys = []}, n
           writeButton('Back to here', () => restore('Roll back', {...scope, to: {revision}})),
         (!kind || kind === 'ROLLBACK' || kind === 'UNDO') &&
           writeButton('Undo', () => restore('Undo', {...scope, undo: revision})),
-        button('Diff', toggle, {'aria-expanded': String(!!diff)}))),
+        !mark && button('Diff', toggle, {'aria-expanded': String(!!diff)}))),
     note?.why && h('p', text(note.why)),
     h('small', author(note)),
-    diff?.data?.differences ? differences(diff.data) : [
+    diff?.data?.differences ? differences(diff.data) : !mark && [
       keys.map(one => changeLine(link({key: bytesOf(one.key)}, keyName(bytesOf(one.key))),
         one.existed && (one.size_before ?? '0'), !one.deleted && (one.size ?? '0'))),
       rest > 0 && h('small', `and ${count(rest, 'more key')}`),
