@@ -29,8 +29,8 @@ struct AuthArgs {
   absl::Duration max_age;
 
   bool detail = false;
-  ReadOptions consistency = ReadOptions::Linearizable().OrStale(absl::InfiniteDuration());
   bool freshness = false;
+  ReadOptions consistency = ReadOptions::Linearizable().OrStale(absl::InfiniteDuration());
 };
 
 // REQUIRES: `command` is one of the command line's, such as "user add".
