@@ -489,13 +489,17 @@ class OtherOrigin(Pages):
         self.visit_another_site()
         self.assertEqual(tab.js(f"""fetch('http://{member.client}/v3/holdfast/overview', {{method: 'POST', body: '{{}}'}})
             .then(() => 'read', () => 'refused')"""), "refused")
-        # Without a preflight the browser sends it, and only hides the answer.
-        put = json.dumps({"key": b64("k"), "value": b64("forged")})
-        self.assertEqual(tab.js(f"""fetch('http://{member.client}/v3/kv/put', {{method: 'POST', mode: 'no-cors', body: '{put}'}})
-            .then(response => response.type)"""), "opaque")
+        self.forge("holdfast/change/restore", prefix=b64("k"), to={"revision": revision})
+
+    def forge(self, path, **request):
+        """Without a preflight the browser sends it, and only hides the answer."""
+        member = self.members[0]
+        self.assertEqual(self.tab.js(f"""fetch('http://{member.client}/v3/{path}',
+            {{method: 'POST', mode: 'no-cors', body: '{json.dumps(request)}'}}).then(response => response.type)"""), "opaque")
         self.assertIsNone(member.value("k"))
 
-    def test_another_site_cannot_call_a_plain_member(self):
+    def test_another_site_cannot_roll_a_plain_member_back(self):
+        """etcd's own routes are open to it there (TLS T1)."""
         self.only_its_own_page_calls(self.start())
 
     def test_another_site_cannot_call_a_member_that_has_tls_too(self):
@@ -504,6 +508,7 @@ class OtherOrigin(Pages):
         member.start(member.program, "--auto-tls", f"--listen-client-urls=http://{member.client},https://{secure}")
         self.settle()
         self.only_its_own_page_calls(member)
+        self.forge("kv/put", key=b64("k"), value=b64("forged"))
         self.tab.send("Security.setIgnoreCertificateErrors", ignore=True)  # it has signed its own
         self.tab.go(f"https://{secure}/ui/#key=k")
         self.tab.sees("undo of", "#history")
