@@ -121,6 +121,7 @@ add_library(holdfast_drills STATIC
   drills/quorum_lost.cc
   drills/reboot.cc
   drills/registry.cc
+  drills/repair.cc
   drills/request_rate.cc
   drills/restore.cc
   drills/revoked.cc
@@ -143,7 +144,7 @@ add_library(holdfast_drills STATIC
   drills/login_site.cc
   drills/people_restart.cc
   # Other programs as services.
-  drills/etcdctl.cc
+  drills/run_program.cc
   drills/line_process.cc
   drills/june_12_agent.cc
   ${CMAKE_CURRENT_BINARY_DIR}/service_scripts.cc)

@@ -14,7 +14,7 @@
 #include "absl/strings/str_split.h"
 #include "base/strings.h"
 #include "bench/drills/auth_store.h"
-#include "bench/drills/etcdctl.h"
+#include "bench/drills/run_program.h"
 #include "bench/drills/service_scripts.h"
 #include "bench/drills/standard.h"
 

@@ -6,7 +6,7 @@
 
 #include "bench/drills/all.h"
 #include "bench/drills/auth_store.h"
-#include "bench/drills/etcdctl.h"
+#include "bench/drills/run_program.h"
 #include "bench/drills/standard.h"
 
 namespace holdfast::bench {

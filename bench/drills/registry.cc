@@ -39,6 +39,7 @@ const std::vector<DrillEntry>& AllDrills() {
        CanSetClocks},
       {21, "people-restart", "the service that logs people in is killed while every server is gone",
        PeopleAfterRestart, HasLoginService},
+      {22, "repair", "a bad set was taken, or a good one is held: one command mends all", Repair},
       {0, "june-12", "12 June 2025: the store is away for 2 h 36 min", June12},
       {0, "november-18", "18 November 2025: a poisoned file every five minutes", November18},
   };

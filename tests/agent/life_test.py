@@ -187,6 +187,18 @@ class Checks(WithStore):
         agent.reload()
         eventually(lambda: client.local("/config/").values == {KEY: "good"})
 
+    def test_accept_lets_a_set_past_the_guards_of_an_agent_and_of_mirrors_behind_it(self) -> None:
+        self.store.put_all({f"/config/many/{number}": "1" for number in range(20)})
+        agent, deaf = self.agent(), self.agent(prefix(ignore_accept=True))
+        behind = self.agent(endpoints=[agent.address])  # its mirror is the library's
+        self.store.delete("/config/many/")
+        agent.says("`holdfastctl accept /config/`")
+        deaf.says("is refused")
+        holdfastctl("--endpoints", self.member.client, "accept", "/config/", "--why", "they are retired")
+        for client in agent.client(), behind.client():
+            eventually(lambda: client.local("/config/").values == {KEY: "good"})
+        self.assertEqual(deaf.client().local(KEY).consistency, "held")
+
 
 class File(AgentTest):
     def text(self, more: str = "") -> str:

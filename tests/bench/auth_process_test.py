@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""holdfast-bench and stores with auth on: its credentials, its command `auth`, and drills 16 to 21.
+"""holdfast-bench and stores with auth on: its credentials, its command `auth`, and drills 16 to 22.
 
-auth_process_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd)
+auth_process_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd, holdfastctl)
 """
 
 import json
@@ -148,12 +148,14 @@ class Measuring(BenchTest):
 class Drills(BenchTest):
     def test_their_promises_hold(self):
         drills = ["logins --duration 2s", "logins-restart --duration 2s", "rights-too-old",
-                  "deny-users", "clocks-apart --duration 6s", "people-restart"]
+                  "deny-users", "clocks-apart --duration 6s", "people-restart", "repair"]
         # How soon is for a quiet machine to tell; that both end, other goals show.
         timed = {("rights-too-old", "its watch there ends after"),
                  ("deny-users", "its watch there ends after"),
                  ("deny-users", "its reads there end after"),
-                 ("people-restart", "time from the start to that login")}
+                 ("people-restart", "time from the start to that login"),
+                 ("repair", "holdfastctl rollback: until all 6 serve it"),
+                 ("repair", "holdfastctl accept: until all 6 serve it")}
         for done in self.together([f"drill {drill} --out ." for drill in drills]):
             with self.subTest(done.args[2]):
                 self.assertTrue(done.stdout, done.stderr)

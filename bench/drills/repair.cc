@@ -1,0 +1,212 @@
+// Drill 22: a bad set was taken, and one command takes it back; a set that guards hold is meant,
+// and one command lets it through (Changes K1).
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <functional>
+#include <utility>
+
+#include "absl/strings/str_join.h"
+#include "bench/cluster/local_cluster.h"
+#include "bench/drills/all.h"
+#include "bench/drills/features.h"
+#include "bench/drills/run_program.h"
+#include "bench/drills/server_view.h"
+#include "bench/drills/service.h"
+#include "bench/drills/standard.h"
+
+namespace holdfast::bench {
+namespace {
+
+constexpr absl::Duration kWanted = absl::Seconds(5);
+constexpr absl::Duration kPatience = absl::Seconds(20);
+constexpr absl::Duration kAskedTwice = absl::Seconds(4);  // by every mirror that is held
+// For 2 s a member answers loads from its last scan: a newcomer would see the good file first.
+constexpr absl::Duration kScanForgotten = absl::Seconds(3);
+constexpr int kEarlyServices = 4;
+constexpr int kLateServices = 2;
+constexpr int kServices = kEarlyServices + kLateServices;
+constexpr size_t kGoodBytes = 20'000;
+constexpr const char* kName = "edge";
+
+class RepairDrill {
+ public:
+  explicit RepairDrill(DrillRun& run) : run_(run) {}
+
+  absl::Status Play() {
+    for (const auto step : {&RepairDrill::Begin, &RepairDrill::Spoil, &RepairDrill::RollBack,
+                            &RepairDrill::Hold, &RepairDrill::Accept, &RepairDrill::PoisonAgain}) {
+      if (absl::Status status = (this->*step)(); !status.ok()) return status;
+    }
+    run_.timeline().End();
+    for (const auto& service : services_) service->Kill();
+    Report();
+    return absl::OkStatus();
+  }
+
+ private:
+  absl::Status Begin() {
+    auto store = DrillStore::Start(run_, {});
+    if (!store.ok()) return store.status();
+    store_ = *std::move(store);
+    if (absl::Status status = Write("good", kGoodBytes); !status.ok()) return status;
+    good_revision_ = written_;
+    run_.timeline().Begin("good");
+    return AddServices(kEarlyServices, "good");
+  }
+
+  // No guard looks at shrinking. Who starts now has never seen anything else.
+  absl::Status Spoil() {
+    run_.timeline().Begin("the file is cut", true);
+    if (absl::Status status = Write("cut", 0); !status.ok()) return status;
+    if (absl::Status status = AwaitAll("cut"); !status.ok()) return status;
+    if (absl::Status status = run_.Sleep(kScanForgotten); !status.ok()) return status;
+    return AddServices(kLateServices, "cut");
+  }
+
+  absl::Status RollBack() {
+    run_.timeline().Begin("rollback");
+    absl::Status status = Mend({"rollback", kFeaturePrefix, "--to", fmt::to_string(good_revision_),
+                                "--yes", "--why", "cut"},
+                               "good", [] {});
+    const auto refused = std::ranges::count_if(
+        services_, [](const auto& one) { return one->report().rejections > 0; });
+    run_.AddGoal("services whose guard had refused the way back", refused == kLateServices,
+                 fmt::to_string(refused),
+                 fmt::format("the {} that began with the bad set", kLateServices));
+    return status;
+  }
+
+  absl::Status Hold() {
+    run_.timeline().Begin("three times the size, and meant", true);
+    if (absl::Status status = Write("larger", 3 * kGoodBytes); !status.ok()) return status;
+    Refusals seen;
+    const absl::Status told = run_.Await("the store hears of all", kPatience, [&] {
+      seen = RefusalsSeen(store_->direct(), kName, kFeaturePrefix);
+      return seen.clients == kServices;
+    });
+    const std::string command = fmt::format("`holdfastctl accept {}`", kFeaturePrefix);
+    const bool named = seen.why.find(command) != std::string::npos;
+    run_.AddGoal("a larger file: refusals that the store knows of", told.ok() && named,
+                 fmt::format("{}, {}", seen.clients, named ? "naming the command" : seen.why),
+                 fmt::format("{}, naming the command", kServices));
+    if (absl::Status status = Ctl({"accept", std::string(kFeaturePrefix) + "rules/"}); !status.ok())
+      return status;
+    return WantHeld("after an accept of other keys: services that hold it", "good");
+  }
+
+  // On a busy prefix: the head that was accepted is gone before a mirror hears of it.
+  absl::Status Accept() {
+    run_.timeline().Begin("accept");
+    return Mend({"accept", kFeaturePrefix, "--why", "meant"}, "larger",
+                [this] { Write("larger", 3 * kGoodBytes + written_ % 100).IgnoreError(); });
+  }
+
+  absl::Status PoisonAgain() {
+    run_.timeline().Begin("a poison right behind an accept", true);
+    if (absl::Status status = Ctl({"accept", kFeaturePrefix}); !status.ok()) return status;
+    if (absl::Status status = Write("poison", 9 * kGoodBytes); !status.ok()) return status;
+    return WantHeld("a poison right behind an accept: services that hold it", "larger");
+  }
+
+  // `name` is what services tell of the file.
+  absl::Status Write(const std::string& name, size_t bytes) {
+    const auto put = store_->admin().Put(kFeatureKey, name + " " + std::string(bytes, 'x'));
+    if (put.ok()) written_ = put->token.revision;
+    return put.status();
+  }
+
+  absl::Status AddServices(int count, const std::string& file) {
+    for (int i = 0; i < count; ++i) {
+      ServiceTerms terms;
+      terms.endpoints = store_->direct();
+      terms.name = kName;
+      terms.disk_dir = store_->Directory(fmt::format("edge-{}", services_.size()));
+      terms.prefix = kFeaturePrefix;
+      terms.key = kFeatureKey;
+      Track* const track = run_.timeline().AddTrack(kName);
+      tracks_.push_back(track);
+      services_.push_back(std::make_unique<Service>(terms, track, nullptr));
+      if (absl::Status status = services_.back()->Start(); !status.ok()) return status;
+    }
+    return AwaitAll(file);
+  }
+
+  absl::Status AwaitAll(const std::string& file) const {
+    return run_.Await("all serve the file " + file, kPatience,
+                      [&] { return std::cmp_equal(Serving(file), services_.size()); });
+  }
+
+  int64_t Serving(const std::string& file) const {
+    return std::ranges::count_if(services_,
+                                 [&](const auto& one) { return one->report().value == file; });
+  }
+
+  absl::Status Ctl(std::vector<std::string> args) const {
+    args.insert(args.begin(), {BinaryBesideOwn("holdfastctl"), "--endpoints",
+                               absl::StrJoin(store_->direct(), ",")});
+    const auto said = RunProgram(std::move(args), store_->Directory("holdfastctl.out"));
+    if (said.ok()) run_.Say(*said);
+    return said.status();
+  }
+
+  // The time counts from before the command is started.
+  absl::Status Mend(const std::vector<std::string>& command, const std::string& file,
+                    const std::function<void()>& meanwhile) {
+    const int64_t from_ns = Timeline::Now();
+    if (absl::Status status = Ctl(command); !status.ok()) return status;
+    absl::Status served = run_.Await("all serve the file " + file, kPatience, [&] {
+      meanwhile();
+      return Serving(file) == kServices;
+    });
+    if (absl::IsCancelled(served)) return served;
+    const absl::Duration took = absl::Nanoseconds(Timeline::Now() - from_ns);
+    run_.AddGoal(fmt::format("holdfastctl {}: until all {} serve it", command[0], kServices),
+                 served.ok() && took <= kWanted,
+                 served.ok() ? SecondsText(absl::ToDoubleSeconds(took))
+                             : fmt::format("only {} ever do", Serving(file)),
+                 "<= 5 s");
+    return run_.Sleep(absl::Seconds(1));
+  }
+
+  absl::Status WantHeld(const std::string& what, const std::string& served) {
+    if (absl::Status status = run_.Sleep(kAskedTwice); !status.ok()) return status;
+    run_.AddGoal(what, Serving(served) == kServices, fmt::to_string(Serving(served)),
+                 fmt::to_string(kServices));
+    return absl::OkStatus();
+  }
+
+  void Report() {
+    uint64_t served = 0, offered = 0;
+    for (const auto& service : services_) {
+      const ServiceReport report = service->report();
+      served += report.served;
+      offered += report.served + report.refused + report.errors;
+    }
+    run_.AddGoal("reads served", served == offered,
+                 ShareText(100.0 * double(served) / double(offered), offered), "100 %");
+    Plot plot = run_.timeline().NewPlot("Drill 22: a repair",
+                                        "a rollback and an accept pass every service's guards");
+    PlotPanel age;
+    age.title = "Age of what was read: it grows while something newer is held";
+    age.y_label = "seconds";
+    age.lines.push_back({.name = "largest",
+                         .color = PlotColor::kBlue,
+                         .points = Track::AgeMax(tracks_, run_.timeline().end_ns())});
+    plot.panels.push_back(std::move(age));
+    run_.SetPlot(std::move(plot));
+  }
+
+  DrillRun& run_;
+  std::unique_ptr<DrillStore> store_;
+  std::vector<std::unique_ptr<Service>> services_;
+  std::vector<const Track*> tracks_;
+  uint64_t written_ = 0;  // the revision of the newest file
+  uint64_t good_revision_ = 0;
+};
+
+}  // namespace
+
+absl::Status Repair(DrillRun& run) { return RepairDrill(run).Play(); }
+
+}  // namespace holdfast::bench
