@@ -60,7 +60,7 @@ Character FirstOf(std::string_view text) {
 // Controls, blanks other than the ordinary one, marks of direction, the byte order mark. The two
 // joiners (U+200C, U+200D) belong to the spelling of some languages.
 bool IsHidden(char32_t c) {
-  return c < 0x20 || (c >= 0x7F && c <= 0xA0) || c == 0xAD || c == 0x1680 ||
+  return c < 0x20 || (c >= 0x7F && c <= 0xA0) || c == 0xAD || c == 0x61C || c == 0x1680 ||
          (c >= 0x2000 && c <= 0x200B) || c == 0x200E || c == 0x200F ||
          (c >= 0x2028 && c <= 0x202F) || (c >= 0x205F && c <= 0x206F) || c == 0x3000 || c == 0xFEFF;
 }

@@ -85,6 +85,7 @@ TEST(UserText, AMessageShowsLettersOfEveryScriptAndWhatIsHidden) {
   EXPECT_FALSE(IsUtf8("n\xE9"));
   EXPECT_EQ(Legible("a\r"), "a\\x0d");
   EXPECT_EQ(Legible("a\u00A0b"), "a\\xc2\\xa0b");
+  EXPECT_EQ(Legible("\xd8\x9c"), "\\xd8\\x9c");  // Arabic's mark of direction
   EXPECT_EQ(Legible("\uFEFF"), "\\xef\\xbb\\xbf");
   // No UTF-8: Latin-1, a torn character, one that is too long, a surrogate, one beyond the last.
   EXPECT_EQ(Legible("\xE9t\xE9"), "\\xe9t\\xe9");

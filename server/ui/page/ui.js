@@ -684,7 +684,8 @@ async function restore(verb, what) {
       return null;
     }
     // Nothing that came after the diff that was shown is overwritten.
-    const terms = {seen_revision: plan.header.revision, in_parts: true, force: force.checked, why};
+    const terms = {seen_revision: plan.header.revision, resume_to: plan.to_revision, in_parts: true,
+      force: force.checked, why};
     let keys = 0, last = '';
     const written = () => keys > 0 && `Written so far: ${count(keys, 'key')}. `;
     try {
