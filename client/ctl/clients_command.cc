@@ -12,6 +12,7 @@
 
 #include "absl/strings/escaping.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "client/ctl/admin.h"
 #include "client/ctl/remote.h"
 #include "client/endpoint.h"
@@ -39,7 +40,7 @@ absl::StatusOr<v1::ClientsResponse> AskOne(const std::string& text, const Common
   return response;
 }
 
-std::string OrDash(const std::string& text) { return text.empty() ? "-" : base::Printable(text); }
+std::string OrDash(const std::string& text) { return text.empty() ? "-" : base::Legible(text, 64); }
 
 std::string HeardAgo(const Reporter& client) {
   return fmt::format("{:.1f}s", static_cast<double>(client.heard_ms_ago()) / 1000);
@@ -57,7 +58,7 @@ std::vector<std::string> LinesOf(const Reporter& client) {
     const std::string refused = prefix.refused_revision() == 0
                                     ? "-"
                                     : fmt::format("{} ({})", prefix.refused_revision(),
-                                                  base::Printable(prefix.refused_why(), 256));
+                                                  base::Legible(prefix.refused_why(), 256));
     lines.push_back(
         fmt::format("{}, {}, {}, {}, {}, {}, {}", who,
                     prefix.prefix().empty() ? "(all keys)" : base::Printable(prefix.prefix(), 256),

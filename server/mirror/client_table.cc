@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "base/strings.h"
+#include "base/user_text.h"
 
 namespace holdfast::server {
 namespace {
@@ -25,10 +26,14 @@ void Cut(std::string* text, size_t max) {
 
 // A protobuf string must stay UTF-8, also where it was cut.
 void CutText(std::string* text, size_t max) {
+  // Before a character's first byte.
+  while (max > 0 && max < text->size() && ((*text)[max] & 0xC0) == 0x80) --max;
+  Cut(text, max);
+  // Letters of every script stay, if nothing among them is hidden.
+  if (base::Legible(*text, max) == *text) return;
   for (char& c : *text) {
     if (c < ' ' || c > '~') c = '?';
   }
-  Cut(text, max);
 }
 
 size_t LinkIndex(std::string_view link) {

@@ -85,11 +85,14 @@ TEST(ClientTable, RefusesNonsenseAndCutsWhatIsTooLong) {
   v1::ReportRequest longs = Of("a");
   longs.set_name(std::string(10'000, '\xc3'));
   longs.add_prefixes()->set_refused_why(std::string(10'000, 'y'));
+  longs.add_prefixes()->set_refused_why("Größe" + std::string(248, 'y') + "ä");
   ASSERT_TRUE(table.Take(longs, "").ok());
   v1::ClientsResponse response;
   table.Fill(&response);
   EXPECT_EQ(response.clients(0).report().name(), std::string(256, '?'));
   EXPECT_EQ(response.clients(0).report().prefixes(0).refused_why().size(), 256u);
+  EXPECT_EQ(response.clients(0).report().prefixes(1).refused_why(),
+            "Größe" + std::string(248, 'y'));
 }
 
 TEST(ClientTable, CountsPrefixesByLinkAndEachRefusalOnce) {
