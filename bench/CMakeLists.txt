@@ -169,9 +169,14 @@ target_link_libraries(holdfast_scaling PUBLIC
 add_library(holdfast_bench_write_path STATIC load/kernel_counts.cc suites/write_path.cc)
 target_link_libraries(holdfast_bench_write_path PUBLIC holdfast_scaling)
 
+# holdfast-bench changes: history, rollback, and what notes cost.
+add_library(holdfast_bench_changes STATIC suites/changes.cc suites/changes_notes.cc)
+target_link_libraries(holdfast_bench_changes PUBLIC holdfast_scaling)
+
 add_executable(holdfast-bench main.cc)
 target_link_libraries(holdfast-bench PRIVATE
-  holdfast_bench_accounts holdfast_bench_auth holdfast_bench_write_path holdfast_drills holdfast_scaling)
+  holdfast_bench_accounts holdfast_bench_auth holdfast_bench_changes
+  holdfast_bench_write_path holdfast_drills holdfast_scaling)
 add_dependencies(holdfast-bench holdfast_wall_clock)  # the drill clocks-apart
 include(GNUInstallDirs)
 install(TARGETS holdfast-bench RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT holdfast_bench)

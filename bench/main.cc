@@ -25,6 +25,7 @@
 #include "bench/suites/agent.h"
 #include "bench/suites/auth.h"
 #include "bench/suites/catchup.h"
+#include "bench/suites/changes.h"
 #include "bench/suites/client_port.h"
 #include "bench/suites/compaction.h"
 #include "bench/suites/compare.h"
@@ -191,6 +192,8 @@ absl::StatusOr<BenchReport> RunCommand(const Options& options) {
       return WritePathBench(options, cancelled);
     case Command::kAgent:
       return AgentBench(options, cancelled);
+    case Command::kChanges:
+      return ChangesBench(options, cancelled);
     case Command::kDrill:
       return RunDrills(options, cancelled);
     case Command::kStages:

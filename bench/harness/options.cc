@@ -478,11 +478,31 @@ void AddWritePath(CLI::App& app, Options& o) {
   AddTurns(command, o);
   AddParts(command, o.write_path.parts);
   command
-      ->add_option("--before", o.write_path.before,
+      ->add_option("--before", o.before,
                    "another holdfastd that takes the same turns, never with --peer-tls")
       ->type_name("PROGRAM");
   command->add_flag("!--no-counts", o.write_path.counts,
                     "leave out the passes that count context switches and system calls");
+  AddWriteOut(command, o);
+  AddClusterFlags(command, o);
+}
+
+void AddChanges(CLI::App& app, Options& o) {
+  CLI::App* command = app.add_subcommand(
+      "changes", "How long history and a rollback take, and what the notes cost a put");
+  AddParts(command, o.changes.parts);
+  command->add_option("--keys", o.changes.keys, "rollback: keys of the store")
+      ->check(CLI::Range(uint64_t{1000}, kMaxScaleKeys))
+      ->capture_default_str();
+  command->add_option("--runs", o.runs, "rollback: turns on them (default 3)");
+  command->add_option("--before", o.before, "notes: a holdfastd that keeps none")
+      ->type_name("PROGRAM");
+  command->add_option("--pairs", o.changes.pairs, "notes: pairs of clusters")
+      ->check(CLI::Range(1U, kMaxRuns))
+      ->capture_default_str();
+  command->add_option("--slices", o.changes.slices, "notes: slices of each side of a pair")
+      ->check(CLI::Range(1U, kMaxRounds))
+      ->capture_default_str();
   AddWriteOut(command, o);
   AddClusterFlags(command, o);
 }
@@ -639,7 +659,8 @@ void FillSuiteDefaults(Options& o) {
 void FillDrillDefaults(const std::string& command, Options& o) {
   if (command == "accounts") o.runs = kAccountsRuns;
   if (command == "compare" || command == "write-path" || command == "agent") o.runs = kCompareRuns;
-  if (command == "agent") o.rate = kSuiteRate;
+  if (command == "changes") o.runs = kCompareRuns;
+  if (command == "agent" || command == "changes") o.rate = kSuiteRate;
   if (command == "go-client" || command == "tls" || command == "idle") {
     o.runs = kCompareRuns;
     o.clients = kGoCalls;
@@ -657,7 +678,7 @@ void FillDefaults(Options& o) {
                  std::string("list"));
   }
   if (o.command == Command::kAuth || o.command == Command::kAccounts ||
-      o.command == Command::kAgent) {
+      o.command == Command::kAgent || o.command == Command::kChanges) {
     o.local = 3;
     o.key_space = kDefaultCompareKeys;
   }
@@ -741,6 +762,7 @@ void Declare(CLI::App& app, Options& o) {
   AddAuth(app, o);
   AddAccounts(app, o);
   AddWritePath(app, o);
+  AddChanges(app, o);
   AddAgent(app, o);
   AddDrills(app, o);
   AddStages(app, o);
@@ -792,6 +814,7 @@ ParseResult ParseCommandLine(const std::vector<std::string>& args) {
                                           {"accounts", Command::kAccounts},
                                           {"write-path", Command::kWritePath},
                                           {"agent", Command::kAgent},
+                                          {"changes", Command::kChanges},
                                           {"drill", Command::kDrill},
                                           {"stages", Command::kStages},
                                           {"model", Command::kModel}};

@@ -53,6 +53,7 @@ enum class Command {
   kAccounts,
   kWritePath,
   kAgent,
+  kChanges,
   kDrill,
   kStages,
   kModel
@@ -172,7 +173,6 @@ struct AccountsBenchOptions {
 // The goals of a put: write-path.
 struct WritePathOptions {
   std::vector<std::string> parts = {"lone", "many", "watched"};
-  std::string before;  // another holdfastd, as a side of its own
   bool counts = true;  // of context switches and system calls
 };
 
@@ -184,6 +184,14 @@ struct AgentBenchOptions {
   absl::Duration slice = absl::Milliseconds(100);
   uint64_t copy_bytes = uint64_t{10} << 20;
   std::vector<uint32_t> watches = {1'000, 10'000};
+};
+
+// History and rollback: changes.
+struct ChangesBenchOptions {
+  std::vector<std::string> parts = {"rollback", "notes"};
+  uint64_t keys = 1'000'000;  // a hundredth is rolled back, and of a tenth the history is read
+  uint32_t pairs = 10;
+  uint32_t slices = 12;  // of each side of a pair
 };
 
 inline constexpr uint32_t kMaxSimulatedClients = 20'000;
@@ -219,6 +227,7 @@ struct Options {
   int local = 0;       // members of a holdfastd cluster to be started
   int local_etcd = 0;  // members of an etcd cluster to be started
   std::string holdfastd;
+  std::string before;  // write-path, changes: another holdfastd, as a side of its own
   std::string etcd = "etcd";
   std::vector<std::string> holdfastd_args;
   std::vector<std::string> etcd_args;
@@ -277,6 +286,7 @@ struct Options {
   AccountsBenchOptions accounts;
   WritePathOptions write_path;
   AgentBenchOptions agent;
+  ChangesBenchOptions changes;
   DrillOptions drill;
   StagesOptions stages;
   ModelOptions model;

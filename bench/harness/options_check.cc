@@ -318,7 +318,7 @@ absl::Status ValidateSuite(const Options& o) {
     case Command::kWatch:
       return ValidateWatch(o);
     case Command::kWritePath:
-      if (o.local > 0 || o.write_path.before.empty()) return absl::OkStatus();
+      if (o.local > 0 || o.before.empty()) return absl::OkStatus();
       return absl::InvalidArgumentError("--before is compared with Holdfast: give --local too");
     case Command::kScale:
       return ValidateScale(o);

@@ -60,7 +60,7 @@ void EndLine(std::string& text) {
 // What starts the cluster of that side.
 Options OptionsOfSide(Options options, Side side) {
   if (side == Side::kBefore) {
-    options.holdfastd = options.write_path.before;
+    options.holdfastd = options.before;
     // It may be a release that has none; and the same program so shows what TLS costs.
     options.peer_tls = false;
   }
@@ -233,7 +233,7 @@ std::vector<Side> SidesOf(const Options& options) {
   std::vector<Side> sides;
   if (options.local > 0) sides.push_back(Side::kHoldfast);
   if (options.local_etcd > 0) sides.push_back(Side::kEtcd);
-  if (!options.write_path.before.empty()) sides.push_back(Side::kBefore);
+  if (!options.before.empty()) sides.push_back(Side::kBefore);
   return sides;
 }
 

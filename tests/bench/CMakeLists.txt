@@ -28,3 +28,7 @@ set_tests_properties(bench_write_path_test PROPERTIES LABELS process TIMEOUT 600
 add_test(NAME bench_agent_test COMMAND python3 -B
   ${CMAKE_CURRENT_SOURCE_DIR}/agent_process_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(bench_agent_test PROPERTIES LABELS process TIMEOUT 600)
+
+add_test(NAME bench_changes_test COMMAND python3 -B
+  ${CMAKE_CURRENT_SOURCE_DIR}/changes_test.py ${CMAKE_BINARY_DIR})
+set_tests_properties(bench_changes_test PROPERTIES LABELS process TIMEOUT 300)

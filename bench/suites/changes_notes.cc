@@ -1,0 +1,124 @@
+// The members' processor time for a put, over that of a holdfastd without notes.
+//
+// A shared machine drifts within seconds, so both clusters run at once, and take short slices in
+// turn. Two clusters of one program differ by more than is looked for, so each pair is new.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <array>
+#include <memory>
+#include <utility>
+
+#include "bench/harness/session.h"
+#include "bench/suites/changes.h"
+
+namespace holdfast::bench {
+namespace {
+
+constexpr double kNotesCostGoal = 1.02;
+constexpr int kNotesWarmUpSlices = 2;
+
+struct NotedLoad {
+  const char* title;
+  Api api;
+  uint32_t callers;
+  uint64_t puts;  // of a slice: about a tenth of a second
+};
+constexpr std::array<NotedLoad, 2> kNotedLoads = {{{"notes, native puts", Api::kNative, 1000, 8000},
+                                                   {"notes, unary puts", Api::kUnary, 100, 2000}}};
+
+class NotedCluster {
+ public:
+  NotedCluster(Options options, const std::atomic<bool>& cancelled)
+      : load_(std::move(options)), cancelled_(cancelled) {
+    load_.warmup = absl::ZeroDuration();
+    load_.rate = 0;
+    load_.leader_only = true;  // else the luck of who leads would decide
+  }
+
+  absl::Status Start(Side side) {
+    auto servers = OpenServers(load_, side, cancelled_);
+    if (!servers.ok()) return servers.status();
+    servers_ = *std::move(servers);
+    auto session = Session::Open(load_, servers_.endpoints, servers_.pids, cancelled_);
+    if (!session.ok()) return session.status();
+    session_ = *std::move(session);
+    return session_->Load(load_.key_space).status();
+  }
+  const std::string& version() const { return servers_.version; }
+
+  // Microseconds of all members for a put.
+  absl::StatusOr<double> Slice(const NotedLoad& load) {
+    load_.total = load.puts;
+    const CpuSample begin = TakeCpuSample(servers_.pids);
+    const auto result = session_->RunOnce(
+        {.workload = PutWorkload(), .run = runs_++, .api = load.api, .clients = load.callers});
+    if (!result.ok()) return result.status();
+    if (!result->stats.errors().empty()) {
+      return absl::UnavailableError("a put failed: " +
+                                    result->stats.errors().begin()->second.example);
+    }
+    return (TakeCpuSample(servers_.pids).servers - begin.servers) * 1e6 / double(load.puts);
+  }
+
+ private:
+  Options load_;  // the session looks at it in each run
+  const std::atomic<bool>& cancelled_;
+  Servers servers_;
+  std::unique_ptr<Session> session_;
+  uint32_t runs_ = 0;
+};
+
+// Medians, for a flush of the store falls into one slice alone.
+absl::StatusOr<std::vector<Metric>> SlicesInTurn(const NotedLoad& load, uint32_t slices,
+                                                 NotedCluster& with, NotedCluster& without) {
+  std::vector<std::vector<Metric>> rounds;
+  for (uint32_t round = 0; round < kNotesWarmUpSlices + slices; ++round) {
+    std::array<double, 2> us = {};
+    for (const uint32_t side : {round % 2, 1 - round % 2}) {
+      const auto one = (side == 0 ? with : without).Slice(load);
+      if (!one.ok()) return one.status();
+      us[side] = *one;
+    }
+    if (round < kNotesWarmUpSlices) continue;
+    rounds.push_back({{"with_to_without", "x", us[0] / us[1]},
+                      {"server_cpu_with", "us/op", us[0]},
+                      {"server_cpu_without", "us/op", us[1]}});
+  }
+  std::vector<Metric> medians;
+  for (const Spread& spread : SpreadOf(rounds)) medians.push_back(spread.median);
+  return medians;
+}
+
+}  // namespace
+
+absl::Status MeasureNotes(const Options& options, const std::atomic<bool>& cancelled,
+                          std::vector<Turn>& turns, std::vector<SuiteGoal>& goals) {
+  const uint32_t pairs = options.changes.pairs;
+  turns.resize(std::max<size_t>(turns.size(), pairs));
+  for (const NotedLoad& load : kNotedLoads) {
+    goals.push_back({.table = load.title,
+                     .metric = "with_to_without",
+                     .bound = kNotesCostGoal,
+                     .at_least = false,
+                     .turns = pairs});
+  }
+  for (uint32_t pair = 0; pair < pairs; ++pair) {
+    NotedCluster with(options, cancelled);
+    NotedCluster without(options, cancelled);
+    absl::Status status = with.Start(Side::kHoldfast);
+    if (status.ok()) status = without.Start(Side::kBefore);
+    if (!status.ok()) return status;
+    turns[pair].version = with.version();
+    for (const NotedLoad& load : kNotedLoads) {
+      auto metrics = SlicesInTurn(load, options.changes.slices, with, without);
+      if (!metrics.ok()) return metrics.status();
+      Progress(Side::kHoldfast, fmt::format("{}, pair {}: {:.3f} times", load.title, pair + 1,
+                                            metrics->front().value));
+      turns[pair].tables.push_back({load.title, *std::move(metrics)});
+    }
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace holdfast::bench
