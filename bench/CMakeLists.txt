@@ -195,6 +195,7 @@ endfunction()
 # jemalloc first, as in holdfastd.
 find_library(JEMALLOC jemalloc REQUIRED)
 holdfast_micro_bench(mvcc_bench holdfast_mvcc ${JEMALLOC} RocksDB::rocksdb-shared)
+holdfast_micro_bench(history_bench holdfast_mvcc ${JEMALLOC} RocksDB::rocksdb-shared)
 holdfast_micro_bench(apply_bench holdfast_server_request ${JEMALLOC})
 holdfast_micro_bench(log_bench holdfast_raft_log RocksDB::rocksdb-shared)
 holdfast_micro_bench(core_bench holdfast_raft)

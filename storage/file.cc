@@ -120,6 +120,12 @@ class PosixFile : public File {
     ::posix_fadvise(fd_.get(), static_cast<off_t>(offset), 0, POSIX_FADV_DONTNEED);
   }
 
+  void StartWriteBack(uint64_t offset, uint64_t bytes) override {
+    // It does not wait, so it takes no error away from the next fdatasync.
+    ::sync_file_range(fd_.get(), static_cast<off_t>(offset), static_cast<off_t>(bytes),
+                      SYNC_FILE_RANGE_WRITE);
+  }
+
  private:
   const Fd fd_;
   const std::string path_;
@@ -159,7 +165,9 @@ class PosixFs : public FileSystem {
     while (const dirent* entry = ::readdir(handle.get())) {
       struct stat st = {};
       const std::string path = dir + "/" + entry->d_name;
-      if (::stat(path.c_str(), &st) != 0) return ErrnoStatus("stat", path, errno);
+      // One that has gone meanwhile is not there.
+      if (::stat(path.c_str(), &st) != 0 && errno != ENOENT)
+        return ErrnoStatus("stat", path, errno);
       if (S_ISREG(st.st_mode)) names.emplace_back(entry->d_name);
       errno = 0;
     }
@@ -176,6 +184,11 @@ class PosixFs : public FileSystem {
 
   absl::Status Rename(const std::string& from, const std::string& to) override {
     if (::rename(from.c_str(), to.c_str()) != 0) return ErrnoStatus("rename", from, errno);
+    return absl::OkStatus();
+  }
+
+  absl::Status Link(const std::string& from, const std::string& to) override {
+    if (::link(from.c_str(), to.c_str()) != 0) return ErrnoStatus("link", from, errno);
     return absl::OkStatus();
   }
 

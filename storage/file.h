@@ -1,4 +1,5 @@
-// The little of a file system that the Raft log needs, injectable so that tests can crash it.
+// The little of a file system that the Raft log and the history's segments need, injectable so that
+// tests can crash it.
 //
 // Threads: a File may be read by many threads beside one writer; FileSystem calls come from any
 // thread, two at a time never for the same file. Ownership: callers own what Open and Lock return;
@@ -35,6 +36,8 @@ class File {
   virtual absl::StatusOr<uint64_t> WrittenEnd() const = 0;
   // Drops from the system's cache what lies at or behind `offset` and need not go to the disk.
   virtual void DropCache(uint64_t offset) const = 0;
+  // A hint: these bytes may set out for the disk now. It promises nothing.
+  virtual void StartWriteBack(uint64_t /*offset*/, uint64_t /*bytes*/) {}
 };
 
 // Held as long as the object lives, and released by the kernel when the process dies.
@@ -58,6 +61,10 @@ class FileSystem {
   virtual absl::StatusOr<std::unique_ptr<File>> Open(const std::string& path, OpenMode mode) = 0;
   // Atomic. Durable only after SyncDir, as are Remove and the creation of a file.
   virtual absl::Status Rename(const std::string& from, const std::string& to) = 0;
+  // A second name for a file. Whoever is refused makes a copy.
+  virtual absl::Status Link(const std::string& /*from*/, const std::string& /*to*/) {
+    return absl::UnimplementedError("this file system has no links");
+  }
   virtual absl::Status Remove(const std::string& path) = 0;
   virtual absl::Status SyncDir(const std::string& dir) = 0;
   // Creates the file if needed and locks it for this process alone, without waiting.

@@ -8,6 +8,9 @@ namespace {
 
 constexpr char kLiveKind = 'L';
 constexpr char kTombstoneKind = 'T';
+// The same two with a position.
+constexpr char kPlacedLiveKind = 'l';
+constexpr char kPlacedTombstoneKind = 't';
 constexpr size_t kAppliedStateBytes = 4 * 8;
 
 bool TakeInt64(std::string_view* in, int64_t* value) {
@@ -60,9 +63,14 @@ size_t EncodeVarint(uint64_t value, char* out) {
 
 size_t EncodeRecordHeader(const Record& record, char* out) {
   char* at = out;
-  *at++ = record.live ? kLiveKind : kTombstoneKind;
+  if (record.position != 0) {
+    *at++ = record.live ? kPlacedLiveKind : kPlacedTombstoneKind;
+  } else {
+    *at++ = record.live ? kLiveKind : kTombstoneKind;
+  }
   at += EncodeVarint(static_cast<uint64_t>(record.mod.main), at);
   at += EncodeVarint(record.mod.sub, at);
+  if (record.position != 0) at += EncodeVarint(record.position, at);
   if (record.live) {
     at += EncodeVarint(static_cast<uint64_t>(record.create_revision), at);
     at += EncodeVarint(static_cast<uint64_t>(record.version), at);
@@ -77,8 +85,11 @@ bool DecodeRecord(std::string_view bytes, Record* record) {
   bytes.remove_prefix(1);
   *record = Record{};
   if (!TakeInt64(&bytes, &record->mod.main) || !TakeUint32(&bytes, &record->mod.sub)) return false;
-  if (kind == kTombstoneKind) return bytes.empty();
-  if (kind != kLiveKind) return false;
+  if (kind == kPlacedLiveKind || kind == kPlacedTombstoneKind) {
+    if (!TakeVarint(&bytes, &record->position) || record->position == 0) return false;
+  }
+  if (kind == kTombstoneKind || kind == kPlacedTombstoneKind) return bytes.empty();
+  if (kind != kLiveKind && kind != kPlacedLiveKind) return false;
   record->live = true;
   if (!TakeInt64(&bytes, &record->create_revision) || !TakeInt64(&bytes, &record->version) ||
       !TakeInt64(&bytes, &record->lease)) {

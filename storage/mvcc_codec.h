@@ -1,9 +1,12 @@
 // The bytes of the MVCC store: records, history entries, and the store's own meta records.
 //
 //   current:  key -> record
-//   record:   kind, mod main, mod sub; a live one also create, version, lease; then the value
+//   record:   kind, mod main, mod sub; one whose event lies in a segment also its position; a live
+//             one also create, version, lease; then the value
 //   history:  main (8 bytes, big endian), sub (4 bytes, big endian) ->
-//             key length, key, record length, record after the event, record before it (or nothing)
+//             key length, key, record length, record after the event, record before it (or
+//             nothing); from the first revision of the segments on: a block of them
+//             (history_codec.h)
 //   meta:     kOwnMetaPrefix + name -> the store's; kUserMetaPrefix + key -> the state machine's;
 //             kLeasePrefix + lease (8 bytes, big endian) + key -> nothing: the key is attached;
 //             kNotesPrefix: storage/mvcc_notes.h
@@ -27,6 +30,8 @@ namespace holdfast::storage::mvcc {
 // Of the files, not of the program. Raise it when an older program could misread the bytes.
 //   1: no leases. 2: attachments, which an older program would not keep up.
 inline constexpr uint32_t kFormatVersion = 2;
+//   3: history in segments. A store has it from the commit of its first segment on.
+inline constexpr uint32_t kSegmentsFormatVersion = 3;
 
 inline constexpr char kOwnMetaPrefix = '\0';
 inline constexpr char kUserMetaPrefix = '\1';
@@ -34,6 +39,7 @@ inline constexpr char kLeasePrefix = '\2';
 inline constexpr char kNotesPrefix = '\3';
 inline constexpr std::string_view kFormatKey{"\0format", 7};
 inline constexpr std::string_view kAppliedKey{"\0applied", 8};
+inline constexpr std::string_view kHistoryEndKey{"\0history", 8};
 
 // Where an event stands in the order of all events: `sub` orders those of one revision.
 struct ModRevision {
@@ -46,14 +52,15 @@ struct ModRevision {
 struct Record {
   bool live = false;
   ModRevision mod;
+  uint64_t position = 0;  // of its event in the segments; 0: that lies in RocksDB, if anywhere
   int64_t create_revision = 0;
   int64_t version = 0;
   int64_t lease = 0;
   std::string_view value;  // of the bytes it was decoded from
 };
 
-// Kind byte, three 64 bit varints of at most 10 bytes, the mod revision's 10 + 5.
-inline constexpr size_t kRecordHeaderBytesMax = 1 + 10 + 5 + 3 * 10;
+// Kind byte, four 64 bit varints of at most 10 bytes, the mod revision's 10 + 5.
+inline constexpr size_t kRecordHeaderBytesMax = 1 + 10 + 5 + 4 * 10;
 inline constexpr size_t kVarintBytesMax = 10;
 
 // Writes everything but the value, which follows as is; returns the number of bytes.

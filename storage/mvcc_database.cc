@@ -20,10 +20,12 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "storage/damage.h"
+#include "storage/history_reader.h"
 #include "storage/mvcc_codec.h"
 #include "storage/mvcc_notes.h"
 #include "storage/mvcc_options.h"
 #include "storage/mvcc_rewrite.h"
+#include "storage/mvcc_sync_first.h"
 
 namespace holdfast::storage::mvcc {
 namespace {
@@ -108,8 +110,7 @@ absl::Status CheckNotHeadless(const std::string& dir) {
 
 absl::Status NewerFormat(const std::string& dir) {
   return absl::FailedPreconditionError(fmt::format(
-      "{} was written by a newer format than {}: start the newer version of this program", dir,
-      kFormatVersion));
+      "{} was written by a newer format than this program knows: start the newer version", dir));
 }
 
 absl::Status CheckFamilies(const rocksdb::DBOptions& options, const std::string& dir) {
@@ -149,6 +150,27 @@ absl::Status ReadApplied(rocksdb::DB* db, rocksdb::ColumnFamilyHandle* meta, boo
     return DamagedData(db->GetName(), "the applied state is not in a form this program ever wrote");
   }
   return absl::OkStatus();
+}
+
+absl::Status ReadEnd(rocksdb::DB* db, rocksdb::ColumnFamilyHandle* meta,
+                     const rocksdb::ReadOptions& options, HistoryEnd* end) {
+  *end = {};
+  rocksdb::PinnableSlice bytes;
+  const rocksdb::Status status = db->Get(options, meta, rocksdb::Slice(kHistoryEndKey), &bytes);
+  if (status.IsNotFound()) return absl::OkStatus();
+  if (!status.ok()) return ToStatus(status, "cannot read the end of the history");
+  const std::optional<HistoryEnd> found = DecodeHistoryEnd(bytes.ToStringView());
+  if (!found.has_value()) {
+    return DamagedData(db->GetName(), "the history's end is not in a form this program ever wrote");
+  }
+  *end = *found;
+  return absl::OkStatus();
+}
+
+std::string EncodeFormat(uint32_t version) {
+  std::string bytes;
+  base::AppendBigEndian32(bytes, version);
+  return bytes;
 }
 
 }  // namespace
@@ -215,6 +237,7 @@ absl::StatusOr<std::unique_ptr<Database>> Database::Open(const MvccStore::Option
   database->records_ = std::make_unique<RecordCache>(options.record_cache_bytes);
   if (absl::Status status = database->OpenFiles(options); !status.ok()) return status;
   if (absl::Status status = database->CheckContents(applied); !status.ok()) return status;
+  if (absl::Status status = database->RecoverSegments(*applied); !status.ok()) return status;
   database->horizon_->RaiseFlushed(applied->compact_revision);
   return database;
 }
@@ -227,7 +250,14 @@ absl::Status Database::OpenFiles(const MvccStore::Options& options) {
     return absl::FailedPreconditionError(
         fmt::format("cannot create {}: {}: check its parent's permissions", dir_, error.message()));
   }
-  const RocksOptions rocks = MakeRocksOptions(options, horizon_, errors_);
+  RocksOptions rocks = MakeRocksOptions(options, horizon_, errors_);
+  if (options.segments.has_value()) {
+    segment_options_ = *options.segments;
+    FileSystem* const files = segment_options_.fs;
+    segments_ = std::make_unique<HistoryFiles>(files != nullptr ? files : PosixFileSystem(), dir_);
+    env_ = NewEnvThatSyncsFirst(segments_.get());
+    rocks.db.env = env_.get();
+  }
   if (absl::Status status = CheckNotHeadless(dir_); !status.ok()) return status;
   if (absl::Status status = CheckFamilies(rocks.db, dir_); !status.ok()) return status;
 
@@ -252,10 +282,8 @@ absl::Status Database::OpenFiles(const MvccStore::Options& options) {
 }
 
 absl::Status Database::WriteFormat() {
-  std::string version;
-  base::AppendBigEndian32(version, kFormatVersion);
   rocksdb::WriteBatch batch;
-  batch.Put(meta_, rocksdb::Slice(kFormatKey), version);
+  batch.Put(meta_, rocksdb::Slice(kFormatKey), EncodeFormat(kFormatVersion));
   if (absl::Status written = Write(&batch); !written.ok()) return written;
   return Flush();
 }
@@ -279,7 +307,8 @@ absl::Status Database::CheckContents(AppliedState* applied) {
     return DamagedData(dir_, "it has no valid format record");
   }
   const uint32_t version = base::ReadBigEndian32(format.ToStringView());
-  if (version > kFormatVersion) return NewerFormat(dir_);
+  if (version > (segments_ != nullptr ? kSegmentsFormatVersion : kFormatVersion))
+    return NewerFormat(dir_);
   if (version < kFormatVersion) {
     // An older store is a valid newer one without leases. Said before anything new is written, so
     // that the older program refuses what it would not keep up.
@@ -298,6 +327,33 @@ absl::Status Database::CheckContents(AppliedState* applied) {
         dir_, fmt::format("it holds history beyond its applied revision {}", applied->revision));
   }
   return absl::OkStatus();
+}
+
+absl::Status Database::RecoverSegments(const AppliedState& applied) {
+  if (segments_ == nullptr) return absl::OkStatus();
+  const absl::Status status = ReadHistoryEnd(rocksdb::ReadOptions(), &history_end_);
+  return status.ok() ? segments_->Recover(history_end_, applied.compact_revision) : status;
+}
+
+absl::Status Database::ReadHistoryEnd(const rocksdb::ReadOptions& options, HistoryEnd* end) const {
+  if (segments_ != nullptr) return ReadEnd(db_.get(), meta_, options, end);
+  *end = {};
+  return absl::OkStatus();
+}
+
+absl::Status Database::SetHistoryEnd(const HistoryEnd& end, rocksdb::WriteBatch* batch) {
+  rocksdb::Status status = batch->Put(meta_, rocksdb::Slice(kHistoryEndKey), EncodeHistoryEnd(end));
+  // With the first record that an older program could not read, and not before.
+  if (status.ok() && history_end_.first_revision == 0) {
+    status = batch->Put(meta_, rocksdb::Slice(kFormatKey), EncodeFormat(kSegmentsFormatVersion));
+  }
+  history_end_ = end;
+  return ToStatus(status, "cannot collect the end of the history");
+}
+
+absl::Status Database::Fail(const absl::Status& status) {
+  errors_->Report(status);
+  return status;
 }
 
 Database::~Database() {
@@ -366,16 +422,31 @@ absl::Status Database::Checkpoint(const std::string& dir, AppliedState* applied)
       ToStatus(copy->VerifyChecksum(), fmt::format("the checkpoint {} is damaged", dir));
   bool found = false;
   if (result.ok()) result = ReadApplied(copy.get(), handles[0], &found, applied);
+  HistoryEnd end;
+  if (result.ok()) result = ReadEnd(copy.get(), handles[0], rocksdb::ReadOptions(), &end);
   for (rocksdb::ColumnFamilyHandle* handle : handles) {
     result.Update(ToStatus(copy->DestroyColumnFamilyHandle(handle), "cannot close the checkpoint"));
   }
-  return result;
+  if (!result.ok() || end.first_revision == 0) return result;
+  return CopySegments(target, end, applied->compact_revision);
+}
+
+absl::Status Database::CopySegments(const std::string& dir, const HistoryEnd& end,
+                                    int64_t compact_revision) {
+  absl::Status status;
+  for (const HistoryBlock& entries : segments_->Needed(end, compact_revision)) {
+    if (status.ok()) status = VerifyEntries(*segments_, entries);
+  }
+  if (status.ok()) status = segments_->CopyTo(dir, end, compact_revision);
+  return status.ok() ? status
+                     : Annotate(status, fmt::format("cannot make a checkpoint at {}", dir));
 }
 
 void Database::ReclaimHistory() {
   const int64_t horizon = horizon_->Current();
   int64_t before = reclaimed_revision_.load();
   if (horizon <= before || !reclaimed_revision_.compare_exchange_strong(before, horizon)) return;
+  if (segments_ != nullptr) segments_->DropBelow(horizon);
   const HistoryKey first = EncodeHistoryKey({0, 0});
   const HistoryKey last = EncodeHistoryKey({horizon - 1, UINT32_MAX});
   const rocksdb::Slice begin(AsView(first));
@@ -415,7 +486,19 @@ uint64_t Database::HistoryBytes(int64_t from_revision) const {
   uint64_t bytes = 0;
   // It fails for options that ask for nothing, and for no other reason.
   CHECK(db_->GetApproximateSizes(options, history_, &range, 1, &bytes).ok());
-  return bytes;
+  return bytes + SegmentBytes(from_revision);
+}
+
+// An error is left to the reads that need what it concerns.
+uint64_t Database::SegmentBytes(int64_t from_revision) const {
+  HistoryEnd end;
+  if (!ReadHistoryEnd(rocksdb::ReadOptions(), &end).ok() || end.first_revision == 0) return 0;
+  const std::unique_ptr<rocksdb::Iterator> it(db_->NewIterator(rocksdb::ReadOptions(), history_));
+  it->Seek(
+      rocksdb::Slice(AsView(EncodeHistoryKey({std::max(from_revision, end.first_revision), 0}))));
+  const HistoryBlock first =
+      it->Valid() ? DecodeHistoryBlock(it->value().ToStringView()).value_or(end.tail) : end.tail;
+  return end.tail.end - std::min(first.begin, end.tail.end);
 }
 
 uint64_t Database::SumProperty(const std::string& name) const {

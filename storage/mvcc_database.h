@@ -18,6 +18,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
+#include "storage/history_files.h"
 #include "storage/mvcc_record_cache.h"
 #include "storage/mvcc_store.h"
 
@@ -73,8 +74,11 @@ class Database {
 
   // WAL off; OK only if no background work has failed either.
   absl::Status Write(rocksdb::WriteBatch* batch);
+  // Makes every later Write and Flush fail so, and returns it.
+  absl::Status Fail(const absl::Status& status);
   // All column families at one point between two writes, synced.
   absl::Status Flush();
+  // REQUIRES: a view lives meanwhile, and keeps the segments from being dropped.
   absl::Status Checkpoint(const std::string& dir, AppliedState* applied);
   // Frees history and notes behind the horizon: whole files now, the rest when RocksDB comes by.
   void ReclaimHistory();
@@ -83,6 +87,8 @@ class Database {
   absl::Status RewriteFiles(std::atomic<bool>* stop);
 
   uint64_t HistoryBytes(int64_t from_revision) const;
+  // Of that, what lies in segments; to a block exact.
+  uint64_t SegmentBytes(int64_t from_revision) const;
   // Of all column families together.
   uint64_t SumProperty(const std::string& name) const;
 
@@ -94,16 +100,33 @@ class Database {
   // Of `current`.
   RecordCache& records() const { return *records_; }
 
+  // Null, and no options: the store was opened without.
+  HistoryFiles* segments() const { return segments_.get(); }
+  const MvccStore::SegmentOptions& segment_options() const { return segment_options_; }
+  // As these options see it.
+  absl::Status ReadHistoryEnd(const rocksdb::ReadOptions& options, HistoryEnd* end) const;
+  // For the writer alone: that of its last batch, and of the one that it is about to write.
+  const HistoryEnd& history_end() const { return history_end_; }
+  absl::Status SetHistoryEnd(const HistoryEnd& end, rocksdb::WriteBatch* batch);
+
  private:
   Database() = default;
 
   absl::Status OpenFiles(const MvccStore::Options& options);
   absl::Status CheckContents(AppliedState* applied);
   absl::Status WriteFormat();
+  absl::Status RecoverSegments(const AppliedState& applied);
+  absl::Status CopySegments(const std::string& dir, const HistoryEnd& end,
+                            int64_t compact_revision);
 
   // Both are shared with objects that RocksDB keeps.
   std::shared_ptr<ReclaimHorizon> horizon_ = std::make_shared<ReclaimHorizon>();
   std::shared_ptr<BackgroundErrors> errors_ = std::make_shared<BackgroundErrors>();
+  // Both before db_, whose last flush needs them.
+  std::unique_ptr<HistoryFiles> segments_;
+  std::unique_ptr<rocksdb::Env> env_;
+  MvccStore::SegmentOptions segment_options_;
+  HistoryEnd history_end_;
   std::unique_ptr<rocksdb::DB> db_;
   rocksdb::ColumnFamilyHandle* current_ = nullptr;  // owned; given back before db_ goes
   rocksdb::ColumnFamilyHandle* history_ = nullptr;

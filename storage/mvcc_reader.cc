@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/prefix_end.h"
 #include "base/strings.h"
+#include "storage/mvcc_events.h"
 #include "storage/mvcc_notes.h"
 
 namespace holdfast::storage::mvcc {
@@ -18,13 +19,6 @@ absl::Status Undecodable(std::string_view what, std::string_view key) {
   return DamagedData(
       "", fmt::format("the {} of key \"{}\" is not in a form this program ever wrote", what,
                       base::Printable(key)));
-}
-
-bool DecodeEvent(std::string_view history_entry, EventView* event) {
-  HistoryEntry entry;
-  Record record;
-  return DecodeHistoryEntry(history_entry, &entry) && DecodeRecord(entry.record, &record) &&
-         MakeEventView(entry.key, record, entry.previous, event);
 }
 
 }  // namespace
@@ -177,6 +171,10 @@ absl::StatusOr<bool> RecordReader::FindAt(std::string_view key, int64_t at,
 }
 
 absl::Status RecordReader::ReadEntry(FoundRecord* found, HistoryEntry* entry) const {
+  if (found->record.position != 0 && database_.segments() != nullptr) {
+    if (found->entries == nullptr) found->entries = std::make_unique<EntryReader>();
+    return found->entries->Read(*database_.segments(), found->record.position, entry);
+  }
   const ModRevision mod = found->record.mod;
   const HistoryKey key = EncodeHistoryKey(mod);
   rocksdb::PinnableSlice undo;
@@ -291,42 +289,6 @@ absl::Status RecordReader::ScanRecordsAt(
   return cursor.status();
 }
 
-absl::Status RecordReader::ScanHistory(int64_t from_revision,
-                                       const std::function<bool(const EventView&)>& visit) const {
-  const std::unique_ptr<rocksdb::Iterator> it(
-      database_.db()->NewIterator(options_, database_.history()));
-  const HistoryKey first = EncodeHistoryKey({from_revision, 0});
-  for (it->Seek(rocksdb::Slice(AsView(first))); it->Valid(); it->Next()) {
-    EventView event;
-    if (!DecodeEvent(it->value().ToStringView(), &event)) {
-      return Undecodable("history", it->key().ToStringView());
-    }
-    if (!visit(event)) return absl::OkStatus();
-  }
-  return ToStatus(it->status(), "cannot read the history");
-}
-
-absl::Status RecordReader::ScanHistoryBack(int64_t before, int64_t since,
-                                           MvccStore::View::EventVisitor visit) const {
-  if (before - 1 <= since) return absl::OkStatus();
-  // Without a bound the last step would walk over all that is compacted.
-  const HistoryKey first = EncodeHistoryKey({since + 1, 0});
-  const HistoryKey last = EncodeHistoryKey({before - 1, UINT32_MAX});
-  const rocksdb::Slice bound(AsView(first));
-  rocksdb::ReadOptions options = options_;
-  options.iterate_lower_bound = &bound;
-  const std::unique_ptr<rocksdb::Iterator> it(
-      database_.db()->NewIterator(options, database_.history()));
-  for (it->SeekForPrev(rocksdb::Slice(AsView(last))); it->Valid(); it->Prev()) {
-    EventView event;
-    if (!DecodeEvent(it->value().ToStringView(), &event)) {
-      return Undecodable("history", it->key().ToStringView());
-    }
-    if (!visit(event)) return absl::OkStatus();
-  }
-  return ToStatus(it->status(), "cannot read the history");
-}
-
 absl::Status RecordReader::ScanKeyHistory(std::string_view key, int64_t since,
                                           MvccStore::View::EventVisitor visit) const {
   FoundRecord found;
@@ -337,7 +299,7 @@ absl::Status RecordReader::ScanKeyHistory(std::string_view key, int64_t since,
     HistoryEntry entry;
     EventView event;
     if (absl::Status status = ReadEntry(&found, &entry); !status.ok()) return status;
-    if (!DecodeEvent(found.pin.ToStringView(), &event)) return Undecodable("history", key);
+    if (!DecodeEvent(entry, &event)) return Undecodable("history", key);
     if (!visit(event) || entry.previous.empty()) break;
     CHECK(DecodeRecord(entry.previous, &found.record) && found.record.mod < mod);
   }

@@ -24,6 +24,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/types/span.h"
+#include "storage/history_reader.h"
 #include "storage/key_span.h"
 #include "storage/mvcc_codec.h"
 #include "storage/mvcc_database.h"
@@ -38,6 +39,7 @@ struct FoundRecord {
   Record record;
   std::string_view bytes;
   rocksdb::PinnableSlice pin;
+  std::unique_ptr<EntryReader> entries;  // from the first event on that lies in a segment
 };
 
 class RecordReader {
@@ -76,16 +78,13 @@ class RecordReader {
   // REQUIRES: `at` is not below the compact revision.
   absl::Status ScanRecordsAt(int64_t at, std::string_view from,
                              const std::function<bool(const KeyValueView&)>& visit) const;
-  // Of the database alone. REQUIRES: from_revision is not below the compact revision.
-  absl::Status ScanHistory(int64_t from_revision,
-                           const std::function<bool(const EventView&)>& visit) const;
-  // The next three too, and REQUIRES: `since` is not below the compact revision.
-  absl::Status ScanHistoryBack(int64_t before, int64_t since,
-                               MvccStore::View::EventVisitor visit) const;
+  // Both of the database alone. REQUIRES: `since` is not below the compact revision.
   absl::Status ScanKeyHistory(std::string_view key, int64_t since,
                               MvccStore::View::EventVisitor visit) const;
   absl::Status ScanChanged(const KeySpan& keys, int64_t since,
                            MvccStore::View::ChangeVisitor visit) const;
+
+  const rocksdb::ReadOptions& options() const { return options_; }
 
  private:
   friend class RecordCursor;
@@ -102,7 +101,7 @@ class RecordReader {
   absl::StatusOr<bool> FindBase(std::string_view key, FoundRecord* found) const;
   absl::StatusOr<bool> FindUncommitted(const PendingRecord* newest, int64_t at,
                                        FoundRecord* found) const;
-  // The history entry of found->record; `entry` points into found->pin.
+  // The history entry of found->record; `entry` points into `found`.
   absl::Status ReadEntry(FoundRecord* found, HistoryEntry* entry) const;
   // From found->record back to the last one not younger than `at`. False: there was none.
   absl::StatusOr<bool> WalkBack(int64_t at, FoundRecord* found) const;

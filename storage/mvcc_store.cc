@@ -87,6 +87,7 @@ class RocksMvccStore : public MvccStore {
       absl::MutexLock lock(&mu_);
       if (!failure_.ok()) return failure_;
     }
+    const std::unique_ptr<View> keeps_segments = NewView();
     AppliedState copied;
     if (absl::Status status = database_->Checkpoint(dir, &copied); !status.ok()) return status;
     return copied;
@@ -100,17 +101,19 @@ class RocksMvccStore : public MvccStore {
 
   uint64_t disk_bytes() const override {
     return database_->SumProperty(rocksdb::DB::Properties::kTotalSstFilesSize) +
-           database_->SumProperty(rocksdb::DB::Properties::kSizeAllMemTables);
+           database_->SumProperty(rocksdb::DB::Properties::kSizeAllMemTables) + SegmentFileBytes();
   }
 
   uint64_t current_bytes() const override {
     return database_->SumProperty(rocksdb::DB::Properties::kLiveSstFilesSize) +
-           database_->SumProperty(rocksdb::DB::Properties::kCurSizeAllMemTables);
+           database_->SumProperty(rocksdb::DB::Properties::kCurSizeAllMemTables) +
+           SegmentFileBytes();
   }
 
   uint64_t in_use_bytes() const override {
     return database_->SumProperty(rocksdb::DB::Properties::kEstimateLiveDataSize) +
-           database_->SumProperty(rocksdb::DB::Properties::kCurSizeActiveMemTable);
+           database_->SumProperty(rocksdb::DB::Properties::kCurSizeActiveMemTable) +
+           database_->SegmentBytes(applied().compact_revision);
   }
 
   uint64_t history_bytes(int64_t from_revision) const override {
@@ -118,6 +121,10 @@ class RocksMvccStore : public MvccStore {
   }
 
  private:
+  uint64_t SegmentFileBytes() const {
+    return database_->segments() != nullptr ? database_->segments()->bytes() : 0;
+  }
+
   std::shared_ptr<const mvcc::PinnedState> Pin() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
     if (pinned_ == nullptr) {
       pinned_ = std::make_shared<const mvcc::PinnedState>(*database_, applied_);

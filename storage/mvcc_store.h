@@ -5,7 +5,8 @@
 //            tombstone until a compaction passes its revision.
 //   history: (main, sub) big endian -> {event: put or delete, kv, previous record}: an undo log in
 //            revision order. A read at revision R walks a key back from its current record;
-//            compaction is one range delete of a sorted prefix.
+//            compaction is one range delete of a sorted prefix. With Writer::UseSegments the events
+//            lie in files of our own, and this is their index (docs/decisions/017-segments.md).
 //   meta:    applied {index, term, revision, compact revision}, which keys are attached to which
 //            lease, the notes of revisions, and the state machine's own records.
 // The applied index is written in the same WriteBatch as the data it belongs to.
@@ -36,6 +37,8 @@ class MemTableRepFactory;
 }  // namespace rocksdb
 
 namespace holdfast::storage {
+
+class FileSystem;
 
 struct KeyValue {
   std::string key;
@@ -121,6 +124,13 @@ inline constexpr std::string_view kFutureRevisionText = "required revision is a 
 
 class MvccStore {
  public:
+  struct SegmentOptions {
+    uint64_t segment_bytes_min = uint64_t{256} << 10;
+    uint64_t segment_bytes_max = uint64_t{64} << 20;
+    uint64_t block_bytes = uint64_t{64} << 10;  // a scan reads so much at once
+    FileSystem* fs = nullptr;                   // null: the kernel's
+  };
+
   struct Options {
     std::string dir;
     size_t block_cache_bytes = size_t{64} << 20;
@@ -131,6 +141,8 @@ class MvccStore {
     int open_files_max = 512;  // of the store's, kept open; others are opened when they are read
     // Null: RocksDB's skip list. A test's own can stop in the middle of a commit.
     std::shared_ptr<rocksdb::MemTableRepFactory> memtables = nullptr;
+    // nullopt: a store with segments is one of a newer format.
+    std::optional<SegmentOptions> segments = std::nullopt;
   };
 
   using MetaVisitor = std::function<bool(std::string_view key, std::string_view value)>;
@@ -174,9 +186,12 @@ class MvccStore {
         const std::function<bool(const KeyValueView&)>& visit) const = 0;
     //   Every event with a revision >= from_revision, in order. A compacted event is not there:
     //   OutOfRange, kCompactedText, if from_revision < compact_revision. Of the compact revision's
-    //   own events `previous` is not told.
-    virtual absl::Status ScanHistory(int64_t from_revision,
-                                     const std::function<bool(const EventView&)>& visit) const = 0;
+    //   own events `previous` is not told, and of those whose key `with_previous` turns down it may
+    //   not be: that saves a read.
+    using EventVisitor = absl::FunctionRef<bool(const EventView&)>;
+    using KeyFilter = absl::FunctionRef<bool(std::string_view key)>;
+    virtual absl::Status ScanHistory(int64_t from_revision, KeyFilter with_previous,
+                                     EventVisitor visit) const = 0;
     //   The keys attached to a lease that lie in [from, end), in key order. An empty end is none.
     virtual absl::Status ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
                                        const KeyVisitor& visit) const = 0;
@@ -185,9 +200,9 @@ class MvccStore {
     }
 
     // The past, newest first. As the four above; nothing up to the compact revision is told.
-    using EventVisitor = absl::FunctionRef<bool(const EventView&)>;
     //   Every event with a revision below `before`.
-    virtual absl::Status ScanHistoryBack(int64_t before, EventVisitor visit) const = 0;
+    virtual absl::Status ScanHistoryBack(int64_t before, KeyFilter with_previous,
+                                         EventVisitor visit) const = 0;
     //   The events of one key with a revision above `since`.
     virtual absl::Status ScanKeyHistory(std::string_view key, int64_t since,
                                         EventVisitor visit) const = 0;
@@ -216,6 +231,10 @@ class MvccStore {
     // notes in a row take the room of one. They are no part of the state: no digest and no backup
     // has them. REQUIRES: no revision is open; those are not committed, and have no note yet.
     virtual void NoteRevisions(int64_t since, std::string_view note) = 0;
+
+    // The events of all later revisions go to segments, also after a restart; from the first of
+    // them on the store has format 3. REQUIRES: Options::segments; no revision is open.
+    virtual void UseSegments() = 0;
 
     // A hint, between two revisions: these keys are about to be written or read. Looks up at once
     // what the commands of a batch would look up one by one. An error shows when they do.

@@ -4,6 +4,7 @@
 #include <memory>
 #include <utility>
 
+#include "storage/mvcc_events.h"
 #include "storage/mvcc_range.h"
 
 namespace holdfast::storage::mvcc {
@@ -69,17 +70,20 @@ absl::Status RocksView::ScanRecordsAt(int64_t revision, std::string_view from,
   return reader_.ScanRecordsAt(revision, from, visit);
 }
 
-absl::Status RocksView::ScanHistory(int64_t from_revision,
-                                    const std::function<bool(const EventView&)>& visit) const {
+absl::Status RocksView::ScanHistory(int64_t from_revision, KeyFilter with_previous,
+                                    EventVisitor visit) const {
   const int64_t compact = applied().compact_revision;
   if (from_revision < compact) return CompactedError();
-  return reader_.ScanHistory(from_revision, [&visit, compact](const EventView& event) {
+  const auto tell = [&visit, compact](const EventView& event) {
     if (event.revision > compact) return visit(event);
     // What was there before is of a revision that can not be read any more.
     EventView cut = event;
     cut.previous.reset();
     return visit(cut);
-  });
+  };
+  return EventScan(pinned_->database(), reader_.options(), from_revision, applied().revision,
+                   with_previous, tell)
+      .Forward();
 }
 
 absl::Status RocksView::ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
@@ -91,8 +95,12 @@ int64_t RocksView::NotCompacted(int64_t revision) const {
   return std::max(revision, applied().compact_revision);
 }
 
-absl::Status RocksView::ScanHistoryBack(int64_t before, EventVisitor visit) const {
-  return reader_.ScanHistoryBack(NotCompacted(before), applied().compact_revision, visit);
+absl::Status RocksView::ScanHistoryBack(int64_t before, KeyFilter with_previous,
+                                        EventVisitor visit) const {
+  const int64_t last = std::min(NotCompacted(before) - 1, applied().revision);
+  return EventScan(pinned_->database(), reader_.options(), applied().compact_revision + 1, last,
+                   with_previous, visit)
+      .Backward();
 }
 
 absl::Status RocksView::ScanKeyHistory(std::string_view key, int64_t since,

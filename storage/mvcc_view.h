@@ -52,11 +52,12 @@ class RocksView : public MvccStore::View {
                            const std::function<bool(const KeyValueView&)>& visit) const override;
   absl::Status ScanRecordsAt(int64_t revision, std::string_view from,
                              const std::function<bool(const KeyValueView&)>& visit) const override;
-  absl::Status ScanHistory(int64_t from_revision,
-                           const std::function<bool(const EventView&)>& visit) const override;
+  absl::Status ScanHistory(int64_t from_revision, KeyFilter with_previous,
+                           EventVisitor visit) const override;
   absl::Status ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
                              const MvccStore::KeyVisitor& visit) const override;
-  absl::Status ScanHistoryBack(int64_t before, EventVisitor visit) const override;
+  absl::Status ScanHistoryBack(int64_t before, KeyFilter with_previous,
+                               EventVisitor visit) const override;
   absl::Status ScanKeyHistory(std::string_view key, int64_t since,
                               EventVisitor visit) const override;
   absl::Status ScanChanged(const KeySpan& keys, int64_t since, ChangeVisitor visit) const override;

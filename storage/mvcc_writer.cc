@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
+#include "storage/damage.h"
 #include "storage/mvcc_range.h"
 
 namespace holdfast::storage::mvcc {
@@ -22,11 +23,21 @@ constexpr size_t kPrefetchKeysMin = 2;
 
 }  // namespace
 
-RocksWriter::RocksWriter(const Database& database, const AppliedState& base, CommitFn commit)
+RocksWriter::RocksWriter(Database& database, const AppliedState& base, CommitFn commit)
     : database_(database),
       commit_(std::move(commit)),
       state_(base),
-      reader_(database, /*snapshot=*/nullptr, kNewest, &records_) {}
+      reader_(database, /*snapshot=*/nullptr, kNewest, &records_) {
+  if (database.history_end().first_revision != 0) UseSegments();
+}
+
+void RocksWriter::UseSegments() {
+  CHECK(!open_ && database_.segments() != nullptr);
+  if (appender_.has_value()) return;
+  HistoryEnd end = database_.history_end();
+  if (end.first_revision == 0) end.first_revision = state_.revision + 1;
+  appender_.emplace(database_.segments(), database_.segment_options(), end);
+}
 
 void RocksWriter::BeginRevision() {
   CHECK(!open_);
@@ -66,27 +77,35 @@ void RocksWriter::Prefetch(absl::Span<const std::string_view> keys) {
   reader_.FindMany(missing_, [](size_t, const FoundRecord*) { return true; }).IgnoreError();
 }
 
-absl::Status RocksWriter::Append(std::string_view key, const Record& record,
-                                 std::string_view previous) {
+absl::Status RocksWriter::Append(std::string_view key, Record record, std::string_view previous,
+                                 uint64_t previous_position) {
+  if (appender_.has_value()) record.position = appender_->Place(record.mod);
   std::array<char, kRecordHeaderBytesMax> header;
   const size_t header_bytes = EncodeRecordHeader(record, header.data());
   // `previous` may lie in the overlay: its bytes stay where they are.
   const std::string_view bytes = records_.Push(key, {header.data(), header_bytes}, record.value);
-
-  std::array<char, kVarintBytesMax> key_size;
-  std::array<char, kVarintBytesMax> record_size;
-  const size_t key_size_bytes = EncodeVarint(key.size(), key_size.data());
-  const size_t record_size_bytes = EncodeVarint(bytes.size(), record_size.data());
-  const std::array<rocksdb::Slice, 5> value = {
-      rocksdb::Slice(key_size.data(), key_size_bytes), rocksdb::Slice(key),
-      rocksdb::Slice(record_size.data(), record_size_bytes), rocksdb::Slice(bytes),
-      rocksdb::Slice(previous)};
   if (sink_) {
     EventView event;
     CHECK(MakeEventView(key, record, previous, &event));
     sink_(event);
   }
-  const HistoryKey history_key = EncodeHistoryKey(record.mod);
+  if (!appender_.has_value()) return AppendToBatch(key, record.mod, bytes, previous);
+  appender_->Append(key, bytes, previous, previous_position);
+  appended_ = true;
+  return absl::OkStatus();
+}
+
+absl::Status RocksWriter::AppendToBatch(std::string_view key, ModRevision mod,
+                                        std::string_view record, std::string_view previous) {
+  std::array<char, kVarintBytesMax> key_size;
+  std::array<char, kVarintBytesMax> record_size;
+  const size_t key_size_bytes = EncodeVarint(key.size(), key_size.data());
+  const size_t record_size_bytes = EncodeVarint(record.size(), record_size.data());
+  const std::array<rocksdb::Slice, 5> value = {
+      rocksdb::Slice(key_size.data(), key_size_bytes), rocksdb::Slice(key),
+      rocksdb::Slice(record_size.data(), record_size_bytes), rocksdb::Slice(record),
+      rocksdb::Slice(previous)};
+  const HistoryKey history_key = EncodeHistoryKey(mod);
   const rocksdb::Slice history_key_slice(AsView(history_key));
   return ToStatus(batch_.Put(database_.history(), rocksdb::SliceParts(&history_key_slice, 1),
                              rocksdb::SliceParts(value.data(), value.size())),
@@ -114,7 +133,7 @@ absl::Status RocksWriter::Put(std::string_view key, std::string_view value, int6
   record.lease = lease;
   record.value = value;
   Attach(key, lives ? old.lease : 0, lease);
-  return Append(key, record, existed ? previous_.bytes : std::string_view());
+  return existed ? Append(key, record, previous_.bytes, old.position) : Append(key, record, {}, 0);
 }
 
 void RocksWriter::Attach(std::string_view key, int64_t from_lease, int64_t to_lease) {
@@ -128,7 +147,7 @@ absl::Status RocksWriter::Delete(std::string_view key, const Record& old,
   Attach(key, old.lease, 0);
   Record tombstone;
   tombstone.mod = NextMod();
-  return Append(key, tombstone, previous);
+  return Append(key, tombstone, previous, old.position);
 }
 
 absl::StatusOr<int64_t> RocksWriter::DeleteRange(std::string_view key, std::string_view range_end,
@@ -244,6 +263,20 @@ absl::Status RocksWriter::ScanLeaseKeys(int64_t lease, std::string_view from, st
   return reader_.ScanLeaseKeys(lease, from, end, &metas_, visit);
 }
 
+absl::Status RocksWriter::WriteSegments() {
+  if (!std::exchange(appended_, false)) return absl::OkStatus();
+  const absl::StatusOr<HistoryAppender::Written> written = appender_->Write();
+  if (!written.ok()) return database_.Fail(Annotate(written.status(), "cannot write the history"));
+  rocksdb::Status status;
+  for (const auto& [last, block] : written->blocks) {
+    if (!status.ok()) break;
+    status = batch_.Put(database_.history(), rocksdb::Slice(AsView(EncodeHistoryKey(last))),
+                        EncodeHistoryBlock(block));
+  }
+  return status.ok() ? database_.SetHistoryEnd(written->end, &batch_)
+                     : ToStatus(status, "cannot collect a block");
+}
+
 absl::Status RocksWriter::FillBatch() {
   rocksdb::Status status;
   for (auto it = records_.records().begin(); status.ok() && it != records_.records().end(); ++it) {
@@ -271,6 +304,7 @@ absl::Status RocksWriter::Commit(Index index, Term term) {
   CHECK(term >= state_.term);
   state_.index = index;
   state_.term = term;
+  if (absl::Status status = WriteSegments(); !status.ok()) return status;
   if (absl::Status status = FillBatch(); !status.ok()) return status;
   RecordCache& cache = database_.records();
   for (const auto& [key, newest] : records_.records()) cache.Withdraw(key, state_.revision);

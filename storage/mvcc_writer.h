@@ -1,8 +1,8 @@
 // MvccStore::Writer: collects the effect of log entries and commits it as one WriteBatch.
 //
-// History entries go into the batch at once, in revision order; records and meta records at the
-// commit, from the overlays: each key once however often it was written, in key order, which is how
-// a memtable takes them fastest.
+// History entries go into the batch, or to the appender, at once, in revision order; records and
+// meta records at the commit, from the overlays: each key once however often it was written, in key
+// order, which is how a memtable takes them fastest.
 #pragma once
 
 #include <cstdint>
@@ -18,6 +18,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "storage/history_appender.h"
 #include "storage/mvcc_codec.h"
 #include "storage/mvcc_database.h"
 #include "storage/mvcc_notes.h"
@@ -35,13 +36,14 @@ class RocksWriter : public MvccStore::Writer {
 
   // `base` is the store's applied state. REQUIRES: `database` and what `commit` refers to outlive
   // the writer.
-  RocksWriter(const Database& database, const AppliedState& base, CommitFn commit);
+  RocksWriter(Database& database, const AppliedState& base, CommitFn commit);
 
   int64_t revision() const override { return state_.revision; }
   int64_t compact_revision() const override { return state_.compact_revision; }
   void BeginRevision() override;
   bool EndRevision() override;
   void NoteRevisions(int64_t since, std::string_view note) override;
+  void UseSegments() override;
   void Prefetch(absl::Span<const std::string_view> keys) override;
   absl::Status Put(std::string_view key, std::string_view value, int64_t lease,
                    std::optional<KeyValue>* prev) override;
@@ -67,8 +69,13 @@ class RocksWriter : public MvccStore::Writer {
   // The place of the next event in the open revision.
   ModRevision NextMod();
   // Enters one event of `key`: overlay and history. `previous`: its encoded record before, or
-  // empty.
-  absl::Status Append(std::string_view key, const Record& record, std::string_view previous);
+  // empty; `previous_position`: that one's.
+  absl::Status Append(std::string_view key, Record record, std::string_view previous,
+                      uint64_t previous_position);
+  absl::Status AppendToBatch(std::string_view key, ModRevision mod, std::string_view record,
+                             std::string_view previous);
+  // Writes the events to their files, and says so in the batch.
+  absl::Status WriteSegments();
   absl::Status Delete(std::string_view key, const Record& old, std::string_view previous);
   // Moves `key` from one lease to another; 0: none.
   void Attach(std::string_view key, int64_t from_lease, int64_t to_lease);
@@ -76,7 +83,7 @@ class RocksWriter : public MvccStore::Writer {
   absl::Status FillBatch();
   void Clear();
 
-  const Database& database_;
+  Database& database_;
   const CommitFn commit_;
   AppliedState state_;     // what the next Commit would publish, but for index and term
   bool open_ = false;      // between BeginRevision and EndRevision
@@ -84,6 +91,8 @@ class RocksWriter : public MvccStore::Writer {
   RecordOverlay records_;
   MetaOverlay metas_;  // by key of the meta family, prefix byte included
   NoteRuns notes_;
+  std::optional<HistoryAppender> appender_;  // nullopt: events go into the batch
+  bool appended_ = false;                    // since the last commit
   // What the database holds of meta records that were asked for, so that the next batch need not
   // look for them again. Right because one writer makes all changes. Emptied when it is full.
   mutable absl::flat_hash_map<std::string, std::optional<std::string>> known_metas_;

@@ -27,7 +27,8 @@ std::optional<std::vector<std::string>> KeysByHistory(Search* search, const KeyS
   size_t events = 0;
   size_t bytes = 0;
   const auto within_limits = [&] { return events <= limits.events && bytes <= limits.bytes; };
-  search->Keep(search->view().ScanHistory(older + 1, [&](const EventView& event) {
+  const auto of_none = [](std::string_view /*key*/) { return false; };
+  search->Keep(search->view().ScanHistory(older + 1, of_none, [&](const EventView& event) {
     if (event.revision > newer) return false;
     ++events;
     bytes += BytesOf(event);

@@ -95,7 +95,8 @@ int64_t CollectFromHistory(Search* search, const KeyScope& scope, int64_t before
   size_t events = 0;  // of other keys
   size_t bytes = 0;
   int64_t rest = 0;
-  search->Keep(search->view().ScanHistoryBack(before, [&](const EventView& event) {
+  const auto in_scope = [&scope](std::string_view key) { return scope.Contains(key); };
+  search->Keep(search->view().ScanHistoryBack(before, in_scope, [&](const EventView& event) {
     if (scope.Contains(event.kv.key)) {
       newest->Add(event);
       return newest->floor() == 0 && search->Step();

@@ -168,7 +168,8 @@ void WatchHubImpl::ReadHistory(Pass& pass) const {
   size_t events = 0, bytes = 0;
   bool cut = false;
   pass.through = pass.from - 1;
-  const absl::Status status = view->ScanHistory(pass.from, [&](const storage::EventView& event) {
+  const auto with_previous = [any_previous](std::string_view /*key*/) { return any_previous; };
+  const auto visit = [&](const storage::EventView& event) {
     const bool full = events >= limits().pass_events || bytes >= limits().pass_bytes;
     if (full && event.revision != pass.through) {
       cut = true;
@@ -180,7 +181,8 @@ void WatchHubImpl::ReadHistory(Pass& pass) const {
     pass.index.Find(event.kv.key, &found);
     if (!found.empty()) bytes += Give(EncodedEvent(event, any_previous), found);
     return true;
-  });
+  };
+  const absl::Status status = view->ScanHistory(pass.from, with_previous, visit);
   if (absl::IsOutOfRange(status)) {
     pass.compacted = view->applied().compact_revision;
     return;

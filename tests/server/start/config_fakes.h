@@ -144,15 +144,16 @@ class FakeView : public storage::MvccStore::View {
       const std::function<bool(const storage::KeyValueView&)>&) const override {
     return absl::OkStatus();
   }
-  absl::Status ScanHistory(int64_t,
-                           const std::function<bool(const storage::EventView&)>&) const override {
+  absl::Status ScanHistory(int64_t, KeyFilter, EventVisitor) const override {
     return absl::OkStatus();
   }
   absl::Status ScanLeaseKeys(int64_t, std::string_view, std::string_view,
                              const std::function<bool(std::string_view)>&) const override {
     return absl::OkStatus();
   }
-  absl::Status ScanHistoryBack(int64_t, EventVisitor) const override { return absl::OkStatus(); }
+  absl::Status ScanHistoryBack(int64_t, KeyFilter, EventVisitor) const override {
+    return absl::OkStatus();
+  }
   absl::Status ScanKeyHistory(std::string_view, int64_t, EventVisitor) const override {
     return absl::OkStatus();
   }

@@ -18,8 +18,9 @@ constexpr int64_t kCompactLag = 20;
 
 // Commit i: both keys and the meta record hold i, revision 1 + i, everything older than
 // kCompactLag revisions compacted now and then.
-void WriteAll(MvccStore& store) {
+void WriteAll(MvccStore& store, bool segments) {
   auto writer = store.NewWriter();
+  if (segments) writer->UseSegments();
   for (uint64_t i = 1; i <= kCommits; ++i) {
     const std::string value = std::to_string(i);
     writer->BeginRevision();
@@ -63,9 +64,12 @@ void WriteAll(MvccStore& store) {
   return ::testing::AssertionSuccess();
 }
 
-TEST(MvccConcurrency, AViewsStateIsTheStateItReads) {
+void ReadWhileWriting(bool segments) {
   ScratchDir dir;
-  auto store = MustOpen(dir.store(), kTinyWriteBuffer);
+  const auto open = [segments](const std::string& path) {
+    return MustOpen(segments ? SegmentedOptions(path) : StoreOptions(path, kTinyWriteBuffer));
+  };
+  auto store = open(dir.store());
   std::atomic<bool> done = false;
   std::atomic<int> views = 0;
 
@@ -96,12 +100,12 @@ TEST(MvccConcurrency, AViewsStateIsTheStateItReads) {
       const auto held = store->Checkpoint(copy);
       ASSERT_TRUE(held.ok()) << held.status();
       EXPECT_GE(held->index.value, last);
-      auto opened = MustOpen(copy);
+      auto opened = open(copy);
       EXPECT_EQ(opened->applied(), *held);
       EXPECT_TRUE(IsWhole(*opened->NewView()));
     }
   });
-  WriteAll(*store);
+  WriteAll(*store, segments);
   done = true;
   for (std::thread& reader : readers) reader.join();
   flusher.join();
@@ -109,6 +113,9 @@ TEST(MvccConcurrency, AViewsStateIsTheStateItReads) {
   EXPECT_TRUE(IsWhole(*store->NewView()));
   EXPECT_GT(views, 0);
 }
+
+TEST(MvccConcurrency, AViewsStateIsTheStateItReads) { ReadWhileWriting(false); }
+TEST(MvccConcurrency, AlsoWhileSegmentsComeAndGo) { ReadWhileWriting(true); }
 
 }  // namespace
 }  // namespace holdfast::storage

@@ -38,22 +38,6 @@ void CopyFiles(const std::string& from, const std::string& to) {
   fs::remove(fs::path(to) / "LOCK");
 }
 
-// The store holds exactly what the twin holds, at every readable revision.
-void ExpectSameContents(const MvccStore& store, const MvccTwin& twin) {
-  const auto view = store.NewView();
-  EXPECT_EQ(view->applied().revision, twin.Now().newest);
-  EXPECT_EQ(view->applied().compact_revision, twin.Now().compact);
-  for (int64_t revision = std::max<int64_t>(twin.Now().compact, 1);
-       revision <= twin.Now().newest && !testing::Test::HasFailure(); ++revision) {
-    RangeOptions options = Everything();
-    options.revision = revision;
-    RangeResult result;
-    const absl::Status status = view->Range(options, &result);
-    ExpectSameRange(status, result, twin, twin.Now(), options);
-  }
-  for (const auto& [key, value] : twin.meta()) EXPECT_EQ(*view->GetMeta(key), value) << key;
-}
-
 TEST(MvccDurability, ACrashGoesBackToTheLastFlush) {
   ScratchDir dir;
   auto store = MustOpen(dir.store());

@@ -1,4 +1,6 @@
-// The store against its twin, on random entries.
+// The store against its twin, on random entries: with its history in RocksDB, in segments, and
+// moving from the one to the other.
+#include <algorithm>
 #include <deque>
 #include <map>
 #include <memory>
@@ -24,6 +26,8 @@ struct OldView {
   MvccTwin::Sight sight;
   std::map<std::string, std::string> meta;
 };
+
+bool EveryKey(std::string_view /*key*/) { return true; }
 
 // Which keys are attached to which lease: what the records' lease fields say, and nothing else.
 // Of a view, or of a writer that has not committed yet.
@@ -66,7 +70,7 @@ void CompareScans(const OldView& old, const MvccTwin& twin, TwinWorkload& worklo
 
   const int64_t first = old.sight.newest - static_cast<int64_t>(workload.rng().Below(40));
   std::vector<std::string> events, history;
-  const absl::Status scanned = old.view->ScanHistory(first, [&](const EventView& event) {
+  const absl::Status scanned = old.view->ScanHistory(first, EveryKey, [&](const EventView& event) {
     events.push_back(EventText(event));
     return true;
   });
@@ -83,6 +87,36 @@ void CompareScans(const OldView& old, const MvccTwin& twin, TwinWorkload& worklo
     history.back() += " before: nothing";
   }
   EXPECT_EQ(events, history);
+}
+
+// The same events newest first: of all keys before a random revision, and of one key.
+void ComparePast(const OldView& old, const MvccTwin& twin, TwinWorkload& workload) {
+  const int64_t before = old.sight.newest + 2 - static_cast<int64_t>(workload.rng().Below(40));
+  const std::string key = workload.RandomKey();
+  std::vector<std::string> history, found;
+  for (const auto& [revision, text] : twin.history()) {
+    if (revision > old.sight.compact && revision <= old.sight.newest && revision < before) {
+      history.push_back(text);
+    }
+  }
+  std::reverse(history.begin(), history.end());
+  std::vector<std::string> of_key;
+  ASSERT_TRUE(old.view
+                  ->ScanHistoryBack(before, EveryKey,
+                                    [&](const EventView& event) {
+                                      found.push_back(EventText(event));
+                                      if (event.kv.key == key) of_key.push_back(found.back());
+                                      return true;
+                                    })
+                  .ok());
+  EXPECT_EQ(found, history);
+  found.clear();
+  const absl::Status walked = old.view->ScanKeyHistory(key, 0, [&](const EventView& event) {
+    if (event.revision < before) found.push_back(EventText(event));
+    return true;
+  });
+  ASSERT_TRUE(walked.ok()) << walked;
+  EXPECT_EQ(found, of_key);
 }
 
 // A range read in pages is the same range.
@@ -151,25 +185,31 @@ void CompareView(const OldView& old, const MvccTwin& twin, TwinWorkload& workloa
                   .ok());
   EXPECT_EQ(meta, old.meta);
   CompareScans(old, twin, workload);
+  ComparePast(old, twin, workload);
   CompareMany(old, twin, workload);
   ComparePages(old, workload);
 }
 
 // One store's life: entries in commits of random size, views kept while later entries pile up,
-// flushes, restarts.
-void LiveOnce(uint64_t seed) {
+// flushes, restarts. `segments_from`: the step before which it begins to use them.
+void LiveOnce(uint64_t seed, int segments_from) {
   SCOPED_TRACE(fmt::format("run with seed {}", seed));
   ScratchDir dir;
   TwinWorkload workload(seed);
   base::Rng& rng = workload.rng();
   MvccTwin twin;
-  auto store = MustOpen(dir.store(), kTinyWriteBuffer);
+  const auto open = [&] {
+    return MustOpen(segments_from > kStepsPerRun ? StoreOptions(dir.store(), kTinyWriteBuffer)
+                                                 : SegmentedOptions(dir.store()));
+  };
+  auto store = open();
   auto writer = store->NewWriter();
   std::deque<OldView> views;
   std::vector<std::string> heard;
   const auto listen = [&heard](const EventView& event) { heard.push_back(EventText(event)); };
   writer->SetEventSink(listen);
   for (int step = 1; step <= kStepsPerRun && !testing::Test::HasFailure(); ++step) {
+    if (step == segments_from) writer->UseSegments();
     workload.Step(twin, writer.get());
     if (rng.OneIn(8)) CompareAttachments(*writer, twin.Records(twin.Now()));
     if (!rng.OneIn(4)) continue;
@@ -189,7 +229,7 @@ void LiveOnce(uint64_t seed) {
       views.clear();
       writer.reset();
       store.reset();
-      store = MustOpen(dir.store(), kTinyWriteBuffer);
+      store = open();
       EXPECT_EQ(store->applied().index.value, static_cast<uint64_t>(step));
       EXPECT_EQ(store->applied().revision, twin.Now().newest);
       EXPECT_EQ(store->applied().compact_revision, twin.Now().compact);
@@ -204,7 +244,16 @@ void LiveOnce(uint64_t seed) {
 
 TEST(MvccQuickCheck, TheStoreAnswersAsItsTwin) {
   const uint64_t seed = TestSeed();
-  for (uint64_t run = 0; run < kRuns && !HasFailure(); ++run) LiveOnce(seed + run);
+  for (uint64_t run = 0; run < kRuns && !HasFailure(); ++run) LiveOnce(seed + run, INT32_MAX);
+}
+
+TEST(MvccQuickCheck, SoDoesOneWithSegments) { LiveOnce(TestSeed(), 1); }
+
+TEST(MvccQuickCheck, SoDoesOneThatMovesToSegments) {
+  const uint64_t seed = TestSeed();
+  for (uint64_t run = 0; run < kRuns / 2 && !HasFailure(); ++run) {
+    LiveOnce(seed + run, static_cast<int>(1 + base::Rng(seed + run).Below(kStepsPerRun / 2)));
+  }
 }
 
 }  // namespace

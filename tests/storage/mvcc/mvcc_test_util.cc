@@ -64,7 +64,18 @@ MvccStore::Options StoreOptions(const std::string& dir, size_t write_buffer_byte
 }
 
 std::unique_ptr<MvccStore> MustOpen(const std::string& dir, size_t write_buffer_bytes) {
-  auto store = MvccStore::Open(StoreOptions(dir, write_buffer_bytes));
+  return MustOpen(StoreOptions(dir, write_buffer_bytes));
+}
+
+MvccStore::Options SegmentedOptions(const std::string& dir, FileSystem* fs) {
+  MvccStore::Options options = StoreOptions(dir, kTinyWriteBuffer);
+  options.segments = {
+      .segment_bytes_min = 2000, .segment_bytes_max = 6000, .block_bytes = 500, .fs = fs};
+  return options;
+}
+
+std::unique_ptr<MvccStore> MustOpen(const MvccStore::Options& options) {
+  auto store = MvccStore::Open(options);
   CHECK_OK(store.status());
   return *std::move(store);
 }

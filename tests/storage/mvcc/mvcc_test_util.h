@@ -39,6 +39,9 @@ inline constexpr size_t kTinyWriteBuffer = size_t{64} << 10;
 
 MvccStore::Options StoreOptions(const std::string& dir, size_t write_buffer_bytes = 4 << 20);
 std::unique_ptr<MvccStore> MustOpen(const std::string& dir, size_t write_buffer_bytes = 4 << 20);
+// With segments and blocks of a few events each. `fs`: for the segments alone.
+MvccStore::Options SegmentedOptions(const std::string& dir, FileSystem* fs = nullptr);
+std::unique_ptr<MvccStore> MustOpen(const MvccStore::Options& options);
 
 // One revision with one put, or one delete, without a commit.
 void MustPut(MvccStore::Writer& writer, std::string_view key, std::string_view value,

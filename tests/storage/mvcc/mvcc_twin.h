@@ -94,4 +94,7 @@ std::string EventText(const EventView& event);
 void ExpectSameRange(const absl::Status& status, const RangeResult& result, const MvccTwin& twin,
                      const MvccTwin::Sight& sight, const RangeOptions& options);
 
+// The store holds exactly what the twin holds, at every readable revision.
+void ExpectSameContents(const MvccStore& store, const MvccTwin& twin);
+
 }  // namespace holdfast::storage

@@ -1,0 +1,145 @@
+// The two layouts of the history beside each other: segments:0 is RocksDB, segments:1 our files.
+//
+// The store lies in the directory HOLDFAST_BENCH_DIR (default: the system's temporary directory).
+// Times of puts are the whole process's CPU time, flushes and compactions included.
+#include <benchmark/benchmark.h>
+#include <unistd.h>
+
+#include <cstdint>
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include <fmt/format.h>
+
+#include "base/check.h"
+#include "base/rng.h"
+#include "storage/mvcc_store.h"
+
+namespace holdfast::storage {
+namespace {
+
+constexpr size_t kValueBytes = 256;
+constexpr size_t kPoolBytes = size_t{4} << 20;
+constexpr int64_t kBatch = 1024;
+constexpr int64_t kMeasuredBatches = 1500;
+constexpr int64_t kVersionsBack = 15;
+
+// All that the process has given to write(2), on every thread.
+double BytesWritten() {
+  std::ifstream io("/proc/self/io");
+  std::string name;
+  double bytes = 0;
+  while (io >> name >> bytes && name != "wchar:") {
+  }
+  return bytes;
+}
+
+// Random puts of values that do not compress, as holdfast-bench's; nothing is compacted.
+class BusyStore {
+ public:
+  explicit BusyStore(const benchmark::State& state)
+      : keys_(static_cast<uint64_t>(state.range(1))), pool_(kPoolBytes + kValueBytes, '\0') {
+    const char* const parent = std::getenv("HOLDFAST_BENCH_DIR");
+    dir_ = parent != nullptr ? parent : std::filesystem::temp_directory_path();
+    dir_ /= fmt::format("holdfast_history_bench_{}", ::getpid());
+    for (char& c : pool_) c = static_cast<char>(rng_.Next());
+    MvccStore::Options options = {.dir = dir_};
+    if (state.range(0) != 0) options.segments.emplace();
+    store_ = MvccStore::Open(options).value();
+    writer_ = store_->NewWriter();
+    if (state.range(0) != 0) writer_->UseSegments();
+  }
+  ~BusyStore() {
+    writer_.reset();
+    store_.reset();
+    std::error_code ignored;
+    std::filesystem::remove_all(dir_, ignored);
+  }
+
+  std::string RandomKey() { return fmt::format("/config/svc/{:012}", rng_.Below(keys_)); }
+  void PutBatches(int64_t batches) {
+    std::vector<std::string> keys(kBatch);
+    for (; batches > 0; --batches) {
+      for (std::string& key : keys) key = RandomKey();
+      writer_->Prefetch(std::vector<std::string_view>(keys.begin(), keys.end()));
+      for (const std::string& key : keys) {
+        writer_->BeginRevision();
+        const auto value = std::string_view(pool_).substr(rng_.Below(kPoolBytes), kValueBytes);
+        CHECK_OK(writer_->Put(key, value, 0, nullptr));
+        writer_->EndRevision();
+      }
+      CHECK_OK(writer_->Commit(++index_, Term(1)));
+    }
+  }
+  // Twice kVersionsBack versions of each key, all in files.
+  void Age() {
+    PutBatches(2 * kVersionsBack * static_cast<int64_t>(keys_) / kBatch);
+    CHECK_OK(store_->Flush().status());
+  }
+  MvccStore& store() { return *store_; }
+
+ private:
+  const uint64_t keys_;
+  base::Rng rng_{1};
+  std::string pool_;
+  std::filesystem::path dir_;
+  std::unique_ptr<MvccStore> store_;
+  std::unique_ptr<MvccStore::Writer> writer_;
+  Index index_;
+};
+
+void BM_Put(benchmark::State& state) {
+  BusyStore busy(state);
+  const double before = BytesWritten();
+  while (state.KeepRunningBatch(kBatch)) busy.PutBatches(1);
+  CHECK_OK(busy.store().Flush().status());
+  const auto puts = static_cast<double>(state.iterations());
+  state.counters["bytes_written"] = (BytesWritten() - before) / puts;
+  state.counters["disk_mb"] = static_cast<double>(busy.store().current_bytes()) / (1 << 20);
+}
+BENCHMARK(BM_Put)
+    ->ArgNames({"segments", "keys"})
+    ->ArgsProduct({{0, 1}, {10'000, 1'000'000}})
+    ->Iterations(kMeasuredBatches* kBatch)
+    ->MeasureProcessCPUTime();
+
+void BM_ReadVersionsBack(benchmark::State& state) {
+  BusyStore busy(state);
+  busy.Age();
+  const auto view = busy.store().NewView();
+  RangeOptions options;
+  options.revision = view->applied().revision - kVersionsBack * state.range(1);
+  RangeResult result;
+  while (state.KeepRunning()) {
+    options.key = busy.RandomKey();
+    CHECK_OK(view->Range(options, &result));
+  }
+}
+BENCHMARK(BM_ReadVersionsBack)
+    ->ArgNames({"segments", "keys"})
+    ->ArgsProduct({{0, 1}, {10'000}})
+    ->Iterations(10'000);
+
+// A watcher that catches up: the time of one event.
+void BM_CatchUp(benchmark::State& state) {
+  BusyStore busy(state);
+  busy.Age();
+  const auto view = busy.store().NewView();
+  const bool with_previous = state.range(2) != 0;
+  CHECK_OK(view->ScanHistory(
+      1, [with_previous](std::string_view) { return with_previous; },
+      [&state](const EventView&) { return state.KeepRunning(); }));
+}
+BENCHMARK(BM_CatchUp)
+    ->ArgNames({"segments", "keys", "prev_kv"})
+    ->ArgsProduct({{0, 1}, {10'000}, {0, 1}})
+    ->Iterations(250'000);
+
+}  // namespace
+}  // namespace holdfast::storage
+
+BENCHMARK_MAIN();

@@ -1,0 +1,167 @@
+// A store whose segments lie on the file system that loses what was not synced. RocksDB's own files
+// lie on the real one, so all that it has flushed survives: the worst case for the segments.
+#include <memory>
+#include <mutex>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+#include <gtest/gtest.h>
+
+#include "base/rng.h"
+#include "storage/damage.h"
+#include "tests/storage/log/fault_file_system.h"
+#include "tests/storage/mvcc/mvcc_test_util.h"
+#include "tests/storage/mvcc/mvcc_twin.h"
+
+namespace holdfast::storage {
+namespace {
+
+// FaultFileSystem is for one thread, and RocksDB's flushes sync from theirs.
+class LockedFileSystem : public FileSystem {
+ public:
+  explicit LockedFileSystem(uint64_t seed) : inner_(seed) {}
+
+  template <class Work>
+  auto With(Work work) {
+    const std::lock_guard lock(mutex_);
+    return work(inner_);
+  }
+
+  absl::Status CreateDir(const std::string& dir) override {
+    return With([&](auto& fs) { return fs.CreateDir(dir); });
+  }
+  absl::StatusOr<std::vector<std::string>> List(const std::string& dir) override {
+    return With([&](auto& fs) { return fs.List(dir); });
+  }
+  absl::StatusOr<std::unique_ptr<File>> Open(const std::string& path, OpenMode mode) override {
+    auto file = With([&](auto& fs) { return fs.Open(path, mode); });
+    if (!file.ok()) return file;
+    return std::make_unique<LockedFile>(*std::move(file), &mutex_);
+  }
+  absl::Status Rename(const std::string& from, const std::string& to) override {
+    return With([&](auto& fs) { return fs.Rename(from, to); });
+  }
+  absl::Status Remove(const std::string& path) override {
+    return With([&](auto& fs) { return fs.Remove(path); });
+  }
+  absl::Status SyncDir(const std::string& dir) override {
+    return With([&](auto& fs) { return fs.SyncDir(dir); });
+  }
+  absl::StatusOr<std::unique_ptr<FileLock>> Lock(const std::string& path) override {
+    return With([&](auto& fs) { return fs.Lock(path); });
+  }
+
+ private:
+  class LockedFile : public File {
+   public:
+    LockedFile(std::unique_ptr<File> file, std::mutex* mutex)
+        : file_(std::move(file)), mutex_(mutex) {}
+
+    absl::Status WriteAt(uint64_t offset, std::string_view bytes) override {
+      const std::lock_guard lock(*mutex_);
+      return file_->WriteAt(offset, bytes);
+    }
+    absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t n) const override {
+      const std::lock_guard lock(*mutex_);
+      return file_->ReadAt(offset, n);
+    }
+    absl::Status SyncData() override {
+      const std::lock_guard lock(*mutex_);
+      return file_->SyncData();
+    }
+    absl::StatusOr<uint64_t> Size() const override {
+      const std::lock_guard lock(*mutex_);
+      return file_->Size();
+    }
+    absl::Status Allocate(uint64_t /*bytes*/) override { return absl::UnimplementedError(""); }
+    absl::StatusOr<uint64_t> WrittenEnd() const override { return Size(); }
+    void DropCache(uint64_t /*offset*/) const override {}
+
+   private:
+    const std::unique_ptr<File> file_;
+    std::mutex* const mutex_;
+  };
+
+  std::mutex mutex_;
+  FaultFileSystem inner_;
+};
+
+using Fault = FaultFileSystem::Fault;
+
+// The entries of one seed are the log: after each crash they are replayed from what the store has.
+class CrashingStore {
+ public:
+  explicit CrashingStore(uint64_t seed) : seed_(seed), rng_(seed + 1), fs_(seed) {}
+
+  // Opens it, holds it against the twin, and goes on until the nth operation fails so.
+  void Live(uint64_t nth, Fault fault) {
+    const auto opened = MvccStore::Open(SegmentedOptions(dir_.store(), &fs_));
+    ASSERT_TRUE(opened.ok()) << opened.status();
+    MvccStore& store = **opened;
+    uint64_t index = store.applied().index.value;
+    ASSERT_GE(index, promised_);
+    TwinWorkload workload(seed_);
+    MvccTwin twin;
+    for (uint64_t step = 1; step <= index; ++step) workload.Step(twin, nullptr);
+    ExpectSameContents(store, twin);
+
+    fs_.With([&](auto& fs) { fs.FailAt(nth, fault); });
+    const auto writer = store.NewWriter();
+    absl::Status status;
+    while (status.ok() && !fs_.With([](auto& fs) { return fs.fault_hit(); })) {
+      if (index >= kSegmentsFrom) writer->UseSegments();
+      workload.Step(twin, writer.get());
+      ++index;
+      if (rng_.OneIn(3)) status = writer->Commit(Index(index), Term(1));
+      if (!status.ok() || !rng_.OneIn(20)) continue;
+      const absl::StatusOr<Index> flushed = store.Flush();
+      if (flushed.ok()) promised_ = flushed->value;
+      status = flushed.status();
+    }
+    // No failure of a write says that what lies on the disk is damaged.
+    EXPECT_FALSE(DamageOf(status).has_value()) << status;
+    if (!status.ok()) {
+      EXPECT_FALSE(store.Flush().ok());
+    }
+  }
+
+  void Crash(bool power_cut) {
+    fs_.With([&](auto& fs) { power_cut ? fs.PowerCut() : fs.KillProcess(); });
+  }
+  uint64_t promised() const { return promised_; }
+
+  static constexpr uint64_t kSegmentsFrom = 30;
+
+ private:
+  const uint64_t seed_;
+  base::Rng rng_;
+  ScratchDir dir_;
+  LockedFileSystem fs_;
+  uint64_t promised_ = 0;  // the log may be cut up to here
+};
+
+void CrashAgainAndAgain(Fault fault) {
+  const uint64_t seed = TestSeed();
+  CrashingStore store(seed);
+  base::Rng rng(seed);
+  // Few, for RocksDB waits a second after each flush that fails. The first steps behind a start are
+  // taken one by one.
+  for (uint64_t life = 0; life < 16 && !::testing::Test::HasFailure(); ++life) {
+    const uint64_t nth = life % 2 == 0 ? 20 + rng.Below(60) : 1 + life / 2;
+    SCOPED_TRACE(fmt::format("operation {}", nth));
+    store.Live(nth, fault);
+    store.Crash(/*power_cut=*/!rng.OneIn(4));
+  }
+  EXPECT_GT(store.promised(), 10 * CrashingStore::kSegmentsFrom);
+}
+
+TEST(SegmentCrashes, APowerCutOrAKillLosesNothingThatWasFlushed) {
+  CrashAgainAndAgain(Fault::kPowerCut);
+}
+TEST(SegmentCrashes, NorDoesAFailedWriteOrSync) { CrashAgainAndAgain(Fault::kIoError); }
+TEST(SegmentCrashes, NorDoesAFullDisk) { CrashAgainAndAgain(Fault::kDiskFull); }
+
+}  // namespace
+}  // namespace holdfast::storage

@@ -1,0 +1,283 @@
+// The history in segments: its files, their room, copies, formats, and what damage is told as.
+#include <algorithm>
+#include <atomic>
+#include <filesystem>
+#include <fstream>
+#include <string>
+#include <vector>
+
+#include <fmt/format.h>
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include "base/check.h"
+#include "storage/damage.h"
+#include "storage/history_codec.h"
+#include "storage/history_files.h"
+#include "tests/storage/mvcc/mvcc_test_util.h"
+
+namespace holdfast::storage {
+namespace {
+
+namespace stdfs = std::filesystem;
+
+std::vector<std::string> SegmentsIn(const std::string& dir) {
+  std::vector<std::string> paths;
+  for (const auto& file : stdfs::directory_iterator(dir)) {
+    if (file.path().extension() == ".history") paths.push_back(file.path());
+  }
+  std::sort(paths.begin(), paths.end());
+  return paths;
+}
+
+std::string BytesIn(const std::string& path) {
+  std::ifstream in(path, std::ios::binary);
+  return {std::istreambuf_iterator<char>(in), {}};
+}
+
+void FlipBit(const std::string& path, size_t offset) {
+  std::string bytes = BytesIn(path);
+  bytes.at(offset) ^= 0x10;
+  std::ofstream(path, std::ios::binary) << bytes;
+}
+
+class Segments : public ::testing::Test {
+ protected:
+  Segments() { Open(); }
+
+  void Open() {
+    Close();
+    store_ = MustOpen(options_);
+    writer_ = store_->NewWriter();
+  }
+  void Close() {
+    writer_.reset();
+    store_.reset();
+  }
+  void Commit() { MustCommit(*writer_, ++index_); }
+  // Each value begins with its revision.
+  void Write(int puts, int keys = 3, size_t bytes = 100) {
+    for (int i = 0; i < puts; ++i) {
+      std::string value = std::to_string(writer_->revision() + 1);
+      value.resize(bytes, ' ');
+      MustPut(*writer_, fmt::format("k{}", i % keys), value);
+      if (i % 7 == 0) Commit();
+    }
+    Commit();
+  }
+  void WriteSegments(int puts) {
+    writer_->UseSegments();
+    Write(puts);
+  }
+  void CompactAndFlush(int64_t revision) {
+    CHECK_OK(writer_->Compact(revision));
+    Commit();
+    CHECK_OK(store_->Flush().status());
+  }
+  // Reads every event, and every key at the oldest revision.
+  static absl::Status ReadAll(const MvccStore::View& view) {
+    RangeOptions oldest = Everything();
+    oldest.revision = std::max<int64_t>(view.applied().compact_revision, 1);
+    int64_t expected = std::max<int64_t>(oldest.revision, 2);
+    const absl::Status status = view.ScanHistory(
+        oldest.revision, [](std::string_view) { return true; },
+        [&expected](const EventView& event) {
+          EXPECT_EQ(std::stoll(std::string(event.kv.value)), expected++);
+          return true;
+        });
+    EXPECT_TRUE(!status.ok() || expected == view.applied().revision + 1);
+    RangeResult result;
+    return status.ok() ? view.Range(oldest, &result) : status;
+  }
+  Damage DamageAtOpen() const { return DamageOf(MvccStore::Open(options_).status()).value(); }
+  std::vector<std::string> files() const { return SegmentsIn(dir_.store()); }
+
+  ScratchDir dir_;
+  MvccStore::Options options_ = SegmentedOptions(dir_.store());
+  std::unique_ptr<MvccStore> store_;
+  std::unique_ptr<MvccStore::Writer> writer_;
+  uint64_t index_ = 0;
+};
+
+TEST_F(Segments, TheFormatRisesWithTheFirstEventInOneAndNotBefore) {
+  Write(10);
+  writer_->UseSegments();
+  writer_->PutMeta("m", "no event");
+  Commit();
+  Close();
+  EXPECT_TRUE(MvccStore::Open(StoreOptions(dir_.store())).ok());
+  Open();
+  WriteSegments(1);
+  Close();
+  const absl::Status refused = MvccStore::Open(StoreOptions(dir_.store())).status();
+  EXPECT_TRUE(absl::IsFailedPrecondition(refused)) << refused;
+  EXPECT_THAT(std::string(refused.message()), ::testing::HasSubstr("newer format"));
+  Open();
+  Write(1);  // nobody has to say it again
+  EXPECT_EQ(files().size(), 2);
+  EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
+}
+
+TEST_F(Segments, AValueLiesInASegmentOnceIfItsKeyIsWrittenAgainThere) {
+  options_.segments = MvccStore::SegmentOptions();
+  Open();
+  writer_->UseSegments();
+  Write(200, 10, 1000);
+  ASSERT_EQ(files().size(), 1);
+  EXPECT_LT(stdfs::file_size(files()[0]), 200 * 1040);
+}
+
+TEST_F(Segments, ACompactionRemovesFilesOnceItIsFlushedAndNobodyReadsThem) {
+  WriteSegments(1000);
+  const size_t all = files().size();
+  ASSERT_GT(all, mvcc::HistoryFiles::kOpenMax);
+  const uint64_t half = store_->history_bytes(500);
+  EXPECT_NEAR(static_cast<double>(store_->history_bytes(0)) / static_cast<double>(half), 2, 0.2);
+  auto view = store_->NewView();
+  CompactAndFlush(1001);
+  EXPECT_EQ(files().size(), all);
+  EXPECT_TRUE(ReadAll(*view).ok());
+  const uint64_t before = store_->disk_bytes();
+  view.reset();
+  ASSERT_TRUE(store_->Flush().ok());
+  EXPECT_EQ(files().size(), 1);
+  EXPECT_LT(store_->disk_bytes(), before - half);
+  EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
+}
+
+TEST_F(Segments, NoRevisionThatIsKeptLosesItsSegment) {
+  WriteSegments(120);
+  for (int64_t revision = 2; revision <= 121 && !HasFailure(); ++revision) {
+    CompactAndFlush(revision);
+    if (revision % 10 == 0) Open();
+    EXPECT_TRUE(ReadAll(*store_->NewView()).ok()) << revision;
+  }
+}
+
+TEST_F(Segments, LargeValuesAndRevisionsLargerThanASegment) {
+  writer_->UseSegments();
+  Write(6, 2, size_t{3} << 20);
+  EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
+  EXPECT_EQ(MustDelete(*writer_, "k", "l"), 2);
+  Commit();
+  ASSERT_TRUE(store_->Checkpoint(dir_.Sub("copy")).ok());
+  RangeOptions before = Everything();
+  before.revision = 7;
+  const auto copy = MustOpen(SegmentedOptions(dir_.Sub("copy")));
+  EXPECT_EQ(MustRange(*copy->NewView(), before).bytes, 2 * (2 + (3 << 20)));
+}
+
+TEST_F(Segments, ACheckpointLinksWhatItNeedsAndNeitherSideWritesToTheOthersFiles) {
+  WriteSegments(200);
+  const auto keeps_all = store_->NewView();
+  CompactAndFlush(100);
+  ASSERT_TRUE(store_->Checkpoint(dir_.Sub("copy")).ok());
+  const std::vector<std::string> copied = SegmentsIn(dir_.Sub("copy"));
+  EXPECT_LT(copied.size(), files().size());
+  std::vector<std::string> bytes;
+  for (const std::string& path : copied) {
+    EXPECT_EQ(stdfs::hard_link_count(path), path == copied.back() ? 1 : 2);
+    bytes.push_back(BytesIn(path));
+  }
+  Write(100);
+  const auto copy = MustOpen(SegmentedOptions(dir_.Sub("copy")));
+  const auto its_writer = copy->NewWriter();
+  MustPut(*its_writer, "k0", "202");
+  MustCommit(*its_writer, index_);
+  for (size_t i = 0; i < copied.size(); ++i) EXPECT_EQ(BytesIn(copied[i]), bytes[i]);
+  EXPECT_TRUE(ReadAll(*copy->NewView()).ok());
+  EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
+}
+
+TEST_F(Segments, OneThatIsMissingOrCutIsNamedAtTheStartAndNothingIsRemoved) {
+  WriteSegments(100);
+  Close();
+  const std::vector<std::string> all = files();
+  for (const std::string& path : all) {
+    const std::string bytes = BytesIn(path);
+    stdfs::resize_file(path, bytes.size() - 1);
+    const Damage cut = DamageAtOpen();
+    EXPECT_EQ(Describe(cut), fmt::format("{0} bytes {1} to {1}: {2}", path, bytes.size() - 1,
+                                         "this segment of the history is cut short"));
+    stdfs::remove(path);
+    EXPECT_EQ(DamageAtOpen().file, path);
+    std::ofstream(path, std::ios::binary) << bytes;
+  }
+  EXPECT_EQ(files(), all);
+  Open();
+  EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
+}
+
+TEST_F(Segments, OneOfAnotherStoreWithTheSameEventsIsNotTaken) {
+  WriteSegments(100);
+  Close();
+  stdfs::rename(dir_.store(), dir_.Sub("other"));
+  Open();
+  WriteSegments(100);
+  Close();
+  const std::string ours = files().at(1);
+  const std::string theirs = SegmentsIn(dir_.Sub("other")).at(1);
+  const std::string header = BytesIn(ours).substr(0, mvcc::kSegmentHeaderBytes);
+  ASSERT_EQ(stdfs::file_size(ours), stdfs::file_size(theirs));
+  stdfs::copy_file(theirs, ours, stdfs::copy_options::overwrite_existing);
+  EXPECT_THAT(DamageAtOpen().what, ::testing::HasSubstr("of another store"));
+  // Nor behind our own header.
+  std::ofstream(ours, std::ios::binary) << header << BytesIn(theirs).substr(header.size());
+  Open();
+  EXPECT_EQ(DamageOf(ReadAll(*store_->NewView())).value().file, ours);
+}
+
+TEST_F(Segments, EveryFlippedBitIsToldWithItsFileAndPlace) {
+  writer_->UseSegments();
+  Write(12, 3, 20);
+  Close();
+  const std::string path = files().at(0);
+  const auto expect_told = [&path](const absl::Status& status, size_t offset) {
+    const Damage damage = DamageOf(status).value_or(Damage());
+    EXPECT_TRUE(damage.part == Damage::Part::kData && damage.file == path &&
+                damage.first_byte <= offset && offset <= damage.last_byte)
+        << offset << ": " << status;
+  };
+  for (size_t offset = 0; offset < mvcc::kSegmentHeaderBytes; offset += 4) {
+    FlipBit(path, offset);
+    expect_told(MvccStore::Open(options_).status(), offset);
+    FlipBit(path, offset);
+  }
+  Open();
+  for (size_t offset = mvcc::kSegmentHeaderBytes; offset < stdfs::file_size(path); ++offset) {
+    FlipBit(path, offset);
+    expect_told(ReadAll(*store_->NewView()), offset);
+    RangeOptions first = Everything();
+    first.revision = 1;
+    RangeResult result;
+    expect_told(store_->NewView()->Range(first, &result), offset);
+    // Rot must not go along to other members.
+    if (offset % 50 == 0) {
+      expect_told(store_->Checkpoint(dir_.Sub(std::to_string(offset))).status(), offset);
+    }
+    FlipBit(path, offset);
+  }
+}
+
+TEST(SegmentCodec, NamesAreOursOrNobodys) {
+  EXPECT_EQ(mvcc::ParseSegmentFileName(mvcc::SegmentFileName(UINT64_MAX)), UINT64_MAX);
+  for (const char* name : {"", "0.history", "000000000000000G.history", "000000000000000A.history",
+                           "0000000000000000.history~", "0000000000000000.sst"}) {
+    EXPECT_FALSE(mvcc::ParseSegmentFileName(name).has_value()) << name;
+  }
+}
+
+TEST(SegmentCodec, AnEntryPassesOnlyWholeAndAtItsPlace) {
+  std::string bytes;
+  mvcc::AppendSegmentEntry(7, 100, {"key", "record", 0, "before"}, &bytes);
+  EXPECT_EQ(mvcc::SegmentEntryBytes(bytes), bytes.size());
+  EXPECT_EQ(mvcc::DecodeSegmentEntry(7, 100, bytes).value().previous, "before");
+  EXPECT_FALSE(mvcc::DecodeSegmentEntry(8, 100, bytes).has_value());
+  EXPECT_FALSE(mvcc::DecodeSegmentEntry(7, 101, bytes).has_value());
+  for (size_t size = 0; size < bytes.size(); ++size) {
+    EXPECT_FALSE(mvcc::DecodeSegmentEntry(7, 100, bytes.substr(0, size)).has_value());
+  }
+}
+
+}  // namespace
+}  // namespace holdfast::storage
