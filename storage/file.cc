@@ -165,9 +165,13 @@ class PosixFs : public FileSystem {
     while (const dirent* entry = ::readdir(handle.get())) {
       struct stat st = {};
       const std::string path = dir + "/" + entry->d_name;
-      // One that has gone meanwhile is not there.
-      if (::stat(path.c_str(), &st) != 0 && errno != ENOENT)
-        return ErrnoStatus("stat", path, errno);
+      if (::stat(path.c_str(), &st) != 0) {
+        const int error = errno;
+        // One that has gone meanwhile is not there; a link to nowhere is an error.
+        if (::lstat(path.c_str(), &st) == 0 || errno != ENOENT) {
+          return ErrnoStatus("stat", path, error);
+        }
+      }
       if (S_ISREG(st.st_mode)) names.emplace_back(entry->d_name);
       errno = 0;
     }

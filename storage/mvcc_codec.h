@@ -30,7 +30,7 @@ namespace holdfast::storage::mvcc {
 // Of the files, not of the program. Raise it when an older program could misread the bytes.
 //   1: no leases. 2: attachments, which an older program would not keep up.
 inline constexpr uint32_t kFormatVersion = 2;
-//   3: history in segments. A store has it from the commit of its first segment on.
+//   3: history in segments. A store has it from the commit of Writer::UseSegments on.
 inline constexpr uint32_t kSegmentsFormatVersion = 3;
 
 inline constexpr char kOwnMetaPrefix = '\0';

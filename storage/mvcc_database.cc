@@ -343,7 +343,7 @@ absl::Status Database::ReadHistoryEnd(const rocksdb::ReadOptions& options, Histo
 
 absl::Status Database::SetHistoryEnd(const HistoryEnd& end, rocksdb::WriteBatch* batch) {
   rocksdb::Status status = batch->Put(meta_, rocksdb::Slice(kHistoryEndKey), EncodeHistoryEnd(end));
-  // With the first record that an older program could not read, and not before.
+  // In the batch of the first record that an older program could misread, at the latest.
   if (status.ok() && history_end_.first_revision == 0) {
     status = batch->Put(meta_, rocksdb::Slice(kFormatKey), EncodeFormat(kSegmentsFormatVersion));
   }

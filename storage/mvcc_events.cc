@@ -61,12 +61,16 @@ absl::Status EventScan::Backward() {
   options.iterate_lower_bound = &bound;
   const std::unique_ptr<rocksdb::Iterator> it(
       database_.db()->NewIterator(options, database_.history()));
-  // The block that ends behind `last_` may begin before it.
-  it->Seek(rocksdb::Slice(AsView(EncodeHistoryKey({last_ + 1, 0}))));
-  if (!it->Valid() && it->status().ok()) {
-    if (!VisitBlock(end_.tail, Way::kBackward)) return status_;
-    it->SeekToLast();
+  const HistoryKey highest = EncodeHistoryKey({last_, UINT32_MAX});
+  if (end_.first_revision != 0 && last_ >= end_.first_revision) {
+    // The block that ends behind `last_` may begin before it.
+    it->Seek(rocksdb::Slice(AsView(EncodeHistoryKey({last_ + 1, 0}))));
+    if (!it->status().ok()) return ToStatus(it->status(), "cannot read the history");
+    if (!(it->Valid() ? VisitValue(*it, Way::kBackward) : VisitBlock(end_.tail, Way::kBackward))) {
+      return status_;
+    }
   }
+  it->SeekForPrev(rocksdb::Slice(AsView(highest)));
   for (; it->Valid(); it->Prev()) {
     if (!VisitValue(*it, Way::kBackward)) return status_;
   }
@@ -87,7 +91,7 @@ bool EventScan::VisitValue(const rocksdb::Iterator& at, Way way) {
   if (!DecodeHistoryEntry(value, &entry) || !DecodeEvent(entry, &event)) {
     return Fail(UndecodableEvent(key));
   }
-  return event.revision > last_ || visit_(event);
+  return visit_(event);
 }
 
 bool EventScan::VisitBlock(const HistoryBlock& block, Way way) {

@@ -87,7 +87,8 @@ class RocksMvccStore : public MvccStore {
       absl::MutexLock lock(&mu_);
       if (!failure_.ok()) return failure_;
     }
-    const std::unique_ptr<View> keeps_segments = NewView();
+    const std::unique_ptr<View> keeps_segments =
+        database_->segments() != nullptr ? NewView() : nullptr;
     AppliedState copied;
     if (absl::Status status = database_->Checkpoint(dir, &copied); !status.ok()) return status;
     return copied;

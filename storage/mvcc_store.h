@@ -232,8 +232,8 @@ class MvccStore {
     // has them. REQUIRES: no revision is open; those are not committed, and have no note yet.
     virtual void NoteRevisions(int64_t since, std::string_view note) = 0;
 
-    // The events of all later revisions go to segments, also after a restart; from the first of
-    // them on the store has format 3. REQUIRES: Options::segments; no revision is open.
+    // The events of all later revisions go to segments, also after a restart; from the next
+    // commit on the store has format 3. REQUIRES: Options::segments; no revision is open.
     virtual void UseSegments() = 0;
 
     // A hint, between two revisions: these keys are about to be written or read. Looks up at once

@@ -35,7 +35,10 @@ void RocksWriter::UseSegments() {
   CHECK(!open_ && database_.segments() != nullptr);
   if (appender_.has_value()) return;
   HistoryEnd end = database_.history_end();
-  if (end.first_revision == 0) end.first_revision = state_.revision + 1;
+  if (end.first_revision == 0) {
+    end.first_revision = state_.revision + 1;
+    appended_ = true;  // the next commit says so, with events or without
+  }
   appender_.emplace(database_.segments(), database_.segment_options(), end);
 }
 
@@ -269,7 +272,8 @@ absl::Status RocksWriter::WriteSegments() {
   if (!written.ok()) return database_.Fail(Annotate(written.status(), "cannot write the history"));
   rocksdb::Status status;
   for (const auto& [last, block] : written->blocks) {
-    if (!status.ok()) break;
+    // A compaction of this very batch has passed it, and no later one would come by.
+    if (!status.ok() || last.main < state_.compact_revision) continue;
     status = batch_.Put(database_.history(), rocksdb::Slice(AsView(EncodeHistoryKey(last))),
                         EncodeHistoryBlock(block));
   }

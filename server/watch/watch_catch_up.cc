@@ -168,7 +168,11 @@ void WatchHubImpl::ReadHistory(Pass& pass) const {
   size_t events = 0, bytes = 0;
   bool cut = false;
   pass.through = pass.from - 1;
-  const auto with_previous = [any_previous](std::string_view /*key*/) { return any_previous; };
+  const auto with_previous = [&](std::string_view key) {
+    found.clear();
+    if (any_previous) pass.index.Find(key, &found);
+    return !found.empty();
+  };
   const auto visit = [&](const storage::EventView& event) {
     const bool full = events >= limits().pass_events || bytes >= limits().pass_bytes;
     if (full && event.revision != pass.through) {

@@ -99,22 +99,21 @@ class Segments : public ::testing::Test {
   uint64_t index_ = 0;
 };
 
-TEST_F(Segments, TheFormatRisesWithTheFirstEventInOneAndNotBefore) {
+TEST_F(Segments, TheFormatRisesWithTheCommitThatBeginsThemAndNotBefore) {
   Write(10);
   writer_->UseSegments();
-  writer_->PutMeta("m", "no event");
-  Commit();
   Close();
   EXPECT_TRUE(MvccStore::Open(StoreOptions(dir_.store())).ok());
   Open();
-  WriteSegments(1);
+  writer_->UseSegments();
+  Commit();
   Close();
   const absl::Status refused = MvccStore::Open(StoreOptions(dir_.store())).status();
   EXPECT_TRUE(absl::IsFailedPrecondition(refused)) << refused;
   EXPECT_THAT(std::string(refused.message()), ::testing::HasSubstr("newer format"));
   Open();
   Write(1);  // nobody has to say it again
-  EXPECT_EQ(files().size(), 2);
+  EXPECT_EQ(files().size(), 1);
   EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
 }
 
