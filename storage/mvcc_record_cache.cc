@@ -102,9 +102,10 @@ void RecordCache::Evict(Shard& shard) {
   CHECK(!shard.ring.empty());
   for (;;) {
     if (shard.hand >= shard.ring.size()) shard.hand = 0;
-    Entry* entry = shard.ring[shard.hand];
+    // On in any case: the newest entry takes the place of the one that goes, and gets a whole
+    // round.
+    Entry* entry = shard.ring[shard.hand++];
     if (!std::exchange(entry->used, false)) return Erase(shard, entry->key());
-    ++shard.hand;
   }
 }
 

@@ -100,6 +100,19 @@ TEST_F(RecordCacheTest, KeepsWithinItsBytesAndWhatIsUsed) {
   EXPECT_EQ(Find("bad", 1), Answer::kUnknown) << "whoever reads it from the database says so";
 }
 
+TEST_F(RecordCacheTest, AFullOneKeepsWhatABatchHasPrefetched) {
+  constexpr int kKeys = 50'000;
+  constexpr int kBatch = 500;
+  for (int i = 0; i < kKeys; ++i) {
+    cache_.Offer(fmt::format("key{}", i), Encoded(1, std::string(100, 'v')), 1);
+  }
+  int found = 0;
+  for (int i = kKeys - kBatch; i < kKeys; ++i) {
+    found += Find(fmt::format("key{}", i), 1) == Answer::kFound ? 1 : 0;
+  }
+  EXPECT_GT(found, kBatch * 9 / 10);
+}
+
 TEST_F(RecordCacheTest, ALargeRecordPutsAnEnd) {
   cache_.Offer("k", Encoded(1, "small"), 1);
   cache_.Withdraw("k", 2);
