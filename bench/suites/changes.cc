@@ -19,8 +19,7 @@ namespace {
 
 // One in so many keys is changed.
 constexpr uint64_t kChangedShare = 100;
-// One in so many is written elsewhere before the second look: with a million keys, more than a
-// member reads of the history before it goes by the keys.
+// One in so many is written elsewhere before the second look, and has to be read past.
 constexpr uint64_t kLaterShare = 5;
 constexpr uint64_t kPutsOfATxn = 100;
 constexpr uint64_t kOtherKeys = 1000;

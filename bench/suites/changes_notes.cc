@@ -106,8 +106,11 @@ absl::Status MeasureNotes(const Options& options, const std::atomic<bool>& cance
   for (uint32_t pair = 0; pair < pairs; ++pair) {
     NotedCluster with(options, cancelled);
     NotedCluster without(options, cancelled);
-    absl::Status status = with.Start(Side::kHoldfast);
-    if (status.ok()) status = without.Start(Side::kBefore);
+    absl::Status status;
+    for (const uint32_t side : {pair % 2, 1 - pair % 2}) {
+      if (status.ok())
+        status = side == 0 ? with.Start(Side::kHoldfast) : without.Start(Side::kBefore);
+    }
     if (!status.ok()) return status;
     turns[pair].version = with.version();
     for (const NotedLoad& load : kNotedLoads) {

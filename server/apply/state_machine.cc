@@ -353,7 +353,9 @@ bool KvStateMachineImpl::ChooseEventListeners() {
 }
 
 void KvStateMachineImpl::Prefetch(absl::Span<const raft::EntryRef> entries) {
-  if (entries.size() < 2) return;
+  // A small one has few keys; a large one may be a transaction of thousands.
+  constexpr size_t kLoneBytesMin = 4096;
+  if (entries.size() < 2 && entries.front()->payload.size() < kLoneBytesMin) return;
   keys_.clear();
   for (const raft::EntryRef& entry : entries) {
     if (entry->type == storage::EntryType::kNormal) AppendCommandKeys(entry->payload, &keys_);

@@ -17,25 +17,44 @@ KeyState Copy(const std::optional<storage::KeyValueView>& kv) {
                            .lease = kv->lease};
 }
 
-// The keys of the events in (older, newer], sorted. nullopt: too many events to look at.
+// Goes through some more of the prefix's keys, from `*from` on. False: there are no more.
+bool HasMoreKeys(Search* search, const KeyScope& scope, std::string* from) {
+  // So few for a round of events: counting is lost if the history wins.
+  constexpr size_t kEventsAKey = 4;
+  size_t left = search->limits().events / kEventsAKey + 1;
+  const std::string begin = *from;
+  storage::KeySpan span = scope.span();
+  span.begin = begin;
+  search->Keep(search->view().ScanChanged(span, 0, [&](std::string_view key, int64_t /*last*/) {
+    if (--left == 0) from->assign(key).push_back('\0');
+    return left > 0;
+  }));
+  return left == 0;
+}
+
+// The keys of the events in (older, newer], sorted. nullopt: it is cheaper to go by the keys, or
+// there are too many to keep.
 std::optional<std::vector<std::string>> KeysByHistory(Search* search, const KeyScope& scope,
                                                       int64_t older, int64_t newer,
                                                       std::string_view start_key) {
-  const SearchLimits& limits = search->limits();
-  if (static_cast<size_t>(newer - older) > limits.events) return std::nullopt;
   std::vector<std::string> keys;
-  size_t events = 0;
-  size_t bytes = 0;
-  const auto within_limits = [&] { return events <= limits.events && bytes <= limits.bytes; };
+  size_t kept_bytes = 0;
+  Detour detour(search->limits());
+  std::string counted_to(std::max<std::string_view>(scope.prefix(), start_key));
+  bool worth_it = true;
   const auto of_none = [](std::string_view /*key*/) { return false; };
   search->Keep(search->view().ScanHistory(older + 1, of_none, [&](const EventView& event) {
     if (event.revision > newer) return false;
-    ++events;
-    bytes += BytesOf(event);
-    if (event.kv.key >= start_key && scope.Contains(event.kv.key)) keys.emplace_back(event.kv.key);
-    return within_limits() && search->Step();
+    if (event.kv.key >= start_key && scope.Contains(event.kv.key)) {
+      keys.emplace_back(event.kv.key);
+      kept_bytes += event.kv.key.size() + kKeptKeyOverhead;
+      worth_it = kept_bytes <= search->limits().kept_bytes;
+    } else if (detour.Add(event)) {
+      worth_it = HasMoreKeys(search, scope, &counted_to);
+    }
+    return worth_it && search->Step();
   }));
-  if (!within_limits()) return std::nullopt;
+  if (!worth_it) return std::nullopt;
   std::sort(keys.begin(), keys.end());
   keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
   return keys;

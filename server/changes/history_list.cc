@@ -4,9 +4,9 @@
 
 #include <algorithm>
 #include <map>
-#include <set>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "server/changes/moments.h"
 
@@ -24,16 +24,19 @@ class NewestRevisions {
   // No event up to this revision changes the list.
   int64_t floor() const { return passed_over_; }
   // There is an event of this revision, and `limit` newer revisions.
-  void PassOver(int64_t revision) { passed_over_ = std::max(passed_over_, revision); }
+  void PassOver(int64_t revision) {
+    passed_over_ = std::max(passed_over_, revision);
+    while (!revisions_.empty() && revisions_.begin()->first <= revision) {
+      Forget(revisions_.begin()->first);
+    }
+  }
 
   void Add(const EventView& event) {
     if (event.revision <= passed_over_) return;
     Entry& entry = revisions_[event.revision];
     ++entry.count;
     Name(event, &entry);
-    if (revisions_.size() <= limit_) return;
-    PassOver(revisions_.begin()->first);
-    Forget(passed_over_);
+    if (revisions_.size() > limit_) PassOver(revisions_.begin()->first);
   }
 
   void Forget(int64_t revision) {
@@ -92,8 +95,7 @@ class NewestRevisions {
 // Returns below which revision the rest has to be looked for; 0: there is no rest.
 int64_t CollectFromHistory(Search* search, const KeyScope& scope, int64_t before,
                            NewestRevisions* newest) {
-  size_t events = 0;  // of other keys
-  size_t bytes = 0;
+  Detour detour(search->limits());
   int64_t rest = 0;
   const auto in_scope = [&scope](std::string_view key) { return scope.Contains(key); };
   search->Keep(search->view().ScanHistoryBack(before, in_scope, [&](const EventView& event) {
@@ -101,10 +103,7 @@ int64_t CollectFromHistory(Search* search, const KeyScope& scope, int64_t before
       newest->Add(event);
       return newest->floor() == 0 && search->Step();
     }
-    bytes += BytesOf(event);
-    if (++events <= search->limits().events && bytes <= search->limits().bytes) {
-      return search->Step();
-    }
+    if (!detour.Add(event)) return search->Step();
     newest->Forget(event.revision);  // it is seen in part
     rest = event.revision + 1;
     return false;
@@ -115,20 +114,39 @@ int64_t CollectFromHistory(Search* search, const KeyScope& scope, int64_t before
 void CollectFromKeys(Search* search, const KeyScope& scope, int64_t before,
                      NewestRevisions* newest) {
   const storage::MvccStore::View& view = search->view();
-  // A first pass finds how far back the list can reach at most, so that no older key is looked up.
-  std::set<int64_t> lasts;
-  search->Keep(view.ScanChanged(scope.span(), 0, [&](std::string_view key, int64_t last) {
-    if (last < before && last > newest->floor() && scope.Contains(key)) lasts.insert(last);
-    if (lasts.size() > newest->limit()) newest->PassOver(lasts.extract(lasts.begin()).value());
-    return search->Step();
-  }));
   const auto add = [&](const EventView& event) {
     if (event.revision < before) newest->Add(event);
     return event.revision > newest->floor() && search->Step();
   };
-  search->Keep(view.ScanChanged(scope.span(), newest->floor(), [&](std::string_view key, int64_t) {
-    return !scope.Contains(key) || search->Keep(view.ScanKeyHistory(key, newest->floor(), add));
+  // Keys wait by the revision of their last event: most are overtaken before they are looked up.
+  std::map<int64_t, std::vector<std::string>> waiting;
+  size_t revisions = 0;  // of those, below `before`
+  size_t kept_bytes = 0;
+  const auto look_up_all = [&] {
+    for (auto it = waiting.rbegin(); it != waiting.rend(); ++it) {
+      for (const std::string& key : it->second) {
+        if (search->status().ok()) search->Keep(view.ScanKeyHistory(key, newest->floor(), add));
+      }
+    }
+    waiting.clear();
+    revisions = kept_bytes = 0;
+  };
+  search->Keep(view.ScanChanged(scope.span(), 0, [&](std::string_view key, int64_t last) {
+    if (last <= newest->floor() || !scope.Contains(key)) return search->Step();
+    std::vector<std::string>& keys = waiting[last];
+    if (keys.empty() && last < before) ++revisions;
+    keys.emplace_back(key);
+    kept_bytes += key.size() + kKeptKeyOverhead;
+    if (revisions > newest->limit()) {
+      const auto oldest = waiting.extract(waiting.begin());
+      newest->PassOver(oldest.key());
+      for (const std::string& gone : oldest.mapped()) kept_bytes -= gone.size() + kKeptKeyOverhead;
+      --revisions;
+    }
+    if (kept_bytes > search->limits().kept_bytes) look_up_all();
+    return search->Step();
   }));
+  look_up_all();
 }
 
 // An accept and an abandon change no key of the prefix. Their marks stand for them.

@@ -37,12 +37,17 @@ class KeyScope {
   std::string end_;
 };
 
+inline constexpr size_t kKeptKeyOverhead = 64;
+
 // Tests make them small.
 struct SearchLimits {
-  // The history is in the order of revisions and holds every key's events. It is read as long as
-  // that is cheaper than to go through the keys of the prefix: for so many events, or bytes.
-  size_t events = 100'000;
-  size_t bytes = size_t{64} << 20;
+  // The history is in the order of revisions and holds every key's events; the prefix's keys are
+  // all in one place, and most of them have not changed. A search by the history weighs the two
+  // anew after so many events, or bytes, of other keys.
+  size_t events = 10'000;
+  size_t bytes = size_t{8} << 20;
+  // Keys that a search keeps in memory, each counted as kKeptKeyOverhead more than its bytes.
+  size_t kept_bytes = size_t{16} << 20;
   // Changes H6: of one transaction.
   int64_t part_keys = 10'000;
   size_t part_bytes = size_t{8} << 20;
@@ -83,10 +88,24 @@ class Search {
   absl::Status status_;
 };
 
-// What reading the event has cost, for SearchLimits::bytes.
-inline size_t BytesOf(const storage::EventView& event) {
-  return event.kv.key.size() + event.kv.value.size() +
-         (event.previous.has_value() ? event.previous->value.size() : 0);
-}
+// What a search by the history has read in vain.
+class Detour {
+ public:
+  explicit Detour(const SearchLimits& limits) : limits_(limits) {}
+
+  // True, and it begins anew: this event has filled a round.
+  bool Add(const storage::EventView& event) {
+    bytes_ += event.kv.key.size() + event.kv.value.size() +
+              (event.previous.has_value() ? event.previous->value.size() : 0);
+    if (++events_ <= limits_.events && bytes_ <= limits_.bytes) return false;
+    events_ = bytes_ = 0;
+    return true;
+  }
+
+ private:
+  const SearchLimits& limits_;
+  size_t events_ = 0;
+  size_t bytes_ = 0;
+};
 
 }  // namespace holdfast::server

@@ -45,6 +45,7 @@ class ModelRun {
 
   void Step() {
     world_.limits = {.events = rng_.OneIn(2) ? rng_.Below(8) : 1000,
+                     .kept_bytes = rng_.OneIn(3) ? rng_.Below(400) : 100'000,
                      .part_keys = rng_.OneIn(2) ? 1 + static_cast<int64_t>(rng_.Below(3)) : 100};
     switch (rng_.Below(12)) {
       case 0:
