@@ -20,8 +20,8 @@ class SyncFirst : public rocksdb::FileSystemWrapper {
     const absl::Status synced = path.ends_with(".sst") ? segments_->Sync() : absl::OkStatus();
     if (synced.ok()) return target()->NewWritableFile(path, options, file, debug);
     const std::string why(synced.message());
-    return absl::IsResourceExhausted(synced) ? rocksdb::IOStatus::NoSpace(why)
-                                             : rocksdb::IOStatus::IOError(why);
+    if (absl::IsResourceExhausted(synced)) return rocksdb::IOStatus::NoSpace(why);
+    return rocksdb::IOStatus::IOError(why);
   }
 
  private:

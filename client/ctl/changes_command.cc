@@ -26,11 +26,11 @@ std::string EndOfHistory(const Common& common, const ChangesArgs& args,
     if (args.keys != ChangesArgs().keys) options += fmt::format(" --keys {}", args.keys);
     return "Older ones: " + LineAbout(common, "history", {args.prefix, args.one_key}, options);
   }
-  const std::string end = page.revisions().empty()
-                              ? fmt::format("The history has no change of {}{}.",
-                                            ScopeText({args.prefix, args.one_key}),
-                                            args.before > 0 ? " before that revision" : "")
-                              : "The history ends here.";
+  std::string end = page.revisions().empty()
+                        ? fmt::format("The history has no change of {}{}.",
+                                      ScopeText({args.prefix, args.one_key}),
+                                      args.before > 0 ? " before that revision" : "")
+                        : "The history ends here.";
   if (page.compact_revision() <= 0) return end;
   return fmt::format("{} Revision {} is the oldest to go back to; what led to it is compacted.",
                      end, page.compact_revision());

@@ -41,7 +41,7 @@ class Excuses {
     uint64_t last = 0;
     uint64_t first = 0;
     std::string prefix = {};
-    auto operator<=>(const Acceptance&) const = default;
+    auto operator<=>(const Acceptance&) const = default;  // NOLINT(modernize-use-nullptr)
   };
 
   explicit Excuses(size_t log_bytes_max = kChangeLogBytesMax) : log_bytes_max_(log_bytes_max) {}

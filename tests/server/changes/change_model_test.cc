@@ -149,7 +149,7 @@ class ModelRun {
     request.set_in_parts(true);
     request.set_dry_run(true);
     const auto shown = world_.Restore(request);
-    CHECK_OK(shown.status());
+    CHECK_MSG(shown.ok(), shown.status().ToString());
     EXPECT_EQ(shown->differences_size(), differing);
     EXPECT_EQ(shown->tally().added() + shown->tally().changed() + shown->tally().removed(),
               differing);
@@ -158,7 +158,7 @@ class ModelRun {
     request.set_seen_revision(rng_.OneIn(2) ? before : 0);
     for (;;) {
       const auto done = world_.Restore(request);
-      CHECK_OK(done.status());
+      CHECK_MSG(done.ok(), done.status().ToString());
       Record();
       EXPECT_EQ(done->first_revision(), differing == 0 ? 0 : before + 1);
       const auto repairs = ReadRepairs(*world_.view(), ChangeWorld::kIncarnation);

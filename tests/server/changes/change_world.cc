@@ -34,7 +34,7 @@ ApplyResult ChangeWorld::Apply(Command command, command::v1::Note note) {
       command, /*want_answer=*/true,
       {.index = index_, .term = Term(1), .alarms = &alarms, .effects = &effects, .auth = &tables_},
       *writer_);
-  CHECK_OK(result.status());
+  CHECK_MSG(result.ok(), result.status().ToString());
   CHECK_OK(writer_->Commit(index_, Term(1)));
   return *std::move(result);
 }
