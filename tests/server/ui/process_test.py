@@ -203,7 +203,8 @@ class Overview(Cluster):
         report(c, "3", "edge", revision=1, refused_revision=2, refused_why="x" + "é" * 200)
         self.assertNotIn("clients", overview(a))
         refusing, serving = heard_from_all_but(a, with_clients=True)["clients"]
-        self.assertEqual((refusing["count"], refusing["refused_revision"], len(refusing["refused_why"])), ("1", "2", 256))
+        self.assertEqual((refusing["count"], refusing["refused_revision"], refusing["refused_why"]),
+                         ("1", "2", "x" + "é" * 127))
         self.assertEqual([serving[field] for field in ("name", "prefix", "count", "lowest_revision", "highest_revision")],
                          ["edge", base64.b64encode(b"/c/").decode(), "2", "1", "2"])
         self.assertEqual(len(serving["peers"]), 2)
