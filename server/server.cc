@@ -234,7 +234,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                        .disk_id = replica_->data_dir().disk_id(),
                        .listen_client_urls = config_.listen_client_urls,
                        .advertise_client_urls = config_.advertise_client_urls,
-                       .peer_tls = tls_->peer_dialing() != nullptr},
+                       .peer_tls = tls_->peer_dialing() != nullptr,
+                       .use_segments = config_.use_segments},
       ids, node, machine, pipeline, admission, messenger_.get()));
   auth_ = add(std::make_unique<Auth>(
       Auth::Options{.data_dir = config_.data_dir,

@@ -20,10 +20,12 @@ uint64_t HistoryAppender::Place(ModRevision mod) {
   HistoryBlock& tail = end_.tail;
   // A revision never spans segments, so that each is needed from its first revision on.
   const bool begins = mod.sub == 0 && tail.end - end_.last.begin >= segment_bytes_max_;
-  if (tail.begin < tail.end && (begins || tail.end - tail.begin >= options_.block_bytes)) {
+  if (tail.begin < tail.end &&
+      (begins || tail.end - tail.begin + saved_bytes_ >= options_.block_bytes)) {
     // Behind a restart only the last revision is known, and no key lies between the two.
     blocks_.emplace_back(last_.value_or(ModRevision{mod.main - 1, UINT32_MAX}), tail);
     tail.begin = tail.end;
+    saved_bytes_ = 0;
   }
   if (begins) {
     const SegmentHeader header = {{tail.end, base::RandomNonZero()}, mod.main, end_.last};
@@ -44,8 +46,14 @@ void HistoryAppender::Append(std::string_view key, std::string_view record,
                                  ? SegmentEntry{key, record, position - previous_position}
                                  : SegmentEntry{key, record, 0, previous};
   const size_t before = pending_.size();
-  AppendSegmentEntry(end_.last.id, position, entry, &pending_);
-  end_.tail.end += pending_.size() - before;
+  const size_t body_bytes = SegmentBodyBytes(entry);
+  const bool is_long = body_bytes >= kPackedBodyBytesMin;
+  const bool pack = is_long && (not_packed_ < kPackTries || not_packed_ % kPackTries == 0);
+  const bool packed = AppendSegmentEntry(end_.last.id, position, entry, pack, &pending_);
+  const size_t bytes = pending_.size() - before;
+  if (is_long) not_packed_ = packed ? 0 : not_packed_ + 1;
+  if (packed) saved_bytes_ += body_bytes - bytes;
+  end_.tail.end += bytes;
 }
 
 absl::StatusOr<HistoryAppender::Written> HistoryAppender::Write() {

@@ -26,6 +26,8 @@ class HistoryAppender {
   // compaction leaves no more than that behind, and a large history has large segments, in which
   // most events find the one before.
   static constexpr uint64_t kSegmentPart = 8;
+  // After so many entries in a row that LZ4 did nothing for, only one in so many is tried.
+  static constexpr uint64_t kPackTries = 8;
 
   // `end`: as it was committed last. `files` outlives this.
   HistoryAppender(HistoryFiles* files, const MvccStore::SegmentOptions& options,
@@ -56,7 +58,9 @@ class HistoryAppender {
   HistoryEnd end_;                   // with what is pending
   uint64_t segment_bytes_max_ = 0;   // of the last one; 0: nothing may be added to it
   std::optional<ModRevision> last_;  // the newest event, if it was placed here
-  std::string pending_;              // entries
+  uint64_t saved_bytes_ = 0;  // by packing, in the last block: its reader has to hold them too
+  uint64_t not_packed_ = 0;   // entries in a row that were long enough
+  std::string pending_;       // entries
   std::vector<NewSegment> new_segments_;
   std::vector<std::pair<ModRevision, HistoryBlock>> blocks_;
 };

@@ -1,6 +1,7 @@
 #include "storage/history_codec.h"
 
 #include <fmt/format.h>
+#include <lz4.h>
 
 #include <array>
 #include <bit>
@@ -18,6 +19,8 @@ constexpr uint64_t kSegmentMagic = 0x4846'4849'5354'0001;  // "HFHIST", and 1
 constexpr size_t kCrcBytes = 4;
 constexpr size_t kNameDigits = 16;
 constexpr int kHex = 16;
+constexpr size_t kSavedPart = 8;
+constexpr uint64_t kPackRatioMax = 255;  // LZ4's
 
 std::string EncodeNumbers(std::initializer_list<uint64_t> numbers) {
   std::string out;
@@ -39,6 +42,26 @@ size_t VarintBytes(uint64_t value) { return (std::bit_width(value | 1) + 6) / 7;
 void AppendVarint(uint64_t value, std::string* out) {
   std::array<char, kVarintBytesMax> bytes{};
   out->append(bytes.data(), EncodeVarint(value, bytes.data()));
+}
+
+// Empty: it does not pay.
+std::string Pack(std::string_view body) {
+  if (body.size() > LZ4_MAX_INPUT_SIZE) return {};
+  std::string packed(body.size() - body.size() / kSavedPart, '\0');
+  packed.resize(static_cast<size_t>(LZ4_compress_default(
+      body.data(), packed.data(), static_cast<int>(body.size()), static_cast<int>(packed.size()))));
+  return packed;
+}
+
+bool Unpack(std::string_view packed, uint64_t bytes, std::vector<char>* out) {
+  if (bytes > LZ4_MAX_INPUT_SIZE || bytes < packed.size() ||
+      bytes > kPackRatioMax * packed.size()) {
+    return false;
+  }
+  out->resize(bytes);
+  const auto size = static_cast<int>(bytes);
+  return LZ4_decompress_safe(packed.data(), out->data(), static_cast<int>(packed.size()), size) ==
+         size;
 }
 
 }  // namespace
@@ -93,22 +116,36 @@ std::optional<HistoryEnd> DecodeHistoryEnd(std::string_view bytes) {
                     .tail = *tail};
 }
 
-void AppendSegmentEntry(uint64_t segment_id, uint64_t position, const SegmentEntry& entry,
-                        std::string* out) {
+size_t SegmentBodyBytes(const SegmentEntry& entry) {
+  return VarintBytes(entry.key.size()) + entry.key.size() + VarintBytes(entry.record.size()) +
+         entry.record.size() + VarintBytes(entry.back) + entry.previous.size();
+}
+
+bool AppendSegmentEntry(uint64_t segment_id, uint64_t position, const SegmentEntry& entry,
+                        bool pack, std::string* out) {
   const size_t at = out->size();
+  const size_t body_bytes = SegmentBodyBytes(entry);
   out->append(kCrcBytes, '\0');
-  AppendVarint(VarintBytes(entry.key.size()) + entry.key.size() + VarintBytes(entry.record.size()) +
-                   entry.record.size() + VarintBytes(entry.back) + entry.previous.size(),
-               out);
+  AppendVarint(VarintBytes(0) + body_bytes, out);
+  AppendVarint(0, out);
   AppendVarint(entry.key.size(), out);
   out->append(entry.key);
   AppendVarint(entry.record.size(), out);
   out->append(entry.record);
   AppendVarint(entry.back, out);
   out->append(entry.previous);
+  const std::string packed =
+      pack ? Pack(std::string_view(*out).substr(out->size() - body_bytes)) : "";
+  if (!packed.empty()) {
+    out->resize(at + kCrcBytes);
+    AppendVarint(VarintBytes(body_bytes) + packed.size(), out);
+    AppendVarint(body_bytes, out);
+    out->append(packed);
+  }
   const uint32_t crc =
       EntryCrc(segment_id, position, std::string_view(*out).substr(at + kCrcBytes));
   for (size_t i = 0; i < kCrcBytes; ++i) (*out)[at + i] = static_cast<char>(crc >> (24 - 8 * i));
+  return !packed.empty();
 }
 
 std::optional<uint64_t> SegmentEntryBytes(std::string_view bytes) {
@@ -120,14 +157,23 @@ std::optional<uint64_t> SegmentEntryBytes(std::string_view bytes) {
 }
 
 std::optional<SegmentEntry> DecodeSegmentEntry(uint64_t segment_id, uint64_t position,
-                                               std::string_view bytes) {
+                                               std::string_view bytes,
+                                               std::vector<char>* unpacked) {
   if (bytes.size() < kCrcBytes) return std::nullopt;
   std::string_view rest = bytes.substr(kCrcBytes);
   if (base::ReadBigEndian32(bytes) != EntryCrc(segment_id, position, rest)) return std::nullopt;
   std::string_view body;
+  uint64_t unpacked_bytes = 0;
+  if (!TakeSized(&rest, &body) || !rest.empty() || !TakeVarint(&body, &unpacked_bytes)) {
+    return std::nullopt;
+  }
+  if (unpacked_bytes != 0) {
+    if (!Unpack(body, unpacked_bytes, unpacked)) return std::nullopt;
+    body = {unpacked->data(), unpacked->size()};
+  }
   SegmentEntry entry;
-  if (!TakeSized(&rest, &body) || !rest.empty() || !TakeSized(&body, &entry.key) ||
-      !TakeSized(&body, &entry.record) || !TakeVarint(&body, &entry.back)) {
+  if (!TakeSized(&body, &entry.key) || !TakeSized(&body, &entry.record) ||
+      !TakeVarint(&body, &entry.back)) {
     return std::nullopt;
   }
   entry.previous = body;

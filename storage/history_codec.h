@@ -2,9 +2,10 @@
 //
 //   file:    header, then entries without a gap. Its name is the position at which it begins
 //   header:  magic, id, begin, first revision, the begin and id of the segment before, CRC32C
-//   entry:   CRC32C, length of the rest, key length, key, record length, record after the event,
-//            then how many bytes back the entry lies whose record came before it; or 0, and that
-//            record itself, or nothing
+//   entry:   CRC32C, length of the rest; then 0 and the body, or the body's length and an LZ4 block
+//            of it
+//   body:    key length, key, record length, record after the event, then how many bytes back the
+//            entry lies whose record came before it; or 0, and that record itself, or nothing
 //
 // A position counts the bytes of all segments that a store has ever had, headers included; so 0 is
 // no entry's. An entry's CRC begins with its segment's id and its position: bytes that were written
@@ -18,6 +19,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 namespace holdfast::storage::mvcc {
 
@@ -64,12 +66,17 @@ struct SegmentEntry {
   uint64_t back = 0;
   std::string_view previous = {};  // if `back` is 0
 };
-void AppendSegmentEntry(uint64_t segment_id, uint64_t position, const SegmentEntry& entry,
-                        std::string* out);
+// LZ4 finds too little in a shorter body.
+inline constexpr size_t kPackedBodyBytesMin = 512;
+size_t SegmentBodyBytes(const SegmentEntry& entry);
+// `pack`: if that saves an eighth. Returns whether it did.
+bool AppendSegmentEntry(uint64_t segment_id, uint64_t position, const SegmentEntry& entry,
+                        bool pack, std::string* out);
 // What the entry that `bytes` begins with says of its size, unchecked. nullopt: it says nothing.
 std::optional<uint64_t> SegmentEntryBytes(std::string_view bytes);
-// `bytes`: exactly those. nullopt: no encoder made them for this place.
+// `bytes`: exactly those. nullopt: no encoder made them for this place. The entry points into them,
+// or into `unpacked`.
 std::optional<SegmentEntry> DecodeSegmentEntry(uint64_t segment_id, uint64_t position,
-                                               std::string_view bytes);
+                                               std::string_view bytes, std::vector<char>* unpacked);
 
 }  // namespace holdfast::storage::mvcc

@@ -29,6 +29,8 @@ class HistoryFiles {
   static constexpr size_t kOpenMax = 16;
   // Open until they are synced. With more, the writer syncs them itself.
   static constexpr size_t kUnsyncedMax = 32;
+  // Those of a sync that is under way, and as many again behind it.
+  static constexpr int kDescriptorsMax = kOpenMax + 2 * (kUnsyncedMax + 1);
   // Bytes go to the disk as they come: all at a flush, they would stand before the log's syncs.
   static constexpr uint64_t kWriteBackBytes = uint64_t{512} << 10;
 

@@ -17,10 +17,10 @@ absl::Status BadEntry(const HistoryFiles& files, SegmentName segment, uint64_t p
 
 // Decodes the entry that `rest` begins with, and takes it off. nullopt: it is cut, or damaged.
 std::optional<SegmentEntry> TakeEntry(SegmentName segment, uint64_t position,
-                                      std::string_view* rest) {
+                                      std::string_view* rest, std::vector<char>* unpacked) {
   const std::optional<uint64_t> bytes = SegmentEntryBytes(*rest);
   if (!bytes.has_value() || *bytes > rest->size()) return std::nullopt;
-  const auto entry = DecodeSegmentEntry(segment.id, position, rest->substr(0, *bytes));
+  const auto entry = DecodeSegmentEntry(segment.id, position, rest->substr(0, *bytes), unpacked);
   if (!entry.has_value() || entry->back > position - segment.begin) return std::nullopt;
   rest->remove_prefix(*bytes);
   return entry;
@@ -45,7 +45,8 @@ absl::Status EntryReader::Load(const HistoryFiles& files, uint64_t position, Loa
   if (!piece.ok()) return piece.status();
   loaded->piece = *std::move(piece);
   std::string_view rest = loaded->piece.bytes;
-  const std::optional<SegmentEntry> entry = TakeEntry(loaded->piece.segment, position, &rest);
+  const std::optional<SegmentEntry> entry =
+      TakeEntry(loaded->piece.segment, position, &rest, &loaded->unpacked);
   if (!entry.has_value()) {
     return BadEntry(files, loaded->piece.segment, position, position + rest.size());
   }
@@ -83,9 +84,10 @@ absl::Status BlockReader::Load(const HistoryBlock& block) {
   std::string_view rest = piece_.bytes;
   for (uint64_t position = block.begin; position < block.end;) {
     const size_t left = rest.size();
-    const std::optional<SegmentEntry> entry = TakeEntry(piece_.segment, position, &rest);
+    std::vector<char> unpacked;
+    const std::optional<SegmentEntry> entry = TakeEntry(piece_.segment, position, &rest, &unpacked);
     if (!entry.has_value()) return BadEntry(*files_, piece_.segment, position, block.end);
-    entries_.push_back({position, *entry});
+    entries_.push_back({position, *entry, std::move(unpacked)});
     position += left - rest.size();
   }
   return absl::OkStatus();
@@ -109,13 +111,14 @@ absl::Status BlockReader::FindPrevious(size_t index, HistoryEntry* entry) {
 }
 
 absl::Status VerifyEntries(const HistoryFiles& files, const HistoryBlock& entries) {
+  std::vector<char> unpacked;
   for (uint64_t position = entries.begin; position < entries.end;) {
     const auto piece =
         ReadWholeEntry(files, position, std::min<uint64_t>(kVerifyBytes, entries.end - position));
     if (!piece.ok()) return piece.status();
     const uint64_t end = position + piece->bytes.size();
     std::string_view rest = piece->bytes;
-    while (TakeEntry(piece->segment, end - rest.size(), &rest).has_value()) {
+    while (TakeEntry(piece->segment, end - rest.size(), &rest, &unpacked).has_value()) {
     }
     // One that is only cut is the first of the next read, and whole there.
     if (end - rest.size() == position) return BadEntry(files, piece->segment, position, end);

@@ -33,7 +33,8 @@ class EntryReader {
   struct Loaded {
     uint64_t position = 0;
     HistoryFiles::Piece piece;
-    SegmentEntry entry;  // points into `piece`
+    std::vector<char> unpacked;
+    SegmentEntry entry;  // points into one of the two
   };
   static absl::Status Load(const HistoryFiles& files, uint64_t position, Loaded* loaded);
 
@@ -57,6 +58,7 @@ class BlockReader {
   struct Placed {
     uint64_t position = 0;
     SegmentEntry entry;
+    std::vector<char> unpacked;  // its bytes stay where they are when this moves
   };
 
   const HistoryFiles* const files_;

@@ -120,6 +120,12 @@ bool DecodeHistoryEntry(std::string_view bytes, HistoryEntry* entry) {
   return true;
 }
 
+std::string EncodeFormat(uint32_t version) {
+  std::string bytes;
+  base::AppendBigEndian32(bytes, version);
+  return bytes;
+}
+
 std::string EncodeAppliedState(const AppliedState& state) {
   std::string out;
   out.reserve(kAppliedStateBytes);

@@ -86,6 +86,8 @@ struct HistoryEntry {
 };
 bool DecodeHistoryEntry(std::string_view bytes, HistoryEntry* entry);
 
+std::string EncodeFormat(uint32_t version);
+
 std::string EncodeAppliedState(const AppliedState& state);
 bool DecodeAppliedState(std::string_view bytes, AppliedState* state);
 

@@ -152,11 +152,11 @@ absl::Status ReadApplied(rocksdb::DB* db, rocksdb::ColumnFamilyHandle* meta, boo
   return absl::OkStatus();
 }
 
-absl::Status ReadEnd(rocksdb::DB* db, rocksdb::ColumnFamilyHandle* meta,
-                     const rocksdb::ReadOptions& options, HistoryEnd* end) {
+absl::Status ReadEnd(rocksdb::DB* db, rocksdb::ColumnFamilyHandle* meta, HistoryEnd* end) {
   *end = {};
   rocksdb::PinnableSlice bytes;
-  const rocksdb::Status status = db->Get(options, meta, rocksdb::Slice(kHistoryEndKey), &bytes);
+  const rocksdb::Status status =
+      db->Get(rocksdb::ReadOptions(), meta, rocksdb::Slice(kHistoryEndKey), &bytes);
   if (status.IsNotFound()) return absl::OkStatus();
   if (!status.ok()) return ToStatus(status, "cannot read the end of the history");
   const std::optional<HistoryEnd> found = DecodeHistoryEnd(bytes.ToStringView());
@@ -165,12 +165,6 @@ absl::Status ReadEnd(rocksdb::DB* db, rocksdb::ColumnFamilyHandle* meta,
   }
   *end = *found;
   return absl::OkStatus();
-}
-
-std::string EncodeFormat(uint32_t version) {
-  std::string bytes;
-  base::AppendBigEndian32(bytes, version);
-  return bytes;
 }
 
 }  // namespace
@@ -251,13 +245,11 @@ absl::Status Database::OpenFiles(const MvccStore::Options& options) {
         fmt::format("cannot create {}: {}: check its parent's permissions", dir_, error.message()));
   }
   RocksOptions rocks = MakeRocksOptions(options, horizon_, errors_);
-  if (options.segments.has_value()) {
-    segment_options_ = *options.segments;
-    FileSystem* const files = segment_options_.fs;
-    segments_ = std::make_unique<HistoryFiles>(files != nullptr ? files : PosixFileSystem(), dir_);
-    env_ = NewEnvThatSyncsFirst(segments_.get());
-    rocks.db.env = env_.get();
-  }
+  segment_options_ = options.segments;
+  FileSystem* const files = segment_options_.fs;
+  segments_ = std::make_unique<HistoryFiles>(files != nullptr ? files : PosixFileSystem(), dir_);
+  env_ = NewEnvThatSyncsFirst(segments_.get());
+  rocks.db.env = env_.get();
   if (absl::Status status = CheckNotHeadless(dir_); !status.ok()) return status;
   if (absl::Status status = CheckFamilies(rocks.db, dir_); !status.ok()) return status;
 
@@ -307,8 +299,7 @@ absl::Status Database::CheckContents(AppliedState* applied) {
     return DamagedData(dir_, "it has no valid format record");
   }
   const uint32_t version = base::ReadBigEndian32(format.ToStringView());
-  if (version > (segments_ != nullptr ? kSegmentsFormatVersion : kFormatVersion))
-    return NewerFormat(dir_);
+  if (version > kSegmentsFormatVersion) return NewerFormat(dir_);
   if (version < kFormatVersion) {
     // An older store is a valid newer one without leases. Said before anything new is written, so
     // that the older program refuses what it would not keep up.
@@ -330,30 +321,18 @@ absl::Status Database::CheckContents(AppliedState* applied) {
 }
 
 absl::Status Database::RecoverSegments(const AppliedState& applied) {
-  if (segments_ == nullptr) return absl::OkStatus();
-  const absl::Status status = ReadHistoryEnd(rocksdb::ReadOptions(), &history_end_);
-  return status.ok() ? segments_->Recover(history_end_, applied.compact_revision) : status;
+  const absl::Status status = ReadEnd(db_.get(), meta_, &history_end_at_open_);
+  return status.ok() ? segments_->Recover(history_end_at_open_, applied.compact_revision) : status;
 }
 
-absl::Status Database::ReadHistoryEnd(const rocksdb::ReadOptions& options, HistoryEnd* end) const {
-  if (segments_ != nullptr) return ReadEnd(db_.get(), meta_, options, end);
-  *end = {};
-  return absl::OkStatus();
-}
-
-absl::Status Database::SetHistoryEnd(const HistoryEnd& end, rocksdb::WriteBatch* batch) {
-  rocksdb::Status status = batch->Put(meta_, rocksdb::Slice(kHistoryEndKey), EncodeHistoryEnd(end));
-  // In the batch of the first record that an older program could misread, at the latest.
-  if (status.ok() && history_end_.first_revision == 0) {
-    status = batch->Put(meta_, rocksdb::Slice(kFormatKey), EncodeFormat(kSegmentsFormatVersion));
-  }
-  history_end_ = end;
-  return ToStatus(status, "cannot collect the end of the history");
+rocksdb::ColumnFamilyHandle* Database::handle(Family family) const {
+  if (family == Family::kCurrent) return current_;
+  return family == Family::kHistory ? history_ : meta_;
 }
 
 absl::Status Database::Fail(const absl::Status& status) {
   errors_->Report(status);
-  return status;
+  return failure();
 }
 
 Database::~Database() {
@@ -368,8 +347,8 @@ Database::~Database() {
 
 absl::Status Database::Write(rocksdb::WriteBatch* batch) {
   if (absl::Status status = errors_->Check(); !status.ok()) return status;
-  // Of the calling thread, which is always the same: else it counts each comparison of two keys in
-  // a context that nobody reads.
+  // Of the calling thread: else it counts each comparison of two keys in a context that nobody
+  // reads.
   rocksdb::SetPerfLevel(rocksdb::PerfLevel::kDisable);
   rocksdb::WriteOptions options;
   options.disableWAL = true;
@@ -401,7 +380,7 @@ absl::Status Database::Checkpoint(const std::string& dir, AppliedState* applied)
   if (!status.ok()) return ToStatus(status, fmt::format("cannot make a checkpoint at {}", dir));
   if (absl::Status background = errors_->Check(); !background.ok()) return background;
 
-  // Commits may have run beside it, so only the copy itself knows what it holds.
+  // Folds may have run beside it, so only the copy itself knows what it holds.
   rocksdb::DBOptions options;
   options.info_log = std::make_shared<SilentLogger>();
   options.max_open_files = kCheckpointOpenFilesMax;
@@ -423,7 +402,7 @@ absl::Status Database::Checkpoint(const std::string& dir, AppliedState* applied)
   bool found = false;
   if (result.ok()) result = ReadApplied(copy.get(), handles[0], &found, applied);
   HistoryEnd end;
-  if (result.ok()) result = ReadEnd(copy.get(), handles[0], rocksdb::ReadOptions(), &end);
+  if (result.ok()) result = ReadEnd(copy.get(), handles[0], &end);
   for (rocksdb::ColumnFamilyHandle* handle : handles) {
     result.Update(ToStatus(copy->DestroyColumnFamilyHandle(handle), "cannot close the checkpoint"));
   }
@@ -446,7 +425,7 @@ void Database::ReclaimHistory() {
   const int64_t horizon = horizon_->Current();
   int64_t before = reclaimed_revision_.load();
   if (horizon <= before || !reclaimed_revision_.compare_exchange_strong(before, horizon)) return;
-  if (segments_ != nullptr) segments_->DropBelow(horizon);
+  segments_->DropBelow(horizon);
   const HistoryKey first = EncodeHistoryKey({0, 0});
   const HistoryKey last = EncodeHistoryKey({horizon - 1, UINT32_MAX});
   const rocksdb::Slice begin(AsView(first));
@@ -486,19 +465,7 @@ uint64_t Database::HistoryBytes(int64_t from_revision) const {
   uint64_t bytes = 0;
   // It fails for options that ask for nothing, and for no other reason.
   CHECK(db_->GetApproximateSizes(options, history_, &range, 1, &bytes).ok());
-  return bytes + SegmentBytes(from_revision);
-}
-
-// An error is left to the reads that need what it concerns.
-uint64_t Database::SegmentBytes(int64_t from_revision) const {
-  HistoryEnd end;
-  if (!ReadHistoryEnd(rocksdb::ReadOptions(), &end).ok() || end.first_revision == 0) return 0;
-  const std::unique_ptr<rocksdb::Iterator> it(db_->NewIterator(rocksdb::ReadOptions(), history_));
-  it->Seek(
-      rocksdb::Slice(AsView(EncodeHistoryKey({std::max(from_revision, end.first_revision), 0}))));
-  const HistoryBlock first =
-      it->Valid() ? DecodeHistoryBlock(it->value().ToStringView()).value_or(end.tail) : end.tail;
-  return end.tail.end - std::min(first.begin, end.tail.end);
+  return bytes;
 }
 
 uint64_t Database::SumProperty(const std::string& name) const {

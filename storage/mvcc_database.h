@@ -19,6 +19,7 @@
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
 #include "storage/history_files.h"
+#include "storage/mvcc_layer.h"
 #include "storage/mvcc_record_cache.h"
 #include "storage/mvcc_store.h"
 
@@ -74,8 +75,9 @@ class Database {
 
   // WAL off; OK only if no background work has failed either.
   absl::Status Write(rocksdb::WriteBatch* batch);
-  // Makes every later Write and Flush fail so, and returns it.
+  // Makes every later Write and Flush fail; returns the first failure, which they will tell.
   absl::Status Fail(const absl::Status& status);
+  absl::Status failure() const { return errors_->Check(); }
   // All column families at one point between two writes, synced.
   absl::Status Flush();
   // REQUIRES: a view lives meanwhile, and keeps the segments from being dropped.
@@ -86,9 +88,8 @@ class Database {
   // Rewrites the files that hold what may go (MvccStore::Defragment).
   absl::Status RewriteFiles(std::atomic<bool>* stop);
 
+  // About what the family `history` takes from this revision on.
   uint64_t HistoryBytes(int64_t from_revision) const;
-  // Of that, what lies in segments; to a block exact.
-  uint64_t SegmentBytes(int64_t from_revision) const;
   // Of all column families together.
   uint64_t SumProperty(const std::string& name) const;
 
@@ -96,18 +97,14 @@ class Database {
   rocksdb::ColumnFamilyHandle* current() const { return current_; }
   rocksdb::ColumnFamilyHandle* history() const { return history_; }
   rocksdb::ColumnFamilyHandle* meta() const { return meta_; }
+  rocksdb::ColumnFamilyHandle* handle(Family family) const;
   ReclaimHorizon& horizon() { return *horizon_; }
   // Of `current`.
   RecordCache& records() const { return *records_; }
 
-  // Null, and no options: the store was opened without.
-  HistoryFiles* segments() const { return segments_.get(); }
+  HistoryFiles& segments() const { return *segments_; }
   const MvccStore::SegmentOptions& segment_options() const { return segment_options_; }
-  // As these options see it.
-  absl::Status ReadHistoryEnd(const rocksdb::ReadOptions& options, HistoryEnd* end) const;
-  // For the writer alone: that of its last batch, and of the one that it is about to write.
-  const HistoryEnd& history_end() const { return history_end_; }
-  absl::Status SetHistoryEnd(const HistoryEnd& end, rocksdb::WriteBatch* batch);
+  const HistoryEnd& history_end_at_open() const { return history_end_at_open_; }
 
  private:
   Database() = default;
@@ -126,7 +123,7 @@ class Database {
   std::unique_ptr<HistoryFiles> segments_;
   std::unique_ptr<rocksdb::Env> env_;
   MvccStore::SegmentOptions segment_options_;
-  HistoryEnd history_end_;
+  HistoryEnd history_end_at_open_;
   std::unique_ptr<rocksdb::DB> db_;
   rocksdb::ColumnFamilyHandle* current_ = nullptr;  // owned; given back before db_ goes
   rocksdb::ColumnFamilyHandle* history_ = nullptr;

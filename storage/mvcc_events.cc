@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include <memory>
+#include <algorithm>
 
 #include "base/strings.h"
 
@@ -23,15 +23,27 @@ bool DecodeEvent(const HistoryEntry& entry, EventView* event) {
          MakeEventView(entry.key, record, entry.previous, event);
 }
 
-EventScan::EventScan(const Database& database, const rocksdb::ReadOptions& options, int64_t first,
-                     int64_t last, View::KeyFilter with_previous, View::EventVisitor visit)
-    : database_(database),
-      options_(options),
+uint64_t SegmentBytes(const PinnedState& state, int64_t from_revision) {
+  const HistoryEnd& end = state.committed().history_end;
+  if (end.first_revision == 0) return 0;
+  const int64_t first_revision =
+      std::max({from_revision, end.first_revision, state.committed().applied.compact_revision});
+  FamilyCursor blocks(state.sight(), Family::kHistory, {}, {});
+  blocks.Seek(AsView(EncodeHistoryKey({first_revision, 0})));
+  const HistoryBlock first =
+      blocks.Valid() ? DecodeHistoryBlock(blocks.value()).value_or(end.tail) : end.tail;
+  return end.tail.end - std::min(first.begin, end.tail.end);
+}
+
+EventScan::EventScan(const PinnedState& state, int64_t first, int64_t last,
+                     View::KeyFilter with_previous, View::EventVisitor visit)
+    : sight_(state.sight()),
+      end_(state.committed().history_end),
       first_(first),
       last_(last),
       with_previous_(with_previous),
       visit_(visit),
-      block_(database.segments()) {}
+      block_(&sight_.database->segments()) {}
 
 bool EventScan::Fail(const absl::Status& status) {
   status_ = status;
@@ -39,47 +51,38 @@ bool EventScan::Fail(const absl::Status& status) {
 }
 
 absl::Status EventScan::Forward() {
-  if (absl::Status status = database_.ReadHistoryEnd(options_, &end_); !status.ok()) return status;
-  const std::unique_ptr<rocksdb::Iterator> it(
-      database_.db()->NewIterator(options_, database_.history()));
+  FamilyCursor cursor(sight_, Family::kHistory, {}, {});
   // A block's key is that of its last event.
-  for (it->Seek(rocksdb::Slice(AsView(EncodeHistoryKey({first_, 0})))); it->Valid(); it->Next()) {
-    if (!VisitValue(*it, Way::kForward)) return status_;
+  for (cursor.Seek(AsView(EncodeHistoryKey({first_, 0}))); cursor.Valid(); cursor.Step()) {
+    if (!VisitValue(cursor, Way::kForward)) return status_;
   }
-  if (!it->status().ok()) return ToStatus(it->status(), "cannot read the history");
+  if (!cursor.status().ok()) return ToStatus(cursor.status(), "cannot read the history");
   VisitBlock(end_.tail, Way::kForward);
   return status_;
 }
 
 absl::Status EventScan::Backward() {
   if (last_ < first_) return absl::OkStatus();
-  if (absl::Status status = database_.ReadHistoryEnd(options_, &end_); !status.ok()) return status;
-  // Without a bound the last step would walk over all that is compacted.
   const HistoryKey lowest = EncodeHistoryKey({first_, 0});
-  const rocksdb::Slice bound(AsView(lowest));
-  rocksdb::ReadOptions options = options_;
-  options.iterate_lower_bound = &bound;
-  const std::unique_ptr<rocksdb::Iterator> it(
-      database_.db()->NewIterator(options, database_.history()));
-  const HistoryKey highest = EncodeHistoryKey({last_, UINT32_MAX});
+  FamilyCursor cursor(sight_, Family::kHistory, AsView(lowest), {});
   if (end_.first_revision != 0 && last_ >= end_.first_revision) {
     // The block that ends behind `last_` may begin before it.
-    it->Seek(rocksdb::Slice(AsView(EncodeHistoryKey({last_ + 1, 0}))));
-    if (!it->status().ok()) return ToStatus(it->status(), "cannot read the history");
-    if (!(it->Valid() ? VisitValue(*it, Way::kBackward) : VisitBlock(end_.tail, Way::kBackward))) {
-      return status_;
-    }
+    cursor.Seek(AsView(EncodeHistoryKey({last_ + 1, 0})));
+    if (!cursor.status().ok()) return ToStatus(cursor.status(), "cannot read the history");
+    const bool go_on =
+        cursor.Valid() ? VisitValue(cursor, Way::kBackward) : VisitBlock(end_.tail, Way::kBackward);
+    if (!go_on) return status_;
   }
-  it->SeekForPrev(rocksdb::Slice(AsView(highest)));
-  for (; it->Valid(); it->Prev()) {
-    if (!VisitValue(*it, Way::kBackward)) return status_;
+  const HistoryKey highest = EncodeHistoryKey({last_, UINT32_MAX});
+  for (cursor.SeekBack(AsView(highest)); cursor.Valid(); cursor.Step()) {
+    if (!VisitValue(cursor, Way::kBackward)) return status_;
   }
-  return ToStatus(it->status(), "cannot read the history");
+  return ToStatus(cursor.status(), "cannot read the history");
 }
 
-bool EventScan::VisitValue(const rocksdb::Iterator& at, Way way) {
-  const std::string_view key = at.key().ToStringView();
-  const std::string_view value = at.value().ToStringView();
+bool EventScan::VisitValue(const FamilyCursor& at, Way way) {
+  const std::string_view key = at.key();
+  const std::string_view value = at.value();
   ModRevision mod;
   if (!DecodeHistoryKey(key, &mod)) return Fail(UndecodableEvent(key));
   if (end_.first_revision != 0 && mod.main >= end_.first_revision) {

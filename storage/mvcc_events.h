@@ -9,11 +9,9 @@
 #include <optional>
 #include <string_view>
 
-#include <rocksdb/options.h>
-
 #include "absl/status/status.h"
 #include "storage/history_reader.h"
-#include "storage/mvcc_database.h"
+#include "storage/mvcc_folds.h"
 #include "storage/mvcc_store.h"
 
 namespace holdfast::storage::mvcc {
@@ -23,8 +21,8 @@ class EventScan {
   using View = MvccStore::View;
 
   // Of the events with a revision in [first, last]. All arguments outlive this.
-  EventScan(const Database& database, const rocksdb::ReadOptions& options, int64_t first,
-            int64_t last, View::KeyFilter with_previous, View::EventVisitor visit);
+  EventScan(const PinnedState& state, int64_t first, int64_t last, View::KeyFilter with_previous,
+            View::EventVisitor visit);
 
   // One of the two, once.
   absl::Status Forward();
@@ -34,20 +32,23 @@ class EventScan {
   enum class Way { kForward, kBackward };
 
   // Each: false if the scan is over, perhaps with an error in status_.
-  bool VisitValue(const rocksdb::Iterator& at, Way way);
+  bool VisitValue(const FamilyCursor& at, Way way);
   bool VisitBlock(const HistoryBlock& block, Way way);
   bool Fail(const absl::Status& status);
 
-  const Database& database_;
-  const rocksdb::ReadOptions& options_;
+  const Sight sight_;
+  const HistoryEnd end_;
   const int64_t first_;
   const int64_t last_;
   const View::KeyFilter with_previous_;
   const View::EventVisitor visit_;
-  HistoryEnd end_;
   BlockReader block_;
   absl::Status status_;
 };
+
+// What the events from this revision on take in segments; to a block exact. An error is left to the
+// reads that need what it concerns.
+uint64_t SegmentBytes(const PinnedState& state, int64_t from_revision);
 
 // False on bytes that no encoder made.
 bool DecodeEvent(const HistoryEntry& entry, EventView* event);

@@ -123,14 +123,16 @@ rocksdb::DBOptions MakeDbOptions(const MvccStore::Options& options) {
   db.atomic_flush = true;
   db.paranoid_checks = true;
   db.db_write_buffer_size = options.write_buffer_bytes;
-  // One apply thread writes: the simple memtable insert is faster.
+  // One fold at a time writes: the simple memtable insert is faster.
   db.allow_concurrent_memtable_write = false;
   db.enable_write_thread_adaptive_yield = false;
   // A background error is final here, so RocksDB must not hide it by trying again.
   db.max_bgerror_resume_count = 0;
   // A table goes to the disk as it is made: all at its end, it would stand before the log's syncs.
   db.bytes_per_sync = kWriteBackBytes;
-  db.max_open_files = options.open_files_max;
+  // The rest are the segments'.
+  db.max_open_files =
+      options.open_files_max - std::min(HistoryFiles::kDescriptorsMax, options.open_files_max / 3);
   db.max_background_jobs = kBackgroundJobsMax;
   db.max_manifest_file_size = kManifestBytesMax;
   db.skip_stats_update_on_db_open = true;
@@ -187,7 +189,7 @@ RocksOptions MakeRocksOptions(const MvccStore::Options& options,
   out.current.memtable_prefix_bloom_size_ratio = kMemtableBloomRatio;
   out.current.memtable_whole_key_filtering = true;
 
-  // A commit brings its keys in order: each is near the one before. Not in the history, whose range
+  // A fold brings its keys in order: each is near the one before. Not in the history, whose range
   // deletes lie in a memtable of their own: RocksDB would take the place in one for one in the
   // other.
   for (rocksdb::ColumnFamilyOptions* sorted : {&out.meta, &out.current}) {

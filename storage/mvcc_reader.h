@@ -1,9 +1,9 @@
-// Reading records: of one key or in key order, newest or as of a revision, of the database alone or
-// with a writer's uncommitted records on top.
+// Reading records: of one key or in key order, newest or as of a revision, for a view or for
+// the writer.
 //
 // A key's record as of revision R: start at its newest record; while that is younger than R, its
-// history entry tells the record before it. Tombstones are records like others, so a walk leads
-// through a deletion and a re-creation too.
+// layer or else its history entry tells the record before it. Tombstones are records like others,
+// so a walk leads through a deletion and a re-creation too.
 //
 // Threads: one at a time.
 #pragma once
@@ -16,8 +16,6 @@
 #include <string_view>
 #include <vector>
 
-#include <rocksdb/iterator.h>
-#include <rocksdb/options.h>
 #include <rocksdb/slice.h>
 
 #include "absl/functional/function_ref.h"
@@ -27,8 +25,7 @@
 #include "storage/history_reader.h"
 #include "storage/key_span.h"
 #include "storage/mvcc_codec.h"
-#include "storage/mvcc_database.h"
-#include "storage/mvcc_overlay.h"
+#include "storage/mvcc_sight.h"
 
 namespace holdfast::storage::mvcc {
 
@@ -44,14 +41,12 @@ struct FoundRecord {
 
 class RecordReader {
  public:
-  // `snapshot` and `overlay` may be null. All must outlive the reader. `revision` is the
-  // snapshot's; kNewest without one, which only the writer may do (RecordCache).
-  RecordReader(const Database& database, const rocksdb::Snapshot* snapshot, int64_t revision,
-               const RecordOverlay* overlay);
+  // `sight` outlives the reader. `revision` is its own; kNewest for the writer (RecordCache).
+  RecordReader(const Sight* sight, int64_t revision) : sight_(*sight), revision_(revision) {}
 
   // The newest record, tombstones included. False: the key has none.
-  absl::StatusOr<bool> FindNewest(std::string_view key, FoundRecord* found) const;
-  // As FindNewest for each key, of the database alone: without the overlay. `visit` is called once
+  absl::StatusOr<bool> FindNewest(const HashedKey& key, FoundRecord* found) const;
+  // As FindNewest for each key. `visit` is called once
   // for each key, in any order, until it returns false; null: the key has none. What it is given
   // lives as long as the call. The first error ends it. Holds about kManyBytesMax, or one record,
   // at a time.
@@ -62,29 +57,30 @@ class RecordReader {
   // REQUIRES: `at` is not below the compact revision.
   absl::StatusOr<bool> FindAt(std::string_view key, int64_t at, FoundRecord* found) const;
   absl::StatusOr<std::optional<KeyValue>> Get(std::string_view key) const;
-  // A record of the state machine's own, of the database alone.
+  // A record of the state machine's own.
   absl::StatusOr<std::optional<std::string>> GetMeta(std::string_view key) const;
-  // Keys of the meta family as they lie there, prefix byte included, in order; `metas`, if not
-  // null, goes before the database. `end`, if not empty, has the prefix too.
-  absl::Status ScanMeta(std::string_view prefix, std::string_view from, const MetaOverlay* metas,
+  // Keys of the meta family as they lie there, prefix byte included, in order. `end`, if not empty,
+  // has the prefix too.
+  absl::Status ScanMeta(std::string_view prefix, std::string_view from,
                         const MvccStore::MetaVisitor& visit, std::string end = {}) const;
+  // The state machine's, as MvccStore::View's.
+  absl::Status ScanUserMeta(std::string_view prefix, std::string_view from,
+                            const MvccStore::MetaVisitor& visit) const;
   // As MvccStore::View's, whatever is compacted.
   absl::StatusOr<std::optional<RevisionNote>> FindNote(int64_t revision) const;
   absl::Status ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
-                             const MetaOverlay* metas, const MvccStore::KeyVisitor& visit) const;
+                             const MvccStore::KeyVisitor& visit) const;
   // See MvccStore::View.
   absl::Status ScanRecords(std::string_view from,
                            const std::function<bool(const KeyValueView&)>& visit) const;
   // REQUIRES: `at` is not below the compact revision.
   absl::Status ScanRecordsAt(int64_t at, std::string_view from,
                              const std::function<bool(const KeyValueView&)>& visit) const;
-  // Both of the database alone. REQUIRES: `since` is not below the compact revision.
+  // Both for views alone. REQUIRES: `since` is not below the compact revision.
   absl::Status ScanKeyHistory(std::string_view key, int64_t since,
                               MvccStore::View::EventVisitor visit) const;
   absl::Status ScanChanged(const KeySpan& keys, int64_t since,
                            MvccStore::View::ChangeVisitor visit) const;
-
-  const rocksdb::ReadOptions& options() const { return options_; }
 
  private:
   friend class RecordCursor;
@@ -98,22 +94,21 @@ class RecordReader {
   absl::Status FindManyInDatabase(
       absl::Span<const std::string_view> keys, std::vector<size_t> order,
       absl::FunctionRef<bool(size_t index, const FoundRecord* found)> visit) const;
-  absl::StatusOr<bool> FindBase(std::string_view key, FoundRecord* found) const;
-  absl::StatusOr<bool> FindUncommitted(const PendingRecord* newest, int64_t at,
-                                       FoundRecord* found) const;
+  // What RocksDB holds. `is_newest`: the layers have nothing of the key.
+  absl::StatusOr<bool> FindBase(std::string_view key, bool is_newest, FoundRecord* found) const;
+  // As FindAt, tombstones included.
+  absl::StatusOr<bool> FindAnyAt(const HashedKey& key, int64_t at, FoundRecord* found) const;
   // The history entry of found->record; `entry` points into `found`.
   absl::Status ReadEntry(FoundRecord* found, HistoryEntry* entry) const;
   // From found->record back to the last one not younger than `at`. False: there was none.
   absl::StatusOr<bool> WalkBack(int64_t at, FoundRecord* found) const;
 
-  const Database& database_;
-  const RecordOverlay* const overlay_;
+  const Sight& sight_;
   const int64_t revision_;
-  rocksdb::ReadOptions options_;
 };
 
 // The live records of a span as of a revision, in key order.
-// The overlay may gain records between two calls of Next(), at keys up to the current one.
+// The writer may add records between two calls of Next(), at keys up to the current one.
 class RecordCursor {
  public:
   // REQUIRES: the reader, and the strings behind the span, outlive the cursor.
@@ -124,27 +119,18 @@ class RecordCursor {
   const absl::Status& status() const { return status_; }
 
   // Of the record Next() found; valid until the next call.
-  std::string_view key() const { return key_; }
+  std::string_view key() const { return keys_->key(); }
   const Record& record() const { return found_.record; }
   std::string_view bytes() const { return found_.bytes; }
 
  private:
-  // Moves to the smallest key behind key_ that has any record. False at the end.
-  bool AdvanceKey();
-  // The record of key_ as of at_. False: none, or an error in status_.
-  bool ReadKey();
-  absl::StatusOr<bool> ReadBase();
-  bool InSpan(std::string_view key) const;
+  // The record of the key at hand as of at_. False: it had none.
+  absl::StatusOr<bool> ReadKey();
 
   const RecordReader& reader_;
   const KeySpan span_;
   const int64_t at_;
-  rocksdb::Slice upper_bound_;
-  std::unique_ptr<rocksdb::Iterator> base_;
-  const PendingRecord* uncommitted_ = nullptr;  // of key_, if the overlay has it
-  bool in_base_ = false;                        // base_ stands on key_
-  bool started_ = false;
-  std::string_view key_;
+  std::unique_ptr<FamilyCursor> keys_;  // from the first Next() on
   FoundRecord found_;
   absl::Status status_;
 };

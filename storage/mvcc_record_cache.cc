@@ -41,23 +41,16 @@ RecordCache::Answer RecordCache::Find(std::string_view key, int64_t at, std::str
 void RecordCache::Offer(std::string_view key, std::string_view bytes, int64_t at) {
   Shard& shard = ShardOf(key);
   absl::MutexLock lock(&shard.mutex);
-  // A commit that the view does not have may have changed this very key.
-  if (at < shard.committed || shard.entries.contains(key)) return;
+  // A fold that the view does not have may have changed this very key.
+  if (at < shard.folded || shard.entries.contains(key)) return;
   Put(shard, key, bytes);
 }
 
-void RecordCache::Withdraw(std::string_view key, int64_t revision) {
+void RecordCache::Store(std::string_view key, std::string_view bytes, int64_t revision) {
   Shard& shard = ShardOf(key);
   absl::MutexLock lock(&shard.mutex);
-  CHECK(revision >= shard.committed);
-  shard.committed = revision;
-  // Younger than every view: it stays for its memory, which Store uses again.
-  if (const auto it = shard.entries.find(key); it != shard.entries.end()) (*it)->mod = INT64_MAX;
-}
-
-void RecordCache::Store(std::string_view key, std::string_view bytes) {
-  Shard& shard = ShardOf(key);
-  absl::MutexLock lock(&shard.mutex);
+  CHECK(revision >= shard.folded);
+  shard.folded = revision;
   if (const auto it = shard.entries.find(key); it != shard.entries.end()) {
     Entry& entry = **it;
     Record record;

@@ -1,18 +1,17 @@
-// The newest committed records of the keys that were read or written last, for readers and for the
-// writer: a lookup in RocksDB (memtables, filters, index and data blocks, each found through a
-// cache of its own) costs several microseconds, one here a tenth of that.
+// What RocksDB holds of the keys that were read or folded last, for readers and for the writer: a
+// lookup there (memtables, filters, index and data blocks, each found through a cache of its own)
+// costs several microseconds, one here a tenth of that.
 //
-// Why it is right. An entry is what the database holds for a key as of the newest commit, or of the
-// one under way. It may answer a view exactly if its record is not younger than the view: then
-// nothing has changed the key between the two. The writer takes the entries of its keys out before
-// it writes (Withdraw), and puts the new ones in when the write is done and visible (Store). What a
-// reader brings is taken only if no commit has touched the entry's shard since the reader's view
-// was made (Offer): so nothing old can come in behind the writer's back.
+// Why it is right. An entry is a key's record as of the newest fold, or of the one under way. Who
+// asks has found nothing in his layers; so the entry answers him exactly if its record is not
+// younger than his view. A fold puts its records in (Store) before anybody goes without its layer.
+// What a reader brings is taken only if his view has all that folds have brought to the entry's
+// shard (Offer): so nothing old can come in behind a fold's back.
 // A tombstone that a compaction removes may live on here: it says no less than its absence.
 //
 // Memory: `max_bytes` at most, with the overhead of an entry counted as kEntryOverhead; who was not
 // used for longest goes, roughly (CLOCK). A record larger than kRecordBytesMax is not kept.
-// Threads: Find and Offer any; Withdraw and Store one at a time.
+// Threads: Find and Offer any; Store one at a time.
 #pragma once
 
 #include <array>
@@ -48,11 +47,8 @@ class RecordCache {
   // What the database holds, as a view at revision `at` found it; `bytes` empty: nothing.
   void Offer(std::string_view key, std::string_view bytes, int64_t at);
 
-  // The commit of everything up to `revision` begins, and changes this key. No view finds it here
-  // from now on; neither may the writer ask for it before Store.
-  void Withdraw(std::string_view key, int64_t revision);
-  // It is done and visible: the key's new record.
-  void Store(std::string_view key, std::string_view bytes);
+  // The key's record in a fold of everything up to `revision`.
+  void Store(std::string_view key, std::string_view bytes, int64_t revision);
 
   size_t bytes() const;  // for metrics and tests
 
@@ -97,8 +93,8 @@ class RecordCache {
     std::vector<Entry*> ring ABSL_GUARDED_BY(mutex);
     size_t hand ABSL_GUARDED_BY(mutex) = 0;
     size_t bytes ABSL_GUARDED_BY(mutex) = 0;
-    // Of the last commit that touched a key of this shard.
-    int64_t committed ABSL_GUARDED_BY(mutex) = 0;
+    // Of the last fold that touched a key of this shard.
+    int64_t folded ABSL_GUARDED_BY(mutex) = 0;
   };
 
   Shard& ShardOf(std::string_view key) { return shards_[(Hash()(key) >> 48) % kShards]; }

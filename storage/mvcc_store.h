@@ -6,10 +6,11 @@
 //   history: (main, sub) big endian -> {event: put or delete, kv, previous record}: an undo log in
 //            revision order. A read at revision R walks a key back from its current record;
 //            compaction is one range delete of a sorted prefix. With Writer::UseSegments the events
-//            lie in files of our own, and this is their index (docs/decisions/017-segments.md).
+//            lie in files of our own, and this is their index.
 //   meta:    applied {index, term, revision, compact revision}, which keys are attached to which
 //            lease, the notes of revisions, and the state machine's own records.
-// The applied index is written in the same WriteBatch as the data it belongs to.
+// A commit goes to a layer in memory, and many of them reach RocksDB in one fold: one WriteBatch,
+// with the applied index of its data. docs/store.md has the rules.
 //
 // Threads: one Writer at a time (the apply thread). Views, Checkpoint and Flush from any thread,
 // beside it.
@@ -137,18 +138,19 @@ class MvccStore {
     // Of the newest records that were read or written last: what hits here is not looked up.
     size_t record_cache_bytes = size_t{48} << 20;
     size_t write_buffer_bytes = size_t{32}
-                                << 20;  // of all column families together, before a flush
+                                << 20;     // of all column families together, before a flush
+    size_t layer_bytes = size_t{8} << 20;  // of commits, before they are folded
     int open_files_max = 512;  // of the store's, kept open; others are opened when they are read
-    // Null: RocksDB's skip list. A test's own can stop in the middle of a commit.
+    // Null: RocksDB's skip list. A test's own can stop in the middle of a fold.
     std::shared_ptr<rocksdb::MemTableRepFactory> memtables = nullptr;
-    // nullopt: a store with segments is one of a newer format.
-    std::optional<SegmentOptions> segments = std::nullopt;
+    SegmentOptions segments = {};
   };
 
   using MetaVisitor = std::function<bool(std::string_view key, std::string_view value)>;
   using KeyVisitor = std::function<bool(std::string_view key)>;
 
-  // An immutable view of one applied index. Cheap (a RocksDB snapshot); do not keep it for long.
+  // An immutable view of one applied index. Cheap; do not keep it for long, for it keeps a RocksDB
+  // snapshot and up to three layers.
   // Threads: one at a time. Must not outlive the store.
   class View {
    public:
@@ -214,7 +216,7 @@ class MvccStore {
     virtual absl::StatusOr<std::optional<RevisionNote>> FindNote(int64_t revision) const = 0;
   };
 
-  // Collects the effect of many log entries and commits them in one WriteBatch.
+  // Collects the effect of many log entries and commits them at once.
   // Reads through it see what it wrote. Revisions: BeginRevision(), writes, EndRevision(); a
   // revision in which nothing was written is given back, so that a delete of nothing bumps nothing.
   class Writer {
@@ -233,7 +235,7 @@ class MvccStore {
     virtual void NoteRevisions(int64_t since, std::string_view note) = 0;
 
     // The events of all later revisions go to segments, also after a restart; from the next
-    // commit on the store has format 3. REQUIRES: Options::segments; no revision is open.
+    // commit on the store has format 3. REQUIRES: no revision is open.
     virtual void UseSegments() = 0;
 
     // A hint, between two revisions: these keys are about to be written or read. Looks up at once
@@ -257,7 +259,7 @@ class MvccStore {
     virtual absl::Status Compact(int64_t revision) = 0;
     virtual void PutMeta(std::string_view key, std::string_view value) = 0;
     // The same, and the caller knows that there is no such record: should it be deleted again
-    // before the commit, nothing of it is written.
+    // before its fold, nothing of it is written.
     virtual void PutNewMeta(std::string_view key, std::string_view value) { PutMeta(key, value); }
     virtual void DeleteMeta(std::string_view key) = 0;
     virtual absl::StatusOr<std::optional<std::string>> GetMeta(std::string_view key) const = 0;
@@ -280,8 +282,8 @@ class MvccStore {
     using EventSink = std::function<void(const EventView&)>;
     virtual void SetEventSink(EventSink sink) = 0;
 
-    // One atomic WriteBatch of everything, the applied state included; views made after this see
-    // it. Then the writer is empty and may be used again.
+    // Everything at once, the applied state included; views made after this see it. Then the
+    // writer may be used again. One that goes without a commit leaves nothing.
     virtual absl::Status Commit(Index index, Term term) = 0;
   };
 
@@ -291,12 +293,13 @@ class MvccStore {
   // a newer format. DataLoss: corrupt.
   static absl::StatusOr<std::unique_ptr<MvccStore>> Open(const Options& options);
 
-  virtual AppliedState applied() const = 0;  // of the last Commit
+  virtual AppliedState applied() const = 0;            // of the last Commit
+  virtual bool has_segments() const { return false; }  // likewise: Writer::UseSegments
   virtual std::unique_ptr<View> NewView() const = 0;
   virtual std::unique_ptr<Writer> NewWriter() = 0;
 
-  // Writes memtables to synced files; on success everything applied before the call survives a
-  // power cut, and the log may be compacted up to the returned index.
+  // Writes layers and memtables to synced files; on success everything applied before the call
+  // survives a power cut, and the log may be compacted up to the returned index.
   virtual absl::StatusOr<Index> Flush() = 0;
 
   // A consistent copy (hard links where possible) in `dir`, which must not exist; returns what it
@@ -308,11 +311,11 @@ class MvccStore {
   // time; `stop`, once set, ends it early, with OK. A failure to write is final, as Flush's.
   virtual absl::Status Defragment(std::atomic<bool>* stop) = 0;
 
-  virtual uint64_t disk_bytes() const = 0;  // files and memtables
+  virtual uint64_t disk_bytes() const = 0;  // files, and what is on its way to them
   // The same without what is kept only for those who still read it: what a quota counts.
   virtual uint64_t current_bytes() const { return disk_bytes(); }
   virtual uint64_t in_use_bytes() const = 0;  // estimated live data
-  // About what the history from this revision on takes, in files and memtables.
+  // About what the history from this revision on takes, in files and in memory.
   virtual uint64_t history_bytes(int64_t from_revision) const = 0;
 };
 

@@ -9,22 +9,10 @@
 
 namespace holdfast::storage::mvcc {
 
-PinnedState::PinnedState(Database& database, const AppliedState& state)
-    : database_(database), state_(state) {
-  // Held back first: from the snapshot on nothing it needs may go.
-  database_.horizon().AddView(state_.compact_revision);
-  snapshot_ = database_.db()->GetSnapshot();
-}
-
-PinnedState::~PinnedState() {
-  database_.db()->ReleaseSnapshot(snapshot_);
-  database_.horizon().RemoveView(state_.compact_revision);
-}
-
 RocksView::RocksView(std::shared_ptr<const PinnedState> pinned)
     : pinned_(std::move(pinned)),
-      reader_(pinned_->database(), pinned_->snapshot(), pinned_->state().revision,
-              /*overlay=*/nullptr) {}
+      sight_(pinned_->sight()),
+      reader_(&sight_, pinned_->committed().applied.revision) {}
 
 absl::Status RocksView::Range(const RangeOptions& options, RangeResult* result) const {
   return ReadRange(reader_, options, {applied().revision, applied().compact_revision}, result);
@@ -52,10 +40,7 @@ absl::StatusOr<std::optional<std::string>> RocksView::GetMeta(std::string_view k
 
 absl::Status RocksView::ScanMeta(std::string_view prefix, std::string_view from,
                                  const MvccStore::MetaVisitor& visit) const {
-  return reader_.ScanMeta(UserMetaKey(prefix), UserMetaKey(from), /*metas=*/nullptr,
-                          [&visit](std::string_view key, std::string_view value) {
-                            return visit(key.substr(1), value);  // kUserMetaPrefix
-                          });
+  return reader_.ScanUserMeta(prefix, from, visit);
 }
 
 absl::Status RocksView::ScanRecords(std::string_view from,
@@ -81,14 +66,12 @@ absl::Status RocksView::ScanHistory(int64_t from_revision, KeyFilter with_previo
     cut.previous.reset();
     return visit(cut);
   };
-  return EventScan(pinned_->database(), reader_.options(), from_revision, applied().revision,
-                   with_previous, tell)
-      .Forward();
+  return EventScan(*pinned_, from_revision, applied().revision, with_previous, tell).Forward();
 }
 
 absl::Status RocksView::ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
                                       const MvccStore::KeyVisitor& visit) const {
-  return reader_.ScanLeaseKeys(lease, from, end, /*metas=*/nullptr, visit);
+  return reader_.ScanLeaseKeys(lease, from, end, visit);
 }
 
 int64_t RocksView::NotCompacted(int64_t revision) const {
@@ -98,9 +81,7 @@ int64_t RocksView::NotCompacted(int64_t revision) const {
 absl::Status RocksView::ScanHistoryBack(int64_t before, KeyFilter with_previous,
                                         EventVisitor visit) const {
   const int64_t last = std::min(NotCompacted(before) - 1, applied().revision);
-  return EventScan(pinned_->database(), reader_.options(), applied().compact_revision + 1, last,
-                   with_previous, visit)
-      .Backward();
+  return EventScan(*pinned_, applied().compact_revision + 1, last, with_previous, visit).Backward();
 }
 
 absl::Status RocksView::ScanKeyHistory(std::string_view key, int64_t since,

@@ -1,4 +1,4 @@
-// MvccStore::View over a RocksDB snapshot that all views of one commit share.
+// MvccStore::View over the state that all views of one commit share.
 #pragma once
 
 #include <functional>
@@ -9,37 +9,17 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "storage/mvcc_database.h"
+#include "storage/mvcc_folds.h"
 #include "storage/mvcc_reader.h"
 #include "storage/mvcc_store.h"
 
 namespace holdfast::storage::mvcc {
 
-// A snapshot, the applied state it holds, and the reclaim horizon held back while it lives.
-class PinnedState {
- public:
-  // REQUIRES: `state` is what the database holds, and nobody writes to it meanwhile; `database`
-  // outlives this.
-  PinnedState(Database& database, const AppliedState& state);
-  ~PinnedState();
-  PinnedState(const PinnedState&) = delete;
-  PinnedState& operator=(const PinnedState&) = delete;
-
-  const Database& database() const { return database_; }
-  const rocksdb::Snapshot* snapshot() const { return snapshot_; }
-  const AppliedState& state() const { return state_; }
-
- private:
-  Database& database_;
-  const AppliedState state_;
-  const rocksdb::Snapshot* snapshot_ = nullptr;
-};
-
 class RocksView : public MvccStore::View {
  public:
   explicit RocksView(std::shared_ptr<const PinnedState> pinned);
 
-  const AppliedState& applied() const override { return pinned_->state(); }
+  const AppliedState& applied() const override { return pinned_->committed().applied; }
   absl::Status Range(const RangeOptions& options, RangeResult* result) const override;
   absl::StatusOr<std::optional<KeyValue>> Get(std::string_view key) const override;
   absl::Status GetMany(
@@ -67,6 +47,7 @@ class RocksView : public MvccStore::View {
   int64_t NotCompacted(int64_t revision) const;
 
   const std::shared_ptr<const PinnedState> pinned_;
+  const Sight sight_;
   const RecordReader reader_;
 };
 

@@ -11,9 +11,6 @@
 namespace holdfast::storage::mvcc {
 namespace {
 
-// A batch that was larger than this gives its memory back after the commit.
-constexpr size_t kBatchBytesKeptMax = size_t{4} << 20;
-
 // Meta records in memory: some ten thousand sessions'.
 constexpr size_t kKnownMetaBytesMax = size_t{2} << 20;
 constexpr size_t kKnownMetaOverhead = 96;  // two strings and a slot
@@ -23,23 +20,28 @@ constexpr size_t kPrefetchKeysMin = 2;
 
 }  // namespace
 
-RocksWriter::RocksWriter(Database& database, const AppliedState& base, CommitFn commit)
+RocksWriter::RocksWriter(Database& database, Folds& folds)
     : database_(database),
-      commit_(std::move(commit)),
-      state_(base),
-      reader_(database, /*snapshot=*/nullptr, kNewest, &records_) {
-  if (database.history_end().first_revision != 0) UseSegments();
+      folds_(folds),
+      next_(folds.progress().newest),
+      layers_(folds.layers()),
+      sight_{.database = &database, .layers = layers_.get()},
+      reader_(&sight_, kNewest) {
+  ++next_.number;
+  if (next_.history_end.first_revision != 0) {
+    appender_.emplace(&database.segments(), database.segment_options(), next_.history_end);
+  }
+}
+
+RocksWriter::~RocksWriter() {
+  if (written_) layers_->front()->Abandon(next_.number);
 }
 
 void RocksWriter::UseSegments() {
-  CHECK(!open_ && database_.segments() != nullptr);
+  CHECK(!open_);
   if (appender_.has_value()) return;
-  HistoryEnd end = database_.history_end();
-  if (end.first_revision == 0) {
-    end.first_revision = state_.revision + 1;
-    appended_ = true;  // the next commit says so, with events or without
-  }
-  appender_.emplace(database_.segments(), database_.segment_options(), end);
+  appender_.emplace(&database_.segments(), database_.segment_options(),
+                    HistoryEnd{.first_revision = revision() + 1, .last = {}, .tail = {}});
 }
 
 void RocksWriter::BeginRevision() {
@@ -52,20 +54,20 @@ bool RocksWriter::EndRevision() {
   CHECK(open_);
   open_ = false;
   if (next_sub_ == 0) return false;
-  ++state_.revision;
+  ++next_.applied.revision;
   next_sub_ = 0;
   return true;
 }
 
 void RocksWriter::NoteRevisions(int64_t since, std::string_view note) {
   CHECK(!open_);
-  if (since < state_.revision) notes_.Add(since + 1, state_.revision, note);
+  if (since < next_.applied.revision) notes_.Add(since + 1, next_.applied.revision, note);
 }
 
 ModRevision RocksWriter::NextMod() {
   CHECK(open_);
   CHECK(next_sub_ < UINT32_MAX);
-  return {state_.revision + 1, next_sub_++};
+  return {next_.applied.revision + 1, next_sub_++};
 }
 
 void RocksWriter::Prefetch(absl::Span<const std::string_view> keys) {
@@ -73,57 +75,63 @@ void RocksWriter::Prefetch(absl::Span<const std::string_view> keys) {
   if (keys.size() < kPrefetchKeysMin) return;
   missing_.clear();
   for (const std::string_view key : keys) {
-    if (records_.Find(key) == nullptr) missing_.push_back(key);
+    if (sight_.FindInLayers(Family::kCurrent, HashedKey(key)) == nullptr) missing_.push_back(key);
   }
   // It lands in the record cache. An error is not lost: whoever needs the key looks for it himself,
   // and meets it.
   reader_.FindMany(missing_, [](size_t, const FoundRecord*) { return true; }).IgnoreError();
 }
 
-absl::Status RocksWriter::Append(std::string_view key, Record record, std::string_view previous,
-                                 uint64_t previous_position) {
+LayerTable& RocksWriter::TableFor(Family family, size_t bytes) {
+  written_ = true;
+  next_.bytes += bytes;
+  if (family == Family::kHistory) next_.history_bytes += bytes;
+  return (*layers_->front())[family];
+}
+
+void RocksWriter::Append(const HashedKey& key, Record record, std::string_view previous,
+                         uint64_t previous_position) {
   if (appender_.has_value()) record.position = appender_->Place(record.mod);
   std::array<char, kRecordHeaderBytesMax> header;
   const size_t header_bytes = EncodeRecordHeader(record, header.data());
-  // `previous` may lie in the overlay: its bytes stay where they are.
-  const std::string_view bytes = records_.Push(key, {header.data(), header_bytes}, record.value);
+  const std::string_view bytes =
+      TableFor(Family::kCurrent, key.key.size() + header_bytes + record.value.size())
+          .Push(key, next_.number, Version::Kind::kValue,
+                {{header.data(), header_bytes}, record.value})
+          ->bytes();
   if (sink_) {
     EventView event;
-    CHECK(MakeEventView(key, record, previous, &event));
+    CHECK(MakeEventView(key.key, record, previous, &event));
     sink_(event);
   }
-  if (!appender_.has_value()) return AppendToBatch(key, record.mod, bytes, previous);
-  appender_->Append(key, bytes, previous, previous_position);
-  appended_ = true;
-  return absl::OkStatus();
-}
-
-absl::Status RocksWriter::AppendToBatch(std::string_view key, ModRevision mod,
-                                        std::string_view record, std::string_view previous) {
+  if (appender_.has_value()) return appender_->Append(key.key, bytes, previous, previous_position);
   std::array<char, kVarintBytesMax> key_size;
   std::array<char, kVarintBytesMax> record_size;
-  const size_t key_size_bytes = EncodeVarint(key.size(), key_size.data());
-  const size_t record_size_bytes = EncodeVarint(record.size(), record_size.data());
-  const std::array<rocksdb::Slice, 5> value = {
-      rocksdb::Slice(key_size.data(), key_size_bytes), rocksdb::Slice(key),
-      rocksdb::Slice(record_size.data(), record_size_bytes), rocksdb::Slice(record),
-      rocksdb::Slice(previous)};
-  const HistoryKey history_key = EncodeHistoryKey(mod);
-  const rocksdb::Slice history_key_slice(AsView(history_key));
-  return ToStatus(batch_.Put(database_.history(), rocksdb::SliceParts(&history_key_slice, 1),
-                             rocksdb::SliceParts(value.data(), value.size())),
-                  "cannot collect an event");
+  AddToHistory(record.mod, {{key_size.data(), EncodeVarint(key.key.size(), key_size.data())},
+                            key.key,
+                            {record_size.data(), EncodeVarint(bytes.size(), record_size.data())},
+                            bytes,
+                            previous});
+}
+
+void RocksWriter::AddToHistory(ModRevision mod, std::initializer_list<std::string_view> parts) {
+  const HistoryKey key = EncodeHistoryKey(mod);
+  size_t bytes = key.size();
+  for (const std::string_view part : parts) bytes += part.size();
+  TableFor(Family::kHistory, bytes)
+      .Push(HashedKey(AsView(key)), next_.number, Version::Kind::kValue, parts);
 }
 
 absl::Status RocksWriter::Put(std::string_view key, std::string_view value, int64_t lease,
                               std::optional<KeyValue>* prev) {
   const ModRevision mod = NextMod();
   if (prev != nullptr) prev->reset();
-  const absl::StatusOr<bool> found = reader_.FindNewest(key, &previous_);
+  const HashedKey hashed(key);
+  const absl::StatusOr<bool> found = reader_.FindNewest(hashed, &previous_);
   if (!found.ok()) return found.status();
   const Record& old = previous_.record;
   // A tombstone that a compaction has passed may be gone on one member and still here on another.
-  const bool existed = *found && (old.live || old.mod.main > state_.compact_revision);
+  const bool existed = *found && (old.live || old.mod.main > next_.applied.compact_revision);
   const bool lives = existed && old.live;
   if (lives && prev != nullptr) {
     FillKeyValue(key, old, /*with_value=*/true, &prev->emplace());
@@ -136,21 +144,25 @@ absl::Status RocksWriter::Put(std::string_view key, std::string_view value, int6
   record.lease = lease;
   record.value = value;
   Attach(key, lives ? old.lease : 0, lease);
-  return existed ? Append(key, record, previous_.bytes, old.position) : Append(key, record, {}, 0);
+  existed ? Append(hashed, record, previous_.bytes, old.position) : Append(hashed, record, {}, 0);
+  return absl::OkStatus();
 }
 
 void RocksWriter::Attach(std::string_view key, int64_t from_lease, int64_t to_lease) {
   if (from_lease == to_lease) return;
-  if (from_lease != 0) metas_.Delete(EncodeLeasePrefix(from_lease).append(key));
-  if (to_lease != 0) metas_.Put(EncodeLeasePrefix(to_lease).append(key), {});
+  if (from_lease != 0) {
+    SetMeta(EncodeLeasePrefix(from_lease).append(key), Version::Kind::kDeletion, {});
+  }
+  if (to_lease != 0) {
+    SetMeta(EncodeLeasePrefix(to_lease).append(key), Version::Kind::kFirstValue, {});
+  }
 }
 
-absl::Status RocksWriter::Delete(std::string_view key, const Record& old,
-                                 std::string_view previous) {
-  Attach(key, old.lease, 0);
+void RocksWriter::Delete(const HashedKey& key, const Record& old, std::string_view previous) {
+  Attach(key.key, old.lease, 0);
   Record tombstone;
   tombstone.mod = NextMod();
-  return Append(key, tombstone, previous, old.position);
+  Append(key, tombstone, previous, old.position);
 }
 
 absl::StatusOr<int64_t> RocksWriter::DeleteRange(std::string_view key, std::string_view range_end,
@@ -164,22 +176,19 @@ absl::StatusOr<int64_t> RocksWriter::DeleteRange(std::string_view key, std::stri
   };
   const KeySpan span = KeySpan::Of(key, range_end);
   if (span.kind == KeySpan::Kind::kSingle) {
-    const absl::StatusOr<bool> found = reader_.FindNewest(key, &previous_);
+    const HashedKey hashed(key);
+    const absl::StatusOr<bool> found = reader_.FindNewest(hashed, &previous_);
     if (!found.ok()) return found.status();
     if (!*found || !previous_.record.live) return 0;
     note(key, previous_.record);
-    if (absl::Status status = Delete(key, previous_.record, previous_.bytes); !status.ok()) {
-      return status;
-    }
+    Delete(hashed, previous_.record, previous_.bytes);
     return 1;
   }
   int64_t deleted = 0;
   RecordCursor cursor(reader_, span, kNewest);
   while (cursor.Next()) {
     note(cursor.key(), cursor.record());
-    if (absl::Status status = Delete(cursor.key(), cursor.record(), cursor.bytes()); !status.ok()) {
-      return status;
-    }
+    Delete(HashedKey(cursor.key()), cursor.record(), cursor.bytes());
     ++deleted;
   }
   if (!cursor.status().ok()) return cursor.status();
@@ -192,44 +201,50 @@ absl::StatusOr<std::optional<KeyValue>> RocksWriter::Get(std::string_view key) c
 
 absl::Status RocksWriter::Range(const RangeOptions& options, RangeResult* result) const {
   // As in etcd, the open revision may be asked for by number once something was written in it.
-  const ReadableRevisions readable{state_.revision + (next_sub_ > 0 ? 1 : 0),
-                                   state_.compact_revision};
+  const ReadableRevisions readable{next_.applied.revision + (next_sub_ > 0 ? 1 : 0),
+                                   next_.applied.compact_revision};
   return ReadRange(reader_, options, readable, result);
 }
 
 absl::Status RocksWriter::Compact(int64_t revision) {
   CHECK(!open_);
-  if (revision <= state_.compact_revision) return CompactedError();
-  if (revision > state_.revision) return FutureRevisionError();
-  // What lies before the last compaction has its own range delete: disjoint ones stay cheap. The
-  // events of `revision` itself stay: whoever was told that he is compacted goes on from there.
-  const HistoryKey begin = EncodeHistoryKey({state_.compact_revision, 0});
-  const HistoryKey end = EncodeHistoryKey({revision, 0});
-  const rocksdb::Status status = batch_.DeleteRange(
-      database_.history(), rocksdb::Slice(AsView(begin)), rocksdb::Slice(AsView(end)));
-  if (!status.ok()) return ToStatus(status, "cannot collect a compaction");
-  state_.compact_revision = revision;
+  if (revision <= next_.applied.compact_revision) return CompactedError();
+  if (revision > next_.applied.revision) return FutureRevisionError();
+  next_.applied.compact_revision = revision;
   return absl::OkStatus();
 }
 
+std::string_view RocksWriter::MetaKey(std::string_view key) const {
+  return meta_key_.assign(1, kUserMetaPrefix).append(key);
+}
+
+void RocksWriter::SetMeta(std::string_view key, Version::Kind kind, std::string_view value) {
+  LayerTable& table = TableFor(Family::kMeta, 0);
+  const size_t before = table.bytes();
+  const Version* const version = table.Set(HashedKey(key), next_.number, kind, value);
+  if (table.bytes() > before) next_.bytes += key.size() + value.size();
+  if (version->older == nullptr) known_metas_.erase(base::ToAbsl(key));
+}
+
 void RocksWriter::PutMeta(std::string_view key, std::string_view value) {
-  metas_.Put(UserMetaKey(key), value);
+  SetMeta(MetaKey(key), Version::Kind::kValue, value);
 }
 
 void RocksWriter::PutNewMeta(std::string_view key, std::string_view value) {
-  metas_.Put(UserMetaKey(key), value, /*fresh=*/true);
+  SetMeta(MetaKey(key), Version::Kind::kFirstValue, value);
 }
 
-void RocksWriter::DeleteMeta(std::string_view key) { metas_.Delete(UserMetaKey(key)); }
+void RocksWriter::DeleteMeta(std::string_view key) {
+  SetMeta(MetaKey(key), Version::Kind::kDeletion, {});
+}
 
 absl::StatusOr<std::optional<std::string>> RocksWriter::GetMeta(std::string_view key) const {
-  const std::string meta_key = UserMetaKey(key);
-  const auto it = metas_.entries().find(meta_key);
-  if (it != metas_.entries().end()) {
-    if (!it->second.value.has_value()) return std::optional<std::string>();
-    return std::optional<std::string>(*it->second.value);
+  const std::string_view meta_key = MetaKey(key);
+  if (const Version* const newest = sight_.FindInLayers(Family::kMeta, HashedKey(meta_key))) {
+    if (newest->kind == Version::Kind::kDeletion) return std::optional<std::string>();
+    return std::optional<std::string>(newest->bytes());
   }
-  if (const auto known = known_metas_.find(meta_key); known != known_metas_.end()) {
+  if (const auto known = known_metas_.find(base::ToAbsl(meta_key)); known != known_metas_.end()) {
     return known->second;
   }
   auto found = reader_.GetMeta(key);
@@ -250,10 +265,7 @@ void RocksWriter::KnowMeta(std::string_view key, const std::optional<std::string
 
 absl::Status RocksWriter::ScanMeta(std::string_view prefix, std::string_view from,
                                    const MvccStore::MetaVisitor& visit) const {
-  return reader_.ScanMeta(UserMetaKey(prefix), UserMetaKey(from), &metas_,
-                          [&visit](std::string_view key, std::string_view value) {
-                            return visit(key.substr(1), value);  // kUserMetaPrefix
-                          });
+  return reader_.ScanUserMeta(prefix, from, visit);
 }
 
 absl::Status RocksWriter::ScanRecords(std::string_view from,
@@ -263,82 +275,35 @@ absl::Status RocksWriter::ScanRecords(std::string_view from,
 
 absl::Status RocksWriter::ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
                                         const MvccStore::KeyVisitor& visit) const {
-  return reader_.ScanLeaseKeys(lease, from, end, &metas_, visit);
+  return reader_.ScanLeaseKeys(lease, from, end, visit);
 }
 
 absl::Status RocksWriter::WriteSegments() {
-  if (!std::exchange(appended_, false)) return absl::OkStatus();
+  if (!appender_.has_value()) return absl::OkStatus();
   const absl::StatusOr<HistoryAppender::Written> written = appender_->Write();
   if (!written.ok()) return database_.Fail(Annotate(written.status(), "cannot write the history"));
-  rocksdb::Status status;
-  for (const auto& [last, block] : written->blocks) {
-    // A compaction of this very batch has passed it, and no later one would come by.
-    if (!status.ok() || last.main < state_.compact_revision) continue;
-    status = batch_.Put(database_.history(), rocksdb::Slice(AsView(EncodeHistoryKey(last))),
-                        EncodeHistoryBlock(block));
-  }
-  return status.ok() ? database_.SetHistoryEnd(written->end, &batch_)
-                     : ToStatus(status, "cannot collect a block");
-}
-
-absl::Status RocksWriter::FillBatch() {
-  rocksdb::Status status;
-  for (auto it = records_.records().begin(); status.ok() && it != records_.records().end(); ++it) {
-    status = batch_.Put(database_.current(), rocksdb::Slice(it->first),
-                        rocksdb::Slice(it->second->bytes));
-  }
-  for (auto it = metas_.entries().begin(); status.ok() && it != metas_.entries().end(); ++it) {
-    const rocksdb::Slice key(it->first);
-    status = it->second.value.has_value()
-                 ? batch_.Put(database_.meta(), key, rocksdb::Slice(*it->second.value))
-                 : batch_.Delete(database_.meta(), key);
-  }
-  if (status.ok() && !notes_.empty()) {
-    status = batch_.Put(database_.meta(), EncodeNotesKey(notes_.last()), notes_.Finish());
-  }
-  if (status.ok()) {
-    status = batch_.Put(database_.meta(), rocksdb::Slice(kAppliedKey), EncodeAppliedState(state_));
-  }
-  return ToStatus(status, "cannot collect a commit");
+  for (const auto& [last, block] : written->blocks) AddToHistory(last, {EncodeHistoryBlock(block)});
+  next_.history_end = written->end;
+  return absl::OkStatus();
 }
 
 absl::Status RocksWriter::Commit(Index index, Term term) {
   CHECK(!open_);
-  CHECK(index >= state_.index);
-  CHECK(term >= state_.term);
-  state_.index = index;
-  state_.term = term;
+  CHECK(index >= next_.applied.index);
+  CHECK(term >= next_.applied.term);
+  next_.applied.index = index;
+  next_.applied.term = term;
   if (absl::Status status = WriteSegments(); !status.ok()) return status;
-  if (absl::Status status = FillBatch(); !status.ok()) return status;
-  RecordCache& cache = database_.records();
-  for (const auto& [key, newest] : records_.records()) cache.Withdraw(key, state_.revision);
-  if (absl::Status status = commit_(&batch_, state_); !status.ok()) return status;
-  for (const auto& [key, newest] : records_.records()) cache.Store(key, newest->bytes);
-  for (const auto& [key, entry] : metas_.entries()) {
-    // What grows beyond the bound's reckoning is looked for anew.
-    const auto known = known_metas_.find(base::ToAbsl(key));
-    if (known == known_metas_.end()) continue;
-    if (known->second.has_value() && entry.value.has_value() &&
-        known->second->size() == entry.value->size()) {
-      known->second->assign(*entry.value);
-    } else {
-      known_metas_.erase(known);
-    }
+  if (!notes_.empty()) {
+    SetMeta(EncodeNotesKey(notes_.last()), Version::Kind::kValue, notes_.Finish());
+    notes_.Clear();
   }
-  Clear();
-  return absl::OkStatus();
-}
-
-void RocksWriter::Clear() {
   previous_.pin.Reset();
-  records_.Clear();
-  metas_.Clear();
-  notes_.Clear();
-  if (batch_.GetDataSize() > kBatchBytesKeptMax) {
-    batch_ = rocksdb::WriteBatch();
-  } else {
-    batch_.Clear();
-  }
+  if (absl::Status status = folds_.Commit(next_, &layers_); !status.ok()) return status;
+  sight_.layers = layers_.get();
+  written_ = false;
+  ++next_.number;
+  return absl::OkStatus();
 }
 
 }  // namespace holdfast::storage::mvcc

@@ -1,19 +1,16 @@
-// MvccStore::Writer: collects the effect of log entries and commits it as one WriteBatch.
-//
-// History entries go into the batch, or to the appender, at once, in revision order; records and
-// meta records at the commit, from the overlays: each key once however often it was written, in key
-// order, which is how a memtable takes them fastest.
+// MvccStore::Writer: puts the effect of log entries into the newest layer, where nobody else sees
+// it before the commit. Events go to the appender, or in a store without segments to the layer too.
 #pragma once
 
 #include <cstdint>
 #include <functional>
+#include <initializer_list>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
-
-#include <rocksdb/write_batch.h>
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/status/status.h"
@@ -21,8 +18,8 @@
 #include "storage/history_appender.h"
 #include "storage/mvcc_codec.h"
 #include "storage/mvcc_database.h"
+#include "storage/mvcc_folds.h"
 #include "storage/mvcc_notes.h"
-#include "storage/mvcc_overlay.h"
 #include "storage/mvcc_reader.h"
 #include "storage/mvcc_store.h"
 
@@ -30,16 +27,14 @@ namespace holdfast::storage::mvcc {
 
 class RocksWriter : public MvccStore::Writer {
  public:
-  // Writes the batch and makes `state`, which it holds, the store's applied state.
-  using CommitFn =
-      std::function<absl::Status(rocksdb::WriteBatch* batch, const AppliedState& state)>;
+  // Both outlive the writer's last use.
+  RocksWriter(Database& database, Folds& folds);
+  ~RocksWriter() override;
+  RocksWriter(const RocksWriter&) = delete;
+  RocksWriter& operator=(const RocksWriter&) = delete;
 
-  // `base` is the store's applied state. REQUIRES: `database` and what `commit` refers to outlive
-  // the writer.
-  RocksWriter(Database& database, const AppliedState& base, CommitFn commit);
-
-  int64_t revision() const override { return state_.revision; }
-  int64_t compact_revision() const override { return state_.compact_revision; }
+  int64_t revision() const override { return next_.applied.revision; }
+  int64_t compact_revision() const override { return next_.applied.compact_revision; }
   void BeginRevision() override;
   bool EndRevision() override;
   void NoteRevisions(int64_t since, std::string_view note) override;
@@ -68,39 +63,42 @@ class RocksWriter : public MvccStore::Writer {
  private:
   // The place of the next event in the open revision.
   ModRevision NextMod();
-  // Enters one event of `key`: overlay and history. `previous`: its encoded record before, or
+  // The newest layer's table, for a version of so many bytes.
+  LayerTable& TableFor(Family family, size_t bytes);
+  // Enters one event of `key`: record and history. `previous`: its encoded record before, or
   // empty; `previous_position`: that one's.
-  absl::Status Append(std::string_view key, Record record, std::string_view previous,
-                      uint64_t previous_position);
-  absl::Status AppendToBatch(std::string_view key, ModRevision mod, std::string_view record,
-                             std::string_view previous);
-  // Writes the events to their files, and says so in the batch.
+  void Append(const HashedKey& key, Record record, std::string_view previous,
+              uint64_t previous_position);
+  void AddToHistory(ModRevision mod, std::initializer_list<std::string_view> parts);
+  // Writes the events to their files, and their blocks to the layer.
   absl::Status WriteSegments();
-  absl::Status Delete(std::string_view key, const Record& old, std::string_view previous);
+  void Delete(const HashedKey& key, const Record& old, std::string_view previous);
   // Moves `key` from one lease to another; 0: none.
   void Attach(std::string_view key, int64_t from_lease, int64_t to_lease);
+  // Valid until the next call.
+  std::string_view MetaKey(std::string_view key) const;
+  // `key`: of the meta family, prefix byte included.
+  void SetMeta(std::string_view key, Version::Kind kind, std::string_view value);
   void KnowMeta(std::string_view key, const std::optional<std::string>& value) const;
-  absl::Status FillBatch();
-  void Clear();
 
   Database& database_;
-  const CommitFn commit_;
-  AppliedState state_;     // what the next Commit would publish, but for index and term
+  Folds& folds_;
+  Committed next_;  // what the next Commit would publish, but for index and term
+  std::shared_ptr<const Layers> layers_;
+  Sight sight_;            // of layers_
+  bool written_ = false;   // to the layer, since the last commit
   bool open_ = false;      // between BeginRevision and EndRevision
   uint32_t next_sub_ = 0;  // of the open revision; 0: nothing written in it
-  RecordOverlay records_;
-  MetaOverlay metas_;  // by key of the meta family, prefix byte included
   NoteRuns notes_;
-  std::optional<HistoryAppender> appender_;  // nullopt: events go into the batch
-  bool appended_ = false;                    // since the last commit
+  std::optional<HistoryAppender> appender_;  // nullopt: events go into the layer
   // What the database holds of meta records that were asked for, so that the next batch need not
-  // look for them again. Right because one writer makes all changes. Emptied when it is full.
+  // look for them again. One that enters a layer leaves this. Emptied when it is full.
   mutable absl::flat_hash_map<std::string, std::optional<std::string>> known_metas_;
   mutable size_t known_metas_bytes_ = 0;
   EventSink sink_;
-  rocksdb::WriteBatch batch_;
   RecordReader reader_;
   FoundRecord previous_;                   // scratch of Put
+  mutable std::string meta_key_;           // scratch of MetaKey
   std::vector<std::string_view> missing_;  // scratch of Prefetch
 };
 

@@ -47,9 +47,7 @@ class BusyStore {
     dir_ = parent != nullptr ? parent : std::filesystem::temp_directory_path();
     dir_ /= fmt::format("holdfast_history_bench_{}", ::getpid());
     for (char& c : pool_) c = static_cast<char>(rng_.Next());
-    MvccStore::Options options = {.dir = dir_};
-    if (state.range(0) != 0) options.segments = MvccStore::SegmentOptions();
-    store_ = MvccStore::Open(options).value();
+    store_ = MvccStore::Open({.dir = dir_}).value();
     writer_ = store_->NewWriter();
     if (state.range(0) != 0) writer_->UseSegments();
   }

@@ -303,8 +303,8 @@ std::string_view StageOf(std::string_view name) {
       {"timer_manager", "grpc"},  {"resolver-execut", "grpc"}, {"hf-raft", "raft"},
       {"hf-log", "log"},          {"hf-apply", "apply"},       {"hf-answer", "answer"},
       {"hf-scan", "answer"},      {"hf-watch", "watch"},       {"hf-catchup", "watch"},
-      {"hf-task", "upkeep"},      {"accept", "grpc"},          {"http", "upkeep"},
-      {"rocksdb:", "store"}};
+      {"hf-task", "upkeep"},      {"hf-fold", "store"},        {"accept", "grpc"},
+      {"http", "upkeep"},         {"rocksdb:", "store"}};
   for (const Known& known : kKnown) {
     if (name.starts_with(known.begins)) return known.stage;
   }

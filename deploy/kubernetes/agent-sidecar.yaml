@@ -37,7 +37,7 @@ spec:
       terminationGracePeriodSeconds: 45
       initContainers:
         - name: holdfast-agent
-          image: REGISTRY/holdfast:0.11.0
+          image: REGISTRY/holdfast:0.12.0
           # This makes it a sidecar: it starts before the service, runs beside it and ends after it.
           restartPolicy: Always
           command: [holdfast-agent]

@@ -44,6 +44,7 @@ Signer SignerNeededBy(const Command& command) {
     case Command::kLeaseCheckpoint:
     case Command::kCheck:
     case Command::kSessionTime:
+    case Command::kUseSegments:
     case Command::OP_NOT_SET:
       break;
   }
@@ -113,7 +114,7 @@ absl::StatusOr<ApplyResult> ApplyAuthChange(const std::string& encoded, const Ap
                                             storage::MvccStore::Writer& writer) {
   auth::v1::Change change;
   if (!change.ParseFromString(encoded) || !auth::v1::Change::Kind_IsValid(change.kind()) ||
-      change.level() > kProgramLevel) {
+      change.level() > kRightsLevelMax) {
     return absl::DataLossError(
         "the change of users or roles is none that this version knows: run the version that wrote "
         "it");

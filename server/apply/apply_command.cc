@@ -272,6 +272,10 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const Rights&
       return ApplySessionTime(command.session_time(), context, writer);
     case Command::kAuth:
       return ApplyAuthChange(command.auth(), context, writer);
+    case Command::kUseSegments:
+      writer.UseSegments();
+      context.effects->uses_segments = true;
+      return ApplyResult{};
     case Command::OP_NOT_SET:
       break;
   }

@@ -37,6 +37,7 @@ struct ApplyEffects {
   bool members_changed = false;  // member attributes, incarnation
   bool alarms_changed = false;
   bool auth_changed = false;
+  bool uses_segments = false;
   uint64_t logged_time_ms = 0;  // what it has moved on to; 0: it has not
   std::vector<LeaseChange> leases;
   std::vector<CheckResult> checks;

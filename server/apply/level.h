@@ -9,7 +9,12 @@ namespace holdfast::server {
 inline constexpr uint32_t kAuthLevel = 1;    // users and roles
 inline constexpr uint32_t kUpkeepLevel = 2;  // keys that rotate, ending tokens, recovery of root
 inline constexpr uint32_t kMarksLevel = 3;   // marks in the transactions of any user (Changes M2)
-inline constexpr uint32_t kProgramLevel = kMarksLevel;
+// The highest of those above. They lie with users and roles, and any of them says that there may be
+// some (Auth G4).
+inline constexpr uint32_t kRightsLevelMax = kMarksLevel;
+// Store format 3. The store itself says that it has this one, and it says nothing of users.
+inline constexpr uint32_t kSegmentsLevel = 4;
+inline constexpr uint32_t kProgramLevel = kSegmentsLevel;
 
 // Who has to say so. A member that answers, and does not know the level, always prevents it.
 enum class Consent { kAll, kMajority };

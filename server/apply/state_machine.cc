@@ -126,10 +126,10 @@ absl::Status CheckCluster(const std::string& dir, std::optional<uint64_t> found,
 }
 
 absl::Status TellLevel(const KvStateMachine::Options& options, uint32_t level) {
-  if (level > kProgramLevel) {
+  if (level > kRightsLevelMax) {
     return absl::FailedPreconditionError(fmt::format(
         "the cluster is at level {}, and this program knows level {}: run a newer version", level,
-        kProgramLevel));
+        kRightsLevelMax));
   }
   return level > 0 && options.on_level ? options.on_level(level) : absl::OkStatus();
 }
@@ -151,6 +151,7 @@ class KvStateMachineImpl : public KvStateMachine {
         directory_(std::move(directory)),
         applied_(store->store->applied().index.value),
         logged_time_ms_(records.logged_time_ms),
+        has_segments_(store->store->has_segments()),
         alarms_(records.alarms),
         tables_(std::move(tables)),
         store_(std::move(store)),
@@ -209,6 +210,7 @@ class KvStateMachineImpl : public KvStateMachine {
   }
 
   uint32_t level() const override { return auth()->state.level(); }
+  bool has_segments() const override { return has_segments_.load(); }
   uint64_t logged_time_ms() const override { return logged_time_ms_.load(); }
 
   std::shared_ptr<const AuthTables> auth() const override {
@@ -231,12 +233,14 @@ class KvStateMachineImpl : public KvStateMachine {
   void Prefetch(absl::Span<const raft::EntryRef> entries);
   absl::Status ReloadRecords();
   absl::Status PublishAuth(Index since);
+  void NoteSegments();
 
   const Options options_;
   DbDirectory directory_;  // apply thread, but for CheckpointPath
   std::atomic<uint64_t> checkpoints_ = 0;
   std::atomic<uint64_t> applied_;
   std::atomic<uint64_t> logged_time_ms_;
+  std::atomic<bool> has_segments_;
   // Apply thread. Of store_: goes before it.
   std::unique_ptr<MvccStore::Writer> writer_;
   Command command_;                     // apply thread; kept for its memory
@@ -279,6 +283,7 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
   if (effects.auth_changed) {
     if (absl::Status status = PublishAuth(last); !status.ok()) return status;
   }
+  if (effects.uses_segments) NoteSegments();
   if (absl::Status status = writer_->Commit(last, entries.back()->term); !status.ok()) {
     return status;
   }
@@ -371,6 +376,14 @@ absl::Status KvStateMachineImpl::ReloadRecords() {
   return absl::OkStatus();
 }
 
+void KvStateMachineImpl::NoteSegments() {
+  if (has_segments_.exchange(true)) return;
+  LOG_INFO(
+      "the store has format 3 from now on: a holdfastd before 0.12.0 can neither start on it nor "
+      "be "
+      "a member");
+}
+
 // Before the batch is committed: whoever sees its data finds its rights.
 absl::Status KvStateMachineImpl::PublishAuth(Index since) {
   if (tables_.state.level() != level()) {
@@ -437,6 +450,7 @@ absl::Status KvStateMachineImpl::InstallCheckpoint(const std::string& dir,
   (*opened)->replaced = false;
   if (absl::Status status = directory_.Use(*path, mark); !status.ok()) return status;
 
+  if ((*opened)->store->has_segments()) NoteSegments();
   NewWriter(*(*opened)->store);
   alarms_ = records->alarms;
   logged_time_ms_ = records->logged_time_ms;

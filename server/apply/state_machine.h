@@ -62,7 +62,9 @@ class KvStateMachine : public raft::StateMachine {
   virtual uint64_t incarnation() const = 0;
   // In force, as of the last Apply.
   virtual AlarmSet alarms() const = 0;
-  virtual uint32_t level() const = 0;  // level.h
+  virtual uint32_t level() const = 0;  // of users and roles: level.h
+  // Store format 3; true before a checkpoint can have it (Format V3).
+  virtual bool has_segments() const = 0;
   // Stands still without a quorum (Auth T2).
   virtual uint64_t logged_time_ms() const = 0;
 

@@ -27,12 +27,12 @@ void AuthHost::ProposeOwn(const auth::v1::Change& change, Done done) const {
 }
 
 void AuthHost::RaiseLevel(Consent consent, Done done) const {
-  if (machine->level() == kProgramLevel) return std::move(done)(absl::OkStatus());
-  check_level(kProgramLevel, consent, [this, done = std::move(done)](absl::Status known) mutable {
+  if (machine->level() == kRightsLevelMax) return std::move(done)(absl::OkStatus());
+  check_level(kRightsLevelMax, consent, [this, done = std::move(done)](absl::Status known) mutable {
     if (!known.ok()) return std::move(done)(std::move(known));
     auth::v1::Change raise;
     raise.set_kind(auth::v1::Change::RAISE_LEVEL);
-    raise.set_level(kProgramLevel);
+    raise.set_level(kRightsLevelMax);
     ProposeOwn(raise, std::move(done));
   });
 }

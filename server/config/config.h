@@ -116,6 +116,7 @@ struct Config {
   absl::Duration session_ttl = absl::Hours(1);
   std::string log_level = "info";
   RepairMode repair = RepairMode::kAuto;
+  bool use_segments = true;      // --store-format 3
   bool batch_scheduling = true;  // while many writes are under way (server/start/thread_policy.h)
   // The last resort when a majority is lost for good: start from this member's data alone.
   bool force_new_cluster = false;

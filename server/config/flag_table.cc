@@ -160,6 +160,7 @@ constexpr Word<std::string_view> kLogLevels[] = {
 constexpr Word<RepairMode> kRepairModes[] = {{"auto", RepairMode::kAuto},
                                              {"manual", RepairMode::kManual}};
 constexpr Word<bool> kSchedulingModes[] = {{"auto", true}, {"normal", false}};
+constexpr Word<bool> kStoreFormats[] = {{"2", false}, {"3", true}};
 constexpr Word<ClientTransport> kClientTransports[] = {{"wire", ClientTransport::kWire},
                                                        {"grpc", ClientTransport::kGrpc}};
 constexpr Word<TlsVersion> kTlsVersions[] = {{"TLS1.2", TlsVersion::kTls12},
@@ -368,6 +369,11 @@ constexpr Flag kFlags[] = {
      [](std::string_view v, Config* c) {
        return SetSize(v, 0, Config::kHistoryBytesMax, &c->history_bytes);
      }},
+    {"store-format", "FORMAT",
+     "The cluster's stores move to format 3 once every member agrees; 2 on any member prevents it, "
+     "and keeps the way back to releases before 0.12.0 open (default: 3)",
+     [](std::string_view v, Config* c) { return SetWord(v, kStoreFormats, &c->use_segments); },
+     NamesOf<kStoreFormats>},
     {"watch-progress-notify-interval", "DURATION",
      "How often watches that ask for it are told of progress, at least 100ms (default: 10m)",
      [](std::string_view v, Config* c) { return SetDuration(v, &c->watch_progress_interval); }},

@@ -150,7 +150,10 @@ absl::Status LevelCheck::Judge(uint32_t level, Consent consent, const Levels& sa
     }
   }
   std::vector<std::string> to_do;
-  if (!old.empty()) to_do.push_back(fmt::format("upgrade {}", fmt::join(old, ", ")));
+  if (!old.empty()) {
+    to_do.push_back(fmt::format("upgrade {}{}", fmt::join(old, ", "),
+                                level == kSegmentsLevel ? " and leave out --store-format 2" : ""));
+  }
   const auto heard =
       std::ranges::count_if(membership->voters, [&](NodeId id) { return said.contains(id); });
   const bool enough = consent == Consent::kMajority && !membership->joint() &&
@@ -164,6 +167,11 @@ absl::Status LevelCheck::Judge(uint32_t level, Consent consent, const Levels& sa
              fmt::join(silent, ", "));
   }
   if (to_do.empty()) return absl::OkStatus();
+  if (level == kSegmentsLevel) {
+    return absl::FailedPreconditionError(
+        fmt::format("the store keeps format 2 until every member agrees to format 3: {}",
+                    fmt::join(to_do, "; ")));
+  }
   return absl::FailedPreconditionError(
       fmt::format("holdfast: before the first use of {} every member has to say that its holdfastd "
                   "knows them; nothing was changed: {}",

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "base/log.h"
 #include "base/rng.h"
 #include "server/request/request_pipeline.h"
 
@@ -15,11 +16,13 @@ Members::Members(Options options, const MemberIds& ids, raft::RaftNode* node,
       node_(node),
       machine_(machine),
       pipeline_(pipeline),
+      messenger_(messenger),
       changer_(ids, node, messenger,
                {.timeout = RequestTimeout(options_.election_timeout),
                 .leaderless_max = 2 * options_.election_timeout}),
       level_check_(ids, node, machine, pipeline, messenger),
-      peer_service_(ids, node, machine, &changer_, messenger, options_.data_dir),
+      peer_service_(ids, node, machine, &changer_, messenger, options_.data_dir,
+                    options_.use_segments ? kSegmentsLevel : kSegmentsLevel - 1),
       cluster_({ids, node, machine, admission, &changer_, options_.peer_tls}, pipeline),
       members_({ids, node, machine, admission, &changer_, options_.peer_tls}) {}
 
@@ -40,10 +43,16 @@ void Members::OnServing(const std::vector<Url>& bound,
       MemberAttributes{
           .name = options_.name, .client_urls = ToStrings(advertised), .disk_id = options_.disk_id},
       base::RandomNonZero());
+  if (options_.use_segments && !machine_->has_segments()) {
+    format_raiser_ = std::make_unique<FormatRaiser>(ids_, node_, machine_, pipeline_, messenger_);
+  } else if (!options_.use_segments && machine_->has_segments()) {
+    LOG_WARN("--store-format 2 has no effect: the store has format 3 already");
+  }
 }
 
 void Members::Stop() {
   if (publisher_ != nullptr) publisher_->Stop();
+  if (format_raiser_ != nullptr) format_raiser_->Stop();
   level_check_.Stop();
   changer_.Stop();
 }

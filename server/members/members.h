@@ -9,6 +9,7 @@
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/members/cluster_service.h"
+#include "server/members/format_raiser.h"
 #include "server/members/level_check.h"
 #include "server/members/member_changer.h"
 #include "server/members/member_service.h"
@@ -31,7 +32,8 @@ class Members : public Component {
     uint64_t disk_id = 0;
     std::vector<Url> listen_client_urls;  // as given: port 0 is the system's choice
     std::vector<Url> advertise_client_urls;
-    bool peer_tls = false;  // this member can dial https:// URLs
+    bool peer_tls = false;     // this member can dial https:// URLs
+    bool use_segments = true;  // false: the cluster keeps store format 2 (Format V2)
   };
   // What is pointed at outlives this.
   Members(Options options, const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
@@ -54,12 +56,14 @@ class Members : public Component {
   raft::RaftNode* const node_;
   KvStateMachine* const machine_;
   RequestPipeline* const pipeline_;
+  Messenger* const messenger_;
   MemberChanger changer_;
   LevelCheck level_check_;
   PeerMemberService peer_service_;
   ClusterService cluster_;
   MemberService members_;
-  std::unique_ptr<Publisher> publisher_;  // once clients can connect
+  std::unique_ptr<Publisher> publisher_;         // once clients can connect
+  std::unique_ptr<FormatRaiser> format_raiser_;  // likewise, if there is anything to raise
 };
 
 }  // namespace holdfast::server

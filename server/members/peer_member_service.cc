@@ -25,8 +25,14 @@ using Kind = raft::MemberChange::Kind;
 
 PeerMemberService::PeerMemberService(const MemberIds& ids, raft::RaftNode* node,
                                      KvStateMachine* machine, MemberChanger* changer,
-                                     Messenger* messenger, const DataDir* data_dir)
-    : ids_(ids), node_(node), machine_(machine), changer_(changer), data_dir_(data_dir) {
+                                     Messenger* messenger, const DataDir* data_dir,
+                                     uint32_t agreed_level)
+    : ids_(ids),
+      node_(node),
+      machine_(machine),
+      changer_(changer),
+      data_dir_(data_dir),
+      agreed_level_(agreed_level) {
   kAskMembers.ServeOnThread(messenger, std::bind_front(&PeerMemberService::Members, this));
   kAskChange.ServeOnThread(messenger, std::bind_front(&PeerMemberService::ChangeMembers, this));
 }
@@ -49,7 +55,8 @@ bool PeerMemberService::ReadRound() const {
 }
 
 absl::Status PeerMemberService::CheckAsker(const LinkCall& call, uint32_t level) const {
-  absl::Status status = CheckProgramLevel(NodeId(), level, data_level());
+  absl::Status status =
+      CheckProgramLevel(NodeId(), level, machine_->has_segments() ? kSegmentsLevel : data_level());
   static base::LogLimit limit(/*lines=*/1);  // it asks again and again
   if (const auto left_out = status.ok() ? std::nullopt : limit.Pass()) {
     LOG_WARN("peer call from {} refused: {}{}", call.remote(), base::Message(status),
@@ -68,7 +75,7 @@ absl::StatusOr<raft::v1::MembersReply> PeerMemberService::Members(
   reply.set_member_id(ids_.self.value);
   reply.set_incarnation(machine_->incarnation());
   reply.set_membership(status.membership->Encode());
-  reply.set_level(kProgramLevel);
+  reply.set_level(agreed_level_);
   reply.set_data_level(data_level());
   // The status may be a turn old, and this member may have only just joined itself.
   const Index joined_at = data_dir_ != nullptr ? data_dir_->joined_at() : Index();

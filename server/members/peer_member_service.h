@@ -10,6 +10,7 @@
 #include "absl/time/time.h"
 #include "holdfast/raft.pb.h"
 #include "replication/raft_node.h"
+#include "server/apply/level.h"
 #include "server/apply/state_machine.h"
 #include "server/config/data_dir.h"
 #include "server/members/member_changer.h"
@@ -24,9 +25,10 @@ class PeerMemberService {
   static constexpr absl::Duration kReadWaitMax = absl::Seconds(1);
 
   // All, and this, live until the messenger is stopped. Without a `data_dir` the level is 0.
+  // `agreed_level`: the highest that this member lets the cluster rise to.
   PeerMemberService(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                    MemberChanger* changer, Messenger* messenger,
-                    const DataDir* data_dir = nullptr);
+                    MemberChanger* changer, Messenger* messenger, const DataDir* data_dir = nullptr,
+                    uint32_t agreed_level = kProgramLevel);
 
  private:
   absl::StatusOr<raft::v1::MembersReply> Members(const LinkCall& call,
@@ -42,6 +44,7 @@ class PeerMemberService {
   KvStateMachine* const machine_;
   MemberChanger* const changer_;
   const DataDir* const data_dir_;
+  const uint32_t agreed_level_;
 };
 
 }  // namespace holdfast::server

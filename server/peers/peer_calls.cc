@@ -8,8 +8,8 @@ absl::Status CheckProgramLevel(NodeId member, uint32_t program_level, uint32_t d
   if (program_level >= data_level) return absl::OkStatus();
   // Release 0.5.0 shows 200 bytes of it.
   return absl::FailedPreconditionError(
-      fmt::format("the holdfastd of {} is too old for this cluster, in which users and roles have "
-                  "been used (it knows level {}, the data has level {}): upgrade it",
+      fmt::format("the holdfastd of {} is too old for this cluster (it knows level {}, the data "
+                  "has level {}): upgrade it",
                   member ? fmt::format("member {:x}", member.value) : "the asking member",
                   program_level, data_level));
 }

@@ -104,7 +104,8 @@ absl::Status SnapshotReceiver::CheckSender(const SnapshotMeta& meta) const {
         base::ToAbsl(fmt::format("a snapshot from member {} for member {} came to member {}",
                                  meta.from(), meta.to(), options_.self.value)));
   }
-  absl::Status levels = CheckProgramLevel(NodeId(meta.from()), meta.level(), options_.data_level());
+  absl::Status levels =
+      CheckProgramLevel(NodeId(meta.from()), meta.level(), options_.NeededLevel());
   levels.Update(CheckProgramLevel(options_.self, options_.program_level, meta.data_level()));
   return levels;
 }

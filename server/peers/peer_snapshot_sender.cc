@@ -234,7 +234,7 @@ absl::Status SnapshotSender::Push(Job* job, LinkCall* call, uint64_t* installed)
     return absl::OkStatus();
   // Asked of this very call: the program that greeted on the stream may have been replaced since.
   if (absl::Status old =
-          CheckProgramLevel(job->snapshot.to, answer.level(), job->meta.data_level());
+          CheckProgramLevel(job->snapshot.to, answer.level(), options_.NeededLevel());
       !old.ok()) {
     return old;
   }

@@ -44,7 +44,7 @@ void PeerStream::Start() {
 absl::Status PeerStream::CheckLevel() const {
   const uint32_t level = peer_level_.load();
   if (level >= options_.program_level) return absl::OkStatus();  // we hold no data above our own
-  return CheckProgramLevel(peer_, level, options_.data_level());
+  return CheckProgramLevel(peer_, level, options_.NeededLevel());
 }
 
 void PeerStream::Send(const std::vector<const raft::Message*>& messages) {

@@ -10,6 +10,7 @@
 // Limits: `max_queued_bytes` a peer; beyond it messages are dropped, and Raft repeats them.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -33,9 +34,11 @@ class PeerTransport : public raft::Transport {
     std::function<uint64_t(NodeId)> published_disk = nullptr;
     // The highest level that this program knows (server/apply/level.h).
     uint32_t program_level = 0;
-    // What a peer's program has to know. It rises before any checkpoint can hold data of the new
-    // level. Any thread, cheap.
+    // What a peer's program has to know: for users and roles, and for the store's files. Each rises
+    // before any checkpoint can hold data of the new level. Any thread, cheap.
     std::function<uint32_t()> data_level = [] { return uint32_t{0}; };
+    std::function<uint32_t()> store_level = [] { return uint32_t{0}; };
+    uint32_t NeededLevel() const { return std::max(data_level(), store_level()); }
     // Before a snapshot of this level is received; may block. An error refuses the snapshot.
     std::function<absl::Status(uint32_t)> on_level = [](uint32_t) { return absl::OkStatus(); };
     // Where the disk ids of peers are kept (peer_disks.h); empty: nowhere.

@@ -60,10 +60,10 @@ absl::StatusOr<Identity> IdentityOf(const Config& config) {
 }
 
 absl::StatusOr<Identity> IdentityOf(const Config& config, const DataDir::Owner& found) {
-  if (found.level > kProgramLevel) {
+  if (found.level > kRightsLevelMax) {
     return absl::FailedPreconditionError(fmt::format(
         "{} has level {}, this holdfastd knows levels up to {}: start the release that wrote it",
-        config.data_dir, found.level, kProgramLevel));
+        config.data_dir, found.level, kRightsLevelMax));
   }
   Identity identity;
   identity.cluster_id = found.cluster_id;

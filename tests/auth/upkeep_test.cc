@@ -71,7 +71,7 @@ TEST_F(AuthUpkeep, OnlyACommandRaisesLevelOne) {
   EXPECT_EQ(key_number(), 1u);
   all_know_level_ = absl::OkStatus();
   EXPECT_EQ(Ask(root_, "Access.RotateKey"), "OK");
-  EXPECT_EQ(machine_->level(), kProgramLevel);
+  EXPECT_EQ(machine_->level(), kRightsLevelMax);
 }
 
 TEST_F(AuthUpkeep, EndedTokensTakeTheirStreamsAlongAndPasswordsStay) {

@@ -222,7 +222,7 @@ TEST_F(Directory, ADamagedLevelIsNotTakenForNone) {
 }
 
 TEST_F(Directory, OfALaterLevelIsRefused) {
-  ASSERT_EQ(Open()->RaiseLevel(kProgramLevel + 1), absl::OkStatus());
+  ASSERT_EQ(Open()->RaiseLevel(kRightsLevelMax + 1), absl::OkStatus());
   EXPECT_THAT(IdentityOf(Config(), Owner()).status(), IsRefusal("start the release that wrote it"));
 }
 

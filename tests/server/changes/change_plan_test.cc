@@ -82,7 +82,7 @@ TEST_F(ChangePlans, RequestsThatMakeNoSenseAreRefused) {
 }
 
 TEST_F(ChangePlans, WhatWasChangedAfterItWasShownIsNamedWithItsAuthor) {
-  EnableAuth(kProgramLevel);
+  EnableAuth(kRightsLevelMax);
   user = "root";
   Put("a/k", "good");
   Put("a/k", "bad");
@@ -253,7 +253,7 @@ TEST_F(ChangePlans, AWholeRollbackTakesThePlaceOfAnUnfinishedOne) {
 }
 
 TEST_F(ChangePlans, AUserOfOnePrefixChangesAndLearnsNothingElsewhere) {
-  EnableAuth(kProgramLevel);
+  EnableAuth(kRightsLevelMax);
   user = "root";
   Run("txn { success { request_put { key: 'a/k' } } success { request_put { key: 'b/secret' } } }");
   Put("b/secret", "later");
@@ -275,7 +275,7 @@ TEST_F(ChangePlans, AUserOfOnePrefixChangesAndLearnsNothingElsewhere) {
 }
 
 TEST_F(ChangePlans, TheRightsAtItsPlaceInTheLogDecide) {
-  EnableAuth(kProgramLevel);
+  EnableAuth(kRightsLevelMax);
   user = "a";
   Put("a/k", "1");
   const ChangePlan plan = Planned("undo: 2");

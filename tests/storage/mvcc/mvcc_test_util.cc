@@ -60,6 +60,7 @@ MvccStore::Options StoreOptions(const std::string& dir, size_t write_buffer_byte
   options.dir = dir;
   options.block_cache_bytes = size_t{8} << 20;
   options.write_buffer_bytes = write_buffer_bytes;
+  options.layer_bytes = write_buffer_bytes / 4;
   return options;
 }
 

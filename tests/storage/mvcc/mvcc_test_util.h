@@ -34,7 +34,7 @@ class ScratchDir {
   std::string path_;
 };
 
-// A store's write buffer so small that a test of a second sees flushes and compactions.
+// A store's write buffer so small that a test of a second sees folds, flushes and compactions.
 inline constexpr size_t kTinyWriteBuffer = size_t{64} << 10;
 
 MvccStore::Options StoreOptions(const std::string& dir, size_t write_buffer_bytes = 4 << 20);

@@ -53,33 +53,27 @@ TEST_F(RecordCacheTest, AnswersViewsThatAreNotOlderThanTheRecord) {
   EXPECT_EQ(Find("none", 7), Answer::kNone);
 }
 
-TEST_F(RecordCacheTest, ACommitTakesItsKeysOutBeforeItIsVisible) {
+TEST_F(RecordCacheTest, AFoldTakesThePlaceOfWhatWasThere) {
   cache_.Offer("k", Encoded(5, "five"), 7);
   cache_.Offer("none", "", 7);
-  cache_.Withdraw("k", 8);
-  cache_.Withdraw("none", 8);
-  EXPECT_EQ(Find("k", 7), Answer::kUnknown);
-  EXPECT_EQ(Find("k", 8), Answer::kUnknown);
+  cache_.Store("k", Encoded(8, "of another size"), 8);
+  cache_.Store("none", Encoded(8, "is there now"), 8);
   // A reader of before, who comes late.
   cache_.Offer("k", Encoded(5, "five"), 7);
-  EXPECT_EQ(Find("k", 8), Answer::kUnknown);
-  cache_.Store("k", Encoded(8, "of another size"));
-  cache_.Store("none", Encoded(8, "is there now"));
   EXPECT_EQ(Find("k", 7), Answer::kUnknown);
   EXPECT_EQ(Find("k", 8), Answer::kFound);
   EXPECT_EQ(bytes_, Encoded(8, "of another size"));
   EXPECT_EQ(Find("none", 8), Answer::kFound);
   // One of the same size takes the place of the one before.
-  cache_.Withdraw("k", 9);
-  cache_.Store("k", Encoded(9, "OF ANOTHER SIZE"));
+  cache_.Store("k", Encoded(9, "OF ANOTHER SIZE"), 9);
   EXPECT_EQ(Find("k", 8), Answer::kUnknown);
   EXPECT_EQ(Find("k", 9), Answer::kFound);
   EXPECT_EQ(bytes_, Encoded(9, "OF ANOTHER SIZE"));
 }
 
-TEST_F(RecordCacheTest, AReaderOfBeforeBringsNothingIntoAShardThatACommitTouched) {
-  // "k" was not here when the commit began: only its shard remembers.
-  cache_.Withdraw("k", 8);
+TEST_F(RecordCacheTest, AReaderOfBeforeBringsNothingIntoAShardThatAFoldTouched) {
+  // Too large to stay: only its shard remembers.
+  cache_.Store("k", Encoded(8, std::string(RecordCache::kRecordBytesMax, 'v')), 8);
   cache_.Offer("k", Encoded(5, "five"), 7);
   EXPECT_EQ(Find("k", 8), Answer::kUnknown);
   cache_.Offer("k", Encoded(8, "eight"), 8);
@@ -115,8 +109,7 @@ TEST_F(RecordCacheTest, AFullOneKeepsWhatABatchHasPrefetched) {
 
 TEST_F(RecordCacheTest, ALargeRecordPutsAnEnd) {
   cache_.Offer("k", Encoded(1, "small"), 1);
-  cache_.Withdraw("k", 2);
-  cache_.Store("k", Encoded(2, std::string(RecordCache::kRecordBytesMax, 'v')));
+  cache_.Store("k", Encoded(2, std::string(RecordCache::kRecordBytesMax, 'v')), 2);
   EXPECT_EQ(Find("k", 2), Answer::kUnknown);
   EXPECT_EQ(cache_.bytes(), 0u);
 }
@@ -134,6 +127,7 @@ TEST(RecordCacheUnderLoad, EveryViewSeesItsOwnTime) {
   MvccStore::Options options;
   options.dir = dir;
   options.record_cache_bytes = size_t{32} << 10;
+  options.layer_bytes = size_t{8} << 10;
   auto opened = MvccStore::Open(options);
   CHECK_OK(opened.status());
   std::unique_ptr<MvccStore> store = *std::move(opened);

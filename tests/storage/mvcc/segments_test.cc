@@ -11,9 +11,13 @@
 #include <gtest/gtest.h>
 
 #include "base/check.h"
+#include "base/rng.h"
+#include "base/strings.h"
 #include "storage/damage.h"
 #include "storage/history_codec.h"
 #include "storage/history_files.h"
+#include "storage/mvcc_codec.h"
+#include "storage/mvcc_database.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"
 
 namespace holdfast::storage {
@@ -55,11 +59,12 @@ class Segments : public ::testing::Test {
     store_.reset();
   }
   void Commit() { MustCommit(*writer_, ++index_); }
-  // Each value begins with its revision.
+  // Each value begins with its revision; the rest does not compress, unless `blank_`.
   void Write(int puts, int keys = 3, size_t bytes = 100) {
     for (int i = 0; i < puts; ++i) {
       std::string value = std::to_string(writer_->revision() + 1);
-      value.resize(bytes, ' ');
+      value += ' ';
+      while (value.size() < bytes) value += blank_ ? ' ' : static_cast<char>(rng_.Next());
       MustPut(*writer_, fmt::format("k{}", i % keys), value);
       if (i % 7 == 0) Commit();
     }
@@ -89,6 +94,13 @@ class Segments : public ::testing::Test {
     RangeResult result;
     return status.ok() ? view.Range(oldest, &result) : status;
   }
+  uint32_t FormatOnDisk() const {
+    AppliedState applied;
+    const auto database = mvcc::Database::Open(options_, &applied).value();
+    std::string bytes;
+    CHECK(database->db()->Get({}, database->meta(), mvcc::kFormatKey, &bytes).ok());
+    return base::ReadBigEndian32(bytes);
+  }
   Damage DamageAtOpen() const { return DamageOf(MvccStore::Open(options_).status()).value(); }
   std::vector<std::string> files() const { return SegmentsIn(dir_.store()); }
 
@@ -97,21 +109,23 @@ class Segments : public ::testing::Test {
   std::unique_ptr<MvccStore> store_;
   std::unique_ptr<MvccStore::Writer> writer_;
   uint64_t index_ = 0;
+  bool blank_ = false;
+  base::Rng rng_{1};
 };
 
 TEST_F(Segments, TheFormatRisesWithTheCommitThatBeginsThemAndNotBefore) {
   Write(10);
   writer_->UseSegments();
   Close();
-  EXPECT_TRUE(MvccStore::Open(StoreOptions(dir_.store())).ok());
+  EXPECT_EQ(FormatOnDisk(), 2);
   Open();
+  EXPECT_FALSE(store_->has_segments());
   writer_->UseSegments();
   Commit();
   Close();
-  const absl::Status refused = MvccStore::Open(StoreOptions(dir_.store())).status();
-  EXPECT_TRUE(absl::IsFailedPrecondition(refused)) << refused;
-  EXPECT_THAT(std::string(refused.message()), ::testing::HasSubstr("newer format"));
+  EXPECT_EQ(FormatOnDisk(), 3);
   Open();
+  EXPECT_TRUE(store_->has_segments());
   Write(1);  // nobody has to say it again
   EXPECT_EQ(files().size(), 1);
   EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
@@ -124,6 +138,23 @@ TEST_F(Segments, AValueLiesInASegmentOnceIfItsKeyIsWrittenAgainThere) {
   Write(200, 10, 1000);
   ASSERT_EQ(files().size(), 1);
   EXPECT_LT(stdfs::file_size(files()[0]), 200 * 1040);
+}
+
+TEST_F(Segments, LongValuesThatCompressArePackedAlsoBehindOnesThatDoNot) {
+  options_.segments = MvccStore::SegmentOptions();
+  Open();
+  writer_->UseSegments();
+  Write(50, 10, 1000);
+  const uint64_t before = stdfs::file_size(files().at(0));
+  blank_ = true;
+  Write(200, 10, 1000);
+  EXPECT_LT(stdfs::file_size(files().at(0)) - before, 200 * 150);
+  Open();
+  EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
+  const RangeResult old =
+      MustRange(*store_->NewView(), {.key = "k0", .range_end = {}, .revision = 102});
+  EXPECT_EQ(old.kvs.at(0).value, "102" + std::string(997, ' '));
+  EXPECT_TRUE(store_->Checkpoint(dir_.Sub("copy")).ok());
 }
 
 TEST_F(Segments, ACompactionRemovesFilesOnceItIsFlushedAndNobodyReadsThem) {
@@ -211,6 +242,7 @@ TEST_F(Segments, OneOfAnotherStoreWithTheSameEventsIsNotTaken) {
   WriteSegments(100);
   Close();
   stdfs::rename(dir_.store(), dir_.Sub("other"));
+  rng_ = base::Rng(1);
   Open();
   WriteSegments(100);
   Close();
@@ -267,14 +299,21 @@ TEST(SegmentCodec, NamesAreOursOrNobodys) {
 }
 
 TEST(SegmentCodec, AnEntryPassesOnlyWholeAndAtItsPlace) {
-  std::string bytes;
-  mvcc::AppendSegmentEntry(7, 100, {"key", "record", 0, "before"}, &bytes);
-  EXPECT_EQ(mvcc::SegmentEntryBytes(bytes), bytes.size());
-  EXPECT_EQ(mvcc::DecodeSegmentEntry(7, 100, bytes).value().previous, "before");
-  EXPECT_FALSE(mvcc::DecodeSegmentEntry(8, 100, bytes).has_value());
-  EXPECT_FALSE(mvcc::DecodeSegmentEntry(7, 101, bytes).has_value());
-  for (size_t size = 0; size < bytes.size(); ++size) {
-    EXPECT_FALSE(mvcc::DecodeSegmentEntry(7, 100, bytes.substr(0, size)).has_value());
+  const std::string before(600, 'b');
+  for (const bool pack : {false, true}) {
+    std::string bytes;
+    std::vector<char> unpacked;
+    const auto decode = [&](uint64_t id, uint64_t position, std::string_view given) {
+      return mvcc::DecodeSegmentEntry(id, position, given, &unpacked);
+    };
+    EXPECT_EQ(mvcc::AppendSegmentEntry(7, 100, {"key", "record", 0, before}, pack, &bytes), pack);
+    EXPECT_EQ(mvcc::SegmentEntryBytes(bytes), bytes.size());
+    EXPECT_EQ(decode(7, 100, bytes).value_or(mvcc::SegmentEntry()).previous, before);
+    EXPECT_FALSE(decode(8, 100, bytes).has_value());
+    EXPECT_FALSE(decode(7, 101, bytes).has_value());
+    for (size_t size = 0; size < bytes.size(); ++size) {
+      EXPECT_FALSE(decode(7, 100, bytes.substr(0, size)).has_value());
+    }
   }
 }
 

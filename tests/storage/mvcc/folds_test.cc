@@ -1,0 +1,227 @@
+// Layers and folds: who waits for whom, what RocksDB gets, and what readers see meanwhile.
+#include <algorithm>
+#include <atomic>
+#include <filesystem>
+#include <map>
+#include <memory>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include <fmt/format.h>
+#include <gtest/gtest.h>
+
+#include "base/check.h"
+#include "base/rng.h"
+#include "storage/mvcc_folds.h"
+#include "storage/mvcc_view.h"
+#include "storage/mvcc_writer.h"
+#include "tests/eventually.h"
+#include "tests/storage/mvcc/gated_tables.h"
+#include "tests/storage/mvcc/mvcc_test_util.h"
+
+namespace holdfast::storage::mvcc {
+namespace {
+
+std::string KeyOf(const LayerTable::Node* node) {
+  return node == nullptr ? "none" : std::string(node->key());
+}
+
+TEST(LayerTable, FindsAndOrdersAsAMapDoes) {
+  base::Rng rng(TestSeed());
+  LayerTable table;
+  std::map<std::string, std::string> map;
+  // Runs of neighbours, as sessions and the history bring them, between random keys.
+  for (uint64_t number = 0, commit = 1; commit <= 5000; ++commit) {
+    number = rng.OneIn(3) ? rng.Below(3000) : number + 1;
+    const std::string key = number == 0 ? "" : fmt::format("{:04}", number);
+    map[key] = std::to_string(commit);
+    table.Push(HashedKey(key), commit, Version::Kind::kValue, {map[key]});
+    const std::string asked = fmt::format("{:04}", rng.Below(3100));
+    const auto from = map.lower_bound(asked);
+    ASSERT_EQ(KeyOf(table.Find(HashedKey(asked))), map.contains(asked) ? asked : "none");
+    ASSERT_EQ(KeyOf(table.FirstFrom(asked)), from == map.end() ? "none" : from->first);
+    ASSERT_EQ(KeyOf(table.LastBefore(asked)), from == map.begin() ? "none" : prev(from)->first);
+  }
+  std::map<std::string, std::string> walked;
+  for (const auto* node = table.FirstFrom(""); node != nullptr; node = node->Next()) {
+    walked.emplace_hint(walked.end(), node->key(), node->At(kEveryCommit)->bytes());
+  }
+  EXPECT_EQ(walked, map);
+}
+
+TEST(LayerTable, OnlyAVersionThatIsNotCommittedIsWrittenOver) {
+  LayerTable table;
+  const HashedKey key("k");
+  table.Set(key, 1, Version::Kind::kValue, "a");
+  const size_t bytes = table.bytes();
+  table.Set(key, 1, Version::Kind::kValue, "b");
+  EXPECT_EQ(table.bytes(), bytes);
+  table.Set(key, 2, Version::Kind::kValue, "c");
+  EXPECT_EQ(table.Find(key)->At(0), nullptr);
+  EXPECT_EQ(table.Find(key)->At(1)->bytes(), "b");
+  EXPECT_EQ(table.Find(key)->At(2)->bytes(), "c");
+}
+
+TEST(LayerTable, AReaderFindsAllThatIsCommittedWhileTheTableGrows) {
+  constexpr uint64_t kKeys = 100'000;
+  const auto key_of = [](uint64_t commit) { return std::to_string(commit * 7919 % kKeys); };
+  LayerTable table;
+  std::atomic<uint64_t> committed = 0;
+  std::thread reader([&] {
+    base::Rng rng(1);
+    while (committed < kKeys && !HasFailure()) {
+      if (committed == 0) continue;
+      const std::string key = key_of(1 + rng.Below(committed));
+      EXPECT_EQ(KeyOf(table.Find(HashedKey(key))), key);
+      EXPECT_EQ(KeyOf(table.FirstFrom(key)), key);
+    }
+  });
+  for (uint64_t commit = 1; commit <= kKeys; ++commit) {
+    table.Push(HashedKey(key_of(commit)), commit, Version::Kind::kValue, {"v"});
+    committed = commit;
+  }
+  reader.join();
+}
+
+class Folding : public testing::Test {
+ protected:
+  static constexpr size_t kLayerBytes = size_t{64} << 10;
+
+  Folding() {
+    MvccStore::Options options = StoreOptions(dir_.store());
+    options.memtables = std::make_shared<GatedTables>(&gate_);
+    AppliedState applied;
+    database_ = Database::Open(options, &applied).value();
+    folds_ = std::make_unique<Folds>(*database_, applied, kLayerBytes);
+    writer_ = std::make_unique<RocksWriter>(*database_, *folds_);
+  }
+
+  absl::Status Commit() { return writer_->Commit(Index(++index_), Term(1)); }
+  absl::Status FillALayer(char letter) {
+    MustPut(*writer_, "key", std::string(kLayerBytes, letter));
+    return Commit();
+  }
+  void FoldAll() { CHECK_OK(folds_->FoldUpTo(folds_->progress().newest.number)); }
+  uint64_t EntriesIn(Family family) const {
+    uint64_t entries = 0;
+    CHECK(database_->db()->GetIntProperty(
+        database_->handle(family), rocksdb::DB::Properties::kNumEntriesActiveMemTable, &entries));
+    return entries;
+  }
+  static std::string ValueIn(const MvccStore::View& view, std::string_view key, int64_t at = 0) {
+    const RangeResult result =
+        MustRange(view, {.key = std::string(key), .range_end = {}, .revision = at});
+    return result.kvs.empty() ? "none" : result.kvs[0].value.substr(0, 10);
+  }
+  std::string Newest(std::string_view key) const { return ValueIn(RocksView(folds_->Pin()), key); }
+
+  ScratchDir dir_;
+  Gate gate_;
+  std::unique_ptr<Database> database_;
+  std::unique_ptr<Folds> folds_;
+  std::unique_ptr<RocksWriter> writer_;
+  uint64_t index_ = 0;
+};
+
+TEST_F(Folding, RocksDbGetsAKeyOnceAndNothingOfWhatCameAndWent) {
+  for (int i = 0; i < 50; ++i) {
+    MustPut(*writer_, "key", std::to_string(i));
+    writer_->PutNewMeta(fmt::format("answer{}", i), "yes");
+    if (i > 0) writer_->DeleteMeta(fmt::format("answer{}", i - 1));
+    ASSERT_TRUE(Commit().ok());
+  }
+  EXPECT_EQ(EntriesIn(Family::kCurrent), 0);
+  FoldAll();
+  EXPECT_EQ(EntriesIn(Family::kCurrent), 1);
+  EXPECT_EQ(EntriesIn(Family::kMeta), 2) << "the last answer, and the applied state";
+  // The same layer again: only what is new, and the answer that RocksDB has by now must go.
+  writer_->DeleteMeta("answer49");
+  ASSERT_TRUE(Commit().ok());
+  FoldAll();
+  EXPECT_EQ(EntriesIn(Family::kCurrent), 1);
+  EXPECT_EQ(EntriesIn(Family::kMeta), 4);
+}
+
+TEST_F(Folding, AFoldTakesNothingThatIsNotCommitted) {
+  MustPut(*writer_, "key", "one");
+  ASSERT_TRUE(Commit().ok());
+  MustPut(*writer_, "key", "two");
+  writer_->PutMeta("meta", "two");
+  FoldAll();
+  EXPECT_EQ(Newest("key"), "one");
+  ASSERT_TRUE(database_->Flush().ok());
+  std::filesystem::copy(dir_.store(), dir_.Sub("killed"));
+  const auto killed = MustOpen(dir_.Sub("killed"));
+  EXPECT_EQ(ValueIn(*killed->NewView(), "key"), "one");
+  EXPECT_EQ(killed->NewView()->GetMeta("meta").value(), std::nullopt);
+}
+
+TEST_F(Folding, AWriterThatGoesWithoutACommitLeavesNothing) {
+  MustPut(*writer_, "key", "one");
+  ASSERT_TRUE(Commit().ok());
+  MustPut(*writer_, "key", "two");
+  MustPut(*writer_, "new", "two");
+  writer_ = nullptr;
+  writer_ = std::make_unique<RocksWriter>(*database_, *folds_);
+  MustPut(*writer_, "other", "three");
+  ASSERT_TRUE(Commit().ok());
+  EXPECT_EQ(Brief(MustRange(RocksView(folds_->Pin()), Everything())),
+            (std::vector<std::string>{"key=one@2", "other=three@3"}));
+}
+
+TEST_F(Folding, CommitsAndReadsGoOnDuringAFoldUntilTooManyLayersWait) {
+  gate_.StopTheNextWrite();
+  ASSERT_TRUE(FillALayer('a').ok());
+  gate_.AwaitWrite();
+  ASSERT_TRUE(FillALayer('b').ok());
+  MustPut(*writer_, "small", "fits");
+  ASSERT_TRUE(Commit().ok());
+  const RocksView view(folds_->Pin());
+  EXPECT_EQ(ValueIn(view, "key", 2), "aaaaaaaaaa");
+  EXPECT_EQ(Newest("key"), "bbbbbbbbbb");
+  EXPECT_EQ(Newest("small"), "fits");
+
+  std::thread third = StartUntilItWaits([&] {
+    EXPECT_TRUE(FillALayer('c').ok());
+    EXPECT_GE(folds_->progress().folded.number, 1) << "it has not waited";
+  });
+  EXPECT_EQ(folds_->layers()->size(), Folds::kSealedMax + 1);
+  gate_.Open();
+  third.join();
+  EXPECT_TRUE(Eventually([&] { return folds_->layers()->size() == 1; }));
+  EXPECT_EQ(Newest("key"), "cccccccccc");
+  EXPECT_EQ(ValueIn(view, "key"), "bbbbbbbbbb");
+}
+
+// The cache must not learn from him that RocksDB still has the record of before.
+TEST_F(Folding, WhoReadsThroughALayerIntoThePastTeachesTheCacheNothing) {
+  MustPut(*writer_, "key", "old");
+  ASSERT_TRUE(Commit().ok());
+  MustPut(*writer_, "filler", std::string(kLayerBytes, ' '));
+  ASSERT_TRUE(Commit().ok());
+  FoldAll();
+  MustPut(*writer_, "key", std::string(RecordCache::kRecordBytesMax, 'n'));
+  const RocksView before_its_fold = [&] {
+    gate_.StopTheNextWrite();
+    CHECK_OK(Commit());
+    gate_.AwaitWrite();
+    return RocksView(folds_->Pin());
+  }();
+  gate_.Open();
+  FoldAll();
+  EXPECT_EQ(ValueIn(before_its_fold, "key", 2), "old");
+  EXPECT_EQ(Newest("key"), "nnnnnnnnnn");
+}
+
+TEST_F(Folding, AFailureEndsFoldsAndCommitsAndNoRead) {
+  MustPut(*writer_, "key", "one");
+  ASSERT_TRUE(Commit().ok());
+  const absl::Status full = database_->Fail(absl::ResourceExhaustedError("the disk is full"));
+  EXPECT_EQ(folds_->FoldUpTo(1), full);
+  EXPECT_EQ(FillALayer('a'), full);
+  EXPECT_EQ(Newest("key"), "one");
+}
+
+}  // namespace
+}  // namespace holdfast::storage::mvcc
