@@ -4,16 +4,10 @@
 #include <new>
 #include <utility>
 
-#include "absl/hash/hash.h"
 #include "base/check.h"
-#include "base/strings.h"
 #include "storage/mvcc_codec.h"
 
 namespace holdfast::storage::mvcc {
-
-size_t RecordCache::Hash::operator()(std::string_view key) const {
-  return absl::Hash<absl::string_view>()(base::ToAbsl(key));
-}
 
 RecordCache::Entry* RecordCache::Entry::New(std::string_view key, std::string_view record) {
   auto* entry = new (::operator new(sizeof(Entry) + key.size() + record.size())) Entry;
@@ -25,11 +19,12 @@ RecordCache::Entry* RecordCache::Entry::New(std::string_view key, std::string_vi
 }
 
 RecordCache::Answer RecordCache::Find(std::string_view key, int64_t at, std::string* bytes) {
-  Shard& shard = ShardOf(key);
+  const HashedKey hashed(key);
+  Shard& shard = ShardOf(hashed);
   absl::MutexLock lock(&shard.mutex);
-  const auto it = shard.entries.find(key);
+  const auto it = shard.entries.find(hashed);
   if (it == shard.entries.end()) return Answer::kUnknown;
-  Entry& entry = **it;
+  Entry& entry = *it->entry;
   // Younger than the view: what the view has lies behind it, in the database.
   if (entry.mod > at) return Answer::kUnknown;
   entry.used = true;
@@ -39,20 +34,22 @@ RecordCache::Answer RecordCache::Find(std::string_view key, int64_t at, std::str
 }
 
 void RecordCache::Offer(std::string_view key, std::string_view bytes, int64_t at) {
-  Shard& shard = ShardOf(key);
+  const HashedKey hashed(key);
+  Shard& shard = ShardOf(hashed);
   absl::MutexLock lock(&shard.mutex);
   // A fold that the view does not have may have changed this very key.
-  if (at < shard.folded || shard.entries.contains(key)) return;
-  Put(shard, key, bytes);
+  if (at < shard.folded || shard.entries.contains(hashed)) return;
+  Put(shard, hashed, bytes);
 }
 
 void RecordCache::Store(std::string_view key, std::string_view bytes, int64_t revision) {
-  Shard& shard = ShardOf(key);
+  const HashedKey hashed(key);
+  Shard& shard = ShardOf(hashed);
   absl::MutexLock lock(&shard.mutex);
   CHECK(revision >= shard.folded);
   shard.folded = revision;
-  if (const auto it = shard.entries.find(key); it != shard.entries.end()) {
-    Entry& entry = **it;
+  if (const auto it = shard.entries.find(hashed); it != shard.entries.end()) {
+    Entry& entry = *it->entry;
     Record record;
     if (bytes.size() == entry.record_bytes && DecodeRecord(bytes, &record)) {
       std::memcpy(entry.memory() + entry.key_bytes, bytes.data(), bytes.size());
@@ -60,35 +57,33 @@ void RecordCache::Store(std::string_view key, std::string_view bytes, int64_t re
       entry.used = true;
       return;
     }
-    Erase(shard, key);
+    Erase(shard, it);
   }
-  Put(shard, key, bytes);
+  Put(shard, hashed, bytes);
 }
 
-void RecordCache::Put(Shard& shard, std::string_view key, std::string_view bytes) {
-  if (key.size() + bytes.size() > kRecordBytesMax) return;
+void RecordCache::Put(Shard& shard, const HashedKey& key, std::string_view bytes) {
+  if (key.key.size() + bytes.size() > kRecordBytesMax) return;
   Record record;
   // Bytes of no record: whoever reads them from the database says so.
   if (!bytes.empty() && !DecodeRecord(bytes, &record)) return;
-  EntryPtr entry(Entry::New(key, bytes));
+  EntryPtr entry(Entry::New(key.key, bytes));
   entry->mod = record.mod.main;
   entry->place = static_cast<uint32_t>(shard.ring.size());
   shard.ring.push_back(entry.get());
   shard.bytes += entry->bytes();
-  shard.entries.insert(std::move(entry));
+  shard.entries.insert(Slot{key.hash, std::move(entry)});
   while (shard.bytes > shard_bytes_max_) Evict(shard);
 }
 
-void RecordCache::Erase(Shard& shard, std::string_view key) {
-  const auto it = shard.entries.find(key);
-  if (it == shard.entries.end()) return;
-  const Entry& entry = **it;
+void RecordCache::Erase(Shard& shard, Slots::iterator slot) {
+  const Entry& entry = *slot->entry;
   shard.bytes -= entry.bytes();
   Entry* last = shard.ring.back();
   last->place = entry.place;
   shard.ring[entry.place] = last;
   shard.ring.pop_back();
-  shard.entries.erase(it);
+  shard.entries.erase(slot);
 }
 
 void RecordCache::Evict(Shard& shard) {
@@ -98,7 +93,9 @@ void RecordCache::Evict(Shard& shard) {
     // On in any case: the newest entry takes the place of the one that goes, and gets a whole
     // round.
     Entry* entry = shard.ring[shard.hand++];
-    if (!std::exchange(entry->used, false)) return Erase(shard, entry->key());
+    if (!std::exchange(entry->used, false)) {
+      return Erase(shard, shard.entries.find(HashedKey(entry->key())));
+    }
   }
 }
 

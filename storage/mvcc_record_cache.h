@@ -25,6 +25,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/container/flat_hash_set.h"
 #include "absl/synchronization/mutex.h"
+#include "storage/mvcc_layer.h"
 
 namespace holdfast::storage::mvcc {
 
@@ -76,20 +77,30 @@ class RecordCache {
     void operator()(Entry* entry) const { ::operator delete(entry); }
   };
   using EntryPtr = std::unique_ptr<Entry, Free>;
+  // With its hash: a table whose entries come and go is put in order again and again, and each
+  // look at a key would wait for memory.
+  struct Slot {
+    size_t hash = 0;
+    EntryPtr entry;
+  };
   struct Hash {
     using is_transparent = void;
-    size_t operator()(std::string_view key) const;
-    size_t operator()(const EntryPtr& entry) const { return (*this)(entry->key()); }
+    size_t operator()(const HashedKey& key) const { return key.hash; }
+    size_t operator()(const Slot& slot) const { return slot.hash; }
   };
   struct Same {
     using is_transparent = void;
-    bool operator()(const EntryPtr& a, const EntryPtr& b) const { return a->key() == b->key(); }
-    bool operator()(const EntryPtr& a, std::string_view b) const { return a->key() == b; }
-    bool operator()(std::string_view a, const EntryPtr& b) const { return a == b->key(); }
+    bool operator()(const Slot& a, const HashedKey& b) const {
+      return a.hash == b.hash && a.entry->key() == b.key;
+    }
+    bool operator()(const Slot& a, const Slot& b) const {
+      return a.hash == b.hash && a.entry->key() == b.entry->key();
+    }
   };
+  using Slots = absl::flat_hash_set<Slot, Hash, Same>;
   struct alignas(64) Shard {
     mutable absl::Mutex mutex;
-    absl::flat_hash_set<EntryPtr, Hash, Same> entries ABSL_GUARDED_BY(mutex);
+    Slots entries ABSL_GUARDED_BY(mutex);
     std::vector<Entry*> ring ABSL_GUARDED_BY(mutex);
     size_t hand ABSL_GUARDED_BY(mutex) = 0;
     size_t bytes ABSL_GUARDED_BY(mutex) = 0;
@@ -97,10 +108,10 @@ class RecordCache {
     int64_t folded ABSL_GUARDED_BY(mutex) = 0;
   };
 
-  Shard& ShardOf(std::string_view key) { return shards_[(Hash()(key) >> 48) % kShards]; }
-  void Put(Shard& shard, std::string_view key, std::string_view bytes)
+  Shard& ShardOf(const HashedKey& key) { return shards_[(key.hash >> 48) % kShards]; }
+  void Put(Shard& shard, const HashedKey& key, std::string_view bytes)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(shard.mutex);
-  static void Erase(Shard& shard, std::string_view key) ABSL_EXCLUSIVE_LOCKS_REQUIRED(shard.mutex);
+  static void Erase(Shard& shard, Slots::iterator slot) ABSL_EXCLUSIVE_LOCKS_REQUIRED(shard.mutex);
   static void Evict(Shard& shard) ABSL_EXCLUSIVE_LOCKS_REQUIRED(shard.mutex);
 
   const size_t shard_bytes_max_;

@@ -474,7 +474,7 @@ void AddParts(CLI::App* app, std::vector<std::string>& parts) {
 
 void AddWritePath(CLI::App& app, Options& o) {
   CLI::App* command = app.add_subcommand(
-      "write-path", "A lone put, puts of many clients, and puts with watchers: goals and costs");
+      "write-path", "A lone put, puts of many clients, with watchers, and native: goals and costs");
   AddTurns(command, o);
   AddParts(command, o.write_path.parts);
   command

@@ -172,7 +172,7 @@ struct AccountsBenchOptions {
 
 // The goals of a put: write-path.
 struct WritePathOptions {
-  std::vector<std::string> parts = {"lone", "many", "watched"};
+  std::vector<std::string> parts = {"lone", "many", "watched", "native"};
   bool counts = true;  // of context switches and system calls
 };
 

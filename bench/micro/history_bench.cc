@@ -1,10 +1,13 @@
-// The two layouts of the history beside each other: segments:0 is RocksDB, segments:1 our files.
+// The two layouts of the history beside each other: segments:0 is store format 2, segments:1
+// format 3.
 //
 // The store lies in the directory HOLDFAST_BENCH_DIR (default: the system's temporary directory).
 // Times of puts are the whole process's CPU time, flushes and compactions included.
 #include <benchmark/benchmark.h>
 #include <unistd.h>
 
+#include <algorithm>
+#include <chrono>
 #include <cstdint>
 #include <cstdlib>
 #include <filesystem>
@@ -15,6 +18,7 @@
 
 #include <fmt/format.h>
 
+#include "absl/synchronization/mutex.h"
 #include "base/check.h"
 #include "base/rng.h"
 #include "storage/mvcc_store.h"
@@ -93,7 +97,13 @@ class BusyStore {
 void BM_Put(benchmark::State& state) {
   BusyStore busy(state);
   const double before = BytesWritten();
-  while (state.KeepRunningBatch(kBatch)) busy.PutBatches(1);
+  std::chrono::duration<double, std::milli> longest{};
+  while (state.KeepRunningBatch(kBatch)) {
+    const auto begin = std::chrono::steady_clock::now();
+    busy.PutBatches(1);
+    longest = std::max<decltype(longest)>(longest, std::chrono::steady_clock::now() - begin);
+  }
+  state.counters["longest_batch_ms"] = longest.count();
   CHECK_OK(busy.store().Flush().status());
   const auto puts = static_cast<double>(state.iterations());
   state.counters["bytes_written"] = (BytesWritten() - before) / puts;
@@ -101,7 +111,7 @@ void BM_Put(benchmark::State& state) {
 }
 BENCHMARK(BM_Put)
     ->ArgNames({"segments", "keys"})
-    ->ArgsProduct({{0, 1}, {10'000, 1'000'000}})
+    ->ArgsProduct({{0, 1}, {10'000, 100'000, 1'000'000}})
     ->Iterations(kMeasuredBatches* kBatch)
     ->MeasureProcessCPUTime();
 
@@ -140,4 +150,10 @@ BENCHMARK(BM_CatchUp)
 }  // namespace
 }  // namespace holdfast::storage
 
-BENCHMARK_MAIN();
+int main(int argc, char** argv) {
+  // As in holdfastd.
+  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
+  benchmark::Initialize(&argc, argv);
+  benchmark::RunSpecifiedBenchmarks();
+  return 0;
+}

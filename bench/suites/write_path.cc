@@ -22,6 +22,7 @@ namespace {
 constexpr absl::Duration kLoadedSettleLimit = absl::Seconds(10);
 constexpr absl::Duration kCountingWarmup = absl::Milliseconds(100);
 constexpr absl::Duration kLongestCounting = absl::Seconds(1);
+constexpr uint32_t kEtcdCallers = 1000;  // beside native ones: with more, it gets no cheaper
 
 struct Part {
   const char* name;  // in --parts
@@ -32,6 +33,7 @@ struct Part {
 };
 constexpr Part kLone = {"lone", "a lone put", "latency_p50", 0.7, false};
 constexpr Part kMany = {"many", "many clients", "throughput", 2.2, true};
+constexpr Part kNative = {"native", "native puts", "server_cpu", 0.125, false};
 constexpr Part kWatched = {"watched", "with watchers", "server_cpu", 0.6, false};
 
 bool Chosen(const Options& options, const Part& part) {
@@ -91,7 +93,9 @@ class WriteTurn {
 
   absl::StatusOr<Turn> Take() {
     absl::Status status;
-    if (Chosen(options_, kLone) || Chosen(options_, kMany)) status = ClosedLoops();
+    if (Chosen(options_, kLone) || Chosen(options_, kMany) || Chosen(options_, kNative)) {
+      status = ClosedLoops();
+    }
     if (status.ok() && Chosen(options_, kWatched)) status = Watched();
     if (absl::IsCancelled(status)) return status;
     if (!status.ok()) turn_.wrong.emplace_back(base::Message(status));
@@ -115,15 +119,21 @@ class WriteTurn {
     if (status.ok() && Chosen(options_, kMany)) {
       status = ClosedLoop(*servers, kMany, options_.clients);
     }
+    if (status.ok() && Chosen(options_, kNative)) {
+      status = side_ == Side::kEtcd
+                   ? ClosedLoop(*servers, kNative, kEtcdCallers)
+                   : ClosedLoop(*servers, kNative, options_.compare.native_callers, Api::kNative);
+    }
     return status;
   }
 
-  absl::Status ClosedLoop(const Servers& servers, const Part& part, uint32_t clients) {
+  absl::Status ClosedLoop(const Servers& servers, const Part& part, uint32_t clients,
+                          Api api = Api::kUnary) {
     Options load = options_;
     load.rate = 0;
     load.clients = clients;
     load.leader_only = clients == 1;  // else the luck of who leads would decide
-    const auto timed = Put(servers, load, nullptr);
+    const auto timed = Put(servers, load, api, nullptr);
     if (!timed.ok()) return timed.status();
     if (timed->stats.ok() == 0) return absl::UnavailableError("no put was made within --duration");
     Add(part, MetricsOf(*timed));
@@ -132,16 +142,17 @@ class WriteTurn {
     load.warmup = kCountingWarmup;
     load.duration = CountingTime();
     CountingPass pass(servers.pids);
-    const auto counted = Put(servers, load, [&pass](bool begin) { pass.Observe(begin); });
+    const auto counted = Put(servers, load, api, [&pass](bool begin) { pass.Observe(begin); });
     if (counted.ok()) pass.Report(part, counted->stats.CompletedInWindow(), turn_);
     return counted.status();
   }
 
-  absl::StatusOr<RunResult> Put(const Servers& servers, const Options& load,
+  absl::StatusOr<RunResult> Put(const Servers& servers, const Options& load, Api api,
                                 const std::function<void(bool)>& observe) const {
     const auto session = Session::Open(load, servers.endpoints, servers.pids, cancelled_);
     if (!session.ok()) return session.status();
-    auto result = (*session)->RunOnce({.workload = PutWorkload(), .run = run_, .observe = observe});
+    auto result = (*session)->RunOnce(
+        {.workload = PutWorkload(), .run = run_, .api = api, .observe = observe});
     if (!result.ok() || result->stats.errors().empty()) return result;
     const auto& [code, error] = *result->stats.errors().begin();
     return absl::UnavailableError(
@@ -200,7 +211,7 @@ class WriteTurn {
 absl::StatusOr<BenchReport> WritePathBench(const Options& options,
                                            const std::atomic<bool>& cancelled) {
   std::vector<SuiteGoal> goals;
-  for (const Part& part : {kLone, kMany, kWatched}) {
+  for (const Part& part : {kLone, kMany, kWatched, kNative}) {
     if (!Chosen(options, part)) continue;
     goals.push_back({.table = part.title,
                      .metric = part.metric,
@@ -210,9 +221,9 @@ absl::StatusOr<BenchReport> WritePathBench(const Options& options,
   }
   const std::string load = fmt::format(
       "unary puts of {} B for {}: one client at the leader; {} at all members; {} a second with {} "
-      "watchers on {} streams",
+      "watchers on {} streams; native puts of {} callers, beside {} unary ones of etcd",
       options.value_size, absl::FormatDuration(options.duration), options.clients, options.rate,
-      options.watch.watchers, options.watch.streams);
+      options.watch.watchers, options.watch.streams, options.compare.native_callers, kEtcdCallers);
   return SideBySide(
       options, load,
       [&](Side side, uint32_t run) { return WriteTurn(options, side, run, cancelled).Take(); },

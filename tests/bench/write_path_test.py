@@ -24,7 +24,7 @@ class WritePath(BenchTest):
     def test_the_goals_are_ratios_and_every_part_tells_its_costs(self):
         report = self.report(bench(f"{BRIEFLY} --runs 1 --local 1 --local-etcd 1", self.folder))
         self.assertEqual([goal["goal"] for goal in report["goals"]],
-                         [{"at_most": 0.7}, {"at_least": 2.2}, {"at_most": 0.6}])
+                         [{"at_most": 0.7}, {"at_least": 2.2}, {"at_most": 0.6}, {"at_most": 0.125}])
         turns = [report["sides"][side]["runs"][0] for side in ("holdfast", "etcd")]
         for goal in report["goals"]:
             part = goal["table"]

@@ -18,6 +18,7 @@ from pathlib import Path
 
 NEW = Path(sys.argv[1]).resolve() / "bin/holdfastd"
 OLD = os.environ.get("HOLDFAST_OLD_SERVER")
+KEEP_FORMAT = "--store-format=2"  # older releases may be members
 PATIENCE = 60  # seconds
 ENTRIES_KEPT = 5000  # behind a cut of the log
 FAILED_PRECONDITION, UNAVAILABLE = 9, 14
@@ -53,6 +54,7 @@ class Member:
         self.client, self.peer = test.address(), "http://" + test.address()
         self.listen = None  # where it listens, if that is not `peer`
         self.flags, self.program = [], None
+        self._new_flags = test.new_flags
         self._process = self._reader = None
         self._written = threading.Condition()
         test.addCleanup(self.kill)
@@ -63,7 +65,7 @@ class Member:
             [program, "--name", self.name, "--data-dir", self.data, "--bcrypt-cost=4", "--snapshot-count=100",
              f"--listen-client-urls=http://{self.client}", f"--advertise-client-urls=http://{self.client}",
              "--listen-peer-urls", self.listen or self.peer, "--initial-advertise-peer-urls", self.peer,
-             *self.flags, *flags],
+             *self.flags, *(self._new_flags if program == NEW else ()), *flags],
             env={}, stderr=subprocess.PIPE, text=True)
         self._reader = threading.Thread(target=self._listen)
         self._reader.start()
@@ -147,6 +149,8 @@ class Member:
 
 
 class Cluster(unittest.TestCase):
+    new_flags: tuple[str, ...] = ()  # of the members of this release
+
     def setUp(self) -> None:
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.members, self.token = [], ""

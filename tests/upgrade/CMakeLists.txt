@@ -9,3 +9,7 @@ add_test(NAME rolling_test COMMAND python3 -B
   ${CMAKE_CURRENT_SOURCE_DIR}/rolling_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(rolling_test PROPERTIES LABELS process TIMEOUT 600
   SKIP_REGULAR_EXPRESSION "HOLDFAST_OLD_SERVER names no")
+
+add_test(NAME format_test COMMAND python3 -B
+  ${CMAKE_CURRENT_SOURCE_DIR}/format_test.py ${CMAKE_BINARY_DIR})
+set_tests_properties(format_test PROPERTIES LABELS process TIMEOUT 300)

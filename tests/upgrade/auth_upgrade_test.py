@@ -12,8 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import (ENTRIES_KEPT, FAILED_PRECONDITION, NEW, OLD, ROOT, UNAVAILABLE, Cluster, Member,  # noqa: E402
-                     Refusal, old_program)
+from members import (ENTRIES_KEPT, FAILED_PRECONDITION, KEEP_FORMAT, NEW, OLD, ROOT, UNAVAILABLE, Cluster,  # noqa: E402
+                     Member, Refusal, old_program)
 
 TOO_OLD = "is too old for this cluster"
 
@@ -115,6 +115,8 @@ class ThisRelease(AuthCluster):
 
 @unittest.skipUnless(OLD, "HOLDFAST_OLD_SERVER names no holdfastd of release 0.5.0")
 class WithTheOldRelease(AuthCluster):
+    new_flags = (KEEP_FORMAT,)
+
     @classmethod
     def setUpClass(cls) -> None:
         cls.old = old_program(cls)

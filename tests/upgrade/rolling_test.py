@@ -10,12 +10,14 @@ import unittest
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import NEW, OLD, old_program  # noqa: E402
+from members import KEEP_FORMAT, NEW, OLD, old_program  # noqa: E402
 from under_load import LARGE, ClusterUnderLoad, main  # noqa: E402
 
 
 @unittest.skipUnless(OLD, "HOLDFAST_OLD_SERVER names no holdfastd of an earlier release")
 class Rolling(ClusterUnderLoad):
+    new_flags = (KEEP_FORMAT,)
+
     @classmethod
     def setUpClass(cls) -> None:
         cls.old = old_program(cls)

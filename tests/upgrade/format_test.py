@@ -1,0 +1,194 @@
+#!/usr/bin/env python3
+"""Real members on their way to store format 3, and with damaged segments (docs/store.md).
+
+format_test.py BUILD_DIR [TEST...]     (built: holdfastd)
+HOLDFAST_OLD_SERVER names a holdfastd of release 0.5.0, plain or .xz; without it, its cases are skipped.
+"""
+
+import shutil
+import sys
+import unittest
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
+from members import KEEP_FORMAT, KEY, NEW, OLD, Member, Refusal, eventually, old_program
+from under_load import ClusterUnderLoad, encoded, main
+
+RAISED = "the store has format 3 from now on"
+TOO_OLD = "is too old for this cluster"
+
+
+def segments(member: Member) -> list[Path]:
+    return sorted(member.data.glob("db/*/*.history"))
+
+
+def store_format(member: Member) -> int:
+    return int(member.metrics()["holdfast_store_format"])
+
+
+class FormatCluster(ClusterUnderLoad):
+    def restart(self, member, program=NEW, *flags):
+        member.stop()
+        member.start(program, *flags)
+        self.settle()
+
+    def await_format_3(self):
+        eventually(lambda: all(store_format(member) == 3 for member in self.members))
+
+    def await_hindrance(self, words):
+        """Whoever leads tells."""
+        eventually(lambda: any(f"agrees to format 3: {words}" in member.log for member in self.members))
+        self.assertEqual({store_format(member) for member in self.members if member.program == NEW}, {2})
+
+    def put(self, value):
+        return self.members[0].call("kv/put", key=KEY, value=encoded(value.encode()))["header"]["revision"]
+
+
+class ThisRelease(FormatCluster):
+    def test_one_member_keeps_the_format_and_the_history_moves_along_when_it_agrees(self):
+        self.flags.append(KEEP_FORMAT)
+        a, b, c = self.found(NEW, NEW, NEW)
+        self.writers.start(self.members)
+        revisions = {"before": self.put("before")}
+        for member in self.members:
+            member.flags.remove(KEEP_FORMAT)
+        self.restart(a)
+        self.restart(b)
+        c.stop()
+        a.await_vote()  # from here on another leads
+        c.start(NEW, KEEP_FORMAT)
+        self.await_hindrance("upgrade c (")
+        self.assertFalse(segments(a))
+
+        self.restart(c)
+        self.await_format_3()
+        revisions["after"] = self.put("after")
+        b.kill()
+        b.start(NEW, KEEP_FORMAT)
+        for member in self.members:
+            self.assertEqual({value: member.get(revision=revision) for value, revision in revisions.items()},
+                             {"before": "before", "after": "after"})
+            history = member.call("holdfast/change/history", prefix=KEY)["revisions"]
+            self.assertEqual([one["revision"] for one in history[:2]], [revisions["after"], revisions["before"]])
+            self.assertTrue(all(one["note"]["at_ms"] for one in history))
+            self.assertTrue(segments(member))
+            self.assertEqual(member.identity()["format"], 2, "it says nothing of users")
+        self.restart(b, NEW, KEEP_FORMAT)
+        b.says("--store-format 2 has no effect")
+        self.judge()
+
+    def test_a_member_that_is_silent_holds_it_up_and_gets_the_segments_by_snapshot(self):
+        self.flags.append(KEEP_FORMAT)
+        [a] = self.found(NEW)
+        self.flags.clear()
+        late = self.add(learner=True)
+        a.flags.remove(KEEP_FORMAT)
+        a.stop()
+        a.start()
+        a.says(f"agrees to format 3: start or remove {late.peer}")
+        first = self.put("first")
+        late.start()
+        self.await_format_3()
+        self.outrun_the_log(a, away=late)
+        late.start()
+        late.says("receiving a snapshot")
+        last = self.put("last")
+        eventually(lambda: int(late.status()["header"]["revision"]) >= int(last))
+        self.assertEqual(late.get(revision=first, serializable=True), "first")
+        self.assertEqual(store_format(late), 3)
+        self._judged = True
+
+    def test_a_segment_that_is_missing_cut_foreign_or_flipped_is_named_and_repaired(self):
+        a, b, c = self.found(NEW, NEW, NEW)
+        self.await_format_3()
+        first = self.put("first")
+        self.put("second")
+        self.writers.start([a, b])
+
+        def flip(path):
+            damaged = bytearray(path.read_bytes())
+            damaged[damaged.index(b"first")] ^= 1
+            path.write_bytes(damaged)
+
+        for damage, words in ((Path.unlink, "is missing"),
+                              (lambda path: path.write_bytes(path.read_bytes()[:60]), "is cut short"),
+                              (lambda path: shutil.copy(segments(a)[0], path), "is of another store"),
+                              (flip, "fails its checksum")):
+            with self.subTest(words):
+                self.assertEqual(c.get(revision=first), "first")
+                c.stop()
+                path = segments(c)[0]
+                damage(path)
+                c.start()
+                if damage is flip:
+                    with self.assertRaises((Refusal, OSError)):
+                        c.get(revision=first)
+                    self.assertNotEqual(c.exit_code(), 0)
+                    self.assertRegex(c.log, f"{path} bytes .*{words}")
+                    c.start()
+                else:
+                    self.assertRegex(c.log, f"{path}.*{words}")
+                self.settle()
+                self.assertEqual(c.get(revision=first), "first")
+        self.writers.start([c])
+        self.judge()
+
+
+@unittest.skipUnless(OLD, "no HOLDFAST_OLD_SERVER")
+class WithTheOldRelease(FormatCluster):
+    def test_the_old_form_is_written_until_the_last_member_is_upgraded(self):
+        old = old_program(type(self))
+        a, b, c = self.found(old, old, old)
+        self.writers.start(self.members)
+        first = self.put("first")
+        self.restart(a)
+        self.restart(b)
+        self.restart(c, old)
+        self.await_hindrance("upgrade c (")
+        self.restart(a, old)
+        self.restart(a)
+        self.restart(c)
+        self.await_format_3()
+        self.put("later")
+        self.assertEqual({member.get(revision=first) for member in self.members}, {"first"})
+
+        c.stop()
+        c.launch(old)
+        self.assertEqual(c.exit_code(), 1)
+        self.assertIn("written by a newer format", c.log)
+        c.start()
+        late = self.add(learner=True)
+        late.launch(old)
+        late.says("the data has level 4): upgrade it")
+        late.kill()
+        a.call("cluster/member/remove", ID=self.learner_id(a))
+        self.members.remove(late)
+        self.judge()
+
+    def learner_id(self, asked):
+        return next(one["ID"] for one in asked.call("cluster/member/list")["members"] if one.get("isLearner"))
+
+    def test_one_that_goes_back_between_the_question_and_the_command_gets_nothing(self):
+        self.flags.append(KEEP_FORMAT)
+        a, _, c = self.found(NEW, NEW, NEW)
+        self.assertEqual(c.get(), "secret")
+        c.stop()
+        early = shutil.copytree(c.data, self.folder / "early")
+        c.start()
+        for member in self.members:
+            member.flags.remove(KEEP_FORMAT)
+            self.restart(member)
+        c.says(RAISED)
+        a.put("later")
+        c.stop()
+        c.data = early  # as if it had said yes, and never heard more
+        c.start(old_program(type(self)))
+        c.says(TOO_OLD)
+        self.assertEqual(c.get(serializable=True), "secret")
+        self.restart(c)
+        self.assertEqual(c.get(), "later")
+        self._judged = True
+
+
+if __name__ == "__main__":
+    main()
