@@ -138,8 +138,8 @@ class MvccStore {
     // Of the newest records that were read or written last: what hits here is not looked up.
     size_t record_cache_bytes = size_t{48} << 20;
     size_t write_buffer_bytes = size_t{32}
-                                << 20;     // of all column families together, before a flush
-    size_t layer_bytes = size_t{8} << 20;  // of commits, before they are folded
+                                << 20;      // of all column families together, before a flush
+    size_t layer_bytes = size_t{16} << 20;  // of commits, before they are folded
     int open_files_max = 512;  // of the store's, kept open; others are opened when they are read
     // Null: RocksDB's skip list. A test's own can stop in the middle of a fold.
     std::shared_ptr<rocksdb::MemTableRepFactory> memtables = nullptr;

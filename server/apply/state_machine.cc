@@ -174,8 +174,11 @@ class KvStateMachineImpl : public KvStateMachine {
     // that, so this may run beside an install.
     const std::string dir = directory_.CheckpointPath(++checkpoints_);
     const auto copied = store()->Checkpoint(dir);
-    if (!copied.ok()) return copied.status();
-    return Checkpoint{dir, copied->index, copied->term};
+    if (copied.ok()) return Checkpoint{dir, copied->index, copied->term};
+    // Half a copy may be what has filled the disk. What stays goes at the next start.
+    std::error_code ignored;
+    std::filesystem::remove_all(dir, ignored);
+    return copied.status();
   }
 
   absl::Status InstallCheckpoint(const std::string& dir, const storage::LogMark& mark) override;
@@ -280,16 +283,17 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
       return status;
     }
   }
+  if (effects.uses_segments) NoteSegments();
   if (effects.auth_changed) {
     if (absl::Status status = PublishAuth(last); !status.ok()) return status;
   }
-  if (effects.uses_segments) NoteSegments();
   if (absl::Status status = writer_->Commit(last, entries.back()->term); !status.ok()) {
     return status;
   }
   // The log's commit hint lags by a heartbeat: killed now and restarted alone, it would be open,
   // or without a key. Each `auth enable` brings a new one. And a recovery is told of only once.
-  if (milestones() != milestones_before) {
+  // Store V3: an older program is to refuse the store, not to stumble over the log.
+  if (milestones() != milestones_before || effects.uses_segments) {
     if (absl::Status status = Flush().status(); !status.ok()) return status;
   }
   if (effects.logged_time_ms != 0) logged_time_ms_ = effects.logged_time_ms;

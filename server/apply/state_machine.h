@@ -1,7 +1,7 @@
 // Committed commands become data: raft::StateMachine over storage::MvccStore.
 //
 // Purpose: executes each Command at apply, deterministically (apply_command.h), all of a batch in
-// one WriteBatch, and hands the results of this process's own commands to the pipeline after the
+// one commit, and hands the results of this process's own commands to the pipeline after the
 // batch is committed.
 // On disk below `dir`: `current` names the database directory in use (db-N); a snapshot is
 // installed by renaming it to a new db-N and then replacing `current` (rename + fsync): recovery

@@ -136,6 +136,7 @@ class Compactor::Impl {
       schedule_.OnDone(Now(), done);
       answer_ = nullptr;
     }
+    FreeSegments();
     const std::optional<int64_t> target = Look();
     if (!target.has_value()) return;
     target_ = *target;
@@ -147,6 +148,14 @@ class Compactor::Impl {
       answer->status = std::move(result.status);
       answer->there.store(true);
     });
+  }
+
+  // Store S6: only a flush lets them go, and the next one may be further away than the quota.
+  void FreeSegments() {
+    const int64_t compacted = machine_->applied_state().compact_revision;
+    if (!machine_->has_segments() || std::exchange(freed_, compacted) == compacted) return;
+    // A failure is final: the next commit meets it, and stops the member.
+    machine_->Flush().IgnoreError();
   }
 
   std::optional<int64_t> Look() {
@@ -202,6 +211,7 @@ class Compactor::Impl {
   // The ticker's thread.
   CompactionSchedule schedule_;
   int64_t target_ = 0;
+  int64_t freed_ = 0;  // the compact revision that the last flush of ours had
   std::shared_ptr<Answer> answer_;
   base::Ticker ticker_;  // last: it uses everything above
 };

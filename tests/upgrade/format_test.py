@@ -152,7 +152,7 @@ class WithTheOldRelease(FormatCluster):
         self.put("later")
         self.assertEqual({member.get(revision=first) for member in self.members}, {"first"})
 
-        c.stop()
+        c.kill()
         c.launch(old)
         self.assertEqual(c.exit_code(), 1)
         self.assertIn("written by a newer format", c.log)

@@ -233,6 +233,31 @@ TEST(KvStateMachine, InstallsOneAfterTheOther) {
   EXPECT_THAT(Names(dir / "sm"), ElementsAre("current", "db-3"));
 }
 
+TEST(KvStateMachine, Format3IsOnTheDiskAtOnceAndTravelsWithACheckpoint) {
+  testing::TempDir dir;
+  const auto machine = Open(dir / "sm");
+  EXPECT_FALSE(machine->has_segments());
+  ASSERT_TRUE(machine->Apply({Entry(1, "use_segments {}")}).ok());
+  EXPECT_TRUE(machine->has_segments());
+  fs::copy(dir / "sm", dir / "killed", fs::copy_options::recursive);
+  EXPECT_TRUE(Open(dir / "killed")->has_segments());
+
+  const auto checkpoint = machine->TakeCheckpoint().value();
+  const auto other = Open(dir / "other");
+  ASSERT_TRUE(other->InstallCheckpoint(checkpoint.dir, {Index(1), Term(2), ""}).ok());
+  EXPECT_TRUE(other->has_segments());
+}
+
+TEST(KvStateMachine, ACheckpointThatFailsLeavesNothing) {
+  testing::TempDir dir;
+  const auto machine = Open(dir / "sm");
+  ASSERT_TRUE(machine->Apply({Entry(1, "use_segments {}")}).ok());
+  Put(*machine, "a");
+  fs::resize_file(dir / "sm/db-1/0000000000000000.history", 60);
+  EXPECT_TRUE(absl::IsDataLoss(machine->TakeCheckpoint().status()));
+  EXPECT_THAT(Names(dir / "sm"), ElementsAre("current", "db-1"));
+}
+
 TEST(KvStateMachine, ABadCheckpointChangesNothing) {
   testing::TempDir dir;
   const auto machine = Open(dir / "sm");

@@ -107,6 +107,24 @@ TEST_F(CompactorTest, AnExplicitRetentionCountsAsItIs) {
   EXPECT_EQ(figures_.horizon, 0);
 }
 
+TEST_F(CompactorTest, SegmentsGoSoonAfterAnybodysCompaction) {
+  command::v1::Command command;
+  command.mutable_use_segments();
+  node_->ApplyForeign(command.SerializeAsString());
+  base::Rng rng(1);
+  std::string value(100'000, '\0');
+  for (int i = 0; i < 100; ++i) {
+    for (char& c : value) c = static_cast<char>(rng.Next());
+    Put("k", value);
+  }
+  Start({.mode = CompactionPolicy::Mode::kOff}, 0);
+  const auto bytes = [this] { return machine_->store()->current_bytes(); };
+  EXPECT_GT(bytes(), 10'000'000U);
+  command.mutable_compaction()->set_revision(machine_->applied_state().revision);
+  node_->ApplyForeign(command.SerializeAsString());
+  EXPECT_TRUE(Eventually([&] { return bytes() < 5'000'000; }));
+}
+
 TEST_F(CompactorTest, AQuotaLowersTheLimit) {
   Start(kShort, 3'000'000, /*quota_bytes=*/1);
   EXPECT_TRUE(ComesTo(kFurthest));

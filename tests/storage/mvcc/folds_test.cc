@@ -143,6 +143,35 @@ TEST_F(Folding, RocksDbGetsAKeyOnceAndNothingOfWhatCameAndWent) {
   EXPECT_EQ(EntriesIn(Family::kMeta), 4);
 }
 
+TEST_F(Folding, AMetaRecordThatRocksDbHasGoesThoughItWasNewOnceMoreMeanwhile) {
+  EXPECT_EQ(writer_->GetMeta("m").value(), std::nullopt);
+  writer_->PutNewMeta("m", "1");
+  ASSERT_TRUE(FillALayer('a').ok());
+  FoldAll();
+  ASSERT_TRUE(Commit().ok());  // the writer goes without that layer
+  EXPECT_EQ(writer_->GetMeta("m").value(), "1");
+  writer_->DeleteMeta("m");
+  writer_->PutNewMeta("m", "2");
+  writer_->DeleteMeta("m");
+  ASSERT_TRUE(FillALayer('b').ok());
+  FoldAll();
+  EXPECT_EQ(RocksView(folds_->Pin()).GetMeta("m").value(), std::nullopt);
+}
+
+TEST_F(Folding, ALayerThatIsSealedDuringItsFlushIsFoldedToItsEnd) {
+  MustPut(*writer_, "key", "one");
+  ASSERT_TRUE(Commit().ok());
+  gate_.StopTheNextWrite();
+  std::thread flush([&] { CHECK_OK(folds_->FoldUpTo(1)); });
+  gate_.AwaitWrite();
+  EXPECT_TRUE(FillALayer('a').ok());
+  gate_.Open();
+  flush.join();
+  FoldAll();
+  EXPECT_EQ(folds_->layers()->size(), 1);
+  EXPECT_EQ(Newest("key"), "aaaaaaaaaa");
+}
+
 TEST_F(Folding, AFoldTakesNothingThatIsNotCommitted) {
   MustPut(*writer_, "key", "one");
   ASSERT_TRUE(Commit().ok());
