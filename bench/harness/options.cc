@@ -503,6 +503,7 @@ void AddChanges(CLI::App& app, Options& o) {
   command->add_option("--slices", o.changes.slices, "notes: slices of each side of a pair")
       ->check(CLI::Range(1U, kMaxRounds))
       ->capture_default_str();
+  command->add_option("--seed", o.seed, "of keys and values (default: drawn and printed)");
   AddWriteOut(command, o);
   AddClusterFlags(command, o);
 }
