@@ -395,6 +395,11 @@ absl::Status LocalCluster::Stop(int i, absl::Duration timeout) {
 absl::Status LocalCluster::Pause(int i) {
   if (!Running(i)) return NotRunning(At(i).name);
   kill(At(i).pid, SIGSTOP);
+  // Its other threads go on until one has had a core to take the signal.
+  siginfo_t info{};
+  while (waitid(P_PID, id_t(At(i).pid), &info, WSTOPPED | WEXITED | WNOWAIT) != 0 &&
+         errno == EINTR) {
+  }
   At(i).paused = true;
   return absl::OkStatus();
 }

@@ -21,7 +21,7 @@ class Changes(BenchTest):
 
     def test_notes_are_not_measured_against_nothing(self):
         done = bench("changes --parts notes", self.folder)
-        self.assertEqual(self.report(done)["goals"], [])
+        self.assertNotIn("goals", self.report(done))
 
 
 if __name__ == "__main__":

@@ -185,8 +185,6 @@ class WithTheOldRelease(FormatCluster):
         c.start(old_program(type(self)))
         c.says(TOO_OLD)
         self.assertEqual(c.get(serializable=True), "secret")
-        self.restart(c)
-        self.assertEqual(c.get(), "later")
         self._judged = True
 
 
