@@ -148,13 +148,15 @@ void CrashAgainAndAgain(Fault fault) {
   base::Rng rng(seed);
   // Few, for RocksDB waits a second after each flush that fails. The first steps behind a start are
   // taken one by one.
-  for (uint64_t life = 0; life < 16 && !::testing::Test::HasFailure(); ++life) {
+  constexpr uint64_t kFarEnough = 10 * CrashingStore::kSegmentsFrom;
+  for (uint64_t life = 0; life < 100 && !::testing::Test::HasFailure(); ++life) {
+    if (life >= 16 && store.promised() > kFarEnough) break;
     const uint64_t nth = life % 2 == 0 ? 20 + rng.Below(60) : 1 + life / 2;
     SCOPED_TRACE(fmt::format("operation {}", nth));
     store.Live(nth, fault);
     store.Crash(/*power_cut=*/!rng.OneIn(4));
   }
-  EXPECT_GT(store.promised(), 10 * CrashingStore::kSegmentsFrom);
+  EXPECT_GT(store.promised(), kFarEnough);
 }
 
 TEST(SegmentCrashes, APowerCutOrAKillLosesNothingThatWasFlushed) {
