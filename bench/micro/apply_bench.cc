@@ -126,7 +126,9 @@ class FilledMachine {
     auto opened = KvStateMachine::Open(options);
     CHECK_OK(opened.status());
     machine_ = *std::move(opened);
-    std::vector<raft::EntryRef> batch;
+    Command format;
+    format.mutable_use_segments();
+    std::vector<raft::EntryRef> batch = {Entry(format)};
     for (uint64_t session = 1; session <= kSessions; ++session) {
       Command open;
       open.mutable_session_open()->set_session(session);
