@@ -1,5 +1,5 @@
 // The writer's end of the segments: gives each event its position, cuts segments and blocks, and
-// holds all of it back until the commit (Segments S2, S3).
+// holds all of it back until the commit (Store S2, S3).
 //
 // Threads: one.
 #pragma once

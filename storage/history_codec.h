@@ -1,4 +1,4 @@
-// The bytes of the history's segments (Segments S1 to S3).
+// The bytes of the history's segments (Store S1 to S3).
 //
 //   file:    header, then entries without a gap. Its name is the position at which it begins
 //   header:  magic, id, begin, first revision, the begin and id of the segment before, CRC32C

@@ -1,5 +1,5 @@
 // The segments of a store's history as files: which there are, what of them is synced, and when
-// they go (Segments S4 to S7). What the bytes say is the business of history_appender.h and
+// they go (Store S4 to S7). What the bytes say is the business of history_appender.h and
 // history_reader.h.
 //
 // Threads: Recover first and alone. Then Begin and Append from one at a time, the rest from any.

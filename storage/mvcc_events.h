@@ -1,4 +1,4 @@
-// The events of a view in their order, or against it, wherever they lie (Segments S3): the family
+// The events of a view in their order, or against it, wherever they lie (Store S3): the family
 // `history` holds the events themselves up to the first revision of the segments, and from there on
 // one key for each block of them.
 //

@@ -1,4 +1,4 @@
-// What is committed, and its way into RocksDB (Folds F1 to F5, docs/store.md): the writer fills a
+// What is committed, and its way into RocksDB (Store F1 to F5): the writer fills a
 // layer; a full one is sealed, and a thread of this class folds it, which gives RocksDB each of its
 // keys once.
 //
@@ -56,7 +56,7 @@ class PinnedState {
 
 class Folds {
  public:
-  // Full layers that may wait for their fold; the writer of one more waits (Folds F4).
+  // Full layers that may wait for their fold; the writer of one more waits (Store F4).
   static constexpr size_t kSealedMax = 2;
 
   // `applied`: what `database` holds. That outlives this, and nobody else writes to it.

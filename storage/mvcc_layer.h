@@ -1,4 +1,4 @@
-// The commits that RocksDB has not got yet (Folds F1): for each column family a table of keys, each
+// The commits that RocksDB has not got yet (Store F1): for each column family a table of keys, each
 // with the versions that were written of it, newest first. A key is found by its hash, and stands
 // in a skip list once, however often it is written.
 //

@@ -1,4 +1,4 @@
-// The three column families as of one commit (Folds F2): what the layers say of a key, and where
+// The three column families as of one commit (Store F2): what the layers say of a key, and where
 // they say nothing, what RocksDB does.
 //
 // Threads: a Sight any; a cursor one at a time.

@@ -1,4 +1,4 @@
-// RocksDB's file system, with one thing added (Segments S4): no table file is begun before the
+// RocksDB's file system, with one thing added (Store S4): no table file is begun before the
 // segments are synced. A flush has sealed its memtables by then, so the applied state in them never
 // reaches the disk before the history that it counts. A listener could not make the flush fail.
 #pragma once

@@ -63,7 +63,7 @@ class KvStateMachine : public raft::StateMachine {
   // In force, as of the last Apply.
   virtual AlarmSet alarms() const = 0;
   virtual uint32_t level() const = 0;  // of users and roles: level.h
-  // Store format 3; true before a checkpoint can have it (Format V3).
+  // Store format 3; true before a checkpoint can have it (Store V3).
   virtual bool has_segments() const = 0;
   // Stands still without a quorum (Auth T2).
   virtual uint64_t logged_time_ms() const = 0;

@@ -11,7 +11,7 @@
 // None passes what an unfinished rollback still has to read.
 // The leader proposes, and a follower that has less room for history than there is of it. All
 // sample, so that a new leader knows what the old one did. Compaction is one entry in the log, and
-// a range delete when it is applied: nobody waits for it.
+// nobody waits for it. Every member flushes behind one, so that its segments go.
 #pragma once
 
 #include <atomic>

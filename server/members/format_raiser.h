@@ -1,4 +1,4 @@
-// Moves the cluster's stores to format 3 once every member agrees (Format V1). Only the leader
+// Moves the cluster's stores to format 3 once every member agrees (Store V1). Only the leader
 // asks; the command may be proposed twice, and by several members.
 //
 // Threads: one of its own, which ends once this member's store has that format.

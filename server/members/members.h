@@ -33,7 +33,7 @@ class Members : public Component {
     std::vector<Url> listen_client_urls;  // as given: port 0 is the system's choice
     std::vector<Url> advertise_client_urls;
     bool peer_tls = false;     // this member can dial https:// URLs
-    bool use_segments = true;  // false: the cluster keeps store format 2 (Format V2)
+    bool use_segments = true;  // false: the cluster keeps store format 2 (Store V2)
   };
   // What is pointed at outlives this.
   Members(Options options, const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
