@@ -17,49 +17,25 @@ FormatRaiser::FormatRaiser(const MemberIds& ids, const raft::RaftNode* node,
     : node_(node),
       machine_(machine),
       pipeline_(pipeline),
-      check_(ids, node, machine, pipeline, messenger),
-      thread_([this] { Run(); }) {}
+      check_(ids, node, machine, pipeline, messenger) {
+  errand_.Start([this] { Run(); });
+}
 
 void FormatRaiser::Stop() {
-  {
-    const std::lock_guard lock(state_->mutex);
-    state_->stopping = true;
-  }
-  state_->changed.notify_all();
-  if (thread_.joinable()) thread_.join();
+  errand_.Stop();
   check_.Stop();
 }
 
-bool FormatRaiser::Pause(absl::Duration duration) {
-  std::unique_lock lock(state_->mutex);
-  return !state_->changed.wait_for(lock, absl::ToChronoMilliseconds(duration),
-                                   [this] { return state_->stopping; });
-}
-
-std::function<void(absl::Status)> FormatRaiser::Answer() const {
-  return [state = state_](absl::Status status) {
-    const std::lock_guard lock(state->mutex);
-    state->answer = std::move(status);
-    state->changed.notify_all();
-  };
-}
-
-absl::Status FormatRaiser::AwaitAnswer() {
-  std::unique_lock lock(state_->mutex);
-  state_->changed.wait(lock, [this] { return state_->stopping || state_->answer.has_value(); });
-  return std::exchange(state_->answer, std::nullopt).value_or(ErrStopped());
-}
-
 absl::Status FormatRaiser::Raise() {
-  check_.Check(kSegmentsLevel, Consent::kAll, Answer());
-  if (absl::Status agreed = AwaitAnswer(); !agreed.ok()) return agreed;
+  absl::Status agreed = errand_.Await([this](Errand::Answer answer) {
+    check_.Check(kSegmentsLevel, Consent::kAll, std::move(answer));
+  });
+  if (!agreed.ok()) return agreed;
   // The check's read may have brought an earlier leader's command.
   if (machine_->has_segments()) return absl::OkStatus();
   command::v1::Command command;
   command.mutable_use_segments();
-  pipeline_->Propose(std::move(command),
-                     [answer = Answer()](const ApplyResult& result) { answer(result.status); });
-  return AwaitAnswer();
+  return errand_.Propose(*pipeline_, std::move(command));
 }
 
 void FormatRaiser::Run() {
@@ -68,14 +44,16 @@ void FormatRaiser::Run() {
   while (!machine_->has_segments()) {
     if (node_->status().role == raft::Role::kLeader) {
       const absl::Status status = Raise();
-      if (absl::IsFailedPrecondition(status) && std::exchange(told, status) != status) {
-        LOG_INFO("{}", base::Message(status));
+      if (!status.ok() && status != ErrStopped() && std::exchange(told, status) != status) {
+        const bool refused = absl::IsFailedPrecondition(status);
+        LOG_INFO("{}{}",
+                 refused ? "" : "the store keeps format 2 for now: ", base::Message(status));
       }
       pause = std::min(2 * pause, kPauseMax);
     } else {
       pause = kPauseMin;
     }
-    if (!Pause(pause)) return;
+    if (!errand_.Pause(pause)) return;
   }
 }
 

@@ -4,17 +4,11 @@
 // Threads: one of its own, which ends once this member's store has that format.
 #pragma once
 
-#include <condition_variable>
-#include <functional>
-#include <memory>
-#include <mutex>
-#include <optional>
-#include <thread>
-
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
+#include "server/members/errand.h"
 #include "server/members/level_check.h"
 #include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
@@ -38,28 +32,15 @@ class FormatRaiser {
   void Stop();
 
  private:
-  struct State {
-    std::mutex mutex;
-    std::condition_variable changed;
-    bool stopping = false;
-    std::optional<absl::Status> answer;
-  };
-
   void Run();
   absl::Status Raise();
-  // A callback, and the wait for it: ErrStopped if Stop comes first.
-  std::function<void(absl::Status)> Answer() const;
-  absl::Status AwaitAnswer();
-  // False: stopped.
-  bool Pause(absl::Duration duration);
 
   const raft::RaftNode* const node_;
   const KvStateMachine* const machine_;
   RequestPipeline* const pipeline_;
   // Not the one that users wait for: a round takes seconds while a member is silent.
   LevelCheck check_;
-  const std::shared_ptr<State> state_ = std::make_shared<State>();
-  std::thread thread_;
+  Errand errand_;
 };
 
 }  // namespace holdfast::server

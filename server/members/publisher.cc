@@ -20,27 +20,7 @@ Publisher::Publisher(const MemberIds& ids, raft::RaftNode* node, KvStateMachine*
       attributes_(std::move(attributes)),
       incarnation_(incarnation) {
   CHECK(incarnation_ != 0);
-  thread_ = std::thread([this] { Run(); });
-}
-
-void Publisher::Stop() {
-  {
-    std::lock_guard lock(state_->mutex);
-    state_->stopping = true;
-  }
-  state_->changed.notify_all();
-  if (thread_.joinable()) thread_.join();
-}
-
-bool Publisher::Stopping() const {
-  std::lock_guard lock(state_->mutex);
-  return state_->stopping;
-}
-
-void Publisher::Sleep(absl::Duration duration) {
-  std::unique_lock lock(state_->mutex);
-  state_->changed.wait_for(lock, absl::ToChronoMilliseconds(duration),
-                           [this] { return state_->stopping; });
+  errand_.Start([this] { Run(); });
 }
 
 bool Publisher::IsPublished() const {
@@ -49,30 +29,10 @@ bool Publisher::IsPublished() const {
          known->client_urls == attributes_.client_urls && known->disk_id == attributes_.disk_id;
 }
 
-bool Publisher::ProposeAndWait(command::v1::Command command) {
-  {
-    std::lock_guard lock(state_->mutex);
-    state_->answered = false;
-  }
-  pipeline_->Propose(std::move(command), [state = state_](ApplyResult result) {
-    std::lock_guard lock(state->mutex);
-    state->answered = true;
-    state->answer = std::move(result.status);
-    state->changed.notify_all();
-  });
-  std::unique_lock lock(state_->mutex);
-  state_->changed.wait(lock, [this] { return state_->answered || state_->stopping; });
-  if (!state_->answered) return false;
-  if (!state_->answer.ok()) {
-    LOG_DEBUG("this member's attributes are not yet published: {}", base::Message(state_->answer));
-  }
-  return state_->answer.ok();
-}
-
 void Publisher::Run() {
   absl::Duration backoff = kBackoffMin;
   bool announced = false;
-  while (!Stopping()) {
+  for (absl::Duration pause; errand_.Pause(pause);) {
     const raft::NodeStatus status = node_->status();
     const bool published = IsPublished();
     const bool born = machine_->incarnation() != 0;
@@ -93,13 +53,15 @@ void Publisher::Run() {
                                                 attributes_.client_urls.end());
       attributes->set_disk_id(attributes_.disk_id);
     } else {
-      Sleep(kPollInterval);  // for a leader, or for the leader's word
+      pause = kPollInterval;  // for a leader, or for the leader's word
       continue;
     }
-    if (ProposeAndWait(std::move(command))) {
+    if (const absl::Status answer = errand_.Propose(*pipeline_, std::move(command)); answer.ok()) {
+      pause = absl::ZeroDuration();
       backoff = kBackoffMin;
     } else {
-      Sleep(backoff);
+      LOG_DEBUG("this member's attributes are not yet published: {}", base::Message(answer));
+      pause = backoff;
       backoff = std::min(2 * backoff, kBackoffMax);
     }
   }

@@ -5,15 +5,12 @@
 // member that starts without a quorum has something to say as soon as there is one.
 #pragma once
 
-#include <condition_variable>
 #include <cstdint>
-#include <memory>
-#include <mutex>
-#include <thread>
 
 #include "absl/time/time.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
+#include "server/members/errand.h"
 #include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
 
@@ -30,22 +27,11 @@ class Publisher {
             RequestPipeline* pipeline, MemberAttributes attributes, uint64_t incarnation);
   ~Publisher() { Stop(); }
   // Ends the thread. Idempotent. The member's pipeline may still call back afterwards.
-  void Stop();
+  void Stop() { errand_.Stop(); }
 
  private:
-  struct State {
-    std::mutex mutex;
-    std::condition_variable changed;
-    bool stopping = false;
-    bool answered = false;
-    absl::Status answer;
-  };
   void Run();
   bool IsPublished() const;
-  // Proposes and waits for the answer. False if it failed, or if Stop() came.
-  bool ProposeAndWait(command::v1::Command command);
-  bool Stopping() const;
-  void Sleep(absl::Duration duration);
 
   const MemberIds ids_;
   raft::RaftNode* const node_;
@@ -53,9 +39,7 @@ class Publisher {
   RequestPipeline* const pipeline_;
   const MemberAttributes attributes_;
   const uint64_t incarnation_;
-  // Shared with the callbacks of proposals, which may come after Stop().
-  const std::shared_ptr<State> state_ = std::make_shared<State>();
-  std::thread thread_;
+  Errand errand_;
 };
 
 }  // namespace holdfast::server

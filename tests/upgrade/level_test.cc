@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "server/config/data_dir.h"
+#include "server/members/format_raiser.h"
 #include "server/members/level_check.h"
 #include "server/members/peer_member_service.h"
 #include "server/peers/peer_calls.h"
@@ -170,6 +171,28 @@ TEST_F(Asking, StopAnswersEverybody) {
   }
 }
 
+// Store V1.
+TEST_F(Asking, FormatThreeIsProposedOnlyOnceEveryMemberAgrees) {
+  raft::NodeStatus status = node_.status();
+  status.role = raft::Role::kLeader;
+  node_.set_status(status);
+  const auto proposals_after_a_round = [this] {
+    voter_.asked = 0;
+    FormatRaiser raiser(kIds, &node_, &machine_, &pipeline_, peers_.messenger());
+    EXPECT_TRUE(Eventually([this] { return voter_.asked > 1; }));
+    return pipeline_.proposals();
+  };
+  voter_.level = kSegmentsLevel;
+  learner_.level = kSegmentsLevel - 1;
+  EXPECT_EQ(proposals_after_a_round(), 0u);
+  learner_.level = kSegmentsLevel;
+  learner_.fails = true;
+  EXPECT_EQ(proposals_after_a_round(), 0u);
+  learner_.fails = false;
+  ASSERT_GT(proposals_after_a_round(), 0u);
+  EXPECT_TRUE(pipeline_.WaitForProposals(1)[0].has_use_segments());
+}
+
 class Directory : public testing::Test {
  protected:
   std::unique_ptr<DataDir> Open() const { return DataDir::Open(path_, owner_).value(); }
@@ -235,6 +258,27 @@ TEST_F(Directory, ARepairThatWasCutShortKeepsWhatItAwaits) {
             absl::OkStatus());
   EXPECT_EQ(Owner().level, 1u);
   EXPECT_EQ(Owner().joined_at, Index(77));
+}
+
+// Store V3.
+TEST_F(Directory, NeedsNoLevelToKeepOldProgramsFromAStoreWithSegments) {
+  struct SegmentedMachine : FakeMachine {
+    bool has_segments() const override { return true; }
+  } machine;
+  const auto dir = Open();
+  FakeNode node;
+  node.set_status(LedStatus());
+  const TestPort port;
+  MemberChanger changer(kIds, &node, port.messenger(), {});
+  PeerMemberService service(kIds, &node, &machine, &changer, port.messenger(), dir.get());
+  const auto stub = raft::v1::PeerMembers::NewStub(port.OldChannel());
+  for (const uint32_t level : {kSegmentsLevel - 1, kSegmentsLevel}) {
+    grpc::ClientContext context;
+    raft::v1::MembersRequest question;
+    question.set_level(level);
+    raft::v1::MembersReply reply;
+    EXPECT_EQ(stub->Members(&context, question, &reply).ok(), level == kSegmentsLevel);
+  }
 }
 
 TEST_F(Directory, ItsLevelIsToldToNewProgramsAndKeepsOldOnesFromJoining) {
