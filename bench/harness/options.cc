@@ -371,6 +371,13 @@ void AddWatch(CLI::App& app, Options& o) {
                   "ranges, or one watcher a stream on the whole prefix (default ranges)");
 }
 
+void AddBefore(CLI::App* command, Options& o) {
+  command
+      ->add_option("--before", o.before,
+                   "another holdfastd that takes the same turns, never with --peer-tls")
+      ->type_name("PROGRAM");
+}
+
 void AddScale(CLI::App& app, Options& o) {
   CLI::App* command =
       AddSuite(app, o, "scale", "Memory, speed, restarts and disk at growing numbers of keys");
@@ -383,6 +390,7 @@ void AddScale(CLI::App& app, Options& o) {
       ->capture_default_str();
   command->add_option("--page", o.scale.page, "keys of one of its pages")->capture_default_str();
   AddDuration(command, "--time-limit", &o.scale.time_limit, "of everything (default 2h)");
+  AddBefore(command, o);
 }
 
 void AddClosed(CLI::App* app, Options& o) {
@@ -396,6 +404,7 @@ void AddCompaction(CLI::App& app, Options& o) {
   command->add_option("--revisions", o.compaction.revisions, "versions of keys to be dropped")
       ->capture_default_str();
   command->add_option("--key-space", o.key_space, "keys (default: a tenth of the revisions)");
+  AddBefore(command, o);
 }
 
 void AddLease(CLI::App& app, Options& o) {
@@ -477,10 +486,7 @@ void AddWritePath(CLI::App& app, Options& o) {
       "write-path", "A lone put, puts of many clients, with watchers, and native: goals and costs");
   AddTurns(command, o);
   AddParts(command, o.write_path.parts);
-  command
-      ->add_option("--before", o.before,
-                   "another holdfastd that takes the same turns, never with --peer-tls")
-      ->type_name("PROGRAM");
+  AddBefore(command, o);
   command->add_flag("!--no-counts", o.write_path.counts,
                     "leave out the passes that count context switches and system calls");
   AddWriteOut(command, o);

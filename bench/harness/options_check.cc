@@ -314,12 +314,14 @@ absl::Status ValidateSuite(const Options& o) {
   if (o.rate * absl::ToDoubleSeconds(puts) > double(kMaxNotedPuts / 2)) {
     return OutOfRange("--rate", fmt::format("at most {} puts in --duration", kMaxNotedPuts / 2));
   }
+  if (o.local == 0 && !o.before.empty()) {
+    return absl::InvalidArgumentError("--before is compared with Holdfast: give --local too");
+  }
   switch (o.command) {
     case Command::kWatch:
       return ValidateWatch(o);
     case Command::kWritePath:
-      if (o.local > 0 || o.before.empty()) return absl::OkStatus();
-      return absl::InvalidArgumentError("--before is compared with Holdfast: give --local too");
+      return absl::OkStatus();
     case Command::kScale:
       return ValidateScale(o);
     case Command::kLease:

@@ -20,11 +20,13 @@ namespace holdfast::bench {
 namespace {
 
 constexpr double kMebibyte = 1024.0 * 1024.0;
-constexpr double kGoalMs = 100;  // no put may take longer, whatever is compacted
+constexpr double kGoalMs = 36;  // no put may take longer, whatever is compacted
 constexpr absl::Duration kCompactTimeout = absl::Minutes(10);
 constexpr absl::Duration kSettleLimit = absl::Minutes(2);
 // Written at once, so that the progress can be told.
 constexpr uint64_t kChunk = 200'000;
+
+std::string PutsTitle(bool physical) { return physical ? "puts, physical" : "puts"; }
 
 class Bench {
  public:
@@ -92,8 +94,6 @@ class Bench {
     Report(PutsTitle(physical), **puts, before_ns, begin_ns, end_ns, after_ns);
     return absl::OkStatus();
   }
-
-  static std::string PutsTitle(bool physical) { return physical ? "puts, physical" : "puts"; }
 
   absl::Status WriteHistory(Table* table) {
     // Whole transactions, so that none holds a key twice.
@@ -177,14 +177,9 @@ class Bench {
               int64_t end_ns, int64_t after_ns) {
     Table table{.title = title, .metrics = {}};
     AddPuts("before_", puts.Between(before_ns, begin_ns), &table.metrics);
-    const PutLoad::Summary during = puts.Between(begin_ns, end_ns);
-    AddPuts("during_", during, &table.metrics);
+    AddPuts("during_", puts.Between(begin_ns, end_ns), &table.metrics);
     AddPuts("after_", puts.Between(end_ns, after_ns), &table.metrics);
     turn_.tables.push_back(std::move(table));
-    const double worst_ms = double(during.latency.max_ns()) * 1e-6;
-    turn_.notes.push_back(fmt::format("{}: the longest while compacting took {} ms; goal {} ms: {}",
-                                      title, ShortNumber(worst_ms), kGoalMs,
-                                      worst_ms <= kGoalMs ? "met" : "MISSED"));
     if (const std::string text = puts.Complaint(); !text.empty()) turn_.notes.push_back(text);
   }
 
@@ -207,8 +202,17 @@ absl::StatusOr<BenchReport> CompactionBench(const Options& options,
       fmt::format("{} versions of {} keys of {} B, twice; puts: {}, at most {} in flight",
                   options.compaction.revisions, options.key_space, options.value_size,
                   LoopName(options), options.clients);
-  return SideBySide(options, load,
-                    [&](Side side, uint32_t) { return Bench(options, side, cancelled).Run(); });
+  std::vector<SuiteGoal> goals;
+  for (const bool physical : {false, true}) {
+    if (options.local == 0) break;
+    goals.push_back({.table = PutsTitle(physical),
+                     .metric = "during_max",
+                     .bound = kGoalMs,
+                     .at_least = false});
+  }
+  return SideBySide(
+      options, load, [&](Side side, uint32_t) { return Bench(options, side, cancelled).Run(); },
+      goals);
 }
 
 }  // namespace holdfast::bench

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""holdfast-bench write-path, and --peer-tls: what is reported, not how fast it was.
+"""holdfast-bench write-path, --before and --peer-tls: what is reported, not how fast it was.
 
 write_path_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd)
 """
@@ -47,6 +47,15 @@ class WritePath(BenchTest):
         self.assertEqual([goal["verdict"] for goal in report["goals"]], ["not measured"])
         self.assertRegex((self.folder / "new.args").read_text(), "listen-peer-urls=https://.*peer-client-cert-auth")
         self.assertNotIn("https://", (self.folder / "old.args").read_text())
+
+    def test_compaction_and_scale_take_another_program_too(self):
+        both = f"--local 1 --warmup 0s --duration 300ms --before {self.noting('old')}"
+        report = self.report(bench(f"compaction --revisions 1000 --rate 100 {both}", self.folder))
+        self.assertEqual([(goal["table"], goal["goal"]) for goal in report["goals"]],
+                         [("puts", {"at_most": 36}), ("puts, physical", {"at_most": 36})])
+        self.assertGreater(report["goals"][0]["before"], 0)
+        report = self.report(bench(f"scale --keys 300 {both}", self.folder))
+        self.assertEqual(list(report["ratio_to_before"]), ["300 keys"])
 
     def test_mistakes_are_named(self):
         for words, code, cause in (("write-path --parts all", 2, "lone,many,watched"),
