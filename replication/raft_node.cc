@@ -733,7 +733,9 @@ void RaftNodeImpl::FreeLogSpace() {
   if (freeing_log_.exchange(true)) return;
   const bool queued = maintenance_.Run([this] {
     freeing_log_ = false;
-    if (absl::Status freed = log_->FreeSpace(); !freed.ok()) Fatal(freed);
+    const absl::StatusOr<bool> more = log_->FreeSpace();
+    if (!more.ok()) return Fatal(more.status());
+    if (*more) FreeLogSpace();  // behind the flush, the checkpoint or the stop that waits
   });
   if (!queued) freeing_log_ = false;  // it is stopping; the next start goes on
 }

@@ -13,6 +13,7 @@
 #include <utility>
 
 #include "base/strings.h"
+#include "storage/file_shrinking.h"
 
 namespace holdfast::storage {
 namespace {
@@ -199,6 +200,18 @@ class PosixFs : public FileSystem {
   absl::Status Remove(const std::string& path) override {
     if (::unlink(path.c_str()) != 0) return ErrnoStatus("remove", path, errno);
     return absl::OkStatus();
+  }
+
+  absl::Status RemoveGently(const std::string& path) override {
+    struct stat st = {};
+    const bool large = ::lstat(path.c_str(), &st) == 0 && S_ISREG(st.st_mode) &&
+                       std::cmp_greater(st.st_size, kShrinkStepBytes);
+    const Fd fd(large ? ::open(path.c_str(), O_WRONLY | O_CLOEXEC) : -1);
+    if (absl::Status removed = Remove(path); !removed.ok() || fd.get() < 0) return removed;
+    // Else a power cut could bring the name back, with a part of the file.
+    absl::Status synced = SyncDir(ParentOf(path));
+    if (synced.ok()) ShrinkRemovedFile(fd.get());
+    return synced;
   }
 
   absl::Status SyncDir(const std::string& dir) override {

@@ -66,6 +66,8 @@ class FileSystem {
     return absl::UnimplementedError("this file system has no links");
   }
   virtual absl::Status Remove(const std::string& path) = 0;
+  // The same, in a way that holds up nobody's sync (Store D3). It may take half a second.
+  virtual absl::Status RemoveGently(const std::string& path) { return Remove(path); }
   virtual absl::Status SyncDir(const std::string& dir) = 0;
   // Creates the file if needed and locks it for this process alone, without waiting.
   virtual absl::StatusOr<std::unique_ptr<FileLock>> Lock(const std::string& path) = 0;

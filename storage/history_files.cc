@@ -179,24 +179,20 @@ absl::StatusOr<HistoryFiles::Piece> HistoryFiles::Read(uint64_t position, size_t
   return piece;
 }
 
-void HistoryFiles::DropBelow(int64_t revision) {
-  std::vector<uint64_t> gone;
-  std::vector<Handle> closed;  // the last close frees the blocks, and takes its time
-  {
-    const std::lock_guard lock(mutex_);
-    while (segments_.size() > 1 && segments_[1].header.first_revision <= revision) {
-      gone.push_back(segments_.front().header.name.begin);
-      bytes_ -= segments_.front().file_bytes;
-      segments_.pop_front();
-    }
-    if (!gone.empty()) closed.swap(open_);
-  }
-  for (const uint64_t begin : gone) {
-    // The next start removes it.
-    if (absl::Status status = fs_->Remove(PathOf(begin)); !status.ok()) {
-      LOG_WARN("freeing compacted history: {}", base::Message(status));
-    }
-  }
+bool HistoryFiles::DropOldest(int64_t revision, bool gently) {
+  std::unique_lock lock(mutex_);
+  if (segments_.size() < 2 || segments_[1].header.first_revision > revision) return false;
+  const uint64_t begin = segments_.front().header.name.begin;
+  bytes_ -= segments_.front().file_bytes;
+  segments_.pop_front();
+  // Closed while it has its name: the last close of a removed file frees it all at once.
+  std::erase_if(open_, [begin](const Handle& one) { return one.begin == begin; });
+  lock.unlock();
+  const std::string path = PathOf(begin);
+  const absl::Status status = gently ? fs_->RemoveGently(path) : fs_->Remove(path);
+  // The next start removes it.
+  if (!status.ok()) LOG_WARN("freeing compacted history: {}", base::Message(status));
+  return true;
 }
 
 std::vector<HistoryBlock> HistoryFiles::Needed(const HistoryEnd& end,

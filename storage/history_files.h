@@ -58,8 +58,9 @@ class HistoryFiles {
   // DataLoss that names the file and the bytes of [begin, end).
   absl::Status Damaged(SegmentName segment, uint64_t begin, uint64_t end, std::string what) const;
 
-  // Removes those that hold nothing of this revision or a later one. A failure only costs room.
-  void DropBelow(int64_t revision);
+  // Removes the oldest one if it holds nothing of this revision or a later one, and tells whether
+  // that was so. A failure only costs room.
+  bool DropOldest(int64_t revision, bool gently);
 
   // Where the entries lie that a store with this end and compact revision needs, segment by
   // segment. REQUIRES: none of them is dropped meanwhile; so for the next.

@@ -156,7 +156,7 @@ absl::Status SegmentDir::Retire(Segment segment) {
     absl::MutexLock lock(&spares_mutex_);
     spares_.push_back(segment.number);
   } else {
-    if (absl::Status s = fs_->Remove(segment.path); !s.ok()) return s;
+    if (absl::Status s = fs_->RemoveGently(segment.path); !s.ok()) return s;
     disk_bytes_ -= segment.size_bytes;
   }
   return fs_->SyncDir(dir_);

@@ -100,10 +100,10 @@ class LogStore {
   // `last`. Their space is for FreeSpace to give back.
   virtual absl::Status Compact(const LogMark& mark) = 0;
 
-  // Removes from the disk what lies behind the mark, which takes a sync for each segment: so it is
-  // called on another thread than Append, one at a time, and no Append waits for it. An error is
-  // as final as Append's.
-  virtual absl::Status FreeSpace() { return absl::OkStatus(); }
+  // Removes from the disk one segment that lies behind the mark; true: there may be more. That
+  // takes syncs and pauses, so it is called on another thread than Append, one at a time, and no
+  // Append waits for it. An error is as final as Append's.
+  virtual absl::StatusOr<bool> FreeSpace() { return false; }
 
   // Entries [first, last], as many as fit into max_bytes but at least one.
   // OutOfRange: `first` is compacted away (or above the last index).

@@ -14,6 +14,7 @@
 #include <rocksdb/convenience.h>
 #include <rocksdb/experimental.h>
 #include <rocksdb/perf_level.h>
+#include <rocksdb/sst_file_manager.h>
 #include <rocksdb/utilities/checkpoint.h>
 
 #include "base/check.h"
@@ -22,10 +23,10 @@
 #include "storage/damage.h"
 #include "storage/history_reader.h"
 #include "storage/mvcc_codec.h"
+#include "storage/mvcc_env.h"
 #include "storage/mvcc_notes.h"
 #include "storage/mvcc_options.h"
 #include "storage/mvcc_rewrite.h"
-#include "storage/mvcc_sync_first.h"
 
 namespace holdfast::storage::mvcc {
 namespace {
@@ -248,7 +249,7 @@ absl::Status Database::OpenFiles(const MvccStore::Options& options) {
   segment_options_ = options.segments;
   FileSystem* const files = segment_options_.fs;
   segments_ = std::make_unique<HistoryFiles>(files != nullptr ? files : PosixFileSystem(), dir_);
-  env_ = NewEnvThatSyncsFirst(segments_.get());
+  env_ = NewStoreEnv(segments_.get());
   rocks.db.env = env_.get();
   if (absl::Status status = CheckNotHeadless(dir_); !status.ok()) return status;
   if (absl::Status status = CheckFamilies(rocks.db, dir_); !status.ok()) return status;
@@ -425,7 +426,6 @@ void Database::ReclaimHistory() {
   const int64_t horizon = horizon_->Current();
   int64_t before = reclaimed_revision_.load();
   if (horizon <= before || !reclaimed_revision_.compare_exchange_strong(before, horizon)) return;
-  segments_->DropBelow(horizon);
   const HistoryKey first = EncodeHistoryKey({0, 0});
   const HistoryKey last = EncodeHistoryKey({horizon - 1, UINT32_MAX});
   const rocksdb::Slice begin(AsView(first));
@@ -446,12 +446,17 @@ void Database::ReclaimHistory() {
 }
 
 absl::Status Database::RewriteFiles(std::atomic<bool>* stop) {
+  // Whoever asks for this needs the room now: no trash meanwhile.
+  const std::shared_ptr<rocksdb::SstFileManager> files = db_->GetDBOptions().sst_file_manager;
+  const int64_t trash_rate = files->GetDeleteRateBytesPerSecond();
+  files->SetDeleteRateBytesPerSecond(0);
   // Of the history only files that hold what is compacted; behind it, it is as small as it gets.
   const HistoryKey last = EncodeHistoryKey({horizon_->Current(), UINT32_MAX});
   const rocksdb::Slice end(AsView(last));
   rocksdb::Status status = FileRewriter(db_.get(), history_, stop).Run(&end, true);
   if (status.ok()) status = FileRewriter(db_.get(), current_, stop).Run(nullptr, true);
   if (status.ok()) status = FileRewriter(db_.get(), meta_, stop).Run(nullptr, false);
+  files->SetDeleteRateBytesPerSecond(trash_rate);
   if (!status.ok()) return ToStatus(status, "cannot rewrite the files of the MVCC store");
   return errors_->Check();
 }

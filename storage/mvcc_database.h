@@ -82,10 +82,11 @@ class Database {
   absl::Status Flush();
   // REQUIRES: a view lives meanwhile, and keeps the segments from being dropped.
   absl::Status Checkpoint(const std::string& dir, AppliedState* applied);
-  // Frees history and notes behind the horizon: whole files now, the rest when RocksDB comes by.
+  // Frees what RocksDB has of history and notes behind the horizon: whole files now, the rest when
+  // it comes by.
   void ReclaimHistory();
 
-  // Rewrites the files that hold what may go (MvccStore::Defragment).
+  // Rewrites the files that hold what may go (MvccStore::Defragment). One at a time.
   absl::Status RewriteFiles(std::atomic<bool>* stop);
 
   // About what the family `history` takes from this revision on.

@@ -9,10 +9,12 @@
 #include <rocksdb/convenience.h>
 #include <rocksdb/filter_policy.h>
 #include <rocksdb/slice_transform.h>
+#include <rocksdb/sst_file_manager.h>
 #include <rocksdb/table.h>
 
 #include "base/log.h"
 #include "base/strings.h"
+#include "storage/file_shrinking.h"
 #include "storage/mvcc_codec.h"
 #include "storage/mvcc_notes.h"
 
@@ -33,7 +35,13 @@ constexpr uint64_t kTombstoneSweepSeconds = 24 * 3600;
 // Point reads fetch one small block; the history is read in order or seldom.
 constexpr size_t kPointBlockBytes = size_t{4} << 10;
 constexpr size_t kHistoryBlockBytes = size_t{16} << 10;
+// Keys of an index that share a prefix: it takes a third of the room, and stays in the cache.
+constexpr int kIndexRestartInterval = 16;
+constexpr size_t kCompactionReadBytes = size_t{512} << 10;
 constexpr uint64_t kWriteBackBytes = uint64_t{512} << 10;
+constexpr int64_t kTrashBytesPerSecond = int64_t{256} << 20;
+// Of all table files; beyond it they go at once.
+constexpr double kTrashShareMax = 0.75;
 // One place for all keys, from which the next insert into a memtable looks on.
 constexpr size_t kInsertHintPrefixBytes = 0;
 
@@ -128,8 +136,15 @@ rocksdb::DBOptions MakeDbOptions(const MvccStore::Options& options) {
   db.enable_write_thread_adaptive_yield = false;
   // A background error is final here, so RocksDB must not hide it by trying again.
   db.max_bgerror_resume_count = 0;
-  // A table goes to the disk as it is made: all at its end, it would stand before the log's syncs.
+  // Store D2: a table goes to the disk piece by piece, each when the one before has arrived.
   db.bytes_per_sync = kWriteBackBytes;
+  db.strict_bytes_per_sync = true;
+  // Store D3: a table that may go is renamed to *.trash, and shrinks on a thread of RocksDB's.
+  db.sst_file_manager.reset(rocksdb::NewSstFileManager(
+      rocksdb::Env::Default(), /*info_log=*/nullptr, /*trash_dir=*/"", kTrashBytesPerSecond,
+      /*delete_existing_trash=*/true, /*status=*/nullptr, kTrashShareMax, kShrinkStepBytes));
+  // Else a compaction reads block by block.
+  db.compaction_readahead_size = kCompactionReadBytes;
   // The rest are the segments'.
   db.max_open_files =
       options.open_files_max - std::min(HistoryFiles::kDescriptorsMax, options.open_files_max / 3);
@@ -163,6 +178,7 @@ RocksOptions MakeRocksOptions(const MvccStore::Options& options,
   table.cache_index_and_filter_blocks_with_high_priority = true;
   table.pin_l0_filter_and_index_blocks_in_cache = true;
   table.index_type = rocksdb::BlockBasedTableOptions::kTwoLevelIndexSearch;
+  table.index_block_restart_interval = kIndexRestartInterval;
   table.partition_filters = true;
   table.block_size = kPointBlockBytes;
   table.data_block_index_type = rocksdb::BlockBasedTableOptions::kDataBlockBinaryAndHash;

@@ -11,6 +11,7 @@
 #include "base/strings.h"
 #include "storage/mvcc_events.h"
 #include "storage/mvcc_notes.h"
+#include "storage/mvcc_table_file.h"
 
 namespace holdfast::storage::mvcc {
 namespace {
@@ -53,18 +54,25 @@ absl::Status RecordReader::FindMany(
       unknown.push_back(i);
     }
   }
-  return unknown.empty() ? absl::OkStatus() : FindManyInDatabase(keys, std::move(unknown), visit);
+  // Sorted: neighbours lie in one block, and share its index and its filter.
+  std::ranges::sort(unknown, [&keys](size_t a, size_t b) { return keys[a] < keys[b]; });
+  // Store D1: the first round only asks for what lies on the disk, so that it all comes at once.
+  if (unknown.size() > 1) {
+    const absl::Status status = FindManyInDatabase(keys, /*wait=*/false, &unknown, visit);
+    if (!status.ok()) return status;
+  }
+  return FindManyInDatabase(keys, /*wait=*/true, &unknown, visit);
 }
 
 absl::Status RecordReader::FindManyInDatabase(
-    absl::Span<const std::string_view> keys, std::vector<size_t> order,
+    absl::Span<const std::string_view> keys, bool wait, std::vector<size_t>* left,
     absl::FunctionRef<bool(size_t index, const FoundRecord* found)> visit) const {
-  // Sorted: neighbours lie in one block, and share its index and its filter.
-  std::sort(order.begin(), order.end(), [&keys](size_t a, size_t b) { return keys[a] < keys[b]; });
+  const std::vector<size_t> order = std::exchange(*left, {});
   const Database& database = *sight_.database;
   rocksdb::ReadOptions options = sight_.options();
   // What lies behind it in a chunk is left out (Aborted), and then read one by one.
   options.value_size_soft_limit = kManyBytesMax;
+  if (!wait) options.io_timeout = kWithoutWaiting;
 
   const size_t chunk = std::min(order.size(), kManyKeys);
   std::vector<rocksdb::Slice> slices(chunk);
@@ -87,6 +95,10 @@ absl::Status RecordReader::FindManyInDatabase(
     size_t index = begin;
     for (size_t i = 0; i < n; ++i) {
       const std::string_view key = slices[i].ToStringView();
+      if (!wait && statuses[i].IsTimedOut()) {
+        for (; index < ends[i]; ++index) left->push_back(order[index]);
+        continue;
+      }
       bool exists = statuses[i].ok();
       if (statuses[i].IsAborted()) {
         statuses[i] =
@@ -100,7 +112,9 @@ absl::Status RecordReader::FindManyInDatabase(
       if (exists && !DecodeRecord(found.bytes, &found.record)) return Undecodable("record", key);
       database.records().Offer(key, exists ? found.bytes : std::string_view(), revision_);
       for (; index < ends[i]; ++index) {
-        if (!visit(order[index], exists ? &found : nullptr)) return absl::OkStatus();
+        if (visit(order[index], exists ? &found : nullptr)) continue;
+        left->clear();
+        return absl::OkStatus();
       }
       pins[i].Reset();
       found.pin.Reset();

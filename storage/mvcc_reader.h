@@ -91,8 +91,10 @@ class RecordReader {
 
   // False: the cache does not know. Else `*exists`, and what there is in `found`.
   bool FindCached(std::string_view key, FoundRecord* found, bool* exists) const;
+  // `left`: indexes of `keys`, in their keys' order. Those stay that are still to be visited,
+  // because their blocks are on the way and `wait` is false.
   absl::Status FindManyInDatabase(
-      absl::Span<const std::string_view> keys, std::vector<size_t> order,
+      absl::Span<const std::string_view> keys, bool wait, std::vector<size_t>* left,
       absl::FunctionRef<bool(size_t index, const FoundRecord* found)> visit) const;
   // What RocksDB holds. `is_newest`: the layers have nothing of the key.
   absl::StatusOr<bool> FindBase(std::string_view key, bool is_newest, FoundRecord* found) const;

@@ -57,8 +57,12 @@ class RocksMvccStore : public MvccStore {
     if (absl::Status status = folds_.FoldUpTo(covered.number); !status.ok()) return status;
     if (absl::Status status = database_->Flush(); !status.ok()) return database_->Fail(status);
     database_->horizon().RaiseFlushed(covered.applied.compact_revision);
-    database_->ReclaimHistory();
     return covered.applied.index;
+  }
+
+  bool FreeSpace(Pace pace) override {
+    database_->ReclaimHistory();
+    return database_->segments().DropOldest(database_->horizon().Current(), pace == Pace::kGently);
   }
 
   absl::StatusOr<AppliedState> Checkpoint(const std::string& dir) override {
@@ -73,6 +77,8 @@ class RocksMvccStore : public MvccStore {
 
   absl::Status Defragment(std::atomic<bool>* stop) override {
     if (absl::Status status = Flush().status(); !status.ok()) return status;
+    while (FreeSpace(Pace::kAtOnce)) {
+    }
     const absl::Status status = database_->RewriteFiles(stop);
     return status.ok() ? status : database_->Fail(status);
   }

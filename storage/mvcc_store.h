@@ -12,8 +12,8 @@
 // A commit goes to a layer in memory, and many of them reach RocksDB in one fold: one WriteBatch,
 // with the applied index of its data. docs/store.md has the rules.
 //
-// Threads: one Writer at a time (the apply thread). Views, Checkpoint and Flush from any thread,
-// beside it.
+// Threads: one Writer at a time (the apply thread). Views, Checkpoint, Flush and FreeSpace from
+// any thread, beside it.
 // Errors: Status with RocksDB's text. A failed Commit or Flush is final: the caller stops the node.
 #pragma once
 
@@ -301,6 +301,11 @@ class MvccStore {
   // Writes layers and memtables to synced files; on success everything applied before the call
   // survives a power cut, and the log may be compacted up to the returned index.
   virtual absl::StatusOr<Index> Flush() = 0;
+
+  // Gives back the room of history that a flushed compaction has passed and no view needs (Store
+  // S6), one segment a call. True: there may be more. A failure only costs room.
+  enum class Pace { kGently, kAtOnce };
+  virtual bool FreeSpace(Pace /*pace*/) { return false; }
 
   // A consistent copy (hard links where possible) in `dir`, which must not exist; returns what it
   // holds. It opens with MvccStore::Open.

@@ -315,17 +315,16 @@ void SegmentedLog::RetireSegmentsBehindMark() {
   index_.DropSegmentsBelow(keep);
 }
 
-absl::Status SegmentedLog::FreeSpace() {
-  while (true) {
-    Segment oldest;
-    {
-      absl::MutexLock lock(&tables_mutex_);
-      if (retired_.empty()) return absl::OkStatus();
-      oldest = std::move(retired_.front());
-      retired_.pop_front();
-    }
-    if (absl::Status s = segment_dir_.Retire(std::move(oldest)); !s.ok()) return s;
+absl::StatusOr<bool> SegmentedLog::FreeSpace() {
+  Segment oldest;
+  {
+    absl::MutexLock lock(&tables_mutex_);
+    if (retired_.empty()) return false;
+    oldest = std::move(retired_.front());
+    retired_.pop_front();
   }
+  if (absl::Status s = segment_dir_.Retire(std::move(oldest)); !s.ok()) return s;
+  return true;
 }
 
 absl::Status SegmentedLog::Fail(const absl::Status& error) {

@@ -65,7 +65,7 @@ class SegmentedLog : public LogStore {
   // kFrameBytesMax in one call. "disk full" or DataLoss: the store is of no use any more.
   absl::Status Append(absl::Span<const LogBatch> batches) override;
   absl::Status Compact(const LogMark& mark) override;
-  absl::Status FreeSpace() override;
+  absl::StatusOr<bool> FreeSpace() override;
   // Also serves entries at or below the mark while their segment is there. `last` may be above the
   // last index. DataLoss with a storage::Damage: the disk gave back something else than was
   // written, or nothing.

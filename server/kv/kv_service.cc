@@ -19,6 +19,7 @@
 #include "server/request/note.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
+#include "wire/steady_time.h"
 
 namespace holdfast::server {
 namespace {
@@ -37,6 +38,8 @@ using etcdserverpb::TxnRequest;
 using etcdserverpb::TxnResponse;
 using grpc::ServerUnaryReactor;
 
+// Store D3: then a physical compaction hurries, for etcdctl waits 5 s.
+constexpr absl::Duration kFreeingGentlyMax = absl::Seconds(3);
 // Physical compactions that wait for the next flush; one flush serves all of them.
 constexpr size_t kMaxWaitingFlushes = 1024;
 
@@ -149,6 +152,7 @@ class KvServiceImpl : public KvService, public RpcService {
     return request.ByteSizeLong() > options_.max_request_bytes ? ErrRequestTooLarge()
                                                                : absl::OkStatus();
   }
+  void FreeSpace(SteadyTime gently_until);
   void FlushLoop();
 
   const Options options_;
@@ -346,12 +350,24 @@ ServerUnaryReactor* KvServiceImpl::Compact(CallContext* context, const Compactio
   return reactor;
 }
 
+void KvServiceImpl::FreeSpace(SteadyTime gently_until) {
+  using Pace = storage::MvccStore::Pace;
+  const std::shared_ptr<storage::MvccStore> store = machine_->store();
+  const auto pace = [&] {
+    return SteadyNow() < gently_until && !flushes_.closed() ? Pace::kGently : Pace::kAtOnce;
+  };
+  while (store->FreeSpace(pace())) {
+  }
+}
+
 void KvServiceImpl::FlushLoop() {
   for (;;) {
     const std::vector<ServerUnaryReactor*> waiting = flushes_.DrainAll();
     if (waiting.empty()) return;  // closed
+    const SteadyTime begin = SteadyNow();
     const absl::Status status = machine_->Flush().status();
     if (!status.ok() && options_.on_fatal) options_.on_fatal(status);
+    if (status.ok()) FreeSpace(begin + ToSteady(kFreeingGentlyMax));
     for (ServerUnaryReactor* reactor : waiting) reactor->Finish(ToGrpc(status));
   }
 }

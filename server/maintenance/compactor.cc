@@ -109,7 +109,12 @@ class Compactor::Impl {
         schedule_(options.policy, Now()),
         ticker_(std::min(absl::Seconds(1), schedule_.sample_interval()), [this] { Tick(); }) {}
 
-  void Stop() { ticker_.Stop(); }
+  ~Impl() { Stop(); }
+
+  void Stop() {
+    stopping_ = true;
+    ticker_.Stop();
+  }
 
  private:
   // A follower whose data is older may not know of a rollback that has begun.
@@ -136,7 +141,7 @@ class Compactor::Impl {
       schedule_.OnDone(Now(), done);
       answer_ = nullptr;
     }
-    FreeSegments();
+    FreeSpace();
     const std::optional<int64_t> target = Look();
     if (!target.has_value()) return;
     target_ = *target;
@@ -150,12 +155,16 @@ class Compactor::Impl {
     });
   }
 
-  // Store S6: only a flush lets them go, and the next one may be further away than the quota.
-  void FreeSegments() {
-    const int64_t compacted = machine_->applied_state().compact_revision;
-    if (!machine_->has_segments() || std::exchange(freed_, compacted) == compacted) return;
-    // A failure is final: the next commit meets it, and stops the member.
-    machine_->Flush().IgnoreError();
+  void FreeSpace() {
+    const std::shared_ptr<storage::MvccStore> store = machine_->store();
+    const int64_t compacted = store->applied().compact_revision;
+    // Store S6: only a flush lets segments go, and the next one may be further away than the quota.
+    if (store->has_segments() && std::exchange(flushed_, compacted) != compacted) {
+      const absl::Status status = store->Flush().status();
+      if (!status.ok() && options_.on_fatal) return options_.on_fatal(status);
+    }
+    while (!stopping_ && store->FreeSpace(storage::MvccStore::Pace::kGently)) {
+    }
   }
 
   std::optional<int64_t> Look() {
@@ -208,10 +217,11 @@ class Compactor::Impl {
   KvStateMachine* const machine_;
   RequestPipeline* const pipeline_;
   HistoryFigures* const figures_;
+  std::atomic<bool> stopping_ = false;
   // The ticker's thread.
   CompactionSchedule schedule_;
   int64_t target_ = 0;
-  int64_t freed_ = 0;  // the compact revision that the last flush of ours had
+  int64_t flushed_ = 0;  // the compact revision that the last flush of ours had
   std::shared_ptr<Answer> answer_;
   base::Ticker ticker_;  // last: it uses everything above
 };

@@ -11,7 +11,7 @@
 // None passes what an unfinished rollback still has to read.
 // The leader proposes, and a follower that has less room for history than there is of it. All
 // sample, so that a new leader knows what the old one did. Compaction is one entry in the log, and
-// nobody waits for it. Every member flushes behind one, so that its segments go.
+// nobody waits for it. Every member flushes behind one, and frees the space.
 #pragma once
 
 #include <atomic>
@@ -104,6 +104,7 @@ class Compactor {
     uint64_t history_bytes = 0;  // counts with the default policy alone
     std::string data_dir;
     SpaceLimits space;
+    std::function<void(const absl::Status&)> on_fatal = nullptr;  // a flush has failed
   };
   // What is pointed at outlives this.
   Compactor(const Options& options, raft::RaftNode* node, KvStateMachine* machine,

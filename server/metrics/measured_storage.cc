@@ -34,7 +34,7 @@ class Log : public storage::LogStore {
     return log_->Append(batches);
   }
   absl::Status Compact(const storage::LogMark& mark) override { return log_->Compact(mark); }
-  absl::Status FreeSpace() override { return log_->FreeSpace(); }
+  absl::StatusOr<bool> FreeSpace() override { return log_->FreeSpace(); }
   absl::StatusOr<std::vector<storage::EntryRef>> Read(Index first, Index last,
                                                       size_t max_bytes) const override {
     return log_->Read(first, last, max_bytes);

@@ -1,2 +1,3 @@
+add_subdirectory(disk)
 add_subdirectory(log)
 add_subdirectory(mvcc)

@@ -47,7 +47,7 @@ class ToldLog : public storage::MemoryLog {
     effects_->push_back("compact to " + std::to_string(mark.index.value));
     return MemoryLog::Compact(mark);
   }
-  absl::Status FreeSpace() override {
+  absl::StatusOr<bool> FreeSpace() override {
     effects_->push_back("free space");
     return MemoryLog::FreeSpace();
   }

@@ -227,7 +227,7 @@ void ExpectSameLeases(const storage::MvccStore& store, const testing::Model& mod
 void RunSeed(uint64_t seed, int commands) {
   SCOPED_TRACE(fmt::format("HOLDFAST_SEED={}", seed));
   testing::TempDir dir;
-  const auto store = testing::OpenStore(dir / "db");
+  const auto store = testing::OpenTinyStore(dir / "db");
   const auto silent_store = testing::OpenStore(dir / "silent");
   const auto writer = store->NewWriter();
   const auto silent_writer = silent_store->NewWriter();
@@ -237,6 +237,8 @@ void RunSeed(uint64_t seed, int commands) {
   Index index;
   int refused = 0, transactions = 0;
   for (int i = 0; i < commands; ++i) {
+    // The silent one keeps format 2.
+    if (i == commands / 8) writer->UseSegments();
     const Command command = generator.Next(model);
     if (command.has_txn() && !CheckTxn(command.txn(), TxnLimits()).ok()) continue;
     transactions += command.has_txn() ? 1 : 0;

@@ -75,4 +75,12 @@ inline std::unique_ptr<storage::MvccStore> OpenStore(const std::string& dir) {
   return *std::move(store);
 }
 
+// For one that gets segments: a few commands fill one of them, and a layer.
+inline std::unique_ptr<storage::MvccStore> OpenTinyStore(const std::string& dir) {
+  return storage::MvccStore::Open({.dir = dir,
+                                   .layer_bytes = 4 << 10,
+                                   .segments = {.segment_bytes_min = 4 << 10, .block_bytes = 256}})
+      .value();
+}
+
 }  // namespace holdfast::server::testing

@@ -53,7 +53,7 @@ class Store {
     writer_.reset();
     CHECK_OK(store_->Flush().status());
     store_.reset();
-    store_ = testing::OpenStore(dir_ / "db");
+    store_ = open_(dir_ / "db");
     writer_ = store_->NewWriter();
   }
   std::map<std::string, std::string> Metas(std::string_view prefix = "session/") const {
@@ -79,7 +79,8 @@ class Store {
   AlarmSet alarms_;
   std::vector<CheckResult> checks_;
   testing::TempDir dir_;
-  std::unique_ptr<storage::MvccStore> store_ = testing::OpenStore(dir_ / "db");
+  decltype(&testing::OpenStore) open_ = testing::OpenStore;
+  std::unique_ptr<storage::MvccStore> store_ = open_(dir_ / "db");
   std::unique_ptr<storage::MvccStore::Writer> writer_ = store_->NewWriter();
   Index index_;
 };
@@ -486,11 +487,21 @@ TEST(SessionRecords, ComeBackAsTheyWere) {
 // answers.
 class World {
  public:
-  explicit World(uint64_t seed) : rng_(seed) { follower_.want_answer_ = false; }
+  explicit World(uint64_t seed) : rng_(seed) {
+    follower_.want_answer_ = false;
+    // The follower keeps format 2, and commits nothing: each layout stands beside the other.
+    leader_.open_ = testing::OpenTinyStore;
+    leader_.writer_->UseSegments();
+    leader_.Restart();
+  }
 
   void Run() {
     for (int i = 0; i < kWriters; ++i) Reopen(&writers_.emplace_back());
-    for (int step = 0; step < 1500; ++step) Step();
+    for (int step = 1; step <= 1500; ++step) {
+      Step();
+      if (step % 7 == 0) leader_.Commit();
+      if (step % 600 == 0) leader_.Restart();
+    }
     // Everything that is out comes, and everything that can still be asked for is.
     while (!network_.empty()) DeliverOne();
     for (Writer& writer : writers_) {

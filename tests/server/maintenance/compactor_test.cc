@@ -4,6 +4,8 @@
 
 #include <gtest/gtest.h>
 
+#include <atomic>
+#include <filesystem>
 #include <memory>
 #include <optional>
 #include <string>
@@ -46,13 +48,32 @@ class CompactorTest : public ::testing::Test, protected testing::TestMember {
     command.mutable_put()->set_value(value);
     node_->ApplyForeign(command.SerializeAsString());
   }
+  void WriteSegments() {
+    command::v1::Command command;
+    command.mutable_use_segments();
+    node_->ApplyForeign(command.SerializeAsString());
+    base::Rng rng(1);
+    std::string value(100'000, '\0');
+    for (int i = 0; i < 100; ++i) {
+      for (char& c : value) c = static_cast<char>(rng.Next());
+      Put("k", value);
+    }
+  }
+  void CompactAll() {
+    command::v1::Command command;
+    command.mutable_compaction()->set_revision(machine_->applied_state().revision);
+    node_->ApplyForeign(command.SerializeAsString());
+  }
+  uint64_t bytes() const { return machine_->store()->current_bytes(); }
   void Start(const CompactionPolicy& policy, uint64_t history_bytes, int64_t quota_bytes = 0) {
     // No disk is known, so that of the test's machine does not count.
-    compactor_.emplace(Compactor::Options{.policy = policy,
-                                          .history_bytes = history_bytes,
-                                          .data_dir = "",
-                                          .space = {.quota_bytes = quota_bytes}},
-                       node_.get(), machine_.get(), pipeline_.get(), &figures_);
+    compactor_.emplace(
+        Compactor::Options{.policy = policy,
+                           .history_bytes = history_bytes,
+                           .data_dir = "",
+                           .space = {.quota_bytes = quota_bytes},
+                           .on_fatal = [this](const absl::Status&) { stopped_ = true; }},
+        node_.get(), machine_.get(), pipeline_.get(), &figures_);
   }
   int64_t compacted() const { return machine_->applied_state().compact_revision; }
   // The horizon follows the first compaction that was due.
@@ -72,6 +93,7 @@ class CompactorTest : public ::testing::Test, protected testing::TestMember {
     node_->set_claim(claim);
   }
 
+  std::atomic<bool> stopped_ = false;
   HistoryFigures figures_;
   std::optional<Compactor> compactor_;
 };
@@ -108,21 +130,31 @@ TEST_F(CompactorTest, AnExplicitRetentionCountsAsItIs) {
 }
 
 TEST_F(CompactorTest, SegmentsGoSoonAfterAnybodysCompaction) {
-  command::v1::Command command;
-  command.mutable_use_segments();
-  node_->ApplyForeign(command.SerializeAsString());
-  base::Rng rng(1);
-  std::string value(100'000, '\0');
-  for (int i = 0; i < 100; ++i) {
-    for (char& c : value) c = static_cast<char>(rng.Next());
-    Put("k", value);
-  }
+  WriteSegments();
   Start({.mode = CompactionPolicy::Mode::kOff}, 0);
-  const auto bytes = [this] { return machine_->store()->current_bytes(); };
   EXPECT_GT(bytes(), 10'000'000U);
-  command.mutable_compaction()->set_revision(machine_->applied_state().revision);
-  node_->ApplyForeign(command.SerializeAsString());
-  EXPECT_TRUE(Eventually([&] { return bytes() < 5'000'000; }));
+  CompactAll();
+  EXPECT_TRUE(Eventually([this] { return bytes() < 5'000'000; }));
+}
+
+TEST_F(CompactorTest, SegmentsThatAReaderKeptGoSoonAfterHim) {
+  WriteSegments();
+  auto view = machine_->store()->NewView();
+  CompactAll();
+  CHECK_OK(machine_->Flush().status());
+  Start({.mode = CompactionPolicy::Mode::kOff}, 0);
+  ASSERT_TRUE(Eventually([this] { return figures_.bytes > 0; }));  // it has looked
+  EXPECT_GT(bytes(), 10'000'000U);
+  view.reset();
+  EXPECT_TRUE(Eventually([this] { return bytes() < 5'000'000; }));
+}
+
+TEST_F(CompactorTest, AFlushThatFailsStopsTheMember) {
+  WriteSegments();
+  CompactAll();
+  std::filesystem::remove_all(dir_ / "sm");
+  Start({.mode = CompactionPolicy::Mode::kOff}, 0);
+  EXPECT_TRUE(Eventually([this] { return stopped_.load(); }));
 }
 
 TEST_F(CompactorTest, AQuotaLowersTheLimit) {

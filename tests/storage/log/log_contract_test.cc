@@ -225,7 +225,7 @@ TEST_P(LogContractTest, RandomHistoriesEqualTheModel) {
       } else if (rng.OneIn(6)) {
         Compact(RandomMark(rng, model_));
         if (rng.OneIn(2)) {
-          ASSERT_TRUE(log().FreeSpace().ok());
+          ASSERT_TRUE(FreeAllSpace(log()).ok());
         }
       } else {
         Append({RandomBatch(rng, model_, 200)});

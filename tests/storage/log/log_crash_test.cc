@@ -106,7 +106,7 @@ class CrashRun {
         next.Compact(mark);
         status = log.Compact(mark);
       } else if (rng_.OneIn(6)) {
-        status = log.FreeSpace();
+        status = FreeAllSpace(log);
         if (!status.ok()) {
           ASSERT_TRUE(fs_.fault_hit()) << status;
           return;

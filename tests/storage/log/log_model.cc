@@ -109,6 +109,12 @@ std::string Difference(const LogModel& model, const LogStore& log) {
   return EntriesDifference(model, log);
 }
 
+absl::Status FreeAllSpace(LogStore& log) {
+  absl::StatusOr<bool> more = true;
+  while (more.ok() && *more) more = log.FreeSpace();
+  return more.status();
+}
+
 LogBatch RandomBatch(base::Rng& rng, const LogModel& model, size_t payload_bytes_max) {
   LogBatch batch;
   HardState state = model.hard_state;

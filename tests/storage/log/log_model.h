@@ -27,6 +27,8 @@ struct LogModel {
 // Empty if `log` recovered and reads back exactly the model; otherwise the first difference.
 std::string Difference(const LogModel& model, const LogStore& log);
 
+absl::Status FreeAllSpace(LogStore& log);
+
 // Random valid input for a log in the state of the model.
 LogBatch RandomBatch(base::Rng& rng, const LogModel& model, size_t payload_bytes_max);
 LogMark RandomMark(base::Rng& rng, const LogModel& model);

@@ -61,7 +61,7 @@ class SegmentedLogTest : public testing::Test {
   }
   static void CompactAndFree(LogStore& log, const LogMark& mark) {
     ASSERT_TRUE(log.Compact(mark).ok());
-    ASSERT_TRUE(log.FreeSpace().ok());
+    ASSERT_TRUE(FreeAllSpace(log).ok());
   }
   LogMark MarkAt(uint64_t index) { return {Index(index), Term(1), "members"}; }
 
@@ -353,7 +353,7 @@ TEST_F(SegmentedLogTest, AResetFreesTheSegmentsBehindIt) {
   LogBatch batch;
   batch.reset = LogMark{.index = Index(1000), .term = Term(3), .membership = "m"};
   ASSERT_TRUE(log->Append({batch}).ok());
-  ASSERT_TRUE(log->FreeSpace().ok());
+  ASSERT_TRUE(FreeAllSpace(*log).ok());
   EXPECT_EQ(CountFiles(".log"), 1u);
 }
 
@@ -367,7 +367,9 @@ TEST_F(SegmentedLogTest, NoWriteWaitsForTheSegmentsThatGo) {
   ASSERT_TRUE(log->Append({OneEntry(next_, "x")}).ok());
   EXPECT_EQ(fs_.operations() - before, 4u);
   EXPECT_EQ(CountFiles(".log"), 30u);
-  ASSERT_TRUE(log->FreeSpace().ok());
+  EXPECT_TRUE(log->FreeSpace().value());
+  EXPECT_EQ(CountFiles(".log"), 29u) << "one at a time, so that a stop need not wait for all";
+  ASSERT_TRUE(FreeAllSpace(*log).ok());
   EXPECT_EQ(CountFiles(".log"), 1u);
 }
 
@@ -380,7 +382,7 @@ TEST_F(SegmentedLogTest, WhatACrashLeftBehindTheMarkIsFreedByTheNextLife) {
   fs_.KillProcess();
   log = MustOpen();
   EXPECT_EQ(log->recovered().last, Index(next_ - 1));
-  ASSERT_TRUE(log->FreeSpace().ok());
+  ASSERT_TRUE(FreeAllSpace(*log).ok());
   EXPECT_EQ(CountFiles(".log"), 1u);
 }
 
@@ -452,7 +454,7 @@ TEST_F(SegmentedLogOnDiskTest, ReadsRunBesideAppendsAndCompactions) {
   std::thread reader([&] { read_along(0); });
   std::thread skipping_reader([&] { read_along(7); });
   std::thread freeing([&] {
-    while (acknowledged < kEntries) EXPECT_TRUE(log.FreeSpace().ok());
+    while (acknowledged < kEntries) EXPECT_TRUE(FreeAllSpace(log).ok());
   });
   for (uint64_t i = 1; i <= kEntries; ++i) {
     LogBatch batch;

@@ -95,6 +95,8 @@ void ReadWhileWriting(bool segments) {
       EXPECT_GE(covered->value, before);
       EXPECT_GE(covered->value, last);
       last = covered->value;
+      while (store->FreeSpace(MvccStore::Pace::kGently)) {
+      }
       if (i % 8 != 0) continue;
       const std::string copy = dir.Sub(fmt::format("copy{}", i));
       const auto held = store->Checkpoint(copy);

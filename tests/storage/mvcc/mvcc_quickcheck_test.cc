@@ -225,6 +225,7 @@ void LiveOnce(uint64_t seed, int segments_from) {
       ASSERT_TRUE(flushed.ok());
       EXPECT_EQ(flushed->value, static_cast<uint64_t>(step));
     }
+    store->FreeSpace(MvccStore::Pace::kAtOnce);
     if (rng.OneIn(150)) {
       views.clear();
       writer.reset();

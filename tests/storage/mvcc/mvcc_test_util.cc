@@ -96,6 +96,12 @@ int64_t MustDelete(MvccStore::Writer& writer, std::string_view key, std::string_
   return *deleted;
 }
 
+void MustFlushAndFree(MvccStore& store) {
+  CHECK_OK(store.Flush().status());
+  while (store.FreeSpace(MvccStore::Pace::kGently)) {
+  }
+}
+
 void MustCommit(MvccStore::Writer& writer, uint64_t index, uint64_t term) {
   CHECK_OK(writer.Commit(Index(index), Term(term)));
 }

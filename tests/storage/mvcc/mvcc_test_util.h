@@ -50,6 +50,9 @@ int64_t MustDelete(MvccStore::Writer& writer, std::string_view key,
                    std::string_view range_end = {});
 void MustCommit(MvccStore::Writer& writer, uint64_t index, uint64_t term = 1);
 
+// Flushes, and frees all that may go.
+void MustFlushAndFree(MvccStore& store);
+
 // The whole store, or single keys as "key=value@mod" for short comparisons.
 inline RangeOptions Everything() {
   RangeOptions options;

@@ -381,7 +381,7 @@ TEST_F(MvccDisk, ACompactionThatIsNotFlushedDropsNothing) {
   EXPECT_EQ(horizon.Current(), 20);
 }
 
-TEST_F(MvccDisk, ACompactedHistorysFilesGoWithTheNextFlush) {
+TEST_F(MvccDisk, ACompactedHistorysFilesGoBehindTheNextFlush) {
   uint64_t index = 1;
   {
     auto store = MustOpen(dir_.store());
@@ -403,7 +403,7 @@ TEST_F(MvccDisk, ACompactedHistorysFilesGoWithTheNextFlush) {
   MustCommit(*writer, ++index);
   {
     const auto view = store->NewView();
-    ASSERT_TRUE(store->Flush().ok());
+    MustFlushAndFree(*store);
     EXPECT_LT(store->disk_bytes(), before / 2);
   }
   EXPECT_EQ(MustRange(*store->NewView(), Everything()).count, kKeys - 22 + 2);

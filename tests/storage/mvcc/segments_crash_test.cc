@@ -119,6 +119,8 @@ class CrashingStore {
       const absl::StatusOr<Index> flushed = store.Flush();
       if (flushed.ok()) promised_ = flushed->value;
       status = flushed.status();
+      while (store.FreeSpace(MvccStore::Pace::kGently)) {
+      }
     }
     // No failure of a write says that what lies on the disk is damaged.
     EXPECT_FALSE(DamageOf(status).has_value()) << status;

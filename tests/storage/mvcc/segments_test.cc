@@ -14,6 +14,7 @@
 #include "base/rng.h"
 #include "base/strings.h"
 #include "storage/damage.h"
+#include "storage/history_appender.h"
 #include "storage/history_codec.h"
 #include "storage/history_files.h"
 #include "storage/mvcc_codec.h"
@@ -77,7 +78,7 @@ class Segments : public ::testing::Test {
   void CompactAndFlush(int64_t revision) {
     CHECK_OK(writer_->Compact(revision));
     Commit();
-    CHECK_OK(store_->Flush().status());
+    MustFlushAndFree(*store_);
   }
   // Reads every event, and every key at the oldest revision.
   static absl::Status ReadAll(const MvccStore::View& view) {
@@ -169,10 +170,55 @@ TEST_F(Segments, ACompactionRemovesFilesOnceItIsFlushedAndNobodyReadsThem) {
   EXPECT_TRUE(ReadAll(*view).ok());
   const uint64_t before = store_->disk_bytes();
   view.reset();
-  ASSERT_TRUE(store_->Flush().ok());
+  EXPECT_TRUE(store_->FreeSpace(MvccStore::Pace::kGently));
+  EXPECT_EQ(files().size(), all - 1);
+  std::atomic<bool> stop = false;
+  ASSERT_TRUE(store_->Defragment(&stop).ok());
   EXPECT_EQ(files().size(), 1);
   EXPECT_LT(store_->disk_bytes(), before - half);
   EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
+}
+
+TEST_F(Segments, NothingGoesBeforeItsCompactionIsFlushed) {
+  WriteSegments(200);
+  CHECK_OK(writer_->Compact(201));
+  Commit();
+  EXPECT_FALSE(store_->FreeSpace(MvccStore::Pace::kAtOnce));
+}
+
+TEST_F(Segments, HoweverManyThereAreTheyKeepWithinTheirDescriptors) {
+  const auto open_segments = [] {
+    return std::ranges::count_if(stdfs::directory_iterator("/proc/self/fd"), [](const auto& fd) {
+      std::error_code closed;
+      return stdfs::read_symlink(fd, closed).string().find(".history") != std::string::npos;
+    });
+  };
+  options_.segments.segment_bytes_max = options_.segments.segment_bytes_min;
+  options_.write_buffer_bytes = size_t{64} << 20;  // no flush syncs them
+  Open();
+  writer_->UseSegments();
+  for (int i = 0; i < 30; ++i) {
+    Write(100);
+    ASSERT_TRUE(ReadAll(*store_->NewView()).ok());
+    ASSERT_LE(open_segments(), mvcc::HistoryFiles::kDescriptorsMax);
+  }
+  ASSERT_GT(files().size(), 2 * mvcc::HistoryFiles::kDescriptorsMax);
+  CompactAndFlush(writer_->revision());
+  EXPECT_LE(open_segments(), 2) << "one that is removed and open keeps its room";
+}
+
+// A scan holds one block with all its entries unpacked.
+TEST_F(Segments, ABlockEndsByWhatItsEntriesTakeUnpacked) {
+  mvcc::HistoryFiles files(PosixFileSystem(), dir_.store());
+  const MvccStore::SegmentOptions options;
+  mvcc::HistoryAppender appender(&files, options, {.first_revision = 2, .last = {}, .tail = {}});
+  const std::string record(options.block_bytes / 2, ' ');
+  for (int64_t revision = 2; revision < 23; ++revision) {
+    appender.Place({revision, 0});
+    appender.Append("k", record, {}, 0);
+  }
+  EXPECT_EQ(appender.Write().value().blocks.size(), 10);
+  EXPECT_LT(files.bytes(), options.block_bytes);
 }
 
 TEST_F(Segments, NoRevisionThatIsKeptLosesItsSegment) {

@@ -1,0 +1,99 @@
+// Store D3: what a file goes through when it is removed, and who must not notice.
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <filesystem>
+#include <fstream>
+#include <string>
+#include <vector>
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include "storage/file.h"
+#include "storage/file_shrinking.h"
+#include "tests/storage/mvcc/mvcc_test_util.h"
+
+namespace holdfast::storage {
+namespace {
+
+constexpr off_t kSynced = -1;
+// Of the test's thread: the sizes that files were cut to, and kSynced for each fsync.
+thread_local std::vector<off_t>* removal_calls = nullptr;
+
+}  // namespace
+
+// NOLINTBEGIN(readability-inconsistent-declaration-parameter-name)
+extern "C" int ftruncate(int fd, off_t size) noexcept {
+  if (removal_calls != nullptr) removal_calls->push_back(size);
+  return static_cast<int>(::syscall(SYS_ftruncate, fd, size));
+}
+
+extern "C" int fsync(int fd) {
+  if (removal_calls != nullptr) removal_calls->push_back(kSynced);
+  return static_cast<int>(::syscall(SYS_fsync, fd));
+}
+// NOLINTEND(readability-inconsistent-declaration-parameter-name)
+
+namespace {
+
+class GentleRemoval : public ::testing::Test {
+ protected:
+  static constexpr auto kStep = static_cast<off_t>(kShrinkStepBytes);
+  static constexpr off_t kSize = 2 * kStep + 1;
+
+  GentleRemoval() {
+    std::filesystem::create_directories(dir_.store());
+    std::ofstream(path_) << "x";
+    std::filesystem::resize_file(path_, kSize);
+    removal_calls = &calls_;
+  }
+  ~GentleRemoval() override { removal_calls = nullptr; }
+
+  void Remove() const {
+    EXPECT_TRUE(PosixFileSystem()->RemoveGently(path_).ok());
+    EXPECT_FALSE(std::filesystem::exists(path_));
+  }
+
+  ScratchDir dir_;
+  const std::string path_ = dir_.store() + "/file";
+  std::vector<off_t> calls_;
+};
+
+TEST_F(GentleRemoval, AFileShrinksStepByStepOnceItsNameIsGoneForGood) {
+  Remove();
+  using ::testing::ElementsAre;
+  // The second step is left out after kShrinkTimeMax.
+  EXPECT_THAT(calls_, ::testing::AnyOf(ElementsAre(kSynced, kStep + 1, 1),
+                                       ElementsAre(kSynced, kStep + 1)));
+}
+
+TEST_F(GentleRemoval, OneThatACheckpointHasLinkedStaysWhole) {
+  std::filesystem::create_hard_link(path_, dir_.Sub("link"));
+  Remove();
+  EXPECT_EQ(std::filesystem::file_size(dir_.Sub("link")), kSize);
+}
+
+TEST_F(GentleRemoval, OneThatIsBeingReadStaysWhole) {
+  std::ifstream reader(path_);
+  Remove();
+  EXPECT_EQ(reader.seekg(0, std::ios::end).tellg(), kSize);
+}
+
+TEST_F(GentleRemoval, WhatASymbolicLinkNamesStaysWhole) {
+  std::filesystem::rename(path_, dir_.Sub("elsewhere"));
+  std::filesystem::create_symlink(dir_.Sub("elsewhere"), path_);
+  Remove();
+  EXPECT_EQ(std::filesystem::file_size(dir_.Sub("elsewhere")), kSize);
+}
+
+TEST_F(GentleRemoval, ASmallOneCostsNoSyncAndAMissingOneIsNotFound) {
+  std::filesystem::resize_file(path_, kStep);
+  calls_.clear();
+  Remove();
+  EXPECT_THAT(calls_, ::testing::IsEmpty());
+  EXPECT_TRUE(absl::IsNotFound(PosixFileSystem()->RemoveGently(path_)));
+}
+
+}  // namespace
+}  // namespace holdfast::storage
