@@ -71,7 +71,7 @@ struct LoadModel {
 inline constexpr double kEntryOverheadBytes = 60;
 // What a member writes in all for a byte of keys and values: log, tables, their compactions.
 // Measured (docs/scaling.md); it grows with the number of levels of the store.
-inline constexpr double kDiskAmplification = 4.5;
+inline constexpr double kDiskAmplification = 2.6;
 // The core's own limits (raft::CoreOptions).
 inline constexpr double kWindowBytes = 32.0 * 1024 * 1024;       // unacknowledged, each peer
 inline constexpr double kUncommittedBytes = 64.0 * 1024 * 1024;  // in all

@@ -98,7 +98,7 @@ class Fitter {
   }
 
   // How many batches one operation is: of a put those of the log, of a get the rounds, which the
-  // followers' raft threads sleep between.
+  // followers sleep between. Most rounds run on the links' thread, and wake no raft thread.
   double BatchesPerOp(const StagePoint& point) const {
     if (!reads_) {
       const double batch =
@@ -106,8 +106,10 @@ class Fitter {
       return batch > 0 ? 1 / batch : 1;
     }
     const auto sleeps = [](const MemberUse& member) {
-      const auto it = member.stages.find("raft");
-      return it == member.stages.end() ? 1.0 : it->second.waits;
+      const auto raft = member.stages.find("raft");
+      const auto links = member.stages.find("grpc");
+      if (raft == member.stages.end()) return 1.0;
+      return std::max(raft->second.waits, links == member.stages.end() ? 0 : links->second.waits);
     };
     return std::min(1.0, Mean(point, Who::kFollowers, sleeps));
   }
@@ -225,7 +227,7 @@ absl::StatusOr<std::vector<StagePoint>> ReadStages(const std::vector<std::string
   return points;
 }
 
-// Of this release: two cores, three members, 256 B; docs/scaling.md tells how and when. The store's
+// Two cores, three members, 256 B; docs/scaling.md tells how they were measured. The store's folds,
 // flushes and compactions are the mean of the points in which there were any.
 ScaleParameters BuiltInParameters() {
   ScaleParameters p;
@@ -238,9 +240,9 @@ ScaleParameters BuiltInParameters() {
                  .receive = {.batch_us = 98.61, .op_us = 0.011},
                  .follower_raft = {.batch_us = 39.79, .op_us = 0.06},
                  .log = {.batch_us = 64.83, .op_us = 0.659},
-                 .apply = {.batch_us = 46.11, .op_us = 6.252},
+                 .apply = {.batch_us = 44.48, .op_us = 3.68},
                  .answer = {.batch_us = 0, .op_us = 9.565},
-                 .store = {.batch_us = 0, .op_us = 2.5}};
+                 .store = {.batch_us = 0, .op_us = 0.7}};
   p.unary_get = {.client = {.batch_us = 0, .op_us = 19.915},
                  .door = {.batch_us = 0, .op_us = 13.777},
                  .raft = {.batch_us = 19.62, .op_us = 0.808},
@@ -255,9 +257,9 @@ ScaleParameters BuiltInParameters() {
                            .receive = {.batch_us = 126.27, .op_us = 0.213},
                            .follower_raft = {.batch_us = 53.08, .op_us = 0.117},
                            .log = {.batch_us = 73.16, .op_us = 0.3},
-                           .apply = {.batch_us = 48.79, .op_us = 4.992},
+                           .apply = {.batch_us = 38.61, .op_us = 2.286},
                            .answer = {.batch_us = 13.01, .op_us = 0.15},
-                           .store = {.batch_us = 0, .op_us = 2.5}};
+                           .store = {.batch_us = 0, .op_us = 0.7}};
   p.native_get = PathCosts{.client = {.batch_us = 0, .op_us = 1.023},
                            .door = {.batch_us = 33.13, .op_us = 0.273},
                            .raft = {.batch_us = 18.4, .op_us = 0},

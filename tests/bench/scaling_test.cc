@@ -189,6 +189,18 @@ StagePoint PointWith(const std::string& workload, double batch) {
   return point;
 }
 
+TEST(FitTest, RoundsOfGetsCountWhicheverThreadRunsThem) {
+  std::vector<StagePoint> points = {PointWith("put", 1), PointWith("get", 1), PointWith("get", 50)};
+  const double expected = FitParameters(points)->unary_get.receive.batch_us;
+  for (StagePoint& point : points) {
+    for (MemberUse& member : point.members) {
+      std::swap(member.stages["raft"].waits, member.stages["grpc"].waits);
+    }
+  }
+  EXPECT_THAT(expected, DoubleNear(30, 1e-6));
+  EXPECT_EQ(FitParameters(points)->unary_get.receive.batch_us, expected);
+}
+
 TEST(FitTest, CostsComeOutOfPointsThatWereMadeOfThem) {
   std::vector<StagePoint> points;
   for (const std::string workload : {"put", "get"}) {
