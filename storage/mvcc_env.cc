@@ -11,13 +11,6 @@ namespace {
 
 bool IsTable(const std::string& path) { return path.ends_with(".sst"); }
 
-rocksdb::IOStatus ToIoStatus(const absl::Status& status) {
-  if (status.ok()) return rocksdb::IOStatus::OK();
-  const std::string why(status.message());
-  if (absl::IsResourceExhausted(status)) return rocksdb::IOStatus::NoSpace(why);
-  return rocksdb::IOStatus::IOError(why);
-}
-
 class StoreFileSystem : public rocksdb::FileSystemWrapper {
  public:
   explicit StoreFileSystem(HistoryFiles* segments)
@@ -29,7 +22,10 @@ class StoreFileSystem : public rocksdb::FileSystemWrapper {
                                     std::unique_ptr<rocksdb::FSWritableFile>* file,
                                     rocksdb::IODebugContext* debug) override {
     const absl::Status synced = IsTable(path) ? segments_->Sync() : absl::OkStatus();
-    return synced.ok() ? target()->NewWritableFile(path, options, file, debug) : ToIoStatus(synced);
+    if (synced.ok()) return target()->NewWritableFile(path, options, file, debug);
+    const std::string why(synced.message());
+    if (absl::IsResourceExhausted(synced)) return rocksdb::IOStatus::NoSpace(why);
+    return rocksdb::IOStatus::IOError(why);
   }
 
   rocksdb::IOStatus NewRandomAccessFile(const std::string& path,
