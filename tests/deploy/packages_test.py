@@ -388,26 +388,26 @@ class Packages(unittest.TestCase):
         uid, gid = user.split(":")
         environment = {name: value.replace("0.0.0.0", address(0)) for name, value in environment.items()}
         environment["HOLDFAST_LISTEN_PEER_URLS"] = f"http://{address(0)}:2380"
-        member = subprocess.Popen(machine.command("setpriv", f"--reuid={uid}", f"--regid={gid}", "--clear-groups", *command),
-                                  env=environment, stderr=subprocess.DEVNULL)
-        try:
-            self.assertEqual(machine.run("holdfastctl", "--timeout", f"{PATIENCE}s", "--endpoints", f"{address(0)}:2379",
-                                         "put", "greeting", "hello"), "OK\n")
-            # The same image is an agent, with the user that the file's head names.
-            self.point_agent_at(f"{address(0)}:2379")
-            machine.run("install", "-d", "-o", "2479", "/run/holdfast-agent")
-            agent = service_manager.Service(machine.path("/run/agent.notify"), machine.path("/root/agent.log"))
-            self.addCleanup(agent.close)
-            agent.start(machine.command("setpriv", "--reuid=2479", "--regid=2479", "--clear-groups", "holdfast-agent"),
-                        {**environment, "NOTIFY_SOCKET": "/run/agent.notify"})
-            agent.wait_for("READY")
-            there = f"unix:{machine.path('/run/holdfast-agent/agent.sock')}"
-            probe(there, "/readyz")
-            self.assertEqual((read(there, "greeting").value(), agent.stop()), ("hello", 0))
-            self.assertTrue(glob.glob(machine.path(f"{COPIES}/copies/*.good")))
-        finally:
-            member.terminate()
-            self.assertEqual(member.wait(PATIENCE), 0)
+        member = service_manager.Service(machine.path("/run/member.notify"), machine.path("/root/member.log"))
+        self.addCleanup(member.close)
+        member.start(machine.command("setpriv", f"--reuid={uid}", f"--regid={gid}", "--clear-groups", *command),
+                     {**environment, "NOTIFY_SOCKET": "/run/member.notify"})
+        member.wait_for("READY")  # holdfastctl does not wait for a port that is closed
+        self.assertEqual(machine.run("holdfastctl", "--timeout", f"{PATIENCE}s", "--endpoints", f"{address(0)}:2379",
+                                     "put", "greeting", "hello"), "OK\n")
+        # The same image is an agent, with the user that the file's head names.
+        self.point_agent_at(f"{address(0)}:2379")
+        machine.run("install", "-d", "-o", "2479", "/run/holdfast-agent")
+        agent = service_manager.Service(machine.path("/run/agent.notify"), machine.path("/root/agent.log"))
+        self.addCleanup(agent.close)
+        agent.start(machine.command("setpriv", "--reuid=2479", "--regid=2479", "--clear-groups", "holdfast-agent"),
+                    {**environment, "NOTIFY_SOCKET": "/run/agent.notify"})
+        agent.wait_for("READY")
+        there = f"unix:{machine.path('/run/holdfast-agent/agent.sock')}"
+        probe(there, "/readyz")
+        self.assertEqual((read(there, "greeting").value(), agent.stop()), ("hello", 0))
+        self.assertTrue(glob.glob(machine.path(f"{COPIES}/copies/*.good")))
+        self.assertEqual(member.stop(), 0)
 
 
 if __name__ == "__main__":
