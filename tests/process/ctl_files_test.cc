@@ -2,7 +2,10 @@
 // file.
 #include <gmock/gmock.h>
 
+#include <nlohmann/json.hpp>
+
 #include "tests/client/ctl_shell.h"
+#include "tests/eventually.h"
 #include "tests/process/process_util.h"
 
 namespace holdfast {
@@ -69,6 +72,11 @@ TEST_F(CtlFilesTest, ABackupIsRestoredFromAPipeOntoAFreshDisk) {
 }
 
 TEST_F(CtlFilesTest, AnIncrementThatNothingLeadsToIsNotPassedOverInSilence) {
+  // A new cluster gets its incarnation in its first moments, and no backup from before goes on.
+  ASSERT_TRUE(Eventually([this] {
+    const auto status = shell_->Run("ctl snapshot save - | ctl -w json snapshot status -");
+    return nlohmann::json::parse(status.out).at("incarnation") != "0";
+  }));
   Holds("ctl backup b; ctl put k w; ctl backup b; ctl put k x; ctl backup b; ctl backup verify b");
   Holds("gzip b/g00001-inc-*2-*3.hfb");
   for (const std::string command : {"backup verify b", "snapshot restore b --data-dir r"}) {
