@@ -76,7 +76,8 @@ void WriteInSession(const Parts& parts, const Call& call, internal::Method metho
        .method = method,
        .body = std::move(body),
        .deadline = std::min(call.context().TimeLeft(), kSessionWriteTimeMax),
-       .decode = decode},
+       .decode = decode,
+       .awaits_leader = !server::WantsLeader(call.context())},
       [response, ticket = std::move(ticket),
        then = std::move(then)](const internal::Call::Verdict& answer) mutable {
         if (!answer.ok()) return std::move(then)({.status = AsServerWould(answer.status())});

@@ -263,7 +263,8 @@ void Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
   request.body = spec_.encode(rung());
   // A member without a leader says so at once instead of holding the request: a write then knows
   // that it had no effect, a ladder goes on. Other reads rather wait out an election there.
-  request.require_leader = spec_.write || (rung().linearizable && !IsLast(progress_.rung));
+  request.require_leader =
+      spec_.write ? !spec_.awaits_leader : rung().linearizable && !IsLast(progress_.rung);
   if (rung().bounded()) request.max_age = std::max(rung().max_age, absl::ZeroDuration());
   if (spec_.stamp) request.stamp = spec_.stamp();
   request.why = spec_.why;

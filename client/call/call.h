@@ -87,6 +87,9 @@ struct CallSpec {
   // Of a write: that it takes effect twice, or unheard, harms nobody (the opening of a session).
   bool harmless = false;
   std::string why;  // of a write: its reason
+  // Of a write: it waits out an election at the member, which takes nothing from the retry budget.
+  // The price: at the start of an outage it may end in doubt, where it would have been refused.
+  bool awaits_leader = false;
 
   absl::AnyInvocable<std::string(const Rung&)> encode;
   // Keeps the answer for the caller and says what its header holds; false if it cannot be parsed.

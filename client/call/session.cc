@@ -162,6 +162,7 @@ void WriteSessions::OpenSession(const std::shared_ptr<Job>& job) {
   spec.what = job->request.what;  // an error is told to the writes that wait
   spec.method = Method::kSessionOpen;
   spec.write = true;
+  spec.awaits_leader = job->request.awaits_leader;
   spec.harmless = true;
   spec.rungs = {{}};
   spec.deadline = TimeTo(job->deadline);
@@ -276,6 +277,7 @@ void WriteSessions::Launch(const std::shared_ptr<Job>& job) {
   spec.method = job->request.method;
   spec.why = job->request.why;
   spec.write = true;
+  spec.awaits_leader = job->request.awaits_leader;
   spec.rungs = {{}};
   spec.deadline = TimeTo(job->deadline);
   // Nothing but the job is held, which a function has room for without an allocation. It stays as

@@ -39,6 +39,7 @@ struct WriteRequest {
   // Keeps the answer for the caller; false if it cannot be parsed.
   absl::AnyInvocable<bool(RpcReply&, AnswerHeader*)> decode;
   std::string why = {};
+  bool awaits_leader = false;  // as in CallSpec
 };
 
 // The writes of one session that are not settled. Pure. Threads: one at a time.

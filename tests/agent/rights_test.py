@@ -11,7 +11,7 @@ import time
 from agents import AgentTest, Loops, eventually, main, once, output, prefix, refusal_of
 
 import grpc
-from calls import DENIED, Refusal, Stream, base64_of, fetch, get_op, put_op, span
+from calls import DENIED, HAS_LEADER, NO_LEADER, Refusal, Stream, base64_of, fetch, get_op, put_op, span
 from manual import FUNCTIONS, SET_UP
 
 KEY, SECRET = "/config/k", "/secrets/k"
@@ -165,6 +165,22 @@ class InTheAgentsName(WithUsers):
         [record] = self.store.get("/other/once").body.kvs
         self.assertEqual((record.version, record.mod_revision), (1, revision))
         self.assertGreater(len(relay.requests("Put")), 1)
+
+    def test_a_write_waits_for_a_leader_unless_its_caller_will_not(self) -> None:
+        def as_in_an_election(call, answer) -> list:
+            if "hasleader" in call.metadata:
+                call.context.abort(grpc.StatusCode.UNAVAILABLE, NO_LEADER)
+            return [answer]
+
+        self.found_with_users()
+        relay = self.relay()
+        for method in ("Open", "Put"):
+            relay.filter(method, as_in_an_election)
+        client = self.own_client(through=relay)
+        writes = [client.begin("Put", **span(f"/other/{number}")) for number in range(40)]  # above any retry budget
+        self.assertEqual(len({answer().revision for answer in writes}), len(writes))
+        with self.refused("UNAVAILABLE", NO_LEADER):
+            client.put("/other/impatient", "1", metadata=HAS_LEADER)
 
     def test_writes_outlast_a_change_of_leader(self) -> None:
         self.found_store(3)
