@@ -41,6 +41,11 @@ class Follower:
         self.told_to_list = 0
         self._client, self._random, self._stream, self._must_list = client, random, None, True
         self._heard = []  # (kind, revision, what)
+        self._refusal = None
+
+    def __str__(self) -> str:
+        return (f"{self.folder} at {self.revision}, last refused by {self._refusal!r}, "
+                f"last heard {[one[:2] for one in self._heard[-5:]]}")
 
     def step(self) -> None:
         try:
@@ -61,6 +66,7 @@ class Follower:
         except Refusal as refusal:
             if refusal.code != "UNAVAILABLE":
                 raise
+            self._refusal = refusal
             self._hang_up()
 
     def _hang_up(self) -> None:

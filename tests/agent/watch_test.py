@@ -7,6 +7,7 @@ watch_test.py BUILD_DIR SOURCE_DIR [--rounds=N] [TEST...]     (built: holdfast-a
 """
 
 import contextlib
+import faulthandler
 import random
 import subprocess
 import sys
@@ -14,7 +15,7 @@ import time
 
 from agents import ENVIRONMENT, NO_GUARDS, AgentTest, Loops, eventually, holdfastctl, main, once, prefix
 
-from calls import HAS_LEADER, NO_LEADER, span, told
+from calls import HAS_LEADER, NO_LEADER, fetch, span, told
 from watch_model import Follower, History
 
 KEY = "/config/k"
@@ -485,7 +486,13 @@ class Model(AgentTest):
 
     def catch_up(self, following: Loops, followers: list[Follower]) -> None:
         self.settled = self.history.write({"/config/a/0": "settled", "/config/b/0": "settled"})
-        following.until(lambda: all(follower.revision >= self.settled for follower in followers))
+        try:
+            following.until(lambda: all(follower.revision >= self.settled for follower in followers))
+        except AssertionError as error:
+            error.add_note("\n".join([f"settled at {self.settled}", *map(str, followers),
+                                      fetch(self.subject.address, "/dump").text]))
+            faulthandler.dump_traceback()
+            raise
         with contextlib.closing(self.subject.client()) as client:  # watches that are passed on may be ahead of it
             once(lambda: client.local("/config/").revision >= self.settled)
 
