@@ -49,10 +49,12 @@ class ToldLog : public storage::MemoryLog {
   }
   absl::StatusOr<bool> FreeSpace() override {
     effects_->push_back("free space");
-    return MemoryLog::FreeSpace();
+    if (segments_to_free == 0) return false;
+    return --segments_to_free > 0;
   }
 
   bool fail_next = false;
+  int segments_to_free = 0;
   int appends = 0;
 
  private:
@@ -397,6 +399,12 @@ TEST_F(Driver, FreesTheSpaceOfTheLogWhereNoWriteWaitsForIt) {
     if (!effects_.empty() && effects_.back() == "free space") effects_.push_back("seen");
   }
   EXPECT_THAT(effects_, ElementsAre(::testing::StartsWith("compact to"), "free space", "seen"));
+}
+
+TEST_F(Driver, GoesOnFreeingTheLogUntilNoSegmentIsLeft) {
+  log_.segments_to_free = 30;
+  Start(MembersOf({1, 2, 3}, {}));
+  EXPECT_EQ(log_.segments_to_free, 0);
 }
 
 TEST_F(Driver, CutsTheLogOnlyUpToWhatTheDataHasFlushed) {

@@ -95,5 +95,28 @@ TEST_F(GentleRemoval, ASmallOneCostsNoSyncAndAMissingOneIsNotFound) {
   EXPECT_TRUE(absl::IsNotFound(PosixFileSystem()->RemoveGently(path_)));
 }
 
+TEST_F(GentleRemoval, TheHistorysSegmentsShrinkUnlessSomebodyWaits) {
+  const std::string folder = dir_.Sub("segmented");
+  const auto store = MustOpen(SegmentedOptions(folder));
+  const auto writer = store->NewWriter();
+  writer->UseSegments();
+  uint64_t index = 0;
+  while (index < 200) {
+    MustPut(*writer, "key", std::string(100, 'v'));
+    MustCommit(*writer, ++index);
+  }
+  ASSERT_TRUE(writer->Compact(writer->revision()).ok());
+  MustCommit(*writer, ++index);
+  ASSERT_TRUE(store->Flush().ok());
+  for (const auto& file : std::filesystem::directory_iterator(folder)) {
+    if (file.path().extension() == ".history") std::filesystem::resize_file(file, kSize);
+  }
+  calls_.clear();
+  ASSERT_TRUE(store->FreeSpace(MvccStore::Pace::kAtOnce));
+  EXPECT_THAT(calls_, ::testing::Not(::testing::Contains(kStep + 1)));
+  ASSERT_TRUE(store->FreeSpace(MvccStore::Pace::kGently));
+  EXPECT_THAT(calls_, ::testing::Contains(kStep + 1));
+}
+
 }  // namespace
 }  // namespace holdfast::storage

@@ -44,6 +44,7 @@ class FaultFileSystem : public FileSystem {
   bool fault_hit() const { return fault_hit_; }
   bool stopped() const { return stopped_; }
   uint64_t operations() const { return operations_; }
+  uint64_t gentle_removals() const { return gentle_removals_; }
   // What ReadAt gave since ForgetReads, in all and at once.
   uint64_t bytes_read() const { return bytes_read_; }
   uint64_t largest_read() const { return largest_read_; }
@@ -71,6 +72,10 @@ class FaultFileSystem : public FileSystem {
   absl::StatusOr<std::unique_ptr<File>> Open(const std::string& path, OpenMode mode) override;
   absl::Status Rename(const std::string& from, const std::string& to) override;
   absl::Status Remove(const std::string& path) override;
+  absl::Status RemoveGently(const std::string& path) override {
+    ++gentle_removals_;
+    return Remove(path);
+  }
   absl::Status SyncDir(const std::string& dir) override;
   absl::StatusOr<std::unique_ptr<FileLock>> Lock(const std::string& path) override;
 
@@ -105,6 +110,7 @@ class FaultFileSystem : public FileSystem {
   std::set<std::string> locked_;
   uint64_t generation_ = 0;  // handles of an older one are dead
   uint64_t operations_ = 0;
+  uint64_t gentle_removals_ = 0;
   uint64_t bytes_read_ = 0;
   uint64_t largest_read_ = 0;
   uint64_t fail_at_ = 0;  // 0: never

@@ -371,6 +371,7 @@ TEST_F(SegmentedLogTest, NoWriteWaitsForTheSegmentsThatGo) {
   EXPECT_EQ(CountFiles(".log"), 29u) << "one at a time, so that a stop need not wait for all";
   ASSERT_TRUE(FreeAllSpace(*log).ok());
   EXPECT_EQ(CountFiles(".log"), 1u);
+  EXPECT_EQ(fs_.gentle_removals(), 29u - CountFiles("spare-")) << "Store D3";
 }
 
 TEST_F(SegmentedLogTest, WhatACrashLeftBehindTheMarkIsFreedByTheNextLife) {

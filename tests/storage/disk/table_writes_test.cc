@@ -1,0 +1,95 @@
+// Store D2 and D3: how RocksDB's tables reach the disk, and how they leave it.
+#include <fcntl.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <atomic>
+#include <cstdio>
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include <fmt/format.h>
+#include <gtest/gtest.h>
+
+#include "base/check.h"
+#include "base/rng.h"
+#include "tests/storage/mvcc/mvcc_test_util.h"
+
+namespace holdfast::storage {
+namespace {
+
+// Of all threads, since RocksDB works on its own.
+std::atomic<int> pieces_that_waited = 0;
+std::atomic<int> tables_trashed = 0;
+
+}  // namespace
+
+// NOLINTBEGIN(readability-inconsistent-declaration-parameter-name)
+extern "C" int sync_file_range(int fd, off64_t offset, off64_t bytes, unsigned flags) {
+  if (flags == (SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE)) ++pieces_that_waited;
+  return static_cast<int>(::syscall(SYS_sync_file_range, fd, offset, bytes, flags));
+}
+
+extern "C" int rename(const char* from, const char* to) noexcept {
+  if (std::string_view(to).ends_with(".sst.trash")) ++tables_trashed;
+  return ::renameat(AT_FDCWD, from, AT_FDCWD, to);
+}
+// NOLINTEND(readability-inconsistent-declaration-parameter-name)
+
+namespace {
+
+class TableWrites : public ::testing::Test {
+ protected:
+  TableWrites() { Open(); }
+
+  void Open() {
+    writer_.reset();
+    store_.reset();
+    store_ = MustOpen(MvccStore::Options{.dir = dir_.store()});
+    writer_ = store_->NewWriter();
+    writer_->UseSegments();
+    pieces_that_waited = tables_trashed = 0;
+  }
+
+  // The same keys each time, with values that do not compress.
+  void WriteTable(int kibibytes) {
+    for (int key = 0; key < kibibytes; ++key) {
+      std::string value(1024, '\0');
+      for (char& byte : value) byte = static_cast<char>(rng_.Next());
+      MustPut(*writer_, fmt::format("k{}", key), value);
+    }
+    MustCommit(*writer_, ++index_);
+    CHECK_OK(store_->Flush().status());
+  }
+
+  ScratchDir dir_;
+  base::Rng rng_{1};
+  uint64_t index_ = 0;
+  std::unique_ptr<MvccStore> store_;
+  std::unique_ptr<MvccStore::Writer> writer_;
+};
+
+TEST_F(TableWrites, EachPieceWaitsForTheOneBefore) {
+  WriteTable(6 << 10);
+  EXPECT_GE(pieces_that_waited, 3);
+}
+
+TEST_F(TableWrites, WhatRocksDbHasMergedGoesThroughTheTrash) {
+  // RocksDB stalls the writes long before so many tables lie unmerged.
+  for (int table = 0; table < 200 && tables_trashed == 0; ++table) WriteTable(10);
+  EXPECT_GT(tables_trashed, 0);
+}
+
+TEST_F(TableWrites, ADefragmentationFreesAtOnce) {
+  WriteTable(10);
+  std::atomic<bool> stop = false;
+  // After a first one and a restart RocksDB has nothing of its own to merge.
+  ASSERT_TRUE(store_->Defragment(&stop).ok());
+  Open();
+  ASSERT_TRUE(store_->Defragment(&stop).ok());
+  EXPECT_EQ(tables_trashed, 0);
+}
+
+}  // namespace
+}  // namespace holdfast::storage
