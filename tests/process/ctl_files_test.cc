@@ -98,7 +98,9 @@ TEST_F(CtlFilesTest, TheSettingsOfANewMemberAreAFileForAShell) {
   ASSERT_TRUE(end.out.starts_with(said)) << end.out;
   const std::string id = end.out.substr(said.size(), end.out.find('\n', said.size()) - said.size());
   EXPECT_THAT(end.out, HasSubstr(id + ", unstarted"));
-  EXPECT_THAT(shell_->Read("d.env"), HasSubstr("Member " + id + " added to cluster "));
+  // As etcdctl does, it fills an id that begins with a zero up with blanks.
+  EXPECT_THAT(shell_->Read("d.env"),
+              ::testing::ContainsRegex("Member +" + id + " added to cluster "));
 }
 
 }  // namespace
