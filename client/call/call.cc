@@ -262,7 +262,7 @@ void Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
   request.method = spec_.method;
   request.body = spec_.encode(rung());
   // A member without a leader says so at once instead of holding the request: a write then knows
-  // that it had no effect, a ladder goes on. Other reads rather wait out an election there.
+  // that it had no effect, a ladder goes on. All others rather wait out an election there.
   request.require_leader =
       spec_.write ? !spec_.awaits_leader : rung().linearizable && !IsLast(progress_.rung);
   if (rung().bounded()) request.max_age = std::max(rung().max_age, absl::ZeroDuration());

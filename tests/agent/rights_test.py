@@ -182,6 +182,14 @@ class InTheAgentsName(WithUsers):
         with self.refused("UNAVAILABLE", NO_LEADER):
             client.put("/other/impatient", "1", metadata=HAS_LEADER)
 
+    def test_without_a_quorum_writes_are_refused_in_the_end(self) -> None:
+        self.found_store(3)
+        client = self.own_client()
+        client.put(KEY, "1")
+        for member in self.members[1:]:
+            member.kill()
+        eventually(lambda: refusal_of(lambda: client.put(KEY, "2")).text == NO_LEADER)
+
     def test_writes_outlast_a_change_of_leader(self) -> None:
         self.found_store(3)
         client = self.own_client()

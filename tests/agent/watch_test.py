@@ -489,9 +489,9 @@ class Model(AgentTest):
         try:
             following.until(lambda: all(follower.revision >= self.settled for follower in followers))
         except AssertionError as error:
-            error.add_note("\n".join([f"settled at {self.settled}", *map(str, followers),
-                                      fetch(self.subject.address, "/dump").text]))
             faulthandler.dump_traceback()
+            error.add_note("\n".join([f"settled at {self.settled}", *map(str, followers)]))
+            error.add_note(fetch(self.subject.address, "/dump").text)
             raise
         with contextlib.closing(self.subject.client()) as client:  # watches that are passed on may be ahead of it
             once(lambda: client.local("/config/").revision >= self.settled)
