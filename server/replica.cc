@@ -16,7 +16,7 @@
 #include "server/start/first_identity.h"
 #include "server/start/force_new_cluster.h"
 #include "storage/damage.h"
-#include "storage/segmented_log.h"
+#include "storage/log/segmented_log.h"
 
 namespace holdfast::server {
 namespace {

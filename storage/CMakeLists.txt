@@ -5,12 +5,12 @@ target_link_libraries(holdfast_damage PUBLIC holdfast_base)
 add_library(holdfast_file STATIC file.cc file_shrinking.cc)
 target_link_libraries(holdfast_file PUBLIC holdfast_base)
 add_library(holdfast_mvcc STATIC
-  history_appender.cc history_codec.cc history_files.cc history_reader.cc
-  mvcc_events.cc mvcc_folds.cc mvcc_layer.cc mvcc_sight.cc mvcc_record_cache.cc mvcc_env.cc mvcc_table_file.cc
-  mvcc_codec.cc mvcc_database.cc mvcc_import.cc mvcc_notes.cc mvcc_options.cc mvcc_range.cc mvcc_reader.cc mvcc_rewrite.cc
-  mvcc_store.cc mvcc_view.cc mvcc_writer.cc)
+  history/history_appender.cc history/history_codec.cc history/history_files.cc history/history_reader.cc
+  mvcc/mvcc_events.cc mvcc/mvcc_folds.cc mvcc/mvcc_layer.cc mvcc/mvcc_sight.cc mvcc/mvcc_record_cache.cc mvcc/mvcc_env.cc mvcc/mvcc_table_file.cc
+  mvcc/mvcc_codec.cc mvcc/mvcc_database.cc mvcc/mvcc_import.cc mvcc/mvcc_notes.cc mvcc/mvcc_options.cc mvcc/mvcc_range.cc mvcc/mvcc_reader.cc mvcc/mvcc_rewrite.cc
+  mvcc/mvcc_store.cc mvcc/mvcc_view.cc mvcc/mvcc_writer.cc)
 target_link_libraries(holdfast_mvcc
   PUBLIC holdfast_damage holdfast_file holdfast_base PRIVATE RocksDB::rocksdb-shared lz4)
-add_library(holdfast_raft_log STATIC log_index.cc log_record.cc log_recovery.cc log_scan.cc
-  log_segment.cc memory_log.cc segmented_log.cc)
+add_library(holdfast_raft_log STATIC log/log_index.cc log/log_record.cc log/log_recovery.cc log/log_scan.cc
+  log/log_segment.cc log/memory_log.cc log/segmented_log.cc)
 target_link_libraries(holdfast_raft_log PUBLIC holdfast_damage holdfast_file holdfast_base)

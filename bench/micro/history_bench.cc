@@ -21,7 +21,7 @@
 #include "absl/synchronization/mutex.h"
 #include "base/check.h"
 #include "base/rng.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::storage {
 namespace {

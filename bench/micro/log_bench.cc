@@ -24,7 +24,7 @@
 #include "base/rng.h"
 #include "base/strings.h"
 #include "storage/file.h"
-#include "storage/segmented_log.h"
+#include "storage/log/segmented_log.h"
 
 namespace holdfast::bench {
 namespace {

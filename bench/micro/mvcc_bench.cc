@@ -20,7 +20,7 @@
 
 #include "base/check.h"
 #include "base/rng.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::storage {
 namespace {

@@ -32,7 +32,7 @@
 #include "replication/raft_node.h"
 #include "server/peers/peer_port.h"
 #include "server/peers/peer_transport.h"
-#include "storage/segmented_log.h"
+#include "storage/log/segmented_log.h"
 
 namespace holdfast::bench {
 namespace {

@@ -25,7 +25,7 @@
 #include "server/apply/alarm_set.h"
 #include "server/apply/apply_listener.h"
 #include "server/apply/apply_result.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
 

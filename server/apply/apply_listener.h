@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "base/ids.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
 

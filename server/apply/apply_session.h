@@ -11,7 +11,7 @@
 #include "holdfast/command.pb.h"
 #include "server/apply/apply_command.h"
 #include "server/rights/rights.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
 

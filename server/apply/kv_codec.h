@@ -6,7 +6,7 @@
 #include "absl/status/status.h"
 #include "etcd/kv.pb.h"
 #include "etcd/rpc.pb.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
 

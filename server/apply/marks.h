@@ -19,7 +19,7 @@
 #include "absl/status/statusor.h"
 #include "holdfast/changes.pb.h"
 #include "holdfast/client.pb.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
 

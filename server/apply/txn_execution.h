@@ -14,7 +14,7 @@
 #include "absl/status/statusor.h"
 #include "etcd/rpc.pb.h"
 #include "server/apply/apply_command.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
 

@@ -11,7 +11,7 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "server/changes/search.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
 

@@ -11,7 +11,7 @@
 #include "etcd/rpc.pb.h"
 #include "holdfast/changes.pb.h"
 #include "holdfast/client.pb.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
 

@@ -10,7 +10,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "holdfast/changes.pb.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
 

@@ -14,7 +14,7 @@
 #include "absl/status/status.h"
 #include "base/prefix_end.h"
 #include "server/apply/marks.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
 

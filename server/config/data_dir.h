@@ -4,7 +4,7 @@
 //   DIR/member.json  {format, cluster_id, member_id, disk_id, name, created, bootstrap}: whose
 //                    directory this is, and the membership it began with; in format 3 also
 //                    {level, joined_at}
-//   DIR/log/         the Raft log          (storage/segmented_log)
+//   DIR/log/         the Raft log          (storage/log/segmented_log)
 //   DIR/db/          the state machine     (server/apply/state_machine)
 //   DIR/snap/        snapshots on their way in
 //   DIR/peer_disks   whom this member has met (server/peers/peer_disks)

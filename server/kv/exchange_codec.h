@@ -15,7 +15,7 @@
 
 #include "google/protobuf/arena.h"
 #include "holdfast/exchange.pb.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
 

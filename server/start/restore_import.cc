@@ -31,8 +31,8 @@
 #include "server/rights/auth_backup.h"
 #include "server/rights/auth_records.h"
 #include "server/start/backup_reader.h"
-#include "storage/mvcc_import.h"
-#include "storage/segmented_log.h"
+#include "storage/log/segmented_log.h"
+#include "storage/mvcc/mvcc_import.h"
 
 namespace holdfast::server {
 namespace {

@@ -38,7 +38,7 @@
 #include "server/config/config.h"
 #include "server/config/data_dir.h"
 #include "server/start/identity.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
 

@@ -11,7 +11,7 @@
 #include <string_view>
 
 #include "etcd/rpc.pb.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
 

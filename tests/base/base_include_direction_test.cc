@@ -186,7 +186,7 @@ TEST(IncludeDirection, TheRulesThemselves) {
   EXPECT_FALSE(Allowed("base", "holdfast/raft.pb.h"));
   EXPECT_FALSE(Allowed("storage", "replication/raft_core.h"));
   EXPECT_TRUE(Allowed("replication", "storage/log_store.h"));
-  EXPECT_FALSE(Allowed("replication", "storage/mvcc_store.h"));
+  EXPECT_FALSE(Allowed("replication", "storage/mvcc/mvcc_store.h"));
   EXPECT_FALSE(Allowed("replication", "etcd/rpc.pb.h"));
   EXPECT_FALSE(Allowed("replication", "server/server.h"));
   EXPECT_TRUE(Allowed("server", "etcd/rpc.grpc.pb.h"));
@@ -200,7 +200,7 @@ TEST(IncludeDirection, TheRulesThemselves) {
   EXPECT_FALSE(RoomAllowed("server/apply/state_machine.h", "server/request/request_pipeline.h"));
   EXPECT_TRUE(RoomAllowed("server/server.cc", "server/watch/watch_hub.h"));
   EXPECT_TRUE(RoomAllowed("client/call/call.cc", "client/endpoint.h"));
-  EXPECT_TRUE(RoomAllowed("server/kv/kv_service.cc", "storage/mvcc_store.h"));
+  EXPECT_TRUE(RoomAllowed("server/kv/kv_service.cc", "storage/mvcc/mvcc_store.h"));
   EXPECT_EQ(IncludeOf("#include \"base/ids.h\"  // why"), "base/ids.h");
   EXPECT_EQ(IncludeOf("  # include <vector>"), "vector");
   EXPECT_EQ(IncludeOf("// include \"x/y.h\""), "");

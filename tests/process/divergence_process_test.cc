@@ -9,8 +9,8 @@
 #include <fmt/format.h>
 #include <gmock/gmock.h>
 
-#include "storage/mvcc_codec.h"
-#include "storage/mvcc_database.h"
+#include "storage/mvcc/mvcc_codec.h"
+#include "storage/mvcc/mvcc_database.h"
 #include "tests/process/maint_calls.h"
 #include "tests/process/member_calls.h"
 #include "tests/process/process_util.h"

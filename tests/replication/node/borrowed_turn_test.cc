@@ -17,7 +17,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/synchronization/notification.h"
 #include "replication/raft_node.h"
-#include "storage/memory_log.h"
+#include "storage/log/memory_log.h"
 
 namespace holdfast::raft {
 namespace {

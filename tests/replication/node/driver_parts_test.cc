@@ -12,7 +12,7 @@
 #include "replication/raft_node.h"
 #include "replication/read_queue.h"
 #include "replication/workers.h"
-#include "storage/memory_log.h"
+#include "storage/log/memory_log.h"
 
 namespace holdfast::raft {
 namespace {

@@ -18,7 +18,7 @@
 #include "replication/read_queue.h"
 #include "replication/stepped_node.h"
 #include "replication/workers.h"
-#include "storage/memory_log.h"
+#include "storage/log/memory_log.h"
 
 namespace holdfast::raft {
 namespace {

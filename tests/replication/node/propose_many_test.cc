@@ -13,7 +13,7 @@
 #include "replication/proposal_queue.h"
 #include "replication/raft_node.h"
 #include "replication/stepped_node.h"
-#include "storage/memory_log.h"
+#include "storage/log/memory_log.h"
 
 namespace holdfast::raft {
 namespace {

@@ -13,7 +13,7 @@
 #include "absl/synchronization/notification.h"
 #include "base/rng.h"
 #include "base/strings.h"
-#include "storage/memory_log.h"
+#include "storage/log/memory_log.h"
 
 namespace holdfast::raft {
 namespace {

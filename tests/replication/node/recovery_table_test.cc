@@ -13,7 +13,7 @@
 
 #include "base/strings.h"
 #include "storage/damage.h"
-#include "storage/memory_log.h"
+#include "storage/log/memory_log.h"
 
 namespace holdfast::raft {
 namespace {

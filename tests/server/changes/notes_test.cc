@@ -5,7 +5,7 @@
 #include <gtest/gtest.h>
 
 #include "server/changes/moments.h"
-#include "storage/mvcc_notes.h"
+#include "storage/mvcc/mvcc_notes.h"
 #include "tests/server/changes/change_world.h"
 
 namespace holdfast::server {

@@ -13,7 +13,7 @@
 #include "base/check.h"
 #include "base/rng.h"
 #include "server/apply/apply_command.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server::testing {
 

@@ -31,8 +31,8 @@
 #include "server/start/backup_reader.h"
 #include "server/start/restore_import.h"
 #include "storage/damage.h"
-#include "storage/mvcc_import.h"
-#include "storage/segmented_log.h"
+#include "storage/log/segmented_log.h"
+#include "storage/mvcc/mvcc_import.h"
 
 namespace holdfast::server {
 namespace {

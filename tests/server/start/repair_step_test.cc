@@ -19,7 +19,7 @@
 #include "server/config/data_dir.h"
 #include "server/start/fatal.h"
 #include "server/start/force_new_cluster.h"
-#include "storage/memory_log.h"
+#include "storage/log/memory_log.h"
 #include "tests/server/peers/test_port.h"
 
 namespace holdfast::server {

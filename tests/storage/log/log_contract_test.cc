@@ -11,8 +11,8 @@
 #include <vector>
 
 #include "base/rng.h"
-#include "storage/memory_log.h"
-#include "storage/segmented_log.h"
+#include "storage/log/memory_log.h"
+#include "storage/log/segmented_log.h"
 #include "tests/storage/log/fault_file_system.h"
 #include "tests/storage/log/log_model.h"
 

@@ -1,5 +1,5 @@
 // The index against a dumb twin.
-#include "storage/log_index.h"
+#include "storage/log/log_index.h"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
 // The bytes of frames and headers.
-#include "storage/log_record.h"
+#include "storage/log/log_record.h"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
 // The recovery decision table, row by row, and every flipped bit.
-#include "storage/log_recovery.h"
+#include "storage/log/log_recovery.h"
 
 #include <fmt/format.h>
 #include <gmock/gmock.h>
@@ -19,8 +19,8 @@
 #include "base/rng.h"
 #include "base/strings.h"
 #include "storage/damage.h"
-#include "storage/log_record.h"
-#include "storage/segmented_log.h"
+#include "storage/log/log_record.h"
+#include "storage/log/segmented_log.h"
 #include "tests/storage/log/fault_file_system.h"
 #include "tests/storage/log/log_model.h"
 

@@ -1,5 +1,5 @@
 // A scan in small blocks sees what a look at the whole segment sees.
-#include "storage/log_scan.h"
+#include "storage/log/log_scan.h"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
 // What is particular to the segmented log: files, limits, failures, threads.
-#include "storage/segmented_log.h"
+#include "storage/log/segmented_log.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -15,7 +15,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "storage/damage.h"
-#include "storage/log_scan.h"
+#include "storage/log/log_scan.h"
 #include "tests/storage/log/fault_file_system.h"
 #include "tests/storage/log/log_model.h"
 

@@ -13,9 +13,9 @@
 
 #include "base/check.h"
 #include "base/rng.h"
-#include "storage/mvcc_folds.h"
-#include "storage/mvcc_view.h"
-#include "storage/mvcc_writer.h"
+#include "storage/mvcc/mvcc_folds.h"
+#include "storage/mvcc/mvcc_view.h"
+#include "storage/mvcc/mvcc_writer.h"
 #include "tests/eventually.h"
 #include "tests/storage/mvcc/gated_tables.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"

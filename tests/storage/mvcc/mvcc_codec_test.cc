@@ -1,4 +1,4 @@
-#include "storage/mvcc_codec.h"
+#include "storage/mvcc/mvcc_codec.h"
 
 #include <array>
 #include <string>

@@ -1,5 +1,5 @@
 // What a defragmentation leaves to the writes that go on beside it.
-#include "storage/mvcc_rewrite.h"
+#include "storage/mvcc/mvcc_rewrite.h"
 
 #include <gtest/gtest.h>
 #include <rocksdb/compaction_filter.h>
@@ -13,8 +13,8 @@
 #include <vector>
 
 #include "absl/synchronization/notification.h"
-#include "storage/mvcc_database.h"
-#include "storage/mvcc_options.h"
+#include "storage/mvcc/mvcc_database.h"
+#include "storage/mvcc/mvcc_options.h"
 #include "tests/eventually.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"
 

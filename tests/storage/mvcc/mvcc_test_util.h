@@ -8,7 +8,7 @@
 #include <string_view>
 #include <vector>
 
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::storage {
 

@@ -15,7 +15,7 @@
 
 #include "base/check.h"
 #include "base/rng.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"
 
 namespace holdfast::storage {

@@ -11,8 +11,8 @@
 #include <gtest/gtest.h>
 
 #include "base/check.h"
-#include "storage/mvcc_database.h"
-#include "storage/mvcc_writer.h"
+#include "storage/mvcc/mvcc_database.h"
+#include "storage/mvcc/mvcc_writer.h"
 #include "tests/storage/mvcc/gated_tables.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"
 

@@ -12,7 +12,7 @@
 
 #include "absl/status/status.h"
 #include "base/rng.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::storage {
 

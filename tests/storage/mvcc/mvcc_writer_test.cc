@@ -9,8 +9,8 @@
 
 #include "base/check.h"
 #include "base/strings.h"
-#include "storage/mvcc_codec.h"
-#include "storage/mvcc_database.h"
+#include "storage/mvcc/mvcc_codec.h"
+#include "storage/mvcc/mvcc_database.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"
 
 namespace holdfast::storage {

@@ -1,6 +1,6 @@
 // The cache of newest records: what it answers to which view, what it takes from whom, what it
 // costs; and under a writer and readers at once, that no view ever sees another time's record.
-#include "storage/mvcc_record_cache.h"
+#include "storage/mvcc/mvcc_record_cache.h"
 
 #include <atomic>
 #include <filesystem>
@@ -15,8 +15,8 @@
 
 #include "base/check.h"
 #include "base/rng.h"
-#include "storage/mvcc_codec.h"
-#include "storage/mvcc_store.h"
+#include "storage/mvcc/mvcc_codec.h"
+#include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::storage::mvcc {
 namespace {

@@ -14,11 +14,11 @@
 #include "base/rng.h"
 #include "base/strings.h"
 #include "storage/damage.h"
-#include "storage/history_appender.h"
-#include "storage/history_codec.h"
-#include "storage/history_files.h"
-#include "storage/mvcc_codec.h"
-#include "storage/mvcc_database.h"
+#include "storage/history/history_appender.h"
+#include "storage/history/history_codec.h"
+#include "storage/history/history_files.h"
+#include "storage/mvcc/mvcc_codec.h"
+#include "storage/mvcc/mvcc_database.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"
 
 namespace holdfast::storage {

@@ -1,0 +1,51 @@
+#include "storage/mvcc/mvcc_env.h"
+
+#include <string>
+
+#include <rocksdb/file_system.h>
+
+#include "storage/mvcc/mvcc_table_file.h"
+
+namespace holdfast::storage::mvcc {
+namespace {
+
+bool IsTable(const std::string& path) { return path.ends_with(".sst"); }
+
+class StoreFileSystem : public rocksdb::FileSystemWrapper {
+ public:
+  explicit StoreFileSystem(HistoryFiles* segments)
+      : FileSystemWrapper(rocksdb::FileSystem::Default()), segments_(segments) {}
+
+  const char* Name() const override { return "holdfast.StoreFileSystem"; }
+
+  rocksdb::IOStatus NewWritableFile(const std::string& path, const rocksdb::FileOptions& options,
+                                    std::unique_ptr<rocksdb::FSWritableFile>* file,
+                                    rocksdb::IODebugContext* debug) override {
+    const absl::Status synced = IsTable(path) ? segments_->Sync() : absl::OkStatus();
+    if (synced.ok()) return target()->NewWritableFile(path, options, file, debug);
+    const std::string why(synced.message());
+    if (absl::IsResourceExhausted(synced)) return rocksdb::IOStatus::NoSpace(why);
+    return rocksdb::IOStatus::IOError(why);
+  }
+
+  rocksdb::IOStatus NewRandomAccessFile(const std::string& path,
+                                        const rocksdb::FileOptions& options,
+                                        std::unique_ptr<rocksdb::FSRandomAccessFile>* file,
+                                        rocksdb::IODebugContext* debug) override {
+    *file = IsTable(path) ? OpenTableFile(path) : nullptr;
+    if (*file != nullptr) return rocksdb::IOStatus::OK();
+    // RocksDB also says why a file cannot be opened, in the form that its callers look for.
+    return target()->NewRandomAccessFile(path, options, file, debug);
+  }
+
+ private:
+  HistoryFiles* const segments_;
+};
+
+}  // namespace
+
+std::unique_ptr<rocksdb::Env> NewStoreEnv(HistoryFiles* segments) {
+  return rocksdb::NewCompositeEnv(std::make_shared<StoreFileSystem>(segments));
+}
+
+}  // namespace holdfast::storage::mvcc

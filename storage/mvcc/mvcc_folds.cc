@@ -1,0 +1,231 @@
+#include "storage/mvcc/mvcc_folds.h"
+
+#include <pthread.h>
+
+#include <utility>
+
+#include <rocksdb/write_batch.h>
+
+#include "base/check.h"
+#include "base/log.h"
+#include "base/strings.h"
+#include "storage/mvcc/mvcc_codec.h"
+
+namespace holdfast::storage::mvcc {
+namespace {
+
+// The commits (from, to] of one layer as one WriteBatch: of each key the last version, in key
+// order, which is how a memtable takes them fastest.
+class Fold {
+ public:
+  Fold(Database& database, const Layer& layer, const Committed& from, const Committed& to)
+      : database_(database), layer_(layer), from_(from), to_(to), batch_(to.bytes - from.bytes) {}
+
+  absl::Status Write() {
+    Collect(Family::kCurrent, {});
+    // The events of the compact revision itself stay: whoever was told that he is compacted goes on
+    // from there.
+    const HistoryKey kept = EncodeHistoryKey({to_.applied.compact_revision, 0});
+    Collect(Family::kHistory, AsView(kept));
+    if (from_.applied.compact_revision < to_.applied.compact_revision) {
+      // What lies before the last compaction has its own range delete: disjoint ones stay cheap.
+      const HistoryKey begin = EncodeHistoryKey({from_.applied.compact_revision, 0});
+      Note(batch_.DeleteRange(database_.history(), AsView(begin), AsView(kept)));
+    }
+    Collect(Family::kMeta, {});
+    CollectState();
+    return status_.ok() ? database_.Write(&batch_) : status_;
+  }
+
+ private:
+  void Note(const rocksdb::Status& status) {
+    if (!status.ok()) status_.Update(ToStatus(status, "cannot collect a fold"));
+  }
+
+  void Collect(Family family, std::string_view first_key) {
+    rocksdb::ColumnFamilyHandle* const handle = database_.handle(family);
+    for (const auto* node = layer_[family].FirstFrom(first_key); node != nullptr;
+         node = node->Next()) {
+      const Version* const last = node->At(to_.number);
+      if (last == nullptr || last->commit <= from_.number) continue;
+      if (last->kind != Version::Kind::kDeletion) {
+        Note(batch_.Put(handle, node->key(), last->bytes()));
+      } else if (FirstOf(last)->kind != Version::Kind::kFirstValue) {
+        Note(batch_.Delete(handle, node->key()));
+      }
+      if (family == Family::kCurrent) {
+        database_.records().Store(node->key(), last->bytes(), to_.applied.revision);
+      }
+    }
+  }
+
+  // The oldest version of its key in this fold.
+  const Version* FirstOf(const Version* version) const {
+    while (version->older != nullptr && version->older->commit > from_.number) {
+      version = version->older;
+    }
+    return version;
+  }
+
+  void CollectState() {
+    rocksdb::ColumnFamilyHandle* const meta = database_.meta();
+    Note(batch_.Put(meta, kAppliedKey, EncodeAppliedState(to_.applied)));
+    if (to_.history_end.first_revision == 0) return;
+    Note(batch_.Put(meta, kHistoryEndKey, EncodeHistoryEnd(to_.history_end)));
+    // With the first record that an older program could misread, at the latest.
+    if (from_.history_end.first_revision == 0) {
+      Note(batch_.Put(meta, kFormatKey, EncodeFormat(kSegmentsFormatVersion)));
+    }
+  }
+
+  Database& database_;
+  const Layer& layer_;
+  const Committed& from_;
+  const Committed& to_;
+  rocksdb::WriteBatch batch_;
+  absl::Status status_;
+};
+
+}  // namespace
+
+PinnedState::PinnedState(Database& database, const Committed& committed,
+                         std::shared_ptr<const Layers> layers,
+                         std::shared_ptr<const rocksdb::Snapshot> snapshot)
+    : database_(database),
+      committed_(committed),
+      layers_(std::move(layers)),
+      snapshot_(std::move(snapshot)) {
+  database_.horizon().AddView(committed_.applied.compact_revision);
+}
+
+PinnedState::~PinnedState() { database_.horizon().RemoveView(committed_.applied.compact_revision); }
+
+Folds::Folds(Database& database, const AppliedState& applied, size_t layer_bytes)
+    : database_(database),
+      layer_bytes_(layer_bytes),
+      layers_(std::make_shared<const Layers>(1, std::make_shared<Layer>())),
+      snapshot_(TakeSnapshot()) {
+  progress_.newest = {.applied = applied, .history_end = database.history_end_at_open()};
+  progress_.folded = progress_.newest;
+  thread_ = std::thread([this] { Run(); });
+}
+
+Folds::~Folds() {
+  {
+    absl::MutexLock lock(&mu_);
+    stopping_ = true;
+    changed_.SignalAll();
+  }
+  thread_.join();
+  // Only time is lost: the log is replayed.
+  if (const absl::Status status = FoldUpTo(progress().newest.number); !status.ok()) {
+    LOG_WARN("closing the store: {}", base::Message(status));
+  }
+  absl::MutexLock lock(&mu_);
+  pinned_.reset();
+  CHECK_MSG(!database_.horizon().HasViews(), "a view outlives its store");
+}
+
+std::shared_ptr<const rocksdb::Snapshot> Folds::TakeSnapshot() const {
+  rocksdb::DB* const db = database_.db();
+  return {db->GetSnapshot(), [db](const rocksdb::Snapshot* taken) { db->ReleaseSnapshot(taken); }};
+}
+
+Folds::Progress Folds::progress() const {
+  absl::MutexLock lock(&mu_);
+  return progress_;
+}
+
+std::shared_ptr<const PinnedState> Folds::Pin() const {
+  absl::MutexLock lock(&mu_);
+  if (pinned_ == nullptr) {
+    pinned_ = std::make_shared<const PinnedState>(database_, progress_.newest, layers_, snapshot_);
+  }
+  return pinned_;
+}
+
+std::shared_ptr<const Layers> Folds::layers() const {
+  absl::MutexLock lock(&mu_);
+  return layers_;
+}
+
+absl::Status Folds::Commit(const Committed& commit, std::shared_ptr<const Layers>* layers) {
+  const bool full = (*layers)->front()->bytes() >= layer_bytes_;
+  std::shared_ptr<Layer> next = full ? std::make_shared<Layer>() : nullptr;
+  // Both go outside the lock: they may be the last to hold a layer.
+  const std::shared_ptr<const Layers> layers_before = *layers;
+  std::shared_ptr<const PinnedState> pinned_before;
+  absl::MutexLock lock(&mu_);
+  while (full && sealed_.size() == kSealedMax && !failed_) changed_.Wait(&mu_);
+  if (absl::Status status = database_.failure(); !status.ok()) return status;
+  CHECK_MSG(commit.number == progress_.newest.number + 1, "two writers at a time");
+  progress_.newest = commit;
+  pinned_before = std::move(pinned_);
+  if (full) {
+    Layers more = *layers_;
+    more.insert(more.begin(), std::move(next));
+    layers_ = std::make_shared<const Layers>(std::move(more));
+    sealed_.push_back(commit);
+    changed_.SignalAll();
+  }
+  *layers = layers_;
+  return absl::OkStatus();
+}
+
+void Folds::Run() {
+  pthread_setname_np(pthread_self(), "hf-fold");
+  for (;;) {
+    CommitNumber due = 0;
+    {
+      absl::MutexLock lock(&mu_);
+      while (sealed_.empty() && !stopping_) changed_.Wait(&mu_);
+      if (stopping_) return;
+      due = sealed_.front().number;
+    }
+    // The next commit or flush tells of a failure.
+    if (!FoldUpTo(due).ok()) return;
+  }
+}
+
+absl::Status Folds::FoldUpTo(CommitNumber number) {
+  absl::MutexLock one_at_a_time(&fold_mu_);
+  absl::Status status = database_.failure();
+  while (status.ok() && progress().folded.number < number) status = FoldOldestLayer();
+  if (status.ok()) return status;
+  status = database_.Fail(status);
+  absl::MutexLock lock(&mu_);
+  failed_ = true;
+  changed_.SignalAll();
+  return status;
+}
+
+absl::Status Folds::FoldOldestLayer() {
+  std::shared_ptr<const Layers> layers;
+  Committed from;
+  Committed to;
+  {
+    absl::MutexLock lock(&mu_);
+    layers = layers_;
+    from = progress_.folded;
+    // One that is not sealed is folded as far as it is committed, and stays.
+    to = sealed_.empty() ? progress_.newest : sealed_.front();
+  }
+  if (absl::Status status = Fold(database_, *layers->back(), from, to).Write(); !status.ok()) {
+    return status;
+  }
+  // What these and `layers` hold last goes outside the lock.
+  std::shared_ptr<const rocksdb::Snapshot> snapshot = TakeSnapshot();
+  std::shared_ptr<const PinnedState> pinned_before;
+  absl::MutexLock lock(&mu_);
+  progress_.folded = to;
+  snapshot_.swap(snapshot);
+  pinned_before = std::move(pinned_);
+  if (!sealed_.empty() && sealed_.front().number == to.number) {
+    sealed_.pop_front();
+    layers_ = std::make_shared<const Layers>(layers_->begin(), layers_->end() - 1);
+    changed_.SignalAll();
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace holdfast::storage::mvcc

@@ -1,0 +1,359 @@
+#include "storage/mvcc/mvcc_reader.h"
+
+#include <algorithm>
+#include <array>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/check.h"
+#include "base/prefix_end.h"
+#include "base/strings.h"
+#include "storage/mvcc/mvcc_events.h"
+#include "storage/mvcc/mvcc_notes.h"
+#include "storage/mvcc/mvcc_table_file.h"
+
+namespace holdfast::storage::mvcc {
+namespace {
+
+absl::Status Undecodable(std::string_view what, std::string_view key) {
+  return DamagedData(
+      "", fmt::format("the {} of key \"{}\" is not in a form this program ever wrote", what,
+                      base::Printable(key)));
+}
+
+// What the writer has encoded a moment ago.
+void Take(const Version& version, FoundRecord* found) {
+  found->bytes = version.bytes();
+  CHECK(DecodeRecord(found->bytes, &found->record));
+}
+
+}  // namespace
+
+std::string UserMetaKey(std::string_view key) {
+  std::string out;
+  out.reserve(key.size() + 1);
+  out.push_back(kUserMetaPrefix);
+  out.append(key);
+  return out;
+}
+
+absl::Status RecordReader::FindMany(
+    absl::Span<const std::string_view> keys,
+    absl::FunctionRef<bool(size_t index, const FoundRecord* found)> visit) const {
+  std::vector<size_t> unknown;
+  FoundRecord found;
+  for (size_t i = 0; i < keys.size(); ++i) {
+    bool exists = false;
+    if (const Version* const newest = sight_.FindInLayers(Family::kCurrent, HashedKey(keys[i]))) {
+      Take(*newest, &found);
+      if (!visit(i, &found)) return absl::OkStatus();
+    } else if (FindCached(keys[i], &found, &exists)) {
+      if (!visit(i, exists ? &found : nullptr)) return absl::OkStatus();
+    } else {
+      unknown.push_back(i);
+    }
+  }
+  // Sorted: neighbours lie in one block, and share its index and its filter.
+  std::ranges::sort(unknown, [&keys](size_t a, size_t b) { return keys[a] < keys[b]; });
+  // Store D1: the first round only asks for what lies on the disk, so that it all comes at once.
+  if (unknown.size() > 1) {
+    const absl::Status status = FindManyInDatabase(keys, /*wait=*/false, &unknown, visit);
+    if (!status.ok()) return status;
+  }
+  return FindManyInDatabase(keys, /*wait=*/true, &unknown, visit);
+}
+
+absl::Status RecordReader::FindManyInDatabase(
+    absl::Span<const std::string_view> keys, bool wait, std::vector<size_t>* left,
+    absl::FunctionRef<bool(size_t index, const FoundRecord* found)> visit) const {
+  const std::vector<size_t> order = std::exchange(*left, {});
+  const Database& database = *sight_.database;
+  rocksdb::ReadOptions options = sight_.options();
+  // What lies behind it in a chunk is left out (Aborted), and then read one by one.
+  options.value_size_soft_limit = kManyBytesMax;
+  if (!wait) options.io_timeout = kWithoutWaiting;
+
+  const size_t chunk = std::min(order.size(), kManyKeys);
+  std::vector<rocksdb::Slice> slices(chunk);
+  std::vector<rocksdb::PinnableSlice> pins(chunk);
+  std::vector<rocksdb::Status> statuses(chunk);
+  std::vector<size_t> ends(chunk);  // in `order`, of the indexes of one key
+  FoundRecord found;
+  for (size_t at = 0; at < order.size();) {
+    const size_t begin = at;
+    size_t n = 0;
+    for (; n < chunk && at < order.size(); ++n) {
+      const std::string_view key = keys[order[at]];
+      while (at < order.size() && keys[order[at]] == key) ++at;
+      slices[n] = rocksdb::Slice(key);
+      ends[n] = at;
+      pins[n].Reset();
+    }
+    database.db()->MultiGet(options, database.current(), n, slices.data(), pins.data(),
+                            statuses.data(), /*sorted_input=*/true);
+    size_t index = begin;
+    for (size_t i = 0; i < n; ++i) {
+      const std::string_view key = slices[i].ToStringView();
+      if (!wait && statuses[i].IsTimedOut()) {
+        for (; index < ends[i]; ++index) left->push_back(order[index]);
+        continue;
+      }
+      bool exists = statuses[i].ok();
+      if (statuses[i].IsAborted()) {
+        statuses[i] =
+            database.db()->Get(sight_.options(), database.current(), slices[i], &found.pin);
+        exists = statuses[i].ok();
+        found.bytes = found.pin.ToStringView();
+      } else {
+        found.bytes = pins[i].ToStringView();
+      }
+      if (!exists && !statuses[i].IsNotFound()) return ToStatus(statuses[i], "cannot read a key");
+      if (exists && !DecodeRecord(found.bytes, &found.record)) return Undecodable("record", key);
+      database.records().Offer(key, exists ? found.bytes : std::string_view(), revision_);
+      for (; index < ends[i]; ++index) {
+        if (visit(order[index], exists ? &found : nullptr)) continue;
+        left->clear();
+        return absl::OkStatus();
+      }
+      pins[i].Reset();
+      found.pin.Reset();
+    }
+  }
+  return absl::OkStatus();
+}
+
+bool RecordReader::FindCached(std::string_view key, FoundRecord* found, bool* exists) const {
+  found->pin.Reset();
+  switch (sight_.database->records().Find(key, revision_, found->pin.GetSelf())) {
+    case RecordCache::Answer::kUnknown:
+      return false;
+    case RecordCache::Answer::kNone:
+      *exists = false;
+      return true;
+    case RecordCache::Answer::kFound:
+      break;
+  }
+  found->pin.PinSelf();
+  found->bytes = found->pin.ToStringView();
+  CHECK(DecodeRecord(found->bytes, &found->record));
+  *exists = true;
+  return true;
+}
+
+absl::StatusOr<bool> RecordReader::FindBase(std::string_view key, bool is_newest,
+                                            FoundRecord* found) const {
+  bool exists = false;
+  if (FindCached(key, found, &exists)) return exists;
+  const Database& database = *sight_.database;
+  const rocksdb::Status status =
+      database.db()->Get(sight_.options(), database.current(), rocksdb::Slice(key), &found->pin);
+  if (!status.ok() && !status.IsNotFound()) return ToStatus(status, "cannot read a key");
+  exists = status.ok();
+  found->bytes = exists ? found->pin.ToStringView() : std::string_view();
+  if (exists && !DecodeRecord(found->bytes, &found->record)) return Undecodable("record", key);
+  if (is_newest) database.records().Offer(key, found->bytes, revision_);
+  return exists;
+}
+
+absl::StatusOr<bool> RecordReader::FindNewest(const HashedKey& key, FoundRecord* found) const {
+  return FindAnyAt(key, kNewest, found);
+}
+
+// Through the layers as far as they reach: what is not committed has no history entry yet.
+absl::StatusOr<bool> RecordReader::FindAnyAt(const HashedKey& key, int64_t at,
+                                             FoundRecord* found) const {
+  bool in_layers = false;
+  for (const std::shared_ptr<Layer>& layer : *sight_.layers) {
+    const LayerTable::Node* const node = (*layer)[Family::kCurrent].Find(key);
+    if (node == nullptr) continue;
+    for (const Version* version = node->At(sight_.commit); version != nullptr;
+         version = version->older) {
+      Take(*version, found);
+      if (found->record.mod.main <= at) return true;
+      in_layers = true;
+    }
+  }
+  absl::StatusOr<bool> exists = FindBase(key.key, /*is_newest=*/!in_layers, found);
+  if (!exists.ok() || !*exists) return exists;
+  return WalkBack(at, found);
+}
+
+absl::StatusOr<bool> RecordReader::FindAt(std::string_view key, int64_t at,
+                                          FoundRecord* found) const {
+  absl::StatusOr<bool> exists = FindAnyAt(HashedKey(key), at, found);
+  if (!exists.ok()) return exists;
+  return *exists && found->record.live;
+}
+
+absl::Status RecordReader::ReadEntry(FoundRecord* found, HistoryEntry* entry) const {
+  if (found->record.position != 0) {
+    if (found->entries == nullptr) found->entries = std::make_unique<EntryReader>();
+    return found->entries->Read(sight_.database->segments(), found->record.position, entry);
+  }
+  const ModRevision mod = found->record.mod;
+  const HistoryKey key = EncodeHistoryKey(mod);
+  const auto undo = sight_.Get(Family::kHistory, AsView(key), &found->pin);
+  if (!undo.ok()) return undo.status();
+  const std::optional<std::string_view>& bytes = *undo;
+  if (!bytes.has_value()) {
+    return DamagedData("",
+                       fmt::format("the history of revision {}.{} is missing", mod.main, mod.sub));
+  }
+  return DecodeHistoryEntry(*bytes, entry) ? absl::OkStatus() : Undecodable("history", AsView(key));
+}
+
+absl::StatusOr<bool> RecordReader::WalkBack(int64_t at, FoundRecord* found) const {
+  while (found->record.mod.main > at) {
+    const ModRevision mod = found->record.mod;
+    HistoryEntry entry;
+    if (absl::Status status = ReadEntry(found, &entry); !status.ok()) return status;
+    if (entry.previous.empty()) return false;
+    found->bytes = entry.previous;
+    if (!DecodeRecord(found->bytes, &found->record)) return Undecodable("history", entry.key);
+    CHECK(found->record.mod < mod);
+  }
+  return true;
+}
+
+absl::StatusOr<std::optional<KeyValue>> RecordReader::Get(std::string_view key) const {
+  FoundRecord found;
+  const absl::StatusOr<bool> exists = FindNewest(HashedKey(key), &found);
+  if (!exists.ok()) return exists.status();
+  if (!*exists || !found.record.live) return std::optional<KeyValue>();
+  std::optional<KeyValue> kv(std::in_place);
+  FillKeyValue(key, found.record, /*with_value=*/true, &*kv);
+  return kv;
+}
+
+absl::StatusOr<std::optional<std::string>> RecordReader::GetMeta(std::string_view key) const {
+  rocksdb::PinnableSlice pin;
+  const auto bytes = sight_.Get(Family::kMeta, UserMetaKey(key), &pin);
+  if (!bytes.ok()) return bytes.status();
+  return std::optional<std::string>(*bytes);
+}
+
+absl::Status RecordReader::ScanLeaseKeys(int64_t lease, std::string_view from, std::string_view end,
+                                         const MvccStore::KeyVisitor& visit) const {
+  const std::string prefix = EncodeLeasePrefix(lease);
+  const auto visit_key = [&visit](std::string_view key, std::string_view /*value*/) {
+    return visit(key.substr(kLeasePrefixBytes));
+  };
+  return ScanMeta(prefix, prefix + std::string(from), visit_key,
+                  end.empty() ? "" : prefix + std::string(end));
+}
+
+absl::Status RecordReader::ScanMeta(std::string_view prefix, std::string_view from,
+                                    const MvccStore::MetaVisitor& visit, std::string end) const {
+  if (end.empty()) end = base::PrefixEnd(prefix);
+  FamilyCursor cursor(sight_, Family::kMeta, {}, end);
+  for (cursor.Seek(std::max(prefix, from)); cursor.Valid(); cursor.Step()) {
+    if (!visit(cursor.key(), cursor.value())) break;
+  }
+  return ToStatus(cursor.status(), "cannot read state machine records");
+}
+
+absl::Status RecordReader::ScanUserMeta(std::string_view prefix, std::string_view from,
+                                        const MvccStore::MetaVisitor& visit) const {
+  return ScanMeta(UserMetaKey(prefix), UserMetaKey(from),
+                  [&visit](std::string_view key, std::string_view value) {
+                    return visit(key.substr(sizeof(kUserMetaPrefix)), value);
+                  });
+}
+
+absl::Status RecordReader::ScanRecords(
+    std::string_view from, const std::function<bool(const KeyValueView&)>& visit) const {
+  return ScanRecordsAt(kNewest, from, visit);
+}
+
+absl::Status RecordReader::ScanRecordsAt(
+    int64_t at, std::string_view from,
+    const std::function<bool(const KeyValueView&)>& visit) const {
+  KeySpan span;
+  span.kind = KeySpan::Kind::kUnbounded;
+  span.begin = from;
+  RecordCursor cursor(*this, span, at);
+  while (cursor.Next()) {
+    if (!visit(AsKeyValueView(cursor.key(), cursor.record()))) return absl::OkStatus();
+  }
+  return cursor.status();
+}
+
+absl::Status RecordReader::ScanKeyHistory(std::string_view key, int64_t since,
+                                          MvccStore::View::EventVisitor visit) const {
+  FoundRecord found;
+  const absl::StatusOr<bool> exists = FindNewest(HashedKey(key), &found);
+  if (!exists.ok() || !*exists) return exists.status();
+  while (found.record.mod.main > since) {
+    const ModRevision mod = found.record.mod;
+    HistoryEntry entry;
+    EventView event;
+    if (absl::Status status = ReadEntry(&found, &entry); !status.ok()) return status;
+    if (!DecodeEvent(entry, &event)) return Undecodable("history", key);
+    if (!visit(event) || entry.previous.empty()) break;
+    CHECK(DecodeRecord(entry.previous, &found.record) && found.record.mod < mod);
+  }
+  return absl::OkStatus();
+}
+
+absl::Status RecordReader::ScanChanged(const KeySpan& keys, int64_t since,
+                                       MvccStore::View::ChangeVisitor visit) const {
+  if (keys.empty()) return absl::OkStatus();
+  std::string end(keys.end);
+  if (keys.kind == KeySpan::Kind::kSingle) end.assign(keys.begin).push_back('\0');
+  if (keys.kind == KeySpan::Kind::kUnbounded) end.clear();
+  FamilyCursor cursor(sight_, Family::kCurrent, {}, end);
+  for (cursor.Seek(keys.begin); cursor.Valid(); cursor.Step()) {
+    const std::string_view key = cursor.key();
+    Record record;
+    if (!DecodeRecord(cursor.value(), &record)) return Undecodable("record", key);
+    if (record.mod.main > since && !visit(key, record.mod.main)) return absl::OkStatus();
+  }
+  return ToStatus(cursor.status(), "cannot read a range");
+}
+
+absl::StatusOr<std::optional<RevisionNote>> RecordReader::FindNote(int64_t revision) const {
+  FamilyCursor cursor(sight_, Family::kMeta, {&kNotesPrefix, 1}, {});
+  cursor.SeekBack(EncodeNotesKey(revision));
+  if (!cursor.status().ok()) return ToStatus(cursor.status(), "cannot read the notes");
+  if (!cursor.Valid()) return std::optional<RevisionNote>();
+  std::optional<RevisionNote> note = DecodeNote(cursor.value(), revision);
+  if (!note.has_value()) return Undecodable("notes", cursor.key());
+  return note;
+}
+
+RecordCursor::RecordCursor(const RecordReader& reader, const KeySpan& span, int64_t at)
+    : reader_(reader), span_(span), at_(at) {
+  CHECK(span.kind != KeySpan::Kind::kSingle);
+}
+
+bool RecordCursor::Next() {
+  if (span_.empty() || !status_.ok()) return false;
+  if (keys_ == nullptr) {
+    keys_ = std::make_unique<FamilyCursor>(reader_.sight_, Family::kCurrent, "",
+                                           span_.kind == KeySpan::Kind::kBounded ? span_.end : "");
+    keys_->Seek(span_.begin);
+  } else if (keys_->Valid()) {
+    keys_->Step();
+  }
+  for (; keys_->Valid(); keys_->Step()) {
+    const absl::StatusOr<bool> exists = ReadKey();
+    if (!exists.ok()) {
+      status_ = exists.status();
+      return false;
+    }
+    if (*exists && found_.record.live) return true;
+  }
+  status_ = ToStatus(keys_->status(), "cannot read a range");
+  return false;
+}
+
+absl::StatusOr<bool> RecordCursor::ReadKey() {
+  found_.bytes = keys_->value();
+  if (!DecodeRecord(found_.bytes, &found_.record)) return Undecodable("record", key());
+  if (found_.record.mod.main <= at_) return true;
+  return keys_->in_layer() ? reader_.FindAnyAt(HashedKey(key()), at_, &found_)
+                           : reader_.WalkBack(at_, &found_);
+}
+
+}  // namespace holdfast::storage::mvcc

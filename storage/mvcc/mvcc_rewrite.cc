@@ -1,0 +1,93 @@
+#include "storage/mvcc/mvcc_rewrite.h"
+
+#include <algorithm>
+
+#include <absl/time/clock.h>
+#include <absl/time/time.h>
+
+namespace holdfast::storage::mvcc {
+namespace {
+
+constexpr absl::Duration kLookAgain = absl::Milliseconds(10);
+
+// "/dir/000012.sst" and "/000012.sst" are the same file.
+std::string NameOf(const std::string& path) { return path.substr(path.rfind('/') + 1); }
+
+}  // namespace
+
+FileRewriter::FileRewriter(rocksdb::DB* db, rocksdb::ColumnFamilyHandle* family,
+                           const std::atomic<bool>* stop)
+    : db_(db), family_(family), stop_(stop), last_level_(db->NumberLevels(family) - 1) {
+  options_.compression = rocksdb::kDisableCompressionOption;  // as the family's options say
+  options_.output_file_size_limit = db->GetOptions(family).target_file_size_base;
+}
+
+rocksdb::Status FileRewriter::Run(const rocksdb::Slice* last_key, bool last_level_too) {
+  // Files of the first level overlap: they move together.
+  const std::vector<std::string> newest = FilesOf(0, nullptr);
+  if (!newest.empty() && !*stop_) {
+    if (rocksdb::Status status = Rewrite(newest, NextLevelWithFiles()); !status.ok()) return status;
+  }
+  for (int level = 1; level < last_level_; ++level) {
+    rocksdb::Status status = RewriteEach(FilesOf(level, last_key), level + 1);
+    if (!status.ok()) return status;
+  }
+  if (!last_level_too) return rocksdb::Status::OK();
+  std::vector<std::string> others = FilesOf(last_level_, last_key);
+  std::erase_if(others, [this](const std::string& file) { return written_.contains(file); });
+  return RewriteEach(others, last_level_);
+}
+
+std::vector<std::string> FileRewriter::FilesOf(int level, const rocksdb::Slice* last_key) const {
+  rocksdb::ColumnFamilyMetaData family;
+  db_->GetColumnFamilyMetaData(family_, &family);
+  std::vector<std::string> names;
+  for (const rocksdb::SstFileMetaData& file : family.levels[static_cast<size_t>(level)].files) {
+    if (last_key == nullptr || rocksdb::Slice(file.smallestkey).compare(*last_key) <= 0) {
+      names.push_back(NameOf(file.name));
+    }
+  }
+  return names;
+}
+
+int FileRewriter::NextLevelWithFiles() const {
+  int level = 1;
+  while (level < last_level_ && FilesOf(level, nullptr).empty()) ++level;
+  return level;
+}
+
+rocksdb::Status FileRewriter::RewriteEach(const std::vector<std::string>& files, int to_level) {
+  for (const std::string& file : files) {
+    if (*stop_) break;
+    if (rocksdb::Status status = Rewrite({file}, to_level); !status.ok()) return status;
+  }
+  return rocksdb::Status::OK();
+}
+
+rocksdb::Status FileRewriter::Rewrite(const std::vector<std::string>& files, int to_level) {
+  std::vector<std::string> made;
+  const rocksdb::Status status =
+      db_->CompactFiles(options_, family_, files, to_level, /*output_path_id=*/-1, &made);
+  for (const std::string& file : made) written_.insert(NameOf(file));
+  // A file is in another compaction, or was: it is gone then.
+  const bool taken = status.IsAborted() || status.IsInvalidArgument();
+  if (!taken) return status;
+  AwaitOtherCompactions(files);
+  return rocksdb::Status::OK();
+}
+
+void FileRewriter::AwaitOtherCompactions(const std::vector<std::string>& files) const {
+  const auto is_at_work = [&files](const rocksdb::SstFileMetaData& file) {
+    return file.being_compacted && std::ranges::count(files, NameOf(file.name)) > 0;
+  };
+  const auto any_at_work = [this, &is_at_work] {
+    rocksdb::ColumnFamilyMetaData family;
+    db_->GetColumnFamilyMetaData(family_, &family);
+    return std::ranges::any_of(family.levels, [&is_at_work](const rocksdb::LevelMetaData& level) {
+      return std::ranges::any_of(level.files, is_at_work);
+    });
+  };
+  while (!*stop_ && any_at_work()) absl::SleepFor(kLookAgain);
+}
+
+}  // namespace holdfast::storage::mvcc

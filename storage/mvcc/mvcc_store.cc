@@ -1,0 +1,138 @@
+#include "storage/mvcc/mvcc_store.h"
+
+#include <algorithm>
+#include <atomic>
+#include <utility>
+
+#include "storage/mvcc/mvcc_database.h"
+#include "storage/mvcc/mvcc_events.h"
+#include "storage/mvcc/mvcc_folds.h"
+#include "storage/mvcc/mvcc_view.h"
+#include "storage/mvcc/mvcc_writer.h"
+
+namespace holdfast::storage {
+
+absl::Status MvccStore::View::GetMany(
+    absl::Span<const std::string_view> keys,
+    absl::FunctionRef<bool(size_t index, const KeyValueView* kv)> visit) const {
+  for (size_t i = 0; i < keys.size(); ++i) {
+    const auto found = Get(keys[i]);
+    if (!found.ok()) return found.status();
+    if (!found->has_value()) {
+      if (!visit(i, nullptr)) break;
+      continue;
+    }
+    const KeyValue& kv = **found;
+    const KeyValueView view = {kv.key,          kv.value,   kv.create_revision,
+                               kv.mod_revision, kv.version, kv.lease};
+    if (!visit(i, &view)) break;
+  }
+  return absl::OkStatus();
+}
+
+namespace {
+
+class RocksMvccStore : public MvccStore {
+ public:
+  RocksMvccStore(std::unique_ptr<mvcc::Database> database, const AppliedState& applied,
+                 size_t layer_bytes)
+      : database_(std::move(database)), folds_(*database_, applied, layer_bytes) {}
+
+  AppliedState applied() const override { return folds_.progress().newest.applied; }
+
+  bool has_segments() const override {
+    return folds_.progress().newest.history_end.first_revision != 0;
+  }
+
+  std::unique_ptr<View> NewView() const override {
+    return std::make_unique<mvcc::RocksView>(folds_.Pin());
+  }
+
+  std::unique_ptr<Writer> NewWriter() override {
+    return std::make_unique<mvcc::RocksWriter>(*database_, folds_);
+  }
+
+  absl::StatusOr<Index> Flush() override {
+    const mvcc::Committed covered = folds_.progress().newest;
+    if (absl::Status status = folds_.FoldUpTo(covered.number); !status.ok()) return status;
+    if (absl::Status status = database_->Flush(); !status.ok()) return database_->Fail(status);
+    database_->horizon().RaiseFlushed(covered.applied.compact_revision);
+    return covered.applied.index;
+  }
+
+  bool FreeSpace(Pace pace) override {
+    database_->ReclaimHistory();
+    return database_->segments().DropOldest(database_->horizon().Current(), pace == Pace::kGently);
+  }
+
+  absl::StatusOr<AppliedState> Checkpoint(const std::string& dir) override {
+    // Held to the end: it keeps the segments that the copy needs.
+    const std::shared_ptr<const mvcc::PinnedState> pinned = folds_.Pin();
+    absl::Status status = folds_.FoldUpTo(pinned->committed().number);
+    AppliedState copied;
+    if (status.ok()) status = database_->Checkpoint(dir, &copied);
+    if (!status.ok()) return status;
+    return copied;
+  }
+
+  absl::Status Defragment(std::atomic<bool>* stop) override {
+    if (absl::Status status = Flush().status(); !status.ok()) return status;
+    while (FreeSpace(Pace::kAtOnce)) {
+    }
+    const absl::Status status = database_->RewriteFiles(stop);
+    return status.ok() ? status : database_->Fail(status);
+  }
+
+  uint64_t disk_bytes() const override {
+    return database_->SumProperty(rocksdb::DB::Properties::kTotalSstFilesSize) +
+           database_->SumProperty(rocksdb::DB::Properties::kSizeAllMemTables) + UnfoldedBytes() +
+           database_->segments().bytes();
+  }
+
+  uint64_t current_bytes() const override {
+    return database_->SumProperty(rocksdb::DB::Properties::kLiveSstFilesSize) +
+           database_->SumProperty(rocksdb::DB::Properties::kCurSizeAllMemTables) + UnfoldedBytes() +
+           database_->segments().bytes();
+  }
+
+  uint64_t in_use_bytes() const override {
+    return database_->SumProperty(rocksdb::DB::Properties::kEstimateLiveDataSize) +
+           database_->SumProperty(rocksdb::DB::Properties::kCurSizeActiveMemTable) +
+           UnfoldedBytes() + mvcc::SegmentBytes(*folds_.Pin(), 0);
+  }
+
+  uint64_t history_bytes(int64_t from_revision) const override {
+    return database_->HistoryBytes(from_revision) + UnfoldedHistoryBytes(from_revision) +
+           mvcc::SegmentBytes(*folds_.Pin(), from_revision);
+  }
+
+ private:
+  uint64_t UnfoldedBytes() const {
+    const auto [newest, folded] = folds_.progress();
+    return newest.bytes - folded.bytes;
+  }
+
+  // As if all those revisions were of one size.
+  uint64_t UnfoldedHistoryBytes(int64_t from_revision) const {
+    const auto [newest, folded] = folds_.progress();
+    const int64_t all = newest.applied.revision - folded.applied.revision;
+    if (all == 0 || from_revision > newest.applied.revision) return 0;
+    const int64_t asked = std::min(all, newest.applied.revision + 1 - from_revision);
+    return (newest.history_bytes - folded.history_bytes) * asked / all;
+  }
+
+  const std::unique_ptr<mvcc::Database> database_;
+  mvcc::Folds folds_;
+};
+
+}  // namespace
+
+absl::StatusOr<std::unique_ptr<MvccStore>> MvccStore::Open(const Options& options) {
+  AppliedState applied;
+  absl::StatusOr<std::unique_ptr<mvcc::Database>> database =
+      mvcc::Database::Open(options, &applied);
+  if (!database.ok()) return database.status();
+  return std::make_unique<RocksMvccStore>(*std::move(database), applied, options.layer_bytes);
+}
+
+}  // namespace holdfast::storage
