@@ -1,54 +1,54 @@
 # holdfastctl: everything but main() is a library, so that the tests can call it.
 add_library(holdfast_ctl STATIC
-  admin.cc
-  auth_commands.cc
-  auth_recover.cc
-  backup_directory.cc
-  backup_file.cc
-  backup_users.cc
-  cache_command.cc
-  clients_command.cc
+  remote/admin.cc
+  auth/auth_commands.cc
+  auth/auth_recover.cc
+  backup/backup_directory.cc
+  backup/backup_file.cc
+  backup/backup_users.cc
+  clients/cache_command.cc
+  clients/clients_command.cc
   command_line.cc
   commands.cc
-  login.cc
-  member_admin.cc
-  member_commands.cc
-  migrate.cc
-  ordered_writer.cc
+  remote/login.cc
+  members/member_admin.cc
+  members/member_commands.cc
+  migrate/migrate.cc
+  migrate/ordered_writer.cc
   output.cc
   passwords.cc
-  remote.cc
-  snapshot_commands.cc
-  snapshot_restore.cc
-  snapshot_stream.cc
-  txn_script.cc
-  watch_command.cc
+  remote/remote.cc
+  backup/snapshot_commands.cc
+  backup/snapshot_restore.cc
+  backup/snapshot_stream.cc
+  keys/txn_script.cc
+  keys/watch_command.cc
   # history, diff, rollback, undo, accept
-  changes_command.cc
-  changes_json.cc
-  changes_options.cc
-  changes_remote.cc
-  changes_text.cc
-  last_words.cc
-  line_diff.cc
-  moment.cc
+  changes/changes_command.cc
+  changes/changes_json.cc
+  changes/changes_options.cc
+  changes/changes_remote.cc
+  changes/changes_text.cc
+  changes/last_words.cc
+  changes/line_diff.cc
+  changes/moment.cc
   shell_line.cc
-  take_back.cc
+  changes/take_back.cc
   # migrate --users
-  bolt_file.cc
-  etcd_snapshot.cc
-  etcd_users.cc
-  holdfast_users.cc
-  migrate_users.cc
-  user_plan.cc
-  user_set.cc
-  accounts_command.cc
-  accounts_desk.cc
-  accounts_import.cc
-  accounts_options.cc
-  accounts_signers.cc
-  accounts_survey.cc
-  accounts_users.cc)
+  migrate/bolt_file.cc
+  migrate/etcd_snapshot.cc
+  migrate/etcd_users.cc
+  migrate/holdfast_users.cc
+  migrate/migrate_users.cc
+  migrate/user_plan.cc
+  migrate/user_set.cc
+  accounts/accounts_command.cc
+  accounts/accounts_desk.cc
+  accounts/accounts_import.cc
+  accounts/accounts_options.cc
+  accounts/accounts_signers.cc
+  accounts/accounts_survey.cc
+  accounts/accounts_users.cc)
 target_compile_definitions(holdfast_ctl PRIVATE HOLDFAST_VERSION="${PROJECT_VERSION}")
 target_include_directories(holdfast_ctl PUBLIC ${PROJECT_SOURCE_DIR})
 target_include_directories(holdfast_ctl SYSTEM PUBLIC

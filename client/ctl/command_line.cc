@@ -9,7 +9,7 @@
 
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/ctl/changes_options.h"
+#include "client/ctl/changes/changes_options.h"
 #include "client/ctl/shell_line.h"
 
 namespace holdfast::ctl {

@@ -9,17 +9,17 @@
 
 #include <CLI/CLI.hpp>
 
-#include "client/ctl/accounts_command.h"
-#include "client/ctl/auth_commands.h"
-#include "client/ctl/auth_recover.h"
-#include "client/ctl/backup_directory.h"
-#include "client/ctl/cache_command.h"
-#include "client/ctl/changes_command.h"
+#include "client/ctl/accounts/accounts_command.h"
+#include "client/ctl/auth/auth_commands.h"
+#include "client/ctl/auth/auth_recover.h"
+#include "client/ctl/backup/backup_directory.h"
+#include "client/ctl/backup/snapshot_commands.h"
+#include "client/ctl/changes/changes_command.h"
+#include "client/ctl/clients/cache_command.h"
 #include "client/ctl/commands.h"
-#include "client/ctl/migrate.h"
+#include "client/ctl/keys/watch_command.h"
+#include "client/ctl/migrate/migrate.h"
 #include "client/ctl/passwords.h"
-#include "client/ctl/snapshot_commands.h"
-#include "client/ctl/watch_command.h"
 
 namespace holdfast::ctl {
 

@@ -12,10 +12,10 @@
 #include "absl/strings/match.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/ctl/admin.h"
-#include "client/ctl/changes_text.h"
+#include "client/ctl/changes/changes_text.h"
+#include "client/ctl/keys/txn_script.h"
 #include "client/ctl/output.h"
-#include "client/ctl/txn_script.h"
+#include "client/ctl/remote/admin.h"
 
 namespace holdfast::ctl {
 

@@ -9,7 +9,7 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "client/call/wire.h"
-#include "client/ctl/changes_json.h"
+#include "client/ctl/changes/changes_json.h"
 #include "client/ctl/json_fields.h"
 #include "client/entry_json.h"
 

@@ -8,9 +8,9 @@
 
 #include <nlohmann/json_fwd.hpp>
 
-#include "client/ctl/admin.h"
 #include "client/ctl/exit_code.h"
-#include "client/ctl/member_admin.h"
+#include "client/ctl/members/member_admin.h"
+#include "client/ctl/remote/admin.h"
 #include "holdfast/client.h"
 
 namespace holdfast::ctl {

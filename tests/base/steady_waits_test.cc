@@ -28,9 +28,9 @@ constexpr std::string_view kWallTimes[] = {"absl::Now()", "gettimeofday(", "time
                                            "CLOCK_REALTIME"};
 const std::map<std::string, std::string> kDates = {
     {"base/steady_absl.cc", "turns Abseil's wall-clock deadlines into durations"},
-    {"client/ctl/auth_recover.cc", "the date of a recovery request"},
-    {"client/ctl/backup_directory.cc", "the date in a backup's head"},
-    {"client/ctl/changes_options.cc", "the time that '10m ago' means"},
+    {"client/ctl/auth/auth_recover.cc", "the date of a recovery request"},
+    {"client/ctl/backup/backup_directory.cc", "the date in a backup's head"},
+    {"client/ctl/changes/changes_options.cc", "the time that '10m ago' means"},
     {"client/tls_files.cc", "how long a certificate is valid"},
     {"client/examples/config_service.cc", "prints the time"},
     {"client/disk/surroundings.cc", "estimates an age across a reboot (Freshness 7)"},

@@ -1,5 +1,5 @@
 // bbolt files made by hand; migrate_users_test.py reads those of a real etcd.
-#include "client/ctl/bolt_file.h"
+#include "client/ctl/migrate/bolt_file.h"
 
 #include <sys/mman.h>
 #include <unistd.h>
@@ -12,7 +12,7 @@
 #include <gmock/gmock.h>
 
 #include "base/rng.h"
-#include "client/ctl/backup_file.h"
+#include "client/ctl/backup/backup_file.h"
 
 namespace holdfast::ctl {
 namespace {

@@ -1,5 +1,5 @@
 // The diff of two texts: right whatever they are, and of a bounded cost.
-#include "client/ctl/line_diff.h"
+#include "client/ctl/changes/line_diff.h"
 
 #include <algorithm>
 #include <cstdio>

@@ -1,5 +1,5 @@
 // Revisions and times as people type them.
-#include "client/ctl/moment.h"
+#include "client/ctl/changes/moment.h"
 
 #include <string>
 #include <utility>

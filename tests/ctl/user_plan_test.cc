@@ -1,4 +1,4 @@
-#include "client/ctl/user_plan.h"
+#include "client/ctl/migrate/user_plan.h"
 
 #include <gmock/gmock.h>
 

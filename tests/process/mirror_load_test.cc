@@ -12,7 +12,7 @@
 #include <grpcpp/grpcpp.h>
 
 #include "base/record_digest.h"
-#include "client/ctl/clients_command.h"
+#include "client/ctl/clients/clients_command.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/client.grpc.pb.h"
 #include "tests/process/process_util.h"

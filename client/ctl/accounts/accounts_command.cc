@@ -1,0 +1,90 @@
+#include "client/ctl/accounts/accounts_command.h"
+
+#include <map>
+
+#include "base/strings.h"
+#include "client/accounts/names.h"
+#include "client/ctl/accounts/accounts_desk.h"
+#include "client/ctl/json_fields.h"
+#include "client/ctl/passwords.h"
+#include "client/disk/last_good.h"
+
+namespace holdfast::ctl {
+namespace accounts_desk {
+namespace {
+
+constexpr int kRunsMax = 16;
+
+struct Errand {
+  Reported (*run)(Desk&);
+  bool only_reads = false;
+};
+
+Errand ErrandOf(const std::string& command) {
+  const std::map<std::string, Errand> all = {{"add", {AddUser}},
+                                             {"import", {ImportUsers}},
+                                             {"password", {SetPassword}},
+                                             {"scopes", {SetScopes}},
+                                             {"disable", {DisableUser}},
+                                             {"enable", {EnableUser}},
+                                             {"end-sessions", {EndSessions}},
+                                             {"remove", {RemoveUser}},
+                                             {"key", {AddKey}},
+                                             {"remove-key", {RemoveKey}},
+                                             {"signer", {AddSigner}},
+                                             {"remove-signer", {RemoveSigner}},
+                                             {"approve", {Approve}},
+                                             {"list", {ListAll, true}},
+                                             {"show", {ShowUser, true}},
+                                             {"jwks", {PrintJwks, true}},
+                                             {"check", {CheckAll, true}}};
+  return all.at(command);
+}
+
+// The password is hashed here, and never travels.
+absl::Status CompleteArgs(const std::string& command, AccountsArgs& args, Io io) {
+  if (args.signing_prefix.empty()) args.signing_prefix = accounts::SigningPrefixOf(args.prefix);
+  const std::string flaw = internal::FlawOfPrefixes(args.prefix, args.signing_prefix);
+  if (!flaw.empty()) return absl::InvalidArgumentError(flaw);
+  if (command != "add" && command != "password") return absl::OkStatus();
+  // `user add` takes NAME:PASSWORD; here the password would become part of a key.
+  if (args.subject.find(':') != std::string::npos) {
+    return absl::InvalidArgumentError(
+        "the name has a colon: a password is asked for, or comes by --new-user-password-file");
+  }
+  if (args.no_password || !args.hash.empty()) return absl::OkStatus();
+  const auto password = NewPasswordOf(args.subject, {.file = args.password_file}, io);
+  if (!password.ok()) return password.status();
+  const auto hash = accounts::HashPassword(password->Reveal(), args.cost);
+  args.hash = hash.value_or("");
+  return hash.status();
+}
+
+}  // namespace
+}  // namespace accounts_desk
+
+ExitCode RunAccounts(const std::string& command, const Common& common, AccountsArgs args, Io io) {
+  if (const absl::Status status = accounts_desk::CompleteArgs(command, args, io); !status.ok()) {
+    return Complain(status, io.err);
+  }
+  const auto client = OpenClient(common);
+  if (!client.ok()) return Complain(client.status(), io.err);
+  const accounts_desk::Errand errand = accounts_desk::ErrandOf(command);
+  ReadOptions read = ReadOptions::Linearizable().Deadline(common.timeout);
+  if (errand.only_reads) read.OrStale(absl::InfiniteDuration());
+  const absl::Time now = internal::Surroundings::OfThisMachine().wall().now;
+  for (int run = 1;; ++run) {
+    accounts_desk::Desk desk{**client, args, io, read, absl::ToUnixSeconds(now)};
+    const accounts_desk::Reported report = errand.run(desk);
+    if (desk.overtaken && run < accounts_desk::kRunsMax) continue;
+    if (desk.stale) io.err << "holdfastctl: no quorum has confirmed this: it may be old\n";
+    if (!report.ok()) {
+      const ExitCode code = Complain(report.status(), io.err);
+      return absl::IsNotFound(report.status()) ? kNotFound : code;
+    }
+    io.out << (common.json ? JsonLine(report->json) : report->text) << std::flush;
+    return report->code;
+  }
+}
+
+}  // namespace holdfast::ctl

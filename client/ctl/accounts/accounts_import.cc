@@ -1,0 +1,81 @@
+// holdfastctl accounts import: users from a file as `htpasswd -B` writes it.
+#include <cerrno>
+#include <fstream>
+#include <map>
+#include <system_error>
+
+#include <fmt/format.h>
+
+#include "base/user_text.h"
+#include "client/ctl/accounts/accounts_desk.h"
+
+namespace holdfast::ctl::accounts_desk {
+namespace {
+
+using RecordsByKey = std::map<std::string, std::string>;
+
+absl::Status TakeUserLine(const AccountsArgs& args, std::string_view bytes, RecordsByKey& users) {
+  const auto text = base::DecodeText(bytes);
+  if (!text.ok()) return text.status();
+  const std::string_view line = base::Trim(*text);
+  if (line.find_first_of("\r\n") != line.npos) {
+    return absl::InvalidArgumentError("lines end with CR alone: save the file with LF or CR LF");
+  }
+  if (line.empty() || line.starts_with('#')) return absl::OkStatus();
+  const size_t colon = line.find(':');
+  if (colon >= line.size() - 1) return absl::InvalidArgumentError("it is not NAME:HASH");
+  const auto [user, is_new] =
+      users.emplace(accounts::UserPath(args.prefix, base::Trim(line.substr(0, colon))),
+                    accounts::ToJson(UserOfArgs(args, base::Trim(line.substr(colon + 1)))));
+  if (!is_new) return absl::InvalidArgumentError("an earlier line has the same name");
+  return accounts::CheckRecord(args.prefix, {user->first, user->second});
+}
+
+absl::StatusOr<RecordsByKey> UsersOfFile(const AccountsArgs& args) {
+  std::ifstream file(args.subject, std::ios::binary);
+  RecordsByKey users;
+  std::string line(accounts::kRecordBytesMax, '\0');
+  int number = 1;
+  for (; file.getline(line.data(), std::ssize(line)); ++number) {
+    const size_t size = file.gcount() - (file.eof() ? 0 : 1);
+    const absl::Status status = TakeUserLine(args, {line.data(), size}, users);
+    if (!status.ok()) return About(fmt::format("line {}", number), status);
+  }
+  if (!file.is_open() || file.bad())
+    return absl::InvalidArgumentError(std::generic_category().message(errno));
+  if (!file.eof())
+    return absl::InvalidArgumentError(
+        fmt::format("line {} is too long, or lines end with CR alone", number));
+  if (users.empty()) return absl::InvalidArgumentError("it holds no user");
+  return users;
+}
+
+}  // namespace
+
+// All of the file is judged before anything is written. Who exists is left alone, so an import that
+// was interrupted can be run again.
+Reported ImportUsers(Desk& desk) {
+  auto users = UsersOfFile(desk.args);
+  if (!users.ok()) return About(base::Legible(desk.args.subject), users.status());
+  size_t existing = 0;
+  absl::Status status =
+      desk.Each(accounts::UserPath(desk.args.prefix, ""),
+                [&](const EntryView& entry) { existing += users->erase(std::string(entry.key)); });
+  for (auto next = users->begin(); status.ok() && next != users->end();) {
+    Txn txn;
+    for (; next != users->end() && txn.then_ops().size() < kWritesPerTxn; ++next) {
+      txn.If({Unchanged({next->first})}).Then({Op::Put(next->first, next->second)});
+    }
+    status = desk.Commit(txn);
+    if (!status.ok() && !desk.overtaken) {
+      desk.io.err
+          << "holdfastctl: some users may have been added; the same command adds the rest\n";
+    }
+  }
+  if (!status.ok()) return status;
+  return Report{
+      fmt::format("Users added: {}; there already, and left alone: {}\n", users->size(), existing),
+      {{"added", users->size()}, {"existing", existing}}};
+}
+
+}  // namespace holdfast::ctl::accounts_desk

@@ -1,0 +1,129 @@
+// The command line of holdfastctl accounts.
+#include <fmt/format.h>
+#include <CLI/CLI.hpp>
+
+#include "base/password.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/accounts/names.h"
+#include "client/ctl/accounts/accounts_command.h"
+
+namespace holdfast::ctl {
+namespace {
+
+constexpr absl::Duration kSpanMax = absl::Hours(100 * 365 * 24);
+
+std::string FlawIfEmpty(const std::string& text) { return text.empty() ? "it is empty" : ""; }
+
+void AddScopeList(CLI::App& command, const char* name,
+                  std::optional<std::vector<std::string>>& list, const char* help) {
+  const auto take = [name, &list](const std::string& text) {
+    list.emplace();
+    if (base::Trim(text).empty()) return;
+    for (const std::string_view scope : base::ListItems(text)) {
+      const std::string flaw = internal::FlawOfScope(scope);
+      if (!flaw.empty()) throw CLI::ValidationError(name, "each scope " + flaw);
+      // CLI11 takes the word behind `--scopes=` for its value.
+      if (scope.starts_with("--")) throw CLI::ValidationError(name, "it has no value; '' is none");
+      list->emplace_back(scope);
+    }
+  };
+  command.add_option_function<std::string>(name, take, help)->type_name("SCOPE,...");
+}
+
+CLI::App& WithScopes(CLI::App& command, AccountsArgs& args) {
+  AddScopeList(command, "--scopes", args.scopes, "What the user may do; '': nothing");
+  AddScopeList(command, "--fresh-scopes", args.fresh_scopes,
+               "What he may do only while a service's copy is young");
+  return command;
+}
+
+void AddSpan(CLI::App& command, const char* name, absl::Duration& span, absl::Duration min,
+             const char* help) {
+  const auto take = [name, &span, min](const std::string& text) {
+    if (absl::ParseDuration(base::ToAbsl(base::Trim(text)), &span) && span >= min &&
+        span <= kSpanMax)
+      return;
+    throw CLI::ValidationError(name,
+                               fmt::format("'{}' is not a duration from {} on, such as 15m or 720h",
+                                           base::Legible(text), absl::FormatDuration(min)));
+  };
+  command.add_option_function<std::string>(name, take, help)->type_name("DURATION");
+}
+
+CLI::App& WithPassword(CLI::App& command, AccountsArgs& args) {
+  CLI::Option* file =
+      command.add_option("--new-user-password-file", args.password_file,
+                         "Holds the password; without it that is asked for, or read from a pipe");
+  file->type_name("FILE")->check(FlawIfEmpty);
+  CLI::Option* hash = command.add_option("--password-hash", args.hash, "Its bcrypt hash");
+  hash->type_name("HASH")->check(FlawIfEmpty)->excludes(file);
+  command.add_flag("--no-password", args.no_password, "API keys only")->excludes(file, hash);
+  const auto take = [&args](const std::string& text) {
+    const auto cost = base::ParseWhole<int64_t>(text, base::kBcryptCostMin, base::kImportedCostMax);
+    if (!cost.ok()) throw CLI::ValidationError("--cost", std::string(cost.status().message()));
+    args.cost = static_cast<int>(*cost);
+  };
+  command.add_option_function<std::string>("--cost", take, "Of bcrypt: 4 to 16; default 10")
+      ->type_name("INT")
+      ->excludes(hash);
+  return command;
+}
+
+CLI::App& WithNote(CLI::App& command, AccountsArgs& args) {
+  command.add_option("--note", args.note, "For people")->check([](const std::string& text) {
+    return base::IsUtf8(text) ? "" : "it is not UTF-8";
+  });
+  return command;
+}
+
+}  // namespace
+
+void DeclareAccounts(CLI::App& group, AccountsArgs& args) {
+  const auto add_prefixes = [&](CLI::App& to) {
+    to.add_option("--prefix", args.prefix, "Where the records lie")->capture_default_str();
+    to.add_option("--signing-prefix", args.signing_prefix,
+                  "Where the private keys lie; default: /accounts-signing/ for /accounts/")
+        ->check(FlawIfEmpty);
+  };
+  group.require_subcommand(1);
+  add_prefixes(group);
+  const auto add = [&](const char* name, const char* subject, const char* help) -> CLI::App& {
+    CLI::App& command = *group.add_subcommand(name, help);
+    add_prefixes(command);
+    if (subject != nullptr) {
+      command.add_option(subject, args.subject, "Which one")->check(FlawIfEmpty)->required();
+    }
+    return command;
+  };
+  WithNote(WithScopes(WithPassword(add("add", "USER", "Add a user"), args), args), args);
+  WithScopes(add("import", "FILE", "Add the new users of a file of lines NAME:BCRYPT-HASH"), args);
+  WithPassword(add("password", "USER", "Change a password, which ends the user's sessions"), args);
+  WithScopes(add("scopes", "USER", "Replace a user's scopes, fresh scopes, or both"), args);
+  add("disable", "USER", "Shut a user out, with his API keys, and end his sessions");
+  add("enable", "USER", "Let password and API keys in again");
+  add("end-sessions", "USER", "End a user's sessions; password and API keys stay");
+  add("remove", "USER", "Remove a user and his API keys");
+  CLI::App& key = WithNote(add("key", "USER", "Make an API key, and print it this once"), args);
+  AddScopeList(key, "--scopes", args.scopes, "Default: the user's, without his fresh ones");
+  AddSpan(key, "--expires-in", args.expires_in, absl::Seconds(1), "Such as 720h; default: never");
+  add("remove-key", "ID", "Remove an API key, which ends the sessions that came of it");
+  CLI::App& signer = add("signer", nullptr, "Make a key that signs sessions; others retire");
+  AddSpan(signer, "--after", args.after, absl::ZeroDuration(),
+          "When it takes over, so that all services know it by then; default 5m");
+  AddSpan(signer, "--keep", args.keep, absl::ZeroDuration(),
+          "For how long after that the others' sessions hold; default 720h");
+  add("remove-signer", "ID", "Remove a signer, which ends all sessions that it signed");
+  for (const char* name : {"remove", "remove-key", "remove-signer"}) {
+    group.get_subcommand(name)->add_flag(
+        "--lost", args.lost,
+        "Also if the store has lost it: for services that hold that loss back");
+  }
+  add("list", nullptr, "Print all users, API keys and signers, without hashes");
+  add("show", "USER", "Print a user and his API keys, without hashes");
+  add("jwks", nullptr, "Print the signers' public keys as a JSON Web Key Set");
+  add("check", nullptr, "Name each bad record; exit code 5 if there is one");
+  add("approve", nullptr, "Have services take a mass removal that they hold back");
+}
+
+}  // namespace holdfast::ctl

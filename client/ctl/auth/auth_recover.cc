@@ -1,0 +1,225 @@
+#include "client/ctl/auth/auth_recover.h"
+
+#include <fcntl.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <csignal>
+#include <string_view>
+#include <utility>
+
+#include <fmt/format.h>
+#include <nlohmann/json.hpp>
+
+#include "absl/cleanup/cleanup.h"
+#include "absl/time/clock.h"
+#include "base/password.h"
+#include "base/recovery_request.h"
+#include "base/steady.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/ctl/backup/backup_file.h"
+#include "client/ctl/json_fields.h"
+#include "client/ctl/passwords.h"
+#include "client/ctl/remote/remote.h"
+#include "client/disk/disk_file.h"
+#include "etcd/auth.grpc.pb.h"
+
+namespace holdfast::ctl {
+namespace {
+
+constexpr absl::Duration kAnswerWait = absl::Seconds(30);
+constexpr absl::Duration kAnswerPoll = absl::Milliseconds(50);
+
+absl::StatusOr<base::RecoveryRequest> RequestFor(const Common& common) {
+  const auto remote = Remote::Open(common.endpoints, common.timeout, common.tls);
+  if (!remote.ok()) return remote.status();
+  etcdserverpb::AuthStatusResponse auth;
+  const absl::Status status = (*remote)->Call(&etcdserverpb::Auth::Stub::AuthStatus, {}, &auth);
+  if (absl::IsUnimplemented(status) || IsRefusal(status)) {
+    return absl::UnimplementedError("this server cannot do that: it is an etcd, or an old release");
+  }
+  if (!status.ok()) return About("a recovery needs a running cluster with a quorum", status);
+  if (!auth.enabled()) {
+    return absl::FailedPreconditionError(
+        "auth is off, so no recovery is needed: `holdfastctl user passwd root` sets the password");
+  }
+  return base::RecoveryRequest{auth.header().cluster_id(), auth.authrevision(),
+                               absl::ToUnixSeconds(absl::Now()), ""};
+}
+
+absl::Status MakeRecoveryRequest(const Common& common, const RecoverArgs& args, Io io) {
+  if (struct stat there = {}; lstat(args.request.c_str(), &there) == 0) {
+    return absl::InvalidArgumentError(
+        args.request + " is there already, and may have votes: use it, remove it, or name another");
+  }
+  auto request = RequestFor(common);
+  if (!request.ok()) return request.status();
+  const auto password = NewPasswordOf("root", {.file = args.password_file}, io);
+  if (!password.ok()) return password.status();
+  const auto hash = base::HashPassword(*password, base::kBcryptCostDefault);
+  if (!hash.ok()) return hash.status();
+  request->password_hash = *hash;
+  const auto file = internal::OpenFile(args.request, O_WRONLY | O_CREAT | O_EXCL);
+  if (!file.ok()) return file.status();
+  if (absl::Status status = WriteAll(file->get(), args.request, request->ToText()); !status.ok()) {
+    unlink(args.request.c_str());
+    return status;
+  }
+  if (common.json) {
+    nlohmann::json out = {{"request", args.request}, {"auth_revision", request->auth_revision}};
+    SetId(out, "cluster_id", request->cluster_id);
+    io.out << JsonLine(out);
+    return absl::OkStatus();
+  }
+  io.out << fmt::format(
+      "Request for cluster {0:x} written to {1}; it is good for {2}.\n"
+      "Copy it to a majority of the voters' machines. On each, as the member's user or root:\n"
+      "  holdfastctl auth recover --data-dir DIR --request {1}\n",
+      request->cluster_id, args.request,
+      absl::FormatDuration(absl::Seconds(base::kRecoveryLifeSeconds)));
+  return absl::OkStatus();
+}
+
+absl::StatusOr<base::RecoveryRequest> ReadRecoveryRequest(const std::string& path) {
+  const auto file = internal::OpenFile(path, O_RDONLY);
+  if (!file.ok()) return file.status();
+  if (struct stat about = {}; fstat(file->get(), &about) == 0 && S_ISDIR(about.st_mode)) {
+    return absl::InvalidArgumentError(path + " is a directory: name the file of --new");
+  }
+  const auto bytes = internal::ReadFd(file->get(), path, base::kRecoveryBytesMax);
+  if (!bytes.ok()) return bytes.status();
+  auto request = base::RecoveryRequest::Parse(*bytes);
+  if (!request.ok()) return About(path, request.status());
+  return request;
+}
+
+// Root may be at work here in a directory that another user can write: no link in it is followed,
+// and no file that was there is written.
+class MemberDirectory {
+ public:
+  explicit MemberDirectory(std::string path) : path_(std::move(path)) {}
+
+  absl::Status Open();
+  // The member's answer. An error: the request had no effect.
+  absl::StatusOr<std::string> Ask(const std::string& request);
+
+ private:
+  absl::Status Lay(const std::string& request);
+  internal::Fd Entry(const char* name, int flags = O_RDONLY) const {
+    return internal::Fd(
+        openat(dir_.get(), name, flags | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600));
+  }
+  bool Remove(const char* name) const { return unlinkat(dir_.get(), name, 0) == 0; }
+
+  const std::string path_;
+  internal::Fd dir_;
+  struct stat about_ = {};
+};
+
+absl::Status MemberDirectory::Open() {
+  dir_ = internal::Fd::Open(path_, O_RDONLY | O_DIRECTORY, 0);
+  const int error = dir_.valid() && fstat(dir_.get(), &about_) == 0 ? 0 : errno;
+  if (error != 0 && error != EACCES) {
+    return absl::InvalidArgumentError(internal::DiskError("open", path_, error).message());
+  }
+  if (error == EACCES || (geteuid() != 0 && geteuid() != about_.st_uid)) {
+    return absl::PermissionDeniedError(path_ +
+                                       " is another user's: run this as its owner, or as root");
+  }
+  if (!Entry("member.json").valid()) {
+    return absl::InvalidArgumentError(
+        path_ +
+        " is no member's directory, for it has no member.json: give holdfastd's --data-dir");
+  }
+  if (const internal::Fd lock = Entry("LOCK");
+      !lock.valid() || flock(lock.get(), LOCK_SH | LOCK_NB) == 0) {
+    return absl::UnavailableError(
+        fmt::format("no member runs on {}: start it, for it votes through the log", path_));
+  }
+  // An answer does not say which request it is for.
+  if (flock(dir_.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
+    return absl::UnavailableError(
+        fmt::format("another `auth recover` is at work on {}: wait for its end", path_));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status MemberDirectory::Lay(const std::string& request) {
+  const std::string part = fmt::format("{}.part", base::kRecoveryRequestFile);
+  for (const char* old : {base::kRecoveryRequestFile, base::kRecoveryAnswerFile, part.c_str()}) {
+    if (Remove(old) || errno == ENOENT) continue;
+    return internal::DiskError("remove", fmt::format("{}/{}", path_, old), errno);
+  }
+  const internal::Fd file = Entry(part.c_str(), O_WRONLY | O_CREAT | O_EXCL);
+  if (!file.valid()) return internal::DiskError("write in", path_, errno);
+  const absl::Cleanup tidy = [&] { Remove(part.c_str()); };
+  if (absl::Status status = WriteAll(file.get(), path_, request); !status.ok()) return status;
+  if ((geteuid() != about_.st_uid && fchown(file.get(), about_.st_uid, about_.st_gid) != 0) ||
+      renameat(dir_.get(), part.c_str(), dir_.get(), base::kRecoveryRequestFile) != 0) {
+    return internal::DiskError("hand over the request in", path_, errno);
+  }
+  return absl::OkStatus();
+}
+
+absl::StatusOr<std::string> MemberDirectory::Ask(const std::string& request) {
+  // They end the wait and not the process: a request that was left behind would vote later.
+  sigset_t ends, before;
+  sigemptyset(&ends);
+  for (const int number : {SIGINT, SIGTERM, SIGHUP}) sigaddset(&ends, number);
+  pthread_sigmask(SIG_BLOCK, &ends, &before);
+  const absl::Cleanup unblock = [&before] { pthread_sigmask(SIG_SETMASK, &before, nullptr); };
+  if (absl::Status status = Lay(request); !status.ok()) return status;
+  const timespec pause = absl::ToTimespec(kAnswerPoll);
+  const absl::Duration give_up = base::SteadyNow() + kAnswerWait;
+  while (base::SteadyNow() < give_up && sigtimedwait(&ends, nullptr, &pause) < 0) {
+    const internal::Fd file = Entry(base::kRecoveryAnswerFile);
+    if (!file.valid()) continue;
+    auto answer = internal::ReadFd(file.get(), path_, base::kRecoveryBytesMax);
+    Remove(base::kRecoveryAnswerFile);
+    // While ours lies there, this is the answer to a command that gave up waiting.
+    if (answer.ok() && !Entry(base::kRecoveryRequestFile).valid()) return answer;
+  }
+  if (Remove(base::kRecoveryRequestFile)) {
+    return absl::UnavailableError(
+        "the member did not take the request, which is withdrawn and had no effect. See its log; "
+        "a release before 0.9.0 must be upgraded first");
+  }
+  return fmt::format(
+      "{}: the member took the request and has not answered; see its log, or hand it in again",
+      base::kRecoveryUnknown);
+}
+
+ExitCode HandIn(const Common& common, const RecoverArgs& args, Io io) {
+  const auto request = ReadRecoveryRequest(args.request);
+  if (!request.ok())
+    return Complain(absl::InvalidArgumentError(request.status().message()), io.err);
+  MemberDirectory directory(args.data_dir);
+  if (absl::Status status = directory.Open(); !status.ok()) return Complain(status, io.err);
+  const auto answer = directory.Ask(request->ToText());
+  if (!answer.ok()) return Complain(answer.status(), io.err);
+  const std::string line = base::Legible(base::Trim(*answer), base::kRecoveryBytesMax);
+  const std::string word = line.substr(0, line.find(':'));
+  if (word != base::kRecoveryDone && word != base::kRecoveryCounted) {
+    io.err << "holdfastctl: " << line << "\n";
+    return word == base::kRecoveryRefused ? kRefused : kMaybeCommitted;
+  }
+  io.out << (common.json ? JsonLine(nlohmann::json{{"outcome", word}, {"answer", line}})
+                         : line + "\n");
+  return kOk;
+}
+
+}  // namespace
+
+ExitCode RecoverRoot(const Common& common, const RecoverArgs& args, Io io) {
+  if (!args.data_dir.empty()) return HandIn(common, args, io);
+  const absl::Status status =
+      args.make ? MakeRecoveryRequest(common, args, io)
+                : absl::InvalidArgumentError(
+                      "add --new to make the request, or --data-dir DIR to hand it to a member");
+  return status.ok() ? kOk : Complain(status, io.err);
+}
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,395 @@
+#include "client/ctl/backup/backup_file.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <openssl/evp.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstring>
+#include <filesystem>
+#include <limits>
+#include <utility>
+
+#include "base/strings.h"
+
+namespace holdfast::ctl {
+namespace {
+
+namespace fs = std::filesystem;
+using backup::v1::Frame;
+using base::BackupRules;
+
+absl::Status FileError(std::string_view what, const std::string& path, int error) {
+  const std::string text = fmt::format("cannot {} {}: {}", what, path, std::strerror(error));
+  if (error == ENOSPC || error == EDQUOT) return absl::ResourceExhaustedError(base::ToAbsl(text));
+  if (error == ENOENT) return absl::NotFoundError(base::ToAbsl(text));
+  return absl::InternalError(base::ToAbsl(text));
+}
+
+absl::Status WithPath(const absl::Status& status, const std::string& path) {
+  if (status.ok()) return status;
+  return absl::Status(status.code(),
+                      base::ToAbsl(fmt::format("{}: {}", path == "-" ? "standard input" : path,
+                                               base::Message(status))));
+}
+
+// Where a symbolic link leads in the end, whether or not that is there.
+std::string Followed(fs::path path) {
+  constexpr int kLinksMax = 40;  // as many as the kernel follows
+  std::error_code error;
+  for (int i = 0; i < kLinksMax && fs::is_symlink(path, error); ++i) {
+    const fs::path target = fs::read_symlink(path, error);
+    if (error) break;
+    path = path.parent_path() / target;  // an absolute target is the whole of it
+  }
+  return path.string();
+}
+
+BackupRules::Record RecordOf(const mvccpb::KeyValue& kv) {
+  return {kv.key(), kv.create_revision(), kv.mod_revision(), kv.version(), kv.lease()};
+}
+
+absl::Status CheckRevisions(const backup::v1::Revisions& revisions, BackupRules& rules) {
+  for (const auto& revision : revisions.revisions()) {
+    absl::Status status = rules.OnRevision(revision.revision(), revision.events_size());
+    for (const mvccpb::Event& event : revision.events()) {
+      if (status.ok()) {
+        status = rules.OnEvent(RecordOf(event.kv()), event.type() == mvccpb::Event::DELETE);
+      }
+    }
+    if (!status.ok()) return status;
+  }
+  return absl::OkStatus();
+}
+
+absl::Status CheckFrame(const Frame& frame, BackupRules& rules) {
+  absl::Status status;
+  switch (frame.part_case()) {
+    case Frame::kHeader:
+      return rules.OnHeader(
+          {frame.header().format(), frame.header().revision(), frame.header().after_revision()});
+    case Frame::kRecords:
+      for (const auto& kv : frame.records().kvs()) {
+        if (status.ok()) status = rules.OnRecord(RecordOf(kv));
+      }
+      return status;
+    case Frame::kLeases:
+      for (const auto& lease : frame.leases().leases()) {
+        if (status.ok()) status = rules.OnLease(lease.id(), lease.granted_ttl_s());
+      }
+      return status;
+    case Frame::kRevisions:
+      return CheckRevisions(frame.revisions(), rules);
+    case Frame::kAuth:
+      return rules.OnAuth(frame.auth());
+    case Frame::kEnd:
+      return rules.OnEnd({frame.end().records(), frame.end().leases(), frame.end().events(),
+                          frame.end().auth_items()});
+    case Frame::kPadding:
+      return rules.OnPadding();
+    case Frame::PART_NOT_SET:
+      break;
+  }
+  return absl::DataLossError("not a sound backup: a frame of no kind that this program knows");
+}
+
+// What goes through, but for a hash at the end: that it is one is only known there, from the length
+// of all. So it works for a pipe as for a file.
+class BackupBytes {
+ public:
+  explicit BackupBytes(const base::FrameReader::Source& from) : from_(from) {}
+
+  absl::StatusOr<size_t> Read(char* out, size_t n) {
+    while (!ended_ && buffer_.size() - at_ <= base::kBackupHashBytes) {
+      buffer_.erase(0, std::exchange(at_, 0));
+      const size_t had = buffer_.size();
+      buffer_.resize(had + kChunk);
+      const absl::StatusOr<size_t> got = from_(buffer_.data() + had, kChunk);
+      buffer_.resize(had + (got.ok() ? *got : 0));
+      if (!got.ok()) return got.status();
+      if (total_ < kHeadBytes) head_.append(buffer_, had);
+      total_ += *got;
+      ended_ = *got == 0;
+    }
+    const size_t held = ended_ && !had_hash() ? 0 : base::kBackupHashBytes;
+    n = std::min(n, buffer_.size() - at_ - held);
+    std::memcpy(out, buffer_.data() + at_, n);
+    at_ += n;
+    return n;
+  }
+
+  // Once all was read.
+  bool had_hash() const { return total_ % base::kBackupAlignment == base::kBackupHashBytes; }
+  std::string_view hash() const { return std::string_view(buffer_).substr(at_); }
+  uint64_t total() const { return total_; }
+  // At least the first kHeadBytes, if there are so many.
+  std::string_view head() const { return head_; }
+
+  static constexpr size_t kHeadBytes = 20;
+
+ private:
+  static constexpr size_t kChunk = size_t{256} << 10;
+
+  const base::FrameReader::Source& from_;
+  std::string buffer_, head_;
+  size_t at_ = 0;  // of buffer_: given out
+  uint64_t total_ = 0;
+  bool ended_ = false;
+};
+
+// What a file that is no backup probably is instead; OK: nobody knows.
+absl::Status OtherFormat(std::string_view head) {
+  // What etcd's own snapshots (bbolt files) have at bytes 16 to 19: page header, then their magic.
+  if (head.size() >= 20 && head.substr(16, 4) == "\xed\xda\x0c\xed") {
+    return absl::FailedPreconditionError(
+        "it is a snapshot of etcd, which Holdfast cannot read: copy the keys from the running etcd "
+        "with `holdfastctl migrate`, or restore the snapshot into an etcd and migrate from that");
+  }
+  for (const auto& [magic, tool] :
+       {std::pair<std::string_view, std::string_view>("\x1f\x8b", "gzip"),
+        {"\x28\xb5\x2f\xfd", "zstd"},
+        {"\xfd\x37zXZ", "xz"},
+        {"BZh", "bzip2"}}) {
+    if (!head.starts_with(magic)) continue;
+    return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
+        "it is compressed: unpack it first, or on the way: `{} -dc FILE | holdfastctl snapshot "
+        "restore - ...`",
+        tool)));
+  }
+  return absl::OkStatus();
+}
+
+// The frames of `source`, checked.
+absl::Status ReadFrames(const base::FrameReader::Source& source,
+                        const std::function<absl::Status(const Frame&)>& visit, BackupInfo* info) {
+  base::FrameReader frames(source);
+  BackupRules rules;
+  std::string bytes;
+  Frame frame;
+  while (true) {
+    const absl::StatusOr<bool> more = frames.Next(&bytes);
+    if (!more.ok()) return more.status();
+    if (!*more) break;
+    if (!frame.ParseFromString(bytes)) {
+      return absl::DataLossError("not a sound backup: a frame is no message");
+    }
+    if (absl::Status status = CheckFrame(frame, rules); !status.ok()) return status;
+    if (frame.has_header()) info->header = frame.header();
+    for (const auto& item : frame.auth().items()) {
+      // The rules have seen to it that the state comes first.
+      if (item.has_state()) info->auth = {item.state().enabled(), item.state().revision()};
+      if (item.has_user()) ++info->auth->users;
+      if (item.has_role()) ++info->auth->roles;
+    }
+    if (visit && !frame.has_padding()) {
+      if (absl::Status status = visit(frame); !status.ok()) return status;
+    }
+  }
+  info->counts = rules.counts();
+  return rules.OnFinish();
+}
+
+// Up to the first frame with which it is `enough`.
+absl::StatusOr<BackupInfo> ReadBeginning(const std::string& path,
+                                         bool (*enough)(const BackupInfo&, const Frame&)) {
+  const auto source = OpenSource(path);
+  if (!source.ok()) return source.status();
+  BackupInfo info;
+  const auto visit = [&](const Frame& frame) {
+    return enough(info, frame) ? absl::CancelledError("enough") : absl::OkStatus();
+  };
+  const absl::Status status = ReadFrames(*source, visit, &info);
+  if (!status.ok() && !absl::IsCancelled(status)) return WithPath(status, path);
+  return info;
+}
+
+}  // namespace
+
+Sha256::Sha256() : context_(EVP_MD_CTX_new()) {
+  EVP_DigestInit_ex(static_cast<EVP_MD_CTX*>(context_), EVP_sha256(), nullptr);
+}
+Sha256::~Sha256() { EVP_MD_CTX_free(static_cast<EVP_MD_CTX*>(context_)); }
+void Sha256::Add(std::string_view bytes) {
+  EVP_DigestUpdate(static_cast<EVP_MD_CTX*>(context_), bytes.data(), bytes.size());
+}
+std::string Sha256::Finish() {
+  std::string digest(base::kBackupHashBytes, '\0');
+  EVP_DigestFinal_ex(static_cast<EVP_MD_CTX*>(context_),
+                     reinterpret_cast<unsigned char*>(digest.data()), nullptr);
+  return digest;
+}
+
+std::string DirectoryOf(const std::string& path) {
+  const size_t slash = path.find_last_of('/');
+  if (slash == std::string::npos) return ".";
+  return slash == 0 ? "/" : path.substr(0, slash);
+}
+
+absl::Status SyncDirectory(const std::string& path) {
+  const int fd = open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  if (fd < 0) return FileError("open", path, errno);
+  const int error = fsync(fd) == 0 ? 0 : errno;
+  close(fd);
+  return error == 0 ? absl::OkStatus() : FileError("sync", path, error);
+}
+
+absl::Status WriteAll(int fd, const std::string& path, std::string_view bytes) {
+  while (!bytes.empty()) {
+    const ssize_t n = write(fd, bytes.data(), bytes.size());
+    if (n < 0 && errno == EINTR) continue;
+    if (n < 0) return FileError("write", path, errno);
+    bytes.remove_prefix(static_cast<size_t>(n));
+  }
+  return absl::OkStatus();
+}
+
+absl::StatusOr<std::unique_ptr<DurableFile>> DurableFile::Create(const std::string& name) {
+  const std::string path = Followed(name);
+  const std::string part = path + ".part";
+  unlink(part.c_str());  // one that is there would keep its mode
+  const int fd = open(part.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+  if (fd < 0) return FileError("create", part, errno);
+  return std::unique_ptr<DurableFile>(new DurableFile(fd, path));
+}
+
+DurableFile::~DurableFile() {
+  if (fd_ < 0) return;
+  close(fd_);
+  unlink(part_.c_str());
+}
+
+absl::Status DurableFile::Write(std::string_view bytes) { return WriteAll(fd_, part_, bytes); }
+
+absl::Status DurableFile::Truncate(uint64_t bytes) {
+  return ftruncate(fd_, static_cast<off_t>(bytes)) == 0 ? absl::OkStatus()
+                                                        : FileError("shorten", part_, errno);
+}
+
+absl::Status DurableFile::Sync() {
+  return fsync(fd_) == 0 ? absl::OkStatus() : FileError("sync", part_, errno);
+}
+
+absl::Status DurableFile::Commit(const std::string& path) {
+  const std::string& to = path.empty() ? path_ : path;
+  if (absl::Status status = Sync(); !status.ok()) return status;
+  if (rename(part_.c_str(), to.c_str()) != 0) return FileError("rename", part_, errno);
+  close(fd_);
+  fd_ = -1;
+  return SyncDirectory(DirectoryOf(to));
+}
+
+bool IsStream(const std::string& path) {
+  struct stat st = {};
+  return path == "-" ||
+         (stat(path.c_str(), &st) == 0 && !S_ISREG(st.st_mode) && !S_ISDIR(st.st_mode));
+}
+
+absl::StatusOr<base::FrameReader::Source> OpenSource(const std::string& path) {
+  const int fd = path == "-" ? fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0)
+                             : open(path.c_str(), O_RDONLY | O_CLOEXEC);
+  if (fd < 0) return FileError("open", path, errno);
+  const std::shared_ptr<void> closed(nullptr, [fd](void*) { close(fd); });
+  if (isatty(fd) == 1) {
+    return absl::InvalidArgumentError("a backup comes from a file or a pipe, not from a terminal");
+  }
+  struct stat st = {};
+  if (fstat(fd, &st) == 0 && S_ISDIR(st.st_mode)) {
+    return absl::FailedPreconditionError(base::ToAbsl(path + " is a directory"));
+  }
+  const base::FrameReader::Source source = base::SourceOf(fd, std::numeric_limits<uint64_t>::max());
+  return [closed, source](char* out, size_t n) { return source(out, n); };
+}
+
+absl::StatusOr<BackupInfo> ReadBackup(const base::FrameReader::Source& source,
+                                      const std::function<absl::Status(const Frame&)>& visit) {
+  BackupInfo info;
+  BackupBytes bytes(source);
+  Sha256 hash;
+  absl::Status status = ReadFrames(
+      [&](char* out, size_t n) {
+        absl::StatusOr<size_t> got = bytes.Read(out, n);
+        if (got.ok()) hash.Add({out, *got});
+        return got;
+      },
+      visit, &info);
+  if (!status.ok()) {
+    const absl::Status other = OtherFormat(bytes.head());
+    return other.ok() ? status : other;
+  }
+  info.file_bytes = bytes.total();
+  info.had_hash = bytes.had_hash();
+  info.frame_bytes = info.file_bytes - (info.had_hash ? base::kBackupHashBytes : 0);
+  info.sha256 = hash.Finish();
+  if (info.had_hash && bytes.hash() != info.sha256) {
+    return absl::DataLossError(
+        "its SHA-256 is not the one at its end: the file was changed after it was written");
+  }
+  return info;
+}
+
+absl::StatusOr<BackupInfo> ReadBackup(const std::string& path,
+                                      const std::function<absl::Status(const Frame&)>& visit) {
+  const auto source = OpenSource(path);
+  if (!source.ok()) return source.status();
+  auto info = ReadBackup(*source, visit);
+  if (!info.ok()) return WithPath(info.status(), path);
+  return info;
+}
+
+absl::StatusOr<backup::v1::Header> ReadBackupHeader(const std::string& path) {
+  const auto info = ReadBeginning(path, [](const BackupInfo&, const Frame&) { return true; });
+  if (!info.ok()) return info.status();
+  return info->header;
+}
+
+absl::StatusOr<std::optional<AuthSummary>> ReadBackupAuth(const std::string& path) {
+  const auto info = ReadBeginning(path, [](const BackupInfo& seen, const Frame& frame) {
+    return seen.header.format() == base::kBackupFormat ||
+           (seen.auth.has_value() && !frame.has_auth());
+  });
+  if (!info.ok()) return info.status();
+  return info->auth;
+}
+
+BackupWriter::BackupWriter(DurableFile* file, const backup::v1::Header& header)
+    : file_(*file),
+      frames_([this](std::string_view bytes) {
+        hash_.Add(bytes);
+        return file_.Write(bytes);
+      }),
+      header_(header) {}
+
+absl::Status BackupWriter::Put(const Frame& frame) {
+  if (absl::Status status = CheckFrame(frame, rules_); !status.ok()) return status;
+  return frames_.Write(frame.SerializeAsString());
+}
+
+absl::Status BackupWriter::Write(const Frame& frame) {
+  if (!begun_) {
+    Frame first;
+    *first.mutable_header() = header_;
+    if (absl::Status status = Put(first); !status.ok()) return status;
+    begun_ = true;
+  }
+  return frame.part_case() == Frame::PART_NOT_SET ? absl::OkStatus() : Put(frame);
+}
+
+absl::Status BackupWriter::Finish() {
+  if (absl::Status status = Write({}); !status.ok()) return status;
+  Frame frame;
+  frame.mutable_end()->set_records(rules_.counts().records);
+  frame.mutable_end()->set_leases(rules_.counts().leases);
+  frame.mutable_end()->set_events(rules_.counts().events);
+  frame.mutable_end()->set_auth_items(rules_.counts().auth_items);
+  if (absl::Status status = Put(frame); !status.ok()) return status;
+  if (const uint64_t padding = base::BackupPadding(frames_.bytes()); padding != base::kNoPadding) {
+    frame.set_padding(std::string(padding, '\0'));
+    if (absl::Status status = Put(frame); !status.ok()) return status;
+  }
+  return file_.Write(hash_.Finish());
+}
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,60 @@
+#include "client/ctl/backup/backup_users.h"
+
+#include <fmt/format.h>
+#include <nlohmann/json.hpp>
+
+#include "client/ctl/backup/snapshot_stream.h"
+
+namespace holdfast::ctl {
+namespace {
+
+absl::Status CheckAuthHeader(const backup::v1::Header& header, const StoreState& of) {
+  if (header.cluster_id() != of.cluster_id || header.incarnation() != of.incarnation) {
+    return absl::FailedPreconditionError("the incarnation changed meanwhile");
+  }
+  if (header.format() == base::kBackupFormat) {
+    return absl::UnimplementedError("its release cannot send users: upgrade it to 0.9.0 or later");
+  }
+  return header.revision() >= of.revision
+             ? absl::OkStatus()
+             : absl::UnavailableError("the member that sent the users lags behind: try again");
+}
+
+}  // namespace
+
+absl::StatusOr<AuthPart> FetchAuthPart(Remote& remote, const StoreState& of) {
+  AuthPart part;
+  const auto state = remote.AuthStatus();
+  if (!state.ok() && !absl::IsUnimplemented(state.status())) return state.status();
+  // Such a cluster would begin to send all of its keys.
+  if (!state.ok() || (!state->enabled && state->revision <= 1)) return part;
+  const auto keep = [&](const backup::v1::Frame& frame) {
+    if (frame.has_auth()) part.frames.push_back(frame);
+    return frame.has_header() ? CheckAuthHeader(frame.header(), of) : absl::OkStatus();
+  };
+  absl::Status status =
+      TakeCurrentSnapshot(remote, SnapshotOf::kUsers, [&](SnapshotStream& stream) {
+        part.frames.clear();
+        const auto info =
+            ReadBackup([&](char* out, size_t n) { return stream.Read(out, n); }, keep);
+        if (info.ok()) part.summary = info->auth;
+        return info.status();
+      });
+  if (!status.ok()) return status;
+  return part;
+}
+
+std::string AuthText(const std::optional<AuthSummary>& auth) {
+  if (!auth.has_value()) return "";
+  return fmt::format(", {} users, {} roles, auth {}", auth->users, auth->roles,
+                     auth->enabled ? "on" : "off");
+}
+
+void AddAuthFields(nlohmann::ordered_json& out, const std::optional<AuthSummary>& auth) {
+  const AuthSummary told = auth.value_or(AuthSummary());
+  out["users"] = told.users;
+  out["roles"] = told.roles;
+  out["auth_enabled"] = told.enabled;
+}
+
+}  // namespace holdfast::ctl

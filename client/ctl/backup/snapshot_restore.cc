@@ -1,0 +1,362 @@
+// holdfastctl snapshot restore.
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <set>
+#include <utility>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+#include <nlohmann/json.hpp>
+
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_split.h"
+#include "base/password.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/ctl/backup/backup_directory.h"
+#include "client/ctl/backup/backup_users.h"
+#include "client/ctl/backup/snapshot_commands.h"
+#include "client/ctl/json_fields.h"
+#include "client/ctl/passwords.h"
+
+namespace holdfast::ctl {
+namespace {
+
+namespace fs = std::filesystem;
+using nlohmann::ordered_json;
+
+std::string Hex(const std::string& bytes) { return absl::BytesToHexString(base::ToAbsl(bytes)); }
+
+// NAME=URL,... or URL,... without blanks: the id of the new cluster is made from this text, on each
+// member for itself.
+std::string Tidy(const std::string& list) {
+  std::vector<std::string> items;
+  for (const std::string_view item : base::ListItems(list)) {
+    const size_t equals = item.find('=');
+    items.push_back(equals == std::string_view::npos
+                        ? std::string(item)
+                        : fmt::format("{}={}", base::Trim(item.substr(0, equals)),
+                                      base::Trim(item.substr(equals + 1))));
+  }
+  return fmt::format("{}", fmt::join(items, ","));
+}
+
+// What is cheap to see before anything is written; holdfastd checks the rest.
+absl::Status CheckCluster(const RestoreArgs& args) {
+  std::set<std::string> named, advertised;
+  for (const std::string_view part : base::ListItems(args.initial_cluster)) {
+    const std::pair<std::string, std::string> item =
+        absl::StrSplit(base::ToAbsl(part), absl::MaxSplits('=', 1));
+    if (item.first.empty() || item.second.empty()) {
+      return absl::InvalidArgumentError(
+          "--initial-cluster is NAME=URL[,NAME=URL...], the same on all members");
+    }
+    if (item.first == args.name) named.insert(item.second);
+  }
+  for (const std::string_view url : base::ListItems(args.initial_advertise_peer_urls)) {
+    advertised.insert(std::string(url));
+  }
+  if (named.empty()) {
+    return absl::InvalidArgumentError(
+        base::ToAbsl(fmt::format("--initial-cluster does not name this member, '{}'", args.name)));
+  }
+  if (named != advertised) {
+    return absl::InvalidArgumentError(base::ToAbsl(
+        fmt::format("--initial-cluster says {} for '{}', and --initial-advertise-peer-urls says {}",
+                    fmt::join(named, ","), args.name, fmt::join(advertised, ","))));
+  }
+  if (args.bump_revision < 0) {
+    return absl::InvalidArgumentError("--bump-revision cannot be negative");
+  }
+  return absl::OkStatus();
+}
+
+// Frames alone: the hash is in the plan.
+absl::Status CopyFrames(const std::string& from, const BackupInfo& info, const std::string& to) {
+  auto file = DurableFile::Create(to);
+  if (!file.ok()) return file.status();
+  const int fd = open(from.c_str(), O_RDONLY | O_CLOEXEC);
+  if (fd < 0) return absl::NotFoundError(base::ToAbsl("cannot open " + from));
+  const base::FrameReader::Source source = base::SourceOf(fd, info.frame_bytes);
+  std::string chunk(size_t{1} << 20, '\0');
+  Sha256 hash;
+  absl::Status status;
+  while (status.ok()) {
+    const auto got = source(chunk.data(), chunk.size());
+    if (!got.ok()) status = got.status();
+    if (!got.ok() || *got == 0) break;
+    hash.Add({chunk.data(), *got});
+    status = (*file)->Write({chunk.data(), *got});
+  }
+  close(fd);
+  if (!status.ok()) return status;
+  if (hash.Finish() != info.sha256) {
+    return absl::DataLossError(base::ToAbsl(from + " was changed while it was read"));
+  }
+  return (*file)->Commit();
+}
+
+// A fresh file system has a directory of its own.
+bool IsEmpty(const std::string& dir) {
+  std::error_code error;
+  return std::all_of(
+      fs::directory_iterator(dir, error), fs::directory_iterator(),
+      [](const fs::directory_entry& entry) { return entry.path().filename() == "lost+found"; });
+}
+
+// DATA_DIR/restore. What was made is taken away again unless all of it is there in the end, so that
+// the same command can be given once more.
+class RestoreDirectory {
+ public:
+  static absl::StatusOr<std::unique_ptr<RestoreDirectory>> Make(const std::string& data_dir) {
+    std::error_code error;
+    const bool existed = fs::exists(data_dir, error);
+    if (existed && !IsEmpty(data_dir)) {
+      return absl::FailedPreconditionError(base::ToAbsl(
+          fmt::format("{} is not empty: a backup is restored into a new directory", data_dir)));
+    }
+    std::unique_ptr<RestoreDirectory> made(new RestoreDirectory(data_dir, existed));
+    for (const std::string& dir : {data_dir, made->dir_}) {
+      fs::create_directories(dir, error);
+      if (!error) fs::permissions(dir, fs::perms::owner_all, error);
+      if (error) {
+        return absl::InternalError(
+            base::ToAbsl(fmt::format("cannot create {}: {}", dir, error.message())));
+      }
+    }
+    return made;
+  }
+  ~RestoreDirectory() {
+    if (kept_) return;
+    std::error_code ignored;
+    fs::remove_all(dir_, ignored);
+    if (!existed_) fs::remove(data_dir_, ignored);
+  }
+  RestoreDirectory(const RestoreDirectory&) = delete;
+  RestoreDirectory& operator=(const RestoreDirectory&) = delete;
+
+  void Keep() { kept_ = true; }
+
+ private:
+  RestoreDirectory(std::string data_dir, bool existed)
+      : data_dir_(std::move(data_dir)), existed_(existed) {}
+  const std::string data_dir_;
+  const std::string dir_ = data_dir_ + "/restore";
+  const bool existed_;
+  bool kept_ = false;
+};
+
+struct Source {
+  std::string path;
+  BackupInfo info;
+  std::unique_ptr<DurableFile> copy = nullptr;  // of what can be read only once
+};
+
+// From a pipe into the directory, where it has no name yet, and verified on the way.
+absl::StatusOr<Source> CopyStream(const std::string& path, const std::string& dir) {
+  const auto from = OpenSource(path);
+  if (!from.ok()) return from.status();
+  auto copy = DurableFile::Create(dir + "/new");
+  if (!copy.ok()) return copy.status();
+  absl::Status disk;
+  auto info = ReadBackup([&](char* out, size_t n) -> absl::StatusOr<size_t> {
+    const absl::StatusOr<size_t> got = (*from)(out, n);
+    if (got.ok()) disk = (*copy)->Write({out, *got});
+    return disk.ok() ? got : disk;
+  });
+  if (!disk.ok()) return disk;
+  if (!info.ok()) {
+    return absl::Status(info.status().code(),
+                        base::ToAbsl(fmt::format("{}: {}", path == "-" ? "standard input" : path,
+                                                 base::Message(info.status()))));
+  }
+  return Source{path, *std::move(info), *std::move(copy)};
+}
+
+// The files that lead to the revision asked for, all of them verified.
+absl::StatusOr<std::vector<Source>> Sources(const RestoreArgs& args, const std::string& dir) {
+  std::vector<std::string> paths = {args.source};
+  std::error_code ignored;
+  if (fs::is_directory(args.source, ignored)) {
+    const auto chain = ChainTo(args.source, args.revision);
+    if (!chain.ok()) return chain.status();
+    paths = *chain;
+  }
+  std::vector<Source> sources;
+  for (const std::string& path : paths) {
+    if (IsStream(path)) {
+      auto source = CopyStream(path, dir);
+      if (!source.ok()) return source.status();
+      sources.push_back(*std::move(source));
+      continue;
+    }
+    auto info = ReadBackup(path);
+    if (!info.ok()) return info.status();
+    sources.push_back({path, *std::move(info)});
+  }
+  if (sources.front().info.header.after_revision() != 0) {
+    return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
+        "{} is an increment: give the directory it is in, which has the full backup before it",
+        args.source)));
+  }
+  const int64_t first = sources.front().info.header.revision();
+  const int64_t last = sources.back().info.header.revision();
+  if (args.revision != 0 && (args.revision < first || args.revision > last)) {
+    return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
+        "the backup holds revisions {} to {}, and not {}", first, last, args.revision)));
+  }
+  return sources;
+}
+
+// Empty: none is given.
+absl::StatusOr<base::Secret> RootPassword(const RestoreArgs& args, Io io) {
+  if (args.root_password_file.empty()) return base::Secret();
+  auto password = NewPasswordOf("root", {.file = args.root_password_file}, io);
+  const absl::Status status =
+      password.ok() ? base::CheckNewPassword(password->Reveal()) : password.status();
+  if (!status.ok()) return About("--root-password-file", status);
+  return password;
+}
+
+// Each member is restored by itself, and all must come to the same hash.
+absl::StatusOr<std::string> RootHash(const base::Secret& password, const RestoreArgs& args,
+                                     const std::vector<Source>& sources) {
+  if (password.empty()) return std::string();
+  Sha256 seed;
+  for (const Source& source : sources) seed.Add(source.info.sha256);
+  seed.Add(args.initial_cluster_token);
+  return base::HashPassword(password, base::kBcryptCostDefault, seed.Finish());
+}
+
+// What the new cluster takes from the backup, and whether its auth is on.
+AuthSummary RestoredAuth(const RestoreArgs& args, const std::vector<Source>& sources) {
+  AuthSummary auth;
+  for (const Source& source : sources) {
+    if (!args.without_users) auth = source.info.auth.value_or(auth);
+  }
+  auth.enabled |= !args.root_password_file.empty();
+  return auth;
+}
+
+// Users have no history, and who goes back to before a mishap must know if they do not go along.
+void WarnOfLaterUsers(int64_t revision, const std::vector<Source>& sources, Io io) {
+  const BackupInfo& last = sources.back().info;
+  if (sources.size() < 2 || last.header.revision() <= revision) return;
+  const AuthSummary after = last.auth.value_or(AuthSummary());
+  const AuthSummary before = sources[sources.size() - 2].info.auth.value_or(AuthSummary());
+  if (after.revision == before.revision && after.enabled == before.enabled) return;
+  io.err << fmt::format(
+      "holdfastctl: WARNING: users and roles are those of revision {}, and may have changed after "
+      "{}. For the earlier ones: --revision {}\n",
+      last.header.revision(), revision, last.header.after_revision());
+}
+
+// Everything durable before the plan, which is what makes it count.
+absl::Status LayDown(const RestoreArgs& args, int64_t revision, const std::vector<Source>& sources,
+                     const std::string& root_hash, const std::string& dir) {
+  ordered_json files = ordered_json::array();
+  for (size_t i = 0; i < sources.size(); ++i) {
+    const std::string name = fmt::format("backup-{:05}", i);
+    const Source& source = sources[i];
+    const std::string to = fmt::format("{}/{}", dir, name);
+    absl::Status status;
+    if (source.copy != nullptr) {
+      status = source.copy->Truncate(source.info.frame_bytes);
+      if (status.ok()) status = source.copy->Commit(to);
+    } else {
+      status = CopyFrames(source.path, source.info, to);
+    }
+    if (!status.ok()) return status;
+    files.push_back(
+        {{"name", name}, {"bytes", source.info.frame_bytes}, {"sha256", Hex(source.info.sha256)}});
+  }
+  ordered_json plan = {{"format", 1},
+                       {"name", args.name},
+                       {"initial_cluster", args.initial_cluster},
+                       {"initial_cluster_token", args.initial_cluster_token},
+                       {"initial_advertise_peer_urls", args.initial_advertise_peer_urls},
+                       {"revision", revision},
+                       {"bump_revision", args.bump_revision},
+                       {"files", files}};
+  // An older holdfastd would pass over these fields; it refuses the format.
+  if (args.without_users || !root_hash.empty()) {
+    plan["format"] = 2;
+    plan["without_users"] = args.without_users;
+    plan["root_password_hash"] = root_hash;
+  }
+  std::error_code error;
+  const std::string parent = DirectoryOf(fs::absolute(args.data_dir, error).lexically_normal());
+  for (const std::string& path : {args.data_dir, parent}) {
+    if (absl::Status status = SyncDirectory(path); !status.ok()) return status;
+  }
+  const auto file = DurableFile::Create(dir + "/plan.json");
+  if (!file.ok()) return file.status();
+  // UTF-8 or not, a name that came by the command line must not end the program.
+  if (absl::Status status =
+          (*file)->Write(plan.dump(2, ' ', false, ordered_json::error_handler_t::replace) + "\n");
+      !status.ok()) {
+    return status;
+  }
+  return (*file)->Commit();
+}
+
+}  // namespace
+
+ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) {
+  RestoreArgs args = given;
+  args.initial_cluster = Tidy(given.initial_cluster);
+  args.initial_advertise_peer_urls = Tidy(given.initial_advertise_peer_urls);
+  if (absl::Status status = CheckCluster(args); !status.ok()) return Complain(status, io.err);
+  const auto password = RootPassword(args, io);
+  if (!password.ok()) return Complain(password.status(), io.err);
+  // A pipe has to be kept while it is verified. Nothing is written for a file that is unsound.
+  absl::StatusOr<std::unique_ptr<RestoreDirectory>> directory(nullptr);
+  if (IsStream(args.source)) directory = RestoreDirectory::Make(args.data_dir);
+  if (!directory.ok()) return Complain(directory.status(), io.err);
+  const std::string dir = args.data_dir + "/restore";
+  std::vector<std::string> left_out;
+  if (std::error_code ignored; fs::is_directory(args.source, ignored)) {
+    (void)ListBackups(args.source, &left_out);
+  }
+  for (const std::string& line : left_out) io.err << "holdfastctl: left out: " << line << "\n";
+  const auto sources = Sources(args, dir);
+  if (!sources.ok()) return Complain(sources.status(), io.err);
+  if (*directory == nullptr) directory = RestoreDirectory::Make(args.data_dir);
+  if (!directory.ok()) return Complain(directory.status(), io.err);
+  const int64_t revision =
+      args.revision != 0 ? args.revision : sources->back().info.header.revision();
+  const auto root_hash = RootHash(*password, args, *sources);
+  if (!root_hash.ok()) return Complain(root_hash.status(), io.err);
+  if (absl::Status status = LayDown(args, revision, *sources, *root_hash, dir); !status.ok()) {
+    return Complain(status, io.err);
+  }
+  (*directory)->Keep();
+  if (!args.without_users) WarnOfLaterUsers(revision, *sources, io);
+  const int64_t begins = revision + args.bump_revision;
+  const AuthSummary auth = RestoredAuth(args, *sources);
+  if (common.json) {
+    ordered_json out = {{"dataDir", args.data_dir},
+                        {"revision", revision},
+                        {"firstRevision", begins},
+                        {"files", sources->size()}};
+    AddSnakeCase(out);
+    AddAuthFields(out, auth);
+    io.out << JsonLine(out);
+    return kOk;
+  }
+  io.out << fmt::format(
+      "{} is ready for member '{}': start holdfastd with --data-dir={} --name={}.\n"
+      "It will hold revision {}, and go on from {}.\n",
+      args.data_dir, args.name, args.data_dir, args.name, revision, begins);
+  io.out << fmt::format("It takes {} users and {} roles from the backup. Auth will be {}.\n",
+                        auth.users, auth.roles,
+                        !auth.enabled       ? "off: anybody who reaches it may do everything"
+                        : password->empty() ? "on"
+                                            : "on, and root has the new password");
+  return kOk;
+}
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,99 @@
+#include "client/ctl/backup/snapshot_stream.h"
+
+#include <utility>
+
+#include "base/backup_rules.h"
+#include "client/call/grpc_time.h"
+#include "client/call/rpc.h"
+
+namespace holdfast::ctl {
+namespace {
+
+// A server that sends nothing for so long is taken for dead; the whole may take hours.
+constexpr absl::Duration kSilenceMax = absl::Seconds(60);
+
+// A snapshot is of a member's own data, however old. A linearizable read brings that up to date.
+absl::Status CatchUp(const Route& route, const internal::AuthToken& token, absl::Duration timeout) {
+  etcdserverpb::RangeRequest request;
+  request.set_key(AllKeys());
+  etcdserverpb::RangeResponse response;
+  grpc::ClientContext context;
+  context.set_deadline(internal::ToGrpcTimespan(timeout));
+  internal::AddToken(token, context);
+  return FromGrpc(etcdserverpb::KV::Stub(route.channel).Range(&context, request, &response),
+                  route.endpoint);
+}
+
+}  // namespace
+
+SnapshotStream::SnapshotStream(const Route& route, const internal::AuthToken& token,
+                               SnapshotOf what)
+    : endpoint_(route.endpoint), watchdog_([this] { CancelWhenSilent(); }) {
+  internal::AddToken(token, context_);
+  if (what == SnapshotOf::kUsers) context_.AddMetadata(base::kAuthOnlyKey, "true");
+  stream_ = etcdserverpb::Maintenance::NewStub(route.channel)->Snapshot(&context_, {});
+}
+
+SnapshotStream::~SnapshotStream() {
+  if (!ended_) {
+    context_.TryCancel();
+    while (stream_->Read(&response_)) continue;
+    stream_->Finish();
+  }
+  {
+    const std::lock_guard lock(mutex_);
+    done_ = true;
+  }
+  changed_.notify_one();
+  watchdog_.join();
+}
+
+void SnapshotStream::CancelWhenSilent() {
+  std::unique_lock lock(mutex_);
+  while (!changed_.wait_for(lock, absl::ToChronoSeconds(kSilenceMax), [this] { return done_; })) {
+    if (!std::exchange(heard_, false)) context_.TryCancel();
+  }
+}
+
+absl::StatusOr<std::string_view> SnapshotStream::Next() {
+  while (!ended_) {
+    if (!stream_->Read(&response_)) {
+      ended_ = true;
+      if (absl::Status status = FromGrpc(stream_->Finish(), endpoint_); !status.ok()) return status;
+      break;
+    }
+    const std::lock_guard lock(mutex_);
+    heard_ = true;
+    if (!response_.blob().empty()) return std::string_view(response_.blob());
+  }
+  return std::string_view();
+}
+
+absl::StatusOr<size_t> SnapshotStream::Read(char* out, size_t n) {
+  if (unread_.empty()) {
+    const absl::StatusOr<std::string_view> piece = Next();
+    if (!piece.ok()) return piece.status();
+    unread_ = *piece;
+  }
+  n = unread_.copy(out, n);
+  unread_.remove_prefix(n);
+  return n;
+}
+
+absl::Status TakeCurrentSnapshot(const Remote& remote, SnapshotOf what,
+                                 const std::function<absl::Status(SnapshotStream&)>& take) {
+  absl::Status told;
+  for (const Route& route : remote.routes()) {
+    absl::Status status = remote.LoggedIn(route, [&](const internal::AuthToken& token) {
+      if (absl::Status read = CatchUp(route, token, remote.timeout()); !read.ok()) return read;
+      SnapshotStream stream(route, token, what);
+      return take(stream);
+    });
+    if (status.ok() || IsRefusal(status)) return status;
+    // A member that is down must not hide what another one has answered.
+    if (told.ok() || absl::IsUnavailable(told) || absl::IsDeadlineExceeded(told)) told = status;
+  }
+  return told;
+}
+
+}  // namespace holdfast::ctl

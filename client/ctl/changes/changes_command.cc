@@ -1,0 +1,186 @@
+#include "client/ctl/changes/changes_command.h"
+
+#include <optional>
+#include <utility>
+
+#include <fmt/format.h>
+#include <nlohmann/json.hpp>
+
+#include "base/strings.h"
+#include "client/ctl/changes/changes_json.h"
+#include "client/ctl/changes/changes_remote.h"
+#include "client/ctl/changes/changes_text.h"
+#include "client/ctl/output.h"
+
+namespace holdfast::ctl {
+namespace {
+
+constexpr int64_t kDifferencesAPage = 1000;
+
+// How a page of the history goes on, or that it does not.
+std::string EndOfHistory(const Common& common, const ChangesArgs& args,
+                         const v1::HistoryResponse& page) {
+  if (page.more() && !page.revisions().empty()) {
+    std::string options = fmt::format("--before {}", page.revisions().rbegin()->revision());
+    if (args.limit != ChangesArgs().limit) options += fmt::format(" --limit {}", args.limit);
+    if (args.keys != ChangesArgs().keys) options += fmt::format(" --keys {}", args.keys);
+    return "Older ones: " + LineAbout(common, "history", {args.prefix, args.one_key}, options);
+  }
+  std::string end = page.revisions().empty()
+                        ? fmt::format("The history has no change of {}{}.",
+                                      ScopeText({args.prefix, args.one_key}),
+                                      args.before > 0 ? " before that revision" : "")
+                        : "The history ends here.";
+  if (page.compact_revision() <= 0) return end;
+  return fmt::format("{} Revision {} is the oldest to go back to; what led to it is compacted.",
+                     end, page.compact_revision());
+}
+
+// Prints the pages of a diff as they come: together they may be as large as the store.
+class DiffPrinter {
+ public:
+  DiffPrinter(const Common& common, Io io) : json_(common.json), io_(io) {}
+
+  void Begin(const v1::DiffResponse& first, const Freshness& fresh) {
+    if (!json_) return;
+    const std::string head = SafeJson({{"header", HeaderJson(first.header())},
+                                       {"freshness", FreshnessJson(fresh)},
+                                       {"from_revision", first.from_revision()},
+                                       {"to_revision", first.to_revision()},
+                                       {"tally", TallyJson(first.tally())}});
+    io_.out << head.substr(0, head.rfind('}')) << R"(,"differences":[)";
+  }
+
+  void Print(const v1::DiffResponse& page) {
+    for (const v1::Difference& difference : page.differences()) {
+      if (json_) {
+        io_.out << (std::exchange(any_, true) ? "," : "") << SafeJson(DifferenceJson(difference));
+      } else {
+        io_.out << DifferenceText(difference);
+      }
+    }
+    io_.out << std::flush;
+  }
+
+  void End(const v1::DiffResponse& first, const Scope& scope) {
+    if (json_) {
+      io_.out << "]}\n" << std::flush;
+      return;
+    }
+    io_.err << fmt::format("From revision {} to {}, of {}: {}.\n", first.from_revision(),
+                           first.to_revision(), ScopeText(scope), TallyText(first.tally()));
+  }
+
+ private:
+  const bool json_;
+  const Io io_;
+  bool any_ = false;
+};
+
+}  // namespace
+
+ExitCode ChangeFailed(const absl::Status& status, const ChangesArgs& args, Io io) {
+  io.err << "holdfastctl: " << base::Message(status) << "\n";
+  if (absl::IsPermissionDenied(status) && args.prefix.empty()) {
+    io.err << "holdfastctl: without a PREFIX all keys are meant: name one that is yours\n";
+  }
+  if (!absl::IsUnknown(status)) return ExitCodeOf(status);
+  io.err << "holdfastctl: it was sent, and may have taken effect\n";
+  return kMaybeCommitted;
+}
+
+ExitCode ShowHistory(const Common& common, const ChangesArgs& args, Io io) {
+  auto remote = ChangesRemote::Open(common, args.work);
+  if (!remote.ok()) return Complain(remote.status(), io.err);
+  v1::HistoryRequest request;
+  request.set_prefix(args.prefix);
+  request.set_one_key(args.one_key);
+  request.set_limit(args.limit);
+  request.set_before(args.before);
+  request.set_keys(args.keys);
+  const auto page = remote->ReadOrStale(&ChangesRemote::Stub::History, request, io.err);
+  if (!page.ok()) return ChangeFailed(page.status(), args, io);
+  if (common.json) {
+    nlohmann::json out = HistoryJson(*page);
+    out["freshness"] = FreshnessJson(remote->fresh());
+    io.out << SafeJson(out) << "\n" << std::flush;
+    return kOk;
+  }
+  for (const v1::Revision& revision : page->revisions()) io.out << RevisionText(revision);
+  io.out << std::flush;
+  io.err << EndOfHistory(common, args, *page) << "\n";
+  return kOk;
+}
+
+ExitCode ShowDiff(const Common& common, const ChangesArgs& args, Io io) {
+  auto remote = ChangesRemote::Open(common, args.work);
+  if (!remote.ok()) return Complain(remote.status(), io.err);
+  v1::DiffRequest request;
+  request.set_prefix(args.prefix);
+  request.set_one_key(args.one_key);
+  *request.mutable_from() = args.from;
+  *request.mutable_to() = args.to;
+  request.set_limit(kDifferencesAPage);
+  const auto first = remote->ReadOrStale(&ChangesRemote::Stub::Diff, request, io.err);
+  if (!first.ok()) return ChangeFailed(first.status(), args, io);
+  DiffPrinter printer(common, io);
+  printer.Begin(*first, remote->fresh());
+  printer.Print(*first);
+  request.mutable_from()->set_revision(first->from_revision());
+  request.mutable_to()->set_revision(first->to_revision());
+  request.set_start_key(first->next_key());
+  while (!request.start_key().empty() && io.out.good()) {
+    const auto page = remote->ReadOrStale(&ChangesRemote::Stub::Diff, request, io.err);
+    if (!page.ok()) return ChangeFailed(About("the diff is not whole", page.status()), args, io);
+    printer.Print(*page);
+    request.set_start_key(page->next_key());
+  }
+  printer.End(*first, {args.prefix, args.one_key});
+  return kOk;
+}
+
+ExitCode AcceptPrefix(const Common& common, const ChangesArgs& args, Io io) {
+  auto remote = ChangesRemote::Open(common, args.work);
+  if (!remote.ok()) return Complain(remote.status(), io.err);
+  v1::AcceptRequest request;
+  request.set_prefix(args.prefix);
+  request.set_why(common.why);
+  const auto answer = remote->Write(&ChangesRemote::Stub::Accept, request);
+  if (!answer.ok()) return ChangeFailed(answer.status(), args, io);
+  if (common.json) {
+    io.out << SafeJson({{"header", HeaderJson(answer->header())}}) << "\n";
+  } else {
+    io.out << fmt::format("Accepted {} as of revision {}: no guard of a mirror holds that up.\n",
+                          ScopeText({args.prefix}), answer->header().revision());
+  }
+  io.out << std::flush;
+  return kOk;
+}
+
+ExitCode AbandonRollback(const Common& common, const ChangesArgs& args, Io io) {
+  auto remote = ChangesRemote::Open(common, args.work);
+  if (!remote.ok()) return Complain(remote.status(), io.err);
+  const std::optional<v1::Repair> repair = remote->Unfinished(args.prefix);
+  v1::AbandonRequest request;
+  request.set_prefix(args.prefix);
+  request.set_why(common.why);
+  const auto answer = remote->Write(&ChangesRemote::Stub::Abandon, request);
+  if (!answer.ok()) return ChangeFailed(answer.status(), args, io);
+  const std::string take_back =
+      repair.has_value() && !repair->lost()
+          ? RollbackLine(common, {args.prefix}, repair->first_revision() - 1)
+          : "";
+  if (common.json) {
+    nlohmann::json out = {{"header", HeaderJson(answer->header())}};
+    if (!take_back.empty()) out["take_back"] = take_back;
+    io.out << SafeJson(out) << "\n";
+  } else {
+    io.out << fmt::format("Abandoned: {} stays as it is, half taken back.\n",
+                          args.prefix.empty() ? "the store" : ScopeText({args.prefix}));
+    if (!take_back.empty()) io.out << "To take back the parts that are done: " << take_back << "\n";
+  }
+  io.out << std::flush;
+  return kOk;
+}
+
+}  // namespace holdfast::ctl

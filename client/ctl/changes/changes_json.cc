@@ -1,0 +1,123 @@
+#include "client/ctl/changes/changes_json.h"
+
+#include <utility>
+
+#include <nlohmann/json.hpp>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
+#include "client/ctl/json_fields.h"
+
+namespace holdfast::ctl {
+namespace {
+
+using nlohmann::json;
+
+json NoteJson(bool there, const command::v1::Note& note) {
+  if (!there) return nullptr;
+  json out = {{"kind", absl::AsciiStrToLower(command::v1::Note::Kind_Name(note.kind()))},
+              {"time_unix_ms", note.at_ms() == 0 ? json(nullptr) : json(note.at_ms())},
+              {"user", note.user()},
+              {"certificate", note.certificate()},
+              {"from", note.from()},
+              {"why", note.why()}};
+  if (note.revision() != 0) out["revision"] = note.revision();
+  return out;
+}
+
+json SideJson(bool there, const v1::Difference::Side& side) {
+  if (!there) return nullptr;
+  json out = {{"value", absl::Base64Escape(side.value())},
+              {"size", side.size()},
+              {"mod_revision", side.mod_revision()}};
+  if (side.lease() != 0) SetId(out, "lease", side.lease());
+  return out;
+}
+
+}  // namespace
+
+json HeaderJson(const etcdserverpb::ResponseHeader& header) {
+  json out = {{"revision", header.revision()}};
+  SetId(out, "cluster_id", header.cluster_id());
+  return out;
+}
+
+json TallyJson(const v1::Tally& tally) {
+  return {{"added", tally.added()},
+          {"changed", tally.changed()},
+          {"removed", tally.removed()},
+          {"leased", tally.leased()}};
+}
+
+json HistoryJson(const v1::HistoryResponse& page) {
+  json revisions = json::array();
+  for (const v1::Revision& revision : page.revisions()) {
+    json keys = json::array();
+    for (const v1::Revision::Key& key : revision.keys()) {
+      keys.push_back({{"key", absl::Base64Escape(key.key())},
+                      {"deleted", key.deleted()},
+                      {"existed", key.existed()},
+                      {"size", key.size()},
+                      {"size_before", key.size_before()},
+                      {"leased", key.leased()}});
+    }
+    revisions.push_back({{"revision", revision.revision()},
+                         {"note", NoteJson(revision.has_note(), revision.note())},
+                         {"count", revision.count()},
+                         {"keys", std::move(keys)}});
+  }
+  return {{"header", HeaderJson(page.header())},
+          {"revisions", std::move(revisions)},
+          {"more", page.more()},
+          {"compact_revision", page.compact_revision()}};
+}
+
+json DifferenceJson(const v1::Difference& difference) {
+  return {{"key", absl::Base64Escape(difference.key())},
+          {"before", SideJson(difference.has_before(), difference.before())},
+          {"after", SideJson(difference.has_after(), difference.after())}};
+}
+
+json PlanJson(const v1::RestoreResponse& dry_run, int64_t undone) {
+  json differences = json::array();
+  for (const v1::Difference& one : dry_run.differences())
+    differences.push_back(DifferenceJson(one));
+  json conflicts = json::array();
+  for (const v1::Conflict& conflict : dry_run.conflicts()) {
+    conflicts.push_back({{"key", absl::Base64Escape(conflict.key())},
+                         {"revision", conflict.revision()},
+                         {"note", NoteJson(conflict.has_note(), conflict.note())}});
+  }
+  json out = {{"from_revision", dry_run.header().revision()},
+              {"to_revision", dry_run.to_revision()},
+              {"tally", TallyJson(dry_run.tally())},
+              {"parts", dry_run.parts()},
+              {"differences", std::move(differences)},
+              {"changed_since", dry_run.changed_since()},
+              {"conflicts", std::move(conflicts)}};
+  if (undone != 0) {
+    out["undone"] = {{"revision", undone},
+                     {"note", NoteJson(dry_run.has_to_note(), dry_run.to_note())}};
+  } else if (dry_run.to_note().at_ms() != 0) {
+    out["to_time_unix_ms"] = dry_run.to_note().at_ms();
+  }
+  return out;
+}
+
+json RepairJson(const v1::Repair& repair) {
+  return {{"prefix", absl::Base64Escape(repair.prefix())},
+          {"to_revision", repair.to_revision()},
+          {"undo", repair.undo()},
+          {"next_key", absl::Base64Escape(repair.next_key())},
+          {"first_revision", repair.first_revision()},
+          {"keys_done", repair.keys_done()},
+          {"why", repair.why()},
+          {"time_unix_ms", repair.at_ms()},
+          {"lost", repair.lost()}};
+}
+
+std::string SafeJson(const json& value) {
+  return value.dump(-1, ' ', /*ensure_ascii=*/true, json::error_handler_t::replace);
+}
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,125 @@
+#include "client/ctl/changes/changes_remote.h"
+
+#include <algorithm>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include "base/steady.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/call/grpc_time.h"
+#include "client/call/outcome.h"
+#include "client/call/rpc.h"
+#include "client/ctl/output.h"
+
+namespace holdfast::ctl {
+namespace {
+
+constexpr absl::Duration kProbeTimeMax = absl::Seconds(5);
+constexpr absl::Duration kBetweenRounds = absl::Milliseconds(100);
+// A refusal names a key and its author.
+constexpr size_t kRefusalBytesShown = 2000;
+
+}  // namespace
+
+absl::StatusOr<ChangesRemote> ChangesRemote::Open(const Common& common, absl::Duration work) {
+  auto remote = Remote::Open(common.endpoints, common.timeout, common.tls, common.credentials);
+  if (!remote.ok()) return remote.status();
+  return ChangesRemote(*std::move(remote), work);
+}
+
+std::optional<v1::Repair> ChangesRemote::Unfinished(const std::string& prefix) {
+  const Freshness of_last_answer = fresh_;
+  const auto all = Ask(Way::kOwnView, &Stub::Repairs, v1::RepairsRequest());
+  fresh_ = of_last_answer;
+  if (!all.ok()) return std::nullopt;
+  for (const v1::Repair& repair : all->repairs()) {
+    if (repair.prefix() == prefix) return repair;
+  }
+  return std::nullopt;
+}
+
+absl::Status ChangesRemote::AskAround(Way way, const Call& call) {
+  using Kind = Reply::Kind;
+  const absl::Duration give_up = base::SteadyNow() + remote_->timeout();
+  while (true) {
+    const std::vector<Route> routes = remote_->routes();
+    std::vector<std::string> said;
+    size_t without_service = 0;
+    bool worth_waiting = false;
+    for (size_t i = 0; i < routes.size(); ++i) {
+      const size_t at = (first_ + i) % routes.size();
+      Reply reply = Probe(routes[at]);
+      if (reply.status.ok()) reply = AskOne(routes[at], way, work_, call);
+      if (reply.kind == Kind::kFinal) {
+        first_ = absl::IsUnknown(reply.status) ? at + 1 : at;
+        return reply.status;
+      }
+      without_service += reply.kind == Kind::kNoService ? 1 : 0;
+      worth_waiting |= reply.kind == Kind::kNotNow;
+      said.push_back(fmt::format("{}: {}", routes[at].endpoint.name, base::Message(reply.status)));
+    }
+    const std::string all = fmt::to_string(fmt::join(said, "; "));
+    if (without_service == routes.size()) return absl::UnimplementedError(all);
+    const bool waits = worth_waiting && (way == Way::kRead || way == Way::kWrite);
+    if (!waits || base::SteadyNow() + kBetweenRounds > give_up) {
+      return absl::UnavailableError("no endpoint could answer. Tried: " + all);
+    }
+    std::this_thread::sleep_for(absl::ToChronoMilliseconds(kBetweenRounds));
+  }
+}
+
+ChangesRemote::Reply ChangesRemote::Probe(const Route& route) {
+  Reply reply = AskOne(route, Way::kOwnView, std::min(remote_->timeout(), kProbeTimeMax),
+                       [](Stub& stub, grpc::ClientContext* context) {
+                         v1::RepairsResponse unused;
+                         return stub.Repairs(context, {}, &unused);
+                       });
+  // Whatever else it has against this call, it is there.
+  const bool there = reply.kind == Reply::Kind::kFinal && !absl::IsUnauthenticated(reply.status);
+  return there ? Reply() : reply;
+}
+
+ChangesRemote::Reply ChangesRemote::AskOne(const Route& route, Way way, absl::Duration timeout,
+                                           const Call& call) {
+  using Kind = Reply::Kind;
+  std::optional<grpc::Status> said;  // nullopt: it came no further than the login
+  const absl::Status status = remote_->LoggedIn(route, [&](const internal::AuthToken& token) {
+    grpc::ClientContext context;
+    context.set_deadline(internal::ToGrpcTimespan(timeout));
+    internal::AddToken(token, context);
+    if (way != Way::kOwnView) context.AddMetadata("hasleader", "true");
+    Stub stub(route.channel);
+    said = call(stub, &context);
+    return FromGrpc(*said, route.endpoint);
+  });
+  if (status.ok() || IsRefusal(status)) return {Kind::kFinal, status};
+  if (absl::IsUnimplemented(status)) {
+    return {Kind::kNoService,
+            absl::UnimplementedError("it keeps no history of changes: it is an etcd, or a "
+                                     "Holdfast before 0.11.0")};
+  }
+  if (!said.has_value()) return {Kind::kAbsent, status};
+  const internal::Outcome outcome = internal::Classify(*said, {.write = way == Way::kWrite});
+  // Of this service ABORTED is an answer: somebody else was faster.
+  if (outcome == internal::Outcome::kRefused || absl::IsAborted(status)) {
+    return {Kind::kFinal,
+            absl::Status(status.code(), base::Legible(said->error_message(), kRefusalBytesShown))};
+  }
+  if (way == Way::kWrite && !internal::CertainlyNoEffect(outcome)) {
+    return {Kind::kFinal,
+            absl::UnknownError(fmt::format("{}: {}", route.endpoint.name, base::Message(status)))};
+  }
+  return {internal::Reached(outcome) ? Kind::kNotNow : Kind::kAbsent, status};
+}
+
+void ChangesRemote::TellAge(std::ostream& err) const {
+  err << "holdfastctl: no quorum answered; this is one member's own view: " << FreshnessText(fresh_)
+      << "\n";
+}
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,371 @@
+// holdfastctl rollback and undo: a dry run, the question, and then part after part (Changes H4 to
+// H7).
+//
+// A call whose answer is lost is sent again, which is safe. But the second answer then tells of
+// what was left to do, and not of what was done: "nothing" and "nothing to resume" may both mean
+// that it is done. So from then on nothing is called a failure, and nothing is counted.
+#include <optional>
+#include <string>
+#include <utility>
+
+#include <fmt/format.h>
+#include <nlohmann/json.hpp>
+
+#include "base/strings.h"
+#include "client/ctl/changes/changes_command.h"
+#include "client/ctl/changes/changes_json.h"
+#include "client/ctl/changes/changes_remote.h"
+#include "client/ctl/changes/changes_text.h"
+#include "client/ctl/changes/last_words.h"
+
+namespace holdfast::ctl {
+namespace {
+
+// Of the dry run; `diff` shows all.
+constexpr int64_t kPlanKeysShown = 20;
+constexpr size_t kPlanLinesAKey = 40;
+// In a row.
+constexpr int kLostAnswersMax = 5;
+
+int64_t KeysIn(const v1::Tally& tally) { return tally.added() + tally.changed() + tally.removed(); }
+
+class Restoration {
+ public:
+  Restoration(const Common* common, const ChangesArgs* args, Io io, ChangesRemote* remote)
+      : common_(*common), args_(*args), io_(io), remote_(*remote), prefix_(args->prefix) {}
+
+  ExitCode Run();
+
+ private:
+  using Stub = ChangesRemote::Stub;
+
+  absl::Status Plan();
+  std::string PlanText() const;
+  // Ends without having changed anything.
+  ExitCode Leave(ExitCode code, std::string_view words);
+  ExitCode Carry();
+  void Count(const v1::RestoreResponse& answer);
+  bool IsWhole();
+  // False: somebody has abandoned it, or has begun another rollback of the prefix.
+  bool IsOnRecord();
+  void FindLostRevision();
+  ExitCode Done();
+  ExitCode Stopped(const absl::Status& why);
+
+  // What brings the keys to where the plan has them, from the beginning.
+  v1::RestoreRequest PlannedRequest() const;
+  std::string PlannedLine(bool force) const;
+  std::string UndoLine(int64_t revision, std::string_view options) const;
+  std::string TakeBackLine() const;
+  std::string ResumeLine() const { return LineAbout(common_, "rollback", {prefix_}, "--resume"); }
+  // While a call has no answer.
+  std::string DoubtText() const;
+  std::string InterruptedText() const { return "holdfastctl: interrupted; " + DoubtText(); }
+  Scope scope() const { return {args_.prefix, args_.one_key}; }
+  const char* name() const { return undone_ != 0 ? "undo" : "rollback"; }
+
+  const Common& common_;
+  const ChangesArgs& args_;
+  const Io io_;
+  ChangesRemote& remote_;
+
+  v1::RestoreResponse plan_;
+  etcdserverpb::ResponseHeader header_;  // of the last answer
+  int64_t undone_ = args_.undo;          // the revision; 0: it is a rollback
+  bool force_ = args_.force;
+
+  std::string prefix_;            // under which the store knows it while it is unfinished
+  bool in_parts_ = args_.resume;  // it was unfinished at some time
+  int64_t parts_done_ = 0;        // of this run, as far as their answers came
+  int64_t first_revision_ = 0;
+  int64_t last_revision_ = 0;
+  v1::Tally done_;
+  bool answer_lost_ = false;        // so `done_` may be too little
+  bool first_answer_lost_ = false;  // so `first_revision_` may be too late
+};
+
+ExitCode Restoration::Run() {
+  if (const absl::Status status = Plan(); !status.ok()) return ChangeFailed(status, args_, io_);
+  const bool asks = !args_.dry_run && !args_.yes && io_.terminal;
+  // It is part of the question then, and must be seen wherever standard output goes.
+  if (asks || !common_.json) (asks ? io_.err : io_.out) << PlanText() << std::flush;
+  // Of one that is resumed, the record has to go in any case.
+  if (plan_.parts() == 0 && !args_.resume) return Leave(kOk, "");
+  if (plan_.changed_since() > 0 && !force_) {
+    return Leave(args_.dry_run ? kOk : kRefused,
+                 "nothing was changed. To overwrite those later changes too: " + PlannedLine(true));
+  }
+  if (args_.dry_run) return Leave(kOk, "a dry run: nothing was changed");
+  if (!args_.yes && !asks) {
+    return Leave(kUsage, "nothing was changed: there is no terminal to ask at, and no --yes");
+  }
+  if (asks && !SaysYes(io_)) return Leave(kUsage, "nothing was changed");
+  return Carry();
+}
+
+absl::Status Restoration::Plan() {
+  v1::RestoreRequest request = PlannedRequest();
+  if (undone_ == 0) *request.mutable_to() = args_.to;
+  if (args_.resume) request.set_resume(true);
+  request.set_dry_run(true);
+  request.set_limit(kPlanKeysShown);
+  auto plan = args_.dry_run ? remote_.ReadOrStale(&Stub::Restore, request, io_.err)
+                            : remote_.Read(&Stub::Restore, request);
+  if (!plan.ok()) return plan.status();
+  plan_ = *std::move(plan);
+  header_ = plan_.header();
+  if (!args_.resume) return absl::OkStatus();
+  const std::optional<v1::Repair> repair =
+      plan_.has_unfinished() ? plan_.unfinished() : remote_.Unfinished(prefix_);
+  if (!repair.has_value()) {
+    return absl::UnavailableError("the unfinished rollback is not found any more: see `status`");
+  }
+  undone_ = repair->undo() ? repair->to_revision() + 1 : 0;
+  force_ = repair->force();
+  first_revision_ = repair->first_revision();
+  return absl::OkStatus();
+}
+
+std::string Restoration::PlanText() const {
+  const command::v1::Note* const note = plan_.has_to_note() ? &plan_.to_note() : nullptr;
+  std::string out = fmt::format("{} {}", args_.resume ? "The rest of the" : "The", name());
+  out += undone_ != 0 ? fmt::format(", in {}, of\n{}", ScopeText(scope()), NoteText(undone_, note))
+                      : fmt::format(" of {} to\n{}", ScopeText(scope()),
+                                    NoteText(plan_.to_revision(), note));
+  out += "\n";
+  for (const v1::Difference& one : plan_.differences()) out += DifferenceText(one, kPlanLinesAKey);
+  const v1::Tally& tally = plan_.tally();
+  if (const int64_t more = KeysIn(tally) - plan_.differences_size(); more > 0) {
+    const int64_t from = undone_ != 0 ? undone_ : plan_.header().revision();
+    const std::string diff = fmt::format("diff {} {}", from, plan_.to_revision());
+    out +=
+        fmt::format("And {}: {}\n", Counted(more, "more key"), LineAbout(common_, diff, scope()));
+  }
+  if (!plan_.differences().empty()) out += "\n";
+  for (const v1::Conflict& one : plan_.conflicts()) {
+    out += fmt::format("{} was changed since, in {}", ScopeText({one.key()}),
+                       NoteText(one.revision(), one.has_note() ? &one.note() : nullptr));
+  }
+  if (plan_.changed_since() > 0) {
+    out += fmt::format("Changed since: {}.\n", Counted(plan_.changed_since(), "key"));
+  }
+  if (tally.leased() > 0) {
+    out += fmt::format("Left alone: {} with a lease.\n", Counted(tally.leased(), "key"));
+  }
+  if (KeysIn(tally) == 0) return out + "No key has to be changed.\n";
+  return out + fmt::format("To do: {} to add, {} to change, {} to remove; in {}.\n",
+                           Counted(tally.added(), "key"), tally.changed(), tally.removed(),
+                           plan_.parts() > 1
+                               ? fmt::format("{} parts, each a revision of its own", plan_.parts())
+                               : "one revision");
+}
+
+ExitCode Restoration::Leave(ExitCode code, std::string_view words) {
+  if (common_.json) {
+    io_.out << SafeJson({{"header", HeaderJson(header_)},
+                         {"plan", PlanJson(plan_, undone_)},
+                         {"changed", false}})
+            << "\n"
+            << std::flush;
+  }
+  if (!words.empty()) io_.err << "holdfastctl: " << words << "\n";
+  return code;
+}
+
+ExitCode Restoration::Carry() {
+  v1::RestoreRequest request = PlannedRequest();
+  if (args_.resume) request.set_resume(true);
+  request.set_resume_to(plan_.to_revision());
+  request.set_resume_to(plan_.to_revision());
+  request.set_why(common_.why);
+  request.set_seen_revision(args_.yes ? 0 : plan_.header().revision());
+  LastWords last_words(InterruptedText());
+  int lost_in_a_row = 0;
+  while (true) {
+    const auto answer = remote_.Write(&Stub::Restore, request);
+    if (absl::IsUnknown(answer.status())) {
+      answer_lost_ = true;
+      first_answer_lost_ |= !request.resume();
+      if (++lost_in_a_row == kLostAnswersMax) return Stopped(answer.status());
+      io_.err << "holdfastctl: no answer came (" << base::Message(answer.status())
+              << "); asking again\n";
+      continue;
+    }
+    if (!answer.ok()) {
+      // Nothing to resume: the last part was the lost one, or somebody else's.
+      const bool over = request.resume() && absl::IsFailedPrecondition(answer.status());
+      if (!over || !IsWhole()) return Stopped(answer.status());
+      answer_lost_ = true;
+      last_revision_ = 0;
+      return Done();
+    }
+    lost_in_a_row = 0;
+    Count(*answer);
+    if (!answer->has_unfinished()) return Done();
+    in_parts_ = true;
+    prefix_ = answer->unfinished().prefix();
+    request.set_prefix(prefix_);
+    request.set_resume(true);
+    last_words.Set(InterruptedText());
+    if (parts_done_ == 1) io_.err << "If this is cut short: " << ResumeLine() << "\n";
+    io_.err << fmt::format("A part is done, as revision {}: {} so far.\n", answer->revision(),
+                           Counted(answer->unfinished().keys_done(), "key"));
+  }
+}
+
+void Restoration::Count(const v1::RestoreResponse& answer) {
+  header_ = answer.header();
+  if (answer.revision() == 0) return;
+  ++parts_done_;
+  last_revision_ = answer.revision();
+  if (first_revision_ == 0) {
+    first_revision_ = answer.first_revision() != 0 ? answer.first_revision() : answer.revision();
+  }
+  done_.set_added(done_.added() + answer.tally().added());
+  done_.set_changed(done_.changed() + answer.tally().changed());
+  done_.set_removed(done_.removed() + answer.tally().removed());
+  done_.set_leased(done_.leased() + answer.tally().leased());
+}
+
+bool Restoration::IsWhole() {
+  v1::RestoreRequest request = PlannedRequest();
+  request.set_dry_run(true);
+  request.set_limit(1);
+  const auto rest = remote_.Read(&Stub::Restore, request);
+  return rest.ok() && rest->parts() == 0;
+}
+
+bool Restoration::IsOnRecord() {
+  const std::optional<v1::Repair> repair = remote_.Unfinished(prefix_);
+  return repair.has_value() && repair->to_revision() == plan_.to_revision();
+}
+
+// If the history shows one revision that did it all, an undo takes it back, as ever.
+void Restoration::FindLostRevision() {
+  using Note = command::v1::Note;
+  v1::HistoryRequest request;
+  request.set_prefix(args_.prefix);
+  request.set_one_key(args_.one_key);
+  request.set_keys(1);
+  const auto page = remote_.Read(&Stub::History, request);
+  if (!page.ok() || page->revisions().empty()) return;
+  const int64_t planned_at = plan_.header().revision();
+  if (page->more() && page->revisions().rbegin()->revision() > planned_at) return;
+  int64_t found = 0;
+  for (const v1::Revision& one : page->revisions()) {
+    const bool fits = one.note().kind() == (undone_ != 0 ? Note::UNDO : Note::ROLLBACK) &&
+                      one.note().revision() == (undone_ != 0 ? undone_ : plan_.to_revision());
+    if (!fits || one.revision() <= planned_at) continue;
+    if (std::exchange(found, one.revision()) != 0) return;
+  }
+  if (found == 0) return;
+  first_revision_ = last_revision_ = found;
+  first_answer_lost_ = false;
+}
+
+ExitCode Restoration::Done() {
+  if (first_answer_lost_ && !in_parts_) FindLostRevision();
+  if (last_revision_ == 0 && !answer_lost_ && !in_parts_) {
+    return Leave(kOk, "nothing was changed: meanwhile the keys have become as they should be");
+  }
+  if (common_.json) {
+    using nlohmann::json;
+    const auto known = [](bool is, const json& value) { return is ? value : json(nullptr); };
+    io_.out << SafeJson({{"header", HeaderJson(header_)},
+                         {"plan", PlanJson(plan_, undone_)},
+                         {"changed", true},
+                         {"first_revision", known(!first_answer_lost_, first_revision_)},
+                         {"revision", known(last_revision_ != 0, last_revision_)},
+                         {"tally", known(!answer_lost_, TallyJson(done_))},
+                         {"take_back", TakeBackLine()}})
+            << "\n";
+  } else {
+    std::string out = "Done";
+    if (last_revision_ != 0 && !first_answer_lost_) {
+      out += in_parts_
+                 ? fmt::format(", in parts from revision {} to {}", first_revision_, last_revision_)
+                 : fmt::format(", as revision {}", last_revision_);
+    }
+    if (!answer_lost_) out += (args_.resume ? "; of the rest: " : ": ") + TallyText(done_);
+    io_.out << out << ".\nTo take it back: " << TakeBackLine() << "\n";
+  }
+  io_.out << std::flush;
+  return kOk;
+}
+
+ExitCode Restoration::Stopped(const absl::Status& why) {
+  io_.err << "holdfastctl: " << base::Message(why) << "\n";
+  if (!in_parts_ && !answer_lost_) {
+    io_.err << "holdfastctl: nothing was changed\n";
+    return ExitCodeOf(why);
+  }
+  if (!in_parts_) {
+    io_.err << "holdfastctl: " << DoubtText();
+    return kMaybeCommitted;
+  }
+  io_.err << fmt::format(
+      "holdfastctl: the {} is half done{}\n", name(),
+      answer_lost_ ? ", unless a part whose answer was lost has finished it" : "");
+  const bool replaced = (absl::IsAborted(why) || absl::IsFailedPrecondition(why)) && !IsOnRecord();
+  if (replaced) {
+    io_.err << "    To begin anew: " << PlannedLine(force_) << "\n";
+  } else {
+    // Out of range: its revision is compacted.
+    if (!absl::IsOutOfRange(why)) io_.err << "    To go on: " << ResumeLine() << "\n";
+    io_.err << "    To leave it so: " << LineAbout(common_, "rollback", {prefix_}, "--abandon")
+            << "\n";
+  }
+  io_.err << "    To take it back: " << TakeBackLine() << "\n";
+  return parts_done_ > 0 || answer_lost_ ? kMaybeCommitted : ExitCodeOf(why);
+}
+
+v1::RestoreRequest Restoration::PlannedRequest() const {
+  v1::RestoreRequest request;
+  request.set_prefix(args_.prefix);
+  request.set_one_key(args_.one_key);
+  request.set_force(force_);
+  request.set_in_parts(true);
+  if (undone_ != 0) {
+    request.set_undo(undone_);
+  } else {
+    request.mutable_to()->set_revision(plan_.to_revision());
+  }
+  return request;
+}
+
+std::string Restoration::PlannedLine(bool force) const {
+  return undone_ != 0 ? UndoLine(undone_, force ? "--force" : "")
+                      : RollbackLine(common_, scope(), plan_.to_revision());
+}
+
+// With the prefix: that may be all that the caller has a right to.
+std::string Restoration::UndoLine(int64_t revision, std::string_view options) const {
+  const std::string command = fmt::format("undo {}", revision);
+  if (!args_.prefix.empty()) return LineAbout(common_, command, scope(), options);
+  return fmt::format("{} {}{}{}", common_.program, command, options.empty() ? "" : " ", options);
+}
+
+std::string Restoration::TakeBackLine() const {
+  if (first_answer_lost_) return RollbackLine(common_, scope(), plan_.header().revision());
+  if (in_parts_) return RollbackLine(common_, {prefix_}, first_revision_ - 1);
+  return UndoLine(last_revision_, "");
+}
+
+std::string Restoration::DoubtText() const {
+  if (in_parts_) {
+    return fmt::format("the {} may be half done\n    To go on: {}\n", name(), ResumeLine());
+  }
+  return fmt::format("the {} was sent, and may be {}\n    To see: {}\n    To do what is left: {}\n",
+                     name(), plan_.parts() > 1 ? "half done" : "done",
+                     LineAbout(common_, "history", scope()), PlannedLine(force_));
+}
+
+}  // namespace
+
+ExitCode TakeBack(const Common& common, const ChangesArgs& args, Io io) {
+  auto remote = ChangesRemote::Open(common, args.work);
+  if (!remote.ok()) return Complain(remote.status(), io.err);
+  return Restoration(&common, &args, io, &*remote).Run();
+}
+
+}  // namespace holdfast::ctl

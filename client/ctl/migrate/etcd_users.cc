@@ -1,0 +1,174 @@
+#include "client/ctl/migrate/etcd_users.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdlib>
+
+#include <fmt/format.h>
+
+#include "base/strings.h"
+#include "client/ctl/backup/backup_file.h"
+#include "client/ctl/backup/snapshot_stream.h"
+#include "client/ctl/exit_code.h"
+#include "client/ctl/in_parallel.h"
+#include "client/disk/disk_file.h"
+#include "etcd/auth.grpc.pb.h"
+
+namespace holdfast::ctl {
+namespace {
+
+using EtcdAuth = etcdserverpb::Auth::Stub;
+
+AuthState AuthStateOf(const EtcdSnapshot& snapshot) {
+  return {snapshot.set.enabled, snapshot.auth_revision};
+}
+
+// Gone with the process, however that ends.
+absl::StatusOr<internal::Fd> NamelessFile(const std::string& dir) {
+  int fd = open(dir.c_str(), O_TMPFILE | O_RDWR | O_EXCL | O_CLOEXEC, 0600);
+  if (fd < 0) {  // not every file system has them; this one has a name only while it is empty
+    std::string path = dir + "/holdfastctl-XXXXXX";
+    fd = mkostemp(path.data(), O_CLOEXEC);
+    if (fd < 0) return internal::DiskError("write in", dir, errno);
+    unlink(path.c_str());
+  }
+  return internal::Fd(fd);
+}
+
+absl::StatusOr<EtcdSnapshot> Download(SnapshotStream& stream) {
+  constexpr char kAdvice[] = "TMPDIR must name a directory with room for it";
+  const char* const named = std::getenv("TMPDIR");
+  const std::string dir = named != nullptr && *named != '\0' ? named : "/tmp";
+  const auto file = NamelessFile(dir);
+  if (!file.ok()) return About(kAdvice, file.status());
+  while (true) {
+    const auto piece = stream.Next();
+    if (!piece.ok()) return piece.status();
+    if (piece->empty()) return ReadEtcdSnapshot(file->get());
+    if (absl::Status status = WriteAll(file->get(), dir, *piece); !status.ok())
+      return About(kAdvice, status);
+  }
+}
+
+absl::StatusOr<EtcdSnapshot> FetchEtcdSnapshot(const Remote& etcd) {
+  absl::StatusOr<EtcdSnapshot> snapshot;
+  const absl::Status status =
+      TakeCurrentSnapshot(etcd, SnapshotOf::kEverything, [&](SnapshotStream& stream) {
+        snapshot = Download(stream);
+        return snapshot.status();
+      });
+  if (!status.ok()) return About("fetching its snapshot", status);
+  return snapshot;
+}
+
+// All that the API tells: no hashes, and not who may have none. `member` gets who answered.
+absl::StatusOr<UserSet> AskForUsers(Remote& etcd, uint64_t* member) {
+  const auto enabled = AsksForLogins(etcd);
+  if (!enabled.ok()) return enabled.status();
+  etcdserverpb::AuthUserListResponse users;
+  etcdserverpb::AuthRoleListResponse roles;
+  absl::Status status = etcd.Call(&EtcdAuth::UserList, {}, &users);
+  if (status.ok()) status = etcd.Call(&EtcdAuth::RoleList, {}, &roles);
+  if (!status.ok()) return status;
+  *member = users.header().member_id();
+  UserSet set = {.enabled = *enabled};
+  for (const std::string& name : users.users()) set.users.try_emplace(name);
+  for (const std::string& name : roles.roles()) set.roles.try_emplace(name);
+  status = InParallel(set.users, kCallsAtOnce, [&etcd](auto& user) {
+    etcdserverpb::AuthUserGetRequest request;
+    request.set_name(user.first);
+    etcdserverpb::AuthUserGetResponse told;
+    absl::Status said = etcd.Call(&EtcdAuth::UserGet, request, &told);
+    user.second.roles.insert(told.roles().begin(), told.roles().end());
+    return said;
+  });
+  status.Update(InParallel(set.roles, kCallsAtOnce, [&etcd](auto& role) {
+    etcdserverpb::AuthRoleGetRequest request;
+    request.set_role(role.first);
+    etcdserverpb::AuthRoleGetResponse told;
+    absl::Status said = etcd.Call(&EtcdAuth::RoleGet, request, &told);
+    role.second = EtcdRole(role.first, told);
+    return said;
+  }));
+  if (!status.ok()) return status;
+  return set;
+}
+
+UserSet WithoutPasswords(UserSet set) {
+  for (auto& [name, user] : set.users) user = {.roles = user.roles};
+  return set;
+}
+
+}  // namespace
+
+absl::StatusOr<bool> AsksForLogins(Remote& remote) {
+  const auto state = remote.AuthStatus();
+  if (state.ok()) return state->enabled;
+  if (remote.token() != nullptr || IsRefusal(state.status())) return true;
+  if (!absl::IsUnimplemented(state.status())) return state.status();
+  // etcd 3.4 tells only whoever tries to log in.
+  etcdserverpb::AuthenticateResponse none;
+  absl::Status said = remote.Call(&EtcdAuth::Authenticate, {}, &none);
+  if (absl::IsUnavailable(said)) return said;
+  return !absl::IsUnimplemented(said) && !base::Message(said).ends_with("is not enabled");
+}
+
+absl::Status EtcdUsers::ReadFile(const std::optional<AuthState>& now) {
+  const auto fd = internal::OpenFile(file_, O_RDONLY | O_NONBLOCK);
+  if (!fd.ok()) return fd.status();
+  auto saved = ReadEtcdSnapshot(fd->get());
+  if (!saved.ok()) return About(file_, saved.status());
+  const auto unfit = [this](const char* why) {
+    return absl::FailedPreconditionError(
+        fmt::format("{} {}: save a new one, or leave out --etcd-snapshot", file_, why));
+  };
+  uint64_t member = 0;
+  const auto told = AskForUsers(etcd_, &member);
+  if (!told.ok()) return told.status();
+  if (!saved->members.contains(fmt::format("{:x}", member))) {
+    return unfit("is of another cluster, or older than one of its members");
+  }
+  bool current = *told == WithoutPasswords(saved->set);
+  if (now.has_value()) {
+    current &= *now == AuthStateOf(*saved);
+  } else if (current) {
+    // A new password or a namesake shows in the auth revision alone, which 3.4 has in no answer.
+    const auto live = FetchEtcdSnapshot(etcd_);
+    if (live.ok()) {
+      current = live->auth_revision == saved->auth_revision;
+    } else if (!absl::IsUnimplemented(live.status())) {
+      return About("etcd 3.4 shows only by a snapshot of now whether the file is current",
+                   live.status());
+    } else {
+      err_ << fmt::format(
+          "holdfastctl: WARNING: this etcd cannot tell whether {} is current ({}). If a password "
+          "was changed or a user made anew since it was saved, the OLD password works in the "
+          "target\n",
+          file_, base::Message(live.status()));
+    }
+  }
+  if (!current)
+    return unfit(
+        "is older than the last change of users or roles, and could bring old passwords back");
+  last_ = *std::move(saved);
+  return absl::OkStatus();
+}
+
+absl::StatusOr<UserSet> EtcdUsers::Read() {
+  const auto state = etcd_.AuthStatus();
+  if (!state.ok() && !absl::IsUnimplemented(state.status())) return state.status();
+  const std::optional<AuthState> now = state.ok() ? std::optional(*state) : std::nullopt;
+  if (last_.has_value() && now == AuthStateOf(*last_)) return last_->set;
+  if (file_.empty()) {
+    auto fetched = FetchEtcdSnapshot(etcd_);
+    if (!fetched.ok()) return fetched.status();
+    last_ = *std::move(fetched);
+  } else if (absl::Status status = ReadFile(now); !status.ok()) {
+    return status;
+  }
+  return last_->set;
+}
+
+}  // namespace holdfast::ctl

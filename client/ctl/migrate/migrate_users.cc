@@ -1,0 +1,198 @@
+#include "client/ctl/migrate/migrate_users.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/prefix_end.h"
+#include "base/strings.h"
+#include "client/ctl/migrate/holdfast_users.h"
+#include "client/ctl/remote/admin.h"
+#include "etcd/auth.grpc.pb.h"
+
+namespace holdfast::ctl {
+namespace {
+
+// Of one request or answer: about 1 MiB, with names of the greatest length.
+constexpr int kMadeKeysAtOnce = 1000;
+// From here on the search for empty passwords is long enough to be announced.
+constexpr int kManyHashes = 200;
+
+absl::Status OfSide(const char* side, const char* login, const absl::Status& status) {
+  // etcd 3.4 refuses a snapshot with code Unknown.
+  const bool refused = IsRefusal(status) || base::Message(status).ends_with("permission denied");
+  return About(refused ? fmt::format("{} (--users needs a {} with role root)", side, login) : side,
+               status);
+}
+
+}  // namespace
+
+std::string MadeKeysPrefix() { return std::string(kMarkerKey, kMarkerKeyBytes) + "/"; }
+
+bool HasMovedUsers(Remote& target) {
+  etcdserverpb::RangeRequest request;
+  request.set_key(MadeKeysPrefix());
+  request.set_range_end(base::PrefixEnd(request.key()));
+  request.set_count_only(true);
+  etcdserverpb::RangeResponse found;
+  return target.Range(request, &found).ok() && found.count() > 0;
+}
+
+UserMigration::UserMigration(Common common, const MigrateArgs& args, Remote* source, Io io)
+    : common_(std::move(common)),
+      args_(args),
+      source_(*source),
+      io_(io),
+      etcd_(source, args.etcd_snapshot, &io.err) {}
+
+absl::StatusOr<UserSet> UserMigration::ReadSource() {
+  const auto state = source_.State();
+  if (!state.ok()) return state.status();
+  source_id_ = fmt::format("{:x}", state->cluster_id);
+  if (state->incarnation == 0) return etcd_.Read();
+  if (!args_.etcd_snapshot.empty()) {
+    return absl::InvalidArgumentError("it is a Holdfast: leave out --etcd-snapshot");
+  }
+  auto set = ReadHoldfastUsers(source_);
+  if (!set.ok()) return set;
+  for (const auto& [name, user] : set->users) sound_hashes_.insert(user.hash);
+  return set;
+}
+
+absl::Status UserMigration::ReadTarget() {
+  const auto endpoints = EndpointsForHashes(common_);
+  if (!endpoints.ok()) return endpoints.status();
+  endpoints_ = *endpoints;
+  auto remote = Remote::Open(endpoints_, common_.timeout, common_.tls, common_.credentials);
+  if (!remote.ok()) return remote.status();
+  target_ = *std::move(remote);
+  auto has = ReadHoldfastUsers(*target_);
+  if (!has.ok()) return has.status();
+  has_ = *std::move(has);
+  made_.clear();
+  const std::string prefix = MadeKeysPrefix();
+  etcdserverpb::RangeRequest request;
+  request.set_key(prefix);
+  request.set_range_end(base::PrefixEnd(prefix));
+  request.set_limit(kMadeKeysAtOnce);
+  etcdserverpb::RangeResponse page;
+  do {
+    if (absl::Status status = target_->Range(request, &page); !status.ok()) return status;
+    for (const mvccpb::KeyValue& kv : page.kvs()) {
+      if (kv.value() == source_id_) made_.insert(kv.key().substr(prefix.size()));
+      request.set_key(kv.key() + '\0');
+    }
+  } while (page.more());
+  return absl::OkStatus();
+}
+
+void UserMigration::TellOnce(const std::vector<std::string>& lines, const char* lead) {
+  for (const std::string& line : lines) {
+    if (told_.insert(line).second) io_.err << fmt::format("holdfastctl: {}{}\n", lead, line);
+  }
+}
+
+absl::Status UserMigration::Plan() {
+  auto theirs = ReadSource();
+  if (!theirs.ok()) return OfSide("the source", "--from-user", theirs.status());
+  if (absl::Status status = ReadTarget(); !status.ok())
+    return OfSide("the target", "--user", status);
+  // An earlier run has looked at these, so the cut over need not wait for it.
+  for (const auto& [name, user] : has_.users) sound_hashes_.insert(user.hash);
+  const auto unseen =
+      std::count_if(theirs->users.begin(), theirs->users.end(), [this](const auto& user) {
+        return !user.second.hash.empty() && !sound_hashes_.contains(user.second.hash);
+      });
+  if (unseen >= kManyHashes) {
+    io_.err << fmt::format(
+        "holdfastctl: looking for empty passwords, which takes as long as {} logins\n", unseen);
+  }
+  TellOnce(DropUnfit(&*theirs, &sound_hashes_), "WARNING: ");
+  moved_ = fmt::format("{} users and {} roles", theirs->users.size(), theirs->roles.size());
+  auto plan = PlanUsers(*theirs, has_, made_);
+  if (!plan.ok()) return plan.status();
+  plan_ = *std::move(plan);
+  TellOnce(plan_.notes, "");
+  if (plan_.enable && !args_.finish) {
+    TellOnce({"the target is open to anybody until --users --finish turns auth on"}, "WARNING: ");
+  }
+  return absl::OkStatus();
+}
+
+absl::Status UserMigration::Mark(const MadeNames& names, const MadeNames& but, bool made) {
+  std::vector<std::string> left;
+  std::set_difference(names.begin(), names.end(), but.begin(), but.end(), std::back_inserter(left));
+  const int most = std::min(args_.max_txn_ops, kMadeKeysAtOnce);
+  while (!left.empty()) {
+    etcdserverpb::TxnRequest request;
+    for (; !left.empty() && request.success_size() < most; left.pop_back()) {
+      etcdserverpb::RequestOp& op = *request.add_success();
+      if (made) {
+        op.mutable_request_put()->set_key(MadeKeysPrefix() + left.back());
+        op.mutable_request_put()->set_value(source_id_);
+      } else {
+        op.mutable_request_delete_range()->set_key(MadeKeysPrefix() + left.back());
+      }
+    }
+    etcdserverpb::TxnResponse response;
+    absl::Status status = target_->Call(&etcdserverpb::KV::Stub::Txn, request, &response);
+    if (!status.ok()) return status;
+  }
+  return absl::OkStatus();
+}
+
+absl::Status UserMigration::Write() {
+  const UserChanges changes = ChangesBetween(has_, plan_.wanted);
+  for (const auto& [step, some] : changes) changes_ += some.size();
+  absl::Status status = Mark(plan_.made, made_, /*made=*/true);
+  if (status.ok()) status = MakeChanges(*target_, changes, plan_.wanted);
+  if (status.ok()) status = Mark(made_, plan_.made, /*made=*/false);
+  if (!status.ok()) return About("not all users are moved yet; the same command goes on", status);
+  const auto now = ReadHoldfastUsers(*target_);
+  if (!now.ok() || *now == plan_.wanted) return now.status();
+  return absl::DataLossError(
+      "the users of source and target differ: somebody else has changed the target's meanwhile. "
+      "Run it again");
+}
+
+void UserMigration::Report() {
+  io_.err << fmt::format(
+      "holdfastctl: {} of the source are in the target and verified, after {} changes\n", moved_,
+      changes_);
+}
+
+absl::Status UserMigration::CutOver() {
+  if (!plan_.root_hash.empty()) {
+    etcdserverpb::AuthUserChangePasswordRequest request;
+    request.set_name(kRootName);
+    request.set_hashedpassword(plan_.root_hash);
+    etcdserverpb::AuthUserChangePasswordResponse response;
+    const absl::Status status =
+        SendOnce(common_, endpoints_, [&](const auto& channel, auto* context) {
+          return etcdserverpb::Auth::Stub(channel).UserChangePassword(context, request, &response);
+        });
+    if (!status.ok()) {
+      return About(
+          "all is moved, but root may have either password: run `user passwd root` and `auth "
+          "enable`",
+          status);
+    }
+    io_.err << "holdfastctl: the target's root now has the password of the source's root\n";
+  }
+  if (plan_.enable) {
+    etcdserverpb::AuthEnableResponse response;
+    const absl::Status status =
+        SendOnce(common_, endpoints_, [&](const auto& channel, auto* context) {
+          return etcdserverpb::Auth::Stub(channel).AuthEnable(context, {}, &response);
+        });
+    if (!status.ok())
+      return About("all is moved, but the target may still be open: run `auth enable`", status);
+  }
+  io_.err << fmt::format("holdfastctl: auth is {} in the target\n",
+                         plan_.enable || has_.enabled ? "on" : "off");
+  return absl::OkStatus();
+}
+
+}  // namespace holdfast::ctl

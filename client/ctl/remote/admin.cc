@@ -1,0 +1,192 @@
+#include "client/ctl/remote/admin.h"
+
+#include <algorithm>
+#include <functional>
+#include <future>
+#include <memory>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+#include <grpcpp/client_context.h>
+
+#include "base/steady.h"
+#include "base/strings.h"
+#include "client/call/grpc_time.h"
+#include "client/call/handshake_errors.h"
+#include "client/call/rpc.h"
+#include "client/ctl/remote/remote.h"
+#include "client/endpoint.h"
+#include "etcd/rpc.grpc.pb.h"
+#include "holdfast/changes.grpc.pb.h"
+#include "holdfast/client.h"
+
+namespace holdfast::ctl {
+namespace {
+
+// The age of a read does not depend on the key; one that does not exist is the cheapest.
+constexpr char kProbeKey[] = "holdfastctl/status";
+
+// For the call that only learns why there is no connection; it fails at once as a rule.
+constexpr absl::Duration kAskWhyMax = absl::Milliseconds(250);
+
+// What the server said, or that it said nothing: then a change may have happened all the same.
+absl::Status OutcomeOf(const grpc::Status& status) {
+  if (status.ok()) return absl::OkStatus();
+  const std::string text = base::Printable(status.error_message(), 400);
+  const bool said = text.starts_with("etcdserver: ") || text.starts_with("holdfast: ") ||
+                    status.error_code() == grpc::StatusCode::UNIMPLEMENTED;
+  if (!said || text.starts_with("etcdserver: request timed out") ||
+      text == "etcdserver: server stopped" || text == "etcdserver: leader changed") {
+    return absl::AbortedError(base::ToAbsl(text));
+  }
+  return absl::Status(static_cast<absl::StatusCode>(status.error_code()), base::ToAbsl(text));
+}
+
+// Empty if it is not known.
+std::string WhyNoConnection(const Route& route, absl::Duration timeout) {
+  grpc::ClientContext context;
+  context.set_deadline(internal::ToGrpcTimespan(std::min(timeout, kAskWhyMax)));
+  etcdserverpb::StatusResponse unused;
+  const grpc::Status why =
+      etcdserverpb::Maintenance::NewStub(route.channel)->Status(&context, {}, &unused);
+  return internal::ExplainHandshake(route.endpoint, why.error_message()).value_or("");
+}
+
+std::optional<Freshness> AskAge(const std::string& endpoint, const TlsOptions& tls,
+                                const Common& common) {
+  const auto client =
+      Client::Open({.endpoints = {endpoint}, .tls = tls, .credentials = common.credentials});
+  if (!client.ok()) return std::nullopt;
+  const auto read = (*client)->Get(
+      kProbeKey, ReadOptions::Bounded(absl::InfiniteDuration()).Deadline(common.timeout));
+  if (read.ok()) return read->fresh;
+  return IsRefusal(read.status()) ? std::optional(Freshness()) : std::nullopt;
+}
+
+EndpointStatus AskOne(const std::string& text, const Common& common) {
+  const auto endpoint = EndpointOf(text, common.tls);
+  if (!endpoint.ok()) return {text, endpoint.status(), std::nullopt};
+  etcdserverpb::StatusResponse response;
+  Freshness told;
+  const Route route = {*endpoint, internal::MakeChannel(*endpoint)};
+  Login login(common.credentials);
+  const absl::Status status = login.Call(route, common.timeout, [&](grpc::ClientContext* context) {
+    const base::ClockSample before = base::RealClock::Get()->Sample();
+    grpc::Status said =
+        etcdserverpb::Maintenance::NewStub(route.channel)->Status(context, {}, &response);
+    told = FreshnessTold(*context, before, response.header().revision());
+    return said;
+  });
+  if (!status.ok()) return {endpoint->name, status, std::nullopt};
+  std::optional<Freshness> fresh =
+      AskAge(text, endpoint->tls != nullptr ? common.tls : TlsOptions(), common);
+  // Most users may not read the probe's key.
+  if (fresh.has_value() && fresh->source() == Source::kUnknown && told.proof() == Proof::kProven)
+    fresh = told;
+  v1::RepairsResponse repairs;
+  const auto ask_repairs = [&](grpc::ClientContext* context) {
+    return v1::Changes::NewStub(route.channel)->Repairs(context, {}, &repairs);
+  };
+  login.Call(route, common.timeout, ask_repairs).IgnoreError();
+  return {endpoint->name, response, fresh, repairs};
+}
+
+EndpointHealth ProbeHealth(const std::string& text, const Common& common) {
+  const auto endpoint = EndpointOf(text, common.tls);
+  if (!endpoint.ok()) return {text, endpoint.status(), {}};
+  const absl::Duration began = base::SteadyNow();
+  const absl::Status status =
+      AskEndpoint(common, *endpoint, common.timeout, [](const auto& channel, auto* context) {
+        context->AddMetadata("hasleader", "true");
+        etcdserverpb::RangeRequest request;
+        request.set_key(kProbeKey);
+        etcdserverpb::RangeResponse response;
+        return etcdserverpb::KV::NewStub(channel)->Range(context, request, &response);
+      });
+  return {endpoint->name, absl::IsPermissionDenied(status) ? absl::OkStatus() : status,
+          base::SteadyNow() - began};
+}
+
+template <class Answer>
+std::vector<Answer> AskEach(const Common& common,
+                            Answer (*ask)(const std::string&, const Common&)) {
+  std::vector<std::future<Answer>> asked;
+  for (const std::string& endpoint : common.endpoints) {
+    asked.push_back(std::async(std::launch::async, ask, endpoint, common));
+  }
+  std::vector<Answer> all;
+  for (auto& one : asked) all.push_back(one.get());
+  return all;
+}
+
+}  // namespace
+
+absl::Status AskEndpoint(const Common& common, const internal::Endpoint& endpoint,
+                         absl::Duration timeout, const ChannelCall& call) {
+  const Route route = {endpoint, internal::MakeChannel(endpoint)};
+  return Login(common.credentials).Call(route, timeout, std::bind_front(call, route.channel));
+}
+
+absl::Status SendOnce(const Common& common, const std::vector<std::string>& endpoints,
+                      const ChannelCall& call) {
+  Login login(common.credentials);
+  std::vector<std::string> tried;
+  for (const std::string& text : endpoints) {
+    const auto endpoint = EndpointOf(text, common.tls);
+    if (!endpoint.ok()) return endpoint.status();
+    const Route route = {*endpoint, internal::MakeChannel(*endpoint)};
+    const absl::Duration share = common.timeout / static_cast<int64_t>(endpoints.size());
+    if (!route.channel->WaitForConnected(internal::ToGrpcTimespan(share))) {
+      const std::string cause = WhyNoConnection(route, share);
+      tried.push_back(endpoint->name + (cause.empty() ? "" : ": " + cause));
+      continue;
+    }
+    bool taken = false;
+    absl::Status status = login.With(route, common.timeout, [&](const internal::AuthToken& token) {
+      grpc::ClientContext context;
+      context.set_deadline(internal::ToGrpcTimespan(common.timeout));
+      internal::AddToken(token, context);
+      absl::Status said = OutcomeOf(call(route.channel, &context));
+      taken = !WantsLogin(said) && !CannotJudge(said);
+      return said;
+    });
+    if (taken || IsRefusal(status)) return status;
+    tried.push_back(fmt::format("{}: {}", endpoint->name, base::Message(status)));
+  }
+  return absl::UnavailableError(base::ToAbsl(fmt::format(
+      "no endpoint is reachable; nothing was changed. Tried: {}", fmt::join(tried, ", "))));
+}
+
+std::vector<EndpointStatus> AskStatus(const Common& common) { return AskEach(common, AskOne); }
+
+std::vector<EndpointHealth> AskHealth(const Common& common) { return AskEach(common, ProbeHealth); }
+
+absl::StatusOr<MemberList> AskMembers(const Common& common) {
+  std::vector<std::string> said;
+  for (const bool linearizable : {true, false}) {
+    for (const std::string& text : common.endpoints) {
+      const auto endpoint = EndpointOf(text, common.tls);
+      if (!endpoint.ok()) return endpoint.status();
+      MemberList members;
+      members.linearizable = linearizable;
+      // Each endpoint, in both rounds, has its share, so that a silent one does not eat it all.
+      const absl::Duration share =
+          common.timeout / static_cast<int64_t>(2 * common.endpoints.size());
+      const absl::Status status =
+          AskEndpoint(common, *endpoint, share, [&](const auto& channel, auto* context) {
+            if (linearizable) context->AddMetadata("hasleader", "true");
+            etcdserverpb::MemberListRequest request;
+            request.set_linearizable(linearizable);
+            return etcdserverpb::Cluster::NewStub(channel)->MemberList(context, request,
+                                                                       &members.response);
+          });
+      if (status.ok()) return members;
+      if (IsRefusal(status)) return status;
+      said.push_back(fmt::format("{}: {}", endpoint->name, base::Message(status)));
+    }
+  }
+  return absl::UnavailableError(base::ToAbsl(
+      fmt::format("no endpoint could list the members. Tried: {}.", fmt::join(said, "; "))));
+}
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,117 @@
+#include "client/ctl/remote/login.h"
+
+#include <algorithm>
+#include <memory>
+#include <string_view>
+
+#include <fmt/format.h>
+
+#include "base/steady.h"
+#include "base/strings.h"
+#include "client/call/grpc_time.h"
+#include "client/call/outcome.h"
+#include "client/call/rpc.h"
+#include "client/ctl/remote/remote.h"
+#include "etcd/auth.grpc.pb.h"
+
+namespace holdfast::ctl {
+namespace {
+
+constexpr absl::Duration kWrongPauseMin = absl::Seconds(1);
+constexpr absl::Duration kWrongPauseMax = absl::Seconds(60);
+
+}  // namespace
+
+bool WantsLogin(const absl::Status& status) {
+  return internal::AuthWordIn(base::Message(status)) == internal::AuthWord::kNoLogin;
+}
+
+bool CannotJudge(const absl::Status& status) {
+  return internal::AuthWordIn(base::Message(status)) == internal::AuthWord::kOldRights;
+}
+
+bool IsRefusal(const absl::Status& status) {
+  return absl::IsUnauthenticated(status) || absl::IsPermissionDenied(status);
+}
+
+absl::Status Login::With(const Route& route, absl::Duration timeout, const Attempt& attempt) {
+  Held refused;
+  while (true) {
+    const auto token = Get(route, timeout, refused);
+    if (!token.ok()) return token.status();
+    absl::Status status = attempt(*token);
+    // Auth was turned on since the login, and the caller was taken for whom its certificate names.
+    const bool mistaken =
+        credentials_.given() && *token == nullptr && !refused.has_value() &&
+        internal::AuthWordIn(base::Message(status)) == internal::AuthWord::kDenied;
+    if (!WantsLogin(status) && !mistaken) return status;
+    if (refused.has_value() || !credentials_.given()) {
+      const char* const advice = !credentials_.given() ? "auth is on: log in with --user NAME"
+                                 : credentials_.user().empty()
+                                     ? "`holdfastctl --user NAME auth token` prints a new token"
+                                     : "also after a new login: try again";
+      return absl::UnauthenticatedError(fmt::format("{} ({})", base::Message(status), advice));
+    }
+    refused = *token;
+  }
+}
+
+absl::Status Login::Call(const Route& route, absl::Duration timeout,
+                         const std::function<grpc::Status(grpc::ClientContext*)>& call) {
+  return With(route, timeout, [&](const internal::AuthToken& token) {
+    grpc::ClientContext context;
+    context.set_deadline(internal::ToGrpcTimespan(timeout));
+    internal::AddToken(token, context);
+    return FromGrpc(call(&context), route.endpoint);
+  });
+}
+
+internal::AuthToken Login::token() {
+  const std::lock_guard lock(mutex_);
+  return token_.value_or(nullptr);
+}
+
+absl::StatusOr<internal::AuthToken> Login::Get(const Route& route, absl::Duration timeout,
+                                               const Held& refused) {
+  if (!credentials_.given()) return internal::AuthToken();
+  const std::lock_guard lock(mutex_);
+  if (token_.has_value() && token_ != refused) return *token_;
+  token_.reset();
+  const auto who = internal::ReadLoginSecret(credentials_);
+  if (!who.ok()) return absl::UnauthenticatedError(who.status().message());
+  auto token = who->user.empty() ? who->secret : Authenticate(route, timeout, *who);
+  if (token.ok()) token_ = *token;
+  return token;
+}
+
+absl::StatusOr<internal::AuthToken> Login::Authenticate(const Route& route, absl::Duration timeout,
+                                                        const internal::LoginSecret& who) {
+  if (wrong_.password.Reveal() != who.secret->Reveal()) wrong_ = {};
+  if (base::SteadyNow() - wrong_.at < wrong_.pause) return wrong_.said;
+  etcdserverpb::AuthenticateRequest request;
+  request.set_name(who.user);
+  request.mutable_password()->assign(who.secret->Reveal());
+  etcdserverpb::AuthenticateResponse response;
+  grpc::ClientContext context;
+  context.set_deadline(internal::ToGrpcTimespan(timeout));
+  const auto stub = etcdserverpb::Auth::NewStub(route.channel);
+  const absl::Status status =
+      FromGrpc(stub->Authenticate(&context, request, &response), route.endpoint);
+  base::Wipe(request.mutable_password());
+  const std::string_view said = base::Message(status);
+  if (said.ends_with("authentication is not enabled")) return internal::AuthToken();
+  if (said.find("authentication failed") != said.npos) {
+    wrong_ = {*who.secret, absl::UnauthenticatedError(status.message()), base::SteadyNow(),
+              std::clamp(2 * wrong_.pause, kWrongPauseMin, kWrongPauseMax)};
+    return wrong_.said;
+  }
+  if (absl::IsResourceExhausted(status)) return absl::UnavailableError(status.message());
+  if (!status.ok()) return status;
+  // Checked as one from a file is: not every text can be sent as metadata.
+  const auto token =
+      internal::ReadLoginSecret(Credentials::Token(std::move(*response.mutable_token())));
+  if (!token.ok()) return absl::UnavailableError("its answer to the login holds no usable token");
+  return token->secret;
+}
+
+}  // namespace holdfast::ctl
