@@ -17,8 +17,8 @@ set(holdfast_inner_objects $<TARGET_OBJECTS:holdfast_base> $<TARGET_OBJECTS:hold
 # One archive that needs no other of ours: the objects of base/ and api/ are inside, so that a
 # service links libholdfast.a and Debian's packages, whether in this tree or installed.
 add_library(holdfast_client STATIC
-  c_api.cc client.cc config_json.cc endpoint.cc engine.cc error.cc freshness.cc observer.cc options.cc
-  login_secret.cc policy.cc process.cc tls_files.cc
+  c/c_api.cc client.cc config/config_json.cc config/endpoint.cc engine.cc common/error.cc common/freshness.cc common/observer.cc config/options.cc
+  config/login_secret.cc config/policy.cc common/process.cc config/tls_files.cc
   call/call.cc call/call_errors.cc call/call_stats.cc call/connections.cc call/credentials.cc
   call/dispatcher.cc call/endpoint_set.cc call/event_loop.cc call/exchange_link.cc
   call/exchange_wire.cc call/fresh_gate.cc call/grpc_use.cc call/handshake_errors.cc call/hedge.cc
@@ -34,7 +34,7 @@ add_library(holdfast_client STATIC
   mirror/uplink.cc mirror/denials.cc mirror/mirror_auth.cc mirror/excuses.cc
   mirror/mirror_guarded.cc mirror/mirror_report.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
-  versions/version_store.cc mirror/mirror_adopted.cc c_bridge.cc
+  versions/version_store.cc mirror/mirror_adopted.cc c/c_bridge.cc
   ${holdfast_inner_objects})
 add_library(holdfast::holdfast ALIAS holdfast_client)
 set_target_properties(holdfast_client PROPERTIES OUTPUT_NAME holdfast EXPORT_NAME holdfast)

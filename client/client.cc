@@ -16,11 +16,11 @@
 #include "client/call/grpc_use.h"
 #include "client/call/session.h"
 #include "client/call/wire.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
+#include "client/common/process.h"
+#include "client/config/tls_files.h"
 #include "client/engine.h"
 #include "client/mirror/mirror_set.h"
-#include "client/process.h"
-#include "client/tls_files.h"
 #include "etcd/rpc.pb.h"
 
 namespace holdfast {

@@ -3,8 +3,8 @@
 #include <utility>
 
 #include "base/rng.h"
+#include "client/common/process.h"
 #include "client/disk/machine_clock.h"
-#include "client/process.h"
 
 namespace holdfast::internal {
 

@@ -19,7 +19,7 @@
 #include "base/steady.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/entry_json.h"
+#include "client/common/entry_json.h"
 
 namespace holdfast::agent {
 namespace {

@@ -18,13 +18,13 @@
 #include "agent/config/commented_json.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/config_fields.h"
-#include "client/config_json.h"
+#include "client/common/process.h"
+#include "client/config/config_fields.h"
+#include "client/config/config_json.h"
+#include "client/config/endpoint.h"
+#include "client/config/login_secret.h"
+#include "client/config/tls_files.h"
 #include "client/disk/disk_file.h"
-#include "client/endpoint.h"
-#include "client/login_secret.h"
-#include "client/process.h"
-#include "client/tls_files.h"
 
 namespace holdfast::agent {
 namespace {

@@ -10,7 +10,7 @@
 #include "base/log_limit.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 
 namespace holdfast::agent {
 namespace {

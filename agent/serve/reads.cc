@@ -14,7 +14,7 @@
 #include "base/steady.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 #include "holdfast/error.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"

@@ -12,7 +12,7 @@
 #include "agent/serve/pass_on.h"
 #include "agent/serve/reads.h"
 #include "base/strings.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 #include "holdfast/error.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"

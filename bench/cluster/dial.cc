@@ -10,7 +10,7 @@
 #include "absl/synchronization/mutex.h"
 #include "base/check.h"
 #include "client/call/credentials.h"
-#include "client/tls_files.h"
+#include "client/config/tls_files.h"
 
 namespace holdfast::bench {
 namespace {

@@ -11,10 +11,10 @@
 #include "bench/drills/request_rate.h"
 #include "bench/drills/standard.h"
 #include "bench/harness/drill_load.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
+#include "client/config/endpoint.h"
 #include "client/disk/machine_clock.h"
 #include "client/disk/scheduler.h"
-#include "client/endpoint.h"
 #include "client/mirror/mirror_set.h"
 #include "client/mirror/uplink.h"
 

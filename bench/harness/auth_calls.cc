@@ -10,7 +10,7 @@
 #include "base/strings.h"
 #include "bench/cluster/dial.h"
 #include "bench/harness/raw_calls.h"
-#include "client/login_secret.h"
+#include "client/config/login_secret.h"
 #include "etcd/auth.pb.h"
 #include "etcd/rpc.grpc.pb.h"
 

@@ -4,7 +4,7 @@
 #include <utility>
 #include <vector>
 
-#include "client/c_bridge.h"
+#include "client/c/c_bridge.h"
 #include "holdfast/account_records.h"
 #include "holdfast/accounts.h"
 

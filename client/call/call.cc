@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "client/call/dispatcher.h"
 #include "client/call/grpc_time.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 
 namespace holdfast::internal {
 namespace {

@@ -8,7 +8,7 @@
 #include "client/call/call.h"
 #include "client/call/dispatcher.h"
 #include "client/call/handshake_errors.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 #include "holdfast/error.h"
 
 namespace holdfast::internal {

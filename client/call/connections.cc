@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "client/call/rpc.h"
-#include "client/tls_files.h"
+#include "client/config/tls_files.h"
 
 namespace holdfast::internal {
 

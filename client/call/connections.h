@@ -26,7 +26,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "base/clock.h"
-#include "client/endpoint.h"
+#include "client/config/endpoint.h"
 
 namespace holdfast::internal {
 

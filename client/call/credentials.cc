@@ -4,7 +4,7 @@
 
 #include <grpcpp/security/tls_credentials_options.h>
 
-#include "client/tls_files.h"
+#include "client/config/tls_files.h"
 
 namespace holdfast::internal {
 namespace {

@@ -7,7 +7,7 @@
 #include <grpcpp/security/credentials.h>
 
 #include "absl/status/statusor.h"
-#include "client/endpoint.h"
+#include "client/config/endpoint.h"
 #include "holdfast/options.h"
 
 namespace holdfast::internal {

@@ -10,9 +10,9 @@
 #include "base/rng.h"
 #include "base/strings.h"
 #include "client/call/exchange_wire.h"
-#include "client/claim.h"
-#include "client/process.h"
-#include "client/tls_files.h"
+#include "client/common/claim.h"
+#include "client/common/process.h"
+#include "client/config/tls_files.h"
 
 namespace holdfast::internal {
 namespace {

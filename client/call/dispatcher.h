@@ -19,7 +19,7 @@
 #include "client/call/hedge_queue.h"
 #include "client/call/logins.h"
 #include "client/call/router.h"
-#include "client/endpoint.h"
+#include "client/config/endpoint.h"
 #include "holdfast/options.h"
 
 namespace holdfast::internal {

@@ -13,7 +13,7 @@
 #include "absl/time/time.h"
 #include "base/rng.h"
 #include "client/call/outcome.h"
-#include "client/endpoint.h"
+#include "client/config/endpoint.h"
 #include "holdfast/options.h"
 
 namespace holdfast::internal {

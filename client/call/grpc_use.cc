@@ -25,7 +25,7 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "client/call/grpc_time.h"
-#include "client/process.h"
+#include "client/common/process.h"
 #include "etcd/rpc.grpc.pb.h"
 
 namespace holdfast::internal {

@@ -7,7 +7,7 @@
 
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/tls_files.h"
+#include "client/config/tls_files.h"
 
 namespace holdfast::internal {
 namespace {

@@ -10,7 +10,7 @@
 #include <string>
 #include <string_view>
 
-#include "client/endpoint.h"
+#include "client/config/endpoint.h"
 
 namespace holdfast::internal {
 

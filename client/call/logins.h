@@ -20,7 +20,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "base/rng.h"
-#include "client/login_secret.h"
+#include "client/config/login_secret.h"
 #include "holdfast/credentials.h"
 
 namespace holdfast::internal {

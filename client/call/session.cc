@@ -15,8 +15,8 @@
 #include "base/rng.h"
 #include "base/strings.h"
 #include "client/call/grpc_time.h"
-#include "client/claim.h"
-#include "client/process.h"
+#include "client/common/claim.h"
+#include "client/common/process.h"
 #include "holdfast/client.pb.h"
 #include "holdfast/error.h"
 

@@ -85,8 +85,8 @@ class WriteSessions {
   WriteSessions(Dispatcher* dispatcher, bool enabled);
 
   void Start(WriteRequest request, Call::Done done);
-  // Asks again for the write that `ticket` (client/claim.h) stands for. False: none that can be
-  // asked for; `done` is then not used. `decode` gets the answer and the method that was called.
+  // Asks again for the write that `ticket` (client/common/claim.h) stands for. False: none that can
+  // be asked for; `done` is then not used. `decode` gets the answer and the method that was called.
   using DecodeAny = std::function<bool(Method method, RpcReply&, AnswerHeader*)>;
   bool Resolve(uint64_t ticket, absl::Duration deadline, DecodeAny decode, Call::Done& done);
 

@@ -1,7 +1,7 @@
 #include "client/call/steady_timers.h"
 
 #include "base/check.h"
-#include "client/process.h"
+#include "client/common/process.h"
 
 namespace holdfast::internal {
 

@@ -15,10 +15,10 @@
 
 #include "base/standard_output.h"
 #include "base/strings.h"
+#include "client/config/tls_files.h"
 #include "client/ctl/clients/clients_command.h"
 #include "client/ctl/command_line.h"
 #include "client/ctl/members/member_commands.h"
-#include "client/tls_files.h"
 
 namespace holdfast::ctl {
 namespace {

@@ -9,9 +9,9 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "client/call/wire.h"
+#include "client/common/entry_json.h"
 #include "client/ctl/changes/changes_json.h"
 #include "client/ctl/json_fields.h"
-#include "client/entry_json.h"
 
 namespace holdfast::ctl {
 namespace {

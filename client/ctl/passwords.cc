@@ -14,7 +14,7 @@
 #include "absl/cleanup/cleanup.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/login_secret.h"
+#include "client/config/login_secret.h"
 
 namespace holdfast::ctl {
 namespace {

@@ -13,7 +13,7 @@
 
 #include <fmt/format.h>
 
-#include "client/process.h"
+#include "client/common/process.h"
 
 namespace holdfast::internal {
 

@@ -33,7 +33,7 @@
 #include "absl/time/time.h"
 #include "base/clock.h"
 #include "base/record_digest.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/held_set.h"
 #include "client/disk/override_file.h"

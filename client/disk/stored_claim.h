@@ -9,7 +9,7 @@
 #include <string>
 
 #include "absl/time/time.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 #include "client/disk/byte_codec.h"
 #include "client/disk/last_good.h"
 

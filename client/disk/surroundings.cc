@@ -3,7 +3,7 @@
 
 #include "absl/time/clock.h"
 #include "base/boot_identity.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 #include "client/disk/last_good.h"
 
 namespace holdfast::internal {

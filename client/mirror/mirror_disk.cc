@@ -5,7 +5,7 @@
 #include <fmt/format.h>
 
 #include "base/strings.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 #include "client/mirror/guards.h"
 #include "client/mirror/mirror_impl.h"
 

@@ -6,7 +6,7 @@
 #include <fmt/format.h>
 
 #include "base/strings.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 #include "client/mirror/guards.h"
 
 namespace holdfast::internal {

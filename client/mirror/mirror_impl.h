@@ -23,6 +23,7 @@
 #include <vector>
 
 #include "base/clock.h"
+#include "client/common/process.h"
 #include "client/disk/disk_keeper.h"
 #include "client/disk/last_good.h"
 #include "client/disk/scheduler.h"
@@ -34,7 +35,6 @@
 #include "client/mirror/probation.h"
 #include "client/mirror/refused_set.h"
 #include "client/mirror/version.h"
-#include "client/process.h"
 #include "client/versions/version_store.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/client.pb.h"

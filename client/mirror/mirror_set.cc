@@ -9,7 +9,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/call/handshake_errors.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 #include "client/disk/termination.h"
 #include "holdfast/types.h"
 

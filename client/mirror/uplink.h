@@ -13,9 +13,9 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
+#include "client/config/endpoint.h"
+#include "client/config/login_secret.h"
 #include "client/disk/scheduler.h"
-#include "client/endpoint.h"
-#include "client/login_secret.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/client.pb.h"
 

@@ -28,7 +28,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "base/record_digest.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 #include "holdfast/entry.h"
 #include "holdfast/snapshot.h"
 

@@ -6,7 +6,7 @@
 #include <gmock/gmock.h>
 
 #include "base/rng.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 #include "tests/agent/watch_world.h"
 
 namespace holdfast::agent {

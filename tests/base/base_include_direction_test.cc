@@ -32,7 +32,7 @@ const std::map<std::string, std::set<std::string>> kArrows = {
 };
 
 // The same for the rooms of a folder. What lies in the folder itself puts the rooms together: it
-// may include all of them, and what it offers (client/endpoint.h) is for all.
+// may include all of them, and what it offers (client/config/endpoint.h) is for all.
 const std::map<std::string, std::set<std::string>> kRooms = {
     {"server/config", {}},
     {"server/rpc", {}},
@@ -190,7 +190,7 @@ TEST(IncludeDirection, TheRulesThemselves) {
   EXPECT_FALSE(Allowed("replication", "etcd/rpc.pb.h"));
   EXPECT_FALSE(Allowed("replication", "server/server.h"));
   EXPECT_TRUE(Allowed("server", "etcd/rpc.grpc.pb.h"));
-  EXPECT_FALSE(Allowed("server", "client/policy.h"));
+  EXPECT_FALSE(Allowed("server", "client/config/policy.h"));
   EXPECT_TRUE(Allowed("client", "holdfast/client.h"));
   EXPECT_TRUE(Allowed("client", "holdfast/raft.pb.h"));
   EXPECT_FALSE(Allowed("client", "server/server.h"));
@@ -199,7 +199,7 @@ TEST(IncludeDirection, TheRulesThemselves) {
   EXPECT_FALSE(RoomAllowed("server/kv/kv_service.cc", "server/watch/watch_hub.h"));
   EXPECT_FALSE(RoomAllowed("server/apply/state_machine.h", "server/request/request_pipeline.h"));
   EXPECT_TRUE(RoomAllowed("server/server.cc", "server/watch/watch_hub.h"));
-  EXPECT_TRUE(RoomAllowed("client/call/call.cc", "client/endpoint.h"));
+  EXPECT_TRUE(RoomAllowed("client/call/call.cc", "client/config/endpoint.h"));
   EXPECT_TRUE(RoomAllowed("server/kv/kv_service.cc", "storage/mvcc/mvcc_store.h"));
   EXPECT_EQ(IncludeOf("#include \"base/ids.h\"  // why"), "base/ids.h");
   EXPECT_EQ(IncludeOf("  # include <vector>"), "vector");

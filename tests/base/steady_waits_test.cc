@@ -31,7 +31,7 @@ const std::map<std::string, std::string> kDates = {
     {"client/ctl/auth/auth_recover.cc", "the date of a recovery request"},
     {"client/ctl/backup/backup_directory.cc", "the date in a backup's head"},
     {"client/ctl/changes/changes_options.cc", "the time that '10m ago' means"},
-    {"client/tls_files.cc", "how long a certificate is valid"},
+    {"client/config/tls_files.cc", "how long a certificate is valid"},
     {"client/examples/config_service.cc", "prints the time"},
     {"client/disk/surroundings.cc", "estimates an age across a reboot (Freshness 7)"},
     {"client/disk/override_file.cc", "the age of a file, whose times are the wall clock's"},

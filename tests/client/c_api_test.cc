@@ -14,7 +14,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "client/config_json.h"
+#include "client/config/config_json.h"
 #include "holdfast/testing/fake_store.h"
 
 namespace holdfast::test {

@@ -13,7 +13,7 @@
 
 #include "absl/synchronization/mutex.h"
 #include "client/call/outcome.h"
-#include "client/endpoint.h"
+#include "client/config/endpoint.h"
 #include "holdfast/client.h"
 #include "tests/client/fake_exchange.h"
 #include "tests/client/fake_server.h"

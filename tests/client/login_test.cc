@@ -13,7 +13,7 @@
 #include <gtest/gtest.h>
 
 #include "base/check.h"
-#include "client/config_json.h"
+#include "client/config/config_json.h"
 #include "holdfast/client.h"
 #include "holdfast/testing/fake_clock.h"
 #include "holdfast/testing/fake_store.h"

@@ -15,7 +15,7 @@
 #include "client/call/outcome.h"
 #include "client/call/retry_budget.h"
 #include "client/call/rpc.h"
-#include "client/endpoint.h"
+#include "client/config/endpoint.h"
 #include "holdfast/client.h"
 
 namespace holdfast::internal {

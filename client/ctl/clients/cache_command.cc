@@ -15,7 +15,7 @@
 
 #include "absl/time/time.h"
 #include "base/strings.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/output.h"
 #include "client/disk/cache_directory.h"

@@ -13,9 +13,9 @@
 #include "absl/strings/escaping.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/config/endpoint.h"
 #include "client/ctl/remote/admin.h"
 #include "client/ctl/remote/remote.h"
-#include "client/endpoint.h"
 #include "holdfast/client.grpc.pb.h"
 
 namespace holdfast::ctl {

@@ -13,9 +13,9 @@
 
 #include "base/strings.h"
 #include "client/call/handshake_errors.h"
+#include "client/config/endpoint.h"
 #include "client/ctl/remote/admin.h"
 #include "client/ctl/remote/remote.h"
-#include "client/endpoint.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/members.grpc.pb.h"
 

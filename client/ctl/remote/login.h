@@ -13,7 +13,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "client/login_secret.h"
+#include "client/config/login_secret.h"
 
 namespace holdfast::ctl {
 

@@ -10,8 +10,8 @@
 #include "base/strings.h"
 #include "client/call/handshake_errors.h"
 #include "client/call/rpc.h"
-#include "client/claim.h"
-#include "client/endpoint.h"
+#include "client/common/claim.h"
+#include "client/config/endpoint.h"
 #include "etcd/auth.grpc.pb.h"
 #include "holdfast/access.grpc.pb.h"
 

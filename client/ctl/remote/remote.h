@@ -21,9 +21,9 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "base/clock.h"
+#include "client/config/endpoint.h"
+#include "client/config/tls_files.h"
 #include "client/ctl/remote/login.h"
-#include "client/endpoint.h"
-#include "client/tls_files.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/freshness.h"
 

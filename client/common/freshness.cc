@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "base/check.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 
 namespace holdfast {
 

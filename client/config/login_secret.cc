@@ -1,4 +1,4 @@
-#include "client/login_secret.h"
+#include "client/config/login_secret.h"
 
 #include <filesystem>
 #include <string_view>

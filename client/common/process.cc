@@ -1,4 +1,4 @@
-#include "client/process.h"
+#include "client/common/process.h"
 
 #include <sys/mman.h>
 #include <unistd.h>

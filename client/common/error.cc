@@ -16,7 +16,7 @@
 #include "base/check.h"
 #include "base/rng.h"
 #include "base/strings.h"
-#include "client/claim.h"
+#include "client/common/claim.h"
 
 namespace holdfast {
 namespace {

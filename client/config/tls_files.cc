@@ -1,4 +1,4 @@
-#include "client/tls_files.h"
+#include "client/config/tls_files.h"
 
 #include <filesystem>
 #include <string_view>

@@ -13,8 +13,8 @@
 
 #include "base/check.h"
 #include "base/strings.h"
-#include "client/c_bridge.h"
-#include "client/config_json.h"
+#include "client/c/c_bridge.h"
+#include "client/config/config_json.h"
 #include "holdfast/client.h"
 #include "holdfast/holdfast.h"
 

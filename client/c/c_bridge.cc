@@ -1,4 +1,4 @@
-#include "client/c_bridge.h"
+#include "client/c/c_bridge.h"
 
 #include <cstdlib>
 #include <cstring>

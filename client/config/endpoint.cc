@@ -1,4 +1,4 @@
-#include "client/endpoint.h"
+#include "client/config/endpoint.h"
 
 #include <algorithm>
 #include <cctype>
@@ -9,7 +9,7 @@
 #include "absl/strings/match.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/tls_files.h"
+#include "client/config/tls_files.h"
 
 namespace holdfast::internal {
 namespace {

@@ -9,8 +9,8 @@
 #include "absl/strings/numbers.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/endpoint.h"
-#include "client/tls_files.h"
+#include "client/config/endpoint.h"
+#include "client/config/tls_files.h"
 
 namespace holdfast {
 namespace {

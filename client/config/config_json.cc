@@ -1,4 +1,4 @@
-#include "client/config_json.h"
+#include "client/config/config_json.h"
 
 #include <algorithm>
 #include <cmath>
@@ -14,7 +14,7 @@
 #include "absl/time/time.h"
 #include "base/secret.h"
 #include "base/strings.h"
-#include "client/config_fields.h"
+#include "client/config/config_fields.h"
 
 namespace holdfast::internal {
 namespace {
