@@ -1,3 +1,13 @@
+# Certificates for measurements and tests.
+add_library(holdfast_test_certificates STATIC cluster/certificates.cc)
+target_link_libraries(holdfast_test_certificates PUBLIC holdfast_base PRIVATE OpenSSL::Crypto)
+
+# First in a program's list, so that its clock is found before the C library's.
+add_library(holdfast_wall_clock SHARED cluster/wall_clock.cc)
+set_target_properties(holdfast_wall_clock PROPERTIES
+  LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
+target_include_directories(holdfast_wall_clock PUBLIC ${PROJECT_SOURCE_DIR})
+
 # Servers as child processes: for the bench, the process tests and the drills.
 add_library(holdfast_local_cluster STATIC
   cluster/dial.cc

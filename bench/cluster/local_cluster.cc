@@ -28,12 +28,12 @@
 #include "absl/time/clock.h"
 #include "base/check.h"
 #include "base/rng.h"
+#include "bench/cluster/certificates.h"
 #include "bench/cluster/dial.h"
 #include "bench/cluster/endpoint.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/cluster/server_process.h"
 #include "etcd/rpc.grpc.pb.h"
-#include "tests/tls/certificates.h"
 
 namespace holdfast::bench {
 namespace {

@@ -9,10 +9,10 @@
 #include <iterator>
 
 #include "bench/cluster/endpoint.h"
+#include "bench/cluster/wall_clock.h"
 #include "bench/drills/all.h"
 #include "bench/drills/auth_store.h"
 #include "etcd/rpc.pb.h"
-#include "tests/wall_clock/wall_clock.h"
 
 namespace holdfast::bench {
 namespace {

@@ -9,12 +9,12 @@
 #include <string>
 
 #include "absl/strings/str_split.h"
+#include "bench/cluster/certificates.h"
 #include "bench/cluster/dial.h"
 #include "bench/cluster/endpoint.h"
 #include "bench/harness/metrics_page.h"
 #include "bench/harness/session.h"
 #include "bench/suites/client_port.h"
-#include "tests/tls/certificates.h"
 
 namespace holdfast::bench {
 namespace {

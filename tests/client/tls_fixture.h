@@ -8,8 +8,8 @@
 
 #include <gtest/gtest.h>
 
+#include "bench/cluster/certificates.h"
 #include "holdfast/options.h"
-#include "tests/tls/certificates.h"
 
 namespace holdfast::test {
 

@@ -8,7 +8,7 @@
 #include <string>
 
 #include "base/check.h"
-#include "tests/tls/certificates.h"
+#include "bench/cluster/certificates.h"
 
 namespace holdfast::test {
 

@@ -9,7 +9,7 @@
 #include <string>
 
 #include "base/check.h"
-#include "tests/tls/certificates.h"
+#include "bench/cluster/certificates.h"
 #include "wire/tls/openssl_objects.h"
 #include "wire/tls/tls_context.h"
 

@@ -6,10 +6,10 @@
 
 #include <gtest/gtest.h>
 
+#include "bench/cluster/wall_clock.h"
 #include "holdfast/client.h"
 #include "holdfast/testing/fake_store.h"
 #include "tests/eventually.h"
-#include "tests/wall_clock/wall_clock.h"
 
 namespace holdfast {
 namespace {

@@ -7,9 +7,9 @@
 
 #include <grpcpp/grpcpp.h>
 
+#include "bench/cluster/wall_clock.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "tests/process/process_util.h"
-#include "tests/wall_clock/wall_clock.h"
 #include "wire/grpc/deadline.h"
 #include "wire/steady_time.h"
 

@@ -20,8 +20,8 @@
 
 #include "absl/synchronization/mutex.h"
 #include "base/bounded_queue.h"
+#include "bench/cluster/wall_clock.h"
 #include "tests/eventually.h"
-#include "tests/wall_clock/wall_clock.h"
 
 namespace holdfast {
 namespace {

@@ -12,8 +12,8 @@
 #include <filesystem>
 #include <string>
 
+#include "bench/cluster/certificates.h"
 #include "tests/eventually.h"
-#include "tests/tls/certificates.h"
 #include "tests/wire/frames.h"
 #include "tests/wire/stepped_port.h"
 #include "wire/tls/tls_context.h"

@@ -1,4 +1,4 @@
-#include "tests/wall_clock/wall_clock.h"
+#include "bench/cluster/wall_clock.h"
 
 #include <fcntl.h>
 #include <sys/mman.h>

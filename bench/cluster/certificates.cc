@@ -1,4 +1,4 @@
-#include "tests/tls/certificates.h"
+#include "bench/cluster/certificates.h"
 
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
