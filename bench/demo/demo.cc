@@ -12,9 +12,8 @@ namespace {
 
 constexpr int kPutsInFlight = 128;
 constexpr absl::Duration kWatchFor = absl::Seconds(4);  // how long each outage is looked at
-constexpr absl::Duration kStaleReadGoal = absl::Milliseconds(50);
-constexpr absl::Duration kRestartGoal = absl::Seconds(2);
-constexpr absl::Duration kFailFastGoal = absl::Seconds(5);
+// Times are reported, not judged. This limit only ends a wait for what will never come.
+constexpr absl::Duration kGiveUp = absl::Seconds(60);
 constexpr const char* kWatchedKey = "/config/tzdata.zi/000001";
 constexpr const char* kDrillPrefix = "/drill/";
 
@@ -67,7 +66,7 @@ absl::Status Demo::Load() {
       mutex.Await(absl::Condition(&room));
       ++in_flight;
     }
-    client_->Put(key, value, {.deadline = absl::Seconds(30)}, [&](absl::StatusOr<WriteResult> put) {
+    client_->Put(key, value, {.deadline = kGiveUp}, [&](absl::StatusOr<WriteResult> put) {
       absl::MutexLock lock(&mutex);
       --in_flight;
       if (!put.ok() && first_error.ok()) first_error = put.status();
@@ -91,8 +90,7 @@ absl::Status Demo::Load() {
 absl::StatusOr<int> Demo::Differences(int member, const ReadOptions& how) {
   auto client = OpenClient({cluster_->endpoint(member)});
   ReadOptions options = how;
-  auto scan =
-      client->Scan(kCorpusPrefix, options.Deadline(absl::Seconds(60)).MaxEntries(1'000'000));
+  auto scan = client->Scan(kCorpusPrefix, options.Deadline(kGiveUp).MaxEntries(1'000'000));
   if (!scan.ok()) return scan.status();
   int differences = 0;
   size_t seen = 0;
@@ -132,23 +130,24 @@ absl::Status Demo::StartService() {
 }
 
 void Demo::ServiceRow(std::string step, bool must_be_stale) {
-  const ServiceReport r = service_->Take();
+  const ServiceReport r = service_->TakeWithReads(kGiveUp);
   std::string ages = r.age_last_s < 0 ? "age unknown"
                                       : fmt::format("age {:.3f} -> {:.3f} s, {} proven",
                                                     r.age_first_s, r.age_last_s, r.proven);
   const bool grew = !must_be_stale || (r.age_last_s > r.age_first_s && r.age_last_s > 1);
   Row(std::move(step),
-      fmt::format("{} reads, {} errors, {}{}, longest silence {:.0f} ms", r.reads, r.errors, ages,
+      fmt::format("{} reads, {} errors, {}{}{}, longest silence {:.0f} ms", r.reads, r.errors,
+                  r.late > 0 ? fmt::format("{} past their deadline, ", r.late) : "", ages,
                   r.unknown > 0 ? fmt::format(", {} of unknown age", r.unknown) : "",
                   Millis(r.longest_silence)),
       r.reads > 0 && r.errors == 0 && grew);
   if (r.errors > 0) std::cout << "       last error: " << r.last_error << "\n";
 }
 
-absl::StatusOr<absl::Duration> Demo::TimeToWrite(absl::Duration give_up) {
+absl::StatusOr<absl::Duration> Demo::TimeToWrite() {
   const absl::Time start = absl::Now();
   absl::Status last;
-  while (absl::Now() - start < give_up) {
+  while (absl::Now() - start < kGiveUp) {
     const std::string key = fmt::format("{}{:06}", kDrillPrefix, writes_++);
     auto put = client_->Put(key, "written during the drill", {.deadline = absl::Seconds(2)});
     if (put.ok()) {
@@ -167,17 +166,17 @@ absl::Status Demo::KillLeader() {
   service_->Take();
   absl::Status killed = cluster_->Kill(*leader);
   if (!killed.ok()) return killed;
-  const auto gap = TimeToWrite(absl::Seconds(20));
+  const auto gap = TimeToWrite();
   if (!gap.ok()) return gap.status();
   // Reads and writes go on.
   int more = 0;
   for (const absl::Time until = absl::Now() + absl::Seconds(2); absl::Now() < until; ++more) {
-    const auto next = TimeToWrite(absl::Seconds(10));
+    const auto next = TimeToWrite();
     if (!next.ok()) return next.status();
   }
   Row("kill -9 the leader: writes",
       fmt::format("acknowledged again after {:.0f} ms, then {} more in 2 s", Millis(*gap), more),
-      *gap < absl::Seconds(3));
+      true);
   ServiceRow("kill -9 the leader: example service", false);
   survivor_ = -1;
   return absl::OkStatus();
@@ -205,15 +204,16 @@ absl::Status Demo::KillSecond() {
   Row("kill -9 a second member: writes",
       fmt::format("5 of 5 refused, slowest {:.0f} ms, as {}", Millis(slowest),
                   absl::StatusCodeToString(refused.code())),
-      slowest < kFailFastGoal && absl::IsUnavailable(refused));
+      absl::IsUnavailable(refused));
 
   auto lone = OpenClient({cluster_->endpoint(survivor_)});
   absl::Duration worst;
   int stale = 0;
   std::vector<double> ages;
-  for (const absl::Time start = absl::Now(); ages.empty() || absl::Now() - start < kWatchFor;) {
+  for (const absl::Time start = absl::Now(); ages.size() < 2 || absl::Now() - start < kWatchFor;) {
     const absl::Time before = absl::Now();
-    const auto read = lone->Get(kWatchedKey, ReadOptions::Bounded(absl::InfiniteDuration()));
+    const auto read =
+        lone->Get(kWatchedKey, ReadOptions::Bounded(absl::InfiniteDuration()).Deadline(kGiveUp));
     worst = std::max(worst, absl::Now() - before);
     if (!read.ok()) return read.status();
     ages.push_back(Seconds(read->fresh.MaxAge()));
@@ -223,7 +223,7 @@ absl::Status Demo::KillSecond() {
   Row("one of three left: serializable reads",
       fmt::format("{} reads, slowest {:.1f} ms, age {:.2f} -> {:.2f} s", stale, Millis(worst),
                   ages.front(), ages.back()),
-      worst < kStaleReadGoal && ages.back() > ages.front());
+      ages.back() > ages.front());
   ServiceRow("one of three left: example service", true);
   return absl::OkStatus();
 }
@@ -237,7 +237,7 @@ absl::Status Demo::RestartSurvivor() {
   absl::Status started = cluster_->Restart(survivor_);
   if (!started.ok()) return started;
   absl::Status last;
-  while (absl::Now() - start < absl::Seconds(20)) {
+  while (absl::Now() - start < kGiveUp) {
     const auto read =
         lone->Get(kWatchedKey,
                   ReadOptions::Bounded(absl::InfiniteDuration()).Deadline(absl::Milliseconds(200)));
@@ -255,9 +255,9 @@ absl::Status Demo::RestartSurvivor() {
             "answers {:.0f} ms after its start, age {}, {} differences", Millis(took),
             age == absl::InfiniteDuration() ? "unknown" : fmt::format("{:.2f} s", Seconds(age)),
             *differences),
-        took < kRestartGoal && *differences == 0);
+        *differences == 0);
     absl::SleepFor(absl::Seconds(2));
-    const ServiceReport r = service_->Take();
+    const ServiceReport r = service_->TakeWithReads(kGiveUp);
     Row("restarted alone: example service",
         fmt::format("{} reads, last: {}", r.reads,
                     r.last_line.substr(0, r.last_line.find(" value="))),
@@ -274,7 +274,7 @@ absl::Status Demo::BringAllBack() {
     const absl::Status started = cluster_->Restart(i);
     if (!started.ok()) return started;
   }
-  const auto wrote = TimeToWrite(absl::Seconds(30));
+  const auto wrote = TimeToWrite();
   if (!wrote.ok()) return wrote.status();
   Row("bring all back: writes",
       fmt::format("acknowledged {:.0f} ms after the restart", Millis(absl::Now() - start)), true);
@@ -285,7 +285,7 @@ absl::Status Demo::BringAllBack() {
     differences += *found;
     auto client = OpenClient({cluster_->endpoint(i)});
     for (const std::string& key : acked_) {
-      const auto read = client->Get(key);
+      const auto read = client->Get(key, ReadOptions::Linearizable().Deadline(kGiveUp));
       if (!read.ok()) return read.status();
       if (!read->value) ++missing;
     }

@@ -26,7 +26,7 @@ struct DemoOptions {
 };
 
 // Each step returns an error only if the demo cannot go on; what was wrong but survivable is a row
-// with ok == false. Threads: one.
+// with ok == false. No row depends on how long something took. Threads: one.
 class Demo {
  public:
   explicit Demo(DemoOptions options) : options_(std::move(options)) {}
@@ -47,7 +47,7 @@ class Demo {
   // Compares every byte of the corpus through one member; returns how many keys differ or lack.
   absl::StatusOr<int> Differences(int member, const ReadOptions& how);
   // Puts until the member set acknowledges one; how long that took.
-  absl::StatusOr<absl::Duration> TimeToWrite(absl::Duration give_up);
+  absl::StatusOr<absl::Duration> TimeToWrite();
   std::unique_ptr<Client> OpenClient(const std::vector<std::string>& endpoints);
   void Row(std::string step, std::string measured, bool ok);
   void ServiceRow(std::string step, bool must_be_stale);

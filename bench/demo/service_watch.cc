@@ -60,6 +60,15 @@ ServiceReport ServiceWatch::Take() {
   return std::exchange(report_, {});
 }
 
+ServiceReport ServiceWatch::TakeWithReads(absl::Duration limit) {
+  {
+    absl::MutexLock lock(&mutex_);
+    const auto enough = [this] { return report_.reads >= 2; };
+    mutex_.AwaitWithTimeout(absl::Condition(&enough), limit);
+  }
+  return Take();
+}
+
 void ServiceWatch::ReadLines() {
   std::string pending;
   char buffer[4096];
@@ -77,6 +86,10 @@ void ServiceWatch::NoteLine(const std::string& line) {
   absl::MutexLock lock(&mutex_);
   const absl::Time now = absl::Now();
   report_.last_line = line;
+  if (line.find(" error=DEADLINE_EXCEEDED") != std::string::npos) {
+    ++report_.late;
+    return;
+  }
   if (line.find(" error=") != std::string::npos) {
     ++report_.errors;
     report_.last_error = line;

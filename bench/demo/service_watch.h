@@ -19,6 +19,7 @@ namespace holdfast::bench {
 struct ServiceReport {
   int reads = 0;
   int errors = 0;
+  int late = 0;             // reads that ran into their deadline, which a busy machine can cause
   double age_first_s = -1;  // of the first and last answer of known age; -1: none
   double age_last_s = -1;
   int proven = 0;
@@ -36,6 +37,8 @@ class ServiceWatch {
                                                              const std::vector<std::string>& args);
   ~ServiceWatch();
   ServiceReport Take();
+  // Waits until the report holds two reads, for `limit` at most, and takes it.
+  ServiceReport TakeWithReads(absl::Duration limit);
 
  private:
   ServiceWatch(pid_t pid, int fd);

@@ -128,8 +128,8 @@ class Run {
     run_.AddGoal("connections that a service's client tries", per_10s <= kConnectsGoal,
                  fmt::format("{:.2f} in 10 s ({} in {:.0f} s)", per_10s, connects_, counted_s),
                  fmt::format("<= {} in 10 s", kConnectsGoal));
-    run_.AddGoal(
-        "CPU of a service that reads 2,000 times a second",
+    run_.AddSpeedGoal(
+        "CPU of a service that reads 2,000 times a second", true,
         cpu_during_us_ <= cpu_before_us_ * 1.25 + 1,
         fmt::format("{:.1f} us a read, all in all; {:.1f} before", cpu_during_us_, cpu_before_us_),
         "not more than before");

@@ -125,11 +125,12 @@ class Run {
     run_.AddGoal("starts from disk", opened && from_disk,
                  fmt::format("{} of {} starts", opened && from_disk ? kRestarts : 0, kRestarts),
                  "all");
-    run_.AddGoal(fmt::format("Client::Open with {:.0f} MB on disk", megabytes),
-                 opened && open_ms < absl::ToDoubleMilliseconds(kOpenGoal),
-                 fmt::format("{:.0f} ms at most, first read {:.0f} ms after the process's start",
-                             open_ms, first_ms),
-                 "< 100 ms");
+    run_.AddSpeedGoal(
+        fmt::format("Client::Open with {:.0f} MB on disk", megabytes), opened,
+        open_ms < absl::ToDoubleMilliseconds(kOpenGoal),
+        fmt::format("{:.0f} ms at most, first read {:.0f} ms after the process's start", open_ms,
+                    first_ms),
+        "< 100 ms");
     run_.AddGoal("the age goes on from before the restart", margin_s >= 0,
                  fmt::format("{:.2f} s above the outage's length, or more", margin_s), "not below");
     run_.AddGoal("the age is still proven", proven, proven ? "yes" : "no", "yes");

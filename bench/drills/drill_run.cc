@@ -48,6 +48,12 @@ void DrillRun::AddGoal(std::string what, bool met, std::string measured, std::st
   goals_.push_back({std::move(what), std::move(measured), std::move(wanted), met});
 }
 
+void DrillRun::AddSpeedGoal(std::string what, bool correct, bool fast, std::string measured,
+                            std::string wanted) {
+  AddGoal(std::move(what), correct && fast, std::move(measured), std::move(wanted));
+  goals_.back().only_slow = correct && !fast;
+}
+
 void DrillRun::Judge(bool must_bite) {
   const DrillOracle::Verdict verdict = oracle_.Check();
   AddGoal("oracle: ages that were too small", verdict.violations == 0,
@@ -95,8 +101,13 @@ void DrillRun::Say(const std::string& text) const {
   fmt::print(stderr, "{:7.2f} s  {}\n", timeline_.Seconds(Timeline::Now()), text);
 }
 
+bool DrillRun::Fails(const Goal& goal) const {
+  return !goal.met && !(goal.only_slow && options_.drill.correctness_only);
+}
+
 bool DrillRun::passed() const {
-  return !goals_.empty() && std::ranges::all_of(goals_, [](const Goal& goal) { return goal.met; });
+  return !goals_.empty() &&
+         std::ranges::none_of(goals_, [this](const Goal& goal) { return Fails(goal); });
 }
 
 std::string DrillText(const DrillEntry& entry, const DrillRun& run, const std::string& plot_files) {
@@ -109,7 +120,8 @@ std::string DrillText(const DrillEntry& entry, const DrillRun& run, const std::s
     measured = std::max(measured, goal.measured.size());
   }
   for (const Goal& goal : run.goals()) {
-    text += fmt::format("  {:<4}  {:<{}}  {:<{}}  wanted: {}\n", goal.met ? "ok" : "FAIL",
+    const char* const missed = run.Fails(goal) ? "FAIL" : "slow";
+    text += fmt::format("  {:<4}  {:<{}}  {:<{}}  wanted: {}\n", goal.met ? "ok" : missed,
                         goal.what, what, goal.measured, measured, goal.wanted);
   }
   for (const DrillTable& table : run.tables()) text += TableText(table);

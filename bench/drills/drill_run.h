@@ -22,6 +22,7 @@ struct Goal {
   std::string measured = {};
   std::string wanted = {};
   bool met = false;
+  bool only_slow = false;  // It was missed, but only by a time or a rate.
 };
 
 // A table beside the goals.
@@ -53,6 +54,10 @@ class DrillRun {
   absl::Duration Played(absl::Duration life) const { return life / factor_; }
 
   void AddGoal(std::string what, bool met, std::string measured, std::string wanted);
+  // A goal with a time or a rate in it, which a busy machine can miss. With --correctness-only the
+  // drill passes if `correct` holds.
+  void AddSpeedGoal(std::string what, bool correct, bool fast, std::string measured,
+                    std::string wanted);
   void Note(std::string note) { notes_.push_back(std::move(note)); }
   void AddTable(DrillTable table) { tables_.push_back(std::move(table)); }
   // Adds the oracle's verdict as a goal. `must_bite`: the ages must have been put to the test, too;
@@ -75,6 +80,7 @@ class DrillRun {
   const std::vector<std::string>& notes() const { return notes_; }
   const std::string& factor_text() const { return factor_text_; }
   const Plot& plot() const { return plot_; }
+  bool Fails(const Goal& goal) const;
   bool passed() const;
 
  private:

@@ -58,13 +58,13 @@ absl::Status HalfOpen(DrillRun& run) {
   };
   const double jeopardy_s =
       seconds(load.links()->FirstNs(kConfigPrefix, Link::kJeopardy, fault_ns));
-  run.AddGoal("jeopardy told", jeopardy_s >= kJeopardyFrom_s && jeopardy_s <= kJeopardyTo_s,
-              jeopardy_s < 0 ? "never" : SecondsText(jeopardy_s) + " after the silence",
-              fmt::format("{} to {} s", kJeopardyFrom_s, kJeopardyTo_s));
+  run.AddSpeedGoal("jeopardy told", jeopardy_s >= kJeopardyFrom_s, jeopardy_s <= kJeopardyTo_s,
+                   jeopardy_s < 0 ? "never" : SecondsText(jeopardy_s) + " after the silence",
+                   fmt::format("{} to {} s", kJeopardyFrom_s, kJeopardyTo_s));
   const double moved_s = seconds(load.links()->FirstNs(kConfigPrefix, Link::kLive, fault_ns));
-  run.AddGoal("live on another member", moved.ok() && moved_s <= kMovedGoal_s,
-              moved_s < 0 ? "never" : SecondsText(moved_s) + " after the silence",
-              fmt::format("<= {:.0f} s: given up at 10 s, then a load", kMovedGoal_s));
+  run.AddSpeedGoal("live on another member", moved.ok(), moved_s <= kMovedGoal_s,
+                   moved_s < 0 ? "never" : SecondsText(moved_s) + " after the silence",
+                   fmt::format("<= {:.0f} s: given up at 10 s, then a load", kMovedGoal_s));
   run.Judge(true);
   run.SetPlot(load.PlotOf("Drill 11: half-open connections",
                           "jeopardy after 3 s without a bookmark, another member after 10 s"));

@@ -194,9 +194,10 @@ class Run {
                  "10,000 by the table; --simulated-clients sets it");
     const double normal = rate_->Mean(begin_ns_ + 1'000'000'000, fault_ns_);
     const double peak = rate_->Peak(back_ns_, end_ns_);
-    run_.AddGoal("peak of requests after the return", normal > 0 && peak <= kPeakGoal * normal,
-                 fmt::format("{:.0f}/s, {:.2f} x the normal {:.0f}/s", peak, peak / normal, normal),
-                 fmt::format("<= {} x", kPeakGoal));
+    run_.AddSpeedGoal(
+        "peak of requests after the return", normal > 0, peak <= kPeakGoal * normal,
+        fmt::format("{:.0f}/s, {:.2f} x the normal {:.0f}/s", peak, peak / normal, normal),
+        fmt::format("<= {} x", kPeakGoal));
     run_.AddGoal("all live again", all_live_,
                  fmt::format("{} of {} after {}", Live(), clients_,
                              SecondsText(double(live_ns_ - back_ns_) * 1e-9)),
@@ -213,12 +214,12 @@ class Run {
     WantReturned(run_, write_ns_, returned_ns);
     // A client loads two prefixes at once, auth first: they end within moments of each other.
     const double auth_p95 = Percentile(auth_s, 0.95), config_p95 = Percentile(config_s, 0.95);
-    run_.AddGoal("auth is live no later than config, of 95 % of the clients",
-                 auth_p95 <= config_p95 + kMoment_s,
-                 fmt::format("{} and {}; of half of them {} and {}", SecondsText(auth_p95),
-                             SecondsText(config_p95), SecondsText(Percentile(auth_s, 0.5)),
-                             SecondsText(Percentile(config_s, 0.5))),
-                 fmt::format("not by more than {} s", kMoment_s));
+    run_.AddSpeedGoal("auth is live no later than config, of 95 % of the clients", true,
+                      auth_p95 <= config_p95 + kMoment_s,
+                      fmt::format("{} and {}; of half of them {} and {}", SecondsText(auth_p95),
+                                  SecondsText(config_p95), SecondsText(Percentile(auth_s, 0.5)),
+                                  SecondsText(Percentile(config_s, 0.5))),
+                      fmt::format("not by more than {} s", kMoment_s));
     run_.AddGoal("links lost again after that", Lost() == lost_before_,
                  fmt::format("{}", Lost() - lost_before_), "0: no second collapse");
     if (clients_ < 10'000) {

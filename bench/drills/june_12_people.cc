@@ -107,8 +107,8 @@ void PeopleTown::Report(int64_t fault_ns, int64_t back_ns) {
   // No more patience than the service on etcd is given.
   const double patience_s = absl::ToDoubleSeconds(EtcdReader::kDeadline);
   const double slowest_s = std::max(double(slowest_ns) * 1e-9, site_->first_answer_s());
-  run_.AddGoal("longest wait of a person, that restart included", slowest_s < patience_s,
-               SecondsText(slowest_s), fmt::format("< {} s", patience_s));
+  run_.AddSpeedGoal("longest wait of a person, that restart included", true, slowest_s < patience_s,
+                    SecondsText(slowest_s), fmt::format("< {} s", patience_s));
   site_->WantNoIntruder();
 }
 

@@ -72,8 +72,8 @@ void June12Replay::ReportWrites() {
   run_.AddGoal("registrations that failed without a type", untyped == 0,
                fmt::format("{}; {} of unknown outcome, and said so", untyped, unknown), "0");
   const double slowest_s = LongestSeconds(known, CallOutcome::kRefused);
-  run_.AddGoal("slowest refusal of a registration", !known.empty() && slowest_s < kAtOnce_s,
-               SecondsText(slowest_s), fmt::format("< {} s", kAtOnce_s));
+  run_.AddSpeedGoal("slowest refusal of a registration", !known.empty(), slowest_s < kAtOnce_s,
+                    SecondsText(slowest_s), fmt::format("< {} s", kAtOnce_s));
 }
 
 void June12Replay::ReportReturn() {
@@ -86,9 +86,10 @@ void June12Replay::ReportReturn() {
   WantReturned(run_, write_ns_, live_ns);
   const double normal = rate_->Mean(begin_ns_ + 2'000'000'000, fault_ns_);
   const double peak = rate_->Peak(back_ns_, end_ns_);
-  run_.AddGoal("peak of requests after the return", normal > 0 && peak <= kHerdGoal * normal,
-               fmt::format("{:.0f}/s, {:.2f} x the normal {:.0f}/s", peak, peak / normal, normal),
-               fmt::format("<= {} x", kHerdGoal));
+  run_.AddSpeedGoal(
+      "peak of requests after the return", normal > 0, peak <= kHerdGoal * normal,
+      fmt::format("{:.0f}/s, {:.2f} x the normal {:.0f}/s", peak, peak / normal, normal),
+      fmt::format("<= {} x", kHerdGoal));
   uint64_t unproven = 0;
   for (const auto& reader : readers_) unproven += reader->unproven();
   run_.AddGoal("answers from copies without a proven age", unproven == 0,

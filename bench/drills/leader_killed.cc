@@ -53,8 +53,8 @@ absl::Status LeaderKilled(DrillRun& run) {
   (*load)->WantServed("config read from the mirror", *(*load)->config_track, begin_ns, end_ns);
   (*load)->WantServed("auth read from the mirror", *(*load)->auth_track, begin_ns, end_ns);
   const double pause_s = LongestPause((*load)->linearizable()->Between(begin_ns, end_ns));
-  run.AddGoal("longest pause of linearizable reads", pause_s < kPauseGoal_s, SecondsText(pause_s),
-              fmt::format("< {} s", kPauseGoal_s));
+  run.AddSpeedGoal("longest pause of linearizable reads", true, pause_s < kPauseGoal_s,
+                   SecondsText(pause_s), fmt::format("< {} s", kPauseGoal_s));
   // Each put raised the key's version by one. Those with an unknown outcome may or may not have.
   Writer& writer = *(*load)->service_writer();
   const auto written = (*store)->admin().Get("/service/written");

@@ -78,8 +78,9 @@ class PeopleDrill {
     gone_ns_ = Timeline::Now();
     if (absl::Status status = SleepBeyond(kAdminLimit); !status.ok()) return status;
     WantOk("the first login after kill -9", site_->Crash());
-    run_.AddGoal("time from the start to that login", site_->first_answer_s() < kFirstLoginGoal_s,
-                 SecondsText(site_->first_answer_s()), fmt::format("< {} s", kFirstLoginGoal_s));
+    run_.AddSpeedGoal(
+        "time from the start to that login", true, site_->first_answer_s() < kFirstLoginGoal_s,
+        SecondsText(site_->first_answer_s()), fmt::format("< {} s", kFirstLoginGoal_s));
     ways_["new session"] = NewSession();
     WantEveryWay("restarted", "in, no admin");
     const Person& newcomer = site_->people()[1];

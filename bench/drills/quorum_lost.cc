@@ -66,9 +66,9 @@ absl::Status QuorumLost(DrillRun& run) {
               fmt::format("once the data is {:.0f} s old, typed", bound_s));
   const int64_t known_ns = fault_ns + absl::ToInt64Nanoseconds(kKnown);
   const auto writes = all.service_writes()->Between(known_ns, back_ns);
-  run.AddGoal(
-      "slowest refusal of a write",
-      !writes.empty() && LongestSeconds(writes, CallOutcome::kRefused) < kAtOnce_s,
+  run.AddSpeedGoal(
+      "slowest refusal of a write", !writes.empty(),
+      LongestSeconds(writes, CallOutcome::kRefused) < kAtOnce_s,
       SecondsText(LongestSeconds(writes, CallOutcome::kRefused)),
       fmt::format("< {} s, from {} s after the fault", kAtOnce_s, absl::ToDoubleSeconds(kKnown)));
   const Track::Totals refused = all.write_track->Between(known_ns, back_ns);

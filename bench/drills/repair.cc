@@ -161,11 +161,11 @@ class RepairDrill {
     });
     if (absl::IsCancelled(served)) return served;
     const absl::Duration took = absl::Nanoseconds(Timeline::Now() - from_ns);
-    run_.AddGoal(fmt::format("holdfastctl {}: until all {} serve it", command[0], kServices),
-                 served.ok() && took <= kWanted,
-                 served.ok() ? SecondsText(absl::ToDoubleSeconds(took))
-                             : fmt::format("only {} ever do", Serving(file)),
-                 "<= 5 s");
+    run_.AddSpeedGoal(fmt::format("holdfastctl {}: until all {} serve it", command[0], kServices),
+                      served.ok(), took <= kWanted,
+                      served.ok() ? SecondsText(absl::ToDoubleSeconds(took))
+                                  : fmt::format("only {} ever do", Serving(file)),
+                      "<= 5 s");
     return run_.Sleep(absl::Seconds(1));
   }
 

@@ -214,13 +214,13 @@ void WantReturned(DrillRun& run, int64_t write_ns, const std::vector<int64_t>& l
   // store's return meets a client's beat is chance then.
   const bool whole = run.options().drill.length == absl::ZeroDuration();
   const double worst_max_s = whole ? kReturnWorst_s : 2 * kReturnWorst_s;
-  run.AddGoal("from the store's first write to the mirrors live again",
-              late_s.size() == live_ns.size() && (!whole || median_s <= kReturnMedian_s) &&
-                  worst_s <= worst_max_s,
-              fmt::format("{} of {}: median {}, last {}", late_s.size(), live_ns.size(),
-                          SecondsText(median_s), SecondsText(worst_s)),
-              whole ? fmt::format("all; median <= {} s, last <= {} s", kReturnMedian_s, worst_max_s)
-                    : fmt::format("all; last <= {} s", worst_max_s));
+  run.AddSpeedGoal(
+      "from the store's first write to the mirrors live again", late_s.size() == live_ns.size(),
+      (!whole || median_s <= kReturnMedian_s) && worst_s <= worst_max_s,
+      fmt::format("{} of {}: median {}, last {}", late_s.size(), live_ns.size(),
+                  SecondsText(median_s), SecondsText(worst_s)),
+      whole ? fmt::format("all; median <= {} s, last <= {} s", kReturnMedian_s, worst_max_s)
+            : fmt::format("all; last <= {} s", worst_max_s));
 }
 
 std::string ShareText(double percent, uint64_t of) {

@@ -594,6 +594,8 @@ void AddDrills(CLI::App& app, Options& o) {
                       "of herd (default: its own number)");
   command->add_flag("!--without-etcd", o.drill.beside_etcd,
                     "june-12 and november-18: leave out the plain etcd client");
+  command->add_flag("--correctness-only", o.drill.correctness_only,
+                    "report a missed time or rate as 'slow', without failing the drill");
   AddAgentProgram(command, o);
   command->add_option("--seed", o.seed, "of all that is drawn (default: drawn and printed)");
   AddWriteOut(command, o);

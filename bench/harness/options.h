@@ -203,6 +203,7 @@ struct DrillOptions {
   absl::Duration length;           // of the outage as it is played; 0: the drill's own
   uint32_t simulated_clients = 0;  // of herd; 0: the drill's own number
   bool beside_etcd = true;         // june-12 and november-18: the plain etcd client as well
+  bool correctness_only = false;   // a missed time or rate is reported, and fails no drill
 };
 
 // What an operation costs each stage: stages.

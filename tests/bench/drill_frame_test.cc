@@ -170,6 +170,25 @@ TEST(DrillReportTest, TellsEachGoalAndFailsIfOneIsMissed) {
   EXPECT_EQ(run.Played(absl::Minutes(5)), absl::Seconds(10));
 }
 
+TEST(DrillReportTest, CorrectnessOnlyExcusesASlowAnswerButNoWrongOne) {
+  const DrillEntry entry = {7, "paused", "somebody is stopped", nullptr};
+  const std::atomic<bool> cancelled{false};
+  for (const bool correctness_only : {false, true}) {
+    SCOPED_TRACE(correctness_only);
+    Options options;
+    options.drill.correctness_only = correctness_only;
+    DrillRun run(options, cancelled);
+    run.AddSpeedGoal("refusal", true, false, "1.08 s", "< 1 s");
+    EXPECT_EQ(run.passed(), correctness_only);
+    EXPECT_THAT(DrillText(entry, run, ""),
+                HasSubstr(correctness_only ? "slow  refusal" : "FAIL  refusal"));
+    EXPECT_FALSE(DrillJson(entry, run)["goals"][0]["met"].get<bool>());
+    run.AddSpeedGoal("return", false, true, "never", "< 1 s");
+    EXPECT_FALSE(run.passed());
+    EXPECT_THAT(DrillText(entry, run, ""), HasSubstr("FAIL  return"));
+  }
+}
+
 TEST(DrillReportTest, AViolationFailsTheDrill) {
   Options options;
   const std::atomic<bool> cancelled{false};
