@@ -61,6 +61,7 @@ target_compile_options(holdfast_warnings INTERFACE
   $<BUILD_INTERFACE:-Wall -Wextra -Werror -Wno-unused-parameter -Wnon-virtual-dtor>)
 # Tests compile in half of the time so; what they test stays as it is shipped.
 set(HOLDFAST_TEST_OPTIONS -O0)
+set(HOLDFAST_TEST_UNIT_SOURCES 12)
 
 enable_testing()
 add_subdirectory(base)

@@ -7,6 +7,7 @@
 # a compiler cache would know none of them again in another clone.
 option(HOLDFAST_UNITS "Compile several sources at a time; OFF: each by itself, as tools want it" ON)
 # More makes a whole build cheaper, and a build after one changed file dearer.
+# A target may have a number of its own, in the property of the same name.
 set(HOLDFAST_UNIT_SOURCES 8)
 
 function(holdfast_declared_names path result)
@@ -25,6 +26,10 @@ endfunction()
 function(holdfast_unite target)
   get_target_property(sources ${target} SOURCES)
   get_target_property(folder ${target} SOURCE_DIR)
+  get_target_property(most ${target} HOLDFAST_UNIT_SOURCES)
+  if(NOT most)
+    set(most ${HOLDFAST_UNIT_SOURCES})
+  endif()
   set(kept "")
   set(units 0)  # unit N: its includes, its names, how many
   foreach(source IN LISTS sources)
@@ -46,7 +51,7 @@ function(holdfast_unite target)
       list(REMOVE_ITEM common "" ${names})
       list(LENGTH common left)
       list(LENGTH names_${unit} all)
-      if(left EQUAL all AND count_${unit} LESS HOLDFAST_UNIT_SOURCES)
+      if(left EQUAL all AND count_${unit} LESS most)
         break()
       endif()
       math(EXPR unit "${unit} + 1")

@@ -1,17 +1,84 @@
 add_compile_options(${HOLDFAST_MEMBER_OPTIONS})
 
-# One folder a job (ARCHITECTURE.md). What is here puts them together.
-foreach(folder config rpc rights apply peers request metrics kv watch lease mirror members
-        maintenance concurrency auth changes tls http ui start)
-  add_subdirectory(${folder})
-endforeach()
+# What a member is told, and its directory. It is apart because the man pages link it.
+add_library(holdfast_server_config STATIC
+  config/compaction_policy.cc config/config.cc config/config_file.cc config/data_dir.cc
+  config/flag_table.cc config/flags.cc)
+target_link_libraries(holdfast_server_config
+  PUBLIC holdfast_wire holdfast_damage holdfast_base
+  PRIVATE CLI11::CLI11 nlohmann_json::nlohmann_json tomlplusplus::tomlplusplus)
+target_compile_definitions(holdfast_server_config PUBLIC HOLDFAST_VERSION="${PROJECT_VERSION}")
 
-add_library(holdfast_server STATIC replica.cc server.cc)
-target_link_libraries(holdfast_server PUBLIC
-  holdfast_server_auth holdfast_server_changes holdfast_server_concurrency holdfast_server_http
-  holdfast_server_kv holdfast_server_lease holdfast_server_maintenance holdfast_server_mirror
-  holdfast_server_page holdfast_server_start holdfast_server_tls holdfast_server_ui
-  holdfast_server_watch holdfast_raft_log)
+# It is apart because the bench's model links it.
+add_library(holdfast_load_admission STATIC mirror/load_admission.cc)
+target_link_libraries(holdfast_load_admission PUBLIC holdfast_base)
+
+# The files of the operators' page, as a source file.
+set(page_bytes ${CMAKE_CURRENT_BINARY_DIR}/page_bytes.cc)
+add_custom_command(
+  OUTPUT ${page_bytes}
+  COMMAND ${CMAKE_COMMAND} -DPAGE=${CMAKE_CURRENT_SOURCE_DIR}/ui/page -DOUTPUT=${page_bytes}
+          -P ${CMAKE_CURRENT_SOURCE_DIR}/ui/page_bytes.cmake
+  DEPENDS ui/page_bytes.cmake ui/page/index.html ui/page/ui.css ui/page/ui.js
+  VERBATIM)
+
+# One library for all folders, so that its units are full (cmake/units.cmake). A test checks which
+# folder may include which (ARCHITECTURE.md).
+add_library(holdfast_server STATIC
+  rights/accesses.cc rights/auth_backup.cc rights/auth_change.cc rights/auth_records.cc
+  rights/auth_tables.cc rights/recovery_votes.cc rights/rights.cc
+  apply/alarm_set.cc apply/apply_auth.cc apply/apply_check.cc apply/apply_command.cc
+  apply/apply_lease.cc apply/apply_session.cc apply/command_keys.cc apply/db_directory.cc
+  apply/kv_codec.cc apply/kv_validate.cc apply/lease_record.cc apply/marks.cc apply/session_table.cc
+  apply/state_machine.cc apply/txn_execution.cc
+  peers/peer_calls.cc peers/peer_codec.cc peers/peer_disks.cc peers/peer_port.cc
+  peers/peer_snapshot_assembler.cc peers/peer_snapshot_partials.cc peers/peer_snapshot_receiver.cc
+  peers/peer_snapshot_sender.cc peers/peer_stream.cc peers/peer_transport.cc
+  request/admission.cc request/answer.cc request/note.cc request/request_pipeline.cc
+  request/responders.cc request/scan_pool.cc
+  metrics/measured_storage.cc metrics/metrics.cc metrics/process_metrics.cc metrics/rpc_metrics.cc
+  metrics/server_metrics.cc
+  kv/exchange_codec.cc kv/exchange_request.cc kv/exchange_rights.cc kv/exchange_service.cc
+  kv/exchange_stream.cc kv/key_values.cc kv/kv_reads.cc kv/kv_service.cc kv/range_stream.cc
+  kv/session_clock.cc kv/session_service.cc kv/session_stamp.cc
+  watch/watch_catch_up.cc watch/watch_codec.cc watch/watch_hub.cc watch/watch_index.cc
+  watch/watch_rights.cc watch/watch_service.cc watch/watch_stream.cc watch/watching.cc
+  lease/lease_clock.cc lease/lease_router.cc lease/lease_service.cc lease/lease_stream.cc
+  lease/lease_table.cc lease/leases.cc lease/lessor.cc lease/lessor_core.cc
+  lease/peer_lease_service.cc
+  mirror/acceptances.cc mirror/client_table.cc mirror/load_stream.cc mirror/mirror_service.cc
+  mirror/prefix_summaries.cc
+  members/cluster_service.cc members/errand.cc members/format_raiser.cc members/level_check.cc
+  members/member_answer.cc members/member_changer.cc members/member_rules.cc
+  members/member_service.cc members/members.cc members/peer_member_service.cc members/publisher.cc
+  maintenance/compactor.cc maintenance/divergence.cc maintenance/divergence_checker.cc
+  maintenance/downgrade.cc maintenance/history_limits.cc maintenance/maintenance.cc
+  maintenance/maintenance_service.cc maintenance/snapshot_export.cc maintenance/snapshot_stream.cc
+  maintenance/space_guard.cc maintenance/state_hash.cc
+  concurrency/caller_terms.cc concurrency/candidacy.cc concurrency/coordination.cc
+  concurrency/election_service.cc concurrency/inner_client.cc concurrency/inner_watch.cc
+  concurrency/lock_service.cc concurrency/observation.cc concurrency/queue_wait.cc
+  concurrency/retry_pause.cc concurrency/strand.cc concurrency/waiting_calls.cc
+  auth/audit_file.cc auth/audit_log.cc auth/auth.cc auth/auth_desk.cc auth/auth_host.cc
+  auth/auth_service.cc auth/call_audit.cc auth/deny_file.cc auth/door.cc auth/identities.cc
+  auth/jwt_tokens.cc auth/logins.cc auth/operator_files.cc auth/password_pool.cc
+  auth/root_recovery.cc auth/rpc_rights.cc auth/tokens.cc auth/upkeep.cc
+  changes/change_plan.cc changes/changed_keys.cc changes/changes_service.cc changes/differences.cc
+  changes/history_list.cc changes/mark_writes.cc changes/moments.cc
+  tls/auto_tls.cc tls/browser_rules.cc tls/exposure.cc tls/member_tls.cc
+  http/client_port.cc http/descriptor_plan.cc http/health.cc http/listener.cc
+  ui/client_census.cc ui/overview_service.cc ui/page_files.cc ui/shared_rounds.cc
+  start/backup_reader.cc start/fatal.cc start/first_identity.cc start/force_new_cluster.cc
+  start/identity.cc start/join.cc start/repair.cc start/restore_import.cc start/thread_policy.cc
+  replica.cc server.cc ${page_bytes})
+# prometheus-cpp's own CMake package also requires what its pull and push parts need.
+find_library(PROMETHEUS_CPP_CORE prometheus-cpp-core REQUIRED)
+target_link_libraries(holdfast_server
+  PUBLIC holdfast_server_config holdfast_load_admission holdfast_wire_gateway holdfast_wire_link
+         holdfast_api holdfast_mvcc holdfast_raft_log holdfast_raft holdfast_crypto
+         absl::any_invocable absl::flat_hash_set absl::function_ref absl::hash
+         absl::inlined_vector absl::span
+  PRIVATE ${PROMETHEUS_CPP_CORE} OpenSSL::Crypto xxhash)
 
 add_executable(holdfastd main.cc)
 # jemalloc first, so that RocksDB, gRPC and we all allocate through it.

@@ -1,7 +1,7 @@
-# One binary a folder keeps link time low. Labels: unit, storage, raft, server, client, process.
 function(holdfast_as_test target)
-  target_link_libraries(${target} PUBLIC ${ARGN} GTest::gmock GTest::gtest_main)
+  target_link_libraries(${target} PUBLIC ${ARGN} GTest::gmock)
   target_compile_options(${target} PRIVATE ${HOLDFAST_TEST_OPTIONS})
+  set_property(TARGET ${target} PROPERTY HOLDFAST_UNIT_SOURCES ${HOLDFAST_TEST_UNIT_SOURCES})
 endfunction()
 
 # What several test programs share.
@@ -11,11 +11,31 @@ function(holdfast_test_library name)
   holdfast_as_test(${name} ${T_LIBS})
 endfunction()
 
+holdfast_test_library(holdfast_test_main SOURCES main.cc)
+
+# For tests/mutants: a line for each test, with its name, its program and its arguments.
+set(holdfast_test_commands ${CMAKE_BINARY_DIR}/test_commands.txt)
+file(WRITE ${holdfast_test_commands} "")
+
+# A test of ctest that runs the cases in SOURCES. Its program has the same name, unless PROGRAM names
+# one that it shares with other tests of the folder, which makes for fewer units and links.
+# Labels: unit, storage, raft, simulation, server, client, compat, deploy, process.
 function(holdfast_test name label)
-  cmake_parse_arguments(T "" "" "SOURCES;LIBS" ${ARGN})
-  add_executable(${name} ${T_SOURCES})
-  holdfast_as_test(${name} ${T_LIBS})
-  add_test(NAME ${name} COMMAND ${name})
+  cmake_parse_arguments(T "" "PROGRAM" "SOURCES;LIBS" ${ARGN})
+  set(program ${name})
+  set(selection "")
+  if(T_PROGRAM)
+    set(program ${T_PROGRAM})
+    list(JOIN T_SOURCES "," selection)
+    set(selection --sources=${selection})
+  endif()
+  if(NOT TARGET ${program})
+    add_executable(${program})
+  endif()
+  target_sources(${program} PRIVATE ${T_SOURCES})
+  holdfast_as_test(${program} ${T_LIBS} holdfast_test_main)
+  add_test(NAME ${name} COMMAND ${program} ${selection})
+  file(APPEND ${holdfast_test_commands} "${name} ${program} ${selection}\n")
   set_tests_properties(${name} PROPERTIES LABELS ${label} TIMEOUT 600)
 endfunction()
 

@@ -1,7 +1,8 @@
-holdfast_test(auth_rights_test unit SOURCES rights_test.cc tokens_test.cc LIBS holdfast_server_auth)
-holdfast_test(auth_member_test server
+holdfast_test(auth_rights_test unit PROGRAM auth_tests
+  SOURCES rights_test.cc tokens_test.cc LIBS holdfast_server)
+holdfast_test(auth_member_test server PROGRAM auth_tests
   SOURCES audit_log_test.cc auth_member.cc etcd_auth_test.cc race_test.cc upkeep_test.cc
-  LIBS holdfast_server_auth holdfast_server_kv holdfast_server_mirror holdfast_server_watch)
+  LIBS holdfast_server)
 
 # Debian's Python: they need its grpcio.
 foreach(test audit_test judge_test process_test root_test)

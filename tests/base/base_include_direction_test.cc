@@ -32,7 +32,7 @@ const std::map<std::string, std::set<std::string>> kArrows = {
 };
 
 // The same for the rooms of a folder. What lies in the folder itself puts the rooms together: it
-// may include all of them, and what it offers (client/config/endpoint.h) is for all.
+// may include all of them, and what it offers (storage/file.h) is for all.
 const std::map<std::string, std::set<std::string>> kRooms = {
     {"server/config", {}},
     {"server/rpc", {}},
@@ -54,11 +54,17 @@ const std::map<std::string, std::set<std::string>> kRooms = {
     {"server/members", {"config", "rpc", "apply", "request", "peers"}},
     {"server/http", {"config", "rpc", "apply", "metrics"}},
     {"server/start", {"config", "rights", "apply", "peers", "members"}},
-    {"client/accounts", {"disk", "mirror", "versions"}},
-    {"client/call", {}},
-    {"client/disk", {}},
-    {"client/versions", {}},
-    {"client/mirror", {"call", "disk", "versions"}},
+    {"storage/log", {}},
+    {"storage/history", {"mvcc"}},
+    {"storage/mvcc", {"history"}},
+    {"client/common", {}},
+    {"client/config", {"common"}},
+    {"client/c", {"common", "config"}},
+    {"client/accounts", {"c", "common", "disk", "mirror", "versions"}},
+    {"client/call", {"common", "config"}},
+    {"client/disk", {"common"}},
+    {"client/versions", {"common"}},
+    {"client/mirror", {"call", "common", "config", "disk", "versions"}},
     {"bench/cluster", {}},
     {"bench/go_load", {}},
     {"bench/load", {"cluster"}},
@@ -104,7 +110,9 @@ bool RoomAllowed(const std::string& from, const std::string& include) {
   const std::string other = RoomOf(include);
   const std::string folder = room.substr(0, room.find('/') + 1);
   const auto rules = kRooms.find(room);
-  if (rules == kRooms.end() || other.empty() || other == room) return true;
+  if (rules == kRooms.end() || other == room) return true;
+  // The top of client/ only puts the library together.
+  if (other.empty()) return folder != "client/" || !include.starts_with(folder);
   if (!other.starts_with(folder)) return true;  // kArrows
   return rules->second.contains(other.substr(folder.size()));
 }
@@ -150,7 +158,7 @@ TEST(IncludeDirection, IsKeptByEverySourceFile) {
 }
 
 TEST(IncludeDirection, EachRoomHasItsRule) {
-  for (const std::string folder : {"server", "client", "bench"}) {
+  for (const std::string folder : {"server", "storage", "client", "bench"}) {
     for (const auto& room : std::filesystem::directory_iterator(SourcePath(folder))) {
       const std::string name = folder + "/" + room.path().filename().string();
       // These are programs of their own, over what the library's users see and more.
@@ -200,6 +208,8 @@ TEST(IncludeDirection, TheRulesThemselves) {
   EXPECT_FALSE(RoomAllowed("server/apply/state_machine.h", "server/request/request_pipeline.h"));
   EXPECT_TRUE(RoomAllowed("server/server.cc", "server/watch/watch_hub.h"));
   EXPECT_TRUE(RoomAllowed("client/call/call.cc", "client/config/endpoint.h"));
+  EXPECT_FALSE(RoomAllowed("client/call/call.cc", "client/engine.h"));
+  EXPECT_FALSE(RoomAllowed("storage/log/log_scan.cc", "storage/mvcc/mvcc_store.h"));
   EXPECT_TRUE(RoomAllowed("server/kv/kv_service.cc", "storage/mvcc/mvcc_store.h"));
   EXPECT_EQ(IncludeOf("#include \"base/ids.h\"  // why"), "base/ids.h");
   EXPECT_EQ(IncludeOf("  # include <vector>"), "vector");

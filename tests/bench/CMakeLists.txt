@@ -1,21 +1,23 @@
-holdfast_test(bench_test unit
+holdfast_test(bench_test unit PROGRAM bench_tests
   SOURCES drills_test.cc goals_test.cc histogram_test.cc html_report_test.cc keys_test.cc options_test.cc
           report_test.cc run_stats_test.cc runner_test.cc schedule_test.cc suites_test.cc
           time_series_test.cc workload_test.cc
   LIBS holdfast_bench_lib)
-holdfast_test(local_cluster_test process
+holdfast_test(local_cluster_test process PROGRAM bench_tests
   SOURCES compare_process_test.cc local_cluster_test.cc suites_process_test.cc tcp_proxy_test.cc
   LIBS holdfast_bench_lib)
-holdfast_test(drill_test unit
+holdfast_test(drill_test unit PROGRAM bench_tests
   SOURCES drill_frame_test.cc drill_oracle_test.cc drill_plot_test.cc
   LIBS holdfast_drills)
-holdfast_test(drill_process_test process
+holdfast_test(drill_process_test process PROGRAM bench_tests
   SOURCES drill_process_test.cc
   LIBS holdfast_process_testing holdfast_drills)
-add_dependencies(drill_process_test holdfastd holdfast-agent holdfast_example_login_service)
-holdfast_test(scaling_test unit SOURCES scaling_test.cc LIBS holdfast_scaling)
-holdfast_test(bench_port_test process SOURCES bench_port_test.cc LIBS holdfast_bench_lib)
-add_dependencies(bench_port_test holdfastd)
+add_dependencies(bench_tests holdfastd holdfast-agent holdfast_example_login_service)
+holdfast_test(scaling_test unit PROGRAM bench_tests
+  SOURCES scaling_test.cc LIBS holdfast_bench_lib)
+holdfast_test(bench_port_test process PROGRAM bench_tests
+  SOURCES bench_port_test.cc LIBS holdfast_bench_lib)
+add_dependencies(bench_tests holdfastd)
 add_test(NAME bench_auth_test COMMAND python3 -B
   ${CMAKE_CURRENT_SOURCE_DIR}/auth_process_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(bench_auth_test PROPERTIES LABELS process TIMEOUT 600)

@@ -1,5 +1,5 @@
 holdfast_test_library(holdfast_fake_server SOURCES fake_server.cc LIBS holdfast_api holdfast_base)
-holdfast_test(client_test client
+holdfast_test(client_test client PROGRAM client_tests
   SOURCES client_test.cc clients_command_test.cc connections_test.cc ctl_output_test.cc ctl_test.cc hedge_test.cc
           policy_test.cc txn_script_test.cc uplink_test.cc version_store_test.cc
   LIBS holdfast_fake_server holdfast_ctl holdfast_client holdfast_base holdfast_api holdfast_warnings)
@@ -10,10 +10,10 @@ holdfast_test(cache_test client
   LIBS holdfast_ctl holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # The programs as a shell starts them.
-holdfast_test(ctl_program_test client
+holdfast_test(ctl_program_test client PROGRAM client_tests
   SOURCES ctl_program_test.cc
   LIBS holdfast_fake_server holdfast_local_cluster holdfast_base holdfast_api holdfast_warnings)
-add_dependencies(ctl_program_test holdfastctl holdfast-bench holdfast-demo)
+add_dependencies(client_tests holdfastctl holdfast-bench holdfast-demo)
 
 add_test(NAME ctl_auth_test
   COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/ctl_auth_test.py ${CMAKE_BINARY_DIR})
@@ -25,12 +25,12 @@ add_test(NAME find_package_test
 set_tests_properties(find_package_test PROPERTIES LABELS client TIMEOUT 300)
 
 # What is shipped for the tests of services.
-holdfast_test(client_testing_test client
+holdfast_test(client_testing_test client PROGRAM client_tests
   SOURCES c_api_test.cc fake_store_test.cc service_example_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # Mirrors: the engine in virtual time, and the whole client on a store in this process.
-holdfast_test(mirror_test client
+holdfast_test(mirror_test client PROGRAM client_tests
   SOURCES endpoint_turns_test.cc mirror_age_test.cc mirror_client_test.cc mirror_model_test.cc
     mirror_override_test.cc mirror_probation_test.cc mirror_set_test.cc repairs_test.cc
     accept_test.cc excuses_test.cc
@@ -54,31 +54,31 @@ holdfast_test(client_fork_test client
   SOURCES fork_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
-holdfast_test(client_session_test client
+holdfast_test(client_session_test client PROGRAM client_tests
   SOURCES session_test.cc
   LIBS holdfast_fake_server holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # Tries over the batch stream.
-holdfast_test(client_exchange_test client
+holdfast_test(client_exchange_test client PROGRAM client_tests
   SOURCES exchange_link_test.cc fake_exchange.cc
   LIBS holdfast_fake_server holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # Logins and denials: the whole client on a FakeStore, and the mirrors' engine in virtual time.
-holdfast_test(client_auth_test client
+holdfast_test(client_auth_test client PROGRAM client_tests
   SOURCES login_test.cc mirror_denied_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # TLS: on a server in the test's process, and on real members.
-holdfast_test(client_tls_test client
+holdfast_test(client_tls_test client PROGRAM client_tests
   SOURCES tls_test.cc
   LIBS holdfast_fake_server holdfast_test_certificates holdfast_client holdfast_base holdfast_api
        holdfast_warnings OpenSSL::Crypto)
-holdfast_test(client_tls_member_test client
+holdfast_test(client_tls_member_test client PROGRAM client_tests
   SOURCES tls_member_test.cc
   LIBS holdfast_local_cluster holdfast_test_certificates holdfast_client holdfast_warnings)
-target_compile_definitions(client_tls_member_test PRIVATE
+target_compile_definitions(client_tests PRIVATE
   "HOLDFAST_RUN_PYTHON=\"HOLDFAST_LIBRARY='$<TARGET_FILE:holdfast_c>' PYTHONPATH='${PROJECT_SOURCE_DIR}/client/python' '${HOLDFAST_PYTHON}' -B\"")
-add_dependencies(client_tls_member_test holdfastd holdfastctl holdfast_c)
+add_dependencies(client_tests holdfastd holdfastctl holdfast_c)
 
 # Its testing:: is holdfast::testing, which for the sources beside it would hide gtest's.
 set_source_files_properties(login_test.cc mirror_client_test.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

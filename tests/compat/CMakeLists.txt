@@ -18,8 +18,9 @@ set_tests_properties(holdfast_compat holdfast_compat_tls holdfast_compat_grpc
   PROPERTIES LABELS compat TIMEOUT 600 SKIP_RETURN_CODE 77)
 
 # The suite's own parts, its checklist, and that every reason stands in the documentation.
-holdfast_test(compat_test compat SOURCES compat_test.cc LIBS holdfast_compat holdfast_source_path)
+holdfast_test(compat_test compat PROGRAM compat_tests
+  SOURCES compat_test.cc LIBS holdfast_compat holdfast_source_path)
 
-holdfast_test(outside_clients_test compat
+holdfast_test(outside_clients_test compat PROGRAM compat_tests
   SOURCES outside_clients_test.cc LIBS holdfast_compat holdfast_source_path)
-add_dependencies(outside_clients_test holdfastd)
+add_dependencies(compat_tests holdfastd)

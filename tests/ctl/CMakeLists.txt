@@ -1,8 +1,8 @@
-holdfast_test(ctl_users_test client
+holdfast_test(ctl_users_test client PROGRAM ctl_tests
   SOURCES backup_auth_test.cc bolt_file_test.cc user_plan_test.cc
   LIBS holdfast_ctl holdfast_crypto)
 
-holdfast_test(ctl_changes_units_test client
+holdfast_test(ctl_changes_units_test client PROGRAM ctl_tests
   SOURCES line_diff_test.cc moment_test.cc shell_line_test.cc why_test.cc
   LIBS holdfast_fake_server holdfast_ctl)
 

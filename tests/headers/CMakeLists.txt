@@ -1,6 +1,6 @@
 # Every header compiles by itself. Units would hide that it does not: there each source stands behind
-# the includes of others. Built by the test alone, and again only for what has changed.
-file(GLOB_RECURSE headers RELATIVE ${PROJECT_SOURCE_DIR}
+# the includes of others. `./dev lint` builds the objects of the headers that a change can affect.
+file(GLOB_RECURSE headers CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}
   ${PROJECT_SOURCE_DIR}/base/*.h ${PROJECT_SOURCE_DIR}/storage/*.h
   ${PROJECT_SOURCE_DIR}/wire/*.h ${PROJECT_SOURCE_DIR}/agent/*.h
   ${PROJECT_SOURCE_DIR}/replication/*.h ${PROJECT_SOURCE_DIR}/server/*.h
@@ -15,8 +15,5 @@ endforeach()
 add_library(holdfast_headers OBJECT EXCLUDE_FROM_ALL ${sources})
 target_compile_options(holdfast_headers PRIVATE -O0 -g0)
 target_link_libraries(holdfast_headers PRIVATE
-  holdfast_scaling holdfast_ctl holdfast_testing holdfast_server holdfast_compat holdfast_scenario
+  holdfast_drills holdfast_ctl holdfast_testing holdfast_server holdfast_compat holdfast_scenario
   holdfast_simulation GTest::gmock)
-add_test(NAME headers_test
-  COMMAND ${CMAKE_COMMAND} --build ${CMAKE_BINARY_DIR} --target holdfast_headers)
-set_tests_properties(headers_test PROPERTIES LABELS unit TIMEOUT 3000)

@@ -30,7 +30,7 @@ def run(command, cwd):
 
 
 class Frozen:
-    """`programs`: the test programs to be linked, as ninja calls them."""
+    """`programs`: what is to be linked: tests by their names in ctest, and other programs."""
 
     def __init__(self, source_dir, build_dir, work_dir, programs):
         self.source_dir = pathlib.Path(source_dir)
@@ -41,12 +41,21 @@ class Frozen:
         self.links = {}
         self.compiles = {}
         self.archives = {}
-        if not (self.build_dir / "build.ninja").exists():
-            self.build(programs)
+        self.build(["holdfast_api_files"])
+        lines = (self.build_dir / "test_commands.txt").read_text().splitlines()
+        self.commands = {name: command for name, *command in map(str.split, lines)}
         for _ in range(MAX_BUILDS):
             if self.freeze(programs):
                 return
         raise BuildError("the sources change faster than they build: try again later")
+
+    def target(self, program):
+        """What ninja calls the program; several tests may share one."""
+        return self.commands.get(program, [program])[0]
+
+    def arguments(self, test):
+        """What makes its program run only this test."""
+        return self.commands[test][1:]
 
     def build(self, programs):
         # An object for each source: what is mutated is one file.
@@ -67,20 +76,21 @@ class Frozen:
         shutil.rmtree(self.tree.parent, ignore_errors=True)
         with open(self.build_dir / ".lock", "w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
-            run(["ninja", *programs], self.build_dir)
+            targets = sorted({self.target(program) for program in programs})
+            run(["ninja", *targets], self.build_dir)
             for path in self.sources():
                 copy = self.tree / path.relative_to(self.source_dir)
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy2(path, copy)
             for program in programs:
-                self.links[program] = self.link_command(program)
+                self.links[program] = self.link_command(self.target(program))
                 for word in self.links[program]:
                     self.keep_object(word)
             database = json.loads((self.build_dir / "compile_commands.json").read_text())
             for entry in database:
                 file = os.path.relpath(entry["file"], self.source_dir)
                 self.compiles[file] = shlex.split(entry["command"])
-            return "no work to do" in run(["ninja", "-n", *programs], self.build_dir)
+            return "no work to do" in run(["ninja", "-n", *targets], self.build_dir)
 
     def sources(self):
         for folder in SOURCE_FOLDERS:

@@ -73,10 +73,10 @@ def crash_text(output):
     return found[1][:RULE_CHARS_MAX] if found else ""
 
 
-def by_hand(binary, check, scratch):
+def by_hand(binary, arguments, check, scratch):
     wanted = check.test_filter or "*"
     command = [binary, "--gtest_fail_fast", f"--gtest_filter={wanted}-RaftSimulation.*"]
-    done = execute(command, scratch)
+    done = execute(command + arguments, scratch)
     if "Running 0 tests" in done.output:
         raise SystemExit(f"mutants: {check.program} has no test {wanted}")
     outcome = Outcome(check.program, done.code != 0, done.hung, seconds=done.seconds)

@@ -61,6 +61,10 @@ class Laboratory:
         self.work_dir = work_dir
         self.options = options
 
+    def by_hand(self, binary, check, out_dir):
+        arguments = self.frozen.arguments(check.program)
+        return mutant_run.by_hand(binary, arguments, check, out_dir / "tmp")
+
     def examine(self, mutant):
         """The outcomes of every check of one mutant. Hand tests end at the first that notices."""
         out_dir = self.work_dir / mutant.name
@@ -79,7 +83,7 @@ class Laboratory:
 
         hand, simulated = [], []
         for check in mutant.by_hand:
-            hand.append(mutant_run.by_hand(program(check.program), check, out_dir / "tmp"))
+            hand.append(self.by_hand(program(check.program), check, out_dir))
             if caught(mutant, hand[-1]):
                 break
         for check in mutant.simulations:
@@ -108,9 +112,7 @@ class Laboratory:
             mine = {f: o for f, o in objects.items() if self.frozen.contains(name, f)}
             return self.frozen.link(name, mine, out_dir)
 
-        outcomes = [
-            mutant_run.by_hand(program(check.program), check, out_dir / "tmp") for check in checks
-        ]
+        outcomes = [self.by_hand(program(check.program), check, out_dir) for check in checks]
         for name in simulations:
             simulation = mutant_run.SIMULATIONS[name]
             binary = program(simulation.program)

@@ -4,29 +4,39 @@ holdfast_test_library(holdfast_process_testing
   LIBS holdfast_local_cluster holdfast_history holdfast::holdfast holdfast_api)
 add_dependencies(holdfast_process_testing holdfastd)
 
-holdfast_test(process_test process
+holdfast_test(process_test process PROGRAM process_tests
   SOURCES bad_start_test.cc disk_full_test.cc freshness_oracle_test.cc kill_test.cc
           linearizability_test.cc membership_test.cc quorum_loss_test.cc
   LIBS holdfast_process_testing)
-holdfast_test(repair_test process SOURCES repair_test.cc LIBS holdfast_process_testing)
-add_dependencies(repair_test holdfastctl)
-holdfast_test(lease_process_test process SOURCES lease_test.cc
-  LIBS holdfast_process_testing holdfast_server_peers)
-holdfast_test(watch_process_test process SOURCES watch_test.cc LIBS holdfast_process_testing)
-holdfast_test(ctl_watch_test process SOURCES ctl_watch_test.cc
+holdfast_test(repair_test process PROGRAM process_tests
+  SOURCES repair_test.cc LIBS holdfast_process_testing)
+add_dependencies(process_tests holdfastctl)
+holdfast_test(lease_process_test process PROGRAM process_tests
+  SOURCES lease_test.cc
+  LIBS holdfast_process_testing holdfast_server)
+holdfast_test(watch_process_test process PROGRAM process_tests
+  SOURCES watch_test.cc LIBS holdfast_process_testing)
+holdfast_test(ctl_watch_test process PROGRAM process_tests
+  SOURCES ctl_watch_test.cc
   LIBS holdfast_process_testing holdfast_ctl)
-holdfast_test(backup_process_test process SOURCES backup_test.cc ctl_files_test.cc
+holdfast_test(backup_process_test process PROGRAM process_tests
+  SOURCES backup_test.cc ctl_files_test.cc
   LIBS holdfast_process_testing holdfast_ctl)
-add_dependencies(backup_process_test holdfastctl)
-holdfast_test(mirror_process_test process SOURCES mirror_load_test.cc
+add_dependencies(process_tests holdfastctl)
+holdfast_test(mirror_process_test process PROGRAM process_tests
+  SOURCES mirror_load_test.cc
   LIBS holdfast_process_testing holdfast_ctl)
-holdfast_test(session_process_test process SOURCES session_test.cc LIBS holdfast_process_testing)
-holdfast_test(fsync_before_ack_test process SOURCES fsync_before_ack_test.cc strace_log.cc
+holdfast_test(session_process_test process PROGRAM process_tests
+  SOURCES session_test.cc LIBS holdfast_process_testing)
+holdfast_test(fsync_before_ack_test process PROGRAM process_tests
+  SOURCES fsync_before_ack_test.cc strace_log.cc
   LIBS holdfast_process_testing holdfast_door_testing)
-holdfast_test(exchange_storm_test process SOURCES exchange_storm_test.cc
+holdfast_test(exchange_storm_test process PROGRAM process_tests
+  SOURCES exchange_storm_test.cc
   LIBS holdfast_process_testing holdfast_door_testing)
-holdfast_test(crowd_process_test process SOURCES crowd_test.cc stop_test.cc LIBS holdfast_process_testing)
-holdfast_test(maint_process_test process
+holdfast_test(crowd_process_test process PROGRAM process_tests
+  SOURCES crowd_test.cc stop_test.cc LIBS holdfast_process_testing)
+holdfast_test(maint_process_test process PROGRAM process_tests
   SOURCES divergence_process_test.cc maint_calls.cc maint_kill_test.cc space_process_test.cc
   LIBS holdfast_process_testing holdfast_local_cluster holdfast_mvcc holdfast_api holdfast::holdfast)
-add_dependencies(maint_process_test holdfastd holdfastctl)
+add_dependencies(process_tests holdfastd holdfastctl)

@@ -1,6 +1,6 @@
 holdfast_test(tls_test server
   SOURCES dialing_test.cc flags_test.cc handshake_test.cc member_tls_test.cc
-  LIBS holdfast_server_tls holdfast_test_certificates)
+  LIBS holdfast_server holdfast_test_certificates)
 
 add_test(NAME tls_process_test COMMAND python3 -B
   ${CMAKE_CURRENT_SOURCE_DIR}/process_test.py ${CMAKE_BINARY_DIR})

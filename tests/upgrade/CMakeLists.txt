@@ -1,5 +1,5 @@
 holdfast_test(upgrade_test server SOURCES level_test.cc
-  LIBS holdfast_server_start holdfast_peer_test_util)
+  LIBS holdfast_server holdfast_peer_test_util)
 
 add_test(NAME auth_upgrade_test COMMAND python3 -B
   ${CMAKE_CURRENT_SOURCE_DIR}/auth_upgrade_test.py ${CMAKE_BINARY_DIR})

@@ -4,6 +4,6 @@ holdfast_test(maint_test server
   SOURCES check_digest_test.cc compaction_schedule_test.cc compactor_test.cc divergence_test.cc
           history_limits_test.cc maint_parts_test.cc snapshot_stream_test.cc
           state_hash_test.cc ../../storage/mvcc/mvcc_test_util.cc
-  LIBS holdfast_server_kv holdfast_server_maintenance OpenSSL::Crypto)
+  LIBS holdfast_server OpenSSL::Crypto)
 # Its fakes bring a namespace `testing` that would hide GoogleTest's from the others.
 set_property(SOURCE compactor_test.cc PROPERTY SKIP_UNITY_BUILD_INCLUSION ON)

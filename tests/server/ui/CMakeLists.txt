@@ -1,6 +1,6 @@
 # What a member does for the operators' page. The page itself is tested in tests/ui.
 holdfast_test(server_ui_test server SOURCES client_census_test.cc shared_rounds_test.cc
-  LIBS holdfast_server_ui)
+  LIBS holdfast_server)
 
 # Debian's Python: it needs its grpcio.
 add_test(NAME server_ui_process_test COMMAND /usr/bin/python3 -B

@@ -1,0 +1,53 @@
+// The main() of all test programs: GoogleTest's, with one more option.
+//
+//   --sources=a_test.cc,b_test.cc   runs only the cases that these files define
+//
+// That is how several tests of ctest share one program. --gtest_filter narrows the choice further.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <iostream>
+#include <string>
+#include <string_view>
+
+namespace {
+
+constexpr std::string_view kSourcesOption = "--sources=";
+
+// Adds every case of another file to the negative part of the filter. False if no case is left.
+bool SelectSources(std::string_view sources) {
+  const std::string wanted = "," + std::string(sources) + ",";
+  const testing::UnitTest& all = *testing::UnitTest::GetInstance();
+  std::string filter = GTEST_FLAG_GET(filter);
+  if (filter.find('-') == std::string::npos) filter += '-';
+  bool found = false;
+  for (int s = 0; s < all.total_test_suite_count(); ++s) {
+    const testing::TestSuite& suite = *all.GetTestSuite(s);
+    for (int t = 0; t < suite.total_test_count(); ++t) {
+      const testing::TestInfo& test = *suite.GetTestInfo(t);
+      const std::string path = test.file();
+      if (wanted.find("," + path.substr(path.rfind('/') + 1) + ",") != std::string::npos) {
+        found = true;
+      } else {
+        filter.append(":").append(suite.name()).append(".").append(test.name());
+      }
+    }
+  }
+  GTEST_FLAG_SET(filter, filter);
+  return found;
+}
+
+}  // namespace
+
+int main(int argc, char** argv) {
+  testing::InitGoogleMock(&argc, argv);
+  for (int i = 1; i < argc; ++i) {
+    const std::string_view argument = argv[i];
+    if (argument.starts_with(kSourcesOption) &&
+        !SelectSources(argument.substr(kSourcesOption.size()))) {
+      std::cerr << argument << ": this program has no case from these files\n";
+      return 2;
+    }
+  }
+  return RUN_ALL_TESTS();
+}
