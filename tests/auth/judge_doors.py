@@ -4,16 +4,18 @@ import contextlib
 import http.client
 import importlib
 import json
-import os
 import queue
-import socket
 import subprocess
 import sys
 import tempfile
 import threading
+from pathlib import Path
 
 import grpc
 from google.protobuf import json_format, symbol_database
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
+from ports import reserved_address  # noqa: E402
 
 PATIENCE = 60  # seconds
 PROTOS = ("etcd/kv", "etcd/rpc", "etcd/auth", "holdfast/client", "holdfast/exchange")
@@ -83,10 +85,7 @@ class Member:
 
 
 def start_members(program, folder, stack):
-    # On an address of this run's own, nobody takes a port between its choice and its use.
-    host = socket.inet_ntoa((127 << 24 | 1 << 23 | os.getpid()).to_bytes(4, "big"))
-    with contextlib.ExitStack() as held:
-        addresses = [f"{host}:{held.enter_context(socket.create_server((host, 0))).getsockname()[1]}" for _ in range(6)]
+    addresses = [stack.enter_context(reserved_address()) for _ in range(6)]
     peers = {name: f"http://{addresses.pop()}" for name in "xyz"}
     members = []
     for name, address in zip(peers, addresses):

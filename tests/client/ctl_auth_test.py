@@ -10,13 +10,15 @@ import pty
 import select
 import shlex
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import termios
 import unittest
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
+from ports import reserved_address  # noqa: E402
 
 ENVIRONMENT = {"PATH": f"{Path(sys.argv[1]).resolve()}/bin:{os.environ['PATH']}", "ETCDCTL_API": "3"}
 PATIENCE = 60  # seconds
@@ -43,11 +45,7 @@ class Base(unittest.TestCase):
         self.endpoints = self.address()  # nobody listens there
 
     def address(self) -> str:
-        """The port stays bound, so that it is given to nobody else."""
-        holder = self.enterContext(socket.socket())
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        holder.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{holder.getsockname()[1]}"
+        return self.enterContext(reserved_address())
 
     def spawn(self, line: str, variables: dict | None = None, **streams) -> subprocess.Popen:
         streams = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE) | streams

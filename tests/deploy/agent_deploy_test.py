@@ -24,6 +24,10 @@ import service_manager
 from agent_calls import Call, probe, read
 from service_manager import Service
 
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "peers"))
+from network import address_of  # noqa: E402
+from ports import reserved_address  # noqa: E402
+
 BUILD, SOURCE = os.path.abspath(sys.argv[1]), sys.argv[2]
 AGENT = os.path.join(BUILD, "bin", "holdfast-agent")
 SERVICE = service_manager.unit(f"{SOURCE}/deploy/systemd/holdfast-agent.service")
@@ -31,8 +35,6 @@ SOCKET = service_manager.unit(f"{SOURCE}/deploy/systemd/holdfast-agent.socket")
 FILE = "/etc/holdfast/agent.json"
 STOP = 13  # seconds that an agent needs at most after SIGTERM (Agent H3)
 KEY = "/config/limits"
-# This run's own loopback address.
-HOST = f"127.{os.getpid() >> 14 & 255}.{os.getpid() >> 6 & 255}.{(os.getpid() & 63) * 4 + 1}"
 
 
 def text_of(path: str) -> str:
@@ -51,16 +53,12 @@ class WithAMember(unittest.TestCase):
         self.root = folder.name
         for path in ("/etc/holdfast", "/run/holdfast-agent", "/var/lib/holdfast-agent"):
             os.makedirs(self.root + path)
-        self.ports: set[int] = set()
         self.endpoint, self.peer = self.new_address(), self.new_address()
         self.member = self.service("member")
         self.agent = self.service("agent")
 
     def new_address(self) -> str:
-        while (port := service_manager.port_at(HOST)) in self.ports:
-            pass
-        self.ports.add(port)
-        return f"{HOST}:{port}"
+        return self.enterContext(reserved_address())
 
     def service(self, name: str) -> Service:
         service = Service(f"{self.root}/{name}.notify", f"{self.root}/{name}.log")
@@ -158,7 +156,7 @@ class Systemd(WithAMember):
     def test_a_reload_hands_over(self) -> None:
         """In an outage, twice, and with a socket on loopback too."""
         tcp = self.new_address()
-        self.sockets.append(self.enterContext(socket.create_server((HOST, int(tcp.split(":")[1])))))
+        self.sockets.append(self.enterContext(socket.create_server(address_of(tcp))))
         self.write_settings(self.settings.replace('//{"address": "127.0.0.1:2479"}', f'{{"address": "{tcp}"}}'))
         self.start_with_a_copy()
         self.assertEqual(self.member.stop(), 0)

@@ -19,6 +19,9 @@ from typing import Any
 
 import deployed
 
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "peers"))
+from ports import own_host  # noqa: E402
+
 BUILD, SOURCE = sys.argv[1], sys.argv[2]
 PROGRAM = os.path.join(BUILD, "bin", "holdfastd")
 PATIENCE = 60  # seconds, for an election and a start on a busy machine
@@ -33,19 +36,13 @@ PORTS: dict[str, int] = {port["name"]: port["containerPort"] for port in CONTAIN
 NAMES = [f"holdfast-{number}" for number in range(SET["replicas"])]
 
 
-def address(number: int) -> str:
-    """Each member has a loopback address of its own, and so has each run of this test: ports stay as they are."""
-    pid = os.getpid()
-    return f"127.{pid >> 14 & 255}.{pid >> 6 & 255}.{(pid & 63) * 4 + number + 1}"
-
-
 class Member:
     """A pod of the StatefulSet, as a process."""
 
     def __init__(self, number: int, folder: str, *more: str) -> None:
-        self.address = address(number)
+        self.address = own_host(number + 1)
         self._log = os.path.join(folder, f"{NAMES[number]}.log")
-        hosts = {f"{name}.{SET['serviceName']}": address(other) for other, name in enumerate(NAMES)}
+        hosts = {f"{name}.{SET['serviceName']}": own_host(other + 1) for other, name in enumerate(NAMES)}
         arguments = []
         for argument in CONTAINER["args"]:
             argument = argument.replace("$(POD_NAME)", NAMES[number]).replace(".$(POD_NAMESPACE).svc", "")

@@ -27,6 +27,9 @@ import unittest
 import service_manager
 from agent_calls import probe, read
 
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "peers"))
+from ports import own_host as address, reserved_address  # noqa: E402
+
 PACKAGES, SOURCE = sys.argv[1], sys.argv[2]
 OLD_PROGRAM = sys.argv[3] if len(sys.argv) > 3 else None
 OLD_VERSION = "0.0.1"
@@ -40,12 +43,6 @@ TOOLS = ["cmake", "g++", "make", "pkg-config"]  # what the programs of users are
 
 def say(text: str) -> None:
     print(f"packages_test: {text}", flush=True)
-
-
-def address(number: int) -> str:
-    """Each machine has loopback addresses of its own, and so has each run: ports stay as they are."""
-    pid = os.getpid()
-    return f"127.{pid >> 14 & 255}.{pid >> 6 & 255}.{(pid & 63) * 4 + number}"
 
 
 def make_bare_debian(root: str) -> None:
@@ -310,9 +307,9 @@ class Packages(unittest.TestCase):
                          "root:holdfast-agent 640\nholdfast-agent:holdfast-agent 700\n")
 
         machine.install("holdfast-server", "holdfast-client", "curl")
-        endpoint = f"{address(0)}:{service_manager.port_at(address(0))}"
+        endpoint, peer = (self.enterContext(reserved_address()) for _ in range(2))
         member = self.start("alone", HOLDFAST_LISTEN_CLIENT_URLS=f"http://{endpoint}",
-                            HOLDFAST_LISTEN_PEER_URLS=f"http://{address(1)}:{service_manager.port_at(address(1))}")
+                            HOLDFAST_LISTEN_PEER_URLS=f"http://{peer}")
         member.wait_until_ready()
         machine.run("holdfastctl", "--timeout", f"{PATIENCE}s", "--endpoints", endpoint, "put", "/config/limits", "200")
         self.point_agent_at(endpoint)

@@ -30,12 +30,6 @@ def listen_at(path: str) -> socket.socket:
     return held
 
 
-def port_at(host: str) -> int:
-    """One that the kernel chooses. `host` is this run's own address, so nobody else takes it."""
-    with socket.create_server((host, 0)) as probe:
-        return probe.getsockname()[1]
-
-
 class Notice(NamedTuple):
     sender: int
     fields: dict[str, str]

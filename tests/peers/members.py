@@ -7,7 +7,6 @@ import json
 import lzma
 import os
 import re
-import socket
 import subprocess
 import sys
 import tempfile
@@ -15,6 +14,8 @@ import threading
 import time
 import unittest
 from pathlib import Path
+
+from ports import reserved_address
 
 NEW = Path(sys.argv[1]).resolve() / "bin/holdfastd"
 OLD = os.environ.get("HOLDFAST_OLD_SERVER")
@@ -156,11 +157,8 @@ class Cluster(unittest.TestCase):
         self.members, self.token = [], ""
 
     def address(self) -> str:
-        """Bound and not listening: the port stays ours while its member is down."""
-        holder = self.enterContext(socket.socket())
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        holder.bind(("127.0.0.1", 0))
-        return "%s:%d" % holder.getsockname()
+        """The port stays reserved until the test ends, also while its member is down."""
+        return self.enterContext(reserved_address())
 
     def new_member(self, name: str) -> Member:
         return Member(self, name)

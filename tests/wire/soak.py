@@ -186,10 +186,8 @@ def soak(pid, ports, minutes):
 
 def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
-    with socket.create_server((HONEST, 0)) as free:
-        peer_port = free.getsockname()[1]
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(1) as log:
-        member = subprocess.Popen([sys.argv[1], f"--data-dir={folder}/data", "--auto-tls", f"--listen-peer-urls=http://{HONEST}:{peer_port}",
+        member = subprocess.Popen([sys.argv[1], f"--data-dir={folder}/data", "--auto-tls", f"--listen-peer-urls=http://{HONEST}:0",
                                    f"--listen-client-urls=http://{HONEST}:0,https://{HONEST}:0"], stderr=subprocess.PIPE, text=True)
         try:
             ready = next(line for line in member.stderr if "ready to serve" in line)
