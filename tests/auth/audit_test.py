@@ -6,23 +6,18 @@ audit_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl)
 
 import contextlib
 import json
-import re
 import sys
 import unittest
 from pathlib import Path
 
-from judge_doors import PATIENCE, load_api, request_of
+from judge_doors import load_api, request_of
 from process_test import BAD_TOKEN, DENIED, NO_NAME, SOURCE, OneMember, client_methods
-
-sys.path.append(str(SOURCE / "tests/peers"))
-from members import eventually  # noqa: E402
 
 
 class Audit(OneMember):
     def lines(self):
         """Stops the member, which writes what waits."""
-        self.member.process.terminate()
-        self.assertEqual(self.member.process.wait(PATIENCE), 0)
+        self.member.stop()
         text = Path("audit").read_text()
         self.assertNotRegex(text, r"hush|hf1\.|\$2")
         self.assertEqual(Path("audit").stat().st_mode & 0o777, 0o600)
@@ -108,7 +103,7 @@ class Audit(OneMember):
         _, ann, _ = self.turn_on()
         with self.refused(DENIED):
             ann.ask("Put", key=b"z")
-        eventually(lambda: re.search("cannot write --audit-log=audit: No space left", "".join(self.member.log)))
+        self.member.says("cannot write --audit-log=audit: No space left")
         self.assertIn("\nholdfast_audit_failing 1\n", self.shell(f"curl -sS {self.url}/metrics"))
         Path("audit").unlink()
         self.one(self.lines(), key="z", outcome="denied")

@@ -8,16 +8,15 @@ import queue
 import subprocess
 import sys
 import tempfile
-import threading
 from pathlib import Path
 
 import grpc
 from google.protobuf import json_format, symbol_database
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
+from members import PATIENCE, Server  # noqa: E402
 from ports import reserved_address  # noqa: E402
 
-PATIENCE = 60  # seconds
 PROTOS = ("etcd/kv", "etcd/rpc", "etcd/auth", "holdfast/client", "holdfast/exchange")
 PATHS = {"Range": "kv/range", "Put": "kv/put", "DeleteRange": "kv/deleterange", "Txn": "kv/txn", "Watch": "watch",
          "LeaseGrant": "lease/grant", "LeaseRevoke": "lease/revoke", "LeaseTimeToLive": "lease/timetolive",
@@ -58,30 +57,24 @@ def refusals():
         raise Refusal(error.details()) from None
 
 
-class Member:
-    def __init__(self, command, address):
-        self.address = address
-        self.log = []
+class Member(Server):
+    def __init__(self, command):
+        super().__init__()
+        self.address = self.channel = None
         self.settled = 0  # the epoch that it is known to have applied
-        self.ready = threading.Event()
-        self.process = subprocess.Popen(command, env={}, stderr=subprocess.PIPE, text=True)
-        self.channel = grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)])
-        threading.Thread(target=self._listen, daemon=True).start()
+        self.run(command)
 
-    def _listen(self):
-        awaited = {"published", "ready to serve"}  # by two threads, in either order
-        for line in self.process.stderr:
-            self.log.append(line)
-            awaited = {words for words in awaited if words not in line}
-            if not awaited:
-                self.ready.set()
-        self.ready.set()
+    def connect(self):
+        """Waits until the member serves, opens `channel` to it, and returns its URL."""
+        [url] = self.urls()
+        self.address = url.split("//")[1]
+        self.channel = grpc.insecure_channel(self.address, [("grpc.enable_http_proxy", 0)])
+        return url
 
     def close(self):
         if self.process.poll() not in (None, 0):
-            print(f"{self.address} has ended by itself:\n", *self.log[-30:])
-        self.process.kill()
-        self.process.wait()
+            print(f"{self.address} has ended by itself:", *self.log.splitlines()[-30:], sep="\n")
+        self.kill()
 
 
 def start_members(program, folder, stack):
@@ -92,9 +85,9 @@ def start_members(program, folder, stack):
         command = [program, f"--name={name}", f"--data-dir={folder}/{name}", f"--listen-peer-urls={peers[name]}",
                    f"--listen-client-urls=http://{address}", "--bcrypt-cost=4", "--auto-compaction-retention=0",
                    "--election-timeout=3000", "--initial-cluster=" + ",".join(map("=".join, peers.items()))]
-        members.append(stack.enter_context(contextlib.closing(Member(command, address))))
+        members.append(stack.enter_context(contextlib.closing(Member(command))))
     for member in members:
-        assert member.ready.wait(PATIENCE), "".join(member.log)
+        member.connect()
     return members
 
 

@@ -296,10 +296,10 @@ class Administrator(Actor):
         if status.leader == status.header.member_id:
             return
         self.awake.remove(doors)
-        doors.member.process.send_signal(signal.SIGSTOP)
+        doors.member.signal(signal.SIGSTOP)
         for _ in range(4):
             self.change()
-        doors.member.process.send_signal(signal.SIGCONT)
+        doors.member.signal(signal.SIGCONT)
         self.awake.append(doors)
 
     def turn(self):
@@ -347,7 +347,8 @@ def faults(history, judge):
         yield f"written without the right: {judge.changes[revision]}\nin {judge.epochs[judge.epoch_of(revision)]}"
     secrets = {"password-of-"} | {call.answer.token for call in history.calls if hasattr(call.answer, "token")}
     for member in history.members:
-        yield from (f"a secret in the log: {line}" for line in member.log if any(word in line for word in secrets))
+        yield from (f"a secret in the log: {line}" for line in member.log.splitlines()
+                    if any(word in line for word in secrets))
 
 
 def gaps(history, judge):

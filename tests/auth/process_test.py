@@ -53,11 +53,9 @@ class OneMember(unittest.TestCase):
     def start(self, *flags, urls="http://127.0.0.1:0"):
         command = [BUILD / "bin/holdfastd", "--data-dir=data", "--listen-peer-urls=http://127.0.0.1:0", "--bcrypt-cost=4",
                    f"--listen-client-urls={urls}", "--log-level=debug", *flags]
-        self.member = member = self.enterContext(contextlib.closing(Member(command, "127.0.0.1:0")))
-        self.assertTrue(member.ready.wait(PATIENCE))
-        [self.url] = re.findall(r"ready to serve client requests on (\S+)", "".join(member.log))
-        member.address = self.url.split("//")[1]
-        member.channel = self.enterContext(grpc.insecure_channel(member.address, [("grpc.enable_http_proxy", 0)]))
+        self.member = self.enterContext(contextlib.closing(Member(command)))
+        self.url = self.member.connect()
+        self.enterContext(self.member.channel)
 
     def doors(self, token=""):
         return self.enterContext(contextlib.closing(Doors(self.member, token)))
@@ -175,9 +173,8 @@ class Auth(OneMember):
             for path in paths:
                 told += self.shell(f"curl -sS -H Authorization:{root.token} {self.url}/v3/auth/{path} -d '{body}'")
         told += str(self.post("kv/range", "-H Authorization:hush-token", key="YQ=="))
-        self.member.process.terminate()
-        self.assertEqual(self.member.process.wait(PATIENCE), 0)
-        self.assertNotRegex(told + "".join(self.member.log), r"hush|4711081547110815|hf1\.")
+        self.member.stop()
+        self.assertNotRegex(told + self.member.log, r"hush|4711081547110815|hf1\.")
         for file in filter(Path.is_file, self.folder.rglob("*")):
             self.assertFalse(b"hush" in file.read_bytes(), file)
 

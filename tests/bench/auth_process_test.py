@@ -11,11 +11,13 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import threading
 import unittest
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
+from members import Server  # noqa: E402
 
 BIN = Path(sys.argv[1]).resolve() / "bin"
 SEED = os.environ.get("HOLDFAST_SEED") or str(random.randrange(1, 10**9))
@@ -46,18 +48,13 @@ class BenchTest(unittest.TestCase):
 class Credentials(BenchTest):
     def setUp(self):
         super().setUp()
-        member = self.enterContext(subprocess.Popen(
+        member = Server()
+        self.addCleanup(member.kill)
+        member.run(
             [BIN / "holdfastd", "--data-dir=data", "--bcrypt-cost=4",
              "--listen-client-urls=http://127.0.0.1:0", "--listen-peer-urls=http://127.0.0.1:0"],
-            cwd=self.folder, env={}, stderr=subprocess.PIPE, text=True))
-        self.addCleanup(member.kill)
-        log, ready = "", "ready to serve client requests on"
-        while ready not in log or "published" not in log:
-            line = member.stderr.readline()
-            self.assertTrue(line, log)
-            log += line
-        threading.Thread(target=member.stderr.read, daemon=True).start()
-        self.endpoint = log.split(ready)[1].split()[0].removeprefix("http://")
+            cwd=self.folder)
+        self.endpoint = member.urls()[0].removeprefix("http://")
         self.at = f"--endpoints {self.endpoint} {BRIEFLY}"
         (self.folder / "password").write_bytes(f"\ufeff{PASSWORD}\r\n".encode())
 

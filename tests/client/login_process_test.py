@@ -19,10 +19,11 @@ from pathlib import Path
 BUILD = Path(sys.argv[1]).resolve()
 os.environ["HOLDFAST_LIBRARY"] = str(BUILD / "client/libholdfast.so")
 sys.path.insert(0, f"{sys.argv[2]}/client/python")
+sys.path.append(f"{sys.argv[2]}/tests/peers")
 
 import holdfast  # noqa: E402
+from members import PATIENCE, Server  # noqa: E402
 
-PATIENCE = 60  # seconds
 ANY_PORT = "http://127.0.0.1:0"
 
 
@@ -40,25 +41,14 @@ class OnAnyServer:
                  "user add ann:first", "user grant-role ann edge")
 
     def serve(self):
-        server = self.enterContext(subprocess.Popen(
+        server = Server()
+        self.addCleanup(server.kill)
+        server.run(
             [*self.command, f"--data-dir={self.folder}/data", "--bcrypt-cost=4",
              f"--advertise-client-urls={ANY_PORT}",
              f"--listen-client-urls={ANY_PORT}", f"--listen-peer-urls={ANY_PORT}"],
-            env={"PATH": os.environ["PATH"]}, stderr=subprocess.PIPE, text=True))
-        found, log = queue.Queue(), []
-
-        def read():
-            for line in server.stderr:
-                log.append(line)
-                if ready := re.search(r"serv.* client requests on \S*?(127[\d.:]+)", line):
-                    found.put(ready[1])
-            found.put(None)
-
-        reader = threading.Thread(target=read)
-        reader.start()
-        self.addCleanup(reader.join)
-        self.addCleanup(server.kill)
-        return found.get(timeout=PATIENCE) or self.fail("".join(log))
+            env={"PATH": os.environ["PATH"]})
+        return server.logs(r"serv.* client requests on \S*?(127[\d.:]+)")[1]
 
     def ctl(self, *lines, typed=""):
         for line in lines:

@@ -20,6 +20,7 @@ from typing import Any
 import deployed
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "peers"))
+from members import Server  # noqa: E402
 from ports import own_host  # noqa: E402
 
 BUILD, SOURCE = sys.argv[1], sys.argv[2]
@@ -36,12 +37,12 @@ PORTS: dict[str, int] = {port["name"]: port["containerPort"] for port in CONTAIN
 NAMES = [f"holdfast-{number}" for number in range(SET["replicas"])]
 
 
-class Member:
+class Member(Server):
     """A pod of the StatefulSet, as a process."""
 
     def __init__(self, number: int, folder: str, *more: str) -> None:
+        super().__init__()
         self.address = own_host(number + 1)
-        self._log = os.path.join(folder, f"{NAMES[number]}.log")
         hosts = {f"{name}.{SET['serviceName']}": own_host(other + 1) for other, name in enumerate(NAMES)}
         arguments = []
         for argument in CONTAINER["args"]:
@@ -55,8 +56,7 @@ class Member:
         strays = [host for host in re.findall(r"http://([^:/,]+)", " ".join(arguments)) if not host.startswith("127.")]
         if strays:
             raise AssertionError(f"{strays[0]} is no pod of the StatefulSet")
-        with open(self._log, "w", encoding="utf-8") as log:
-            self._process = subprocess.Popen([PROGRAM, *arguments, *more], stdout=log, stderr=log)
+        self.run([PROGRAM, *arguments, *more])
 
     def get(self, path: str, body: str | None = None) -> tuple[int, str]:
         connection = http.client.HTTPConnection(self.address, PORTS["client"], timeout=PATIENCE)
@@ -71,7 +71,7 @@ class Member:
         """As a probe asks: again and again."""
         end = time.monotonic() + PATIENCE
         answer: Any = None
-        while time.monotonic() < end and self._process.poll() is None:
+        while time.monotonic() < end and self.process.poll() is None:
             try:
                 answer = self.get(path)
                 if answer[0] == status:
@@ -79,17 +79,7 @@ class Member:
             except OSError as error:
                 answer = error
             time.sleep(0.05)
-        with open(self._log, encoding="utf-8") as log:
-            raise AssertionError(f"{path} is no {status}: {answer}\n{log.read()[-4000:]}")
-
-    def stop(self) -> int:
-        self._process.terminate()
-        return self._process.wait(GRACEFUL)
-
-    def close(self) -> None:
-        if self._process.poll() is None:
-            self._process.kill()
-            self._process.wait()
+        raise AssertionError(f"{path} is no {status}: {answer}\n{self.log[-4000:]}")
 
 
 class Deployed(unittest.TestCase):
@@ -99,7 +89,7 @@ class Deployed(unittest.TestCase):
         members = []
         for number in range(len(NAMES)):
             members.append(Member(number, folder.name, *more))
-            self.addCleanup(members[-1].close)
+            self.addCleanup(members[-1].kill)
         return members
 
     def test_the_stateful_set_is_a_cluster(self) -> None:
@@ -111,7 +101,8 @@ class Deployed(unittest.TestCase):
             member.wait_for(CONTAINER["startupProbe"]["httpGet"]["path"])
             member.wait_for(ready)
         self.assertLessEqual(GRACEFUL, POD["terminationGracePeriodSeconds"])
-        self.assertEqual([member.stop() for member in members[1:]], [0, 0])
+        for member in members[1:]:
+            member.stop(GRACEFUL)
         members[0].wait_for(ready, status=503)
         self.assertEqual(members[0].get(live)[0], 200)
 

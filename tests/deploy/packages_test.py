@@ -28,6 +28,7 @@ import service_manager
 from agent_calls import probe, read
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "peers"))
+from members import Server  # noqa: E402
 from ports import own_host as address, reserved_address  # noqa: E402
 
 PACKAGES, SOURCE = sys.argv[1], sys.argv[2]
@@ -84,10 +85,11 @@ class Machine:
         return self.run("apt-get", "install", "-y", *files)
 
 
-class Member:
+class Member(Server):
     """One service, started as systemd would start it."""
 
     def __init__(self, machine: Machine, name: str, settings: str | None = None, **environment: str) -> None:
+        super().__init__()
         unit = configparser.ConfigParser(strict=False, interpolation=None)
         unit.optionxform = str  # type: ignore[assignment, method-assign]
         unit.read(machine.path("/lib/systemd/system/holdfastd.service"))
@@ -100,11 +102,8 @@ class Member:
         self._ready.settimeout(PATIENCE)
         self._ready.bind(machine.path(notify))
         os.chmod(machine.path(notify), 0o666)
-        self._log = machine.path(f"/root/{name}.log")
-        with open(self._log, "w", encoding="utf-8") as log:
-            self._process = subprocess.Popen(
-                machine.command(*as_user(service["User"]), *words),
-                stdout=log, stderr=log, env={"PATH": os.environ["PATH"], "NOTIFY_SOCKET": notify, **environment})
+        self.run(machine.command(*as_user(service["User"]), *words),
+                 {"PATH": os.environ["PATH"], "NOTIFY_SOCKET": notify, **environment})
         self._notify = machine.path(notify)
 
     def wait_until_ready(self) -> None:
@@ -112,20 +111,10 @@ class Member:
             while b"READY=1" not in self._ready.recv(4096):
                 pass
         except TimeoutError:
-            raise AssertionError(f"it is never ready:\n{self.log()[-4000:]}") from None
-
-    def log(self) -> str:
-        with open(self._log, encoding="utf-8") as log:
-            return log.read()
-
-    def stop(self) -> int:
-        self._process.terminate()
-        return self._process.wait(PATIENCE)
+            raise AssertionError(f"it is never ready:\n{self.log[-4000:]}") from None
 
     def close(self) -> None:
-        if self._process.poll() is None:
-            self._process.kill()
-            self._process.wait()
+        self.kill()
         self._ready.close()
         if os.path.exists(self._notify):
             os.unlink(self._notify)
@@ -244,7 +233,7 @@ class Packages(unittest.TestCase):
         took = time.monotonic() - begin
         say(f"from `apt install` to the first answer: {took:.0f} s")
         self.assertLess(took, FIRST_ANSWER)
-        self.assertEqual(alone.stop(), 0)
+        alone.stop()
         machine.install("man-db")  # it looks for the page that the unit names
         self.assertEqual(machine.run("systemd-analyze", "verify", "holdfastd.service"), "")
 
@@ -255,16 +244,17 @@ class Packages(unittest.TestCase):
         try:
             machine.run("holdfastctl", "--timeout", f"{PATIENCE}s", "--endpoints", endpoints, "put", "greeting", "before")
         except AssertionError as error:
-            raise AssertionError("\n".join([str(error), *(member.log()[-1000:] for member in members)])) from None
+            raise AssertionError("\n".join([str(error), *(member.log[-1000:] for member in members)])) from None
         machine.install("holdfast-server")
         for number, name in enumerate("abc"):  # as an upgrade of one machine after the other
-            self.assertEqual(members[number].stop(), 0)
+            members[number].stop()
             members[number].close()
             members[number] = self.start(name, f"/etc/holdfast/{name}.toml")
             members[number].wait_until_ready()
             self.assertEqual(machine.run("holdfastctl", "--timeout", f"{PATIENCE}s", "--endpoints", endpoints,
                                          "get", "greeting", "--print-value-only"), "before\n")
-        self.assertEqual([member.stop() for member in members], [0, 0, 0])
+        for member in members:
+            member.stop()
 
         self.assertIn(f"the data stays in {DATA}", machine.run("apt-get", "remove", "-y", "holdfast-server"))
         self.assertEqual(sorted(os.listdir(machine.path(DATA))), ["a", "b", "c"])
@@ -317,7 +307,8 @@ class Packages(unittest.TestCase):
         self.addCleanup(agent.close)
         agent.start_unit()
         probe(agent.address, "/readyz")
-        self.assertEqual([member.stop(), agent.stop()], [0, 0])
+        member.stop()
+        self.assertEqual(agent.stop(), 0)
         agent.start_unit()
         answer = read(agent.address, "/config/limits")
         self.assertEqual((answer.value(), answer.source), ("200", "disk"))

@@ -49,59 +49,92 @@ def old_program(case: type[unittest.TestCase]) -> Path:
     return program
 
 
-class Member:
+class Server:
+    """The process of a server and its log, for tests that write the command line themselves.
+
+    Whoever makes one has to call kill() in the end.
+    """
+
+    def __init__(self) -> None:
+        self.log = ""
+        self.process = self._reader = None
+        self._written = threading.Condition()
+
+    def run(self, command: list, env: dict[str, str] | None = None,
+            cwd: Path | None = None) -> None:
+        """Starts it with a new log, and does not wait. It inherits no environment variables."""
+        self.log = ""
+        self.process = subprocess.Popen(command, env=env or {}, cwd=cwd, stderr=subprocess.PIPE,
+                                        text=True)
+        self._reader = threading.Thread(target=self._listen, args=[self.process.stderr])
+        self._reader.start()
+
+    def _listen(self, lines) -> None:
+        for line in lines:
+            with self._written:
+                self.log += line
+                self._written.notify_all()
+        with self._written:
+            lines.close()
+            self._written.notify_all()
+
+    def logs(self, pattern: str) -> re.Match:
+        """Waits until the log matches. Fails at once if the process ends without a match."""
+        with self._written:
+            self._written.wait_for(
+                lambda: self.process.stderr.closed or re.search(pattern, self.log), PATIENCE)
+            found = re.search(pattern, self.log)
+            assert found, f"no '{pattern}' in:\n{self.log}"
+            return found
+
+    def says(self, words: str) -> list[str]:
+        """Waits for a line of the log with these words, and returns the words that follow them."""
+        return self.logs(re.escape(words) + "(.*)")[1].split()
+
+    def urls(self) -> list[str]:
+        """Waits until the member serves and has published itself, and returns its client URLs."""
+        self.says("published")
+        return self.says("ready to serve client requests on")
+
+    def exit_code(self, patience: float = PATIENCE) -> int:
+        code = self.process.wait(patience)
+        self._reader.join()
+        return code
+
+    def stop(self, patience: float = PATIENCE) -> None:
+        self.process.terminate()
+        assert self.exit_code(patience) == 0, self.log
+
+    def signal(self, number: int) -> None:
+        self.process.send_signal(number)
+
+    def kill(self) -> None:
+        if self.process:
+            self.process.kill()
+            self.exit_code()
+
+
+class Member(Server):
     def __init__(self, test: "Cluster", name: str) -> None:
-        self.name, self.data, self.log = name, test.folder / name, ""
+        super().__init__()
+        self.name, self.data = name, test.folder / name
         self.client, self.peer = test.address(), "http://" + test.address()
         self.listen = None  # where it listens, if that is not `peer`
         self.flags, self.program = [], None
         self._new_flags = test.new_flags
-        self._process = self._reader = None
-        self._written = threading.Condition()
         test.addCleanup(self.kill)
 
     def launch(self, program: Path, *flags: str) -> None:
-        self.log, self.program = "", program
-        self._process = subprocess.Popen(
+        self.program = program
+        self.run(
             [program, "--name", self.name, "--data-dir", self.data, "--bcrypt-cost=4", "--snapshot-count=100",
              f"--listen-client-urls=http://{self.client}", f"--advertise-client-urls=http://{self.client}",
              "--listen-peer-urls", self.listen or self.peer, "--initial-advertise-peer-urls", self.peer,
-             *self.flags, *(self._new_flags if program == NEW else ()), *flags],
-            env={}, stderr=subprocess.PIPE, text=True)
-        self._reader = threading.Thread(target=self._listen)
-        self._reader.start()
-
-    def _listen(self) -> None:
-        with self._process.stderr:
-            for line in self._process.stderr:
-                with self._written:
-                    self.log += line
-                    self._written.notify()
-
-    def says(self, words: str) -> None:
-        with self._written:
-            assert self._written.wait_for(lambda: words in self.log, PATIENCE), f"no '{words}' in:\n{self.log}"
+             *self.flags, *(self._new_flags if program == NEW else ()), *flags])
 
     def start(self, program: Path = NEW, *flags: str) -> None:
         self.launch(program, *flags)
         self.says("ready to serve client requests")
-
-    def exit_code(self) -> int:
-        code = self._process.wait(PATIENCE)
-        self._reader.join()
-        return code
-
-    def stop(self) -> None:
-        self._process.terminate()
-        assert self.exit_code() == 0, self.log
-
-    def signal(self, number: int) -> None:
-        self._process.send_signal(number)
-
-    def kill(self) -> None:
-        if self._process:
-            self._process.kill()
-            self.exit_code()
 
     def _request(self, *request, patience: float = PATIENCE) -> tuple[int, bytes]:
         with contextlib.closing(http.client.HTTPConnection(self.client, timeout=patience)) as connection:

@@ -6,20 +6,20 @@ process_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 
 import http.client
 import os
-import queue
 import re
 import ssl
 import subprocess
 import sys
 import tempfile
-import threading
 import unittest
 from pathlib import Path
 
 from manual import FUNCTIONS, REVOKE, SET_UP
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
+from members import PATIENCE, Server  # noqa: E402
+
 BUILD = Path(sys.argv[1]).resolve()
-PATIENCE = 60  # seconds
 ENVIRONMENT = {"PATH": f"{BUILD}/bin:{os.environ['PATH']}", "ETCDCTL_API": "3"}
 HTTPS, HTTP = "https://127.0.0.1:0", "http://127.0.0.1:0"
 VERSIONS = ("1.1", "2")
@@ -30,45 +30,6 @@ SERVE = SERVE.removesuffix("&\n")
 
 def shown(name: str) -> str:
     return "--cacert ca.crt" + (f" --cert {name}.crt --key {name}.key" if name else "")
-
-
-class Member:
-    def __init__(self, command: str, folder: Path) -> None:
-        self.log = ""
-        self._lines: queue.Queue[str] = queue.Queue()
-        self._process = subprocess.Popen(f"exec {command} --listen-peer-urls {HTTP}", shell=True, cwd=folder,
-                                         env=ENVIRONMENT, stderr=subprocess.PIPE, text=True)
-        threading.Thread(target=self._read, daemon=True).start()
-
-    def _read(self) -> None:
-        with self._process.stderr as lines:
-            for line in lines:
-                self._lines.put(line)
-        self._lines.put("")
-
-    def says(self, words: str) -> list[str]:
-        """Waits for a line of the log with these words: what follows them."""
-        while not (found := re.search(re.escape(words) + "(.*)", self.log)):
-            try:
-                line = self._lines.get(timeout=PATIENCE)
-            except queue.Empty:
-                line = ""
-            if not line:
-                raise AssertionError(f"no '{words}' in:\n{self.log}")
-            self.log += line
-        return found[1].split()
-
-    def urls(self) -> list[str]:
-        self.says("published")
-        return self.says("ready to serve client requests on")
-
-    def end(self, stop: bool = True) -> int:
-        if stop:
-            self._process.terminate()
-        try:
-            return self._process.wait(PATIENCE)
-        finally:
-            self._process.kill()
 
 
 class Tls(unittest.TestCase):
@@ -82,9 +43,15 @@ class Tls(unittest.TestCase):
         self.assertEqual(done.returncode == 0, succeeds, f"{script}\n{done.stdout}")
         return done.stdout
 
-    def start(self, command: str, exit_code: int = 0) -> Member:
-        member = Member(command, self.folder)
-        self.addCleanup(lambda: self.assertEqual(member.end(stop=exit_code == 0), exit_code, member.log))
+    def start(self, command: str, exit_code: int = 0) -> Server:
+        member = Server()
+        self.addCleanup(member.kill)
+        member.run(["sh", "-c", f"exec {command} --listen-peer-urls {HTTP}"],
+                   ENVIRONMENT, self.folder)
+        if exit_code == 0:
+            self.addCleanup(member.stop)
+        else:
+            self.addCleanup(lambda: self.assertEqual(member.exit_code(), exit_code, member.log))
         return member
 
     def curl(self, words: str, name: str = "alice", succeeds: bool = True) -> str:
@@ -168,7 +135,7 @@ class Tls(unittest.TestCase):
     def test_a_member_moves_to_https_and_its_peers_do_not(self) -> None:
         before = self.start(f"{SERVE} --listen-client-urls {HTTP} --key-file nowhere")
         self.assertIn(" 200", self.curl(f"-H 'Origin: http://page' -H 'Host: any' {before.urls()[0]}{PUT}"))
-        before.end()
+        before.stop()
         plain, url = self.start(f"{SERVE} --listen-client-urls {HTTP},{HTTPS}").urls()
         self.assertEqual(self.etcdctl(url, "get k"), "k\nv\n")
         listed = self.shell(f"etcdctl --endpoints {plain} member list")
