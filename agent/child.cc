@@ -24,12 +24,9 @@ std::vector<char*> Pointers(const std::vector<std::string>& texts) {
 }  // namespace
 
 absl::Status WriteAll(int fd, std::string_view bytes) {
-  while (!bytes.empty()) {
-    const ssize_t written = write(fd, bytes.data(), bytes.size());
-    if (written < 0 && errno != EINTR) return absl::InternalError(strerror(errno));
-    if (written > 0) bytes.remove_prefix(static_cast<size_t>(written));
-  }
-  return absl::OkStatus();
+  return base::WriteAll(fd, "", bytes, [](std::string_view, const std::string&, int error) {
+    return absl::InternalError(strerror(error));
+  });
 }
 
 std::vector<std::string> Environment() {

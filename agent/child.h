@@ -10,28 +10,11 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "base/file.h"
 
 namespace holdfast::agent {
 
-class OwnedFd {
- public:
-  explicit OwnedFd(int fd = -1) : fd_(fd) {}
-  ~OwnedFd() {
-    if (valid()) close(fd_);
-  }
-  OwnedFd(OwnedFd&& other) noexcept : fd_(other.Release()) {}
-  OwnedFd& operator=(OwnedFd&& other) noexcept {
-    std::swap(fd_, other.fd_);
-    return *this;
-  }
-
-  int get() const { return fd_; }
-  bool valid() const { return fd_ >= 0; }
-  int Release() { return std::exchange(fd_, -1); }
-
- private:
-  int fd_;
-};
+using base::OwnedFd;
 
 // Blocks until all is written. Internal: with the system's words.
 absl::Status WriteAll(int fd, std::string_view bytes);

@@ -12,6 +12,7 @@
 #include <cstring>
 #include <utility>
 
+#include "base/file.h"
 #include "base/strings.h"
 #include "storage/file_shrinking.h"
 
@@ -31,24 +32,9 @@ absl::Status ErrnoStatus(std::string_view operation, const std::string& path, in
   }
 }
 
-class Fd {
- public:
-  explicit Fd(int fd) : fd_(fd) {}
-  Fd(Fd&& other) noexcept : fd_(std::exchange(other.fd_, -1)) {}
-  Fd(const Fd&) = delete;
-  Fd& operator=(const Fd&) = delete;
-  ~Fd() {
-    if (fd_ >= 0) ::close(fd_);
-  }
-  int get() const { return fd_; }
-
- private:
-  int fd_;
-};
-
 class PosixFile : public File {
  public:
-  PosixFile(Fd fd, std::string path) : fd_(std::move(fd)), path_(std::move(path)) {}
+  PosixFile(base::OwnedFd fd, std::string path) : fd_(std::move(fd)), path_(std::move(path)) {}
 
   absl::Status WriteAt(uint64_t offset, std::string_view bytes) override {
     while (!bytes.empty()) {
@@ -128,16 +114,16 @@ class PosixFile : public File {
   }
 
  private:
-  const Fd fd_;
+  const base::OwnedFd fd_;
   const std::string path_;
 };
 
 class PosixLock : public FileLock {
  public:
-  explicit PosixLock(Fd fd) : fd_(std::move(fd)) {}
+  explicit PosixLock(base::OwnedFd fd) : fd_(std::move(fd)) {}
 
  private:
-  const Fd fd_;
+  const base::OwnedFd fd_;
 };
 
 std::string ParentOf(const std::string& path) {
@@ -182,7 +168,7 @@ class PosixFs : public FileSystem {
 
   absl::StatusOr<std::unique_ptr<File>> Open(const std::string& path, OpenMode mode) override {
     const int flags = O_RDWR | O_CLOEXEC | (mode == OpenMode::kCreate ? O_CREAT | O_EXCL : 0);
-    Fd fd(::open(path.c_str(), flags, 0600));
+    base::OwnedFd fd(::open(path.c_str(), flags, 0600));
     if (fd.get() < 0) return ErrnoStatus("open", path, errno);
     return std::make_unique<PosixFile>(std::move(fd), path);
   }
@@ -206,7 +192,7 @@ class PosixFs : public FileSystem {
     struct stat st = {};
     const bool large = ::lstat(path.c_str(), &st) == 0 && S_ISREG(st.st_mode) &&
                        std::cmp_greater(st.st_size, kShrinkStepBytes);
-    const Fd fd(large ? ::open(path.c_str(), O_WRONLY | O_CLOEXEC) : -1);
+    const base::OwnedFd fd(large ? ::open(path.c_str(), O_WRONLY | O_CLOEXEC) : -1);
     if (absl::Status removed = Remove(path); !removed.ok() || fd.get() < 0) return removed;
     // Else a power cut could bring the name back, with a part of the file.
     absl::Status synced = SyncDir(ParentOf(path));
@@ -215,14 +201,11 @@ class PosixFs : public FileSystem {
   }
 
   absl::Status SyncDir(const std::string& dir) override {
-    Fd fd(::open(dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-    if (fd.get() < 0) return ErrnoStatus("open", dir, errno);
-    if (::fsync(fd.get()) != 0) return ErrnoStatus("fsync", dir, errno);
-    return absl::OkStatus();
+    return base::SyncDirectory(dir, ErrnoStatus);
   }
 
   absl::StatusOr<std::unique_ptr<FileLock>> Lock(const std::string& path) override {
-    Fd fd(::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
+    base::OwnedFd fd(::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
     if (fd.get() < 0) return ErrnoStatus("open", path, errno);
     if (::flock(fd.get(), LOCK_EX | LOCK_NB) != 0) {
       if (errno != EWOULDBLOCK) return ErrnoStatus("lock", path, errno);

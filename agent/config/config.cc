@@ -23,8 +23,8 @@
 #include "client/config/config_json.h"
 #include "client/config/endpoint.h"
 #include "client/config/login_secret.h"
+#include "client/config/named_file.h"
 #include "client/config/tls_files.h"
-#include "client/disk/disk_file.h"
 
 namespace holdfast::agent {
 namespace {

@@ -17,7 +17,7 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/disk/disk_file.h"
+#include "client/config/named_file.h"
 
 namespace holdfast::internal {
 namespace {

@@ -13,7 +13,8 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "client/disk/descriptor.h"
+#include "base/file.h"
+#include "client/common/descriptor.h"
 
 namespace holdfast::internal {
 
@@ -21,19 +22,14 @@ namespace holdfast::internal {
 // with which it then fails. Tests end the process here, or have the disk fail. Null: no steps.
 using DiskStep = std::function<int(std::string_view step)>;
 
-absl::Status DiskError(std::string_view what, const std::string& path, int error);
+using base::DiskError;
 
 // With all above it; those made get mode 0700.
 absl::Status MakeDirectories(const std::string& path);
+// Unlike base::SyncDirectory, it leaves no descriptor in a child that is forked during the fsync.
 absl::Status SyncDirectory(const std::string& path);
-// InvalidArgument: larger than `max`.
-absl::StatusOr<std::string> ReadFd(int fd, const std::string& path, size_t max);
-// Mode 0600, close on exec; and its locks are this process's alone (client/disk/descriptor.h).
+// Mode 0600, close on exec; and its locks are this process's alone (client/common/descriptor.h).
 absl::StatusOr<Fd> OpenFile(const std::string& path, int flags);
-// A file that somebody named in the options, to be read again and again: regular, not empty, of at
-// most `max` (whole MiB). Errors leave out the path, and may say to name `wanted` instead.
-absl::StatusOr<std::string> ReadNamedFile(const std::string& path, size_t max,
-                                          std::string_view wanted);
 
 // A file that appears under its name whole, and on the disk, or not at all.
 class PartFile {

@@ -15,6 +15,7 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/escaping.h"
+#include "base/file.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/disk/cache_directory.h"
@@ -202,7 +203,7 @@ absl::StatusOr<std::optional<std::string>> ReadTrusted(const std::string& path) 
   struct stat info;
   if (fstat(fd->get(), &info) != 0) return DiskError("examine", path, errno);
   if (absl::Status status = Trusted(info, path); !status.ok()) return status;
-  auto text = ReadFd(fd->get(), path, kOverrideBytesMax);
+  auto text = base::ReadAll(fd->get(), path, kOverrideBytesMax, DiskError);
   if (!text.ok()) return text.status();
   return *std::move(text);
 }

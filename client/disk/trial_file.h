@@ -5,8 +5,8 @@
 // is a dead process's, whoever has its pid by now. An orderly end removes the file: it is no crash.
 // A dead process's file stays, as the record of what is suspect, until it is forgotten.
 //
-// A child made by fork() does not hold the lock (client/disk/descriptor.h): a parent's death shows
-// at once, whoever of its children still runs.
+// A child made by fork() does not hold the lock (client/common/descriptor.h): a parent's death
+// shows at once, whoever of its children still runs.
 #pragma once
 
 #include <sys/types.h>

@@ -1,8 +1,5 @@
 #include "server/apply/db_directory.h"
 
-#include <fcntl.h>
-#include <unistd.h>
-
 #include <algorithm>
 #include <charconv>
 #include <cstring>
@@ -19,6 +16,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_split.h"
 #include "base/check.h"
+#include "base/file.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "storage/damage.h"
@@ -35,25 +33,6 @@ constexpr std::string_view kTemporaryName = "current.tmp";
 
 absl::Status FileError(std::string_view what, const std::string& path, int error) {
   return absl::UnavailableError(fmt::format("cannot {} {}: {}", what, path, std::strerror(error)));
-}
-
-absl::Status SyncPath(const std::string& path) {
-  const int fd = open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return FileError("open", path, errno);
-  const int result = fsync(fd);
-  const int error = errno;
-  close(fd);
-  return result == 0 ? absl::OkStatus() : FileError("sync", path, error);
-}
-
-absl::Status WriteAndSync(const std::string& path, std::string_view bytes) {
-  const int fd = open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-  if (fd < 0) return FileError("create", path, errno);
-  const ssize_t written = write(fd, bytes.data(), bytes.size());
-  const bool ok = written == static_cast<ssize_t>(bytes.size()) && fsync(fd) == 0;
-  const int error = errno;
-  close(fd);
-  return ok ? absl::OkStatus() : FileError("write", path, error);
 }
 
 std::optional<uint64_t> ParseNumber(std::string_view text) {
@@ -172,7 +151,7 @@ absl::StatusOr<std::string> DbDirectory::Adopt(const std::string& from) {
   std::error_code error;
   fs::rename(from, to, error);
   if (error) return FileError("move " + from + " to", to, error.value());
-  if (absl::Status status = SyncPath(dir_); !status.ok()) return status;
+  if (absl::Status status = base::SyncDirectory(dir_, FileError); !status.ok()) return status;
   return to;
 }
 
@@ -197,11 +176,7 @@ std::string DbDirectory::PathOf(uint64_t number) const {
 absl::Status DbDirectory::WriteCurrent(std::string_view text) const {
   const std::string temporary = fmt::format("{}/{}", dir_, kTemporaryName);
   const std::string target = fmt::format("{}/{}", dir_, kCurrentName);
-  if (absl::Status status = WriteAndSync(temporary, text); !status.ok()) return status;
-  std::error_code error;
-  fs::rename(temporary, target, error);
-  if (error) return FileError("rename to", target, error.value());
-  return SyncPath(dir_);
+  return base::ReplaceDurably(target, temporary, text, FileError);
 }
 
 absl::Status DbDirectory::RemoveLeftovers() const {

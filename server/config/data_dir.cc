@@ -22,6 +22,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
+#include "base/file.h"
 #include "base/rng.h"
 #include "base/strings.h"
 #include "storage/damage.h"
@@ -48,15 +49,11 @@ bool IsDirectory(const std::string& path) {
   return fs::is_directory(path, ignored);
 }
 
-// A directory's entries survive a power cut only once the directory itself is synced.
-absl::Status SyncDir(const std::string& path) {
-  const int fd = open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (fd < 0) return ExplainFileError(errno, "cannot open the directory " + path);
-  const int error = fsync(fd) == 0 ? 0 : errno;
-  close(fd);
-  return error == 0 ? absl::OkStatus()
-                    : ExplainFileError(error, "cannot sync the directory " + path);
+absl::Status DataDirError(std::string_view action, const std::string& path, int error) {
+  return ExplainFileError(error, fmt::format("cannot {} {}", action, path));
 }
+
+absl::Status SyncDir(const std::string& path) { return base::SyncDirectory(path, DataDirError); }
 
 absl::Status MakeDir(const std::string& path) {
   if (mkdir(path.c_str(), kDirMode) == 0) return SyncDir(fs::path(path).parent_path().string());
@@ -71,23 +68,6 @@ absl::Status MakeDir(const std::string& path) {
         "cannot create {}: the directory above it does not exist; create it first", path));
   }
   return ExplainFileError(error, "cannot create the directory " + path);
-}
-
-absl::Status WriteSynced(const std::string& path, std::string_view text) {
-  const int fd = open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, kFileMode);
-  if (fd < 0) return ExplainFileError(errno, "cannot create " + path);
-  int error = 0;
-  while (!text.empty() && error == 0) {
-    const ssize_t n = write(fd, text.data(), text.size());
-    if (n >= 0) {
-      text.remove_prefix(static_cast<size_t>(n));
-    } else if (errno != EINTR) {
-      error = errno;
-    }
-  }
-  if (error == 0 && fsync(fd) != 0) error = errno;
-  close(fd);
-  return error == 0 ? absl::OkStatus() : ExplainFileError(error, "cannot write " + path);
 }
 
 absl::StatusOr<std::set<std::string>> EntriesOf(const std::string& path) {
@@ -345,13 +325,8 @@ bool DataDir::StaysInPlace(std::string_view name) {
 
 absl::Status DataDir::WriteFile(const std::string& path, std::string_view name,
                                 std::string_view text) {
-  const std::string fresh = fmt::format("{}/{}.new", path, name);
-  const std::string final_name = fmt::format("{}/{}", path, name);
-  if (absl::Status status = WriteSynced(fresh, text); !status.ok()) return status;
-  if (rename(fresh.c_str(), final_name.c_str()) != 0) {
-    return ExplainFileError(errno, "cannot rename " + fresh);
-  }
-  return SyncDir(path);
+  const std::string file = fmt::format("{}/{}", path, name);
+  return base::ReplaceDurably(file, file + ".new", text, DataDirError);
 }
 
 absl::Status DataDir::SyncDirectory(const std::string& path) { return SyncDir(path); }
@@ -427,15 +402,12 @@ absl::Status DataDir::WriteMember(uint32_t level) {
   }
   const std::string fresh = fmt::format("{}/{}", path_, kMemberFileNew);
   const std::string final_name = fmt::format("{}/{}", path_, kMemberFile);
-  if (absl::Status status = WriteSynced(fresh, member.dump(2) + "\n"); !status.ok()) return status;
+  absl::Status status = base::WriteSynced(fresh, member.dump(2) + "\n", DataDirError);
   // The three directories must be on disk before the file that vouches for them.
-  if (absl::Status status = SyncDir(path_); !status.ok()) return status;
-  if (rename(fresh.c_str(), final_name.c_str()) != 0) {
-    return ExplainFileError(errno, "cannot rename " + fresh);
-  }
-  if (absl::Status status = SyncDir(path_); !status.ok()) return status;
-  level_ = level;
-  return absl::OkStatus();
+  if (status.ok()) status = SyncDir(path_);
+  if (status.ok()) status = base::RenameDurably(fresh, final_name, DataDirError);
+  if (status.ok()) level_ = level;
+  return status;
 }
 
 }  // namespace holdfast::server

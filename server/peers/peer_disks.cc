@@ -1,48 +1,21 @@
 #include "server/peers/peer_disks.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
-#include <unistd.h>
 
-#include <cerrno>
-#include <cstdio>
 #include <cstring>
-#include <filesystem>
 #include <fstream>
 #include <string_view>
 #include <utility>
 
+#include "base/file.h"
 #include "base/log.h"
-#include "base/strings.h"
 
 namespace holdfast::server {
 namespace {
 
-constexpr mode_t kFileMode = 0600;
-
-absl::Status SystemError(const std::string& what) {
-  return absl::UnavailableError(base::ToAbsl(fmt::format("{}: {}", what, std::strerror(errno))));
-}
-
-absl::Status Sync(const std::string& path, int flags) {
-  const int fd = open(path.c_str(), flags | O_CLOEXEC);
-  if (fd < 0) return SystemError("cannot open " + path);
-  const bool synced = fsync(fd) == 0;
-  const absl::Status status = synced ? absl::OkStatus() : SystemError("cannot sync " + path);
-  close(fd);
-  return status;
-}
-
-absl::Status Replace(const std::string& path, std::string_view text) {
-  const std::string fresh = path + ".new";
-  const int fd = open(fresh.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, kFileMode);
-  if (fd < 0) return SystemError("cannot create " + fresh);
-  const ssize_t written = write(fd, text.data(), text.size());
-  close(fd);
-  if (written != static_cast<ssize_t>(text.size())) return SystemError("cannot write " + fresh);
-  if (absl::Status status = Sync(fresh, O_RDONLY); !status.ok()) return status;
-  if (rename(fresh.c_str(), path.c_str()) != 0) return SystemError("cannot rename " + fresh);
-  return Sync(std::filesystem::path(path).parent_path().string(), O_RDONLY | O_DIRECTORY);
+absl::Status PeerDisksError(std::string_view action, const std::string& path, int error) {
+  return absl::UnavailableError(
+      fmt::format("cannot {} {}: {}", action, path, std::strerror(error)));
 }
 
 }  // namespace
@@ -80,7 +53,7 @@ absl::Status PeerDisks::Note(NodeId id, uint64_t disk) {
   if (path_.empty()) return absl::OkStatus();
   std::string text;
   for (const auto& [peer, noted] : disks_) text += fmt::format("{:x} {:x}\n", peer.value, noted);
-  absl::Status status = Replace(path_, text);
+  absl::Status status = base::ReplaceDurably(path_, path_ + ".new", text, PeerDisksError);
   // What is not on disk must not count: the next greeting tries again.
   if (!status.ok()) it->second = before;
   return status;

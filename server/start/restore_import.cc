@@ -19,6 +19,7 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/escaping.h"
+#include "base/file.h"
 #include "base/frames.h"
 #include "base/log.h"
 #include "base/password.h"
@@ -72,20 +73,6 @@ class Sha256 {
 
  private:
   std::unique_ptr<EVP_MD_CTX, void (*)(EVP_MD_CTX*)> context_{EVP_MD_CTX_new(), &EVP_MD_CTX_free};
-};
-
-class OpenFile {
- public:
-  explicit OpenFile(const std::string& path) : fd_(open(path.c_str(), O_RDONLY | O_CLOEXEC)) {}
-  ~OpenFile() {
-    if (fd_ >= 0) close(fd_);
-  }
-  OpenFile(const OpenFile&) = delete;
-  OpenFile& operator=(const OpenFile&) = delete;
-  int fd() const { return fd_; }
-
- private:
-  const int fd_;
 };
 
 // The plan's numbers are signed, and its text is a file that anybody may have edited.
@@ -182,11 +169,11 @@ absl::Status Importer::Run() {
 absl::Status Importer::ImportFile(size_t number) {
   const RestorePlan::File& file = plan_.files[number];
   const std::string path = fmt::format("{}/{}", dir_, file.name);
-  const OpenFile in(path);
-  if (in.fd() < 0) return FileError("open", path, errno);
+  const base::OwnedFd in(open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!in.valid()) return FileError("open", path, errno);
   Sha256 hash;
   uint64_t bytes = 0;
-  const base::FrameReader::Source from = base::SourceOf(in.fd(), file.bytes);
+  const base::FrameReader::Source from = base::SourceOf(in.get(), file.bytes);
   BackupReader reader([&](char* out, size_t n) {
     absl::StatusOr<size_t> got = from(out, n);
     if (got.ok()) {

@@ -11,6 +11,8 @@
 
 #include <fmt/format.h>
 
+#include "base/file.h"
+
 namespace holdfast::storage::mvcc {
 namespace {
 
@@ -21,14 +23,13 @@ using rocksdb::IOStatus;
 class TableFile : public rocksdb::FSRandomAccessFile {
  public:
   TableFile(int fd, std::string path) : fd_(fd), path_(std::move(path)) {}
-  ~TableFile() override { ::close(fd_); }
 
   IOStatus Read(uint64_t offset, size_t bytes, const IOOptions& /*options*/, rocksdb::Slice* result,
                 char* scratch, IODebugContext* /*debug*/) const override {
     size_t have = 0;
     while (have < bytes) {
       const ssize_t got =
-          ::pread(fd_, scratch + have, bytes - have, static_cast<off_t>(offset + have));
+          ::pread(fd_.get(), scratch + have, bytes - have, static_cast<off_t>(offset + have));
       if (got == 0) break;
       if (got > 0) {
         have += static_cast<size_t>(got);
@@ -56,14 +57,14 @@ class TableFile : public rocksdb::FSRandomAccessFile {
   // Hints, both: whatever the system answers is fine.
   IOStatus Prefetch(uint64_t offset, size_t bytes, const IOOptions& /*options*/,
                     IODebugContext* /*debug*/) override {
-    ::readahead(fd_, static_cast<off_t>(offset), bytes);
+    ::readahead(fd_.get(), static_cast<off_t>(offset), bytes);
     return IOStatus::OK();
   }
   void Hint(AccessPattern pattern) override {
     const int advice = pattern == kRandom       ? POSIX_FADV_RANDOM
                        : pattern == kSequential ? POSIX_FADV_SEQUENTIAL
                                                 : POSIX_FADV_NORMAL;
-    ::posix_fadvise(fd_, 0, 0, advice);
+    ::posix_fadvise(fd_.get(), 0, 0, advice);
   }
 
  private:
@@ -71,7 +72,8 @@ class TableFile : public rocksdb::FSRandomAccessFile {
   bool ReadCached(rocksdb::FSReadRequest* request) const {
     const iovec into = {request->scratch, request->len};
     // Since Linux 5.9 this also starts the read of what is missing.
-    const ssize_t got = ::preadv2(fd_, &into, 1, static_cast<off_t>(request->offset), RWF_NOWAIT);
+    const ssize_t got =
+        ::preadv2(fd_.get(), &into, 1, static_cast<off_t>(request->offset), RWF_NOWAIT);
     if (got < 0 && errno != EAGAIN) return false;
     const bool whole = std::cmp_equal(got, request->len);
     request->result = {request->scratch, whole ? request->len : 0};
@@ -79,7 +81,7 @@ class TableFile : public rocksdb::FSRandomAccessFile {
     return true;
   }
 
-  const int fd_;
+  const base::OwnedFd fd_;
   const std::string path_;
 };
 

@@ -1,6 +1,6 @@
 // What a process has locked is its own: a helper that it forked, and that outlives it, holds none
 // of it back from the successor.
-#include "client/disk/descriptor.h"
+#include "client/common/descriptor.h"
 
 #include <fcntl.h>
 #include <signal.h>

@@ -15,6 +15,7 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/time/clock.h"
+#include "base/file.h"
 #include "base/password.h"
 #include "base/recovery_request.h"
 #include "base/steady.h"
@@ -89,7 +90,7 @@ absl::StatusOr<base::RecoveryRequest> ReadRecoveryRequest(const std::string& pat
   if (struct stat about = {}; fstat(file->get(), &about) == 0 && S_ISDIR(about.st_mode)) {
     return absl::InvalidArgumentError(path + " is a directory: name the file of --new");
   }
-  const auto bytes = internal::ReadFd(file->get(), path, base::kRecoveryBytesMax);
+  const auto bytes = base::ReadAll(file->get(), path, base::kRecoveryBytesMax, base::DiskError);
   if (!bytes.ok()) return bytes.status();
   auto request = base::RecoveryRequest::Parse(*bytes);
   if (!request.ok()) return About(path, request.status());
@@ -177,7 +178,7 @@ absl::StatusOr<std::string> MemberDirectory::Ask(const std::string& request) {
   while (base::SteadyNow() < give_up && sigtimedwait(&ends, nullptr, &pause) < 0) {
     const internal::Fd file = Entry(base::kRecoveryAnswerFile);
     if (!file.valid()) continue;
-    auto answer = internal::ReadFd(file.get(), path_, base::kRecoveryBytesMax);
+    auto answer = base::ReadAll(file.get(), path_, base::kRecoveryBytesMax, base::DiskError);
     Remove(base::kRecoveryAnswerFile);
     // While ours lies there, this is the answer to a command that gave up waiting.
     if (answer.ok() && !Entry(base::kRecoveryRequestFile).valid()) return answer;

@@ -22,6 +22,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/time/clock.h"
+#include "base/file.h"
 #include "base/steady.h"
 #include "base/strings.h"
 #include "client/ctl/backup/backup_file.h"
@@ -106,33 +107,22 @@ absl::Status RemoveBackup(const BackupFile& file) {
   return absl::InternalError(fmt::format("cannot remove {}: {}", file.path, error.message()));
 }
 
-// The one process that adds to the directory.
-class DirectoryLock {
- public:
-  static absl::StatusOr<std::unique_ptr<DirectoryLock>> Take(const std::string& dir) {
-    std::error_code error;
-    fs::create_directories(dir, error);
-    const std::string path = dir + "/LOCK";
-    const int fd = open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-    if (fd < 0) {
-      return absl::InternalError(
-          base::ToAbsl(fmt::format("cannot write in {}: {}", dir, std::strerror(errno))));
-    }
-    if (flock(fd, LOCK_EX | LOCK_NB) != 0) {
-      close(fd);
-      return absl::FailedPreconditionError(
-          base::ToAbsl(dir + " is in use by another `holdfastctl backup`"));
-    }
-    return std::unique_ptr<DirectoryLock>(new DirectoryLock(fd));
+// Only the process that holds the returned descriptor adds to the directory.
+absl::StatusOr<base::OwnedFd> LockDirectory(const std::string& dir) {
+  std::error_code error;
+  fs::create_directories(dir, error);
+  const std::string path = dir + "/LOCK";
+  base::OwnedFd fd(open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
+  if (!fd.valid()) {
+    return absl::InternalError(
+        base::ToAbsl(fmt::format("cannot write in {}: {}", dir, std::strerror(errno))));
   }
-  ~DirectoryLock() { close(fd_); }
-  DirectoryLock(const DirectoryLock&) = delete;
-  DirectoryLock& operator=(const DirectoryLock&) = delete;
-
- private:
-  explicit DirectoryLock(int fd) : fd_(fd) {}
-  const int fd_;
-};
+  if (flock(fd.get(), LOCK_EX | LOCK_NB) != 0) {
+    return absl::FailedPreconditionError(
+        base::ToAbsl(dir + " is in use by another `holdfastctl backup`"));
+  }
+  return fd;
+}
 
 // What is alive now, with the time it was granted.
 absl::Status AddLeases(Remote& remote, std::map<int64_t, int64_t>* leases) {
@@ -462,7 +452,7 @@ absl::StatusOr<std::vector<std::string>> ChainTo(const std::string& dir, int64_t
 }
 
 ExitCode Backup(const Common& common, const BackupArgs& args, Io io) {
-  const auto lock = DirectoryLock::Take(args.dir);
+  const auto lock = LockDirectory(args.dir);
   if (!lock.ok()) return Fail(lock.status(), io);
   const auto remote =
       Remote::Open(common.endpoints, common.timeout, common.tls, common.credentials);

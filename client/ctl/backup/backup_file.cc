@@ -222,28 +222,10 @@ std::string Sha256::Finish() {
   return digest;
 }
 
-std::string DirectoryOf(const std::string& path) {
-  const size_t slash = path.find_last_of('/');
-  if (slash == std::string::npos) return ".";
-  return slash == 0 ? "/" : path.substr(0, slash);
-}
-
-absl::Status SyncDirectory(const std::string& path) {
-  const int fd = open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (fd < 0) return FileError("open", path, errno);
-  const int error = fsync(fd) == 0 ? 0 : errno;
-  close(fd);
-  return error == 0 ? absl::OkStatus() : FileError("sync", path, error);
-}
+absl::Status SyncDirectory(const std::string& path) { return base::SyncDirectory(path, FileError); }
 
 absl::Status WriteAll(int fd, const std::string& path, std::string_view bytes) {
-  while (!bytes.empty()) {
-    const ssize_t n = write(fd, bytes.data(), bytes.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return FileError("write", path, errno);
-    bytes.remove_prefix(static_cast<size_t>(n));
-  }
-  return absl::OkStatus();
+  return base::WriteAll(fd, path, bytes, FileError);
 }
 
 absl::StatusOr<std::unique_ptr<DurableFile>> DurableFile::Create(const std::string& name) {
@@ -256,29 +238,26 @@ absl::StatusOr<std::unique_ptr<DurableFile>> DurableFile::Create(const std::stri
 }
 
 DurableFile::~DurableFile() {
-  if (fd_ < 0) return;
-  close(fd_);
-  unlink(part_.c_str());
+  if (fd_.valid()) unlink(part_.c_str());
 }
 
-absl::Status DurableFile::Write(std::string_view bytes) { return WriteAll(fd_, part_, bytes); }
+absl::Status DurableFile::Write(std::string_view bytes) {
+  return WriteAll(fd_.get(), part_, bytes);
+}
 
 absl::Status DurableFile::Truncate(uint64_t bytes) {
-  return ftruncate(fd_, static_cast<off_t>(bytes)) == 0 ? absl::OkStatus()
-                                                        : FileError("shorten", part_, errno);
+  return ftruncate(fd_.get(), static_cast<off_t>(bytes)) == 0 ? absl::OkStatus()
+                                                              : FileError("shorten", part_, errno);
 }
 
-absl::Status DurableFile::Sync() {
-  return fsync(fd_) == 0 ? absl::OkStatus() : FileError("sync", part_, errno);
-}
+absl::Status DurableFile::Sync() { return base::SyncFile(fd_.get(), part_, FileError); }
 
 absl::Status DurableFile::Commit(const std::string& path) {
   const std::string& to = path.empty() ? path_ : path;
   if (absl::Status status = Sync(); !status.ok()) return status;
   if (rename(part_.c_str(), to.c_str()) != 0) return FileError("rename", part_, errno);
-  close(fd_);
-  fd_ = -1;
-  return SyncDirectory(DirectoryOf(to));
+  fd_ = base::OwnedFd();
+  return SyncDirectory(base::DirectoryOf(to));
 }
 
 bool IsStream(const std::string& path) {
@@ -291,7 +270,7 @@ absl::StatusOr<base::FrameReader::Source> OpenSource(const std::string& path) {
   const int fd = path == "-" ? fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0)
                              : open(path.c_str(), O_RDONLY | O_CLOEXEC);
   if (fd < 0) return FileError("open", path, errno);
-  const std::shared_ptr<void> closed(nullptr, [fd](void*) { close(fd); });
+  const auto owner = std::make_shared<base::OwnedFd>(fd);
   if (isatty(fd) == 1) {
     return absl::InvalidArgumentError("a backup comes from a file or a pipe, not from a terminal");
   }
@@ -300,7 +279,7 @@ absl::StatusOr<base::FrameReader::Source> OpenSource(const std::string& path) {
     return absl::FailedPreconditionError(base::ToAbsl(path + " is a directory"));
   }
   const base::FrameReader::Source source = base::SourceOf(fd, std::numeric_limits<uint64_t>::max());
-  return [closed, source](char* out, size_t n) { return source(out, n); };
+  return [owner, source](char* out, size_t n) { return source(out, n); };
 }
 
 absl::StatusOr<BackupInfo> ReadBackup(const base::FrameReader::Source& source,

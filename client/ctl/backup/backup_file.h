@@ -25,6 +25,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/backup_rules.h"
+#include "base/file.h"
 #include "base/frames.h"
 #include "holdfast/backup.pb.h"
 
@@ -67,12 +68,11 @@ class DurableFile {
 
  private:
   DurableFile(int fd, std::string path) : fd_(fd), path_(std::move(path)), part_(path_ + ".part") {}
-  int fd_;
+  base::OwnedFd fd_;
   const std::string path_;
   const std::string part_;
 };
 absl::Status SyncDirectory(const std::string& path);
-std::string DirectoryOf(const std::string& path);
 
 struct AuthSummary {
   bool enabled = false;

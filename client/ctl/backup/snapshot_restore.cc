@@ -13,6 +13,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_split.h"
+#include "base/file.h"
 #include "base/password.h"
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -78,9 +79,9 @@ absl::Status CheckCluster(const RestoreArgs& args) {
 absl::Status CopyFrames(const std::string& from, const BackupInfo& info, const std::string& to) {
   auto file = DurableFile::Create(to);
   if (!file.ok()) return file.status();
-  const int fd = open(from.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return absl::NotFoundError(base::ToAbsl("cannot open " + from));
-  const base::FrameReader::Source source = base::SourceOf(fd, info.frame_bytes);
+  const base::OwnedFd fd(open(from.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!fd.valid()) return absl::NotFoundError(base::ToAbsl("cannot open " + from));
+  const base::FrameReader::Source source = base::SourceOf(fd.get(), info.frame_bytes);
   std::string chunk(size_t{1} << 20, '\0');
   Sha256 hash;
   absl::Status status;
@@ -91,7 +92,6 @@ absl::Status CopyFrames(const std::string& from, const BackupInfo& info, const s
     hash.Add({chunk.data(), *got});
     status = (*file)->Write({chunk.data(), *got});
   }
-  close(fd);
   if (!status.ok()) return status;
   if (hash.Finish() != info.sha256) {
     return absl::DataLossError(base::ToAbsl(from + " was changed while it was read"));
@@ -288,7 +288,8 @@ absl::Status LayDown(const RestoreArgs& args, int64_t revision, const std::vecto
     plan["root_password_hash"] = root_hash;
   }
   std::error_code error;
-  const std::string parent = DirectoryOf(fs::absolute(args.data_dir, error).lexically_normal());
+  const std::string parent =
+      base::DirectoryOf(fs::absolute(args.data_dir, error).lexically_normal());
   for (const std::string& path : {args.data_dir, parent}) {
     if (absl::Status status = SyncDirectory(path); !status.ok()) return status;
   }

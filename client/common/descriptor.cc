@@ -1,4 +1,4 @@
-#include "client/disk/descriptor.h"
+#include "client/common/descriptor.h"
 
 #include <fcntl.h>
 #include <pthread.h>

@@ -1,0 +1,145 @@
+#include <fcntl.h>
+#include <gtest/gtest.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdlib>
+#include <filesystem>
+#include <string>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/file.h"
+
+namespace holdfast::base {
+namespace {
+
+absl::Status Failure(std::string_view action, const std::string& path, int error) {
+  return absl::AbortedError(fmt::format("{} {} {}", action, path, error));
+}
+
+bool IsOpen(int fd) { return fcntl(fd, F_GETFD) != -1; }
+
+class FileTest : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    ASSERT_NE(mkdtemp(dir_.data()), nullptr);
+    path_ = dir_ + "/file";
+    temporary_ = dir_ + "/file.new";
+  }
+  void TearDown() override { std::filesystem::remove_all(dir_); }
+
+  static OwnedFd Open(const std::string& path) { return OwnedFd(open(path.c_str(), O_RDONLY)); }
+  absl::StatusOr<std::string> Read(size_t bytes_max = 100) const {
+    return ReadAll(Open(path_).get(), path_, bytes_max, Failure);
+  }
+  absl::Status Replace(std::string_view bytes) const {
+    return ReplaceDurably(path_, temporary_, bytes, Failure);
+  }
+
+  std::string dir_ = ::testing::TempDir() + "holdfast-file-XXXXXX";
+  std::string path_;
+  std::string temporary_;
+};
+
+TEST_F(FileTest, OwnedFdClosesOnAssignmentAndDestruction) {
+  int second = -1;
+  {
+    OwnedFd owner = Open(dir_);
+    OwnedFd other = Open(dir_);
+    const int first = owner.get();
+    second = other.get();
+    owner = std::move(other);
+    EXPECT_FALSE(IsOpen(first));
+    const OwnedFd last(std::move(owner));
+    EXPECT_EQ(last.get(), second);
+    EXPECT_TRUE(IsOpen(second));
+  }
+  EXPECT_FALSE(IsOpen(second));
+}
+
+TEST_F(FileTest, AReleasedDescriptorStaysOpen) {
+  const OwnedFd owner(Open(dir_).Release());
+  EXPECT_TRUE(IsOpen(owner.get()));
+  EXPECT_FALSE(OwnedFd().valid());
+}
+
+TEST_F(FileTest, ReplaceCreatesAPrivateFileAndLeavesNoTemporary) {
+  ASSERT_EQ(Replace("one"), absl::OkStatus());
+  struct stat about {};
+  ASSERT_EQ(stat(path_.c_str(), &about), 0);
+  EXPECT_EQ(about.st_mode & 0777, 0600U);
+  EXPECT_EQ(Read().value(), "one");
+  EXPECT_FALSE(std::filesystem::exists(temporary_));
+}
+
+TEST_F(FileTest, ReplaceTruncatesALeftoverAndDoesNotWriteInPlace) {
+  ASSERT_EQ(Replace("old"), absl::OkStatus());
+  const OwnedFd old = Open(path_);
+  ASSERT_EQ(WriteSynced(temporary_, "a longer leftover", Failure), absl::OkStatus());
+  ASSERT_EQ(Replace("new"), absl::OkStatus());
+  EXPECT_EQ(Read().value(), "new");
+  EXPECT_EQ(ReadAll(old.get(), path_, 3, Failure).value(), "old");
+}
+
+TEST_F(FileTest, AFailedCreateWriteOrSyncKeepsTheOldContent) {
+  ASSERT_EQ(Replace("old"), absl::OkStatus());
+  std::filesystem::create_directory(temporary_);
+  EXPECT_EQ(Replace("new"), Failure("create", temporary_, EISDIR));
+  std::filesystem::remove(temporary_);
+  std::filesystem::create_symlink("/dev/full", temporary_);
+  EXPECT_EQ(Replace("new"), Failure("write", temporary_, ENOSPC));
+  std::filesystem::remove(temporary_);
+  // This device accepts writes but no fsync, so the error also proves that fsync is called.
+  std::filesystem::create_symlink("/dev/null", temporary_);
+  EXPECT_EQ(Replace("new"), Failure("sync", temporary_, EINVAL));
+  EXPECT_EQ(Read().value(), "old");
+}
+
+TEST_F(FileTest, AFailedRenameIsReported) {
+  std::filesystem::create_directory(path_);
+  EXPECT_EQ(Replace("new"), Failure("rename", temporary_, EISDIR));
+}
+
+TEST_F(FileTest, SyncDirectoryNeedsADirectory) {
+  EXPECT_EQ(SyncDirectory(dir_, Failure), absl::OkStatus());
+  EXPECT_EQ(SyncDirectory(path_, Failure), Failure("open the directory", path_, ENOENT));
+  ASSERT_EQ(Replace(""), absl::OkStatus());
+  EXPECT_EQ(SyncDirectory(path_, Failure), Failure("open the directory", path_, ENOTDIR));
+}
+
+TEST_F(FileTest, ReadAllAcceptsExactlyItsLimit) {
+  const std::string bytes(100'000, 'x');
+  ASSERT_EQ(Replace(bytes), absl::OkStatus());
+  EXPECT_EQ(Read(bytes.size()).value(), bytes);
+  EXPECT_TRUE(absl::IsInvalidArgument(Read(bytes.size() - 1).status()));
+  EXPECT_EQ(ReadAll(Open(dir_).get(), dir_, 1, Failure).status(), Failure("read", dir_, EISDIR));
+}
+
+TEST_F(FileTest, WriteAllContinuesAfterAShortWrite) {
+  int ends[2];
+  ASSERT_EQ(pipe2(ends, O_NONBLOCK), 0);
+  const OwnedFd out(ends[0]), in(ends[1]);
+  // The first write fills the pipe, and only a second one can fail.
+  const std::string bytes(static_cast<size_t>(fcntl(in.get(), F_GETPIPE_SZ)) + 1, 'x');
+  EXPECT_EQ(WriteAll(in.get(), "pipe", bytes, Failure), Failure("write", "pipe", EAGAIN));
+}
+
+TEST(FilePaths, DirectoryOf) {
+  EXPECT_EQ(DirectoryOf("name"), ".");
+  EXPECT_EQ(DirectoryOf("/name"), "/");
+  EXPECT_EQ(DirectoryOf("/a/b/name"), "/a/b");
+}
+
+TEST(FileErrors, DiskErrorMapsErrnoToACode) {
+  EXPECT_TRUE(absl::IsResourceExhausted(DiskError("write", "f", ENOSPC)));
+  EXPECT_TRUE(absl::IsPermissionDenied(DiskError("write", "f", EROFS)));
+  EXPECT_TRUE(absl::IsInternal(DiskError("write", "f", EIO)));
+  EXPECT_EQ(DiskError("open", "f", ENOENT),
+            absl::NotFoundError("cannot open f: No such file or directory; check the path"));
+}
+
+}  // namespace
+}  // namespace holdfast::base
