@@ -13,6 +13,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
+#include "base/pem.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 
@@ -59,21 +60,15 @@ struct LeavesNoError {
 const uint8_t* In(std::string_view text) { return reinterpret_cast<const uint8_t*>(text.data()); }
 uint8_t* Out(std::string& text) { return reinterpret_cast<uint8_t*>(text.data()); }
 
-// OpenSSL would ask at the terminal.
-int NoPassphrase(char*, int, int, void*) { return -1; }
-
-template <class T>
-T* FromPem(std::string_view pem, T* (*read)(BIO*, T**, pem_password_cb*, void*)) {
-  const auto bio = Own(BIO_new_mem_buf(pem.data(), static_cast<int>(pem.size())), BIO_free);
-  return read(bio.get(), nullptr, NoPassphrase, nullptr);
-}
-
 EVP_PKEY* PublicKeyIn(std::string_view pem) {
-  const auto certificate = Own(FromPem(pem, PEM_read_bio_X509), X509_free);
-  return certificate ? X509_get_pubkey(certificate.get()) : FromPem(pem, PEM_read_bio_PUBKEY);
+  const auto certificate = Own(PemReader(pem).Next(PEM_read_bio_X509), X509_free);
+  return certificate ? X509_get_pubkey(certificate.get())
+                     : PemReader(pem).Next(PEM_read_bio_PUBKEY);
 }
 
-EVP_PKEY* PrivateKeyIn(std::string_view pem) { return FromPem(pem, PEM_read_bio_PrivateKey); }
+EVP_PKEY* PrivateKeyIn(std::string_view pem) {
+  return PemReader(pem).Next(PEM_read_bio_PrivateKey);
+}
 
 bool Suits(const EVP_PKEY* key, const JwtMethod& method) {
   if (EVP_PKEY_get_base_id(key) != method.key_type) return false;

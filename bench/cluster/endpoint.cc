@@ -8,6 +8,7 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
+#include "base/endpoint.h"
 #include "base/strings.h"
 #include "bench/cluster/dial.h"
 #include "etcd/rpc.grpc.pb.h"
@@ -15,25 +16,22 @@
 namespace holdfast::bench {
 namespace {
 
-absl::StatusOr<std::string> ParseEndpoint(std::string_view text, bool tls) {
-  const std::string shown = base::Printable(text);
-  constexpr std::string_view kHttp = "http://";
-  if (text.starts_with(kHttps) || text.starts_with(kHttp)) {
-    tls = text.starts_with(kHttps);
-    text.remove_prefix(tls ? kHttps.size() : kHttp.size());
-  }
-  if (text.ends_with('/')) text.remove_suffix(1);
-  const size_t colon = text.rfind(':');
-  const std::string_view host = text.substr(0, colon);
+// This is more lenient than the client library: an IPv6 address may have a zone, for example.
+bool IsHostAndPort(const base::EndpointParts& parts) {
+  const std::string_view host = parts.host;
   uint32_t port = 0;
-  if (colon == std::string_view::npos || host.empty() ||
-      host.find_first_of("/ \t") != std::string_view::npos ||
-      (host.find(':') != std::string_view::npos && !host.starts_with('[')) ||
-      !absl::SimpleAtoi(base::ToAbsl(text.substr(colon + 1)), &port) || port == 0 || port > 65535) {
-    return absl::InvalidArgumentError(
-        fmt::format("endpoint '{}': expected host:port, for example 127.0.0.1:2379", shown));
+  return !host.empty() && host.find_first_of("/ \t") == std::string_view::npos &&
+         (host.find(':') == std::string_view::npos || host.starts_with('[')) &&
+         absl::SimpleAtoi(base::ToAbsl(parts.port), &port) && port >= 1 && port <= 65535;
+}
+
+absl::StatusOr<std::string> ParseEndpoint(std::string_view text, bool tls) {
+  const auto parts = base::SplitEndpoint(text);
+  if (!parts.has_value() || !IsHostAndPort(*parts)) {
+    return absl::InvalidArgumentError(fmt::format(
+        "endpoint '{}': expected host:port, for example 127.0.0.1:2379", base::Printable(text)));
   }
-  return std::string(tls ? kHttps : "").append(text);
+  return std::string(parts->tls.value_or(tls) ? kHttps : "").append(parts->address);
 }
 
 }  // namespace

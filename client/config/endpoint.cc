@@ -3,22 +3,17 @@
 #include <algorithm>
 #include <cctype>
 #include <charconv>
+#include <optional>
 
 #include <fmt/format.h>
 
-#include "absl/strings/match.h"
+#include "base/endpoint.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/config/tls_files.h"
 
 namespace holdfast::internal {
 namespace {
-
-bool TakeScheme(std::string_view& text, absl::string_view scheme) {
-  if (!absl::StartsWithIgnoreCase(base::ToAbsl(text), scheme)) return false;
-  text.remove_prefix(scheme.size());
-  return true;
-}
 
 absl::Status Bad(std::string_view text, std::string_view why) {
   return absl::InvalidArgumentError(fmt::format(
@@ -45,22 +40,19 @@ bool IsBracketedV6(std::string_view host) {
 
 absl::StatusOr<Endpoint> ParseEndpoint(std::string_view text,
                                        const std::shared_ptr<TlsFiles>& tls) {
-  std::string_view rest = base::Trim(text);
-  if (rest.empty()) return Bad(text, "it is empty");
-  const bool secure = TakeScheme(rest, "https://") ||
-                      (!TakeScheme(rest, "http://") && tls != nullptr && tls->options().given());
-  if (rest.ends_with('/')) rest.remove_suffix(1);
-  const size_t colon = rest.rfind(':');
-  if (colon == rest.npos) return Bad(text, "the port is missing");
-  const std::string_view host = rest.substr(0, colon);
-  const std::string_view port = rest.substr(colon + 1);
+  const std::string_view trimmed = base::Trim(text);
+  if (trimmed.empty()) return Bad(text, "it is empty");
+  const std::optional<base::EndpointParts> parts = base::SplitEndpoint(trimmed);
+  if (!parts.has_value()) return Bad(text, "the port is missing");
+  const auto& [scheme_tls, address, host, port] = *parts;
+  const bool secure = scheme_tls.value_or(tls != nullptr && tls->options().given());
   if (!IsHost(host) && !IsBracketedV6(host)) return Bad(text, "the host is not a name or address");
   int number = 0;
   const auto [end, error] = std::from_chars(port.data(), port.data() + port.size(), number);
   if (error != std::errc() || end != port.data() + port.size() || number < 1 || number > 65535) {
     return Bad(text, "the port is not a number from 1 to 65535");
   }
-  Endpoint endpoint{std::string(rest), fmt::format("dns:///{}", rest)};
+  Endpoint endpoint{std::string(address), fmt::format("dns:///{}", address)};
   if (secure) endpoint.tls = tls != nullptr ? tls : std::make_shared<TlsFiles>(TlsOptions());
   return endpoint;
 }

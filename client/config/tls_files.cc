@@ -11,10 +11,9 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
-#include "absl/strings/str_replace.h"
-#include "absl/strings/str_split.h"
 #include "absl/time/clock.h"
 #include "base/check.h"
+#include "base/pem.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/config/named_file.h"
@@ -41,7 +40,7 @@ absl::Status OfFile(std::string_view role, const std::string& path, const absl::
 
 FileBytes BytesOfFile(const std::string& path) {
   if (path.empty()) return std::string();
-  return ReadNamedFile(path, kTlsFileBytesMax, "the PEM file");
+  return ReadNamedFile(path, base::kPemFileBytesMax, "the PEM file");
 }
 
 OwnedBio Reading(const std::string& bytes) {
@@ -57,28 +56,11 @@ std::string WrittenBy(Write write) {
   return {memory->data, memory->length};
 }
 
-// Without it OpenSSL would ask at the terminal.
-int NoPassword(char*, int, int, void*) { return -1; }
-
 // A sequence whose length is in the long form, or in the short one and that of the rest.
 bool IsDer(const std::string& bytes) {
   if (bytes.size() < 2 || bytes[0] != 0x30) return false;
   const auto length = static_cast<unsigned char>(bytes[1]);
   return length > 0x80 || length == bytes.size() - 2;
-}
-
-// OpenSSL passes over a block that does not begin its line: indented, or joined by `cat`.
-absl::StatusOr<std::string> PemText(const std::string& bytes) {
-  const absl::StatusOr<std::string> text = base::DecodeText(bytes);
-  if (!text.ok()) return text.status();
-  const std::string apart =
-      absl::StrReplaceAll(*text, {{"-----BEGIN ", "\n-----BEGIN "}, {"\xEF\xBB\xBF", ""}});
-  std::string pem;
-  for (const absl::string_view line :
-       absl::StrSplit(apart, absl::ByAnyChar("\r\n"), absl::SkipWhitespace())) {
-    pem.append(base::Trim(base::ToStd(line))).push_back('\n');
-  }
-  return pem;
 }
 
 absl::Status OtherDer(std::string_view wanted) {
@@ -96,12 +78,10 @@ absl::StatusOr<std::vector<OwnedCertificate>> CertificatesIn(const FileBytes& by
     }
     return all;
   }
-  const absl::StatusOr<std::string> text = PemText(*bytes);
+  const absl::StatusOr<std::string> text = base::NormalizePem(*bytes);
   if (!text.ok()) return text.status();
-  const OwnedBio in = Reading(*text);
-  while (X509* one = PEM_read_bio_X509(in.get(), nullptr, NoPassword, nullptr)) {
-    all.emplace_back(one);
-  }
+  base::PemReader reader(*text);
+  while (X509* one = reader.Next(PEM_read_bio_X509)) all.emplace_back(one);
   if (ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE) {
     return absl::InvalidArgumentError("it is cut short or damaged; copy it again");
   }
@@ -119,9 +99,9 @@ absl::StatusOr<OwnedKey> PrivateKeyIn(const FileBytes& bytes) {
     if (key == nullptr) return OtherDer("a key without a password");
     return key;
   }
-  const absl::StatusOr<std::string> text = PemText(*bytes);
+  const absl::StatusOr<std::string> text = base::NormalizePem(*bytes);
   if (!text.ok()) return text.status();
-  OwnedKey key(PEM_read_bio_PrivateKey(Reading(*text).get(), nullptr, NoPassword, nullptr));
+  OwnedKey key(base::PemReader(*text).Next(PEM_read_bio_PrivateKey));
   if (key != nullptr) return key;
   constexpr std::pair<const char*, const char*> kSigns[] = {
       {"ENCRYPTED", "it is encrypted; save it without a password: openssl pkey -in OLD -out NEW"},

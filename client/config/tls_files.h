@@ -7,7 +7,6 @@
 #pragma once
 
 #include <array>
-#include <cstddef>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -19,9 +18,6 @@
 #include "holdfast/options.h"
 
 namespace holdfast::internal {
-
-// Twenty times the bundle of all public CAs.
-inline constexpr size_t kTlsFileBytesMax = size_t{4} << 20;
 
 // A certificate and its key, as plain PEM whatever form the files have.
 struct TlsIdentity {

@@ -8,6 +8,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_replace.h"
 #include "base/clock.h"
+#include "base/pem.h"
 #include "client/config/config_json.h"
 #include "client/config/endpoint.h"
 #include "client/config/tls_files.h"
@@ -86,7 +87,7 @@ TEST_F(TlsFilesTest, ABadFileNamesItsCauseAndLeavesTheLastGoodOnes) {
       {tls_.ca_file, "", "it is empty"},
       {tls_.ca_file, cert + cert.substr(0, 200), "cut short"},
       {tls_.ca_file, "<html>", "holds no certificate"},
-      {tls_.ca_file, std::string(internal::kTlsFileBytesMax + 1, 'x'), "larger than"},
+      {tls_.ca_file, std::string(base::kPemFileBytesMax + 1, 'x'), "larger than"},
       {tls_.cert_file, std::string("\xFF\xFE-\0-\0", 6), "UTF-16"},
       {tls_.cert_file, key, "swapped"},
       {tls_.cert_file, DerOf(key), "not a certificate"},

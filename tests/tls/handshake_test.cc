@@ -8,6 +8,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_replace.h"
+#include "base/pem.h"
 #include "tests/tls/tls_fixture.h"
 #include "wire/tls/tls_file.h"
 
@@ -334,7 +335,7 @@ TEST_F(Handshakes, AFileThatCannotServeIsNamedWithItsCause) {
     EXPECT_THAT(Refusal(), AllOf(HasSubstr("--key-file=" + options_.key_file), HasSubstr(cause)));
     EXPECT_EQ(ERR_peek_error(), 0U);
   }
-  std::filesystem::resize_file(options_.key_file, TlsFile::kBytesMax + 1);
+  std::filesystem::resize_file(options_.key_file, base::kPemFileBytesMax + 1);
   EXPECT_THAT(Refusal(), HasSubstr("is larger than"));
   options_.key_file = dir_ + "/pipe";
   EXPECT_THAT(Refusal(), HasSubstr("No such file"));

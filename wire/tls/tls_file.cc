@@ -13,42 +13,16 @@
 
 #include "absl/strings/escaping.h"
 #include "base/check.h"
+#include "base/pem.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 
 namespace holdfast::server {
 namespace {
 
-constexpr std::string_view kBegin = "-----BEGIN ";
-constexpr std::string_view kEnd = "-----END ";
-constexpr std::string_view kDashes = "-----";
 constexpr std::string_view kEncrypted =
     "holds an encrypted key, and nobody is there to type its password: write it out with `openssl "
     "pkey -in FILE -out NEW-FILE`";
-
-struct PemBlock {
-  std::string_view label;
-  std::string_view base64;
-};
-
-// nullopt: a block lacks its first or its last line. OpenSSL's own reader passes silently over a
-// block whose first line has anything before it, as `cat` of files with byte order marks makes it.
-std::optional<std::vector<PemBlock>> BlocksOf(std::string_view text) {
-  std::vector<PemBlock> blocks;
-  while (true) {
-    const size_t begin = text.find(kBegin);
-    const size_t end = text.find(kEnd);
-    if (begin == end) return blocks;
-    if (end == std::string_view::npos || end < begin) return std::nullopt;
-    const std::string_view block = text.substr(0, end).substr(begin + kBegin.size());
-    const size_t label = block.find(kDashes);
-    if (label == std::string_view::npos || block.find(kBegin) != std::string_view::npos) {
-      return std::nullopt;
-    }
-    blocks.push_back({block.substr(0, label), block.substr(label + kDashes.size())});
-    text.remove_prefix(end + kEnd.size());
-  }
-}
 
 const unsigned char* BytesOf(std::string_view text) {
   return reinterpret_cast<const unsigned char*>(text.data());
@@ -94,8 +68,9 @@ std::string WhatItIsInstead(std::string_view bytes, std::string_view what) {
 
 // The key itself, pasted where the name of its file belongs, must not get into the log.
 std::string ShownPath(const std::string& path) {
-  return path.find(kBegin) == std::string::npos ? base::Legible(path)
-                                                : "(PEM, where the name of a file belongs)";
+  return path.find(base::kPemBegin) == std::string::npos
+             ? base::Legible(path)
+             : "(PEM, where the name of a file belongs)";
 }
 
 }  // namespace
@@ -122,8 +97,9 @@ absl::Status TlsFile::ReadFrom(int fd) {
   if (fstat(fd, &about) != 0 || !S_ISREG(about.st_mode)) {
     return Refusal("is a directory, a pipe or a device: name a file");
   }
-  if (static_cast<size_t>(about.st_size) > kBytesMax) {
-    return Refusal(fmt::format("is larger than {} bytes: is it the right file?", kBytesMax));
+  if (static_cast<size_t>(about.st_size) > base::kPemFileBytesMax) {
+    return Refusal(
+        fmt::format("is larger than {} bytes: is it the right file?", base::kPemFileBytesMax));
   }
   others_may_read_ = (about.st_mode & S_IROTH) != 0;
   bytes_.resize(about.st_size);
@@ -147,7 +123,7 @@ absl::StatusOr<std::vector<openssl::Owned<T>>> TlsFile::Objects(std::string_view
                                                                 std::string_view what,
                                                                 Decode decode) const {
   if (!read_.ok()) return read_;
-  const std::optional<std::vector<PemBlock>> blocks = BlocksOf(bytes_);
+  const std::optional<std::vector<base::PemBlock>> blocks = base::SplitPem(bytes_);
   if (!blocks.has_value()) return Refusal("lacks a BEGIN or an END line: copy all of it");
   std::vector<openssl::Owned<T>> objects;
   if (blocks->empty()) {
@@ -157,7 +133,7 @@ absl::StatusOr<std::vector<openssl::Owned<T>>> TlsFile::Objects(std::string_view
   if (bytes_.find('\0') < bytes_.find_last_not_of('\0')) {
     return Refusal("is PEM mixed with DER or UTF-16: write all of it as PEM");
   }
-  for (const PemBlock& block : *blocks) {
+  for (const base::PemBlock& block : *blocks) {
     if (!block.label.ends_with(label_end)) continue;
     if (block.label.starts_with("ENCRYPTED") ||
         block.base64.find(",ENCRYPTED") != std::string_view::npos) {

@@ -16,9 +16,6 @@ namespace holdfast::server {
 
 class TlsFile {
  public:
-  // A list of some 300,000 revoked certificates.
-  static constexpr size_t kBytesMax = size_t{16} << 20;
-
   // Reads it. If that fails, each of the three questions below says why.
   TlsFile(std::string_view flag, const std::string& path);
   ~TlsFile();  // wipes what was read
