@@ -34,7 +34,7 @@ add_library(holdfast_server STATIC
   peers/peer_calls.cc peers/peer_codec.cc peers/peer_disks.cc peers/peer_port.cc
   peers/peer_snapshot_assembler.cc peers/peer_snapshot_partials.cc peers/peer_snapshot_receiver.cc
   peers/peer_snapshot_sender.cc peers/peer_stream.cc peers/peer_transport.cc
-  request/admission.cc request/answer.cc request/note.cc request/request_pipeline.cc
+  request/admission.cc request/answer.cc request/errand.cc request/note.cc request/request_pipeline.cc
   request/responders.cc request/scan_pool.cc
   metrics/measured_storage.cc metrics/metrics.cc metrics/process_metrics.cc metrics/rpc_metrics.cc
   metrics/server_metrics.cc
@@ -48,7 +48,7 @@ add_library(holdfast_server STATIC
   lease/peer_lease_service.cc
   mirror/acceptances.cc mirror/client_table.cc mirror/load_stream.cc mirror/mirror_service.cc
   mirror/prefix_summaries.cc
-  members/cluster_service.cc members/errand.cc members/format_raiser.cc members/level_check.cc
+  members/cluster_service.cc members/format_raiser.cc members/level_check.cc
   members/member_answer.cc members/member_changer.cc members/member_rules.cc
   members/member_service.cc members/members.cc members/peer_member_service.cc members/publisher.cc
   maintenance/compactor.cc maintenance/divergence.cc maintenance/divergence_checker.cc
@@ -58,7 +58,7 @@ add_library(holdfast_server STATIC
   concurrency/caller_terms.cc concurrency/candidacy.cc concurrency/coordination.cc
   concurrency/election_service.cc concurrency/inner_client.cc concurrency/inner_watch.cc
   concurrency/lock_service.cc concurrency/observation.cc concurrency/queue_wait.cc
-  concurrency/retry_pause.cc concurrency/strand.cc concurrency/waiting_calls.cc
+  concurrency/retry_pause.cc concurrency/waiting_calls.cc
   auth/audit_file.cc auth/audit_log.cc auth/auth.cc auth/auth_desk.cc auth/auth_host.cc
   auth/auth_service.cc auth/call_audit.cc auth/deny_file.cc auth/door.cc auth/identities.cc
   auth/jwt_tokens.cc auth/logins.cc auth/operator_files.cc auth/password_pool.cc

@@ -11,7 +11,7 @@ namespace {
 constexpr char kDirectKey[] = "holdfast-direct";
 
 // Lives as long as its stream to the member.
-class Pump : public Strand<Pump> {
+class Pump : public OnStrand<Pump> {
  public:
   Pump(std::shared_ptr<Call> call, StreamTerms terms)
       : call_(std::move(call)), terms_(std::move(terms)) {}

@@ -1,34 +1,21 @@
-// For an object that callers, members, the ring and timers all call, on their threads and from
-// inside each other: its steps run one at a time, in order, and under no lock. Whoever brings a
-// step while none runs, runs it and those that come meanwhile.
+// The base class of a shared object whose methods run as steps of its own base::Strand. Callers,
+// members, the event buffer and timers may call it on their threads, and from inside each other.
 #pragma once
 
-#include <deque>
 #include <memory>
-#include <mutex>
 #include <type_traits>
 #include <utility>
 
-#include "absl/functional/any_invocable.h"
+#include "base/strand.h"
 
 namespace holdfast::agent {
 
 template <class Self>
-class Strand : public std::enable_shared_from_this<Self> {
+class OnStrand : public std::enable_shared_from_this<Self> {
  public:
-  void Run(absl::AnyInvocable<void() &&> step) {
+  void Run(base::Strand::Step step) {
     const std::shared_ptr<Self> alive = this->shared_from_this();
-    std::unique_lock lock(mutex_);
-    steps_.push_back(std::move(step));
-    if (std::exchange(running_, true)) return;
-    while (!steps_.empty()) {
-      step = std::move(steps_.front());
-      steps_.pop_front();
-      lock.unlock();
-      std::exchange(step, nullptr)();
-      lock.lock();
-    }
-    running_ = false;
+    strand_.Post(std::move(step));
   }
 
  protected:
@@ -50,9 +37,7 @@ class Strand : public std::enable_shared_from_this<Self> {
   }
 
  private:
-  std::mutex mutex_;
-  std::deque<absl::AnyInvocable<void() &&>> steps_;  // one for each thing that is under way
-  bool running_ = false;
+  base::Strand strand_;
 };
 
 }  // namespace holdfast::agent

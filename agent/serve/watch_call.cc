@@ -33,7 +33,7 @@ constexpr size_t kQueuedForRequests = 64;
 constexpr size_t kQueuedForMember = 1;
 
 // Requests are taken one after the other: clients match each `created` to the oldest create.
-class WatchCall : public Strand<WatchCall> {
+class WatchCall : public OnStrand<WatchCall> {
  public:
   WatchCall(const Parts& parts, std::shared_ptr<Call> call)
       : parts_(parts),

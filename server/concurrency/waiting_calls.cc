@@ -17,7 +17,7 @@ void WaitingCall::Stop(const absl::Status& why) {
 
 InnerClient& WaitingCall::client() { return calls_->client(); }
 
-void WaitingCall::Post(Strand::Step step) {
+void WaitingCall::Post(base::Strand::Step step) {
   // A step may drop the last other reference.
   const std::shared_ptr<WaitingCall> self = shared_from_this();
   strand_.Post(std::move(step));

@@ -12,8 +12,8 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "base/steady.h"
+#include "base/strand.h"
 #include "server/concurrency/inner_client.h"
-#include "server/concurrency/strand.h"
 
 namespace holdfast::server {
 
@@ -31,7 +31,7 @@ class WaitingCall : public std::enable_shared_from_this<WaitingCall> {
   void Stop(const absl::Status& why);
 
   // For its own parts. The call must be kept alive by whoever posts; a step need not do so.
-  void Post(Strand::Step step);
+  void Post(base::Strand::Step step);
   InnerClient& client();
   const WaitingCalls& calls() const { return *calls_; }
 
@@ -44,7 +44,7 @@ class WaitingCall : public std::enable_shared_from_this<WaitingCall> {
  private:
   friend class WaitingCalls;
   const std::shared_ptr<WaitingCalls> calls_;
-  Strand strand_;
+  base::Strand strand_;
   bool admitted_ = false;
 };
 

@@ -8,9 +8,9 @@
 #include "absl/time/time.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
-#include "server/members/errand.h"
 #include "server/members/level_check.h"
 #include "server/request/answer.h"
+#include "server/request/errand.h"
 #include "server/request/request_pipeline.h"
 
 namespace holdfast::server {

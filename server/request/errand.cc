@@ -1,4 +1,4 @@
-#include "server/members/errand.h"
+#include "server/request/errand.h"
 
 #include <optional>
 #include <utility>

@@ -1,7 +1,8 @@
 // A thread with one thing to get done in the cluster: it asks, waits for the answer, pauses, and
 // asks again, until it is done or stopped.
 //
-// Threads: Stop from any but its own; the rest from its own.
+// Threads: Stop from any but its own; the rest from its own. Without Start, it serves a thread
+// that the caller owns: Stop then interrupts that thread's waits, and the caller joins it.
 #pragma once
 
 #include <condition_variable>
