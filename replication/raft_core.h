@@ -259,7 +259,6 @@ class RaftCore {
   void ResetForTerm(Term term);
   void ResetElectionTimer();
   void DropReads();
-  void StartElection();
   bool Promotable() const;
 
   // Messages, by role.

@@ -71,7 +71,6 @@ class DrillOracle {
     void Read(uint64_t revision, int64_t at_ns, absl::Duration age, Proof proof);
     // The same from another process, which grouped its reads itself.
     void Add(const ClaimGroup& group);
-    void AddUnproven(uint64_t reads) { unproven_ += reads; }
     // What came back is another incarnation of the data, whose revisions mean something else.
     void NewIncarnation();
 

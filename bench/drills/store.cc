@@ -118,7 +118,6 @@ void DrillStore::ServicesAre(pid_t pid) {
   door_->SetProcess(kServicesEnd, [pid] { return pid; });
 }
 
-void DrillStore::CutServices() { door_->Cut(kServicesEnd, TcpProxy::kAll); }
 void DrillStore::CutServicesFrom(int member) { door_->Cut(kServicesEnd, member); }
 
 void DrillStore::SilenceServices(int member) {
@@ -135,12 +134,6 @@ uint64_t DrillStore::ServiceConnections(int member) const {
 uint64_t DrillStore::ServiceConnections() const {
   uint64_t sum = 0;
   for (int i = 0; i < cluster_->size(); ++i) sum += ServiceConnections(i);
-  return sum;
-}
-
-uint64_t DrillStore::BytesToServices() const {
-  uint64_t sum = 0;
-  for (int i = 0; i < cluster_->size(); ++i) sum += door_->Bytes(i, kServicesEnd);
   return sum;
 }
 

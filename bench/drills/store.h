@@ -48,14 +48,12 @@ class DrillStore {
   // --- the services' network ---
   // Services are this process, or another one that is named so before it starts to connect.
   void ServicesAre(pid_t pid);
-  void CutServices();
   void CutServicesFrom(int member);
   // Both ways: connections stand, and nothing passes.
   void SilenceServices(int member = TcpProxy::kAll);
   void HealServices();
   uint64_t ServiceConnections() const;
   uint64_t ServiceConnections(int member) const;
-  uint64_t BytesToServices() const;
 
   // --- the store ---
   void KillAll();

@@ -40,7 +40,6 @@ absl::Status ErrLeaseTtlTooLarge() {
   return absl::OutOfRangeError("etcdserver: too large lease TTL");
 }
 absl::Status ErrNoLeader() { return absl::UnavailableError("etcdserver: no leader"); }
-absl::Status ErrLeaderChanged() { return absl::UnavailableError("etcdserver: leader changed"); }
 absl::Status ErrTooManyRequests() {
   return absl::ResourceExhaustedError("etcdserver: too many requests");
 }

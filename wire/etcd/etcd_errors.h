@@ -23,7 +23,6 @@ absl::Status ErrLeaseNotFound();
 absl::Status ErrLeaseExist();
 absl::Status ErrLeaseTtlTooLarge();
 absl::Status ErrNoLeader();
-absl::Status ErrLeaderChanged();
 absl::Status ErrTooManyRequests();
 absl::Status ErrStopped();
 absl::Status ErrTimeout();
