@@ -45,6 +45,6 @@ target_compile_definitions(holdfast_source_path PRIVATE
   HOLDFAST_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
 
 foreach(folder wall_clock history mutants tls secrets base storage replication wire link server client bench process
-        accounts auth ctl compat headers deploy upgrade peers agent ui)
+        accounts auth ctl compat headers deploy upgrade peers agent ui sanitize)
   add_subdirectory(${folder})
 endforeach()

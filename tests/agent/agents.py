@@ -25,7 +25,8 @@ from stand_ins import Line, Relay
 
 AGENT = BUILD / "bin/holdfast-agent"
 ENVIRONMENT = {"PATH": f"{BUILD}/bin:{os.environ['PATH']}", "ETCDCTL_API": "3",
-               "ETCDCTL_DIAL_TIMEOUT": f"{PATIENCE}s", "ETCDCTL_COMMAND_TIMEOUT": f"{PATIENCE}s"}
+               "ETCDCTL_DIAL_TIMEOUT": f"{PATIENCE}s", "ETCDCTL_COMMAND_TIMEOUT": f"{PATIENCE}s",
+               **{name: value for name, value in os.environ.items() if name.endswith("SAN_OPTIONS")}}
 SEED = os.environ.get("HOLDFAST_SEED") or str(random.randrange(1 << 32))
 PR_SET_CHILD_SUBREAPER = 36
 NO_GUARDS = {"hold_if_deletes": 1, "hold_if_grows": 1e9}
