@@ -8,6 +8,9 @@ set_target_properties(holdfast_wall_clock PROPERTIES
   LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
 target_include_directories(holdfast_wall_clock PUBLIC ${PROJECT_SOURCE_DIR})
 
+add_library(holdfast_reserved_port STATIC cluster/reserved_port.cc)
+target_link_libraries(holdfast_reserved_port PUBLIC holdfast_base)
+
 # Servers as child processes: for the bench, the process tests and the drills.
 add_library(holdfast_local_cluster STATIC
   cluster/dial.cc
@@ -17,7 +20,7 @@ add_library(holdfast_local_cluster STATIC
   cluster/server_process.cc
   cluster/tcp_proxy.cc)
 target_link_libraries(holdfast_local_cluster
-  PUBLIC holdfast_base holdfast_api holdfast_client
+  PUBLIC holdfast_reserved_port holdfast_base holdfast_api holdfast_client
   PRIVATE holdfast_test_certificates OpenSSL::SSL)
 
 # The load, the harness and the suites of holdfast-bench, as a library so that tests can link them.

@@ -40,8 +40,6 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr uint64_t kFirstPort = 10000;
-constexpr int kPortTries = 1000;
 constexpr absl::Duration kLeaderPoll = absl::Milliseconds(20);
 constexpr absl::Duration kStatusTimeout = absl::Milliseconds(500);
 constexpr size_t kLogTailBytes = 2000;
@@ -63,25 +61,6 @@ absl::StatusOr<std::string> FindBinary(const std::string& binary) {
   }
   return absl::InvalidArgumentError(
       fmt::format("server binary {}: not found in $PATH; is its package installed?", binary));
-}
-
-uint64_t FirstEphemeralPort() {
-  uint64_t first = 32768;
-  std::ifstream("/proc/sys/net/ipv4/ip_local_port_range") >> first;
-  return first;
-}
-
-bool PortIsFree(int port) {
-  const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  const int on = 1;
-  setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
-  sockaddr_in address = {};
-  address.sin_family = AF_INET;
-  address.sin_port = htons(uint16_t(port));
-  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  const bool free = bind(fd, reinterpret_cast<sockaddr*>(&address), sizeof(address)) == 0;
-  close(fd);
-  return free;
 }
 
 void CreateDataDir(const std::string& path) {
@@ -171,7 +150,6 @@ LocalCluster::~LocalCluster() {
   }
   for (Member& member : members_) Reap(member);
   SetLoginOf(Endpoints(), {});  // the next cluster may draw the same ports
-  for (const int fd : reservations_) close(fd);
   std::error_code ignored;
   if (!options_.keep_files && !dir_.empty()) fs::remove_all(dir_, ignored);
 }
@@ -273,27 +251,10 @@ std::string LocalCluster::PeerUrlAt(int port) const {
   return fmt::format("{}://127.0.0.1:{}", options_.peer_tls ? "https" : "http", port);
 }
 
-// A socket in the abstract Unix namespace, named after the port, keeps other LocalClusters from
-// drawing it: it also covers the times when the member is down and its port is not bound.
 absl::StatusOr<int> LocalCluster::ReservePort() {
-  base::Rng rng(base::RandomSeed());
-  const uint64_t end = std::max(FirstEphemeralPort(), kFirstPort + 1000);
-  for (int i = 0; i < kPortTries; ++i) {
-    const int port = int(kFirstPort + rng.Below(end - kFirstPort));
-    const std::string name = fmt::format("holdfast-port-{}", port);
-    sockaddr_un address = {};
-    address.sun_family = AF_UNIX;
-    std::copy(name.begin(), name.end(), address.sun_path + 1);  // a leading NUL: abstract
-    const socklen_t length = socklen_t(offsetof(sockaddr_un, sun_path) + 1 + name.size());
-    const int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (fd >= 0 && bind(fd, reinterpret_cast<sockaddr*>(&address), length) == 0 &&
-        PortIsFree(port)) {
-      reservations_.push_back(fd);
-      return port;
-    }
-    if (fd >= 0) close(fd);
-  }
-  return absl::UnavailableError("no free loopback port found");
+  absl::StatusOr<ReservedPort> port = ReservedPort::Draw();
+  if (!port.ok()) return port.status();
+  return reservations_.emplace_back(*std::move(port)).number();
 }
 
 std::vector<std::string> LocalCluster::CommandLine(const Member& member) const {

@@ -35,6 +35,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "bench/cluster/reserved_port.h"
 #include "bench/cluster/tcp_proxy.h"
 
 namespace holdfast::bench {
@@ -161,7 +162,7 @@ class LocalCluster {
   LocalClusterOptions options_;
   std::string dir_;
   std::vector<Member> members_;
-  std::vector<int> reservations_;  // sockets, see ReservePort()
+  std::vector<ReservedPort> reservations_;
   std::unique_ptr<TcpProxy> links_;
 };
 

@@ -17,6 +17,7 @@
 #include <utility>
 
 #include "bench/cluster/monotonic.h"
+#include "bench/cluster/reserved_port.h"
 
 namespace holdfast::bench {
 namespace {
@@ -91,12 +92,11 @@ class TcpProxyTest : public testing::Test {
     proxy_ = *std::move(proxy);
     const int target = listener_.Bind();
     listener_.Listen();
-    port_ = FreePort();
+    port_ = ReservePortUntilExit();
     ASSERT_TRUE(proxy_->Listen(1, port_, target).ok());
-    ASSERT_TRUE(proxy_->Listen(0, FreePort(), target).ok());
+    ASSERT_TRUE(proxy_->Listen(0, ReservePortUntilExit(), target).ok());
     proxy_->SetProcess(0, [] { return getpid(); });
   }
-  static int FreePort() { return Socket().Bind(); }
 
   Socket listener_;
   int port_ = 0;

@@ -1,4 +1,5 @@
-holdfast_test_library(holdfast_fake_server SOURCES fake_server.cc LIBS holdfast_api holdfast_base)
+holdfast_test_library(holdfast_fake_server SOURCES fake_server.cc
+  LIBS holdfast_reserved_port holdfast_api holdfast_base)
 holdfast_test(client_test client PROGRAM client_tests
   SOURCES client_test.cc clients_command_test.cc connections_test.cc ctl_output_test.cc ctl_test.cc hedge_test.cc
           policy_test.cc txn_script_test.cc uplink_test.cc version_store_test.cc

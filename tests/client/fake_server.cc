@@ -183,7 +183,7 @@ class FakeServer::SessionService : public v1::Sessions::CallbackService {
 
 FakeServer::FakeServer(Sessions sessions, std::shared_ptr<grpc::ServerCredentials> credentials)
     : service_(std::make_unique<Service>()),
-      endpoint_("127.0.0.1:0"),
+      endpoint_(fmt::format("127.0.0.1:{}", port_.number())),
       credentials_(std::move(credentials)) {
   if (sessions == Sessions::kYes) sessions_ = std::make_unique<SessionService>(service_.get());
   Start();
@@ -201,7 +201,6 @@ void FakeServer::Start() {
   server_ = builder.BuildAndStart();
   CHECK(server_ != nullptr);
   CHECK(port != 0);
-  endpoint_ = fmt::format("127.0.0.1:{}", port);
 }
 
 void FakeServer::Stop() {
@@ -264,11 +263,7 @@ void FakeServer::ReleaseHeld(const Answer& answer) {
   for (Service::Reactor* reactor : held) reactor->answer(answer);
 }
 
-std::string DeadEndpoint() {
-  std::string endpoint;
-  close(BindAny(&endpoint));
-  return endpoint;
-}
+std::string DeadEndpoint() { return fmt::format("127.0.0.1:{}", bench::ReservePortUntilExit()); }
 
 BlackHole::BlackHole() {
   socket_ = BindAny(&endpoint_);

@@ -16,6 +16,7 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
+#include "bench/cluster/reserved_port.h"
 #include "etcd/rpc.grpc.pb.h"
 
 namespace holdfast::test {
@@ -93,6 +94,7 @@ class FakeServer {
 
   std::unique_ptr<Service> service_;
   std::unique_ptr<SessionService> sessions_;  // null: there is none
+  bench::ReservedPort port_ = bench::ReservedPort::Draw().value();
   std::string endpoint_;
   const std::shared_ptr<grpc::ServerCredentials> credentials_;
   std::unique_ptr<grpc::Server> server_;

@@ -17,7 +17,7 @@ PORTS_TRIED = 1000
 def reserved_address() -> Iterator[str]:
     """Yields a HOST:PORT that stays reserved, whether or not a server listens on it.
 
-    This is the protocol of LocalCluster::ReservePort() in bench/cluster/local_cluster.cc, and the
+    This is the protocol of ReservedPort() in bench/cluster/local_cluster.cc, and the
     two must agree. The port lies below the ephemeral range, so the kernel gives it neither to an
     outgoing connection nor to a bind to port 0. A socket in the abstract Unix namespace, named
     after the port, keeps other tests from choosing it and vanishes with this process.

@@ -6,6 +6,7 @@
 #include <filesystem>
 
 #include "bench/cluster/endpoint.h"
+#include "bench/cluster/reserved_port.h"
 #include "tests/process/process_util.h"
 
 namespace holdfast {
@@ -20,18 +21,6 @@ std::vector<std::string> Command(const std::vector<std::string>& args) {
 }
 
 // A port that nobody listens on now.
-int FreePort() {
-  const int fd = socket(AF_INET, SOCK_STREAM, 0);
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  socklen_t size = sizeof(address);
-  EXPECT_EQ(bind(fd, reinterpret_cast<sockaddr*>(&address), size), 0);
-  EXPECT_EQ(getsockname(fd, reinterpret_cast<sockaddr*>(&address), &size), 0);
-  close(fd);
-  return ntohs(address.sin_port);
-}
-
 std::vector<std::string> Member(int client_port, int peer_port, const std::string& data_dir,
                                 const std::string& token) {
   const std::string client = "http://127.0.0.1:" + std::to_string(client_port);
@@ -60,12 +49,14 @@ TEST(BadStart, PortInUseAndDataDirInUse) {
   const std::string fresh = testing::TempDir() + "bad_start_fresh";
   std::filesystem::remove_all(fresh);
   // The port belongs to a running member.
-  const ProgramEnd taken = RunToEnd(Member(cluster->client_port(0), FreePort(), fresh, "t"));
+  const ProgramEnd taken =
+      RunToEnd(Member(cluster->client_port(0), ReservePortUntilExit(), fresh, "t"));
   EXPECT_EQ(taken.exit_code, 1);
   EXPECT_THAT(taken.output, HasSubstr(std::to_string(cluster->client_port(0))));
   EXPECT_THAT(taken.output, HasSubstr("in use"));
   // So does the data directory.
-  const ProgramEnd in_use = RunToEnd(Member(FreePort(), FreePort(), cluster->data_dir(0), "t"));
+  const ProgramEnd in_use =
+      RunToEnd(Member(ReservePortUntilExit(), ReservePortUntilExit(), cluster->data_dir(0), "t"));
   EXPECT_EQ(in_use.exit_code, 1);
   EXPECT_THAT(in_use.output, HasSubstr(cluster->data_dir(0)));
   ASSERT_TRUE(cluster->Kill(0).ok());

@@ -13,6 +13,7 @@
 #include <gtest/gtest.h>
 
 #include "base/rng.h"
+#include "bench/cluster/reserved_port.h"
 #include "bench/cluster/tcp_proxy.h"
 #include "concurrency_test_util.h"
 
@@ -29,18 +30,6 @@ constexpr int kServices = 0;  // ends of the proxy
 constexpr int kStore = 1;
 
 // A port that was free a moment ago.
-int FreePort() {
-  const int fd = socket(AF_INET, SOCK_STREAM, 0);
-  sockaddr_in address = {};
-  address.sin_family = AF_INET;
-  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  socklen_t size = sizeof(address);
-  CHECK(bind(fd, reinterpret_cast<sockaddr*>(&address), size) == 0);
-  CHECK(getsockname(fd, reinterpret_cast<sockaddr*>(&address), &size) == 0);
-  close(fd);
-  return ntohs(address.sin_port);
-}
-
 // The services reach the store through a proxy, the test reaches it directly.
 class ConcurrencyFaults : public ::testing::Test {
  protected:
@@ -50,9 +39,9 @@ class ConcurrencyFaults : public ::testing::Test {
     auto proxy = bench::TcpProxy::Start();
     ASSERT_TRUE(proxy.ok());
     proxy_ = *std::move(proxy);
-    const int port = FreePort();
+    const int port = bench::ReservePortUntilExit();
     // Nobody dials the services; but every end has a port.
-    ASSERT_TRUE(proxy_->Listen(kServices, FreePort(), port).ok());
+    ASSERT_TRUE(proxy_->Listen(kServices, bench::ReservePortUntilExit(), port).ok());
     ASSERT_TRUE(proxy_->Listen(kStore, port, store_->client_port(0)).ok());
     proxy_->SetProcess(kServices, [] { return getpid(); });
     proxy_->SetProcess(kStore, [this] { return store_->pid(0); });

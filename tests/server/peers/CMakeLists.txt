@@ -1,5 +1,5 @@
 holdfast_test_library(holdfast_peer_test_util
-  SOURCES peer_snapshot_test_util.cc peer_test_util.cc LIBS holdfast_server)
+  SOURCES peer_snapshot_test_util.cc peer_test_util.cc LIBS holdfast_reserved_port holdfast_server)
 holdfast_test(server_peer_test server
   SOURCES peer_assembler_test.cc peer_codec_test.cc
           peer_snapshot_resume_test.cc peer_snapshot_test.cc

@@ -198,13 +198,11 @@ TestMember::~TestMember() {
 }
 
 void TestMember::Start() {
-  // The second start takes the port of the first: a port that the system gave us.
-  server_ = std::make_unique<TestPort>(port_, links_, [this](Messenger* links) {
+  server_ = std::make_unique<TestPort>(port_.number(), links_, [this](Messenger* links) {
     transport_ = PeerTransport::Create(options_, links).value();
     node_ = std::make_unique<FakeNode>();
     transport_->SetNode(node_.get());
   });
-  port_ = server_->number();
 }
 
 void TestMember::Stop() {
@@ -215,7 +213,7 @@ void TestMember::Stop() {
   transport_.reset();
 }
 
-std::string TestMember::url() const { return fmt::format("http://127.0.0.1:{}", port_); }
+std::string TestMember::url() const { return fmt::format("http://127.0.0.1:{}", port_.number()); }
 
 void TestMember::Know(const std::vector<const TestMember*>& members) {
   std::map<uint64_t, std::vector<std::string>> urls;

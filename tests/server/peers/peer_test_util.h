@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "absl/synchronization/mutex.h"
+#include "bench/cluster/reserved_port.h"
 #include "holdfast/raft.grpc.pb.h"
 #include "replication/raft_node.h"
 #include "server/peers/peer_transport.h"
@@ -140,7 +141,7 @@ class TestMember {
  private:
   PeerTransport::Options options_;
   const Messenger::Options links_;
-  int port_ = 0;
+  bench::ReservedPort port_ = bench::ReservedPort::Draw().value();
   std::unique_ptr<FakeNode> node_;
   std::unique_ptr<PeerTransport> transport_;
   std::unique_ptr<TestPort> server_;
