@@ -1,5 +1,9 @@
 // Shows ThreadSanitizer the order that Abseil's Mutex, CondVar, Notification and BlockingCounter
-// give. gRPC's locks are Abseil's, so they become visible too.
+// give, and the reference count of a Status. gRPC's locks are Abseil's, so they become visible too.
+#include <atomic>
+#include <cstdint>
+
+#include "absl/status/status.h"
 #include "absl/synchronization/blocking_counter.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/synchronization/notification.h"
@@ -124,6 +128,16 @@ void BlockingCounter::Wait() {
       Original<void(BlockingCounter*)>("_ZN4absl7debian315BlockingCounter4WaitEv");
   original(this);
   Acquire(&count_);
+}
+
+// Counts down as Abseil does, but visibly, and leaves the last reference to Abseil.
+void Status::UnrefNonInlined(uintptr_t rep) {
+  static const auto original =
+      Original<void(uintptr_t)>("_ZN4absl7debian36Status15UnrefNonInlinedEm");
+  std::atomic<int32_t>& references = RepToPointer(rep)->ref;
+  if (references.fetch_sub(1, std::memory_order_acq_rel) > 1) return;
+  references.store(1, std::memory_order_relaxed);
+  original(rep);
 }
 
 ABSL_NAMESPACE_END

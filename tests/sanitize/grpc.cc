@@ -1,7 +1,9 @@
 // Shows ThreadSanitizer the order that gRPC promises for an operation: what came before its start
 // happens before its completion is delivered. gRPC keeps that promise with lock-free queues.
 #include <grpc/grpc.h>
+#include <grpc/slice.h>
 
+#include <memory>
 #include <utility>
 
 #include "absl/status/status.h"
@@ -39,4 +41,23 @@ grpc_event grpc_completion_queue_next(grpc_completion_queue* cq, gpr_timespec de
   const grpc_event event = original(cq, deadline, reserved);
   if (event.type == GRPC_OP_COMPLETE) Acquire(event.tag);
   return event;
+}
+
+// A slice that owns memory of ours frees it on whichever thread drops the last reference.
+grpc_slice grpc_slice_new_with_user_data(void* p, size_t len, void (*destroy)(void*),
+                                         void* user_data) {
+  static const auto original =
+      Original<decltype(grpc_slice_new_with_user_data)>("grpc_slice_new_with_user_data");
+  struct Owner {
+    void (*destroy)(void*);
+    void* user_data;
+  };
+  const auto acquire_and_destroy = [](void* argument) {
+    Acquire(argument);
+    const std::unique_ptr<Owner> owner(static_cast<Owner*>(argument));
+    owner->destroy(owner->user_data);
+  };
+  auto* const owner = new Owner{destroy, user_data};
+  Release(owner);
+  return original(p, len, acquire_and_destroy, owner);
 }
