@@ -25,13 +25,13 @@ add_test(NAME find_package_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/find_package_test.sh ${PROJECT_SOURCE_DIR} ${CMAKE_BINARY_DIR})
 set_tests_properties(find_package_test PROPERTIES LABELS client TIMEOUT 300)
 
-# What is shipped for the tests of services.
-holdfast_test(client_testing_test client PROGRAM client_tests
+# What is shipped for the tests of services. It shares no program: its testing:: would hide gtest's.
+holdfast_test(client_testing_test client
   SOURCES c_api_test.cc fake_store_test.cc service_example_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # Mirrors: the engine in virtual time, and the whole client on a store in this process.
-holdfast_test(mirror_test client PROGRAM client_tests
+holdfast_test(mirror_test client PROGRAM mirror_tests
   SOURCES endpoint_turns_test.cc mirror_age_test.cc mirror_client_test.cc mirror_model_test.cc
     mirror_override_test.cc mirror_probation_test.cc mirror_set_test.cc repairs_test.cc
     accept_test.cc excuses_test.cc
@@ -65,7 +65,7 @@ holdfast_test(client_exchange_test client PROGRAM client_tests
   LIBS holdfast_fake_server holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # Logins and denials: the whole client on a FakeStore, and the mirrors' engine in virtual time.
-holdfast_test(client_auth_test client PROGRAM client_tests
+holdfast_test(client_auth_test client PROGRAM mirror_tests
   SOURCES login_test.cc mirror_denied_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
 

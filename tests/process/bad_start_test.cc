@@ -50,13 +50,13 @@ TEST(BadStart, PortInUseAndDataDirInUse) {
   std::filesystem::remove_all(fresh);
   // The port belongs to a running member.
   const ProgramEnd taken =
-      RunToEnd(Member(cluster->client_port(0), ReservePortUntilExit(), fresh, "t"));
+      RunToEnd(Member(cluster->client_port(0), bench::ReservePortUntilExit(), fresh, "t"));
   EXPECT_EQ(taken.exit_code, 1);
   EXPECT_THAT(taken.output, HasSubstr(std::to_string(cluster->client_port(0))));
   EXPECT_THAT(taken.output, HasSubstr("in use"));
   // So does the data directory.
-  const ProgramEnd in_use =
-      RunToEnd(Member(ReservePortUntilExit(), ReservePortUntilExit(), cluster->data_dir(0), "t"));
+  const ProgramEnd in_use = RunToEnd(Member(
+      bench::ReservePortUntilExit(), bench::ReservePortUntilExit(), cluster->data_dir(0), "t"));
   EXPECT_EQ(in_use.exit_code, 1);
   EXPECT_THAT(in_use.output, HasSubstr(cluster->data_dir(0)));
   ASSERT_TRUE(cluster->Kill(0).ok());

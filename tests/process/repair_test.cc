@@ -114,7 +114,7 @@ std::vector<std::string> AsidesOf(const bench::LocalCluster& cluster, int i) {
 }
 
 // The id under which the cluster knows the member at i's peer port.
-std::string IdOf(const bench::LocalCluster& cluster, int ask, int i) {
+std::string ListedId(const bench::LocalCluster& cluster, int ask, int i) {
   const std::string list = Ctl(cluster.endpoint(ask), {"member", "list"}).output;
   const size_t at = list.find(fmt::format(":{},", cluster.peer_port(i)));
   if (at == std::string::npos) {
@@ -241,7 +241,7 @@ TEST(Repair, RotAndWipedDisksAreRepairedWhileWritesGoOn) {
     victim = (victim + 1) % 3;
     const int other = (victim + 1) % 3;
     ASSERT_TRUE(cluster->WaitForLeader(kGiveUp).ok());
-    const std::string old_id = IdOf(*cluster, other, victim);
+    const std::string old_id = ListedId(*cluster, other, victim);
     const auto begin = Clock::now();
     ASSERT_TRUE(cluster->Stop(victim).ok()) << cluster->LogTail(victim);
     rot.damage(cluster->data_dir(victim));
@@ -290,7 +290,7 @@ TEST(Repair, AKilledRepairIsFinishedByTheNextStart) {
   ASSERT_TRUE(OpenClient(cluster->Endpoints())->Put("/a", "1", {.deadline = kGiveUp}).ok());
   for (int round = 0; round < 3; ++round) {
     ASSERT_TRUE(cluster->WaitForLeader(kGiveUp).ok());
-    const std::string old_id = IdOf(*cluster, (round + 1) % 3, round);
+    const std::string old_id = ListedId(*cluster, (round + 1) % 3, round);
     ASSERT_TRUE(cluster->Kill(round).ok());
     fs::remove_all(cluster->data_dir(round) + "/log");
     for (int kills = 0; kills < 6; ++kills) {

@@ -29,7 +29,7 @@ namespace fs = std::filesystem;
 using Kind = raft::MemberChange::Kind;
 
 const NodeId kOld(3);
-const NodeId kNew(30);
+const NodeId kSuccessor(30);
 const std::vector<std::string> kUrls = {"http://m3:1"};
 
 ClusterView ThreeVoters() {
@@ -63,7 +63,7 @@ struct Case {
   std::function<void(ClusterView&, RepairPlan&)> arrange;
   Expect expect;
   Kind kind = Kind::kAdd;  // of what is asked for
-  NodeId id = kNew;        // whom it is about; with kGoOn, who the member is from now on
+  NodeId id = kSuccessor;  // whom it is about; with kGoOn, who the member is from now on
   NodeId replaces = {};
 };
 void PrintTo(const Case& one, std::ostream* out) { *out << one.name; }
@@ -72,18 +72,18 @@ std::vector<Case> AllCases() {
   using View = ClusterView;
   using Plan = RepairPlan;
   return {
-      {"AVoterIsReplaced", [](View&, Plan&) {}, Expect::kAsk, Kind::kReplace, kNew, kOld},
+      {"AVoterIsReplaced", [](View&, Plan&) {}, Expect::kAsk, Kind::kReplace, kSuccessor, kOld},
       {"TheNewIdIsInAlready",
        [](View& v, Plan&) {
-         v.membership.learners.insert(kNew);
-         v.membership.promotions[kNew] = kOld;
-         v.membership.peer_urls[kNew] = kUrls;
+         v.membership.learners.insert(kSuccessor);
+         v.membership.promotions[kSuccessor] = kOld;
+         v.membership.peer_urls[kSuccessor] = kUrls;
        },
        Expect::kGoOn},
       {"TheNewIdIsInAndTheOldOneHasLeft",
        [](View& v, Plan&) {
          v.membership.voters.erase(kOld);
-         v.membership.voters.insert(kNew);
+         v.membership.voters.insert(kSuccessor);
          v.membership.removed = {kOld};
        },
        Expect::kGoOn},
@@ -101,7 +101,7 @@ std::vector<Case> AllCases() {
          v.membership.peer_urls[NodeId(31)] = kUrls;
          v.published[NodeId(31)] = {};
        },
-       Expect::kAsk, Kind::kReplace, kNew, kOld},
+       Expect::kAsk, Kind::kReplace, kSuccessor, kOld},
       {"ALearnerLeavesFirst", [](View& v, Plan&) { MakeLearner(v, kOld); }, Expect::kAsk,
        Kind::kRemove, kOld},
       {"ALearnerComesAnew",
@@ -128,9 +128,9 @@ std::vector<Case> AllCases() {
          MakeLearner(v, kOld);
          v.membership.promotions[kOld] = NodeId(4);
        },
-       Expect::kAsk, Kind::kReplace, kNew, NodeId(4)},
+       Expect::kAsk, Kind::kReplace, kSuccessor, NodeId(4)},
       {"AMemberThatGotItsVoteMeanwhileIsReplaced", [](View&, Plan& p) { p.kind = Kind::kAdd; },
-       Expect::kAsk, Kind::kReplace, kNew, kOld},
+       Expect::kAsk, Kind::kReplace, kSuccessor, kOld},
       {"AJointConfigurationIsWaitedFor",
        [](View& v, Plan&) { v.membership.voters_outgoing = {NodeId(1)}; }, Expect::kNotNow},
       {"ARemovedMemberIsNotBroughtBack", [](View& v, Plan&) { Remove(v, kOld); }, Expect::kNever},
@@ -141,8 +141,8 @@ std::vector<Case> AllCases() {
          p.replaces = kOld;
        },
        Expect::kNever},
-      {"ANewIdThatWasRemovedIsNotUsedAgain", [](View& v, Plan&) { v.membership.removed = {kNew}; },
-       Expect::kNever},
+      {"ANewIdThatWasRemovedIsNotUsedAgain",
+       [](View& v, Plan&) { v.membership.removed = {kSuccessor}; }, Expect::kNever},
       {"TheOnlyVoterHasNobodyToAsk", [](View& v, Plan&) { v.membership.voters = {kOld}; },
        Expect::kNever},
   };
@@ -156,7 +156,7 @@ TEST_P(RepairStepTest, IsTaken) {
   RepairPlan plan;
   plan.cluster_id = 7;
   plan.old_id = kOld;
-  plan.new_id = kNew;
+  plan.new_id = kSuccessor;
   one.arrange(view, plan);
   const auto step = NextStep(plan, view, kUrls);
   if (one.expect == Expect::kNever || one.expect == Expect::kNotNow) {
@@ -238,8 +238,8 @@ TEST_F(RepairFiles, AnUnreadablePlanIsRefused) {
 TEST_F(RepairFiles, AnAcceptedRepairGoesOnFromEveryPlace) {
   raft::Membership agreed;
   agreed.voters = {NodeId(1), NodeId(2), kOld};
-  agreed.learners = {kNew};
-  agreed.promotions[kNew] = kOld;
+  agreed.learners = {kSuccessor};
+  agreed.promotions[kSuccessor] = kOld;
   const std::string encoded = agreed.Encode();
   std::string hex;
   for (const unsigned char c : encoded) hex += fmt::format("{:02x}", c);
@@ -276,7 +276,7 @@ TEST_F(RepairFiles, AnAcceptedRepairGoesOnFromEveryPlace) {
     ASSERT_TRUE(repaired.ok()) << repaired;
     const auto owner = DataDir::ReadOwner(dir_);
     ASSERT_TRUE(owner.ok() && owner->has_value());
-    EXPECT_EQ((*owner)->member_id, kNew);
+    EXPECT_EQ((*owner)->member_id, kSuccessor);
     EXPECT_EQ((*owner)->cluster_id, 7u);
     EXPECT_EQ((*owner)->bootstrap, encoded);
     EXPECT_TRUE(fs::is_empty(dir_ + "/log"));
@@ -290,7 +290,7 @@ TEST_F(RepairFiles, AnAcceptedRepairGoesOnFromEveryPlace) {
 // Born, and then the crash: only the plan is left over.
 TEST_F(RepairFiles, AMemberThatIsBornKeepsItsData) {
   {
-    const auto born = DataDir::Open(dir_, {.cluster_id = 7, .member_id = kNew, .name = "m3"});
+    const auto born = DataDir::Open(dir_, {.cluster_id = 7, .member_id = kSuccessor, .name = "m3"});
     ASSERT_TRUE(born.ok()) << born.status();
   }
   Write("log/new", "x");
