@@ -37,6 +37,9 @@ function(holdfast_test name label)
   add_test(NAME ${name} COMMAND ${program} ${selection})
   file(APPEND ${holdfast_test_commands} "${name} ${program} ${selection}\n")
   set_tests_properties(${name} PROPERTIES LABELS ${label} TIMEOUT 600)
+  if(HOLDFAST_SANITIZE)  # An instrumented test runs many times slower.
+    set_tests_properties(${name} PROPERTIES TIMEOUT 3600)
+  endif()
 endfunction()
 
 add_library(holdfast_source_path STATIC source_path.cc)
