@@ -12,6 +12,7 @@
 
 #include "kv_test_util.h"
 #include "server/apply/db_directory.h"
+#include "tests/storage/mvcc/copy_directory.h"
 
 namespace holdfast::server {
 namespace {
@@ -239,7 +240,7 @@ TEST(KvStateMachine, Format3IsOnTheDiskAtOnceAndTravelsWithACheckpoint) {
   EXPECT_FALSE(machine->has_segments());
   ASSERT_TRUE(machine->Apply({Entry(1, "use_segments {}")}).ok());
   EXPECT_TRUE(machine->has_segments());
-  fs::copy(dir / "sm", dir / "killed", fs::copy_options::recursive);
+  storage::CopyDirectoryInUse(dir / "sm", dir / "killed");
   EXPECT_TRUE(Open(dir / "killed")->has_segments());
 
   const auto checkpoint = machine->TakeCheckpoint().value();

@@ -17,6 +17,7 @@
 #include "storage/mvcc/mvcc_view.h"
 #include "storage/mvcc/mvcc_writer.h"
 #include "tests/eventually.h"
+#include "tests/storage/mvcc/copy_directory.h"
 #include "tests/storage/mvcc/gated_tables.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"
 
@@ -180,7 +181,7 @@ TEST_F(Folding, AFoldTakesNothingThatIsNotCommitted) {
   FoldAll();
   EXPECT_EQ(Newest("key"), "one");
   ASSERT_TRUE(database_->Flush().ok());
-  std::filesystem::copy(dir_.store(), dir_.Sub("killed"));
+  CopyDirectoryInUse(dir_.store(), dir_.Sub("killed"));
   const auto killed = MustOpen(dir_.Sub("killed"));
   EXPECT_EQ(ValueIn(*killed->NewView(), "key"), "one");
   EXPECT_EQ(killed->NewView()->GetMeta("meta").value(), std::nullopt);

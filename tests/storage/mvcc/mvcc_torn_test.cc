@@ -13,6 +13,7 @@
 #include "base/check.h"
 #include "storage/mvcc/mvcc_database.h"
 #include "storage/mvcc/mvcc_writer.h"
+#include "tests/storage/mvcc/copy_directory.h"
 #include "tests/storage/mvcc/gated_tables.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"
 
@@ -88,7 +89,7 @@ TEST_F(TornCommit, IsInNoCopy) {
 TEST_F(TornCommit, IsNotLeftByACrashAfterADefragmentation) {
   BesideHalfACommit([&] { EXPECT_TRUE(database_->RewriteFiles(&stop_).ok()); });
   // What a killed process leaves is what its files hold now.
-  std::filesystem::copy(dir_.store(), dir_.Sub("killed"));
+  CopyDirectoryInUse(dir_.store(), dir_.Sub("killed"));
   ExpectWhole(dir_.Sub("killed"));
 }
 
