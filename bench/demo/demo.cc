@@ -89,6 +89,14 @@ absl::Status Demo::Load() {
 
 absl::StatusOr<int> Demo::Differences(int member, const ReadOptions& how) {
   auto client = OpenClient({cluster_->endpoint(member)});
+  // A majority is enough to acknowledge a write, so this member may still be starting.
+  const absl::Time give_up = absl::Now() + kGiveUp;
+  for (;;) {
+    const absl::Status answer = client->Get(kWatchedKey, how).status();
+    if (answer.ok()) break;
+    if (absl::Now() > give_up) return answer;
+    absl::SleepFor(absl::Milliseconds(20));
+  }
   ReadOptions options = how;
   auto scan = client->Scan(kCorpusPrefix, options.Deadline(kGiveUp).MaxEntries(1'000'000));
   if (!scan.ok()) return scan.status();
