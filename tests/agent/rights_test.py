@@ -147,9 +147,12 @@ class InTheAgentsName(WithUsers):
     def test_it_logs_in_again_by_itself(self) -> None:
         self.found_with_users()
         client = self.own_client()
+        watch = client.watch(KEY)
         for call in (lambda: client.get("/other/k"), lambda: client.put("/other/k", "1"), client.lease):
             self.store.ask("EndTokens", user="edge")
             call()
+            # The mirror logs in again too. A token that ends before its first use is a refusal.
+            watch.events(self.store.put(KEY, "after the login"))
         self.assertEqual(self.store.get("/other/k").body.kvs[0].version, 2)
 
     def test_a_write_whose_answer_is_lost_takes_effect_once(self) -> None:
