@@ -32,14 +32,12 @@ class Told {
   RequestPipeline::BatchDone Done() {
     return [this](absl::Span<RequestPipeline::SlotResult> results) {
       CHECK(!calling_.exchange(true));
-      {
-        absl::MutexLock lock(&mutex_);
-        for (const auto& one : results) {
-          CHECK(one.slot < slots_);
-          CHECK(statuses_.emplace(one.slot, one.result.status).second);
-        }
+      absl::MutexLock lock(&mutex_);
+      for (const auto& one : results) {
+        CHECK(one.slot < slots_);
+        CHECK(statuses_.emplace(one.slot, one.result.status).second);
       }
-      calling_ = false;
+      calling_ = false;  // Under the lock: once it is free, Wait() returns and this may be gone.
     };
   }
   std::vector<absl::Status> Wait() {
