@@ -1,6 +1,6 @@
 # Every header compiles by itself. Units would hide that it does not: there each source stands behind
 # the includes of others. `./dev lint` builds the objects of the headers that a change can affect.
-file(GLOB_RECURSE headers CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}
+file(GLOB_RECURSE headers RELATIVE ${PROJECT_SOURCE_DIR}
   ${PROJECT_SOURCE_DIR}/base/*.h ${PROJECT_SOURCE_DIR}/storage/*.h
   ${PROJECT_SOURCE_DIR}/wire/*.h ${PROJECT_SOURCE_DIR}/agent/*.h
   ${PROJECT_SOURCE_DIR}/replication/*.h ${PROJECT_SOURCE_DIR}/server/*.h
