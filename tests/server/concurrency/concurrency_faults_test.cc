@@ -53,6 +53,14 @@ class ConcurrencyFaults : public ::testing::Test {
     name_ = ::testing::UnitTest::GetInstance()->current_test_info()->name();
   }
 
+  // The store has the waiter's key before the services have the answer, and a cut between the two
+  // rightly ends the call. The answer to a later write comes behind it on the same connection.
+  bool WaiterIsQueued() {
+    if (!client_->HasKeys(name_, 2)) return false;
+    const auto later = client_->Lock("after-" + name_, client_->Grant());
+    return later->Done() && later->status().ok();
+  }
+
   static constexpr size_t kWaitingMax = 300;
   static constexpr std::chrono::milliseconds kGiveUpAfter{5'000};
   bench::LocalCluster* store_ = nullptr;
@@ -68,7 +76,7 @@ TEST_F(ConcurrencyFaults, DeletionDuringACutIsNotMissed) {
   ASSERT_TRUE(holder->Done());
   ASSERT_TRUE(holder->status().ok()) << holder->status().error_message();
   const auto waiter = client_->Lock(name_, client_->Grant());
-  ASSERT_TRUE(client_->HasKeys(name_, 2));
+  ASSERT_TRUE(WaiterIsQueued());
   proxy_->Cut(kServices, kStore);
   client_->Delete(holder->response().key());
   client_->Compact(client_->Put("unrelated", ""));
@@ -84,7 +92,7 @@ TEST_F(ConcurrencyFaults, LeaseThatGoesDuringACutIsNoSuccess) {
   ASSERT_TRUE(holder->status().ok()) << holder->status().error_message();
   const int64_t lease = client_->Grant();
   const auto waiter = client_->Lock(name_, lease);
-  ASSERT_TRUE(client_->HasKeys(name_, 2));
+  ASSERT_TRUE(WaiterIsQueued());
   proxy_->Cut(kServices, kStore);
   client_->Revoke(lease);
   client_->Delete(holder->response().key());
@@ -152,7 +160,7 @@ TEST_F(ConcurrencyFaults, LinkThatStaysCutEndsTheWait) {
   ASSERT_TRUE(holder->Done());
   ASSERT_TRUE(holder->status().ok()) << holder->status().error_message();
   const auto waiter = client_->Lock(name_, client_->Grant());
-  ASSERT_TRUE(client_->HasKeys(name_, 2));
+  ASSERT_TRUE(WaiterIsQueued());
   proxy_->Cut(kServices, kStore);
   ASSERT_TRUE(waiter->Done(absl::Seconds(60)));
   EXPECT_EQ(waiter->status().error_code(), grpc::StatusCode::UNAVAILABLE);
