@@ -42,6 +42,11 @@ function(holdfast_test name label)
   endif()
 endfunction()
 
+# Tests that take a minute or more. They start first, so that none of them runs alone at the end.
+function(holdfast_long_tests)
+  set_tests_properties(${ARGN} PROPERTIES COST 100)
+endfunction()
+
 add_library(holdfast_source_path STATIC source_path.cc)
 target_include_directories(holdfast_source_path PUBLIC ${PROJECT_SOURCE_DIR})
 target_compile_definitions(holdfast_source_path PRIVATE

@@ -8,3 +8,5 @@ foreach(test life_test reads_test rights_test watch_test)
     ${CMAKE_CURRENT_SOURCE_DIR}/${test}.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
   set_tests_properties(agent_${test} PROPERTIES LABELS process TIMEOUT 600)
 endforeach()
+
+holdfast_long_tests(agent_life_test)

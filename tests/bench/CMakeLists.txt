@@ -37,3 +37,5 @@ set_tests_properties(bench_changes_test PROPERTIES LABELS process TIMEOUT 300)
 
 # Drills play a policy's bound in a few real seconds, so they need the cores for themselves.
 set_tests_properties(drill_process_test bench_auth_test PROPERTIES RUN_SERIAL ON)
+
+holdfast_long_tests(local_cluster_test bench_write_path_test bench_agent_test)

@@ -24,3 +24,5 @@ holdfast_test(compat_test compat PROGRAM compat_tests
 holdfast_test(outside_clients_test compat PROGRAM compat_tests
   SOURCES outside_clients_test.cc LIBS holdfast_compat holdfast_source_path)
 add_dependencies(compat_tests holdfastd)
+
+holdfast_long_tests(holdfast_compat holdfast_compat_tls holdfast_compat_grpc)

@@ -1,3 +1,5 @@
 add_test(NAME peers_process_test COMMAND python3 -B
   ${CMAKE_CURRENT_SOURCE_DIR}/process_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(peers_process_test PROPERTIES LABELS process TIMEOUT 600)
+
+holdfast_long_tests(peers_process_test)

@@ -40,3 +40,5 @@ holdfast_test(maint_process_test process PROGRAM process_tests
   SOURCES divergence_process_test.cc maint_calls.cc maint_kill_test.cc space_process_test.cc
   LIBS holdfast_process_testing holdfast_local_cluster holdfast_mvcc holdfast_api holdfast::holdfast)
 add_dependencies(process_tests holdfastd holdfastctl)
+
+holdfast_long_tests(process_test)

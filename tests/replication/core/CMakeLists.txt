@@ -7,3 +7,5 @@ holdfast_test(raft_test raft
           raft_snapshot_test.cc raft_transfer_test.cc
   LIBS holdfast_raft)
 target_include_directories(raft_test PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
+
+holdfast_long_tests(raft_test)

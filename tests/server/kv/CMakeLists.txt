@@ -13,3 +13,5 @@ holdfast_test(server_door_test server PROGRAM server_kv_tests
   SOURCES door_cases.cc door_member.cc door_test.cc exchange_random_test.cc
           exchange_stream_test.cc
   LIBS holdfast_door_testing holdfast_server)
+
+holdfast_long_tests(server_kv_test)

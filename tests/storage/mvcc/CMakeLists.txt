@@ -4,3 +4,5 @@ holdfast_test(mvcc_test storage
           mvcc_torn_kill_test.cc mvcc_torn_test.cc mvcc_twin.cc mvcc_writer_test.cc
           record_cache_test.cc segments_crash_test.cc segments_test.cc
   LIBS holdfast_mvcc holdfast_fault_file_system RocksDB::rocksdb-shared)
+
+holdfast_long_tests(mvcc_test)
