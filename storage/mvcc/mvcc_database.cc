@@ -309,7 +309,7 @@ absl::Status Database::CheckContents(AppliedState* applied) {
   }
 
   // Cheap, and it would catch data that reached the disk without its applied index.
-  std::unique_ptr<rocksdb::Iterator> newest(db_->NewIterator(rocksdb::ReadOptions(), history_));
+  const std::unique_ptr<rocksdb::Iterator> newest = NewIterator(Family::kHistory);
   newest->SeekToLast();
   if (!newest->status().ok()) return ToStatus(newest->status(), "cannot read the history");
   ModRevision mod;
@@ -329,6 +329,13 @@ absl::Status Database::RecoverSegments(const AppliedState& applied) {
 rocksdb::ColumnFamilyHandle* Database::handle(Family family) const {
   if (family == Family::kCurrent) return current_;
   return family == Family::kHistory ? history_ : meta_;
+}
+
+std::unique_ptr<rocksdb::Iterator> Database::NewIterator(Family family,
+                                                         rocksdb::ReadOptions options) const {
+  // When it looks for range deletes, RocksDB 7.8 loses the error of a table's first block.
+  options.ignore_range_deletions = true;
+  return std::unique_ptr<rocksdb::Iterator>(db_->NewIterator(options, handle(family)));
 }
 
 absl::Status Database::Fail(const absl::Status& status) {

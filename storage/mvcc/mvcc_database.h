@@ -94,6 +94,11 @@ class Database {
   // Of all column families together.
   uint64_t SumProperty(const std::string& name) const;
 
+  // The only way to make an iterator, because a plain one can end early without an error (decision
+  // 019). It also shows the history below the compact revision, which callers must not visit.
+  std::unique_ptr<rocksdb::Iterator> NewIterator(Family family,
+                                                 rocksdb::ReadOptions options = {}) const;
+
   rocksdb::DB* db() const { return db_.get(); }
   rocksdb::ColumnFamilyHandle* current() const { return current_; }
   rocksdb::ColumnFamilyHandle* history() const { return history_; }

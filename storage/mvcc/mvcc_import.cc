@@ -59,8 +59,7 @@ class MvccImportImpl : public MvccImport {
 
   absl::Status VisitLeases(const std::function<void(int64_t lease)>& visit) override {
     if (absl::Status status = WriteBatch(); !status.ok()) return status;
-    const std::unique_ptr<rocksdb::Iterator> it(
-        database_->db()->NewIterator(rocksdb::ReadOptions(), database_->meta()));
+    const std::unique_ptr<rocksdb::Iterator> it = database_->NewIterator(mvcc::Family::kMeta);
     std::string from(1, mvcc::kLeasePrefix);
     for (it->Seek(from); it->Valid(); it->Seek(from)) {
       const std::string_view key = it->key().ToStringView();
@@ -133,9 +132,9 @@ absl::StatusOr<std::unique_ptr<MvccImport>> MvccImport::Open(const MvccStore::Op
   AppliedState applied;
   absl::StatusOr<std::unique_ptr<Database>> database = Database::Open(options, &applied);
   if (!database.ok()) return database.status();
-  const std::unique_ptr<rocksdb::Iterator> any(
-      (*database)->db()->NewIterator(rocksdb::ReadOptions(), (*database)->current()));
+  const std::unique_ptr<rocksdb::Iterator> any = (*database)->NewIterator(mvcc::Family::kCurrent);
   any->SeekToFirst();
+  if (!any->status().ok()) return mvcc::ToStatus(any->status(), "cannot read the store");
   if (applied.revision != AppliedState{}.revision || applied.index || any->Valid()) {
     return absl::FailedPreconditionError(
         fmt::format("{} holds a store already: a backup is imported into a new one", options.dir));

@@ -40,7 +40,7 @@ FamilyCursor::FamilyCursor(const Sight& sight, Family family, std::string_view b
   rocksdb::ReadOptions options = sight.options();
   if (!begin.empty()) options.iterate_lower_bound = &begin_;
   if (!end.empty()) options.iterate_upper_bound = &end_;
-  base_.reset(sight.database->db()->NewIterator(options, sight.database->handle(family)));
+  base_ = sight.database->NewIterator(family, options);
   for (auto layer = sight.layers->rbegin(); layer != sight.layers->rend(); ++layer) {
     heads_.push_back({.table = &(**layer)[family]});
   }
