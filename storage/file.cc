@@ -54,6 +54,9 @@ class PosixFile : public File {
       const ssize_t got =
           ::pread(fd_.get(), out.data() + have, n - have, static_cast<off_t>(offset + have));
       if (got < 0 && errno == EINTR) continue;
+      if (got < 0 && errno == EIO) {
+        return absl::DataLossError(ErrnoStatus("read", path_, EIO).message());
+      }
       if (got < 0) return ErrnoStatus("read", path_, errno);
       if (got == 0) break;
       have += static_cast<size_t>(got);

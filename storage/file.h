@@ -24,7 +24,8 @@ class File {
   virtual ~File() = default;
   // Writes all bytes or fails; after a failure any part of them may be there.
   virtual absl::Status WriteAt(uint64_t offset, std::string_view bytes) = 0;
-  // Up to `n` bytes from `offset`; fewer only at the end of the file.
+  // Up to `n` bytes from `offset`; fewer only at the end of the file. DataLoss: the disk has lost
+  // them (EIO). Any other error says nothing about what is stored.
   virtual absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t n) const = 0;
   // fdatasync: on OK every byte written before, and the size, survive a power cut.
   virtual absl::Status SyncData() = 0;

@@ -41,9 +41,10 @@ absl::StatusOr<HistoryFiles::Segment> HistoryFiles::Examine(SegmentName name, ui
   if (!file.ok()) return file.status();
   const uint64_t header_end = name.begin + kSegmentHeaderBytes;
   const absl::StatusOr<std::string> bytes = (*file)->ReadAt(0, kSegmentHeaderBytes);
-  if (!bytes.ok()) {
+  if (absl::IsDataLoss(bytes.status())) {
     return Damaged(name, name.begin, header_end, std::string(base::Message(bytes.status())));
   }
+  if (!bytes.ok()) return bytes.status();
   const std::optional<SegmentHeader> header = DecodeSegmentHeader(*bytes);
   if (!header.has_value()) return Damaged(name, name.begin, header_end, "its header is damaged");
   if (header->name != name || header_end > end) {
@@ -168,9 +169,10 @@ absl::StatusOr<HistoryFiles::Piece> HistoryFiles::Read(uint64_t position, size_t
   }
   const uint64_t end = std::min(piece.segment_end, position + bytes);
   absl::StatusOr<std::string> read = file->ReadAt(position - begin, end - position);
-  if (!read.ok()) {
+  if (absl::IsDataLoss(read.status())) {
     return Damaged(piece.segment, position, end, std::string(base::Message(read.status())));
   }
+  if (!read.ok()) return read.status();
   if (position + read->size() < end) {
     return Damaged(piece.segment, position + read->size(), end,
                    "this segment of the history is cut short");

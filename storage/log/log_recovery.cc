@@ -293,6 +293,7 @@ class Recovery {
   }
 
   absl::Status Unreadable(size_t i, const absl::Status& error) const {
+    if (!absl::IsDataLoss(error)) return error;
     const Segment& segment = found_.segments[i];
     return Damaged(
         RecoveryRow::kUnreadable, segment.path, UnreadableIn(*segment.file, segment.size_bytes),

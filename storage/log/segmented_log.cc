@@ -382,6 +382,7 @@ absl::Status SegmentedLog::ReadSpanInto(const ReadSpan& span, std::vector<EntryR
   absl::StatusOr<std::string> bytes =
       span.segment.file->ReadAt(span.begin(), span.end() - span.begin());
   if (!bytes.ok()) {
+    if (!absl::IsDataLoss(bytes.status())) return bytes.status();
     return DamageError({.file = span.segment.path,
                         .first_byte = span.begin(),
                         .last_byte = span.end() - 1,

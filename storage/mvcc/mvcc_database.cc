@@ -245,6 +245,9 @@ absl::Status Database::OpenFiles(const MvccStore::Options& options) {
     return absl::FailedPreconditionError(
         fmt::format("cannot create {}: {}: check its parent's permissions", dir_, error.message()));
   }
+  // A new directory survives a power cut only once its parent is synced.
+  const std::string parent = (fs::path(dir_) / "..").lexically_normal().string();
+  if (absl::Status status = PosixFileSystem()->SyncDir(parent); !status.ok()) return status;
   RocksOptions rocks = MakeRocksOptions(options, horizon_, errors_);
   segment_options_ = options.segments;
   FileSystem* const files = segment_options_.fs;

@@ -32,9 +32,10 @@ class FaultFile : public File {
   absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t n) const override {
     if (absl::Status s = Alive(); !s.ok()) return s;
     if (auto action = std::exchange(fs_->on_next_read_, nullptr)) action();
+    if (absl::Status s = std::exchange(fs_->next_read_error_, {}); !s.ok()) return s;
     if (inode_->bad.has_value() && offset <= inode_->bad->second &&
         offset + n > inode_->bad->first) {
-      return absl::InternalError("read: input/output error (injected)");
+      return absl::DataLossError("read: input/output error (injected)");
     }
     if (offset >= inode_->cached.size()) return std::string();
     std::string bytes = inode_->cached.substr(offset, n);

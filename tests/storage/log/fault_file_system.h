@@ -55,6 +55,7 @@ class FaultFileSystem : public FileSystem {
   void Stop() { stopped_ = true; }
   // The machine loses power: handles and locks die, unsynced changes partly vanish.
   void PowerCut();
+  void FailNextRead(absl::Status error) { next_read_error_ = std::move(error); }
   // The process dies: handles and locks die, the page cache stays.
   void KillProcess();
 
@@ -119,6 +120,7 @@ class FaultFileSystem : public FileSystem {
   bool stopped_ = false;
   bool full_ = false;
   std::function<void()> on_next_read_;
+  absl::Status next_read_error_;
 };
 
 }  // namespace holdfast::storage

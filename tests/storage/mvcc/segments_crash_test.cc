@@ -90,6 +90,26 @@ class LockedFileSystem : public FileSystem {
 
 using Fault = FaultFileSystem::Fault;
 
+TEST(SegmentReads, OnlyAnErrorOfTheDiskIsDamage) {
+  const ScratchDir dir;
+  LockedFileSystem fs(/*seed=*/1);
+  const auto store = MustOpen(SegmentedOptions(dir.store(), &fs));
+  const auto writer = store->NewWriter();
+  writer->UseSegments();
+  MustPut(*writer, "k", "v");
+  MustCommit(*writer, 1);
+  const auto scan = [&](absl::Status error) {
+    fs.With([&](auto& inner) { inner.FailNextRead(error); });
+    return store->NewView()->ScanHistory(
+        1, [](std::string_view) { return true; }, [](const EventView&) { return true; });
+  };
+  const absl::Status no_memory = scan(absl::InternalError("read: Cannot allocate memory"));
+  EXPECT_TRUE(absl::IsInternal(no_memory)) << no_memory;
+  EXPECT_FALSE(DamageOf(no_memory).has_value());
+  EXPECT_TRUE(DamageOf(scan(absl::DataLossError("read: Input/output error"))).has_value());
+  EXPECT_TRUE(scan(absl::OkStatus()).ok());
+}
+
 // The entries of one seed are the log: after each crash they are replayed from what the store has.
 class CrashingStore {
  public:
