@@ -1,5 +1,7 @@
 #include "storage/mvcc/mvcc_env.h"
 
+#include <filesystem>
+#include <fstream>
 #include <string>
 
 #include <rocksdb/file_system.h>
@@ -10,6 +12,14 @@ namespace holdfast::storage::mvcc {
 namespace {
 
 bool IsTable(const std::string& path) { return path.ends_with(".sst"); }
+
+// Also true if CURRENT cannot be read.
+bool IsLiveManifest(const std::filesystem::path& path) {
+  const std::string name = path.filename().string();
+  if (!name.starts_with("MANIFEST-")) return false;
+  std::string live;
+  return !(std::ifstream(path.parent_path() / "CURRENT") >> live) || live == name;
+}
 
 class StoreFileSystem : public rocksdb::FileSystemWrapper {
  public:
@@ -36,6 +46,13 @@ class StoreFileSystem : public rocksdb::FileSystemWrapper {
     if (*file != nullptr) return rocksdb::IOStatus::OK();
     // RocksDB also says why a file cannot be opened, in the form that its callers look for.
     return target()->NewRandomAccessFile(path, options, file, debug);
+  }
+
+  // After a failed write of a new manifest, RocksDB 7.8 can take the live one for obsolete.
+  rocksdb::IOStatus DeleteFile(const std::string& path, const rocksdb::IOOptions& options,
+                               rocksdb::IODebugContext* debug) override {
+    if (IsLiveManifest(path)) return rocksdb::IOStatus::IOError(path, "the store needs it");
+    return target()->DeleteFile(path, options, debug);
   }
 
  private:

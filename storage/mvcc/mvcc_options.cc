@@ -111,6 +111,12 @@ class ErrorListener : public rocksdb::EventListener {
     errors_->Report(error);
   }
 
+  // After a full disk RocksDB would try again in spite of max_bgerror_resume_count (decision 019).
+  void OnErrorRecoveryBegin(rocksdb::BackgroundErrorReason /*reason*/, rocksdb::Status /*error*/,
+                            bool* auto_recovery) override {
+    *auto_recovery = false;
+  }
+
  private:
   const std::shared_ptr<BackgroundErrors> errors_;
 };

@@ -172,5 +172,20 @@ TEST(MvccReadErrors, NoScanShowsCompactedHistoryThatIsStillInATable) {
   EXPECT_TRUE(absl::IsOutOfRange(view->ScanHistory(kCompact - 1, any_key, note)));
 }
 
+TEST(MvccEnv, RocksDbCannotDeleteTheLiveManifest) {
+  const ScratchDir dir;
+  AppliedState applied;
+  const auto database = mvcc::Database::Open(StoreOptions(dir.store()), &applied);
+  ASSERT_TRUE(database.ok()) << database.status();
+  std::string live;
+  ASSERT_TRUE(std::ifstream(dir.store() + "/CURRENT") >> live);
+  const std::string obsolete = dir.store() + "/MANIFEST-999999";
+  std::filesystem::copy_file(dir.store() + "/" + live, obsolete);
+  rocksdb::Env* const env = (*database)->db()->GetEnv();
+  EXPECT_FALSE(env->DeleteFile(dir.store() + "/" + live).ok());
+  EXPECT_TRUE(std::filesystem::exists(dir.store() + "/" + live));
+  EXPECT_TRUE(env->DeleteFile(obsolete).ok());
+}
+
 }  // namespace
 }  // namespace holdfast::storage
