@@ -111,7 +111,7 @@ void Members::Await(std::unique_ptr<Search> search, Way way) {
       left > absl::ZeroDuration()) {
     const std::shared_ptr<grpc::Channel> channel = way.channel;
     return channel->NotifyOnStateChange(
-        state, internal::ToGrpcTimespan(left), queue(),
+        state, internal::GrpcDeadlineIn(left), queue(),
         Tag([this, search = std::move(search), way = std::move(way)](bool) mutable {
           Await(std::move(search), std::move(way));
         }));
@@ -132,7 +132,7 @@ void Members::Address(const Envelope& envelope, const Way& way,
   // Beyond what gRPC is told of, the caller's own end cancels the call.
   if (const absl::Duration left = envelope.deadline - base::SteadyNow();
       left < internal::kLongestWait) {
-    context->set_deadline(internal::ToGrpcTimespan(left));
+    context->set_deadline(internal::GrpcDeadlineIn(left));
   }
   for (const auto& [key, value] : envelope.metadata) context->AddMetadata(key, value);
   if (envelope.identity == Identity::kAgent) return internal::AddToken(way.pass.token, *context);

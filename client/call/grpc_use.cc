@@ -54,7 +54,7 @@ void AwaitRemains() {
 class CallbackThreads {
  public:
   CallbackThreads() : stub_(grpc::CreateChannel("", nullptr)) {
-    context_.set_deadline(ToGrpcTimespan(absl::ZeroDuration()));
+    context_.set_deadline(GrpcDeadlineIn(absl::ZeroDuration()));
     stub_.async()->Range(&context_, &request_, &response_,
                          [this](const grpc::Status&) { done_.Notify(); });
   }

@@ -166,7 +166,7 @@ std::shared_ptr<Rpc> Rpc::Start(EventLoop* loop, const std::shared_ptr<grpc::Cha
 Rpc::Rpc(EventLoop* loop, const std::shared_ptr<grpc::Channel>& channel, RpcRequest request,
          Done done)
     : loop_(loop), stub_(channel), request_(std::move(request)), done_(std::move(done)) {
-  context_.set_deadline(ToGrpcTimespan(request_.timeout));
+  context_.set_deadline(GrpcDeadlineIn(request_.timeout));
   if (request_.require_leader) context_.AddMetadata(kRequireLeaderKey, "true");
   if (request_.max_age.has_value()) {
     context_.AddMetadata(kMaxAgeKey, std::to_string(absl::ToInt64Milliseconds(*request_.max_age)));

@@ -340,7 +340,7 @@ class LoadCall : public grpc::ClientReadReactor<v1::LoadResponse>,
       stopped = cancelled_;
       page_context_ = std::make_unique<grpc::ClientContext>();
       AddToken(token_, *page_context_);
-      page_context_->set_deadline(ToGrpcTimespan(kUnaryDeadline));
+      page_context_->set_deadline(GrpcDeadlineIn(kUnaryDeadline));
     }
     if (stopped) return Finish({absl::CancelledError("")});
     stubs_->kv.async()->Range(page_context_.get(), &page_request_, &page_response_,
@@ -442,7 +442,7 @@ class GrpcUplink : public Uplink {
     auto call = std::make_shared<Call>();
     call->stubs = stubs_;
     call->request = request;
-    call->context.set_deadline(ToGrpcTimespan(kUnaryDeadline));
+    call->context.set_deadline(GrpcDeadlineIn(kUnaryDeadline));
     AddToken(token_, call->context);
     CancelAtEnd({call, &call->context});
     stubs_->mirror.async()->Report(

@@ -22,7 +22,7 @@ void GatedCall::Enter() {
     if (fault.kind == Fault::Kind::kDelay) {
       delayed_ = true;
       // Runs on a thread of gRPC's, once, whether it expires or is cancelled.
-      alarm_.Set(holdfast::internal::ToGrpcTimespan(fault.delay),
+      alarm_.Set(holdfast::internal::GrpcDeadlineIn(fault.delay),
                  [this](bool expired) { OnAlarm(expired); });
       return;
     }

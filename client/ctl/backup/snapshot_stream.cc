@@ -18,7 +18,7 @@ absl::Status CatchUp(const Route& route, const internal::AuthToken& token, absl:
   request.set_key(AllKeys());
   etcdserverpb::RangeResponse response;
   grpc::ClientContext context;
-  context.set_deadline(internal::ToGrpcTimespan(timeout));
+  context.set_deadline(internal::GrpcDeadlineIn(timeout));
   internal::AddToken(token, context);
   return FromGrpc(etcdserverpb::KV::Stub(route.channel).Range(&context, request, &response),
                   route.endpoint);

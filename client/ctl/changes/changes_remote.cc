@@ -90,7 +90,7 @@ ChangesRemote::Reply ChangesRemote::AskOne(const Route& route, Way way, absl::Du
   std::optional<grpc::Status> said;  // nullopt: it came no further than the login
   const absl::Status status = remote_->LoggedIn(route, [&](const internal::AuthToken& token) {
     grpc::ClientContext context;
-    context.set_deadline(internal::ToGrpcTimespan(timeout));
+    context.set_deadline(internal::GrpcDeadlineIn(timeout));
     internal::AddToken(token, context);
     if (way != Way::kOwnView) context.AddMetadata("hasleader", "true");
     Stub stub(route.channel);

@@ -80,7 +80,7 @@ void OrderedWriter::Send(Step step, const std::string& before) {
   last_ = step.marker;
   bytes_ += step.bytes;
   flight->step = std::move(step);
-  flight->context.set_deadline(internal::ToGrpcTimespan(target_.timeout()));
+  flight->context.set_deadline(internal::GrpcDeadlineIn(target_.timeout()));
   internal::AddToken(target_.token(), flight->context);
   Flight* const raw = flight.get();
   flights_.push_back(std::move(flight));

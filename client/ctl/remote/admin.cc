@@ -42,10 +42,21 @@ absl::Status OutcomeOf(const grpc::Status& status) {
   return absl::Status(static_cast<absl::StatusCode>(status.error_code()), base::ToAbsl(text));
 }
 
+// Gives up at once on an endpoint that refuses the connection.
+bool Connects(grpc::Channel& channel, absl::Duration timeout) {
+  const gpr_timespec deadline = internal::GrpcDeadlineIn(timeout);
+  while (true) {
+    const grpc_connectivity_state state = channel.GetState(/*try_to_connect=*/true);
+    if (state == GRPC_CHANNEL_READY) return true;
+    if (state == GRPC_CHANNEL_TRANSIENT_FAILURE) return false;
+    if (!channel.WaitForStateChange(state, deadline)) return false;
+  }
+}
+
 // Empty if it is not known.
 std::string WhyNoConnection(const Route& route, absl::Duration timeout) {
   grpc::ClientContext context;
-  context.set_deadline(internal::ToGrpcTimespan(std::min(timeout, kAskWhyMax)));
+  context.set_deadline(internal::GrpcDeadlineIn(std::min(timeout, kAskWhyMax)));
   etcdserverpb::StatusResponse unused;
   const grpc::Status why =
       etcdserverpb::Maintenance::NewStub(route.channel)->Status(&context, {}, &unused);
@@ -136,7 +147,7 @@ absl::Status SendOnce(const Common& common, const std::vector<std::string>& endp
     if (!endpoint.ok()) return endpoint.status();
     const Route route = {*endpoint, internal::MakeChannel(*endpoint)};
     const absl::Duration share = common.timeout / static_cast<int64_t>(endpoints.size());
-    if (!route.channel->WaitForConnected(internal::ToGrpcTimespan(share))) {
+    if (!Connects(*route.channel, share)) {
       const std::string cause = WhyNoConnection(route, share);
       tried.push_back(endpoint->name + (cause.empty() ? "" : ": " + cause));
       continue;
@@ -144,7 +155,7 @@ absl::Status SendOnce(const Common& common, const std::vector<std::string>& endp
     bool taken = false;
     absl::Status status = login.With(route, common.timeout, [&](const internal::AuthToken& token) {
       grpc::ClientContext context;
-      context.set_deadline(internal::ToGrpcTimespan(common.timeout));
+      context.set_deadline(internal::GrpcDeadlineIn(common.timeout));
       internal::AddToken(token, context);
       absl::Status said = OutcomeOf(call(route.channel, &context));
       taken = !WantsLogin(said) && !CannotJudge(said);

@@ -60,7 +60,7 @@ absl::Status Login::Call(const Route& route, absl::Duration timeout,
                          const std::function<grpc::Status(grpc::ClientContext*)>& call) {
   return With(route, timeout, [&](const internal::AuthToken& token) {
     grpc::ClientContext context;
-    context.set_deadline(internal::ToGrpcTimespan(timeout));
+    context.set_deadline(internal::GrpcDeadlineIn(timeout));
     internal::AddToken(token, context);
     return FromGrpc(call(&context), route.endpoint);
   });
@@ -93,7 +93,7 @@ absl::StatusOr<internal::AuthToken> Login::Authenticate(const Route& route, absl
   request.mutable_password()->assign(who.secret->Reveal());
   etcdserverpb::AuthenticateResponse response;
   grpc::ClientContext context;
-  context.set_deadline(internal::ToGrpcTimespan(timeout));
+  context.set_deadline(internal::GrpcDeadlineIn(timeout));
   const auto stub = etcdserverpb::Auth::NewStub(route.channel);
   const absl::Status status =
       FromGrpc(stub->Authenticate(&context, request, &response), route.endpoint);
