@@ -11,6 +11,7 @@
 #include "server/apply/apply_check.h"
 #include "server/apply/apply_lease.h"
 #include "server/apply/apply_session.h"
+#include "server/apply/epochs.h"
 #include "server/apply/kv_codec.h"
 #include "server/apply/kv_validate.h"
 #include "server/apply/lease_record.h"
@@ -283,25 +284,26 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const Rights&
       "the command is none that this version knows: run the version that wrote it");
 }
 
-// Changes H1: the door's note, and behind it the name that the signer has at this place of the log.
-// Two encoded messages in a row are one, so nothing is parsed.
-void NoteRevisions(const Command& command, const Rights& rights, int64_t since,
-                   MvccStore::Writer& writer) {
-  if (rights.user() == nullptr) {
-    if (!command.note().empty()) writer.NoteRevisions(since, command.note());
-    return;
-  }
+// Changes H1: the door's note, then the name that the signer has at this place of the log, then the
+// epoch. Several encoded messages in a row are one, so nothing is parsed.
+void NoteRevisions(const Command& command, const Rights& rights, const ApplyContext& context,
+                   int64_t since, MvccStore::Writer& writer) {
   thread_local command::v1::Note name;  // both are kept for their memory
   thread_local std::string note;
-  const std::string& user = rights.user()->name();
-  if (base::IsUtf8(user)) {
-    name.set_user(user);
-  } else {
-    name.set_user(base::Legible(user));  // else the whole note could not be read
-  }
   note.assign(command.note());
-  name.AppendToString(&note);
-  writer.NoteRevisions(since, note);
+  if (rights.user() != nullptr) {
+    const std::string& user = rights.user()->name();
+    if (base::IsUtf8(user)) {
+      name.set_user(user);
+    } else {
+      name.set_user(base::Legible(user));  // else the whole note could not be read
+    }
+    name.AppendToString(&note);
+  }
+  if (context.epoch != nullptr) {
+    note.append(context.epoch->Extend(command, context.index, context.term, since + 1));
+  }
+  if (!note.empty()) writer.NoteRevisions(since, note);
 }
 
 absl::StatusOr<ApplyResult> ApplyNoted(const Command& command, const Rights& rights,
@@ -310,7 +312,9 @@ absl::StatusOr<ApplyResult> ApplyNoted(const Command& command, const Rights& rig
   const int64_t since = writer.revision();
   absl::StatusOr<ApplyResult> result =
       ApplyUnstamped(command, rights, want_answer, context, writer);
-  if (result.ok() && writer.revision() != since) NoteRevisions(command, rights, since, writer);
+  if (result.ok() && writer.revision() != since) {
+    NoteRevisions(command, rights, context, since, writer);
+  }
   return result;
 }
 

@@ -30,6 +30,7 @@
 namespace holdfast::server {
 
 class AuthTables;
+class NewestEpoch;
 
 // Limits of one transaction. Part of the state machine: all members must have the same, so they are
 // constants and no settings.
@@ -58,7 +59,8 @@ struct ApplyContext {
   Term term = {};
   AlarmSet* alarms = nullptr;       // of the writer's state; commands change it
   ApplyEffects* effects = nullptr;  // added to
-  AuthTables* auth = nullptr;  // as `alarms`; null: there are no users, and no command makes one
+  AuthTables* auth = nullptr;    // as `alarms`; null: there are no users, and no command makes one
+  NewestEpoch* epoch = nullptr;  // as `alarms`; null: revisions get no epoch
 };
 
 // Not OK: the disk failed, or the command is none that this program knows (written by a newer one);

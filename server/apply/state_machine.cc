@@ -17,6 +17,7 @@
 #include "server/apply/apply_command.h"
 #include "server/apply/command_keys.h"
 #include "server/apply/db_directory.h"
+#include "server/apply/epochs.h"
 #include "server/apply/level.h"
 #include "server/apply/session_table.h"
 #include "server/rights/auth_records.h"
@@ -52,6 +53,13 @@ struct ClusterRecords {
   std::map<uint64_t, MemberAttributes> members;
   AlarmSet alarms;
   uint64_t logged_time_ms = 0;
+};
+
+// The revisions in [first, last] belong to the epoch `id`.
+struct EpochRun {
+  uint64_t id = 0;
+  int64_t first = 0;
+  int64_t last = 0;
 };
 
 MemberAttributes FromProto(const command::v1::MemberAttributes& proto) {
@@ -146,7 +154,8 @@ absl::StatusOr<AuthTables> AdoptAuth(const KvStateMachine::Options& options,
 class KvStateMachineImpl : public KvStateMachine {
  public:
   KvStateMachineImpl(const Options& options, DbDirectory directory,
-                     std::shared_ptr<OpenStore> store, ClusterRecords records, AuthTables tables)
+                     std::shared_ptr<OpenStore> store, ClusterRecords records, AuthTables tables,
+                     NewestEpoch epoch)
       : options_(options),
         directory_(std::move(directory)),
         applied_(store->store->applied().index.value),
@@ -154,11 +163,13 @@ class KvStateMachineImpl : public KvStateMachine {
         has_segments_(store->store->has_segments()),
         alarms_(records.alarms),
         tables_(std::move(tables)),
+        epoch_(std::move(epoch)),
         store_(std::move(store)),
         records_(std::move(records)),
         installed_(directory_.installed()),
         auth_(std::make_shared<AuthTables>(tables_)) {
     NewWriter(*store_->store);
+    PublishEpoch();
   }
 
   ~KvStateMachineImpl() override { writer_.reset(); }
@@ -207,6 +218,17 @@ class KvStateMachineImpl : public KvStateMachine {
     return records_.incarnation;
   }
 
+  absl::StatusOr<uint64_t> EpochOf(int64_t revision) const override {
+    if (const uint64_t recent = RecentEpochOf(revision); recent != 0) return recent;
+    const std::shared_ptr<MvccStore> open = store();
+    return EpochAt(*open->NewView(), revision);
+  }
+
+  uint64_t RecentEpochOf(int64_t revision) const override {
+    absl::MutexLock lock(&mutex_);
+    return revision >= recent_.first && revision <= recent_.last ? recent_.id : 0;
+  }
+
   AlarmSet alarms() const override {
     absl::MutexLock lock(&mutex_);
     return records_.alarms;
@@ -237,6 +259,7 @@ class KvStateMachineImpl : public KvStateMachine {
   absl::Status ReloadRecords();
   absl::Status PublishAuth(Index since);
   void NoteSegments();
+  void PublishEpoch();
 
   const Options options_;
   DbDirectory directory_;  // apply thread, but for CheckpointPath
@@ -250,6 +273,7 @@ class KvStateMachineImpl : public KvStateMachine {
   std::vector<std::string_view> keys_;  // apply thread; scratch of Prefetch
   AlarmSet alarms_;                     // apply thread; as the writer's state has them
   AuthTables tables_;                   // the same
+  NewestEpoch epoch_;                   // the same
   std::vector<ApplyListener*> listeners_;
   // Apply thread: who gets the events of the batch under way, in the order of listeners_.
   std::vector<ApplyListener*> event_listeners_;
@@ -257,6 +281,7 @@ class KvStateMachineImpl : public KvStateMachine {
   mutable absl::Mutex mutex_;
   std::shared_ptr<OpenStore> store_ ABSL_GUARDED_BY(mutex_);
   ClusterRecords records_ ABSL_GUARDED_BY(mutex_);
+  EpochRun recent_ ABSL_GUARDED_BY(mutex_);
   std::optional<storage::LogMark> installed_ ABSL_GUARDED_BY(mutex_);
   std::shared_ptr<const AuthTables> auth_ ABSL_GUARDED_BY(mutex_);
   // What auth_ took the place of, for views from before its batch; null: there is none.
@@ -290,6 +315,7 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
   if (absl::Status status = writer_->Commit(last, entries.back()->term); !status.ok()) {
     return status;
   }
+  PublishEpoch();
   // The log's commit hint lags by a heartbeat: killed now and restarted alone, it would be open,
   // or without a key. Each `auth enable` brings a new one. And a recovery is told of only once.
   // Store V3: an older program is to refuse the store, not to stumble over the log.
@@ -328,7 +354,8 @@ absl::Status KvStateMachineImpl::ApplyEntry(const storage::Entry& entry,
                                 .term = entry.term,
                                 .alarms = &alarms_,
                                 .effects = effects,
-                                .auth = &tables_};
+                                .auth = &tables_,
+                                .epoch = &epoch_};
   absl::StatusOr<ApplyResult> result = ApplyCommand(command_, own, context, *writer_);
   if (!result.ok()) {
     return storage::Annotate(result.status(),
@@ -386,6 +413,11 @@ void KvStateMachineImpl::NoteSegments() {
       "the store has format 3 from now on: a holdfastd before 0.12.0 can neither start on it nor "
       "be "
       "a member");
+}
+
+void KvStateMachineImpl::PublishEpoch() {
+  absl::MutexLock lock(&mutex_);
+  recent_ = {.id = epoch_.id(), .first = epoch_.since(), .last = writer_->revision()};
 }
 
 // Before the batch is committed: whoever sees its data finds its rights.
@@ -450,12 +482,16 @@ absl::Status KvStateMachineImpl::InstallCheckpoint(const std::string& dir,
   }
   absl::StatusOr<AuthTables> tables = AdoptAuth(options_, *(*opened)->store);
   if (!tables.ok()) return tables.status();
+  absl::StatusOr<NewestEpoch> epoch = NewestEpoch::Of(*(*opened)->store->NewView());
+  if (!epoch.ok()) return epoch.status();
   // Should the next step fail, either of the two may be the named one: both stay.
   (*opened)->replaced = false;
   if (absl::Status status = directory_.Use(*path, mark); !status.ok()) return status;
 
   if ((*opened)->store->has_segments()) NoteSegments();
   NewWriter(*(*opened)->store);
+  epoch_ = *std::move(epoch);
+  PublishEpoch();
   alarms_ = records->alarms;
   logged_time_ms_ = records->logged_time_ms;
   std::swap(tables_, *tables);  // the old ones are freed outside of the lock
@@ -508,8 +544,11 @@ absl::StatusOr<std::unique_ptr<KvStateMachine>> KvStateMachine::Open(const Optio
   }
   absl::StatusOr<AuthTables> tables = AdoptAuth(options, *(*store)->store);
   if (!tables.ok()) return tables.status();
+  absl::StatusOr<NewestEpoch> epoch = NewestEpoch::Of(*(*store)->store->NewView());
+  if (!epoch.ok()) return epoch.status();
   return std::make_unique<KvStateMachineImpl>(options, *std::move(directory), *std::move(store),
-                                              *std::move(records), *std::move(tables));
+                                              *std::move(records), *std::move(tables),
+                                              *std::move(epoch));
 }
 
 }  // namespace holdfast::server

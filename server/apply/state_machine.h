@@ -60,6 +60,10 @@ class KvStateMachine : public raft::StateMachine {
   virtual std::optional<MemberAttributes> member(uint64_t id) const = 0;
   // 0 until the first leader gave the cluster one.
   virtual uint64_t incarnation() const = 0;
+  // As server::EpochAt. It reads from the store only if the revision is not of the newest epoch.
+  virtual absl::StatusOr<uint64_t> EpochOf(int64_t /*revision*/) const { return 0; }
+  // Never reads from the store: 0 also for a revision that is not known to be of the newest epoch.
+  virtual uint64_t RecentEpochOf(int64_t /*revision*/) const { return 0; }
   // In force, as of the last Apply.
   virtual AlarmSet alarms() const = 0;
   virtual uint32_t level() const = 0;  // of users and roles: level.h

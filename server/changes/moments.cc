@@ -81,6 +81,9 @@ absl::StatusOr<std::optional<Note>> NoteAt(const MvccStore::View& view, int64_t 
       !note.ParseFromString((*found)->bytes)) {
     return std::nullopt;
   }
+  note.clear_epoch();
+  note.clear_epoch_term();
+  if (note.ByteSizeLong() == 0) return std::nullopt;
   return note;
 }
 

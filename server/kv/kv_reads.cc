@@ -37,7 +37,7 @@ bool IsPlainGet(const RangeRequest& request) {
          request.sort_order() == RangeRequest::NONE && request.sort_target() == RangeRequest::KEY &&
          !request.keys_only() && !request.count_only() && request.min_mod_revision() == 0 &&
          request.max_mod_revision() == 0 && request.min_create_revision() == 0 &&
-         request.max_create_revision() == 0;
+         request.max_create_revision() == 0 && !request.holdfast_epoch();
 }
 
 namespace {
@@ -157,6 +157,11 @@ absl::Status KvReads::ReadOn(const storage::MvccStore::View& view, const RangeRe
     return ReadErrorForClient(status, options_.max_answer_bytes);
   }
   FillRangeResponse(std::move(result), response);
+  if (!request.holdfast_epoch()) return absl::OkStatus();
+  const absl::StatusOr<uint64_t> epoch =
+      machine_->EpochOf(request.revision() > 0 ? request.revision() : view.applied().revision);
+  if (!epoch.ok()) return epoch.status();
+  response->set_holdfast_epoch(*epoch);
   return absl::OkStatus();
 }
 

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/frames.h"
 #include "holdfast/backup.pb.h"
+#include "server/apply/epochs.h"
 #include "server/apply/lease_record.h"
 #include "server/rights/auth_backup.h"
 
@@ -104,12 +105,15 @@ absl::Status SnapshotExportImpl::MakeFrame() {
 }
 
 absl::Status SnapshotExportImpl::AddHeader() {
+  const absl::StatusOr<uint64_t> epoch = EpochAt(*view_, view_->applied().revision);
+  if (!epoch.ok()) return epoch.status();
   Frame frame;
   backup::v1::Header& header = *frame.mutable_header();
   header.set_format(base::kBackupFormat);
   header.set_cluster_id(origin_.cluster_id);
   header.set_incarnation(origin_.incarnation);
   header.set_revision(view_->applied().revision);
+  header.set_epoch(*epoch);
   header.set_compact_revision(view_->applied().compact_revision);
   header.set_version(origin_.version);
   header.set_wall_time_unix_ms(origin_.wall_time_unix_ms);

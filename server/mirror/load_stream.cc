@@ -75,9 +75,7 @@ LoadStream::LoadStream(CallContext* context, const v1::LoadRequest* request, Loa
 void LoadStream::Begin() {
   if (absl::Status status = Check(); !status.ok()) return Fail(status);
   if (const auto named = context_->Metadata(kLoadClassKey)) class_ = ParseLoadClass(*named);
-  if (AnswerAtOnce()) return;
-  const bool same = request_->incarnation() == host_->machine->incarnation();
-  AskForSummary(same ? static_cast<int64_t>(request_->revision()) : 0);
+  JudgeCopy(/*caught_up=*/false);
 }
 
 absl::Status LoadStream::Check() const {
@@ -110,45 +108,106 @@ bool LoadStream::MayReach(uint64_t revision, const storage::AppliedState& state)
   return revision - static_cast<uint64_t>(state.revision) <= last - state.index.value;
 }
 
-bool LoadStream::AnswerAtOnce() {
-  const uint64_t incarnation = host_->machine->incarnation();
-  if (request_->revision() == 0 || request_->incarnation() != incarnation) return false;
+void LoadStream::JudgeCopy(bool caught_up) {
+  if (request_->revision() == 0 || request_->incarnation() != host_->machine->incarnation()) {
+    return AskForSummary(0);
+  }
   const storage::AppliedState state = host_->machine->applied_state();
-  if (request_->revision() > static_cast<uint64_t>(state.revision) &&
-      !MayReach(request_->revision(), state)) {
-    Fail(absl::FailedPreconditionError(
-        fmt::format("holdfast: this member is at revision {}, below the {} of the caller's copy: "
-                    "ask another member",
-                    state.revision, request_->revision())));
-    return true;
+  if (request_->revision() > static_cast<uint64_t>(state.revision)) {
+    return JudgeNewerCopy(caught_up);
   }
   const auto revision = static_cast<int64_t>(request_->revision());
   // What a watch from the next revision on needs (server/watch/watch_hub.h).
-  if (revision + 1 < state.compact_revision) return false;
   const auto& resume_from = host_->options.resume_from;
-  if (resume_from != nullptr && revision + 1 < resume_from()) return false;
+  if (revision + 1 < state.compact_revision ||
+      (resume_from != nullptr && revision + 1 < resume_from())) {
+    return AskForSummary(revision);
+  }
+  const absl::StatusOr<uint64_t> epoch = host_->machine->EpochOf(revision);
+  if (!epoch.ok()) return Fail(epoch.status());
+  if (*epoch != 0 && *epoch == request_->epoch()) return Resume(*epoch);
+  if (!request_->digest().empty()) return CompareDigest(*epoch);
+  if (!request_->has_epoch()) return Resume(*epoch);  // It offers nothing to check.
+  forked_ = true;
+  AskForSummary(revision);
+}
+
+// A copy holds only what was committed. If it is still ahead once this member has caught up, then
+// the store has lost those revisions.
+void LoadStream::JudgeNewerCopy(bool caught_up) {
+  if (caught_up && request_->has_epoch()) {
+    forked_ = true;
+    return AskForSummary(0);
+  }
+  if (caught_up) return ResumeUncheckedOrFail();
+  host_->admission->CatchUp([this](const absl::Status& status) {
+    status.ok() ? JudgeCopy(/*caught_up=*/true) : ResumeUncheckedOrFail();
+  });
+}
+
+void LoadStream::ResumeUncheckedOrFail() {
+  const storage::AppliedState state = host_->machine->applied_state();
+  if (request_->revision() <= static_cast<uint64_t>(state.revision)) {
+    return JudgeCopy(/*caught_up=*/false);
+  }
+  if (!MayReach(request_->revision(), state)) {
+    return Fail(absl::FailedPreconditionError(
+        fmt::format("holdfast: this member is at revision {}, below the {} of the caller's copy: "
+                    "ask another member",
+                    state.revision, request_->revision())));
+  }
+  unchecked_ = true;
+  Resume(/*epoch=*/0);
+}
+
+void LoadStream::CompareDigest(uint64_t epoch) {
+  if (!BeginWaiting()) return;
+  const absl::Status posted = host_->pool(class_)->Post([this, epoch] {
+    const auto revision = static_cast<int64_t>(request_->revision());
+    const absl::StatusOr<bool> same =
+        context_->IsCancelled()
+            ? absl::CancelledError()
+            : host_->summaries.Confirms(request_->prefix(), revision, request_->digest());
+    EndWaiting();
+    if (!same.ok() && !absl::IsOutOfRange(same.status())) return Fail(same.status());
+    if (same.value_or(false)) return Resume(epoch);
+    forked_ = same.ok();
+    AskForSummary(revision);
+  });
+  if (posted.ok()) return;
+  EndWaiting();
+  Fail(posted);
+}
+
+void LoadStream::Resume(uint64_t epoch) {
   const std::optional<absl::Duration> refused = host_->WithAdmission(
       [](LoadAdmission& admission) { return admission.AdmitResume(LoadHost::Now()); });
-  if (refused.has_value()) {
-    Refuse(*refused, "too many copies are resumed at once");
-    return true;
-  }
+  if (refused.has_value()) return Refuse(*refused, "too many copies are resumed at once");
   host_->counters.resumed.Add();
-  FillHead(v1::LoadHead::RESUME, revision, incarnation);
+  FillHead(v1::LoadHead::RESUME, static_cast<int64_t>(request_->revision()),
+           request_->incarnation(), epoch);
   AnswerHead();
-  return true;
+}
+
+bool LoadStream::BeginWaiting() {
+  const std::optional<absl::Duration> refused = host_->WithAdmission(
+      [this](LoadAdmission& admission) { return admission.AdmitWaiting(class_, LoadHost::Now()); });
+  if (refused.has_value()) Refuse(*refused, "too many wait for their copies already");
+  return !refused.has_value();
+}
+
+void LoadStream::EndWaiting() {
+  host_->WithAdmission([this](LoadAdmission& admission) {
+    admission.LeaveWaiting(class_);
+    return 0;
+  });
 }
 
 void LoadStream::AskForSummary(int64_t min_revision) {
-  const std::optional<absl::Duration> refused = host_->WithAdmission(
-      [this](LoadAdmission& admission) { return admission.AdmitWaiting(class_, LoadHost::Now()); });
-  if (refused.has_value()) return Refuse(*refused, "too many wait for their copies already");
+  if (!BeginWaiting()) return;
   host_->summaries.Get(request_->prefix(), min_revision, host_->pool(class_),
                        [this](const absl::StatusOr<PrefixSummary>& summary) {
-                         host_->WithAdmission([this](LoadAdmission& admission) {
-                           admission.LeaveWaiting(class_);
-                           return 0;
-                         });
+                         EndWaiting();
                          OnSummary(summary);
                        });
 }
@@ -161,10 +220,13 @@ void LoadStream::OnSummary(const absl::StatusOr<PrefixSummary>& summary) {
   const Rights rights = host_->admission->RightsOf(context_->caller(), *host_->machine);
   if (absl::Status may = rights.ToReadPrefix(request_->prefix()); !may.ok()) return Fail(may);
   summary_ = *summary;
+  const absl::StatusOr<uint64_t> epoch = host_->machine->EpochOf(summary_.revision);
+  if (!epoch.ok()) return Fail(epoch.status());
+  epoch_ = *epoch;
   AddAge();
   if (!request_->digest().empty() && request_->digest() == summary_.digest.ToBytes()) {
     host_->counters.unchanged.Add();
-    FillHead(v1::LoadHead::UNCHANGED, summary_.revision, summary_.incarnation);
+    FillHead(v1::LoadHead::UNCHANGED, summary_.revision, summary_.incarnation, epoch_);
     return AnswerHead();
   }
   BeginSnapshot();
@@ -187,7 +249,7 @@ void LoadStream::BeginSnapshot() {
   host_->counters.snapshots.Add();
   sends_records_ = true;
   host_->Add(this);
-  FillHead(v1::LoadHead::SNAPSHOT, summary_.revision, summary_.incarnation);
+  FillHead(v1::LoadHead::SNAPSHOT, summary_.revision, summary_.incarnation, epoch_);
   response_.mutable_head()->set_records(summary_.records);
   response_.mutable_head()->set_bytes(summary_.bytes);
   if (summary_.records == 0) return AnswerHead();
@@ -294,11 +356,15 @@ void LoadStream::OnDone() {
   delete this;
 }
 
-void LoadStream::FillHead(v1::LoadHead::Kind kind, int64_t revision, uint64_t incarnation) {
+void LoadStream::FillHead(v1::LoadHead::Kind kind, int64_t revision, uint64_t incarnation,
+                          uint64_t epoch) {
   v1::LoadHead* head = response_.mutable_head();
   head->set_kind(kind);
   head->set_revision(static_cast<uint64_t>(revision));
   head->set_incarnation(incarnation);
+  head->set_epoch(epoch);
+  head->set_forked(forked_);
+  head->set_unchecked(unchecked_);
   head->set_cluster_id(host_->ids.cluster_id);
 }
 

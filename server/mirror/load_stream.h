@@ -91,8 +91,16 @@ class LoadStream : public grpc::ServerWriteReactor<v1::LoadResponse> {
   absl::Status Check() const;
   // Whether this member's own log may lead up to `revision`, which is beyond `state`.
   bool MayReach(uint64_t revision, const storage::AppliedState& state) const;
-  // True: the call has its answer.
-  bool AnswerAtOnce();
+  // Decides what the caller's copy is good for. `caught_up`: this member has applied everything
+  // that was committed when the call came.
+  void JudgeCopy(bool caught_up);
+  void JudgeNewerCopy(bool caught_up);
+  void ResumeUncheckedOrFail();
+  void CompareDigest(uint64_t epoch);
+  void Resume(uint64_t epoch);
+  // False: too many are waiting, and the call has its answer.
+  bool BeginWaiting();
+  void EndWaiting();
   void AskForSummary(int64_t min_revision);
   void OnSummary(const absl::StatusOr<PrefixSummary>& summary);
   void AddAge();
@@ -102,7 +110,7 @@ class LoadStream : public grpc::ServerWriteReactor<v1::LoadResponse> {
   absl::Status FillPart();
   void Pace(absl::Duration wait);
   void Write();
-  void FillHead(v1::LoadHead::Kind kind, int64_t revision, uint64_t incarnation);
+  void FillHead(v1::LoadHead::Kind kind, int64_t revision, uint64_t incarnation, uint64_t epoch);
   void AnswerHead();
   void Fail(const absl::Status& status);
   void Refuse(absl::Duration retry_after, const char* why);
@@ -112,6 +120,9 @@ class LoadStream : public grpc::ServerWriteReactor<v1::LoadResponse> {
   LoadHost* const host_;
   LoadClass class_ = LoadClass::kConfig;
   PrefixSummary summary_;
+  bool forked_ = false;         // as LoadHead.forked
+  bool unchecked_ = false;      // as LoadHead.unchecked
+  uint64_t epoch_ = 0;          // of summary_
   bool sends_records_ = false;  // holds a place
   bool last_ = false;           // what is being written ends the call
   std::string next_key_;        // where the next part begins

@@ -1,5 +1,6 @@
 #include "server/mirror/prefix_summaries.h"
 
+#include <algorithm>
 #include <iterator>
 #include <optional>
 #include <string_view>
@@ -130,7 +131,28 @@ absl::StatusOr<PrefixSummary> PrefixSummaries::Read(const std::string& prefix) c
       "keep more history (--auto-compaction-retention)");
 }
 
-absl::StatusOr<PrefixSummary> PrefixSummaries::ReadOnce(const std::string& prefix) const {
+absl::StatusOr<bool> PrefixSummaries::Confirms(const std::string& prefix, int64_t revision,
+                                               const std::string& digest) {
+  const std::string key = digest + prefix;
+  {
+    std::lock_guard lock(mutex_);
+    const auto known = confirmed_.find(key);
+    if (known != confirmed_.end() && known->second >= revision) return true;
+    ++scans_;
+  }
+  const absl::StatusOr<PrefixSummary> then = ReadOnce(prefix, revision);
+  if (!then.ok() && options_.on_damage) options_.on_damage(then.status());
+  if (!then.ok()) return then.status();
+  if (then->digest.ToBytes() != digest) return false;
+  std::lock_guard lock(mutex_);
+  if (confirmed_.size() >= options_.entries) confirmed_.clear();
+  int64_t& newest = confirmed_[key];
+  newest = std::max(newest, revision);
+  return true;
+}
+
+absl::StatusOr<PrefixSummary> PrefixSummaries::ReadOnce(const std::string& prefix,
+                                                        int64_t revision) const {
   PrefixSummary summary;
   std::string from = prefix;
   for (bool more = true; more;) {
@@ -143,7 +165,7 @@ absl::StatusOr<PrefixSummary> PrefixSummaries::ReadOnce(const std::string& prefi
     const absl::StatusOr<uint64_t> incarnation = IncarnationOf(*view);
     if (!incarnation.ok()) return incarnation.status();
     if (summary.revision == 0) {
-      summary.revision = view->applied().revision;
+      summary.revision = revision != 0 ? revision : view->applied().revision;
       summary.index = view->applied().index;
       summary.incarnation = *incarnation;
     }

@@ -64,6 +64,12 @@ class PrefixSummaries {
   // Errors: the pool's; Aborted: compactions overtook the scan again and again; the store's.
   void Get(const std::string& prefix, int64_t min_revision, ScanPool* pool, Done done);
 
+  // Whether a watch from `revision` on keeps a copy with this digest right: the prefix had these
+  // records at that revision, or is known to have had them at a later one. Blocks for a scan,
+  // unless an earlier call has the answer. OutOfRange: the revision cannot be read any more.
+  absl::StatusOr<bool> Confirms(const std::string& prefix, int64_t revision,
+                                const std::string& digest);
+
   uint64_t scans() const;  // begun, ever
 
  private:
@@ -87,15 +93,17 @@ class PrefixSummaries {
   void Scan(const std::string& prefix);
   void Conclude(const std::string& prefix, const absl::StatusOr<PrefixSummary>& summary);
   absl::StatusOr<PrefixSummary> Read(const std::string& prefix) const;
-  // OutOfRange: the revision can not be read any more.
-  absl::StatusOr<PrefixSummary> ReadOnce(const std::string& prefix) const;
+  // `revision` 0: the newest. OutOfRange: the revision can not be read any more.
+  absl::StatusOr<PrefixSummary> ReadOnce(const std::string& prefix, int64_t revision = 0) const;
 
   KvStateMachine* const machine_;
   const Options options_;
   mutable std::mutex mutex_;
   Entries entries_;                                            // under mutex_
   std::unordered_map<std::string, Entries::iterator> lookup_;  // under mutex_
-  uint64_t scans_ = 0;                                         // under mutex_
+  // Under mutex_. For a digest followed by its prefix, the newest revision at which it was found.
+  std::unordered_map<std::string, int64_t> confirmed_;
+  uint64_t scans_ = 0;  // under mutex_
 };
 
 // The incarnation that a view holds; 0: none yet.

@@ -278,6 +278,10 @@ bool WatchHubImpl::TryProgress(StreamState& stream) {
 // Freshness W1: behind every matching event up to its delivered revision, because it goes into the
 // same queue under the lock under which those did.
 void WatchHubImpl::Mark(StreamState& stream, const etcdserverpb::WatchMark& mark) {
+  const int64_t since = mark.since_revision();
+  const bool behind = since > 0 && machine_->applied_state().revision < since;
+  // This may read from the store, so it is done before the lock is taken.
+  const uint64_t since_epoch = since > 0 && !behind ? machine_->EpochOf(since).value_or(0) : 0;
   Sinks sinks;
   {
     absl::MutexLock lock(&mutex_);
@@ -289,6 +293,9 @@ void WatchHubImpl::Mark(StreamState& stream, const etcdserverpb::WatchMark& mark
     bookmark->set_nonce(mark.nonce());
     bookmark->set_delivered_revision(delivered);
     bookmark->set_incarnation(machine_->incarnation());
+    bookmark->set_epoch(machine_->RecentEpochOf(delivered));
+    bookmark->set_behind(behind);
+    bookmark->set_since_epoch(since_epoch);
     // Freshness F3: a claim of an index that is delivered. Evaluated now; what comes after, the
     // client counts itself.
     std::optional<raft::Claim> claim;
