@@ -68,6 +68,7 @@ void CatchUp::AwaitCurrent(absl::Duration patience, Done done) {
 void CatchUp::Ask(Turn& turn) {
   if (std::exchange(asking_, true)) return;
   asked_at_ = turn.now;
+  copy_when_asked_ = copy_;
   asked_ = std::exchange(unasked_, {});
   turn.ask = true;
   // Where a mark will be needed it goes with the question, and not a round trip later.
@@ -81,6 +82,10 @@ void CatchUp::OnAnswer(std::optional<Position> store) {
     SawQuorum(turn.now);
     if (overdue_.has_value() && overdue_->origin != store->origin) overdue_.reset();
     store_is_busy_ = store->revision > std::exchange(last_answer_, store->revision);
+    if (Contradicts(*store)) {
+      turn.hurry = 0;
+      turn.TellAll(asked_, Verdict::kBehind, [](const Waiter&) { return true; });
+    }
     for (Waiter& waiter : std::exchange(asked_, {})) {
       waiter.target = *store;
       waiter.overdue_at = turn.now + ports_.follow_time_max;
@@ -94,6 +99,14 @@ void CatchUp::OnAnswer(std::optional<Position> store) {
                  [](const Waiter& waiter) { return waiter.give_up != absl::InfiniteDuration(); });
   }
   if (!unasked_.empty()) Ask(turn);
+}
+
+// The copy holds only what was committed, so a linearizable answer is never behind it.
+bool CatchUp::Contradicts(const Position& store) const {
+  const Position& copy = copy_when_asked_;
+  if (copy.origin != store.origin || copy.revision < store.revision) return false;
+  if (copy.revision > store.revision) return true;
+  return copy.epoch != 0 && store.epoch != 0 && copy.epoch != store.epoch;
 }
 
 void CatchUp::AwaitWrite(int64_t revision, Done done) {

@@ -68,6 +68,8 @@ class CatchUp {
   class Turn;
 
   void Ask(Turn& turn);
+  // Whether the store's answer shows that it has been rolled back behind the copy.
+  bool Contradicts(const Position& store) const;
   void Follow(Turn& turn, Waiter waiter);
   void SawQuorum(absl::Duration at);
   void Sweep();
@@ -75,6 +77,7 @@ class CatchUp {
   const Ports ports_;
   std::mutex mutex_;
   Position copy_;
+  Position copy_when_asked_;
   bool held_ = false;
   // The copy was waited for in vain: nobody waits again until it is there.
   std::optional<Position> overdue_;

@@ -92,27 +92,37 @@ void Copy::AskStore() {
     etcdserverpb::RangeRequest request;
     request.set_key(prefix());
     request.set_count_only(true);
+    request.set_holdfast_epoch(true);
     return request.SerializeAsString();
   };
-  spec.decode = [](internal::RpcReply& reply, internal::AnswerHeader* header) {
+  const auto epoch = std::make_shared<uint64_t>(0);
+  spec.decode = [epoch](internal::RpcReply& reply, internal::AnswerHeader* header) {
     etcdserverpb::RangeResponse response;
     if (!TakeAnswer(reply, &response)) return false;
     *header = {response.header().cluster_id(), response.header().revision()};
+    *epoch = response.holdfast_epoch();
     return header->revision > 0;
   };
-  engine_.dispatcher().Start(std::move(spec), [this](const internal::Call::Verdict& answer) {
+  engine_.dispatcher().Start(std::move(spec), [this, epoch](const internal::Call::Verdict& answer) {
     if (!answer.ok()) {
       LOG_DEBUG("{}", base::Message(answer.status()));
       return catch_up_.OnAnswer(std::nullopt);
     }
-    catch_up_.OnAnswer(Position{{answer->cluster_id, answer->incarnation},
-                                static_cast<int64_t>(answer->revision)});
+    catch_up_.OnAnswer(Position{
+        {answer->cluster_id, answer->incarnation}, static_cast<int64_t>(answer->revision), *epoch});
   });
 }
 
 void Copy::OnLoaded(const v1::LoadHead& head) {
-  hub_.OnLoaded(topic_,
-                {{head.cluster_id(), head.incarnation()}, static_cast<int64_t>(head.revision())});
+  if (head.forked()) {
+    LOG_WARN("{}: the store's history does not continue this copy, which is loaded anew",
+             base::Legible(prefix()));
+    ++forks_;
+    const std::lock_guard lock(mutex_);
+    kept_.clear();
+  }
+  hub_.OnLoaded(topic_, {{head.cluster_id(), head.incarnation(), forks_},
+                         static_cast<int64_t>(head.revision())});
 }
 
 void Copy::OnEvents(const etcdserverpb::WatchResponse& response) {
@@ -130,8 +140,10 @@ void Copy::OnPublished(const MirrorSnapshot& records, const internal::VersionInf
       internal::FreshnessAccess::Make(info.claim, dispatcher.clock(), dispatcher.max_clock_slow());
   // Freshness W6: with an operator's values in it, the whole has no age.
   hub_.OnPublished(topic_, records, info, info.layer == nullptr ? fresh : Freshness());
+  Position in_store = now;
+  in_store.origin.forks = 0;  // The store's answers do not count them.
   catch_up_.OnPublished(
-      now, info.superseded,
+      in_store, info.superseded,
       fresh.proof() == Proof::kProven ? fresh.MaxAge() : absl::InfiniteDuration());
 }
 

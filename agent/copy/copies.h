@@ -68,6 +68,7 @@ class Copy final : public internal::MirrorTap {
   WatchHub::Topic* const topic_;
   internal::MirrorImpl* mirror_ = nullptr;
   CatchUp catch_up_;
+  uint64_t forks_ = 0;  // as in Origin; only the mirror's thread uses it
 
   mutable std::mutex mutex_;
   Position position_;

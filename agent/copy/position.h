@@ -9,6 +9,7 @@ namespace holdfast::agent {
 struct Origin {
   uint64_t cluster_id = 0;
   uint64_t incarnation = 0;
+  uint64_t forks = 0;  // How often the copy had found the store rolled back.
 
   bool operator==(const Origin&) const = default;
 };
@@ -16,6 +17,7 @@ struct Origin {
 struct Position {
   Origin origin;
   int64_t revision = 0;
+  uint64_t epoch = 0;  // Of `revision` (docs/rollback.md); 0: unknown.
 
   bool Reaches(const Position& other) const {
     return origin == other.origin && revision >= other.revision;

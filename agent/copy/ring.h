@@ -24,8 +24,9 @@ inline constexpr size_t kRingBytes = size_t{16} << 20;
 inline int64_t RevisionOf(const mvccpb::Event& event) { return event.kv().mod_revision(); }
 
 inline Position PositionOf(const internal::VersionInfo& info) {
-  return {{info.cluster_id, info.incarnation},
-          info.usable ? static_cast<int64_t>(info.revision) : 0};
+  return {{info.cluster_id, info.incarnation, info.forks},
+          info.usable ? static_cast<int64_t>(info.revision) : 0,
+          info.epoch};
 }
 
 class Ring {

@@ -33,7 +33,7 @@ absl::Status MirrorImpl::AskGuards(const Excused& excused) const {
   }
   // The operator's file alone has changed: those are his own changes.
   if (head_.layer != accepted_.layer && head_.revision == accepted_.revision &&
-      head_.incarnation == accepted_.incarnation)
+      head_.SameHistory(accepted_))
     return absl::OkStatus();
   return adopters_guard_(accepted_.records, head_.records, excused);
 }

@@ -54,7 +54,7 @@ void MirrorImpl::AttachDisk(DiskKeeper* keeper, size_t slot) {
 
 MirrorImpl::Position MirrorImpl::position() {
   Build();  // the digest is of all that was applied
-  Position position{head_.revision, head_.incarnation, head_.cluster_id, ""};
+  Position position{head_.revision, head_.incarnation, head_.cluster_id, "", head_.epoch};
   if (head_.revision > 0 && head_.layer == nullptr) {
     position.digest = VersionStore::RecordsDigest(head_.records).ToBytes();
   }
@@ -78,9 +78,9 @@ void MirrorImpl::TakeSnapshot(const v1::LoadHead& head, std::vector<v1::LoadResp
 }
 
 bool MirrorImpl::TakeOrigin(const v1::LoadHead& head) {
-  const bool another =
-      head.incarnation() != head_.incarnation || head.cluster_id() != head_.cluster_id;
-  // A claim of another incarnation's data says nothing of this one's.
+  const bool another = head.incarnation() != head_.incarnation ||
+                       head.cluster_id() != head_.cluster_id || head.forked();
+  // A claim of another history's data says nothing of this one's.
   if (another) {
     head_claim_.reset();
     guards_waived_to_ = 0;  // it was of other revisions
@@ -90,8 +90,16 @@ bool MirrorImpl::TakeOrigin(const v1::LoadHead& head) {
   head_.revision = head.revision();
   head_.incarnation = head.incarnation();
   head_.cluster_id = head.cluster_id();
+  head_.epoch = head.epoch();
+  if (head.forked()) ++forks_;
+  head_.forks = forks_;
   if (options_.tap != nullptr) options_.tap->OnLoaded(head);
   return another;
+}
+
+void MirrorImpl::NoteResumed(const v1::LoadHead& head) {
+  ++resumes_;
+  if (!head.unchecked()) head_.epoch = head.epoch();
 }
 
 void MirrorImpl::TakeTooLarge(uint64_t revision, size_t bytes) {
@@ -138,8 +146,9 @@ void MirrorImpl::Flush() {
   Consider();
 }
 
-void MirrorImpl::TakeClaim(uint64_t revision, Claim claim) {
+void MirrorImpl::TakeClaim(uint64_t revision, uint64_t epoch, Claim claim) {
   Flush();
+  if (revision >= head_.revision) head_.epoch = epoch;
   head_.revision = std::max(head_.revision, revision);
   claim.revision = revision;
   head_claim_ = claim;
@@ -299,6 +308,8 @@ void MirrorImpl::Publish() {
   store_.Publish(accepted_.records, {.revision = accepted_.revision,
                                      .incarnation = accepted_.incarnation,
                                      .cluster_id = accepted_.cluster_id,
+                                     .epoch = accepted_.epoch,
+                                     .forks = accepted_.forks,
                                      .claim = claim_,
                                      .superseded = refused_revision_ != 0,
                                      .usable = usable_,

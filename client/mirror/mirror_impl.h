@@ -126,6 +126,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
     uint64_t incarnation = 0;
     uint64_t cluster_id = 0;
     std::string digest;  // empty: no statement
+    uint64_t epoch = 0;  // as in Version
   };
   Position position();
   // The engine begins with this mirror.
@@ -141,12 +142,12 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   // The data is unchanged up to this revision.
   void TakeUnchanged(const v1::LoadHead& head);
   void TakeTooLarge(uint64_t revision, size_t bytes);
-  void NoteResumed() { ++resumes_; }
+  void NoteResumed(const v1::LoadHead& head);
   // Events of whole revisions; Flush makes a head of all that came since the last one.
   void Apply(const etcdserverpb::WatchResponse& response);
   void Flush();
-  // Freshness W2: everything up to `revision` has been applied; `claim` is of that.
-  void TakeClaim(uint64_t revision, Claim claim);
+  // Freshness W2: everything up to `revision` has been applied; `claim` and `epoch` are of that.
+  void TakeClaim(uint64_t revision, uint64_t epoch, Claim claim);
   void SetLink(Link link, const absl::Status& why);
   Link link() const { return link_.load(std::memory_order_relaxed); }
   // OK: no longer. The next SetLink tells the observer.
@@ -254,6 +255,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
 
   // --- the engine's own ---
   Version head_;                      // its build counts heads
+  uint64_t forks_ = 0;                // as in Version; it survives Forget
   bool head_changed_ = false;         // since the last build
   uint64_t judged_build_ = 0;         // the last head that was judged, or is being judged
   std::optional<Version> candidate_;  // being judged

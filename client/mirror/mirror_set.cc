@@ -334,6 +334,7 @@ void MirrorSet::LoadNext() {
     request.set_revision(position.revision);
     request.set_incarnation(position.incarnation);
     request.set_digest(position.digest);
+    request.set_epoch(position.epoch);
     feed.phase = Feed::Phase::kLoading;
     feed.head.reset();
     feed.last = false;
@@ -411,7 +412,7 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
   const MirrorImpl::Position position = feed.mirror->position();
   switch (head.kind()) {
     case v1::LoadHead::RESUME:
-      feed.mirror->NoteResumed();
+      feed.mirror->NoteResumed(head);
       break;
     case v1::LoadHead::UNCHANGED:
       feed.mirror->TakeUnchanged(head);
@@ -425,7 +426,7 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
       }
       const bool same =
           head.incarnation() == position.incarnation && head.cluster_id() == position.cluster_id;
-      if (same && head.revision() < position.revision) {
+      if (same && !head.forked() && head.revision() < position.revision) {
         return Break(absl::FailedPreconditionError(
             base::ToAbsl(fmt::format("the member is at revision {}, behind this copy's {}",
                                      head.revision(), position.revision))));
@@ -436,9 +437,10 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
   if (age.has_value() && head.kind() != v1::LoadHead::RESUME) {
     // Freshness W3: the copy's own. What comes next may be refused, with its claims (W4).
     feed.mirror->TakeClaim(
-        head.revision(),
+        head.revision(), head.epoch(),
         {.at = feed.asked, .extra = *age, .proof = Proof::kProven, .source = Source::kMirror});
   }
+  feed.unchecked = head.unchecked();
   StartWatch(feed);
 }
 
@@ -457,8 +459,8 @@ void MirrorSet::StartWatch(Feed& feed) {
   }
   feed.phase = Feed::Phase::kWatching;
   feed.live = false;
-  feed.heard = scheduler_->Now();
-  feed.told_through = feed.mirror->position().revision;
+  feed.heard = feed.watching_since = scheduler_->Now();
+  feed.told_through = feed.unconfirmed = feed.mirror->position().revision;
   WatchRequest request;
   etcdserverpb::WatchCreateRequest* create = request.mutable_create_request();
   create->set_key(feed.mirror->prefix());
@@ -480,6 +482,7 @@ void MirrorSet::SendMark(Feed& feed) {
   const uint64_t nonce = rng_.Next();
   request.mutable_holdfast_mark()->set_watch_id(static_cast<int64_t>(IndexOf(feed)) + 1);
   request.mutable_holdfast_mark()->set_nonce(nonce);
+  request.mutable_holdfast_mark()->set_since_revision(static_cast<int64_t>(feed.unconfirmed));
   feed.marks[nonce] = options_.clock->Sample();  // Freshness 5: before it is sent
   uplink_->Watch(request);
 }
@@ -545,7 +548,7 @@ void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
   const absl::Status sound = CheckEvents(response, feed.mirror->prefix(), &feed.told_through);
   if (!sound.ok()) return Break(sound);
   pass_untried_ = false;
-  if (response.events_size() > 0 && !feed.live && !etcd_) {
+  if (response.events_size() > 0 && feed.unconfirmed != 0 && !etcd_) {
     feed.unproven_bytes += response.ByteSizeLong();
     if (feed.unproven_bytes > kUnprovenBytesMax) {
       return Break(absl::UnavailableError("the member sends events and no bookmark"));
@@ -580,19 +583,37 @@ void MirrorSet::FlushSoon() {
   });
 }
 
+absl::Status MirrorSet::CheckHistory(const Feed& feed,
+                                     const etcdserverpb::WatchBookmark& bookmark) const {
+  const MirrorImpl::Position position = feed.mirror->position();
+  if (bookmark.incarnation() != 0 && bookmark.incarnation() != position.incarnation) {
+    return absl::FailedPreconditionError(
+        "the member has another incarnation of the store than the one that was loaded");
+  }
+  if (feed.unconfirmed == 0) return absl::OkStatus();
+  if (bookmark.behind()) {
+    // A member that has been up to date since the watch began would have reached the copy.
+    const absl::Duration age = absl::Microseconds(static_cast<int64_t>(bookmark.age_us()));
+    const absl::Duration waited = scheduler_->Now() - feed.watching_since;
+    if (!bookmark.has_age_us() || waited <= age + options_.timing.jeopardy_after) {
+      return absl::OkStatus();
+    }
+    return absl::FailedPreconditionError("the store stays behind this copy's revision");
+  }
+  const bool comparable = bookmark.since_epoch() != 0 && position.epoch != 0;
+  if (comparable ? bookmark.since_epoch() == position.epoch : !feed.unchecked) {
+    return absl::OkStatus();
+  }
+  return absl::FailedPreconditionError("this copy has to be checked against the store's history");
+}
+
 void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookmark) {
   const auto mark = feed.marks.find(bookmark.nonce());
   if (mark == feed.marks.end()) return;
   const base::ClockSample sent = mark->second;
   feed.marks.erase(mark);
-  const MirrorImpl::Position position = feed.mirror->position();
-  if (bookmark.incarnation() != 0 && bookmark.incarnation() != position.incarnation) {
-    return Break(absl::FailedPreconditionError(
-        "the member has another incarnation of the store than the one that was loaded"));
-  }
-  ApplyUnproven(feed);
+  if (absl::Status same = CheckHistory(feed, bookmark); !same.ok()) return Break(same);
   const absl::Duration now = scheduler_->Now();
-  feed.flush = false;
   Claim claim;
   claim.at = sent;
   if (bookmark.has_age_us()) {
@@ -600,8 +621,14 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
     claim.proof = Proof::kProven;
   }
   claim.source = Source::kMirror;
-  feed.mirror->TakeClaim(static_cast<uint64_t>(std::max<int64_t>(bookmark.delivered_revision(), 0)),
-                         claim);
+  // A member that is behind the copy cannot say yet whether the copy is from its history.
+  if (!bookmark.behind()) {
+    feed.unconfirmed = 0;
+    ApplyUnproven(feed);
+    feed.flush = false;
+    const int64_t delivered = std::max<int64_t>(bookmark.delivered_revision(), 0);
+    feed.mirror->TakeClaim(static_cast<uint64_t>(delivered), bookmark.epoch(), claim);
+  }
   feed.heard = now;
   feed.live = true;
   feed.told_through = std::max(feed.told_through, feed.mirror->position().revision);

@@ -129,8 +129,12 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     bool last = false;
     size_t bytes = 0;
     bool flush = false;  // has events that no head shows yet
-    // Events before the first bookmark, which tells whose they are: between the load and the watch
-    // the member may have become another incarnation of the store.
+    // The revision behind which the watch began, until a bookmark has shown that the member has the
+    // same history there; then 0. Between the load and the watch the store may have been replaced.
+    uint64_t unconfirmed = 0;
+    bool unchecked = false;  // as LoadHead.unchecked
+    absl::Duration watching_since;
+    // Events that came while the watch was unconfirmed.
     std::vector<etcdserverpb::WatchResponse> unproven;
     size_t unproven_bytes = 0;
     // Marks on their way.
@@ -165,6 +169,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void MarkIfWanted(Feed& feed);
   void MarkAgainIfWanted(Feed& feed);
   void ApplyUnproven(Feed& feed);
+  // Not OK: the member's history is not the one that was loaded, so the copy is loaded again.
+  absl::Status CheckHistory(const Feed& feed, const etcdserverpb::WatchBookmark& bookmark) const;
   void OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookmark);
   void ConsiderLeaving(Feed& feed, absl::Duration now, bool old);
   void FlushSoon();

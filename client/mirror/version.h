@@ -17,12 +17,15 @@ struct Version {
   uint64_t revision = 0;  // 0: nothing of the store
   uint64_t incarnation = 0;
   uint64_t cluster_id = 0;
-  bool from_disk = false;                                 // nothing of this run is in it
+  uint64_t epoch = 0;      // Of `revision`, as the member last told it; 0: unknown.
+  uint64_t forks = 0;      // How often this mirror had found the store rolled back.
+  bool from_disk = false;  // nothing of this run is in it
   std::shared_ptr<const OperatorsLayer> layer = nullptr;  // null: no operator's file is in it
 
   // Whether their revisions can be compared.
   bool SameHistory(const Version& other) const {
-    return incarnation == other.incarnation && cluster_id == other.cluster_id;
+    return incarnation == other.incarnation && cluster_id == other.cluster_id &&
+           forks == other.forks;
   }
   const Override* file() const { return layer == nullptr ? nullptr : &layer->file; }
   // What it comes to for who reads it, and so for who judges it: while there is nothing of the

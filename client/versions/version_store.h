@@ -42,7 +42,9 @@ struct VersionInfo {
   uint64_t revision = 0;
   uint64_t incarnation = 0;
   uint64_t cluster_id = 0;
-  Claim claim = {};  // of these records; its revision is `revision`
+  uint64_t epoch = 0;  // as in Version
+  uint64_t forks = 0;  // likewise
+  Claim claim = {};    // of these records; its revision is `revision`
   bool superseded = false;
   bool usable = false;  // false: nothing has been accepted yet
   // The operator's file that is part of the records; null: none is.
