@@ -175,6 +175,12 @@ absl::Status WriteEvents(Remote& remote, int64_t after, int64_t up_to, BackupWri
   return frame.has_revisions() ? writer->Write(frame) : absl::OkStatus();
 }
 
+// The errors after which the newest generation cannot be continued.
+bool CallsForFull(const absl::Status& status) {
+  return absl::IsFailedPrecondition(status) || absl::IsOutOfRange(status) ||
+         absl::IsUnknown(status);
+}
+
 class DirectoryBackup {
  public:
   DirectoryBackup(const Common& common, const BackupArgs& args, Remote* remote, Io io)
@@ -221,14 +227,11 @@ absl::StatusOr<std::string> DirectoryBackup::WhyFull(const std::vector<Generatio
                        base::Message(header.status()));
   }
   *tail = *header;
-  if (tail->cluster_id() != now.cluster_id || tail->incarnation() != now.incarnation) {
-    return fmt::format(
-        "this is another incarnation: cluster {:x}, incarnation {:x}, before {:x}, {:x}",
-        now.cluster_id, now.incarnation, tail->cluster_id(), tail->incarnation());
-  }
-  if (now.revision < tail->revision()) {
-    return fmt::format("the revision went back, from {} to {}", tail->revision(), now.revision);
-  }
+  const absl::Status continues = remote_.CheckContinues(
+      {tail->cluster_id(), tail->incarnation(), tail->revision(), tail->epoch()});
+  if (CallsForFull(continues)) return std::string(base::Message(continues));
+  if (!continues.ok()) return continues;
+  if (now.revision < tail->revision()) return std::string("the revision went back");
   if (IncrementsOf(newest) >= args_.increments_max) {
     return fmt::format("the generation has {} increments", IncrementsOf(newest));
   }
@@ -245,7 +248,7 @@ absl::Status DirectoryBackup::Run() {
   if (!why.ok()) return why.status();
   if (why->empty()) {
     absl::Status added = Continue(all->back(), tail, *now);
-    if (!absl::IsOutOfRange(added) && !absl::IsFailedPrecondition(added)) return added;
+    if (!CallsForFull(added)) return added;
     *why = std::string(base::Message(added));
   }
   if (!all->empty() && !args_.full) io_.err << "holdfastctl: a new full backup: " << *why << "\n";
@@ -257,18 +260,19 @@ absl::Status DirectoryBackup::Run() {
 absl::Status DirectoryBackup::Continue(const Generation& generation, const backup::v1::Header& tail,
                                        const StoreState& now) {
   const bool same_keys = now.revision == tail.revision();
-  if (same_keys) {
-    const auto saved = AuthOf(generation);
-    if (!saved.ok()) return absl::FailedPreconditionError(saved.status().message());
-    has_users_ = saved->has_value() &&
-                 remote_.AuthStatus() ==
-                     absl::StatusOr<AuthState>(AuthState{(*saved)->enabled, (*saved)->revision});
-  }
+  const auto saved = same_keys ? AuthOf(generation) : std::optional<AuthSummary>();
+  if (!saved.ok()) return absl::FailedPreconditionError(saved.status().message());
   // After `now` is fixed: no key is restored under rights that ended before it was written.
-  absl::StatusOr<AuthPart> auth = has_users_ ? AuthPart() : FetchAuthPart(remote_, now);
-  if (absl::IsUnimplemented(auth.status())) auth = AuthPart();
+  absl::StatusOr<AuthPart> auth = FetchAuthPart(remote_, now);
+  const bool too_old = absl::IsUnimplemented(auth.status());
+  if (too_old) auth = AuthPart();
   if (!auth.ok()) return auth.status();
-  if (same_keys && !auth->summary.has_value()) {
+  // The contents are compared, because a store that was rolled back repeats auth revisions too.
+  has_users_ = saved->has_value() && *saved == auth->summary;
+  if (saved->has_value() && !auth->summary.has_value() && !too_old) {
+    return absl::FailedPreconditionError("the store has lost the users of the last backup");
+  }
+  if (same_keys && (has_users_ || !auth->summary.has_value())) {
     if (!common_.json) io_.out << fmt::format("nothing new since revision {}\n", tail.revision());
     return absl::OkStatus();
   }
@@ -296,6 +300,7 @@ absl::Status DirectoryBackup::AddIncrement(const Generation& generation,
   backup::v1::Header header = tail;
   header.set_after_revision(tail.revision());
   header.set_revision(now.revision);
+  header.set_epoch(now.epoch);
   header.set_wall_time_unix_ms(absl::ToUnixMillis(absl::Now()));
   header.set_version("holdfastctl " HOLDFAST_VERSION);
   header.set_format(auth.summary.has_value() ? base::kBackupFormatWithAuth : base::kBackupFormat);
@@ -313,12 +318,8 @@ absl::Status DirectoryBackup::AddIncrement(const Generation& generation,
   if (absl::Status status = AddLeases(remote_, &leases); !status.ok()) return status;
   if (absl::Status status = WriteLeases(leases, &writer); !status.ok()) return status;
   if (absl::Status status = writer.Finish(); !status.ok()) return status;
-  // The events came by calls of their own: from the same incarnation only if it is the same now.
-  const auto after = remote_.State();
-  if (!after.ok()) return after.status();
-  if (after->cluster_id != now.cluster_id || after->incarnation != now.incarnation) {
-    return absl::FailedPreconditionError("the incarnation changed meanwhile");
-  }
+  // The events came by calls of their own, so they count only if the history is still the same.
+  if (absl::Status status = remote_.CheckContinues(now); !status.ok()) return status;
   const auto info = ReadBackup((*file)->part_path());
   if (!info.ok()) return info.status();
   const BackupFile& last = generation.files.back();

@@ -183,6 +183,10 @@ absl::Status ReadFrames(const base::FrameReader::Source& source,
       if (item.has_state()) info->auth = {item.state().enabled(), item.state().revision()};
       if (item.has_user()) ++info->auth->users;
       if (item.has_role()) ++info->auth->roles;
+      Sha256 chained;
+      chained.Add(info->auth->digest);
+      chained.Add(item.SerializeAsString());
+      info->auth->digest = chained.Finish();
     }
     if (visit && !frame.has_padding()) {
       if (absl::Status status = visit(frame); !status.ok()) return status;

@@ -79,6 +79,8 @@ struct AuthSummary {
   uint64_t revision = 0;
   uint64_t users = 0;
   uint64_t roles = 0;
+  std::string digest = {};  // of all users, roles and permissions
+  friend bool operator==(const AuthSummary&, const AuthSummary&) = default;
 };
 
 // What a backup says, once all of it was found sound.

@@ -73,6 +73,9 @@ struct Marker {
   int part = 0;          // of `revision`, if that had to be split: so many are there
   int mends = 0;         // steps that brought back what expired while nobody kept it alive
 
+  // A state of the source at or after `revision`. Its revision is 0 in an earlier release's marker.
+  StoreState seen = {};
+
   std::string Encode() const {
     json out = {{"format", 1},
                 {"source", fmt::format("{:x}", source_cluster)},
@@ -81,6 +84,7 @@ struct Marker {
     if (copying) out["copying_from"] = absl::Base64Escape(next_key);
     if (part != 0) out["part"] = part;
     if (mends != 0) out["mends"] = mends;
+    out["seen"] = {seen.incarnation, seen.revision, seen.epoch};
     return out.dump();
   }
   static std::optional<Marker> Decode(const std::string& text) {
@@ -94,6 +98,9 @@ struct Marker {
       marker.copying = in.contains("copying_from");
       marker.part = in.value("part", 0);
       marker.mends = in.value("mends", 0);
+      if (const auto seen = in.find("seen"); seen != in.end()) {
+        marker.seen = {marker.source_cluster, seen->at(0), seen->at(1), seen->at(2)};
+      }
       if (!absl::Base64Unescape(in.at("prefix").get<std::string>(), &marker.prefix)) {
         return std::nullopt;
       }
@@ -317,6 +324,9 @@ class Migration {
   absl::Status TakeUpLeases();
   absl::Status Mend(const std::string& key, OrderedWriter::Step* step);
   absl::Status Copy();
+  // Moves marker_.seen to the source's newest state. FailedPrecondition: the source no longer has
+  // the history that was copied.
+  absl::Status ConfirmSource();
   // Until a signal, --until-caught-up, or this revision of the source.
   absl::Status Follow(int64_t until = INT64_MAX);
   absl::Status FollowToTheEnd();
@@ -416,6 +426,7 @@ absl::Status Migration::Begin() {
     if (same && !args_.force) {
       if (absl::Status status = LookAtUsers(); !status.ok()) return status;
       marker_ = *marker;
+      if (absl::Status status = ConfirmSource(); !status.ok()) return status;
       io_.err << fmt::format("holdfastctl: going on with the migration that is at revision {}{}\n",
                              marker_.revision, marker_.copying ? ", not yet all copied" : "");
       writer_ = std::make_unique<OrderedWriter>(&target_, MarkerKey(), before);
@@ -446,13 +457,41 @@ absl::Status Migration::Begin() {
              .revision = source->revision,
              .copying = true,
              .next_key = args_.prefix.empty() ? AllKeys() : args_.prefix,
-             .part = 0};
+             .part = 0,
+             .seen = *source};
   if (absl::Status status = PutMarker(before, found.kvs().empty() && before.empty());
       !status.ok()) {
     return status;
   }
   writer_ = std::make_unique<OrderedWriter>(&target_, MarkerKey(), marker_.Encode());
   return absl::OkStatus();
+}
+
+absl::Status Migration::ConfirmSource() {
+  const absl::Duration begin = base::SteadyNow();
+  while (true) {
+    const absl::StatusOr<StoreState> now = source_.State();
+    absl::Status status = now.status();
+    if (now.ok() && now->revision < marker_.revision) {
+      status = absl::FailedPreconditionError(
+          fmt::format("the revision went back, from {} to {}", marker_.revision, now->revision));
+    } else if (now.ok() && marker_.seen.revision != 0) {
+      status = source_.CheckContinues(marker_.seen);
+    }
+    if (absl::IsFailedPrecondition(status)) {
+      return absl::FailedPreconditionError(fmt::format(
+          "the source no longer has the history that was copied ({}): migrate into an empty target",
+          base::Message(status)));
+    }
+    // If the history is compacted as far as the marker, the watch says so.
+    if (now.ok() && (status.ok() || absl::IsOutOfRange(status) || absl::IsUnknown(status))) {
+      marker_.seen = *now;
+      return absl::OkStatus();
+    }
+    const bool passing = absl::IsUnavailable(status) || absl::IsUnauthenticated(status);
+    if (!passing || base::SteadyNow() - begin > kSourceGiveUp) return About("the source", status);
+    std::this_thread::sleep_for(absl::ToChronoMilliseconds(kKeepAliveEvery));
+  }
 }
 
 absl::Status Migration::Flush(OrderedWriter::Step* step) {
@@ -562,6 +601,10 @@ absl::Status Migration::Copy() {
 }
 
 absl::Status Migration::Apply(const WatchedRevision& revision) {
+  // One question covers all the revisions that wait in the inbox.
+  if (revision.revision > marker_.seen.revision) {
+    if (absl::Status status = ConfirmSource(); !status.ok()) return status;
+  }
   OrderedWriter::Step step;
   // After an earlier run that ended between two parts all are written again: that changes nothing.
   int part = 0;
@@ -645,6 +688,10 @@ absl::Status Migration::FollowToTheEnd() {
     lag = now.ok() ? now->revision - marker_.revision : -1;
   }
   if (g_interrupted) return absl::CancelledError("interrupted before it caught up: start it again");
+  // A source that was rolled back sends no events, and would pass for one that is caught up.
+  if (args_.until_caught_up || args_.finish) {
+    if (absl::Status status = ConfirmSource(); !status.ok()) return status;
+  }
   Report(lag, /*always=*/true);
   return absl::OkStatus();
 }

@@ -19,6 +19,7 @@ namespace holdfast::ctl {
 namespace {
 
 constexpr char kIncarnationKey[] = "holdfast-incarnation";
+constexpr char kStateKey[] = "holdfastctl/state";  // it need not exist
 constexpr absl::Duration kReconnect = absl::Milliseconds(200);
 // Leases of one keep-alive stream that are sent before their answers are read.
 constexpr size_t kKeepAliveBurst = 256;
@@ -137,6 +138,7 @@ absl::Status Remote::Range(const etcdserverpb::RangeRequest& request,
     if (status.ok() && state != nullptr) {
       state->cluster_id = response->header().cluster_id();
       state->revision = response->header().revision();
+      state->epoch = response->holdfast_epoch();
       state->incarnation = internal::ParseIncarnation(Trailer(*context, kIncarnationKey));
     }
     return status;
@@ -145,11 +147,43 @@ absl::Status Remote::Range(const etcdserverpb::RangeRequest& request,
 
 absl::StatusOr<StoreState> Remote::State() {
   etcdserverpb::RangeRequest request;
-  request.set_key("holdfastctl/state");  // it need not exist
+  request.set_key(kStateKey);
+  request.set_holdfast_epoch(true);
   etcdserverpb::RangeResponse response;
   StoreState state;
   if (absl::Status status = Range(request, &response, &state); !status.ok()) return status;
   return state;
+}
+
+absl::Status Remote::CheckContinues(const StoreState& earlier) {
+  const absl::StatusOr<StoreState> now = State();
+  if (!now.ok()) return now.status();
+  if (now->cluster_id != earlier.cluster_id || now->incarnation != earlier.incarnation) {
+    return absl::FailedPreconditionError(fmt::format(
+        "this is another incarnation: cluster {:x}, incarnation {:x}, before {:x}, {:x}",
+        now->cluster_id, now->incarnation, earlier.cluster_id, earlier.incarnation));
+  }
+  if (now->revision < earlier.revision) {
+    return absl::FailedPreconditionError(
+        fmt::format("the revision went back, from {} to {}", earlier.revision, now->revision));
+  }
+  if (now->epoch != 0 && now->epoch == earlier.epoch) return absl::OkStatus();
+  etcdserverpb::RangeRequest request;
+  request.set_key(kStateKey);
+  request.set_revision(earlier.revision);
+  request.set_holdfast_epoch(true);
+  etcdserverpb::RangeResponse response;
+  const absl::Status status = Range(request, &response);
+  if (absl::IsOutOfRange(status)) {
+    return absl::OutOfRangeError(fmt::format("revision {} was compacted away", earlier.revision));
+  }
+  if (!status.ok() || response.holdfast_epoch() == earlier.epoch) return status;
+  if (response.holdfast_epoch() == 0 || earlier.epoch == 0) {
+    return absl::UnknownError(fmt::format(
+        "revision {} cannot be checked, because an earlier release handled it", earlier.revision));
+  }
+  return absl::FailedPreconditionError(
+      fmt::format("the store was rolled back and has written revision {} again", earlier.revision));
 }
 
 absl::StatusOr<std::vector<int64_t>> Remote::Leases() {

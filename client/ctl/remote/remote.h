@@ -58,6 +58,7 @@ struct StoreState {
   uint64_t cluster_id = 0;
   uint64_t incarnation = 0;  // 0: not told, as by an etcd
   int64_t revision = 0;
+  uint64_t epoch = 0;  // Of `revision` (docs/rollback.md); 0: unknown.
 };
 
 // One of the two moves with each change of users and roles: `auth enable` counts no revision.
@@ -92,6 +93,10 @@ class Remote {
                      etcdserverpb::RangeResponse* response, StoreState* state = nullptr);
   // Linearizable: at least what was acknowledged before the call.
   absl::StatusOr<StoreState> State();
+  // OK if the store's history still leads through `earlier`, as far as the store can tell.
+  // FailedPrecondition: it was replaced or rolled back. OutOfRange: that revision is compacted.
+  // Unknown: only one of the two has an epoch.
+  absl::Status CheckContinues(const StoreState& earlier);
   absl::StatusOr<std::vector<int64_t>> Leases();
   // TTL -1: there is no such lease.
   absl::StatusOr<etcdserverpb::LeaseTimeToLiveResponse> TimeToLive(int64_t lease,
