@@ -161,13 +161,9 @@ int Run(const CommandLine& line) {
   for (const std::string& warning : line.warnings) LOG_WARN("{}", warning);
   manager.Tell(kMoreTime, StartingText(line.config));
   std::atomic<bool> removed = false;
-  absl::StatusOr<std::unique_ptr<Server>> server = Server::Start(line.config, [&line, &removed] {
+  absl::StatusOr<std::unique_ptr<Server>> server = Server::Start(line.config, [&removed] {
     removed = true;
     // Exit code 0, as etcd's: a supervisor that restarts what failed must leave it alone.
-    LOG_ERROR(
-        "this member was removed from the cluster: stopping. Its data directory {} is of no use "
-        "any more: delete it before the member is added again",
-        line.config.data_dir);
     signals.Stop();
   });
   if (!server.ok()) {

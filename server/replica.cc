@@ -151,6 +151,7 @@ absl::Status Replica::OpenTransport() {
   options.on_level = std::bind_front(&Replica::RaiseLevel, this);
   options.peer_disks_path = data_dir_->peer_disks_path();
   options.on_removed = options_.on_removed;
+  options.on_replaced = options_.on_replaced;
   options.snapshot_bytes_per_second = options_.config.snapshot_rate_bytes;
   absl::StatusOr<std::unique_ptr<PeerTransport>> transport =
       PeerTransport::Create(options, options_.messenger);

@@ -36,6 +36,7 @@ class Replica {
     std::optional<RestorePlan>
         restore;  // what the data directory is to be filled from, if anything
     std::function<void()> on_removed;
+    std::function<void()> on_replaced;
     std::function<void(const absl::Status&)> on_fatal;
   };
   // Finds out who this member is, and opens what it has. Nothing runs before Run(): whoever listens

@@ -26,6 +26,7 @@
 #include "server/lease/leases.h"
 #include "server/maintenance/maintenance.h"
 #include "server/members/members.h"
+#include "server/members/succession.h"
 #include "server/metrics/server_metrics.h"
 #include "server/mirror/mirror_service.h"
 #include "server/peers/peer_port.h"
@@ -38,6 +39,7 @@
 #include "server/ui/page_files.h"
 #include "server/watch/watching.h"
 #include "storage/damage.h"
+#include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
 namespace {
@@ -50,7 +52,7 @@ class ServerImpl : public Server {
  public:
   ServerImpl(const Config& config, std::function<void()> on_removed)
       : config_(config),
-        on_removed_(std::move(on_removed)),
+        on_removed_(on_removed ? std::move(on_removed) : [] {}),
         descriptors_(PlanDescriptors(RaiseDescriptorLimit(), config.max_client_connections)) {}
   ~ServerImpl() override { Stop(); }
 
@@ -69,6 +71,7 @@ class ServerImpl : public Server {
   absl::Status OpenClientPort();
   HealthSources HealthOf() const;
   void CloseClientPort();
+  void OnRemoved() const;
 
   const Config config_;
   const std::function<void()> on_removed_;
@@ -83,6 +86,7 @@ class ServerImpl : public Server {
   std::vector<std::unique_ptr<Component>> components_;
   Auth* auth_ = nullptr;                // one of them
   Maintenance* maintenance_ = nullptr;  // likewise
+  std::unique_ptr<Succession> succession_;
   PeerPort peer_port_;
   std::unique_ptr<ClientPort> client_port_;
   std::unique_ptr<ThreadPolicy> thread_policy_;
@@ -116,6 +120,11 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   tls_->RegisterMetrics(metrics_->registry(), auth_enabled);
   MakeComponents(root_hash);
   for (const auto& component : components_) component->RegisterMetrics(metrics_->registry());
+  succession_ = std::make_unique<Succession>(
+      Succession::Options{.data_dir = config_.data_dir,
+                          .refuse_clients = [this] { replica_->admission()->Fence(); },
+                          .stop = on_removed_},
+      replica_->ids(), replica_->node(), replica_->machine(), messenger_.get());
   replica_->Run();
   if (absl::Status status = OpenPeerPort(); !status.ok()) return status;
   replica_->WaitForReplay();
@@ -131,6 +140,14 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
         std::bind_front(&raft::RaftNode::SetGathering, replica_->node()));
   }
   return absl::OkStatus();
+}
+
+void ServerImpl::OnRemoved() const {
+  LOG_ERROR(
+      "this member was removed from the cluster: stopping. Its data directory {} is of no use "
+      "any more: delete it before the member is added again",
+      config_.data_dir);
+  on_removed_();
 }
 
 absl::Status ServerImpl::CheckPorts() const {
@@ -169,13 +186,15 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
                        .messenger = messenger_.get(),
                        .store_files_max = descriptors_.store_files,
                        .restore = restore,
-                       .on_removed = on_removed_,
+                       .on_removed = [this] { OnRemoved(); },
+                       .on_replaced = [this] { succession_->StandDown(); },
                        .on_fatal = DieIn(config_.data_dir)});
     if (!replica.ok()) return replica.status();
     replica_ = *std::move(replica);
     return absl::OkStatus();
   };
-  absl::Status status = CheckForDamage(config_.data_dir);
+  absl::Status status = CheckNotReplaced(config_.data_dir);
+  if (status.ok()) status = CheckForDamage(config_.data_dir);
   if (status.ok()) status = open();
   const std::optional<storage::Damage> damage = storage::DamageOf(status);
   if (!damage.has_value()) return status;
@@ -301,6 +320,7 @@ HealthSources ServerImpl::HealthOf() const {
           .is_learner = [this] { return replica_->node()->status().is_learner; },
           .read =
               [this](bool serializable, HealthSources::ReadDone done) {
+                if (replica_->admission()->fenced()) return std::move(done)(ErrCorrupt());
                 if (!serializable) {
                   if (absl::Status shut = auth_->CheckSetUp(); !shut.ok())
                     return std::move(done)(shut);
@@ -381,6 +401,7 @@ void ServerImpl::Stop() {
   std::call_once(stop_once_, [this] {
     if (replica_ == nullptr) return;
     replica_->HandOver(kHandOverMax);
+    if (succession_ != nullptr) succession_->Stop();
     if (thread_policy_ != nullptr) thread_policy_->Stop();
     for (const auto& component : std::views::reverse(components_)) component->Stop();
     CloseClientPort();

@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include "absl/synchronization/notification.h"
+#include "base/incarnation.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/call/handshake_errors.h"
@@ -354,6 +355,12 @@ void MirrorSet::OnLoadPart(uint64_t connection, size_t index, v1::LoadResponse p
   if (part.has_head()) {
     feed.head = part.head();
     etcd_ = etcd_ || part.head().incarnation() == 0;
+    const MirrorImpl::Position position = feed.mirror->position();
+    if (feed.head->cluster_id() == position.cluster_id &&
+        base::Replaces(position.incarnation, feed.head->incarnation())) {
+      return Break(absl::FailedPreconditionError(
+          "the member belongs to a store that was replaced by --force-new-cluster"));
+    }
   }
   if (!feed.head.has_value()) return Break(absl::InternalError("a load began without its head"));
   feed.last = part.last();

@@ -80,6 +80,8 @@ inline constexpr PeerQuestion<raft::v1::MembersRequest, raft::v1::MembersReply> 
     "/holdfast.raft.v1.PeerMembers/Members"};
 inline constexpr PeerQuestion<raft::v1::ChangeMembersRequest, raft::v1::ChangeMembersReply>
     kAskChange = {"/holdfast.raft.v1.PeerMembers/ChangeMembers"};
+inline constexpr PeerQuestion<raft::v1::ReplacedRequest, raft::v1::ReplacedReply> kTellReplaced = {
+    "/holdfast.raft.v1.PeerMembers/Replaced"};
 inline constexpr PeerQuestion<raft::v1::RenewLeasesRequest, raft::v1::RenewLeasesReply> kAskRenew =
     {"/holdfast.raft.v1.PeerLeases/Renew"};
 inline constexpr PeerQuestion<raft::v1::LeaseTimesRequest, raft::v1::LeaseTimesReply> kAskTimes = {

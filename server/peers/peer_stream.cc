@@ -121,6 +121,9 @@ absl::Status PeerStream::CheckCluster(const raft::v1::Hello& hello) const {
                     "check the peer URLs and the initial cluster of both",
                     hello.from(), hello.cluster_id(), self_.value, options_.cluster_id));
   }
+  if (!dialed_) {
+    if (absl::Status status = owner_->Screen(hello); !status.ok()) return status;
+  }
   const uint64_t ours = incarnation();
   if (hello.incarnation() != 0 && ours != 0 && hello.incarnation() != ours) {
     return Refusal(fmt::format(

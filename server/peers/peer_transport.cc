@@ -31,6 +31,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/synchronization/mutex.h"
 #include "base/check.h"
+#include "base/incarnation.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "server/peers/peer_calls.h"
@@ -50,6 +51,9 @@ constexpr absl::Duration kWarnInterval = absl::Seconds(10);
 constexpr absl::Duration kSameRefusalInterval = absl::Minutes(10);
 // Begins the answer to a member that was removed, and is known by it.
 constexpr std::string_view kRemovedText = "this member was removed from the cluster";
+// Follows it for a member whose whole store was replaced. An earlier release stops for the first
+// part.
+constexpr std::string_view kReplacedText = " by --force-new-cluster";
 // Streams of all kinds, and peers that are not in our membership: what strangers could otherwise
 // make us keep.
 constexpr size_t kMaxStreams = 256;
@@ -142,6 +146,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   };
   using PeerMap = std::map<NodeId, Peer>;
 
+  absl::Status Screen(const raft::v1::Hello& hello) override;
   void OnGreeted(PeerStream* stream) override;
   void OnMessages(std::vector<raft::Message> messages) override;
   void OnStreamDone(PeerStream* stream, const absl::Status& why) override;
@@ -420,6 +425,17 @@ absl::StatusOr<bool> PeerTransportImpl::Admit(PeerStream* stream, const raft::No
   return older->opened();
 }
 
+absl::Status PeerTransportImpl::Screen(const raft::v1::Hello& hello) {
+  const std::shared_ptr<const raft::Membership> membership = node_.load()->status().membership;
+  if (membership == nullptr) return absl::OkStatus();
+  const uint64_t ours = options_.incarnation ? options_.incarnation() : 0;
+  if (base::Replaces(ours, hello.incarnation()) && membership->Removed(NodeId(hello.from()))) {
+    return absl::PermissionDeniedError(
+        fmt::format("{}{}, says member {:x}", kRemovedText, kReplacedText, options_.self.value));
+  }
+  return absl::OkStatus();
+}
+
 void PeerTransportImpl::OnGreeted(PeerStream* stream) {
   raft::RaftNode* const node = node_.load();
   const raft::NodeStatus status = node->status();
@@ -445,7 +461,13 @@ void PeerTransportImpl::OnStreamDone(PeerStream* stream, const absl::Status& why
   LogEnd(*stream, why);
   const bool removed = stream->refused_by_peer() && absl::IsPermissionDenied(why) &&
                        base::Message(why).starts_with(kRemovedText);
-  if (removed && !told_removed_.exchange(true) && options_.on_removed) options_.on_removed();
+  const bool replaced =
+      removed && base::Message(why).substr(kRemovedText.size()).starts_with(kReplacedText);
+  if (replaced && options_.on_replaced) {
+    options_.on_replaced();
+  } else if (removed && !told_removed_.exchange(true) && options_.on_removed) {
+    options_.on_removed();
+  }
   bool current = false;
   {
     absl::MutexLock lock(&mutex_);

@@ -46,6 +46,8 @@ class PeerTransport : public raft::Transport {
     // Another member says that this one was removed, and the removal is committed. Called once, on
     // the messenger's loop; must not block.
     std::function<void()> on_removed = nullptr;
+    // Called in its place if --force-new-cluster has removed this member, perhaps more than once.
+    std::function<void()> on_replaced = nullptr;
     // Where received snapshots are assembled; emptied at start but for one that broke off.
     std::string snapshot_dir;
     size_t max_queued_bytes = size_t{64} << 20;

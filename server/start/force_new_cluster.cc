@@ -11,12 +11,14 @@
 
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
+#include "base/incarnation.h"
 #include "base/log.h"
 #include "base/rng.h"
 #include "base/strings.h"
 #include "holdfast/command.pb.h"
 #include "replication/recovery.h"
 #include "server/config/data_dir.h"
+#include "server/members/succession.h"
 #include "server/start/join.h"
 #include "wire/link/connector.h"
 
@@ -115,8 +117,9 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
   }
   if (absl::Status status = CheckNobodyAnswers(messenger, *now, self); !status.ok()) return status;
 
-  uint64_t incarnation = 0;
-  while (incarnation == 0 || incarnation == *old_incarnation) incarnation = base::RandomSeed();
+  const uint64_t incarnation = *old_incarnation == 0
+                                   ? base::RandomNonZero()
+                                   : base::SuccessorOf(*old_incarnation, base::RandomSeed());
   command::v1::Command birth;
   birth.mutable_cluster_birth()->set_incarnation(incarnation);
   birth.mutable_cluster_birth()->set_replaces(*old_incarnation);
@@ -130,13 +133,22 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
   }
   LOG_WARN(
       "--force-new-cluster: going on alone as incarnation {:x} (before: {:x}) with everything in "
-      "the log up to index {}, term {}. The members {} are removed for good: they must not be "
-      "started again with their data. What clients were told may be missing, if this member did "
+      "the log up to index {}, term {}. The members {} are removed for good: they stop as soon as "
+      "they "
+      "can reach this one. What clients were told may be missing, if this member did "
       "not have it",
       incarnation, *old_incarnation, recovered->last.value, batch->hard_state->term.value,
       fmt::join(gone, ", "));
   if (absl::Status status = log->Append({*std::move(batch)}); !status.ok()) return status;
-  if (absl::Status status = NoteDone(config.data_dir); !status.ok()) return status;
+  std::vector<std::string> given_up;
+  for (const auto& [id, theirs] : now->peer_urls) {
+    for (const std::string& url : theirs) {
+      if (id != self.self && !std::ranges::binary_search(urls, url)) given_up.push_back(url);
+    }
+  }
+  absl::Status noted = NoteGivenUp(config.data_dir, *old_incarnation, given_up);
+  if (noted.ok()) noted = NoteDone(config.data_dir);
+  if (!noted.ok()) return noted;
   return true;
 }
 

@@ -3,8 +3,8 @@
 // One frame is appended to its log (raft::GoOnAlone): the next term, a membership of itself alone,
 // and a ClusterBirth that replaces the incarnation. So a crash leaves the old cluster or the new
 // one, and nothing between. The cluster id and the member's own id stay; the others' ids are
-// removed for good, and members of the old incarnation are refused when they come back
-// (peer_transport.h).
+// removed for good, and members of the old incarnation stand down when they come back
+// (server/members/succession.h).
 //
 // DIR/forced-new-cluster says that it was done: the flag may stay on by mistake, it is carried out
 // once. A start without the flag removes the file, so that it can be used again another day.
