@@ -151,6 +151,10 @@ absl::Status Replica::OpenTransport() {
   options.on_level = std::bind_front(&Replica::RaiseLevel, this);
   options.peer_disks_path = data_dir_->peer_disks_path();
   options.on_removed = options_.on_removed;
+  options.data_dir = options_.config.data_dir;
+  options.on_second_store = [this](NodeId dialer) {
+    options_.on_fatal(SecondStoreError(options_.config.data_dir, dialer));
+  };
   options.on_replaced = options_.on_replaced;
   options.snapshot_bytes_per_second = options_.config.snapshot_rate_bytes;
   absl::StatusOr<std::unique_ptr<PeerTransport>> transport =

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <chrono>
 #include <condition_variable>
 #include <mutex>
@@ -47,6 +48,8 @@ namespace {
 constexpr std::string_view kClientFlag = "listen-client-urls";
 constexpr std::string_view kMetricsFlag = "listen-metrics-urls";
 constexpr std::string_view kHttpFlag = "listen-client-http-urls";
+// Longer than any pause between two dials of a peer (server/peers/peer_transport.h).
+constexpr absl::Duration kFounderWait = absl::Seconds(4);
 
 class ServerImpl : public Server {
  public:
@@ -72,6 +75,7 @@ class ServerImpl : public Server {
   HealthSources HealthOf() const;
   void CloseClientPort();
   void OnRemoved() const;
+  void WaitForFormerPeers() const;
 
   const Config config_;
   const std::function<void()> on_removed_;
@@ -128,6 +132,7 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   replica_->Run();
   if (absl::Status status = OpenPeerPort(); !status.ok()) return status;
   replica_->WaitForReplay();
+  if (replica_->data_dir().created() && !restore.has_value()) WaitForFormerPeers();
   tls_->WarnOfExposures(auth_enabled() || !auth_->CheckSetUp().ok());
   if (absl::Status status = OpenClientPort(); !status.ok()) return status;
   if (config_.batch_scheduling) {
@@ -140,6 +145,21 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
         std::bind_front(&raft::RaftNode::SetGathering, replica_->node()));
   }
   return absl::OkStatus();
+}
+
+// The founder of a cluster that has grown since has flags that name nobody else. On an empty disk
+// it can learn of the others only by being dialed, and it serves no client before they had the
+// time.
+void ServerImpl::WaitForFormerPeers() const {
+  const auto& urls = config_.initial_advertise_peer_urls;
+  const bool alone = replica_->node()->status().membership->All().size() == 1;
+  const auto is_default_host = [](const Url& url) {
+    return url.host == "localhost" || url.host == "127.0.0.1" || url.host == "::1";
+  };
+  if (!alone || std::ranges::all_of(urls, is_default_host)) return;
+  LOG_INFO("founding a cluster: waiting {} in case this member has belonged to one",
+           absl::FormatDuration(kFounderWait));
+  std::this_thread::sleep_for(absl::ToChronoMilliseconds(kFounderWait));
 }
 
 void ServerImpl::OnRemoved() const {

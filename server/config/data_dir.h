@@ -8,6 +8,7 @@
 //   DIR/db/          the state machine     (server/apply/state_machine)
 //   DIR/snap/        snapshots on their way in
 //   DIR/peer_disks   whom this member has met (server/peers/peer_disks)
+//   DIR/peer_urls    where the others were last (server/peers/known_peers)
 //   DIR/fixtures/    the certificate of --auto-tls, which may be there before the member is
 //
 // member.json is written last, by rename, and synced with everything before it: a directory that

@@ -106,6 +106,7 @@ std::string PeerStream::OwnHello() const {
   hello.set_disk_id(options_.disk_id);
   hello.set_incarnation(incarnation());
   hello.set_level(options_.program_level);
+  owner_->Introduce(&hello);
   return EncodeHello(hello);
 }
 

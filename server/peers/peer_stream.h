@@ -32,6 +32,8 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
     // Sees the hello of a member of this cluster that has dialed us, before anything else of it is
     // checked. An error refuses it.
     virtual absl::Status Screen(const raft::v1::Hello& hello) = 0;
+    // Adds what only the membership says of this member.
+    virtual void Introduce(raft::v1::Hello* hello) = 0;
     // The peer said who it is, and may talk to us. The owner calls Open or Refuse before it
     // returns.
     virtual void OnGreeted(PeerStream* stream) = 0;

@@ -21,6 +21,7 @@
 #include <filesystem>
 #include <map>
 #include <mutex>
+#include <optional>
 #include <set>
 #include <system_error>
 #include <thread>
@@ -34,6 +35,7 @@
 #include "base/incarnation.h"
 #include "base/log.h"
 #include "base/strings.h"
+#include "server/peers/known_peers.h"
 #include "server/peers/peer_calls.h"
 #include "server/peers/peer_disks.h"
 #include "server/peers/peer_snapshot_receiver.h"
@@ -105,6 +107,17 @@ class WarnLimiter {
   std::map<NodeId, Last> last_ ABSL_GUARDED_BY(mutex_);
 };
 
+// A sole voter has itself added every member that its cluster ever had. If one dials it that it has
+// never heard of, then it has lost that part of its log: its disk was wiped or put back.
+bool ShowsSecondStore(const raft::v1::Hello& hello, const raft::Membership& membership, NodeId self,
+                      uint64_t incarnation) {
+  const bool sole = !membership.joint() && membership.voters.size() == 1 &&
+                    membership.IsVoter(self) && membership.removed.empty();
+  if (!sole || membership.Contains(NodeId(hello.from())) || hello.incarnation() == 0) return false;
+  // A learner may have joined by an entry that was never committed.
+  return !hello.learner() || (incarnation != 0 && incarnation != hello.incarnation());
+}
+
 class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
  public:
   PeerTransportImpl(const Options& options, Messenger* messenger)
@@ -147,6 +160,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   using PeerMap = std::map<NodeId, Peer>;
 
   absl::Status Screen(const raft::v1::Hello& hello) override;
+  void Introduce(raft::v1::Hello* hello) override;
   void OnGreeted(PeerStream* stream) override;
   void OnMessages(std::vector<raft::Message> messages) override;
   void OnStreamDone(PeerStream* stream, const absl::Status& why) override;
@@ -180,6 +194,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   void StopOnce();
   void HousekeepingLoop();
   void Housekeep(SteadyTime now);
+  void RememberPeers(const raft::Membership& membership);
   std::vector<StreamRef> DialDue(SteadyTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   SteadyTime NextWake(SteadyTime now) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
@@ -202,6 +217,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   std::map<NodeId, Index> removal_seen_ ABSL_GUARDED_BY(mutex_);
   absl::flat_hash_map<PeerStream*, StreamRef> live_ ABSL_GUARDED_BY(mutex_);
 
+  std::optional<std::set<std::string>> remembered_;  // housekeeping thread; as in known_peers.h
   Wakeup wakeup_;
   std::atomic<bool> housekeeping_{true};
   std::thread housekeeper_;
@@ -433,7 +449,23 @@ absl::Status PeerTransportImpl::Screen(const raft::v1::Hello& hello) {
     return absl::PermissionDeniedError(
         fmt::format("{}{}, says member {:x}", kRemovedText, kReplacedText, options_.self.value));
   }
+  if (options_.on_second_store && ShowsSecondStore(hello, *membership, options_.self, ours)) {
+    const absl::Status noted =
+        WriteKnownPeers(options_.data_dir, {hello.peer_urls().begin(), hello.peer_urls().end()});
+    if (!noted.ok()) LOG_WARN("{}", base::Message(noted));
+    options_.on_second_store(NodeId(hello.from()));
+    return absl::UnavailableError("this member has lost its data");
+  }
   return absl::OkStatus();
+}
+
+void PeerTransportImpl::Introduce(raft::v1::Hello* hello) {
+  const std::shared_ptr<const raft::Membership> membership = node_.load()->status().membership;
+  if (membership == nullptr) return;
+  hello->set_learner(!membership->IsVoter(options_.self));
+  const auto own = membership->peer_urls.find(options_.self);
+  if (own == membership->peer_urls.end()) return;
+  hello->mutable_peer_urls()->Assign(own->second.begin(), own->second.end());
 }
 
 void PeerTransportImpl::OnGreeted(PeerStream* stream) {
@@ -568,6 +600,19 @@ void PeerTransportImpl::Housekeep(SteadyTime now) {
   for (const StreamRef& stream : dialing) stream->Start();
   sender_.Tend(now);
   receiver_.Tend(now);
+  if (status.membership != nullptr && !options_.data_dir.empty()) RememberPeers(*status.membership);
+}
+
+void PeerTransportImpl::RememberPeers(const raft::Membership& membership) {
+  std::set<std::string> urls;
+  for (const auto& [id, theirs] : membership.peer_urls) {
+    if (id != options_.self && membership.Contains(id)) urls.insert(theirs.begin(), theirs.end());
+  }
+  if (!remembered_.has_value()) remembered_ = ReadKnownPeers(options_.data_dir);
+  if (urls == *remembered_) return;
+  const absl::Status status = WriteKnownPeers(options_.data_dir, urls);
+  if (!status.ok()) LOG_WARN("{}", base::Message(status));
+  remembered_ = std::move(urls);
 }
 
 std::vector<PeerTransportImpl::StreamRef> PeerTransportImpl::DialDue(SteadyTime now) {

@@ -48,6 +48,11 @@ class PeerTransport : public raft::Transport {
     std::function<void()> on_removed = nullptr;
     // Called in its place if --force-new-cluster has removed this member, perhaps more than once.
     std::function<void()> on_replaced = nullptr;
+    // Where the other members' URLs are kept (known_peers.h); empty: nowhere.
+    std::string data_dir = {};
+    // This member takes itself for the whole cluster, and has been dialed by a member of the real
+    // one, whose URLs are noted by then. It must not go on. Called on the messenger's loop.
+    std::function<void(NodeId dialer)> on_second_store = nullptr;
     // Where received snapshots are assembled; emptied at start but for one that broke off.
     std::string snapshot_dir;
     size_t max_queued_bytes = size_t{64} << 20;

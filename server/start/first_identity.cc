@@ -1,14 +1,50 @@
 #include "server/start/first_identity.h"
 
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <filesystem>
 #include <utility>
 
 #include "base/log.h"
 #include "base/strings.h"
 #include "server/config/data_dir.h"
+#include "server/peers/known_peers.h"
 #include "server/start/join.h"
 #include "server/start/repair.h"
 
 namespace holdfast::server {
+namespace {
+
+// The flags name the members of the first start; the cluster may have grown or moved since.
+Config WithKnownPeers(Config config) {
+  for (const std::string& text : ReadKnownPeers(config.data_dir)) {
+    const absl::StatusOr<Url> url = ParseUrl(text);
+    if (!url.ok() || std::ranges::count(config.initial_advertise_peer_urls, *url) > 0) continue;
+    config.initial_cluster.push_back({.name = text, .peer_urls = {*url}});
+  }
+  return config;
+}
+
+bool IsWholeLog(const storage::Damage& damage, const std::string& data_dir) {
+  return damage.file == data_dir && damage.first_index == Index(1);
+}
+
+// A restore or a member one directory further up means that --data-dir is not what the operator
+// meant. Directories below are found by DataDir::Open.
+absl::Status CheckNothingAbove(const std::string& data_dir) {
+  std::error_code ignored;
+  const std::filesystem::path above = std::filesystem::weakly_canonical(
+      std::filesystem::absolute(data_dir, ignored) / "..", ignored);
+  const bool restore = std::filesystem::exists(above / "restore/plan.json", ignored);
+  if (!restore && !std::filesystem::exists(above / "member.json", ignored)) return absl::OkStatus();
+  return absl::FailedPreconditionError(fmt::format(
+      "{0} is empty, and {1} holds {2}. A new, empty cluster is not founded next to it: move the "
+      "contents of {1} into {0}, or start with --data-dir={1}",
+      data_dir, above.string(), restore ? "a restored backup" : "the data of a member"));
+}
+
+}  // namespace
 
 absl::StatusOr<Identity> FindIdentity(Messenger* messenger, const Config& config,
                                       const std::optional<RestorePlan>& restore) {
@@ -16,6 +52,9 @@ absl::StatusOr<Identity> FindIdentity(Messenger* messenger, const Config& config
   if (!found.ok()) return found.status();
   if (found->has_value()) return IdentityOf(config, **found);
   const bool joins = config.initial_cluster_state == ClusterState::kExisting;
+  if (!joins && !restore.has_value()) {
+    if (absl::Status status = CheckNothingAbove(config.data_dir); !status.ok()) return status;
+  }
   absl::StatusOr<Identity> identity = restore.has_value() ? RestoredIdentity(config, *restore)
                                       : joins             ? Join(messenger, config)
                                                           : IdentityOf(config);
@@ -23,6 +62,18 @@ absl::StatusOr<Identity> FindIdentity(Messenger* messenger, const Config& config
   if (absl::Status fresh = CheckNeverStarted(messenger, config, *identity); !fresh.ok())
     return fresh;
   return identity;
+}
+
+absl::Status SecondStoreError(const std::string& data_dir, NodeId dialer) {
+  return storage::DamageError(
+      {.part = storage::Damage::Part::kLog,
+       .file = data_dir,
+       .first_index = Index(1),
+       .what = fmt::format(
+           "member {:x} knows this member as part of a larger cluster, so the directory was "
+           "emptied or put back and has run as a second store. If it is the store that you want "
+           "to keep, stop the other members and remove {}/damage",
+           dialer.value, data_dir)});
 }
 
 absl::Status CheckForDamage(const std::string& data_dir) {
@@ -37,7 +88,8 @@ absl::Status CheckForDamage(const std::string& data_dir) {
   return damage.has_value() ? storage::DamageError(*damage) : absl::OkStatus();
 }
 
-absl::Status RepairSelf(Messenger* messenger, const Config& config, const storage::Damage& damage) {
+absl::Status RepairSelf(Messenger* messenger, const Config& flags, const storage::Damage& damage) {
+  const Config config = WithKnownPeers(flags);
   absl::StatusOr<std::optional<DataDir::Owner>> owner = DataDir::ReadOwner(config.data_dir);
   // Who it was, the others know.
   if (storage::DamageOf(owner.status()).has_value()) owner = std::optional<DataDir::Owner>();
@@ -50,7 +102,9 @@ absl::Status RepairSelf(Messenger* messenger, const Config& config, const storag
     if (absl::Status noted = WriteDamageMarker(config.data_dir, damage); !noted.ok()) {
       LOG_WARN("cannot note the damage: {}", base::Message(noted));
     }
-    self = IdentityOf(config, **owner);
+    // A second store has the id of its flags. The real cluster may have replaced that one.
+    const bool second_store = IsWholeLog(damage, config.data_dir) && !plan->has_value();
+    self = second_store ? FormerIdentity(messenger, config) : IdentityOf(flags, **owner);
   } else if (plan->has_value()) {
     self = Identity{.cluster_id = (*plan)->cluster_id, .self = (*plan)->old_id, .bootstrap = {}};
   } else {

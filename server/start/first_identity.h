@@ -24,10 +24,14 @@ class Messenger;
 absl::StatusOr<Identity> FindIdentity(Messenger* messenger, const Config& config,
                                       const std::optional<RestorePlan>& restore);
 
+// The damage of a member that runs as a cluster of its own, although `dialer` knows it as a member
+// of a larger one.
+absl::Status SecondStoreError(const std::string& data_dir, NodeId dialer);
+
 // A storage::DamageError: noticed earlier, and not repaired yet.
 absl::Status CheckForDamage(const std::string& data_dir);
 // OK: the directory is that of the new member that this one has become. REQUIRES: nothing of it is
 // open.
-absl::Status RepairSelf(Messenger* messenger, const Config& config, const storage::Damage& damage);
+absl::Status RepairSelf(Messenger* messenger, const Config& flags, const storage::Damage& damage);
 
 }  // namespace holdfast::server

@@ -559,6 +559,11 @@ absl::StatusOr<Identity> FormerIdentity(Messenger* messenger, const Config& conf
     for (const Url& url : member.peer_urls) others.insert(url.ToString());
   }
   for (const Url& url : config.initial_advertise_peer_urls) ours.insert(url.ToString());
+  if (others.empty()) {
+    return Refuse(
+        "this member has lost its data and knows no other member: name the others in "
+        "--initial-cluster, and start it again");
+  }
   // If this member led, the others are only just electing its successor.
   const SteadyTime give_up = SteadyNow() + ToSteady(times.give_up);
   for (;;) {
