@@ -407,7 +407,10 @@ void RaftCore::StepHeartbeat(const Message& m) {
   HearLeader(m);
   // The leader caps this by our match index, so we must have it.
   if (m.commit > log_.last()) {
-    ready_.damage = "the leader counts on entries that this member's disk no longer has";
+    ready_.damage =
+        "this member has acknowledged entries that its log no longer has: its directory was put "
+        "back "
+        "to an earlier copy, or its disk has lost writes";
     return;
   }
   AdvanceCommit(m.commit);

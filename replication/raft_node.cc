@@ -28,6 +28,7 @@
 #include "replication/recovery.h"
 #include "replication/stepped_node.h"
 #include "replication/workers.h"
+#include "storage/damage.h"
 
 namespace holdfast::raft {
 namespace {
@@ -567,7 +568,7 @@ Message RaftNodeImpl::MakeProbe(NodeId leader, Term term, bool urgent) {
 }
 
 void RaftNodeImpl::Carry(Ready ready) {
-  if (!ready.damage.empty()) return Fatal(absl::DataLossError(base::ToAbsl(ready.damage)));
+  if (!ready.damage.empty()) return Fatal(storage::DamageError({.what = ready.damage}));
   if (core_.term() != seen_term_ || core_.role() != seen_role_) {
     tracker_.ForgetRounds();
     seen_term_ = core_.term();

@@ -409,7 +409,8 @@ absl::Status PeerTransportImpl::CheckDisk(const PeerStream& stream) {
   if (known != 0 && stream.peer_disk() != known) {
     return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
         "member {:x} has lost its data (disk id {:x} instead of {:x}) and must not take part under "
-        "its old id, for it may have forgotten a vote: run `holdfastctl member replace {:x}`",
+        "its old id, for it may have forgotten a vote. It replaces itself at its next start; with "
+        "--repair=manual, run `holdfastctl member replace {:x}`",
         id.value, stream.peer_disk(), known, id.value)));
   }
   return stream.peer_disk() == 0 ? absl::OkStatus() : disks_.Note(id, stream.peer_disk());

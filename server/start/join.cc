@@ -29,7 +29,8 @@ absl::Status Refuse(fmt::format_string<Args...> format, Args&&... args) {
   return absl::FailedPreconditionError(fmt::format(format, std::forward<Args>(args)...));
 }
 
-// For who repairs members (repair.h): all this one's data is gone.
+// For who repairs members (repair.h): all this one's data is gone. The text gives no advice,
+// because what comes next depends on --repair.
 absl::Status DataGone(const Config& config, absl::Status status) {
   return storage::WithDamage(std::move(status), {.part = storage::Damage::Part::kLog,
                                                  .file = config.data_dir,
@@ -40,9 +41,8 @@ absl::Status DataGone(const Config& config, absl::Status status) {
 absl::Status AlreadyBootstrapped(const Config& config, NodeId self, uint64_t cluster_id) {
   return Refuse(
       "this member ({:x}) has already been bootstrapped in cluster {:x}, and {} is empty: what it "
-      "knew is lost, and it must not come back under its old id. Run `holdfastctl member replace "
-      "{:x}` against the cluster, then start it with --initial-cluster-state=existing",
-      self.value, cluster_id, config.data_dir, self.value);
+      "knew is lost, and it must not come back under its old id",
+      self.value, cluster_id, config.data_dir);
 }
 
 Urls Sorted(const std::vector<std::string>& urls) { return {urls.begin(), urls.end()}; }
@@ -204,18 +204,8 @@ absl::StatusOr<Identity> IdentityIn(const ClusterView& view, const Config& confi
     return DataGone(
         config,
         Refuse("the member {:x} at {} has started before, and {} is empty: what it knew is lost, "
-               "and it "
-               "must not come back under its old id. {}",
-               self->value, fmt::join(ours, ","), config.data_dir,
-               voter ? fmt::format(
-                           "Run `holdfastctl member replace {:x}` against the cluster, then start "
-                           "this member again",
-                           self->value)
-                     : fmt::format(
-                           "Run `holdfastctl member remove {:x}` and `holdfastctl member add {} "
-                           "--peer-urls={} --learner` against the cluster, then start this member "
-                           "again",
-                           self->value, config.name, fmt::join(ours, ","))));
+               "and it must not come back under its old id",
+               self->value, fmt::join(ours, ","), config.data_dir));
   }
   if (voter) {
     return Refuse(
@@ -258,11 +248,8 @@ absl::Status CheckNeverStartedIn(const ClusterView& view, const Config& config,
   if (present && *present != identity.self && view.published.contains(*present)) {
     return DataGone(
         config, Refuse("the member {:x}, which has taken the place of {:x} in cluster {:x}, "
-                       "has already been bootstrapped, and {} is empty: what it knew is lost. "
-                       "Run `holdfastctl member replace {:x}` against the cluster, then start "
-                       "it with --initial-cluster-state=existing",
-                       present->value, identity.self.value, identity.cluster_id, config.data_dir,
-                       present->value));
+                       "has already been bootstrapped, and {} is empty: what it knew is lost",
+                       present->value, identity.self.value, identity.cluster_id, config.data_dir));
   }
   if (view.membership.Removed(identity.self)) {
     return Refuse(

@@ -356,9 +356,11 @@ TEST(PeerTransport, WhoLostItsDataIsRefusedByBothEnds) {
     Frame hello = HelloFrame(1, 2);
     hello.mutable_hello()->set_disk_id(0xbad);
     stream->Write(hello);
-    EXPECT_EQ(EndOf(stream.get()).error_message(),
-              "member 1 has lost its data (disk id bad instead of d1) and must not take part under "
-              "its old id, for it may have forgotten a vote: run `holdfastctl member replace 1`");
+    EXPECT_EQ(
+        EndOf(stream.get()).error_message(),
+        "member 1 has lost its data (disk id bad instead of d1) and must not take part under "
+        "its old id, for it may have forgotten a vote. It replaces itself at its next start; with "
+        "--repair=manual, run `holdfastctl member replace 1`");
     EXPECT_EQ(one.node().connected(2), 0);
   }
 }

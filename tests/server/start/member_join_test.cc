@@ -72,7 +72,7 @@ TEST(Join, AMemberThatHasRunMustNotComeBackWithoutItsData) {
   const auto voter = IdentityIn(View(), ConfigOf("c", kFour));
   EXPECT_EQ(voter.status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(TextOf(voter.status()),
-              AllOf(HasSubstr("has started before"), HasSubstr("`holdfastctl member replace c`")));
+              AllOf(HasSubstr("has started before"), testing::Not(HasSubstr("member replace"))));
 
   ClusterView view = View();
   view.published[kNew] = {.name = "d", .client_urls = {}};
@@ -125,8 +125,9 @@ TEST(Founding, AMemberThatHasRunIsRefused) {
   view.published.clear();
   EXPECT_TRUE(CheckNeverStartedIn(view, config, identity).ok());
   view.published[identity.self] = {.name = "c", .client_urls = {}};
-  EXPECT_THAT(TextOf(CheckNeverStartedIn(view, config, identity)),
-              AllOf(HasSubstr("has already been bootstrapped"), HasSubstr("member replace")));
+  EXPECT_THAT(
+      TextOf(CheckNeverStartedIn(view, config, identity)),
+      AllOf(HasSubstr("has already been bootstrapped"), testing::Not(HasSubstr("member replace"))));
   view.published.clear();
   view.membership.removed = {identity.self};
   EXPECT_THAT(TextOf(CheckNeverStartedIn(view, config, identity)),
