@@ -13,6 +13,7 @@
 #include "base/steady.h"
 #include "base/strings.h"
 #include "server/apply/level.h"
+#include "server/maintenance/space_guard.h"
 #include "server/start/first_identity.h"
 #include "server/start/force_new_cluster.h"
 #include "storage/damage.h"
@@ -87,6 +88,10 @@ absl::Status Replica::OpenMachine() {
   options.member_id = identity_.self.value;
   options.store.block_cache_bytes = config.cache_bytes;
   options.store.open_files_max = options_.store_files_max;
+  options.store.room_for_deleted = [&config] {
+    return RoomForDeleted({.reserve_bytes = config.disk_reserve_bytes},
+                          ReadDiskSpace(config.data_dir));
+  };
   options.pipeline = pipeline_.get();
   options.on_level = std::bind_front(&Replica::RaiseLevel, this);
   absl::StatusOr<std::unique_ptr<KvStateMachine>> machine = KvStateMachine::Open(options);

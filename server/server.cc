@@ -335,7 +335,14 @@ absl::Status ServerImpl::OpenPeerPort() {
 }
 
 HealthSources ServerImpl::HealthOf() const {
-  return {.alarms = [this] { return replica_->machine()->alarms(); },
+  return {.alarms =
+              [this] {
+                // In this order, because it stops being due only once it is in force.
+                const bool due = maintenance_->space_alarm_is_due();
+                AlarmSet alarms = replica_->machine()->alarms();
+                if (due) alarms.Raise({replica_->ids().self.value, AlarmType::kNoSpace});
+                return alarms;
+              },
           .has_leader = [this] { return static_cast<bool>(replica_->node()->status().leader); },
           .is_learner = [this] { return replica_->node()->status().is_learner; },
           .read =

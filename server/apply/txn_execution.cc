@@ -171,7 +171,9 @@ absl::Status TxnExecution::CheckRange(const RangeRequest& request) {
   RangeResult result;
   if (absl::Status status = reader_.Range(ToRangeOptions(request, bytes_left_), &result);
       !status.ok()) {
-    return FromRead(status, max_bytes_);
+    // This member alone may have dropped old values (Store S8), so that must not refuse the
+    // command.
+    return absl::IsOutOfRange(status) ? absl::OkStatus() : FromRead(status, max_bytes_);
   }
   for (const KeyValue& kv : result.kvs) bytes_left_ -= AnswerBytes(kv);
   return absl::OkStatus();
@@ -275,6 +277,12 @@ absl::Status TxnExecution::RunRange(const RangeRequest& request,
     result = RangeResult();
     status = reader_.Range(count, &result);
     result.more = true;
+  }
+  if (absl::IsOutOfRange(status) && writer_ != nullptr) {
+    // Old values were dropped (Store S8). The writes stand here too, so the answer is cut.
+    result = RangeResult();
+    result.more = true;
+    status = absl::OkStatus();
   }
   if (!status.ok()) return FromRead(status, max_bytes_);
   if (!single || writer_ == nullptr) {

@@ -42,6 +42,9 @@ class Maintenance : public Component {
   void OnServing(const std::vector<Url>& bound, const std::shared_ptr<InnerChannel>& self) override;
   void Stop() override;
 
+  // As SpaceGuard::alarm_is_due.
+  bool space_alarm_is_due() const { return space_guard_.alarm_is_due(); }
+
   // History before this revision is kept for people to go back to, not for mirrors to resume from
   // (Changes H10). Any thread.
   int64_t history_horizon() const { return history_.horizon; }

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <mutex>
 #include <utility>
 
 #include <fmt/format.h>
@@ -61,6 +62,16 @@ int64_t RoomLeft(const SpaceLimits& limits, const std::optional<DiskSpace>& disk
   return room;
 }
 
+int64_t RoomForDeleted(const SpaceLimits& limits, const std::optional<DiskSpace>& disk) {
+  constexpr int64_t kReservePart = 8;
+  if (!disk.has_value()) return Admission::kNoLimit;
+  const uint64_t chosen = ReserveOf(limits, disk->total_bytes);
+  const auto reserve = static_cast<int64_t>(
+      chosen == 0 ? ReserveOf({}, disk->total_bytes)
+                  : std::min<uint64_t>(chosen, SpaceLimits::kDefaultReserveBytes));
+  return static_cast<int64_t>(disk->free_bytes) - (reserve - reserve / kReservePart);
+}
+
 class SpaceGuard::Impl {
  public:
   Impl(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
@@ -73,14 +84,25 @@ class SpaceGuard::Impl {
         admission_(admission),
         data_dir_(std::move(data_dir)),
         limits_(limits),
-        ticker_(kInterval, [this] { Tick(); }) {}
+        ticker_(kInterval, [this] { Tick(); }) {
+    admission_->OnNoSpace([this] {
+      proposal_->due = true;
+      Raise();
+    });
+  }
+  ~Impl() { admission_->OnNoSpace(nullptr); }
+  Impl(const Impl&) = delete;
+  Impl& operator=(const Impl&) = delete;
 
   void Stop() { ticker_.Stop(); }
+  bool alarm_is_due() const { return proposal_->due; }
 
  private:
   // Shared with the pipeline's callback, which may come after Stop.
   struct Proposal {
+    std::atomic<bool> due = false;  // Something was refused, and the alarm is not in force yet.
     std::atomic<bool> under_way = false;
+    std::atomic<bool> compacting = false;
     std::atomic<bool> failed = false;
   };
 
@@ -103,7 +125,7 @@ class SpaceGuard::Impl {
       } else {
         LOG_WARN(
             "there is enough space again; the alarm NOSPACE stays until it is cleared "
-            "(etcdctl alarm disarm)");
+            "(holdfastctl alarm disarm)");
       }
     } else if (refused && !short_ && !refused_) {
       LogShort(fmt::format(
@@ -111,22 +133,40 @@ class SpaceGuard::Impl {
           "--disk-reserve-bytes)",
           Mib(static_cast<uint64_t>(std::max<int64_t>(room, 0)))));
     }
-    refused_ = refused_ || refused;
-    if (short_ || refused_) Raise();
+    refused_ = refused;
+    if (short_ || proposal_->due) Raise();
+    CompactDropped();
+  }
+
+  void CompactDropped() {
+    const std::shared_ptr<storage::MvccStore> store = machine_->store();
+    const int64_t revision = store->last_dropping_revision();
+    if (revision == 0 || revision <= store->applied().compact_revision) return;
+    if (!node_->status().leader || proposal_->compacting.exchange(true)) return;
+    LOG_WARN("there is no room to keep deleted values: compacting the history to revision {}",
+             revision);
+    command::v1::Command command;
+    command.set_by_member(true);
+    command.mutable_compaction()->set_revision(revision);
+    pipeline_->Propose(std::move(command), [proposal = proposal_](const ApplyResult& /*result*/) {
+      proposal->compacting = false;
+    });
   }
 
   static void LogShort(const std::string& why) {
     LOG_ERROR(
         "short of space: {}. Nothing that makes the data larger is taken any more (alarm "
-        "NOSPACE). What to do: delete keys, compact and defragment, or give the disk more "
-        "room; then clear the alarm (etcdctl alarm disarm). docs/maintenance.md",
+        "NOSPACE). What to do: give the disk more room, or run `holdfastctl del`, `compact` and "
+        "`defrag`; then clear the alarm (holdfastctl alarm disarm). docs/maintenance.md",
         why);
   }
 
+  // Any thread.
   void Raise() {
+    const std::lock_guard lock(raising_);
     const AlarmSet::Alarm alarm = {ids_.self.value, AlarmType::kNoSpace};
     if (machine_->alarms().alarms().contains(alarm)) {
-      refused_ = false;
+      proposal_->due = false;
       return;
     }
     if (proposal_->under_way.load()) return;
@@ -141,6 +181,7 @@ class SpaceGuard::Impl {
     proposal_->under_way.store(true);
     pipeline_->Propose(std::move(command), [proposal = proposal_](ApplyResult result) {
       proposal->failed.store(!result.status.ok());
+      if (result.status.ok()) proposal->due = false;
       proposal->under_way.store(false);
     });
   }
@@ -156,9 +197,10 @@ class SpaceGuard::Impl {
   // The ticker's thread.
   bool blind_ = false;
   bool short_ = false;
-  bool refused_ = false;  // a request did not fit, and the alarm is still to be raised
-  SteadyTime retry_at_ = {};
-  base::Ticker ticker_;  // last: it uses everything above
+  bool refused_ = false;  // a request did not fit before the last look
+  std::mutex raising_;
+  SteadyTime retry_at_ = {};  // under raising_
+  base::Ticker ticker_;       // last: it uses everything above
 };
 
 SpaceGuard::SpaceGuard(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
@@ -168,5 +210,6 @@ SpaceGuard::SpaceGuard(const MemberIds& ids, raft::RaftNode* node, KvStateMachin
                                    limits)) {}
 SpaceGuard::~SpaceGuard() = default;
 void SpaceGuard::Stop() { impl_->Stop(); }
+bool SpaceGuard::alarm_is_due() const { return impl_->alarm_is_due(); }
 
 }  // namespace holdfast::server

@@ -11,7 +11,9 @@
 // While a limit is passed, or once a request came that would have passed it (what is left is shared
 // out by Admission::CheckSpace between two looks), Admission refuses at once, and the alarm is
 // raised through the log, so that every member refuses. The alarm stays until an operator clears
-// it, as in etcd; if space is still short then, it comes back.
+// it, as in etcd; if space is still short then, it comes back. The alarm is proposed before
+// the first refusal is answered. When the store had to drop deleted values (Store S8), the guard
+// compacts the history up to there.
 //
 // Threads: one of its own, until Stop.
 #pragma once
@@ -59,6 +61,10 @@ std::optional<std::string> Shortage(const SpaceLimits& limits, const std::option
 int64_t RoomLeft(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
                  uint64_t store_bytes);
 
+// For MvccStore::Options::room_for_deleted: deleted values may use an eighth of the reserve, for
+// the rest must hold the log and RocksDB's flushes. Pure.
+int64_t RoomForDeleted(const SpaceLimits& limits, const std::optional<DiskSpace>& disk);
+
 class SpaceGuard {
  public:
   // How often is looked. Within it the reserve must hold whatever is written.
@@ -72,6 +78,8 @@ class SpaceGuard {
              const SpaceLimits& limits);
   ~SpaceGuard();
   void Stop();
+  // True from the first refusal on until the alarm is in force. Any thread.
+  bool alarm_is_due() const;
 
  private:
   class Impl;

@@ -41,14 +41,19 @@ absl::Status Admission::CheckTrust() const {
   return absl::OkStatus();
 }
 
+absl::Status Admission::RefuseForSpace() const {
+  if (on_no_space_) on_no_space_();
+  return ErrNoSpace();
+}
+
 absl::Status Admission::CheckSpace(uint64_t request_bytes) const {
-  if (short_of_space_.load(std::memory_order_acquire)) return ErrNoSpace();
+  if (short_of_space_.load(std::memory_order_acquire)) return RefuseForSpace();
   const int64_t cost = kCopiesStored * static_cast<int64_t>(request_bytes);
   int64_t room = room_.load(std::memory_order_relaxed);
   while (room != kNoLimit) {
     if (cost > room) {
       refused_for_room_.store(true);
-      return ErrNoSpace();
+      return RefuseForSpace();
     }
     if (room_.compare_exchange_weak(room, room - cost, std::memory_order_relaxed)) break;
   }

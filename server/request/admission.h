@@ -9,6 +9,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -88,10 +89,13 @@ class Admission {
   static constexpr int64_t kNoLimit = INT64_MAX;
   // How much the store may grow until the next call; requests take from it.
   void SetRoom(int64_t bytes) { room_.store(bytes, std::memory_order_relaxed); }
+  // `call` runs before CheckSpace returns a refusal. Set only while no request is served.
+  void OnNoSpace(std::function<void()> call) { on_no_space_ = std::move(call); }
   // Whether a request did not fit since the last call.
   bool TakeRefusedForRoom() { return refused_for_room_.exchange(false); }
 
  private:
+  absl::Status RefuseForSpace() const;
   void DenyIfListed(Rights* rights) const;
 
   const raft::RaftNode* const node_;
@@ -101,6 +105,7 @@ class Admission {
   std::atomic<uint64_t> denials_version_ = 0;
   mutable std::mutex denied_mutex_;
   std::set<std::string> denied_users_;
+  std::function<void()> on_no_space_;
   std::atomic<bool> fenced_ = false;
   std::atomic<bool> short_of_space_ = false;
   mutable std::atomic<int64_t> room_ = kNoLimit;

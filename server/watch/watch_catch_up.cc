@@ -188,7 +188,11 @@ void WatchHubImpl::ReadHistory(Pass& pass) const {
   };
   const absl::Status status = view->ScanHistory(pass.from, with_previous, visit);
   if (absl::IsOutOfRange(status)) {
-    pass.compacted = view->applied().compact_revision;
+    // Behind the compact revision only dropped values are missing, and a compaction is on its way.
+    const storage::AppliedState& state = view->applied();
+    pass.compacted =
+        pass.from < state.compact_revision ? state.compact_revision : state.revision + 1;
+    pass.through = pass.from - 1;
     return;
   }
   if (!status.ok()) {

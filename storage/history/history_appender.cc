@@ -42,7 +42,7 @@ uint64_t HistoryAppender::Place(ModRevision mod) {
 void HistoryAppender::Append(std::string_view key, std::string_view record,
                              std::string_view previous, uint64_t previous_position) {
   const uint64_t position = end_.tail.end;
-  const SegmentEntry entry = previous_position > end_.last.begin
+  const SegmentEntry entry = Reaches(previous_position)
                                  ? SegmentEntry{key, record, position - previous_position}
                                  : SegmentEntry{key, record, 0, previous};
   const size_t before = pending_.size();

@@ -35,6 +35,9 @@ class HistoryAppender {
 
   // The position of the event that Append is given next.
   uint64_t Place(ModRevision mod);
+  // Whether the event that was placed last can point to the record at this position. Else Append
+  // copies that record.
+  bool Reaches(uint64_t previous_position) const { return previous_position > end_.last.begin; }
   // `previous`: the key's record before, or empty; `previous_position`: that record's, or 0.
   void Append(std::string_view key, std::string_view record, std::string_view previous,
               uint64_t previous_position);

@@ -250,6 +250,7 @@ absl::Status Database::OpenFiles(const MvccStore::Options& options) {
   if (absl::Status status = PosixFileSystem()->SyncDir(parent); !status.ok()) return status;
   RocksOptions rocks = MakeRocksOptions(options, horizon_, errors_);
   segment_options_ = options.segments;
+  room_for_deleted_ = options.room_for_deleted;
   FileSystem* const files = segment_options_.fs;
   segments_ = std::make_unique<HistoryFiles>(files != nullptr ? files : PosixFileSystem(), dir_);
   env_ = NewStoreEnv(segments_.get());

@@ -6,6 +6,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <string>
@@ -108,6 +109,11 @@ class Database {
   // Of `current`.
   RecordCache& records() const { return *records_; }
 
+  // Store S8.
+  int64_t RoomForDeleted() const { return room_for_deleted_ ? room_for_deleted_() : INT64_MAX; }
+  void NoteDropped(int64_t revision) { last_dropping_revision_ = revision; }
+  int64_t last_dropping_revision() const { return last_dropping_revision_; }
+
   HistoryFiles& segments() const { return *segments_; }
   const MvccStore::SegmentOptions& segment_options() const { return segment_options_; }
   const HistoryEnd& history_end_at_open() const { return history_end_at_open_; }
@@ -136,6 +142,8 @@ class Database {
   rocksdb::ColumnFamilyHandle* meta_ = nullptr;
   std::unique_ptr<RecordCache> records_;
   std::string dir_;
+  std::function<int64_t()> room_for_deleted_;
+  std::atomic<int64_t> last_dropping_revision_ = 0;
   std::atomic<int64_t> reclaimed_revision_ = 0;
 };
 

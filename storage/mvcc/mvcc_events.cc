@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/strings.h"
+#include "storage/mvcc/mvcc_range.h"
 
 namespace holdfast::storage::mvcc {
 namespace {
@@ -39,6 +40,7 @@ EventScan::EventScan(const PinnedState& state, int64_t first, int64_t last,
                      View::KeyFilter with_previous, View::EventVisitor visit)
     : sight_(state.sight()),
       end_(state.committed().history_end),
+      compact_revision_(state.committed().applied.compact_revision),
       first_(first),
       last_(last),
       with_previous_(with_previous),
@@ -48,6 +50,13 @@ EventScan::EventScan(const PinnedState& state, int64_t first, int64_t last,
 bool EventScan::Fail(const absl::Status& status) {
   status_ = status;
   return false;
+}
+
+bool EventScan::Visit(const EventView& event, bool wants_previous) {
+  const bool dropped = event.is_delete && !event.previous.has_value();  // Store S8
+  if (wants_previous && dropped && event.revision > compact_revision_)
+    return Fail(CompactedError());
+  return visit_(event);
 }
 
 absl::Status EventScan::Forward() {
@@ -94,7 +103,7 @@ bool EventScan::VisitValue(const FamilyCursor& at, Way way) {
   if (!DecodeHistoryEntry(value, &entry) || !DecodeEvent(entry, &event)) {
     return Fail(UndecodableEvent(key));
   }
-  return visit_(event);
+  return Visit(event, entry.previous.empty() && with_previous_(entry.key));
 }
 
 bool EventScan::VisitBlock(const HistoryBlock& block, Way way) {
@@ -105,7 +114,8 @@ bool EventScan::VisitBlock(const HistoryBlock& block, Way way) {
     Record record;
     if (!DecodeRecord(entry.record, &record)) return Fail(UndecodableEvent(entry.key));
     if (record.mod.main < first_ || record.mod.main > last_) continue;
-    if (with_previous_(entry.key)) {
+    const bool wants_previous = with_previous_(entry.key);
+    if (wants_previous) {
       if (absl::Status status = block_.FindPrevious(index, &entry); !status.ok())
         return Fail(status);
     }
@@ -113,7 +123,7 @@ bool EventScan::VisitBlock(const HistoryBlock& block, Way way) {
     if (!MakeEventView(entry.key, record, entry.previous, &event)) {
       return Fail(UndecodableEvent(entry.key));
     }
-    if (!visit_(event)) return false;
+    if (!Visit(event, wants_previous)) return false;
   }
   return true;
 }

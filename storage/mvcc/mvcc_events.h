@@ -34,10 +34,12 @@ class EventScan {
   // Each: false if the scan is over, perhaps with an error in status_.
   bool VisitValue(const FamilyCursor& at, Way way);
   bool VisitBlock(const HistoryBlock& block, Way way);
+  bool Visit(const EventView& event, bool wants_previous);
   bool Fail(const absl::Status& status);
 
   const Sight sight_;
   const HistoryEnd end_;
+  const int64_t compact_revision_;
   const int64_t first_;
   const int64_t last_;
   const View::KeyFilter with_previous_;

@@ -11,6 +11,7 @@
 #include "base/strings.h"
 #include "storage/mvcc/mvcc_events.h"
 #include "storage/mvcc/mvcc_notes.h"
+#include "storage/mvcc/mvcc_range.h"
 #include "storage/mvcc/mvcc_table_file.h"
 
 namespace holdfast::storage::mvcc {
@@ -208,6 +209,8 @@ absl::StatusOr<bool> RecordReader::WalkBack(int64_t at, FoundRecord* found) cons
     const ModRevision mod = found->record.mod;
     HistoryEntry entry;
     if (absl::Status status = ReadEntry(found, &entry); !status.ok()) return status;
+    // A delete always had a record before it, so that one was dropped (Store S8).
+    if (entry.previous.empty() && !found->record.live) return CompactedError();
     if (entry.previous.empty()) return false;
     found->bytes = entry.previous;
     if (!DecodeRecord(found->bytes, &found->record)) return Undecodable("history", entry.key);
@@ -290,6 +293,7 @@ absl::Status RecordReader::ScanKeyHistory(std::string_view key, int64_t since,
     EventView event;
     if (absl::Status status = ReadEntry(&found, &entry); !status.ok()) return status;
     if (!DecodeEvent(entry, &event)) return Undecodable("history", key);
+    if (event.is_delete && entry.previous.empty()) return CompactedError();
     if (!visit(event) || entry.previous.empty()) break;
     CHECK(DecodeRecord(entry.previous, &found.record) && found.record.mod < mod);
   }

@@ -83,6 +83,8 @@ class RocksMvccStore : public MvccStore {
     return status.ok() ? status : database_->Fail(status);
   }
 
+  int64_t last_dropping_revision() const override { return database_->last_dropping_revision(); }
+
   uint64_t disk_bytes() const override {
     return database_->SumProperty(rocksdb::DB::Properties::kTotalSstFilesSize) +
            database_->SumProperty(rocksdb::DB::Properties::kSizeAllMemTables) + UnfoldedBytes() +

@@ -144,6 +144,9 @@ class MvccStore {
     // Null: RocksDB's skip list. A test's own can stop in the middle of a fold.
     std::shared_ptr<rocksdb::MemTableRepFactory> memtables = nullptr;
     SegmentOptions segments = {};
+    // How many bytes of deleted values the history may still take; asked once in each commit that
+    // deletes. Beyond that they are dropped (Store S8). Null: there is no limit.
+    std::function<int64_t()> room_for_deleted = nullptr;
   };
 
   using MetaVisitor = std::function<bool(std::string_view key, std::string_view value)>;
@@ -315,6 +318,10 @@ class MvccStore {
   // on meanwhile. Rewrites whole files, so it needs as much free space as the data takes for the
   // time; `stop`, once set, ends it early, with OK. A failure to write is final, as Flush's.
   virtual absl::Status Defragment(std::atomic<bool>* stop) = 0;
+
+  // The newest revision that dropped deleted values since the store was opened; 0: none did. A read
+  // that needs one is OutOfRange, kCompactedText. Compacting to this revision makes that regular.
+  virtual int64_t last_dropping_revision() const { return 0; }
 
   virtual uint64_t disk_bytes() const = 0;  // files, and what is on its way to them
   // The same without what is kept only for those who still read it: what a quota counts.

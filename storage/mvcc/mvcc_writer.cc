@@ -104,6 +104,11 @@ void RocksWriter::Append(const HashedKey& key, Record record, std::string_view p
     CHECK(MakeEventView(key.key, record, previous, &event));
     sink_(event);
   }
+  const bool copies = !appender_.has_value() || !appender_->Reaches(previous_position);
+  if (!record.live && copies && !TakeRoomForDeleted(previous.size())) {
+    previous = {};
+    database_.NoteDropped(record.mod.main);
+  }
   if (appender_.has_value()) return appender_->Append(key.key, bytes, previous, previous_position);
   std::array<char, kVarintBytesMax> key_size;
   std::array<char, kVarintBytesMax> record_size;
@@ -112,6 +117,13 @@ void RocksWriter::Append(const HashedKey& key, Record record, std::string_view p
                             {record_size.data(), EncodeVarint(bytes.size(), record_size.data())},
                             bytes,
                             previous});
+}
+
+bool RocksWriter::TakeRoomForDeleted(size_t bytes) {
+  if (!room_for_deleted_.has_value()) room_for_deleted_ = database_.RoomForDeleted();
+  if (std::cmp_less(*room_for_deleted_, bytes)) return false;
+  *room_for_deleted_ -= static_cast<int64_t>(bytes);
+  return true;
 }
 
 void RocksWriter::AddToHistory(ModRevision mod, std::initializer_list<std::string_view> parts) {
@@ -302,6 +314,7 @@ absl::Status RocksWriter::Commit(Index index, Term term) {
   if (absl::Status status = folds_.Commit(next_, &layers_); !status.ok()) return status;
   sight_.layers = layers_.get();
   written_ = false;
+  room_for_deleted_.reset();
   ++next_.number;
   return absl::OkStatus();
 }

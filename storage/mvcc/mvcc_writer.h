@@ -69,6 +69,8 @@ class RocksWriter : public MvccStore::Writer {
   // empty; `previous_position`: that one's.
   void Append(const HashedKey& key, Record record, std::string_view previous,
               uint64_t previous_position);
+  // Takes the room for a copy of a deleted record. False: there is none (Store S8).
+  bool TakeRoomForDeleted(size_t bytes);
   void AddToHistory(ModRevision mod, std::initializer_list<std::string_view> parts);
   // Writes the events to their files, and their blocks to the layer.
   absl::Status WriteSegments();
@@ -90,6 +92,7 @@ class RocksWriter : public MvccStore::Writer {
   bool open_ = false;      // between BeginRevision and EndRevision
   uint32_t next_sub_ = 0;  // of the open revision; 0: nothing written in it
   NoteRuns notes_;
+  std::optional<int64_t> room_for_deleted_;  // what is left in this commit; nullopt: not asked yet
   std::optional<HistoryAppender> appender_;  // nullopt: events go into the layer
   // What the database holds of meta records that were asked for, so that the next batch need not
   // look for them again. One that enters a layer leaves this. Emptied when it is full.
