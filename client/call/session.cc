@@ -36,6 +36,10 @@ absl::Duration TimeTo(std::chrono::steady_clock::time_point deadline) {
   return absl::FromChrono(deadline - std::chrono::steady_clock::now());
 }
 
+bool IsNoSpace(const absl::Status& status) {
+  return ServerSaid(status).value_or("").ends_with("database space exceeded");
+}
+
 }  // namespace
 
 bool OpenWrites::any_under_way() const {
@@ -195,6 +199,12 @@ void WriteSessions::OnOpened(const std::shared_ptr<Job>& job, uint64_t id, uint6
       sessions_.push_back(std::move(session));
     } else if (absl::IsUnimplemented(status) && sessions_.empty()) {
       enabled_ = false;  // etcd: for good
+    } else if (IsNoSpace(status) && sessions_.empty()) {
+      // A full store opens no session, and deleting is the way out. Such writes are sent once,
+      // without a stamp; the store refuses a transaction that would make it grow.
+      for (const std::shared_ptr<Job>& waiting : std::exchange(waiting_, {})) {
+        (waiting->request.method == Method::kPut ? failed : work.launch).push_back(waiting);
+      }
     } else {
       open_not_before_ = Steady::now() + absl::ToChronoNanoseconds(kOpenAgain);
       // If only this one's time was too short, the others go on trying in theirs.

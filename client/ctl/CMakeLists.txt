@@ -11,6 +11,7 @@ add_library(holdfast_ctl STATIC
   command_line.cc
   commands.cc
   remote/login.cc
+  maintenance/maintenance_commands.cc
   members/member_admin.cc
   members/member_commands.cc
   migrate/migrate.cc

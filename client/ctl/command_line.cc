@@ -98,7 +98,7 @@ void AddCommonOptions(CLI::App& app, CommandLine& line) {
       ->capture_default_str();
   app.add_option("--timeout", line.timeout,
                  "For one request, such as 500ms or 5s; history, diff, rollback and undo wait 1m "
-                 "without it")
+                 "without it, compact and defrag 30m")
       ->take_last()
       ->capture_default_str();
   AddTlsOptions(app, "--", "the server", line.common.tls);
@@ -361,6 +361,18 @@ void AddMigrate(CLI::App& app, CommandLine& line) {
 
 CLI::App& AddCommand(CLI::App& parent, const char* name, const char* help) {
   return *parent.add_subcommand(name, help)->footer(kFooter);
+}
+
+void AddMaintenanceCommands(CLI::App& app, MaintenanceArgs& args) {
+  CLI::App& alarm = *AddCommand(app, "alarm", "Show and clear alarms").require_subcommand(1);
+  AddCommand(alarm, "list", "Print the alarms that are in force");
+  AddCommand(alarm, "disarm", "Clear all alarms; one whose cause remains comes back");
+  CLI::App& compact =
+      AddCommand(app, "compact", "Drop the history before a revision, and free its space");
+  compact.add_option("REVISION", args.revision, "The oldest revision that stays readable")
+      ->transform(Whole(1));
+  compact.add_flag("--all", args.all, "Keep only the newest revision");
+  AddCommand(app, "defrag", "Free the space of deleted keys, on one endpoint after the other");
 }
 
 CLI::App& OfUser(CLI::App& command, AuthArgs& args) {
@@ -626,8 +638,10 @@ void Declare(CLI::App& app, CommandLine& line) {
                      "peer, prefix, link, source, revision, what they refuse and why, heard ago")
       ->footer(kFooter);
   AddCommand(*AddCommand(app, "endpoint", "Check each endpoint").require_subcommand(1), "health",
-             "Whether each answers a linearizable read, if only with `permission denied`");
+             "Whether there is no alarm, and each answers a linearizable read, if only with "
+             "`permission denied`");
   AddMemberCommands(app, line);
+  AddMaintenanceCommands(app, line.maintenance);
   AddUserCommands(app, line.auth);
   AddRoleCommands(app, line.auth);
   AddAuthCommands(app, line.auth);
@@ -660,7 +674,7 @@ void FinishCommandLine(const CLI::App& app, CommandLine& line) {
     throw CLI::ValidationError(
         "--timeout", "'" + line.timeout + "' is not a duration above zero, such as 500ms or 5s");
   }
-  if (app.count("--timeout") > 0) line.changes.work = line.common.timeout;
+  if (app.count("--timeout") > 0) line.changes.work = line.maintenance.work = line.common.timeout;
   line.common.program = ProgramOf(app, line);
   line.get.consistency = ConsistencyOrThrow(line.consistency);
   if (!line.every.empty() && (!absl::ParseDuration(line.every, &line.backup.every) ||

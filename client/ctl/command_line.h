@@ -18,6 +18,7 @@
 #include "client/ctl/clients/cache_command.h"
 #include "client/ctl/commands.h"
 #include "client/ctl/keys/watch_command.h"
+#include "client/ctl/maintenance/maintenance_commands.h"
 #include "client/ctl/migrate/migrate.h"
 #include "client/ctl/passwords.h"
 
@@ -40,6 +41,7 @@ struct CommandLine {
   RestoreArgs restore;
   BackupArgs backup;
   std::string every;
+  MaintenanceArgs maintenance;
   MigrateArgs migrate;
   WatchArgs watch;
   CacheArgs cache;

@@ -101,7 +101,14 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line) {
   if (app.got_subcommand("cache")) return RunCache(*app.get_subcommand("cache"), line);
   if (app.got_subcommand("migrate")) return Migrate(line.common, line.migrate, Console());
   if (app.got_subcommand("endpoint")) return Health(line.common, Console());
+  if (app.got_subcommand("compact"))
+    return CompactHistory(line.common, line.maintenance, Console());
+  if (app.got_subcommand("defrag"))
+    return DefragmentMembers(line.common, line.maintenance, Console());
   const CLI::App& group = *app.get_subcommands().front();
+  if (group.get_name() == "alarm") {
+    return (group.got_subcommand("list") ? ListAlarms : DisarmAlarms)(line.common, Console());
+  }
   if (group.get_name() == "member") return RunMember(group, line);
   if (group.get_name() == "accounts") {
     return RunAccounts(group.get_subcommands().front()->get_name(), line.common, line.accounts,

@@ -114,8 +114,20 @@ EndpointHealth ProbeHealth(const std::string& text, const Common& common) {
         etcdserverpb::RangeResponse response;
         return etcdserverpb::KV::NewStub(channel)->Range(context, request, &response);
       });
-  return {endpoint->name, absl::IsPermissionDenied(status) ? absl::OkStatus() : status,
-          base::SteadyNow() - began};
+  const absl::Duration took = base::SteadyNow() - began;
+  if (!status.ok() && !absl::IsPermissionDenied(status)) return {endpoint->name, status, took};
+  etcdserverpb::AlarmResponse alarms;
+  const absl::Status listed =
+      AskEndpoint(common, *endpoint, common.timeout, [&](const auto& channel, auto* context) {
+        return etcdserverpb::Maintenance::NewStub(channel)->Alarm(context, {}, &alarms);
+      });
+  // An agent's listener may not pass this call on.
+  if (!listed.ok() && !IsRefusal(listed) && !absl::IsUnimplemented(listed)) {
+    return {endpoint->name, listed, took};
+  }
+  if (alarms.alarms().empty()) return {endpoint->name, absl::OkStatus(), took};
+  const std::string& name = etcdserverpb::AlarmType_Name(alarms.alarms(0).alarm());
+  return {endpoint->name, absl::FailedPreconditionError("ALARM " + name), took};
 }
 
 template <class Answer>
@@ -139,7 +151,7 @@ absl::Status AskEndpoint(const Common& common, const internal::Endpoint& endpoin
 }
 
 absl::Status SendOnce(const Common& common, const std::vector<std::string>& endpoints,
-                      const ChannelCall& call) {
+                      const ChannelCall& call, std::optional<absl::Duration> work) {
   Login login(common.credentials);
   std::vector<std::string> tried;
   for (const std::string& text : endpoints) {
@@ -155,7 +167,7 @@ absl::Status SendOnce(const Common& common, const std::vector<std::string>& endp
     bool taken = false;
     absl::Status status = login.With(route, common.timeout, [&](const internal::AuthToken& token) {
       grpc::ClientContext context;
-      context.set_deadline(internal::GrpcDeadlineIn(common.timeout));
+      context.set_deadline(internal::GrpcDeadlineIn(work.value_or(common.timeout)));
       internal::AddToken(token, context);
       absl::Status said = OutcomeOf(call(route.channel, &context));
       taken = !WantsLogin(said) && !CannotJudge(said);

@@ -23,8 +23,9 @@ absl::Status AskEndpoint(const Common& common, const internal::Endpoint& endpoin
 // To the first of `endpoints` that takes a connection and can judge the caller: a change that may
 // have taken effect is never sent twice. Unavailable: nobody was reachable, or the server says that
 // nothing was changed. Aborted: the outcome is unknown. Otherwise what the server said.
+// `work`: how long the call itself may take, if that is not common.timeout.
 absl::Status SendOnce(const Common& common, const std::vector<std::string>& endpoints,
-                      const ChannelCall& call);
+                      const ChannelCall& call, std::optional<absl::Duration> work = std::nullopt);
 
 struct EndpointStatus {
   std::string endpoint;
@@ -39,7 +40,7 @@ std::vector<EndpointStatus> AskStatus(const Common& common);
 
 struct EndpointHealth {
   std::string endpoint;
-  absl::Status status;  // OK: it answered a linearizable read, if only with `permission denied`
+  absl::Status status;  // OK: no alarm, and it answered a linearizable read, if only with a denial
   absl::Duration took;
 };
 
