@@ -52,7 +52,7 @@ add_library(holdfast_server STATIC
   members/cluster_service.cc members/format_raiser.cc members/level_check.cc
   members/member_answer.cc members/member_changer.cc members/member_rules.cc
   members/member_service.cc members/members.cc members/peer_member_service.cc members/publisher.cc
-  members/succession.cc
+  members/revision_service.cc members/succession.cc
   maintenance/compactor.cc maintenance/divergence.cc maintenance/divergence_checker.cc
   maintenance/downgrade.cc maintenance/history_limits.cc maintenance/maintenance.cc
   maintenance/maintenance_service.cc maintenance/snapshot_export.cc maintenance/snapshot_stream.cc

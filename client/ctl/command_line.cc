@@ -344,6 +344,12 @@ void AddMigrate(CLI::App& app, CommandLine& line) {
   migrate->add_flag("--verify", args.verify, "At the end compare all keys, values and leases");
   migrate->add_flag("--finish", args.finish,
                     "At the end remove the marker: this migration cannot be gone on with");
+  migrate
+      ->add_option("--bump-revision", args.bump_revision,
+                   "With --finish the target goes on so many revisions beyond the source, with "
+                   "everything before marked compacted; 0: leave its revision as it is")
+      ->transform(Whole(0, INT64_MAX / 4))
+      ->capture_default_str();
   migrate->add_flag("--force", args.force,
                     "Begin anew, even if the target is not empty: keys of the same name are "
                     "overwritten, others are left alone");

@@ -35,6 +35,7 @@ Signer SignerNeededBy(const Command& command) {
       [[fallthrough]];
     case Command::kCompaction:
     case Command::kDowngrade:
+    case Command::kRaiseRevision:
     case Command::kAuth:
       return Signer::kAdministrator;
     // No call of a client becomes one of these.

@@ -124,6 +124,7 @@ std::optional<absl::Status> RefusedByAlarm(const Command& command, const AlarmSe
     }
     case Command::kDeleteRange:
     case Command::kCompaction:
+    case Command::kRaiseRevision:
     case Command::kSessionClose:
     case Command::kLeaseRevoke:
       if (alarms.all_corrupt()) return ErrCorrupt();
@@ -276,6 +277,12 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const Rights&
     case Command::kUseSegments:
       writer.UseSegments();
       context.effects->uses_segments = true;
+      return ApplyResult{};
+    case Command::kRaiseRevision:
+      if (command.raise_revision().revision() > writer.revision()) {
+        writer.SkipTo(command.raise_revision().revision());
+      }
+      context.effects->raises_revision = true;
       return ApplyResult{};
     case Command::OP_NOT_SET:
       break;

@@ -14,7 +14,9 @@ inline constexpr uint32_t kMarksLevel = 3;   // marks in the transactions of any
 inline constexpr uint32_t kRightsLevelMax = kMarksLevel;
 // Store format 3. The store itself says that it has this one, and it says nothing of users.
 inline constexpr uint32_t kSegmentsLevel = 4;
-inline constexpr uint32_t kProgramLevel = kSegmentsLevel;
+// The command RaiseRevision. It leaves nothing in the store that a program of level 4 cannot read.
+inline constexpr uint32_t kRaiseRevisionLevel = 5;
+inline constexpr uint32_t kProgramLevel = kRaiseRevisionLevel;
 
 // Who has to say so. A member that answers, and does not know the level, always prevents it.
 enum class Consent { kAll, kMajority };

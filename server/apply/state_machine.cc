@@ -319,7 +319,8 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
   // The log's commit hint lags by a heartbeat: killed now and restarted alone, it would be open,
   // or without a key. Each `auth enable` brings a new one. And a recovery is told of only once.
   // Store V3: an older program is to refuse the store, not to stumble over the log.
-  if (milestones() != milestones_before || effects.uses_segments) {
+  // After a raise of the revision, an older program can start without having to replay it.
+  if (milestones() != milestones_before || effects.uses_segments || effects.raises_revision) {
     if (absl::Status status = Flush().status(); !status.ok()) return status;
   }
   if (effects.logged_time_ms != 0) logged_time_ms_ = effects.logged_time_ms;

@@ -100,6 +100,7 @@ constexpr RpcRight kRpcRights[] = {
     {"/holdfast.v1.Members/MemberReplace", RootOnly, Manner::kAfterReadIndex},
     {"/holdfast.v1.Members/MemberDemote", RootOnly, Manner::kAfterReadIndex},
     {"/holdfast.v1.Members/MemberRoles", AnyKnown},
+    {"/holdfast.v1.Revisions/Raise", RootOnly},
     {"/holdfast.v1.Overview/Get", AnyKnown},
 
     {"/etcdserverpb.Maintenance/Status", AnyKnown},

@@ -152,7 +152,7 @@ absl::Status LevelCheck::Judge(uint32_t level, Consent consent, const Levels& sa
   std::vector<std::string> to_do;
   if (!old.empty()) {
     to_do.push_back(fmt::format("upgrade {}{}", fmt::join(old, ", "),
-                                level == kSegmentsLevel ? " and leave out --store-format 2" : ""));
+                                level >= kSegmentsLevel ? " and leave out --store-format 2" : ""));
   }
   const auto heard =
       std::ranges::count_if(membership->voters, [&](NodeId id) { return said.contains(id); });
@@ -167,6 +167,12 @@ absl::Status LevelCheck::Judge(uint32_t level, Consent consent, const Levels& sa
              fmt::join(silent, ", "));
   }
   if (to_do.empty()) return absl::OkStatus();
+  if (level == kRaiseRevisionLevel) {
+    return absl::FailedPreconditionError(
+        fmt::format("holdfast: every member has to say that it can raise the revision; nothing was "
+                    "changed: {}",
+                    fmt::join(to_do, "; ")));
+  }
   if (level == kSegmentsLevel) {
     return absl::FailedPreconditionError(
         fmt::format("the store keeps format 2 until every member agrees to format 3: {}",

@@ -22,9 +22,10 @@ Members::Members(Options options, const MemberIds& ids, raft::RaftNode* node,
                 .leaderless_max = 2 * options_.election_timeout}),
       level_check_(ids, node, machine, pipeline, messenger),
       peer_service_(ids, node, machine, &changer_, messenger, options_.data_dir,
-                    options_.use_segments ? kSegmentsLevel : kSegmentsLevel - 1),
+                    options_.use_segments ? kProgramLevel : kSegmentsLevel - 1),
       cluster_({ids, node, machine, admission, &changer_, options_.peer_tls}, pipeline),
-      members_({ids, node, machine, admission, &changer_, options_.peer_tls}) {}
+      members_({ids, node, machine, admission, &changer_, options_.peer_tls}),
+      revisions_(ids, node, machine, pipeline, admission, &level_check_) {}
 
 void Members::OnServing(const std::vector<Url>& bound,
                         const std::shared_ptr<InnerChannel>& /*self*/) {

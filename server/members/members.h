@@ -15,6 +15,7 @@
 #include "server/members/member_service.h"
 #include "server/members/peer_member_service.h"
 #include "server/members/publisher.h"
+#include "server/members/revision_service.h"
 #include "server/request/admission.h"
 #include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
@@ -40,7 +41,9 @@ class Members : public Component {
           RequestPipeline* pipeline, const Admission* admission, Messenger* messenger);
   ~Members() override { Stop(); }
 
-  std::vector<RpcService*> client_services() override { return {&cluster_, &members_}; }
+  std::vector<RpcService*> client_services() override {
+    return {&cluster_, &members_, &revisions_};
+  }
   void OnServing(const std::vector<Url>& bound, const std::shared_ptr<InnerChannel>& self) override;
   void Stop() override;
 
@@ -62,6 +65,7 @@ class Members : public Component {
   PeerMemberService peer_service_;
   ClusterService cluster_;
   MemberService members_;
+  RevisionService revisions_;
   std::unique_ptr<Publisher> publisher_;         // once clients can connect
   std::unique_ptr<FormatRaiser> format_raiser_;  // likewise, if there is anything to raise
 };

@@ -260,6 +260,9 @@ class MvccStore {
     // freed in the background. OutOfRange: kCompactedText if revision <= compact_revision(),
     // kFutureRevisionText if revision > revision().
     virtual absl::Status Compact(int64_t revision) = 0;
+    // Goes on at this revision, with everything before it compacted. REQUIRES: it is above
+    // revision(), and no revision is open.
+    virtual void SkipTo(int64_t revision) = 0;
     virtual void PutMeta(std::string_view key, std::string_view value) = 0;
     // The same, and the caller knows that there is no such record: should it be deleted again
     // before its fold, nothing of it is written.

@@ -226,6 +226,12 @@ absl::Status RocksWriter::Compact(int64_t revision) {
   return absl::OkStatus();
 }
 
+void RocksWriter::SkipTo(int64_t revision) {
+  CHECK(!open_);
+  CHECK(revision > next_.applied.revision);
+  next_.applied.revision = next_.applied.compact_revision = revision;
+}
+
 std::string_view RocksWriter::MetaKey(std::string_view key) const {
   return meta_key_.assign(1, kUserMetaPrefix).append(key);
 }

@@ -47,6 +47,7 @@ class RocksWriter : public MvccStore::Writer {
   absl::StatusOr<std::optional<KeyValue>> Get(std::string_view key) const override;
   absl::Status Range(const RangeOptions& options, RangeResult* result) const override;
   absl::Status Compact(int64_t revision) override;
+  void SkipTo(int64_t revision) override;
   void PutMeta(std::string_view key, std::string_view value) override;
   void PutNewMeta(std::string_view key, std::string_view value) override;
   void DeleteMeta(std::string_view key) override;

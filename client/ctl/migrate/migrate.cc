@@ -23,6 +23,7 @@
 #include "client/ctl/migrate/migrate_users.h"
 #include "client/ctl/migrate/ordered_writer.h"
 #include "client/ctl/remote/remote.h"
+#include "holdfast/members.grpc.pb.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -334,6 +335,7 @@ class Migration {
   absl::Status AddOp(const mvccpb::Event& event, OrderedWriter::Step* step);
   absl::Status Flush(OrderedWriter::Step* step);
   absl::Status Verify();
+  absl::Status RaiseRevision();
   absl::Status Finish();
   absl::Status PutMarker(const std::string& before, bool create);
   bool Wanted(const std::string& key) const {
@@ -748,7 +750,37 @@ absl::Status Migration::Verify() {
   return absl::DataLossError("source and target differ");
 }
 
+absl::Status Migration::RaiseRevision() {
+  if (args_.bump_revision == 0) return absl::OkStatus();
+  const absl::StatusOr<StoreState> target = target_.State();
+  if (!target.ok()) return target.status();
+  const int64_t source_revision = std::max(marker_.revision, marker_.seen.revision);
+  const bool behind = target->revision <= source_revision;
+  // A store that takes in one prefix has other users, whose history is not compacted needlessly.
+  if (!behind && !marker_.prefix.empty()) return absl::OkStatus();
+  v1::RaiseRevisionRequest request;
+  request.set_revision(source_revision + args_.bump_revision);
+  v1::RaiseRevisionResponse response;
+  const absl::Status status = target_.Call(&v1::Revisions::Stub::Raise, request, &response);
+  if (absl::IsUnimplemented(status)) {
+    if (!behind) return absl::OkStatus();
+    io_.err << fmt::format(
+        "holdfastctl: WARNING: the target cannot raise its revision from {} above the source's {}: "
+        "restart every client that has seen the source's revisions\n",
+        target->revision, source_revision);
+    return absl::OkStatus();
+  }
+  if (status.ok()) return status;
+  return absl::Status(
+      status.code(),
+      fmt::format("cannot raise the target's revision, which takes role root and all members: {}. "
+                  "The migration is not finished; --bump-revision=0 finishes it without",
+                  base::Message(status)));
+}
+
 absl::Status Migration::Finish() {
+  // Before the marker goes, so that the command can be repeated.
+  if (absl::Status status = RaiseRevision(); !status.ok()) return status;
   etcdserverpb::DeleteRangeRequest request;
   etcdserverpb::DeleteRangeResponse response;
   if (users_.has_value()) {

@@ -10,9 +10,10 @@
 // (ordered_writer.h), so that nothing is lost or done twice, whatever breaks, and a migration that
 // is started again goes on where it was. --finish removes it.
 //
-// Revisions are not carried over: the target counts its own. Leases are kept alive in the target
-// as long as the source has them; their time left begins anew at the cut over, as it does with any
-// new leader of etcd. Old values are not copied.
+// Revisions are not carried over: the target counts its own, and --finish raises it above the
+// source's, so that no client takes new revisions for those that it has seen. Leases are kept alive
+// in the target as long as the source has them; their time left begins anew at the cut over, as it
+// does with any new leader of etcd. Old values are not copied.
 //
 // While it runs, nobody else may write the keys it copies in the target.
 #pragma once
@@ -36,6 +37,7 @@ struct MigrateArgs {
   bool force = false;            // even if there are keys in the target; a marker of another
                                  // migration is replaced
   int max_txn_ops = 128;         // of the target, marker included
+  int64_t bump_revision = 1'000'000'000;  // how far --finish goes beyond the source; 0: not at all
   // Of the source. The target's certificate and password are never shown to it.
   TlsOptions from_tls = {};
   Credentials from_credentials = {};

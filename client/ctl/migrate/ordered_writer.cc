@@ -31,6 +31,12 @@ bool MayPass(const absl::Status& status) {
   }
 }
 
+// The store's own limit, or gRPC's.
+bool IsTooLarge(const absl::Status& status) {
+  const std::string_view text = base::Message(status);
+  return text.ends_with("request is too large") || text.find("larger than max") != text.npos;
+}
+
 }  // namespace
 
 OrderedWriter::OrderedWriter(Remote* target, std::string marker_key, std::string marker)
@@ -108,8 +114,36 @@ absl::Status OrderedWriter::Settle() {
     last_progress_ = base::SteadyNow();
     return absl::OkStatus();
   }
+  if (IsTooLarge(status) && !oldest.step.ops.empty()) {
+    const absl::Status written = WriteApart(&oldest.step);
+    return written.ok() ? Recover(status) : written;
+  }
   if (!status.ok() && !MayPass(status)) return status;
   return Recover(status.ok() ? absl::AbortedError("a step was overtaken") : status);
+}
+
+absl::Status OrderedWriter::WriteApart(Step* step) {
+  using Stub = etcdserverpb::KV::Stub;
+  for (const etcdserverpb::RequestOp& op : step->ops) {
+    etcdserverpb::PutResponse put;
+    etcdserverpb::DeleteRangeResponse deleted;
+    const absl::Status status =
+        op.has_request_put()
+            ? target_.Call(&Stub::Put, op.request_put(), &put)
+            : target_.Call(&Stub::DeleteRange, op.request_delete_range(), &deleted);
+    if (status.ok()) continue;
+    const std::string& key =
+        op.has_request_put() ? op.request_put().key() : op.request_delete_range().key();
+    return absl::Status(
+        status.code(),
+        fmt::format(
+            "cannot write the key \"{}\" ({} bytes): {}{}", base::Printable(key), op.ByteSizeLong(),
+            base::Message(status),
+            IsTooLarge(status) ? ". Raise --max-request-bytes of the target's members" : ""));
+  }
+  step->ops.clear();
+  last_progress_ = base::SteadyNow();
+  return absl::OkStatus();
 }
 
 absl::StatusOr<std::string> OrderedWriter::ReadMarker() {

@@ -62,6 +62,9 @@ class OrderedWriter {
   };
   // Waits for the oldest to be answered, and takes it off if it is well.
   absl::Status Settle();
+  // For a step that is too large together with the marker: writes its operations one by one, and
+  // takes them out of it. Writing one of them twice does no harm.
+  absl::Status WriteApart(Step* step);
   void Send(Step step, const std::string& before);
   // Nothing is in flight afterwards, and what the marker does not yet name is sent again.
   absl::Status Recover(const absl::Status& why);
