@@ -4,6 +4,7 @@
 #include <cstdio>
 #include <iostream>
 #include <iterator>
+#include <map>
 #include <memory>
 #include <utility>
 
@@ -115,6 +116,22 @@ std::string UnfinishedText(const Common& common, const std::vector<EndpointStatu
   std::string out;
   for (const v1::Repair& repair : furthest->repairs.repairs()) out += RepairText(common, repair);
   return out.empty() ? out : "\n" + out;
+}
+
+// Empty unless two endpoints belong to different incarnations of one cluster.
+std::string TwoStoresText(const std::vector<EndpointStatus>& all) {
+  std::map<uint64_t, const EndpointStatus*> first_of_cluster;
+  for (const EndpointStatus& one : all) {
+    if (!one.status.ok() || one.info.incarnation == 0) continue;
+    const EndpointStatus& first =
+        *first_of_cluster.try_emplace(one.status->header().cluster_id(), &one).first->second;
+    if (first.info.incarnation == one.info.incarnation) continue;
+    return fmt::format(
+        "{} and {} are two different stores (incarnations {:x} and {:x}) with the same cluster id: "
+        "stop one of them (docs/recovery.md)",
+        first.endpoint, one.endpoint, first.info.incarnation, one.info.incarnation);
+  }
+  return "";
 }
 
 RangeQuery QueryOf(const GetArgs& args) {
@@ -259,6 +276,10 @@ ExitCode Status(const Common& common, Io io) {
          << std::flush;
   ExitCode worst = kOk;
   for (const auto& one : all) worst = std::max(worst, ExitCodeOfEndpoint(one.status.status()));
+  if (const std::string split = TwoStoresText(all); !split.empty()) {
+    io.err << "holdfastctl: " << split << "\n";
+    return kRefused;
+  }
   return worst;
 }
 

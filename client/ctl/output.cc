@@ -212,14 +212,17 @@ std::string TxnJson(const Txn& txn, const TxnResult& result) {
 }
 
 std::string StatusText(const std::vector<EndpointStatus>& all) {
+  const auto shown = [](std::optional<uint32_t> number) {
+    return number.has_value() ? fmt::to_string(*number) : "-";
+  };
   std::vector<std::vector<std::string>> rows = {{"ENDPOINT", "ID", "VERSION", "ROLE", "LEADER",
                                                  "TERM", "INDEX", "APPLIED", "REVISION", "DB SIZE",
-                                                 "AGE", "ERRORS"}};
+                                                 "AGE", "RELEASE", "LEVEL", "FORMAT", "ERRORS"}};
   for (const EndpointStatus& one : all) {
     if (!one.status.ok()) {
       const char* const state = IsRefusal(one.status.status()) ? "refused" : "unreachable";
-      rows.push_back({one.endpoint, "-", "-", state, "-", "-", "-", "-", "-", "-", "-",
-                      std::string(base::Message(one.status.status()))});
+      rows.push_back({one.endpoint, "-", "-", state, "-", "-", "-", "-", "-", "-", "-", "-", "-",
+                      "-", std::string(base::Message(one.status.status()))});
       continue;
     }
     const etcdserverpb::StatusResponse& s = *one.status;
@@ -228,7 +231,9 @@ std::string StatusText(const std::vector<EndpointStatus>& all) {
                     fmt::format("{}", s.raftterm()), fmt::format("{}", s.raftindex()),
                     fmt::format("{}", s.raftappliedindex()),
                     fmt::format("{}", s.header().revision()), fmt::format("{}", s.dbsize()),
-                    one.fresh.has_value() ? AgeText(*one.fresh) : "no answer", Joined(s.errors())});
+                    one.fresh.has_value() ? AgeText(*one.fresh) : "no answer",
+                    one.info.release.empty() ? "-" : one.info.release, shown(one.info.level),
+                    shown(one.info.store_format), Joined(s.errors())});
   }
   return ColumnsText(rows);
 }
@@ -253,6 +258,10 @@ std::string StatusJson(const std::vector<EndpointStatus>& all) {
     item["raft_index"] = s.raftindex();
     item["raft_applied_index"] = s.raftappliedindex();
     item["db_size"] = s.dbsize();
+    if (!one.info.release.empty()) item["release"] = one.info.release;
+    if (one.info.level.has_value()) item["level"] = *one.info.level;
+    if (one.info.store_format.has_value()) item["store_format"] = *one.info.store_format;
+    if (one.info.incarnation != 0) SetId(item, "incarnation", one.info.incarnation);
     item["errors"] = json::array();
     for (const std::string& error : s.errors()) item["errors"].push_back(error);
     item["freshness"] = one.fresh.has_value() ? ToJson(*one.fresh) : json(nullptr);

@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "server/apply/apply_command.h"
+#include "server/apply/level.h"
 #include "server/config/version.h"
 #include "server/maintenance/downgrade.h"
 #include "server/maintenance/state_hash.h"
@@ -131,6 +132,12 @@ ServerUnaryReactor* MaintenanceService::Status(CallContext* context,
   if (admission_->fenced()) response->add_errors(std::string(base::Message(ErrCorrupt())));
   std::optional<absl::Duration> age;
   if (claim.has_value()) age = claim->AgeAt(options_.clock->Sample());
+  const bool segments = machine_->has_segments();
+  AddIncarnation(context, machine_->incarnation());
+  context->AddTrailingMetadata("holdfast-release", std::string(kVersion));
+  context->AddTrailingMetadata("holdfast-level",
+                               fmt::to_string(segments ? kSegmentsLevel : machine_->level()));
+  context->AddTrailingMetadata("holdfast-store-format", segments ? "3" : "2");
   AddFreshness(context, age, status.role == raft::Role::kLeader);
   return FinishWith(context, grpc::Status::OK);
 }

@@ -45,6 +45,12 @@ void Members::OnServing(const std::vector<Url>& bound,
           .name = options_.name, .client_urls = ToStrings(advertised), .disk_id = options_.disk_id},
       base::RandomNonZero());
   if (options_.use_segments && !machine_->has_segments()) {
+    if (options_.data_dir != nullptr && !options_.data_dir->created()) {
+      LOG_WARN(
+          "the store has format 2. Seconds after the last member is upgraded it moves to format 3, "
+          "which closes the way back to releases before 0.12.0. To keep that open, restart this "
+          "member with --store-format=2 before you upgrade the last one (docs/upgrading.md)");
+    }
     format_raiser_ = std::make_unique<FormatRaiser>(ids_, node_, machine_, pipeline_, messenger_);
   } else if (!options_.use_segments && machine_->has_segments()) {
     LOG_WARN("--store-format 2 has no effect: the store has format 3 already");

@@ -9,6 +9,7 @@
 #include <fmt/ranges.h>
 #include <grpcpp/client_context.h>
 
+#include "absl/strings/numbers.h"
 #include "base/steady.h"
 #include "base/strings.h"
 #include "client/call/grpc_time.h"
@@ -74,11 +75,24 @@ std::optional<Freshness> AskAge(const std::string& endpoint, const TlsOptions& t
   return IsRefusal(read.status()) ? std::optional(Freshness()) : std::nullopt;
 }
 
+ReleaseInfo ReleaseTold(const grpc::ClientContext& context) {
+  const auto number = [&context](const char* key) -> std::optional<uint32_t> {
+    uint32_t value = 0;
+    if (!absl::SimpleAtoi(base::ToAbsl(Trailer(context, key).value_or("")), &value)) return {};
+    return value;
+  };
+  return {.release = base::Printable(Trailer(context, "holdfast-release").value_or("")),
+          .level = number("holdfast-level"),
+          .store_format = number("holdfast-store-format"),
+          .incarnation = internal::ParseIncarnation(Trailer(context, "holdfast-incarnation"))};
+}
+
 EndpointStatus AskOne(const std::string& text, const Common& common) {
   const auto endpoint = EndpointOf(text, common.tls);
   if (!endpoint.ok()) return {text, endpoint.status(), std::nullopt};
   etcdserverpb::StatusResponse response;
   Freshness told;
+  ReleaseInfo info;
   const Route route = {*endpoint, internal::MakeChannel(*endpoint)};
   Login login(common.credentials);
   const absl::Status status = login.Call(route, common.timeout, [&](grpc::ClientContext* context) {
@@ -86,6 +100,7 @@ EndpointStatus AskOne(const std::string& text, const Common& common) {
     grpc::Status said =
         etcdserverpb::Maintenance::NewStub(route.channel)->Status(context, {}, &response);
     told = FreshnessTold(*context, before, response.header().revision());
+    info = ReleaseTold(*context);
     return said;
   });
   if (!status.ok()) return {endpoint->name, status, std::nullopt};
@@ -99,7 +114,7 @@ EndpointStatus AskOne(const std::string& text, const Common& common) {
     return v1::Changes::NewStub(route.channel)->Repairs(context, {}, &repairs);
   };
   login.Call(route, common.timeout, ask_repairs).IgnoreError();
-  return {endpoint->name, response, fresh, repairs};
+  return {endpoint->name, response, fresh, repairs, info};
 }
 
 EndpointHealth ProbeHealth(const std::string& text, const Common& common) {

@@ -27,11 +27,21 @@ absl::Status AskEndpoint(const Common& common, const internal::Endpoint& endpoin
 absl::Status SendOnce(const Common& common, const std::vector<std::string>& endpoints,
                       const ChannelCall& call, std::optional<absl::Duration> work = std::nullopt);
 
+// What a member says of itself beyond etcd's answer. All is empty or 0 for etcd and earlier
+// releases.
+struct ReleaseInfo {
+  std::string release = {};
+  std::optional<uint32_t> level = std::nullopt;
+  std::optional<uint32_t> store_format = std::nullopt;
+  uint64_t incarnation = 0;
+};
+
 struct EndpointStatus {
   std::string endpoint;
   absl::StatusOr<etcdserverpb::StatusResponse> status;
   std::optional<Freshness> fresh;    // of a read of this member's own data; nullopt: it failed
   v1::RepairsResponse repairs = {};  // empty also if it cannot tell, or does not tell this caller
+  ReleaseInfo info = {};
 };
 
 // Asks all endpoints at once, each for at most the timeout; in the order given. One that

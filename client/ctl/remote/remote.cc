@@ -24,14 +24,14 @@ constexpr absl::Duration kReconnect = absl::Milliseconds(200);
 // Leases of one keep-alive stream that are sent before their answers are read.
 constexpr size_t kKeepAliveBurst = 256;
 
+}  // namespace
+
 std::optional<std::string_view> Trailer(const grpc::ClientContext& context, const char* key) {
   const auto& trailing = context.GetServerTrailingMetadata();
   const auto it = trailing.find(key);
   if (it == trailing.end()) return std::nullopt;
   return std::string_view(it->second.data(), it->second.size());
 }
-
-}  // namespace
 
 Freshness FreshnessTold(const grpc::ClientContext& context, const base::ClockSample& before,
                         int64_t revision) {

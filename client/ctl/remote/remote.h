@@ -11,7 +11,9 @@
 #include <functional>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include <grpcpp/channel.h>
@@ -46,6 +48,8 @@ struct Route {
 using ChannelCall =
     std::function<grpc::Status(const std::shared_ptr<grpc::Channel>&, grpc::ClientContext*)>;
 
+// Of a call that has ended; valid as long as `context`.
+std::optional<std::string_view> Trailer(const grpc::ClientContext& context, const char* key);
 // By the trailers of a call that has ended, and was sent after `before`.
 Freshness FreshnessTold(const grpc::ClientContext& context, const base::ClockSample& before,
                         int64_t revision);
