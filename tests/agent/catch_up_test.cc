@@ -72,6 +72,23 @@ TEST_F(Waiting, TheCopyIsNotServedBeforeItIsAsFarAsTheStore) {
   EXPECT_THAT(hurried_, ElementsAre(12, 0)) << "while the store is busy, a mark goes along";
 }
 
+TEST_F(Waiting, AStoreThatWasRolledBackDoesNotConfirmTheCopy) {
+  catch_up_.OnPublished({kStore, 10, /*epoch=*/5}, /*held=*/false, kNoAge);
+  Read("behind");
+  Answer(9);
+  Read("same revision");
+  catch_up_.OnAnswer(Position{kStore, 10, /*epoch=*/6});
+  Read("same epoch");
+  catch_up_.OnAnswer(Position{kStore, 10, /*epoch=*/5});
+  Read("overtaken");
+  Publish(11);
+  Answer(10);
+  EXPECT_THAT(
+      Told(),
+      ElementsAre(Pair("behind", Verdict::kBehind), Pair("overtaken", Verdict::kCurrent),
+                  Pair("same epoch", Verdict::kCurrent), Pair("same revision", Verdict::kBehind)));
+}
+
 TEST_F(Waiting, ACopyThatDoesNotFollowIsWaitedForOnce) {
   Read("first");
   Answer(12);

@@ -1,0 +1,68 @@
+#!/usr/bin/env python3
+"""Every command of holdfastctl that calls a server, with a dead and with a silent endpoint."""
+
+import re
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+from operators import UNAVAILABLE, OperatorTest, holdfastctl, main, run
+
+# Those that need no server, and one that is meant to wait for it.
+LEFT_OUT = ("cache", "snapshot status", "snapshot restore", "backup verify", "backup list", "watch")
+ARGUMENTS = {
+    "get": "k", "put": "k v", "del": "k", "history": "k", "diff": "k --from 1", "rollback": "k --to 1 --yes",
+    "undo": "2 --yes", "accept": "k", "move-leader": "1", "compact": "1", "backup": "backups",
+    "snapshot save": "file", "migrate": "--from SELF", "member add": "n --peer-urls http://127.0.0.1:1",
+    "member update": "1 --peer-urls http://127.0.0.1:1", "member replace": "1", "member remove": "1",
+    "member promote": "1", "member demote": "1", "user add": "u:password", "user delete": "u",
+    "user passwd": "u --new-user-password password", "user get": "u", "user grant-role": "u r",
+    "user revoke-role": "u r", "role add": "r", "role delete": "r", "role get": "r",
+    "role grant-permission": "r read k", "role revoke-permission": "r k", "auth end-tokens": "u",
+    "auth limit user": "u --max-age 1h", "auth limit role": "r --max-age 1h",
+    "auth recover": "--new --request request --new-user-password-file password",
+}
+
+
+def commands(above: str = "") -> list[str]:
+    """As the help lists them, so that no new one is forgotten."""
+    listed = holdfastctl(*above.split(), "--help").partition("Subcommands:\n")[2].partition("\n\n")[0]
+    below = [f"{above} {name}".strip() for name in re.findall(r"(?m)^  (\S+)", listed)]
+    own = [above] if not below or above == "backup" else []
+    return own + [command for one in below if one not in LEFT_OUT for command in commands(one)]
+
+
+class Endpoints(OperatorTest):
+    def silent(self) -> str:
+        """The kernel accepts connections, and nobody reads them."""
+        listener = self.enterContext(socket.create_server(("127.0.0.1", 0), backlog=1000))
+        return "127.0.0.1:%d" % listener.getsockname()[1]
+
+    def give_up(self, endpoint: str) -> None:
+        (self.folder / "password").write_text("password")
+
+        def attempt(command: str):
+            words = f"{command} {ARGUMENTS.get(command, '')}".replace("SELF", endpoint).split()
+            return run("holdfastctl", "--endpoints", endpoint, "--timeout=300ms", *words, cwd=self.folder)
+
+        names = commands()
+        self.assertGreater(len(names), len(ARGUMENTS))
+        with ThreadPoolExecutor(4) as pool:
+            ends = {name: (done.returncode, done.stderr) for name, done in zip(names, pool.map(attempt, names))}
+        self.assertEqual({name: end for name, end in ends.items() if end[0] != UNAVAILABLE}, {})
+
+    def test_each_gives_up_on_a_dead_one(self):
+        self.give_up(self.address())
+
+    def test_each_gives_up_on_a_silent_one(self):
+        self.give_up(self.silent())
+
+    def test_changes_go_on_to_the_next(self):
+        self.found_store(1)
+        for number, first in enumerate((self.address(), self.silent())):
+            for words in (f"role add r{number}", f"user add u{number}:password", "compact --all", "alarm list"):
+                done = run("holdfastctl", f"--endpoints={first},{self.member.client}", "--timeout=4s", *words.split())
+                self.assertEqual(done.returncode, 0, done)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,101 @@
+"""What operators do to real members. A test's arguments are the build and the source directory."""
+
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "agent"))
+
+from agents import (NO_GUARDS, AgentTest, Refusal, eventually, holdfastctl, main,  # noqa: E402, F401
+                    once, prefix, refusal_of, run)
+from members import NEW, PATIENCE, Member  # noqa: E402, F401
+
+JOIN = "--initial-cluster-state=existing"
+UNAVAILABLE, REFUSED = 3, 5
+
+
+def health(member: Member, path: str = "/health") -> int:
+    """The HTTP status; 0 if the member does not answer."""
+    try:
+        return member._request("GET", path)[0]
+    except OSError:
+        return 0
+
+
+class OperatorTest(AgentTest):
+    def endpoints(self, *members: Member) -> str:
+        return "--endpoints=" + ",".join(member.client for member in members or self.members)
+
+    def ctl(self, *words) -> str:
+        return holdfastctl(self.endpoints(), *words)
+
+    def contents(self, member: Member) -> dict[str, str]:
+        client = self.client(member.client, self.store.token)
+        try:
+            return once(lambda: client.get("/config/")).values
+        finally:
+            client.close()
+
+    def leader(self) -> Member:
+        return once(lambda: next((one for one in self.members
+                                  if one.status().get("leader") == one.id()), None))
+
+    def copy_disk(self, member: Member) -> Path:
+        """The member must be down."""
+        image = Path(tempfile.mkdtemp(dir=self.folder)) / "data"
+        shutil.copytree(member.data, image)
+        return image
+
+    def put_disk_back(self, member: Member, image: Path) -> None:
+        shutil.rmtree(member.data)
+        shutil.copytree(image, member.data)
+
+    def snapshot_disks(self) -> list[Path]:
+        self.kill_store()
+        images = [self.copy_disk(member) for member in self.members]
+        self.revive_store()
+        return images
+
+    def put_disks_back(self, images: list[Path]) -> None:
+        self.kill_store()
+        for member, image in zip(self.members, images):
+            self.put_disk_back(member, image)
+        self.revive_store()
+
+    def supervise(self, member: Member, *flags: str) -> str:
+        """Starts it again whenever it fails, as systemd does, until it is ready. Returns its logs."""
+        logs = []
+
+        def ready() -> bool:
+            if member.process.poll() is not None:
+                member.exit_code()
+                logs.append(member.log)
+                self.assertLess(len(logs), 3, logs)
+                member.launch(NEW, *flags)
+            return "published" in member.log and health(member, "/readyz") == 200
+
+        eventually(ready)
+        return "".join(logs) + member.log
+
+    def await_voters(self, count: int) -> None:
+        def settled() -> bool:
+            roles = [line.split(", ")[-1] for line in self.ctl("member", "list").splitlines()]
+            return roles == ["voter"] * count
+        eventually(settled)
+
+    def restore(self, source: Path, members: list[Member], *words: str) -> None:
+        cluster = "--initial-cluster=" + ",".join(f"{one.name}={one.peer}" for one in members)
+        for member in members:
+            holdfastctl("snapshot", "restore", source, "--data-dir", member.data, "--name",
+                        member.name, cluster, "--initial-advertise-peer-urls", member.peer, *words)
+
+    def restored_contents(self, source: Path) -> dict[str, str]:
+        member = self.new_member(Path(tempfile.mkdtemp(dir=self.folder)).name)
+        self.restore(source, [member])
+        member.start()
+        try:
+            return self.contents(member)
+        finally:
+            member.kill()
+            shutil.rmtree(member.data)

@@ -1,0 +1,162 @@
+#!/usr/bin/env python3
+"""A store whose disks are put back, with agents and backups that have seen more (docs/rollback.md)."""
+
+from operators import NO_GUARDS, OperatorTest, eventually, main, once, prefix, run
+
+LOST_WRITES = 4
+
+
+class RolledBack(OperatorTest):
+    def begin(self, size: int = 1) -> None:
+        self.found_store(size)
+        self.store.put("/config/kept", "1")
+        self.images = self.snapshot_disks()
+
+    def write_what_is_lost(self) -> int:
+        return [self.store.put(f"/config/lost{i}", "x") for i in range(LOST_WRITES)][-1]
+
+    def write_anew(self, count: int) -> None:
+        for i in range(count):
+            self.store.put(f"/config/new{i}", "y")
+
+
+class Agents(RolledBack):
+    def follows(self, agent) -> None:
+        """No linearizable answer differs from the store, and in the end the copy gives them."""
+        wanted, client = self.contents(self.member), agent.client()
+
+        def current() -> bool:
+            answer = client.get("/config/")
+            if answer.consistency == "linearizable":
+                self.assertEqual(answer.values, wanted)
+            return answer.of_copy and answer.consistency == "linearizable"
+
+        once(current)
+        self.assertEqual(client.local("/config/").values, wanted)
+
+    def connected_again(self, new_writes: int, size: int = 1) -> None:
+        self.begin(size)
+        agent = self.agent(prefix(**NO_GUARDS))
+        last = self.write_what_is_lost()
+        eventually(lambda: len(agent.client().local("/config/").values) == 1 + LOST_WRITES)
+        watch = agent.client().watch("/config/", start_revision=last + 1)
+        agent._process.send_signal(19)  # SIGSTOP: it meets the store only after the new writes.
+        self.put_disks_back(self.images)
+        self.write_anew(new_writes)
+        agent._process.send_signal(18)
+        self.follows(agent)
+        watch.canceled()
+
+    def test_the_store_is_behind_the_copy(self):
+        self.connected_again(new_writes=1)
+
+    def test_the_store_is_at_the_revision_of_the_copy(self):
+        self.connected_again(new_writes=LOST_WRITES)
+
+    def test_three_members_are_past_the_copy(self):
+        self.connected_again(new_writes=2 * LOST_WRITES, size=3)
+
+    def from_disk(self, new_writes: int, *override: str) -> None:
+        self.begin()
+        agent = self.agent(prefix(**NO_GUARDS))
+        agent.await_disk(self.write_what_is_lost())
+        agent.stop()
+        if override:
+            agent.override(*override)
+        self.put_disks_back(self.images)
+        self.write_anew(new_writes)
+        agent.start()
+        if override:
+            once(lambda: agent.client().local("/config/new0").value == "y")
+            agent.override("--clear")
+        self.follows(agent)
+
+    def test_a_copy_on_disk_that_the_store_is_behind(self):
+        self.from_disk(new_writes=0)
+
+    def test_a_copy_on_disk_that_the_store_has_passed(self):
+        self.from_disk(new_writes=2 * LOST_WRITES)
+
+    def test_a_copy_on_disk_under_an_override(self):
+        self.from_disk(2 * LOST_WRITES, "--put", "/config/own=1")
+
+    def test_a_restart_of_all_members_is_no_rollback(self):
+        self.begin(size=3)
+        agent = self.agent()
+        watch = agent.client().watch("/config/")
+        self.write_what_is_lost()
+        self.kill_store()
+        self.revive_store()
+        last = self.store.put("/config/after", "1")
+        self.assertEqual(len(watch.events(last)), LOST_WRITES + 1)
+        self.assertNotIn("does not continue", agent.log)
+
+
+class Epochs(RolledBack):
+    def epoch(self, member, revision: int) -> int:
+        client = self.client(member.client)
+        return client.get("k", revision=revision, holdfast_epoch=True).body.holdfast_epoch
+
+    def test_all_members_agree_also_after_a_restart(self):
+        self.begin(size=3)
+        first = self.store.put("/config/a", "1")
+        before = self.epoch(self.member, first)
+        self.kill_store()
+        self.revive_store()
+        second = self.store.put("/config/a", "2")
+        self.assertEqual({self.epoch(one, first) for one in self.members}, {before})
+        later = {self.epoch(one, second) for one in self.members}
+        self.assertEqual(len(later - {0, before}), 1)
+        self.assertEqual(len(later), 1)
+
+    def test_the_same_write_in_the_same_term_has_another_after_a_rollback(self):
+        self.begin()
+        revision = self.store.put("/config/a", "1")
+        before, term = self.epoch(self.member, revision), self.member.status()["raftTerm"]
+        self.put_disks_back(self.images)
+        self.assertEqual(self.store.put("/config/a", "1"), revision)
+        self.assertEqual(self.member.status()["raftTerm"], term)
+        self.assertNotIn(self.epoch(self.member, revision), (0, before))
+
+
+class Backups(RolledBack):
+    def backup(self) -> str:
+        done = run("holdfastctl", self.endpoints(), "backup", self.folder / "backups")
+        self.assertEqual(done.returncode, 0, done)
+        return done.stdout + done.stderr
+
+    def test_a_new_generation_begins_wherever_the_store_is(self):
+        self.begin()
+        for new_writes, why in ((1, "went back"), (LOST_WRITES, "rolled back"),
+                                (2 * LOST_WRITES, "rolled back")):
+            with self.subTest(new_writes):
+                self.put_disks_back(self.images)
+                self.write_what_is_lost()
+                self.backup()
+                self.put_disks_back(self.images)
+                self.write_anew(new_writes)
+                self.assertRegex(self.backup(), f"a new full backup: .*{why}")
+                self.assertEqual(self.restored_contents(self.folder / "backups"),
+                                 self.contents(self.member))
+
+    def test_a_restart_is_continued_by_an_increment(self):
+        self.begin()
+        self.backup()
+        self.snapshot_disks()
+        self.write_anew(2)
+        self.assertIn("-inc-", self.backup())
+
+    def test_other_users_at_the_same_auth_revision_are_saved(self):
+        self.begin()
+        self.ctl("role", "add", "lost")
+        self.backup()
+        self.assertIn("nothing new", self.backup())
+        self.put_disks_back(self.images)
+        self.ctl("role", "add", "new")
+        self.assertIn("-inc-", self.backup())
+        self.put_disks_back(self.images)
+        self.assertIn("lost the users", self.backup())
+
+
+if __name__ == "__main__":
+    main()

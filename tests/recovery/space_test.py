@@ -1,0 +1,85 @@
+#!/usr/bin/env python3
+"""The way out of NOSPACE, with Holdfast's own tools (docs/maintenance.md)."""
+
+import json
+import os
+
+from operators import (NEW, REFUSED, UNAVAILABLE, OperatorTest, eventually, health, main, refusal_of,
+                       run)
+
+
+class Quota(OperatorTest):
+    def fill(self) -> None:
+        """Returns at the first refusal."""
+        for i in range(1000):
+            value = os.urandom(50_000).hex()
+            if refusal := refusal_of(lambda: self.store.put(f"/config/big/{i}", value)):
+                return self.assertIn("database space exceeded", refusal.text)
+        self.fail("the quota was never reached")
+
+    def test_the_alarm_comes_first_and_the_manual_clears_it(self):
+        self.found_store(1, "--quota-backend-bytes=4MiB")
+        self.store.put("/config/small", "1")
+        self.store.put("/config/other", "1")
+        self.fill()
+        self.assertEqual(health(self.member), 503)
+        self.assertRegex(self.ctl("alarm", "list"), "^NOSPACE of member [0-9a-f]+\n$")
+        sick = run("holdfastctl", self.endpoints(), "endpoint", "health")
+        self.assertEqual((sick.returncode, "ALARM NOSPACE" in sick.stdout), (UNAVAILABLE, True), sick)
+        self.assertEqual(run("holdfastctl", self.endpoints(), "put", "k", "v").returncode, REFUSED)
+
+        self.assertEqual(self.ctl("del", "/config/small"), "1\n")
+        self.ctl("del", "--prefix", "/config/big/")
+        self.assertRegex(self.ctl("compact", "--all"), "^compacted revision")
+        self.assertRegex(self.ctl("compact", "--all"), "^compacted revision")
+        self.assertEqual(self.ctl("defrag"), f"defragmented {self.member.client}\n")
+        eventually(lambda: self.ctl("alarm", "disarm") == "")
+        self.assertEqual(json.loads(self.ctl("alarm", "list", "-w", "json")), [])
+        self.ctl("put", "/config/again", "1")
+        self.assertIn("is healthy", self.ctl("endpoint", "health"))
+        self.assertEqual(self.contents(self.member), {"/config/other": "1", "/config/again": "1"})
+
+    def test_compact_needs_to_be_told_how_far(self):
+        self.found_store(1)
+        revision = [self.store.put("k", str(i)) for i in range(3)][1]
+        for words in ([], [str(revision), "--all"], [""]):
+            self.assertEqual(run("holdfastctl", self.endpoints(), "compact", *words).returncode, 2)
+        self.assertEqual(run("holdfastctl", self.endpoints(), "compact", "99").returncode, REFUSED)
+        self.ctl("compact", str(revision))
+        self.assertEqual(self.store.get("k", revision=revision).value, "1")
+        with self.refused("OUT_OF_RANGE"):
+            self.store.get("k", revision=revision - 1)
+
+
+class Disk(OperatorTest):
+    """On a file system of its own, which only the member's mount namespace has."""
+
+    def start_on_small_disk(self, megabytes: int, *flags: str) -> None:
+        if run("unshare", "-rm", "true").returncode != 0:
+            self.skipTest("this machine allows no mount namespace")
+        self.member = self.new_member("a")
+        self.members = [self.member]
+        self.member.data.mkdir()
+        wrapper = self.script("holdfastd", f"""exec /usr/bin/unshare -rm /bin/sh -c \\
+            '/bin/mount -t tmpfs -o size={megabytes}m none {self.member.data} && exec "$0" "$@"' {NEW} "$@" """)
+        self.member.start(wrapper, *flags)
+        self.member.says("has format 3")
+        self.store = self.client(self.member.client)
+
+    def test_the_end_of_a_lease_does_not_fill_it(self):
+        self.start_on_small_disk(640, "--disk-reserve-bytes=200MiB")
+        lease, value, count = self.store.lease(), os.urandom(1_000_000), 0
+        put = lambda: self.store.ask("Put", key=b"/big/%d" % count, value=value, lease=lease)
+        while not refusal_of(put):
+            count += 1
+        self.assertGreater(count, 50)
+        revision = self.store.ask("LeaseRevoke", ID=lease).revision
+        self.member.says(f"compacting the history to revision {revision}")
+        self.ctl("compact", "--all")
+        self.ctl("defrag")
+        eventually(lambda: self.ctl("alarm", "disarm") == "")
+        self.store.put("/config/a", "1")
+
+
+if __name__ == "__main__":
+    main()
