@@ -46,8 +46,11 @@ metadata:
 spec:
   replicas: 3
   serviceName: holdfast-peers
-  # All at once: the first is ready only with a second. Updates still take one at a time.
+  # All at once: the first is ready only with a second.
   podManagementPolicy: Parallel
+  # With Parallel, a rolling update can delete a second member while one is down. Evict the pods
+  # instead, which the PodDisruptionBudget guards (docs/operations.md).
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app.kubernetes.io/name: holdfast}
   template:

@@ -51,14 +51,15 @@ void WriteAll(const std::filesystem::path& dir) {
   CLI::App holdfastd;
   server::GivenFlags flags;
   server::Declare(holdfastd, flags);
-  WriteBoth(dir, holdfastd,
-            {.section = 8,
-             .version = "",
-             .files = {{"/etc/holdfast/holdfastd.toml",
-                        "The settings of the service: what --config-file names"},
-                       {"/var/lib/holdfast", "The data of the service: what --data-dir names"}},
-             .see_also = {"holdfast-agent(8)", "holdfastctl(1)", "holdfast-bench(1)"}},
-            WordsOfServer());
+  WriteBoth(
+      dir, holdfastd,
+      {.section = 8,
+       .version = "",
+       .files = {{"/etc/holdfast/holdfastd.toml",
+                  "The settings of the service: what --config-file names"},
+                 {"/var/lib/holdfast/data", "The data of the service: what --data-dir names"}},
+       .see_also = {"holdfast-agent(8)", "holdfastctl(1)", "holdfast-bench(1)"}},
+      WordsOfServer());
 
   CLI::App holdfast_agent;
   agent::CommandLine agent_line;

@@ -142,6 +142,7 @@ class Deployed(unittest.TestCase):
         self.assertEqual(peers["clusterIP"], "None")
         self.assertTrue(peers["publishNotReadyAddresses"])  # they meet before they are ready
         self.assertEqual(SET["podManagementPolicy"], "Parallel")  # the first is not ready alone
+        self.assertEqual(SET["updateStrategy"], {"type": "OnDelete"})  # it ignores the budget
         self.assertEqual({port["name"]: port["port"] for port in peers["ports"]}, PORTS)
         self.assertEqual(clients["ports"], [{"name": "client", "port": PORTS["client"]}])
         for flag, port in (("--listen-client-urls", "client"), ("--advertise-client-urls", "client"),
