@@ -145,7 +145,7 @@ std::vector<std::pair<absl::Time, std::string>> Asides(const std::string& dir) {
 absl::Status CheckNotTooOften(const std::string& dir) {
   size_t recent = 0;
   for (const auto& [time, name] : Asides(dir)) recent += absl::Now() - time < kRepairWindow;
-  if (recent < kRepairsMax) return absl::OkStatus();
+  if (recent < kRepairsPerWindowMax) return absl::OkStatus();
   return Refuse(
       "this member was repaired {} times within {}: its disk, its memory or this program is at "
       "fault. Look at the kernel's log and at {}/{}*; move that data directory to a sound disk, or "

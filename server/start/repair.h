@@ -42,7 +42,7 @@ class Messenger;
 inline constexpr size_t kAsideKept = 3;
 // More than this within kRepairWindow, and the disk or the program is at fault, not a single bit:
 // the member stays down for somebody to look at it.
-inline constexpr size_t kRepairsMax = 3;
+inline constexpr size_t kRepairsPerWindowMax = 3;
 inline constexpr absl::Duration kRepairWindow = absl::Hours(1);
 
 // --- the marker ---
