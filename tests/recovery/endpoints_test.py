@@ -3,14 +3,15 @@
 
 import re
 import socket
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-from operators import UNAVAILABLE, OperatorTest, holdfastctl, main, run
+from operators import ENVIRONMENT, PATIENCE, UNAVAILABLE, OperatorTest, holdfastctl, main, run
 
 # Those that need no server, and one that is meant to wait for it.
 LEFT_OUT = ("cache", "snapshot status", "snapshot restore", "backup verify", "backup list", "watch")
 ARGUMENTS = {
-    "get": "k", "put": "k v", "del": "k", "history": "k", "diff": "k --from 1", "rollback": "k --to 1 --yes",
+    "get": "k", "put": "k v", "del": "k", "history": "k", "diff": "1", "rollback": "k --to 1 --yes",
     "undo": "2 --yes", "accept": "k", "move-leader": "1", "compact": "1", "backup": "backups",
     "snapshot save": "file", "migrate": "--from SELF", "member add": "n --peer-urls http://127.0.0.1:1",
     "member update": "1 --peer-urls http://127.0.0.1:1", "member replace": "1", "member remove": "1",
@@ -20,7 +21,12 @@ ARGUMENTS = {
     "role grant-permission": "r read k", "role revoke-permission": "r k", "auth end-tokens": "u",
     "auth limit user": "u --max-age 1h", "auth limit role": "r --max-age 1h",
     "auth recover": "--new --request request --new-user-password-file password",
+    "auth token": "--user u:password", "accounts add": "u --no-password", "accounts import": "users",
+    "accounts password": "u --no-password", "accounts scopes": "u --scopes read",
+    "accounts remove-key": "0123456789abcdef", "accounts remove-signer": "0123456789abcdef",
+    **{f"accounts {name}": "u" for name in ("disable", "enable", "end-sessions", "key", "remove", "show")},
 }
+HASH = "$2b$04$38Li2XCJlgJGBlAroeRz6.FNGSnUGQKbHcM/d/48ynSQX2mGCs0RW"
 
 
 def commands(above: str = "") -> list[str]:
@@ -38,11 +44,15 @@ class Endpoints(OperatorTest):
         return "127.0.0.1:%d" % listener.getsockname()[1]
 
     def give_up(self, endpoint: str) -> None:
+        self.maxDiff = None
         (self.folder / "password").write_text("password")
+        (self.folder / "users").write_text(f"u:{HASH}\n")
 
         def attempt(command: str):
             words = f"{command} {ARGUMENTS.get(command, '')}".replace("SELF", endpoint).split()
-            return run("holdfastctl", "--endpoints", endpoint, "--timeout=300ms", *words, cwd=self.folder)
+            return subprocess.run(["holdfastctl", "--endpoints", endpoint, "--timeout=300ms", *words],
+                                  input="\nput k v\n", cwd=self.folder, env=ENVIRONMENT, text=True,
+                                  capture_output=True, timeout=PATIENCE, check=False)
 
         names = commands()
         self.assertGreater(len(names), len(ARGUMENTS))

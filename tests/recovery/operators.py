@@ -7,8 +7,8 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "agent"))
 
-from agents import (NO_GUARDS, AgentTest, Refusal, eventually, holdfastctl, main,  # noqa: E402, F401
-                    once, prefix, refusal_of, run)
+from agents import (ENVIRONMENT, NO_GUARDS, AgentTest, eventually, holdfastctl,  # noqa: E402, F401
+                    main, once, prefix, refusal_of, run)
 from members import NEW, PATIENCE, Member  # noqa: E402, F401
 
 JOIN = "--initial-cluster-state=existing"

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """A store whose disks are put back, with agents and backups that have seen more (docs/rollback.md)."""
 
+import signal
+
 from operators import NO_GUARDS, OperatorTest, eventually, main, once, prefix, run
 
 LOST_WRITES = 4
@@ -40,10 +42,10 @@ class Agents(RolledBack):
         last = self.write_what_is_lost()
         eventually(lambda: len(agent.client().local("/config/").values) == 1 + LOST_WRITES)
         watch = agent.client().watch("/config/", start_revision=last + 1)
-        agent._process.send_signal(19)  # SIGSTOP: it meets the store only after the new writes.
+        agent._process.send_signal(signal.SIGSTOP)  # It meets the store only after the new writes.
         self.put_disks_back(self.images)
         self.write_anew(new_writes)
-        agent._process.send_signal(18)
+        agent._process.send_signal(signal.SIGCONT)
         self.follows(agent)
         watch.canceled()
 
@@ -78,7 +80,7 @@ class Agents(RolledBack):
         self.from_disk(new_writes=2 * LOST_WRITES)
 
     def test_a_copy_on_disk_under_an_override(self):
-        self.from_disk(2 * LOST_WRITES, "--put", "/config/own=1")
+        self.from_disk(2 * LOST_WRITES, "--put", "/config/own=1", "--note", "test")
 
     def test_a_restart_of_all_members_is_no_rollback(self):
         self.begin(size=3)

@@ -96,7 +96,7 @@ absl::StatusOr<Leader> FindLeader(const Common& common) {
         return absl::UnavailableError(fmt::format("{}: {}", one.endpoint, said));
       }
     }
-    return absl::NotFoundError("no endpoint knows a leader: `holdfastctl status` shows each");
+    return absl::UnavailableError("no endpoint knows a leader: `holdfastctl status` shows each");
   }
   if (!leader.endpoints.empty()) return leader;
   const auto members = AskMembers(common);
