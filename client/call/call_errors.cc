@@ -19,7 +19,7 @@ constexpr size_t kSaidMax = 200;  // bytes of what a server said
 // What helps against a refusal, by etcd's text.
 std::string_view WayOut(std::string_view said) {
   if (said.find("database space exceeded") != std::string_view::npos) {
-    return "It will be taken once there is space and the alarm is cleared (holdfastctl alarm "
+    return "Try again once there is space and the alarm is cleared (holdfastctl alarm "
            "disarm).";
   }
   if (said.find("too many operations in txn") != std::string_view::npos) {

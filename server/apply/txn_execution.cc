@@ -171,9 +171,7 @@ absl::Status TxnExecution::CheckRange(const RangeRequest& request) {
   RangeResult result;
   if (absl::Status status = reader_.Range(ToRangeOptions(request, bytes_left_), &result);
       !status.ok()) {
-    // This member alone may have dropped old values (Store S8), so that must not refuse the
-    // command.
-    return absl::IsOutOfRange(status) ? absl::OkStatus() : FromRead(status, max_bytes_);
+    return FromRead(status, max_bytes_);
   }
   for (const KeyValue& kv : result.kvs) bytes_left_ -= AnswerBytes(kv);
   return absl::OkStatus();
@@ -278,12 +276,6 @@ absl::Status TxnExecution::RunRange(const RangeRequest& request,
     status = reader_.Range(count, &result);
     result.more = true;
   }
-  if (absl::IsOutOfRange(status) && writer_ != nullptr) {
-    // Old values were dropped (Store S8). The writes stand here too, so the answer is cut.
-    result = RangeResult();
-    result.more = true;
-    status = absl::OkStatus();
-  }
   if (!status.ok()) return FromRead(status, max_bytes_);
   if (!single || writer_ == nullptr) {
     for (const KeyValue& kv : result.kvs) bytes_left_ -= AnswerBytes(kv);
@@ -337,6 +329,12 @@ absl::Status TxnExecution::RunDelete(const DeleteRangeRequest& request,
 
 absl::Status TxnExecution::FromRead(const absl::Status& status, size_t max_bytes) {
   if (!status.ok() && !IsAnswer(status)) fatal_ = status;
+  // A write's revisions were checked before, so this member alone has dropped what it asks for
+  // (Store S8). Any answer could differ from the other members'.
+  if (writer_ != nullptr && absl::IsOutOfRange(status)) {
+    fatal_ = absl::ResourceExhaustedError(
+        "a transaction reads deleted values for which this member had no room");
+  }
   return ReadErrorForClient(status, max_bytes);
 }
 

@@ -40,6 +40,9 @@ inline constexpr char kNotesPrefix = '\3';
 inline constexpr std::string_view kFormatKey{"\0format", 7};
 inline constexpr std::string_view kAppliedKey{"\0applied", 8};
 inline constexpr std::string_view kHistoryEndKey{"\0history", 8};
+// The newest revision that dropped deleted values (Store S8), in 8 bytes. Earlier releases ignore
+// it.
+inline constexpr std::string_view kDroppedKey{"\0dropped", 8};
 
 // Where an event stands in the order of all events: `sub` orders those of one revision.
 struct ModRevision {

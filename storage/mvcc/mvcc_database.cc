@@ -312,6 +312,13 @@ absl::Status Database::CheckContents(AppliedState* applied) {
     if (absl::Status raised = WriteFormat(); !raised.ok()) return raised;
   }
 
+  std::string dropped;
+  status = db_->Get(rocksdb::ReadOptions(), meta_, rocksdb::Slice(kDroppedKey), &dropped);
+  if (!status.ok() && !status.IsNotFound()) return ToStatus(status, "cannot read the store");
+  if (dropped.size() == sizeof(uint64_t)) {
+    NoteDropped(static_cast<int64_t>(base::ReadBigEndian64(dropped)));
+  }
+
   // Cheap, and it would catch data that reached the disk without its applied index.
   const std::unique_ptr<rocksdb::Iterator> newest = NewIterator(Family::kHistory);
   newest->SeekToLast();

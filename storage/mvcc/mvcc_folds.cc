@@ -70,6 +70,12 @@ class Fold {
   void CollectState() {
     rocksdb::ColumnFamilyHandle* const meta = database_.meta();
     Note(batch_.Put(meta, kAppliedKey, EncodeAppliedState(to_.applied)));
+    const int64_t dropped = std::min(database_.last_dropping_revision(), to_.applied.revision);
+    if (dropped > to_.applied.compact_revision) {
+      std::string bytes;
+      base::AppendBigEndian64(bytes, static_cast<uint64_t>(dropped));
+      Note(batch_.Put(meta, kDroppedKey, bytes));
+    }
     if (to_.history_end.first_revision == 0) return;
     Note(batch_.Put(meta, kHistoryEndKey, EncodeHistoryEnd(to_.history_end)));
     // With the first record that an older program could misread, at the latest.

@@ -92,9 +92,12 @@ class RocksMvccStore : public MvccStore {
   }
 
   uint64_t current_bytes() const override {
+    // The last segment goes only once another one follows. If it counted after its compaction, the
+    // values of a last delete could keep the store above its quota with no write left to make.
+    const std::shared_ptr<const mvcc::PinnedState> pinned = folds_.Pin();
     return database_->SumProperty(rocksdb::DB::Properties::kLiveSstFilesSize) +
            database_->SumProperty(rocksdb::DB::Properties::kCurSizeAllMemTables) + UnfoldedBytes() +
-           database_->segments().bytes();
+           mvcc::SegmentBytes(*pinned, pinned->committed().applied.compact_revision + 1);
   }
 
   uint64_t in_use_bytes() const override {

@@ -322,7 +322,7 @@ class MvccStore {
   // time; `stop`, once set, ends it early, with OK. A failure to write is final, as Flush's.
   virtual absl::Status Defragment(std::atomic<bool>* stop) = 0;
 
-  // The newest revision that dropped deleted values since the store was opened; 0: none did. A read
+  // The newest revision that dropped deleted values; 0: none did. A read
   // that needs one is OutOfRange, kCompactedText. Compacting to this revision makes that regular.
   virtual int64_t last_dropping_revision() const { return 0; }
 

@@ -36,6 +36,7 @@ class Quota(OperatorTest):
         eventually(lambda: self.ctl("alarm", "disarm") == "")
         self.assertEqual(json.loads(self.ctl("alarm", "list", "-w", "json")), [])
         self.ctl("put", "/config/again", "1")
+        self.store.put("/large", "x" * 1_000_000)  # The deleted values no longer count.
         self.assertIn("is healthy", self.ctl("endpoint", "health"))
         self.assertEqual(self.contents(self.member), {"/config/other": "1", "/config/again": "1"})
 

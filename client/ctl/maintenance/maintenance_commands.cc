@@ -28,14 +28,17 @@ ExitCode ComplainOfChange(const absl::Status& status, Io io) {
   return kMaybeCommitted;
 }
 
-void PrintAlarms(const Common& common, const std::vector<AlarmMember>& alarms, Io io) {
+void PrintAlarms(const Common& common, const std::vector<AlarmMember>& alarms, bool cleared,
+                 Io io) {
   nlohmann::json list = nlohmann::json::array();
   for (const AlarmMember& alarm : alarms) {
     const std::string& name = etcdserverpb::AlarmType_Name(alarm.alarm());
     nlohmann::json item = {{"alarm", name}};
     SetId(item, "member_id", alarm.memberid());
     list.push_back(item);
-    if (!common.json) io.out << fmt::format("{} of member {:x}\n", name, alarm.memberid());
+    if (!common.json)
+      io.out << fmt::format("{}{} of member {:x}\n", cleared ? "cleared " : "", name,
+                            alarm.memberid());
   }
   if (common.json) io.out << list.dump() << "\n";
 }
@@ -59,7 +62,7 @@ ExitCode RunAlarms(const Common& common, bool disarm, Io io) {
     if (!status.ok()) break;
     shown.push_back(alarm);
   }
-  PrintAlarms(common, shown, io);
+  PrintAlarms(common, shown, disarm, io);
   if (status.ok()) return kOk;
   return ComplainOfChange(
       absl::IsUnavailable(status) ? absl::AbortedError(status.message()) : status, io);

@@ -177,8 +177,8 @@ TEST(MvccReadErrors, ADeletedValueThatWasDroppedIsCompactedAndNeverMissing) {
     const ScratchDir dir;
     MvccStore::Options options = SegmentedOptions(dir.store());
     options.room_for_deleted = [] { return kLongValueBytes * 3 / 2; };
-    const auto store = MustOpen(options);
-    const auto writer = store->NewWriter();
+    auto store = MustOpen(options);
+    auto writer = store->NewWriter();
     for (const char* key : {"a", "b"}) MustPut(*writer, key, std::string(kLongValueBytes, 'v'));
     MustCommit(*writer, 1);
     if (segments) writer->UseSegments();
@@ -186,6 +186,10 @@ TEST(MvccReadErrors, ADeletedValueThatWasDroppedIsCompactedAndNeverMissing) {
     MustDelete(*writer, "b");
     MustCommit(*writer, 2);
     ASSERT_TRUE(store->Flush().ok());
+    writer.reset();
+    store.reset();
+    store = MustOpen(options);
+    writer = store->NewWriter();
     EXPECT_EQ(store->last_dropping_revision(), 5);
 
     const auto read_at_3 = [&store](const char* key) {
