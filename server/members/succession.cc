@@ -34,11 +34,15 @@ std::string ReplacedAdvice(const std::string& data_dir) {
 }  // namespace
 
 absl::Status NoteGivenUp(const std::string& data_dir, uint64_t incarnation,
-                         const std::vector<std::string>& peer_urls) {
+                         const raft::Membership& old, NodeId self) {
   std::ifstream earlier(std::filesystem::path(data_dir) / kGivenUpFile);
   std::string text(std::istreambuf_iterator<char>(earlier), {});
-  for (const std::string& url : peer_urls) {
-    text += fmt::format("{} {} {}\n", incarnation, absl::ToUnixSeconds(absl::Now()), url);
+  const int64_t now = absl::ToUnixSeconds(absl::Now());
+  for (const auto& [id, urls] : old.peer_urls) {
+    if (id == self) continue;
+    for (const std::string& url : urls) {
+      text += fmt::format("{} {} {} {}\n", incarnation, id.value, now, url);
+    }
   }
   return DataDir::WriteFile(data_dir, kGivenUpFile, text);
 }
@@ -66,7 +70,7 @@ Succession::Succession(Options options, const MemberIds& ids, const raft::RaftNo
   std::vector<Notice> notices;
   std::ifstream given_up(std::filesystem::path(options_.data_dir) / kGivenUpFile);
   Notice notice;
-  for (int64_t at = 0; given_up >> notice.incarnation >> at >> notice.url;) {
+  for (int64_t at = 0; given_up >> notice.incarnation >> notice.to.value >> at >> notice.url;) {
     if (absl::Now() - absl::FromUnixSeconds(at) < kTellFor) notices.push_back(notice);
   }
   if (notices.empty()) return;
@@ -78,7 +82,12 @@ Succession::Succession(Options options, const MemberIds& ids, const raft::RaftNo
 }
 
 absl::Status Succession::OnNotice(const raft::v1::ReplacedRequest& request) {
-  if (request.cluster_id() != ids_.cluster_id) return absl::OkStatus();
+  // A member of the new store has the old incarnation too while it replays its log. It is either
+  // not the one that is meant, or the one that was forced, which has removed the old members.
+  if (request.cluster_id() != ids_.cluster_id || request.to() != ids_.self.value ||
+      node_->status().membership->Removed(NodeId(request.relayed_by()))) {
+    return absl::OkStatus();
+  }
   const uint64_t ours = machine_->incarnation();
   if (ours == 0) return absl::UnavailableError("this member does not know its incarnation yet");
   if (ours == request.incarnation()) StandDown();
@@ -92,6 +101,8 @@ std::vector<Succession::Notice> Succession::Tell(const std::vector<Notice>& noti
     raft::v1::ReplacedRequest request;
     request.set_cluster_id(ids_.cluster_id);
     request.set_incarnation(notice.incarnation);
+    request.set_to(notice.to.value);
+    request.set_relayed_by(notice.relayed_by.value);
     calls.push_back(kTellReplaced.Ask(messenger_, {notice.url}, request, kTellTimeout));
   }
   std::vector<Notice> silent;
@@ -120,7 +131,7 @@ void Succession::TellPeersAndStop() {
   const raft::NodeStatus status = node_->status();
   for (const auto& [id, urls] : status.membership->peer_urls) {
     if (id == ids_.self) continue;
-    for (const std::string& url : urls) notices.push_back({incarnation, url});
+    for (const std::string& url : urls) notices.push_back({incarnation, id, url, ids_.self});
   }
   Tell(notices);
   options_.stop();

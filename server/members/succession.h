@@ -5,7 +5,7 @@
 // member also learns it when it dials the new store (server/peers/peer_transport.h). It then
 // refuses clients, writes a marker that prevents its next start, tells its own peers, and stops.
 //
-//   DIR/given-up   a line "INCARNATION UNIX-TIME URL" for each peer URL that was given up
+//   DIR/given-up   a line "INCARNATION MEMBER UNIX-TIME URL" for each peer URL that was given up
 //   DIR/replaced   this member belongs to a store that was replaced
 //
 // Threads: all. It has a thread of its own only while there is somebody to tell.
@@ -29,9 +29,9 @@ namespace holdfast::server {
 
 class Messenger;
 
-// Called by --force-new-cluster once the new incarnation is in the log.
+// Called by --force-new-cluster once the new incarnation is in the log. `old`: the members before.
 absl::Status NoteGivenUp(const std::string& data_dir, uint64_t incarnation,
-                         const std::vector<std::string>& peer_urls);
+                         const raft::Membership& old, NodeId self);
 // FailedPrecondition, with what the operator can do, if this member has stood down.
 absl::Status CheckNotReplaced(const std::string& data_dir);
 
@@ -61,7 +61,9 @@ class Succession {
  private:
   struct Notice {
     uint64_t incarnation = 0;
+    NodeId to;
     std::string url;
+    NodeId relayed_by;
   };
 
   absl::Status OnNotice(const raft::v1::ReplacedRequest& request);

@@ -109,11 +109,23 @@ class WarnLimiter {
 
 // A sole voter has itself added every member that its cluster ever had. If one dials it that it has
 // never heard of, then it has lost that part of its log: its disk was wiped or put back.
-bool ShowsSecondStore(const raft::v1::Hello& hello, const raft::Membership& membership, NodeId self,
+bool ShowsSecondStore(const raft::v1::Hello& hello, const raft::NodeStatus& status,
                       uint64_t incarnation) {
-  const bool sole = !membership.joint() && membership.voters.size() == 1 &&
-                    membership.IsVoter(self) && membership.removed.empty();
-  if (!sole || membership.Contains(NodeId(hello.from())) || hello.incarnation() == 0) return false;
+  const raft::Membership& membership = *status.membership;
+  const NodeId dialer(hello.from());
+  const bool sole =
+      !membership.joint() && membership.voters.size() == 1 && membership.IsVoter(status.id);
+  if (!sole || membership.Contains(dialer) || membership.Removed(dialer)) return false;
+  if (hello.incarnation() == 0) return false;
+  if (!membership.removed.empty()) {
+    // The dialer may be one that was removed long ago, or that the store added which this member
+    // has replaced. While the log is replayed, the incarnation may still be that store's.
+    const bool replayed = status.role == raft::Role::kLeader && status.applied >= status.commit;
+    if (!replayed || incarnation != hello.incarnation() ||
+        membership.removed.size() >= raft::Membership::kMaxRemoved) {
+      return false;
+    }
+  }
   // A learner may have joined by an entry that was never committed.
   return !hello.learner() || (incarnation != 0 && incarnation != hello.incarnation());
 }
@@ -443,14 +455,15 @@ absl::StatusOr<bool> PeerTransportImpl::Admit(PeerStream* stream, const raft::No
 }
 
 absl::Status PeerTransportImpl::Screen(const raft::v1::Hello& hello) {
-  const std::shared_ptr<const raft::Membership> membership = node_.load()->status().membership;
+  const raft::NodeStatus status = node_.load()->status();
+  const raft::Membership* const membership = status.membership.get();
   if (membership == nullptr) return absl::OkStatus();
   const uint64_t ours = options_.incarnation ? options_.incarnation() : 0;
   if (base::Replaces(ours, hello.incarnation()) && membership->Removed(NodeId(hello.from()))) {
     return absl::PermissionDeniedError(
         fmt::format("{}{}, says member {:x}", kRemovedText, kReplacedText, options_.self.value));
   }
-  if (options_.on_second_store && ShowsSecondStore(hello, *membership, options_.self, ours)) {
+  if (options_.on_second_store && ShowsSecondStore(hello, status, ours)) {
     const absl::Status noted =
         WriteKnownPeers(options_.data_dir, {hello.peer_urls().begin(), hello.peer_urls().end()});
     if (!noted.ok()) LOG_WARN("{}", base::Message(noted));

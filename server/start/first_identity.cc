@@ -71,9 +71,9 @@ absl::Status SecondStoreError(const std::string& data_dir, NodeId dialer) {
        .first_index = Index(1),
        .what = fmt::format(
            "member {:x} knows this member as part of a larger cluster, so the directory was "
-           "emptied or put back and has run as a second store. If it is the store that you want "
-           "to keep, stop the other members and remove {}/damage",
-           dialer.value, data_dir)});
+           "emptied "
+           "or put back and has run as a second store (docs/recovery.md, \"Second stores\")",
+           dialer.value)});
 }
 
 absl::Status CheckForDamage(const std::string& data_dir) {

@@ -140,13 +140,7 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
       incarnation, *old_incarnation, recovered->last.value, batch->hard_state->term.value,
       fmt::join(gone, ", "));
   if (absl::Status status = log->Append({*std::move(batch)}); !status.ok()) return status;
-  std::vector<std::string> given_up;
-  for (const auto& [id, theirs] : now->peer_urls) {
-    for (const std::string& url : theirs) {
-      if (id != self.self && !std::ranges::binary_search(urls, url)) given_up.push_back(url);
-    }
-  }
-  absl::Status noted = NoteGivenUp(config.data_dir, *old_incarnation, given_up);
+  absl::Status noted = NoteGivenUp(config.data_dir, *old_incarnation, *now, self.self);
   if (noted.ok()) noted = NoteDone(config.data_dir);
   if (!noted.ok()) return noted;
   return true;
