@@ -11,6 +11,14 @@ constexpr absl::Duration kSweepEvery = absl::Milliseconds(10);
 // More than the beat of a mirror's marks, which show a quorum by themselves.
 constexpr absl::Duration kAskWhenUnseenFor = absl::Seconds(2);
 
+// At the same revision the epochs must agree too. That of the copy may merely be out of date, which
+// the next bookmark corrects.
+bool Satisfies(const Position& copy, const Position& target) {
+  const bool doubtful = copy.revision == target.revision && copy.epoch != 0 && target.epoch != 0 &&
+                        copy.epoch != target.epoch;
+  return copy.Reaches(target) && !doubtful;
+}
+
 }  // namespace
 
 // Holds the lock, and does at its end what must not be done under it.
@@ -82,12 +90,17 @@ void CatchUp::OnAnswer(std::optional<Position> store) {
     SawQuorum(turn.now);
     if (overdue_.has_value() && overdue_->origin != store->origin) overdue_.reset();
     store_is_busy_ = store->revision > std::exchange(last_answer_, store->revision);
-    if (Contradicts(*store)) {
+    // The copy holds only what was committed, so an answer behind it is from a store that was
+    // rolled back.
+    const bool comparable = copy_when_asked_.origin == store->origin;
+    if (comparable && copy_when_asked_.revision > store->revision) {
       turn.hurry = 0;
       turn.TellAll(asked_, Verdict::kBehind, [](const Waiter&) { return true; });
     }
     for (Waiter& waiter : std::exchange(asked_, {})) {
       waiter.target = *store;
+      // A copy that has to move forward does so on a connection whose history was checked.
+      if (!comparable || copy_when_asked_.revision < store->revision) waiter.target.epoch = 0;
       waiter.overdue_at = turn.now + ports_.follow_time_max;
       waiter.give_up = std::min(waiter.patient_until, waiter.overdue_at);
       Follow(turn, std::move(waiter));
@@ -101,14 +114,6 @@ void CatchUp::OnAnswer(std::optional<Position> store) {
   if (!unasked_.empty()) Ask(turn);
 }
 
-// The copy holds only what was committed, so a linearizable answer is never behind it.
-bool CatchUp::Contradicts(const Position& store) const {
-  const Position& copy = copy_when_asked_;
-  if (copy.origin != store.origin || copy.revision < store.revision) return false;
-  if (copy.revision > store.revision) return true;
-  return copy.epoch != 0 && store.epoch != 0 && copy.epoch != store.epoch;
-}
-
 void CatchUp::AwaitWrite(int64_t revision, Done done) {
   Turn turn(this);
   SawQuorum(turn.now);
@@ -116,22 +121,22 @@ void CatchUp::AwaitWrite(int64_t revision, Done done) {
 }
 
 void CatchUp::Follow(Turn& turn, Waiter waiter) {
-  if (copy_.Reaches(waiter.target)) return turn.Tell(std::move(waiter.done), Verdict::kCurrent);
-  turn.hurry = waiter.target.revision;
+  if (Satisfies(copy_, waiter.target)) return turn.Tell(std::move(waiter.done), Verdict::kCurrent);
+  turn.hurry = copy_.Reaches(waiter.target) ? 0 : waiter.target.revision;
   if (held_ || overdue_.has_value()) return turn.Tell(std::move(waiter.done), Verdict::kBehind);
   following_.push_back(std::move(waiter));
 }
 
 void CatchUp::OnPublished(const Position& copy, bool held, absl::Duration age) {
   Turn turn(this);
-  if (overdue_.has_value() && (copy.Reaches(*overdue_) || copy.origin != copy_.origin)) {
+  if (overdue_.has_value() && (Satisfies(copy, *overdue_) || copy.origin != copy_.origin)) {
     overdue_.reset();
   }
   copy_ = copy;
   held_ = held;
   SawQuorum(turn.now - age);
   turn.TellAll(following_, Verdict::kCurrent,
-               [&copy](const Waiter& waiter) { return copy.Reaches(waiter.target); });
+               [&copy](const Waiter& waiter) { return Satisfies(copy, waiter.target); });
   turn.TellAll(following_, Verdict::kBehind, [held](const Waiter&) { return held; });
 }
 

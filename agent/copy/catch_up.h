@@ -68,8 +68,6 @@ class CatchUp {
   class Turn;
 
   void Ask(Turn& turn);
-  // Whether the store's answer shows that it has been rolled back behind the copy.
-  bool Contradicts(const Position& store) const;
   void Follow(Turn& turn, Waiter waiter);
   void SawQuorum(absl::Duration at);
   void Sweep();

@@ -128,7 +128,7 @@ void LoadStream::JudgeCopy(bool caught_up) {
   if (*epoch != 0 && *epoch == request_->epoch()) return Resume(*epoch);
   if (!request_->digest().empty()) return CompareDigest(*epoch);
   if (!request_->has_epoch()) return Resume(*epoch);  // It offers nothing to check.
-  forked_ = true;
+  forked_ = *epoch != 0 && request_->epoch() != 0;
   AskForSummary(revision);
 }
 
@@ -139,7 +139,7 @@ void LoadStream::JudgeNewerCopy(bool caught_up) {
     forked_ = true;
     return AskForSummary(0);
   }
-  if (caught_up) return ResumeUncheckedOrFail();
+  if (caught_up) return FailAsBehind();
   host_->admission->CatchUp([this](const absl::Status& status) {
     status.ok() ? JudgeCopy(/*caught_up=*/true) : ResumeUncheckedOrFail();
   });
@@ -150,14 +150,16 @@ void LoadStream::ResumeUncheckedOrFail() {
   if (request_->revision() <= static_cast<uint64_t>(state.revision)) {
     return JudgeCopy(/*caught_up=*/false);
   }
-  if (!MayReach(request_->revision(), state)) {
-    return Fail(absl::FailedPreconditionError(
-        fmt::format("holdfast: this member is at revision {}, below the {} of the caller's copy: "
-                    "ask another member",
-                    state.revision, request_->revision())));
-  }
+  if (!MayReach(request_->revision(), state)) return FailAsBehind();
   unchecked_ = true;
   Resume(/*epoch=*/0);
+}
+
+void LoadStream::FailAsBehind() {
+  Fail(absl::FailedPreconditionError(
+      fmt::format("holdfast: this member is at revision {}, below the {} of the caller's copy: "
+                  "ask another member",
+                  host_->machine->applied_state().revision, request_->revision())));
 }
 
 void LoadStream::CompareDigest(uint64_t epoch) {

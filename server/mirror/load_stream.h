@@ -96,6 +96,7 @@ class LoadStream : public grpc::ServerWriteReactor<v1::LoadResponse> {
   void JudgeCopy(bool caught_up);
   void JudgeNewerCopy(bool caught_up);
   void ResumeUncheckedOrFail();
+  void FailAsBehind();
   void CompareDigest(uint64_t epoch);
   void Resume(uint64_t epoch);
   // False: too many are waiting, and the call has its answer.

@@ -76,17 +76,17 @@ TEST_F(Waiting, AStoreThatWasRolledBackDoesNotConfirmTheCopy) {
   catch_up_.OnPublished({kStore, 10, /*epoch=*/5}, /*held=*/false, kNoAge);
   Read("behind");
   Answer(9);
+  EXPECT_THAT(Told(), ElementsAre(Pair("behind", Verdict::kBehind)));
   Read("same revision");
   catch_up_.OnAnswer(Position{kStore, 10, /*epoch=*/6});
-  Read("same epoch");
-  catch_up_.OnAnswer(Position{kStore, 10, /*epoch=*/5});
+  EXPECT_THAT(Told(), IsEmpty());
+  EXPECT_EQ(hurried_.back(), 0);
+  catch_up_.OnPublished({kStore, 10, /*epoch=*/6}, /*held=*/false, kNoAge);
   Read("overtaken");
   Publish(11);
   Answer(10);
-  EXPECT_THAT(
-      Told(),
-      ElementsAre(Pair("behind", Verdict::kBehind), Pair("overtaken", Verdict::kCurrent),
-                  Pair("same epoch", Verdict::kCurrent), Pair("same revision", Verdict::kBehind)));
+  EXPECT_THAT(Told(), ElementsAre(Pair("overtaken", Verdict::kCurrent),
+                                  Pair("same revision", Verdict::kCurrent)));
 }
 
 TEST_F(Waiting, ACopyThatDoesNotFollowIsWaitedForOnce) {

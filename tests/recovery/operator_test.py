@@ -12,8 +12,7 @@ import os
 import shutil
 import time
 
-from operators import (JOIN, NEW, NO_GUARDS, OperatorTest, eventually, health, main, once, prefix,
-                       refusal_of)
+from operators import JOIN, NEW, NO_GUARDS, OperatorTest, eventually, health, main, once, prefix, run
 
 KEYS = [f"/config/{number}" for number in range(12)]
 
@@ -69,7 +68,7 @@ class Operator(OperatorTest):
         image = self.copy_disk(member)
         member.start()
         self.settle()
-        self.store.put(KEYS[0], "acknowledged")
+        self.ctl("put", KEYS[0], "acknowledged")
         self.model[KEYS[0]] = "acknowledged"
         self.contents(member)
         member.kill()
@@ -126,7 +125,7 @@ class Operator(OperatorTest):
         member.start(NEW, "--disk-reserve-bytes=1000000GiB")
         eventually(lambda: all(health(one) == 503 for one in self.members) and
                    "NOSPACE" in self.ctl("alarm", "list"))
-        self.assertIn("space exceeded", refusal_of(lambda: self.store.put("k", "v")).text)
+        self.assertIn("space exceeded", run("holdfastctl", self.endpoints(), "put", "k", "v").stderr)
         key = self.random.choice(KEYS)
         self.ctl("del", key)
         self.model.pop(key, None)

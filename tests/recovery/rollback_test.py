@@ -140,6 +140,9 @@ class Backups(RolledBack):
                 self.assertRegex(self.backup(), f"a new full backup: .*{why}")
                 self.assertEqual(self.restored_contents(self.folder / "backups"),
                                  self.contents(self.member))
+        done = run("holdfastctl", "snapshot", "restore", self.folder / "backups", "--revision",
+                   str(2 + LOST_WRITES), "--data-dir", self.folder / "ambiguous")
+        self.assertIn("perhaps of different histories", done.stderr)
 
     def test_a_restart_is_continued_by_an_increment(self):
         self.begin()

@@ -176,6 +176,22 @@ absl::StatusOr<Source> CopyStream(const std::string& path, const std::string& di
   return Source{path, *std::move(info), *std::move(copy)};
 }
 
+// After a rollback of the store, two generations can hold the same revision with different data.
+void WarnOfOverlap(const std::vector<Generation>& all, int64_t revision, Io io) {
+  std::vector<int> holders;
+  for (const Generation& one : all) {
+    if (revision >= one.files.front().revision && revision <= one.files.back().revision) {
+      holders.push_back(one.number);
+    }
+  }
+  if (holders.size() < 2) return;
+  io.err << fmt::format(
+      "holdfastctl: WARNING: the generations {} all hold a revision {}, perhaps of different "
+      "histories. The newest is restored. For another, copy its files into a directory of their "
+      "own\n",
+      fmt::join(holders, ", "), revision);
+}
+
 // The files that lead to the revision asked for, all of them verified.
 absl::StatusOr<std::vector<Source>> Sources(const RestoreArgs& args, const std::string& dir) {
   std::vector<std::string> paths = {args.source};
@@ -320,7 +336,8 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
   const std::string dir = args.data_dir + "/restore";
   std::vector<std::string> left_out;
   if (std::error_code ignored; fs::is_directory(args.source, ignored)) {
-    (void)ListBackups(args.source, &left_out);
+    const auto all = ListBackups(args.source, &left_out);
+    if (all.ok()) WarnOfOverlap(*all, args.revision, io);
   }
   for (const std::string& line : left_out) io.err << "holdfastctl: left out: " << line << "\n";
   const auto sources = Sources(args, dir);
