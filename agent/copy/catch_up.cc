@@ -11,12 +11,12 @@ constexpr absl::Duration kSweepEvery = absl::Milliseconds(10);
 // More than the beat of a mirror's marks, which show a quorum by themselves.
 constexpr absl::Duration kAskWhenUnseenFor = absl::Seconds(2);
 
-// At the same revision the epochs must agree too. That of the copy may merely be out of date, which
-// the next bookmark corrects.
+// For a copy that the mirror has just published. At the same revision its epoch must not differ. It
+// may merely be out of date, which the next bookmark corrects.
 bool Satisfies(const Position& copy, const Position& target) {
-  const bool doubtful = copy.revision == target.revision && copy.epoch != 0 && target.epoch != 0 &&
-                        copy.epoch != target.epoch;
-  return copy.Reaches(target) && !doubtful;
+  const bool differs = copy.revision == target.revision && copy.epoch != 0 && target.epoch != 0 &&
+                       copy.epoch != target.epoch;
+  return copy.Reaches(target) && !differs;
 }
 
 }  // namespace
@@ -99,8 +99,9 @@ void CatchUp::OnAnswer(std::optional<Position> store) {
     }
     for (Waiter& waiter : std::exchange(asked_, {})) {
       waiter.target = *store;
+      waiter.needs_same_epoch = comparable && copy_when_asked_.revision == store->revision;
       // A copy that has to move forward does so on a connection whose history was checked.
-      if (!comparable || copy_when_asked_.revision < store->revision) waiter.target.epoch = 0;
+      if (!waiter.needs_same_epoch) waiter.target.epoch = 0;
       waiter.overdue_at = turn.now + ports_.follow_time_max;
       waiter.give_up = std::min(waiter.patient_until, waiter.overdue_at);
       Follow(turn, std::move(waiter));
@@ -121,7 +122,10 @@ void CatchUp::AwaitWrite(int64_t revision, Done done) {
 }
 
 void CatchUp::Follow(Turn& turn, Waiter waiter) {
-  if (Satisfies(copy_, waiter.target)) return turn.Tell(std::move(waiter.done), Verdict::kCurrent);
+  // A copy whose connection is broken may be from a lost history, even if its epoch is unknown.
+  const bool doubtful = waiter.needs_same_epoch && copy_.epoch != waiter.target.epoch;
+  if (copy_.Reaches(waiter.target) && !doubtful)
+    return turn.Tell(std::move(waiter.done), Verdict::kCurrent);
   turn.hurry = copy_.Reaches(waiter.target) ? 0 : waiter.target.revision;
   if (held_ || overdue_.has_value()) return turn.Tell(std::move(waiter.done), Verdict::kBehind);
   following_.push_back(std::move(waiter));

@@ -64,6 +64,7 @@ class CatchUp {
     // Once it follows. A short patience does not make the copy overdue.
     Position target = {};
     absl::Duration overdue_at = absl::InfiniteDuration();
+    bool needs_same_epoch = false;  // The copy was at the store's revision already.
   };
   class Turn;
 

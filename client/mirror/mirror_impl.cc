@@ -148,7 +148,7 @@ void MirrorImpl::Flush() {
 
 void MirrorImpl::TakeClaim(uint64_t revision, uint64_t epoch, Claim claim) {
   Flush();
-  if (revision >= head_.revision) head_.epoch = epoch;
+  if (revision > head_.revision || (revision == head_.revision && epoch != 0)) head_.epoch = epoch;
   head_.revision = std::max(head_.revision, revision);
   claim.revision = revision;
   head_claim_ = claim;

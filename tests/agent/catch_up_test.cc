@@ -89,6 +89,15 @@ TEST_F(Waiting, AStoreThatWasRolledBackDoesNotConfirmTheCopy) {
                                   Pair("same revision", Verdict::kCurrent)));
 }
 
+TEST_F(Waiting, ACopyWithoutAnEpochNeedsABookmarkIfTheStoreHasOne) {
+  Read("reader");
+  catch_up_.OnAnswer(Position{kStore, 10, /*epoch=*/6});
+  EXPECT_THAT(Told(), IsEmpty());
+  EXPECT_THAT(hurried_, ElementsAre(0));
+  Publish(10);
+  EXPECT_THAT(Told(), ElementsAre(Pair("reader", Verdict::kCurrent)));
+}
+
 TEST_F(Waiting, ACopyThatDoesNotFollowIsWaitedForOnce) {
   Read("first");
   Answer(12);
