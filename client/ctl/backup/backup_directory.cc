@@ -228,10 +228,9 @@ absl::StatusOr<std::string> DirectoryBackup::WhyFull(const std::vector<Generatio
   }
   *tail = *header;
   const absl::Status continues = remote_.CheckContinues(
-      {tail->cluster_id(), tail->incarnation(), tail->revision(), tail->epoch()});
+      {tail->cluster_id(), tail->incarnation(), tail->revision(), tail->epoch()}, now);
   if (CallsForFull(continues)) return std::string(base::Message(continues));
   if (!continues.ok()) return continues;
-  if (now.revision < tail->revision()) return std::string("the revision went back");
   if (IncrementsOf(newest) >= args_.increments_max) {
     return fmt::format("the generation has {} increments", IncrementsOf(newest));
   }

@@ -478,7 +478,7 @@ absl::Status Migration::ConfirmSource() {
       status = absl::FailedPreconditionError(
           fmt::format("the revision went back, from {} to {}", marker_.revision, now->revision));
     } else if (now.ok() && marker_.seen.revision != 0) {
-      status = source_.CheckContinues(marker_.seen);
+      status = source_.CheckContinues(marker_.seen, *now);
     }
     if (absl::IsFailedPrecondition(status)) {
       return absl::FailedPreconditionError(fmt::format(
@@ -652,8 +652,14 @@ absl::Status Migration::Follow(int64_t until) {
   absl::Duration asked = -absl::InfiniteDuration();
   while (status.ok() && !g_interrupted && marker_.revision < until) {
     std::optional<WatchedRevision> revision = inbox.Take(absl::Milliseconds(100));
+    const int64_t seen_before = marker_.seen.revision;
     if (revision.has_value()) {
       status = Apply(*revision);
+      // Apply has just asked the source, and this was its newest revision.
+      if (status.ok() && args_.until_caught_up && marker_.seen.revision != seen_before &&
+          marker_.revision >= marker_.seen.revision) {
+        break;
+      }
     } else {
       status = writer_->Drain();
       if (status.ok()) status = inbox.end();

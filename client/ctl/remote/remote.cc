@@ -157,17 +157,20 @@ absl::StatusOr<StoreState> Remote::State() {
 
 absl::Status Remote::CheckContinues(const StoreState& earlier) {
   const absl::StatusOr<StoreState> now = State();
-  if (!now.ok()) return now.status();
-  if (now->cluster_id != earlier.cluster_id || now->incarnation != earlier.incarnation) {
+  return now.ok() ? CheckContinues(earlier, *now) : now.status();
+}
+
+absl::Status Remote::CheckContinues(const StoreState& earlier, const StoreState& now) {
+  if (now.cluster_id != earlier.cluster_id || now.incarnation != earlier.incarnation) {
     return absl::FailedPreconditionError(fmt::format(
         "this is another incarnation: cluster {:x}, incarnation {:x}, before {:x}, {:x}",
-        now->cluster_id, now->incarnation, earlier.cluster_id, earlier.incarnation));
+        now.cluster_id, now.incarnation, earlier.cluster_id, earlier.incarnation));
   }
-  if (now->revision < earlier.revision) {
+  if (now.revision < earlier.revision) {
     return absl::FailedPreconditionError(
-        fmt::format("the revision went back, from {} to {}", earlier.revision, now->revision));
+        fmt::format("the revision went back, from {} to {}", earlier.revision, now.revision));
   }
-  if (now->epoch != 0 && now->epoch == earlier.epoch) return absl::OkStatus();
+  if (now.epoch == earlier.epoch) return absl::OkStatus();
   etcdserverpb::RangeRequest request;
   request.set_key(kStateKey);
   request.set_revision(earlier.revision);

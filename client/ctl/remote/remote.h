@@ -101,6 +101,8 @@ class Remote {
   // FailedPrecondition: it was replaced or rolled back. OutOfRange: that revision is compacted.
   // Unknown: only one of the two has an epoch.
   absl::Status CheckContinues(const StoreState& earlier);
+  // The same with a State() that the caller has just fetched.
+  absl::Status CheckContinues(const StoreState& earlier, const StoreState& now);
   absl::StatusOr<std::vector<int64_t>> Leases();
   // TTL -1: there is no such lease.
   absl::StatusOr<etcdserverpb::LeaseTimeToLiveResponse> TimeToLive(int64_t lease,
