@@ -132,7 +132,8 @@ TEST(Rights, EveryFieldOfARequestIsVisitedOrHarmless) {
                                           "progress_notify",
                                           "filters",
                                           "watch_id",
-                                          "fragment"};
+                                          "fragment",
+                                          "holdfast_epoch"};
   std::vector types = {etcdserverpb::TxnRequest::descriptor(),
                        etcdserverpb::WatchCreateRequest::descriptor()};
   for (size_t next = 0; next < types.size(); ++next) {

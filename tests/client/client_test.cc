@@ -519,7 +519,7 @@ TEST_F(ClientTest, ARefusalThatEndsSaysWhatEndsIt) {
   const auto client = Open({a_.endpoint()});
   a_.Always(Answer::Error(grpc::StatusCode::RESOURCE_EXHAUSTED,
                           "etcdserver: mvcc: database space exceeded"));
-  EXPECT_THAT(Text(client->Put("k", "v").status()), HasSubstr("etcdctl alarm disarm"));
+  EXPECT_THAT(Text(client->Put("k", "v").status()), HasSubstr("holdfastctl alarm disarm"));
   a_.Always(Answer::Error(grpc::StatusCode::INVALID_ARGUMENT,
                           "etcdserver: too many operations in txn request"));
   EXPECT_THAT(Text(client->Put("k", "v").status()), HasSubstr("--max-txn-ops"));

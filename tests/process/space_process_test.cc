@@ -47,7 +47,7 @@ TEST(Space, TheReserveKeepsAMemberAliveOnAFullDisk) {
   ASSERT_GT(acked, 20);
   ASSERT_TRUE(Eventually([&] { return api.Alarms().size() == 1; }));
   EXPECT_EQ(api.Alarms()[0].alarm(), etcdserverpb::NOSPACE);
-  EXPECT_THAT((*cluster)->LogTail(0), testing::HasSubstr("etcdctl alarm disarm"));
+  EXPECT_THAT((*cluster)->LogTail(0), testing::HasSubstr("holdfastctl alarm disarm"));
 
   // It lives: reads, deletes, status, and goes on refusing.
   std::optional<mvccpb::KeyValue> kv;

@@ -64,7 +64,7 @@ class CompactorTest : public ::testing::Test, protected testing::TestMember {
     command.mutable_compaction()->set_revision(machine_->applied_state().revision);
     node_->ApplyForeign(command.SerializeAsString());
   }
-  uint64_t bytes() const { return machine_->store()->current_bytes(); }
+  uint64_t bytes() const { return machine_->store()->disk_bytes(); }
   void Start(const CompactionPolicy& policy, uint64_t history_bytes, int64_t quota_bytes = 0) {
     // No disk is known, so that of the test's machine does not count.
     compactor_.emplace(

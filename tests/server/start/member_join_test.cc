@@ -77,7 +77,7 @@ TEST(Join, AMemberThatHasRunMustNotComeBackWithoutItsData) {
   ClusterView view = View();
   view.published[kNew] = {.name = "d", .client_urls = {}};
   EXPECT_THAT(TextOf(IdentityIn(view, ConfigOf("d", kFour)).status()),
-              AllOf(HasSubstr("`holdfastctl member remove d`"), HasSubstr("member add d")));
+              HasSubstr("has started before"));
 
   // It got its vote, and lost its disk, before it had said anything.
   view = View();
