@@ -194,7 +194,7 @@ TEST(MvccReadErrors, ADeletedValueThatWasDroppedIsCompactedAndNeverMissing) {
 
     const auto read_at_3 = [&store](const char* key) {
       RangeResult result;
-      const absl::Status status =
+      absl::Status status =
           store->NewView()->Range({.key = key, .range_end = "", .revision = 3}, &result);
       EXPECT_EQ(result.kvs.size(), status.ok() ? 1 : 0);
       return status;
