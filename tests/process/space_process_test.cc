@@ -47,7 +47,10 @@ TEST(Space, TheReserveKeepsAMemberAliveOnAFullDisk) {
   ASSERT_GT(acked, 20);
   ASSERT_TRUE(Eventually([&] { return api.Alarms().size() == 1; }));
   EXPECT_EQ(api.Alarms()[0].alarm(), etcdserverpb::NOSPACE);
-  EXPECT_THAT((*cluster)->LogTail(0), testing::HasSubstr("holdfastctl alarm disarm"));
+  // The advice is logged at the next check of the disk, which may come after the alarm.
+  EXPECT_TRUE(Eventually([&] {
+    return (*cluster)->LogTail(0).find("holdfastctl alarm disarm") != std::string::npos;
+  }));
 
   // It lives: reads, deletes, status, and goes on refusing.
   std::optional<mvccpb::KeyValue> kv;
