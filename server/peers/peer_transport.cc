@@ -223,8 +223,6 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   absl::Mutex mutex_;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   PeerMap peers_ ABSL_GUARDED_BY(mutex_);
-  // Members once and no more: they are not let in again.
-  std::set<NodeId> removed_ ABSL_GUARDED_BY(mutex_);
   // Where the log ended when a removal was first seen here: committed up to there, the removal is.
   std::map<NodeId, Index> removal_seen_ ABSL_GUARDED_BY(mutex_);
   absl::flat_hash_map<PeerStream*, StreamRef> live_ ABSL_GUARDED_BY(mutex_);
@@ -322,7 +320,6 @@ void PeerTransportImpl::SetMembership(const raft::Membership& membership) {
 }
 
 void PeerTransportImpl::AddMember(NodeId id, const std::vector<std::string>& urls) {
-  removed_.erase(id);
   Peer& peer = peers_[id];
   std::vector<std::string> usable;
   for (const std::string& url : urls) {
@@ -354,7 +351,6 @@ void PeerTransportImpl::DropMember(NodeId id, bool removed, Peer* peer) {
   peer->member = false;
   peer->urls.clear();
   if (removed) return;
-  if (removed_.size() < kMaxRemovedRemembered) removed_.insert(id);
   const absl::Status why = absl::AbortedError("it is no longer a member");
   if (peer->stream != nullptr) peer->stream->Close(why);
 }
@@ -406,10 +402,9 @@ absl::Status PeerTransportImpl::CheckNotRemoved(NodeId id, const raft::NodeStatu
     }
     return absl::OkStatus();  // the change may still need it, and may be undone
   }
-  if (!removed_.contains(id)) return absl::OkStatus();
-  // Its coming was cut off the log, perhaps to come again.
-  return absl::UnavailableError(
-      base::ToAbsl(fmt::format("member {:x} is no longer a member of the cluster", id.value)));
+  // A peer that is merely missing from the membership is admitted. While this member replays an old
+  // part of the log, that peer may be the leader, and only the leader can send the rest.
+  return absl::OkStatus();
 }
 
 // What a member has published counts; before that, or before it is known here, what it had when it

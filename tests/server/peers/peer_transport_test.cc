@@ -251,7 +251,8 @@ TEST(PeerTransport, AMemberThatDoesNotKnowUsIsDialedByTheLargerId) {
   EXPECT_EQ(one.node().lost(2), 0);
 }
 
-TEST(PeerTransport, ARemovedMemberIsDisconnectedAndRefusedUntilItIsBack) {
+// A new member replays old memberships, and these lack a leader that joined later.
+TEST(PeerTransport, APeerThatAnOlderMembershipLacksIsStillHeard) {
   TestMember one(1), two(2);
   Introduce({&one, &two});
   ExpectConnected(one, two);
@@ -259,16 +260,10 @@ TEST(PeerTransport, ARemovedMemberIsDisconnectedAndRefusedUntilItIsBack) {
   ASSERT_TRUE(two.node().WaitLost(1));
   ASSERT_TRUE(one.node().WaitLost(2));
 
-  auto stub = two.Dial();
-  HandContext context;
-  auto stream = stub->Stream(&context);
-  stream->Write(HelloFrame(1, 2));
-  const grpc::Status status = EndOf(stream.get());
-  EXPECT_EQ(status.error_message(), "member 1 is no longer a member of the cluster");
-  EXPECT_EQ(two.node().connected(1), 1);
-
-  two.Know({&one, &two});
   ASSERT_TRUE(two.node().WaitConnected(1, 2));
+  ASSERT_TRUE(one.node().WaitConnected(2, 2));
+  one.Send(Heartbeat(1, 2, 5));
+  EXPECT_TRUE(two.node().WaitReceived(1, 1));
 }
 
 // Whom the others have removed, and committed it, stops; not before that, for it may be undone.
