@@ -26,6 +26,7 @@ using google::protobuf::FieldDescriptor;
 using google::protobuf::Message;
 
 constexpr absl::Duration kCallTimeout = absl::Seconds(20);
+constexpr absl::Duration kBarrierTimeout = absl::Seconds(1);  // There may be no quorum.
 constexpr absl::Duration kStreamLife = absl::Seconds(120);
 constexpr absl::Duration kReadTimeout = absl::Seconds(10);
 constexpr absl::Duration kProgramTimeout = absl::Seconds(40);
@@ -160,7 +161,25 @@ Session::Session(Target& target, const Case& one, int number, std::string direct
 
 Session::~Session() = default;
 
+// etcd answers a change of the membership before its Raft loop has recorded it as applied. It
+// drops a second change that arrives in between, and never answers that one. A linearizable read
+// needs the next turn of the loop, so its answer shows that the first change is recorded.
+void Session::AwaitMembershipChanges() {
+  for (int i = 0; i < cluster_.size(); ++i) {
+    if (!cluster_.Running(i)) continue;
+    grpc::ClientContext context;
+    context.set_deadline(absl::ToChronoTime(absl::Now() + kBarrierTimeout));
+    etcdserverpb::RangeRequest request;
+    request.set_key("k");
+    etcdserverpb::RangeResponse ignored;
+    etcdserverpb::KV::NewStub(target_.channel(i))->Range(&context, request, &ignored);
+  }
+}
+
 Outcome Session::Run(const Step& step) {
+  static const auto* const changes_members =
+      new std::regex("member[ /]?(add|remove|update|promote)", std::regex::icase);
+  if (std::regex_search(step.text, *changes_members)) AwaitMembershipChanges();
   Outcome outcome = Do(step.text);
   for (const Mask& mask : step.masks) {
     outcome.text = std::regex_replace(outcome.text, std::regex(mask.regex), mask.text);

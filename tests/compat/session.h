@@ -92,6 +92,7 @@ class Session {
     Metadata metadata;
   };
 
+  void AwaitMembershipChanges();
   Outcome Do(const std::string& text);
   std::string Expand(const std::string& text);
   std::string Variable(const std::string& name);
