@@ -2,6 +2,9 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <linux/inet_diag.h>
+#include <linux/netlink.h>
+#include <linux/sock_diag.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
@@ -20,6 +23,7 @@
 #include <system_error>
 
 #include "base/check.h"
+#include "base/file.h"
 #include "bench/cluster/monotonic.h"
 
 namespace holdfast::bench {
@@ -61,8 +65,37 @@ void Close(int fd, bool reset) {
 }
 
 // The inode of the socket bound to local_port and connected to remote_port, both of 127.0.0.1; 0 if
-// there is none (any more). gRPC dials IPv4 from IPv6 sockets, which have a table of their own.
-uint64_t SocketInode(int local_port, int remote_port) {
+// there is none (any more). It also finds gRPC's IPv6 sockets that dial IPv4. The kernel looks the
+// socket up directly: reading /proc/net/tcp would stall the proxy on a machine with many sockets.
+uint64_t InodeByNetlink(int local_port, int remote_port) {
+  struct {
+    nlmsghdr header;
+    inet_diag_req_v2 body;
+  } request = {};
+  request.header.nlmsg_len = sizeof(request);
+  request.header.nlmsg_type = SOCK_DIAG_BY_FAMILY;
+  request.header.nlmsg_flags = NLM_F_REQUEST;
+  request.body.sdiag_family = AF_INET;
+  request.body.sdiag_protocol = IPPROTO_TCP;
+  inet_diag_sockid& id = request.body.id;
+  id.idiag_sport = htons(uint16_t(local_port));
+  id.idiag_dport = htons(uint16_t(remote_port));
+  id.idiag_src[0] = id.idiag_dst[0] = htonl(INADDR_LOOPBACK);
+  id.idiag_cookie[0] = id.idiag_cookie[1] = INET_DIAG_NOCOOKIE;
+  const base::OwnedFd kernel(socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
+  if (send(kernel.get(), &request, sizeof(request), 0) != ssize_t(sizeof(request))) return 0;
+  struct {
+    nlmsghdr header;
+    inet_diag_msg body;
+  } answer = {};
+  const bool found = recv(kernel.get(), &answer, sizeof(answer), 0) == ssize_t(sizeof(answer)) &&
+                     answer.header.nlmsg_type == SOCK_DIAG_BY_FAMILY &&
+                     answer.body.id.idiag_dport == id.idiag_dport;
+  return found ? answer.body.idiag_inode : 0;
+}
+
+// The same for a kernel without socket diagnostics.
+uint64_t InodeByProc(int local_port, int remote_port) {
   for (const char* const file : {"/proc/net/tcp6", "/proc/net/tcp"}) {
     std::ifstream table(file);
     std::string line;
@@ -419,7 +452,8 @@ void TcpProxy::Accept(int end) {
 }
 
 int TcpProxy::WhoDialed(int dialing_port, int listen_port) {
-  const uint64_t inode = SocketInode(dialing_port, listen_port);
+  uint64_t inode = InodeByNetlink(dialing_port, listen_port);
+  if (inode == 0) inode = InodeByProc(dialing_port, listen_port);
   if (inode == 0) return kStranger;
   absl::MutexLock lock(&mutex_);
   for (const auto& [number, end] : ends_) {
