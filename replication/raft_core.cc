@@ -409,8 +409,7 @@ void RaftCore::StepHeartbeat(const Message& m) {
   if (m.commit > log_.last()) {
     ready_.damage =
         "this member has acknowledged entries that its log no longer has: its directory was put "
-        "back "
-        "to an earlier copy, or its disk has lost writes";
+        "back to an earlier copy, or its disk has lost writes";
     return;
   }
   AdvanceCommit(m.commit);

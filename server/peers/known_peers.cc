@@ -2,11 +2,14 @@
 
 #include <fmt/format.h>
 
+#include <cerrno>
 #include <fstream>
 #include <string_view>
 
 #include "base/file.h"
 #include "base/file_error.h"
+#include "base/log.h"
+#include "base/strings.h"
 #include "wire/url.h"
 
 namespace holdfast::server {
@@ -25,6 +28,9 @@ std::set<std::string> ReadKnownPeers(const std::string& data_dir) {
   std::ifstream in(KnownPeersPath(data_dir));
   for (std::string url; in >> url;) {
     if (ParseUrl(url).ok()) urls.insert(url);
+  }
+  if (!in.eof() && errno != ENOENT) {
+    LOG_WARN("{}", base::Message(KnownPeersError("read", KnownPeersPath(data_dir), errno)));
   }
   return urls;
 }

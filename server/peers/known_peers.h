@@ -10,7 +10,7 @@
 
 namespace holdfast::server {
 
-// Empty if the file is missing or cannot be read.
+// Empty if the file is missing. If it cannot be read, that is logged.
 std::set<std::string> ReadKnownPeers(const std::string& data_dir);
 // Atomic and durable.
 absl::Status WriteKnownPeers(const std::string& data_dir, const std::set<std::string>& urls);

@@ -60,7 +60,7 @@ constexpr std::string_view kReplacedText = " by --force-new-cluster";
 // make us keep.
 constexpr size_t kMaxStreams = 256;
 constexpr size_t kMaxStrangers = 64;
-constexpr size_t kMaxRemovedRemembered = 1024;
+constexpr size_t kMaxWarningsRemembered = 1024;
 
 // Wakes one thread. std, not absl: the wait must not depend on the wall clock.
 class Wakeup {
@@ -90,7 +90,7 @@ class WarnLimiter {
   bool Allow(NodeId peer, std::string_view refusal) {
     const SteadyTime now = SteadyNow();
     absl::MutexLock lock(&mutex_);
-    if (last_.size() >= kMaxRemovedRemembered) last_.clear();
+    if (last_.size() >= kMaxWarningsRemembered) last_.clear();
     Last& last = last_[peer];
     if (now < last.next && last.refusal == refusal) return false;
     last.next = now + ToSteady(refusal.empty() ? kWarnInterval : kSameRefusalInterval);

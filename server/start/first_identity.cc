@@ -71,8 +71,8 @@ absl::Status SecondStoreError(const std::string& data_dir, NodeId dialer) {
        .first_index = Index(1),
        .what = fmt::format(
            "member {:x} knows this member as part of a larger cluster, so the directory was "
-           "emptied "
-           "or put back and has run as a second store (docs/recovery.md, \"Second stores\")",
+           "emptied or put back and has run as a second store "
+           "(docs/recovery.md, \"Second stores\")",
            dialer.value)});
 }
 
