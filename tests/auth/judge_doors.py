@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import importlib
 import json
+import os
 import queue
 import subprocess
 import sys
@@ -16,6 +17,10 @@ from google.protobuf import json_format, symbol_database
 sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
 from members import PATIENCE, Server  # noqa: E402
 from ports import reserved_address  # noqa: E402
+
+# While calls fail at once, only gRPC's backup poller drives a reconnection. At its usual 5 s a
+# step, that takes 15 s of the 20 s after which gRPC gives up and starts again.
+os.environ.setdefault("GRPC_CLIENT_CHANNEL_BACKUP_POLL_INTERVAL_MS", "50")
 
 PROTOS = ("etcd/kv", "etcd/rpc", "etcd/auth", "holdfast/client", "holdfast/exchange")
 PATHS = {"Range": "kv/range", "Put": "kv/put", "DeleteRange": "kv/deleterange", "Txn": "kv/txn", "Watch": "watch",
