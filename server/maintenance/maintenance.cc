@@ -23,7 +23,9 @@ Maintenance::Maintenance(const Options& options, const MemberIds& ids, raft::Raf
       peer_checks_(ids, &check_log_, &divergence_checker_, messenger),
       space_guard_(ids, node, machine, pipeline, admission, options.data_dir, options.space),
       service_(ids, node, machine, pipeline, admission,
-               {.on_fatal = options.on_fatal, .quota_bytes = quota_bytes_}) {
+               {.on_fatal = options.on_fatal,
+                .quota_bytes = quota_bytes_,
+                .on_defragmented = [this] { space_guard_.LookNow(); }}) {
   machine->AddListener(&check_log_);
 }
 

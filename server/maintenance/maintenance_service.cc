@@ -176,6 +176,7 @@ ServerUnaryReactor* MaintenanceService::Defragment(CallContext* context,
   base::WorkThread::Job job = [this, reactor](std::atomic<bool>* stop) {
     if (stop->load()) return reactor->Finish(ToGrpc(ErrStopped()));
     const absl::Status status = machine_->store()->Defragment(stop);
+    if (status.ok()) options_.on_defragmented();
     StopIfFatal(status);
     defragmenter_.Answering();
     // What was rewritten stays; the caller is told that it was not all.

@@ -32,7 +32,8 @@ class MaintenanceService final : public RpcService {
     // only): the error is the answer.
     std::function<void(const absl::Status&)> on_fatal = nullptr;
     const base::Clock* clock = base::RealClock::Get();
-    int64_t quota_bytes = 0;  // told in Status; 0: none
+    int64_t quota_bytes = 0;                        // told in Status; 0: none
+    std::function<void()> on_defragmented = [] {};  // Runs before the answer is sent.
   };
   // Both outlive the service.
   MaintenanceService(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,

@@ -95,6 +95,7 @@ class SpaceGuard::Impl {
   Impl& operator=(const Impl&) = delete;
 
   void Stop() { ticker_.Stop(); }
+  void LookNow() { Tick(); }
   bool alarm_is_due() const { return proposal_->due; }
 
  private:
@@ -107,6 +108,7 @@ class SpaceGuard::Impl {
   };
 
   void Tick() {
+    const std::lock_guard lock(looking_);
     const std::optional<DiskSpace> disk = ReadDiskSpace(data_dir_);
     if (!disk.has_value() && !std::exchange(blind_, true)) {
       LOG_WARN("the free space of {} cannot be read: no alarm is raised when it runs out",
@@ -194,7 +196,7 @@ class SpaceGuard::Impl {
   const std::string data_dir_;
   const SpaceLimits limits_;
   const std::shared_ptr<Proposal> proposal_ = std::make_shared<Proposal>();
-  // The ticker's thread.
+  std::mutex looking_;  // Guards the next three.
   bool blind_ = false;
   bool short_ = false;
   bool refused_ = false;  // a request did not fit before the last look
@@ -210,6 +212,7 @@ SpaceGuard::SpaceGuard(const MemberIds& ids, raft::RaftNode* node, KvStateMachin
                                    limits)) {}
 SpaceGuard::~SpaceGuard() = default;
 void SpaceGuard::Stop() { impl_->Stop(); }
+void SpaceGuard::LookNow() { impl_->LookNow(); }
 bool SpaceGuard::alarm_is_due() const { return impl_->alarm_is_due(); }
 
 }  // namespace holdfast::server

@@ -78,6 +78,8 @@ class SpaceGuard {
              const SpaceLimits& limits);
   ~SpaceGuard();
   void Stop();
+  // After space was freed, so that the next write is not judged by an older figure. Any thread.
+  void LookNow();
   // True from the first refusal on until the alarm is in force. Any thread.
   bool alarm_is_due() const;
 
