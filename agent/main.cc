@@ -19,6 +19,7 @@
 #include "agent/command_line.h"
 #include "agent/start/inheritance.h"
 #include "agent/start/sockets.h"
+#include "base/command_line.h"
 #include "base/log.h"
 #include "base/standard_output.h"
 #include "base/strings.h"
@@ -192,7 +193,7 @@ int Main(int argc, char** argv) {
     Declare(app, line);
     std::optional<int> exit_code;
     try {
-      app.parse(argc, argv);
+      base::ParseCommandLine(app, {argv + 1, argv + argc});
       if (line.check_config || line.dump) exit_code = Inspect(line);
     } catch (const CLI::ParseError& error) {
       exit_code = app.exit(error) == 0 ? 0 : kExitUsage;

@@ -15,6 +15,7 @@
 
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
+#include "base/command_line.h"
 #include "base/strings.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/drills/etcd_reader.h"
@@ -271,7 +272,7 @@ absl::StatusOr<ServiceTerms> ServiceTerms::Parse(const std::vector<std::string>&
   app.add_option("--probation", probation);
   app.add_option("--rate", terms.reads_per_second);
   try {
-    app.parse(std::vector<std::string>(args.rbegin(), args.rend()));
+    base::ParseCommandLine(app, args);
   } catch (const CLI::ParseError& error) {
     return absl::InvalidArgumentError(error.what());
   }

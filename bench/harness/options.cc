@@ -10,6 +10,7 @@
 
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
+#include "base/command_line.h"
 #include "base/rng.h"
 #include "base/strings.h"
 #include "bench/cluster/endpoint.h"
@@ -794,7 +795,7 @@ ParseResult ParseCommandLine(const std::vector<std::string>& args) {
     return UsageError(fmt::format("unknown command '{}'", args[0]));
   }
   try {
-    app.parse(std::vector<std::string>(args.rbegin(), args.rend()));  // CLI11 takes them reversed
+    base::ParseCommandLine(app, args);
   } catch (const CLI::ParseError& error) {
     if (error.get_exit_code() != 0) return UsageError(error.what());
     std::ostringstream text;

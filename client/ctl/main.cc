@@ -13,6 +13,7 @@
 #include <grpc/support/log.h>
 #include <CLI/CLI.hpp>
 
+#include "base/command_line.h"
 #include "base/standard_output.h"
 #include "base/strings.h"
 #include "client/config/tls_files.h"
@@ -173,7 +174,7 @@ int Main(int argc, char** argv) {
   Declare(app, line);
   try {
     RefuseEmptyLogins(argc, argv);
-    app.parse(argc, argv);
+    base::ParseCommandLine(app, {argv + 1, argv + argc});
     FinishCommandLine(app, line);
   } catch (const CLI::ParseError& error) {
     if (error.get_exit_code() == 0) return app.exit(error, std::cout, std::cerr);  // --help

@@ -23,7 +23,7 @@ void AddScopeList(CLI::App& command, const char* name,
     for (const std::string_view scope : base::ListItems(text)) {
       const std::string flaw = internal::FlawOfScope(scope);
       if (!flaw.empty()) throw CLI::ValidationError(name, "each scope " + flaw);
-      // CLI11 takes the word behind `--scopes=` for its value.
+      // A mistyped option behind an empty variable.
       if (scope.starts_with("--")) throw CLI::ValidationError(name, "it has no value; '' is none");
       list->emplace_back(scope);
     }

@@ -1,0 +1,74 @@
+// Parses a command line with CLI11 so that no option can take the next option for its value.
+//
+// CLI11 reads `--note= --expires-in=1h` and `--note --expires-in=1h` as a note with the text
+// "--expires-in=1h". Scripts produce both when a variable is empty. Here `--name=` means the same
+// as `--name ''`, and the second form is an error.
+#pragma once
+
+#include <algorithm>
+#include <string>
+#include <vector>
+
+#include <CLI/CLI.hpp>
+
+namespace holdfast::base {
+
+// The option of `command`, or of a command above it, that `word` names. Null: there is none.
+inline const CLI::Option* OptionNamedBy(const CLI::App& command, const std::string& word) {
+  if (!word.starts_with('-')) return nullptr;
+  const std::string name = word.starts_with("--") ? word.substr(0, word.find('=')) : word;
+  for (const CLI::App* app = &command; app != nullptr; app = app->get_parent()) {
+    if (const CLI::Option* const option = app->get_option_no_throw(name)) return option;
+  }
+  return nullptr;
+}
+
+// Returns `words` as CLI11 may see them. Throws CLI::ValidationError.
+inline std::vector<std::string> SeparateValues(const CLI::App& app,
+                                               const std::vector<std::string>& words) {
+  std::vector<std::string> safe;
+  const CLI::App* command = &app;
+  auto word = words.begin();
+  for (; word != words.end() && *word != "--"; ++word) {
+    const CLI::Option* const option = OptionNamedBy(*command, *word);
+    if (option == nullptr) {
+      const auto named =
+          command->get_subcommands([&](const CLI::App* one) { return one->check_name(*word); });
+      if (!named.empty()) command = named.front();
+      safe.push_back(*word);
+      continue;
+    }
+    const size_t equals = word->find('=');
+    const std::string name = word->substr(0, equals);
+    const bool joined = equals != std::string::npos;
+    const bool needs_value = option->get_items_expected_min() > 0;
+    if (!joined && (!needs_value || word + 1 == words.end())) {
+      safe.push_back(name);
+      continue;
+    }
+    std::string value = joined ? word->substr(equals + 1) : *++word;
+    if (!joined && OptionNamedBy(*command, value) != nullptr) {
+      const std::string other = value.substr(0, value.find('='));
+      throw CLI::ValidationError(name, "it has no value, because " + other + " is an option");
+    }
+    // CLI11 finds no item in a list of commas, and would go on to the next word.
+    if (value.find_first_not_of(option->get_delimiter()) == std::string::npos) value.clear();
+    if (!needs_value && value.empty()) throw CLI::ValidationError(name, "the value is empty");
+    if (joined && !value.empty()) {
+      safe.push_back(*word);
+    } else {
+      safe.insert(safe.end(), {name, value});
+    }
+  }
+  safe.insert(safe.end(), word, words.end());
+  return safe;
+}
+
+// `words` does not include the program's name. Throws CLI::ParseError.
+inline void ParseCommandLine(CLI::App& app, const std::vector<std::string>& words) {
+  std::vector<std::string> safe = SeparateValues(app, words);
+  std::reverse(safe.begin(), safe.end());  // CLI11 takes them from the back.
+  app.parse(safe);
+}
+
+}  // namespace holdfast::base
