@@ -33,6 +33,8 @@ add_library(holdfast_ctl STATIC
   changes/last_words.cc
   changes/line_diff.cc
   changes/moment.cc
+  changes/revivals.cc
+  changes/secrets.cc
   shell_line.cc
   changes/take_back.cc
   # migrate --users

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """holdfastctl history, diff, rollback, undo and accept, against real members."""
 
+import base64
 import hashlib
 import json
 import re
@@ -18,6 +19,47 @@ class OneMember(Changes):
     def setUp(self) -> None:
         super().setUp()
         self.serve()
+
+    def test_secrets_are_hidden_and_accounts_that_come_back_are_named(self) -> None:
+        for name in ("ann", "bob", "eve"):
+            self.ctl(f"accounts add {name} --cost 4", given=b"sesame\n")
+        api_key = self.ctl("accounts key ann").split(".")[0]
+        self.ctl("accounts signer")
+        pem = "-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----\n"
+        good = self.put("/tls/key", pem)
+        secrets = ["c2VjcmV0"] + [
+            secret for value in self.held("/accounts").values()
+            for secret in re.findall(r'"(?:hash|sha256|private_key)":"([^"]+)"', value.decode())]
+        self.assertEqual(len(secrets), 6)
+        for options in ("", "-w json"):
+            for flag in ("", "--show-secrets"):
+                shown = self.ctl(f"diff 1 now {options} {flag}")
+                if options:
+                    shown = "".join(base64.b64decode(one["after"]["value"]).decode()
+                                    for one in json.loads(shown)["differences"])
+                self.assertEqual([secret in shown for secret in secrets], [bool(flag)] * 6, shown)
+                self.assertEqual("--show-secrets" in self.said, not flag)
+
+        self.ctl("accounts disable eve")
+        disabled = self.revision()
+        self.ctl("accounts remove bob")
+        self.ctl(f"accounts remove-key {api_key}")
+        self.ctl("accounts password ann --cost 4", given=b"another\n")
+        for many in (0, 30):  # The plan itself names only the first 20 keys.
+            for number in range(many):
+                self.put(f"/a/{number}", "1")
+            plan = self.ctl(f"rollback '' --to {good} --dry-run")
+            self.assertFalse([secret for secret in secrets if secret in plan + self.said])
+            for warning in ("in 4 account records", "eve: a disabled user is enabled",
+                            "bob: a removed user comes back", "ann: an old password works again",
+                            f"{api_key}: a removed API key works again"):
+                self.assertIn(warning, self.said)
+        self.assertEqual(self.json(f"undo {disabled} --dry-run")["plan"]["revived"], 1)
+        self.ctl(f"rollback /a/ --to {good} --dry-run")
+        self.assertNotIn("WARNING", self.said)
+        self.ctl("snapshot save backup")
+        self.ctl("snapshot restore backup --data-dir restored")
+        self.assertIn("WARNING: accounts go back to the backup", self.said)
 
     def test_a_bad_change_is_found_and_taken_back(self) -> None:
         self.put("/c/gone", "here")

@@ -20,6 +20,7 @@
 #include "client/ctl/backup/backup_directory.h"
 #include "client/ctl/backup/backup_users.h"
 #include "client/ctl/backup/snapshot_commands.h"
+#include "client/ctl/changes/revivals.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/passwords.h"
 
@@ -152,8 +153,23 @@ class RestoreDirectory {
 struct Source {
   std::string path;
   BackupInfo info;
+  bool has_accounts = false;
   std::unique_ptr<DurableFile> copy = nullptr;  // of what can be read only once
 };
+
+// A visitor for ReadBackup.
+auto NoteAccounts(bool* found) {
+  return [found](const backup::v1::Frame& frame) {
+    const auto note = [found](const mvccpb::KeyValue& kv) {
+      *found = *found || IsAccountRecord(kv.key(), kv.value());
+    };
+    std::ranges::for_each(frame.records().kvs(), note);
+    for (const auto& revision : frame.revisions().revisions()) {
+      for (const mvccpb::Event& event : revision.events()) note(event.kv());
+    }
+    return absl::OkStatus();
+  };
+}
 
 // From a pipe into the directory, where it has no name yet, and verified on the way.
 absl::StatusOr<Source> CopyStream(const std::string& path, const std::string& dir) {
@@ -162,18 +178,21 @@ absl::StatusOr<Source> CopyStream(const std::string& path, const std::string& di
   auto copy = DurableFile::Create(dir + "/new");
   if (!copy.ok()) return copy.status();
   absl::Status disk;
-  auto info = ReadBackup([&](char* out, size_t n) -> absl::StatusOr<size_t> {
-    const absl::StatusOr<size_t> got = (*from)(out, n);
-    if (got.ok()) disk = (*copy)->Write({out, *got});
-    return disk.ok() ? got : disk;
-  });
+  bool has_accounts = false;
+  auto info = ReadBackup(
+      [&](char* out, size_t n) -> absl::StatusOr<size_t> {
+        const absl::StatusOr<size_t> got = (*from)(out, n);
+        if (got.ok()) disk = (*copy)->Write({out, *got});
+        return disk.ok() ? got : disk;
+      },
+      NoteAccounts(&has_accounts));
   if (!disk.ok()) return disk;
   if (!info.ok()) {
     return absl::Status(info.status().code(),
                         base::ToAbsl(fmt::format("{}: {}", path == "-" ? "standard input" : path,
                                                  base::Message(info.status()))));
   }
-  return Source{path, *std::move(info), *std::move(copy)};
+  return Source{path, *std::move(info), has_accounts, *std::move(copy)};
 }
 
 // After a rollback of the store, two generations can hold the same revision with different data.
@@ -209,9 +228,10 @@ absl::StatusOr<std::vector<Source>> Sources(const RestoreArgs& args, const std::
       sources.push_back(*std::move(source));
       continue;
     }
-    auto info = ReadBackup(path);
+    bool has_accounts = false;
+    auto info = ReadBackup(path, NoteAccounts(&has_accounts));
     if (!info.ok()) return info.status();
-    sources.push_back({path, *std::move(info)});
+    sources.push_back({path, *std::move(info), has_accounts});
   }
   if (sources.front().info.header.after_revision() != 0) {
     return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
@@ -268,6 +288,22 @@ void WarnOfLaterUsers(int64_t revision, const std::vector<Source>& sources, Io i
       "holdfastctl: WARNING: users and roles are those of revision {}, and may have changed after "
       "{}. For the earlier ones: --revision {}\n",
       last.header.revision(), revision, last.header.after_revision());
+}
+
+// A backup cannot know what was revoked after it.
+void WarnOfRevocations(int64_t revision, const std::vector<Source>& sources, uint64_t users,
+                       Io io) {
+  const char* const kind = "holdfastctl: WARNING: {} go back to the backup of revision {}. {}\n";
+  if (std::ranges::any_of(sources, &Source::has_accounts)) {
+    io.err << fmt::format(fmt::runtime(kind), "accounts", revision,
+                          "Users who were disabled or removed since, old passwords and removed API "
+                          "keys work again: repeat those revocations before services connect");
+  }
+  if (users > 0) {
+    io.err << fmt::format(fmt::runtime(kind), "the store's users and roles", revision,
+                          "Deleted users, old passwords and revoked permissions work again: repeat "
+                          "those revocations before clients connect");
+  }
 }
 
 // Everything durable before the plan, which is what makes it count.
@@ -355,6 +391,7 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
   if (!args.without_users) WarnOfLaterUsers(revision, *sources, io);
   const int64_t begins = revision + args.bump_revision;
   const AuthSummary auth = RestoredAuth(args, *sources);
+  WarnOfRevocations(revision, *sources, auth.users, io);
   if (common.json) {
     ordered_json out = {{"dataDir", args.data_dir},
                         {"revision", revision},

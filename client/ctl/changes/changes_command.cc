@@ -10,6 +10,7 @@
 #include "client/ctl/changes/changes_json.h"
 #include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/changes/changes_text.h"
+#include "client/ctl/changes/secrets.h"
 #include "client/ctl/output.h"
 
 namespace holdfast::ctl {
@@ -39,7 +40,8 @@ std::string EndOfHistory(const Common& common, const ChangesArgs& args,
 // Prints the pages of a diff as they come: together they may be as large as the store.
 class DiffPrinter {
  public:
-  DiffPrinter(const Common& common, Io io) : json_(common.json), io_(io) {}
+  DiffPrinter(const Common& common, const ChangesArgs& args, Io io)
+      : json_(common.json), show_secrets_(args.show_secrets), io_(io) {}
 
   void Begin(const v1::DiffResponse& first, const Freshness& fresh) {
     if (!json_) return;
@@ -51,7 +53,8 @@ class DiffPrinter {
     io_.out << head.substr(0, head.rfind('}')) << R"(,"differences":[)";
   }
 
-  void Print(const v1::DiffResponse& page) {
+  void Print(v1::DiffResponse page) {
+    if (!show_secrets_ && MaskSecrets(page.mutable_differences())) masked_ = true;
     for (const v1::Difference& difference : page.differences()) {
       if (json_) {
         io_.out << (std::exchange(any_, true) ? "," : "") << SafeJson(DifferenceJson(difference));
@@ -63,8 +66,9 @@ class DiffPrinter {
   }
 
   void End(const v1::DiffResponse& first, const Scope& scope) {
+    if (masked_) io_.err << kSecretsAreMasked;
     if (json_) {
-      io_.out << "]}\n" << std::flush;
+      io_.out << (masked_ ? R"(],"masked":true})" : "]}") << "\n" << std::flush;
       return;
     }
     io_.err << fmt::format("From revision {} to {}, of {}: {}.\n", first.from_revision(),
@@ -73,7 +77,9 @@ class DiffPrinter {
 
  private:
   const bool json_;
+  const bool show_secrets_;
   const Io io_;
+  bool masked_ = false;
   bool any_ = false;
 };
 
@@ -123,7 +129,7 @@ ExitCode ShowDiff(const Common& common, const ChangesArgs& args, Io io) {
   request.set_limit(kDifferencesAPage);
   const auto first = remote->ReadOrStale(&ChangesRemote::Stub::Diff, request, io.err);
   if (!first.ok()) return ChangeFailed(first.status(), args, io);
-  DiffPrinter printer(common, io);
+  DiffPrinter printer(common, args, io);
   printer.Begin(*first, remote->fresh());
   printer.Print(*first);
   request.mutable_from()->set_revision(first->from_revision());

@@ -31,6 +31,7 @@ struct ChangesArgs {
   bool force = false;
   bool dry_run = false;
   bool yes = false;
+  bool show_secrets = false;
 };
 
 ExitCode ShowHistory(const Common& common, const ChangesArgs& args, Io io);

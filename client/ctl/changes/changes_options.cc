@@ -50,7 +50,13 @@ void CheckScope(const ChangesArgs& args) {
   }
 }
 
+void AddShowSecrets(CLI::App& command, ChangesArgs& args) {
+  command.add_flag("--show-secrets", args.show_secrets,
+                   "Print password hashes and private keys, which are otherwise hidden");
+}
+
 void AddQuestion(CLI::App& command, CommandLine& line) {
+  AddShowSecrets(command, line.changes);
   command.add_flag("--dry-run", line.changes.dry_run, "Only show what would be done");
   command.add_flag("-y,--yes", line.changes.yes, "Do not ask; needed where there is no terminal");
   AddWhy(command, line.common);
@@ -86,6 +92,7 @@ void AddDiff(CLI::App& app, ChangesArgs& args) {
                   "begins with no digit");
   const CLI::Option* const prefix =
       AddScope(diff, args, "Of the keys that begin so; without it: of all");
+  AddShowSecrets(diff, args);
   diff.callback([&args, from, to, prefix] {
     args.from = MomentOrThrow("FROM", *from);
     const bool has_prefix = prefix->count() > 0;

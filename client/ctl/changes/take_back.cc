@@ -11,12 +11,16 @@
 #include <fmt/format.h>
 #include <nlohmann/json.hpp>
 
+#include "absl/strings/escaping.h"
 #include "base/strings.h"
 #include "client/ctl/changes/changes_command.h"
 #include "client/ctl/changes/changes_json.h"
 #include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/changes/last_words.h"
+#include "client/ctl/changes/revivals.h"
+#include "client/ctl/changes/secrets.h"
+#include "holdfast/account_records.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -24,6 +28,7 @@ namespace {
 // Of the dry run; `diff` shows all.
 constexpr int64_t kPlanKeysShown = 20;
 constexpr size_t kPlanLinesAKey = 40;
+constexpr int64_t kKeysCheckedAPage = 10'000;
 // In a row.
 constexpr int kLostAnswersMax = 5;
 
@@ -40,7 +45,9 @@ class Restoration {
   using Stub = ChangesRemote::Stub;
 
   absl::Status Plan();
+  void FindRevivals();
   std::string PlanText() const;
+  nlohmann::json PlanAsJson() const;
   // Ends without having changed anything.
   ExitCode Leave(ExitCode code, std::string_view words);
   ExitCode Carry();
@@ -70,6 +77,8 @@ class Restoration {
   ChangesRemote& remote_;
 
   v1::RestoreResponse plan_;
+  Revivals revivals_;
+  bool masked_ = false;                  // Some values of the plan are.
   etcdserverpb::ResponseHeader header_;  // of the last answer
   int64_t undone_ = args_.undo;          // the revision; 0: it is a rollback
   bool force_ = args_.force;
@@ -86,9 +95,12 @@ class Restoration {
 
 ExitCode Restoration::Run() {
   if (const absl::Status status = Plan(); !status.ok()) return ChangeFailed(status, args_, io_);
+  FindRevivals();
+  masked_ = !args_.show_secrets && MaskSecrets(plan_.mutable_differences());
   const bool asks = !args_.dry_run && !args_.yes && io_.terminal;
   // It is part of the question then, and must be seen wherever standard output goes.
   if (asks || !common_.json) (asks ? io_.err : io_.out) << PlanText() << std::flush;
+  io_.err << (masked_ ? kSecretsAreMasked : "") << revivals_.Warning();
   // Of one that is resumed, the record has to go in any case.
   if (plan_.parts() == 0 && !args_.resume) return Leave(kOk, "");
   if (plan_.changed_since() > 0 && !force_) {
@@ -124,6 +136,38 @@ absl::Status Restoration::Plan() {
   force_ = repair->force();
   first_revision_ = repair->first_revision();
   return absl::OkStatus();
+}
+
+// The plan names only its first keys, so a larger one is compared page by page.
+void Restoration::FindRevivals() {
+  if (KeysIn(plan_.tally()) <= plan_.differences_size()) {
+    for (const v1::Difference& one : plan_.differences()) revivals_.Consider(one);
+    return;
+  }
+  v1::DiffRequest request;
+  request.set_prefix(args_.prefix);
+  request.set_one_key(args_.one_key);
+  request.mutable_from()->set_revision(undone_ != 0 ? undone_ : plan_.header().revision());
+  request.mutable_to()->set_revision(plan_.to_revision());
+  request.set_limit(kKeysCheckedAPage);
+  request.set_max_value_bytes(accounts::kRecordBytesMax);
+  do {
+    const auto page = remote_.ReadOrStale(&Stub::Diff, request, io_.err);
+    revivals_.complete = page.ok();
+    if (!page.ok()) return;
+    for (const v1::Difference& one : page->differences()) revivals_.Consider(one);
+    request.set_start_key(page->next_key());
+  } while (!request.start_key().empty());
+}
+
+nlohmann::json Restoration::PlanAsJson() const {
+  nlohmann::json plan = PlanJson(plan_, undone_);
+  if (masked_) plan["masked"] = true;
+  if (revivals_.count > 0) plan["revived"] = revivals_.count;
+  for (const Revivals::One& one : revivals_.named) {
+    plan["revivals"].push_back({{"key", absl::Base64Escape(one.key)}, {"what", one.what}});
+  }
+  return plan;
 }
 
 std::string Restoration::PlanText() const {
@@ -162,9 +206,8 @@ std::string Restoration::PlanText() const {
 
 ExitCode Restoration::Leave(ExitCode code, std::string_view words) {
   if (common_.json) {
-    io_.out << SafeJson({{"header", HeaderJson(header_)},
-                         {"plan", PlanJson(plan_, undone_)},
-                         {"changed", false}})
+    io_.out << SafeJson(
+                   {{"header", HeaderJson(header_)}, {"plan", PlanAsJson()}, {"changed", false}})
             << "\n"
             << std::flush;
   }
@@ -175,7 +218,6 @@ ExitCode Restoration::Leave(ExitCode code, std::string_view words) {
 ExitCode Restoration::Carry() {
   v1::RestoreRequest request = PlannedRequest();
   if (args_.resume) request.set_resume(true);
-  request.set_resume_to(plan_.to_revision());
   request.set_resume_to(plan_.to_revision());
   request.set_why(common_.why);
   request.set_seen_revision(args_.yes ? 0 : plan_.header().revision());
@@ -272,7 +314,7 @@ ExitCode Restoration::Done() {
     using nlohmann::json;
     const auto known = [](bool is, const json& value) { return is ? value : json(nullptr); };
     io_.out << SafeJson({{"header", HeaderJson(header_)},
-                         {"plan", PlanJson(plan_, undone_)},
+                         {"plan", PlanAsJson()},
                          {"changed", true},
                          {"first_revision", known(!first_answer_lost_, first_revision_)},
                          {"revision", known(last_revision_ != 0, last_revision_)},

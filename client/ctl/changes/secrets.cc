@@ -1,0 +1,99 @@
+#include "client/ctl/changes/secrets.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
+#include "client/ctl/backup/backup_file.h"
+
+namespace holdfast::ctl {
+namespace {
+
+constexpr size_t kFingerprintBytes = 4;
+constexpr size_t kNoSecret = std::string_view::npos;
+
+// Where a secret lies, counted from the start of the text. `begin` is kNoSecret if there is none.
+struct SecretSpan {
+  size_t begin = kNoSecret;
+  size_t end = 0;
+};
+
+SecretSpan BcryptHashAt(std::string_view text) {
+  constexpr size_t kSaltAndHashLetters = 53;
+  constexpr size_t kHeadLetters = sizeof("$2b$10$") - 1;
+  if (!text.starts_with("$2") || text.size() < kHeadLetters + kSaltAndHashLetters) return {};
+  if (text[3] != '$' || text[6] != '$') return {};
+  // JSON may have a backslash before each slash.
+  const auto is_letter = [](char c) {
+    return absl::ascii_isalnum(static_cast<unsigned char>(c)) || c == '.' || c == '/' || c == '\\';
+  };
+  const auto end = static_cast<size_t>(
+      std::find_if_not(text.begin() + kHeadLetters, text.end(), is_letter) - text.begin());
+  return end >= kHeadLetters + kSaltAndHashLetters ? SecretSpan{0, end} : SecretSpan();
+}
+
+SecretSpan PemKeyAt(std::string_view text) {
+  constexpr std::string_view kLabelEnd = "PRIVATE KEY-----";
+  if (!text.starts_with(kLabelEnd)) return {};
+  // The label of the last line is followed by no key.
+  const size_t body = text.find_first_not_of("\r\n ", kLabelEnd.size());
+  const size_t end = std::min(text.find("-----", kLabelEnd.size()), text.size());
+  const bool closes = text.substr(end).starts_with("-----END");
+  return body < end && closes ? SecretSpan{body, text.find_last_not_of("\r\n ", end - 1) + 1}
+                              : SecretSpan();
+}
+
+SecretSpan FieldAt(std::string_view text, std::string_view quoted_name) {
+  if (!text.starts_with(quoted_name)) return {};
+  const size_t quote = text.find_first_not_of(": \t\r\n", quoted_name.size());
+  if (quote == text.npos || text[quote] != '"') return {};
+  const size_t end = std::min(text.find('"', quote + 1), text.size());
+  return end > quote + 1 ? SecretSpan{quote + 1, end} : SecretSpan();
+}
+
+std::string Hidden(std::string_view secret) {
+  Sha256 hash;
+  hash.Add(secret);
+  return "(hidden " + absl::BytesToHexString(hash.Finish().substr(0, kFingerprintBytes)) + ")";
+}
+
+}  // namespace
+
+std::string MaskSecrets(std::string_view key, std::string_view value) {
+  const bool api_key = key.find("/keys/") != key.npos && value.find("\"user\"") != value.npos;
+  std::string masked;
+  for (size_t at = 0; (at = value.find_first_of("$P\"")) != value.npos;) {
+    masked += value.substr(0, at);
+    value.remove_prefix(at);
+    SecretSpan secret = BcryptHashAt(value);
+    if (secret.begin == kNoSecret) secret = PemKeyAt(value);
+    if (secret.begin == kNoSecret) secret = FieldAt(value, "\"private_key\"");
+    if (secret.begin == kNoSecret && api_key) secret = FieldAt(value, "\"sha256\"");
+    if (secret.begin == kNoSecret) {
+      masked += value.front();
+      value.remove_prefix(1);
+      continue;
+    }
+    masked += value.substr(0, secret.begin);
+    masked += Hidden(value.substr(secret.begin, secret.end - secret.begin));
+    value.remove_prefix(secret.end);
+  }
+  return masked.append(value);
+}
+
+bool MaskSecrets(google::protobuf::RepeatedPtrField<v1::Difference>* differences) {
+  bool any = false;
+  const auto mask = [&any](const std::string& key, v1::Difference::Side* side) {
+    std::string masked = MaskSecrets(key, side->value());
+    any = any || masked != side->value();
+    side->set_value(std::move(masked));
+  };
+  for (v1::Difference& one : *differences) {
+    if (one.has_before()) mask(one.key(), one.mutable_before());
+    if (one.has_after()) mask(one.key(), one.mutable_after());
+  }
+  return any;
+}
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,21 @@
+// Keeps password hashes and private keys out of what diff, rollback and undo print.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "holdfast/changes.pb.h"
+
+namespace holdfast::ctl {
+
+// Replaces bcrypt hashes, private keys in PEM, the JSON field "private_key" and the digest in the
+// record of an API key. The replacement has a short fingerprint, so that a change still shows.
+std::string MaskSecrets(std::string_view key, std::string_view value);
+
+// Masks the values of each difference. Returns whether there was anything to mask.
+bool MaskSecrets(google::protobuf::RepeatedPtrField<v1::Difference>* differences);
+
+inline constexpr char kSecretsAreMasked[] =
+    "Password hashes and private keys are hidden; --show-secrets prints them.\n";
+
+}  // namespace holdfast::ctl
