@@ -46,6 +46,7 @@ struct AuthHost {
   }
   void TellAge(CallContext* context, std::optional<absl::Duration> age) const {
     AddFreshness(context, age, node->status().role == raft::Role::kLeader);
+    AddIncarnation(context, machine->incarnation());
   }
 };
 

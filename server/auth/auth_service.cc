@@ -240,6 +240,9 @@ class AccessService final : public RpcService {
  private:
   Reactor* WhoAmI(CallContext* context, const v1::WhoAmIRequest* in, v1::WhoAmIResponse* out) {
     const auto fill = [context, in, out](const Rights& rights) {
+      // As in etcd, turning auth on does not raise the auth revision, but turning it off does.
+      out->set_auth_version(2 * rights.tables().state.revision() +
+                            (rights.tables().enabled() ? 1 : 0));
       if (const UserRecord* const user = rights.user()) {
         out->set_auth_enabled(true);
         out->set_user(user->name());
