@@ -27,12 +27,13 @@ add_library(holdfast_client STATIC
   disk/cache_directory.cc disk/disk_file.cc disk/disk_keeper.cc
   disk/generation_file.cc disk/last_good.cc disk/last_good_snapshot.cc disk/override_file.cc
   disk/scheduler.cc disk/slot_file.cc disk/stored_claim.cc disk/surroundings.cc
-  disk/termination.cc disk/trial_file.cc
+  disk/termination.cc disk/trial_file.cc disk/journal.cc disk/record_log.cc
   mirror/endpoint_turns.cc mirror/guards.cc mirror/held_before.cc mirror/judge.cc mirror/live_keys.cc
   mirror/mirror_disk.cc mirror/mirror_impl.cc mirror/mirror_live.cc mirror/mirror_read.cc
   mirror/mirror_set.cc mirror/operators_layer.cc mirror/probation.cc mirror/published.cc
   mirror/uplink.cc mirror/denials.cc mirror/mirror_auth.cc mirror/excuses.cc
-  mirror/mirror_guarded.cc mirror/mirror_report.cc
+  mirror/mirror_guarded.cc mirror/mirror_report.cc mirror/mirror_closed.cc
+  versions/store_records.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
   versions/version_store.cc mirror/mirror_adopted.cc c/c_bridge.cc
   ${holdfast_inner_objects})

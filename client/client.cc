@@ -280,6 +280,7 @@ class Client::Impl {
     CallSpec spec;
     spec.what = {.verb = "Txn"};
     spec.write = txn.writes();
+    spec.strict = !spec.write && ReadsNeverStale(txn);
     spec.invalid = internal::Check(txn);
     Write<etcdserverpb::TxnResponse>(std::move(spec), Method::kTxn,
                                      internal::ToRequest(txn).SerializeAsString(), options,
@@ -310,8 +311,18 @@ class Client::Impl {
   }
 
  private:
-  static CallSpec SpecOf(CallName what, const RangeQuery& query, const ReadOptions& options) {
+  bool ReadsNeverStale(const Txn& txn) const {
+    const etcdserverpb::TxnRequest request = internal::ToRequest(txn);
+    const auto in = [this](const auto& keys) { return NeverStaleIn(keys.key(), keys.range_end()); };
+    const auto reads = [&](const etcdserverpb::RequestOp& op) { return in(op.request_range()); };
+    return std::ranges::any_of(request.compare(), in) ||
+           std::ranges::any_of(request.success(), reads) ||
+           std::ranges::any_of(request.failure(), reads);
+  }
+
+  CallSpec SpecOf(CallName what, const RangeQuery& query, const ReadOptions& options) const {
     CallSpec spec;
+    spec.strict = NeverStaleIn(query.key, query.range_end);
     spec.what = std::move(what);
     spec.invalid = internal::Check(query, options);
     spec.rungs = internal::RungsOf(options);

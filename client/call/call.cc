@@ -463,8 +463,13 @@ Call::MaybeVerdict Call::Success(size_t endpoint, RpcReply& reply) {
   if (spec_.incarnation != 0 && reply.incarnation != 0 && reply.incarnation != spec_.incarnation) {
     return errors_.OtherIncarnation(endpoint, reply.incarnation);
   }
+  const bool confirmed = rung().linearizable && !reply.age.unconfirmed;
+  if (spec_.strict && spec_.past_revision == 0 && rung().linearizable && !confirmed) {
+    Report(endpoint, Outcome::kNoQuorum);
+    return Again(endpoint, Outcome::kNoQuorum, "an answer that the store has not confirmed");
+  }
   if (revision < rung().min_revision) {
-    if (rung().linearizable) return errors_.OlderStore(revision, rung().min_revision);
+    if (confirmed) return errors_.OlderStore(revision, rung().min_revision);
     Report(endpoint, Outcome::kBehind);
     return Again(endpoint, Outcome::kBehind, fmt::format("only at revision {}", revision));
   }
@@ -477,8 +482,14 @@ Call::MaybeVerdict Call::Success(size_t endpoint, RpcReply& reply) {
                      ? "an answer of unknown age"
                      : fmt::format("an answer up to {} old", absl::FormatDuration(age)));
   }
+  // OrStale's bound holds for an agent's stale answer to a linearizable read too.
+  if (rung().linearizable && !confirmed && rung().min_revision == 0 &&
+      !fresh.Within(spec_.rungs.back().max_age)) {
+    errors_.OnTooOld(fresh);
+    return RungOver(RungEnd::kNobodyLeft);
+  }
   Report(endpoint, Outcome::kOk);
-  if (rung().linearizable) {
+  if (confirmed) {
     dispatcher_->router().OnFresh();
     gate_ = FreshGate::Pass::kYes;
   }
@@ -498,14 +509,11 @@ void Call::Report(size_t endpoint, Outcome outcome) {
 Freshness Call::FreshnessOf(const RpcReply& reply, uint64_t header_revision) const {
   Claim claim;
   claim.at = *sampled_;
-  claim.source = reply.age.source;
+  reply.age.FillClaim(&claim);
   claim.revision = header_revision;
-  if (rung().linearizable) {
+  if (rung().linearizable && !reply.age.unconfirmed) {
     // Everything acknowledged before the request was sent is in the answer, whoever gave it.
     claim.extra = absl::ZeroDuration();
-    claim.proof = Proof::kProven;
-  } else if (reply.age.age.has_value()) {
-    claim.extra = *reply.age.age;
     claim.proof = Proof::kProven;
   }
   if (spec_.past_revision != 0) {

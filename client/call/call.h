@@ -74,11 +74,12 @@ struct CallSpec {
   bool write = false;
   std::vector<Rung> rungs;  // not empty
   absl::Duration deadline;
-  uint64_t past_revision = 0;            // the read is of this revision; 0: of the newest
-  uint64_t cluster_id = 0;               // that a token names; 0: any
-  uint64_t incarnation = 0;              // that a token or an earlier page names; 0: any
-  bool hedge = false;                    // its serializable rungs may be hedged
-  absl::Status invalid;                  // not OK: the answer, without any try
+  uint64_t past_revision = 0;  // the read is of this revision; 0: of the newest
+  uint64_t cluster_id = 0;     // that a token names; 0: any
+  uint64_t incarnation = 0;    // that a token or an earlier page names; 0: any
+  bool hedge = false;          // its serializable rungs may be hedged
+  bool strict = false;         // an agent's stale answer does not count for a linearizable one
+  absl::Status invalid;        // not OK: the answer, without any try
   std::optional<size_t> first_endpoint;  // nullopt: the router chooses
 
   // Of a write in a session: the stamp, made anew for each try, for what is acknowledged goes on.

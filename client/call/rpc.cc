@@ -15,6 +15,7 @@ namespace {
 constexpr char kAgeKey[] = "holdfast-age-ms";
 constexpr char kProofKey[] = "holdfast-proof";
 constexpr char kSourceKey[] = "holdfast-source";
+constexpr char kConsistencyKey[] = "holdfast-consistency";
 constexpr char kIncarnationKey[] = "holdfast-incarnation";
 constexpr char kDeduplicatedKey[] = "holdfast-deduplicated";
 constexpr char kRetryAfterKey[] = "holdfast-retry-after-ms";
@@ -115,18 +116,32 @@ std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint, Dialing dia
                                    args);
 }
 
+void AgeReport::FillClaim(Claim* claim) const {
+  claim->extra = age.value_or(estimated_age.value_or(absl::InfiniteDuration()));
+  claim->proof = age.has_value()             ? Proof::kProven
+                 : estimated_age.has_value() ? Proof::kEstimated
+                                             : Proof::kUnknown;
+  claim->source = source;
+  claim->superseded = held;
+}
+
 AgeReport ParseAgeReport(std::optional<std::string_view> age_ms,
                          std::optional<std::string_view> proof,
-                         std::optional<std::string_view> source) {
+                         std::optional<std::string_view> source,
+                         std::optional<std::string_view> consistency) {
   AgeReport report;
-  if (source == "leader") report.source = Source::kLeader;
-  if (source == "follower") report.source = Source::kFollower;
-  if (!age_ms.has_value() || proof != "proven") return report;
+  for (const Source known : {Source::kLeader, Source::kFollower, Source::kMirror, Source::kDisk,
+                             Source::kDefault, Source::kOverride}) {
+    if (source == ToString(known)) report.source = known;
+  }
+  report.unconfirmed = consistency.has_value() && consistency != "linearizable";
+  report.held = consistency == "held";
+  if (!age_ms.has_value() || (proof != "proven" && proof != "estimated")) return report;
   int64_t ms = 0;
   const char* end = age_ms->data() + age_ms->size();
   const auto [stop, error] = std::from_chars(age_ms->data(), end, ms);
   if (error != std::errc() || stop != end || ms < 0 || ms > kAgeMsMax) return report;
-  report.age = absl::Milliseconds(ms);
+  (proof == "proven" ? report.age : report.estimated_age) = absl::Milliseconds(ms);
   return report;
 }
 
@@ -232,7 +247,7 @@ void Rpc::OnFinished(bool) {
   }
   const auto& trailing = context_.GetServerTrailingMetadata();
   reply_.age = ParseAgeReport(Find(trailing, kAgeKey), Find(trailing, kProofKey),
-                              Find(trailing, kSourceKey));
+                              Find(trailing, kSourceKey), Find(trailing, kConsistencyKey));
   reply_.incarnation = ParseIncarnation(Find(trailing, kIncarnationKey));
   if (const auto told = Find(trailing, kDeduplicatedKey); told == "0" || told == "1") {
     reply_.deduplicated = told == "1";

@@ -17,6 +17,7 @@
 #include "absl/functional/any_invocable.h"
 #include "absl/time/time.h"
 #include "client/call/event_loop.h"
+#include "client/common/claim.h"
 #include "client/config/endpoint.h"
 #include "client/config/login_secret.h"
 #include "etcd/rpc.pb.h"
@@ -39,6 +40,13 @@ std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint,
 struct AgeReport {
   std::optional<absl::Duration> age;  // only if the server calls it proven
   Source source = Source::kUnknown;
+  // These three come from an agent (Agent R2).
+  std::optional<absl::Duration> estimated_age = {};
+  bool unconfirmed = false;  // The answer is not linearizable, whatever was asked for.
+  bool held = false;
+
+  // Gives `claim` the age, the proof and the source.
+  void FillClaim(Claim* claim) const;
 };
 
 // How long a server that pushes back asks to be left alone. nullopt: not told, or not readable.
@@ -176,6 +184,7 @@ class Rpc {
 // Pure; for tests. Anything that is not exactly what the specification says counts as unknown.
 AgeReport ParseAgeReport(std::optional<std::string_view> age_ms,
                          std::optional<std::string_view> proof,
-                         std::optional<std::string_view> source);
+                         std::optional<std::string_view> source,
+                         std::optional<std::string_view> consistency = std::nullopt);
 
 }  // namespace holdfast::internal

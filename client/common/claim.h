@@ -14,7 +14,7 @@ namespace holdfast::internal {
 
 // Freshness 1: the data holds every write acknowledged earlier than (instant of `at`) - `extra`.
 struct Claim {
-  base::ClockSample at;  // Freshness 5: taken before the request was sent
+  base::ClockSample at = {};  // Freshness 5: taken before the request was sent
   absl::Duration extra = absl::InfiniteDuration();
   Proof proof = Proof::kUnknown;
   Source source = Source::kUnknown;

@@ -1,5 +1,7 @@
 #include "client/config/endpoint.h"
 
+#include <sys/un.h>
+
 #include <algorithm>
 #include <cctype>
 #include <charconv>
@@ -16,9 +18,10 @@ namespace holdfast::internal {
 namespace {
 
 absl::Status Bad(std::string_view text, std::string_view why) {
-  return absl::InvalidArgumentError(fmt::format(
-      "endpoint \"{}\": {}; write it as host:port or http[s]://host:port, e.g. 10.0.0.1:2379",
-      base::Printable(text), why));
+  return absl::InvalidArgumentError(
+      fmt::format("endpoint \"{}\": {}; write it as host:port or http[s]://host:port, e.g. "
+                  "10.0.0.1:2379, or as unix://PATH",
+                  base::Printable(text), why));
 }
 
 bool IsHost(std::string_view host) {
@@ -36,12 +39,31 @@ bool IsBracketedV6(std::string_view host) {
          });
 }
 
+// Who may use a unix socket is decided by the machine, so it never has TLS.
+absl::StatusOr<Endpoint> ParseUnixEndpoint(std::string_view text, std::string_view path) {
+  if (path.starts_with("//")) path.remove_prefix(2);
+  if (path.empty() || path.size() >= sizeof(sockaddr_un::sun_path) || !base::FlawOf(path).empty() ||
+      path.find_first_of("\"\\") != path.npos) {
+    return Bad(text, fmt::format("a socket needs a plain path of less than {} bytes",
+                                 sizeof(sockaddr_un::sun_path)));
+  }
+  std::string target = "unix:";
+  for (const unsigned char c : path) target += fmt::format("%{:02X}", c);  // It is a URI.
+  return Endpoint{fmt::format("unix:{}", path), std::move(target)};
+}
+
 }  // namespace
 
 absl::StatusOr<Endpoint> ParseEndpoint(std::string_view text,
                                        const std::shared_ptr<TlsFiles>& tls) {
   const std::string_view trimmed = base::Trim(text);
   if (trimmed.empty()) return Bad(text, "it is empty");
+  constexpr std::string_view kUnix = "unix:";
+  // "unix:2379" is a host with its port.
+  if (trimmed.starts_with(kUnix) &&
+      trimmed.find_first_not_of("0123456789", kUnix.size()) != trimmed.npos) {
+    return ParseUnixEndpoint(text, trimmed.substr(kUnix.size()));
+  }
   const std::optional<base::EndpointParts> parts = base::SplitEndpoint(trimmed);
   if (!parts.has_value()) return Bad(text, "the port is missing");
   const auto& [scheme_tls, address, host, port] = *parts;

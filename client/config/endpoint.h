@@ -25,8 +25,9 @@ struct Endpoint {
 };
 
 // Accepts "host:port", "1.2.3.4:port", "[v6]:port", each with or without "http://" or "https://",
-// a trailing "/" and blanks around it. InvalidArgument with what is wrong and what to write.
-// Without a scheme it speaks TLS if the options of `tls` are given; null is as if none were.
+// a trailing "/" and blanks around it; and "unix:PATH" or "unix://PATH". InvalidArgument with what
+// is wrong and what to write. Without a scheme it speaks TLS if the options of `tls` are given;
+// null is as if none were.
 absl::StatusOr<Endpoint> ParseEndpoint(std::string_view text,
                                        const std::shared_ptr<TlsFiles>& tls = nullptr);
 

@@ -122,7 +122,7 @@ absl::Status ClientOptions::Validate() const {
   for (const std::string& text : endpoints) {
     const auto endpoint = internal::ParseEndpoint(text, files);
     if (!endpoint.ok()) return endpoint.status();
-    secure = secure || endpoint->tls != nullptr;
+    secure = secure || endpoint->tls != nullptr || endpoint->target.starts_with("unix:");
   }
   if (tls.given() && !secure) {
     return absl::InvalidArgumentError(

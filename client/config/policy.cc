@@ -1,5 +1,6 @@
 #include "holdfast/policy.h"
 
+#include <limits>
 #include <utility>
 
 namespace holdfast {
@@ -12,6 +13,8 @@ Policy Policy::FailClosedAfter(absl::Duration max_age, Proof at_least) {
   policy.max_age_ = max_age;
   policy.at_least_ = at_least;
   policy.class_name_ = "auth";
+  policy.always_guards_deletes_ = false;
+  policy.hold_if_grows_ = std::numeric_limits<double>::infinity();
   return policy;
 }
 
@@ -60,6 +63,7 @@ Policy& Policy::Validate(Validator validator, absl::Duration budget) {
 
 Policy& Policy::HoldIfDeletes(double fraction) {
   hold_if_deletes_ = fraction;
+  always_guards_deletes_ = true;
   return *this;
 }
 

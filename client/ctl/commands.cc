@@ -213,6 +213,16 @@ ExitCode Get(const Common& common, const GetArgs& args, Io io) {
     io.out << EntriesText(read->value, style) << std::flush;
   }
   if (args.freshness) io.err << FreshnessText(read->fresh) << "\n";
+  const bool asked_for_newest = args.consistency.level() == ReadOptions::Level::kLinearizable &&
+                                !args.consistency.or_stale().has_value() && args.revision == 0;
+  const Source source = read->fresh.source();
+  const bool of_agent =
+      source != Source::kLeader && source != Source::kFollower && source != Source::kUnknown;
+  if (asked_for_newest && of_agent && !missing && !args.freshness &&
+      !read->fresh.Within(kFreshWithin)) {
+    io.err << "holdfastctl: this is the agent's copy, which may be out of date: "
+           << FreshnessText(read->fresh) << "\n";
+  }
   if (!missing) return kOk;
   io.err << "holdfastctl: no such key: " << base::Printable(args.key) << " ("
          << FreshnessText(read->fresh) << ")\n";

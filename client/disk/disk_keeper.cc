@@ -113,8 +113,9 @@ void DiskKeeper::Serve(Slot& slot, std::unique_lock<std::mutex>& lock, bool all)
     Generation generation = *std::exchange(slot.generation, std::nullopt);
     lock.unlock();
     const absl::Duration begun = scheduler_->Now();
-    absl::Status status =
-        slot.files->Write(generation.records, generation.info, generation.on_trial);
+    absl::Status status = slot.files->WriteRecords(
+        [&](RecordVisitor visit) { generation.records.ScanFrom("", visit); }, generation.info,
+        generation.on_trial);
     if (status.ok() && !slot.files->writes()) {
       status = absl::AlreadyExistsError("another process keeps the copies of this prefix");
     }

@@ -19,7 +19,7 @@
 #include "absl/time/time.h"
 #include "client/disk/last_good.h"
 #include "client/disk/scheduler.h"
-#include "holdfast/snapshot.h"
+#include "client/versions/store_records.h"
 
 namespace holdfast::internal {
 
@@ -47,7 +47,7 @@ class DiskKeeper {
 
   struct Generation {
     uint64_t build = 0;  // the mirror's own name for the data
-    MirrorSnapshot records;
+    StoreRecords records;
     GenerationInfo info;
     bool on_trial = false;
   };

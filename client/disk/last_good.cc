@@ -94,6 +94,22 @@ absl::Time LatestWall(const Place& place, const std::vector<GenerationName>& gen
   return latest;
 }
 
+// Returns a function, because the result depends on the state of the clocks.
+std::function<Claim()> ClaimOf(const GenerationHeader& header, const TrialGeneration& id,
+                               std::optional<SideRecord> side, const Surroundings& surroundings,
+                               double max_clock_slow, absl::Time latest_wall) {
+  if (side.has_value() && !(side->generation == id)) side.reset();
+  return [=, stored = header.claim, revision = header.revision] {
+    Claim claim = ClaimNow(stored, surroundings, max_clock_slow, latest_wall);
+    if (side.has_value()) {
+      const Claim newer = ClaimNow(side->claim, surroundings, max_clock_slow, latest_wall);
+      claim = Better(newer, claim, surroundings.clock->Sample(), max_clock_slow);
+    }
+    claim.revision = std::max(claim.revision, revision);
+    return claim;
+  };
+}
+
 GenerationInfo InfoNow(const GenerationHeader& header, const TrialGeneration& id,
                        const std::optional<SideRecord>& side, const Surroundings& surroundings,
                        double max_clock_slow, absl::Time latest_wall) {
@@ -103,13 +119,38 @@ GenerationInfo InfoNow(const GenerationHeader& header, const TrialGeneration& id
                       .held_before = header.held_before};
   const absl::Duration since = SinceWritten(header.claim, surroundings, max_clock_slow);
   for (HeldSet& set : info.held_before) set.ago += since;
-  info.claim = ClaimNow(header.claim, surroundings, max_clock_slow, latest_wall);
-  if (side.has_value() && side->generation == id) {
-    const Claim newer = ClaimNow(side->claim, surroundings, max_clock_slow, latest_wall);
-    info.claim = Better(newer, info.claim, surroundings.clock->Sample(), max_clock_slow);
+  info.claim = ClaimOf(header, id, side, surroundings, max_clock_slow, latest_wall)();
+  return info;
+}
+
+JournalPosition PositionOf(const base::RecordDigest& digest, const GenerationInfo& info) {
+  return {digest, info.cluster_id, info.incarnation, info.revision};
+}
+
+// Brings `loaded`, a generation whose records have this digest, up to the journal's newest set.
+absl::Status Replay(Journal& journal, const base::RecordDigest& digest, Loaded* loaded) {
+  const auto changes = journal.ChangesAfter(PositionOf(digest, loaded->info));
+  if (!changes.ok() || changes->empty()) return changes.status();
+  ApplyChanges(*changes, &loaded->entries);
+  GenerationInfo& info = loaded->info;
+  for (const JournalChange& change : *changes) {
+    if (change.other_history) {
+      info.claim = {.source = Source::kDisk};
+      loaded->claim_now = nullptr;
+    }
+    if (change.other_history || change.after.revision >= loaded->withdrawn_until) {
+      loaded->withdrawn.clear();
+    }
+    loaded->withdrawn.insert(loaded->withdrawn.end(), change.withdrawn.begin(),
+                             change.withdrawn.end());
+    if (change.refused_revision != 0) loaded->withdrawn_until = change.refused_revision;
+    info.cluster_id = change.after.cluster_id;
+    info.incarnation = change.after.incarnation;
+    info.revision = change.after.revision;
   }
   info.claim.revision = std::max(info.claim.revision, info.revision);
-  return info;
+  loaded->has_journal = true;
+  return absl::OkStatus();
 }
 
 // Whether records hold what a dead process had on trial. By key for the changes, so that a whole
@@ -181,6 +222,7 @@ class LastGoodImpl : public LastGood {
   absl::Status NoteClaim(const GenerationInfo& info) override;
   absl::Status NoteTrial(const std::vector<Suspect>& changes,
                          const std::optional<base::RecordDigest>& set) override;
+  absl::Status NoteChange(const JournalChange& change) override { return journal_.Append(change); }
   absl::Status MarkGood(uint64_t revision) override;
   absl::Status ForgetSuspects() override;
   absl::Status RemoveAll() override;
@@ -238,6 +280,7 @@ class LastGoodImpl : public LastGood {
   const Options options_;
   const Place place_;
   OverrideFile override_;
+  Journal journal_{place_.dir, place_.stem};
   pid_t pid_ = getpid();
 
   Fd lock_;
@@ -271,6 +314,10 @@ absl::StatusOr<LastGoodImpl::View> LastGoodImpl::Look() const {
   view.dead = ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/true);
   view.side = ReadSide(place_.dir, place_.stem);
   view.latest_wall = LatestWall(place_, view.generations, view.side);
+  if (options_.newest_only) {
+    view.generations.resize(std::min<size_t>(view.generations.size(), 1));
+    view.dead.clear();
+  }
   return view;
 }
 
@@ -299,6 +346,8 @@ Loaded LastGoodImpl::Describe(const View& view, const GenerationName& name,
   Loaded loaded;
   loaded.info = InfoNow(content.header, IdOf(content), view.side, options_.surroundings,
                         options_.max_clock_slow, view.latest_wall);
+  loaded.claim_now = ClaimOf(content.header, IdOf(content), view.side, options_.surroundings,
+                             options_.max_clock_slow, view.latest_wall);
   loaded.generation = name.number;
   loaded.good = name.good;
   loaded.crashes = crashes;
@@ -316,6 +365,8 @@ absl::Status LastGoodImpl::Take(const View& view, const GenerationName& name,
     if (Blames(dead, content, name.good)) held_against.push_back(dead.path);
   }
   *loaded = Describe(view, name, std::move(content), crashes);
+  const JournalPosition position = PositionOf(id.digest, loaded->info);
+  if (absl::Status status = Replay(journal_, id.digest, loaded); !status.ok()) return status;
   if (rejected) {
     if (absl::Status status = rejected(*loaded); !status.ok()) return status;
   }
@@ -324,6 +375,8 @@ absl::Status LastGoodImpl::Take(const View& view, const GenerationName& name,
                   .incarnation = loaded->info.incarnation,
                   .revision = loaded->info.revision,
                   .good = name.good};
+  // What is appended behind a record that was cut off would never be read.
+  if (name.number == view.generations.front().number) journal_.Trim(position).IgnoreError();
   pending_claim_.reset();
   claim_written_.reset();
   incarnation_ = loaded->info.incarnation;
@@ -483,6 +536,7 @@ absl::Status LastGoodImpl::WriteRecords(RecordScan records, const GenerationInfo
   in_hand_ = *mine;
   if (on_trial) unproven_.push_back(*mine);
   claim_written_.reset();
+  journal_.Trim(PositionOf(mine->id.digest, info)).IgnoreError();  // The next one tries again.
   Prune();
   return absl::OkStatus();
 }
@@ -715,6 +769,7 @@ absl::Status LastGoodImpl::RemoveAll() {
   if (absl::MutexLock lock(&trial_mutex_); trial_.empty()) trial_file_.reset();  // it names keys
   absl::Status status = ForgetSuspects();
   status.Update(RemoveGenerations(place_.dir, place_.stem));
+  status.Update(journal_.Remove());
   return status;
 }
 
@@ -795,6 +850,8 @@ absl::StatusOr<Loaded> ReadGeneration(const std::string& file, const Surrounding
   loaded.generation = content->header.number;
   loaded.good = file.ends_with(".good");
   loaded.entries = std::move(content->entries);
+  Journal journal(base::DirectoryOf(file), CacheStem(content->header.prefix));
+  if (absl::Status status = Replay(journal, content->digest, &loaded); !status.ok()) return status;
   return loaded;
 }
 

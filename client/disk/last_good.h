@@ -17,7 +17,8 @@
 // process's own; what a dead process had on trial is suspect to all.
 //
 // Threads: one at a time, and calls block on the disk: not for the thread that feeds the mirror.
-// The exception is NoteTrial: a few microseconds, and from any thread, beside the others.
+// The exceptions are NoteTrial and NoteChange: a few microseconds, and from any thread, beside the
+// others.
 #pragma once
 
 #include <cstdint>
@@ -36,6 +37,7 @@
 #include "client/common/claim.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/held_set.h"
+#include "client/disk/journal.h"
 #include "client/disk/override_file.h"
 #include "holdfast/entry.h"
 #include "holdfast/snapshot.h"
@@ -95,6 +97,13 @@ struct Loaded {
   std::optional<base::RecordDigest> suspect_set;
   // What is wrong with the files that were passed over, for people.
   std::vector<std::string> passed_over;
+  // The journal's changes are in `entries` and `info`, so no generation holds this set.
+  bool has_journal = false;
+  // Keys that are not to be served before this revision is.
+  std::vector<std::string> withdrawn;
+  uint64_t withdrawn_until = 0;
+  // Computes info.claim again, which helps once the wall clock is synchronized. May be null.
+  std::function<Claim()> claim_now;
 };
 
 class LastGood {
@@ -106,6 +115,8 @@ class LastGood {
     double max_clock_slow = base::kDefaultMaxClockSlow;
     Surroundings surroundings = Surroundings::OfThisMachine();
     DiskStep before_step = {};  // for tests: client/disk/disk_file.h
+    // Load takes the newest generation or none, whatever was on trial.
+    bool newest_only = false;
   };
 
   // Never fails for what lies in the directory. Not OK: it cannot be made or read at all; the
@@ -143,6 +154,8 @@ class LastGood {
   // InvalidArgument: too many changes; name the set.
   virtual absl::Status NoteTrial(const std::vector<Suspect>& changes,
                                  const std::optional<base::RecordDigest>& set) = 0;
+  // This change is about to be served, and the next Load shall include it.
+  virtual absl::Status NoteChange(const JournalChange& change) = 0;
   // Generations that this process wrote or loaded, of this incarnation and up to this revision, are
   // good. Trials are NoteTrial's.
   virtual absl::Status MarkGood(uint64_t revision) = 0;
@@ -176,7 +189,7 @@ struct GenerationListing {
 // By prefix, newest first.
 absl::StatusOr<std::vector<GenerationListing>> ListGenerations(const std::string& dir,
                                                                const Surroundings& surroundings);
-// Reads one file whole.
+// Reads one file whole, with the journal's changes.
 absl::StatusOr<Loaded> ReadGeneration(const std::string& file, const Surroundings& surroundings);
 
 }  // namespace holdfast::internal

@@ -23,12 +23,13 @@ size_t BytesWithout(const MirrorSnapshot& set, const HeldBefore::Keys& ignored,
 }
 
 size_t KeysGone(const MirrorSnapshot& before, const MirrorSnapshot& after,
-                const HeldBefore::Keys& ignored, const Excused& excused) {
+                const HeldBefore::Keys& ignored, const Excused& excused, bool count_leased) {
   size_t gone = 0;
   VersionStore::Diff(before, after, SIZE_MAX,
                      [&](std::string_view key, const EntryView* was, const EntryView* is) {
                        if (excused.contains(key)) return;
-                       if (was != nullptr && is == nullptr && !ignored.contains(key)) ++gone;
+                       if (was == nullptr || (was->lease != 0 && !count_leased)) return;
+                       if (is == nullptr && !ignored.contains(key)) ++gone;
                      });
   for (const auto& [key, change] : excused) {
     if (change.bytes.has_value() && !after.Find(key).has_value() && !ignored.contains(key)) ++gone;
@@ -48,7 +49,7 @@ absl::Status CheckSize(const Policy& policy, const MirrorSnapshot& after) {
 absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
                          const MirrorSnapshot& after,
                          const std::set<std::string, std::less<>>& ignored, const HeldBefore& held,
-                         absl::Duration now, const Excused& excused) {
+                         absl::Duration now, const Excused& excused, bool other_history) {
   const size_t bytes_served = BytesWithout(before, ignored);
   if (before.size() == 0 || bytes_served == 0) return absl::OkStatus();
   const size_t bytes_before = BytesWithout(before, ignored, excused);
@@ -61,12 +62,19 @@ absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
         bytes_before, bytes_after, policy.hold_if_grows()));
   }
   if (policy.hold_if_deletes() >= 1) return absl::OkStatus();
+  if (!other_history && !policy.always_guards_deletes()) return absl::OkStatus();
   // An auth prefix of a few users must be able to lose its last one at once.
   const bool emptied = after.size() == 0 && policy.rule() == Policy::Rule::kFailStatic;
   const size_t keys_before = KeysWith(before, excused);
-  if (keys_before < Policy::kDeleteGuardFloor && !emptied) return absl::OkStatus();
-  const size_t gone = KeysGone(before, after, ignored, excused);
-  if (static_cast<double>(gone) > policy.hold_if_deletes() * static_cast<double>(keys_before) &&
+  const bool few = keys_before < Policy::kDeleteGuardFloor && !emptied;
+  if (few && !other_history) return absl::OkStatus();
+  // Keys with a lease are meant to go, but not by the store coming back empty.
+  const size_t gone = KeysGone(before, after, ignored, excused, /*count_leased=*/other_history);
+  const auto overridden = static_cast<size_t>(std::ranges::count_if(
+      ignored, [&](const auto& key) { return before.Find(key).has_value(); }));
+  if (few && gone + overridden < keys_before) return absl::OkStatus();
+  const auto counted = static_cast<double>(few ? gone : keys_before);
+  if (static_cast<double>(gone) > policy.hold_if_deletes() * counted &&
       !held.HadKeysOf(now, after, ignored)) {
     return absl::FailedPreconditionError(
         fmt::format("{} of {} keys are gone at once, more than the share of {} that "

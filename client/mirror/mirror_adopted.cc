@@ -15,6 +15,8 @@ void MirrorImpl::Adopt(Guard guard) {
         if (self->probation_.ForgetSuspects() && self->keeper_ != nullptr) {
           self->keeper_->ForgetSuspects(self->slot_);
         }
+        // The adopter decides for itself what counts of a refused set.
+        if (std::exchange(self->withdrawn_, nullptr) != nullptr) self->Publish();
         self->EndProbation();
         if (self->refused_revision_ != 0 && !self->candidate_.has_value()) self->judged_build_ = 0;
         self->take_from_ = -absl::InfiniteDuration();  // its reader has come

@@ -71,7 +71,7 @@ absl::Status MirrorImpl::LoadFromDisk(std::unique_ptr<LastGood> files) {
   if (auto first = files_->PollOverride(); !first.ok()) {
     TellDiskProblem(first.status());
   } else if (first->has_value()) {
-    file = **std::move(first);
+    own_file_ = file = **std::move(first);
   }
   Version bare;  // the copy without it
   const absl::StatusOr<Loaded> loaded =
@@ -86,8 +86,15 @@ absl::Status MirrorImpl::LoadFromDisk(std::unique_ptr<LastGood> files) {
     }
     return absl::IsNotFound(loaded.status()) ? absl::OkStatus() : loaded.status();
   }
-  written_build_ = accepted_.build;
+  if (!loaded->has_journal) written_build_ = accepted_.build;
+  loaded_revision_ = accepted_.revision;
   claim_ = loaded->info.claim;
+  if (claim_.proof == Proof::kUnknown) claim_of_disk_ = loaded->claim_now;
+  if (fails_closed() && !loaded->withdrawn.empty()) {
+    withdrawn_ =
+        std::make_shared<WithdrawnKeys>(loaded->withdrawn.begin(), loaded->withdrawn.end());
+    withdrawn_until_ = loaded->withdrawn_until;
+  }
   written_revision_ = loaded->info.revision;
   usable_ = true;
   held_before_.Restore(now, loaded->info.held_before);
@@ -96,6 +103,18 @@ absl::Status MirrorImpl::LoadFromDisk(std::unique_ptr<LastGood> files) {
   if (loaded->passed_over.empty()) return absl::OkStatus();
   return absl::DataLossError(base::ToAbsl(
       fmt::format("an older copy is served: {}", fmt::join(loaded->passed_over, "; "))));
+}
+
+// After a reboot the time daemon may synchronize the clock later than this process starts.
+void MirrorImpl::EstimateAge() {
+  if (claim_of_disk_ == nullptr) return;
+  if (claim_.proof == Proof::kUnknown) {
+    const Claim claim = claim_of_disk_();
+    if (claim.proof == Proof::kUnknown) return;
+    claim_ = claim;
+    Publish();
+  }
+  claim_of_disk_ = nullptr;
 }
 
 // --- probation ---
@@ -136,21 +155,24 @@ GenerationInfo MirrorImpl::Generation() const {
           .claim = claim_};
 }
 
-// An operator's values are nobody's last known good: while they are in force nothing is written.
+// An operator's values are never written. What lies beneath them has not been tried, and is written
+// only where an older copy could undo a revocation.
 void MirrorImpl::WriteSoon() {
-  if (keeper_ == nullptr || accepted_.layer != nullptr || !usable_) return;
+  if (keeper_ == nullptr || !writes_accepted() || !usable_) return;
   if (accepted_.build == written_build_) return;
+  // The files hold this already, with times from which an age may still be estimated.
+  if (accepted_.from_disk && accepted_.revision == loaded_revision_) return;
   next_disk_try_ = options_.scheduler->Now() + kDiskRetryEvery;
   GenerationInfo info = Generation();
   info.held_before = held_before_.Sets(options_.scheduler->Now());
-  keeper_->Write(slot_, {accepted_.build, accepted_.records, std::move(info),
-                         !probation_.IsGood(accepted_.records)});
+  keeper_->Write(slot_, {accepted_.build, accepted_.of_store(), std::move(info),
+                         !keeps_revocations() && !probation_.IsGood(accepted_.records)});
 }
 
 // The newest claim for what lies on disk, if it is what is served.
 void MirrorImpl::NoteClaim() {
   if (keeper_ == nullptr || written_build_ != accepted_.build) return;
-  if (accepted_.layer != nullptr) return;
+  if (!writes_accepted() || claim_.proof == Proof::kUnknown) return;
   GenerationInfo info = Generation();
   info.claim.revision = info.revision;
   info.revision = written_revision_;
@@ -159,6 +181,7 @@ void MirrorImpl::NoteClaim() {
 
 void MirrorImpl::OnWritten(uint64_t build, uint64_t revision, const absl::Status& status) {
   if (absl::IsAlreadyExists(status)) return;  // another process writes; Tick tries again
+  disk_failing_ = !status.ok();
   if (!status.ok() && forgotten_) removal_failed_ = true;
   if (!status.ok()) return TellDiskProblem(status);
   written_build_ = std::max(written_build_, build);
@@ -184,8 +207,26 @@ void MirrorImpl::TellDiskProblem(const absl::Status& status) {
 
 void MirrorImpl::OnOverride(absl::StatusOr<LastGood::Override> changed) {
   if (!changed.ok()) return TellDiskProblem(changed.status());
-  LayOver(*changed);
+  own_file_ = *std::move(changed);
+  LayOver(Combine(agents_file_, own_file_));
   Consider();
+}
+
+void MirrorImpl::TakeOverrideOfAgent(const v1::LoadHead::Override& told) {
+  if (std::exchange(agents_file_id_, told.id()) == told.id()) return;
+  Override file = {.present = false, .put = {}, .deleted = {}, .note = told.note()};
+  for (const mvccpb::KeyValue& kv : told.put()) {
+    if (kv.key().starts_with(prefix())) file.put.push_back({.key = kv.key(), .value = kv.value()});
+  }
+  for (const std::string& key : told.deleted()) {
+    if (key.starts_with(prefix())) file.deleted.push_back(key);
+  }
+  std::ranges::sort(file.put, {}, &Entry::key);
+  std::ranges::sort(file.deleted);
+  file.present = !file.put.empty() || !file.deleted.empty();
+  if (!file.present && !agents_file_.present) return;
+  agents_file_ = std::move(file);
+  LayOver(Combine(agents_file_, own_file_));
 }
 
 void MirrorImpl::LayOver(const Override& file) {

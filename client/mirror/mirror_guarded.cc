@@ -29,7 +29,8 @@ std::string AcceptCommand(const std::string& prefix) {
 absl::Status MirrorImpl::AskGuards(const Excused& excused) const {
   if (adopters_guard_ == nullptr) {
     return CheckChange(options_.policy, accepted_.records, head_.records, overlay_.keys(),
-                       held_before_, options_.scheduler->Now(), excused);
+                       held_before_, options_.scheduler->Now(), excused,
+                       !head_.SameHistory(accepted_));
   }
   // The operator's file alone has changed: those are his own changes.
   if (head_.layer != accepted_.layer && head_.revision == accepted_.revision &&

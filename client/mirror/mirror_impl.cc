@@ -55,9 +55,7 @@ void MirrorImpl::AttachDisk(DiskKeeper* keeper, size_t slot) {
 MirrorImpl::Position MirrorImpl::position() {
   Build();  // the digest is of all that was applied
   Position position{head_.revision, head_.incarnation, head_.cluster_id, "", head_.epoch};
-  if (head_.revision > 0 && head_.layer == nullptr) {
-    position.digest = VersionStore::RecordsDigest(head_.records).ToBytes();
-  }
+  if (head_.revision > 0) position.digest = head_.of_store().Digest().ToBytes();
   return position;
 }
 
@@ -73,6 +71,7 @@ void MirrorImpl::TakeSnapshot(const v1::LoadHead& head, std::vector<v1::LoadResp
   parts.clear();
   TakeOrigin(head);
   head_.from_disk = false;
+  head_.last_change = head_.change_before_last = head.revision();
   ++loads_;
   Flush();
 }
@@ -112,7 +111,13 @@ void MirrorImpl::TakeUnchanged(const v1::LoadHead& head) {
   const bool another = TakeOrigin(head);
   ++resumes_;
   if (accepted_.build != head_.build || !usable_) return;
-  if (another) claim_ = Claim();
+  if (another) {
+    claim_ = Claim();
+    claim_of_disk_ = nullptr;
+    written_build_ = 0;  // The files name another history.
+  }
+  JournalChangeTo(head_);
+  EndWithdrawalAt(head_);
   accepted_ = head_;
   Publish();
 }
@@ -121,6 +126,9 @@ void MirrorImpl::Apply(const etcdserverpb::WatchResponse& response) {
   for (const mvccpb::Event& event : response.events()) {
     const uint64_t revision = static_cast<uint64_t>(event.kv().mod_revision());
     head_.revision = std::max(head_.revision, revision);
+    if (revision != head_.last_change) {
+      head_.change_before_last = std::exchange(head_.last_change, revision);
+    }
     std::optional<EntryView> entry;
     if (event.type() == mvccpb::Event::DELETE) {
       overlay_.Delete(event.kv().key());
@@ -137,6 +145,7 @@ void MirrorImpl::Build() {
   if (!head_changed_) return;
   head_changed_ = false;
   head_.records = store_.Build(head_.revision);
+  head_.hidden = overlay_.hidden();
   ++head_.build;
   excuses_.Settle(accepted_.records, head_);
 }
@@ -158,6 +167,7 @@ void MirrorImpl::TakeClaim(uint64_t revision, uint64_t epoch, Claim claim) {
   // W4: of what is refused or still being judged, nothing is claimed.
   if (accepted_.build != head_.build || !usable_) return;
   head_.from_disk = false;
+  EndWithdrawalAt(head_);
   accepted_ = head_;
   // An older claim stays true while the data moves forward: the better of the two is kept.
   if (Better(claim)) claim_ = claim;
@@ -184,14 +194,16 @@ void MirrorImpl::Consider() {
   if (judge_->busy()) return;  // the service's own code has overrun; Tick tries again
   // So does it here; nothing is gained by waiting if what there is may not be served.
   if (options_.scheduler->Now() < take_from_ && usable_ && !expired().has_value()) return;
+  // After a visit to another store, the right one may answer by a member that lags.
+  if (usable_ && head_.SameHistory(accepted_) && head_.revision < accepted_.revision) return;
   judged_build_ = head_.build;
   const bool same = usable_ && SameContent(head_.records, accepted_.records);
   // Not head_.revision, to which a bookmark may have added.
   const uint64_t built_at = head_.records.revision();
   const bool looked_at = same || (built_at != 0 && built_at <= guards_waived_to_);
-  if (absl::Status status = CheckHead(looked_at); !status.ok()) return Refuse(built_at, status);
+  if (absl::Status status = CheckHead(looked_at); !status.ok()) return Refuse(head_, status);
   if (absl::Status status = looked_at ? absl::OkStatus() : CheckGuards(); !status.ok()) {
-    Refuse(built_at, status);
+    Refuse(head_, status);
     held_by_guard_ = true;
     return;
   }
@@ -212,7 +224,7 @@ void MirrorImpl::OnVerdict(const Verdict& verdict) {
   if (lives_.CameSince()) {
     judged_build_ = 0;  // a parser came meanwhile: it has a word too
   } else if (!verdict.status.ok()) {
-    Refuse(candidate.records.revision(), verdict.status);
+    Refuse(candidate, verdict.status);
     if (absl::IsDeadlineExceeded(verdict.status)) {
       ask_again_at_ = options_.scheduler->Now() + ask_again_wait_;
       ask_again_wait_ = std::min(2 * ask_again_wait_, kAskAgainMax);
@@ -221,6 +233,11 @@ void MirrorImpl::OnVerdict(const Verdict& verdict) {
     Accept(candidate, verdict.parsed);
   }
   Consider();
+}
+
+void MirrorImpl::Refuse(const Version& version, const absl::Status& why) {
+  Withdraw(version, why);
+  Refuse(version.records.revision(), why);
 }
 
 void MirrorImpl::Refuse(uint64_t revision, const absl::Status& why) {
@@ -266,10 +283,13 @@ void MirrorImpl::Accept(const Version& version, const std::vector<Verdict::Parse
         probation_.IsGood(accepted_.records) || accepted_.records.revision() <= guards_waived_to_;
     held_before_.Remember(options_.scheduler->Now(), accepted_.records, stood);
   }
+  const bool journaled = JournalChangeTo(version);
+  EndWithdrawalAt(version);
   accepted_ = version;
   // Freshness 1: a claim stays true while the data moves forward, but not into another incarnation.
   if (another) {
     claim_ = Claim();
+    claim_of_disk_ = nullptr;
     probation_.StartOver();  // the revisions were of another history
   }
   // Of this set or an older one of its incarnation: while it was judged, bookmarks may have come
@@ -296,6 +316,7 @@ void MirrorImpl::Accept(const Version& version, const std::vector<Verdict::Parse
   for (const auto& live : parsed_anew) {
     for (auto& tell : live->changed) tell(live->latest);
   }
+  if (journaled && !changed) WriteSoon();
   if (!changed) return;
   for (Mirror::Changed& tell : changed_) tell(before, accepted_.records);
   WriteSoon();
@@ -311,10 +332,12 @@ void MirrorImpl::Publish() {
                                      .epoch = accepted_.epoch,
                                      .forks = accepted_.forks,
                                      .claim = claim_,
-                                     .superseded = refused_revision_ != 0,
+                                     .superseded = refused_revision_ != 0 || withdrawn_ != nullptr,
                                      .usable = usable_,
                                      .layer = accepted_.layer,
-                                     .lives = lives_.values()});
+                                     .lives = lives_.values(),
+                                     .hidden = accepted_.hidden,
+                                     .withdrawn = withdrawn_});
   if (refused_revision_ == 0) TellHeldBack();
   if (options_.tap != nullptr) options_.tap->OnPublished(accepted_.records, Info());
   Notify();
@@ -412,6 +435,8 @@ void MirrorImpl::DropRecords() {
   if (newest != before.layer) LayOver(newest != nullptr ? newest->file : Override());
   const bool served = std::exchange(usable_, false);
   claim_ = Claim();
+  claim_of_disk_ = nullptr;
+  withdrawn_ = nullptr;
   head_claim_.reset();
   held_before_.Restore(options_.scheduler->Now(), {});
   probation_.Clear();
@@ -439,6 +464,7 @@ void MirrorImpl::Tick() {
     judged_build_ = 0;
   }
   Consider();
+  EstimateAge();
   if (usable_) {
     if (const auto good = probation_.Advance(accepted_, now)) OnGood(*good);
   }

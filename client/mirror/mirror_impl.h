@@ -16,6 +16,7 @@
 #include <condition_variable>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -75,6 +76,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   // Reads the copy on disk and serves it, the operator's file in force. OK too if there is none;
   // not OK: what is wrong with what is there, for people.
   absl::Status LoadFromDisk(std::unique_ptr<LastGood> files);
+  void NoteDiskFailure() { disk_failing_ = true; }
   LastGood* files() const { return files_.get(); }
   DiskKeeper::Events DiskEvents();
   void AttachDisk(DiskKeeper* keeper, size_t slot);
@@ -89,6 +91,14 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   // For a read of the keys in [begin, end) alone (an empty end: none): an operator's values beside
   // them take nothing from its age. One key of his is served whatever the policy says, as by Get.
   Result<MirrorSnapshot> SnapshotFor(std::string_view begin, std::string_view end) const;
+  // For a mirror that is fed by this one: the store's records in [begin, end) and their age, with
+  // the operator's file apart from them. Defaults count as DATA_LOSS.
+  struct Export {
+    StoreRecords records;
+    VersionInfo info;
+    Freshness fresh;
+  };
+  absl::StatusOr<Export> RecordsFor(std::string_view begin, std::string_view end) const;
   Result<std::vector<Entry>> Scan(std::string_view prefix) const;
   absl::Status WaitFresh(absl::Duration max_age, absl::Duration timeout) const;
   absl::Status WaitFor(const Token& token, absl::Duration timeout) const;
@@ -100,8 +110,12 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   // Waits until what came from the store in this run has an age; nothing to wait for otherwise.
   void WaitProven(absl::Duration timeout) const;
   bool has_data() const;  // of whatever age, or defaults
+  // The last attempt to write the copy to disk has failed.
+  bool disk_failing() const { return disk_failing_; }
   MirrorStatus status() const;
   Freshness fresh() const;
+  // Of the store's records, even while the defaults are served.
+  Freshness RecordsFreshness() const { return FreshnessOf(Info()); }
   absl::StatusOr<std::shared_ptr<LiveCore>> OpenLive(std::string_view key, const ParseAny& parse);
   void OnChange(Mirror::Changed changed);
   void MarkGood(uint64_t revision);
@@ -137,6 +151,10 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void Opened() {
     if (take_from_ == absl::InfiniteDuration()) take_from_ = options_.scheduler->Now() + kLiveGrace;
   }
+  // Before the records of each load. It counts from the next Flush on.
+  void TakeOverrideOfAgent(const v1::LoadHead::Override& told);
+  uint64_t override_of_agent() const { return agents_file_id_; }
+  MirrorTap* tap() const { return options_.tap; }
   // A whole copy of the prefix at head.revision.
   void TakeSnapshot(const v1::LoadHead& head, std::vector<v1::LoadResponse> parts);
   // The data is unchanged up to this revision.
@@ -185,6 +203,9 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   // OK: the data may be served; false in place of it: the defaults are.
   absl::StatusOr<bool> MayServe(const VersionInfo& info) const;
   absl::Status CheckLeased(const EntryView& entry, const VersionInfo& info) const;
+  // Of the keys in [begin, end); an empty end: none.
+  absl::Status CheckWithdrawn(std::string_view begin, std::string_view end,
+                              const VersionInfo& info) const;
   Freshness FreshnessOf(const VersionInfo& info) const;
   // Of what does not stand in the store's newest revision: it has no age (Freshness W6).
   Freshness Ageless(Source source, const VersionInfo* info = nullptr) const;
@@ -208,6 +229,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void OnVerdict(const Verdict& verdict);
   void Accept(const Version& version, const std::vector<Verdict::Parsed>& parsed);
   bool Register(const std::shared_ptr<LiveSlot>& live);
+  void Refuse(const Version& version, const absl::Status& why);
   void Refuse(uint64_t revision, const absl::Status& why);
   void EndRefusal();
   void DropRecords();
@@ -215,7 +237,19 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void Notify() const;
   void Reroot();
   // Not even until the next tick: a crash is then held against no data.
-  bool without_probation() const { return options_.policy.probation() == absl::ZeroDuration(); }
+  bool without_probation() const {
+    return fails_closed() || options_.policy.probation() == absl::ZeroDuration();
+  }
+  bool fails_closed() const { return options_.policy.rule() == Policy::Rule::kFailClosed; }
+  // Going back to an older set could bring back a right.
+  bool keeps_revocations() const { return fails_closed() || adopters_guard_ != nullptr; }
+  void AppendToJournal(const JournalChange& change);
+  // Before `next` is served. False: it needs no entry.
+  bool JournalChangeTo(const Version& next);
+  void Withdraw(const Version& refused, const absl::Status& why);
+  void EndWithdrawalAt(const Version& served);  // Before that becomes accepted_.
+  void EstimateAge();
+  bool writes_accepted() const { return accepted_.layer == nullptr || keeps_revocations(); }
   void NoteTrial();
   void EndProbation();
   void TellHeldBack();
@@ -249,6 +283,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   RefusedSet told_held_back_;  // and so this
   const uint64_t process_ = ProcessGeneration();
   std::atomic<bool> forgotten_ = false;
+  std::atomic<bool> disk_failing_ = false;
   mutable std::mutex wait_mutex_;
   mutable std::condition_variable wait_changed_;
   mutable std::atomic<int> waiters_{0};
@@ -277,6 +312,15 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   Excuses excuses_;                // of the head's history
   HeldBefore held_before_{options_.policy.hold_if_grows(), options_.policy.hold_if_deletes()};
 
+  // The keys of a revision that was refused by itself, each with its mod_revision (0: deleted).
+  std::map<std::string, uint64_t, std::less<>> refused_keys_;
+  std::shared_ptr<const WithdrawnKeys> withdrawn_;
+  uint64_t withdrawn_until_ = 0;  // a revision
+
+  Override own_file_;
+  Override agents_file_;
+  uint64_t agents_file_id_ = 0;
+
   Guard adopters_guard_;  // null: not adopted
   std::unique_ptr<Judge> judge_;
   std::vector<Mirror::Changed> changed_;
@@ -291,6 +335,8 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   size_t slot_ = 0;
   uint64_t written_build_ = 0;
   uint64_t written_revision_ = 0;
+  uint64_t loaded_revision_ = 0;
+  std::function<Claim()> claim_of_disk_;  // Null unless the age of what was loaded is unknown.
   absl::Duration next_disk_try_;
   bool removal_failed_ = false;
 };

@@ -4,6 +4,7 @@
 
 #include <fmt/format.h>
 
+#include "base/prefix_end.h"
 #include "base/strings.h"
 #include "client/common/claim.h"
 #include "client/mirror/mirror_impl.h"
@@ -128,6 +129,9 @@ absl::StatusOr<Freshness> MirrorImpl::VisitWith(std::string_view key, Look look)
     } else if (entry != nullptr && entry->lease != 0) {
       status = CheckLeased(*entry, info);
     }
+    if (status.ok() && info.withdrawn != nullptr) {
+      status = CheckWithdrawn(key, std::string(key) + '\0', info);
+    }
     if (defaults || !status.ok()) return;
     fresh = FreshnessOf(info);
     look(entry, &info);
@@ -172,8 +176,8 @@ Result<MirrorSnapshot> MirrorImpl::SnapshotFor(std::string_view begin, std::stri
   read.value = store_.Current([&](const VersionInfo& info) {
     const bool overridden = info.layer != nullptr && info.layer->file.NamesAnyBetween(begin, end);
     const absl::StatusOr<bool> may = overridden && one_key ? true : MayServe(info);
-    status = may.status();
-    if (!may.ok()) return;
+    status = may.ok() ? CheckWithdrawn(begin, end, info) : may.status();
+    if (!status.ok()) return;
     if (*may) {
       read.incarnation = info.incarnation;
     } else {
@@ -186,6 +190,19 @@ Result<MirrorSnapshot> MirrorImpl::SnapshotFor(std::string_view begin, std::stri
   if (!status.ok()) return status;
   if (defaults.has_value()) read.value = *std::move(defaults);
   return read;
+}
+
+absl::StatusOr<MirrorImpl::Export> MirrorImpl::RecordsFor(std::string_view begin,
+                                                          std::string_view end) const {
+  Export all;
+  all.records.shown = store_.Current(&all.info);
+  all.records.hidden = all.info.hidden;
+  all.fresh = FreshnessOf(all.info);
+  const absl::StatusOr<bool> may = MayServe(all.info);
+  if (!may.ok()) return may.status();
+  if (!*may) return absl::DataLossError("only the policy's defaults are served");
+  if (absl::Status status = CheckWithdrawn(begin, end, all.info); !status.ok()) return status;
+  return all;
 }
 
 Result<std::vector<Entry>> MirrorImpl::Scan(std::string_view prefix) const {
@@ -202,6 +219,11 @@ Result<std::vector<Entry>> MirrorImpl::Scan(std::string_view prefix) const {
   if (!*may) return Read<std::vector<Entry>>{DefaultsOf(info).Entries(prefix), fresh};
   Read<std::vector<Entry>> read{{}, fresh, info.incarnation};
   absl::Status status;
+  if (info.withdrawn != nullptr) {
+    const std::string end = base::PrefixEnd(prefix);
+    status = CheckWithdrawn(prefix, end > prefix ? end : "", info);
+  }
+  if (!status.ok()) return status;
   snapshot.Scan(prefix, [&](const EntryView& entry) {
     if (entry.lease != 0) status = CheckLeased(entry, info);
     if (status.ok()) read.value.push_back(entry.ToEntry());
@@ -355,6 +377,7 @@ std::string MirrorImpl::Dump() const {
     text += fmt::format("  held back: revision {}: {}\n", now.refused_revision,
                         base::Message(now.refused_why));
   }
+  if (disk_failing()) text += "  the copy cannot be written to disk\n";
   if (!now.denied.ok()) {
     text += fmt::format("  denied{}: {}\n", now.forgotten ? ", and forgotten" : "",
                         base::Message(now.denied));

@@ -110,7 +110,8 @@ absl::Status MirrorSet::Open() {
                                  .prefix = feed.mirror->prefix(),
                                  .keep_generations = policy.keep_generations(),
                                  .max_clock_slow = options_.max_clock_slow,
-                                 .surroundings = options_.surroundings});
+                                 .surroundings = options_.surroundings,
+                                 .newest_only = policy.rule() == Policy::Rule::kFailClosed});
     if (files.ok()) {
       status = feed.mirror->LoadFromDisk(*std::move(files));
       feed.mirror->AttachDisk(disk_.get(),
@@ -118,6 +119,7 @@ absl::Status MirrorSet::Open() {
       any_disk = true;
     } else {
       status = files.status();
+      feed.mirror->NoteDiskFailure();
     }
     // Whatever is wrong with the disk: the store may be there, and the service goes on.
     if (!status.ok() && options_.observer != nullptr) {
@@ -417,6 +419,8 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
   const v1::LoadHead head = *std::exchange(feed.head, std::nullopt);
   std::vector<v1::LoadResponse> parts = std::exchange(feed.parts, {});
   const MirrorImpl::Position position = feed.mirror->position();
+  feed.mirror->TakeOverrideOfAgent(head.agent_override());
+  if (head.kind() != v1::LoadHead::RESUME) feed.wants_opening = true;
   switch (head.kind()) {
     case v1::LoadHead::RESUME:
       feed.mirror->NoteResumed(head);
@@ -472,7 +476,10 @@ void MirrorSet::StartWatch(Feed& feed) {
   etcdserverpb::WatchCreateRequest* create = request.mutable_create_request();
   create->set_key(feed.mirror->prefix());
   create->set_range_end(PrefixEnd(feed.mirror->prefix()));
-  create->set_start_revision(static_cast<int64_t>(feed.mirror->position().revision) + 1);
+  const bool opens = feed.wants_opening && feed.mirror->tap() != nullptr && !etcd_;
+  feed.opening_at = opens ? feed.told_through : 0;
+  feed.opening.Clear();
+  create->set_start_revision(static_cast<int64_t>(feed.told_through) + (opens ? 0 : 1));
   create->set_watch_id(static_cast<int64_t>(IndexOf(feed)) + 1);
   uplink_->Watch(request);
   SendMark(feed);
@@ -549,9 +556,11 @@ void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
           "the member ended the watch: {}", base::Printable(response.cancel_reason())))));
     }
     // The history was compacted under a mirror that fell behind: load again.
+    feed.wants_opening = false;
     feed.Idle();
     return LoadNext();
   }
+  TakeOpening(feed, response);
   const absl::Status sound = CheckEvents(response, feed.mirror->prefix(), &feed.told_through);
   if (!sound.ok()) return Break(sound);
   pass_untried_ = false;
@@ -569,6 +578,16 @@ void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
     FlushSoon();
   }
   if (response.has_holdfast_bookmark()) OnBookmark(feed, response.holdfast_bookmark());
+}
+
+void MirrorSet::TakeOpening(Feed& feed, WatchResponse& response) {
+  if (feed.opening_at == 0) return;
+  auto& events = *response.mutable_events();
+  const auto later = std::find_if(events.begin(), events.end(), [&](const mvccpb::Event& event) {
+    return std::cmp_not_equal(event.kv().mod_revision(), feed.opening_at);
+  });
+  feed.opening.mutable_events()->Add(events.begin(), later);
+  events.erase(events.begin(), later);
 }
 
 void MirrorSet::ApplyUnproven(Feed& feed) {
@@ -596,6 +615,9 @@ absl::Status MirrorSet::CheckHistory(const Feed& feed,
   if (bookmark.incarnation() != 0 && bookmark.incarnation() != position.incarnation) {
     return absl::FailedPreconditionError(
         "the member has another incarnation of the store than the one that was loaded");
+  }
+  if (bookmark.override_id() != feed.mirror->override_of_agent()) {
+    return absl::FailedPreconditionError("the agent's override has changed since the load");
   }
   if (feed.unconfirmed == 0) return absl::OkStatus();
   if (bookmark.behind()) {
@@ -626,6 +648,9 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
   if (bookmark.has_age_us()) {
     claim.extra = absl::Microseconds(static_cast<int64_t>(bookmark.age_us()));
     claim.proof = Proof::kProven;
+  } else if (bookmark.has_records_age_us()) {
+    claim.extra = absl::Microseconds(static_cast<int64_t>(bookmark.records_age_us()));
+    claim.proof = bookmark.records_age_is_estimated() ? Proof::kEstimated : Proof::kProven;
   }
   claim.source = Source::kMirror;
   // A member that is behind the copy cannot say yet whether the copy is from its history.
@@ -635,6 +660,11 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
     feed.flush = false;
     const int64_t delivered = std::max<int64_t>(bookmark.delivered_revision(), 0);
     feed.mirror->TakeClaim(static_cast<uint64_t>(delivered), bookmark.epoch(), claim);
+    if (feed.opening_at != 0 && std::cmp_greater_equal(delivered, feed.opening_at)) {
+      feed.wants_opening = false;
+      feed.mirror->tap()->OnOpening(std::exchange(feed.opening_at, 0),
+                                    std::exchange(feed.opening, {}));
+    }
   }
   feed.heard = now;
   feed.live = true;
@@ -783,6 +813,8 @@ std::string MirrorSet::Metrics() const {
          [](const MirrorImpl& m) { return m.fresh().superseded() ? 1 : 0; });
   metric("mirror_denied", "gauge", "1 if the store does not give this client the prefix.",
          [](const MirrorImpl& m) { return m.status().denied.ok() ? 0 : 1; });
+  metric("mirror_disk_failing", "gauge", "1 if the copy could not be written to disk.",
+         [](const MirrorImpl& m) { return m.disk_failing() ? 1 : 0; });
   metric("mirror_updates_total", "counter", "Sets taken.",
          [](const MirrorImpl& m) { return m.status().updates; });
   metric("mirror_refusals_total", "counter", "Sets refused.",

@@ -137,6 +137,10 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     // Events that came while the watch was unconfirmed.
     std::vector<etcdserverpb::WatchResponse> unproven;
     size_t unproven_bytes = 0;
+    // For MirrorTap::OnOpening, the watch begins one revision earlier.
+    bool wants_opening = true;
+    uint64_t opening_at = 0;  // 0: this watch does not, or has brought all of it
+    etcdserverpb::WatchResponse opening;
     // Marks on their way.
     std::map<uint64_t, base::ClockSample> marks;
     uint64_t told_through = 0;  // the watch has brought every event up to this revision
@@ -168,6 +172,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void Hurry(Feed& feed, uint64_t revision);
   void MarkIfWanted(Feed& feed);
   void MarkAgainIfWanted(Feed& feed);
+  static void TakeOpening(Feed& feed, etcdserverpb::WatchResponse& response);
   void ApplyUnproven(Feed& feed);
   // Not OK: the member's history is not the one that was loaded, so the copy is loaded again.
   absl::Status CheckHistory(const Feed& feed, const etcdserverpb::WatchBookmark& bookmark) const;

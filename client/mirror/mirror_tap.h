@@ -22,6 +22,9 @@ class MirrorTap {
   virtual void OnLoaded(const v1::LoadHead& head) = 0;
   // Whole revisions that follow those before. They are not judged yet.
   virtual void OnEvents(const etcdserverpb::WatchResponse& response) = 0;
+  // All events of the revision at which the mirror was loaded or started, without prev_kv. They
+  // are in the records already.
+  virtual void OnOpening(uint64_t /*revision*/, const etcdserverpb::WatchResponse& /*events*/) {}
   // Readers get this from now on. It shows every event up to `info.revision`, and no later one.
   virtual void OnPublished(const MirrorSnapshot& records, const VersionInfo& info) = 0;
 };

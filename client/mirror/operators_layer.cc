@@ -1,5 +1,6 @@
 #include "client/mirror/operators_layer.h"
 
+#include <algorithm>
 #include <utility>
 
 namespace holdfast::internal {
@@ -12,14 +13,30 @@ void PutOver(const Override& file, VersionStore& store) {
 
 }  // namespace
 
-EntryView ToView(const Entry& entry) {
-  return {entry.key,          entry.value,   entry.create_revision,
-          entry.mod_revision, entry.version, entry.lease};
+Override Combine(const Override& lower, const Override& upper) {
+  if (!upper.present) return lower;
+  Override both = upper;
+  for (const Entry& entry : lower.put) {
+    if (!upper.Names(entry.key)) both.put.push_back(entry);
+  }
+  for (const std::string& key : lower.deleted) {
+    if (!upper.Names(key)) both.deleted.push_back(key);
+  }
+  std::ranges::sort(both.put, {}, &Entry::key);
+  std::ranges::sort(both.deleted);
+  return both;
+}
+
+std::shared_ptr<const HiddenRecords> Overlay::hidden() {
+  if (layer_ == nullptr) return nullptr;
+  if (hidden_copy_ == nullptr) hidden_copy_ = std::make_shared<HiddenRecords>(hidden_);
+  return hidden_copy_;
 }
 
 void Overlay::Put(const EntryView& entry) {
   if (const auto it = hidden_.find(entry.key); it != hidden_.end()) {
     it->second = entry.ToEntry();
+    hidden_copy_ = nullptr;
   } else {
     store_->Put(entry);
   }
@@ -28,6 +45,7 @@ void Overlay::Put(const EntryView& entry) {
 void Overlay::Delete(std::string_view key) {
   if (const auto it = hidden_.find(key); it != hidden_.end()) {
     it->second.reset();
+    hidden_copy_ = nullptr;
   } else {
     store_->Delete(key);
   }
@@ -35,6 +53,7 @@ void Overlay::Delete(std::string_view key) {
 
 void Overlay::Clear() {
   store_->Clear();
+  hidden_copy_ = nullptr;
   for (auto& [key, entry] : hidden_) entry.reset();
   if (layer_ != nullptr) PutOver(layer_->file, *store_);
 }
@@ -42,6 +61,7 @@ void Overlay::Clear() {
 std::shared_ptr<const OperatorsLayer> Overlay::Lay(const Override& file,
                                                    const MirrorSnapshot& head) {
   auto before = std::exchange(hidden_, {});
+  hidden_copy_ = nullptr;
   keys_.clear();
   for (const auto& [key, entry] : before) keys_.insert(key);
   const auto hide = [&](const std::string& key) {

@@ -42,6 +42,8 @@ class Overlay {
   std::shared_ptr<const OperatorsLayer> Lay(const Override& file, const MirrorSnapshot& head);
   // Keys of this file and of the one before: its changes are the operator's own.
   const std::set<std::string, std::less<>>& keys() const { return keys_; }
+  // As of now; null: no file is in force.
+  std::shared_ptr<const HiddenRecords> hidden();
   // The policy's, with the file's values in their place.
   MirrorSnapshot DefaultsUnder(const Override& file);
 
@@ -51,10 +53,12 @@ class Overlay {
   std::unique_ptr<VersionStore> defaults_store_;  // null: not needed yet
   std::shared_ptr<const OperatorsLayer> layer_;
   // The store's own in the place of which the head has the operator's values; nullopt: none.
-  std::map<std::string, std::optional<Entry>, std::less<>> hidden_;
+  HiddenRecords hidden_;
+  std::shared_ptr<const HiddenRecords> hidden_copy_;  // Null after each change of hidden_.
   std::set<std::string, std::less<>> keys_;
 };
 
-EntryView ToView(const Entry& entry);
+// Both files as one. Where both name a key, `upper` counts.
+Override Combine(const Override& lower, const Override& upper);
 
 }  // namespace holdfast::internal

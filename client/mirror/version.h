@@ -21,7 +21,12 @@ struct Version {
   uint64_t forks = 0;      // How often this mirror had found the store rolled back.
   bool from_disk = false;  // nothing of this run is in it
   std::shared_ptr<const OperatorsLayer> layer = nullptr;  // null: no operator's file is in it
+  std::shared_ptr<const HiddenRecords> hidden = nullptr;  // Beneath `layer`.
+  // The revisions of the last two changes. After a whole copy both are its revision.
+  uint64_t last_change = 0;
+  uint64_t change_before_last = 0;
 
+  StoreRecords of_store() const { return {records, hidden}; }
   // Whether their revisions can be compared.
   bool SameHistory(const Version& other) const {
     return incarnation == other.incarnation && cluster_id == other.cluster_id &&

@@ -24,11 +24,14 @@
 #include <cstdint>
 #include <memory>
 #include <optional>
+#include <set>
+#include <string>
 #include <string_view>
 
 #include "absl/functional/function_ref.h"
 #include "base/record_digest.h"
 #include "client/common/claim.h"
+#include "client/versions/store_records.h"
 #include "holdfast/entry.h"
 #include "holdfast/snapshot.h"
 
@@ -36,6 +39,7 @@ namespace holdfast::internal {
 
 struct OperatorsLayer;
 struct LiveValues;
+using WithdrawnKeys = std::set<std::string, std::less<>>;
 
 // What is published together with the records, and may change without them.
 struct VersionInfo {
@@ -51,6 +55,9 @@ struct VersionInfo {
   std::shared_ptr<const OperatorsLayer> layer = nullptr;
   // What live values make of these records; null: there are none.
   std::shared_ptr<const LiveValues> lives = nullptr;
+  std::shared_ptr<const HiddenRecords> hidden = nullptr;  // Beneath `layer`.
+  // Keys whose records are known to be outdated, and are not served. Null: there are none.
+  std::shared_ptr<const WithdrawnKeys> withdrawn = nullptr;
 };
 
 class VersionStore {

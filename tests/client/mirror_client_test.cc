@@ -608,6 +608,23 @@ TEST_F(MirrorClientTest, AfterARebootTheAgeIsEstimatedAndAuthStaysClosed) {
   EXPECT_EQ(mirror().Get("/c/k").status().code(), absl::StatusCode::kFailedPrecondition);
 }
 
+TEST_F(MirrorClientTest, AfterARebootTheAgeIsEstimatedAsSoonAsTheClockIsSynchronized) {
+  const Policy policy = Policy::FailClosedAfter(absl::Hours(4), Proof::kEstimated);
+  store_.Put("/c/k", "1");
+  ASSERT_TRUE(Open(policy).ok());
+  ASSERT_TRUE(mirror().WaitFresh(absl::Seconds(1), kSoon).ok());
+  client_.reset();
+  store_.StopServing();
+  clock_.Reboot(absl::Minutes(1));
+  clock_.SetWallSynchronized(false);
+  ASSERT_TRUE(Open(policy).ok());
+  EXPECT_EQ(mirror().Get("/c/k").status().code(), absl::StatusCode::kFailedPrecondition);
+  clock_.SetWallSynchronized(true);
+  ASSERT_TRUE(Eventually([&] { return mirror().Get("/c/k").ok(); }));
+  EXPECT_EQ(mirror().fresh().proof(), Proof::kEstimated);
+  EXPECT_GE(mirror().fresh().MaxAge(), absl::Minutes(1));
+}
+
 TEST_F(MirrorClientTest, ClosingAndOpeningFastIsSafe) {
   store_.Put("/c/k", "1");
   for (int i = 0; i < 20; ++i) {

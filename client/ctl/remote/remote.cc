@@ -38,11 +38,8 @@ Freshness FreshnessTold(const grpc::ClientContext& context, const base::ClockSam
   const internal::AgeReport told = internal::ParseAgeReport(Trailer(context, "holdfast-age-ms"),
                                                             Trailer(context, "holdfast-proof"),
                                                             Trailer(context, "holdfast-source"));
-  const internal::Claim claim = {.at = before,
-                                 .extra = told.age.value_or(absl::InfiniteDuration()),
-                                 .proof = told.age.has_value() ? Proof::kProven : Proof::kUnknown,
-                                 .source = told.source,
-                                 .revision = static_cast<uint64_t>(revision)};
+  internal::Claim claim = {.at = before, .revision = static_cast<uint64_t>(revision)};
+  told.FillClaim(&claim);
   return internal::FreshnessAccess::Make(claim, internal::RealClockPtr(),
                                          base::kDefaultMaxClockSlow);
 }

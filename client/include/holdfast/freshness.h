@@ -31,7 +31,7 @@ enum class Source {
   kLeader,
   kFollower,
   kUnknown,   // the server does not say (plain etcd)
-  kMirror,    // this process's copy, fed by the store
+  kMirror,    // this process's copy, or an agent's, fed by the store
   kDisk,      // the copy that an earlier run left on disk
   kDefault,   // what the service was built with
   kOverride,  // an operator's file

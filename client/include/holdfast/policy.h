@@ -38,6 +38,8 @@ class Policy {
   // Serves data of at most this age, proven at least so well; then reads are FAILED_PRECONDITION.
   // For authentication. The duration is two things at once: how long a revoked user may keep access
   // while the store is away, and how long an outage of the store logins survive.
+  // Any change of such a prefix may be a revocation. So it has no probation, and its guards hold
+  // no change of the running store unless HoldIfDeletes or HoldIfGrows is called.
   static Policy FailClosedAfter(absl::Duration max_age, Proof at_least = Proof::kProven);
   // As FailClosedAfter, but then serves `defaults` (key and value are read), of Source::kDefault.
   static Policy FailOpenAfter(absl::Duration max_age, std::vector<Entry> defaults);
@@ -60,6 +62,7 @@ class Policy {
   // Refuses a set in which more than this share of the keys served now is gone (default 0.3; of at
   // least kDeleteGuardFloor keys; for FailStatic, also if all are gone), until it is accepted. 1:
   // never. What leads back to keys that were served lately is a repair, and passes.
+  // Keys with a lease may go in any number, unless the store was replaced.
   Policy& HoldIfDeletes(double fraction);
   // Refuses a set more than so many times as large as any that was served lately (default 2; sets
   // above kGrowthGuardFloor bytes), until it is accepted. Infinity: never.
@@ -69,6 +72,7 @@ class Policy {
   Policy& IgnoreAccept();
   // New data becomes last-known-good once the process has served it for so long (default 60 s), or
   // by MarkGood. If the process ends before, the next start begins with what was good before it.
+  // It has no effect on FailClosedAfter.
   Policy& Probation(absl::Duration duration);
   // How long Client::Open waits for the store if there is nothing usable on disk (default 5 s).
   Policy& StartupWait(absl::Duration wait);
@@ -102,6 +106,8 @@ class Policy {
   bool memory_only() const { return memory_only_; }
   const std::vector<ValidatorTerms>& validators() const { return validators_; }
   double hold_if_deletes() const { return hold_if_deletes_; }
+  // False: deletions are held only if the store was replaced.
+  bool always_guards_deletes() const { return always_guards_deletes_; }
   double hold_if_grows() const { return hold_if_grows_; }
   bool ignore_accept() const { return ignore_accept_; }
   absl::Duration probation() const { return probation_; }
@@ -122,6 +128,7 @@ class Policy {
   int keep_generations_ = 3;
   bool memory_only_ = false;
   bool ignore_accept_ = false;
+  bool always_guards_deletes_ = true;
   std::vector<ValidatorTerms> validators_;
   double hold_if_deletes_ = 0.3;
   double hold_if_grows_ = 2.0;

@@ -1,0 +1,149 @@
+#include "client/disk/journal.h"
+
+#include <algorithm>
+#include <map>
+#include <optional>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "client/disk/byte_codec.h"
+
+namespace holdfast::internal {
+namespace {
+
+constexpr uint8_t kJournalFormat = 1;
+
+std::string EncodeChange(const JournalChange& change) {
+  ByteEncoder out;
+  out.U8(kJournalFormat);
+  out.Digest(change.before);
+  out.Digest(change.after.digest);
+  out.U64(change.after.cluster_id);
+  out.U64(change.after.incarnation);
+  out.U64(change.after.revision);
+  out.U8(change.other_history ? 1 : 0);
+  out.U64(change.refused_revision);
+  out.U32(static_cast<uint32_t>(change.put.size()));
+  for (const Entry& entry : change.put) {
+    out.Text(entry.key);
+    out.Text(entry.value);
+    out.U64(entry.create_revision);
+    out.U64(entry.mod_revision);
+    out.U64(entry.version);
+    out.I64(entry.lease);
+  }
+  for (const auto* const keys : {&change.deleted, &change.withdrawn}) {
+    out.U32(static_cast<uint32_t>(keys->size()));
+    for (const std::string& key : *keys) out.Text(key);
+  }
+  return out.Take();
+}
+
+std::optional<JournalChange> DecodeChange(std::string_view bytes) {
+  ByteDecoder in(bytes);
+  if (in.U8() != kJournalFormat) return std::nullopt;
+  JournalChange change;
+  change.before = in.Digest();
+  change.after = {in.Digest(), in.U64(), in.U64(), in.U64()};
+  change.other_history = in.U8() != 0;
+  change.refused_revision = in.U64();
+  for (uint32_t left = in.U32(); left > 0 && in.ok(); --left) {
+    change.put.push_back(
+        {std::string(in.Text()), std::string(in.Text()), in.U64(), in.U64(), in.U64(), in.I64()});
+  }
+  for (auto* const keys : {&change.deleted, &change.withdrawn}) {
+    for (uint32_t left = in.U32(); left > 0 && in.ok(); --left) keys->emplace_back(in.Text());
+  }
+  return in.ok() ? std::optional(std::move(change)) : std::nullopt;
+}
+
+// The changes form a tree whose root is the generation. Returns the path to the newest set.
+std::vector<JournalChange> PathFrom(const JournalPosition& generation,
+                                    const std::vector<std::string>& records) {
+  struct Node {
+    JournalChange change;
+    size_t parent = 0;
+  };
+  std::vector<Node> nodes = {{{.after = generation}}};
+  std::map<std::string, size_t> by_digest = {{generation.digest.ToBytes(), 0}};
+  size_t newest = 0;
+  for (const std::string& record : records) {
+    std::optional<JournalChange> change = DecodeChange(record);
+    if (!change.has_value()) continue;
+    const auto parent = by_digest.find(change->before.ToBytes());
+    if (parent == by_digest.end()) continue;
+    const auto follows = [&](size_t node) {
+      const JournalPosition& at = nodes[node].change.after;
+      return change->after.incarnation == at.incarnation &&
+             std::max(change->after.revision, change->refused_revision) > at.revision;
+    };
+    // An empty set has the same digest each time.
+    if (!change->other_history && !follows(parent->second)) continue;
+    if (parent->second == newest || (change->refused_revision == 0 && follows(newest))) {
+      newest = nodes.size();
+    }
+    nodes.push_back({*std::move(change), parent->second});
+    by_digest[nodes.back().change.after.digest.ToBytes()] = nodes.size() - 1;
+  }
+  std::vector<JournalChange> path;
+  for (size_t at = newest; at != 0; at = nodes[at].parent) {
+    path.push_back(std::move(nodes[at].change));
+  }
+  std::reverse(path.begin(), path.end());
+  return path;
+}
+
+}  // namespace
+
+Journal::Journal(const std::string& dir, std::string_view stem)
+    : log_(fmt::format("{}/{}.journal", dir, stem)) {}
+
+absl::Status Journal::Append(const JournalChange& change) {
+  const std::string record = EncodeChange(change);
+  const std::lock_guard lock(mutex_);
+  return log_.Append(record);
+}
+
+absl::StatusOr<std::vector<JournalChange>> Journal::ChangesAfter(
+    const JournalPosition& generation) {
+  const std::lock_guard lock(mutex_);
+  const absl::StatusOr<RecordLog::Content> content = log_.Read();
+  if (!content.ok()) return content.status();
+  if (content->damaged) return absl::DataLossError("the journal of its later changes is damaged");
+  return PathFrom(generation, content->records);
+}
+
+absl::Status Journal::Trim(const JournalPosition& generation) {
+  const std::lock_guard lock(mutex_);
+  const absl::StatusOr<RecordLog::Content> content = log_.Read();
+  if (!content.ok()) return content.status();
+  std::vector<std::string> kept;
+  for (const JournalChange& change : PathFrom(generation, content->records)) {
+    kept.push_back(EncodeChange(change));
+  }
+  if (content->whole && kept.size() == content->records.size()) return absl::OkStatus();
+  return log_.Replace(kept);
+}
+
+absl::Status Journal::Remove() {
+  const std::lock_guard lock(mutex_);
+  return log_.Remove();
+}
+
+void ApplyChanges(const std::vector<JournalChange>& changes, std::vector<Entry>* entries) {
+  std::map<std::string_view, const Entry*> newest;  // Null: the key is deleted.
+  for (const JournalChange& change : changes) {
+    for (const Entry& entry : change.put) newest[entry.key] = &entry;
+    for (const std::string& key : change.deleted) newest[key] = nullptr;
+  }
+  std::erase_if(*entries, [&](const Entry& entry) { return newest.contains(entry.key); });
+  const auto unchanged = std::ssize(*entries);
+  for (const auto& [key, entry] : newest) {
+    if (entry != nullptr) entries->push_back(*entry);
+  }
+  std::inplace_merge(entries->begin(), entries->begin() + unchanged, entries->end(),
+                     [](const Entry& a, const Entry& b) { return a.key < b.key; });
+}
+
+}  // namespace holdfast::internal

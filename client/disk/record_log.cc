@@ -1,0 +1,89 @@
+#include "client/disk/record_log.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdio>
+
+#include <fmt/format.h>
+
+#include "base/crc32c.h"
+#include "client/disk/byte_codec.h"
+#include "client/disk/disk_file.h"
+
+namespace holdfast::internal {
+namespace {
+
+void AddLogRecord(std::string_view record, ByteEncoder& out) {
+  out.U32(static_cast<uint32_t>(record.size()));
+  out.U32(base::Crc32c(record));
+  out.Raw(record);
+}
+
+}  // namespace
+
+absl::StatusOr<RecordLog::Content> RecordLog::Read() const {
+  const absl::StatusOr<Fd> fd = OpenFile(path_, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
+  if (absl::IsNotFound(fd.status())) return Content();
+  if (!fd.ok()) return fd.status();
+  // Processes that append at the same moment may pass the limit together.
+  const auto bytes = base::ReadAll(fd->get(), path_, 2 * kRecordLogBytesMax, DiskError);
+  if (!bytes.ok()) return bytes.status();
+  Content content;
+  for (ByteDecoder in(*bytes); content.whole && !in.at_end();) {
+    const uint32_t size = in.U32();
+    const uint32_t crc = in.U32();
+    const std::string_view record = in.Raw(size);
+    content.whole = in.ok() && size > 0 && base::Crc32c(record) == crc;
+    if (content.whole) content.records.emplace_back(record);
+    // After a power cut, an end that was not written yet may read as zeros.
+    content.damaged = !content.whole && in.ok() && size > 0 && !in.at_end();
+  }
+  return content;
+}
+
+absl::Status RecordLog::Append(std::string_view record) const {
+  const auto fd = OpenFile(path_, O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW | O_NONBLOCK);
+  if (!fd.ok()) return fd.status();
+  struct stat info = {};
+  if (fstat(fd->get(), &info) != 0) return DiskError("write", path_, errno);
+  if (static_cast<size_t>(info.st_size) + record.size() > kRecordLogBytesMax) {
+    return absl::ResourceExhaustedError(
+        fmt::format("{} would exceed {} MiB", path_, kRecordLogBytesMax >> 20));
+  }
+  ByteEncoder out;
+  AddLogRecord(record, out);
+  return base::WriteAll(fd->get(), path_, out.bytes(), DiskError);
+}
+
+absl::Status RecordLog::Replace(const std::vector<std::string>& records) const {
+  if (records.empty()) return Remove();
+  ByteEncoder out;
+  for (const std::string& record : records) AddLogRecord(record, out);
+  const std::string part = path_ + ".part";
+  const absl::StatusOr<Fd> fd = OpenFile(part, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW);
+  if (!fd.ok()) return fd.status();
+  absl::Status status = base::WriteAll(fd->get(), part, out.bytes(), DiskError);
+  if (status.ok() && rename(part.c_str(), path_.c_str()) != 0) {
+    status = DiskError("rename", part, errno);
+  }
+  if (!status.ok()) unlink(part.c_str());
+  return status;
+}
+
+absl::Status RecordLog::Remove() const {
+  unlink((path_ + ".part").c_str());
+  if (unlink(path_.c_str()) == 0 || errno == ENOENT) return absl::OkStatus();
+  return DiskError("remove", path_, errno);
+}
+
+absl::Status RecordLog::Sync() const {
+  const absl::StatusOr<Fd> fd = OpenFile(path_, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
+  absl::Status status = fd.ok() ? base::SyncFile(fd->get(), path_, DiskError) : fd.status();
+  if (!status.ok() && !absl::IsNotFound(status)) return status;
+  return SyncDirectory(base::DirectoryOf(path_));
+}
+
+}  // namespace holdfast::internal

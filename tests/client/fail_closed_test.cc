@@ -1,0 +1,258 @@
+// What guards, probation, overrides and crashes may do to a fail-closed prefix (docs/mirror.md).
+#include <gtest/gtest.h>
+
+#include <filesystem>
+#include <fstream>
+#include <system_error>
+
+#include "client/disk/cache_directory.h"
+#include "client/disk/journal.h"
+#include "tests/client/guarded_fixture.h"
+
+namespace holdfast::test {
+namespace {
+
+namespace fs = std::filesystem;
+
+Policy Closed() { return Policy::FailClosedAfter(absl::Hours(4)); }
+
+class FailClosedTest : public GuardedTest {
+ protected:
+  FailClosedTest() {
+    KeepOnDisk();
+    with_defaults_ = false;
+    store_ = {{"/a/ann", "ok"}, {"/a/bob", "ok"}, {"/a/eve", "ok"}};
+  }
+
+  void Start(const Policy& policy = Closed()) {
+    policy_ = policy;
+    Open({{"/a/", policy}});
+    RunUntil([&] { return mirror().has_data(); });
+    scheduler_->Advance(absl::Seconds(12));
+    WriteCopies();
+  }
+  // For what a validator's or the disk's thread does. No virtual time passes.
+  template <class Holds>
+  void RunUntil(Holds holds) {
+    while (!holds()) scheduler_->Drain();
+  }
+  void WriteCopies() {
+    done_ = false;
+    std::thread writer([this] {
+      set_->WriteCopies();
+      done_ = true;
+    });
+    RunUntil([&] { return done_.load(); });
+    writer.join();
+    scheduler_->Drain();
+  }
+  // No time passes, so no generation is written after WriteCopies.
+  void Change(const Records& changes) { Commit(changes, absl::ZeroDuration()); }
+  // The next process finds the files as they are now.
+  void CrashInAnOutage() {
+    const std::string left = dir_ + ".left";
+    fs::create_directory(left);
+    for (const fs::directory_entry& file : fs::directory_iterator(dir_)) {
+      std::error_code gone;
+      fs::copy_file(file, left / file.path().filename(), gone);
+    }
+    Close();
+    fs::remove_all(dir_);
+    fs::rename(left, dir_);
+    on_load_ = std::exchange(uplinks_->on_load, nullptr);
+    Open({{"/a/", policy_}});
+  }
+  void EndOutage() {
+    uplinks_->on_load = on_load_;
+    Fail(line(), absl::UnavailableError("gone"));
+    scheduler_->Advance(absl::Seconds(40));
+  }
+  void ReplaceStore(std::map<std::string, std::string> records) {
+    store_ = std::move(records);
+    ++incarnation_;
+    Fail(line(), absl::UnavailableError("gone"));
+    scheduler_->Advance(absl::Seconds(40));
+  }
+  std::string Values() { return Value("/a/ann") + " " + Value("/a/bob") + " " + Value("/a/eve"); }
+  std::string FileOfPrefix(const std::string& ending) const {
+    return dir_ + "/" + internal::CacheStem("/a/") + ending;
+  }
+
+  Policy policy_ = Closed();
+  std::function<void(Line&, const Line::Load&)> on_load_;
+};
+
+TEST_F(FailClosedTest, ACrashUndoesNoChangeThatWasServedAndHoldsNoLaterOneBack) {
+  Start();
+  Change({{"/a/eve", ""}});
+  Change({{"/a/bob", "disabled"}});
+  for (int crashes = 0; crashes < 3; ++crashes) {
+    CrashInAnOutage();
+    EXPECT_EQ(Values(), "ok disabled none");
+    EXPECT_EQ(mirror().fresh().revision(), revision_);
+    EXPECT_EQ(mirror().fresh().proof(), Proof::kProven);
+    uplinks_->on_load = on_load_;
+  }
+  EndOutage();
+  Commit({{"/a/ann", ""}});
+  EXPECT_EQ(Values(), "none disabled none");
+  WriteCopies();
+  EXPECT_FALSE(fs::exists(FileOfPrefix(".journal"))) << "a generation holds it all";
+}
+
+TEST_F(FailClosedTest, NeitherAnImportNorAMassRevocationIsHeld) {
+  Start();
+  Commit(Keys(0, 100, File(200)));
+  Commit({{"/a/eve", "disabled"}});
+  EXPECT_TRUE(Taken());
+  Commit(Keys(0, 90, ""));
+  EXPECT_TRUE(Taken());
+}
+
+TEST_F(FailClosedTest, AnEmptyStoreWipesNoCopyHoweverSmall) {
+  Start();
+  ReplaceStore({});
+  EXPECT_EQ(Values(), "ok ok ok");
+  EXPECT_TRUE(mirror().fresh().superseded());
+  ReplaceStore({{"/a/ann", "ok"}, {"/a/bob", "ok"}});
+  EXPECT_TRUE(Taken()) << "a restored store may lack some of few keys";
+}
+
+TEST_F(FailClosedTest, WhatChangesBeneathAnOverrideReachesTheDisk) {
+  Start();
+  const std::string path = internal::OverridePath(dir_, "/a/");
+  Close();
+  std::ofstream(path) << R"({"put": {"/a/bob": "forced", "/a/zoe": "forced"}})";
+  Start();
+  Commit({{"/a/eve", ""}});
+  WriteCopies();
+  Change({{"/a/bob", ""}});
+  EXPECT_EQ(Values(), "ok forced none");
+  fs::remove(path);
+  CrashInAnOutage();
+  EXPECT_EQ(Values(), "ok none none");
+  EXPECT_EQ(Value("/a/zoe"), "none");
+}
+
+TEST_F(FailClosedTest, ARefusedRevisionIsHeldButWhatChangesBehindItIsNotServed) {
+  Start(Closed().Validate(
+      [](const MirrorSnapshot&, const MirrorSnapshot& after) {
+        const bool bad = after.Find("/a/bob").value_or(EntryView()).value == "poison";
+        return bad ? absl::InvalidArgumentError("poison") : absl::OkStatus();
+      },
+      absl::Hours(1)));
+  const auto refuses = [&] { return mirror().status().refused_revision == revision_; };
+  Change({{"/a/bob", "poison"}});
+  RunUntil(refuses);
+  EXPECT_EQ(Values(), "ok ok ok");
+  Change({{"/a/eve", ""}});
+  RunUntil(refuses);
+  EXPECT_EQ(Values(), "ok ok error");
+  EXPECT_TRUE(absl::IsFailedPrecondition(mirror().Snapshot().status()));
+  EXPECT_TRUE(absl::IsFailedPrecondition(mirror().Scan("/a/e").status()));
+  EXPECT_TRUE(mirror().Scan("/a/a").ok());
+  CrashInAnOutage();
+  EXPECT_EQ(Values(), "ok ok error");
+  ++revision_;
+  store_["/a/bob"] = "mended";
+  EndOutage();
+  RunUntil([&] { return Taken(); });
+  EXPECT_EQ(Values(), "ok mended none");
+}
+
+TEST_F(FailClosedTest, AGuardThatWasAskedForHoldsTheAccidentAlone) {
+  for (const auto& [key, value] : Keys(0, 20, "ok")) store_[key] = value;
+  Start(Closed().HoldIfDeletes(0.3));
+  Commit(Keys(0, 20, ""));
+  Commit({{"/a/eve", "disabled"}});
+  EXPECT_EQ(Value("/a/1000"), "ok");
+  EXPECT_EQ(Values(), "ok ok error");
+}
+
+TEST_F(FailClosedTest, ACopyThatCannotBeKeptCurrentIsRemoved) {
+  Start();
+  fs::create_directories(FileOfPrefix(".journal") + "/in the way");
+  Change({{"/a/eve", ""}});
+  EXPECT_TRUE(mirror().disk_failing());
+  RunUntil([&] { return internal::ListCacheFiles(dir_, "")->generations.empty(); });
+  EXPECT_EQ(Values(), "ok ok none");
+}
+
+TEST_F(FailClosedTest, ADamagedCopyIsNotReplacedByAnOlderOne) {
+  Start();
+  Commit({{"/a/eve", ""}});
+  WriteCopies();
+  const auto files = internal::ListCacheFiles(dir_, "");
+  ASSERT_EQ(files->generations.size(), 2U);
+  fs::resize_file(dir_ + "/" + FileNameOf(files->generations.front()), 40);
+  CrashInAnOutage();
+  EXPECT_EQ(Values(), "error error error");
+}
+
+TEST_F(FailClosedTest, KeysWithALeaseMayGoInAnyNumberUnlessTheStoreIsReplaced) {
+  Start(Policy::FailStatic());
+  const auto add_leased = [&] {
+    WatchResponse response;
+    response.set_watch_id(1);
+    ++revision_;
+    for (const auto& [key, value] : Keys(0, 40, "x")) {
+      mvccpb::KeyValue& kv = *response.add_events()->mutable_kv();
+      kv.set_key(key);
+      kv.set_value(store_[key] = value);
+      kv.set_mod_revision(static_cast<int64_t>(revision_));
+      kv.set_lease(7);
+    }
+    line().sink.lock()->OnWatch(line().number, response);
+    scheduler_->Advance(absl::Hours(100));  // Now their end leads back to no recent set.
+  };
+  add_leased();
+  Commit(Keys(0, 40, ""));
+  EXPECT_TRUE(Taken());
+  add_leased();
+  ReplaceStore({{"/a/ann", "ok"}, {"/a/new", "ok"}});
+  EXPECT_FALSE(Taken());
+}
+
+internal::JournalChange Step(uint64_t from, uint64_t to) {
+  return {.before = {from, 0},
+          .after = {.digest = {to, 0}, .incarnation = 1, .revision = to},
+          .put = {{.key = "k", .value = std::to_string(to)}}};
+}
+
+std::string Replayed(internal::Journal& journal, uint64_t generation) {
+  const auto changes = journal.ChangesAfter(Step(0, generation).after);
+  if (!changes.ok()) return "error";
+  std::vector<Entry> entries = {{.key = "k", .value = std::to_string(generation)}};
+  internal::ApplyChanges(*changes, &entries);
+  return entries.front().value;
+}
+
+TEST_F(FailClosedTest, TheJournalLeadsToTheNewestSetOfAnyProcess) {
+  internal::Journal journal(dir_, "stem");
+  for (const auto& [from, to] : {std::pair(1, 3), {1, 2}, {3, 6}, {2, 4}, {8, 9}}) {
+    ASSERT_TRUE(journal.Append(Step(from, to)).ok());
+  }
+  EXPECT_EQ(Replayed(journal, 1), "6");
+  EXPECT_EQ(Replayed(journal, 2), "4");
+  EXPECT_EQ(Replayed(journal, 7), "7");
+}
+
+TEST_F(FailClosedTest, AJournalMayBeCutOffAnywhereButNotDamaged) {
+  internal::Journal journal(dir_, "stem");
+  const std::string path = dir_ + "/stem.journal";
+  ASSERT_TRUE(journal.Append(Step(1, 2)).ok());
+  const auto one = fs::file_size(path);
+  for (auto cut = one; cut < 2 * one; ++cut) {
+    ASSERT_TRUE(journal.Append(Step(2, 3)).ok());
+    ASSERT_EQ(Replayed(journal, 1), "3");
+    fs::resize_file(path, cut);
+    ASSERT_EQ(Replayed(journal, 1), "2");
+    ASSERT_TRUE(journal.Trim(Step(0, 1).after).ok());
+  }
+  ASSERT_TRUE(journal.Append(Step(2, 3)).ok());
+  std::fstream(path).seekp(20).put('!');
+  EXPECT_EQ(Replayed(journal, 1), "error");
+}
+
+}  // namespace
+}  // namespace holdfast::test
