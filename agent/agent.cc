@@ -74,9 +74,12 @@ absl::Status Agent::Serve(const Predecessor& predecessor) {
   has_listeners_ = true;
   if (!predecessor.exists()) {
     InheritRings(directory_.TakeRings());
+    readers_.LoadFromDisk();
   } else if (absl::Status status = Succeed(predecessor); !status.ok()) {
     return status;
   }
+  std::ranges::any_of(config_.listeners, &ListenerConfig::by_token) ? readers_.Start()
+                                                                    : readers_.Disable();
   for (size_t i = 0; i < listeners_.size(); ++i) {
     listening_.insert(listening_.end(), sockets_[i].fds().begin(), sockets_[i].fds().end());
     if (absl::Status status = listeners_[i]->Accept(std::move(sockets_[i])); !status.ok())
@@ -164,6 +167,7 @@ absl::StatusOr<pid_t> Agent::HandOver(Succession succession) {
     readers_.Bequeath(&estate);
     return estate;
   });
+  if (successor.ok()) readers_.Close(/*for_successor=*/true);
   successor.ok() ? directory_.LetGo() : directory_.SignLock();
   return successor;
 }
@@ -183,6 +187,7 @@ void Agent::Stop() {
     waits.emplace_back(&Listener::AwaitCalls, listener.get(), kCallsTimeMax);
   }
   for (std::thread& wait : waits) wait.join();
+  readers_.Close(/*for_successor=*/false);
   engine_.sessions().Close();
   if (engine_.mirrors() == nullptr) return;
   engine_.mirrors()->Close();

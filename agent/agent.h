@@ -51,7 +51,8 @@ class Agent {
   internal::ThreadScheduler timers_;
   internal::Engine engine_;
   Members members_;
-  Readers readers_{&members_};
+  Readers readers_{&members_, directory_.lock().valid() ? config_.client.disk_dir : "",
+                   [this] { return copies_.store_seen(); }};
   EndlessStreams endless_{&timers_};
   ReadCounts reads_;
   Copies copies_;

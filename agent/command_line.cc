@@ -12,7 +12,7 @@ void Declare(CLI::App& app, CommandLine& line) {
       "SIGHUP hands over to a successor that reads the file anew; SIGTERM stops.\n"
       "\n"
       "Exit codes:\n"
-      "  0  done, stopped, or handed over\n"
+      "  0  done or stopped\n"
       "  1  could not start\n"
       "  2  wrong flags or file");
   app.set_version_flag("--version", "holdfast-agent " HOLDFAST_VERSION);

@@ -17,6 +17,7 @@
 #include "absl/synchronization/mutex.h"
 #include "agent/agent.h"
 #include "agent/command_line.h"
+#include "agent/start/first_process.h"
 #include "agent/start/inheritance.h"
 #include "agent/start/sockets.h"
 #include "base/command_line.h"
@@ -50,15 +51,15 @@ int Inspect(const CommandLine& line) {
   std::cout << Describe(*config) << "\n";
   std::string tried;
   for (const ListenerConfig& listener : config->listeners) {
-    if (listener.health_only || listener.by_token) continue;
+    if (listener.health_only || listener.by_token || listener.url.tls) continue;
     const absl::StatusOr<std::string> page = FetchPage(listener, "/dump");
     if (page.ok()) return std::cout << *page, 0;
     tried += fmt::format("no agent answers on {}: {}\n", listener.Address(),
                          base::Message(page.status()));
   }
-  std::cout << (tried.empty()
-                    ? "an agent shows its state only on a listener whose readers are anybody\n"
-                    : tried);
+  std::cout << (tried.empty() ? "an agent shows its state only on a listener without TLS whose "
+                                "readers are anybody\n"
+                              : tried);
   return 0;
 }
 
@@ -71,7 +72,7 @@ class Life {
     signal(SIGXFSZ, SIG_IGN);  // a file beyond its limit is an error of the disk's
     signal(SIGCHLD, SIG_DFL);  // ignored, it would take a check's exit code along
     sigemptyset(&signals_);
-    for (const int number : {SIGTERM, SIGINT, SIGHUP, SIGUSR1, SIGUSR2})
+    for (const int number : {SIGTERM, SIGINT, SIGHUP, SIGUSR1, SIGUSR2, SIGRTMIN})
       sigaddset(&signals_, number);
     pthread_sigmask(SIG_BLOCK, &signals_, nullptr);
   }
@@ -90,20 +91,28 @@ class Life {
     manager_.Tell(fmt::format("READY=1\nMAINPID={}", getpid()), serving_);
     LOG_INFO("holdfast-agent {}, pid {}: ready to serve on {}", HOLDFAST_VERSION, getpid(),
              addresses);
+    if (has_first_process_) EndWithFirstProcess();
     predecessor_.SayReady();
-    AwaitEnd();
+    const pid_t successor = AwaitEnd();
+    if (successor != 0 && stands_in_) {
+      return StandInFor(successor, succession_.command, [this] { Stop(); });
+    }
     // Once more, and it ends where it stands: as safe as a kill.
     std::thread([this] {
       while (!IsEnd(sigwaitinfo(&signals_, nullptr))) {
       }
       _exit(0);
     }).detach();
-    agent_->Stop();
-    LOG_INFO("pid {} has stopped", getpid());
+    Stop();
     return 0;
   }
 
  private:
+  void Stop() {
+    agent_->Stop();
+    LOG_INFO("pid {} has stopped", getpid());
+  }
+
   static bool IsEnd(int signal_number) {
     return signal_number == SIGTERM || signal_number == SIGINT;
   }
@@ -129,18 +138,22 @@ class Life {
     return exit_code;
   }
 
-  // Returns when this process is to stop.
-  void AwaitEnd() {
+  // Returns when this process is to stop: its successor, or 0.
+  pid_t AwaitEnd() {
     for (;;) {
       const int signal_number = sigwaitinfo(&signals_, nullptr);
       if (IsEnd(signal_number)) {
         LOG_INFO("received {}: stopping", strsignal(signal_number));
-        return manager_.Tell("STOPPING=1", "stopping");
+        manager_.Tell("STOPPING=1", "stopping");
+        return 0;
       }
       if (signal_number != SIGHUP) continue;
       manager_.Tell("RELOADING=1", "starting a successor");
       const absl::StatusOr<pid_t> successor = Reload();
-      if (successor.ok()) return Leave(*successor);
+      if (successor.ok()) {
+        Leave(*successor);
+        return *successor;
+      }
       const std::string text = fmt::format("reload failed: {}", base::Message(successor.status()));
       LOG_ERROR("{}; this agent goes on as it was", text);
       manager_.Tell(fmt::format("READY=1\nMAINPID={}", getpid()), serving_ + "; " + text);
@@ -148,11 +161,6 @@ class Life {
   }
 
   absl::StatusOr<pid_t> Reload() {
-    if (getpid() == 1) {
-      return absl::FailedPreconditionError(
-          "this is the first process of its container, which would end with it: replace the "
-          "container");
-    }
     // The successor has the last word on the file: it may be of a release with more fields. But it
     // would start without a check or a password that is not there.
     const absl::StatusOr<Config> config = LoadConfig(line_.config);
@@ -162,11 +170,14 @@ class Life {
     Succession succession = succession_;
     if (inheritance_.managed)
       succession.environment.push_back(fmt::format("{}=1", kManagedVariable));
+    if (stands_in_) succession.environment.push_back(BecomeFirstProcess());
     return agent_->HandOver(std::move(succession));
   }
 
   void Leave(pid_t successor) {
+    if (has_first_process_) TellFirstProcess(successor);
     LOG_INFO("handed over to pid {}", successor);
+    if (stands_in_) return;
     // What came during the hand-over was meant for the agent, whichever process that is.
     const timespec no_wait = {};
     for (int pending = 0; (pending = sigtimedwait(&signals_, nullptr, &no_wait)) > 0;) {
@@ -178,6 +189,9 @@ class Life {
   // In this order: a successor gets the manager's variable, and none of this one's descriptors.
   Inheritance inheritance_ = Inheritance::Take();
   const Succession succession_;
+  // systemd follows MAINPID, and needs no process to stand in.
+  const bool has_first_process_ = inheritance_.predecessor.valid() && FirstProcess() != 0;
+  const bool stands_in_ = !inheritance_.predecessor.valid() && getenv("NOTIFY_SOCKET") == nullptr;
   server::ServiceManager manager_;
   Predecessor predecessor_{std::move(inheritance_.predecessor)};
   sigset_t signals_{};
@@ -186,6 +200,7 @@ class Life {
 };
 
 int Main(int argc, char** argv) {
+  if (const std::optional<int> exit_code = ResumeStandingIn()) return *exit_code;
   CommandLine line;
   {
     base::StandardOutput output("holdfast-agent");

@@ -13,6 +13,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "absl/strings/str_replace.h"
 #include "absl/strings/strip.h"
 #include "agent/config/check_program.h"
 #include "agent/config/commented_json.h"
@@ -84,7 +85,7 @@ void ParseAddress(ConfigFields& fields, ListenerConfig& listener) {
   }
   const char* const scheme = address.find("://") == absl::string_view::npos ? "http://" : "";
   const absl::StatusOr<server::Url> url = server::ParseUrl(scheme + std::string(address));
-  if (!url.ok() || url->tls || url->port == 0) {
+  if (!url.ok() || url->port == 0) {
     return void(fields.Fail("address", R"(must be as "127.0.0.1:2379" or "unix:/run/agent.sock")"));
   }
   listener.url = *url;
@@ -92,6 +93,23 @@ void ParseAddress(ConfigFields& fields, ListenerConfig& listener) {
     fields.Fail("address",
                 R"(is not on loopback, where the copies would be open to other machines: write )"
                 R"(127.0.0.1 or unix:, or "serves": "health" for probes)");
+  }
+}
+
+void ParseListenerTls(ConfigFields& fields, ListenerConfig& listener) {
+  server::TlsOptions& tls = listener.tls;
+  const std::pair<const char*, std::string*> files[] = {{"cert_file", &tls.cert_file},
+                                                        {"key_file", &tls.key_file},
+                                                        {"trusted_ca_file", &tls.trusted_ca_file}};
+  for (const auto& [name, file] : files) {
+    if (!listener.url.tls) {
+      RefuseField(fields, name, R"(is for an address that begins with "https://")");
+    } else if (fields.Text(name, file) && file->empty()) {
+      fields.Fail(name, "is empty");
+    }
+  }
+  if (listener.url.tls && (tls.cert_file.empty() || tls.key_file.empty())) {
+    fields.Fail("address", R"(begins with "https://", which needs "cert_file" and "key_file")");
   }
 }
 
@@ -133,6 +151,7 @@ absl::StatusOr<ListenerConfig> ParseListener(const json& object, size_t index,
   ListenerConfig listener;
   listener.health_only = Either(fields, "serves", "all", "health");
   ParseAddress(fields, listener);
+  ParseListenerTls(fields, listener);
   ParseAccess(fields, listener);
   if (Either(fields, "identity", "caller", "agent")) listener.identity = Identity::kAgent;
   listener.by_token = Either(fields, "readers", "anybody", "by-token");
@@ -225,6 +244,7 @@ std::optional<size_t> CgroupMemory() {
 
 std::string DescribeListener(const ListenerConfig& listener) {
   std::string text = "listen " + listener.Address();
+  if (listener.url.tls) text += ", TLS";
   if (listener.mode.has_value()) text += fmt::format(", mode {:04o}", *listener.mode);
   if (listener.group.has_value()) text += fmt::format(", group {}", *listener.group);
   if (listener.allow_users.has_value()) {
@@ -249,6 +269,7 @@ std::string DescribePrefix(const PrefixOptions& one, const PrefixTerms& terms) {
       ", linearizable {}, leased {}, max_bytes {}, hold_if_deletes {}, hold_if_grows {}",
       terms.strict ? "strict" : "or-stale", terms.keep_leased ? "keep" : "fresh",
       policy.max_bytes(), policy.hold_if_deletes(), policy.hold_if_grows());
+  if (!policy.always_guards_deletes()) text += ", deletions held only if the store is replaced";
   if (policy.ignore_accept()) text += ", ignore_accept";
   if (policy.memory_only()) text += ", memory only";
   if (!policy.defaults().empty()) text += fmt::format(", {} defaults", policy.defaults().size());
@@ -314,8 +335,23 @@ absl::StatusOr<Config> LoadConfig(const std::string& path) {
   return absl::InvalidArgumentError(fmt::format("{}: {}", name, base::Message(bytes.status())));
 }
 
+std::string InFieldNames(const absl::Status& of_tls) {
+  return absl::StrReplaceAll(of_tls.message(), {{"--cert-file", "cert_file"},
+                                                {"--key-file", "key_file"},
+                                                {"--trusted-ca-file", "trusted_ca_file"}});
+}
+
+absl::StatusOr<std::shared_ptr<server::TlsContext>> OpenTls(const ListenerConfig& listener) {
+  if (!listener.url.tls) return nullptr;
+  auto context = server::TlsContext::Open(listener.tls);
+  if (context.ok()) return context;
+  return absl::InvalidArgumentError(
+      fmt::format("the listener {}: {}", listener.Address(), InFieldNames(context.status())));
+}
+
 absl::Status CheckNamedFiles(const Config& config) {
   absl::Status status;
+  for (const ListenerConfig& listener : config.listeners) status.Update(OpenTls(listener).status());
   for (const PrefixTerms& terms : config.terms) {
     if (!terms.check.empty()) status.Update(CheckCanRun(terms.check.front()));
   }

@@ -4,6 +4,7 @@
 #include <sys/types.h>
 
 #include <cstddef>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -12,6 +13,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "holdfast/options.h"
+#include "wire/tls/tls_context.h"
 #include "wire/url.h"
 
 namespace holdfast::agent {
@@ -30,6 +32,7 @@ struct ListenerConfig {
   std::optional<mode_t> mode;
   std::optional<gid_t> group;
   std::optional<std::vector<uid_t>> allow_users;
+  server::TlsOptions tls;  // If url.tls.
   Identity identity = Identity::kCaller;
   bool by_token = false;
   bool health_only = false;
@@ -62,6 +65,11 @@ absl::StatusOr<Config> LoadConfig(const std::string& path);
 // Whether the checks, certificates and passwords that it names can be used now. An agent starts
 // without them, from its disk.
 absl::Status CheckNamedFiles(const Config& config);
+
+// Reads the listener's certificates. Null: it has no TLS.
+absl::StatusOr<std::shared_ptr<server::TlsContext>> OpenTls(const ListenerConfig& listener);
+// A message of TlsContext with the names of the file's fields in place of a member's flags.
+std::string InFieldNames(const absl::Status& of_tls);
 
 // For people; without secrets.
 std::string Describe(const Config& config);

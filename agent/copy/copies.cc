@@ -87,6 +87,7 @@ void Copy::AskStore() {
   internal::CallSpec spec;
   spec.what = {.verb = "The revision of", .key = prefix()};
   spec.rungs = {{}};
+  spec.strict = true;  // The endpoint may be another agent.
   spec.deadline = CatchUp::kQuestionTimeMax;
   spec.encode = [this](const internal::Rung&) {
     etcdserverpb::RangeRequest request;
@@ -121,12 +122,17 @@ void Copy::OnLoaded(const v1::LoadHead& head) {
     const std::lock_guard lock(mutex_);
     kept_.clear();
   }
+  loaded_incarnation_ = head.incarnation();
   hub_.OnLoaded(topic_, {{head.cluster_id(), head.incarnation(), forks_},
                          static_cast<int64_t>(head.revision())});
 }
 
 void Copy::OnEvents(const etcdserverpb::WatchResponse& response) {
   hub_.OnEvents(topic_, response);
+}
+
+void Copy::OnOpening(uint64_t revision, const etcdserverpb::WatchResponse& events) {
+  hub_.OnOpening(topic_, static_cast<int64_t>(revision), events);
 }
 
 void Copy::OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info) {
@@ -138,8 +144,7 @@ void Copy::OnPublished(const MirrorSnapshot& records, const internal::VersionInf
   const internal::Dispatcher& dispatcher = engine_.dispatcher();
   const Freshness fresh =
       internal::FreshnessAccess::Make(info.claim, dispatcher.clock(), dispatcher.max_clock_slow());
-  // Freshness W6: with an operator's values in it, the whole has no age.
-  hub_.OnPublished(topic_, records, info, info.layer == nullptr ? fresh : Freshness());
+  hub_.OnPublished(topic_, records, info, fresh);
   Position in_store = now;
   in_store.origin.forks = 0;  // The store's answers do not count them.
   catch_up_.OnPublished(
@@ -150,6 +155,30 @@ void Copy::OnPublished(const MirrorSnapshot& records, const internal::VersionInf
 Position Copy::position() const {
   const std::lock_guard lock(mutex_);
   return position_;
+}
+
+Wanted Copy::Wants(KeySpan keys) const {
+  const Position served = position();
+  if (served.revision == 0) return {std::move(keys)};
+  return {std::move(keys), served.origin.incarnation, served.origin.forks != forks_};
+}
+
+StoreSeen Copy::store_seen() const {
+  const uint64_t loaded = loaded_incarnation_;
+  return {loaded != 0 ? loaded : position().origin.incarnation, mirror_->link() == Link::kLive,
+          mirror_->status().updates};
+}
+
+StoreSeen Copies::store_seen() const {
+  StoreSeen all;
+  for (const auto& copy : copies_) {
+    const StoreSeen one = copy->store_seen();
+    all.updates += one.updates;
+    if (all.live || (!one.live && all.incarnation != 0)) continue;
+    all.incarnation = one.incarnation;
+    all.live = one.live;
+  }
+  return all;
 }
 
 void Copy::Keep(const Read<MirrorSnapshot>& version) {

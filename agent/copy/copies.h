@@ -2,6 +2,7 @@
 // and those who wait for it. Threads: all.
 #pragma once
 
+#include <atomic>
 #include <deque>
 #include <functional>
 #include <memory>
@@ -15,6 +16,7 @@
 #include "agent/copy/catch_up.h"
 #include "agent/copy/watch_hub.h"
 #include "agent/key_span.h"
+#include "agent/store/readers.h"
 #include "client/engine.h"
 
 namespace holdfast::agent {
@@ -38,6 +40,9 @@ class Copy final : public internal::MirrorTap {
   WatchHub::Topic* topic() const { return topic_; }
   // Of what is served; revision 0: nothing of the store.
   Position position() const;
+  // For Readers::Judge.
+  Wanted Wants(KeySpan keys) const;
+  StoreSeen store_seen() const;
   bool on_disk() const { return !options_.policy.memory_only(); }
 
   // Agent R6: the store may have what nobody on this machine is to get.
@@ -49,6 +54,7 @@ class Copy final : public internal::MirrorTap {
 
   void OnLoaded(const v1::LoadHead& head) override;
   void OnEvents(const etcdserverpb::WatchResponse& response) override;
+  void OnOpening(uint64_t revision, const etcdserverpb::WatchResponse& events) override;
   void OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info) override;
 
  private:
@@ -68,7 +74,9 @@ class Copy final : public internal::MirrorTap {
   WatchHub::Topic* const topic_;
   internal::MirrorImpl* mirror_ = nullptr;
   CatchUp catch_up_;
-  uint64_t forks_ = 0;  // as in Origin; only the mirror's thread uses it
+  // Of the store that the mirror has loaded from last.
+  std::atomic<uint64_t> forks_ = 0;  // as in Origin
+  std::atomic<uint64_t> loaded_incarnation_ = 0;
 
   mutable std::mutex mutex_;
   Position position_;
@@ -87,6 +95,7 @@ class Copies {
   Copy* Holding(const KeySpan& keys) const;
   bool NeverStale(const KeySpan& keys) const;
   const std::vector<std::unique_ptr<Copy>>& all() const { return copies_; }
+  StoreSeen store_seen() const;
   WatchHub& hub() { return hub_; }
 
  private:

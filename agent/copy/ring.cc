@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "agent/copy/local_read.h"
+#include "base/strings.h"
 #include "client/mirror/operators_layer.h"
 
 namespace holdfast::agent {
@@ -22,7 +23,30 @@ size_t BytesOf(const mvccpb::Event& event) {
 
 }  // namespace
 
+v1::LoadHead::Override ToMessage(const internal::Override& file) {
+  v1::LoadHead::Override message;
+  for (const Entry& entry : file.put) FillKeyValue(internal::ToView(entry), message.add_put());
+  message.mutable_deleted()->Add(file.deleted.begin(), file.deleted.end());
+  message.set_note(base::Printable(file.note, file.note.size()));
+  message.set_id(base::DigestOfContent("", message.SerializeAsString()).low | 1);
+  return message;
+}
+
+void Ring::OnOpening(int64_t revision, const etcdserverpb::WatchResponse& response) {
+  if (response.ByteSizeLong() + kEventOwnBytes * response.events_size() > bytes_max_) return;
+  if (!pending_after_.has_value() && revision != first_ - 1) return;  // The ring has them.
+  opening_.assign(response.events().begin(), response.events().end());
+  opening_at_ = revision;
+}
+
+const Ring::Events* Ring::opening() const {
+  const bool fits = usable_ && !pending_after_.has_value() && opening_at_ == first_ - 1;
+  return fits && layer_ == nullptr && withheld_through_ < opening_at_ ? &opening_ : nullptr;
+}
+
 void Ring::OnLoaded(const Position& head) {
+  opening_.clear();
+  opening_at_ = 0;
   pending_.clear();
   pending_bytes_ = 0;
   pending_after_ = head;
@@ -92,6 +116,7 @@ Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::Ve
   held_ = info.superseded;
   origin_ = now.origin;
   records_ = records;
+  if (other_file) override_id_ = info.layer != nullptr ? ToMessage(info.layer->file).id() : 0;
   layer_ = info.layer;
   if (gap || unfit) {
     BeginAnew(now.revision);
@@ -104,7 +129,6 @@ Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::Ve
 
 void Ring::BeginAnew(int64_t revision) {
   events_.clear();
-  opening_.reset();
   bytes_ = 0;
   first_ = revision + 1;
   last_ = revision;
@@ -113,32 +137,10 @@ void Ring::BeginAnew(int64_t revision) {
 void Ring::Trim() {
   while (bytes_ > bytes_max_ && RevisionOf(events_.front()) < RevisionOf(events_.back())) {
     first_ = RevisionOf(events_.front()) + 1;
-    opening_.reset();
     for (; RevisionOf(events_.front()) < first_; events_.pop_front()) {
       bytes_ -= BytesOf(events_.front());
     }
   }
-}
-
-bool Ring::Announce() {
-  if (!usable_ || layer_ != nullptr || last_ >= first_) return false;
-  if (opening_.has_value()) return true;
-  Events& puts = opening_.emplace();
-  records_.Scan("", [&](const EntryView& record) {
-    if (std::cmp_equal(record.mod_revision, last_))
-      FillKeyValue(record, puts.emplace_back().mutable_kv());
-    return true;
-  });
-  return true;
-}
-
-void Ring::Reopen() {
-  if (!opening_.has_value()) return;
-  for (auto put = opening_->rbegin(); put != opening_->rend(); ++put) {
-    bytes_ += BytesOf(events_.emplace_front(std::move(*put)));
-  }
-  opening_.reset();
-  --first_;
 }
 
 Ring::Events::const_iterator Ring::From(int64_t revision) const {
@@ -148,12 +150,13 @@ Ring::Events::const_iterator Ring::From(int64_t revision) const {
 void Ring::Bequeath(v1::AgentEstate::Ring* out) const {
   out->set_cluster_id(origin_.cluster_id);
   out->set_incarnation(origin_.incarnation);
-  // Every watch is about to be cut off.
-  out->set_first(opening_.has_value() ? first_ - 1 : first_);
+  out->set_first(first_);
   out->set_last(last_);
   out->set_withheld_through(withheld_through_);
   out->set_changed_at(changed_at_);
-  if (opening_.has_value()) out->mutable_events()->Add(opening_->begin(), opening_->end());
+  if (opening() != nullptr) {
+    out->mutable_opening()->mutable_events()->Add(opening_.begin(), opening_.end());
+  }
   out->mutable_events()->Add(events_.begin(), events_.end());
 }
 
@@ -161,14 +164,17 @@ void Ring::Inherit(const v1::AgentEstate::Ring& old) {
   if (!usable_ || Origin{old.cluster_id(), old.incarnation()} != origin_) return;
   const bool own_gap = layer_ != nullptr || withheld_through_ != 0;
   withheld_through_ = std::max(withheld_through_, old.withheld_through());
-  if (own_gap || old.first() >= first_ || old.last() < first_ - 1) return;
+  if (own_gap || old.first() > first_ || old.last() < first_ - 1) return;
   if (!std::ranges::is_sorted(old.events(), {}, RevisionOf)) return;
   const auto end = std::ranges::lower_bound(old.events(), first_, {}, RevisionOf);
   for (auto event = std::make_reverse_iterator(end); event != old.events().rend(); ++event) {
     bytes_ += BytesOf(events_.emplace_front(*event));
   }
   first_ = old.first();
-  opening_.reset();
+  if (old.has_opening()) {
+    opening_.assign(old.opening().events().begin(), old.opening().events().end());
+    opening_at_ = first_ - 1;
+  }
   Trim();
 }
 

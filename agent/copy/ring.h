@@ -13,9 +13,11 @@
 #include <optional>
 
 #include "agent/copy/position.h"
+#include "client/disk/override_file.h"
 #include "client/versions/version_store.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/agent.pb.h"
+#include "holdfast/client.pb.h"
 
 namespace holdfast::agent {
 
@@ -29,6 +31,9 @@ inline Position PositionOf(const internal::VersionInfo& info) {
           info.epoch};
 }
 
+// For a mirror behind the agent.
+v1::LoadHead::Override ToMessage(const internal::Override& file);
+
 class Ring {
  public:
   // By revision; each has its prev_kv.
@@ -41,6 +46,7 @@ class Ring {
   // As MirrorTap has them.
   void OnLoaded(const Position& head);
   void OnEvents(const etcdserverpb::WatchResponse& response);
+  void OnOpening(int64_t revision, const etcdserverpb::WatchResponse& response);
   struct Change {
     enum Kind {
       kEvents,  // `added` of them, at the end
@@ -54,11 +60,11 @@ class Ring {
   // Drops the oldest revisions beyond the limit. Apart, so that all that was added can be seen.
   void Trim();
 
-  // Agent W2. A `created` names last(); Go's client resumes at that revision, not behind it, until
-  // it has heard an event. True: the ring begins only behind it.
-  bool Announce();
-  // Such a watch was cut off: the ring now begins with the puts of that revision.
-  void Reopen();
+  // Agent W2: all events of the revision before first(), without prev_kv. Null: they are unknown,
+  // or may not be heard.
+  const Events* opening() const;
+  // As in LoadHead; 0: no override is in force.
+  uint64_t override_id() const { return override_id_; }
 
   // False: the prefix has nothing of the store, and last() is 0.
   bool usable() const { return usable_; }
@@ -93,8 +99,9 @@ class Ring {
   int64_t first_ = 1;
   int64_t last_ = 0;
   int64_t withheld_through_ = 0;
-  int64_t changed_at_ = 0;         // of the last event or load
-  std::optional<Events> opening_;  // of the revision before first_, if that was announced
+  int64_t changed_at_ = 0;  // of the last event or load
+  Events opening_;
+  int64_t opening_at_ = 0;  // 0: there is none
 
   // What readers get.
   bool usable_ = false;
@@ -102,6 +109,7 @@ class Ring {
   Origin origin_;
   MirrorSnapshot records_;
   std::shared_ptr<const internal::OperatorsLayer> layer_;
+  uint64_t override_id_ = 0;
 };
 
 }  // namespace holdfast::agent

@@ -61,6 +61,11 @@ void WatchHub::OnEvents(Topic* topic, const WatchResponse& response) {
   topic->ring_.OnEvents(response);
 }
 
+void WatchHub::OnOpening(Topic* topic, int64_t revision, const WatchResponse& events) {
+  const std::lock_guard lock(mutex_);
+  topic->ring_.OnOpening(revision, events);
+}
+
 void WatchHub::OnPublished(Topic* topic, const MirrorSnapshot& records,
                            const internal::VersionInfo& info, Freshness fresh) {
   std::vector<std::function<void()>> wakes;
@@ -127,12 +132,7 @@ size_t WatchHub::watches() {
 
 WatchHub::Stream::~Stream() {
   const std::lock_guard lock(hub_.mutex_);
-  while (!watches_.empty()) {
-    Watch& watch = *watches_.begin()->second;
-    Ring& ring = watch.topic->ring_;
-    if (watch.announced == ring.first() - 1 && !watch.lost) ring.Reopen();
-    Remove(watch);
-  }
+  while (!watches_.empty()) Remove(*watches_.begin()->second);
 }
 
 bool WatchHub::Stream::IsForMember(const Topic* topic, int64_t start_revision) const {
@@ -173,9 +173,10 @@ absl::Status WatchHub::Stream::Create(Topic* topic, int64_t id, const WatchCreat
   (span.single() ? topic->by_key_[span.begin] : topic->by_span_[span]).insert(watch.get());
   // Agent W2.
   const int64_t now = topic->ring_.last();
-  if (!moved) Queue(*watch, now).set_created(true);
-  if (request.start_revision() == 0 && topic->ring_.Announce()) watch->announced = now;
   watch->next = request.start_revision() == 0 ? now + 1 : request.start_revision();
+  // Node's client resumes behind this revision. After a crash the copy may be older than that.
+  if (!moved) Queue(*watch, std::max(now, watch->next - 1)).set_created(true);
+  if (watch->next == topic->ring_.first() - 1) QueueOpening(*watch);
   watch->behind = watch->next <= now;
   if (watch->behind) MakeReady(*watch);
   watches_[id] = std::move(watch);
@@ -272,9 +273,17 @@ void WatchHub::Stream::ServeNext() {
     bookmark->set_nonce(nonce);
     bookmark->set_delivered_revision(delivered);
     bookmark->set_incarnation(ring.origin().incarnation);
-    if (watch.behind || fresh.proof() != Proof::kProven) continue;
-    bookmark->set_age_us(
-        absl::ToInt64Microseconds(absl::Ceil(fresh.MaxAge(), absl::Microseconds(1))));
+    bookmark->set_override_id(ring.override_id());
+    if (watch.behind || fresh.proof() == Proof::kUnknown) continue;
+    const int64_t age_us =
+        absl::ToInt64Microseconds(absl::Ceil(fresh.MaxAge(), absl::Microseconds(1)));
+    // Freshness W6: with an operator's values in it, the whole has no age.
+    if (fresh.proof() == Proof::kProven && ring.override_id() == 0) {
+      bookmark->set_age_us(age_us);
+    } else {
+      bookmark->set_records_age_us(age_us);
+      bookmark->set_records_age_is_estimated(fresh.proof() == Proof::kEstimated);
+    }
   }
   if (watch.behind) MakeReady(watch);
 }
@@ -297,9 +306,24 @@ void WatchHub::Stream::QueueEvents(Watch& watch) {
   watch.next = watch.behind ? RevisionOf(*event) : ring.last() + 1;
   if (events.empty()) return;
   watch.quiet = false;
-  watch.announced = 0;
   Queue(watch, watch.next - 1).mutable_events()->Swap(&events);
   if (watch.fragment && bytes > kFragmentAbove) Fragment(queue_);
+}
+
+// If the opening cannot give the watch all that a member would, the watch stays before the ring.
+void WatchHub::Stream::QueueOpening(Watch& watch) {
+  const Ring::Events* const opening = watch.topic->ring_.opening();
+  if (opening == nullptr) return;
+  google::protobuf::RepeatedPtrField<mvccpb::Event> events;
+  for (const mvccpb::Event& event : *opening) {
+    if (!watch.Wants(event) || !watch.span.Contains(event.kv().key())) continue;
+    if (watch.prev_kv && event.kv().version() != 1) return;
+    *events.Add() = event;
+  }
+  const int64_t revision = watch.next++;
+  if (events.empty()) return;
+  Queue(watch, revision).mutable_events()->Swap(&events);
+  if (watch.fragment && queue_.back().ByteSizeLong() > kFragmentAbove) Fragment(queue_);
 }
 
 // Agent W5. A client resumes behind the revision that it is told: one that is too low for a watch

@@ -55,9 +55,10 @@ class WatchHub {
   };
   Topic* AddTopic(bool checked, size_t ring_bytes = kRingBytes);
 
-  // As Ring has them. `fresh`: of the records as a whole.
+  // As Ring has them. `fresh`: of the store's records, beneath any override.
   void OnLoaded(Topic* topic, const Position& head);
   void OnEvents(Topic* topic, const etcdserverpb::WatchResponse& response);
+  void OnOpening(Topic* topic, int64_t revision, const etcdserverpb::WatchResponse& events);
   void OnPublished(Topic* topic, const MirrorSnapshot& records, const internal::VersionInfo& info,
                    Freshness fresh);
   void Bequeath(const Topic* topic, v1::AgentEstate::Ring* out);
@@ -105,6 +106,7 @@ class WatchHub {
     void MakeReady(Watch& watch);
     void ServeNext();  // REQUIRES: one is ready
     void QueueEvents(Watch& watch);
+    void QueueOpening(Watch& watch);
     void QueueProgress();
     etcdserverpb::WatchResponse& Queue(const Watch& watch, int64_t revision);
     void Remove(Watch& watch);
@@ -137,11 +139,10 @@ struct WatchHub::Watch {
   bool fragment = false;
   bool progress_notify = false;
 
-  int64_t next = 0;       // it wants no event below
-  bool behind = false;    // there may be events for it from `next` on
-  int64_t announced = 0;  // by its `created`, if the ring began only behind that
-  bool lost = false;      // whatever its revision
-  bool quiet = true;      // since the last NotifyProgress
+  int64_t next = 0;     // it wants no event below
+  bool behind = false;  // there may be events for it from `next` on
+  bool lost = false;    // whatever its revision
+  bool quiet = true;    // since the last NotifyProgress
   std::vector<uint64_t> marks;
   std::optional<std::list<Watch*>::iterator> ready;
 

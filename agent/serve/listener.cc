@@ -14,6 +14,7 @@
 
 #include "absl/strings/match.h"
 #include "agent/serve/routes.h"
+#include "base/log.h"
 #include "base/strings.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/etcd/gateway.h"
@@ -29,6 +30,7 @@ using server::HttpRequest;
 using server::HttpResponse;
 
 constexpr size_t kHttpConnectionsMax = 4096;
+constexpr absl::Duration kReloadTlsEvery = absl::Seconds(10);
 constexpr int kForbidden = 403;
 constexpr int kNotFound = 404;
 constexpr int kNotAllowed = 405;
@@ -184,6 +186,9 @@ Listener::~Listener() = default;
 
 absl::StatusOr<std::unique_ptr<Listener>> Listener::Make(const Options& options) {
   std::unique_ptr<Listener> listener(new Listener(options));
+  auto tls = OpenTls(options.config);
+  if (!tls.ok()) return tls.status();
+  listener->tls_ = *std::move(tls);
   listener->door_ = std::make_unique<Door>(listener->options_, /*open=*/true);
   absl::Status status = listener->door_->Start(&listener->counts_.refusals);
   if (status.ok() && options.config.allow_users.has_value()) {
@@ -192,6 +197,17 @@ absl::StatusOr<std::unique_ptr<Listener>> Listener::Make(const Options& options)
   }
   if (!status.ok()) return status;
   return listener;
+}
+
+void Listener::ReloadTlsLater() {
+  options_.parts.timers.After(kReloadTlsEvery, [this] {
+    const absl::Status status = tls_->Reload();
+    if (const auto left_out = status.ok() ? std::nullopt : tls_warnings_.Pass()) {
+      LOG_WARN("the listener {} keeps its certificates: {}{}", options_.config.Address(),
+               InFieldNames(status), base::LeftOut(*left_out));
+    }
+    ReloadTlsLater();
+  });
 }
 
 Listener::Door& Listener::DoorFor(const server::Socket& socket) const {
@@ -225,7 +241,8 @@ absl::Status Listener::Accept(server::ListenSockets sockets) {
   options.fds_end = options_.fds_end;
   options.counts = &counts_;
   std::vector<server::ClientAcceptor::Port> ports;
-  ports.push_back({std::move(sockets)});
+  ports.push_back({.sockets = std::move(sockets), .tls = tls_});
+  if (tls_ != nullptr) ReloadTlsLater();
   auto acceptor = server::ClientAcceptor::Start(options, std::move(ports));
   if (!acceptor.ok()) return acceptor.status();
   acceptor_ = *std::move(acceptor);

@@ -48,9 +48,12 @@ class Listener {
  private:
   class Door;
   explicit Listener(Options options);
+  void ReloadTlsLater();
   Door& DoorFor(const server::Socket& socket) const;
 
   const Options options_;
+  std::shared_ptr<server::TlsContext> tls_;  // Null: plain text.
+  base::LogLimit tls_warnings_;
   server::ConnectionCounts counts_;
   std::unique_ptr<Door> door_;
   std::unique_ptr<Door> closed_door_;  // for whom allow_users does not name; null without it

@@ -10,6 +10,7 @@
 
 #include "agent/copy/local_read.h"
 #include "agent/messages.h"
+#include "agent/serve/marks.h"
 #include "agent/serve/pass_on.h"
 #include "base/steady.h"
 #include "base/strings.h"
@@ -53,19 +54,6 @@ struct StalenessSurvey {
   }
 };
 
-// Agent R2.
-Metadata MarksOf(const Freshness& fresh, uint64_t incarnation) {
-  Metadata marks;
-  if (const absl::Duration age = fresh.MaxAge(); age != absl::InfiniteDuration()) {
-    marks.emplace_back(server::kAgeKey, std::to_string(server::RoundUpToMs(age)));
-  }
-  marks.emplace_back(server::kProofKey, ToString(fresh.proof()));
-  marks.emplace_back(server::kSourceKey, ToString(fresh.source()));
-  if (incarnation != 0)
-    marks.emplace_back(server::kIncarnationKey, fmt::format("{:x}", incarnation));
-  return marks;
-}
-
 // One read on its way. Each step is the last one's continuation: no two run at once.
 class Reading : public std::enable_shared_from_this<Reading> {
  public:
@@ -80,6 +68,8 @@ class Reading : public std::enable_shared_from_this<Reading> {
   void Start();
 
  private:
+  // Whether the caller may read these data, before Begin.
+  void Judge(Wanted wanted);
   void Begin();
   void OnVerdict(Verdict verdict);
   // What becomes of a read that the store has not confirmed.
@@ -112,6 +102,7 @@ class Reading : public std::enable_shared_from_this<Reading> {
   ReadPlan plan_;
   KeySpan keys_;  // around all of the plan's
   Copy* copy_ = nullptr;
+  uint64_t judged_incarnation_ = 0;
   server::ReadTerms terms_;
   grpc::ByteBuffer answer_;
   // Of a stream: what its last part says, and what is left to send. It holds no version, for a
@@ -154,7 +145,17 @@ void Reading::Start() {
   if (!terms.ok()) return call_->Refuse(terms.status());
   terms_ = *terms;
   if (!call_->listener().by_token) return Begin();
-  parts_.readers.Judge(TokenOf(call_->context()), plan_.spans,
+  Judge(copy_->Wants({}));
+}
+
+void Reading::Judge(Wanted wanted) {
+  judged_incarnation_ = wanted.incarnation;
+  std::vector<Wanted> all;
+  for (const KeySpan& span : plan_.spans) {
+    wanted.keys = span;
+    all.push_back(wanted);
+  }
+  parts_.readers.Judge(TokenOf(call_->context()), std::move(all),
                        [self = shared_from_this()](const absl::Status& verdict) {
                          verdict.ok() ? self->Begin() : self->call_->Refuse(verdict);
                        });
@@ -281,6 +282,10 @@ absl::Status Reading::Evaluate(LocalRead& read, const Read<MirrorSnapshot>& vers
 }
 
 void Reading::Answer(Read<MirrorSnapshot> version, const Freshness& now, bool confirmed) {
+  if (call_->listener().by_token && version.incarnation != 0 &&
+      version.incarnation != judged_incarnation_) {
+    return Judge({{}, version.incarnation});  // The copy was replaced meanwhile.
+  }
   const auto newest = static_cast<int64_t>(now.revision());
   const bool past = std::cmp_not_equal(version.fresh.revision(), newest);
   const Source source = version.fresh.source();

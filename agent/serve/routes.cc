@@ -10,6 +10,7 @@
 #include <google/protobuf/descriptor.h>
 
 #include "absl/strings/ascii.h"
+#include "agent/serve/load.h"
 #include "agent/serve/pass_on.h"
 #include "agent/serve/reads.h"
 #include "agent/serve/watch_call.h"
@@ -40,6 +41,7 @@ const std::unordered_map<std::string, ServeRequest>& OneRequestMethods() {
         {"/etcdserverpb.KV/Put", ServePut},
         {"/etcdserverpb.KV/DeleteRange", ServeDeleteRange},
         {"/etcdserverpb.KV/Txn", ServeTxn},
+        {"/holdfast.v1.Mirror/Load", ServeLoad},
         {"/etcdserverpb.Cluster/MemberList", ServeMemberList},
         {internal::PathOf(internal::Method::kSessionOpen), PassOn},
         {internal::PathOf(internal::Method::kSessionClose), PassOn}};
@@ -56,14 +58,36 @@ const std::unordered_map<std::string, ServeRequest>& OneRequestMethods() {
   return methods;
 }
 
+// These do not fail the probe: taking the agent out of service would not help its callers.
+std::string Warnings(const Parts& parts) {
+  std::string text;
+  for (const auto& copy : parts.copies.all()) {
+    const internal::MirrorImpl& mirror = copy->mirror();
+    const std::string prefix = base::Legible(copy->prefix());
+    if (mirror.disk_failing())
+      text += fmt::format("warning: {} cannot be written to disk\n", prefix);
+    if (copy->position().revision == 0 || !mirror.expired().has_value()) continue;
+    const Proof proof = mirror.RecordsFreshness().proof();
+    const char* why = "it is older than its max_age";
+    if (proof > mirror.policy().at_least()) {
+      why = proof == Proof::kUnknown
+                ? "its age is unknown until the clock is synchronized or the store answers"
+                : R"(its age is only estimated, which "at_least": "estimated" would accept)";
+    }
+    text += fmt::format("warning: the copy of {} is not served: {}\n", prefix, why);
+  }
+  if (parts.readers.disk_failing()) text += "warning: agent.readers cannot be written to disk\n";
+  return text;
+}
+
 server::HttpResponse Readiness(const Parts& parts) {
   std::string missing;
   for (const auto& copy : parts.copies.all()) {
     if (copy->mirror().has_data()) continue;
     missing += fmt::format("nothing known of {} yet\n", base::Legible(copy->prefix()));
   }
-  if (missing.empty()) return {.body = "ok\n"};
-  return {.status = kServiceUnavailable, .body = missing};
+  if (missing.empty()) return {.body = "ok\n" + Warnings(parts)};
+  return {.status = kServiceUnavailable, .body = missing + Warnings(parts)};
 }
 
 std::string MetricsText(const Parts& parts, uint32_t callers) {
@@ -86,6 +110,10 @@ std::string MetricsText(const Parts& parts, uint32_t callers) {
   sample("watches", parts.copies.hub().watches());
   family("connections", "gauge", "Connections of callers.");
   sample("connections", callers);
+  family("disk_failing", "gauge", "1 if a copy or the rights of tokens cannot be written to disk.");
+  const auto failing = [](const auto& copy) { return copy->mirror().disk_failing(); };
+  sample("disk_failing",
+         parts.readers.disk_failing() || std::ranges::any_of(parts.copies.all(), failing) ? 1 : 0);
   return text;
 }
 

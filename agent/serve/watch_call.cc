@@ -66,6 +66,7 @@ class WatchCall : public OnStrand<WatchCall> {
     WatchCreateRequest request;
     Copy* copy = nullptr;  // null: its keys are of none
     bool at_member = false;
+    uint64_t judged_incarnation = 0;
     absl::Duration since = base::SteadyNow();
   };
 
@@ -214,8 +215,9 @@ void WatchCall::Create() {
   }
   if (creating_->copy == nullptr) return CreateAtMember();
   if (!call_->listener().by_token) return OnJudged(absl::OkStatus());
-  parts_.readers.Judge(envelope_.token, {KeySpan::Of(request.key(), request.range_end())},
-                       Step(&WatchCall::OnJudged));
+  const Wanted wanted = creating_->copy->Wants(KeySpan::Of(request.key(), request.range_end()));
+  creating_->judged_incarnation = wanted.incarnation;
+  parts_.readers.Judge(envelope_.token, {wanted}, Step(&WatchCall::OnJudged));
 }
 
 void WatchCall::OnJudged(const absl::Status& verdict) {
@@ -233,6 +235,10 @@ void WatchCall::OnJudged(const absl::Status& verdict) {
 
 void WatchCall::CreateHere() {
   if (!creating_.has_value()) return;
+  if (call_->listener().by_token &&
+      creating_->copy->Wants({}).incarnation != creating_->judged_incarnation) {
+    return Create();  // The copy was replaced meanwhile.
+  }
   const absl::Status status =
       AddToRing(creating_->copy, NewId(), creating_->request, /*moved=*/false);
   if (!status.ok()) return RefuseCreate(status);
@@ -464,7 +470,10 @@ void WatchCall::Review() {
     return End(server::ToGrpc(server::ErrNoLeader()));
   }
   if (!call_->listener().by_token || local_->empty()) return OnReviewed(absl::OkStatus());
-  parts_.readers.Judge(envelope_.token, local_->Spans(), Step(&WatchCall::OnReviewed));
+  std::vector<Wanted> wanted;
+  for (const KeySpan& span : local_->Spans())
+    wanted.push_back(parts_.copies.Holding(span)->Wants(span));
+  parts_.readers.Judge(envelope_.token, std::move(wanted), Step(&WatchCall::OnReviewed));
 }
 
 // Agent A2. The client resumes, and hears then which of its watches is refused, and why.

@@ -6,6 +6,7 @@
 #include "absl/strings/match.h"
 #include "base/steady.h"
 #include "base/strings.h"
+#include "wire/etcd/call_terms.h"
 #include "wire/grpc/relay.h"
 
 namespace holdfast::agent {
@@ -31,6 +32,16 @@ Envelope Envelope::Of(std::string path, Identity identity, const server::CallCon
     }
   });
   return envelope;
+}
+
+std::optional<std::string_view> Find(const Metadata& metadata, std::string_view key) {
+  const auto it = std::ranges::find(metadata, key, &Metadata::value_type::first);
+  return it == metadata.end() ? std::nullopt : std::optional<std::string_view>(it->second);
+}
+
+internal::AgeReport AgeIn(const Metadata& trailers) {
+  return internal::ParseAgeReport(Find(trailers, server::kAgeKey),
+                                  Find(trailers, server::kProofKey), std::nullopt);
 }
 
 std::string_view TokenOf(const server::CallContext& context) {

@@ -12,6 +12,7 @@
 
 #include "absl/time/time.h"
 #include "agent/config/config.h"
+#include "client/call/rpc.h"
 #include "wire/grpc/call_context.h"
 
 namespace holdfast::agent {
@@ -36,6 +37,10 @@ struct Reply {
   grpc::ByteBuffer body = {};  // of a call with one answer, if it is OK
   Metadata trailers = {};
 };
+
+std::optional<std::string_view> Find(const Metadata& metadata, std::string_view key);
+// What the trailers of an answer say about its age.
+internal::AgeReport AgeIn(const Metadata& trailers);
 
 // Auth I1. Empty: there is none.
 std::string_view TokenOf(const server::CallContext& context);

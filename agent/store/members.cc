@@ -168,6 +168,13 @@ Reply Members::Conclude(const Envelope& envelope, const Way& way,
     const std::string_view text(value.data(), value.size());
     if (MayPassOn(name, text)) reply.trailers.emplace_back(name, text);
   }
+  // A revocation must not wait because one member is silent or cut off.
+  const bool outdated =
+      status.ok() ? AgeIn(reply.trailers).age.value_or(absl::InfiniteDuration()) > kFreshWithin
+                  : status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED;
+  if (envelope.own && outdated) {
+    dispatcher_.router().Report(way.endpoint, Outcome::kOldRights, /*needs_quorum=*/false);
+  }
   return reply;
 }
 

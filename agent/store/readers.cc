@@ -20,6 +20,11 @@ constexpr char kWhoAmIPath[] = "/holdfast.v1.Access/WhoAmI";
 constexpr absl::Duration kWhoAmITimeMax = absl::Seconds(2);
 // After a refusal, or no answer: a change is to count soon, and to cost the store little.
 constexpr absl::Duration kAskAgainAfter = absl::Milliseconds(250);
+constexpr absl::Duration kReadersTick = absl::Milliseconds(100);
+constexpr absl::Duration kPollEvery = absl::Seconds(1);
+// For an idle token that the auth version says nothing about.
+constexpr absl::Duration kRenewIdleEvery = absl::Seconds(30);
+constexpr size_t kRenewalsAtOnce = 16;
 
 std::string DigestOf(std::string_view token) {
   std::string digest(SHA256_DIGEST_LENGTH, '\0');
@@ -28,173 +33,265 @@ std::string DigestOf(std::string_view token) {
   return digest;
 }
 
-bool IsBeyond(uint64_t limit_ms, absl::Duration age) {
-  return limit_ms != 0 && absl::ToDoubleMilliseconds(age) > static_cast<double>(limit_ms);
-}
+// A JWT ends by the wall clock (Auth T6).
+bool CanExpire(std::string_view token) { return !token.empty() && !token.starts_with("hf1"); }
 
-bool Covers(const v1::Readable& readable, absl::Duration age, const KeySpan& keys) {
-  std::string_view reach = keys.begin;
-  for (const v1::Readable::Interval& interval : readable.intervals()) {
-    if (interval.begin() > reach) return false;
-    if (IsBeyond(interval.max_age_ms(), age)) continue;
-    if (interval.end().empty()) return true;
-    reach = std::max<std::string_view>(reach, interval.end());
-    if (reach > keys.begin && !keys.open() && reach >= keys.end) return true;
-  }
-  return false;
-}
-
-absl::Duration AgeIn(const Metadata& trailers) {
-  const auto find = [&trailers](std::string_view key) -> std::optional<std::string_view> {
-    const auto it = std::ranges::find(trailers, key, &Metadata::value_type::first);
-    return it == trailers.end() ? std::nullopt : std::optional<std::string_view>(it->second);
-  };
-  return internal::ParseAgeReport(find(server::kAgeKey), find(server::kProofKey), std::nullopt)
-      .age.value_or(absl::InfiniteDuration());
-}
+base::ClockSample SampleNow() { return base::RealClock::Get()->Sample(); }
 
 }  // namespace
 
-absl::Status MayRead(const v1::WhoAmIResponse& rights, absl::Duration age, const KeySpan& keys) {
-  if (!rights.auth_enabled()) return absl::OkStatus();
-  if (!rights.has_readable()) {
-    return absl::FailedPreconditionError(
-        "holdfast: this listener reads by token, which needs members of 0.10.0 or later");
+Readers::Readers(Members* members, const std::string& dir, std::function<StoreSeen()> store_seen)
+    : members_(*members),
+      store_seen_(std::move(store_seen)),
+      file_(dir),
+      table_(std::bind_front(&RightsFile::Append, &file_)) {}
+
+void Readers::LoadFromDisk() { file_.Load(&table_); }
+
+void Readers::Inherit(const v1::AgentEstate& estate, const base::ClockSample& asked) {
+  for (const v1::AgentEstate::Rights& record : estate.rights()) file_.Take(record, &table_);
+  // Earlier releases do not say which store has answered, and an empty one has auth off.
+  const Era era = {store_seen_().incarnation};
+  for (const v1::AgentEstate::Reader& reader : estate.readers()) {
+    if (!reader.rights().auth_enabled()) continue;
+    Said said = {.rights = reader.rights(), .arrival = asked};
+    if (reader.has_age_ms()) {
+      said.claim = {asked, absl::Milliseconds(reader.age_ms()), Proof::kProven};
+    }
+    table_.RestoreReader(reader.token_digest(), era, std::move(said)).used_at = base::SteadyNow();
   }
-  const bool young = !IsBeyond(rights.max_age_ms(), age);
-  if (young && Covers(rights.readable(), age, keys)) return absl::OkStatus();
-  if (young && !Covers(rights.readable(), absl::ZeroDuration(), keys)) {
-    return server::ErrPermissionDenied();
-  }
-  return server::ErrRightsTooOld(
-      "what this agent knows of the caller's rights is beyond the limit of the caller or its role");
 }
 
-absl::Duration Readers::Known::Age() const {
-  return extra + base::Elapsed(at, base::RealClock::Get()->Sample());
-}
-
-absl::Status Readers::Known::Verdict(const std::vector<KeySpan>& keys) const {
-  const absl::Duration age = Age();
-  absl::Status verdict;
-  for (size_t i = 0; verdict.ok() && i < keys.size(); ++i) verdict = MayRead(rights, age, keys[i]);
-  return verdict;
-}
-
-void Readers::Judge(std::string_view token, std::vector<KeySpan> keys, Done done) {
-  const std::string digest = DigestOf(token);
-  std::unique_lock lock(mutex_);
-  std::optional<absl::Status> verdict;
-  bool due = true;
-  if (const Known* const known = Use(digest)) {
-    verdict = known->Verdict(keys);
-    const absl::Duration since = base::SteadyNow() - known->tried_at;
-    due = since >= (verdict->ok() && !known->in_vain ? kRightsStandFor : kAskAgainAfter);
-    // In an outage nobody waits for the question, if the last one has shown that there still is
-    // one.
-    if (known->in_vain ? since >= kRightsStandFor : due) verdict.reset();
-  }
-  const bool asks = due && asking_.try_emplace(digest).second;
-  if (!verdict.has_value())
-    asking_[digest].push_back({std::move(keys), std::exchange(done, nullptr)});
-  lock.unlock();
-  if (asks) Ask(token, digest);
-  if (verdict.has_value()) std::move(done)(*verdict);
-}
-
-void Readers::Ask(std::string_view token, const std::string& digest) {
-  v1::WhoAmIRequest request;
-  request.set_with_readable(true);
-  MemberCall::Start(&members_,
-                    {.path = kWhoAmIPath,
-                     .token = std::string(token),
-                     .deadline = base::SteadyNow() + kWhoAmITimeMax,
-                     .own = true},
-                    Encode(request),
-                    [this, digest, asked = base::RealClock::Get()->Sample()](const Reply& reply) {
-                      OnAnswer(digest, asked, reply);
-                    });
-}
-
-void Readers::OnAnswer(const std::string& digest, const base::ClockSample& asked,
-                       const Reply& reply) {
-  Known told = {.digest = digest, .rights = {}, .at = asked, .extra = AgeIn(reply.trailers)};
-  const bool answered = reply.status.ok() && Decode(reply.body, &told.rights);
-  const internal::AuthWord word = internal::AuthWordOf(reply.status);
-  const bool refused = word == internal::AuthWord::kNoLogin || word == internal::AuthWord::kDenied;
-  std::unique_lock lock(mutex_);
-  Known* known = Use(digest);
-  if (known != nullptr && refused) {
-    known_.pop_front();
-    by_digest_.erase(digest);
-    known = nullptr;
-  }
-  // A member that is cut off brings back no right that another one has ended.
-  if (answered && (known == nullptr || told.Age() <= known->Age() + kAskAgainAfter)) {
-    known = Remember(std::move(told));
-  }
-  if (known != nullptr) {
-    known->tried_at = base::SteadyNow();
-    known->in_vain = !answered;
-  }
-  const absl::Status unknown =
-      refused ? server::FromGrpc(reply.status)
-              : absl::UnavailableError(fmt::format(
-                    "holdfast: this agent does not know the caller's token, and cannot ask: {}",
-                    reply.status.error_message()));
-  std::vector<std::pair<Done, absl::Status>> verdicts;
-  for (Waiter& waiter : asking_[digest]) {
-    verdicts.emplace_back(std::move(waiter.done), known ? known->Verdict(waiter.keys) : unknown);
-  }
-  asking_.erase(digest);
-  lock.unlock();
-  for (auto& [done, verdict] : verdicts) std::move(done)(verdict);
-}
-
-Readers::Known* Readers::Use(const std::string& digest) {
-  const auto it = by_digest_.find(digest);
-  if (it == by_digest_.end()) return nullptr;
-  known_.splice(known_.begin(), known_, it->second);
-  return &known_.front();
-}
-
-Readers::Known* Readers::Remember(Known known) {
-  if (known.rights.has_readable()) {
-    auto& intervals = *known.rights.mutable_readable()->mutable_intervals();
-    std::sort(intervals.pointer_begin(), intervals.pointer_end(),
-              [](const auto* a, const auto* b) { return a->begin() < b->begin(); });
-  }
-  if (Use(known.digest) != nullptr) known_.pop_front();
-  known_.push_front(std::move(known));
-  by_digest_[known_.front().digest] = known_.begin();
-  if (known_.size() > kReadersMax) {
-    by_digest_.erase(known_.back().digest);
-    known_.pop_back();
-  }
-  return &known_.front();
+void Readers::Start() {
+  file_.Rewrite(table_);
+  timers_.Post([this] { Tick(); });
 }
 
 void Readers::Bequeath(v1::AgentEstate* out) {
   const std::lock_guard lock(mutex_);
-  for (auto known = known_.rbegin(); known != known_.rend(); ++known) {
-    v1::AgentEstate::Reader* const reader = out->add_readers();
-    reader->set_token_digest(known->digest);
-    *reader->mutable_rights() = known->rights;
-    if (known->extra != absl::InfiniteDuration()) {
-      reader->set_age_ms(server::RoundUpToMs(known->Age()));
-    }
-  }
+  file_.Bequeath(table_, out);
 }
 
-void Readers::Inherit(const v1::AgentEstate& estate, const base::ClockSample& asked) {
+void Readers::Close(bool for_successor) {
   const std::lock_guard lock(mutex_);
-  for (const v1::AgentEstate::Reader& reader : estate.readers()) {
-    Remember({.digest = reader.token_digest(),
-              .rights = reader.rights(),
-              .at = asked,
-              .extra = reader.has_age_ms() ? absl::Milliseconds(reader.age_ms())
-                                           : absl::InfiniteDuration()});
+  if (!for_successor) {
+    if (const Said* const state = table_.StateOf(era_)) file_.Append(nullptr, era_, state);
+    file_.SyncIfChanged();
   }
+  file_.Close();
+}
+
+// --- judging ---
+
+bool Readers::IsCurrent(const Reader& reader, const Era& era, const Said& said) const {
+  if (era_.incarnation == 0) return false;  // Nobody has answered this process yet.
+  if (era != era_) return true;             // The store that could renew it is not there.
+  const absl::Duration now = base::SteadyNow();
+  const Said* const state = table_.StateOf(era);
+  if (state != nullptr && said.version() != 0 && said.version() < state->version()) return false;
+  if (now - reader.asked_at < kRightsStandFor) return true;
+  return said.version() != 0 && !said.expires && now - version_told_at_ < kRightsStandFor;
+}
+
+Readers::Verdict Readers::VerdictOf(const Reader* reader, const std::vector<Wanted>& wanted) const {
+  if (reader == nullptr) return {};
+  const base::ClockSample now = SampleNow();
+  Verdict verdict = {absl::OkStatus()};
+  for (const Wanted& one : wanted) {
+    Era era = one.incarnation != 0 ? table_.EraOf(one.incarnation) : era_;
+    if (one.lost_history && era.rollbacks > 0) --era.rollbacks;
+    const auto said = reader->answers.find(era);
+    if (said == reader->answers.end()) return {};
+    verdict.current = verdict.current && IsCurrent(*reader, era, said->second);
+    if (absl::Status may = table_.Judge(era, said->second, one.keys, now); !may.ok()) return {may};
+  }
+  return verdict;
+}
+
+void Readers::Judge(std::string_view token, std::vector<Wanted> wanted, Done done) {
+  const std::string digest = DigestOf(token);
+  const absl::Duration now = base::SteadyNow();
+  std::unique_lock lock(mutex_);
+  Reader* const reader = table_.Use(digest);
+  const Verdict verdict = VerdictOf(reader, wanted);
+  bool waits = true;
+  bool due = true;
+  if (reader != nullptr) {
+    reader->used_at = now;
+    if (!reader->token.has_value()) reader->token = token;
+  }
+  if (reader != nullptr && verdict.status.has_value()) {
+    const absl::Duration since = now - reader->asked_at;
+    const bool in_doubt = verdict.status->ok() ? !verdict.current : since >= kAskAgainAfter;
+    waits = in_doubt && !silent_;
+    // A token in use is asked about in any case, so that the member sees it used (Auth T3).
+    due = waits || since >= kRightsStandFor;
+  }
+  const bool asks = due && asking_.try_emplace(digest).second;
+  if (waits) asking_[digest].push_back({std::move(wanted), std::exchange(done, nullptr)});
+  lock.unlock();
+  if (asks) Ask(std::string(token));
+  if (!waits) std::move(done)(verdict.status.value_or(absl::UnknownError("")));
+}
+
+// --- asking ---
+
+void Readers::Ask(std::optional<std::string> token) {
+  v1::WhoAmIRequest request;
+  request.set_with_readable(token.has_value());
+  Envelope envelope = {.path = kWhoAmIPath,
+                       .identity = token.has_value() ? Identity::kCaller : Identity::kAgent,
+                       .token = token.value_or(""),
+                       .deadline = base::SteadyNow() + kWhoAmITimeMax,
+                       .own = true};
+  MemberCall::Start(&members_, std::move(envelope), Encode(request),
+                    [this, token = std::move(token), asked = SampleNow()](const Reply& reply) {
+                      token ? OnAnswer(*token, asked, reply) : OnOwnAnswer(asked, reply);
+                    });
+}
+
+std::optional<std::pair<Era, Said>> Readers::Read(const Reply& reply,
+                                                  const base::ClockSample& asked,
+                                                  const StoreSeen& seen) {
+  Said said = {.claim = {.at = asked}, .arrival = SampleNow()};
+  AgeIn(reply.trailers).FillClaim(&said.claim);
+  const internal::AuthWord word = internal::AuthWordOf(reply.status);
+  if (word == internal::AuthWord::kNoLogin || word == internal::AuthWord::kDenied) {
+    said.refusal = server::FromGrpc(reply.status);
+  } else if (!reply.status.ok() || !Decode(reply.body, &said.rights)) {
+    return std::nullopt;
+  }
+  uint64_t incarnation = internal::ParseIncarnation(Find(reply.trailers, server::kIncarnationKey));
+  if (incarnation == 0) {
+    // Members of 0.12.0 and before do not tell it. While the mirrors are not connected, an answer
+    // that opens everything may come from an empty store.
+    if (said.refusal.ok() && !said.rights.auth_enabled() && !seen.live) return std::nullopt;
+    incarnation = seen.incarnation;
+  }
+  silent_ = false;
+  era_ = table_.NoteStore(incarnation, said);
+  if (said.version() != 0) version_told_at_ = base::SteadyNow();
+  return std::pair(era_, std::move(said));
+}
+
+void Readers::OnOwnAnswer(const base::ClockSample& asked, const Reply& reply) {
+  const StoreSeen seen = store_seen_();
+  {
+    const std::lock_guard lock(mutex_);
+    polling_ = false;
+    const auto answer = Read(reply, asked, seen);
+    silent_ = !answer.has_value();
+    if (silent_) return;
+    if (!answer->second.refusal.ok()) next_poll_ = base::SteadyNow() + kRightsStandFor;
+    PlanRenewals();
+  }
+  Renew();
+}
+
+void Readers::OnAnswer(const std::string& token, const base::ClockSample& asked,
+                       const Reply& reply) {
+  const std::string digest = DigestOf(token);
+  const StoreSeen seen = store_seen_();
+  std::unique_lock lock(mutex_);
+  absl::Status unknown = absl::UnavailableError(
+      fmt::format("holdfast: this agent does not know the caller's token, and cannot ask: {}",
+                  reply.status.error_message()));
+  if (auto answer = Read(reply, asked, seen)) {
+    auto& [era, said] = *answer;
+    said.expires = CanExpire(token);
+    unknown = said.refusal.ok()
+                  ? absl::UnavailableError(
+                        "holdfast: this agent's copy is from another store than the one that "
+                        "answers now, and the caller's token was not known to that one")
+                  : said.refusal;
+    table_.NoteReader(digest, era, std::move(said));
+  }
+  Reader* const reader = table_.Find(digest);
+  if (reader != nullptr) {
+    reader->asked_at = base::SteadyNow();
+    if (!reader->token.has_value()) reader->used_at = reader->asked_at;
+    reader->token = token;
+  }
+  std::vector<std::pair<Done, absl::Status>> verdicts;
+  for (Waiter& waiter : asking_[digest]) {
+    verdicts.emplace_back(std::move(waiter.done),
+                          VerdictOf(reader, waiter.wanted).status.value_or(unknown));
+  }
+  asking_.erase(digest);
+  const bool more = !to_renew_.empty();
+  lock.unlock();
+  for (auto& [done, verdict] : verdicts) std::move(done)(verdict);
+  if (more) timers_.Post([this] { Renew(); });
+}
+
+// --- keeping idle tokens current ---
+
+void Readers::PlanRenewals() {
+  const absl::Duration now = base::SteadyNow();
+  const Said* const state = table_.StateOf(era_);
+  const bool told = state != nullptr && now - version_told_at_ < kRightsStandFor;
+  const uint64_t version = told ? state->version() : 0;
+  if (std::exchange(version_planned_, version) == version && now < next_plan_) return;
+  next_plan_ = now + kPollEvery;
+  to_renew_.clear();
+  std::vector<std::string> lost;
+  for (const Reader& reader : table_.readers()) {
+    const auto answer = reader.answers.find(era_);
+    if (answer == reader.answers.end() || !answer->second.refusal.ok()) continue;
+    const Said& said = answer->second;
+    const bool outdated = said.version() != 0 && said.version() < version;
+    const bool unproven = version == 0 || said.version() == 0 || said.expires;
+    if (!outdated && !(unproven && now - reader.asked_at >= kRenewIdleEvery)) continue;
+    // What cannot be renewed may have been revoked.
+    if (!reader.token.has_value() || now - reader.used_at > kReaderIdleMax) {
+      lost.push_back(reader.digest);
+    } else {
+      to_renew_.push_back(reader.digest);
+    }
+  }
+  for (const std::string& digest : lost) table_.Forget(digest, era_);
+}
+
+void Readers::Renew() {
+  std::vector<std::string> tokens;
+  {
+    const std::lock_guard lock(mutex_);
+    // At least one, however many questions callers have caused.
+    while (!silent_ && !to_renew_.empty() && (tokens.empty() || asking_.size() < kRenewalsAtOnce)) {
+      const Reader* const reader = table_.Find(to_renew_.front());
+      to_renew_.pop_front();
+      if (reader == nullptr || !reader->token.has_value()) continue;
+      if (asking_.try_emplace(reader->digest).second) tokens.push_back(*reader->token);
+    }
+  }
+  for (std::string& token : tokens) Ask(std::move(token));
+}
+
+void Readers::Tick() {
+  timers_.After(kReadersTick, [this] { Tick(); });
+  const absl::Duration now = base::SteadyNow();
+  const uint64_t updates = store_seen_().updates;
+  std::unique_lock lock(mutex_);
+  // A secret is often changed right after a revocation, so new data is a reason to ask at once.
+  const bool changed = updates != updates_polled_ && now - version_told_at_ < kRightsStandFor;
+  const bool polls = !polling_ && (now >= next_poll_ || changed);
+  if (polls) {
+    polling_ = true;
+    next_poll_ = now + kPollEvery;
+    updates_polled_ = updates;
+  }
+  if (now >= next_save_) {
+    next_save_ = now + kRightsStandFor;
+    const Said* const state = table_.StateOf(era_);
+    if (file_.wants_rewrite()) {
+      file_.Rewrite(table_);
+    } else if (state != nullptr && !silent_) {
+      file_.Append(nullptr, era_, state);  // For its newer claim.
+    }
+  }
+  lock.unlock();
+  if (polls) Ask(std::nullopt);
+  file_.SyncIfChanged();
 }
 
 }  // namespace holdfast::agent

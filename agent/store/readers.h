@@ -1,9 +1,12 @@
-// What the tokens of callers may read, as the store has told it (Agent A2).
+// Decides whether a caller's token may read a copy (Agent A2), and keeps the answers current: the
+// agent asks for the store's auth version each second, and asks about each token when it changes.
 // Threads: all. Callbacks run inside the call or on the library's thread.
 #pragma once
 
 #include <cstddef>
-#include <list>
+#include <cstdint>
+#include <deque>
+#include <functional>
 #include <mutex>
 #include <optional>
 #include <string>
@@ -15,60 +18,96 @@
 #include "absl/status/status.h"
 #include "agent/key_span.h"
 #include "agent/store/members.h"
-#include "base/clock.h"
+#include "agent/store/rights_file.h"
+#include "agent/store/rights_table.h"
+#include "client/disk/scheduler.h"
 #include "holdfast/agent.pb.h"
 
 namespace holdfast::agent {
 
-inline constexpr size_t kReadersMax = 10'000;
 inline constexpr absl::Duration kRightsStandFor = absl::Seconds(5);
+inline constexpr absl::Duration kReaderIdleMax = absl::Hours(24 * 30);
 
-// OK, or what a member would say whose rights are these and so old (Auth P1, O2, O3). Pure.
-// REQUIRES: the intervals are in the order of their beginnings.
-absl::Status MayRead(const v1::WhoAmIResponse& rights, absl::Duration age, const KeySpan& keys);
+// Keys of one copy that a caller wants to read.
+struct Wanted {
+  KeySpan keys;
+  uint64_t incarnation = 0;   // Of the copy; 0: it has nothing of any store.
+  bool lost_history = false;  // The store was rolled back, and the copy is from before that.
+};
+
+// What the mirrors have seen of the store.
+struct StoreSeen {
+  uint64_t incarnation = 0;
+  bool live = false;
+  uint64_t updates = 0;  // Grows with each change of a copy.
+};
 
 class Readers {
  public:
-  // `members` outlives it.
-  explicit Readers(Members* members) : members_(*members) {}
+  // `members` outlives it. `dir` is the agent's directory, or empty.
+  Readers(Members* members, const std::string& dir, std::function<StoreSeen()> store_seen);
+
+  // One of these two is called first.
+  void LoadFromDisk();
+  // `asked`: from before the estate was asked for.
+  void Inherit(const v1::AgentEstate& estate, const base::ClockSample& asked);
+  // No listener reads by token, so nothing would keep the file current. Start is not called.
+  void Disable() { file_.Remove(); }
+  void Start();
 
   // Unavailable: nobody can say now.
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
-  void Judge(std::string_view token, std::vector<KeySpan> keys, Done done);
+  void Judge(std::string_view token, std::vector<Wanted> wanted, Done done);
 
   void Bequeath(v1::AgentEstate* out);
-  // `asked`: from before the estate was asked for.
-  void Inherit(const v1::AgentEstate& estate, const base::ClockSample& asked);
+  // Nothing is written afterwards. `for_successor`: the file is another process's already.
+  void Close(bool for_successor);
+  bool disk_failing() const { return file_.failing(); }
 
  private:
-  struct Known {
-    std::string digest;
-    v1::WhoAmIResponse rights;
-    base::ClockSample at;  // Freshness 5
-    absl::Duration extra = absl::InfiniteDuration();
-    absl::Duration tried_at = -absl::InfiniteDuration();
-    bool in_vain = false;  // the last try
-
-    absl::Duration Age() const;
-    absl::Status Verdict(const std::vector<KeySpan>& keys) const;
-  };
   struct Waiter {
-    std::vector<KeySpan> keys;
+    std::vector<Wanted> wanted;
     Done done;
   };
+  struct Verdict {
+    std::optional<absl::Status> status;  // Absent: the store has never said.
+    bool current = true;
+  };
 
-  void Ask(std::string_view token, const std::string& digest);
-  void OnAnswer(const std::string& digest, const base::ClockSample& asked, const Reply& reply);
-  // Both under the lock.
-  Known* Use(const std::string& digest);
-  Known* Remember(Known known);
+  // These need the lock.
+  Verdict VerdictOf(const Reader* reader, const std::vector<Wanted>& wanted) const;
+  bool IsCurrent(const Reader& reader, const Era& era, const Said& said) const;
+  // Absent: the reply is no answer.
+  std::optional<std::pair<Era, Said>> Read(const Reply& reply, const base::ClockSample& asked,
+                                           const StoreSeen& seen);
+  void PlanRenewals();
+
+  void Tick();
+  void Renew();
+  // Without a token it asks in the agent's own name.
+  void Ask(std::optional<std::string> token);
+  void OnOwnAnswer(const base::ClockSample& asked, const Reply& reply);
+  void OnAnswer(const std::string& token, const base::ClockSample& asked, const Reply& reply);
 
   Members& members_;
+  const std::function<StoreSeen()> store_seen_;
   std::mutex mutex_;
-  std::list<Known> known_;  // the last that was used first
-  std::unordered_map<std::string, std::list<Known>::iterator> by_digest_;
-  // Those for which a question is under way.
+  RightsFile file_;
+  RightsTable table_;
+  // By digest: the tokens for which a question is under way.
   std::unordered_map<std::string, std::vector<Waiter>> asking_;
+  std::deque<std::string> to_renew_;  // digests
+
+  Era era_;               // of the store that answered last
+  bool silent_ = false;   // The agent's last question got no answer.
+  bool polling_ = false;  // Such a question is under way.
+  uint64_t updates_polled_ = 0;
+  absl::Duration next_poll_ = -absl::InfiniteDuration();
+  absl::Duration next_plan_ = -absl::InfiniteDuration();
+  absl::Duration next_save_ = -absl::InfiniteDuration();
+  absl::Duration version_told_at_ = -absl::InfiniteDuration();
+  uint64_t version_planned_ = 0;
+  internal::ThreadScheduler timers_;  // Its own, because it waits for the disk.
 };
 
 }  // namespace holdfast::agent

@@ -215,3 +215,11 @@ groups:
         annotations:
           summary: "{{ $value }} of {{ $labels.job }} have an old copy of {{ $labels.prefix }}, or none"
           runbook: docs/operations.md#holdfastagentsbehind
+
+      - alert: HoldfastAgentDisk
+        expr: holdfast_agent_disk_failing{job=~".*holdfast.*"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot write to its disk"
+          runbook: docs/operations.md#holdfastagentdisk

@@ -131,12 +131,14 @@ class Agent:
         self.address, self._program = test.address(), AGENT
         self.file, self.disk = test.folder / f"{name}.json", test.folder / name
         self.settings = {"name": name, "listen": [{"address": self.address}], "disk_dir": str(self.disk), **settings}
-        self.log, self.pid = "", None
+        self.log, self.pid, self.environment = "", None, dict(ENVIRONMENT)
         self._test, self._process, self._reader = test, None, None
         self._leaving = []  # predecessors whose end nobody has looked at
         self._written = threading.Condition()
         self.write()
         test.addCleanup(self.kill)
+
+    first = property(lambda self: self._process, doc="The process that was started.")
 
     def write(self) -> None:
         self.file.write_text(json.dumps(self.settings, indent=1))
@@ -154,9 +156,9 @@ class Agent:
         self._program.symlink_to(program)
 
     def start(self) -> "Agent":
-        since = len(self.log)
-        self._process = subprocess.Popen([self._program, "--config", self.file], cwd=self.file.parent, env=ENVIRONMENT,
-                                         stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True,
+        since = self._started_at = len(self.log)
+        self._process = subprocess.Popen([self._program, "--config", self.file], cwd=self.file.parent,
+                                         env=self.environment, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True,
                                          errors="replace", process_group=0)
         self.pid = self._process.pid
         self._reader = threading.Thread(target=self._listen, args=[self._process.stderr], daemon=True)
@@ -198,20 +200,19 @@ class Agent:
         reason = self.try_reload()
         assert reason is None, reason
 
-    def _exit_code(self, pid: int) -> int:
-        """Leaves the process unreaped, so that its number and that of the group stay ours."""
-        ended = once(lambda: os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT))
+    def exit_code(self) -> int:
+        """Of the first process. It stays unreaped, so that the number of its group stays ours."""
+        ended = once(lambda: os.waitid(os.P_PID, self._process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT))
         return ended.si_status if ended.si_code == os.CLD_EXITED else -ended.si_status
 
     def await_predecessors(self) -> None:
         while self._leaving:
-            code = self._exit_code(self._leaving.pop(0))
-            assert code == 0, f"an agent that had handed over ended with {code}"
+            self.says(f"pid {self._leaving.pop(0)} has stopped", self._started_at)
 
     def stop(self) -> None:
         self.await_predecessors()
-        os.kill(self.pid, signal.SIGTERM)
-        code = self._exit_code(self.pid)
+        os.kill(self._process.pid, signal.SIGTERM)
+        code = self.exit_code()
         assert code == 0, f"an agent that was told to stop ended with {code}"
         self.kill()
 
@@ -221,10 +222,7 @@ class Agent:
             return
         first, self._process = self._process, None
         os.killpg(first.pid, signal.SIGKILL)
-        os.kill(self.pid, signal.SIGKILL)
         first.wait()
-        with contextlib.suppress(ChildProcessError):
-            os.waitpid(self.pid, 0)
         with contextlib.suppress(ChildProcessError):
             while True:
                 os.waitpid(-first.pid, 0)

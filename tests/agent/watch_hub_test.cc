@@ -210,23 +210,45 @@ TEST_F(Hub, APredecessorsEventsCountOnlyIfTheyLeadUpToTheRing) {
   }
 }
 
-TEST_F(Hub, AWatchThatHeardNothingCanResumeAtTheRevisionOfItsCreated) {
+TEST_F(Hub, TheRevisionBeforeTheRingIsServedWholeOrNotAtAll) {
   FakePrefix a(&hub_, /*checked=*/true);
   a.Send("/a/x", "loaded");
   a.Load(11);
   a.Accept();
-  auto cut_off = std::make_unique<WatchHub::Stream>(&hub_, [] {});
-  ASSERT_TRUE(cut_off->Create(a.topic(), 1, OfPrefix("/a/")).ok());
-  EXPECT_THAT(Heard(*cut_off), ElementsAre("1@11 created"));
+  {
+    WatchHub::Stream passing(&hub_, [] {});
+    ASSERT_TRUE(passing.Create(a.topic(), 1, OfPrefix("/a/")).ok());
+  }
+  Watch(a, 1, OfPrefix("/a/", 11));
+  EXPECT_THAT(Heard(stream_), ElementsAre("1@11 canceled 12")) << "it may have had deletions";
+
+  WatchResponse opening;
+  for (const char* key : {"/a/gone", "/a/x"}) {
+    mvccpb::KeyValue& kv = *opening.add_events()->mutable_kv();
+    kv.set_key(key);
+    kv.set_mod_revision(11);
+  }
+  opening.mutable_events(0)->set_type(mvccpb::Event::DELETE);
+  hub_.OnOpening(a.topic(), 11, opening);
   v1::AgentEstate::Ring estate;
   hub_.Bequeath(a.topic(), &estate);
-  EXPECT_EQ(estate.first(), 11);
-  EXPECT_EQ(estate.events_size(), 1);
-  Watch(a, 1, OfPrefix("/a/", 11));
-  EXPECT_THAT(Heard(stream_), ElementsAre("1@11 canceled 12")) << "this one is somebody else";
-  cut_off.reset();
-  Watch(a, 2, OfPrefix("/a/", 11));
-  EXPECT_THAT(Heard(stream_), ElementsAre("2@11 /a/x=loaded"));
+  FakePrefix successor(&hub_);
+  successor.Load(11);
+  successor.Accept();
+  hub_.Inherit(successor.topic(), estate);
+  EXPECT_TRUE(stream_.IsForMember(successor.topic(), 11)) << "a member has prev_kv too";
+  WatchCreateRequest request = OfPrefix("/a/", 11);
+  ASSERT_TRUE(stream_.Create(successor.topic(), 2, request).ok());
+  request.set_prev_kv(true);
+  ASSERT_TRUE(stream_.Create(successor.topic(), 3, request).ok());
+  EXPECT_THAT(Heard(stream_), ElementsAre("2@11 created", "2@11 /a/gone= /a/x=", "3@11 created",
+                                          "3@11 canceled 12"));
+}
+
+TEST_F(Hub, CreatedTakesNoClientBackBeforeItsStart) {
+  FakePrefix a(&hub_);
+  ASSERT_TRUE(stream_.Create(a.topic(), 1, OfPrefix("/a/", 15)).ok());
+  EXPECT_THAT(Heard(stream_), ElementsAre("1@14 created"));
 }
 
 TEST_F(Hub, ASuccessorMustReachTheLastChangeUnderAnOperatorsFileToo) {

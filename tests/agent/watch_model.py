@@ -95,3 +95,51 @@ class Follower:
                 f"{self.folder}: {kind} at {revision}, behind {known}: {what}, and not {true}; "
                 f"before: {self._heard[max(0, index - 5):index]}")
             known = revision if kind == "list" else max(known, revision)
+
+
+class Wanderer:
+    """Watches for a moment, from now or from any earlier revision, and hangs up."""
+
+    def __init__(self, client: Client, history: History, random) -> None:
+        self._client, self._history, self._random = client, history, random
+        self._stream, self._steps_left = None, 0
+        self.visits = []  # Each is the folder, the revision behind which it began, and the events.
+
+    def step(self) -> None:
+        try:
+            if self._steps_left > 0:
+                self._listen()
+            else:
+                self._begin()
+        except Refusal as refusal:
+            if refusal.code != "UNAVAILABLE":
+                raise
+            self._steps_left = 0
+
+    def _begin(self) -> None:
+        if self._stream:
+            self._stream.close()
+        newest = self._history.revision
+        self._start = self._random.choice(
+            [0, max(2, newest - self._random.randrange(30)), self._random.randint(2, newest)])
+        self._folder = self._random.choice(["/config/", "/config/a/"])
+        self._stream, self._steps_left = self._client.watches(), self._random.randrange(2, 12)
+        self._stream.ask(self._folder, start_revision=self._start)
+
+    def _listen(self) -> None:
+        self._steps_left -= 1
+        while self._stream.has_more():
+            answer = self._stream.next()
+            if answer.canceled:
+                self._steps_left = 0
+                return
+            if answer.created:
+                assert answer.header.revision >= self._start - 1, (self._start, answer)
+                after = self._start - 1 if self._start else answer.header.revision
+                self.visits.append((self._folder, after, []))
+            self.visits[-1][2].extend(map(told, answer.events))
+
+    def judge(self, history: History) -> None:
+        for folder, after, events in self.visits:
+            true = history.between(folder, after, events[-1][0]) if events else []
+            assert events == true, f"{folder} behind {after}: {events}, and not {true}"

@@ -15,8 +15,8 @@ import time
 
 from agents import ENVIRONMENT, NO_GUARDS, AgentTest, Loops, eventually, holdfastctl, main, once, prefix
 
-from calls import HAS_LEADER, NO_LEADER, fetch, span, told
-from watch_model import Follower, History
+from calls import HAS_LEADER, NO_LEADER, fetch, put_op, span, told
+from watch_model import Follower, History, Wanderer
 
 KEY = "/config/k"
 WATCHERS = "etcd_debugging_mvcc_watcher_total"
@@ -135,6 +135,21 @@ class Ring(Watching):
         line.mend()
         fourth = self.store.put(KEY, "fourth")
         self.assertEqual(passed.events(fourth), [(fourth, KEY, "fourth")])
+
+    def test_a_deletion_at_the_revision_of_the_load_is_heard_from_the_member_or_without_one(self) -> None:
+        deleted = self.store.ask("Txn", success=[{"request_delete_range": span(KEY)},
+                                                 put_op("/config/other", "1")]).revision
+        line = self.line()
+        agent = self.agent(through=line)
+        client, expected = agent.client(), [(deleted, KEY, None), (deleted, "/config/other", "1")]
+        client.watch("/config/").close()
+        agent.await_watches(0)
+        watch = client.watch("/config/", start_revision=self.first)
+        self.assertEqual(watch.events(deleted)[1:], expected)
+        watch.close()
+        line.cut()
+        self.await_no_member(client)
+        self.assertEqual(client.watch("/config/", start_revision=deleted).events(deleted), expected)
 
     def test_a_start_before_the_ring_leads_past_no_guard(self) -> None:
         last = self.store.put_all({f"/config/many/{number:02}": "1" for number in range(20)})
@@ -467,7 +482,9 @@ class Model(AgentTest):
                     self.restart_in_an_outage]
         kinds = harmless + [self.compaction_in_an_outage, self.kill, self.kill_in_an_outage]
         rounds = self.random.choices(kinds, k=ROUNDS) or self.random.sample(kinds, len(kinds))
-        with Loops(*(follower.step for follower in followers), pace=0.01) as following:
+        wanderers = [Wanderer(self.subject.client(), self.history, random.Random(self.random.random()))
+                     for _ in range(2)]
+        with Loops(*(one.step for one in followers + wanderers), pace=0.01) as following:
             self.catch_up(following, followers)
             for number, happen in enumerate(rounds):
                 told_before = [follower.told_to_list for follower in followers]
@@ -481,8 +498,9 @@ class Model(AgentTest):
                     self.assertEqual(told_now, told_before, f"told to list in round {number}, {happen.__name__}")
                 elif happen == self.compaction_in_an_outage:
                     self.assertNotEqual(told_now, told_before)
-        for follower in followers:
-            follower.judge(self.history)
+        for one in followers + wanderers:
+            one.judge(self.history)
+        self.assertTrue(any(events for one in wanderers for _, _, events in one.visits))
 
     def catch_up(self, following: Loops, followers: list[Follower]) -> None:
         self.settled = self.history.write({"/config/a/0": "settled", "/config/b/0": "settled"})

@@ -47,6 +47,7 @@ tests:
     alert_rule_test: &silent
       - {alertname: HoldfastAgentDown, eval_time: 33m}
       - {alertname: HoldfastAgentsBehind, eval_time: 33m}
+      - {alertname: HoldfastAgentDisk, eval_time: 33m}
       - {alertname: HoldfastAuditLogIncomplete, eval_time: 33m}
       - {alertname: HoldfastRootRecovered, eval_time: 33m}
       - {alertname: HoldfastCertificateEnds, eval_time: 33m}
@@ -344,6 +345,7 @@ tests:
       - {series: 'holdfast_client_mirror_superseded{job="holdfast-agent", instance="p", prefix="/config/"}', values: '0 1x20'}
       - {series: 'holdfast_client_mirror_superseded{job="holdfast-agent", instance="q", prefix="/config/"}', values: '0 1x20'}
       - {series: 'holdfast_client_mirror_age_seconds{job="holdfast-agent", instance="q", prefix="/config/"}', values: '0+60x21'}
+      - {series: 'holdfast_agent_disk_failing{job="holdfast-agent", instance="q"}', values: '0 1x20'}
     alert_rule_test:
       - alertname: HoldfastAgentDown
         eval_time: 8m
@@ -352,6 +354,13 @@ tests:
             exp_annotations:
               summary: "m of holdfast-agent does not answer"
               runbook: docs/operations.md#holdfastagentdown
+      - alertname: HoldfastAgentDisk
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast-agent, instance: q}
+            exp_annotations:
+              summary: "q of holdfast-agent cannot write to its disk"
+              runbook: docs/operations.md#holdfastagentdisk
       - alertname: HoldfastAgentsBehind
         eval_time: 8m
         exp_alerts:

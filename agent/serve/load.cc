@@ -1,0 +1,152 @@
+#include "agent/serve/load.h"
+
+#include <algorithm>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "agent/copy/local_read.h"
+#include "agent/messages.h"
+#include "agent/serve/marks.h"
+#include "agent/serve/pass_on.h"
+#include "agent/serve/strand.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "holdfast/client.pb.h"
+
+namespace holdfast::agent {
+namespace {
+
+constexpr size_t kLoadPartBytes = size_t{1} << 20;
+// Well within the 5 s that a starting service waits for its data.
+constexpr absl::Duration kLoadPatience = absl::Seconds(1);
+// The version that is being sent keeps everything in memory that was replaced since.
+constexpr absl::Duration kLoadTimeMax = absl::Minutes(2);
+
+class Loading : public OnStrand<Loading> {
+ public:
+  Loading(const Parts& parts, std::shared_ptr<Call> call, const grpc::ByteBuffer& bytes,
+          v1::LoadRequest request, Copy* copy)
+      : parts_(parts),
+        call_(std::move(call)),
+        bytes_(bytes),
+        request_(std::move(request)),
+        keys_(KeySpan::OfPrefix(request_.prefix())),
+        copy_(*copy) {}
+
+  void Start() { Judge(copy_.Wants(keys_)); }
+
+ private:
+  void Judge(const Wanted& wanted) {
+    judged_incarnation_ = wanted.incarnation;
+    if (!call_->listener().by_token) return OnJudged(absl::OkStatus());
+    parts_.readers.Judge(TokenOf(call_->context()), {wanted}, Step(&Loading::OnJudged));
+  }
+
+  void OnJudged(const absl::Status& verdict) {
+    if (!verdict.ok()) return call_->Refuse(verdict);
+    copy_.catch_up().AwaitCurrent(kLoadPatience, Step(&Loading::OnVerdict));
+  }
+
+  void OnVerdict(CatchUp::Verdict verdict) {
+    auto all = copy_.mirror().RecordsFor(keys_.begin, keys_.end);
+    if (all.ok() && call_->listener().by_token && all->info.incarnation != judged_incarnation_) {
+      return Judge({keys_, all->info.incarnation});
+    }
+    // Only the store can tell which of the two copies is the outdated one.
+    const bool other_store = all.ok() && request_.incarnation() != all->info.incarnation;
+    const bool ahead = all.ok() && !other_store && request_.revision() > all->info.revision;
+    const bool in_doubt =
+        request_.revision() != 0 && (other_store || ahead) && verdict != CatchUp::Verdict::kCurrent;
+    if (all.ok() && !in_doubt) return Begin(*all, /*forked=*/ahead);
+    if (!copy_.Shields() && verdict != CatchUp::Verdict::kNoQuorum) {
+      return PassOnStream(parts_, call_, call_->ToEnvelope(), {.request = bytes_});
+    }
+    call_->Refuse(absl::UnavailableError(fmt::format(
+        "holdfast: the agent cannot give {}: {}", base::Legible(request_.prefix()),
+        all.ok() ? "the caller's copy may be newer than its own" : base::Message(all.status()))));
+  }
+
+  void Begin(const internal::MirrorImpl::Export& all, bool forked) {
+    marks_ = MarksOf(all.fresh, all.info.incarnation);
+    v1::LoadResponse first;
+    v1::LoadHead& head = *first.mutable_head();
+    head.set_revision(all.info.revision);
+    head.set_incarnation(all.info.incarnation);
+    head.set_cluster_id(all.info.cluster_id);
+    head.set_epoch(all.info.epoch);
+    head.set_forked(forked && request_.has_epoch());
+    if (all.info.layer != nullptr) *head.mutable_agent_override() = ToMessage(all.info.layer->file);
+    const bool whole = request_.prefix() == copy_.prefix();
+    if (whole && !forked && request_.digest() == all.records.Digest().ToBytes()) {
+      return AnswerUnchanged(first);
+    }
+    base::RecordDigest digest;
+    all.records.ScanFrom(keys_.begin, [&](const EntryView& record) {
+      if (!keys_.Contains(record.key)) return false;
+      if (!whole) digest.Add(internal::DigestOfEntry(record));
+      head.set_records(head.records() + 1);
+      head.set_bytes(head.bytes() + record.key.size() + record.value.size());
+      return true;
+    });
+    if (!whole && !forked && request_.digest() == digest.ToBytes()) return AnswerUnchanged(first);
+    records_ = all.records;
+    parts_.timers.After(kLoadTimeMax, WeakStep(&Loading::GiveUp));
+    call_->Write(Encode(first), Step(&Loading::SendPart));
+  }
+
+  void AnswerUnchanged(v1::LoadResponse& first) {
+    first.mutable_head()->set_kind(v1::LoadHead::UNCHANGED);
+    first.set_last(true);
+    call_->Answer(Encode(first), marks_);
+  }
+
+  void SendPart(bool written) {
+    if (!records_.has_value()) return;
+    if (!written) return call_->Finish(grpc::Status::CANCELLED);
+    v1::LoadResponse part;
+    part.set_last(true);
+    size_t bytes = 0;
+    records_->ScanFrom(keys_.begin, [&](const EntryView& record) {
+      if (!keys_.Contains(record.key)) return false;
+      bytes += sizeof(mvccpb::KeyValue) + record.key.size() + record.value.size();
+      part.set_last(bytes <= kLoadPartBytes || part.records().empty());
+      if (part.last()) FillKeyValue(record, part.add_records());
+      return part.last();
+    });
+    if (part.last()) return call_->Answer(Encode(part), marks_);
+    keys_.begin = part.records().rbegin()->key() + '\0';
+    call_->Write(Encode(part), Step(&Loading::SendPart));
+  }
+
+  void GiveUp() {
+    records_.reset();
+    call_->Refuse(absl::AbortedError("holdfast: the copy was read too slowly: load again"));
+  }
+
+  const Parts& parts_;
+  const std::shared_ptr<Call> call_;
+  const grpc::ByteBuffer bytes_;
+  const v1::LoadRequest request_;
+  KeySpan keys_;  // that are left to send
+  Copy& copy_;
+  uint64_t judged_incarnation_ = 0;
+  std::optional<internal::StoreRecords> records_;
+  Metadata marks_;
+};
+
+}  // namespace
+
+void ServeLoad(const Parts& parts, const std::shared_ptr<Call>& call,
+               const grpc::ByteBuffer& bytes) {
+  v1::LoadRequest request;
+  if (!Decode(bytes, &request)) return call->Refuse(Malformed());
+  Copy* const copy = parts.copies.Holding(KeySpan::OfPrefix(request.prefix()));
+  if (copy == nullptr) return PassOnStream(parts, call, call->ToEnvelope(), {.request = bytes});
+  const auto load = std::make_shared<Loading>(parts, call, bytes, std::move(request), copy);
+  load->Run([load] { load->Start(); });
+}
+
+}  // namespace holdfast::agent

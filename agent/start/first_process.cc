@@ -1,0 +1,132 @@
+#include "agent/start/first_process.h"
+
+#include <poll.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <atomic>
+#include <cerrno>
+#include <csignal>
+#include <cstdint>
+#include <cstdlib>
+#include <thread>
+
+#include <fmt/format.h>
+
+#include "base/log.h"
+#include "base/user_text.h"
+
+namespace holdfast::agent {
+namespace {
+
+constexpr char kStandsInForVariable[] = "HOLDFAST_AGENT_STANDS_IN_FOR";
+constexpr int kKilledBySignal = 128;  // As shells report it.
+constexpr timespec kStandInStep = {.tv_sec = 0, .tv_nsec = 50'000'000};
+
+pid_t PidIn(const char* variable) {
+  const char* const text = getenv(variable);
+  return static_cast<pid_t>(
+      base::ParseWhole<int64_t>(text != nullptr ? text : "", 1, INT32_MAX).value_or(0));
+}
+
+// Waits for one signal, or for `timeout` if it is given. Returns the agent's process id.
+pid_t PassSignalOn(pid_t agent, const timespec* timeout, bool wake_for_children) {
+  // A successor's id comes first: it is sent before the end of the one that sends it.
+  sigset_t signals;
+  sigemptyset(&signals);
+  sigaddset(&signals, SIGRTMIN);
+  siginfo_t info = {};
+  const timespec no_wait = {};
+  int number = sigtimedwait(&signals, &info, &no_wait);
+  if (number < 0) {
+    for (const int one : {SIGTERM, SIGINT, SIGHUP}) sigaddset(&signals, one);
+    if (wake_for_children) sigaddset(&signals, SIGCHLD);
+    number = sigtimedwait(&signals, &info, timeout);
+  }
+  if (number == SIGRTMIN) return info.si_pid == agent ? info.si_value.sival_int : agent;
+  if (number > 0 && number != SIGCHLD) kill(agent, number);
+  return agent;
+}
+
+int AwaitLastSuccessor(pid_t agent) {
+  sigset_t children;
+  sigemptyset(&children);
+  sigaddset(&children, SIGCHLD);
+  pthread_sigmask(SIG_BLOCK, &children, nullptr);
+  const timespec no_wait = {};
+  for (;;) {
+    int status = 0;
+    const pid_t ended = waitpid(-1, &status, WNOHANG);
+    if (ended < 0) return EXIT_FAILURE;
+    if (ended == 0) agent = PassSignalOn(agent, nullptr, /*wake_for_children=*/true);
+    if (ended != agent) continue;
+    sigset_t handed_over;
+    sigemptyset(&handed_over);
+    sigaddset(&handed_over, SIGRTMIN);
+    siginfo_t info = {};
+    if (sigtimedwait(&handed_over, &info, &no_wait) < 0) {
+      return WIFEXITED(status) ? WEXITSTATUS(status) : kKilledBySignal + WTERMSIG(status);
+    }
+    agent = info.si_value.sival_int;
+  }
+}
+
+}  // namespace
+
+std::string BecomeFirstProcess() {
+  prctl(PR_SET_CHILD_SUBREAPER, 1);
+  return fmt::format("{}={}", kFirstProcessVariable, getpid());
+}
+
+int StandInFor(pid_t successor, const std::vector<std::string>& command,
+               const std::function<void()>& stop) {
+  std::atomic<bool> stopped = false;
+  std::thread stopping([&] {
+    stop();
+    stopped = true;
+  });
+  while (!stopped) successor = PassSignalOn(successor, &kStandInStep, /*wake_for_children=*/false);
+  stopping.join();
+  base::FlushLog();
+  close_range(STDERR_FILENO + 1, ~0U, CLOSE_RANGE_CLOEXEC);
+  const std::string variable = fmt::format("{}={}", kStandsInForVariable, successor);
+  std::vector<char*> environment = {const_cast<char*>(variable.c_str()), nullptr};
+  std::vector<char*> words;
+  words.reserve(command.size() + 1);
+  for (const std::string& word : command) words.push_back(const_cast<char*>(word.c_str()));
+  words.push_back(nullptr);
+  for (char** entry = environ; *entry != nullptr; ++entry) {
+    environment.insert(environment.end() - 1, *entry);
+  }
+  // This very program, even if a package has replaced its file.
+  execve("/proc/self/exe", words.data(), environment.data());
+  return AwaitLastSuccessor(successor);
+}
+
+std::optional<int> ResumeStandingIn() {
+  const pid_t agent = PidIn(kStandsInForVariable);
+  if (agent == 0) return std::nullopt;
+  prctl(PR_SET_NAME, "holdfast-keeper");  // Not the agent's name, or pkill would signal it twice.
+  return AwaitLastSuccessor(agent);
+}
+
+pid_t FirstProcess() { return PidIn(kFirstProcessVariable); }
+
+void EndWithFirstProcess() {
+  const int first = static_cast<int>(syscall(SYS_pidfd_open, FirstProcess(), 0));
+  if (first < 0) return;
+  std::thread([first] {
+    pollfd ended = {.fd = first, .events = POLLIN, .revents = 0};
+    while (poll(&ended, 1, -1) < 0 && errno == EINTR) {
+    }
+    kill(getpid(), SIGTERM);
+  }).detach();
+}
+
+void TellFirstProcess(pid_t successor) {
+  sigqueue(FirstProcess(), SIGRTMIN, {.sival_int = successor});
+}
+
+}  // namespace holdfast::agent

@@ -1,0 +1,243 @@
+#!/usr/bin/python3
+"""An outage lets no wrong caller in through the agent, and locks no right one out.
+
+access_test.py BUILD_DIR SOURCE_DIR [TEST...]
+"""
+
+import json
+import os
+import shutil
+import signal
+import time
+
+from agents import (AGENT, BUILD, SOURCE, AgentTest, eventually, holdfastctl, main,
+                    once, output, prefix, refusal_of, run)
+
+from calls import fetch
+from manual import FUNCTIONS, SET_UP
+from rights_test import EDGE, KEY, SECRET, WithUsers
+from service import Service
+
+CLOSED = {"policy": "fail-closed", "max_age": "4h"}
+
+
+class Tokens(WithUsers):
+    def setUp(self) -> None:
+        super().setUp()
+        self.found_with_users()
+        self.subject = self.new_agent(prefix(), prefix("/secrets/"), credentials=EDGE)
+        self.by_token = self.subject.listen(readers="by-token")
+        self.subject.start().await_store()
+
+    def caller(self, token: str):
+        return self.subject.client(token, self.by_token)
+
+    def await_answers(self, count: int) -> None:
+        """Until the agent has written so many refusals, without any call by their tokens."""
+        file = self.subject.disk / "agent.readers"
+        eventually(lambda: file.read_bytes().count(b"etcdserver: ") >= count)
+
+    def test_an_idle_token_that_was_revoked_stays_out_and_the_others_stay_in(self) -> None:
+        alice, bob = self.caller(self.login("alice")), self.caller(self.login("bob"))
+        self.assertEqual((alice.local(KEY).value, bob.local(SECRET).value), ("plain", "secret"))
+        self.store.ask("UserDelete", name="bob")
+        self.subject.await_disk(self.store.put(SECRET, "rotated"), "/secrets/")
+        self.await_answers(1)
+        self.kill_store()
+        for end in (lambda: None, self.subject.reload, self.subject.kill, self.subject.stop):
+            end()
+            if end in (self.subject.kill, self.subject.stop):
+                self.subject.start()
+            self.assertEqual(once(lambda: alice.local(KEY)).value, "plain")
+            with self.refused("UNAUTHENTICATED"):
+                self.caller(bob.token).local(SECRET)
+
+    def test_a_caller_from_before_auth_was_turned_on_stays_out(self) -> None:
+        self.store.ask("AuthDisable")
+        nobody = self.caller("")
+        self.assertEqual(once(lambda: nobody.local(SECRET)).value, "secret")
+        self.store.ask("AuthEnable")
+        self.await_answers(1)
+        self.kill_store()
+        with self.refused("INVALID_ARGUMENT", "etcdserver: user name is empty"):
+            nobody.local(SECRET)
+
+    def test_a_token_from_the_file_is_dropped_if_it_cannot_be_renewed(self) -> None:
+        bob, file = self.caller(self.login("bob")), self.subject.disk / "agent.readers"
+        bob.local(SECRET)
+        self.subject.stop()
+        self.store.ask("UserDelete", name="bob")
+        self.subject.start().await_store()
+        forgotten = b"\x28\x01"  # The last field of such a record.
+        eventually(lambda: forgotten in file.read_bytes()[-200:])
+        self.kill_store()
+        with self.refused("UNAVAILABLE"):
+            self.caller(bob.token).local(SECRET)
+
+    def test_an_empty_store_opens_the_copy_to_nobody_and_closes_it_to_nobody(self) -> None:
+        bob = self.caller(self.login("bob"))
+        bob.local(SECRET)
+        founding = self.member.flags[:]
+        for flags in ([flag for flag in founding if "root-password" not in flag], founding):
+            self.kill_store()
+            shutil.rmtree(self.member.data)
+            since, self.member.flags = len(self.subject.log), flags
+            self.member.start()
+            self.subject.says("is refused|permission denied|authentication failed", since)
+            for _ in range(2):
+                for stranger in (self.caller(""), self.caller("made up")):
+                    self.assertIsNotNone(refusal_of(lambda: stranger.local(SECRET)))
+                    self.assertIsNotNone(refusal_of(lambda: stranger.parts("Load", prefix=b"/secrets/")))
+                self.assertEqual(self.caller(bob.token).local(SECRET).value, "secret")
+                self.subject.kill()
+                self.subject.start()
+
+    def test_nobody_waits_for_a_store_that_is_known_to_be_silent(self) -> None:
+        """A question to the store takes longer than this caller waits."""
+        alice = self.caller(self.login("alice"))
+        alice.local(KEY)
+        self.member.signal(signal.SIGSTOP)
+        eventually(lambda: self.subject.client().local(KEY).age_ms > 12_000)
+        self.assertEqual(alice.local(KEY, patience=1).value, "plain")
+
+    def test_a_load_needs_the_right_to_the_whole_prefix(self) -> None:
+        alice = self.caller(self.login("alice"))
+        self.assertEqual(alice.parts("Load", prefix=b"/config/").body[1].records[0].value, b"plain")
+        with self.refused("PERMISSION_DENIED"):
+            alice.parts("Load", prefix=b"/secrets/")
+
+    def test_python_etcd3_logs_in_over_tls(self) -> None:
+        output("sh", "-ec", FUNCTIONS + "".join(SET_UP[2:5]), cwd=self.folder)
+        address = self.address()
+        self.subject.listen(address=f"https://{address}", readers="by-token",
+                            cert_file=f"{self.folder}/a.crt", key_file=f"{self.folder}/a.key")
+        self.subject.reload()
+        script = (f"import etcd3; print(etcd3.client(*{address.split(':')}, ca_cert='ca.crt', "
+                  f"user='alice', password='password of alice').get('{KEY}')[0])")
+        self.assertEqual(output("/usr/bin/python3", "-c", script, cwd=self.folder), "b'plain'\n")
+        (self.folder / "a.key").write_text("no key")
+        self.assertIn("key_file=", self.subject.try_reload())
+
+
+class LibraryBehind(AgentTest):
+    def setUp(self) -> None:
+        super().setUp()
+        self.found_store()
+        self.store.put_all({"/auth/ann": "ok", "/auth/eve": "ok"})
+        self.cable = self.line()
+        self.subject = self.new_agent(prefix("/auth/", **CLOSED), through=self.cable)
+        self.socket = self.subject.listen(address=f"unix://{self.folder}/agent%.sock")
+        self.subject.start().await_store()
+
+    def service(self, name: str = "", *prefixes: dict) -> Service:
+        settings = {"disk_dir": str(self.folder / name), "prefixes": prefixes} if name else {}
+        return Service(self, BUILD, SOURCE, endpoints=[self.socket], **settings).start()
+
+    def test_no_kind_of_read_calls_a_stale_answer_fresh(self) -> None:
+        plain, strict = self.service(), self.service("strict", prefix("/auth/", policy="never-stale"))
+        self.assertEqual(strict.get("/auth/eve")["value"], "ok")
+        self.cable.cut()
+        token = json.loads(holdfastctl("--endpoints", self.member.client, "put", "/auth/eve", "no",
+                                       "-w", "json"))["token"]
+        revoked = time.monotonic()
+        eventually(lambda: self.subject.client().get("/auth/eve").age_ms > 4000)
+        for options in ({}, {"or_stale": 60}, {"level": "bounded", "max_age": 60}):
+            age, answer = time.monotonic() - revoked, plain.get("/auth/eve", **options)
+            self.assertEqual((answer["value"], answer["source"]), ("ok", "mirror"))
+            self.assertGreater(answer["max_age"], age)
+        for options in ({"or_stale": 1}, {"level": "bounded", "max_age": 1},
+                        {"level": "at-least", "token": token}):
+            self.assertIn("error", plain.get("/auth/eve", deadline=0.5, **options))
+        self.assertIn("error", strict.get("/auth/eve", deadline=0.5))
+        said = run("holdfastctl", "--endpoints", self.socket, "get", "/auth/eve")
+        self.assertRegex(said.stderr, r"may be out of date: rev=\d+ age=([4-9]|\d\d)")
+
+    def test_a_new_service_starts_from_the_agents_copy_in_an_outage(self) -> None:
+        for batch in range(3):
+            last = self.store.put_all({f"/auth/many/{batch}/{i}": "x" * 10_000 for i in range(100)})
+        eventually(lambda: self.subject.client().local("/auth/ann").revision == last)
+        self.cable.cut()
+        cut = time.monotonic()
+        whole = self.service("whole", prefix("/auth/", **CLOSED))
+        part = self.service("part", prefix("/auth/many/2/", **CLOSED))
+        for service in (whole, part):
+            age, answer = time.monotonic() - cut, service.local("/auth/many/2/99")
+            self.assertEqual((len(answer["value"]), answer["proof"]), (10_000, "proven"))
+            self.assertGreater(answer["max_age"], age)
+        self.cable.mend()
+        self.store.delete("/auth/eve")
+        eventually(lambda: whole.local("/auth/eve")["value"] is None)
+
+    def test_the_agents_override_reaches_the_service_but_not_its_disk(self) -> None:
+        service = self.service("pod", prefix("/auth/", **CLOSED))
+        self.cable.cut()
+        override = ("cache", "override", self.subject.disk, "--prefix", "/auth/")
+        holdfastctl(*override, "--put", "/auth/eve=disabled", "--note", "stolen")
+        eventually(lambda: service.local("/auth/eve")["value"] == "disabled")
+        for one in (service, self.service("new", prefix("/auth/", **CLOSED))):
+            self.assertEqual(one.local("/auth/eve")["source"], "override")
+            self.assertEqual(one.local("/auth/ann")["proof"], "proven")
+        exported = once(lambda: run("holdfastctl", "cache", "export", self.folder / "new").stdout)
+        self.assertEqual(exported.count('"b2s="'), 2, exported)
+        holdfastctl(*override, "--clear")
+        eventually(lambda: service.local("/auth/eve")["value"] == "ok")
+
+    def test_an_agent_with_an_older_copy_takes_no_service_back(self) -> None:
+        service = self.service("pod", prefix("/auth/", **CLOSED))
+        self.subject.stop()
+        shutil.copytree(self.subject.disk, self.folder / "older")
+        self.subject.start()
+        self.store.delete("/auth/eve")
+        eventually(lambda: service.local("/auth/eve")["value"] is None)
+        self.cable.cut()
+        self.subject.kill()
+        shutil.rmtree(self.subject.disk)
+        (self.folder / "older").rename(self.subject.disk)
+        client = self.subject.start().client()
+        self.assertEqual(client.local("/auth/eve").value, "ok")
+        incarnation = int(client.local("/auth/eve").marks["holdfast-incarnation"], 16)
+        with self.refused("UNAVAILABLE", "holdfast: the agent cannot give /auth/"):
+            client.parts("Load", prefix=b"/auth/", incarnation=incarnation,
+                         revision=service.local("/auth/eve")["revision"])
+        self.assertIsNone(service.local("/auth/eve")["value"])
+
+
+class Process(AgentTest):
+    def test_a_wrapper_sees_one_process_through_all_reloads(self) -> None:
+        self.found_store()
+        for end, code in ((signal.SIGTERM, 0), (signal.SIGKILL, -signal.SIGKILL)):
+            agent = self.agent()
+            first = agent.first
+            for _ in range(2):
+                since = len(agent.log)
+                os.kill(first.pid, signal.SIGHUP)
+                last = agent.says(r"handed over to pid (\d+)", since)[1]
+                agent.says(r"pid \d+ has stopped", since)
+                self.assertIsNone(os.waitid(os.P_PID, first.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT))
+                self.assertEqual(fetch(agent.address, "/readyz").status, 200)
+            os.kill(first.pid, end)
+            agent.says(f"pid {last} has stopped")
+            self.assertEqual(agent.exit_code(), code)
+
+    def test_the_end_of_a_successor_is_the_end_of_the_first_process(self) -> None:
+        self.found_store()
+        agent = self.agent()
+        agent.reload()
+        os.kill(agent.pid, signal.SIGKILL)
+        self.assertEqual(agent.exit_code(), 128 + signal.SIGKILL)
+
+    def test_a_disk_that_takes_no_copy_shows_in_the_metrics_and_the_probe(self) -> None:
+        self.found_store()
+        agent = self.new_agent()
+        agent.install(self.script("limited", f'ulimit -f 64; exec {AGENT} "$@"'))
+        agent.start().await_store()
+        self.assertIn("\nholdfast_agent_disk_failing 0\n", fetch(agent.address, "/metrics").text)
+        self.store.put(KEY, "x" * 100_000)
+        eventually(lambda: "\nholdfast_agent_disk_failing 1\n" in fetch(agent.address, "/metrics").text)
+        probe = fetch(agent.address, "/readyz")
+        self.assertEqual((probe.status, probe.text),
+                         (200, "ok\nwarning: /config/ cannot be written to disk\n"))
+
+
+if __name__ == "__main__":
+    main()

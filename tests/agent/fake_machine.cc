@@ -1,0 +1,35 @@
+// A library for LD_PRELOAD that shows a process another boot of the machine. The directory
+// $FAKE_MACHINE has the file boot_id, and the file synchronized while the clock is that.
+#include <dlfcn.h>
+#include <sys/timex.h>
+#include <unistd.h>
+
+#include <cstdio>
+#include <cstdlib>
+#include <cstring>
+#include <string>
+
+namespace {
+
+std::string MachineFile(const char* name) {
+  const char* const directory = getenv("FAKE_MACHINE");
+  return std::string(directory != nullptr ? directory : "") + "/" + name;
+}
+
+}  // namespace
+
+// NOLINTBEGIN(readability-*): these have the C library's names.
+extern "C" int adjtimex(timex* state) noexcept {
+  const bool synchronized = access(MachineFile("synchronized").c_str(), F_OK) == 0;
+  state->status = synchronized ? 0 : STA_UNSYNC;
+  state->maxerror = 50'000;
+  return synchronized ? TIME_OK : TIME_ERROR;
+}
+
+extern "C" FILE* fopen64(const char* path, const char* mode) {
+  const auto real =
+      reinterpret_cast<FILE* (*)(const char*, const char*)>(dlsym(RTLD_NEXT, "fopen64"));
+  const bool boot_id = strcmp(path, "/proc/sys/kernel/random/boot_id") == 0;
+  return real(boot_id ? MachineFile("boot_id").c_str() : path, mode);
+}
+// NOLINTEND(readability-*)
