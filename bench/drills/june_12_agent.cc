@@ -22,6 +22,7 @@ namespace holdfast::bench {
 namespace {
 
 constexpr double kScriptReads = 10;  // a second
+constexpr double kLibraryReads = 2;
 constexpr double kEtcdctlReads = 2;  // each is a process
 // Debian's packages of Python are for this one, whichever comes first in $PATH.
 constexpr char kDebianPython[] = "/usr/bin/python3";
@@ -51,6 +52,30 @@ absl::StatusOr<AgentAnswer> ParseEtcdctlFields(const std::string& said) {
   return AgentAnswer{.mod_revision = std::strtoull(&said[at + kField.size()], nullptr, 10)};
 }
 
+absl::StatusOr<AgentAnswer> AnswerOf(uint64_t mod_revision, const Freshness& fresh) {
+  const bool proven = fresh.proof() == Proof::kProven;
+  return AgentAnswer{mod_revision, proven ? fresh.MaxAge() : absl::InfiniteDuration()};
+}
+
+absl::StatusOr<AgentAnswer> GetThroughAgent(Client& client, const ReadOptions& options) {
+  const auto read = client.Get(kConfigKey, options);
+  if (!read.ok()) return read.status();
+  return AnswerOf(read->value.value_or(Entry()).mod_revision, read->fresh);
+}
+
+absl::StatusOr<AgentAnswer> ScanThroughAgent(Client& client) {
+  const auto read = client.Scan(kConfigKey);
+  if (!read.ok()) return read.status();
+  return AnswerOf(read->value.empty() ? 0 : read->value.front().mod_revision, read->fresh);
+}
+
+absl::StatusOr<AgentAnswer> TxnThroughAgent(Client& client) {
+  const auto result = client.Commit(Txn().Then({Op::Get(kConfigKey)}));
+  if (!result.ok()) return result.status();
+  const std::vector<Entry>& entries = result->results.front().range.entries;
+  return AnswerOf(entries.empty() ? 0 : entries.front().mod_revision, result->fresh);
+}
+
 }  // namespace
 
 absl::StatusOr<AgentAnswer> ParseAgentAnswer(const std::string& line) {
@@ -77,7 +102,8 @@ absl::StatusOr<std::unique_ptr<AgentTown>> AgentTown::Start(DrillRun& run, Drill
   if (!agent.ok()) return agent.status();
   std::unique_ptr<AgentTown> town(new AgentTown(run, store, history));
   town->agent_ = *std::move(agent);
-  for (const auto start : {&AgentTown::StartNode, &AgentTown::StartGo, &AgentTown::StartPython}) {
+  for (const auto start : {&AgentTown::StartNode, &AgentTown::StartGo, &AgentTown::StartPython,
+                           &AgentTown::StartLibrary}) {
     if (absl::Status status = (town.get()->*start)(); !status.ok()) return status;
   }
   return town;
@@ -117,6 +143,35 @@ absl::Status AgentTown::StartPython() {
     return absl::OkStatus();
   }
   return StartScript("Python", kDebianPython, {"-I", "-c", kPythonConfigReader});
+}
+
+absl::Status AgentTown::StartLibrary() {
+  ClientOptions options = {.endpoints = {agent_->endpoint()}, .handle_termination = false};
+  auto calling = Client::Open(options);
+  options.prefixes = {{kConfigPrefix, Policy::FailStatic().MemoryOnly()}};
+  auto mirroring = Client::Open(options);
+  if (!calling.ok() || !mirroring.ok()) return calling.ok() ? mirroring.status() : calling.status();
+  calling_ = *std::move(calling);
+  mirroring_ = *std::move(mirroring);
+  const auto get = [](Client* client, const ReadOptions& how) -> Read {
+    return [client, how] { return GetThroughAgent(*client, how); };
+  };
+  const absl::Duration bound = absl::Hours(24);
+  const std::pair<const char*, Read> kinds[] = {
+      {"linearizable", get(calling_.get(), ReadOptions::Linearizable())},
+      {"or-stale", get(calling_.get(), ReadOptions::Linearizable().OrStale(bound))},
+      {"bounded", get(calling_.get(), ReadOptions::Bounded(bound))},
+      {"at-least", get(calling_.get(), ReadOptions::AtLeast({.revision = 1}))},
+      {"mirror", get(mirroring_.get(), ReadOptions::Local())},
+      {"scan", [this] { return ScanThroughAgent(*calling_); }},
+      {"transaction", [this] { return TxnThroughAgent(*calling_); }}};
+  for (const auto& [kind, read] : kinds) {
+    absl::Status status = Add(fmt::format("the library's {} read", kind), "libholdfast",
+                              /*tells_age=*/true, kLibraryReads, read);
+    if (!status.ok()) return status;
+    services_.back().is_library = true;
+  }
+  return absl::OkStatus();
 }
 
 absl::Status AgentTown::StartScript(const std::string& language, const std::string& program,
@@ -171,7 +226,9 @@ void AgentTown::Stop() {
 std::vector<const Track*> AgentTown::tracks() const {
   std::vector<const Track*> tracks;
   tracks.reserve(services_.size());
-  for (const Service& service : services_) tracks.push_back(service.track);
+  for (const Service& service : services_) {
+    if (!service.is_library) tracks.push_back(service.track);
+  }
   return tracks;
 }
 
@@ -214,13 +271,14 @@ void AgentTown::Report(int64_t fault_ns, int64_t back_ns) const {
 }
 
 void AgentTown::AddTable() const {
-  if (services_.empty()) return;
+  if (tracks().empty()) return;
   const std::vector<Phase> phases = run_.timeline().phases();
   DrillTable table = {.title = "config reads of unmodified etcd clients through the agent, served",
                       .columns = {"client"}};
   for (const Phase& phase : phases) table.columns.push_back(phase.name);
   table.columns.insert(table.columns.end(), {"longest wait", "oldest age told"});
   for (const Service& service : services_) {
+    if (service.is_library) continue;
     std::vector<std::string> row = {service.client};
     for (const Phase& phase : phases) {
       const Track::Totals totals = service.track->Between(phase.from_ns, phase.to_ns);

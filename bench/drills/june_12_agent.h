@@ -4,6 +4,8 @@
 // Node and Python are the programs in services/. To a line with a key each answers with the line
 // "ok MOD_REVISION AGE_MS PROOF CONSISTENCY", the last three from the trailers of Agent R2 or "-";
 // any other line is an error. Go is etcdctl, which shows no trailers.
+//
+// The library reads through the same agent, in each way that it has, for the oracle of ages.
 #pragma once
 
 #include <cstdint>
@@ -18,6 +20,7 @@
 #include "bench/drills/load.h"
 #include "bench/drills/store.h"
 #include "bench/harness/agent_process.h"
+#include "holdfast/client.h"
 
 namespace holdfast::bench {
 
@@ -54,6 +57,7 @@ class AgentTown {
   struct Service {
     std::string client;
     bool tells_age = false;
+    bool is_library = false;  // It has goals, but no row in the table or the figure.
     Track* track = nullptr;
     std::vector<Claim> claims;       // one for each read: as many as the caller notes
     DrillOracle oracle;              // its own, for a verdict on each client
@@ -65,6 +69,7 @@ class AgentTown {
   absl::Status StartNode();
   absl::Status StartGo();
   absl::Status StartPython();
+  absl::Status StartLibrary();
   absl::Status StartScript(const std::string& language, const std::string& program,
                            std::vector<std::string> args);
   absl::Status Add(const std::string& language, const std::string& client, bool tells_age,
@@ -76,6 +81,8 @@ class AgentTown {
   const DrillOracle::History* const history_;
   std::unique_ptr<AgentProcess> agent_;
   std::list<LineProcess> scripts_;
+  std::unique_ptr<Client> calling_;
+  std::unique_ptr<Client> mirroring_;
   std::list<Service> services_;  // last: their threads use all above
 };
 
