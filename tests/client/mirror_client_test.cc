@@ -621,8 +621,8 @@ TEST_F(MirrorClientTest, AfterARebootTheAgeIsEstimatedAsSoonAsTheClockIsSynchron
   EXPECT_EQ(mirror().Get("/c/k").status().code(), absl::StatusCode::kFailedPrecondition);
   clock_.SetWallSynchronized(true);
   ASSERT_TRUE(Eventually([&] { return mirror().Get("/c/k").ok(); }));
-  EXPECT_EQ(mirror().fresh().proof(), Proof::kEstimated);
-  EXPECT_GE(mirror().fresh().MaxAge(), absl::Minutes(1));
+  EXPECT_EQ(mirror().status().fresh.proof(), Proof::kEstimated);
+  EXPECT_GE(mirror().status().fresh.MaxAge(), absl::Minutes(1));
 }
 
 TEST_F(MirrorClientTest, ClosingAndOpeningFastIsSafe) {
