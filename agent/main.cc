@@ -1,6 +1,7 @@
 // holdfast-agent: etcd's API for the programs of one machine, from its own copies (docs/agent.md).
 #include <unistd.h>
 
+#include <chrono>
 #include <csignal>
 #include <cstring>
 #include <iostream>
@@ -32,6 +33,7 @@ namespace {
 
 constexpr int kExitFailed = 1;
 constexpr int kExitUsage = 2;
+constexpr std::chrono::milliseconds kEchoTime{1000};
 
 int Complain(const absl::Status& why, int exit_code) {
   std::cerr << "holdfast-agent: " << why.message() << "\n";
@@ -99,6 +101,8 @@ class Life {
     }
     // Once more, and it ends where it stands: as safe as a kill.
     std::thread([this] {
+      // A signal to the process group comes twice: the first process passes it on too.
+      if (has_first_process_) DiscardSignalsFor(kEchoTime);
       while (!IsEnd(sigwaitinfo(&signals_, nullptr))) {
       }
       _exit(0);
@@ -108,6 +112,13 @@ class Life {
   }
 
  private:
+  void DiscardSignalsFor(std::chrono::milliseconds time) const {
+    std::this_thread::sleep_for(time);
+    const timespec no_wait = {};
+    while (sigtimedwait(&signals_, nullptr, &no_wait) > 0) {
+    }
+  }
+
   void Stop() {
     agent_->Stop();
     LOG_INFO("pid {} has stopped", getpid());

@@ -23,11 +23,18 @@ size_t BytesOf(const mvccpb::Event& event) {
 
 }  // namespace
 
-v1::LoadHead::Override ToMessage(const internal::Override& file) {
+v1::LoadHead::Override OverrideIn(const internal::VersionInfo& info) {
   v1::LoadHead::Override message;
-  for (const Entry& entry : file.put) FillKeyValue(internal::ToView(entry), message.add_put());
-  message.mutable_deleted()->Add(file.deleted.begin(), file.deleted.end());
-  message.set_note(base::Printable(file.note, file.note.size()));
+  if (info.layer == nullptr && info.withdrawn == nullptr) return message;
+  if (info.layer != nullptr) {
+    const internal::Override& file = info.layer->file;
+    for (const Entry& entry : file.put) FillKeyValue(internal::ToView(entry), message.add_put());
+    message.mutable_deleted()->Add(file.deleted.begin(), file.deleted.end());
+    message.set_note(base::Printable(file.note, file.note.size()));
+  }
+  if (info.withdrawn != nullptr) {
+    message.mutable_withdrawn()->Add(info.withdrawn->begin(), info.withdrawn->end());
+  }
   message.set_id(base::DigestOfContent("", message.SerializeAsString()).low | 1);
   return message;
 }
@@ -116,7 +123,8 @@ Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::Ve
   held_ = info.superseded;
   origin_ = now.origin;
   records_ = records;
-  if (other_file) override_id_ = info.layer != nullptr ? ToMessage(info.layer->file).id() : 0;
+  if (other_file || info.withdrawn != withdrawn_) override_id_ = OverrideIn(info).id();
+  withdrawn_ = info.withdrawn;
   layer_ = info.layer;
   if (gap || unfit) {
     BeginAnew(now.revision);

@@ -13,7 +13,6 @@
 #include <optional>
 
 #include "agent/copy/position.h"
-#include "client/disk/override_file.h"
 #include "client/versions/version_store.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/agent.pb.h"
@@ -31,8 +30,8 @@ inline Position PositionOf(const internal::VersionInfo& info) {
           info.epoch};
 }
 
-// For a mirror behind the agent.
-v1::LoadHead::Override ToMessage(const internal::Override& file);
+// For a mirror behind the agent. Its id is 0 if there is nothing to tell.
+v1::LoadHead::Override OverrideIn(const internal::VersionInfo& info);
 
 class Ring {
  public:
@@ -109,6 +108,7 @@ class Ring {
   Origin origin_;
   MirrorSnapshot records_;
   std::shared_ptr<const internal::OperatorsLayer> layer_;
+  std::shared_ptr<const internal::WithdrawnKeys> withdrawn_;
   uint64_t override_id_ = 0;
 };
 

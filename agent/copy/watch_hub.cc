@@ -142,6 +142,14 @@ bool WatchHub::Stream::IsForMember(const Topic* topic, int64_t start_revision) c
          (start_revision > ring.withheld_through() && start_revision < ring.first());
 }
 
+bool WatchHub::Stream::StartsAtOpening(const Topic* topic,
+                                       const WatchCreateRequest& request) const {
+  const std::lock_guard lock(hub_.mutex_);
+  const Ring& ring = topic->ring_;
+  return request.start_revision() == ring.first() - 1 && !request.prev_kv() &&
+         ring.opening() != nullptr;
+}
+
 absl::Status WatchHub::Stream::Create(Topic* topic, int64_t id, const WatchCreateRequest& request,
                                       bool moved) {
   auto watch = std::make_unique<Watch>();

@@ -77,6 +77,8 @@ class WatchHub {
 
     // Agent W3: whether the ring cannot serve such a start, and a member may.
     bool IsForMember(const Topic* topic, int64_t start_revision) const;
+    // Agent W2: whether the ring's opening serves such a start as well as a member would.
+    bool StartsAtOpening(const Topic* topic, const etcdserverpb::WatchCreateRequest& request) const;
     // Answers `created`. An error is the reason of a refusal, which is the caller's to send.
     // REQUIRES: the keys are the topic's, and the id is free.
     // `moved`: it comes from a member, which has answered that.

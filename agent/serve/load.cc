@@ -51,7 +51,10 @@ class Loading : public OnStrand<Loading> {
   }
 
   void OnVerdict(CatchUp::Verdict verdict) {
-    auto all = copy_.mirror().RecordsFor(keys_.begin, keys_.end);
+    auto all = copy_.mirror().ExportRecords();
+    if (all.ok() && all->info.withdrawn != nullptr && !request_.takes_override()) {
+      all = absl::FailedPreconditionError("some of its keys wait behind a refused change");
+    }
     if (all.ok() && call_->listener().by_token && all->info.incarnation != judged_incarnation_) {
       return Judge({keys_, all->info.incarnation});
     }
@@ -78,7 +81,8 @@ class Loading : public OnStrand<Loading> {
     head.set_cluster_id(all.info.cluster_id);
     head.set_epoch(all.info.epoch);
     head.set_forked(forked && request_.has_epoch());
-    if (all.info.layer != nullptr) *head.mutable_agent_override() = ToMessage(all.info.layer->file);
+    if (auto over = OverrideIn(all.info); over.id() != 0)
+      *head.mutable_agent_override() = std::move(over);
     const bool whole = request_.prefix() == copy_.prefix();
     if (whole && !forked && request_.digest() == all.records.Digest().ToBytes()) {
       return AnswerUnchanged(first);

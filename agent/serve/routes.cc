@@ -66,6 +66,9 @@ std::string Warnings(const Parts& parts) {
     const std::string prefix = base::Legible(copy->prefix());
     if (mirror.disk_failing())
       text += fmt::format("warning: {} cannot be written to disk\n", prefix);
+    if (const uint64_t refused = mirror.status().refused_revision; refused != 0) {
+      text += fmt::format("warning: revision {} of {} is refused\n", refused, prefix);
+    }
     if (copy->position().revision == 0 || !mirror.expired().has_value()) continue;
     const Proof proof = mirror.RecordsFreshness().proof();
     const char* why = "it is older than its max_age";

@@ -229,7 +229,8 @@ void WatchCall::OnJudged(const absl::Status& verdict) {
   }
   if (!verdict.ok()) return RefuseCreate(server::AsCancelReason(verdict));
   const Copy& copy = *creating_->copy;
-  const bool early = local_->IsForMember(copy.topic(), creating_->request.start_revision());
+  const bool early = local_->IsForMember(copy.topic(), creating_->request.start_revision()) &&
+                     !local_->StartsAtOpening(copy.topic(), creating_->request);
   early && !copy.Shields() ? CreateAtMember() : CreateHere();
 }
 

@@ -121,7 +121,7 @@ void EndWithFirstProcess() {
     pollfd ended = {.fd = first, .events = POLLIN, .revents = 0};
     while (poll(&ended, 1, -1) < 0 && errno == EINTR) {
     }
-    kill(getpid(), SIGTERM);
+    kill(getpid(), SIGKILL);  // So that a new agent finds the directory free.
   }).detach();
 }
 

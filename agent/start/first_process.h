@@ -28,7 +28,7 @@ std::optional<int> ResumeStandingIn();
 
 // In a successor. 0: no first process stands in for this one.
 pid_t FirstProcess();
-// This process gets SIGTERM when the first one is killed.
+// This process is killed when the first one is.
 void EndWithFirstProcess();
 // This process has handed over.
 void TellFirstProcess(pid_t successor);

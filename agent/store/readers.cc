@@ -50,15 +50,29 @@ void Readers::LoadFromDisk() { file_.Load(&table_); }
 
 void Readers::Inherit(const v1::AgentEstate& estate, const base::ClockSample& asked) {
   for (const v1::AgentEstate::Rights& record : estate.rights()) file_.Take(record, &table_);
+  // The predecessor has gone on while this process waited for its copies.
+  RightsTable written([](const Reader*, const Era&, const Said*) {});
+  if (!estate.rights().empty()) file_.Load(&written);
+  for (const Reader& reader : written.readers()) {
+    for (const auto& [era, said] : reader.answers) {
+      const Reader* const known = table_.Find(reader.digest);
+      if (known == nullptr || !known->answers.contains(era) || !said.refusal.ok() ||
+          (known->answers.at(era).refusal.ok() &&
+           said.version() > known->answers.at(era).version())) {
+        table_.RestoreReader(reader.digest, era, said).used_at = base::SteadyNow();
+      }
+    }
+  }
   // Earlier releases do not say which store has answered, and an empty one has auth off.
-  const Era era = {store_seen_().incarnation};
+  const Era of_copies = {store_seen_().incarnation};
   for (const v1::AgentEstate::Reader& reader : estate.readers()) {
     if (!reader.rights().auth_enabled()) continue;
     Said said = {.rights = reader.rights(), .arrival = asked};
     if (reader.has_age_ms()) {
       said.claim = {asked, absl::Milliseconds(reader.age_ms()), Proof::kProven};
     }
-    table_.RestoreReader(reader.token_digest(), era, std::move(said)).used_at = base::SteadyNow();
+    table_.RestoreReader(reader.token_digest(), of_copies, std::move(said)).used_at =
+        base::SteadyNow();
   }
 }
 
@@ -89,8 +103,8 @@ bool Readers::IsCurrent(const Reader& reader, const Era& era, const Said& said) 
   const absl::Duration now = base::SteadyNow();
   const Said* const state = table_.StateOf(era);
   if (state != nullptr && said.version() != 0 && said.version() < state->version()) return false;
-  if (now - reader.asked_at < kRightsStandFor) return true;
-  return said.version() != 0 && !said.expires && now - version_told_at_ < kRightsStandFor;
+  // An idle token may have expired, which changes no version.
+  return now - reader.asked_at < kRightsStandFor;
 }
 
 Readers::Verdict Readers::VerdictOf(const Reader* reader, const std::vector<Wanted>& wanted) const {
@@ -161,7 +175,9 @@ std::optional<std::pair<Era, Said>> Readers::Read(const Reply& reply,
   } else if (!reply.status.ok() || !Decode(reply.body, &said.rights)) {
     return std::nullopt;
   }
-  uint64_t incarnation = internal::ParseIncarnation(Find(reply.trailers, server::kIncarnationKey));
+  const std::optional<std::string_view> told = Find(reply.trailers, server::kIncarnationKey);
+  uint64_t incarnation = internal::ParseIncarnation(told);
+  if (told.has_value() && incarnation == 0) return std::nullopt;  // It has no cluster's data yet.
   if (incarnation == 0) {
     // Members of 0.12.0 and before do not tell it. While the mirrors are not connected, an answer
     // that opens everything may come from an empty store.
@@ -204,7 +220,18 @@ void Readers::OnAnswer(const std::string& token, const base::ClockSample& asked,
                         "holdfast: this agent's copy is from another store than the one that "
                         "answers now, and the caller's token was not known to that one")
                   : said.refusal;
-    table_.NoteReader(digest, era, std::move(said));
+    // What a store says that no copy is from would only push useful answers out.
+    const uint64_t incarnation = era.incarnation;
+    const auto asks_for_it = [incarnation](const Waiter& waiter) {
+      return std::ranges::any_of(waiter.wanted, [incarnation](const Wanted& one) {
+        return one.incarnation == 0 || one.incarnation == incarnation;
+      });
+    };
+    const Reader* const known = table_.Find(digest);
+    if ((known != nullptr && known->answers.contains(era)) ||
+        std::ranges::any_of(asking_[digest], asks_for_it)) {
+      table_.NoteReader(digest, era, std::move(said));
+    }
   }
   Reader* const reader = table_.Find(digest);
   if (reader != nullptr) {
@@ -241,9 +268,10 @@ void Readers::PlanRenewals() {
     const Said& said = answer->second;
     const bool outdated = said.version() != 0 && said.version() < version;
     const bool unproven = version == 0 || said.version() == 0 || said.expires;
-    if (!outdated && !(unproven && now - reader.asked_at >= kRenewIdleEvery)) continue;
+    const bool idle = now - reader.used_at > kReaderIdleMax;
+    if (!idle && !outdated && !(unproven && now - reader.asked_at >= kRenewIdleEvery)) continue;
     // What cannot be renewed may have been revoked.
-    if (!reader.token.has_value() || now - reader.used_at > kReaderIdleMax) {
+    if (!reader.token.has_value() || idle) {
       lost.push_back(reader.digest);
     } else {
       to_renew_.push_back(reader.digest);

@@ -26,7 +26,8 @@
 namespace holdfast::agent {
 
 inline constexpr absl::Duration kRightsStandFor = absl::Seconds(5);
-inline constexpr absl::Duration kReaderIdleMax = absl::Hours(24 * 30);
+// The members' default for --auth-token-ttl.
+inline constexpr absl::Duration kReaderIdleMax = absl::Hours(24);
 
 // Keys of one copy that a caller wants to read.
 struct Wanted {

@@ -101,7 +101,8 @@ void RightsFile::Remove() {
 }
 
 void RightsFile::Append(const Reader* reader, const Era& era, const Said* said) {
-  if (!open_ || failing_) return;
+  if (!open_) return;
+  if (failing_) return Remove();
   ++appended_;
   Conclude(log_.Append(ToRecord(reader, era, said).SerializeAsString()));
 }

@@ -85,13 +85,21 @@ class Accounts::Impl {
   absl::StatusOr<View> Look() {
     Result<MirrorSnapshot> read = mirror->Snapshot();
     std::optional<internal::RefusedSet> held_back;
+    std::shared_ptr<const internal::WithdrawnKeys> withdrawn;
     if (read.ok() && read->fresh.superseded()) {
+      withdrawn = mirror->Withdrawn();
       held_back = mirror->HeldBack();
       if (!held_back.has_value()) read = mirror->Snapshot();  // it has just been let through
     }
     if (!read.ok()) return NamingTheHold(read.status());
     const internal::WallReading wall = machine.wall();
-    return View{{mirror->prefix(), std::move(read->value), read->fresh, wall.now, &memos},
+    return View{{mirror->prefix(),
+                 std::move(read->value),
+                 read->fresh,
+                 wall.now,
+                 &memos,
+                 {},
+                 std::move(withdrawn)},
                 std::move(held_back),
                 wall.synchronized,
                 machine.clock->Sample().boot_ns};

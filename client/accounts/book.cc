@@ -42,6 +42,10 @@ absl::StatusOr<Record> RecordIn(const AccountBook& book, const EntryView& entry)
 template <class Record>
 absl::StatusOr<Found<Record>> LookUp(const AccountBook& book, const std::string& key,
                                      const char* what) {
+  if (book.withdrawn != nullptr && book.withdrawn->contains(key)) {
+    return absl::UnavailableError(
+        fmt::format("the {} has changed in the store, and the agent holds the change back", what));
+  }
   std::optional<EntryView> entry = book.newer.records.Find(key);
   if (book.newer.IsMeant(key) ||
       RemovedOnPurpose(book.prefix, key, book.records, book.newer.records)) {

@@ -14,6 +14,7 @@
 #include "client/accounts/grant.h"
 #include "client/accounts/parse_memo.h"
 #include "client/mirror/refused_set.h"
+#include "client/versions/version_store.h"
 #include "holdfast/account_records.h"
 #include "holdfast/accounts.h"
 #include "holdfast/snapshot.h"
@@ -39,6 +40,7 @@ struct AccountBook {
   absl::Time now;
   RecordMemos* memos;
   RefusedSet newer = {};  // what is sound or meant in it stands in the place of `records`
+  std::shared_ptr<const WithdrawnKeys> withdrawn = nullptr;  // By an agent; may be null.
 
   absl::StatusOr<Standing> OfUser(std::string_view name) const;
   absl::StatusOr<Standing> OfKey(std::string_view id) const;

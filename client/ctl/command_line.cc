@@ -683,8 +683,9 @@ void FinishCommandLine(const CLI::App& app, CommandLine& line) {
   if (app.count("--timeout") > 0) line.changes.work = line.maintenance.work = line.common.timeout;
   line.common.program = ProgramOf(app, line);
   line.get.consistency = ConsistencyOrThrow(line.consistency);
-  if (!line.every.empty() && (!absl::ParseDuration(line.every, &line.backup.every) ||
-                              line.backup.every <= absl::ZeroDuration())) {
+  const bool repeats = app.get_subcommand("backup")->count("--every") > 0;
+  if (repeats && (!absl::ParseDuration(line.every, &line.backup.every) ||
+                  line.backup.every <= absl::ZeroDuration())) {
     throw CLI::ValidationError("--every",
                                "'" + line.every + "' is not a duration above zero, such as 1m");
   }

@@ -78,8 +78,11 @@ std::vector<JournalChange> PathFrom(const JournalPosition& generation,
       return change->after.incarnation == at.incarnation &&
              std::max(change->after.revision, change->refused_revision) > at.revision;
     };
-    // An empty set has the same digest each time.
-    if (!change->other_history && !follows(parent->second)) continue;
+    // A digest can repeat: that of an empty set, and that of the same records in another store.
+    const JournalPosition& from = nodes[parent->second].change.after;
+    const bool leads_elsewhere =
+        change->after.incarnation != from.incarnation || change->after.digest != from.digest;
+    if (change->other_history ? !leads_elsewhere : !follows(parent->second)) continue;
     if (parent->second == newest || (change->refused_revision == 0 && follows(newest))) {
       newest = nodes.size();
     }

@@ -222,7 +222,19 @@ class LastGoodImpl : public LastGood {
   absl::Status NoteClaim(const GenerationInfo& info) override;
   absl::Status NoteTrial(const std::vector<Suspect>& changes,
                          const std::optional<base::RecordDigest>& set) override;
-  absl::Status NoteChange(const JournalChange& change) override { return journal_.Append(change); }
+  absl::Status NoteChange(const JournalChange& change) override {
+    absl::Status status = journal_.Append(change);
+    if (!status.ok()) RemoveGenerations(place_.dir, place_.stem).IgnoreError();
+    return status;
+  }
+  absl::Status NoteOverrideOfAgent(const std::string& bytes) override {
+    return bytes.empty() ? override_of_agent_.Remove() : override_of_agent_.Replace({bytes});
+  }
+  absl::StatusOr<std::string> ReadOverrideOfAgent() const override {
+    const absl::StatusOr<RecordLog::Content> content = override_of_agent_.Read();
+    if (!content.ok()) return content.status();
+    return content->records.empty() ? "" : content->records.front();
+  }
   absl::Status MarkGood(uint64_t revision) override;
   absl::Status ForgetSuspects() override;
   absl::Status RemoveAll() override;
@@ -281,6 +293,7 @@ class LastGoodImpl : public LastGood {
   const Place place_;
   OverrideFile override_;
   Journal journal_{place_.dir, place_.stem};
+  const RecordLog override_of_agent_{fmt::format("{}/{}.agent", place_.dir, place_.stem)};
   pid_t pid_ = getpid();
 
   Fd lock_;

@@ -154,8 +154,12 @@ class LastGood {
   // InvalidArgument: too many changes; name the set.
   virtual absl::Status NoteTrial(const std::vector<Suspect>& changes,
                                  const std::optional<base::RecordDigest>& set) = 0;
-  // This change is about to be served, and the next Load shall include it.
+  // This change is about to be served, and the next Load shall include it. If that fails, the
+  // generations are removed, which needs no space.
   virtual absl::Status NoteChange(const JournalChange& change) = 0;
+  // The agent's override, as a serialized LoadHead.Override. Empty: there is none. Any one thread.
+  virtual absl::Status NoteOverrideOfAgent(const std::string& bytes) = 0;
+  virtual absl::StatusOr<std::string> ReadOverrideOfAgent() const = 0;
   // Generations that this process wrote or loaded, of this incarnation and up to this revision, are
   // good. Trials are NoteTrial's.
   virtual absl::Status MarkGood(uint64_t revision) = 0;

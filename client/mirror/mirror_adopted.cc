@@ -12,6 +12,7 @@ void MirrorImpl::Adopt(Guard guard) {
   const bool posted =
       options_.scheduler->Post([self = shared_from_this(), guard = std::move(guard), done] {
         self->adopters_guard_ = guard;
+        self->adopted_ = true;
         if (self->probation_.ForgetSuspects() && self->keeper_ != nullptr) {
           self->keeper_->ForgetSuspects(self->slot_);
         }

@@ -21,9 +21,11 @@ void MirrorImpl::AppendToJournal(const JournalChange& change) {
   if (files_ == nullptr || keeper_ == nullptr) return;
   const absl::Status status = files_->NoteChange(change);
   if (status.ok()) return;
-  // A restart must not begin with a copy that lacks this change. Removing it needs no space.
+  // A restart must not begin with a copy that lacks this change. NoteChange has removed it, and
+  // this removes one that is being written.
   keeper_->RemoveAll(slot_);
   disk_failing_ = true;
+  if (change.refused_revision != 0) withdrawal_unwritten_ = true;
   TellDiskProblem(
       absl::Status(status.code(),
                    fmt::format("{}; the outdated copy on disk is removed", base::Message(status))));
@@ -53,8 +55,9 @@ bool MirrorImpl::JournalChangeTo(const Version& next) {
 void MirrorImpl::Withdraw(const Version& refused, const absl::Status& why) {
   if (!fails_closed() || adopters_guard_ != nullptr || !usable_) return;
   if (!refused.SameHistory(accepted_)) return;
-  const bool alone =
-      refused.change_before_last <= accepted_.revision && !absl::IsDeadlineExceeded(why);
+  const bool alone = refused_revision_ == 0 && refused.layer == accepted_.layer &&
+                     refused.change_before_last <= accepted_.revision &&
+                     !absl::IsDeadlineExceeded(why);
   const StoreRecords newer = refused.of_store();
   const JournalPosition at = JournalPositionOf(accepted_);
   JournalChange change = {.before = at.digest, .after = at, .refused_revision = refused.revision};
@@ -75,18 +78,29 @@ void MirrorImpl::Withdraw(const Version& refused, const absl::Status& why) {
 
 void MirrorImpl::EndWithdrawalAt(const Version& served) {
   refused_keys_.clear();
-  if (served.revision >= withdrawn_until_ || !served.SameHistory(accepted_)) withdrawn_ = nullptr;
+  if (served.revision < withdrawn_until_ && served.SameHistory(accepted_)) return;
+  withdrawn_ = nullptr;
+  withdrawal_unwritten_ = false;
+}
+
+std::shared_ptr<const WithdrawnKeys> MirrorImpl::AllWithdrawn() const {
+  if (withdrawn_ == nullptr) return agents_withdrawn_;
+  if (agents_withdrawn_ == nullptr) return withdrawn_;
+  auto both = std::make_shared<WithdrawnKeys>(*withdrawn_);
+  both->insert(agents_withdrawn_->begin(), agents_withdrawn_->end());
+  return both;
 }
 
 absl::Status MirrorImpl::CheckWithdrawn(std::string_view begin, std::string_view end,
                                         const VersionInfo& info) const {
-  if (info.withdrawn == nullptr) return absl::OkStatus();
+  if (info.withdrawn == nullptr || adopted_) return absl::OkStatus();
   for (auto key = info.withdrawn->lower_bound(begin);
        key != info.withdrawn->end() && (end.empty() || *key < end); ++key) {
     if (info.layer != nullptr && info.layer->file.Names(*key)) continue;
     absl::Status status = absl::FailedPreconditionError(fmt::format(
         "\"{}\" has changed in the store, and the change waits behind one that was refused. A "
-        "fail-closed prefix does not serve the old value: correct or accept the refused change",
+        "fail-closed prefix does not serve the old value. `holdfastctl clients` names the refused "
+        "revision",
         base::Printable(*key)));
     SetBestAvailable(status, FreshnessOf(info));
     return status;

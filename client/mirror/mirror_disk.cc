@@ -67,12 +67,18 @@ void MirrorImpl::TakeHead() {
 absl::Status MirrorImpl::LoadFromDisk(std::unique_ptr<LastGood> files) {
   const absl::Duration now = options_.scheduler->Now();
   files_ = std::move(files);
-  LastGood::Override file;
   if (auto first = files_->PollOverride(); !first.ok()) {
     TellDiskProblem(first.status());
   } else if (first->has_value()) {
-    own_file_ = file = **std::move(first);
+    own_file_ = **std::move(first);
   }
+  v1::LoadHead::Override of_agent;
+  if (const absl::StatusOr<std::string> bytes = files_->ReadOverrideOfAgent(); !bytes.ok()) {
+    TellDiskProblem(bytes.status());
+  } else if (of_agent.ParseFromString(*bytes)) {
+    ReadOverrideOfAgent(of_agent);
+  }
+  const Override file = Combine(agents_file_, own_file_);
   Version bare;  // the copy without it
   const absl::StatusOr<Loaded> loaded =
       files_->Load([&](const Loaded& copy) { return JudgeCopy(copy, file, &bare); });
@@ -160,6 +166,7 @@ GenerationInfo MirrorImpl::Generation() const {
 void MirrorImpl::WriteSoon() {
   if (keeper_ == nullptr || !writes_accepted() || !usable_) return;
   if (accepted_.build == written_build_) return;
+  if (withdrawal_unwritten_ && withdrawn_ != nullptr) return;
   // The files hold this already, with times from which an age may still be estimated.
   if (accepted_.from_disk && accepted_.revision == loaded_revision_) return;
   next_disk_try_ = options_.scheduler->Now() + kDiskRetryEvery;
@@ -212,8 +219,13 @@ void MirrorImpl::OnOverride(absl::StatusOr<LastGood::Override> changed) {
   Consider();
 }
 
-void MirrorImpl::TakeOverrideOfAgent(const v1::LoadHead::Override& told) {
-  if (std::exchange(agents_file_id_, told.id()) == told.id()) return;
+void MirrorImpl::ReadOverrideOfAgent(const v1::LoadHead::Override& told) {
+  agents_file_id_ = told.id();
+  auto withdrawn = std::make_shared<WithdrawnKeys>();
+  for (const std::string& key : told.withdrawn()) {
+    if (key.starts_with(prefix())) withdrawn->insert(key);
+  }
+  agents_withdrawn_ = withdrawn->empty() ? nullptr : std::move(withdrawn);
   Override file = {.present = false, .put = {}, .deleted = {}, .note = told.note()};
   for (const mvccpb::KeyValue& kv : told.put()) {
     if (kv.key().starts_with(prefix())) file.put.push_back({.key = kv.key(), .value = kv.value()});
@@ -224,9 +236,20 @@ void MirrorImpl::TakeOverrideOfAgent(const v1::LoadHead::Override& told) {
   std::ranges::sort(file.put, {}, &Entry::key);
   std::ranges::sort(file.deleted);
   file.present = !file.put.empty() || !file.deleted.empty();
-  if (!file.present && !agents_file_.present) return;
   agents_file_ = std::move(file);
-  LayOver(Combine(agents_file_, own_file_));
+}
+
+void MirrorImpl::TakeOverrideOfAgent(const v1::LoadHead::Override& told) {
+  if (told.id() == agents_file_id_) return;
+  if (files_ != nullptr) {
+    const absl::Status status = files_->NoteOverrideOfAgent(told.SerializeAsString());
+    if (!status.ok()) TellDiskProblem(status);
+  }
+  const bool had_file = agents_file_.present;
+  ReadOverrideOfAgent(told);
+  if (had_file || agents_file_.present) LayOver(Combine(agents_file_, own_file_));
+  // Keys that are no longer withdrawn are served again only with the records of this load.
+  if (agents_withdrawn_ != nullptr && usable_) Publish();
 }
 
 void MirrorImpl::LayOver(const Override& file) {

@@ -45,7 +45,8 @@ absl::Status MirrorImpl::CheckGuards() const {
   absl::Status status = AskGuards({});
   if (!status.ok() && !excuses_.excused().empty()) status = AskGuards(excuses_.excused());
   if (status.ok()) return status;
-  std::string why(base::Message(status));
+  std::string why = head_.SameHistory(accepted_) ? "" : "the store was replaced or rolled back: ";
+  why += base::Message(status);
   if (adopters_guard_ == nullptr) {
     why += fmt::format(": look at it, then let it through with {}Mirror::MarkAccepted",
                        heeds_accept() ? AcceptCommand(prefix()) + " or " : "");

@@ -326,18 +326,19 @@ void MirrorImpl::Publish() {
   if (accepted_.SameHistory(head_)) excuses_.OnServed(accepted_.revision);
   if (refused_revision_ != 0) TellHeldBack();
   claim_.source = accepted_.from_disk ? Source::kDisk : Source::kMirror;
+  const std::shared_ptr<const WithdrawnKeys> withdrawn = AllWithdrawn();
   store_.Publish(accepted_.records, {.revision = accepted_.revision,
                                      .incarnation = accepted_.incarnation,
                                      .cluster_id = accepted_.cluster_id,
                                      .epoch = accepted_.epoch,
                                      .forks = accepted_.forks,
                                      .claim = claim_,
-                                     .superseded = refused_revision_ != 0 || withdrawn_ != nullptr,
+                                     .superseded = refused_revision_ != 0 || withdrawn != nullptr,
                                      .usable = usable_,
                                      .layer = accepted_.layer,
                                      .lives = lives_.values(),
                                      .hidden = accepted_.hidden,
-                                     .withdrawn = withdrawn_});
+                                     .withdrawn = withdrawn});
   if (refused_revision_ == 0) TellHeldBack();
   if (options_.tap != nullptr) options_.tap->OnPublished(accepted_.records, Info());
   Notify();

@@ -91,14 +91,14 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   // For a read of the keys in [begin, end) alone (an empty end: none): an operator's values beside
   // them take nothing from its age. One key of his is served whatever the policy says, as by Get.
   Result<MirrorSnapshot> SnapshotFor(std::string_view begin, std::string_view end) const;
-  // For a mirror that is fed by this one: the store's records in [begin, end) and their age, with
-  // the operator's file apart from them. Defaults count as DATA_LOSS.
+  // For a mirror that is fed by this one: the store's records and their age, with the operator's
+  // file and the withdrawn keys apart from them. Defaults count as DATA_LOSS.
   struct Export {
     StoreRecords records;
     VersionInfo info;
     Freshness fresh;
   };
-  absl::StatusOr<Export> RecordsFor(std::string_view begin, std::string_view end) const;
+  absl::StatusOr<Export> ExportRecords() const;
   Result<std::vector<Entry>> Scan(std::string_view prefix) const;
   absl::Status WaitFresh(absl::Duration max_age, absl::Duration timeout) const;
   absl::Status WaitFor(const Token& token, absl::Duration timeout) const;
@@ -133,6 +133,8 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void Adopt(Guard guard);
   // Of an adopted mirror: the newest set, for at least as long as what is served is superseded.
   std::optional<RefusedSet> HeldBack() const;
+  // An adopted mirror's reads do not fail for withdrawn keys, so its reader must look. May be null.
+  std::shared_ptr<const WithdrawnKeys> Withdrawn() const { return Info().withdrawn; }
 
   // --- engine ---
   struct Position {
@@ -248,6 +250,9 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   bool JournalChangeTo(const Version& next);
   void Withdraw(const Version& refused, const absl::Status& why);
   void EndWithdrawalAt(const Version& served);  // Before that becomes accepted_.
+  std::shared_ptr<const WithdrawnKeys> AllWithdrawn() const;
+  // Takes it in, and lays nothing over the head yet.
+  void ReadOverrideOfAgent(const v1::LoadHead::Override& told);
   void EstimateAge();
   bool writes_accepted() const { return accepted_.layer == nullptr || keeps_revocations(); }
   void NoteTrial();
@@ -283,6 +288,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   RefusedSet told_held_back_;  // and so this
   const uint64_t process_ = ProcessGeneration();
   std::atomic<bool> forgotten_ = false;
+  std::atomic<bool> adopted_ = false;
   std::atomic<bool> disk_failing_ = false;
   mutable std::mutex wait_mutex_;
   mutable std::condition_variable wait_changed_;
@@ -315,7 +321,9 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   // The keys of a revision that was refused by itself, each with its mod_revision (0: deleted).
   std::map<std::string, uint64_t, std::less<>> refused_keys_;
   std::shared_ptr<const WithdrawnKeys> withdrawn_;
-  uint64_t withdrawn_until_ = 0;  // a revision
+  std::shared_ptr<const WithdrawnKeys> agents_withdrawn_;
+  bool withdrawal_unwritten_ = false;  // Then a new generation would serve those keys again.
+  uint64_t withdrawn_until_ = 0;       // a revision
 
   Override own_file_;
   Override agents_file_;

@@ -192,8 +192,7 @@ Result<MirrorSnapshot> MirrorImpl::SnapshotFor(std::string_view begin, std::stri
   return read;
 }
 
-absl::StatusOr<MirrorImpl::Export> MirrorImpl::RecordsFor(std::string_view begin,
-                                                          std::string_view end) const {
+absl::StatusOr<MirrorImpl::Export> MirrorImpl::ExportRecords() const {
   Export all;
   all.records.shown = store_.Current(&all.info);
   all.records.hidden = all.info.hidden;
@@ -201,7 +200,6 @@ absl::StatusOr<MirrorImpl::Export> MirrorImpl::RecordsFor(std::string_view begin
   const absl::StatusOr<bool> may = MayServe(all.info);
   if (!may.ok()) return may.status();
   if (!*may) return absl::DataLossError("only the policy's defaults are served");
-  if (absl::Status status = CheckWithdrawn(begin, end, all.info); !status.ok()) return status;
   return all;
 }
 

@@ -338,6 +338,7 @@ void MirrorSet::LoadNext() {
     request.set_incarnation(position.incarnation);
     request.set_digest(position.digest);
     request.set_epoch(position.epoch);
+    request.set_takes_override(true);
     feed.phase = Feed::Phase::kLoading;
     feed.head.reset();
     feed.last = false;
@@ -476,7 +477,8 @@ void MirrorSet::StartWatch(Feed& feed) {
   etcdserverpb::WatchCreateRequest* create = request.mutable_create_request();
   create->set_key(feed.mirror->prefix());
   create->set_range_end(PrefixEnd(feed.mirror->prefix()));
-  const bool opens = feed.wants_opening && feed.mirror->tap() != nullptr && !etcd_;
+  const bool opens = feed.wants_opening && feed.told_through != feed.opening_refused_at &&
+                     feed.mirror->tap() != nullptr && !etcd_;
   feed.opening_at = opens ? feed.told_through : 0;
   feed.opening.Clear();
   create->set_start_revision(static_cast<int64_t>(feed.told_through) + (opens ? 0 : 1));
@@ -556,7 +558,7 @@ void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
           "the member ended the watch: {}", base::Printable(response.cancel_reason())))));
     }
     // The history was compacted under a mirror that fell behind: load again.
-    feed.wants_opening = false;
+    feed.opening_refused_at = feed.opening_at;
     feed.Idle();
     return LoadNext();
   }
@@ -588,6 +590,20 @@ void MirrorSet::TakeOpening(Feed& feed, WatchResponse& response) {
   });
   feed.opening.mutable_events()->Add(events.begin(), later);
   events.erase(events.begin(), later);
+}
+
+void MirrorSet::FinishOpening(Feed& feed, uint64_t delivered) {
+  if (delivered >= feed.opening_at) {
+    feed.wants_opening = false;
+    const uint64_t revision = std::exchange(feed.opening_at, 0);
+    return feed.mirror->tap()->OnOpening(revision, std::exchange(feed.opening, {}));
+  }
+  // The member is still reading its history. The pause doubles with each such answer.
+  const absl::Duration pause =
+      scheduler_->Now() - feed.watching_since + options_.timing.hurry_pause;
+  scheduler_->After(pause, [weak = weak_from_this(), index = IndexOf(feed)] {
+    if (const auto self = weak.lock()) self->Hurry(self->feeds_[index], 0);
+  });
 }
 
 void MirrorSet::ApplyUnproven(Feed& feed) {
@@ -660,11 +676,7 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
     feed.flush = false;
     const int64_t delivered = std::max<int64_t>(bookmark.delivered_revision(), 0);
     feed.mirror->TakeClaim(static_cast<uint64_t>(delivered), bookmark.epoch(), claim);
-    if (feed.opening_at != 0 && std::cmp_greater_equal(delivered, feed.opening_at)) {
-      feed.wants_opening = false;
-      feed.mirror->tap()->OnOpening(std::exchange(feed.opening_at, 0),
-                                    std::exchange(feed.opening, {}));
-    }
+    if (feed.opening_at != 0) FinishOpening(feed, static_cast<uint64_t>(delivered));
   }
   feed.heard = now;
   feed.live = true;

@@ -140,6 +140,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     // For MirrorTap::OnOpening, the watch begins one revision earlier.
     bool wants_opening = true;
     uint64_t opening_at = 0;  // 0: this watch does not, or has brought all of it
+    uint64_t opening_refused_at = 0;
     etcdserverpb::WatchResponse opening;
     // Marks on their way.
     std::map<uint64_t, base::ClockSample> marks;
@@ -173,6 +174,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void MarkIfWanted(Feed& feed);
   void MarkAgainIfWanted(Feed& feed);
   static void TakeOpening(Feed& feed, etcdserverpb::WatchResponse& response);
+  void FinishOpening(Feed& feed, uint64_t delivered);
   void ApplyUnproven(Feed& feed);
   // Not OK: the member's history is not the one that was loaded, so the copy is loaded again.
   absl::Status CheckHistory(const Feed& feed, const etcdserverpb::WatchBookmark& bookmark) const;

@@ -46,7 +46,10 @@ struct AuthHost {
   }
   void TellAge(CallContext* context, std::optional<absl::Duration> age) const {
     AddFreshness(context, age, node->status().role == raft::Role::kLeader);
-    AddIncarnation(context, machine->incarnation());
+    // 0 too, so that an agent can tell a member without data from one of an earlier release.
+    const uint64_t incarnation = machine->incarnation();
+    incarnation != 0 ? AddIncarnation(context, incarnation)
+                     : context->AddTrailingMetadata(kIncarnationKey, "0");
   }
 };
 

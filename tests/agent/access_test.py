@@ -78,12 +78,13 @@ class Tokens(WithUsers):
         bob = self.caller(self.login("bob"))
         bob.local(SECRET)
         founding = self.member.flags[:]
-        for flags in ([flag for flag in founding if "root-password" not in flag], founding):
+        without_auth = [flag for flag in founding if "root-password" not in flag]
+        for flags in [without_auth] * 4 + [founding]:  # More stores than a token keeps answers of.
             self.kill_store()
             shutil.rmtree(self.member.data)
-            since, self.member.flags = len(self.subject.log), flags
+            self.member.flags = flags
             self.member.start()
-            self.subject.says("is refused|permission denied|authentication failed", since)
+            self.subject.await_a_hold()
             for _ in range(2):
                 for stranger in (self.caller(""), self.caller("made up")):
                     self.assertIsNotNone(refusal_of(lambda: stranger.local(SECRET)))
@@ -99,6 +100,15 @@ class Tokens(WithUsers):
         self.member.signal(signal.SIGSTOP)
         eventually(lambda: self.subject.client().local(KEY).age_ms > 12_000)
         self.assertEqual(alice.local(KEY, patience=1).value, "plain")
+
+    def test_an_idle_token_is_asked_about_before_it_is_served(self) -> None:
+        """Like an expiry, this file changes no auth version."""
+        idle, clock = self.caller(self.login("bob")), self.caller(self.login("alice"))
+        idle.local(SECRET)
+        clock.local(KEY)
+        (self.member.data / "deny-users").write_text("bob\nalice\n")
+        eventually(lambda: refusal_of(lambda: clock.local(KEY)))
+        self.assertIsNotNone(refusal_of(lambda: idle.local(SECRET)))
 
     def test_a_load_needs_the_right_to_the_whole_prefix(self) -> None:
         alice = self.caller(self.login("alice"))
@@ -168,7 +178,7 @@ class LibraryBehind(AgentTest):
         self.store.delete("/auth/eve")
         eventually(lambda: whole.local("/auth/eve")["value"] is None)
 
-    def test_the_agents_override_reaches_the_service_but_not_its_disk(self) -> None:
+    def test_the_agents_override_reaches_the_service_but_not_its_copy(self) -> None:
         service = self.service("pod", prefix("/auth/", **CLOSED))
         self.cable.cut()
         override = ("cache", "override", self.subject.disk, "--prefix", "/auth/")
@@ -179,8 +189,37 @@ class LibraryBehind(AgentTest):
             self.assertEqual(one.local("/auth/ann")["proof"], "proven")
         exported = once(lambda: run("holdfastctl", "cache", "export", self.folder / "new").stdout)
         self.assertEqual(exported.count('"b2s="'), 2, exported)
+        self.subject.kill()
+        service.kill()
+        self.assertEqual(service.start().local("/auth/eve")["value"], "disabled")
+        self.subject.start()
         holdfastctl(*override, "--clear")
         eventually(lambda: service.local("/auth/eve")["value"] == "ok")
+
+    def test_a_revocation_behind_a_refused_value_reaches_the_service(self) -> None:
+        self.subject.settings["prefixes"][0]["check"] = self.refusing_check()
+        self.subject.write()
+        self.subject.reload()
+        self.subject.await_predecessors()
+        service = self.service("pod", prefix("/auth/", **CLOSED))
+        poison = self.store.put("/auth/ann", "bad")
+        self.subject.says("is refused")
+        self.store.delete("/auth/eve")
+        eventually(lambda: "error" in service.local("/auth/eve"))
+        self.assertIn("of /auth/ is refused", fetch(self.subject.address, "/readyz").text)
+        service.kill()
+        for one in (service.start(), self.service("new", prefix("/auth/", **CLOSED))):
+            self.assertIn("has changed in the store", one.local("/auth/eve")["error"])
+            self.assertEqual(one.local("/auth/ann")["value"], "ok")
+        self.assertGreater(self.store.put("/auth/ann", "mended"), poison)
+        eventually(lambda: service.local("/auth/eve").get("value", "refused") is None)
+
+    def test_an_agent_behind_it_does_not_ask_for_ever_for_a_revision_that_it_lacks(self) -> None:
+        self.cable.cut()
+        holdfastctl("cache", "override", self.subject.disk, "--prefix", "/auth/", "--put", "/auth/x=1",
+                    "--note", "no revision is known before the ring")
+        eventually(lambda: self.subject.client().local("/auth/x").value)
+        self.new_agent(prefix("/auth/"), endpoints=[self.socket]).start().says("/auth/ is live")
 
     def test_an_agent_with_an_older_copy_takes_no_service_back(self) -> None:
         service = self.service("pod", prefix("/auth/", **CLOSED))
@@ -216,8 +255,9 @@ class Process(AgentTest):
                 self.assertIsNone(os.waitid(os.P_PID, first.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT))
                 self.assertEqual(fetch(agent.address, "/readyz").status, 200)
             os.kill(first.pid, end)
-            agent.says(f"pid {last} has stopped")
             self.assertEqual(agent.exit_code(), code)
+            eventually(lambda: first.stderr.closed)  # No process is left to write to it.
+            self.assertEqual(f"pid {last} has stopped" in agent.log, end == signal.SIGTERM)
 
     def test_the_end_of_a_successor_is_the_end_of_the_first_process(self) -> None:
         self.found_store()

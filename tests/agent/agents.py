@@ -241,6 +241,10 @@ class Agent:
             eventually(lambda: reaches_a_member(client))
         return self
 
+    def await_a_hold(self) -> None:
+        """Until it has met a store whose data it refuses, or that denies it."""
+        eventually(lambda: re.search(r"mirror_(superseded|denied)\S* 1\n", fetch(self.address, "/metrics").text))
+
     def await_watches(self, count: int) -> None:
         eventually(lambda: f"\nholdfast_agent_watches {count}\n" in fetch(self.address, "/metrics").text)
 

@@ -276,12 +276,11 @@ class Revocations(WithUsers):
         """The volumes are not mounted. With or without auth, it is another store."""
         self.kill_store()
         with_auth, flags = self.random.random() < 0.5, [member.flags for member in self.members]
-        since = len(self.subject.log)
         for member in self.members:
             member.data.rename(f"{member.data}.away")
             member.flags = [flag for flag in member.flags if with_auth or "root-password" not in flag]
             member.start()
-        self.subject.says("is refused|authentication failed", since)
+        self.subject.await_a_hold()
         self.mishaps()
         self.kill_store()
         for member, its_flags in zip(self.members, flags):

@@ -253,8 +253,7 @@ class ByToken(WithUsers):
             self.assertFalse(file.is_file() and alice.token.encode() in file.read_bytes(), file)
         self.assertNotIn(alice.token, self.subject.log)
         self.subject.start()
-        with self.refused("UNAVAILABLE"):
-            self.subject.client(alice.token, self.address_by_token).local(KEY)
+        self.reads_only_config(self.subject.client(alice.token, self.address_by_token))
 
     def test_rights_are_judged_as_by_a_member(self) -> None:
         self.add_user("carol", "/config/a/", "/config/single")

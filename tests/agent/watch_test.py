@@ -147,6 +147,7 @@ class Ring(Watching):
         watch = client.watch("/config/", start_revision=self.first)
         self.assertEqual(watch.events(deleted)[1:], expected)
         watch.close()
+        self.shown(client, self.store.put("/other", "1"))  # Its bookmark completes the opening too.
         line.cut()
         self.await_no_member(client)
         self.assertEqual(client.watch("/config/", start_revision=deleted).events(deleted), expected)

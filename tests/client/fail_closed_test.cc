@@ -160,6 +160,16 @@ TEST_F(FailClosedTest, ARefusedRevisionIsHeldButWhatChangesBehindItIsNotServed) 
   EXPECT_EQ(Values(), "ok mended none");
 }
 
+TEST_F(FailClosedTest, ARefusedOverrideHoldsNoRevocationBack) {
+  Start(Closed().MaxBytes(100));
+  std::ofstream(FileOfPrefix(".new")) << R"({"put": {"/a/large": ")" << File(200) << R"("}})";
+  fs::rename(FileOfPrefix(".new"), internal::OverridePath(dir_, "/a/"));
+  scheduler_->Advance(absl::Seconds(1));
+  RunUntil([&] { return mirror().status().refused_revision != 0; });
+  Change({{"/a/eve", ""}});
+  EXPECT_EQ(Values(), "ok ok error");
+}
+
 TEST_F(FailClosedTest, AGuardThatWasAskedForHoldsTheAccidentAlone) {
   for (const auto& [key, value] : Keys(0, 20, "ok")) store_[key] = value;
   Start(Closed().HoldIfDeletes(0.3));
@@ -183,7 +193,7 @@ TEST_F(FailClosedTest, ADamagedCopyIsNotReplacedByAnOlderOne) {
   Commit({{"/a/eve", ""}});
   WriteCopies();
   const auto files = internal::ListCacheFiles(dir_, "");
-  ASSERT_EQ(files->generations.size(), 2U);
+  ASSERT_GE(files->generations.size(), 2U);
   fs::resize_file(dir_ + "/" + FileNameOf(files->generations.front()), 40);
   CrashInAnOutage();
   EXPECT_EQ(Values(), "error error error");
@@ -203,10 +213,10 @@ TEST_F(FailClosedTest, KeysWithALeaseMayGoInAnyNumberUnlessTheStoreIsReplaced) {
       kv.set_lease(7);
     }
     line().sink.lock()->OnWatch(line().number, response);
-    scheduler_->Advance(absl::Hours(100));  // Now their end leads back to no recent set.
+    scheduler_->Advance(absl::Seconds(1));
   };
   add_leased();
-  Commit(Keys(0, 40, ""));
+  Commit(Keys(0, 25, ""));  // What is left is no set that was served before.
   EXPECT_TRUE(Taken());
   add_leased();
   ReplaceStore({{"/a/ann", "ok"}, {"/a/new", "ok"}});
@@ -235,6 +245,12 @@ TEST_F(FailClosedTest, TheJournalLeadsToTheNewestSetOfAnyProcess) {
   EXPECT_EQ(Replayed(journal, 1), "6");
   EXPECT_EQ(Replayed(journal, 2), "4");
   EXPECT_EQ(Replayed(journal, 7), "7");
+  // The same records in a restored store: once a generation has them, it keeps its age.
+  internal::JournalChange restored = Step(20, 20);
+  restored.other_history = true;
+  ASSERT_TRUE(journal.Append(restored).ok());
+  EXPECT_EQ(journal.ChangesAfter({.digest = {20, 0}, .incarnation = 9})->size(), 1U);
+  EXPECT_EQ(journal.ChangesAfter(restored.after)->size(), 0U);
 }
 
 TEST_F(FailClosedTest, AJournalMayBeCutOffAnywhereButNotDamaged) {

@@ -147,6 +147,7 @@ TEST_F(MirrorClientTest, AfterAnOutageItGoesOnWhereItWas) {
   store_.Put("/c/k", "1");
   ASSERT_TRUE(Open(Policy::FailStatic()).ok());
   ASSERT_TRUE(mirror().WaitFresh(absl::Seconds(1), kSoon).ok());
+  ASSERT_TRUE(store_.WaitForWatches(1));  // A watch that begins after the outage needs no load.
   store_.StopServing();
   EXPECT_EQ(Value(), "1");
   store_.Put("/c/k", "2");

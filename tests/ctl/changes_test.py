@@ -281,7 +281,7 @@ class Elsewhere(Changes):
             "rollback '' --one-key --to 5": "key is missing", "undo 0": "out of range", "undo 10m": "whole number",
             "diff /k": "no revision and no time", "diff 5 nwo": "diff FROM now PREFIX", "diff 5 2025/11/18": "no time",
             "history --limit 1001": "1 to 1000", "accept": "PREFIX", f"put k v --why {'ö' * 129}": "258 bytes",
-            "del k --why \udcff": "UTF-8", "undo 5 -y --why --dry-run": "no text", "undo 5 --why= /k": "it is empty",
+            "del k --why \udcff": "UTF-8", "undo 5 -y --why --dry-run": "no value", "undo 5 --why= /k": "it is empty",
         }.items():
             with self.subTest(ascii(line)):
                 self.assertIn(words, self.ctl(line, USAGE))

@@ -321,7 +321,7 @@ class Kubernetes(WithAMember):
         self.assertIn('\nholdfast_client_mirror_age_seconds{prefix="/config/"} -1\n', page)
         asked = {name for alert in deployed.alerts(SOURCE) if deployed.is_about_agents(alert)
                  for name in deployed.metrics_in(alert["expr"])}
-        self.assertLessEqual(asked - {"up"}, set(re.findall(r'^(\w+)\{prefix="/config/"\} ', page, flags=re.MULTILINE)))
+        self.assertLessEqual(asked - {"up"}, set(re.findall(r'(?m)^(\w+)(?:\{prefix="/config/"\})? ', page)))
         # Grafana would list the agents' job as a cluster.
         self.assertNotIn("\nholdfast_build_info", page)
 

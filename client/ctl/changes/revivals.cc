@@ -41,6 +41,13 @@ std::string WhatUserRegains(const std::optional<accounts::User>& now, const acco
   if (HasMore(then.scopes, now->scopes) || HasMore(then.fresh_scopes, now->fresh_scopes)) {
     gains.push_back("scopes come back");
   }
+  const auto loses_freshness = [&](const std::string& scope) {
+    return std::ranges::count(then.scopes, scope) > 0 &&
+           std::ranges::count(then.fresh_scopes, scope) == 0;
+  };
+  if (std::ranges::any_of(now->fresh_scopes, loses_freshness)) {
+    gains.push_back("fresh scopes count in an outage again");
+  }
   return fmt::format("{}", fmt::join(gains, ", "));
 }
 
