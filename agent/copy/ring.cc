@@ -47,8 +47,9 @@ void Ring::OnOpening(int64_t revision, const etcdserverpb::WatchResponse& respon
 }
 
 const Ring::Events* Ring::opening() const {
+  // Its values are those of the set that was accepted, even if earlier ones are withheld.
   const bool fits = usable_ && !pending_after_.has_value() && opening_at_ == first_ - 1;
-  return fits && layer_ == nullptr && withheld_through_ < opening_at_ ? &opening_ : nullptr;
+  return fits && layer_ == nullptr && withheld_through_ <= opening_at_ ? &opening_ : nullptr;
 }
 
 void Ring::OnLoaded(const Position& head) {

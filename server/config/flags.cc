@@ -107,8 +107,8 @@ absl::StatusOr<std::vector<std::string>> Normalize(const std::vector<std::string
         normal.push_back("--" + std::string(*name) + "=true");
         continue;
       }
-      if (!joined && (i + 1 == args.size() || args[i + 1].empty() ||
-                      FlagNameOf(args[i + 1]).has_value())) {
+      if (!joined &&
+          (i + 1 == args.size() || args[i + 1].empty() || FlagNameOf(args[i + 1]).has_value())) {
         return absl::InvalidArgumentError(
             fmt::format("--{0} needs a value: --{0}={1}", *name,
                         FindFlag(*name) ? FindFlag(*name)->value : "FILE"));

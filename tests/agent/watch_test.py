@@ -179,7 +179,7 @@ class Ring(Watching):
                                      ["PUT\n", "/config/quiet\n", "heard\n"])
                 finally:
                     etcdctl.kill()
-            self.store.delete("/config/quiet")
+            self.store.put(KEY, "later")  # Or the next one would hear this event when it resumes.
 
     def test_the_ring_outlasts_a_compaction_and_a_stop_but_not_a_kill(self) -> None:
         agent = self.agent()
