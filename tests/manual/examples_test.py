@@ -1,0 +1,81 @@
+#!/usr/bin/env python3
+"""Runs the examples of a page in the printed order. README.md describes the directives.
+
+examples_test.py BUILD_DIR PAGE
+"""
+
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import lab
+from page import ROOT, PageError, Step, scenes
+
+SKIPPED = 77
+MEMBER = """cat > /etc/holdfast/holdfastd.toml <<END
+data-dir = "/var/lib/holdfast/data"
+name = "{name}"
+listen-client-urls = "http://{address}:2379,http://127.0.0.1:2379"
+advertise-client-urls = "http://{address}:2379"
+listen-peer-urls = "http://{address}:2380"
+initial-cluster = "a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380"
+initial-cluster-token = "prod-1"
+END
+systemctl enable --now holdfastd"""
+READY = "eventually curl -fs http://127.0.0.1:2379/readyz"
+# A checkout in which everything is built already.
+CHECKOUT = """cp $SOURCE/dev .; mkdir build; ln -s $BUILD/bin build/bin
+echo 'build holdfastd holdfastctl holdfast-agent: phony' > build/build.ninja"""
+
+
+def preparation(given: str) -> list[Step]:
+    if given == "nothing":
+        return []
+    if given == "checkout":
+        return [Step(0, CHECKOUT)]
+    if given == "member":
+        return [Step(0, "systemctl enable --now holdfastd"), Step(0, READY)]
+    if given == "cluster":
+        return [*(Step(0, MEMBER.format(name=name, address=f"10.0.0.{number}"), name)
+                  for number, name in enumerate("abc", 1)),
+                *(Step(0, READY, name) for name in "abc"),
+                Step(0, "published() { [ $(holdfastctl member list | grep -c :2379) = 3 ]; }; "
+                        "eventually published")]
+    if given == "production":
+        recipe = (ROOT / "docs/run/production.md").read_text("utf-8")
+        return scenes(recipe.partition("\n## Add a service\n")[0])[0].steps
+    raise PageError(f"'given: {given}' is unknown")
+
+
+def run_scene(build: Path, page: Path, number: int, directory: Path) -> int:
+    scene = scenes(page.read_text("utf-8"))[number]
+    machines = lab.Lab(directory, build)
+    try:
+        for step in preparation(scene.given) + scene.steps:
+            machines.run(step)
+    except lab.ExampleFailed as failure:
+        print(f"{machines.journals()}FAIL: {page}, {failure}")
+        return 1
+    print(f"{page.name}: given {scene.given}, {len(scene.steps)} commands passed")
+    return 0
+
+
+def main() -> int:
+    build, page = Path(sys.argv[1]).resolve(), ROOT / sys.argv[2]
+    if len(sys.argv) > 3:  # Started by the loop below, in namespaces of its own.
+        return run_scene(build, page, int(sys.argv[3]), Path(sys.argv[4]))
+    count = len(scenes(page.read_text("utf-8")))
+    if why := lab.why_impossible():
+        print(f"skipped: {why}")
+        return SKIPPED
+    for number in range(count):
+        with tempfile.TemporaryDirectory() as directory:
+            if subprocess.call([*lab.NAMESPACES, sys.executable, "-B", __file__, build, page,
+                                str(number), directory]):
+                return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
