@@ -11,14 +11,14 @@ namespace {
 template <class... Args>
 absl::Status Broken(fmt::format_string<Args...> format, Args&&... args) {
   return absl::DataLossError(
-      ToAbsl("not a sound backup: " + fmt::format(format, std::forward<Args>(args)...)));
+      ToAbsl("corrupt backup: " + fmt::format(format, std::forward<Args>(args)...)));
 }
 
 absl::Status CheckRecord(const BackupRules::Record& record) {
   if (record.key.empty()) return Broken("a key is empty");
   if (record.create_revision < 1 || record.create_revision > record.mod_revision ||
       record.version < 1) {
-    return Broken("the revisions of {} cannot be: created {}, changed {}, version {}",
+    return Broken("key {} has impossible revisions: created {}, changed {}, version {}",
                   Printable(record.key), record.create_revision, record.mod_revision,
                   record.version);
   }
@@ -42,24 +42,25 @@ uint64_t BackupPadding(uint64_t bytes) {
 
 absl::Status BackupRules::CheckOpen(std::string_view what) const {
   if (state_ == State::kOpen) return absl::OkStatus();
-  return Broken("{} {} the {}", what, state_ == State::kEmpty ? "before" : "behind",
+  return Broken("{} appears {} the {}", what, state_ == State::kEmpty ? "before" : "after",
                 state_ == State::kEmpty ? "header" : "end");
 }
 
 absl::Status BackupRules::OnHeader(const Header& header) {
   if (state_ != State::kEmpty) return Broken("a second header");
   if (header.format != kBackupFormat && header.format != kBackupFormatWithAuth) {
-    return absl::FailedPreconditionError(ToAbsl(
-        fmt::format("the backup has format {}, and this program reads up to {}: use the release "
-                    "that wrote it, or a newer one",
-                    header.format, kBackupFormatWithAuth)));
+    return absl::FailedPreconditionError(
+        ToAbsl(fmt::format("the backup has format {}, and this program reads formats up to {}: use "
+                           "the release that wrote it, or a newer one",
+                           header.format, kBackupFormatWithAuth)));
   }
   // Users and roles change without a revision.
   const bool holds_nothing =
       header.format == kBackupFormat && header.after_revision == header.revision;
   if (header.revision < 1 || header.after_revision < 0 || header.after_revision > header.revision ||
       holds_nothing) {
-    return Broken("it is of revision {}, after {}", header.revision, header.after_revision);
+    return Broken("its header has the impossible revision {} (base revision {})", header.revision,
+                  header.after_revision);
   }
   header_ = header;
   last_revision_ = header.after_revision;
@@ -69,14 +70,15 @@ absl::Status BackupRules::OnHeader(const Header& header) {
 
 absl::Status BackupRules::OnRecord(const Record& record) {
   if (absl::Status status = CheckOpen("a record"); !status.ok()) return status;
-  if (header_.after_revision != 0) return Broken("an increment holds a record");
+  if (header_.after_revision != 0) return Broken("an incremental backup contains a record");
   if (absl::Status status = CheckRecord(record); !status.ok()) return status;
   if (record.mod_revision > header_.revision) {
-    return Broken("{} changed at {}, behind its revision {}", Printable(record.key),
-                  record.mod_revision, header_.revision);
+    return Broken("key {} changed at revision {}, after the backup's revision {}",
+                  Printable(record.key), record.mod_revision, header_.revision);
   }
   if (any_key_ && record.key <= last_key_) {
-    return Broken("{} stands behind {}", Printable(record.key), Printable(last_key_));
+    return Broken("key {} is out of order: it follows {}", Printable(record.key),
+                  Printable(last_key_));
   }
   any_key_ = true;
   last_key_.assign(record.key);
@@ -86,17 +88,19 @@ absl::Status BackupRules::OnRecord(const Record& record) {
 
 absl::Status BackupRules::OnLease(int64_t id, int64_t granted_ttl_s) {
   if (absl::Status status = CheckOpen("a lease"); !status.ok()) return status;
-  if (id == 0 || granted_ttl_s < 1) return Broken("lease {:x} of {} s", id, granted_ttl_s);
+  if (id == 0 || granted_ttl_s < 1)
+    return Broken("lease {:x} has an invalid ID or TTL ({} s)", id, granted_ttl_s);
   ++counts_.leases;
   return absl::OkStatus();
 }
 
 absl::Status BackupRules::OnRevision(int64_t revision, int events) {
   if (absl::Status status = CheckOpen("a revision"); !status.ok()) return status;
-  if (header_.after_revision == 0) return Broken("a full backup holds events");
+  if (header_.after_revision == 0) return Broken("a full backup contains events");
   if (revision <= last_revision_ || revision > header_.revision) {
-    return Broken("revision {} stands behind {}, in an increment up to {}", revision,
-                  last_revision_, header_.revision);
+    return Broken(
+        "revision {} is out of order: it follows {}, in an incremental backup that ends at {}",
+        revision, last_revision_, header_.revision);
   }
   if (events < 1) return Broken("revision {} has no events", revision);
   last_revision_ = revision;
@@ -110,7 +114,8 @@ absl::Status BackupRules::OnEvent(const Record& record, bool deletion) {
     if (absl::Status status = CheckRecord(record); !status.ok()) return status;
   }
   if (record.mod_revision != last_revision_) {
-    return Broken("an event of revision {} among those of {}", record.mod_revision, last_revision_);
+    return Broken("an event of revision {} appears among the events of revision {}",
+                  record.mod_revision, last_revision_);
   }
   ++counts_.events;
   return absl::OkStatus();
@@ -118,7 +123,8 @@ absl::Status BackupRules::OnEvent(const Record& record, bool deletion) {
 
 absl::Status BackupRules::OnAuthItem(AuthPlace place) {
   if (absl::Status status = CheckOpen("a user or role"); !status.ok()) return status;
-  if (header_.format != kBackupFormatWithAuth) return Broken("format 1 holds a user or role");
+  if (header_.format != kBackupFormatWithAuth)
+    return Broken("a backup in format 1 contains a user or role");
   const bool is_state = std::get<AuthPart>(place) == AuthPart::kState;
   if (place <= last_auth_ || is_state != (counts_.auth_items == 0) ||
       is_state != std::get<1>(place).empty()) {
@@ -131,14 +137,14 @@ absl::Status BackupRules::OnAuthItem(AuthPlace place) {
 }
 
 absl::Status BackupRules::OnEnd(const Counts& told) {
-  if (absl::Status status = CheckOpen("an end"); !status.ok()) return status;
+  if (absl::Status status = CheckOpen("an end record"); !status.ok()) return status;
   if (told.auth_items != counts_.auth_items ||
       (header_.format == kBackupFormatWithAuth && counts_.auth_items == 0)) {
-    return Broken("its users and roles are not whole: it tells of {} items, and holds {}",
+    return Broken("its users and roles are incomplete: it declares {} items but contains {}",
                   told.auth_items, counts_.auth_items);
   }
   if (!(told == counts_)) {
-    return Broken("it tells of {} records, {} leases, {} events, and holds {}, {}, {}",
+    return Broken("it declares {} records, {} leases and {} events, but contains {}, {} and {}",
                   told.records, told.leases, told.events, counts_.records, counts_.leases,
                   counts_.events);
   }
@@ -153,7 +159,7 @@ absl::Status BackupRules::OnPadding() {
 
 absl::Status BackupRules::OnFinish() const {
   if (state_ == State::kEnded) return absl::OkStatus();
-  return absl::DataLossError("the backup is cut off: it has no end");
+  return absl::DataLossError("the backup is cut off: it has no end record");
 }
 
 }  // namespace holdfast::base

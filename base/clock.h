@@ -1,4 +1,5 @@
-// The clock of the age protocol (docs/freshness.md section 2), and nothing else measures age.
+// The clock of the age protocol (docs/internals/freshness.md section 2), and nothing else measures
+// age.
 //
 // Only durations between two samples of ONE process's clock mean anything; a sample never leaves
 // the machine that took it. absl::Now() is wall time and is never used for age.

@@ -24,19 +24,19 @@ OwnedFd& OwnedFd::operator=(OwnedFd&& other) noexcept {
 
 absl::Status DiskError(std::string_view action, const std::string& path, int error) {
   absl::StatusCode code = absl::StatusCode::kInternal;
-  std::string_view hint = "look at the kernel's log for the disk";
+  std::string_view hint = "check the kernel log for disk errors";
   switch (error) {
     case ENOSPC:
     case EDQUOT:
     case EFBIG:
       code = absl::StatusCode::kResourceExhausted;
-      hint = "make room on that disk, or raise the quota or file size limit";
+      hint = "free some space on that disk, or raise the quota or file size limit";
       break;
     case EACCES:
     case EPERM:
     case EROFS:
       code = absl::StatusCode::kPermissionDenied;
-      hint = "give this process's user the directory, or name another one";
+      hint = "give this process's user access to the directory, or choose another directory";
       break;
     case ENOENT:
     case ENOTDIR:

@@ -13,10 +13,10 @@ absl::Status ExplainFileError(int error, std::string_view what) {
     case EACCES:
     case EPERM:
       return absl::PermissionDeniedError(
-          text + ": give the user that runs holdfastd the right to write there");
+          text + ": give the user that runs holdfastd permission to write there");
     case EROFS:
       return absl::PermissionDeniedError(
-          text + ": mount it for writing, or choose a --data-dir on another disk");
+          text + ": mount it read-write, or choose a --data-dir on another disk");
     case ENOENT:
       return absl::NotFoundError(text);
     case ENOSPC:

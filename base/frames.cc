@@ -78,7 +78,7 @@ absl::StatusOr<bool> FrameReader::Next(std::string* frame) {
     if (!got.ok()) return got.status();
     const std::string_view begin(magic.data(), *got);
     if (begin != kFramesMagic.substr(0, *got)) {
-      return Fail(FrameFault::kDamaged, "it does not begin as a backup does");
+      return Fail(FrameFault::kDamaged, "it does not begin with a backup header");
     }
     if (*got < magic.size()) return Fail(FrameFault::kTorn, "it ends before the first frame");
     begun_ = true;
@@ -88,10 +88,10 @@ absl::StatusOr<bool> FrameReader::Next(std::string* frame) {
   const absl::StatusOr<size_t> got = Fill(bytes.data(), bytes.size());
   if (!got.ok()) return got.status();
   if (*got == 0) return false;
-  if (*got < bytes.size()) return Fail(FrameFault::kTorn, "it ends inside the head of a frame");
+  if (*got < bytes.size()) return Fail(FrameFault::kTorn, "it ends inside a frame header");
   const std::string_view head(bytes.data(), bytes.size());
   if (ReadBigEndian32(head.substr(8)) != Crc32c(head.substr(0, 8))) {
-    return Fail(FrameFault::kDamaged, "the head of a frame is not what was written");
+    return Fail(FrameFault::kDamaged, "a frame header fails its checksum");
   }
   const size_t size = ReadBigEndian32(head);
   if (size > kFrameBytesMax) return Fail(FrameFault::kDamaged, "a frame is larger than the limit");
@@ -100,7 +100,7 @@ absl::StatusOr<bool> FrameReader::Next(std::string* frame) {
   if (!body.ok()) return body.status();
   if (*body < size) return Fail(FrameFault::kTorn, "it ends inside a frame");
   if (ReadBigEndian32(head.substr(4)) != Crc32c(*frame)) {
-    return Fail(FrameFault::kDamaged, "a frame is not what was written");
+    return Fail(FrameFault::kDamaged, "a frame fails its checksum");
   }
   offset_ += bytes.size() + size;
   return true;

@@ -90,15 +90,15 @@ absl::StatusOr<SharedKey> ReadKey(std::string_view bytes, EVP_PKEY* (*read)(std:
   Wipe(&*pem);
   if (key == nullptr) {
     return bad(absl::StrContains(ToAbsl(bytes), "ENCRYPTED")
-                   ? "it is encrypted: take the passphrase off with `openssl pkey`"
-                   : fmt::format("there is no {} key in PEM (-----BEGIN ...) in it", half));
+                   ? "it is encrypted: remove the passphrase with `openssl pkey`"
+                   : fmt::format("it contains no {} key in PEM format (-----BEGIN ...)", half));
   }
   if (!Suits(key.get(), method)) {
-    return bad(fmt::format("{} needs an {} key, and this is another kind", method.name,
+    return bad(fmt::format("{} needs an {} key, and this key is of another type", method.name,
                            method.key_in_words));
   }
   if (method.key_type == EVP_PKEY_RSA && EVP_PKEY_get_bits(key.get()) < kRsaBitsMin) {
-    return bad("it is too short: make one of 2048 bits or more");
+    return bad("it is too short: use a key of 2048 bits or more");
   }
   return key;
 }
@@ -123,7 +123,7 @@ absl::StatusOr<SharedKey> KeyFor(const JwtMethod& method, std::string_view publi
   absl::StatusOr<SharedKey> signer = ReadKey(private_key, PrivateKeyIn, "private", method);
   if (signer.ok() && *verifier != nullptr && EVP_PKEY_eq(signer->get(), verifier->get()) != 1) {
     return absl::InvalidArgumentError(
-        "the public and the private key are no pair: the private one alone is enough");
+        "the public key does not match the private key: the private key alone is enough");
   }
   return signer;
 }
@@ -216,7 +216,7 @@ absl::StatusOr<JwtKey> JwtKey::Make(std::string_view method, std::string_view pu
   });
   if (made.method_ == std::end(kMethods)) {
     return absl::InvalidArgumentError(fmt::format(
-        "'{}' is no method of signing: write EdDSA, or RS, PS, ES or HS with 256, 384 or 512",
+        "'{}' is not a signing method: use EdDSA, or RS, PS, ES or HS with 256, 384 or 512",
         Legible(method)));
   }
   absl::StatusOr<SharedKey> key = KeyFor(*made.method_, public_key, private_key.Reveal());
@@ -226,7 +226,7 @@ absl::StatusOr<JwtKey> JwtKey::Make(std::string_view method, std::string_view pu
   // Better now than at the first login.
   if (made.can_sign_ && !made.HasSigned("trial", made.SignatureOf("trial"))) {
     return absl::InvalidArgumentError(
-        fmt::format("the private key is damaged, or too short for {}: make a new one", method));
+        fmt::format("the private key is damaged, or too short for {}: create a new one", method));
   }
   return made;
 }
@@ -268,7 +268,7 @@ absl::StatusOr<std::string> JwtKey::Sign(std::string_view payload, std::string_v
       ToBase64Url(fmt::format(R"({{"alg":"{}",{}"typ":"JWT"}})", method_->name, kid)) + '.' +
       ToBase64Url(payload);
   const std::string signature = SignatureOf(token);
-  if (signature.empty()) return absl::InternalError("holdfast: OpenSSL has not signed the token");
+  if (signature.empty()) return absl::InternalError("holdfast: OpenSSL could not sign the token");
   token.append(".").append(ToBase64Url(signature));
   if (token.size() <= kTokenBytesMax) return token;
   return absl::InvalidArgumentError(

@@ -56,7 +56,8 @@ absl::Status CheckNewPassword(std::string_view password) {
   }
   if (password.find('\0') != std::string_view::npos) {
     return absl::InvalidArgumentError(
-        "holdfast: the password has a zero byte, where bcrypt stops reading: choose one without");
+        "holdfast: the password contains a zero byte, where bcrypt stops reading: choose another "
+        "password");
   }
   return absl::OkStatus();
 }
@@ -68,8 +69,9 @@ absl::StatusOr<std::string> HashPassword(const Secret& password, int cost) {
 absl::StatusOr<std::string> HashPassword(const Secret& password, int cost, std::string_view seed) {
   if (absl::Status status = CheckNewPassword(password.Reveal()); !status.ok()) return status;
   if (cost < kBcryptCostMin || cost > kBcryptCostMax) {
-    return absl::InvalidArgumentError(fmt::format("holdfast: bcrypt's cost is {} to {}, not {}",
-                                                  kBcryptCostMin, kBcryptCostMax, cost));
+    return absl::InvalidArgumentError(
+        fmt::format("holdfast: the bcrypt cost must be {} to {}, not {}", kBcryptCostMin,
+                    kBcryptCostMax, cost));
   }
   char setting[CRYPT_GENSALT_OUTPUT_SIZE];
   // Given no random bytes, it asks the kernel.
@@ -78,7 +80,8 @@ absl::StatusOr<std::string> HashPassword(const Secret& password, int cost, std::
     if (std::string hash = Crypt(password.Reveal(), setting); !hash.empty()) return hash;
   }
   const std::string cause = std::generic_category().message(errno);
-  return absl::InternalError("holdfast: this machine's libcrypt makes no bcrypt hash: " + cause);
+  return absl::InternalError("holdfast: this machine's libcrypt cannot compute a bcrypt hash: " +
+                             cause);
 }
 
 bool PasswordMatches(const Secret& password, std::string_view hash) {
@@ -103,13 +106,13 @@ absl::StatusOr<std::string> ImportPasswordHash(std::string_view text) {
   const std::optional<int> cost = BcryptCostOf(hash);
   if (!cost.has_value()) {
     return absl::InvalidArgumentError(
-        "holdfast: the hashed password is not bcrypt's: give its 60 characters, which begin with "
-        "$2a$, $2b$ or $2y$, as they are or in base64");
+        "holdfast: the hashed password is not a bcrypt hash: pass all 60 characters, which begin "
+        "with $2a$, $2b$ or $2y$, as plain text or in base64");
   }
   if (*cost > kImportedCostMax) {
     return absl::InvalidArgumentError(
-        fmt::format("holdfast: the hashed password has cost {}, and each login with it would hold "
-                    "up the others: hash it with a cost of {} at most",
+        fmt::format("holdfast: the hashed password has cost {}, so each login with it would delay "
+                    "other logins: hash it with a cost of {} at most",
                     *cost, kImportedCostMax));
   }
   return std::string(hash);

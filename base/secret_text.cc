@@ -21,9 +21,10 @@ std::string FlawOfSecret(std::string_view secret, bool token) {
   }
   // gRPC ends the process for such metadata.
   if (token && std::ranges::any_of(secret, [](char c) { return c <= ' ' || c > '~'; })) {
-    return "holds a blank or a character that no token has: give the token alone";
+    return "contains a space or another character that is invalid in a token: give only the token";
   }
-  if (secret.find('\0') != secret.npos) return "holds a zero byte, which no password has";
+  if (secret.find('\0') != secret.npos)
+    return "contains a zero byte, which is not allowed in a password";
   return IsUtf8(secret) ? "" : "is not UTF-8: save it as UTF-8";
 }
 
@@ -34,7 +35,7 @@ absl::StatusOr<Secret> SecretOfFile(std::string* bytes, bool token) {
   const Secret text = TakeSecret(&*decoded);
   const std::string_view line = Trim(text.Reveal());
   if (line.find_first_of("\r\n") != line.npos) {
-    return absl::InvalidArgumentError("it has several lines: leave the one with the secret");
+    return absl::InvalidArgumentError("it has several lines: keep only the line with the secret");
   }
   if (const std::string flaw = FlawOfSecret(line, token); !flaw.empty()) {
     return absl::InvalidArgumentError("it " + flaw);

@@ -172,12 +172,12 @@ std::string FlawOf(std::string_view text) {
   }
   const std::string_view trimmed = Trim(text);
   if (trimmed.size() < text.size()) {
-    return trimmed.empty() || trimmed.data() == text.data() ? "ends with a blank or a line end"
-                                                            : "begins with a blank or a line end";
+    return trimmed.empty() || trimmed.data() == text.data() ? "ends with a space or a line break"
+                                                            : "begins with a space or a line break";
   }
   for (const char& c : text) {
     if (absl::ascii_iscntrl(static_cast<unsigned char>(c))) {
-      return fmt::format("holds the control character {}", Legible({&c, 1}));
+      return fmt::format("contains the control character {}", Legible({&c, 1}));
     }
   }
   return "";

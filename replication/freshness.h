@@ -1,4 +1,4 @@
-// The age protocol at one member (docs/freshness.md sections 1, 3 and 4).
+// The age protocol at one member (docs/internals/freshness.md sections 1, 3 and 4).
 //
 // A claim says: the applied state holds every write acknowledged before (instant of `at`) - extra.
 // It is made in two ways only: by our own confirmed round while we lead (L4), or by the leader's

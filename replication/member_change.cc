@@ -19,7 +19,7 @@ absl::Status CheckUrls(const Membership& now, const std::vector<std::string>& ur
     for (const std::string& url : urls) {
       if (std::find(taken.begin(), taken.end(), url) == taken.end()) continue;
       return absl::InvalidArgumentError(
-          base::ToAbsl(fmt::format("peer URL {} is member {:x}'s", url, id.value)));
+          base::ToAbsl(fmt::format("peer URL {} belongs to member {:x}", url, id.value)));
     }
   }
   return absl::OkStatus();
@@ -40,8 +40,8 @@ void Forget(Membership& m, NodeId id) {
 
 absl::StatusOr<Membership> WithLearner(const Membership& now, const MemberChange& change) {
   if (!change.id || now.Contains(change.id) || now.Removed(change.id)) {
-    return absl::AlreadyExistsError(
-        base::ToAbsl(fmt::format("the id {:x} is or was a member's", change.id.value)));
+    return absl::AlreadyExistsError(base::ToAbsl(
+        fmt::format("the ID {:x} belongs to a current or former member", change.id.value)));
   }
   if (absl::Status urls = CheckUrls(now, change.peer_urls, {change.replaces}); !urls.ok()) {
     return urls;
@@ -59,8 +59,7 @@ absl::StatusOr<Membership> Replaced(const Membership& now, const MemberChange& c
   const NodeId old = change.replaces;
   if (!now.Contains(old)) return NoSuchMember(old);
   if (!now.voters.contains(old)) {
-    return absl::FailedPreconditionError(
-        "a learner needs no replacement: remove it and add another");
+    return absl::FailedPreconditionError("a learner cannot be replaced: remove it and add another");
   }
   Membership base = now;
   // A replacement that never came up gives way to the next one.
@@ -73,7 +72,7 @@ absl::StatusOr<Membership> Replaced(const Membership& now, const MemberChange& c
 absl::StatusOr<Membership> Without(const Membership& now, NodeId id) {
   if (!now.Contains(id)) return NoSuchMember(id);
   if (now.voters == std::set<NodeId>{id}) {
-    return absl::FailedPreconditionError("the last voter cannot leave");
+    return absl::FailedPreconditionError("the last voter cannot be removed");
   }
   Membership target = now;
   Forget(target, id);
@@ -108,7 +107,7 @@ absl::StatusOr<Membership> TargetOf(const Membership& now, const MemberChange& c
     case MemberChange::Kind::kDemote: {
       if (!now.Contains(change.id)) return NoSuchMember(change.id);
       if (!now.voters.contains(change.id)) {
-        return absl::FailedPreconditionError("the member is a learner already");
+        return absl::FailedPreconditionError("the member is already a learner");
       }
       if (now.voters.size() == 1) {
         return absl::FailedPreconditionError("the last voter cannot become a learner");

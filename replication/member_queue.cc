@@ -15,13 +15,15 @@ absl::Status Precondition(std::string_view begins, std::string_view goes_on) {
 
 absl::Status NotLeader(const RaftCore& core) {
   return Precondition(RaftNode::kNotLeaderText,
-                      core.leader() ? fmt::format("; member {:x} does", core.leader().value)
-                                    : std::string("; nobody does at the moment"));
+                      core.leader()
+                          ? fmt::format("; the leader is member {:x}", core.leader().value)
+                          : std::string("; there is no leader at the moment"));
 }
 
 absl::Status Unknown(std::string_view why) {
-  return absl::DeadlineExceededError(base::ToAbsl(
-      fmt::format("{}: whether the membership was changed is unknown; list the members", why)));
+  return absl::DeadlineExceededError(base::ToAbsl(fmt::format(
+      "{}: whether the membership was changed is unknown; check with `holdfastctl member list`",
+      why)));
 }
 
 // The voter that would take over with the least delay; 0: nobody is there to do it.
@@ -53,8 +55,8 @@ absl::Status CheckQuorumOf(const Membership& target, const RaftCore& core) {
   }
   if (CountVotes(target, active) == VoteOutcome::kWon) return absl::OkStatus();
   return Precondition(RaftNode::kUnhealthyText,
-                      ": most of the voters that would be left do not answer; bring them back, or "
-                      "replace or remove the silent ones first");
+                      ": most of the remaining voters are unreachable; bring them back, or replace "
+                      "or remove the unreachable ones first");
 }
 
 }  // namespace
@@ -64,7 +66,7 @@ void MemberQueue::Change(RaftCore& core, const MemberChange& change, int64_t dea
   const auto refuse = [&done](const absl::Status& why) { std::move(done)(why); };
   if (core.role() != Role::kLeader) return refuse(NotLeader(core));
   if (changing_.size() >= kMaxWaiters) {
-    return refuse(absl::ResourceExhaustedError("too many membership changes wait"));
+    return refuse(absl::ResourceExhaustedError("too many membership changes are queued"));
   }
   if (!core.membership_settled()) return refuse(Precondition(RaftNode::kChangePendingText, ""));
   const auto target = TargetOf(core.membership(), change);
@@ -85,7 +87,8 @@ void MemberQueue::Transfer(RaftCore& core, NodeId to, int64_t deadline_ns,
                            RaftNode::TransferDone done) {
   if (core.role() != Role::kLeader) return std::move(done)(NotLeader(core));
   if (transferring_.size() >= kMaxWaiters) {
-    return std::move(done)(absl::ResourceExhaustedError("too many transfers wait"));
+    return std::move(done)(
+        absl::ResourceExhaustedError("too many leadership transfers are queued"));
   }
   if (!to) to = BestSuccessor(core);
   if (!to) return std::move(done)(absl::UnavailableError("no other voter is up to date"));
@@ -119,7 +122,7 @@ bool MemberQueue::Tell(const RaftCore& core, int64_t now_ns, Transferring& waite
     std::move(waiter.done)(absl::OkStatus());
   } else if (given_up || now_ns >= waiter.deadline_ns) {
     std::move(waiter.done)(absl::DeadlineExceededError(
-        base::ToAbsl(fmt::format("member {:x} did not take over in time; member {:x} leads",
+        base::ToAbsl(fmt::format("member {:x} did not take over in time; the leader is member {:x}",
                                  waiter.to.value, core.leader().value))));
   } else if (core.leader() && core.term() > waiter.term) {
     std::move(waiter.done)(absl::DeadlineExceededError(

@@ -12,7 +12,7 @@ namespace {
 size_t BytesOf(const std::string& payload) { return payload.size() + sizeof(std::string); }
 
 absl::Status TooMuch() {
-  return absl::ResourceExhaustedError("too much is waiting to be committed");
+  return absl::ResourceExhaustedError("too many writes are waiting to be committed");
 }
 
 }  // namespace
@@ -75,7 +75,7 @@ void ProposalQueue::OfferTo(RaftCore& core, int64_t now_ns) {
   for (ProposalBatch& batch : std::exchange(waiting_, {})) {
     waiting_bytes_ -= batch.bytes;
     if (now_ns - batch.since_ns > max_wait_ns_) {
-      batch.RefuseAll(absl::UnavailableError("no leader took the proposal"));
+      batch.RefuseAll(absl::UnavailableError("no leader accepted the proposal"));
       continue;
     }
     if (core.role() == Role::kLeader) {

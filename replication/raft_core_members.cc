@@ -40,15 +40,15 @@ Membership RaftCore::Reachable() const {
 
 absl::StatusOr<Index> RaftCore::ProposeMembers(const Membership& target) {
   CHECK(!target.joint() && !target.voters.empty());
-  if (role_ != Role::kLeader) return absl::UnavailableError("this member does not lead");
+  if (role_ != Role::kLeader) return absl::UnavailableError("this member is not the leader");
   if (transfer_to_) return absl::UnavailableError("leadership is being handed over");
   // Without this, two leaders that each change one voter could commit with majorities that do not
   // meet (the correction to thesis 4.1).
   if (!own_term_committed()) {
-    return absl::UnavailableError("the leader has not committed anything of its term yet");
+    return absl::UnavailableError("the leader has not committed an entry in its term yet");
   }
   if (!membership_settled()) {
-    return absl::FailedPreconditionError("another membership change is under way");
+    return absl::FailedPreconditionError("another membership change is in progress");
   }
   AppendMembership(FirstStep(membership_, target));
   return log_.last();
@@ -133,17 +133,17 @@ void RaftCore::PromoteLearners() {
 // ---------------------------------------------------------------- transfer
 
 absl::Status RaftCore::TransferLeadership(NodeId to) {
-  if (role_ != Role::kLeader) return absl::UnavailableError("this member does not lead");
+  if (role_ != Role::kLeader) return absl::UnavailableError("this member is not the leader");
   if (to == options_.id || (transfer_to_ && transfer_to_ == to)) return absl::OkStatus();
   if (transfer_to_) {
     return absl::FailedPreconditionError("leadership is being handed to another member");
   }
   if (!membership_.voters.contains(to)) {
-    return absl::NotFoundError(base::ToAbsl(fmt::format("member {:x} is no voter", to.value)));
+    return absl::NotFoundError(base::ToAbsl(fmt::format("member {:x} is not a voter", to.value)));
   }
   if (progress_.at(to).silent_ticks >= options_.election_ticks) {
     return absl::UnavailableError(
-        base::ToAbsl(fmt::format("member {:x} is not heard from", to.value)));
+        base::ToAbsl(fmt::format("member {:x} is unreachable", to.value)));
   }
   transfer_to_ = to;
   transfer_elapsed_ = 0;

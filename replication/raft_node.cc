@@ -403,8 +403,9 @@ void RaftNodeImpl::ChangeMembers(MemberChange change, absl::Duration timeout, Ch
   const auto begin = [this, change = std::move(change), deadline = DeadlineAfter(timeout),
                       waiting] { members_.Change(core_, change, deadline, std::move(*waiting)); };
   if (inbox_.TryPush(begin, kInputOverhead)) return;
-  std::move (*waiting)(inbox_.closed() ? absl::UnavailableError("the node is stopping")
-                                       : absl::ResourceExhaustedError("too many requests wait"));
+  std::move (*waiting)(inbox_.closed()
+                           ? absl::UnavailableError("the node is stopping")
+                           : absl::ResourceExhaustedError("too many requests are queued"));
 }
 
 void RaftNodeImpl::TransferLeadership(NodeId to, absl::Duration timeout, TransferDone done) {
@@ -413,8 +414,9 @@ void RaftNodeImpl::TransferLeadership(NodeId to, absl::Duration timeout, Transfe
     members_.Transfer(core_, to, deadline, std::move(*waiting));
   };
   if (inbox_.TryPush(begin, kInputOverhead)) return;
-  std::move (*waiting)(inbox_.closed() ? absl::UnavailableError("the node is stopping")
-                                       : absl::ResourceExhaustedError("too many requests wait"));
+  std::move (*waiting)(inbox_.closed()
+                           ? absl::UnavailableError("the node is stopping")
+                           : absl::ResourceExhaustedError("too many requests are queued"));
 }
 
 std::vector<RaftNode::PeerStatus> RaftNodeImpl::peers() const {
@@ -449,7 +451,7 @@ void RaftNodeImpl::Stop() {
   apply_worker_.Stop();
   // So that the next start replays nothing. A failure only costs that replay.
   const auto flushed = machine_->Flush();
-  if (!flushed.ok()) LOG_WARN("flush at stop failed: {}", flushed.status().ToString());
+  if (!flushed.ok()) LOG_WARN("the flush during shutdown failed: {}", flushed.status().ToString());
 }
 
 // ---------------------------------------------------------------- raft thread
@@ -671,7 +673,7 @@ void RaftNodeImpl::SendSnapshotTo(NodeId peer) {
       const bool still_leading = core_.role() == Role::kLeader && core_.term() == term;
       if (!taken.ok() || !still_leading) {
         if (taken.ok()) std::filesystem::remove_all(taken->dir);
-        LOG_WARN("no snapshot for member {:x}: {}", peer.value,
+        LOG_WARN("cannot prepare a snapshot for member {:x}: {}", peer.value,
                  taken.ok() ? "leadership was lost" : taken.status().ToString());
         snapshots_out_.erase({peer, term});
         if (still_leading) core_.OnSnapshotSent(peer, Index(0), false);
@@ -683,17 +685,17 @@ void RaftNodeImpl::SendSnapshotTo(NodeId peer) {
       snapshot.term = term;
       snapshot.mark = {taken->index, taken->term, core_.MembershipAt(taken->index).Encode()};
       snapshot.dir = taken->dir;
-      transport_->SendSnapshot(std::move(snapshot),
-                               [this, peer, term, ckpt = *taken](absl::Status sent) {
-                                 std::filesystem::remove_all(ckpt.dir);
-                                 if (!sent.ok())
-                                   LOG_WARN("snapshot to {:x}: {}", peer.value, sent.ToString());
-                                 Post([this, peer, term, index = ckpt.index, ok = sent.ok()] {
-                                   snapshots_out_.erase({peer, term});
-                                   // One of an earlier term says nothing about what this term sent.
-                                   if (core_.term() == term) core_.OnSnapshotSent(peer, index, ok);
-                                 });
-                               });
+      transport_->SendSnapshot(
+          std::move(snapshot), [this, peer, term, ckpt = *taken](absl::Status sent) {
+            std::filesystem::remove_all(ckpt.dir);
+            if (!sent.ok())
+              LOG_WARN("cannot send a snapshot to member {:x}: {}", peer.value, sent.ToString());
+            Post([this, peer, term, index = ckpt.index, ok = sent.ok()] {
+              snapshots_out_.erase({peer, term});
+              // One of an earlier term says nothing about what this term sent.
+              if (core_.term() == term) core_.OnSnapshotSent(peer, index, ok);
+            });
+          });
     });
   });
   CHECK(queued);  // at most one snapshot a peer is ever out
@@ -749,7 +751,7 @@ void RaftNodeImpl::MaybeWriteRecord() {
   // F4: the claim is about applied entries, which are durable in the log (C4).
   const bool queued = maintenance_.Run([this, claim = *tracker_.claim()] {
     const absl::Status written = options_.freshness_record->Write(claim);
-    if (!written.ok()) LOG_WARN("freshness record: {}", written.ToString());
+    if (!written.ok()) LOG_WARN("cannot save the freshness record: {}", written.ToString());
     record_pending_ = false;
   });
   if (!queued) record_pending_ = false;
@@ -806,7 +808,7 @@ void RaftNodeImpl::RefuseAll() {
 }
 
 void StopTheProcess(const absl::Status& status) {
-  LOG_ERROR("fatal, this member stops so that it can not lose or invent data: {}",
+  LOG_ERROR("fatal error; this member stops to avoid losing or corrupting data: {}",
             status.ToString());
   base::FlushLog();
   _exit(1);

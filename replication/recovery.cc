@@ -17,8 +17,8 @@ namespace {
 using storage::Damage;
 
 constexpr std::string_view kNoPromises =
-    "a member must not vote or acknowledge on the strength of this: it is to be replaced by a new "
-    "one that copies the others' data (docs/recovery.md)";
+    "a member in this state must not vote or acknowledge writes: it has to be replaced by a new "
+    "member that copies the data from the others (docs/run/recover.md)";
 
 StartPlan Refuse(StartRow row, Damage::Part part, Index first, Index last, std::string what) {
   Damage damage;
@@ -164,11 +164,11 @@ absl::StatusOr<storage::LogBatch> GoOnAlone(const RaftCore::Recovered& recovered
   if (!now.ok()) return now.status();
   if (now->Removed(self) || !now->Contains(self)) {
     return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
-        "member {:x} does not belong to the cluster any more: start from the data of one that does",
+        "member {:x} no longer belongs to the cluster: start from the data of a current member",
         self.value)));
   }
   if (now->All() == std::vector<NodeId>{self} && now->voters.contains(self)) {
-    return absl::FailedPreconditionError("this member is alone in its cluster already");
+    return absl::FailedPreconditionError("this member is already the only member of its cluster");
   }
   Membership alone;
   alone.voters = {self};

@@ -31,7 +31,8 @@
 //   kCommittedLost    the commit hint > last (S4)                   -> DataLoss: entries forgotten
 //   kFits             everything else                               -> as it is
 //
-// Every DataLoss carries a storage::Damage. What a member does about it: docs/recovery.md.
+// Every DataLoss carries a storage::Damage. What a member does about it:
+// docs/internals/recovery.md.
 // Threads: one, before the node's own start.
 #pragma once
 

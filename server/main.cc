@@ -80,8 +80,8 @@ class Signals {
           Take(strsignal(signal_number));
         } else if (stage_ != Stage::kLeaving) {
           LOG_WARN(
-              "received {}: this member goes on. Settings are read at the start only: restart it "
-              "for new ones",
+              "received {}: ignored. Settings are read only at startup: restart this member to "
+              "apply changes",
               strsignal(signal_number));
         }
       }
@@ -109,16 +109,16 @@ class Signals {
   void Take(const char* signal) {
     switch (stage_) {
       case Stage::kStarting:
-        LOG_INFO("received {} before the start was finished: leaving at once", signal);
+        LOG_INFO("received {} during startup: exiting immediately", signal);
         base::FlushLog();
         _exit(0);
       case Stage::kServing:
-        LOG_INFO("received {}: stopping (once more to stop at once)", signal);
+        LOG_INFO("received {}: stopping (send it again to exit immediately)", signal);
         stage_ = Stage::kStopping;
         stop_.release();
         return;
       case Stage::kStopping:
-        LOG_WARN("received {} again: leaving at once", signal);
+        LOG_WARN("received {} again: exiting immediately", signal);
         base::FlushLog();
         _exit(kExitFailed);
       case Stage::kLeaving:
@@ -144,7 +144,7 @@ std::string StartingText(const Config& config) {
     for (const Url& url : member.peer_urls) others.push_back(url.ToString());
   }
   if (others.empty()) return "starting without data";
-  return fmt::format("starting without data: asks {}", fmt::join(others, ", "));
+  return fmt::format("starting without data: contacting {}", fmt::join(others, ", "));
 }
 
 int Run(const CommandLine& line) {
@@ -177,7 +177,7 @@ int Run(const CommandLine& line) {
   signals.WaitForFirst();
   manager.Tell(
       "STOPPING=1",
-      removed ? "removed from the cluster: its data directory is of no use any more" : "stopping");
+      removed ? "removed from the cluster: its data directory can no longer be used" : "stopping");
   (*server)->Stop();
   server->reset();
   LOG_INFO("stopped");

@@ -70,8 +70,8 @@ absl::Status Replica::RaiseLevel(uint32_t level) {
   if (level <= data_dir_->level()) return absl::OkStatus();
   if (absl::Status status = data_dir_->RaiseLevel(level); !status.ok()) return status;
   LOG_INFO(
-      "the data has level {} from now on: a holdfastd that does not know it can neither start on "
-      "it nor be a member",
+      "the cluster version is level {} from now on: a holdfastd that does not support it can no "
+      "longer open this data or be a member",
       level);
   return absl::OkStatus();
 }
@@ -112,14 +112,14 @@ absl::Status Replica::OpenLog() {
   if (absl::Status status = open(); !status.ok()) return status;
   if (identity_.bootstrap.voters.empty() && log_->recovered().mark.membership.empty()) {
     return absl::FailedPreconditionError(fmt::format(
-        "{} was made by an earlier release and never used, and the flags describe another cluster: "
-        "write --initial-cluster as at the first start, or remove the directory",
+        "{} was created by an earlier release and never used, and the flags describe another "
+        "cluster: set --initial-cluster as at the first start, or remove the directory",
         config.data_dir));
   }
   if (config.force_new_cluster) {
     const absl::StatusOr<bool> forced =
         ForceNewCluster(options_.messenger, config, identity_, log_.get(), *machine_);
-    if (!forced.ok()) return storage::Annotate(forced.status(), "cannot go on alone");
+    if (!forced.ok()) return storage::Annotate(forced.status(), "cannot force a new cluster");
     if (*forced) {
       log_.reset();
       if (absl::Status status = open(); !status.ok()) return status;
@@ -224,7 +224,8 @@ void Replica::WaitForReplay() const {
            known_commit_.value);
   if (awaits_rights()) {
     LOG_INFO(
-        "clients are refused until index {} is applied, and with it the cluster's users and roles",
+        "clients are refused until index {} is applied, which includes the cluster's users and "
+        "roles",
         rights_at_.value);
   }
 }
@@ -259,7 +260,7 @@ void Replica::HandOver(absl::Duration at_most) {
   if (wait->result->ok()) {
     LOG_INFO("handed leadership over to member {:x}", node_->status().leader.value);
   } else {
-    LOG_WARN("stopping without a successor: {}", base::Message(*wait->result));
+    LOG_WARN("stopping without a leadership transfer: {}", base::Message(*wait->result));
   }
 }
 

@@ -157,15 +157,15 @@ void ServerImpl::WaitForFormerPeers() const {
     return url.host == "localhost" || url.host == "127.0.0.1" || url.host == "::1";
   };
   if (!alone || std::ranges::all_of(urls, is_default_host)) return;
-  LOG_INFO("founding a cluster: waiting {} in case this member has belonged to one",
+  LOG_INFO("bootstrapping a cluster: waiting {} in case this member already belongs to one",
            absl::FormatDuration(kFounderWait));
   std::this_thread::sleep_for(absl::ToChronoMilliseconds(kFounderWait));
 }
 
 void ServerImpl::OnRemoved() const {
   LOG_ERROR(
-      "this member was removed from the cluster: stopping. Its data directory {} is of no use "
-      "any more: delete it before the member is added again",
+      "this member was removed from the cluster: stopping. Its data directory {} can no longer be "
+      "used: delete it before you add the member again",
       config_.data_dir);
   on_removed_();
 }
@@ -220,10 +220,10 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
   if (!damage.has_value()) return status;
   LOG_ERROR("{}", base::Message(status));
   if (config_.force_new_cluster) {
-    return absl::FailedPreconditionError(fmt::format(
-        "--force-new-cluster needs sound data, and this member's is damaged: {}. Choose another "
-        "member that is left",
-        Describe(*damage)));
+    return absl::FailedPreconditionError(
+        fmt::format("--force-new-cluster needs intact data, and this member's data is damaged: {}. "
+                    "Choose another surviving member",
+                    Describe(*damage)));
   }
   if (status = RepairSelf(messenger_.get(), config_, *damage); !status.ok()) return status;
   return open();

@@ -64,7 +64,7 @@ class FileSystem {
   virtual absl::Status Rename(const std::string& from, const std::string& to) = 0;
   // A second name for a file. Whoever is refused makes a copy.
   virtual absl::Status Link(const std::string& /*from*/, const std::string& /*to*/) {
-    return absl::UnimplementedError("this file system has no links");
+    return absl::UnimplementedError("this file system does not support hard links");
   }
   virtual absl::Status Remove(const std::string& path) = 0;
   // The same, in a way that holds up nobody's sync (Store D3). It may take half a second.

@@ -47,7 +47,8 @@ absl::StatusOr<std::unique_ptr<ClientAcceptor>> ClientAcceptor::Start(const Opti
                                                                       std::vector<Port> ports) {
   std::unique_ptr<ClientAcceptor> acceptor(new ClientAcceptor(options, std::move(ports)));
   acceptor->loop_ = options.start_loop("accept", [raw = acceptor.get()] { raw->Sweep(); });
-  if (acceptor->loop_ == nullptr) return absl::ResourceExhaustedError("no descriptors are left");
+  if (acceptor->loop_ == nullptr)
+    return absl::ResourceExhaustedError("no file descriptors are left");
   if (absl::Status status = acceptor->WatchPorts(); !status.ok()) return status;
   return acceptor;
 }
@@ -63,7 +64,8 @@ absl::Status ClientAcceptor::WatchPorts() {
       for (const int fd : port.sockets.fds()) {
         const bool watched =
             loop_->Watch(fd, EPOLLIN, [this, fd, &port](uint32_t) { Accept(fd, port); });
-        if (!watched) LOG_ERROR("cannot wait for connections: epoll refuses descriptor {}", fd);
+        if (!watched)
+          LOG_ERROR("cannot wait for connections: epoll rejects file descriptor {}", fd);
       }
     }
   });
@@ -174,16 +176,18 @@ bool ClientAcceptor::CloseIdlest() {
 void ClientAcceptor::TellRoom() {
   counts_.made_room.Add();
   if (const auto left_out = made_room_lines_.Pass()) {
-    LOG_WARN("{} have all connections that there are for them: the idlest made room{}",
-             options_.who, base::LeftOut(*left_out));
+    LOG_WARN(
+        "{} have reached their connection limit: closed the connection that was idle longest{}",
+        options_.who, base::LeftOut(*left_out));
   }
 }
 
 void ClientAcceptor::TellTurnedAway() {
   counts_.turned_away.Add();
   if (const auto left_out = turned_away_lines_.Pass()) {
-    LOG_WARN("{} have all connections that there are for them, none idle: one is turned away{}",
-             options_.who, base::LeftOut(*left_out));
+    LOG_WARN(
+        "{} have reached their connection limit, and no connection is idle: rejected a new one{}",
+        options_.who, base::LeftOut(*left_out));
   }
 }
 
@@ -236,7 +240,7 @@ void ClientAcceptor::DropOfBusiestHost(bool in_handshake) {
     return Pause();
   }
   counts_.refusals.Tell(Refusals::kHandshake, chosen->greeting.remote(),
-                        "too many connections have not said what they want");
+                        "too many connections have not completed their handshake");
   Remove(chosen);
 }
 
@@ -259,7 +263,7 @@ void ClientAcceptor::Sweep() {
   const Time oldest_allowed = loop_->now() - options_.undecided_max;
   while (!undecided_.empty() && undecided_.front().since <= oldest_allowed) {
     if (const Greeting& late = undecided_.front().greeting; late.in_handshake()) {
-      counts_.refusals.Tell(Refusals::kTime, late.remote(), "the handshake takes too long");
+      counts_.refusals.Tell(Refusals::kTime, late.remote(), "the handshake timed out");
     }
     Remove(undecided_.begin());
   }

@@ -25,7 +25,7 @@ Http2Server::Http2Server(const Options& options)
 }
 
 absl::StatusOr<std::unique_ptr<Http2Server>> Http2Server::Start(const Options& options) {
-  const absl::Status no_loop = absl::ResourceExhaustedError("no descriptors are left");
+  const absl::Status no_loop = absl::ResourceExhaustedError("no file descriptors are left");
   std::unique_ptr<Http2Server> server(new Http2Server(options));
   server->http_.loop = options.start_loop("http2", nullptr);
   if (server->http_.loop == nullptr) return no_loop;
@@ -46,7 +46,8 @@ Http2Server::~Http2Server() { Stop(); }
 
 void Http2Server::Stop() {
   Cut();
-  while (!AwaitEnd(std::chrono::seconds(10))) LOG_WARN("cancelled calls of clients do not end");
+  while (!AwaitEnd(std::chrono::seconds(10)))
+    LOG_WARN("still waiting for cancelled client requests to finish");
   if (http_.loop != nullptr) http_.loop->Stop();
   for (const auto& worker : workers_) worker->loop->Stop();
 }

@@ -1,5 +1,5 @@
 // Serves connections that speak HTTP/2: gRPC calls of all services (Wire W2), and HTTP beside them.
-// docs/wire.md has its rules.
+// docs/internals/wire.md has its rules.
 //
 //   socket ──► http2/connection ──► grpc/call ──► grpc/binding ──► a service's reactor
 //                              └──► http2/http_stream ──► the handler of HTTP

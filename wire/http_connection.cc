@@ -345,7 +345,7 @@ int HttpConnection::OnHeadComplete() {
     return RefuseWith(400, "not a path");
   }
   if (brief_ && request_.method != "GET" && request_.method != "HEAD" && !asks_options) {
-    return RefuseWith(503, "all connections are in use: only a GET gets through");
+    return RefuseWith(503, "all connections are in use: only GET requests are served");
   }
   const bool has_length = parser_.content_length != UINT64_MAX;
   streams_body_ = shared_->options.streams_body && shared_->options.streams_body(request_);

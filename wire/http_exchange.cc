@@ -8,7 +8,7 @@ namespace holdfast::server {
 
 HttpExchange::~HttpExchange() {
   if (answered_) return;
-  LOG_ERROR("an HTTP request was forgotten by its handler");
+  LOG_ERROR("an HTTP handler finished without sending a response");
   Send(PlainError(500, "500 Internal Server Error"));
   End();
 }

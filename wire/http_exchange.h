@@ -14,7 +14,7 @@ namespace holdfast::server {
 
 // In place of an answer for which there is no room. Its request was not refused.
 inline constexpr std::string_view kAnswerDropped =
-    "too many answers wait for slow clients: the request may have had its effect";
+    "too many responses are waiting for slow clients: the request may have taken effect";
 
 // Puts an answer into the words of its protocol. Threads: its connection's loop.
 class HttpResponder {

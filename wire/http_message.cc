@@ -117,7 +117,7 @@ std::string_view HeadFault(const HttpRequest& request, bool needs_host) {
   for (const auto& [name, value] : request.headers) {
     // Some take `Content-Length : 5` for a length and some do not: then they disagree where the
     // next request begins.
-    if (name.find_first_of(" \t") != std::string::npos) return "a blank in the name of a header";
+    if (name.find_first_of(" \t") != std::string::npos) return "a header name contains a space";
     if (!EqualsIgnoringCase(name, "Host")) continue;
     if (++hosts > 1) return "more than one Host header";
     if (!IsHost(value)) return "malformed Host header";

@@ -13,7 +13,8 @@ namespace holdfast::server {
 void RouteRequest(const HttpServer::Options& options, Serves serves, std::string_view target,
                   HttpRequest request, std::shared_ptr<HttpExchange> exchange) {
   if (serves == Serves::kGrpc) {
-    return exchange->Send(Refusal(404, "this port serves gRPC alone, and another one HTTP"));
+    return exchange->Send(
+        Refusal(404, "this port serves only gRPC: use the HTTP port (--listen-client-http-urls)"));
   }
   if (options.screen) {
     std::optional<HttpResponse> answer = options.screen(request, &exchange->answer_headers);
@@ -69,7 +70,7 @@ absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(const Options& opt
   };
   server->shared_->loop = options.start_loop("http", std::move(sweep));
   if (server->shared_->loop == nullptr) {
-    return absl::ResourceExhaustedError("no descriptors are left");
+    return absl::ResourceExhaustedError("no file descriptors are left");
   }
   return server;
 }

@@ -36,8 +36,8 @@ absl::StatusOr<Addresses> Resolve(std::string_view flag, const Url& url) {
     // Who cannot read /etc/hosts is told that there is no such host.
     if (error == EAI_SYSTEM || errno == EMFILE) return ExplainListen(errno, flag, url);
     return absl::NotFoundError(
-        fmt::format("cannot listen on {}: the host is not known here: {}; write an address of this "
-                    "machine in --{}",
+        fmt::format("cannot listen on {}: the host name cannot be resolved: {}; write an address "
+                    "of this machine in --{}",
                     url.ToString(), gai_strerror(error), flag));
   }
   return Addresses(found, freeaddrinfo);
@@ -139,18 +139,19 @@ absl::Status ExplainListen(int error, std::string_view flag, const Url& url) {
   const std::string what = fmt::format("cannot listen on {}: ", url.ToString());
   switch (error) {
     case EADDRINUSE:
-      return absl::FailedPreconditionError(fmt::format(
-          "{}address in use by another process: stop that one, or choose another port in --{} "
-          "(`ss -ltnp` shows who listens)",
-          what, flag));
+      return absl::FailedPreconditionError(
+          fmt::format("{}address in use by another process: choose another port in --{}, or stop "
+                      "that process (`ss -ltnp` shows which one it is)",
+                      what, flag));
     case EACCES:
     case EPERM:
       return absl::PermissionDeniedError(fmt::format(
           "{}{}: ports below 1024 need root; choose another in --{}", what, strerror(error), flag));
     case EADDRNOTAVAIL:
-      return absl::NotFoundError(fmt::format(
-          "{}this machine has no such address: write one it has, or http://0.0.0.0:{}, in --{}",
-          what, url.port, flag));
+      return absl::NotFoundError(
+          fmt::format("{}this machine has no such address: use one of its addresses, or "
+                      "http://0.0.0.0:{}, in --{}",
+                      what, url.port, flag));
     case EMFILE:
     case ENFILE:
       return base::ExplainFileError(error, fmt::format("cannot listen on {}", url.ToString()));

@@ -64,8 +64,8 @@ void ServiceManager::Tell(std::string_view state, std::string_view status) {
   const int error = Send(socket_, text);
   if (error == 0 || failed_.exchange(true)) return;
   LOG_WARN(
-      "cannot tell the service manager ({}={}): {}; with Type=notify it ends this process when the "
-      "time for a start is over",
+      "cannot notify the service manager ({}={}): {}; with Type=notify, it will stop this process "
+      "when the start timeout expires",
       kVariable, socket_, strerror(error));
 }
 

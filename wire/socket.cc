@@ -226,8 +226,8 @@ absl::StatusOr<bool> Socket::Handshake() {
   if (kind != SSL_ERROR_SSL) {
     return absl::CancelledError(
         SSL_is_server(ssl_) == 1
-            ? "the client left"
-            : "the connection ended in the handshake: does that port speak TLS?");
+            ? "the client disconnected"
+            : "the connection closed during the handshake: does that port use TLS?");
   }
   if (const auto verdict = SSL_get_verify_result(ssl_); verdict != X509_V_OK) {
     return absl::PermissionDeniedError(X509_verify_cert_error_string(verdict));

@@ -97,7 +97,7 @@ absl::StatusOr<Url> ParseUrl(std::string_view text) {
   }
   if (absl::Status scheme = CheckScheme(text); !scheme.ok()) return scheme;
   if (text.find_first_of(" \t\r\n;") != std::string_view::npos) {
-    return Bad(text, "is more than one URL, or has a blank inside: write a comma between two URLs");
+    return Bad(text, "is more than one URL, or contains a space: separate URLs with commas");
   }
   Url url;
   url.tls = HasScheme(text, kTlsScheme);
@@ -105,9 +105,9 @@ absl::StatusOr<Url> ParseUrl(std::string_view text) {
   std::string_view authority = text.substr(scheme.size());
   if (authority.ends_with('/')) authority.remove_suffix(1);
   if (authority.find_first_of("/?#@") != std::string_view::npos) {
-    return Bad(text,
-               fmt::format("has more than a host and a port: write {}HOST:PORT and nothing behind",
-                           scheme));
+    return Bad(
+        text, fmt::format("has more than a host and a port: write {}HOST:PORT and nothing after it",
+                          scheme));
   }
   const size_t colon = authority.rfind(':');
   if (colon == std::string_view::npos || authority.ends_with(']')) {
@@ -137,7 +137,7 @@ absl::StatusOr<std::vector<Url>> ParseUrlList(std::string_view text) {
     if (!url.ok()) return url.status();
     // Port 0 means a port of its own each time.
     if (url->port != 0 && std::ranges::find(urls, *url) != urls.end()) {
-      return Bad(url->ToString(), "stands twice in this list: write it once");
+      return Bad(url->ToString(), "appears twice in this list: write it once");
     }
     urls.push_back(*std::move(url));
   }

@@ -1,7 +1,7 @@
 // The alarms in force: part of the replicated state, kept in the store's meta records and, for the
 // apply thread, in memory.
 //
-// What they do here (docs/etcd-compatibility.md says where that differs from etcd):
+// What they do here (docs/reference/api.md says where that differs from etcd):
 //   NOSPACE of any member: nothing that makes the data larger is applied.
 //   CORRUPT of member 0:   nobody can tell who is right: nothing is applied or read.
 //   CORRUPT of a member:   that one is fenced (server/maintenance/divergence.h); the others go on.

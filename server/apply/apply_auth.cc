@@ -117,7 +117,7 @@ absl::StatusOr<ApplyResult> ApplyAuthChange(const std::string& encoded, const Ap
   if (!change.ParseFromString(encoded) || !auth::v1::Change::Kind_IsValid(change.kind()) ||
       change.level() > kRightsLevelMax) {
     return absl::DataLossError(
-        "the change of users or roles is none that this version knows: run the version that wrote "
+        "this release does not recognize the change to users or roles: run the release that wrote "
         "it");
   }
   const absl::StatusOr<uint64_t> now_ms = LoggedTimeMs(writer);

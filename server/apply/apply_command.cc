@@ -92,8 +92,9 @@ absl::StatusOr<ApplyResult> Execute(bool want_answer, MvccStore::Writer& writer,
   writer.EndRevision();
   if (!ran.ok()) {
     // Something may have been written by now: a refusal would leave half a command behind.
-    return execution.fatal().ok() ? absl::InternalError("a checked command failed while it ran")
-                                  : execution.fatal();
+    return execution.fatal().ok()
+               ? absl::InternalError("a command failed after it had passed validation")
+               : execution.fatal();
   }
   if (response != nullptr) response->mutable_header()->set_revision(writer.revision());
   return ApplyResult{absl::OkStatus(), std::move(response)};
@@ -288,7 +289,7 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const Rights&
       break;
   }
   return absl::DataLossError(
-      "the command is none that this version knows: run the version that wrote it");
+      "this release does not recognize the command: run the release that wrote it");
 }
 
 // Changes H1: the door's note, then the name that the signer has at this place of the log, then the

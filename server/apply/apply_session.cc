@@ -146,8 +146,9 @@ absl::StatusOr<ApplyResult> ApplyStamped(const Command& command, const Rights& r
   const SessionStamp& stamp = command.session();
   // The services let none through; a log may hold what another program wrote.
   if (!IsWellFormed(stamp)) {
-    return ApplyResult{absl::InvalidArgumentError("holdfast: the session stamp makes no sense"),
-                       nullptr};
+    return ApplyResult{
+        absl::InvalidArgumentError("holdfast: the request ID of the write session is invalid"),
+        nullptr};
   }
   const auto clock = ReadClock(writer);
   if (!clock.ok()) return clock.status();
@@ -197,8 +198,8 @@ absl::StatusOr<ApplyResult> ApplyStamped(const Command& command, const Rights& r
 absl::StatusOr<ApplyResult> ApplySessionOpen(const command::v1::SessionOpen& request,
                                              const Rights& rights, MvccStore::Writer& writer) {
   if (request.session() == 0 || request.ttl_ms() == 0) {
-    return ApplyResult{absl::InvalidArgumentError("holdfast: a session needs an id and a TTL"),
-                       nullptr};
+    return ApplyResult{
+        absl::InvalidArgumentError("holdfast: a write session needs an ID and a TTL"), nullptr};
   }
   auto clock = ReadClock(writer);
   if (!clock.ok()) return clock.status();
@@ -206,8 +207,9 @@ absl::StatusOr<ApplyResult> ApplySessionOpen(const command::v1::SessionOpen& req
   const auto found = Find<SessionRecord>(SessionMetaKey(request.session()), writer);
   if (!found.ok()) return found.status();
   if (found->has_value()) {
-    return ApplyResult{absl::UnavailableError("holdfast: the session's id is taken: try again"),
-                       nullptr};
+    return ApplyResult{
+        absl::UnavailableError("holdfast: the write session's ID is already in use: try again"),
+        nullptr};
   }
   const uint64_t owner = rights.user() != nullptr ? rights.user()->id() : 0;
   writer.PutMeta(SessionMetaKey(request.session()), Encode(SessionRecord{

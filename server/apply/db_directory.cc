@@ -186,7 +186,7 @@ absl::Status DbDirectory::RemoveLeftovers() const {
     const auto number = DbNumber(name);
     const bool other_db = number.has_value() && *number != current_;
     if (!other_db && !name.starts_with(kCheckpointPrefix) && name != kTemporaryName) continue;
-    LOG_INFO("removing {} from {}: left behind by an unfinished step", name, dir_);
+    LOG_INFO("removing {} from {}: left over from an interrupted operation", name, dir_);
     std::error_code error;
     fs::remove_all(fmt::format("{}/{}", dir_, name), error);
     if (error) return FileError("remove", dir_ + "/" + name, error.value());

@@ -1,5 +1,5 @@
 // Epochs tell apart two histories that use the same revisions, as a store has after its disks were
-// put back to an earlier state (docs/rollback.md).
+// put back to an earlier state (docs/internals/recovery.md).
 //
 // An epoch is the run of revisions that were written in one Raft term. Its id is a hash of the
 // command that wrote the first of them, and that command holds a number that each process draws at

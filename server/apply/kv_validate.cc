@@ -43,9 +43,8 @@ absl::Status TooManyOps(size_t ops, size_t max_ops) {
   static base::LogLimit limit;
   if (const auto left_out = limit.Pass()) {
     LOG_WARN(
-        "refused a transaction with {} operations where {} are allowed: --max-txn-ops sets how "
-        "many "
-        "this member takes; the caller can send several transactions{}",
+        "rejected a transaction with {} operations (limit {}): split it into several transactions, "
+        "or raise --max-txn-ops{}",
         ops, max_ops, base::LeftOut(*left_out));
   }
   return ErrTooManyOps();

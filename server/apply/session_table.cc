@@ -129,19 +129,19 @@ bool Decode(std::string_view bytes, SessionResult* result) {
 }
 
 absl::Status ErrSessionExpired(uint64_t session) {
-  return absl::AbortedError(fmt::format(
-      "holdfast: SESSION_EXPIRED: session {:x} is not known (any more), so whether this "
-      "write was executed before cannot be told, and it was not executed now: look, "
-      "then write in a new session",
-      session));
+  return absl::AbortedError(
+      fmt::format("holdfast: SESSION_EXPIRED: write session {:x} is unknown or has expired. This "
+                  "write was not executed now, but an earlier attempt may have been: read the keys "
+                  "to check, then write in a new session",
+                  session));
 }
 
 absl::Status ErrSessionForked(uint64_t session, uint64_t sequence) {
-  return absl::AbortedError(fmt::format(
-      "holdfast: SESSION_FORKED: sequence {} of session {:x} is another write's, so two "
-      "writers use one session (a fork, a copied machine); this write had no effect: "
-      "give each process a client of its own, then write again",
-      sequence, session));
+  return absl::AbortedError(
+      fmt::format("holdfast: SESSION_FORKED: sequence {} of session {:x} belongs to another write, "
+                  "so two writers share one session (after a fork, or on a cloned machine); this "
+                  "write had no effect: give each process its own client, then write again",
+                  sequence, session));
 }
 
 absl::Status ErrSessionAcknowledged(uint64_t sequence) {
@@ -154,17 +154,17 @@ absl::Status ErrSessionAcknowledged(uint64_t sequence) {
 absl::Status ErrSessionAnswerTooLarge(uint64_t sequence, uint64_t revision) {
   return TookEffect(
       sequence, revision,
-      "its answer was too large to be kept: read the keys, at that revision if need be");
+      "its response was too large to be kept: read the keys, at that revision if necessary");
 }
 
 absl::Status ErrSessionAnswerWithheld(uint64_t sequence, uint64_t revision) {
-  return TookEffect(sequence, revision, "the caller may no longer read its answer");
+  return TookEffect(sequence, revision, "the caller no longer has permission to read its response");
 }
 
 absl::Status ErrTooManySessions() {
   return absl::ResourceExhaustedError(
-      fmt::format("holdfast: there are {} sessions, as many as there may be: close some, or wait "
-                  "until idle ones expire",
+      fmt::format("holdfast: the limit of {} write sessions is reached: close some, or wait until "
+                  "idle ones expire",
                   kSessionsMax));
 }
 

@@ -1,6 +1,7 @@
-// What the state machine keeps of sessions (docs/sessions.md), in the store's meta records: it
-// travels with checkpoints, and the members compare it (server/apply/apply_check.h). Not with
-// backups: a restored cluster is another incarnation, in which no session of before means anything.
+// What the state machine keeps of sessions (docs/internals/write-sessions.md), in the store's meta
+// records: it travels with checkpoints, and the members compare it (server/apply/apply_check.h).
+// Not with backups: a restored cluster is another incarnation, in which no session of before means
+// anything.
 //
 //   session/clock             SessionClockRecord: one for all
 //   session/s/ + id           SessionRecord

@@ -127,17 +127,19 @@ absl::StatusOr<ClusterRecords> ReadRecords(const MvccStore& store) {
 absl::Status CheckCluster(const std::string& dir, std::optional<uint64_t> found, uint64_t ours) {
   if (found == ours) return absl::OkStatus();
   return absl::FailedPreconditionError(fmt::format(
-      "{} holds {}, and this member belongs to cluster {:x}: use the data directory of this "
+      "{} holds {}, but this member belongs to cluster {:x}: use the data directory of this "
       "cluster, or an empty one",
-      dir, found.has_value() ? fmt::format("data of cluster {:x}", *found) : "data of no cluster",
+      dir,
+      found.has_value() ? fmt::format("data of cluster {:x}", *found) : "data without a cluster ID",
       ours));
 }
 
 absl::Status TellLevel(const KvStateMachine::Options& options, uint32_t level) {
   if (level > kRightsLevelMax) {
-    return absl::FailedPreconditionError(fmt::format(
-        "the cluster is at level {}, and this program knows level {}: run a newer version", level,
-        kRightsLevelMax));
+    return absl::FailedPreconditionError(
+        fmt::format("the cluster version is level {}, and this holdfastd supports up to level {}: "
+                    "run a newer version",
+                    level, kRightsLevelMax));
   }
   return level > 0 && options.on_level ? options.on_level(level) : absl::OkStatus();
 }
@@ -347,8 +349,8 @@ absl::Status KvStateMachineImpl::ApplyEntry(const storage::Entry& entry,
   // Committed bytes that do not parse: corruption, or a newer version. To go on without them would
   // be to differ from the members that can read them.
   if (!command_.ParseFromString(entry.payload)) {
-    return absl::DataLossError(fmt::format(
-        "entry {} of the log is no command that this version can read", entry.index.value));
+    return absl::DataLossError(
+        fmt::format("log entry {} is not a command that this release can read", entry.index.value));
   }
   const bool own = options_.pipeline != nullptr && command_.origin() == options_.pipeline->origin();
   const ApplyContext context = {.index = entry.index,
@@ -411,9 +413,8 @@ absl::Status KvStateMachineImpl::ReloadRecords() {
 void KvStateMachineImpl::NoteSegments() {
   if (has_segments_.exchange(true)) return;
   LOG_INFO(
-      "the store has format 3 from now on: a holdfastd before 0.12.0 can neither start on it nor "
-      "be "
-      "a member");
+      "the store has format 3 from now on: a holdfastd older than 0.12.0 can no longer open it or "
+      "be a member");
 }
 
 void KvStateMachineImpl::PublishEpoch() {
@@ -477,9 +478,9 @@ absl::Status KvStateMachineImpl::InstallCheckpoint(const std::string& dir,
   }
   const AppliedState state = (*opened)->store->applied();
   if (state.index != mark.index || state.term != mark.term) {
-    return absl::DataLossError(fmt::format(
-        "the checkpoint in {} is of index {} term {}, and not of index {} term {} as announced",
-        dir, state.index.value, state.term.value, mark.index.value, mark.term.value));
+    return absl::DataLossError(
+        fmt::format("the checkpoint in {} has index {} term {}, but index {} term {} was announced",
+                    dir, state.index.value, state.term.value, mark.index.value, mark.term.value));
   }
   absl::StatusOr<AuthTables> tables = AdoptAuth(options_, *(*opened)->store);
   if (!tables.ok()) return tables.status();

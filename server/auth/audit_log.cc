@@ -28,7 +28,7 @@ AuditLog::~AuditLog() {  // NOLINT(bugprone-exception-escape): JSON of strings t
   ticker_.reset();
   Add(Rank::kAdministration, "stop", {});
   Flush();
-  if (!queue_.empty()) LOG_ERROR("the audit log's last {} lines are lost", queue_.size());
+  if (!queue_.empty()) LOG_ERROR("the last {} lines of the audit log are lost", queue_.size());
 }
 
 std::string AuditLog::Line(std::string_view event, const AuditFields& fields) const {
@@ -85,10 +85,11 @@ absl::Status AuditLog::WriteWaiting() {
 
 void AuditLog::Flush() {
   const absl::Status status = WriteWaiting();
-  if (failing_.exchange(!status.ok()) && status.ok()) LOG_INFO("the audit log is written again");
+  if (failing_.exchange(!status.ok()) && status.ok()) LOG_INFO("the audit log is writable again");
   if (!status.ok() && complaints_.Pass()) {
     LOG_ERROR(
-        "{}. Clients are served as before; up to {} MiB of lines wait, and {} are lost so far",
+        "{}. Clients are still served; up to {} MiB of audit lines are buffered, and {} lines are "
+        "lost so far",
         base::Message(status), kQueueBytesMax >> 20, lost_ - lost_told_);
   }
 }

@@ -1,6 +1,6 @@
-// The audit log (docs/audit.md): one JSON object a line. Lines wait in a bounded queue, so a disk
-// that is slow or full holds up nobody; what does not fit is counted, and the log says so (Audit
-// A3).
+// The audit log (docs/run/audit.md): one JSON object a line. Lines wait in a bounded queue, so a
+// disk that is slow or full holds up nobody; what does not fit is counted, and the log says so
+// (Audit A3).
 //
 // Threads: Add and the figures from all; Flush one at a time.
 #pragma once

@@ -41,34 +41,35 @@ void Auth::LookAtDenyFile() {
 
 void Auth::RegisterMetrics(MetricsRegistry* registry) {
   const auto number = [](uint64_t value) { return static_cast<double>(value); };
-  registry->AddGauge("holdfast_auth_enabled", "1 while auth is on.",
+  registry->AddGauge("holdfast_auth_enabled", "1 if authentication is enabled, 0 otherwise.",
                      [=, this] { return number(host_.machine->auth()->enabled()); });
   registry->AddGauge("etcd_debugging_auth_revision", "The current revision of auth store.",
                      [=, this] { return number(host_.machine->auth()->state.revision()); });
-  registry->AddSamples("holdfast_auth_logins_total", "Logins, by how they were judged.",
-                       MetricKind::kCounter, [=, this] {
-                         const Logins::Counts& counts = logins_.counts();
-                         return std::vector<MetricSample>{
-                             {{{"outcome", "hashed"}}, number(counts.hashed.value())},
-                             {{{"outcome", "proof"}}, number(counts.proof.value())},
-                             {{{"outcome", "failed"}}, number(counts.failed.value())}};
-                       });
-  registry->AddCounterOf("holdfast_auth_hashes_total", "Hashes of passwords that were computed.",
+  registry->AddSamples(
+      "holdfast_auth_logins_total", "Login attempts, by result.", MetricKind::kCounter, [=, this] {
+        const Logins::Counts& counts = logins_.counts();
+        return std::vector<MetricSample>{{{{"outcome", "hashed"}}, number(counts.hashed.value())},
+                                         {{{"outcome", "proof"}}, number(counts.proof.value())},
+                                         {{{"outcome", "failed"}}, number(counts.failed.value())}};
+      });
+  registry->AddCounterOf("holdfast_auth_hashes_total", "Password hashes computed.",
                          [=, this] { return number(pool_.hashes()); });
-  registry->AddGauge("holdfast_auth_checks_waiting", "Calls that wait for such a hash.",
+  registry->AddGauge("holdfast_auth_checks_waiting", "Requests waiting for a password hash.",
                      [=, this] { return number(pool_.waiting()); });
-  registry->AddGauge("holdfast_auth_deny_file_failing", "1 while deny-users cannot be read.",
+  registry->AddGauge("holdfast_auth_deny_file_failing",
+                     "1 while the deny-users file cannot be read.",
                      [=, this] { return number(deny_file_failing_); });
   registry->AddGauge("holdfast_auth_token_key_age_seconds",
-                     "Of the key that signs tokens, in logged time.",
+                     "Age of the token signing key, by the time recorded in the Raft log.",
                      [=, this] { return number(TokenKeyAgeMs(*host_.machine) / 1000); });
-  registry->AddCounterOf("holdfast_auth_root_recoveries_total",
-                         "How often a majority of the members has set root's password.",
-                         [=, this] { return number(host_.machine->auth()->state.recoveries()); });
+  registry->AddCounterOf(
+      "holdfast_auth_root_recoveries_total",
+      "Number of times that a majority of the members has reset root's password.",
+      [=, this] { return number(host_.machine->auth()->state.recoveries()); });
   const AuditLog* const audit = host_.audit;
   registry->AddGauge("holdfast_audit_failing", "1 while the audit log cannot be written.",
                      [=] { return number(audit != nullptr && audit->failing()); });
-  registry->AddCounterOf("holdfast_audit_lost_total", "Lines that were left out of the audit log.",
+  registry->AddCounterOf("holdfast_audit_lost_total", "Audit log lines that were dropped.",
                          [=] { return number(audit != nullptr ? audit->lost() : 0); });
 }
 

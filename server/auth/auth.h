@@ -1,4 +1,4 @@
-// Who may do what (docs/auth.md): the door before every service, logins, users and roles.
+// Who may do what (docs/internals/auth.md): the door before every service, logins, users and roles.
 #pragma once
 
 #include <atomic>

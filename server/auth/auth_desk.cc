@@ -39,7 +39,8 @@ absl::Status CheckPassword(const base::Secret& password, size_t min_length) {
   const auto begins_character = [](unsigned char byte) { return (byte & 0xc0) != 0x80; };
   if (std::cmp_less(std::count_if(text.begin(), text.end(), begins_character), min_length)) {
     return absl::InvalidArgumentError(fmt::format(
-        "holdfast: a password has {} characters at least (--password-min-length)", min_length));
+        "holdfast: the password must have at least {} characters (--password-min-length)",
+        min_length));
   }
   return base::CheckNewPassword(text);
 }

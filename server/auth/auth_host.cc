@@ -9,10 +9,12 @@ namespace holdfast::server {
 
 absl::Status AuthHost::CheckSetUp(const AuthTables& tables) const {
   if (founds && tables.untouched()) {
-    return ErrRightsTooOld("this member serves nobody until the cluster has turned auth on");
+    return ErrRightsTooOld(
+        "this member serves no clients until the cluster has enabled authentication");
   }
   if (tables.lacks_token_key()) {
-    return ErrRightsTooOld("this cluster was restored, and needs a leader before its first login");
+    return ErrRightsTooOld(
+        "this cluster was restored from a backup, and needs a leader before its first login");
   }
   return absl::OkStatus();
 }

@@ -288,8 +288,8 @@ class AccessService final : public RpcService {
   Reactor* EndTokens(CallContext* context, const v1::EndTokensRequest* in,
                      v1::EndTokensResponse* out) {
     if (in->all() != in->user().empty()) {
-      return FinishWith(
-          context, {grpc::StatusCode::INVALID_ARGUMENT, "holdfast: name either one user or all"});
+      return FinishWith(context, {grpc::StatusCode::INVALID_ARGUMENT,
+                                  "holdfast: specify either one user or all users"});
     }
     return desk_->Change(
         context,

@@ -1,5 +1,5 @@
-// etcd's Auth service, and Access, which is ours (docs/auth.md): from their messages to changes and
-// questions. The door has let the caller in.
+// etcd's Auth service, and Access, which is ours (docs/internals/auth.md): from their messages to
+// changes and questions. The door has let the caller in.
 #pragma once
 
 #include <memory>

@@ -25,7 +25,7 @@ std::optional<std::set<std::string>> DenyFile::Look(const AuthTables& tables) {
   if (text == text_) return std::nullopt;
   text_ = std::move(text);
   if (!text_.ok()) {
-    LOG_ERROR("{} has NO effect, and who was denied stays so: {}", path_,
+    LOG_ERROR("cannot use {}: {}; the previous deny list remains in effect", path_,
               base::Message(text_.status()));
     return std::nullopt;
   }
@@ -42,11 +42,11 @@ std::optional<std::set<std::string>> DenyFile::Look(const AuthTables& tables) {
     const bool known = tables.FindUser(name) != nullptr || tables.FindUser(line) != nullptr;
     if (!known && tables.enabled() && unknown.size() < kLinesToldMax) unknown.push_back(number);
   }
-  LOG_WARN("{}: names that are denied on this member while auth is on: {}", path_, count);
+  LOG_WARN("{}: number of users denied on this member while auth is on: {}", path_, count);
   if (!unknown.empty()) {
     LOG_WARN(
-        "{}: no user has the name in line {}: write one name a line, in UTF-8 and in its own "
-        "letter case",
+        "{}: no user has the name in line {}: write one name per line, in UTF-8; names are "
+        "case-sensitive",
         path_, fmt::join(unknown, ", "));
   }
   return names;

@@ -93,7 +93,8 @@ absl::Status Door::Guard(RpcService* service) {
     const std::string& path = service->methods()[i].path;
     const RpcRight* const right = FindRpcRight(path);
     if (right == nullptr) {
-      return absl::InternalError(path + " has no row in server/auth/rpc_rights.cc");
+      return absl::InternalError(
+          path + " has no permission rule, which is a bug in holdfastd: please report it");
     }
     keepers_.push_back(std::make_unique<MethodKeeper>(*right, *host_, identities_));
     service->SetDoorkeeper(i, keepers_.back().get());

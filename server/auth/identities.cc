@@ -86,7 +86,7 @@ const JwtTokens* Identities::Jwt() {
   if (opened.ok()) {
     jwt_ = *std::move(opened);
   } else {
-    LOG_ERROR("this member takes no JWT, and gives logins its own tokens: {}",
+    LOG_ERROR("JWTs are disabled on this member, which issues simple tokens instead: {}",
               base::Message(opened.status()));
   }
   return jwt_.get();

@@ -42,10 +42,12 @@ absl::StatusOr<JwtOptions> OptionsIn(const std::vector<std::string_view>& items)
     }
     const auto option = options.find(base::Trim(items[i].substr(0, equals)));
     if (option == options.end()) {  // etcd goes on, too
-      LOG_WARN("--auth-token: option {} is none of pub-key, priv-key, sign-method and ttl", i);
+      LOG_WARN(
+          "--auth-token: ignoring option {}, which is not pub-key, priv-key, sign-method or ttl",
+          i);
       continue;
     }
-    if (!option->second.empty()) return BadFlag(fmt::format("{} stands twice", option->first));
+    if (!option->second.empty()) return BadFlag(fmt::format("{} is given twice", option->first));
     option->second = base::Trim(items[i].substr(equals + 1));
   }
   return options;
@@ -73,8 +75,10 @@ absl::StatusOr<base::Secret> ReadKeyFile(const JwtOptions& options, std::string_
                                key.empty() ? "empty" : "too large for a key"));
   }
   if (name == "priv-key" && (file.st_mode & S_IROTH) != 0) {
-    LOG_WARN("--auth-token: everybody may read {}, and sign as any user: chmod o-r it",
-             base::Legible(path));
+    LOG_WARN(
+        "--auth-token: every user of this machine can read {} and sign tokens as any user: run "
+        "chmod o-r on it",
+        base::Legible(path));
   }
   return key;
 }
@@ -97,14 +101,14 @@ absl::StatusOr<std::unique_ptr<JwtTokens>> JwtTokens::Open(std::string_view auth
   const absl::StatusOr<JwtOptions> options = OptionsIn(items);
   if (!options.ok()) return options.status();
   const std::string_view method = options->at("sign-method");
-  if (method.empty()) return BadFlag("say how tokens are signed, such as sign-method=RS256");
+  if (method.empty()) return BadFlag("specify the signing method, such as sign-method=RS256");
 
   absl::Duration ttl;
   if (const std::string_view text = options->at("ttl"); !text.empty()) {
     if (!absl::ParseDuration(base::ToAbsl(text), &ttl) || ttl < absl::ZeroDuration() ||
         ttl > kJwtTtlMax) {
-      return BadFlag(
-          fmt::format("ttl={} is no time to live: write 30s, 10m or 24h", base::Legible(text)));
+      return BadFlag(fmt::format("ttl={} is not a valid duration: write 30s, 10m or 24h",
+                                 base::Legible(text)));
     }
   }
   const int64_t ttl_s = absl::ToInt64Seconds(absl::Ceil(ttl, absl::Seconds(1)));

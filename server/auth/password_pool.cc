@@ -341,7 +341,7 @@ bool PasswordPool::Impl::Step() {
 void PasswordPool::Impl::Work() {
   pthread_setname_np(pthread_self(), "passwords");
   // On Linux it is the thread's own.
-  if (nice(kHashingNice) < 0) LOG_DEBUG("passwords are hashed at a high priority");
+  if (nice(kHashingNice) < 0) LOG_DEBUG("cannot lower the priority of password hashing");
   std::unique_lock lock(mutex_);
   while (!stopped_) {
     const absl::Duration idle = turns_.empty() ? UntilDue() : absl::ZeroDuration();

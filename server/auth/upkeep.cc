@@ -25,7 +25,7 @@ void Upkeep::Step() {
   if (!std::exchange(was_open_, open) && open && host_.founds) {
     LOG_WARN(
         "auth is OFF: --root-password-file has no effect on a cluster that has had users or roles. "
-        "Run `holdfastctl auth enable`");
+        "To enable authentication, run `holdfastctl auth enable`");
   }
   const bool key_is_due = host_.node->status().role == raft::Role::kLeader &&
                           TokenKeyAgeMs(*host_.machine) >= kKeyLifeMs;
@@ -36,7 +36,8 @@ void Upkeep::Step() {
     status = RotateKey(*tables);
   }
   if (!status.ok() && status != ErrStopped() && failures_.Pass()) {
-    LOG_WARN("{} has to wait: {}", tables->enabled() ? "a new key for tokens" : "turning auth on",
+    LOG_WARN("{} is postponed: {}",
+             tables->enabled() ? "rotating the token signing key" : "enabling authentication",
              base::Message(status));
   }
 }
@@ -56,7 +57,7 @@ absl::Status Upkeep::Found() {
   change.set_token_key(Tokens::NewKey());
   status = errands_.Propose(change);
   if (host_.machine->auth()->state.token_key() == change.token_key()) {
-    LOG_INFO("auth is on, and root has the password of this member's --root-password-file");
+    LOG_INFO("auth is on, and root has the password from this member's --root-password-file");
     host_.Audit("auth-founded", {});
   }
   return status;
@@ -66,7 +67,9 @@ absl::Status Upkeep::RotateKey(const AuthTables& tables) {
   // Auth G3: no timer closes the way back to an older release.
   if (tables.state.level() < kUpkeepLevel) {
     if (reminders_.Pass()) {
-      LOG_WARN("the key for tokens does not rotate yet: run `holdfastctl auth rotate-key` once");
+      LOG_WARN(
+          "the token signing key does not rotate automatically yet: run `holdfastctl auth "
+          "rotate-key` once");
     }
     return absl::OkStatus();
   }

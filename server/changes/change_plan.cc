@@ -31,8 +31,9 @@ absl::Status MayChange(const Rights& rights, storage::KeySpan keys) {
 
 absl::Status CheckPrefixAndWhy(std::string_view prefix, std::string_view why) {
   if (prefix.size() <= kChangePrefixBytesMax) return CheckWhy(why);
-  return absl::InvalidArgumentError(fmt::format(
-      "holdfast: the prefix has {} bytes, and may have {}", prefix.size(), kChangePrefixBytesMax));
+  return absl::InvalidArgumentError(
+      fmt::format("holdfast: the prefix has {} bytes, and the limit is {}", prefix.size(),
+                  kChangePrefixBytesMax));
 }
 
 const RepairMark* FindRepair(const std::vector<RepairMark>& marks, std::string_view prefix) {
@@ -44,7 +45,7 @@ const RepairMark* FindRepair(const std::vector<RepairMark>& marks, std::string_v
 
 absl::Status NoRepair(std::string_view prefix) {
   return absl::FailedPreconditionError(
-      fmt::format("holdfast: no rollback of '{}' is unfinished", base::Legible(prefix)));
+      fmt::format("holdfast: there is no unfinished rollback of '{}'", base::Legible(prefix)));
 }
 
 bool Leased(const KeyState& state) { return state.has_value() && state->lease != 0; }
@@ -155,7 +156,8 @@ absl::Status RestorePlanner::ChooseUndo() {
   if (absl::Status status = CheckReadable(search_->state(), revision); !status.ok()) return status;
   if (!CheckReadable(search_->state(), revision - 1).ok()) {
     return absl::OutOfRangeError(fmt::format(
-        "holdfast: revision {} cannot be undone: the history begins with it", revision));
+        "holdfast: revision {} cannot be undone: it is the oldest revision in the history",
+        revision));
   }
   task_.set_undo(true);
   task_.set_to_revision(revision - 1);
@@ -166,17 +168,16 @@ absl::Status RestorePlanner::ChooseResumed() {
   const RepairMark* const mark = FindRepair(repairs_, scope_.prefix());
   if (mark == nullptr) return NoRepair(scope_.prefix());
   if (request_.resume_to() != 0 && request_.resume_to() != mark->repair.to_revision()) {
-    return absl::AbortedError(fmt::format(
-        "holdfast: another rollback of '{}', to revision {}, has taken this one's place {}",
-        base::Legible(scope_.prefix()), mark->repair.to_revision(),
-        DescribeRevision(search_->view(), mark->repair.first_revision())));
+    return absl::AbortedError(
+        fmt::format("holdfast: another rollback of '{}', to revision {}, replaced this one {}",
+                    base::Legible(scope_.prefix()), mark->repair.to_revision(),
+                    DescribeRevision(search_->view(), mark->repair.first_revision())));
   }
   if (mark->repair.lost()) {
-    return absl::OutOfRangeError(
-        fmt::format("holdfast: the rollback of '{}' cannot be finished, for revision {} is "
-                    "compacted, or of the "
-                    "time before a restore: roll back to a later one, or abandon it",
-                    base::Legible(scope_.prefix()), mark->repair.to_revision()));
+    return absl::OutOfRangeError(fmt::format(
+        "holdfast: the rollback of '{}' cannot be finished, because revision {} is compacted or "
+        "predates a restore: roll back to a later revision, or abandon the rollback",
+        base::Legible(scope_.prefix()), mark->repair.to_revision()));
   }
   task_ = mark->repair;
   if (request_.force()) task_.set_force(true);
@@ -217,18 +218,19 @@ absl::Status RestorePlanner::CheckUntouched(const ChangedKey& changed) {
                        DescribeRevision(search_->view(), changed.last_revision));
   };
   const char* const effect =
-      request_.resume() ? "this part was not written" : "nothing was written";
+      request_.resume() ? "this batch was not written" : "nothing was written";
   if (request_.seen_revision() != 0 && changed.last_revision > request_.seen_revision()) {
     return absl::AbortedError(
-        fmt::format("holdfast: {}, after it was shown; {}: look again", who(), effect));
+        fmt::format("holdfast: {}, after the preview; {}: preview it again", who(), effect));
   }
   // By content, so that revisions can be undone one after the other, the newest first.
   if (!task_.undo() || SameContent(changed.now, changed.newer)) return absl::OkStatus();
   if (!request_.dry_run()) {
     if (task_.force()) return absl::OkStatus();
     return absl::FailedPreconditionError(
-        fmt::format("holdfast: {}, after revision {}; {}: undo that first, or force it", who(),
-                    task_.to_revision() + 1, effect));
+        fmt::format("holdfast: {}, after revision {}; {}: undo that change first, or force the "
+                    "undo to overwrite it",
+                    who(), task_.to_revision() + 1, effect));
   }
   response_->set_changed_since(response_->changed_since() + 1);
   if (response_->conflicts_size() == kConflictsShownMax) return absl::OkStatus();
@@ -289,10 +291,10 @@ absl::Status RestorePlanner::TellOfTarget() {
 // Changes H6: in the part's own transaction, so that no half is ever done unseen.
 absl::Status RestorePlanner::AddRepairMark() {
   if (!request_.in_parts() && !request_.resume()) {
-    return absl::FailedPreconditionError(fmt::format(
-        "holdfast: this takes {} revisions, for one holds {} keys and {} bytes; nothing was "
-        "written: allow it with in_parts",
-        parts_, search_->limits().part_keys, search_->limits().part_bytes));
+    return absl::FailedPreconditionError(
+        fmt::format("holdfast: this takes {} revisions, because one revision holds at most {} keys "
+                    "and {} bytes; nothing was written: set in_parts to write it in batches",
+                    parts_, search_->limits().part_keys, search_->limits().part_bytes));
   }
   if (request_.has_undo()) {
     task_.set_prefix(*common_);
@@ -355,10 +357,11 @@ absl::StatusOr<ChangePlan> PlanRestore(Search* search, const PlanTerms& terms,
   if (!valid.ok()) return valid;
   if (request.to().at_case() == v1::Moment::AT_NOT_SET && !request.has_undo() &&
       !request.resume()) {
-    return absl::InvalidArgumentError("holdfast: say what is to be done: to, undo or resume");
+    return absl::InvalidArgumentError("holdfast: the request must set one of to, undo and resume");
   }
   if (request.one_key() && (request.prefix().empty() || request.resume())) {
-    return absl::InvalidArgumentError("holdfast: one_key needs a key, and has nothing to resume");
+    return absl::InvalidArgumentError(
+        "holdfast: one_key needs a key, and cannot be combined with resume");
   }
   response->Clear();
   return RestorePlanner(search, terms, request, response).Run();

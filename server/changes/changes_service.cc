@@ -38,7 +38,7 @@ absl::Status MayRead(const Rights& rights, const Request& request) {
 // Names the key of a plan that was written last since the plan was made.
 absl::Status Overtaken(const storage::MvccStore::View& view, const etcdserverpb::TxnRequest& txn,
                        int64_t since) {
-  std::string who = "its keys are changed all the time";
+  std::string who = "the keys keep changing";
   for (const etcdserverpb::Compare& compare : txn.compare()) {
     const auto name = [&](const storage::EventView& event) {
       since = event.revision;
@@ -50,8 +50,9 @@ absl::Status Overtaken(const storage::MvccStore::View& view, const etcdserverpb:
     if (absl::Status read = view.ScanKeyHistory(compare.key(), since, name); !read.ok())
       return read;
   }
-  return absl::AbortedError(fmt::format("holdfast: tried {} times, and {}; nothing was written",
-                                        ChangesService::kAttemptsMax, who));
+  return absl::AbortedError(
+      fmt::format("holdfast: gave up after {} attempts: {}; nothing was written",
+                  ChangesService::kAttemptsMax, who));
 }
 
 }  // namespace

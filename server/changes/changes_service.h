@@ -1,5 +1,5 @@
-// holdfast.v1.Changes (api/holdfast/changes.proto, docs/changes.md): history, differences, and
-// taking changes back.
+// holdfast.v1.Changes (api/holdfast/changes.proto, docs/internals/changes.md): history,
+// differences, and taking changes back.
 //
 // A change is a transaction that this member writes in its caller's name: it waits for the newest
 // state, makes a plan on one view (change_plan.h), and proposes it like any other. If the compares

@@ -11,11 +11,11 @@ namespace holdfast::server {
 
 absl::Status DifferencePage::Check(int64_t limit, int64_t max_value_bytes) {
   if (limit < 0 || limit > kLimitMax) {
-    return absl::InvalidArgumentError(
-        fmt::format("holdfast: limit is {}: a page has up to {} differences", limit, kLimitMax));
+    return absl::InvalidArgumentError(fmt::format(
+        "holdfast: limit is {}, but a page holds at most {} differences", limit, kLimitMax));
   }
   if (max_value_bytes < 0)
-    return absl::InvalidArgumentError("holdfast: max_value_bytes is below 0");
+    return absl::InvalidArgumentError("holdfast: max_value_bytes must not be negative");
   return absl::OkStatus();
 }
 

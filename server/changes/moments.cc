@@ -60,14 +60,15 @@ absl::StatusOr<int64_t> RevisionAtTime(const MvccStore::View& view, int64_t unix
   const absl::StatusOr<int64_t> next = TimeOf(view, revision + 1);
   if (!next.ok()) return next.status();
   if (revision < OldestReadable(state)) {
-    return absl::OutOfRangeError(fmt::format(
-        "holdfast: the history does not reach back to {}: it begins at revision {}{}",
-        TimeText(unix_ms), OldestReadable(state), *next != 0 ? ", of " + TimeText(*next) : ""));
+    return absl::OutOfRangeError(
+        fmt::format("holdfast: the history does not reach back to {}: it begins at revision {}{}",
+                    TimeText(unix_ms), OldestReadable(state),
+                    *next != 0 ? ", written at " + TimeText(*next) : ""));
   }
   if ((revision == 1 || *own != 0) && (revision == state.revision || *next != 0)) return revision;
   return absl::OutOfRangeError(
-      fmt::format("holdfast: the revisions around {} have no times, for an earlier release wrote "
-                  "them: name a revision",
+      fmt::format("holdfast: the revisions around {} have no timestamps, because an earlier "
+                  "release wrote them: specify a revision instead",
                   TimeText(unix_ms)));
 }
 
@@ -105,7 +106,7 @@ absl::Status CheckReadable(const storage::AppliedState& state, int64_t revision)
   }
   if (revision >= OldestReadable(state)) return absl::OkStatus();
   return absl::OutOfRangeError(
-      fmt::format("holdfast: revision {} {}: the oldest to go back to is {}", revision,
+      fmt::format("holdfast: revision {} {}: the oldest available revision is {}", revision,
                   revision < 1 ? "does not exist" : "has been compacted", OldestReadable(state)));
 }
 

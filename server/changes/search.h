@@ -67,7 +67,7 @@ class Search {
   // For each step of a walk. False: it is to end, and status() says why.
   bool Step() {
     if (++steps_ % kStepsPerLook == 0 && wanted_ && !wanted_()) {
-      status_.Update(absl::CancelledError("holdfast: nobody waits for the answer any more"));
+      status_.Update(absl::CancelledError("holdfast: the request was cancelled"));
     }
     return status_.ok();
   }

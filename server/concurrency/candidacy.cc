@@ -135,7 +135,7 @@ void Candidacy::OnEntered(const absl::Status& status, const TxnResponse& answer)
                       (!answer.succeeded() && answer.responses(0).response_range().kvs().empty()));
   if (!status.ok() || malformed) {
     if (answered_) return TidyUp();
-    return Answer(malformed ? absl::InternalError("a malformed answer") : status);
+    return Answer(malformed ? absl::InternalError("malformed response") : status);
   }
   created_ = answer.succeeded();
   won_.entered = answer.header();

@@ -2,7 +2,7 @@
 // Built from the server's public calls alone (InnerClient), which are made with the caller's
 // identity and end with his call.
 //
-// Answers, texts and codes are etcd's; docs/election-lock.md says where ours are better.
+// Answers, texts and codes are etcd's; docs/reference/api.md says where ours are better.
 #pragma once
 
 #include <memory>

@@ -171,7 +171,7 @@ void Observation::Told(bool ok) {
     telling_ = false;
     to_tell_.pop_front();
     if (end_.has_value()) return std::exchange(on_end_, nullptr)(*end_);
-    if (!ok) return End(absl::CancelledError("nobody observes any more"));
+    if (!ok) return End(absl::CancelledError("the observer has disconnected"));
     Proceed();
   });
 }

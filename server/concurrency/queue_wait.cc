@@ -77,8 +77,8 @@ void QueueWait::OnLook(const absl::Status& status, const TxnResponse& answer) {
   if (ended_) return;
   look_.reset();
   if (!status.ok()) return Retry(status);
-  if (!answer.succeeded()) return End(absl::NotFoundError("the key is gone"));
-  if (answer.responses_size() != 1) return End(absl::InternalError("a malformed answer"));
+  if (!answer.succeeded()) return End(absl::NotFoundError("the key no longer exists"));
+  if (answer.responses_size() != 1) return End(absl::InternalError("malformed response"));
   const etcdserverpb::RangeResponse& older = answer.responses(0).response_range();
   if (older.kvs().empty()) return End(absl::OkStatus(), answer.header());
   Watch(older.kvs(0).key(), answer.header().revision() + 1);
@@ -117,7 +117,7 @@ void QueueWait::OnWatch(const WatchResponse& response) {
   bool changed = response.canceled();
   for (const mvccpb::Event& event : response.events()) {
     if (event.type() != mvccpb::Event::DELETE) continue;
-    if (event.kv().key() == place_.key) return End(absl::NotFoundError("the key is gone"));
+    if (event.kv().key() == place_.key) return End(absl::NotFoundError("the key no longer exists"));
     changed = true;
   }
   if (!changed) return watch_->Next();

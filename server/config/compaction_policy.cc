@@ -36,7 +36,7 @@ absl::StatusOr<CompactionPolicy> ParseCompactionPolicy(std::string_view mode,
     return policy;
   }
   if (Is(mode, "revision")) {
-    if (!number.ok()) return Bad(retention, "is no number of revisions");
+    if (!number.ok()) return Bad(retention, "is not a number of revisions");
     policy.mode = Mode::kRevision;
     policy.revisions = *number;
     return policy;
@@ -49,7 +49,8 @@ absl::StatusOr<CompactionPolicy> ParseCompactionPolicy(std::string_view mode,
   }
   if (policy.period < CompactionPolicy::kPeriodMin ||
       policy.period > CompactionPolicy::kPeriodMax) {
-    return Bad(retention, "is out of range: write a time from 1s to 366 days, or 0 for none");
+    return Bad(retention,
+               "is out of range: write a duration from 1s to 366 days, or 0 to keep all history");
   }
   return policy;
 }

@@ -46,8 +46,8 @@ absl::Status AdvertiseWhatListens(std::string_view flag, std::string_view listen
   if (!advertise->empty()) return absl::OkStatus();
   if (HasWildcard(listen)) {
     return Bad(
-        "--{} is missing: --{}={} listens on every address of this machine; say which one "
-        "others shall use, for example --{}={}",
+        "--{} is missing: --{}={} listens on every address of this machine; specify the address "
+        "that others should use, for example --{}={}",
         flag, listen_flag, Joined(listen), flag,
         Url{"10.0.0.1", listen.front().port, listen.front().tls}.ToString());
   }
@@ -70,13 +70,15 @@ absl::Status CheckName(std::string_view name) {
     return Bad("--name must have 1 to {} bytes; it has {}", Config::kNameBytesMax, name.size());
   }
   if (const size_t at = name.find_first_of(" =,/"); at != std::string_view::npos) {
-    return Bad("--name={} holds '{}': use letters, digits, '-', '_' and '.'", base::Legible(name),
-               name[at]);
+    return Bad("--name={} contains '{}': use letters, digits, '-', '_' and '.'",
+               base::Legible(name), name[at]);
   }
   // It becomes a string of Protobuf and JSON, and people compare it by eye.
   if (const std::string shown = base::Legible(name); shown != name) {
-    return Bad("--name={} holds what is no UTF-8, or cannot be seen (as \\xNN here): type it anew",
-               shown);
+    return Bad(
+        "--name={} contains invalid UTF-8 or invisible characters (shown here as \\xNN): type it "
+        "again",
+        shown);
   }
   return absl::OkStatus();
 }
@@ -85,29 +87,29 @@ absl::Status TakenTwice(std::string_view first_flag, const Url& first, std::stri
                         const Url& url) {
   const std::string both =
       first == url
-          ? fmt::format("{} stands in both --{} and --{}", url.ToString(), first_flag, flag)
-          : fmt::format("{} in --{} is also {} in --{}", url.ToString(), flag, first.ToString(),
+          ? fmt::format("{} appears in both --{} and --{}", url.ToString(), first_flag, flag)
+          : fmt::format("{} in --{} overlaps {} in --{}", url.ToString(), flag, first.ToString(),
                         first_flag);
   if (first_flag == flag && first.tls != url.tls) {
-    return Bad("--{}: {} and {} need a port each: a port speaks TLS always or never", flag,
-               first.ToString(), url.ToString());
+    return Bad("--{}: {} and {} need separate ports: one port cannot serve both TLS and plain text",
+               flag, first.ToString(), url.ToString());
   }
   if (first_flag == flag) {
-    return Bad("--{}: {} is also {}: leave {} out", flag, url.ToString(), first.ToString(),
+    return Bad("--{}: {} overlaps {}: remove {}", flag, url.ToString(), first.ToString(),
                (url.IsWildcard() ? first : url).ToString());
   }
   if (flag == "listen-metrics-urls") {
     return Bad(
-        "{}, which serves clients or peers already: the client port tells the metrics too; "
-        "leave it out, or write a port of its own",
+        "{}, which already serves clients or peers: remove it (the client port also serves "
+        "metrics), or choose a separate port",
         both);
   }
   if (flag == "listen-client-http-urls") {
     return Bad(
-        "{}: write a port of its own, or leave the flag out: then the client port serves HTTP too",
+        "{}: choose a separate port, or omit the flag so that the client port also serves HTTP",
         both);
   }
-  return Bad("{}: clients and peers need a port each, as 2379 and 2380", both);
+  return Bad("{}: clients and peers need separate ports, such as 2379 and 2380", both);
 }
 
 // No socket can be opened twice.
@@ -140,15 +142,15 @@ absl::Status CheckAuditLog(const Config& config) {
   };
   if (!whole(config.audit_log).starts_with(whole(config.data_dir))) return absl::OkStatus();
   return absl::InvalidArgumentError(
-      "--audit-log lies in --data-dir, which a repair sets aside: name a file outside it, best on "
-      "another disk");
+      "--audit-log is inside --data-dir, whose contents are moved aside when the member is "
+      "rebuilt: choose a file outside it, preferably on another disk");
 }
 
 absl::Status CheckTransport(const Config& config) {
   if (config.client_transport != ClientTransport::kGrpc || !config.ServesTls()) {
     return absl::OkStatus();
   }
-  return Bad("--client-transport=grpc speaks no TLS: leave it out to listen on an https:// URL");
+  return Bad("--client-transport=grpc does not support TLS: omit it to listen on an https:// URL");
 }
 
 absl::Status CheckTimes(const Config& config) {
@@ -164,8 +166,8 @@ absl::Status CheckTimes(const Config& config) {
   }
   if (config.election_timeout < Config::kElectionHeartbeatsMin * config.heartbeat_interval) {
     return Bad(
-        "--election-timeout={} is too short for --heartbeat-interval={}: write at least {}, "
-        "{} heartbeats (10 are better)",
+        "--election-timeout={} is too short for --heartbeat-interval={}: write at least {}, which "
+        "is {} heartbeats (10 are recommended)",
         election_ms, heartbeat_ms, Config::kElectionHeartbeatsMin * heartbeat_ms,
         Config::kElectionHeartbeatsMin);
   }
@@ -222,8 +224,8 @@ absl::Status CheckCluster(const Config& config) {
   std::ranges::sort(advertised);
   if (listed != advertised) {
     return Bad(
-        "--initial-cluster says that {} is at {}, --initial-advertise-peer-urls says {}: "
-        "make them equal",
+        "--initial-cluster lists {} at {}, but --initial-advertise-peer-urls is {}: make them "
+        "equal",
         config.name, Joined(self->peer_urls), Joined(config.initial_advertise_peer_urls));
   }
   return absl::OkStatus();
@@ -266,8 +268,7 @@ absl::StatusOr<std::vector<ClusterMember>> ParseInitialCluster(std::string_view 
     absl::StatusOr<Url> url = ParseUrl(base::Trim(item.substr(equals + 1)));
     if (!url.ok()) return url.status();
     if (!seen.insert(url->ToString()).second) {
-      return Bad("{} stands twice: write it once, for the one member that is there",
-                 url->ToString());
+      return Bad("{} appears twice: each URL can belong to only one member", url->ToString());
     }
     auto member = std::ranges::find(members, name, &ClusterMember::name);
     if (member == members.end()) {

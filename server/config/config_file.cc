@@ -108,8 +108,8 @@ std::string NotToml(const std::string& path, std::string_view text,
   for (size_t at = line; yaml && at <= lines; ++at) {
     if (const std::string toml = InToml(LineOf(text, at), ':'); !toml.empty()) {
       return fmt::format(
-          "{} line {} is YAML, as in etcd's file, and holdfastd reads TOML: write {}", path, at,
-          toml);
+          "{} line {} is YAML, as in etcd's configuration file, but holdfastd reads TOML: write {}",
+          path, at, toml);
     }
   }
   if (const std::string toml = InToml(wrong, '='); !toml.empty()) {
@@ -140,10 +140,10 @@ absl::StatusOr<std::vector<FileSetting>> ReadConfigFile(const std::string& path)
     const int line = static_cast<int>(node.source().begin.line);
     std::optional<std::string> value = FlagForm(node);
     if (!value.has_value()) {
-      return absl::InvalidArgumentError(fmt::format(
-          "{} line {}: '{}' must be a string, a whole number, true or false, or a list of strings; "
-          "there are no tables",
-          path, line, key.str()));
+      return absl::InvalidArgumentError(
+          fmt::format("{} line {}: '{}' must be a string, a whole number, true or false, or a list "
+                      "of strings; tables are not supported",
+                      path, line, key.str()));
     }
     const toml::array* list = node.as_array();
     settings.push_back({.key = FlagLike(key.str()),
@@ -158,7 +158,7 @@ absl::StatusOr<std::vector<FileSetting>> ReadConfigFile(const std::string& path)
       return setting.key == here->key;
     });
     if (first == here) continue;
-    return absl::InvalidArgumentError(fmt::format("{} line {}: {} stands in line {} already", path,
+    return absl::InvalidArgumentError(fmt::format("{} line {}: {} is already set in line {}", path,
                                                   here->line, here->key, first->line));
   }
   return settings;

@@ -125,11 +125,11 @@ bool ParseHex(const nlohmann::json& json, const char* key, uint64_t* id) {
 // Before anything is written there: is it sound to make this directory a member's?
 absl::Status CheckVirgin(const std::string& path) {
   if (Exists(path + "/member/wal") || Exists(path + "/member/snap")) {
-    return absl::FailedPreconditionError(fmt::format(
-        "{} holds the data of an etcd member, which Holdfast cannot read: choose another "
-        "--data-dir "
-        "and copy the keys over while etcd runs (docs/operations.md, \"Coming from etcd\")",
-        path));
+    return absl::FailedPreconditionError(
+        fmt::format("{} holds the data of an etcd member, which Holdfast cannot read: choose "
+                    "another --data-dir, and copy the keys with `holdfastctl migrate` while etcd "
+                    "is running (docs/run/from-etcd.md)",
+                    path));
   }
   absl::StatusOr<std::set<std::string>> entries = EntriesOf(path);
   if (!entries.ok()) return entries.status();
@@ -154,10 +154,10 @@ absl::Status CheckVirgin(const std::string& path) {
     if (!Exists(dir)) continue;
     std::error_code ignored;
     if (!IsDirectory(dir) || !fs::is_empty(dir, ignored)) {
-      return absl::DataLossError(fmt::format(
-          "{} has no {} but {} holds data: bring {} back from a backup. Without it nobody knows "
-          "which member this was",
-          path, kMemberFile, dir, kMemberFile));
+      return absl::DataLossError(
+          fmt::format("{} has no {} but {} holds data: restore {} from a backup. Without that "
+                      "file, holdfastd cannot determine which member the data belongs to",
+                      path, kMemberFile, dir, kMemberFile));
     }
   }
   return absl::OkStatus();
@@ -198,7 +198,7 @@ absl::StatusOr<MemberFile> ReadMember(const std::string& path) {
   damage.file = file;
   damage.what = "it cannot be read";
   const absl::Status unreadable = storage::WithDamage(
-      absl::DataLossError(fmt::format("{} cannot be read: bring it back from a backup", file)),
+      absl::DataLossError(fmt::format("{} cannot be read: restore it from a backup", file)),
       damage);
   MemberFile member;
   if (!in.is_open() || !json.is_object() || !json.contains("format") ||
@@ -209,9 +209,10 @@ absl::StatusOr<MemberFile> ReadMember(const std::string& path) {
   }
   const int format = json["format"].get<int>();
   if (format < 1 || format > DataDir::kFormatWithLevel) {
-    return absl::FailedPreconditionError(fmt::format(
-        "{} has format {}, this holdfastd reads formats up to {}: start the release that wrote it",
-        path, format, DataDir::kFormatWithLevel));
+    return absl::FailedPreconditionError(
+        fmt::format("{} has format {}, and this holdfastd reads formats up to {}: start the "
+                    "release that wrote it",
+                    path, format, DataDir::kFormatWithLevel));
   }
   member.owner.name = TextOf(json, "name");
   member.created = TextOf(json, "created");
@@ -291,8 +292,8 @@ absl::Status DataDir::CheckFreeSpace(const std::string& path, uint64_t bytes_min
   if (error) return ExplainFileError(error.value(), "cannot read the free space at " + path);
   if (space.available >= bytes_min) return absl::OkStatus();
   return absl::ResourceExhaustedError(fmt::format(
-      "the disk of {} is full: {} bytes are free, {} are needed to start; free some space outside "
-      "this directory (nothing inside may be deleted by hand) and start again",
+      "the disk of {} is full: {} bytes are free, and {} are needed to start; free some space "
+      "outside this directory (never delete files inside it) and start again",
       path, space.available, bytes_min));
 }
 
@@ -358,8 +359,8 @@ absl::Status DataDir::TakeUp(const Owner& owner) {
         {.part = log ? storage::Damage::Part::kLog : storage::Damage::Part::kData,
          .file = part,
          .what = "it is missing, so this member's data is not complete"},
-        "bring the whole data directory back from where it went, if it only went astray; a member "
-        "must not start without a part of it (docs/recovery.md)");
+        "if the files were only moved, put the whole data directory back; a member must not start "
+        "with part of its data missing (docs/run/recover.md)");
   }
   if (absl::Status status = MakeDir(snapshot_dir()); !status.ok()) return status;
   disk_id_ = member->disk_id;

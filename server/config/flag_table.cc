@@ -112,7 +112,7 @@ absl::StatusOr<std::string> HostIn(std::string_view text) {
       ParseUrl(bare_ipv6 ? fmt::format("http://[{}]:1", text) : fmt::format("http://{}:1", text));
   // To OpenSSL a dot in front means every name below.
   if (url.ok() && !text.starts_with('.')) return absl::AsciiStrToLower(url->host);
-  return Bad("'{}' is no host: write a whole name or an address, without scheme and port",
+  return Bad("'{}' is not a host: write a full host name or an address, without scheme and port",
              base::Legible(text));
 }
 
@@ -127,7 +127,8 @@ absl::StatusOr<std::string> OriginIn(std::string_view text) {
   if (origin.ends_with('/')) origin.pop_back();
   const std::string usual_port = origin.starts_with("https:") ? ":443" : ":80";
   if (!ParseUrl(origin).ok() && !ParseUrl(origin + usual_port).ok()) {
-    return Bad("'{}' is no origin: write https://HOST, http://HOST:PORT or *", base::Legible(text));
+    return Bad("'{}' is not an origin: write https://HOST, http://HOST:PORT or *",
+               base::Legible(text));
   }
   if (origin.ends_with(usual_port)) origin.resize(origin.size() - usual_port.size());
   return origin;
@@ -242,34 +243,37 @@ constexpr Flag OfPeerTls(Flag flag) {
 constexpr Flag OfAnyTls(Flag flag) { return OfTls(OfPeerTls(flag)); }
 
 constexpr Flag kFlags[] = {
-    {"name", kName, "This member's name, as in --initial-cluster (default: default)",
+    {"name", kName, "Name of this member, as in --initial-cluster (default: default)",
      [](std::string_view v, Config* c) { return SetText(base::Trim(v), &c->name); }},
-    {"data-dir", kDir, "Where everything durable lives (default: NAME.holdfast)",
+    {"data-dir", kDir, "Directory for this member's data (default: NAME.holdfast)",
      [](std::string_view v, Config* c) { return SetText(v, &c->data_dir); }},
     {"listen-client-urls", kUrls,
-     "Where to listen for clients, http:// or https://, comma-separated (default: "
+     "URLs to listen on for clients, http:// or https://, comma-separated (default: "
      "http://localhost:2379)",
      [](std::string_view v, Config* c) { return SetUrls(v, &c->listen_client_urls); }},
-    {"advertise-client-urls", kUrls, "What clients are told (default: --listen-client-urls)",
+    {"advertise-client-urls", kUrls,
+     "URLs of this member to advertise to clients (default: --listen-client-urls)",
      [](std::string_view v, Config* c) { return SetUrls(v, &c->advertise_client_urls); }},
     {"listen-client-http-urls", kUrls,
-     "Where to serve HTTP and JSON, so that --listen-client-urls serve gRPC alone (default: none)",
+     "URLs to listen on for HTTP and JSON requests. If set, --listen-client-urls serve only gRPC "
+     "(default: none)",
      [](std::string_view v, Config* c) { return SetUrls(v, &c->listen_client_http_urls); }},
     {"client-transport", "MODE",
-     "What serves gRPC to clients: wire, or grpc for the server of gRPC C++, which is slower and "
-     "has no TLS (default: wire)",
+     "gRPC server for clients: wire (built in), or grpc (the gRPC C++ library, which is slower and "
+     "has no TLS) (default: wire)",
      [](std::string_view v, Config* c) {
        return SetWord(v, kClientTransports, &c->client_transport);
      },
      NamesOf<kClientTransports>},
-    {"ui", kYesOrNo, "Serve the operators' page at /ui/ on the client port (default: true)",
+    {"ui", kYesOrNo, "Serve the web UI at /ui/ on the client port (default: true)",
      [](std::string_view v, Config* c) { return SetBool(v, &c->ui); }, NamesOf<kTruths>},
     {"listen-metrics-urls", kUrls,
-     "Where else to serve /metrics, /health, /livez, /readyz and /version, and nothing besides "
-     "(default: none; the client port serves them in any case)",
+     "Additional URLs that serve only /metrics, /health, /livez, /readyz and /version. The client "
+     "port always serves these too (default: none)",
      [](std::string_view v, Config* c) { return SetUrls(v, &c->listen_metrics_urls); }},
     {"metrics", "LEVEL",
-     "basic or extensive, as etcd's; both are the same page here (default: basic)",
+     "basic or extensive. Accepted for compatibility with etcd; both export the same metrics "
+     "(default: basic)",
      [](std::string_view v,
         Config*) {  // Histograms of gRPC's latency, which extensive adds in etcd, are not kept.
        bool ignored = false;
@@ -277,34 +281,39 @@ constexpr Flag kFlags[] = {
      },
      NamesOf<kMetricsLevels>},
     {"listen-peer-urls", kUrls,
-     "Where to listen for the other members, http:// or https:// (default: http://localhost:2380)",
+     "URLs to listen on for other members, http:// or https:// (default: http://localhost:2380)",
      [](std::string_view v, Config* c) { return SetUrls(v, &c->listen_peer_urls); }},
     {"initial-advertise-peer-urls", kUrls,
-     "This member's peer URLs as the others know them (default: as in --initial-cluster, else "
-     "--listen-peer-urls)",
+     "URLs at which the other members reach this member (default: its entry in --initial-cluster, "
+     "otherwise --listen-peer-urls)",
      [](std::string_view v, Config* c) { return SetUrls(v, &c->initial_advertise_peer_urls); }},
     {"initial-cluster", kList,
-     "All members as NAME=URL, comma-separated, the same on each "
-     "(default: this member alone)",
+     "All members as NAME=URL, comma-separated. Use the same list on every member (default: only "
+     "this member)",
      [](std::string_view v, Config* c) { return SetCluster(v, &c->initial_cluster); }},
-    {"initial-cluster-state", "STATE", "new or existing (default: new)",
+    {"initial-cluster-state", "STATE",
+     "new to bootstrap a cluster, or existing to join a running one (default: new)",
      [](std::string_view v, Config* c) {
        return SetWord(v, kClusterStates, &c->initial_cluster_state);
      },
      NamesOf<kClusterStates>},
     {"initial-cluster-token", kText,
-     "Tells clusters with equal URLs apart, the same on each member (default: etcd-cluster)",
+     "Token that distinguishes clusters with the same URLs. Use the same token on every member "
+     "(default: etcd-cluster)",
      [](std::string_view v, Config* c) { return SetText(v, &c->initial_cluster_token); }},
-    {"heartbeat-interval", "MS", "Milliseconds between a leader's heartbeats (default: 100)",
+    {"heartbeat-interval", "MS", "Milliseconds between the leader's heartbeats (default: 100)",
      [](std::string_view v, Config* c) { return SetMilliseconds(v, &c->heartbeat_interval); }},
     {"election-timeout", "MS",
-     "Milliseconds without a leader before an election, at least 5 heartbeats (default: 1000)",
+     "Milliseconds without a leader before an election starts, at least 5 heartbeat intervals "
+     "(default: 1000)",
      [](std::string_view v, Config* c) { return SetMilliseconds(v, &c->election_timeout); }},
-    {"snapshot-count", "N", "Applied log entries before the log is cut (default: 100000)",
+    {"snapshot-count", "N",
+     "Number of applied entries after which the Raft log is truncated (default: 100000)",
      [](std::string_view v, Config* c) {
        return SetNumber(v, 1, Config::kSnapshotCountMax, &c->snapshot_count);
      }},
-    {"log-bytes", "BYTES", "Applied log bytes before the log is cut (default: 268435456)",
+    {"log-bytes", "BYTES",
+     "Bytes of applied entries after which the Raft log is truncated (default: 268435456)",
      [](std::string_view v, Config* c) {
        return SetSize(v, Config::kLogBytesMin, Config::kLogBytesMax, &c->log_bytes);
      }},
@@ -313,216 +322,232 @@ constexpr Flag kFlags[] = {
        return SetSize(v, Config::kCacheBytesMin, Config::kCacheBytesMax, &c->cache_bytes);
      }},
     {"snapshot-rate-bytes", "BYTES",
-     "Bytes a second at which snapshots leave this member, 0 for no limit (default: 67108864)",
+     "Maximum bytes per second for sending snapshots to other members, 0 for no limit (default: "
+     "67108864)",
      [](std::string_view v, Config* c) {
        return SetRate(v, Config::kSnapshotRateMin, Config::kSnapshotRateMax,
                       &c->snapshot_rate_bytes);
      }},
     {"mirror-rate-bytes", "BYTES",
-     "Bytes a second at which whole copies of prefixes leave this member for clients' mirrors, 0 "
-     "for no limit (default: 134217728)",
+     "Maximum bytes per second for sending full syncs to clients' mirrors, 0 for no limit "
+     "(default: 134217728)",
      [](std::string_view v, Config* c) {
        return SetRate(v, Config::kMirrorRateMin, Config::kMirrorRateMax, &c->mirror_rate_bytes);
      }},
     {"mirror-loads", "N",
-     "Whole copies of prefixes on their way to clients' mirrors at once (default: 32)",
+     "Maximum number of full syncs sent to clients' mirrors at once (default: 32)",
      [](std::string_view v, Config* c) {
        return SetNumber(v, Config::kMirrorLoadsMin, Config::kMirrorLoadsMax, &c->mirror_loads);
      }},
     {"max-client-connections", "N",
-     "About how many clients may be connected at once, as far as there are file descriptors for "
-     "them "
+     "Approximate maximum number of client connections, also bounded by the file descriptor limit "
      "(default: 32768)",
      [](std::string_view v, Config* c) {
        return SetNumber(v, Config::kClientConnectionsMin, Config::kClientConnectionsMax,
                         &c->max_client_connections);
      }},
-    {"max-request-bytes", "BYTES", "Largest request accepted (default: 1572864)",
+    {"max-request-bytes", "BYTES", "Maximum size of a request (default: 1572864)",
      [](std::string_view v, Config* c) {
        return SetSize(v, Config::kRequestBytesMin, Config::kRequestBytesMax, &c->max_request_bytes);
      }},
-    {"max-txn-ops", "N", "Most operations in one transaction (default: 128)",
+    {"max-txn-ops", "N", "Maximum number of operations in one transaction (default: 128)",
      [](std::string_view v, Config* c) {
        return SetNumber(v, 1, Config::kTxnOpsMax, &c->max_txn_ops);
      }},
     {"quota-backend-bytes", "BYTES",
-     "What the store's files may take before writes are refused (alarm NOSPACE); 0 or less: no "
+     "Size of the store's files at which writes are rejected (alarm NOSPACE); 0 or less for no "
      "quota (default: 0)",
      [](std::string_view v, Config* c) { return SetSignedSize(v, &c->quota_backend_bytes); }},
     {"disk-reserve-bytes", "BYTES",
-     "What must stay free on the disk of the data directory, else writes are refused (alarm "
-     "NOSPACE); 0 or less: nothing (default: 536870912, at most a twentieth of the disk)",
+     "Free space to keep on the data directory's disk. Below it, writes are rejected (alarm "
+     "NOSPACE); 0 or less for no reserve (default: 536870912, at most 5% of the disk)",
      [](std::string_view v, Config* c) {
        return SetSignedSize(v, &c->disk_reserve_bytes.emplace());
      }},
     {"auto-compaction-mode", "MODE",
-     "What --auto-compaction-retention counts: periodic or revision (default: periodic)",
+     "How to interpret --auto-compaction-retention: periodic (a time) or revision (a count) "
+     "(default: periodic)",
      [](std::string_view v, Config* c) { return SetText(v, &c->auto_compaction_mode); },
      NamesOf<kCompactionModes>},
     {"auto-compaction-retention", "N",
-     "History to keep: hours, a time such as 10m, or a number of revisions; 0: all of it (default: "
-     "15 minutes, 100000 revisions or --history-bytes, whichever is most)",
+     "History to keep: a number of hours, a duration such as 10m, or a number of revisions; 0 "
+     "keeps all history (default: 15 minutes, 100000 revisions or --history-bytes, whichever keeps "
+     "the most)",
      [](std::string_view v, Config* c) { return SetText(v, &c->auto_compaction_retention); }},
     {"history-bytes", "BYTES",
-     "Without --auto-compaction-retention, nothing is compacted while the history takes less; "
-     "lowered on a small or full disk and under a quota (default: 1073741824)",
+     "Without --auto-compaction-retention, do not compact while the history is smaller than this. "
+     "The value is lowered automatically on a small or full disk and under a quota (default: "
+     "1073741824)",
      [](std::string_view v, Config* c) {
        return SetSize(v, 0, Config::kHistoryBytesMax, &c->history_bytes);
      }},
     {"store-format", "FORMAT",
-     "The cluster's stores move to format 3 once every member agrees; 2 on any member prevents it, "
-     "and keeps the way back to releases before 0.12.0 open (default: 3)",
+     "Store format, 2 or 3. The cluster moves to format 3 once every member agrees. Set 2 on any "
+     "member to prevent that, so that you can still downgrade to a release before 0.12.0 (default: "
+     "3)",
      [](std::string_view v, Config* c) { return SetWord(v, kStoreFormats, &c->use_segments); },
      NamesOf<kStoreFormats>},
     {"watch-progress-notify-interval", "DURATION",
-     "How often watches that ask for it are told of progress, at least 100ms (default: 10m)",
+     "Interval between progress notifications for watches that request them, at least 100ms "
+     "(default: 10m)",
      [](std::string_view v, Config* c) { return SetDuration(v, &c->watch_progress_interval); }},
     {"experimental-watch-progress-notify-interval", "DURATION",
-     "The name that etcd 3.4 and 3.5 have for --watch-progress-notify-interval",
+     "Alias of --watch-progress-notify-interval, as named in etcd 3.4 and 3.5",
      [](std::string_view v, Config* c) { return SetDuration(v, &c->watch_progress_interval); }},
     {"session-ttl", "DURATION",
-     "How long a client may be idle before its exactly-once session is forgotten, of the time in "
-     "which there is a leader; 1m to 720h (default: 1h)",
+     "Idle time after which a client's write session (for exactly-once writes) expires, counted "
+     "only while the cluster has a leader; 1m to 720h (default: 1h)",
      [](std::string_view v, Config* c) { return SetDuration(v, &c->session_ttl); }},
-    {"log-level", "LEVEL", "debug, info, warn or error (default: info)",
+    {"log-level", "LEVEL", "Minimum level to log: debug, info, warn or error (default: info)",
      [](std::string_view v, Config* c) { return SetWord(v, kLogLevels, &c->log_level); },
      NamesOf<kLogLevels>},
     {"repair", "MODE",
-     "A member with damaged data: auto has itself replaced and copies the others' data, manual "
-     "says what to do and stops (default: auto)",
+     "What to do when this member's data is damaged: auto replaces the member and copies the data "
+     "from the others; manual logs instructions and exits (default: auto)",
      [](std::string_view v, Config* c) { return SetWord(v, kRepairModes, &c->repair); },
      NamesOf<kRepairModes>},
     {"cpu-scheduling", "MODE",
-     "auto asks the system not to let threads interrupt each other while many calls are under "
-     "way (SCHED_BATCH), and lets writes gather if cores are scarce; normal does neither "
-     "(default: auto)",
+     "Thread scheduling: auto uses SCHED_BATCH under load, so that threads do not preempt each "
+     "other, and batches more writes when cores are scarce; normal does neither (default: auto)",
      [](std::string_view v, Config* c) {
        return SetWord(v, kSchedulingModes, &c->batch_scheduling);
      },
      NamesOf<kSchedulingModes>},
     {"force-new-cluster", kYesOrNo,
-     "Last resort when a majority is lost for good: go on from this member's data alone, as a new "
-     "incarnation of the cluster (default: false)",
+     "Last resort when a majority of the members is lost permanently: start a new incarnation of "
+     "the cluster from this member's data alone. Writes that this member lacks are lost (default: "
+     "false)",
      [](std::string_view v, Config* c) { return SetBool(v, &c->force_new_cluster); },
      NamesOf<kTruths>},
     Lenient({"auth-token", kList,
-             "What a login gives: simple, or as etcd "
+             "Type of token that a login returns: simple, or as in etcd "
              "jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=5m (default: simple)",
              [](std::string_view v, Config* c) { return SetAuthToken(v, &c->auth_token); }}),
     Lenient({"auth-token-ttl", "SECONDS",
-             "How long a simple token lives after its last use, of the time in which there is a "
-             "leader (default: 86400)",
+             "Seconds after its last use at which a simple token expires, counted only while the "
+             "cluster has a leader (default: 86400)",
              [](std::string_view v, Config* c) { return SetTokenTtl(v, &c->auth_token_ttl); }}),
-    Lenient({"bcrypt-cost", "N",
-             "The work of hashing a new password, 4 to 31; each step doubles it (default: 10)",
-             [](std::string_view v, Config* c) { return SetBcryptCost(v, &c->bcrypt_cost); }}),
-    {"password-min-length", "N", "The fewest characters of a new password, up to 72 (default: 0)",
+    Lenient(
+        {"bcrypt-cost", "N",
+         "bcrypt cost for new passwords, 4 to 31; each step doubles the hashing time (default: 10)",
+         [](std::string_view v, Config* c) { return SetBcryptCost(v, &c->bcrypt_cost); }}),
+    {"password-min-length", "N",
+     "Minimum number of characters in a new password, up to 72 (default: 0)",
      [](std::string_view v, Config* c) {
        return SetNumber(v, 0, base::kPasswordBytesMax, &c->password_min_length);
      }},
     {"root-password-file", kFile,
-     "Turns auth on before the first client is served, with this password for root; no effect once "
-     "the cluster has had a user or a role",
+     "File with root's password. Enables authentication before the first client is served. Has no "
+     "effect once the cluster has had a user or a role",
      [](std::string_view v, Config* c) { return SetText(v, &c->root_password_file); }},
     {"audit-log", kFile,
-     "Where logins, root's calls and denials are written, as JSON lines; or stderr (default: "
-     "nowhere)",
+     "File that records logins, root's requests and denied requests as JSON lines, or stderr "
+     "(default: no audit log)",
      [](std::string_view v, Config* c) { return SetText(v, &c->audit_log); }},
     OfTls({"cert-file", kFile,
-           "The certificate of https:// URLs, then its intermediates. This flag and those down to "
-           "--host-whitelist count only beside an https:// URL to listen on",
+           "Server certificate for https:// URLs, followed by its intermediates. The flags from "
+           "here to --host-whitelist apply only if this member listens on an https:// URL",
            [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.cert_file); }}),
-    OfTls({"key-file", kFile, "The private key of --cert-file, not encrypted",
+    OfTls({"key-file", kFile, "Unencrypted private key for --cert-file",
            [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.key_file); }}),
     OfTls(
         {"trusted-ca-file", kFile,
-         "Every client of an https:// URL must show a certificate from one of these CAs (default: "
-         "none is asked for)",
+         "CA certificates. Every client of an https:// URL must present a certificate issued by "
+         "one of them (default: no client certificate is requested)",
          [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.trusted_ca_file); }}),
     OfTls(
         {"client-cert-auth", kYesOrNo,
-         "Insist on client certificates: no start without --trusted-ca-file (default: false)",
+         "Require client certificates. The member does not start without --trusted-ca-file "
+         "(default: false)",
          [](std::string_view v, Config* c) { return SetBool(v, &c->client_tls.client_cert_auth); },
          NamesOf<kTruths>}),
-    OfTls({"client-crl-file", kFile, "Lists of revoked client certificates (default: none)",
+    OfTls({"client-crl-file", kFile,
+           "Revocation lists (CRLs) for client certificates (default: none)",
            [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.crl_file); }}),
-    OfTls({"client-cert-allowed-hostname", kList,
-           "A client's certificate must be for one of these names or addresses (default: any)",
-           [](std::string_view v, Config* c) {
-             return SetEach(v, HostIn, &c->client_tls.allowed_hostnames);
-           }}),
+    OfTls(
+        {"client-cert-allowed-hostname", kList,
+         "Accept only client certificates for one of these host names or addresses (default: any)",
+         [](std::string_view v, Config* c) {
+           return SetEach(v, HostIn, &c->client_tls.allowed_hostnames);
+         }}),
     OfTls({"auto-tls", kYesOrNo,
-           "Without --cert-file, make a self-signed certificate in the data directory (default: "
-           "false)",
+           "If --cert-file is not set, create a self-signed certificate in the data directory "
+           "(default: false)",
            [](std::string_view v, Config* c) { return SetBool(v, &c->auto_tls); },
            NamesOf<kTruths>}),
     OfTls({"cors", kList,
            "Origins of web pages that may call this member, or * for all (default: none)",
            [](std::string_view v, Config* c) { return SetEach(v, OriginIn, &c->cors); }}),
     OfTls({"host-whitelist", kList,
-           "Further names by which plain HTTP may call this member, or * for all (default: none)",
+           "Additional host names accepted in plain HTTP requests, or * for all (default: none)",
            [](std::string_view v, Config* c) {
              return SetEach(v, HostOrAllIn, &c->host_whitelist);
            }}),
     OfPeerTls({"peer-cert-file", kFile,
-               "The certificate shown to other members, then its intermediates. This flag and "
-               "those down to --peer-auto-tls count only beside an https:// peer URL",
+               "Certificate presented to other members, followed by its intermediates. The flags "
+               "from here to --peer-auto-tls apply only with an https:// peer URL",
                [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.cert_file); }}),
-    OfPeerTls({"peer-key-file", kFile, "The private key of --peer-cert-file, not encrypted",
+    OfPeerTls({"peer-key-file", kFile, "Unencrypted private key for --peer-cert-file",
                [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.key_file); }}),
     OfPeerTls(
         {"peer-trusted-ca-file", kFile,
-         "Every other member must show a certificate from one of these CAs; --peer-cert-file needs "
-         "it",
+         "CA certificates. Every other member must present a certificate issued by one of them. "
+         "Required with --peer-cert-file",
          [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.trusted_ca_file); }}),
     OfPeerTls(
         {"peer-client-cert-auth", kYesOrNo,
-         "Insist on checking the members' certificates, as is always done but with --peer-auto-tls "
-         "(default: false)",
+         "Require verification of other members' certificates. They are always verified, except "
+         "with --peer-auto-tls (default: false)",
          [](std::string_view v, Config* c) { return SetBool(v, &c->peer_tls.client_cert_auth); },
          NamesOf<kTruths>}),
     OfPeerTls(
         {"peer-client-cert-file", kFile,
-         "The certificate shown to members that this one dials (default: --peer-cert-file)",
+         "Certificate presented when this member connects to another member (default: "
+         "--peer-cert-file)",
          [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.dialing_cert_file); }}),
     OfPeerTls(
-        {"peer-client-key-file", kFile, "The private key of --peer-client-cert-file, not encrypted",
+        {"peer-client-key-file", kFile, "Unencrypted private key for --peer-client-cert-file",
          [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.dialing_key_file); }}),
-    OfPeerTls({"peer-crl-file", kFile, "Lists of revoked certificates of members (default: none)",
+    OfPeerTls({"peer-crl-file", kFile,
+               "Revocation lists (CRLs) for member certificates (default: none)",
                [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.crl_file); }}),
     OfPeerTls({"peer-cert-allowed-cn", kList,
-               "A member's certificate must have one of these common names (default: any)",
+               "Accept only member certificates with one of these common names (default: any)",
                [](std::string_view v, Config* c) {
                  return SetEach(v, CommonNameIn, &c->peer_tls.allowed_common_names);
                }}),
-    OfPeerTls({"peer-cert-allowed-hostname", kList,
-               "A member's certificate must be for one of these names or addresses (default: any)",
-               [](std::string_view v, Config* c) {
-                 return SetEach(v, HostIn, &c->peer_tls.allowed_hostnames);
-               }}),
+    OfPeerTls(
+        {"peer-cert-allowed-hostname", kList,
+         "Accept only member certificates for one of these host names or addresses (default: any)",
+         [](std::string_view v, Config* c) {
+           return SetEach(v, HostIn, &c->peer_tls.allowed_hostnames);
+         }}),
     OfPeerTls({"peer-auto-tls", kYesOrNo,
-               "Without --peer-cert-file, encrypt with a self-signed certificate and check nobody "
-               "(default: false)",
+               "If --peer-cert-file is not set, encrypt peer traffic with a self-signed "
+               "certificate. Other members are not authenticated (default: false)",
                [](std::string_view v, Config* c) { return SetBool(v, &c->peer_auto_tls); },
                NamesOf<kTruths>}),
     OfAnyTls({"self-signed-cert-validity", "N",
-              "Years that a certificate of --auto-tls or --peer-auto-tls is valid (default: 1)",
+              "Validity in years of the certificates that --auto-tls and --peer-auto-tls create "
+              "(default: 1)",
               [](std::string_view v, Config* c) {
                 return SetNumber(v, 1, Config::kSelfSignedYearsMax, &c->self_signed_years);
               }}),
-    OfAnyTls({"tls-min-version", "VERSION", "TLS1.2 or TLS1.3 (default: TLS1.2)",
+    OfAnyTls({"tls-min-version", "VERSION",
+              "Minimum TLS version: TLS1.2 or TLS1.3 (default: TLS1.2)",
               [](std::string_view v, Config* c) {
                 return SetWord(v, kTlsVersions, &c->client_tls.min_version);
               },
               NamesOf<kTlsVersions>}),
-    OfAnyTls({"tls-max-version", "VERSION", "TLS1.2 or TLS1.3 (default: TLS1.3)",
+    OfAnyTls({"tls-max-version", "VERSION",
+              "Maximum TLS version: TLS1.2 or TLS1.3 (default: TLS1.3)",
               [](std::string_view v, Config* c) {
                 return SetWord(v, kTlsVersions, &c->client_tls.max_version);
               },
               NamesOf<kTlsVersions>}),
     OfAnyTls({"cipher-suites", kList,
-              "The suites of TLS 1.2 by Go's names, the best first (default: ECDHE with AES-GCM or "
-              "ChaCha20)",
+              "TLS 1.2 cipher suites by their Go names, in order of preference (default: ECDHE "
+              "with AES-GCM or ChaCha20)",
               [](std::string_view v, Config* c) {
                 return SetEach(v, AsWritten, &c->client_tls.cipher_suites);
               }}),

@@ -274,8 +274,8 @@ absl::Status CheckFounding(const Settings& settings, const Config& config,
     const bool is_dir = name == "data-dir";
     std::string flaw = name == "name" ? "" : base::FlawOf(value);
     if (flaw.empty() && Unquoted(value) != base::Trim(value)) {
-      if (!is_dir) warnings->push_back(fmt::format("{}: the quotes are a part of it", origin));
-      if (is_dir) flaw = "stands in quotes";
+      if (!is_dir) warnings->push_back(fmt::format("{}: the quotes are part of the value", origin));
+      if (is_dir) flaw = "is enclosed in quotes";
     }
     if (flaw.empty()) continue;
     // A token makes ids only where a cluster begins.
@@ -284,14 +284,14 @@ absl::Status CheckFounding(const Settings& settings, const Config& config,
       return absl::InvalidArgumentError(fmt::format(
           "{}: the value {}; {}{}", origin, flaw,
           meant.empty() || !base::FlawOf(meant).empty()
-              ? "write it anew"
+              ? "type it again"
               : fmt::format("write {}", base::Legible(meant)),
-          is_dir ? "" : ", or --initial-cluster-state=existing if the cluster runs already"));
+          is_dir ? "" : ", or --initial-cluster-state=existing if the cluster is already running"));
     }
     warnings->push_back(
         fmt::format("{}: the value {}; {}", origin, flaw,
-                    is_dir ? "there is a data directory of exactly this name, and it is used"
-                           : "it counted only when the cluster was founded"));
+                    is_dir ? "a data directory with exactly this name exists, and it is used"
+                           : "it applied only when the cluster was bootstrapped"));
   }
   return absl::OkStatus();
 }
@@ -307,7 +307,7 @@ absl::Status Assign(const Settings& settings, Config* config, std::vector<std::s
         value.empty() ? absl::InvalidArgumentError("the value is empty") : flag.set(value, config);
     if (!status.ok() && flag.lenient) {
       warnings->push_back(
-          fmt::format("{}: {}; the default counts instead", setting.origin, base::Message(status)));
+          fmt::format("{}: {}; using the default instead", setting.origin, base::Message(status)));
     } else if (!status.ok()) {
       return absl::InvalidArgumentError(
           fmt::format("{}: {}", setting.origin, base::Message(status)));
@@ -322,7 +322,7 @@ void WarnOfEvenCluster(const Config& config, std::vector<std::string>* warnings)
   // Of a cluster that is there, some may be learners: nobody knows yet.
   if (members % 2 != 0 || config.initial_cluster_state == ClusterState::kExisting) return;
   warnings->push_back(
-      fmt::format("a cluster of {} members survives the loss of no more members than one of {}",
+      fmt::format("a cluster of {} members tolerates no more failures than a cluster of {}",
                   members, members - 1));
 }
 
@@ -330,10 +330,9 @@ void WarnOfEvenCluster(const Config& config, std::vector<std::string>* warnings)
 void WarnOfOtherScheme(const Config& config, std::vector<std::string>* warnings) {
   for (const Url& url : config.advertise_client_urls) {
     if (std::ranges::count(config.listen_client_urls, url.tls, &Url::tls) != 0) continue;
-    warnings->push_back(
-        fmt::format("--advertise-client-urls tells clients {}, but none of --listen-client-urls "
-                    "has that scheme",
-                    url.ToString()));
+    warnings->push_back(fmt::format(
+        "--advertise-client-urls has {}, but none of --listen-client-urls has that scheme",
+        url.ToString()));
   }
   for (const Url& url : config.initial_advertise_peer_urls) {
     if (std::ranges::count(config.listen_peer_urls, url.tls, &Url::tls) != 0) continue;
@@ -383,11 +382,11 @@ absl::StatusOr<CommandLine> ReadAll(const std::vector<std::string>& args,
 void Declare(CLI::App& app, GivenFlags& given) {
   app.name("holdfastd");
   app.description(
-      "One member of a Holdfast cluster: a replicated key-value store that speaks the "
-      "etcd v3 API.\nEvery flag can also stand in the environment (--data-dir as "
-      "HOLDFAST_DATA_DIR) or in a TOML file (data-dir = \"...\").\nA flag wins over the "
-      "environment, which wins over the file.\nBYTES may have a unit: K, M, G or T, also as KiB or "
-      "KB; they are powers of 1024.");
+      "Runs one member of a Holdfast cluster: a replicated key-value store with the etcd v3 API.\n"
+      "Every flag can also be set in the environment (--data-dir as HOLDFAST_DATA_DIR) or in a "
+      "TOML file (data-dir = \"...\").\n"
+      "Flags override the environment, which overrides the file.\n"
+      "BYTES accepts a unit: K, M, G or T, also written as KiB or KB. All are powers of 1024.");
   app.allow_extras();
   for (const Flag& flag : Flags()) {
     CLI::Option* option = app.add_option("--" + std::string(flag.name), given.values[flag.name],
@@ -396,10 +395,11 @@ void Declare(CLI::App& app, GivenFlags& given) {
     if (flag.IsYesOrNo()) option->expected(0, 1);
     option->multi_option_policy(CLI::MultiOptionPolicy::TakeLast);
   }
-  app.add_option("--" + std::string(kConfigFileFlag), given.config_file, "A TOML file of these")
+  app.add_option("--" + std::string(kConfigFileFlag), given.config_file,
+                 "TOML file with settings, named like these flags")
       ->type_name("FILE")
       ->multi_option_policy(CLI::MultiOptionPolicy::TakeLast);
-  app.add_flag("--version", given.version, "Print the version and the etcd API level");
+  app.add_flag("--version", given.version, "Print the version and the etcd API version");
 }
 
 absl::StatusOr<CommandLine> ParseCommandLine(const std::vector<std::string>& args,

@@ -162,12 +162,14 @@ absl::Status ClientPort::StartHttp2(const Options& options, const HttpServer::Op
 }
 
 void ClientPort::RegisterMetrics() {
-  metrics_->AddGauge("holdfast_wire_connections", "Connections of clients that speak HTTP/2.",
+  metrics_->AddGauge("holdfast_wire_connections", "Open HTTP/2 client connections.",
                      [this] { return static_cast<double>(http2_->ledger().Count()); });
-  metrics_->AddGauge("holdfast_wire_bytes", "Memory of the requests and answers under way on them.",
-                     [this] { return static_cast<double>(http2_->ledger().bytes()); });
+  metrics_->AddGauge(
+      "holdfast_wire_bytes",
+      "Memory used by in-flight requests and responses on HTTP/2 client connections.",
+      [this] { return static_cast<double>(http2_->ledger().bytes()); });
   metrics_->AddSamples(
-      "holdfast_wire_refusals_total", "Connections and calls that the client port has refused.",
+      "holdfast_wire_refusals_total", "Connections and requests that the client port has rejected.",
       MetricKind::kCounter, [this] {
         std::vector<MetricSample> samples;
         for (int reason = 0; reason < Refusals::kReasons; ++reason) {
@@ -263,7 +265,8 @@ void ClientPort::Shutdown(std::chrono::milliseconds grace) {
   for (const auto& channel : inner_channels_) channel->Close();
   server_->Shutdown(GrpcDeadline(deadline - base::SteadyNow()));
   for (const auto& channel : inner_channels_) {
-    if (!channel->AwaitCalls(kInnerCallsEndMax)) LOG_WARN("calls of this process do not end");
+    if (!channel->AwaitCalls(kInnerCallsEndMax))
+      LOG_WARN("some internal requests have not finished at shutdown");
   }
   if (http2_ != nullptr) http2_->Stop();
 }

@@ -1,5 +1,5 @@
 // Where clients come in: gRPC and HTTP on one port, plain or under TLS, and the ports that serve
-// only HTTP or only metrics. docs/wire.md has the rules.
+// only HTTP or only metrics. docs/internals/wire.md has the rules.
 //
 //   accept ──► handshake ──► HTTP/2 ──► gRPC ──► services ◄── gRPC's server, in-process ◄──┐
 //                      │            └──┐                                                   │

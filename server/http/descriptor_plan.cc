@@ -10,9 +10,8 @@ namespace holdfast::server {
 
 std::string DescriptorPlan::ToString() const {
   return fmt::format(
-      "{} file descriptors: {} for clients and what is open already, {} for other members, the "
-      "rest "
-      "for the log and the store",
+      "{} file descriptors: {} for clients and files that are already open, {} for other members, "
+      "the rest for the log and the store",
       limit, clients_end, peer_connections);
 }
 

@@ -86,7 +86,7 @@ namespace {
 void LogRefusal(std::string_view path, std::string_view reason) {
   static base::LogLimit limit;
   if (const auto left_out = limit.Pass()) {
-    LOG_WARN("{} is answered 503: {}{}", path, reason, base::LeftOut(*left_out));
+    LOG_WARN("{} returned 503: {}{}", path, reason, base::LeftOut(*left_out));
   }
 }
 

@@ -128,16 +128,17 @@ void ExchangeServiceImpl::RegisterMetrics(MetricsRegistry* registry) {
   const auto counter = [registry](const char* name, const char* help, const Counter* value) {
     registry->AddCounterOf(name, help, [value] { return static_cast<double>(value->value()); });
   };
-  counter("holdfast_exchange_requests_total", "KV requests that came in batches.",
+  counter("holdfast_exchange_requests_total", "KV requests received on batch streams.",
           &counters.requests);
-  counter("holdfast_exchange_batches_total", "Messages in which they came.", &counters.batches);
-  counter("holdfast_exchange_replies_total", "Replies to them.", &counters.replies);
-  counter("holdfast_exchange_messages_total", "Messages in which the replies went.",
+  counter("holdfast_exchange_batches_total", "Request messages received on batch streams.",
+          &counters.batches);
+  counter("holdfast_exchange_replies_total", "Replies sent on batch streams.", &counters.replies);
+  counter("holdfast_exchange_messages_total", "Reply messages sent on batch streams.",
           &counters.messages);
-  counter("holdfast_exchange_timeouts_total", "Requests whose timeout came before their result.",
-          &counters.timeouts);
+  counter("holdfast_exchange_timeouts_total",
+          "Batched requests that timed out before their result was ready.", &counters.timeouts);
   registry->AddSamples(
-      "holdfast_exchange_streams", "Streams that are open.", MetricKind::kGauge, [this] {
+      "holdfast_exchange_streams", "Open batch streams.", MetricKind::kGauge, [this] {
         const std::lock_guard lock(mutex_);
         return std::vector<MetricSample>{{{}, static_cast<double>(streams_.size())}};
       });

@@ -1,6 +1,7 @@
-// The batch door: holdfast.v1.Exchange (api/holdfast/exchange.proto, docs/exchange.md). Decodes a
-// batch, hands all its writes to the pipeline at once, asks for one read index for all its reads,
-// and sends replies as they come: whatever waits while a message is on its way goes with the next.
+// The batch door: holdfast.v1.Exchange (api/holdfast/exchange.proto, docs/internals/mirror.md).
+// Decodes a batch, hands all its writes to the pipeline at once, asks for one read index for all
+// its reads, and sends replies as they come: whatever waits while a message is on its way goes with
+// the next.
 //
 // The rules are those of the unary door (server/kv/kv_service.h), by the same functions:
 // kv_validate, Admission, KvReads, RequestPipeline.

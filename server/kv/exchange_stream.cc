@@ -77,7 +77,7 @@ void ExchangeStream::OnDone() {
 
 void ExchangeStream::OnCancel() {
   absl::MutexLock lock(&mutex_);
-  End(absl::CancelledError("the client has gone"));
+  End(absl::CancelledError("the client has disconnected"));
   Flush();
 }
 
@@ -113,7 +113,7 @@ void ExchangeStream::OnWriteDone(bool ok) {
     writing_ = false;
     unread_bytes_ -= std::exchange(writing_bytes_, 0);
     outgoing_.Clear();
-    if (!ok) End(absl::CancelledError("the client has gone"));
+    if (!ok) End(absl::CancelledError("the client has disconnected"));
     Flush();
     if (parked_.empty() || !HasRoom()) return;
   }
@@ -217,15 +217,16 @@ void ExchangeStream::OnBatch(grpc::ByteBuffer bytes) {
   absl::Status bad;
   if (size > most) {
     bad = absl::ResourceExhaustedError(fmt::format(
-        "holdfast: a message of {} bytes is more than max_batch_bytes, {}: send smaller batches",
-        size, most));
+        "holdfast: a message of {} bytes exceeds max_batch_bytes ({}): send smaller batches", size,
+        most));
   } else if (batch->requests = ParseExchangeRequests(&bytes, &batch->arena);
              batch->requests == nullptr) {
-    bad = absl::InvalidArgumentError("holdfast: a message is no holdfast.v1.ExchangeRequests");
+    bad = absl::InvalidArgumentError(
+        "holdfast: a message is not a valid holdfast.v1.ExchangeRequests");
   } else {
     for (const ExchangeRequest& request : batch->requests->requests()) {
       if (request.id() != 0) continue;
-      bad = absl::InvalidArgumentError("holdfast: a request has id 0: number them from 1 on");
+      bad = absl::InvalidArgumentError("holdfast: a request has id 0: request ids start at 1");
     }
   }
   {
@@ -311,7 +312,7 @@ absl::Status ExchangeStream::Check(const ExchangeRequest& request) const {
       break;
     case ExchangeRequest::REQUEST_NOT_SET:
       return absl::UnimplementedError(
-          "holdfast: a request of a kind that this server does not know in a batch: use the unary "
+          "holdfast: this server does not support this kind of request in a batch: use the unary "
           "call");
   }
   if (status.ok() && SizeOf(request) > host_->options.max_request_bytes) {
@@ -510,7 +511,7 @@ bool ExchangeStream::MayRead(const BatchPtr& batch, absl::Span<const uint32_t> s
   }
   // Nobody is there any more: they are answered for the count's sake.
   for (const uint32_t slot : slots) {
-    AnswerError(batch, slot, absl::CancelledError("the caller has gone"));
+    AnswerError(batch, slot, absl::CancelledError("the caller has disconnected"));
   }
   return false;
 }
@@ -657,7 +658,7 @@ void ExchangeStream::ReadScan(const BatchPtr& batch, uint32_t slot, const AgeFn&
       skip = self->cancelled_.contains(id) || self->end_.has_value() || batch->claimed[slot];
     }
     if (skip) {
-      self->AnswerError(batch, slot, absl::CancelledError("the caller gave it up"));
+      self->AnswerError(batch, slot, absl::CancelledError("the caller cancelled the request"));
       absl::MutexLock lock(&self->mutex_);
       self->Flush();
       return;
@@ -772,11 +773,11 @@ bool ExchangeStream::SweepTimeouts(const base::ClockSample& now) {
         Claim(*batch, slot);
         ++settled;
         host_->counters.timeouts.Add();
-        Queue(ErrorReply(batch->request(slot).id(),
-                         absl::DeadlineExceededError(fmt::format(
-                             "holdfast: no result within timeout_ms, {}: a write may still take "
-                             "effect",
-                             batch->request(slot).timeout_ms()))),
+        Queue(ErrorReply(
+                  batch->request(slot).id(),
+                  absl::DeadlineExceededError(fmt::format(
+                      "holdfast: no result within timeout_ms ({}): a write may still take effect",
+                      batch->request(slot).timeout_ms()))),
               /*incarnation=*/0, nullptr);
       }
       batch->first_timeout_ns = next_ns;

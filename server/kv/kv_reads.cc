@@ -106,7 +106,7 @@ absl::Status KvReads::EvaluateOne(const Caller& caller, const Request& request,
   StopIfDamaged(status);
   if (!status.ok() && reservation != nullptr && reservation->refused()) {
     return absl::ResourceExhaustedError(
-        fmt::format("holdfast: large answers under way take the {} bytes that there are for them: "
+        fmt::format("holdfast: large responses in flight are using all {} bytes reserved for them: "
                     "try again, or page through the range with limit",
                     options_.max_answers_bytes));
   }

@@ -6,8 +6,8 @@
 // records runs on threads of its own (ScanPool), and the memory of all such answers together is
 // bounded (AnswerBudget).
 //
-// Freshness (docs/freshness.md, section 5): every answer of Range and of a read-only Txn, and the
-// refusals that concern age, carry trailing metadata:
+// Freshness (docs/internals/freshness.md, section 5): every answer of Range and of a read-only Txn,
+// and the refusals that concern age, carry trailing metadata:
 //   holdfast-age-ms   no write acknowledged longer ago than this is missing in the answer; rounded
 //                     up; absent if unknown
 //   holdfast-proof    proven | unknown
@@ -23,7 +23,8 @@
 //
 // Writes obey holdfast-why (server/request/note.h).
 //
-// Sessions (docs/sessions.md): Put, DeleteRange and a Txn that writes obey request metadata
+// Sessions (docs/internals/write-sessions.md): Put, DeleteRange and a Txn that writes obey request
+// metadata
 //   holdfast-session       the write's stamp: it takes effect once, however often it is sent
 // and their answers, refusals too, then carry trailing metadata
 //   holdfast-deduplicated  0 | 1: this is what the stamp is answered for good; 1: it was answered

@@ -93,7 +93,7 @@ bool SessionClock::HasSessions() const {
   SessionClockRecord record;
   if (!bytes.ok()) {
     // The next commit or read that matters meets the same disk, and stops the member.
-    LOG_WARN("cannot read the sessions' clock: {}", base::Message(bytes.status()));
+    LOG_WARN("cannot read the clock of the write sessions: {}", base::Message(bytes.status()));
     return false;
   }
   return bytes->has_value() && Decode(**bytes, &record) && record.sessions > 0;

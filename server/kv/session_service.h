@@ -1,5 +1,5 @@
-// holdfast.v1.Sessions: who is to write exactly once opens a session here (docs/sessions.md); the
-// writes themselves go to the KV service, stamped.
+// holdfast.v1.Sessions: who is to write exactly once opens a session here
+// (docs/internals/write-sessions.md); the writes themselves go to the KV service, stamped.
 #pragma once
 
 #include "absl/time/time.h"

@@ -32,15 +32,16 @@ bool Take(std::string_view* text, int base, bool last, uint64_t* number) {
 
 absl::Status CheckNumbers(const command::v1::SessionStamp& stamp, std::string_view text) {
   if (stamp.session() == 0 || stamp.lowest_unacknowledged() == 0)
-    return Malformed(text, "no session and no sequence is 0");
+    return Malformed(text, "the session and the sequences must not be 0");
   if (stamp.lowest_unacknowledged() > stamp.sequence()) {
-    return Malformed(text, "the lowest unacknowledged sequence is at most this one");
+    return Malformed(text,
+                     "the lowest unacknowledged sequence must not exceed this write's sequence");
   }
   if (stamp.sequence() - stamp.lowest_unacknowledged() >= kSessionWindow) {
-    return Malformed(text,
-                     fmt::format("at most {} writes may be unacknowledged: wait for the answer of "
-                                 "the oldest",
-                                 kSessionWindow));
+    return Malformed(
+        text,
+        fmt::format("at most {} writes may be unacknowledged: wait for the response to the oldest",
+                    kSessionWindow));
   }
   return absl::OkStatus();
 }
@@ -73,7 +74,7 @@ absl::StatusOr<std::optional<command::v1::SessionStamp>> SessionStampOf(
     const CallContext& context) {
   const std::optional<std::string_view> text = context.Metadata(kSessionKey);
   if (!text.has_value()) return std::optional<command::v1::SessionStamp>();
-  if (context.MetadataAt(kSessionKey, 1).has_value()) return Malformed(*text, "send it once");
+  if (context.MetadataAt(kSessionKey, 1).has_value()) return Malformed(*text, "send it only once");
   absl::StatusOr<command::v1::SessionStamp> stamp = ParseSessionStamp(*text);
   if (!stamp.ok()) return stamp.status();
   return std::optional<command::v1::SessionStamp>(*std::move(stamp));

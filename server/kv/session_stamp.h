@@ -1,4 +1,4 @@
-// A write's stamp, as its metadata has it (kv_service.h; docs/sessions.md).
+// A write's stamp, as its metadata has it (kv_service.h; docs/internals/write-sessions.md).
 //
 // Threads: any (pure functions).
 #pragma once

@@ -42,7 +42,7 @@ int64_t RandomLeaseId() {
 }
 
 absl::Status TooLarge() {
-  return absl::ResourceExhaustedError("holdfast: the answer is larger than one message may be");
+  return absl::ResourceExhaustedError("holdfast: the response exceeds the maximum message size");
 }
 
 class LeaseServiceImpl : public LeaseService, public RpcService {

@@ -1,4 +1,4 @@
-// etcd's Lease service (docs/lease.md).
+// etcd's Lease service (docs/internals/watch-and-lease.md).
 //
 // Grants and revocations are proposals. Renewals and the time left go to the leader's lessor
 // (lease_router.h), from whichever member was asked. The list of leases, and the keys of one, come

@@ -36,7 +36,7 @@ class LeaseStream : public Reactor {
 
   void OnReadDone(bool ok) override;
   void OnWriteDone(bool ok) override;
-  void OnCancel() override { End(absl::CancelledError("the client has gone")); }
+  void OnCancel() override { End(absl::CancelledError("the client has disconnected")); }
   void OnDone() override {
     streams_->Remove(this);
     {
@@ -136,7 +136,7 @@ void LeaseStream::OnRenewed(uint64_t number, absl::StatusOr<LeaseTime> result) {
 void LeaseStream::OnWriteDone(bool ok) {
   absl::MutexLock lock(&mutex_);
   write_out_ = false;
-  if (!ok && !end_.has_value()) end_ = absl::CancelledError("the client has gone");
+  if (!ok && !end_.has_value()) end_ = absl::CancelledError("the client has disconnected");
   Flush();
 }
 

@@ -24,7 +24,7 @@ Leases::Leases(const Options& options, const MemberIds& ids, raft::RaftNode* nod
 void Leases::RegisterMetrics(MetricsRegistry* registry) {
   registry->AddGauge(
       "holdfast_leases",
-      "Leases that this member keeps time for: all of them on the leader, elsewhere 0.",
+      "Leases whose expiry this member tracks: all leases on the leader, 0 on other members.",
       [this] { return static_cast<double>(lessor_.stats().leases); });
 }
 

@@ -19,7 +19,7 @@ using command::v1::Command;
 using Remaining = LessorCore::Proposals::Remaining;
 
 absl::Status NotTheLeader() {
-  return absl::FailedPreconditionError("holdfast: this member does not keep the leases' time");
+  return absl::FailedPreconditionError("holdfast: this member does not track lease expiry");
 }
 
 }  // namespace
@@ -263,7 +263,7 @@ void Lessor::Loop::OnTermConfirmed(Term term, bool confirmed) {
     return;
   }
   phase_ = Phase::kLeading;
-  LOG_INFO("keeping the time of {} leases in term {}", core_.size(), term.value);
+  LOG_INFO("tracking the expiry of {} leases in term {}", core_.size(), term.value);
 }
 
 absl::Status Lessor::Loop::Load() {

@@ -37,7 +37,7 @@ void PeerLeaseService::Ask(const LinkCallRef& call, const Request& request, bool
   };
   if (request.cluster_id() != ids_.cluster_id || request.to() != ids_.self.value) {
     return answer(absl::UnavailableError(
-        "holdfast: leases of another member or cluster: check the peer URLs"));
+        "holdfast: the lease request is meant for another member or cluster: check the peer URLs"));
   }
   if (static_cast<size_t>(request.ids_size()) > Lessor::kAskIdsMax) {
     return answer(absl::InvalidArgumentError("holdfast: too many leases in one call"));

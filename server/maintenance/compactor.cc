@@ -135,7 +135,7 @@ class Compactor::Impl {
       if (done) {
         LOG_INFO("compacted to revision {}", target_);
       } else {
-        LOG_WARN("the compaction to revision {} is to be tried again: {}", target_,
+        LOG_WARN("the compaction to revision {} will be retried: {}", target_,
                  base::Message(answer_->status));
       }
       schedule_.OnDone(Now(), done);
@@ -206,7 +206,7 @@ class Compactor::Impl {
     const absl::StatusOr<std::vector<RepairMark>> repairs =
         ReadRepairs(*store.NewView(), machine_->incarnation());
     if (repairs.ok()) return SpareRepairs(furthest, *repairs, absl::Now());
-    LOG_WARN("nothing is compacted, for unfinished rollbacks cannot be looked up: {}",
+    LOG_WARN("skipping compaction, because unfinished rollbacks cannot be looked up: {}",
              base::Message(repairs.status()));
     return 0;
   }

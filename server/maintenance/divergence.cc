@@ -150,10 +150,10 @@ bool Divergence::JudgeRound(absl::Duration now, Index index, const Round& round,
         return false;
       }
       if (differing_.try_emplace(member, Differing{.index = index, .why = why}).second) {
-        actions->warnings.push_back(fmt::format(
-            "member {:x} differs from the majority ({}): it is told to stop and to have itself "
-            "repaired; the others go on",
-            member.value, why));
+        actions->warnings.push_back(
+            fmt::format("member {:x} differs from the majority ({}): it is told to stop and be "
+                        "rebuilt; the other members keep serving",
+                        member.value, why));
       }
     }
     return !all_answered && !late;
@@ -169,8 +169,8 @@ bool Divergence::JudgeRound(absl::Duration now, Index index, const Round& round,
   if (!all_.has_value()) {
     all_ = Fence{NodeId(), index, Describe(index, round.digests)};
     actions->warnings.push_back(fmt::format(
-        "the members disagree and no majority of the voters agrees ({}): nobody can tell who is "
-        "right, so nobody serves (alarm CORRUPT). docs/maintenance.md, \"No majority agrees\"",
+        "the members disagree and no majority of the voters agrees ({}): the correct data cannot "
+        "be determined, so no member serves clients (alarm CORRUPT). See docs/run/recover.md",
         all_->why));
   }
   return false;

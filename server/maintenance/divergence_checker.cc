@@ -209,7 +209,7 @@ class DivergenceChecker::Impl {
   void EndSelf(const Divergence::Fence& fence) {
     if (std::exchange(ended_, true)) return;
     admission_->Fence();
-    LOG_ERROR("this member's data differs from the majority's ({}): no client is answered any more",
+    LOG_ERROR("this member's data differs from the majority's ({}): it no longer serves clients",
               fence.why);
     if (node_->status().role == raft::Role::kLeader) LeaveLeadership();
     SleepUntil([this] { return Stopping(); }, kFenceGrace);
@@ -285,9 +285,11 @@ PeerCheckService::PeerCheckService(const MemberIds& ids, const CheckLog* checks,
 
 absl::Status PeerCheckService::CheckAddressee(uint64_t cluster_id, uint64_t to) const {
   if (cluster_id == ids_.cluster_id && to == ids_.self.value) return absl::OkStatus();
-  return {absl::StatusCode::kFailedPrecondition,
-          fmt::format("a check for member {:x} of cluster {:x} came to member {:x} of cluster {:x}",
-                      to, cluster_id, ids_.self.value, ids_.cluster_id)};
+  return {
+      absl::StatusCode::kFailedPrecondition,
+      fmt::format(
+          "a consistency check for member {:x} of cluster {:x} reached member {:x} of cluster {:x}",
+          to, cluster_id, ids_.self.value, ids_.cluster_id)};
 }
 
 absl::StatusOr<raft::v1::DigestsReply> PeerCheckService::Digests(
@@ -297,7 +299,8 @@ absl::StatusOr<raft::v1::DigestsReply> PeerCheckService::Digests(
   }
   if (request.indexes_size() > kIndexesMax) {
     return absl::InvalidArgumentError(
-        fmt::format("{} checks at a time; at most {}", request.indexes_size(), kIndexesMax));
+        fmt::format("{} consistency checks in one request; the limit is {}", request.indexes_size(),
+                    kIndexesMax));
   }
   raft::v1::DigestsReply reply;
   for (const uint64_t index : request.indexes()) {
@@ -318,7 +321,7 @@ absl::StatusOr<raft::v1::FenceReply> PeerCheckService::Fence(
   if (absl::Status status = CheckAddressee(request.cluster_id(), request.to()); !status.ok()) {
     return status;
   }
-  LOG_ERROR("the leader of term {} fences this member: {}", request.term(),
+  LOG_ERROR("the leader of term {} has taken this member out of service: {}", request.term(),
             base::Printable(request.why(), 1000));
   checker_->FenceSelf(Index(request.index()), request.why());
   return raft::v1::FenceReply();

@@ -5,7 +5,7 @@
 //
 // A fence, wherever it comes from: this member answers no client from that moment on (Admission),
 // hands leadership over if it has it, and stops with a storage::Damage, so that its next start
-// repairs it (docs/recovery.md).
+// repairs it (docs/internals/recovery.md).
 #pragma once
 
 #include <deque>

@@ -1,7 +1,7 @@
 // etcd's rules for Maintenance.Downgrade, as far as they concern a version's number.
 //
 // Holdfast has nothing to downgrade: a cluster that "downgrades" remembers the wish, shows it in
-// Status, and changes nothing (docs/maintenance.md). So only the wish itself is validated: a
+// Status, and changes nothing (docs/reference/api.md). So only the wish itself is validated: a
 // version in etcd's form, exactly one minor version below the cluster's, and none under way.
 // Pure.
 #pragma once

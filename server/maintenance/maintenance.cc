@@ -34,11 +34,11 @@ void Maintenance::RegisterMetrics(MetricsRegistry* registry) {
                      "Current backend storage quota size in bytes.",
                      [this] { return static_cast<double>(quota_bytes_); });
   registry->AddGauge("holdfast_history_bytes",
-                     "About what the revisions since the last compaction take.",
+                     "Approximate size of the revisions since the last compaction.",
                      [this] { return static_cast<double>(history_.bytes); });
   registry->AddGauge(
       "holdfast_history_max_bytes",
-      "Nothing is compacted while the history takes less; 0: its size does not count.",
+      "History size below which nothing is compacted; 0 if the size is not considered.",
       [this] { return static_cast<double>(history_.bytes_max); });
 }
 

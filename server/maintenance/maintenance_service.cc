@@ -253,7 +253,7 @@ grpc::ServerWriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Sn
   const bool auth_only = context->Metadata(base::kAuthOnlyKey).has_value();
   return snapshots_.Start(context, [this, auth_only] {
     auto [store, view, auth] = machine_->Pin();
-    LOG_INFO("a backup of revision {} is read from this member", view->applied().revision);
+    LOG_INFO("sending a backup of revision {}", view->applied().revision);
     return SnapshotExport::Create(std::move(store), std::move(view),
                                   {.cluster_id = ids_.cluster_id,
                                    .incarnation = machine_->incarnation(),

@@ -1,4 +1,4 @@
-// etcd's Maintenance service. docs/maintenance.md tells where its answers differ from etcd's.
+// etcd's Maintenance service. docs/reference/api.md tells where its answers differ from etcd's.
 //
 // Threads: the port's. What reads or rewrites everything has threads of its own, with bounds:
 // hashes (kHashesMax waiting), one defragmentation, SnapshotStreams::kStreamsMax snapshots.

@@ -97,7 +97,7 @@ class SnapshotStreams::Stream : public Reactor {
     message_.set_version(options_.version);
     std::unique_lock lock(mutex_);
     if (stopping_) return ErrStopped();
-    if (broken_) return absl::CancelledError("the caller has gone");
+    if (broken_) return absl::CancelledError("the caller has disconnected");
     writing_ = true;
     lock.unlock();
     StartWrite(&message_);
@@ -113,8 +113,9 @@ class SnapshotStreams::Stream : public Reactor {
       changed_.wait(lock, [this] { return !writing_; });
     }
     if (stopping_) return ErrStopped();
-    if (!in_time) return absl::DeadlineExceededError("holdfast: the caller takes no more bytes");
-    return absl::CancelledError("the caller has gone");
+    if (!in_time)
+      return absl::DeadlineExceededError("holdfast: the caller stopped reading the stream");
+    return absl::CancelledError("the caller has disconnected");
   }
 
   CallContext* const context_;

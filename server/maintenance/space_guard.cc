@@ -39,14 +39,15 @@ uint64_t ReserveOf(const SpaceLimits& limits, uint64_t total_bytes) {
 std::optional<std::string> Shortage(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
                                     uint64_t store_bytes) {
   if (limits.quota_bytes > 0 && store_bytes >= static_cast<uint64_t>(limits.quota_bytes)) {
-    return fmt::format("the store takes {:.1f} MiB and may take {:.1f} (--quota-backend-bytes)",
-                       Mib(store_bytes), Mib(static_cast<uint64_t>(limits.quota_bytes)));
+    return fmt::format(
+        "the store uses {:.1f} MiB, and the quota is {:.1f} MiB (--quota-backend-bytes)",
+        Mib(store_bytes), Mib(static_cast<uint64_t>(limits.quota_bytes)));
   }
   if (!disk.has_value()) return std::nullopt;
   const uint64_t reserve = ReserveOf(limits, disk->total_bytes);
   if (disk->free_bytes < reserve) {
     return fmt::format(
-        "{:.1f} MiB are free on the disk of the data directory and {:.1f} must stay so "
+        "{:.1f} MiB are free on the disk of the data directory, and the reserve is {:.1f} MiB "
         "(--disk-reserve-bytes)",
         Mib(disk->free_bytes), Mib(reserve));
   }
@@ -111,7 +112,7 @@ class SpaceGuard::Impl {
     const std::lock_guard lock(looking_);
     const std::optional<DiskSpace> disk = ReadDiskSpace(data_dir_);
     if (!disk.has_value() && !std::exchange(blind_, true)) {
-      LOG_WARN("the free space of {} cannot be read: no alarm is raised when it runs out",
+      LOG_WARN("cannot read the free space of {}: no alarm will be raised if the disk fills up",
                data_dir_);
     }
     const uint64_t store_bytes = machine_->store()->current_bytes();
@@ -145,7 +146,7 @@ class SpaceGuard::Impl {
     const int64_t revision = store->last_dropping_revision();
     if (revision == 0 || revision <= store->applied().compact_revision) return;
     if (!node_->status().leader || proposal_->compacting.exchange(true)) return;
-    LOG_WARN("there is no room to keep deleted values: compacting the history to revision {}",
+    LOG_WARN("not enough space to keep deleted values: compacting the history to revision {}",
              revision);
     command::v1::Command command;
     command.set_by_member(true);
@@ -157,9 +158,9 @@ class SpaceGuard::Impl {
 
   static void LogShort(const std::string& why) {
     LOG_ERROR(
-        "short of space: {}. Nothing that makes the data larger is taken any more (alarm "
-        "NOSPACE). What to do: give the disk more room, or run `holdfastctl del`, `compact` and "
-        "`defrag`; then clear the alarm (holdfastctl alarm disarm). docs/maintenance.md",
+        "low on space: {}. Writes that add data are rejected (alarm NOSPACE). What to do: free or "
+        "add disk space, or delete data with `holdfastctl del`, `compact` and `defrag`; then clear "
+        "the alarm (holdfastctl alarm disarm). See docs/run/maintain.md#space",
         why);
   }
 

@@ -3,8 +3,8 @@
 //
 // Two limits, each for itself:
 //   disk reserve  what must stay free on the file system of the data directory. Holdfast is a disk
-//                 store; a disk that runs full stops the member (docs/recovery.md), and this comes
-//                 before. On by default.
+//                 store; a disk that runs full stops the member (docs/internals/recovery.md), and
+//                 this comes before. On by default.
 //   quota         etcd's: what the store's files may take. etcd needs one for its memory-mapped
 //                 file; here there is none unless it is asked for. Files that only a reader or a
 //                 copy still holds do not count: they are as good as gone.

@@ -41,7 +41,7 @@ class Stopper {
     return !stopped_;
   }
   absl::Status Of(const absl::Status& status) const {
-    if (stopped_) return absl::CancelledError("nobody waits for the hash any more");
+    if (stopped_) return absl::CancelledError("the hash request was cancelled");
     return ReadErrorForClient(status, std::numeric_limits<size_t>::max());
   }
 

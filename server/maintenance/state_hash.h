@@ -2,7 +2,7 @@
 //
 // What they promise: members with the same state give the same number, whatever lies on their
 // disks; members with another one almost surely another. What they are not: etcd's numbers, which
-// are checksums of etcd's own file format (docs/maintenance.md).
+// are checksums of etcd's own file format (docs/reference/api.md).
 //
 // A CRC-32C over every live record of the revision that is asked for, in key order, each field with
 // its length; HashState also has the state machine's own records (members, leases, alarms) in it.

@@ -33,8 +33,7 @@ std::string NameOf(NodeId id, const raft::Membership& membership, const KvStateM
 
 const char* WhatIsNewAbove(uint32_t level) {
   if (level < kAuthLevel) return "users and roles";
-  if (level < kUpkeepLevel)
-    return "rollbacks without root, and of rotate-key, end-tokens and recover";
+  if (level < kUpkeepLevel) return "rollbacks without root, rotate-key, end-tokens or recover";
   return "rollbacks without root";
 }
 
@@ -152,7 +151,7 @@ absl::Status LevelCheck::Judge(uint32_t level, Consent consent, const Levels& sa
   std::vector<std::string> to_do;
   if (!old.empty()) {
     to_do.push_back(fmt::format("upgrade {}{}", fmt::join(old, ", "),
-                                level >= kSegmentsLevel ? " and leave out --store-format 2" : ""));
+                                level >= kSegmentsLevel ? " and remove --store-format 2" : ""));
   }
   const auto heard =
       std::ranges::count_if(membership->voters, [&](NodeId id) { return said.contains(id); });
@@ -160,17 +159,19 @@ absl::Status LevelCheck::Judge(uint32_t level, Consent consent, const Levels& sa
                       2 * heard > std::ssize(membership->voters);
   if (!silent.empty() && !enough) {
     to_do.push_back(
-        fmt::format("start or remove {}, from which no answer came", fmt::join(silent, ", ")));
+        fmt::format("start or remove {}, which did not respond", fmt::join(silent, ", ")));
   }
   if (to_do.empty() && !silent.empty()) {
-    LOG_WARN("going on to level {} without an answer of {}: start no older holdfastd there", level,
-             fmt::join(silent, ", "));
+    LOG_WARN(
+        "raising the cluster version to level {} without a response from {}: do not start an older "
+        "holdfastd there",
+        level, fmt::join(silent, ", "));
   }
   if (to_do.empty()) return absl::OkStatus();
   if (level == kRaiseRevisionLevel) {
     return absl::FailedPreconditionError(
-        fmt::format("holdfast: every member has to say that it can raise the revision; nothing was "
-                    "changed: {}",
+        fmt::format("holdfast: every member must confirm that it can raise the revision; nothing "
+                    "was changed: {}",
                     fmt::join(to_do, "; ")));
   }
   if (level == kSegmentsLevel) {
@@ -179,8 +180,8 @@ absl::Status LevelCheck::Judge(uint32_t level, Consent consent, const Levels& sa
                     fmt::join(to_do, "; ")));
   }
   return absl::FailedPreconditionError(
-      fmt::format("holdfast: before the first use of {} every member has to say that its holdfastd "
-                  "knows them; nothing was changed: {}",
+      fmt::format("holdfast: before the first use of {}, every member must confirm that its "
+                  "holdfastd supports them; nothing was changed: {}",
                   WhatIsNewAbove(machine_->level()), fmt::join(to_do, "; ")));
 }
 

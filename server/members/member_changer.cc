@@ -212,7 +212,7 @@ Led MemberChanger::Lead(const MemberChange& change, absl::Duration timeout) {
   if (!answer->result.has_value()) return {ErrTimeout()};
   if (answer->result->ok()) return {*std::move(answer->result)};
   // etcd's words leave out why.
-  LOG_INFO("a membership change was answered: {}", base::Message(answer->result->status()));
+  LOG_INFO("result of a membership change: {}", base::Message(answer->result->status()));
   return ToEtcd(answer->result->status());
 }
 
@@ -231,7 +231,7 @@ Led MemberChanger::Forward(NodeId leader, const MemberChange& change, absl::Dura
 Led MemberChanger::ForwardTo(const std::string& url, NodeId leader, const MemberChange& change,
                              absl::Duration timeout) {
   const auto silent = [&url] {
-    return TryAgain(absl::UnavailableError(fmt::format("the leader does not answer at {}", url)));
+    return TryAgain(absl::UnavailableError(fmt::format("the leader does not respond at {}", url)));
   };
   // The link to a dead machine stands for some seconds, and a change sent there would be unknown.
   raft::v1::MembersRequest probe;
@@ -252,7 +252,7 @@ Led MemberChanger::ForwardTo(const std::string& url, NodeId leader, const Member
   if (reply.ok()) return FromWire(*reply);
   // Peers N5: without a connection nothing has left; that much is certain.
   if (!call->sent()) return silent();
-  LOG_WARN("the leader at {} did not answer a membership change: {}", url,
+  LOG_WARN("the leader at {} did not respond to a membership change: {}", url,
            base::Printable(base::Message(reply.status()), 200));
   return {absl::IsDeadlineExceeded(reply.status()) ? ErrTimeout()
                                                    : ErrTimeoutDueToConnectionLost()};

@@ -73,14 +73,14 @@ absl::Status CheckChange(const raft::Membership& now, const raft::MemberChange& 
       if (!now.Contains(change.replaces)) return ErrMemberNotFound();
       if (!now.IsVoter(change.replaces)) {
         return absl::FailedPreconditionError(
-            "holdfast: a learner needs no replacement: remove it and add another");
+            "holdfast: a learner cannot be replaced: remove it and add another");
       }
       return CheckNewcomer(now, change);
     case Kind::kRemove:
     case Kind::kDemote:
       if (!now.Contains(change.id)) return ErrMemberNotFound();
       if (change.kind == Kind::kDemote && !now.IsVoter(change.id)) {
-        return absl::FailedPreconditionError("holdfast: the member is a learner already");
+        return absl::FailedPreconditionError("holdfast: the member is already a learner");
       }
       return CheckLeaving(now, change.id, active);
     case Kind::kPromote:
@@ -105,9 +105,9 @@ absl::StatusOr<std::vector<std::string>> CheckedPeerUrls(const std::vector<std::
     if (!url.ok() || url->port == 0 || url->IsWildcard()) return ErrMemberBadUrls();
     if (url->tls && !peer_tls) {
       return absl::InvalidArgumentError(fmt::format(
-          "holdfast: '{}' asks for TLS between members, which this member is not set up for: first "
-          "restart each with an https:// URL in --listen-peer-urls, --peer-cert-file, "
-          "--peer-key-file and --peer-trusted-ca-file (docs/operations.md)",
+          "holdfast: '{}' needs TLS between members, which this member is not set up for: first "
+          "restart each member with an https:// URL in --listen-peer-urls, and with "
+          "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file (docs/run/tls.md)",
           url->ToString()));
     }
     checked.push_back(url->ToString());

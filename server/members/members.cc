@@ -47,9 +47,10 @@ void Members::OnServing(const std::vector<Url>& bound,
   if (options_.use_segments && !machine_->has_segments()) {
     if (options_.data_dir != nullptr && !options_.data_dir->created()) {
       LOG_WARN(
-          "the store has format 2. Seconds after the last member is upgraded it moves to format 3, "
-          "which closes the way back to releases before 0.12.0. To keep that open, restart this "
-          "member with --store-format=2 before you upgrade the last one (docs/upgrading.md)");
+          "the store has format 2. It moves to format 3 seconds after the last member is upgraded, "
+          "and then you cannot downgrade to a release before 0.12.0. To keep that option, restart "
+          "this member with --store-format=2 before you upgrade the last one "
+          "(docs/run/upgrade.md)");
     }
     format_raiser_ = std::make_unique<FormatRaiser>(ids_, node_, machine_, pipeline_, messenger_);
   } else if (!options_.use_segments && machine_->has_segments()) {

@@ -101,10 +101,10 @@ raft::v1::ChangeMembersReply PeerMemberService::ChangeMembers(
   if (request.cluster_id() != ids_.cluster_id || request.to() != ids_.self.value) {
     // An answer, and no error of the call: nothing was done, and the caller can be sure of it.
     reply.set_code(static_cast<uint32_t>(absl::StatusCode::kUnavailable));
-    reply.set_text(fmt::format(
-        "holdfast: a membership change for member {:x} of cluster {:x} came to member {:x} of "
-        "cluster {:x}; nothing was changed: check the peer URLs",
-        request.to(), request.cluster_id(), ids_.self.value, ids_.cluster_id));
+    reply.set_text(
+        fmt::format("holdfast: a membership change for member {:x} of cluster {:x} reached member "
+                    "{:x} of cluster {:x}; nothing was changed: check the peer URLs",
+                    request.to(), request.cluster_id(), ids_.self.value, ids_.cluster_id));
     reply.set_retry(true);
     return reply;
   }

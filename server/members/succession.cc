@@ -24,10 +24,9 @@ std::string ReplacedAdvice(const std::string& data_dir) {
   return fmt::format(
       "this member's store was replaced by --force-new-cluster on another member. Its data in {0} "
       "is unchanged, and may hold writes that the new store lacks. To read them, move the "
-      "directory "
-      "to a machine that cannot reach the new store, remove {0}/{1} and start the member there. To "
-      "bring this machine back, empty the directory and run `holdfastctl member add` against the "
-      "new store (docs/recovery.md)",
+      "directory to a machine that cannot reach the new store, remove {0}/{1} and start the member "
+      "there. To bring this machine back, empty the directory and run `holdfastctl member add` "
+      "against the new store (docs/run/recover.md)",
       data_dir, kReplacedFile);
 }
 
@@ -126,7 +125,8 @@ void Succession::TellPeersAndStop() {
   LOG_ERROR("stopping: {}", ReplacedAdvice(options_.data_dir));
   const absl::Status noted = DataDir::WriteFile(options_.data_dir, kReplacedFile,
                                                 fmt::format("incarnation {:x}\n", incarnation));
-  if (!noted.ok()) LOG_ERROR("cannot note that: {}", base::Message(noted));
+  if (!noted.ok())
+    LOG_ERROR("cannot record the replacement in the data directory: {}", base::Message(noted));
   std::vector<Notice> notices;
   const raft::NodeStatus status = node_->status();
   for (const auto& [id, urls] : status.membership->peer_urls) {

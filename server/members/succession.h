@@ -1,5 +1,5 @@
 // Ends a store that --force-new-cluster has replaced, as soon as the old and the new one can reach
-// each other (docs/recovery.md).
+// each other (docs/internals/recovery.md).
 //
 // The member that was forced tells the members that it gave up, until each has answered. An old
 // member also learns it when it dials the new store (server/peers/peer_transport.h). It then

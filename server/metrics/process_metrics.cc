@@ -110,13 +110,14 @@ void AddConnectionMetrics(const ConnectionCounts* clients, const ConnectionCount
     };
   };
   registry->AddSamples("holdfast_connections_made_room_total",
-                       "Idle connections that were closed because a new one needed the room.",
-                       MetricKind::kCounter, of_both(&ConnectionCounts::made_room));
-  registry->AddSamples("holdfast_connections_turned_away_total",
-                       "New connections that were closed because none of the others was idle.",
-                       MetricKind::kCounter, of_both(&ConnectionCounts::turned_away));
+                       "Idle connections closed to admit a new connection.", MetricKind::kCounter,
+                       of_both(&ConnectionCounts::made_room));
+  registry->AddSamples(
+      "holdfast_connections_turned_away_total",
+      "New connections closed because the limit was reached and no connection was idle.",
+      MetricKind::kCounter, of_both(&ConnectionCounts::turned_away));
   registry->AddGauge("holdfast_client_fds_max",
-                     "File descriptors in use from which on clients are turned away.",
+                     "Number of open file descriptors at which new clients are rejected.",
                      [fds_end] { return fds_end; });
 }
 

@@ -77,15 +77,16 @@ void ServerMetrics::RegisterRaft() {
                        const raft::NodeStatus status = node->status();
                        return Number(status.last.value - status.commit.value);
                      });
-  registry_.AddGauge("holdfast_raft_term", "The term of this member.",
+  registry_.AddGauge("holdfast_raft_term", "Current Raft term of this member.",
                      [node] { return Number(node->status().term.value); });
-  registry_.AddGauge("holdfast_applied_index", "The last log entry that is in this member's data.",
+  registry_.AddGauge("holdfast_applied_index",
+                     "Index of the last log entry applied to this member's store.",
                      [node] { return Number(node->status().applied.value); });
   registry_.AddGauge("holdfast_leaderless_seconds",
-                     "How long this member has known no leader; 0 while it knows one.",
+                     "Time since this member last had a leader; 0 while it has one.",
                      [node] { return absl::ToDoubleSeconds(node->status().leaderless); });
   registry_.AddSamples("holdfast_peer_match_index",
-                       "Of the leader: up to where each other member has the log.",
+                       "On the leader: the highest log index replicated to each other member.",
                        MetricKind::kGauge, [node] {
                          std::vector<MetricSample> samples;
                          for (const raft::RaftNode::PeerStatus& peer : node->peers()) {
@@ -95,8 +96,9 @@ void ServerMetrics::RegisterRaft() {
                          return samples;
                        });
   registry_.AddSamples(
-      "holdfast_peer_active", "Of the leader: 1 if the member answered within an election timeout.",
-      MetricKind::kGauge, [node] {
+      "holdfast_peer_active",
+      "On the leader: 1 if the member responded within an election timeout.", MetricKind::kGauge,
+      [node] {
         std::vector<MetricSample> samples;
         for (const raft::RaftNode::PeerStatus& peer : node->peers()) {
           samples.push_back({{{"peer", fmt::format("{:x}", peer.id.value)}}, YesNo(peer.active)});
@@ -114,7 +116,8 @@ void ServerMetrics::RegisterStore() {
                          "The latency distributions of commit called by backend.",
                          &storage_->apply);
   registry_.AddCounter("holdfast_store_flushes_total",
-                       "Flushes of the store that were begun to cut the log.", &storage_->flushes);
+                       "Store flushes started in order to truncate the Raft log.",
+                       &storage_->flushes);
   registry_.AddGauge("holdfast_store_format", "The format that the store writes: 2 or 3.",
                      [machine] { return machine->has_segments() ? 3.0 : 2.0; });
   registry_.AddGauge("holdfast_log_bytes", "Bytes of the Raft log on disk.",
@@ -133,7 +136,7 @@ void ServerMetrics::RegisterStore() {
       "etcd_debugging_mvcc_compact_revision", "The revision of the last compaction in store.",
       [machine] { return static_cast<double>(machine->applied_state().compact_revision); });
   registry_.AddSamples(
-      "holdfast_alarm", "Alarms in force, by member.", MetricKind::kGauge, [machine] {
+      "holdfast_alarm", "Active alarms, by member.", MetricKind::kGauge, [machine] {
         std::vector<MetricSample> samples;
         const AlarmSet alarms = machine->alarms();
         for (const AlarmSet::Alarm& alarm : alarms.alarms()) {
@@ -172,18 +175,19 @@ void ServerMetrics::RegisterIdentity() {
   constant("etcd_cluster_version",
            "Which version is running. 1 for 'cluster_version' label with current cluster version.",
            {{"cluster_version", std::string(kEtcdClusterVersion)}});
-  constant("holdfast_build_info", "1, with the version of this program.",
+  constant("holdfast_build_info", "Always 1. The 'version' label holds the Holdfast version.",
            {{"version", std::string(kVersion)}});
 }
 
 void ServerMetrics::RegisterFreshness() {
-  registry_.AddGauge("holdfast_age_seconds",
-                     "How old this member's data can be at most; left out while that is not known.",
-                     [node = node_]() -> std::optional<double> {
-                       const std::optional<raft::Claim> claim = node->claim();
-                       if (!claim.has_value()) return std::nullopt;
-                       return absl::ToDoubleSeconds(claim->AgeAt(base::RealClock::Get()->Sample()));
-                     });
+  registry_.AddGauge(
+      "holdfast_age_seconds",
+      "Upper bound on the age of this member's data; absent while the age is unknown.",
+      [node = node_]() -> std::optional<double> {
+        const std::optional<raft::Claim> claim = node->claim();
+        if (!claim.has_value()) return std::nullopt;
+        return absl::ToDoubleSeconds(claim->AgeAt(base::RealClock::Get()->Sample()));
+      });
 }
 
 }  // namespace holdfast::server

@@ -1,5 +1,5 @@
 // What a member tells about itself on /metrics: etcd's names where dashboards and tools read them,
-// ours beside them (docs/http.md has the table).
+// ours beside them (docs/reference/metrics.md has the table).
 #pragma once
 
 #include <cstdint>

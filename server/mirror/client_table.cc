@@ -53,8 +53,8 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
   }
   if (report.prefixes_size() > static_cast<int>(kPrefixesMax)) {
     return absl::InvalidArgumentError(
-        fmt::format("holdfast: a report of {} prefixes: tell of {} at most", report.prefixes_size(),
-                    kPrefixesMax));
+        fmt::format("holdfast: the report has {} prefixes, and the limit is {}",
+                    report.prefixes_size(), kPrefixesMax));
   }
   CutText(report.mutable_name(), kTextBytesMax);
   CutText(report.mutable_version(), kTextBytesMax);

@@ -85,13 +85,14 @@ absl::Status LoadStream::Check() const {
   }
   if (host_->stopping()) return ErrStopped();
   if (request_->prefix().size() > MirrorService::kPrefixBytesMax) {
-    return absl::InvalidArgumentError(fmt::format("holdfast: a prefix of {} bytes: {} at most",
-                                                  request_->prefix().size(),
-                                                  MirrorService::kPrefixBytesMax));
+    return absl::InvalidArgumentError(
+        fmt::format("holdfast: the prefix has {} bytes, and the limit is {}",
+                    request_->prefix().size(), MirrorService::kPrefixBytesMax));
   }
   if (!request_->digest().empty() && request_->digest().size() != kDigestBytes) {
-    return absl::InvalidArgumentError(fmt::format("holdfast: a digest of {} bytes: {}, or none",
-                                                  request_->digest().size(), kDigestBytes));
+    return absl::InvalidArgumentError(
+        fmt::format("holdfast: the digest has {} bytes: it must have {} or be empty",
+                    request_->digest().size(), kDigestBytes));
   }
   // Its data is nobody's yet: a copy of it would look like a store that was emptied.
   if (host_->machine->incarnation() == 0) {
@@ -184,7 +185,7 @@ void LoadStream::CompareDigest(uint64_t epoch) {
 void LoadStream::Resume(uint64_t epoch) {
   const std::optional<absl::Duration> refused = host_->WithAdmission(
       [](LoadAdmission& admission) { return admission.AdmitResume(LoadHost::Now()); });
-  if (refused.has_value()) return Refuse(*refused, "too many copies are resumed at once");
+  if (refused.has_value()) return Refuse(*refused, "too many mirrors are resuming at once");
   host_->counters.resumed.Add();
   FillHead(v1::LoadHead::RESUME, static_cast<int64_t>(request_->revision()),
            request_->incarnation(), epoch);
@@ -194,7 +195,7 @@ void LoadStream::Resume(uint64_t epoch) {
 bool LoadStream::BeginWaiting() {
   const std::optional<absl::Duration> refused = host_->WithAdmission(
       [this](LoadAdmission& admission) { return admission.AdmitWaiting(class_, LoadHost::Now()); });
-  if (refused.has_value()) Refuse(*refused, "too many wait for their copies already");
+  if (refused.has_value()) Refuse(*refused, "too many mirrors are waiting for a sync");
   return !refused.has_value();
 }
 
@@ -247,7 +248,7 @@ void LoadStream::BeginSnapshot() {
       host_->WithAdmission([this](LoadAdmission& admission) {
         return admission.AdmitSnapshot(class_, summary_.bytes, LoadHost::Now());
       });
-  if (refused.has_value()) return Refuse(*refused, "too many whole copies are on their way");
+  if (refused.has_value()) return Refuse(*refused, "too many full syncs are in progress");
   host_->counters.snapshots.Add();
   sends_records_ = true;
   host_->Add(this);
@@ -292,10 +293,9 @@ absl::Status LoadStream::FillPart() {
   storage::RangeResult part;
   const absl::Status read = view->Range(range, &part);
   if (*incarnation != summary_.incarnation || absl::IsOutOfRange(read)) {
-    return absl::AbortedError(
-        fmt::format("holdfast: revision {} can not be read any more, and this copy was of it: load "
-                    "again",
-                    summary_.revision));
+    return absl::AbortedError(fmt::format(
+        "holdfast: revision {}, which this sync was reading, is no longer available: load again",
+        summary_.revision));
   }
   if (!read.ok()) return read;
   last_ = !part.more;
@@ -308,8 +308,8 @@ absl::Status LoadStream::FillPart() {
   }
   if (last_ && sent_records_ != summary_.records) {
     return absl::InternalError(
-        fmt::format("holdfast: {} records at revision {} where there were {}: load again, and "
-                    "report this",
+        fmt::format("holdfast: sent {} records at revision {}, but expected {}: load again, and "
+                    "report this as a bug",
                     sent_records_, summary_.revision, summary_.records));
   }
   response_.set_last(last_);

@@ -94,7 +94,8 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
 void MirrorServiceImpl::RegisterMetrics(MetricsRegistry* registry) {
   const auto number = [](uint64_t value) { return static_cast<double>(value); };
   registry->AddSamples(
-      "holdfast_clients", "Prefixes that clients said they mirror, by how well their copy follows.",
+      "holdfast_clients",
+      "Mirrored prefixes that clients have reported, by the state of the mirror.",
       MetricKind::kGauge, [this, number] {
         const auto counts = clients_.CountByLink();
         std::vector<MetricSample> samples;
@@ -104,19 +105,19 @@ void MirrorServiceImpl::RegisterMetrics(MetricsRegistry* registry) {
         return samples;
       });
   registry->AddCounterOf("holdfast_client_refusals_total",
-                         "Revisions that clients said they do not serve, each client's counted.",
+                         "Revisions that clients reported as rejected, counted once per client.",
                          [this, number] { return number(clients_.refusals()); });
-  registry->AddSamples(
-      "holdfast_mirror_loads_total", "Copies that clients had brought up to date, by how.",
-      MetricKind::kCounter, [this, number] {
-        const Counters& c = host_.counters;
-        return std::vector<MetricSample>{{{{"kind", "resume"}}, number(c.resumed.value())},
-                                         {{{"kind", "unchanged"}}, number(c.unchanged.value())},
-                                         {{{"kind", "snapshot"}}, number(c.snapshots.value())}};
-      });
+  registry->AddSamples("holdfast_mirror_loads_total", "Mirror syncs served, by kind.",
+                       MetricKind::kCounter, [this, number] {
+                         const Counters& c = host_.counters;
+                         return std::vector<MetricSample>{
+                             {{{"kind", "resume"}}, number(c.resumed.value())},
+                             {{{"kind", "unchanged"}}, number(c.unchanged.value())},
+                             {{{"kind", "snapshot"}}, number(c.snapshots.value())}};
+                       });
   registry->AddSamples(
       "holdfast_mirror_load_refused_total",
-      "Clients that were told to come again later for their copies, by class.",
+      "Mirror syncs that were rejected with a request to retry later, by class.",
       MetricKind::kCounter, [this, number] {
         std::vector<MetricSample> samples;
         for (size_t i = 0; i < kLoadClasses; ++i) {
@@ -126,8 +127,9 @@ void MirrorServiceImpl::RegisterMetrics(MetricsRegistry* registry) {
         return samples;
       });
   registry->AddCounter("holdfast_mirror_sent_bytes_total",
-                       "Keys and values sent to clients as whole copies.", &host_.counters.bytes);
-  registry->AddGauge("holdfast_mirror_snapshots", "Whole copies on their way to clients.",
+                       "Bytes of keys and values sent to clients in full syncs.",
+                       &host_.counters.bytes);
+  registry->AddGauge("holdfast_mirror_snapshots", "Full syncs to clients that are in progress.",
                      [this, number] { return number(snapshots_under_way()); });
 }
 

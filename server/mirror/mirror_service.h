@@ -1,5 +1,5 @@
-// holdfast.v1.Mirror (api/holdfast/client.proto, docs/mirror-service.md): how a client's copy of a
-// prefix is brought up to date, and what clients tell of themselves.
+// holdfast.v1.Mirror (api/holdfast/client.proto, docs/internals/mirror.md): how a client's copy of
+// a prefix is brought up to date, and what clients tell of themselves.
 //
 // Load. A caller whose copy is of this incarnation, and all of whose missing events a watch can
 // still be given, goes on from where it is (RESUME): one look at two numbers. Else the prefix is

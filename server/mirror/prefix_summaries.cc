@@ -127,8 +127,8 @@ absl::StatusOr<PrefixSummary> PrefixSummaries::Read(const std::string& prefix) c
     }
   }
   return absl::AbortedError(
-      "holdfast: compactions overtake the reading of this prefix again and again: try again, and "
-      "keep more history (--auto-compaction-retention)");
+      "holdfast: compactions keep interrupting the read of this prefix: try again, and keep more "
+      "history (--auto-compaction-retention)");
 }
 
 absl::StatusOr<bool> PrefixSummaries::Confirms(const std::string& prefix, int64_t revision,

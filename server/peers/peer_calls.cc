@@ -8,9 +8,9 @@ absl::Status CheckProgramLevel(NodeId member, uint32_t program_level, uint32_t d
   if (program_level >= data_level) return absl::OkStatus();
   // Release 0.5.0 shows 200 bytes of it.
   return absl::FailedPreconditionError(
-      fmt::format("the holdfastd of {} is too old for this cluster (it knows level {}, the data "
+      fmt::format("the holdfastd of {} is too old for this cluster (it supports level {}, the data "
                   "has level {}): upgrade it",
-                  member ? fmt::format("member {:x}", member.value) : "the asking member",
+                  member ? fmt::format("member {:x}", member.value) : "the requesting member",
                   program_level, data_level));
 }
 
@@ -18,7 +18,7 @@ bool ReadMessage(LinkCall* call, google::protobuf::MessageLite* message) {
   const std::optional<std::string> bytes = call->Read();
   if (!bytes.has_value()) return false;
   if (message->ParseFromString(*bytes)) return true;
-  call->Cancel(absl::InternalError("a message cannot be read"));
+  call->Cancel(absl::InternalError("cannot parse a message"));
   return false;
 }
 

@@ -48,7 +48,7 @@ struct PeerQuestion {
   static absl::StatusOr<Reply> Await(const LinkCallRef& call) {
     if (absl::Status status = call->Wait(); !status.ok()) return status;
     Reply reply;
-    if (!ReadMessage(call.get(), &reply)) return absl::InternalError("the answer cannot be read");
+    if (!ReadMessage(call.get(), &reply)) return absl::InternalError("cannot parse the response");
     return reply;
   }
 
@@ -59,7 +59,7 @@ struct PeerQuestion {
       call->Listen({[handler, call, asked = false](const std::vector<std::string>& all) mutable {
         if (std::exchange(asked, true)) return;
         if (Request request; request.ParseFromString(all.front())) return handler(call, request);
-        call->Finish(absl::InvalidArgumentError("the question cannot be read"));
+        call->Finish(absl::InvalidArgumentError("cannot parse the request"));
       }});
     });
   }

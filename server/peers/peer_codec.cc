@@ -328,7 +328,8 @@ absl::Status CheckEntries(const raft::Message& m) {
                                    static_cast<uint32_t>(entry->type)));
     }
     if (entry->index != expected) {
-      return Malformed(fmt::format("entry {} where {} is due", entry->index.value, expected.value));
+      return Malformed(
+          fmt::format("found entry {}, expected entry {}", entry->index.value, expected.value));
     }
     if (entry->term < newest || entry->term > m.term) {
       return Malformed(fmt::format("entry {} of term {}, outside [{}, {}]", entry->index.value,

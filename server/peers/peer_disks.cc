@@ -28,7 +28,7 @@ PeerDisks::PeerDisks(std::string path) : path_(std::move(path)) {
   in >> std::hex;
   while (read.size() < kNotedMax && in >> id >> disk) read[NodeId(id)] = disk;
   if (in.is_open() && !in.eof()) {
-    LOG_WARN("{} cannot be read and begins anew", path_);
+    LOG_WARN("cannot read {}: starting with an empty file", path_);
     return;
   }
   absl::MutexLock lock(&mutex_);

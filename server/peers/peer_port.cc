@@ -20,7 +20,7 @@ absl::StatusOr<PeerPort> PeerPort::Open(std::vector<Url> urls, Messenger* messen
   accepting.on_http2 = [messenger](Socket socket) { messenger->Accept(std::move(socket)); };
   accepting.on_http1 = [](Socket /*closed*/) {};
   accepting.http2_connections = messenger;
-  accepting.who = "other members, or strangers on the peer port,";
+  accepting.who = "members and unauthenticated clients on the peer port";
   absl::StatusOr<std::unique_ptr<ClientAcceptor>> acceptor =
       ClientAcceptor::Start(accepting, std::move(ports));
   if (!acceptor.ok()) return acceptor.status();

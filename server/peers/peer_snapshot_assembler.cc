@@ -37,7 +37,7 @@ absl::Status Refused(const std::string& what) {
 }
 
 absl::Status Useless(const std::string& what) {
-  return absl::DataLossError(base::ToAbsl("of no use: " + what));
+  return absl::DataLossError(base::ToAbsl("unusable: " + what));
 }
 
 bool IsPlainName(std::string_view name) {
@@ -62,10 +62,10 @@ absl::Status CheckSpace(const std::string& dir, uint64_t needed) {
   if (error || space.available >= needed + kSnapshotSpaceReserve) {
     return absl::OkStatus();  // of an error, writing will tell
   }
-  return absl::ResourceExhaustedError(base::ToAbsl(
-      fmt::format("snapshot refused: it needs {} bytes and {} to spare, and {} has {} free: make "
-                  "room, it will be sent again",
-                  needed, kSnapshotSpaceReserve, dir, space.available)));
+  return absl::ResourceExhaustedError(
+      base::ToAbsl(fmt::format("snapshot refused: it needs {} bytes plus a reserve of {}, and {} "
+                               "has {} free: free some space, and the leader will send it again",
+                               needed, kSnapshotSpaceReserve, dir, space.available)));
 }
 
 std::string EncodeSlot(uint64_t bytes, uint32_t crc32c) {
@@ -81,7 +81,7 @@ std::string EncodeSlot(uint64_t bytes, uint32_t crc32c) {
 absl::Status CheckSnapshotMeta(const SnapshotMeta& meta) {
   if (meta.files_size() > kMaxSnapshotFiles) {
     return Refused(
-        fmt::format("{} files, at most {} are taken", meta.files_size(), kMaxSnapshotFiles));
+        fmt::format("it has {} files, and the limit is {}", meta.files_size(), kMaxSnapshotFiles));
   }
   if (meta.membership().size() > kMaxSnapshotMembershipBytes) {
     return Refused(fmt::format("a membership of {} bytes", meta.membership().size()));
@@ -94,10 +94,10 @@ absl::Status CheckSnapshotMeta(const SnapshotMeta& meta) {
   std::set<std::string_view> names;
   for (const SnapshotFile& file : meta.files()) {
     if (!IsPlainName(file.name())) {
-      return Refused(fmt::format("'{}' is no plain file name", base::Printable(file.name())));
+      return Refused(fmt::format("'{}' is not a plain file name", base::Printable(file.name())));
     }
     if (!names.insert(file.name()).second) {
-      return Refused(fmt::format("two files '{}'", base::Printable(file.name())));
+      return Refused(fmt::format("two files are named '{}'", base::Printable(file.name())));
     }
   }
   return CheckSize(meta);
@@ -164,7 +164,8 @@ void SnapshotAssembler::RemovePartial(const std::string& parent, const std::stri
   // The record last: without it nobody would know what the directory is.
   std::filesystem::remove_all(dir, error);
   if (!error) std::filesystem::remove(dir + kPartialSuffix, error);
-  if (error) LOG_WARN("cannot remove {}: {}; it will go at the next start", dir, error.message());
+  if (error)
+    LOG_WARN("cannot remove {}: {}; it will be removed at the next start", dir, error.message());
 }
 
 SnapshotAssembler::~SnapshotAssembler() {
@@ -202,7 +203,7 @@ absl::StatusOr<SnapshotAssembler::Progress> SnapshotAssembler::ReadProgress(
   if (!file.ok()) return file.status();
   const absl::StatusOr<std::string> bytes = (*file)->ReadAt(0, kMaxRecordBytes);
   if (!bytes.ok()) return bytes.status();
-  if (bytes->size() < kMetaOffset) return Useless("a record cut short");
+  if (bytes->size() < kMetaOffset) return Useless("a truncated record");
   const std::string_view record = *bytes;
   const std::string_view encoded = record.substr(kMetaOffset);
   if (base::ReadBigEndian32(record) != encoded.size() ||
@@ -243,7 +244,7 @@ absl::Status SnapshotAssembler::Verify(const Progress& synced) {
       offset_ = 0;
     }
   }
-  if (crc32c_ != synced.crc32c) return Useless("its bytes are not the ones that were received");
+  if (crc32c_ != synced.crc32c) return Useless("its contents differ from what was received");
   return absl::OkStatus();
 }
 
@@ -289,8 +290,9 @@ absl::Status SnapshotAssembler::Take(const SnapshotChunk& chunk) {
   if (current_ == meta_.files_size()) return Refused("a chunk after the last file's end");
   const SnapshotFile& due = meta_.files(current_);
   if (chunk.file() != static_cast<uint32_t>(current_) || chunk.offset() != offset_) {
-    return Refused(fmt::format("a chunk of file {} at {} where file {} at {} is due", chunk.file(),
-                               chunk.offset(), current_, offset_));
+    return Refused(
+        fmt::format("received a chunk of file {} at offset {}, expected file {} at offset {}",
+                    chunk.file(), chunk.offset(), current_, offset_));
   }
   if (chunk.data().empty()) return Refused(fmt::format("an empty chunk of {}", due.name()));
   if (chunk.data().size() > due.size() - offset_) {
@@ -298,7 +300,7 @@ absl::Status SnapshotAssembler::Take(const SnapshotChunk& chunk) {
   }
   if (base::Crc32c(chunk.data()) != chunk.crc32c()) {
     return absl::DataLossError(base::ToAbsl(fmt::format(
-        "snapshot refused: wrong checksum in {} at {}: damaged on the way", due.name(), offset_)));
+        "snapshot refused: wrong checksum in {} at {}: damaged in transit", due.name(), offset_)));
   }
   if (absl::Status status = NextFile(); !status.ok()) return status;  // opens it after a pause
   if (absl::Status status = file_->WriteAt(offset_, chunk.data()); !status.ok()) return status;

@@ -78,7 +78,7 @@ absl::Status SnapshotPartials::Open(SteadyTime now) {
     if (error) return DirectoryError(dir_, error);
   }
   if (!parked_.name.empty()) {
-    LOG_INFO("part of a snapshot at index {} of member {} is here, to go on with",
+    LOG_INFO("found a partial snapshot at index {} from member {}; the transfer can resume",
              parked_.meta.index(), parked_.meta.from());
   }
   return absl::OkStatus();
@@ -99,7 +99,7 @@ absl::StatusOr<std::unique_ptr<SnapshotAssembler>> SnapshotPartials::Claim(
       auto found = GoOn(std::move(parked));
       if (found.ok()) return found;
     } else {
-      Drop(std::move(parked), "another one begins");
+      Drop(std::move(parked), "another transfer has started");
     }
   }
   return SnapshotAssembler::Create(fs_, meta, dir_, name);
@@ -119,14 +119,14 @@ void SnapshotPartials::Park(std::unique_ptr<SnapshotAssembler> assembler, Steady
   // Nothing to gain from an empty one.
   if (assembler->have_bytes() == 0) return;
   if (absl::Status status = assembler->Pause(); !status.ok()) {
-    LOG_WARN("the part of a snapshot that was received is dropped: {}", base::Message(status));
+    LOG_WARN("discarding the partially received snapshot: {}", base::Message(status));
     return;
   }
   Parked older;
   std::lock_guard lock(mutex_);
   if (assembler->meta().term() < newest_term_) return;
   std::swap(older, parked_);
-  if (!older.name.empty()) Drop(std::move(older), "a newer one takes its place");
+  if (!older.name.empty()) Drop(std::move(older), "a newer one replaces it");
   parked_.name = assembler->name();
   parked_.meta = assembler->meta();
   parked_.assembler = std::move(assembler);
@@ -140,11 +140,11 @@ void SnapshotPartials::Expire(SteadyTime now) {
     if (parked_.name.empty() || now - parked_.since <= ToSteady(keep_for_)) return;
     std::swap(expired, parked_);
   }
-  Drop(std::move(expired), "nobody went on with it");
+  Drop(std::move(expired), "the transfer was not resumed in time");
 }
 
 void SnapshotPartials::Drop(Parked parked, std::string_view why) const {
-  LOG_INFO("the part of the snapshot at index {} of member {} that was received is removed: {}",
+  LOG_INFO("removing the partially received snapshot at index {} from member {}: {}",
            parked.meta.index(), parked.meta.from(), why);
   parked.assembler.reset();
   SnapshotAssembler::RemovePartial(dir_, parked.name);

@@ -113,7 +113,7 @@ absl::Status SnapshotReceiver::CheckSender(const SnapshotMeta& meta) const {
 absl::Status SnapshotReceiver::ReceiveAll(LinkCall* call) {
   SnapshotChunk chunk;
   if (!ReadMessage(call, &chunk) || !chunk.has_meta()) {
-    return absl::InvalidArgumentError("a snapshot must start with its meta data");
+    return absl::InvalidArgumentError("a snapshot must start with its metadata");
   }
   const SnapshotMeta meta = std::move(*chunk.mutable_meta());
   if (absl::Status status = CheckSender(meta); !status.ok()) return status;
@@ -145,9 +145,11 @@ absl::StatusOr<std::string> SnapshotReceiver::ReceiveFiles(LinkCall* call,
   if (!assembler.ok()) return assembler.status();
   const SteadyTime start = SteadyNow();
   const uint64_t had = (*assembler)->have_bytes();
-  LOG_INFO("receiving a snapshot at index {} from member {}: {} files, {:.1f} MiB, {:.1f} here",
-           meta.index(), meta.from(), meta.files_size(), double(SnapshotBytes(meta)) / kMebibyte,
-           double(had) / kMebibyte);
+  LOG_INFO(
+      "receiving a snapshot at index {} from member {}: {} files, {:.1f} MiB, {:.1f} MiB already "
+      "received",
+      meta.index(), meta.from(), meta.files_size(), double(SnapshotBytes(meta)) / kMebibyte,
+      double(had) / kMebibyte);
   SnapshotAnswer answer;
   answer.set_level(options_.program_level);
   answer.set_have_bytes(had);
@@ -172,8 +174,8 @@ absl::StatusOr<std::string> SnapshotReceiver::ReceiveFiles(LinkCall* call,
   if (dir.ok()) {
     const std::chrono::duration<double> took = SteadyNow() - start;
     const uint64_t bytes = (*assembler)->have_bytes() - had;
-    LOG_INFO("snapshot at index {} received: {} bytes in {:.3f} s, {} were here", meta.index(),
-             bytes, took.count(), had);
+    LOG_INFO("snapshot at index {} received: {} bytes in {:.3f} s, {} from an earlier attempt",
+             meta.index(), bytes, took.count(), had);
   }
   return dir;
 }
@@ -213,7 +215,7 @@ absl::Status SnapshotReceiver::Await(LinkCall* call, Installation* installation)
   while (!installation->result) {
     // Stop and Replace cancel the call, so this sees them too.
     if (call->over()) {
-      return absl::CancelledError("nobody waits for the installation any more");
+      return absl::CancelledError("the sender stopped waiting for the installation");
     }
     installation->changed.wait_for(lock, kCancelPoll);
   }

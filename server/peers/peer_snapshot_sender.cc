@@ -51,7 +51,7 @@ absl::Status ListFiles(const std::string& dir, SnapshotMeta* meta) {
        it.increment(error)) {
     if (!it->is_regular_file()) {
       return absl::InvalidArgumentError(
-          base::ToAbsl("a snapshot holds files only, not " + it->path().string()));
+          base::ToAbsl("a snapshot can contain only regular files, not " + it->path().string()));
     }
     files.emplace_back(it->path().filename().string(), it->file_size(error));
     if (error) break;
@@ -115,7 +115,7 @@ void SnapshotSender::Send(raft::Transport::SnapshotToSend snapshot, Done done) {
       if (job->finished) continue;
       ++running;
       if (job->snapshot.to == snapshot.to) {
-        refused = absl::AlreadyExistsError("a snapshot is on its way to this member already");
+        refused = absl::AlreadyExistsError("a snapshot is already being sent to this member");
       }
     }
     if (running >= kMaxOutgoingSnapshots) {
@@ -147,7 +147,7 @@ void SnapshotSender::Run(Job* job) {
     LOG_INFO("member {} has installed the snapshot at index {}: {:.1f} MiB sent in {:.1f} s",
              to.value, index.value, double(job->sent) / kMebibyte, took.count());
   } else {
-    LOG_WARN("snapshot at index {} to member {} given up: {}", index.value, to.value,
+    LOG_WARN("stopped sending the snapshot at index {} to member {}: {}", index.value, to.value,
              base::Message(status));
   }
   {
@@ -183,7 +183,7 @@ absl::Status SnapshotSender::SendWithRetries(Job* job) {
       return status;
     }
     if (now >= next_warning) {
-      LOG_WARN("snapshot to member {} broke at {:.1f} of {:.1f} MiB and will go on: {}",
+      LOG_WARN("snapshot to member {} was interrupted at {:.1f} of {:.1f} MiB and will resume: {}",
                job->snapshot.to.value, double(job->furthest) / kMebibyte,
                double(job->bytes) / kMebibyte, base::Message(status));
       next_warning = now + kReportInterval;
@@ -218,7 +218,8 @@ absl::Status SnapshotSender::TryOn(Job* job, const LinkCallRef& call) {
   job->stall_at.store(SteadyTime::max());
   if (!error.ok()) return error;
   if (answer.ok() && installed != job->snapshot.mark.index.value) {
-    return absl::InternalError(base::ToAbsl(fmt::format("the receipt is for index {}", installed)));
+    return absl::InternalError(
+        base::ToAbsl(fmt::format("the receiver acknowledged index {}", installed)));
   }
   return answer;
 }
@@ -240,7 +241,7 @@ absl::Status SnapshotSender::Push(Job* job, LinkCall* call, uint64_t* installed)
   }
   if (answer.have_bytes() > job->bytes) {
     return absl::InvalidArgumentError(base::ToAbsl(
-        fmt::format("the receiver says it has {} of {} bytes", answer.have_bytes(), job->bytes)));
+        fmt::format("the receiver reports {} of {} bytes", answer.have_bytes(), job->bytes)));
   }
   if (answer.have_bytes() > 0) {
     LOG_INFO("member {} has {:.1f} of {:.1f} MiB of this snapshot already", job->snapshot.to.value,
@@ -282,7 +283,8 @@ bool SnapshotSender::SendFile(Job* job, int number, uint64_t skip, uint64_t befo
     if (!data.ok() || data->empty()) {
       // Of our own disk: another try would read the same.
       *error = absl::FailedPreconditionError(
-          data.ok() ? base::ToAbsl(path + " became shorter meanwhile") : data.status().message());
+          data.ok() ? base::ToAbsl(path + " shrank while it was being sent")
+                    : data.status().message());
       return false;
     }
     chunk.set_file(static_cast<uint32_t>(number));
@@ -342,12 +344,12 @@ void SnapshotSender::Tend(SteadyTime now) {
       Job& job = **it;
       if (std::count(senseless.begin(), senseless.end(),
                      std::pair(job.snapshot.to, job.snapshot.term)) > 0) {
-        GiveUp(&job, absl::AbortedError("this member no longer leads in the snapshot's term, or "
-                                        "the receiver is no longer a member"));
+        GiveUp(&job, absl::AbortedError("this member is no longer the leader in the snapshot's "
+                                        "term, or the receiver is no longer a member"));
       }
       if (job.call != nullptr && now > job.stall_at.load()) {
         job.call->Cancel(absl::DeadlineExceededError(
-            fmt::format("the receiver took nothing for {}",
+            fmt::format("the receiver accepted no data for {}",
                         absl::FormatDuration(options_.snapshot_stall_timeout))));
       }
       auto next = std::next(it);

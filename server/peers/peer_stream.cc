@@ -36,7 +36,7 @@ void PeerStream::Start() {
     const bool lost = why.ok() || absl::IsCancelled(why);
     self->owner_->OnStreamDone(
         self.get(),
-        lost ? absl::UnavailableError(fmt::format("it says: {}", base::Message(why))) : why);
+        lost ? absl::UnavailableError(fmt::format("it reports: {}", base::Message(why))) : why);
   };
   call_->Listen({std::bind_front(&PeerStream::OnFrames, this), on_end});
 }
@@ -129,9 +129,8 @@ absl::Status PeerStream::CheckCluster(const raft::v1::Hello& hello) const {
   if (hello.incarnation() != 0 && ours != 0 && hello.incarnation() != ours) {
     return Refusal(fmt::format(
         "member {:x} belongs to incarnation {:x} of the cluster, member {:x} to incarnation {:x}: "
-        "the "
-        "cluster was made anew from one member (--force-new-cluster), and whoever was not part of "
-        "that has to be added as a new member, without its old data",
+        "the cluster was recreated from one member (--force-new-cluster), so every other member "
+        "must be added again as a new member, without its old data",
         hello.from(), hello.incarnation(), self_.value, ours));
   }
   return absl::OkStatus();
@@ -150,13 +149,14 @@ absl::Status PeerStream::TakeHello(const PeerFrame& frame) {
   if (absl::Status status = CheckCluster(hello); !status.ok()) return status;
   if (hello.to() != self_.value) {
     return Refusal(
-        fmt::format("member {:x} looks for member {:x} at the address of member {:x}: "
-                    "check the peer URL of member {:x}",
+        fmt::format("member {:x} expected member {:x} at the address of member {:x}: check the "
+                    "peer URL of member {:x}",
                     hello.from(), hello.to(), self_.value, hello.to()));
   }
   if (hello.from() == 0 || hello.from() == self_.value ||
       (dialed_ && hello.from() != peer_.value)) {
-    return Refusal(fmt::format("member {:x} answers as member {:x}", peer_.value, hello.from()));
+    return Refusal(
+        fmt::format("member {:x} identifies itself as member {:x}", peer_.value, hello.from()));
   }
   if (!dialed_) peer_ = NodeId(hello.from());
   peer_disk_ = hello.disk_id();

@@ -327,7 +327,8 @@ void PeerTransportImpl::AddMember(NodeId id, const std::vector<std::string>& url
     if (target.ok()) {
       usable.push_back(url);
     } else {
-      LOG_WARN("member {:x} cannot be dialed there: {}", id.value, base::Message(target.status()));
+      LOG_WARN("cannot connect to member {:x} at its peer URL: {}", id.value,
+               base::Message(target.status()));
     }
   }
   if (!peer.member) {
@@ -416,8 +417,8 @@ absl::Status PeerTransportImpl::CheckDisk(const PeerStream& stream) {
   if (known != 0 && stream.peer_disk() != known) {
     return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
         "member {:x} has lost its data (disk id {:x} instead of {:x}) and must not take part under "
-        "its old id, for it may have forgotten a vote. It replaces itself at its next start; with "
-        "--repair=manual, run `holdfastctl member replace {:x}`",
+        "its old ID, because it may have forgotten a vote. It replaces itself at its next start; "
+        "with --repair=manual, run `holdfastctl member replace {:x}`",
         id.value, stream.peer_disk(), known, id.value)));
   }
   return stream.peer_disk() == 0 ? absl::OkStatus() : disks_.Note(id, stream.peer_disk());
@@ -432,7 +433,7 @@ absl::StatusOr<bool> PeerTransportImpl::Admit(PeerStream* stream, const raft::No
   if (!disk.ok()) return disk;
   if (stream->dialed()) return false;  // it has been its peer's stream since it was dialed
   if (!peers_.contains(id) && CountStrangers() >= kMaxStrangers) {
-    return absl::ResourceExhaustedError("too many streams of members that are not known here");
+    return absl::ResourceExhaustedError("too many streams from unknown members");
   }
   Peer& peer = peers_[id];
   const StreamRef& ref = live_.at(stream);
@@ -441,8 +442,9 @@ absl::StatusOr<bool> PeerTransportImpl::Admit(PeerStream* stream, const raft::No
     return false;
   }
   if (options_.self < id && peer.stream->dialed() && peer.stream->opened()) {
-    return absl::AlreadyExistsError(base::ToAbsl(
-        fmt::format("member {:x} has dialed member {:x} itself", options_.self.value, id.value)));
+    return absl::AlreadyExistsError(
+        base::ToAbsl(fmt::format("member {:x} has already opened its own connection to member {:x}",
+                                 options_.self.value, id.value)));
   }
   const StreamRef older = std::exchange(peer.stream, ref);
   older->Close(absl::AbortedError("replaced by a newer stream of the same member"));
@@ -595,7 +597,7 @@ void PeerTransportImpl::Housekeep(SteadyTime now) {
     absl::MutexLock lock(&mutex_);
     for (const auto& [stream, ref] : live_) {
       if (!stream->opened() && now - stream->created() > ToSteady(kGreetingTimeout)) {
-        stream->Close(absl::DeadlineExceededError("no hello came in time"));
+        stream->Close(absl::DeadlineExceededError("the peer handshake timed out"));
       }
       // Two followers may have nothing to say to each other.
       if (absl::Status old = stream->CheckLevel(); !old.ok() && stream->opened())

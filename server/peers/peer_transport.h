@@ -1,5 +1,5 @@
-// Raft's transport (docs/peers.md): one stream a pair, carrying frames of everything one raft turn
-// had to say; snapshots are calls beside it, on the same link.
+// Raft's transport (docs/internals/peers.md): one stream a pair, carrying frames of everything one
+// raft turn had to say; snapshots are calls beside it, on the same link.
 //
 // Threads: raft::Transport's methods as it says; the messenger's loop calls back into the node.
 // Who is let in: members, and members-to-be that this one has not heard of yet. Refused for good

@@ -114,7 +114,7 @@ absl::Status Admission::Settled(absl::Status verdict, const absl::Status& caught
       verdict.ok() || absl::IsUnavailable(verdict) || caught_up.ok() || caught_up == ErrNoLeader();
   if (stands) return verdict;
   return ErrRightsTooOld(
-      "this member has a leader, and could not ask it for newer users and roles");
+      "this member has a leader, but could not get newer users and roles from it");
 }
 
 void Admission::SetDeniedUsers(std::set<std::string> names) {

@@ -36,7 +36,7 @@ std::string PercentDecoded(std::string_view text) {
 absl::Status CheckWhy(std::string_view why) {
   if (why.size() > kWhyBytesMax) {
     return absl::InvalidArgumentError(
-        fmt::format("holdfast: the reason has {} bytes, and the history keeps {}: shorten it",
+        fmt::format("holdfast: the reason has {} bytes, and the limit is {}: shorten it",
                     why.size(), kWhyBytesMax));
   }
   if (!base::IsUtf8(why)) return absl::InvalidArgumentError("holdfast: the reason is not UTF-8");

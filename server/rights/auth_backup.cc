@@ -62,7 +62,7 @@ absl::Status AuthImport::Take(const SavedAuth::Item& item) {
     auth::v1::Permission permission;
     CopyPermission(item.permission(), &permission);
     if (!CheckPermission(permission).ok())
-      return absl::DataLossError("a permission in it cannot be");
+      return absl::DataLossError("it contains an invalid permission");
     permissions_.push_back(std::make_shared<KeyPermission>(std::move(permission)));
     return absl::OkStatus();
   }
@@ -112,7 +112,8 @@ absl::StatusOr<AuthTables> AuthImport::Finish(const std::string& root_hash) && {
   const UserRecord* const root = tables_.FindUser(kRoot);
   if (tables_.enabled() && (root == nullptr || !tables_.Holds(*root, kRoot))) {
     return absl::DataLossError(
-        "the backup has auth on, and no root: restore it with --root-password-file");
+        "the backup has authentication enabled but no root user: restore it with "
+        "--root-password-file");
   }
   return std::move(tables_);
 }

@@ -18,19 +18,20 @@ using auth::v1::Change;
 
 absl::Status TooMany(std::string_view what, size_t most) {
   return absl::FailedPreconditionError(
-      fmt::format("holdfast: there are {} {}, as many as there may be: remove some", most, what));
+      fmt::format("holdfast: the limit of {} {} is reached: remove some", most, what));
 }
 
 absl::Status TooLong(std::string_view what, size_t most) {
-  return absl::InvalidArgumentError(fmt::format("holdfast: {} has {} bytes at most", what, most));
+  return absl::InvalidArgumentError(
+      fmt::format("holdfast: {} can have at most {} bytes", what, most));
 }
 
 // An unset variable in a script must not lock everybody out.
 absl::Status CheckRootCanLogIn(const UserRecord& root) {
   if (root.no_password() || !root.password_hash().empty()) return absl::OkStatus();
   return absl::FailedPreconditionError(
-      "holdfast: nobody could log in as root with an empty password: give it one, or add root with "
-      "--no-password if a certificate names it");
+      "holdfast: root cannot log in with an empty password: set a password, or add root with "
+      "--no-password if it logs in with a certificate");
 }
 
 void AddGrant(std::string_view role, uint64_t revision, UserRecord* user) {
@@ -214,7 +215,7 @@ absl::Status AuthEditor::GrantRole() {
   if (tables_.Holds(*user_, change_.role())) return absl::OkStatus();
   UserRecord user = UserWithoutRole();
   if (static_cast<size_t>(user.grants_size()) >= kRolesOfUserMax) {
-    return TooMany("roles of this user", kRolesOfUserMax);
+    return TooMany("roles per user", kRolesOfUserMax);
   }
   AddGrant(change_.role(), next_revision_, &user);
   return Store(std::move(user));
@@ -268,7 +269,7 @@ absl::Status AuthEditor::GrantPermission() {
   if (role_ == nullptr) return ErrRoleNotFound();
   auto [permissions, place] = OtherPermissions();
   if (permissions.size() >= kPermissionsOfRoleMax) {
-    return TooMany("permissions of this role", kPermissionsOfRoleMax);
+    return TooMany("permissions per role", kPermissionsOfRoleMax);
   }
   const auth::v1::Permission& given = change_.permission();
   permissions.insert(permissions.begin() + place, std::make_shared<KeyPermission>(given));
@@ -287,7 +288,8 @@ absl::Status AuthEditor::RevokePermission() {
 absl::Status AuthEditor::Limit() {
   if (change_.max_age_ms() != 0 && change_.max_age_ms() < kAgeLimitMsMin) {
     return absl::InvalidArgumentError(fmt::format(
-        "holdfast: a limit on the age of rights is {} ms or more, or 0 for none", kAgeLimitMsMin));
+        "holdfast: the maximum age of permissions must be at least {} ms, or 0 for no limit",
+        kAgeLimitMsMin));
   }
   if (change_.kind() == Change::LIMIT_USER) {
     if (user_ == nullptr) return ErrUserNotFound();
@@ -392,7 +394,7 @@ absl::Status CheckPermission(const auth::v1::Permission& given) {
     return ErrInvalidAuthManagement();
   }
   if (std::max(given.key().size(), given.range_end().size()) > kPermissionKeyBytesMax) {
-    return TooLong("the key or the end of a permission", kPermissionKeyBytesMax);
+    return TooLong("the key or range end of a permission", kPermissionKeyBytesMax);
   }
   return absl::OkStatus();
 }

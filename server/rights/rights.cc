@@ -65,8 +65,10 @@ absl::Status Rights::TooOld() const {
   const std::string age = age_.has_value()
                               ? fmt::format("{} ms old", absl::ToInt64Milliseconds(*age_) + 1)
                               : "of unknown age";
-  return ErrRightsTooOld(fmt::format(
-      "this member's users and roles are {}, beyond the limit of the caller or its role", age));
+  return ErrRightsTooOld(
+      fmt::format("this member's users and roles are {}, which exceeds the age limit of the "
+                  "request or of the user's role",
+                  age));
 }
 
 bool Rights::SameAs(const Rights& other) const {

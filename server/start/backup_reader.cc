@@ -36,7 +36,7 @@ absl::StatusOr<bool> BackupReader::Next(Frame* frame) {
       return false;
     }
     if (!frame->ParseFromString(bytes_)) {
-      return absl::DataLossError("not a sound backup: a frame is no message");
+      return absl::DataLossError("corrupt backup: a frame cannot be parsed");
     }
     if (absl::Status status = Check(*frame); !status.ok()) return status;
     if (!frame->has_padding()) return true;
@@ -73,7 +73,7 @@ absl::Status BackupReader::Check(const Frame& frame) {
     case Frame::PART_NOT_SET:
       break;
   }
-  return absl::DataLossError("not a sound backup: a frame of no kind that this program knows");
+  return absl::DataLossError("corrupt backup: a frame has an unknown type");
 }
 
 }  // namespace holdfast::server

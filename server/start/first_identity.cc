@@ -39,8 +39,8 @@ absl::Status CheckNothingAbove(const std::string& data_dir) {
   const bool restore = std::filesystem::exists(above / "restore/plan.json", ignored);
   if (!restore && !std::filesystem::exists(above / "member.json", ignored)) return absl::OkStatus();
   return absl::FailedPreconditionError(fmt::format(
-      "{0} is empty, and {1} holds {2}. A new, empty cluster is not founded next to it: move the "
-      "contents of {1} into {0}, or start with --data-dir={1}",
+      "{0} is empty, but {1} holds {2}. Refusing to bootstrap a new, empty cluster next to it: "
+      "move the contents of {1} into {0}, or start with --data-dir={1}",
       data_dir, above.string(), restore ? "a restored backup" : "the data of a member"));
 }
 
@@ -72,7 +72,7 @@ absl::Status SecondStoreError(const std::string& data_dir, NodeId dialer) {
        .what = fmt::format(
            "member {:x} knows this member as part of a larger cluster, so the directory was "
            "emptied or put back and has run as a second store "
-           "(docs/recovery.md, \"Second stores\")",
+           "(docs/internals/recovery.md)",
            dialer.value)});
 }
 
@@ -100,7 +100,7 @@ absl::Status RepairSelf(Messenger* messenger, const Config& flags, const storage
   if (owner->has_value()) {
     // So that no later start can overlook it, should the disk read once more.
     if (absl::Status noted = WriteDamageMarker(config.data_dir, damage); !noted.ok()) {
-      LOG_WARN("cannot note the damage: {}", base::Message(noted));
+      LOG_WARN("cannot record the damage in the data directory: {}", base::Message(noted));
     }
     // A second store has the id of its flags. The real cluster may have replaced that one.
     const bool second_store = IsWholeLog(damage, config.data_dir) && !plan->has_value();

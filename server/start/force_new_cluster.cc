@@ -47,18 +47,19 @@ absl::Status CheckNobodyAnswers(Messenger* messenger, const raft::Membership& me
       const absl::StatusOr<ClusterView> view = AskPeer(messenger, url, NodeId(), kAskTimeout);
       if (IsBarred(view.status())) {
         return absl::FailedPreconditionError(fmt::format(
-            "--force-new-cluster is for the case that a majority is lost for good, and something "
-            "runs at {} that cannot be asked ({}): nothing was changed. Mend this member's TLS. "
-            "If that is no member, stop it or block the address",
+            "--force-new-cluster is for the case where a majority is lost permanently, but a "
+            "process at "
+            "{} is running and cannot be queried ({}): nothing was changed. Fix this member's TLS "
+            "settings. If that process is not a member, stop it or block the address",
             url, base::Message(view.status())));
       }
       if (!view.ok() || view->cluster_id != self.cluster_id) continue;
       return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
-          "--force-new-cluster is for the case that a majority is lost for good, and member {:x} "
-          "answers at {}: nothing was changed. If there are enough members for a quorum, start "
-          "them and this one without the flag. If not, stop the others, choose the one member "
-          "that goes on (`endpoint status` shows whose raft index is highest), and give the flag "
-          "to that one alone",
+          "--force-new-cluster is for the case where a majority is lost permanently, but member "
+          "{:x} "
+          "responds at {}: nothing was changed. If enough members are left for a quorum, start "
+          "them and this one without the flag. If not, stop the others, choose the member with the "
+          "highest raft index (`endpoint status` shows it), and give the flag to that member only",
           view->teller.value, url)));
     }
   }
@@ -94,7 +95,8 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
                                      const KvStateMachine& machine) {
   if (std::error_code ignored; std::filesystem::exists(DonePath(config.data_dir), ignored)) {
     LOG_WARN(
-        "--force-new-cluster was carried out at an earlier start and is left out: remove the flag");
+        "--force-new-cluster was already applied at an earlier start and is ignored: remove the "
+        "flag");
     return false;
   }
   const absl::StatusOr<uint64_t> old_incarnation = IncarnationAtEnd(*log, machine);
@@ -103,15 +105,17 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
   if (!recovered.ok()) return recovered.status();
   if (recovered->last < self.joined_at) {
     return absl::FailedPreconditionError(fmt::format(
-        "this member joined at index {} and has only got as far as {}, so it may lack users and "
-        "roles, and show its data to anybody: nothing was changed. Choose another member or a "
+        "this member joined at index {} and has only reached index {}, so it may lack users and "
+        "roles and expose its data to any client: nothing was changed. Choose another member or a "
         "backup; if there is none, set \"joined_at\" to 0 in {}/member.json",
         self.joined_at.value, recovered->last.value, config.data_dir));
   }
   const absl::StatusOr<raft::Membership> now = raft::MembershipAtEnd(*recovered);
   if (!now.ok()) return now.status();
   if (now->All() == std::vector<NodeId>{self.self} && now->voters.contains(self.self)) {
-    LOG_WARN("--force-new-cluster: this member is alone in its cluster already: remove the flag");
+    LOG_WARN(
+        "--force-new-cluster: this member is already the only member of its cluster: remove the "
+        "flag");
     if (absl::Status status = NoteDone(config.data_dir); !status.ok()) return status;
     return true;  // Recover may have appended
   }
@@ -132,11 +136,9 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
     if (id != self.self) gone.push_back(fmt::format("{:x}", id.value));
   }
   LOG_WARN(
-      "--force-new-cluster: going on alone as incarnation {:x} (before: {:x}) with everything in "
-      "the log up to index {}, term {}. The members {} are removed for good: they stop as soon as "
-      "they "
-      "can reach this one. What clients were told may be missing, if this member did "
-      "not have it",
+      "--force-new-cluster: continuing as the only member of incarnation {:x} (previously {:x}), "
+      "with the log up to index {}, term {}. The members {} are removed permanently: they stop as "
+      "soon as they can reach this one. Acknowledged writes that this member did not have are lost",
       incarnation, *old_incarnation, recovered->last.value, batch->hard_state->term.value,
       fmt::join(gone, ", "));
   if (absl::Status status = log->Append({*std::move(batch)}); !status.ok()) return status;

@@ -61,9 +61,10 @@ absl::StatusOr<Identity> IdentityOf(const Config& config) {
 
 absl::StatusOr<Identity> IdentityOf(const Config& config, const DataDir::Owner& found) {
   if (found.level > kRightsLevelMax) {
-    return absl::FailedPreconditionError(fmt::format(
-        "{} has level {}, this holdfastd knows levels up to {}: start the release that wrote it",
-        config.data_dir, found.level, kRightsLevelMax));
+    return absl::FailedPreconditionError(
+        fmt::format("{} has cluster version level {}, and this holdfastd supports levels up to {}: "
+                    "start the release that wrote it",
+                    config.data_dir, found.level, kRightsLevelMax));
   }
   Identity identity;
   identity.cluster_id = found.cluster_id;
@@ -75,11 +76,11 @@ absl::StatusOr<Identity> IdentityOf(const Config& config, const DataDir::Owner& 
   const absl::StatusOr<Identity> flags = IdentityOf(config);
   const bool founding = flags.ok() && flags->cluster_id == found.cluster_id;
   if (founding && flags->self != found.member_id && flags->bootstrap.Contains(found.member_id)) {
-    return absl::FailedPreconditionError(fmt::format(
-        "{} belongs to member {:x} ('{}'), --name={} is member {:x} of this cluster: every member "
-        "needs a --data-dir of its own",
-        config.data_dir, found.member_id.value, base::Legible(found.name), config.name,
-        flags->self.value));
+    return absl::FailedPreconditionError(
+        fmt::format("{} belongs to member {:x} ('{}'), but --name={} is member {:x} of this "
+                    "cluster: every member needs a --data-dir of its own",
+                    config.data_dir, found.member_id.value, base::Legible(found.name), config.name,
+                    flags->self.value));
   }
   if (found.bootstrap.empty()) {
     if (founding) identity.bootstrap = flags->bootstrap;
@@ -88,7 +89,7 @@ absl::StatusOr<Identity> IdentityOf(const Config& config, const DataDir::Owner& 
   absl::StatusOr<raft::Membership> bootstrap = raft::Membership::Decode(found.bootstrap);
   if (!bootstrap.ok()) {
     return absl::DataLossError(
-        fmt::format("member.json in {} is damaged (its \"bootstrap\"): bring it back from a backup",
+        fmt::format("member.json in {} is damaged (field \"bootstrap\"): restore it from a backup",
                     config.data_dir));
   }
   identity.bootstrap = *std::move(bootstrap);

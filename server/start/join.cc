@@ -40,8 +40,8 @@ absl::Status DataGone(const Config& config, absl::Status status) {
 
 absl::Status AlreadyBootstrapped(const Config& config, NodeId self, uint64_t cluster_id) {
   return Refuse(
-      "this member ({:x}) has already been bootstrapped in cluster {:x}, and {} is empty: what it "
-      "knew is lost, and it must not come back under its old id",
+      "this member ({:x}) has already been bootstrapped in cluster {:x}, but {} is empty: its "
+      "state is lost, and it must not rejoin under its old ID",
       self.value, cluster_id, config.data_dir);
 }
 
@@ -110,7 +110,7 @@ absl::Status CheckNamesAll(const raft::Membership& membership, const Config& con
       continue;
     }
     return Refuse(
-        "--initial-cluster says that '{}' is at {}, where the cluster has no member: write it as "
+        "--initial-cluster lists '{}' at {}, where the cluster has no member: write it as "
         "`holdfastctl member add` printed it (`holdfastctl member list` shows the members)",
         member.name, fmt::join(urls, ","));
   }
@@ -166,13 +166,14 @@ absl::StatusOr<Identity> TryJoin(Messenger* messenger, const Config& config,
     }
   }
   if (refusal) {
-    return absl::UnavailableError(fmt::format(
-        "{} (this may be old: no member that answered has a leader)", base::Message(*refusal)));
+    return absl::UnavailableError(
+        fmt::format("{} (this may be out of date: no member that responded has a leader)",
+                    base::Message(*refusal)));
   }
-  return absl::UnavailableError(fmt::format(
-      "no member of the cluster answers: tried {}. Check --initial-cluster, and that these members "
-      "run",
-      Tried(answers)));
+  return absl::UnavailableError(
+      fmt::format("no member of the cluster responds: tried {}. Check --initial-cluster, and check "
+                  "that these members are running",
+                  Tried(answers)));
 }
 
 }  // namespace
@@ -193,25 +194,23 @@ absl::StatusOr<Identity> IdentityIn(const ClusterView& view, const Config& confi
   const Urls ours = Sorted(config.initial_advertise_peer_urls);
   const std::optional<NodeId> self = Ourselves(membership, ours);
   if (!self) {
-    return absl::NotFoundError(fmt::format(
-        "cluster {:x} has no member at {} (so says its member {:x}): run `holdfastctl member add "
-        "{} --peer-urls={}` against it first",
-        view.cluster_id, fmt::join(ours, ","), view.teller.value, config.name,
-        fmt::join(ours, ",")));
+    return absl::NotFoundError(
+        fmt::format("cluster {:x} has no member at {} (according to its member {:x}): run "
+                    "`holdfastctl member add {} --peer-urls={}` against it first",
+                    view.cluster_id, fmt::join(ours, ","), view.teller.value, config.name,
+                    fmt::join(ours, ",")));
   }
   const bool voter = membership.IsVoter(*self);
   if (view.published.contains(*self)) {
-    return DataGone(
-        config,
-        Refuse("the member {:x} at {} has started before, and {} is empty: what it knew is lost, "
-               "and it must not come back under its old id",
-               self->value, fmt::join(ours, ","), config.data_dir));
+    return DataGone(config, Refuse("the member {:x} at {} has started before, but {} is empty: its "
+                                   "state is lost, and it must not rejoin under its old ID",
+                                   self->value, fmt::join(ours, ","), config.data_dir));
   }
   if (voter) {
     return Refuse(
-        "the member {:x} at {} may vote already, so it must have started before, and {} is empty: "
-        "run `holdfastctl member replace {:x}` against the cluster, then start this member again "
-        "(a cluster that has never run starts with --initial-cluster-state=new)",
+        "the member {:x} at {} is already a voter, so it must have started before, but {} is "
+        "empty: run `holdfastctl member replace {:x}` against the cluster, then start this member "
+        "again (a cluster that has never run starts with --initial-cluster-state=new)",
         self->value, fmt::join(ours, ","), config.data_dir, self->value);
   }
   if (absl::Status status = CheckNamesAll(membership, config); !status.ok()) return status;
@@ -236,10 +235,10 @@ absl::Status CheckNeverStartedIn(const ClusterView& view, const Config& config,
       return DataGone(config, AlreadyBootstrapped(config, identity.self, view.cluster_id));
     }
     return Refuse(
-        "member {:x}, which --initial-cluster names, runs in cluster {:x} already, and the flags "
-        "describe cluster {:x}: to join that one, run `holdfastctl member add {} --peer-urls={}` "
-        "against it and write --initial-cluster-state=existing; for a new cluster use other "
-        "members, or their --initial-cluster and --initial-cluster-token",
+        "member {:x} from --initial-cluster is already running in cluster {:x}, but the flags "
+        "describe cluster {:x}. To join the running cluster, run `holdfastctl member add {} "
+        "--peer-urls={}` against it and set --initial-cluster-state=existing. For a new cluster, "
+        "use other members, or the same --initial-cluster and --initial-cluster-token as they do",
         view.teller.value, view.cluster_id, identity.cluster_id, config.name,
         fmt::join(ToStrings(config.initial_advertise_peer_urls), ","));
   }
@@ -247,14 +246,14 @@ absl::Status CheckNeverStartedIn(const ClusterView& view, const Config& config,
       Ourselves(view.membership, Sorted(config.initial_advertise_peer_urls));
   if (present && *present != identity.self && view.published.contains(*present)) {
     return DataGone(
-        config, Refuse("the member {:x}, which has taken the place of {:x} in cluster {:x}, "
-                       "has already been bootstrapped, and {} is empty: what it knew is lost",
+        config, Refuse("the member {:x}, which replaced {:x} in cluster {:x}, has already been "
+                       "bootstrapped, but {} is empty: its state is lost",
                        present->value, identity.self.value, identity.cluster_id, config.data_dir));
   }
   if (view.membership.Removed(identity.self)) {
     return Refuse(
-        "this member ({:x}) was removed from cluster {:x}, which runs: to bring it back, run "
-        "`holdfastctl member add {} --peer-urls={}` and start it with "
+        "this member ({:x}) was removed from cluster {:x}, which is still running: to bring it "
+        "back, run `holdfastctl member add {} --peer-urls={}` and start it with "
         "--initial-cluster-state=existing",
         identity.self.value, identity.cluster_id, config.name,
         fmt::join(ToStrings(config.initial_advertise_peer_urls), ","));
@@ -267,10 +266,10 @@ absl::StatusOr<Identity> Join(Messenger* messenger, const Config& config, const 
   const std::vector<std::string> urls = OtherUrls(config);
   if (urls.empty()) {
     return absl::FailedPreconditionError(
-        "--initial-cluster-state=existing asks to join a running cluster, and --initial-cluster "
-        "names no other member: write it as `holdfastctl member add` printed it");
+        "--initial-cluster-state=existing joins a running cluster, but --initial-cluster names no "
+        "other member: write it as `holdfastctl member add` printed it");
   }
-  LOG_INFO("joining: asking {}", fmt::join(urls, " "));
+  LOG_INFO("joining: contacting {}", fmt::join(urls, " "));
   const SteadyTime give_up = SteadyNow() + ToSteady(times.give_up);
   SteadyTime next_log = SteadyNow() + ToSteady(kLogInterval);
   while (true) {
@@ -283,7 +282,7 @@ absl::StatusOr<Identity> Join(Messenger* messenger, const Config& config, const 
                                    absl::ToInt64Seconds(times.give_up))));
     }
     if (now >= next_log) {
-      LOG_WARN("not yet joined, asking again: {}", base::Message(identity.status()));
+      LOG_WARN("not yet joined, retrying: {}", base::Message(identity.status()));
       next_log = now + ToSteady(kLogInterval);
     }
     std::this_thread::sleep_for(ToSteady(times.retry));
@@ -299,8 +298,8 @@ absl::Status CheckNeverStarted(Messenger* messenger, const Config& config, const
   const auto barred = [](const Answer& answer) { return IsBarred(answer.view.status()); };
   if (answers.size() > 1 && std::ranges::all_of(answers, barred)) {
     return Refuse(
-        "the other members run, and none can be asked whether this one has started before: "
-        "tried {}. Check the peer URLs and the --peer- flags",
+        "the other members are running, but none can be asked whether this member has started "
+        "before: tried {}. Check the peer URLs and the --peer-* flags",
         Tried(answers));
   }
   // One that may be old can know that we were removed, and not yet who came in our place.

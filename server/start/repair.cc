@@ -147,16 +147,17 @@ absl::Status CheckNotTooOften(const std::string& dir) {
   for (const auto& [time, name] : Asides(dir)) recent += absl::Now() - time < kRepairWindow;
   if (recent < kRepairsPerWindowMax) return absl::OkStatus();
   return Refuse(
-      "this member was repaired {} times within {}: its disk, its memory or this program is at "
-      "fault. Look at the kernel's log and at {}/{}*; move that data directory to a sound disk, or "
-      "remove these directories to allow one more repair",
+      "this member was repaired {} times within {}, which points to a faulty disk, faulty memory "
+      "or a bug. Check the kernel log and {}/{}*. Then move the data directory to a healthy disk, "
+      "or remove those directories to allow one more repair",
       recent, absl::FormatDuration(kRepairWindow), dir, DataDir::kAsidePrefix);
 }
 
 void RemoveOldAsides(const std::string& dir) {
   const auto asides = Asides(dir);
   for (size_t i = 0; i + kAsideKept < asides.size(); ++i) {
-    LOG_INFO("removing {}: the newest {} of its kind are kept", asides[i].second, kAsideKept);
+    LOG_INFO("removing {}: only the newest {} such directories are kept", asides[i].second,
+             kAsideKept);
     std::error_code error;
     fs::remove_all(PathOf(dir, asides[i].second), error);
     if (error) LOG_WARN("cannot remove {}: {}", asides[i].second, error.message());
@@ -226,9 +227,9 @@ class Repair {
   absl::Status BeBorn();
   absl::Status ToDoByHand() const {
     return Refuse(
-        "--repair=manual: nothing was changed. This member does not vote or acknowledge until it "
-        "is replaced: run `holdfastctl member replace {:x}` against the others, then start it "
-        "again",
+        "--repair=manual: nothing was changed. This member does not vote or acknowledge writes "
+        "until it is replaced: run `holdfastctl member replace {:x}` against the other members, "
+        "then start it again",
         plan_.old_id.value);
   }
 
@@ -254,16 +255,16 @@ absl::Status Repair::Begin(const std::optional<storage::Damage>& damage) {
   if (!found.ok()) return found.status();
   if (found->has_value()) {
     plan_ = **std::move(found);
-    LOG_INFO("going on with the repair of member {:x}, as {:x}", plan_.old_id.value,
+    LOG_INFO("resuming the repair of member {:x} under the new ID {:x}", plan_.old_id.value,
              plan_.new_id.value);
     return absl::OkStatus();
   }
   if (urls_.empty()) {
     return Refuse(
         "{} and this member is its whole cluster: there is nobody to copy from, and nothing was "
-        "changed. Restore the data directory from a copy; or, to read what can still be read, "
+        "changed. Restore the data directory from a backup. Or, to salvage what is still readable, "
         "remove {}/{} and start again",
-        damage.has_value() ? Describe(*damage) + "," : "its data is gone,", dir_, kMarkerFile);
+        damage.has_value() ? Describe(*damage) + "," : "its data is missing,", dir_, kMarkerFile);
   }
   if (absl::Status status = CheckNotTooOften(dir_); !status.ok()) return status;
   plan_.cluster_id = self_.cluster_id;
@@ -280,7 +281,8 @@ absl::Status Repair::AskOnce() {
     if (!answer.view.ok()) {
       said.push_back(fmt::format("{} ({})", answer.url, base::Message(answer.view.status())));
     } else if (answer.view->cluster_id != plan_.cluster_id) {
-      said.push_back(fmt::format("{} (of cluster {:x})", answer.url, answer.view->cluster_id));
+      said.push_back(
+          fmt::format("{} (belongs to cluster {:x})", answer.url, answer.view->cluster_id));
     } else if (!answer.view->linearizable) {
       said.push_back(fmt::format("{} (has no leader)", answer.url));
       AddUrls(answer.view->membership);
@@ -290,7 +292,7 @@ absl::Status Repair::AskOnce() {
   }
   if (newest == nullptr) {
     return absl::UnavailableError(
-        fmt::format("no quorum of the other members answers: tried {}", fmt::join(said, ", ")));
+        fmt::format("no quorum of the other members responds: tried {}", fmt::join(said, ", ")));
   }
   AddUrls(newest->membership);
   absl::StatusOr<RepairStep> step = NextStep(plan_, *newest, own_urls_);
@@ -311,7 +313,7 @@ absl::Status Repair::AskOnce() {
                   absl::FormatTime(kTimeFormat, absl::Now(), absl::UTCTimeZone());
     return WritePlan(dir_, plan_);
   }
-  absl::Status refused = absl::UnavailableError("no member answers");
+  absl::Status refused = absl::UnavailableError("no member responds");
   for (const Answer& answer : answers) {
     if (!answer.view.ok() || answer.view->cluster_id != plan_.cluster_id) continue;
     refused = AskFor(messenger_, answer.url, plan_.cluster_id, answer.view->teller, *step->change,
@@ -320,7 +322,7 @@ absl::Status Repair::AskOnce() {
     if (!absl::IsUnavailable(refused)) break;
   }
   // Whatever the answer was, only the next view says what came of it.
-  return absl::UnavailableError(refused.ok() ? "waiting to see the change"
+  return absl::UnavailableError(refused.ok() ? "waiting for the membership change to take effect"
                                              : std::string(base::Message(refused)));
 }
 
@@ -334,20 +336,20 @@ absl::Status Repair::AskUntilAccepted() {
     if (config_.repair == RepairMode::kManual) return ToDoByHand();
     const SteadyTime now = SteadyNow();
     if (now + ToSteady(times_.retry) > give_up) {
-      return absl::UnavailableError(base::ToAbsl(fmt::format(
-          "cannot be repaired now: {} (gave up after {}; the next start goes on). Nothing was "
-          "moved. Start the other members first; if they have changed since, name them in "
-          "--initial-cluster",
-          base::Message(status), absl::FormatDuration(times_.give_up))));
+      return absl::UnavailableError(base::ToAbsl(
+          fmt::format("this member cannot be repaired now: {} (gave up after {}; the next start "
+                      "resumes the repair). No files were moved. Start the other members first; if "
+                      "the membership has changed, list the current members in --initial-cluster",
+                      base::Message(status), absl::FormatDuration(times_.give_up))));
     }
     if (!first && now >= next_log) {
-      LOG_WARN("not yet repaired, asking again: {}", base::Message(status));
+      LOG_WARN("not yet repaired, retrying: {}", base::Message(status));
       next_log = now + ToSteady(kLogInterval);
     }
     // A change that was made shows at once.
     std::this_thread::sleep_for(first ? ToSteady(times_.retry / 10) : ToSteady(times_.retry));
   }
-  LOG_INFO("the cluster has accepted member {:x} in the place of {:x}", plan_.new_id.value,
+  LOG_INFO("the cluster has accepted member {:x} as the replacement for {:x}", plan_.new_id.value,
            plan_.old_id.value);
   return absl::OkStatus();
 }
@@ -380,7 +382,7 @@ absl::Status Repair::MoveAside() {
           fmt::format("cannot move {} to {}: {}", PathOf(dir_, name), to, error.message()));
     }
   }
-  LOG_INFO("what was damaged lies in {}", aside);
+  LOG_INFO("the damaged data was moved to {}", aside);
   if (absl::Status status = DataDir::SyncDirectory(aside); !status.ok()) return status;
   return DataDir::SyncDirectory(dir_);
 }
@@ -424,7 +426,7 @@ absl::StatusOr<Identity> AskFormerIdentity(Messenger* messenger,
                                            const std::set<std::string>& others,
                                            const std::set<std::string>& ours,
                                            absl::Duration timeout) {
-  absl::Status status = absl::UnavailableError("no other member answers that has a quorum");
+  absl::Status status = absl::UnavailableError("no other member with a quorum responds");
   for (const Answer& answer : AskAll(messenger, others, NodeId(), timeout)) {
     if (!answer.view.ok() || !answer.view->linearizable) continue;
     for (const auto& [id, urls] : answer.view->membership.peer_urls) {
@@ -487,8 +489,8 @@ absl::StatusOr<std::optional<RepairPlan>> ReadRepairPlan(const std::string& data
   std::optional<RepairPlan> plan = FromJson(ReadFile(path).value_or(""));
   if (plan.has_value()) return plan;
   return absl::DataLossError(fmt::format(
-      "{} cannot be read: remove it, run `holdfastctl member list` against the others, remove the "
-      "learner at this member's peer URLs if there is one, and start again",
+      "{} cannot be read: remove it, run `holdfastctl member list` against the other members, "
+      "remove the learner at this member's peer URLs if there is one, and start again",
       path));
 }
 
@@ -499,8 +501,8 @@ absl::StatusOr<RepairStep> NextStep(const RepairPlan& plan, const ClusterView& v
   if (now.Contains(plan.new_id)) return step;
   if (now.Removed(plan.new_id)) {
     return Refuse(
-        "the new id {:x} that this member was to have has been removed from the cluster again: "
-        "remove the data directory and add the member anew with `holdfastctl member add`",
+        "the new ID {:x} of this member has been removed from the cluster: remove the data "
+        "directory and add the member again with `holdfastctl member add`",
         plan.new_id.value);
   }
   // Somebody was faster, by hand: a learner at our URLs that never started is us.
@@ -512,13 +514,13 @@ absl::StatusOr<RepairStep> NextStep(const RepairPlan& plan, const ClusterView& v
     step.plan.new_id = id;
     return step;
   }
-  if (now.joint()) return absl::UnavailableError("a membership change is under way");
+  if (now.joint()) return absl::UnavailableError("a membership change is in progress");
   if (now.Contains(plan.old_id)) {
     const auto promotion = now.promotions.find(plan.old_id);
     step.plan.replaces = NodeId(0);
     if (now.IsVoter(plan.old_id)) {
       if (now.voters.size() == 1) {
-        return Refuse("this member is the only voter of its cluster: nobody can replace it");
+        return Refuse("this member is the only voter of its cluster, so it cannot be replaced");
       }
       step.plan.kind = Kind::kReplace;
       step.plan.replaces = plan.old_id;
@@ -539,9 +541,8 @@ absl::StatusOr<RepairStep> NextStep(const RepairPlan& plan, const ClusterView& v
     }
   } else if (!plan.kind.has_value() || *plan.kind == Kind::kReplace) {
     return Refuse(
-        "member {:x} does not belong to cluster {:x} any more, so it cannot be replaced: remove "
-        "the "
-        "data directory and add the member anew with `holdfastctl member add`",
+        "member {:x} no longer belongs to cluster {:x}, so it cannot be replaced: remove the data "
+        "directory and add the member again with `holdfastctl member add`",
         plan.old_id.value, plan.cluster_id);
   }
   step.change = raft::MemberChange{.kind = *step.plan.kind,
@@ -561,7 +562,7 @@ absl::StatusOr<Identity> FormerIdentity(Messenger* messenger, const Config& conf
   for (const Url& url : config.initial_advertise_peer_urls) ours.insert(url.ToString());
   if (others.empty()) {
     return Refuse(
-        "this member has lost its data and knows no other member: name the others in "
+        "this member has lost its data and knows no other member: list the other members in "
         "--initial-cluster, and start it again");
   }
   // If this member led, the others are only just electing its successor.
@@ -578,8 +579,8 @@ absl::Status RepairMember(Messenger* messenger, const Config& config, const Iden
                           const std::optional<storage::Damage>& damage, const RepairTimes& times) {
   if (damage.has_value()) {
     LOG_ERROR(
-        "this member's {} is damaged: {}. It does not vote or acknowledge on the strength of "
-        "it, and is to be replaced by itself under a new id",
+        "this member's {} is damaged: {}. The member does not vote or acknowledge writes, and must "
+        "be replaced under a new ID",
         PartName(damage->part), Describe(*damage));
   }
   return Repair(messenger, config, self, times).Run(damage);

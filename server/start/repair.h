@@ -4,7 +4,7 @@
 // acknowledges under its old id again. The others put a new id in its place (as `holdfastctl member
 // replace` does); under that one it begins as a learner without a past, gets a copy of the leader's
 // data, and is promoted by itself. Why so, and what it costs:
-// docs/decisions/006-repair-by-replacement.md.
+// docs/internals/decisions/006-repair-by-replacement.md.
 //
 //   DIR/damage         what is damaged; written by whoever noticed it, also by a dying process, so
 //                      that no later start can overlook it because the disk reads once more

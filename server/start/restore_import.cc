@@ -87,7 +87,7 @@ absl::StatusOr<RestorePlan> Parse(const nlohmann::json& json) {
   plan.without_users = json.value("without_users", false);
   plan.root_password_hash = json.value("root_password_hash", "");
   if (base::ImportPasswordHash(plan.root_password_hash).value_or("") != plan.root_password_hash) {
-    return absl::DataLossError("its root_password_hash is not bcrypt's");
+    return absl::DataLossError("its root_password_hash is not a bcrypt hash");
   }
   for (const nlohmann::json& item : json.at("files")) {
     RestorePlan::File file;
@@ -95,13 +95,13 @@ absl::StatusOr<RestorePlan> Parse(const nlohmann::json& json) {
     file.bytes = item.at("bytes").get<uint64_t>();
     file.sha256 = item.at("sha256").get<std::string>();
     if (file.name.empty() || file.name.find('/') != std::string::npos || file.sha256.size() != 64) {
-      return absl::DataLossError("its files are not named as they should be");
+      return absl::DataLossError("its file names are invalid");
     }
     plan.files.push_back(std::move(file));
   }
   if (plan.files.empty() || plan.revision < 1 || plan.bump_revision < 0 ||
       plan.bump_revision > kBumpRevisionMax || plan.revision > INT64_MAX - kBumpRevisionMax) {
-    return absl::DataLossError("its files or revisions cannot be");
+    return absl::DataLossError("its files or revisions are invalid");
   }
   return plan;
 }
@@ -152,8 +152,8 @@ absl::Status Importer::Run() {
       return absl::Status(
           status.code(),
           base::ToAbsl(fmt::format(
-              "{}/{}: {}. Nothing of this member counts yet: remove the data directory and run "
-              "`holdfastctl snapshot restore` again, from a sound copy",
+              "{}/{}: {}. This member has not served anything yet: remove the data directory and "
+              "run `holdfastctl snapshot restore` again from an intact backup",
               dir_, plan_.files[i].name, base::Message(status))));
     }
     if (step_) step_("file");
@@ -194,7 +194,7 @@ absl::Status Importer::ImportFile(size_t number) {
   }
   const std::string digest = hash.Finish();
   if (bytes != file.bytes || absl::BytesToHexString(base::ToAbsl(digest)) != file.sha256) {
-    return absl::DataLossError("it is not the file that was laid down: its SHA-256 differs");
+    return absl::DataLossError("the file has changed since the restore: its SHA-256 differs");
   }
   return absl::OkStatus();
 }
@@ -205,15 +205,16 @@ absl::Status Importer::TakeHeader(const backup::v1::Header& header, size_t numbe
                                       header.cluster_id() == header_.cluster_id() &&
                                       header.incarnation() == header_.incarnation();
   if (!fits) {
-    return absl::DataLossError(
-        fmt::format("it begins behind revision {} of cluster {:x}, incarnation {:x}, and does not "
-                    "continue the one before, which ends at {} of {:x}, {:x}",
-                    header.after_revision(), header.cluster_id(), header.incarnation(),
-                    header_.revision(), header_.cluster_id(), header_.incarnation()));
+    return absl::DataLossError(fmt::format(
+        "it begins after revision {} of cluster {:x}, incarnation {:x}, and does not continue the "
+        "previous backup, which ends at revision {} of cluster {:x}, incarnation {:x}",
+        header.after_revision(), header.cluster_id(), header.incarnation(), header_.revision(),
+        header_.cluster_id(), header_.incarnation()));
   }
   if (number == 0 && header.revision() > plan_.revision) {
-    return absl::DataLossError(fmt::format("it is of revision {}, behind the {} asked for",
-                                           header.revision(), plan_.revision));
+    return absl::DataLossError(
+        fmt::format("it has revision {}, which is later than the requested revision {}",
+                    header.revision(), plan_.revision));
   }
   // Those of the files before count only if this one lists leases of a later moment than asked for:
   // then some that were alive may be gone from its list.
@@ -312,20 +313,20 @@ absl::StatusOr<std::optional<RestorePlan>> ReadRestorePlan(const std::string& da
     // One that cannot be read is its reader's to tell.
     if (!owner.ok() || owner->has_value()) return std::nullopt;
     return absl::FailedPreconditionError(
-        fmt::format("{} is not complete, so `holdfastctl snapshot restore` did not get to its end: "
-                    "remove {} and run it again",
+        fmt::format("{} is incomplete, so `holdfastctl snapshot restore` did not finish: remove {} "
+                    "and run it again",
                     RestoreDir(data_dir), data_dir));
   }
   std::ifstream in(path);
   const std::string text{std::istreambuf_iterator<char>(in), std::istreambuf_iterator<char>()};
-  std::string why = "it is no JSON";
+  std::string why = "it is not valid JSON";
   try {
     const nlohmann::json json = nlohmann::json::parse(text);
     const int format = json.at("format").get<int>();
     if (format < 1 || format > kPlanFormat) {
       return absl::FailedPreconditionError(
-          fmt::format("{} has format {}, and this holdfastd reads up to {}: restore with the "
-                      "holdfastctl of the same release",
+          fmt::format("{} has format {}, and this holdfastd reads formats up to {}: restore with "
+                      "the holdfastctl of the same release",
                       path, format, kPlanFormat));
     }
     absl::StatusOr<RestorePlan> plan = Parse(json);
@@ -409,7 +410,7 @@ absl::Status ImportRestore(const RestorePlan& plan, const std::string& data_dir,
   }
   at("done");
   RemoveRestoreLeftovers(data_dir);
-  LOG_INFO("restored: the store begins at revision {}, everything before it is compacted",
+  LOG_INFO("restored: the store begins at revision {}, and all earlier revisions are compacted",
            plan.revision + plan.bump_revision);
   return absl::OkStatus();
 }

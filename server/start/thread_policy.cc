@@ -59,7 +59,8 @@ void ThreadPolicy::Look() {
   again_ = batch != batch_;
   batch_ = batch;
   if (SetAll(batch)) return;
-  LOG_INFO("the system does not let this process choose its scheduling policy: it stays as it is");
+  LOG_INFO(
+      "this process is not permitted to change its scheduling policy: keeping the current one");
   usable_ = false;
 }
 

@@ -46,7 +46,8 @@ absl::Status AutoTls::Renew(absl::Time now) const {
     if (status.ok()) status = DataDir::MakeDirectory(dir_);
     if (status.ok()) status = DataDir::WriteFile(dir_, kKeyName, key);
     if (status.ok()) status = DataDir::WriteFile(dir_, kCertName, certificate);
-    if (status.ok()) LOG_INFO("--{}: made {} for {}", flag_, cert_file(), fmt::join(hosts_, ", "));
+    if (status.ok())
+      LOG_INFO("--{}: created {} for {}", flag_, cert_file(), fmt::join(hosts_, ", "));
     return status;
   };
   return MakeSelfSigned(hosts_, now - kBackdating, now + lifetime_, keep);

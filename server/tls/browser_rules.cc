@@ -55,10 +55,10 @@ std::optional<HttpResponse> ScreenOwnRoutes(const HttpRequest& request) {
   if (!request.path.starts_with("/v3/holdfast/")) return std::nullopt;
   const std::string origin = Small(request.Header("Origin"));
   if (origin.empty() || IsOwnOrigin(origin, request)) return std::nullopt;
-  return PlainError(
-      kForbidden, fmt::format("holdfast: pages of '{}' may not call this: a proxy has to pass the "
-                              "header Host on, and --cors needs TLS",
-                              base::Printable(origin)));
+  return PlainError(kForbidden,
+                    fmt::format("holdfast: web pages from '{}' may not call this: a proxy must "
+                                "forward the Host header, and --cors needs TLS",
+                                base::Printable(origin)));
 }
 
 BrowserRules::BrowserRules(const Config& config)
@@ -103,8 +103,9 @@ std::optional<HttpResponse> BrowserRules::Screen(
   } else {
     return PlainError(
         kForbidden,
-        fmt::format("holdfast: pages of '{}' may not call this member: add the origin to --cors",
-                    base::Printable(origin)));
+        fmt::format(
+            "holdfast: web pages from '{}' may not call this member: add the origin to --cors",
+            base::Printable(origin)));
   }
   answer_headers->emplace_back("Vary", "Origin");
   if (request.method == "OPTIONS") return Preflight(request);

@@ -19,10 +19,11 @@ std::string DateWarning(const TlsContext::Validity& validity, absl::Time now) {
                        absl::FormatTime("%Y-%m-%d %H:%M:%S UTC", time, absl::UTCTimeZone()),
                        advice);
   };
-  constexpr std::string_view kReplace = "replace it; the file is read again without a restart";
-  if (validity.end <= now) return text("ended", validity.end, kReplace);
-  if (validity.begin > now) return text("begins only", validity.begin, "check the clocks");
-  if (validity.end <= now + MemberTls::kWarnBeforeEnd) return text("ends", validity.end, kReplace);
+  constexpr std::string_view kReplace = "replace it; the file is reloaded without a restart";
+  if (validity.end <= now) return text("expired", validity.end, kReplace);
+  if (validity.begin > now) return text("only becomes valid", validity.begin, "check the clocks");
+  if (validity.end <= now + MemberTls::kWarnBeforeEnd)
+    return text("expires", validity.end, kReplace);
   return "";
 }
 
@@ -80,15 +81,16 @@ absl::Status MemberTls::OpenSide(const Config& config, TlsOptions options, bool 
     options.trusts_anybody = options.between_members;
     if (options.trusts_anybody) {
       LOG_WARN(
-          "--peer-auto-tls encrypts, and checks nobody: whoever reaches the peer port can act as a "
-          "member");
+          "--peer-auto-tls encrypts traffic but does not verify certificates: any client that "
+          "reaches the peer port can act as a member");
     } else {
       LOG_WARN(
-          "--auto-tls encrypts, and proves this member's identity to nobody who has no copy of {}",
+          "--auto-tls encrypts traffic, but clients can verify this member's identity only with a "
+          "copy of {}",
           options.cert_file);
     }
   } else if (auto_tls) {
-    LOG_WARN("--{0}auto-tls has no effect beside --{0}cert-file and --{0}key-file",
+    LOG_WARN("--{0}auto-tls has no effect when --{0}cert-file and --{0}key-file are set",
              options.between_members ? "peer-" : "");
   }
   absl::StatusOr<std::shared_ptr<TlsContext>> context = TlsContext::Open(options);
@@ -121,7 +123,7 @@ void MemberTls::Refresh(absl::Time now) {
     status.Update(side->context->Reload());
   }
   if (reload_failing_.exchange(!status.ok()) && status.ok()) {
-    LOG_INFO("TLS: all files are good again");
+    LOG_INFO("TLS: all files are valid again");
   }
   Report(status, now);
 }
@@ -138,7 +140,7 @@ void MemberTls::Report(const absl::Status& reload, absl::Time now) {
   };
   if (!reload.ok()) {
     say(base::LogLevel::kError,
-        fmt::format("what was last read well stays in use, but a restart would fail: {}",
+        fmt::format("the last valid TLS files remain in use, but a restart would fail: {}",
                     base::Message(reload)));
   }
   for (const Side* side : open_) {
@@ -147,9 +149,9 @@ void MemberTls::Report(const absl::Status& reload, absl::Time now) {
   if (clients_.context != nullptr && peers_.context != nullptr &&
       peers_.context->LetsInClientsOf(*clients_.context)) {
     say(base::LogLevel::kWarn,
-        "--peer-trusted-ca-file trusts a CA of --trusted-ca-file, so a client can act as a member, "
-        "past all auth: give the members a CA of their own, or name them by --peer-cert-allowed-cn "
-        "or --peer-cert-allowed-hostname");
+        "--peer-trusted-ca-file trusts a CA that is also in --trusted-ca-file, so a client can act "
+        "as a member and bypass authentication: give the members a CA of their own, or restrict "
+        "them with --peer-cert-allowed-cn or --peer-cert-allowed-hostname");
   }
   for (const TlsContext::Validity& validity : validities()) {
     say(base::LogLevel::kWarn, DateWarning(validity, now));
@@ -164,12 +166,14 @@ void MemberTls::RegisterMetrics(MetricsRegistry* registry, std::function<bool()>
     }
     return exposed;
   };
-  registry->AddSamples("holdfast_exposed", "1 if this lies open to other machines.",
-                       MetricKind::kGauge, samples_of_exposures);
+  registry->AddSamples(
+      "holdfast_exposed",
+      "1 if other machines can reach a port that lacks the protection named by the label.",
+      MetricKind::kGauge, samples_of_exposures);
   if (open_.empty()) return;
   registry->AddSamples("holdfast_tls_expiry_seconds",
-                       "Seconds until the first of the certificates in use from this file ends; "
-                       "below 0 once it has.",
+                       "Seconds until the first certificate in use from this file expires; "
+                       "negative once it has expired.",
                        MetricKind::kGauge, [this] {
                          std::vector<MetricSample> samples;
                          for (const TlsContext::Validity& validity : validities()) {
@@ -178,9 +182,10 @@ void MemberTls::RegisterMetrics(MetricsRegistry* registry, std::function<bool()>
                          }
                          return samples;
                        });
-  registry->AddGauge("holdfast_tls_reload_failing",
-                     "1 while a file of TLS cannot be used, and its last good content serves.",
-                     [this] { return reload_failing_ ? 1.0 : 0.0; });
+  registry->AddGauge(
+      "holdfast_tls_reload_failing",
+      "1 while a TLS file cannot be loaded and its last valid content remains in use.",
+      [this] { return reload_failing_ ? 1.0 : 0.0; });
 }
 
 std::optional<HttpResponse> MemberTls::Screen(

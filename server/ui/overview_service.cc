@@ -33,7 +33,8 @@ void FillAlarms(const AlarmSet& alarms, v1::OverviewResponse* overview) {
 }  // namespace
 
 std::string WhySilent(const absl::Status& status) {
-  if (absl::IsUnimplemented(status)) return "it runs an older release, which cannot be asked";
+  if (absl::IsUnimplemented(status))
+    return "it runs an older release, which does not report its status";
   if (absl::IsDeadlineExceeded(status)) return "no answer within 1 s";
   return base::Printable(base::Message(status), kWhyBytesMax);
 }
@@ -104,7 +105,7 @@ SharedRounds::Result OverviewService::Round(bool with_clients) {
       continue;
     }
     member.clear_state();
-    member.set_silent_why(reply.ok() ? "the answer cannot be read" : WhySilent(reply.status()));
+    member.set_silent_why(reply.ok() ? "cannot parse its response" : WhySilent(reply.status()));
   }
   if (!Forget(questions)) return ErrStopped();
 
@@ -160,7 +161,7 @@ void OverviewService::AnswerMember(const LinkCallRef& call,
                                    const raft::v1::GlanceRequest& request) {
   if (request.cluster_id() != ids_.cluster_id || request.to() != ids_.self.value) {
     return call->Finish(absl::FailedPreconditionError(
-        fmt::format("its address is now that of member {:x} of cluster {:x}", ids_.self.value,
+        fmt::format("its address now belongs to member {:x} of cluster {:x}", ids_.self.value,
                     ids_.cluster_id)));
   }
   const absl::Status posted = answers_.Post([this, call, with_clients = request.with_clients()] {

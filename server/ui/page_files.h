@@ -1,5 +1,5 @@
-// Serves the files of the operators' page (docs/ui.md). They hold no data, so everybody gets them,
-// also with auth on (Page U2). Threads: all.
+// Serves the files of the operators' page (docs/internals/web-ui.md). They hold no data, so
+// everybody gets them, also with auth on (Page U2). Threads: all.
 #pragma once
 
 #include <optional>

@@ -193,7 +193,7 @@ bool HistoryFiles::DropOldest(int64_t revision, bool gently) {
   const std::string path = PathOf(begin);
   const absl::Status status = gently ? fs_->RemoveGently(path) : fs_->Remove(path);
   // The next start removes it.
-  if (!status.ok()) LOG_WARN("freeing compacted history: {}", base::Message(status));
+  if (!status.ok()) LOG_WARN("cannot free compacted history: {}", base::Message(status));
   return true;
 }
 

@@ -91,10 +91,10 @@ absl::StatusOr<SegmentHeader> DecodeSegmentHeader(std::string_view bytes) {
   }
   const uint32_t version = ReadBigEndian32(bytes.substr(kVersionAt));
   if (version != kLogFormatVersion) {
-    return absl::FailedPreconditionError(base::ToAbsl(
-        fmt::format("raft log format {}, and this program knows format {} only; start the version "
-                    "that wrote it",
-                    version, kLogFormatVersion)));
+    return absl::FailedPreconditionError(
+        base::ToAbsl(fmt::format("the raft log has format {}, and this program reads only format "
+                                 "{}; start the release that wrote it",
+                                 version, kLogFormatVersion)));
   }
   if (base::Crc32c(bytes.substr(0, kHeaderCrcAt)) != ReadBigEndian32(bytes.substr(kHeaderCrcAt))) {
     return absl::DataLossError("the segment header is damaged");

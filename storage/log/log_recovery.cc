@@ -16,8 +16,8 @@ namespace holdfast::storage {
 namespace {
 
 constexpr std::string_view kWhatToDo =
-    "the log was left as it is. A member must not vote or acknowledge with such a log: it is to be "
-    "replaced by a new one that copies the others' data (docs/recovery.md)";
+    "the log was left as it is. A member with this log must not vote or acknowledge writes: it has "
+    "to be replaced by a new member that copies the data from the others (docs/run/recover.md)";
 // How finely an unreadable file is searched for the place: a sector of today's disks.
 constexpr size_t kProbeBytes = 4096;
 

@@ -38,7 +38,7 @@
 //   kMissingEntries   the first entry held is above mark + 1      -> DataLoss
 //
 // Every DataLoss carries a storage::Damage: file, bytes, and the entries that go with them as far
-// as the sound segments around can tell. What a member does about it: docs/recovery.md.
+// as the sound segments around can tell. What a member does about it: docs/internals/recovery.md.
 //
 // Admitted limit: damage in the very last frame looks the same as a torn tail, and that frame may
 // have been acknowledged. Open and the destructor each append an empty frame that vouches for

@@ -71,7 +71,7 @@ absl::StatusOr<std::vector<EntryRef>> MemoryLog::Read(Index first, Index last,
   absl::MutexLock lock(&mutex_);
   if (first <= mark_.index || first > LastIndex()) {
     return absl::OutOfRangeError(base::ToAbsl(
-        fmt::format("raft log: entry {} is compacted away or not there yet", first.value)));
+        fmt::format("raft log: entry {} is compacted or not yet written", first.value)));
   }
   std::vector<EntryRef> out;
   size_t bytes = 0;

@@ -90,7 +90,7 @@ absl::Status SegmentedLog::Recover() {
     for (Segment& segment : found->segments) segments_.push_back(std::move(segment));
   }
   if (recovered_.torn_bytes > 0) {
-    LOG_WARN("raft log {}: cut {} bytes of a write that was never acknowledged", options_.dir,
+    LOG_WARN("raft log {}: truncated {} bytes of a write that was never acknowledged", options_.dir,
              recovered_.torn_bytes);
   }
   // What recovery has seen may be in the kernel's caches alone, when the process before this one
@@ -166,16 +166,16 @@ absl::Status SegmentedLog::Append(absl::Span<const LogBatch> batches) {
   }
   if (FrameBytes(plan.body_bytes + kHardStateRecordBytes) > kFrameBytesMax) {
     return absl::ResourceExhaustedError(base::ToAbsl(
-        fmt::format("raft log: one append of {} bytes, the limit is {}; append in smaller turns",
+        fmt::format("raft log: one append of {} bytes, the limit is {}; append in smaller batches",
                     plan.body_bytes, kFrameBytesMax)));
   }
   {
     absl::ReaderMutexLock lock(&tables_mutex_);
     if (index_.size() + plan.entries > options_.entries_max) {
-      return absl::ResourceExhaustedError(base::ToAbsl(
-          fmt::format("raft log: {} entries, the limit is {}; compaction has fallen behind, look "
-                      "for its errors",
-                      index_.size(), options_.entries_max)));
+      return absl::ResourceExhaustedError(
+          base::ToAbsl(fmt::format("raft log: {} entries, the limit is {}; log compaction has "
+                                   "fallen behind, check for earlier errors",
+                                   index_.size(), options_.entries_max)));
     }
   }
   if (plan.hard_state != nullptr) hint_unwritten_ = false;  // this one takes its place
@@ -333,8 +333,8 @@ absl::Status SegmentedLog::Fail(const absl::Status& error) {
       disk_full ? fmt::format("disk full: free space on {} and start this member again ({})",
                               options_.dir, base::Message(error))
                 : fmt::format(
-                      "raft log {} failed and takes no more writes: {}; check the disk and start "
-                      "this member again, everything acknowledged is recovered",
+                      "raft log {} failed and accepts no more writes: {}; check the disk and start "
+                      "this member again; all acknowledged writes will be recovered",
                       options_.dir, base::Message(error));
   failure_ = absl::DataLossError(base::ToAbsl(text));
   return disk_full ? absl::ResourceExhaustedError(base::ToAbsl(text)) : failure_;
@@ -368,7 +368,7 @@ absl::StatusOr<std::vector<EntryRef>> SegmentedLog::Read(Index first, Index last
   const std::vector<ReadSpan> spans = PlanRead(first, last, max_bytes);
   if (spans.empty()) {
     return absl::OutOfRangeError(base::ToAbsl(
-        fmt::format("raft log: entry {} is compacted away or not there yet", first.value)));
+        fmt::format("raft log: entry {} is compacted or not yet written", first.value)));
   }
   std::vector<EntryRef> entries;
   for (const ReadSpan& span : spans) {

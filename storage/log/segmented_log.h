@@ -1,7 +1,7 @@
 // The Raft log on disk: preallocated, recycled segments; one write and one fdatasync per Append.
 //
 // The bytes are told in log_record.h, the files in log_segment.h, recovery and its admitted limit
-// in log_recovery.h. Why our own and not RocksDB: docs/decisions/001-own-raft-log.md.
+// in log_recovery.h. Why our own and not RocksDB: docs/internals/decisions/001-own-raft-log.md.
 //
 // How the order of effects keeps every crash harmless:
 //   Append   one frame = one atomic write, then fdatasync, then the index in memory changes.

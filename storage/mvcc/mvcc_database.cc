@@ -49,7 +49,7 @@ absl::Status CheckOptions(const MvccStore::Options& options) {
   }
   if (options.write_buffer_bytes < kWriteBufferBytesMin) {
     return absl::InvalidArgumentError(
-        fmt::format("write_buffer_bytes = {} is below the least of {}: raise it",
+        fmt::format("write_buffer_bytes = {} is below the minimum of {}: raise it",
                     options.write_buffer_bytes, kWriteBufferBytesMin));
   }
   return absl::OkStatus();
@@ -308,7 +308,7 @@ absl::Status Database::CheckContents(AppliedState* applied) {
   if (version < kFormatVersion) {
     // An older store is a valid newer one without leases. Said before anything new is written, so
     // that the older program refuses what it would not keep up.
-    LOG_INFO("{}: format {} becomes {}", dir_, version, kFormatVersion);
+    LOG_INFO("{}: upgrading format {} to {}", dir_, version, kFormatVersion);
     if (absl::Status raised = WriteFormat(); !raised.ok()) return raised;
   }
 
@@ -460,7 +460,7 @@ void Database::ReclaimHistory() {
     status = rocksdb::DeleteFilesInRange(db_.get(), meta_, &notes_begin, &notes_end);
   }
   // Only space is lost: the range delete of the compaction itself has been committed.
-  if (!status.ok()) LOG_WARN("freeing compacted history in {}: {}", dir_, status.ToString());
+  if (!status.ok()) LOG_WARN("cannot free compacted history in {}: {}", dir_, status.ToString());
 }
 
 absl::Status Database::RewriteFiles(std::atomic<bool>* stop) {

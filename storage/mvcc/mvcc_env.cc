@@ -51,7 +51,8 @@ class StoreFileSystem : public rocksdb::FileSystemWrapper {
   // After a failed write of a new manifest, RocksDB 7.8 can take the live one for obsolete.
   rocksdb::IOStatus DeleteFile(const std::string& path, const rocksdb::IOOptions& options,
                                rocksdb::IODebugContext* debug) override {
-    if (IsLiveManifest(path)) return rocksdb::IOStatus::IOError(path, "the store needs it");
+    if (IsLiveManifest(path))
+      return rocksdb::IOStatus::IOError(path, "the store still needs this file");
     return target()->DeleteFile(path, options, debug);
   }
 

@@ -39,7 +39,7 @@ class Fold {
 
  private:
   void Note(const rocksdb::Status& status) {
-    if (!status.ok()) status_.Update(ToStatus(status, "cannot collect a fold"));
+    if (!status.ok()) status_.Update(ToStatus(status, "cannot build the batch for a flush"));
   }
 
   void Collect(Family family, std::string_view first_key) {

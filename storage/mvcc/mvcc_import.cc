@@ -102,11 +102,11 @@ class MvccImportImpl : public MvccImport {
     if (record.lease == 0) return absl::OkStatus();
     return ToStatus(
         batch_.Delete(database_->meta(), mvcc::EncodeLeasePrefix(record.lease).append(key)),
-        "cannot collect a record");
+        "cannot add a record to the import batch");
   }
 
   absl::Status Collected(const rocksdb::Status& status, size_t bytes) {
-    if (!status.ok()) return ToStatus(status, "cannot collect a record");
+    if (!status.ok()) return ToStatus(status, "cannot add a record to the import batch");
     batch_bytes_ += bytes;
     return batch_bytes_ < kImportBatchBytes ? absl::OkStatus() : WriteBatch();
   }
@@ -136,8 +136,8 @@ absl::StatusOr<std::unique_ptr<MvccImport>> MvccImport::Open(const MvccStore::Op
   any->SeekToFirst();
   if (!any->status().ok()) return mvcc::ToStatus(any->status(), "cannot read the store");
   if (applied.revision != AppliedState{}.revision || applied.index || any->Valid()) {
-    return absl::FailedPreconditionError(
-        fmt::format("{} holds a store already: a backup is imported into a new one", options.dir));
+    return absl::FailedPreconditionError(fmt::format(
+        "{} already holds a store: a backup can only be imported into a new one", options.dir));
   }
   return std::make_unique<MvccImportImpl>(*std::move(database));
 }

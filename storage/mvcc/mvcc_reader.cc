@@ -319,7 +319,7 @@ absl::Status RecordReader::ScanChanged(const KeySpan& keys, int64_t since,
 absl::StatusOr<std::optional<RevisionNote>> RecordReader::FindNote(int64_t revision) const {
   FamilyCursor cursor(sight_, Family::kMeta, {&kNotesPrefix, 1}, {});
   cursor.SeekBack(EncodeNotesKey(revision));
-  if (!cursor.status().ok()) return ToStatus(cursor.status(), "cannot read the notes");
+  if (!cursor.status().ok()) return ToStatus(cursor.status(), "cannot read the revision metadata");
   if (!cursor.Valid()) return std::optional<RevisionNote>();
   std::optional<RevisionNote> note = DecodeNote(cursor.value(), revision);
   if (!note.has_value()) return Undecodable("notes", cursor.key());

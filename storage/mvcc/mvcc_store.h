@@ -10,7 +10,7 @@
 //   meta:    applied {index, term, revision, compact revision}, which keys are attached to which
 //            lease, the notes of revisions, and the state machine's own records.
 // A commit goes to a layer in memory, and many of them reach RocksDB in one fold: one WriteBatch,
-// with the applied index of its data. docs/store.md has the rules.
+// with the applied index of its data. docs/internals/store.md has the rules.
 //
 // Threads: one Writer at a time (the apply thread). Views, Checkpoint, Flush and FreeSpace from
 // any thread, beside it.

@@ -102,10 +102,10 @@ TEST(UserText, WhatAPathHoldsByAccidentIsNamed) {
     EXPECT_EQ(FlawOf(fine), "") << fine;
   }
   EXPECT_THAT(FlawOf("data\r"), HasSubstr("ends with a carriage return"));
-  EXPECT_THAT(FlawOf("data "), HasSubstr("ends with a blank"));
-  EXPECT_THAT(FlawOf(" "), HasSubstr("ends with a blank"));
-  EXPECT_THAT(FlawOf(" data"), HasSubstr("begins with a blank"));
-  EXPECT_EQ(FlawOf("da\x01ta"), "holds the control character \\x01");
+  EXPECT_THAT(FlawOf("data "), HasSubstr("ends with a space"));
+  EXPECT_THAT(FlawOf(" "), HasSubstr("ends with a space"));
+  EXPECT_THAT(FlawOf(" data"), HasSubstr("begins with a space"));
+  EXPECT_EQ(FlawOf("da\x01ta"), "contains the control character \\x01");
 }
 
 TEST(UserText, AMisspeltWordIsFound) {

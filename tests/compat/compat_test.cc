@@ -60,10 +60,10 @@ TEST(CompatChecklist, EveryLineHasACaseATestOrAReason) {
   }
 }
 
-// The first cells of the tables of docs/etcd-compatibility.md.
+// The first cells of the tables of docs/reference/api.md.
 TEST(CompatReasons, EveryOneIsARowOfTheDocumentation) {
   std::set<std::string> rows;
-  const std::string page = FileText(SourcePath("docs/etcd-compatibility.md"));
+  const std::string page = FileText(SourcePath("docs/reference/api.md"));
   for (const absl::string_view view : absl::StrSplit(page, '\n')) {
     const std::string line(view);
     if (line.starts_with("| ")) rows.insert(line.substr(2, line.find(" |", 2) - 2));

@@ -85,7 +85,7 @@ TEST_F(SteppedMessenger, AHandshakeHasItsTime) {
   Socket silent = port.Accept();
   std::array<char, 1> byte;
   RunUntil([&] { return silent.Read(byte) == 1; });
-  ExpectGivenUpAfter(call, LinkLimits::kHandshake, "the handshake takes too long");
+  ExpectGivenUpAfter(call, LinkLimits::kHandshake, "the handshake timed out");
 }
 
 TEST_F(SteppedMessenger, ALookUpHasItsTimeAndTheNextOneConnects) {

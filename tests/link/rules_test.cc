@@ -1,4 +1,4 @@
-// The rules and limits of one link (docs/peers.md), in virtual time.
+// The rules and limits of one link (docs/internals/peers.md), in virtual time.
 #include "absl/strings/escaping.h"
 #include "tests/link/link_fixture.h"
 #include "tests/wire/frames.h"
@@ -63,7 +63,7 @@ TEST(LinkBytes, AGreetingHasItsTime) {
   end.Run(LinkLimits::kGreeting - kSweep);
   EXPECT_EQ(Outcome(end.call), "open");
   end.Run(kSweep);
-  EXPECT_THAT(Outcome(end.call), HasSubstr("no greeting"));
+  EXPECT_THAT(Outcome(end.call), HasSubstr("the handshake timed out"));
 }
 
 // Peers N2.
@@ -84,9 +84,9 @@ TEST(LinkBytes, WhatBreaksTheFormatIsNamed) {
   const std::vector<std::pair<std::string, std::string>> cases = {
       {LinkFrame(kData, 1, std::string(LinkLimits::kPieceBytes + 1, 0)), "too long"},
       {LinkFrame(kCredit, 1, "abc"), "too short"},
-      {OpenFrame(3), "not free"},
-      {OpenFrame(2) + OpenFrame(2), "not free"},
-      {LinkFrame(kData, 1, MessagePrefix(2) + "h") + LinkFrame(kEnd, 1, Number(0)), "cut short"},
+      {OpenFrame(3), "not available"},
+      {OpenFrame(2) + OpenFrame(2), "not available"},
+      {LinkFrame(kData, 1, MessagePrefix(2) + "h") + LinkFrame(kEnd, 1, Number(0)), "is truncated"},
       {LinkFrame(kEnd, 1, Number(99) + "two\nlines"), "UNKNOWN: two lines"},
       {LinkFrame(99, 1, "of a later release") + LinkFrame(kEnd, 1, Number(0)), "OK"}};
   for (const auto& [bytes, outcome] : cases) {
@@ -103,7 +103,7 @@ TEST(LinkBytes, NotOneByteComesBeyondTheWindow) {
   for (size_t i = 0; i < LinkLimits::kWindowBytes / LinkLimits::kPieceBytes; ++i) end.Tell(frame);
   EXPECT_EQ(Outcome(end.call), "open");
   end.Tell(LinkFrame(kData, 1, "x"));
-  EXPECT_THAT(Outcome(end.call), HasSubstr("beyond the window"));
+  EXPECT_THAT(Outcome(end.call), HasSubstr("flow control window"));
 }
 
 TEST(LinkBytes, WhoAsksHasToRead) {
@@ -136,10 +136,10 @@ TEST(LinkBytes, TheWaysOfGrpcToEndACall) {
       {answer("grpc-status", "0"), "OK"},
       {answer("grpc-status", "12"), "UNIMPLEMENTED: "},
       {answer("grpc-status", "x"), "UNKNOWN: "},
-      {answer("server", "x"), "UNAVAILABLE: the answer has no gRPC status"},
-      {frames::Cancel(1), "CANCELLED: the call was broken off"},
+      {answer("server", "x"), "UNAVAILABLE: the response has no gRPC status"},
+      {frames::Cancel(1), "CANCELLED: the call was aborted"},
       {frames::Frame(NGHTTP2_GOAWAY, 0, 0, Number(0) + Number(0)),
-       "UNAVAILABLE: the other end takes no more calls"}};
+       "UNAVAILABLE: the peer accepts no more calls"}};
   for (const auto& [bytes, outcome] : cases) {
     Dialed end(frames::Frame(NGHTTP2_SETTINGS, 0, 0));
     end.Tell(bytes);
@@ -338,7 +338,7 @@ TEST_P(LinkRules, OneCallTooManyIsNotSentAndEveryEndGivesItsPlaceBack) {
   const LinkCallRef unknown = dialer.link->Open({"/t/Other", 1}, kNoDeadline);
   unknown->Write("x");
   Settle();
-  EXPECT_EQ(Outcome(unknown), "UNIMPLEMENTED: this is a peer port, which has no /t/Other");
+  EXPECT_EQ(Outcome(unknown), "UNIMPLEMENTED: this is a peer port, which does not serve /t/Other");
   Call().first->Cancel(absl::AbortedError(""));
   Call().second->Cancel(absl::AbortedError(""));
   Settle();

@@ -40,7 +40,7 @@ class SteppedLink {
   std::vector<LinkCallRef> served;  // calls of both methods that came
 };
 
-// Written from docs/peers.md, and not by the code under test.
+// Written from docs/internals/peers.md, and not by the code under test.
 std::string LinkFrame(uint8_t type, uint32_t call, std::string_view body);
 
 }  // namespace holdfast::server

@@ -55,13 +55,13 @@ TEST(Stop, AMemberThatStillStartsLeavesAtOnce) {
        "--initial-cluster=a=http://127.0.0.1:7,b=http://127.0.0.1:1",
        "--initial-cluster-state=existing"},
       kGiveUp, [&asked](pid_t pid, const std::string& output) {
-        if (asked || output.find("joining: asking") == std::string::npos) return;
+        if (asked || output.find("joining: contacting") == std::string::npos) return;
         asked = true;
         kill(pid, SIGTERM);
       });
   EXPECT_TRUE(asked) << end.output;
   EXPECT_EQ(end.exit_code, 0) << end.output;
-  EXPECT_THAT(end.output, HasSubstr("before the start was finished: leaving at once"));
+  EXPECT_THAT(end.output, HasSubstr("during startup: exiting immediately"));
   std::filesystem::remove_all(dir);
 }
 
@@ -126,7 +126,7 @@ TEST(Stop, ATerminalThatClosesAndHabitsOfOtherServersEndNothing) {
       RunToEnd(Alone("signals"), kGiveUp, [&](pid_t pid, const std::string& output) {
         if (output.find("ready to serve client requests") == std::string::npos) return;
         // One at a time, so that each is seen to have been survived.
-        if (Count(output, "this member goes on") < sent) return;
+        if (Count(output, ": ignored. Settings") < sent) return;
         if (sent < harmless.size()) {
           kill(pid, harmless[sent++]);
         } else if (!std::exchange(stopped, true)) {
@@ -135,7 +135,7 @@ TEST(Stop, ATerminalThatClosesAndHabitsOfOtherServersEndNothing) {
         }
       });
   EXPECT_EQ(end.exit_code, 0) << end.output;
-  EXPECT_EQ(Count(end.output, "Settings are read at the start only"), harmless.size());
+  EXPECT_EQ(Count(end.output, "Settings are read only at startup"), harmless.size());
   EXPECT_THAT(end.output, HasSubstr("received Terminated: stopping"));
 }
 

@@ -72,7 +72,7 @@ TEST(Bounds, WhatWasBegunHasToComeInTime) {
     EXPECT_THAT(late->goaway, HasSubstr("too_slow"));
   }
   body.Wait(50s);
-  EXPECT_EQ(body.streams[1].status(), "4 the request takes too long to come");
+  EXPECT_EQ(body.streams[1].status(), "4 timed out while receiving the request");
   EXPECT_EQ(body.streams[3].fields[":status"], "408");
   EXPECT_FALSE(body.streams[5].ended) << "a stream may be silent for ever";
 }

@@ -68,10 +68,8 @@ absl::Status TooStale(std::optional<absl::Duration> age, absl::Duration max_age)
 }
 
 absl::Status PastHasNoAge() {
-  return absl::FailedPreconditionError(
-      fmt::format("holdfast: a past revision has no age that {} could hold for: leave out one of "
-                  "the two",
-                  kMaxAgeKey));
+  return absl::FailedPreconditionError(fmt::format(
+      "holdfast: {} does not apply to a read at a past revision: omit one of the two", kMaxAgeKey));
 }
 
 absl::Status Behind(int64_t revision, int64_t min_revision) {

@@ -109,11 +109,11 @@ absl::StatusOr<grpc::ByteBuffer> JsonToGrpc(const google::protobuf::Descriptor* 
 absl::StatusOr<std::string> GrpcToJson(const google::protobuf::Descriptor* type,
                                        const grpc::ByteBuffer& bytes) {
   grpc::Slice slice;
-  if (!bytes.DumpToSingleSlice(&slice).ok()) return absl::InternalError("an answer without bytes");
+  if (!bytes.DumpToSingleSlice(&slice).ok()) return absl::InternalError("an empty response");
   const std::unique_ptr<google::protobuf::Message> message(
       google::protobuf::MessageFactory::generated_factory()->GetPrototype(type)->New());
   if (!message->ParseFromArray(slice.begin(), static_cast<int>(slice.size()))) {
-    return absl::InternalError("an answer that cannot be read");
+    return absl::InternalError("a response that cannot be parsed");
   }
   google::protobuf::util::JsonPrintOptions options;
   options.preserve_proto_field_names = true;

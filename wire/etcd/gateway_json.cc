@@ -60,7 +60,8 @@ absl::Status CheckInteger(const FieldDescriptor& field, const json& value) {
   if (!value.is_number_float()) return absl::OkStatus();
   const double number = value.get<double>();
   if (std::trunc(number) == number && std::abs(number) < kExactDoubles) return absl::OkStatus();
-  return Wrong(field, fmt::format("{} is not a whole number that can be told exactly", number));
+  return Wrong(field,
+               fmt::format("{} is not a whole number that can be represented exactly", number));
 }
 
 absl::Status CheckMessage(const Descriptor& type, json& object);

@@ -134,7 +134,7 @@ class Stream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
     std::lock_guard lock(mutex_);
     waiting_bytes_ += message->Length() + sizeof(grpc::ByteBuffer);
     if (waiting_bytes_ > options_.max_request_bytes) {
-      return absl::ResourceExhaustedError("the request comes faster than it is handled");
+      return absl::ResourceExhaustedError("the request arrives faster than it can be handled");
     }
     waiting_.push_back(*std::move(message));
     return absl::OkStatus();

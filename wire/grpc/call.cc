@@ -32,8 +32,8 @@ absl::Status NoRoomForCall() {
 // Once a service has the call its outcome is unknown, and UNAVAILABLE is how clients hear that.
 absl::Status NoRoomToGoOn() {
   return absl::UnavailableError(
-      "too many bytes are under way on this connection: the call was cut off, and may have had "
-      "its effect");
+      "too many bytes are in flight on this connection: the call was cut off, and may have taken "
+      "effect");
 }
 
 class PlainReactor final : public grpc::ServerUnaryReactor {
@@ -435,7 +435,7 @@ void GrpcCall::Abort(const absl::Status& why) {
 
 void GrpcCall::RefuseForRoom() {
   worker_->refusals->Tell(Refusals::kBytes, account_->remote(),
-                          "a call, for its connection has too many bytes under way");
+                          "a call, because its connection has too many bytes in flight");
   Abort(reactor_ == nullptr ? NoRoomForCall() : NoRoomToGoOn());
 }
 
@@ -447,8 +447,9 @@ Http2Stream::Time GrpcCall::Look(Time now) {
   if (open() && reactor_ == nullptr) until = std::min(until, since_ + limits.request_max);
   if (now >= until) {
     if (open() && out_.size() == 0) {
-      Abort(absl::DeadlineExceededError(until == deadline_ ? "context deadline exceeded"
-                                                           : "the request takes too long to come"));
+      Abort(absl::DeadlineExceededError(until == deadline_
+                                            ? "context deadline exceeded"
+                                            : "timed out while receiving the request"));
     } else {
       connection_->Reset(id_);
     }

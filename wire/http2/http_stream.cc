@@ -78,7 +78,7 @@ class HttpStream final : public Http2Stream,
 
 std::optional<HttpResponse> HttpStream::ReadHead() {
   if (head_.too_large) return Refusal(431);
-  if (account_->Full()) return Refusal(503, "too much is under way on this connection");
+  if (account_->Full()) return Refusal(503, "too many bytes are in flight on this connection");
   request_.method = head_.Find(":method").value_or("");
   request_.tls = connection_->socket().tls();
   request_.peer = connection_->account()->remote().ToString();
@@ -117,7 +117,8 @@ void HttpStream::OnData(std::string_view bytes) {
   if (state_ == State::kComplete) return;
   if (!streams_body_) {
     if (body_.size() + bytes.size() > handling_->options.max_body_bytes) return Send(Refusal(413));
-    if (account_->Full()) return Send(Refusal(503, "too much is under way on this connection"));
+    if (account_->Full())
+      return Send(Refusal(503, "too many bytes are in flight on this connection"));
     connection_->Consume(id_, bytes.size());
   }
   body_ += bytes;

@@ -1,4 +1,4 @@
-// What clients of HTTP/2 may take (Wire W4). docs/wire.md has the refusal of each.
+// What clients of HTTP/2 may take (Wire W4). docs/internals/wire.md has the refusal of each.
 #pragma once
 
 #include <chrono>

@@ -87,7 +87,7 @@ void PeerLink::Call::OnData(std::string_view bytes) {
 
 void PeerLink::Call::OnWritesDone() {
   reads_done_ = true;
-  if (in_.waiting() > 0) BreakOff(absl::InternalError("the last message is cut short"));
+  if (in_.waiting() > 0) BreakOff(absl::InternalError("the last message is truncated"));
 }
 
 // Only whole messages that nobody takes hold the sender back: one may be larger than the window.
@@ -199,7 +199,7 @@ void PeerLink::Call::Cancel(const absl::Status& why) {
 void PeerLink::Call::CheckDeadline(SteadyTime now) {
   if (!since_.has_value()) since_ = now;
   if (!ours_ && !had_message_ && now - *since_ >= LinkLimits::kFirstMessage) {
-    return BreakOff(absl::DeadlineExceededError("a call was opened, and no message came"));
+    return BreakOff(absl::DeadlineExceededError("a call was opened, but no message arrived"));
   }
   // The callee keeps no other deadline: it is cancelled, or its link falls silent.
   if (!ours_ || absl::FromChrono(now - *since_) < timeout_) return;

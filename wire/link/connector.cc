@@ -99,7 +99,7 @@ void Connector::OnEvent(One one) {
                                   "URL in --listen-peer-urls, and --peer-cert-file, "
                                   "--peer-key-file and --peer-trusted-ca-file"));
     }
-    if (!socket.BeginTlsTo(tls_, one->url.host)) return TryNext(one, "cannot begin TLS");
+    if (!socket.BeginTlsTo(tls_, one->url.host)) return TryNext(one, "cannot start TLS");
     one->give_up = loop_->now() + LinkLimits::kHandshake;
   }
   const absl::StatusOr<bool> done = socket.Handshake();
@@ -116,7 +116,7 @@ void Connector::Sweep() {
   for (auto next = attempts_.begin(); next != attempts_.end();) {
     const One one = next++;
     if (loop_->now() < one->give_up) continue;
-    TryNext(one, one->socket.tls()      ? "TLS: the handshake takes too long"
+    TryNext(one, one->socket.tls()      ? "TLS: the handshake timed out"
                  : one->socket.fd() < 0 ? fmt::format("cannot look up {} in time", one->url.host)
                                         : "cannot connect: no answer in time");
   }

@@ -1,4 +1,4 @@
-// The frames of a link; docs/peers.md has the format.
+// The frames of a link; docs/internals/peers.md has the format.
 #include <algorithm>
 #include <map>
 #include <optional>
@@ -111,13 +111,13 @@ absl::Status FrameDialect::Feed(std::string_view bytes) {
     };
     // Peers N2.
     if (word(3) != base::Crc32c(bytes.substr(0, kHeadBytes - kNumberBytes))) {
-      return absl::DataLossError("the head of a frame was damaged on its way");
+      return absl::DataLossError("a frame header was damaged in transit");
     }
     const size_t length = word(0) >> 8;
     if (length > LinkLimits::kPieceBytes) return absl::InvalidArgumentError("a frame is too long");
     if (bytes.size() < kHeadBytes + length) break;
     const std::string_view body = bytes.substr(kHeadBytes, length);
-    if (word(2) != base::Crc32c(body)) return absl::DataLossError("a frame was damaged on its way");
+    if (word(2) != base::Crc32c(body)) return absl::DataLossError("a frame was damaged in transit");
     if (absl::Status taken = Take(FrameType(word(0) & 0xff), word(1), body); !taken.ok()) {
       return taken;
     }
@@ -125,14 +125,15 @@ absl::Status FrameDialect::Feed(std::string_view bytes) {
   }
   partial_ = std::string(bytes);
   if (control_.size() <= LinkLimits::kControlBytes) return absl::OkStatus();
-  return absl::ResourceExhaustedError("the other end asks and does not read");
+  return absl::ResourceExhaustedError("the peer sends requests but does not read the responses");
 }
 
 absl::Status FrameDialect::Take(FrameType type, uint32_t call, std::string_view body) {
   Lane* const lane = Find(call);
   if (type == FrameType::kData) {
     if (lane == nullptr) return absl::OkStatus();
-    if (body.size() > lane->may_come) return absl::InvalidArgumentError("data beyond the window");
+    if (body.size() > lane->may_come)
+      return absl::InvalidArgumentError("data exceeds the flow control window");
     lane->may_come -= body.size();
     sink_->OnData(call, body);
     return absl::OkStatus();
@@ -164,7 +165,7 @@ absl::Status FrameDialect::Take(FrameType type, uint32_t call, std::string_view 
 
 absl::Status FrameDialect::TakeOpen(uint32_t call, uint32_t timeout_ms, std::string_view path) {
   if (IsOurs(call) || lanes_.contains(call)) {
-    return absl::InvalidArgumentError("a call under a number that is not free");
+    return absl::InvalidArgumentError("a call uses a number that is not available");
   }
   if (lanes_.size() >= LinkLimits::kCalls) {
     AppendEnd(&control_, call, TooManyCalls());

@@ -149,14 +149,14 @@ const nghttp2_session_callbacks* GrpcDialect::Callbacks() {
         }
         return 0;
       });
-  nghttp2_session_callbacks_set_on_stream_close_callback(all, [](auto*, int32_t call,
-                                                                 uint32_t error, void* self) {
-    Of(self).streams_.erase(call);
-    Of(self).sink_->OnEnd(call, error == NGHTTP2_REFUSED_STREAM
-                                    ? absl::UnavailableError("the other end takes no more calls")
-                                    : absl::CancelledError("the call was broken off"));
-    return 0;
-  });
+  nghttp2_session_callbacks_set_on_stream_close_callback(
+      all, [](auto*, int32_t call, uint32_t error, void* self) {
+        Of(self).streams_.erase(call);
+        Of(self).sink_->OnEnd(call, error == NGHTTP2_REFUSED_STREAM
+                                        ? absl::UnavailableError("the peer accepts no more calls")
+                                        : absl::CancelledError("the call was aborted"));
+        return 0;
+      });
   return all;
 }
 
@@ -275,7 +275,7 @@ void GrpcDialect::OnFrame(const nghttp2_frame& frame) {
   if (!dialed()) return sink_->OnWritesDone(call);
   sink_->OnEnd(call, fields_.code.has_value()
                          ? StatusFromWire(*fields_.code, fields_.text)
-                         : absl::UnavailableError("the answer has no gRPC status"));
+                         : absl::UnavailableError("the response has no gRPC status"));
   if (nghttp2_session_get_stream_local_close(session_, call) == 0) Cancel(call, "");
 }
 

@@ -1,4 +1,4 @@
-// The bounds of a link (docs/peers.md).
+// The bounds of a link (docs/internals/peers.md).
 #pragma once
 
 #include <chrono>

@@ -87,7 +87,7 @@ void PeerLink::Begin(Socket socket) {
     if ((events & ~uint32_t{EPOLLOUT}) != 0) self->Receive();
     self->Tend(held);
   };
-  if (!loop_->Watch(socket_.fd(), EPOLLIN, on_event)) Fail("epoll refuses the connection");
+  if (!loop_->Watch(socket_.fd(), EPOLLIN, on_event)) Fail("epoll rejects the connection");
   if (dialed()) batch_ = kLinkOffer;
   Receive();  // TLS may hold the first bytes already
   Tend(lock);
@@ -106,10 +106,11 @@ void PeerLink::Greet() {
   if (dialed() && first[kTypeAt] != NGHTTP2_SETTINGS) {
     const size_t text = first[kTypeAt] == NGHTTP2_GOAWAY ? kGoAwayTextAt : 0;
     if (first.size() < text) return;
-    return Fail(fmt::format("the other end answers '{}'", base::Printable(first.substr(text))),
-                /*barred=*/text > 0);
+    return Fail(
+        fmt::format("the other end responded with '{}'", base::Printable(first.substr(text))),
+        /*barred=*/text > 0);
   }
-  if (socket_.tls()) return Fail("the other end is no member's peer port: it speaks HTTP/2");
+  if (socket_.tls()) return Fail("the other end is not a member's peer port: it speaks HTTP/2");
   Stand(NewGrpcDialect(authority_, this), kGrpcProtocol, first);
 }
 
@@ -178,8 +179,9 @@ void PeerLink::OnOpen(uint32_t number, std::string_view path, absl::Duration tim
     calls_.push_back(std::make_shared<Call>(shared_from_this(), served.method, timeout));
     return calls_.back()->Accept(number, served.handler);
   }
-  dialect_->Finish(number, absl::UnimplementedError(fmt::format(
-                               "this is a peer port, which has no {}", base::Printable(path))));
+  dialect_->Finish(
+      number, absl::UnimplementedError(fmt::format("this is a peer port, which does not serve {}",
+                                                   base::Printable(path))));
 }
 
 void PeerLink::OnData(uint32_t number, std::string_view bytes) {
@@ -205,7 +207,7 @@ void PeerLink::CountStrangersBytes() {
   size_t& all = common_->strangers_bytes;
   all -= std::exchange(counted_bytes_, 0);
   if (held > LinkLimits::kSmallBytes && all + held > LinkLimits::kStrangersBytes) {
-    return Fail("too many bytes wait on connections that are no member's");
+    return Fail("too many bytes are buffered on connections that do not belong to a member");
   }
   all += held;
   counted_bytes_ = held;
@@ -301,7 +303,7 @@ void PeerLink::Sweep() {
 void PeerLink::KeepAlive(SteadyTime now) {
   young_ = now - begun_ < LinkLimits::kGreeting;
   if (dialect_ == nullptr) {
-    if (!young_) Fail("connected, but no greeting came in time");
+    if (!young_) Fail("connected, but the handshake timed out");
     return;
   }
   if (now - pinged_ < common_->keepalive) return;

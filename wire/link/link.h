@@ -1,4 +1,4 @@
-// One connection between two members, with all the calls on it (docs/peers.md).
+// One connection between two members, with all the calls on it (docs/internals/peers.md).
 //
 // Threads: the loop reads, and calls handlers and listeners, without the lock. Whoever writes sends
 // on his own thread, which saves a message the wake of another; what the socket does not take at

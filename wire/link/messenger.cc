@@ -22,7 +22,7 @@ absl::StatusOr<std::unique_ptr<Messenger>> Messenger::Start(const Options& optio
   if (self->keeps_sweeping_.fd() >= 0) {
     self->loop_ = options.start_loop("hf-peers", [self] { self->Sweep(); });
   }
-  if (self->loop_ == nullptr) return absl::ResourceExhaustedError("no descriptors are left");
+  if (self->loop_ == nullptr) return absl::ResourceExhaustedError("no file descriptors are left");
   self->connector_ = std::make_unique<Connector>(self->loop_, options.tls);
   self->loop_->Post([self] { self->loop_->Watch(self->keeps_sweeping_.fd(), 0, [](uint32_t) {}); });
   return messenger;
@@ -90,7 +90,8 @@ void Messenger::RunOnThread(const LinkCallRef& call, std::function<void()> work)
     return thread.wait_for(Clock::duration::zero()) == std::future_status::ready;
   });
   if (threads_.size() >= LinkLimits::kThreads) {
-    return call->Finish(absl::ResourceExhaustedError("too many calls of other members wait here"));
+    return call->Finish(
+        absl::ResourceExhaustedError("too many calls from other members are queued"));
   }
   // Lets go of the work at its end: the future lives until the next call.
   threads_.push_back(std::async(
@@ -147,7 +148,7 @@ std::optional<Messenger::Clock::time_point> Messenger::idle_since() {
 
 bool Messenger::CloseIdlest() {
   const std::optional<Entry> idlest = Idlest();
-  if (idlest.has_value()) idlest->link->Close("closed to make room for another connection");
+  if (idlest.has_value()) idlest->link->Close("closed to admit another connection");
   return idlest.has_value();
 }
 

@@ -1,5 +1,5 @@
 // All links of one member, on one loop: finds the link for a call, or dials one, and gives the
-// calls that come to whoever serves them (docs/peers.md).
+// calls that come to whoever serves them (docs/internals/peers.md).
 //
 // Threads: all. Handlers run on the loop and must not block; what has to, goes to RunOnThread.
 #pragma once

@@ -26,7 +26,7 @@ constexpr std::string_view kFamilies[] = {
 absl::StatusOr<std::string> Tls12Suites(const TlsOptions& options) {
   if (options.min_version > options.max_version) {
     return absl::InvalidArgumentError(
-        "--tls-min-version=TLS1.3 is above --tls-max-version=TLS1.2: leave one of them out");
+        "--tls-min-version=TLS1.3 is above --tls-max-version=TLS1.2: remove one of them");
   }
   std::string list = options.cipher_suites.empty() ? kDefaultSuites : "";
   for (const std::string& given : options.cipher_suites) {
@@ -37,7 +37,7 @@ absl::StatusOr<std::string> Tls12Suites(const TlsOptions& options) {
     const auto is_of = [&name](std::string_view family) { return name.starts_with(family); };
     if (translated == "(NONE)" || std::ranges::none_of(kFamilies, is_of)) {
       return absl::InvalidArgumentError(
-          fmt::format("--cipher-suites: '{}' is unknown or unsafe: write Go's names of suites with "
+          fmt::format("--cipher-suites: '{}' is unknown or unsafe: use the Go names of suites with "
                       "AES or ChaCha20, such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
                       base::Legible(given)));
     }
@@ -46,7 +46,7 @@ absl::StatusOr<std::string> Tls12Suites(const TlsOptions& options) {
   if (list.empty() && options.max_version == TlsVersion::kTls12) {
     return absl::InvalidArgumentError(
         "--cipher-suites names only suites of TLS 1.3, which --tls-max-version=TLS1.2 forbids: "
-        "leave one of them out");
+        "remove one of the two flags");
   }
   if (options.min_version == TlsVersion::kTls13) list.clear();
   return list;

@@ -68,7 +68,7 @@ absl::Status MakeSelfSigned(
                     PEM_write_bio_X509(certificate_pem.get(), certificate.get()) == 1 &&
                     PEM_write_bio_PrivateKey(key_pem.get(), key.get(), nullptr, nullptr, 0, nullptr,
                                              nullptr) == 1;
-  if (!made) return absl::InternalError("cannot make a certificate: " + openssl::TakeError());
+  if (!made) return absl::InternalError("cannot create a certificate: " + openssl::TakeError());
   return keep(WrittenTo(certificate_pem.get()), WrittenTo(key_pem.get()));
 }
 

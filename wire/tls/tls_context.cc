@@ -118,8 +118,8 @@ absl::Status CheckComplete(const TlsOptions& options) {
   for (const auto& [flag, given] : checks) {
     if (given && options.trusts_anybody) {
       return absl::InvalidArgumentError(
-          fmt::format("--{} asks for a check, and --{} checks nobody: leave it out, or give --{} "
-                      "and --{} from a CA",
+          fmt::format("--{} requires certificate verification, which --{} does not do: remove it, "
+                      "or use --{} and --{} from a CA",
                       flag, words.auto_tls, words.cert, words.key));
     }
     if (given && options.trusted_ca_file.empty()) {
@@ -130,8 +130,8 @@ absl::Status CheckComplete(const TlsOptions& options) {
   }
   if (options.between_members && options.trusted_ca_file.empty() && !options.trusts_anybody) {
     return absl::InvalidArgumentError(
-        "--peer-cert-file needs --peer-trusted-ca-file, since whoever passes the peer port can "
-        "read and change everything: name the CA that issues the members' certificates");
+        "--peer-cert-file needs --peer-trusted-ca-file, because any client admitted to the peer "
+        "port can read and change everything: name the CA that issues the members' certificates");
   }
   return absl::OkStatus();
 }
@@ -271,17 +271,17 @@ void WarnOfRefusalByMembers(const std::vector<OwnIdentity>& identities, const Tl
                                     own.files.cert, why));
   };
   if (X509_check_purpose(identities.back().certificate(), X509_PURPOSE_SSL_CLIENT, 0) != 1) {
-    warn("that this one dials", identities.back(), "it needs the usage clientAuth");
+    warn("that this one connects to", identities.back(), "it needs the usage clientAuth");
   }
   for (const std::string& host : options.own_hosts) {
     if (openssl::IsFor(identities.front().certificate(), openssl::BareHost(host))) continue;
-    warn("that dial this one", identities.front(),
+    warn("that connect to this one", identities.front(),
          fmt::format("it needs {} in subjectAltName", host));
   }
   for (const OwnIdentity& own : identities) {
     const std::string objection =
         ObjectionTo(own.certificate(), *own.chain.all, own.context.get(), options, revocations);
-    if (!objection.empty()) warn("with this one's CAs and flags", own, objection);
+    if (!objection.empty()) warn("with the same CAs and flags as this one", own, objection);
   }
 }
 
@@ -384,7 +384,7 @@ absl::Status TlsContext::LoadIdentity(size_t index, State* state) const {
   ERR_clear_error();
   if (own == chain->end()) {
     return absl::InvalidArgumentError(
-        fmt::format("{} is not the key of {}: name the two files that were made together",
+        fmt::format("{} is not the key of {}: use a certificate and key that belong together",
                     key_file.name(), cert_file.name()));
   }
   std::rotate(chain->begin(), own, own + 1);  // some write the CA first
@@ -431,8 +431,8 @@ absl::Status TlsContext::Rebuild(State next, State* state) const {
     // Open reads the CAs before there is a key.
     if (own.key != nullptr && !SetIdentity(context, *own.chain.all, own.key.get())) {
       return absl::InvalidArgumentError(
-          fmt::format("--{}={} is refused by OpenSSL ({}): have one issued for a key of P-256, "
-                      "or of RSA with 2048 bits or more, and signed with SHA-256",
+          fmt::format("--{}={} is rejected by OpenSSL ({}): get a certificate for a P-256 key or "
+                      "an RSA key of 2048 bits or more, signed with SHA-256",
                       own.files.cert_flag, own.files.cert, openssl::TakeError()));
     }
     SSL_CTX_set_cert_verify_callback(context, VerifyOtherEnd, const_cast<TlsContext*>(this));
@@ -502,7 +502,7 @@ std::vector<std::string> TlsContext::Warnings() const {
   }
   if (!tls12_suites_.empty() && !HasTls12SuiteFor(port.context.get(), port.key.get())) {
     warnings.push_back(fmt::format(
-        "no {} of TLS 1.2 gets in: add one to --cipher-suites that fits the {} key in {}",
+        "no {} can connect with TLS 1.2: add a suite to --cipher-suites that fits the {} key in {}",
         words.other_end, EVP_PKEY_get0_type_name(port.key.get()), options_.key_file));
   }
   for (const auto& list : *now->revocations.all) {
@@ -511,8 +511,8 @@ std::vector<std::string> TlsContext::Warnings() const {
           return X509_NAME_cmp(issuer, X509_get_subject_name(authority.get())) == 0;
         })) {
       warnings.push_back(
-          fmt::format("--{}={} has a list of {}, which is not in --{}: unless that is an "
-                      "intermediate CA, the list revokes nobody",
+          fmt::format("--{}={} has a list issued by {}, which is not in --{}: unless that is an "
+                      "intermediate CA, the list revokes nothing",
                       words.crl, options_.crl_file, Shown(issuer), words.ca));
     }
   }

@@ -1,4 +1,5 @@
-// What a port or a dialing member shows in a TLS handshake, and whom it lets in (docs/tls.md).
+// What a port or a dialing member shows in a TLS handshake, and whom it lets in
+// (docs/internals/tls.md).
 //
 // Everything is decided inside the handshake, so that a client is told why by an alert. No session
 // is resumed or renegotiated: each connection is verified once, in full (TLS T3).

@@ -21,8 +21,8 @@ namespace holdfast::server {
 namespace {
 
 constexpr std::string_view kEncrypted =
-    "holds an encrypted key, and nobody is there to type its password: write it out with `openssl "
-    "pkey -in FILE -out NEW-FILE`";
+    "holds an encrypted key, and holdfastd cannot prompt for its password: decrypt it with "
+    "`openssl pkey -in FILE -out NEW-FILE`";
 
 const unsigned char* BytesOf(std::string_view text) {
   return reinterpret_cast<const unsigned char*>(text.data());
@@ -63,14 +63,14 @@ std::string WhatItIsInstead(std::string_view bytes, std::string_view what) {
   if (Decodes(bytes, d2i_X509_SIG, X509_SIG_free)) return std::string(kEncrypted);
   // "-----BEGIN", as a secret of Kubernetes shows it.
   if (bytes.starts_with("LS0tLS1CRUdJT")) return "is PEM in base64: decode it with `base64 -d`";
-  return fmt::format("holds no {} in PEM or DER: is it the right file, and all of it?", what);
+  return fmt::format(
+      "holds no {} in PEM or DER: check that it is the right file, and that it is complete", what);
 }
 
 // The key itself, pasted where the name of its file belongs, must not get into the log.
 std::string ShownPath(const std::string& path) {
-  return path.find(base::kPemBegin) == std::string::npos
-             ? base::Legible(path)
-             : "(PEM, where the name of a file belongs)";
+  return path.find(base::kPemBegin) == std::string::npos ? base::Legible(path)
+                                                         : "(PEM content instead of a file name)";
 }
 
 }  // namespace
@@ -105,7 +105,8 @@ absl::Status TlsFile::ReadFrom(int fd) {
   bytes_.resize(about.st_size);
   for (size_t have = 0; have < bytes_.size();) {
     const ssize_t count = read(fd, bytes_.data() + have, bytes_.size() - have);
-    if (count == 0) return Refusal("was cut while it was read: replace it by a rename");
+    if (count == 0)
+      return Refusal("was truncated while it was being read: replace it atomically, with a rename");
     if (count < 0 && errno != EINTR) {
       return Refusal(fmt::format("cannot be read: {}", std::strerror(errno)));
     }
@@ -144,7 +145,7 @@ absl::StatusOr<std::vector<openssl::Owned<T>>> TlsFile::Objects(std::string_view
                        AppendDecoded(der, decode, &objects);
     OPENSSL_cleanse(der.data(), der.size());
     if (!whole) {
-      return Refusal(fmt::format("has a block '{}' that is damaged, or is no {} for TLS",
+      return Refusal(fmt::format("has a block '{}' that is damaged, or is not a {} for TLS",
                                  base::Printable(block.label), what));
     }
   }

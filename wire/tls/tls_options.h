@@ -1,4 +1,4 @@
-// What a port that speaks TLS is told (docs/tls.md). A plain value.
+// What a port that speaks TLS is told (docs/internals/tls.md). A plain value.
 #pragma once
 
 #include <string>

@@ -60,11 +60,11 @@ TEST_F(ChangePlans, RevisionsThatCannotBeReadAreRefusedInWords) {
   for (const char* value : {"1", "2", "3"}) Put("a/k", value);
   Run("compaction { revision: 3 }");
   ExpectNothingDone("to { revision: 2 }", StatusCode::kOutOfRange,
-                    "revision 2 has been compacted: the oldest to go back to is 3");
+                    "revision 2 has been compacted: the oldest available revision is 3");
   ExpectNothingDone("to { revision: 5 }", StatusCode::kOutOfRange,
                     "in the future: the newest is 4");
   ExpectNothingDone("to { revision: 0 }", StatusCode::kOutOfRange, "revision 0 does not exist");
-  ExpectNothingDone("undo: 3", StatusCode::kOutOfRange, "the history begins with it");
+  ExpectNothingDone("undo: 3", StatusCode::kOutOfRange, "the oldest revision in the history");
   ExpectNothingDone("undo: -9223372036854775808", StatusCode::kOutOfRange, "does not exist");
   EXPECT_EQ(Restore("to { revision: 3 }").value().revision(), 5);
   EXPECT_EQ(contents().at("a/k").first, "2");
@@ -89,7 +89,7 @@ TEST_F(ChangePlans, WhatWasChangedAfterItWasShownIsNamedWithItsAuthor) {
   user = "a";
   Put("a/\x1b[2J", "new");
   ExpectNothingDone("prefix: 'a/' to { revision: 2 } seen_revision: 3", StatusCode::kAborted,
-                    "'a/\\x1b[2J' was changed at revision 4 by a, after it was shown");
+                    "'a/\\x1b[2J' was changed at revision 4 by a, after the preview");
 }
 
 TEST_F(ChangePlans, AWriteBetweenPlanAndApplyFailsWhatWasShown) {
@@ -185,7 +185,8 @@ TEST_F(ChangePlans, PartsNeedConsentAndExcuseNothingBetweenThem) {
   EXPECT_THAT(Accepted(), ElementsAre("a/3 6..6", "a/ 4..4", "a/ 3..3"));
   const command::v1::Note note = History({}).value().revisions(0).note();
   EXPECT_EQ(fmt::format("{} {}", note.why(), note.revision()), "typo 2");
-  ExpectNothingDone("prefix: 'a/' resume: true", StatusCode::kFailedPrecondition, "no rollback of");
+  ExpectNothingDone("prefix: 'a/' resume: true", StatusCode::kFailedPrecondition,
+                    "no unfinished rollback of");
 }
 
 TEST_F(ChangePlans, AFirstCallThatIsSentAgainGoesOnAndLeavesNoMark) {
@@ -209,7 +210,7 @@ TEST_F(ChangePlans, NobodyFinishesAnothersRollbackForHisOwn) {
   EXPECT_FALSE(Write(at_once).value());
   ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 1 } in_parts: true").ok());
   ExpectNothingDone("prefix: 'a/' resume: true resume_to: 2", StatusCode::kAborted,
-                    "to revision 1, has taken this one's place at revision 6");
+                    "to revision 1, replaced this one at revision 6");
 }
 
 TEST_F(ChangePlans, VeryLongKeysMakeNoLargeMark) {

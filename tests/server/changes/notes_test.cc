@@ -113,7 +113,8 @@ TEST_F(Times, NothingIsGuessedBesideRevisionsOfAnOlderRelease) {
   for (int64_t second = 0; second <= 15; ++second) {
     const bool known = second == 4 || second == 5 || second == 10 || second == 11;
     const std::string found = At(second * kStepMs);
-    EXPECT_TRUE(known ? found == std::to_string(second + 1) : found.ends_with("name a revision"))
+    EXPECT_TRUE(known ? found == std::to_string(second + 1)
+                      : found.ends_with("specify a revision instead"))
         << second << ": " << found;
   }
   EXPECT_FALSE(History({}).value().revisions(0).has_note());

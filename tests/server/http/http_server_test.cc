@@ -107,7 +107,7 @@ TEST_F(HttpServerTest, WhatIsNoRequestIsRefusedAndClosed) {
 }
 
 // What clients, proxies and people send that is less tidy than the rest of these tests. As a real
-// etcd answers, but for what docs/http.md says.
+// etcd answers, but for what docs/reference/http.md says.
 TEST_F(HttpServerTest, UntidyRequestsAreAnsweredAsEtcdAnswersThem) {
   Start({});
   const std::string get = "GET /a HTTP/1.1\r\n";
@@ -130,7 +130,8 @@ TEST_F(HttpServerTest, UntidyRequestsAreAnsweredAsEtcdAnswersThem) {
       {"two hosts in HTTP/1.0", "GET /a HTTP/1.0\r\n" + host + host + "\r\n", "HTTP/1.1 400",
        "one"},
       {"no host's name", get + "Host: a/b\r\n\r\n", "HTTP/1.1 400", "malformed Host header"},
-      {"a blank before the colon", get + host + "X : 1\r\n\r\n", "HTTP/1.1 400", "a blank in"},
+      {"a blank before the colon", get + host + "X : 1\r\n\r\n", "HTTP/1.1 400",
+       "contains a space"},
       {"a method in small letters", "get /a HTTP/1.1\r\n" + host + "\r\n", "HTTP/1.1 400",
        "method"},
       {"another path", "GET /A HTTP/1.1\r\n" + host + "\r\n", "HTTP/1.1 200", "GET /A []"},

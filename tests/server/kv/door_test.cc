@@ -587,10 +587,10 @@ TEST_P(DoorTest, AMalformedStampIsRefusedBeforeAnythingIsProposed) {
     const char* stamp;
     const char* text;
   } stamps[] = {
-      {"sequence: 1 lowest_unacknowledged: 1", "no session and no sequence is 0"},
-      {"session: 0xab", "no session and no sequence is 0"},
-      {"session: 0xab sequence: 1", "no session and no sequence is 0"},
-      {"session: 0xab sequence: 1 lowest_unacknowledged: 2", "at most this one"},
+      {"sequence: 1 lowest_unacknowledged: 1", "the session and the sequences must not be 0"},
+      {"session: 0xab", "the session and the sequences must not be 0"},
+      {"session: 0xab sequence: 1", "the session and the sequences must not be 0"},
+      {"session: 0xab sequence: 1 lowest_unacknowledged: 2", "must not exceed"},
       {"session: 0xab sequence: 129 lowest_unacknowledged: 1", "writes may be unacknowledged"}};
   for (const auto& malformed : stamps) {
     for (const char* request : {"put { key: 'a' }", "delete_range { key: 'a' }",

@@ -104,8 +104,10 @@ TEST(KvValidate, TheLogNamesTheLimitForOperations) {
   ::testing::internal::CaptureStdout();
   EXPECT_EQ(Check("compare { key: 'a' } compare { key: 'b' } compare { key: 'c' }", 2),
             ErrTooManyOps());
-  EXPECT_THAT(::testing::internal::GetCapturedStdout(),
-              ::testing::HasSubstr("3 operations where 2 are allowed: --max-txn-ops"));
+  EXPECT_THAT(
+      ::testing::internal::GetCapturedStdout(),
+      ::testing::HasSubstr(
+          "3 operations (limit 2): split it into several transactions, or raise --max-txn-ops"));
 }
 
 TEST(KvValidate, DuplicateKeys) {

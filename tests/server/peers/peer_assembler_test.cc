@@ -106,7 +106,7 @@ TEST_F(PeerAssembler, NamesThatLeaveTheDirectoryAreRefused) {
   for (const std::string& name : names) {
     const auto assembler = Create(Meta({{"ok", 1}, {name, 1}}));
     ASSERT_FALSE(assembler.ok()) << name;
-    EXPECT_TRUE(Says(assembler.status(), "is no plain file name")) << assembler.status();
+    EXPECT_TRUE(Says(assembler.status(), "is not a plain file name")) << assembler.status();
   }
   EXPECT_TRUE(Says(Create(Meta({{"x", 1}, {"x", 1}})).status(), "two files"));
   EXPECT_TRUE(Empty());
@@ -118,11 +118,11 @@ TEST_F(PeerAssembler, LimitsHold) {
   // Below the limit, and still more than any disk of these days has free.
   const absl::Status no_room = Create(Meta({{"x", kMaxSnapshotBytes}})).status();
   EXPECT_EQ(no_room.code(), absl::StatusCode::kResourceExhausted) << no_room;
-  EXPECT_TRUE(Says(no_room, "make room"));
+  EXPECT_TRUE(Says(no_room, "free some space"));
 
   SnapshotMeta many = Meta({});
   for (int i = 0; i <= kMaxSnapshotFiles; ++i) many.add_files()->set_name(std::to_string(i));
-  EXPECT_TRUE(Says(Create(many).status(), "files, at most"));
+  EXPECT_TRUE(Says(Create(many).status(), "files, and the limit is"));
 
   SnapshotMeta wide = Meta({});
   wide.set_membership(std::string(kMaxSnapshotMembershipBytes + 1, 'm'));
@@ -136,9 +136,9 @@ TEST_F(PeerAssembler, LimitsHold) {
 
 TEST_F(PeerAssembler, OnlyTheChunkThatIsDueIsTaken) {
   const std::vector<std::pair<SnapshotChunk, std::string>> wrong = {
-      {Chunk(0, 1, "x"), "is due"},
-      {Chunk(1, 0, "x"), "is due"},
-      {Chunk(7, 0, "x"), "is due"},
+      {Chunk(0, 1, "x"), "expected file"},
+      {Chunk(1, 0, "x"), "expected file"},
+      {Chunk(7, 0, "x"), "expected file"},
       {Chunk(0, 0, ""), "an empty chunk"},
       {Chunk(0, 0, "too long"), "more than the 4 bytes"},
   };

@@ -172,10 +172,10 @@ TEST(PeerCodec, EntriesMustFollowPrevIndexWithoutAGap) {
   ASSERT_TRUE(DecodeMessage(GoodAppend()).ok());
   raft::v1::Message wire = GoodAppend();
   wire.mutable_entries(0)->set_index(12);
-  ExpectRefused(std::move(wire), "entry 12 where 11 is due");
+  ExpectRefused(std::move(wire), "found entry 12, expected entry 11");
   wire = GoodAppend();
   wire.mutable_entries(1)->set_index(11);
-  ExpectRefused(std::move(wire), "entry 11 where 12 is due");
+  ExpectRefused(std::move(wire), "found entry 11, expected entry 12");
 }
 
 TEST(PeerCodec, EntryTermsNeverFallNorExceedTheLeaders) {

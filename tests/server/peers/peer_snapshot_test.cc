@@ -76,7 +76,7 @@ TEST_F(PeerSnapshot, ABadCheckpointDirectoryIsAnError) {
   Introduce();
   EXPECT_TRUE(Says(Send(one_, 2, checkpoint.dir() + "/missing").Wait(), "cannot read"));
   std::filesystem::create_directories(checkpoint.dir() + "/sub");
-  EXPECT_TRUE(Says(Send(one_, 2, checkpoint.dir()).Wait(), "holds files only"));
+  EXPECT_TRUE(Says(Send(one_, 2, checkpoint.dir()).Wait(), "only regular files"));
 }
 
 TEST_F(PeerSnapshot, OneAtATimeToAMember) {
@@ -132,13 +132,13 @@ TEST_F(PeerSnapshot, WhatIsWrongIsRefusedWithAReasonAndLeavesNothing) {
       {{MetaChunk(Meta({{"a", 4}})), damaged}, grpc::DATA_LOSS, "wrong checksum in a at 0"},
       {{MetaChunk(Meta({{"a", 5}}))}, grpc::ABORTED, "ended at byte 0 of a"},
       {{MetaChunk(Meta({{"a", 4}}, 500, 0))}, grpc::INVALID_ARGUMENT, "it has no id"},
-      {{MetaChunk(Meta({{"../a", 4}}))}, grpc::INVALID_ARGUMENT, "'../a' is no plain file name"},
-      {{MetaChunk(Meta({{"/tmp/a", 4}}))}, grpc::INVALID_ARGUMENT, "is no plain file name"},
+      {{MetaChunk(Meta({{"../a", 4}}))}, grpc::INVALID_ARGUMENT, "'../a' is not a plain file name"},
+      {{MetaChunk(Meta({{"/tmp/a", 4}}))}, grpc::INVALID_ARGUMENT, "is not a plain file name"},
       {{MetaChunk(Meta({{"a", 4}})), MetaChunk(Meta({{"a", 4}}))},
        grpc::INVALID_ARGUMENT,
        "second snapshot"},
-      {{DataChunk(0, 0, "data")}, grpc::INVALID_ARGUMENT, "must start with its meta data"},
-      {{}, grpc::INVALID_ARGUMENT, "must start with its meta data"},
+      {{DataChunk(0, 0, "data")}, grpc::INVALID_ARGUMENT, "must start with its metadata"},
+      {{}, grpc::INVALID_ARGUMENT, "must start with its metadata"},
       {{other_cluster}, grpc::FAILED_PRECONDITION, "member 1 belongs to cluster bad"},
       {{for_another}, grpc::FAILED_PRECONDITION, "for member 3 came to member 2"},
   };
@@ -232,7 +232,7 @@ TEST(PeerSnapshotSender, AReceiverThatTakesNothingIsGivenUp) {
   const Checkpoint checkpoint(Files{{"a", std::string(64 << 20, 'x')}});
   const absl::Status status = Send(one, 2, checkpoint.dir()).Wait();
   EXPECT_EQ(status.code(), absl::StatusCode::kDeadlineExceeded);
-  EXPECT_TRUE(Says(status, "took nothing for 200ms")) << status;
+  EXPECT_TRUE(Says(status, "accepted no data for 200ms")) << status;
   deaf.release.Notify();
 }
 

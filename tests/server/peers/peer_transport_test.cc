@@ -351,11 +351,11 @@ TEST(PeerTransport, WhoLostItsDataIsRefusedByBothEnds) {
     Frame hello = HelloFrame(1, 2);
     hello.mutable_hello()->set_disk_id(0xbad);
     stream->Write(hello);
-    EXPECT_EQ(
-        EndOf(stream.get()).error_message(),
-        "member 1 has lost its data (disk id bad instead of d1) and must not take part under "
-        "its old id, for it may have forgotten a vote. It replaces itself at its next start; with "
-        "--repair=manual, run `holdfastctl member replace 1`");
+    EXPECT_EQ(EndOf(stream.get()).error_message(),
+              "member 1 has lost its data (disk id bad instead of d1) and must not take part under "
+              "its old ID, because it may have forgotten a vote. It replaces itself at its next "
+              "start; with "
+              "--repair=manual, run `holdfastctl member replace 1`");
     EXPECT_EQ(one.node().connected(2), 0);
   }
 }
@@ -474,9 +474,9 @@ TEST(PeerTransport, WrongHellosAreRefusedWithAReason) {
       {[](auto* hello) { hello->set_cluster_id(0xbad); },
        "member 1 belongs to cluster bad, member 2 to cluster c1"},
       {[](auto* hello) { hello->set_to(3); },
-       "member 1 looks for member 3 at the address of member 2"},
-      {[](auto* hello) { hello->set_from(2); }, "answers as member 2"},
-      {[](auto* hello) { hello->set_from(0); }, "answers as member 0"},
+       "member 1 expected member 3 at the address of member 2"},
+      {[](auto* hello) { hello->set_from(2); }, "identifies itself as member 2"},
+      {[](auto* hello) { hello->set_from(0); }, "identifies itself as member 0"},
   };
   auto stub = two.Dial();
   for (const Case& c : cases) {

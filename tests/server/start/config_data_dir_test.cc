@@ -156,7 +156,7 @@ TEST_F(DataDirTest, NotWritableIsSaid) {
     // Root may write everywhere.
     if (geteuid() == 0 && seteuid(kNobody) != 0) _exit(2);
     const absl::Status status = DataDir::Open(dir(), Owner()).status();
-    const bool said = base::Message(status).find("right to write") != std::string_view::npos;
+    const bool said = base::Message(status).find("permission to write") != std::string_view::npos;
     _exit(absl::IsPermissionDenied(status) && said ? 0 : 1);
   }
   int status = 0;

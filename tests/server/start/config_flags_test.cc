@@ -93,7 +93,7 @@ TEST(ConfigMaintenance, CompactionIsReadAsEtcdReadsIt) {
               HasSubstr("write periodic or revision"));
   EXPECT_EQ(policy({"--auto-compaction-mode=revision"}), CompactionPolicy());
   EXPECT_THAT(ErrorOf({"--auto-compaction-mode=revision", "--auto-compaction-retention=1h"}),
-              HasSubstr("no number of revisions"));
+              HasSubstr("not a number of revisions"));
   for (const char* wrong : {"-1", "often", "10ms", "-3h", "99999999"}) {
     EXPECT_THAT(ErrorOf({std::string("--auto-compaction-retention=") + wrong}),
                 HasSubstr("--auto-compaction-retention="))
@@ -195,7 +195,7 @@ TEST(ConfigFlags, HelpNamesEveryFlagAndVersionHasBothNumbers) {
 }
 
 TEST(ConfigFlags, TheDocumentationNamesEveryFlagAndVariable) {
-  std::ifstream file(SourcePath("docs/configuration.md"));
+  std::ifstream file(SourcePath("docs/reference/holdfastd.md"));
   const std::string text{std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
   for (const std::string_view flag : FlagNames()) {
     std::string variable = "HOLDFAST_";
@@ -283,7 +283,7 @@ const std::vector<ErrorCase> kErrorCases = {
     {"NoPort", {"--listen-client-urls=http://h"}, {"no port"}},
     {"NoPortV6", {"--listen-client-urls=http://[::1]"}, {"no port"}},
     {"BadPort", {"--listen-client-urls=http://h:99999"}, {"99999", "65535"}},
-    {"Path", {"--listen-client-urls=http://h:1/x"}, {"nothing behind"}},
+    {"Path", {"--listen-client-urls=http://h:1/x"}, {"nothing after it"}},
     {"NoHost", {"--listen-client-urls=http://:1"}, {"no valid host"}},
     {"BareV6", {"--listen-client-urls=http://::1:80"}, {"brackets"}},
     {"Twice", {"--listen-client-urls=http://h:1,http://h:1"}, {"http://h:1", "twice"}},
@@ -304,12 +304,12 @@ const std::vector<ErrorCase> kErrorCases = {
      {"a=http://h:0", "port 0"}},
     {"SamePort",
      {"--listen-client-urls=http://h:1", "--listen-peer-urls=http://h:1"},
-     {"http://h:1", "a port each"}},
+     {"http://h:1", "separate ports"}},
     {"ClusterNotAList", {"--initial-cluster=http://h:1"}, {"not NAME=URL", "a=http://"}},
     {"ClusterWithoutName", {"--initial-cluster==http://h:1"}, {"not NAME=URL"}},
     {"ClusterUrlTwice",
      {"--name=a", "--initial-cluster=a=http://h:1,b=http://h:1"},
-     {"http://h:1 stands twice"}},
+     {"http://h:1 appears twice"}},
     {"ClusterWithoutMe",
      {"--name=c", "--initial-cluster=a=http://h:1,b=http://g:1"},
      {"--name=c is not in --initial-cluster", "a, b", "c=http://localhost:2380"}},
@@ -374,7 +374,7 @@ TEST(ConfigFlagsTest, MetricsHavePortsOfTheirOwnIfWished) {
   EXPECT_THAT(ToStrings(config.listen_metrics_urls), ElementsAre("http://127.0.0.1:9100"));
   EXPECT_THAT(ErrorOf({"--metrics=all"}), HasSubstr("basic or extensive"));
   EXPECT_THAT(ErrorOf({"--listen-metrics-urls=http://localhost:2379"}),
-              HasSubstr("serves clients or peers already"));
+              HasSubstr("already serves clients or peers"));
 }
 
 }  // namespace

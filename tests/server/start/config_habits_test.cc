@@ -100,8 +100,8 @@ TEST_F(ConfigHabits, ANameMayBeOfAnyScript) {
   }
   EXPECT_THAT(Refusal({"--name=b", "--initial-cluster=узел=http://h:1"}), HasSubstr("has узел"));
   // What Protobuf and JSON refuse, and what looks like another name.
-  EXPECT_THAT(Refusal({"--name=n\xE9"}), HasSubstr("--name=n\\xe9 holds what is no UTF-8"));
-  EXPECT_THAT(Refusal({"--name=a\u200B"}), HasSubstr("cannot be seen"));
+  EXPECT_THAT(Refusal({"--name=n\xE9"}), HasSubstr("--name=n\\xe9 contains invalid UTF-8"));
+  EXPECT_THAT(Refusal({"--name=a\u200B"}), HasSubstr("invisible characters"));
 }
 
 TEST_F(ConfigHabits, NumbersAndWordsMayBeTypedAsUsual) {
@@ -144,15 +144,15 @@ TEST_F(ConfigHabits, AnEnvironmentFileMayHaveQuotesAndWindowsLineEnds) {
   // Members of this name are there.
   const CommandLine quoted = Read({}, {"HOLDFAST_NAME=\"a\""});
   EXPECT_EQ(quoted.config.name, "\"a\"");
-  EXPECT_THAT(quoted.warnings, ElementsAre(HasSubstr("the quotes are a part of it")));
+  EXPECT_THAT(quoted.warnings, ElementsAre(HasSubstr("the quotes are part of the value")));
 }
 
 TEST_F(ConfigHabits, ADataDirectoryIsNotFoundedUnderANameThatHidesSomething) {
   Found("data");
   const std::vector<std::pair<std::string, std::string>> names = {
       {"data\r", "ends with a carriage return"},
-      {"data ", "ends with a blank"},
-      {"da\x01ta", "holds the control character \\x01"}};
+      {"data ", "ends with a space"},
+      {"da\x01ta", "contains the control character \\x01"}};
   for (const auto& [name, flaw] : names) {
     for (const Args& given : {Args{"--data-dir=" + Path(name)}, Args{}}) {
       const Args environment = given.empty() ? Args{"HOLDFAST_DATA_DIR=" + Path(name)} : Args{};
@@ -169,7 +169,7 @@ TEST_F(ConfigHabits, ADataDirectoryIsNotFoundedUnderANameThatHidesSomething) {
   EXPECT_THAT(Refusal({}, {"HOLDFAST_DATA_DIR=" + Path("data") + "\r "}),
               HasSubstr("write " + Path("data")));
   EXPECT_THAT(Refusal({}, {"HOLDFAST_DATA_DIR=\"" + Path("data") + "\""}),
-              AllOf(HasSubstr("stands in quotes"), HasSubstr("write " + Path("data"))));
+              AllOf(HasSubstr("is enclosed in quotes"), HasSubstr("write " + Path("data"))));
   EXPECT_THAT(Read({"--data-dir=" + Path("my data")}).warnings, IsEmpty());
 }
 
@@ -185,7 +185,8 @@ TEST_F(ConfigHabits, ATokenThatHidesSomethingFoundsNoCluster) {
   Found("data");
   const CommandLine line = Read({dir}, {token});
   EXPECT_EQ(line.config.initial_cluster_token, "t\r");
-  EXPECT_THAT(line.warnings, ElementsAre(HasSubstr("counted only when the cluster was founded")));
+  EXPECT_THAT(line.warnings,
+              ElementsAre(HasSubstr("applied only when the cluster was bootstrapped")));
   EXPECT_EQ(Read({"--initial-cluster-token=my token"}).config.initial_cluster_token, "my token");
 }
 
@@ -218,7 +219,8 @@ TEST_F(ConfigHabits, TheFileMayComeFromAnotherEditor) {
 TEST_F(ConfigHabits, AFileThatIsNoTomlIsToldHowToWriteTheLine) {
   const std::vector<std::pair<std::string, std::string>> cases = {
       {"name: a\n",
-       "line 1 is YAML, as in etcd's file, and holdfastd reads TOML: write name = \"a\""},
+       "line 1 is YAML, as in etcd's configuration file, but holdfastd reads TOML: write name = "
+       "\"a\""},
       {"# etcd\n---\n\nlisten-client-urls: http://h:1,http://h:2 # both\n",
        "write listen-client-urls = \"http://h:1,http://h:2\""},
       {"client-transport-security:\n  auto-tls: true\nname: 'b'\n", "line 2 is YAML"},
@@ -231,7 +233,7 @@ TEST_F(ConfigHabits, AFileThatIsNoTomlIsToldHowToWriteTheLine) {
       {"name = \u201Ca\u201D\n", "write name = \"a\""},
       {std::string("n\0a\0", 4), "it is UTF-16: save it as UTF-8"},
       {"name = \"a\"\ndata-dir = \"/\xE9t\xE9\"\n", "line 2 is not UTF-8: save the file as UTF-8"},
-      {"data-dir = \"a\"\ndata_dir = \"b\"\n", "line 2: data-dir stands in line 1 already"},
+      {"data-dir = \"a\"\ndata_dir = \"b\"\n", "line 2: data-dir is already set in line 1"},
       {"data-dir = [\"a\", \"b\"]\n", "one value, and not a list"},
   };
   for (const auto& [text, part] : cases)
@@ -256,16 +258,16 @@ TEST_F(ConfigHabits, AMessageAdvisesTheRightThing) {
       {{"\u2014name=a"}, "begins with a long dash: write --name=a"},
       {{"--DATADIR=x"}, "did you mean --data-dir?"},
       {{"--listen-client-urls=10.0.0.1:2379"}, "is not a URL: write http://10.0.0.1:2379"},
-      {{"--listen-client-urls=http://h:1 http://h:2"}, "write a comma between two URLs"},
+      {{"--listen-client-urls=http://h:1 http://h:2"}, "separate URLs with commas"},
       {{"--listen-client-urls=http://h:1,,http://h:2"}, "nothing between two commas"},
       {{"--listen-client-urls=http://h:1, http://h:1"}, "twice in this list: write it once"},
       {{"--listen-client-urls=http://127.0.0.1:1,http://localhost:1"},
-       "--listen-client-urls: http://localhost:1 is also http://127.0.0.1:1: leave"},
+       "--listen-client-urls: http://localhost:1 overlaps http://127.0.0.1:1: remove"},
       {{"--listen-client-urls=http://h:1,http://0.0.0.0:1", "--advertise-client-urls=http://h:1"},
        "leave http://h:1 out"},
       {{"--listen-client-urls=http://127.0.0.1:1", "--listen-peer-urls=http://localhost:1"},
-       "http://localhost:1 in --listen-peer-urls is also http://127.0.0.1:1 in "
-       "--listen-client-urls: clients and peers need a port each"},
+       "http://localhost:1 in --listen-peer-urls overlaps http://127.0.0.1:1 in "
+       "--listen-client-urls: clients and peers need separate ports"},
   };
   for (const auto& [args, part] : cases) EXPECT_THAT(Refusal(args), HasSubstr(part)) << args[0];
   EXPECT_THAT(Refusal({}, {"HOLDFAST_MAX_TXN_OPS=0"}),
@@ -278,11 +280,11 @@ TEST_F(ConfigHabits, AReadOnlyDiskAndTooFewDescriptorsAreToldApartFromRights) {
     return std::string(base::Message(ExplainFileError(error, "cannot create /d")));
   };
   EXPECT_EQ(text(EROFS),
-            "cannot create /d: Read-only file system: mount it for writing, or choose a --data-dir "
+            "cannot create /d: Read-only file system: mount it read-write, or choose a --data-dir "
             "on another disk");
   EXPECT_THAT(text(EMFILE), HasSubstr("LimitNOFILE"));
   EXPECT_THAT(text(ENFILE), HasSubstr("fs.file-max"));
-  EXPECT_THAT(text(EACCES), HasSubstr("the right to write"));
+  EXPECT_THAT(text(EACCES), HasSubstr("permission to write"));
 
   const pid_t child = fork();
   if (child == 0) {

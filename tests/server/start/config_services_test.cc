@@ -385,7 +385,7 @@ TEST(FatalText, TellsTheWayOut) {
                                   {ENFILE, "fs.file-max"},
                                   {ENOMEM, "MemoryMax="},
                                   {EFBIG, "LimitFSIZE="},
-                                  {EACCES, "to the user that the process runs as"},
+                                  {EACCES, "the owner of the directory"},
                                   {ESTALE, "network file system"}}) {
     const std::string said = std::string("open 000012.sst: ") + std::strerror(error);
     EXPECT_THAT(text(absl::InternalError(said)), HasSubstr(way_out));

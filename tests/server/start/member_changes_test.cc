@@ -375,7 +375,7 @@ TEST_F(MemberChangesTest, TheLeaderOfAnotherClusterDoesNothing) {
   Member follower(kOther, /*timeout=*/absl::Milliseconds(200));
   follower.node.set_status(StatusOf(kOther, kThird, membership));
   EXPECT_THAT(Remove(follower, kLearner).error_message(),
-              HasSubstr("for member c of cluster c1 came to member a"));
+              HasSubstr("for member c of cluster c1 reached member a"));
   EXPECT_THAT(leader_.node.changes(), IsEmpty());
 }
 

@@ -83,7 +83,7 @@ TEST(Join, AMemberThatHasRunMustNotComeBackWithoutItsData) {
   view = View();
   view.published.erase(kC);
   EXPECT_THAT(TextOf(IdentityIn(view, ConfigOf("c", kFour)).status()),
-              AllOf(HasSubstr("may vote already"), HasSubstr("`holdfastctl member replace c`")));
+              AllOf(HasSubstr("is already a voter"), HasSubstr("`holdfastctl member replace c`")));
 }
 
 TEST(Join, AReplacementAtTheSameUrlIsPreferredToWhomItReplaces) {
@@ -112,7 +112,7 @@ TEST(Join, InitialClusterMustNameTheMembersThereAre) {
               AllOf(HasSubstr("does not name the member c at http://127.0.0.1:3"),
                     HasSubstr("member count is unequal")));
   EXPECT_THAT(TextOf(IdentityIn(View(), ConfigOf("d", kFour + ",e=http://127.0.0.1:5")).status()),
-              HasSubstr("says that 'e' is at http://127.0.0.1:5, where the cluster has no member"));
+              HasSubstr("lists 'e' at http://127.0.0.1:5, where the cluster has no member"));
 }
 
 TEST(Founding, AMemberThatHasRunIsRefused) {
@@ -121,7 +121,7 @@ TEST(Founding, AMemberThatHasRunIsRefused) {
   ClusterView view = View();
   view.cluster_id = identity.cluster_id;
   EXPECT_THAT(TextOf(CheckNeverStartedIn(view, config, identity)),
-              HasSubstr("the member c, which has taken the place of"));
+              HasSubstr("the member c, which replaced"));
   view.published.clear();
   EXPECT_TRUE(CheckNeverStartedIn(view, config, identity).ok());
   view.published[identity.self] = {.name = "c", .client_urls = {}};
@@ -134,7 +134,7 @@ TEST(Founding, AMemberThatHasRunIsRefused) {
               AllOf(HasSubstr("was removed from cluster"), HasSubstr("member add c")));
   view.cluster_id = 1;
   EXPECT_THAT(TextOf(CheckNeverStartedIn(view, config, identity)),
-              AllOf(HasSubstr("runs in cluster 1 already"), HasSubstr("state=existing")));
+              AllOf(HasSubstr("is already running in cluster 1"), HasSubstr("state=existing")));
 }
 
 // --- the asking ---

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What real members serve for the operators' page: its files, and the overview (docs/http.md).
+"""What real members serve for the web UI: its files, and the overview (docs/reference/http.md).
 
 process_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd)
 HOLDFAST_OLD_SERVER: a holdfastd from before the overview, for one more test.
