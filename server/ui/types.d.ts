@@ -13,6 +13,13 @@ interface Place {
   before?: string;  // the history below this revision
 }
 
+/** What a preview adds to the dry run that it shows. */
+interface PreviewOptions {
+  intro?: Child;     // shown above the plan
+  seen?: Int64;      // the revision at which `intro` was read: no later write is overwritten
+  consent?: string;  // the label of a box that must be ticked before anything is written
+}
+
 /** A line of a diff: ' ', '-' or '+', and its text. */
 type Line = [string, string];
 

@@ -1,4 +1,7 @@
-"""The screenshots and the figure of docs/ui.md: ui_test.py BUILD_DIR --pictures DIR."""
+"""Takes the screenshots of docs/run/web-ui.md, and measures how long the web UI takes to load.
+
+ui_test.py BUILD_DIR --pictures [DIR]     DIR is docs/images by default
+"""
 
 import json
 import statistics
@@ -9,6 +12,7 @@ from pathlib import Path
 from chromium import Tab
 from pages import Pages, entry
 
+IMAGES = Path(sys.argv[3]) if sys.argv[3:] else Path(__file__).resolve().parents[2] / "docs/images"
 LOADS = 21
 # Notes when the frame with the members' table has been drawn.
 STOPWATCH = """window.shown = new Promise(done => new MutationObserver(() => document.querySelector('#members') &&
@@ -25,7 +29,7 @@ class Pictures(Pages):
         self.tab.scheme(scheme)
         self.tab.js("scrollTo(0, 0)")
         self.tab.send("Input.dispatchMouseEvent", type="mouseMoved", x=0, y=0)
-        (Path(sys.argv[3]) / f"ui-{name}.png").write_bytes(self.tab.screenshot())
+        (IMAGES / f"ui-{name}.png").write_bytes(self.tab.screenshot())
 
     def test_pictures(self):
         tab, member = self.tab, self.start("node1", "node2", "node3")
@@ -39,18 +43,18 @@ class Pictures(Pages):
                       "/config/edge/tls/ciphers": "modern", "/config/edge/tls/min-version": "1.2",
                       **{f"/config/edge/routes/{name}": f"{name}.internal:443" for name in ("api", "assets", "login", "www")},
                       **{f"/config/flags/{name}": "off" for name in ("dark-launch", "new-checkout")}}, "first import", deploy)
-        raised = member.write({"/config/edge/limits": limits(500, 120)}, "more room for the sale", oncall)
+        raised = member.write({"/config/edge/limits": limits(500, 120)}, "raise limits for the sale", oncall)
         good = member.write({"/config/flags/new-checkout": "on"}, "release 2.14", deploy)
-        bad = member.write({"/config/bots/features": features * 3}, "features made anew", deploy)
+        bad = member.write({"/config/bots/features": features * 3}, "regenerate features", deploy)
         for client in range(24):
-            self.members[client % 3].report(client, "proxy", "/config/bots/", good, bad, "180 features, at most 100 fit", token=deploy)
+            self.members[client % 3].report(client, "proxy", "/config/bots/", good, bad, "180 features exceed the limit of 100", token=deploy)
         for client, (name, prefix) in enumerate([("edge", "/config/edge/")] * 12 + [("checkout", "/config/flags/")] * 6, 100):
             member.report(client, name, prefix, bad, token=deploy)
 
         self.visit()
         self.log_in("oncall")
         tab.sees("×\u00a024", "#clients")
-        self.shoot("cluster", "light", 545)
+        self.shoot("cluster", "light", 612)
         self.visit(keys="/config/")
         tab.click("Diff", entry(raised))
         tab.sees("burst", "#history")
@@ -58,7 +62,7 @@ class Pictures(Pages):
         self.visit(keys="/config/edge/")
         tab.sees("7 keys", "#keys")
         tab.click("Undo", entry(raised))
-        tab.sees("Why", "dialog")
+        tab.sees("Reason", "dialog")
         tab.type("the sale is over")
         self.shoot("undo", "light", 620)
 
@@ -72,6 +76,6 @@ class Pictures(Pages):
                 for taken in times.values():
                     tab.go(f"http://{self.members[0].client}/ui/")
                     taken.append(tab.js("shown"))
-        print(f"\nfrom the request to the members' table, without a cache, {LOADS} loads each (goal: 200 ms)")
+        print(f"\nfrom the request to the members' table, without a cache, {LOADS} loads each")
         for how, taken in times.items():
             print(f"{how}: median {statistics.median(taken):.0f} ms, {min(taken):.0f} to {max(taken):.0f} ms")

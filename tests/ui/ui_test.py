@@ -2,7 +2,7 @@
 """The operators' page in a real Chromium, before real members (Page U4).
 
 ui_test.py BUILD_DIR [TEST...]          (built: holdfastd)
-ui_test.py BUILD_DIR --pictures DIR     the screenshots of docs/ui.md, and the time to load
+ui_test.py BUILD_DIR --pictures [DIR]   the screenshots of docs/run/web-ui.md (in docs/images), and the time to load
 """
 
 import http.server
@@ -34,7 +34,7 @@ class OwnOrigin(Pages):
         self.assertIsNone(self.tab.js("window.hacked"))
 
     def confirm(self, label, why=""):
-        self.tab.sees("Why", "dialog")
+        self.tab.sees("Reason", "dialog")
         self.tab.type(why)
         self.tab.click(label, "dialog")
 
@@ -63,13 +63,13 @@ class Looking(OwnOrigin):
         self.assertLess(sum(map(len, served.values())), 60 * 1024)
         self.assertEqual(served, {path.name: path.read_bytes() for path in (Path(__file__).parents[2] / "server/ui/page").iterdir()})
         self.visit()
-        self.tab.sees("a leads", "#head")
+        self.tab.sees("Leader: a", "#head")
         self.assertEqual(self.tab.events("Log.entryAdded"), [])
 
     def test_a_hidden_page_asks_nothing(self):
         self.start()
         self.visit()
-        self.tab.sees("a leads", "#head")
+        self.tab.sees("Leader: a", "#head")
         self.tab.js("""Object.defineProperty(document, 'hidden', {value: true, configurable: true});
                        window.asked = 0; window.fetch = (real => (...all) => (asked++, real(...all)))(fetch)""")
         self.tab.send("Emulation.setVirtualTimePolicy", policy="pauseIfNetworkFetchesPending", budget=20_000)
@@ -168,7 +168,7 @@ class Looking(OwnOrigin):
         tab.sees(f"up to revision {revisions[1]} is compacted", "#history")
         self.assertEqual(tab.texts("#history h3"), [f"Revision {n}" for n in revisions[4:1:-1]])
         member.call("kv/compaction", revision=revisions[-1])
-        tab.click("Back to here", entry(revisions[2]))
+        tab.click("Roll back to here", entry(revisions[2]))
         tab.sees("compacted", "dialog")
         self.assertEqual(tab.texts("dialog button"), ["Close"])
 
@@ -205,7 +205,7 @@ class Writing(OwnOrigin):
         self.confirm("Undo", "ü" * 129)
         tab.sees("at most 256 bytes", "dialog")
         self.assertEqual(member.record("/c/limits")["mod_revision"], str(bad))
-        tab.click("Why, for the history")
+        tab.click("Reason (saved in the history)")
         self.confirm("Undo", "zu früh")
         tab.sees(f"undo of {bad}", "#history")
         tab.sees("zu früh", "#history")
@@ -214,9 +214,9 @@ class Writing(OwnOrigin):
         member.write({"/c/gone": None, "/c/new": "1"})
         member.write({"/c/lock": "held"}, lease=member.call("lease/grant", TTL=600)["ID"])
         tab.sees("/c/lock", "#history")
-        tab.click("Back to here", entry(good))
-        tab.sees(": 1 brought back, 1 deleted", "dialog")
-        tab.sees("lease: 1 key", "dialog")
+        tab.click("Roll back to here", entry(good))
+        tab.sees(": 1 re-created, 1 deleted", "dialog")
+        tab.sees("1 key with a lease will be skipped", "dialog")
         self.confirm("Roll back")
         tab.sees("Done: 2 keys", "#said")
         self.assertEqual([member.value(key) for key in ("/c/gone", "/c/new", "/c/lock")], ["1", None, "held"])
@@ -225,22 +225,22 @@ class Writing(OwnOrigin):
         tab, member = self.tab, self.start()
         first, second, third = (member.write({"k": value}) for value in "123")
         self.visit(key="k")
-        tab.click("Back to here", entry(first))
+        tab.click("Roll back to here", entry(first))
         self.assertEqual(self.diff(), ["-3", "+1"])
         member.write({"k": "4"})
         self.confirm("Roll back")
-        tab.sees("Refused", "dialog")
-        tab.click("Look again")
+        tab.sees("The request was rejected", "dialog")
+        tab.click("Preview again")
         tab.until(lambda: self.diff() == ["-4", "+1"], "the new diff")
         tab.click("Cancel")
 
         tab.sees("4", "#value pre")
         tab.click("Undo", entry(third))
-        tab.sees("Changed again since: 1 key", "dialog")
+        tab.sees("1 key changed again later", "dialog")
         self.confirm("Undo")
-        tab.sees("Tick the box", "dialog")
+        tab.sees("To continue, select", "dialog")
         self.assertEqual(member.value("k"), "4")
-        tab.click("Overwrite those later changes too")
+        tab.click("Overwrite these later changes too")
         tab.click("Undo", "dialog")
         tab.sees("Done", "#said")
         self.assertEqual(member.value("k"), "2")
@@ -250,14 +250,14 @@ class Writing(OwnOrigin):
         old = member.fill("/p/", 10_500, "old")
         new = member.fill("/p/", 10_500, "new")
         self.visit(keys="/p/")
-        tab.click("Back to here", entry(old))
-        tab.sees("This takes 2 revisions", "dialog")
+        tab.click("Roll back to here", entry(old))
+        tab.sees("written in 2 batches", "dialog")
         self.confirm("Roll back")
         tab.sees("Done: 10,500 keys", "#said")
         self.assertEqual(member.value("/p/010499"), "old")
 
         tab.sees("rollback to", "#history")
-        tab.click("Back to here", entry(new))
+        tab.click("Roll back to here", entry(new))
         self.lose_next_answer("holdfast/change/restore", lambda: self.confirm("Roll back", "half"))
         tab.sees("The outcome is unknown", "dialog")
         tab.press("Escape")
@@ -282,6 +282,7 @@ class Writing(OwnOrigin):
         self.visit()
         tab.sees("edge ×\u00a03", "#clients")
         tab.click("Accept")
+        tab.sees("Accept only if the changes are intended", "dialog")
         self.assertEqual(self.diff(), [" 1", "+2"])
         self.confirm("Accept", "meant")
         tab.sees("Accepted", "#said")
@@ -300,15 +301,15 @@ class Writing(OwnOrigin):
         self.assertEqual((self.diff(), tab.texts("dialog mark")), (["-first ✓", "+mine ✓"], ["first", "mine"]))
         tab.click("Save", count=2)
         self.assertEqual(tab.text("dialog [role=alert]"), "")
-        tab.click("Why, for the history")
+        tab.click("Reason (saved in the history)")
         theirs = member.write({"k": "theirs"}, lease=lease)
         self.confirm("Save", "100 % sure ✓")
-        tab.sees(f"Not saved: meanwhile the key was changed, in revision {theirs}", "dialog")
+        tab.sees(f"Not saved: while you were editing, the key was changed in revision {theirs}", "dialog")
         self.assertEqual((self.diff(), member.value("k")), (["-theirs", "+mine ✓"], "theirs"))
 
         self.lose_next_answer("kv/txn", lambda: tab.click("Save"))
         tab.sees("The outcome is unknown", "dialog")
-        self.assertNotRegex(tab.text("dialog"), "(?i)fail|refused|not saved")
+        self.assertNotRegex(tab.text("dialog"), "(?i)fail|rejected|not saved")
         tab.click("Save")
         tab.sees(f"Saved in revision {theirs + 1}", "#said")
         self.assertEqual((member.value("k"), member.record("k")["lease"], member.note("k")["why"]), ("mine ✓", lease, "100 % sure ✓"))
@@ -344,13 +345,13 @@ class Writing(OwnOrigin):
         tab.until(lambda: not tab.texts("dialog"), "the dialog to go")
         self.assertEqual(tab.focused(), "Edit")
         tab.press("Enter")
-        tab.sees("the text that you did not save", "dialog")
+        tab.sees("unsaved draft", "dialog")
         tab.tab_to("Review")
         tab.press("Enter")
         tab.press("Enter", autoRepeat=True)
         self.assertEqual((self.diff(), tab.text("dialog [role=alert]")), (["-old", "+new"], ""))
         tab.press("Enter")
-        tab.sees("Back to here", "#history")
+        tab.sees("Roll back to here", "#history")
 
         tab.press("h")
         self.assertEqual(tab.focused(), "Undo")
@@ -359,9 +360,148 @@ class Writing(OwnOrigin):
         tab.sees(f"Revision {newer}", "#history")
         self.assertEqual(tab.js("document.activeElement.closest('li').dataset.id"), edited)
         tab.press("Enter")
-        tab.sees("Why", "dialog")
+        tab.sees("Reason", "dialog")
         tab.press("Enter")
         tab.sees("old", "#value")
+
+
+class RejectedChanges(OwnOrigin):
+    """Undo next to a change that clients reject."""
+
+    KEYS = [f"/c/{n}" for n in range(10)]
+
+    def delete_most(self, *names):
+        """Returns the member, the last good revision, and the revision that deletes nine of ten keys."""
+        member = self.start(*names)
+        good = member.write({key: "1" for key in [*self.KEYS, "/other"]})
+        return member, good, member.write({key: None for key in [*self.KEYS[1:], "/other"]}, why="clean up")
+
+    def open_undo(self, served, rejected):
+        self.members[0].report(1, "edge", "/c/", served, rejected, "too many deletions")
+        self.visit()
+        self.tab.sees(f"Revision {rejected}:", "#clients")
+        self.tab.click("Undo", "#clients")
+
+    def values(self, *keys):
+        return [self.members[0].value(key) for key in keys]
+
+    def test_undo_comes_first_and_reverts_only_the_prefix(self):
+        tab, (member, good, bad) = self.tab, self.delete_most()
+        member.report(2, "healthy", "/d/", bad)
+        # Clients report the revision of the store, which need not have changed their prefix.
+        self.open_undo(good, member.write({"/elsewhere": "1"}))
+        self.assertEqual((tab.texts("#clients button"), tab.texts("#clients .primary")), (["Undo", "Accept"], ["Undo"]))
+        tab.sees("Accept keeps them and lets every client apply them", "#clients")
+        tab.sees(f"This undoes revision {bad}", "dialog")
+        tab.sees("9 re-created", "dialog")
+        self.assertEqual(self.values("/c/9"), [None])
+        self.assert_fits_a_phone()
+        self.confirm("Undo", "a mistake")
+        tab.sees("Done: 9 keys", "#said")
+        self.assertEqual(self.values(*self.KEYS, "/other", "/elsewhere"), ["1"] * 10 + [None, "1"])
+        self.assertEqual(member.note("/c/")["why"], "a mistake")
+
+        # The clients have not reported again yet, and a second operator tries it from the Keys tab.
+        self.visit(keys="/c/")
+        tab.click("Undo", "#notices")
+        tab.sees("nothing to revert", "dialog")
+        self.assertEqual(tab.texts("dialog button"), ["Close"])
+
+    def test_writes_after_the_rejected_revision_are_kept(self):
+        tab, (member, good, bad) = self.tab, self.delete_most()
+        member.write({"/c/new": "later", "/c/1": "later"})
+        self.open_undo(good, bad)
+        tab.sees("1 key changed again later", "dialog")
+        self.confirm("Undo")
+        tab.sees("To continue, select", "dialog")
+        self.assertEqual(self.values("/c/1", "/c/9"), ["later", None])
+        tab.click("Overwrite these later changes too")
+        tab.click("Undo", "dialog")
+        tab.sees("Done", "#said")
+        self.assertEqual(self.values("/c/1", "/c/9", "/c/new"), ["1", "1", "later"])
+
+    def test_several_revisions_are_reverted_together_only_with_consent(self):
+        tab, (member, good, _) = self.tab, self.delete_most()
+        self.open_undo(good, member.write({"/c/0": None}))
+        tab.sees("all 2 later revisions", "dialog")
+        self.assert_fits_a_phone()
+        self.confirm("Undo")
+        tab.sees("To continue, select", "dialog")
+        tab.click(f"Revert every write after revision {good}")
+        member.write({"/c/new": "not in the preview"})
+        tab.click("Undo", "dialog")
+        tab.click("Preview again")
+        tab.sees("all 3 later revisions", "dialog")
+        self.assertEqual(self.values("/c/0", "/c/new"), [None, "not in the preview"])
+        tab.click(f"Revert every write after revision {good}")
+        tab.click("Undo", "dialog")
+        tab.sees("Done: 11 keys", "#said")
+        self.assertEqual(self.values(*self.KEYS, "/c/new", "/other"), ["1"] * 10 + [None, None])
+
+    def test_one_of_several_revisions_is_undone_and_the_good_write_stays(self):
+        tab, (member, good, bad) = self.tab, self.delete_most()
+        self.open_undo(good, member.write({"/c/0": "good"}))
+        tab.sees("clean up", "dialog")
+        tab.click(f"Undo only {bad}")
+        self.confirm("Undo")
+        tab.sees("Done: 9 keys", "#said")
+        self.assertEqual(self.values("/c/0", "/c/9"), ["good", "1"])
+
+    def test_a_client_that_lags_does_not_widen_the_undo(self):
+        tab, (member, old, newer) = self.tab, self.delete_most()
+        bad = member.write({"/c/0": "bad"})
+        member.report(2, "edge", "/c/", old, bad, "too many deletions")
+        self.open_undo(newer, bad)
+        tab.sees("may need a second undo", "dialog")
+        self.assertEqual(self.diff(), ["-bad", "+1"])
+
+    def test_compacted_history(self):
+        tab, (member, good, bad) = self.tab, self.delete_most()
+        member.call("kv/compaction", revision=good)
+        self.open_undo(good, bad)
+        tab.sees("9 re-created", "dialog")
+        tab.click("Cancel")
+        later = member.write({"/c/0": "good"})
+        member.call("kv/compaction", revision=bad)
+        self.open_undo(good, later)
+        tab.sees(f"compacted up to revision {bad}", "dialog")
+        self.assertEqual(tab.texts("dialog button"), [f"Undo only {later}", "Close"])
+
+    def test_clients_that_serve_no_revision_of_this_cluster(self):
+        tab, (_, good, bad) = self.tab, self.delete_most()
+        self.open_undo(0, bad)
+        tab.sees("no known good state", "dialog")
+        self.assertEqual(tab.texts("dialog button"), [f"Undo only {bad}", f"Undo only {good}", "Close"])
+
+    def test_without_a_leader(self):
+        tab, (_, good, bad) = self.tab, self.delete_most("a", "b", "c")
+        for other in self.members[1:]:
+            other.kill()
+        self.visit()
+        tab.sees("No leader", "#head")
+        self.open_undo(good, bad)
+        tab.sees("“Undo” is unavailable", "#said")
+        self.assertEqual((tab.texts("#clients [aria-disabled]"), tab.texts("dialog")), (["Undo", "Accept"], []))
+
+    def test_write_permission_is_lost_while_the_preview_is_open(self):
+        tab, (member, good, bad) = self.tab, self.delete_most()
+        member.add_user("root", "root")
+        member.add_user("oncall", "reader", {"key": b64("/c/"), "range_end": b64("/c0")})
+        member.call("auth/user/grant", user="oncall", role="root")
+        member.call("auth/enable")
+        root = member.token("root")
+        member.report(1, "edge", "/c/", good, bad, "too many deletions", token=root)
+        self.visit()
+        self.log_in("oncall")
+        tab.click("Undo", "#clients")
+        tab.sees("9 re-created", "dialog")
+        member.call("auth/user/revoke", root, name="oncall", role="root")
+        self.confirm("Undo")
+        tab.sees("rejected: permission denied", "dialog")
+        tab.click("Preview again")
+        tab.sees("The preview failed: permission denied", "dialog")
+        tab.sees("Only users with the root role", "#clients")
+        self.assertIsNone(member.value("/c/9", root))
 
 
 class Outage(OwnOrigin):
@@ -369,38 +509,38 @@ class Outage(OwnOrigin):
         tab, member = self.tab, self.start("a", "b", "c")
         revision = member.write({"k": "still here"})
         self.visit()
-        tab.sees("3 of 3 answer")
+        tab.sees("3 of 3 reachable")
         tab.sees("leader", "#members")
         self.assertEqual(tab.js("[...document.querySelectorAll('#members a')].map(a => a.href)"),
                          [f"http://{other.client}/ui/" for other in self.members[1:]])
         for other in self.members[1:]:
             other.kill()
         for _ in ("while it is open", "before"):
-            tab.sees("No leader: nothing can be written", "#notices")
-            tab.sees("1 of 3 answer")
-            tab.sees("can still be read, and is at most", "#notices")
-            self.assertEqual(tab.texts("#members .pill.bad"), ["silent"] * 2)
+            tab.sees("no leader, so writes are unavailable", "#notices")
+            tab.sees("1 of 3 reachable")
+            tab.sees("still read this member’s data, which is at most", "#notices")
+            self.assertEqual(tab.texts("#members .pill.bad"), ["unreachable"] * 2)
             self.visit(key="k")
             tab.sees("still here", "#value")
             tab.click("Diff", entry(revision))
             self.assertEqual(self.diff("#history"), ["+still here"])
             tab.click("Undo")
-            tab.sees("Undo needs a leader", "#said")
+            tab.sees("“Undo” is unavailable while the cluster has no leader", "#said")
             tab.go(f"http://{member.client}/ui/")  # without a #, it is loaded anew
 
         self.visit(key="k")
         tab.sees("still here", "#value")
         member.signal(signal.SIGSTOP)
-        tab.sees("no answer yet", "#notices")
+        tab.sees("no response yet", "#notices")
         member.kill()
         tab.sees("no connection", "#notices")
         tab.click("Refresh")
-        tab.sees("This is what was read", "#value")
+        tab.sees("The data shown was loaded", "#value")
         self.assertEqual(tab.texts("#value pre"), ["still here"])
         for one in self.members:
             one.start()
-        tab.sees("leads", "#head")
-        tab.loses("Could not be read")
+        tab.sees("Leader: ", "#head")
+        tab.loses("Loading failed")
         tab.until(lambda: not tab.text("#notices"), "the notices to go")
 
     def test_a_user_of_one_prefix_and_a_login_on_the_survivor(self):
@@ -417,22 +557,22 @@ class Outage(OwnOrigin):
         tab.sees("authentication failed", "#login")
         tab.click("User")
         self.log_in("deploy")
-        tab.sees("only role root", "#clients")
+        tab.sees("Only users with the root role", "#clients")
         self.assertEqual(tab.js("[document.cookie, localStorage.length]"), ["", 0])
         tab.click("Keys")
-        tab.sees("You may read", "#keys")
+        tab.sees("permission to read only these keys", "#keys")
         self.assertEqual(tab.texts("#keys li"), ["/shared", "/team/", "m up to p"])
         tab.click("m up to p")
         tab.until(lambda: tab.texts("#keys li") == ["m1"], "the range")
         self.visit(key="/secret")
-        tab.sees("not allowed", "#value")
-        tab.sees("not allowed", "#history")
+        tab.sees("do not have permission", "#value")
+        tab.sees("do not have permission", "#history")
         self.visit(key="/shared")
         tab.click("Edit")
         tab.type("mine")
         tab.click("Review")
         self.confirm("Save")
-        tab.sees("Refused: not allowed", "dialog")
+        tab.sees("rejected: permission denied", "dialog")
         tab.click("Cancel")
         self.visit(keys="/team/")
         tab.click("Undo", entry(revision))
@@ -441,7 +581,7 @@ class Outage(OwnOrigin):
         self.assertEqual([member.value(key, root) for key in ("/team/k", "/secret")], ["1", "hush hush"])
 
         member.call("auth/user/changepw", root, name="deploy", password="another")
-        tab.sees("Your login has ended", "#login")
+        tab.sees("Your session has expired", "#login")
         self.assertNotIn("/team/k", json.dumps(tab.texts("body")))
         for other in self.members[1:]:
             other.kill()
@@ -482,9 +622,9 @@ class OtherOrigin(Pages):
         revision = member.write({"k": "own"})
         self.visit(key="k")
         tab.click("Undo", entry(revision))
-        tab.sees("Why", "dialog")
+        tab.sees("Reason", "dialog")
         tab.press("Enter")
-        tab.sees("no such key", "#value")
+        tab.sees("Key not found", "#value")
 
         self.visit_another_site()
         self.assertEqual(tab.js(f"""fetch('http://{member.client}/v3/holdfast/overview', {{method: 'POST', body: '{{}}'}})

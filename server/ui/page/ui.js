@@ -1,4 +1,4 @@
-// The operators' page. docs/ui.md has its rules U1 to U4, server/ui/types.d.ts its types.
+// The operators' page. Rules U1 to U4: docs/internals/web-ui.md. Types: server/ui/types.d.ts.
 // Answers are kept in Sources; draw() makes all that is shown from them, and patches it in.
 
 const POLL_MS = 2000;
@@ -6,6 +6,8 @@ const READ_MS = 30000;
 const WRITE_MS = 20000;
 const PAGE_KEYS = 200;
 const PAGE_REVISIONS = 20;
+const REJECTED_READ = 1000;
+const REJECTED_SHOWN = 10;
 // A Range counts, and a History reads, every key of the prefix: beyond this, only when asked.
 const LIVE_KEYS = 5000;
 const VALUE_BYTES = 65536;
@@ -220,7 +222,7 @@ function when(ms) {
 class Refusal extends Error {
   /** @param {number} code gRPC's; 0: no answer came @param {string} message */
   constructor(code, message) {
-    super(code === 7 ? 'not allowed' : message.replace(/^(etcdserver|holdfast): /, ''));
+    super(code === 7 ? 'permission denied' : message.replace(/^(etcdserver|holdfast): /, ''));
     this.denied = code === 7;
     // Whether a write may have taken effect all the same.
     this.unknown = [0, 1, 2, 4, 13, 14].includes(code) &&
@@ -248,14 +250,14 @@ async function call(path, request, why) {
       {method: 'POST', headers, body: JSON.stringify(request), signal});
     body = await response.text();
   } catch {
-    throw new Refusal(0, signal.aborted ? `no answer in ${span(patience)}` : 'no connection');
+    throw new Refusal(0, signal.aborted ? `no response in ${span(patience)}` : 'no connection');
   }
   if (response.ok) return JSON.parse(body);
   const {code, message} = body.startsWith('{') ? JSON.parse(body) :
     {code: 0, message: `HTTP ${response.status}: ${body.slice(0, 200)}`};
   const nobody = code === 16 || /user name is empty|auth store is old/.test(message);
   if (nobody && !loggedOut && token === sessionStorage.getItem('token')) {
-    logOut(token ? 'Your login has ended.' : '');
+    logOut(token ? 'Your session has expired. Log in again.' : '');
   }
   throw new Refusal(code, message);
 }
@@ -283,7 +285,7 @@ class Source {
     this.busy = true;
     this.again = false;
     const slow = setTimeout(() => {
-      this.error = new Refusal(0, 'no answer yet');
+      this.error = new Refusal(0, 'no response yet');
       draw();
     }, POLL_MS);
     try {
@@ -301,10 +303,10 @@ class Source {
   }
 
   trouble() {
-    if (this.error?.denied) return h('p.dim', 'You are not allowed to read this.');
+    if (this.error?.denied) return h('p.dim', 'You do not have permission to read this.');
     if (!this.error) return !this.data && h('p.dim', 'Loading…');
-    return h('p.warn', 'Could not be read: ', text(this.error.message), '.',
-      this.data && ` This is what was read ${span(Date.now() - this.at)} ago.`);
+    return h('p.warn', 'Loading failed: ', text(this.error.message), '.',
+      this.data && ` The data shown was loaded ${span(Date.now() - this.at)} ago.`);
   }
 }
 
@@ -417,7 +419,7 @@ async function logIn() {
     navigate();
     $('main').focus();
   } catch (error) {
-    patch($('refused'), ['Not logged in: ', text(refusal(error).message)]);
+    patch($('refused'), ['Login failed: ', text(refusal(error).message)]);
   }
 }
 
@@ -498,8 +500,9 @@ function lineDiff(values) {
   return [
     h('pre', rows.slice(0, DIFF_LINES).map(([sign, line], i) =>
       h(`div.${toneOf(sign)}`, h('span.sign', sign), lineText(line, partners[i])))),
-    binary && h('p.dim', 'In hex: not all of it is UTF-8.'),
-    rows.length > DIFF_LINES && h('p.warn', `${count(rows.length - DIFF_LINES, 'more line')}.`),
+    binary && h('p.dim', 'Shown in hex because the value is not valid UTF-8.'),
+    rows.length > DIFF_LINES &&
+      h('p.warn', `${count(rows.length - DIFF_LINES, 'more line')} not shown.`),
   ];
 }
 
@@ -520,10 +523,10 @@ function difference(change) {
   const node = compared.get(change) ?? h('div.diff',
     changeLine(keyName(bytesOf(key)), before && (before.size ?? '0'), after && (after.size ?? '0')),
     sides.some(side => num(side?.size) > bytesOf(side?.value).length) ?
-      h('p.dim', `Values above ${size(VALUE_BYTES)} are not compared here.`) :
-      before && after && before.value === after.value ? h('p.dim', 'The value is the same.') :
+      h('p.dim', `Values larger than ${size(VALUE_BYTES)} are not compared here.`) :
+      before && after && before.value === after.value ? h('p.dim', 'The value is unchanged.') :
         lineDiff(sides.map(side => side && bytesOf(side.value))),
-    before && after && before.lease !== after.lease && h('p.dim', 'Its lease is another.'));
+    before && after && before.lease !== after.lease && h('p.dim', 'The lease changed.'));
   compared.set(change, node);
   return node.cloneNode(true);
 }
@@ -535,7 +538,8 @@ const total = tally => num(tally?.added) + num(tally?.changed) + num(tally?.remo
 function differences({differences: first = [], tally}) {
   const rest = total(tally) - first.length;
   return [first.map(difference),
-    rest > 0 && h('p.dim', `And ${count(rest, 'more key')}: holdfastctl diff shows all.`)];
+    rest > 0 &&
+      h('p.dim', `${count(rest, 'more key')} not shown. Use holdfastctl diff to see all.`)];
 }
 
 /**
@@ -545,7 +549,7 @@ function differences({differences: first = [], tally}) {
 function author(note) {
   const parts = flat([text(note?.user || note?.certificate), text(note?.from), when(note?.at_ms)])
     .filter(part => part instanceof Node && part.textContent);
-  return parts.length ? parts.map((part, i) => [i > 0 && ' · ', part]) : 'no author is known';
+  return parts.length ? parts.map((part, i) => [i > 0 && ' · ', part]) : 'author unknown';
 }
 
 // ---- Dialogs: whatever writes is shown first
@@ -558,17 +562,18 @@ function say(tone, words) {
   $('said').replaceChildren(notice(tone, words, button('Dismiss', () => patch($('said'), []))));
 }
 
-/** @type {(label: string, onclick: () => unknown) => HTMLElement} */
-const writeButton = (label, onclick) => !leaderless() ? button(label, onclick) :
-  button(label, () => say('warn', `${label} needs a leader, and there is none.`),
-    {'aria-disabled': 'true', 'title': 'Needs a leader'});
+/** @type {(label: string, onclick: () => unknown, props?: Props) => HTMLElement} */
+const writeButton = (label, onclick, props) => !leaderless() ? button(label, onclick, props) :
+  button(label, () => say('warn', `“${label}” is unavailable while the cluster has no leader.`),
+    {...props, 'aria-disabled': 'true', 'title': 'Requires a leader'});
 
 class Dialog {
   /** @param {Child[]} title */
   constructor(...title) {
     this.body = el('div.stack', {tabindex: '0'}, h('p.dim', 'Loading…'));
     this.why = /** @type {HTMLInputElement} */ (el('input', {autocomplete: 'off'}));
-    this.reason = el('label', {hidden: true}, h('small', 'Why, for the history'), this.why);
+    this.reason = el('label', {hidden: true},
+      h('small', 'Reason (saved in the history)'), this.why);
     this.status = el('div', {role: 'alert'});
     this.buttons = h('div.row');
     const form = h('form.stack', this.status, this.reason, this.buttons);
@@ -619,10 +624,10 @@ class Dialog {
   confirm(label, write, other) {
     this.offer(label, async () => {
       if (encode(this.why.value).length > WHY_BYTES) {
-        return this.tell('warn', `A reason has at most ${WHY_BYTES} bytes.`);
+        return this.tell('warn', `The reason is too long. Use at most ${WHY_BYTES} bytes.`);
       }
       this.busy = true;
-      this.tell('dim', 'Writing… Closing this does not stop it.');
+      this.tell('dim', 'Writing… Closing this dialog does not cancel the write.');
       try {
         const done = await write(this.why.value);
         if (done) {
@@ -641,9 +646,9 @@ class Dialog {
 
   /** @param {Refusal} error @param {Child} [before] what is written already */
   failed({unknown, message}, before) {
-    if (!unknown) return this.tell('bad', before, 'Refused: ', text(message), '.');
+    if (!unknown) return this.tell('bad', before, 'The request was rejected: ', text(message), '.');
     this.tell('warn', before, 'The outcome is unknown (', text(message),
-      '): it may have been written, or may still be. The history will tell.');
+      '). The write may have been applied, or may still be applied. Check the history.');
   }
 }
 
@@ -651,41 +656,55 @@ class Dialog {
  * A rollback, an undo, or the rest of one.
  * @param {string} verb @param {RestoreRequest} what
  */
-async function restore(verb, what) {
+function restore(verb, what) {
   const dialog = new Dialog(verb, ' ', what.undo && `revision ${what.undo} for `,
     keyName(bytesOf(what.prefix)), what.to && ` to revision ${what.to.revision}`);
+  preview(dialog, verb, what, () => restore(verb, what));
+}
+
+/** @param {unknown} error */
+const noPreview = error =>
+  notice('bad', ['The preview failed: ', text(refusal(error).message), '. Nothing was written.']);
+
+/**
+ * Shows a dry run, and writes once the operator confirms it.
+ * @param {Dialog} dialog @param {string} verb @param {RestoreRequest} what
+ * @param {() => unknown} again starts over after a failure @param {PreviewOptions} options
+ */
+async function preview(dialog, verb, what, again, {intro, seen, consent} = {}) {
   /** @type {Restored} */
   let plan;
   try {
     plan = await call('holdfast/change/restore', {...what, ...DIFF, dry_run: true, in_parts: true});
   } catch (error) {
-    return dialog.show(notice('bad', ['Nothing was written: ', text(refusal(error).message), '.']));
+    return dialog.show(noPreview(error));
   }
   const {tally = {}, changed_since: changed, parts} = plan;
   const sums = flat([tally.changed && `${tally.changed} changed`,
-    tally.added && `${tally.added} brought back`, tally.removed && `${tally.removed} deleted`]);
+    tally.added && `${tally.added} re-created`, tally.removed && `${tally.removed} deleted`]);
   const force = /** @type {HTMLInputElement} */ (el('input', {type: 'checkbox'}));
-  dialog.show(
-    h('p', !parts ? 'There is nothing to do.' : [h('b', count(total(tally), 'key')),
-      ` will be as in revision ${plan.to_revision}: ${sums.join(', ')}.`]),
-    tally.leased && notice('warn', `Left alone for having a lease: ${count(tally.leased, 'key')}.`),
+  const box = changed ? 'Overwrite these later changes too' : consent;
+  dialog.show(intro,
+    h('p', !parts ? 'There is nothing to revert.' : [h('b', count(total(tally), 'key')),
+      ` will be reverted to revision ${plan.to_revision}: ${sums.join(', ')}.`]),
+    tally.leased && notice('warn', `${count(tally.leased, 'key')} with a lease will be skipped.`),
     num(parts) > 1 && notice('warn',
-      `This takes ${parts} revisions, and clients see the states between them.`),
-    changed && notice('warn', [h('b', `Changed again since: ${count(changed, 'key')}.`),
+      `This is written in ${parts} batches, so clients will see the intermediate states.`),
+    changed && notice('warn', [h('b', `${count(changed, 'key')} changed again later:`),
       plan.conflicts?.map(({key, revision, note}) =>
         [h('br'), keyName(bytesOf(key)), ` in revision ${revision}, `, author(note)])]),
-    changed && h('label.row', force, 'Overwrite those later changes too'),
+    parts && box && h('label.row', force, box),
     differences(plan));
   if (!parts) return;
   dialog.confirm(verb, async why => {
-    if (changed && !force.checked) {
-      dialog.tell('warn', 'This would overwrite later changes. Tick the box if that is meant.');
+    if (box && !force.checked) {
+      dialog.tell('warn', `This would overwrite later changes. To continue, select “${box}”.`);
       force.focus();
       return null;
     }
     // Nothing that came after the diff that was shown is overwritten.
-    const terms = {seen_revision: plan.header.revision, resume_to: plan.to_revision, in_parts: true,
-      force: force.checked, why};
+    const terms = {seen_revision: seen ?? plan.header.revision, resume_to: plan.to_revision,
+      in_parts: true, force: force.checked, why};
     let keys = 0, last = '';
     const written = () => keys > 0 && `Written so far: ${count(keys, 'key')}. `;
     try {
@@ -700,38 +719,110 @@ async function restore(verb, what) {
       }
     } catch (error) {
       dialog.failed(refusal(error), written());
-      dialog.offer('Look again', () => {
+      dialog.offer('Preview again', () => {
         dialog.node.close();
-        restore(verb, what);
+        again();
       });
       return null;
     }
-    return last ? `Done: ${count(keys, 'key')} restored, as of revision ${last}.` :
-      'Nothing was left to write.';
+    return last ? `Done: ${count(keys, 'key')} reverted, as of revision ${last}.` :
+      'There was nothing left to revert.';
   });
 }
 
 /** @param {ClientGroup} group */
-async function accept({prefix = '', name, refused_why: refused, lowest_revision: revision}) {
-  const dialog = new Dialog('Accept what is in ', keyName(bytesOf(prefix)));
+const rejection = ({name, refused_why: why}) =>
+  notice('warn', ['Rejected by ', h('b', text(name || 'unnamed')), ': ', text(why)]);
+
+/**
+ * Reverts what a group of clients rejects. They report only the newest revision that they reject,
+ * which may be a harmless write that followed the bad one, so the history decides what to revert.
+ * @param {ClientGroup} group @returns {Promise<void>}
+ */
+async function undoRejected(group) {
+  const {prefix = ''} = group;
+  // The highest reverts the least. Clients that serve an older one may need a second undo.
+  const served = num(group.highest_revision), rejected = num(group.refused_revision);
+  const dialog = new Dialog('Undo the rejected changes in ', keyName(bytesOf(prefix)));
+  /** @type {HistoryAnswer} */
+  let past;
+  try {
+    past = await call('holdfast/change/history', {prefix, limit: REJECTED_READ, keys: 1});
+  } catch (error) {
+    return dialog.show(noPreview(error));
+  }
+  const {revisions = [], compact_revision: compacted, header: {revision: seen}} = past;
+  const known = served > 0 && served < rejected;
+  const after = known ? served : 0;
+  const since = revisions.filter(one => num(one.revision) > after && undoable(one.note)).reverse();
+  const partial = past.more && num(revisions[revisions.length - 1]?.revision) > after;
+  /** @param {Revision[]} entries */
+  const list = entries => [
+    entries.slice(0, REJECTED_SHOWN).map(({revision, note, count: keys}) => h('div.row',
+      h('p.grow', h('b', `Revision ${revision}`), ` · ${count(keys, 'key')} `,
+        note?.why && h('q', text(note.why)), h('br'), h('small', author(note))),
+      button(`Undo only ${revision}`, () => {
+        dialog.node.close();
+        restore('Undo', {prefix, undo: revision});
+      }))),
+    entries.length > REJECTED_SHOWN && h('p.dim', 'The Keys tab lists the other revisions.')];
+  /** @type {(why: string) => void} */
+  const byHand = why => dialog.show(rejection(group), notice('bad', why),
+    h('p', 'Write the correct values again',
+      since.length > 0 && ', or undo a revision if it is the cause', '.'),
+    list([...since].reverse()));
+  if (!known) {
+    return byHand('These clients serve no earlier revision of this cluster, so there is no known ' +
+      'good state to return to. They may have just started, or the cluster was restored.');
+  }
+  if (served < num(compacted)) {
+    return byHand(`These clients serve revision ${served}, but the history is compacted up to ` +
+      `revision ${compacted}, so the cluster cannot return to it.`);
+  }
+  const intro = [rejection(group), num(group.lowest_revision) < served && h('p.dim',
+    `Some of these clients serve a revision older than ${served}. They may need a second undo.`)];
+  const again = () => undoRejected(group);
+  const bad = since.filter(one => num(one.revision) <= rejected);
+  if (bad.length === 1 && !partial) {
+    const [{revision, note}] = bad;
+    intro.push(h('p', `This undoes revision ${revision} (`, author(note), ').'));
+    return preview(dialog, 'Undo', {prefix, undo: revision}, again, {intro});
+  }
+  const several = partial || since.length > 1;
+  return preview(dialog, 'Undo', {prefix, to: {revision: String(served)}}, again, {
+    seen,
+    consent: several ? `Revert every write after revision ${served}` : undefined,
+    intro: [intro, several && [h('p', `These clients serve revision ${served}. Undo reverts `,
+      h('b', partial ? 'all later revisions' : `all ${count(since.length, 'later revision')}`),
+      ' under this prefix, including any good writes. To keep those, undo only the bad revision.'),
+    list(since)]],
+  });
+}
+
+/** @param {ClientGroup} group */
+async function accept(group) {
+  const {prefix = '', lowest_revision: revision} = group;
+  const dialog = new Dialog('Accept the changes in ', keyName(bytesOf(prefix)));
   const diff = revision && await call('holdfast/change/diff', {prefix, from: {revision}, ...DIFF})
-    .then(differences, error => h('p.warn', 'No diff: ', text(refusal(error).message), '.'));
-  dialog.show(notice('warn', [text(name), ' refuses it: ', text(refused)]),
-    h('p', 'Every mirror lets it past its guards. Validators still have their say.'),
-    diff && [h('p.dim', `Since revision ${revision}, which is served:`), diff]);
+    .then(differences,
+      error => h('p.warn', 'The diff is unavailable: ', text(refusal(error).message), '.'));
+  dialog.show(rejection(group),
+    h('p', 'Accept only if the changes are intended. Every mirror of this prefix will apply them ',
+      'even though its guards reject them. Validators can still reject them.'),
+    diff && [h('p.dim', `Changes since revision ${revision}, which these clients serve:`), diff]);
   dialog.confirm('Accept', async why => {
     const {header} = await call('holdfast/change/accept', {prefix, why}, '');
-    return `Accepted, up to revision ${header.revision}.`;
+    return `Accepted all changes up to revision ${header.revision}.`;
   });
 }
 
 /** @param {Base64} prefix */
 function abandon(prefix) {
-  const dialog = new Dialog('Abandon the repair of ', keyName(bytesOf(prefix)));
-  dialog.show(h('p', 'The keys stay as they are: some restored, and the others not.'));
+  const dialog = new Dialog('Abandon the unfinished rollback of ', keyName(bytesOf(prefix)));
+  dialog.show(h('p', 'Keys that were already reverted stay reverted. The others will not change.'));
   dialog.confirm('Abandon', async why => {
     await call('holdfast/change/abandon', {prefix, why}, '');
-    return 'Abandoned.';
+    return 'The rollback was abandoned.';
   });
 }
 
@@ -755,7 +846,7 @@ function edit(base, original) {
   };
   const review = () => {
     const value = btoa(encode(area.value));
-    if (value === (base.value ?? '')) return dialog.tell('dim', 'Nothing is changed.');
+    if (value === (base.value ?? '')) return dialog.tell('dim', 'You have not changed the value.');
     dialog.show(difference({key, before: side(base.value), after: side(value)}));
     dialog.confirm('Save', why => save(value, why), button('Back', compose));
   };
@@ -775,12 +866,12 @@ function edit(base, original) {
     }
     if (now) base = now;
     (now ? review : compose)();
-    dialog.tell('warn', 'Not saved: meanwhile the key was ', !now ? 'deleted.' :
-      `changed, in revision ${now.mod_revision}. The diff now shows what you would overwrite.`);
+    dialog.tell('warn', 'Not saved: while you were editing, the key was ', !now ? 'deleted.' :
+      `changed in revision ${now.mod_revision}. The diff now shows what you would overwrite.`);
     return null;
   };
   compose();
-  if (area.value !== original) dialog.tell('dim', 'This is the text that you did not save.');
+  if (area.value !== original) dialog.tell('dim', 'Your unsaved draft was restored.');
 }
 
 // ---- The head
@@ -788,10 +879,11 @@ function edit(base, original) {
 function head() {
   const {overview, who} = cluster;
   const state = me()?.state;
-  const [tone, words] = overview.error ? ['bad', 'No answer'] : !state ? ['dim', ''] :
-    state.leader ? ['good', [nameOf(state.leader), ' leads']] : ['bad', 'No leader'];
+  const [tone, words] = overview.error ? ['bad', 'No response'] : !state ? ['dim', ''] :
+    state.leader ? ['good', ['Leader: ', nameOf(state.leader)]] : ['bad', 'No leader'];
   return h('div.row', words && h(`span.dot.${tone}`, words),
-    state && h('small', 'seen from ', nameOf(me()?.id), !overview.error && ` · data ${age(state)}`),
+    state && h('small', 'connected to ', nameOf(me()?.id),
+      !overview.error && ` · data ${age(state)}`),
     who.data?.user && h('span.pill', text(who.data.user)),
     sessionStorage.getItem('token') && button('Log out', () => {
       draft = null;
@@ -806,8 +898,8 @@ const age = ({age_ms: ms}) =>
 
 /** @type {Record<string, string>} */
 const ALARMS = {
-  NOSPACE: 'is out of space. Nothing that makes the store grow is taken.',
-  CORRUPT: 'holds data that differs from the others’.',
+  NOSPACE: 'is out of space. The cluster rejects writes that add data.',
+  CORRUPT: 'has data that differs from the other members’ data.',
 };
 
 function notices() {
@@ -815,21 +907,32 @@ function notices() {
   const state = me()?.state;
   const refusing = overview.data?.clients?.filter(group => group.refused_revision) ?? [];
   return [
-    overview.error && notice('bad', [h('b', 'This member does not tell how it is: '),
+    overview.error && notice('bad', [h('b', 'Cannot load this member’s status: '),
       text(overview.error.message), '.',
-      overview.data && ` What is shown was read ${span(Date.now() - overview.at)} ago.`]),
+      overview.data && ` The data shown was loaded ${span(Date.now() - overview.at)} ago.`]),
     state && !state.leader && !overview.error && notice('bad', [
-      h('b', 'No leader: nothing can be written. '),
-      `This member’s data can still be read, and is ${age(state)}.`]),
+      h('b', 'The cluster has no leader, so writes are unavailable. '),
+      `You can still read this member’s data, which is ${age(state)}.`]),
     overview.data?.alarms?.map(({memberID, alarm = ''}) =>
       notice('bad', [h('b', `Alarm ${alarm}: `), nameOf(memberID), ' ', ALARMS[alarm]])),
     !overview.error && repairs.error && !repairs.error.denied &&
-      notice('warn', ['Unfinished repairs could not be read: ', text(repairs.error.message), '.']),
+      notice('warn', ['Cannot check for unfinished rollbacks: ', text(repairs.error.message), '.']),
     repairs.data?.repairs?.map(repairNotice),
-    browser && refusing.slice(0, 3).map(group => notice('warn', [h('b', text(group.name)),
-      ` refuses revision ${group.refused_revision} of `, prefixLink(group.prefix), ': ',
-      text(group.refused_why)])),
+    browser && refusing.slice(0, 3).map(rejectionNotice),
   ];
+}
+
+/** @param {ClientGroup} group */
+const undoButton = group =>
+  writeButton('Undo', () => undoRejected(group), {class: 'small primary'});
+
+/** @param {ClientGroup} group */
+function rejectionNotice(group) {
+  const {name, prefix, link: state, source, refused_revision: revision, refused_why: why} = group;
+  const node = notice('warn', [h('b', text(name || 'unnamed')), ` rejects revision ${revision} of `,
+    prefixLink(prefix), ': ', text(why)], undoButton(group));
+  node.dataset.id = JSON.stringify([name, prefix, state, source]);
+  return node;
 }
 
 /** @param {Base64} [prefix] */
@@ -838,8 +941,9 @@ const prefixLink = prefix => link({keys: bytesOf(prefix)}, keyName(bytesOf(prefi
 /** @param {Repair} repair */
 function repairNotice({prefix = '', to_revision: to, undo, keys_done: done, why, lost}) {
   const node = notice('warn', [h('b', `Unfinished ${undo ? 'undo' : 'rollback'}`), ' of ',
-    prefixLink(prefix), ` to revision ${to}: ${count(done, 'key')} done. `,
-    why && h('q', text(why)), lost && ' It cannot be resumed: that revision is gone.'],
+    prefixLink(prefix), ` to revision ${to}: ${count(done, 'key')} reverted so far. `,
+    why && h('q', text(why)),
+    lost && ' It cannot be resumed: that revision is no longer available.'],
   !lost && writeButton('Resume', () => restore('Resume', {prefix, resume: true})),
   writeButton('Abandon', () => abandon(prefix)));
   node.dataset.id = prefix;
@@ -873,9 +977,9 @@ function memberRow(one) {
   const {id, state, role} = one;
   const href = one !== me() && pageOf(one);
   const name = [h('b', href ? el('a', {href}, nameOf(id)) : nameOf(id)),
-    one === me() && h('small', ' this one')];
+    one === me() && h('small', ' (this member)')];
   if (!state) {
-    return el('tr', {'data-id': id}, h('td', name), h('td', h('span.pill.bad', 'silent')),
+    return el('tr', {'data-id': id}, h('td', name), h('td', h('span.pill.bad', 'unreachable')),
       el('td', {colspan: '5'}, h('p.dim', text(one.silent_why))));
   }
   const skew = num(state.clock_ms) - num(me()?.state?.clock_ms ?? state.clock_ms);
@@ -884,7 +988,8 @@ function memberRow(one) {
   return row(id, name,
     [state.leader === id ? h('span.pill.good', 'leader') :
       h('span.pill', role?.toLowerCase() ?? (state.leader ? 'follower' : 'voter')),
-    state.fenced && h('span.pill.bad', 'fenced'),
+    state.fenced &&
+      el('span.pill.bad', {title: 'Its data differs from the other members’ data'}, 'fenced'),
     Math.abs(skew) > SKEW_MS && h('p.warn',
       `Its clock is ${span(Math.abs(skew), Math.round)} ${skew > 0 ? 'ahead' : 'behind'}`)],
     h(old ? 'p.warn' : 'p', state.age_ms ? `≤ ${span(num(state.age_ms))}` : 'unknown'),
@@ -906,12 +1011,14 @@ function clientRow(group) {
       source && source !== 'mirror' && h('small', ' from ', text(source))],
     low === high ? `${low}` : `${low} – ${high}`,
     refused && h('p', h('span.warn', `Revision ${refused}: `), text(group.refused_why)),
-    refused && writeButton('Accept', () => accept(group)));
+    refused && [undoButton(group), writeButton('Accept', () => accept(group)),
+      h('p', h('small', 'Undo reverts the changes. Accept keeps them and lets every client ',
+        'apply them despite its guards.'))]);
 }
 
 /** @param {ClientGroup} group */
 const lastHeard = ({peers = [], heard_ms_ago: ms}) =>
-  `${peers.join(', ')}; last heard ${span(num(ms))} ago`;
+  `${peers.join(', ')}; last report ${span(num(ms))} ago`;
 
 function clusterView() {
   const {data} = cluster.overview;
@@ -919,14 +1026,16 @@ function clusterView() {
   const {members = [], clients} = data;
   const answer = members.filter(one => one.state).length;
   return [
-    card('members', [h('h2.grow', 'Members'), h('small', `${answer} of ${members.length} answer`)],
-      table(['Name', 'Role', 'Age of data', 'Revision', 'Store', 'Disk free', 'Version'],
+    card('members',
+      [h('h2.grow', 'Members'), h('small', `${answer} of ${members.length} reachable`)],
+      table(['Name', 'Role', 'Data age', 'Revision', 'Store size', 'Disk free', 'Version'],
         members.map(memberRow))),
-    card('clients', [h('h2.grow', 'Clients'), h('small', 'as their mirrors report')],
-      clients ? table(['Name', 'Prefix', 'Link', 'Serves', 'Refuses', ''], clients.map(clientRow)) :
-        h('p.dim', data.clients_denied ? 'Not allowed: only role root sees clients.' :
+    card('clients', [h('h2.grow', 'Clients'), h('small', 'as reported by their mirrors')],
+      clients ? table(['Name', 'Prefix', 'Connection', 'Serving revision', 'Rejected', 'Actions'],
+        clients.map(clientRow)) :
+        h('p.dim', data.clients_denied ? 'Only users with the root role can see clients.' :
           'No mirror has reported in the last two minutes.'),
-      data.clients_cut && h('p.dim', 'There are more: holdfastctl clients lists all.')),
+      data.clients_cut && h('p.dim', 'This list is incomplete. Run holdfastctl clients for all.')),
   ];
 }
 
@@ -975,14 +1084,16 @@ function keysCard({place, prefix, range}) {
   const {from = ''} = place;
   const readable = range.error?.denied && cluster.who.data?.readable?.intervals;
   return card('keys',
-    [h('h2.grow', data ? [count(data.count, 'key'), from && h('small', ' from here on')] : 'Keys'),
+    [h('h2.grow',
+      data ? [count(data.count, 'key'), from && h('small', ' from this page on')] : 'Keys'),
       pageBefore.has(from) ? turn('Previous', pageBefore.get(from)) :
         from && !place.to && turn('First', undefined),
       (data?.more || (from && !data)) && turn('Next', data ? last + '\0' : from),
-      data?.more && endOf(folder) && turn('Skip', endOf(folder), `Go on behind ${typed(folder)}`)],
-    readable ? [h('p.dim', 'You may read:'),
+      data?.more && endOf(folder) &&
+        turn('Skip', endOf(folder), `Skip the rest of ${typed(folder)}`)],
+    readable ? [h('p.dim', 'You have permission to read only these keys:'),
       h('ul.keys', readable.map(one => h('li', readableLink(one))))] : range.trouble(),
-    data && (!keys.length ? h('p.dim', 'There is no key here.') : h('ul.keys', keys.map((key, i) =>
+    data && (!keys.length ? h('p.dim', 'No keys found.') : h('ul.keys', keys.map((key, i) =>
       el('li', {'data-id': data.kvs?.[i].key}, keyLinks(key, prefix, keys[i - 1] ?? ''))))));
 }
 
@@ -998,15 +1109,16 @@ function valueCard({range}) {
   const kv = range.data?.kvs?.[0];
   const title = h('h2.grow', 'Value');
   if (!kv) {
-    return card('value', title, range.trouble(), range.data && h('p.dim', 'There is no such key.'));
+    return card('value', title, range.trouble(), range.data && h('p.dim', 'Key not found.'));
   }
   const bytes = bytesOf(kv.value);
   const large = bytes.length > VALUE_BYTES;
   const shown = large ? cut(bytes, 2048) : bytes;
   const string = decode(shown);
   // A text field would silently turn each carriage return into a line feed.
-  const fixed = large ? 'Only its beginning is shown.' : string === null ?
-    'It is not UTF-8, and is shown in hex.' : string.includes('\r') && 'It has carriage returns.';
+  const fixed = large ? 'This value is large, so only its beginning is shown.' :
+    string === null ? 'This value is not valid UTF-8, so it is shown in hex.' :
+      string.includes('\r') && 'This value contains carriage returns.';
   return card('value',
     [title, button('Download', () => download(bytes)),
       !fixed && writeButton('Edit', () => edit(kv, string ?? ''))],
@@ -1014,7 +1126,7 @@ function valueCard({range}) {
     bytes && el('pre.value', {tabindex: '0'},
       text(string ?? hexDump(shown), ODD_IN_LINES)),
     h('p', h('small', `${size(bytes.length)} · revision ${kv.mod_revision} · `,
-      `version ${kv.version} · created in ${kv.create_revision}`,
+      `version ${kv.version} · created in revision ${kv.create_revision}`,
       kv.lease && ` · lease ${BigInt(kv.lease).toString(16)}`)));
 }
 
@@ -1022,9 +1134,12 @@ function valueCard({range}) {
 
 /** @type {Record<string, string>} */
 const KINDS = {
-  LEASE_END: 'lease ended', ROLLBACK: 'rollback to', UNDO: 'undo of', ACCEPT: 'accepted',
-  ABANDON: 'repair abandoned',
+  LEASE_END: 'lease expired or revoked', ROLLBACK: 'rollback to', UNDO: 'undo of',
+  ACCEPT: 'accepted', ABANDON: 'rollback abandoned',
 };
+
+/** @param {Note} [note] */
+const undoable = note => !note?.kind || note.kind === 'ROLLBACK' || note.kind === 'UNDO';
 
 /** @param {Browser} browser @param {Revision} entry @param {boolean} newest */
 function historyEntry({scope, diffs}, {revision, note, count: all, keys = []}, newest) {
@@ -1046,9 +1161,8 @@ function historyEntry({scope, diffs}, {revision, note, count: all, keys = []}, n
       kind && h('span.pill', KINDS[kind] ?? kind, note.revision && ` ${note.revision}`),
       h('span.actions',
         !newest &&
-          writeButton('Back to here', () => restore('Roll back', {...scope, to: {revision}})),
-        (!kind || kind === 'ROLLBACK' || kind === 'UNDO') &&
-          writeButton('Undo', () => restore('Undo', {...scope, undo: revision})),
+          writeButton('Roll back to here', () => restore('Roll back', {...scope, to: {revision}})),
+        undoable(note) && writeButton('Undo', () => restore('Undo', {...scope, undo: revision})),
         !mark && button('Diff', toggle, {'aria-expanded': String(!!diff)}))),
     note?.why && h('p', text(note.why)),
     h('small', author(note)),
@@ -1056,7 +1170,7 @@ function historyEntry({scope, diffs}, {revision, note, count: all, keys = []}, n
       keys.map(one => changeLine(link({key: bytesOf(one.key)}, keyName(bytesOf(one.key))),
         one.existed && (one.size_before ?? '0'), !one.deleted && (one.size ?? '0'))),
       rest > 0 && h('small', `and ${count(rest, 'more key')}`),
-      diff?.data ? h('p.dim', 'No value is another than before.') : diff?.trouble()]);
+      diff?.data ? h('p.dim', 'No value changed.') : diff?.trouble()]);
 }
 
 /** @param {Browser} browser */
@@ -1069,7 +1183,7 @@ function historyCard(browser) {
     location.hash = address({...place, before});
   });
   return card('history',
-    [h('h2.grow', 'History'), leaderless() && h('small', 'Undo and rollback need a leader'),
+    [h('h2.grow', 'History'), leaderless() && h('small', 'Undo and rollback require a leader'),
       place.before && turn('Newest'),
       (more || (place.before && !history.data)) &&
         turn('Older', revisions[revisions.length - 1]?.revision ?? place.before)],
@@ -1077,8 +1191,8 @@ function historyCard(browser) {
     revisions.length > 0 && h('ul.list',
       revisions.map((entry, i) => historyEntry(browser, entry, !i && !place.before))),
     history.data && !more && (num(compacted) > 0 ?
-      h('p.dim', `What happened up to revision ${compacted} is compacted.`) :
-      !revisions.length && h('p.dim', 'Nothing has happened here.')));
+      h('p.dim', `The history up to revision ${compacted} is compacted.`) :
+      !revisions.length && h('p.dim', 'No changes found.')));
 }
 
 /** @param {Browser} browser */
