@@ -1,4 +1,4 @@
-# holdfast-agent: the client library behind the wire of a member (docs/agent.md).
+# holdfast-agent: the client library behind the wire of a member (docs/use/agent.md).
 include(GNUInstallDirs)
 
 # Apart, for the man page.

@@ -94,8 +94,9 @@ absl::Status Agent::Succeed(const Predecessor& predecessor) {
   const base::ClockSample asked = base::RealClock::Get()->Sample();
   const absl::StatusOr<v1::AgentEstate> estate = predecessor.AskForEstate();
   if (!estate.ok()) {
-    return absl::InternalError(fmt::format("what the agent before has sent cannot be read: {}",
-                                           base::Message(estate.status())));
+    return absl::InternalError(
+        fmt::format("cannot read the handoff state from the previous agent: {}",
+                    base::Message(estate.status())));
   }
   if (absl::Status status = AwaitCopies(*estate); !status.ok()) return status;
   InheritRings(*estate);
@@ -114,9 +115,10 @@ absl::Status Agent::AwaitCopies(const v1::AgentEstate& estate) {
         continue;
       }
       return absl::FailedPreconditionError(fmt::format(
-          "the successor would not serve what {} has now: {}", base::Legible(copy->prefix()),
-          status.refused_revision != 0 ? base::Message(status.refused_why)
-                                       : "neither the disk nor the store gives it"));
+          "the new agent could not serve the current data of {}: {}", base::Legible(copy->prefix()),
+          status.refused_revision != 0
+              ? base::Message(status.refused_why)
+              : "it is available neither from the disk cache nor from the store"));
     }
   }
   // The predecessor has gone on meanwhile, unless the store is away.

@@ -72,7 +72,7 @@ absl::StatusOr<pid_t> StartChild(const ChildTerms& terms) {
 }
 
 std::string HowItEnded(int wait_status) {
-  return WIFEXITED(wait_status) ? fmt::format("ended with {}", WEXITSTATUS(wait_status))
+  return WIFEXITED(wait_status) ? fmt::format("exited with code {}", WEXITSTATUS(wait_status))
                                 : fmt::format("was killed by signal {}", WTERMSIG(wait_status));
 }
 

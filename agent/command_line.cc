@@ -7,24 +7,28 @@ namespace holdfast::agent {
 void Declare(CLI::App& app, CommandLine& line) {
   app.name("holdfast-agent");
   app.description(
-      "Serves etcd's API to the programs of one machine, from its own copy when the store is away");
+      "Serves the etcd API to programs on this machine, from local mirrors if the cluster is "
+      "unreachable");
   app.footer(
-      "SIGHUP hands over to a successor that reads the file anew; SIGTERM stops.\n"
-      "\n"
+      "SIGHUP reloads the configuration: a new agent process starts and takes over. SIGTERM stops "
+      "the agent.\n\n"
       "Exit codes:\n"
-      "  0  done or stopped\n"
+      "  0  success, or stopped by a signal\n"
       "  1  could not start\n"
-      "  2  wrong flags or file");
+      "  2  invalid flags or configuration file");
   app.set_version_flag("--version", "holdfast-agent " HOLDFAST_VERSION);
-  app.add_option("--config", line.config, "The settings: JSON with comments")
+  app.add_option("--config", line.config, "Configuration file (JSON with comments)")
       ->type_name("FILE")
       ->capture_default_str();
-  app.add_option("--log-level", line.log_level, "What is written to standard error")
+  app.add_option("--log-level", line.log_level,
+                 "Minimum level of messages logged to standard error")
       ->check(CLI::IsMember({"debug", "info", "warn", "error"}))
       ->capture_default_str();
-  CLI::Option* const check = app.add_flag("--check-config", line.check_config,
-                                          "Read the file and what it names, say so, and end");
-  app.add_flag("--dump", line.dump, "Print the settings and what the running agent knows, and end")
+  CLI::Option* const check =
+      app.add_flag("--check-config", line.check_config,
+                   "Check the configuration file and the files that it refers to, then exit");
+  app.add_flag("--dump", line.dump,
+               "Print the configuration and the state of the running agent, then exit")
       ->excludes(check);
 }
 

@@ -1,4 +1,4 @@
-// The flags of holdfast-agent. All settings are in the file (docs/agent.md).
+// The flags of holdfast-agent. All settings are in the file (docs/reference/agent.md).
 #pragma once
 
 #include <string>

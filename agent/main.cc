@@ -1,4 +1,5 @@
-// holdfast-agent: etcd's API for the programs of one machine, from its own copies (docs/agent.md).
+// holdfast-agent: etcd's API for the programs of one machine, from its own copies
+// (docs/use/agent.md).
 #include <unistd.h>
 
 #include <chrono>
@@ -47,7 +48,7 @@ int Inspect(const CommandLine& line) {
   if (line.check_config) {
     const absl::Status named = CheckNamedFiles(*config);
     if (!named.ok()) return Complain(named, kExitUsage);
-    std::cout << line.config << " can be used\n";
+    std::cout << line.config << " is valid\n";
     return 0;
   }
   std::cout << Describe(*config) << "\n";
@@ -56,11 +57,11 @@ int Inspect(const CommandLine& line) {
     if (listener.health_only || listener.by_token || listener.url.tls) continue;
     const absl::StatusOr<std::string> page = FetchPage(listener, "/dump");
     if (page.ok()) return std::cout << *page, 0;
-    tried += fmt::format("no agent answers on {}: {}\n", listener.Address(),
+    tried += fmt::format("no agent responds on {}: {}\n", listener.Address(),
                          base::Message(page.status()));
   }
-  std::cout << (tried.empty() ? "an agent shows its state only on a listener without TLS whose "
-                                "readers are anybody\n"
+  std::cout << (tried.empty() ? "cannot show the agent's state: that needs a listener without TLS "
+                                "and with \"readers\": \"anybody\"\n"
                               : tried);
   return 0;
 }
@@ -159,14 +160,14 @@ class Life {
         return 0;
       }
       if (signal_number != SIGHUP) continue;
-      manager_.Tell("RELOADING=1", "starting a successor");
+      manager_.Tell("RELOADING=1", "starting a new agent process");
       const absl::StatusOr<pid_t> successor = Reload();
       if (successor.ok()) {
         Leave(*successor);
         return *successor;
       }
       const std::string text = fmt::format("reload failed: {}", base::Message(successor.status()));
-      LOG_ERROR("{}; this agent goes on as it was", text);
+      LOG_ERROR("{}; this agent keeps running with its previous configuration", text);
       manager_.Tell(fmt::format("READY=1\nMAINPID={}", getpid()), serving_ + "; " + text);
     }
   }

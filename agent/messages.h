@@ -27,7 +27,7 @@ inline grpc::ByteBuffer Encode(const google::protobuf::MessageLite& message) {
 
 // For the caller, if a member's bytes or its own are not of their type.
 inline absl::Status Unreadable() {
-  return absl::InternalError("holdfast: the member gave an answer that cannot be read");
+  return absl::InternalError("holdfast: cannot parse the member's response");
 }
 inline absl::Status Malformed() { return absl::InternalError("grpc: error unmarshalling request"); }
 

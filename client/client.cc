@@ -103,8 +103,8 @@ template <class T, class StartFunction>
 absl::StatusOr<T> WaitFor(const internal::EventLoop& loop, StartFunction start) {
   if (loop.OnLoopThread()) {
     return absl::FailedPreconditionError(
-        "a synchronous holdfast::Client method was called on the client's own thread, from a "
-        "callback, and would wait for itself; use the form with a callback");
+        "a synchronous holdfast::Client method was called from a callback on the client's own "
+        "thread, which would deadlock; use the overload that takes a callback");
   }
   absl::Notification done;
   absl::StatusOr<T> result = absl::UnknownError("never delivered");
@@ -137,18 +137,16 @@ class Client::Impl {
     using Level = ReadOptions::Level;
     internal::MirrorImpl* mirror = FindMirror(key);
     if (options.level() != Level::kLinearizable && NeverStaleIn(key, range_end)) {
-      return absl::FailedPreconditionError(
-          base::ToAbsl(fmt::format("\"{}\" is, or has a part, of a prefix that is never served "
-                                   "stale (Policy::NeverStale): read it with "
-                                   "ReadOptions::Linearizable()",
-                                   base::Printable(key))));
+      return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
+          "\"{}\" overlaps a prefix with the policy never-stale: use a linearizable read",
+          base::Printable(key))));
     }
     if (options.level() == Level::kLocal) {
       if (mirror != nullptr) return read(*mirror);
-      return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
-          "\"{}\" is of no mirrored prefix: name one in ClientOptions::prefixes, or read with "
-          "another level than ReadOptions::Local()",
-          base::Printable(key))));
+      return absl::FailedPreconditionError(
+          base::ToAbsl(fmt::format("\"{}\" is not under a mirrored prefix: add its prefix to the "
+                                   "client's prefixes, or use a read level other than local",
+                                   base::Printable(key))));
     }
     if (mirror == nullptr) return std::nullopt;
     if (options.level() == Level::kBounded) {
@@ -304,9 +302,9 @@ class Client::Impl {
     CallSpec spec;
     spec.rungs = {{}};
     spec.invalid = absl::FailedPreconditionError(
-        "Resolve: the status is of no write of this client that can still be asked for: it has an "
-        "answer already, too many came after it, or it was sent without a session. Read the key "
-        "back, or write with a compare (Txn)");
+        "cannot resolve this error: it is not from a pending write of this client. The write was "
+        "already resolved, too many writes followed it, or it was sent without a write session. "
+        "Read the key back, or use a transaction with a compare");
     dispatcher_.Start(std::move(spec), std::move(then));
   }
 
@@ -533,7 +531,7 @@ auto ReadPrefix(std::string_view prefix, const ReadOptions& options) {
     Result<std::vector<Entry>> read = mirror.Scan(prefix);
     if (!read.ok() || static_cast<int64_t>(read->value.size()) <= most) return read;
     return absl::ResourceExhaustedError(
-        base::ToAbsl(fmt::format("Scan \"{}\": {} keys are more than MaxEntries({}); raise it",
+        base::ToAbsl(fmt::format("Scan \"{}\": {} keys exceed max_entries ({}); raise it",
                                  base::Printable(prefix), read->value.size(), most)));
   };
 }
@@ -553,12 +551,11 @@ void Client::Range(const RangeQuery& query, const ReadOptions& options,
                    Done<Read<RangeResult>> done) {
   const bool never_stale = impl_->NeverStaleIn(query.key, query.range_end);
   if (never_stale && options.level() != ReadOptions::Level::kLinearizable) {
-    return impl_->Deliver<Read<RangeResult>>(
-        absl::FailedPreconditionError(base::ToAbsl(fmt::format(
-            "Range \"{}\": a part of it is never served stale (Policy::NeverStale): read it with "
-            "ReadOptions::Linearizable()",
-            base::Printable(query.key)))),
-        std::move(done));
+    return impl_->Deliver<Read<RangeResult>>(absl::FailedPreconditionError(base::ToAbsl(fmt::format(
+                                                 "Range \"{}\": it overlaps a prefix with the "
+                                                 "policy never-stale: use a linearizable read",
+                                                 base::Printable(query.key)))),
+                                             std::move(done));
   }
   impl_->Range(What("Range", query.key), query, impl_->Allowed(query.key, query.range_end, options),
                std::move(done));
@@ -595,11 +592,10 @@ class ScanJob : public std::enable_shared_from_this<ScanJob<ImplType>> {
     // The count of the first page is of the whole range; later pages count from their own start.
     const int64_t all = static_cast<int64_t>(entries_.size()) + page->value.count;
     if (all > options_.max_entries()) {
-      return std::move(done_)(absl::ResourceExhaustedError(
-          base::ToAbsl(fmt::format("{}: the prefix has {} keys, more than MaxEntries({}); raise "
-                                   "it, scan a longer prefix, or "
-                                   "read page by page with Range()",
-                                   what_.ToText(), all, options_.max_entries()))));
+      return std::move(done_)(absl::ResourceExhaustedError(base::ToAbsl(
+          fmt::format("{}: the prefix has {} keys, which exceeds max_entries ({}); scan a longer "
+                      "prefix, read the range in pages, or raise the limit",
+                      what_.ToText(), all, options_.max_entries()))));
     }
     for (Entry& entry : page->value.entries) {
       bytes_ += static_cast<int64_t>(entry.key.size() + entry.value.size());
@@ -683,9 +679,9 @@ absl::StatusOr<std::shared_ptr<internal::LiveCore>> Client::OpenLive(std::string
   if (!impl_->InOwnProcess()) return internal::Dispatcher::AfterFork();
   internal::MirrorImpl* mirror = impl_->FindMirror(key);
   if (mirror != nullptr) return mirror->OpenLive(key, parse);
-  return absl::FailedPreconditionError(base::ToAbsl(
-      fmt::format("\"{}\" is of no mirrored prefix: name one in ClientOptions::prefixes",
-                  base::Printable(key))));
+  return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
+      "\"{}\" is not under a mirrored prefix: add its prefix to ClientOptions::prefixes",
+      base::Printable(key))));
 }
 
 Link Client::state(std::string_view key_or_prefix) const {

@@ -125,18 +125,19 @@ absl::Status RunCheck(const std::vector<std::string>& command, const std::string
   RunningCheck check;
   if (const absl::Status status = check.Start(command, prefix, records); !status.ok()) {
     return absl::DeadlineExceededError(
-        fmt::format("the check {} cannot be started: {}", program, base::Message(status)));
+        fmt::format("cannot start the check program {}: {}", program, base::Message(status)));
   }
   const std::optional<int> end = check.Await(time_max);
   if (!end.has_value()) {
-    return absl::DeadlineExceededError(
-        fmt::format("the check {} did not end within {}", program, absl::FormatDuration(time_max)));
+    return absl::DeadlineExceededError(fmt::format("the check program {} did not finish within {}",
+                                                   program, absl::FormatDuration(time_max)));
   }
   if (WIFEXITED(*end) && WEXITSTATUS(*end) == 0) return absl::OkStatus();
   if (!check.FirstLine().empty()) {
     return absl::FailedPreconditionError(base::Legible(check.FirstLine()));
   }
-  return absl::FailedPreconditionError(fmt::format("the check {} {}", program, HowItEnded(*end)));
+  return absl::FailedPreconditionError(
+      fmt::format("the check program {} {}", program, HowItEnded(*end)));
 }
 
 absl::Status CheckCanRun(const std::string& program) {
@@ -148,10 +149,10 @@ absl::Status CheckCanRun(const std::string& program) {
       if (IsProgram(std::string(dir.empty() ? "." : dir) + "/" + program)) return absl::OkStatus();
     }
   }
-  return absl::InvalidArgumentError(fmt::format(
-      "the check {} is no program that this user can run: give its path, and its arguments as "
-      "further items of the list",
-      base::Legible(program)));
+  return absl::InvalidArgumentError(
+      fmt::format("the check program {} is not executable by this user: give its path as the first "
+                  "item of the list, and its arguments as further items",
+                  base::Legible(program)));
 }
 
 }  // namespace holdfast::agent

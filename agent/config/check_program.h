@@ -1,5 +1,5 @@
 // A validator in any language: a program that is given a set of records and says yes or no
-// (docs/agent.md, Check programs). Threads: any; it blocks until the program has ended.
+// (docs/reference/agent.md, Check programs). Threads: any; it blocks until the program has ended.
 #pragma once
 
 #include <string>

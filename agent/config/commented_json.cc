@@ -47,7 +47,7 @@ class LineFinder final : public nlohmann::json_sax<nlohmann::json> {
     const std::string& around = levels_.back().path;
     path_ = around.empty() ? name : around + "." + name;
     if (lines_.emplace(path_, Advance()).second) return true;
-    fault_ = fmt::format("{} stands twice: first in line {}", base::Legible(path_), lines_[path_]);
+    fault_ = fmt::format("{} appears twice: first on line {}", base::Legible(path_), lines_[path_]);
     return false;
   }
 
@@ -56,7 +56,7 @@ class LineFinder final : public nlohmann::json_sax<nlohmann::json> {
     std::string_view what = error.what();
     // Without the library's own prefix; and without what was read last, which may be a password.
     if (const size_t at = what.find(" - "); at != what.npos) what.remove_prefix(at + 3);
-    fault_ = "this is not JSON: " + base::Legible(what.substr(0, what.find("; last read")));
+    fault_ = "invalid JSON: " + base::Legible(what.substr(0, what.find("; last read")));
     return false;
   }
 
@@ -85,7 +85,7 @@ class LineFinder final : public nlohmann::json_sax<nlohmann::json> {
     Value();
     if (levels_.size() == kDepthMax || path_.size() > kNameBytesMax) {
       Advance();
-      fault_ = "no setting is nested so deeply, or has so long a name";
+      fault_ = "a setting is nested too deeply, or its name is too long";
       return false;
     }
     levels_.push_back({path_, list});

@@ -78,20 +78,22 @@ void ParseAddress(ConfigFields& fields, ListenerConfig& listener) {
     listener.path = std::string(address);
     if (address.empty() || address.size() >= sizeof(sockaddr_un::sun_path) ||
         !base::FlawOf(listener.path).empty()) {
-      fields.Fail("address", fmt::format("must be unix: and a plain path of less than {} bytes",
-                                         sizeof(sockaddr_un::sun_path)));
+      fields.Fail("address",
+                  fmt::format("must be unix: followed by a plain path of less than {} bytes",
+                              sizeof(sockaddr_un::sun_path)));
     }
     return;
   }
   const char* const scheme = address.find("://") == absl::string_view::npos ? "http://" : "";
   const absl::StatusOr<server::Url> url = server::ParseUrl(scheme + std::string(address));
   if (!url.ok() || url->port == 0) {
-    return void(fields.Fail("address", R"(must be as "127.0.0.1:2379" or "unix:/run/agent.sock")"));
+    return void(
+        fields.Fail("address", R"(must look like "127.0.0.1:2379" or "unix:/run/agent.sock")"));
   }
   listener.url = *url;
   if (!url->IsLoopback() && !listener.health_only) {
     fields.Fail("address",
-                R"(is not on loopback, where the copies would be open to other machines: write )"
+                R"(is not a loopback address, so other machines could read the mirrors: use )"
                 R"(127.0.0.1 or unix:, or "serves": "health" for probes)");
   }
 }
@@ -103,7 +105,7 @@ void ParseListenerTls(ConfigFields& fields, ListenerConfig& listener) {
                                                         {"trusted_ca_file", &tls.trusted_ca_file}};
   for (const auto& [name, file] : files) {
     if (!listener.url.tls) {
-      RefuseField(fields, name, R"(is for an address that begins with "https://")");
+      RefuseField(fields, name, R"(applies only to an address that begins with "https://")");
     } else if (fields.Text(name, file) && file->empty()) {
       fields.Fail(name, "is empty");
     }
@@ -119,13 +121,13 @@ void ParseAccess(ConfigFields& fields, ListenerConfig& listener) {
     const char* const end = text.data() + text.size();
     const auto [stop, error] = std::from_chars(text.data(), end, mode, 8);
     if (error != std::errc() || stop != end || mode > kModeMax) {
-      fields.Fail("mode", R"(must be octal digits, as "0660")");
+      fields.Fail("mode", R"(must be octal digits, such as "0660")");
     }
     listener.mode = mode;
   }
   if (const json* const name = fields.Find("group")) {
     listener.group = IdOf(*name, getgrnam_r, &group::gr_gid);
-    if (!listener.group.has_value()) fields.Fail("group", "is no group of this machine");
+    if (!listener.group.has_value()) fields.Fail("group", "is not a group on this machine");
   }
   if (const json* const users = fields.Find("allow_users")) {
     std::vector<uid_t>& allowed = listener.allow_users.emplace();
@@ -133,7 +135,7 @@ void ParseAccess(ConfigFields& fields, ListenerConfig& listener) {
     for (const json& user : *users) {
       const std::optional<uint32_t> id = IdOf(user, getpwnam_r, &passwd::pw_uid);
       if (!id.has_value()) {
-        fields.Fail("allow_users", fmt::format("names {}, who is no user of this machine",
+        fields.Fail("allow_users", fmt::format("contains {}, which is not a user on this machine",
                                                base::Legible(user.dump())));
       }
       allowed.push_back(id.value_or(0));
@@ -141,7 +143,7 @@ void ParseAccess(ConfigFields& fields, ListenerConfig& listener) {
   }
   if (listener.is_unix()) return;
   for (const char* name : {"mode", "group", "allow_users"}) {
-    RefuseField(fields, name, "is for a unix socket: TCP does not tell who calls");
+    RefuseField(fields, name, "applies only to a unix socket: TCP does not identify the caller");
   }
 }
 
@@ -161,7 +163,7 @@ absl::StatusOr<ListenerConfig> ParseListener(const json& object, size_t index,
   for (const ListenerConfig& other : before) {
     if (other.path != listener.path) continue;
     if (listener.is_unix() || other.url.Overlaps(listener.url)) {
-      fields.Fail("address", "is that of an earlier listener");
+      fields.Fail("address", "is already used by an earlier listener");
     }
   }
   if (absl::Status status = fields.Status(); !status.ok()) return status;
@@ -184,15 +186,16 @@ absl::Status ParseListeners(const json* list, std::vector<ListenerConfig>* liste
 PrefixTerms ParseTerms(ConfigFields& fields, const PrefixOptions& prefix) {
   PrefixTerms terms;
   if (fields.Texts("check", &terms.check) && (terms.check.empty() || terms.check[0].empty())) {
-    fields.Fail("check", R"(must name a program, as ["/usr/local/bin/check-config"])");
+    fields.Fail("check", R"(must name a program, such as ["/usr/local/bin/check-config"])");
   }
   terms.strict = Either(fields, "linearizable", "or-stale", "strict");
   terms.keep_leased = Either(fields, "leased", "fresh", "keep");
-  RefuseField(fields, "probation", "has no meaning for an agent, which data cannot crash");
-  RefuseField(fields, "startup_wait", "has no meaning for an agent, which waits for no store");
+  RefuseField(fields, "probation", "does not apply to the agent: data cannot crash it");
+  RefuseField(fields, "startup_wait",
+              "does not apply to the agent: it starts without waiting for the store");
   if (prefix.policy.rule() == Policy::Rule::kNeverStale) {
     for (const char* name : {"check", "linearizable", "leased"}) {
-      RefuseField(fields, name, R"(is for a copy, and "never-stale" keeps none)");
+      RefuseField(fields, name, R"(applies only to a mirror, and a "never-stale" prefix has none)");
     }
   }
   return terms;
@@ -206,7 +209,7 @@ absl::Status CheckNotOwnEndpoint(const std::vector<std::string>& endpoints,
     const auto url = server::ParseUrl("http://" + (endpoint.ok() ? endpoint->name : ""));
     if (!url.ok() || !url->IsLoopback() || !url->Overlaps(listener.url)) continue;
     absl::Status status = absl::InvalidArgumentError(fmt::format(
-        R"(the endpoint {} is where this agent would listen: name another port in "listen")",
+        R"(the endpoint {} is this agent's own listen address: use another port in "listen")",
         url->Address()));
     status.SetPayload(internal::kConfigPathUrl, absl::Cord(fmt::format("endpoints[{}]", i)));
     return status;
@@ -269,7 +272,7 @@ std::string DescribePrefix(const PrefixOptions& one, const PrefixTerms& terms) {
       ", linearizable {}, leased {}, max_bytes {}, hold_if_deletes {}, hold_if_grows {}",
       terms.strict ? "strict" : "or-stale", terms.keep_leased ? "keep" : "fresh",
       policy.max_bytes(), policy.hold_if_deletes(), policy.hold_if_grows());
-  if (!policy.always_guards_deletes()) text += ", deletions held only if the store is replaced";
+  if (!policy.always_guards_deletes()) text += ", deletions rejected only if the store is replaced";
   if (policy.ignore_accept()) text += ", ignore_accept";
   if (policy.memory_only()) text += ", memory only";
   if (!policy.defaults().empty()) text += fmt::format(", {} defaults", policy.defaults().size());
@@ -290,15 +293,17 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
     listen = fields.Find("listen");
     if (listen != nullptr &&
         (!listen->is_array() || listen->empty() || listen->size() > kListenersMax)) {
-      fields.Fail("listen", fmt::format(R"(must be a list of 1 to {} objects, as [{{"address": )"
-                                        R"("127.0.0.1:2379"}}])",
-                                        kListenersMax));
+      fields.Fail("listen",
+                  fmt::format(R"(must be a list of 1 to {} objects, such as [{{"address": )"
+                              R"("127.0.0.1:2379"}}])",
+                              kListenersMax));
     }
     fields.Duration("progress_notify_interval", &config.progress_notify_interval);
     if (config.progress_notify_interval < kProgressIntervalMin) {
       fields.Fail("progress_notify_interval", R"(must be at least "100ms")");
     }
-    RefuseField(fields, "handle_termination", "has no meaning for an agent, which has handlers");
+    RefuseField(fields, "handle_termination",
+                "does not apply to the agent: it handles signals itself");
   };
   const auto of_prefix = [&](ConfigFields& fields, PrefixOptions& prefix) {
     if (prefix.policy.rule() != Policy::Rule::kNeverStale && !fields.Has("max_bytes")) {
@@ -329,7 +334,7 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
 
 absl::StatusOr<Config> LoadConfig(const std::string& path) {
   const absl::StatusOr<std::string> bytes =
-      internal::ReadNamedFile(path, kConfigBytesMax, "the agent's settings");
+      internal::ReadNamedFile(path, kConfigBytesMax, "the agent's configuration file");
   const std::string name = base::Legible(path, path.size());
   if (bytes.ok()) return ParseConfig(*bytes, name, CgroupMemory());
   return absl::InvalidArgumentError(fmt::format("{}: {}", name, base::Message(bytes.status())));
@@ -368,7 +373,7 @@ std::string Describe(const Config& config) {
   std::string text = fmt::format("endpoints {}\n", fmt::join(client.endpoints, " "));
   if (client.credentials.given()) {
     const std::string& user = client.credentials.user();
-    text += user.empty() ? "logs in by a token\n" : "logs in as " + base::Legible(user) + "\n";
+    text += user.empty() ? "logs in with a token\n" : "logs in as " + base::Legible(user) + "\n";
   }
   text += fmt::format("disk_dir {}\n", client.disk_dir.empty() ? "(none)" : client.disk_dir);
   for (const ListenerConfig& listener : config.listeners) text += DescribeListener(listener);

@@ -1,4 +1,4 @@
-// What an agent is told: its file (docs/agent.md), read and judged. Threads: any.
+// What an agent is told: its file (docs/reference/agent.md), read and judged. Threads: any.
 #pragma once
 
 #include <sys/types.h>

@@ -27,14 +27,14 @@ class MirrorLog final : public Observer {
   }
   void OnRejected(const Rejection& set) override {
     if (const auto left_out = refusals_.Pass()) {
-      LOG_WARN("{}: revision {} is refused, and what was before it stays: {}{}",
+      LOG_WARN("{}: revision {} is rejected; the previous data is still served: {}{}",
                base::Legible(set.prefix), set.revision, base::Message(set.why),
                base::LeftOut(*left_out));
     }
   }
   void OnDiskProblem(std::string_view prefix, const absl::Status& why) override {
     if (const auto left_out = disk_problems_.Pass()) {
-      LOG_WARN("{} on disk: {}{}", base::Legible(prefix), base::Message(why),
+      LOG_WARN("disk cache of {}: {}{}", base::Legible(prefix), base::Message(why),
                base::LeftOut(*left_out));
     }
   }
@@ -52,7 +52,7 @@ Validator ValidatorOf(const std::vector<std::string>& command, const std::string
     absl::Status verdict = RunCheck(command, prefix, after);
     if (!absl::IsDeadlineExceeded(verdict) || std::this_thread::get_id() != opener) return verdict;
     // A machine that is slow to boot must not come up without its configuration.
-    LOG_WARN("{}: the copy on disk is served unchecked: {}", base::Legible(prefix),
+    LOG_WARN("{}: serving the disk cache unchecked: {}", base::Legible(prefix),
              base::Message(verdict));
     return absl::OkStatus();
   };
@@ -85,7 +85,7 @@ bool Copy::Shields() const {
 // The prefix itself is a key that the agent may read, and that costs a member one lookup.
 void Copy::AskStore() {
   internal::CallSpec spec;
-  spec.what = {.verb = "The revision of", .key = prefix()};
+  spec.what = {.verb = "Revision check of", .key = prefix()};
   spec.rungs = {{}};
   spec.strict = true;  // The endpoint may be another agent.
   spec.deadline = CatchUp::kQuestionTimeMax;
@@ -116,7 +116,7 @@ void Copy::AskStore() {
 
 void Copy::OnLoaded(const v1::LoadHead& head) {
   if (head.forked()) {
-    LOG_WARN("{}: the store's history does not continue this copy, which is loaded anew",
+    LOG_WARN("{}: the store's history has diverged from this mirror; starting a full sync",
              base::Legible(prefix()));
     ++forks_;
     const std::lock_guard lock(mutex_);

@@ -17,7 +17,7 @@ struct Origin {
 struct Position {
   Origin origin;
   int64_t revision = 0;
-  uint64_t epoch = 0;  // Of `revision` (docs/rollback.md); 0: unknown.
+  uint64_t epoch = 0;  // Of `revision` (docs/internals/recovery.md); 0: unknown.
 
   bool Reaches(const Position& other) const {
     return origin == other.origin && revision >= other.revision;

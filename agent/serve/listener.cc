@@ -142,16 +142,17 @@ class Listener::Door {
 
   void Take(const std::shared_ptr<Call>& call) const {
     if (serves_store()) return Route(options_.parts, call);
-    call->Refuse(open_ ? absl::UnimplementedError("holdfast: this listener serves health alone")
-                       : server::ErrPermissionDenied());
+    call->Refuse(open_
+                     ? absl::UnimplementedError("holdfast: this listener serves only health checks")
+                     : server::ErrPermissionDenied());
   }
 
   std::optional<HttpResponse> Screen(const HttpRequest& request) const {
     if (!open_) return server::ErrorResponse(server::ToGrpc(server::ErrPermissionDenied()));
     if (!IsOfWebPage(request, options_.config)) return std::nullopt;
     return server::PlainError(kForbidden,
-                              "holdfast: no web page may call an agent: send no Origin, and call "
-                              "it by its address or as localhost");
+                              "holdfast: the agent rejects requests from web pages: send no Origin "
+                              "header, and connect by IP address or as localhost");
   }
 
   void Handle(HttpRequest request, const std::shared_ptr<server::HttpExchange>& exchange) {
@@ -203,8 +204,8 @@ void Listener::ReloadTlsLater() {
   options_.parts.timers.After(kReloadTlsEvery, [this] {
     const absl::Status status = tls_->Reload();
     if (const auto left_out = status.ok() ? std::nullopt : tls_warnings_.Pass()) {
-      LOG_WARN("the listener {} keeps its certificates: {}{}", options_.config.Address(),
-               InFieldNames(status), base::LeftOut(*left_out));
+      LOG_WARN("the listener {} keeps using its previous certificates: {}{}",
+               options_.config.Address(), InFieldNames(status), base::LeftOut(*left_out));
     }
     ReloadTlsLater();
   });

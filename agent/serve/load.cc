@@ -53,7 +53,8 @@ class Loading : public OnStrand<Loading> {
   void OnVerdict(CatchUp::Verdict verdict) {
     auto all = copy_.mirror().ExportRecords();
     if (all.ok() && all->info.withdrawn != nullptr && !request_.takes_override()) {
-      all = absl::FailedPreconditionError("some of its keys wait behind a refused change");
+      all = absl::FailedPreconditionError(
+          "some of its keys have updates that are blocked by a rejected change");
     }
     if (all.ok() && call_->listener().by_token && all->info.incarnation != judged_incarnation_) {
       return Judge({keys_, all->info.incarnation});
@@ -67,9 +68,10 @@ class Loading : public OnStrand<Loading> {
     if (!copy_.Shields() && verdict != CatchUp::Verdict::kNoQuorum) {
       return PassOnStream(parts_, call_, call_->ToEnvelope(), {.request = bytes_});
     }
-    call_->Refuse(absl::UnavailableError(fmt::format(
-        "holdfast: the agent cannot give {}: {}", base::Legible(request_.prefix()),
-        all.ok() ? "the caller's copy may be newer than its own" : base::Message(all.status()))));
+    call_->Refuse(absl::UnavailableError(
+        fmt::format("holdfast: the agent cannot serve {}: {}", base::Legible(request_.prefix()),
+                    all.ok() ? "the caller's mirror may be newer than the agent's"
+                             : base::Message(all.status()))));
   }
 
   void Begin(const internal::MirrorImpl::Export& all, bool forked) {
@@ -127,7 +129,8 @@ class Loading : public OnStrand<Loading> {
 
   void GiveUp() {
     records_.reset();
-    call_->Refuse(absl::AbortedError("holdfast: the copy was read too slowly: load again"));
+    call_->Refuse(
+        absl::AbortedError("holdfast: the client read the full sync too slowly: start it again"));
   }
 
   const Parts& parts_;

@@ -189,7 +189,7 @@ void Reading::OnVerdict(Verdict verdict) {
   }
   if (!copy_->Shields()) return AskMember(/*or_copy=*/!strict());
   const absl::Status held_back = absl::UnavailableError(
-      fmt::format("holdfast: the store has a newer state of {}, which this agent holds back",
+      fmt::format("holdfast: the store has newer data for {}, which this agent has not accepted",
                   base::Legible(copy_->prefix())));
   // It has asked for no stale answer; a held one is what the check is for.
   if (server::WantsLeader(call_->context()) && !copy_->mirror().fresh().superseded()) {
@@ -237,7 +237,7 @@ absl::Status Reading::NothingKnown() const {
   // The reason of a refusal may quote any value of the prefix.
   const bool refused = status.refused_revision != 0 && !call_->listener().by_token;
   const absl::Status& why = refused ? status.refused_why : status.denied;
-  return absl::UnavailableError(fmt::format("holdfast: nothing known of {} yet{}{}",
+  return absl::UnavailableError(fmt::format("holdfast: no data for {} yet{}{}",
                                             base::Legible(copy_->prefix()), why.ok() ? "" : ": ",
                                             base::Message(why)));
 }
@@ -312,8 +312,8 @@ void Reading::Answer(Read<MirrorSnapshot> version, const Freshness& now, bool co
   if (status.ok() && !read.leased_key().empty() && !copy_->terms().keep_leased && !confirmed &&
       !now.Within(kFreshWithin)) {
     status = absl::FailedPreconditionError(fmt::format(
-        "holdfast: \"{}\" has a lease, which may have ended: such a key is served only from data "
-        "that is proven to be at most {} old, or with \"leased\": \"keep\"",
+        "holdfast: \"{}\" has a lease, which may have expired: leased keys are served only from "
+        "data that is proven to be at most {} old, or with \"leased\": \"keep\"",
         base::Printable(read.leased_key()), absl::FormatDuration(kFreshWithin)));
   }
   marks_ = MarksOf(told, version.incarnation);
@@ -331,8 +331,8 @@ void Reading::SendPart() {
   const auto version = copy_->Kept(rest.incarnation, rest.revision);
   if (!version.has_value()) {
     return call_->Refuse(
-        absl::UnavailableError("holdfast: the stream was read too slowly, and its version of the "
-                               "copy is gone: read anew"));
+        absl::UnavailableError("holdfast: the client read the stream too slowly, and its snapshot "
+                               "is no longer available: read again"));
   }
   etcdserverpb::RangeStreamResponse part;
   RangeResponse& records = *part.mutable_range_response();

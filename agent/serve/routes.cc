@@ -67,17 +67,17 @@ std::string Warnings(const Parts& parts) {
     if (mirror.disk_failing())
       text += fmt::format("warning: {} cannot be written to disk\n", prefix);
     if (const uint64_t refused = mirror.status().refused_revision; refused != 0) {
-      text += fmt::format("warning: revision {} of {} is refused\n", refused, prefix);
+      text += fmt::format("warning: revision {} of {} is rejected\n", refused, prefix);
     }
     if (copy->position().revision == 0 || !mirror.expired().has_value()) continue;
     const Proof proof = mirror.RecordsFreshness().proof();
     const char* why = "it is older than its max_age";
     if (proof > mirror.policy().at_least()) {
       why = proof == Proof::kUnknown
-                ? "its age is unknown until the clock is synchronized or the store answers"
+                ? "its age is unknown until the clock is synchronized or the store responds"
                 : R"(its age is only estimated, which "at_least": "estimated" would accept)";
     }
-    text += fmt::format("warning: the copy of {} is not served: {}\n", prefix, why);
+    text += fmt::format("warning: the mirror of {} is not served: {}\n", prefix, why);
   }
   if (parts.readers.disk_failing()) text += "warning: agent.readers cannot be written to disk\n";
   return text;
@@ -87,7 +87,7 @@ server::HttpResponse Readiness(const Parts& parts) {
   std::string missing;
   for (const auto& copy : parts.copies.all()) {
     if (copy->mirror().has_data()) continue;
-    missing += fmt::format("nothing known of {} yet\n", base::Legible(copy->prefix()));
+    missing += fmt::format("no data for {} yet\n", base::Legible(copy->prefix()));
   }
   if (missing.empty()) return {.body = "ok\n" + Warnings(parts)};
   return {.status = kServiceUnavailable, .body = missing + Warnings(parts)};
@@ -103,17 +103,18 @@ std::string MetricsText(const Parts& parts, uint32_t callers) {
   const auto sample = [&text](std::string_view name, uint64_t value) {
     text += fmt::format("holdfast_agent_{} {}\n", name, value);
   };
-  family("reads_total", "counter", "Reads that a copy has answered.");
+  family("reads_total", "counter", "Reads served from a mirror.");
   sample(R"(reads_total{consistency="linearizable"})", parts.reads.linearizable);
   sample(R"(reads_total{consistency="stale"})", parts.reads.stale);
   sample(R"(reads_total{consistency="held"})", parts.reads.held);
-  family("passed_on_total", "counter", "Calls that were to go to a member.");
+  family("passed_on_total", "counter", "Requests that had to be forwarded to a member.");
   sample("passed_on_total", parts.members.passed_on());
-  family("watches", "gauge", "Watches that the copies serve.");
+  family("watches", "gauge", "Watches served from mirrors.");
   sample("watches", parts.copies.hub().watches());
-  family("connections", "gauge", "Connections of callers.");
+  family("connections", "gauge", "Open client connections.");
   sample("connections", callers);
-  family("disk_failing", "gauge", "1 if a copy or the rights of tokens cannot be written to disk.");
+  family("disk_failing", "gauge",
+         "1 if a disk cache or the permissions of tokens cannot be written to disk.");
   const auto failing = [](const auto& copy) { return copy->mirror().disk_failing(); };
   sample("disk_failing",
          parts.readers.disk_failing() || std::ranges::any_of(parts.copies.all(), failing) ? 1 : 0);
@@ -122,7 +123,7 @@ std::string MetricsText(const Parts& parts, uint32_t callers) {
 
 std::string DumpText(const Parts& parts, uint32_t callers) {
   std::string text = fmt::format(
-      "agent {}, pid {}: {} connections, {} watches of copies, {} calls passed on\n",
+      "agent {}, pid {}: {} connections, {} watches on mirrors, {} requests forwarded\n",
       HOLDFAST_VERSION, getpid(), callers, parts.copies.hub().watches(), parts.members.passed_on());
   parts.engine.dispatcher().DumpTo(&text);
   if (parts.engine.mirrors() != nullptr) text += parts.engine.mirrors()->Dump();

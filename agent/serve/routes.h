@@ -1,4 +1,4 @@
-// Who answers which call, and the agent's own pages (docs/agent-rules.md). Threads: all.
+// Who answers which call, and the agent's own pages (docs/internals/agent.md). Threads: all.
 #pragma once
 
 #include <memory>

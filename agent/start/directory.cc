@@ -34,7 +34,9 @@ bool IsFile(const OwnedFd& fd, const std::string& path) {
 absl::StatusOr<Directory> Directory::Claim(const std::string& path, OwnedFd inherited) {
   Directory directory(path);
   if (path.empty()) {
-    LOG_WARN("there is no \"disk_dir\" and no $HOME: a restart in an outage will have no data");
+    LOG_WARN(
+        "neither \"disk_dir\" nor $HOME is set: after a restart during an outage, the agent will "
+        "have no data");
     return directory;
   }
   const std::string file = path + kLockFile;
@@ -50,15 +52,14 @@ absl::StatusOr<Directory> Directory::Claim(const std::string& path, OwnedFd inhe
     return directory;
   }
   if (errno != EWOULDBLOCK) {
-    LOG_WARN("cannot lock {}: {}; going on without", file, strerror(errno));
+    LOG_WARN("cannot lock {}: {}; continuing without the lock", file, strerror(errno));
     return directory;
   }
   pid_t other = 0;
   std::ifstream(file) >> other;
   return absl::FailedPreconditionError(
-      fmt::format("another agent (pid {}) uses {}: reload that one with SIGHUP, or give this one a "
-                  "\"disk_dir\" "
-                  "of its own",
+      fmt::format("another agent (pid {}) uses {}: reload that agent with SIGHUP, or give this one "
+                  "its own \"disk_dir\"",
                   other, path));
 }
 
@@ -80,7 +81,7 @@ void Directory::LeaveRings(const v1::AgentEstate& estate) const {
   }
   if (status.ok()) status = (*part)->Sync();
   if (status.ok()) status = (*part)->Commit(file);
-  if (!status.ok()) LOG_WARN("recent events are not kept: {}", base::Message(status));
+  if (!status.ok()) LOG_WARN("cannot save recent events: {}", base::Message(status));
 }
 
 v1::AgentEstate Directory::TakeRings() const {
@@ -92,7 +93,7 @@ v1::AgentEstate Directory::TakeRings() const {
   base::FrameReader frames(base::SourceOf(fd.get(), UINT64_MAX));
   absl::StatusOr<v1::AgentEstate> estate = ReadEstate(&frames);
   if (estate.ok()) return *std::move(estate);
-  LOG_WARN("{} is passed over: {}", file, base::Message(estate.status()));
+  LOG_WARN("ignoring {}: {}", file, base::Message(estate.status()));
   return {};
 }
 

@@ -27,8 +27,8 @@ absl::StatusOr<v1::AgentEstate> ReadEstate(base::FrameReader* frames) {
     std::string frame;
     const absl::StatusOr<bool> more = frames->Next(&frame);
     if (!more.ok()) return more.status();
-    if (!*more) return absl::DataLossError("it ends too early");
-    if (first && frame != kEstateFormat) return absl::DataLossError("it is of another format");
+    if (!*more) return absl::DataLossError("it is truncated");
+    if (first && frame != kEstateFormat) return absl::DataLossError("it has an unknown format");
     if (frame.empty()) break;
     if (!first) bytes += frame;
   }

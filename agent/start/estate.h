@@ -1,4 +1,4 @@
-// An AgentEstate as checked frames (docs/agent-rules.md): the same on a socket and in a file.
+// An AgentEstate as checked frames (docs/internals/agent.md): the same on a socket and in a file.
 #pragma once
 
 #include "absl/status/statusor.h"

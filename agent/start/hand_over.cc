@@ -60,7 +60,7 @@ class Channel {
       const auto left = static_cast<int>(absl::ToInt64Milliseconds(give_up_ - base::SteadyNow()));
       if (poll(&wanted, 1, std::max(left, 1)) > 0) return absl::OkStatus();
     }
-    return absl::DeadlineExceededError("the successor was not ready within " +
+    return absl::DeadlineExceededError("the new agent was not ready within " +
                                        absl::FormatDuration(kSuccessorTimeMax));
   }
 
@@ -101,7 +101,7 @@ absl::StatusOr<pid_t> StartSuccessor(const Succession& succession,
   int end = 0;
   waitpid(*pid, &end, 0);
   if (!absl::IsAborted(status)) return status;
-  return absl::AbortedError(fmt::format("the successor {} before it was ready", HowItEnded(end)));
+  return absl::AbortedError(fmt::format("the new agent {} before it was ready", HowItEnded(end)));
 }
 
 absl::StatusOr<v1::AgentEstate> Predecessor::AskForEstate() const {

@@ -124,7 +124,7 @@ absl::StatusOr<server::ListenSockets> OpenUnix(const ListenerConfig& listener) {
   const Address address = OfPath(listener.path);
   if (struct stat info = {}; lstat(listener.path.c_str(), &info) == 0) {
     if (!S_ISSOCK(info.st_mode))
-      return CannotListen(listener, "something that is no socket lies there");
+      return CannotListen(listener, "the path exists and is not a socket");
     if (Connect(address).valid()) return CannotListen(listener, "another process listens there");
     if (errno == ECONNREFUSED) unlink(listener.path.c_str());  // of a process that has ended
   }
@@ -168,7 +168,7 @@ absl::StatusOr<std::vector<server::ListenSockets>> OpenSockets(
       inherited[its - listeners.begin()].push_back(socket.Release());
     } else if (!by_predecessor) {
       return absl::FailedPreconditionError(fmt::format(
-          "the service manager gives a socket on {}, which \"listen\" does not name: add it there",
+          "the service manager passed a socket on {}, which is not in \"listen\": add it there",
           place.Address()));
     }
   }
@@ -206,7 +206,7 @@ absl::StatusOr<std::string> FetchPage(const ListenerConfig& listener, const std:
   const std::string_view status_line = std::string_view(answer).substr(0, answer.find('\r'));
   const size_t body = answer.find("\r\n\r\n");
   if (body != std::string::npos && status_line.ends_with(" 200 OK")) return answer.substr(body + 4);
-  return absl::UnavailableError(answer.empty() ? "no answer" : base::Printable(status_line));
+  return absl::UnavailableError(answer.empty() ? "no response" : base::Printable(status_line));
 }
 
 }  // namespace holdfast::agent

@@ -68,7 +68,8 @@ void MemberCall::OnEnd(Try& attempt) {
   Reply reply = members_.Conclude(envelope_, attempt.way, attempt.context, attempt.status);
   reply.body.Swap(&attempt.answer);
   if (reply.status.ok() && !reply.body.Valid()) {
-    reply.status = {grpc::StatusCode::INTERNAL, "holdfast: the member said OK, and gave no answer"};
+    reply.status = {grpc::StatusCode::INTERNAL,
+                    "holdfast: the member returned OK without a response message"};
   }
   if (!NeedsAgentsLogin(envelope_, reply.status) || std::exchange(logged_in_again_, true)) {
     return End(std::move(reply));
@@ -180,7 +181,8 @@ void MemberStream::End(Reply reply) {
 }
 
 grpc::Status LoggedInAgain() {
-  return {grpc::StatusCode::UNAVAILABLE, "holdfast: the agent had to log in anew: call again"};
+  return {grpc::StatusCode::UNAVAILABLE,
+          "holdfast: the agent had to log in again: retry the request"};
 }
 
 }  // namespace holdfast::agent

@@ -60,7 +60,7 @@ Members::Ticket Members::Admit(size_t bytes) {
 
 Reply Members::NoRoom() {
   return NotSent(absl::StatusCode::kResourceExhausted,
-                 fmt::format("this agent passes on {} calls and {} MiB at once at most",
+                 fmt::format("this agent forwards at most {} requests and {} MiB at a time",
                              kPassedCallsMax, kPassedBytesMax >> 20));
 }
 

@@ -209,17 +209,19 @@ void Readers::OnAnswer(const std::string& token, const base::ClockSample& asked,
   const std::string digest = DigestOf(token);
   const StoreSeen seen = store_seen_();
   std::unique_lock lock(mutex_);
-  absl::Status unknown = absl::UnavailableError(
-      fmt::format("holdfast: this agent does not know the caller's token, and cannot ask: {}",
-                  reply.status.error_message()));
+  absl::Status unknown =
+      absl::UnavailableError(fmt::format("holdfast: this agent has not seen the caller's token, "
+                                         "and cannot verify it with a member: {}",
+                                         reply.status.error_message()));
   if (auto answer = Read(reply, asked, seen)) {
     auto& [era, said] = *answer;
     said.expires = CanExpire(token);
-    unknown = said.refusal.ok()
-                  ? absl::UnavailableError(
-                        "holdfast: this agent's copy is from another store than the one that "
-                        "answers now, and the caller's token was not known to that one")
-                  : said.refusal;
+    unknown =
+        said.refusal.ok()
+            ? absl::UnavailableError(
+                  "holdfast: this agent's mirror comes from a different store than the one that "
+                  "responds now, and the caller's token was never verified with the original store")
+            : said.refusal;
     // What a store says that no copy is from would only push useful answers out.
     const uint64_t incarnation = era.incarnation;
     const auto asks_for_it = [incarnation](const Waiter& waiter) {

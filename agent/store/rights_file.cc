@@ -75,7 +75,7 @@ void RightsFile::Load(RightsTable* table) {
   const absl::StatusOr<internal::RecordLog::Content> content = log_.Read();
   // The part that cannot be read may hold a revocation.
   if (!content.ok() || content->damaged) {
-    LOG_WARN("agent.readers is not used, and each token waits for the store: {}",
+    LOG_WARN("ignoring agent.readers, so each token must first be verified with the store: {}",
              content.ok() ? "it is damaged" : base::Message(content.status()));
     return;
   }
@@ -113,8 +113,8 @@ void RightsFile::Conclude(const absl::Status& written) {
   if (written.ok()) return;
   Remove();
   if (const auto left_out = warnings_.Pass()) {
-    LOG_WARN("the rights of tokens will not survive a restart: {}{}", base::Message(written),
-             base::LeftOut(*left_out));
+    LOG_WARN("the cached permissions of tokens will not survive a restart: {}{}",
+             base::Message(written), base::LeftOut(*left_out));
   }
 }
 

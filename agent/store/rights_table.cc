@@ -53,7 +53,8 @@ absl::Status MayRead(const v1::WhoAmIResponse& rights, absl::Duration age, const
   if (!rights.auth_enabled()) return absl::OkStatus();
   if (!rights.has_readable()) {
     return absl::FailedPreconditionError(
-        "holdfast: this listener reads by token, which needs members of 0.10.0 or later");
+        "holdfast: this listener checks reads by token, which needs members of release 0.10.0 or "
+        "later");
   }
   const bool young = !IsBeyond(rights.max_age_ms(), age);
   if (young && Covers(rights.readable(), age, keys)) return absl::OkStatus();
@@ -61,7 +62,8 @@ absl::Status MayRead(const v1::WhoAmIResponse& rights, absl::Duration age, const
     return server::ErrPermissionDenied();
   }
   return server::ErrRightsTooOld(
-      "what this agent knows of the caller's rights is beyond the limit of the caller or its role");
+      "this agent's copy of the caller's permissions is older than the limit of the user or its "
+      "role");
 }
 
 Era RightsTable::NoteStore(uint64_t incarnation, const Said& said) {

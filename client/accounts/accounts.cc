@@ -38,16 +38,16 @@ absl::StatusOr<MirrorImpl*> OwnMirrorOf(const Client& client, std::string_view p
   Mirror* const mirror = client.mirror(prefix);
   if (mirror == nullptr || mirror->prefix() != prefix) {
     return absl::FailedPreconditionError(fmt::format(
-        "\"{}\" has no mirror of its own: name exactly this prefix in the client's prefixes, with "
-        "FailClosedAfter or FailStatic (NeverStale keeps no copy)",
+        "\"{}\" has no mirror of its own: add exactly this prefix to the client's prefixes, with "
+        "the policy fail-closed or fail-static (never-stale has no mirror)",
         prefix));
   }
   MirrorImpl* const impl = MirrorImpl::Behind(mirror);
   if (impl->policy().rule() != Policy::Rule::kFailOpen) return impl;
-  return absl::FailedPreconditionError(fmt::format(
-      "\"{}\": under FailOpenAfter an outage would let in users whom nobody can disable: take "
-      "FailClosedAfter",
-      prefix));
+  return absl::FailedPreconditionError(
+      fmt::format("\"{}\": with the policy fail-open, an outage would admit default users that "
+                  "cannot be disabled: use fail-closed",
+                  prefix));
 }
 
 }  // namespace
@@ -75,8 +75,8 @@ class Accounts::Impl {
   absl::Status NamingTheHold(const absl::Status& status) const {
     if (!mirror->HeldBack().has_value()) return status;
     absl::Status named(status.code(),
-                       fmt::format("newer accounts are held back (`holdfastctl clients` says why, "
-                                   "`accounts approve` lets a loss through), so: {}",
+                       fmt::format("newer account data was rejected (`holdfastctl clients` shows "
+                                   "why; if a removal is intended, run `accounts approve`), so: {}",
                                    std::string(status.message())));
     status.ForEachPayload([&](auto type, const auto& payload) { named.SetPayload(type, payload); });
     return named;
@@ -204,9 +204,9 @@ absl::StatusOr<Identity> Accounts::CheckApiKey(std::string_view key) const {
   const std::string_view id = key.substr(0, key.find('.'));
   if (key.size() <= id.size() + kApiSecretLettersMin || key.size() > kApiKeyBytesMax ||
       !internal::FlawOfRecordId(id).empty()) {
-    return absl::UnauthenticatedError(
-        fmt::format("that is no API key: one is ID.SECRET, with a secret of {} characters or more",
-                    kApiSecretLettersMin));
+    return absl::UnauthenticatedError(fmt::format(
+        "malformed API key: expected ID.SECRET, with a secret of at least {} characters",
+        kApiSecretLettersMin));
   }
   const auto standing = view->book.OfKey(id);
   if (!standing.ok()) return standing.status();
@@ -226,7 +226,7 @@ absl::StatusOr<Identity> Accounts::CheckSession(std::string_view token) const {
   const std::string id =
       *impl_->headers.Get(header, [&] { return internal::SignerNamedBy(header); });
   if (id.empty() || token.size() > base::JwtKey::kTokenBytesMax) {
-    return absl::UnauthenticatedError("that is no session: one is a JWT with a kid");
+    return absl::UnauthenticatedError("malformed session token: expected a JWT with a kid");
   }
   const auto signer = book.SignerOf(id);
   if (!signer.ok()) return signer.status();
@@ -247,19 +247,21 @@ absl::StatusOr<Identity> Accounts::CheckSession(std::string_view token) const {
 absl::StatusOr<std::string> Accounts::IssueSession(const Identity& who, absl::Duration life) const {
   if (who.grant == nullptr || who.grant->checker != impl_->id || who.grant->name != who.name) {
     return absl::InvalidArgumentError(
-        "a session needs an Identity as a check of these Accounts gave it");
+        "a session needs an unmodified identity that was returned by a check on the same Accounts "
+        "object");
   }
   if (life < absl::Seconds(1) || life > kSessionLifeMax) {
-    return absl::InvalidArgumentError(fmt::format("a session lives from 1s to {}, not {}",
-                                                  absl::FormatDuration(kSessionLifeMax),
-                                                  absl::FormatDuration(life)));
+    return absl::InvalidArgumentError(
+        fmt::format("a session's lifetime must be from 1s to {}, not {}",
+                    absl::FormatDuration(kSessionLifeMax), absl::FormatDuration(life)));
   }
   if (!impl_->signing.ok()) return impl_->signing.status();
   const auto view = impl_->Look();
   if (!view.ok()) return view.status();
   if (absl::Nanoseconds(view->boot_ns - who.grant->checked_ns) > kIssueWithin) {
-    return absl::UnauthenticatedError(fmt::format("the Identity is older than {}: check again",
-                                                  absl::FormatDuration(kIssueWithin)));
+    return absl::UnauthenticatedError(
+        fmt::format("the identity was checked more than {} ago: check it again",
+                    absl::FormatDuration(kIssueWithin)));
   }
   const AccountBook& book = view->book;
   const absl::StatusOr<Identity> today = impl_->Admit(*view, *who.grant, book.Of(*who.grant));

@@ -43,13 +43,13 @@ template <class Record>
 absl::StatusOr<Found<Record>> LookUp(const AccountBook& book, const std::string& key,
                                      const char* what) {
   if (book.withdrawn != nullptr && book.withdrawn->contains(key)) {
-    return absl::UnavailableError(
-        fmt::format("the {} has changed in the store, and the agent holds the change back", what));
+    return absl::UnavailableError(fmt::format(
+        "the {} has changed in the store, and the agent has not accepted the change", what));
   }
   std::optional<EntryView> entry = book.newer.records.Find(key);
   if (book.newer.IsMeant(key) ||
       RemovedOnPurpose(book.prefix, key, book.records, book.newer.records)) {
-    if (!entry.has_value()) return book.No(fmt::format("the {} is removed", what));
+    if (!entry.has_value()) return book.No(fmt::format("the {} was removed", what));
   } else if (!entry.has_value() || !RecordIn<Record>(book, *entry).ok()) {
     entry = book.records.Find(key);
   }
@@ -59,13 +59,14 @@ absl::StatusOr<Found<Record>> LookUp(const AccountBook& book, const std::string&
       return book.No(fmt::format("there is no such {}", what));
     }
     return absl::UnavailableError(fmt::format(
-        "the {} is unknown, and may be newer than this copy, which is {}: try again later", what,
+        "the {} is unknown, and may be newer than this mirror, which is {}: try again later", what,
         AgeOfCopy(book.fresh)));
   }
   auto record = RecordIn<Record>(book, *entry);
   if (record.ok()) return Found<Record>{*std::move(record), entry->create_revision};
   return absl::DataLossError(
-      fmt::format("a bad record lets nobody in (`holdfastctl accounts check` names all): {}",
+      fmt::format("the record is invalid, so it admits no login (`holdfastctl accounts check` "
+                  "lists all invalid records): {}",
                   base::Message(record.status())));
 }
 
@@ -92,7 +93,7 @@ absl::Time EndAt(std::optional<int64_t> unix_seconds) {
 
 absl::Status AccountBook::No(std::string_view why) const {
   return absl::UnauthenticatedError(
-      fmt::format("{} (by a copy that is {})", why, AgeOfCopy(fresh)));
+      fmt::format("{} (according to data that is {})", why, AgeOfCopy(fresh)));
 }
 
 absl::StatusOr<Standing> AccountBook::OfUser(std::string_view name) const {
@@ -111,7 +112,7 @@ absl::StatusOr<Standing> AccountBook::OfKey(std::string_view id) const {
   auto user = LookUp<accounts::User>(*this, accounts::UserPath(prefix, name), "user");
   if (!user.ok()) return user.status();
   if (!IsKeyOf(key->record, key->created, user->record, user->created)) {
-    return No("the API key is of an earlier user of that name");
+    return No("the API key belongs to an earlier user with that name");
   }
   return StandingOf(name, *std::move(user), std::move(key->record));
 }
@@ -132,7 +133,9 @@ absl::StatusOr<Identity> AccountBook::Admit(const AccountGrant& grant, const Sta
   const accounts::User& user = standing.user;
   if (user.disabled) return No("the user is disabled");
   if (grant.stamp != standing.stamp || grant.name != standing.name) {
-    return No("the user has another password now, was made anew, or had his sessions ended");
+    return No(
+        "the session was revoked: the user's password changed, the user was recreated, or its "
+        "sessions were ended");
   }
   // An issuer whose clock is years ahead must not make sessions for years.
   if (now < grant.begins - Accounts::kClockGrace) {

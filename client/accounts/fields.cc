@@ -23,7 +23,7 @@ constexpr uint64_t kUnixSecondsMax = 253'402'300'799;
 
 Fields::Fields(std::string_view bytes) {
   if (bytes.size() > accounts::kRecordBytesMax) {
-    flaw_ = fmt::format("it has {} bytes, and a record at most {}", bytes.size(),
+    flaw_ = fmt::format("it has {} bytes; the limit for a record is {}", bytes.size(),
                         accounts::kRecordBytesMax);
     return;
   }
@@ -40,16 +40,16 @@ std::string Fields::Read(const std::string& text) {
   std::string flaw;
   const auto note = [&](int depth, nlohmann::json::parse_event_t event, nlohmann::json& name) {
     if (depth == 1 && event == nlohmann::json::parse_event_t::key && !names.insert(name).second) {
-      flaw = fmt::format("\"{}\" stands twice", base::Legible(name.get<std::string>()));
+      flaw = fmt::format("\"{}\" appears twice", base::Legible(name.get<std::string>()));
     }
     return true;
   };
   try {
     nlohmann::json parsed = nlohmann::json::parse(text, note);
-    if (!parsed.is_object()) return "it is no JSON object: {...}";
+    if (!parsed.is_object()) return "it is not a JSON object: {...}";
     object_ = std::move(parsed);
   } catch (const nlohmann::json::parse_error& error) {  // whose own text quotes the input
-    return base::IsUtf8(text) ? fmt::format("it is no JSON at byte {}", error.byte)
+    return base::IsUtf8(text) ? fmt::format("it has invalid JSON at byte {}", error.byte)
                               : "it is not UTF-8";
   } catch (const nlohmann::json::out_of_range&) {
     return "a number is too large";
@@ -75,7 +75,7 @@ const nlohmann::json* Fields::Take(const char* name, JsonType type, const char* 
 }
 
 std::string Fields::Text(const char* name) {
-  const auto* value = Take(name, JsonType::string, "a text in quotes");
+  const auto* value = Take(name, JsonType::string, "a string in quotes");
   return value == nullptr ? "" : value->get<std::string>();
 }
 
@@ -85,7 +85,7 @@ std::vector<std::string> Fields::Texts(const char* name) {
   if (std::all_of(list->begin(), list->end(), [](const auto& one) { return one.is_string(); })) {
     return list->get<std::vector<std::string>>();
   }
-  Fault(name, "must hold texts only");
+  Fault(name, "must contain only strings");
   return {};
 }
 
@@ -116,9 +116,10 @@ void Fields::RefuseOthers() {
     if (std::ranges::find(asked_, field.key()) != asked_.end()) continue;
     const std::string_view meant = base::Nearest(field.key(), asked_);
     // Before any other flaw, which may be that the field it was meant to be is missing.
-    flaw_ = fmt::format("unknown field \"{}\": {}", base::Legible(field.key()),
-                        meant.empty() ? fmt::format("there are {}", fmt::join(asked_, ", "))
-                                      : fmt::format("did you mean \"{}\"?", meant));
+    flaw_ =
+        fmt::format("unknown field \"{}\": {}", base::Legible(field.key()),
+                    meant.empty() ? fmt::format("the known fields are {}", fmt::join(asked_, ", "))
+                                  : fmt::format("did you mean \"{}\"?", meant));
     return;
   }
 }

@@ -37,7 +37,7 @@ absl::StatusOr<AccountGrant> GrantOfClaims(std::string_view claims, std::string_
                      .expires = time("exp")};
   if (fields.Text("aud") != prefix) fields.Fault("aud", "is not this prefix");
   if (grant.expires - time("iat") > Accounts::kSessionLifeMax) {
-    fields.Fault("exp", "lies beyond Accounts::kSessionLifeMax");
+    fields.Fault("exp", "exceeds the maximum session lifetime");
   }
   if (!fields.flaw().empty()) return absl::UnauthenticatedError("the session: " + fields.flaw());
   return grant;

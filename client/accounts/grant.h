@@ -1,5 +1,5 @@
 // What a password, an API key or a session has proven, and how a session carries it
-// (docs/accounts.md, Sessions).
+// (docs/internals/accounts.md, Sessions).
 #pragma once
 
 #include <cstdint>

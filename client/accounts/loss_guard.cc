@@ -75,8 +75,9 @@ struct FolderChange {
     });
     // Those that are meant count along with others: shutting out a lost user must not end a hold.
     if (lost == meant || !TooMany(lost)) return "";
-    return fmt::format("{} records of \"{}\" are gone{}", lost, folder,
-                       damage.ok() ? "" : fmt::format(" or bad ({})", base::Message(damage)));
+    return fmt::format(
+        "{} records of \"{}\" were deleted{}", lost, folder,
+        damage.ok() ? "" : fmt::format(" or are invalid ({})", base::Message(damage)));
   }
 };
 
@@ -110,7 +111,8 @@ absl::Status CheckSigningLosses(const MirrorSnapshot& before, const MirrorSnapsh
                                 const Excused& excused) {
   if (after.size() > 0 || KeysWith(before, excused) == 0) return absl::OkStatus();
   return absl::FailedPreconditionError(
-      "all private keys are gone: put them back, or make one with `holdfastctl accounts signer`");
+      "all private keys were deleted: restore them, or create a new one with `holdfastctl accounts "
+      "signer`");
 }
 
 absl::Status CheckAccountLosses(std::string_view prefix, double share, const MirrorSnapshot& before,
@@ -149,12 +151,12 @@ absl::Status CheckAccountLosses(std::string_view prefix, double share, const Mir
   if (why.empty())
     why = keys.Objection(approval ? std::optional(approval->keys) : std::nullopt, user_stays);
   if (why.empty() && after.size() == 0 && KeysWith(before, excused) > 1)
-    why = "all records are gone";
+    why = "all records were deleted";
   if (why.empty()) return absl::OkStatus();
-  return absl::FailedPreconditionError(fmt::format(
-      "{}, more than the share of {} that Policy::HoldIfDeletes allows: put them back, or let it "
-      "through with `holdfastctl accounts approve --prefix {}`",
-      why, share, prefix));
+  return absl::FailedPreconditionError(
+      fmt::format("{} (hold_if_deletes is {}). Restore them. If intended: `holdfastctl accounts "
+                  "approve --prefix {}`",
+                  why, share, prefix));
 }
 
 }  // namespace holdfast::internal

@@ -56,8 +56,9 @@ std::string SigningPrefixOf(std::string_view prefix) {
 absl::StatusOr<std::string> HashPassword(std::string_view password, int cost) {
   if (password.empty()) return absl::InvalidArgumentError("the password is empty");
   if (cost < base::kBcryptCostMin || cost > base::kImportedCostMax) {
-    return absl::InvalidArgumentError(fmt::format(
-        "the cost is {} to {}, not {}", base::kBcryptCostMin, base::kImportedCostMax, cost));
+    return absl::InvalidArgumentError(fmt::format("the cost must be from {} to {}, not {}",
+                                                  base::kBcryptCostMin, base::kImportedCostMax,
+                                                  cost));
   }
   return base::HashPassword(base::Secret(password), cost);
 }

@@ -27,7 +27,7 @@ std::string FlawOfUserName(std::string_view name) {
     return fmt::format("must have 1 to {} bytes", accounts::kNameBytesMax);
   }
   if (base::Trim(name) == name && base::Legible(name, accounts::kNameBytesMax) == name) return "";
-  return "must be UTF-8, with nothing invisible in it and no blank around it";
+  return "must be UTF-8, without invisible characters and without leading or trailing spaces";
 }
 
 std::string FlawOfRecordId(std::string_view id) { return FlawOfLetters(id, "-_"); }
@@ -36,13 +36,14 @@ std::string FlawOfScope(std::string_view scope) { return FlawOfLetters(scope, "-
 std::string FlawOfPrefixes(std::string_view prefix, std::string_view signing_prefix) {
   for (const std::string_view one : {prefix, signing_prefix}) {
     if (one.ends_with('/') && FlawOfUserName(one).empty()) continue;
-    return fmt::format(R"(the prefix "{}" must be plain text that ends with '/', as "/accounts/")",
-                       base::Legible(one));
+    return fmt::format(
+        R"(the prefix "{}" must be plain text that ends with '/', such as "/accounts/")",
+        base::Legible(one));
   }
   if (!signing_prefix.starts_with(prefix) && !prefix.starts_with(signing_prefix)) return "";
-  return fmt::format(
-      R"(the signing prefix "{}" overlaps "{}": keep the private keys where no checker reads)",
-      signing_prefix, prefix);
+  return fmt::format(R"(the signing prefix "{}" overlaps "{}": keep the private keys under a )"
+                     R"(prefix that services which only verify logins cannot read)",
+                     signing_prefix, prefix);
 }
 
 }  // namespace holdfast::internal

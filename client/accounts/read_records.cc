@@ -30,10 +30,10 @@ std::string CheckedText(Fields& fields, const char* name,
 std::string FlawOfHash(std::string_view hash) {
   const std::optional<int> cost = base::BcryptCostOf(hash);
   if (!cost.has_value()) {
-    return "must be bcrypt's 60 characters, which begin with $2a$, $2b$ or $2y$";
+    return "must be a bcrypt hash of 60 characters that begins with $2a$, $2b$ or $2y$";
   }
   if (*cost <= base::kImportedCostMax) return "";
-  return fmt::format("has cost {}, and may have at most {}", *cost, base::kImportedCostMax);
+  return fmt::format("has cost {}; the maximum is {}", *cost, base::kImportedCostMax);
 }
 
 std::string FlawOfDigest(std::string_view hex) {
@@ -49,7 +49,7 @@ std::vector<std::string> ScopesIn(Fields& fields, const char* name) {
   }
   for (const std::string& scope : scopes) {
     const std::string flaw = internal::FlawOfScope(scope);
-    if (!flaw.empty()) fields.Fault(name, "has a bad scope: each " + flaw);
+    if (!flaw.empty()) fields.Fault(name, "has an invalid scope: each " + flaw);
   }
   return scopes;
 }
@@ -79,7 +79,7 @@ void ReadFields(Fields& fields, Signer& signer) {
   signer.public_key = fields.Base64Url("public_key", base::JwtKey::kEd25519Bytes);
   // "AAAA...", as a template has it, is a point for which anybody can sign.
   if (signer.public_key.find_first_not_of('\0', 1) == std::string::npos) {
-    fields.Fault("public_key", "is a placeholder: `holdfastctl accounts signer` makes a key");
+    fields.Fault("public_key", "is a placeholder: create a key with `holdfastctl accounts signer`");
   }
   signer.from = fields.Number("from");
   signer.until = fields.Number("until");
@@ -108,7 +108,9 @@ absl::Status CheckNamed(const EntryView& entry, const std::string& flaw_of_name)
 template <class Record>
 absl::StatusOr<Record> Parse(const EntryView& entry) {
   if (entry.lease != 0) {
-    return BadRecord(entry, "it has a lease, whose end no copy sees in an outage: put it without");
+    return BadRecord(entry,
+                     "it has a lease, and a mirror cannot see a lease expire during an outage: put "
+                     "it without a lease");
   }
   Fields fields(entry.value);
   Record record;
@@ -135,7 +137,7 @@ absl::Status CheckRecord(std::string_view prefix, const EntryView& entry) {
   if (in(SignerPath(prefix, ""))) return CheckNamed<Signer>(entry, internal::FlawOfRecordId(name));
   if (in(RemovalPath(prefix, ""))) return absl::OkStatus();
   if (entry.key == ApprovalPath(prefix)) return Parse<Approval>(entry).status();
-  return BadRecord(entry, "nothing reads this key: records lie in users/, keys/ and signers/");
+  return BadRecord(entry, "this key is not used: records belong under users/, keys/ and signers/");
 }
 
 }  // namespace holdfast::accounts

@@ -60,8 +60,8 @@ absl::StatusOr<std::string> SignSession(const AccountBook& book, const AccountBo
     return key->Sign(SessionClaims(grant, book.prefix, book.now), one.id);
   }
   return absl::FailedPreconditionError(
-      fmt::format("no key under \"{}\" can sign this session ({}): `holdfastctl accounts signer "
-                  "--prefix {}` makes one",
+      fmt::format("no key under \"{}\" can sign this session ({}): create one with `holdfastctl "
+                  "accounts signer --prefix {}`",
                   signing_prefix, base::Message(why), book.prefix));
 }
 

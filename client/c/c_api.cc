@@ -60,7 +60,7 @@ static_assert(HF_RECOVERING == static_cast<int>(hf::Link::kRecovering));
 #define HF_DOTTED(a, b, c) HF_TEXT(a) "." HF_TEXT(b) "." HF_TEXT(c)
 static_assert(std::string_view(HF_DOTTED(HF_VERSION_MAJOR, HF_VERSION_MINOR, HF_VERSION_PATCH)) ==
                   HOLDFAST_VERSION,
-              "holdfast.h and CMakeLists.txt name two versions");
+              "holdfast.h and CMakeLists.txt have different versions");
 
 constexpr size_t kWhySize = 512;  // of a callback's text
 
@@ -99,7 +99,7 @@ absl::Status ToCpp(const hf_read_options* in, hf::ReadOptions* out) {
       break;
     default:
       return absl::InvalidArgumentError(
-          "hf_read_options.level is none of hf_level: set the struct to zero first");
+          "hf_read_options.level is not a valid hf_level: zero the struct before you fill it in");
   }
   if (in->or_stale_ms != 0) out->OrStale(FromMs(in->or_stale_ms));
   if (in->deadline_ms != 0) out->Deadline(FromMs(in->deadline_ms));
@@ -159,15 +159,15 @@ hf::Mirror* ToCpp(const hf_mirror* mirror) {
 
 // For whoever passes on what hf_mirror_of gave, unseen.
 hf_code NoMirror(hf_error** error) {
-  return Fail(absl::FailedPreconditionError(
-                  "the mirror is NULL: the key lies in no mirrored prefix; name it in the "
-                  "configuration's prefixes"),
-              error);
+  return Fail(
+      absl::FailedPreconditionError("the mirror is NULL: the key is not under a mirrored prefix; "
+                                    "add its prefix to the configuration's prefixes"),
+      error);
 }
 
 // A callback's "no", with its text.
 absl::Status Refused(const char* why) {
-  return absl::InvalidArgumentError(why[0] == '\0' ? "refused by the service" : why);
+  return absl::InvalidArgumentError(why[0] == '\0' ? "rejected by the service's validator" : why);
 }
 
 // The observer of a C program.
@@ -225,9 +225,9 @@ absl::Status AddValidator(const hf_validator& validator, hf::ClientOptions* opti
         });
     return absl::OkStatus();
   }
-  return absl::InvalidArgumentError(hf::base::ToAbsl(
-      fmt::format("a validator is for \"{}\", which is none of the configuration's prefixes",
-                  hf::base::Printable(View(validator.prefix)))));
+  return absl::InvalidArgumentError(hf::base::ToAbsl(fmt::format(
+      "a validator is given for \"{}\", which is not one of the configuration's prefixes",
+      hf::base::Printable(View(validator.prefix)))));
 }
 
 }  // namespace

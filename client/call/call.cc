@@ -452,7 +452,7 @@ Call::MaybeVerdict Call::Success(size_t endpoint, RpcReply& reply) {
   if (!spec_.decode(reply, &header)) {
     if (!spec_.write || spec_.harmless) return errors_.Unreadable(endpoint);
     if (spec_.fate != nullptr) spec_.fate->in_doubt = true;
-    return errors_.OutcomeUnknown(endpoint, "an answer that cannot be read");
+    return errors_.OutcomeUnknown(endpoint, "a response that cannot be parsed");
   }
   const auto revision = static_cast<uint64_t>(std::max<int64_t>(0, header.revision));
   const Freshness fresh = FreshnessOf(reply, revision);
@@ -466,7 +466,7 @@ Call::MaybeVerdict Call::Success(size_t endpoint, RpcReply& reply) {
   const bool confirmed = rung().linearizable && !reply.age.unconfirmed;
   if (spec_.strict && spec_.past_revision == 0 && rung().linearizable && !confirmed) {
     Report(endpoint, Outcome::kNoQuorum);
-    return Again(endpoint, Outcome::kNoQuorum, "an answer that the store has not confirmed");
+    return Again(endpoint, Outcome::kNoQuorum, "a response that a quorum has not confirmed");
   }
   if (revision < rung().min_revision) {
     if (confirmed) return errors_.OlderStore(revision, rung().min_revision);
@@ -479,8 +479,8 @@ Call::MaybeVerdict Call::Success(size_t endpoint, RpcReply& reply) {
     const absl::Duration age = fresh.MaxAge();
     return Again(endpoint, Outcome::kTooOld,
                  age == absl::InfiniteDuration()
-                     ? "an answer of unknown age"
-                     : fmt::format("an answer up to {} old", absl::FormatDuration(age)));
+                     ? "a response of unknown age"
+                     : fmt::format("a response up to {} old", absl::FormatDuration(age)));
   }
   // OrStale's bound holds for an agent's stale answer to a linearizable read too.
   if (rung().linearizable && !confirmed && rung().min_revision == 0 &&

@@ -19,11 +19,10 @@ constexpr size_t kSaidMax = 200;  // bytes of what a server said
 // What helps against a refusal, by etcd's text.
 std::string_view WayOut(std::string_view said) {
   if (said.find("database space exceeded") != std::string_view::npos) {
-    return "Try again once there is space and the alarm is cleared (holdfastctl alarm "
-           "disarm).";
+    return "Free some space, clear the alarm (holdfastctl alarm disarm), then try again.";
   }
   if (said.find("too many operations in txn") != std::string_view::npos) {
-    return "Send fewer at once, or raise --max-txn-ops of all members.";
+    return "Send fewer operations per transaction, or raise --max-txn-ops on all members.";
   }
   if (said.find("authentication failed") != std::string_view::npos) {
     return "Check the user's name and password.";
@@ -31,7 +30,7 @@ std::string_view WayOut(std::string_view said) {
   if (AuthWordIn(said) == AuthWord::kDenied) {
     return "One of the user's roles must permit it (holdfastctl role grant-permission).";
   }
-  return "The same request will be refused again.";
+  return "The same request will be rejected again.";
 }
 
 absl::Status StatusOf(absl::StatusCode code, const std::string& text) {
@@ -42,11 +41,11 @@ std::string_view WhyInDoubt(RungEnd why) {
   switch (why) {
     case RungEnd::kNoBudget:
     case RungEnd::kNoBudgetEarly:
-      return "this client's retry budget is spent";
+      return "this client's retry budget is exhausted";
     case RungEnd::kNoQuorum:
       return "no quorum";
     case RungEnd::kPushedBack:
-      return "the servers pushed back";
+      return "the servers are overloaded";
     case RungEnd::kNoTime:  // GaveUp says how long it was
     case RungEnd::kNobodyLeft:
       break;
@@ -63,7 +62,7 @@ std::string CallName::ToText() const {
 
 std::string WhatItSaid(const RpcReply& reply, absl::Duration timeout) {
   if (reply.status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED) {
-    return fmt::format("{} within {}", reply.sent ? "no answer" : "no connection",
+    return fmt::format("{} within {}", reply.sent ? "no response" : "no connection",
                        absl::FormatDuration(absl::Trunc(timeout, absl::Milliseconds(1))));
   }
   if (reply.status.error_message().empty()) {
@@ -135,39 +134,41 @@ std::string CallErrors::Tried() const {
 absl::Status CallErrors::GaveUp(RungEnd why, int attempts, bool skipped) const {
   const std::string deadline = absl::FormatDuration(spec_.deadline);
   if (spec_.in_doubt()) {
-    return StillInDoubt(why == RungEnd::kNoTime ? "no answer within " + deadline : WhyInDoubt(why));
+    return StillInDoubt(why == RungEnd::kNoTime ? "no response within " + deadline
+                                                : WhyInDoubt(why));
   }
   const Rung& rung = spec_.rungs.back();
   const std::string tried =
       Tried() +
-      (skipped ? " (Linearizable reads have been failing; this read left them out.)" : "");
+      (skipped ? " (Linearizable reads have been failing, so this read did not attempt one.)" : "");
   const char* effect = spec_.write ? "It had no effect. " : "";
   if (youngest_.has_value()) {
     const bool unknown = youngest_->MaxAge() == absl::InfiniteDuration();
-    absl::Status status = StatusOf(
-        absl::StatusCode::kFailedPrecondition,
-        fmt::format("{}: no answer within the bound of {}. {} {}", What(),
-                    absl::FormatDuration(rung.max_age), tried,
-                    unknown ? "If the servers tell no age (plain etcd), read Linearizable() or "
-                              "accept any age."
-                            : "Accept an older answer with OrStale(), or read Linearizable()."));
+    absl::Status status =
+        StatusOf(absl::StatusCode::kFailedPrecondition,
+                 fmt::format("{}: no response met the age bound of {}. {} {}", What(),
+                             absl::FormatDuration(rung.max_age), tried,
+                             unknown ? "If the servers do not report an age (etcd does not), use a "
+                                       "linearizable read or accept any age."
+                                     : "Use a linearizable read, or allow older data."));
     SetBestAvailable(status, *youngest_);
     return status;
   }
   if (why == RungEnd::kNoTime && reach_ == Reach::kNowhere) {
     return StatusOf(absl::StatusCode::kDeadlineExceeded,
                     fmt::format("{}: the deadline of {} passed before anything was sent. {} "
-                                "{}Give it more time, or check that the endpoints are reachable.",
+                                "{}Check that the endpoints are reachable, or allow more time.",
                                 What(), deadline, tried, effect));
   }
   if (pushed_back_ || why == RungEnd::kNoBudgetEarly) {
     absl::Status status = StatusOf(
         absl::StatusCode::kResourceExhausted,
-        fmt::format("{}: {}. {} {}Try again later, with jitter.", What(),
-                    pushed_back_ ? "the servers pushed back"
-                                 : "this client's retry budget is spent, so no further endpoint "
-                                   "was asked",
-                    tried, effect));
+        fmt::format(
+            "{}: {}. {} {}Try again later, with jitter.", What(),
+            pushed_back_
+                ? "the servers are overloaded"
+                : "this client's retry budget is exhausted, so no further endpoint was tried",
+            tried, effect));
     SetRetryAfter(status, retry_after_ > absl::ZeroDuration()
                               ? retry_after_
                               : dispatcher_.policy().base * (1 << std::min(attempts, 6)));
@@ -181,28 +182,27 @@ absl::Status CallErrors::GaveUp(RungEnd why, int attempts, bool skipped) const {
       fmt::format("{}: {}{}. {} {}{}", What(),
                   reach_ == Reach::kAnswered ? "no quorum" : "no endpoint can be reached",
                   why == RungEnd::kNoTime ? " within " + deadline : "", tried, effect,
-                  all_tls             ? "Check the set-up of TLS on both sides."
+                  all_tls             ? "Check the TLS settings on both sides."
                   : spec_.write       ? "Try again once a majority of the servers is up."
-                  : rung.linearizable ? "Check the servers; OrStale() would serve what a member "
-                                        "still has."
+                  : rung.linearizable ? "Check the servers. A read that allows stale data can be "
+                                        "served by any running member."
                                       : "Check the servers."));
 }
 
 absl::Status CallErrors::Cancelled() const {
-  if (spec_.in_doubt()) return StillInDoubt("the client was closed before an answer came");
+  if (spec_.in_doubt()) return StillInDoubt("the client was closed before a response arrived");
   return StatusOf(absl::StatusCode::kCancelled,
-                  fmt::format("{}: the client was closed before an answer came.{}", What(),
+                  fmt::format("{}: the client was closed before a response arrived.{}", What(),
                               spec_.write ? " It had no effect." : ""));
 }
 
 absl::Status CallErrors::OutcomeUnknown(size_t endpoint, std::string_view said) const {
   absl::Status status = StatusOf(
       absl::StatusCode::kUnknown,
-      fmt::format(
-          "{}: outcome unknown. It was sent to {}, which gave: {}. It may have taken effect, "
-          "or may within the next seconds. Read the key back, or write with a compare (Txn), "
-          "before writing again.{}",
-          What(), NameOf(endpoint), said, log_.empty() ? "" : " Before that: " + Tried()));
+      fmt::format("{}: outcome unknown. It was sent to {}, with the result: {}. It may have taken "
+                  "effect, or may still do so in the next few seconds. Before writing again, read "
+                  "the key back, or use a transaction with a compare.{}",
+                  What(), NameOf(endpoint), said, log_.empty() ? "" : " Before that: " + Tried()));
   SetMaybeCommitted(status);
   return status;
 }
@@ -210,9 +210,9 @@ absl::Status CallErrors::OutcomeUnknown(size_t endpoint, std::string_view said) 
 absl::Status CallErrors::StillInDoubt(std::string_view why) const {
   absl::Status status = StatusOf(
       absl::StatusCode::kUnknown,
-      fmt::format("{}: outcome unknown: {}. It was sent, and may have taken effect, or may "
-                  "within the next seconds; not more than once. {} Ask again with "
-                  "Client::Resolve(), or read the key back, before writing again.",
+      fmt::format("{}: outcome unknown: {}. It was sent and may have taken effect, or may still do "
+                  "so in the next few seconds, but at most once. {} Before writing again, read the "
+                  "key back, or resolve this error with the client library.",
                   What(), why, Tried()));
   SetMaybeCommitted(status);
   return status;
@@ -223,7 +223,7 @@ absl::Status CallErrors::Refused(size_t endpoint, const grpc::Status& status,
   // gRPC's and Abseil's codes are the same numbers.
   absl::Status refused = StatusOf(
       static_cast<absl::StatusCode>(status.error_code()),
-      fmt::format("{} was refused by {}: {}. {}", What(), NameOf(endpoint), said, WayOut(said)));
+      fmt::format("{} was rejected by {}: {}. {}", What(), NameOf(endpoint), said, WayOut(said)));
   SetServerSaid(refused, status.error_message());
   return refused;
 }
@@ -231,32 +231,32 @@ absl::Status CallErrors::Refused(size_t endpoint, const grpc::Status& status,
 absl::Status CallErrors::RefusedBySession(size_t endpoint, const grpc::Status& status) const {
   const auto aborted = [&](std::string_view why) {
     return StatusOf(absl::StatusCode::kAborted,
-                    fmt::format("{} was refused by {}: {}", What(), NameOf(endpoint), why));
+                    fmt::format("{} was rejected by {}: {}", What(), NameOf(endpoint), why));
   };
   const SessionWord word = spec_.fate->refusal;
   if (word == SessionWord::kAnswerTooLarge) {
     return StatusOf(absl::StatusCode::kAlreadyExists,
-                    fmt::format("{}: {} says: {}", What(), NameOf(endpoint),
+                    fmt::format("{}: {} returned: {}", What(), NameOf(endpoint),
                                 base::Printable(status.error_message(), kSaidMax)));
   }
   if (word == SessionWord::kForked) {
     return aborted(
-        "SESSION_FORKED: another process writes in this client's session (fork(), a copied "
-        "machine or container). It had no effect. Open a holdfast::Client in each process, then "
-        "write again");
+        "SESSION_FORKED: another process is using this client's write session (after fork(), or on "
+        "a cloned machine or container). It had no effect. Open a separate client in each process, "
+        "then write again");
   }
   if (spec_.in_doubt()) {
     return StillInDoubt(
-        "the store has forgotten this client's session, and with it what became of the write");
+        "the store has expired this client's write session, and with it the result of the write");
   }
   if (word == SessionWord::kExpired) {
     return aborted(
-        "SESSION_EXPIRED: the store does not know this client's session. It had no effect. Write "
-        "again");
+        "SESSION_EXPIRED: the store does not know this client's write session. It had no effect. "
+        "Write again");
   }
   return aborted(
-      "SESSION_FORKED: another process acknowledged it in this client's session (fork(), a copied "
-      "machine or container). It had no effect. Write again");
+      "SESSION_FORKED: another process acknowledged it in this client's write session (after "
+      "fork(), or on a cloned machine or container). It had no effect. Write again");
 }
 
 absl::Status CallErrors::LoginFailed(const absl::Status& why) const {
@@ -271,48 +271,46 @@ absl::Status CallErrors::LoginFailed(const absl::Status& why) const {
 absl::Status CallErrors::LoginTooLate() const {
   const absl::Status before = dispatcher_.logins()->failure();
   if (!before.ok()) return LoginFailed(before);
-  return LoginFailed(
-      absl::DeadlineExceededError(fmt::format("No login was answered within {}. Give it more time, "
-                                              "or check the endpoints and the password: "
-                                              "after wrong ones, answers are held back.",
-                                              absl::FormatDuration(spec_.deadline))));
+  return LoginFailed(absl::DeadlineExceededError(
+      fmt::format("The login got no response within {}. Check the endpoints and the password, or "
+                  "allow more time: members delay their responses after wrong passwords.",
+                  absl::FormatDuration(spec_.deadline))));
 }
 
 absl::Status CallErrors::NoCredentials() const {
   return LoginFailed(absl::UnauthenticatedError(
-      Tried() + " The store has auth turned on: give this client a user and its password."));
+      Tried() + " The store has auth enabled: configure a user and password for this client."));
 }
 
 absl::Status CallErrors::Unreadable(size_t endpoint) const {
-  return StatusOf(absl::StatusCode::kInternal,
-                  fmt::format("{}: {} gave an answer that cannot be read; is it an etcd v3 server?",
-                              What(), NameOf(endpoint)));
+  return StatusOf(
+      absl::StatusCode::kInternal,
+      fmt::format("{}: {} sent a response that cannot be parsed; is it an etcd v3 server?", What(),
+                  NameOf(endpoint)));
 }
 
 absl::Status CallErrors::OtherCluster(size_t endpoint, uint64_t cluster_id) const {
-  return StatusOf(
-      absl::StatusCode::kFailedPrecondition,
-      fmt::format("{}: {} belongs to cluster {:x}, the token to cluster {:x}; use endpoints of the "
-                  "cluster that the token comes from",
-                  What(), NameOf(endpoint), cluster_id, spec_.cluster_id));
+  return StatusOf(absl::StatusCode::kFailedPrecondition,
+                  fmt::format("{}: {} belongs to cluster {:x}, but the token to cluster {:x}; use "
+                              "the endpoints of the cluster that issued the token",
+                              What(), NameOf(endpoint), cluster_id, spec_.cluster_id));
 }
 
 absl::Status CallErrors::OtherIncarnation(size_t endpoint, uint64_t incarnation) const {
   return StatusOf(
       absl::StatusCode::kFailedPrecondition,
       fmt::format(
-          "{}: {} is of incarnation {:x} of the cluster, what it is to go with of incarnation "
-          "{:x}: "
-          "the cluster was started anew from one member's data or a backup, and revisions from "
-          "before mean nothing there; drop what was read before, and read anew",
+          "{}: {} belongs to incarnation {:x} of the cluster, but the request refers to "
+          "incarnation {:x}: the cluster was recreated from one member's data or from a backup, so "
+          "earlier revisions do not apply; discard what you read before, and read again",
           What(), NameOf(endpoint), incarnation, spec_.incarnation));
 }
 
 absl::Status CallErrors::OlderStore(uint64_t revision, uint64_t min_revision) const {
   return StatusOf(
       absl::StatusCode::kFailedPrecondition,
-      fmt::format("{}: the store is at revision {}, before the token's {}: it was restored from an "
-                  "older backup, or the token is of another store",
+      fmt::format("{}: the store is at revision {}, behind the token's revision {}: it was "
+                  "restored from an older backup, or the token comes from another store",
                   What(), revision, min_revision));
 }
 

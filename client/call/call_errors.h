@@ -44,7 +44,8 @@ enum class RungEnd {
 std::string WhatItSaid(const RpcReply& reply, absl::Duration timeout);
 // The same of a try that no connection took. The cause of a failed handshake is remembered, and
 // told again by the tries that end with kResting.
-inline constexpr char kResting[] = "it could not be reached for long, and is not tried again yet";
+inline constexpr char kResting[] =
+    "it has been unreachable for a long time, and the next attempt is not due yet";
 std::string WhyNotReached(Dispatcher& dispatcher, size_t endpoint, const RpcReply& reply,
                           absl::Duration timeout);
 

@@ -15,7 +15,7 @@ void AddCounter(std::string_view name, std::string_view help, uint64_t value, st
 
 void CallStats::DumpTo(std::string* out) const {
   *out += fmt::format(
-      "calls {}, attempts {}, of these hedges {} ({} won); retries the budget forbade {}\n",
+      "calls {}, attempts {}, of these hedges {} ({} won); retries denied by the budget {}\n",
       calls.value(), attempts.value(), hedges.value(), hedges_won.value(), budget_denials.value());
   std::string outcomes;
   for (size_t i = 0; i < kOutcomes; ++i) {
@@ -23,19 +23,19 @@ void CallStats::DumpTo(std::string* out) const {
     outcomes += fmt::format("{}{} {}", outcomes.empty() ? "" : ", ",
                             ToString(static_cast<Outcome>(i)), outcomes_[i].value());
   }
-  *out += fmt::format("attempts ended: {}\n", outcomes.empty() ? "none" : outcomes);
+  *out += fmt::format("attempts by outcome: {}\n", outcomes.empty() ? "none" : outcomes);
 }
 
 void CallStats::MetricsTo(std::string* out) const {
-  AddCounter("holdfast_client_calls_total", "Calls that were started.", calls.value(), out);
-  AddCounter("holdfast_client_hedges_total", "Second tries beside a first one that took long.",
-             hedges.value(), out);
-  AddCounter("holdfast_client_hedges_won_total", "Second tries whose answer was taken.",
+  AddCounter("holdfast_client_calls_total", "Calls started.", calls.value(), out);
+  AddCounter("holdfast_client_hedges_total",
+             "Hedged attempts, sent because the first attempt was slow.", hedges.value(), out);
+  AddCounter("holdfast_client_hedges_won_total", "Hedged attempts whose response was used.",
              hedges_won.value(), out);
-  AddCounter("holdfast_client_budget_denials_total", "Retries that the retry budget forbade.",
+  AddCounter("holdfast_client_budget_denials_total", "Retries denied by the retry budget.",
              budget_denials.value(), out);
   *out +=
-      "# HELP holdfast_client_attempts_total What was sent for calls, by what it came to.\n"
+      "# HELP holdfast_client_attempts_total Attempts sent, by outcome.\n"
       "# TYPE holdfast_client_attempts_total counter\n";
   for (size_t i = 0; i < kOutcomes; ++i) {
     *out += fmt::format("holdfast_client_attempts_total{{outcome=\"{}\"}} {}\n",

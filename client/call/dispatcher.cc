@@ -48,23 +48,23 @@ std::optional<absl::Duration> CertificateLeft(const TlsFiles::State& files) {
 
 std::string TlsDump(const TlsFiles::State& files) {
   std::string out = fmt::format(
-      "TLS: {}", files.problem.ok() ? "the files can be used" : base::Message(files.problem));
+      "TLS: {}", files.problem.ok() ? "the files are valid" : base::Message(files.problem));
   if (const auto left = CertificateLeft(files)) {
-    out += *left > absl::ZeroDuration() ? "; the certificate ends in " + Rounded(*left)
-                                        : "; the certificate has ended";
+    out += *left > absl::ZeroDuration() ? "; the certificate expires in " + Rounded(*left)
+                                        : "; the certificate has expired";
   }
   return out + "\n";
 }
 
 std::string TlsMetrics(const TlsFiles::State& files) {
   std::string out = fmt::format(
-      "# HELP holdfast_client_tls_files_ok 1 if the TLS files can be used as they are now.\n"
+      "# HELP holdfast_client_tls_files_ok 1 if the TLS files on disk are valid.\n"
       "# TYPE holdfast_client_tls_files_ok gauge\n"
       "holdfast_client_tls_files_ok {}\n",
       files.problem.ok() ? 1 : 0);
   if (const auto left = CertificateLeft(files)) {
     out += fmt::format(
-        "# HELP holdfast_client_tls_expiry_seconds Until the client's certificate ends.\n"
+        "# HELP holdfast_client_tls_expiry_seconds Seconds until the client certificate expires.\n"
         "# TYPE holdfast_client_tls_expiry_seconds gauge\n"
         "holdfast_client_tls_expiry_seconds {}\n",
         absl::ToInt64Seconds(*left));
@@ -113,10 +113,10 @@ void Dispatcher::Close() {
 bool Dispatcher::InOwnProcess() const { return ProcessGeneration() == process_; }
 
 absl::Status Dispatcher::AfterFork() {
-  return absl::AbortedError(base::ToAbsl(fmt::format(
-      "SESSION_FORKED: this holdfast::Client was opened before a fork(), by the parent process, "
-      "and its threads and connections are there. Nothing was sent. {}",
-      kForkAdvice)));
+  return absl::AbortedError(base::ToAbsl(
+      fmt::format("SESSION_FORKED: this client was opened by the parent process before a fork(), "
+                  "and its threads and connections exist only in the parent. Nothing was sent. {}",
+                  kForkAdvice)));
 }
 
 void Dispatcher::Start(CallSpec&& spec, Call::Done&& done) {
@@ -166,11 +166,11 @@ void Dispatcher::DumpTo(std::string* out) {
     const std::optional<absl::Duration> left_out = connections_.OutFor(i);
     *out += fmt::format(
         "endpoint {}{}: {}{}{}\n", endpoints_[i].name, view.in_use ? " (in use)" : "",
-        left_out.has_value() ? fmt::format("cannot be reached for {}", Rounded(*left_out))
+        left_out.has_value() ? fmt::format("unreachable for {}", Rounded(*left_out))
                              : (view.reachable ? "reachable" : "backing off"),
-        view.reachable && view.quorum_suspect ? ", out of touch with the quorum" : "",
+        view.reachable && view.quorum_suspect ? ", cut off from the quorum" : "",
         view.alone_for > absl::ZeroDuration()
-            ? fmt::format(", asked to be left alone for {}", Rounded(view.alone_for))
+            ? fmt::format(", asked this client to back off for {}", Rounded(view.alone_for))
             : "");
     if (const std::string cause = connections_.Cause(i); !cause.empty())
       *out += "  " + cause + "\n";
@@ -182,11 +182,11 @@ void Dispatcher::DumpTo(std::string* out) {
 void Dispatcher::MetricsTo(std::string* out) {
   stats_.MetricsTo(out);
   *out +=
-      "# HELP holdfast_client_redials_total Connections tried for calls in a long outage.\n"
+      "# HELP holdfast_client_redials_total Reconnection attempts for calls during a long outage.\n"
       "# TYPE holdfast_client_redials_total counter\n";
   *out += fmt::format("holdfast_client_redials_total {}\n", connections_.redials());
   *out +=
-      "# HELP holdfast_client_endpoint_up 1 if the endpoint could be reached the last time.\n"
+      "# HELP holdfast_client_endpoint_up 1 if the last attempt reached the endpoint.\n"
       "# TYPE holdfast_client_endpoint_up gauge\n";
   for (size_t i = 0; i < endpoints_.size(); ++i) {
     const bool up = !connections_.OutFor(i).has_value() && router_.View(i).reachable;

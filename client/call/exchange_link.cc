@@ -437,10 +437,10 @@ void ExchangeLink::OnEnd(Stream* stream, const grpc::Status& status) {
   }
   for (Held& one : unary) StartUnary(one.id, std::move(one.request));
   std::string said = status.error_message();
-  if (said.empty()) said = "the stream of requests ended";
+  if (said.empty()) said = "the batch stream closed";
   // Said of the stream, these words are no proof that a request in it had no effect.
   if (AuthWordIn(said) != AuthWord::kNone && std::ranges::any_of(ended, &Ended::sent)) {
-    said.insert(0, "the stream of requests ended: ");
+    said.insert(0, "the batch stream closed: ");
   }
   Tell(&ended, /*refused=*/stream->connected(), {grpc::StatusCode::UNAVAILABLE, said});
 }
@@ -548,7 +548,7 @@ void ExchangeLink::OnCancelled() {
   for (Ended& one : refused) {
     RpcReply reply;
     reply.status = {grpc::StatusCode::RESOURCE_EXHAUSTED,
-                    "as much waits to be sent to it already as this client holds"};
+                    "this client's send queue for the endpoint is full"};
     reply.sent = false;
     reply.retry_after = kRetryAfterFull;
     one.owner->OnTryDone(one.hedge, reply);

@@ -173,10 +173,10 @@ bool InheritedFromOthers() {
 absl::Status GrpcUse::Check() {
   const Life* const life = TheLife();
   if (life != nullptr && (life->alive || !InheritedFromOthers())) return absl::OkStatus();
-  return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
-      "this process was made by a fork() while its parent had {}, and gRPC cannot be used on this "
-      "side of such a fork. {}",
-      life == nullptr ? "a holdfast::Client open" : "gRPC in use", kForkAdvice)));
+  return absl::FailedPreconditionError(base::ToAbsl(
+      fmt::format("this process was forked while its parent had {}, and gRPC cannot be used in the "
+                  "child of such a fork. {}",
+                  life == nullptr ? "a Holdfast client open" : "gRPC in use", kForkAdvice)));
 }
 
 GrpcUse::GrpcUse() {

@@ -28,17 +28,18 @@ std::string InUtc(absl::Time time) {
 }
 
 std::string WhyNotLetIn(const TlsOptions& files, const std::optional<TlsIdentity>& own) {
-  if (!own.has_value()) return "it may want a client certificate, and none is given";
+  if (!own.has_value()) return "it may require a client certificate, and none is configured";
   const std::string ours = "the client certificate " + base::Legible(files.cert_file);
   if (own->Left() < absl::ZeroDuration()) {
-    return fmt::format("{} ended on {}: renew it", ours, InUtc(own->ends));
+    return fmt::format("{} expired on {}: renew it", ours, InUtc(own->ends));
   }
   if (!own->HasBegun()) {
     return fmt::format("{} is not valid before {}: check the clocks", ours, InUtc(own->begins));
   }
-  if (!own->for_clients) return ours + " is not for clients: it needs the usage clientAuth";
-  return fmt::format("it may not accept {} (another CA, revoked, a name that is not allowed)",
-                     ours);
+  if (!own->for_clients)
+    return ours + " is not valid for clients: it needs the extended key usage clientAuth";
+  return fmt::format(
+      "it may not accept {} (issued by another CA, revoked, or its name is not allowed)", ours);
 }
 
 std::optional<std::string> LikelyCause(const Endpoint& endpoint, const TlsMaterial& material,
@@ -46,12 +47,12 @@ std::optional<std::string> LikelyCause(const Endpoint& endpoint, const TlsMateri
   const TlsOptions& files = endpoint.tls->options();
   if (Mentions(said, {"is not in peer certificate"})) {
     return fmt::format(
-        "the server's certificate is not for {}; use a name or address that it lists",
+        "the server's certificate is not valid for {}; use a name or address that it lists",
         endpoint.name.substr(0, endpoint.name.rfind(':')));
   }
   if (Mentions(said, {"certificate verify failed"})) {
     return fmt::format(
-        "the server's certificate is not signed by {}, or it has ended or not begun by this "
+        "the server's certificate is not signed by {}, or it is expired or not yet valid by this "
         "machine's clock",
         files.ca_file.empty() ? "a CA of this system (give the CA file)"
                               : "a CA in " + base::Legible(files.ca_file));
@@ -60,18 +61,18 @@ std::optional<std::string> LikelyCause(const Endpoint& endpoint, const TlsMateri
     return "the port does not speak TLS; use the server's https:// port";
   }
   if (Mentions(said, {"ALPN", "no application protocol"})) {
-    return "the port does not offer HTTP/2; use the server's port for gRPC";
+    return "the port does not offer HTTP/2; use the server's gRPC port";
   }
   if (Mentions(said, {"Ssl handshake failed"})) {
     const std::string reason = base::Printable(said.substr(said.rfind(':') + 1));
     if (!Mentions(reason, {"certificate", "unknown ca", "handshake failure"})) return reason;
-    return fmt::format("the server refused ({}); {}", reason,
+    return fmt::format("the server rejected the connection ({}); {}", reason,
                        WhyNotLetIn(files, material.identity));
   }
   if (!WasHungUpOn(said)) return std::nullopt;
   // In TLS 1.3 a client's certificate is refused after the client has finished its handshake.
   return fmt::format(
-      "the server hung up; {}. Else the port does not speak TLS: see the server's log",
+      "the server closed the connection; {}. Or the port does not speak TLS: see the server's log",
       WhyNotLetIn(files, material.identity));
 }
 
@@ -85,16 +86,17 @@ std::optional<std::string> ExplainHandshake(const Endpoint& endpoint, std::strin
         !(WasHungUpOn(said) || Mentions(said, {"Failed parsing HTTP/2", "http1.x"}))) {
       return std::nullopt;
     }
-    return "the connection ended before gRPC began; if the port speaks TLS, write https://";
+    return "the connection closed before gRPC started; if the port speaks TLS, write https://";
   }
   const TlsFiles::State files = endpoint.tls->last();
   const std::string_view problem = base::Message(files.problem);
-  if (files.material == nullptr) return fmt::format("not dialed: {}", problem);
+  if (files.material == nullptr) return fmt::format("did not connect: {}", problem);
   if (!in_handshake) return std::nullopt;
   const std::optional<std::string> cause = LikelyCause(endpoint, *files.material, said);
   if (!cause.has_value()) return std::nullopt;
-  return fmt::format("{}{}{}{}", kHandshakeFailed, *cause,
-                     problem.empty() ? "" : ". Older files are in use because of ", problem);
+  return fmt::format(
+      "{}{}{}{}", kHandshakeFailed, *cause,
+      problem.empty() ? "" : ". The previously loaded files are still in use because of ", problem);
 }
 
 bool IsFailedHandshake(std::string_view explained) {

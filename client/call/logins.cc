@@ -154,10 +154,10 @@ absl::Status Logins::OnUseless(const std::string& said) {
   const absl::MutexLock lock(&mutex_);
   // A hundred calls that fail together are one failure.
   if (Now() < rests_until_) return rests_for_;
-  Rest(absl::UnauthenticatedError(fmt::format("The store refuses the token: {}. {}", said,
-                                              credentials_.user().empty()
-                                                  ? "Give this client a new one."
-                                                  : "It had just given it: check the servers.")));
+  Rest(absl::UnauthenticatedError(fmt::format(
+      "The store rejects the token: {}. {}", said,
+      credentials_.user().empty() ? "Give this client a new one."
+                                  : "The store had only just issued it: check the servers.")));
   return rests_for_;
 }
 
@@ -168,8 +168,9 @@ void Logins::Succeed(AuthToken token) {
 
 void Logins::Rest(absl::Status why) {
   if (!file_problem_.ok() && !absl::StrContains(why.message(), file_problem_.message())) {
-    why = absl::Status(why.code(), fmt::format("{} What was read before is in use, because of {}.",
-                                               base::Message(why), base::Message(file_problem_)));
+    why = absl::Status(why.code(),
+                       fmt::format("{} The previously loaded secret is still in use because of {}.",
+                                   base::Message(why), base::Message(file_problem_)));
   }
   const absl::Duration now = Now();
   // By time, and not by a login that works: its token may be refused again.
@@ -181,16 +182,16 @@ void Logins::Rest(absl::Status why) {
 
 void Logins::DumpTo(std::string* out) const {
   const absl::MutexLock lock(&mutex_);
-  *out += fmt::format("logins: {} made, {} failed{}\n", pass_.number, failed_,
-                      pass_.token == nullptr ? "; the store has auth turned off" : "");
+  *out += fmt::format("logins: {} succeeded, {} failed{}\n", pass_.number, failed_,
+                      pass_.token == nullptr ? "; the store has auth disabled" : "");
   const absl::Status& trouble = failure_.ok() ? file_problem_ : failure_;
-  if (!trouble.ok()) *out += fmt::format("  the last one: {}\n", base::Message(trouble));
+  if (!trouble.ok()) *out += fmt::format("  last error: {}\n", base::Message(trouble));
 }
 
 void Logins::MetricsTo(std::string* out) const {
   const absl::MutexLock lock(&mutex_);
   *out += fmt::format(
-      "# HELP holdfast_client_logins_total Logins, by what they came to.\n"
+      "# HELP holdfast_client_logins_total Logins, by outcome.\n"
       "# TYPE holdfast_client_logins_total counter\n"
       "holdfast_client_logins_total{{outcome=\"ok\"}} {}\n"
       "holdfast_client_logins_total{{outcome=\"failed\"}} {}\n",

@@ -36,7 +36,7 @@ struct Asked {
   bool told_when = false;     // the server said when to come again
 };
 
-// With what every refusal that concerns a session begins (docs/sessions.md).
+// With what every refusal that concerns a session begins (docs/internals/write-sessions.md).
 inline constexpr std::string_view kSessionText = "holdfast: SESSION_";
 enum class SessionWord {
   kNone,

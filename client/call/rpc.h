@@ -67,7 +67,7 @@ enum class Method : uint8_t {
 // "/package.Service/Method"
 const char* PathOf(Method method);
 
-// Of a write in a session (docs/sessions.md).
+// Of a write in a session (docs/internals/write-sessions.md).
 struct Stamp {
   uint64_t session = 0;
   uint64_t sequence = 0;

@@ -94,10 +94,10 @@ void WriteSessions::Start(WriteRequest request, Call::Done done) {
     }
   }
   if (full) {
-    FailWaiting({job}, absl::ResourceExhaustedError(base::ToAbsl(fmt::format(
-                           "{}: {} writes wait for earlier ones to be answered already. It had no "
-                           "effect. Try again later, with jitter.",
-                           job->request.what.ToText(), kWaitingMax))));
+    FailWaiting({job}, absl::ResourceExhaustedError(base::ToAbsl(
+                           fmt::format("{}: {} writes are already queued behind unanswered ones. "
+                                       "It had no effect. Try again later, with jitter.",
+                                       job->request.what.ToText(), kWaitingMax))));
     return;
   }
   Do(std::move(work));
@@ -230,7 +230,7 @@ void WriteSessions::OnOpened(const std::shared_ptr<Job>& job, uint64_t id, uint6
 
 void WriteSessions::CloseSession(uint64_t id, Call::Done done) {
   CallSpec spec;
-  spec.what = {.verb = "Close of a session"};
+  spec.what = {.verb = "Closing a write session"};
   spec.method = Method::kSessionClose;
   spec.write = true;
   spec.harmless = true;
@@ -368,13 +368,12 @@ void WriteSessions::OnTimer() {
     });
     if (next.has_value()) ArmTimer(*next);
   }
-  const std::string why =
-      opening ? "no session could be opened"
-              : "earlier writes of this client were not answered, and no more may be under way";
+  const std::string why = opening ? "no write session could be opened"
+                                  : "this client has reached its limit of writes in flight";
   for (const auto& job : late) {
     std::move(job->done)(absl::DeadlineExceededError(base::ToAbsl(fmt::format(
-        "{}: the deadline of {} passed before anything was sent: {}. It had no effect. Give it "
-        "more time, or write less at once.",
+        "{}: the deadline of {} passed before anything was sent: {}. It had no effect. Allow more "
+        "time, or send fewer writes at once.",
         job->request.what.ToText(), absl::FormatDuration(job->request.deadline), why))));
   }
 }

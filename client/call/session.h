@@ -1,4 +1,4 @@
-// Writes that take effect once (docs/sessions.md): the client's side of a session.
+// Writes that take effect once (docs/internals/write-sessions.md): the client's side of a session.
 //
 // A session is opened with the first write, and further ones when more writes are under way than
 // the windows of those have room for. Each write gets the next sequence, and keeps it however often

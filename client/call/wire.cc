@@ -182,9 +182,10 @@ void AppendBytes(int field, std::string_view bytes, std::string* out) {
 absl::Status CheckQuery(const RangeQuery& query) {
   if (const absl::Status key = CheckKey(query.key); !key.ok()) return key;
   if (query.limit < 1 || query.limit > kPageMax) {
-    return absl::InvalidArgumentError(base::ToAbsl(fmt::format(
-        "RangeQuery.limit is {}; it must be from 1 to {}: fetch more than that in pages, or Scan()",
-        query.limit, kPageMax)));
+    return absl::InvalidArgumentError(
+        base::ToAbsl(fmt::format("RangeQuery.limit is {}; it must be from 1 to {}: fetch larger "
+                                 "ranges in pages, or use Scan()",
+                                 query.limit, kPageMax)));
   }
   return absl::OkStatus();
 }
@@ -284,8 +285,8 @@ absl::Status CheckKey(std::string_view key) {
 
 absl::Status CheckWhy(std::string_view why) {
   if (why.size() > kWhyBytesMax) {
-    return absl::InvalidArgumentError(fmt::format(
-        "the reason has {} bytes; the history keeps {} at most", why.size(), kWhyBytesMax));
+    return absl::InvalidArgumentError(
+        fmt::format("the reason has {} bytes; the limit is {}", why.size(), kWhyBytesMax));
   }
   return base::IsUtf8(why) ? absl::OkStatus()
                            : absl::InvalidArgumentError("the reason is not UTF-8");
@@ -305,11 +306,11 @@ absl::Status Check(const RangeQuery& query, const ReadOptions& options) {
   }
   if (query.revision != 0 && finite_bound) {
     return absl::InvalidArgumentError(
-        "a read at a given revision is a read of the past, so no bound on its age can hold; leave "
-        "out the revision or the bound");
+        "a read at a given revision returns past data, so it cannot have an age bound; omit the "
+        "revision or the bound");
   }
   if (options.max_entries() < 1) {
-    return absl::InvalidArgumentError("MaxEntries must be at least 1");
+    return absl::InvalidArgumentError("max_entries must be at least 1");
   }
   return absl::OkStatus();
 }

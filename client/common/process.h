@@ -23,10 +23,10 @@ uint64_t ProcessGeneration();
 
 // What whoever meets a fork() that this library cannot follow can do; the end of a text.
 inline constexpr std::string_view kForkAdvice =
-    "Fork first, and open a Client in each child, with none open in the parent (closed before the "
-    "fork is as good); or start children as new programs (exec, posix_spawn). Python: "
-    "multiprocessing's start method \"spawn\"; gunicorn: no preload_app, or open it in post_fork; "
-    "uWSGI: lazy-apps";
+    "Fork while the parent has no client open (close it first if necessary), and open a client in "
+    "each child; or start children as new programs (exec, posix_spawn). Python: use "
+    "multiprocessing's start method \"spawn\"; gunicorn: turn off preload_app, or open the client "
+    "in post_fork; uWSGI: use lazy-apps";
 
 // ClientOptions::disk_dir says from which variables; empty: none of them is set.
 std::string DefaultCacheDir();

@@ -42,7 +42,7 @@ class ConfigFields {
   bool Text(const char* name, std::string* out) {
     const json* const value = Find(name);
     if (value == nullptr) return false;
-    if (!value->is_string()) return Fail(name, "must be a text");
+    if (!value->is_string()) return Fail(name, "must be a string");
     *out = value->get<std::string>();
     return true;
   }
@@ -78,7 +78,7 @@ class ConfigFields {
     absl::Duration parsed;
     if (!value->is_string() || !absl::ParseDuration(value->get<std::string>(), &parsed) ||
         parsed < absl::ZeroDuration()) {
-      return Fail(name, "must be a duration, as \"250ms\", \"5m\" or \"4h30m\"");
+      return Fail(name, "must be a duration, such as \"250ms\", \"5m\" or \"4h30m\"");
     }
     *out = parsed;
     return true;
@@ -86,9 +86,9 @@ class ConfigFields {
   bool Texts(const char* name, std::vector<std::string>* out) {
     const json* const value = Find(name);
     if (value == nullptr) return false;
-    if (!value->is_array()) return Fail(name, "must be a list of texts");
+    if (!value->is_array()) return Fail(name, "must be a list of strings");
     for (const json& one : *value) {
-      if (!one.is_string()) return Fail(name, "must be a list of texts");
+      if (!one.is_string()) return Fail(name, "must be a list of strings");
       out->push_back(one.get<std::string>());
     }
     return true;
@@ -98,7 +98,7 @@ class ConfigFields {
     if (value == nullptr) return false;
     if (!value->is_object()) return Fail(name, "must be an object: {\"key\": \"value\"}");
     for (const auto& [key, text] : value->items()) {
-      if (!text.is_string()) return Fail(name, "must hold texts: {\"key\": \"value\"}");
+      if (!text.is_string()) return Fail(name, "must contain only strings: {\"key\": \"value\"}");
       out->push_back({.key = key, .value = text.get<std::string>()});
     }
     return true;

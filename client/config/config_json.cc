@@ -42,9 +42,9 @@ absl::StatusOr<Policy> ParseRule(Fields& fields) {
   const bool open = rule == "fail-open";
   if ((closed || open) && !bounded) fields.Fail("max_age", "is missing: this policy needs it");
   if (bounded && !closed && !open) {
-    fields.Fail("max_age", "is for the policies \"fail-closed\" and \"fail-open\"");
+    fields.Fail("max_age", "applies only to the policies \"fail-closed\" and \"fail-open\"");
   }
-  if (with_proof && !closed) fields.Fail("at_least", "is for the policy \"fail-closed\"");
+  if (with_proof && !closed) fields.Fail("at_least", "applies only to the policy \"fail-closed\"");
   if (closed) return Policy::FailClosedAfter(max_age, proof);
   if (rule == "never-stale") return Policy::NeverStale();
   if (open) {
@@ -80,7 +80,7 @@ void ParseModifiers(Fields& fields, Policy& policy) {
   if (fields.Text("disk_dir", &text)) {
     policy.Disk(text, keep);
   } else if (keep != policy.keep_generations()) {
-    fields.Fail("keep_generations", "goes with a disk_dir of the same prefix");
+    fields.Fail("keep_generations", "needs a disk_dir on the same prefix");
   }
   if (fields.Bool("memory_only", &flag) && flag) policy.MemoryOnly();
   if (fields.Number("hold_if_deletes", &number)) policy.HoldIfDeletes(number);
@@ -150,15 +150,17 @@ absl::Status ParseCredentials(const json& object, Credentials* credentials) {
   std::string_view given;
   for (const char* name : {"password", "password_file", "token", "token_file"}) {
     if (!fields.Text(name, &text)) continue;
-    if (!given.empty()) fields.Fail(name, fmt::format("stands beside {}: give one of them", given));
+    if (!given.empty())
+      fields.Fail(name, fmt::format("conflicts with {}: give only one of them", given));
     given = name;
   }
   // A misspelt field is told before what is missing for it.
   if (absl::Status status = fields.Status(); !status.ok()) return status;
-  if (given.empty()) fields.Fail("password", "is missing, or password_file, token or token_file");
+  if (given.empty())
+    fields.Fail("password", "is missing: give it, or password_file, token or token_file");
   if (named != given.starts_with("password")) {
-    fields.Fail("user",
-                named ? "goes with a password: a token names its user itself" : "is missing");
+    fields.Fail("user", named ? "applies only with a password: a token already identifies its user"
+                              : "is missing");
   }
   *credentials = given == "password"        ? Credentials::Password(user, text)
                  : given == "password_file" ? Credentials::PasswordFile(user, text)
@@ -178,7 +180,7 @@ absl::Status ConfigFields::Status() {
     for (const std::string_view field : known_) {
       fields += fmt::format("{}{}", fields.empty() ? "" : ", ", field);
     }
-    Fail(name, fmt::format("is unknown; known are {}", fields));
+    Fail(name, fmt::format("is unknown; the known fields are {}", fields));
   }
   return status_;
 }
@@ -186,7 +188,7 @@ absl::Status ConfigFields::Status() {
 absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view text) {
   const json root = json::parse(text, nullptr, /*allow_exceptions=*/false);
   if (root.is_discarded()) {
-    return absl::InvalidArgumentError("the client's configuration is not JSON");
+    return absl::InvalidArgumentError("the client's configuration is not valid JSON");
   }
   return ParseClientConfigTree(root, {});
 }

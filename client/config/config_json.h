@@ -11,8 +11,8 @@
 
 namespace holdfast::internal {
 
-// The fields are listed in docs/c-api.md. InvalidArgument names the field that is unknown, of the
-// wrong type, or makes no sense; no field is passed over in silence.
+// The fields are listed in docs/use/c-and-python.md. InvalidArgument names the field that is
+// unknown, of the wrong type, or makes no sense; no field is passed over in silence.
 absl::StatusOr<ClientOptions> ParseClientConfig(std::string_view json);
 
 class ConfigFields;

@@ -27,8 +27,8 @@ std::string Anchored(std::string path) {
 }
 
 absl::StatusOr<std::shared_ptr<const base::Secret>> SecretIn(const std::string& path, bool token) {
-  absl::StatusOr<std::string> read =
-      internal::ReadNamedFile(path, base::kSecretFileBytesMax, "the file that holds it alone");
+  absl::StatusOr<std::string> read = internal::ReadNamedFile(
+      path, base::kSecretFileBytesMax, "a file that contains only the secret");
   if (!read.ok()) return read.status();
   const absl::StatusOr<base::Secret> line = base::SecretOfFile(&*read, token);
   if (!line.ok()) return line.status();

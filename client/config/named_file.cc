@@ -17,7 +17,7 @@ absl::StatusOr<std::string> ReadNamedFile(const std::string& path, size_t max,
   struct stat info {};
   if (stat(path.c_str(), &info) == 0 && !S_ISREG(info.st_mode)) {
     return absl::InvalidArgumentError(
-        "it is a folder, a pipe or a device; name a file, which can be read again");
+        "it is a directory, a pipe or a device; name a regular file, which can be read repeatedly");
   }
   if (static_cast<size_t>(info.st_size) > max) {
     return absl::InvalidArgumentError(

@@ -19,7 +19,7 @@ constexpr size_t kPrefixesMax = 1000;
 constexpr std::string_view kTokenPrefix = "hf1.";
 
 absl::Status Invalid(std::string_view field, std::string_view why) {
-  return absl::InvalidArgumentError(fmt::format("holdfast::ClientOptions: {} {}", field, why));
+  return absl::InvalidArgumentError(fmt::format("invalid client setting: {} {}", field, why));
 }
 
 }  // namespace
@@ -39,7 +39,7 @@ absl::Status RetryPolicy::Validate() const {
     return Invalid("retry.budget_ratio", "must be between 0 and 1");
   }
   if (!(budget_per_second >= 0) || std::isinf(budget_per_second)) {
-    return Invalid("retry.budget_per_second", "must be a number from 0 up");
+    return Invalid("retry.budget_per_second", "must be a finite number, 0 or more");
   }
   return absl::OkStatus();
 }
@@ -88,7 +88,8 @@ absl::Status CheckPrefixes(const std::vector<PrefixOptions>& prefixes) {
   std::vector<std::string_view> sorted;
   for (const PrefixOptions& one : prefixes) {
     if (one.prefix.empty()) {
-      return Invalid("prefixes", "holds an empty prefix: name the part that this service needs");
+      return Invalid("prefixes",
+                     "contains an empty prefix: name the prefix that this service needs");
     }
     if (absl::Status status = one.policy.Check(); !status.ok()) {
       return Invalid("prefixes",
@@ -100,9 +101,11 @@ absl::Status CheckPrefixes(const std::vector<PrefixOptions>& prefixes) {
   std::sort(sorted.begin(), sorted.end());
   for (size_t i = 1; i < sorted.size(); ++i) {
     if (sorted[i].starts_with(sorted[i - 1])) {
-      return Invalid("prefixes",
-                     fmt::format("\"{}\" lies in \"{}\": a key has one policy",
-                                 base::Printable(sorted[i]), base::Printable(sorted[i - 1])));
+      return Invalid(
+          "prefixes",
+          fmt::format(
+              "\"{}\" is under \"{}\": prefixes must not overlap, because each key has one policy",
+              base::Printable(sorted[i]), base::Printable(sorted[i - 1])));
     }
   }
   return absl::OkStatus();
@@ -126,7 +129,7 @@ absl::Status ClientOptions::Validate() const {
   }
   if (tls.given() && !secure) {
     return absl::InvalidArgumentError(
-        "TLS is set up, but every endpoint is http://, which is plain text: write https://");
+        "TLS is configured, but every endpoint is http://, which is unencrypted: write https://");
   }
   if (!(max_clock_slow >= 0 && max_clock_slow < 1)) {
     return Invalid("max_clock_slow", "must be at least 0 and below 1");
@@ -144,7 +147,7 @@ std::string Token::Serialize() const {
 
 absl::StatusOr<Token> Token::Parse(std::string_view text) {
   const absl::Status bad = absl::InvalidArgumentError(
-      fmt::format("\"{}\" is not a token made by Token::Serialize()", base::Printable(text)));
+      fmt::format("\"{}\" is not a token that a write returned", base::Printable(text)));
   if (!text.starts_with(kTokenPrefix)) return bad;
   std::string_view rest = text.substr(kTokenPrefix.size());
   const size_t dot = rest.find('.');

@@ -106,37 +106,40 @@ absl::Status Policy::Check() const {
   const auto invalid = [](const char* what) { return absl::InvalidArgumentError(what); };
   if (rule_ == Rule::kFailClosed || rule_ == Rule::kFailOpen) {
     if (max_age_ <= absl::ZeroDuration() || max_age_ == absl::InfiniteDuration()) {
-      return invalid("the age of FailClosedAfter or FailOpenAfter must be positive and finite");
+      return invalid("max_age of a fail-closed or fail-open policy must be positive and finite");
     }
-    if (at_least_ == Proof::kUnknown) return invalid("a bound needs at least an estimated age");
+    if (at_least_ == Proof::kUnknown)
+      return invalid("at_least must be proven or estimated: an unknown age cannot meet a bound");
     if (reduced_after_.has_value() && *reduced_after_ >= max_age_) {
-      return invalid("ReducedAfter must come before the age at which reads are refused");
+      return invalid("reduced_after must be less than max_age");
     }
   }
   if (rule_ == Rule::kFailOpen && defaults_.empty()) {
-    return invalid("FailOpenAfter needs the defaults that it is to serve");
+    return invalid("a fail-open policy needs defaults to serve");
   }
   if (reduced_after_.has_value() && *reduced_after_ <= absl::ZeroDuration()) {
-    return invalid("ReducedAfter must be positive");
+    return invalid("reduced_after must be positive");
   }
-  if (max_bytes_ == 0) return invalid("MaxBytes must be positive");
-  if (keep_generations_ < 2) return invalid("Disk needs two generations, to fall back by one");
-  if (disk_dir_.has_value() && disk_dir_->empty()) return invalid("Disk needs a directory");
+  if (max_bytes_ == 0) return invalid("max_bytes must be positive");
+  if (keep_generations_ < 2)
+    return invalid(
+        "keep_generations must be at least 2, so that there is a cache file to fall back to");
+  if (disk_dir_.has_value() && disk_dir_->empty()) return invalid("disk_dir must not be empty");
   for (const ValidatorTerms& one : validators_) {
     if (one.validator == nullptr) return invalid("Validate was given no function");
     if (one.budget <= absl::ZeroDuration()) return invalid("a validator's budget must be positive");
   }
   if (!(hold_if_deletes_ >= 0 && hold_if_deletes_ <= 1)) {
-    return invalid("HoldIfDeletes takes a share from 0 to 1");
+    return invalid("hold_if_deletes must be a fraction from 0 to 1");
   }
-  if (!(hold_if_grows_ >= 1)) return invalid("HoldIfGrows takes a factor of at least 1");
-  if (probation_ < absl::ZeroDuration()) return invalid("Probation must not be negative");
-  if (startup_wait_ < absl::ZeroDuration()) return invalid("StartupWait must not be negative");
+  if (!(hold_if_grows_ >= 1)) return invalid("hold_if_grows must be a factor of at least 1");
+  if (probation_ < absl::ZeroDuration()) return invalid("probation must not be negative");
+  if (startup_wait_ < absl::ZeroDuration()) return invalid("startup_wait must not be negative");
   if (forget_when_denied_.has_value() && *forget_when_denied_ <= absl::ZeroDuration()) {
-    return invalid("ForgetWhenDenied must be positive");
+    return invalid("forget_when_denied must be positive");
   }
   if (class_name_ != "auth" && class_name_ != "config" && class_name_ != "bulk") {
-    return invalid("Class must be auth, config or bulk");
+    return invalid("class must be auth, config or bulk");
   }
   return absl::OkStatus();
 }

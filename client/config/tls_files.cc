@@ -83,7 +83,7 @@ absl::StatusOr<std::vector<OwnedCertificate>> CertificatesIn(const FileBytes& by
   base::PemReader reader(*text);
   while (X509* one = reader.Next(PEM_read_bio_X509)) all.emplace_back(one);
   if (ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE) {
-    return absl::InvalidArgumentError("it is cut short or damaged; copy it again");
+    return absl::InvalidArgumentError("it is truncated or corrupt; copy it again");
   }
   if (!all.empty()) return all;
   return absl::InvalidArgumentError(
@@ -105,8 +105,8 @@ absl::StatusOr<OwnedKey> PrivateKeyIn(const FileBytes& bytes) {
   if (key != nullptr) return key;
   constexpr std::pair<const char*, const char*> kSigns[] = {
       {"ENCRYPTED", "it is encrypted; save it without a password: openssl pkey -in OLD -out NEW"},
-      {"BEGIN OPENSSH", "it is a key of SSH; name the certificate's key"},
-      {"PRIVATE KEY-----", "it is cut short or damaged; copy it again"},
+      {"BEGIN OPENSSH", "it is an SSH key; name the certificate's key"},
+      {"PRIVATE KEY-----", "it is truncated or corrupt; copy it again"},
       {"CERTIFICATE-----", "it holds a certificate and no key; are the files swapped?"}};
   for (const auto& [sign, cause] : kSigns) {
     if (text->find(sign) != std::string::npos) return absl::InvalidArgumentError(cause);

@@ -17,14 +17,14 @@ namespace {
 
 constexpr char kFooter[] =
     "Exit codes:\n"
-    "  0  done\n"
+    "  0  success\n"
     "  1  get: no such key; txn: the compares did not hold\n"
-    "  2  wrong usage, nothing was sent\n"
-    "  3  unavailable: no quorum, no endpoint reachable, or too old for the bound; a write or a "
-    "change of members had no effect\n"
-    "  4  outcome unknown: the write or the change was sent and may have taken effect; a rollback "
-    "is half done\n"
-    "  5  refused by the server, or another error";
+    "  2  usage error; nothing was sent\n"
+    "  3  unavailable: no quorum, no endpoint reachable, or data older than the bound; a write or "
+    "membership change had no effect\n"
+    "  4  outcome unknown: the write or change was sent and may have taken effect, or a rollback "
+    "is partly done\n"
+    "  5  rejected by the server, or another error";
 
 // Of the age of rights.
 constexpr absl::Duration kLimitMin = absl::Seconds(1);
@@ -49,11 +49,12 @@ void AddTlsOptions(CLI::App& app, const std::string& lead, const std::string& se
     };
     app.add_option(lead + name, path, help)->type_name("FILE")->check(named)->take_last();
   };
-  file("cacert", tls.ca_file, "TLS: the CAs that " + server + " is verified by; else the system's");
-  file("cert", tls.cert_file, "TLS: the certificate that is shown to " + server);
-  file("key", tls.key_file, "TLS: the key of that certificate");
+  file("cacert", tls.ca_file,
+       "TLS: CA certificates for verifying " + server + "; default: the system's CAs");
+  file("cert", tls.cert_file, "TLS: client certificate to present to " + server);
+  file("key", tls.key_file, "TLS: private key of the client certificate");
   app.add_flag(lead + "insecure-skip-tls-verify", tls.insecure_skip_verify,
-               "TLS: accept any certificate, so that anybody can pose as " + server);
+               "TLS: accept any certificate. Insecure: an attacker can impersonate " + server);
 }
 
 // For names, passwords and their files. A variable that was not set must not come to mean nobody,
@@ -73,32 +74,34 @@ void AddLoginOptions(CLI::App& app, const std::string& lead, const std::string& 
   const auto add = [&](const char* name, const char* type, std::string& value,
                        const std::string& help, const std::string& variable) {
     AddWord(app, lead + name, type, value,
-            lead == "--" ? help + "; or the environment's " + variable : help);
+            lead == "--" ? help + "; environment variable: " + variable : help);
   };
   add("user", "NAME[:PASSWORD]", login.user,
-      "Who logs in to " + server + "; a password that is not given is asked for", "HOLDFAST_USER");
-  add("password", "TEXT", login.password, "That user's password", "HOLDFAST_PASSWORD");
+      "User for logging in to " + server + "; prompts for the password if none is given",
+      "HOLDFAST_USER");
+  add("password", "TEXT", login.password, "The user's password", "HOLDFAST_PASSWORD");
   add("password-file", "FILE", login.password_file,
-      "Holds that user's password, and is read for each login", "HOLDFAST_PASSWORD_FILE");
-  add("token-file", "FILE", login.token_file, "Holds a token, in place of user and password",
-      "HOLDFAST_TOKEN_FILE");
+      "File with the user's password, read at each login", "HOLDFAST_PASSWORD_FILE");
+  add("token-file", "FILE", login.token_file,
+      "File with a token to use instead of a user and password", "HOLDFAST_TOKEN_FILE");
 }
 
 void AddCommonOptions(CLI::App& app, CommandLine& line) {
   line.common.endpoints = {"127.0.0.1:2379"};
   app.add_option("--endpoints", line.common.endpoints,
-                 "The servers: host:port[,host:port...], or the environment's HOLDFAST_ENDPOINTS")
+                 "Servers to connect to: host:port[,host:port...]; environment variable: "
+                 "HOLDFAST_ENDPOINTS")
       ->allow_extra_args(false)
       ->envname("HOLDFAST_ENDPOINTS")
       ->capture_default_str();
   app.add_option("-w,--write-out", line.output,
-                 "Output: simple or json; for `snapshot status` also table")
+                 "Output format: simple or json; `snapshot status` also supports table")
       ->check(CLI::IsMember({"simple", "json", "table"}))
       ->take_last()  // an alias may have one already
       ->capture_default_str();
   app.add_option("--timeout", line.timeout,
-                 "For one request, such as 500ms or 5s; history, diff, rollback and undo wait 1m "
-                 "without it, compact and defrag 30m")
+                 "Timeout for each request, such as 500ms or 5s. The default is 1m for history, "
+                 "diff, rollback and undo, and 30m for compact and defrag")
       ->take_last()
       ->capture_default_str();
   AddTlsOptions(app, "--", "the server", line.common.tls);
@@ -112,21 +115,23 @@ void AddGet(CLI::App& app, CommandLine& line) {
   CLI::App* get = app.add_subcommand("get", "Print a key, or a range of keys");
   get->add_option("KEY", line.get.key, "The key, or the first key of the range")->required();
   CLI::Option* prefix = get->add_flag("--prefix", line.get.prefix, "All keys that begin with KEY");
-  CLI::Option* range_end =
-      get->add_option("--range-end", line.get.range_end, "All keys from KEY to before this one")
-          ->excludes(prefix);
+  CLI::Option* range_end = get->add_option("--range-end", line.get.range_end,
+                                           "All keys from KEY up to, but not including, this key")
+                               ->excludes(prefix);
   get->add_option("--consistency", line.consistency,
-                  "linearizable; bounded=5s: any member's answer proven to be at most so old; "
-                  "stale: any answer; stale-if-down: linearizable, else stale")
+                  "linearizable: confirmed by a quorum; bounded=5s: from any member, proven to be "
+                  "at most that old; stale: from any member, of any age; stale-if-down: "
+                  "linearizable if possible, otherwise stale")
       ->capture_default_str();
-  get->add_option("--rev", line.get.revision, "As of this revision of the store")
+  get->add_option("--rev", line.get.revision, "Read the keys as of this revision")
       ->transform(Whole(0));
-  get->add_option("--limit", line.get.limit, "At most so many keys; 0: all")->transform(Whole(0));
-  CLI::Option* keys = get->add_flag("--keys-only", line.get.keys_only, "Print no values");
+  get->add_option("--limit", line.get.limit, "Maximum number of keys; 0 for no limit")
+      ->transform(Whole(0));
+  CLI::Option* keys = get->add_flag("--keys-only", line.get.keys_only, "Print only the keys");
   CLI::Option* count =
       get->add_flag("--count-only", line.get.count_only, "Print the number of keys only");
   CLI::Option* values = get->add_flag("--print-value-only", line.get.print_value_only,
-                                      "Print no keys; a newline follows each value")
+                                      "Print only the values, each followed by a newline")
                             ->excludes(keys);
   get->add_flag("--raw", line.get.raw, "Print the value of KEY byte for byte, and nothing else")
       ->excludes(prefix, range_end, keys, count, values);
@@ -141,17 +146,17 @@ void AddWrites(CLI::App& app, CommandLine& line) {
   // An std::optional would take an empty text for none.
   put->add_option_function<std::string>(
       "VALUE", [&line](const std::string& value) { line.value = value; },
-      "The value; '-' or nothing: read from standard input, byte for byte. With "
-      "nothing, an empty input is an error");
+      "The value. If it is '-' or omitted, it is read from standard input, byte for byte; if it is "
+      "omitted, empty input is an error");
   put->footer(kFooter);
-  CLI::App* del = app.add_subcommand("del", "Delete keys; prints how many there were");
+  CLI::App* del = app.add_subcommand("del", "Delete keys, and print how many were deleted");
   del->add_option("KEY", line.key, "The key")->required();
   del->add_flag("--prefix", line.prefix, "All keys that begin with KEY");
   del->footer(kFooter);
   CLI::App* txn = app.add_subcommand(
       "txn",
-      "Run a transaction from standard input: compares, a blank line, what to do if all "
-      "hold, a blank line, what to do otherwise");
+      "Run a transaction from standard input: compares, a blank line, the operations to run if all "
+      "compares hold, a blank line, the operations to run otherwise");
   txn->footer(
       std::string("Example:\n"
                   "  mod(\"/config/a\") = \"7\"\n\n"
@@ -167,14 +172,16 @@ void AddWatch(CLI::App& app, CommandLine& line) {
   watch->add_option("KEY", line.watch.key, "The key, or the first key of the range")->required();
   CLI::Option* prefix =
       watch->add_flag("--prefix", line.watch.prefix, "All keys that begin with KEY");
-  watch->add_option("--range-end", line.watch.range_end, "All keys from KEY to before this one")
+  watch
+      ->add_option("--range-end", line.watch.range_end,
+                   "All keys from KEY up to, but not including, this key")
       ->excludes(prefix);
-  watch->add_option("--rev", line.watch.revision, "From this revision on; 0: from now on")
+  watch->add_option("--rev", line.watch.revision, "Start at this revision; 0 to start now")
       ->transform(Whole(0));
-  watch->add_flag("--prev-kv", line.watch.prev_kv, "Also print what was there before");
+  watch->add_flag("--prev-kv", line.watch.prev_kv, "Also print the previous key and value");
   watch->add_flag("--age", line.watch.age,
-                  "Each second, to standard error: up to which revision everything was shown, and "
-                  "how long ago a change could have happened that was not");
+                  "Every second, print to standard error the revision up to which all changes were "
+                  "shown, and the maximum age of a change not yet shown");
   watch->footer(kFooter);
 }
 
@@ -197,169 +204,187 @@ void AddMemberCommands(CLI::App& app, CommandLine& line) {
   member
       ->add_subcommand(
           "list",
-          "Print id, state, name, peer and client addresses, learner, and role: voter, "
-          "learner, or joining (a learner that votes as soon as it keeps up)")
+          "Print id, state, name, peer and client addresses, learner, and role: voter, learner, or "
+          "joining (a learner that becomes a voter once it has caught up)")
       ->footer(kFooter);
   CLI::App* add = member->add_subcommand(
-      "add", "Make room for a new member, and print how to start it; it gets its vote by itself");
+      "add", "Add a member, and print how to start it; it becomes a voter once it has caught up");
   add->add_option("NAME", line.member_name, "The new member's name")->required();
-  AddPeerUrls(add, line, "Where the others reach it: http[s]://HOST:PORT")->required();
+  AddPeerUrls(add, line, "The URLs at which other members reach it: http[s]://HOST:PORT")
+      ->required();
   add->add_flag("--learner", line.learner, "A non-voting standby: it stays a learner");
   add->footer(kFooter);
-  CLI::App* replace = member->add_subcommand(
-      "replace",
-      "Put a new member in the place of one whose machine or data is lost, in one step; print how "
-      "to start it");
-  AddPeerUrls(replace, line, "Of the new member; without it: those of the old one");
+  CLI::App* replace = member->add_subcommand("replace",
+                                             "Replace a member whose machine or data is lost, in "
+                                             "one step, and print how to start the new one");
+  AddPeerUrls(replace, line, "Peer URLs of the new member; default: those of the old member");
   AddId(replace, line);
-  AddId(member->add_subcommand("remove", "Remove a member; its process stops by itself"), line);
-  AddId(member->add_subcommand("promote", "Give a learner that keeps up a vote"), line);
+  AddId(member->add_subcommand("remove", "Remove a member; its process then exits"), line);
+  AddId(member->add_subcommand("promote", "Make a learner that has caught up a voter"), line);
   AddId(member->add_subcommand("demote", "Make a voter a learner"), line);
-  CLI::App* update = member->add_subcommand("update", "Change where the others reach a member");
+  CLI::App* update = member->add_subcommand("update", "Change a member's peer URLs");
   AddPeerUrls(update, line, "The new addresses: http[s]://HOST:PORT")->required();
   AddId(update, line);
-  AddId(app.add_subcommand("move-leader", "Have the leader hand over to another voter"), line);
+  AddId(app.add_subcommand("move-leader", "Transfer leadership to another voter"), line);
 }
 
 void AddSnapshotCommands(CLI::App& app, CommandLine& line) {
-  CLI::App* snapshot =
-      app.add_subcommand("snapshot", "Save, examine and restore a backup of everything");
+  CLI::App* snapshot = app.add_subcommand("snapshot", "Save, inspect and restore a full backup");
   snapshot->require_subcommand(1);
   snapshot->footer(kFooter);
   CLI::App* save = snapshot->add_subcommand(
-      "save", "Write all keys, leases and users of one revision to a file, whole or not at all");
-  save->add_option("FILE", line.path, "The file; '-': standard output")->required();
+      "save", "Write all keys, leases and users at one revision to a file, atomically");
+  save->add_option("FILE", line.path, "The backup file; '-' for standard output")->required();
   save->footer(kFooter);
-  CLI::App* status = snapshot->add_subcommand("status", "Verify a backup, and say what it holds");
-  status->add_option("FILE", line.path, "The file; '-': standard input")->required();
+  CLI::App* status =
+      snapshot->add_subcommand("status", "Verify a backup, and print what it contains");
+  status->add_option("FILE", line.path, "The backup file; '-' for standard input")->required();
   status->footer(kFooter);
   CLI::App* restore = snapshot->add_subcommand(
       "restore",
-      "Lay down a data directory with which a member of a new cluster starts; once per member");
+      "Create the data directory for one member of a new cluster; run it once for each member");
   RestoreArgs& args = line.restore;
   restore
       ->add_option("SOURCE", args.source,
-                   "A backup ('-': from standard input), or a directory of `backup`")
+                   "A backup file ('-' for standard input), or a directory written by `backup`")
       ->required();
-  restore->add_option("--data-dir", args.data_dir, "Of the member: new or empty")->required();
-  restore->add_option("--name", args.name, "Of the member")->capture_default_str();
+  restore
+      ->add_option("--data-dir", args.data_dir, "The member's data directory; must be new or empty")
+      ->required();
+  restore->add_option("--name", args.name, "The member's name")->capture_default_str();
   restore
       ->add_option("--initial-cluster", args.initial_cluster,
                    "The members of the new cluster: NAME=URL[,NAME=URL...]")
       ->capture_default_str();
   restore
       ->add_option("--initial-cluster-token", args.initial_cluster_token,
-                   "Another than that of the old cluster")
+                   "Token of the new cluster; must differ from that of the old cluster")
       ->capture_default_str();
   restore
       ->add_option("--initial-advertise-peer-urls", args.initial_advertise_peer_urls,
-                   "Where the others reach this member")
+                   "The URLs at which other members reach this member")
       ->capture_default_str();
-  restore->add_option("--revision", args.revision, "As of this revision; 0: the newest there is")
+  restore
+      ->add_option("--revision", args.revision,
+                   "Restore this revision; 0 for the newest in the backup")
       ->transform(Whole(0));
   restore
-      ->add_option("--bump-revision", args.bump_revision,
-                   "Go on so many revisions further, with everything before marked compacted, so "
-                   "that no client takes the new cluster for the old one; 0: go on where it was")
+      ->add_option(
+          "--bump-revision", args.bump_revision,
+          "Raise the revision by this amount and mark all earlier revisions as compacted, so that "
+          "no client mistakes the new cluster for the old one; 0 keeps the revision")
       ->transform(Whole(0, INT64_MAX / 2))
       ->capture_default_str();
   restore->add_flag("--mark-compacted", args.mark_compacted,
-                    "What --bump-revision does anyway; for etcdutl's users");
+                    "Accepted for compatibility with etcdutl; --bump-revision always does this");
   restore->add_flag(
       "--without-users", args.without_users,
-      "Leave out all users and roles; auth is off then, unless root is given a password");
+      "Do not restore users and roles; auth is then off, unless you give --root-password-file");
   AddWord(*restore, "--root-password-file", "FILE", args.root_password_file,
-          "Holds a new password for root, who is made if need be; turns auth on");
+          "File with a new password for root; creates root if necessary, and turns auth on");
   restore->footer(kFooter);
 }
 
 void AddBackupCommands(CLI::App& app, CommandLine& line) {
   CLI::App* backup = app.add_subcommand(
-      "backup", "Add what is new to a directory of backups: increments behind a full one");
+      "backup",
+      "Back up to a directory: a full backup first, then incremental backups of what is new");
   BackupArgs& args = line.backup;
-  backup->add_option("DIR", args.dir, "The directory; made if it is missing");
-  backup->add_flag("--full", args.full, "Begin with a full backup in any case");
-  backup->add_option("--every", line.every, "Go on for ever, each so often, such as 1m");
+  backup->add_option("DIR", args.dir, "The backup directory; created if it is missing");
+  backup->add_flag("--full", args.full,
+                   "Start with a full backup, even if an incremental one is possible");
+  backup->add_option("--every", line.every,
+                     "Keep running, and back up at this interval, such as 1m");
   backup
-      ->add_option("--keep", args.keep,
-                   "So many generations, each a full backup with its increments; 0: all")
+      ->add_option(
+          "--keep", args.keep,
+          "Number of generations to keep, each a full backup with its increments; 0 keeps all")
       ->transform(Whole(0, 1'000'000));
   backup
       ->add_option("--increments", args.increments_max,
-                   "Begin a new generation after so many increments")
+                   "Start a new generation after this many increments")
       ->transform(Whole(1, 1'000'000))
       ->capture_default_str();
   backup->require_subcommand(0, 1);
   backup->footer(kFooter);
   for (const auto& [name, help] :
-       {std::pair("verify", "Read everything in a directory of backups, and say what is unsound"),
-        std::pair("list", "Show which revisions a directory of backups holds")}) {
+       {std::pair("verify", "Read every file in a backup directory, and report corrupt ones"),
+        std::pair("list", "Show which revisions a backup directory contains")}) {
     CLI::App* command = backup->add_subcommand(name, help);
-    command->add_option("DIR", args.dir, "The directory")->required();
+    command->add_option("DIR", args.dir, "The backup directory")->required();
     command->footer(kFooter);
   }
 }
 
 void AddCacheCommands(CLI::App& app, CommandLine& line) {
   CLI::App* cache = app.add_subcommand(
-      "cache", "Services' copies on this machine's disk, and overrides; no server is asked");
+      "cache",
+      "Inspect the disk caches of services on this machine, and set overrides; needs no server");
   cache->require_subcommand(1);
   cache->footer(kFooter);
   CacheArgs& args = line.cache;
   const auto add = [&](const std::string& name, const std::string& help) {
     CLI::App* command = cache->add_subcommand(name, help);
-    command->add_option("DIR", args.dir, "The services' disk directory")->required();
-    command->add_option("--prefix", args.prefix, "Of this mirrored prefix, exactly");
+    command->add_option("DIR", args.dir, "The service's disk cache directory")->required();
+    command->add_option("--prefix", args.prefix,
+                        "The mirrored prefix, exactly as the service configures it");
     command->footer(kFooter);
     return command;
   };
-  add("show", "Show each copy: state, revision, size, age, and what that rests on");
-  add("verify", "Read every byte; exit code 5 if something is damaged, 1 if nothing is there");
-  add("export", "Print the records a service would begin with, a line of JSON each");
-  CLI::App* override_command =
-      add("override", "Serve other values than the store's, at once, whatever is down");
-  override_command
-      ->add_option("--put", args.put, "Serve this value; later ones add to earlier ones")
+  add("show", "Show each cache file: state, revision, size, age and the proof of that age");
+  add("verify", "Read every byte; exit code 5 if a file is damaged, 1 if there are no files");
+  add("export", "Print the records that a service would start with, one line of JSON each");
+  CLI::App* override_command = add(
+      "override",
+      "Make services serve different values than the store's, immediately, even during an outage");
+  override_command->add_option("--put", args.put, "Serve this value; adds to the existing override")
       ->type_name("KEY=VALUE")
       ->allow_extra_args(false);
-  override_command->add_option("--delete", args.del, "Serve as if this key were not there")
+  override_command->add_option("--delete", args.del, "Serve as if this key did not exist")
       ->type_name("KEY")
       ->allow_extra_args(false);
-  override_command->add_flag("--clear", args.clear, "Serve what the store has again");
-  override_command->add_option("--note", args.note, "Why; shown to whoever looks");
+  override_command->add_flag("--clear", args.clear,
+                             "Remove the override, so that the store's values are served again");
+  override_command->add_option("--note", args.note,
+                               "Reason for the override, shown to other operators");
 }
 
 void AddMigrate(CLI::App& app, CommandLine& line) {
   CLI::App* migrate = app.add_subcommand(
-      "migrate", "Copy a live etcd (3.4 or later) or Holdfast into this store, and follow it");
+      "migrate",
+      "Copy a running etcd (3.4 or later) or Holdfast into this store, and follow its changes");
   MigrateArgs& args = line.migrate;
   migrate->add_option("--from", args.from, "The source: host:port[,host:port...]")
       ->allow_extra_args(false)
       ->required();
   AddTlsOptions(*migrate, "--from-", "the source", args.from_tls);
   AddLoginOptions(*migrate, "--from-", "the source", line.from_login);
-  migrate->add_option("--prefix", args.prefix, "Only keys that begin so");
-  migrate->add_flag("--until-caught-up", args.until_caught_up,
-                    "End once nothing is missing; otherwise follow until interrupted");
-  migrate->add_flag("--verify", args.verify, "At the end compare all keys, values and leases");
-  migrate->add_flag("--finish", args.finish,
-                    "At the end remove the marker: this migration cannot be gone on with");
+  migrate->add_option("--prefix", args.prefix, "Copy only keys with this prefix");
+  migrate->add_flag(
+      "--until-caught-up", args.until_caught_up,
+      "Exit once the target has caught up; by default, follow the source until interrupted");
+  migrate->add_flag("--verify", args.verify, "When done, compare all keys, values and leases");
+  migrate->add_flag(
+      "--finish", args.finish,
+      "Remove the progress marker when done. The migration cannot be resumed afterwards");
   migrate
       ->add_option("--bump-revision", args.bump_revision,
-                   "With --finish the target goes on so many revisions beyond the source, with "
-                   "everything before marked compacted; 0: leave its revision as it is")
+                   "With --finish, raise the target's revision this far above the source's and "
+                   "mark all earlier revisions as compacted; 0 keeps the revision")
       ->transform(Whole(0, INT64_MAX / 4))
       ->capture_default_str();
   migrate->add_flag("--force", args.force,
-                    "Begin anew, even if the target is not empty: keys of the same name are "
-                    "overwritten, others are left alone");
+                    "Start over, even if the target is not empty: keys with the same name are "
+                    "overwritten, and other keys are kept");
   CLI::Option* users = migrate->add_flag(
       "--users", args.users,
-      "Also users with their passwords, and roles; --finish turns auth on if the source has it on");
+      "Also copy users, passwords and roles; --finish turns auth on if the source has it on");
   AddWord(*migrate, "--etcd-snapshot", "FILE", args.etcd_snapshot,
-          "A current snapshot of the source, for the passwords; without it one is fetched")
+          "A current snapshot of the source, to read the passwords from; by default one is fetched")
       ->needs(users);
-  migrate->add_option("--max-txn-ops", args.max_txn_ops, "As the target has it")
+  migrate
+      ->add_option("--max-txn-ops", args.max_txn_ops,
+                   "The --max-txn-ops setting of the target's members")
       ->transform(Whole(2, 100'000))
       ->capture_default_str();
   migrate->footer(kFooter);
@@ -371,14 +396,14 @@ CLI::App& AddCommand(CLI::App& parent, const char* name, const char* help) {
 
 void AddMaintenanceCommands(CLI::App& app, MaintenanceArgs& args) {
   CLI::App& alarm = *AddCommand(app, "alarm", "Show and clear alarms").require_subcommand(1);
-  AddCommand(alarm, "list", "Print the alarms that are in force");
-  AddCommand(alarm, "disarm", "Clear all alarms; one whose cause remains comes back");
+  AddCommand(alarm, "list", "Print the active alarms");
+  AddCommand(alarm, "disarm", "Clear all alarms; an alarm is raised again if its cause remains");
   CLI::App& compact =
       AddCommand(app, "compact", "Drop the history before a revision, and free its space");
   compact.add_option("REVISION", args.revision, "The oldest revision that stays readable")
       ->transform(Whole(1));
   compact.add_flag("--all", args.all, "Keep only the newest revision");
-  AddCommand(app, "defrag", "Free the space of deleted keys, on one endpoint after the other");
+  AddCommand(app, "defrag", "Free the space of deleted keys, on one endpoint at a time");
 }
 
 CLI::App& OfUser(CLI::App& command, AuthArgs& args) {
@@ -405,8 +430,9 @@ CLI::App& AddAuthRead(CLI::App& parent, const char* name, const char* help, Auth
           [&args](const std::string& text) { args.consistency = ConsistencyOrThrow(text); },
           "As for get: linearizable, bounded=5s, stale or stale-if-down")
       ->default_str("stale-if-down");
-  command.add_flag("--freshness", args.freshness,
-                   "Print the answer's age to standard error, as is always done without a quorum");
+  command.add_flag(
+      "--freshness", args.freshness,
+      "Print the result's age to standard error; without a quorum it is always printed");
   return command;
 }
 
@@ -414,31 +440,33 @@ void AddNewPassword(CLI::App& command, AuthArgs& args) {
   CLI::Option* text =
       AddWord(command, "--new-user-password", "TEXT", args.password, "The new password");
   CLI::Option* file = AddWord(command, "--new-user-password-file", "FILE", args.password_file,
-                              "Holds the new password")
+                              "File with the new password")
                           ->excludes(text);
   AddWord(command, "--password-hash", "HASH", args.password_hash, "The new password's bcrypt hash")
       ->excludes(text, file);
   command.add_flag("--interactive", args.interactive,
-                   "With =false a password that is typed is not asked for a second time");
+                   "With =false, do not ask to type the password a second time");
 }
 
 void AddUserCommands(CLI::App& app, AuthArgs& args) {
   CLI::App& user = *AddCommand(app, "user", "Show and change users").require_subcommand(1);
   CLI::App& add = AddCommand(
       user, "add",
-      "Add USER or USER:PASSWORD; a password that is not given is asked for, or read from a pipe");
+      "Add USER or USER:PASSWORD; without a password, prompts for one or reads it from a pipe");
   AddNewPassword(OfUser(add, args), args);
-  add.add_flag("--no-password", args.no_password, "For a user whom a TLS certificate names")
+  add.add_flag("--no-password", args.no_password,
+               "Set no password, for a user who logs in with a TLS certificate")
       ->excludes("--new-user-password", "--new-user-password-file", "--password-hash");
   AddNewPassword(
-      OfUser(AddCommand(user, "passwd", "Change a password, which ends the user's tokens"), args),
+      OfUser(AddCommand(user, "passwd", "Change a password, which invalidates the user's tokens"),
+             args),
       args);
   OfUser(AddCommand(user, "delete", "Delete a user"), args);
   OfUser(AddAuthRead(user, "get", "Print a user's roles", args), args)
-      .add_flag("--detail", args.detail, "With the permissions of each");
+      .add_flag("--detail", args.detail, "Also print the permissions of each role");
   AddAuthRead(user, "list", "Print the names of all users", args);
-  OfRole(OfUser(AddCommand(user, "grant-role", "Give a user a role"), args), args);
-  OfRole(OfUser(AddCommand(user, "revoke-role", "Take a role from a user"), args), args);
+  OfRole(OfUser(AddCommand(user, "grant-role", "Grant a role to a user"), args), args);
+  OfRole(OfUser(AddCommand(user, "revoke-role", "Revoke a role from a user"), args), args);
 }
 
 void AddPermittedKeys(CLI::App& command, AuthArgs& args) {
@@ -452,7 +480,7 @@ void AddPermittedKeys(CLI::App& command, AuthArgs& args) {
 void AddRoleCommands(CLI::App& app, AuthArgs& args) {
   CLI::App& role = *AddCommand(app, "role", "Show and change roles").require_subcommand(1);
   OfRole(AddCommand(role, "add", "Add a role without permissions"), args);
-  OfRole(AddCommand(role, "delete", "Delete a role, and take it from all users"), args);
+  OfRole(AddCommand(role, "delete", "Delete a role, and revoke it from all users"), args);
   OfRole(AddAuthRead(role, "get", "Print a role's permissions", args), args);
   AddAuthRead(role, "list", "Print the names of all roles", args);
   CLI::App& grant =
@@ -462,18 +490,22 @@ void AddRoleCommands(CLI::App& app, AuthArgs& args) {
       ->required();
   AddPermittedKeys(grant, args);
   CLI::App& revoke =
-      AddCommand(role, "revoke-permission", "Take back a permission, named as it was granted");
+      AddCommand(role, "revoke-permission",
+                 "Revoke a permission; give the key or range exactly as it was granted");
   AddPermittedKeys(OfRole(revoke, args), args);
 }
 
 void AddAuthCommands(CLI::App& app, AuthArgs& args) {
-  CLI::App& auth = *AddCommand(app, "auth", "Turn auth on and off; tokens, and the age of rights")
-                        .require_subcommand(1);
-  AddCommand(auth, "enable", "From now on every caller must log in; needs a user root");
-  AddCommand(auth, "disable", "From now on anybody may do everything; users and roles stay");
+  CLI::App& auth =
+      *AddCommand(app, "auth",
+                  "Turn auth on and off, manage tokens, and limit the age of permissions")
+           .require_subcommand(1);
+  AddCommand(auth, "enable", "Require every client to log in; the user root must exist");
+  AddCommand(auth, "disable", "Give every client full access; users and roles are kept");
   AddAuthRead(auth, "status", "Print whether auth is on, and its revision", args);
   CLI::App& limit =
-      *AddCommand(auth, "limit", "For how long a member that is cut off honours rights")
+      *AddCommand(auth, "limit",
+                  "Limit how long a member that is cut off from the quorum honours permissions")
            .require_subcommand(1);
   const auto parse = [&args](const std::string& text) {
     absl::Duration& age = args.max_age;
@@ -487,31 +519,38 @@ void AddAuthCommands(CLI::App& app, AuthArgs& args) {
                     base::Legible(text), absl::FormatDuration(kLimitMin),
                     absl::FormatDuration(kLimitMax)));
   };
-  for (CLI::App* of : {&OfUser(AddCommand(limit, "user", "A user's logins and tokens"), args),
-                       &OfRole(AddCommand(limit, "role", "What a role grants"), args)}) {
-    of->add_option_function<std::string>("--max-age", parse, "Such as 15m or 4h; 0: no limit")
+  for (CLI::App* of :
+       {&OfUser(AddCommand(limit, "user", "Set the limit for a user's logins and tokens"), args),
+        &OfRole(AddCommand(limit, "role", "Set the limit for the permissions that a role grants"),
+                args)}) {
+    of->add_option_function<std::string>("--max-age", parse,
+                                         "Maximum age, such as 15m or 4h; 0 for no limit")
         ->required();
   }
   AddAuthRead(auth, "limits", "Print the users and roles that have a limit", args);
-  AddCommand(auth, "whoami", "Print whom the server takes the caller for");
+  AddCommand(auth, "whoami", "Print the user that the server identifies you as");
   AddCommand(auth, "token", "Log in and print the token, for --token-file or for HTTP");
-  CLI::App& end = AddCommand(auth, "end-tokens", "End a user's logins now; the password stays");
+  CLI::App& end =
+      AddCommand(auth, "end-tokens", "Invalidate a user's tokens now; the password stays valid");
   CLI::Option* user = end.add_option("USER", args.user, "The user's name")->check(FlawOfWord);
-  end.add_flag("--all", args.all, "Those of all users")->excludes(user);
-  AddCommand(auth, "rotate-key", "Sign tokens with a new key; nobody is logged out");
+  end.add_flag("--all", args.all, "Invalidate the tokens of all users")->excludes(user);
+  AddCommand(auth, "rotate-key", "Sign new tokens with a new key; existing tokens stay valid");
 }
 
 void AddRecover(CLI::App& auth, RecoverArgs& args) {
   CLI::App& recover = AddCommand(
-      auth, "recover", "Replace root's lost password, on a majority of the members' machines");
-  AddWord(recover, "--request", "FILE", args.request, "The same for all members")->required();
+      auth, "recover",
+      "Replace a lost root password; needs access to a majority of the members' machines");
+  AddWord(recover, "--request", "FILE", args.request,
+          "The request file; use the same one for all members")
+      ->required();
   CLI::Option* make = recover.add_flag("--new", args.make,
-                                       "First: write the request, for the cluster at --endpoints");
+                                       "Step 1: create the request for the cluster at --endpoints");
   AddWord(recover, "--new-user-password-file", "FILE", args.password_file,
-          "Holds root's new password; without it that is asked for")
+          "File with root's new password; by default it is prompted for")
       ->needs(make);
   AddWord(recover, "--data-dir", "DIR", args.data_dir,
-          "Then: hand the request to the member that runs on this directory")
+          "Step 2: submit the request to the member that runs on this data directory")
       ->excludes(make);
 }
 
@@ -581,8 +620,8 @@ std::string TextOfExtra(const CLI::App& app, const std::string& extra) {
                                      : fmt::format("did you mean '{} {}'?", name, meant));
   }
   return fmt::format(
-      "'{}' is one argument too many for {}: a text with blanks, or a list with blanks behind its "
-      "commas, is written in quotes",
+      "'{}' is one argument too many for {}: put quotes around a value that contains spaces, or a "
+      "list with spaces after its commas",
       shown, name);
 }
 
@@ -627,7 +666,7 @@ CLI::Validator Whole(int64_t min, int64_t max) {
 
 void Declare(CLI::App& app, CommandLine& line) {
   app.name("holdfastctl");
-  app.description("Keys and members of a Holdfast (or etcd v3) store.");
+  app.description("Command-line client for Holdfast and etcd v3 clusters.");
   app.set_version_flag("--version", "holdfastctl " HOLDFAST_VERSION);
   app.require_subcommand(1);
   app.fallthrough();  // the common options may stand behind the command too
@@ -637,22 +676,24 @@ void Declare(CLI::App& app, CommandLine& line) {
   AddWrites(app, line);
   AddWatch(app, line);
   DeclareChanges(app, line);
-  app.add_subcommand("status", "Show what each endpoint says about itself, and the age of its data")
+  app.add_subcommand("status", "Show the status of each endpoint, and the age of its data")
       ->footer(kFooter);
-  app.add_subcommand("clients",
-                     "Show what the services that mirror prefixes say of themselves: id, name, "
-                     "peer, prefix, link, source, revision, what they refuse and why, heard ago")
+  app.add_subcommand(
+         "clients",
+         "Show what clients with mirrors report: id, name, peer, prefix, link state, source, "
+         "revision, the revision they rejected and why, and the time since their last report")
       ->footer(kFooter);
   AddCommand(*AddCommand(app, "endpoint", "Check each endpoint").require_subcommand(1), "health",
-             "Whether there is no alarm, and each answers a linearizable read, if only with "
-             "`permission denied`");
+             "Check that there is no alarm and that each endpoint responds to a linearizable read "
+             "(`permission denied` is a response too)");
   AddMemberCommands(app, line);
   AddMaintenanceCommands(app, line.maintenance);
   AddUserCommands(app, line.auth);
   AddRoleCommands(app, line.auth);
   AddAuthCommands(app, line.auth);
   AddRecover(*app.get_subcommand("auth"), line.recover);
-  DeclareAccounts(AddCommand(app, "accounts", "A service's own users, API keys and signers"),
+  DeclareAccounts(AddCommand(app, "accounts",
+                             "Manage the users, API keys and session signers of your own services"),
                   line.accounts);
   AddSnapshotCommands(app, line);
   AddBackupCommands(app, line);
@@ -705,7 +746,7 @@ std::string UsageText(const CLI::App& app, const CLI::ParseError& error) {
     text =
         fmt::format("a command is missing: {} has {}", name, fmt::join(CommandsOf(command), ", "));
   }
-  return fmt::format("holdfastctl: {}\n`{} --help` says more.\n", text, name);
+  return fmt::format("holdfastctl: {}\nRun `{} --help` for usage.\n", text, name);
 }
 
 }  // namespace holdfast::ctl

@@ -52,7 +52,7 @@ absl::StatusOr<std::unique_ptr<Client>> OpenClient(const Common& common) {
 }
 
 bool SaysYes(Io io) {
-  io.err << "Type yes to go on: " << std::flush;
+  io.err << "Type yes to continue: " << std::flush;
   std::string answer;
   std::getline(io.in, answer);
   const absl::string_view word = base::ToAbsl(base::Trim(answer));
@@ -69,7 +69,7 @@ ExitCode Fail(const absl::Status& status, Io io) {
   io.err << "holdfastctl: " << absl::StatusCodeToString(status.code()) << ": "
          << base::Message(status) << "\n";
   if (absl::IsUnauthenticated(status))
-    io.err << "holdfastctl: --user NAME or --token-file FILE says who logs in\n";
+    io.err << "holdfastctl: log in with --user NAME or --token-file FILE\n";
   return ExitCodeOf(status);
 }
 
@@ -128,7 +128,7 @@ std::string TwoStoresText(const std::vector<EndpointStatus>& all) {
     if (first.info.incarnation == one.info.incarnation) continue;
     return fmt::format(
         "{} and {} are two different stores (incarnations {:x} and {:x}) with the same cluster id: "
-        "stop one of them (docs/recovery.md)",
+        "stop one of them (docs/run/recover.md)",
         first.endpoint, one.endpoint, first.info.incarnation, one.info.incarnation);
   }
   return "";
@@ -189,15 +189,15 @@ absl::StatusOr<ReadOptions> ParseConsistency(std::string_view text) {
       bound >= absl::ZeroDuration()) {
     return ReadOptions::Bounded(bound);
   }
-  return absl::InvalidArgumentError(base::ToAbsl(
-      fmt::format("--consistency {} is none of linearizable, bounded=DURATION (e.g. bounded=5s), "
-                  "stale, stale-if-down",
-                  base::Printable(text))));
+  return absl::InvalidArgumentError(
+      base::ToAbsl(fmt::format("--consistency {} is not one of linearizable, bounded=DURATION "
+                               "(e.g. bounded=5s), stale, stale-if-down",
+                               base::Printable(text))));
 }
 
 ExitCode Get(const Common& common, const GetArgs& args, Io io) {
   if (args.raw && common.json) {
-    return UsageError(absl::InvalidArgumentError("--raw goes without -w json"), io);
+    return UsageError(absl::InvalidArgumentError("--raw cannot be combined with -w json"), io);
   }
   const auto client = OpenClient(common);
   if (!client.ok()) return UsageError(client.status(), io);
@@ -220,7 +220,7 @@ ExitCode Get(const Common& common, const GetArgs& args, Io io) {
       source != Source::kLeader && source != Source::kFollower && source != Source::kUnknown;
   if (asked_for_newest && of_agent && !missing && !args.freshness &&
       !read->fresh.Within(kFreshWithin)) {
-    io.err << "holdfastctl: this is the agent's copy, which may be out of date: "
+    io.err << "holdfastctl: this comes from the agent's mirror, and may be stale: "
            << FreshnessText(read->fresh) << "\n";
   }
   if (!missing) return kOk;
@@ -311,7 +311,8 @@ ExitCode ListMembers(const Common& common, Io io) {
   io.out << (common.json ? MembersJson(*members, roles) : MembersText(*members, roles))
          << std::flush;
   if (!members->linearizable) {
-    io.err << "holdfastctl: no quorum answered; this is one member's own view and may be old\n";
+    io.err
+        << "holdfastctl: no quorum responded; this is one member's local view and may be stale\n";
   }
   return kOk;
 }

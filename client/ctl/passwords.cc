@@ -68,7 +68,7 @@ absl::StatusOr<base::Secret> AskPassword(const std::string& prompt, Io io) {
   }
   base::Secret password(base::Trim(*text));
   base::Wipe(&*text);
-  if (password.empty()) return absl::InvalidArgumentError("standard input holds no password");
+  if (password.empty()) return absl::InvalidArgumentError("standard input contains no password");
   return password;
 }
 
@@ -122,7 +122,8 @@ absl::StatusOr<Credentials> CredentialsOf(LoginArgs args, const std::string& lea
                                           bool input_is_data, Io io) {
   const auto both = [&](const char* one, const char* other) {
     return absl::InvalidArgumentError(fmt::format(
-        "{0}{1} and {0}{2} are both given, as options or variables: leave one", lead, one, other));
+        "{0}{1} and {0}{2} are both given, as options or environment variables: use only one", lead,
+        one, other));
   };
   const bool has_password = !args.password.empty() || !args.password_file.empty();
   if (!args.user.empty() && !args.token_file.empty()) return both("user", "token-file");
@@ -130,8 +131,8 @@ absl::StatusOr<Credentials> CredentialsOf(LoginArgs args, const std::string& lea
     return both("password", "password-file");
   }
   if (args.user.empty() && has_password) {
-    return absl::InvalidArgumentError(
-        fmt::format("an option or a variable gives a password, but whose? Add {}user NAME", lead));
+    return absl::InvalidArgumentError(fmt::format(
+        "an option or environment variable gives a password, but no user: add {}user NAME", lead));
   }
   if (args.user.empty() && args.token_file.empty()) return Credentials();
   if (!args.user.empty() && !has_password && !SplitPassword(&args.user, &args.password)) {
@@ -139,7 +140,7 @@ absl::StatusOr<Credentials> CredentialsOf(LoginArgs args, const std::string& lea
     const auto typed = input_is_data ? AskTerminal(prompt) : AskPassword(prompt, io);
     if (!typed.ok()) {
       return absl::InvalidArgumentError(
-          fmt::format("{}; {}password-file FILE can give it", base::Message(typed.status()), lead));
+          fmt::format("{}; use {}password-file FILE instead", base::Message(typed.status()), lead));
     }
     args.password = typed->Reveal();
   }

@@ -22,10 +22,10 @@ absl::Status MakeDirectories(const std::string& path) {
     struct stat there;
     if (stat(part.c_str(), &there) != 0) {
       if (mkdir(part.c_str(), 0700) != 0 && errno != EEXIST) {
-        return DiskError("make directory", part, errno);
+        return DiskError("create directory", part, errno);
       }
     } else if (!S_ISDIR(there.st_mode)) {
-      return DiskError("make directory", part, ENOTDIR);
+      return DiskError("create directory", part, ENOTDIR);
     }
     if (end == std::string::npos) return absl::OkStatus();
   }

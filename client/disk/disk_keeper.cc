@@ -117,7 +117,7 @@ void DiskKeeper::Serve(Slot& slot, std::unique_lock<std::mutex>& lock, bool all)
         [&](RecordVisitor visit) { generation.records.ScanFrom("", visit); }, generation.info,
         generation.on_trial);
     if (status.ok() && !slot.files->writes()) {
-      status = absl::AlreadyExistsError("another process keeps the copies of this prefix");
+      status = absl::AlreadyExistsError("another process writes the disk cache of this prefix");
     }
     const absl::Duration now = scheduler_->Now();
     slot.next_write = now + std::max(kWriteEvery, (now - begun) * kWriteShare);

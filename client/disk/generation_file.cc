@@ -74,11 +74,11 @@ absl::Status Damaged(std::string_view what) {
 absl::StatusOr<GenerationHeader> DecodeHeader(std::string_view frame) {
   ByteDecoder in(frame);
   if (in.Raw(kHeader.size()) != kHeader) {
-    return absl::DataLossError("it does not begin as a last-known-good copy does");
+    return absl::DataLossError("it does not have the header of a cache file");
   }
   if (const uint32_t format = in.U32(); format != kGenerationFormat) {
     return absl::UnimplementedError(base::ToAbsl(fmt::format(
-        "it is of format {}, and this program reads format {}: a {} version wrote it", format,
+        "it has format {}, but this release reads format {}: a {} version wrote it", format,
         kGenerationFormat, format > kGenerationFormat ? "later" : "damaged or unknown")));
   }
   GenerationHeader header;
@@ -103,8 +103,8 @@ class Tally {
   absl::Status Add(const EntryView& entry) {
     if (!entry.key.starts_with(prefix_)) {
       return absl::InvalidArgumentError(
-          base::ToAbsl(fmt::format("the key {} is not of the prefix {}", base::Printable(entry.key),
-                                   base::Printable(prefix_))));
+          base::ToAbsl(fmt::format("the key {} is not under the prefix {}",
+                                   base::Printable(entry.key), base::Printable(prefix_))));
     }
     if (content_->records > 0 && entry.key <= last_key_) {
       return absl::InvalidArgumentError(
@@ -163,7 +163,7 @@ absl::Status ReadRecords(std::string_view block, bool keep, Tally& tally,
   ByteDecoder in(block);
   while (!in.at_end()) {
     const EntryView entry = DecodeEntry(in);
-    if (!in.ok()) return Damaged("a record reaches beyond its block");
+    if (!in.ok()) return Damaged("a record extends beyond its block");
     if (absl::Status status = tally.Add(entry); !status.ok()) return Damaged(base::Message(status));
     if (keep) entries.push_back(entry.ToEntry());
   }
@@ -174,7 +174,7 @@ absl::StatusOr<GenerationContent> ReadFrames(base::FrameReader& reader, bool wit
   std::string frame;
   auto more = reader.Next(&frame);
   if (!more.ok()) return more.status();
-  if (!*more) return absl::DataLossError("cut off: it is empty");
+  if (!*more) return absl::DataLossError("truncated: it is empty");
   auto header = DecodeHeader(frame);
   if (!header.ok()) return header.status();
   GenerationContent content;
@@ -184,21 +184,21 @@ absl::StatusOr<GenerationContent> ReadFrames(base::FrameReader& reader, bool wit
   for (;;) {
     more = reader.Next(&frame);
     if (!more.ok()) return more.status();
-    if (!*more) return absl::DataLossError("cut off: its end is missing");
+    if (!*more) return absl::DataLossError("truncated: its end is missing");
     const std::string_view body = frame;
     if (!body.empty() && static_cast<uint8_t>(body[0]) == kEnd) break;
     if (body.empty() || static_cast<uint8_t>(body[0]) != kRecords) {
-      return Damaged("a block of an unknown kind");
+      return Damaged("a block has an unknown type");
     }
     absl::Status status = ReadRecords(body.substr(1), with_entries, tally, content.entries);
     if (!status.ok()) return status;
   }
   if (frame != EncodeEnd(content, header_crc)) {
-    return Damaged("its records are not those that its digest is of");
+    return Damaged("its records do not match its digest");
   }
   more = reader.Next(&frame);
   if (!more.ok()) return more.status();
-  if (*more) return Damaged("something follows its end");
+  if (*more) return Damaged("it has extra data after its end");
   content.file_bytes = reader.offset();
   return content;
 }
@@ -214,7 +214,7 @@ absl::StatusOr<OpenedFile> OpenGeneration(const std::string& path) {
   if (!fd.ok()) return fd.status();
   struct stat info;
   if (fstat(fd->get(), &info) != 0) return DiskError("examine", path, errno);
-  if (!S_ISREG(info.st_mode)) return absl::DataLossError("it is not a plain file");
+  if (!S_ISREG(info.st_mode)) return absl::DataLossError("it is not a regular file");
   posix_fadvise(fd->get(), 0, 0, POSIX_FADV_SEQUENTIAL);
   return OpenedFile{*std::move(fd), static_cast<uint64_t>(info.st_size)};
 }
@@ -258,7 +258,7 @@ absl::StatusOr<GenerationHeader> ReadGenerationHeader(const std::string& path) {
   std::string frame;
   const auto more = reader.Next(&frame);
   if (!more.ok()) return more.status();
-  if (!*more) return absl::DataLossError("cut off: it is empty");
+  if (!*more) return absl::DataLossError("truncated: it is empty");
   return DecodeHeader(frame);
 }
 

@@ -1,4 +1,5 @@
-// One last-known-good copy: all records of a prefix at one revision. Layout: docs/cache.md.
+// One last-known-good copy: all records of a prefix at one revision. Layout:
+// docs/internals/disk-cache.md.
 //
 // Threads: none of its own. Memory: when writing one block, when reading the records and one block.
 // Errors of reading: DataLoss: damaged, cut off, or no such file at all; Unimplemented: written in

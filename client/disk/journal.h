@@ -1,5 +1,6 @@
-// The changes that a mirror has served and that no generation holds yet (docs/cache.md, "The
-// journal"). Each is appended before it is served, so that a crash cannot undo a revocation.
+// The changes that a mirror has served and that no generation holds yet
+// (docs/internals/disk-cache.md, "The journal"). Each is appended before it is served, so that a
+// crash cannot undo a revocation.
 //
 // A change names the digest of the set that it applies to. Processes that share the directory
 // can therefore append to one file, and a change is never applied to the wrong generation.

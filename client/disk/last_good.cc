@@ -345,11 +345,11 @@ absl::StatusOr<GenerationContent> LastGoodImpl::ReadOurs(const GenerationName& n
   if (!content.ok()) return content.status();
   if (content->header.prefix != options_.prefix) {
     return absl::FailedPreconditionError(base::ToAbsl(
-        fmt::format("it is of the prefix {}", base::Printable(content->header.prefix))));
+        fmt::format("it belongs to the prefix {}", base::Printable(content->header.prefix))));
   }
   if (content->header.number != name.number) {
-    return absl::DataLossError(base::ToAbsl(
-        fmt::format("it is generation {} under another's name", content->header.number)));
+    return absl::DataLossError(base::ToAbsl(fmt::format(
+        "it is cache file {}, but its name has another number", content->header.number)));
   }
   return content;
 }
@@ -424,7 +424,7 @@ std::optional<Loaded> LastGoodImpl::LoadOnce(const View& view, const Rejected& r
       const int crashes = CountCrashes(view.dead, *content, name.good);
       if (crashes > 0 && !last_resort) {
         blamed.push_back(name);
-        pass_over(name, fmt::format("{} process(es) ended while it was on trial", crashes));
+        pass_over(name, fmt::format("{} process(es) crashed while it was in probation", crashes));
         continue;
       }
       const absl::Status status = Take(view, name, *std::move(content), crashes, rejected, &loaded);
@@ -458,8 +458,8 @@ absl::StatusOr<Loaded> LastGoodImpl::Load(const Rejected& rejected) {
     // A directory that is read while a file in it gets another name may show neither of the two.
     if (!gone && !view->generations.empty()) break;
   }
-  std::string text =
-      fmt::format("no usable copy of {} in {}", base::Printable(options_.prefix), options_.dir);
+  std::string text = fmt::format("no usable disk cache of {} in {}",
+                                 base::Printable(options_.prefix), options_.dir);
   for (const std::string& one : passed_over) text += "; " + one;
   return absl::NotFoundError(base::ToAbsl(text));
 }
@@ -805,9 +805,9 @@ absl::StatusOr<GenerationListing> Listing(const Place& place, const GenerationNa
     listing.bytes = content->bytes;
     listing.crashes = CountCrashes(dead, *content, name.good);
     if (CacheStem(content->header.prefix) != name.stem) {
-      listing.health = absl::FailedPreconditionError("it has the name of another prefix's");
+      listing.health = absl::FailedPreconditionError("its file name belongs to another prefix");
     } else if (content->header.number != name.number) {
-      listing.health = absl::DataLossError("it has the name of another generation");
+      listing.health = absl::DataLossError("its file name has the wrong number");
     }
     return listing;
   }
@@ -824,7 +824,7 @@ absl::StatusOr<std::unique_ptr<LastGood>> LastGood::Open(Options options) {
   CHECK(options.keep_generations >= 1);
   while (options.dir.size() > 1 && options.dir.back() == '/') options.dir.pop_back();
   if (options.dir.empty()) {
-    return absl::InvalidArgumentError("the directory for copies on disk has an empty name");
+    return absl::InvalidArgumentError("the path of the disk cache directory is empty");
   }
   if (absl::Status status = MakeDirectories(options.dir); !status.ok()) return status;
   const auto files = ListCacheFiles(options.dir, CacheStem(options.prefix));

@@ -1,5 +1,5 @@
 // Last-known-good copies of one prefix on disk: written while all is well, read when nothing else
-// is there. Format and rules: docs/cache.md; Freshness 7.
+// is there. Format and rules: docs/internals/disk-cache.md; Freshness 7.
 //
 // A generation is one file with all records at one revision. Beside it a small side record holds
 // the newest claim for it, and each process's *trial*: what it has begun to serve and has not yet
@@ -171,8 +171,8 @@ class LastGood {
 
   // The operator's override (R17), if it changed since the last call; nullopt: as before. Not OK:
   // it is there and cannot be used; what was in force stays. The same trouble is told once.
-  // A stat, mostly. Format: client/disk/override_file.h, docs/cache.md. Besides, the writer's part
-  // is left to others after 10 s in which there was nothing to write.
+  // A stat, mostly. Format: client/disk/override_file.h, docs/internals/disk-cache.md. Besides, the
+  // writer's part is left to others after 10 s in which there was nothing to write.
   using Override = internal::Override;
   virtual absl::StatusOr<std::optional<Override>> PollOverride() = 0;
 };

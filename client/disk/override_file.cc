@@ -80,13 +80,12 @@ class Parser {
                                  });
     } catch (const ordered_json::parse_error& error) {
       const size_t at = std::min(error.byte > 0 ? error.byte - 1 : 0, text_.size());
-      return Bad(
-          fmt::format("{}it is not JSON ({}); correct it, or write it with `holdfastctl "
-                      "cache override`",
-                      LineOf(text_, at), error.what()));
+      return Bad(fmt::format(
+          "{}it is not valid JSON ({}); correct it, or write it with `holdfastctl cache override`",
+          LineOf(text_, at), error.what()));
     }
     if (duplicates.first().has_value()) {
-      return Bad(fmt::format("{}{} is there twice; remove one",
+      return Bad(fmt::format("{}{} appears twice; remove one",
                              LineOf(text_, text_.rfind(ordered_json(*duplicates.first()).dump())),
                              base::Printable(*duplicates.first())));
     }
@@ -104,14 +103,15 @@ class Parser {
  private:
   absl::Status Member(const std::string& name, const ordered_json& value) {
     if (name == "note") {
-      if (!value.is_string()) return Wrong(name, "a text");
+      if (!value.is_string()) return Wrong(name, "a string");
       result_.note = value.get<std::string>();
       return absl::OkStatus();
     }
     if (name == "put" || name == "put_base64") return Puts(name, value);
     if (name == "delete") return Deletes(value);
-    return Bad(fmt::format("{}unknown member {}; known are note, put, put_base64 and delete",
-                           LineOfWord(text_, name), base::Printable(name)));
+    return Bad(
+        fmt::format("{}unknown field {}; the known fields are note, put, put_base64 and delete",
+                    LineOfWord(text_, name), base::Printable(name)));
   }
 
   absl::Status Puts(const std::string& member, const ordered_json& value) {
@@ -119,7 +119,7 @@ class Parser {
     for (const auto& [key, one] : value.items()) {
       if (absl::Status status = TakeKey(key); !status.ok()) return status;
       if (!one.is_string()) {
-        return Bad(fmt::format("{}the value of {} has to be a text; put other JSON into quotes",
+        return Bad(fmt::format("{}the value of {} has to be a string; put other JSON in quotes",
                                LineOfWord(text_, key), base::Printable(key)));
       }
       Entry entry{.key = key, .value = one.get<std::string>()};
@@ -156,7 +156,7 @@ class Parser {
                       LineOfWord(text_, key), base::Printable(key), base::Printable(prefix_)));
     }
     if (!keys_.insert(key).second) {
-      return Bad(fmt::format("{}the key {} is there twice; remove one", LineOfWord(text_, key),
+      return Bad(fmt::format("{}the key {} appears twice; remove one", LineOfWord(text_, key),
                              base::Printable(key)));
     }
     return absl::OkStatus();
@@ -175,17 +175,17 @@ class Parser {
 absl::Status Trusted(const struct stat& info, const std::string& path) {
   if (!S_ISREG(info.st_mode)) {
     return absl::FailedPreconditionError(
-        base::ToAbsl(fmt::format("the override {} is not a plain file", path)));
+        base::ToAbsl(fmt::format("the override {} is not a regular file", path)));
   }
   if (info.st_uid != geteuid() && info.st_uid != 0) {
-    return absl::FailedPreconditionError(base::ToAbsl(
-        fmt::format("the override {} is not used: it belongs to user {}, neither this process's "
-                    "({}) nor root; chown it",
-                    path, info.st_uid, geteuid())));
+    return absl::FailedPreconditionError(
+        base::ToAbsl(fmt::format("the override {} is not used: it belongs to user {}, not to this "
+                                 "process's user ({}) or root; chown it",
+                                 path, info.st_uid, geteuid())));
   }
   if ((info.st_mode & S_IWOTH) != 0) {
-    return absl::FailedPreconditionError(base::ToAbsl(
-        fmt::format("the override {} is not used: everybody may write it; chmod o-w", path)));
+    return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
+        "the override {} is not used: it is world-writable; run chmod o-w on it", path)));
   }
   return absl::OkStatus();
 }
@@ -242,7 +242,7 @@ std::string OverridePath(const std::string& dir, std::string_view prefix) {
 absl::StatusOr<Override> ParseOverride(std::string_view text, std::string_view prefix) {
   const absl::StatusOr<std::string> decoded = base::DecodeText(text);
   if (!decoded.ok()) return decoded.status();
-  if (!base::IsUtf8(*decoded)) return Bad("it is in another encoding than UTF-8: save it so");
+  if (!base::IsUtf8(*decoded)) return Bad("it is not UTF-8: save it as UTF-8");
   return Parser(*decoded, prefix).Parse();
 }
 
@@ -258,7 +258,7 @@ absl::StatusOr<std::string> FormatOverride(const Override& content) {
   ordered_json root = {{"note", content.note}};
   if (!is_text(content.note)) return Bad("the note is not UTF-8 text");
   const auto key_error = [](const std::string& key) {
-    return Bad(fmt::format("the key {} is not UTF-8 text, and an override can name no other",
+    return Bad(fmt::format("the key {} is not UTF-8 text, which an override requires",
                            base::Printable(key)));
   };
   for (const Entry& entry : content.put) {

@@ -1,5 +1,5 @@
 // Which of the changes between a mirror's served set and its head somebody has looked at (Changes
-// K1; docs/mirror.md, "Accepting").
+// K1; docs/internals/mirror.md, "Accepting").
 //
 //   served                 log_from_                                   head
 //     ├────── the gap ─────────┼────────────── the log ──────────────────┤

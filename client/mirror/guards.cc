@@ -41,9 +41,8 @@ size_t KeysGone(const MirrorSnapshot& before, const MirrorSnapshot& after,
 
 absl::Status CheckSize(const Policy& policy, const MirrorSnapshot& after) {
   if (after.bytes() <= policy.max_bytes()) return absl::OkStatus();
-  return absl::ResourceExhaustedError(
-      fmt::format("{} records of {} bytes are more than Policy::MaxBytes({}) allows", after.size(),
-                  after.bytes(), policy.max_bytes()));
+  return absl::ResourceExhaustedError(fmt::format("{} records with {} bytes exceed max_bytes ({})",
+                                                  after.size(), after.bytes(), policy.max_bytes()));
 }
 
 absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
@@ -57,9 +56,9 @@ absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
   const size_t measure = std::max({bytes_served, bytes_before, held.MeasureOfGrowth(now)});
   if (bytes_after > Policy::kGrowthGuardFloor &&
       static_cast<double>(bytes_after) > policy.hold_if_grows() * static_cast<double>(measure)) {
-    return absl::FailedPreconditionError(fmt::format(
-        "the set has grown from {} to {} bytes, more than {} times (Policy::HoldIfGrows)",
-        bytes_before, bytes_after, policy.hold_if_grows()));
+    return absl::FailedPreconditionError(
+        fmt::format("it grows the data from {} to {} bytes (limit {} times)", bytes_before,
+                    bytes_after, policy.hold_if_grows()));
   }
   if (policy.hold_if_deletes() >= 1) return absl::OkStatus();
   if (!other_history && !policy.always_guards_deletes()) return absl::OkStatus();
@@ -76,10 +75,9 @@ absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
   const auto counted = static_cast<double>(few ? gone : keys_before);
   if (static_cast<double>(gone) > policy.hold_if_deletes() * counted &&
       !held.HadKeysOf(now, after, ignored)) {
-    return absl::FailedPreconditionError(
-        fmt::format("{} of {} keys are gone at once, more than the share of {} that "
-                    "Policy::HoldIfDeletes allows",
-                    gone, keys_before, policy.hold_if_deletes()));
+    return absl::FailedPreconditionError(fmt::format("it deletes {} of {} keys (limit {:g} %)",
+                                                     gone, keys_before,
+                                                     100 * policy.hold_if_deletes()));
   }
   return absl::OkStatus();
 }

@@ -1,5 +1,5 @@
-// What a prefix held before, as far as the guards need it to know a repair (docs/mirror.md,
-// "Repairs"): how large it was, and which keys it had.
+// What a prefix held before, as far as the guards need it to know a repair
+// (docs/internals/mirror.md, "Repairs"): how large it was, and which keys it had.
 //
 // A guard looks at a change; a repair is the same change the other way round. So growth is judged
 // against the largest set that was served lately, and deletions are let through that lead back to

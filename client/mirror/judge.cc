@@ -79,13 +79,12 @@ void Judge::Start(uint64_t build, const std::vector<Policy::ValidatorTerms>& val
   const absl::Duration budget = BudgetOf(job);
   state_->scheduler->After(budget, [told = job.told, done = job.done, build, budget] {
     if (std::exchange(*told, true)) return;
-    std::move (*done)(
-        {build,
-         absl::DeadlineExceededError(base::ToAbsl(fmt::format(
-             "the validators took longer than their {}: make them faster, or give them a larger "
-             "budget in Policy::Validate",
-             absl::FormatDuration(budget)))),
-         {}});
+    std::move (*done)({build,
+                       absl::DeadlineExceededError(
+                           base::ToAbsl(fmt::format("the validators took longer than their budget "
+                                                    "of {}: make them faster, or raise the budget",
+                                                    absl::FormatDuration(budget)))),
+                       {}});
   });
   std::lock_guard lock(state_->mutex);
   CHECK(!state_->busy);

@@ -30,7 +30,7 @@ void MirrorSet::FirstAttempt() {
   if (options_.logins == nullptr || feeds_.empty()) return Attempt();
   {
     std::lock_guard lock(told_mutex_);
-    told_why_ = absl::UnavailableError("the login has no answer yet");
+    told_why_ = absl::UnavailableError("the login has no response yet");
   }
   options_.logins->Renew(
       0, std::nullopt,
@@ -82,7 +82,7 @@ void MirrorSet::OnFeedTurnedAway(Feed& feed, AuthWord word, const LoadEnd& end) 
   if (word == AuthWord::kDenied) {
     Deny(feed,
          absl::PermissionDeniedError(fmt::format(
-             "{} says: {}. One of the user's roles must permit it to read the whole prefix",
+             "{} returned: {}. One of the user's roles must permit it to read the whole prefix",
              options_.endpoints[endpoint_].name, base::Message(end.status))),
          end.age);
   } else {
@@ -102,7 +102,8 @@ void MirrorSet::OnFeedTurnedAway(Feed& feed, AuthWord word, const LoadEnd& end) 
   });
   if (all_heard && end.age.has_value() && feed.denials.has_value() && !feed.mirror->forgotten() &&
       feed.denials->WorthLeaving(endpoint_)) {
-    Leave(now, "a prefix is denied, and every member is asked before it is forgotten");
+    Leave(now,
+          "access to a prefix is denied; checking with every member before its data is deleted");
   }
   LoadNext();
 }
@@ -114,7 +115,7 @@ void MirrorSet::OnNoLogin(const LoadEnd& end) {
   if (logins == nullptr) {
     return OnLogin(
         absl::UnauthenticatedError(
-            said + ". The store has auth turned on: give this client a user and its password"),
+            said + ". The store has auth enabled: configure a user and password for this client"),
         end.age);
   }
   if (pass_untried_) return OnLogin(logins->OnUseless(said), end.age);

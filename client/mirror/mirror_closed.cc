@@ -1,5 +1,6 @@
-// What MirrorImpl does for a prefix in which any change may be a revocation (docs/mirror.md,
-// "Fail-closed prefixes"): it journals what it serves, and withdraws what it knows to be outdated.
+// What MirrorImpl does for a prefix in which any change may be a revocation
+// (docs/internals/mirror.md, "Fail-closed prefixes"): it journals what it serves, and withdraws
+// what it knows to be outdated.
 #include <memory>
 #include <utility>
 
@@ -26,9 +27,8 @@ void MirrorImpl::AppendToJournal(const JournalChange& change) {
   keeper_->RemoveAll(slot_);
   disk_failing_ = true;
   if (change.refused_revision != 0) withdrawal_unwritten_ = true;
-  TellDiskProblem(
-      absl::Status(status.code(),
-                   fmt::format("{}; the outdated copy on disk is removed", base::Message(status))));
+  TellDiskProblem(absl::Status(
+      status.code(), fmt::format("{}; the outdated disk cache is removed", base::Message(status))));
 }
 
 bool MirrorImpl::JournalChangeTo(const Version& next) {
@@ -97,11 +97,11 @@ absl::Status MirrorImpl::CheckWithdrawn(std::string_view begin, std::string_view
   for (auto key = info.withdrawn->lower_bound(begin);
        key != info.withdrawn->end() && (end.empty() || *key < end); ++key) {
     if (info.layer != nullptr && info.layer->file.Names(*key)) continue;
-    absl::Status status = absl::FailedPreconditionError(fmt::format(
-        "\"{}\" has changed in the store, and the change waits behind one that was refused. A "
-        "fail-closed prefix does not serve the old value. `holdfastctl clients` names the refused "
-        "revision",
-        base::Printable(*key)));
+    absl::Status status = absl::FailedPreconditionError(
+        fmt::format("\"{}\" has changed in the store, but the update is blocked by an earlier "
+                    "change that was rejected. A fail-closed prefix does not serve the old value. "
+                    "`holdfastctl clients` shows the rejected revision",
+                    base::Printable(*key)));
     SetBestAvailable(status, FreshnessOf(info));
     return status;
   }

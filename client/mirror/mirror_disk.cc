@@ -40,8 +40,9 @@ absl::Status MirrorImpl::JudgeCopy(const Loaded& copy, const LastGood::Override&
                                    Version* bare) {
   BeginWith(copy);
   if (copy.crashes >= kCrashesMax && !options_.policy.defaults().empty()) {
-    return absl::FailedPreconditionError(fmt::format(
-        "{} processes ended while it was on trial, and there are defaults", copy.crashes));
+    return absl::FailedPreconditionError(
+        fmt::format("{} processes crashed while it was in probation, so the defaults are preferred",
+                    copy.crashes));
   }
   absl::Status status = JudgeHead(MirrorSnapshot());
   TakeHead();
@@ -108,7 +109,7 @@ absl::Status MirrorImpl::LoadFromDisk(std::unique_ptr<LastGood> files) {
   Publish();
   if (loaded->passed_over.empty()) return absl::OkStatus();
   return absl::DataLossError(base::ToAbsl(
-      fmt::format("an older copy is served: {}", fmt::join(loaded->passed_over, "; "))));
+      fmt::format("serving an older cache file: {}", fmt::join(loaded->passed_over, "; "))));
 }
 
 // After a reboot the time daemon may synchronize the clock later than this process starts.

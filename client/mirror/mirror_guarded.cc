@@ -12,16 +12,32 @@ namespace holdfast::internal {
 namespace {
 
 // A member keeps 256 bytes of a refusal, and a prefix that was cut short names more keys.
+constexpr size_t kReportedBytesMax = 256;
 constexpr size_t kPrefixInCommandMax = 64;
+constexpr std::string_view kPrefixPlaceholder = "PREFIX";
 
 // To be pasted into a shell.
-std::string AcceptCommand(const std::string& prefix) {
+std::string_view PrefixInCommand(std::string_view prefix) {
   const bool plain = prefix.size() <= kPrefixInCommandMax && !prefix.starts_with('-') &&
                      std::ranges::all_of(prefix, [](char c) {
                        return absl::ascii_isalnum(static_cast<unsigned char>(c)) ||
                               std::string_view("/_.:-").find(c) != std::string_view::npos;
                      });
-  return fmt::format("`holdfastctl accept {}`", plain ? prefix : "PREFIX");
+  return plain ? prefix : kPrefixPlaceholder;
+}
+
+// The safe action for a rejected `head`, as a sentence to append. Empty if there is none.
+std::string RevertAdvice(const Version& accepted, const Version& head, std::string_view prefix) {
+  if (!head.SameHistory(accepted)) return ". Check that it is the right store";
+  // An etcd has no incarnation, and no rollback.
+  if (head.incarnation == 0 || accepted.revision == 0 || head.last_change <= accepted.revision) {
+    return "";
+  }
+  // An undo reverts one revision, so it is enough only if no other was rejected.
+  if (head.change_before_last <= accepted.revision) {
+    return fmt::format(". To revert: `holdfastctl undo {} {}`", head.last_change, prefix);
+  }
+  return fmt::format(". To revert: `holdfastctl rollback {} --to {}`", prefix, accepted.revision);
 }
 
 }  // namespace
@@ -47,12 +63,20 @@ absl::Status MirrorImpl::CheckGuards() const {
   if (status.ok()) return status;
   std::string why = head_.SameHistory(accepted_) ? "" : "the store was replaced or rolled back: ";
   why += base::Message(status);
-  if (adopters_guard_ == nullptr) {
-    why += fmt::format(": look at it, then let it through with {}Mirror::MarkAccepted",
-                       heeds_accept() ? AcceptCommand(prefix()) + " or " : "");
-  } else if (heeds_accept()) {
-    why += fmt::format("; {} takes it as it is", AcceptCommand(prefix()));
-  }
+  const auto advice = [this](std::string_view word) -> std::string {
+    if (adopters_guard_ != nullptr) {  // Its own message has offered the safe action.
+      return heeds_accept() ? fmt::format(". Or accept it: `holdfastctl accept {}`", word) : "";
+    }
+    const std::string revert = RevertAdvice(accepted_, head_, word);
+    if (heeds_accept())
+      return fmt::format("{}. If intended: `holdfastctl accept {}`", revert, word);
+    return revert +
+           ". If intended: raise hold_if_deletes or hold_if_grows, or have the service mark the "
+           "revision as accepted";
+  };
+  const std::string with_prefix = advice(PrefixInCommand(prefix()));
+  why += why.size() + with_prefix.size() <= kReportedBytesMax ? with_prefix
+                                                              : advice(kPrefixPlaceholder);
   return absl::Status(status.code(), why);
 }
 

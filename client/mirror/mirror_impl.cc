@@ -103,8 +103,8 @@ void MirrorImpl::NoteResumed(const v1::LoadHead& head) {
 
 void MirrorImpl::TakeTooLarge(uint64_t revision, size_t bytes) {
   Refuse(revision, absl::ResourceExhaustedError(
-                       fmt::format("more than {} bytes came, and Policy::MaxBytes allows {}", bytes,
-                                   options_.policy.max_bytes())));
+                       fmt::format("received more than {} bytes, which exceeds max_bytes ({})",
+                                   bytes, options_.policy.max_bytes())));
 }
 
 void MirrorImpl::TakeUnchanged(const v1::LoadHead& head) {

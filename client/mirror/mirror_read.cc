@@ -42,15 +42,15 @@ absl::StatusOr<bool> MirrorImpl::MayServe(const VersionInfo& info) const {
     if (!policy.defaults().empty()) return false;
     if (forgotten_) {
       return absl::DataLossError(
-          fmt::format("\"{}\": nothing to serve: the store has denied it for as long as "
-                      "Policy::ForgetWhenDenied "
-                      "allows, and the copies are removed (see Client::Dump)",
+          fmt::format("\"{}\": nothing to serve: the store has denied access for longer than "
+                      "forget_when_denied, so the mirror and its disk cache were deleted (see the "
+                      "client's state dump)",
                       base::Printable(options_.prefix)));
     }
-    return absl::DataLossError(base::ToAbsl(fmt::format(
-        "\"{}\": nothing to serve: the store was not reached yet, and there is neither a usable "
-        "copy on disk nor a default (see Client::Dump)",
-        base::Printable(options_.prefix))));
+    return absl::DataLossError(base::ToAbsl(
+        fmt::format("\"{}\": nothing to serve: the store has not been reached yet, and there is "
+                    "neither a usable disk cache nor a default (see the client's state dump)",
+                    base::Printable(options_.prefix))));
   }
   if (policy.rule() != Policy::Rule::kFailClosed && policy.rule() != Policy::Rule::kFailOpen) {
     return true;
@@ -58,11 +58,11 @@ absl::StatusOr<bool> MirrorImpl::MayServe(const VersionInfo& info) const {
   const absl::Duration age = AgeOf(info.claim);
   if (info.claim.proof <= policy.at_least() && age <= policy.max_age()) return true;
   if (policy.rule() == Policy::Rule::kFailOpen) return false;
-  absl::Status status = absl::FailedPreconditionError(base::ToAbsl(fmt::format(
-      "\"{}\": the data is {} ({}), and the policy serves it only up to {} ({}): the store must be "
-      "reached first",
-      base::Printable(options_.prefix), AgeText(age), ToString(info.claim.proof),
-      absl::FormatDuration(policy.max_age()), ToString(policy.at_least()))));
+  absl::Status status = absl::FailedPreconditionError(base::ToAbsl(
+      fmt::format("\"{}\": the data is {} ({}), and the policy serves it only up to {} ({}): reads "
+                  "resume once the store is reachable",
+                  base::Printable(options_.prefix), AgeText(age), ToString(info.claim.proof),
+                  absl::FormatDuration(policy.max_age()), ToString(policy.at_least()))));
   SetBestAvailable(status, FreshnessOf(info));
   return status;
 }
@@ -74,10 +74,10 @@ absl::Status MirrorImpl::CheckLeased(const EntryView& entry, const VersionInfo& 
   if (info.claim.proof == Proof::kProven && AgeOf(info.claim) <= kFreshWithin) {
     return absl::OkStatus();
   }
-  absl::Status status = absl::FailedPreconditionError(base::ToAbsl(
-      fmt::format("\"{}\" has a lease, which may have ended: such a key is served only from data "
-                  "that is proven to be at most {} old",
-                  base::Printable(entry.key), absl::FormatDuration(kFreshWithin))));
+  absl::Status status = absl::FailedPreconditionError(
+      base::ToAbsl(fmt::format("\"{}\" has a lease, which may have expired: leased keys are served "
+                               "only from data that is proven to be at most {} old",
+                               base::Printable(entry.key), absl::FormatDuration(kFreshWithin))));
   SetBestAvailable(status, FreshnessOf(info));
   return status;
 }
@@ -110,7 +110,7 @@ absl::StatusOr<Freshness> MirrorImpl::Visit(std::string_view key,
 absl::StatusOr<Freshness> MirrorImpl::VisitWith(std::string_view key, Look look) const {
   if (!key.starts_with(options_.prefix)) {
     return absl::InvalidArgumentError(
-        base::ToAbsl(fmt::format("\"{}\" does not lie in the mirrored prefix \"{}\"",
+        base::ToAbsl(fmt::format("\"{}\" is not under the mirrored prefix \"{}\"",
                                  base::Printable(key), base::Printable(options_.prefix))));
   }
   absl::Status status;
@@ -206,7 +206,7 @@ absl::StatusOr<MirrorImpl::Export> MirrorImpl::ExportRecords() const {
 Result<std::vector<Entry>> MirrorImpl::Scan(std::string_view prefix) const {
   if (!prefix.starts_with(options_.prefix)) {
     return absl::InvalidArgumentError(
-        base::ToAbsl(fmt::format("\"{}\" does not lie in the mirrored prefix \"{}\"",
+        base::ToAbsl(fmt::format("\"{}\" is not under the mirrored prefix \"{}\"",
                                  base::Printable(prefix), base::Printable(options_.prefix))));
   }
   VersionInfo info;
@@ -234,7 +234,7 @@ Result<std::vector<Entry>> MirrorImpl::Scan(std::string_view prefix) const {
 absl::Status MirrorImpl::CheckMayWait(absl::Duration timeout) const {
   if (timeout <= absl::ZeroDuration() || !options_.scheduler->OnThread()) return absl::OkStatus();
   return absl::FailedPreconditionError(
-      "a callback of a mirror would wait for the very thread that it runs on");
+      "cannot wait in a mirror's callback: it would block the thread that it waits for");
 }
 
 template <class Ready>
@@ -255,7 +255,7 @@ absl::Status MirrorImpl::WaitUntil(Ready ready, absl::Duration timeout, const ch
   --waiters_;
   if (result.has_value()) return *result;
   return absl::DeadlineExceededError(base::ToAbsl(fmt::format(
-      "\"{}\": {} did not come within {}; the link is {}", base::Printable(options_.prefix), what,
+      "\"{}\": {} did not arrive within {}; the link is {}", base::Printable(options_.prefix), what,
       absl::FormatDuration(timeout), ToString(link_.load()))));
 }
 
@@ -286,8 +286,8 @@ absl::Status MirrorImpl::WaitFor(const Token& token, absl::Duration timeout) con
         if (other(token.cluster_id, info.cluster_id) ||
             other(token.incarnation, info.incarnation)) {
           return absl::FailedPreconditionError(
-              "the token is of another cluster, or of another incarnation of it, than the data: "
-              "its revision means nothing here");
+              "the token comes from a different cluster or incarnation than the mirror's data, so "
+              "its revision does not apply");
         }
         if (info.revision >= token.revision) return absl::OkStatus();
         return std::nullopt;
@@ -370,14 +370,14 @@ std::string MirrorImpl::Dump() const {
       base::Printable(options_.prefix), ToString(now.link), now.records, now.bytes,
       now.fresh.revision(), AgeText(now.fresh.MaxAge()), ToString(now.fresh.proof()),
       ToString(now.fresh.source()), now.updates, now.rejections, now.loads, now.resumes,
-      now.overridden ? ", overridden by the operator's file" : "");
+      now.overridden ? ", override in force" : "");
   if (now.refused_revision != 0) {
-    text += fmt::format("  held back: revision {}: {}\n", now.refused_revision,
+    text += fmt::format("  rejected: revision {}: {}\n", now.refused_revision,
                         base::Message(now.refused_why));
   }
-  if (disk_failing()) text += "  the copy cannot be written to disk\n";
+  if (disk_failing()) text += "  the disk cache cannot be written\n";
   if (!now.denied.ok()) {
-    text += fmt::format("  denied{}: {}\n", now.forgotten ? ", and forgotten" : "",
+    text += fmt::format("  denied{}: {}\n", now.forgotten ? ", and data deleted" : "",
                         base::Message(now.denied));
   }
   text += fmt::format("  memory: {} bytes, {} of them for old versions\n", memory_total_.load(),

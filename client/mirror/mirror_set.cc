@@ -43,8 +43,8 @@ absl::Status CheckEvents(const WatchResponse& response, const std::string& prefi
   for (const mvccpb::Event& event : response.events()) {
     if (!event.kv().key().starts_with(prefix)) return NotOfPrefix(event.kv(), prefix);
     if (event.kv().mod_revision() < least) {
-      return absl::InternalError(fmt::format(
-          "the member sent an event of revision {}, and was past that", event.kv().mod_revision()));
+      return absl::InternalError(fmt::format("the member sent an event of revision {} out of order",
+                                             event.kv().mod_revision()));
     }
     least = event.kv().mod_revision();
     *through = static_cast<uint64_t>(least);
@@ -156,19 +156,19 @@ absl::Status MirrorSet::AwaitFirstData() {
       why = told_why_;
     }
     const MirrorStatus status = feed.mirror->status();
-    return absl::DataLossError(base::ToAbsl(fmt::format(
-        "\"{}\": nothing to serve: {}; there is no usable copy on disk ({}), and the policy names "
-        "no defaults",
-        base::Printable(feed.mirror->prefix()),
-        status.refused_revision != 0
-            ? fmt::format("revision {} was refused: {}", status.refused_revision,
-                          base::Message(status.refused_why))
-        : !status.denied.ok()
-            ? fmt::format("the store denies it: {}", base::Message(status.denied))
-            : fmt::format("the store did not answer within {}: {}",
-                          absl::FormatDuration(feed.mirror->policy().startup_wait()),
-                          why.ok() ? "no error" : std::string(base::Message(why))),
-        feed.mirror->files() == nullptr ? "none is kept" : "none was found")));
+    return absl::DataLossError(base::ToAbsl(
+        fmt::format("\"{}\": nothing to serve: {}; there is no usable disk cache ({}), and the "
+                    "policy has no defaults",
+                    base::Printable(feed.mirror->prefix()),
+                    status.refused_revision != 0
+                        ? fmt::format("revision {} was rejected: {}", status.refused_revision,
+                                      base::Message(status.refused_why))
+                    : !status.denied.ok()
+                        ? fmt::format("the store denies access: {}", base::Message(status.denied))
+                        : fmt::format("the store did not respond within {}: {}",
+                                      absl::FormatDuration(feed.mirror->policy().startup_wait()),
+                                      why.ok() ? "no error" : std::string(base::Message(why))),
+                    feed.mirror->files() == nullptr ? "none is configured" : "none was found")));
   }
   scheduler_->Post([self = shared_from_this()] {
     for (Feed& feed : self->feeds_) feed.mirror->Opened();
@@ -365,7 +365,8 @@ void MirrorSet::OnLoadPart(uint64_t connection, size_t index, v1::LoadResponse p
           "the member belongs to a store that was replaced by --force-new-cluster"));
     }
   }
-  if (!feed.head.has_value()) return Break(absl::InternalError("a load began without its head"));
+  if (!feed.head.has_value())
+    return Break(absl::InternalError("a full sync began without its header"));
   feed.last = part.last();
   const std::string& prefix = feed.mirror->prefix();
   for (const mvccpb::KeyValue& kv : part.records()) {
@@ -415,7 +416,7 @@ void MirrorSet::LoadLater(Feed& feed, const LoadEnd& end) {
 
 void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
   if (!feed.head.has_value() || !std::exchange(feed.last, false)) {
-    return Break(absl::InternalError("a load ended before its last part"));
+    return Break(absl::InternalError("a full sync ended before its last part"));
   }
   const v1::LoadHead head = *std::exchange(feed.head, std::nullopt);
   std::vector<v1::LoadResponse> parts = std::exchange(feed.parts, {});
@@ -440,7 +441,7 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
           head.incarnation() == position.incarnation && head.cluster_id() == position.cluster_id;
       if (same && !head.forked() && head.revision() < position.revision) {
         return Break(absl::FailedPreconditionError(
-            base::ToAbsl(fmt::format("the member is at revision {}, behind this copy's {}",
+            base::ToAbsl(fmt::format("the member is at revision {}, behind this mirror's {}",
                                      head.revision(), position.revision))));
       }
       feed.mirror->TakeSnapshot(head, std::move(parts));
@@ -546,7 +547,7 @@ void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
     // etcd's progress has id -1; so has a watch that was refused.
     if (response.canceled()) {
       Break(absl::UnavailableError(base::ToAbsl(fmt::format(
-          "the member refused a watch: {}", base::Printable(response.cancel_reason())))));
+          "the member rejected a watch: {}", base::Printable(response.cancel_reason())))));
     }
     return;
   }
@@ -569,7 +570,7 @@ void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
   if (response.events_size() > 0 && feed.unconfirmed != 0 && !etcd_) {
     feed.unproven_bytes += response.ByteSizeLong();
     if (feed.unproven_bytes > kUnprovenBytesMax) {
-      return Break(absl::UnavailableError("the member sends events and no bookmark"));
+      return Break(absl::UnavailableError("the member sends events but no bookmark"));
     }
     feed.unproven.push_back(std::move(response));
     return;
@@ -630,10 +631,11 @@ absl::Status MirrorSet::CheckHistory(const Feed& feed,
   const MirrorImpl::Position position = feed.mirror->position();
   if (bookmark.incarnation() != 0 && bookmark.incarnation() != position.incarnation) {
     return absl::FailedPreconditionError(
-        "the member has another incarnation of the store than the one that was loaded");
+        "the member belongs to a different incarnation of the store than the mirror's data");
   }
   if (bookmark.override_id() != feed.mirror->override_of_agent()) {
-    return absl::FailedPreconditionError("the agent's override has changed since the load");
+    return absl::FailedPreconditionError(
+        "the agent's override has changed since the last full sync");
   }
   if (feed.unconfirmed == 0) return absl::OkStatus();
   if (bookmark.behind()) {
@@ -643,13 +645,13 @@ absl::Status MirrorSet::CheckHistory(const Feed& feed,
     if (!bookmark.has_age_us() || waited <= age + options_.timing.jeopardy_after) {
       return absl::OkStatus();
     }
-    return absl::FailedPreconditionError("the store stays behind this copy's revision");
+    return absl::FailedPreconditionError("the store remains behind this mirror's revision");
   }
   const bool comparable = bookmark.since_epoch() != 0 && position.epoch != 0;
   if (comparable ? bookmark.since_epoch() == position.epoch : !feed.unchecked) {
     return absl::OkStatus();
   }
-  return absl::FailedPreconditionError("this copy has to be checked against the store's history");
+  return absl::FailedPreconditionError("this mirror has to be checked against the store's history");
 }
 
 void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookmark) {
@@ -700,7 +702,7 @@ void MirrorSet::ConsiderLeaving(Feed& feed, absl::Duration now, bool old) {
   }
   if (!feed.old_since.has_value()) feed.old_since = now;
   if (now - *feed.old_since < options_.timing.jeopardy_after) return;
-  Leave(now, "the member's data grows older: it may be cut off, and another one may not be");
+  Leave(now, "the member's data is getting older, so it may be cut off; trying another member");
 }
 
 void MirrorSet::Leave(absl::Duration now, const char* why) {
@@ -742,7 +744,7 @@ void MirrorSet::Tick() {
     }
     if (watching && now - heard >= timing.lost_after) {
       Break(absl::UnavailableError(
-          base::ToAbsl(fmt::format("no bookmark came for {}: the connection is taken for lost",
+          base::ToAbsl(fmt::format("no bookmark arrived for {}: treating the connection as lost",
                                    absl::FormatDuration(timing.lost_after)))));
     } else {
       if (now >= next_mark_) {
@@ -782,16 +784,15 @@ std::string MirrorSet::Dump() const {
   std::string text;
   {
     std::lock_guard lock(told_mutex_);
-    text =
-        fmt::format("mirrors of client {} ({}): last endpoint {}, {} connects, {} breaks{}\n",
-                    client_id_, options_.name, told_endpoint_, attempts_.load(), breaks_.load(),
-                    told_why_.ok() ? std::string()
-                                   : fmt::format("; last trouble: {}", base::Message(told_why_)));
+    text = fmt::format(
+        "mirrors of client {} ({}): last endpoint {}, {} connects, {} disconnects{}\n", client_id_,
+        options_.name, told_endpoint_, attempts_.load(), breaks_.load(),
+        told_why_.ok() ? std::string() : fmt::format("; last error: {}", base::Message(told_why_)));
   }
   for (const auto& [prefix, mirror] : by_prefix_) {
     text += mirror != nullptr
                 ? mirror->Dump()
-                : fmt::format("prefix {}: never stale, no copy is kept\n", base::Printable(prefix));
+                : fmt::format("prefix {}: never stale, not mirrored\n", base::Printable(prefix));
   }
   return text;
 }
@@ -821,22 +822,23 @@ std::string MirrorSet::Metrics() const {
          [](const MirrorImpl& m) { return m.status().records; });
   metric("mirror_bytes", "gauge", "Bytes of keys and values in memory.",
          [](const MirrorImpl& m) { return m.status().bytes; });
-  metric("mirror_superseded", "gauge", "1 if a newer revision was refused or is held back.",
+  metric("mirror_superseded", "gauge",
+         "1 if the mirror has rejected or not yet accepted a newer revision.",
          [](const MirrorImpl& m) { return m.fresh().superseded() ? 1 : 0; });
-  metric("mirror_denied", "gauge", "1 if the store does not give this client the prefix.",
+  metric("mirror_denied", "gauge", "1 if the store denies this client access to the prefix.",
          [](const MirrorImpl& m) { return m.status().denied.ok() ? 0 : 1; });
-  metric("mirror_disk_failing", "gauge", "1 if the copy could not be written to disk.",
+  metric("mirror_disk_failing", "gauge", "1 if the disk cache could not be written.",
          [](const MirrorImpl& m) { return m.disk_failing() ? 1 : 0; });
-  metric("mirror_updates_total", "counter", "Sets taken.",
+  metric("mirror_updates_total", "counter", "Updates accepted.",
          [](const MirrorImpl& m) { return m.status().updates; });
-  metric("mirror_refusals_total", "counter", "Sets refused.",
+  metric("mirror_refusals_total", "counter", "Updates rejected.",
          [](const MirrorImpl& m) { return m.status().rejections; });
-  metric("mirror_loads_total", "counter", "Whole copies fetched.",
+  metric("mirror_loads_total", "counter", "Full syncs.",
          [](const MirrorImpl& m) { return m.status().loads; });
-  metric("mirror_resumes_total", "counter", "Reconnects that went on where they were.",
+  metric("mirror_resumes_total", "counter", "Reconnects that resumed without a full sync.",
          [](const MirrorImpl& m) { return m.status().resumes; });
   text += fmt::format(
-      "# HELP holdfast_client_mirror_connects_total Connections begun.\n"
+      "# HELP holdfast_client_mirror_connects_total Connection attempts.\n"
       "# TYPE holdfast_client_mirror_connects_total counter\n"
       "holdfast_client_mirror_connects_total {}\n",
       attempts_.load());

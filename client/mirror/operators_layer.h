@@ -1,4 +1,4 @@
-// An operator's file in one mirror (docs/cache.md, "The operator's override").
+// An operator's file in one mirror (docs/internals/disk-cache.md, "The operator's override").
 //
 // The head always holds the operator's values in the place of the store's own, which wait in the
 // Overlay until the file goes. Threads: those of the VersionStore that it writes to.

@@ -34,15 +34,15 @@ absl::Status Probation::CheckSuspects(const Version& head, const Version& served
     if (ContentOf(head.records, suspect.key) != suspect.content) continue;
     // A deletion is no suspect while the data served does not have the key either.
     if (suspect.content == base::RecordDigest() && !served.records.Find(suspect.key)) continue;
-    return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
-        "\"{}\": a process ended while it had just begun to serve this value: it is held back "
-        "until it changes, or Mirror::MarkAccepted lets it through",
-        base::Printable(suspect.key))));
+    return absl::FailedPreconditionError(base::ToAbsl(
+        fmt::format("\"{}\": a process crashed while this value was in probation, so the value is "
+                    "quarantined: change it, or have the service mark the revision as accepted",
+                    base::Printable(suspect.key))));
   }
   if (suspect_set_.has_value() && VersionStore::ContentDigest(head.records) == *suspect_set_) {
     return absl::FailedPreconditionError(
-        "a process ended while it had just begun to serve this set: it is held back until it "
-        "changes, or Mirror::MarkAccepted lets it through");
+        "a process crashed while this data was in probation, so the data is quarantined: change "
+        "it, or have the service mark the revision as accepted");
   }
   return absl::OkStatus();
 }

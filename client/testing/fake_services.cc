@@ -89,7 +89,7 @@ class UnaryCall : public ServerUnaryReactor, public GatedCall {
 
 // --- sessions ---
 
-// docs/sessions.md: session-sequence-lowest-digest, the outer two in hex.
+// docs/internals/write-sessions.md: session-sequence-lowest-digest, the outer two in hex.
 struct Stamp {
   uint64_t session = 0;
   uint64_t sequence = 0;

@@ -171,7 +171,8 @@ int Main(int argc, char** argv) {
     argc = 1;
   }
   if (argc != 1) {
-    std::cerr << "usage: holdfast-fake-store [--members N]; then commands, one a line\n";
+    std::cerr << "usage: holdfast-fake-store [--members N]; it reads commands from standard input, "
+                 "one per line\n";
     return 2;
   }
   FakeStore store(options);
@@ -183,8 +184,7 @@ int Main(int argc, char** argv) {
     const std::string word = line.Word();
     const auto it = commands.find(word);
     if (it == commands.end()) {
-      std::cout << "error unknown command " << word << "; see docs/testing-your-service.md"
-                << std::endl;
+      std::cout << "error unknown command " << word << "; see docs/use/testing.md" << std::endl;
       continue;
     }
     const std::string result = it->second(line);

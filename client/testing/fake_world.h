@@ -42,7 +42,7 @@ class HeldCall {
   virtual void GoOn() = 0;  // not under the world's mutex
 };
 
-// Writes that took effect once (docs/sessions.md).
+// Writes that took effect once (docs/internals/write-sessions.md).
 struct Session {
   struct Outcome {
     uint64_t digest = 0;

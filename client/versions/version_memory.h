@@ -27,7 +27,7 @@ class VersionMemory {
   // A node of the version under construction. Its first member is its stamp, which is set.
   void* Allocate(size_t bytes) {
     void* block = std::malloc(bytes);
-    CHECK_MSG(block != nullptr, "out of memory: mirror less, or give the process more");
+    CHECK_MSG(block != nullptr, "out of memory: mirror less data, or give the process more memory");
     *static_cast<uint64_t*>(block) = stamp_;
     total_ += Charge(bytes);
     live_ += Charge(bytes);

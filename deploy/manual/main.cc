@@ -56,23 +56,25 @@ void WriteAll(const std::filesystem::path& dir) {
       {.section = 8,
        .version = "",
        .files = {{"/etc/holdfast/holdfastd.toml",
-                  "The settings of the service: what --config-file names"},
-                 {"/var/lib/holdfast/data", "The data of the service: what --data-dir names"}},
+                  "Configuration file of the systemd service (--config-file)"},
+                 {"/var/lib/holdfast/data", "Data directory of the systemd service (--data-dir)"}},
        .see_also = {"holdfast-agent(8)", "holdfastctl(1)", "holdfast-bench(1)"}},
       WordsOfServer());
 
   CLI::App holdfast_agent;
   agent::CommandLine agent_line;
   agent::Declare(holdfast_agent, agent_line);
-  WriteBoth(dir, holdfast_agent,
-            {.section = 8,
-             .version = "",
-             .files = {{"/etc/holdfast/agent.json", "The settings: what --config names"},
-                       {"/run/holdfast-agent/agent.sock",
-                        "The socket of the service, for root and the group holdfast-readers"},
-                       {"/var/lib/holdfast-agent/copies", "The copies of the service"}},
-             .see_also = {"holdfastd(8)", "holdfastctl(1)"}},
-            {});
+  WriteBoth(
+      dir, holdfast_agent,
+      {.section = 8,
+       .version = "",
+       .files =
+           {{"/etc/holdfast/agent.json", "Configuration file (--config)"},
+            {"/run/holdfast-agent/agent.sock",
+             "Socket of the systemd service, accessible to root and the group holdfast-readers"},
+            {"/var/lib/holdfast-agent/copies", "Disk cache of the systemd service"}},
+       .see_also = {"holdfastd(8)", "holdfastctl(1)"}},
+      {});
 
   CLI::App holdfastctl;
   ctl::CommandLine line;

@@ -177,7 +177,7 @@ class Commands {
  public:
   explicit Commands(const CLI::App& app) : app_(app), footer_(app.get_footer()) {
     if (!CommandsOf(app).empty() && app.get_fallthrough()) {
-      page_ = "The options above may stand behind a command too.\n";
+      page_ = "The options above may also follow a command.\n";
     }
     for (const CLI::App* command : CommandsOf(app)) Add(*command);
   }
@@ -214,7 +214,7 @@ class Commands {
       if (!elsewhere.contains(where)) page_ += entry;
     }
     for (const auto& [where, names] : elsewhere) {
-      page_ += fmt::format(".PP\nAs for {}: {}.\n", Bold(where), fmt::join(names, ", "));
+      page_ += fmt::format(".PP\nSame as for {}: {}.\n", Bold(where), fmt::join(names, ", "));
     }
   }
 

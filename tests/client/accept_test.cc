@@ -24,6 +24,28 @@ TEST_F(AcceptTest, GrowthIsLetThrough) {
   EXPECT_TRUE(TakenOnceAsked()) << Why();
 }
 
+TEST_F(AcceptTest, TheRejectionOffersTheSafeActionFirst) {
+  Add(Keys(0, 19, "v"));
+  Begin();
+  const std::string good = std::to_string(revision_);
+  Commit(Keys(0, 18, ""), kAsked);
+  EXPECT_EQ(Why(), "it deletes 18 of 20 keys (limit 30 %). To revert: `holdfastctl undo " +
+                       std::to_string(revision_) + " /a/`. If intended: `holdfastctl accept /a/`");
+  Commit(Keys(18, 19, ""), kAsked);
+  EXPECT_THAT(Why(), HasSubstr("To revert: `holdfastctl rollback /a/ --to " + good + "`"))
+      << "an undo would revert only the last of two revisions";
+}
+
+TEST_F(AcceptTest, CommandsThatAMemberWouldTruncateNameNoPrefix) {
+  const std::string prefix = "/" + std::string(62, 'p') + "/";
+  store_ = {{prefix + "file", File(20'000)}};
+  Open({{prefix, Policy::FailStatic()}});
+  Commit({{prefix + "file", File(100'000)}}, kAsked);
+  const std::string why(mirror(prefix).status().refused_why.message());
+  EXPECT_THAT(why, HasSubstr("`holdfastctl accept PREFIX`"));
+  EXPECT_LE(why.size(), 256u);
+}
+
 TEST_F(AcceptTest, DeletionsAreLetThroughToTheLastKey) {
   Add(Keys(0, 20, "v"));
   Begin();
@@ -189,7 +211,7 @@ TEST_F(AcceptTest, MaxBytesIsNotWaived) {
   Begin(Policy::FailStatic().MaxBytes(50'000));
   Rollback({{"/a/file", File(100'000)}});
   EXPECT_LE(ReportsIn(absl::Seconds(10)), 2u);
-  EXPECT_THAT(Why(), HasSubstr("MaxBytes"));
+  EXPECT_THAT(Why(), HasSubstr("max_bytes"));
 }
 
 TEST_F(AcceptTest, AValidatorIsNotWaived) {
@@ -232,7 +254,7 @@ TEST_F(AcceptTest, ASuspectIsNotWaived) {
   Accept();
   Begin();
   scheduler_->Advance(absl::Minutes(1));
-  EXPECT_THAT(Why(), HasSubstr("a process ended"));
+  EXPECT_THAT(Why(), HasSubstr("a process crashed"));
   EXPECT_EQ(Value("/a/k"), "none");
   Commit({{"/a/k", "mended"}}, absl::ZeroDuration());
   EXPECT_TRUE(Taken()) << "the acceptance was known all the while: " << Why();

@@ -116,11 +116,12 @@ class CApi : public ::testing::Test {
 
 TEST_F(CApi, SaysWhatIsWrongWithAConfiguration) {
   const std::pair<const char*, const char*> bad[] = {
-      {"", "not JSON"},
+      {"", "not valid JSON"},
       {"[]", "must be an object"},
       {"{}", "endpoints"},
       {R"({"endpoints": "a:1"})", "endpoints must be a list"},
-      {R"({"endpoints": ["a:1"], "prefix": []})", "prefix is unknown; known are endpoints"},
+      {R"({"endpoints": ["a:1"], "prefix": []})",
+       "prefix is unknown; the known fields are endpoints"},
       {R"({"endpoints": ["a:1"], "exactly_once": 1})", "exactly_once must be true or false"},
       {R"({"endpoints": ["a:1"], "prefixes": [{"policy": "fail-static"}]})",
        "prefixes[0].prefix is missing"},

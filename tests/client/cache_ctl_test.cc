@@ -89,7 +89,7 @@ TEST_F(CacheCtlTest, ShowListsWhatIsThere) {
 TEST_F(CacheCtlTest, ShowOfNothingSaysSo) {
   args_.prefix = "/other/";
   EXPECT_EQ(Show(), kNotFound);
-  EXPECT_THAT(err_.str(), HasSubstr("no copy of /other/"));
+  EXPECT_THAT(err_.str(), HasSubstr("no disk cache of /other/"));
   args_.dir += "/missing";
   EXPECT_EQ(Show(), kRefused);
   EXPECT_THAT(err_.str(), HasSubstr("check the path"));
@@ -110,12 +110,12 @@ TEST_F(CacheCtlTest, ShowTellsWhatAProcessDiedOf) {
 
 TEST_F(CacheCtlTest, VerifysExitCodeTellsDamage) {
   EXPECT_EQ(Verify(), kOk);
-  EXPECT_THAT(out_.str(), HasSubstr("sound, 2 records at revision 20"));
+  EXPECT_THAT(out_.str(), HasSubstr("intact, 2 records at revision 20"));
   std::string bytes = ReadFile(Newest());
   bytes[bytes.size() / 2] ^= 1;
   WriteFile(Newest(), bytes);
   EXPECT_EQ(Verify(), kRefused);
-  EXPECT_THAT(out_.str(), AllOf(HasSubstr("damaged"), HasSubstr("sound, 1 records")));
+  EXPECT_THAT(out_.str(), AllOf(HasSubstr("damaged"), HasSubstr("intact, 1 records")));
   common_.json = true;
   EXPECT_EQ(Verify(), kRefused);
   EXPECT_FALSE(json::parse(out_.str())["generations"][0]["sound"]);
@@ -126,7 +126,7 @@ TEST_F(CacheCtlTest, VerifysExitCodeTellsDamage) {
 TEST_F(CacheCtlTest, VerifyReadsTheOverrideToo) {
   WriteFile(internal::OverridePath(dir_.path(), kPrefix), "{");
   EXPECT_EQ(Verify(), kRefused);
-  EXPECT_THAT(out_.str(), HasSubstr("not JSON"));
+  EXPECT_THAT(out_.str(), HasSubstr("not valid JSON"));
   EXPECT_EQ(Show(), kOk);
   EXPECT_THAT(out_.str(), HasSubstr("override NOT USED"));
 }
@@ -243,7 +243,7 @@ TEST_F(CacheCtlTest, OverrideOfAPrefixThatNobodyMirrorsIsWarnedOf) {
   args_.put = {"/config/a=1"};
   args_.note = "why";
   EXPECT_EQ(Override(), kOk);
-  EXPECT_THAT(err_.str(), HasSubstr("warning: no copy of /config lies"));
+  EXPECT_THAT(err_.str(), HasSubstr("warning: no disk cache of /config found"));
 }
 
 TEST_F(CacheCtlTest, OverrideByRootBelongsToTheService) {

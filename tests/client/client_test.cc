@@ -202,7 +202,7 @@ TEST_F(ClientTest, PlainEtcdTellsNoAge) {
   EXPECT_EQ(a_.seen().at(0).metadata.count("holdfast-max-age-ms"), 0u);
   const auto bounded = client->Get("k", ReadOptions::Bounded(absl::Hours(1)));
   EXPECT_EQ(bounded.status().code(), StatusCode::kFailedPrecondition);
-  EXPECT_THAT(Text(bounded.status()), HasSubstr("plain etcd"));
+  EXPECT_THAT(Text(bounded.status()), HasSubstr("etcd does not"));
 }
 
 TEST_F(ClientTest, APastRevisionHasNoAge) {

@@ -107,7 +107,7 @@ TEST_F(ClientsCommand, NamesWhoDidNotAnswerAndIsContentWithOne) {
 TEST_F(ClientsCommand, SaysSoIfNobodyAnswers) {
   common_.endpoints = {DeadEndpoint()};
   EXPECT_EQ(Clients(common_, io()), kUnavailable);
-  EXPECT_THAT(err_.str(), HasSubstr("no endpoint answered"));
+  EXPECT_THAT(err_.str(), HasSubstr("no endpoint responded"));
   EXPECT_EQ(out_.str(), "");
 }
 

@@ -160,7 +160,7 @@ class Commands(Base):
 
     def test_an_etcd_is_given_no_hash(self) -> None:
         self.serve(program="etcd")
-        self.assertIn("it is an etcd", self.ctl(f"user add ann --password-hash {HASH}", REFUSED))
+        self.assertIn("it is etcd", self.ctl(f"user add ann --password-hash {HASH}", REFUSED))
         self.assertEqual(self.ctl("user list"), "")
 
     def test_wrong_usage_names_its_cause(self) -> None:
@@ -168,7 +168,7 @@ class Commands(Base):
         self.write("two", b"sesame\nsesame\n")
         for line, text in {
             "--user '' get k": "--user: it is empty", "--user ann: get k": "password is empty",
-            "--user :sesame get k": "name is empty", "--password sesame get k": "whose",
+            "--user :sesame get k": "name is empty", "--password sesame get k": "but no user",
             f"{ANN} --token-file two get k": "both", "--user a --password sesame --password-file two get k": "both",
             "--user ann --password-file wide status": "UTF-16", "--token-file two status": "several lines",
             "--token-file none status": "no such file", "--user ann get k": "--password-file",

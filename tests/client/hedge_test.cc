@@ -266,7 +266,7 @@ TEST_F(HedgeTest, APushBackLongerThanTheDeadlineIsTheAnswerAtOnce) {
   const auto client = Open({a_.endpoint()});
   const auto get = client->Get("k");
   EXPECT_EQ(get.status().code(), StatusCode::kResourceExhausted);
-  EXPECT_THAT(std::string(base::Message(get.status())), HasSubstr("the servers pushed back"));
+  EXPECT_THAT(std::string(base::Message(get.status())), HasSubstr("the servers are overloaded"));
   EXPECT_EQ(RetryAfter(get.status()), absl::Seconds(90));
   EXPECT_EQ(a_.calls(), 1);
   const auto put = client->Put("k", "v");
@@ -327,7 +327,7 @@ TEST_F(HedgeTest, OtherRefusalsForWantOfResourcesAreFinal) {
   const auto client = Open({a_.endpoint(), b_.endpoint()});
   const auto put = client->Put("k", "v");
   if (a_.calls() > 0) {
-    EXPECT_THAT(std::string(base::Message(put.status())), HasSubstr("was refused by"));
+    EXPECT_THAT(std::string(base::Message(put.status())), HasSubstr("was rejected by"));
   }
   EXPECT_LE(a_.calls() + b_.calls(), 1);
 }

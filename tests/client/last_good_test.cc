@@ -288,7 +288,7 @@ TEST_F(LastGoodTest, ACopyUnderAnothersNameIsNotRead) {
   WriteFile(dir_.path() + "/" + CacheStem("/other/") + ".000000000005.good", sound);
   const auto loaded = CacheTest::Open(other)->Load(nullptr);
   EXPECT_TRUE(absl::IsNotFound(loaded.status()));
-  EXPECT_THAT(std::string(base::Message(loaded.status())), HasSubstr("of the prefix /config/"));
+  EXPECT_THAT(std::string(base::Message(loaded.status())), HasSubstr("to the prefix /config/"));
   WriteFile(dir_.path() + "/" + CacheStem(kPrefix) + ".000000000009.good", sound);
   EXPECT_EQ(Load()->generation, 2U);
 }
@@ -827,7 +827,7 @@ TEST_F(TrialTest, AGenerationOnTrialIsPassedOverAfterACrash) {
   const auto loaded = Load();
   ASSERT_TRUE(loaded.ok());
   EXPECT_EQ(RecordsOf(*loaded), kNew);
-  EXPECT_THAT(loaded->passed_over, ElementsAre(HasSubstr("ended while it was on trial")));
+  EXPECT_THAT(loaded->passed_over, ElementsAre(HasSubstr("crashed while it was in probation")));
   EXPECT_THAT(loaded->suspects, ElementsAre(Put("/config/a", "bad")));
   // A second crash, with nothing on trial, does not go back further.
   Crash([](LastGood&) {});

@@ -255,7 +255,7 @@ TEST_F(LoginTest, WhoWaitsForALoginKeepsItsDeadlineAndEndsWithTheClient) {
   Open();
   store_.Hang();
   EXPECT_TRUE(Says(client_->Get("/a/k", ReadOptions().Deadline(absl::Milliseconds(20))).status(),
-                   kDeadlineExceeded, "No login"));
+                   kDeadlineExceeded, "login got no response"));
   absl::Status put;
   client_->Put("/w/k", "v", {kPatience}, [&put](const auto& done) { put = done.status(); });
   client_.reset();
@@ -288,7 +288,7 @@ TEST_F(LoginTest, StaleReadsLeaveAMemberWithOldRights) {
 TEST_F(LoginTest, WithoutCredentialsTheErrorAsksForThem) {
   options_.credentials = {};
   Open();
-  EXPECT_TRUE(Says(Put(), kUnauthenticated, "give this client a user"));
+  EXPECT_TRUE(Says(Put(), kUnauthenticated, "configure a user and password"));
   EXPECT_EQ(store_.calls(), 1);
 }
 
@@ -361,7 +361,7 @@ TEST_F(LoginTest, FilesAsPeopleSaveThem) {
     EXPECT_TRUE(Says(Client::Open(options_).status(), kInvalidArgument, cause));
   }
   options_.credentials = Credentials::TokenFile(dir_);
-  EXPECT_TRUE(Says(Client::Open(options_).status(), kInvalidArgument, "a folder"));
+  EXPECT_TRUE(Says(Client::Open(options_).status(), kInvalidArgument, "a directory"));
 }
 
 TEST(CredentialsInJson, MistakesAreNamed) {
@@ -371,8 +371,8 @@ TEST(CredentialsInJson, MistakesAreNamed) {
            {R"("user": "a", "pasword": "s3cret")", "pasword is unknown"},
            {R"("user": "a", "password": "")", "password is empty"},
            {R"("user": "", "password": "s3cret")", "name is empty"},
-           {R"("user": "a", "token": "s3cret")", "goes with a password"},
-           {R"("token": "s3cret", "token_file": "f")", "give one"},
+           {R"("user": "a", "token": "s3cret")", "applies only with a password"},
+           {R"("token": "s3cret", "token_file": "f")", "give only one"},
            {R"("token": "s3cret\u00e4")", "no token has"},
            {R"("token_file": "")", "file is empty"},
            {R"("token_file": "f\r")", "Windows line ends"}}) {

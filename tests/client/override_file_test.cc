@@ -73,20 +73,20 @@ TEST(ParseOverride, TakesPutsAndDeletes) {
 
 TEST(ParseOverride, SaysWhereAndWhatToDo) {
   EXPECT_THAT(ErrorOf("{\n\"put\": {\n\"/config/a\": \"1\",,}}"),
-              AllOf(HasSubstr("line 3"), HasSubstr("not JSON")));
+              AllOf(HasSubstr("line 3"), HasSubstr("not valid JSON")));
   EXPECT_THAT(ErrorOf("{\n\"put\": {\n\"/auth/a\": \"1\"}}"),
               AllOf(HasSubstr("line 3"), HasSubstr("/auth/a"), HasSubstr("its own prefix")));
   EXPECT_THAT(ErrorOf("{\"delete\": [\"/auth/a\"]}"), HasSubstr("does not begin with"));
   EXPECT_THAT(ErrorOf("{\n\n\"remove\": []}"), AllOf(HasSubstr("line 3"), HasSubstr("unknown")));
-  EXPECT_THAT(ErrorOf("{\"put\": {\"/config/a\": 1}}"), HasSubstr("has to be a text"));
+  EXPECT_THAT(ErrorOf("{\"put\": {\"/config/a\": 1}}"), HasSubstr("has to be a string"));
   EXPECT_THAT(ErrorOf("{\"put\": [\"/config/a\"]}"), HasSubstr("has to be an object"));
   EXPECT_THAT(ErrorOf("{\"put_base64\": {\"/config/a\": \"?\"}}"), HasSubstr("not base64"));
   EXPECT_THAT(ErrorOf("{\"delete\": \"/config/a\"}"), HasSubstr("a list of keys"));
   EXPECT_THAT(ErrorOf("{\"delete\": [1]}"), HasSubstr("a list of keys"));
-  EXPECT_THAT(ErrorOf("{\"note\": 7}"), HasSubstr("has to be a text"));
+  EXPECT_THAT(ErrorOf("{\"note\": 7}"), HasSubstr("has to be a string"));
   EXPECT_THAT(ErrorOf("[]"), HasSubstr("one JSON object"));
   EXPECT_THAT(ErrorOf(""), HasSubstr("line 1"));
-  EXPECT_THAT(ErrorOf("{} {}"), HasSubstr("not JSON"));
+  EXPECT_THAT(ErrorOf("{} {}"), HasSubstr("not valid JSON"));
 }
 
 // A hand that is in a hurry writes a line twice; the parser would take the last, silently.
@@ -97,7 +97,7 @@ TEST(ParseOverride, AFileFromAnotherEditor) {
   EXPECT_EQ(parsed->put.at(0).value, "1");
   EXPECT_THAT(ParseOverride({"{\0}\0", 4}, "/config/").status().ToString(), HasSubstr("UTF-16"));
   EXPECT_THAT(ParseOverride("{\"note\": \"l\xF6schen\"}", "/config/").status().ToString(),
-              HasSubstr("another encoding"));
+              HasSubstr("save it as UTF-8"));
 }
 
 TEST(ParseOverride, NothingTwice) {

@@ -200,7 +200,7 @@ TEST_F(SessionTest, WhatStaysUnknownCanBeAskedForAgain) {
   const auto unknown = client->DeletePrefix("p/");
   EXPECT_EQ(unknown.status().code(), StatusCode::kUnknown);
   EXPECT_TRUE(MaybeCommitted(unknown.status()));
-  EXPECT_THAT(Text(unknown.status()), HasSubstr("Client::Resolve()"));
+  EXPECT_THAT(Text(unknown.status()), HasSubstr("resolve this error"));
   EXPECT_TRUE(client->Put("other", "v").ok());
   const auto resolved = client->Resolve(unknown.status());
   ASSERT_TRUE(resolved.ok()) << resolved.status();

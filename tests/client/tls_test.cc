@@ -85,7 +85,7 @@ TEST_F(TlsFilesTest, ABadFileNamesItsCauseAndLeavesTheLastGoodOnes) {
   const std::string key = ContentOf(own_.key_file);
   const std::vector<std::array<std::string, 3>> cases = {
       {tls_.ca_file, "", "it is empty"},
-      {tls_.ca_file, cert + cert.substr(0, 200), "cut short"},
+      {tls_.ca_file, cert + cert.substr(0, 200), "truncated"},
       {tls_.ca_file, "<html>", "holds no certificate"},
       {tls_.ca_file, std::string(base::kPemFileBytesMax + 1, 'x'), "larger than"},
       {tls_.cert_file, std::string("\xFF\xFE-\0-\0", 6), "UTF-16"},
@@ -93,7 +93,7 @@ TEST_F(TlsFilesTest, ABadFileNamesItsCauseAndLeavesTheLastGoodOnes) {
       {tls_.cert_file, DerOf(key), "not a certificate"},
       {tls_.cert_file, ContentOf(ca_.Client("next").cert_file), "not the key of"},
       {tls_.key_file, cert, "swapped"},
-      {tls_.key_file, key.substr(0, 100), "cut short"},
+      {tls_.key_file, key.substr(0, 100), "truncated"},
       {tls_.key_file, absl::StrReplaceAll(cert, {{"CERTIFICATE", "ENCRYPTED PRIVATE KEY"}}),
        "it is encrypted"}};
   for (const auto& [path, content, cause] : cases) {
@@ -163,9 +163,9 @@ TEST_P(TlsCallTest, TheServerIsVerifiedUnlessToldOtherwise) {
   Serve(Authority(dir_, "other").Server());
   EXPECT_THAT(Refusal(*Open()), HasSubstr("not signed by a CA in " + tls_.ca_file));
   Serve(ca_.Ended());
-  EXPECT_THAT(Refusal(*Open()), HasSubstr("has ended"));
+  EXPECT_THAT(Refusal(*Open()), HasSubstr("is expired"));
   Serve(ca_.Issue("server", {.hosts = {"elsewhere.example"}}));
-  EXPECT_THAT(Refusal(*Open()), HasSubstr("is not for 127.0.0.1"));
+  EXPECT_THAT(Refusal(*Open()), HasSubstr("is not valid for 127.0.0.1"));
   tls_.ca_file = "";
   EXPECT_THAT(Refusal(*Open()), HasSubstr("a CA of this system"));
   tls_.insecure_skip_verify = true;
@@ -181,7 +181,7 @@ TEST_P(TlsCallTest, ARefusedCertificateIsNamed) {
   ca_.Issue("client", {.begins = absl::Hours(1)});
   EXPECT_THAT(Refusal(*Open()), HasSubstr("not valid before"));
   tls_ = {.ca_file = ca_.ca_file()};
-  EXPECT_THAT(Refusal(*Open()), HasSubstr("none is given"));
+  EXPECT_THAT(Refusal(*Open()), HasSubstr("none is configured"));
 }
 
 TEST_P(TlsCallTest, ARenewalEndsALongOutageAtOnce) {

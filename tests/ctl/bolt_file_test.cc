@@ -103,7 +103,7 @@ TEST(BoltFile, TheNewerSoundMetaPageCountsAtAnyPageSize) {
     sample.bytes[40] ^= 1;
     EXPECT_EQ(BucketIn(sample.bytes), sample.Newer());
     sample.bytes[size + 40] ^= 1;
-    EXPECT_THAT(BucketIn(sample.bytes), HasSubstr("no meta page is sound"));
+    EXPECT_THAT(BucketIn(sample.bytes), HasSubstr("no meta page is intact"));
     sample.SetMeta(0, 2, 10);
     EXPECT_EQ(BucketIn(sample.bytes), "old=1 ");
   }
@@ -113,18 +113,19 @@ TEST(BoltFile, EveryCutIsTold) {
   const std::string whole = Sample().WithHash();
   for (size_t size = 0; size < whole.size(); ++size) {
     if (size == whole.size() - 32) continue;  // as a member has it
-    ASSERT_THAT(BucketIn(whole.substr(0, size)), HasSubstr(size < 20 ? "no snapshot" : "cut off"))
+    ASSERT_THAT(BucketIn(whole.substr(0, size)),
+                HasSubstr(size < 20 ? "not an etcd snapshot" : "truncated"))
         << size;
   }
 }
 
 TEST(BoltFile, PagesThatAreNoTreeAreTold) {
-  for (const auto& [page, words] : {std::pair(Branch(4, {4}), "circle"),
+  for (const auto& [page, words] : {std::pair(Branch(4, {4}), "cycle"),
                                     {Branch(4, {5, 5}), "out of order"},
-                                    {Branch(4, {8}), "behind its end"},
+                                    {Branch(4, {8}), "beyond the end"},
                                     {Branch(4, {1}), "neither branch nor leaf"},
-                                    {Branch(9, {5}), "head of page 4"},
-                                    {Leaf(4, {}, false, 4), "head of page 4"},
+                                    {Branch(9, {5}), "header of page 4"},
+                                    {Leaf(4, {}, false, 4), "header of page 4"},
                                     {Leaf(4, {{"k", std::string(480, 'x')}}), "does not fit"}}) {
     Sample sample;
     sample.Set(4, page);
@@ -133,7 +134,7 @@ TEST(BoltFile, PagesThatAreNoTreeAreTold) {
   Sample wide;  // no key repeats, it is not deep, and each level multiplies the work
   wide.Set(4, Branch(4, std::vector<uint64_t>(30, 5)));
   wide.Set(5, Leaf(5, {}));
-  EXPECT_THAT(BucketIn(wide.bytes), HasSubstr("circle"));
+  EXPECT_THAT(BucketIn(wide.bytes), HasSubstr("cycle"));
 }
 
 TEST(BoltFile, ChangedBytesFailTheHashAndDoNoHarmWithoutIt) {

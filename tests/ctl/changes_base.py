@@ -54,7 +54,7 @@ class Changes(Base):
         self.addCleanup(os.close, keyboard)
         self.addCleanup(os.close, terminal)
         process = self.start(words, stdin=terminal)
-        question = read_until(process.stderr.fileno(), "Type yes to go on: ")
+        question = read_until(process.stderr.fileno(), "Type yes to continue: ")
         meanwhile()
         os.write(keyboard, answer.encode())
         said = question + b"".join(process.communicate(timeout=PATIENCE)).decode()

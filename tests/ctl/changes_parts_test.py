@@ -91,7 +91,7 @@ class CutShort(Changes):
         """And that what it offers takes back all of it."""
         self.assertTrue(self.held("/big/") == self.good)
         self.assertNotIn("unfinished_rollbacks", self.json("status")[-1])
-        self.paste(self.offered("To take it back", said))
+        self.paste(self.offered("To revert", said))
         self.assertEqual(list(self.held("/big/")), [])
 
     def test_holdfastctl_is_killed_and_anybody_goes_on(self) -> None:
@@ -101,13 +101,13 @@ class CutShort(Changes):
         self.relay.next()
         self.command.kill()
         said = self.end(-signal.SIGKILL)
-        self.assertIn("in 4 parts", said)
+        self.assertIn("in 4 batches", said)
         done = len(self.held("/big/"))
         status = self.ctl("status")
         self.assertRegex(status, f"Unfinished rollback of /big/ to revision {self.then}: {done} keys done.*\n.*{WHY}")
         self.assertEqual(self.json("status")[0]["unfinished_rollbacks"][0]["keys_done"], done)
-        self.assertEqual(self.offered("If this is cut short", said), self.offered("To go on", status))
-        self.assert_whole(self.paste(self.offered("To go on", status)))
+        self.assertEqual(self.offered("If this is interrupted, resume with", said), self.offered("To resume", status))
+        self.assert_whole(self.paste(self.offered("To resume", status)))
 
     def test_the_leader_is_killed_in_the_middle(self) -> None:
         self.spoil(members=3)
@@ -155,7 +155,7 @@ class CutShort(Changes):
         self.relay.stop()
         said = self.end(UNKNOWN)
         self.assertIn("may be done", said)
-        self.assertIn(WHY, self.paste(self.offered("To see", said), ""))
+        self.assertIn(WHY, self.paste(self.offered("To check", said), ""))
 
     def test_an_undo_is_interrupted_and_resumed(self) -> None:
         self.spoil(keys=9)
@@ -164,9 +164,9 @@ class CutShort(Changes):
         self.relay.next()
         self.command.terminate()
         said = self.end(UNKNOWN)
-        self.assertIn("may be half done", said)
+        self.assertIn("may be partly done", said)
         self.assertIn(f"Unfinished undo of revision {self.then + 1}", self.ctl("status"))
-        self.assert_whole(self.paste(self.offered("To go on", said)))
+        self.assert_whole(self.paste(self.offered("To resume", said)))
 
     def test_it_does_not_finish_another_rollback_that_took_its_place(self) -> None:
         self.spoil(keys=17)
@@ -176,9 +176,9 @@ class CutShort(Changes):
         self.call("holdfast/change/restore", prefix=b64("/big/"), to={"revision": self.then - 1}, in_parts=True)
         second.let_pass()
         said = self.end(UNKNOWN)
-        self.assertNotRegex(said.split("is half done")[1], "--resume|--abandon")
+        self.assertNotRegex(said.split("is partly done")[1], "--resume|--abandon")
         self.assertIn(f"to revision {self.then - 1}", self.ctl("status"))
-        self.paste(self.offered("To begin anew", said))
+        self.paste(self.offered("To start again", said))
         self.assert_whole(said)
 
     def test_a_compaction_stops_it_and_it_is_abandoned(self) -> None:
@@ -189,11 +189,11 @@ class CutShort(Changes):
         self.call("kv/compaction", revision=self.then + 1)
         second.let_pass()
         said = self.end(UNKNOWN)
-        self.assertIn("is half done", said)
-        self.assertIn("It cannot go on", self.ctl("status"))
-        self.paste(self.offered("To leave it so", said))
+        self.assertIn("is partly done", said)
+        self.assertIn("It cannot be resumed", self.ctl("status"))
+        self.paste(self.offered("To abandon", said))
         self.assertNotIn("Unfinished", self.ctl("status"))
-        self.paste(self.offered("To take it back", said))
+        self.paste(self.offered("To revert", said))
         self.assertEqual(list(self.held("/big/")), [])
 
 

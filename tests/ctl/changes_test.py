@@ -59,7 +59,7 @@ class OneMember(Changes):
         self.assertNotIn("WARNING", self.said)
         self.ctl("snapshot save backup")
         self.ctl("snapshot restore backup --data-dir restored")
-        self.assertIn("WARNING: accounts go back to the backup", self.said)
+        self.assertIn("WARNING: accounts revert to the backup", self.said)
 
     def test_a_bad_change_is_found_and_taken_back(self) -> None:
         self.put("/c/gone", "here")
@@ -79,7 +79,7 @@ revision {good} """)
         note = self.json("history /c/")["revisions"][0]["note"]
         self.assertTrue(began - 1 <= note["time_unix_ms"] / 1000 <= time.time(), note)
         self.assertIn("and 2 more keys", self.ctl("history /c/ --limit 1 --keys 1"))
-        self.assertRegex(self.paste(self.offered("Older ones", self.said), ""), f"^revision {good} ")
+        self.assertRegex(self.paste(self.offered("Older revisions", self.said), ""), f"^revision {good} ")
 
         diff = self.ctl(f"diff {good} /c/")
         self.assertIn(f"--- /c/limits  (revision {good}, 16 bytes)\n+++ /c/limits  (revision {bad}, 17 bytes)\n"
@@ -90,7 +90,7 @@ revision {good} """)
         self.assertEqual(self.ctl("diff '0s ago'"), "")
 
         self.assertIn("+rps 100\n", self.ctl(f"rollback /c/ --to {good} --dry-run --yes"))
-        self.assertIn("no --yes", self.ctl(f"rollback /c/ --to {good}", USAGE, b"yes\n"))
+        self.assertIn("add --yes", self.ctl(f"rollback /c/ --to {good}", USAGE, b"yes\n"))
         self.assertIn("nothing was changed", self.ask(f"rollback /c/ --to {good}", "\n", USAGE))
         self.assertEqual(self.revision(), bad + 1)
         said = self.ask(f"rollback /c/ --to {then} --why 'too much'", " Yes\n")
@@ -100,7 +100,7 @@ revision {good} """)
         self.assertIn("No key has to be changed", self.ctl(f"rollback /c/ --to {good}"))
 
         for expected in (after, before):
-            said = self.paste(self.offered("To take it back", said))
+            said = self.paste(self.offered("To revert", said))
             self.assertEqual(self.held("/c/"), expected)
         self.assertIn(f"undo of {bad + 3}", self.ctl("history /c/ --limit 1"))
 
@@ -167,7 +167,7 @@ revision {good} """)
         self.put("/s/service", "up", lease=live)
         self.put("/s/plain", "new")
         self.assertRegex(self.ctl("history /s/"), "(?s)with a lease.*end of a lease")
-        self.assertIn("Left alone: 2 keys with a lease", self.ctl(f"rollback /s/ --to {then} -y"))
+        self.assertIn("Skipped: 2 keys with a lease", self.ctl(f"rollback /s/ --to {then} -y"))
         self.assertEqual(self.held("/s/"), {"plain": b"old", "service": b"up"})
 
     def test_large_values_and_bytes_that_are_no_text(self) -> None:
@@ -195,7 +195,7 @@ revision {good} """)
                 self.assertIn(r"\x1b[2J\xc2\x9b\xe2\x80\xae\x0d\x0a<img src=x onerror=alert(1)>", shown)
                 self.assertEqual({c for c in shown if unicodedata.category(c)[0] == "C"}, {"\n"})
                 self.assertEqual(self.held(prefix + "k"), {"": b"good"})
-                self.paste(self.offered("To take it back", shown))
+                self.paste(self.offered("To revert", shown))
                 self.assertEqual(self.held(prefix + "k"), {"": hostile.encode()})
         self.assertFalse((self.folder / "made").exists())
 
@@ -208,7 +208,7 @@ revision {good} """)
         self.write("password", b"sesame-d")
         said = self.ctl(f"--endpoints {self.endpoints} --user deploy --password-file password "
                         f"rollback /app/ --to {then} -y", ENDPOINTS=self.address())
-        back = self.offered("To take it back", said)
+        back = self.offered("To revert", said)
         self.assertIn(f"--endpoints {self.endpoints} --user deploy --password-file password undo", back)
         self.paste(back)
         self.assertEqual([(one["note"]["kind"], one["note"]["user"])
@@ -247,7 +247,7 @@ class Elsewhere(Changes):
     def test_an_etcd_is_named_and_passed_over(self) -> None:
         etcd = self.serve(program="etcd")
         for line in ("history", "diff 1", "rollback /k --to 1 -y", "undo 1 -y", "accept /k"):
-            self.assertIn("it is an etcd", self.ctl(line, REFUSED))
+            self.assertIn("it is etcd", self.ctl(line, REFUSED))
         self.ctl("put k v --why unheard")
         self.assertEqual((len(self.ctl("status").splitlines()), self.said), (2, ""))
         self.endpoints = f"{etcd},{self.address()},{self.serve()}"
@@ -258,7 +258,7 @@ class Elsewhere(Changes):
         self.serve(program="holdfastd --auto-tls", scheme="https")
         self.assertIn("certificate", self.ctl("history", UNAVAILABLE))
         self.ctl("--insecure-skip-tls-verify put /k v --why secured")
-        self.paste(self.offered("To take it back", self.ctl("--insecure-skip-tls-verify undo 2 -y")))
+        self.paste(self.offered("To revert", self.ctl("--insecure-skip-tls-verify undo 2 -y")))
         self.assertRegex(self.ctl("--insecure-skip-tls-verify history"), "(?s)undo of 3.*undo of 2.*why: secured")
 
     def test_through_an_agent(self) -> None:
@@ -275,18 +275,20 @@ class Elsewhere(Changes):
 
     def test_wrong_usage_names_its_cause(self) -> None:
         for line, words in {
-            "rollback /k": "needs --to", "rollback --to 5": "PREFIX", "rollback /k --to now": "nothing to go back to",
-            "rollback /k --to '2025-11-18 11:20'": "no zone", "rollback /k --to 10m ago": "in quotes",
+            "rollback /k": "needs --to", "rollback --to 5": "PREFIX", "rollback /k --to now": "cannot roll back to now",
+            "rollback /k --to '2025-11-18 11:20'": "no time zone", "rollback /k --to 10m ago": "put quotes around",
             "rollback /k --to 5 --resume": "excludes", "rollback /k --abandon --dry-run": "excludes",
             "rollback '' --one-key --to 5": "key is missing", "undo 0": "out of range", "undo 10m": "whole number",
-            "diff /k": "no revision and no time", "diff 5 nwo": "diff FROM now PREFIX", "diff 5 2025/11/18": "no time",
+            "diff /k": "not a revision or a time", "diff 5 nwo": "diff FROM now PREFIX",
+            "diff 5 2025/11/18": "not a revision or a time",
             "history --limit 1001": "1 to 1000", "accept": "PREFIX", f"put k v --why {'ö' * 129}": "258 bytes",
-            "del k --why \udcff": "UTF-8", "undo 5 -y --why --dry-run": "no value", "undo 5 --why= /k": "it is empty",
+            "del k --why \udcff": "UTF-8", "undo 5 -y --why --dry-run": "needs a value",
+            "undo 5 --why= /k": "it is empty",
         }.items():
             with self.subTest(ascii(line)):
                 self.assertIn(words, self.ctl(line, USAGE))
         for line in ("history", "undo 5 -y", "accept /k"):
-            self.assertIn("no endpoint could answer", self.ctl(line, UNAVAILABLE))
+            self.assertIn("no endpoint could serve", self.ctl(line, UNAVAILABLE))
 
 
 if __name__ == "__main__":

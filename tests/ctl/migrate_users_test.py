@@ -88,10 +88,10 @@ class Moves(Base):
                    "user grant-role ann root", "role grant-permission app read gone")
         self.ctl("user add own:sesame")
         self.ctl("role add app")
-        self.refused("--force", "role 'app' is the target's own")
+        self.refused("--force", "role 'app' already exists in the target")
         self.ctl("role delete app")
         killed = self.start(self.migrate)
-        self.assertIn("open to anybody", read_until(killed.stderr.fileno(), "lag 0"))
+        self.assertIn("open to any client", read_until(killed.stderr.fileno(), "lag 0"))
         killed.kill()
         self.assertIn("finish with --users", self.ctl(self.migrate.replace("--users", FINISH), REFUSED))
         self.assertEqual(self.ctl("user list").split(), ["ann", "bob", "eve", "own", "root"])
@@ -117,7 +117,7 @@ class Moves(Base):
             self.assertEqual(http(self.source, "POST", "/v3/kv/put", json.dumps({"key": str(number)}))[0], 200)
         for words in (" --until-caught-up", ""):
             running = self.start(migrate + words)
-            read_until(running.stderr.fileno(), "going on")
+            read_until(running.stderr.fileno(), "resuming")
             running.terminate()
             if running.wait(PATIENCE) == 0:
                 break
@@ -129,14 +129,14 @@ class Moves(Base):
         self.sides()
         whole = self.save()
         member = self.json(f"{ROOT} user list", ENDPOINTS=self.source)["header"]["member_id_hex"].encode()
-        for content, words in ((whole[:9000], "cut off"), (whole.replace(b"$2a$", b"$2b$"), "SHA-256"),
-                               (gzip.compress(whole), "no snapshot of etcd"), (b"", "no snapshot of etcd"),
+        for content, words in ((whole[:9000], "truncated"), (whole.replace(b"$2a$", b"$2b$"), "SHA-256"),
+                               (gzip.compress(whole), "not an etcd snapshot"), (b"", "not an etcd snapshot"),
                                (whole[:-32].replace(b"authUsers", b"authUserz"), "not etcd's"),
                                (whole[:-32].replace(member, b"f" * len(member)), "another cluster")):
             self.write("bad", content)
             self.refused("--etcd-snapshot bad", words)
         no_room = self.spawn(f"holdfastctl --endpoints {self.endpoints} {self.migrate} {FINISH} --etcd-snapshot file", {"TMPDIR": "nowhere"})
-        self.assertIn(b"snapshot of now", no_room.communicate(timeout=PATIENCE)[1])
+        self.assertIn(b"a fresh snapshot", no_room.communicate(timeout=PATIENCE)[1])
         self.refused("--etcd-snapshot m0", "a directory")
         for lines in (["user passwd ann --new-user-password sesame-2"], ["role add new"],
                       ["user delete ann", "user add ann:sesame-3", "user grant-role ann app"]):
@@ -166,7 +166,7 @@ class Moves(Base):
 
     def test_what_cannot_work_is_told_before_anything_is_written(self) -> None:
         self.sides()
-        self.refused(f"--endpoints {self.endpoints},{self.source}", "is an etcd")
+        self.refused(f"--endpoints {self.endpoints},{self.source}", "is etcd or an older")
         self.there("role grant-permission app read '' --prefix", f"role add {'n' * 1025}")
         self.refused("--from-user ann:sesame-a", "--from-user with role root")
         self.refused("", "1025 bytes in its name")

@@ -55,15 +55,15 @@ TEST(Moment, ASpanCountsBackFromNow) {
 }
 
 TEST(Moment, WhatIsRefusedIsToldWhy) {
-  const char* const kNone = "no revision and no time";
-  for (const auto& [text, cause] : {std::pair("2025-11-18T11:20:00", "no zone"),
-                                    {"2025-11-18 11:20", "no zone"},
-                                    {"2025-11-18", "is a day"},
+  const char* const kNone = "not a revision or a time";
+  for (const auto& [text, cause] : {std::pair("2025-11-18T11:20:00", "no time zone"),
+                                    {"2025-11-18 11:20", "no time zone"},
+                                    {"2025-11-18", "is only a date"},
                                     {"0", "out of range"},
                                     {"99999999999999999999", "out of range"},
-                                    {"9999w", "longer ago"},
-                                    {"99999999999999999999999999h", "longer ago"},
-                                    {"1969-12-31T00:00Z", "longer ago"},
+                                    {"9999w", "too far in the past"},
+                                    {"99999999999999999999999999h", "too far in the past"},
+                                    {"1969-12-31T00:00Z", "too far in the past"},
                                     {"", kNone},
                                     {"ago", kNone},
                                     {"10 ago", kNone},

@@ -24,14 +24,14 @@ class Making(Base):
         self.assertEqual(request.stat().st_mode & 0o777, 0o600)
         self.assertEqual(request.read_text().split()[1:3],
                          [status["header"]["cluster_id_hex"], str(status["auth_revision"])])
-        self.assertIn("there already", self.ctl(NEW, USAGE, b"sesame-n\n"))
+        self.assertIn("already exists", self.ctl(NEW, USAGE, b"sesame-n\n"))
 
     def test_wrong_usage_and_a_server_that_cannot(self) -> None:
         for line in ("auth recover --request r", f"{NEW} --data-dir d", "auth end-tokens", "auth end-tokens a --all"):
             self.ctl(line, USAGE)
         self.serve(program="etcd")
         for line in (NEW, "auth end-tokens --all", "auth rotate-key"):
-            self.assertIn("an etcd, or an old release", self.ctl(line, REFUSED))
+            self.assertIn("etcd, or an older Holdfast release", self.ctl(line, REFUSED))
 
 
 class HandingIn(Base):
@@ -82,8 +82,8 @@ class HandingIn(Base):
 
     def test_what_is_wrong_is_told_at_once(self) -> None:
         self.lock.close()
-        self.assertIn("no member runs", self.ctl(HAND_IN, UNAVAILABLE))
-        self.assertIn("no member's directory", self.ctl(f"{HAND_IN} --data-dir .", USAGE))
+        self.assertIn("no member is running", self.ctl(HAND_IN, UNAVAILABLE))
+        self.assertIn("not a member's data directory", self.ctl(f"{HAND_IN} --data-dir .", USAGE))
         self.assertIn("No such file", self.ctl(f"{HAND_IN} --data-dir nowhere", USAGE))
         for content, words in ((b"sesame", "no recovery request"), (self.text[:-20].encode(), "cut or changed"),
                                (self.text.encode("utf-16"), "UTF-16")):

@@ -42,8 +42,8 @@ TEST(UserPlan, ANamesakeMustBeEqualAndStaysTheTargets) {
   EXPECT_TRUE(PlanUsers(SomeUsers(), target, {}).value().made.empty());
   target.roles["app"].permissions[{"k", ""}].write = true;
   target.users["ann"].hash = "other";
-  EXPECT_THAT(Obstacles(SomeUsers(), target), HasSubstr("role 'app' is the target's own"));
-  EXPECT_THAT(Obstacles(SomeUsers(), target), HasSubstr("user 'ann' is the target's own"));
+  EXPECT_THAT(Obstacles(SomeUsers(), target), HasSubstr("role 'app' already exists in the target"));
+  EXPECT_THAT(Obstacles(SomeUsers(), target), HasSubstr("user 'ann' already exists in the target"));
 }
 
 TEST(UserPlan, RootIsNeverLockedOut) {
@@ -54,7 +54,7 @@ TEST(UserPlan, RootIsNeverLockedOut) {
   EXPECT_EQ(plan.root_hash, "r");
   for (const bool no_password : {false, true}) {
     source.users["root"] = {"", {"root"}, no_password};
-    EXPECT_THAT(Obstacles(source), HasSubstr("lock everybody out"));
+    EXPECT_THAT(Obstacles(source), HasSubstr("lock out all users"));
     EXPECT_EQ(PlanUsers(source, target, {}).value().wanted.users.at("root"),
               target.users.at("root"));
   }
@@ -83,7 +83,7 @@ TEST(UserPlan, WhatHoldfastRefusesIsFoundBeforehand) {
   set.roles["app"].permissions[{"", "z"}] = set.roles["app"].permissions[{"b", "a"}] = {true, true};
   std::set<std::string> sound;
   EXPECT_THAT(DropUnfit(&set, &sound),
-              ElementsAre(HasSubstr("'app': 2 permissions"), HasSubstr("cost 16"),
+              ElementsAre(HasSubstr("'app': 2 permissions"), HasSubstr("cost of at most 16"),
                           HasSubstr("user 'empty'")));
   EXPECT_EQ(set.roles, SomeUsers().roles);
   for (const auto& [name, user] : set.users) EXPECT_EQ(user.hash, name == "root" ? good : "");

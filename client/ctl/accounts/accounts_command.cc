@@ -50,7 +50,8 @@ absl::Status CompleteArgs(const std::string& command, AccountsArgs& args, Io io)
   // `user add` takes NAME:PASSWORD; here the password would become part of a key.
   if (args.subject.find(':') != std::string::npos) {
     return absl::InvalidArgumentError(
-        "the name has a colon: a password is asked for, or comes by --new-user-password-file");
+        "the name contains a colon: enter the password at the prompt, or use "
+        "--new-user-password-file");
   }
   if (args.no_password || !args.hash.empty()) return absl::OkStatus();
   const auto password = NewPasswordOf(args.subject, {.file = args.password_file}, io);
@@ -77,7 +78,8 @@ ExitCode RunAccounts(const std::string& command, const Common& common, AccountsA
     accounts_desk::Desk desk{**client, args, io, read, absl::ToUnixSeconds(now)};
     const accounts_desk::Reported report = errand.run(desk);
     if (desk.overtaken && run < accounts_desk::kRunsMax) continue;
-    if (desk.stale) io.err << "holdfastctl: no quorum has confirmed this: it may be old\n";
+    if (desk.stale)
+      io.err << "holdfastctl: a quorum has not confirmed this result: it may be stale\n";
     if (!report.ok()) {
       const ExitCode code = Complain(report.status(), io.err);
       return absl::IsNotFound(report.status()) ? kNotFound : code;

@@ -1,4 +1,4 @@
-// holdfastctl accounts: the records of a service's own users (docs/accounts.md).
+// holdfastctl accounts: the records of a service's own users (docs/use/accounts.md).
 #pragma once
 
 #include <optional>

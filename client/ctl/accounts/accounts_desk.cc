@@ -28,8 +28,8 @@ absl::StatusOr<Entry> Desk::Fetch(const std::string& key) {
   if (found->value.has_value()) return *std::move(found->value);
   if (args.lost) return Entry{key};
   return absl::NotFoundError(
-      fmt::format("there is no \"{}\": `holdfastctl accounts list` shows what there is. What "
-                  "services still have after a loss is removed with --lost",
+      fmt::format("there is no \"{}\": `holdfastctl accounts list` shows the existing records. To "
+                  "remove a record that the store has lost but services still serve, add --lost",
                   base::Legible(key)));
 }
 
@@ -61,7 +61,7 @@ absl::Status Desk::Commit(const Txn& txn) {
   const auto result = client.Commit(txn, {.deadline = read.deadline()});
   if (!result.ok() || result->succeeded) return result.status();
   overtaken = true;
-  return absl::AbortedError("others keep changing these records: try again");
+  return absl::AbortedError("other clients keep changing these records: try again");
 }
 
 }  // namespace holdfast::ctl::accounts_desk

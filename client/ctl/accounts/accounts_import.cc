@@ -46,7 +46,7 @@ absl::StatusOr<RecordsByKey> UsersOfFile(const AccountsArgs& args) {
   if (!file.eof())
     return absl::InvalidArgumentError(
         fmt::format("line {} is too long, or lines end with CR alone", number));
-  if (users.empty()) return absl::InvalidArgumentError("it holds no user");
+  if (users.empty()) return absl::InvalidArgumentError("it contains no users");
   return users;
 }
 
@@ -68,14 +68,14 @@ Reported ImportUsers(Desk& desk) {
     }
     status = desk.Commit(txn);
     if (!status.ok() && !desk.overtaken) {
-      desk.io.err
-          << "holdfastctl: some users may have been added; the same command adds the rest\n";
+      desk.io.err << "holdfastctl: some users may have been added; run the same command again to "
+                     "add the rest\n";
     }
   }
   if (!status.ok()) return status;
-  return Report{
-      fmt::format("Users added: {}; there already, and left alone: {}\n", users->size(), existing),
-      {{"added", users->size()}, {"existing", existing}}};
+  return Report{fmt::format("Users added: {}; already present and left unchanged: {}\n",
+                            users->size(), existing),
+                {{"added", users->size()}, {"existing", existing}}};
 }
 
 }  // namespace holdfast::ctl::accounts_desk

@@ -24,7 +24,8 @@ void AddScopeList(CLI::App& command, const char* name,
       const std::string flaw = internal::FlawOfScope(scope);
       if (!flaw.empty()) throw CLI::ValidationError(name, "each scope " + flaw);
       // A mistyped option behind an empty variable.
-      if (scope.starts_with("--")) throw CLI::ValidationError(name, "it has no value; '' is none");
+      if (scope.starts_with("--"))
+        throw CLI::ValidationError(name, "it needs a value; use '' for none");
       list->emplace_back(scope);
     }
   };
@@ -32,9 +33,9 @@ void AddScopeList(CLI::App& command, const char* name,
 }
 
 CLI::App& WithScopes(CLI::App& command, AccountsArgs& args) {
-  AddScopeList(command, "--scopes", args.scopes, "What the user may do; '': nothing");
+  AddScopeList(command, "--scopes", args.scopes, "What the user may do; '' for no scopes");
   AddScopeList(command, "--fresh-scopes", args.fresh_scopes,
-               "What he may do only while a service's copy is young");
+               "Scopes that apply only while the service's mirror is fresh");
   return command;
 }
 
@@ -44,36 +45,39 @@ void AddSpan(CLI::App& command, const char* name, absl::Duration& span, absl::Du
     if (absl::ParseDuration(base::ToAbsl(base::Trim(text)), &span) && span >= min &&
         span <= kSpanMax)
       return;
-    throw CLI::ValidationError(name,
-                               fmt::format("'{}' is not a duration from {} on, such as 15m or 720h",
-                                           base::Legible(text), absl::FormatDuration(min)));
+    throw CLI::ValidationError(
+        name, fmt::format("'{}' is not a duration of at least {}, such as 15m or 720h",
+                          base::Legible(text), absl::FormatDuration(min)));
   };
   command.add_option_function<std::string>(name, take, help)->type_name("DURATION");
 }
 
 CLI::App& WithPassword(CLI::App& command, AccountsArgs& args) {
-  CLI::Option* file =
-      command.add_option("--new-user-password-file", args.password_file,
-                         "Holds the password; without it that is asked for, or read from a pipe");
+  CLI::Option* file = command.add_option(
+      "--new-user-password-file", args.password_file,
+      "File with the password; by default it is prompted for, or read from a pipe");
   file->type_name("FILE")->check(FlawIfEmpty);
-  CLI::Option* hash = command.add_option("--password-hash", args.hash, "Its bcrypt hash");
+  CLI::Option* hash =
+      command.add_option("--password-hash", args.hash, "The password's bcrypt hash");
   hash->type_name("HASH")->check(FlawIfEmpty)->excludes(file);
-  command.add_flag("--no-password", args.no_password, "API keys only")->excludes(file, hash);
+  command
+      .add_flag("--no-password", args.no_password,
+                "Set no password: the user logs in with API keys only")
+      ->excludes(file, hash);
   const auto take = [&args](const std::string& text) {
     const auto cost = base::ParseWhole<int64_t>(text, base::kBcryptCostMin, base::kImportedCostMax);
     if (!cost.ok()) throw CLI::ValidationError("--cost", std::string(cost.status().message()));
     args.cost = static_cast<int>(*cost);
   };
-  command.add_option_function<std::string>("--cost", take, "Of bcrypt: 4 to 16; default 10")
+  command.add_option_function<std::string>("--cost", take, "bcrypt cost, 4 to 16; default 10")
       ->type_name("INT")
       ->excludes(hash);
   return command;
 }
 
 CLI::App& WithNote(CLI::App& command, AccountsArgs& args) {
-  command.add_option("--note", args.note, "For people")->check([](const std::string& text) {
-    return base::IsUtf8(text) ? "" : "it is not UTF-8";
-  });
+  command.add_option("--note", args.note, "Free-form comment to store with the record")
+      ->check([](const std::string& text) { return base::IsUtf8(text) ? "" : "it is not UTF-8"; });
   return command;
 }
 
@@ -81,9 +85,10 @@ CLI::App& WithNote(CLI::App& command, AccountsArgs& args) {
 
 void DeclareAccounts(CLI::App& group, AccountsArgs& args) {
   const auto add_prefixes = [&](CLI::App& to) {
-    to.add_option("--prefix", args.prefix, "Where the records lie")->capture_default_str();
+    to.add_option("--prefix", args.prefix, "Key prefix of the account records")
+        ->capture_default_str();
     to.add_option("--signing-prefix", args.signing_prefix,
-                  "Where the private keys lie; default: /accounts-signing/ for /accounts/")
+                  "Key prefix of the private keys; default: /accounts-signing/ for /accounts/")
         ->check(FlawIfEmpty);
   };
   group.require_subcommand(1);
@@ -92,38 +97,46 @@ void DeclareAccounts(CLI::App& group, AccountsArgs& args) {
     CLI::App& command = *group.add_subcommand(name, help);
     add_prefixes(command);
     if (subject != nullptr) {
-      command.add_option(subject, args.subject, "Which one")->check(FlawIfEmpty)->required();
+      command.add_option(subject, args.subject, "The user, ID or file that the command applies to")
+          ->check(FlawIfEmpty)
+          ->required();
     }
     return command;
   };
   WithNote(WithScopes(WithPassword(add("add", "USER", "Add a user"), args), args), args);
-  WithScopes(add("import", "FILE", "Add the new users of a file of lines NAME:BCRYPT-HASH"), args);
+  WithScopes(add("import", "FILE",
+                 "Add the users in a file of NAME:BCRYPT-HASH lines; existing users are skipped"),
+             args);
   WithPassword(add("password", "USER", "Change a password, which ends the user's sessions"), args);
   WithScopes(add("scopes", "USER", "Replace a user's scopes, fresh scopes, or both"), args);
-  add("disable", "USER", "Shut a user out, with his API keys, and end his sessions");
-  add("enable", "USER", "Let password and API keys in again");
-  add("end-sessions", "USER", "End a user's sessions; password and API keys stay");
-  add("remove", "USER", "Remove a user and his API keys");
-  CLI::App& key = WithNote(add("key", "USER", "Make an API key, and print it this once"), args);
-  AddScopeList(key, "--scopes", args.scopes, "Default: the user's, without his fresh ones");
-  AddSpan(key, "--expires-in", args.expires_in, absl::Seconds(1), "Such as 720h; default: never");
-  add("remove-key", "ID", "Remove an API key, which ends the sessions that came of it");
-  CLI::App& signer = add("signer", nullptr, "Make a key that signs sessions; others retire");
+  add("disable", "USER", "Disable a user and its API keys, and end its sessions");
+  add("enable", "USER", "Enable a user's password and API keys again");
+  add("end-sessions", "USER", "End a user's sessions; the password and API keys stay valid");
+  add("remove", "USER", "Remove a user and its API keys");
+  CLI::App& key = WithNote(
+      add("key", "USER", "Create an API key and print it; it cannot be shown again"), args);
+  AddScopeList(key, "--scopes", args.scopes,
+               "The key's scopes; default: the user's scopes, without the fresh scopes");
+  AddSpan(key, "--expires-in", args.expires_in, absl::Seconds(1),
+          "Lifetime of the key, such as 720h; default: it never expires");
+  add("remove-key", "ID", "Remove an API key, which ends the sessions created with it");
+  CLI::App& signer =
+      add("signer", nullptr, "Create a key that signs sessions, and retire the previous signers");
   AddSpan(signer, "--after", args.after, absl::ZeroDuration(),
-          "When it takes over, so that all services know it by then; default 5m");
+          "Delay before it starts signing, so that all services learn of it first; default 5m");
   AddSpan(signer, "--keep", args.keep, absl::ZeroDuration(),
-          "For how long after that the others' sessions hold; default 720h");
+          "How long sessions of the previous signers stay valid after that; default 720h");
   add("remove-signer", "ID", "Remove a signer, which ends all sessions that it signed");
   for (const char* name : {"remove", "remove-key", "remove-signer"}) {
     group.get_subcommand(name)->add_flag(
         "--lost", args.lost,
-        "Also if the store has lost it: for services that hold that loss back");
+        "Remove it even if the store has lost it, for services that rejected that loss");
   }
   add("list", nullptr, "Print all users, API keys and signers, without hashes");
-  add("show", "USER", "Print a user and his API keys, without hashes");
+  add("show", "USER", "Print a user and its API keys, without hashes");
   add("jwks", nullptr, "Print the signers' public keys as a JSON Web Key Set");
-  add("check", nullptr, "Name each bad record; exit code 5 if there is one");
-  add("approve", nullptr, "Have services take a mass removal that they hold back");
+  add("check", nullptr, "List invalid records; exit code 5 if there are any");
+  add("approve", nullptr, "Approve a mass removal that services have rejected");
 }
 
 }  // namespace holdfast::ctl

@@ -51,9 +51,10 @@ Reported AddSigner(Desk& desk) {
             Op::Put(args.signing_prefix + made.id, accounts::ToJson(made.key))});
   if (status.ok()) status = desk.Commit(txn);
   if (!status.ok()) return status;
-  return Report{fmt::format("Signer {} signs from {}{}\n", made.id, UtcText(from),
-                            others ? "; the others' sessions end by " + UtcText(end) : ""),
-                {{"id", made.id}, {"from", from}}};
+  return Report{
+      fmt::format("Signer {} signs from {}{}\n", made.id, UtcText(from),
+                  others ? "; sessions of the previous signers expire by " + UtcText(end) : ""),
+      {{"id", made.id}, {"from", from}}};
 }
 
 Reported RemoveSigner(Desk& desk) {

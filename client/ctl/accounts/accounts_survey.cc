@@ -128,7 +128,7 @@ Reported ListAll(Desk& desk) {
   const auto survey = SurveyOf(desk, desk.args.prefix);
   if (!survey.ok()) return survey.status();
   if (!survey->bad.empty())
-    desk.io.err << "holdfastctl: bad records are left out: `accounts check` names them\n";
+    desk.io.err << "holdfastctl: invalid records are omitted: `accounts check` lists them\n";
   return ListOf(*survey);
 }
 
@@ -152,12 +152,12 @@ Reported CheckAll(Desk& desk) {
   for (const auto& [id, key] : survey->keys) {
     if (survey->HasUserOf(key)) continue;
     survey->Blame(accounts::ApiKeyPath(args.prefix, id),
-                  "it opens nothing: its user is gone, bad or made anew");
+                  "it is unusable: its user was removed, is invalid or was recreated");
   }
   const absl::Status status = desk.Each(args.signing_prefix, [&](const EntryView& entry) {
     const auto signer =
         survey->signers.find(std::string(entry.key.substr(args.signing_prefix.size())));
-    if (signer == survey->signers.end()) return survey->Blame(entry.key, "it has no sound signer");
+    if (signer == survey->signers.end()) return survey->Blame(entry.key, "it has no valid signer");
     survey->Blame(entry.key, internal::PrivateKeyOf(signer->second.first, entry).status());
   });
   if (absl::IsPermissionDenied(status)) {
@@ -167,7 +167,7 @@ Reported CheckAll(Desk& desk) {
   }
   if (survey->bad.empty() && survey->users.empty() && survey->signers.empty()) {
     return absl::NotFoundError(
-        fmt::format("no accounts lie under \"{}\": see --prefix", args.prefix));
+        fmt::format("there are no accounts under \"{}\": check --prefix", args.prefix));
   }
   Report report = survey->Counts();
   for (const auto& one : survey->bad) report.text += one["why"].get<std::string>() + "\n";

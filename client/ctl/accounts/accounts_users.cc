@@ -24,7 +24,7 @@ absl::StatusOr<std::pair<User, Compare>> FetchUser(Desk& desk) {
   const auto user = accounts::Parse<User>(ViewOfEntry(*entry));
   if (user.ok()) return std::pair(*user, Unchanged(ViewOfEntry(*entry)));
   return absl::DataLossError(fmt::format(
-      "the record is bad, and lets nobody in: mend it with `put`, or remove the user: {}",
+      "the record is invalid, so the user cannot log in: fix it with `put`, or remove the user: {}",
       base::Message(user.status())));
 }
 
@@ -68,8 +68,9 @@ Reported AddUser(Desk& desk) {
   Reported added =
       WriteUser(desk, Unchanged({path}), UserOfArgs(desk.args, desk.args.hash), "added");
   if (!std::exchange(desk.overtaken, false)) return added;
-  return absl::AlreadyExistsError(fmt::format(
-      "user {} exists: `accounts password` and `accounts scopes` change him", desk.args.subject));
+  return absl::AlreadyExistsError(
+      fmt::format("user {} already exists: change it with `accounts password` or `accounts scopes`",
+                  desk.args.subject));
 }
 
 Reported SetPassword(Desk& desk) {
@@ -82,7 +83,7 @@ Reported SetPassword(Desk& desk) {
 
 Reported SetScopes(Desk& desk) {
   if (!desk.args.scopes && !desk.args.fresh_scopes) {
-    return absl::InvalidArgumentError("give --scopes, --fresh-scopes or both; '' is none");
+    return absl::InvalidArgumentError("give --scopes, --fresh-scopes or both; use '' for none");
   }
   return ChangeUser(desk, "has new scopes", [&](User& user) {
     user.scopes = desk.args.scopes.value_or(user.scopes);
@@ -147,7 +148,8 @@ Reported AddKey(Desk& desk) {
     if (std::ranges::count(user.scopes, scope) + std::ranges::count(user.fresh_scopes, scope) > 0)
       continue;
     return absl::FailedPreconditionError(
-        fmt::format("{} has no scope {}, so no key of his can: `accounts scopes` gives it",
+        fmt::format("{} does not have the scope {}, so its API keys cannot have it: grant it with "
+                    "`accounts scopes`",
                     args.subject, scope));
   }
   const std::string path = accounts::ApiKeyPath(args.prefix, key.id);

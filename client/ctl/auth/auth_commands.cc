@@ -209,7 +209,7 @@ absl::Status AuthCommand::UserAdd() {
     if (password.empty() && args_.password_file.empty() && args_.password_hash.empty() &&
         SplitPassword(request.mutable_name(), &password) && password.empty()) {
       return absl::InvalidArgumentError(
-          "no password follows the colon; --no-password makes a user without one");
+          "no password follows the colon; use --no-password to create a user without one");
     }
     if (absl::Status status = SetPassword(&request, password); !status.ok()) return status;
   }
@@ -322,7 +322,7 @@ absl::Status AuthCommand::SetRange(Range* range) {
                        : args_.from_key ? AllKeys()
                                         : args_.range_end);
   if (!args_.key.empty() || !range->range_end().empty()) return absl::OkStatus();
-  return absl::InvalidArgumentError("the key is empty; with --prefix it stands for all keys");
+  return absl::InvalidArgumentError("the key is empty; add --prefix to select all keys");
 }
 
 absl::Status AuthCommand::RoleGrantPermission() {
@@ -333,7 +333,8 @@ absl::Status AuthCommand::RoleGrantPermission() {
   request.mutable_perm()->set_permtype(type);
   if (absl::Status status = SetRange(request.mutable_perm()); !status.ok()) return status;
   if (!args_.range_end.empty() && args_.range_end <= args_.key) {
-    return absl::InvalidArgumentError("ENDKEY must sort behind KEY: the range ends before it");
+    return absl::InvalidArgumentError(
+        "ENDKEY must sort after KEY: it is the exclusive end of the range");
   }
   return Change(&AuthStub::RoleGrantPermission, request,
                 fmt::format("Role {} updated", args_.role));
@@ -357,7 +358,7 @@ absl::Status AuthCommand::Enable() {
   absl::Status status = enable();
   if (base::Message(status).ends_with("root user does not exist")) {
     return absl::FailedPreconditionError(
-        fmt::format("{} (`holdfastctl user add root` comes first)", base::Message(status)));
+        fmt::format("{} (run `holdfastctl user add root` first)", base::Message(status)));
   }
   // As etcdctl, it gives user root its role.
   if (!base::Message(status).ends_with("root user does not have root role")) return status;
@@ -417,7 +418,7 @@ absl::Status AuthCommand::WhoAmI() {
       me->auth_enabled()
           ? fmt::format("{}Known by: {}\nLimit: {}\n", UserText(me->user(), me->roles()),
                         me->by_certificate() ? "certificate" : "token", LimitText(me->max_age_ms()))
-          : "Authentication is not enabled: anybody may do everything\n";
+          : "Authentication is not enabled: every client has full access\n";
   json_ = {{"auth_enabled", me->auth_enabled()},
            {"user", me->user()},
            {"roles", me->roles()},
@@ -428,7 +429,7 @@ absl::Status AuthCommand::WhoAmI() {
 
 absl::Status AuthCommand::ShowToken() {
   if (common_.credentials.user().empty()) {
-    return absl::InvalidArgumentError("a token is given for a password: add --user NAME");
+    return absl::InvalidArgumentError("a token requires a login with a password: add --user NAME");
   }
   sent_ = true;
   // The login before it is all that is wanted.
@@ -436,7 +437,7 @@ absl::Status AuthCommand::ShowToken() {
   if (!status.ok()) return status;
   const internal::AuthToken token = remote_.token();
   if (token == nullptr) {
-    return absl::FailedPreconditionError("authentication is not enabled: nobody needs a token");
+    return absl::FailedPreconditionError("authentication is not enabled, so no token is needed");
   }
   text_ = fmt::format("{}\n", token->Reveal());
   json_["token"] = token->Reveal();
@@ -445,7 +446,7 @@ absl::Status AuthCommand::ShowToken() {
 
 absl::Status AuthCommand::EndTokens() {
   if (args_.user.empty() && !args_.all) {
-    return absl::InvalidArgumentError("whose tokens? Name a USER, or add --all");
+    return absl::InvalidArgumentError("name the USER whose tokens to end, or add --all");
   }
   v1::EndTokensRequest request;
   request.set_user(args_.user);
@@ -462,11 +463,12 @@ absl::Status AuthCommand::RotateKey() {
 ExitCode AuthCommand::Failed(const absl::Status& status) {
   io_.err << "holdfastctl: " << base::Message(status) << "\n";
   if (absl::IsUnimplemented(status)) {
-    io_.err << "holdfastctl: this server cannot do that: it is an etcd, or an old release\n";
+    io_.err << "holdfastctl: this server does not support the command: it is etcd, or an older "
+               "Holdfast release\n";
   }
   if (!absl::IsAborted(status)) return sent_ ? ExitCodeOf(status) : kUsage;
-  io_.err << "holdfastctl: the outcome is unknown: it may have been done. Look with `user get`, "
-             "`role get` or `auth status`\n";
+  io_.err << "holdfastctl: the outcome is unknown: the change may have taken effect. Check with "
+             "`user get`, `role get` or `auth status`\n";
   return kMaybeCommitted;
 }
 
@@ -497,7 +499,8 @@ ExitCode AuthCommand::Run(const std::string& command) {
   const absl::Status status = (this->*commands.at(command))();
   if (fresh_.has_value()) {
     json_["freshness"] = FreshnessJson(*fresh_);
-    if (fell_back_) io_.err << "holdfastctl: no quorum answered; this is one member's own view: ";
+    if (fell_back_)
+      io_.err << "holdfastctl: no quorum responded; this is one member's local view: ";
     if (fell_back_ || args_.freshness) io_.err << FreshnessText(*fresh_) << "\n";
   }
   if (!status.ok()) return Failed(status);

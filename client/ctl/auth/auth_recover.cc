@@ -40,7 +40,8 @@ absl::StatusOr<base::RecoveryRequest> RequestFor(const Common& common) {
   etcdserverpb::AuthStatusResponse auth;
   const absl::Status status = (*remote)->Call(&etcdserverpb::Auth::Stub::AuthStatus, {}, &auth);
   if (absl::IsUnimplemented(status) || IsRefusal(status)) {
-    return absl::UnimplementedError("this server cannot do that: it is an etcd, or an old release");
+    return absl::UnimplementedError(
+        "this server does not support the command: it is etcd, or an older Holdfast release");
   }
   if (!status.ok()) return About("a recovery needs a running cluster with a quorum", status);
   if (!auth.enabled()) {
@@ -54,7 +55,8 @@ absl::StatusOr<base::RecoveryRequest> RequestFor(const Common& common) {
 absl::Status MakeRecoveryRequest(const Common& common, const RecoverArgs& args, Io io) {
   if (struct stat there = {}; lstat(args.request.c_str(), &there) == 0) {
     return absl::InvalidArgumentError(
-        args.request + " is there already, and may have votes: use it, remove it, or name another");
+        args.request +
+        " already exists, and may have votes: use it, choose another file name, or remove it");
   }
   auto request = RequestFor(common);
   if (!request.ok()) return request.status();
@@ -76,8 +78,9 @@ absl::Status MakeRecoveryRequest(const Common& common, const RecoverArgs& args, 
     return absl::OkStatus();
   }
   io.out << fmt::format(
-      "Request for cluster {0:x} written to {1}; it is good for {2}.\n"
-      "Copy it to a majority of the voters' machines. On each, as the member's user or root:\n"
+      "Request for cluster {0:x} written to {1}; it is valid for {2}.\n"
+      "Copy it to a majority of the voters' machines. On each, run as the member's user or as "
+      "root:\n"
       "  holdfastctl auth recover --data-dir DIR --request {1}\n",
       request->cluster_id, args.request,
       absl::FormatDuration(absl::Seconds(base::kRecoveryLifeSeconds)));
@@ -88,7 +91,7 @@ absl::StatusOr<base::RecoveryRequest> ReadRecoveryRequest(const std::string& pat
   const auto file = internal::OpenFile(path, O_RDONLY);
   if (!file.ok()) return file.status();
   if (struct stat about = {}; fstat(file->get(), &about) == 0 && S_ISDIR(about.st_mode)) {
-    return absl::InvalidArgumentError(path + " is a directory: name the file of --new");
+    return absl::InvalidArgumentError(path + " is a directory: name the file that --new wrote");
   }
   const auto bytes = base::ReadAll(file->get(), path, base::kRecoveryBytesMax, base::DiskError);
   if (!bytes.ok()) return bytes.status();
@@ -127,23 +130,24 @@ absl::Status MemberDirectory::Open() {
     return absl::InvalidArgumentError(internal::DiskError("open", path_, error).message());
   }
   if (error == EACCES || (geteuid() != 0 && geteuid() != about_.st_uid)) {
-    return absl::PermissionDeniedError(path_ +
-                                       " is another user's: run this as its owner, or as root");
+    return absl::PermissionDeniedError(
+        path_ + " belongs to another user: run this as its owner, or as root");
   }
   if (!Entry("member.json").valid()) {
     return absl::InvalidArgumentError(
         path_ +
-        " is no member's directory, for it has no member.json: give holdfastd's --data-dir");
+        " is not a member's data directory (it has no member.json): give holdfastd's --data-dir");
   }
   if (const internal::Fd lock = Entry("LOCK");
       !lock.valid() || flock(lock.get(), LOCK_SH | LOCK_NB) == 0) {
-    return absl::UnavailableError(
-        fmt::format("no member runs on {}: start it, for it votes through the log", path_));
+    return absl::UnavailableError(fmt::format(
+        "no member is running on {}: start it first, because it votes through the Raft log",
+        path_));
   }
   // An answer does not say which request it is for.
   if (flock(dir_.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
     return absl::UnavailableError(
-        fmt::format("another `auth recover` is at work on {}: wait for its end", path_));
+        fmt::format("another `auth recover` is running on {}: wait for it to finish", path_));
   }
   return absl::OkStatus();
 }
@@ -160,7 +164,7 @@ absl::Status MemberDirectory::Lay(const std::string& request) {
   if (absl::Status status = WriteAll(file.get(), path_, request); !status.ok()) return status;
   if ((geteuid() != about_.st_uid && fchown(file.get(), about_.st_uid, about_.st_gid) != 0) ||
       renameat(dir_.get(), part.c_str(), dir_.get(), base::kRecoveryRequestFile) != 0) {
-    return internal::DiskError("hand over the request in", path_, errno);
+    return internal::DiskError("submit the request in", path_, errno);
   }
   return absl::OkStatus();
 }
@@ -185,11 +189,12 @@ absl::StatusOr<std::string> MemberDirectory::Ask(const std::string& request) {
   }
   if (Remove(base::kRecoveryRequestFile)) {
     return absl::UnavailableError(
-        "the member did not take the request, which is withdrawn and had no effect. See its log; "
-        "a release before 0.9.0 must be upgraded first");
+        "the member did not pick up the request, so it was withdrawn and had no effect. See the "
+        "member's log; a release before 0.9.0 must be upgraded first");
   }
   return fmt::format(
-      "{}: the member took the request and has not answered; see its log, or hand it in again",
+      "{}: the member picked up the request but has not responded; see its log, or submit the "
+      "request again",
       base::kRecoveryUnknown);
 }
 
@@ -217,9 +222,10 @@ ExitCode HandIn(const Common& common, const RecoverArgs& args, Io io) {
 ExitCode RecoverRoot(const Common& common, const RecoverArgs& args, Io io) {
   if (!args.data_dir.empty()) return HandIn(common, args, io);
   const absl::Status status =
-      args.make ? MakeRecoveryRequest(common, args, io)
-                : absl::InvalidArgumentError(
-                      "add --new to make the request, or --data-dir DIR to hand it to a member");
+      args.make
+          ? MakeRecoveryRequest(common, args, io)
+          : absl::InvalidArgumentError(
+                "add --new to create the request, or --data-dir DIR to submit it to a member");
   return status.ok() ? kOk : Complain(status, io.err);
 }
 

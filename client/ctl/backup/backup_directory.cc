@@ -250,7 +250,8 @@ absl::Status DirectoryBackup::Run() {
     if (!CallsForFull(added)) return added;
     *why = std::string(base::Message(added));
   }
-  if (!all->empty() && !args_.full) io_.err << "holdfastctl: a new full backup: " << *why << "\n";
+  if (!all->empty() && !args_.full)
+    io_.err << "holdfastctl: starting a new full backup: " << *why << "\n";
   const int number = all->empty() ? 1 : all->back().number + 1;
   if (absl::Status status = AddFull(number); !status.ok()) return status;
   return DropOld();
@@ -269,7 +270,8 @@ absl::Status DirectoryBackup::Continue(const Generation& generation, const backu
   // The contents are compared, because a store that was rolled back repeats auth revisions too.
   has_users_ = saved->has_value() && *saved == auth->summary;
   if (saved->has_value() && !auth->summary.has_value() && !too_old) {
-    return absl::FailedPreconditionError("the store has lost the users of the last backup");
+    return absl::FailedPreconditionError(
+        "the store no longer has the users that are in the last backup");
   }
   if (same_keys && (has_users_ || !auth->summary.has_value())) {
     if (!common_.json) io_.out << fmt::format("nothing new since revision {}\n", tail.revision());
@@ -396,8 +398,9 @@ absl::StatusOr<std::vector<Generation>> ListBackups(const std::string& dir,
     const size_t end_of_name = name.find(kSuffix) + kSuffix.size();
     if (!file && left_out != nullptr && name.find(kSuffix) != std::string::npos &&
         ParseName(name.substr(0, end_of_name))) {
-      left_out->push_back(fmt::format("{}: compressed or renamed; give it its name back, unpacked",
-                                      it->path().string()));
+      left_out->push_back(
+          fmt::format("{}: compressed or renamed; decompress it and restore its original name",
+                      it->path().string()));
     }
     if (!file) continue;
     file->path = it->path().string();
@@ -444,11 +447,11 @@ absl::StatusOr<std::vector<std::string>> ChainTo(const std::string& dir, int64_t
     }
     return chain;
   }
-  return absl::NotFoundError(base::ToAbsl(
-      revision == 0 ? fmt::format("{} holds no backup", dir)
-                    : fmt::format("no backup in {} holds revision {}: `holdfastctl backup list` "
-                                  "shows what there is",
-                                  dir, revision)));
+  return absl::NotFoundError(
+      base::ToAbsl(revision == 0 ? fmt::format("{} contains no backup", dir)
+                                 : fmt::format("no backup in {} contains revision {}: `holdfastctl "
+                                               "backup list` shows the available revisions",
+                                               dir, revision)));
 }
 
 ExitCode Backup(const Common& common, const BackupArgs& args, Io io) {
@@ -468,7 +471,7 @@ ExitCode Backup(const Common& common, const BackupArgs& args, Io io) {
     if (args.every == absl::ZeroDuration()) return status.ok() ? kOk : Fail(status, io);
     // The backups matter more than what is printed of them.
     if (!io.out && !std::exchange(told, true)) {
-      io.err << "holdfastctl: standard output cannot be written any more; the backups go on\n";
+      io.err << "holdfastctl: cannot write to standard output any more; backups continue\n";
     }
     // The next round may find the cluster again; a monitor reads standard error, or the files.
     if (!status.ok()) Fail(status, io);
@@ -483,7 +486,7 @@ ExitCode BackupVerify(const Common& common, const std::string& dir, Io io) {
   const auto all = ListBackups(dir, &left_out);
   if (!all.ok()) return Fail(all.status(), io);
   for (const std::string& line : left_out) io.err << "holdfastctl: " << line << "\n";
-  if (all->empty()) return Fail(absl::NotFoundError(base::ToAbsl(dir + " holds no backup")), io);
+  if (all->empty()) return Fail(absl::NotFoundError(base::ToAbsl(dir + " contains no backup")), io);
   size_t bad = left_out.size(), files = left_out.size();
   std::optional<AuthSummary> newest;
   for (const Generation& generation : *all) {
@@ -495,12 +498,13 @@ ExitCode BackupVerify(const Common& common, const std::string& dir, Io io) {
       absl::Status status = info.status();
       if (status.ok() && (info->header.revision() != file.revision ||
                           info->header.after_revision() != file.after)) {
-        status = absl::DataLossError("its name does not say what it holds");
+        status = absl::DataLossError("its name does not match its content");
       }
       if (status.ok() && file.after != 0 &&
           (info->header.cluster_id() != before.cluster_id() ||
            info->header.incarnation() != before.incarnation())) {
-        status = absl::DataLossError("it is of another incarnation than the one before");
+        status =
+            absl::DataLossError("it belongs to a different incarnation than the previous file");
       }
       if (status.ok()) before = info->header;
       if (status.ok() && info->auth.has_value()) newest = info->auth;
@@ -508,7 +512,7 @@ ExitCode BackupVerify(const Common& common, const std::string& dir, Io io) {
       if (!status.ok()) {
         io.err << "holdfastctl: " << file.path << ": " << base::Message(status) << "\n";
       } else if (!common.json) {
-        io.out << fmt::format("{}: sound{}\n", file.path, AuthText(info->auth));
+        io.out << fmt::format("{}: intact{}\n", file.path, AuthText(info->auth));
       }
     }
   }
@@ -532,7 +536,7 @@ ExitCode BackupList(const Common& common, const std::string& dir, Io io) {
     }
     const int64_t increments = IncrementsOf(generation);
     const auto auth = AuthOf(generation);
-    if (!auth.ok()) Fail(About("the users are unknown", auth.status()), io);
+    if (!auth.ok()) Fail(About("cannot read the users", auth.status()), io);
     if (common.json) {
       ordered_json item = {{"generation", generation.number},
                            {"firstRevision", first},

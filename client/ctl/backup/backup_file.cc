@@ -93,7 +93,7 @@ absl::Status CheckFrame(const Frame& frame, BackupRules& rules) {
     case Frame::PART_NOT_SET:
       break;
   }
-  return absl::DataLossError("not a sound backup: a frame of no kind that this program knows");
+  return absl::DataLossError("corrupt backup: a frame has an unknown type");
 }
 
 // What goes through, but for a hash at the end: that it is one is only known there, from the length
@@ -145,8 +145,9 @@ absl::Status OtherFormat(std::string_view head) {
   // What etcd's own snapshots (bbolt files) have at bytes 16 to 19: page header, then their magic.
   if (head.size() >= 20 && head.substr(16, 4) == "\xed\xda\x0c\xed") {
     return absl::FailedPreconditionError(
-        "it is a snapshot of etcd, which Holdfast cannot read: copy the keys from the running etcd "
-        "with `holdfastctl migrate`, or restore the snapshot into an etcd and migrate from that");
+        "it is an etcd snapshot, which Holdfast cannot restore: copy the keys from the running "
+        "etcd with `holdfastctl migrate`, or restore the snapshot into an etcd and migrate from "
+        "that");
   }
   for (const auto& [magic, tool] :
        {std::pair<std::string_view, std::string_view>("\x1f\x8b", "gzip"),
@@ -154,10 +155,10 @@ absl::Status OtherFormat(std::string_view head) {
         {"\xfd\x37zXZ", "xz"},
         {"BZh", "bzip2"}}) {
     if (!head.starts_with(magic)) continue;
-    return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
-        "it is compressed: unpack it first, or on the way: `{} -dc FILE | holdfastctl snapshot "
-        "restore - ...`",
-        tool)));
+    return absl::FailedPreconditionError(
+        base::ToAbsl(fmt::format("it is compressed: decompress it first, or use a pipe: `{} -dc "
+                                 "FILE | holdfastctl snapshot restore - ...`",
+                                 tool)));
   }
   return absl::OkStatus();
 }
@@ -174,7 +175,7 @@ absl::Status ReadFrames(const base::FrameReader::Source& source,
     if (!more.ok()) return more.status();
     if (!*more) break;
     if (!frame.ParseFromString(bytes)) {
-      return absl::DataLossError("not a sound backup: a frame is no message");
+      return absl::DataLossError("corrupt backup: a frame cannot be parsed");
     }
     if (absl::Status status = CheckFrame(frame, rules); !status.ok()) return status;
     if (frame.has_header()) info->header = frame.header();
@@ -276,7 +277,8 @@ absl::StatusOr<base::FrameReader::Source> OpenSource(const std::string& path) {
   if (fd < 0) return FileError("open", path, errno);
   const auto owner = std::make_shared<base::OwnedFd>(fd);
   if (isatty(fd) == 1) {
-    return absl::InvalidArgumentError("a backup comes from a file or a pipe, not from a terminal");
+    return absl::InvalidArgumentError(
+        "cannot read a backup from a terminal: name a file, or use a pipe");
   }
   struct stat st = {};
   if (fstat(fd, &st) == 0 && S_ISDIR(st.st_mode)) {
@@ -308,7 +310,8 @@ absl::StatusOr<BackupInfo> ReadBackup(const base::FrameReader::Source& source,
   info.sha256 = hash.Finish();
   if (info.had_hash && bytes.hash() != info.sha256) {
     return absl::DataLossError(
-        "its SHA-256 is not the one at its end: the file was changed after it was written");
+        "its SHA-256 does not match the checksum at its end: the file was changed after it was "
+        "written");
   }
   return info;
 }

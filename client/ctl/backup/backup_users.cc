@@ -10,7 +10,7 @@ namespace {
 
 absl::Status CheckAuthHeader(const backup::v1::Header& header, const StoreState& of) {
   if (header.cluster_id() != of.cluster_id || header.incarnation() != of.incarnation) {
-    return absl::FailedPreconditionError("the incarnation changed meanwhile");
+    return absl::FailedPreconditionError("the cluster's incarnation changed during the backup");
   }
   if (header.format() == base::kBackupFormat) {
     return absl::UnimplementedError("its release cannot send users: upgrade it to 0.9.0 or later");

@@ -45,7 +45,7 @@ absl::Status StreamInto(const Route& route, const internal::AuthToken& token, Du
 
 const absl::Status& CutOff() {
   static const auto* const status = new absl::Status(
-      absl::DataLossError("the server sent no SHA-256 behind the backup: it was cut off"));
+      absl::DataLossError("the backup is truncated: the server sent no SHA-256 at its end"));
   return *status;
 }
 
@@ -70,7 +70,8 @@ absl::StatusOr<std::optional<Stream>> OpenStream(const std::string& path) {
   }
   if (!is_output && S_ISBLK(there.st_mode)) {
     return absl::InvalidArgumentError(base::ToAbsl(
-        path + " is a disk, on which the end of a backup could not be found again: name a file"));
+        path +
+        " is a block device, on which the end of a backup could not be found again: name a file"));
   }
   const int fd = is_output ? fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0)
                            : open(path.c_str(), O_WRONLY | O_CLOEXEC);
@@ -81,7 +82,7 @@ absl::StatusOr<std::optional<Stream>> OpenStream(const std::string& path) {
   if (isatty(fd) == 1) {
     close(fd);
     return absl::InvalidArgumentError(
-        "a backup is no text for a terminal: name a file, or write to a pipe");
+        "cannot write a backup to a terminal: name a file, or use a pipe");
   }
   return Stream{fd, is_output};
 }
@@ -106,9 +107,10 @@ absl::StatusOr<BackupInfo> PassOn(const Remote& remote, int fd, const std::strin
     });
     if (last.ok()) return info;
     if (begun) {
-      return absl::Status(last.code(), base::ToAbsl(fmt::format(
-                                           "{}; what was written to {} until then is no backup",
-                                           base::Message(last), path)));
+      return absl::Status(
+          last.code(),
+          base::ToAbsl(fmt::format("{}; the data already written to {} is not a usable backup",
+                                   base::Message(last), path)));
     }
     if (IsRefusal(last)) break;
   }
@@ -206,9 +208,9 @@ absl::StatusOr<SavedBackup> SaveBackup(const Remote& remote, const std::string& 
 
 bool WarnOfUsers(Remote& remote, Io io) {
   if (!remote.AuthIsOn().value_or(remote.token() != nullptr)) return false;
-  io.err << "holdfastctl: WARNING: auth is on, but this server's backup holds no users or roles: a "
-            "cluster that is restored from it is open to anybody until they are added and `auth "
-            "enable` is run. Upgrade the server to 0.9.0 or later\n";
+  io.err << "holdfastctl: WARNING: auth is on, but this server's backup contains no users or "
+            "roles: a cluster restored from it is open to any client until you add them and run "
+            "`auth enable`. Upgrade the server to 0.9.0 or later\n";
   return true;
 }
 
@@ -227,7 +229,7 @@ ExitCode SnapshotSave(const Common& common, const std::string& path, Io io) {
     const bool synced = fsync((*stream)->fd) == 0 || errno == EINVAL || errno == EROFS;
     const absl::Status closed = close((*stream)->fd) == 0 && synced
                                     ? absl::OkStatus()
-                                    : absl::InternalError("the backup did not reach the disk");
+                                    : absl::InternalError("cannot sync the backup to disk");
     if (!passed.ok()) return Complain(passed.status(), io.err);
     if (!closed.ok()) return Complain(closed, io.err);
     info = *passed;

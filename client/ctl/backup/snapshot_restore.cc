@@ -54,7 +54,7 @@ absl::Status CheckCluster(const RestoreArgs& args) {
         absl::StrSplit(base::ToAbsl(part), absl::MaxSplits('=', 1));
     if (item.first.empty() || item.second.empty()) {
       return absl::InvalidArgumentError(
-          "--initial-cluster is NAME=URL[,NAME=URL...], the same on all members");
+          "--initial-cluster must be NAME=URL[,NAME=URL...], the same on all members");
     }
     if (item.first == args.name) named.insert(item.second);
   }
@@ -67,7 +67,7 @@ absl::Status CheckCluster(const RestoreArgs& args) {
   }
   if (named != advertised) {
     return absl::InvalidArgumentError(base::ToAbsl(
-        fmt::format("--initial-cluster says {} for '{}', and --initial-advertise-peer-urls says {}",
+        fmt::format("--initial-cluster has {} for '{}', but --initial-advertise-peer-urls has {}",
                     fmt::join(named, ","), args.name, fmt::join(advertised, ","))));
   }
   if (args.bump_revision < 0) {
@@ -117,7 +117,7 @@ class RestoreDirectory {
     const bool existed = fs::exists(data_dir, error);
     if (existed && !IsEmpty(data_dir)) {
       return absl::FailedPreconditionError(base::ToAbsl(
-          fmt::format("{} is not empty: a backup is restored into a new directory", data_dir)));
+          fmt::format("{} is not empty: restore into a new or empty directory", data_dir)));
     }
     std::unique_ptr<RestoreDirectory> made(new RestoreDirectory(data_dir, existed));
     for (const std::string& dir : {data_dir, made->dir_}) {
@@ -205,9 +205,9 @@ void WarnOfOverlap(const std::vector<Generation>& all, int64_t revision, Io io) 
   }
   if (holders.size() < 2) return;
   io.err << fmt::format(
-      "holdfastctl: WARNING: the generations {} all hold a revision {}, perhaps of different "
-      "histories. The newest is restored. For another, copy its files into a directory of their "
-      "own\n",
+      "holdfastctl: WARNING: the generations {} all contain a revision {}, possibly from different "
+      "histories. Restoring the newest. To restore another one, copy its files into a separate "
+      "directory\n",
       fmt::join(holders, ", "), revision);
 }
 
@@ -234,15 +234,16 @@ absl::StatusOr<std::vector<Source>> Sources(const RestoreArgs& args, const std::
     sources.push_back({path, *std::move(info), has_accounts});
   }
   if (sources.front().info.header.after_revision() != 0) {
-    return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
-        "{} is an increment: give the directory it is in, which has the full backup before it",
-        args.source)));
+    return absl::FailedPreconditionError(
+        base::ToAbsl(fmt::format("{} is an incremental backup: give its directory instead, which "
+                                 "also contains the full backup",
+                                 args.source)));
   }
   const int64_t first = sources.front().info.header.revision();
   const int64_t last = sources.back().info.header.revision();
   if (args.revision != 0 && (args.revision < first || args.revision > last)) {
     return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
-        "the backup holds revisions {} to {}, and not {}", first, last, args.revision)));
+        "the backup contains revisions {} to {}, but not {}", first, last, args.revision)));
   }
   return sources;
 }
@@ -293,7 +294,7 @@ void WarnOfLaterUsers(int64_t revision, const std::vector<Source>& sources, Io i
 // A backup cannot know what was revoked after it.
 void WarnOfRevocations(int64_t revision, const std::vector<Source>& sources, uint64_t users,
                        Io io) {
-  const char* const kind = "holdfastctl: WARNING: {} go back to the backup of revision {}. {}\n";
+  const char* const kind = "holdfastctl: WARNING: {} revert to the backup of revision {}. {}\n";
   if (std::ranges::any_of(sources, &Source::has_accounts)) {
     io.err << fmt::format(fmt::runtime(kind), "accounts", revision,
                           "Users who were disabled or removed since, old passwords and removed API "
@@ -375,7 +376,7 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
     const auto all = ListBackups(args.source, &left_out);
     if (all.ok()) WarnOfOverlap(*all, args.revision, io);
   }
-  for (const std::string& line : left_out) io.err << "holdfastctl: left out: " << line << "\n";
+  for (const std::string& line : left_out) io.err << "holdfastctl: skipped: " << line << "\n";
   const auto sources = Sources(args, dir);
   if (!sources.ok()) return Complain(sources.status(), io.err);
   if (*directory == nullptr) directory = RestoreDirectory::Make(args.data_dir);
@@ -404,11 +405,11 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
   }
   io.out << fmt::format(
       "{} is ready for member '{}': start holdfastd with --data-dir={} --name={}.\n"
-      "It will hold revision {}, and go on from {}.\n",
+      "It will contain the data of revision {}, and continue from revision {}.\n",
       args.data_dir, args.name, args.data_dir, args.name, revision, begins);
-  io.out << fmt::format("It takes {} users and {} roles from the backup. Auth will be {}.\n",
+  io.out << fmt::format("It restores {} users and {} roles from the backup. Auth will be {}.\n",
                         auth.users, auth.roles,
-                        !auth.enabled       ? "off: anybody who reaches it may do everything"
+                        !auth.enabled       ? "off: any client that can connect has full access"
                         : password->empty() ? "on"
                                             : "on, and root has the new password");
   return kOk;

@@ -25,16 +25,17 @@ std::string EndOfHistory(const Common& common, const ChangesArgs& args,
     std::string options = fmt::format("--before {}", page.revisions().rbegin()->revision());
     if (args.limit != ChangesArgs().limit) options += fmt::format(" --limit {}", args.limit);
     if (args.keys != ChangesArgs().keys) options += fmt::format(" --keys {}", args.keys);
-    return "Older ones: " + LineAbout(common, "history", {args.prefix, args.one_key}, options);
+    return "Older revisions: " + LineAbout(common, "history", {args.prefix, args.one_key}, options);
   }
   std::string end = page.revisions().empty()
-                        ? fmt::format("The history has no change of {}{}.",
+                        ? fmt::format("The history has no changes to {}{}.",
                                       ScopeText({args.prefix, args.one_key}),
                                       args.before > 0 ? " before that revision" : "")
                         : "The history ends here.";
   if (page.compact_revision() <= 0) return end;
-  return fmt::format("{} Revision {} is the oldest to go back to; what led to it is compacted.",
-                     end, page.compact_revision());
+  return fmt::format(
+      "{} Revision {} is the oldest that you can roll back to; earlier history is compacted.", end,
+      page.compact_revision());
 }
 
 // Prints the pages of a diff as they come: together they may be as large as the store.
@@ -71,7 +72,7 @@ class DiffPrinter {
       io_.out << (masked_ ? R"(],"masked":true})" : "]}") << "\n" << std::flush;
       return;
     }
-    io_.err << fmt::format("From revision {} to {}, of {}: {}.\n", first.from_revision(),
+    io_.err << fmt::format("From revision {} to {}, in {}: {}.\n", first.from_revision(),
                            first.to_revision(), ScopeText(scope), TallyText(first.tally()));
   }
 
@@ -88,7 +89,8 @@ class DiffPrinter {
 ExitCode ChangeFailed(const absl::Status& status, const ChangesArgs& args, Io io) {
   io.err << "holdfastctl: " << base::Message(status) << "\n";
   if (absl::IsPermissionDenied(status) && args.prefix.empty()) {
-    io.err << "holdfastctl: without a PREFIX all keys are meant: name one that is yours\n";
+    io.err << "holdfastctl: without a PREFIX the command applies to all keys: name a prefix that "
+              "you have permission for\n";
   }
   if (!absl::IsUnknown(status)) return ExitCodeOf(status);
   io.err << "holdfastctl: it was sent, and may have taken effect\n";
@@ -137,7 +139,7 @@ ExitCode ShowDiff(const Common& common, const ChangesArgs& args, Io io) {
   request.set_start_key(first->next_key());
   while (!request.start_key().empty() && io.out.good()) {
     const auto page = remote->ReadOrStale(&ChangesRemote::Stub::Diff, request, io.err);
-    if (!page.ok()) return ChangeFailed(About("the diff is not whole", page.status()), args, io);
+    if (!page.ok()) return ChangeFailed(About("the diff is incomplete", page.status()), args, io);
     printer.Print(*page);
     request.set_start_key(page->next_key());
   }
@@ -156,8 +158,9 @@ ExitCode AcceptPrefix(const Common& common, const ChangesArgs& args, Io io) {
   if (common.json) {
     io.out << SafeJson({{"header", HeaderJson(answer->header())}}) << "\n";
   } else {
-    io.out << fmt::format("Accepted {} as of revision {}: no guard of a mirror holds that up.\n",
-                          ScopeText({args.prefix}), answer->header().revision());
+    io.out << fmt::format(
+        "Accepted {} as of revision {}: the guards of mirrors will not reject these changes.\n",
+        ScopeText({args.prefix}), answer->header().revision());
   }
   io.out << std::flush;
   return kOk;
@@ -181,9 +184,9 @@ ExitCode AbandonRollback(const Common& common, const ChangesArgs& args, Io io) {
     if (!take_back.empty()) out["take_back"] = take_back;
     io.out << SafeJson(out) << "\n";
   } else {
-    io.out << fmt::format("Abandoned: {} stays as it is, half taken back.\n",
+    io.out << fmt::format("Abandoned: {} stays as it is, partly reverted.\n",
                           args.prefix.empty() ? "the store" : ScopeText({args.prefix}));
-    if (!take_back.empty()) io.out << "To take back the parts that are done: " << take_back << "\n";
+    if (!take_back.empty()) io.out << "To revert the completed batches: " << take_back << "\n";
   }
   io.out << std::flush;
   return kOk;

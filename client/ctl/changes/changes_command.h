@@ -1,4 +1,4 @@
-// holdfastctl history, diff, rollback, undo and accept (docs/changes.md).
+// holdfastctl history, diff, rollback, undo and accept (docs/run/rollback.md).
 #pragma once
 
 #include <cstdint>

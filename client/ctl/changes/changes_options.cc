@@ -17,7 +17,7 @@ constexpr int64_t kHistoryLimitMax = 1000;
 constexpr int64_t kHistoryKeysMax = 100;
 
 constexpr char kMomentHelp[] =
-    "a revision, a time with its zone (2025-11-18T11:20Z), or how long ago (10m, '2 hours ago')";
+    "a revision, a time with its zone (2025-11-18T11:20Z), or a relative time (10m, '2 hours ago')";
 
 v1::Moment MomentOrThrow(const char* name, const std::string& text) {
   const auto moment = ParseMoment(text, absl::Now());
@@ -28,10 +28,11 @@ v1::Moment MomentOrThrow(const char* name, const std::string& text) {
 void AddWhy(CLI::App& command, Common& common) {
   const auto flaw = [](const std::string& text) -> std::string {
     // `--why $UNSET --dry-run` must not be a run.
-    if (text.starts_with("--") && text.find(' ') == text.npos) return "it has no text; '' is none";
+    if (text.starts_with("--") && text.find(' ') == text.npos)
+      return "it needs a value; use '' for none";
     return std::string(base::Message(internal::CheckWhy(text)));
   };
-  command.add_option("--why", common.why, "The reason, for the history; 256 bytes at most")
+  command.add_option("--why", common.why, "Reason to record in the history; at most 256 bytes")
       ->check(flaw)
       ->take_last();
 }
@@ -39,8 +40,7 @@ void AddWhy(CLI::App& command, Common& common) {
 // Not --key: that is the key of the TLS certificate, and may stand behind any command.
 CLI::Option* AddScope(CLI::App& command, ChangesArgs& args, const char* help) {
   CLI::Option* const prefix = command.add_option("PREFIX", args.prefix, help);
-  command.add_flag("--one-key", args.one_key,
-                   "PREFIX is one key; those that begin with it are not meant");
+  command.add_flag("--one-key", args.one_key, "Treat PREFIX as one exact key, not as a prefix");
   return prefix;
 }
 
@@ -57,20 +57,23 @@ void AddShowSecrets(CLI::App& command, ChangesArgs& args) {
 
 void AddQuestion(CLI::App& command, CommandLine& line) {
   AddShowSecrets(command, line.changes);
-  command.add_flag("--dry-run", line.changes.dry_run, "Only show what would be done");
-  command.add_flag("-y,--yes", line.changes.yes, "Do not ask; needed where there is no terminal");
+  command.add_flag("--dry-run", line.changes.dry_run,
+                   "Show what would change, without changing anything");
+  command.add_flag("-y,--yes", line.changes.yes,
+                   "Do not ask for confirmation; required without a terminal");
   AddWhy(command, line.common);
 }
 
 void AddHistory(CLI::App& app, ChangesArgs& args) {
   CLI::App& history =
-      *app.add_subcommand("history", "Print who changed what, when and why; the newest first");
-  AddScope(history, args, "Of the keys that begin so; without it: of all");
-  history.add_option("--limit", args.limit, "So many revisions; 1000 at most")
+      *app.add_subcommand("history", "Print who changed what, when and why, newest first");
+  AddScope(history, args, "Only keys with this prefix; default: all keys");
+  history.add_option("--limit", args.limit, "Number of revisions to show; at most 1000")
       ->transform(Whole(1, kHistoryLimitMax))
       ->capture_default_str();
-  history.add_option("--before", args.before, "Only revisions below this one")->transform(Whole(1));
-  history.add_option("--keys", args.keys, "So many keys of each revision are named; 100 at most")
+  history.add_option("--before", args.before, "Only revisions before this one")
+      ->transform(Whole(1));
+  history.add_option("--keys", args.keys, "Number of keys to list for each revision; at most 100")
       ->transform(Whole(1, kHistoryKeysMax))
       ->capture_default_str();
   history.callback([&args] { CheckScope(args); });
@@ -88,10 +91,10 @@ void AddDiff(CLI::App& app, ChangesArgs& args) {
   const auto to = std::make_shared<std::string>("now");
   diff.add_option("FROM", *from, std::string("now, ") + kMomentHelp)->required();
   diff.add_option("TO", *to,
-                  "The same; default: now. May be left out before a PREFIX that has a / in it and "
-                  "begins with no digit");
+                  "Same forms as FROM; default: now. May be omitted before a PREFIX that contains "
+                  "a / and does not begin with a digit");
   const CLI::Option* const prefix =
-      AddScope(diff, args, "Of the keys that begin so; without it: of all");
+      AddScope(diff, args, "Only keys with this prefix; default: all keys");
   AddShowSecrets(diff, args);
   diff.callback([&args, from, to, prefix] {
     args.from = MomentOrThrow("FROM", *from);
@@ -108,21 +111,28 @@ void AddDiff(CLI::App& app, ChangesArgs& args) {
 void AddRollback(CLI::App& app, CommandLine& line) {
   ChangesArgs& args = line.changes;
   CLI::App& rollback = *app.add_subcommand(
-      "rollback", "Give keys the values that they had, as a new revision; shows it, and asks");
-  AddScope(rollback, args, "The keys that begin so; '': all")->required();
+      "rollback",
+      "Restore keys to their earlier values, as a new revision; shows a preview and asks first");
+  AddScope(rollback, args, "The prefix to roll back; '' for all keys")->required();
   const auto take = [&args](const std::string& text) {
     args.to = MomentOrThrow("--to", text);
     if (args.to.at_case() == v1::Moment::AT_NOT_SET) {
-      throw CLI::ValidationError("--to", "now is nothing to go back to");
+      throw CLI::ValidationError("--to",
+                                 "cannot roll back to now: give an earlier revision or time");
     }
   };
-  CLI::Option* const to =
-      rollback.add_option_function<std::string>("--to", take, std::string("As of ") + kMomentHelp)
-          ->type_name("WHEN");
+  CLI::Option* const to = rollback
+                              .add_option_function<std::string>(
+                                  "--to", take, std::string("The state to restore: ") + kMomentHelp)
+                              ->type_name("WHEN");
   AddQuestion(rollback, line);
-  rollback.add_flag("--resume", args.resume, "Finish one in parts, or an undo, that was cut short")
+  rollback
+      .add_flag("--resume", args.resume,
+                "Finish an interrupted rollback or undo that runs in batches")
       ->excludes("--to", "--one-key");
-  rollback.add_flag("--abandon", args.abandon, "Forget such a one; the keys stay as they are")
+  rollback
+      .add_flag("--abandon", args.abandon,
+                "Abandon an interrupted rollback or undo; the keys stay as they are")
       ->excludes("--to", "--one-key", "--resume", "--dry-run");
   rollback.callback([&args, to] {
     CheckScope(args);
@@ -135,12 +145,13 @@ void AddRollback(CLI::App& app, CommandLine& line) {
 void AddUndo(CLI::App& app, CommandLine& line) {
   ChangesArgs& args = line.changes;
   CLI::App& undo = *app.add_subcommand(
-      "undo", "Take back what one revision did, as a new revision; shows it, and asks");
+      "undo",
+      "Revert the changes of one revision, as a new revision; shows a preview and asks first");
   undo.add_option("REV", args.undo, "The revision, as `history` shows it")
       ->transform(Whole(1))
       ->required();
-  AddScope(undo, args, "Only its keys that begin so; without it: all");
-  undo.add_flag("--force", args.force, "Also keys that were changed again since");
+  AddScope(undo, args, "Only keys with this prefix; default: all keys of the revision");
+  undo.add_flag("--force", args.force, "Also revert keys that were changed again later");
   AddQuestion(undo, line);
   undo.callback([&args] { CheckScope(args); });
 }
@@ -153,10 +164,11 @@ void DeclareChanges(CLI::App& app, CommandLine& line) {
   AddDiff(app, line.changes);
   AddRollback(app, line);
   AddUndo(app, line);
-  CLI::App& accept = *app.add_subcommand(
-      "accept",
-      "Let what a prefix holds now past the guards of all mirrors; validators still judge");
-  accept.add_option("PREFIX", line.changes.prefix, "The keys that begin so; '': all")->required();
+  CLI::App& accept = *app.add_subcommand("accept",
+                                         "Approve the current content of a prefix, so that the "
+                                         "guards of all mirrors accept it; validators still apply");
+  accept.add_option("PREFIX", line.changes.prefix, "The prefix to approve; '' for all keys")
+      ->required();
   AddWhy(accept, line.common);
 }
 

@@ -67,7 +67,7 @@ absl::Status ChangesRemote::AskAround(Way way, const Call& call) {
     if (without_service == routes.size()) return absl::UnimplementedError(all);
     const bool waits = worth_waiting && (way == Way::kRead || way == Way::kWrite);
     if (!waits || base::SteadyNow() + kBetweenRounds > give_up) {
-      return absl::UnavailableError("no endpoint could answer. Tried: " + all);
+      return absl::UnavailableError("no endpoint could serve the request. Tried: " + all);
     }
     std::this_thread::sleep_for(absl::ToChronoMilliseconds(kBetweenRounds));
   }
@@ -100,8 +100,8 @@ ChangesRemote::Reply ChangesRemote::AskOne(const Route& route, Way way, absl::Du
   if (status.ok() || IsRefusal(status)) return {Kind::kFinal, status};
   if (absl::IsUnimplemented(status)) {
     return {Kind::kNoService,
-            absl::UnimplementedError("it keeps no history of changes: it is an etcd, or a "
-                                     "Holdfast before 0.11.0")};
+            absl::UnimplementedError(
+                "it keeps no history of changes: it is etcd, or a Holdfast release before 0.11.0")};
   }
   if (!said.has_value()) return {Kind::kAbsent, status};
   const internal::Outcome outcome = internal::Classify(*said, {.write = way == Way::kWrite});
@@ -118,8 +118,8 @@ ChangesRemote::Reply ChangesRemote::AskOne(const Route& route, Way way, absl::Du
 }
 
 void ChangesRemote::TellAge(std::ostream& err) const {
-  err << "holdfastctl: no quorum answered; this is one member's own view: " << FreshnessText(fresh_)
-      << "\n";
+  err << "holdfastctl: no quorum responded; this is one member's local view: "
+      << FreshnessText(fresh_) << "\n";
 }
 
 }  // namespace holdfast::ctl

@@ -120,15 +120,17 @@ std::string RepairText(const Common& common, const v1::Repair& repair) {
   out += fmt::format(": {} done, the last at {}\n", Counted(repair.keys_done(), "key"),
                      TimeText(repair.at_ms()));
   if (!repair.why().empty()) out += "    why: " + NameText(repair.why()) + "\n";
-  if (repair.lost()) out += "    It cannot go on: the history no longer has that revision.\n";
+  if (repair.lost()) out += "    It cannot be resumed: the history no longer has that revision.\n";
   // A shell would cut it short, and another prefix would be meant.
   if (repair.prefix().find('\0') != std::string::npos) {
-    return out + "    No command line can hold its zero byte: use /v3/holdfast/change/.\n";
+    return out +
+           "    Its prefix has a zero byte, which a command line cannot pass: use "
+           "/v3/holdfast/change/.\n";
   }
   if (!repair.lost()) {
-    out += "    To go on: " + LineAbout(common, "rollback", scope, "--resume") + "\n";
+    out += "    To resume: " + LineAbout(common, "rollback", scope, "--resume") + "\n";
   }
-  return out + "    To leave it so: " + LineAbout(common, "rollback", scope, "--abandon") + "\n";
+  return out + "    To abandon: " + LineAbout(common, "rollback", scope, "--abandon") + "\n";
 }
 
 std::string LineAbout(const Common& common, std::string_view command, const Scope& scope,

@@ -82,18 +82,19 @@ absl::StatusOr<v1::Moment> ParseMoment(std::string_view text, absl::Time now) {
   const std::optional<absl::Duration> span = SpanIn(word);
   const std::optional<absl::Time> time = span.has_value() ? now - *span : TimeIn(word);
   if (time.has_value()) {
-    if (*time <= absl::UnixEpoch()) return refuse("is longer ago than any history");
+    if (*time <= absl::UnixEpoch()) return refuse("is too far in the past");
     moment.set_unix_ms(absl::ToUnixMillis(*time));
     return moment;
   }
   if (TimeIn(word + "Z").has_value()) {
-    return refuse("has no zone: add Z for UTC, as the history has it, or one such as +01:00");
+    return refuse(
+        "has no time zone: add Z for UTC, which the history uses, or an offset such as +01:00");
   }
   if (TimeIn(word + " 00:00Z").has_value()) {
-    return refuse("is a day: add the time and its zone, as in 2025-11-18T11:20Z");
+    return refuse("is only a date: add the time and its zone, as in 2025-11-18T11:20Z");
   }
   return refuse(
-      "is no revision and no time, such as 4711, 2025-11-18T11:20Z, 10m or '2 hours ago'");
+      "is not a revision or a time, such as 4711, 2025-11-18T11:20Z, 10m or '2 hours ago'");
 }
 
 std::string TimeText(int64_t unix_ms) {

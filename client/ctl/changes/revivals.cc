@@ -90,16 +90,17 @@ void Revivals::Consider(const v1::Difference& difference) {
 std::string Revivals::Warning() const {
   std::string text;
   if (count > 0) {
-    text = fmt::format("WARNING: this gives back access that was taken away, in {}:\n",
+    text = fmt::format("WARNING: this restores access that was revoked, in {}:\n",
                        Counted(count, "account record"));
     for (const One& one : named) {
       text += fmt::format("    {}: {}\n", base::Legible(one.key, one.key.size()), one.what);
     }
     if (count > std::ssize(named))
       text += fmt::format("    and {} more\n", count - std::ssize(named));
-    text += "Revoke it again afterwards, or name a prefix that leaves the accounts out.\n";
+    text += "Name a prefix that excludes the accounts, or revoke the access again afterwards.\n";
   }
-  if (!complete) text += "WARNING: not all keys could be checked for accounts that come back.\n";
+  if (!complete)
+    text += "WARNING: not all keys could be checked for revoked access that this would restore.\n";
   return text;
 }
 

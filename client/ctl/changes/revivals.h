@@ -1,5 +1,5 @@
-// Finds the revocations of accounts (docs/accounts.md) that a rollback or an undo would take back.
-// Records are recognized by their key and content, so any prefix of accounts is covered.
+// Finds the revocations of accounts (docs/use/accounts.md) that a rollback or an undo would take
+// back. Records are recognized by their key and content, so any prefix of accounts is covered.
 #pragma once
 
 #include <cstddef>

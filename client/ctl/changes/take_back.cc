@@ -107,9 +107,11 @@ ExitCode Restoration::Run() {
     return Leave(args_.dry_run ? kOk : kRefused,
                  "nothing was changed. To overwrite those later changes too: " + PlannedLine(true));
   }
-  if (args_.dry_run) return Leave(kOk, "a dry run: nothing was changed");
+  if (args_.dry_run) return Leave(kOk, "dry run: nothing was changed");
   if (!args_.yes && !asks) {
-    return Leave(kUsage, "nothing was changed: there is no terminal to ask at, and no --yes");
+    return Leave(
+        kUsage,
+        "nothing was changed: there is no terminal to ask for confirmation; add --yes to proceed");
   }
   if (asks && !SaysYes(io_)) return Leave(kUsage, "nothing was changed");
   return Carry();
@@ -130,7 +132,7 @@ absl::Status Restoration::Plan() {
   const std::optional<v1::Repair> repair =
       plan_.has_unfinished() ? plan_.unfinished() : remote_.Unfinished(prefix_);
   if (!repair.has_value()) {
-    return absl::UnavailableError("the unfinished rollback is not found any more: see `status`");
+    return absl::UnavailableError("the unfinished rollback no longer exists: see `status`");
   }
   undone_ = repair->undo() ? repair->to_revision() + 1 : 0;
   force_ = repair->force();
@@ -194,13 +196,13 @@ std::string Restoration::PlanText() const {
     out += fmt::format("Changed since: {}.\n", Counted(plan_.changed_since(), "key"));
   }
   if (tally.leased() > 0) {
-    out += fmt::format("Left alone: {} with a lease.\n", Counted(tally.leased(), "key"));
+    out += fmt::format("Skipped: {} with a lease.\n", Counted(tally.leased(), "key"));
   }
   if (KeysIn(tally) == 0) return out + "No key has to be changed.\n";
   return out + fmt::format("To do: {} to add, {} to change, {} to remove; in {}.\n",
                            Counted(tally.added(), "key"), tally.changed(), tally.removed(),
                            plan_.parts() > 1
-                               ? fmt::format("{} parts, each a revision of its own", plan_.parts())
+                               ? fmt::format("{} batches, one revision each", plan_.parts())
                                : "one revision");
 }
 
@@ -229,8 +231,7 @@ ExitCode Restoration::Carry() {
       answer_lost_ = true;
       first_answer_lost_ |= !request.resume();
       if (++lost_in_a_row == kLostAnswersMax) return Stopped(answer.status());
-      io_.err << "holdfastctl: no answer came (" << base::Message(answer.status())
-              << "); asking again\n";
+      io_.err << "holdfastctl: no response (" << base::Message(answer.status()) << "); retrying\n";
       continue;
     }
     if (!answer.ok()) {
@@ -249,8 +250,9 @@ ExitCode Restoration::Carry() {
     request.set_prefix(prefix_);
     request.set_resume(true);
     last_words.Set(InterruptedText());
-    if (parts_done_ == 1) io_.err << "If this is cut short: " << ResumeLine() << "\n";
-    io_.err << fmt::format("A part is done, as revision {}: {} so far.\n", answer->revision(),
+    if (parts_done_ == 1)
+      io_.err << "If this is interrupted, resume with: " << ResumeLine() << "\n";
+    io_.err << fmt::format("Batch committed as revision {}: {} so far.\n", answer->revision(),
                            Counted(answer->unfinished().keys_done(), "key"));
   }
 }
@@ -308,7 +310,7 @@ void Restoration::FindLostRevision() {
 ExitCode Restoration::Done() {
   if (first_answer_lost_ && !in_parts_) FindLostRevision();
   if (last_revision_ == 0 && !answer_lost_ && !in_parts_) {
-    return Leave(kOk, "nothing was changed: meanwhile the keys have become as they should be");
+    return Leave(kOk, "nothing was changed: the keys already have the target values");
   }
   if (common_.json) {
     using nlohmann::json;
@@ -324,12 +326,12 @@ ExitCode Restoration::Done() {
   } else {
     std::string out = "Done";
     if (last_revision_ != 0 && !first_answer_lost_) {
-      out += in_parts_
-                 ? fmt::format(", in parts from revision {} to {}", first_revision_, last_revision_)
-                 : fmt::format(", as revision {}", last_revision_);
+      out += in_parts_ ? fmt::format(", in batches from revision {} to {}", first_revision_,
+                                     last_revision_)
+                       : fmt::format(", as revision {}", last_revision_);
     }
-    if (!answer_lost_) out += (args_.resume ? "; of the rest: " : ": ") + TallyText(done_);
-    io_.out << out << ".\nTo take it back: " << TakeBackLine() << "\n";
+    if (!answer_lost_) out += (args_.resume ? "; in the resumed part: " : ": ") + TallyText(done_);
+    io_.out << out << ".\nTo revert: " << TakeBackLine() << "\n";
   }
   io_.out << std::flush;
   return kOk;
@@ -346,18 +348,17 @@ ExitCode Restoration::Stopped(const absl::Status& why) {
     return kMaybeCommitted;
   }
   io_.err << fmt::format(
-      "holdfastctl: the {} is half done{}\n", name(),
-      answer_lost_ ? ", unless a part whose answer was lost has finished it" : "");
+      "holdfastctl: the {} is partly done{}\n", name(),
+      answer_lost_ ? ", unless a batch whose response was lost has finished it" : "");
   const bool replaced = (absl::IsAborted(why) || absl::IsFailedPrecondition(why)) && !IsOnRecord();
   if (replaced) {
-    io_.err << "    To begin anew: " << PlannedLine(force_) << "\n";
+    io_.err << "    To start again: " << PlannedLine(force_) << "\n";
   } else {
     // Out of range: its revision is compacted.
-    if (!absl::IsOutOfRange(why)) io_.err << "    To go on: " << ResumeLine() << "\n";
-    io_.err << "    To leave it so: " << LineAbout(common_, "rollback", {prefix_}, "--abandon")
-            << "\n";
+    if (!absl::IsOutOfRange(why)) io_.err << "    To resume: " << ResumeLine() << "\n";
+    io_.err << "    To abandon: " << LineAbout(common_, "rollback", {prefix_}, "--abandon") << "\n";
   }
-  io_.err << "    To take it back: " << TakeBackLine() << "\n";
+  io_.err << "    To revert: " << TakeBackLine() << "\n";
   return parts_done_ > 0 || answer_lost_ ? kMaybeCommitted : ExitCodeOf(why);
 }
 
@@ -395,11 +396,14 @@ std::string Restoration::TakeBackLine() const {
 
 std::string Restoration::DoubtText() const {
   if (in_parts_) {
-    return fmt::format("the {} may be half done\n    To go on: {}\n", name(), ResumeLine());
+    return fmt::format("the {} may be partly done\n    To resume: {}\n", name(), ResumeLine());
   }
-  return fmt::format("the {} was sent, and may be {}\n    To see: {}\n    To do what is left: {}\n",
-                     name(), plan_.parts() > 1 ? "half done" : "done",
-                     LineAbout(common_, "history", scope()), PlannedLine(force_));
+  return fmt::format(
+      "the {} was sent, and may be {}\n"
+      "    To check: {}\n"
+      "    To finish it: {}\n",
+      name(), plan_.parts() > 1 ? "partly done" : "done", LineAbout(common_, "history", scope()),
+      PlannedLine(force_));
 }
 
 }  // namespace

@@ -165,7 +165,7 @@ std::string OverrideText(const FoundOverride& one) {
   }
   return fmt::format("override in force for {}: {} put, {} deleted, note: {} ({})\n",
                      one.prefix.has_value() ? base::Printable(*one.prefix)
-                                            : std::string("a prefix without copies here"),
+                                            : std::string("a prefix without cache files here"),
                      one.content->put.size(), one.content->deleted.size(),
                      one.content->note.empty() ? "-" : base::Printable(one.content->note, 200),
                      one.path);
@@ -173,9 +173,9 @@ std::string OverrideText(const FoundOverride& one) {
 
 // Empty and all it says is where one looked.
 ExitCode NothingThere(const CacheArgs& args, Io io) {
-  io.err << "holdfastctl: no copy"
+  io.err << "holdfastctl: no disk cache"
          << (args.prefix.has_value() ? " of " + base::Printable(*args.prefix) : std::string())
-         << " lies in " << args.dir << "\n";
+         << " found in " << args.dir << "\n";
   return kNotFound;
 }
 
@@ -238,7 +238,7 @@ absl::Status WriteOverride(const std::string& dir, const std::string& path,
   struct stat owner;
   if (stat(dir.c_str(), &owner) != 0) return internal::DiskError("examine", dir, errno);
   if (geteuid() == 0 && fchown((*file)->fd(), owner.st_uid, owner.st_gid) != 0) {
-    return internal::DiskError("give to its user", path, errno);
+    return internal::DiskError("change the owner of", path, errno);
   }
   absl::Status status = (*file)->Append(text);
   if (status.ok()) status = (*file)->Sync();
@@ -300,16 +300,16 @@ ExitCode CacheVerify(const Common& common, const CacheArgs& args, const Surround
     sound &= one.health.ok() || absl::IsUnimplemented(one.health);
     if (common.json) continue;
     io.out << one.file << ": "
-           << (one.health.ok()
-                   ? fmt::format("sound, {} records at revision {}", one.records, one.info.revision)
-                   : std::string(base::Message(one.health)))
+           << (one.health.ok() ? fmt::format("intact, {} records at revision {}", one.records,
+                                             one.info.revision)
+                               : std::string(base::Message(one.health)))
            << "\n";
   }
   for (const FoundOverride& one : contents->overrides) {
     sound &= one.content.ok();
     if (common.json) continue;
     io.out << one.path << ": "
-           << (one.content.ok() ? "sound" : std::string(base::Message(one.content.status())))
+           << (one.content.ok() ? "intact" : std::string(base::Message(one.content.status())))
            << "\n";
   }
   if (common.json) PrintJson(*contents, surroundings, io);
@@ -326,16 +326,17 @@ ExitCode CacheExport(const Common& common, const CacheArgs& args, const Surround
     if (one.health.ok()) prefixes.insert(one.prefix);
   }
   if (prefixes.size() > 1) {
-    std::string text = "copies of several prefixes lie there; --prefix names one:";
+    std::string text =
+        "the directory has disk caches of several prefixes; choose one with --prefix:";
     for (const std::string& prefix : prefixes) text += " " + base::Printable(prefix);
     return WrongUsage(text, io);
   }
   const GenerationListing* chosen = ChooseForExport(contents->generations);
   if (chosen == nullptr) {
     if (contents->generations.empty()) return NothingThere(args, io);
-    return Fail(absl::DataLossError(base::ToAbsl(
-                    fmt::format("no copy in {} is sound; `holdfastctl cache verify {}` says more",
-                                args.dir, args.dir))),
+    return Fail(absl::DataLossError(base::ToAbsl(fmt::format(
+                    "no cache file in {} is intact; run `holdfastctl cache verify {}` for details",
+                    args.dir, args.dir))),
                 io);
   }
   auto loaded = internal::ReadGeneration(chosen->file, surroundings);
@@ -357,13 +358,13 @@ ExitCode CacheOverride(const Common& common, const CacheArgs& args, Io io) {
   if (!args.prefix.has_value()) return WrongUsage("override needs --prefix", io);
   const bool change = !args.put.empty() || !args.del.empty();
   if (args.clear && change) {
-    return WrongUsage("--clear goes without --put and --delete", io);
+    return WrongUsage("--clear cannot be combined with --put or --delete", io);
   }
   struct stat info;
   if (stat(args.dir.c_str(), &info) != 0 || !S_ISDIR(info.st_mode)) {
     return Fail(
         absl::NotFoundError(base::ToAbsl(fmt::format(
-            "there is no directory {}; name the one that the service was given", args.dir))),
+            "there is no directory {}; give the service's disk cache directory", args.dir))),
         io);
   }
   const std::string path = internal::OverridePath(args.dir, *args.prefix);
@@ -372,7 +373,7 @@ ExitCode CacheOverride(const Common& common, const CacheArgs& args, Io io) {
   if (!content.ok()) return Fail(content.status(), io);
   if (!change) return PrintOverride(common, path, *content, io);
   if (args.note.empty()) {
-    return WrongUsage("--note is needed: whoever finds the override later has to know why", io);
+    return WrongUsage("--note is required: it explains the override to the next operator", io);
   }
   if (absl::Status status = Merge(args, *content); !status.ok()) {
     return WrongUsage(base::Message(status), io);
@@ -380,18 +381,19 @@ ExitCode CacheOverride(const Common& common, const CacheArgs& args, Io io) {
   const auto text = internal::FormatOverride(*content);
   if (!text.ok()) return WrongUsage(base::Message(text.status()), io);
   if (text->size() > internal::kOverrideBytesMax) {
-    return WrongUsage(fmt::format("the override would be larger than {} bytes, which no service "
-                                  "reads",
-                                  internal::kOverrideBytesMax),
-                      io);
+    return WrongUsage(
+        fmt::format("the override would be larger than {} bytes, and services ignore such a file",
+                    internal::kOverrideBytesMax),
+        io);
   }
   if (absl::Status status = WriteOverride(args.dir, path, *text); !status.ok()) {
     return Fail(status, io);
   }
   const auto files = internal::ListCacheFiles(args.dir, internal::CacheStem(*args.prefix));
   if (files.ok() && files->generations.empty()) {
-    io.err << "holdfastctl: warning: no copy of " << base::Printable(*args.prefix) << " lies in "
-           << args.dir << "; make sure that a service mirrors exactly this prefix there\n";
+    io.err << "holdfastctl: warning: no disk cache of " << base::Printable(*args.prefix)
+           << " found in " << args.dir
+           << "; make sure that a service mirrors exactly this prefix there\n";
   }
   io.out << "OK " << path << "\n";
   return kOk;

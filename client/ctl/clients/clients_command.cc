@@ -34,7 +34,7 @@ absl::StatusOr<v1::ClientsResponse> AskOne(const std::string& text, const Common
       });
   if (absl::IsUnimplemented(status)) {
     return absl::UnimplementedError(
-        "it keeps no list of clients: it is an etcd, or an old release");
+        "it keeps no list of clients: it is etcd, or an older Holdfast release");
   }
   if (!status.ok()) return status;
   return response;
@@ -136,8 +136,8 @@ ExitCode Clients(const Common& common, Io io) {
   if (answered == 0) {
     const auto refused = [](const auto& one) { return IsRefusal(one.response.status()); };
     if (std::ranges::any_of(all, refused)) return kRefused;
-    io.err << "holdfastctl: no endpoint answered: what the clients do without the store, each says "
-              "itself (Client::Dump)\n";
+    io.err << "holdfastctl: no endpoint responded. To see what a client is serving, check its own "
+              "metrics or state dump (for an agent: holdfast-agent --dump)\n";
     return kUnavailable;
   }
   const std::vector<Reporter> clients = MergeClients(all);

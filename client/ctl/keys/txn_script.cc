@@ -70,7 +70,7 @@ class LineReader {
       }
       const std::optional<char> escaped = Escaped();
       if (!escaped.has_value()) {
-        return Bad(line_, "an escape is none of \\n \\t \\\\ \\\" and \\xHH");
+        return Bad(line_, "an escape must be one of \\n \\t \\\\ \\\" and \\xHH");
       }
       word += *escaped;
     }
@@ -137,14 +137,14 @@ absl::StatusOr<Compare> ParseCompare(std::string_view line) {
       break;
     }
   }
-  if (relation.empty()) return Bad(line, "the relation is none of = != > <");
+  if (relation.empty()) return Bad(line, "the relation must be one of = != > <");
   const auto value = in.Word();
   if (!value.ok()) return value.status();
-  if (!in.AtEnd()) return Bad(line, "there is more after the value");
+  if (!in.AtEnd()) return Bad(line, "there is extra text after the value");
   if (*name == "value" || *name == "val") return Related(Compare::Value(*key), relation, *value);
   const auto target = NumberTarget(*name, *key);
   if (!target.has_value()) {
-    return Bad(line, "the target is none of version, create, mod, value, lease");
+    return Bad(line, "the target must be one of version, create, mod, value, lease");
   }
   int64_t number = 0;
   if (!absl::SimpleAtoi(*value, &number)) return Bad(line, "the value must be a number");
@@ -160,7 +160,8 @@ absl::StatusOr<Op> ParseOp(std::string_view line) {
   if (*verb == "put") {
     const auto value = in.Word();
     if (!value.ok()) return value.status();
-    if (!in.AtEnd()) return Bad(line, "there is more after the value; quote it if it has spaces");
+    if (!in.AtEnd())
+      return Bad(line, "there is extra text after the value; quote the value if it has spaces");
     return Op::Put(*key, *value);
   }
   const bool prefix = in.Take("--prefix");
@@ -169,7 +170,7 @@ absl::StatusOr<Op> ParseOp(std::string_view line) {
     return Op::Range(prefix ? RangeQuery::Prefix(*key) : RangeQuery::Key(*key));
   }
   if (*verb == "del") return prefix ? Op::DeletePrefix(*key) : Op::Delete(*key);
-  return Bad(line, "the operation is none of put, get, del");
+  return Bad(line, "the operation must be one of put, get, del");
 }
 
 }  // namespace

@@ -225,8 +225,8 @@ bool Watcher::OnResponse(const WatchResponse& response, Marks* marks) {
   if (response.canceled()) {
     status_ = response.compact_revision() > 0
                   ? absl::OutOfRangeError(fmt::format(
-                        "revision {} was compacted away: history begins behind {}; read the keys, "
-                        "and watch from the revision of that answer",
+                        "revision {} was compacted: the history starts after revision {}; read the "
+                        "keys again, and watch from the revision of that response",
                         next_, response.compact_revision()))
                   : WhyCanceled(response);
     failed_ = !WantsLogin(status_) && !CannotJudge(status_);
@@ -271,8 +271,7 @@ void Watcher::Print(const WatchResponse& response) {
 
 ExitCode Watch(const Common& common, const WatchArgs& args, Io io) {
   if (args.key.empty() && !args.prefix && args.range_end.empty()) {
-    io.err << "holdfastctl: the key is empty, and would never change; with --prefix it stands for "
-              "all keys\n";
+    io.err << "holdfastctl: the key is empty; add --prefix to watch all keys\n";
     return kUsage;
   }
   const auto remote =

@@ -1,4 +1,5 @@
-// holdfastctl alarm, compact and defrag: what it takes to get out of NOSPACE (docs/maintenance.md).
+// holdfastctl alarm, compact and defrag: what it takes to get out of NOSPACE
+// (docs/run/maintain.md).
 #pragma once
 
 #include <cstdint>

@@ -96,7 +96,8 @@ absl::StatusOr<Leader> FindLeader(const Common& common) {
         return absl::UnavailableError(fmt::format("{}: {}", one.endpoint, said));
       }
     }
-    return absl::UnavailableError("no endpoint knows a leader: `holdfastctl status` shows each");
+    return absl::UnavailableError(
+        "no endpoint knows a leader: check each with `holdfastctl status`");
   }
   if (!leader.endpoints.empty()) return leader;
   const auto members = AskMembers(common);

@@ -23,8 +23,8 @@ using etcdserverpb::Member;
 ExitCode Fail(const absl::Status& status, Io io) {
   io.err << "holdfastctl: " << base::Message(status) << "\n";
   if (!absl::IsAborted(status)) return ExitCodeOf(status);
-  io.err << "holdfastctl: the outcome is unknown: it may have been done. `holdfastctl member list` "
-            "shows the members\n";
+  io.err << "holdfastctl: the outcome is unknown: the change may have taken effect. Check with "
+            "`holdfastctl member list`\n";
   return kMaybeCommitted;
 }
 
@@ -84,8 +84,8 @@ void PrintHowToStart(const MemberAnswer& answer, const std::string& name, uint64
       Quoted(
           fmt::format("{}", fmt::join(member.peerurls().begin(), member.peerurls().end(), ","))));
   io.out << std::flush;
-  io.err << "holdfastctl: start holdfastd with these, as variables or as flags "
-            "(--initial-cluster-state=existing ...), with an empty --data-dir\n";
+  io.err << "holdfastctl: start holdfastd with an empty --data-dir and these settings, as "
+            "environment variables or as flags (--initial-cluster-state=existing ...)\n";
 }
 
 // Sends one request; prints the answer in JSON, or one line of text.
@@ -124,10 +124,9 @@ absl::StatusOr<uint64_t> ParseMemberId(std::string_view text) {
   const auto [end, error] =
       std::from_chars(digits.data(), digits.data() + digits.size(), id, /*base=*/16);
   if (error == std::errc() && end == digits.data() + digits.size() && id != 0) return id;
-  return absl::InvalidArgumentError(base::ToAbsl(
-      fmt::format("'{}' is no member id: write it in hexadecimal, as `holdfastctl member list` "
-                  "shows it",
-                  base::Printable(text))));
+  return absl::InvalidArgumentError(base::ToAbsl(fmt::format(
+      "'{}' is not a member id: write it in hexadecimal, as `holdfastctl member list` shows it",
+      base::Printable(text))));
 }
 
 ExitCode AddMember(const Common& common, const std::string& name,
@@ -175,7 +174,7 @@ ExitCode ReplaceMember(const Common& common, const std::string& id,
                                : fmt::format("{:x}", answer->member.id());
   PrintHowToStart(*answer, name, *old, io);
   io.err << fmt::format(
-      "holdfastctl: {:x} leaves by itself as soon as the new member has caught up\n", *old);
+      "holdfastctl: {:x} is removed automatically once the new member has caught up\n", *old);
   return kOk;
 }
 

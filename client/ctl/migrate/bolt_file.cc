@@ -40,7 +40,7 @@ constexpr int kBoltDepthMax = 64;
 
 absl::Status BoltDamage(std::string_view what) {
   return absl::DataLossError(
-      fmt::format("it is damaged or cut off ({}): save a new snapshot", what));
+      fmt::format("it is corrupt or truncated ({}): save a new snapshot", what));
 }
 
 uint64_t LittleEndian(std::string_view bytes, size_t at, size_t size) {
@@ -73,7 +73,8 @@ absl::StatusOr<BoltMeta> MetaAt(int fd, uint64_t page_at) {
   if (absl::IsInternal(magic.status())) return magic.status();
   if (!magic.ok() || LittleEndian(*magic, 0, 4) != kBoltMagic) {
     return absl::FailedPreconditionError(
-        "it is no snapshot of etcd: give the file of `etcdctl snapshot save`, not compressed");
+        "it is not an etcd snapshot: give the uncompressed file that `etcdctl snapshot save` "
+        "wrote");
   }
   const auto bytes = BytesAt(fd, page_at + kPageHeadBytes, kMetaBytes + 8);
   if (!bytes.ok()) return bytes.status();
@@ -84,11 +85,11 @@ absl::StatusOr<BoltMeta> MetaAt(int fd, uint64_t page_at) {
                          LittleEndian(*bytes, 40, 8), LittleEndian(*bytes, 48, 8)};
   if (sum != LittleEndian(*bytes, kMetaBytes, 8) || meta.page_bytes < kBoltPageBytesMin ||
       meta.page_bytes > kBoltPageBytesMax || (page_at != 0 && page_at != meta.page_bytes)) {
-    return BoltDamage("no meta page is sound");
+    return BoltDamage("no meta page is intact");
   }
   if (LittleEndian(*bytes, 4, 4) != kBoltVersion) {
     return absl::FailedPreconditionError(
-        "it is of an unknown version of bbolt: use a newer holdfastctl");
+        "it is from an unknown version of bbolt: use a newer holdfastctl");
   }
   return meta;
 }
@@ -119,7 +120,7 @@ absl::Status CheckBoltEnd(int fd, uint64_t size) {
   }
   const auto told = BytesAt(fd, size, base::kBackupHashBytes);
   if (!told.ok() || *told == hash.Finish()) return told.status();
-  return BoltDamage("its SHA-256 is not the one at its end");
+  return BoltDamage("its SHA-256 does not match the checksum at its end");
 }
 
 }  // namespace
@@ -137,7 +138,7 @@ class BoltFile::Walk {
       : file_(file), found_(std::move(found)), unvisited_(file.pages_) {}
 
   absl::Status Bucket(Span value) {
-    if (value.size < kBucketHeadBytes) return BoltDamage("a bucket has no head");
+    if (value.size < kBucketHeadBytes) return BoltDamage("a bucket has no header");
     const auto head = BytesAt(file_.fd_, value.at, kBucketHeadBytes);
     if (!head.ok()) return head.status();
     const uint64_t root = LittleEndian(*head, 0, 8);
@@ -146,15 +147,14 @@ class BoltFile::Walk {
   }
 
   absl::Status Page(uint64_t id, int depth) {
-    if (id >= file_.pages_) return BoltDamage("a page lies behind its end");
+    if (id >= file_.pages_) return BoltDamage("a page is beyond the end of the file");
     const auto head = BytesAt(file_.fd_, id * file_.page_bytes_, kPageHeadBytes);
     if (!head.ok()) return head.status();
     const uint64_t pages = 1 + LittleEndian(*head, 12, 4);
     if (LittleEndian(*head, 0, 8) != id || pages > file_.pages_ - id) {
-      return BoltDamage(fmt::format("the head of page {} is wrong", id));
+      return BoltDamage(fmt::format("the header of page {} is wrong", id));
     }
-    if (depth > kBoltDepthMax || pages > unvisited_)
-      return BoltDamage("its pages lead in a circle");
+    if (depth > kBoltDepthMax || pages > unvisited_) return BoltDamage("its pages form a cycle");
     unvisited_ -= pages;
     return Elements({id * file_.page_bytes_, pages * file_.page_bytes_}, depth);
   }

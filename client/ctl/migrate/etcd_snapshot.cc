@@ -41,7 +41,7 @@ bool ParseRecord(const std::string& name, const std::string& value, UnknownField
 // Not with its name: in a damaged file that may be a piece of a hash.
 absl::Status BadRecord() {
   return absl::DataLossError(
-      "it is damaged (a record of its users and roles is none): save a new snapshot");
+      "it is corrupt (a user or role record cannot be parsed): save a new snapshot");
 }
 
 absl::Status TakeUser(EtcdSnapshot* out, const std::string& name, const std::string& value) {

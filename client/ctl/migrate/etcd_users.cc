@@ -38,7 +38,7 @@ absl::StatusOr<internal::Fd> NamelessFile(const std::string& dir) {
 }
 
 absl::StatusOr<EtcdSnapshot> Download(SnapshotStream& stream) {
-  constexpr char kAdvice[] = "TMPDIR must name a directory with room for it";
+  constexpr char kAdvice[] = "TMPDIR must name a directory with enough free space for it";
   const char* const named = std::getenv("TMPDIR");
   const std::string dir = named != nullptr && *named != '\0' ? named : "/tmp";
   const auto file = NamelessFile(dir);
@@ -128,7 +128,7 @@ absl::Status EtcdUsers::ReadFile(const std::optional<AuthState>& now) {
   const auto told = AskForUsers(etcd_, &member);
   if (!told.ok()) return told.status();
   if (!saved->members.contains(fmt::format("{:x}", member))) {
-    return unfit("is of another cluster, or older than one of its members");
+    return unfit("belongs to another cluster, or is older than one of its members");
   }
   bool current = *told == WithoutPasswords(saved->set);
   if (now.has_value()) {
@@ -139,12 +139,12 @@ absl::Status EtcdUsers::ReadFile(const std::optional<AuthState>& now) {
     if (live.ok()) {
       current = live->auth_revision == saved->auth_revision;
     } else if (!absl::IsUnimplemented(live.status())) {
-      return About("etcd 3.4 shows only by a snapshot of now whether the file is current",
+      return About("with etcd 3.4, a fresh snapshot is needed to check that the file is current",
                    live.status());
     } else {
       err_ << fmt::format(
-          "holdfastctl: WARNING: this etcd cannot tell whether {} is current ({}). If a password "
-          "was changed or a user made anew since it was saved, the OLD password works in the "
+          "holdfastctl: WARNING: this etcd cannot confirm that {} is current ({}). If a password "
+          "was changed or a user was recreated since it was saved, the OLD password works in the "
           "target\n",
           file_, base::Message(live.status()));
     }

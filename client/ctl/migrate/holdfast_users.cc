@@ -144,8 +144,8 @@ absl::StatusOr<std::vector<std::string>> EndpointsForHashes(const Common& common
     if (absl::IsUnimplemented(said)) {
       return absl::FailedPreconditionError(
           endpoint +
-          " is an etcd or an old release, and passwords can only be moved into Holdfast 0.9.0 or "
-          "later: upgrade it, or leave out --users");
+          " is etcd or an older Holdfast release, and passwords can only be moved into Holdfast "
+          "0.9.0 or later: upgrade it, or leave out --users");
     }
     if (IsRefusal(said)) return said;
     if (said.ok() || absl::IsInvalidArgument(said)) fit.push_back(endpoint);

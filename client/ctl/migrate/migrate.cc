@@ -381,20 +381,20 @@ absl::Status Migration::PutMarker(const std::string& before, bool create) {
   });
   if (!status.ok()) return status;
   if (response.succeeded()) return absl::OkStatus();
-  return absl::FailedPreconditionError("another migration into this store has begun just now");
+  return absl::FailedPreconditionError("another migration into this store has just started");
 }
 
 absl::Status Migration::LookAtUsers() {
   if (args_.finish && !users_.has_value() && HasMovedUsers(target_)) {
     return absl::FailedPreconditionError(
-        "an earlier run has moved users: finish with --users too, so that their last changes count "
-        "and auth is turned on");
+        "an earlier run copied users: finish with --users too, so that their latest changes are "
+        "copied and auth is turned on");
   }
   if (users_.has_value()) return users_->Plan();
   if (AsksForLogins(source_).value_or(false)) {
     io_.err
         << "holdfastctl: WARNING: the source has auth on, and without --users its users and roles "
-           "stay behind: unless the target has its own, the keys are open to anybody there\n";
+           "are not copied: unless the target has its own, any client can access the keys there\n";
   }
   return absl::OkStatus();
 }
@@ -404,7 +404,7 @@ absl::Status Migration::Begin() {
   if (!source.ok()) {
     const char* const advice =
         IsRefusal(source.status())
-            ? ". Its login is --from-user, who must be allowed to read all keys"
+            ? ". Log in to the source with --from-user, as a user who may read all keys"
             : "";
     return absl::Status(
         source.status().code(),
@@ -429,15 +429,16 @@ absl::Status Migration::Begin() {
       if (absl::Status status = LookAtUsers(); !status.ok()) return status;
       marker_ = *marker;
       if (absl::Status status = ConfirmSource(); !status.ok()) return status;
-      io_.err << fmt::format("holdfastctl: going on with the migration that is at revision {}{}\n",
-                             marker_.revision, marker_.copying ? ", not yet all copied" : "");
+      io_.err << fmt::format("holdfastctl: resuming the migration at revision {}{}\n",
+                             marker_.revision,
+                             marker_.copying ? "; the initial copy is not complete yet" : "");
       writer_ = std::make_unique<OrderedWriter>(&target_, MarkerKey(), before);
       return TakeUpLeases();
     }
     if (!args_.force) {
       return absl::FailedPreconditionError(
-          "the target holds the marker of another migration (other source or other --prefix): "
-          "--force begins anew");
+          "the target has the progress marker of another migration (a different source or "
+          "--prefix): check --from and --prefix, or start over with --force");
     }
   } else if (!args_.force) {
     request.set_key(args_.prefix.empty() ? AllKeys() : args_.prefix);
@@ -445,10 +446,10 @@ absl::Status Migration::Begin() {
     request.set_count_only(true);
     if (absl::Status status = target_.Range(request, &found); !status.ok()) return status;
     if (found.count() != 0) {
-      return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
-          "the target holds {} keys{} already: use an empty one, or --force, which overwrites keys "
-          "of the same name and leaves others alone",
-          found.count(), args_.prefix.empty() ? "" : " with that prefix")));
+      return absl::FailedPreconditionError(base::ToAbsl(
+          fmt::format("the target already has {} keys{}: use an empty target, or --force, which "
+                      "overwrites keys with the same name and keeps the others",
+                      found.count(), args_.prefix.empty() ? "" : " with that prefix")));
     }
   }
   if (absl::Status status = LookAtUsers(); !status.ok()) return status;
@@ -531,9 +532,9 @@ absl::Status Migration::Mend(const std::string& key, OrderedWriter::Step* step) 
   const absl::Status status = source_.Range(request, &found);
   if (absl::IsOutOfRange(status)) {
     return absl::OutOfRangeError(
-        "keys of a lease expired in the target while no migration ran, and the source has "
-        "compacted "
-        "the revision that could tell them: begin anew with --force and an empty target");
+        "leased keys expired in the target while no migration was running, and the source has "
+        "compacted the revision needed to copy them again: start over with --force and an empty "
+        "target");
   }
   if (!status.ok() || found.kvs().empty()) return status;
   if (Full(*step, BytesOf(found.kvs(0)))) {
@@ -577,8 +578,8 @@ absl::Status Migration::Copy() {
     const auto more = scan.Next(event.mutable_kv());
     if (absl::IsOutOfRange(more.status())) {
       return absl::OutOfRangeError(
-          "the source compacted its history while it was copied: begin anew with --force, and turn "
-          "its auto-compaction off meanwhile");
+          "the source compacted its history during the copy: turn its auto-compaction off for the "
+          "migration, and start over with --force");
     }
     if (!more.ok()) return more.status();
     if (*more && Wanted(event.kv().key())) {
@@ -617,9 +618,8 @@ absl::Status Migration::Apply(const WatchedRevision& revision) {
       if (part == 1) {
         io_.err << fmt::format(
             "holdfastctl: WARNING: revision {} has {} events, more than fit into one transaction "
-            "of "
-            "--max-txn-ops={}: it becomes several, and readers of the target may see a part of "
-            "it\n",
+            "with --max-txn-ops={}: it is split into several, so readers of the target may see it "
+            "partly applied\n",
             revision.revision, revision.events.size(), args_.max_txn_ops);
       }
       marker_.revision = revision.revision;
@@ -779,8 +779,9 @@ absl::Status Migration::RaiseRevision() {
   if (status.ok()) return status;
   return absl::Status(
       status.code(),
-      fmt::format("cannot raise the target's revision, which takes role root and all members: {}. "
-                  "The migration is not finished; --bump-revision=0 finishes it without",
+      fmt::format("cannot raise the target's revision, which needs the role root and all members: "
+                  "{}. The migration is not finished. Fix that and run it again, or finish with "
+                  "--bump-revision=0 to keep the revision",
                   base::Message(status)));
 }
 

@@ -53,7 +53,7 @@ absl::StatusOr<UserSet> UserMigration::ReadSource() {
   source_id_ = fmt::format("{:x}", state->cluster_id);
   if (state->incarnation == 0) return etcd_.Read();
   if (!args_.etcd_snapshot.empty()) {
-    return absl::InvalidArgumentError("it is a Holdfast: leave out --etcd-snapshot");
+    return absl::InvalidArgumentError("it is Holdfast, not etcd: leave out --etcd-snapshot");
   }
   auto set = ReadHoldfastUsers(source_);
   if (!set.ok()) return set;
@@ -107,7 +107,7 @@ absl::Status UserMigration::Plan() {
       });
   if (unseen >= kManyHashes) {
     io_.err << fmt::format(
-        "holdfastctl: looking for empty passwords, which takes as long as {} logins\n", unseen);
+        "holdfastctl: checking for empty passwords, which takes as long as {} logins\n", unseen);
   }
   TellOnce(DropUnfit(&*theirs, &sound_hashes_), "WARNING: ");
   moved_ = fmt::format("{} users and {} roles", theirs->users.size(), theirs->roles.size());
@@ -116,7 +116,8 @@ absl::Status UserMigration::Plan() {
   plan_ = *std::move(plan);
   TellOnce(plan_.notes, "");
   if (plan_.enable && !args_.finish) {
-    TellOnce({"the target is open to anybody until --users --finish turns auth on"}, "WARNING: ");
+    TellOnce({"the target is open to any client until --users --finish turns auth on"},
+             "WARNING: ");
   }
   return absl::OkStatus();
 }
@@ -149,12 +150,13 @@ absl::Status UserMigration::Write() {
   absl::Status status = Mark(plan_.made, made_, /*made=*/true);
   if (status.ok()) status = MakeChanges(*target_, changes, plan_.wanted);
   if (status.ok()) status = Mark(made_, plan_.made, /*made=*/false);
-  if (!status.ok()) return About("not all users are moved yet; the same command goes on", status);
+  if (!status.ok())
+    return About("not all users are copied yet; run the same command again to continue", status);
   const auto now = ReadHoldfastUsers(*target_);
   if (!now.ok() || *now == plan_.wanted) return now.status();
   return absl::DataLossError(
-      "the users of source and target differ: somebody else has changed the target's meanwhile. "
-      "Run it again");
+      "the users of source and target differ: another client changed the target's users during the "
+      "migration. Run it again");
 }
 
 void UserMigration::Report() {
@@ -175,8 +177,8 @@ absl::Status UserMigration::CutOver() {
         });
     if (!status.ok()) {
       return About(
-          "all is moved, but root may have either password: run `user passwd root` and `auth "
-          "enable`",
+          "everything is copied, but root may have either password: run `user passwd root` and "
+          "`auth enable`",
           status);
     }
     io_.err << "holdfastctl: the target's root now has the password of the source's root\n";
@@ -188,7 +190,9 @@ absl::Status UserMigration::CutOver() {
           return etcdserverpb::Auth::Stub(channel).AuthEnable(context, {}, &response);
         });
     if (!status.ok())
-      return About("all is moved, but the target may still be open: run `auth enable`", status);
+      return About(
+          "everything is copied, but auth may still be off in the target: run `auth enable`",
+          status);
   }
   io_.err << fmt::format("holdfastctl: auth is {} in the target\n",
                          plan_.enable || has_.enabled ? "on" : "off");

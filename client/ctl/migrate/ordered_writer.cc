@@ -119,7 +119,7 @@ absl::Status OrderedWriter::Settle() {
     return written.ok() ? Recover(status) : written;
   }
   if (!status.ok() && !MayPass(status)) return status;
-  return Recover(status.ok() ? absl::AbortedError("a step was overtaken") : status);
+  return Recover(status.ok() ? absl::AbortedError("a write was applied out of order") : status);
 }
 
 absl::Status OrderedWriter::WriteApart(Step* step) {
@@ -152,7 +152,7 @@ absl::StatusOr<std::string> OrderedWriter::ReadMarker() {
   etcdserverpb::RangeResponse response;
   if (absl::Status status = target_.Range(request, &response); !status.ok()) return status;
   if (response.kvs().empty()) {
-    return absl::FailedPreconditionError("the marker is gone from the target");
+    return absl::FailedPreconditionError("the progress marker was deleted from the target");
   }
   return response.kvs(0).value();
 }
@@ -181,7 +181,8 @@ absl::Status OrderedWriter::Recover(const absl::Status& why) {
     while (done < old.size() && old[done]->step.marker != *marker) ++done;
     if (done == old.size()) {
       return absl::FailedPreconditionError(
-          "the marker in the target is none of ours: does another migration run?");
+          "the progress marker in the target was not written by this run: is another migration "
+          "running?");
     }
     ++done;
     acknowledged_ = *marker;

@@ -44,11 +44,12 @@ void UserPlanner::Merge(Map UserSet::*part, const std::string& kind,
       if (!source_.has_limits) namesake->second.max_age_ms = ours.max_age_ms;
       if (own && name != kRootName && namesake->second != ours) {
         obstacles_.push_back(
-            called(name) + " is the target's own, and not as in the source: delete it on one side");
+            called(name) +
+            " already exists in the target and differs from the source: delete it on one side");
       }
     } else if (own || (name == kRootName && target_.enabled)) {
       wanted[name] = ours;
-      plan_.notes.push_back(called(name) + " is in the target alone, and stays");
+      plan_.notes.push_back(called(name) + " exists only in the target, and is kept");
     }
   }
 }
@@ -67,7 +68,7 @@ void UserPlanner::PlanRoot() {
         "at --finish the target's root gets the password of the source's root");
   } else {
     plan_.notes.emplace_back(
-        "root goes on logging in as it does in the target, not as in the source");
+        "root keeps the login that it has in the target, not the one from the source");
   }
   root.hash = ours.hash;
   root.no_password = ours.no_password;
@@ -112,14 +113,14 @@ absl::StatusOr<UserPlan> UserPlanner::Run() {
   plan_.enable = source_.enabled && !target_.enabled;
   if (plan_.enable && !AdministratorCanLogIn()) {
     obstacles_.emplace_back(
-        "root has no password that works here, so auth could lock everybody out: give it one in "
-        "the source, or first turn auth on in the target and log in there");
+        "root has no password that works in the target, so turning auth on could lock out all "
+        "users: set one in the source, or first turn auth on in the target and log in there");
   }
   for (const std::string& line : BeyondLimits(wanted))
     obstacles_.push_back(line + ": change that in the source");
   if (obstacles_.empty()) return std::move(plan_);
   return absl::FailedPreconditionError(
-      fmt::format("the users cannot be moved:\n  {}", fmt::join(obstacles_, "\n  ")));
+      fmt::format("the users cannot be copied:\n  {}", fmt::join(obstacles_, "\n  ")));
 }
 
 void ChangeRole(const std::string& name, const UserSet::Role& has, const UserSet::Role& wanted,

@@ -16,7 +16,7 @@
 namespace holdfast::ctl {
 namespace {
 
-// A member's (docs/auth.md, Limits).
+// A member's (docs/reference/limits.md, Limits).
 constexpr size_t kUsersMax = 200'000;
 constexpr size_t kRolesMax = 10'000;
 constexpr size_t kPermissionsOfRoleMax = 10'000;
@@ -74,9 +74,9 @@ std::vector<std::string> DropUnfit(UserSet* set, std::set<std::string>* sound) {
       continue;
     }
     const std::string why =
-        user.hash.empty()
-            ? "it is empty, which opens nothing here"
-            : fmt::format("its hash is not bcrypt's of cost {} at most", base::kImportedCostMax);
+        user.hash.empty() ? "it is empty, and Holdfast does not accept empty passwords"
+                          : fmt::format("its hash is not a bcrypt hash with a cost of at most {}",
+                                        base::kImportedCostMax);
     user.hash.clear();
     if (user.no_password) continue;
     lines.push_back(fmt::format(
@@ -94,10 +94,11 @@ std::vector<std::string> BeyondLimits(const UserSet& set) {
   };
   const auto check_name = [&](const std::string& who, const std::string& name) {
     count(who, name.size(), "bytes in its name", kAuthNameBytesMax);
-    if (name.empty() || !base::IsUtf8(name)) lines.push_back(who + " has no name in UTF-8");
+    if (name.empty() || !base::IsUtf8(name))
+      lines.push_back(who + " has a name that is empty or not UTF-8");
   };
-  count("the whole", set.users.size(), "users", kUsersMax);
-  count("the whole", set.roles.size(), "roles", kRolesMax);
+  count("the combined set", set.users.size(), "users", kUsersMax);
+  count("the combined set", set.roles.size(), "roles", kRolesMax);
   for (const auto& [name, user] : set.users) {
     const std::string who = UserCalled(name);
     check_name(who, name);

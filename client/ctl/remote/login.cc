@@ -48,8 +48,8 @@ absl::Status Login::With(const Route& route, absl::Duration timeout, const Attem
     if (refused.has_value() || !credentials_.given()) {
       const char* const advice = !credentials_.given() ? "auth is on: log in with --user NAME"
                                  : credentials_.user().empty()
-                                     ? "`holdfastctl --user NAME auth token` prints a new token"
-                                     : "also after a new login: try again";
+                                     ? "get a new token with `holdfastctl --user NAME auth token`"
+                                     : "even after a new login: try again";
       return absl::UnauthenticatedError(fmt::format("{} ({})", base::Message(status), advice));
     }
     refused = *token;
@@ -110,7 +110,8 @@ absl::StatusOr<internal::AuthToken> Login::Authenticate(const Route& route, absl
   // Checked as one from a file is: not every text can be sent as metadata.
   const auto token =
       internal::ReadLoginSecret(Credentials::Token(std::move(*response.mutable_token())));
-  if (!token.ok()) return absl::UnavailableError("its answer to the login holds no usable token");
+  if (!token.ok())
+    return absl::UnavailableError("its response to the login contains no usable token");
   return token->secret;
 }
 

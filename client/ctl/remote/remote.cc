@@ -160,7 +160,7 @@ absl::Status Remote::CheckContinues(const StoreState& earlier) {
 absl::Status Remote::CheckContinues(const StoreState& earlier, const StoreState& now) {
   if (now.cluster_id != earlier.cluster_id || now.incarnation != earlier.incarnation) {
     return absl::FailedPreconditionError(fmt::format(
-        "this is another incarnation: cluster {:x}, incarnation {:x}, before {:x}, {:x}",
+        "the incarnation has changed: now cluster {:x}, incarnation {:x}; previously {:x}, {:x}",
         now.cluster_id, now.incarnation, earlier.cluster_id, earlier.incarnation));
   }
   if (now.revision < earlier.revision) {
@@ -175,7 +175,7 @@ absl::Status Remote::CheckContinues(const StoreState& earlier, const StoreState&
   etcdserverpb::RangeResponse response;
   const absl::Status status = Range(request, &response);
   if (absl::IsOutOfRange(status)) {
-    return absl::OutOfRangeError(fmt::format("revision {} was compacted away", earlier.revision));
+    return absl::OutOfRangeError(fmt::format("revision {} was compacted", earlier.revision));
   }
   if (!status.ok() || response.holdfast_epoch() == earlier.epoch) return status;
   if (response.holdfast_epoch() == 0 || earlier.epoch == 0) {
@@ -322,9 +322,9 @@ RevisionWatch::End RevisionWatch::RunOnce(const Route& route, const internal::Au
   while (end == End::kBroken && stream->Read(&response)) {
     served |= !response.canceled();
     if (response.compact_revision() > 0) {
-      *status = absl::OutOfRangeError(
-          base::ToAbsl(fmt::format("revision {} was compacted away: history begins behind {}",
-                                   next_, response.compact_revision())));
+      *status = absl::OutOfRangeError(base::ToAbsl(
+          fmt::format("revision {} was compacted: the history starts after revision {}", next_,
+                      response.compact_revision())));
       end = End::kFailed;
     } else if (response.canceled()) {
       *status = WhyCanceled(response);

@@ -62,7 +62,7 @@ struct StoreState {
   uint64_t cluster_id = 0;
   uint64_t incarnation = 0;  // 0: not told, as by an etcd
   int64_t revision = 0;
-  uint64_t epoch = 0;  // Of `revision` (docs/rollback.md); 0: unknown.
+  uint64_t epoch = 0;  // Of `revision` (docs/internals/recovery.md); 0: unknown.
 };
 
 // One of the two moves with each change of users and roles: `auth enable` counts no revision.

@@ -1,5 +1,5 @@
-// The records that holdfast::Accounts reads (docs/accounts.md, Records), for programs that write
-// them: a sign-up page, an import, a test.
+// The records that holdfast::Accounts reads (docs/internals/accounts.md, Records), for programs
+// that write them: a sign-up page, an import, a test.
 //
 //   accounts::User ann = *accounts::NewUser(password);
 //   ann.scopes = {"read"};

@@ -1,6 +1,7 @@
 // A service's own users: passwords, API keys and sessions, checked against a mirrored prefix
-// whether the store can be reached or not. The prefix's policy says for how long. docs/accounts.md
-// has the rules (U1 to U9); `holdfastctl accounts` and holdfast/account_records.h make the records.
+// whether the store can be reached or not. The prefix's policy says for how long.
+// docs/internals/accounts.md has the rules (U1 to U9); `holdfastctl accounts` and
+// holdfast/account_records.h make the records.
 //
 //   // {"/accounts/", Policy::FailClosedAfter(absl::Hours(24)).ReducedAfter(absl::Minutes(5))}
 //   // {"/accounts-signing/", Policy::FailStatic()}      only where sessions are issued

@@ -28,7 +28,7 @@
 namespace holdfast {
 
 // Threads: all methods from any thread. The client owns one thread (with mirrors: a few more, for
-// their feed, the disk and the validators; docs/client.md); it drives every call and runs
+// their feed, the disk and the validators; docs/internals/client.md); it drives every call and runs
 // every callback, one at a time, so a callback must not block. A synchronous method called on that
 // thread (from a callback) is refused with FailedPrecondition instead of waiting for itself.
 //
@@ -42,7 +42,7 @@ namespace holdfast {
 // A fork() without exec, while a client is open, leaves the child without one: Open is refused
 // there, and every call of the parent's client is answered ABORTED at once (a form with a callback:
 // inside the call). Reads of its mirrors give what was there at the fork, as old as it is by now.
-// If no client is open at the fork, parent and child each open their own. See docs/client.md.
+// If no client is open at the fork, parent and child each open their own. See docs/use/library.md.
 //
 // Limits: memory grows only with the calls that are outstanding, and each ends at its deadline.
 class Client {

@@ -1,4 +1,4 @@
-// Who a client is to a store that has auth turned on (docs/client.md, Logging in).
+// Who a client is to a store that has auth turned on (docs/use/library.md, Logging in).
 //
 //   .credentials = Credentials::PasswordFile("billing", "/run/secrets/holdfast")
 #pragma once

@@ -18,7 +18,8 @@
  *     hf_read_free(read);
  *   }
  *
- * What the parts mean is said in docs/c-api.md and docs/client.md; this header says who owns what.
+ * What the parts mean is said in docs/use/c-and-python.md and docs/use/library.md; this header says
+ * who owns what.
  *
  * Ownership   Every `T** out` gives an object that the caller frees with hf_T_free (hf_close for a
  *             client). Reads, snapshots, values and errors may be kept and freed after hf_close;
@@ -216,10 +217,10 @@ typedef struct hf_open_options {
   size_t validators_size;
 } hf_open_options;
 
-/* `config_json` is described in docs/c-api.md; `options` may be NULL. Waits for the store only if a
- * mirrored prefix has no copy on disk, up to its startup_wait. HF_INVALID_ARGUMENT: the text names
- * the field. HF_DATA_LOSS: a prefix has nothing to serve. HF_FAILED_PRECONDITION: this process was
- * forked while its parent had a client open. */
+/* `config_json` is described in docs/use/c-and-python.md; `options` may be NULL. Waits for the
+ * store only if a mirrored prefix has no copy on disk, up to its startup_wait. HF_INVALID_ARGUMENT:
+ * the text names the field. HF_DATA_LOSS: a prefix has nothing to serve. HF_FAILED_PRECONDITION:
+ * this process was forked while its parent had a client open. */
 HF_API hf_code hf_open(const char* config_json, const hf_open_options* options, hf_client** out,
                        hf_error** error);
 /* Ends what is outstanding and waits for the client's threads. */
@@ -406,7 +407,7 @@ HF_API void hf_live_free(hf_live* live);
 HF_API hf_bytes hf_value_bytes(const hf_value* value);
 HF_API void hf_value_free(hf_value* value);
 
-/* --- the service's own users: docs/accounts.md --- */
+/* --- the service's own users: docs/use/accounts.md --- */
 
 typedef struct hf_accounts hf_accounts;
 /* Who has passed a check, and what he may do as of that check. May be kept after hf_close. */

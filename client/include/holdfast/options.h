@@ -63,9 +63,9 @@ struct HedgePolicy {
   absl::Status Validate() const;
 };
 
-// Whom this client trusts, and how it proves who it is (docs/client.md, TLS). The files are PEM or
-// DER. Each new connection takes them as they are then; while they cannot be read, or the key is
-// not the certificate's, the last good ones stay in use.
+// Whom this client trusts, and how it proves who it is (docs/use/library.md, TLS). The files are
+// PEM or DER. Each new connection takes them as they are then; while they cannot be read, or the
+// key is not the certificate's, the last good ones stay in use.
 struct TlsOptions {
   // The CAs that may have signed a server's certificate. Empty: the system's.
   std::string ca_file = {};
@@ -196,9 +196,9 @@ inline constexpr size_t kWhyBytesMax = 256;
 
 struct WriteOptions {
   absl::Duration deadline = kDefaultDeadline;
-  // The reason, which the store's history keeps with the revision (docs/changes.md); an etcd passes
-  // it over. UTF-8 of at most kWhyBytesMax, else the write is INVALID_ARGUMENT and is not sent. A
-  // write that has one is a call of its own, never part of a batch.
+  // The reason, which the store's history keeps with the revision (docs/run/rollback.md); an etcd
+  // passes it over. UTF-8 of at most kWhyBytesMax, else the write is INVALID_ARGUMENT and is not
+  // sent. A write that has one is a call of its own, never part of a batch.
   std::string why = {};
 
   WriteOptions& Why(std::string_view reason);

@@ -23,8 +23,8 @@ class Clock;
 namespace testing {
 
 // What a client knows of time: the kernel's clocks, and, for the copy on disk, the wall clock and
-// which boot of the machine this is (docs/freshness.md section 7). gRPC's own timers and a call's
-// deadline stay real.
+// which boot of the machine this is (docs/internals/freshness.md section 7). gRPC's own timers and
+// a call's deadline stay real.
 // Threads: all methods from any thread. clock() may outlive this.
 class FakeClock {
  public:
