@@ -127,16 +127,17 @@ grpc::Status FindOutcome(World& world, const Stamp& stamp, google::protobuf::Mes
   const auto it = world.sessions.find(stamp.session);
   if (it == world.sessions.end()) {
     return {grpc::StatusCode::ABORTED,
-            fmt::format("holdfast: SESSION_EXPIRED: session {:x} is not known (any more), and the "
-                        "write was not executed now: look, then write in a new session",
+            fmt::format("holdfast: SESSION_EXPIRED: write session {:x} is unknown or has expired. "
+                        "This write was not executed now, but an earlier attempt may have been: "
+                        "read the keys to check, then write in a new session",
                         stamp.session)};
   }
   Session& session = it->second;
   const auto outcome = session.outcomes.find(stamp.sequence);
   if (outcome != session.outcomes.end() && outcome->second.digest != stamp.digest) {
     return {grpc::StatusCode::ABORTED,
-            fmt::format("holdfast: SESSION_FORKED: sequence {} of session {:x} is another "
-                        "write's; this one had no effect: give each process a client of its own",
+            fmt::format("holdfast: SESSION_FORKED: sequence {} of session {:x} belongs to another "
+                        "write; this write had no effect: give each process its own client",
                         stamp.sequence, stamp.session)};
   }
   *found = outcome != session.outcomes.end();
