@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""holdfastctl accounts, the Python module (and so the C interface) and docs/accounts.md, on a real member.
+"""holdfastctl accounts, the Python module (and so the C interface) and docs/use/accounts.md, on a real member.
 
 process_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast_c)
 """
@@ -21,11 +21,12 @@ SOURCE = Path(__file__).resolve().parents[2]
 MODULE = {"HOLDFAST_LIBRARY": str(Path(sys.argv[1]).resolve() / "client/libholdfast.so"),
           "PYTHONPATH": str(SOURCE / "client/python")}
 os.environ.update(MODULE)
-sys.path[1:1] = [MODULE["PYTHONPATH"], str(SOURCE / "tests/ctl")]
+sys.path[1:1] = [MODULE["PYTHONPATH"], str(SOURCE / "tests/ctl"), str(SOURCE / "tests/tls")]
 
 import holdfast  # noqa: E402
 from shell import PATIENCE, REFUSED, UNAVAILABLE, USAGE, Base, eventually, main, read_until  # noqa: E402
 from ctl_auth_test import HASH  # noqa: E402
+from manual import blocks, commands  # noqa: E402
 
 NOT_FOUND = 1
 PREFIXES = [{"prefix": prefix, "policy": "fail-static"} for prefix in ("/accounts/", "/accounts-signing/")]
@@ -72,14 +73,18 @@ class Store(Base):
 
 class Manual(Store):
     def test_its_commands_and_programs_run(self) -> None:
-        page = (SOURCE / "docs/accounts.md").read_text().replace("127.0.0.1:2379", self.endpoints)
-        script, program = ("".join(re.findall(rf"(?s)```{kind}\n(.*?)```", page)) for kind in ("sh", "python"))
+        page, sections = "use/accounts.md", ("Try it", "In other languages")
+        script = "".join(line for section in sections for line in commands(page, section)
+                         if "holdfastctl" in line)
+        program = "".join(code for section in sections for code in blocks(page, section, "python"))
+        program = program.replace("127.0.0.1:2379", self.endpoints)
+        printed = blocks(page, "Try it")[-1].splitlines()[1:] + re.findall(r"(?m)^print.*# (.*)", program)
         self.write("start.sh", script.encode())
         shell = self.spawn("sh -e start.sh", {"HOLDFAST_ENDPOINTS": self.endpoints})
         self.assertEqual(shell.wait(PATIENCE), 0, shell.stderr.read())
         for _ in ("with the store", "without"):
             out, errors = self.python(program).communicate(timeout=PATIENCE)
-            self.assertEqual(out.decode().splitlines(), re.findall(r"(?m)^print.*# (.*)", program), errors)
+            self.assertEqual(out.decode().splitlines(), printed, errors)
             self.members[0].kill()
 
 

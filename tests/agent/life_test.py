@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The agent's checks, its file, its death and its hand-over: R6 and H1 to H4 of docs/agent-rules.md.
+"""The agent's checks, its file, its death and its hand-over: R6 and H1 to H4 of docs/internals/agent.md.
 
 life_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, holdfastd, holdfastctl)
 """
@@ -65,7 +65,7 @@ class Checks(WithStore):
 
     def test_the_check_of_the_manual(self) -> None:
         check = Path(self.script("check", ""))
-        check.write_text(re.search(r"(?s)```python\n(.*?)```", (SOURCE / "docs/agent.md").read_text("utf-8"))[1])
+        check.write_text(re.search(r"(?s)```python\n(.*?)```", (SOURCE / "docs/use/agent.md").read_text("utf-8"))[1])
         self.store.put("/config/limits", "200")
         agent = self.agent(prefix(check=[str(check)]))
         self.store.put("/config/limits", "many")

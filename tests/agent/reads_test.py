@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Who answers a call to the agent, and what the answer says of itself: R1 to R5 and R7 of docs/agent-rules.md.
+"""Who answers a call to the agent, and what the answer says of itself: R1 to R5 and R7 of docs/internals/agent.md.
 
 reads_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, holdfastd, holdfastctl)
 """
@@ -17,6 +17,7 @@ from agents import (BUILD, NO_GUARDS, PATIENCE, SOURCE, AgentTest, eventually, h
 import grpc
 from calls import (HAS_LEADER, NO_LEADER, NOT_SENT, Refusal, Stream, answer_type, base64_of, connect, fetch, get_op,
                    path_of, put_op, span, told)
+from manual import blocks, commands
 
 KEY = "/config/limits"
 LEASED_AGE_MS = 3000  # Agent R3
@@ -697,17 +698,18 @@ class Clients(AgentTest):
     def test_the_five_minutes_of_the_manual_with_etcdctl_python_and_curl(self) -> None:
         self.found_store(3)
         agent = self.new_agent()
-        section = (SOURCE / "docs/agent.md").read_text(encoding="utf-8").split("## Five minutes\n")[1].split("\n## ")[0]
-        ports = dict(zip(("2379", "22379", "32379", "2479"), [*(one.client for one in self.members), agent.address]))
-        section = re.sub(r"\b(%s)\b" % "|".join(ports), lambda port: ports[port[0]].split(":")[1], section)
-        before, after = re.findall(r"(?s)```sh\n(.*?)```", section)
+        ports = {"2379": self.members[0].client, "2479": agent.address}
+
+        def here(text: str) -> str:
+            return re.sub(r"\b2[34]79\b", lambda port: ports[port[0]].split(":")[1], text)
+
         # What starts and ends processes is done here.
-        up, write, use = re.fullmatch(r"(?s)(.*?)\n(.*)build/bin/holdfast-agent --config agent.json &\n(.*)",
-                                      before).groups()
-        down, read = after.split("\n", 1)
-        self.assertEqual((up, down), ("./dev up && ./dev build holdfast-agent", "./dev down"))
+        page = "use/agent.md"
+        write = here(blocks(page, "2. Start the agent")[0].split("holdfast-agent --config")[0])
+        use = here(commands(page, "2. Start the agent")[-1] + commands(page, "3. Write a key through the agent")[0])
+        read = here("".join(commands(page, "5. Keep reading")[:3]))
         output("sh", "-ec", write, cwd=self.folder)
-        agent.file, agent.disk = self.folder / "agent.json", self.folder / ".cluster/agent"
+        agent.file, agent.disk = self.folder / "agent.json", self.folder / "cache"
         agent.start()
         self.assertIn("OK", output("sh", "-ec", use))
         agent.await_disk(once(lambda: self.store.get(KEY)).revision)

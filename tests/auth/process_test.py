@@ -19,6 +19,9 @@ from pathlib import Path
 import grpc
 from judge_doors import PATIENCE, Doors, Member, Refusal, load_api, request_of
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tls"))
+from manual import FUNCTIONS, commands  # noqa: E402
+
 BUILD, SOURCE = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve()
 DENIED, NO_NAME, BAD_TOKEN = (f"etcdserver: {text}" for text in ("permission denied", "user name is empty", "invalid auth token"))
 OPEN = {"Auth/Authenticate", "Auth/AuthStatus", "Health/Check", "Health/Watch"}
@@ -26,10 +29,6 @@ OPEN = {"Auth/Authenticate", "Auth/AuthStatus", "Health/Check", "Health/Watch"}
 OF_USERS = re.compile(r"KV/(?!Compact)|Lease/|Sessions/|Exchange/|Mirror/Report|Maintenance/(Status|Alarm)|Access/WhoAmI"
                       r"|Cluster/MemberList|Members/MemberRoles|Election/(Proclaim|Resign)|Lock/Unlock"
                       r"|Overview/|Changes/(Restore|Repairs)")
-
-
-def example(page, heading):
-    return (SOURCE / "docs" / page).read_text().split(f"# {heading}\n")[1].split("```sh\n")[1].split("```")[0]
 
 
 def client_methods():
@@ -95,7 +94,7 @@ class OneMember(unittest.TestCase):
             call.cancel()
 
     def start_with_tls(self, *flags):
-        self.issuing = "".join(example("operations.md", "The first safe set-up").splitlines(keepends=True)[:2])
+        self.issuing = FUNCTIONS
         self.shell(self.issuing + "new ca; issue a -addext subjectAltName=IP:127.0.0.1")
         self.start("--cert-file=a.crt", "--key-file=a.key", *flags, urls="https://127.0.0.1:0")
 
@@ -206,7 +205,8 @@ class Auth(OneMember):
 
     def test_the_manual_and_the_example_of_the_readme(self):
         self.start_with_tls()
-        self.assertRegex(self.shell("export HOLDFAST_CACERT=ca.crt\n" + example("auth.md", "Set it up")), "200\n$")
+        set_up = "".join(commands("run/auth.md", "Enable auth on a running cluster"))
+        self.assertRegex(self.shell("export HOLDFAST_CACERT=ca.crt\n" + set_up), "200\n$")
         command = [BUILD / "bin/holdfast_example_edge_service", self.url, self.folder / "cache", "ca.crt", "edge.password"]
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as service:
             line = service.stdout.readline()

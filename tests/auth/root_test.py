@@ -14,7 +14,7 @@ sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in ("p
 from manual import commands  # noqa: E402
 from members import NEW, PATIENCE, ROOT, Cluster, Refusal, eventually  # noqa: E402
 
-MAKE, VOTE = commands("auth.md", "Root's password is lost")
+_, MAKE, VOTE, _ = commands("run/auth.md", "Recover the root password")
 NO_NAME, SHUT = "user name is empty", "until the cluster has turned auth on"
 
 

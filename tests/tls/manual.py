@@ -1,17 +1,41 @@
-"""The commands of the manual, for tests to run as they stand there."""
+"""Examples from the manual, for tests that run them outside the lab of tests/manual."""
 
+import re
+import textwrap
 from pathlib import Path
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 
 
+def blocks(page: str, heading: str, languages: str = "sh|console") -> list[str]:
+    """The code blocks between a heading and the next one."""
+    section = (DOCS / page).read_text(encoding="utf-8").split(f"# {heading}\n")[1].split("\n##")[0]
+    return [textwrap.dedent(code)
+            for code in re.findall(rf"(?sm)^ *```(?:{languages})\n(.*?)^ *```$", section)]
+
+
 def commands(page: str, heading: str) -> list[str]:
-    """The lines of the first example under a heading, for this machine."""
-    section = (DOCS / page).read_text(encoding="utf-8").split(f"# {heading}\n")[1]
-    example = section.split("```sh\n")[1].split("```")[0]
-    return example.replace("10.0.0.1", "127.0.0.1").replace(":2379", ":0").splitlines(keepends=True)
+    """The commands of those blocks, without prompts and output."""
+    found = []
+    for block in blocks(page, heading):
+        lines = re.findall(r"(?:.*\\\n)*.*\n", block)
+        found += [line[2:] for line in lines if line.startswith("$ ")] or lines
+    return found
 
 
-SET_UP = commands("operations.md", "The first safe set-up")
-FUNCTIONS = "".join(SET_UP[:2])
-REVOKE = commands("tls.md", "Revoke")
+def starting_with(lines: list[str], *starts: str) -> list[str]:
+    """For each start, the first line that has it, with this machine's address."""
+    return [next(line.lstrip() for line in lines if line.lstrip().startswith(start))
+            .replace("10.0.0.1", "127.0.0.1") for start in starts]
+
+
+FUNCTIONS, _, _MEMBER_CA, _ = blocks("run/tls.md", "Create the certificates")
+_CREATE = commands("run/tls.md", "Create the certificates")
+# The two functions; then the clients' CA, and the certificates of member a and of client alice.
+SET_UP = [*re.split(r"(?m)^(?=issue\(\))", FUNCTIONS),
+          *starting_with(_CREATE, "new ca", "issue a ", "issue alice ")]
+NEW_MEMBER_CA, ISSUE_PEER = starting_with(_MEMBER_CA.splitlines(keepends=True), "new ca", "issue a ")
+# Two commands that prepare the CA, one that revokes alice, and one that writes the list.
+REVOKE = [*starting_with(_CREATE, "printf", "touch"),
+          *(line for line in commands("run/tls.md", "Revoke a certificate")
+            if line.startswith("openssl"))]

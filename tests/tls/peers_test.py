@@ -14,13 +14,12 @@ import time
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from manual import FUNCTIONS, REVOKE, commands
+from manual import FUNCTIONS, ISSUE_PEER, NEW_MEMBER_CA, REVOKE
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
 from members import NEW, PATIENCE, Member, eventually  # noqa: E402
 from under_load import LARGE, ClusterUnderLoad, main  # noqa: E402
 
-_, NEW_CA, ISSUE, *_ = commands("operations.md", "TLS between members")
 SHORT_LIFE = 4  # seconds
 
 
@@ -28,7 +27,7 @@ class Peers(ClusterUnderLoad):
     def setUp(self) -> None:
         super().setUp()
         self.scheme, self.auto = "https", False
-        self.shell(NEW_CA)
+        self.shell(NEW_MEMBER_CA)
 
     def shell(self, script: str) -> None:
         done = subprocess.run(["sh", "-ec", FUNCTIONS + script], cwd=self.folder, text=True, timeout=PATIENCE,
@@ -36,7 +35,7 @@ class Peers(ClusterUnderLoad):
         self.assertEqual(done.returncode, 0, f"{script}\n{done.stderr}")
 
     def issue(self, name: str, host: str = "IP:127.0.0.1") -> None:
-        self.shell(ISSUE.replace("issue a ", f"issue {name} ").replace("IP:127.0.0.1", host))
+        self.shell(ISSUE_PEER.replace("issue a ", f"issue {name} ").replace("IP:127.0.0.1", host))
 
     def issue_ending(self, name: str, seconds: int) -> None:
         """Only `openssl ca` takes an end that is no whole day away."""

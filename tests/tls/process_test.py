@@ -24,8 +24,13 @@ ENVIRONMENT = {"PATH": f"{BUILD}/bin:{os.environ['PATH']}", "ETCDCTL_API": "3"}
 HTTPS, HTTP = "https://127.0.0.1:0", "http://127.0.0.1:0"
 VERSIONS = ("1.1", "2")
 PUT = """/v3/kv/put -d '{"key": "aw==", "value": "dg=="}'"""  # k, v
-ISSUE, SERVE, CALL = ("".join(SET_UP[a:b]) for a, b in ((2, 5), (5, 7), (7, 10)))
-SERVE = SERVE.removesuffix("&\n")
+ISSUE = "".join(SET_UP[2:5])
+# The settings and calls of docs/run/tls.md, for one member in the CA's directory.
+SERVE = (f"holdfastd --name a --listen-client-urls {HTTPS} --cert-file a.crt --key-file a.key "
+         "--trusted-ca-file ca.crt --client-cert-auth")
+CALL = f"""curl -fsS --cacert ca.crt --cert alice.crt --key alice.key {HTTPS}/health
+    export HOLDFAST_CACERT=ca.crt HOLDFAST_CERT=alice.crt HOLDFAST_KEY=alice.key
+    holdfastctl --endpoints {HTTPS} put greeting hello"""
 
 
 def shown(name: str) -> str:
@@ -78,8 +83,7 @@ class Tls(unittest.TestCase):
         self.assertIn(b'"created":true', events.readline())
         return events
 
-    def test_the_ten_lines_serve_every_protocol(self) -> None:
-        self.assertEqual(len(SET_UP), 10)
+    def test_the_certificates_of_the_manual_serve_every_protocol(self) -> None:
         self.assertEqual(re.findall(r"CA:(?:TRUE|FALSE)", self.shell("openssl x509 -in alice.crt -noout -text")), ["CA:FALSE"])
         member = self.start(SERVE)
         [url] = member.urls()
