@@ -1,4 +1,4 @@
-// holdfast-bench: see docs/bench.md.
+// holdfast-bench: see docs/reference/bench.md.
 #include <fmt/format.h>
 #include <signal.h>
 #include <unistd.h>
@@ -78,8 +78,8 @@ std::string TargetText(const Options& options, const Session& session) {
                        : "closed loop";
   const std::string carriers =
       options.api == Api::kNative
-          ? fmt::format("client library, {} clients of it, exactly once {}", options.native_clients,
-                        options.exactly_once ? "on" : "off")
+          ? fmt::format("client library with {} instances, exactly-once writes {}",
+                        options.native_clients, options.exactly_once ? "on" : "off")
           : fmt::format("{} connections, {} threads", session.connections(), options.threads);
   return fmt::format(
       "server   {} version {}\nload      {}, {} clients, {}; "

@@ -49,7 +49,7 @@ absl::StatusOr<std::vector<std::string>> ParseEndpoints(std::string_view list, b
   for (const std::string& endpoint : endpoints) {
     if (endpoint.starts_with(kHttps) == endpoints[0].starts_with(kHttps)) continue;
     return absl::InvalidArgumentError(
-        "some endpoints speak TLS and some do not: write https:// before all or none");
+        "some endpoints use TLS and some do not: write https:// before all or none");
   }
   return endpoints;
 }
@@ -68,12 +68,12 @@ absl::StatusOr<EndpointStatus> GetEndpointStatus(const std::string& endpoint,
   if (status.error_code() == grpc::StatusCode::UNAUTHENTICATED ||
       status.error_message() == "etcdserver: user name is empty") {
     return absl::UnauthenticatedError(fmt::format(
-        "{} wants a login ({}): give --user and --password-file, or a valid --token-file", endpoint,
-        status.error_message()));
+        "{} requires a login ({}): give --user and --password-file, or a valid --token-file",
+        endpoint, status.error_message()));
   }
   if (!status.ok()) {
     return absl::UnavailableError(
-        fmt::format("no server answers at {}: {}", endpoint, status.error_message()));
+        fmt::format("no server responds at {}: {}", endpoint, status.error_message()));
   }
   return EndpointStatus{.version = reply.version(),
                         .member_id = reply.header().member_id(),
@@ -92,7 +92,7 @@ absl::StatusOr<std::vector<std::string>> SelectTargets(const std::vector<std::st
   if (!leader_only) return endpoints;
   if (leaders.empty()) {
     return absl::NotFoundError(
-        "--targets leader: none of the endpoints is the leader; name every member");
+        "--targets leader: none of the endpoints is the leader; list every member");
   }
   return leaders;
 }

@@ -176,7 +176,7 @@ absl::Status LocalCluster::CreateDirectory() {
 absl::StatusOr<int> LocalCluster::NewMember() {
   if (size() == kMaxLocalMembers) {
     return absl::FailedPreconditionError(fmt::format(
-        "a local cluster has at most {} members, past ones included", kMaxLocalMembers));
+        "a local cluster has at most {} members, including removed ones", kMaxLocalMembers));
   }
   const absl::StatusOr<int> client_port = ReservePort();
   const absl::StatusOr<int> peer_port = ReservePort();
@@ -346,7 +346,7 @@ absl::Status LocalCluster::Stop(int i, absl::Duration timeout) {
   kill(At(i).pid, SIGTERM);
   if (!WaitForEnd(At(i).pid, timeout)) {
     return absl::DeadlineExceededError(
-        fmt::format("member {} still runs {} after SIGTERM; its log ends:\n{}", At(i).name,
+        fmt::format("member {} is still running {} after SIGTERM; its log ends:\n{}", At(i).name,
                     absl::FormatDuration(timeout), LogTail(i)));
   }
   Reap(At(i));
@@ -419,13 +419,13 @@ absl::Status LocalCluster::WaitForLeader(absl::Duration timeout) {
     }
     for (int i = 0; i < size(); ++i) {
       if (At(i).pid != 0 && !Running(i)) {
-        return absl::UnavailableError(fmt::format("member {} ({}) has ended; its log ends:\n{}",
+        return absl::UnavailableError(fmt::format("member {} ({}) has exited; its log ends:\n{}",
                                                   At(i).name, options_.binary, LogTail(i)));
       }
     }
     if (MonotonicNs() >= deadline_ns) {
       return absl::UnavailableError(
-          fmt::format("the members of {} agreed on no leader within {}; the log of {} ends:\n{}",
+          fmt::format("the members of {} elected no leader within {}; the log of {} ends:\n{}",
                       options_.binary, absl::FormatDuration(timeout), At(0).name, LogTail(0)));
     }
     absl::SleepFor(kLeaderPoll);
@@ -436,7 +436,7 @@ absl::Status LocalCluster::WaitForLeader(absl::Duration timeout) {
 absl::StatusOr<int> LocalCluster::Leader() {
   const std::optional<int> leader = AgreedLeader();
   if (leader.has_value()) return *leader;
-  return absl::NotFoundError("the running members do not name one of them as leader");
+  return absl::NotFoundError("the running members do not agree on a running leader");
 }
 
 uint64_t LocalCluster::DiskBytes() const {

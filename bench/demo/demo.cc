@@ -144,7 +144,7 @@ void Demo::ServiceRow(std::string step, bool must_be_stale) {
                                                     r.age_first_s, r.age_last_s, r.proven);
   const bool grew = !must_be_stale || (r.age_last_s > r.age_first_s && r.age_last_s > 1);
   Row(std::move(step),
-      fmt::format("{} reads, {} errors, {}{}{}, longest silence {:.0f} ms", r.reads, r.errors,
+      fmt::format("{} reads, {} errors, {}{}{}, longest pause {:.0f} ms", r.reads, r.errors,
                   r.late > 0 ? fmt::format("{} past their deadline, ", r.late) : "", ages,
                   r.unknown > 0 ? fmt::format(", {} of unknown age", r.unknown) : "",
                   Millis(r.longest_silence)),
@@ -210,7 +210,7 @@ absl::Status Demo::KillSecond() {
     if (put.ok()) return absl::InternalError("a write succeeded without a quorum");
   }
   Row("kill -9 a second member: writes",
-      fmt::format("5 of 5 refused, slowest {:.0f} ms, as {}", Millis(slowest),
+      fmt::format("5 of 5 rejected, slowest {:.0f} ms, with {}", Millis(slowest),
                   absl::StatusCodeToString(refused.code())),
       absl::IsUnavailable(refused));
 
@@ -258,9 +258,9 @@ absl::Status Demo::RestartSurvivor() {
     const absl::Duration age = read->fresh.MaxAge();
     const auto differences = Differences(survivor_, ReadOptions::Bounded(absl::InfiniteDuration()));
     if (!differences.ok()) return differences.status();
-    Row("kill -9 and restart the lone survivor",
+    Row("kill -9 and restart the last member",
         fmt::format(
-            "answers {:.0f} ms after its start, age {}, {} differences", Millis(took),
+            "responds {:.0f} ms after it starts, age {}, {} differences", Millis(took),
             age == absl::InfiniteDuration() ? "unknown" : fmt::format("{:.2f} s", Seconds(age)),
             *differences),
         *differences == 0);
@@ -284,7 +284,7 @@ absl::Status Demo::BringAllBack() {
   }
   const auto wrote = TimeToWrite();
   if (!wrote.ok()) return wrote.status();
-  Row("bring all back: writes",
+  Row("restart all members: writes",
       fmt::format("acknowledged {:.0f} ms after the restart", Millis(absl::Now() - start)), true);
   int differences = 0, missing = 0;
   for (int i = 0; i < cluster_->size(); ++i) {
@@ -298,14 +298,14 @@ absl::Status Demo::BringAllBack() {
       if (!read->value) ++missing;
     }
   }
-  Row("every byte again, on every member",
-      fmt::format("{} differences, {} of {} acknowledged drill writes missing", differences,
-                  missing, acked_.size()),
+  Row("compare all bytes again, on every member",
+      fmt::format("{} differences, {} of {} acknowledged writes missing", differences, missing,
+                  acked_.size()),
       differences == 0 && missing == 0);
   absl::SleepFor(absl::Seconds(2));
   service_->Take();
   absl::SleepFor(absl::Seconds(1));
-  ServiceRow("all back: example service", false);
+  ServiceRow("all members up again: example service", false);
   return absl::OkStatus();
 }
 

@@ -16,10 +16,11 @@ int Run(int argc, char** argv) {
   holdfast::bench::DemoOptions options{
       holdfast::bench::BinaryBesideOwn("holdfastd"),
       holdfast::bench::BinaryBesideOwn("holdfast_example_config_service"), ""};
-  CLI::App app("Runs Holdfast's main job on real input and prints what it measured.");
+  CLI::App app(
+      "Loads real configuration into three members, kills them in turn, and prints the results.");
   app.add_option("--holdfastd", options.holdfastd, "the server binary");
   app.add_option("--service", options.service, "the example service");
-  app.add_option("--data-dir-root", options.root, "where the data directories go");
+  app.add_option("--data-dir-root", options.root, "parent of the members' data directories");
   CLI11_PARSE(app, argc, argv);
 
   std::cout << "Holdfast demo: three members on this machine, real configuration, an outage.\n\n";
@@ -34,7 +35,7 @@ int Run(int argc, char** argv) {
       {"kill the leader", &Demo::KillLeader},
       {"kill a second member", &Demo::KillSecond},
       {"restart the survivor", &Demo::RestartSurvivor},
-      {"bring all back", &Demo::BringAllBack},
+      {"restart all members", &Demo::BringAllBack},
   };
   for (const auto& step : steps) {
     const absl::Status done = (demo.*step.run)();
@@ -43,11 +44,11 @@ int Run(int argc, char** argv) {
       return 1;
     }
   }
-  std::cout << "\n| step | measured | |\n|---|---|---|\n";
+  std::cout << "\n| step | measured | result |\n|---|---|---|\n";
   for (const auto& row : demo.rows()) {
     std::cout << fmt::format("| {} | {} | {} |\n", row.step, row.measured, row.ok ? "ok" : "FAIL");
   }
-  std::cout << (demo.ok() ? "\nEverything held.\n" : "\nSomething did not hold: see FAIL above.\n");
+  std::cout << (demo.ok() ? "\nAll checks passed.\n" : "\nA check failed: see FAIL above.\n");
   return demo.ok() ? 0 : 1;
 }
 

@@ -1,4 +1,4 @@
-// The drills themselves: see registry.cc and docs/drills.md.
+// The drills themselves: see registry.cc and docs/internals/drills.md.
 #pragma once
 
 #include "absl/status/status.h"

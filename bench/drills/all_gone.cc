@@ -72,17 +72,17 @@ class Run {
     auto load = StandardLoad::Start(run_, *store_, {.auth_bound = kBound, .service_calls = false});
     if (!load.ok()) return load.status();
     load_ = *std::move(load);
-    return run_.Await("the service in its own process reads", absl::Seconds(10),
+    return run_.Await("the service process serves reads", absl::Seconds(10),
                       [&] { return measured_->report().samples > 2; });
   }
 
   absl::Status Outage() {
-    run_.timeline().Begin("all well");
+    run_.timeline().Begin("healthy");
     begin_ns_ = Timeline::Now();
     const Use well(*measured_);
     if (absl::Status status = run_.Sleep(kCalm); !status.ok()) return status;
     cpu_before_us_ = Use(*measured_).MicrosecondsARead(well);
-    run_.timeline().Begin("every server gone", true);
+    run_.timeline().Begin("all servers down", true);
     fault_ns_ = Timeline::Now();
     store_->KillAll();
     if (absl::Status status = run_.Sleep(settle_); !status.ok()) return status;
@@ -117,30 +117,29 @@ class Run {
     load_->WantServed("config served", *load_->config_track, begin_ns_, end_ns_);
     const Track::Totals auth = load_->auth_track->Between(fault_ns_, back_ns_);
     const double bound_s = absl::ToDoubleSeconds(kBound);
-    run_.AddGoal("oldest auth data that was served",
-                 auth.age_s_max <= bound_s && auth.age_s_max > bound_s - 0.5,
-                 SecondsText(auth.age_s_max),
-                 fmt::format("{:.1f} to {:.0f} s", bound_s - 0.5, bound_s));
-    run_.AddGoal("auth refused after that, typed", auth.refused > 0 && auth.failed == 0,
-                 fmt::format("{} refused, {} failed", auth.refused, auth.failed), "none failed");
+    run_.AddGoal(
+        "oldest auth data served", auth.age_s_max <= bound_s && auth.age_s_max > bound_s - 0.5,
+        SecondsText(auth.age_s_max), fmt::format("{:.1f} to {:.0f} s", bound_s - 0.5, bound_s));
+    run_.AddGoal("later auth reads rejected with a clear status",
+                 auth.refused > 0 && auth.failed == 0,
+                 fmt::format("{} rejected, {} failed", auth.refused, auth.failed), "none failed");
     const double counted_s = absl::ToDoubleSeconds(outage_ - settle_);
     const double per_10s = double(connects_) / (counted_s / 10);
-    run_.AddGoal("connections that a service's client tries", per_10s <= kConnectsGoal,
+    run_.AddGoal("connection attempts by the service's client", per_10s <= kConnectsGoal,
                  fmt::format("{:.2f} in 10 s ({} in {:.0f} s)", per_10s, connects_, counted_s),
                  fmt::format("<= {} in 10 s", kConnectsGoal));
     run_.AddSpeedGoal(
-        "CPU of a service that reads 2,000 times a second", true,
+        "CPU of a service at 2,000 reads per second", true,
         cpu_during_us_ <= cpu_before_us_ * 1.25 + 1,
-        fmt::format("{:.1f} us a read, all in all; {:.1f} before", cpu_during_us_, cpu_before_us_),
+        fmt::format("{:.1f} us per read; {:.1f} before the outage", cpu_during_us_, cpu_before_us_),
         "not more than before");
-    run_.AddGoal("live again, after the store has a leader", live_, SecondsText(live_s_),
+    run_.AddGoal("time until live once the cluster has a leader", live_, SecondsText(live_s_),
                  fmt::format("<= {}", absl::FormatDuration(kLive)));
     run_.Judge();
-    run_.SetPlot(load_->PlotOf(
-        "Drill 3: every server is gone",
-        fmt::format("config from memory for as long as it takes; auth closes at {:.0f} s of data "
-                    "age (5 min, {:.0f} times as fast as life)",
-                    bound_s, run_.factor())));
+    run_.SetPlot(load_->PlotOf("Drill 3: all servers are down",
+                               fmt::format("config is served from memory throughout; auth fails "
+                                           "closed at an age of {:.0f} s (5 min at {:.0f}x speed)",
+                                           bound_s, run_.factor())));
   }
 
   DrillRun& run_;
@@ -158,7 +157,7 @@ class Run {
 
 absl::Status AllGone(DrillRun& run) {
   run.SetFactor(absl::FDivDuration(kBoundInLife, kBound),
-                "30 times as fast as life: the auth bound of 5 min is 10 s here");
+                "30x speed: the 5 min age limit of auth data is 10 s here");
   return Run(run).Play();
 }
 

@@ -44,7 +44,7 @@ class Run {
     if (absl::Status status = Crash(); !status.ok()) return status;
     run_.timeline().End();
     service_->Kill();
-    run_.AddGoal("bad values that the service was given to use", service_->report().poisoned <= 1,
+    run_.AddGoal("bad values passed to the service", service_->report().poisoned <= 1,
                  fmt::format("{}", service_->report().poisoned), "at most the one that crashes it");
     AddPlot();
     return absl::OkStatus();
@@ -60,7 +60,7 @@ class Run {
     const auto put = store_->admin().Commit(Txn().Then(std::move(puts)));
     if (!put.ok()) return put.status();
     const absl::Status served =
-        run_.Await("the service obeys " + good_, kSoon, [&] { return Serves(good_); });
+        run_.Await("the service uses " + good_, kSoon, [&] { return Serves(good_); });
     if (!served.ok()) return served;
     return run_.Sleep(kProbation + absl::Seconds(1));
   }
@@ -96,21 +96,21 @@ class Run {
     const uint64_t given = service_->report().poisoned;
     const int64_t from_ns = Timeline::Now();
     if (absl::Status status = poison(); !status.ok()) return status;
-    const absl::Status refused = run_.Await("the service refuses it", kSoon, [&] {
+    const absl::Status refused = run_.Await("the service rejects it", kSoon, [&] {
       return service_->report().rejections > before && service_->report().superseded;
     });
     Refusals seen;
-    const absl::Status told = run_.Await("the store hears of it", kSoon, [&] {
+    const absl::Status told = run_.Await("the rejection is reported to the cluster", kSoon, [&] {
       seen = RefusalsSeen(store_->direct(), kName, kFeaturePrefix);
       return seen.clients > 0;
     });
     if (absl::Status status = run_.Sleep(kHold); !status.ok()) return status;
     const ServiceReport report = service_->report();
-    run_.AddGoal(name + ": refused, the one before is served and says superseded",
+    run_.AddGoal(name + ": rejected; the previous value is served as superseded",
                  refused.ok() && Serves(good_) && report.superseded && report.poisoned == given,
                  fmt::format("serves {}{}", report.value, report.superseded ? ", superseded" : ""),
                  fmt::format("serves {}, superseded", good_));
-    run_.AddGoal(name + ": the store is told why", told.ok(),
+    run_.AddGoal(name + ": the reason is reported to the cluster", told.ok(),
                  seen.why.empty() ? "-" : seen.why.substr(0, 60), "in Mirror.Clients");
     const Track::Totals totals = track_->Between(from_ns, Timeline::Now());
     run_.AddGoal(name + ": reads served", totals.served == totals.offered() && totals.served > 0,
@@ -131,10 +131,10 @@ class Run {
                          WIFSIGNALED(*service_->wait_status()) &&
                          WTERMSIG(*service_->wait_status()) == SIGABRT;
     if (absl::Status status = service_->Start(); !status.ok()) return status;
-    const absl::Status back =
-        run_.Await("the next start serves what was before", kSoon, [&] { return Serves(good_); });
+    const absl::Status back = run_.Await("the restarted service serves the previous value", kSoon,
+                                         [&] { return Serves(good_); });
     if (absl::Status status = run_.Sleep(2 * kHold); !status.ok()) return status;
-    run_.AddGoal("one that passes the validator and crashes the service: the next start",
+    run_.AddGoal("value served after a crash on one that passed the validator",
                  aborted && back.ok() && Serves(good_) && service_->starts() == 2,
                  fmt::format("{}, {} starts", service_->report().value, service_->starts()),
                  fmt::format("{}, 2 starts", good_));
@@ -144,7 +144,8 @@ class Run {
 
   void AddPlot() {
     Plot plot = run_.timeline().NewPlot(
-        "Drill 8: bad configuration", "each bad value stays for seconds; the one before is served");
+        "Drill 8: bad configuration",
+        "each bad value is in the store for seconds; the previous value is served");
     const int64_t end_ns = run_.timeline().end_ns();
     PlotPanel reads;
     reads.title = "Reads served";
@@ -153,7 +154,7 @@ class Run {
                            .color = PlotColor::kBlue,
                            .points = track_->PerSecond(CallOutcome::kServed, end_ns)});
     PlotPanel age;
-    age.title = "Age of what was read: it grows while something newer is refused";
+    age.title = "Age of the data read: it grows while a newer value is rejected";
     age.y_label = "seconds";
     age.lines.push_back(
         {.name = "largest", .color = PlotColor::kBlue, .points = track_->AgeMax(end_ns)});
@@ -172,7 +173,7 @@ class Run {
 }  // namespace
 
 absl::Status BadConfig(DrillRun& run) {
-  run.SetFactor(30, "the probation of 60 s is 2 s here");
+  run.SetFactor(30, "the 60 s probation is 2 s here");
   return Run(run).Play();
 }
 

@@ -31,8 +31,8 @@ struct ClockStage {
   int leader;  // -1: none, and one member is left
 };
 constexpr ClockStage kClockStages[] = {
-    {"the leader is behind", {-1, 0, 1}, 0},
-    {"clocks jump, a new leader is ahead", {1, 2, -1}, 1},
+    {"the leader's clock is behind", {-1, 0, 1}, 0},
+    {"clocks jump; the new leader's is ahead", {1, 2, -1}, 1},
     {"no quorum, a day ahead", {24, 24, 24}, -1},
 };
 
@@ -156,10 +156,9 @@ class ClockDrill {
 
 absl::Status CanSetClocks() {
   if (access(BinaryBesideOwn(kClockLibrary).c_str(), R_OK) == 0) return absl::OkStatus();
-  return absl::FailedPreconditionError(
-      fmt::format("it needs {}, which is in no package: run `./dev bench drill clocks-apart` in "
-                  "Holdfast's sources",
-                  kClockLibrary));
+  return absl::FailedPreconditionError(fmt::format(
+      "it needs {}, which is not packaged: run `./dev bench drill clocks-apart` in the source tree",
+      kClockLibrary));
 }
 
 absl::Status ClocksApart(DrillRun& run) {

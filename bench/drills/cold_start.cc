@@ -65,16 +65,16 @@ class Run {
     track_ = run_.timeline().AddTrack("config");
     service_ =
         std::make_unique<Service>(terms, track_, run_.oracle().AddReader(history_, "service"));
-    run_.timeline().Begin("all well");
+    run_.timeline().Begin("healthy");
     if (absl::Status status = service_->Start(); !status.ok()) return status;
-    return run_.Await("a good copy is on disk", kOnDisk, [&] {
+    return run_.Await("the disk cache is written", kOnDisk, [&] {
       return GoodRevision(store_->Directory("service")) >= put->token.revision;
     });
   }
 
   absl::Status Outage() {
     if (absl::Status status = run_.Sleep(kApart); !status.ok()) return status;
-    run_.timeline().Begin("every server gone", true);
+    run_.timeline().Begin("all servers down", true);
     store_->KillAll();
     gone_ns_ = Timeline::Now();
     for (int i = 0; i < kRestarts; ++i) {
@@ -126,21 +126,22 @@ class Run {
                  fmt::format("{} of {} starts", opened && from_disk ? kRestarts : 0, kRestarts),
                  "all");
     run_.AddSpeedGoal(
-        fmt::format("Client::Open with {:.0f} MB on disk", megabytes), opened,
+        fmt::format("Client::Open with a {:.0f} MB disk cache", megabytes), opened,
         open_ms < absl::ToDoubleMilliseconds(kOpenGoal),
-        fmt::format("{:.0f} ms at most, first read {:.0f} ms after the process's start", open_ms,
+        fmt::format("at most {:.0f} ms; first read {:.0f} ms after the process started", open_ms,
                     first_ms),
         "< 100 ms");
-    run_.AddGoal("the age goes on from before the restart", margin_s >= 0,
-                 fmt::format("{:.2f} s above the outage's length, or more", margin_s), "not below");
+    run_.AddGoal("the age includes the time before the restart", margin_s >= 0,
+                 fmt::format("at least {:.2f} s more than the length of the outage", margin_s),
+                 "no less than the outage");
     run_.AddGoal("the age is still proven", proven, proven ? "yes" : "no", "yes");
-    run_.AddGoal("live again after the servers' return", live_, live_ ? "yes" : "no", "yes");
+    run_.AddGoal("live again after the servers return", live_, live_ ? "yes" : "no", "yes");
     const ServiceReport all = service_->report();
-    run_.AddGoal("reads refused or failed", all.refused + all.errors == 0,
+    run_.AddGoal("reads rejected or failed", all.refused + all.errors == 0,
                  fmt::format("{} of {}", all.refused + all.errors, all.served), "0");
     run_.Judge();
     Plot plot =
-        run_.timeline().NewPlot("Drill 4: the service restarts while every server is gone",
+        run_.timeline().NewPlot("Drill 4: the service restarts while all servers are down",
                                 fmt::format("{:.0f} MB of configuration from disk", megabytes));
     const int64_t end_ns = run_.timeline().end_ns();
     PlotPanel reads;
@@ -150,7 +151,7 @@ class Run {
                            .color = PlotColor::kBlue,
                            .points = track_->PerSecond(CallOutcome::kServed, end_ns)});
     PlotPanel age;
-    age.title = "Age of what was read";
+    age.title = "Age of the data read";
     age.y_label = "seconds";
     age.lines.push_back(
         {.name = "largest", .color = PlotColor::kBlue, .points = track_->AgeMax(end_ns)});

@@ -32,18 +32,18 @@ absl::Status DeposedLeader(DrillRun& run) {
   if (!started_load.ok()) return started_load.status();
   StandardLoad& load = **started_load;
   Timeline& timeline = run.timeline();
-  timeline.Begin("all well, on the leader");
+  timeline.Begin("healthy, on the leader");
   const int64_t begin_ns = Timeline::Now();
   if (absl::Status status = run.Sleep(kCalm); !status.ok()) return status;
 
-  timeline.Begin("left with a deposed leader", true);
+  timeline.Begin("isolated with a deposed leader", true);
   const int64_t fault_ns = Timeline::Now();
   store.cluster().links().Cut(*leader, TcpProxy::kAll);
   const uint64_t acked_before = load.writer().acked();
   if (absl::Status status = run.Sleep(kAlone); !status.ok()) return status;
   const uint64_t acked_meanwhile = load.writer().acked() - acked_before;
   const int64_t freed_ns = Timeline::Now();
-  timeline.Begin("may reach the others, too", true);
+  timeline.Begin("the other members are reachable", true);
   store.HealServices();
   const absl::Status moved = run.Await("the mirror moves to a member that is up to date", kMoved,
                                        [&] { return load.config().age_s() < 2; });
@@ -62,21 +62,22 @@ absl::Status DeposedLeader(DrillRun& run) {
               fmt::format("{}", acked_meanwhile), "> 0");
   const Track::Totals alone = load.config_track->Between(fault_ns, freed_ns);
   const double alone_s = absl::ToDoubleSeconds(kAlone);
-  run.AddGoal("the age told grows with the time alone", alone.age_s_max > alone_s - 2,
+  run.AddGoal("the reported age grows during the isolation", alone.age_s_max > alone_s - 2,
               SecondsText(alone.age_s_max), fmt::format("> {:.0f} s", alone_s - 2));
   const double bound_s = absl::ToDoubleSeconds(kBound);
   const Track::Totals auth = load.auth_track->All();
   run.AddGoal("oldest auth data served", auth.age_s_max <= bound_s && auth.refused > 0,
-              fmt::format("{}, then {} reads refused", SecondsText(auth.age_s_max), auth.refused),
+              fmt::format("{}, then {} reads rejected", SecondsText(auth.age_s_max), auth.refused),
               fmt::format("<= {:.0f} s", bound_s));
   const Track::Totals bounded = load.bounded_track->Between(fault_ns, freed_ns);
-  run.AddGoal("Bounded(5s) reads served beyond it, or without a type", bounded.failed == 0,
-              fmt::format("{} failed, {} refused", bounded.failed, bounded.refused), "0");
+  run.AddGoal("Bounded(5s) reads that were too old or failed unclearly", bounded.failed == 0,
+              fmt::format("{} failed, {} rejected", bounded.failed, bounded.refused), "0");
   run.AddGoal("moved to another member", moved.ok(), SecondsText(moved_s),
               fmt::format("<= {}", absl::FormatDuration(kMoved)));
   run.Judge(true);
-  run.SetPlot(load.PlotOf("Drill 6: left with a deposed leader",
-                          "others write on; the age grows here, and no bound is broken"));
+  run.SetPlot(
+      load.PlotOf("Drill 6: isolated with a deposed leader",
+                  "other clients keep writing; the age grows here, and no age limit is exceeded"));
   return absl::OkStatus();
 }
 

@@ -114,7 +114,7 @@ class Run {
     store_ = *std::move(store);
     run_.timeline().Begin("damaged files", true);
     if (absl::Status status = StartWriter("sound"); !status.ok()) return status;
-    const absl::Status written = run_.Await("some generations are on disk", kSoon, [&] {
+    const absl::Status written = run_.Await("several cache files are written", kSoon, [&] {
       return writer_->report().written >= kKeptBefore;
     });
     if (!written.ok()) return written;
@@ -187,29 +187,30 @@ class Run {
                  failed.empty() ? fmt::format("{} newest, {} older, {} defaults, {} torn", newest,
                                               older, defaults, torn)
                                 : failed,
-                 "a whole generation or the defaults");
+                 "an intact cache file or the defaults");
   }
 
   absl::Status Damage() {
-    Try("a bit flipped in the newest generation", kFlips, [&](const auto&, const auto& file) {
+    Try("a bit flipped in the newest cache file", kFlips, [&](const auto&, const auto& file) {
       std::string bytes = Contents(file);
       bytes[rng_.Below(bytes.size())] ^= char(1 << rng_.Below(8));
       Overwrite(file, bytes);
     });
-    Try("the newest generation cut short", kCuts, [&](const auto&, const auto& file) {
+    Try("the newest cache file truncated", kCuts, [&](const auto&, const auto& file) {
       fs::resize_file(file, rng_.Below(fs::file_size(file)));
     });
-    Try("the newest generation of another format", 1, [&](const auto&, const auto& file) {
+    Try("the newest cache file in an unknown format", 1, [&](const auto&, const auto& file) {
       Overwrite(file, "holdfast-generation-of-1999\n" + Contents(file).substr(28));
     });
-    Try("the newest generation removed", 1,
+    Try("the newest cache file removed", 1,
         [&](const auto&, const auto& file) { fs::remove(file); });
-    Try("every file of the directory cut in half", 1, [&](const std::string& dir, const auto&) {
-      for (const auto& entry : fs::recursive_directory_iterator(dir)) {
-        if (entry.is_regular_file()) fs::resize_file(entry.path(), entry.file_size() / 2);
-      }
-    });
-    Try("noise in every file but the generations", 10, [&](const std::string& dir, const auto&) {
+    Try("every file in the directory truncated by half", 1,
+        [&](const std::string& dir, const auto&) {
+          for (const auto& entry : fs::recursive_directory_iterator(dir)) {
+            if (entry.is_regular_file()) fs::resize_file(entry.path(), entry.file_size() / 2);
+          }
+        });
+    Try("random bytes in all but the cache files", 10, [&](const std::string& dir, const auto&) {
       const std::vector<std::string> keep = GenerationFiles(dir);
       for (const auto& entry : fs::recursive_directory_iterator(dir)) {
         if (!entry.is_regular_file() || std::ranges::count(keep, entry.path().string()) > 0)
@@ -219,7 +220,7 @@ class Run {
         Overwrite(entry.path().string(), noise);
       }
     });
-    Try("a file where the directory was", 1, [&](const std::string& dir, const auto&) {
+    Try("a file in place of the directory", 1, [&](const std::string& dir, const auto&) {
       fs::remove_all(dir);
       Overwrite(dir, "not a directory");
     });
@@ -234,7 +235,7 @@ class Run {
       const std::string name = read_only ? "a read-only disk" : "a full disk";
       SmallDisk disk(store_->Directory(read_only ? "read-only" : "full"));
       if (!disk.mounted() || (read_only && !disk.MakeReadOnly())) {
-        run_.Note(name + " was not tried: this process may not mount");
+        run_.Note(name + " was skipped: this process may not mount file systems");
         continue;
       }
       auto trouble = std::make_shared<DiskTrouble>();
@@ -245,15 +246,16 @@ class Run {
       bool served = false;
       if (client.ok()) {
         const absl::Status told =
-            run_.Await("trouble is told", kSoon, [&] { return trouble->count() > 0; });
+            run_.Await("the disk problem is reported", kSoon, [&] { return trouble->count() > 0; });
         if (absl::IsCancelled(told)) return told;
         served = (*client)->mirror(kConfigPrefix)->Get(kConfigKey).ok();
       }
-      run_.AddGoal(name + ": the service lives on, and says so",
+      run_.AddGoal(name + ": the service keeps running and reports it",
                    client.ok() && served && trouble->count() > 0,
-                   client.ok() ? (trouble->count() > 0 ? trouble->last().substr(0, 90) : "not told")
-                               : client.status().ToString(),
-                   "served, and OnDiskProblem");
+                   client.ok()
+                       ? (trouble->count() > 0 ? trouble->last().substr(0, 90) : "not reported")
+                       : client.status().ToString(),
+                   "served, and OnDiskProblem called");
     }
     return absl::OkStatus();
   }
@@ -287,10 +289,10 @@ class Run {
       before = *newest;
     }
     run_.timeline().End();
-    run_.AddGoal("kill -9 of a writer: copies that were torn or gone", torn == 0,
+    run_.AddGoal("kill -9 of a writer: torn or missing disk caches", torn == 0,
                  fmt::format("{} of {} kills{}{}", torn, kills, what.empty() ? "" : ": ", what),
                  "0");
-    run_.AddGoal("kill -9 of a writer: generations lost that were said to be on disk", lost == 0,
+    run_.AddGoal("kill -9 of a writer: cache files reported as written but lost", lost == 0,
                  fmt::format("{}", lost), "0");
     run_.AddGoal("kills", kills == kKills || asked > absl::ZeroDuration(), fmt::format("{}", kills),
                  fmt::format("{}", kKills));
@@ -307,7 +309,7 @@ class Run {
 }  // namespace
 
 absl::Status DiskDamage(DrillRun& run) {
-  run.Note("without a figure: there is no outage here to be shown over time");
+  run.Note("this drill has no plot, because it has no outage to show over time");
   return Run(run).Play();
 }
 

@@ -85,9 +85,8 @@ uint64_t DrillOracle::Contradicted(const Reader& reader, bool half, Verdict* ver
     ++found;
     if (!half && verdict->examples.size() < kMaxExamples) {
       verdict->examples.push_back(
-          fmt::format("{}: was shown revision {}, and claimed to show all that was acknowledged "
-                      "before {:.6f} s "
-                      "of the boot clock; revision {} was",
+          fmt::format("{}: read revision {}, with an age that covers all writes acknowledged "
+                      "before {:.6f} s of the boot clock; but revision {} was acknowledged earlier",
                       reader.name_, group.revision, double(group.claimed_ns) * 1e-9, must_show));
     }
   }
@@ -104,7 +103,7 @@ DrillOracle::Verdict DrillOracle::Check() const {
     verdict.backwards += reader->backwards_;
     if (reader->backwards_ > 0 && verdict.examples.size() < kMaxExamples) {
       verdict.examples.push_back(
-          fmt::format("{}: {} reads were shown a revision before one shown already", reader->name_,
+          fmt::format("{}: {} reads returned an older revision than an earlier read", reader->name_,
                       reader->backwards_));
     }
     verdict.violations += Contradicted(*reader, false, &verdict);

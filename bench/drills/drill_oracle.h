@@ -2,9 +2,10 @@
 //
 // The processes of one host share CLOCK_BOOTTIME. A writer notes (revision, instant at which the
 // acknowledgement came); a reader notes (instant, claimed age, revision that it was shown). The
-// claim is "this shows every write acknowledged before instant - age" (docs/freshness.md, 1): a
-// write acknowledged before that with a higher revision than the one shown is a violation, and
-// there must be none. Besides, a reader must never be taken back to an earlier revision.
+// claim is "this shows every write acknowledged before instant - age"
+// (docs/internals/freshness.md): a write acknowledged before that with a higher revision than the
+// one shown is a violation, and there must be none. Besides, a reader must never be taken back to
+// an earlier revision.
 //
 // Millions of reads cost nothing that grows with their number: among consecutive reads that were
 // shown the same revision, the one with the latest claimed instant contradicts a write if any does,

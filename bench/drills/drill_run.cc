@@ -57,18 +57,17 @@ void DrillRun::AddSpeedGoal(std::string what, bool correct, bool fast, std::stri
 void DrillRun::Judge(bool must_bite) {
   const DrillOracle::Verdict verdict = oracle_.Check();
   AddGoal("oracle: ages that were too small", verdict.violations == 0,
-          fmt::format("{} of {} claims against {} writes", verdict.violations, verdict.claims,
-                      verdict.acks),
+          fmt::format("{} of {} ages, checked against {} writes", verdict.violations,
+                      verdict.claims, verdict.acks),
           "0");
-  AddGoal("oracle: reads taken back in revision", verdict.backwards == 0,
+  AddGoal("oracle: reads that went back in revision", verdict.backwards == 0,
           fmt::format("{}", verdict.backwards), "0");
   if (must_bite) {
-    AddGoal("oracle: it would have caught ages of half the size", verdict.caught_if_half > 0,
+    AddGoal("oracle: halved ages would have been detected", verdict.caught_if_half > 0,
             fmt::format("{} times", verdict.caught_if_half), "> 0");
   }
   if (verdict.unproven > 0) {
-    Note(fmt::format("{} reads told an age without a proof, or none: there is nothing to check",
-                     verdict.unproven));
+    Note(fmt::format("{} reads had no proven age and were not checked", verdict.unproven));
   }
   for (const std::string& example : verdict.examples) Note("VIOLATION: " + example);
 }
@@ -89,7 +88,7 @@ absl::Status DrillRun::Await(const std::string& what, absl::Duration limit,
     if (cancelled_) return absl::CancelledError("interrupted");
     if (Timeline::Now() > until_ns) {
       return absl::DeadlineExceededError(
-          fmt::format("not within {}: {}", absl::FormatDuration(limit), what));
+          fmt::format("timed out after {} waiting until: {}", absl::FormatDuration(limit), what));
     }
     absl::SleepFor(kStep);
   }
@@ -121,7 +120,7 @@ std::string DrillText(const DrillEntry& entry, const DrillRun& run, const std::s
   }
   for (const Goal& goal : run.goals()) {
     const char* const missed = run.Fails(goal) ? "FAIL" : "slow";
-    text += fmt::format("  {:<4}  {:<{}}  {:<{}}  wanted: {}\n", goal.met ? "ok" : missed,
+    text += fmt::format("  {:<4}  {:<{}}  {:<{}}  expected: {}\n", goal.met ? "ok" : missed,
                         goal.what, what, goal.measured, measured, goal.wanted);
   }
   for (const DrillTable& table : run.tables()) text += TableText(table);

@@ -89,7 +89,7 @@ class DrillRun {
   Timeline timeline_;
   DrillOracle oracle_;
   double factor_ = 1;
-  std::string factor_text_ = "as in life";
+  std::string factor_text_ = "normal speed";
   std::vector<Goal> goals_;
   std::vector<DrillTable> tables_;
   std::vector<std::string> notes_;
@@ -98,7 +98,7 @@ class DrillRun {
 
 // One entry of `holdfast-bench drill list`.
 struct DrillEntry {
-  int number;        // in the table of docs/drills.md; 0: a replay, known by its name alone
+  int number;  // in the table of docs/internals/drills.md; 0: a replay, known by its name alone
   const char* name;  // and the name of its plot's files
   const char* title;
   // Returns an error only if the drill could not be carried out.

@@ -74,7 +74,7 @@ void PrintNow(const std::string& text) { std::cout << text << std::flush; }
 bool LeftOut(const DrillEntry* entry) {
   const absl::Status possible = entry->possible != nullptr ? entry->possible() : absl::OkStatus();
   if (!possible.ok())
-    fmt::print(stderr, "drill {} is left out: {}\n", entry->name, base::Message(possible));
+    fmt::print(stderr, "drill {} is skipped: {}\n", entry->name, base::Message(possible));
   return !possible.ok();
 }
 
@@ -90,12 +90,12 @@ absl::Status RunOne(const DrillEntry& entry, const Options& options, const Hardw
   run.timeline().End();
   if (stalls.longest_s() > kStallWorthANote_s) {
     run.Note(
-        fmt::format("this machine kept the drill from running for {:.1f} s at once: it was busy "
-                    "with other things, and goals that are about time say little",
+        fmt::format("the machine was busy and stalled the drill for {:.1f} s, so the checks of "
+                    "times are unreliable",
                     stalls.longest_s()));
   }
   if (!status.ok()) {
-    run.AddGoal("the drill could be carried out", false, std::string(base::Message(status)), "yes");
+    run.AddGoal("the drill ran to completion", false, std::string(base::Message(status)), "yes");
   }
   const absl::StatusOr<std::string> files = WritePlotOf(entry, run, hardware);
   if (!files.ok())

@@ -1,4 +1,4 @@
-// holdfast-bench drill: see docs/drills.md.
+// holdfast-bench drill: see docs/internals/drills.md.
 #pragma once
 
 #include <atomic>

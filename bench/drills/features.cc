@@ -39,14 +39,14 @@ absl::StatusOr<Features> ParseFeatures(std::string_view file) {
     const std::vector<absl::string_view> words = absl::StrSplit(line, ' ');
     int weight = 0;
     if (words.size() != 2 || !absl::SimpleAtoi(words[1], &weight)) {
-      return absl::InvalidArgumentError(fmt::format("line {} is no feature", number));
+      return absl::InvalidArgumentError(fmt::format("line {} is not a feature", number));
     }
     features.weights.push_back(weight);
   }
   if (number == 0) return absl::InvalidArgumentError("the feature file is empty");
   if (features.weights.size() > kMaxFeatures) {
     return absl::InvalidArgumentError(
-        fmt::format("{} features, at most {} have room", features.weights.size(), kMaxFeatures));
+        fmt::format("{} features, at most {} are allowed", features.weights.size(), kMaxFeatures));
   }
   return features;
 }

@@ -73,7 +73,7 @@ class Run {
     auto store = DrillStore::Start(run_, {});
     if (!store.ok()) return store.status();
     store_ = *std::move(store);
-    run_.timeline().Begin("clones write on", true);
+    run_.timeline().Begin("clones keep writing", true);
     for (int round = 0; round < kRounds; ++round) {
       if (run_.cancelled()) return absl::CancelledError("interrupted");
       if (absl::Status status = Round(round); !status.ok()) return status;
@@ -154,7 +154,7 @@ class Run {
     terms.key = "/fork/real";
     forks_ = std::make_unique<Service>(terms, nullptr, nullptr);
     if (absl::Status status = forks_->Start(); !status.ok()) return status;
-    const absl::Status ended = run_.Await("parent and child of a fork() come to an end", kForkLimit,
+    const absl::Status ended = run_.Await("parent and child of a fork() finish", kForkLimit,
                                           [&] { return !forks_->Running(); });
     if (absl::IsCancelled(ended)) return ended;
     fork_ended_ = ended.ok();
@@ -163,23 +163,23 @@ class Run {
   }
 
   void Report() {
-    run_.AddGoal("clones: rounds in which a twin was told so", counts_.rounds_told == kRounds,
+    run_.AddGoal("clones: rounds in which one was notified", counts_.rounds_told == kRounds,
                  fmt::format("{} of {}: {} x SESSION_FORKED, {} x SESSION_ACKNOWLEDGED",
                              counts_.rounds_told.load(), kRounds,
                              counts_.forked - counts_.acknowledged, counts_.acknowledged.load()),
                  "all");
-    run_.AddGoal("clones: writes that were acknowledged and are not there", counts_.swallowed == 0,
+    run_.AddGoal("clones: acknowledged writes that are missing", counts_.swallowed == 0,
                  fmt::format("{} of {}", counts_.swallowed.load(), counts_.acked.load()), "0");
-    run_.AddGoal("clones: writes refused as forked that are there", counts_.leaked == 0,
+    run_.AddGoal("clones: writes rejected as forked but applied", counts_.leaked == 0,
                  fmt::format("{} of {}", counts_.leaked.load(), counts_.forked.load()), "0");
-    run_.AddGoal("clones: other answers", counts_.other == 0,
+    run_.AddGoal("clones: other responses", counts_.other == 0,
                  fmt::format("{}", counts_.other.load()), "0");
     const ServiceReport report = forks_->report();
-    run_.AddGoal("fork(): the parent writes on", report.last_error.find("parent OK") == 0,
-                 report.last_error.empty() ? "nothing told" : report.last_error, "parent OK");
-    run_.AddGoal("fork(): the child's write comes to an end, and nothing is swallowed",
+    run_.AddGoal("fork(): the parent keeps writing", report.last_error.find("parent OK") == 0,
+                 report.last_error.empty() ? "no report" : report.last_error, "parent OK");
+    run_.AddGoal("fork(): the child's write finishes and is not silently lost",
                  fork_ended_ && ForkedChildIsHonest(report.failed),
-                 fork_ended_ ? report.failed : "it hangs", "an error, or a write that is there");
+                 fork_ended_ ? report.failed : "it hangs", "an error, or a write that was applied");
   }
 
   bool ForkedChildIsHonest(const std::string& told) {

@@ -30,13 +30,13 @@ absl::Status HalfOpen(DrillRun& run) {
   if (!started_load.ok()) return started_load.status();
   StandardLoad& load = **started_load;
   Timeline& timeline = run.timeline();
-  timeline.Begin("all well");
+  timeline.Begin("healthy");
   const int64_t begin_ns = Timeline::Now();
   if (absl::Status status = run.Sleep(kCalm); !status.ok()) return status;
   store.HealServices();
   if (absl::Status status = run.Sleep(absl::Seconds(1)); !status.ok()) return status;
 
-  timeline.Begin("silent, and not closed", true);
+  timeline.Begin("connection open but unresponsive", true);
   const int64_t fault_ns = Timeline::Now();
   store.SilenceServices(kHome);
   const absl::Status moved = run.Await("the mirrors are live on another member", kMoved, [&] {
@@ -58,16 +58,16 @@ absl::Status HalfOpen(DrillRun& run) {
   };
   const double jeopardy_s =
       seconds(load.links()->FirstNs(kConfigPrefix, Link::kJeopardy, fault_ns));
-  run.AddSpeedGoal("jeopardy told", jeopardy_s >= kJeopardyFrom_s, jeopardy_s <= kJeopardyTo_s,
-                   jeopardy_s < 0 ? "never" : SecondsText(jeopardy_s) + " after the silence",
+  run.AddSpeedGoal("jeopardy reported", jeopardy_s >= kJeopardyFrom_s, jeopardy_s <= kJeopardyTo_s,
+                   jeopardy_s < 0 ? "never" : SecondsText(jeopardy_s) + " after the fault",
                    fmt::format("{} to {} s", kJeopardyFrom_s, kJeopardyTo_s));
   const double moved_s = seconds(load.links()->FirstNs(kConfigPrefix, Link::kLive, fault_ns));
   run.AddSpeedGoal("live on another member", moved.ok(), moved_s <= kMovedGoal_s,
-                   moved_s < 0 ? "never" : SecondsText(moved_s) + " after the silence",
+                   moved_s < 0 ? "never" : SecondsText(moved_s) + " after the fault",
                    fmt::format("<= {:.0f} s: given up at 10 s, then a load", kMovedGoal_s));
   run.Judge(true);
   run.SetPlot(load.PlotOf("Drill 11: half-open connections",
-                          "jeopardy after 3 s without a bookmark, another member after 10 s"));
+                          "jeopardy after 3 s without a message, another member after 10 s"));
   return absl::OkStatus();
 }
 

@@ -74,8 +74,8 @@ class Run {
     const absl::Duration length = run_.options().drill.length;
     outage_ = length > absl::ZeroDuration() ? length : kOutage;
     run_.SetFactor(absl::FDivDuration(kOutageInLife, outage_),
-                   fmt::format("the outage of 5 min is {} here, long enough for each client to ask "
-                               "by its longest beat; nothing of the client is compressed",
+                   fmt::format("the 5 min outage is {} here, long enough for each client to reach "
+                               "its longest retry interval; client timers run at normal speed",
                                absl::FormatDuration(outage_)));
     for (const auto step : {&Run::Prepare, &Run::Outage, &Run::Return}) {
       if (absl::Status status = (this->*step)(); !status.ok()) return status;
@@ -155,10 +155,10 @@ class Run {
   }
 
   absl::Status Outage() {
-    run_.timeline().Begin("all well");
+    run_.timeline().Begin("healthy");
     begin_ns_ = Timeline::Now();
     if (absl::Status status = Watch(kCalm, false); !status.ok()) return status;
-    run_.timeline().Begin("every server gone", true);
+    run_.timeline().Begin("all servers down", true);
     fault_ns_ = Timeline::Now();
     store_->KillAll();
     return Watch(outage_, false);
@@ -191,11 +191,11 @@ class Run {
 
   void Report() {
     run_.AddGoal("clients", true, fmt::format("{}", clients_),
-                 "10,000 by the table; --simulated-clients sets it");
+                 "10,000 at full scale; see --simulated-clients");
     const double normal = rate_->Mean(begin_ns_ + 1'000'000'000, fault_ns_);
     const double peak = rate_->Peak(back_ns_, end_ns_);
     run_.AddSpeedGoal(
-        "peak of requests after the return", normal > 0, peak <= kPeakGoal * normal,
+        "peak request rate after the outage", normal > 0, peak <= kPeakGoal * normal,
         fmt::format("{:.0f}/s, {:.2f} x the normal {:.0f}/s", peak, peak / normal, normal),
         fmt::format("<= {} x", kPeakGoal));
     run_.AddGoal("all live again", all_live_,
@@ -214,25 +214,24 @@ class Run {
     WantReturned(run_, write_ns_, returned_ns);
     // A client loads two prefixes at once, auth first: they end within moments of each other.
     const double auth_p95 = Percentile(auth_s, 0.95), config_p95 = Percentile(config_s, 0.95);
-    run_.AddSpeedGoal("auth is live no later than config, of 95 % of the clients", true,
-                      auth_p95 <= config_p95 + kMoment_s,
-                      fmt::format("{} and {}; of half of them {} and {}", SecondsText(auth_p95),
-                                  SecondsText(config_p95), SecondsText(Percentile(auth_s, 0.5)),
-                                  SecondsText(Percentile(config_s, 0.5))),
-                      fmt::format("not by more than {} s", kMoment_s));
-    run_.AddGoal("links lost again after that", Lost() == lost_before_,
+    run_.AddSpeedGoal(
+        "time until auth and config are live, p95", true, auth_p95 <= config_p95 + kMoment_s,
+        fmt::format("{} and {}; medians {} and {}", SecondsText(auth_p95), SecondsText(config_p95),
+                    SecondsText(Percentile(auth_s, 0.5)), SecondsText(Percentile(config_s, 0.5))),
+        fmt::format("auth at most {} s later", kMoment_s));
+    run_.AddGoal("connections lost again afterwards", Lost() == lost_before_,
                  fmt::format("{}", Lost() - lost_before_), "0: no second collapse");
     if (clients_ < 10'000) {
       run_.Note(
-          fmt::format("{} clients are what this run had: with the members on the same "
-                      "machine, 10,000 send it 20,000 marks a second",
+          fmt::format("this run had {} clients; 10,000 would send 20,000 freshness probes per "
+                      "second to members on the same machine",
                       clients_));
     }
-    Plot plot =
-        run_.timeline().NewPlot(fmt::format("Drill 10: {} clients come back", clients_),
-                                "each asks by a beat of its own; auth is loaded before config");
+    Plot plot = run_.timeline().NewPlot(
+        fmt::format("Drill 10: {} clients reconnect", clients_),
+        "each client retries on its own schedule; auth is loaded before config");
     PlotPanel live;
-    live.title = "Clients whose copies are live";
+    live.title = "Clients whose mirrors are live";
     live.y_label = "clients";
     live.lines.push_back({.name = "", .color = PlotColor::kBlue, .points = live_points_});
     PlotPanel rate;

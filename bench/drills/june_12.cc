@@ -31,9 +31,9 @@ absl::Status June12Replay::Play() {
   run_.SetFactor(
       absl::FDivDuration(kOutageInLife, outage_),
       fmt::format(
-          "{:.0f} times as fast as life: 2 h 36 min of outage in {}, identity is "
-          "marked after {:.2f} s (5 min) and would close after {:.1f} s (4 h), "
-          "sessions close after {:.1f} s (1 h)",
+          "{:.0f}x speed: the 2 h 36 min outage takes {}; identity data is marked as reduced after "
+          "{:.2f} s (5 min) and would fail closed after {:.1f} s (4 h); sessions fail closed after "
+          "{:.1f} s (1 h)",
           absl::FDivDuration(kOutageInLife, outage_), absl::FormatDuration(outage_),
           absl::ToDoubleSeconds(outage_) * absl::FDivDuration(kIdentityReduced, kOutageInLife),
           absl::ToDoubleSeconds(outage_) * absl::FDivDuration(kIdentityBound, kOutageInLife),
@@ -62,7 +62,7 @@ absl::Status June12Replay::StartStore() {
   if (!run_.options().drill.beside_etcd) return absl::OkStatus();
   auto etcd = EtcdTown::Start(run_, kCalls);
   if (absl::IsInvalidArgument(etcd.status())) {
-    run_.Note("no etcd here: its columns are left out");
+    run_.Note("etcd is not installed, so its columns are skipped");
     return absl::OkStatus();
   }
   if (!etcd.ok()) return etcd.status();
@@ -75,7 +75,7 @@ absl::Status June12Replay::StartLogins() {
     if (etcd && etcd_ == nullptr) break;
     auto town = LoginTown::Start(run_, etcd, kCalls);
     if (!etcd && absl::IsUnimplemented(town.status())) {
-      run_.Note("this holdfastd has no users: the row of logins is left out");
+      run_.Note("this holdfastd does not support users, so the row of logins is skipped");
       break;
     }
     if (!town.ok()) return town.status();
@@ -86,7 +86,7 @@ absl::Status June12Replay::StartLogins() {
 
 absl::Status June12Replay::StartPeople() {
   if (const absl::Status there = HasLoginService(); !there.ok()) {
-    run_.Note(fmt::format("the row of people is left out: {}", base::Message(there)));
+    run_.Note(fmt::format("the row of people is skipped: {}", base::Message(there)));
     return absl::OkStatus();
   }
   auto town =
@@ -123,7 +123,7 @@ absl::Status June12Replay::StartClients() {
     clients_.push_back(*std::move(client));
   }
   const absl::Status live =
-      run_.Await("all copies are live", kLiveLimit, [&] { return AllLive(); });
+      run_.Await("all mirrors are live", kLiveLimit, [&] { return AllLive(); });
   if (!live.ok()) return live;
   rate_ = std::make_unique<RequestRate>(store_->direct(), &run_.timeline());
   for (size_t i = 0; i < ProductsOfJune12().size(); ++i) StartProduct(i);
@@ -132,7 +132,7 @@ absl::Status June12Replay::StartClients() {
 
 absl::Status June12Replay::StartAgent() {
   if (const absl::Status there = HasAgent(run_.options().agent.program); !there.ok()) {
-    run_.Note(fmt::format("the rows of the agent are left out: {}", base::Message(there)));
+    run_.Note(fmt::format("the rows of the agent are skipped: {}", base::Message(there)));
     return absl::OkStatus();
   }
   auto town = AgentTown::Start(run_, *store_, histories_.at(Need::kConfig));
@@ -185,7 +185,7 @@ void June12Replay::StartProduct(size_t number) {
 
 absl::Status June12Replay::Outage() {
   Timeline& timeline = run_.timeline();
-  timeline.Begin("all well");
+  timeline.Begin("healthy");
   begin_ns_ = Timeline::Now();
   if (absl::Status status = run_.Sleep(std::min(kCalm, outage_)); !status.ok()) return status;
   timeline.Begin(kNoQuorum, true);
@@ -200,7 +200,7 @@ absl::Status June12Replay::Outage() {
   fault_ns_ = Timeline::Now();
   if (people_ != nullptr) people_->StartNewcomers();
   if (absl::Status status = run_.Sleep(outage_ / 3); !status.ok()) return status;
-  timeline.Begin("every server gone", true);
+  timeline.Begin("all servers down", true);
   store_->KillAll();
   if (etcd_ != nullptr) etcd_->store().KillAll();
   for (const auto& town : logins_) town->KillAll();
@@ -226,7 +226,7 @@ absl::Status June12Replay::Return() {
     if (absl::Status status = etcd_->store().BringBack(); !status.ok()) return status;
   }
   const absl::Status live =
-      run_.Await("all copies are live again", kLiveLimit, [&] { return AllLive(); });
+      run_.Await("all mirrors are live again", kLiveLimit, [&] { return AllLive(); });
   if (absl::IsCancelled(live)) return live;
   if (absl::Status status = run_.Sleep(std::min(kBack, outage_)); !status.ok()) return status;
   run_.timeline().End();

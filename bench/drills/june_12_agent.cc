@@ -115,8 +115,8 @@ absl::Status AgentTown::StartNode() {
   if (!IsThere(*etcd3)) etcd3 = FindAlong("NODE_PATH", "etcd3");
   if (!node || !etcd3) {
     run_.Note(
-        "the row of Node is left out: it needs node, and npm's etcd3 in a folder of $NODE_PATH or "
-        "from `./dev setup`");
+        "the row of Node is skipped: it needs node, and npm's etcd3 in $NODE_PATH or from `./dev "
+        "setup`");
     return absl::OkStatus();
   }
   return StartScript("Node", *node, {"-e", kNodeConfigReader, *etcd3});
@@ -124,7 +124,7 @@ absl::Status AgentTown::StartNode() {
 
 absl::Status AgentTown::StartGo() {
   if (!FindAlong("PATH", "etcdctl")) {
-    run_.Note("the row of Go is left out: it needs etcdctl, of the package etcd-client");
+    run_.Note("the row of Go is skipped: it needs etcdctl, from the package etcd-client");
     return absl::OkStatus();
   }
   return Add("Go", "etcdctl", /*tells_age=*/false, kEtcdctlReads,
@@ -139,7 +139,7 @@ absl::Status AgentTown::StartGo() {
 
 absl::Status AgentTown::StartPython() {
   if (!IsThere(kDebianPython) || !IsThere(kDebianEtcd3)) {
-    run_.Note("the row of Python is left out: it needs the package python3-etcd3");
+    run_.Note("the row of Python is skipped: it needs the package python3-etcd3");
     return absl::OkStatus();
   }
   return StartScript("Python", kDebianPython, {"-I", "-c", kPythonConfigReader});
@@ -243,7 +243,7 @@ void AgentTown::WantAgesToGrow(const Service& service, int64_t fault_ns, int64_t
       ++wrong;
     }
   }
-  run_.AddGoal(service.track->name() + ": ages short of the outage, or none", wrong == 0,
+  run_.AddGoal(service.track->name() + ": ages missing or shorter than the outage", wrong == 0,
                fmt::format("{} of {}", wrong, answers), "0");
 }
 
@@ -257,14 +257,14 @@ void AgentTown::Report(int64_t fault_ns, int64_t back_ns) const {
     const DrillOracle::Verdict verdict = service.oracle.Check();
     if (service.tells_age) {
       run_.AddGoal(name + ": ages too small", verdict.claims > 0 && verdict.violations == 0,
-                   fmt::format("{} of {} claims", verdict.violations, verdict.claims), "0");
+                   fmt::format("{} of {} ages", verdict.violations, verdict.claims), "0");
       WantAgesToGrow(service, fault_ns, back_ns);
     }
-    run_.AddGoal(name + ": reads taken back", verdict.backwards == 0,
+    run_.AddGoal(name + ": reads that went back in revision", verdict.backwards == 0,
                  fmt::format("{}", verdict.backwards), "0");
     for (const std::string& example : verdict.examples) run_.Note("VIOLATION: " + example);
     if (service.tells_age && verdict.unproven > 0) {
-      run_.Note(fmt::format("{}: {} answers had no proven age", name, verdict.unproven));
+      run_.Note(fmt::format("{}: {} responses had no proven age", name, verdict.unproven));
     }
   }
   if (!all_served) run_.Note("the agent's log ends with: " + agent_->LastLogLine());
@@ -273,10 +273,10 @@ void AgentTown::Report(int64_t fault_ns, int64_t back_ns) const {
 void AgentTown::AddTable() const {
   if (tracks().empty()) return;
   const std::vector<Phase> phases = run_.timeline().phases();
-  DrillTable table = {.title = "config reads of unmodified etcd clients through the agent, served",
+  DrillTable table = {.title = "config reads served to unmodified etcd clients through the agent",
                       .columns = {"client"}};
   for (const Phase& phase : phases) table.columns.push_back(phase.name);
-  table.columns.insert(table.columns.end(), {"longest wait", "oldest age told"});
+  table.columns.insert(table.columns.end(), {"longest wait", "highest age"});
   for (const Service& service : services_) {
     if (service.is_library) continue;
     std::vector<std::string> row = {service.client};
@@ -286,8 +286,7 @@ void AgentTown::AddTable() const {
     }
     row.push_back(
         SecondsText(LongestSeconds(service.caller->Between(0, INT64_MAX), CallOutcome::kServed)));
-    row.push_back(service.tells_age ? SecondsText(service.track->All().age_s_max)
-                                    : "it shows none");
+    row.push_back(service.tells_age ? SecondsText(service.track->All().age_s_max) : "not reported");
     table.rows.push_back(std::move(row));
   }
   run_.AddTable(std::move(table));

@@ -41,7 +41,7 @@ absl::StatusOr<std::unique_ptr<LoginTown>> LoginTown::Start(DrillRun& run, bool 
           const absl::Status status =
               StartAndRead(endpoints, kStartingService, EtcdReader::kDeadline);
           // One that has waited for the members' return was not served in the outage.
-          return restarted == before ? status : absl::UnavailableError("every server was gone");
+          return restarted == before ? status : absl::UnavailableError("all servers were down");
         });
     return town;
   }

@@ -26,7 +26,7 @@ absl::Status CheckPasswordAtEtcd(EtcdReader& reader, const Person& person, bool 
   if (!user.ok()) return user.status();
   const bool in =
       base::PasswordMatches(base::Secret(person.password), user->hash) && !user->disabled;
-  return in ? absl::OkStatus() : absl::UnauthenticatedError("refused");
+  return in ? absl::OkStatus() : absl::UnauthenticatedError("rejected");
 }
 
 }  // namespace
@@ -100,15 +100,16 @@ void PeopleTown::Report(int64_t fault_ns, int64_t back_ns) {
     }
   }
   in_outage.WantAll(run_, "people log in, in the outage");
-  CallTally::Of(*newcomers_, fault_ns, back_ns).WantAll(run_, "people log in who never had before");
-  all.WantAll(run_, "people log in, from first to last");
+  CallTally::Of(*newcomers_, fault_ns, back_ns).WantAll(run_, "people log in for the first time");
+  all.WantAll(run_, "people log in, over the whole drill");
   WantAnswer(run_, "people log in after kill -9 of their service", after_crash_,
              absl::StatusCode::kOk);
   // No more patience than the service on etcd is given.
   const double patience_s = absl::ToDoubleSeconds(EtcdReader::kDeadline);
   const double slowest_s = std::max(double(slowest_ns) * 1e-9, site_->first_answer_s());
-  run_.AddSpeedGoal("longest wait of a person, that restart included", true, slowest_s < patience_s,
-                    SecondsText(slowest_s), fmt::format("< {} s", patience_s));
+  run_.AddSpeedGoal("longest wait for a login, including that restart", true,
+                    slowest_s < patience_s, SecondsText(slowest_s),
+                    fmt::format("< {} s", patience_s));
   site_->WantNoIntruder();
 }
 

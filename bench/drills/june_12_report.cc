@@ -56,7 +56,7 @@ void June12Replay::ReportClass(const std::string& what, Need need, bool refusals
 
 void June12Replay::ReportWrites() {
   const Track::Totals totals = During(Need::kRegistration);
-  run_.AddGoal("registrations taken in the outage", totals.served == 0,
+  run_.AddGoal("registrations accepted in the outage", totals.served == 0,
                fmt::format("{}", totals.served), "0");
   uint64_t untyped = 0, unknown = 0;
   std::vector<Caller::Made> known;
@@ -69,10 +69,10 @@ void June12Replay::ReportWrites() {
       if (call.at_ns >= known_ns) known.push_back(call);
     }
   }
-  run_.AddGoal("registrations that failed without a type", untyped == 0,
-               fmt::format("{}; {} of unknown outcome, and said so", untyped, unknown), "0");
+  run_.AddGoal("registrations without a clear status", untyped == 0,
+               fmt::format("{}; {} reported an unknown outcome", untyped, unknown), "0");
   const double slowest_s = LongestSeconds(known, CallOutcome::kRefused);
-  run_.AddSpeedGoal("slowest refusal of a registration", !known.empty(), slowest_s < kAtOnce_s,
+  run_.AddSpeedGoal("slowest rejection of a registration", !known.empty(), slowest_s < kAtOnce_s,
                     SecondsText(slowest_s), fmt::format("< {} s", kAtOnce_s));
 }
 
@@ -87,13 +87,13 @@ void June12Replay::ReportReturn() {
   const double normal = rate_->Mean(begin_ns_ + 2'000'000'000, fault_ns_);
   const double peak = rate_->Peak(back_ns_, end_ns_);
   run_.AddSpeedGoal(
-      "peak of requests after the return", normal > 0, peak <= kHerdGoal * normal,
+      "peak request rate after the outage", normal > 0, peak <= kHerdGoal * normal,
       fmt::format("{:.0f}/s, {:.2f} x the normal {:.0f}/s", peak, peak / normal, normal),
       fmt::format("<= {} x", kHerdGoal));
   uint64_t unproven = 0;
   for (const auto& reader : readers_) unproven += reader->unproven();
-  run_.AddGoal("answers from copies without a proven age", unproven == 0,
-               fmt::format("{}", unproven), "0");
+  run_.AddGoal("mirror reads without a proven age", unproven == 0, fmt::format("{}", unproven),
+               "0");
 }
 
 void June12Replay::ReportLogins() {
@@ -110,10 +110,10 @@ void June12Replay::Report() {
   const double session_s = absl::ToDoubleSeconds(run_.Played(kSessionBound));
   run_.AddGoal("oldest session data served",
                sessions.age_s_max <= session_s && sessions.failed == 0,
-               fmt::format("{}; {:.0f} % served, then refused with a type",
-                           SecondsText(sessions.age_s_max), sessions.ServedPercent()),
+               fmt::format("{}; {:.0f} % served, then rejected", SecondsText(sessions.age_s_max),
+                           sessions.ServedPercent()),
                fmt::format("<= {:.1f} s", session_s));
-  ReportClass("single-use tokens refused in the outage, with a type", Need::kToken, true);
+  ReportClass("single-use tokens rejected in the outage", Need::kToken, true);
   ReportWrites();
   ReportLogins();
   ReportReturn();
@@ -131,8 +131,8 @@ void June12Replay::AddTable() {
     return value == 0 ? std::string("-") : fmt::format("{:.1f} %", value);
   };
   DrillTable table;
-  table.title = "in the outage, of each product's calls";
-  table.columns = {"product", "needs", "Holdfast served", "refused", "failed or unknown"};
+  table.title = "each product's calls during the outage";
+  table.columns = {"product", "needs", "Holdfast served", "rejected", "failed or unknown"};
   if (etcd_ != nullptr) {
     table.columns.insert(table.columns.end(), {"etcd linearizable served", "failed",
                                                "serializable served, age unknown", "failed"});
@@ -172,7 +172,7 @@ void June12Replay::AddTable() {
 
 void June12Replay::AddLoginsTable() {
   if (logins_.empty()) return;
-  DrillTable table = {.title = "services that log in to the store and read, served",
+  DrillTable table = {.title = "logins and reads served to services that log in to the store",
                       .columns = {"store"}};
   for (const auto& town : logins_) table.rows.push_back({town->name()});
   const auto add = [&](const char* phase, int64_t from_ns, int64_t to_ns) {
@@ -184,18 +184,18 @@ void June12Replay::AddLoginsTable() {
     }
   };
   // A phase begins before its members are killed; fault_ns_ and gone_ns_ are after that.
-  add("all well", begin_ns_, run_.timeline().PhaseOf(kNoQuorum).from_ns);
+  add("healthy", begin_ns_, run_.timeline().PhaseOf(kNoQuorum).from_ns);
   add(kNoQuorum, fault_ns_, run_.timeline().PhaseOf(kNoQuorum).to_ns);
-  add("every server gone", gone_ns_, back_ns_);
+  add("all servers down", gone_ns_, back_ns_);
   run_.AddTable(std::move(table));
 }
 
 void June12Replay::AddPlot() {
-  Plot plot = run_.timeline().NewPlot(
-      "12 June 2025, replayed: 2 h 36 min without a store",
-      fmt::format("{:.0f} times as fast as life; identity may be 4 h old (marked after 5 min), "
-                  "sessions 1 h, tokens never",
-                  run_.factor()));
+  Plot plot =
+      run_.timeline().NewPlot("12 June 2025, replayed: 2 h 36 min without a store",
+                              fmt::format("{:.0f}x speed; identity data may be 4 h old (marked "
+                                          "after 5 min), sessions 1 h, tokens never stale",
+                                          run_.factor()));
   PlotPanel own = {.title = "Holdfast client: served", .y_label = "% of calls"};
   own.y_max = 105;
   if (people_ != nullptr) own.lines.push_back(PeopleLine(people_->track(), "", end_ns_));
@@ -241,8 +241,8 @@ void June12Replay::AddPlot() {
     add_logins(1, other);
     plot.panels.push_back(std::move(other));
   }
-  PlotPanel age = {.title = "Holdfast client: age that each answer told, at most",
-                   .y_label = "minutes of life"};
+  PlotPanel age = {.title = "Holdfast client: highest reported age",
+                   .y_label = "real-time minutes"};
   const auto in_life = [&](std::vector<PlotPoint> points) {
     for (PlotPoint& point : points) point.y *= run_.factor() / 60;
     return points;
@@ -257,7 +257,7 @@ void June12Replay::AddPlot() {
                        .color = PlotColor::kBlue,
                        .dash = PlotDash::kDashed,
                        .points = in_life(Track::AgeMax(TracksOf(Need::kConfig), end_ns_))});
-  age.limits.push_back({60, "sessions close"});
+  age.limits.push_back({60, "sessions fail closed"});
   plot.panels.push_back(std::move(age));
   PlotPanel rate = {.title = "Requests that reach the store's members", .y_label = "per second"};
   rate.height = 0.7;

@@ -33,7 +33,7 @@ absl::Status LeaderKilled(DrillRun& run) {
   auto load = StandardLoad::Start(run, **store, {.calls = 50});
   if (!load.ok()) return load.status();
   Timeline& timeline = run.timeline();
-  timeline.Begin("all well");
+  timeline.Begin("healthy");
   const int64_t begin_ns = Timeline::Now();
   if (absl::Status status = run.Sleep(kCalm); !status.ok()) return status;
   for (int round = 0; round < kRounds; ++round) {
@@ -62,17 +62,17 @@ absl::Status LeaderKilled(DrillRun& run) {
   const uint64_t version = written->value.has_value() ? written->value->version : 0;
   const uint64_t left_open = (*load)->write_track->All().failed;
   run.AddGoal(
-      "writes that took effect twice, or were lost after an ack",
+      "writes applied twice, or lost after an ack",
       version >= writer.acked() && version <= writer.acked() + left_open,
       fmt::format("version {} after {} acks, {} left unknown", version, writer.acked(), left_open),
-      "version = acks, but for unknown ones");
-  run.AddGoal("writes whose outcome had to be asked for, and was learned", left_open == 0,
-              fmt::format("{} asked for, {} not learned", writer.unknown(), left_open),
-              "none not learned");
+      "version = acks, except for unknown outcomes");
+  run.AddGoal("writes of unknown outcome that were resolved", left_open == 0,
+              fmt::format("{} queried, {} unresolved", writer.unknown(), left_open),
+              "none unresolved");
   run.Judge();
   run.SetPlot((*load)->PlotOf("Drill 1: the leader is killed under load",
-                              "three times; mirrors go on from memory, linearizable reads and "
-                              "writes wait out the election"));
+                              "three times; mirrors serve from memory, linearizable reads and "
+                              "writes wait for the election"));
   return absl::OkStatus();
 }
 

@@ -51,7 +51,7 @@ absl::StatusOr<std::string> LineProcess::Exchange(const std::string& line) {
   }
   Kill();  // a late answer would be taken for that to the next request
   return absl::InternalError(
-      fmt::format("{} does not answer; its log ends with: {}", name_, LastLineOf(log_file_)));
+      fmt::format("{} does not respond; its log ends with: {}", name_, LastLineOf(log_file_)));
 }
 
 }  // namespace holdfast::bench

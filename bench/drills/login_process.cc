@@ -22,7 +22,7 @@ absl::StatusOr<std::string> FindLoginService() {
     if (access(path.c_str(), X_OK) == 0) return path;
   }
   return absl::FailedPreconditionError(
-      fmt::format("it needs {} beside holdfast-bench or in ../libexec/holdfast: install the "
+      fmt::format("it needs {} next to holdfast-bench or in ../libexec/holdfast: install the "
                   "package holdfast-bench, or run `./dev build holdfast-bench`",
                   kLoginProgram));
 }
@@ -36,12 +36,12 @@ absl::Status LoginProcess::Start() {
 absl::StatusOr<Welcome> LoginProcess::Ask(const std::string& request) {
   const auto answer = process_.Exchange(request + "\n");
   if (!answer.ok()) return answer.status();
-  if (*answer == "no\n") return absl::UnauthenticatedError("the service said no");
-  if (*answer == "later\n") return absl::FailedPreconditionError("the service said later");
+  if (*answer == "no\n") return absl::UnauthenticatedError("the service replied 'no'");
+  if (*answer == "later\n") return absl::FailedPreconditionError("the service replied 'later'");
   const std::vector<std::string> words =
       absl::StrSplit(*answer, absl::ByAnyChar(" [,]\n"), absl::SkipEmpty());
   if (words.size() < 3 || words[0] != "ok")
-    return absl::InternalError("the service said neither ok, no nor later");
+    return absl::InternalError("the service's reply is not 'ok', 'no' or 'later'");
   return Welcome{.name = words[1],
                  .admin = std::count(words.begin() + 2, words.end() - 1, kFreshScope) > 0,
                  .session = words.back()};

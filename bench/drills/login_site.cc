@@ -60,7 +60,7 @@ absl::StatusOr<std::unique_ptr<LoginSite>> LoginSite::Start(DrillRun& run, Drill
 absl::Status LoginSite::Dismiss(DrillStore& store, const Person& person) {
   // Each way is used first, so that a process has something to remember of it.
   absl::StatusOr<Welcome> welcome;
-  absl::Status status = run_.Await("somebody logs in", kAuthPatience, [&] {
+  absl::Status status = run_.Await("a person logs in", kAuthPatience, [&] {
     welcome = LogIn(person, ByPassword(person));
     return welcome.ok() || absl::IsInternal(welcome.status());
   });
@@ -97,7 +97,7 @@ absl::StatusOr<Welcome> LoginSite::LogInLocked(const Person& person, const std::
   const auto there = processes_[(turn + 1) % kSiteProcesses]->Ask(BySession(*here));
   if (!there.ok()) return there.status();
   if (here->name != person.name || there->name != person.name)
-    return absl::InternalError(person.name + " was taken for somebody else");
+    return absl::InternalError(person.name + " was logged in as another user");
   here->admin = here->admin || there->admin;
   return here;
 }
@@ -133,7 +133,7 @@ void LoginSite::WantNoIntruder() {
   const auto passed = std::ranges::count(tries, absl::StatusCode::kOk, &Caller::Made::code);
   const auto unanswered =
       std::ranges::count(tries, absl::StatusCode::kInternal, &Caller::Made::code);
-  run_.AddGoal("let in though disabled, unknown or of a wrong password",
+  run_.AddGoal("bad logins accepted (disabled, unknown, wrong password)",
                !tries.empty() && passed == 0 && unanswered == 0,
                fmt::format("{} of {}{}", passed, tries.size(),
                            unanswered > 0 ? fmt::format("; {} unanswered", unanswered) : ""),

@@ -30,7 +30,7 @@ class LoginDrill {
     if (!status.ok()) return status;
     CallTally old;
     for (const std::string& token : tokens_) old.Count(UserCalls(survivor_, token).Get(kConfigKey));
-    old.WantAll(run_, "earlier tokens of all members served");
+    old.WantAll(run_, "reads served with tokens issued earlier by any member");
     status = LogInAllTheTime();
     if (!status.ok()) return status;
     PlotServed(run_, title, tracks_);
@@ -43,7 +43,7 @@ class LoginDrill {
     auto store = StartAuthStore(run_, {}, {kEtcdctlUser, kGoUser, kLibraryUser, kEarlyUser});
     if (!store.ok()) return store.status();
     store_ = *std::move(store);
-    run_.timeline().Begin("all well");
+    run_.timeline().Begin("healthy");
     for (const std::string& endpoint : store_->direct()) {
       UserCalls early(endpoint);
       if (absl::Status status = early.LogIn(kEarlyUser); !status.ok()) return status;
@@ -63,7 +63,7 @@ class LoginDrill {
     absl::Status login;
     uint64_t strangers = 0;
     if (!status.ok()) return status;
-    status = run_.Await("the member answers a login", kAuthPatience, [&] {
+    status = run_.Await("the member responds to a login", kAuthPatience, [&] {
       // While the log is replayed, the data is from before auth was turned on.
       UserCalls calls(survivor_);
       const absl::Status read = calls.Get(kConfigKey);
@@ -75,8 +75,8 @@ class LoginDrill {
         "first login after the start", login.ok(),
         login.ok() ? SecondsText(double(Timeline::Now() - begin_ns) * 1e-9) : login.ToString(),
         "served");
-    run_.AddGoal("strangers served while it started", strangers == 0, fmt::to_string(strangers),
-                 "0");
+    run_.AddGoal("unauthenticated reads served during the start", strangers == 0,
+                 fmt::to_string(strangers), "0");
     return status;
   }
 
@@ -98,7 +98,7 @@ class LoginDrill {
       return status.ok() ? go.Get(kConfigKey) : status;
     });
     if (absl::IsNotFound(RunEtcdctl({"version"}, output).status())) {
-      run_.Note("no etcdctl here: its logins were not tried");
+      run_.Note("etcdctl is not installed, so its logins were skipped");
     } else {
       add(kEtcdctlUser, [&](int64_t) {
         return RunEtcdctl({"--endpoints=" + survivor_, "--dial-timeout=20s",

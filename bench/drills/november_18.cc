@@ -46,8 +46,7 @@ class Replay {
     }
     run_.SetFactor(
         absl::FDivDuration(kPeriodInLife, period_),
-        fmt::format("{:.0f} times as fast as life: a push every {} in place of 5 min; "
-                    "the probation of 60 s is {}",
+        fmt::format("{:.0f}x speed: a push every {} instead of 5 min; the 60 s probation is {}",
                     absl::FDivDuration(kPeriodInLife, period_), absl::FormatDuration(period_),
                     absl::FormatDuration(absl::Trunc(Probation(), absl::Milliseconds(1)))));
     if (absl::Status status = Start(); !status.ok()) return status;
@@ -81,7 +80,7 @@ class Replay {
     if (run_.options().drill.beside_etcd) {
       auto etcd = DrillStore::Start(run_, {.etcd = true});
       if (absl::IsInvalidArgument(etcd.status())) {
-        run_.Note("no etcd here: its columns are left out");
+        run_.Note("etcd is not installed, so its columns are skipped");
       } else if (!etcd.ok()) {
         return etcd.status();
       } else {
@@ -189,7 +188,7 @@ class Replay {
     const bool serving = std::ranges::all_of(own_.services, [&](const auto& one) {
       return one->Running() && one->report().value == good_;
     });
-    rows_.push_back({push.label, serving ? "the good one before" : "SOMETHING ELSE",
+    rows_.push_back({push.label, serving ? "the previous good file" : "SOMETHING ELSE",
                      fmt::format("{}", Poisoned(own_) - given_before),
                      fmt::format("{}", Restarts(own_) - restarts_before),
                      fmt::format("{} of {}", refusing_, kServices)});
@@ -237,22 +236,23 @@ class Replay {
   }
 
   void Report() {
-    run_.AddGoal("poisoned files accepted that a validator or guard can tell", accepted_ == 0,
+    run_.AddGoal("detectable bad files that were accepted", accepted_ == 0,
                  fmt::format("{}", accepted_), "0");
-    run_.AddGoal("restarts of a service, at most", MostRestarts(own_) <= 1,
+    run_.AddGoal("most restarts of any service", MostRestarts(own_) <= 1,
                  fmt::format("{}", MostRestarts(own_)), "<= 1, by the file that crashes it");
-    run_.AddGoal("the good file before it served through each push", all_serve_,
+    run_.AddGoal("the previous good file served during each push", all_serve_,
                  all_serve_ ? "yes" : "no", "yes");
-    run_.AddGoal("refusals that the store knew of (Mirror.Clients)", told_,
-                 fmt::format("{}{}", told_ ? "of every service" : "not of all",
+    run_.AddGoal("rejections reported to the cluster (Mirror.Clients)", told_,
+                 fmt::format("{}{}", told_ ? "by every service" : "not by all",
                              why_.empty() ? "" : "; \"" + why_.substr(0, 60) + "\""),
-                 "of every service");
+                 "by every service");
     const double up = MeanOf(Up(own_));
-    run_.AddGoal("time in which a service answered", up > 95, fmt::format("{:.1f} %", up),
+    run_.AddGoal("share of time in which a service responded", up > 95, fmt::format("{:.1f} %", up),
                  "> 95 %");
     DrillTable table;
-    table.title = fmt::format("{} services with the client, by push", kServices);
-    table.columns = {"push", "served at its end", "bad files used", "restarts", "refusals known"};
+    table.title = fmt::format("{} services with the Holdfast client, by push", kServices);
+    table.columns = {"push", "served afterwards", "bad files used", "restarts",
+                     "rejections reported"};
     table.rows = rows_;
     run_.AddTable(std::move(table));
     if (etcd_ != nullptr) {
@@ -269,20 +269,20 @@ class Replay {
   }
 
   void AddPlot() {
-    Plot plot = run_.timeline().NewPlot(
-        "18 November 2025, replayed: a poisoned file, pushed every five minutes",
-        fmt::format("{:.0f} times as fast as life; a healthy store, and {} consumers on each side; "
-                    "crashed ones are restarted after 1 s",
-                    run_.factor(), kServices));
+    Plot plot =
+        run_.timeline().NewPlot("18 November 2025, replayed: a bad file, pushed every five minutes",
+                                fmt::format("{:.0f}x speed; a healthy store and {} consumers on "
+                                            "each side; crashed ones restart after 1 s",
+                                            run_.factor(), kServices));
     PlotPanel own;
-    own.title = "With the Holdfast client: services that answer";
+    own.title = "With the Holdfast client: services that respond";
     own.y_label = "%";
     own.y_max = 105;
     own.lines.push_back({.name = "", .color = PlotColor::kBlue, .width = 2.2, .points = Up(own_)});
     plot.panels.push_back(std::move(own));
     if (etcd_ != nullptr) {
       PlotPanel other;
-      other.title = "Plain etcd client: services that answer";
+      other.title = "Plain etcd client: services that respond";
       other.y_label = "%";
       other.y_max = 105;
       other.lines.push_back(
@@ -290,8 +290,8 @@ class Replay {
       plot.panels.push_back(std::move(other));
     }
     PlotPanel age;
-    age.title = "With the Holdfast client: age told of the file in use";
-    age.y_label = "minutes of life";
+    age.title = "With the Holdfast client: reported age of the file in use";
+    age.y_label = "real-time minutes";
     age.height = 0.8;
     std::vector<const Track*> tracks(own_.tracks.begin(), own_.tracks.end());
     auto points = Track::AgeMax(tracks, end_ns_);

@@ -33,8 +33,9 @@ class Run {
     load_->Stop();
     service_->Kill();
     run_.Judge(true);
-    run_.SetPlot(load_->PlotOf("Drill 7: members and the client are stopped, and go on",
-                               "pauses of 30 s in life are 6 s here; ages grow by the pause"));
+    run_.SetPlot(
+        load_->PlotOf("Drill 7: members and the client are paused and resumed",
+                      "pauses of 30 s are shortened to 6 s; ages grow by the length of the pause"));
     return absl::OkStatus();
   }
 
@@ -61,7 +62,7 @@ class Run {
   }
 
   absl::Status Fresh() {
-    return run_.Await("the copies are fresh again", absl::Seconds(20), [&] {
+    return run_.Await("the mirrors are fresh again", absl::Seconds(20), [&] {
       return load_->config().age_s() >= 0 && load_->config().age_s() < 2 &&
              service_->report().age_s >= 0 && service_->report().age_s < 2;
     });
@@ -69,19 +70,19 @@ class Run {
 
   // The service sees only the member that is stopped.
   absl::Status PauseMember(const std::string& name, int member) {
-    run_.timeline().Begin("all well");
+    run_.timeline().Begin("healthy");
     for (int i = 0; i < store_->cluster().size(); ++i) {
       if (i != member) store_->CutServicesFrom(i);
     }
     if (absl::Status status = run_.Sleep(kCalm); !status.ok()) return status;
     if (absl::Status status = Fresh(); !status.ok()) return status;
-    run_.timeline().Begin(name + " stopped", true);
+    run_.timeline().Begin(name + " paused", true);
     const int64_t from_ns = Timeline::Now();
     if (absl::Status status = store_->cluster().Pause(member); !status.ok()) return status;
     if (absl::Status status = run_.Sleep(kPause); !status.ok()) return status;
     const int64_t to_ns = Timeline::Now();
     if (absl::Status status = store_->cluster().Resume(member); !status.ok()) return status;
-    run_.timeline().Begin("goes on");
+    run_.timeline().Begin("resumed");
     store_->HealServices();
     if (absl::Status status = store_->cluster().WaitForLeader(absl::Seconds(30)); !status.ok()) {
       return status;
@@ -89,36 +90,36 @@ class Run {
     if (absl::Status status = Fresh(); !status.ok()) return status;
     const Track::Totals totals = load_->config_track->Between(from_ns, to_ns);
     const double pause_s = absl::ToDoubleSeconds(kPause);
-    run_.AddGoal(fmt::format("{} stopped: largest age told", name),
+    run_.AddGoal(fmt::format("{} paused: highest reported age", name),
                  totals.age_s_max >= pause_s - 0.3, SecondsText(totals.age_s_max),
                  fmt::format(">= {:.0f} s, the pause", pause_s));
-    run_.AddGoal(fmt::format("{} stopped: config served", name),
+    run_.AddGoal(fmt::format("{} paused: config served", name),
                  totals.served == totals.offered() && totals.offered() > 0,
                  ShareText(totals.ServedPercent(), totals.offered()), "100 %");
     return absl::OkStatus();
   }
 
   absl::Status PauseClient() {
-    run_.timeline().Begin("client stopped", true);
+    run_.timeline().Begin("client paused", true);
     service_->Pause();
     const uint64_t samples = service_->report().samples;
     if (absl::Status status = run_.Sleep(kPause); !status.ok()) return status;
     service_->Resume();
-    const absl::Status told = run_.Await("the client goes on", absl::Seconds(10),
+    const absl::Status told = run_.Await("the client resumes", absl::Seconds(10),
                                          [&] { return service_->report().samples > samples; });
     if (!told.ok()) return told;
     const double age_s = service_->report().age_s;
-    run_.AddGoal("client stopped: the first age it tells", age_s >= absl::ToDoubleSeconds(kPause),
+    run_.AddGoal("client paused: first reported age", age_s >= absl::ToDoubleSeconds(kPause),
                  SecondsText(age_s),
                  fmt::format(">= {:.0f} s, the pause", absl::ToDoubleSeconds(kPause)));
-    run_.timeline().Begin("goes on");
+    run_.timeline().Begin("resumed");
     return Fresh();
   }
 
   // Probes are under way at nearly all times: most of these stops are between one and its answer.
   absl::Status PauseAtRandom() {
     base::Rng rng(run_.options().seed);
-    run_.timeline().Begin("short stops at random", true);
+    run_.timeline().Begin("short random pauses", true);
     for (int i = 0; i < kShortPauses; ++i) {
       const int member = int(rng.Below(uint64_t(store_->cluster().size())));
       if (absl::Status status = store_->cluster().Pause(member); !status.ok()) return status;
@@ -131,10 +132,10 @@ class Run {
         return status;
       }
     }
-    run_.timeline().Begin("all well");
+    run_.timeline().Begin("healthy");
     if (absl::Status status = Fresh(); !status.ok()) return status;
-    run_.AddGoal("short stops of members at random moments", true, fmt::format("{}", kShortPauses),
-                 "the oracle has them all");
+    run_.AddGoal("short pauses of members at random moments", true, fmt::format("{}", kShortPauses),
+                 "all checked by the oracle");
     return run_.Sleep(kCalm);
   }
 

@@ -26,8 +26,9 @@ class PeopleDrill {
       : run_(run), limit_(std::max(LengthOr(run, kPeopleLimit), kPeopleLimitMin)) {}
 
   absl::Status Play() {
-    run_.SetFactor(1, fmt::format("as in life, with short limits: {} for admin, {} for logins",
-                                  absl::FormatDuration(kAdminLimit), absl::FormatDuration(limit_)));
+    run_.SetFactor(1,
+                   fmt::format("normal speed, with short age limits: {} for admin, {} for logins",
+                               absl::FormatDuration(kAdminLimit), absl::FormatDuration(limit_)));
     for (const auto step : {&PeopleDrill::Prepare, &PeopleDrill::WithinTheLimit,
                             &PeopleDrill::BeyondTheLimit, &PeopleDrill::Return}) {
       absl::Status status = (this->*step)();
@@ -36,10 +37,10 @@ class PeopleDrill {
     }
     logins_->Stop();
     admins_->Stop();
-    WantNoneAfter(kAdminLimit, *admins_, "admin granted, from its limit to the return");
-    WantNoneAfter(limit_, *logins_, "logins, from their limit to the return");
+    WantNoneAfter(kAdminLimit, *admins_, "admin granted after its age limit");
+    WantNoneAfter(limit_, *logins_, "logins accepted after their age limit");
     site_->WantNoIntruder();
-    PlotServed(run_, "The login service is killed while every server is gone",
+    PlotServed(run_, "The login service is killed while all servers are down",
                {login_track_, admin_track_});
     return absl::OkStatus();
   }
@@ -55,13 +56,13 @@ class PeopleDrill {
         run_, *store_, {.people = 2, .max_age = limit_, .fresh_age = kAdminLimit, .intrusions = 2});
     if (!site.ok()) return site.status();
     site_ = *std::move(site);
-    absl::Status status = run_.Await("admin is granted while all is well", kAuthPatience, [&] {
+    absl::Status status = run_.Await("admin is granted before the outage", kAuthPatience, [&] {
       ways_ = {{"password", ByPassword(ann())}, {"API key", ByApiKey(ann())}};
-      ways_["session from before"] = NewSession();
+      ways_["earlier session"] = NewSession();
       return AdminEveryWay();
     });
     if (!status.ok()) return status;
-    run_.timeline().Begin("all well");
+    run_.timeline().Begin("healthy");
     logins_ = std::make_unique<Caller>(kPeopleLogins, login_track_, [this](int64_t) {
       return site_->LogIn(ann(), ByPassword(ann())).status();
     });
@@ -73,7 +74,7 @@ class PeopleDrill {
   }
 
   absl::Status WithinTheLimit() {
-    run_.timeline().Begin("every server gone", true);
+    run_.timeline().Begin("all servers down", true);
     store_->KillAll();
     gone_ns_ = Timeline::Now();
     if (absl::Status status = SleepBeyond(kAdminLimit); !status.ok()) return status;
@@ -82,11 +83,11 @@ class PeopleDrill {
         "time from the start to that login", true, site_->first_answer_s() < kFirstLoginGoal_s,
         SecondsText(site_->first_answer_s()), fmt::format("< {} s", kFirstLoginGoal_s));
     ways_["new session"] = NewSession();
-    WantEveryWay("restarted", "in, no admin");
+    WantEveryWay("restarted", "logged in, without admin");
     const Person& newcomer = site_->people()[1];
-    WantOk("restarted: somebody who never logged in",
+    WantOk("restarted: a person's first login",
            site_->LogIn(newcomer, ByPassword(newcomer)).status());
-    WantOk("restarted: disabled, unknown and wrong all hear no",
+    WantOk("restarted: bad logins are rejected",
            site_->TryAllIntrusions(absl::StatusCode::kUnauthenticated));
     return absl::OkStatus();
   }
@@ -96,7 +97,7 @@ class PeopleDrill {
     WantEveryWay("too old", "FAILED_PRECONDITION");
     WantAnswer(run_, "too old: after another kill -9", site_->Crash(),
                absl::StatusCode::kFailedPrecondition);
-    WantOk("too old: disabled, unknown and wrong hear the same",
+    WantOk("too old: bad logins get the same response",
            site_->TryAllIntrusions(absl::StatusCode::kFailedPrecondition));
     return absl::OkStatus();
   }
@@ -109,11 +110,12 @@ class PeopleDrill {
     absl::Status risen =
         run_.Await("admin is granted again", kAuthPatience, [&] { return AdminEveryWay(); });
     if (absl::IsCancelled(risen)) return risen;
-    run_.AddGoal("back: admin by password, key and session from before", risen.ok(),
+    run_.AddGoal("back: admin by password, key and earlier session", risen.ok(),
                  risen.ok() ? "after " + SecondsText(double(Timeline::Now() - back_ns_) * 1e-9)
                             : risen.ToString(),
                  "granted");
-    WantOk("back: the session of the outage", site_->LogIn(ann(), of_the_outage).status());
+    WantOk("back: the session issued during the outage",
+           site_->LogIn(ann(), of_the_outage).status());
     return absl::OkStatus();
   }
 
@@ -127,7 +129,7 @@ class PeopleDrill {
     const auto at = [&](size_t process) -> std::string {
       const auto welcome = site_->Ask(process, request);
       if (!welcome.ok()) return absl::StatusCodeToString(welcome.status().code());
-      return welcome->admin ? "admin" : "in, no admin";
+      return welcome->admin ? "admin" : "logged in, without admin";
     };
     const std::string one = at(0), other = at(1);
     return one == other ? one : one + " / " + other;

@@ -86,33 +86,33 @@ absl::Status Reboot(DrillRun& run) {
   auto store = DrillStore::Start(run, {});
   if (!store.ok()) return store.status();
   if (absl::Status status = (*store)->Fill(); !status.ok()) return status;
-  run.timeline().Begin("all well");
+  run.timeline().Begin("healthy");
   {
     auto links = std::make_shared<LinkLog>(&run.timeline());
     auto client = Open(**store, kCases[0], Proof::kProven, links);
     if (!client.ok()) return client.status();
-    const absl::Status written = run.Await("both copies are on disk", kOnDisk, [&] {
+    const absl::Status written = run.Await("both disk caches are written", kOnDisk, [&] {
       return links->WrittenRevision(kConfigPrefix) > 0 && links->WrittenRevision(kAuthPrefix) > 0;
     });
     if (!written.ok()) return written;
     if (absl::Status status = run.Sleep(absl::Seconds(3)); !status.ok()) return status;
   }
-  run.timeline().Begin("every server gone", true);
+  run.timeline().Begin("all servers down", true);
   (*store)->KillAll();
 
   DrillTable table;
-  table.title = "a service that starts from the copy on disk";
+  table.title = "a service starts from its disk cache";
   table.columns = {"machine", "config", "proof", "age", "auth, proven", "auth, estimated"};
   const auto word = [](const absl::Status& status) {
     return std::string(status.ok()                          ? "served"
-                       : absl::IsFailedPrecondition(status) ? "refused"
+                       : absl::IsFailedPrecondition(status) ? "rejected"
                                                             : "?");
   };
   for (const Case& one : kCases) {
     const auto seen = Look(**store, one);
     if (!seen.ok()) return seen.status();
     const absl::Duration age = seen->fresh.MaxAge();
-    run.AddGoal(fmt::format("{}: config is served, its age is", one.name),
+    run.AddGoal(fmt::format("{}: config is served, with the proof", one.name),
                 seen->config.ok() && seen->fresh.proof() == one.wanted,
                 std::string(ToString(seen->fresh.proof())), std::string(ToString(one.wanted)));
     const bool estimated = one.wanted != Proof::kUnknown;
@@ -120,13 +120,12 @@ absl::Status Reboot(DrillRun& run) {
                 seen->proven_auth.ok() == (one.wanted == Proof::kProven) &&
                     seen->estimated_auth.ok() == estimated,
                 word(seen->proven_auth) + " / " + word(seen->estimated_auth),
-                fmt::format("{} / {}", one.wanted == Proof::kProven ? "served" : "refused",
-                            estimated ? "served" : "refused"));
+                fmt::format("{} / {}", one.wanted == Proof::kProven ? "served" : "rejected",
+                            estimated ? "served" : "rejected"));
     if (one.wanted == Proof::kEstimated) {
-      run.AddGoal(fmt::format("{}: the estimate counts the time it was off", one.name),
+      run.AddGoal(fmt::format("{}: the estimate includes the downtime", one.name),
                   age >= kDowntime && age < kDowntime + absl::Minutes(1),
-                  absl::FormatDuration(absl::Trunc(age, absl::Milliseconds(1))),
-                  ">= 10 min, by less than 1 min");
+                  absl::FormatDuration(absl::Trunc(age, absl::Milliseconds(1))), "10 to 11 min");
     }
     table.rows.push_back({one.name, word(seen->config), std::string(ToString(seen->fresh.proof())),
                           age == absl::InfiniteDuration()
@@ -136,8 +135,8 @@ absl::Status Reboot(DrillRun& run) {
   }
   run.AddTable(std::move(table));
   run.Note(
-      "the machine is this one, with another boot id and another wall clock given to the "
-      "client; the files are real ones. Without a figure: nothing here takes time.");
+      "the reboot is simulated by giving the client another boot id and wall clock; the files are "
+      "real. This drill has no plot.");
   return absl::OkStatus();
 }
 

@@ -57,7 +57,7 @@ class RepairDrill {
 
   // No guard looks at shrinking. Who starts now has never seen anything else.
   absl::Status Spoil() {
-    run_.timeline().Begin("the file is cut", true);
+    run_.timeline().Begin("the file is truncated", true);
     if (absl::Status status = Write("cut", 0); !status.ok()) return status;
     if (absl::Status status = AwaitAll("cut"); !status.ok()) return status;
     if (absl::Status status = run_.Sleep(kScanForgotten); !status.ok()) return status;
@@ -71,28 +71,29 @@ class RepairDrill {
                                "good", [] {});
     const auto refused = std::ranges::count_if(
         services_, [](const auto& one) { return one->report().rejections > 0; });
-    run_.AddGoal("services whose guard had refused the way back", refused == kLateServices,
+    run_.AddGoal("services whose guard first rejected the rollback", refused == kLateServices,
                  fmt::to_string(refused),
-                 fmt::format("the {} that began with the bad set", kLateServices));
+                 fmt::format("the {} that started with the bad data", kLateServices));
     return status;
   }
 
   absl::Status Hold() {
-    run_.timeline().Begin("three times the size, and meant", true);
+    run_.timeline().Begin("tripled in size on purpose", true);
     if (absl::Status status = Write("larger", 3 * kGoodBytes); !status.ok()) return status;
     Refusals seen;
-    const absl::Status told = run_.Await("the store hears of all", kPatience, [&] {
-      seen = RefusalsSeen(store_->direct(), kName, kFeaturePrefix);
-      return seen.clients == kServices;
-    });
+    const absl::Status told =
+        run_.Await("all rejections are reported to the cluster", kPatience, [&] {
+          seen = RefusalsSeen(store_->direct(), kName, kFeaturePrefix);
+          return seen.clients == kServices;
+        });
     const std::string command = fmt::format("`holdfastctl accept {}`", kFeaturePrefix);
     const bool named = seen.why.find(command) != std::string::npos;
-    run_.AddGoal("a larger file: refusals that the store knows of", told.ok() && named,
+    run_.AddGoal("a larger file: rejections reported to the cluster", told.ok() && named,
                  fmt::format("{}, {}", seen.clients, named ? "naming the command" : seen.why),
                  fmt::format("{}, naming the command", kServices));
     if (absl::Status status = Ctl({"accept", std::string(kFeaturePrefix) + "rules/"}); !status.ok())
       return status;
-    return WantHeld("after an accept of other keys: services that hold it", "good");
+    return WantHeld("after an accept of other keys: services that still reject it", "good");
   }
 
   // On a busy prefix: the head that was accepted is gone before a mirror hears of it.
@@ -103,10 +104,10 @@ class RepairDrill {
   }
 
   absl::Status PoisonAgain() {
-    run_.timeline().Begin("a poison right behind an accept", true);
+    run_.timeline().Begin("bad data right after an accept", true);
     if (absl::Status status = Ctl({"accept", kFeaturePrefix}); !status.ok()) return status;
     if (absl::Status status = Write("poison", 9 * kGoodBytes); !status.ok()) return status;
-    return WantHeld("a poison right behind an accept: services that hold it", "larger");
+    return WantHeld("bad data right after an accept: services that reject it", "larger");
   }
 
   // `name` is what services tell of the file.
@@ -164,7 +165,7 @@ class RepairDrill {
     run_.AddSpeedGoal(fmt::format("holdfastctl {}: until all {} serve it", command[0], kServices),
                       served.ok(), took <= kWanted,
                       served.ok() ? SecondsText(absl::ToDoubleSeconds(took))
-                                  : fmt::format("only {} ever do", Serving(file)),
+                                  : fmt::format("only {} did", Serving(file)),
                       "<= 5 s");
     return run_.Sleep(absl::Seconds(1));
   }
@@ -185,10 +186,10 @@ class RepairDrill {
     }
     run_.AddGoal("reads served", served == offered,
                  ShareText(100.0 * double(served) / double(offered), offered), "100 %");
-    Plot plot = run_.timeline().NewPlot("Drill 22: a repair",
+    Plot plot = run_.timeline().NewPlot("Drill 22: rollback and accept",
                                         "a rollback and an accept pass every service's guards");
     PlotPanel age;
-    age.title = "Age of what was read: it grows while something newer is held";
+    age.title = "Age of the data read: it grows while a newer value is rejected";
     age.y_label = "seconds";
     age.lines.push_back({.name = "largest",
                          .color = PlotColor::kBlue,

@@ -37,8 +37,7 @@ absl::Status Run(const std::vector<std::string>& words) {
   close(quiet);
   int status = 0;
   if (pid < 0 || waitpid(pid, &status, 0) != pid || status != 0) {
-    return absl::UnavailableError(
-        fmt::format("{} {}: it ended with {}", words[0], words[1], status));
+    return absl::UnavailableError(fmt::format("{} {} exited with {}", words[0], words[1], status));
   }
   return absl::OkStatus();
 }
@@ -146,21 +145,22 @@ absl::Status Restore(DrillRun& run) {
   Track* const track = run.timeline().AddTrack("config");
   Timeline& timeline = run.timeline();
   Watcher watcher((*client)->mirror(kConfigPrefix), track);
-  const absl::Status loaded = run.Await(
-      "the copy is there", kNewData, [&] { return watcher.records == kInBackup + kAfterBackup; });
+  const absl::Status loaded = run.Await("the mirror is loaded", kNewData, [&] {
+    return watcher.records == kInBackup + kAfterBackup;
+  });
   if (!loaded.ok()) return loaded;
-  timeline.Begin("all well");
+  timeline.Begin("healthy");
   const int64_t begin_ns = Timeline::Now();
   if (absl::Status status = run.Sleep(kCalm); !status.ok()) return status;
   const uint64_t revision_before = watcher.revision;
 
-  timeline.Begin("every server gone", true);
+  timeline.Begin("all servers down", true);
   store.KillAll();
   if (absl::Status status = run.Sleep(kCalm); !status.ok()) return status;
   timeline.Begin("restored from the backup", true);
   const int64_t back_ns = Timeline::Now();
   if (absl::Status status = RestoreMembers(store, ctl, backup); !status.ok()) return status;
-  const absl::Status taken = run.Await("the restored set is served", kNewData,
+  const absl::Status taken = run.Await("the restored data is served", kNewData,
                                        [&] { return watcher.records == kInBackup; });
   if (absl::IsCancelled(taken)) return taken;
   const double taken_s = double(Timeline::Now() - back_ns) * 1e-9;
@@ -176,32 +176,32 @@ absl::Status Restore(DrillRun& run) {
   watcher.Stop();
 
   const Track::Totals totals = track->Between(begin_ns, Timeline::Now());
-  run.AddGoal("reads of the whole set served",
+  run.AddGoal("reads of the whole prefix served",
               totals.offered() > 0 && totals.served == totals.offered(),
               ShareText(totals.ServedPercent(), totals.offered()), "100 %");
-  run.AddGoal("sets seen that were neither the old nor the new one", watcher.mixed == 0,
+  run.AddGoal("snapshots that mixed old and restored data", watcher.mixed == 0,
               fmt::format("{}", watcher.mixed.load()), "0");
-  run.AddGoal("the restored set is served", taken.ok(),
+  run.AddGoal("the restored data is served", taken.ok(),
               fmt::format("{} after the restore began; revision {} after {}", SecondsText(taken_s),
                           revision_after, revision_before),
               "yes, at the lower revision");
   run.AddGoal("incarnations seen", watcher.incarnations == 2,
               fmt::format("{}", watcher.incarnations.load()), "2");
-  run.AddGoal("revisions that went back inside of one", watcher.backwards == 0,
+  run.AddGoal("revisions that decreased within an incarnation", watcher.backwards == 0,
               fmt::format("{}", watcher.backwards.load()), "0");
   run.AddGoal("a write after the restore arrives", written.ok() && arrived.ok(),
               written.ok() && arrived.ok() ? "yes" : "no", "yes");
-  Plot plot =
-      timeline.NewPlot("Drill 13: restored from a backup",
-                       "revisions go back; the old set is served until the new one is whole");
+  Plot plot = timeline.NewPlot(
+      "Drill 13: restored from a backup",
+      "revisions decrease; the old data is served until the restored data is fully loaded");
   PlotPanel reads;
   reads.title = "Reads served";
   reads.y_label = "per second";
-  reads.lines.push_back({.name = "whole set",
+  reads.lines.push_back({.name = "whole prefix",
                          .color = PlotColor::kBlue,
                          .points = track->PerSecond(CallOutcome::kServed, timeline.end_ns())});
   PlotPanel age;
-  age.title = "Age of what was read";
+  age.title = "Age of the data read";
   age.y_label = "seconds";
   age.lines.push_back(
       {.name = "largest", .color = PlotColor::kBlue, .points = track->AgeMax(timeline.end_ns())});

@@ -19,7 +19,7 @@ constexpr const char* kUser = "/auth/users/mallory";
 
 absl::Status Revoked(DrillRun& run) {
   run.SetFactor(absl::FDivDuration(kBoundInLife, kBound),
-                "30 times as fast as life: the auth bound of 5 min is 10 s here");
+                "30x speed: the 5 min age limit of auth data is 10 s here");
   auto started = DrillStore::Start(run, {});
   if (!started.ok()) return started.status();
   DrillStore& store = **started;
@@ -63,19 +63,20 @@ absl::Status Revoked(DrillRun& run) {
 
   const double bound_s = absl::ToDoubleSeconds(kBound);
   const double access_s = closed_ns > 0 ? double(closed_ns + kSlotNs - revoked_ns) * 1e-9 : -1;
-  run.AddGoal("entered before", entered, entered ? "yes" : "no", "yes");
+  run.AddGoal("access granted before the revocation", entered, entered ? "yes" : "no", "yes");
   run.AddGoal("access ends after the revocation",
               closed_ns > 0 && access_s <= bound_s + 2 * double(kSlotNs) * 1e-9,
               closed_ns > 0 ? SecondsText(access_s) : "never",
               fmt::format("<= {:.0f} s, the bound", bound_s));
-  run.AddGoal("oldest data that let somebody in", cut.age_s_max <= bound_s,
+  run.AddGoal("oldest data that granted access", cut.age_s_max <= bound_s,
               SecondsText(cut.age_s_max), fmt::format("<= {:.0f} s", bound_s));
-  run.AddGoal("refusals without a type", cut.failed == 0, fmt::format("{}", cut.failed), "0");
-  run.AddGoal("revoked for good once the network is back", gone.ok(), gone.ok() ? "yes" : "no",
-              "yes");
+  run.AddGoal("rejections without a clear status", cut.failed == 0, fmt::format("{}", cut.failed),
+              "0");
+  run.AddGoal("still revoked once the network is back", gone.ok(), gone.ok() ? "yes" : "no", "yes");
   run.Judge(true);
-  Plot plot = timeline.NewPlot("Drill 9: revoked while the network is cut",
-                               "N of FailClosedAfter is how long a revoked user may still enter");
+  Plot plot =
+      timeline.NewPlot("Drill 9: revoked while the network is cut",
+                       "the limit of FailClosedAfter is how long a revoked user may keep access");
   PlotPanel served;
   served.title = "Checks answered";
   served.y_label = "%";
@@ -86,10 +87,10 @@ absl::Status Revoked(DrillRun& run) {
   PlotPanel age;
   age.title = "Age of the data";
   age.y_label = "seconds";
-  age.lines.push_back({.name = "largest that was served",
+  age.lines.push_back({.name = "highest served",
                        .color = PlotColor::kGreen,
                        .points = track->AgeMax(timeline.end_ns())});
-  age.limits.push_back({bound_s, "closes (5 min of life)"});
+  age.limits.push_back({bound_s, "fails closed (5 min in real time)"});
   plot.panels = {std::move(served), std::move(age)};
   run.SetPlot(std::move(plot));
   return absl::OkStatus();

@@ -55,23 +55,23 @@ class CutOffDrill {
     if (!status.ok()) return status;
     const int64_t deleted_ns = Timeline::Now();
     run_.timeline().Mark("deleted");
-    WantAnswer(run_, "its read at the leader", elsewhere_->calls.Get(kConfigKey),
+    WantAnswer(run_, "the user's read at the leader", elsewhere_->calls.Get(kConfigKey),
                absl::StatusCode::kUnauthenticated, "invalid auth token");
     status = WantShutOut(deleted_ns, limit, limit + kWatchGrace);
     if (!status.ok()) return status;
     const auto want_too_old = [&](const char* what, const absl::Status& answer) {
       WantAnswer(run_, what, answer, absl::StatusCode::kUnavailable, "RIGHTS_TOO_OLD");
     };
-    want_too_old("its read then", leaver_->calls.Get(kConfigKey));
-    want_too_old("its login then", UserCalls(cut_off_).LogIn(kLeaver));
-    want_too_old("its watch was told", leaver_->watch.status());
+    want_too_old("the user's next read", leaver_->calls.Get(kConfigKey));
+    want_too_old("the user's next login", UserCalls(cut_off_).LogIn(kLeaver));
+    want_too_old("status of the user's watch", leaver_->watch.status());
     status = Heal();
     if (!status.ok()) return status;
-    WantAnswer(run_, "its read once the member is back", leaver_->calls.Get(kConfigKey),
+    WantAnswer(run_, "the user's read once the member is back", leaver_->calls.Get(kConfigKey),
                absl::StatusCode::kUnauthenticated, "invalid auth token");
-    WantAnswer(run_, "its watch at the leader was told", elsewhere_->watch.status(),
+    WantAnswer(run_, "status of the user's watch at the leader", elsewhere_->watch.status(),
                absl::StatusCode::kUnavailable);
-    Finish("Drill 18: deleted while a member is cut off",
+    Finish("Drill 18: a user is deleted while a member is partitioned",
            leaver_->watch.events() + elsewhere_->watch.events());
     return absl::OkStatus();
   }
@@ -86,25 +86,26 @@ class CutOffDrill {
     run_.timeline().Mark("denied");
     status = WantShutOut(Timeline::Now(), kDenyWithin, kDenyWithin);
     if (!status.ok()) return status;
-    WantAnswer(run_, "its read then", leaver_->calls.Get(kConfigKey),
+    WantAnswer(run_, "the user's next read", leaver_->calls.Get(kConfigKey),
                absl::StatusCode::kPermissionDenied, "permission denied");
-    WantAnswer(run_, "its login then", UserCalls(cut_off_).LogIn(kLeaver),
+    WantAnswer(run_, "the user's next login", UserCalls(cut_off_).LogIn(kLeaver),
                absl::StatusCode::kInvalidArgument, "authentication failed");
-    WantAnswer(run_, "its watch was told", leaver_->watch.status(), absl::StatusCode::kCancelled,
-               "permission denied");
+    WantAnswer(run_, "status of the user's watch", leaver_->watch.status(),
+               absl::StatusCode::kCancelled, "permission denied");
     status = Heal();
     if (!status.ok()) return status;
-    WantAnswer(run_, "its read once the member is back", leaver_->calls.Get(kConfigKey),
+    WantAnswer(run_, "the user's read once the member is back", leaver_->calls.Get(kConfigKey),
                absl::StatusCode::kPermissionDenied, "permission denied");
     std::remove(file.c_str());
     run_.timeline().Mark("file removed");
-    WantAnswer(run_, "its token once the file is gone",
+    WantAnswer(run_, "the user's token once the file is removed",
                run_.Await("it is served", kAuthPatience,
                           [&] { return leaver_->calls.Get(kConfigKey).ok(); }),
                absl::StatusCode::kOk);
     status = run_.Sleep(kSteadyFor);
-    CallTally::Of(elsewhere_->reader).WantAll(run_, "its reads at a member without the file");
-    Finish("Drill 19: deny-users on a member that is cut off", leaver_->watch.events());
+    CallTally::Of(elsewhere_->reader)
+        .WantAll(run_, "the user's reads at a member without the file");
+    Finish("Drill 19: deny-users on a partitioned member", leaver_->watch.events());
     return status;
   }
 
@@ -142,16 +143,16 @@ class CutOffDrill {
   }
 
   absl::Status Cut() {
-    run_.timeline().Begin("all well");
+    run_.timeline().Begin("healthy");
     absl::Status status = AwaitApplied(store_->direct(), kConfigKey);
     if (status.ok()) status = Visit(cut_off_, kStayer, stayer_);
     if (status.ok()) status = Visit(cut_off_, kLeaver, leaver_);
     if (status.ok()) status = Visit(leader_, kLeaver, elsewhere_);
     if (status.ok()) status = run_.Sleep(kSteadyFor);
     if (!status.ok()) return status;
-    run_.timeline().Begin("the member is cut off", true);
+    run_.timeline().Begin("the member is partitioned", true);
     store_->cluster().links().Cut(member_, TcpProxy::kAll);
-    WantAnswer(run_, "the user's read just after the cut", leaver_->calls.Get(kConfigKey),
+    WantAnswer(run_, "the user's read just after the partition", leaver_->calls.Get(kConfigKey),
                absl::StatusCode::kOk);
     return absl::OkStatus();
   }
@@ -159,7 +160,7 @@ class CutOffDrill {
   absl::Status WantShutOut(int64_t from_ns, absl::Duration reads_within,
                            absl::Duration watch_within) {
     // If it never is, the goals say so.
-    run_.Await("the user is shut out", reads_within + kAuthPatience,
+    run_.Await("the user loses access", reads_within + kAuthPatience,
                [&] { return leaver_->watch.ended_ns() != 0 && !leaver_->reader.last_error().ok(); })
         .IgnoreError();
     if (absl::Status status = run_.Sleep(kSteadyFor); !status.ok()) return status;
@@ -174,8 +175,8 @@ class CutOffDrill {
                    at_ns == 0 ? "never" : SecondsText(absl::ToDoubleSeconds(took)),
                    fmt::format("<= {} s", absl::ToDoubleSeconds(within)));
     };
-    want("its reads there end after", served_ns, reads_within);
-    want("its watch there ends after", leaver_->watch.ended_ns(), watch_within);
+    want("time until the user's reads there fail", served_ns, reads_within);
+    want("time until the user's watch there closes", leaver_->watch.ended_ns(), watch_within);
     return absl::OkStatus();
   }
 
@@ -192,7 +193,7 @@ class CutOffDrill {
   }
 
   void Finish(const std::string& title, uint64_t leaked) {
-    run_.AddGoal("later events that it was shown", leaked == 0, fmt::to_string(leaked), "0");
+    run_.AddGoal("later events that the user received", leaked == 0, fmt::to_string(leaked), "0");
     CallTally::Of(stayer_->reader).WantAll(run_, "another user's reads there");
     WantAnswer(run_, "another user's watch there", stayer_->watch.status(), absl::StatusCode::kOk);
     PlotServed(run_, title, {stayer_->track, leaver_->track, elsewhere_->track});
@@ -212,9 +213,8 @@ absl::Status RightsTooOld(DrillRun& run) {
   // Not shorter: on a busy machine a follower's rights would be too old before the cut.
   const absl::Duration limit = std::max(LengthOr(run, kLimitPlayed), kLimitPlayed);
   const double factor = absl::FDivDuration(kLimitInLife, limit);
-  run.SetFactor(factor,
-                fmt::format("{:.0f} times as fast as life: the user's limit of 4 h is {} here",
-                            factor, absl::FormatDuration(limit)));
+  run.SetFactor(factor, fmt::format("{:.0f}x speed: the user's 4 h age limit is {} here", factor,
+                                    absl::FormatDuration(limit)));
   return CutOffDrill(run).ByLimit(limit);
 }
 

@@ -152,15 +152,15 @@ Plot StandardLoad::PlotOf(const std::string& title, const std::string& subtitle)
   Plot plot = run_.timeline().NewPlot(title, subtitle);
   PlotPanel served = {.title = "Served", .y_label = "% of calls"};
   served.y_max = 105;
-  PlotPanel age = {.title = "Age of what was read", .y_label = "seconds"};
-  PlotPanel errors = {.title = "Refused or failed", .y_label = "per second"};
+  PlotPanel age = {.title = "Age of the data read", .y_label = "seconds"};
+  PlotPanel errors = {.title = "Rejected or failed", .y_label = "per second"};
   errors.height = 0.7;
   const auto add = [&](const Track* track, const std::string& name, PlotColor color,
                        PlotDash dash) {
     if (track == nullptr) return;
     served.lines.push_back(
         {.name = name, .color = color, .dash = dash, .points = track->ServedPercent(end_ns)});
-    errors.lines.push_back({.name = name + " refused",
+    errors.lines.push_back({.name = name + " rejected",
                             .color = color,
                             .dash = dash,
                             .points = track->PerSecond(CallOutcome::kRefused, end_ns)});
@@ -179,12 +179,12 @@ Plot StandardLoad::PlotOf(const std::string& title, const std::string& subtitle)
   add(write_track, "writes", PlotColor::kOrange, PlotDash::kDotted);
   // Mirrors that refuse do so thousands of times a second, which would flatten the others.
   std::erase_if(errors.lines, [](const PlotLine& line) {
-    return line.name == "config refused" || line.name == "auth refused";
+    return line.name == "config rejected" || line.name == "auth rejected";
   });
-  age.lines.push_back({.name = "config, largest",
+  age.lines.push_back({.name = "config, highest",
                        .color = PlotColor::kBlue,
                        .points = config_track->AgeMax(end_ns)});
-  age.lines.push_back({.name = "auth, largest",
+  age.lines.push_back({.name = "auth, highest",
                        .color = PlotColor::kGreen,
                        .dash = PlotDash::kDashed,
                        .points = auth_track->AgeMax(end_ns)});
@@ -195,7 +195,8 @@ Plot StandardLoad::PlotOf(const std::string& title, const std::string& subtitle)
                        .points = auth_track->AgeMedian(end_ns)});
   const double bound_s = absl::ToDoubleSeconds(terms_.auth_bound);
   if (bound_s < 2 * plot.x_max) {
-    age.limits.push_back({.y = bound_s, .label = fmt::format("auth closes at {:.3g} s", bound_s)});
+    age.limits.push_back(
+        {.y = bound_s, .label = fmt::format("auth fails closed at {:.3g} s", bound_s)});
   }
   plot.panels = {std::move(served), std::move(age)};
   if (!errors.lines.empty()) plot.panels.push_back(std::move(errors));
@@ -215,7 +216,7 @@ void WantReturned(DrillRun& run, int64_t write_ns, const std::vector<int64_t>& l
   const bool whole = run.options().drill.length == absl::ZeroDuration();
   const double worst_max_s = whole ? kReturnWorst_s : 2 * kReturnWorst_s;
   run.AddSpeedGoal(
-      "from the store's first write to the mirrors live again", late_s.size() == live_ns.size(),
+      "time from the first write until the mirrors are live", late_s.size() == live_ns.size(),
       (!whole || median_s <= kReturnMedian_s) && worst_s <= worst_max_s,
       fmt::format("{} of {}: median {}, last {}", late_s.size(), live_ns.size(),
                   SecondsText(median_s), SecondsText(worst_s)),

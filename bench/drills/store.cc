@@ -146,7 +146,7 @@ void DrillStore::KillAll() {
 absl::Status DrillStore::KillTwo() {
   // On a crowded machine one round of questions may come back without an answer.
   absl::StatusOr<int> leader;
-  absl::Status agreed = run_.Await("the members name one leader", kLeaderTimeout, [&] {
+  absl::Status agreed = run_.Await("the members agree on a leader", kLeaderTimeout, [&] {
     leader = cluster_->Leader();
     return leader.ok();
   });

@@ -92,7 +92,7 @@ absl::Status AlwaysUnavailable(DrillRun& run) {
   Track* const config = timeline.AddTrack("config");
   Track* const reads = timeline.AddTrack("reads");
   Track* const writes = timeline.AddTrack("writes");
-  timeline.Begin("UNAVAILABLE to everything", true);
+  timeline.Begin("UNAVAILABLE for every request", true);
   const int64_t begin_ns = Timeline::Now();
   MirrorReader mirror((*client)->mirror(kConfigPrefix), kConfigKey, 2000, config, nullptr);
   Caller reader(kCalls, reads, [&](int64_t) { return (*client)->Get("/elsewhere").status(); });
@@ -118,16 +118,16 @@ absl::Status AlwaysUnavailable(DrillRun& run) {
       reader.Between(begin_ns, end_ns).size() + writer.Between(begin_ns, end_ns).size();
   const double seconds = double(end_ns - begin_ns) * 1e-9;
   const double most = kRatio * double(offered) + seconds + kInitial;
-  run.AddGoal("requests that the calls send", offered > 0 && double(sent) <= most,
+  run.AddGoal("requests sent for the calls", offered > 0 && double(sent) <= most,
               fmt::format("{} for {} calls in {:.0f} s", sent, offered, seconds),
               fmt::format("<= {:.0f} = 1.1 x calls + 1/s + 2 at the start", most));
-  run.AddGoal("requests that the copy sends by itself", double(own_sent) <= 1 + own_s / 10,
+  run.AddGoal("requests sent by the mirror itself", double(own_sent) <= 1 + own_s / 10,
               fmt::format("{} in the last {:.0f} s", own_sent, own_s), "<= 1 in 10 s, and 1");
   const Track::Totals all = writes->All();
-  run.AddGoal("calls that failed without a type", reads->All().failed + all.failed == 0,
+  run.AddGoal("calls that failed without a clear status", reads->All().failed + all.failed == 0,
               fmt::format("{}", reads->All().failed + all.failed), "0");
   const Track::Totals own = config->All();
-  run.AddGoal("config served from what was built in",
+  run.AddGoal("config served from the built-in defaults",
               own.offered() > 0 && own.served == own.offered(),
               ShareText(own.ServedPercent(), own.offered()), "100 %");
   std::map<std::string, uint64_t> counts;
@@ -137,15 +137,16 @@ absl::Status AlwaysUnavailable(DrillRun& run) {
     by_method += fmt::format("{}{} {}", by_method.empty() ? "" : ", ", method, count);
   }
   run.Note("by method: " + by_method);
-  Plot plot = timeline.NewPlot("Drill 12: servers answer UNAVAILABLE to everything",
-                               "a closed loop of reads and writes; none is multiplied");
+  Plot plot =
+      timeline.NewPlot("Drill 12: servers return UNAVAILABLE for every request",
+                       "a closed loop of reads and writes; retries do not multiply the load");
   PlotPanel panel;
   panel.title = "Calls";
   panel.y_label = "per second";
-  panel.lines.push_back({.name = "reads refused",
+  panel.lines.push_back({.name = "reads rejected",
                          .color = PlotColor::kRed,
                          .points = reads->PerSecond(CallOutcome::kRefused, end_ns)});
-  panel.lines.push_back({.name = "writes refused",
+  panel.lines.push_back({.name = "writes rejected",
                          .color = PlotColor::kOrange,
                          .dash = PlotDash::kDashed,
                          .points = writes->PerSecond(CallOutcome::kRefused, end_ns)});

@@ -1,4 +1,4 @@
-// Accounts of a service's own users (docs/accounts.md), made up for a drill or a measurement.
+// Accounts of a service's own users (docs/use/accounts.md), made up for a drill or a measurement.
 #pragma once
 
 #include <cstddef>

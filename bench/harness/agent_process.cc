@@ -74,7 +74,7 @@ absl::Status AgentProcess::AwaitReady(const std::atomic<bool>& cancelled) const 
     const bool ended = WaitForEnd(pid_, kAgentProbePause);
     if (ended || MonotonicNs() > give_up_ns) {
       return absl::UnavailableError(fmt::format("the agent {}; its log ends with: {}",
-                                                ended ? "ended" : "is not ready", LastLogLine()));
+                                                ended ? "exited" : "is not ready", LastLogLine()));
     }
   }
   return absl::OkStatus();

@@ -67,7 +67,7 @@ absl::Status UserCalls::Call(const char* method, const google::protobuf::Message
   call->Finish(&reply, &status, tag);
   CHECK(queue.Next(&tag, &ok));
   if (status.ok() && response != nullptr && !Unpack(reply, response)) {
-    return absl::InternalError(fmt::format("the answer of {} does not parse", method));
+    return absl::InternalError(fmt::format("cannot parse the response of {}", method));
   }
   return {absl::StatusCode(status.error_code()), status.error_message()};
 }

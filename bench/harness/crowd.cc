@@ -69,7 +69,7 @@ class Arrival {
 
   absl::Status Connect(int port, int poller, uint64_t number) {
     fd_ = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd_ < 0) return absl::ErrnoToStatus(errno, "a socket of the crowd");
+    if (fd_ < 0) return absl::ErrnoToStatus(errno, "a socket of the login storm");
     const int on = 1;
     setsockopt(fd_, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
     // Ends with a reset: in TIME_WAIT one crowd would keep the ports that the next one needs.
@@ -82,7 +82,7 @@ class Arrival {
         errno == EINPROGRESS;
     // It speaks at once: a member keeps only so many connections that have said nothing yet.
     if (begun && epoll_ctl(poller, EPOLL_CTL_ADD, fd_, &wanted) == 0) return Proceed();
-    return absl::ErrnoToStatus(errno, "a connection of the crowd");
+    return absl::ErrnoToStatus(errno, "a connection of the login storm");
   }
 
   // Does all that the socket allows now.
@@ -92,7 +92,7 @@ class Arrival {
     while ((size = recv(fd_, bytes.data(), bytes.size(), 0)) > 0) {
       if (nghttp2_session_mem_recv(session_, bytes.data(), size_t(size)) < 0) break;
     }
-    if (size >= 0 || errno != EAGAIN) Fail("the connection has ended");
+    if (size >= 0 || errno != EAGAIN) Fail("the connection was closed");
     const uint8_t* next = nullptr;
     while ((size = nghttp2_session_mem_send(session_, &next)) > 0)
       unsent_ += TextOf(next, size_t(size));
@@ -121,7 +121,7 @@ class Arrival {
     const nghttp2_data_provider body = {.source = {}, .read_callback = OnBody};
     const size_t count = fields.size() - (token.empty() ? 1 : 0);
     if (nghttp2_submit_request(session_, nullptr, fields.data(), count, &body, nullptr) < 0) {
-      Fail("the connection takes no call");
+      Fail("the connection accepts no calls");
     }
   }
 
@@ -146,13 +146,13 @@ class Arrival {
     } else if (!logs_in_ && Answered(read) && read.kvs_size() == 1) {
       served_ = true;
     } else {
-      Fail("no answer, or one without the key");
+      Fail("no response, or a response without the key");
     }
   }
 
   void Fail(std::string_view why) {
     status_.Update(absl::UnavailableError(
-        fmt::format("a {} of the crowd failed: {}", logs_in_ ? "login" : "read", why)));
+        fmt::format("a {} in the login storm failed: {}", logs_in_ ? "login" : "read", why)));
   }
 
   static ssize_t OnBody(nghttp2_session*, int32_t, uint8_t* out, size_t room, uint32_t* flags,
@@ -193,8 +193,8 @@ absl::Status AllowDescriptors(size_t count) {
   getrlimit(RLIMIT_NOFILE, &limit);
   limit.rlim_cur = limit.rlim_max;
   if (limit.rlim_max >= count && setrlimit(RLIMIT_NOFILE, &limit) == 0) return absl::OkStatus();
-  return absl::FailedPreconditionError(
-      fmt::format("the crowd needs {} descriptors: raise `ulimit -Hn`, or lower --crowd", count));
+  return absl::FailedPreconditionError(fmt::format(
+      "the login storm needs {} file descriptors: raise `ulimit -Hn`, or lower --crowd", count));
 }
 
 }  // namespace
@@ -218,8 +218,8 @@ absl::StatusOr<LatencyHistogram> RunCrowd(const CrowdPlan& plan, std::atomic<boo
     if (cancelled) return absl::CancelledError("interrupted");
     if (waits.count() == arrivals.size()) heard_ns = now_ns;  // nobody waits
     if (now_ns - heard_ns > kCrowdSilenceNs) {
-      return absl::DeadlineExceededError(
-          fmt::format("the member fell silent after {} of {} clients", waits.count(), count));
+      return absl::DeadlineExceededError(fmt::format(
+          "the member stopped responding after {} of {} clients", waits.count(), count));
     }
     for (size_t i = arrivals.size(); status.ok() && i < count && due_ns(i) <= now_ns; ++i) {
       status = arrivals.emplace_back(plan.clients[i], plan.key).Connect(plan.port, poller, i);

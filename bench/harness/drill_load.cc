@@ -196,7 +196,7 @@ absl::StatusOr<etcdserverpb::StatusResponse> AskStatus(const std::string& endpoi
   const grpc::Status status = stub->Status(&context, etcdserverpb::StatusRequest(), &response);
   if (!status.ok()) {
     return absl::UnavailableError(
-        base::ToAbsl("no server answers at " + endpoint + ": " + status.error_message()));
+        base::ToAbsl("no server responds at " + endpoint + ": " + status.error_message()));
   }
   return response;
 }

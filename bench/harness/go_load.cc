@@ -34,10 +34,10 @@ CpuSample SampleWithLoad(const std::vector<pid_t>& servers, pid_t load) {
 
 absl::Status FindGoLoad(const Options& options) {
   if (access(options.port.go_load.c_str(), X_OK) == 0) return absl::OkStatus();
-  return absl::FailedPreconditionError(fmt::format(
-      "there is no program {}: run this command as `./dev bench ...` in Holdfast's sources, which "
-      "builds it, or name it by --go-load",
-      options.port.go_load));
+  return absl::FailedPreconditionError(
+      fmt::format("there is no program {}: run this command as `./dev bench ...` in the source "
+                  "tree, which builds it, or give its path with --go-load",
+                  options.port.go_load));
 }
 
 absl::StatusOr<std::unique_ptr<GoLoad>> GoLoad::Start(const Options& options,
@@ -87,7 +87,7 @@ absl::StatusOr<std::string> GoLoad::AwaitLine(const std::string& begin) {
     if (poll(&output, 1, kCancelCheckMs) != 1) continue;
     char next = 0;
     if (read(output_, &next, 1) != 1) {
-      return absl::UnavailableError("the Go load has ended: " + last_line);
+      return absl::UnavailableError("the Go load generator exited: " + last_line);
     }
     if (next == '\n') {
       if (line.starts_with(begin)) return line;
@@ -96,7 +96,7 @@ absl::StatusOr<std::string> GoLoad::AwaitLine(const std::string& begin) {
       line += next;
     }
   }
-  return absl::DeadlineExceededError("the Go load hangs: " + last_line);
+  return absl::DeadlineExceededError("the Go load generator hangs: " + last_line);
 }
 
 absl::StatusOr<std::vector<Metric>> GoLoad::Measure(const std::vector<pid_t>& servers) {
@@ -106,7 +106,8 @@ absl::StatusOr<std::vector<Metric>> GoLoad::Measure(const std::vector<pid_t>& se
   const auto line = AwaitLine("{\"calls\"");
   if (!line.ok()) return line.status();
   const auto told = nlohmann::json::parse(*line, nullptr, /*allow_exceptions=*/false);
-  if (!told.is_object()) return absl::UnavailableError("the Go load tells no JSON: " + *line);
+  if (!told.is_object())
+    return absl::UnavailableError("the Go load generator printed no JSON: " + *line);
   const double calls = told.value("calls", 0.0);
   std::vector<Metric> metrics = {
       {"throughput", "op/s", calls / told.value("seconds", 0.0), Better::kHigher},

@@ -48,6 +48,14 @@ const std::vector<GoalDef>& Definitions() {
        Probe::kPut, "server_cpu", false, std::nullopt},
       {"memory_anon", "anonymous memory, largest member", Probe::kMemory, kUnary, false,
        Probe::kMemory, "rss_anon", false, std::nullopt},
+      {"range_in_one", "large range, one response", Probe::kRange, kUnary, false, Probe::kRange,
+       "range_in_one", false, std::nullopt},
+      {"range_in_pages", "large range, in pages", Probe::kRange, kUnary, false, Probe::kRange,
+       "range_in_pages", false, std::nullopt},
+      {"count_all", "counting all keys", Probe::kRange, kUnary, false, Probe::kRange, "count_all",
+       false, std::nullopt},
+      {"failover", "no writes after the leader is killed", Probe::kFailover, kUnary, false,
+       Probe::kFailover, "gap", false, std::nullopt},
   };
   return defs;
 }
@@ -171,7 +179,9 @@ std::string SideCell(const std::optional<GoalSide>& side, bool best) {
   if (side->spread.max > side->spread.min) {
     text += fmt::format(" ({}..{})", ShortNumber(side->spread.min), ShortNumber(side->spread.max));
   }
-  if (side->clients > 0) text += fmt::format(" at {}{}", side->clients, best ? ", best" : "");
+  if (side->clients > 1) {
+    text += fmt::format(" at {} clients{}", side->clients, best ? ", best" : "");
+  }
   return text;
 }
 
@@ -203,6 +213,10 @@ const char* ProbeName(Probe probe) {
       return "stamped_put";
     case Probe::kMemory:
       return "memory";
+    case Probe::kRange:
+      return "range";
+    case Probe::kFailover:
+      return "failover";
   }
   return "";
 }
@@ -211,6 +225,18 @@ std::vector<GoalRow> GoalRows(const std::vector<Measurement>& measured, uint32_t
   std::vector<GoalRow> rows;
   for (const GoalDef& def : Definitions()) rows.push_back(RowOf(def, measured, clients));
   return rows;
+}
+
+std::vector<GoalRow> WithoutGoals(std::vector<GoalRow> rows) {
+  for (GoalRow& row : rows) {
+    row.goal = std::nullopt;
+    row.verdict = GoalVerdict::kNoGoal;
+  }
+  return rows;
+}
+
+bool HasGoals(const std::vector<GoalRow>& rows) {
+  return std::ranges::any_of(rows, [](const GoalRow& row) { return row.goal.has_value(); });
 }
 
 GoalCells CellsOf(const GoalRow& row) {
@@ -259,13 +285,15 @@ std::string GoalsSummary(const std::vector<GoalRow>& rows) {
 
 std::string GoalsText(const std::vector<GoalRow>& rows) {
   std::vector<std::vector<std::string>> lines = {
-      {"", "holdfast", "etcd", "ratio (of runs)", "goal", "", "bench CPU us/op"}};
+      {"measurement", "holdfast", "etcd", "holdfast/etcd", "load generator CPU us/op"}};
+  const bool goals = HasGoals(rows);
+  if (goals) lines[0].insert(lines[0].end(), {"goal", "result"});
   for (const GoalRow& row : rows) {
     const GoalCells cells = CellsOf(row);
-    lines.push_back({cells.title, cells.holdfast, cells.etcd, cells.ratio, cells.goal,
-                     cells.verdict, cells.bench_cpu});
+    lines.push_back({cells.title, cells.holdfast, cells.etcd, cells.ratio, cells.bench_cpu});
+    if (goals) lines.back().insert(lines.back().end(), {cells.goal, cells.verdict});
   }
-  return AlignedText(lines) + "  " + GoalsSummary(rows) + "\n";
+  return AlignedText(lines) + (goals ? "  " + GoalsSummary(rows) + "\n" : "");
 }
 
 nlohmann::json GoalsJson(const std::vector<GoalRow>& rows) {

@@ -15,7 +15,7 @@
 namespace holdfast::bench {
 
 // What is measured for the goals; each on the targets that its rows need.
-enum class Probe { kPut, kGet, kOnePut, kStampedPut, kMemory };
+enum class Probe { kPut, kGet, kOnePut, kStampedPut, kMemory, kRange, kFailover };
 const char* ProbeName(Probe probe);
 
 // One probe on one target with one number of clients, over the runs.
@@ -52,6 +52,11 @@ struct GoalRow {
 
 // `clients` is that of the unary rows.
 std::vector<GoalRow> GoalRows(const std::vector<Measurement>& measured, uint32_t clients);
+
+// The same measurements without goals and verdicts. Text and HTML leave out the goal columns and
+// the summary unless a row has a goal.
+std::vector<GoalRow> WithoutGoals(std::vector<GoalRow> rows);
+bool HasGoals(const std::vector<GoalRow>& rows);
 
 // "n of m goals met, k missed: ..."
 std::string GoalsSummary(const std::vector<GoalRow>& rows);

@@ -240,10 +240,10 @@ std::string SectionHtml(const HtmlSection& section) {
     html += "<div class='plots'>\n" + LatencyFigure(section);
     html += SeriesFigure(
         section, [](const TimeSeries::Point& point) { return double(point.ok) / point.seconds; },
-        /*latency=*/false, "Successes a second, over the seconds of a run; a line for each run.");
+        /*latency=*/false, "Successful requests per second; one line for each run.");
     html += SeriesFigure(
         section, [](const TimeSeries::Point& point) { return point.p99_ms; }, /*latency=*/true,
-        "p99 of each second of a run; a line for each run.");
+        "p99 latency in each second; one line for each run.");
     html += "</div>\n";
   }
   if (!section.text.empty()) html += fmt::format("<pre>{}</pre>\n", Escaped(section.text));
@@ -251,9 +251,11 @@ std::string SectionHtml(const HtmlSection& section) {
 }
 
 std::string GoalsHtml(const std::vector<GoalRow>& rows) {
-  std::string html =
-      "<h2>Goals</h2>\n<table><tr><th></th><th>Holdfast</th><th>etcd</th><th>ratio (of runs)</th>"
-      "<th>goal</th><th></th><th>load generator's CPU, us/op</th></tr>\n";
+  const bool goals = HasGoals(rows);
+  std::string html = fmt::format(
+      "<h2>Summary</h2>\n<table><tr><th>Measurement</th><th>Holdfast</th><th>etcd</th>"
+      "<th>Holdfast/etcd</th><th>Load generator CPU, us/op</th>{}</tr>\n",
+      goals ? "<th>Goal</th><th>Result</th>" : "");
   for (const GoalRow& row : rows) {
     const GoalCells cells = CellsOf(row);
     const char* style = row.verdict == GoalVerdict::kMet      ? " class='met'"
@@ -261,13 +263,17 @@ std::string GoalsHtml(const std::vector<GoalRow>& rows) {
                                                               : "";
     html += "<tr>";
     for (const std::string* cell :
-         {&cells.title, &cells.holdfast, &cells.etcd, &cells.ratio, &cells.goal}) {
+         {&cells.title, &cells.holdfast, &cells.etcd, &cells.ratio, &cells.bench_cpu}) {
       html += fmt::format("<td>{}</td>", Escaped(*cell));
     }
-    html += fmt::format("<td{}>{}</td><td>{}</td></tr>\n", style, Escaped(cells.verdict),
-                        Escaped(cells.bench_cpu));
+    if (goals) {
+      html += fmt::format("<td>{}</td><td{}>{}</td>", Escaped(cells.goal), style,
+                          Escaped(cells.verdict));
+    }
+    html += "</tr>\n";
   }
-  return html + fmt::format("</table>\n<p>{}</p>\n", Escaped(GoalsSummary(rows)));
+  html += "</table>\n";
+  return goals ? html + fmt::format("<p>{}</p>\n", Escaped(GoalsSummary(rows))) : html;
 }
 
 }  // namespace
@@ -307,7 +313,8 @@ absl::Status WriteHtml(const HtmlReport& report, const std::string& file) {
   bool ok = out != nullptr && std::fwrite(html.data(), 1, html.size(), out) == html.size();
   if (out != nullptr) ok = std::fclose(out) == 0 && ok;
   if (ok) return absl::OkStatus();
-  return absl::UnavailableError(fmt::format("cannot write {}; name another file by --html", file));
+  return absl::UnavailableError(
+      fmt::format("cannot write {}; give another file with --html", file));
 }
 
 }  // namespace holdfast::bench

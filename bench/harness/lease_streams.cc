@@ -74,7 +74,7 @@ void KeepAlives::OnMessage(size_t index, std::string_view message, int64_t now_n
   StreamState& stream = *states_[index];
   if (!parsed || stream.sent.empty() || stream.sent.front().lease != reply.id()) {
     if (errors_.size() < kMaxErrors) {
-      errors_.push_back(fmt::format("keep-alive stream {}: an answer that was not due", index));
+      errors_.push_back(fmt::format("keep-alive stream {}: unexpected response", index));
     }
     return;
   }
@@ -129,7 +129,7 @@ absl::StatusOr<std::unique_ptr<VanishWatch>> VanishWatch::Open(const RawChannels
 
 void VanishWatch::OnMessage(size_t, std::string_view bytes, int64_t now_ns) {
   WatchMessage message;
-  if (!ParseWatchMessage(bytes, &message)) return SetError("a message that is no WatchResponse");
+  if (!ParseWatchMessage(bytes, &message)) return SetError("a message is not a WatchResponse");
   if (message.canceled) {
     return SetError(
         fmt::format("the watch was cancelled: {}", base::Printable(message.cancel_reason)));
@@ -140,7 +140,7 @@ void VanishWatch::OnMessage(size_t, std::string_view bytes, int64_t now_ns) {
     if (!event.is_delete) continue;
     const std::optional<uint64_t> number = NumberOfKey(event.key);
     if (!number.has_value() || *number < first_ || *number - first_ >= at_ns_.size()) {
-      SetError("an event of a key that is not watched");
+      SetError("an event for a key that is not watched");
     } else if (at_ns_[*number - first_] != 0) {
       SetError("a key was deleted twice");
     } else {

@@ -19,7 +19,7 @@ absl::StatusOr<std::string> HttpGet(const std::string& endpoint, const std::stri
                                     absl::Duration timeout) {
   const int64_t until_ns = MonotonicNs() + absl::ToInt64Nanoseconds(timeout);
   const auto failed = [&] {
-    return absl::UnavailableError(base::ToAbsl("no answer to GET " + endpoint + path));
+    return absl::UnavailableError(base::ToAbsl("no response to GET " + endpoint + path));
   };
   MemberSocket socket(endpoint);
   const std::string request =

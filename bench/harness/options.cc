@@ -59,9 +59,9 @@ const char* const kAbout =
     "  holdfast-bench stages --at 1,100,1000 -w json\n"
     "  holdfast-bench model --stages stages.json --out figures\n"
     "\n"
-    "A run without --rate is a closed loop: every client sends its next request when the one\n"
-    "before has been answered. With --rate it is an open loop, and latency counts from the moment\n"
-    "at which a request SHOULD have been sent, so that a server that stalls cannot hide it.";
+    "Without --rate the load is a closed loop: each client sends its next request when it\n"
+    "receives a response. With --rate it is an open loop, and latency is measured from the time\n"
+    "at which a request was due, so that the results show a server that stalls.";
 
 constexpr absl::Duration kCompareDuration = absl::Seconds(6);
 constexpr uint32_t kCompareRuns = 3;
@@ -75,7 +75,8 @@ void AddDuration(CLI::App* app, const std::string& name, absl::Duration* out,
          name,
          [name, out](const std::string& text) {
            if (!absl::ParseDuration(text, out) || *out < absl::ZeroDuration()) {
-             throw CLI::ValidationError(name, "'" + text + "' is no duration such as 10s or 1m30s");
+             throw CLI::ValidationError(name,
+                                        "'" + text + "' is not a duration such as 10s or 1m30s");
            }
            if (*out == absl::ZeroDuration() && name != "--warmup") {
              throw CLI::ValidationError(name, "must be longer than 0s");
@@ -96,7 +97,7 @@ void AddChoice(CLI::App* app, const std::string& name, T* out,
          [name, out, choices, list](const std::string& text) {
            const auto it = choices.find(text);
            if (it == choices.end()) {
-             throw CLI::ValidationError(name, "'" + text + "' is none of " + list);
+             throw CLI::ValidationError(name, "'" + text + "' is not one of " + list);
            }
            *out = it->second;
          },
@@ -106,8 +107,7 @@ void AddChoice(CLI::App* app, const std::string& name, T* out,
 
 // A list whose parts are checked one by one.
 void AddPids(CLI::App* app, std::vector<pid_t>* pids) {
-  app->add_option("--pids", *pids,
-                  "server processes p1,p2,...: tell the memory and CPU that each used")
+  app->add_option("--pids", *pids, "process ids of the servers, to report their memory and CPU")
       ->delimiter(',')
       ->type_name("PID,...");
 }
@@ -139,70 +139,77 @@ void AddApi(CLI::App* app, Options& o, bool choose) {
     AddChoice<Api>(app, "--api", &o.api, {{"unary", Api::kUnary}, {"native", Api::kNative}},
                    "etcd's unary API, or the client library (default unary)");
     app->add_flag("--exactly-once", o.exactly_once,
-                  "native: writes carry their session's stamp, as is the library's default");
+                  "native: use exactly-once writes, as the library does by default");
   }
   app->add_option("--native-clients", o.native_clients,
-                  "native: clients (a thread and connections each) that carry all callers")
+                  "native: library instances that share the load, each with its own thread")
       ->capture_default_str();
-  app->add_option("--html", o.html, "write a report with plots to this file too")
+  app->add_option("--html", o.html, "also write a report with plots to this file")
       ->type_name("FILE");
 }
 
 void AddWriteOut(CLI::App* app, Options& o) {
   AddChoice<bool>(app, "-w,--write-out", &o.json, {{"text", false}, {"json", true}},
-                  "form of the report (default text)");
+                  "output format (default text)");
 }
 
 void AddLoadFlags(CLI::App* app, Options& o) {
   app->add_option("--connections", o.connections,
                   "TCP connections, spread over the endpoints (default: one for each)");
-  app->add_option("--clients", o.clients, "requests in flight at most")->capture_default_str();
-  app->add_option("--threads", o.threads, "threads that carry all clients")->capture_default_str();
-  app->add_option("--total", o.total, "measured requests of a run, instead of --duration");
-  AddDuration(app, "--duration", &o.duration, "measured time of a run (default 10s)");
-  AddDuration(app, "--warmup", &o.warmup, "load before that, which is not measured (default 1s)");
-  AddDuration(app, "--timeout", &o.timeout, "of one request (default 10s)");
-  app->add_option("--rate", o.rate, "open loop: arrivals a second, whatever the servers do");
-  app->add_flag("--poisson", o.poisson, "open loop: random gaps instead of even ones");
-  app->add_option("--runs", o.runs, "repeat; prints the median and the spread")
+  app->add_option("--clients", o.clients, "maximum number of requests in flight")
       ->capture_default_str();
-  app->add_option("--seed", o.seed, "of keys, values and gaps (default: drawn and printed)");
+  app->add_option("--threads", o.threads, "threads that send the requests")->capture_default_str();
+  app->add_option("--total", o.total, "requests to measure in each run, instead of --duration");
+  AddDuration(app, "--duration", &o.duration, "time to measure in each run (default 10s)");
+  AddDuration(app, "--warmup", &o.warmup, "unmeasured load before each run (default 1s)");
+  AddDuration(app, "--timeout", &o.timeout, "timeout of each request (default 10s)");
+  app->add_option("--rate", o.rate, "open loop: requests per second, regardless of the responses");
+  app->add_flag("--poisson", o.poisson, "open loop: random instead of even intervals");
+  app->add_option("--runs", o.runs, "number of runs; the report shows the median and the range")
+      ->capture_default_str();
+  app->add_option("--seed", o.seed,
+                  "seed for keys, values and intervals (default: random, printed)");
   AddChoice<bool>(app, "--targets", &o.leader_only, {{"all", false}, {"leader", true}},
-                  "talk to all endpoints or to the leader alone (default all)");
+                  "send to all endpoints or only to the leader (default all)");
   AddWriteOut(app, o);
 }
 
 void AddDataFlags(CLI::App* app, Options& o) {
-  app->add_option("--key-size", o.key_size, "bytes")->capture_default_str();
-  app->add_option("--value-size", o.value_size, "bytes, random ones")->capture_default_str();
-  app->add_option("--key-prefix", o.key_prefix, "first bytes of every key")->capture_default_str();
+  app->add_option("--key-size", o.key_size, "bytes in each key")->capture_default_str();
+  app->add_option("--value-size", o.value_size, "bytes in each value (random data)")
+      ->capture_default_str();
+  app->add_option("--key-prefix", o.key_prefix, "prefix of every key")->capture_default_str();
   AddChoice<KeyOrder>(app, "--keys", &o.order,
                       {{"sequential", KeyOrder::kSequential},
                        {"random", KeyOrder::kRandom},
                        {"zipf", KeyOrder::kZipf}},
-                      "which key is next (default random)");
-  app->add_option("--txn-ops", o.txn_ops, "puts in one transaction while loading")
+                      "order of the keys (default random)");
+  app->add_option("--txn-ops", o.txn_ops, "puts per transaction while loading keys")
       ->capture_default_str();
 }
 
 void AddEndpoints(CLI::App* app, Options& o) {
-  app->add_option("--endpoints", o.endpoints, "servers that run already, [https://]host:port,...");
-  app->add_option("--cacert", o.ca_file, "TLS: the CAs of those servers (default: the system's)")
+  app->add_option("--endpoints", o.endpoints,
+                  "running servers to measure, [https://]host:port,...");
+  app->add_option("--cacert", o.ca_file,
+                  "TLS: CA certificates to verify the servers (default: the system's)")
       ->type_name("FILE");
-  app->add_option("--cert", o.cert_file, "TLS: the certificate to show them")->type_name("FILE");
-  app->add_option("--key", o.key_file, "TLS: its key")->type_name("FILE");
-  app->add_option("--user", o.user, "log in to those servers as this user")->type_name("NAME");
-  app->add_option("--password-file", o.password_file, "holds its password")->type_name("FILE");
-  app->add_option("--token-file", o.token_file, "holds a token, in place of a login")
+  app->add_option("--cert", o.cert_file, "TLS: client certificate")->type_name("FILE");
+  app->add_option("--key", o.key_file, "TLS: private key of the client certificate")
+      ->type_name("FILE");
+  app->add_option("--user", o.user, "log in as this user")->type_name("NAME");
+  app->add_option("--password-file", o.password_file, "file with the user's password")
+      ->type_name("FILE");
+  app->add_option("--token-file", o.token_file, "file with a token, instead of a login")
       ->type_name("FILE");
   // Known, for the complaint about an unknown flag would repeat the password.
   app->add_option_function<std::string>(
       "--password",
       [](const std::string&) {
-        throw CLI::ValidationError("--password",
-                                   "reports show the command line: give --password-file");
+        throw CLI::ValidationError(
+            "--password", "reports include the command line: give --password-file instead");
       },
-      "refused, since reports show the command line");
+      "always rejected, because reports include the command line");
   AddPids(app, &o.pids);
 }
 
@@ -211,42 +218,42 @@ void AddClusterFlags(CLI::App* app, Options& o) {
   // measures both ways; the checks of accounts use no network; an agent listens in plain text.
   if (app->get_name() != "drill" && app->get_name() != "auth" && app->get_name() != "tls" &&
       app->get_name() != "accounts" && app->get_name() != "agent") {
-    app->add_flag("--tls", o.tls, "started servers speak TLS and ask for client certificates");
+    app->add_flag("--tls", o.tls, "local servers use TLS and require client certificates");
   }
   if (app->get_name() != "drill") {
-    app->add_flag("--peer-tls", o.peer_tls,
-                  "started members speak TLS to each other, with certificates on both ends");
+    app->add_flag("--peer-tls", o.peer_tls, "local members use mutual TLS with each other");
   }
   app->add_option("--holdfastd", o.holdfastd,
-                  "server binary of --local (default: beside holdfast-bench)");
-  app->add_option("--etcd", o.etcd, "server binary of --local-etcd")->capture_default_str();
-  app->add_option("--holdfastd-arg", o.holdfastd_args, "one more argument for every holdfastd")
+                  "server binary for --local (default: next to holdfast-bench)");
+  app->add_option("--etcd", o.etcd, "server binary for --local-etcd")->capture_default_str();
+  app->add_option("--holdfastd-arg", o.holdfastd_args,
+                  "extra argument for every holdfastd (repeatable)")
       ->type_size(1)
       ->allow_extra_args(false);
-  app->add_option("--etcd-arg", o.etcd_args, "one more argument for every etcd")
+  app->add_option("--etcd-arg", o.etcd_args, "extra argument for every etcd (repeatable)")
       ->type_size(1)
       ->allow_extra_args(false);
   app->add_option("--data-dir-root", o.data_dir_root,
-                  "where started servers keep their data: chooses the disk (default: $TMPDIR)");
+                  "parent of the local servers' data directories (default: $TMPDIR)");
 }
 
 void AddConsistency(CLI::App* app, Options& o) {
   AddChoice<bool>(app, "--consistency", &o.serializable,
                   {{"linearizable", false}, {"serializable", true}},
-                  "of gets (default linearizable)");
+                  "consistency of gets (default linearizable)");
 }
 
 CLI::App* AddRunCommand(CLI::App& app, Options& o, const std::string& name,
                         const std::string& about) {
   CLI::App* command = app.add_subcommand(name, about);
   AddEndpoints(command, o);
-  command->add_option("--local", o.local, "start so many holdfastd on this machine instead");
-  command->add_option("--local-etcd", o.local_etcd, "start so many etcd on this machine instead");
+  command->add_option("--local", o.local, "start this many holdfastd members on this machine");
+  command->add_option("--local-etcd", o.local_etcd, "start this many etcd members on this machine");
   AddLoadFlags(command, o);
   AddDataFlags(command, o);
   command->add_option("--key-space", o.key_space,
                       "number of different keys (default: --load, or 100000)");
-  command->add_option("--load", o.load, "first write so many keys, then measure");
+  command->add_option("--load", o.load, "write this many keys before measuring");
   AddApi(command, o, /*choose=*/true);
   AddClusterFlags(command, o);
   return command;
@@ -254,14 +261,12 @@ CLI::App* AddRunCommand(CLI::App& app, Options& o, const std::string& name,
 
 void AddCompare(CLI::App& app, Options& o) {
   CLI::App* compare = app.add_subcommand(
-      "compare", "Holdfast (native and unary) and etcd in turn; the table of goals, and ratios");
+      "compare", "Compare throughput, latency, memory, ranges and failover with etcd");
   compare->add_option("--local", o.local, "members of the Holdfast cluster (default 3)");
   compare->add_option("--local-etcd", o.local_etcd, "members of the etcd cluster (default 3)");
-  compare->add_option("--load-keys", o.load,
-                      "keys written before measuring; memory is told at that many (default 10000)");
+  compare->add_option("--load-keys", o.load, "keys to write before measuring (default 10000)");
   AddWorkloads(compare, "--workloads", &o.workloads,
-               "these, instead of the table of goals; with --clients each");
-  compare->add_flag("--goals", o.compare.goals, "the table of goals beside --workloads");
+               "compare these workloads instead of the standard set (with --goals: both)");
   compare
       ->add_option_function<std::vector<std::string>>(
           "--sides",
@@ -274,28 +279,33 @@ void AddCompare(CLI::App& app, Options& o) {
                                                     : std::nullopt;
               if (!target) {
                 throw CLI::ValidationError("--sides",
-                                           "'" + name + "' is none of native, unary, etcd");
+                                           "'" + name + "' is not one of native, unary, etcd");
               }
               if (std::ranges::find(o.compare.targets, *target) == o.compare.targets.end()) {
                 o.compare.targets.push_back(*target);
               }
             }
           },
-          "whom to measure (default native,unary,etcd)")
+          "what to measure (default native,unary,etcd)")
       ->delimiter(',')
       ->type_name("LIST");
   compare
       ->add_option("--native-callers", o.compare.native_callers,
-                   "calls in flight of the native client in the goals")
+                   "calls in flight in the summary's native rows")
       ->capture_default_str();
   AddList(compare, "--etcd-clients", &o.compare.etcd_clients,
-          "numbers of clients of which etcd's best is taken (default 100,300,1000)");
+          "client counts to try on etcd; the native rows use its best (default 100,300,1000)");
   compare
       ->add_option("--memory-keys", o.compare.memory_keys,
-                   "keys at which memory is compared, in a turn of its own")
+                   "keys to load for measuring memory and large ranges")
       ->capture_default_str();
   compare->add_flag_callback(
-      "--no-memory", [&o] { o.compare.memory_keys = 0; }, "leave that turn out");
+      "--no-memory", [&o] { o.compare.memory_keys = 0; }, "skip memory and large ranges");
+  compare
+      ->add_option("--failover-rounds", o.compare.failover_rounds,
+                   "how often each cluster's leader is killed; 0 skips this")
+      ->check(CLI::Range(0U, kMaxRounds))
+      ->capture_default_str();
   AddApi(compare, o, /*choose=*/false);
   AddLoadFlags(compare, o);
   AddDataFlags(compare, o);
@@ -313,21 +323,23 @@ CLI::App* AddDrill(CLI::App& app, Options& o, const std::string& name, const std
   command->add_option("--clients", o.clients,
                       "writers, spread over all endpoints (default 12, catchup 16)");
   AddDuration(command, "--try-timeout", &o.try_timeout,
-              "after which a client turns to the next endpoint (default 250ms)");
-  command->add_option("--key-size", o.key_size, "bytes")->capture_default_str();
-  command->add_option("--value-size", o.value_size, "bytes (default 256, catchup 16384)");
-  command->add_option("--seed", o.seed, "of the values (default: drawn and printed)");
+              "time until a client tries the next endpoint (default 250ms)");
+  command->add_option("--key-size", o.key_size, "bytes in each key")->capture_default_str();
+  command->add_option("--value-size", o.value_size,
+                      "bytes in each value (default 256, catchup 16384)");
+  command->add_option("--seed", o.seed, "seed for the values (default: random, printed)");
   AddWriteOut(command, o);
-  command->add_flag("--verbose", o.verbose, "print every round or step as it ends");
+  command->add_flag("--verbose", o.verbose, "print each round or step when it finishes");
   AddClusterFlags(command, o);
   return command;
 }
 
 void AddFailover(CLI::App& app, Options& o) {
-  CLI::App* command = AddDrill(
-      app, o, "failover", "How long no write is acknowledged when the leader goes, many times");
-  command->add_option("--local-etcd", o.local_etcd, "then the same with so many etcd");
-  command->add_option("--rounds", o.rounds, "of each cluster")->capture_default_str();
+  CLI::App* command =
+      AddDrill(app, o, "failover", "Measure the time without writes after the leader is lost");
+  command->add_option("--local-etcd", o.local_etcd,
+                      "also measure an etcd cluster with this many members");
+  command->add_option("--rounds", o.rounds, "failovers of each cluster")->capture_default_str();
   AddChoice<FailoverHow>(command, "--how", &o.how,
                          {{"kill", FailoverHow::kKill},
                           {"pause", FailoverHow::kPause},
@@ -338,9 +350,9 @@ void AddFailover(CLI::App& app, Options& o) {
 
 void AddCatchup(CLI::App& app, Options& o) {
   CLI::App* command =
-      AddDrill(app, o, "catchup", "A member that was away comes back while the writers go on");
-  AddBytes(command, "--bytes", &o.bytes, "written while it is away (default 2G)");
-  AddDuration(command, "--duration", &o.duration, "measured before and after (default 10s)");
+      AddDrill(app, o, "catchup", "Measure how a stopped member catches up under write load");
+  AddBytes(command, "--bytes", &o.bytes, "bytes to write while the member is down (default 2G)");
+  AddDuration(command, "--duration", &o.duration, "time to measure before and after (default 10s)");
 }
 
 // watch, scale, compaction, lease and mirror: one command line for both sides.
@@ -348,12 +360,14 @@ CLI::App* AddSuite(CLI::App& app, Options& o, const std::string& name, const std
   CLI::App* command = app.add_subcommand(name, about);
   if (name != "scale") AddEndpoints(command, o);
   command->add_option("--local", o.local,
-                      "start so many holdfastd (default 3, if nothing is given)");
-  command->add_option("--local-etcd", o.local_etcd, "then the same with so many etcd");
+                      "start this many holdfastd members (default 3, if no servers are given)");
+  command->add_option("--local-etcd", o.local_etcd,
+                      "also measure an etcd cluster with this many members");
   AddLoadFlags(command, o);
-  command->add_option("--key-size", o.key_size, "bytes")->capture_default_str();
-  command->add_option("--value-size", o.value_size, "bytes, random ones")->capture_default_str();
-  command->add_option("--txn-ops", o.txn_ops, "puts in one transaction while loading")
+  command->add_option("--key-size", o.key_size, "bytes in each key")->capture_default_str();
+  command->add_option("--value-size", o.value_size, "bytes in each value (random data)")
+      ->capture_default_str();
+  command->add_option("--txn-ops", o.txn_ops, "puts per transaction while loading keys")
       ->capture_default_str();
   AddClusterFlags(command, o);
   return command;
@@ -361,104 +375,123 @@ CLI::App* AddSuite(CLI::App& app, Options& o, const std::string& name, const std
 
 void AddWatch(CLI::App& app, Options& o) {
   CLI::App* command =
-      AddSuite(app, o, "watch", "How soon many watchers hear of puts, and its cost");
-  command->add_option("--watchers", o.watch.watchers, "each on a range of keys of its own")
-      ->capture_default_str();
-  command->add_option("--streams", o.watch.streams, "that carry them")->capture_default_str();
+      AddSuite(app, o, "watch", "Measure event latency and cost with many watchers");
   command
-      ->add_option("--fan-out", o.watch.fan_out, "watchers of one range: each put is for so many")
+      ->add_option("--watchers", o.watch.watchers, "number of watchers, each on its own key range")
+      ->capture_default_str();
+  command->add_option("--streams", o.watch.streams, "watch streams that the watchers share")
+      ->capture_default_str();
+  command
+      ->add_option("--fan-out", o.watch.fan_out,
+                   "watchers on each range, and so events for each put")
       ->capture_default_str();
   AddChoice<bool>(command, "--watch", &o.watch.whole_prefix, {{"ranges", false}, {"prefix", true}},
-                  "ranges, or one watcher a stream on the whole prefix (default ranges)");
+                  "watch ranges, or the whole prefix once per stream (default ranges)");
 }
 
 void AddBefore(CLI::App* command, Options& o) {
   command
       ->add_option("--before", o.before,
-                   "another holdfastd that takes the same turns, never with --peer-tls")
+                   "another holdfastd to compare with; it never gets --peer-tls")
       ->type_name("PROGRAM");
 }
 
 void AddScale(CLI::App& app, Options& o) {
-  CLI::App* command =
-      AddSuite(app, o, "scale", "Memory, speed, restarts and disk at growing numbers of keys");
-  command->add_option("--keys", o.scale.keys, "sizes (default 100000,1000000,10000000)")
+  CLI::App* command = AddSuite(
+      app, o, "scale", "Measure memory, speed, restarts and disk use as the number of keys grows");
+  command
+      ->add_option("--keys", o.scale.keys,
+                   "numbers of keys to measure (default 100000,1000000,10000000)")
       ->delimiter(',')
       ->type_name("N,...");
-  command->add_option("--etcd-max-keys", o.scale.etcd_max_keys, "greatest size for etcd")
+  command
+      ->add_option("--etcd-max-keys", o.scale.etcd_max_keys, "skip etcd above this number of keys")
       ->capture_default_str();
-  command->add_option("--range-keys", o.scale.range_keys, "keys of the range that is read")
+  command->add_option("--range-keys", o.scale.range_keys, "keys in the large range read")
       ->capture_default_str();
-  command->add_option("--page", o.scale.page, "keys of one of its pages")->capture_default_str();
-  AddDuration(command, "--time-limit", &o.scale.time_limit, "of everything (default 2h)");
+  command->add_option("--page", o.scale.page, "keys in each page of that range")
+      ->capture_default_str();
+  AddDuration(command, "--time-limit", &o.scale.time_limit,
+              "time limit for the whole command (default 2h)");
   AddBefore(command, o);
 }
 
 void AddClosed(CLI::App* app, Options& o) {
-  app->add_flag("--closed", o.closed, "puts in a closed loop instead of --rate (default 1000)");
+  app->add_flag("--closed", o.closed,
+                "send puts in a closed loop instead of at --rate (default 1000)");
 }
 
 void AddCompaction(CLI::App& app, Options& o) {
   CLI::App* command =
-      AddSuite(app, o, "compaction", "How puts fare while much history is compacted away");
+      AddSuite(app, o, "compaction", "Measure put latency while a long history is compacted");
   AddClosed(command, o);
-  command->add_option("--revisions", o.compaction.revisions, "versions of keys to be dropped")
+  command
+      ->add_option("--revisions", o.compaction.revisions, "key versions to write and then compact")
       ->capture_default_str();
-  command->add_option("--key-space", o.key_space, "keys (default: a tenth of the revisions)");
+  command->add_option("--key-space", o.key_space,
+                      "number of different keys (default: a tenth of the revisions)");
   AddBefore(command, o);
 }
 
 void AddLease(CLI::App& app, Options& o) {
-  CLI::App* command = AddSuite(app, o, "lease", "Grants, keep-alives, expiry and revocation");
+  CLI::App* command =
+      AddSuite(app, o, "lease", "Measure lease grants, keep-alives, expiry and revocation");
   AddClosed(command, o);
-  command->add_option("--leases", o.lease.leases, "granted")->capture_default_str();
-  command->add_option("--etcd-leases", o.lease.etcd_leases, "at most, by etcd")
+  command->add_option("--leases", o.lease.leases, "leases to grant")->capture_default_str();
+  command
+      ->add_option("--etcd-leases", o.lease.etcd_leases,
+                   "maximum number of leases to grant on etcd")
       ->capture_default_str();
-  command->add_option("--attach", o.lease.attach, "share of them that get a key, 0 to 1")
+  command->add_option("--attach", o.lease.attach, "share of the leases that get a key, 0 to 1")
       ->capture_default_str();
-  command->add_option("--streams", o.lease.streams, "of keep-alives")->capture_default_str();
-  command->add_option("--expire", o.lease.expire, "leases of a short TTL, let expire")
+  command->add_option("--streams", o.lease.streams, "keep-alive streams")->capture_default_str();
+  command->add_option("--expire", o.lease.expire, "leases with a short TTL that are left to expire")
       ->capture_default_str();
-  AddDuration(command, "--expire-ttl", &o.lease.expire_ttl, "that TTL (default 10s)");
-  command->add_option("--revoke", o.lease.revoke, "leases that are revoked")->capture_default_str();
+  AddDuration(command, "--expire-ttl", &o.lease.expire_ttl, "TTL of those leases (default 10s)");
+  command->add_option("--revoke", o.lease.revoke, "leases to revoke")->capture_default_str();
 }
 
 void AddMirror(CLI::App& app, Options& o) {
   CLI::App* command =
-      AddSuite(app, o, "mirror", "How soon copies in client processes show puts, and their cost");
-  command->add_option("--keys", o.mirror.keys, "of each mirror")->capture_default_str();
-  command->add_option("--mirrors", o.mirror.mirrors, "at a time, each a client of its own")
+      AddSuite(app, o, "mirror", "Measure how quickly mirrors see puts, and what they cost");
+  command->add_option("--keys", o.mirror.keys, "keys in each mirror")->capture_default_str();
+  command->add_option("--mirrors", o.mirror.mirrors, "number of mirrors, each with its own client")
       ->capture_default_str();
-  command->add_option("--idle-rate", o.mirror.idle_rate, "puts a second while nothing else happens")
+  command->add_option("--idle-rate", o.mirror.idle_rate, "puts per second in the idle phase")
       ->capture_default_str();
-  command->add_option("--many-rate", o.mirror.many_rate, "puts a second with all mirrors")
+  command
+      ->add_option("--many-rate", o.mirror.many_rate,
+                   "puts per second in the phase with all mirrors")
       ->capture_default_str();
-  command->add_option("--large", o.mirror.large_keys, "keys of one large mirror; 0: none")
+  command->add_option("--large", o.mirror.large_keys, "keys in one large mirror; 0 skips it")
       ->capture_default_str();
   AddBytes(command, "--disk-bytes", &o.mirror.disk_bytes,
-           "of a mirror that starts from disk, 0: none (default 10M)");
+           "size of the mirror that starts from disk; 0 skips it (default 10M)");
 }
 
 // Of the suites that measure beside etcd unless they are told otherwise.
 void AddTurns(CLI::App* command, Options& o) {
-  command->add_option("--local", o.local, "members of Holdfast (default: 3 of it, and 3 of etcd)");
-  command->add_option("--local-etcd", o.local_etcd, "members of etcd");
-  AddDuration(command, "--duration", &o.duration, "of each measurement (default 4s)");
-  AddDuration(command, "--warmup", &o.warmup, "load before each (default 1s)");
-  command->add_option("--runs", o.runs, "turns of each side (default 3)");
-  command->add_option("--seed", o.seed, "of keys and values (default: drawn and printed)");
+  command->add_option("--local", o.local, "Holdfast members (default: 3, and 3 of etcd)");
+  command->add_option("--local-etcd", o.local_etcd, "etcd members");
+  AddDuration(command, "--duration", &o.duration, "length of each measurement (default 4s)");
+  AddDuration(command, "--warmup", &o.warmup,
+              "unmeasured load before each measurement (default 1s)");
+  command->add_option("--runs", o.runs, "runs of each side (default 3)");
+  command->add_option("--seed", o.seed, "seed for keys and values (default: random, printed)");
 }
 
 CLI::App* AddGoSuite(CLI::App& app, Options& o, const std::string& name, const std::string& about) {
   CLI::App* command = app.add_subcommand(name, about);
   AddTurns(command, o);
   command->add_option("--clients", o.clients, "calls in flight (default 1000)");
-  command->add_option("--connections", o.connections, "that carry them (default 100)");
+  command->add_option("--connections", o.connections,
+                      "connections that the calls share (default 100)");
   command->add_option("--key-space", o.key_space, "number of different keys (default 10000)");
-  command->add_option("--value-size", o.value_size, "bytes, random ones")->capture_default_str();
+  command->add_option("--value-size", o.value_size, "bytes in each value (random data)")
+      ->capture_default_str();
   command
       ->add_option("--go-load", o.port.go_load,
-                   "the load program (default: holdfast-go-load beside holdfast-bench)")
+                   "the load generator (default: holdfast-go-load next to holdfast-bench)")
       ->type_name("FILE");
   AddWriteOut(command, o);
   AddClusterFlags(command, o);
@@ -466,17 +499,17 @@ CLI::App* AddGoSuite(CLI::App& app, Options& o, const std::string& name, const s
 }
 
 void AddGoSuites(CLI::App& app, Options& o) {
-  AddEndpoints(AddGoSuite(app, o, "go-client", "Puts and gets of etcd's Go client, and their cost"),
-               o);
-  AddGoSuite(app, o, "tls", "Puts and gets of etcd's Go client with TLS, against without");
-  CLI::App* idle = AddGoSuite(app, o, "idle", "Memory of idle connections, and puts beside them");
-  idle->add_option("--idle", o.port.idle, "connections to the leader")->capture_default_str();
-  AddDuration(idle, "--quiet-for", &o.port.quiet, "before memory is read (default 15s)");
+  AddEndpoints(AddGoSuite(app, o, "go-client", "Measure puts and gets from etcd's Go client"), o);
+  AddGoSuite(app, o, "tls", "Measure puts and gets from etcd's Go client with and without TLS");
+  CLI::App* idle =
+      AddGoSuite(app, o, "idle", "Measure the memory of idle connections and their effect on puts");
+  idle->add_option("--idle", o.port.idle, "idle connections to the leader")->capture_default_str();
+  AddDuration(idle, "--quiet-for", &o.port.quiet, "wait before memory is read (default 15s)");
 }
 
 // `parts` holds all there are.
 void AddParts(CLI::App* app, std::vector<std::string>& parts) {
-  app->add_option("--parts", parts, "which to measure (default: all)")
+  app->add_option("--parts", parts, "parts to measure (default: all)")
       ->delimiter(',')
       ->check(CLI::IsMember(parts))
       ->type_name("LIST");
@@ -484,138 +517,157 @@ void AddParts(CLI::App* app, std::vector<std::string>& parts) {
 
 void AddWritePath(CLI::App& app, Options& o) {
   CLI::App* command = app.add_subcommand(
-      "write-path", "A lone put, puts of many clients, with watchers, and native: goals and costs");
+      "write-path", "Measure what a put costs: one client, many, with watchers, and batched");
   AddTurns(command, o);
   AddParts(command, o.write_path.parts);
   AddBefore(command, o);
   command->add_flag("!--no-counts", o.write_path.counts,
-                    "leave out the passes that count context switches and system calls");
+                    "do not count context switches and system calls");
   AddWriteOut(command, o);
   AddClusterFlags(command, o);
 }
 
 void AddChanges(CLI::App& app, Options& o) {
-  CLI::App* command = app.add_subcommand(
-      "changes", "How long history and a rollback take, and what the notes cost a put");
+  CLI::App* command =
+      app.add_subcommand("changes", "Measure history, rollback, and the cost of revision metadata");
   AddParts(command, o.changes.parts);
-  command->add_option("--keys", o.changes.keys, "rollback: keys of the store")
+  command->add_option("--keys", o.changes.keys, "rollback: keys in the store")
       ->check(CLI::Range(uint64_t{1000}, kMaxScaleKeys))
       ->capture_default_str();
-  command->add_option("--runs", o.runs, "rollback: turns on them (default 3)");
-  command->add_option("--before", o.before, "notes: a holdfastd that keeps none")
+  command->add_option("--runs", o.runs, "rollback: number of runs (default 3)");
+  command->add_option("--before", o.before, "notes: a holdfastd that stores no revision metadata")
       ->type_name("PROGRAM");
   command->add_option("--pairs", o.changes.pairs, "notes: pairs of clusters")
       ->check(CLI::Range(1U, kMaxRuns))
       ->capture_default_str();
-  command->add_option("--slices", o.changes.slices, "notes: slices of each side of a pair")
+  command
+      ->add_option("--slices", o.changes.slices,
+                   "notes: timed intervals for each cluster of a pair")
       ->check(CLI::Range(1U, kMaxRounds))
       ->capture_default_str();
-  command->add_option("--seed", o.seed, "of keys and values (default: drawn and printed)");
+  command->add_option("--seed", o.seed, "seed for keys and values (default: random, printed)");
   AddWriteOut(command, o);
   AddClusterFlags(command, o);
 }
 
 void AddAuth(CLI::App& app, Options& o) {
   CLI::App* command = app.add_subcommand(
-      "auth", "What users and roles cost: each call, a storm of logins, many users");
+      "auth", "Measure authentication: each call, a storm of logins, and many users");
   const auto add = [command](const char* name, auto& number, uint32_t least, uint32_t most,
                              const char* help) {
     command->add_option(name, number, help)->check(CLI::Range(least, most))->capture_default_str();
   };
   AddParts(command, o.auth.parts);
-  add("--pairs", o.auth.pairs, 1, kMaxRuns, "cost: pairs of auth on and off");
-  add("--slices", o.auth.slices, 1, kMaxRounds, "cost: slices of each side of a pair");
-  AddDuration(command, "--slice", &o.auth.slice, "cost: about how long each is (default 80ms)");
+  add("--pairs", o.auth.pairs, 1, kMaxRuns, "cost: number of comparisons of auth on and off");
+  add("--slices", o.auth.slices, 1, kMaxRounds,
+      "cost: timed intervals for each side of a comparison");
+  AddDuration(command, "--slice", &o.auth.slice,
+              "cost: approximate length of an interval (default 80ms)");
   AddChoice<Api>(command, "--api", &o.api, {{"unary", Api::kUnary}, {"native", Api::kNative}},
                  "cost: etcd's unary API, or the client library (default unary)");
   add("--clients", o.clients, 1, kMaxClients, "cost, users: requests in flight");
-  add("--crowd", o.auth.crowd, 1, kMaxIdleConnections, "storm: clients, a connection each");
-  add("--storms", o.auth.storms, 1, kMaxRuns, "storm: how many of each kind");
-  AddDuration(command, "--spread", &o.auth.spread, "storm: over which they arrive (default 2s)");
-  add("--crowd-cost", o.auth.crowd_cost, 4, 12, "storm: bcrypt's cost of the many users' hashes");
-  add("--users", o.auth.users, 2, kMaxStoreUsers, "users: how many, root included");
-  command->add_option("--seed", o.seed, "of keys and values (default: drawn and printed)");
+  add("--crowd", o.auth.crowd, 1, kMaxIdleConnections,
+      "storm: number of clients, each with its own connection");
+  add("--storms", o.auth.storms, 1, kMaxRuns, "storm: runs of each kind of storm");
+  AddDuration(command, "--spread", &o.auth.spread,
+              "storm: time over which the clients arrive (default 2s)");
+  add("--crowd-cost", o.auth.crowd_cost, 4, 12,
+      "storm: bcrypt cost when each client has its own user");
+  add("--users", o.auth.users, 2, kMaxStoreUsers, "users: number of users, including root");
+  command->add_option("--seed", o.seed, "seed for keys and values (default: random, printed)");
   AddWriteOut(command, o);
   AddClusterFlags(command, o);
 }
 
 void AddAccounts(CLI::App& app, Options& o) {
   CLI::App* command = app.add_subcommand(
-      "accounts", "Checks of a service's own users, beside libcrypt and OpenSSL alone");
-  command->add_option("--accounts", o.accounts.sizes, "how many there are (default 10000,100000)")
+      "accounts", "Measure account checks, compared with plain libcrypt and OpenSSL");
+  command
+      ->add_option("--accounts", o.accounts.sizes,
+                   "numbers of accounts to measure (default 10000,100000)")
       ->delimiter(',')
       ->check(CLI::Range(kMinBenchAccounts, kMaxBenchAccounts))
       ->type_name("LIST");
-  command->add_option("--cost", o.accounts.cost, "bcrypt's, of their passwords")
+  command->add_option("--cost", o.accounts.cost, "bcrypt cost of the passwords")
       ->check(CLI::Range(4, 12))
       ->capture_default_str();
-  command->add_option("--runs", o.runs, "turns at each size (default 5)")
+  command->add_option("--runs", o.runs, "runs at each size (default 5)")
       ->check(CLI::Range(1u, kMaxAccountsRuns));
-  command->add_option("--seed", o.seed, "of the writing client (default: drawn and printed)");
+  command->add_option("--seed", o.seed, "seed for the writing client (default: random, printed)");
   AddWriteOut(command, o);
   AddClusterFlags(command, o);
 }
 
 void AddAgentProgram(CLI::App* command, Options& o) {
-  command->add_option("--agent", o.agent.program, "holdfast-agent (default: beside holdfast-bench)")
+  command
+      ->add_option("--agent", o.agent.program,
+                   "the holdfast-agent binary (default: next to holdfast-bench)")
       ->type_name("PROGRAM");
 }
 
 void AddAgent(CLI::App& app, Options& o) {
-  CLI::App* command = app.add_subcommand("agent", "Calls, watches and memory of holdfast-agent");
+  CLI::App* command =
+      app.add_subcommand("agent", "Measure calls, watches and memory of holdfast-agent");
   AddParts(command, o.agent.parts);
-  command->add_option("--runs", o.runs, "turns, each on a fresh cluster (default 3)");
-  command->add_option("--slices", o.agent.slices, "calls: of each way in a turn (default 10)");
-  AddDuration(command, "--slice", &o.agent.slice, "calls: how long each is (default 100ms)");
-  command->add_option("--rate", o.rate, "calls: puts a second of other keys (default 1000)");
-  command->add_option("--watches", o.agent.watches, "watches: how many (default 1000,10000)")
+  command->add_option("--runs", o.runs, "number of runs, each on a new cluster (default 3)");
+  command->add_option("--slices", o.agent.slices,
+                      "calls: timed intervals with and without the agent in each run (default 10)");
+  AddDuration(command, "--slice", &o.agent.slice, "calls: length of an interval (default 100ms)");
+  command->add_option("--rate", o.rate, "calls: background puts per second (default 1000)");
+  command
+      ->add_option("--watches", o.agent.watches,
+                   "watches: numbers of watches to measure (default 1000,10000)")
       ->delimiter(',')
       ->type_name("N,...");
-  AddDuration(command, "--duration", &o.duration, "watches: of the puts (default 4s)");
-  AddDuration(command, "--warmup", &o.warmup, "before watches and memory count (default 1s)");
-  AddBytes(command, "--copy-bytes", &o.agent.copy_bytes, "memory: the large copy (default 10M)");
-  command->add_option("--seed", o.seed, "of keys and values (default: drawn and printed)");
+  AddDuration(command, "--duration", &o.duration, "watches: how long to send puts (default 4s)");
+  AddDuration(command, "--warmup", &o.warmup,
+              "wait before watches and memory are measured (default 1s)");
+  AddBytes(command, "--copy-bytes", &o.agent.copy_bytes,
+           "memory: size of the large mirror (default 10M)");
+  command->add_option("--seed", o.seed, "seed for keys and values (default: random, printed)");
   AddAgentProgram(command, o);
   AddWriteOut(command, o);
   AddClusterFlags(command, o);
 }
 
 void AddDrills(CLI::App& app, Options& o) {
-  CLI::App* command = app.add_subcommand(
-      "drill", "What a service with the client library goes through when the store fails");
+  CLI::App* command =
+      app.add_subcommand("drill", "Run outage drills against services that use the client library");
   command
       ->add_option("names", o.drill.names,
-                   "names or numbers of drills, 'all', or 'list', which tells them")
+                   "names or numbers of drills, 'all', or 'list' to print them")
       ->required()
       ->type_name("NAME...");
-  command->add_option("--out", o.drill.out, "directory of the plots")->capture_default_str();
+  command->add_option("--out", o.drill.out, "directory for the plots")->capture_default_str();
   AddDuration(command, "--duration", &o.drill.length,
-              "of the outage as it is played (default: the drill's own)");
+              "length of the outage (default: depends on the drill)");
   command->add_option("--simulated-clients", o.drill.simulated_clients,
-                      "of herd (default: its own number)");
+                      "herd: number of clients (default: chosen by the drill)");
   command->add_flag("!--without-etcd", o.drill.beside_etcd,
-                    "june-12 and november-18: leave out the plain etcd client");
+                    "june-12 and november-18: skip the comparison with a plain etcd client");
   command->add_flag("--correctness-only", o.drill.correctness_only,
-                    "report a missed time or rate as 'slow', without failing the drill");
+                    "report a failed check of speed as 'slow', without failing the drill");
   AddAgentProgram(command, o);
-  command->add_option("--seed", o.seed, "of all that is drawn (default: drawn and printed)");
+  command->add_option("--seed", o.seed, "seed for all random choices (default: random, printed)");
   AddWriteOut(command, o);
-  command->add_flag("--verbose", o.verbose, "tell on stderr what happens");
+  command->add_flag("--verbose", o.verbose, "log progress to stderr");
   AddClusterFlags(command, o);
 }
 
 void AddStages(CLI::App& app, Options& o) {
   CLI::App* command =
-      app.add_subcommand("stages", "What one operation costs each stage of each member");
+      app.add_subcommand("stages", "Measure what one operation costs in each stage of each member");
   command->add_option("--local", o.local, "members (default 3)");
   command
-      ->add_option("--at", o.stages.clients, "requests in flight, in turn (default 1,10,100,1000)")
+      ->add_option("--at", o.stages.clients,
+                   "numbers of requests in flight to measure (default 1,10,100,1000)")
       ->delimiter(',')
       ->type_name("N,...");
-  command->add_option("--streams", o.stages.streams, "of the batch door (default 1)");
-  command->add_option("--load-keys", o.load, "keys written before measuring (default 10000)");
-  command->add_flag("--verbose", o.verbose, "tell on stderr what is done");
-  AddWorkloads(command, "--workloads", &o.workloads, "names, see --help (default put,get)");
+  command->add_option("--streams", o.stages.streams, "batch streams (default 1)");
+  command->add_option("--load-keys", o.load, "keys to write before measuring (default 10000)");
+  command->add_flag("--verbose", o.verbose, "log progress to stderr");
+  AddWorkloads(command, "--workloads", &o.workloads,
+               "workloads, as listed by holdfast-bench --help (default put,get)");
   AddLoadFlags(command, o);
   AddDataFlags(command, o);
   AddClusterFlags(command, o);
@@ -623,16 +675,16 @@ void AddStages(CLI::App& app, Options& o) {
 
 void AddModel(CLI::App& app, Options& o) {
   CLI::App* command = app.add_subcommand(
-      "model", "What larger machines, disks, distances and crowds would give, computed");
+      "model", "Estimate performance with more cores, other disks, distances and clients");
   command
       ->add_option("--stages", o.model.stages,
-                   "costs: files with what stages -w json printed (default: built in)")
+                   "files with the output of stages -w json (default: built-in costs)")
       ->delimiter(',')
       ->type_name("FILE,...");
-  command->add_option("--out", o.model.out, "directory of the plots (default: none are drawn)");
+  command->add_option("--out", o.model.out, "directory for the plots (default: no plots)");
   command->add_flag("--check", o.model.check,
-                    "only compare formulas, simulation and what --stages measured");
-  command->add_option("--seed", o.seed, "of the simulations (default 1)");
+                    "only compare the formulas and the simulation with --stages");
+  command->add_option("--seed", o.seed, "seed for the simulations (default 1)");
 }
 
 void FillTurnDefaults(Options& o) {
@@ -726,7 +778,7 @@ void FillDefaults(Options& o) {
     if (o.local == 0) o.local = 3;
     if (o.local_etcd == 0) o.local_etcd = 3;
     if (o.load == 0) o.load = kDefaultCompareKeys;
-    if (o.workloads.empty()) o.compare.goals = true;
+    o.compare.goals = o.workloads.empty() || o.goals;
   }
   if (o.key_space == 0) o.key_space = o.load > 0 ? o.load : kDefaultKeySpace;
   if (o.holdfastd.empty()) o.holdfastd = BinaryBesideOwn("holdfastd");
@@ -746,23 +798,24 @@ void Declare(CLI::App& app, Options& o) {
   app.name("holdfast-bench");
   app.description(kAbout);
   app.require_subcommand(1);
-  AddRunCommand(app, o, "put", "Writes keys");
-  CLI::App* get = AddRunCommand(app, o, "get", "Reads keys (write them first: --load)");
+  AddRunCommand(app, o, "put", "Measure puts");
+  CLI::App* get = AddRunCommand(app, o, "get", "Measure gets (write the keys first with --load)");
   AddConsistency(get, o);
-  CLI::App* mixed = AddRunCommand(app, o, "mixed", "Reads and writes keys");
+  CLI::App* mixed = AddRunCommand(app, o, "mixed", "Measure a mix of gets and puts");
   mixed->add_option("--read-ratio", o.read_ratio, "share of gets, 0 to 1")->capture_default_str();
   AddConsistency(mixed, o);
-  CLI::App* run = AddRunCommand(app, o, "run", "Any workload by its name, see below");
-  AddWorkloads(run, "--workload,--workloads", &o.workloads, "names, see below")->required();
+  CLI::App* run = AddRunCommand(app, o, "run", "Measure any of the workloads listed below");
+  AddWorkloads(run, "--workload,--workloads", &o.workloads, "workloads, as listed below")
+      ->required();
   AddCompare(app, o);
   app.footer(
       "Workloads of run and compare:\n" + WorkloadsHelp() +
-      "Workloads that are commands of their own: watch (fan-out), lease, scale (growth of the "
-      "key\nspace), compaction, mirror, failover, catchup, members.");
+      "Other kinds of load have their own commands: watch, lease, scale, compaction, mirror,\n"
+      "failover, catchup and members.");
   run->footer("Workloads:\n" + WorkloadsHelp());
   AddFailover(app, o);
   AddCatchup(app, o);
-  AddDrill(app, o, "members", "The cluster grows by two voters and shrinks again, under load");
+  AddDrill(app, o, "members", "Add two voters and remove two, under load");
   AddWatch(app, o);
   AddScale(app, o);
   AddCompaction(app, o);
@@ -777,6 +830,11 @@ void Declare(CLI::App& app, Options& o) {
   AddDrills(app, o);
   AddStages(app, o);
   AddModel(app, o);
+  for (const char* name : {"compare", "scale", "compaction", "go-client", "tls", "idle", "auth",
+                           "write-path", "changes", "agent"}) {
+    app.get_subcommand(name)->add_flag(
+        "--goals", o.goals, "also show the project's performance goals, and whether each is met");
+  }
 }
 
 ParseResult ParseCommandLine(const std::vector<std::string>& args) {

@@ -78,10 +78,11 @@ inline constexpr uint32_t kMaxNativeClients = 64;  // a thread each
 
 struct CompareOptions {
   std::vector<Target> targets = {Target::kNative, Target::kUnary, Target::kEtcd};
-  bool goals = false;  // the table of goals; by default if no workloads are named
+  bool goals = false;  // measure the summary table; by default if no workloads are named
   uint32_t native_callers = 4000;
   std::vector<uint32_t> etcd_clients = {100, 300, 1000};  // of which etcd's best is taken
-  uint64_t memory_keys = 1'000'000;                       // 0: memory is not measured
+  uint64_t memory_keys = 1'000'000;                       // 0: memory and ranges are not measured
+  uint32_t failover_rounds = 10;                          // 0: failover is not measured
 };
 
 // Puts of a PutLoad, which notes 24 bytes of each; at that many it ends by itself.
@@ -263,6 +264,7 @@ struct Options {
   uint32_t txn_ops = 64;
   uint32_t runs = 1;
   bool json = false;
+  bool goals = false;  // text and HTML reports show the project's goals; JSON always has them
   std::vector<Workload> workloads;  // put, get, mixed, run, compare
   Api api = Api::kUnary;
   uint32_t native_clients = 1;

@@ -42,7 +42,8 @@ absl::Status ValidateTargets(const Options& o) {
                     IsDrill(o.command) || IsSuite(o.command);
   const int given = (o.endpoints.empty() ? 0 : 1) + (o.local != 0) + (o.local_etcd != 0);
   if (IsSuite(o.command) && !o.endpoints.empty() && given > 1) {
-    return absl::InvalidArgumentError("--endpoints excludes --local and --local-etcd");
+    return absl::InvalidArgumentError(
+        "--endpoints cannot be combined with --local or --local-etcd");
   }
   if (!both && given != 1) {
     return absl::InvalidArgumentError(
@@ -56,44 +57,44 @@ absl::Status ValidateTargets(const Options& o) {
   }
   if (!o.pids.empty() && o.endpoints.empty()) {
     return absl::InvalidArgumentError(
-        "--pids goes with --endpoints; of started servers they are "
-        "known");
+        "--pids needs --endpoints; local servers are measured automatically");
   }
   return absl::OkStatus();
 }
 
 absl::Status ValidateEndpoints(const Options& o) {
   if (o.cert_file.empty() != o.key_file.empty()) {
-    return absl::InvalidArgumentError("--cert and --key go together");
+    return absl::InvalidArgumentError("--cert and --key must be given together");
   }
   const bool files = !o.ca_file.empty() || !o.cert_file.empty();
   if (o.endpoints.empty() ? files : o.tls) {
     return absl::InvalidArgumentError(
-        "--cacert, --cert and --key go with --endpoints, --tls with servers that are started");
+        "--cacert, --cert and --key need --endpoints; --tls is for local servers");
   }
   if (o.endpoints.empty()) return absl::OkStatus();
   if (o.peer_tls) {
     return absl::InvalidArgumentError(
-        "--peer-tls goes with servers that are started, not with --endpoints");
+        "--peer-tls is for local servers and cannot be combined with --endpoints");
   }
   const auto endpoints = ParseEndpoints(o.endpoints, files);
   if (endpoints.ok() && files && !endpoints->front().starts_with("https://")) {
     return absl::InvalidArgumentError(
-        "http:// is without TLS: write https://, or leave out --cacert, --cert and --key");
+        "http:// does not use TLS: write https://, or leave out --cacert, --cert and --key");
   }
   return endpoints.status();
 }
 
 absl::Status ValidateLogin(const Options& o) {
   if (o.user.empty() != o.password_file.empty()) {
-    return absl::InvalidArgumentError("--user NAME and --password-file FILE go together");
+    return absl::InvalidArgumentError(
+        "--user NAME and --password-file FILE must be given together");
   }
   if (!o.user.empty() && !o.token_file.empty()) {
-    return absl::InvalidArgumentError("--user and --token-file exclude each other");
+    return absl::InvalidArgumentError("--user cannot be combined with --token-file");
   }
   if (o.endpoints.empty() && !(o.user.empty() && o.token_file.empty())) {
     return absl::InvalidArgumentError(
-        "--user and --token-file go with --endpoints; `holdfast-bench auth` starts servers with "
+        "--user and --token-file need --endpoints; `holdfast-bench auth` starts local servers with "
         "auth");
   }
   return absl::OkStatus();
@@ -110,7 +111,7 @@ absl::Status ValidateLoad(const Options& o) {
     return OutOfRange("--threads", fmt::format("1 to {}", kMaxThreads));
   }
   if (o.total > 0 && o.duration != absl::ZeroDuration()) {
-    return absl::InvalidArgumentError("--total and --duration exclude each other");
+    return absl::InvalidArgumentError("--total cannot be combined with --duration");
   }
   if (!(o.rate >= 0 && o.rate <= kMaxRate)) {
     return OutOfRange("--rate", fmt::format("at most {:.0f}", kMaxRate));
@@ -148,12 +149,13 @@ absl::Status ValidateWorkloads(const Options& o) {
       o.workloads, [](const Workload& workload) { return workload.insert > 0; });
   const size_t needed = o.key_prefix.size() + DataShape::DigitsFor(o.key_space + kMaxInserts);
   if (inserts && o.key_size < needed) {
-    return OutOfRange("--key-size", fmt::format("at least {} where keys are inserted", needed));
+    return OutOfRange("--key-size", fmt::format("at least {} when keys are inserted", needed));
   }
   for (const Workload& workload : o.workloads) {
     if (workload.read != ReadLevel::kMirror) continue;
     if (o.rate > 0) {
-      return absl::InvalidArgumentError("--rate is not for get-mirror: no call of it is under way");
+      return absl::InvalidArgumentError(
+          "--rate does not apply to get-mirror, which sends no requests");
     }
     if (o.command != Command::kCompare && o.api != Api::kNative) {
       return absl::InvalidArgumentError("get-mirror needs --api native");
@@ -168,7 +170,8 @@ absl::Status ValidateWorkloads(const Options& o) {
   if (o.command != Command::kCompare) return absl::OkStatus();
   const CompareOptions& compare = o.compare;
   if (compare.goals && o.rate > 0) {
-    return absl::InvalidArgumentError("--rate is for --workloads: goals are of closed loops");
+    return absl::InvalidArgumentError(
+        "--rate needs --workloads without --goals: the standard comparison uses closed loops");
   }
   if (compare.targets.empty()) return OutOfRange("--sides", "at least one of native, unary, etcd");
   if (compare.goals && compare.memory_keys > 0 &&
@@ -198,7 +201,8 @@ absl::Status ValidateDrill(const Options& o) {
     return OutOfRange("--rounds", fmt::format("1 to {}", kMaxRounds));
   }
   if (o.command != Command::kMembers && o.local < 3) {
-    return OutOfRange("--local", "at least 3: with fewer nothing goes on without one member");
+    return OutOfRange("--local",
+                      "at least 3: a smaller cluster cannot survive the loss of a member");
   }
   if (o.local_etcd != 0 && o.local_etcd < 3) return OutOfRange("--local-etcd", "at least 3");
   return absl::OkStatus();
@@ -213,7 +217,7 @@ absl::Status ValidateDrills(const Options& o) {
   if (o.drill.length > absl::Minutes(10)) return OutOfRange("--duration", "at most 10m");
   for (const std::string& name : o.drill.names) {
     if (name == "list" && o.drill.names.size() > 1) {
-      return absl::InvalidArgumentError("'list' stands alone");
+      return absl::InvalidArgumentError("'list' cannot be combined with drill names");
     }
   }
   return absl::OkStatus();
@@ -237,7 +241,7 @@ absl::Status ValidateWatch(const Options& o) {
     return OutOfRange("--watchers", "a multiple of --fan-out");
   }
   if (o.value_size < kStampBytes) {
-    return OutOfRange("--value-size", fmt::format("at least {} here", kStampBytes));
+    return OutOfRange("--value-size", fmt::format("at least {} for this command", kStampBytes));
   }
   return absl::OkStatus();
 }
@@ -248,7 +252,8 @@ absl::Status ValidateScale(const Options& o) {
       return OutOfRange("--keys", fmt::format("1 to {}", kMaxScaleKeys));
     }
   }
-  if (o.rate > 0) return absl::InvalidArgumentError("--rate is not for scale: its loop is closed");
+  if (o.rate > 0)
+    return absl::InvalidArgumentError("--rate does not apply to scale, which uses a closed loop");
   if (o.scale.range_keys < 1) return OutOfRange("--range-keys", "at least 1");
   if (o.scale.page < 1) return OutOfRange("--page", "at least 1");
   return absl::OkStatus();
@@ -294,7 +299,7 @@ absl::Status ValidateMirror(const Options& o) {
   }
   if (m.disk_bytes > uint64_t{1} << 30) return OutOfRange("--disk-bytes", "at most 1G");
   if (o.value_size < kStampBytes) {
-    return OutOfRange("--value-size", fmt::format("at least {} here", kStampBytes));
+    return OutOfRange("--value-size", fmt::format("at least {} for this command", kStampBytes));
   }
   return absl::OkStatus();
 }
@@ -306,9 +311,9 @@ absl::Status ValidateSuite(const Options& o) {
     return OutOfRange("--idle", fmt::format("1 to {}", kMaxIdleConnections));
   }
   // What they wait for is an event, or the span of time that the puts are compared over.
-  if (o.total > 0) return absl::InvalidArgumentError("--total is not for this command");
+  if (o.total > 0) return absl::InvalidArgumentError("--total does not apply to this command");
   if (o.closed && o.rate > 0) {
-    return absl::InvalidArgumentError("--closed and --rate exclude each other");
+    return absl::InvalidArgumentError("--closed cannot be combined with --rate");
   }
   const absl::Duration puts = o.warmup + o.duration;
   if (o.rate * absl::ToDoubleSeconds(puts) > double(kMaxNotedPuts / 2)) {
@@ -341,7 +346,7 @@ absl::Status ValidateSuite(const Options& o) {
 absl::Status ValidateStages(const Options& o) {
   if (o.command != Command::kStages) return absl::OkStatus();
   if (o.total > 0 || o.rate > 0) {
-    return absl::InvalidArgumentError("--total and --rate are not for this command");
+    return absl::InvalidArgumentError("--total and --rate do not apply to this command");
   }
   if (o.stages.streams < 1 || o.stages.streams > kMaxThreads) {
     return OutOfRange("--streams", fmt::format("1 to {}", kMaxThreads));
@@ -364,7 +369,7 @@ absl::Status ValidateAgent(const Options& o) {
   if (o.rate == 0) return OutOfRange("--rate", "above 0");
   for (const uint32_t watches : agent.watches) {
     if (watches < 1 || watches > kMaxWatches || std::ranges::count(agent.watches, watches) > 1) {
-      return OutOfRange("--watches", fmt::format("different numbers of 1 to {}", kMaxWatches));
+      return OutOfRange("--watches", fmt::format("distinct numbers from 1 to {}", kMaxWatches));
     }
   }
   // A copy takes more than its keys and values, and an agent's may take 1 GiB.

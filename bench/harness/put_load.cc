@@ -92,7 +92,7 @@ PutLoadOptions PutLoadOptionsOf(const Options& options, const std::vector<std::s
 }
 
 std::string LoopName(const Options& options) {
-  return options.rate > 0 ? fmt::format("{} a second", options.rate) : "a closed loop";
+  return options.rate > 0 ? fmt::format("{} per second", options.rate) : "a closed loop";
 }
 
 PutLoad::PutLoad(const PutLoadOptions& options) : options_(options) {}
@@ -169,7 +169,7 @@ std::string PutLoad::Complaint() const {
   CHECK(!thread_.joinable());
   std::string text;
   for (const auto& [code, error] : stats_->errors()) {
-    text += fmt::format("{} puts ended with {}, the first: {}. ", error.count, CodeName(code),
+    text += fmt::format("{} puts failed with {}, the first with: {}. ", error.count, CodeName(code),
                         error.example);
   }
   const Backlog& backlog = stats_->backlog();

@@ -91,7 +91,7 @@ class CallLoop {
     if (!status_.ok()) return;
     if (!call.status.ok()) {
       status_ = absl::UnavailableError(base::ToAbsl(
-          fmt::format("{}: call {} of {} ended with {}: {}", plan_.method, call.n, plan_.calls,
+          fmt::format("{}: call {} of {} failed with {}: {}", plan_.method, call.n, plan_.calls,
                       CodeName(call.status.error_code()), call.status.error_message())));
       return;
     }

@@ -58,7 +58,7 @@ std::string LatencyText(const std::string& name, const LatencyHistogram& latency
 std::string BacklogText(const Backlog& backlog) {
   if (backlog.max == 0 && backlog.dropped == 0) return "";
   return fmt::format(
-      "  {:<16}at most {} arrivals waited for a free client; dropped {}, not sent {}\n", "backlog",
+      "  {:<16}at most {} requests waited for a free client; dropped {}, not sent {}\n", "backlog",
       backlog.max, backlog.dropped, backlog.not_sent);
 }
 
@@ -216,7 +216,7 @@ nlohmann::json HeaderJson(const Options& options, const Hardware& hardware) {
 }
 
 std::string LoadText(const LoadResult& load) {
-  return fmt::format("load      {} keys in {:.2f} s, {:.0f} keys/s, {} in a transaction\n",
+  return fmt::format("load      {} keys in {:.2f} s, {:.0f} keys/s, {} per transaction\n",
                      load.keys, load.seconds,
                      load.seconds > 0 ? double(load.keys) / load.seconds : 0, load.keys_per_txn);
 }
@@ -283,7 +283,7 @@ nlohmann::json RunJson(const RunResult& result) {
 }
 
 std::string SpreadText(const std::vector<Spread>& spreads, size_t runs) {
-  std::string text = fmt::format("\nmedian of {} runs (least to greatest)\n", runs);
+  std::string text = fmt::format("\nmedian of {} runs (minimum to maximum)\n", runs);
   for (const Spread& spread : spreads) {
     text += fmt::format("  {:<18}{:>9} {:<6} ({} to {})\n", spread.median.name,
                         ShortNumber(spread.median.value), spread.median.unit,

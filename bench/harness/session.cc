@@ -97,7 +97,7 @@ absl::StatusOr<RunResult> Session::RunOnce(const RunRequest& request) {
   const Workload& workload = request.workload;
   if (workload.read == ReadLevel::kMirror && request.api != Api::kNative) {
     return absl::UnimplementedError(fmt::format(
-        "{} reads a copy that the client library holds: give --api native", workload.name));
+        "{} reads from a mirror in the client library: give --api native", workload.name));
   }
   uint64_t keys = options_.key_space;
   if (workload.key_space > 0) keys = std::min(keys, workload.key_space);

@@ -8,6 +8,7 @@
 #include <optional>
 #include <utility>
 
+#include "absl/strings/str_replace.h"
 #include "absl/time/clock.h"
 #include "base/strings.h"
 #include "bench/cluster/endpoint.h"
@@ -21,6 +22,15 @@ constexpr double kMebibyte = 1024.0 * 1024.0;
 constexpr absl::Duration kStatusTimeout = absl::Seconds(5);
 constexpr absl::Duration kPoll = absl::Milliseconds(10);
 constexpr double kQuietCores = 0.1;
+
+// The names of tables and metrics are keys in JSON, so they cannot change. Text reports replace
+// those that are hard to understand.
+std::string PlainName(const std::string& name) {
+  return absl::StrReplaceAll(name, {{"a lone put", "single put"},
+                                    {"batches_maybe_over_goal", "batches_over_8ms"},
+                                    {"showing", "preview"},
+                                    {"strangers", "unexpected"}});
+}
 
 // One metric of one side, over its turns.
 const Spread* Find(const std::vector<Spread>& spreads, const std::string& name) {
@@ -70,7 +80,7 @@ Options OptionsOfSide(Options options, Side side) {
 std::string TableText(const std::vector<SideTurns>& sides, const std::string& title) {
   std::vector<std::vector<Spread>> spreads;
   std::vector<size_t> counts;
-  std::string text = fmt::format("\n{:<28}{:<8}", title, "");
+  std::string text = fmt::format("\n{:<28}{:<8}", PlainName(title), "");
   for (const SideTurns& side : sides) {
     const std::vector<std::vector<Metric>> runs = RunsOf(side, title);
     spreads.push_back(runs.empty() ? std::vector<Spread>() : SpreadOf(runs));
@@ -89,7 +99,7 @@ std::string TableText(const std::vector<SideTurns>& sides, const std::string& ti
     }
   }
   for (const Metric& row : rows) {
-    text += fmt::format("  {:<26}{:<8}", row.name, row.unit);
+    text += fmt::format("  {:<26}{:<8}", PlainName(row.name), row.unit);
     for (size_t i = 0; i < sides.size(); ++i) {
       const Spread* spread = Find(spreads[i], row.name);
       text += fmt::format("{:<28}", spread == nullptr ? "-" : Cell(*spread, counts[i]));
@@ -188,7 +198,7 @@ std::string SuiteGoalsText(const std::vector<SuiteGoal>& goals,
   std::vector<std::vector<std::string>> rows;
   for (const SuiteGoal& goal : goals) {
     const std::optional<Metric> reached = Reached(goal, sides);
-    rows.push_back({goal.table + ": " + goal.metric,
+    rows.push_back({PlainName(goal.table + ": " + goal.metric),
                     reached ? ShortNumber(reached->value) + " " + reached->unit : "-",
                     fmt::format("{} {}", goal.at_least ? ">=" : "<=", goal.bound),
                     VerdictOn(goal, reached)});
@@ -331,13 +341,13 @@ void AddMeasured(Table table, Turn& turn) {
   const auto others = std::ranges::find(table.metrics, "others_cpu", &Metric::name);
   if (others != table.metrics.end() && others->value > kUndisturbedCores) {
     turn.notes.push_back(
-        fmt::format("{}: DISTURBED, other programs took {:.2f} cores", table.title, others->value));
+        fmt::format("{}: DISTURBED, other programs used {:.2f} cores", table.title, others->value));
   }
   turn.tables.push_back(std::move(table));
 }
 
 void Progress(Side side, const std::string& text) {
-  fmt::print(stderr, "{:<9} {}\n", SideName(side), text);
+  fmt::print(stderr, "{:<9} {}\n", SideName(side), PlainName(text));
 }
 
 BenchReport ReportOf(const Options& options, const Hardware& hardware, const std::string& load,
@@ -348,7 +358,7 @@ BenchReport ReportOf(const Options& options, const Hardware& hardware, const std
     for (size_t run = 0; run < side.turns.size(); ++run) {
       const std::string where = fmt::format("{} {}", SideName(side.side), run + 1);
       for (const std::string& text : side.turns[run].notes) {
-        lines += fmt::format("note      {}: {}\n", where, text);
+        lines += fmt::format("note      {}: {}\n", where, PlainName(text));
       }
       for (const std::string& text : side.turns[run].wrong) {
         lines += fmt::format("WRONG     {}: {}\n", where, text);
@@ -376,9 +386,9 @@ BenchReport ReportOf(const Options& options, const Hardware& hardware, const std
   report.text += "load      " + load;
   // The parts of auth have numbers of turns of their own, which `load` tells.
   report.text +=
-      options.command == Command::kAuth ? "\n" : fmt::format("; {} turns each\n", options.runs);
+      options.command == Command::kAuth ? "\n" : fmt::format("; {} runs each\n", options.runs);
   for (const std::string& title : TitlesOf(sides)) report.text += TableText(sides, title);
-  report.text += SuiteGoalsText(goals, sides);
+  if (options.goals) report.text += SuiteGoalsText(goals, sides);
   if (!lines.empty()) report.text += "\n" + lines;
   return report;
 }

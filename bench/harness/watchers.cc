@@ -115,7 +115,7 @@ void Watchers::AddError(const std::string& text) {
 void Watchers::OnMessage(size_t index, std::string_view bytes, int64_t now_ns) {
   WatchMessage message;
   if (!ParseWatchMessage(bytes, &message)) {
-    AddError(fmt::format("stream {}: a message that is no WatchResponse", index));
+    AddError(fmt::format("stream {}: a message is not a WatchResponse", index));
     return;
   }
   if (message.canceled) {

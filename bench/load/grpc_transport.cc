@@ -228,7 +228,7 @@ class GrpcTransport : public Transport {
       if (slot.overdue) {
         outcome.code = int(grpc::StatusCode::DEADLINE_EXCEEDED);
         outcome.message =
-            fmt::format("no answer within {}", absl::FormatDuration(options_.timeout));
+            fmt::format("no response within {}", absl::FormatDuration(options_.timeout));
       }
       return completion;
     }
@@ -246,7 +246,7 @@ class GrpcTransport : public Transport {
         if (!slot.txn.response.succeeded()) {
           outcome.code = int(grpc::StatusCode::ABORTED);
           outcome.message =
-              fmt::format("the key changed {} times under a read-modify-write", kMaxModifyTries);
+              fmt::format("the key changed {} times during a read-modify-write", kMaxModifyTries);
         }
         break;
       case OpKind::kTxn:

@@ -168,7 +168,7 @@ class NativeTransport : public Transport {
         if (uint64_t(slots_[index].retries) + 1 < kMaxModifyTries) return Modify(index);
         outcome.code = CodeOf(absl::AbortedError(""));
         outcome.message =
-            fmt::format("the key changed {} times under a read-modify-write", kMaxModifyTries);
+            fmt::format("the key changed {} times during a read-modify-write", kMaxModifyTries);
       }
       End(index, std::move(outcome));
     });
@@ -222,7 +222,7 @@ class MirrorTransport : public Transport {
     bool found = false;
     const absl::Status status =
         mirror == nullptr
-            ? absl::UnimplementedError("a mirror answers gets of its own prefix alone")
+            ? absl::UnimplementedError("a mirror serves only gets under its own prefix")
             : mirror->Visit(key_, [&found](const EntryView* entry) { found = entry != nullptr; })
                   .status();
     completion.outcome.code = CodeOf(status);

@@ -208,7 +208,8 @@ absl::StatusOr<std::vector<TcpEnd>> ReadTcpEnds() {
   if (fd >= 0) close(fd);
   if (answered) return ends;
   return absl::UnavailableError(
-      "the kernel tells nothing of TCP connections (sock_diag): bytes between members are unknown");
+      "the kernel does not report TCP statistics (sock_diag), so bytes between members are "
+      "unknown");
 }
 
 std::vector<TcpEnd> TcpBetween(const std::vector<TcpEnd>& begin, const std::vector<TcpEnd>& end) {

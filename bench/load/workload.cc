@@ -122,15 +122,15 @@ std::vector<Workload> MakeWorkloads() {
   std::vector<Workload> all = {PutWorkload(), GetWorkload()};
   const auto add = [&all](Workload workload) { all.push_back(std::move(workload)); };
   add({.name = "get-serializable",
-       .about = "gets of a member's own state, of any age",
+       .about = "serializable gets: a member's local state, of any age",
        .get = 1,
        .read = ReadLevel::kSerializable});
   add({.name = "get-bounded",
-       .about = "gets of a member's state, proven to be at most 1 s old (etcd: serializable)",
+       .about = "gets proven to be at most 1 s old (on etcd: serializable)",
        .get = 1,
        .read = ReadLevel::kBounded});
   add({.name = "get-mirror",
-       .about = "gets of the client library's own copy (native API only)",
+       .about = "gets from a mirror in the client library (needs --api native)",
        .get = 1,
        .read = ReadLevel::kMirror});
   all.push_back(MixedWorkload(0.9));
@@ -144,14 +144,14 @@ std::vector<Workload> MakeWorkloads() {
        .get = 0.95,
        .put = 0.05,
        .keys = kZipf});
-  add({.name = "ycsb-c", .about = "gets alone; zipfian keys", .get = 1, .keys = kZipf});
+  add({.name = "ycsb-c", .about = "only gets; zipfian keys", .get = 1, .keys = kZipf});
   add({.name = "ycsb-d",
        .about = "95 % gets, 5 % inserts; the newest keys are read most",
        .get = 0.95,
        .insert = 0.05,
        .keys = KeyDraw::kLatest});
   add({.name = "ycsb-e",
-       .about = "95 % scans of 1 to 100 keys, 5 % inserts; zipfian begins",
+       .about = "95 % scans of 1 to 100 keys, 5 % inserts; zipfian start keys",
        .insert = 0.05,
        .scan = 0.95,
        .keys = kZipf});
@@ -207,7 +207,7 @@ absl::StatusOr<std::vector<Workload>> FindWorkloads(std::string_view comma_separ
     if (matches > 0) continue;
     std::string names;
     for (const Workload& workload : KnownWorkloads()) names += workload.name + ", ";
-    return absl::InvalidArgumentError(fmt::format("'{}' is none of {}large", name, names));
+    return absl::InvalidArgumentError(fmt::format("'{}' is not one of {}large", name, names));
   }
   return found;
 }

@@ -1,5 +1,6 @@
 // The workloads as data: which operations, on which keys, how read. YCSB's six core workloads are
-// here with the shares and distributions of their definition (docs/bench.md says what differs).
+// here with the shares and distributions of their definition (docs/internals/bench.md says what
+// differs).
 #pragma once
 
 #include <cstdint>

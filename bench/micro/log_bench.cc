@@ -1,5 +1,5 @@
 // The Raft log against a RocksDB WAL and against the bare disk, so that the choice in
-// docs/decisions/001-own-raft-log.md is measured and can be measured again.
+// docs/internals/decisions/001-own-raft-log.md is measured and can be measured again.
 //
 //   HOLDFAST_BENCH_DIR=/some/disk log_bench    (default: the working directory)
 //

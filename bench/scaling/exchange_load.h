@@ -1,5 +1,5 @@
-// A plain closed loop over the batch door (docs/exchange.md): what the members' own costs are
-// measured with, where a client library's would stand between.
+// A plain closed loop over the batch door (docs/internals/client.md): what the members' own costs
+// are measured with, where a client library's would stand between.
 //
 // Each stream is a thread that reads a message of replies and sends as many new requests in one
 // message, so that batches are as large as the server makes them.

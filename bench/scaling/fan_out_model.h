@@ -1,5 +1,5 @@
 // How many members serve a crowd of clients that watch (mirrors), and how long all of them need to
-// be back after an outage. docs/scaling.md explains it.
+// be back after an outage. docs/internals/bench.md explains it.
 //
 // Left out: clients' own machines, TLS (there is none yet), and events that share a message, which
 // makes their cost an upper bound.
@@ -17,7 +17,7 @@
 
 namespace holdfast::bench {
 
-// CPU of a member, and what a client costs it. How each was measured: docs/scaling.md.
+// CPU of a member, and what a client costs it. How each was measured: docs/internals/bench.md.
 struct CrowdCosts {
   double event_us = 15;          // one change delivered to one client
   double mark_us = 95;           // one mark answered: each prefix's age, each second

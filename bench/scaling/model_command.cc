@@ -63,10 +63,10 @@ std::string CostsText(const std::vector<Path>& paths) {
   std::string text;
   for (const Path& path : paths) {
     const PathCosts& c = path.costs;
-    text += fmt::format("\n{}: us of CPU\n  {:<15}{:>10}{:>10}{:>12}\n", path.name, "", "a batch",
-                        "each", "each KiB");
+    text += fmt::format("\n{}: us of CPU\n  {:<15}{:>10}{:>10}{:>12}\n", path.name, "", "per batch",
+                        "per op", "per KiB");
     for (const auto& [name, cost] : {std::pair{"client", &c.client},
-                                     {"door", &c.door},
+                                     {"client port", &c.door},
                                      {"raft", &c.raft},
                                      {"send", &c.send},
                                      {"receive", &c.receive},
@@ -94,10 +94,11 @@ ClusterModel MeasuredMachine(double fsync_us, double cores) {
 std::string CheckText(const ScaleParameters& parameters, const std::vector<StagePoint>& points,
                       uint64_t seed) {
   std::string text = fmt::format(
-      "\nThe machine that was measured ({} cores, less what others took)\n"
+      "\n"
+      "The measured machine ({} cores, less what other programs used)\n"
       "  {:<22}{:>10}{:>10}{:>10}{:>9}{:>9}{:>9}{:>9}{:>9}{:>9}\n",
-      ReadHardware().cores, "", "measured", "formulas", "simulated", "ms", "ms", "ms", "a fsync",
-      "a fsync", "a fsync");
+      ReadHardware().cores, "", "measured", "formulas", "simulated", "ms", "ms", "ms", "/fsync",
+      "/fsync", "/fsync");
   for (const StagePoint& point : points) {
     if (point.workload == "idle") continue;
     const double cores = std::max(0.25, double(ReadHardware().cores) - point.other_cores);
@@ -132,7 +133,7 @@ std::string RowText(const std::string& name, const Path& path, const ClusterMode
 std::string HeadText(const std::string& title) {
   return fmt::format("\n{}\n  {:<30}{:>10}{:>10}{:>9}{:>9}{:>9}{:>8}  {}\n", title, "",
                      "formulas/s", "simul./s", "mean ms", "p50 ms", "p99 ms", "batch",
-                     "what ends growth");
+                     "bottleneck");
 }
 
 std::string CoresText(const std::vector<Path>& paths, uint64_t seed) {
@@ -146,7 +147,7 @@ std::string CoresText(const std::vector<Path>& paths, uint64_t seed) {
       text += RowText(fmt::format("{} cores", cores), path, EvenCluster(3, cores, 100, 100),
                       LoadOf(path, kManyCallers), seed);
     }
-    text += "  ceilings with 64 cores:";
+    text += "  maximum rates with 64 cores:";
     for (const Resource& resource :
          Predict(path.costs, EvenCluster(3, 64, 100, 100), LoadOf(path, kManyCallers)).resources) {
       text += fmt::format(" {} {:.0f}/s;", resource.name, resource.ceiling);
@@ -192,7 +193,7 @@ std::string PlacesText(const std::vector<Path>& paths, uint64_t seed) {
   std::string text;
   for (const Path& path : paths) {
     for (const int callers : {1, 10'000}) {
-      text += HeadText(fmt::format("{}, {} callers: places of members; 8 cores, fsync 100 us",
+      text += HeadText(fmt::format("{}, {} callers: member placement; 8 cores, fsync 100 us",
                                    path.name, callers));
       for (const Placement& placement : placements) {
         ClusterModel cluster = EvenCluster(placement.from_leader_ms.size() + 1, 8, 100, 0);
@@ -211,8 +212,7 @@ std::string SizesText(const std::vector<Path>& paths, uint64_t seed) {
   std::string text;
   for (const Path& path : paths) {
     if (path.read) continue;
-    text +=
-        HeadText(path.name + ": sizes of values; 8 cores, fsync 100 us, 1 GB/s, 10 Gbit/s, 1 ms");
+    text += HeadText(path.name + ": value sizes; 8 cores, fsync 100 us, 1 GB/s, 10 Gbit/s, 1 ms");
     for (const double bytes : {64.0, 256.0, 1024.0, 4096.0, 16384.0, 65536.0}) {
       text += RowText(fmt::format("{:g} B", bytes), path, EvenCluster(3, 8, 100, 1000),
                       LoadOf(path, 10'000, bytes), seed);
@@ -223,10 +223,11 @@ std::string SizesText(const std::vector<Path>& paths, uint64_t seed) {
 
 std::string FanOutText(const CrowdCosts& costs) {
   std::string text = fmt::format(
-      "\n100,000 clients, one prefix each, a mark a second; replicas of 8 cores, half busy at "
-      "most\n"
+      "\n"
+      "100,000 clients, each with one prefix and one freshness probe per second; replicas of 8 "
+      "cores, at most half busy\n"
       "  {:<26}{:>12}{:>10}{:>10}{:>10}{:>12}  {}\n",
-      "changes to each, a second", "a member", "members", "cores", "MB/s", "memory MB", "limit");
+      "changes/s to each client", "per member", "members", "cores", "MB/s", "memory MB", "limit");
   for (const double changes : {0.0, 0.1, 1.0, 10.0, 100.0, 1000.0}) {
     const FanOut fan = FanOutOf(costs, {.changes_a_second = changes}, {});
     text +=
@@ -264,9 +265,9 @@ std::vector<NamedStorm> StormsOf() {
   std::vector<NamedStorm> storms;
   for (const uint32_t members : {3u, 10u, 20u}) {
     storms.push_back(
-        {fmt::format("{} members, all go on", members), {.members = members, .classes = resume}});
+        {fmt::format("{} members, all resume", members), {.members = members, .classes = resume}});
     storms.push_back(
-        {fmt::format("{} members, whole copies", members), {.members = members, .classes = whole}});
+        {fmt::format("{} members, full syncs", members), {.members = members, .classes = whole}});
   }
   return storms;
 }
@@ -274,8 +275,9 @@ std::vector<NamedStorm> StormsOf() {
 std::string StormsText(const CrowdCosts& costs, uint64_t seed,
                        std::vector<std::pair<std::string, StormResult>>* results) {
   std::string text = fmt::format(
-      "\n100,000 clients come back after an outage, each by its own beat of {}; copies of 64 kB "
-      "auth (10 %), 256 kB config (60 %), 1 MB bulk (30 %)\n"
+      "\n"
+      "100,000 clients reconnect after an outage, each retrying every {}; mirrors of 64 kB auth "
+      "(10 %), 256 kB config (60 %), 1 MB bulk (30 %)\n"
       "  {:<26}{:>10}{:>10}{:>10}{:>12}{:>12}{:>12}{:>10}{:>10}\n",
       absl::FormatDuration(StormModel().beat), "", "half, s", "95 %, s", "all, s", "auth all",
       "config all", "bulk all", "requests", "peak/s");
@@ -354,8 +356,8 @@ absl::Status Draw(const Options& options, const std::vector<Path>& paths,
     cores.panels.push_back(CoresPanel(path));
     distance.panels.push_back(DistancePanel(path));
   }
-  Plot storm{.title = "100,000 clients come back",
-             .subtitle = "simulated with the members' own admission",
+  Plot storm{.title = "100,000 clients reconnect",
+             .subtitle = "simulated with the members' real admission control",
              .x_label = "seconds after the members are back",
              .x_min = 0,
              .x_max = 1};

@@ -1,4 +1,4 @@
-// holdfast-bench model: the tables and figures of docs/scaling.md, computed.
+// holdfast-bench model: the predictions that docs/internals/bench.md describes.
 #pragma once
 
 #include <atomic>

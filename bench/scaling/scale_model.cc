@@ -257,7 +257,7 @@ class Solver {
     }
     if (load_.batched) {
       add("client processes", costs_.client.Op(Bytes()) / load_.streams);
-      add("streams' door",
+      add("batch stream threads",
           std::max(costs_.door.Op(Bytes()), costs_.answer.Op(Bytes())) / load_.streams);
     }
     for (size_t h = 0; h < hosts_.size(); ++h) add(HostName(h), LeastDemand(h) / hosts_[h].count);
@@ -275,7 +275,7 @@ class Solver {
     std::ranges::sort(ways);
     // The followers that the quorum needs; those beyond may fall behind and catch up.
     const double way = std::max(1.0, ways[quorum_ - 2]);
-    all->push_back({.name = "bytes under way to a follower",
+    all->push_back({.name = "bytes in flight to a follower",
                     .ceiling = kWindowBytes / entry_bytes_ / way * kMega,
                     .use = 0});
     all->push_back({.name = "bytes not yet committed",

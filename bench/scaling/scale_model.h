@@ -1,5 +1,6 @@
 // A model of the write and the read path: what throughput and latency a cluster has on given
-// cores, disks and distances, from what a stage costs (stage_cost.h). docs/scaling.md explains it.
+// cores, disks and distances, from what a stage costs (stage_cost.h). docs/internals/bench.md
+// explains it.
 //
 // Every stage but the unary door is a thread that takes all that waits, works, and hands on the
 // whole (natural batching): so its batch is what arrives during one of its cycles, and the cost of
@@ -70,7 +71,7 @@ struct LoadModel {
 // What each entry is beside key and value, in the log and between members.
 inline constexpr double kEntryOverheadBytes = 60;
 // What a member writes in all for a byte of keys and values: log, tables, their compactions.
-// Measured (docs/scaling.md); it grows with the number of levels of the store.
+// Measured (docs/internals/bench.md); it grows with the number of levels of the store.
 inline constexpr double kDiskAmplification = 2.6;
 // The core's own limits (raft::CoreOptions).
 inline constexpr double kWindowBytes = 32.0 * 1024 * 1024;       // unacknowledged, each peer

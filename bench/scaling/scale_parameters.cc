@@ -216,7 +216,7 @@ absl::StatusOr<std::vector<StagePoint>> ReadStages(const std::vector<std::string
     const auto json = nlohmann::json::parse(in, nullptr, /*allow_exceptions=*/false);
     if (!json.is_object() || !json.contains("points")) {
       return absl::InvalidArgumentError(
-          base::ToAbsl(fmt::format("{} is not what holdfast-bench stages -w json prints", file)));
+          base::ToAbsl(fmt::format("{} is not the output of holdfast-bench stages -w json", file)));
     }
     for (const nlohmann::json& one : json["points"]) {
       auto point = PointOf(one);
@@ -227,8 +227,8 @@ absl::StatusOr<std::vector<StagePoint>> ReadStages(const std::vector<std::string
   return points;
 }
 
-// Two cores, three members, 256 B; docs/scaling.md tells how they were measured. The store's folds,
-// flushes and compactions are the mean of the points in which there were any.
+// Two cores, three members, 256 B; docs/internals/bench.md tells how they were measured. The
+// store's folds, flushes and compactions are the mean of the points in which there were any.
 ScaleParameters BuiltInParameters() {
   ScaleParameters p;
   p.source = "built in";

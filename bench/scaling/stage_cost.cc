@@ -158,7 +158,7 @@ class Stages {
     const double rate = stats->Throughput();
     if (rate <= 0 || stats->failed() > 0) {
       return absl::UnavailableError(base::ToAbsl(fmt::format(
-          "{} with {} clients: {} requests failed: costs for an operation would be wrong",
+          "{} with {} clients: {} requests failed, so the costs per operation would be wrong",
           workload.name, clients, stats->failed())));
     }
     return Add(workload.name, native ? "native" : "unary", clients, begin, end, rate, &*stats);
@@ -255,7 +255,7 @@ MemberUse MeanOf(const std::vector<MemberUse>& members) {
 std::string MemberText(const std::string& title, const MemberUse& use) {
   std::string text = fmt::format(
       "  {:<9} cpu {:.1f} us; disk {:.0f} B; {:.3f} fsyncs of {:.0f} us, {:.1f} entries each; "
-      "{:.1f} entries an apply; {:.0f} MiB\n",
+      "{:.1f} entries per apply; {:.0f} MiB\n",
       title, use.cpu_us, use.disk_bytes, use.fsyncs, use.fsync_us, use.entries_per_fsync,
       use.entries_per_apply, use.rss_anon_mib);
   for (const std::string_view stage : kStages) {
@@ -277,10 +277,11 @@ std::string PointText(const StagePoint& point) {
     text = "\nidle, for one second\n";
   } else {
     text = fmt::format(
-        "\n{} {} of {:.0f} B, {} clients: {:.0f}/s, mean {:.2f} p50 {:.2f} p99 {:.2f} ms; for "
-        "one:\n"
+        "\n"
+        "{} {} of {:.0f} B, {} clients: {:.0f}/s, mean {:.2f} p50 {:.2f} p99 {:.2f} ms; per "
+        "operation:\n"
         "  all members {:.1f} us, bench {:.1f} us; {:.0f} B in {:.3f} segments between members; "
-        "clients {:.0f} B in, {:.0f} B out; others took {:.2f} cores\n",
+        "clients {:.0f} B in, {:.0f} B out; other programs used {:.2f} cores\n",
         point.transport, point.workload, point.value_bytes, point.clients, point.rate,
         point.mean_ms, point.p50_ms, point.p99_ms, all_us, point.bench_cpu_us, point.peer_bytes,
         point.peer_segments, point.client_in_bytes, point.client_out_bytes, point.other_cores);
@@ -412,8 +413,8 @@ absl::StatusOr<StagePoint> PointOf(const nlohmann::json& json) {
     }
     return point;
   } catch (const nlohmann::json::exception& error) {
-    return absl::InvalidArgumentError(
-        base::ToAbsl(fmt::format("no point of 'holdfast-bench stages -w json': {}", error.what())));
+    return absl::InvalidArgumentError(base::ToAbsl(
+        fmt::format("not a measurement from 'holdfast-bench stages -w json': {}", error.what())));
   }
 }
 

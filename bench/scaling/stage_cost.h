@@ -3,7 +3,7 @@
 // A fresh cluster is loaded by a closed loop at several numbers of clients; within each window the
 // threads' own CPU clocks, the members' metrics, their disk writes and their connections' bytes
 // are read at both ends, and divided by the operations that succeeded in it. A stage is the threads
-// of one name (StageOf). docs/scaling.md and the model (scale_model.h) are made from it.
+// of one name (StageOf). docs/internals/bench.md and the model (scale_model.h) are made from it.
 //
 // What it cannot tell: CPU that the kernel spends for a thread outside of it (interrupts of disk
 // and network), and the costs of threads that live for less than a window.

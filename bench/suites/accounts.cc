@@ -108,9 +108,9 @@ class AccountsOfOneSize {
       const absl::Status answer = accounts_->CheckApiKey(person.key.text).status();
       if (answer.code() == wanted) return absl::OkStatus();
       if (MonotonicNs() > give_up_ns) {
-        return absl::DeadlineExceededError(fmt::format("a key should get {} by now, and gets {}",
-                                                       absl::StatusCodeToString(wanted),
-                                                       answer.ToString()));
+        return absl::DeadlineExceededError(
+            fmt::format("an API key check should return {} by now, but returns {}",
+                        absl::StatusCodeToString(wanted), answer.ToString()));
       }
       SleepUntilNs(MonotonicNs() + kChangePollNs);
     }
@@ -162,7 +162,7 @@ absl::StatusOr<BenchReport> AccountsBench(const Options& options,
       turns[0].wrong.push_back(fmt::format("{} accounts: {}", size, base::Message(status)));
   }
   return ReportOf(options, ReadHardware(),
-                  fmt::format("{} accounts, each a user and an API key; bcrypt's cost {}",
+                  fmt::format("{} accounts, each with a password and an API key; bcrypt cost {}",
                               fmt::join(sizes, " and "), options.accounts.cost),
                   {{Side::kHoldfast, turns}});
 }

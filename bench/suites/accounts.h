@@ -1,4 +1,4 @@
-// holdfast-bench accounts: what the checks of holdfast::Accounts cost. See docs/bench.md.
+// holdfast-bench accounts: what the checks of holdfast::Accounts cost. See docs/internals/bench.md.
 #pragma once
 
 #include <atomic>

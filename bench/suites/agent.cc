@@ -28,7 +28,8 @@ absl::Status AwaitInTurn(const char* what, const std::atomic<bool>& cancelled,
   const int64_t give_up_ns = MonotonicNs() + kTurnPatienceNs;
   while (!done()) {
     if (MonotonicNs() > give_up_ns) {
-      return absl::DeadlineExceededError(fmt::format("not within 30s: {}", what));
+      return absl::DeadlineExceededError(
+          fmt::format("timed out after 30s waiting until: {}", what));
     }
     if (absl::Status status = SleepFor(kTurnPoll, cancelled); !status.ok()) return status;
   }
@@ -127,7 +128,7 @@ class WatchCrowd {
     if (std::string text = (*puts)->Complaint(); !text.empty()) turn.notes.push_back(text);
     if (events.missed + events.doubled + events.out_of_order + events.strangers > 0) {
       turn.wrong.push_back(
-          fmt::format("{}: {} events missed, {} doubled, {} out of order, {} of no put", where,
+          fmt::format("{}: {} events missed, {} duplicated, {} out of order, {} unexpected", where,
                       events.missed, events.doubled, events.out_of_order, events.strangers));
     }
     for (const std::string& error : events.errors) {
@@ -189,7 +190,7 @@ class WatchCrowd {
     (*puts)->Stop();
     const uint64_t made = (*puts)->Between(0, INT64_MAX).ok;
     if (made == 0) return absl::UnavailableError("no put was made within --duration");
-    absl::Status all = AwaitInTurn("all events come", site_.cancelled,
+    absl::Status all = AwaitInTurn("all events arrive", site_.cancelled,
                                    [&] { return watchers.events() >= made * watches_; });
     if (absl::IsCancelled(all)) return all;  // Close() counts what is missing
     return puts;
@@ -235,7 +236,7 @@ absl::StatusOr<Turn> TakeAgentTurn(const Options& options, uint32_t run,
   const auto servers = OpenServers(options, Side::kHoldfast, cancelled);
   if (!servers.ok()) return servers.status();
   absl::StatusOr<int> leader;
-  absl::Status status = AwaitInTurn("the members name one leader", cancelled, [&] {
+  absl::Status status = AwaitInTurn("the members agree on a leader", cancelled, [&] {
     leader = servers->cluster->Leader();
     return leader.ok();
   });
@@ -255,7 +256,7 @@ absl::StatusOr<Turn> TakeAgentTurn(const Options& options, uint32_t run,
   if (absl::IsCancelled(status)) return status;
   if (!status.ok()) turn.wrong.emplace_back(base::Message(status));
   if (servers->cluster->Leader().value_or(-1) != *leader) {
-    turn.notes.emplace_back("the member did not lead to the end");
+    turn.notes.emplace_back("the leader changed during the measurement");
   }
   return turn;
 }
@@ -305,8 +306,8 @@ absl::StatusOr<std::unique_ptr<AgentProcess>> AgentSite::StartAgent(const std::s
 absl::StatusOr<BenchReport> AgentBench(const Options& options, const std::atomic<bool>& cancelled) {
   if (absl::Status there = HasAgent(options.agent.program); !there.ok()) return there;
   const std::string load = fmt::format(
-      "{} and one client, both at the leader; values of {} B; {} slices of {} each way; amid puts: "
-      "{} a second",
+      "{} and one client, both connected to the leader; values of {} B; {} intervals of {} each "
+      "way; {} background puts per second",
       options.agent.program, options.value_size, options.agent.slices,
       absl::FormatDuration(options.agent.slice), options.rate);
   return SideBySide(

@@ -126,7 +126,7 @@ class CallPairs {
     way.latency.Record(MonotonicNs() - sent_ns);
     if (!status.ok()) return Failure(way, status.error_message());
     if (reply.kvs_size() != 1 || reply.kvs(0).value().size() != copied_.value_size()) {
-      return Failure(way, "the answer lacks " + request.key());
+      return Failure(way, "the response lacks " + request.key());
     }
     // An answer that was passed on, or that nobody confirmed, is not the one to be measured.
     if (HasTrailer(context, "holdfast-source", "mirror") &&
@@ -177,8 +177,9 @@ class CallPairs {
     if (kind_.reads()) {
       table.metrics.push_back({"from_copy", "", double(agent_.from_copy), Better::kNeither});
       if (agent_.from_copy < calls) {
-        turn.notes.push_back(fmt::format("{}: {} of {} answers were passed on, or not confirmed",
-                                         kind_.title, calls - agent_.from_copy, calls));
+        turn.notes.push_back(
+            fmt::format("{}: {} of {} gets were forwarded to the cluster or not confirmed",
+                        kind_.title, calls - agent_.from_copy, calls));
       }
     }
     table.metrics.push_back({"others_cpu", "cores", others, Better::kNeither});

@@ -33,7 +33,7 @@ void AuthRun::NoteDisturbance(const std::string& what, const CpuSample& begin,
   const double cores = OtherCores(begin, TakeCpuSample(pids));
   if (cores <= kUndisturbedCores) return;
   turns[0].notes.push_back(
-      fmt::format("{}: DISTURBED, other programs took {:.2f} cores", what, cores));
+      fmt::format("{}: DISTURBED, other programs used {:.2f} cores", what, cores));
 }
 
 absl::StatusOr<CallsResult> AuthRun::Call(const std::vector<std::string>& endpoints,

@@ -1,4 +1,5 @@
-// holdfast-bench auth: what users and roles cost. docs/bench.md, "auth", says what is measured.
+// holdfast-bench auth: what users and roles cost. docs/internals/bench.md, "auth", says what is
+// measured.
 #pragma once
 
 #include <atomic>

@@ -110,7 +110,7 @@ class CostPairs {
       status = LogInTo(servers_.endpoints, Credentials::Password(kCostUser, kBenchPassword));
     on_ = on;
     if (status.ok() && LoginOf(servers_.endpoints[0]).token.empty() == on) {
-      return absl::InternalError("auth is not as it was switched");
+      return absl::InternalError("switching auth on or off had no effect");
     }
     return status.ok() ? AwaitApplied(servers_.endpoints, load_.key_prefix) : status;
   }
@@ -150,8 +150,8 @@ class CostPairs {
 
 absl::Status MeasureAuthCost(AuthRun& run) {
   const AuthOptions& auth = run.options.auth;
-  run.loads.push_back(fmt::format("{} pairs of {} slices of {}, {} {} calls in flight", auth.pairs,
-                                  auth.slices, absl::FormatDuration(auth.slice),
+  run.loads.push_back(fmt::format("{} pairs of {} intervals of {}, {} {} calls in flight",
+                                  auth.pairs, auth.slices, absl::FormatDuration(auth.slice),
                                   run.options.clients,
                                   run.options.api == Api::kNative ? "native" : "unary"));
   for (const auto& [title, bound] : {std::pair{"gets", kGetCostGoal}, {"puts", kPutCostGoal}}) {

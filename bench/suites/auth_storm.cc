@@ -97,7 +97,7 @@ class Storms {
   std::string UserOf(uint64_t client) const { return NumberedUser(std::min(client, crowd_)); }
 
   absl::Status AddUsers() {
-    Progress(Side::kHoldfast, fmt::format("{} users are made, and log in", crowd_));
+    Progress(Side::kHoldfast, fmt::format("creating {} users and logging them in", crowd_));
     absl::Status status = SetUpAuth(guarded_.endpoints, run_.options.key_prefix, {kBystander});
     for (const auto& plan : {UsersFromHash(0, crowd_, run_.options.auth.crowd_cost),
                              UsersFromHash(crowd_, 1, base::kBcryptCostDefault)}) {
@@ -129,7 +129,7 @@ class Storms {
     };
     logins.reply = [this](uint64_t n, int64_t, int64_t, const grpc::ByteBuffer& bytes) {
       etcdserverpb::AuthenticateResponse response;
-      if (!Unpack(bytes, &response)) return absl::InternalError("a login's answer does not parse");
+      if (!Unpack(bytes, &response)) return absl::InternalError("cannot parse a login response");
       tokens_[n] = response.token();
       return absl::OkStatus();
     };
@@ -232,7 +232,7 @@ class Storms {
 absl::Status MeasureLoginStorms(AuthRun& run) {
   const AuthOptions& auth = run.options.auth;
   run.loads.push_back(fmt::format(
-      "{} storms each of {} clients in {}, bcrypt's cost {} (one account) and {} (many users)",
+      "{} storms each of {} clients in {}, bcrypt cost {} (one account) and {} (many users)",
       auth.storms, auth.crowd, absl::FormatDuration(auth.spread), base::kBcryptCostDefault,
       auth.crowd_cost));
   for (const StormKind& kind : kStormKinds) {

@@ -116,7 +116,7 @@ class Drill {
     const int64_t give_up_ns = MonotonicNs() + absl::ToInt64Nanoseconds(kGiveUp);
     while (MonotonicNs() < give_up_ns) {
       if (!cluster_.Running(member_)) {
-        return absl::UnavailableError("the member has ended; its log ends:\n" +
+        return absl::UnavailableError("the member has exited; its log ends:\n" +
                                       cluster_.LogTail(member_));
       }
       // What another one has applied now is what the member must have applied a moment later.
@@ -183,7 +183,8 @@ std::string CatchupText(const Options& options, const CatchupResult& result) {
                         double(snapshot.bytes) / kMebibyte / snapshot.seconds);
   }
   if (result.snapshots.empty()) {
-    text += "  no snapshot was needed: it caught up by the log. More --bytes make one necessary\n";
+    text +=
+        "  no snapshot was needed: the member caught up from the log. Raise --bytes to force one\n";
   }
   return text;
 }

@@ -91,7 +91,7 @@ class Rollbacks {
     plan.request = [&request](uint64_t) { return Pack(request); };
     plan.reply = [&](uint64_t, int64_t sent_ns, int64_t now_ns, const grpc::ByteBuffer& bytes) {
       *ms += double(now_ns - sent_ns) * 1e-6;
-      return Unpack(bytes, response) ? absl::OkStatus() : absl::InternalError("no answer in it");
+      return Unpack(bytes, response) ? absl::OkStatus() : absl::InternalError("empty response");
     };
     return RunCalls(*channels_, plan, cancelled_).status();
   }
@@ -205,7 +205,8 @@ absl::StatusOr<BenchReport> ChangesBench(const Options& options,
     status = Rollbacks(options, cancelled).Measure(turns);
   }
   if (chosen("notes") && options.before.empty()) {
-    turns[0].notes.emplace_back("notes: left out; --before names the holdfastd to compare with");
+    turns[0].notes.emplace_back(
+        "the part 'notes' was skipped: give the holdfastd to compare with in --before");
   } else if (chosen("notes") && status.ok()) {
     status = MeasureNotes(options, cancelled, turns, goals);
   }
@@ -214,8 +215,8 @@ absl::StatusOr<BenchReport> ChangesBench(const Options& options,
   const uint64_t keys = options.changes.keys;
   return ReportOf(
       options, ReadHardware(),
-      fmt::format("{} keys of {} B: a rollback of {} of them, the history of {}; {} other "
-                  "puts a second",
+      fmt::format("{} keys of {} B: a rollback of {} of them, the history of {}; {} background "
+                  "puts per second",
                   keys, options.value_size, keys / kChangedShare, keys / 10, options.rate),
       {{Side::kHoldfast, turns}}, goals);
 }

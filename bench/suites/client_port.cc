@@ -106,7 +106,7 @@ class PortTurn {
                                     options_.port.idle, cancelled_);
     if (!idle.ok()) return idle.status();
     const Memory opened = LargestMemory({pid});
-    Progress(side_, fmt::format("{} idle connections stand", options_.port.idle));
+    Progress(side_, fmt::format("{} idle connections are open", options_.port.idle));
     absl::Status status = SleepFor(options_.port.quiet, cancelled_);
     const Memory quiet = LargestMemory({pid});
     const double each_kib = 1024.0 / options_.port.idle;
@@ -123,7 +123,7 @@ class PortTurn {
     if (!load.ok()) return load.status();
     auto metrics = (*load)->Measure(servers.pids);
     if (!metrics.ok()) return metrics.status();
-    Progress(side_, fmt::format("{}: {:.0f} a second", title, metrics->front().value));
+    Progress(side_, fmt::format("{}: {:.0f} per second", title, metrics->front().value));
     turn_.version = servers.version;
     AddMeasured({title, *std::move(metrics)}, turn_);
     return absl::OkStatus();

@@ -1,5 +1,5 @@
 // holdfast-bench go-client, tls and idle: the client port as etcd's Go client finds it.
-// docs/bench.md, "The client port", says what is measured.
+// docs/internals/bench.md, "The client port", says what is measured.
 #pragma once
 
 #include <atomic>

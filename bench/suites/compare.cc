@@ -11,8 +11,11 @@
 
 #include "base/strings.h"
 #include "bench/cluster/monotonic.h"
+#include "bench/harness/drill_load.h"
 #include "bench/harness/report.h"
 #include "bench/harness/session.h"
+#include "bench/suites/failover.h"
+#include "bench/suites/scale.h"
 
 namespace holdfast::bench {
 namespace {
@@ -95,7 +98,14 @@ class Comparer {
       for (const Target target : MemoryTargets()) {
         absl::Status status = MeasureMemory(target);
         if (absl::IsCancelled(status)) return status;
-        if (!status.ok()) Wrong(fmt::format("memory, {}", TargetName(target)), status);
+        if (!status.ok()) Wrong(fmt::format("memory and ranges, {}", TargetName(target)), status);
+      }
+    }
+    if (ComparesFailover(options_)) {
+      for (const Target target : MemoryTargets()) {
+        absl::Status status = KillLeaders(target);
+        if (absl::IsCancelled(status)) return status;
+        if (!status.ok()) Wrong(fmt::format("failover, {}", TargetName(target)), status);
       }
     }
     result_.seconds = double(MonotonicNs() - begin_ns) * 1e-9;
@@ -217,11 +227,43 @@ class Comparer {
     measured.runs.push_back({{.name = "rss", .unit = "MiB", .value = memory.rss_mib},
                              {.name = "rss_anon", .unit = "MiB", .value = memory.anon_mib}});
     result_.memory.push_back(std::move(measured));
-    Say(
-        fmt::format("memory   {:<16}  {} keys in {:.1f} s: largest member {:.0f} MiB, {:.0f} of "
-                    "them anonymous",
-                    target == Target::kEtcd ? "etcd" : "holdfast", load->keys, load->seconds,
-                    memory.rss_mib, memory.anon_mib));
+    Say(fmt::format(
+        "memory   {:<16}  {} keys in {:.1f} s: largest member {:.0f} MiB, {:.0f} MiB anonymous",
+        target == Target::kEtcd ? "etcd" : "holdfast", load->keys, load->seconds, memory.rss_mib,
+        memory.anon_mib));
+    // Only now: a large response makes the server allocate memory.
+    return ReadRanges(options, target, (*cluster)->endpoint(0));
+  }
+
+  absl::Status ReadRanges(const Options& options, Target target, const std::string& endpoint) {
+    Measurement measured{.probe = Probe::kRange, .target = target};
+    for (uint32_t run = 0; run < options.runs; ++run) {
+      auto times = MeasureRanges(options, endpoint, cancelled_);
+      if (!times.ok()) return times.status();
+      measured.runs.push_back(*std::move(times));
+    }
+    result_.others.push_back(std::move(measured));
+    return absl::OkStatus();
+  }
+
+  // As `holdfast-bench failover --how kill` does it, with the same number of writers.
+  absl::Status KillLeaders(Target target) {
+    const bool etcd = target == Target::kEtcd;
+    Options options = options_;
+    options.how = FailoverHow::kKill;
+    options.rounds = options.compare.failover_rounds;
+    options.clients = DrillLoadOptions().writers;
+    options.verbose = true;
+    FailoverSide side;
+    side.name = etcd ? "etcd" : "holdfast";
+    if (absl::Status status = MeasureFailover(options, etcd, cancelled_, &side); !status.ok()) {
+      return status;
+    }
+    Measurement measured{.probe = Probe::kFailover, .target = target, .clients = options.clients};
+    for (const FailoverRound& round : side.rounds) {
+      measured.runs.push_back({{.name = "gap", .unit = "ms", .value = round.gap_ms}});
+    }
+    result_.others.push_back(std::move(measured));
     return absl::OkStatus();
   }
 
@@ -302,11 +344,16 @@ std::vector<Target> TurnsOf(const Options& options, uint32_t run) {
   return turns;
 }
 
+bool ComparesFailover(const Options& options) {
+  return options.compare.goals && options.compare.failover_rounds > 0 && options.local >= 3 &&
+         options.local_etcd >= 3;
+}
+
 absl::StatusOr<BenchReport> Compare(const Options& options, const std::atomic<bool>& cancelled) {
   const Hardware hardware = ReadHardware();
   // Written at once, so that ten minutes do not end at a name that cannot be written.
   if (!options.html.empty()) {
-    absl::Status status = WriteHtml({.title = "under way"}, options.html);
+    absl::Status status = WriteHtml({.title = "in progress"}, options.html);
     if (!status.ok()) return status;
   }
   const absl::StatusOr<Comparison> comparison = Comparer(options, cancelled).Run();

@@ -38,6 +38,9 @@ std::vector<Step> StepsOf(const Options& options, Target target);
 // The targets of one run, in the order of their turns.
 std::vector<Target> TurnsOf(const Options& options, uint32_t run);
 
+// Failover is part of the summary table, and needs clusters that survive the loss of a member.
+bool ComparesFailover(const Options& options);
+
 // A step with what became of it, one entry for each run; a run that failed has no metrics.
 struct StepRuns {
   Step step = {};
@@ -56,6 +59,7 @@ struct ComparedTarget {
 struct Comparison {
   std::vector<ComparedTarget> targets = {};
   std::vector<Measurement> memory = {};  // after CompareOptions::memory_keys
+  std::vector<Measurement> others = {};  // ranges over those keys, and failover (a run per round)
   std::vector<std::string> wrong = {};   // turns that failed, and why
   double seconds = 0;                    // it took so long
 };

@@ -20,6 +20,7 @@ std::vector<std::vector<Metric>> Succeeded(const StepRuns& step) {
 
 std::vector<Measurement> MeasurementsOf(const Comparison& comparison) {
   std::vector<Measurement> measured = comparison.memory;
+  measured.insert(measured.end(), comparison.others.begin(), comparison.others.end());
   for (const ComparedTarget& target : comparison.targets) {
     for (const StepRuns& step : target.steps) {
       if (!step.step.probe.has_value()) continue;
@@ -32,6 +33,13 @@ std::vector<Measurement> MeasurementsOf(const Comparison& comparison) {
   return measured;
 }
 
+// The summary table of text and HTML reports.
+std::vector<GoalRow> SummaryOf(const Options& options, const Comparison& comparison) {
+  std::vector<GoalRow> rows = GoalRows(MeasurementsOf(comparison), options.clients);
+  if (options.goals) return rows;
+  return WithoutGoals(std::move(rows));
+}
+
 std::string TargetLine(const Options& options, const ComparedTarget& target) {
   const bool etcd = target.target == Target::kEtcd;
   std::string text = fmt::format("{:<16}  {} ({}), {} members", TargetName(target.target),
@@ -42,8 +50,7 @@ std::string TargetLine(const Options& options, const ComparedTarget& target) {
     text += " " + arg;
   }
   if (target.target == Target::kNative) {
-    text += fmt::format("; by the client library, {} clients of it carry all callers",
-                        options.native_clients);
+    text += fmt::format("; through {} instance(s) of the client library", options.native_clients);
   }
   return text + "\n";
 }
@@ -52,8 +59,8 @@ std::string HeadOf(const Options& options, const Hardware& hardware, const Compa
   std::string text = HeaderText(options, hardware);
   for (const ComparedTarget& target : comparison.targets) text += TargetLine(options, target);
   return text + fmt::format(
-                    "load      keys of {} B, values of {} B, {} keys before measuring; {} "
-                    "turns each of {} a step; took {:.0f} s\n",
+                    "load      keys of {} B, values of {} B, {} keys loaded first; {} runs, {} per "
+                    "step; took {:.0f} s\n",
                     options.key_size, options.value_size, options.load, options.runs,
                     options.total > 0 ? fmt::format("{} requests", options.total)
                                       : absl::FormatDuration(options.duration),
@@ -69,40 +76,50 @@ bool SaysUnsafe(const std::vector<std::string>& args) {
 // What a reader must know to judge the figures.
 std::vector<std::string> NotesOf(const Options& options) {
   std::vector<std::string> notes = {
-      "one machine and one disk for all; one target at a time, in turns from empty directories; "
-      "the order of the turns goes round"};
+      "all targets use the same machine and disk, one at a time, in rotating order, and start from "
+      "empty directories"};
   notes.push_back(SaysUnsafe(options.etcd_args) || SaysUnsafe(options.holdfastd_args)
                       ? "A SERVER WAS GIVEN A FLAG ABOUT FSYNC OR SAFETY: see its line above"
-                      : "both with their defaults: a put is answered after fsync on a majority");
+                      : "both servers acknowledge a put after fsync on a majority, as by default");
   notes.push_back(
-      "the load generator runs on the same cores: its own CPU for each operation stands beside");
+      "the load generator shares the cores with the servers; its own CPU per operation is shown");
+  notes.push_back(options.rate > 0
+                      ? "open loop: latency is measured from the time at which a request was due"
+                      : "closed loop: each client sends its next request when it receives a "
+                        "response, so throughput and latency are those at that number of clients");
   notes.push_back(
-      options.rate > 0
-          ? "open loop: latency counts from the moment at which a request was due"
-          : "closed loop: each client sends when it has been answered; throughput is the greatest "
-            "at that number of clients, and latency that at such a load");
-  notes.push_back(
-      "native: the client library's public calls; exactly once is off but in the rows that say so "
-      "(unary calls and etcd have none)");
+      "native: the client library, which batches calls; exactly-once writes are off except in the "
+      "rows that name them (unary calls and etcd have none)");
   if (options.compare.goals) {
     std::string counts;
     for (const uint32_t clients : options.compare.etcd_clients) {
       counts += fmt::format("{}{}", counts.empty() ? "" : ", ", clients);
     }
     notes.push_back(fmt::format("etcd's best: the best median over {} clients", counts));
-    notes.push_back("a ratio is that of the medians; in brackets, those of the single runs");
-    notes.push_back("one client talks to the leader in all targets, many clients to all members");
+    notes.push_back(
+        "values are medians and ratios are ratios of medians; brackets hold the range over the "
+        "runs");
+    notes.push_back(
+        "a single client connects to the leader; many clients are spread over all members");
     if (options.compare.memory_keys > 0) {
       notes.push_back(
-          fmt::format("memory: once, after {} keys and 30 s at most to become quiet; "
-                      "etcd's holds its mapped database",
+          fmt::format("memory: measured once, after loading {} keys and waiting up to 30 s for "
+                      "idle; etcd's includes its mapped database",
                       options.compare.memory_keys));
+      notes.push_back(fmt::format(
+          "large range: one client reads {} of those keys, in one response and in pages of {}",
+          std::min(options.scale.range_keys, options.compare.memory_keys), options.scale.page));
+    }
+    if (ComparesFailover(options)) {
+      notes.push_back(fmt::format(
+          "failover: the longest time without an acknowledged write after SIGKILL, in {} rounds",
+          options.compare.failover_rounds));
     }
   }
   if (std::ranges::any_of(options.workloads, [](const Workload& workload) {
         return workload.read == ReadLevel::kBounded;
       })) {
-    notes.push_back("get-bounded: an etcd answers with its own state of any age, proving nothing");
+    notes.push_back("get-bounded: etcd ignores the bound and returns its local state of any age");
   }
   return notes;
 }
@@ -119,6 +136,10 @@ const char* ProbeTitle(Probe probe) {
       return "Puts, native, exactly once";
     case Probe::kMemory:
       return "Memory";
+    case Probe::kRange:
+      return "Large ranges";
+    case Probe::kFailover:
+      return "Failover";
   }
   return "";
 }
@@ -210,8 +231,9 @@ std::string TableText(const Group& group) {
 
 // The figures behind the goals: what each step of each target reached.
 std::string StepsText(const Comparison& comparison) {
-  std::vector<std::vector<std::string>> lines = {
-      {"", "", "op/s", "p50 ms", "p99 ms", "servers' CPU us/op", "others' cores", "errors"}};
+  std::vector<std::vector<std::string>> lines = {{"target", "step", "op/s", "p50 ms", "p99 ms",
+                                                  "servers' CPU us/op", "other programs' cores",
+                                                  "errors"}};
   for (const ComparedTarget& target : comparison.targets) {
     for (const StepRuns& step : target.steps) {
       const auto runs = Succeeded(step);
@@ -248,7 +270,7 @@ std::string DisturbanceOf(const Comparison& comparison) {
   }
   if (disturbed == 0) return "";
   return fmt::format(
-      "DISTURBED: other programs took more than {} cores in {} of {} measurements, at most {:.2f} "
+      "DISTURBED: other programs used more than {} cores in {} of {} measurements, at most {:.2f} "
       "cores; do not quote these figures",
       kUndisturbedCores, disturbed, steps, most);
 }
@@ -306,7 +328,7 @@ BenchReport CompareReportOf(const Options& options, const Hardware& hardware,
   for (const Group& group : GroupsOf(options, comparison)) report.text += TableText(group);
   if (options.compare.goals) {
     report.text += StepsText(comparison);
-    report.text += "\n" + GoalsText(GoalRows(MeasurementsOf(comparison), options.clients));
+    report.text += "\n" + GoalsText(SummaryOf(options, comparison));
   }
   for (const std::string& wrong : comparison.wrong) report.text += "WRONG     " + wrong + "\n";
   return report;
@@ -318,9 +340,7 @@ HtmlReport CompareHtmlOf(const Options& options, const Hardware& hardware,
                   .head = HeadOf(options, hardware, comparison),
                   .notes = AllNotes(options, comparison)};
   for (const std::string& wrong : comparison.wrong) html.notes.push_back("WRONG: " + wrong);
-  if (options.compare.goals) {
-    html.goals = GoalRows(MeasurementsOf(comparison), options.clients);
-  }
+  if (options.compare.goals) html.goals = SummaryOf(options, comparison);
   // A section for each probe, with a curve for each target and number of clients.
   for (const Probe probe : {Probe::kPut, Probe::kGet, Probe::kOnePut, Probe::kStampedPut}) {
     HtmlSection section{.title = ProbeTitle(probe)};

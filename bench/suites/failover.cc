@@ -142,7 +142,7 @@ class Drill {
       const int64_t now_ns = MonotonicNs();
       if (now_ns - event_ns > absl::ToInt64Nanoseconds(kGiveUp)) {
         return absl::DeadlineExceededError(fmt::format(
-            "no steady flow of writes {} after the event", absl::FormatDuration(kGiveUp)));
+            "writes did not recover within {} of the fault", absl::FormatDuration(kGiveUp)));
       }
       if (now_ns - event_ns >= watch_ns &&
           load_->LongestGapNs(DrillLoad::Kind::kWrite, now_ns - steady_ns, now_ns) <
@@ -181,8 +181,32 @@ class Drill {
   const std::unique_ptr<DrillLoad> load_;
 };
 
-absl::Status MeasureSide(const Options& options, bool etcd, const std::atomic<bool>& cancelled,
-                         FailoverSide* side) {
+struct Row {
+  const char* name;  // in JSON
+  const char* label;
+  double FailoverRound::*field;
+};
+constexpr Row kRows[] = {{"gap", "all clients", &FailoverRound::gap_ms},
+                         {"one client", "slowest client", &FailoverRound::client_ms},
+                         {"before", "before the fault", &FailoverRound::quiet_ms},
+                         {"at its return", "while rejoining", &FailoverRound::return_ms}};
+
+std::vector<double> Column(const FailoverSide& side, double FailoverRound::*field) {
+  std::vector<double> values;
+  for (const FailoverRound& round : side.rounds) values.push_back(round.*field);
+  return values;
+}
+
+struct Quantile {
+  const char* name;
+  double q;
+};
+constexpr Quantile kQuantiles[] = {{"median", 0.5}, {"p90", 0.9}, {"p99", 0.99}, {"worst", 1}};
+
+}  // namespace
+
+absl::Status MeasureFailover(const Options& options, bool etcd, const std::atomic<bool>& cancelled,
+                             FailoverSide* side) {
   Options with_timeouts = options;
   for (std::vector<std::string>* args : {&with_timeouts.holdfastd_args, &with_timeouts.etcd_args}) {
     args->insert(args->begin(),
@@ -204,7 +228,9 @@ absl::Status MeasureSide(const Options& options, bool etcd, const std::atomic<bo
     }
     side->rounds.push_back(*round);
     if (options.verbose) {
-      fmt::print(stderr, "{} round {}/{}: gap {} ms, one client {}, before {}, at its return {}\n",
+      fmt::print(stderr,
+                 "{} round {}/{}: no writes for {} ms, slowest client {}, before the fault {}, "
+                 "while rejoining {}\n",
                  side->name, i + 1, options.rounds, ShortNumber(round->gap_ms),
                  ShortNumber(round->client_ms), ShortNumber(round->quiet_ms),
                  ShortNumber(round->return_ms));
@@ -215,29 +241,6 @@ absl::Status MeasureSide(const Options& options, bool etcd, const std::atomic<bo
   side->failed_tries = counts.failed_tries;
   return absl::OkStatus();
 }
-
-struct Row {
-  const char* name;
-  double FailoverRound::*field;
-};
-constexpr Row kRows[] = {{"gap", &FailoverRound::gap_ms},
-                         {"one client", &FailoverRound::client_ms},
-                         {"before", &FailoverRound::quiet_ms},
-                         {"at its return", &FailoverRound::return_ms}};
-
-std::vector<double> Column(const FailoverSide& side, double FailoverRound::*field) {
-  std::vector<double> values;
-  for (const FailoverRound& round : side.rounds) values.push_back(round.*field);
-  return values;
-}
-
-struct Quantile {
-  const char* name;
-  double q;
-};
-constexpr Quantile kQuantiles[] = {{"median", 0.5}, {"p90", 0.9}, {"p99", 0.99}, {"worst", 1}};
-
-}  // namespace
 
 std::string HowName(FailoverHow how) {
   switch (how) {
@@ -255,19 +258,21 @@ std::string HowName(FailoverHow how) {
 
 std::string FailoverText(const Options& options, const std::vector<FailoverSide>& sides) {
   std::string text = fmt::format(
-      "load      {} writers over all endpoints, values of {} B, a try is given up after {} to {}\n"
-      "timeouts  heartbeat {}, election {}\n\n{}, {} rounds; ms without an acknowledged write\n",
+      "load      {} writers over all endpoints, values of {} B, an attempt times out after {} to "
+      "{}\n"
+      "timeouts  heartbeat {}, election {}\n\n"
+      "{}, {} rounds; ms without an acknowledged write\n",
       options.clients, options.value_size, absl::FormatDuration(options.try_timeout / 2),
       absl::FormatDuration(options.try_timeout), absl::FormatDuration(kHeartbeat),
       absl::FormatDuration(kElection), HowName(options.how), options.rounds);
   for (const FailoverSide& side : sides) {
-    text += fmt::format("{} version {}: {} writes, {} tries failed\n", side.name, side.version,
+    text += fmt::format("{} version {}: {} writes, {} failed attempts\n", side.name, side.version,
                         side.writes, side.failed_tries);
     text += fmt::format("  {:<16}", "");
     for (const Quantile& quantile : kQuantiles) text += fmt::format("{:>10}", quantile.name);
     text += "\n";
     for (const Row& row : kRows) {
-      text += fmt::format("  {:<16}", row.name);
+      text += fmt::format("  {:<16}", row.label);
       for (const Quantile& quantile : kQuantiles) {
         text += fmt::format("{:>10}", ShortNumber(Percentile(Column(side, row.field), quantile.q)));
       }
@@ -306,7 +311,7 @@ absl::StatusOr<std::string> Failover(const Options& options, const std::atomic<b
     if ((etcd ? options.local_etcd : options.local) == 0) continue;
     FailoverSide side;
     side.name = etcd ? "etcd" : "holdfast";
-    if (absl::Status status = MeasureSide(options, etcd, cancelled, &side); !status.ok()) {
+    if (absl::Status status = MeasureFailover(options, etcd, cancelled, &side); !status.ok()) {
       return status;
     }
     sides.push_back(std::move(side));

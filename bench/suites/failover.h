@@ -37,6 +37,10 @@ std::string HowName(FailoverHow how);
 std::string FailoverText(const Options& options, const std::vector<FailoverSide>& sides);
 nlohmann::json FailoverJson(const Options& options, const std::vector<FailoverSide>& sides);
 
+// Starts one cluster and plays options.rounds on it. side->name is used in messages.
+absl::Status MeasureFailover(const Options& options, bool etcd, const std::atomic<bool>& cancelled,
+                             FailoverSide* side);
+
 // Returns the report; progress goes to stderr.
 absl::StatusOr<std::string> Failover(const Options& options, const std::atomic<bool>& cancelled);
 

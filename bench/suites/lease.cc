@@ -256,9 +256,9 @@ class Bench {
       if (!keys.ok()) {
         return absl::Status(
             keys.status().code(),
-            base::ToAbsl(fmt::format("{} (a lease that is not found is over: --expire-ttl is too "
-                                     "short for the rate of these servers)",
-                                     base::Message(keys.status()))));
+            base::ToAbsl(fmt::format(
+                "{} (a lease that is not found has expired: raise --expire-ttl for these servers)",
+                base::Message(keys.status()))));
       }
     }
     int64_t due_first_ns = INT64_MAX;
@@ -315,10 +315,11 @@ class Bench {
     Add(&table, "remained", "", double(remained), Better::kLower);
     turn_.tables.push_back(std::move(table));
     if (early > 0) {
-      turn_.wrong.push_back(fmt::format("{} keys went before their lease's TTL was over", early));
+      turn_.wrong.push_back(
+          fmt::format("{} keys were deleted before their lease's TTL had passed", early));
     }
     if (remained > 0) {
-      turn_.wrong.push_back(fmt::format("{} keys of expired leases did not go", remained));
+      turn_.wrong.push_back(fmt::format("{} keys of expired leases were not deleted", remained));
     }
   }
 

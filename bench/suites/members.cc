@@ -115,7 +115,7 @@ class Drill {
     const int64_t give_up_ns = MonotonicNs() + absl::ToInt64Nanoseconds(kStepTimeout);
     while (MonotonicNs() < give_up_ns) {
       if (!cluster_.Running(*added)) {
-        return absl::UnavailableError("the new member has ended; its log ends:\n" +
+        return absl::UnavailableError("the new member has exited; its log ends:\n" +
                                       cluster_.LogTail(*added));
       }
       const auto status = AskStatus(cluster_.endpoint(*added), kCallTimeout);
@@ -125,7 +125,7 @@ class Drill {
       }
       if (absl::Status sleep = Sleep(kPoll); !sleep.ok()) return sleep;
     }
-    return absl::DeadlineExceededError("the new member got no vote; its log ends:\n" +
+    return absl::DeadlineExceededError("the new member did not become a voter; its log ends:\n" +
                                        cluster_.LogTail(*added));
   }
 
@@ -175,7 +175,8 @@ class Drill {
       return absl::UnavailableError(fmt::format("MemberRemove: {}", status.error_message()));
     }
     // The answer of a leader that removes itself may get lost with it.
-    if (!status.ok()) fmt::print(stderr, "done, but answered: {}\n", status.error_message());
+    if (!status.ok())
+      fmt::print(stderr, "succeeded, but the response was: {}\n", status.error_message());
     cluster_.Retire(victim);
     load_->SetEndpoints(cluster_.Endpoints());
     return cluster_.WaitForLeader(kStepTimeout);
@@ -206,12 +207,12 @@ nlohmann::json KindJson(const MembersStep::Kind& kind) {
 
 std::string MembersText(const Options& options, const std::vector<MembersStep>& steps) {
   std::string text = fmt::format(
-      "load      {} writers and {} linearizable readers, a try is given up after {}\n\n"
-      "  {:<26}{:>8}  {:>40}  {:>40}\n  {:<26}{:>8}  {:>10}{:>8}{:>10}{:>12}  "
-      "{:>10}{:>8}{:>10}{:>12}\n",
+      "load      {} writers and {} linearizable readers, an attempt times out after {}\n\n"
+      "  {:<26}{:>8}  {:>40}  {:>40}\n"
+      "  {:<26}{:>8}  {:>10}{:>8}{:>10}{:>12}  {:>10}{:>8}{:>10}{:>12}\n",
       options.clients, options.clients, absl::FormatDuration(options.try_timeout), "", "",
-      "writes: done, failed tries, gaps (ms)", "reads: done, failed tries, gaps (ms)", "step", "s",
-      "done", "failed", "anybody", "one client", "done", "failed", "anybody", "one client");
+      "writes: done, failed attempts, gaps (ms)", "reads: done, failed attempts, gaps (ms)", "step",
+      "s", "done", "failed", "anybody", "one client", "done", "failed", "anybody", "one client");
   for (const MembersStep& step : steps) {
     text += fmt::format("  {:<26}{:>8.2f}", step.name, step.seconds);
     for (const MembersStep::Kind& kind : {step.writes, step.reads}) {

@@ -356,7 +356,7 @@ class Bench {
     small.key_size = small.key_prefix.size() + DataShape::DigitsFor(small.key_space);
     if (absl::Status status = Load(small, small.key_space); !status.ok()) return status;
     const TempDir dir(options_.data_dir_root);
-    if (dir.path().empty()) return absl::UnavailableError("no directory for the copy on disk");
+    if (dir.path().empty()) return absl::UnavailableError("no directory for the disk cache");
     if (absl::Status status = WriteCopy(small, dir.path()); !status.ok()) return status;
 
     Progress(side_, "starting from disk without servers");
@@ -408,7 +408,7 @@ class Bench {
       if (absl::Status status = SleepFor(kPoll, cancelled_); !status.ok()) return status;
       if (!observer->problem().ok()) return observer->problem();
       if (MonotonicNs() > give_up_ns) {
-        return absl::DeadlineExceededError("no copy was written to disk within a minute");
+        return absl::DeadlineExceededError("the disk cache was not written within a minute");
       }
     }
     return absl::OkStatus();
@@ -427,9 +427,8 @@ class Bench {
 absl::StatusOr<BenchReport> MirrorBench(const Options& options,
                                         const std::atomic<bool>& cancelled) {
   const std::string load = fmt::format(
-      "mirrors of {} keys; puts: {} a second, then {}; with {} mirrors {} a second; then one "
-      "mirror "
-      "of {} keys",
+      "mirrors of {} keys; puts: {} per second, then {}; with {} mirrors {} per second; then one "
+      "mirror of {} keys",
       options.mirror.keys, options.mirror.idle_rate, LoopName(options), options.mirror.mirrors,
       options.mirror.many_rate, options.mirror.large_keys);
   return SideBySide(options, load,

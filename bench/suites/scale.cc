@@ -68,7 +68,7 @@ absl::StatusOr<double> TimeToServe(LocalCluster& cluster, int member, const std:
     if (cancelled) return absl::CancelledError("interrupted");
     if (!cluster.Running(member)) {
       return absl::UnavailableError(
-          base::ToAbsl("the member has ended; its log ends:\n" + cluster.LogTail(member)));
+          base::ToAbsl("the member has exited; its log ends:\n" + cluster.LogTail(member)));
     }
     bool found = false;
     status = ReadOnce(cluster.endpoint(member), request, &found);
@@ -76,8 +76,55 @@ absl::StatusOr<double> TimeToServe(LocalCluster& cluster, int member, const std:
     absl::SleepFor(kTryPause);
   }
   return absl::DeadlineExceededError(base::ToAbsl(fmt::format(
-      "the member did not serve within {}; last answer: {} {}", absl::FormatDuration(kServeLimit),
+      "the member did not serve within {}; last response: {} {}", absl::FormatDuration(kServeLimit),
       CodeName(status.error_code()), status.error_message())));
+}
+
+struct RangePart {
+  uint64_t first = 0;
+  uint64_t end = 0;
+  int64_t limit = 0;
+  bool count_only = false;
+};
+
+// Asks for each part in turn, over one connection. `*kvs` and `*count` sum up the answers.
+absl::StatusOr<double> Ask(const std::string& endpoint, const DataShape& shape,
+                           const std::atomic<bool>& cancelled, const std::vector<RangePart>& parts,
+                           uint64_t* kvs, uint64_t* count) {
+  *kvs = 0;
+  *count = 0;
+  auto channels = RawChannels::Open({endpoint}, 1);
+  if (!channels.ok()) return channels.status();
+  CallPlan plan;
+  plan.method = "/etcdserverpb.KV/Range";
+  plan.calls = parts.size();
+  plan.clients = 1;
+  plan.timeout = kCallTimeout;
+  plan.request = [&](uint64_t n) {
+    etcdserverpb::RangeRequest request;
+    shape.WriteKey(parts[n].first, request.mutable_key());
+    // Just after the last key, because the next number may not fit in --key-size.
+    shape.WriteKey(parts[n].end - 1, request.mutable_range_end());
+    request.mutable_range_end()->push_back('\0');
+    request.set_limit(parts[n].limit);
+    request.set_count_only(parts[n].count_only);
+    return Pack(request);
+  };
+  plan.reply = [&](uint64_t, int64_t, int64_t, const grpc::ByteBuffer& bytes) {
+    etcdserverpb::RangeResponse reply;
+    if (!Unpack(bytes, &reply)) return absl::InternalError("no RangeResponse");
+    *kvs += uint64_t(reply.kvs_size());
+    *count += uint64_t(reply.count());
+    return absl::OkStatus();
+  };
+  const auto result = RunCalls(**channels, plan, cancelled);
+  if (!result.ok()) return result.status();
+  return result->seconds;
+}
+
+absl::Status WrongAnswer(const char* what, uint64_t got, uint64_t expected) {
+  return absl::DataLossError(
+      base::ToAbsl(fmt::format("{}: got {} keys, expected {}", what, got, expected)));
 }
 
 // One size of one side.
@@ -154,7 +201,7 @@ class Bench {
       const auto load = session_->Write(done, part, 0);
       if (!load.ok()) return load.status();
       done += part;
-      Say(fmt::format("{} loaded, {:.0f} a second", done, double(done) / Seconds(begin_ns)));
+      Say(fmt::format("{} loaded, {:.0f} per second", done, double(done) / Seconds(begin_ns)));
     }
     Add("load", "key/s", double(keys_) / Seconds(begin_ns), Better::kHigher);
     const auto settled = SleepUntilQuiet(servers_.pids, kSettleLimit, cancelled_);
@@ -201,77 +248,13 @@ class Bench {
     return absl::OkStatus();
   }
 
-  struct RangePart {
-    uint64_t first = 0;
-    uint64_t end = 0;
-    int64_t limit = 0;
-    bool count_only = false;
-  };
-
-  // Asks for each part in turn, over one connection. `*kvs` and `*count` sum up the answers.
-  absl::StatusOr<double> Ask(const std::vector<RangePart>& parts, uint64_t* kvs, uint64_t* count) {
-    *kvs = 0;
-    *count = 0;
-    auto channels = RawChannels::Open({servers_.endpoints[0]}, 1);
-    if (!channels.ok()) return channels.status();
-    CallPlan plan;
-    plan.method = "/etcdserverpb.KV/Range";
-    plan.calls = parts.size();
-    plan.clients = 1;
-    plan.timeout = kCallTimeout;
-    plan.request = [&](uint64_t n) {
-      etcdserverpb::RangeRequest request;
-      shape_.WriteKey(parts[n].first, request.mutable_key());
-      shape_.WriteKey(parts[n].end, request.mutable_range_end());
-      request.set_limit(parts[n].limit);
-      request.set_count_only(parts[n].count_only);
-      return Pack(request);
-    };
-    plan.reply = [&](uint64_t, int64_t, int64_t, const grpc::ByteBuffer& bytes) {
-      etcdserverpb::RangeResponse reply;
-      if (!Unpack(bytes, &reply)) return absl::InternalError("no RangeResponse");
-      *kvs += uint64_t(reply.kvs_size());
-      *count += uint64_t(reply.count());
-      return absl::OkStatus();
-    };
-    const auto result = RunCalls(**channels, plan, cancelled_);
-    if (!result.ok()) return result.status();
-    return result->seconds;
-  }
-
   absl::Status Ranges() {
     if (absl::Status status = InTime(); !status.ok()) return status;
     Say("ranges");
-    const uint64_t keys = std::min(keys_, options_.scale.range_keys);
-    const uint64_t first = (keys_ - keys) / 2;
-    uint64_t kvs = 0;
-    uint64_t count = 0;
-    const auto whole = Ask({{.first = first, .end = first + keys}}, &kvs, &count);
-    if (!whole.ok()) return whole.status();
-    if (kvs != keys) return WrongAnswer("range", kvs, keys);
-    Add("range_in_one", "s", *whole, Better::kLower);
-
-    // As a client pages that knows its last key: each page goes to the range's end.
-    std::vector<RangePart> pages;
-    for (uint64_t k = first; k < first + keys; k += options_.scale.page) {
-      pages.push_back({.first = k, .end = first + keys, .limit = int64_t(options_.scale.page)});
-    }
-    const auto paged = Ask(pages, &kvs, &count);
-    if (!paged.ok()) return paged.status();
-    if (kvs != keys) return WrongAnswer("pages", kvs, keys);
-    Add("range_in_pages", "s", *paged, Better::kLower);
-
-    const auto counted =
-        Ask({{.first = 0, .end = keys_, .limit = 0, .count_only = true}}, &kvs, &count);
-    if (!counted.ok()) return counted.status();
-    if (count != keys_) return WrongAnswer("count", count, keys_);
-    Add("count_all", "s", *counted, Better::kLower);
+    const auto times = MeasureRanges(options_, servers_.endpoints[0], cancelled_);
+    if (!times.ok()) return times.status();
+    table_.metrics.insert(table_.metrics.end(), times->begin(), times->end());
     return absl::OkStatus();
-  }
-
-  static absl::Status WrongAnswer(const char* what, uint64_t got, uint64_t expected) {
-    return absl::DataLossError(
-        base::ToAbsl(fmt::format("{}: {} keys, and there are {}", what, got, expected)));
   }
 
   // A follower, so that no election is part of it.
@@ -321,6 +304,38 @@ const Metric* Find(const Table& table, const std::string& name) {
 
 }  // namespace
 
+absl::StatusOr<std::vector<Metric>> MeasureRanges(const Options& options,
+                                                  const std::string& endpoint,
+                                                  const std::atomic<bool>& cancelled) {
+  const DataShape shape(options.key_prefix, options.key_size, options.value_size, options.seed);
+  const uint64_t keys = std::min(options.load, options.scale.range_keys);
+  const uint64_t first = (options.load - keys) / 2;
+  uint64_t kvs = 0;
+  uint64_t count = 0;
+  const auto whole =
+      Ask(endpoint, shape, cancelled, {{.first = first, .end = first + keys}}, &kvs, &count);
+  if (!whole.ok()) return whole.status();
+  if (kvs != keys) return WrongAnswer("range", kvs, keys);
+
+  // As a client pages that knows its last key: each page goes to the range's end.
+  std::vector<RangePart> pages;
+  for (uint64_t k = first; k < first + keys; k += options.scale.page) {
+    pages.push_back({.first = k, .end = first + keys, .limit = int64_t(options.scale.page)});
+  }
+  const auto paged = Ask(endpoint, shape, cancelled, pages, &kvs, &count);
+  if (!paged.ok()) return paged.status();
+  if (kvs != keys) return WrongAnswer("pages", kvs, keys);
+
+  const auto counted =
+      Ask(endpoint, shape, cancelled,
+          {{.first = 0, .end = options.load, .limit = 0, .count_only = true}}, &kvs, &count);
+  if (!counted.ok()) return counted.status();
+  if (count != options.load) return WrongAnswer("count", count, options.load);
+  return std::vector<Metric>{{"range_in_one", "s", *whole, Better::kLower},
+                             {"range_in_pages", "s", *paged, Better::kLower},
+                             {"count_all", "s", *counted, Better::kLower}};
+}
+
 uint64_t ScaleDiskBytes(uint64_t keys, int members, size_t pair_bytes) {
   return uint64_t(members) * (kDiskPerMember + keys * (kDiskCopies * pair_bytes + kDiskPerKey));
 }
@@ -336,14 +351,14 @@ absl::Status CheckDiskSpace(uint64_t needed_bytes, const std::string& root) {
         base::ToAbsl(fmt::format("{}: {}", path.string(), error.message())));
   }
   if (space.available >= needed_bytes) return absl::OkStatus();
-  return absl::ResourceExhaustedError(base::ToAbsl(
-      fmt::format("{} has {:.1f} GiB free and some {:.1f} GiB are needed; give less --keys, or a "
-                  "larger disk by --data-dir-root",
-                  path.string(), double(space.available) / kMebibyte / 1024,
-                  double(needed_bytes) / kMebibyte / 1024)));
+  return absl::ResourceExhaustedError(
+      base::ToAbsl(fmt::format("{} has {:.1f} GiB free but about {:.1f} GiB are needed; lower "
+                               "--keys, or choose a larger disk with --data-dir-root",
+                               path.string(), double(space.available) / kMebibyte / 1024,
+                               double(needed_bytes) / kMebibyte / 1024)));
 }
 
-std::vector<std::string> ScaleNotes(const std::vector<Table>& tables) {
+std::vector<std::string> ScaleNotes(const std::vector<Table>& tables, bool goals) {
   std::vector<std::string> notes;
   for (size_t i = 1; i < tables.size(); ++i) {
     for (const char* name : {"put_rate", "get_rate", "put_p99", "get_p99"}) {
@@ -351,10 +366,12 @@ std::vector<std::string> ScaleNotes(const std::vector<Table>& tables) {
       const Metric* here = Find(tables[i], name);
       if (first == nullptr || here == nullptr || first->value <= 0) continue;
       const double ratio = here->value / first->value;
+      notes.push_back(fmt::format("{} at {}: {:.2f} of that at {}", name, tables[i].title, ratio,
+                                  tables[0].title));
+      if (!goals) continue;
       const bool met = here->better == Better::kHigher ? ratio >= 1 - kGoal : ratio <= 1 + kGoal;
-      notes.push_back(fmt::format("{} at {}: {:.2f} of that at {}; goal within {:.0f} %: {}", name,
-                                  tables[i].title, ratio, tables[0].title, kGoal * 100,
-                                  met ? "met" : "MISSED"));
+      notes.back() +=
+          fmt::format("; goal within {:.0f} %: {}", kGoal * 100, met ? "met" : "MISSED");
     }
   }
   return notes;
@@ -387,7 +404,9 @@ absl::StatusOr<BenchReport> ScaleBench(const Options& options, const std::atomic
       }
     }
   }
-  for (SideTurns& side : sides) side.turns[0].notes = ScaleNotes(side.turns[0].tables);
+  for (SideTurns& side : sides) {
+    side.turns[0].notes = ScaleNotes(side.turns[0].tables, options.goals || options.json);
+  }
   const std::string load = fmt::format(
       "values of {} B, transactions of {} puts; {} clients in a closed loop, {} each",
       options.value_size, options.txn_ops, options.clients, absl::FormatDuration(options.duration));

@@ -18,14 +18,21 @@
 
 namespace holdfast::bench {
 
+// Times three reads of a store that holds options.load keys: a range of options.scale.range_keys in
+// one response ("range_in_one"), the same in pages ("range_in_pages"), and the count of all keys
+// ("count_all"). DataLoss if a response has the wrong number of keys.
+absl::StatusOr<std::vector<Metric>> MeasureRanges(const Options& options,
+                                                  const std::string& endpoint,
+                                                  const std::atomic<bool>& cancelled);
+
 // What a cluster of `members` needs on the disk for `keys`, its peak while loading included.
 uint64_t ScaleDiskBytes(uint64_t keys, int members, size_t pair_bytes);
 // ResourceExhausted, with both figures, if less is free where `root` (empty: the temp dir) lies.
 absl::Status CheckDiskSpace(uint64_t needed_bytes, const std::string& root);
 
 // What became of the figures of the first table in the later ones ("puts at 1000000 keys: 0.97 of
-// those at 100000: within 20 %"). Pure.
-std::vector<std::string> ScaleNotes(const std::vector<Table>& tables);
+// those at 100000: within 20 %"). The verdict is added only with `goals`. Pure.
+std::vector<std::string> ScaleNotes(const std::vector<Table>& tables, bool goals);
 
 // Progress goes to stderr. When --time-limit is over, the report has the sizes that were done, and
 // is not passed.

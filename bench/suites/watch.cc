@@ -249,7 +249,7 @@ class Bench {
     must_be_none("missed", result.missed);
     must_be_none("doubled", result.doubled);
     must_be_none("out of order", result.out_of_order);
-    must_be_none("of a put that was not this watcher's", result.strangers);
+    must_be_none("for a key outside the watcher's range", result.strangers);
     for (const std::string& error : result.errors) turn_.wrong.push_back(error);
   }
 

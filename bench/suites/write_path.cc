@@ -66,7 +66,7 @@ class CountingPass {
       }
       const std::string note =
           fmt::format("{} are not counted: {}", name,
-                      opened.ok() ? "no put was answered meanwhile" : base::Message(opened));
+                      opened.ok() ? "no put succeeded meanwhile" : base::Message(opened));
       if (std::ranges::count(turn.notes, note) == 0) turn.notes.push_back(note);
     };
     add("switches", switches_.status(), end_.switches - begin_.switches);
@@ -220,8 +220,9 @@ absl::StatusOr<BenchReport> WritePathBench(const Options& options,
                      .times_etcd = true});
   }
   const std::string load = fmt::format(
-      "unary puts of {} B for {}: one client at the leader; {} at all members; {} a second with {} "
-      "watchers on {} streams; native puts of {} callers, beside {} unary ones of etcd",
+      "unary puts of {} B for {}: one client at the leader; {} at all members; {} per second with "
+      "{} watchers on {} streams; native puts from {} callers, compared with {} unary clients of "
+      "etcd",
       options.value_size, absl::FormatDuration(options.duration), options.clients, options.rate,
       options.watch.watchers, options.watch.streams, options.compare.native_callers, kEtcdCallers);
   return SideBySide(

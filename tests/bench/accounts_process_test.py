@@ -17,7 +17,7 @@ import members  # noqa: E402
 from auth_process_test import BIN, PASSWORD, PATIENCE, SEED, BenchTest, bench  # noqa: E402
 
 SERVICE = BIN / "holdfast_example_login_service"
-INTRUDERS = "let in though disabled, unknown or of a wrong password"
+INTRUDERS = "bad logins accepted (disabled, unknown, wrong password)"
 
 
 class Example(members.Cluster):
@@ -80,17 +80,17 @@ class Judging(BenchTest):
             (restart, _), (june, report) = pool.map(
                 self.missed, ["people-restart --duration 10s", "june-12 --duration 4s"], [lax, deaf_to_sessions])
         for goal in (INTRUDERS, "restarted: password", "restarted: new session", "too old: API key",
-                     "restarted: disabled, unknown and wrong all hear no",
-                     "admin granted, from its limit to the return", "logins, from their limit to the return"):
+                     "restarted: bad logins are rejected",
+                     "admin granted after its age limit", "logins accepted after their age limit"):
             self.assertIn(goal, restart)
-        for goal in ("people log in, from first to last", "people log in after kill -9 of their service"):
+        for goal in ("people log in, over the whole drill", "people log in after kill -9 of their service"):
             self.assertIn(goal, june)
         self.assertNotIn(INTRUDERS, june)
         self.assertEqual(report["tables"][0]["rows"][-1][0], "people log in")
 
     def test_a_missing_service_is_named(self):
         missed, _ = self.missed("21", None)
-        self.assertIn(SERVICE.name, missed["the drill could be carried out"])
+        self.assertIn(SERVICE.name, missed["the drill ran to completion"])
 
 
 class Figures(BenchTest):

@@ -54,7 +54,7 @@ class Suite(BenchTest):
                                    ("--watches 0", 2, "--watches"), ("--watches 5,5", 2, "--watches"),
                                    ("--rate 0", 2, "--rate"), ("--copy-bytes 1G", 2, "--copy-bytes"),
                                    ("--tls", 2, "--tls"), ("--agent ./none", 1, "no program ./none"),
-                                   ("--runs 1 --agent ./ends", 1, "the agent ended; its log ends with: no room")):
+                                   ("--runs 1 --agent ./ends", 1, "the agent exited; its log ends with: no room")):
             done = bench("agent " + words, self.folder)
             self.assertEqual(done.returncode, code, words)
             self.assertIn(cause, done.stdout + done.stderr)
@@ -75,8 +75,8 @@ class June12(BenchTest):
         drill, = json.loads(done.stdout)["drills"]
         self.assertEqual([goal["what"] for goal in drill["goals"] if "agent" in goal["what"] and not goal["met"]],
                          ["Node through the agent: ages too small",
-                          "Node through the agent: ages short of the outage, or none"])
-        self.assertIn("the row of Go is left out", str(drill["notes"]))
+                          "Node through the agent: ages missing or shorter than the outage"])
+        self.assertIn("the row of Go is skipped", str(drill["notes"]))
 
 
 if __name__ == "__main__":

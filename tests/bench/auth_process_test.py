@@ -111,10 +111,10 @@ class Credentials(BenchTest):
                 (f"{self.at} --user ann --password-file wide", 1, "UTF-16"),
                 (f"{self.at} --user ann --password-file missing", 1, "missing"),
                 (f"{self.at} --token-file wrong", 1, "invalid auth token"),
-                (f"{self.at} --user ann:hunter2", 2, "go together"),
+                (f"{self.at} --user ann:hunter2", 2, "given together"),
                 (f"{self.at} --user ann --password hunter2", 2, "give --password-file"),
-                (f"{self.at} --user ann --password-file wrong --token-file wrong", 2, "exclude"),
-                ("--local 1 --token-file wrong", 2, "go with --endpoints")):
+                (f"{self.at} --user ann --password-file wrong --token-file wrong", 2, "cannot be combined"),
+                ("--local 1 --token-file wrong", 2, "need --endpoints")):
             with self.subTest(flags):
                 done = bench("put " + flags, self.folder)
                 self.assertEqual(done.returncode, code, done.stderr)
@@ -147,9 +147,9 @@ class Drills(BenchTest):
         drills = ["logins --duration 2s", "logins-restart --duration 2s", "rights-too-old",
                   "deny-users", "clocks-apart --duration 6s", "people-restart", "repair"]
         # How soon is for a quiet machine to tell; that both end, other goals show.
-        timed = {("rights-too-old", "its watch there ends after"),
-                 ("deny-users", "its watch there ends after"),
-                 ("deny-users", "its reads there end after"),
+        timed = {("rights-too-old", "time until the user's watch there closes"),
+                 ("deny-users", "time until the user's watch there closes"),
+                 ("deny-users", "time until the user's reads there fail"),
                  ("people-restart", "time from the start to that login"),
                  ("repair", "holdfastctl rollback: until all 6 serve it"),
                  ("repair", "holdfastctl accept: until all 6 serve it")}

@@ -34,9 +34,9 @@ Options OptionsOf(const std::string& line) {
 }
 
 TEST(BenchTlsTest, FlagsThatWouldHaveNoEffectAreRefused) {
-  EXPECT_THAT(Parse("put --endpoints a:1 --cert c").text, HasSubstr("go together"));
-  EXPECT_THAT(Parse("put --endpoints a:1 --tls").text, HasSubstr("that are started"));
-  EXPECT_THAT(Parse("put --local 1 --cacert c").text, HasSubstr("go with --endpoints"));
+  EXPECT_THAT(Parse("put --endpoints a:1 --cert c").text, HasSubstr("given together"));
+  EXPECT_THAT(Parse("put --endpoints a:1 --tls").text, HasSubstr("for local servers"));
+  EXPECT_THAT(Parse("put --local 1 --cacert c").text, HasSubstr("need --endpoints"));
   EXPECT_THAT(Parse("put --endpoints http://a:1 --cacert c").text, HasSubstr("write https://"));
 }
 
@@ -75,6 +75,7 @@ TEST(SuiteGoalsTest, MediansAreJudgedUnlessATurnHasFailed) {
   std::vector<SideTurns> sides = {{Side::kHoldfast, {turn(10), turn(90), turn(20)}},
                                   {Side::kEtcd, {turn(10), turn(10), turn(10)}}};
   Options options;
+  options.goals = true;
   const auto judged = [&](double bound, bool at_least, bool times_etcd) {
     const BenchReport report =
         ReportOf(options, {}, "", sides, {{"t", "rate", bound, at_least, times_etcd}});
@@ -85,6 +86,9 @@ TEST(SuiteGoalsTest, MediansAreJudgedUnlessATurnHasFailed) {
   EXPECT_THAT(judged(2.1, true, true), HasSubstr("MISSED"));
   EXPECT_THAT(judged(20, false, false), HasSubstr("20 /s  <= 20  met"));
   EXPECT_THAT(judged(19, false, false), HasSubstr("MISSED"));
+  options.goals = false;
+  EXPECT_THAT(judged(2.1, true, true), ContainsRegex("rate +/s +20 .* 2.00"));
+  EXPECT_THAT(judged(2.1, true, true), testing::Not(ContainsRegex("goal|MISSED|>=")));
   sides[1].turns[0].tables.clear();
   options.json = true;
   EXPECT_THAT(judged(2, true, true), HasSubstr(R"("verdict": "not measured")"));
@@ -96,8 +100,8 @@ BenchReport WithPlayedLoad(const std::string& line, const std::string& cases) {
   test::ReplaceContent(script, "#!/bin/sh\ncalls=1000\ncase \"$*\" in " + cases + R"( esac
       printf 'a log line\nready\ndone\n{"calls":%s,"seconds":2}\n' $calls)");
   chmod(script.c_str(), S_IRWXU);
-  const auto report =
-      ClientPortBench(OptionsOf(line + " --local 1 --key-space 10 --go-load " + script), kGoOn);
+  const auto report = ClientPortBench(
+      OptionsOf(line + " --goals --local 1 --key-space 10 --go-load " + script), kGoOn);
   unlink(script.c_str());
   return report.value();
 }
@@ -114,7 +118,7 @@ TEST(ClientPortBenchTest, ALoadThatEndsFailsItsTurnWithTheReason) {
   const BenchReport report = WithPlayedLoad(
       "go-client --runs 1", "*--connections=100\\ --clients=1000*put) echo no space; exit;;");
   EXPECT_FALSE(report.passed);
-  EXPECT_THAT(report.text, HasSubstr("the Go load has ended: no space"));
+  EXPECT_THAT(report.text, HasSubstr("the Go load generator exited: no space"));
 }
 
 TEST(ClientPortBenchTest, IdleConnectionsCountOnlyIfAllHaveStayed) {

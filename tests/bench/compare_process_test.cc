@@ -49,6 +49,7 @@ TEST_F(CompareProcessTest, OneCommandMeasuresEveryGoal) {
   EXPECT_TRUE(report->passed) << report->text;
   const auto json = nlohmann::json::parse(report->text);
   for (const nlohmann::json& row : json["goals"]) {
+    if (row["name"] == "failover") continue;  // a single member cannot fail over
     EXPECT_TRUE(row.contains("ratio")) << row.dump(2);
     EXPECT_GT(row["holdfast"]["median"], 0) << row.dump(2);
     if (row.contains("goal")) {
@@ -58,6 +59,18 @@ TEST_F(CompareProcessTest, OneCommandMeasuresEveryGoal) {
   std::stringstream page;
   page << std::ifstream(html).rdbuf();
   EXPECT_THAT(page.str(), HasSubstr("<polyline"));
+}
+
+TEST_F(CompareProcessTest, KillsTheLeaderOfThreeMembers) {
+  const auto report =
+      Compare(Parsed("compare --sides etcd --runs 1 --duration 150ms --load-keys 100 --clients 5 "
+                     "--etcd-clients 5 --no-memory --failover-rounds 1 -w json"),
+              kGoOn);
+  ASSERT_TRUE(report.ok()) << report.status();
+  EXPECT_TRUE(report->passed) << report->text;
+  const nlohmann::json row = nlohmann::json::parse(report->text)["goals"].back();
+  EXPECT_EQ(row["name"], "failover");
+  EXPECT_GT(row["etcd"]["median"], 100) << row.dump(2);  // etcd waits for its election timeout
 }
 
 TEST_F(CompareProcessTest, EveryWorkloadRunsByEitherApi) {

@@ -60,7 +60,8 @@ TEST(DrillOptionsTest, ListMayBeWrittenLarge) {
 TEST(DrillOptionsTest, RefuseWhatMakesNoSense) {
   EXPECT_THAT(ParseCommandLine({"drill"}).text, HasSubstr("names"));
   EXPECT_THAT(ParseCommandLine({"drill", "all", "--out", ""}).text, HasSubstr("--out"));
-  EXPECT_THAT(ParseCommandLine({"drill", "list", "all"}).text, HasSubstr("'list' stands alone"));
+  EXPECT_THAT(ParseCommandLine({"drill", "list", "all"}).text,
+              HasSubstr("'list' cannot be combined"));
   EXPECT_THAT(ParseCommandLine({"drill", "all", "--duration", "11m"}).text,
               HasSubstr("at most 10m"));
   EXPECT_THAT(ParseCommandLine({"drill", "herd", "--simulated-clients", "20001"}).text,
@@ -75,7 +76,7 @@ TEST(DrillsNamedTest, AreFoundByNameAndNumberOnceEachInTheirOrder) {
   EXPECT_STREQ((*drills)[1]->name, "quorum-lost");
   EXPECT_STREQ((*drills)[2]->name, "june-12");
   EXPECT_EQ(DrillsNamed({"all"})->size(), AllDrills().size());
-  EXPECT_THAT(std::string(DrillsNamed({"0"}).status().message()), HasSubstr("'0' is no drill"));
+  EXPECT_THAT(std::string(DrillsNamed({"0"}).status().message()), HasSubstr("'0' is not a drill"));
 }
 
 TEST(DrillsNamedTest, TheListTellsEach) {
@@ -199,7 +200,7 @@ TEST(DrillReportTest, AViolationFailsTheDrill) {
   run.Judge(false);
   EXPECT_FALSE(run.passed());
   ASSERT_EQ(run.notes().size(), 1u);
-  EXPECT_THAT(run.notes()[0], HasSubstr("VIOLATION: r: was shown revision 1"));
+  EXPECT_THAT(run.notes()[0], HasSubstr("VIOLATION: r: read revision 1"));
 }
 
 // --- what comes of a call ---
@@ -289,7 +290,7 @@ TEST(FeaturesTest, EveryPoisonIsWhatItIsSaidToBe) {
   EXPECT_THAT(std::string(ParseFeatures(FeatureFile("v", Poison::kDoubled)).status().message()),
               HasSubstr("300 features, at most 200"));
   EXPECT_THAT(std::string(ParseFeatures(FeatureFile("v", Poison::kUnparsable)).status().message()),
-              HasSubstr("is no feature"));
+              HasSubstr("is not a feature"));
   const auto crashing = ParseFeatures(FeatureFile("v", Poison::kCrashing));
   ASSERT_TRUE(crashing.ok());
   EXPECT_DEATH((void)crashing->Score(1), "feature of weight 0");

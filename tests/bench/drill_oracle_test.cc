@@ -45,7 +45,7 @@ TEST_F(DrillOracleTest, AnAgeThatIsTooSmallIsFoundAndTold) {
   const DrillOracle::Verdict verdict = oracle_.Check();
   EXPECT_EQ(verdict.violations, 1u);
   ASSERT_EQ(verdict.examples.size(), 1u);
-  EXPECT_THAT(verdict.examples[0], HasSubstr("reader: was shown revision 5"));
+  EXPECT_THAT(verdict.examples[0], HasSubstr("reader: read revision 5"));
   EXPECT_THAT(verdict.examples[0], HasSubstr("revision 6 was"));
 }
 

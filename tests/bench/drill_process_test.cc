@@ -62,14 +62,14 @@ TEST_F(DrillProcessTest, June12) {
   ExpectMet(drill, "config reads served");
   ExpectMet(drill, "identity reads served");
   ExpectMet(drill, "oldest session data served");
-  ExpectMet(drill, "single-use tokens refused");
-  ExpectMet(drill, "registrations taken in the outage");
-  ExpectMet(drill, "registrations that failed without a type");
+  ExpectMet(drill, "single-use tokens rejected");
+  ExpectMet(drill, "registrations accepted in the outage");
+  ExpectMet(drill, "registrations without a clear status");
   ExpectMet(drill, "oracle: ages that were too small");
-  ExpectMet(drill, "oracle: reads taken back");
+  ExpectMet(drill, "oracle: reads that went back");
   ExpectMet(drill, "logins served while one member is left");
   ExpectMet(drill, "people log in");
-  ExpectMet(drill, "let in though disabled");
+  ExpectMet(drill, "bad logins accepted");
   size_t rows = 16;
   for (const std::string language : {"Node", "Go", "Python"}) {
     if (drill["notes"].dump().find("the row of " + language) != std::string::npos) continue;
@@ -89,9 +89,9 @@ TEST_F(DrillProcessTest, Reboot) {
 
 TEST_F(DrillProcessTest, AlwaysUnavailable) {
   const nlohmann::json drill = Play({"12", "--duration", "4s"});
-  ExpectMet(drill, "requests that the calls send");
-  ExpectMet(drill, "calls that failed without a type");
-  ExpectMet(drill, "config served from what was built in");
+  ExpectMet(drill, "requests sent for the calls");
+  ExpectMet(drill, "calls that failed without a clear status");
+  ExpectMet(drill, "config served from the built-in defaults");
   // The copy's own attempts back off with full jitter: in a few seconds that bounds nothing.
 }
 

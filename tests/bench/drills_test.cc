@@ -53,8 +53,8 @@ TEST(FailoverReportTest, HasEveryFigure) {
   }
   const std::string text = FailoverText(options, {side});
   EXPECT_THAT(text, HasSubstr("leader silent (SIGSTOP), 4 rounds"));
-  EXPECT_THAT(text, HasSubstr("a try is given up after 125ms to 250ms"));
-  EXPECT_THAT(text, HasSubstr("  gap                     20        40        40        40\n"));
+  EXPECT_THAT(text, HasSubstr("an attempt times out after 125ms to 250ms"));
+  EXPECT_THAT(text, HasSubstr("  all clients             20        40        40        40\n"));
   const nlohmann::json json = FailoverJson(options, {side});
   EXPECT_EQ(json["sides"]["holdfast"]["ms"]["gap"]["median"], 20);
   EXPECT_EQ(json["sides"]["holdfast"]["ms"]["gap"]["worst"], 40);

@@ -12,6 +12,7 @@
 namespace holdfast::bench {
 namespace {
 
+using testing::ContainsRegex;
 using testing::ElementsAre;
 using testing::HasSubstr;
 using testing::Not;
@@ -88,7 +89,7 @@ TEST(GoalsTest, NativeRowsStandAgainstEtcdsBestNumberOfClients) {
   EXPECT_EQ(native.etcd->clients, 300u);
   EXPECT_EQ(native.holdfast->clients, 4000u);
   EXPECT_EQ(native.verdict, GoalVerdict::kMissed);
-  EXPECT_THAT(CellsOf(native).etcd, HasSubstr("at 300, best"));
+  EXPECT_THAT(CellsOf(native).etcd, HasSubstr("at 300 clients, best"));
   // The unary row compares like with like: the same number of clients.
   const GoalRow& unary = Row(rows, "put_unary");
   EXPECT_DOUBLE_EQ(unary.ratio, 5);
@@ -196,12 +197,52 @@ Comparison MadeUp(const Options& options, double factor) {
 }
 
 TEST(CompareTest, TheReportHoldsTheTableAndWhatIsFairAboutIt) {
-  const Options options = CompareOptionsOf("compare --no-memory --seed 5");
+  const Options options = CompareOptionsOf("compare --no-memory --seed 5 --goals");
   const BenchReport report = CompareReportOf(options, {}, MadeUp(options, 30));
   EXPECT_TRUE(report.passed);
   for (const char* text : {"puts, unary", "30x", ">= 25x", ">= 60x", "MISSED", "met", "fsync",
                            "own CPU", "etcd's best", "exactly once", "not measured: resident"}) {
     EXPECT_THAT(report.text, HasSubstr(text));
+  }
+}
+
+TEST(CompareTest, GoalsAppearOnlyOnRequest) {
+  for (const bool goals : {false, true}) {
+    Options options = CompareOptionsOf(goals ? "compare --goals" : "compare");
+    options.command_line.clear();
+    options.holdfastd = "holdfastd";
+    const Comparison comparison = MadeUp(options, 30);
+    const std::string html = HtmlOf(CompareHtmlOf(options, {}, comparison));
+    for (const std::string& report :
+         {CompareReportOf(options, {}, comparison).text, html.substr(html.find("<body>"))}) {
+      EXPECT_THAT(report, HasSubstr("puts, unary"));
+      EXPECT_THAT(report, HasSubstr("30x"));
+      for (const char* word : {"goal", "MISSED", "25x", "not measured"}) {
+        EXPECT_EQ(report.find(word) != std::string::npos, goals) << word << " in\n" << report;
+      }
+    }
+  }
+}
+
+TEST(CompareTest, TheSummaryHasRangesAndFailover) {
+  const Options options = CompareOptionsOf("compare");
+  Comparison comparison = MadeUp(options, 3);
+  comparison.others = {
+      {Probe::kRange, Target::kUnary, 0, {{{"range_in_one", "s", 0.6}, {"count_all", "s", 2}}}},
+      {Probe::kRange, Target::kEtcd, 0, {{{"range_in_one", "s", 0.3}, {"count_all", "s", 0.5}}}},
+      {Probe::kFailover, Target::kUnary, 12, {{{"gap", "ms", 100}}}},
+      {Probe::kFailover, Target::kEtcd, 12, {{{"gap", "ms", 1000}}}}};
+  const std::string text = CompareReportOf(options, {}, comparison).text;
+  EXPECT_THAT(text, ContainsRegex("one response .s. +0.6 +0.3 +2x"));
+  EXPECT_THAT(text, ContainsRegex("counting all keys .s. +2 +0.5 +4x"));
+  EXPECT_THAT(text, ContainsRegex("killed .ms. +100 at 12 clients +1000 at 12 clients +1/10"));
+}
+
+TEST(CompareTest, FailoverNeedsTheSummaryAndThreeMembers) {
+  EXPECT_TRUE(ComparesFailover(CompareOptionsOf("compare")));
+  for (const char* line : {"compare --local 1", "compare --local-etcd 2", "compare --workloads put",
+                           "compare --failover-rounds 0"}) {
+    EXPECT_FALSE(ComparesFailover(CompareOptionsOf(line))) << line;
   }
 }
 

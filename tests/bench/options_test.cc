@@ -101,6 +101,7 @@ INSTANTIATE_TEST_SUITE_P(
         BadLine{"mirror --many-rate -1", "--many-rate"},
         BadLine{"mirror --value-size 8", "--value-size"},
         BadLine{"compare --workloads put,fly", "fly"}, BadLine{"compare --endpoints a:1", "a:1"},
+        BadLine{"compare --failover-rounds 99999", "--failover-rounds"},
         BadLine{"compare --rate 100", "--workloads"},
         BadLine{"compare --sides zookeeper", "native"},
         BadLine{"compare --native-callers 0", "--native-callers"},
@@ -192,6 +193,16 @@ TEST(CommandLineTest, CompareMeasuresTheGoalsUnlessWorkloadsAreNamed) {
               ElementsAre(Target::kEtcd, Target::kNative));
   EXPECT_EQ(Parse("compare --runs 5 --duration 2s").options.runs, 5u);
   EXPECT_EQ(Parse("compare --total 100").options.duration, absl::ZeroDuration());
+}
+
+TEST(CommandLineTest, EveryCommandWithGoalsShowsThemOnRequest) {
+  for (const std::string command : {"compare", "scale", "compaction", "go-client", "tls", "idle",
+                                    "auth", "write-path", "changes", "agent"}) {
+    EXPECT_FALSE(Parse(command).options.goals) << command;
+    const ParseResult result = Parse(command + " --goals");
+    EXPECT_TRUE(result.run) << result.text;
+    EXPECT_TRUE(result.options.goals) << command;
+  }
 }
 
 TEST(CommandLineTest, AnyWorkloadRunsByEitherApi) {

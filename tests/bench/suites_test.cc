@@ -184,13 +184,15 @@ Table Sized(const std::string& title, double put_rate, double put_p99) {
 }
 
 TEST(ScaleTest, SizesAreHeldAgainstTheFirst) {
-  EXPECT_THAT(ScaleNotes({Sized("10 keys", 100, 5)}), IsEmpty());
+  EXPECT_THAT(ScaleNotes({Sized("10 keys", 100, 5)}, true), IsEmpty());
   const std::vector<std::string> notes =
-      ScaleNotes({Sized("10 keys", 100, 5), Sized("20 keys", 81, 6.1)});
+      ScaleNotes({Sized("10 keys", 100, 5), Sized("20 keys", 81, 6.1)}, true);
   ASSERT_EQ(notes.size(), 2u);
   EXPECT_THAT(notes[0], HasSubstr("put_rate at 20 keys: 0.81 of that at 10 keys"));
   EXPECT_THAT(notes[0], HasSubstr(": met"));
   EXPECT_THAT(notes[1], HasSubstr(": MISSED"));
+  EXPECT_EQ(ScaleNotes({Sized("10 keys", 100, 5), Sized("20 keys", 81, 6.1)}, false)[0],
+            "put_rate at 20 keys: 0.81 of that at 10 keys");
 }
 
 TEST(ScaleTest, RefusesADiskThatIsTooSmall) {

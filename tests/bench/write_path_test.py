@@ -42,7 +42,7 @@ class WritePath(BenchTest):
         done = bench(f"{BRIEFLY} --runs 2 --local 2 --parts lone --no-counts --peer-tls "
                      f"--holdfastd {self.noting('new')} --before {self.noting('old')}", self.folder)
         report = self.report(done)
-        self.assertEqual(re.findall(r"(\w+) +a lone put", done.stderr), ["holdfast", "before", "before", "holdfast"])
+        self.assertEqual(re.findall(r"(\w+) +single put", done.stderr), ["holdfast", "before", "before", "holdfast"])
         self.assertEqual(list(report["ratio_to_before"]), ["a lone put"])
         self.assertEqual([goal["verdict"] for goal in report["goals"]], ["not measured"])
         self.assertRegex((self.folder / "new.args").read_text(), "listen-peer-urls=https://.*peer-client-cert-auth")
