@@ -1,7 +1,7 @@
 # An agent on every node: kubectl apply -n NAMESPACE -f agent-daemonset.yaml
-# Replace the image's name and the prefixes. docs/agent-deploy.md has the rest, and what a pod needs to reach it.
+# Set the image name and the prefixes first. docs/run/agent.md explains how a pod reaches the agent.
 
-# An agent reads it at its start: kubectl rollout restart daemonset/holdfast-agent
+# Agents read this at startup. To apply a change: kubectl rollout restart daemonset/holdfast-agent
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -10,7 +10,8 @@ metadata:
 data:
   agent.json: |
     {
-      // The members of holdfast.yaml. From another namespace: holdfast-0.holdfast-peers.NAMESPACE.svc:2379
+      // The members of holdfast.yaml. From another namespace, use
+      // holdfast-0.holdfast-peers.NAMESPACE.svc:2379
       "endpoints": ["holdfast-0.holdfast-peers:2379", "holdfast-1.holdfast-peers:2379", "holdfast-2.holdfast-peers:2379"],
       "listen": [
         // For pods that mount the directory and are in group 2479.
@@ -29,7 +30,7 @@ metadata:
 spec:
   selector:
     matchLabels: {app.kubernetes.io/name: holdfast-agent}
-  # The old pod goes first: one agent uses a directory.
+  # Stop the old pod first, because only one agent can use a directory.
   updateStrategy:
     type: RollingUpdate
     rollingUpdate: {maxUnavailable: 1, maxSurge: 0}
@@ -37,11 +38,11 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: holdfast-agent}
     spec:
-      # Wherever a service may run, and not evicted before it.
+      # Run on every node that can run a service, and do not get evicted before the services.
       priorityClassName: system-node-critical
       tolerations:
         - operator: Exists
-      # As in the systemd unit. It needs up to 13 s.
+      # As in the systemd unit. Stopping takes up to 13 s.
       terminationGracePeriodSeconds: 30
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -50,7 +51,7 @@ spec:
         runAsUser: 2479
         runAsGroup: 2479
       initContainers:
-        # The kubelet makes a hostPath for root, and fsGroup does not apply to it.
+        # The kubelet creates a hostPath owned by root, and fsGroup does not apply to it.
         - name: directories
           image: REGISTRY/holdfast:0.12.0
           command: [chown, "2479:2479", /run/holdfast-agent, /var/lib/holdfast-agent]
@@ -70,25 +71,26 @@ spec:
           args: [--config, /etc/holdfast/agent.json]
           ports:
             - {name: health, containerPort: 2481}
-          # It listens once its copies are read from disk, and checked.
+          # The agent listens once it has read and checked its disk caches.
           startupProbe:
             httpGet: {path: /livez, port: health}
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 300
-          # The store is not asked for: ending agents in an outage would finish what the outage began.
+          # Does not depend on the cluster: restarting agents would make an outage worse.
           livenessProbe:
             httpGet: {path: /livez, port: health}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Has every prefix something to serve, of any age? The next node is updated only then.
+          # Ready means that every prefix has data to serve, of any age. The next node is updated
+          # only then.
           readinessProbe:
             httpGet: {path: /readyz, port: health}
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 2
-          # The copies may take half of the limit.
+          # The mirrors may use up to half of the memory limit.
           resources:
             requests: {cpu: 100m, memory: 128Mi}
             limits: {memory: 512Mi}
@@ -105,6 +107,6 @@ spec:
           configMap: {name: holdfast-agent}
         - name: socket
           hostPath: {path: /run/holdfast-agent, type: DirectoryOrCreate}
-        # They outlast the pod, and a reboot of the node.
+        # The disk caches survive the pod, and a reboot of the node.
         - name: copies
           hostPath: {path: /var/lib/holdfast-agent, type: DirectoryOrCreate}

@@ -1,8 +1,8 @@
 # A Holdfast cluster of three members: kubectl apply -n NAMESPACE -f holdfast.yaml
-# Replace the image's name and the size of the volumes. docs/operations.md, "On Kubernetes", has the rest.
+# Set the image name and the volume size first. See docs/run/install.md#on-kubernetes.
 
-# The members by name, ready or not: they must find each other before they can be ready, and give reads with
-# their age without a leader. libholdfast is given these three names:
+# Gives each member a DNS name, whether or not it is ready. Members must find each other before they
+# can become ready, and they serve stale reads without a leader. Give libholdfast these names:
 #   holdfast-0.holdfast-peers:2379,holdfast-1.holdfast-peers:2379,holdfast-2.holdfast-peers:2379
 apiVersion: v1
 kind: Service
@@ -17,7 +17,7 @@ spec:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}
 ---
-# Any member that is ready: for etcd's clients, which are given one address.
+# Routes to any ready member. This is for etcd clients that take a single address.
 apiVersion: v1
 kind: Service
 metadata:
@@ -28,7 +28,7 @@ spec:
   ports:
     - {name: client, port: 2379}
 ---
-# Nodes are emptied one at a time: two members of three are a majority.
+# Lets nodes be drained only one at a time, because the quorum needs two of the three members.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -46,10 +46,10 @@ metadata:
 spec:
   replicas: 3
   serviceName: holdfast-peers
-  # All at once: the first is ready only with a second.
+  # Start all pods at once: the first cannot become ready without a second.
   podManagementPolicy: Parallel
   # With Parallel, a rolling update can delete a second member while one is down. Evict the pods
-  # instead, which the PodDisruptionBudget guards (docs/operations.md).
+  # instead, so that the PodDisruptionBudget applies (docs/run/install.md#on-kubernetes).
   updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app.kubernetes.io/name: holdfast}
@@ -63,9 +63,10 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app.kubernetes.io/name: holdfast}
-      # As in the systemd unit. A member takes two seconds, and longer if much has to be flushed.
+      # As in the systemd unit. A member stops in two seconds, or longer if it has much to flush.
       terminationGracePeriodSeconds: 30
-      # Else a service called holdfast-name would set HOLDFAST_NAME_PORT, an unknown setting.
+      # Otherwise a service called holdfast-name would set HOLDFAST_NAME_PORT, which holdfastd
+      # rejects as an unknown setting.
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -79,14 +80,14 @@ spec:
           command: [holdfastd]
           args:
             - --name=$(POD_NAME)
-            # A folder in the volume, whose root may hold lost+found.
+            # A subdirectory, because the root of the volume may contain lost+found.
             - --data-dir=/var/lib/holdfast/data
             - --listen-client-urls=http://0.0.0.0:2379
             - --advertise-client-urls=http://$(POD_NAME).holdfast-peers.$(POD_NAMESPACE).svc:2379
             - --listen-peer-urls=http://0.0.0.0:2380
             - --initial-cluster=holdfast-0=http://holdfast-0.holdfast-peers:2380,holdfast-1=http://holdfast-1.holdfast-peers:2380,holdfast-2=http://holdfast-2.holdfast-peers:2380
             - --initial-cluster-token=holdfast
-            # Write `existing` once the cluster runs.
+            # Change this to `existing` once the cluster is running.
             - --initial-cluster-state=new
           env:
             - name: POD_NAME
@@ -96,19 +97,22 @@ spec:
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
-          # A start reads the whole log, and may copy another member's data first: up to an hour.
+          # Allows an hour: a starting member reads its whole log, and may first have to copy
+          # another member's data.
           startupProbe:
             httpGet: {path: /livez, port: client}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 720
-          # Can it read its own data? A leader is not asked for: a restart would not bring one.
+          # Checks that the member can read its own data. It does not require a leader, because a
+          # restart would not bring one back.
           livenessProbe:
             httpGet: {path: /livez, port: client}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Has it a leader, a vote, and everything written until now? The next member is updated only then.
+          # Ready means that the member has a leader, is a voter, and has applied all earlier
+          # writes. The next member can be evicted only then.
           readinessProbe:
             httpGet: {path: /readyz, port: client}
             periodSeconds: 5

@@ -1,13 +1,14 @@
-# Alerts for whoever runs a Holdfast cluster. Each links to its section of docs/operations.md.
+# Prometheus alerts for Holdfast. Each links to its runbook in docs/run/monitor.md.
 #
 #   rule_files: [holdfast-alerts.yaml]        in prometheus.yml
 #
-# One job a cluster, with `holdfast` in its name: real etcds use some of the same names.
-# Agents have jobs of their own, with `holdfast-agent` in their names.
+# Use one scrape job per cluster, with `holdfast` in its name. The rules select by job name, because
+# etcd exports some of the same metrics. Give agents their own jobs, with `holdfast-agent` in the
+# name.
 groups:
   - name: holdfast
     rules:
-      # Also when no member can be asked. An election takes a second or two; a minute is none.
+      # Also fires when no member can be scraped. A normal election takes a second or two.
       - alert: HoldfastNoLeader
         expr: |
           (
@@ -18,19 +19,20 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} has no leader: nothing can be written"
-          runbook: docs/operations.md#holdfastnoleader
+          summary: "{{ $labels.job }} has no leader and cannot accept writes"
+          runbook: docs/run/monitor.md#holdfastnoleader
 
-      # A restart takes seconds, that of a machine a few minutes.
+      # Five minutes allow for a reboot. A restart of the service takes seconds.
       - alert: HoldfastMemberDown
         expr: up{job=~".*holdfast.*", job!~".*holdfast-agent.*"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} does not answer"
-          runbook: docs/operations.md#holdfastmemberdown
+          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot be scraped"
+          runbook: docs/run/monitor.md#holdfastmemberdown
 
-      # The same, seen by the leader: a member that Prometheus does not know, or that only it reaches.
+      # The leader's view of a missing member. It catches a member that Prometheus does not scrape,
+      # and one that Prometheus can reach but the leader cannot.
       - alert: HoldfastMemberCutOff
         expr: |
           max by (job, peer) (holdfast_peer_active{job=~".*holdfast.*"}) == 0
@@ -38,18 +40,18 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "the leader of {{ $labels.job }} hears nothing from member {{ $labels.peer }}"
-          runbook: docs/operations.md#holdfastmembercutoff
+          summary: "the leader of {{ $labels.job }} cannot reach member {{ $labels.peer }}"
+          runbook: docs/run/monitor.md#holdfastmembercutoff
 
-      # Once for an upgrade, twice with its correction.
+      # Two restarts are normal: one for an upgrade, and one to correct it.
       - alert: HoldfastMemberRestarts
         expr: resets(process_cpu_seconds_total{job=~".*holdfast.*", job!~".*holdfast-agent.*"}[1h]) >= 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} was started {{ $value }} times within an hour"
-          runbook: docs/operations.md#holdfastmemberrestarts
+          summary: "{{ $labels.instance }} of {{ $labels.job }} restarted {{ $value }} times in the last hour"
+          runbook: docs/run/monitor.md#holdfastmemberrestarts
 
-      # A follower's data is about a tenth of a second old, and 1 to 3 s in an election.
+      # A follower's data is normally about 0.1 s old, and 1 to 3 s old during an election.
       - alert: HoldfastDataOld
         expr: |
           holdfast_age_seconds{job=~".*holdfast.*"} > 10
@@ -58,19 +60,19 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "the data of {{ $labels.instance }} of {{ $labels.job }} is over 10 s old, or nobody knows how old"
-          runbook: docs/operations.md#holdfastdataold
+          summary: "the data of {{ $labels.instance }} of {{ $labels.job }} is over 10 s old, or its age is unknown"
+          runbook: docs/run/monitor.md#holdfastdataold
 
-      # A rolling restart of three members makes three at most.
+      # A rolling restart of three members causes at most three leader changes.
       - alert: HoldfastLeaderChanges
         expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*holdfast.*"}[15m])) >= 4
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} changed its leader {{ $value | printf \"%.0f\" }} times in 15 minutes"
-          runbook: docs/operations.md#holdfastleaderchanges
+          runbook: docs/run/monitor.md#holdfastleaderchanges
 
-      # Every write waits for one. A disk that suits needs 1 to 10 ms; 100 ms are a heartbeat, and a tenth
-      # of what makes a leader step down.
+      # Every write waits for an fsync. A suitable disk takes 1 to 10 ms. 100 ms is one heartbeat
+      # interval, and a tenth of the time after which a leader steps down.
       - alert: HoldfastSlowFsync
         expr: |
           histogram_quantile(0.99, sum by (job, instance, le) (
@@ -78,11 +80,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "one fsync in a hundred takes over {{ $value | humanizeDuration }} on {{ $labels.instance }} of {{ $labels.job }}"
-          runbook: docs/operations.md#holdfastslowfsync
+          summary: "p99 fsync latency is {{ $value | humanizeDuration }} on {{ $labels.instance }} of {{ $labels.job }}"
+          runbook: docs/run/monitor.md#holdfastslowfsync
 
-      # A tenth of the entries after which the log is cut (--snapshot-count): what is farther behind needs
-      # a whole snapshot soon. Both numbers of a difference come from one scrape.
+      # 10,000 is a tenth of --snapshot-count. A member that falls further behind will soon need a
+      # full snapshot. Both sides of each subtraction come from the same scrape.
       - alert: HoldfastMemberBehind
         expr: |
           (
@@ -97,16 +99,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ with $labels.peer }}member {{ . }}{{ else }}{{ $labels.instance }}{{ end }} of {{ $labels.job }} is {{ $value }} entries behind"
-          runbook: docs/operations.md#holdfastmemberbehind
+          runbook: docs/run/monitor.md#holdfastmemberbehind
 
       - alert: HoldfastNoSpace
         expr: max by (job, member) (holdfast_alarm{job=~".*holdfast.*", type="NOSPACE"}) == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} refuses writes: member {{ $labels.member }} is short of space"
-          runbook: docs/operations.md#holdfastnospace
+          summary: "{{ $labels.job }} rejects writes: member {{ $labels.member }} is low on space"
+          runbook: docs/run/monitor.md#holdfastnospace
 
-      # A fifth is left: time to act, for a member that grows by a few percent a day. Without a quota it is silent.
+      # 20% leaves time to act if the store grows by a few percent a day. The rule never fires
+      # without a quota.
       - alert: HoldfastQuotaNearlyUsed
         expr: |
           etcd_mvcc_db_total_size_in_bytes{job=~".*holdfast.*"}
@@ -115,94 +118,96 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} has used {{ $value | humanizePercentage }} of its quota"
-          runbook: docs/operations.md#holdfastquotanearlyused
+          runbook: docs/run/monitor.md#holdfastquotanearlyused
 
       - alert: HoldfastCorrupt
         expr: max by (job, member) (holdfast_alarm{job=~".*holdfast.*", type="CORRUPT"}) == 1
         labels: {severity: critical}
         annotations:
-          summary: "the data of member {{ $labels.member }} of {{ $labels.job }} differs from the others'"
-          runbook: docs/operations.md#holdfastcorrupt
+          summary: "the data of member {{ $labels.member }} of {{ $labels.job }} differs from the other members' data"
+          runbook: docs/run/monitor.md#holdfastcorrupt
 
-      # From 100 % on, connections are closed for new ones. They do not come and go by a tenth in minutes.
+      # At 100%, the member starts to close idle connections to admit new ones.
       - alert: HoldfastConnectionsNearlyUsed
         expr: |
           process_open_fds{job=~".*holdfast.*"} / holdfast_client_fds_max{job=~".*holdfast.*"} > 0.9
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} has used {{ $value | humanizePercentage }} of the file descriptors for clients"
-          runbook: docs/operations.md#how-many-clients
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has used {{ $value | humanizePercentage }} of its file descriptors for clients"
+          runbook: docs/run/monitor.md#holdfastconnectionsnearlyused
 
-      # One is one too many: somebody was refused.
+      # Any increase means that a connection was rejected.
       - alert: HoldfastConnectionsTurnedAway
         expr: increase(holdfast_connections_turned_away_total{job=~".*holdfast.*"}[10m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} turns connections away on its {{ $labels.port }} port"
-          runbook: docs/operations.md#how-many-clients
+          summary: "{{ $labels.instance }} of {{ $labels.job }} rejects connections on its {{ $labels.port }} port"
+          runbook: docs/run/monitor.md#holdfastconnectionsturnedaway
 
-      # A client that lost its member has another one after 10 s, and reports every half minute.
+      # A client that loses its member moves to another within 10 s, and reports every 30 s.
       - alert: HoldfastMirrorsStale
         expr: sum by (job, link) (holdfast_clients{job=~".*holdfast.*", link=~"stale|expired"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} copies that clients have of {{ $labels.job }} are {{ $labels.link }}"
-          runbook: docs/operations.md#holdfastmirrorsstale
+          summary: "{{ $value }} client mirrors of {{ $labels.job }} are {{ $labels.link }}"
+          runbook: docs/run/monitor.md#holdfastmirrorsstale
 
-      # At once: right after a change it says that the change is bad.
+      # No delay: a rejection right after a change is the first sign that the change is bad.
       - alert: HoldfastMirrorsRefuse
         expr: sum by (job) (increase(holdfast_client_refusals_total{job=~".*holdfast.*"}[15m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "clients of {{ $labels.job }} refuse to serve new data"
-          runbook: docs/operations.md#holdfastmirrorsrefuse
+          summary: "clients of {{ $labels.job }} have rejected an update"
+          runbook: docs/run/monitor.md#holdfastmirrorsrefuse
 
-      # Two weeks outlast a holiday. Lower it where certificates are meant to live shorter.
+      # Two weeks cover a holiday. Lower the threshold if you use short-lived certificates.
       - alert: HoldfastCertificateEnds
         expr: holdfast_tls_expiry_seconds{job=~".*holdfast.*"} < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: "a certificate in {{ $labels.file }} on {{ $labels.instance }} of {{ $labels.job }} has {{ $value | humanizeDuration }} left"
-          runbook: docs/operations.md#holdfastcertificateends
+          runbook: docs/run/monitor.md#holdfastcertificateends
 
-      # In a rotation, certificate and key may not match for a moment.
+      # The delay allows for a rotation, in which certificate and key may briefly not match.
       - alert: HoldfastTlsFileUnusable
         expr: holdfast_tls_reload_failing{job=~".*holdfast.*"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot use a file of TLS, and would not start again"
-          runbook: docs/operations.md#holdfasttlsfileunusable
+          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot load a TLS file and would fail to restart"
+          runbook: docs/run/monitor.md#holdfasttlsfileunusable
 
       - alert: HoldfastAuditLogIncomplete
         expr: holdfast_audit_failing{job=~".*holdfast.*"} == 1 or increase(holdfast_audit_lost_total{job=~".*holdfast.*"}[15m]) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "the audit log of {{ $labels.instance }} of {{ $labels.job }} lacks lines"
-          runbook: docs/operations.md#holdfastauditlogincomplete
+          summary: "the audit log of {{ $labels.instance }} of {{ $labels.job }} is incomplete"
+          runbook: docs/run/monitor.md#holdfastauditlogincomplete
 
-      # The cluster's count, not a member's: one that catches up counts the old ones again.
+      # Compares the maximum over the cluster, because a member that catches up counts old
+      # recoveries again.
       - alert: HoldfastRootRecovered
         expr: max by (job) (holdfast_auth_root_recoveries_total{job=~".*holdfast.*"}) > max by (job) (holdfast_auth_root_recoveries_total{job=~".*holdfast.*"} offset 15m)
         labels: {severity: warning}
         annotations:
-          summary: "root of {{ $labels.job }} has a new password, by a recovery"
-          runbook: docs/operations.md#holdfastrootrecovered
+          summary: "the root password of {{ $labels.job }} was reset by a recovery"
+          runbook: docs/run/monitor.md#holdfastrootrecovered
 
-      # A restart takes seconds, that of a machine a few minutes.
+      # Five minutes allow for a reboot. A restart of the service takes seconds.
       - alert: HoldfastAgentDown
         expr: up{job=~".*holdfast.*", job=~".*holdfast-agent.*"} == 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} does not answer"
-          runbook: docs/operations.md#holdfastagentdown
+          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot be scraped"
+          runbook: docs/run/monitor.md#holdfastagentdown
 
-      # An agent that lost its member has another one after 10 s. -1: nobody knows how old. One alert for a prefix,
-      # not for each machine: an outage or a bad change meets them all.
+      # An agent that loses its member moves to another within 10 s. An age of -1 means unknown.
+      # There is one alert per prefix, not per machine, because an outage or a bad change affects
+      # all agents at once.
       - alert: HoldfastAgentsBehind
         expr: |
           count by (job, prefix) (
@@ -213,13 +218,13 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} of {{ $labels.job }} have an old copy of {{ $labels.prefix }}, or none"
-          runbook: docs/operations.md#holdfastagentsbehind
+          summary: "{{ $value }} agents of {{ $labels.job }} have a stale or missing mirror of {{ $labels.prefix }}"
+          runbook: docs/run/monitor.md#holdfastagentsbehind
 
       - alert: HoldfastAgentDisk
         expr: holdfast_agent_disk_failing{job=~".*holdfast.*"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot write to its disk"
-          runbook: docs/operations.md#holdfastagentdisk
+          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot write its disk cache"
+          runbook: docs/run/monitor.md#holdfastagentdisk

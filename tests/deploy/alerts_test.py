@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The alerts of deploy/: their rules, what they fire on, and their sections in docs/operations.md.
+"""The alerts of deploy/: their rules, what they fire on, and their runbooks in the manual.
 
 alerts_test.py BUILD_DIR SOURCE_DIR     (`./dev setup` puts promtool into BUILD_DIR/tools)
 """
@@ -21,14 +21,18 @@ SKIPPED = 77
 PROMTOOL = shutil.which("promtool", path=os.path.join(BUILD, "tools")) or shutil.which("promtool")
 RULES = os.path.join(SOURCE, "deploy", "prometheus", "holdfast-alerts.yaml")
 CASES = os.path.join(SOURCE, "tests", "deploy", "alerts_test.yaml")
+RUNBOOKS = "docs/run/monitor.md"
 
 
-def sections(page: str) -> dict[str, str]:
-    """The texts under a page's headings, by the anchor that GitHub gives each."""
-    parts = re.split(r"^#+ (.*)\n", page, flags=re.MULTILINE)
-    anchors = [re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-") for title in parts[1::2]]
-    return {anchor: title + "\n" + text
-            for anchor, title, text in zip(anchors, parts[1::2], parts[2::2])}
+def read(path: str) -> str:
+    with open(os.path.join(SOURCE, path), encoding="utf-8") as file:
+        return file.read()
+
+
+def anchors(page: str) -> set[str]:
+    """The anchors that GitHub gives a page's headings."""
+    return {re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-")
+            for title in re.findall(r"^#+ (.*)$", page, flags=re.MULTILINE)}
 
 
 class Alerts(unittest.TestCase):
@@ -63,14 +67,25 @@ class Alerts(unittest.TestCase):
         self.assertEqual({case["alertname"] for case in cases if case.get("exp_alerts")}, names)
         self.assertEqual({case["alertname"] for case in cases if not case.get("exp_alerts")}, names)
 
-    def test_each_has_its_section(self) -> None:
-        with open(os.path.join(SOURCE, "docs", "operations.md"), encoding="utf-8") as file:
-            known = sections(file.read())
+    def test_each_has_its_runbook(self) -> None:
+        known = anchors(read(RUNBOOKS))
         for alert in deployed.alerts(SOURCE):
             with self.subTest(alert["alert"]):
-                page, anchor = alert["annotations"]["runbook"].split("#")
-                self.assertEqual(page, "docs/operations.md")
-                self.assertIn(alert["alert"], known.get(anchor, f"there is no section {anchor}"))
+                anchor = alert["alert"].lower()
+                self.assertEqual(alert["annotations"]["runbook"], f"{RUNBOOKS}#{anchor}")
+                self.assertIn(anchor, known)
+
+    def test_the_links_of_installed_rules_still_lead_to_the_runbooks(self) -> None:
+        """The rules of 0.12.0 and before link to docs/operations.md."""
+        forwards = dict(re.findall(r'<a id="([\w-]+)"></a>\s*\[.*?\]\((.*?)\)',
+                                   read("docs/operations.md")))
+        for alert in deployed.alerts(SOURCE):
+            with self.subTest(alert["alert"]):
+                self.assertEqual(f"docs/{forwards.get(alert['alert'].lower())}",
+                                 alert["annotations"]["runbook"])
+        # Both alerts about connections had this link.
+        page, anchor = forwards["how-many-clients"].split("#")
+        self.assertIn(anchor, anchors(read(f"docs/{page}")))
 
     def test_each_looks_at_holdfast_only(self) -> None:
         """A real etcd may be watched by the same Prometheus."""

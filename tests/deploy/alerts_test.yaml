@@ -91,8 +91,8 @@ tests:
         exp_alerts: &no_leader
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
-              summary: "holdfast has no leader: nothing can be written"
-              runbook: docs/operations.md#holdfastnoleader
+              summary: "holdfast has no leader and cannot accept writes"
+              runbook: docs/run/monitor.md#holdfastnoleader
       - {alertname: HoldfastNoLeader, eval_time: 30m, exp_alerts: *no_leader}
       - {alertname: HoldfastMemberDown, eval_time: 4m}
       - alertname: HoldfastMemberDown
@@ -100,15 +100,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
-              summary: "b of holdfast does not answer"
-              runbook: docs/operations.md#holdfastmemberdown
+              summary: "b of holdfast cannot be scraped"
+              runbook: docs/run/monitor.md#holdfastmemberdown
       - alertname: HoldfastDataOld
         eval_time: 6m
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations: &old
-              summary: "the data of a of holdfast is over 10 s old, or nobody knows how old"
-              runbook: docs/operations.md#holdfastdataold
+              summary: "the data of a of holdfast is over 10 s old, or its age is unknown"
+              runbook: docs/run/monitor.md#holdfastdataold
 
   - interval: 1m
     name: a member that has no age, and one with young data
@@ -137,8 +137,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, peer: c1}
             exp_annotations:
-              summary: "the leader of holdfast hears nothing from member c1"
-              runbook: docs/operations.md#holdfastmembercutoff
+              summary: "the leader of holdfast cannot reach member c1"
+              runbook: docs/run/monitor.md#holdfastmembercutoff
 
   - interval: 1m
     name: a member that is started again and again
@@ -151,8 +151,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
-              summary: "a of holdfast was started 3 times within an hour"
-              runbook: docs/operations.md#holdfastmemberrestarts
+              summary: "a of holdfast restarted 3 times in the last hour"
+              runbook: docs/run/monitor.md#holdfastmemberrestarts
 
   - interval: 1m
     name: leaders that do not stay
@@ -167,7 +167,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: "holdfast changed its leader 4 times in 15 minutes"
-              runbook: docs/operations.md#holdfastleaderchanges
+              runbook: docs/run/monitor.md#holdfastleaderchanges
 
   - interval: 1m
     name: one slow disk
@@ -183,8 +183,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
-              summary: "one fsync in a hundred takes over 243.2ms on a of holdfast"
-              runbook: docs/operations.md#holdfastslowfsync
+              summary: "p99 fsync latency is 243.2ms on a of holdfast"
+              runbook: docs/run/monitor.md#holdfastslowfsync
 
   - interval: 1m
     name: one member does not get the log, one does not apply it, one is down
@@ -207,11 +207,11 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: a, peer: c1}
             exp_annotations:
               summary: "member c1 of holdfast is 30000 entries behind"
-              runbook: docs/operations.md#holdfastmemberbehind
+              runbook: docs/run/monitor.md#holdfastmemberbehind
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "b of holdfast is 11000 entries behind"
-              runbook: docs/operations.md#holdfastmemberbehind
+              runbook: docs/run/monitor.md#holdfastmemberbehind
 
   - interval: 1m
     name: both alarms, which every member tells
@@ -226,15 +226,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast, member: b1}
             exp_annotations:
-              summary: "holdfast refuses writes: member b1 is short of space"
-              runbook: docs/operations.md#holdfastnospace
+              summary: "holdfast rejects writes: member b1 is low on space"
+              runbook: docs/run/monitor.md#holdfastnospace
       - alertname: HoldfastCorrupt
         eval_time: 1m
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast, member: c1}
             exp_annotations:
-              summary: "the data of member c1 of holdfast differs from the others'"
-              runbook: docs/operations.md#holdfastcorrupt
+              summary: "the data of member c1 of holdfast differs from the other members' data"
+              runbook: docs/run/monitor.md#holdfastcorrupt
 
   - interval: 1m
     name: a quota, and the file descriptors, that are nearly used
@@ -250,14 +250,14 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
               summary: "a of holdfast has used 85% of its quota"
-              runbook: docs/operations.md#holdfastquotanearlyused
+              runbook: docs/run/monitor.md#holdfastquotanearlyused
       - alertname: HoldfastConnectionsNearlyUsed
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
-              summary: "a of holdfast has used 95% of the file descriptors for clients"
-              runbook: docs/operations.md#how-many-clients
+              summary: "a of holdfast has used 95% of its file descriptors for clients"
+              runbook: docs/run/monitor.md#holdfastconnectionsnearlyused
 
   - interval: 1m
     name: clients that are turned away, have old copies, and refuse new ones
@@ -274,22 +274,22 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast, instance: a, port: client}
             exp_annotations:
-              summary: "a of holdfast turns connections away on its client port"
-              runbook: docs/operations.md#how-many-clients
+              summary: "a of holdfast rejects connections on its client port"
+              runbook: docs/run/monitor.md#holdfastconnectionsturnedaway
       - alertname: HoldfastMirrorsStale
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, link: expired}
             exp_annotations:
-              summary: "3 copies that clients have of holdfast are expired"
-              runbook: docs/operations.md#holdfastmirrorsstale
+              summary: "3 client mirrors of holdfast are expired"
+              runbook: docs/run/monitor.md#holdfastmirrorsstale
       - alertname: HoldfastMirrorsRefuse
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "clients of holdfast refuse to serve new data"
-              runbook: docs/operations.md#holdfastmirrorsrefuse
+              summary: "clients of holdfast have rejected an update"
+              runbook: docs/run/monitor.md#holdfastmirrorsrefuse
 
   - interval: 1m
     name: a certificate that ends, and a new one that cannot be used
@@ -304,14 +304,14 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: a, file: a.crt}
             exp_annotations:
               summary: "a certificate in a.crt on a of holdfast has 13d 23h 52m 0s left"
-              runbook: docs/operations.md#holdfastcertificateends
+              runbook: docs/run/monitor.md#holdfastcertificateends
       - alertname: HoldfastTlsFileUnusable
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
-              summary: "a of holdfast cannot use a file of TLS, and would not start again"
-              runbook: docs/operations.md#holdfasttlsfileunusable
+              summary: "a of holdfast cannot load a TLS file and would fail to restart"
+              runbook: docs/run/monitor.md#holdfasttlsfileunusable
 
   - interval: 1m
     name: root is recovered while the audit disk is full
@@ -324,15 +324,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
-              summary: "the audit log of a of holdfast lacks lines"
-              runbook: docs/operations.md#holdfastauditlogincomplete
+              summary: "the audit log of a of holdfast is incomplete"
+              runbook: docs/run/monitor.md#holdfastauditlogincomplete
       - alertname: HoldfastRootRecovered
         eval_time: 23m
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "root of holdfast has a new password, by a recovery"
-              runbook: docs/operations.md#holdfastrootrecovered
+              summary: "the root password of holdfast was reset by a recovery"
+              runbook: docs/run/monitor.md#holdfastrootrecovered
 
   - interval: 1m
     name: of five agents one is down, one cut off, one without a copy and two refuse a change; none is taken for a member
@@ -352,22 +352,22 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast-agent, instance: m}
             exp_annotations:
-              summary: "m of holdfast-agent does not answer"
-              runbook: docs/operations.md#holdfastagentdown
+              summary: "m of holdfast-agent cannot be scraped"
+              runbook: docs/run/monitor.md#holdfastagentdown
       - alertname: HoldfastAgentDisk
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast-agent, instance: q}
             exp_annotations:
-              summary: "q of holdfast-agent cannot write to its disk"
-              runbook: docs/operations.md#holdfastagentdisk
+              summary: "q of holdfast-agent cannot write its disk cache"
+              runbook: docs/run/monitor.md#holdfastagentdisk
       - alertname: HoldfastAgentsBehind
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast-agent, prefix: /config/}
             exp_annotations:
-              summary: "4 of holdfast-agent have an old copy of /config/, or none"
-              runbook: docs/operations.md#holdfastagentsbehind
+              summary: "4 agents of holdfast-agent have a stale or missing mirror of /config/"
+              runbook: docs/run/monitor.md#holdfastagentsbehind
       - {alertname: HoldfastNoLeader, eval_time: 8m}
       - {alertname: HoldfastMemberDown, eval_time: 8m}
       - {alertname: HoldfastDataOld, eval_time: 8m}

@@ -336,9 +336,9 @@ class Packages(unittest.TestCase):
 
         told, output = self.told_to_systemd("apt-get", "remove", "-y", "holdfast-agent", active=True)
         self.assertEqual(told, ["stop holdfast-agent.socket holdfast-agent.service"])
-        self.assertIn(f"the copies stay in {COPIES}", output)
+        self.assertIn(f"the disk caches stay in {COPIES}", output)
         self.assertTrue(os.listdir(machine.path(f"{COPIES}/copies")))
-        self.assertIn(f"deleting this machine's copies: {COPIES}/", machine.run("apt-get", "purge", "-y", "holdfast-agent"))
+        self.assertIn(f"deleting the disk caches: {COPIES}/", machine.run("apt-get", "purge", "-y", "holdfast-agent"))
         self.assertEqual([os.path.exists(machine.path(path)) for path in (COPIES, AGENT_FILE, f"{DATA}/data", "/etc/holdfast/holdfastd.toml")],
                          [False, False, True, True])
 
