@@ -16,3 +16,6 @@ add_library(holdfast_crypto STATIC jwt.cc password.cc recovery_request.cc)
 target_link_libraries(holdfast_crypto
   PUBLIC holdfast_base
   PRIVATE crypt OpenSSL::Crypto nlohmann_json::nlohmann_json)
+
+add_library(holdfast_certificate STATIC certificate.cc)
+target_link_libraries(holdfast_certificate PUBLIC holdfast_base PRIVATE OpenSSL::Crypto)

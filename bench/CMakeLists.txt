@@ -1,6 +1,6 @@
 # Certificates for measurements and tests.
 add_library(holdfast_test_certificates STATIC cluster/certificates.cc)
-target_link_libraries(holdfast_test_certificates PUBLIC holdfast_base PRIVATE OpenSSL::Crypto)
+target_link_libraries(holdfast_test_certificates PUBLIC holdfast_base PRIVATE holdfast_certificate)
 
 # First in a program's list, so that its clock is found before the C library's.
 add_library(holdfast_wall_clock SHARED cluster/wall_clock.cc)

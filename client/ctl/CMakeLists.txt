@@ -6,6 +6,9 @@ add_library(holdfast_ctl STATIC
   backup/backup_directory.cc
   backup/backup_file.cc
   backup/backup_users.cc
+  certs/certs_command.cc
+  certs/cluster_directory.cc
+  certs/member_settings.cc
   clients/cache_command.cc
   clients/clients_command.cc
   command_line.cc
@@ -59,7 +62,7 @@ target_include_directories(holdfast_ctl SYSTEM PUBLIC
 target_link_libraries(holdfast_ctl PUBLIC
   holdfast::holdfast holdfast_warnings gRPC::grpc++ protobuf::libprotobuf spdlog::spdlog
   nlohmann_json::nlohmann_json CLI11::CLI11
-  PRIVATE holdfast_crypto crypt OpenSSL::Crypto)
+  PRIVATE holdfast_certificate holdfast_crypto crypt OpenSSL::Crypto)
 add_dependencies(holdfast_ctl holdfast_api)
 
 add_executable(holdfastctl main.cc)

@@ -695,6 +695,8 @@ void Declare(CLI::App& app, CommandLine& line) {
   DeclareAccounts(AddCommand(app, "accounts",
                              "Manage the users, API keys and session signers of your own services"),
                   line.accounts);
+  DeclareCerts(AddCommand(app, "certs", "Create the certificates and settings of a secure cluster"),
+               line.certs);
   AddSnapshotCommands(app, line);
   AddBackupCommands(app, line);
   AddCacheCommands(app, line);

@@ -14,6 +14,7 @@
 #include "client/ctl/auth/auth_recover.h"
 #include "client/ctl/backup/backup_directory.h"
 #include "client/ctl/backup/snapshot_commands.h"
+#include "client/ctl/certs/certs_command.h"
 #include "client/ctl/changes/changes_command.h"
 #include "client/ctl/clients/cache_command.h"
 #include "client/ctl/commands.h"
@@ -45,6 +46,7 @@ struct CommandLine {
   MigrateArgs migrate;
   WatchArgs watch;
   CacheArgs cache;
+  CertsArgs certs;
   LoginArgs login;
   LoginArgs from_login;
   AccountsArgs accounts;

@@ -111,6 +111,10 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line) {
     return (group.got_subcommand("list") ? ListAlarms : DisarmAlarms)(line.common, Console());
   }
   if (group.get_name() == "member") return RunMember(group, line);
+  if (group.get_name() == "certs") {
+    return RunCerts(group.get_subcommands().front()->get_name(), line.common, line.certs,
+                    Console());
+  }
   if (group.get_name() == "accounts") {
     return RunAccounts(group.get_subcommands().front()->get_name(), line.common, line.accounts,
                        Console());
@@ -125,7 +129,7 @@ bool Dials(const CLI::App& app) {
   if (Recovers(app)) return command.get_subcommand("recover")->count("--new") > 0;
   if (command.get_name() == "snapshot") return command.got_subcommand("save");
   if (command.get_name() == "backup") return command.get_subcommands().empty();
-  return command.get_name() != "cache";
+  return command.get_name() != "cache" && command.get_name() != "certs";
 }
 
 // Says why not.

@@ -1,0 +1,55 @@
+// Issues X.509 certificates and revocation lists with OpenSSL. All text is PEM.
+//
+// Threads: all functions from any thread.
+// Errors: InvalidArgument for text that cannot be read or does not belong together, and Internal if
+// OpenSSL fails. No error shows a key.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "absl/time/time.h"
+#include "base/secret.h"
+
+namespace holdfast::base {
+
+struct CertifiedKey {
+  std::string certificate;
+  Secret key;
+};
+
+struct CertificateRequest {
+  std::string common_name;
+  std::vector<std::string> hosts = {};  // IP addresses and DNS names.
+  std::string usage = {};               // Such as "serverAuth,clientAuth". Empty for a CA.
+  absl::Time begin = {};
+  absl::Time end = {};
+  int rsa_bits = 0;  // 0 chooses P-256.
+};
+
+struct CertificateFacts {
+  std::string serial;  // In hexadecimal.
+  std::vector<std::string> hosts;
+  absl::Time end;
+};
+
+// Creates a key and a certificate for it. The certificate is self-signed if `issuer` is null.
+absl::StatusOr<CertifiedKey> IssueCertificate(const CertificateRequest& request,
+                                              const CertifiedKey* issuer);
+
+// Describes the first certificate in the text.
+absl::StatusOr<CertificateFacts> DescribeCertificate(std::string_view certificate);
+
+// Whether the key of `issuer` signed the first argument. False if either cannot be read.
+bool WasIssuedBy(std::string_view certificate, std::string_view issuer);
+bool IsRevocationListOf(std::string_view list, std::string_view issuer);
+
+// Returns a list that holds the entries of `previous`, which may be empty, and `certificates`.
+absl::StatusOr<std::string> RevokeCertificates(const CertifiedKey& issuer,
+                                               std::string_view previous,
+                                               const std::vector<std::string>& certificates,
+                                               absl::Time since, absl::Time next_update);
+
+}  // namespace holdfast::base

@@ -1,0 +1,122 @@
+#include "client/ctl/certs/certs_command.h"
+
+#include <fmt/format.h>
+#include <CLI/CLI.hpp>
+#include <nlohmann/json.hpp>
+
+#include "absl/time/clock.h"
+#include "client/ctl/certs/cluster_directory.h"
+
+namespace holdfast::ctl {
+namespace {
+
+// A file or directory that a command has written.
+struct CertsOutput {
+  std::string path;  // Relative to the cluster's directory.
+  std::string advice;
+};
+using CertsResult = absl::StatusOr<std::vector<CertsOutput>>;
+
+absl::StatusOr<std::vector<PlannedMember>> PlannedMembersOf(const CertsArgs& args) {
+  std::vector<PlannedMember> members;
+  for (const std::string& item : args.items) {
+    const absl::StatusOr<PlannedMember> member = ParsePlannedMember(item);
+    if (!member.ok()) return member.status();
+    members.push_back(*member);
+  }
+  return members;
+}
+
+CertsOutput OutputForNewMember(const PlannedMember& member) {
+  return {"members/" + member.name, "copy its files to /etc/holdfast on " + member.hosts.front()};
+}
+
+CertsOutput OutputForClient(const std::string& name) {
+  return {"clients/" + name, "logs in as the user " + name};
+}
+
+CertsResult InitCerts(const CertsArgs& args) {
+  const auto members = PlannedMembersOf(args);
+  if (!members.ok()) return members.status();
+  const auto directory = ClusterDirectory::Create(args.dir, *members, absl::Now(), args.days);
+  if (!directory.ok()) return directory.status();
+  std::vector<CertsOutput> written;
+  for (const PlannedMember& member : *members) written.push_back(OutputForNewMember(member));
+  written.push_back(OutputForClient("root"));
+  return written;
+}
+
+CertsResult IssueMemberCerts(ClusterDirectory& directory, const std::string& text) {
+  const absl::StatusOr<PlannedMember> member = ParsePlannedMember(text);
+  if (!member.ok()) return member.status();
+  const absl::StatusOr<bool> is_new = directory.IssueMember(*member);
+  if (!is_new.ok()) return is_new.status();
+  if (*is_new && !member->hosts.empty()) return std::vector{OutputForNewMember(*member)};
+  return std::vector{CertsOutput{"members/" + member->name,
+                                 "renewed; copy its .crt and .key files to the member"}};
+}
+
+CertsResult RunCertsCommand(std::string_view command, const CertsArgs& args) {
+  if (command == "init") return InitCerts(args);
+  auto directory = ClusterDirectory::Open(args.dir, absl::Now(), args.days);
+  if (!directory.ok()) return directory.status();
+  const std::string& first = args.items.front();
+  if (command == "member") return IssueMemberCerts(*directory, first);
+  if (command == "client") {
+    if (absl::Status status = directory->IssueClient(first); !status.ok()) return status;
+    return std::vector{OutputForClient(first)};
+  }
+  if (absl::Status status = directory->Revoke(args.items); !status.ok()) return status;
+  return std::vector{CertsOutput{
+      "members", "the revocation takes effect when you copy the .crl files to every member"}};
+}
+
+}  // namespace
+
+void DeclareCerts(CLI::App& group, CertsArgs& args) {
+  group.require_subcommand(1);
+  const auto add = [&](const std::string& name, const std::string& help, const std::string& item,
+                       const std::string& item_help) {
+    CLI::App* command = group.add_subcommand(name, help);
+    command->footer(group.get_footer());
+    command->add_option("DIR", args.dir, "The directory that holds the cluster's CAs")
+        ->required()
+        ->check([](const std::string& text) { return text.empty() ? "it is empty" : ""; });
+    if (name != "revoke") {
+      command->add_option("--days", args.days, "How long the certificates are valid")
+          ->check(CLI::Range(1, ClusterDirectory::kCaDays))
+          ->capture_default_str();
+    }
+    return command->add_option(item, args.items, item_help)->required();
+  };
+  add("init", "Create the CAs, each member's certificates and settings, and a client for root",
+      "MEMBER", "NAME=HOST for each member; further hosts for its certificates follow a comma");
+  add("member", "Renew a member's certificates, or prepare a member that joins the cluster",
+      "MEMBER", "NAME for a renewal, or NAME=HOST")
+      ->expected(1)
+      ->allow_extra_args(false);
+  add("client", "Issue or renew a client certificate", "USER", "The user as which it logs in")
+      ->expected(1)
+      ->allow_extra_args(false);
+  add("revoke", "Add certificates to the revocation lists", "FILE",
+      "A certificate; DIR/issued has a copy of every one");
+}
+
+ExitCode RunCerts(std::string_view command, const Common& common, const CertsArgs& args, Io io) {
+  const CertsResult written = RunCertsCommand(command, args);
+  if (!written.ok()) return Complain(written.status(), io.err);
+  nlohmann::json paths = nlohmann::json::array();
+  for (const CertsOutput& output : *written) {
+    const std::string path = args.dir + (args.dir.ends_with('/') ? "" : "/") + output.path;
+    paths.push_back(path);
+    if (!common.json) io.out << path << ": " << output.advice << "\n";
+  }
+  if (common.json) {
+    io.out << nlohmann::json{{"written", paths}}.dump(-1, ' ', false,
+                                                      nlohmann::json::error_handler_t::replace)
+           << "\n";
+  }
+  return kOk;
+}
+
+}  // namespace holdfast::ctl

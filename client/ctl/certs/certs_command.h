@@ -1,0 +1,28 @@
+// holdfastctl certs: the certificates and settings of a cluster with TLS and authentication. It
+// works on local files and contacts no server.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "client/ctl/commands.h"
+
+namespace CLI {
+class App;
+}
+
+namespace holdfast::ctl {
+
+struct CertsArgs {
+  std::string dir = {};
+  std::vector<std::string> items = {};  // Members, clients or files, depending on the command.
+  int days = 730;
+};
+
+void DeclareCerts(CLI::App& group, CertsArgs& args);
+
+// `command` is "init", "member", "client" or "revoke".
+ExitCode RunCerts(std::string_view command, const Common& common, const CertsArgs& args, Io io);
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,337 @@
+#include "client/ctl/certs/cluster_directory.h"
+
+#include <fcntl.h>
+#include <openssl/rand.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <filesystem>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/check.h"
+#include "base/pem.h"
+#include "base/user_text.h"
+#include "client/ctl/exit_code.h"
+#include "client/ctl/shell_line.h"
+
+namespace holdfast::ctl {
+namespace {
+
+// A certificate is valid at once, even on a machine whose clock is behind.
+constexpr absl::Duration kBackdatedBy = absl::Hours(24);
+
+std::string RandomHex(size_t bytes) {
+  std::vector<unsigned char> random(bytes);
+  CHECK(RAND_bytes(random.data(), static_cast<int>(bytes)) == 1);
+  return fmt::format("{:02x}", fmt::join(random, ""));
+}
+
+absl::StatusOr<std::string> ReadPemFile(const std::string& path) {
+  const base::OwnedFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file.valid()) return base::DiskError("read", path, errno);
+  return base::ReadAll(file.get(), path, base::kPemFileBytesMax, base::DiskError);
+}
+
+absl::Status CreatePrivateDirectories(const std::string& path) {
+  if (access(path.c_str(), F_OK) == 0) return absl::OkStatus();
+  const std::string parent = base::DirectoryOf(path);
+  if (parent != path) {
+    if (absl::Status status = CreatePrivateDirectories(parent); !status.ok()) return status;
+  }
+  if (mkdir(path.c_str(), 0700) != 0) return base::DiskError("create", path, errno);
+  return base::SyncDirectory(parent, base::DiskError);
+}
+
+}  // namespace
+
+ClusterDirectory::ClusterDirectory(std::string path, absl::Time now, int days)
+    : path_(std::move(path)), now_(now), days_(days) {
+  while (path_.size() > 1 && path_.ends_with('/')) path_.pop_back();
+}
+
+absl::StatusOr<ClusterDirectory> ClusterDirectory::Create(const std::string& path,
+                                                          const std::vector<PlannedMember>& members,
+                                                          absl::Time now, int days) {
+  ClusterDirectory made(path, now, days);
+  absl::Status status = CheckPlannedMembers(members);
+  if (status.ok()) status = CreatePrivateDirectories(made.path_);
+  if (status.ok()) status = made.Lock();
+  if (!status.ok()) return status;
+  if (std::error_code error; !std::filesystem::is_empty(path, error)) {
+    return absl::InvalidArgumentError(
+        fmt::format("{} is not empty. To issue more certificates from it, use `certs member` or "
+                    "`certs client`; for another cluster, choose a new directory",
+                    base::Legible(path)));
+  }
+  made.token_ = RandomHex(8);
+  status = made.CreateCa(made.client_ca_);
+  if (status.ok()) status = made.CreateCa(made.member_ca_);
+  if (status.ok()) status = made.Write("root.password", RandomHex(24) + "\n");
+  for (const PlannedMember& member : members) {
+    if (status.ok()) status = made.IssueMemberCertificates(member);
+    if (status.ok()) status = made.WriteSettings(member, members, /*joins=*/false);
+    if (status.ok())
+      status = made.Copy("root.password", "members/" + member.name + "/root.password");
+  }
+  if (status.ok()) status = made.IssueClient("root");
+  if (status.ok()) status = made.Write("cluster-token", made.token_ + "\n");
+  if (!status.ok()) return About("the directory is incomplete; remove it and try again", status);
+  return made;
+}
+
+absl::StatusOr<ClusterDirectory> ClusterDirectory::Open(const std::string& path, absl::Time now,
+                                                        int days) {
+  ClusterDirectory opened(path, now, days);
+  const absl::StatusOr<std::string> token = opened.Read("cluster-token");
+  if (absl::IsNotFound(token.status())) {
+    return absl::InvalidArgumentError(fmt::format(
+        "{} is not a directory that `holdfastctl certs init` has completed", base::Legible(path)));
+  }
+  if (!token.ok()) return token.status();
+  opened.token_ = base::Trim(*token);
+  absl::Status status = About("cluster-token", CheckCertifiedName(opened.token_));
+  if (status.ok()) status = opened.Lock();
+  if (status.ok()) status = opened.LoadCa(opened.client_ca_);
+  if (status.ok()) status = opened.LoadCa(opened.member_ca_);
+  if (!status.ok()) return status;
+  return opened;
+}
+
+absl::StatusOr<bool> ClusterDirectory::IssueMember(PlannedMember member) {
+  absl::StatusOr<std::vector<PlannedMember>> all = Members();
+  if (!all.ok()) return all.status();
+  const auto known = std::ranges::find(*all, member.name, &PlannedMember::name);
+  if (known == all->end()) {
+    all->push_back(member);
+  } else if (member.hosts.empty()) {
+    member = *known;
+  } else if (member.hosts.front() != known->hosts.front()) {
+    return absl::InvalidArgumentError(
+        fmt::format("member {0} has the host {1}, which must stay its first one. To replace it "
+                    "with another machine, revoke its certificates and remove {2}/members/{0}",
+                    member.name, known->hosts.front(), base::Legible(path_)));
+  }
+  // A member refuses to start if its `initial-cluster` changes, so a renewal keeps the settings.
+  const bool is_new = !Read("members/" + member.name + "/holdfastd.toml").ok();
+  absl::Status status = CheckPlannedMembers(*all);
+  if (status.ok()) status = IssueMemberCertificates(member);
+  if (status.ok() && is_new) status = WriteSettings(member, *all, /*joins=*/true);
+  if (status.ok()) status = Distribute();
+  if (!status.ok()) return status;
+  return is_new;
+}
+
+absl::Status ClusterDirectory::IssueClient(const std::string& name) {
+  absl::Status status = CheckCertifiedName(name);
+  if (status.ok()) {
+    status = Issue(client_ca_, {.common_name = name, .usage = "clientAuth"},
+                   "clients/" + name + "/client");
+  }
+  return status.ok() ? Distribute() : status;
+}
+
+absl::Status ClusterDirectory::Revoke(const std::vector<std::string>& certificate_files) {
+  std::vector<std::string> of_clients;
+  std::vector<std::string> of_members;
+  for (const std::string& file : certificate_files) {
+    const absl::StatusOr<std::string> text = ReadPemFile(file);
+    if (!text.ok()) return text.status();
+    const absl::Status readable = base::DescribeCertificate(*text).status();
+    if (!readable.ok()) return About(base::Legible(file), readable);
+    if (base::WasIssuedBy(*text, *text)) {
+      return absl::InvalidArgumentError(fmt::format(
+          "{} is a CA, not the certificate of a client or a member", base::Legible(file)));
+    }
+    if (base::WasIssuedBy(*text, client_ca_.pair.certificate)) {
+      of_clients.push_back(*text);
+    } else if (base::WasIssuedBy(*text, member_ca_.pair.certificate)) {
+      of_members.push_back(*text);
+    } else {
+      return absl::InvalidArgumentError(fmt::format("{} was not issued by a CA in {}",
+                                                    base::Legible(file), base::Legible(path_)));
+    }
+  }
+  const auto extend = [&](const Ca& ca, const std::vector<std::string>& certificates) {
+    if (certificates.empty()) return absl::OkStatus();
+    const std::string name = ca.name + "/revoked.crl";
+    absl::StatusOr<std::string> list = Read(name);
+    if (list.ok()) {
+      list = base::RevokeCertificates(ca.pair, *list, certificates, now_ - kBackdatedBy, ca.end);
+    }
+    return list.ok() ? Write(name, *list) : About(name, list.status());
+  };
+  absl::Status status = extend(client_ca_, of_clients);
+  if (status.ok()) status = extend(member_ca_, of_members);
+  return status.ok() ? Distribute() : status;
+}
+
+absl::Status ClusterDirectory::Lock() {
+  lock_ = base::OwnedFd(open(path_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (lock_.valid() && flock(lock_.get(), LOCK_EX) == 0) return absl::OkStatus();
+  return base::DiskError("open the directory", path_, errno);
+}
+
+absl::Status ClusterDirectory::CreateCa(Ca& ca) {
+  ca.end = now_ + absl::Hours(24) * kCaDays;
+  absl::StatusOr<base::CertifiedKey> pair =
+      base::IssueCertificate({.common_name = fmt::format("Holdfast {} {}", ca.name, token_),
+                              .begin = now_ - kBackdatedBy,
+                              .end = ca.end},
+                             nullptr);
+  if (!pair.ok()) return pair.status();
+  ca.pair = *std::move(pair);
+  // Members start with an empty list, so that the first revocation needs no restart.
+  const auto list = base::RevokeCertificates(ca.pair, "", {}, now_ - kBackdatedBy, ca.end);
+  absl::Status status = list.status();
+  if (status.ok()) status = Write(ca.name + "/ca.key", ca.pair.key.Reveal());
+  if (status.ok()) status = Write(ca.name + "/ca.crt", ca.pair.certificate);
+  return status.ok() ? Write(ca.name + "/revoked.crl", *list) : status;
+}
+
+absl::Status ClusterDirectory::LoadCa(Ca& ca) {
+  const absl::StatusOr<std::string> certificate = Read(ca.name + "/ca.crt");
+  if (!certificate.ok()) return certificate.status();
+  const absl::StatusOr<base::CertificateFacts> facts = base::DescribeCertificate(*certificate);
+  if (!facts.ok()) return About(ca.name + "/ca.crt", facts.status());
+  absl::StatusOr<std::string> key = Read(ca.name + "/ca.key");
+  if (!key.ok()) return key.status();
+  ca.pair = {*certificate, base::Secret(*key)};
+  ca.end = facts->end;
+  base::Wipe(&*key);
+  // A list that is lost or damaged must not reach the members: it would undo revocations.
+  const std::string name = ca.name + "/revoked.crl";
+  const absl::StatusOr<std::string> list = Read(name);
+  if (!list.ok()) return list.status();
+  if (!base::IsRevocationListOf(*list, *certificate)) {
+    return absl::InvalidArgumentError(
+        fmt::format("{} is damaged or belongs to another CA; replace it with a member's {}.crl",
+                    name, ca.name));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status ClusterDirectory::Issue(const Ca& ca, base::CertificateRequest request,
+                                     const std::string& stem) {
+  if (ca.end <= now_) {
+    return absl::FailedPreconditionError(fmt::format(
+        "{}/ca.crt has expired; docs/run/tls.md explains how to replace a CA", ca.name));
+  }
+  request.begin = now_ - kBackdatedBy;
+  request.end = std::min(now_ + absl::Hours(24) * days_, ca.end);
+  const absl::StatusOr<base::CertifiedKey> pair = base::IssueCertificate(request, &ca.pair);
+  if (!pair.ok()) return About(ca.name, pair.status());
+  const absl::StatusOr<base::CertificateFacts> facts = base::DescribeCertificate(pair->certificate);
+  if (!facts.ok()) return facts.status();
+  absl::Status status =
+      Write(fmt::format("issued/{}-{}.crt", stem, facts->serial), pair->certificate);
+  if (status.ok()) status = Write(stem + ".key", pair->key.Reveal());
+  return status.ok() ? Write(stem + ".crt", pair->certificate) : status;
+}
+
+absl::Status ClusterDirectory::IssueMemberCertificates(const PlannedMember& member) {
+  const std::string directory = "members/" + member.name;
+  std::vector<std::string> hosts = member.hosts;
+  hosts.insert(hosts.end(), {"localhost", "127.0.0.1", "::1"});
+  // Without clientAuth, this certificate cannot log in as a user that has the member's name.
+  absl::Status status =
+      Issue(client_ca_, {member.name, std::move(hosts), "serverAuth"}, directory + "/server");
+  if (!status.ok()) return status;
+  return Issue(member_ca_, {member.name, member.hosts, "serverAuth,clientAuth"},
+               directory + "/peer");
+}
+
+absl::Status ClusterDirectory::WriteSettings(const PlannedMember& member,
+                                             const std::vector<PlannedMember>& all, bool joins) {
+  return Write("members/" + member.name + "/holdfastd.toml",
+               MemberSettings(member, all, token_, joins));
+}
+
+absl::Status ClusterDirectory::Distribute() {
+  const absl::StatusOr<std::vector<PlannedMember>> members = Members();
+  if (!members.ok()) return members.status();
+  const absl::StatusOr<std::vector<std::string>> clients = Subdirectories("clients");
+  if (!clients.ok()) return clients.status();
+  absl::Status status;
+  std::vector<std::string> endpoints;
+  for (const PlannedMember& member : *members) {
+    endpoints.push_back(ClientUrlOf(member));
+    for (const Ca* ca : {&client_ca_, &member_ca_}) {
+      const std::string stem = fmt::format("members/{}/{}", member.name, ca->name);
+      status.Update(Copy(ca->name + "/ca.crt", stem + ".crt"));
+      status.Update(Copy(ca->name + "/revoked.crl", stem + ".crl"));
+    }
+  }
+  std::error_code error;
+  const std::string root = std::filesystem::canonical(path_, error).string();
+  if (error) return base::DiskError("resolve", path_, error.value());
+  for (const std::string& name : *clients) {
+    const std::string directory = "clients/" + name;
+    status.Update(Copy("client-ca/ca.crt", directory + "/ca.crt"));
+    status.Update(Write(directory + "/env",
+                        fmt::format("export HOLDFAST_ENDPOINTS={0}\n"
+                                    "export HOLDFAST_CACERT={1}/ca.crt\n"
+                                    "export HOLDFAST_CERT={1}/client.crt\n"
+                                    "export HOLDFAST_KEY={1}/client.key\n",
+                                    ShellWord(fmt::format("{}", fmt::join(endpoints, ","))),
+                                    ShellWord(fmt::format("{}/{}", root, directory)))));
+  }
+  return status;
+}
+
+absl::StatusOr<std::vector<PlannedMember>> ClusterDirectory::Members() const {
+  const absl::StatusOr<std::vector<std::string>> names = Subdirectories("members");
+  if (!names.ok()) return names.status();
+  std::vector<PlannedMember> members;
+  for (const std::string& name : *names) {
+    const std::string file = "members/" + name + "/peer.crt";
+    const absl::StatusOr<std::string> certificate = Read(file);
+    if (absl::IsNotFound(certificate.status())) continue;  // Left by an interrupted call.
+    if (!certificate.ok()) return certificate.status();
+    const absl::StatusOr<base::CertificateFacts> facts = base::DescribeCertificate(*certificate);
+    if (!facts.ok()) return About(base::Legible(file), facts.status());
+    const absl::StatusOr<PlannedMember> member =
+        ParsePlannedMember(fmt::format("{}={}", name, fmt::join(facts->hosts, ",")));
+    if (!member.ok()) return About(base::Legible(file), member.status());
+    members.push_back(*member);
+  }
+  return members;
+}
+
+absl::StatusOr<std::vector<std::string>> ClusterDirectory::Subdirectories(
+    const std::string& name) const {
+  const std::string path = path_ + "/" + name;
+  std::vector<std::string> names;
+  std::error_code error;
+  for (std::filesystem::directory_iterator entry(path, error), end; !error && entry != end;
+       entry.increment(error)) {
+    if (entry->is_directory(error)) names.push_back(entry->path().filename());
+  }
+  if (error && error.value() != ENOENT) return base::DiskError("list", path, error.value());
+  std::ranges::sort(names);
+  return names;
+}
+
+absl::StatusOr<std::string> ClusterDirectory::Read(const std::string& name) const {
+  return ReadPemFile(path_ + "/" + name);
+}
+
+absl::Status ClusterDirectory::Write(const std::string& name, std::string_view bytes) const {
+  // Distribute offers every file again, and most have not changed.
+  if (const auto present = Read(name); present.ok() && *present == bytes) return absl::OkStatus();
+  const std::string path = path_ + "/" + name;
+  const std::string directory = base::DirectoryOf(path);
+  if (absl::Status status = CreatePrivateDirectories(directory); !status.ok()) return status;
+  return base::ReplaceDurably(path, directory + "/.next", bytes, base::DiskError);
+}
+
+absl::Status ClusterDirectory::Copy(const std::string& from, const std::string& to) const {
+  const absl::StatusOr<std::string> bytes = Read(from);
+  return bytes.ok() ? Write(to, *bytes) : bytes.status();
+}
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,79 @@
+// The directory in which `holdfastctl certs` keeps a cluster's CAs and what they have issued.
+//
+//   cluster-token            written last, so it marks the directory as complete
+//   root.password
+//   client-ca/, member-ca/   ca.crt, ca.key, revoked.crl
+//   members/NAME/            everything that belongs in /etc/holdfast on that machine
+//   clients/NAME/            ca.crt, client.crt, client.key, env
+//   issued/                  a copy of every certificate, so that a replaced one can be revoked
+//
+// The members are the directories under members/, and their hosts are read from their peer.crt.
+// Every file is replaced atomically, and an interrupted call other than Create can be repeated.
+//
+// Threads: one. An open directory is locked against other processes.
+// Errors: InvalidArgument if the caller asked for something wrong.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "absl/time/time.h"
+#include "base/certificate.h"
+#include "base/file.h"
+#include "client/ctl/certs/member_settings.h"
+
+namespace holdfast::ctl {
+
+class ClusterDirectory {
+ public:
+  static constexpr int kCaDays = 3650;
+
+  // `path` must be empty or absent. Issues certificates for `members` and for the user root.
+  static absl::StatusOr<ClusterDirectory> Create(const std::string& path,
+                                                 const std::vector<PlannedMember>& members,
+                                                 absl::Time now, int days);
+  static absl::StatusOr<ClusterDirectory> Open(const std::string& path, absl::Time now, int days);
+
+  // Renews a member's certificates and keeps its settings, or adds a member that will join.
+  // `member.hosts` may be empty for a renewal. Returns whether the member is new.
+  absl::StatusOr<bool> IssueMember(PlannedMember member);
+  absl::Status IssueClient(const std::string& name);
+  // Revokes nothing unless every file holds a certificate from one of the two CAs.
+  absl::Status Revoke(const std::vector<std::string>& certificate_files);
+
+ private:
+  struct Ca {
+    std::string name;
+    base::CertifiedKey pair = {};
+    absl::Time end = {};
+  };
+
+  ClusterDirectory(std::string path, absl::Time now, int days);
+
+  absl::Status Lock();
+  absl::Status CreateCa(Ca& ca);
+  absl::Status LoadCa(Ca& ca);
+  absl::Status Issue(const Ca& ca, base::CertificateRequest request, const std::string& stem);
+  absl::Status IssueMemberCertificates(const PlannedMember& member);
+  absl::Status WriteSettings(const PlannedMember& member, const std::vector<PlannedMember>& all,
+                             bool joins);
+  // Copies the CAs and revocation lists to members and clients, and rewrites each `env`.
+  absl::Status Distribute();
+  absl::StatusOr<std::vector<PlannedMember>> Members() const;
+  absl::StatusOr<std::vector<std::string>> Subdirectories(const std::string& name) const;
+  absl::StatusOr<std::string> Read(const std::string& name) const;
+  absl::Status Write(const std::string& name, std::string_view bytes) const;
+  absl::Status Copy(const std::string& from, const std::string& to) const;
+
+  std::string path_;
+  absl::Time now_;
+  int days_;
+  base::OwnedFd lock_;
+  std::string token_;
+  Ca client_ca_{"client-ca"};
+  Ca member_ca_{"member-ca"};
+};
+
+}  // namespace holdfast::ctl
