@@ -104,6 +104,14 @@ revision {good} """)
             self.assertEqual(self.held("/c/"), expected)
         self.assertIn(f"undo of {bad + 3}", self.ctl("history /c/ --limit 1"))
 
+    def test_a_target_before_the_first_write_is_warned_of(self) -> None:
+        first = self.put("/c/limits", "200")
+        self.put("/c/new", "1")
+        self.ctl("rollback /c/ --to 10m --dry-run")
+        self.assertIn("only deletes keys", self.said)
+        self.ctl(f"rollback /c/ --to {first} --dry-run")
+        self.assertNotIn("only deletes keys", self.said)
+
     def test_json_one_key_and_accept(self) -> None:
         self.put("/k2", "old")
         old = self.put("/k", "old")

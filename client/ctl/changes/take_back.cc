@@ -101,6 +101,11 @@ ExitCode Restoration::Run() {
   // It is part of the question then, and must be seen wherever standard output goes.
   if (asks || !common_.json) (asks ? io_.err : io_.out) << PlanText() << std::flush;
   io_.err << (masked_ ? kSecretsAreMasked : "") << revivals_.Warning();
+  // A time such as 10m resolves to this revision if the cluster is younger than that.
+  if (undone_ == 0 && plan_.to_revision() <= 1 && plan_.tally().removed() > 0) {
+    io_.err << "holdfastctl: warning: the target is before the cluster's first write, so this "
+               "rollback only deletes keys; `history` lists the revisions to choose from\n";
+  }
   // Of one that is resumed, the record has to go in any case.
   if (plan_.parts() == 0 && !args_.resume) return Leave(kOk, "");
   if (plan_.changed_since() > 0 && !force_) {
