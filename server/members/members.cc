@@ -45,7 +45,9 @@ void Members::OnServing(const std::vector<Url>& bound,
           .name = options_.name, .client_urls = ToStrings(advertised), .disk_id = options_.disk_id},
       base::RandomNonZero());
   if (options_.use_segments && !machine_->has_segments()) {
-    if (options_.data_dir != nullptr && !options_.data_dir->created()) {
+    // A member that rebuilds itself starts with an empty store, whatever the cluster's format is.
+    if (options_.data_dir != nullptr && !options_.data_dir->created() &&
+        node_->status().last != Index(0)) {
       LOG_WARN(
           "the store has format 2. It moves to format 3 seconds after the last member is upgraded, "
           "and then you cannot downgrade to a release before 0.12.0. To keep that option, restart "
