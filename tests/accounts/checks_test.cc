@@ -18,9 +18,9 @@ TEST_F(Checks, OpenSaysWhatIsWrongWithThePrefix) {
   EXPECT_TRUE(Refused(open("/a/part/"), "no mirror", Code::kFailedPrecondition));
   EXPECT_TRUE(Refused(open("/a/", "/b/"), "no mirror", Code::kFailedPrecondition));
   Connect(Policy::NeverStale());
-  EXPECT_TRUE(Refused(open("/a/"), "NeverStale", Code::kFailedPrecondition));
+  EXPECT_TRUE(Refused(open("/a/"), "never-stale", Code::kFailedPrecondition));
   Connect(Policy::FailOpenAfter(absl::Hours(1), {{"/a/users/ann", ToJson(ann)}}));
-  EXPECT_TRUE(Refused(open("/a/"), "FailOpenAfter", Code::kFailedPrecondition));
+  EXPECT_TRUE(Refused(open("/a/"), "fail-open", Code::kFailedPrecondition));
 }
 
 TEST_F(Checks, OnlyThePasswordOfTodayOpens) {
@@ -62,7 +62,7 @@ TEST_F(Checks, AKeyHasWhatItAndItsUserHaveUntilItExpires) {
   Shift(absl::Hours(1));
   EXPECT_TRUE(Refused(accounts->CheckApiKey(key.text), "expired"));
   Put("keys/unset", ApiKey{.sha256 = internal::Sha256Hex({""}), .user = "ann"});
-  EXPECT_TRUE(Refused(accounts->CheckApiKey("unset."), "no API key"));
+  EXPECT_TRUE(Refused(accounts->CheckApiKey("unset."), "malformed API key"));
 }
 
 TEST_F(Checks, NothingOfAUserOutlivesHim) {
@@ -95,7 +95,7 @@ TEST_F(Checks, ANewUserOfTheNameInheritsNothingWithIdsOrWithout) {
     const std::string session = Issue(Login());
     make_anew();
     EXPECT_TRUE(Refused(accounts->CheckApiKey(key.text), "earlier user"));
-    EXPECT_TRUE(Refused(accounts->CheckSession(session), "made anew"));
+    EXPECT_TRUE(Refused(accounts->CheckSession(session), "recreated"));
   }
 }
 

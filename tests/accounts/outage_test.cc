@@ -97,7 +97,7 @@ TEST_F(Losses, ThirtyPerCentPassAndMoreWaitForAnApprovalThatFits) {
 }
 
 TEST_F(Losses, WhatIsHeldBackAgesAndGivesNothingButStillTakesAway) {
-  ExpectHeld(PutMany("users/x", 31, "{"), "no JSON");
+  ExpectHeld(PutMany("users/x", 31, "{"), "invalid JSON");
   store.Put("/a/users/new", ToJson(ann));
   ann.scopes = {"read", "more"};
   store.Put("/a/users/y1", ToJson(ann));
@@ -119,14 +119,14 @@ TEST_F(Losses, WhatIsHeldBackAgesAndGivesNothingButStillTakesAway) {
 
 TEST_F(Losses, WhatIsRemovedOrSpoiltAfterTheAccidentCountsButNoSecondAccident) {
   const std::string session = Issue(Login("x1"));
-  ExpectHeld(store.DeletePrefix("/a/users/x"), "gone");
+  ExpectHeld(store.DeletePrefix("/a/users/x"), "were deleted");
   store.Delete("/a/keys/" + key.id);
   store.Delete("/a/signers/" + signer.id);
   store.Put("/a/users/y2", R"({"disabled": "true"})");
-  ExpectHeld(store.Delete("/a/users/y1"), "gone");
-  ExpectHeld(store.DeletePrefix("/a/users/y"), "gone");
-  EXPECT_TRUE(Refused(accounts->CheckApiKey(key.text), "API key is removed"));
-  EXPECT_TRUE(Refused(accounts->CheckSession(session), "signer is removed"));
+  ExpectHeld(store.Delete("/a/users/y1"), "were deleted");
+  ExpectHeld(store.DeletePrefix("/a/users/y"), "were deleted");
+  EXPECT_TRUE(Refused(accounts->CheckApiKey(key.text), "API key was removed"));
+  EXPECT_TRUE(Refused(accounts->CheckSession(session), "signer was removed"));
   for (const char* name : {"y1", "y2"}) EXPECT_TRUE(Refused(Login(name), "removed"));
   for (const char* name : {"x1", "y3"}) EXPECT_TRUE(Login(name).ok());
 }
@@ -150,7 +150,7 @@ TEST_F(Losses, AnAcceptanceLetsALossThroughAndNoneThatFollowsIt) {
 
 TEST_F(Losses, AnAcceptanceLetsDamageAndAWipeThrough) {
   const uint64_t damaged = PutMany("users/x", 69, "{");
-  ExpectHeld(damaged, "no JSON");
+  ExpectHeld(damaged, "invalid JSON");
   store.Accept("/a/");
   Await(damaged);
   store.DeletePrefix("/a/");

@@ -125,10 +125,10 @@ class Commands(Store):
         for words, code, why in [
                 ("add ann --no-password", REFUSED, "exists"), ("add bob", USAGE, "no password"),
                 ("add bob:sesame", USAGE, "colon"), ("add bob sesame", USAGE, "too many"),
-                ("add 'bob ' --no-password", USAGE, "blank"), ("add bob --password-hash sesame", USAGE, "bcrypt"),
+                ("add 'bob ' --no-password", USAGE, "spaces"), ("add bob --password-hash sesame", USAGE, "bcrypt"),
                 ("add bob --password-hash ''", USAGE, "empty"), ("add bob --cost 17", USAGE, "16"),
                 ("add bob --scopes 'a b'", USAGE, "each scope"), ("scopes ann", USAGE, "--scopes"),
-                ("key ann --scopes root", REFUSED, "no scope root"), ("key ann --expires-in 0", USAGE, "duration"),
+                ("key ann --scopes root", REFUSED, "does not have the scope root"), ("key ann --expires-in 0", USAGE, "duration"),
                 ("key ann --expires-in ''", USAGE, "duration"), ("disable bob", NOT_FOUND, "users/bob"),
                 ("remove ''", USAGE, "empty"), ("remove-key k.sesame", NOT_FOUND, "keys/k"),
                 ("remove-signer s", NOT_FOUND, "signers/s"), ("list --prefix /accounts", USAGE, "ends with"),
@@ -163,7 +163,7 @@ class Commands(Store):
             self.ctl(f"put {key} sesame")
         self.assertCountEqual([one["key"] for one in self.json("accounts check", code=REFUSED)["bad"]], bad + [orphan])
         for words in ("check", "show ann", "enable ann"):
-            self.assertIn('"/accounts/users/ann": it is no JSON', self.ctl("accounts " + words, REFUSED))
+            self.assertIn('"/accounts/users/ann": it has invalid JSON', self.ctl("accounts " + words, REFUSED))
         self.do("remove ann")
 
     def test_an_import_passes_and_a_mass_removal_once_approved(self) -> None:
@@ -252,7 +252,7 @@ class Services(Store):
         self.login("u2")
         for check, what in [(self.login, "eve"), (self.login, "u1"), (self.accounts.check_api_key, key),
                             (self.accounts.check_session, session)]:
-            self.refused("is removed", check, what)
+            self.refused("was removed", check, what)
         self.refused("accounts approve", self.session)
         self.ctl("accounts approve")
         self.assertEqual(self.client.scan("/accounts/removed/").entries, [])
@@ -317,7 +317,7 @@ class Services(Store):
         self.assertEqual(self.accounts.check_session(token(scope=None)).scopes, [])
         for wrong, why in [(token(None, "none"), "signature"), (token(Ed25519PrivateKey.generate()), "signature"),
                            (token(base64.urlsafe_b64decode(public["public_key"] + "="), "HS256"), "signature"),
-                           (token(kid="../users/ann"), "no session"), (token(kid=""), "no session"),
+                           (token(kid="../users/ann"), "malformed session"), (token(kid=""), "malformed session"),
                            (token(kid="other"), "signer"), (token(aud="/other/"), "aud"), (token(aud=None), "aud"),
                            (token(exp=None), "exp"), (token(exp="never"), "exp"), (token(exp=2 * now), "exp"),
                            (token(nbf=now + 3000), "future"), (token(stamp=None), "stamp"), (token(stamp=""), "ended")]:

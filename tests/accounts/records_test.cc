@@ -23,17 +23,17 @@ TEST(AccountRecords, ABadUserIsNamedWithItsCause) {
       {R"({"disable": true})", R"(did you mean "disabled")"},
       {R"({"Disabled": true})", "unknown field"},
       {R"({"password": "sesame"})", "unknown field"},
-      {R"({"disabled": true, "disabled": false})", "stands twice"},
-      {R"({}{"disabled": true})", "no JSON at byte 3"},
-      {R"({"hash": "sesame)", "no JSON at byte"},
+      {R"({"disabled": true, "disabled": false})", "appears twice"},
+      {R"({}{"disabled": true})", "invalid JSON at byte 3"},
+      {R"({"hash": "sesame)", "invalid JSON at byte"},
       {R"({"hash": ""})", "bcrypt"},
       {R"({"hash": "sesame"})", "bcrypt"},
       {R"({"hash": "abJnggxhB/yWI"})", "bcrypt"},
       {ToJson(User{.hash = base::UnmatchableHash(17)}), "cost 17"},
       {R"({"scopes": "read"})", "a list"},
-      {R"({"scopes": [["read"]]})", "texts only"},
-      {R"({"scopes": ["read admin"]})", "bad scope"},
-      {R"({"scopes": [""]})", "bad scope"},
+      {R"({"scopes": [["read"]]})", "only strings"},
+      {R"({"scopes": ["read admin"]})", "invalid scope"},
+      {R"({"scopes": [""]})", "invalid scope"},
       {ToJson(User{.scopes = std::vector<std::string>(kScopesMax + 1, "x")}), "more than 64"},
       {R"({"sessions_after": 1767225600000})", "milliseconds"},
       {R"({"sessions_after": -1})", "whole number"},
@@ -43,16 +43,16 @@ TEST(AccountRecords, ABadUserIsNamedWithItsCause) {
       {std::string("\xff\xfe{\0}\0", 6), "UTF-16"},
       {R"({"note": "some words"})" + std::string(1, '\0') + "more", "zero byte"},
       {std::string(10'000, '['), "nested"},
-      {std::string(1 << 20, ' '), "at most 16384"},
+      {std::string(1 << 20, ' '), "record is 16384"},
       {" \n", "empty"},
-      {"[]", "no JSON object"}};
+      {"[]", "not a JSON object"}};
   for (const auto& [value, cause] : cases) ExpectBad({"/a/users/ann", value}, cause);
 }
 
 TEST(AccountRecords, SoAreOtherKindsPlacesAndLeases) {
-  ExpectBad({"/a/user/ann", "{}"}, "nothing reads");
+  ExpectBad({"/a/user/ann", "{}"}, "is not used");
   ExpectBad({"/a/users/", "{}"}, "its name");
-  ExpectBad({"/a/users/ann ", "{}"}, "blank");
+  ExpectBad({"/a/users/ann ", "{}"}, "spaces");
   ExpectBad({"/a/keys/a.b", "{}"}, "its name");
   ExpectBad({.key = "/a/users/ann", .value = "{}", .lease = 7}, "lease");
   ExpectBad({"/a/keys/k", R"({"user": "ann"})"}, R"("sha256" is missing)");

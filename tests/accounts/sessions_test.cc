@@ -32,7 +32,7 @@ TEST_F(Sessions, EndingThemComparesNoClocks) {
     ASSERT_TRUE(accounts->CheckSession(before).ok());
     ann.sessions_after = In(absl::Seconds(skew));
     Put("users/ann", ann);
-    EXPECT_TRUE(Refused(accounts->CheckSession(before), "sessions ended"));
+    EXPECT_TRUE(Refused(accounts->CheckSession(before), "sessions were ended"));
   }
 }
 
@@ -41,8 +41,8 @@ TEST_F(Sessions, ANewPasswordEndsThemAndTheIdentityButNoKey) {
   const std::string token = Issue(who);
   ann.hash = HashPassword("other", 4).value();
   Put("users/ann", ann);
-  EXPECT_TRUE(Refused(accounts->CheckSession(token), "another password"));
-  EXPECT_TRUE(Refused(accounts->IssueSession(who, absl::Hours(1)), "another password"));
+  EXPECT_TRUE(Refused(accounts->CheckSession(token), "password changed"));
+  EXPECT_TRUE(Refused(accounts->IssueSession(who, absl::Hours(1)), "password changed"));
   EXPECT_TRUE(accounts->CheckApiKey(key.text).ok());
 }
 
@@ -79,13 +79,13 @@ TEST_F(Sessions, NoneForAnIdentityThatIsMadeUpOrOld) {
   renamed.name = "root";
   for (const Identity& wrong : {Identity{.name = "ann"}, renamed, foreign}) {
     EXPECT_TRUE(
-        Refused(accounts->IssueSession(wrong, absl::Hours(1)), "Identity", Code::kInvalidArgument));
+        Refused(accounts->IssueSession(wrong, absl::Hours(1)), "identity", Code::kInvalidArgument));
   }
   for (const absl::Duration life : {absl::ZeroDuration(), absl::InfiniteDuration()}) {
-    EXPECT_TRUE(Refused(accounts->IssueSession(who, life), "lives", Code::kInvalidArgument));
+    EXPECT_TRUE(Refused(accounts->IssueSession(who, life), "lifetime", Code::kInvalidArgument));
   }
   clock.Advance(Accounts::kIssueWithin + absl::Seconds(1));
-  EXPECT_TRUE(Refused(accounts->IssueSession(who, absl::Hours(1)), "check again"));
+  EXPECT_TRUE(Refused(accounts->IssueSession(who, absl::Hours(1)), "check it again"));
 }
 
 TEST_F(Sessions, NoChangedOrCutTokenPasses) {

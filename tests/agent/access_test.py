@@ -160,7 +160,7 @@ class LibraryBehind(AgentTest):
             self.assertIn("error", plain.get("/auth/eve", deadline=0.5, **options))
         self.assertIn("error", strict.get("/auth/eve", deadline=0.5))
         said = run("holdfastctl", "--endpoints", self.socket, "get", "/auth/eve")
-        self.assertRegex(said.stderr, r"may be out of date: rev=\d+ age=([4-9]|\d\d)")
+        self.assertRegex(said.stderr, r"may be stale: rev=\d+ age=([4-9]|\d\d)")
 
     def test_a_new_service_starts_from_the_agents_copy_in_an_outage(self) -> None:
         for batch in range(3):
@@ -203,10 +203,10 @@ class LibraryBehind(AgentTest):
         self.subject.await_predecessors()
         service = self.service("pod", prefix("/auth/", **CLOSED))
         poison = self.store.put("/auth/ann", "bad")
-        self.subject.says("is refused")
+        self.subject.says("is rejected")
         self.store.delete("/auth/eve")
         eventually(lambda: "error" in service.local("/auth/eve"))
-        self.assertIn("of /auth/ is refused", fetch(self.subject.address, "/readyz").text)
+        self.assertIn("of /auth/ is rejected", fetch(self.subject.address, "/readyz").text)
         service.kill()
         for one in (service.start(), self.service("new", prefix("/auth/", **CLOSED))):
             self.assertIn("has changed in the store", one.local("/auth/eve")["error"])
@@ -235,7 +235,7 @@ class LibraryBehind(AgentTest):
         client = self.subject.start().client()
         self.assertEqual(client.local("/auth/eve").value, "ok")
         incarnation = int(client.local("/auth/eve").marks["holdfast-incarnation"], 16)
-        with self.refused("UNAVAILABLE", "holdfast: the agent cannot give /auth/"):
+        with self.refused("UNAVAILABLE", "holdfast: the agent cannot serve /auth/"):
             client.parts("Load", prefix=b"/auth/", incarnation=incarnation,
                          revision=service.local("/auth/eve")["revision"])
         self.assertIsNone(service.local("/auth/eve")["value"])

@@ -39,12 +39,13 @@ TEST(AgentFile, AFaultIsToldWithItsLine) {
             "f:5: prefixes[1].chek is unknown"},
            {"\"prefixes\": [\n{\"policy\": \"fail-static\"}]",
             "f:4: prefixes[0].prefix is missing"},
-           {"\"endpoints\": []", "f:3: endpoints stands twice: first in line 2"},
-           {"\"name\": \"a\",\n", "f:4: this is not JSON"},
+           {"\"endpoints\": []", "f:3: endpoints appears twice: first on line 2"},
+           {"\"name\": \"a\",\n", "f:4: invalid JSON"},
            {R"("prefixes": [{"prefix": "/a/", "probation": "1s"}])",
             "f:3: prefixes[0].probation has no"},
            {R"("prefixes": [{"prefix": "/a/", "check": []}])", "f:3: prefixes[0].check must name"},
-           {R"("listen": [{"address": "0.0.0.0:1"}])", "f:3: listen[0].address is not on loopback"},
+           {R"("listen": [{"address": "0.0.0.0:1"}])",
+            "f:3: listen[0].address is not a loopback address"},
            {R"("listen": [{"address": "[::1]:1", "allow_users": [0]}])",
             "f:3: listen[0].allow_users is for"},
            {R"("listen": [{"address": "unix:s", "mode": "0999"}])",
@@ -53,7 +54,7 @@ TEST(AgentFile, AFaultIsToldWithItsLine) {
             "f:3: listen[0].readers must be"},
            {R"("listen": [{"address": "unix:s"}, {"address": "unix://s"}])",
             "f:3: listen[1].address is that"},
-           {"\"retry\": " + std::string(100'000, '['), "f:3: no setting is nested so deeply"}}) {
+           {"\"retry\": " + std::string(100'000, '['), "f:3: a setting is nested too deeply"}}) {
     EXPECT_THAT(FaultOf(fields), StartsWith(fault));
   }
 }
@@ -70,7 +71,7 @@ TEST(AgentFile, AnAgentIsNotItsOwnStore) {
 TEST(AgentFile, NoPasswordIsShown) {
   const std::string login = R"("credentials": {"user": "u", "password": "sesame)";
   EXPECT_THAT(FaultOf(login + "\n"),
-              testing::AllOf(HasSubstr("not JSON"), Not(HasSubstr("sesame"))));
+              testing::AllOf(HasSubstr("invalid JSON"), Not(HasSubstr("sesame"))));
   const auto config = Parsed(login + "\"}");
   ASSERT_TRUE(config.ok()) << config.status();
   EXPECT_THAT(Describe(*config),

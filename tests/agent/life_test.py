@@ -69,7 +69,7 @@ class Checks(WithStore):
         self.store.put("/config/limits", "200")
         agent = self.agent(prefix(check=[str(check)]))
         self.store.put("/config/limits", "many")
-        agent.says("refused.*limits must be a whole number")
+        agent.says("rejected.*limits must be a whole number")
         self.assertEqual(agent.client().get("/config/limits").value, "200")
 
     def test_a_refused_set_is_served_to_nobody(self) -> None:
@@ -80,7 +80,7 @@ class Checks(WithStore):
         watch = client.watch("/config/")
         bad = client.put_all({KEY: "bad", "/config/with-it": "1", "/strict/k": "bad"})
         for name in ("/config/", "/strict/"):
-            agent.says(f"refused.*no bad values in {name}")
+            agent.says(f"rejected.*no bad values in {name}")
             eventually(lambda: client.local(name).consistency == "held")
         for answer in (client.get("/config/"), client.range_stream(**span("/config/"))):
             self.assertEqual((answer.values, answer.consistency), ({KEY: "good"}, "held"))
@@ -105,7 +105,7 @@ class Checks(WithStore):
         agent = self.agent(prefix(check=self.refusing_check()))
         agent.await_disk(self.first)
         self.store.put(KEY, "bad")
-        agent.says("refused")
+        agent.says("rejected")
         agent.kill()
         client = agent.start().client()
 
@@ -120,7 +120,7 @@ class Checks(WithStore):
         self.store.put(KEY, "bad")
         agent = self.new_agent(prefix(check=self.refusing_check())).start()
         client = agent.client()
-        agent.says("refused")
+        agent.says("rejected")
         once(lambda: client.get("/other"))
         for read in (client.get, client.local):
             with self.refused("UNAVAILABLE"):
@@ -148,7 +148,7 @@ class Checks(WithStore):
         if answer.value != "good":
             self.assertEqual(reader.read(1), b"", "served while its check still runs")
         self.assertEqual(next_of_the_child(), b"", "the end of the file, when nobody has it open any more")
-        agent.says("refused")
+        agent.says("rejected")
         self.assertEqual(watch.events(revision), [(revision, KEY, "slow")])
 
     def test_a_check_that_cannot_start_refuses(self) -> None:
@@ -157,7 +157,7 @@ class Checks(WithStore):
         client = agent.client()
         away = check.rename(self.folder / "away")
         self.store.put(KEY, "new")
-        agent.says("refused.*" + re.escape(str(check)))
+        agent.says("rejected.*" + re.escape(str(check)))
         self.assertEqual(client.get(KEY).value, "good")
         away.rename(check)
         eventually(lambda: client.get(KEY).value == "new")
@@ -193,7 +193,7 @@ class Checks(WithStore):
         behind = self.agent(endpoints=[agent.address])  # its mirror is the library's
         self.store.delete("/config/many/")
         agent.says("`holdfastctl accept /config/`")
-        deaf.says("is refused")
+        deaf.says("is rejected")
         holdfastctl("--endpoints", self.member.client, "accept", "/config/", "--why", "they are retired")
         for client in agent.client(), behind.client():
             eventually(lambda: client.local("/config/").values == {KEY: "good"})
@@ -456,7 +456,7 @@ class HandOver(WithStore):
         self.store.put(KEY, "newest")
         eventually(lambda: client.local(KEY).value == "newest")
         self.kill_store()
-        self.assertIn("neither the disk nor the store gives it", agent.try_reload())
+        self.assertIn("neither from the disk cache nor from the store", agent.try_reload())
         self.assertEqual(client.local("/config/").values, {"/config/forced": "1", KEY: "newest"})
 
     def test_a_reload_that_fails_changes_nothing(self) -> None:

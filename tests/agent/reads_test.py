@@ -621,7 +621,7 @@ class Outage(AgentTest):
         agent = self.new_agent(prefix(), prefix("/flags/", defaults={"/flags/k": "default"}), through=line).start()
         client = agent.client()
         for read in (client.get, client.local):
-            with self.refused("UNAVAILABLE", "holdfast: nothing known of /config/ yet"):
+            with self.refused("UNAVAILABLE", "holdfast: no data for /config/ yet"):
                 read(KEY)
         answer = client.get("/flags/k")
         self.assertEqual((answer.value, answer.source, answer.ageless), ("default", "default", True))

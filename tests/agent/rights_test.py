@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Who may what through the agent: A1 to A3 of docs/agent-rules.md.
+"""Who may what through the agent: A1 to A3 of docs/internals/agent.md.
 
 rights_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, holdfastd, holdfastctl)
 """

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Watches at the agent tell no more than is true: W1 to W6 of docs/agent-rules.md.
+"""Watches at the agent tell no more than is true: W1 to W6 of docs/internals/agent.md.
 
 watch_test.py BUILD_DIR SOURCE_DIR [--rounds=N] [TEST...]     (built: holdfast-agent, holdfastd, holdfastctl)
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The audit log of a real holdfastd (docs/audit.md).
+"""The audit log of a real holdfastd (docs/run/audit.md).
 
 audit_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl)
 """
@@ -109,7 +109,7 @@ class Audit(OneMember):
         self.one(self.lines(), key="z", outcome="denied")
 
     def test_a_file_that_cannot_be_is_told_before_the_disk_is_touched(self):
-        for path, words in (("nowhere/audit", "No such file"), (".", "Is a directory"), ("./data/audit", "lies in --data-dir")):
+        for path, words in (("nowhere/audit", "No such file"), (".", "Is a directory"), ("./data/audit", "is inside --data-dir")):
             self.assertIn(words, self.shell(f"! holdfastd --data-dir data/ --audit-log {path} "
                                             "--listen-client-urls http://127.0.0.1:0 --listen-peer-urls http://127.0.0.1:0 2>&1"))
         self.assertFalse(Path("data").exists())

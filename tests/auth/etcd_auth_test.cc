@@ -34,13 +34,13 @@ TEST_F(EtcdAuth, EachRefusalHasItsCodeAndText) {
   const char* const invalid = "3 etcdserver: invalid auth management";
   const std::vector<std::array<std::string, 3>> cases = {
       {"UserAdd", "password: 'pw'", kNoName},
-      {"UserAdd", "name: 'x'", "3 holdfast: a password has 2 characters"},
+      {"UserAdd", "name: 'x'", "3 holdfast: the password must have at least 2"},
       {"UserAdd", "name: 'ann' password: 'pw'", "9 etcdserver: user name already exists"},
       {"UserAdd", "password: 'pw' name: '" + std::string(1025, 'n') + "'",
        "3 holdfast: a name has 1024 bytes"},
       {"UserAdd", "name: 'x' password: '" + std::string(73, 'p') + "'", "3 holdfast: "},
       {"UserAdd", "name: 'x' password: 'a\\000b'", "3 holdfast: "},
-      {"UserAdd", "name: 'x' password: 'é'", "3 holdfast: a password has 2 characters"},
+      {"UserAdd", "name: 'x' password: 'é'", "3 holdfast: the password must have at least 2"},
       {"UserAdd", "name: 'x' hashedPassword: 'plain'", "3 holdfast: "},
       {"UserDelete", "name: 'root'", invalid},
       {"UserDelete", "name: 'x'", no_user},
@@ -88,7 +88,8 @@ TEST_F(EtcdAuth, SelfAndHoldersMayLookAndLearnOfNobodyElse) {
   EXPECT_EQ(Ask(ann_, "Auth.RoleGet", "role: 'r'"),
             "OK perm { key: 'a' } perm { permType: WRITE key: 'a' range_end: 'c' }");
   EXPECT_EQ(Ask(ann_, "Auth.UserGet", "name: 'ann'"), "OK roles: 'r'");
-  EXPECT_EQ(Ask(ann_, "Access.WhoAmI"), "OK auth_enabled: true user: 'ann' roles: 'r'");
+  EXPECT_THAT(Ask(ann_, "Access.WhoAmI"),
+              ::testing::StartsWith("OK auth_enabled: true user: 'ann' roles: 'r' auth_version: "));
   for (const std::string name : {"'root'", "'nobody'"}) {
     EXPECT_EQ(Ask(ann_, "Auth.UserGet", "name: " + name), kDenied);
     EXPECT_EQ(Ask(ann_, "Auth.RoleGet", "role: " + name), kDenied);
@@ -204,7 +205,7 @@ TEST_F(EtcdAuth, AMethodWithoutARowKeepsThePortShut) {
       return nullptr;
     }
   } service;
-  EXPECT_THAT(auth_->door()->Guard(&service).ToString(), HasSubstr("KV/Dump has no row"));
+  EXPECT_THAT(auth_->door()->Guard(&service).ToString(), HasSubstr("KV/Dump has no permission"));
 }
 
 TEST_F(EtcdAuth, OnlyThisProcessCallsInAnothersName) {

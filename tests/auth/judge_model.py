@@ -1,4 +1,4 @@
-"""The slow model of rights, and the verdict on a history. It knows docs/auth-rules.md, and nothing of the server.
+"""The slow model of rights, and the verdict on a history. It knows docs/internals/auth.md, and nothing of the server.
 
 Rights are plain sets. The key space is cut into atoms: each key in use, and each gap behind one, named by its first
 key. Ranges begin and end at atoms only, so a set of atoms says exactly what an interval says.

@@ -141,13 +141,13 @@ TEST_F(AuthRace, RepeatedStampAfterRevoke) {
   EXPECT_THAT(put(2, "key: 'a' prev_kv: true"), Says("took effect, once, at revision 3"));
   Apply({"kind: ADD_ROLE role: 'b'", "kind: GRANT_ROLE user: 'ann' role: 'b'",
          "kind: GRANT_PERMISSION role: 'b' permission { key: 'b' write: true }"});
-  EXPECT_THAT(put(2, "key: 'b'"), Says("may no longer read")) << "whatever the digest claims";
+  EXPECT_THAT(put(2, "key: 'b'"), Says("permission to read")) << "whatever the digest claims";
   EXPECT_EQ(put(3, "key: 'a'"), kDenied);
   Apply({kGrant});
   EXPECT_EQ(put(3, "key: 'a'"), kDenied) << "a late copy must not make that a lie";
   admission_.SetDeniedUsers({"ann"});
   EXPECT_EQ(put(1, "key: 'a' value: 'secret'"), "OK");
-  EXPECT_THAT(put(2, "key: 'a' prev_kv: true"), Says("may no longer read"));
+  EXPECT_THAT(put(2, "key: 'a' prev_kv: true"), Says("permission to read"));
   EXPECT_EQ(put(4, "key: 'a'"), kDenied);
   EXPECT_EQ(Ask(Stamped(ann_, session, 5), "KV.Txn", "compare { key: 'a' }"), kDenied);
   EXPECT_EQ(machine_->applied_state().revision, 3);

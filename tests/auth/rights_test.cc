@@ -258,7 +258,7 @@ TEST(AuthTables, EachLimitIsReachedAndRefusesTheNext) {
       vary(change, std::to_string(made));
       const absl::Status status = ChangeAuth(change, 0, &directory.tables).status();
       if (status.ok()) continue;
-      EXPECT_THAT(status.ToString(), ::testing::HasSubstr("as many as there may be"));
+      EXPECT_THAT(status.ToString(), ::testing::HasSubstr("is reached: remove some"));
       return made;
     }
   };

@@ -15,7 +15,7 @@ from manual import commands  # noqa: E402
 from members import NEW, PATIENCE, ROOT, Cluster, Refusal, eventually  # noqa: E402
 
 _, MAKE, VOTE, _ = commands("run/auth.md", "Recover the root password")
-NO_NAME, SHUT = "user name is empty", "until the cluster has turned auth on"
+NO_NAME, SHUT = "user name is empty", "until the cluster has enabled auth"
 
 
 def crc32c(data):

@@ -76,7 +76,7 @@ TEST_F(AuthUpkeep, OnlyACommandRaisesLevelOne) {
 
 TEST_F(AuthUpkeep, EndedTokensTakeTheirStreamsAlongAndPasswordsStay) {
   TurnOn();
-  EXPECT_EQ(Ask(root_, "Access.EndTokens"), "3 holdfast: name either one user or all");
+  EXPECT_EQ(Ask(root_, "Access.EndTokens"), "3 holdfast: specify either one user or all users");
   for (const bool all : {false, true}) {
     const auto watch = Open(ann_, "Watch.Watch", "create_request { key: 'b' }");
     EXPECT_EQ(watch->Read(), "OK created: true");

@@ -62,7 +62,7 @@ const std::map<std::string, std::set<std::string>> kRooms = {
     {"client/c", {"common", "config"}},
     {"client/accounts", {"c", "common", "disk", "mirror", "versions"}},
     {"client/call", {"common", "config"}},
-    {"client/disk", {"common"}},
+    {"client/disk", {"common", "versions"}},
     {"client/versions", {"common"}},
     {"client/mirror", {"call", "common", "config", "disk", "versions"}},
     {"bench/cluster", {}},

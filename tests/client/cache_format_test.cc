@@ -1,4 +1,5 @@
-// Copies on disk that other releases wrote (docs/cache.md): each opens in every later one.
+// Copies on disk that other releases wrote (docs/internals/disk-cache.md): each opens in every
+// later one.
 #include <gtest/gtest.h>
 
 #include "absl/strings/escaping.h"

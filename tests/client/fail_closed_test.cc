@@ -1,4 +1,5 @@
-// What guards, probation, overrides and crashes may do to a fail-closed prefix (docs/mirror.md).
+// What guards, probation, overrides and crashes may do to a fail-closed prefix
+// (docs/use/mirrors.md).
 #include <gtest/gtest.h>
 
 #include <filesystem>

@@ -373,7 +373,7 @@ TEST(CredentialsInJson, MistakesAreNamed) {
            {R"("user": "", "password": "s3cret")", "name is empty"},
            {R"("user": "a", "token": "s3cret")", "applies only with a password"},
            {R"("token": "s3cret", "token_file": "f")", "give only one"},
-           {R"("token": "s3cret\u00e4")", "no token has"},
+           {R"("token": "s3cret\u00e4")", "invalid in a token"},
            {R"("token_file": "")", "file is empty"},
            {R"("token_file": "f\r")", "Windows line ends"}}) {
     const auto options =

@@ -1,6 +1,6 @@
 // The mirror's protocol against a randomized store, in virtual time: members that lag, are cut off,
 // answer late, break, compact, become another incarnation; sets that are refused. At every instant
-// the oracle of client.md section 5 looks at what a reader would see:
+// the oracle of the mirror's rules looks at what a reader would see:
 //   - the records are exactly those of fresh.revision() of their incarnation, or of none;
 //   - no write that was acknowledged before (now - age) is missing, whenever the age is proven;
 //   - within one incarnation the revision never goes back;

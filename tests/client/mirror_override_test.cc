@@ -1,4 +1,4 @@
-// An operator's file in a mirror (docs/cache.md, "The operator's override"): it is in force before
+// An operator's file in a mirror (docs/run/override.md): it is in force before
 // the first read, and its values have no age.
 #include <gtest/gtest.h>
 

@@ -1,6 +1,6 @@
 // The connection that feeds a client's mirrors, in virtual time: when it connects, in which order
-// it loads, when it gives a member up, and which claims it takes. Clauses: docs/freshness.md,
-// section 6.
+// it loads, when it gives a member up, and which claims it takes. Clauses:
+// docs/internals/freshness.md, section 6.
 #include "client/mirror/mirror_set.h"
 
 #include <gtest/gtest.h>

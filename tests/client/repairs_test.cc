@@ -1,4 +1,4 @@
-// Guards and repairs (docs/mirror.md, "Repairs"): what leads back to a set that was served lately
+// Guards and repairs (docs/internals/mirror.md): what leads back to a set that was served lately
 // is let through without anybody's word, also after a restart; what only looks like it is not.
 #include <gtest/gtest.h>
 

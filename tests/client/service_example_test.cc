@@ -1,4 +1,4 @@
-// What docs/testing-your-service.md tells users to do, done: a service of a few lines, and its
+// What docs/use/testing.md tells users to do, done: a service of a few lines, and its
 // tests against outages.
 #include <stdlib.h>
 

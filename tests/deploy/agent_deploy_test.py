@@ -229,7 +229,7 @@ class Systemd(WithAMember):
     def test_the_unit_leaves_it_what_it_needs(self) -> None:
         self.assertEqual((SERVICE["Type"], SERVICE["NotifyAccess"]), (["notify"], ["all"]))
         self.assertGreater(int(SERVICE["TimeoutStopSec"][0]), STOP)
-        # Without these a copy has no age after a reboot (docs/cache.md, How old).
+        # Without these a copy has no age after a reboot (docs/internals/disk-cache.md).
         self.assertLessEqual({"adjtimex", "clock_adjtime"}, set(SERVICE["SystemCallFilter"][0].split()))
         self.assertFalse({"ProtectClock", "ProcSubset"} & set(SERVICE))
 

@@ -94,7 +94,7 @@ class ManPages(unittest.TestCase):
                         with self.subTest(program=program, command=command, name=name):
                             # Of the names of an option the last: "-w,--write-out TEXT" or "--without-etcd{false}".
                             last = re.split(r"[ {]", name)[0].split(",")[-1]
-                            self.assertRegex(section, rf"(?m)^(As for .*: .*|-\S+, |\[)?{re.escape(last)}(?![\w-])")
+                            self.assertRegex(section, rf"(?m)^(Same as for .*: .*|-\S+, |\[)?{re.escape(last)}(?![\w-])")
                             self.assertIn("\n" + about, page)
                             options += 1
         self.assertGreater(options, 300)
@@ -102,7 +102,7 @@ class ManPages(unittest.TestCase):
     def test_exit_codes_defaults_and_the_environment(self) -> None:
         page = text_of(source_of("holdfastctl"))
         self.assertIn(".SH EXIT STATUS\n.TP\n0\ndone\n.TP\n1\n", page)
-        self.assertEqual(page.count("wrong usage, nothing was sent"), 1)
+        self.assertEqual(page.count("usage error; nothing was sent"), 1)
         self.assertRegex(page, r"--endpoints TEXT\n.*default: 127\.0\.0\.1:2379;.*environment: HOLDFAST_ENDPOINTS\)\n")
         self.assertIn("-w, --write-out simple|json|table\n", page)
         self.assertIn('\n.nf\n  mod("/config/a") = "7"\n\n  put /config/a "new value"\n\n  get /config/a\n.fi\n', page)

@@ -55,7 +55,7 @@ TEST(ManPage, SaysOnceWhatManyCommandsHaveAlike) {
   EXPECT_THAT(page.substr(0, second), HasSubstr("\\fB\\-\\-f\\fR\nThe same\n"));
   EXPECT_THAT(page.substr(second), Not(HasSubstr("The same")));
   EXPECT_THAT(page.substr(second),
-              HasSubstr("Of second\n.PP\nAs for \\fBfirst\\fR: \\fB\\-\\-a\\fR, "));
+              HasSubstr("Of second\n.PP\nSame as for \\fBfirst\\fR: \\fB\\-\\-a\\fR, "));
 }
 
 TEST(Manual, LeavesOutWhatIsHidden) {

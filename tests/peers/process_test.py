@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Real members under load, and a bad network between them (docs/peers.md).
+"""Real members under load, and a bad network between them (docs/internals/peers.md).
 
 process_test.py BUILD_DIR [TEST...]     (built: holdfastd)
 HOLDFAST_SEED draws the same harm and the same values again.
@@ -165,9 +165,9 @@ class SteadyLeader(BehindProxies):
 
         link.cut(link.carried.index(max(link.carried)), self.rng.randrange(MIB, 2 * MIB))
         self.network.shape = at_once
-        behind.says("were here")
+        behind.says("from an earlier attempt")
         self.assertTrue(link.ended())
-        self.assertGreater(int(re.search(r"(\d+) were here", behind.log)[1]), MIB)
+        self.assertGreater(int(re.search(r"(\d+) from an earlier attempt", behind.log)[1]), MIB)
         self.assertEqual(self.writers.failures, [])
         self.writers.start([behind])
         self.judge()

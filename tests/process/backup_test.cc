@@ -369,7 +369,7 @@ TEST_F(BackupTest, IncrementsLeadToEveryRevisionAndEndWithTheHistory) {
   ASSERT_EQ(end.exit_code, 0) << end.output;
   end = backup();
   ASSERT_EQ(end.exit_code, 0) << end.output;
-  EXPECT_THAT(end.output, HasSubstr("compacted away"));
+  EXPECT_THAT(end.output, HasSubstr("was compacted"));
   EXPECT_THAT(end.output, HasSubstr("g00002-full-"));
   end = Ctl({}, {"backup", "verify", store});
   EXPECT_EQ(end.exit_code, 0) << end.output;
@@ -390,7 +390,7 @@ TEST_F(BackupTest, IncrementsLeadToEveryRevisionAndEndWithTheHistory) {
   // Another incarnation: full again. --keep drops the oldest generation.
   end = Ctl(cluster->Endpoints(), {"backup", store, "--keep", "2"});
   ASSERT_EQ(end.exit_code, 0) << end.output;
-  EXPECT_THAT(end.output, HasSubstr("another incarnation"));
+  EXPECT_THAT(end.output, HasSubstr("the incarnation has changed"));
   EXPECT_THAT(end.output, HasSubstr("removed generation 1"));
   const auto all = ctl::ListBackups(store);
   ASSERT_TRUE(all.ok());
@@ -497,7 +497,7 @@ TEST_F(BackupTest, ALiveEtcdIsMovedOverWithNothingLostOrDoubled) {
   // With the marker gone it is no empty target any more.
   end = migrate({"--until-caught-up"});
   EXPECT_EQ(end.exit_code, 5) << end.output;
-  EXPECT_THAT(end.output, HasSubstr("use an empty one"));
+  EXPECT_THAT(end.output, HasSubstr("use an empty target"));
 }
 
 }  // namespace

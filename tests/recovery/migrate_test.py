@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""holdfastctl migrate and revisions (docs/from-etcd.md). The store of the test is the source."""
+"""holdfastctl migrate and revisions (docs/run/from-etcd.md). The store of the test is the source."""
 
 from operators import NEW, REFUSED, OperatorTest, main, run
 
@@ -48,7 +48,7 @@ class Migrate(OperatorTest):
         self.store.put("/config/a", "1")
         self.target.call("cluster/member/add", peerURLs=["http://" + self.address()], isLearner=True)
         self.assertIn("start or remove", self.migrate(*FINISH, code=REFUSED))
-        self.assertIn("going on", self.migrate(*FINISH, "--bump-revision=0"))
+        self.assertIn("resuming", self.migrate(*FINISH, "--bump-revision=0"))
         self.assertLess(self.moved.get("/config/a").revision, 100)
 
     def test_a_value_just_under_the_limit_is_moved(self):

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A store whose disks are put back, with agents and backups that have seen more (docs/rollback.md)."""
+"""A store whose disks are put back, with agents and backups that have seen more (docs/internals/recovery.md)."""
 
 import signal
 
@@ -91,7 +91,7 @@ class Agents(RolledBack):
         self.revive_store()
         last = self.store.put("/config/after", "1")
         self.assertEqual(len(watch.events(last)), LOST_WRITES + 1)
-        self.assertNotIn("does not continue", agent.log)
+        self.assertNotIn("has diverged", agent.log)
 
 
 class Epochs(RolledBack):
@@ -142,7 +142,7 @@ class Backups(RolledBack):
                                  self.contents(self.member))
         done = run("holdfastctl", "snapshot", "restore", self.folder / "backups", "--revision",
                    str(2 + LOST_WRITES), "--data-dir", self.folder / "ambiguous")
-        self.assertIn("perhaps of different histories", done.stderr)
+        self.assertIn("possibly from different histories", done.stderr)
 
     def test_a_restart_is_continued_by_an_increment(self):
         self.begin()
@@ -160,7 +160,7 @@ class Backups(RolledBack):
         self.ctl("role", "add", "new")
         self.assertIn("-inc-", self.backup())
         self.put_disks_back(self.images)
-        self.assertIn("lost the users", self.backup())
+        self.assertIn("no longer has the users", self.backup())
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""No member serves a second or an empty store next to the real one (docs/recovery.md)."""
+"""No member serves a second or an empty store next to the real one (docs/internals/recovery.md)."""
 
 import shutil
 import signal

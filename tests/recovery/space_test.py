@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The way out of NOSPACE, with Holdfast's own tools (docs/maintenance.md)."""
+"""The way out of NOSPACE, with Holdfast's own tools (docs/run/maintain.md)."""
 
 import json
 import os

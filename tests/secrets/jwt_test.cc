@@ -191,8 +191,8 @@ TEST_F(Jwt, AMistakeInTheFlagIsNamedAndNoSecretWithIt) {
       {",", "write simple, or jwt"},
       {"jwt", "sign-method=RS256"},
       {"jwt,hunter2", "option 1 is not NAME=VALUE"},
-      {"jwt,ttl=1s,ttl=2s", "ttl stands twice"},
-      {"jwt,sign-method=none", "'none' is no method"},
+      {"jwt,ttl=1s,ttl=2s", "ttl is given twice"},
+      {"jwt,sign-method=none", "'none' is not a signing method"},
       {"jwt,sign-method=RS256,ttl=300", "write 30s"},
       {"jwt,sign-method=RS256,ttl=inf", "write 30s"},
       {"jwt,sign-method=RS256,ttl=-1s", "write 30s"},
@@ -211,7 +211,7 @@ TEST_F(Jwt, AMistakeInTheFlagIsNamedAndNoSecretWithIt) {
       {"jwt,sign-method=ES256,priv-key=@locked.key", "encrypted"},
       {"jwt,sign-method=RS256,pub-key=@rsa512.pub", "too short"},
       {"jwt,sign-method=PS512,priv-key=@rsa1024.key", "too short for PS512"},
-      {"jwt,sign-method=RS256,priv-key=@RS256.key,pub-key=@rsa1024.pub", "no pair"}};
+      {"jwt,sign-method=RS256,priv-key=@RS256.key,pub-key=@rsa1024.pub", "does not match"}};
   for (const auto& [flag, cause] : mistakes) {
     EXPECT_THAT(
         TryOpen(flag).status().ToString(),

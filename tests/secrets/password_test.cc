@@ -91,7 +91,8 @@ TEST(Password, OnlyBcryptOfABearableCostIsImported) {
        std::vector<std::string>{"", "*", "abJnggxhB/yWI", hash + ".", hash.substr(0, 59),
                                 hash.substr(0, 59) + '\0', "$2x$04$" + rest, "$2b$03$" + rest,
                                 "$2b$32$" + rest, "$2b$+4$" + rest, "$2b$04." + rest}) {
-    EXPECT_THAT(ImportPasswordHash(bad).status().ToString(), testing::HasSubstr("not bcrypt's"));
+    EXPECT_THAT(ImportPasswordHash(bad).status().ToString(),
+                testing::HasSubstr("not a bcrypt hash"));
     EXPECT_FALSE(PasswordMatches(Secret("password"), bad)) << bad;
   }
   EXPECT_TRUE(ImportPasswordHash(UnmatchableHash(kImportedCostMax)).ok());

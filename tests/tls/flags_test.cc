@@ -73,15 +73,15 @@ TEST_F(TlsFlags, BesideHttpsAMistakeIsRefused) {
       {"--trusted-ca-file", "needs a value"},
       {"--client-cert-auth=maybe", "true or false"},
       {"--tls-min-version=TLS1.1", "TLS1.2 or TLS1.3"},
-      {"--client-cert-allowed-hostname=,", "is no host"},
-      {"--client-cert-allowed-hostname=.example", "is no host"},
+      {"--client-cert-allowed-hostname=,", "is not a host"},
+      {"--client-cert-allowed-hostname=.example", "is not a host"},
       {"--host-whitelist=a:80", "without scheme and port"},
-      {"--cors=example.org", "is no origin"},
-      {"--client-transport=grpc", "speaks no TLS"},
+      {"--cors=example.org", "is not an origin"},
+      {"--client-transport=grpc", "does not support TLS"},
       {"--client-transport=quic", "wire or grpc"},
-      {"--listen-client-urls=https://h:1,http://h:1", "a port each"},
+      {"--listen-client-urls=https://h:1,http://h:1", "separate ports"},
       {"--listen-client-urls=https://0.0.0.0:1", "--advertise-client-urls=https://10.0.0.1:1"},
-      {"--listen-client-http-urls=http://localhost:1", "a port of its own"}};
+      {"--listen-client-http-urls=http://localhost:1", "a separate port"}};
   for (const auto& [flag, cause] : cases) {
     EXPECT_THAT(ParseCommandLine({kHttps, flag}, {}).status().ToString(), HasSubstr(cause)) << flag;
   }
@@ -90,7 +90,7 @@ TEST_F(TlsFlags, BesideHttpsAMistakeIsRefused) {
 TEST_F(TlsFlags, AnAdvertisedSchemeThatNobodyListensOnIsWarnedOf) {
   const auto line = ParseCommandLine({kHttps, "--advertise-client-urls=http://h:1"}, {});
   ASSERT_TRUE(line.ok()) << line.status();
-  EXPECT_THAT(line->warnings, ElementsAre(HasSubstr("tells clients http://h:1")));
+  EXPECT_THAT(line->warnings, ElementsAre(HasSubstr("-urls has http://h:1")));
   EXPECT_THAT(ParseCommandLine(
                   {"--listen-peer-urls=https://h:2", "--initial-cluster=default=http://h:1"}, {})
                   .value()

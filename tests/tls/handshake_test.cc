@@ -101,7 +101,7 @@ TEST_P(ClientCertificates, ListsCountByIssuerInEveryFormAndWhenOverdue) {
     Open();
     EXPECT_EQ(Of(alice_), "in");
     EXPECT_THAT(Of(bob_), HasSubstr("alert certificate revoked"));
-    EXPECT_THAT(context_->Warnings(), ElementsAre(HasSubstr("a list of /CN=other")));
+    EXPECT_THAT(context_->Warnings(), ElementsAre(HasSubstr("a list issued by /CN=other")));
   }
   for (const std::string& lists : {foreign + ours.substr(0, 100), foreign + DerOf(ours)}) {
     File(lists);

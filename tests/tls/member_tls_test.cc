@@ -97,11 +97,11 @@ TEST_F(TlsOfMember, AnEndIsCountedDownAndWarnedOfWithoutFillingTheLog) {
   const std::string metric = "holdfast_tls_expiry_seconds{file=\"" + server_.cert_file + "\"}";
   EXPECT_NEAR(Metric(metric) / absl::ToDoubleSeconds(kDay), 20, 0.5);
   EXPECT_EQ(LogOfRefreshIn(5 * kDay), "");
-  EXPECT_THAT(LogOfRefreshIn(7 * kDay), HasSubstr("server.crt ends at"));
+  EXPECT_THAT(LogOfRefreshIn(7 * kDay), HasSubstr("server.crt expires at"));
   EXPECT_EQ(LogOfRefreshIn(7 * kDay + absl::Hours(1)), "");
-  EXPECT_THAT(LogOfRefreshIn(8 * kDay), HasSubstr("server.crt ends at"));
-  EXPECT_THAT(LogOfRefreshIn(21 * kDay), HasSubstr("server.crt ended at"));
-  EXPECT_THAT(LogOfRefreshIn(-3 * kDay), HasSubstr("begins only"));
+  EXPECT_THAT(LogOfRefreshIn(8 * kDay), HasSubstr("server.crt expires at"));
+  EXPECT_THAT(LogOfRefreshIn(21 * kDay), HasSubstr("server.crt expired at"));
+  EXPECT_THAT(LogOfRefreshIn(-3 * kDay), HasSubstr("only becomes valid"));
   ca_.Ended("server");
   StartWithFiles();
   EXPECT_LT(Metric(metric), 0);
@@ -113,7 +113,7 @@ TEST_F(TlsOfMember, ABadFileIsAnAlarmUntilItIsMended) {
   EXPECT_THAT(LogOfRefreshIn({}), HasSubstr("server.crt is empty"));
   EXPECT_EQ(Metric("holdfast_tls_reload_failing"), 1);
   ca_.Server();
-  EXPECT_THAT(LogOfRefreshIn({}), HasSubstr("good again"));
+  EXPECT_THAT(LogOfRefreshIn({}), HasSubstr("valid again"));
   EXPECT_EQ(Metric("holdfast_tls_reload_failing"), 0);
 }
 
@@ -208,8 +208,8 @@ TEST_F(TlsOfMember, APeerPortThatWouldCheckLessThanItSeemsToDoesNotOpen) {
       {{ca}, "needs both --peer-cert-file and --peer-key-file"},
       {{cert, key}, "needs --peer-trusted-ca-file"},
       {{cert, key, "--peer-auto-tls"}, "needs --peer-trusted-ca-file"},
-      {{"--peer-auto-tls", ca}, "--peer-trusted-ca-file asks for a check"},
-      {{"--peer-auto-tls", "--peer-cert-allowed-cn=a"}, "--peer-cert-allowed-cn asks for a check"},
+      {{"--peer-auto-tls", ca}, "--peer-trusted-ca-file requires"},
+      {{"--peer-auto-tls", "--peer-cert-allowed-cn=a"}, "--peer-cert-allowed-cn requires"},
       {{cert, key, ca, "--peer-client-key-file=k"}, "both or neither"},
       {{cert, key, ca, "--peer-crl-file=/nowhere"}, "--peer-crl-file=/nowhere cannot be read"},
       {{cert, ca, "--peer-key-file=" + ca_.Client().key_file}, "not the key of --peer-cert-file"},
@@ -245,7 +245,7 @@ TEST_F(TlsOfMember, ClientsThatCouldActAsPeersAreWarnedOf) {
 TEST_F(TlsOfMember, PeerFilesAreKeptFreshWithoutTlsForClients) {
   const test::Credentials own = ca_.Ended("peer");
   EXPECT_THAT(StartAsPeer(own, {"--listen-client-urls=http://localhost:1"}),
-              HasSubstr("peer.crt ended at"));
+              HasSubstr("peer.crt expired at"));
   EXPECT_EQ(Ask("POST", "strange", "http://b").status, 0);
   ca_.Server("peer");
   EXPECT_THAT(LogOfRefreshIn({}), HasSubstr("peer.crt has changed"));

@@ -94,7 +94,7 @@ class Peers(ClusterUnderLoad):
         self.assertEqual([other.links() for other in others], [{"tls": 1}] * 2)
 
     def move(self, scheme: str) -> None:
-        """The steps of docs/operations.md."""
+        """The steps of docs/run/tls.md."""
         urls = {member: f"{scheme}://{self.address()}" for member in self.members}
         for member in self.rng.sample(self.members, 3):
             member.listen = f"{member.peer},{urls[member]}"
@@ -152,7 +152,7 @@ class GoodCertificates(Peers):
     def test_auto_tls(self) -> None:
         self.auto = True
         _, _, c = self.three_under_load()
-        c.says("--peer-auto-tls encrypts, and checks nobody")
+        c.says("--peer-auto-tls encrypts traffic but does not verify")
         self.repair(c, c.data)
         self.judge()
 
@@ -206,7 +206,7 @@ class BadCertificates(Peers):
                 (self.files_of("other/a"), "CAs and flags will refuse", "unable to get local issuer"),
                 (self.files_of("stranger"), "(--peer-cert-allowed-cn)", "certificate rejected"),
                 (self.files_of("elsewhere"), "needs 127.0.0.1 in subjectAltName", "mismatch"),
-                (self.files_of("ended"), "ended.crt ended at", "certificate has expired"),
+                (self.files_of("ended"), "ended.crt expired at", "certificate has expired"),
                 ([flag.replace("https", "http") for flag in (
                     self.everybody(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")],
                  "this member has no TLS for its peers", "")):
@@ -235,7 +235,7 @@ class BadCertificates(Peers):
         foreign = self.files_of("other/a")
         plain = [flag.replace("https", "http") for flag in (
             self.everybody(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")]
-        for start, words in (("--force-new-cluster", "that cannot be asked"),
+        for start, words in (("--force-new-cluster", "cannot be queried"),
                              (f"--data-dir={self.folder}/empty", "none can be asked")):
             for flags in (foreign, [f"--peer-trusted-ca-file={self.folder}/other/ca.crt"], plain):
                 c.launch(NEW, *flags, "--initial-cluster-state=new", start)

@@ -87,7 +87,7 @@ class Tls(unittest.TestCase):
         self.assertEqual(re.findall(r"CA:(?:TRUE|FALSE)", self.shell("openssl x509 -in alice.crt -noout -text")), ["CA:FALSE"])
         member = self.start(SERVE)
         [url] = member.urls()
-        self.assertNotRegex(member.log, "TLS:|whoever reaches|no effect")
+        self.assertNotRegex(member.log, "TLS:|any client that reaches|no effect")
         self.assertIn('"health":"true"', self.shell(CALL.replace(HTTPS, url)))
         self.assertEqual(self.etcdctl(url, "get greeting"), "greeting\nhello\n")
         for version in VERSIONS:

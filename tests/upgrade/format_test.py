@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Real members on their way to store format 3, and with damaged segments (docs/store.md).
+"""Real members on their way to store format 3, and with damaged segments (docs/internals/store.md).
 
 format_test.py BUILD_DIR [TEST...]     (built: holdfastd)
 HOLDFAST_OLD_SERVER names a holdfastd of release 0.5.0, plain or .xz; without it, its cases are skipped.

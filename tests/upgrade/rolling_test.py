@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Members of this release beside those of one that speaks gRPC to its peers, under load (docs/upgrading.md).
+"""Members of this release beside those of one that speaks gRPC to its peers, under load (docs/run/upgrade.md).
 
 rolling_test.py BUILD_DIR [TEST...]     (built: holdfastd)
 HOLDFAST_OLD_SERVER names a holdfastd of 0.5.0 to 0.7.0, plain or .xz; without it, all is skipped.
