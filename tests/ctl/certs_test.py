@@ -117,7 +117,7 @@ class CertsTest(unittest.TestCase):
         before = self.files()
         for line, cause in {
                 "init p a=10.0.0.1": "is not empty", "init '' a=h": "empty", "init n": "MEMBER",
-                "init n a": "has no host", "init n a=": "from 1 to", "init n =h": "as a name",
+                "init n a": "has no host", "init n a=": "not an IP", "init n =h": "as a name",
                 "init n a=h a=i": "are named a", "init n a=h b=H": "have the host h",
                 "init n a=h:2379": "without a scheme", "init n a=https://h": "without a scheme",
                 "init n a=10.0.0.256": "not an IP", "init n a=0.0.0.0": "can connect",
