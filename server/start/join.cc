@@ -236,9 +236,11 @@ absl::Status CheckNeverStartedIn(const ClusterView& view, const Config& config,
     }
     return Refuse(
         "member {:x} from --initial-cluster is already running in cluster {:x}, but the flags "
-        "describe cluster {:x}. To join the running cluster, run `holdfastctl member add {} "
-        "--peer-urls={}` against it and set --initial-cluster-state=existing. For a new cluster, "
-        "use other members, or the same --initial-cluster and --initial-cluster-token as they do",
+        "describe cluster {:x}. If this member has lost its data, set "
+        "--initial-cluster-state=existing. To add it as a new member, first run `holdfastctl "
+        "member "
+        "add {} --peer-urls={}` against the running cluster. For a new cluster, use other members, "
+        "or the same --initial-cluster and --initial-cluster-token as they do",
         view.teller.value, view.cluster_id, identity.cluster_id, config.name,
         fmt::join(ToStrings(config.initial_advertise_peer_urls), ","));
   }

@@ -21,6 +21,18 @@ class Backups(Base):
         fields = fields[-1] if isinstance(fields, list) else fields
         return fields["users"], fields["roles"], fields["auth_enabled"]
 
+    def test_a_restore_warns_if_the_newest_generation_is_of_an_emptied_cluster(self) -> None:
+        self.serve()
+        self.ctl("put key value")
+        self.ctl("backup dir")
+        self.assertIn("Keys in the full backup: 1.", self.ctl("snapshot restore dir --data-dir one"))
+        self.assertNotIn("WARNING", self.said)
+        self.members[0].kill()
+        self.serve()
+        self.ctl("backup dir")
+        self.assertIn("Keys in the full backup: 0.", self.ctl("snapshot restore dir --data-dir two"))
+        self.assertIn("although generation 1 reaches revision 2", self.said)
+
     def test_three_members_get_users_rights_and_limits_and_no_token(self) -> None:
         self.serve(3)
         self.enable()

@@ -79,6 +79,8 @@ class CertsTest(unittest.TestCase):
         self.assertEqual(self.settings("d")["initial-cluster-token"],
                          self.settings("a")["initial-cluster-token"])
         self.assertIn("https://10.0.0.4:2379", Path("p/clients/root/env").read_text())
+        self.assertEqual(Path("p/hosts").read_text(),
+                         "a 10.0.0.1\nb b.example.com\nc 2001:db8::3\nd 10.0.0.4\n")
         settings, key = Path("p/members/a/holdfastd.toml"), Path("p/members/a/server.key")
         self.assertEqual(settings.read_bytes(), before[settings])
         self.assertNotEqual(key.read_bytes(), before[key])
@@ -92,7 +94,7 @@ class CertsTest(unittest.TestCase):
         self.certs("client p edge")
         issued = [str(path) for path in Path("p/issued/clients/edge").iterdir()]
         self.assertEqual(len(issued), 2)
-        for file in (*issued, issued[0], "p/members/b/peer.crt"):
+        for file in ("p/issued/clients/edge", issued[0], "p/members/b/peer.crt"):
             self.certs(f"revoke p {file}")
         self.assertEqual([self.passes("client-ca", file) for file in issued], [False, False])
         self.assertFalse(self.passes("member-ca", "p/members/b/peer.crt"))
@@ -123,7 +125,9 @@ class CertsTest(unittest.TestCase):
                 "init n a=10.0.0.256": "not an IP", "init n a=0.0.0.0": "can connect",
                 "init n 'a=h\"'": "not an IP", "init n a=h --days 0": "--days",
                 "member p e": "has no host", "member p e=10.0.0.1": "have the host",
-                "member p a=10.0.0.7": "must stay", "member n a": "certs init",
+                "init a=h b=i c=j": "the directory", "init n a=h,b=i": "with spaces",
+                "revoke p root": "issued/clients/NAME", "revoke p p/issued": "no certificate",
+                "member p a=10.0.0.7": "cannot change", "member n a": "certs init",
                 "client p ../x": "as a name", "client p " + "x" * 65: "up to 64",
                 "client p ''": "", "client p x y": "",
                 "revoke p p/client-ca/ca.crt": "is a CA",

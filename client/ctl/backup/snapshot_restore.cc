@@ -211,6 +211,18 @@ void WarnOfOverlap(const std::vector<Generation>& all, int64_t revision, Io io) 
       fmt::join(holders, ", "), revision);
 }
 
+// A cluster that lost all its disks and started again is backed up as a new, nearly empty one.
+void WarnOfShorterHistory(const std::vector<Generation>& all, Io io) {
+  const auto last_revision = [](const Generation& one) { return one.files.back().revision; };
+  const auto furthest = std::ranges::max_element(all, {}, last_revision);
+  if (furthest == all.end() || last_revision(*furthest) <= last_revision(all.back())) return;
+  io.err << fmt::format(
+      "holdfastctl: WARNING: restoring the newest generation, {}, which ends at revision {}, "
+      "although generation {} reaches revision {}. The cluster may have lost its data in between. "
+      "To restore the earlier one, copy its files into a separate directory\n",
+      all.back().number, last_revision(all.back()), furthest->number, last_revision(*furthest));
+}
+
 // The files that lead to the revision asked for, all of them verified.
 absl::StatusOr<std::vector<Source>> Sources(const RestoreArgs& args, const std::string& dir) {
   std::vector<std::string> paths = {args.source};
@@ -375,6 +387,7 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
   if (std::error_code ignored; fs::is_directory(args.source, ignored)) {
     const auto all = ListBackups(args.source, &left_out);
     if (all.ok()) WarnOfOverlap(*all, args.revision, io);
+    if (all.ok() && args.revision == 0) WarnOfShorterHistory(*all, io);
   }
   for (const std::string& line : left_out) io.err << "holdfastctl: skipped: " << line << "\n";
   const auto sources = Sources(args, dir);
@@ -407,6 +420,8 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
       "{} is ready for member '{}': start holdfastd with --data-dir={} --name={}.\n"
       "It will contain the data of revision {}, and continue from revision {}.\n",
       args.data_dir, args.name, args.data_dir, args.name, revision, begins);
+  io.out << fmt::format("Keys in the full backup: {}. Increments: {}.\n",
+                        sources->front().info.counts.records, sources->size() - 1);
   io.out << fmt::format("It restores {} users and {} roles from the backup. Auth will be {}.\n",
                         auth.users, auth.roles,
                         !auth.enabled       ? "off: any client that can connect has full access"

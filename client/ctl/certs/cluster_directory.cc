@@ -111,10 +111,10 @@ absl::StatusOr<bool> ClusterDirectory::IssueMember(PlannedMember member) {
   } else if (member.hosts.empty()) {
     member = *known;
   } else if (member.hosts.front() != known->hosts.front()) {
-    return absl::InvalidArgumentError(
-        fmt::format("member {0} has the host {1}, which must stay its first one. To replace it "
-                    "with another machine, revoke its certificates and remove {2}/members/{0}",
-                    member.name, known->hosts.front(), base::Legible(path_)));
+    return absl::InvalidArgumentError(fmt::format(
+        "member {0} has the address {1}, which cannot change. To give it another one, "
+        "remove {2}/members/{0} and try again; revoke its certificates if they are in use",
+        member.name, known->hosts.front(), base::Legible(path_)));
   }
   // A member refuses to start if its `initial-cluster` changes, so a renewal keeps the settings.
   const bool is_new = !Read("members/" + member.name + "/holdfastd.toml").ok();
@@ -258,14 +258,17 @@ absl::Status ClusterDirectory::Distribute() {
   if (!clients.ok()) return clients.status();
   absl::Status status;
   std::vector<std::string> endpoints;
+  std::string hosts;
   for (const PlannedMember& member : *members) {
     endpoints.push_back(ClientUrlOf(member));
+    hosts += fmt::format("{} {}\n", member.name, member.hosts.front());
     for (const Ca* ca : {&client_ca_, &member_ca_}) {
       const std::string stem = fmt::format("members/{}/{}", member.name, ca->name);
       status.Update(Copy(ca->name + "/ca.crt", stem + ".crt"));
       status.Update(Copy(ca->name + "/revoked.crl", stem + ".crl"));
     }
   }
+  status.Update(Write("hosts", hosts));
   std::error_code error;
   const std::string root = std::filesystem::canonical(path_, error).string();
   if (error) return base::DiskError("resolve", path_, error.value());

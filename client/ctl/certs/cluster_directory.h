@@ -2,6 +2,7 @@
 //
 //   cluster-token            written last, so it marks the directory as complete
 //   root.password
+//   hosts                    the name and the host of each member, for shell loops
 //   client-ca/, member-ca/   ca.crt, ca.key, revoked.crl
 //   members/NAME/            everything that belongs in /etc/holdfast on that machine
 //   clients/NAME/            ca.crt, client.crt, client.key, env
@@ -59,7 +60,8 @@ class ClusterDirectory {
   absl::Status IssueMemberCertificates(const PlannedMember& member);
   absl::Status WriteSettings(const PlannedMember& member, const std::vector<PlannedMember>& all,
                              bool joins);
-  // Copies the CAs and revocation lists to members and clients, and rewrites each `env`.
+  // Copies the CAs and revocation lists to members and clients, and rewrites `hosts` and each
+  // `env`.
   absl::Status Distribute();
   absl::StatusOr<std::vector<PlannedMember>> Members() const;
   absl::StatusOr<std::vector<std::string>> Subdirectories(const std::string& name) const;

@@ -69,6 +69,9 @@ absl::StatusOr<PlannedMember> ParsePlannedMember(std::string_view text) {
   PlannedMember member{std::string(text.substr(0, equals)), {}};
   if (absl::Status name = CheckCertifiedName(member.name); !name.ok()) return name;
   if (equals == std::string_view::npos) return member;
+  if (text.find('=', equals + 1) != std::string_view::npos) {
+    return absl::InvalidArgumentError("separate the members with spaces: a=HOST b=HOST c=HOST");
+  }
   for (const std::string_view item : base::ListItems(text.substr(equals + 1))) {
     const absl::StatusOr<std::string> host = CertifiedHost(item);
     if (!host.ok()) return host.status();

@@ -180,7 +180,9 @@ nlohmann::json Restoration::PlanAsJson() const {
 std::string Restoration::PlanText() const {
   const command::v1::Note* const note = plan_.has_to_note() ? &plan_.to_note() : nullptr;
   std::string out = fmt::format("{} {}", args_.resume ? "The rest of the" : "The", name());
-  out += undone_ != 0 ? fmt::format(", in {}, of\n{}", ScopeText(scope()), NoteText(undone_, note))
+  const std::string within =
+      args_.prefix.empty() ? "" : fmt::format(", in {},", ScopeText(scope()));
+  out += undone_ != 0 ? fmt::format("{} of\n{}", within, NoteText(undone_, note))
                       : fmt::format(" of {} to\n{}", ScopeText(scope()),
                                     NoteText(plan_.to_revision(), note));
   out += "\n";
