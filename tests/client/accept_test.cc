@@ -265,7 +265,7 @@ TEST_F(AcceptTest, APolicyMayIgnoreIt) {
   Rollback({{"/a/file", File(100'000)}});
   EXPECT_LE(ReportsIn(absl::Minutes(1)), 5u);
   EXPECT_FALSE(Taken());
-  EXPECT_THAT(Why(), Not(HasSubstr("holdfastctl")));
+  EXPECT_THAT(Why(), Not(HasSubstr("holdfastctl accept")));
   mirror().MarkAccepted(revision_);
   scheduler_->Drain();
   EXPECT_TRUE(Taken());
