@@ -42,18 +42,18 @@ TEST(AgentFile, AFaultIsToldWithItsLine) {
            {"\"endpoints\": []", "f:3: endpoints appears twice: first on line 2"},
            {"\"name\": \"a\",\n", "f:4: invalid JSON"},
            {R"("prefixes": [{"prefix": "/a/", "probation": "1s"}])",
-            "f:3: prefixes[0].probation has no"},
+            "f:3: prefixes[0].probation does not apply"},
            {R"("prefixes": [{"prefix": "/a/", "check": []}])", "f:3: prefixes[0].check must name"},
            {R"("listen": [{"address": "0.0.0.0:1"}])",
             "f:3: listen[0].address is not a loopback address"},
            {R"("listen": [{"address": "[::1]:1", "allow_users": [0]}])",
-            "f:3: listen[0].allow_users is for"},
+            "f:3: listen[0].allow_users applies only to"},
            {R"("listen": [{"address": "unix:s", "mode": "0999"}])",
             "f:3: listen[0].mode must be octal"},
            {R"("listen": [{"address": "unix:s", "readers": "By-Token"}])",
             "f:3: listen[0].readers must be"},
            {R"("listen": [{"address": "unix:s"}, {"address": "unix://s"}])",
-            "f:3: listen[1].address is that"},
+            "f:3: listen[1].address is already used"},
            {"\"retry\": " + std::string(100'000, '['), "f:3: a setting is nested too deeply"}}) {
     EXPECT_THAT(FaultOf(fields), StartsWith(fault));
   }
@@ -103,7 +103,7 @@ TEST(CheckProgram, GetsTheSetAndItsPrefixAndGivesItsFirstLine) {
           R"({"create_revision":0,"key":"L2Evaw==","mod_revision":3,"value":"AAo=","version":0})"));
   EXPECT_EQ(Checked(R"(test "$HOLDFAST_CHECK_PREFIX" = /a/)"), absl::OkStatus());
   EXPECT_EQ(Checked("kill -9 $$"),
-            absl::FailedPreconditionError("the check sh was killed by signal 9"));
+            absl::FailedPreconditionError("the check program sh was killed by signal 9"));
 }
 
 TEST(CheckProgram, NeitherAFloodNorAChildThatStaysHoldsItUp) {

@@ -37,7 +37,7 @@ TEST_F(EtcdAuth, EachRefusalHasItsCodeAndText) {
       {"UserAdd", "name: 'x'", "3 holdfast: the password must have at least 2"},
       {"UserAdd", "name: 'ann' password: 'pw'", "9 etcdserver: user name already exists"},
       {"UserAdd", "password: 'pw' name: '" + std::string(1025, 'n') + "'",
-       "3 holdfast: a name has 1024 bytes"},
+       "3 holdfast: a name can have at most 1024 bytes"},
       {"UserAdd", "name: 'x' password: '" + std::string(73, 'p') + "'", "3 holdfast: "},
       {"UserAdd", "name: 'x' password: 'a\\000b'", "3 holdfast: "},
       {"UserAdd", "name: 'x' password: 'é'", "3 holdfast: the password must have at least 2"},

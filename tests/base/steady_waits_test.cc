@@ -30,6 +30,7 @@ const std::map<std::string, std::string> kDates = {
     {"base/steady_absl.cc", "turns Abseil's wall-clock deadlines into durations"},
     {"client/ctl/auth/auth_recover.cc", "the date of a recovery request"},
     {"client/ctl/backup/backup_directory.cc", "the date in a backup's head"},
+    {"client/ctl/certs/certs_command.cc", "the dates between which a certificate is valid"},
     {"client/ctl/changes/changes_options.cc", "the time that '10m ago' means"},
     {"client/config/tls_files.cc", "how long a certificate is valid"},
     {"client/examples/config_service.cc", "prints the time"},

@@ -130,7 +130,7 @@ TEST_F(CApi, SaysWhatIsWrongWithAConfiguration) {
       {R"({"endpoints": ["a:1"], "prefixes": [{"prefix": "/a/", "policy": "fail-closed"}]})",
        "prefixes[0].max_age is missing"},
       {R"({"endpoints": ["a:1"], "prefixes": [{"prefix": "/a/", "max_age": "4h"}]})",
-       "prefixes[0].max_age is for"},
+       "prefixes[0].max_age applies only to"},
       {R"({"endpoints": ["a:1"], "prefixes": [{"prefix": "/a/", "policy": "fail-closed",
           "max_age": 14400}]})",
        "prefixes[0].max_age must be a duration"},

@@ -64,7 +64,7 @@ void Say(const std::string& text) { std::cout << text << std::endl; }
 void Say(std::string_view what, const absl::Status& status) {
   const std::string text(base::Message(status));
   const bool advises =
-      text.find("fork()") != std::string::npos && text.find("\"spawn\"") != std::string::npos;
+      text.find("fork") != std::string::npos && text.find("\"spawn\"") != std::string::npos;
   Say(absl::StrCat(base::ToAbsl(what), ": ", absl::StatusCodeToString(status.code()),
                    advises ? ", advised" : ""));
 }

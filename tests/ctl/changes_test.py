@@ -144,7 +144,7 @@ revision {good} """)
         first, second, third = (self.put("/k", value) for value in "123")
         self.call("kv/compaction", revision=second)
         for line in (f"rollback /k --to {first} -y", f"undo {second} -y", f"diff {first}", "rollback /k --to 1h -y"):
-            self.assertRegex(self.ctl(line, REFUSED), "compacted|begins")
+            self.assertRegex(self.ctl(line, REFUSED), "compacted|begins|oldest revision")
         for line in ("rollback /k --to 999 -y", "undo 999 -y", f"diff {second} 999",
                      "rollback /k --to 2999-01-01T00:00Z -y"):
             self.assertRegex(self.ctl(line, REFUSED), "future|yet")
@@ -290,7 +290,7 @@ class Elsewhere(Changes):
             "diff /k": "not a revision or a time", "diff 5 nwo": "diff FROM now PREFIX",
             "diff 5 2025/11/18": "not a revision or a time",
             "history --limit 1001": "1 to 1000", "accept": "PREFIX", f"put k v --why {'ö' * 129}": "258 bytes",
-            "del k --why \udcff": "UTF-8", "undo 5 -y --why --dry-run": "needs a value",
+            "del k --why \udcff": "UTF-8", "undo 5 -y --why --dry-run": "has no value",
             "undo 5 --why= /k": "it is empty",
         }.items():
             with self.subTest(ascii(line)):

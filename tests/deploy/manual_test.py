@@ -101,7 +101,7 @@ class ManPages(unittest.TestCase):
 
     def test_exit_codes_defaults_and_the_environment(self) -> None:
         page = text_of(source_of("holdfastctl"))
-        self.assertIn(".SH EXIT STATUS\n.TP\n0\ndone\n.TP\n1\n", page)
+        self.assertIn(".SH EXIT STATUS\n.TP\n0\nsuccess\n.TP\n1\n", page)
         self.assertEqual(page.count("usage error; nothing was sent"), 1)
         self.assertRegex(page, r"--endpoints TEXT\n.*default: 127\.0\.0\.1:2379;.*environment: HOLDFAST_ENDPOINTS\)\n")
         self.assertIn("-w, --write-out simple|json|table\n", page)

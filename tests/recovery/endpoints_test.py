@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from operators import ENVIRONMENT, PATIENCE, UNAVAILABLE, OperatorTest, holdfastctl, main, run
 
 # Those that need no server, and one that is meant to wait for it.
-LEFT_OUT = ("cache", "snapshot status", "snapshot restore", "backup verify", "backup list", "watch")
+LEFT_OUT = ("cache", "certs", "snapshot status", "snapshot restore", "backup verify", "backup list",
+            "watch")
 ARGUMENTS = {
     "get": "k", "put": "k v", "del": "k", "history": "k", "diff": "1", "rollback": "k --to 1 --yes",
     "undo": "2 --yes", "accept": "k", "move-leader": "1", "compact": "1", "backup": "backups",

@@ -190,7 +190,7 @@ class Directories(OperatorTest):
         self.member.stop()
         self.member.flags.remove("--store-format=2")
         self.member.start()
-        self.member.logs("(?s)closes the way back.*has format 3 from now on")
+        self.member.logs("(?s)cannot downgrade.*has format 3 from now on")
         self.assertRegex(self.ctl("status"), rf" {release} +4 +3\n")
 
 

@@ -342,7 +342,7 @@ TEST_F(Handshakes, AFileThatCannotServeIsNamedWithItsCause) {
   ASSERT_EQ(mkfifo(options_.key_file.c_str(), 0600), 0);
   EXPECT_THAT(Refusal(), HasSubstr("a pipe"));
   options_.key_file = pem;
-  EXPECT_THAT(Refusal(), HasSubstr("--key-file=(PEM, where"));
+  EXPECT_THAT(Refusal(), HasSubstr("--key-file=(PEM content instead of a file name)"));
 }
 
 TEST_F(Handshakes, LikelyMistakesAreWarnedOf) {

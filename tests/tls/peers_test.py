@@ -196,7 +196,7 @@ class BadCertificates(Peers):
 
     def test_a_member_behind_a_wrong_certificate_harms_nobody(self) -> None:
         self.flags += ["--peer-cert-allowed-cn=a,b,c,ended,elsewhere", "--peer-cert-allowed-hostname=127.0.0.1"]
-        self.shell("mkdir other; cd other\n" + NEW_CA + ISSUE)
+        self.shell("mkdir other; cd other\n" + NEW_MEMBER_CA + ISSUE_PEER)
         self.issue("stranger")
         self.issue("elsewhere", "DNS:elsewhere")
         self.issue_ending("ended", -60)
@@ -229,7 +229,7 @@ class BadCertificates(Peers):
         self.assertFalse([text for text in self.writers.failures[refused_before:] if not text.startswith("c:")])
 
     def test_a_member_that_is_refused_does_not_take_the_others_for_gone(self) -> None:
-        self.shell("mkdir other; cd other\n" + NEW_CA + ISSUE)
+        self.shell("mkdir other; cd other\n" + NEW_MEMBER_CA + ISSUE_PEER)
         _, _, c = self.three_under_load()
         c.stop()
         foreign = self.files_of("other/a")

@@ -34,7 +34,7 @@ class OwnOrigin(Pages):
         self.assertIsNone(self.tab.js("window.hacked"))
 
     def confirm(self, label, why=""):
-        self.tab.sees("Reason", "dialog")
+        self.tab.until(lambda: self.tab.texts("dialog[open] input:focus"), "the field for the reason")
         self.tab.type(why)
         self.tab.click(label, "dialog")
 

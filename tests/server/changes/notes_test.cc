@@ -102,7 +102,7 @@ TEST_F(Times, BeforeTheHistoryThereIsNone) {
   EXPECT_EQ(At(5000), "6");
   EXPECT_EQ(At(4999),
             "holdfast: the history does not reach back to 2001-09-09T01:46:44Z: it begins at "
-            "revision 6, of 2001-09-09T01:46:45Z");
+            "revision 6, written at 2001-09-09T01:46:45Z");
 }
 
 TEST_F(Times, NothingIsGuessedBesideRevisionsOfAnOlderRelease) {

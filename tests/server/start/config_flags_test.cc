@@ -315,7 +315,7 @@ const std::vector<ErrorCase> kErrorCases = {
      {"--name=c is not in --initial-cluster", "a, b", "c=http://localhost:2380"}},
     {"ClusterOtherUrl",
      {"--name=a", "--initial-cluster=a=http://h:1", "--initial-advertise-peer-urls=http://h:2"},
-     {"a is at http://h:1", "says http://h:2", "make them equal"}},
+     {"lists a at http://h:1", "is http://h:2", "make them equal"}},
     {"ClusterWildcard", {"--name=a", "--initial-cluster=a=http://0.0.0.0:1"}, {"http://0.0.0.0:1"}},
     {"State", {"--initial-cluster-state=old"}, {"'old'", "new or existing"}},
     {"ElectionTooShort",

@@ -264,7 +264,7 @@ TEST_F(ConfigHabits, AMessageAdvisesTheRightThing) {
       {{"--listen-client-urls=http://127.0.0.1:1,http://localhost:1"},
        "--listen-client-urls: http://localhost:1 overlaps http://127.0.0.1:1: remove"},
       {{"--listen-client-urls=http://h:1,http://0.0.0.0:1", "--advertise-client-urls=http://h:1"},
-       "leave http://h:1 out"},
+       "remove http://h:1"},
       {{"--listen-client-urls=http://127.0.0.1:1", "--listen-peer-urls=http://localhost:1"},
        "http://localhost:1 in --listen-peer-urls overlaps http://127.0.0.1:1 in "
        "--listen-client-urls: clients and peers need separate ports"},
