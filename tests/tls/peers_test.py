@@ -203,7 +203,7 @@ class BadCertificates(Peers):
         a, b, c = self.three_under_load()
         term, refused_before = a.status()["raftTerm"], len(self.writers.failures)
         for flags, own_words, others_words in (
-                (self.files_of("other/a"), "CAs and flags will refuse", "unable to get local issuer"),
+                (self.files_of("other/a"), "CAs and flags as this one will refuse", "unable to get local issuer"),
                 (self.files_of("stranger"), "(--peer-cert-allowed-cn)", "certificate rejected"),
                 (self.files_of("elsewhere"), "needs 127.0.0.1 in subjectAltName", "mismatch"),
                 (self.files_of("ended"), "ended.crt expired at", "certificate has expired"),
