@@ -98,8 +98,11 @@ absl::Status RepairSelf(Messenger* messenger, const Config& flags, const storage
   if (!plan.ok()) return plan.status();
   absl::StatusOr<Identity> self;
   if (owner->has_value()) {
-    // So that no later start can overlook it, should the disk read once more.
-    if (absl::Status noted = WriteDamageMarker(config.data_dir, damage); !noted.ok()) {
+    // So that no later start can overlook it, should the disk read once more. A plan has the same
+    // effect, and with a plan the directory may already belong to the new, undamaged member.
+    const absl::Status noted =
+        plan->has_value() ? absl::OkStatus() : WriteDamageMarker(config.data_dir, damage);
+    if (!noted.ok()) {
       LOG_WARN("cannot record the damage in the data directory: {}", base::Message(noted));
     }
     // A second store has the id of its flags. The real cluster may have replaced that one.

@@ -5,6 +5,7 @@
 #include <filesystem>
 #include <fstream>
 #include <functional>
+#include <nlohmann/json.hpp>
 #include <set>
 #include <thread>
 
@@ -306,6 +307,31 @@ TEST(Repair, AKilledRepairIsFinishedByTheNextStart) {
     EXPECT_FALSE(fs::exists(cluster->data_dir(round) + "/repair.json"));
   }
   ExpectEqual(*cluster, {"/a"});
+}
+
+// The kill came after the new member's identity was written, and before the plan was removed.
+TEST(Repair, ARepairThatWasKilledInItsLastStepIsNotRepeated) {
+  auto cluster = StartCluster();
+  ASSERT_NE(cluster, nullptr);
+  ASSERT_TRUE(OpenClient(cluster->Endpoints())->Put("/a", "1", {.deadline = kGiveUp}).ok());
+  const std::string id = ListedId(*cluster, 1, 0);
+  const std::string dir = cluster->data_dir(0);
+  ASSERT_TRUE(cluster->Kill(0).ok());
+  const auto member = nlohmann::json::parse(std::ifstream(dir + "/member.json"));
+  std::ofstream(dir + "/repair.json") << nlohmann::json{{"format", 1},
+                                                        {"cluster_id", member["cluster_id"]},
+                                                        {"old_id", "1"},
+                                                        {"new_id", member["member_id"]},
+                                                        {"accepted", true}};
+  for (int start = 0; start < 2; ++start) {
+    ASSERT_TRUE(cluster->Restart(0).ok());
+    ASSERT_TRUE(Eventually([&] { return OpenClient({cluster->endpoint(0)})->Get("/a").ok(); }));
+    EXPECT_FALSE(fs::exists(dir + "/damage"));
+    EXPECT_FALSE(fs::exists(dir + "/repair.json"));
+    EXPECT_EQ(ListedId(*cluster, 1, 0), id);
+    ASSERT_TRUE(cluster->Kill(0).ok());
+  }
+  EXPECT_TRUE(AsidesOf(*cluster, 0).empty());
 }
 
 TEST(Repair, ManualSaysWhatToDoAndNothingIsMovedWithoutAQuorum) {
