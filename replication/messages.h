@@ -61,4 +61,11 @@ struct Message {
   std::vector<std::string> payloads;
 };
 
+// Whether a message belongs to the stream of log entries, which the others may overtake. These
+// should stay in order among themselves. A heartbeat of round 0 only follows up on an append.
+inline bool TravelsWithEntries(const Message& m) {
+  return m.type == MessageType::kAppend || m.type == MessageType::kPropose ||
+         (m.type == MessageType::kHeartbeat && m.round == 0);
+}
+
 }  // namespace holdfast::raft

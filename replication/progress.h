@@ -28,6 +28,7 @@ struct Progress {
   uint32_t snapshot_pause_ticks = 0;  // after a failed snapshot, before the next is made
   bool probe_sent = false;            // kProbe: wait for its answer, or for that of a later round
   uint64_t probe_round = 0;           // the newest round when it was sent
+  bool probe_repeats = false;         // kProbe: one with entries has been sent from next_index
   bool fetch_pending = false;
   Index snapshot_index;        // kSnapshot: what was sent, 0 while it is being made
   uint64_t acked_round = 0;    // Freshness L2
@@ -42,7 +43,7 @@ struct Progress {
     state = ProgressState::kProbe;
     next_index = next > match_index ? next : match_index + 1;
     ClearInflight();
-    probe_sent = false;
+    probe_sent = probe_repeats = false;
     fetch_pending = false;
   }
   void BecomeReplicate() {

@@ -1,8 +1,11 @@
 #include "replication/proposal_queue.h"
 
+#include <algorithm>
 #include <iterator>
+#include <string_view>
 #include <utility>
 
+#include "absl/container/flat_hash_set.h"
 #include "absl/types/span.h"
 #include "base/check.h"
 
@@ -114,6 +117,8 @@ void ProposalQueue::Forward(RaftCore& core, Forwarded forwarded) {
     for (const ProposalBatch& batch : forwarded.batches) batch.RefuseAll(TooMuch());
     return;
   }
+  forwarded.term = core.term();
+  forwarded.commit = core.commit();
   forwarded_bytes_ += forwarded.bytes;
   forwarded_.emplace(id, std::move(forwarded));
 }
@@ -134,6 +139,36 @@ void ProposalQueue::Refused(uint64_t propose_id) {
 void ProposalQueue::ReleaseRefused() {
   std::move(refused_.begin(), refused_.end(), std::back_inserter(waiting_));
   refused_.clear();
+}
+
+void ProposalQueue::RecoverLost(const RaftCore& core) {
+  if (forwarded_.empty()) return;
+  const CoreLog& log = core.log();
+  const Term committed_term = *log.TermAt(core.commit());
+  if (forwarded_.begin()->second.term >= committed_term) return;
+  const Index first = std::max(forwarded_.begin()->second.commit + 1, log.cache_first());
+  // Only looked up, never iterated, so its order does not matter.
+  absl::flat_hash_set<std::string_view> committed;
+  if (first <= core.commit()) {
+    for (const EntryRef& entry : log.Cached(first, core.commit(), SIZE_MAX)) {
+      committed.insert(entry->payload);
+    }
+  }
+  while (!forwarded_.empty() && forwarded_.begin()->second.term < committed_term) {
+    Forwarded forwarded = std::move(forwarded_.extract(forwarded_.begin()).mapped());
+    forwarded_bytes_ -= forwarded.bytes;
+    if (forwarded.commit + 1 < first) continue;
+    for (ProposalBatch& batch : forwarded.batches) {
+      // A batch is appended in order, so what survives of it is its beginning.
+      size_t kept = batch.payloads.size();
+      while (kept > 0 && !committed.contains(batch.payloads[kept - 1])) --kept;
+      if (kept == batch.payloads.size()) continue;
+      size_t kept_bytes = 0;
+      for (size_t i = 0; i < kept; ++i) kept_bytes += BytesOf(batch.payloads[i]);
+      if (kept > 0) batch.TakeFront(kept_bytes);
+      Hold(std::move(batch), waiting_);
+    }
+  }
 }
 
 void ProposalQueue::ForgetForwarded(int64_t now_ns) {

@@ -1,7 +1,8 @@
 // Proposals on the raft thread, from the caller to the log or to the leader.
 //
 // A proposal is refused only when it certainly was not proposed anywhere; one that was forwarded
-// and not refused is the caller's to time out (its outcome is unknown).
+// and not refused is the caller's to time out (its outcome is unknown). One that was lost with its
+// leader is proposed again, once that is certain (RecoverLost).
 // Proposals stay together as they came: a batch is handed over, offered and kept as one, whatever
 // its size; only what is larger than kMaxBatchBytes is cut, between two payloads.
 // Limits: what waits here came through the node's inbox and was bounded there; forwarded copies are
@@ -58,6 +59,10 @@ class ProposalQueue {
   // that is full, or no longer leads, would only refuse it again at once.
   void Refused(uint64_t propose_id);
   void ReleaseRefused();
+  // A leader appends a forwarded proposal only in the term in which it was sent. So once an entry
+  // of a later term is committed, a proposal that is not in the log before that entry can never be
+  // committed, and is offered again. Its outcome stays unknown if those entries are not cached.
+  void RecoverLost(const RaftCore& core);
   // Batches forwarded more than max_wait_ns ago: no refusal will come any more.
   void ForgetForwarded(int64_t now_ns);
 
@@ -70,6 +75,8 @@ class ProposalQueue {
     int64_t at_ns = 0;
     size_t bytes = 0;
     std::vector<ProposalBatch> batches;
+    Term term = {};
+    Index commit = {};  // When it was sent. Its entries would come after this index.
   };
 
   void Hold(ProposalBatch batch, std::vector<ProposalBatch>& where);

@@ -62,8 +62,7 @@ RaftCore::RaftCore(const CoreOptions& options, const Recovered& recovered, uint6
 
 // ---------------------------------------------------------------- roles
 
-uint32_t RaftCore::RandomElectionTimeout() {
-  if (election_attempts_ > 0) return RetryTimeout();
+uint32_t RaftCore::WholeElectionTimeout() {
   const uint32_t spread = options_.election_spread_ticks > 0
                               ? options_.election_spread_ticks
                               : std::max<uint32_t>(1, options_.election_ticks / 4);
@@ -84,7 +83,7 @@ uint32_t RaftCore::RetryTimeout() {
 
 void RaftCore::ResetElectionTimer() {
   election_elapsed_ = 0;
-  randomized_timeout_ = RandomElectionTimeout();
+  randomized_timeout_ = election_attempts_ > 0 ? RetryTimeout() : WholeElectionTimeout();
 }
 
 // Thesis 4.2.2: a server outside its newest configuration may still have to be elected, without
@@ -100,6 +99,7 @@ void RaftCore::ResetForTerm(Term term) {
   if (term > hard_state_.term) {
     hard_state_.term = term;
     hard_state_.vote = NodeId(0);
+    contested_ticks_.reset();
   }
   DropReads();
   leader_ = NodeId(0);
@@ -148,15 +148,18 @@ void RaftCore::BecomePreCandidate() {
   votes_ = {{options_.id, true}};
   // Thesis 9.6: ask first, at no cost to anybody's term.
   for (const NodeId peer : membership_.All()) {
-    if (peer == options_.id || !membership_.IsVoter(peer)) continue;
-    Message m = Make(MessageType::kVote, peer);
-    m.pre_vote = true;
-    m.term = hard_state_.term + 1;
-    m.prev_index = log_.last();
-    m.prev_term = log_.last_term();
-    Send(std::move(m));
+    if (peer != options_.id && membership_.IsVoter(peer)) AskForPreVote(peer);
   }
   if (CountVotes(membership_, votes_) == VoteOutcome::kWon) BecomeCandidate();
+}
+
+void RaftCore::AskForPreVote(NodeId peer) {
+  Message m = Make(MessageType::kVote, peer);
+  m.pre_vote = true;
+  m.term = hard_state_.term + 1;
+  m.prev_index = log_.last();
+  m.prev_term = log_.last_term();
+  Send(std::move(m));
 }
 
 void RaftCore::BecomeCandidate(bool forced) {
@@ -164,6 +167,8 @@ void RaftCore::BecomeCandidate(bool forced) {
   ResetForTerm(hard_state_.term + 1);
   role_ = Role::kCandidate;
   hard_state_.vote = options_.id;
+  // A retry would discard the votes that are on their way, and distant voters take long to answer.
+  randomized_timeout_ = WholeElectionTimeout();
   // Our own vote counts, and the request leaves, only once term and vote are on disk (C1): a vote
   // forgotten in a crash could be given twice.
   for (const NodeId peer : membership_.All()) {
@@ -218,6 +223,7 @@ void RaftCore::Tick() {
     TickLeader();
     return;
   }
+  if (contested_ticks_ && *contested_ticks_ < options_.election_ticks) ++*contested_ticks_;
   if (++election_elapsed_ < randomized_timeout_) return;
   if (Promotable()) return BecomePreCandidate();
   // A learner waits for whoever comes; what it asked the silent leader must be asked again.
@@ -312,8 +318,24 @@ void RaftCore::Step(Message m) {
   }
 }
 
+// Two pre-candidates that grant each other's requests would split the vote. So the one with the
+// older log, or else the higher id, gives up its attempt, and the other one withholds its pre-vote.
+// The preferred one may be unable to reach a majority, so this lasts for one election timeout only.
+bool RaftCore::OutranksPreCandidate(const Message& m) {
+  if (role_ != Role::kPreCandidate || m.term != hard_state_.term + 1) return false;
+  if (!contested_ticks_) contested_ticks_ = 0;
+  if (*contested_ticks_ >= options_.election_ticks) return false;
+  if (!log_.IsUpToDate(m.prev_index, m.prev_term)) return false;  // It is rejected anyway.
+  const bool same_log = m.prev_index == log_.last() && m.prev_term == log_.last_term();
+  if (same_log && options_.id < m.from) return true;
+  BecomeFollower(hard_state_.term, NodeId(0));
+  return false;
+}
+
 void RaftCore::StepVoteRequest(const Message& m) {
   if (m.pre_vote && IgnoreVoteByStickiness(m)) return;
+  // It may have ignored our first request, because it had heard the leader more recently.
+  if (m.pre_vote && OutranksPreCandidate(m)) return AskForPreVote(m.from);
   const bool free_to_vote = hard_state_.vote == m.from || (!hard_state_.vote && !leader_) ||
                             (m.pre_vote && m.term > hard_state_.term);
   // Paper 5.4.1, first come first served.
@@ -340,6 +362,10 @@ void RaftCore::StepVoteReply(const Message& m) {
   votes_[m.from] = !m.reject;
   switch (CountVotes(membership_, votes_)) {
     case VoteOutcome::kPending:
+      // The vote may be split. The answer shows the round trip: allow for one more, and retry.
+      if (real && m.reject && election_attempts_ > 0) {
+        randomized_timeout_ = std::min(randomized_timeout_, 2 * election_elapsed_ + RetryTimeout());
+      }
       return;
     case VoteOutcome::kLost:
       return BecomeFollower(hard_state_.term, NodeId(0));
@@ -354,6 +380,7 @@ void RaftCore::HearLeader(const Message& m) {
   const bool retrying = std::exchange(election_attempts_, 0) > 0;
   if (role_ != Role::kFollower || leader_ != m.from || retrying) BecomeFollower(m.term, m.from);
   election_elapsed_ = 0;
+  contested_ticks_.reset();
 }
 
 void RaftCore::AppendToLog(std::vector<EntryRef> entries) {

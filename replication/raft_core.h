@@ -67,12 +67,13 @@ struct CoreOptions {
   // In ticks. A follower waits [election_ticks, election_ticks + election_spread_ticks) for its
   // leader. The spread may be small: pre-vote settles most collisions, and an election that is lost
   // is tried again soon (RetryTimeout), so that a silent leader costs little more than one timeout.
+  // An election whose votes are still on their way is given a whole timeout.
   uint32_t heartbeat_ticks = 10;
   uint32_t election_ticks = 100;
   uint32_t election_spread_ticks = 0;  // 0: a quarter of election_ticks
   // Limits, all with one reason: no queue or buffer of the core can grow without bound.
   size_t max_append_bytes = size_t{1} << 20;        // of entries in one message
-  size_t max_inflight_messages = 256;               // append messages unanswered, a peer
+  size_t max_inflight_messages = 4096;              // append messages unanswered, a peer
   size_t max_inflight_bytes = size_t{32} << 20;     // append bytes unanswered, a peer
   size_t max_uncommitted_bytes = size_t{64} << 20;  // beyond it Propose answers kFull
   size_t max_apply_bytes = size_t{8} << 20;         // handed out and not yet OnApplied
@@ -265,6 +266,8 @@ class RaftCore {
   bool StepTerm(const Message& m);
   bool IgnoreVoteByStickiness(const Message& m) const;
   void StepVoteRequest(const Message& m);
+  bool OutranksPreCandidate(const Message& m);
+  void AskForPreVote(NodeId peer);
   void StepVoteReply(const Message& m);
   void StepAppend(Message m);
   void StepHeartbeat(const Message& m);
@@ -318,7 +321,7 @@ class RaftCore {
   void DeriveMembership();
   std::vector<EntryRef> NextToApply(Index limit, size_t max_bytes);
   void SyncProgressWithMembership();
-  uint32_t RandomElectionTimeout();
+  uint32_t WholeElectionTimeout();
   uint32_t RetryTimeout();
   Index newest_config() const;
 
@@ -347,6 +350,8 @@ class RaftCore {
   uint32_t election_elapsed_ = 0;  // ticks since we heard a leader, or granted a vote
   uint32_t randomized_timeout_ = 0;
   uint32_t election_attempts_ = 0;  // since we heard a leader or gave our vote away
+  // Ticks since this pre-candidate first met another one; nullopt if it has not in this term.
+  std::optional<uint32_t> contested_ticks_;
   uint32_t heartbeat_elapsed_ = 0;
   uint32_t quorum_check_elapsed_ = 0;
   uint32_t disk_stall_elapsed_ = 0;  // ticks with a batch in flight and none finished

@@ -161,6 +161,12 @@ bool RaftCore::SendOneAppend(NodeId peer, Progress& p) {
     WantSnapshot(peer, p);
     return false;
   }
+  // Heartbeats overtake entries, so the first probe may be slow rather than lost. Sending its
+  // entries again with every heartbeat would flood a slow link.
+  if (p.state == ProgressState::kProbe && p.probe_repeats) {
+    EmitAppend(peer, p, {});
+    return true;
+  }
   auto entries = log_.Cached(p.next_index, log_.last(), options_.max_append_bytes);
   if (entries.empty() && p.next_index <= log_.last()) {
     const uint64_t id = next_fetch_id_++;
@@ -194,7 +200,7 @@ void RaftCore::EmitAppend(NodeId peer, Progress& p, std::vector<EntryRef> entrie
   size_t bytes = 0;
   for (const EntryRef& entry : entries) bytes += entry->bytes();
   if (p.state == ProgressState::kProbe) {
-    p.probe_sent = true;
+    p.probe_sent = p.probe_repeats = true;
     p.probe_round = round_;
   } else if (!entries.empty()) {
     p.next_index = entries.back()->index + 1;

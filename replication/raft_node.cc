@@ -512,6 +512,7 @@ void RaftNodeImpl::RunTicks() {
 }
 
 void RaftNodeImpl::OfferProposals() {
+  proposals_.RecoverLost(core_);
   if (core_.leader() && !core_.transferring_to()) {
     proposals_.OfferTo(core_, now_.boot_ns);
   } else if (leaderless_too_long()) {

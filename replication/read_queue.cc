@@ -20,21 +20,24 @@ void Fail(std::vector<ReadWaiter>& waiters, const absl::Status& why) {
 }  // namespace
 
 std::optional<uint64_t> ReadQueue::Ask(int64_t now_ns) {
-  if (waiting_.empty()) return std::nullopt;
+  const bool overdue = !asked_.empty() && now_ns - last_asked_ns_ >= ask_again_ns_;
+  if (waiting_.empty() && !overdue) return std::nullopt;
   const uint64_t id = NextId();
-  asked_.emplace(id, Asked{now_ns, std::exchange(waiting_, {})});
+  last_asked_ns_ = now_ns;
+  if (!waiting_.empty()) asked_.emplace(id, std::exchange(waiting_, {}));
   return id;
 }
 
 void ReadQueue::Grant(uint64_t id, Index index) {
-  auto node = asked_.extract(id);
-  if (node.empty() || node.mapped().waiters.empty()) return;
-  granted_.emplace(index, std::move(node.mapped().waiters));
+  // A question that was asked after a read began serves that read, so this serves all earlier ones.
+  while (!asked_.empty() && asked_.begin()->first <= id) {
+    granted_.emplace(index, std::move(asked_.extract(asked_.begin()).mapped()));
+  }
 }
 
 void ReadQueue::AskAgain(uint64_t id) {
   auto node = asked_.extract(id);
-  if (!node.empty()) MoveInto(waiting_, node.mapped().waiters);
+  if (!node.empty()) MoveInto(waiting_, node.mapped());
 }
 
 void ReadQueue::OnApplied(Index applied) {
@@ -59,21 +62,15 @@ void ReadQueue::ExpireIn(std::vector<ReadWaiter>& waiters, int64_t now_ns) {
 void ReadQueue::Expire(int64_t now_ns) {
   if (now_ns < next_expiry_ns_) return;
   next_expiry_ns_ = now_ns + kExpiryEveryNs;
-  for (auto it = asked_.begin(); it != asked_.end();) {
-    if (now_ns - it->second.at_ns >= ask_again_ns_) {
-      MoveInto(waiting_, it->second.waiters);
-      it = asked_.erase(it);
-    } else {
-      ++it;
-    }
-  }
+  for (auto& [id, waiters] : asked_) ExpireIn(waiters, now_ns);
+  std::erase_if(asked_, [](const auto& asked) { return asked.second.empty(); });
   ExpireIn(waiting_, now_ns);
   for (auto& [index, waiters] : granted_) ExpireIn(waiters, now_ns);
 }
 
 void ReadQueue::Refuse(const absl::Status& why) {
   Fail(waiting_, why);
-  for (auto& [id, asked] : std::exchange(asked_, {})) Fail(asked.waiters, why);
+  for (auto& [id, waiters] : std::exchange(asked_, {})) Fail(waiters, why);
 }
 
 void ReadQueue::RefuseAll(const absl::Status& why) {

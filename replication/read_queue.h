@@ -28,30 +28,28 @@ class ReadQueue {
 
   void Add(ReadWaiter waiter) { waiting_.push_back(std::move(waiter)); }
   uint64_t NextId() { return next_id_++; }
-  // The id under which to ask for everything that waits; nullopt: nothing does.
+  // The id under which to ask now, or nullopt. It asks for new reads, and also if the last question
+  // has had no answer for ask_again_ns. Earlier questions stay open, and the first answer counts.
   std::optional<uint64_t> Ask(int64_t now_ns);
   // The core's answers.
   void Grant(uint64_t id, Index index);
   void AskAgain(uint64_t id);
   void OnApplied(Index applied);
-  // Fails those past their deadline; asks again for what had no answer for ask_again_ns.
+  // Fails those past their deadline.
   void Expire(int64_t now_ns);
   // Those not yet granted.
   void Refuse(const absl::Status& why);
   void RefuseAll(const absl::Status& why);
 
  private:
-  struct Asked {
-    int64_t at_ns = 0;
-    std::vector<ReadWaiter> waiters;
-  };
   static void ExpireIn(std::vector<ReadWaiter>& waiters, int64_t now_ns);
 
   const int64_t ask_again_ns_;
   uint64_t next_id_;
   int64_t next_expiry_ns_ = 0;
+  int64_t last_asked_ns_ = 0;
   std::vector<ReadWaiter> waiting_;
-  std::map<uint64_t, Asked> asked_;
+  std::map<uint64_t, std::vector<ReadWaiter>> asked_;      // by their first question
   std::multimap<Index, std::vector<ReadWaiter>> granted_;  // wait for apply
 };
 

@@ -31,7 +31,9 @@ add_library(holdfast_server STATIC
   apply/apply_lease.cc apply/apply_session.cc apply/command_keys.cc apply/db_directory.cc
   apply/epochs.cc  apply/kv_codec.cc apply/kv_validate.cc apply/lease_record.cc apply/marks.cc apply/session_table.cc
   apply/state_machine.cc apply/txn_execution.cc
+  peers/address_file.cc
   peers/known_peers.cc
+  peers/sites.cc
   peers/peer_calls.cc peers/peer_codec.cc peers/peer_disks.cc peers/peer_port.cc
   peers/peer_snapshot_assembler.cc peers/peer_snapshot_partials.cc peers/peer_snapshot_receiver.cc
   peers/peer_snapshot_sender.cc peers/peer_stream.cc peers/peer_transport.cc

@@ -161,6 +161,7 @@ absl::Status Replica::OpenTransport() {
     options_.on_fatal(SecondStoreError(options_.config.data_dir, dialer));
   };
   options.on_replaced = options_.on_replaced;
+  options.site = options_.config.site;
   options.snapshot_bytes_per_second = options_.config.snapshot_rate_bytes;
   absl::StatusOr<std::unique_ptr<PeerTransport>> transport =
       PeerTransport::Create(options, options_.messenger);

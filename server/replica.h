@@ -67,6 +67,7 @@ class Replica {
   // So that a planned stop costs the cluster no election: looks for a successor, for `at_most`.
   // Clients are served meanwhile: what they ask for waits for the successor, and goes on to it.
   void HandOver(absl::Duration at_most);
+  Topology topology() const { return transport_->topology(); }
   // Ends the peers' streams, before the messenger stops.
   void LeavePeers() { transport_->Stop(); }
   // After both ports are closed. Idempotent.

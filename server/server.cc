@@ -30,6 +30,7 @@
 #include "server/members/succession.h"
 #include "server/metrics/server_metrics.h"
 #include "server/mirror/mirror_service.h"
+#include "server/peers/address_file.h"
 #include "server/peers/peer_port.h"
 #include "server/replica.h"
 #include "server/start/fatal.h"
@@ -70,6 +71,7 @@ class ServerImpl : public Server {
   absl::Status OpenAuditLog();
   absl::StatusOr<std::string> FoundersHash() const;
   void MakeComponents(const absl::StatusOr<std::string>& root_hash);
+  void RegisterPeerMetrics();
   absl::Status OpenPeerPort();
   absl::Status OpenClientPort();
   HealthSources HealthOf() const;
@@ -98,6 +100,7 @@ class ServerImpl : public Server {
 };
 
 absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
+  AddressFile::Load(config_.data_dir);
   // A port that is taken, or a bad certificate, shows before the disk is touched.
   if (absl::Status status = CheckPorts(); !status.ok()) return status;
   absl::StatusOr<std::unique_ptr<MemberTls>> tls = MemberTls::Open(config_);
@@ -306,12 +309,13 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   add(std::make_unique<OverviewService>(
       OverviewService::Options{
           .data_dir = config_.data_dir,
-          .clients = std::bind_front(&ClientTable::Visit, mirrors->client_table())},
+          .clients = std::bind_front(&ClientTable::Visit, mirrors->client_table()),
+          .topology = [this] { return replica_->topology(); }},
       ids, node, machine, admission, messenger_.get()));
   add(std::make_unique<Coordination>(kStopGrace));
 }
 
-absl::Status ServerImpl::OpenPeerPort() {
+void ServerImpl::RegisterPeerMetrics() {
   metrics_->registry()->AddSamples(
       "holdfast_peer_links", "Other members that this one is connected to, by protocol.",
       MetricKind::kGauge, [this] {
@@ -321,6 +325,28 @@ absl::Status ServerImpl::OpenPeerPort() {
         }
         return samples;
       });
+  metrics_->registry()->AddSamples(
+      "holdfast_peer_round_trip_seconds", "Round trip to each connected member.",
+      MetricKind::kGauge, [this] {
+        Topology topology = replica_->topology();
+        std::vector<MetricSample> samples;
+        for (const auto& [id, time] : topology.round_trips) {
+          samples.push_back(
+              {{{"peer", fmt::format("{:x}", id.value)}, {"peer_site", topology.sites[id]}},
+               absl::ToDoubleSeconds(time)});
+        }
+        return samples;
+      });
+  metrics_->registry()->AddSamples(
+      "holdfast_site_critical", "1 if the loss of this member's site would leave no quorum.",
+      MetricKind::kGauge, [this] {
+        const bool critical = replica_->topology().critical_site == config_.site;
+        return std::vector<MetricSample>{{{{"site", config_.site}}, critical ? 1.0 : 0.0}};
+      });
+}
+
+absl::Status ServerImpl::OpenPeerPort() {
+  RegisterPeerMetrics();
   const auto connections = static_cast<size_t>(descriptors_.peer_connections);
   absl::StatusOr<PeerPort> port =
       PeerPort::Open(config_.listen_peer_urls, messenger_.get(), tls_->peer_accepting(),

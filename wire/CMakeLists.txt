@@ -12,7 +12,7 @@ find_library(HTTP_PARSER http_parser REQUIRED)
 find_library(NGHTTP2 nghttp2 REQUIRED)
 find_package(ZLIB REQUIRED)
 add_library(holdfast_wire STATIC
-  client_acceptor.cc connection_table.cc event_loop.cc greeting.cc http_connection.cc
+  client_acceptor.cc connection_table.cc event_loop.cc greeting.cc host_names.cc http_connection.cc
   http_exchange.cc http_message.cc http_server.cc http2_server.cc grpc/call.cc grpc/framing.cc
   grpc/outgoing.cc http2/connection.cc http2/http_stream.cc http2/ledger.cc http2/session.cc
   http2/head_rules.cc listen_socket.cc service_manager.cc socket.cc url.cc)

@@ -28,7 +28,7 @@ constexpr std::chrono::seconds kSpeaksWithin{1};
 constexpr int kMetricsFds = 64;
 // After so long a silence the kernel asks whether the client is still there: a watch that has
 // nothing to tell would never find out.
-constexpr int kProbeAfterSeconds = 300;
+constexpr int kProbeAfterSeconds = 60;
 constexpr int kProbeEverySeconds = 20;
 
 void Prepare(int fd, std::chrono::milliseconds unacknowledged_max) {

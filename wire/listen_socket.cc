@@ -1,16 +1,17 @@
 #include "wire/listen_socket.h"
 
 #include <fmt/format.h>
-#include <netdb.h>
 #include <netinet/in.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <cstring>
-#include <memory>
+#include <vector>
 
 #include "base/file_error.h"
+#include "base/strings.h"
+#include "wire/host_names.h"
 
 namespace holdfast::server {
 namespace {
@@ -22,25 +23,16 @@ constexpr int kBacklog = SOMAXCONN;
 // the second.
 constexpr int kPortChoicesMax = 16;
 
-using Addresses = std::unique_ptr<addrinfo, void (*)(addrinfo*)>;
+using Addresses = std::vector<sockaddr_storage>;
 
 absl::StatusOr<Addresses> Resolve(std::string_view flag, const Url& url) {
-  addrinfo hints{};
-  hints.ai_family = AF_UNSPEC;
-  hints.ai_socktype = SOCK_STREAM;
-  hints.ai_flags = AI_PASSIVE | AI_NUMERICSERV;
-  addrinfo* found = nullptr;
-  const std::string port = fmt::format("{}", url.port);
-  errno = 0;
-  if (const int error = getaddrinfo(url.host.c_str(), port.c_str(), &hints, &found); error != 0) {
-    // Who cannot read /etc/hosts is told that there is no such host.
-    if (error == EAI_SYSTEM || errno == EMFILE) return ExplainListen(errno, flag, url);
-    return absl::NotFoundError(
-        fmt::format("cannot listen on {}: the host name cannot be resolved: {}; write an address "
-                    "of this machine in --{}",
-                    url.ToString(), gai_strerror(error), flag));
-  }
-  return Addresses(found, freeaddrinfo);
+  absl::StatusOr<Addresses> addresses = SocketAddressesOf(url);
+  if (addresses.ok()) return addresses;
+  if (absl::IsResourceExhausted(addresses.status())) return ExplainListen(EMFILE, flag, url);
+  return absl::NotFoundError(
+      fmt::format("cannot listen on {}: the host name cannot be resolved: {}; write an address "
+                  "of this machine in --{}",
+                  url.ToString(), base::Message(addresses.status()), flag));
 }
 
 struct Opened {
@@ -88,8 +80,9 @@ absl::Status CheckOne(std::string_view flag, const Url& url) {
   if (!addresses.ok()) return addresses.status();
   bool any = false;
   int last_error = 0;
-  for (const addrinfo* a = addresses->get(); a != nullptr; a = a->ai_next) {
-    const Opened opened = OpenSocket(a->ai_addr, a->ai_addrlen, true, kTryBacklog);
+  for (const sockaddr_storage& one : *addresses) {
+    const Opened opened =
+        OpenSocket(reinterpret_cast<const sockaddr*>(&one), sizeof(one), true, kTryBacklog);
     if (opened.fd >= 0) {
       close(opened.fd);
       any = true;
@@ -103,11 +96,12 @@ absl::Status CheckOne(std::string_view flag, const Url& url) {
 }
 
 // All addresses at one port. Returns an errno; the sockets are added to `fds`.
-int OpenAll(const addrinfo* addresses, Url* url, std::vector<int>* fds) {
+int OpenAll(const Addresses& addresses, Url* url, std::vector<int>* fds) {
   int last_error = EADDRNOTAVAIL;
-  for (const addrinfo* a = addresses; a != nullptr; a = a->ai_next) {
-    SetPort(a->ai_addr, url->port);
-    const Opened opened = OpenSocket(a->ai_addr, a->ai_addrlen, true, kBacklog);
+  for (sockaddr_storage one : addresses) {
+    auto* const address = reinterpret_cast<sockaddr*>(&one);
+    SetPort(address, url->port);
+    const Opened opened = OpenSocket(address, sizeof(one), true, kBacklog);
     if (opened.fd < 0) {
       last_error = opened.error;
       if (NotHere(opened.error)) continue;
@@ -185,7 +179,7 @@ absl::StatusOr<ListenSockets> ListenSockets::Open(std::string_view flag, Url* ur
   for (int choice = 0; choice < kPortChoicesMax; ++choice) {
     ListenSockets sockets;
     url->port = wanted;
-    error = OpenAll(addresses->get(), url, &sockets.fds_);
+    error = OpenAll(*addresses, url, &sockets.fds_);
     if (error == 0) return sockets;
     if (wanted != 0 || error != EADDRINUSE) break;
   }

@@ -43,6 +43,15 @@ groups:
           summary: "the leader of {{ $labels.job }} cannot reach member {{ $labels.peer }}"
           runbook: docs/run/monitor.md#holdfastmembercutoff
 
+      # Needs --site on the members. Half an hour allows for moving a member to another site.
+      - alert: HoldfastSiteHoldsQuorum
+        expr: max by (job, site) (holdfast_site_critical{job=~".*holdfast.*"}) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} would lose its quorum if site {{ $labels.site }} failed"
+          runbook: docs/run/monitor.md#holdfastsiteholdsquorum
+
       # Two restarts are normal: one for an upgrade, and one to correct it.
       - alert: HoldfastMemberRestarts
         expr: resets(process_cpu_seconds_total{job=~".*holdfast.*", job!~".*holdfast-agent.*"}[1h]) >= 3

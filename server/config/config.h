@@ -81,6 +81,7 @@ struct Config {
   static constexpr absl::Duration kAuthTokenTtlMax = absl::Hours(24 * 365 * 10);
 
   std::string name = "default";
+  std::string site;      // empty: not set
   std::string data_dir;  // empty: NAME.holdfast
 
   // Empty lists are filled by Complete().

@@ -43,6 +43,17 @@ absl::Status SetText(std::string_view text, std::string* out) {
   return absl::OkStatus();
 }
 
+absl::Status SetSite(std::string_view text, std::string* out) {
+  constexpr size_t kSiteBytesMax = 64;
+  constexpr std::string_view kAllowed =
+      "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/";
+  if (text.size() <= kSiteBytesMax && text.find_first_not_of(kAllowed) == text.npos) {
+    return SetText(text, out);
+  }
+  return absl::InvalidArgumentError(
+      fmt::format("use up to {} letters, digits and the characters . _ - /", kSiteBytesMax));
+}
+
 absl::Status SetNumber(std::string_view text, uint64_t min, uint64_t max, uint64_t* out) {
   return Take(base::ParseWhole<uint64_t>(text, min, max), out);
 }
@@ -245,6 +256,10 @@ constexpr Flag OfAnyTls(Flag flag) { return OfTls(OfPeerTls(flag)); }
 constexpr Flag kFlags[] = {
     {"name", kName, "Name of this member, as in --initial-cluster (default: default)",
      [](std::string_view v, Config* c) { return SetText(base::Trim(v), &c->name); }},
+    {"site", kName,
+     "The provider or data center in which this member runs. Members warn if the loss of one site "
+     "would leave no quorum (default: none)",
+     [](std::string_view v, Config* c) { return SetSite(base::Trim(v), &c->site); }},
     {"data-dir", kDir, "Directory for this member's data (default: NAME.holdfast)",
      [](std::string_view v, Config* c) { return SetText(v, &c->data_dir); }},
     {"listen-client-urls", kUrls,

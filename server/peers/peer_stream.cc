@@ -13,6 +13,8 @@
 namespace holdfast::server {
 namespace {
 
+constexpr size_t kSiteBytesShown = 64;
+
 absl::Status Refusal(const std::string& text) {
   return absl::FailedPreconditionError(base::ToAbsl(text));
 }
@@ -32,6 +34,7 @@ PeerStream::PeerStream(const PeerTransport::Options& options, Owner* owner, Link
 void PeerStream::Start() {
   if (dialed_) call_->Write(OwnHello());
   const auto on_end = [self = shared_from_this()](const absl::Status& why) {
+    if (const LinkCallRef entries = self->entries_call()) entries->Cancel(absl::CancelledError());
     // That the peer broke it off is no refusal: the next one may stand.
     const bool lost = why.ok() || absl::IsCancelled(why);
     self->owner_->OnStreamDone(
@@ -50,7 +53,42 @@ absl::Status PeerStream::CheckLevel() const {
 void PeerStream::Send(const std::vector<const raft::Message*>& messages) {
   if (!opened_ || closed_) return;
   if (const absl::Status level = CheckLevel(); !level.ok()) return Close(level);
-  size_t queued = call_->unsent();
+  const LinkCallRef entries = entries_call();
+  if (entries == nullptr) return SendOn(*call_, messages);
+  std::vector<const raft::Message*> urgent;
+  std::vector<const raft::Message*> bulk;
+  for (const raft::Message* message : messages) {
+    (raft::TravelsWithEntries(*message) ? bulk : urgent).push_back(message);
+  }
+  if (!urgent.empty()) SendOn(*call_, urgent);
+  if (!bulk.empty()) SendOn(*entries, bulk);
+}
+
+LinkCallRef PeerStream::entries_call() const {
+  const std::lock_guard lock(entries_mutex_);
+  return entries_;
+}
+
+void PeerStream::UseForEntries(const LinkCallRef& call) {
+  if (!opened_ || call_->over() || entries_call() != nullptr) {
+    return call->Cancel(absl::FailedPreconditionError("the stream takes no call for entries"));
+  }
+  {
+    const std::lock_guard lock(entries_mutex_);
+    entries_ = call;
+  }
+  const std::shared_ptr<PeerStream> self = shared_from_this();
+  // Once call_ is over, the owner may have had OnStreamDone, and nothing may follow that.
+  call->Listen({[self](const std::vector<std::string>& frames) {
+                  if (!self->call_->over()) self->OnFrames(frames);
+                },
+                [self](const absl::Status&) {
+                  self->call_->Cancel(absl::UnavailableError("its call for entries has ended"));
+                }});
+}
+
+void PeerStream::SendOn(LinkCall& call, const std::vector<const raft::Message*>& messages) {
+  size_t queued = call.unsent();
   std::string frame;
   for (const raft::Message* message : messages) {
     const size_t bytes = MaxEncodedBytes(*message);
@@ -64,12 +102,12 @@ void PeerStream::Send(const std::vector<const raft::Message*>& messages) {
       if (!warnings_.Pass()) continue;
       LOG_WARN("dropped messages to member {:x}: {} bytes are queued already", peer_.value, queued);
     } else {
-      if (frame.size() + bytes > options_.max_frame_bytes) call_->Write(std::exchange(frame, {}));
+      if (frame.size() + bytes > options_.max_frame_bytes) call.Write(std::exchange(frame, {}));
       AppendMessage(*message, &frame);
       queued += bytes;
     }
   }
-  if (!frame.empty()) call_->Write(std::move(frame));
+  if (!frame.empty()) call.Write(std::move(frame));
 }
 
 // What came together is one input of the node, up to the size of a frame.
@@ -106,6 +144,8 @@ std::string PeerStream::OwnHello() const {
   hello.set_disk_id(options_.disk_id);
   hello.set_incarnation(incarnation());
   hello.set_level(options_.program_level);
+  hello.set_entries_call(true);
+  hello.set_site(options_.site);
   owner_->Introduce(&hello);
   return EncodeHello(hello);
 }
@@ -160,6 +200,8 @@ absl::Status PeerStream::TakeHello(const PeerFrame& frame) {
   }
   if (!dialed_) peer_ = NodeId(hello.from());
   peer_disk_ = hello.disk_id();
+  peer_site_ = base::Printable(hello.site(), kSiteBytesShown);
+  peer_knows_entries_ = hello.entries_call();
   peer_level_.store(hello.level());
   return absl::OkStatus();
 }
@@ -181,6 +223,11 @@ void PeerStream::Open() {
   call_->Vouch(peer_);
   if (!dialed_) call_->Write(OwnHello());
   opened_ = true;
+  if (!dialed_ || !peer_knows_entries_ || call_->protocol() == "grpc") return;
+  const LinkCallRef entries =
+      call_->OpenOnSameLink({kEntriesPath, options_.max_frame_bytes + kFrameSlackBytes});
+  entries->Write("");  // The other end closes a call that has no first message.
+  UseForEntries(entries);
 }
 
 void PeerStream::Close(const absl::Status& why) {

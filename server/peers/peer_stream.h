@@ -1,4 +1,5 @@
 // The call that carries Raft's messages to one peer and back: its greeting, and what it refuses.
+// Log entries take a second call on the same link if both members know it (Peers N7).
 //
 // Life, as the owner sees it:
 //   Start -> OnGreeted -> Open -> OnMessages* -> OnStreamDone
@@ -11,6 +12,8 @@
 
 #include <atomic>
 #include <memory>
+#include <mutex>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -57,6 +60,8 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   bool dialed() const { return dialed_; }
   // As it said of itself, from OnGreeted on; 0: it has none.
   uint64_t peer_disk() const { return peer_disk_; }
+  const std::string& peer_site() const { return peer_site_; }
+  std::optional<absl::Duration> round_trip() const { return call_->round_trip(); }
   SteadyTime created() const { return created_; }
   bool opened() const { return opened_; }
   // In OnStreamDone: `why` is not of this end's making.
@@ -66,6 +71,8 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   absl::Status CheckLevel() const;
 
   void Open();
+  // On the loop, once it is open. From now on `call` carries the entries.
+  void UseForEntries(const LinkCallRef& call);
   // Never blocks. Drops what does not fit, and everything unless it is open.
   void Send(const std::vector<const raft::Message*>& messages);
   // Cancels the stream; OnStreamDone follows. Called on the loop, nothing is delivered after it.
@@ -74,6 +81,8 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   void Refuse(const absl::Status& why);
 
  private:
+  LinkCallRef entries_call() const;
+  void SendOn(LinkCall& call, const std::vector<const raft::Message*>& messages);
   void OnFrames(const std::vector<std::string>& frames);
   std::string OwnHello() const;
   uint64_t incarnation() const;
@@ -87,8 +96,12 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   const LinkCallRef call_;
   const bool dialed_;
   const SteadyTime created_ = SteadyNow();
-  NodeId peer_;                       // written once, before OnGreeted
-  uint64_t peer_disk_ = 0;            // likewise
+  NodeId peer_;                      // written once, before OnGreeted
+  uint64_t peer_disk_ = 0;           // likewise
+  std::string peer_site_;            // likewise
+  bool peer_knows_entries_ = false;  // likewise
+  mutable std::mutex entries_mutex_;
+  LinkCallRef entries_;               // null: everything takes call_
   std::atomic<uint32_t> peer_level_;  // ours until it has greeted; written after peer_
   std::atomic<bool> opened_ = false;
   std::atomic<bool> closed_ = false;

@@ -35,6 +35,7 @@
 #include "base/incarnation.h"
 #include "base/log.h"
 #include "base/strings.h"
+#include "server/peers/address_file.h"
 #include "server/peers/known_peers.h"
 #include "server/peers/peer_calls.h"
 #include "server/peers/peer_disks.h"
@@ -147,6 +148,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   absl::Status OpenReceiver() { return receiver_.Open(); }
 
   void SetNode(raft::RaftNode* node) override;
+  Topology topology() override;
   void Stop() override {
     std::call_once(stop_once_, [this] { StopOnce(); });
   }
@@ -163,6 +165,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
     // Of a member; a stranger (connected, but not in our membership) has none.
     bool member = false;
     std::vector<std::string> urls;
+    std::string site;  // as of its last greeting
     StreamRef stream;  // dialing, open, or ending
     // When to dial, if there is no stream by then.
     SteadyTime dial_at;
@@ -181,6 +184,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
     return {path, options_.max_frame_bytes + kFrameSlackBytes};
   }
   void Accept(const LinkCallRef& call);
+  void AcceptEntries(const LinkCallRef& call);
   // OK: `stream` is now its peer's stream; true if it has taken the place of an open one.
   absl::StatusOr<bool> Admit(PeerStream* stream, const raft::NodeStatus& status,
                              const absl::Status& disk) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -206,7 +210,8 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   void StopOnce();
   void HousekeepingLoop();
   void Housekeep(SteadyTime now);
-  void RememberPeers(const raft::Membership& membership);
+  void RememberPeers(const raft::Membership& membership, SteadyTime now);
+  void WarnOfCriticalSite();
   std::vector<StreamRef> DialDue(SteadyTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   SteadyTime NextWake(SteadyTime now) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
@@ -228,6 +233,8 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   absl::flat_hash_map<PeerStream*, StreamRef> live_ ABSL_GUARDED_BY(mutex_);
 
   std::optional<std::set<std::string>> remembered_;  // housekeeping thread; as in known_peers.h
+  AddressFile addresses_{options_.data_dir};         // housekeeping thread
+  std::optional<std::string> warned_site_;           // housekeeping thread
   Wakeup wakeup_;
   std::atomic<bool> housekeeping_{true};
   std::thread housekeeper_;
@@ -239,11 +246,29 @@ void PeerTransportImpl::SetNode(raft::RaftNode* node) {
   receiver_.SetNode(node);
   absl::MutexLock lock(&mutex_);  // no link is dialed before its calls can be served
   node_.store(node);
+  messenger_->Serve(Method(kEntriesPath), [this](const LinkCallRef& call) { AcceptEntries(call); });
   messenger_->Serve(Method(kStreamPath), [this](const LinkCallRef& call) { Accept(call); });
   messenger_->Serve(Method(kSnapshotPath), [this](const LinkCallRef& call) {
     messenger_->RunOnThread(call, [this, call] { call->Finish(receiver_.Receive(call.get())); });
   });
   wakeup_.Wake();
+}
+
+Topology PeerTransportImpl::topology() {
+  const std::shared_ptr<const raft::Membership> membership = node_.load()->status().membership;
+  Topology topology;
+  if (!options_.site.empty()) topology.sites[options_.self] = options_.site;
+  {
+    absl::MutexLock lock(&mutex_);
+    for (const auto& [id, peer] : peers_) {
+      if (!peer.member) continue;
+      if (!peer.site.empty()) topology.sites[id] = peer.site;
+      if (peer.stream == nullptr || !peer.stream->opened()) continue;
+      if (const auto time = peer.stream->round_trip()) topology.round_trips[id] = *time;
+    }
+  }
+  if (membership != nullptr) topology.critical_site = CriticalSite(*membership, topology.sites);
+  return topology;
 }
 
 // --- whoever has the node's turn, and the log thread ---
@@ -392,6 +417,20 @@ void PeerTransportImpl::Accept(const LinkCallRef& call) {
   stream->Start();
 }
 
+void PeerTransportImpl::AcceptEntries(const LinkCallRef& call) {
+  StreamRef stream;
+  {
+    absl::MutexLock lock(&mutex_);
+    const auto peer = peers_.find(call->vouched_member());
+    if (peer != peers_.end()) stream = peer->second.stream;
+  }
+  // The remote address tells a newer stream on another link from the one that this call follows.
+  if (stream == nullptr || stream->remote() != call->remote()) {
+    return call->Finish(absl::FailedPreconditionError("this connection carries no open stream"));
+  }
+  stream->UseForEntries(call);
+}
+
 // A membership counts from the moment it is in the log, but a member must not stop for good over a
 // removal that may yet be undone: only a committed one is told as final.
 absl::Status PeerTransportImpl::CheckNotRemoved(NodeId id, const raft::NodeStatus& status) {
@@ -487,6 +526,8 @@ void PeerTransportImpl::OnGreeted(PeerStream* stream) {
   {
     absl::MutexLock lock(&mutex_);
     replaces = Admit(stream, status, disk);
+    const auto peer = peers_.find(stream->peer());
+    if (replaces.ok() && peer != peers_.end()) peer->second.site = stream->peer_site();
   }
   if (!replaces.ok()) return stream->Refuse(replaces.status());
   if (*replaces) node->OnPeerLost(stream->peer());
@@ -611,14 +652,26 @@ void PeerTransportImpl::Housekeep(SteadyTime now) {
   for (const StreamRef& stream : dialing) stream->Start();
   sender_.Tend(now);
   receiver_.Tend(now);
-  if (status.membership != nullptr && !options_.data_dir.empty()) RememberPeers(*status.membership);
+  if (status.membership == nullptr) return;
+  if (!options_.data_dir.empty()) RememberPeers(*status.membership, now);
+  WarnOfCriticalSite();
 }
 
-void PeerTransportImpl::RememberPeers(const raft::Membership& membership) {
+void PeerTransportImpl::WarnOfCriticalSite() {
+  const std::optional<std::string> site = topology().critical_site;
+  if (std::exchange(warned_site_, site) == site || !site.has_value()) return;
+  LOG_WARN(
+      "the cluster would lose its quorum if site {} failed: spread the voters over more sites "
+      "(docs/run/providers.md)",
+      *site);
+}
+
+void PeerTransportImpl::RememberPeers(const raft::Membership& membership, SteadyTime now) {
   std::set<std::string> urls;
   for (const auto& [id, theirs] : membership.peer_urls) {
     if (id != options_.self && membership.Contains(id)) urls.insert(theirs.begin(), theirs.end());
   }
+  addresses_.Update(urls, now);
   if (!remembered_.has_value()) remembered_ = ReadKnownPeers(options_.data_dir);
   if (urls == *remembered_) return;
   const absl::Status status = WriteKnownPeers(options_.data_dir, urls);

@@ -7,7 +7,8 @@
 // or incarnation, and whoever comes under a member's id without that member's data (disk_id): it
 // may have voted and acknowledged, and has forgotten it. A member whose program is below the level
 // of the data is neither told nor believed anything, from the moment the level rises (Auth G2).
-// Limits: `max_queued_bytes` a peer; beyond it messages are dropped, and Raft repeats them.
+// Limits: `max_queued_bytes` for each call to a peer; beyond it messages are dropped, and Raft
+// repeats them.
 #pragma once
 
 #include <algorithm>
@@ -18,6 +19,7 @@
 
 #include "absl/status/statusor.h"
 #include "replication/raft_node.h"
+#include "server/peers/sites.h"
 
 namespace holdfast::server {
 
@@ -53,6 +55,7 @@ class PeerTransport : public raft::Transport {
     // This member takes itself for the whole cluster, and has been dialed by a member of the real
     // one, whose URLs are noted by then. It must not go on. Called on the messenger's loop.
     std::function<void(NodeId dialer)> on_second_store = nullptr;
+    std::string site = {};  // this member's; empty: not set
     // Where received snapshots are assembled; emptied at start but for one that broke off.
     std::string snapshot_dir;
     size_t max_queued_bytes = size_t{64} << 20;
@@ -82,6 +85,8 @@ class PeerTransport : public raft::Transport {
   // Once. Until then nobody is dialed and no call is served, so that the node may be
   // started with this transport first. The node must outlive the transport's Stop().
   virtual void SetNode(raft::RaftNode* node) = 0;
+  // Any thread, after SetNode.
+  virtual Topology topology() = 0;
   // Ends all streams and snapshots; no call into the node after it returns. Idempotent; never on
   // the messenger's loop. Later incoming calls are refused.
   virtual void Stop() = 0;

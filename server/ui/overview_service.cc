@@ -19,7 +19,7 @@ namespace holdfast::server {
 namespace {
 
 constexpr size_t kWhyBytesMax = 200;
-constexpr size_t kStateBytesMax = 1024;
+constexpr size_t kStateBytesMax = 8192;
 static_assert(kCensusBytesMax + kStateBytesMax <= kQuestionBytesMax);
 
 void FillAlarms(const AlarmSet& alarms, v1::OverviewResponse* overview) {
@@ -112,6 +112,7 @@ SharedRounds::Result OverviewService::Round(bool with_clients) {
   std::stable_sort(overview.mutable_members()->begin(), overview.mutable_members()->end(),
                    [](const auto& a, const auto& b) { return a.name() < b.name(); });
   GroupClients(censuses, &overview);
+  overview.set_critical_site(options_.topology().critical_site.value_or(""));
   FillAlarms(machine_->alarms(), &overview);
   FillClusterHeader(ids_, status.term, overview.mutable_header());
   overview.mutable_header()->set_revision(machine_->applied_state().revision);
@@ -192,6 +193,13 @@ raft::v1::GlanceReply OverviewService::Glance(bool with_clients) const {
   }
   state.set_clock_ms(absl::ToUnixMillis(absl::Now()));
   state.set_fenced(admission_->fenced());
+  Topology topology = options_.topology();
+  state.set_site(topology.sites[ids_.self]);
+  for (const auto& [id, time] : topology.round_trips) {
+    v1::RoundTrip* const round_trip = state.add_round_trips();
+    round_trip->set_member_id(id.value);
+    round_trip->set_microseconds(static_cast<uint64_t>(absl::ToInt64Microseconds(time)));
+  }
 
   raft::v1::GlanceReply reply;
   reply.set_state(state.SerializeAsString());

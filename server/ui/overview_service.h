@@ -7,6 +7,7 @@
 #pragma once
 
 #include <cstddef>
+#include <functional>
 #include <map>
 #include <mutex>
 #include <set>
@@ -19,6 +20,7 @@
 #include "holdfast/raft.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
+#include "server/peers/sites.h"
 #include "server/request/admission.h"
 #include "server/request/answer.h"
 #include "server/request/scan_pool.h"
@@ -44,6 +46,7 @@ class OverviewService : public Component, public RpcService {
   struct Options {
     std::string data_dir;
     ClientSource clients;
+    std::function<Topology()> topology = [] { return Topology(); };
   };
   // What is pointed at outlives this.
   OverviewService(Options options, const MemberIds& ids, const raft::RaftNode* node,

@@ -45,7 +45,7 @@ interface WhoAmI extends Answer { user?: string, readable?: {intervals?: Interva
 interface MemberState {
   version?: string, leader?: Int64, term?: Int64, revision?: Int64, age_ms?: Int64,
   store_bytes?: Int64, disk_free_bytes?: Int64, disk_total_bytes?: Int64, clock_ms?: Int64,
-  fenced?: boolean,
+  fenced?: boolean, site?: string, round_trips?: {member_id: Int64, microseconds?: Int64}[],
 }
 interface Member {
   id: Int64, name?: string, client_urls?: string[], role?: string, state?: MemberState,
@@ -58,6 +58,7 @@ interface ClientGroup {
 }
 interface Overview extends Answer {
   members?: Member[], alarms?: {memberID?: Int64, alarm?: string}[], clients?: ClientGroup[],
+  critical_site?: string,
   clients_cut?: boolean, clients_denied?: boolean,
 }
 

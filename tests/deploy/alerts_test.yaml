@@ -371,3 +371,19 @@ tests:
       - {alertname: HoldfastNoLeader, eval_time: 8m}
       - {alertname: HoldfastMemberDown, eval_time: 8m}
       - {alertname: HoldfastDataOld, eval_time: 8m}
+
+  - interval: 1m
+    name: two of three members run at one site
+    input_series:
+      - {series: 'holdfast_site_critical{job="holdfast", instance="a", site="east"}', values: '1x40'}
+      - {series: 'holdfast_site_critical{job="holdfast", instance="b", site="east"}', values: '1x40'}
+      - {series: 'holdfast_site_critical{job="holdfast", instance="c", site="west"}', values: '0x40'}
+    alert_rule_test:
+      - {alertname: HoldfastSiteHoldsQuorum, eval_time: 20m}
+      - alertname: HoldfastSiteHoldsQuorum
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, site: east}
+            exp_annotations:
+              summary: "holdfast would lose its quorum if site east failed"
+              runbook: docs/run/monitor.md#holdfastsiteholdsquorum

@@ -215,7 +215,8 @@ TEST_P(TwoMessengers, LittleWaitsInTheKernel) {
   int bytes = 0;
   socklen_t size = sizeof(bytes);
   ASSERT_EQ(getsockopt(accepted_fd_, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, &size), 0);
-  EXPECT_EQ(bytes, LinkLimits::kUnsentKernelBytes);
+  EXPECT_GE(bytes, LinkLimits::kUnsentBytesMin);
+  EXPECT_LE(bytes, LinkLimits::kUnsentBytesMax);
 }
 
 TEST_P(TwoMessengers, ThreadsAreLimitedAndStopWaitsForThem) {

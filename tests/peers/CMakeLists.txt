@@ -3,3 +3,7 @@ add_test(NAME peers_process_test COMMAND python3 -B
 set_tests_properties(peers_process_test PROPERTIES LABELS process TIMEOUT 600)
 
 holdfast_long_tests(peers_process_test)
+
+add_test(NAME peers_sites_test COMMAND python3 -B
+  ${CMAKE_CURRENT_SOURCE_DIR}/sites_test.py ${CMAKE_BINARY_DIR})
+set_tests_properties(peers_sites_test PROPERTIES LABELS process TIMEOUT 300)

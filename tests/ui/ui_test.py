@@ -182,6 +182,8 @@ class Looking(OwnOrigin):
             const response = await real(url, options);
             if (!url.endsWith('overview')) return response;
             const answer = await response.json(), {state} = answer.members[0];
+            answer.critical_site = state.site = '<i>east</i>';
+            state.round_trips = [{member_id: '2', microseconds: '70000'}];
             answer.members.push(
                 {id: '1', name: 'script', client_urls: ['javascript:alert(1)//http://127.0.0.1', 'unix:///tmp/s']},
                 {id: '2', name: 'late', client_urls: ['data:,', 'https://127.0.0.1:1/x'],
@@ -189,6 +191,9 @@ class Looking(OwnOrigin):
             return Response.json(answer);
         })(fetch)""")
         tab.sees("Its clock is 3 h behind", "#members")
+        tab.sees("would lose its quorum if site <i>east</i> failed", "#notices")
+        tab.sees("at <i>east</i>", "#members")
+        tab.sees("late 70 ms", "#members")
         self.assertEqual(tab.js("[...document.querySelectorAll('#members a')].map(a => a.href)"), ["https://127.0.0.1:1/ui/"])
 
 

@@ -223,6 +223,12 @@ bool PeerLink::Call::sent() const {
   return begun_;
 }
 
+std::optional<absl::Duration> PeerLink::Call::round_trip() const {
+  const Lock lock(link_->mutex_);
+  if (link_->round_trips_.empty()) return std::nullopt;
+  return absl::FromChrono(std::ranges::min(link_->round_trips_));
+}
+
 void PeerLink::Call::Vouch(NodeId member) {
   const Lock lock(link_->mutex_);
   member_ = member;

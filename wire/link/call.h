@@ -34,6 +34,11 @@ class PeerLink::Call final : public LinkCall, public std::enable_shared_from_thi
   bool over() const override;
   bool sent() const override;
   void Vouch(NodeId member) override;
+  LinkCallRef OpenOnSameLink(const LinkMethod& method) override {
+    return link_->Open(method, absl::InfiniteDuration());
+  }
+  NodeId vouched_member() const override { return link_->facts().member; }
+  std::optional<absl::Duration> round_trip() const override;
   absl::Duration timeout() const override { return timeout_; }
   const std::string& remote() const override { return link_->remote_; }
   std::string_view protocol() const override { return link_->facts().protocol; }

@@ -1,7 +1,6 @@
 #include "wire/link/connector.h"
 
 #include <fmt/format.h>
-#include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/epoll.h>
@@ -12,6 +11,7 @@
 
 #include "absl/strings/cord.h"
 #include "base/strings.h"
+#include "wire/host_names.h"
 #include "wire/link/limits.h"
 
 namespace holdfast::server {
@@ -26,33 +26,20 @@ absl::Status BarredError(std::string_view why) {
 
 bool IsBarred(const absl::Status& status) { return status.GetPayload(kBarredPayload).has_value(); }
 
-Connector::Addresses Connector::LookUp(const Url& url, int flags) {
-  addrinfo hints{};
-  hints.ai_flags = flags | AI_NUMERICSERV;
-  hints.ai_socktype = SOCK_STREAM;
-  addrinfo* found = nullptr;
-  const int error = getaddrinfo(url.host.c_str(), std::to_string(url.port).c_str(), &hints, &found);
-  if (error != 0) {
-    return absl::UnavailableError(
-        fmt::format("cannot look up {}: {}", url.host, gai_strerror(error)));
-  }
-  std::vector<sockaddr_storage> addresses;
-  for (const addrinfo* one = found; one != nullptr; one = one->ai_next) {
-    std::memcpy(&addresses.emplace_back(), one->ai_addr, one->ai_addrlen);
-  }
-  freeaddrinfo(found);
-  return addresses;
+Connector::Addresses Connector::LookUp(const Url& url) {
+  Addresses addresses = SocketAddressesOf(url);
+  if (addresses.ok()) return addresses;
+  return absl::UnavailableError(
+      fmt::format("cannot look up {}: {}", url.host, base::Message(addresses.status())));
 }
 
 void Connector::Connect(const Url& url, Done done) {
   attempts_.push_back({url, std::move(done), loop_->now() + LinkLimits::kLookUp});
-  if (const Addresses literal = LookUp(url, AI_NUMERICHOST); literal.ok()) {
-    return OnAddresses(url, literal);
-  }
+  if (base::IsNumericHost(url.host)) return OnAddresses(url, LookUp(url));
   // A slow answer serves whichever attempt waits by then.
   if (!looking_up_.insert(url.ToString()).second) return;
   std::thread([this, loop = loop_, url] {
-    loop->Post([this, url, addresses = LookUp(url, 0)] { OnAddresses(url, addresses); });
+    loop->Post([this, url, addresses = LookUp(url)] { OnAddresses(url, addresses); });
   }).detach();
 }
 

@@ -50,7 +50,7 @@ class Connector {
   };
   using One = std::list<Attempt>::iterator;
 
-  static Addresses LookUp(const Url& url, int flags);
+  static Addresses LookUp(const Url& url);
   void OnAddresses(const Url& url, const Addresses& addresses);
   // `why`: the last address failed.
   void TryNext(One one, std::string why);

@@ -26,6 +26,8 @@ class Dialect {
     virtual void OnData(uint32_t call, std::string_view bytes) = 0;
     virtual void OnWritesDone(uint32_t call) = 0;
     virtual void OnEnd(uint32_t call, const absl::Status& status) = 0;
+    // One for each Ping, in order. Only frames report it.
+    virtual void OnPong() = 0;
 
    protected:
     ~Sink() = default;

@@ -93,7 +93,7 @@ class FrameDialect final : public Dialect {
   absl::Status Take(FrameType type, uint32_t call, std::string_view body);
   absl::Status TakeOpen(uint32_t call, uint32_t timeout_ms, std::string_view path);
   // False: it has nothing that may be sent.
-  bool ProducePiece(uint32_t call, Lane& lane, std::string* out);
+  bool ProducePiece(uint32_t call, Lane& lane, size_t piece_bytes, std::string* out);
 
   Sink* const sink_;
   uint32_t last_call_;
@@ -157,7 +157,10 @@ absl::Status FrameDialect::Take(FrameType type, uint32_t call, std::string_view 
     case FrameType::kPing:
       AppendControl(&control_, FrameType::kPong, 0);
       break;
-    default:  // kPong, and what a later release adds
+    case FrameType::kPong:
+      sink_->OnPong();
+      break;
+    default:  // what a later release adds
       break;
   }
   return absl::OkStatus();
@@ -201,18 +204,19 @@ void FrameDialect::Consume(uint32_t call, size_t bytes) {
 absl::Status FrameDialect::Produce(std::string* out, size_t bytes) {
   out->append(control_);
   control_.clear();
+  const size_t piece_bytes = std::min(bytes, LinkLimits::kPieceBytes);
   // Peers N3: in turn, until a whole round has brought nothing.
   for (size_t idle = 0; idle < lanes_.size() && out->size() < bytes;) {
     auto next = lanes_.upper_bound(last_served_);
     if (next == lanes_.end()) next = lanes_.begin();
     last_served_ = next->first;
-    idle = ProducePiece(next->first, next->second, out) ? 0 : idle + 1;
+    idle = ProducePiece(next->first, next->second, piece_bytes, out) ? 0 : idle + 1;
   }
   return absl::OkStatus();
 }
 
-bool FrameDialect::ProducePiece(uint32_t call, Lane& lane, std::string* out) {
-  const size_t count = std::min({lane.queue.bytes(), lane.may_send, LinkLimits::kPieceBytes});
+bool FrameDialect::ProducePiece(uint32_t call, Lane& lane, size_t piece_bytes, std::string* out) {
+  const size_t count = std::min({lane.queue.bytes(), lane.may_send, piece_bytes});
   if (count > 0) {
     const size_t at = out->size();
     out->resize(at + kHeadBytes + count);

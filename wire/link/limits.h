@@ -13,8 +13,11 @@ struct LinkLimits {
   static constexpr size_t kWindowBytes = size_t{4} << 20;
   // Calls take turns in pieces of this size (Peers N3). Both ends count on this number.
   static constexpr size_t kPieceBytes = size_t{32} << 10;
-  // Waiting in the kernel, where nothing can overtake them.
-  static constexpr int kUnsentKernelBytes = 128 << 10;
+  // Nothing can overtake bytes that wait in the kernel or in a link's batch. Each of the two holds
+  // what the connection delivers in kUnsentTime, within these bounds (Peers N7).
+  static constexpr std::chrono::milliseconds kUnsentTime{25};
+  static constexpr size_t kUnsentBytesMin = size_t{4} << 10;
+  static constexpr size_t kUnsentBytesMax = size_t{128} << 10;
   // Of answers to pings, credits and refusals, for an end that does not read.
   static constexpr size_t kControlBytes = size_t{256} << 10;
   // Of unread and unsent messages, on all links together that carry no member's stream. One that

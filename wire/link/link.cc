@@ -17,10 +17,11 @@
 namespace holdfast::server {
 namespace {
 
-// In one go: then a writer has his thread back, and the loop's other links have their turn.
-constexpr size_t kLinkBatchBytes = size_t{128} << 10;
+// In one go: then the loop's other links have their turn.
 constexpr size_t kLinkReadBytes = size_t{64} << 10;
 constexpr int kLinkReads = 8;
+// The shortest of so many is reported, so that one pause of a process does not show as distance.
+constexpr size_t kRoundTripsKept = 3;
 
 constexpr std::string_view kGrpcProtocol = "grpc";
 // Of HTTP/2's frames.
@@ -77,8 +78,7 @@ void PeerLink::Begin(Socket socket) {
   if (!failure_.ok()) return;
   socket_ = std::move(socket);
   socket_.ReadAhead();
-  setsockopt(socket_.fd(), IPPROTO_TCP, TCP_NOTSENT_LOWAT, &LinkLimits::kUnsentKernelBytes,
-             sizeof(int));
+  LimitUnsentBytes();
   begun_ = pinged_ = loop_->now();
   const auto on_event = [self = shared_from_this()](uint32_t events) {
     Lock held(self->mutex_);
@@ -197,6 +197,12 @@ void PeerLink::OnEnd(uint32_t number, const absl::Status& status) {
   if (const CallRef call = Find(number)) call->End(status);
 }
 
+void PeerLink::OnPong() {
+  if (pings_unanswered_ == 0 || --pings_unanswered_ > 0) return;
+  if (round_trips_.size() == kRoundTripsKept) round_trips_.pop_front();
+  round_trips_.push_back(loop_->now() - pinged_);
+}
+
 // Peers N6.
 void PeerLink::CountStrangersBytes() {
   size_t held = 0;
@@ -215,14 +221,27 @@ void PeerLink::CountStrangersBytes() {
 
 // --- outwards ---
 
+// Peers N7. TCP delivers one congestion window in each round trip.
+void PeerLink::LimitUnsentBytes() {
+  tcp_info info{};
+  socklen_t size = sizeof(info);
+  if (getsockopt(socket_.fd(), IPPROTO_TCP, TCP_INFO, &info, &size) != 0) return;
+  const uint64_t window = uint64_t{info.tcpi_snd_cwnd} * info.tcpi_snd_mss;
+  const uint64_t time_us = std::chrono::microseconds(LinkLimits::kUnsentTime).count();
+  unsent_limit_ = std::clamp<uint64_t>(window * time_us / std::max(info.tcpi_rtt, 1U),
+                                       LinkLimits::kUnsentBytesMin, LinkLimits::kUnsentBytesMax);
+  const auto limit = static_cast<int>(unsent_limit_);
+  setsockopt(socket_.fd(), IPPROTO_TCP, TCP_NOTSENT_LOWAT, &limit, sizeof(limit));
+}
+
 void PeerLink::Flush() {
   // What listeners write leaves together, when the last has been told.
   if (backlog_ || !failure_.ok() || socket_.fd() < 0 || InTending()) return;
   bool more = !batch_.empty();
   if (!more && dialect_ != nullptr) {
-    const absl::Status produced = dialect_->Produce(&batch_, kLinkBatchBytes);
+    const absl::Status produced = dialect_->Produce(&batch_, unsent_limit_);
     if (!produced.ok()) return Fail(base::Message(produced));
-    more = batch_.size() >= kLinkBatchBytes;
+    more = batch_.size() >= unsent_limit_;
   }
   if (batch_.empty()) return;
   changed_.notify_all();
@@ -295,7 +314,10 @@ void PeerLink::Sweep() {
   }
   for (const CallRef& call : std::vector(calls_)) call->CheckDeadline(now);
   if (socket_.Revoked()) Fail("its certificate is revoked");
-  if (socket_.fd() >= 0 && failure_.ok()) KeepAlive(now);
+  if (socket_.fd() >= 0 && failure_.ok()) {
+    LimitUnsentBytes();
+    KeepAlive(now);
+  }
   Tend(lock);
 }
 
@@ -312,6 +334,7 @@ void PeerLink::KeepAlive(SteadyTime now) {
   if (!can_call() && !busy()) return;
   if (!heard_) Receive();  // it may be this process that stood still
   if (!std::exchange(heard_, false)) return Fail("connection lost: no answer to a ping");
+  ++pings_unanswered_;
   dialect_->Ping();
 }
 

@@ -9,6 +9,7 @@
 
 #include <condition_variable>
 #include <cstdint>
+#include <deque>
 #include <functional>
 #include <memory>
 #include <mutex>
@@ -21,6 +22,7 @@
 
 #include "wire/event_loop.h"
 #include "wire/link/dialect.h"
+#include "wire/link/limits.h"
 #include "wire/link/link_call.h"
 #include "wire/socket.h"
 #include "wire/steady_time.h"
@@ -79,6 +81,7 @@ class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Di
   void OnData(uint32_t number, std::string_view bytes) override;
   void OnWritesDone(uint32_t number) override;
   void OnEnd(uint32_t number, const absl::Status& status) override;
+  void OnPong() override;
 
   void Receive();
   void Feed(std::string_view bytes);
@@ -88,6 +91,7 @@ class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Di
   void Fail(std::string_view why, bool barred = false);
   void FailWithSocket();
   void KeepAlive(SteadyTime now);
+  void LimitUnsentBytes();
   void CountStrangersBytes();
   // Lets go of the lock meanwhile.
   void Deliver(Lock& lock);
@@ -124,6 +128,7 @@ class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Di
 
   std::string batch_;
   size_t batch_sent_ = 0;
+  size_t unsent_limit_ = LinkLimits::kUnsentBytesMax;
   bool backlog_ = false;  // the loop sends, when the socket has room
   bool awaits_room_ = false;
 
@@ -132,6 +137,8 @@ class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Di
   bool young_ = true;
   SteadyTime begun_;
   SteadyTime pinged_;
+  size_t pings_unanswered_ = 0;
+  std::deque<SteadyTime::duration> round_trips_;  // of the last few pings
   SteadyTime last_used_;
   size_t counted_bytes_ = 0;  // in Common::strangers_bytes
 };

@@ -20,6 +20,8 @@
 
 namespace holdfast::server {
 
+struct LinkMethod;
+
 class LinkCall {
  public:
   virtual ~LinkCall() = default;
@@ -57,6 +59,13 @@ class LinkCall {
   // Says that the other end is `member`, for as long as this call lasts: its link carries the other
   // calls to that member, and is never closed to make room.
   virtual void Vouch(NodeId member) = 0;
+
+  // Opens another call on the same link, without a deadline. REQUIRES: the protocol is not "grpc".
+  virtual std::shared_ptr<LinkCall> OpenOnSameLink(const LinkMethod& method) = 0;
+  // The member for which another call on this link has vouched, or 0.
+  virtual NodeId vouched_member() const = 0;
+  // Of the link's recent pings; nullopt until the first is answered, and for "grpc".
+  virtual std::optional<absl::Duration> round_trip() const = 0;
 
   // How long the caller waits.
   virtual absl::Duration timeout() const = 0;

@@ -915,6 +915,8 @@ function notices() {
       `You can still read this member’s data, which is ${age(state)}.`]),
     overview.data?.alarms?.map(({memberID, alarm = ''}) =>
       notice('bad', [h('b', `Alarm ${alarm}: `), nameOf(memberID), ' ', ALARMS[alarm]])),
+    overview.data?.critical_site && notice('warn', ['The cluster would lose its quorum if site ',
+      h('b', text(overview.data.critical_site)), ' failed.']),
     !overview.error && repairs.error && !repairs.error.denied &&
       notice('warn', ['Cannot check for unfinished rollbacks: ', text(repairs.error.message), '.']),
     repairs.data?.repairs?.map(repairNotice),
@@ -977,10 +979,11 @@ function memberRow(one) {
   const {id, state, role} = one;
   const href = one !== me() && pageOf(one);
   const name = [h('b', href ? el('a', {href}, nameOf(id)) : nameOf(id)),
-    one === me() && h('small', ' (this member)')];
+    one === me() && h('small', ' (this member)'),
+    state?.site && h('p', h('small', 'at ', text(state.site)))];
   if (!state) {
     return el('tr', {'data-id': id}, h('td', name), h('td', h('span.pill.bad', 'unreachable')),
-      el('td', {colspan: '5'}, h('p.dim', text(one.silent_why))));
+      el('td', {colspan: '6'}, h('p.dim', text(one.silent_why))));
   }
   const skew = num(state.clock_ms) - num(me()?.state?.clock_ms ?? state.clock_ms);
   const [free, disk] = [num(state.disk_free_bytes), num(state.disk_total_bytes)];
@@ -996,7 +999,9 @@ function memberRow(one) {
     state.revision, size(state.store_bytes),
     disk > 0 && [h(free < disk / 10 ? 'span.warn' : 'span', size(free)),
       h('small', ` of ${size(disk)}`)],
-    text(state.version));
+    text(state.version),
+    state.round_trips?.map(trip => h('p', h('small', nameOf(trip.member_id),
+      ` ${span(num(trip.microseconds) / 1000)}`))));
 }
 
 /** @param {ClientGroup} group */
@@ -1028,8 +1033,8 @@ function clusterView() {
   return [
     card('members',
       [h('h2.grow', 'Members'), h('small', `${answer} of ${members.length} reachable`)],
-      table(['Name', 'Role', 'Data age', 'Revision', 'Store size', 'Disk free', 'Version'],
-        members.map(memberRow))),
+      table(['Name', 'Role', 'Data age', 'Revision', 'Store size', 'Disk free', 'Version',
+        'Round trips'], members.map(memberRow))),
     card('clients', [h('h2.grow', 'Clients'), h('small', 'as reported by their mirrors')],
       clients ? table(['Name', 'Prefix', 'Connection', 'Serving revision', 'Rejected', 'Actions'],
         clients.map(clientRow)) :

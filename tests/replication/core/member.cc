@@ -300,6 +300,20 @@ bool Group::Elect(uint64_t id) {
   return (*this)[id]->role() == Role::kLeader;
 }
 
+bool Group::ElectAmongRivals(uint64_t id) {
+  const auto before = std::exchange(lets_through, [id](const Message& m) {
+    return m.type != MessageType::kVote || m.from == NodeId(id);
+  });
+  if (!Elect(id)) {
+    for (auto& [other, member] : members_) {
+      if (other != id) member->Tick(30);
+    }
+  }
+  const bool elected = (*this)[id]->role() == Role::kLeader || Elect(id);
+  lets_through = before;
+  return elected;
+}
+
 uint64_t Group::Leader() {
   uint64_t leader = 0;
   Term newest;

@@ -131,6 +131,9 @@ class Group {
   void Tick(uint32_t ticks = 1);
   // `id` campaigns and everything is delivered; true if it leads.
   bool Elect(uint64_t id);
+  // The same while others are pre-candidates too. Their requests are lost, and those that outrank
+  // `id` give way after an election timeout.
+  bool ElectAmongRivals(uint64_t id);
   // 0: nobody leads.
   uint64_t Leader();
   void Propose(uint64_t id, const std::string& payload);

@@ -64,7 +64,7 @@ TEST(Election, EveryMemberCanLeadInTurn) {
     group.Isolate(group.Leader());
     for (const uint64_t other : {1, 2, 3}) group[other].Tick(20);  // all forget their leader
     group.Heal();
-    for (int tries = 0; tries < 3 && group.Leader() != id; ++tries) group.Elect(id);
+    for (int tries = 0; tries < 3 && group.Leader() != id; ++tries) group.ElectAmongRivals(id);
     ASSERT_EQ(group.Leader(), id);
     EXPECT_GT(group[id]->term(), Term(term));
     term = group[id]->term().value;

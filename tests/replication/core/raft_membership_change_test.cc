@@ -380,7 +380,7 @@ TEST(Joint, IsLeftByTheNextLeader) {
     group.Isolate(1);
     for (const uint64_t id : {2, 3, 4, 5}) group[id].Tick(30);
     group.sent.clear();
-    group.Elect(next);
+    group.ElectAmongRivals(next);
     ASSERT_TRUE(std::any_of(group.sent.begin(), group.sent.end(), [&](const Message& m) {
       return m.type == MessageType::kAppend && m.from == NodeId(next);
     })) << next;

@@ -159,7 +159,81 @@ TEST(Apply, LaggingBehindTheLogIsBoundedAtTheLeader) {
   EXPECT_EQ(core.Propose(2, {"x"}), ProposeOutcome::kFull);
 }
 
+// Member 3 leads term 2, and its log holds `payloads` from term 1 and then its own first entry.
+void FollowNewLeader(RaftCore& core, const std::vector<std::string>& payloads, bool commits) {
+  Message append;
+  append.type = MessageType::kAppend;
+  append.from = NodeId(3);
+  append.to = NodeId(1);
+  append.term = Term(2);
+  for (size_t i = 0; i <= payloads.size(); ++i) {
+    auto entry = std::make_shared<Entry>();
+    entry->index = Index(i + 1);
+    entry->term = Term(i < payloads.size() ? 1 : 2);
+    if (i < payloads.size()) entry->payload = payloads[i];
+    append.entries.push_back(entry);
+  }
+  append.commit = Index(payloads.size() + (commits ? 1 : 0));
+  core.Step(append);
+}
+
+TEST(ProposalQueue, WhatWasLostWithTheLeaderIsProposedAgainOnceThatIsCertain) {
+  RaftCore core = Follower(NodeId(2));
+  ProposalQueue queue(/*boot=*/77, /*max_wait_ns=*/1000);
+  const auto never = [](size_t, const absl::Status&) { ADD_FAILURE(); };
+  queue.Add(ProposalBatch(std::vector<std::string>{"kept", "lost", "lost too"}, never), 0);
+  const auto offer = [&] {
+    queue.RecoverLost(core);
+    queue.OfferTo(core, 10);
+    return Proposals(core.TakeReady());
+  };
+  ASSERT_EQ(offer().size(), 1u);
+  FollowNewLeader(core, {"kept"}, /*commits=*/false);
+  EXPECT_TRUE(offer().empty());  // The old leader could still return and commit them.
+  FollowNewLeader(core, {"kept"}, /*commits=*/true);
+  const auto again = offer();
+  ASSERT_EQ(again.size(), 1u);
+  EXPECT_THAT(again[0].payloads, ElementsAre("lost", "lost too"));
+  EXPECT_TRUE(offer().empty());
+}
+
+TEST(ProposalQueue, AfterASnapshotTheOutcomeOfAForwardedProposalStaysUnknown) {
+  RaftCore core = Follower(NodeId(2));
+  ProposalQueue queue(/*boot=*/77, /*max_wait_ns=*/1000);
+  queue.Add({"x", [](const absl::Status&) { ADD_FAILURE(); }}, 0);
+  queue.OfferTo(core, 0);
+  core.TakeReady();
+  Message snapshot;
+  snapshot.type = MessageType::kSnapshot;
+  snapshot.from = NodeId(3);
+  snapshot.term = snapshot.prev_term = Term(2);
+  snapshot.prev_index = Index(5);
+  snapshot.payloads = {core.membership().Encode(), "directory"};
+  core.Step(snapshot);
+  queue.RecoverLost(core);
+  queue.OfferTo(core, 10);
+  EXPECT_TRUE(Proposals(core.TakeReady()).empty());
+}
+
 // ---------------------------------------------------------------- ReadQueue
+
+TEST(ReadQueue, TheFirstAnswerCountsEvenIfItComesAfterTheQuestionWasRepeated) {
+  for (const bool first_is_answered : {true, false}) {
+    ReadQueue queue(/*ask_again_ns=*/500, /*boot=*/77);
+    int early = 0, late = 0;
+    queue.Add({INT64_MAX, [&](const absl::StatusOr<Index>& index) { early += index.ok(); }});
+    const uint64_t first = *queue.Ask(0);
+    EXPECT_FALSE(queue.Ask(499).has_value());
+    queue.Expire(500);
+    const uint64_t second = *queue.Ask(500);
+    queue.Add({INT64_MAX, [&](const absl::StatusOr<Index>& index) { late += index.ok(); }});
+    ASSERT_TRUE(queue.Ask(600).has_value());
+    queue.Grant(first_is_answered ? first : second, Index(7));
+    queue.OnApplied(Index(7));
+    EXPECT_EQ(early, 1);
+    EXPECT_EQ(late, 0);  // It began after both questions.
+  }
+}
 
 TEST(ReadQueue, AnswersOnceWhenAppliedAndAsksAgain) {
   ReadQueue queue(/*ask_again_ns=*/500, /*boot=*/77);

@@ -28,8 +28,11 @@ void Network::Send(Member& from, std::vector<Message> messages) {
     const NodeId to = messages.front().to;
     std::vector<Message> rest, packet;
     const bool alone = world_.options.split_packets;
+    const bool distant = world_.options.round_trip_ms_max > 0;
+    const bool entries = raft::TravelsWithEntries(messages.front());
     for (Message& message : messages) {
-      const bool goes = message.to == to && (!alone || packet.empty());
+      const bool goes = message.to == to && (!alone || packet.empty()) &&
+                        (!distant || raft::TravelsWithEntries(message) == entries);
       (goes ? packet : rest).push_back(std::move(message));
     }
     SendPacket(from, to, std::move(packet));
@@ -48,12 +51,24 @@ void Network::SendPacket(Member& from, NodeId to, std::vector<Message> messages)
     ++figures.lost;
     return;
   }
-  int64_t at_ns = world_.now_ns + Delay(way);
+  if (o.round_trip_ms_max > 0 && !way.measured) DrawDistance(from.id(), to);
+  const bool entries = way.measured && raft::TravelsWithEntries(messages.front());
+  int64_t leaves_ns = world_.now_ns;
+  if (entries && way.bytes_per_second > 0) {
+    int64_t bytes = 0;
+    for (const Message& m : messages) {
+      for (const auto& entry : m.entries) bytes += static_cast<int64_t>(entry->bytes());
+      for (const std::string& payload : m.payloads) bytes += static_cast<int64_t>(payload.size());
+    }
+    leaves_ns = std::max(leaves_ns, way.busy_until_ns) + bytes * kSecond / way.bytes_per_second;
+    way.busy_until_ns = leaves_ns;
+  }
+  int64_t at_ns = leaves_ns + Delay(way);
   if (world_.Chance(o.reorder)) {
     ++figures.reordered;
   } else {
-    at_ns = std::max(at_ns, way.last_arrival_ns + 1);
-    way.last_arrival_ns = at_ns;
+    at_ns = std::max(at_ns, way.last_arrival_ns[entries] + 1);
+    way.last_arrival_ns[entries] = at_ns;
   }
   const bool may_repeat = std::none_of(messages.begin(), messages.end(), [](const Message& m) {
     return m.type == MessageType::kPropose;
@@ -65,11 +80,23 @@ void Network::SendPacket(Member& from, NodeId to, std::vector<Message> messages)
   Schedule(way, {from.id(), to, std::move(messages)}, at_ns);
 }
 
+void Network::DrawDistance(NodeId a, NodeId b) {
+  const SimOptions& o = world_.options;
+  const int64_t one_way_ns = world_.Uniform(o.round_trip_ms_max * kMillisecond) / 2;
+  const int64_t least = o.bytes_per_second_max / 4;
+  const int64_t bytes_per_second = least == 0 ? 0 : least + world_.Uniform(3 * least);
+  for (Link* way : {&link(a, b), &link(b, a)}) {
+    way->measured = true;
+    way->one_way_ns = one_way_ns;
+    way->bytes_per_second = bytes_per_second;
+  }
+}
+
 int64_t Network::Delay(const Link& link) {
   const SimOptions& o = world_.options;
   int64_t delay = 30 * kMicrosecond + world_.Uniform(o.delay_us_max * kMicrosecond);
   if (world_.Chance(o.slow)) delay += world_.Uniform(o.slow_ms_max * kMillisecond);
-  return delay + link.extra_ns;
+  return delay + link.extra_ns + link.one_way_ns;
 }
 
 void Network::Schedule(const Link&, Packet packet, int64_t at_ns) {

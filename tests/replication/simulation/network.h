@@ -1,6 +1,7 @@
 // The network between simulated members: what is lost, late, out of order, repeated or cut.
 //
 // Links are directed. A stream between two members keeps its order unless the run says otherwise;
+// between distant members, other messages overtake entries, which share a limited bandwidth;
 // a message that forwards proposals is never repeated (see raft::Transport::Send).
 // Threads: one.
 #pragma once
@@ -52,7 +53,11 @@ class Network {
   struct Link {
     uint32_t cuts = 0;
     int64_t extra_ns = 0;
-    int64_t last_arrival_ns = 0;
+    std::array<int64_t, 2> last_arrival_ns = {};  // of other messages, and of entries
+    bool measured = false;                        // the next two have been drawn
+    int64_t one_way_ns = 0;
+    int64_t bytes_per_second = 0;
+    int64_t busy_until_ns = 0;  // with sending entries
   };
   struct Packet {
     NodeId from;
@@ -80,6 +85,7 @@ class Network {
   bool Connected(const Member& from, NodeId to) const;
   void SendPacket(Member& from, NodeId to, std::vector<raft::Message> messages);
   void Schedule(const Link& link, Packet packet, int64_t at_ns);
+  void DrawDistance(NodeId a, NodeId b);
   int64_t Delay(const Link& link);
   void CheckMessage(Member& from, const raft::Message& message);
   void CheckMayLeave(Member& from, const raft::Message& message);

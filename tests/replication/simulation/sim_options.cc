@@ -101,6 +101,18 @@ void DrawDisks(base::Rng& rng, SimOptions& o) {
   if (rng.OneIn(3)) o.snapshot_late = Pick<uint64_t>(rng, {100, 500});
 }
 
+// Members at different providers, with the default timeouts.
+void DrawDistances(base::Rng& rng, SimOptions& o) {
+  o.round_trip_ms_max = Pick<int64_t>(rng, {80, 250, 900});
+  o.bytes_per_second_max = Pick<int64_t>(rng, {0, 20'000, 400'000});
+  o.tick_ms = std::min<int64_t>(o.tick_ms, 20);
+  o.core.heartbeat_ticks = static_cast<uint32_t>(100 / o.tick_ms);
+  o.core.election_ticks = 10 * o.core.heartbeat_ticks;
+  // With room for only a few questions, each would be dropped before its answer is back.
+  o.core.max_pending_reads = raft::CoreOptions().max_pending_reads;
+  o.deadline_ms = 5000;
+}
+
 }  // namespace
 
 SimOptions SimOptions::FromSeed(uint64_t seed) {
@@ -120,6 +132,7 @@ SimOptions SimOptions::FromSeed(uint64_t seed) {
   }
   if (rng.OneIn(2)) o.change_every_ms = Pick<int64_t>(rng, {700, 2000, 5000});
   if (rng.OneIn(3)) o.transfer_every_ms = Pick<int64_t>(rng, {400, 1500, 5000});
+  if (rng.OneIn(5)) DrawDistances(rng, o);
   return o;
 }
 
@@ -138,7 +151,8 @@ std::string SimOptions::ToString() const {
       "  held back: turn {} (to {} ms) apply {} fetch {} maintenance {} (to {} ms)\n"
       "  disks: fsync {} us, slow {} (to {} ms) stall every {} ms (to {} ms) error every {} ms "
       "rot every {} ms, segments of {}\n"
-      "  snapshots: to {} ms, fail {} late {}; change every {} ms, transfer every {} ms",
+      "  snapshots: to {} ms, fail {} late {}; change every {} ms, transfer every {} ms\n"
+      "  distances: round trips to {} ms, bandwidth to {} B/s",
       seed, voters, learners, safety_ms, tick_ms, heartbeat_ms(), election_ms(),
       core.max_append_bytes, core.max_inflight_messages, core.max_inflight_bytes,
       core.cached_entry_bytes, core.max_apply_bytes, core.max_uncommitted_bytes,
@@ -152,7 +166,7 @@ std::string SimOptions::ToString() const {
       turn_hold_ms_max, apply_hold, fetch_hold, maintenance_hold, hold_ms_max, fsync_us_max,
       slow_fsync, slow_fsync_ms_max, stall_every_ms, stall_ms_max, disk_error_every_ms,
       rot_every_ms, segment_entries, snapshot_ms_max, snapshot_fail, snapshot_late, change_every_ms,
-      transfer_every_ms);
+      transfer_every_ms, round_trip_ms_max, bytes_per_second_max);
 }
 
 }  // namespace holdfast::sim

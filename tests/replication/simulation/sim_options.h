@@ -35,6 +35,9 @@ struct SimOptions {
 
   // Network. A packet is what one turn sends to one peer.
   int64_t delay_us_max = 800;
+  // Each pair of members has a round trip and a bandwidth, up to these, for the whole run.
+  int64_t round_trip_ms_max = 0;
+  int64_t bytes_per_second_max = 0;  // 0: unlimited
   bool split_packets = false;
   uint64_t loss = 0, duplicate = 0, reorder = 0, slow = 0;
   int64_t slow_ms_max = 100;

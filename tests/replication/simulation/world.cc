@@ -181,7 +181,7 @@ int64_t World::RecoveryLimitNs() {
   constexpr int64_t kElections = 20;
   const int64_t backlog = static_cast<int64_t>(last - std::min(last, applied));
   return 10 * kSecond + kElections * options.election_ms() * kMillisecond +
-         2 * backlog * options.heartbeat_ms() * kMillisecond;
+         2 * backlog * (options.heartbeat_ms() + options.round_trip_ms_max) * kMillisecond;
 }
 
 bool World::Recover() {
@@ -206,7 +206,8 @@ bool World::Recover() {
 // A new write, and a read at every member: asked for again while there is no answer.
 void World::AskAround() {
   if (now_ns < next_ask_ns_) return;
-  next_ask_ns_ = now_ns + 2 * options.election_ms() * kMillisecond;
+  next_ask_ns_ =
+      now_ns + (2 * options.election_ms() + 4 * options.round_trip_ms_max) * kMillisecond;
   std::vector<Member*> there;
   for (const NodeId id : witness.committed_config().membership.All()) {
     if (Exists(id) && member(id).runs()) there.push_back(&member(id));
@@ -262,7 +263,8 @@ std::string World::WhatMemberLacks(Member& member, const Member& leader) {
   if (!claim) return "does not know its age";
   if (member.clock().TrueTimeOf(claim->at.boot_ns) < healed_ns_) return "knows no recent state";
   const int64_t age_ns = absl::ToInt64Nanoseconds(claim->AgeAt(member.clock().Sample()));
-  const int64_t usual_ns = (4 * options.heartbeat_ms() + 100) * kMillisecond;
+  const int64_t usual_ns =
+      (4 * options.heartbeat_ms() + 100 + 3 * options.round_trip_ms_max) * kMillisecond;
   return age_ns <= usual_ns ? "" : fmt::format("is {} ms old", age_ns / kMillisecond);
 }
 

@@ -1,0 +1,34 @@
+// Keeps the addresses of host names (wire/host_names.h) in the data directory, so that a member can
+// listen and find the others after a restart while DNS is down.
+//
+// Threads: one.
+#pragma once
+
+#include <set>
+#include <string>
+#include <utility>
+
+#include "wire/steady_time.h"
+
+namespace holdfast::server {
+
+class AddressFile {
+ public:
+  // Before the first lookup. A missing or damaged file only means that nothing is remembered.
+  static void Load(const std::string& data_dir);
+
+  explicit AddressFile(std::string data_dir) : data_dir_(std::move(data_dir)) {}
+
+  // Looks up the hosts of `peer_urls` from time to time, because a member that is only ever dialed
+  // would never learn them. Then writes the file if anything has changed.
+  void Update(const std::set<std::string>& peer_urls, SteadyTime now);
+
+ private:
+  const std::string data_dir_;
+  std::set<std::string> refreshed_urls_;
+  SteadyTime next_refresh_ = {};
+  SteadyTime next_write_ = {};
+  std::string written_;
+};
+
+}  // namespace holdfast::server
