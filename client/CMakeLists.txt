@@ -19,11 +19,12 @@ set(holdfast_inner_objects $<TARGET_OBJECTS:holdfast_base> $<TARGET_OBJECTS:hold
 add_library(holdfast_client STATIC
   c/c_api.cc client.cc config/config_json.cc config/endpoint.cc engine.cc common/error.cc common/freshness.cc common/observer.cc config/options.cc
   common/descriptor.cc config/login_secret.cc config/named_file.cc config/policy.cc common/process.cc config/tls_files.cc
-  call/call.cc call/call_errors.cc call/call_stats.cc call/connections.cc call/credentials.cc
+  call/call.cc call/call_failover.cc call/call_errors.cc call/call_stats.cc call/connections.cc call/credentials.cc
   call/dispatcher.cc call/endpoint_set.cc call/event_loop.cc call/exchange_link.cc
   call/exchange_wire.cc call/fresh_gate.cc call/grpc_use.cc call/handshake_errors.cc call/hedge.cc
   call/hedge_queue.cc call/logins.cc call/outcome.cc call/retry_budget.cc call/router.cc call/rpc.cc
   call/send_queue.cc call/session.cc call/steady_timers.cc call/try_table.cc call/wire.cc
+  call/address_keeper.cc call/endpoint_monitor.cc reach/address_file.cc reach/probe_record.cc
   disk/cache_directory.cc disk/disk_file.cc disk/disk_keeper.cc
   disk/generation_file.cc disk/last_good.cc disk/last_good_snapshot.cc disk/override_file.cc
   disk/scheduler.cc disk/slot_file.cc disk/stored_claim.cc disk/surroundings.cc
@@ -32,7 +33,7 @@ add_library(holdfast_client STATIC
   mirror/mirror_disk.cc mirror/mirror_impl.cc mirror/mirror_live.cc mirror/mirror_read.cc
   mirror/mirror_set.cc mirror/operators_layer.cc mirror/probation.cc mirror/published.cc
   mirror/uplink.cc mirror/denials.cc mirror/mirror_auth.cc mirror/excuses.cc
-  mirror/mirror_guarded.cc mirror/mirror_report.cc mirror/mirror_closed.cc
+  mirror/mirror_guarded.cc mirror/mirror_report.cc mirror/mirror_closed.cc mirror/mirror_moves.cc
   versions/store_records.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
   versions/version_store.cc mirror/mirror_adopted.cc c/c_bridge.cc

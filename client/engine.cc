@@ -24,6 +24,13 @@ absl::Status Engine::OpenMirrors(const ClientOptions& options, MirrorHosting hos
           .seed = options.seed.value_or(base::RandomSeed()),
           .surroundings = SurroundingsOf(dispatcher_.clock()),
           .logins = dispatcher_.logins(),
+          .monitor = &dispatcher_.monitor(),
+          .first_endpoint =
+              [this](absl::AnyInvocable<void(size_t) &&> then) {
+                dispatcher_.monitor().AfterFirstChoice([this, then = std::move(then)]() mutable {
+                  std::move(then)(dispatcher_.router().InUse());
+                });
+              },
           .hosting = std::move(hosting)},
       scheduler_, MakeGrpcUplinks(scheduler_));
   return mirrors_->Open();

@@ -15,6 +15,25 @@ bool NeedsAgentsLogin(const Envelope& envelope, const grpc::Status& status) {
          internal::AuthWordOf(status) == internal::AuthWord::kNoLogin;
 }
 
+// A read may meet two silent members of five.
+constexpr int kResendsMax = 2;
+
+SilenceWatch::Kind KindOf(const Envelope& envelope) {
+  if (envelope.own || envelope.path == internal::PathOf(internal::Method::kRange)) {
+    return SilenceWatch::Kind::kRead;
+  }
+  const bool waits = envelope.path.ends_with("/Lock") || envelope.path.ends_with("/Campaign");
+  return waits ? SilenceWatch::Kind::kWait : SilenceWatch::Kind::kRequest;
+}
+
+// Turns the cancellation of a call that was given up into a lost connection, and says if it did.
+bool EndedInSilence(bool given_up, grpc::Status& status) {
+  if (!given_up || status.error_code() != grpc::StatusCode::CANCELLED) return false;
+  status = {grpc::StatusCode::UNAVAILABLE,
+            "holdfast: the member stopped responding, and may have executed the request"};
+  return true;
+}
+
 }  // namespace
 
 struct MemberCall::Try {
@@ -23,6 +42,8 @@ struct MemberCall::Try {
   std::unique_ptr<grpc::GenericClientAsyncResponseReader> call;
   grpc::ByteBuffer answer;
   grpc::Status status;
+  SilenceWatch::Entry watched;
+  std::atomic<bool> given_up = false;
 };
 
 MemberCall::MemberCall(Members* members, Envelope envelope, const grpc::ByteBuffer& request,
@@ -56,6 +77,13 @@ void MemberCall::Send(Members::Way way) {
     try_ = attempt;
     if (cancelled_) attempt->context.TryCancel();
   }
+  attempt->watched = members_.silence().Add(attempt->way.endpoint, KindOf(envelope_),
+                                            [weak = std::weak_ptr(attempt)] {
+                                              const auto silent = weak.lock();
+                                              if (silent == nullptr) return;
+                                              silent->given_up = true;
+                                              silent->context.TryCancel();
+                                            });
   attempt->call =
       grpc::GenericStub(attempt->way.channel)
           .PrepareUnaryCall(&attempt->context, envelope_.path, request_, members_.queue());
@@ -65,7 +93,12 @@ void MemberCall::Send(Members::Way way) {
 }
 
 void MemberCall::OnEnd(Try& attempt) {
+  attempt.watched.reset();
+  const bool silent = EndedInSilence(attempt.given_up, attempt.status);
   Reply reply = members_.Conclude(envelope_, attempt.way, attempt.context, attempt.status);
+  if (silent && KindOf(envelope_) == SilenceWatch::Kind::kRead && resends_++ < kResendsMax) {
+    return Find();
+  }
   reply.body.Swap(&attempt.answer);
   if (reply.status.ok() && !reply.body.Valid()) {
     reply.status = {grpc::StatusCode::INTERNAL,
@@ -113,6 +146,13 @@ std::shared_ptr<MemberStream> MemberStream::Start(Members* members, Envelope env
 void MemberStream::Open(Members::Way way, absl::AnyInvocable<void() &&> opened) {
   way_ = std::move(way);
   members_.Address(envelope_, way_, &context_);
+  watched_ =
+      members_.silence().Add(way_.endpoint, SilenceWatch::Kind::kWait, [weak = weak_from_this()] {
+        const auto silent = weak.lock();
+        if (silent == nullptr) return;
+        silent->given_up_ = true;
+        silent->context_.TryCancel();
+      });
   stream_ =
       grpc::GenericStub(way_.channel).PrepareCall(&context_, envelope_.path, members_.queue());
   stream_->StartCall(Tag([self = shared_from_this(), opened = std::move(opened)](bool ok) mutable {
@@ -166,6 +206,8 @@ void MemberStream::FinishLocked() {
 }
 
 void MemberStream::OnFinished() {
+  watched_.reset();
+  EndedInSilence(given_up_, status_);
   Reply reply = members_.Conclude(envelope_, way_, context_, status_);
   if (!NeedsAgentsLogin(envelope_, reply.status)) return End(std::move(reply));
   // Its messages are gone: the caller has to send them again.

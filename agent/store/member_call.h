@@ -1,7 +1,9 @@
-// One call to a member, in bytes: sent once, on a connection that stands (Agent R5).
+// One call to a member, in bytes: sent once, on a connection that stands (Agent R5). Only a read
+// is sent again, if its member turns out to be silent.
 // Threads: all. Callbacks run inside Start or on the library's thread, and must not block.
 #pragma once
 
+#include <atomic>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -40,6 +42,7 @@ class MemberCall : public std::enable_shared_from_this<MemberCall> {
   Members::Ticket ticket_;
   OnReply done_;
   bool logged_in_again_ = false;
+  int resends_ = 0;
 
   std::mutex mutex_;
   bool cancelled_ = false;
@@ -83,6 +86,8 @@ class MemberStream : public std::enable_shared_from_this<MemberStream> {
   std::unique_ptr<grpc::GenericClientAsyncReaderWriter> stream_;
   grpc::ByteBuffer incoming_;
   grpc::Status status_;
+  SilenceWatch::Entry watched_;
+  std::atomic<bool> given_up_ = false;  // for its member's silence
 
   std::mutex mutex_;
   bool busy_ = true;  // with opening or a read, whose end looks at `cancelled_`

@@ -75,7 +75,9 @@ void Members::Find(Identity identity, Found found) {
   auto search = std::make_unique<Search>(Search{identity, std::move(found)});
   internal::Logins* const logins = dispatcher_.logins();
   if (identity == Identity::kCaller || logins == nullptr || logins->pass().number != 0) {
-    return TryNext(std::move(search));
+    if (!dispatcher_.monitor().choosing()) return TryNext(std::move(search));
+    return dispatcher_.monitor().AfterFirstChoice(
+        [this, search = std::move(search)]() mutable { TryNext(std::move(search)); });
   }
   // If that fails, the member or its absence says what is to be said.
   logins->Renew(0, std::nullopt, [this, search = std::move(search)](const absl::Status&) mutable {
@@ -107,17 +109,20 @@ void Members::Await(std::unique_ptr<Search> search, Way way) {
   const grpc_connectivity_state state =
       way.channel ? way.channel->GetState(/*try_to_connect=*/true) : GRPC_CHANNEL_TRANSIENT_FAILURE;
   const absl::Duration left = search->give_up - base::SteadyNow();
+  internal::EndpointMonitor& monitor = dispatcher_.monitor();
   if ((state == GRPC_CHANNEL_IDLE || state == GRPC_CHANNEL_CONNECTING) &&
-      left > absl::ZeroDuration()) {
+      left > absl::ZeroDuration() && !monitor.Avoid(way.endpoint)) {
+    monitor.OnWaiting(way.endpoint, kConnectTimeMax - left);
     const std::shared_ptr<grpc::Channel> channel = way.channel;
     return channel->NotifyOnStateChange(
-        state, internal::GrpcDeadlineIn(left), queue(),
-        Tag([this, search = std::move(search), way = std::move(way)](bool) mutable {
+        state, internal::GrpcDeadlineIn(std::min(left, internal::EndpointAdvice::kReportEvery)),
+        queue(), Tag([this, search = std::move(search), way = std::move(way)](bool) mutable {
           Await(std::move(search), std::move(way));
         }));
   }
   dispatcher_.connections().OnTry(way.endpoint, /*reached=*/state == GRPC_CHANNEL_READY);
   if (state != GRPC_CHANNEL_READY) {
+    monitor.OnNotConnected(way.endpoint);
     dispatcher_.router().Report(way.endpoint, Outcome::kNotSent, /*needs_quorum=*/false);
     return TryNext(std::move(search));
   }
@@ -151,6 +156,7 @@ Reply Members::Conclude(const Envelope& envelope, const Way& way,
   const bool of_keys = envelope.path.starts_with("/etcdserverpb.KV/");
   const bool writes = of_keys && !envelope.path.ends_with("/Range");
   const Outcome outcome = internal::Classify(status, {.write = writes});
+  if (internal::Reached(outcome)) dispatcher_.monitor().OnHeard(way.endpoint);
   // Callers hang up, and a lock may take as long as it likes: neither is the member's fault.
   const bool tells = status.error_code() == grpc::StatusCode::UNAVAILABLE ||
                      (of_keys && status.error_code() != grpc::StatusCode::CANCELLED);

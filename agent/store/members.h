@@ -16,6 +16,7 @@
 #include "absl/functional/any_invocable.h"
 #include "absl/status/statusor.h"
 #include "agent/store/envelope.h"
+#include "agent/store/silence_watch.h"
 #include "client/call/dispatcher.h"
 
 namespace holdfast::agent {
@@ -33,7 +34,7 @@ class Members {
  public:
   // `dispatcher` outlives it. `has_certificate`: the agent's connections could name a user.
   Members(internal::Dispatcher* dispatcher, bool has_certificate)
-      : dispatcher_(*dispatcher), has_certificate_(has_certificate) {}
+      : dispatcher_(*dispatcher), has_certificate_(has_certificate), silence_(dispatcher) {}
 
   // A place among the calls under way, until its last copy goes. Null: there is none.
   using Ticket = std::shared_ptr<const void>;
@@ -59,6 +60,7 @@ class Members {
   void LogInAgain(const Way& way, absl::AnyInvocable<void(bool) &&> done);
 
   grpc::CompletionQueue* queue() { return dispatcher_.loop().queue(); }
+  SilenceWatch& silence() { return silence_; }
   uint64_t passed_on() const { return passed_on_; }
 
  private:
@@ -68,6 +70,7 @@ class Members {
 
   internal::Dispatcher& dispatcher_;
   const bool has_certificate_;
+  SilenceWatch silence_;
   std::atomic<size_t> calls_ = 0;
   std::atomic<size_t> bytes_ = 0;
   std::atomic<uint64_t> passed_on_ = 0;

@@ -27,6 +27,7 @@ Call::Call(Dispatcher* dispatcher, CallSpec&& spec, Done&& done)
       errors_(&spec_, dispatcher),
       done_(std::move(done)) {
   CHECK(!spec_.rungs.empty());
+  doubted_ = spec_.in_doubt();
   CHECK(!spec_.write || spec_.rungs.size() == 1);
 }
 
@@ -48,8 +49,9 @@ void Call::Cancel() {
 }
 
 void Call::CancelTries() {
-  if (try_.has_value()) try_->handle.Cancel();
-  if (hedge_.has_value()) hedge_->handle.Cancel();
+  for (const std::optional<Try>& one : tries_) {
+    if (one.has_value()) one->handle.Cancel();
+  }
 }
 
 void Call::Deliver(Verdict verdict) {
@@ -65,24 +67,28 @@ void Call::Deliver(Verdict verdict) {
   {
     absl::MutexLock lock(&mutex_);
     life_ = Life::kJudged;
+    if (timer_ != nullptr) timer_->Cancel();
     CancelTries();
     if (gate_ == FreshGate::Pass::kProbe) dispatcher_->router().OnProbeOver();
-    over = !try_.has_value() && !hedge_.has_value();
+    over = Idle();
   }
   std::move(done_)(std::move(verdict));
-  // Otherwise the loser of two tries is still to come back, on this thread.
+  // Otherwise the loser of two tries, or a timer, is still to come back, on this thread.
   if (over) dispatcher_->Forget(*this);
 }
 
-void Call::OnTryDone(bool hedge, RpcReply& reply) {
+void Call::OnTryDone(bool second, RpcReply& reply) {
   MaybeVerdict verdict;
   bool over;
   {
     absl::MutexLock lock(&mutex_);
-    const Try of = *std::exchange(hedge ? hedge_ : try_, std::nullopt);
-    over = life_ == Life::kJudged;
-    if (!over) verdict = HandleReply(of, reply);
-    if (verdict.has_value() && verdict->ok()) NoteReadTime(of, hedge);
+    const Try of = *std::exchange(tries_[second ? 1 : 0], std::nullopt);
+    if (of.abandoned && reply.status.error_code() == grpc::StatusCode::CANCELLED) {
+      reply.status = {grpc::StatusCode::DEADLINE_EXCEEDED, ""};
+    }
+    over = life_ == Life::kJudged && Idle();
+    if (life_ != Life::kJudged) verdict = HandleReply(of, reply);
+    if (verdict.has_value() && verdict->ok()) NoteReadTime(of, of.hedge);
   }
   if (verdict.has_value()) Deliver(*std::move(verdict));
   if (over) dispatcher_->Forget(*this);
@@ -91,8 +97,8 @@ void Call::OnTryDone(bool hedge, RpcReply& reply) {
 void Call::OnHedgeTime() {
   absl::MutexLock lock(&mutex_);
   // A second try is for a first one that is silent.
-  if (life_ != Life::kRunning || !try_.has_value() || attempts_ != hedged_attempt_ ||
-      TimeLeft() <= absl::ZeroDuration()) {
+  if (life_ != Life::kRunning || !tries_[0].has_value() || tries_[0]->overdue ||
+      tries_[1].has_value() || attempts_ != hedged_attempt_ || TimeLeft() <= absl::ZeroDuration()) {
     return;
   }
   const std::optional<size_t> endpoint =
@@ -104,12 +110,17 @@ void Call::OnHedgeTime() {
 
 void Call::OnTimer() {
   MaybeVerdict verdict;
+  bool over;
   {
     absl::MutexLock lock(&mutex_);
     timer_ = nullptr;
-    verdict = life_ == Life::kCancelled ? MaybeVerdict(errors_.Cancelled()) : AfterWait();
+    over = life_ == Life::kJudged && Idle();
+    if (life_ == Life::kRunning) verdict = AfterWait();
+    // An overdue try was cancelled too, and its reply tells whether it was sent.
+    if (life_ == Life::kCancelled && !AnyTry()) verdict = errors_.Cancelled();
   }
   if (verdict.has_value()) Deliver(*std::move(verdict));
+  if (over) dispatcher_->Forget(*this);
 }
 
 Call::MaybeVerdict Call::Begin() {
@@ -124,7 +135,18 @@ Call::MaybeVerdict Call::Begin() {
   next_endpoint_ = spec_.first_endpoint;
   const Logins* const logins = dispatcher_->logins();
   if (logins != nullptr && !spec_.is_login() && logins->pass().number == 0) return AwaitLogin(0);
+  if (dispatcher_->monitor().choosing() && !next_endpoint_.has_value()) return AwaitFirstChoice();
   return NextTry(now);
+}
+
+// A call with a short deadline rather takes any endpoint than waits for the nearest.
+Call::MaybeVerdict Call::AwaitFirstChoice() {
+  timer_ =
+      dispatcher_->loop().After(TimeLeft() / 4, [self = shared_from_this()] { self->OnTimer(); });
+  dispatcher_->monitor().AfterFirstChoice([timer = std::weak_ptr(timer_)] {
+    if (const auto waiting = timer.lock()) waiting->Cancel();
+  });
+  return std::nullopt;
 }
 
 // With all the time that is left: no rung can be had without it.
@@ -170,6 +192,10 @@ Call::Steady::time_point Call::RungDeadline(size_t rung, Steady::time_point now)
 
 Call::MaybeVerdict Call::NextTry(const Instant& now) {
   if (TimeLeft(now.steady) <= absl::ZeroDuration()) return RungOver(RungEnd::kNoTime);
+  if (tries_[0].has_value() && tries_[1].has_value()) {
+    MakeRoom();
+    return std::nullopt;
+  }
   if (const std::optional<size_t> endpoint = std::exchange(next_endpoint_, std::nullopt)) {
     StartTry(*endpoint, /*hedge=*/false, now);
     return std::nullopt;
@@ -177,59 +203,45 @@ Call::MaybeVerdict Call::NextTry(const Instant& now) {
   if (progress_.attempts >= dispatcher_->policy().max_attempts) {
     return RungOver(RungEnd::kNobodyLeft);
   }
-  Router& router = dispatcher_->router();
-  Router::Pay pay = Router::Pay::kFree;
-  if (sent_rung_.has_value() || progress_.swept) {
-    // A ladder's next rung is what the caller falls back to in an outage: refusing its one request
-    // to save one would defeat the ladder. The gate keeps this rare.
-    pay = progress_.rung > 0 && sent_rung_ != progress_.rung ? Router::Pay::kDebt
-                                                             : Router::Pay::kToken;
-  }
-  // The rest between logins bounds these.
-  if (spec_.is_login() && !refusal_.ok()) pay = Router::Pay::kFree;
-  const Router::Choice choice =
-      router.Choose(rung().needs_quorum(), progress_.tried, pay, now.boot());
+  const Router::Pay pay = Payment();
+  const Router::Choice choice = dispatcher_->router().Choose(
+      rung().needs_quorum(), progress_.tried | Pending(), pay, now.boot());
   switch (choice.kind) {
     case Router::Choice::Kind::kPushedBack:
       errors_.OnPushBack(choice.retry_after);
       if (choice.retry_after >= TimeLeft()) return RungOver(RungEnd::kPushedBack);
       return Pause(std::max(choice.retry_after, kShortestPause), RungEnd::kNoTime);
     case Router::Choice::Kind::kNoBudget:
-      dispatcher_->stats().budget_denials.Add();
-      if (spec_.in_doubt() && choice.retry_after < TimeLeft()) {
-        // What is in doubt is worth waiting for, and the budget is kept all the same. The jitter
-        // parts those that wait for the same token.
-        return Pause(
-            std::max(choice.retry_after, kShortestPause) + router.Jitter(progress_.waits++),
-            RungEnd::kNoBudget);
-      }
-      errors_.OnNoBudget(choice.retry_after);
-      // After a whole round the answer is the store's, not the budget's.
-      return RungOver(choice.healthy_left && !progress_.swept ? RungEnd::kNoBudgetEarly
-                                                              : RungEnd::kNoBudget);
-    case Router::Choice::Kind::kAllTried: {
-      // Only members that are cut off have refused the password, and another was still hashing.
-      if (spec_.is_login() && a_try_timed_out_ && !refusal_.ok() && !refused_by_fresh_rights_ &&
-          !std::exchange(progress_.swept, true)) {
-        progress_.tried.reset();
-        return PauseAfterRound();
-      }
-      if (!refusal_.ok()) return RungOver(RungEnd::kNobodyLeft);
-      // Members that answered "too old" or "behind" will say so again: waiting does not help.
-      if (progress_.answered && !rung().linearizable) return RungOver(RungEnd::kNobodyLeft);
-      // Every endpoint was asked, and none has served anybody for long: waiting will not help.
-      if (rung().needs_quorum() && router.QuorumGivenUp()) return RungOver(RungEnd::kNoQuorum);
-      progress_.tried.reset();
-      const bool waited = std::exchange(progress_.swept, true);
-      return waited ? NextTry(now) : PauseAfterRound();
-    }
+      return WithoutBudget(choice, now);
+    case Router::Choice::Kind::kAllTried:
+      return AfterRound(now);
     case Router::Choice::Kind::kTry:
       break;
   }
-  StartTry(choice.endpoint, /*hedge=*/false, now);
-  try_->paid = pay != Router::Pay::kFree;
+  StartTry(choice.endpoint, /*hedge=*/false, now).paid = pay != Router::Pay::kFree;
   ArmHedge();
   return std::nullopt;
+}
+
+Call::MaybeVerdict Call::AfterRound(const Instant& now) {
+  // Only members that are cut off have refused the password, and another was still hashing.
+  if (spec_.is_login() && a_try_timed_out_ && !refusal_.ok() && !refused_by_fresh_rights_ &&
+      !std::exchange(progress_.swept, true)) {
+    progress_.tried.reset();
+    return PauseAfterRound();
+  }
+  if (!refusal_.ok()) return RungOver(RungEnd::kNobodyLeft);
+  // Members that answered "too old" or "behind" will say so again: waiting does not help.
+  if (progress_.answered && !rung().linearizable) return RungOver(RungEnd::kNobodyLeft);
+  // Every endpoint was asked, and none has served anybody for long: waiting will not help.
+  if (rung().needs_quorum() && dispatcher_->router().QuorumGivenUp()) {
+    return RungOver(RungEnd::kNoQuorum);
+  }
+  // A round is empty if every endpoint is silent, pushes back or has a try under way.
+  const bool empty = progress_.tried.none();
+  progress_.tried.reset();
+  const bool waited = std::exchange(progress_.swept, true);
+  return waited && !empty ? NextTry(now) : PauseAfterRound();
 }
 
 Call::MaybeVerdict Call::PauseAfterRound() {
@@ -254,7 +266,10 @@ absl::Duration Call::TryTimeout(absl::Duration left) const {
   return std::max(std::min(dispatcher_->policy().try_timeout, left / 2), kShortestTry);
 }
 
-void Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
+Call::Try& Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
+  const bool second = tries_[0].has_value();
+  CHECK(!second || !tries_[1].has_value());
+  denied_ = false;
   progress_.tried[endpoint] = true;
   ++progress_.attempts;
   ++attempts_;
@@ -268,12 +283,21 @@ void Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
   if (rung().bounded()) request.max_age = std::max(rung().max_age, absl::ZeroDuration());
   if (spec_.stamp) request.stamp = spec_.stamp();
   request.why = spec_.why;
-  request.timeout = TryTimeout(TimeLeft(now.steady));
-  Try& of = (hedge ? hedge_ : try_)
-                .emplace(Try{.endpoint = endpoint,
-                             .sampled = now.sampled,
-                             .since = hedge ? try_->since : now.steady,
-                             .timeout = request.timeout});
+  const absl::Duration left = TimeLeft(now.steady);
+  const absl::Duration patience = TryTimeout(left);
+  // A member hashes a password for as long as its login lives, so a slow one is given up.
+  request.timeout = spec_.is_login() ? patience : left;
+  Try& of = tries_[second ? 1 : 0].emplace(Try{.endpoint = endpoint,
+                                               .sampled = now.sampled,
+                                               .since = hedge ? tries_[0]->since : now.steady,
+                                               .timeout = request.timeout,
+                                               .number = attempts_,
+                                               .hedge = hedge});
+  if (patience < request.timeout) of.overdue_at = now.steady + absl::ToChronoNanoseconds(patience);
+  const absl::Duration inspect_in = std::min(patience, ProbeRecord::kQuietMin);
+  inspect_at_.store(now.steady + absl::ToChronoNanoseconds(inspect_in), std::memory_order_relaxed);
+  // Freshness 5. A stamped write's answer may be of any of its tries, so the first one's counts.
+  if (!sampled_.has_value()) sampled_ = now.sampled;
   if (const Logins* const logins = dispatcher_->logins()) {
     Logins::Pass pass = logins->pass();
     of.pass = pass.number;
@@ -286,19 +310,21 @@ void Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
     request.token = std::make_shared<const base::Secret>();
   }
   dispatcher_->stats().attempts.Add();
-  const std::shared_ptr<grpc::Channel> channel = dispatcher_->connections().ForTry(endpoint);
-  if (channel == nullptr) {
-    dispatcher_->loop().After(absl::ZeroDuration(), [self = shared_from_this(), hedge] {
+  of.address_version = dispatcher_->monitor().AddressVersion(endpoint);
+  of.channel = dispatcher_->connections().ForTry(endpoint);
+  if (of.channel == nullptr) {
+    dispatcher_->loop().After(absl::ZeroDuration(), [self = shared_from_this(), second] {
       RpcReply reply;
       reply.status = {grpc::StatusCode::UNAVAILABLE, kResting};
       reply.sent = false;
-      self->OnTryDone(hedge, reply);
+      self->OnTryDone(second, reply);
     });
-    return;
+    return of;
   }
   // Under the lock, which the reply's handler takes first: the handle is set before it is cleared.
   of.handle =
-      dispatcher_->StartTry(endpoint, channel, std::move(request), shared_from_this(), hedge);
+      dispatcher_->StartTry(endpoint, of.channel, std::move(request), shared_from_this(), second);
+  return of;
 }
 
 // The first read of one member's own data, if there is another member.
@@ -323,8 +349,7 @@ void Call::NoteReadTime(const Try& of, bool hedge) {
 
 Call::MaybeVerdict Call::HandleReply(const Try& of, RpcReply& reply) {
   const size_t endpoint = of.endpoint;
-  // Freshness 5. A stamped write's answer may be of any of its tries, so the first one's counts.
-  if (spec_.fate == nullptr || !sampled_.has_value()) sampled_ = of.sampled;
+  if (spec_.fate == nullptr) sampled_ = of.sampled;  // Freshness 5
   // One that this client had no room for says nothing of the endpoint.
   const bool no_room =
       !reply.sent && reply.status.error_code() == grpc::StatusCode::RESOURCE_EXHAUSTED;
@@ -335,14 +360,22 @@ Call::MaybeVerdict Call::HandleReply(const Try& of, RpcReply& reply) {
   // outage most calls then fail at once instead of each waiting for its deadline.
   if (!reached && of.paid && !progress_.swept) dispatcher_->router().Refund();
   if (reached) sent_rung_ = progress_.rung;
-  if (reply.status.ok()) return Success(endpoint, reply);
+  if (!reached && !no_room) dispatcher_->monitor().OnNotConnected(endpoint);
+  if (reply.status.ok()) return Success(of, reply);
 
   const Asked asked{spec_.write, rung().bounded(), !rung().linearizable, reply.sent,
                     reply.retry_after.has_value()};
   const Outcome outcome = Classify(reply.status, asked);
+  const absl::Duration waited =
+      of.abandoned ? absl::FromChrono(Steady::now() - of.since) : of.timeout;
   const std::string said = reached || no_room
-                               ? WhatItSaid(reply, of.timeout)
-                               : WhyNotReached(*dispatcher_, endpoint, reply, of.timeout);
+                               ? WhatItSaid(reply, waited)
+                               : WhyNotReached(*dispatcher_, endpoint, reply, waited);
+  if (reply.sent && Reached(outcome)) dispatcher_->monitor().OnHeard(endpoint);
+  if (outcome == Outcome::kNoLeader || outcome == Outcome::kNoQuorum ||
+      outcome == Outcome::kBroken) {
+    NoteFailover(/*silence=*/false);
+  }
   a_try_timed_out_ |= outcome == Outcome::kTimedOut;
   // Auth was turned on, and the member took this client for whom its certificate names.
   const bool mistaken = of.without_token && AuthWordOf(reply.status) == AuthWord::kDenied;
@@ -358,7 +391,7 @@ Call::MaybeVerdict Call::HandleReply(const Try& of, RpcReply& reply) {
     if (spec_.at_most_once() && !CertainlyNoEffect(outcome)) {
       return errors_.OutcomeUnknown(endpoint, said);
     }
-    return errors_.Cancelled();
+    return Idle() ? MaybeVerdict(errors_.Cancelled()) : std::nullopt;
   }
   Report(endpoint, outcome);
   if (outcome == Outcome::kOverloaded && reply.retry_after.has_value()) {
@@ -401,10 +434,10 @@ Call::MaybeVerdict Call::HandleNoLogin(const Try& of, const RpcReply& reply,
     if (std::exchange(logged_in_again_, true)) return HandleRefusal(of.endpoint, reply, said);
     // etcd 3.4 fails a login for the token that it brings along: once more, without.
     next_endpoint_ = of.endpoint;
-    return NextTry(Now());
+    return Busy() ? std::nullopt : NextTry(Now());
   }
   errors_.OnTry(of.endpoint, Outcome::kNoLogin, /*sent=*/true, said);
-  if (try_.has_value() || hedge_.has_value()) {
+  if (Busy()) {
     // Whichever of two tries comes last goes on, and may come here again.
     progress_.tried[of.endpoint] = false;
     return std::nullopt;
@@ -435,6 +468,7 @@ void Call::Shun(size_t endpoint) {
 Call::MaybeVerdict Call::HandleStamped(size_t endpoint, const RpcReply& reply, Outcome outcome,
                                        const std::string& said) {
   WriteFate& fate = *spec_.fate;
+  fate.in_doubt = doubted_ || AnyTry();
   fate.refusal = SessionWordOf(reply.status);
   const bool by_session = fate.refusal != SessionWord::kNone;
   if (by_session || reply.deduplicated.has_value()) {
@@ -443,11 +477,13 @@ Call::MaybeVerdict Call::HandleStamped(size_t endpoint, const RpcReply& reply, O
     return by_session ? errors_.RefusedBySession(endpoint, reply.status)
                       : errors_.Refused(endpoint, reply.status, said);
   }
-  if (reply.sent && !CertainlyNoEffect(outcome)) fate.in_doubt = true;
+  if (reply.sent && !CertainlyNoEffect(outcome)) fate.in_doubt = doubted_ = true;
   return std::nullopt;
 }
 
-Call::MaybeVerdict Call::Success(size_t endpoint, RpcReply& reply) {
+Call::MaybeVerdict Call::Success(const Try& of, RpcReply& reply) {
+  const size_t endpoint = of.endpoint;
+  dispatcher_->monitor().OnHeard(endpoint);
   AnswerHeader header;
   if (!spec_.decode(reply, &header)) {
     if (!spec_.write || spec_.harmless) return errors_.Unreadable(endpoint);
@@ -488,9 +524,15 @@ Call::MaybeVerdict Call::Success(size_t endpoint, RpcReply& reply) {
     errors_.OnTooOld(fresh);
     return RungOver(RungEnd::kNobodyLeft);
   }
+  // The next calls should not begin at an endpoint whose overdue try was overtaken.
+  for (const std::optional<Try>& other : tries_) {
+    if (other.has_value() && other->overdue && other->number < of.number) {
+      dispatcher_->router().Report(other->endpoint, Outcome::kTimedOut, /*needs_quorum=*/false);
+    }
+  }
   Report(endpoint, Outcome::kOk);
   if (confirmed) {
-    dispatcher_->router().OnFresh();
+    dispatcher_->router().OnFresh(endpoint);
     gate_ = FreshGate::Pass::kYes;
   }
   return CallAnswer{fresh,
@@ -534,11 +576,20 @@ Call::MaybeVerdict Call::Again(size_t endpoint, Outcome outcome, const std::stri
   if (outcome == Outcome::kTooOld || outcome == Outcome::kBehind) progress_.answered = true;
   if (outcome == Outcome::kOldRights) progress_.answered = true;
   // Whichever of two tries comes last goes on.
-  if (try_.has_value() || hedge_.has_value()) return std::nullopt;
+  if (Busy()) return std::nullopt;
   return progress_.swept ? PauseAfterRound() : NextTry(Now());
 }
 
 Call::MaybeVerdict Call::RungOver(RungEnd why) {
+  if (!Idle()) {
+    // A try that is under way may still succeed, and the call comes back here if it does not.
+    const bool hopeless =
+        why == RungEnd::kNoQuorum || (why == RungEnd::kNobodyLeft && !spec_.write);
+    for (std::optional<Try>& one : tries_) {
+      if (one.has_value() && one->silent && hopeless) Abandon(*one);
+    }
+    return std::nullopt;
+  }
   if (IsLast(progress_.rung)) {
     if (!refusal_.ok() && !spec_.in_doubt()) return refusal_;
     return errors_.GaveUp(why, attempts_, /*skipped=*/gate_ == FreshGate::Pass::kNo);

@@ -9,6 +9,8 @@
 //   hedge    a second try beside the first, of a read of one member's own data that takes long. The
 //            first answer that is good enough wins and the other try is cancelled; one that is not
 //            good enough waits for the other. Paid for by a budget of its own.
+//   overdue  a try whose endpoint is silent, or that has used half of the time. It lives until the
+//            deadline, and the call goes on beside it as if it had failed (call_failover.cc).
 //   login    waited for before the client's first try, and once more if a member does not know who
 //            is calling; that member is then asked again, for free (Auth C1).
 //
@@ -17,6 +19,8 @@
 // answer that misses its bound is never handed out; a definite no is final.
 #pragma once
 
+#include <array>
+#include <atomic>
 #include <chrono>
 #include <cstdint>
 #include <memory>
@@ -129,8 +133,13 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
   std::optional<size_t> place() const { return place_; }
   // For the HedgeQueue.
   void OnHedgeTime();
-  // For the transports.
-  void OnTryDone(bool hedge, RpcReply& reply) override;
+  // For the Dispatcher: it calls Inspect on the loop's thread once this time has come.
+  std::chrono::steady_clock::time_point inspect_at() const {
+    return inspect_at_.load(std::memory_order_relaxed);
+  }
+  void Inspect();
+  // For the transports. `second` is the try's place in `tries_`.
+  void OnTryDone(bool second, RpcReply& reply) override;
 
  private:
   using Steady = std::chrono::steady_clock;
@@ -159,6 +168,20 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
     TryHandle handle = {};
     uint64_t pass = 0;           // the number of the login that it went with
     bool without_token = false;  // although the client has credentials
+    int number = 0;              // among the call's tries
+    bool hedge = false;
+    std::shared_ptr<grpc::Channel> channel = nullptr;
+    uint64_t address_version = 0;
+    Steady::time_point overdue_at = Steady::time_point::max();
+    bool overdue = false;
+    bool silent = false;     // its endpoint was found silent meanwhile
+    bool abandoned = false;  // it was cancelled, and counts as timed out
+  };
+  // A try failed or stalled in a way that a failover would explain.
+  struct Failover {
+    Steady::time_point since = {};  // the first time
+    uint64_t served = 0;            // Router::served(), the last time
+    bool silence = false;           // the last time, the endpoint was silent
   };
   // How far the call is on one rung. Nothing of it is left on the next: that begins with a new one.
   struct Progress {
@@ -179,8 +202,32 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
   Steady::time_point RungDeadline(size_t rung, Steady::time_point now) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   MaybeVerdict NextTry(const Instant& now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void StartTry(size_t endpoint, bool hedge, const Instant& now)
+  MaybeVerdict AfterRound(const Instant& now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // REQUIRES: at most one try is under way.
+  Try& StartTry(size_t endpoint, bool hedge, const Instant& now)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  MaybeVerdict AwaitFirstChoice() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+
+  // --- call_failover.cc ---
+  // Returns whether the call should look for another endpoint now.
+  bool InspectTry(Try& of, Steady::time_point now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  static void Abandon(Try& of);
+  // Both tries are overdue. Abandons one of them, if another endpoint promises more.
+  void MakeRoom() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void NoteFailover(bool silence) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  Router::Pay Payment() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  MaybeVerdict WithoutBudget(const Router::Choice& choice, const Instant& now)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // The endpoints at which a try is under way.
+  EndpointFlags Pending() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  bool AnyTry() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    return tries_[0].has_value() || tries_[1].has_value();
+  }
+  // A timer, or a try that is not overdue, will move the call on.
+  bool Busy() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Nothing will call back any more.
+  bool Idle() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return !AnyTry() && timer_ == nullptr; }
+
   void ArmHedge() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void CancelTries() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void NoteReadTime(const Try& of, bool hedge) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -198,7 +245,7 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
   MaybeVerdict AwaitLogin(uint64_t refused) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Shun(size_t endpoint);
   MaybeVerdict AfterWait() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  MaybeVerdict Success(size_t endpoint, RpcReply& reply) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  MaybeVerdict Success(const Try& of, RpcReply& reply) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   MaybeVerdict Again(size_t endpoint, Outcome outcome, const std::string& said)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   MaybeVerdict RungOver(RungEnd why) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -206,6 +253,7 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
 
   Freshness FreshnessOf(const RpcReply& reply, uint64_t header_revision) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // How long the call waits for one try before it goes on.
   absl::Duration TryTimeout(absl::Duration left) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Duration TimeLeft() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
     return TimeLeft(Steady::now());
@@ -231,10 +279,17 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
   Steady::time_point deadline_ ABSL_GUARDED_BY(mutex_);
   Progress progress_ ABSL_GUARDED_BY(mutex_);
 
-  // A running call has tries under way or a timer, never both. A hedge begins beside the other try.
-  std::optional<Try> try_ ABSL_GUARDED_BY(mutex_);
-  std::optional<Try> hedge_ ABSL_GUARDED_BY(mutex_);
+  // A running call has tries under way or a timer. It has both only if those tries are overdue.
+  std::array<std::optional<Try>, 2> tries_ ABSL_GUARDED_BY(mutex_);
   std::shared_ptr<EventLoop::Timer> timer_ ABSL_GUARDED_BY(mutex_);
+  std::atomic<Steady::time_point> inspect_at_ = Steady::time_point::max();
+
+  std::optional<Failover> failover_ ABSL_GUARDED_BY(mutex_);
+  int free_retries_ ABSL_GUARDED_BY(mutex_) = 0;
+  bool denied_ ABSL_GUARDED_BY(mutex_) = false;  // by the budget, since the last try began
+  // Of a stamped write: a try that has ended may have taken effect. One that is overdue puts the
+  // write in doubt only until it turns out that it was never sent.
+  bool doubted_ ABSL_GUARDED_BY(mutex_) = false;
 
   // With the timer, while a login is waited for; empty inside: it has not ended.
   std::shared_ptr<std::optional<absl::Status>> login_ ABSL_GUARDED_BY(mutex_);

@@ -122,13 +122,18 @@ const std::string& CallErrors::NameOf(size_t endpoint) const {
 
 std::string CallErrors::Tried() const {
   std::string out;
-  for (size_t i = 0; i < log_.size(); ++i) {
-    if (log_[i].times == 0) continue;
+  std::string skipped;
+  for (size_t i = 0; i < dispatcher_.endpoints().size(); ++i) {
+    if (i >= log_.size() || log_[i].times == 0) {
+      if (dispatcher_.monitor().IsSilent(i)) skipped += (skipped.empty() ? "" : ", ") + NameOf(i);
+      continue;
+    }
     out += fmt::format("{}{}{}: {}", out.empty() ? "Tried: " : "; ", NameOf(i),
                        log_[i].times == 1 ? "" : fmt::format(" ({} times)", log_[i].times),
                        log_[i].said);
   }
-  return out.empty() ? "No endpoint was tried." : out + ".";
+  out = out.empty() ? "No endpoint was tried." : out + ".";
+  return skipped.empty() ? out : fmt::format("{} No response to probes: {}.", out, skipped);
 }
 
 absl::Status CallErrors::GaveUp(RungEnd why, int attempts, bool skipped) const {

@@ -32,6 +32,9 @@ void CallStats::MetricsTo(std::string* out) const {
              "Hedged attempts, sent because the first attempt was slow.", hedges.value(), out);
   AddCounter("holdfast_client_hedges_won_total", "Hedged attempts whose response was used.",
              hedges_won.value(), out);
+  AddCounter("holdfast_client_overdue_attempts_total",
+             "Attempts whose endpoint was silent or slow, so that another could start beside them.",
+             overdue.value(), out);
   AddCounter("holdfast_client_budget_denials_total", "Retries denied by the retry budget.",
              budget_denials.value(), out);
   *out +=

@@ -28,6 +28,7 @@ class CallStats {
   CallCounter attempts;  // hedges included
   CallCounter hedges;
   CallCounter hedges_won;
+  CallCounter overdue;         // tries beside which the call went on
   CallCounter budget_denials;  // retries that the budget forbade
 
   // What one attempt came to.

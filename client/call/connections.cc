@@ -106,6 +106,21 @@ void Connections::OnTry(size_t endpoint, bool reached) {
   slot = NewSlot(endpoint, /*patient=*/false);
 }
 
+void Connections::OnResponds(size_t endpoint) {
+  const absl::MutexLock lock(&mutex_);
+  redial_.OnReached(endpoint);
+  Slot& slot = slots_[endpoint];
+  if (slot.channel->GetState(/*try_to_connect=*/false) != GRPC_CHANNEL_TRANSIENT_FAILURE) return;
+  DropChannel(slot.channel);
+  slot = NewSlot(endpoint, /*patient=*/false);
+}
+
+void Connections::Replace(size_t endpoint) {
+  const absl::MutexLock lock(&mutex_);
+  DropChannel(slots_[endpoint].channel);
+  slots_[endpoint] = NewSlot(endpoint, /*patient=*/false);
+}
+
 void Connections::SetCause(size_t endpoint, std::string cause) {
   const absl::MutexLock lock(&mutex_);
   slots_[endpoint].cause = std::move(cause);

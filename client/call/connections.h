@@ -72,6 +72,10 @@ class Connections {
   std::shared_ptr<grpc::Channel> ForTry(size_t endpoint);
   // What became of it: whether the call was taken by a connection.
   void OnTry(size_t endpoint, bool reached);
+  // A probe got a response, so a channel that waits for its next attempt is replaced.
+  void OnResponds(size_t endpoint);
+  // The endpoint has another address. Calls that are under way keep the old channel.
+  void Replace(size_t endpoint);
   // Why it could not be reached, for the tries that fail while it rests; empty: nothing to tell.
   void SetCause(size_t endpoint, std::string cause);
   std::string Cause(size_t endpoint) const;

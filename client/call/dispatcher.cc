@@ -13,9 +13,12 @@
 #include "client/common/claim.h"
 #include "client/common/process.h"
 #include "client/config/tls_files.h"
+#include "client/reach/detour.h"
 
 namespace holdfast::internal {
 namespace {
+
+constexpr absl::Duration kSweepCallsEvery = absl::Milliseconds(25);
 
 std::shared_ptr<const base::Clock> ClockOf(const ClientOptions& options) {
   return options.clock != nullptr ? options.clock : RealClockPtr();
@@ -34,7 +37,45 @@ std::vector<Endpoint> Shuffled(const ClientOptions& options) {
   for (size_t i = endpoints.size(); i > 1; --i) {
     std::swap(endpoints[i - 1], endpoints[rng.Below(i)]);
   }
+  for (Endpoint& endpoint : endpoints) {
+    if (AddressKeeper::NeedsDns(endpoint)) endpoint.detour = std::make_shared<Detour>();
+  }
   return endpoints;
+}
+
+// A client that was given no directory and has no disk cache writes no files.
+std::string AddressDirOf(const ClientOptions& options) {
+  if (!options.disk_dir.empty()) return options.disk_dir;
+  for (const PrefixOptions& one : options.prefixes) {
+    if (one.policy.memory_only() || one.policy.rule() == Policy::Rule::kNeverStale) continue;
+    return one.policy.disk_dir().value_or(DefaultCacheDir());
+  }
+  return "";
+}
+
+std::string ProbeDump(const EndpointMonitor& monitor, const Endpoint& endpoint, size_t index) {
+  std::string out;
+  if (monitor.IsSilent(index)) out += ", no response to probes";
+  if (const auto round_trip = monitor.RoundTrip(index)) {
+    out += fmt::format(", round trip {:.1f} ms", absl::ToDoubleMilliseconds(*round_trip));
+  }
+  const std::string detour = endpoint.detour != nullptr ? endpoint.detour->target() : "";
+  if (!detour.empty()) out += ", DNS fails: using the remembered address " + detour;
+  return out;
+}
+
+std::string RoundTripMetrics(const EndpointMonitor& monitor,
+                             const std::vector<Endpoint>& endpoints) {
+  std::string out =
+      "# HELP holdfast_client_endpoint_round_trip_seconds Round trip of the client's probes.\n"
+      "# TYPE holdfast_client_endpoint_round_trip_seconds gauge\n";
+  for (size_t i = 0; i < endpoints.size(); ++i) {
+    if (const auto round_trip = monitor.RoundTrip(i)) {
+      out += fmt::format("holdfast_client_endpoint_round_trip_seconds{{endpoint=\"{}\"}} {:.6f}\n",
+                         endpoints[i].name, absl::ToDoubleSeconds(*round_trip));
+    }
+  }
+  return out;
 }
 
 std::string Rounded(absl::Duration d) {
@@ -81,7 +122,15 @@ Dispatcher::Dispatcher(const ClientOptions& options)
       clock_(ClockOf(options)),
       endpoints_(Shuffled(options)),
       connections_(endpoints_, clock_),
-      router_(endpoints_.size(), policy_, options.hedge, clock_, SeedOf(options)) {
+      router_(endpoints_.size(), policy_, options.hedge, clock_, SeedOf(options)),
+      monitor_({.endpoints = endpoints_,
+                .loop = &loop_,
+                .router = &router_,
+                .connections = &connections_,
+                .clock = clock_,
+                .seed = SeedOf(options),
+                .prefer_nearest = options.endpoint_choice == EndpointChoice::kNearest,
+                .address_dir = AddressDirOf(options)}) {
   for (size_t i = 0; options.batch_stream && i < endpoints_.size(); ++i) {
     links_.push_back(std::make_unique<ExchangeLink>(&loop_));
   }
@@ -97,6 +146,7 @@ void Dispatcher::Close() {
   {
     absl::MutexLock lock(&mutex_);
     closing_ = true;
+    if (sweep_ != nullptr) sweep_->Cancel();
     std::ranges::copy_if(calls_, std::back_inserter(calls),
                          [](const auto& call) { return call != nullptr; });
   }
@@ -106,6 +156,7 @@ void Dispatcher::Close() {
     while (free_.size() < calls_.size()) empty_.Wait(&mutex_);
   }
   hedges_.Close();
+  monitor_.Close();
   for (const auto& link : links_) link->Close();
   loop_.Stop();
 }
@@ -135,11 +186,31 @@ void Dispatcher::Start(CallSpec&& spec, Call::Done&& done) {
       call->set_place(free_.back());
       calls_[free_.back()] = call;
       free_.pop_back();
+      ArmSweep();
     }
   }
   stats_.calls.Add();
   if (closing) call->Cancel();
   call->Start();
+}
+
+void Dispatcher::ArmSweep() {
+  if (sweep_ == nullptr) sweep_ = loop_.After(kSweepCallsEvery, [this] { Sweep(); });
+}
+
+void Dispatcher::Sweep() {
+  std::vector<std::shared_ptr<Call>> slow;
+  {
+    absl::MutexLock lock(&mutex_);
+    sweep_ = nullptr;
+    if (closing_ || free_.size() == calls_.size()) return;
+    const auto now = std::chrono::steady_clock::now();
+    for (const std::shared_ptr<Call>& call : calls_) {
+      if (call != nullptr && call->inspect_at() <= now) slow.push_back(call);
+    }
+    ArmSweep();
+  }
+  for (const std::shared_ptr<Call>& call : slow) call->Inspect();
 }
 
 TryHandle Dispatcher::StartTry(size_t endpoint, const std::shared_ptr<grpc::Channel>& channel,
@@ -165,13 +236,14 @@ void Dispatcher::DumpTo(std::string* out) {
     const Router::EndpointView view = router_.View(i);
     const std::optional<absl::Duration> left_out = connections_.OutFor(i);
     *out += fmt::format(
-        "endpoint {}{}: {}{}{}\n", endpoints_[i].name, view.in_use ? " (in use)" : "",
+        "endpoint {}{}: {}{}{}{}\n", endpoints_[i].name, view.in_use ? " (in use)" : "",
         left_out.has_value() ? fmt::format("unreachable for {}", Rounded(*left_out))
                              : (view.reachable ? "reachable" : "backing off"),
         view.reachable && view.quorum_suspect ? ", cut off from the quorum" : "",
         view.alone_for > absl::ZeroDuration()
             ? fmt::format(", asked this client to back off for {}", Rounded(view.alone_for))
-            : "");
+            : "",
+        ProbeDump(monitor_, endpoints_[i], i));
     if (const std::string cause = connections_.Cause(i); !cause.empty())
       *out += "  " + cause + "\n";
   }
@@ -193,6 +265,7 @@ void Dispatcher::MetricsTo(std::string* out) {
     *out += fmt::format("holdfast_client_endpoint_up{{endpoint=\"{}\"}} {}\n", endpoints_[i].name,
                         up ? 1 : 0);
   }
+  *out += RoundTripMetrics(monitor_, endpoints_);
   if (TlsFiles* const files = tls()) *out += TlsMetrics(files->Read());
   if (logins_ != nullptr) logins_->MetricsTo(out);
 }

@@ -14,6 +14,7 @@
 #include "client/call/call.h"
 #include "client/call/call_stats.h"
 #include "client/call/connections.h"
+#include "client/call/endpoint_monitor.h"
 #include "client/call/event_loop.h"
 #include "client/call/exchange_link.h"
 #include "client/call/hedge_queue.h"
@@ -64,6 +65,8 @@ class Dispatcher {
   TryHandle StartTry(size_t endpoint, const std::shared_ptr<grpc::Channel>& channel,
                      RpcRequest request, std::shared_ptr<TryOwner> owner, bool hedge);
   Connections& connections() { return connections_; }
+  EndpointMonitor& monitor() { return monitor_; }
+  const EndpointMonitor& monitor() const { return monitor_; }
   CallStats& stats() { return stats_; }
   HedgeQueue& hedges() { return hedges_; }
   const std::shared_ptr<const base::Clock>& clock() const { return clock_; }
@@ -71,6 +74,10 @@ class Dispatcher {
   double max_clock_slow() const { return max_clock_slow_; }
 
  private:
+  // One timer looks after all slow calls, because nearly every call ends long before it is slow.
+  void ArmSweep() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void Sweep();
+
   const uint64_t process_;
   const RetryPolicy policy_;
   const double max_clock_slow_;
@@ -81,6 +88,7 @@ class Dispatcher {
   Router router_;
   EventLoop loop_;
   HedgeQueue hedges_{&loop_};
+  EndpointMonitor monitor_;
   // By endpoint; none without ClientOptions::batch_stream.
   std::vector<std::unique_ptr<ExchangeLink>> links_;
   std::unique_ptr<Logins> logins_;
@@ -91,6 +99,7 @@ class Dispatcher {
   // The calls under way, each in a place of its own that it knows; and the places that are free.
   std::vector<std::shared_ptr<Call>> calls_ ABSL_GUARDED_BY(mutex_);
   std::vector<size_t> free_ ABSL_GUARDED_BY(mutex_);
+  std::shared_ptr<EventLoop::Timer> sweep_ ABSL_GUARDED_BY(mutex_);  // null: none is set
 };
 
 }  // namespace holdfast::internal

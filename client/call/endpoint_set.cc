@@ -23,7 +23,7 @@ EndpointSet::EndpointSet(size_t count, const RetryPolicy& policy, base::Rng* rng
 EndpointSet::Rank EndpointSet::RankOf(const State& state, bool needs_quorum,
                                       absl::Duration now) const {
   if (now < state.reach.wait_until) return state.timed_out ? Rank::kSilent : Rank::kUnreachable;
-  if (needs_quorum && now < state.quorum.wait_until) return Rank::kSilent;
+  if (state.silent || (needs_quorum && now < state.quorum.wait_until)) return Rank::kSilent;
   return Rank::kHealthy;
 }
 
@@ -38,14 +38,14 @@ std::optional<size_t> EndpointSet::Pick(bool needs_quorum, const EndpointFlags& 
     return current_;
   }
   std::optional<size_t> best;
-  std::tuple<Rank, absl::Duration, size_t> best_key;
-  for (size_t distance = 0; distance < states_.size(); ++distance) {
-    const size_t i = (current_ + distance) % states_.size();
+  std::tuple<Rank, absl::Duration, size_t, size_t> best_key;
+  for (size_t step = 0; step < states_.size(); ++step) {
+    const size_t i = (current_ + step) % states_.size();
     if (tried[i]) continue;
     const Rank rank = RankOf(states_[i], needs_quorum, now);
     const absl::Duration wait_until =
         rank == Rank::kHealthy ? absl::ZeroDuration() : WaitUntil(states_[i], needs_quorum);
-    const std::tuple key(rank, wait_until, distance);
+    const std::tuple key(rank, wait_until, states_[i].distance, step);
     if (!best.has_value() || key < best_key) {
       best = i;
       best_key = key;
@@ -102,6 +102,14 @@ void EndpointSet::Report(size_t endpoint, Outcome outcome, bool needs_quorum, ab
       break;
   }
   if (BackingOff(current_, needs_quorum, now)) current_ = endpoint;
+}
+
+void EndpointSet::SetProbed(const EndpointFlags& silent, const std::vector<size_t>& distances) {
+  silent_ = silent;
+  for (size_t i = 0; i < states_.size(); ++i) {
+    states_[i].silent = silent[i];
+    states_[i].distance = distances[i];
+  }
 }
 
 bool EndpointSet::Health::IsClean() const {

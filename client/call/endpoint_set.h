@@ -1,7 +1,7 @@
 // Which endpoint is tried next.
 //
-// One endpoint is used until it fails (a warm connection is worth more than balance, and the seeds
-// are shuffled per client); nobody is asked who leads, since every member serves everything. Two
+// One endpoint is used until it fails or the EndpointMonitor finds a nearer one. Nobody is asked
+// who leads, since every member serves everything. Besides what the probes have shown, two
 // things are remembered apart: whether an endpoint can be reached, and whether it is in touch with
 // the quorum. A member that is cut off from its leader is the best source of stale data there is.
 #pragma once
@@ -27,8 +27,8 @@ class EndpointSet {
   // REQUIRES: 0 < count <= kEndpointsMax. `rng` outlives this.
   EndpointSet(size_t count, const RetryPolicy& policy, base::Rng* rng);
 
-  // The best endpoint that is not in `tried`: a healthy one, nearest after
-  // the one in use; else one that answered late rather than one that cannot be reached, and among
+  // The best endpoint that is not in `tried`: the one in use, or the nearest healthy one;
+  // else one that answered late rather than one that cannot be reached, and among
   // those the one whose back-off ends first. nullopt if all were tried.
   // `needs_quorum`: the request needs a member that is in touch with the leader.
   std::optional<size_t> Pick(bool needs_quorum, const EndpointFlags& tried,
@@ -37,6 +37,11 @@ class EndpointSet {
   bool HealthyLeft(bool needs_quorum, const EndpointFlags& tried, absl::Duration now) const;
 
   void Report(size_t endpoint, Outcome outcome, bool needs_quorum, absl::Duration now);
+
+  // What the probes have shown; see ProbeRecord. A silent endpoint counts as backing off.
+  void SetProbed(const EndpointFlags& silent, const std::vector<size_t>& distances);
+  const EndpointFlags& silent() const { return silent_; }
+  void Use(size_t endpoint) { current_ = endpoint; }
 
   // Whether a success there would change nothing: it is in use, and no failure of it is remembered.
   bool Settled(size_t endpoint) const;
@@ -60,6 +65,8 @@ class EndpointSet {
     Health reach;
     Health quorum;
     bool timed_out = false;  // the last failure to reach was a silence, not a broken connection
+    bool silent = false;
+    size_t distance = 0;
   };
   enum class Rank { kHealthy, kSilent, kUnreachable };
 
@@ -71,6 +78,7 @@ class EndpointSet {
   const RetryPolicy policy_;
   base::Rng* const rng_;
   std::vector<State> states_;
+  EndpointFlags silent_;
   size_t current_ = 0;  // the endpoint in use
 };
 

@@ -53,6 +53,9 @@ int FieldOf(Method method) {
     case Method::kSessionOpen:
     case Method::kSessionClose:
     case Method::kAuthenticate:
+    case Method::kHealthCheck:
+    case Method::kAuthStatus:
+    case Method::kMemberList:
       break;
   }
   return 0;

@@ -25,10 +25,15 @@ Router::Choice Router::Choose(bool needs_quorum, const EndpointFlags& tried, Pay
                               absl::Duration now) {
   absl::MutexLock lock(&mutex_);
   Choice choice;
-  std::optional<size_t> endpoint = endpoints_.Pick(needs_quorum, LeavingAlone(tried, now), now);
+  EndpointFlags skipped = tried;
+  if (endpoints_.silent().any() &&
+      (endpoints_.silent().count() < alone_until_.size() || (needs_quorum && GivenUp(now)))) {
+    skipped |= endpoints_.silent();
+  }
+  std::optional<size_t> endpoint = endpoints_.Pick(needs_quorum, LeavingAlone(skipped, now), now);
   // The first sending is the offered load, which only the caller can lower.
   if (!endpoint.has_value() && pay == Pay::kFree)
-    endpoint = endpoints_.Pick(needs_quorum, tried, now);
+    endpoint = endpoints_.Pick(needs_quorum, skipped, now);
   if (!endpoint.has_value()) {
     const absl::Duration first = *std::ranges::min_element(alone_until_);
     if (first > now) {
@@ -47,6 +52,12 @@ Router::Choice Router::Choose(bool needs_quorum, const EndpointFlags& tried, Pay
   choice.kind = Choice::Kind::kTry;
   choice.endpoint = *endpoint;
   return choice;
+}
+
+bool Router::HealthyLeft(bool needs_quorum, const EndpointFlags& tried) {
+  const absl::Duration now = Now();
+  absl::MutexLock lock(&mutex_);
+  return endpoints_.HealthyLeft(needs_quorum, LeavingAlone(tried, now), now);
 }
 
 EndpointFlags Router::LeavingAlone(const EndpointFlags& tried, absl::Duration now) const {
@@ -117,8 +128,52 @@ void Router::Report(size_t endpoint, Outcome outcome, bool needs_quorum) {
 bool Router::QuorumGivenUp() {
   const absl::Duration now = Now();
   absl::MutexLock lock(&mutex_);
+  return GivenUp(now);
+}
+
+bool Router::GivenUp(absl::Duration now) const {
   return quorum_failing_since_.has_value() &&
          now - *quorum_failing_since_ >= policy_.quorum_patience;
+}
+
+void Router::SetProbed(const EndpointFlags& silent, const std::vector<size_t>& distances) {
+  absl::MutexLock lock(&mutex_);
+  endpoints_.SetProbed(silent, distances);
+}
+
+size_t Router::InUse() {
+  absl::MutexLock lock(&mutex_);
+  return endpoints_.current();
+}
+
+void Router::Use(size_t endpoint) {
+  absl::MutexLock lock(&mutex_);
+  endpoints_.Use(endpoint);
+}
+
+uint64_t Router::served() {
+  absl::MutexLock lock(&mutex_);
+  return served_;
+}
+
+std::optional<size_t> Router::ServedSince(uint64_t served) {
+  const absl::Duration now = Now();
+  absl::MutexLock lock(&mutex_);
+  if (served_ == served || endpoints_.silent()[served_by_] || alone_until_[served_by_] > now) {
+    return std::nullopt;
+  }
+  return served_by_;
+}
+
+bool Router::FailoverExpected() {
+  const absl::Duration now = Now();
+  absl::MutexLock lock(&mutex_);
+  return !waited_in_vain_ && !GivenUp(now);
+}
+
+void Router::OnNoFailover() {
+  absl::MutexLock lock(&mutex_);
+  waited_in_vain_ = true;
 }
 
 absl::Duration Router::Jitter(int n) {
@@ -132,8 +187,11 @@ FreshGate::Pass Router::EnterFreshGate() {
   return gate_.Enter(now);
 }
 
-void Router::OnFresh() {
+void Router::OnFresh(size_t endpoint) {
   absl::MutexLock lock(&mutex_);
+  ++served_;
+  served_by_ = endpoint;
+  waited_in_vain_ = false;
   gate_.OnFresh();
 }
 

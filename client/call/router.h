@@ -44,6 +44,8 @@ class Router {
   };
   // `now`: on the boot clock of this client's clock.
   Choice Choose(bool needs_quorum, const EndpointFlags& tried, Pay pay, absl::Duration now);
+  // Whether Choose would find a healthy endpoint, if the budget allowed it.
+  bool HealthyLeft(bool needs_quorum, const EndpointFlags& tried);
   void Refund();
   // The endpoint asks to be left alone: nothing is tried again there before that, by any call. What
   // was never sent to anybody may still go there if there is no other.
@@ -66,8 +68,23 @@ class Router {
   // Whether requests that need a quorum have only failed for longer than the policy's patience.
   bool QuorumGivenUp();
 
+  // For the EndpointMonitor. Choose skips silent endpoints. If all are silent it still offers them,
+  // because the fault may be the probes', unless the quorum is needed and has been given up.
+  void SetProbed(const EndpointFlags& silent, const std::vector<size_t>& distances);
+  size_t InUse();
+  void Use(size_t endpoint);
+
+  // A call that waits for a failover notes served(), and later asks whether some endpoint has
+  // served a write or a linearizable read since then.
+  uint64_t served();
+  std::optional<size_t> ServedSince(uint64_t served);
+  // False in a long outage: the quorum is given up, or a call has waited for a failover in vain.
+  bool FailoverExpected();
+  void OnNoFailover();
+
   FreshGate::Pass EnterFreshGate();
-  void OnFresh();
+  // The endpoint has served a write or a linearizable read.
+  void OnFresh(size_t endpoint);
   void OnNotFresh();
   void OnProbeOver();
 
@@ -75,6 +92,7 @@ class Router {
   // `tried`, and those that ask to be left alone.
   EndpointFlags LeavingAlone(const EndpointFlags& tried, absl::Duration now) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  bool GivenUp(absl::Duration now) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Duration Now() const { return absl::Nanoseconds(clock_->Sample().boot_ns); }
 
   const RetryPolicy policy_;
@@ -87,6 +105,9 @@ class Router {
   Hedger hedger_ ABSL_GUARDED_BY(mutex_);
   std::vector<absl::Duration> alone_until_ ABSL_GUARDED_BY(mutex_);  // as each asked
   std::optional<absl::Duration> quorum_failing_since_ ABSL_GUARDED_BY(mutex_);
+  uint64_t served_ ABSL_GUARDED_BY(mutex_) = 0;
+  size_t served_by_ ABSL_GUARDED_BY(mutex_) = 0;
+  bool waited_in_vain_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 }  // namespace holdfast::internal

@@ -8,6 +8,7 @@
 
 #include "client/call/credentials.h"
 #include "client/call/grpc_time.h"
+#include "client/reach/detour.h"
 
 namespace holdfast::internal {
 namespace {
@@ -65,6 +66,12 @@ const char* PathOf(Method method) {
       return "/holdfast.v1.Sessions/Close";
     case Method::kAuthenticate:
       return "/etcdserverpb.Auth/Authenticate";
+    case Method::kHealthCheck:
+      return "/grpc.health.v1.Health/Check";
+    case Method::kAuthStatus:
+      return "/etcdserverpb.Auth/AuthStatus";
+    case Method::kMemberList:
+      return "/etcdserverpb.Cluster/MemberList";
   }
   return "";
 }
@@ -109,11 +116,24 @@ std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint, Dialing dia
   args.SetInt(GRPC_ARG_DNS_MIN_TIME_BETWEEN_RESOLUTIONS_MS, kResolveAgainMs);
   args.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, kKeepaliveTimeMs);
   args.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, kKeepaliveTimeoutMs);
+  // By default gRPC stops after two pings without data, and a quiet watch would never notice that
+  // its member is gone. Connections without a call are still not pinged, because etcd forbids it.
+  args.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);
   // Pages bound an answer; a limit here would turn a large one into an error after the fact.
   args.SetMaxReceiveMessageSize(-1);
+  std::string target = endpoint.detour != nullptr ? endpoint.detour->target() : "";
+  if (target.empty()) {
+    target = endpoint.target;
+  } else {
+    args.SetString(GRPC_ARG_DEFAULT_AUTHORITY, endpoint.name);  // TLS verifies this name.
+  }
   // Without credentials gRPC makes a channel that dials nothing and fails every call.
-  return grpc::CreateCustomChannel(endpoint.target, CredentialsFor(endpoint).value_or(nullptr),
-                                   args);
+  return grpc::CreateCustomChannel(target, CredentialsFor(endpoint).value_or(nullptr), args);
+}
+
+void DropChannel(std::shared_ptr<grpc::Channel>& channel) {
+  if (channel != nullptr) grpc::experimental::ChannelResetConnectionBackoff(channel.get());
+  channel = nullptr;
 }
 
 void AgeReport::FillClaim(Claim* claim) const {
@@ -253,6 +273,7 @@ void Rpc::OnFinished(bool) {
     reply_.deduplicated = told == "1";
   }
   reply_.retry_after = ParseRetryAfter(Find(trailing, kRetryAfterKey));
+  if (request_.method >= Method::kHealthCheck) reply_.peer = context_.peer();
   std::move(done_)(std::move(reply_));
 }
 

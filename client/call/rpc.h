@@ -35,6 +35,8 @@ enum class Dialing {
 // A connection to one endpoint, made on first use.
 std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint,
                                            Dialing dialing = Dialing::kByItself);
+// Resets `channel`, and ends its wait for the next attempt, for which gRPC would stay alive.
+void DropChannel(std::shared_ptr<grpc::Channel>& channel);
 
 // What the server's trailing metadata says about the age of its answer (Freshness 5).
 struct AgeReport {
@@ -62,7 +64,11 @@ enum class Method : uint8_t {
   kTxn,
   kSessionOpen,
   kSessionClose,
-  kAuthenticate
+  kAuthenticate,
+  // These three are the client's own questions about an endpoint (client/reach/).
+  kHealthCheck,
+  kAuthStatus,
+  kMemberList,
 };
 // "/package.Service/Method"
 const char* PathOf(Method method);
@@ -114,6 +120,7 @@ struct RpcReply {
   // before.
   std::optional<bool> deduplicated = std::nullopt;
   std::optional<absl::Duration> retry_after = std::nullopt;
+  std::string peer;  // the server's address, for the client's own questions only
 };
 
 // No server is obeyed for longer.

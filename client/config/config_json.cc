@@ -203,6 +203,10 @@ absl::StatusOr<ClientOptions> ParseClientConfigTree(const json& root, const More
   fields.Bool("batch_stream", &options.batch_stream);
   fields.Bool("handle_termination", &options.handle_termination);
   fields.Number("max_clock_slow", &options.max_clock_slow);
+  if (std::string choice; fields.Text("endpoint_choice", &choice) && choice != "nearest") {
+    if (choice != "random") fields.Fail("endpoint_choice", "must be \"nearest\" or \"random\"");
+    options.endpoint_choice = EndpointChoice::kRandom;
+  }
   if (const json* prefixes = fields.Find("prefixes"); prefixes != nullptr) {
     if (!prefixes->is_array()) fields.Fail("prefixes", "must be a list of objects");
     for (size_t i = 0; prefixes->is_array() && i < prefixes->size(); ++i) {

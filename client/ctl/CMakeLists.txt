@@ -17,11 +17,12 @@ add_library(holdfast_ctl STATIC
   maintenance/maintenance_commands.cc
   members/member_admin.cc
   members/member_commands.cc
+  members/site_report.cc
   migrate/migrate.cc
   migrate/ordered_writer.cc
   output.cc
   passwords.cc
-  remote/remote.cc
+  remote/remote.cc remote/first_to_connect.cc
   backup/snapshot_commands.cc
   backup/snapshot_restore.cc
   backup/snapshot_stream.cc

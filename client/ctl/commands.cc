@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <future>
 #include <iostream>
 #include <iterator>
 #include <map>
@@ -15,6 +16,7 @@
 #include "base/user_text.h"
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/keys/txn_script.h"
+#include "client/ctl/members/site_report.h"
 #include "client/ctl/output.h"
 #include "client/ctl/remote/admin.h"
 
@@ -281,9 +283,16 @@ ExitCode RunTxn(const Common& common, Io io) {
 ExitCode Status(const Common& common, Io io) {
   const auto client = OpenClient(common);  // checks the endpoints, once for all
   if (!client.ok()) return UsageError(client.status(), io);
+  auto asked = std::async(std::launch::async, AskOverview, common);
   const auto all = AskStatus(common);
-  io.out << (common.json ? StatusJson(all) : StatusText(all) + UnfinishedText(common, all))
+  const v1::OverviewResponse overview = asked.get();
+  io.out << (common.json ? StatusJson(all, overview)
+                         : StatusText(all) + UnfinishedText(common, all) + SitesText(overview))
          << std::flush;
+  if (!overview.critical_site().empty()) {
+    io.err << "holdfastctl: warning: the cluster would lose its quorum if site "
+           << base::Printable(overview.critical_site()) << " failed\n";
+  }
   ExitCode worst = kOk;
   for (const auto& one : all) worst = std::max(worst, ExitCodeOfEndpoint(one.status.status()));
   if (const std::string split = TwoStoresText(all); !split.empty()) {

@@ -12,6 +12,7 @@
 #include "client/common/entry_json.h"
 #include "client/ctl/changes/changes_json.h"
 #include "client/ctl/json_fields.h"
+#include "client/ctl/members/site_report.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -238,7 +239,8 @@ std::string StatusText(const std::vector<EndpointStatus>& all) {
   return ColumnsText(rows);
 }
 
-std::string StatusJson(const std::vector<EndpointStatus>& all) {
+std::string StatusJson(const std::vector<EndpointStatus>& all,
+                       const v1::OverviewResponse& overview) {
   json out = json::array();
   for (const EndpointStatus& one : all) {
     json item = {{"endpoint", one.endpoint}};
@@ -262,6 +264,7 @@ std::string StatusJson(const std::vector<EndpointStatus>& all) {
     if (one.info.level.has_value()) item["level"] = *one.info.level;
     if (one.info.store_format.has_value()) item["store_format"] = *one.info.store_format;
     if (one.info.incarnation != 0) SetId(item, "incarnation", one.info.incarnation);
+    AddSiteFields(overview, s.header().member_id(), item);
     item["errors"] = json::array();
     for (const std::string& error : s.errors()) item["errors"].push_back(error);
     item["freshness"] = one.fresh.has_value() ? ToJson(*one.fresh) : json(nullptr);

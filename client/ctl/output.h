@@ -12,6 +12,7 @@
 #include "client/ctl/members/member_admin.h"
 #include "client/ctl/remote/admin.h"
 #include "holdfast/client.h"
+#include "holdfast/overview.pb.h"
 
 namespace holdfast::ctl {
 
@@ -29,7 +30,8 @@ std::string DeleteJson(const WriteResult& result);
 std::string TxnText(const Txn& txn, const TxnResult& result);
 std::string TxnJson(const Txn& txn, const TxnResult& result);
 std::string StatusText(const std::vector<EndpointStatus>& all);
-std::string StatusJson(const std::vector<EndpointStatus>& all);
+std::string StatusJson(const std::vector<EndpointStatus>& all,
+                       const v1::OverviewResponse& overview = {});
 std::string HealthText(const std::vector<EndpointHealth>& all);
 std::string HealthJson(const std::vector<EndpointHealth>& all);
 // etcdctl's columns, and behind them the role. `roles` may lack a member.

@@ -49,7 +49,8 @@ void EndpointTurns::LeaveAlone(Rest& rest, absl::Duration now) {
   for (Rest& one : rests_) one.until = std::max(one.until, until);
 }
 
-EndpointTurns::Turn EndpointTurns::After(size_t endpoint, End end, absl::Duration now) {
+EndpointTurns::Turn EndpointTurns::After(size_t endpoint, End end, absl::Duration now,
+                                         const EndpointFlags& avoided) {
   Rest& rest = rests_[endpoint];
   if (end == End::kWell) {
     std::fill(rests_.begin(), rests_.end(), Rest{});
@@ -69,7 +70,7 @@ EndpointTurns::Turn EndpointTurns::After(size_t endpoint, End end, absl::Duratio
   for (size_t i = 1; i <= rests_.size(); ++i) {
     const size_t other = (endpoint + i) % rests_.size();
     const absl::Duration wait = std::max(at, rests_[other].until) - now;
-    if (wait < turn.wait) turn = {other, wait};
+    if (!avoided[other] && wait < turn.wait) turn = {other, wait};
   }
   return turn;
 }

@@ -17,6 +17,7 @@
 
 #include "absl/time/time.h"
 #include "base/rng.h"
+#include "client/config/endpoint.h"
 
 namespace holdfast::internal {
 
@@ -43,8 +44,9 @@ class EndpointTurns {
   EndpointTurns(size_t endpoints, const Timing& timing, base::Rng* rng)
       : timing_(timing), rng_(*rng), rests_(endpoints), at_once_(endpoints) {}
 
-  // After an attempt or a connection to `endpoint` has ended at `now`.
-  Turn After(size_t endpoint, End end, absl::Duration now);
+  // After an attempt or a connection to `endpoint` has ended at `now`. The endpoints in `avoided`
+  // get no turn. REQUIRES: those are not all.
+  Turn After(size_t endpoint, End end, absl::Duration now, const EndpointFlags& avoided = {});
   // The next turn does not wait: there was no trouble, another endpoint may only be better.
   void HurryOnce();
 

@@ -135,7 +135,7 @@ absl::Status MirrorSet::Open() {
     }
     self->next_report_ = self->scheduler_->Now() + self->Jittered(kReportsSpread);
     self->leave_wait_ = self->options_.timing.leave_first;
-    self->FirstAttempt();
+    self->Begin();
     self->ScheduleTick();
   });
   return options_.hosting.start_empty ? absl::OkStatus() : AwaitFirstData();
@@ -249,6 +249,8 @@ void MirrorSet::Attempt() {
   connected_at_ = scheduler_->Now();
   silent_since_ = connected_at_;
   etcd_ = false;
+  asked_at_.reset();
+  if (options_.monitor != nullptr) address_version_ = options_.monitor->AddressVersion(endpoint_);
   uplink_ = uplinks_->Connect(endpoint, connection_, weak_from_this());
   pass_ = TakePass();
   for (Feed& feed : feeds_) feed.heard = connected_at_;
@@ -311,9 +313,16 @@ void MirrorSet::Break(const absl::Status& why) {
     const bool there = uplink_->answered() || logging_in_;
     NoteSaid(feed, there ? Denials::Said::kUnsure : Denials::Said::kNothing);
   }
+  if (options_.monitor != nullptr) {
+    if (!uplink_->answered()) options_.monitor->OnNotConnected(endpoint_);
+    return_.OnLeft(now, rng_);
+  }
   Disconnect(why);
-  const EndpointTurns::Turn next = turns_.After(endpoint_, how, now);
-  endpoint_ = next.endpoint;
+  EndpointFlags avoided;
+  for (size_t i = 0; i < options_.endpoints.size(); ++i) avoided[i] = Avoids(i);
+  if (avoided.count() == options_.endpoints.size()) avoided.reset();  // They changed meanwhile.
+  const EndpointTurns::Turn next = turns_.After(endpoint_, how, now, avoided);
+  endpoint_ = avoided[endpoint_] ? options_.monitor->Instead(endpoint_) : next.endpoint;
   scheduler_->After(next.wait, [weak = weak_from_this(), connection = connection_] {
     const auto self = weak.lock();
     if (self != nullptr && self->connection_ == connection) self->Attempt();
@@ -346,6 +355,7 @@ void MirrorSet::LoadNext() {
     feed.bytes = 0;
     feed.asked = options_.clock->Sample();
     uplink_->Load(IndexOf(feed), request, feed.mirror->policy().class_name());
+    NoteAsked();
     ++loading;
   }
 }
@@ -354,7 +364,7 @@ void MirrorSet::OnLoadPart(uint64_t connection, size_t index, v1::LoadResponse p
   if (!current(connection)) return;
   Feed& feed = feeds_[index];
   if (feed.phase != Feed::Phase::kLoading) return;
-  silent_since_ = scheduler_->Now();
+  NoteHeard();
   if (part.has_head()) {
     feed.head = part.head();
     etcd_ = etcd_ || part.head().incarnation() == 0;
@@ -386,6 +396,7 @@ void MirrorSet::OnLoadEnd(uint64_t connection, size_t index, const LoadEnd& end)
   Feed& feed = feeds_[index];
   if (feed.phase != Feed::Phase::kLoading) return;
   const absl::Status& status = end.status;
+  asked_at_.reset();
   if (status.ok()) {
     OnPermitted(feed);
     FinishLoad(feed, end.age);
@@ -490,6 +501,7 @@ void MirrorSet::StartWatch(Feed& feed) {
 
 void MirrorSet::SendMark(Feed& feed) {
   if (feed.marks.size() >= kMarksMax) return;
+  NoteAsked();
   WatchRequest request;
   if (etcd_) {
     // etcd tells no age; but that it answers shows that the connection lives.
@@ -534,7 +546,7 @@ void MirrorSet::MarkAgainIfWanted(Feed& feed) {
 
 void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
   if (!current(connection)) return;
-  silent_since_ = scheduler_->Now();
+  NoteHeard();
   const int64_t id = response.watch_id();
   const bool of_a_feed = id >= 1 && id <= static_cast<int64_t>(feeds_.size());
   if (response.canceled() &&
@@ -754,6 +766,7 @@ void MirrorSet::Tick() {
         }
       }
       LoadNext();
+      MoveIfNearer(now);
     }
   }
   UpdateLinks(now, why_broken_);

@@ -11,6 +11,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -19,6 +20,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
@@ -33,6 +35,8 @@
 #include "client/mirror/endpoint_turns.h"
 #include "client/mirror/mirror_impl.h"
 #include "client/mirror/uplink.h"
+#include "client/reach/endpoint_advice.h"
+#include "client/reach/return_timer.h"
 #include "holdfast/options.h"
 
 namespace holdfast::internal {
@@ -77,6 +81,9 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     MirrorTiming timing = {};
     Surroundings surroundings = {};  // of the copies on disk
     Logins* logins = nullptr;  // with the same endpoints; lives until Close; null: no credentials
+    EndpointAdvice* monitor = nullptr;  // as `logins`; null: endpoints are used in turn
+    // Calls its argument, on any thread, with the endpoint to begin with. Null: the first.
+    std::function<void(absl::AnyInvocable<void(size_t) &&>)> first_endpoint = nullptr;
     MirrorHosting hosting = {};
   };
 
@@ -185,6 +192,15 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void Tick();
   void UpdateLinks(absl::Duration now, const absl::Status& why);
 
+  // --- silent and nearer endpoints: mirror_moves.cc ---
+  void Begin();
+  void NoteAsked();
+  void NoteHeard();
+  void WatchOverdue();
+  // Whether the mirrors leave this endpoint out, because it is silent.
+  bool Avoids(size_t endpoint) const;
+  void MoveIfNearer(absl::Duration now);
+
   // --- reports: mirror_report.cc ---
   void ReportIfDue(absl::Duration now);
   void Report();
@@ -230,6 +246,11 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   EndpointTurns turns_;
   bool etcd_ = false;            // this server has no bookmarks
   absl::Duration silent_since_;  // etcd: the last message
+  // The first request to which nothing has arrived since.
+  std::optional<absl::Duration> asked_at_;
+  bool watching_overdue_ = false;
+  uint64_t address_version_ = 0;  // that the connection began with
+  ReturnTimer return_;
   absl::Duration next_mark_;
   absl::Duration next_leave_;
   absl::Duration leave_wait_;

@@ -59,6 +59,12 @@ holdfast_test(client_session_test client PROGRAM client_tests
   SOURCES session_test.cc
   LIBS holdfast_fake_server holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
+# Probes, failovers and remembered addresses.
+holdfast_test(client_reach_test client PROGRAM client_tests
+  SOURCES address_keeper_test.cc failover_test.cc probe_record_test.cc
+  LIBS holdfast_fake_server holdfast_local_cluster holdfast_test_certificates holdfast_client
+       holdfast_base holdfast_api holdfast_warnings)
+
 # Tries over the batch stream.
 holdfast_test(client_exchange_test client PROGRAM client_tests
   SOURCES exchange_link_test.cc fake_exchange.cc

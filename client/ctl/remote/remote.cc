@@ -12,6 +12,7 @@
 #include "client/call/rpc.h"
 #include "client/common/claim.h"
 #include "client/config/endpoint.h"
+#include "client/ctl/remote/first_to_connect.h"
 #include "etcd/auth.grpc.pb.h"
 #include "holdfast/access.grpc.pb.h"
 
@@ -95,9 +96,18 @@ Route Remote::RouteTo(size_t endpoint) const {
   return route;
 }
 
+size_t Remote::Preferred() const {
+  std::call_once(chosen_, [this] {
+    std::vector<std::shared_ptr<grpc::Channel>> channels(routes_.size());
+    for (size_t i = 0; i < channels.size(); ++i) channels[i] = RouteTo(i).channel;
+    preferred_ = FirstToConnect(channels);
+  });
+  return preferred_.load();
+}
+
 std::vector<Route> Remote::routes() const {
   std::vector<Route> all;
-  const size_t first = preferred_.load();
+  const size_t first = Preferred();
   for (size_t i = 0; i < routes_.size(); ++i) {
     all.push_back(RouteTo((first + i) % routes_.size()));
   }
@@ -105,14 +115,14 @@ std::vector<Route> Remote::routes() const {
 }
 
 absl::Status Remote::Once(const ChannelCall& call) {
-  const Route route = RouteTo(preferred_.load());
+  const Route route = RouteTo(Preferred());
   return login_.Call(route, timeout_, std::bind_front(call, route.channel));
 }
 
 absl::Status Remote::Try(const ChannelCall& call) {
   const absl::Duration share = timeout_ / static_cast<int64_t>(routes_.size());
   std::string said;
-  const size_t first = preferred_.load();
+  const size_t first = Preferred();
   for (size_t i = 0; i < routes_.size(); ++i) {
     const size_t at = (first + i) % routes_.size();
     const Route route = RouteTo(at);

@@ -129,12 +129,15 @@ class Remote {
   explicit Remote(const Credentials& credentials) : login_(credentials) {}
   // A channel without a connection is made anew when the TLS files have changed.
   Route RouteTo(size_t endpoint) const;
+  // The endpoint that answered last. The first use chooses one with FirstToConnect.
+  size_t Preferred() const;
 
   mutable Login login_;
   mutable std::mutex mutex_;
   mutable std::vector<Route> routes_;  // their number is fixed
   absl::Duration timeout_;
-  std::atomic<size_t> preferred_ = 0;
+  mutable std::once_flag chosen_;
+  mutable std::atomic<size_t> preferred_ = 0;
 };
 
 // Every event of every key from a revision on, as one call of `visit` per whole revision, in order.

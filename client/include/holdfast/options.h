@@ -35,8 +35,9 @@ struct RetryPolicy {
   // endpoints does not wait.
   absl::Duration base = absl::Milliseconds(50);
   absl::Duration cap = absl::Seconds(10);
-  // One try of a read gets this long, and never more than half of the time that is left, so that an
-  // endpoint that accepts and never answers cannot eat the deadline.
+  // If a read, or a write in a session, has no response after this long or after half of the time
+  // that is left, a second try goes to another endpoint. The first one lives until the deadline.
+  // The second starts sooner if probes find the endpoint silent.
   absl::Duration try_timeout = absl::Seconds(2);
   // An endpoint's failures are forgotten only after it was healthy for this long.
   absl::Duration healthy_after = absl::Seconds(60);
@@ -82,6 +83,14 @@ struct TlsOptions {
   absl::Status Validate() const;
 };
 
+// Which endpoint a client's calls and mirrors use. Either way they avoid one that is silent.
+enum class EndpointChoice {
+  // A random one of those with the shortest round trip. The client returns to it after a failure.
+  kNearest,
+  // A random one of all, until it fails.
+  kRandom,
+};
+
 struct ClientOptions {
   // Seeds: "host:port", "10.0.0.1:2379", "[::1]:2379" or "http://host:port"; 1 to 32, DNS names are
   // resolved again on every reconnect. Name every member: the client knows no others.
@@ -93,7 +102,8 @@ struct ClientOptions {
   std::vector<PrefixOptions> prefixes = {};
   // Where last-known-good copies lie; created with mode 0700. Empty: $HOLDFAST_CACHE_DIR, else
   // $STATE_DIRECTORY/holdfast (systemd), else $XDG_STATE_HOME/holdfast, else
-  // $HOME/.local/state/holdfast. Several processes may share it.
+  // $HOME/.local/state/holdfast. Several processes may share it. The addresses of named endpoints
+  // are kept there too, if it is set or a prefix has a disk cache.
   std::string disk_dir = {};
   // An end on purpose is no crash: where SIGTERM, SIGINT or SIGHUP is left to the kernel (SIG_DFL),
   // Open() takes it, says on disk that this process was told to end, and then lets the kernel go
@@ -126,6 +136,8 @@ struct ClientOptions {
   // The first call logs in. A store without auth is used as if there were none. A file that cannot
   // be used: as for `tls`.
   Credentials credentials = {};
+
+  EndpointChoice endpoint_choice = EndpointChoice::kNearest;
 
   absl::Status Validate() const;
 };

@@ -1,0 +1,54 @@
+#include "agent/store/silence_watch.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/steady.h"
+
+namespace holdfast::agent {
+
+SilenceWatch::Entry SilenceWatch::Add(size_t endpoint, Kind kind, std::function<void()> give_up) {
+  if (members_.size() == 1) return nullptr;  // There is no other member to turn to.
+  const std::lock_guard lock(mutex_);
+  Calls& calls = kind == Kind::kWait ? members_[endpoint].waits : members_[endpoint].prompt;
+  const auto added = calls.emplace_hint(calls.end(), ++last_id_,
+                                        Watched{kind, base::SteadyNow(), std::move(give_up)});
+  if (!std::exchange(looking_, true)) {
+    dispatcher_.loop().After(internal::EndpointAdvice::kReportEvery, [this] { Look(); });
+  }
+  return {this, [this, &calls, added](const void*) {
+            const std::lock_guard erasing(mutex_);
+            calls.erase(added);
+          }};
+}
+
+void SilenceWatch::Look() {
+  std::vector<std::function<void()>> given_up;
+  {
+    const std::lock_guard lock(mutex_);
+    looking_ = std::ranges::any_of(
+        members_, [](const Member& one) { return !one.prompt.empty() || !one.waits.empty(); });
+    if (!looking_) return;
+    for (size_t i = 0; i < members_.size(); ++i) LookAt(i, &given_up);
+    dispatcher_.loop().After(internal::EndpointAdvice::kReportEvery, [this] { Look(); });
+  }
+  for (const auto& give_up : given_up) give_up();
+}
+
+void SilenceWatch::LookAt(size_t endpoint, std::vector<std::function<void()>>* given_up) {
+  internal::EndpointMonitor& monitor = dispatcher_.monitor();
+  Member& member = members_[endpoint];
+  if (!member.prompt.empty()) {
+    monitor.OnWaiting(endpoint, base::SteadyNow() - member.prompt.begin()->second.since);
+  }
+  if (!monitor.Avoid(endpoint)) return;
+  const bool grace_is_over = monitor.SilentFor(endpoint) >= kGrace;
+  for (Calls* const calls : {&member.prompt, &member.waits}) {
+    for (auto& [id, call] : *calls) {
+      if (call.give_up == nullptr || (call.kind != Kind::kRead && !grace_is_over)) continue;
+      given_up->push_back(std::exchange(call.give_up, nullptr));
+    }
+  }
+}
+
+}  // namespace holdfast::agent

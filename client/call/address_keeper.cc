@@ -1,0 +1,207 @@
+#include "client/call/address_keeper.h"
+
+#include <algorithm>
+#include <utility>
+
+#include <grpcpp/impl/codegen/proto_utils.h>
+
+#include "absl/strings/match.h"
+#include "absl/synchronization/notification.h"
+#include "base/steady.h"
+#include "client/call/outcome.h"
+#include "client/config/tls_files.h"
+#include "client/reach/detour.h"
+
+namespace holdfast::internal {
+namespace {
+
+// Whoever gave this reply, if that can be told.
+std::optional<KnownAddress> Identify(Method method, RpcReply& reply) {
+  if (method == Method::kHealthCheck) {  // TLS has verified the name.
+    if (!Reached(Classify(reply.status, {}))) return std::nullopt;
+    return KnownAddress{reply.peer, 0};
+  }
+  etcdserverpb::CompactionResponse head;  // Every response begins with a header, as this one does.
+  using Traits = grpc::SerializationTraits<etcdserverpb::CompactionResponse>;
+  if (!reply.status.ok() || !Traits::Deserialize(&reply.body, &head).ok()) return std::nullopt;
+  if (head.header().cluster_id() == 0) return std::nullopt;
+  return KnownAddress{reply.peer, head.header().cluster_id()};
+}
+
+// A failure to connect has its own timeout, which is shorter than the question's deadline.
+bool NameHasResolved(const RpcReply& reply) {
+  return reply.sent || absl::StrContains(reply.status.error_message(), "failed to connect to all");
+}
+
+bool VerifiesName(const Endpoint& endpoint) {
+  return endpoint.tls != nullptr && !endpoint.tls->options().insecure_skip_verify;
+}
+
+}  // namespace
+
+bool AddressKeeper::NeedsDns(const Endpoint& endpoint) {
+  if (!endpoint.target.starts_with("dns:")) return false;
+  const std::string host = endpoint.name.substr(0, endpoint.name.rfind(':'));
+  return host != "localhost" && !host.starts_with('[') &&
+         host.find_first_not_of("0123456789.") != std::string::npos;
+}
+
+AddressKeeper::AddressKeeper(const std::vector<Endpoint>& endpoints, EventLoop* loop,
+                             std::string dir, std::function<void(size_t)> on_change)
+    : loop_(*loop), dir_(std::move(dir)), on_change_(std::move(on_change)) {
+  const absl::MutexLock lock(&mutex_);
+  for (const Endpoint& endpoint : endpoints) {
+    Name& name = names_.emplace_back();
+    name.endpoint = endpoint;
+    name.check_at = endpoint.detour != nullptr ? base::SteadyNow() : absl::InfiniteDuration();
+    if (endpoint.detour == nullptr) continue;
+    if (!dir_.empty()) name.known = ReadAddressFile(dir_, endpoint.name);
+    if (timer_ == nullptr) timer_ = loop_.After(absl::ZeroDuration(), [this] { OnTimer(); });
+  }
+}
+
+void AddressKeeper::Close() {
+  std::unique_ptr<ThreadScheduler> writer;
+  {
+    const absl::MutexLock lock(&mutex_);
+    closed_ = true;
+    if (timer_ != nullptr) timer_->Cancel();
+    for (const Name& name : names_) {
+      if (name.by_name.question != nullptr) name.by_name.question->Cancel();
+      if (name.by_address.question != nullptr) name.by_address.question->Cancel();
+    }
+    while (timer_ != nullptr || std::ranges::any_of(names_, &Name::checking)) ended_.Wait(&mutex_);
+    writer = std::move(writer_);
+  }
+  if (writer == nullptr) return;
+  absl::Notification written;
+  writer->Post([&written] { written.Notify(); });
+  written.WaitForNotification();
+  writer->Stop();
+}
+
+void AddressKeeper::Check(size_t endpoint) {
+  const absl::MutexLock lock(&mutex_);
+  Name& name = names_[endpoint];
+  if (name.endpoint.detour == nullptr || name.checking() || name.check_at <= name.not_before)
+    return;
+  name.check_at = name.not_before;
+  Update();
+}
+
+void AddressKeeper::OnTimer() {
+  const absl::MutexLock lock(&mutex_);
+  timer_ = nullptr;
+  Update();
+}
+
+void AddressKeeper::Update() {
+  if (closed_) return ended_.SignalAll();
+  const absl::Duration now = base::SteadyNow();
+  absl::Duration next = now + kRefreshEvery;
+  for (size_t i = 0; i < names_.size(); ++i) {
+    Name& name = names_[i];
+    if (now >= name.try_address_at) {
+      name.try_address_at = absl::InfiniteDuration();
+      Begin(i, Way::kByAddress);
+    }
+    if (!name.checking() && now >= name.check_at) {
+      name.resolves = name.address_was_quicker = false;
+      if (name.known.has_value()) name.try_address_at = now + kHeadStart;
+      Begin(i, Way::kByName);
+    }
+    next = std::min(next, name.checking() ? name.try_address_at : name.check_at);
+  }
+  if (timer_ == nullptr) {
+    timer_at_ = next;
+    timer_ = loop_.After(next - now, [this] { OnTimer(); });
+  } else if (next < timer_at_) {
+    timer_at_ = next;
+    timer_->Cancel();  // It runs soon, and is set anew.
+  }
+}
+
+void AddressKeeper::Begin(size_t endpoint, Way way) {
+  Name& name = names_[endpoint];
+  Endpoint to = name.endpoint;
+  to.detour = std::make_shared<Detour>();
+  if (way == Way::kByAddress && name.known.has_value()) to.detour->Set(name.known->target);
+  name.visit(way).channel = MakeChannel(to, Dialing::kLessAndLess);
+  Ask(endpoint, way, VerifiesName(to) ? Method::kHealthCheck : Method::kAuthStatus);
+}
+
+void AddressKeeper::Ask(size_t endpoint, Way way, Method method) {
+  Visit& visit = names_[endpoint].visit(way);
+  visit.question = Rpc::Start(
+      &loop_, visit.channel,
+      {.method = method, .body = {}, .require_leader = true, .timeout = kQuestionDeadline},
+      [this, endpoint, way, method](RpcReply reply) {
+        OnReply(endpoint, way, method, std::move(reply));
+      });
+}
+
+void AddressKeeper::OnReply(size_t endpoint, Way way, Method method, RpcReply reply) {
+  const std::optional<KnownAddress> found = Identify(method, reply);
+  bool changed = false;
+  {
+    const absl::MutexLock lock(&mutex_);
+    // AuthStatus is open to everybody, but needs a leader, and etcd 3.4 lacks it. MemberList needs
+    // no leader, but a Holdfast member with authentication enabled wants a user for it.
+    if (!closed_ && !found.has_value() && reply.sent && method == Method::kAuthStatus) {
+      return Ask(endpoint, way, Method::kMemberList);
+    }
+    Name& name = names_[endpoint];
+    name.visit(way).question = nullptr;
+    DropChannel(name.visit(way).channel);
+    if (!closed_) {
+      changed = way == Way::kByName ? EndByName(name, reply, found) : EndByAddress(name, found);
+    }
+    const absl::Duration now = base::SteadyNow();
+    name.not_before = now + name.gap;
+    if (!name.known.has_value()) {
+      name.check_at = now + kLearnEvery;
+    } else {
+      // Without DNS the address is checked often, because it may get a new owner at any time.
+      const bool by_name = name.resolves && name.endpoint.detour->target().empty();
+      name.check_at = by_name ? now + kRefreshEvery : name.not_before;
+    }
+    Update();
+  }
+  if (changed) on_change_(endpoint);
+}
+
+bool AddressKeeper::EndByName(Name& name, const RpcReply& reply,
+                              const std::optional<KnownAddress>& found) {
+  // Slow DNS that confirms the address is no reason to make callers wait for it.
+  const bool confirmed = name.address_was_quicker && found == name.known;
+  name.gap = found.has_value() && !confirmed ? kGapMin : std::min(2 * name.gap, kGapMax);
+  name.resolves = NameHasResolved(reply);
+  if (!name.resolves) {
+    if (name.try_address_at != absl::InfiniteDuration()) name.try_address_at = base::SteadyNow();
+    return false;
+  }
+  // A fresh answer wins, even if nobody responds at the new address.
+  name.try_address_at = absl::InfiniteDuration();
+  if (found.has_value() && IsIpTarget(found->target)) Remember(name, *found);
+  return !confirmed && name.endpoint.detour->Set("");
+}
+
+bool AddressKeeper::EndByAddress(Name& name, const std::optional<KnownAddress>& found) {
+  const bool same = found.has_value() && name.known.has_value() &&
+                    (VerifiesName(name.endpoint) || found->cluster_id == name.known->cluster_id);
+  name.address_was_quicker = same && !name.resolves;
+  return name.endpoint.detour->Set(name.address_was_quicker ? name.known->target : "");
+}
+
+void AddressKeeper::Remember(Name& name, const KnownAddress& address) {
+  if (name.known == address) return;
+  name.known = address;
+  if (dir_.empty()) return;
+  if (writer_ == nullptr) writer_ = std::make_unique<ThreadScheduler>();
+  // The mirrors report a failing disk, and the address is still remembered in memory.
+  writer_->Post([dir = dir_, endpoint = name.endpoint.name, address] {
+    WriteAddressFile(dir, endpoint, address).IgnoreError();
+  });
+}
+
+}  // namespace holdfast::internal

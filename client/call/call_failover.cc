@@ -1,0 +1,153 @@
+// How a Call goes on when its endpoint is silent or slow, and how it outlasts a failover without
+// exceeding the retry budget in an outage (docs/internals/client.md, "Second attempts" and
+// "Failovers").
+#include <algorithm>
+#include <utility>
+
+#include "client/call/call.h"
+#include "client/call/dispatcher.h"
+
+namespace holdfast::internal {
+namespace {
+
+// Two, because the leader may change again, or the first may go to a member that is cut off next.
+constexpr int kFreeRetriesMax = 2;
+// How often a call without a token looks whether another call has been served.
+constexpr absl::Duration kLookForFailoverEvery = absl::Milliseconds(20);
+
+}  // namespace
+
+void Call::Inspect() {
+  MaybeVerdict verdict;
+  {
+    const absl::MutexLock lock(&mutex_);
+    if (life_ != Life::kRunning) return;
+    const Instant now = Now();
+    inspect_at_ = AnyTry()
+                      ? now.steady + absl::ToChronoNanoseconds(EndpointAdvice::kReportEvery / 2)
+                      : Steady::time_point::max();
+    bool go_on = false;
+    for (std::optional<Try>& one : tries_) {
+      if (one.has_value()) go_on |= InspectTry(*one, now.steady);
+    }
+    if (go_on && !Busy()) verdict = NextTry(now);
+  }
+  if (verdict.has_value()) Deliver(*std::move(verdict));
+}
+
+bool Call::InspectTry(Try& of, Steady::time_point now) {
+  if (of.abandoned || of.channel == nullptr) return false;
+  EndpointMonitor& monitor = dispatcher_->monitor();
+  const absl::Duration waited = absl::FromChrono(now - of.since);
+  monitor.OnWaiting(of.endpoint, waited);
+  const bool silent = monitor.Avoid(of.endpoint);
+  if (of.channel->GetState(/*try_to_connect=*/false) == GRPC_CHANNEL_CONNECTING) {
+    if (waited >= EndpointAdvice::kSlowConnect) monitor.OnNotConnected(of.endpoint);
+    // Its reply will show that it was not sent, so even a write without a stamp can go on.
+    if (silent || monitor.AddressVersion(of.endpoint) != of.address_version) {
+      Abandon(of);
+      return false;
+    }
+  }
+  if (spec_.at_most_once()) return false;
+  if (silent && !of.silent) {
+    of.silent = true;
+    NoteFailover(/*silence=*/true);
+    dispatcher_->router().Report(of.endpoint, Outcome::kTimedOut, rung().needs_quorum());
+  } else if (of.overdue || now < of.overdue_at) {
+    return false;
+  }
+  if (!std::exchange(of.overdue, true)) dispatcher_->stats().overdue.Add();
+  if (spec_.fate != nullptr) spec_.fate->in_doubt = true;
+  return true;
+}
+
+void Call::Abandon(Try& of) {
+  of.abandoned = true;
+  of.handle.Cancel();
+}
+
+void Call::MakeRoom() {
+  if (!tries_[0].has_value() || !tries_[1].has_value()) return;
+  const bool in_order = tries_[0]->number < tries_[1]->number;
+  Try& older = in_order ? *tries_[0] : *tries_[1];
+  Try& newer = in_order ? *tries_[1] : *tries_[0];
+  if (older.abandoned || newer.abandoned) return;
+  if (older.silent && !newer.silent) return Abandon(older);
+  if (newer.silent ||
+      dispatcher_->router().HealthyLeft(rung().needs_quorum(), progress_.tried | Pending())) {
+    Abandon(newer);
+  }
+}
+
+EndpointFlags Call::Pending() const {
+  EndpointFlags pending;
+  for (const std::optional<Try>& one : tries_) {
+    if (one.has_value()) pending[one->endpoint] = true;
+  }
+  return pending;
+}
+
+bool Call::Busy() const {
+  return timer_ != nullptr || std::ranges::any_of(tries_, [](const std::optional<Try>& one) {
+           return one.has_value() && !one->overdue;
+         });
+}
+
+void Call::NoteFailover(bool silence) {
+  failover_ = Failover{.since = failover_.has_value() ? failover_->since : Steady::now(),
+                       .served = dispatcher_->router().served(),
+                       .silence = silence};
+}
+
+Router::Pay Call::Payment() {
+  // The rest between logins bounds these.
+  if (spec_.is_login() && !refusal_.ok()) return Router::Pay::kFree;
+  if (AnyTry()) {
+    // Any member can serve such a read, and only the calls in flight meet a silent endpoint.
+    if (!rung().linearizable && failover_.has_value() && failover_->silence && free_retries_ == 0) {
+      ++free_retries_;
+      return Router::Pay::kFree;
+    }
+    return Router::Pay::kToken;
+  }
+  if (!sent_rung_.has_value() && !progress_.swept) return Router::Pay::kFree;
+  // A ladder's next rung is what the caller falls back to in an outage: refusing its one request
+  // to save one would defeat the ladder. The gate keeps this rare.
+  return progress_.rung > 0 && sent_rung_ != progress_.rung ? Router::Pay::kDebt
+                                                            : Router::Pay::kToken;
+}
+
+// The calls that have a token find out when a failover is over. The others wait for that, and then
+// follow for free. In an outage no call is served, so the budget alone decides.
+Call::MaybeVerdict Call::WithoutBudget(const Router::Choice& choice, const Instant& now) {
+  Router& router = dispatcher_->router();
+  bool awaits_failover = false;
+  if (failover_.has_value() && rung().linearizable && free_retries_ < kFreeRetriesMax) {
+    if (const std::optional<size_t> endpoint = router.ServedSince(failover_->served)) {
+      ++free_retries_;
+      failover_->served = router.served();
+      StartTry(*endpoint, /*hedge=*/false, now);
+      return std::nullopt;
+    }
+    if (absl::FromChrono(now.steady - failover_->since) >= dispatcher_->policy().quorum_patience) {
+      router.OnNoFailover();
+    }
+    // A ladder does not wait, because it has a lower rung to go to.
+    awaits_failover = (IsLast(progress_.rung) || AnyTry()) && router.FailoverExpected();
+  }
+  if (!std::exchange(denied_, true)) dispatcher_->stats().budget_denials.Add();
+  errors_.OnNoBudget(choice.retry_after);
+  if (awaits_failover) return Pause(kLookForFailoverEvery + router.Jitter(0), RungEnd::kNoBudget);
+  if ((spec_.in_doubt() || AnyTry()) && choice.retry_after < TimeLeft()) {
+    // What is in doubt is worth waiting for, and the budget is kept all the same. The jitter parts
+    // those that wait for the same token.
+    const absl::Duration until_token = std::max(choice.retry_after, absl::Milliseconds(1));
+    return Pause(until_token + router.Jitter(progress_.waits++), RungEnd::kNoBudget);
+  }
+  // After a whole round the answer is the store's, not the budget's.
+  return RungOver(choice.healthy_left && !progress_.swept ? RungEnd::kNoBudgetEarly
+                                                          : RungEnd::kNoBudget);
+}
+
+}  // namespace holdfast::internal

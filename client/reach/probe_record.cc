@@ -1,0 +1,204 @@
+#include "client/reach/probe_record.h"
+
+#include <algorithm>
+
+namespace holdfast::internal {
+namespace {
+
+// A failure that takes this long is a connect timeout, and not a refusal.
+constexpr absl::Duration kRefusalTimeMax = absl::Milliseconds(900);
+constexpr absl::Duration kRefusedGapMin = absl::Seconds(1);
+// The first endpoint may take twice as long as the quickest one, plus this.
+constexpr absl::Duration kFirstChoiceSlack = absl::Milliseconds(10);
+
+// Endpoints up to this round trip count as equally near, so that one rack shares the load.
+absl::Duration AsNearAs(absl::Duration best) {
+  return best + std::max(absl::Milliseconds(2), best / 5);
+}
+
+// The limit for staying is wider than the one for choosing, so that noise moves nobody.
+absl::Duration NearEnoughToStay(absl::Duration best) {
+  return best + std::max(absl::Milliseconds(5), best / 4);
+}
+
+}  // namespace
+
+ProbeRecord::ProbeRecord(size_t endpoints, absl::Duration now, base::Rng* rng)
+    : rng_(*rng), opened_(now), entries_(endpoints) {
+  for (Entry& entry : entries_) entry.since = entry.due = entry.measure_at = now;
+}
+
+// The last sample counts too, so that a link that has become slow is not found silent repeatedly.
+absl::Duration ProbeRecord::Expected(const Entry& entry) {
+  return std::max(entry.round_trip.value_or(kRoundTripAssumed), entry.last_sample);
+}
+
+absl::Duration ProbeRecord::OverdueAt(const Entry& entry) {
+  if (!entry.probe_began.has_value() || entry.state == State::kSilent) {
+    return absl::InfiniteDuration();
+  }
+  // TCP, TLS and HTTP/2 each need a round trip first.
+  const int round_trips = entry.connected ? 3 : 6;
+  return std::max(*entry.probe_began, entry.heard) + kPatienceMin + round_trips * Expected(entry);
+}
+
+void ProbeRecord::Become(Entry& entry, State state, absl::Duration now) {
+  if (entry.state == state) return;
+  if (entry.state != State::kUnknown) entry.well_from = now + kWellFor;
+  entry.state = state;
+  entry.since = now;
+}
+
+void ProbeRecord::OnOwed(size_t endpoint, absl::Duration since, absl::Duration now) {
+  Entry& entry = entries_[endpoint];
+  if (entry.probe_began.has_value() || entry.state == State::kSilent) return;
+  if (now - std::max(since, entry.heard) < kQuietMin + Expected(entry)) return;
+  entry.due = std::min(entry.due, std::max(now, entry.probe_ended + kProbeGapMin));
+}
+
+void ProbeRecord::OnHeard(size_t endpoint, absl::Duration at) {
+  Entry& entry = entries_[endpoint];
+  if (at <= entry.heard) return;
+  entry.heard = at;
+  if (entry.state == State::kResponds || at < entry.since) return;
+  Become(entry, State::kResponds, at);
+  entry.due = std::min(entry.due, at + kRefusedGapMin);
+}
+
+void ProbeRecord::OnMoved(size_t endpoint, absl::Duration now) {
+  Entry& entry = entries_[endpoint];
+  if (entry.state != State::kResponds) entry.state = State::kUnknown;
+  entry.connected = false;
+  entry.probe_began.reset();
+  entry.due = now;
+}
+
+void ProbeRecord::OnCutOff(size_t endpoint, absl::Duration now) {
+  entries_[endpoint].well_from = now + kWellFor;
+}
+
+// The other endpoints may be gone as well, and callers are about to turn to them.
+void ProbeRecord::OnSilence(Entry& entry, absl::Duration now) {
+  if (entry.state == State::kSilent) return;
+  Become(entry, State::kSilent, now);
+  for (Entry& other : entries_) {
+    if (other.state == State::kResponds) other.due = std::min(other.due, now);
+  }
+}
+
+EndpointFlags ProbeRecord::Advance(absl::Duration now) {
+  for (Entry& entry : entries_) {
+    if (now >= OverdueAt(entry)) OnSilence(entry, now);
+  }
+  EndpointFlags begin;
+  for (size_t i = 0; i < entries_.size(); ++i) {
+    Entry& entry = entries_[i];
+    if (entry.probe_began.has_value() || now < entry.due) continue;
+    entry.probe_began = now;
+    begin[i] = true;
+  }
+  return begin;
+}
+
+void ProbeRecord::OnProbeEnd(size_t endpoint, std::optional<absl::Duration> round_trip,
+                             absl::Duration now) {
+  Entry& entry = entries_[endpoint];
+  const absl::Duration began = entry.probe_began.value_or(now);
+  entry.probe_began.reset();
+  entry.probe_ended = now;
+  if (round_trip.has_value()) {
+    if (!first_response_.has_value()) {
+      first_response_ = FirstResponse{endpoint, now + (now - opened_) + kFirstChoiceSlack};
+    }
+    return OnResponse(entry, *round_trip, now);
+  }
+  entry.connected = false;
+  if (entry.heard > began) {  // Only the connection of the probes is broken.
+    entry.due = now + kRefusedGapMin;
+  } else if (now - began >= kRefusalTimeMax) {
+    OnSilence(entry, now);
+    entry.due = now + std::clamp((now - entry.since) / 10, kProbeGapMin, kSilentGapMax);
+  } else {
+    // Callers learn of a refusal at no cost, so these probes only serve a later return.
+    Become(entry, State::kRefuses, now);
+    entry.due = now + std::clamp(now - entry.since, kRefusedGapMin, kMeasureEvery);
+  }
+}
+
+void ProbeRecord::OnResponse(Entry& entry, absl::Duration round_trip, absl::Duration now) {
+  Become(entry, State::kResponds, now);
+  entry.heard = now;
+  if (!entry.connected) {  // This probe's time includes the handshakes.
+    entry.connected = true;
+    entry.samples = 0;
+    entry.quickest = absl::InfiniteDuration();
+    entry.due = entry.measure_at = now;
+    return;
+  }
+  entry.last_sample = round_trip;
+  if (now >= entry.measure_at) {
+    entry.quickest = std::min(entry.quickest, round_trip);
+    if (++entry.samples == kProbesPerMeasurement) {
+      entry.round_trip = entry.quickest;
+      entry.samples = 0;
+      entry.quickest = absl::InfiniteDuration();
+      entry.measure_at = now + kMeasureEvery * (static_cast<double>(80 + rng_.Below(21)) / 100);
+    }
+  }
+  entry.due = entry.measure_at;
+}
+
+absl::Duration ProbeRecord::NextDue() const {
+  absl::Duration next = absl::InfiniteDuration();
+  for (const Entry& entry : entries_) {
+    next = std::min(next, entry.probe_began.has_value() ? OverdueAt(entry) : entry.due);
+  }
+  return next;
+}
+
+EndpointFlags ProbeRecord::silent() const {
+  EndpointFlags flags;
+  for (size_t i = 0; i < entries_.size(); ++i) flags[i] = entries_[i].state == State::kSilent;
+  return flags;
+}
+
+size_t ProbeRecord::Distance(size_t endpoint) const {
+  const Entry& entry = entries_[endpoint];
+  if (entry.state != State::kResponds) return entries_.size();
+  return static_cast<size_t>(std::ranges::count_if(entries_, [&](const Entry& other) {
+    return other.state == State::kResponds && other.round_trip.has_value() &&
+           AsNearAs(*other.round_trip) < entry.round_trip.value_or(absl::InfiniteDuration());
+  }));
+}
+
+std::optional<size_t> ProbeRecord::FirstChoice(absl::Duration now) const {
+  const State first = entries_.front().state;
+  if (first == State::kResponds) return 0;
+  const bool late = now >= opened_ + kFirstChoiceMax;
+  if (first_response_.has_value()) {
+    if (late || first != State::kUnknown || now >= first_response_->chosen_at) {
+      return first_response_->endpoint;
+    }
+    return std::nullopt;
+  }
+  const auto is_unknown = [](const Entry& entry) { return entry.state == State::kUnknown; };
+  if (late || std::ranges::none_of(entries_, is_unknown)) return 0;
+  return std::nullopt;
+}
+
+std::optional<size_t> ProbeRecord::Nearer(size_t current, absl::Duration now) const {
+  const auto offer = [now](const Entry& entry) {
+    const bool well = entry.state == State::kResponds && now >= entry.well_from;
+    return well ? entry.round_trip.value_or(absl::InfiniteDuration()) : absl::InfiniteDuration();
+  };
+  absl::Duration best = absl::InfiniteDuration();
+  for (const Entry& entry : entries_) best = std::min(best, offer(entry));
+  const std::optional<absl::Duration> own = entries_[current].round_trip;
+  if (!own.has_value() || *own <= NearEnoughToStay(best)) return std::nullopt;
+  // Each client has shuffled its endpoints, so taking the first is a random draw.
+  const auto nearer = std::ranges::find_if(
+      entries_, [&](const Entry& entry) { return offer(entry) <= AsNearAs(best); });
+  return static_cast<size_t>(nearer - entries_.begin());
+}
+
+}  // namespace holdfast::internal

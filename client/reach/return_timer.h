@@ -1,0 +1,41 @@
+// When the calls or the mirrors of a client may move to a nearer endpoint again, after they had to
+// leave one. A member that is cut off from its leader still responds to probes, so the wait doubles
+// while returns keep failing.
+//
+// Pure: time and randomness come in. Threads: one.
+#pragma once
+
+#include <algorithm>
+
+#include "absl/time/time.h"
+#include "base/rng.h"
+
+namespace holdfast::internal {
+
+class ReturnTimer {
+ public:
+  static constexpr absl::Duration kWaitMin = absl::Seconds(30);  // plus up to a half, at random
+  static constexpr int kDoublingsMax = 3;
+  // A move that lasted this long was a success.
+  static constexpr absl::Duration kSettledAfter = absl::Minutes(10);
+
+  bool Due(absl::Duration now) const { return now >= not_before_; }
+
+  void OnLeft(absl::Duration now, base::Rng& rng) {
+    if (now - moved_at_ >= kSettledAfter) moves_ = 0;
+    const absl::Duration wait = kWaitMin * (1 << std::clamp(moves_ - 1, 0, kDoublingsMax));
+    not_before_ = now + wait * (1 + static_cast<double>(rng.Below(500)) / 1000);
+  }
+
+  void OnMoved(absl::Duration now) {
+    moves_ = std::min(moves_ + 1, kDoublingsMax + 1);
+    moved_at_ = now;
+  }
+
+ private:
+  absl::Duration not_before_ = -absl::InfiniteDuration();
+  absl::Duration moved_at_ = -absl::InfiniteDuration();
+  int moves_ = 0;
+};
+
+}  // namespace holdfast::internal

@@ -1,0 +1,58 @@
+#!/usr/bin/python3
+"""An agent whose member stops responding, while the cluster keeps its leader and its quorum.
+
+silence_test.py BUILD_DIR SOURCE_DIR
+"""
+
+import re
+import signal
+
+from agents import AgentTest, holdfastctl, main
+from calls import fetch
+
+# Less than the 10 s after which a mirror or gRPC's keepalive would notice the silence.
+SOONER_THAN_TIMEOUTS = 8
+
+
+class SilentMember(AgentTest):
+    def setUp(self) -> None:
+        super().setUp()
+        self.found_store(3)
+        self.store.put("/config/k", "1")
+        self.store.put("/elsewhere", "1")
+        self.subject = self.agent(endpoint_choice="random")
+        self.caller = self.client(self.subject.address)
+
+    def stop_the_member_in_use(self) -> None:
+        address = re.search(r"last endpoint (\S+),", fetch(self.subject.address, "/dump").text)[1]
+        used = next(one for one in self.members if one.client.endswith(address))
+        other = next(one for one in self.members if one is not used)
+        self.store = self.client(other.client)
+        leader = self.store.ask("Status").body.header.member_id
+        holdfastctl(f"--endpoints={other.client}", "move-leader", f"{leader:x}")
+        self.addCleanup(used.signal, signal.SIGCONT)
+        used.signal(signal.SIGSTOP)
+
+    def test_a_forwarded_read_goes_to_another_member(self) -> None:
+        self.stop_the_member_in_use()
+        self.caller.get("/elsewhere", patience=SOONER_THAN_TIMEOUTS)
+
+    def test_a_forwarded_write_fails_as_a_lost_connection_and_is_not_sent_again(self) -> None:
+        self.stop_the_member_in_use()
+        with self.refused("UNAVAILABLE", "holdfast: the member stopped responding"):
+            self.caller.ask("Put", key=b"/once", patience=SOONER_THAN_TIMEOUTS)
+        self.assertEqual(self.store.get("/once").values, {})
+        self.caller.put("/elsewhere", "2")
+
+    def test_the_mirror_moves_and_a_forwarded_watch_is_ended(self) -> None:
+        mirrored, forwarded = self.caller.watch("/config/k"), self.caller.watch("/elsewhere")
+        self.stop_the_member_in_use()
+        revision = self.store.put("/config/k", "2")
+        self.assertEqual(mirrored.events(revision), [(revision, "/config/k", "2")])
+        self.assertIn("does not respond to probes", fetch(self.subject.address, "/dump").text)
+        with self.refused("UNAVAILABLE", "holdfast: the member stopped responding"):
+            forwarded.next()
+
+
+if __name__ == "__main__":
+    main()
