@@ -17,6 +17,7 @@ add_library(holdfast_local_cluster STATIC
   cluster/endpoint.cc
   cluster/local_cluster.cc
   cluster/member_socket.cc
+  cluster/move_leader.cc
   cluster/server_process.cc
   cluster/tcp_proxy.cc)
 target_link_libraries(holdfast_local_cluster
@@ -37,7 +38,8 @@ add_library(holdfast_bench_lib STATIC
   suites/auth_cost.cc suites/auth_storm.cc suites/auth_users.cc suites/bare_crypto.cc
   suites/catchup.cc suites/changes.cc suites/changes_notes.cc suites/client_port.cc
   suites/compaction.cc suites/compare.cc suites/compare_report.cc suites/failover.cc suites/lease.cc
-  suites/members.cc suites/mirror.cc suites/scale.cc suites/watch.cc suites/write_path.cc
+  suites/members.cc suites/mirror.cc suites/scale.cc suites/sites.cc suites/watch.cc
+  suites/write_path.cc
   scaling/exchange_load.cc scaling/fan_out_model.cc scaling/model_command.cc scaling/scale_model.cc
   scaling/scale_parameters.cc scaling/scale_simulation.cc scaling/stage_cost.cc)
 find_library(NGHTTP2 nghttp2 REQUIRED)

@@ -34,6 +34,7 @@
 #include "bench/suites/members.h"
 #include "bench/suites/mirror.h"
 #include "bench/suites/scale.h"
+#include "bench/suites/sites.h"
 #include "bench/suites/watch.h"
 #include "bench/suites/write_path.h"
 
@@ -201,7 +202,8 @@ absl::StatusOr<BenchReport> RunCommand(const Options& options) {
     case Command::kModel:
       return ModelBench(options, cancelled);
     default:
-      return Compare(options, cancelled);
+      return options.compare.round_trips_ms.empty() ? Compare(options, cancelled)
+                                                    : CompareAcrossSites(options, cancelled);
   }
 }
 

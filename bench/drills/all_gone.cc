@@ -84,7 +84,7 @@ class Run {
     cpu_before_us_ = Use(*measured_).MicrosecondsARead(well);
     run_.timeline().Begin("all servers down", true);
     fault_ns_ = Timeline::Now();
-    store_->KillAll();
+    store_->FailAll();
     if (absl::Status status = run_.Sleep(settle_); !status.ok()) return status;
     const uint64_t connects = store_->ServiceConnections();
     const Use settled(*measured_);

@@ -131,7 +131,7 @@ class ClockDrill {
     const bool quorum = stage.leader >= 0;
     run_.timeline().Begin(stage.name, !quorum);
     const absl::Duration length = std::min(LengthOr(run_, kStageLength), kStageLengthMax);
-    absl::Status status = quorum ? LetLead(stage.leader) : store_->KillTwo();
+    absl::Status status = quorum ? LetLead(stage.leader) : store_->FailTwo();
     if (status.ok()) status = SetClocks(stage.hours, std::ios::in);  // in place: it is mapped
     if (status.ok()) status = run_.Sleep(quorum ? length : length / 4);
     if (!status.ok()) return status;

@@ -75,7 +75,7 @@ class Run {
   absl::Status Outage() {
     if (absl::Status status = run_.Sleep(kApart); !status.ok()) return status;
     run_.timeline().Begin("all servers down", true);
-    store_->KillAll();
+    store_->FailAll();
     gone_ns_ = Timeline::Now();
     for (int i = 0; i < kRestarts; ++i) {
       if (absl::Status status = run_.Sleep(kApart); !status.ok()) return status;

@@ -191,19 +191,19 @@ absl::Status June12Replay::Outage() {
   timeline.Begin(kNoQuorum, true);
   // First, so that the time it takes is not added to the ages of the other rows.
   for (const auto& town : logins_) {
-    if (absl::Status status = town->KillTwo(); !status.ok()) return status;
+    if (absl::Status status = town->FailTwo(); !status.ok()) return status;
   }
-  if (absl::Status status = store_->KillTwo(); !status.ok()) return status;
+  if (absl::Status status = store_->FailTwo(); !status.ok()) return status;
   if (etcd_ != nullptr) {
-    if (absl::Status status = etcd_->store().KillTwo(); !status.ok()) return status;
+    if (absl::Status status = etcd_->store().FailTwo(); !status.ok()) return status;
   }
   fault_ns_ = Timeline::Now();
   if (people_ != nullptr) people_->StartNewcomers();
   if (absl::Status status = run_.Sleep(outage_ / 3); !status.ok()) return status;
   timeline.Begin("all servers down", true);
-  store_->KillAll();
-  if (etcd_ != nullptr) etcd_->store().KillAll();
-  for (const auto& town : logins_) town->KillAll();
+  store_->FailAll();
+  if (etcd_ != nullptr) etcd_->store().FailAll();
+  for (const auto& town : logins_) town->FailAll();
   gone_ns_ = Timeline::Now();
   if (absl::Status status = run_.Sleep(outage_ / 6); !status.ok()) return status;
   if (people_ != nullptr) people_->Crash();

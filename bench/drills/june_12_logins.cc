@@ -64,9 +64,7 @@ void LoginTown::Stop() {
 
 absl::Status LoginTown::Restart() {
   restarted_ = true;
-  absl::Status status;
-  for (int i = 0; i < store_->cluster().size(); ++i) status.Update(store_->cluster().Restart(i));
-  return status;
+  return store_->Revive();
 }
 
 }  // namespace holdfast::bench

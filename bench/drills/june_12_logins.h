@@ -19,8 +19,8 @@ class LoginTown {
                                                           double calls_per_second);
   void Stop();
 
-  absl::Status KillTwo() { return store_->KillTwo(); }
-  void KillAll() { store_->KillAll(); }
+  absl::Status FailTwo() { return store_->FailTwo(); }
+  void FailAll() { store_->FailAll(); }
   absl::Status Restart();  // all members; waits for none
 
   std::string name() const { return linearizable_ == nullptr ? "Holdfast" : "etcd"; }

@@ -39,8 +39,8 @@ absl::Status LeaderKilled(DrillRun& run) {
   for (int round = 0; round < kRounds; ++round) {
     const auto leader = (*store)->cluster().Leader();
     if (!leader.ok()) return leader.status();
-    timeline.Begin("leader killed", true);
-    if (absl::Status status = (*store)->cluster().Kill(*leader); !status.ok()) return status;
+    timeline.Begin(fmt::format("leader {}", (*store)->failure_name()), true);
+    if (absl::Status status = (*store)->Fail(*leader); !status.ok()) return status;
     if (absl::Status status = run.Sleep(kAfter); !status.ok()) return status;
     timeline.Begin("back");
     if (absl::Status status = (*store)->BringBack(); !status.ok()) return status;

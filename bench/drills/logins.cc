@@ -49,7 +49,7 @@ class LoginDrill {
       if (absl::Status status = early.LogIn(kEarlyUser); !status.ok()) return status;
       tokens_.push_back(early.token());
     }
-    if (absl::Status status = store_->KillTwo(); !status.ok()) return status;
+    if (absl::Status status = store_->FailTwo(); !status.ok()) return status;
     run_.timeline().Begin("no quorum", true);
     survivor_ = store_->cluster().endpoint(store_->survivor());
     return absl::OkStatus();

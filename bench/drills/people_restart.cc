@@ -75,7 +75,7 @@ class PeopleDrill {
 
   absl::Status WithinTheLimit() {
     run_.timeline().Begin("all servers down", true);
-    store_->KillAll();
+    store_->FailAll();
     gone_ns_ = Timeline::Now();
     if (absl::Status status = SleepBeyond(kAdminLimit); !status.ok()) return status;
     WantOk("the first login after kill -9", site_->Crash());

@@ -38,9 +38,9 @@ absl::Status QuorumLost(DrillRun& run) {
   timeline.Begin("healthy");
   const int64_t begin_ns = Timeline::Now();
   if (absl::Status status = run.Sleep(kCalm); !status.ok()) return status;
-  timeline.Begin("no quorum: two of three killed", true);
+  timeline.Begin(fmt::format("no quorum: two of three {}", (*store)->failure_name()), true);
   const int64_t fault_ns = Timeline::Now();
-  if (absl::Status status = (*store)->KillTwo(); !status.ok()) return status;
+  if (absl::Status status = (*store)->FailTwo(); !status.ok()) return status;
   if (absl::Status status = run.Sleep(outage); !status.ok()) return status;
   timeline.Begin("back");
   const int64_t back_ns = Timeline::Now();
@@ -93,7 +93,7 @@ absl::Status QuorumLost(DrillRun& run) {
               ShareText(after.ServedPercent(), after.offered()), "100 %");
   run.Judge();
   run.SetPlot(all.PlotOf(
-      "Drill 2: two of three members are killed",
+      fmt::format("Drill 2: two of three members are {}", (*store)->failure_name()),
       fmt::format("{:.0f}x speed: auth fails closed once its data is older than {:.0f} s (5 min)",
                   run.factor(), bound_s)));
   return absl::OkStatus();

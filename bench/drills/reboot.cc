@@ -98,7 +98,7 @@ absl::Status Reboot(DrillRun& run) {
     if (absl::Status status = run.Sleep(absl::Seconds(3)); !status.ok()) return status;
   }
   run.timeline().Begin("all servers down", true);
-  (*store)->KillAll();
+  (*store)->FailAll();
 
   DrillTable table;
   table.title = "a service starts from its disk cache";

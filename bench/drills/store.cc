@@ -143,7 +143,17 @@ void DrillStore::KillAll() {
   }
 }
 
-absl::Status DrillStore::KillTwo() {
+absl::Status DrillStore::Fail(int member) {
+  return run_.options().drill.silent ? cluster_->Pause(member) : cluster_->Kill(member);
+}
+
+void DrillStore::FailAll() {
+  for (int i = 0; i < cluster_->size(); ++i) {
+    if (cluster_->Running(i)) (void)Fail(i);
+  }
+}
+
+absl::Status DrillStore::FailTwo() {
   // On a crowded machine one round of questions may come back without an answer.
   absl::StatusOr<int> leader;
   absl::Status agreed = run_.Await("the members agree on a leader", kLeaderTimeout, [&] {
@@ -154,16 +164,21 @@ absl::Status DrillStore::KillTwo() {
   survivor_ = (*leader + 1) % cluster_->size();
   for (int i = 0; i < cluster_->size(); ++i) {
     if (i == survivor_) continue;
-    if (absl::Status status = cluster_->Kill(i); !status.ok()) return status;
+    if (absl::Status status = Fail(i); !status.ok()) return status;
+  }
+  return absl::OkStatus();
+}
+
+absl::Status DrillStore::Revive() {
+  for (int i = 0; i < cluster_->size(); ++i) {
+    absl::Status status = cluster_->Running(i) ? cluster_->Resume(i) : cluster_->Restart(i);
+    if (!status.ok()) return status;
   }
   return absl::OkStatus();
 }
 
 absl::Status DrillStore::BringBack() {
-  for (int i = 0; i < cluster_->size(); ++i) {
-    if (cluster_->Running(i)) continue;
-    if (absl::Status status = cluster_->Restart(i); !status.ok()) return status;
-  }
+  if (absl::Status status = Revive(); !status.ok()) return status;
   return cluster_->WaitForLeader(kLeaderTimeout);
 }
 

@@ -56,10 +56,18 @@ class DrillStore {
   uint64_t ServiceConnections(int member) const;
 
   // --- the store ---
+  // A member that fails is killed, so it refuses connections. With --silent it is stopped instead:
+  // its connections stay open and nothing responds, as when its machine or network is lost.
+  absl::Status Fail(int member);
+  absl::Status FailTwo();  // the leader and one more; the survivor is a follower
+  void FailAll();
+  const char* failure_name() const { return run_.options().drill.silent ? "silent" : "killed"; }
+  // For drills that need a restart, also with --silent.
   void KillAll();
-  absl::Status KillTwo();  // the leader and one more; the survivor is a follower
   int survivor() const { return survivor_; }
-  // Starts whatever does not run; returns when they agree on a leader.
+  // Resumes or restarts every member that failed, and does not wait.
+  absl::Status Revive();
+  // Revive(); returns when the members agree on a leader.
   absl::Status BringBack();
   // When (Timeline::Now) a client that has just begun got its first write acknowledged.
   absl::StatusOr<int64_t> FirstWriteNs() const;

@@ -20,6 +20,7 @@ constexpr absl::Duration kLength = absl::Seconds(40);
 constexpr absl::Duration kSettled = absl::Seconds(20);
 constexpr double kRatio = 1.1;
 constexpr double kInitial = 2;  // so that a first call can try three endpoints
+constexpr double kInitialProbes = 6;
 
 // Counts what arrives, and says no.
 class Refuser : public grpc::CallbackGenericService {
@@ -59,15 +60,21 @@ class Refuser : public grpc::CallbackGenericService {
   std::unique_ptr<grpc::Server> server_;
 };
 
-// Of all servers: the mirrors' own (Load, Watch, Report), or what calls send.
-uint64_t Sum(const Refuser (&servers)[kServers], bool mirrors) {
+enum class Sender { kCalls, kMirror, kProbes };
+
+Sender SenderOf(const std::string& method) {
+  const auto names = [&](const char* service) { return method.find(service) != std::string::npos; };
+  if (names(".Mirror/") || names(".Watch/")) return Sender::kMirror;
+  return names(".Health/") || names("/AuthStatus") ? Sender::kProbes : Sender::kCalls;
+}
+
+// The requests of one sender, at all servers.
+uint64_t Sum(const Refuser (&servers)[kServers], Sender sender) {
   std::map<std::string, uint64_t> counts;
   for (const Refuser& server : servers) server.AddTo(counts);
   uint64_t sum = 0;
   for (const auto& [method, count] : counts) {
-    const bool own =
-        method.find(".Mirror/") != std::string::npos || method.find(".Watch/") != std::string::npos;
-    if (own == mirrors) sum += count;
+    if (SenderOf(method) == sender) sum += count;
   }
   return sum;
 }
@@ -101,7 +108,7 @@ absl::Status AlwaysUnavailable(DrillRun& run) {
   // The copy's own attempts are counted once their back-off has grown.
   const absl::Duration settle = std::min(kSettled, length / 2);
   absl::Status slept = run.Sleep(settle);
-  const uint64_t own_before = Sum(servers, true);
+  const uint64_t own_before = Sum(servers, Sender::kMirror);
   const int64_t settled_ns = Timeline::Now();
   if (slept.ok()) slept = run.Sleep(length - settle);
   mirror.Stop();
@@ -111,8 +118,8 @@ absl::Status AlwaysUnavailable(DrillRun& run) {
   const int64_t end_ns = Timeline::Now();
   timeline.End();
 
-  const uint64_t sent = Sum(servers, false);
-  const uint64_t own_sent = Sum(servers, true) - own_before;
+  const uint64_t sent = Sum(servers, Sender::kCalls);
+  const uint64_t own_sent = Sum(servers, Sender::kMirror) - own_before;
   const double own_s = double(end_ns - settled_ns) * 1e-9;
   const uint64_t offered =
       reader.Between(begin_ns, end_ns).size() + writer.Between(begin_ns, end_ns).size();
@@ -123,6 +130,11 @@ absl::Status AlwaysUnavailable(DrillRun& run) {
               fmt::format("<= {:.0f} = 1.1 x calls + 1/s + 2 at the start", most));
   run.AddGoal("requests sent by the mirror itself", double(own_sent) <= 1 + own_s / 10,
               fmt::format("{} in the last {:.0f} s", own_sent, own_s), "<= 1 in 10 s, and 1");
+  const uint64_t probes = Sum(servers, Sender::kProbes);
+  run.AddGoal("probes of the endpoints",
+              double(probes) <= kServers * (kInitialProbes + seconds / 5),
+              fmt::format("{} in {:.0f} s", probes, seconds),
+              "<= 1 in 5 s and 6 at the start, for each server");
   const Track::Totals all = writes->All();
   run.AddGoal("calls that failed without a clear status", reads->All().failed + all.failed == 0,
               fmt::format("{}", reads->All().failed + all.failed), "0");

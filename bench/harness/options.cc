@@ -8,6 +8,7 @@
 #include <optional>
 #include <sstream>
 
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "base/command_line.h"
@@ -64,6 +65,7 @@ const char* const kAbout =
     "at which a request was due, so that the results show a server that stalls.";
 
 constexpr absl::Duration kCompareDuration = absl::Seconds(6);
+constexpr absl::Duration kSitesDuration = absl::Seconds(3);
 constexpr uint32_t kCompareRuns = 3;
 constexpr uint32_t kGoCalls = 1000;
 constexpr uint32_t kGoConnections = 100;
@@ -259,6 +261,31 @@ CLI::App* AddRunCommand(CLI::App& app, Options& o, const std::string& name,
   return command;
 }
 
+// REQUIRES: `compare` has its other options.
+void AddRoundTrips(CLI::App* compare, Options& o) {
+  const auto parse = [&o](const std::string& text) {
+    const std::vector<std::string> parts = absl::StrSplit(text, ',');
+    for (const std::string& part : parts) {
+      double milliseconds = 0;
+      const bool valid = parts.size() == 3 && absl::SimpleAtod(part, &milliseconds) &&
+                         milliseconds >= 0 && milliseconds <= kMaxRoundTripMs;
+      if (!valid) {
+        throw CLI::ValidationError(
+            "--rtt", fmt::format("'{}' is not three numbers from 0 to {}. Give the round trips "
+                                 "A-B, A-C and B-C in milliseconds, for example 10,70,80",
+                                 text, kMaxRoundTripMs));
+      }
+      o.compare.round_trips_ms.push_back(milliseconds);
+    }
+  };
+  compare
+      ->add_option_function<std::string>(
+          "--rtt", parse,
+          "add round trips in milliseconds between three sites, and measure at each site")
+      ->type_name("AB,AC,BC")
+      ->excludes("--etcd-clients", "--memory-keys", "--failover-rounds", "--html");
+}
+
 void AddCompare(CLI::App& app, Options& o) {
   CLI::App* compare = app.add_subcommand(
       "compare", "Compare throughput, latency, memory, ranges and failover with etcd");
@@ -310,6 +337,7 @@ void AddCompare(CLI::App& app, Options& o) {
   AddLoadFlags(compare, o);
   AddDataFlags(compare, o);
   AddClusterFlags(compare, o);
+  AddRoundTrips(compare, o);
 }
 
 // "2G": a number and K, M, G or nothing, powers of 1024.
@@ -647,6 +675,8 @@ void AddDrills(CLI::App& app, Options& o) {
                     "june-12 and november-18: skip the comparison with a plain etcd client");
   command->add_flag("--correctness-only", o.drill.correctness_only,
                     "report a failed check of speed as 'slow', without failing the drill");
+  command->add_flag("--silent", o.drill.silent,
+                    "failed members stop responding (SIGSTOP) instead of refusing connections");
   AddAgentProgram(command, o);
   command->add_option("--seed", o.seed, "seed for all random choices (default: random, printed)");
   AddWriteOut(command, o);
@@ -754,7 +784,7 @@ void FillDefaults(Options& o) {
     if (o.command == Command::kCatchup) o.key_space = kMaxKeySpace;
   }
   if (o.command == Command::kCompare && o.total == 0 && o.duration == absl::ZeroDuration()) {
-    o.duration = kCompareDuration;
+    o.duration = o.compare.round_trips_ms.empty() ? kCompareDuration : kSitesDuration;
   }
   if (o.command == Command::kModel && o.seed == 0) o.seed = 1;
   if (o.seed == 0) o.seed = 1 + base::RandomSeed() % kSeedSpace;
@@ -778,6 +808,9 @@ void FillDefaults(Options& o) {
     if (o.local == 0) o.local = 3;
     if (o.local_etcd == 0) o.local_etcd = 3;
     if (o.load == 0) o.load = kDefaultCompareKeys;
+    if (!o.compare.round_trips_ms.empty() && o.workloads.empty()) {
+      o.workloads = {GetWorkload(), PutWorkload()};
+    }
     o.compare.goals = o.workloads.empty() || o.goals;
   }
   if (o.key_space == 0) o.key_space = o.load > 0 ? o.load : kDefaultKeySpace;

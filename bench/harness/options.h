@@ -83,7 +83,10 @@ struct CompareOptions {
   std::vector<uint32_t> etcd_clients = {100, 300, 1000};  // of which etcd's best is taken
   uint64_t memory_keys = 1'000'000;                       // 0: memory and ranges are not measured
   uint32_t failover_rounds = 10;                          // 0: failover is not measured
+  std::vector<double> round_trips_ms;                     // A-B, A-C and B-C; empty: no delays
 };
+// A longer round trip would reach the default election timeout of both servers.
+inline constexpr double kMaxRoundTripMs = 900;
 
 // Puts of a PutLoad, which notes 24 bytes of each; at that many it ends by itself.
 inline constexpr uint64_t kMaxNotedPuts = 20'000'000;
@@ -205,6 +208,7 @@ struct DrillOptions {
   uint32_t simulated_clients = 0;  // of herd; 0: the drill's own number
   bool beside_etcd = true;         // june-12 and november-18: the plain etcd client as well
   bool correctness_only = false;   // a missed time or rate is reported, and fails no drill
+  bool silent = false;             // members that fail are stopped (SIGSTOP) instead of killed
 };
 
 // What an operation costs each stage: stages.

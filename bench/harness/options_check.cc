@@ -62,6 +62,19 @@ absl::Status ValidateTargets(const Options& o) {
   return absl::OkStatus();
 }
 
+absl::Status ValidateRoundTrips(const Options& o) {
+  if (o.compare.round_trips_ms.empty()) return absl::OkStatus();
+  if (o.local != 3 || o.local_etcd != 3) {
+    return absl::InvalidArgumentError(
+        "--rtt places one member at each of three sites, so --local and --local-etcd must be 3");
+  }
+  if (o.goals || o.rate > 0 || o.leader_only) {
+    return absl::InvalidArgumentError(
+        "--rtt cannot be combined with --goals, --rate or --targets leader");
+  }
+  return absl::OkStatus();
+}
+
 absl::Status ValidateEndpoints(const Options& o) {
   if (o.cert_file.empty() != o.key_file.empty()) {
     return absl::InvalidArgumentError("--cert and --key must be given together");
@@ -169,6 +182,7 @@ absl::Status ValidateWorkloads(const Options& o) {
   }
   if (o.command != Command::kCompare) return absl::OkStatus();
   const CompareOptions& compare = o.compare;
+  if (absl::Status status = ValidateRoundTrips(o); !status.ok()) return status;
   if (compare.goals && o.rate > 0) {
     return absl::InvalidArgumentError(
         "--rate needs --workloads without --goals: the standard comparison uses closed loops");

@@ -164,6 +164,7 @@ absl::StatusOr<std::unique_ptr<LocalCluster>> StartLocal(const Options& options,
   cluster.root = options.data_dir_root;
   cluster.tls = options.tls;
   cluster.peer_tls = options.peer_tls;
+  cluster.proxied_peers = !options.compare.round_trips_ms.empty();
   cluster.cancelled = &cancelled;
   return LocalCluster::Start(cluster);
 }

@@ -1,7 +1,6 @@
 #include "bench/suites/failover.h"
 
 #include <fmt/format.h>
-#include <grpcpp/grpcpp.h>
 
 #include <algorithm>
 #include <cstdio>
@@ -12,9 +11,9 @@
 
 #include "absl/time/clock.h"
 #include "base/strings.h"
-#include "bench/cluster/dial.h"
 #include "bench/cluster/local_cluster.h"
 #include "bench/cluster/monotonic.h"
+#include "bench/cluster/move_leader.h"
 #include "bench/harness/drill_load.h"
 #include "bench/harness/report.h"
 #include "bench/harness/session.h"
@@ -33,29 +32,10 @@ constexpr absl::Duration kGiveUp = absl::Seconds(60);
 constexpr absl::Duration kQuiet = absl::Milliseconds(700);  // before each event
 constexpr absl::Duration kPoll = absl::Milliseconds(10);
 constexpr absl::Duration kStatusTimeout = absl::Seconds(1);
-constexpr absl::Duration kMoveTimeout = absl::Seconds(5);
 
 double Milliseconds(int64_t ns) { return double(ns) * 1e-6; }
 
 absl::Status Interrupted() { return absl::CancelledError("interrupted"); }
-
-absl::Status MoveLeader(LocalCluster& cluster, int leader) {
-  const int to = (leader + 1) % cluster.size();
-  const auto target = AskStatus(cluster.endpoint(to), kStatusTimeout);
-  if (!target.ok()) return target.status();
-  auto stub = etcdserverpb::Maintenance::NewStub(Dial(cluster.endpoint(leader)));
-  grpc::ClientContext context;
-  context.set_deadline(std::chrono::system_clock::now() + absl::ToChronoNanoseconds(kMoveTimeout));
-  // The connection is not part of what is measured.
-  context.set_wait_for_ready(true);
-  etcdserverpb::MoveLeaderRequest request;
-  request.set_targetid(target->header().member_id());
-  etcdserverpb::MoveLeaderResponse response;
-  const grpc::Status status = stub->MoveLeader(&context, request, &response);
-  if (status.ok()) return absl::OkStatus();
-  return absl::UnavailableError(
-      fmt::format("MoveLeader at {}: {}", cluster.endpoint(leader), status.error_message()));
-}
 
 class Drill {
  public:
@@ -113,7 +93,7 @@ class Drill {
       case FailoverHow::kTerm:
         return cluster_.Stop(leader);
       case FailoverHow::kTransfer:
-        return MoveLeader(cluster_, leader);
+        return MoveLeader(cluster_, leader, (leader + 1) % cluster_.size());
     }
     return absl::OkStatus();
   }

@@ -35,6 +35,10 @@ add_test(NAME bench_changes_test COMMAND python3 -B
   ${CMAKE_CURRENT_SOURCE_DIR}/changes_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(bench_changes_test PROPERTIES LABELS process TIMEOUT 300)
 
+add_test(NAME bench_sites_test COMMAND python3 -B
+  ${CMAKE_CURRENT_SOURCE_DIR}/sites_test.py ${CMAKE_BINARY_DIR})
+set_tests_properties(bench_sites_test PROPERTIES LABELS process TIMEOUT 600)
+
 # Drills play a policy's bound in a few real seconds, so they need the cores for themselves.
 set_tests_properties(drill_process_test bench_auth_test PROPERTIES RUN_SERIAL ON)
 

@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <nlohmann/json.hpp>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "bench/drills/drill_run.h"
@@ -57,8 +58,19 @@ class DrillProcessTest : public testing::Test {
   const std::string out_;
 };
 
-TEST_F(DrillProcessTest, June12) {
-  const nlohmann::json drill = Play({"june-12", "--duration", "6s"});
+// The parameter says whether failed members go silent, or refuse connections.
+class OutageDrillTest : public DrillProcessTest, public testing::WithParamInterface<bool> {
+ protected:
+  nlohmann::json PlayOutage(std::vector<std::string> args) {
+    if (GetParam()) args.emplace_back("--silent");
+    return Play(std::move(args));
+  }
+};
+INSTANTIATE_TEST_SUITE_P(Members, OutageDrillTest, testing::Bool(),
+                         [](const auto& test) { return test.param ? "Silent" : "Killed"; });
+
+TEST_P(OutageDrillTest, June12) {
+  const nlohmann::json drill = PlayOutage({"june-12", "--duration", "6s"});
   ExpectMet(drill, "config reads served");
   ExpectMet(drill, "identity reads served");
   ExpectMet(drill, "oldest session data served");
@@ -90,6 +102,7 @@ TEST_F(DrillProcessTest, Reboot) {
 TEST_F(DrillProcessTest, AlwaysUnavailable) {
   const nlohmann::json drill = Play({"12", "--duration", "4s"});
   ExpectMet(drill, "requests sent for the calls");
+  ExpectMet(drill, "probes of the endpoints");
   ExpectMet(drill, "calls that failed without a clear status");
   ExpectMet(drill, "config served from the built-in defaults");
   // The copy's own attempts back off with full jitter: in a few seconds that bounds nothing.

@@ -1,0 +1,20 @@
+// holdfast-bench compare --rtt: Holdfast and etcd with their three members at different sites.
+//
+// A proxy delays the traffic between the members. The member at site A leads, and the clients of a
+// site call only its own member, without delay.
+#pragma once
+
+#include <atomic>
+
+#include "absl/status/statusor.h"
+#include "bench/harness/options.h"
+#include "bench/harness/side_by_side.h"
+
+namespace holdfast::bench {
+
+// Reports latency and throughput for each workload at each site. Only Cancelled is an error.
+// REQUIRES: options.compare.round_trips_ms has three values.
+absl::StatusOr<BenchReport> CompareAcrossSites(const Options& options,
+                                               const std::atomic<bool>& cancelled);
+
+}  // namespace holdfast::bench
