@@ -53,7 +53,8 @@ target_compile_definitions(holdfast_source_path PRIVATE
   HOLDFAST_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
 
 foreach(folder wall_clock history mutants tls secrets base storage replication wire link server client bench process
-        accounts auth ctl compat headers deploy upgrade peers agent recovery ui manual sanitize)
+        accounts auth ctl compat headers deploy upgrade peers agent recovery ui manual
+        providers sanitize)
   # The folder and those below it inherit this label, by which `./dev test` selects.
   set_property(DIRECTORY PROPERTY LABELS tests/${folder})
   add_subdirectory(${folder})
