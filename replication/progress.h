@@ -20,8 +20,15 @@ struct Progress {
   Index match_index;  // known durable there and equal to our log
   Index next_index{1};
   Index commit_sent;  // the commit index this peer was last told
-  // Append messages in flight: {last index, bytes}. Bounded by CoreOptions::max_inflight_*.
-  std::deque<std::pair<Index, size_t>> inflight;
+  // Append messages in flight. Bounded by CoreOptions::max_inflight_*.
+  struct Append {
+    Index last;
+    size_t bytes = 0;
+    uint64_t sent_at = 0;  // in `ticks`
+  };
+  std::deque<Append> inflight;
+  uint64_t ticks = 0;
+  bool distant = false;  // The last acknowledgement took more than a whole tick.
   size_t inflight_bytes = 0;
   bool heard_ack = false;             // since the last heartbeat tick
   bool check_due = false;             // kReplicate: appends may be lost, ask with an empty one
@@ -62,8 +69,9 @@ struct Progress {
     inflight_bytes = 0;
   }
   void FreeInflight(Index up_to) {
-    while (!inflight.empty() && inflight.front().first <= up_to) {
-      inflight_bytes -= inflight.front().second;
+    while (!inflight.empty() && inflight.front().last <= up_to) {
+      inflight_bytes -= inflight.front().bytes;
+      distant = ticks > inflight.front().sent_at + 1;
       inflight.pop_front();
     }
   }

@@ -24,6 +24,7 @@ void RaftCore::TickLeader() {
   for (auto& [peer, progress] : progress_) {
     if (progress.snapshot_pause_ticks > 0) --progress.snapshot_pause_ticks;
     ++progress.silent_ticks;
+    ++progress.ticks;
   }
   TickTransfer();
   // Thesis 6.2: without a quorum for an election timeout, we must not go on as if we led.
@@ -204,7 +205,7 @@ void RaftCore::EmitAppend(NodeId peer, Progress& p, std::vector<EntryRef> entrie
     p.probe_round = round_;
   } else if (!entries.empty()) {
     p.next_index = entries.back()->index + 1;
-    p.inflight.emplace_back(entries.back()->index, bytes);
+    p.inflight.push_back({entries.back()->index, bytes, p.ticks});
     p.inflight_bytes += bytes;
   }
   const Index shown = m.prev_index + entries.size();
@@ -238,8 +239,17 @@ void RaftCore::OnSnapshotSent(NodeId peer, Index index, bool ok) {
 void RaftCore::SpreadCommit() {
   commit_to_spread_ = false;
   for (auto& [peer, p] : progress_) {
+    if (p.state != ProgressState::kReplicate) continue;
+    // A heartbeat may name only what the peer has acknowledged, which would cost a distant peer
+    // another round trip. An empty append can name more, because the peer checks its log against
+    // it.
+    const Index sent = std::min(commit_, p.next_index - 1);
+    if (p.distant && sent > std::max(p.match_index, p.commit_sent) &&
+        log_.TermAt(p.next_index - 1)) {
+      EmitAppend(peer, p, {});
+    }
     const Index known = std::min(commit_, p.match_index);
-    if (p.state != ProgressState::kReplicate || p.commit_sent >= known) continue;
+    if (p.commit_sent >= known) continue;
     Message m = Make(MessageType::kHeartbeat, peer);
     m.commit = p.commit_sent = known;
     Send(std::move(m));

@@ -26,7 +26,6 @@ namespace {
 
 using test::Answer;
 using test::FakeServer;
-using test::Seen;
 using testing::HasSubstr;
 
 // Three members behind a network that can delay or drop what they send.

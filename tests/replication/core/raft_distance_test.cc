@@ -30,6 +30,21 @@ TEST(DistantElection, ACandidateWaitsForVotesThatTake900Milliseconds) {
   }
 }
 
+TEST(DistantFollower, LearnsOfACommitWithoutWaitingForItsOwnAcknowledgement) {
+  Group group(3);
+  ASSERT_TRUE(group.Elect(1));
+  const auto only_from_2 = [](const Message& m) { return m.from != NodeId(3); };
+  group.lets_through = only_from_2;
+  group.Propose(1, "acknowledged late");
+  EXPECT_LT(group[3]->commit(), group[1]->commit()) << "a near follower gets no extra message";
+  group.Tick(3);
+  group.lets_through = nullptr;
+  group.Tick();
+  group.lets_through = only_from_2;
+  group.Propose(1, "not acknowledged");
+  EXPECT_EQ(group[3]->commit(), group[1]->commit());
+}
+
 TEST(DistantElection, ASplitVoteIsRetriedSoon) {
   for (uint64_t seed = 1; seed <= 20; ++seed) {
     Member m = PreCandidateOf(1, seed);
