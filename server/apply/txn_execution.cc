@@ -198,6 +198,7 @@ absl::Status TxnExecution::CheckDelete(const DeleteRangeRequest& request) {
   options.range_end = request.range_end();
   RangeResult result;
   options.count_only = true;
+  options.sum_bytes = true;
   if (absl::Status status = reader_.Range(options, &result); !status.ok()) {
     return FromRead(status, max_bytes_);
   }

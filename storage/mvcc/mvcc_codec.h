@@ -9,7 +9,8 @@
 //             (history_codec.h)
 //   meta:     kOwnMetaPrefix + name -> the store's; kUserMetaPrefix + key -> the state machine's;
 //             kLeasePrefix + lease (8 bytes, big endian) + key -> nothing: the key is attached;
-//             kNotesPrefix: storage/mvcc/mvcc_notes.h
+//             kNotesPrefix: storage/mvcc/mvcc_notes.h; kKeyIndexPrefix: storage/mvcc/key_index.h;
+//             kCountBlockPrefix: storage/mvcc/count_blocks.h
 //
 // Integers inside values are varints (7 bits a byte, low first). A history entry holds both records
 // in exactly the form of `current`: an undo step is a decode and nothing else.
@@ -37,6 +38,9 @@ inline constexpr char kOwnMetaPrefix = '\0';
 inline constexpr char kUserMetaPrefix = '\1';
 inline constexpr char kLeasePrefix = '\2';
 inline constexpr char kNotesPrefix = '\3';
+inline constexpr char kKeyIndexPrefix = '\4';
+inline constexpr char kCountBlockPrefix = '\5';
+inline constexpr std::string_view kKeyIndexRevisionKey{"\0indexed", 8};
 inline constexpr std::string_view kFormatKey{"\0format", 7};
 inline constexpr std::string_view kAppliedKey{"\0applied", 8};
 inline constexpr std::string_view kHistoryEndKey{"\0history", 8};
@@ -60,6 +64,8 @@ struct Record {
   int64_t version = 0;
   int64_t lease = 0;
   std::string_view value;  // of the bytes it was decoded from
+
+  bool IsCreation() const { return live && version == 1; }
 };
 
 // Kind byte, four 64 bit varints of at most 10 bytes, the mod revision's 10 + 5.

@@ -473,7 +473,7 @@ absl::Status Database::RewriteFiles(std::atomic<bool>* stop) {
   const rocksdb::Slice end(AsView(last));
   rocksdb::Status status = FileRewriter(db_.get(), history_, stop).Run(&end, true);
   if (status.ok()) status = FileRewriter(db_.get(), current_, stop).Run(nullptr, true);
-  if (status.ok()) status = FileRewriter(db_.get(), meta_, stop).Run(nullptr, false);
+  if (status.ok()) status = FileRewriter(db_.get(), meta_, stop).Run(nullptr, true);
   files->SetDeleteRateBytesPerSecond(trash_rate);
   if (!status.ok()) return ToStatus(status, "cannot rewrite the files of the MVCC store");
   return errors_->Check();

@@ -23,6 +23,7 @@
 #include "storage/mvcc/mvcc_layer.h"
 #include "storage/mvcc/mvcc_record_cache.h"
 #include "storage/mvcc/mvcc_store.h"
+#include "storage/mvcc/page_counts.h"
 
 namespace holdfast::storage::mvcc {
 
@@ -109,6 +110,11 @@ class Database {
   // Of `current`.
   RecordCache& records() const { return *records_; }
 
+  // Store K3: whether the index of keys is up to date. Set before any other thread asks.
+  bool has_key_index() const { return has_key_index_; }
+  void EnableKeyIndex() { has_key_index_ = true; }
+  PageCounts& page_counts() const { return page_counts_; }
+
   // Store S8.
   int64_t RoomForDeleted() const { return room_for_deleted_ ? room_for_deleted_() : INT64_MAX; }
   void NoteDropped(int64_t revision) { last_dropping_revision_ = revision; }
@@ -141,6 +147,8 @@ class Database {
   rocksdb::ColumnFamilyHandle* history_ = nullptr;
   rocksdb::ColumnFamilyHandle* meta_ = nullptr;
   std::unique_ptr<RecordCache> records_;
+  bool has_key_index_ = false;
+  mutable PageCounts page_counts_;
   std::string dir_;
   std::function<int64_t()> room_for_deleted_;
   std::atomic<int64_t> last_dropping_revision_ = 0;

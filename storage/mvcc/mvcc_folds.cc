@@ -9,6 +9,8 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/strings.h"
+#include "storage/mvcc/count_blocks.h"
+#include "storage/mvcc/key_index.h"
 #include "storage/mvcc/mvcc_codec.h"
 
 namespace holdfast::storage::mvcc {
@@ -34,7 +36,9 @@ class Fold {
     }
     Collect(Family::kMeta, {});
     CollectState();
-    return status_.ok() ? database_.Write(&batch_) : status_;
+    if (status_.ok()) status_ = blocks_.Finish();
+    if (status_.ok()) status_ = database_.Write(&batch_);
+    return status_.ok() ? blocks_.SplitLargeBlocks() : status_;
   }
 
  private:
@@ -55,8 +59,19 @@ class Fold {
       }
       if (family == Family::kCurrent) {
         database_.records().Store(node->key(), last->bytes(), to_.applied.revision);
+        if (database_.has_key_index()) IndexIfCreatedOrDeleted(node->key(), last);
       }
     }
+  }
+
+  void IndexIfCreatedOrDeleted(std::string_view key, const Version* last) {
+    Record record;
+    CHECK(DecodeRecord(last->bytes(), &record));
+    const KeyIndexEntry entry = KeyIndexEntry::Of(record);
+    if (entry.since <= from_.applied.revision || !status_.ok()) return;
+    Note(PutKeyIndexEntry(database_, key, entry, &batch_));
+    CHECK(DecodeRecord(FirstOf(last)->bytes(), &record));
+    status_.Update(blocks_.Add(key, /*existed=*/!record.IsCreation(), entry.live, entry.since));
   }
 
   // The oldest version of its key in this fold.
@@ -70,6 +85,9 @@ class Fold {
   void CollectState() {
     rocksdb::ColumnFamilyHandle* const meta = database_.meta();
     Note(batch_.Put(meta, kAppliedKey, EncodeAppliedState(to_.applied)));
+    if (database_.has_key_index()) {
+      Note(PutKeyIndexRevision(database_, to_.applied.revision, &batch_));
+    }
     const int64_t dropped = std::min(database_.last_dropping_revision(), to_.applied.revision);
     if (dropped > to_.applied.compact_revision) {
       std::string bytes;
@@ -89,6 +107,7 @@ class Fold {
   const Committed& from_;
   const Committed& to_;
   rocksdb::WriteBatch batch_;
+  BlockUpdate blocks_{database_, &batch_};
   absl::Status status_;
 };
 

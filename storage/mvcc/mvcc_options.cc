@@ -15,6 +15,8 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "storage/file_shrinking.h"
+#include "storage/mvcc/count_blocks.h"
+#include "storage/mvcc/key_index.h"
 #include "storage/mvcc/mvcc_codec.h"
 #include "storage/mvcc/mvcc_notes.h"
 
@@ -65,14 +67,25 @@ class TombstoneFilter : public rocksdb::CompactionFilter {
 };
 
 // In place of a range delete, which every lookup of a lease or a session would have to look at.
+// It also drops the deleted keys of the index of keys, and blocks that count no key.
 class NotesFilter : public rocksdb::CompactionFilter {
  public:
   explicit NotesFilter(int64_t horizon) : horizon_(horizon) {}
 
   const char* Name() const override { return "holdfast.NotesFilter"; }
   Decision FilterV2(int /*level*/, const rocksdb::Slice& key, ValueType /*type*/,
-                    const rocksdb::Slice& /*value*/, std::string* /*new_value*/,
+                    const rocksdb::Slice& value, std::string* /*new_value*/,
                     std::string* /*skip_until*/) const override {
+    if (key.ToStringView().starts_with(kKeyIndexPrefix)) {
+      const absl::StatusOr<KeyIndexEntry> entry = KeyIndexEntry::Decode(value.ToStringView());
+      const bool obsolete = entry.ok() && !entry->live && entry->since <= horizon_;
+      return obsolete ? Decision::kRemove : Decision::kKeep;
+    }
+    if (key.ToStringView().starts_with(kCountBlockPrefix)) {
+      const std::optional<CountBlock> block = CountBlock::Decode(value.ToStringView());
+      const bool obsolete = block.has_value() && block->live == 0 && block->changed_at <= horizon_;
+      return obsolete ? Decision::kRemove : Decision::kKeep;
+    }
     const std::optional<int64_t> last = DecodeNotesKey(key.ToStringView());
     return last.has_value() && *last < horizon_ ? Decision::kRemove : Decision::kKeep;
   }
@@ -202,6 +215,7 @@ RocksOptions MakeRocksOptions(const MvccStore::Options& options,
 
   out.meta = family;
   out.meta.compaction_filter_factory = std::make_shared<HorizonFilterFactory<NotesFilter>>(horizon);
+  out.meta.periodic_compaction_seconds = kTombstoneSweepSeconds;
 
   out.current = family;
   out.current.compaction_filter_factory =

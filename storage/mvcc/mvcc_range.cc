@@ -1,6 +1,8 @@
 #include "storage/mvcc/mvcc_range.h"
 
 #include <algorithm>
+#include <optional>
+#include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
@@ -8,6 +10,7 @@
 #include <fmt/format.h>
 
 #include "base/strings.h"
+#include "storage/mvcc/key_count.h"
 
 namespace holdfast::storage::mvcc {
 namespace {
@@ -44,11 +47,14 @@ class Answer {
 
   // Nothing behind what was added is needed.
   bool done() const { return done_; }
+  bool Full() const {
+    return options_.limit > 0 && result_.kvs.size() >= static_cast<uint64_t>(options_.limit);
+  }
 
   // In key order.
   absl::Status Add(std::string_view key, const Record& record) {
     ++result_.count;
-    result_.bytes += static_cast<int64_t>(key.size() + record.value.size());
+    if (options_.sum_bytes) result_.bytes += static_cast<int64_t>(key.size() + record.value.size());
     if (options_.count_only || !Passes(options_, record)) return absl::OkStatus();
     ++matched_;
     if (options_.page_bytes > 0 &&
@@ -57,6 +63,7 @@ class Answer {
       return absl::OkStatus();
     }
     if (Full()) {
+      done_ = !heap_ && !options_.sum_bytes;
       if (!heap_) return absl::OkStatus();
       const SortKey candidate =
           KeyOf(key, record.create_revision, record.mod.main, record.version, record.value);
@@ -91,10 +98,6 @@ class Answer {
       return answer->Before(answer->KeyOf(a), answer->KeyOf(b));
     }
   };
-
-  bool Full() const {
-    return options_.limit > 0 && result_.kvs.size() >= static_cast<uint64_t>(options_.limit);
-  }
 
   bool Take() {
     const size_t step = std::max(bytes_ - taken_, kTakeStepBytes);
@@ -158,6 +161,49 @@ class Answer {
   const Order order_{this};
 };
 
+// Reads the records that the answer needs, and only counts the rest of the span.
+absl::Status ReadSpan(const RecordReader& reader, const RangeOptions& options, int64_t revision,
+                      Answer* answer, RangeResult* result) {
+  KeySpan span = KeySpan::Of(options.key, options.range_end);
+  if (options.count_only && !options.sum_bytes) {
+    const absl::StatusOr<int64_t> count = CountKeys(reader, span, revision);
+    result->count = count.value_or(0);
+    return count.status();
+  }
+  PageCounts* const pages = options.limit > 0 ? reader.page_counts() : nullptr;
+  RecordCursor cursor(reader, span, revision);
+  std::optional<std::string> next_key;  // the first key after a full answer
+  int64_t before_next = 0;
+  while (!answer->done() && cursor.Next()) {
+    if (pages != nullptr && !next_key.has_value() && answer->Full()) {
+      next_key = cursor.key();
+      before_next = result->count;
+    }
+    if (absl::Status added = answer->Add(cursor.key(), cursor.record()); !added.ok()) return added;
+  }
+  if (!answer->done() || options.page_bytes > 0) return cursor.status();
+
+  const std::optional<int64_t> known =
+      pages != nullptr ? pages->Take(revision, options.key, options.range_end) : std::nullopt;
+  if (known.has_value()) {
+    result->count = *known;
+  } else {
+    const std::string rest = std::string(cursor.key()) + '\0';
+    span.begin = rest;
+    const absl::StatusOr<int64_t> count = CountKeys(reader, span, revision);
+    if (!count.ok()) return count.status();
+    result->count += *count;
+  }
+  if (next_key.has_value()) {
+    pages->Add({.revision = revision,
+                .last_key = result->kvs.back().key,
+                .next_key = *std::move(next_key),
+                .range_end = options.range_end,
+                .count = result->count - before_next});
+  }
+  return absl::OkStatus();
+}
+
 }  // namespace
 
 absl::Status CompactedError() { return absl::OutOfRangeError(base::ToAbsl(kCompactedText)); }
@@ -184,10 +230,7 @@ absl::Status ReadRange(const RecordReader& reader, const RangeOptions& options,
     status = exists.status();
     if (exists.ok() && *exists) status = answer.Add(options.key, found.record);
   } else {
-    RecordCursor cursor(reader, span, at);
-    while (status.ok() && !answer.done() && cursor.Next())
-      status = answer.Add(cursor.key(), cursor.record());
-    status.Update(cursor.status());
+    status = ReadSpan(reader, options, std::min(at, readable.newest), &answer, result);
   }
   if (!status.ok()) {
     *result = RangeResult{};  // half an answer must not look like one

@@ -171,13 +171,16 @@ absl::StatusOr<bool> RecordReader::FindAnyAt(const HashedKey& key, int64_t at,
     for (const Version* version = node->At(sight_.commit); version != nullptr;
          version = version->older) {
       Take(*version, found);
-      if (found->record.mod.main <= at) return true;
+      const bool is_wanted = found->record.mod.main <= at;
+      if (!Spend(kStepWork + (is_wanted ? found->bytes.size() : 0))) return StoppedByMeter();
+      if (is_wanted) return true;
       in_layers = true;
     }
   }
   absl::StatusOr<bool> exists = FindBase(key.key, /*is_newest=*/!in_layers, found);
-  if (!exists.ok() || !*exists) return exists;
-  return WalkBack(at, found);
+  if (!exists.ok()) return exists;
+  if (!Spend(kLookupWork + (*exists ? found->bytes.size() : 0))) return StoppedByMeter();
+  return *exists ? WalkBack(at, found) : exists;
 }
 
 absl::StatusOr<bool> RecordReader::FindAt(std::string_view key, int64_t at,
@@ -209,6 +212,7 @@ absl::StatusOr<bool> RecordReader::WalkBack(int64_t at, FoundRecord* found) cons
     const ModRevision mod = found->record.mod;
     HistoryEntry entry;
     if (absl::Status status = ReadEntry(found, &entry); !status.ok()) return status;
+    if (!Spend(kLookupWork + entry.record.size() + entry.previous.size())) return StoppedByMeter();
     // A delete always had a record before it, so that one was dropped (Store S8).
     if (entry.previous.empty() && !found->record.live) return CompactedError();
     if (entry.previous.empty()) return false;
@@ -334,6 +338,10 @@ RecordCursor::RecordCursor(const RecordReader& reader, const KeySpan& span, int6
 bool RecordCursor::Next() {
   if (span_.empty() || !status_.ok()) return false;
   if (keys_ == nullptr) {
+    if (!reader_.Spend(RecordReader::kLookupWork)) {
+      status_ = RecordReader::StoppedByMeter();
+      return false;
+    }
     keys_ = std::make_unique<FamilyCursor>(reader_.sight_, Family::kCurrent, "",
                                            span_.kind == KeySpan::Kind::kBounded ? span_.end : "");
     keys_->Seek(span_.begin);
@@ -355,6 +363,9 @@ bool RecordCursor::Next() {
 absl::StatusOr<bool> RecordCursor::ReadKey() {
   found_.bytes = keys_->value();
   if (!DecodeRecord(found_.bytes, &found_.record)) return Undecodable("record", key());
+  if (!reader_.Spend(RecordReader::kStepWork + found_.bytes.size())) {
+    return RecordReader::StoppedByMeter();
+  }
   if (found_.record.mod.main <= at_) return true;
   return keys_->in_layer() ? reader_.FindAnyAt(HashedKey(key()), at_, &found_)
                            : reader_.WalkBack(at_, &found_);

@@ -14,6 +14,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include <rocksdb/slice.h>
@@ -43,6 +44,12 @@ class RecordReader {
  public:
   // `sight` outlives the reader. `revision` is its own; kNewest for the writer (RecordCache).
   RecordReader(const Sight* sight, int64_t revision) : sight_(*sight), revision_(revision) {}
+
+  void SetWorkMeter(WorkMeter meter) { meter_ = std::move(meter); }
+  // Null for the writer, whose newest revision may still change.
+  PageCounts* page_counts() const {
+    return revision_ == kNewest ? nullptr : &sight_.database->page_counts();
+  }
 
   // The newest record, tombstones included. False: the key has none.
   absl::StatusOr<bool> FindNewest(const HashedKey& key, FoundRecord* found) const;
@@ -83,12 +90,19 @@ class RecordReader {
                            MvccStore::View::ChangeVisitor visit) const;
 
  private:
+  friend class KeyCounter;
   friend class RecordCursor;
 
   // So many keys are looked up at once, and so many bytes of values kept for that.
   static constexpr size_t kManyKeys = 128;
   static constexpr size_t kManyBytesMax = size_t{1} << 20;
 
+  // The work of one step of a cursor, and of one seek or lookup, beside the bytes.
+  static constexpr size_t kStepWork = 256;
+  static constexpr size_t kLookupWork = 4096;
+
+  static absl::Status StoppedByMeter() { return absl::AbortedError("the read was stopped"); }
+  bool Spend(size_t work) const { return meter_ == nullptr || meter_(work); }
   // False: the cache does not know. Else `*exists`, and what there is in `found`.
   bool FindCached(std::string_view key, FoundRecord* found, bool* exists) const;
   // `left`: indexes of `keys`, in their keys' order. Those stay that are still to be visited,
@@ -107,6 +121,7 @@ class RecordReader {
 
   const Sight& sight_;
   const int64_t revision_;
+  WorkMeter meter_;
 };
 
 // The live records of a span as of a revision, in key order.

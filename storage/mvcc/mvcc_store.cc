@@ -4,6 +4,9 @@
 #include <atomic>
 #include <utility>
 
+#include "base/log.h"
+#include "base/strings.h"
+#include "storage/mvcc/key_index.h"
 #include "storage/mvcc/mvcc_database.h"
 #include "storage/mvcc/mvcc_events.h"
 #include "storage/mvcc/mvcc_folds.h"
@@ -137,6 +140,10 @@ absl::StatusOr<std::unique_ptr<MvccStore>> MvccStore::Open(const Options& option
   absl::StatusOr<std::unique_ptr<mvcc::Database>> database =
       mvcc::Database::Open(options, &applied);
   if (!database.ok()) return database.status();
+  if (const absl::Status indexed = mvcc::OpenKeyIndex(**database, applied.revision);
+      !indexed.ok()) {
+    LOG_WARN("{}. Counting keys is slower until the next start", base::Message(indexed));
+  }
   return std::make_unique<RocksMvccStore>(*std::move(database), applied, options.layer_bytes);
 }
 

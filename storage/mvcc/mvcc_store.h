@@ -109,19 +109,25 @@ struct RangeOptions {
   // of what was looked at), and the answer ends, `more` set, at about so many bytes, but not before
   // its first record. 0: no page.
   size_t page_bytes = 0;
+  // Fill in RangeResult::bytes, for which every value of the range is read.
+  bool sum_bytes = false;
 };
 
 struct RangeResult {
   std::vector<KeyValue> kvs;
   bool more = false;
   int64_t count = 0;  // of the whole range at that revision, before limit and filters
-  int64_t bytes = 0;  // the keys and values that were counted
+  int64_t bytes = 0;  // the keys and values that were counted, if `sum_bytes` was set
 };
 
 // Errors that callers tell apart by code: OutOfRange with payload text exactly
 // kCompactedText or kFutureRevisionText.
 inline constexpr std::string_view kCompactedText = "required revision has been compacted";
 inline constexpr std::string_view kFutureRevisionText = "required revision is a future revision";
+
+// Is told of each step of a read, and ends the read with Aborted by returning false. A unit of work
+// is about a nanosecond, or a byte that is read.
+using WorkMeter = std::function<bool(size_t work)>;
 
 class MvccStore {
  public:
@@ -159,6 +165,8 @@ class MvccStore {
    public:
     virtual ~View() = default;
     virtual const AppliedState& applied() const = 0;
+    // Applies to Range and Get from now on.
+    virtual void SetWorkMeter(WorkMeter meter) = 0;
     // Never holds more than the answer (a sorted read with a limit keeps `limit` entries; counting
     // keeps none). OutOfRange: kCompactedText if 0 < revision < compact_revision,
     // kFutureRevisionText if revision > applied().revision.

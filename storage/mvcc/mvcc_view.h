@@ -6,6 +6,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -20,6 +21,7 @@ class RocksView : public MvccStore::View {
   explicit RocksView(std::shared_ptr<const PinnedState> pinned);
 
   const AppliedState& applied() const override { return pinned_->committed().applied; }
+  void SetWorkMeter(WorkMeter meter) override { reader_.SetWorkMeter(std::move(meter)); }
   absl::Status Range(const RangeOptions& options, RangeResult* result) const override;
   absl::StatusOr<std::optional<KeyValue>> Get(std::string_view key) const override;
   absl::Status GetMany(
@@ -48,7 +50,7 @@ class RocksView : public MvccStore::View {
 
   const std::shared_ptr<const PinnedState> pinned_;
   const Sight sight_;
-  const RecordReader reader_;
+  RecordReader reader_;
 };
 
 }  // namespace holdfast::storage::mvcc

@@ -121,6 +121,7 @@ class FakeNode : public raft::RaftNode {
 // Empty.
 class FakeView : public storage::MvccStore::View {
  public:
+  void SetWorkMeter(storage::WorkMeter /*meter*/) override {}
   const storage::AppliedState& applied() const override { return applied_; }
   absl::Status Range(const storage::RangeOptions&, storage::RangeResult*) const override {
     return absl::OkStatus();

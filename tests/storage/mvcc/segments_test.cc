@@ -239,6 +239,7 @@ TEST_F(Segments, LargeValuesAndRevisionsLargerThanASegment) {
   ASSERT_TRUE(store_->Checkpoint(dir_.Sub("copy")).ok());
   RangeOptions before = Everything();
   before.revision = 7;
+  before.sum_bytes = true;
   const auto copy = MustOpen(SegmentedOptions(dir_.Sub("copy")));
   EXPECT_EQ(MustRange(*copy->NewView(), before).bytes, 2 * (2 + (3 << 20)));
 }

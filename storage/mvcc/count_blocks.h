@@ -1,0 +1,114 @@
+// Counts of the keys in RocksDB, for blocks of a few hundred keys each (Store K2). A count of a
+// range adds up blocks, and reads the index of keys (key_index.h) only at its two ends.
+//
+//   meta: kCountBlockPrefix + the block's first key -> live keys, entries, changed_at (varints)
+//
+// A block reaches to the next one. Keys before the first block belong to a block with the empty
+// key.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include <rocksdb/iterator.h>
+#include <rocksdb/write_batch.h>
+
+#include "absl/status/status.h"
+#include "storage/mvcc/mvcc_database.h"
+
+namespace holdfast::storage::mvcc {
+
+struct CountBlock {
+  // A block is cut into blocks of half this size when it exceeds it.
+  static constexpr uint64_t kEntriesMax = 512;
+
+  uint64_t live = 0;
+  uint64_t entries = 0;    // in the index of keys, deleted keys included; may be too high
+  int64_t changed_at = 0;  // `live` holds from this revision on
+
+  std::string Encode() const;
+  static std::optional<CountBlock> Decode(std::string_view bytes);
+};
+
+// The keys of the meta family that begin with one byte, without that byte.
+class PrefixCursor {
+ public:
+  // `snapshot` may be null.
+  PrefixCursor(const Database& database, const rocksdb::Snapshot* snapshot, char prefix);
+  PrefixCursor(const PrefixCursor&) = delete;
+  PrefixCursor& operator=(const PrefixCursor&) = delete;
+
+  void Seek(std::string_view key) { it_->Seek(Prefixed(key)); }
+  // To the last key up to this one.
+  void SeekBack(std::string_view key) { it_->SeekForPrev(Prefixed(key)); }
+  void Next() { it_->Next(); }
+  bool Valid() const { return it_->Valid(); }
+  absl::Status status() const { return ToStatus(it_->status(), "cannot read the index of keys"); }
+  std::string_view key() const { return it_->key().ToStringView().substr(1); }
+  std::string_view value() const { return it_->value().ToStringView(); }
+  std::string Prefixed(std::string_view key) const { return std::string(1, first_).append(key); }
+
+ private:
+  const char first_;
+  const char behind_;
+  const rocksdb::Slice lower_{&first_, 1};
+  const rocksdb::Slice upper_{&behind_, 1};
+  std::unique_ptr<rocksdb::Iterator> it_;
+};
+
+// Walks the blocks in key order.
+class BlockCursor {
+ public:
+  BlockCursor(const Database& database, const rocksdb::Snapshot* snapshot);
+
+  // To the block that `key` belongs to.
+  absl::Status Seek(std::string_view key);
+  // REQUIRES: end() has a value.
+  absl::Status Next();
+
+  const std::string& begin() const { return begin_; }
+  // nullopt for the last block.
+  std::optional<std::string_view> end() const;
+  CountBlock& block() { return block_; }
+
+ private:
+  PrefixCursor following_;
+  std::string begin_;
+  CountBlock block_;
+};
+
+// Updates the blocks for one fold. Threads: the fold's.
+class BlockUpdate {
+ public:
+  // Both outlive this.
+  BlockUpdate(Database& database, rocksdb::WriteBatch* batch)
+      : database_(database), batch_(batch) {}
+
+  // For each key that was created or deleted, in key order. `revision` is that of the last such
+  // event.
+  absl::Status Add(std::string_view key, bool existed, bool exists, int64_t revision);
+  // Before the batch is written.
+  absl::Status Finish();
+  // After it was written. A block that a crash leaves too large is still correct.
+  absl::Status SplitLargeBlocks();
+
+ private:
+  struct Span {
+    std::string begin;
+    std::optional<std::string> end;
+  };
+
+  Database& database_;
+  rocksdb::WriteBatch* const batch_;
+  std::optional<BlockCursor> blocks_;  // at the block that is being changed
+  std::vector<Span> too_large_;
+};
+
+// Replaces all blocks with new ones, from the index of keys.
+absl::Status RebuildCountBlocks(Database& database);
+
+}  // namespace holdfast::storage::mvcc
