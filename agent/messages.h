@@ -10,6 +10,7 @@
 
 #include "absl/status/status.h"
 #include "client/call/rpc.h"
+#include "wire/grpc/field_count.h"
 
 namespace holdfast::agent {
 
@@ -18,6 +19,9 @@ inline bool Decode(grpc::ByteBuffer bytes, google::protobuf::MessageLite* messag
   return grpc::SerializationTraits<google::protobuf::MessageLite>::Deserialize(&bytes, message)
       .ok();
 }
+
+// The agent does not know the members' --max-txn-ops, so it allows more than their default.
+inline constexpr size_t kAgentRequestFieldsMax = 2 * server::kRequestFieldsMax;
 
 inline grpc::ByteBuffer Encode(const google::protobuf::MessageLite& message) {
   grpc::Slice slice(message.ByteSizeLong());
@@ -30,6 +34,22 @@ inline absl::Status Unreadable() {
   return absl::InternalError("holdfast: cannot parse the member's response");
 }
 inline absl::Status Malformed() { return absl::InternalError("grpc: error unmarshalling request"); }
+
+// Decodes what a caller has sent, at a bounded cost (Wire W9). The error is for that caller.
+inline absl::Status DecodeRequest(const grpc::ByteBuffer& bytes,
+                                  google::protobuf::Message* request) {
+  grpc::Slice slice;
+  if (bytes.Length() > kAgentRequestFieldsMax) {
+    if (!bytes.TrySingleSlice(&slice).ok() && !bytes.DumpToSingleSlice(&slice).ok()) {
+      return Malformed();
+    }
+    const absl::StatusOr<size_t> fields = server::CountFields(
+        *request->GetDescriptor(), {reinterpret_cast<const char*>(slice.begin()), slice.size()},
+        kAgentRequestFieldsMax);
+    if (!fields.ok()) return fields.status();
+  }
+  return Decode(bytes, request) ? absl::OkStatus() : Malformed();
+}
 
 // The answer to one of the library's calls, whichever way it came. False: it is of another type.
 template <class Response>

@@ -44,6 +44,7 @@ add_library(holdfast_server STATIC
   kv/exchange_codec.cc kv/exchange_request.cc kv/exchange_rights.cc kv/exchange_service.cc
   kv/exchange_stream.cc kv/key_values.cc kv/kv_reads.cc kv/kv_service.cc kv/range_stream.cc
   kv/session_clock.cc kv/session_service.cc kv/session_stamp.cc
+  kv/exchange_writes.cc kv/write_pacer.cc
   watch/watch_catch_up.cc watch/watch_codec.cc watch/watch_hub.cc watch/watch_index.cc
   watch/watch_rights.cc watch/watch_service.cc watch/watch_stream.cc watch/watching.cc
   lease/lease_clock.cc lease/lease_router.cc lease/lease_service.cc lease/lease_stream.cc
@@ -70,7 +71,7 @@ add_library(holdfast_server STATIC
   changes/change_plan.cc changes/changed_keys.cc changes/changes_service.cc changes/differences.cc
   changes/history_list.cc changes/mark_writes.cc changes/moments.cc
   tls/auto_tls.cc tls/browser_rules.cc tls/exposure.cc tls/member_tls.cc
-  http/client_port.cc http/descriptor_plan.cc http/health.cc http/listener.cc
+  http/client_port.cc http/descriptor_plan.cc http/health.cc
   ui/client_census.cc ui/overview_service.cc ui/page_files.cc ui/shared_rounds.cc
   start/backup_reader.cc start/fatal.cc start/first_identity.cc start/force_new_cluster.cc
   start/identity.cc start/join.cc start/repair.cc start/restore_import.cc start/thread_policy.cc

@@ -34,7 +34,9 @@
 // Read by jemalloc. Without a thread of its own it gives memory back only while more is asked for,
 // and a member would keep what a flood has taken until the next one.
 extern "C" {
-const char* malloc_conf = "background_thread:true,max_background_threads:1";
+// By default it would also give blocks of 8 MiB back at once, and every fold and every large
+// response would pay for fresh pages.
+const char* malloc_conf = "background_thread:true,max_background_threads:1,oversize_threshold:0";
 }
 
 namespace holdfast::server {

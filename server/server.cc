@@ -52,6 +52,9 @@ constexpr std::string_view kHttpFlag = "listen-client-http-urls";
 // Longer than any pause between two dials of a peer (server/peers/peer_transport.h).
 constexpr absl::Duration kFounderWait = absl::Seconds(4);
 
+// For a compare and an operation in each branch, with all their options.
+constexpr size_t kFieldsPerTxnOp = 40;
+
 class ServerImpl : public Server {
  public:
   ServerImpl(const Config& config, std::function<void()> on_removed)
@@ -393,12 +396,13 @@ absl::Status ServerImpl::OpenClientPort() {
                                  .http_flag = kHttpFlag,
                                  .http_urls = config_.listen_client_http_urls,
                                  .tls = tls_->context(),
-                                 .transport = config_.client_transport,
                                  .services = {},
                                  .guard = std::bind_front(&Door::Guard, auth_->door()),
                                  .screen = std::bind_front(&MemberTls::Screen, tls_.get()),
                                  .files = config_.ui ? AnswerForPage : nullptr,
                                  .max_request_bytes = config_.max_request_bytes,
+                                 .max_request_fields = std::max<size_t>(
+                                     kRequestFieldsMax, kFieldsPerTxnOp * config_.max_txn_ops),
                                  .health = HealthOf(),
                                  .rpc_metrics = metrics_->rpcs(),
                                  .metrics = metrics_->registry(),

@@ -63,6 +63,8 @@ class EventLoop {
 
   // As of the begin of the present round.
   Clock::time_point now() const { return now_; }
+  // Also counts the time within the round, unless the loop is stepped.
+  Clock::time_point ReadClock() const { return stepped_ ? now_ : Clock::now(); }
   bool OnLoopThread() const { return std::this_thread::get_id() == thread_.get_id(); }
 
  private:

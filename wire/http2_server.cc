@@ -37,6 +37,8 @@ absl::StatusOr<std::unique_ptr<Http2Server>> Http2Server::Start(const Options& o
     worker->new_stream = std::bind_front(&Http2Server::NewStream, server.get());
     worker->loop = options.start_loop("hf-wire", [raw = worker.get()] { raw->Sweep(); });
     if (worker->loop == nullptr) return no_loop;
+    EventLoop* const loop = worker->loop.get();
+    worker->fair_work.emplace(loop, [loop] { return loop->ReadClock(); });
     server->workers_.push_back(std::move(worker));
   }
   return server;

@@ -13,6 +13,7 @@
 #include <grpcpp/server_builder.h>
 
 #include "absl/strings/match.h"
+#include "agent/messages.h"
 #include "agent/serve/routes.h"
 #include "base/log.h"
 #include "base/strings.h"
@@ -135,7 +136,9 @@ class Listener::Door {
     }
     inner_server_ = builder.BuildAndStart();
     gateway_ = std::make_unique<server::Gateway>(
-        server::Gateway::Options{.max_request_bytes = kRequestBytesMax}, server::GatewayRoutes(),
+        server::Gateway::Options{.max_request_bytes = kRequestBytesMax,
+                                 .max_request_fields = kAgentRequestFieldsMax},
+        server::GatewayRoutes(),
         std::make_shared<server::InnerChannel>(
             inner_server_->InProcessChannel(server::Gateway::ChannelArguments())));
   }

@@ -149,7 +149,7 @@ class Loading : public OnStrand<Loading> {
 void ServeLoad(const Parts& parts, const std::shared_ptr<Call>& call,
                const grpc::ByteBuffer& bytes) {
   v1::LoadRequest request;
-  if (!Decode(bytes, &request)) return call->Refuse(Malformed());
+  if (const absl::Status bad = DecodeRequest(bytes, &request); !bad.ok()) return call->Refuse(bad);
   Copy* const copy = parts.copies.Holding(KeySpan::OfPrefix(request.prefix()));
   if (copy == nullptr) return PassOnStream(parts, call, call->ToEnvelope(), {.request = bytes});
   const auto load = std::make_shared<Loading>(parts, call, bytes, std::move(request), copy);

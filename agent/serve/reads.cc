@@ -359,7 +359,7 @@ void Reading::SendPart() {
 void StartRange(const Parts& parts, const std::shared_ptr<Call>& call,
                 const grpc::ByteBuffer& bytes, bool in_parts) {
   RangeRequest request;
-  if (!Decode(bytes, &request)) return call->Refuse(Malformed());
+  if (const absl::Status bad = DecodeRequest(bytes, &request); !bad.ok()) return call->Refuse(bad);
   std::make_shared<Reading>(parts, call, bytes, std::move(request), in_parts)->Start();
 }
 

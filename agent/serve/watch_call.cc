@@ -161,7 +161,9 @@ void WatchCall::OnRequest(const std::optional<grpc::ByteBuffer>& bytes) {
   if (ended() || !bytes.has_value()) return;  // the end of its requests is not that of its watches
   reading_ = false;
   WatchRequest request;
-  if (!Decode(*bytes, &request)) return End(server::ToGrpc(Malformed()));
+  if (const absl::Status bad = DecodeRequest(*bytes, &request); !bad.ok()) {
+    return End(server::ToGrpc(bad));
+  }
   if (request.has_create_request()) {
     const WatchCreateRequest& create = request.create_request();
     creating_ = {create, parts_.copies.Holding(KeySpan::Of(create.key(), create.range_end()))};

@@ -107,7 +107,7 @@ template <class Response, class Request>
 void Write(const Parts& parts, const std::shared_ptr<Call>& call, const grpc::ByteBuffer& bytes,
            internal::Method method) {
   Request request;
-  if (!Decode(bytes, &request)) return call->Refuse(Malformed());
+  if (const absl::Status bad = DecodeRequest(bytes, &request); !bad.ok()) return call->Refuse(bad);
   std::vector<KeySpan> written;
   AddWritten(request, &written);
   if constexpr (std::is_same_v<Request, pb::TxnRequest>) {

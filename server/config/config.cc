@@ -146,13 +146,6 @@ absl::Status CheckAuditLog(const Config& config) {
       "rebuilt: choose a file outside it, preferably on another disk");
 }
 
-absl::Status CheckTransport(const Config& config) {
-  if (config.client_transport != ClientTransport::kGrpc || !config.ServesTls()) {
-    return absl::OkStatus();
-  }
-  return Bad("--client-transport=grpc does not support TLS: omit it to listen on an https:// URL");
-}
-
 absl::Status CheckTimes(const Config& config) {
   const int64_t heartbeat_ms = absl::ToInt64Milliseconds(config.heartbeat_interval);
   const int64_t election_ms = absl::ToInt64Milliseconds(config.election_timeout);
@@ -334,7 +327,7 @@ absl::Status Config::Validate() const {
         CheckAdvertised("initial-advertise-peer-urls", initial_advertise_peer_urls),
         CheckAdvertisedClientPorts(*this), CheckListen(*this), CheckCluster(*this),
         CheckToken(initial_cluster_token), CheckTimes(*this), CheckWatch(*this),
-        CheckSessions(*this), CheckTransport(*this), CheckAuditLog(*this)}) {
+        CheckSessions(*this), CheckAuditLog(*this)}) {
     if (!status.ok()) return status;
   }
   return absl::OkStatus();

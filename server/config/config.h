@@ -34,12 +34,6 @@ enum class RepairMode {
   kManual,  // says what to do, and stops
 };
 
-// What serves gRPC on the client port.
-enum class ClientTransport {
-  kWire,  // wire/
-  kGrpc,  // the server of gRPC C++: no TLS
-};
-
 struct Config {
   // Limits. A request travels as one log entry, one message to each peer and one write: far larger
   // ones would hold up everybody else's.
@@ -123,7 +117,6 @@ struct Config {
   bool force_new_cluster = false;
 
   bool ui = true;  // the operators' page, at /ui/
-  ClientTransport client_transport = ClientTransport::kWire;
   // These count only if ServesTls() (TLS T1).
   TlsOptions client_tls;
   bool auto_tls = false;  // without a certificate, make one

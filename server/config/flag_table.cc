@@ -147,9 +147,11 @@ absl::StatusOr<std::string> OriginIn(std::string_view text) {
 
 absl::Status SetEach(std::string_view text, absl::StatusOr<std::string> (*read)(std::string_view),
                      std::vector<std::string>* out) {
+  std::vector<std::string> all;
   for (const std::string_view item : base::ListItems(text)) {
-    if (absl::Status status = Take(read(item), &out->emplace_back()); !status.ok()) return status;
+    if (absl::Status status = Take(read(item), &all.emplace_back()); !status.ok()) return status;
   }
+  *out = std::move(all);
   return absl::OkStatus();
 }
 
@@ -173,8 +175,7 @@ constexpr Word<RepairMode> kRepairModes[] = {{"auto", RepairMode::kAuto},
                                              {"manual", RepairMode::kManual}};
 constexpr Word<bool> kSchedulingModes[] = {{"auto", true}, {"normal", false}};
 constexpr Word<bool> kStoreFormats[] = {{"2", false}, {"3", true}};
-constexpr Word<ClientTransport> kClientTransports[] = {{"wire", ClientTransport::kWire},
-                                                       {"grpc", ClientTransport::kGrpc}};
+constexpr Word<bool> kClientTransports[] = {{"wire", false}, {"grpc", true}};
 constexpr Word<TlsVersion> kTlsVersions[] = {{"TLS1.2", TlsVersion::kTls12},
                                              {"TLS1.3", TlsVersion::kTls13}};
 
@@ -274,10 +275,10 @@ constexpr Flag kFlags[] = {
      "(default: none)",
      [](std::string_view v, Config* c) { return SetUrls(v, &c->listen_client_http_urls); }},
     {"client-transport", "MODE",
-     "gRPC server for clients: wire (built in), or grpc (the gRPC C++ library, which is slower and "
-     "has no TLS) (default: wire)",
-     [](std::string_view v, Config* c) {
-       return SetWord(v, kClientTransports, &c->client_transport);
+     "Has no effect, and is accepted for earlier releases' sake: wire or grpc",
+     [](std::string_view v, Config*) {
+       bool unused = false;
+       return SetWord(v, kClientTransports, &unused);
      },
      NamesOf<kClientTransports>},
     {"ui", kYesOrNo, "Serve the web UI at /ui/ on the client port (default: true)",
@@ -461,7 +462,7 @@ constexpr Flag kFlags[] = {
      [](std::string_view v, Config* c) { return SetText(v, &c->audit_log); }},
     OfTls({"cert-file", kFile,
            "Server certificate for https:// URLs, followed by its intermediates. The flags from "
-           "here to --host-whitelist apply only if this member listens on an https:// URL",
+           "here to --auto-tls apply only if this member listens on an https:// URL",
            [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.cert_file); }}),
     OfTls({"key-file", kFile, "Unencrypted private key for --cert-file",
            [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.key_file); }}),
@@ -490,14 +491,14 @@ constexpr Flag kFlags[] = {
            "(default: false)",
            [](std::string_view v, Config* c) { return SetBool(v, &c->auto_tls); },
            NamesOf<kTruths>}),
-    OfTls({"cors", kList,
-           "Origins of web pages that may call this member, or * for all (default: none)",
-           [](std::string_view v, Config* c) { return SetEach(v, OriginIn, &c->cors); }}),
-    OfTls({"host-whitelist", kList,
-           "Additional host names accepted in plain HTTP requests, or * for all (default: none)",
-           [](std::string_view v, Config* c) {
-             return SetEach(v, HostOrAllIn, &c->host_whitelist);
-           }}),
+    Lenient({"cors", kList,
+             "Origins of web pages that may call this member, or * for all (default: none)",
+             [](std::string_view v, Config* c) { return SetEach(v, OriginIn, &c->cors); }}),
+    Lenient({"host-whitelist", kList,
+             "Additional host names accepted in plain HTTP requests, or * for all (default: none)",
+             [](std::string_view v, Config* c) {
+               return SetEach(v, HostOrAllIn, &c->host_whitelist);
+             }}),
     OfPeerTls({"peer-cert-file", kFile,
                "Certificate presented to other members, followed by its intermediates. The flags "
                "from here to --peer-auto-tls apply only with an https:// peer URL",

@@ -81,13 +81,11 @@ absl::StatusOr<std::vector<ClientAcceptor::Port>> ClientPort::OpenSockets(const 
 
 void ClientPort::StartGrpc(const Options& options) {
   grpc::ServerBuilder builder;
-  ConfigureClientServer(options.max_request_bytes, &builder);
+  builder.SetMaxSendMessageSize(INT_MAX);
+  builder.SetMaxReceiveMessageSize(
+      static_cast<int>(options.max_request_bytes + kMessageOverheadBytes));
   std::vector<std::unique_ptr<grpc::experimental::ServerInterceptorFactoryInterface>> creators;
   creators.push_back(NewWitnessInterceptors());
-  if (options.transport == ClientTransport::kGrpc) {
-    creators.push_back(grpc_connections_.NewInterceptorFactory());
-    grpc_acceptor_ = AddAccepted(&builder);
-  }
   if (options.rpc_metrics != nullptr) {
     creators.push_back(options.rpc_metrics->NewInterceptorFactory());
   }
@@ -115,7 +113,8 @@ absl::Status ClientPort::StartAll(const Options& options) {
 absl::Status ClientPort::StartHttp(const Options& options) {
   const size_t max_body_bytes = options.max_request_bytes + kMessageOverheadBytes;
   gateway_ =
-      std::make_unique<Gateway>(Gateway::Options{.max_request_bytes = max_body_bytes},
+      std::make_unique<Gateway>(Gateway::Options{.max_request_bytes = max_body_bytes,
+                                                 .max_request_fields = options.max_request_fields},
                                 GatewayRoutes(), OpenInnerChannel(Gateway::ChannelArguments()));
 
   const auto handler = [this](bool metrics_only) {
@@ -153,6 +152,7 @@ absl::Status ClientPort::StartHttp2(const Options& options, const HttpServer::Op
   }
   http2.http = http;
   http2.limits.max_message_bytes = http.max_body_bytes;
+  http2.limits.max_request_fields = options.max_request_fields;
   http2.refusals = &counts_->refusals;
   http2.loops = LoopsForThisMachine();
   absl::StatusOr<std::unique_ptr<Http2Server>> started = Http2Server::Start(http2);
@@ -186,14 +186,6 @@ absl::Status ClientPort::StartAccepting(const Options& options,
   ClientAcceptor::Options acceptor;
   acceptor.on_http2 = [this](Socket socket) { http2_->Take(std::move(socket)); };
   acceptor.http2_connections = &http2_->ledger();
-  if (options.transport == ClientTransport::kGrpc) {
-    acceptor.on_http2 = [ours = acceptor.on_http2,
-                         grpcs = GiveTo(grpc_acceptor_.get(), &grpc_connections_)](Socket socket) {
-      const ClientAcceptor::Take& take = socket.serves() == Serves::kHttp ? ours : grpcs;
-      take(std::move(socket));
-    };
-    acceptor.http2_connections = &grpc_connections_;
-  }
   acceptor.on_http1 = [this](Socket socket) { http_->Take(std::move(socket)); };
   acceptor.on_brief_http1 = [this](Socket socket) {
     http_->Take(std::move(socket), /*brief=*/true);

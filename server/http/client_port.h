@@ -21,7 +21,6 @@
 #include "absl/status/statusor.h"
 #include "server/config/config.h"
 #include "server/http/health.h"
-#include "server/http/listener.h"
 #include "server/metrics/metrics.h"
 #include "server/metrics/rpc_metrics.h"
 #include "wire/client_acceptor.h"
@@ -34,6 +33,10 @@
 
 namespace holdfast::server {
 
+// What a request may be larger than --max-request-bytes, as etcd's: so that one a little too large
+// gets etcd's own refusal.
+inline constexpr size_t kMessageOverheadBytes = 512 * 1024;
+
 class ClientPort {
  public:
   struct Options {
@@ -43,9 +46,8 @@ class ClientPort {
     std::vector<Url> metrics_urls;  // may be empty
     std::string_view http_flag;
     std::vector<Url> http_urls;  // not empty: HTTP is served there, and gRPC alone on `urls`
-    std::shared_ptr<const TlsContext> tls;               // for every https:// URL
-    ClientTransport transport = ClientTransport::kWire;  // kGrpc: none of `urls` is such a one
-    std::vector<RpcService*> services;                   // outlive the port
+    std::shared_ptr<const TlsContext> tls;  // for every https:// URL
+    std::vector<RpcService*> services;      // outlive the port
     // Gives each service its doorkeepers, the port's own too. An error keeps the port shut.
     std::function<absl::Status(RpcService*)> guard = nullptr;
     decltype(HttpServer::Options::screen) screen;
@@ -53,6 +55,7 @@ class ClientPort {
     // null. Does not block.
     std::function<std::optional<HttpResponse>(const HttpRequest&)> files = nullptr;
     size_t max_request_bytes = 0;
+    size_t max_request_fields = kRequestFieldsMax;
     HealthSources health;
     RpcMetrics* rpc_metrics = nullptr;  // null: calls are not counted; outlives the port
     // The page of /metrics; null: there is none. Outlives the port.
@@ -97,9 +100,7 @@ class ClientPort {
   std::vector<Url> bound_;
   std::vector<Url> metrics_bound_;
   std::vector<Url> http_bound_;
-  // gRPC's server has connections only with ClientTransport::kGrpc (Wire W8).
-  ConnectionTable grpc_connections_;
-  std::unique_ptr<GrpcAcceptor> grpc_acceptor_;
+  // It has no sockets, and serves only the calls from inside the process.
   std::unique_ptr<grpc::Server> server_;
   std::vector<std::shared_ptr<InnerChannel>> inner_channels_;
   std::unique_ptr<Gateway> gateway_;

@@ -7,18 +7,19 @@
 #include <fmt/format.h>
 
 #include "base/check.h"
+#include "base/steady.h"
 #include "base/strings.h"
 #include "server/apply/kv_validate.h"
 #include "server/kv/bounded_read.h"
 #include "server/kv/exchange_request.h"
 #include "server/kv/session_stamp.h"
 #include "wire/etcd/etcd_errors.h"
+#include "wire/grpc/field_count.h"
 #include "wire/grpc/grpc_status.h"
 
 namespace holdfast::server {
 namespace {
 
-using command::v1::Command;
 using google::protobuf::Arena;
 using v1::ExchangeReply;
 using v1::ExchangeRequest;
@@ -39,6 +40,15 @@ grpc::Slice ToSlice(std::string bytes) {
   return grpc::Slice(
       owned->data(), owned->size(), [](void* string) { delete static_cast<std::string*>(string); },
       owned);
+}
+
+// Whether taking the batch apart would keep the port's thread from other callers for too long.
+bool HasManyFields(const grpc::ByteBuffer& batch) {
+  grpc::Slice bytes;
+  if (batch.Length() <= 2 * kRequestFieldsMax) return false;
+  if (!batch.TrySingleSlice(&bytes).ok()) return true;
+  const std::string_view text(reinterpret_cast<const char*>(bytes.begin()), bytes.size());
+  return !CountFields(*v1::ExchangeRequests::descriptor(), text, kRequestFieldsMax).ok();
 }
 
 void SetFreshness(const ReplyFreshness& fresh, ExchangeReply* reply) {
@@ -102,9 +112,16 @@ void ExchangeStream::OnReadDone(bool ok) {
     }
     bytes.Swap(&incoming_);
   }
-  OnBatch(std::move(bytes));
-  absl::MutexLock lock(&mutex_);
-  Flush();
+  const bool is_costly = HasManyFields(bytes);
+  const auto take = [self = shared_from_this(), bytes = std::move(bytes)] {
+    self->OnBatch(bytes);
+    absl::MutexLock lock(&self->mutex_);
+    // Not before what was read is counted and handed on: the next read may bring the end of all
+    // requests, or writes that come after these.
+    self->reading_ = false;
+    self->Flush();
+  };
+  if (!is_costly || !host_->reads->scans().Post(take, BatchQueue()).ok()) take();
 }
 
 void ExchangeStream::OnWriteDone(bool ok) {
@@ -231,8 +248,6 @@ void ExchangeStream::OnBatch(grpc::ByteBuffer bytes) {
   }
   {
     absl::MutexLock lock(&mutex_);
-    // Not before what was read is counted: the end of all requests may come with the next read.
-    reading_ = false;
     if (end_.has_value()) return;
     if (!bad.ok()) return End(bad);
     for (const uint64_t id : batch->requests->cancel()) {
@@ -348,27 +363,6 @@ absl::Status ExchangeStream::CheckTerms(const ExchangeRequest& request) const {
 
 // ---------------------------------------------------------------- writes
 
-void ExchangeStream::Propose(const BatchPtr& batch, const Slots& slots, const Caller& caller) {
-  std::vector<Command*> commands;
-  commands.reserve(slots.size());
-  const std::string note = Dated(note_);
-  for (const uint32_t slot : slots) {
-    commands.push_back(ToCommand(batch->mutable_request(slot), &batch->arena));
-    commands.back()->set_note(note);
-    Sign(caller, commands.back());
-  }
-  // Of a caller that is denied already, the witness has heard.
-  Witness* const witness = caller == caller_ ? witness_.get() : nullptr;
-  host_->pipeline->ProposeBatch(commands, [self = shared_from_this(), batch, slots, witness](
-                                              absl::Span<RequestPipeline::SlotResult> results) {
-    for (const RequestPipeline::SlotResult& one : results) {
-      if (witness == nullptr || one.result.status.ok()) continue;
-      witness->OnRefused(RequestIn(batch->request(slots[one.slot])), one.result.status);
-    }
-    self->OnResults(batch, slots, results);
-  });
-}
-
 void ExchangeStream::OnResults(const BatchPtr& batch, const Slots& slots,
                                absl::Span<RequestPipeline::SlotResult> results) {
   const uint64_t incarnation = host_->machine->incarnation();
@@ -456,20 +450,18 @@ ExchangeStream::Slots ExchangeStream::ReadNow(const BatchPtr& batch, const Slots
   Slots gets, others, too_old;
   for (const uint32_t slot : slots) {
     const ExchangeRequest& request = batch->request(slot);
-    if (Scans(request)) {
-      // A scan waits for its thread: how young it will be is not known now.
-      ReadScan(batch, slot, age, refuse);
-    } else if (request.has_range() && IsPlainGet(request.range())) {
+    if (request.has_range() && IsPlainGet(request.range())) {
       gets.push_back(slot);
     } else {
       others.push_back(slot);
     }
   }
-  for (absl::Span<const uint32_t> rest = others; MayRead(batch, rest, refuse);
+  if (!gets.empty()) ReadGets(batch, std::move(gets), age, refuse, &too_old);
+  const absl::Duration slice_end = base::SteadyNow() + kSlice;
+  for (absl::Span<const uint32_t> rest = others; MayRead(batch, rest, refuse, slice_end);
        rest.remove_prefix(1)) {
     if (!ReadOne(batch, rest.front(), age, refuse, nullptr)) too_old.push_back(rest.front());
   }
-  if (!gets.empty()) ReadGets(batch, std::move(gets), age, refuse, &too_old);
   return too_old;
 }
 
@@ -498,16 +490,29 @@ void ExchangeStream::ReadGets(const BatchPtr& batch, Slots slots, const AgeFn& a
   } else {
     too_old->insert(too_old->end(), already.begin(), already.end());
   }
-  while (MayRead(batch, slots, refuse)) ReadSomeGets(batch, &slots, age, refuse, too_old);
+  const absl::Duration slice_end = base::SteadyNow() + kSlice;
+  while (MayRead(batch, slots, refuse, slice_end)) {
+    ReadSomeGets(batch, &slots, age, refuse, too_old);
+  }
 }
 
-bool ExchangeStream::MayRead(const BatchPtr& batch, absl::Span<const uint32_t> slots, bool refuse) {
+bool ExchangeStream::MayRead(const BatchPtr& batch, absl::Span<const uint32_t> slots, bool refuse,
+                             absl::Duration slice_end) {
   if (slots.empty()) return false;
   if (absl::MutexLock lock(&mutex_); !end_.has_value()) {
-    if (HasRoom()) return true;
+    if (HasRoom() && base::SteadyNow() < slice_end) return true;
     const bool serializable = WantsSerializable(batch->request(slots.front()));
-    parked_.push_back({batch, Slots(slots.begin(), slots.end()), serializable, !refuse});
-    return false;
+    Parked rest = {batch, Slots(slots.begin(), slots.end()), serializable, !refuse};
+    if (!HasRoom()) {
+      parked_.push_back(std::move(rest));
+      return false;
+    }
+    auto next_slice = [self = shared_from_this(), rest = std::move(rest)] {
+      self->Resume(rest);
+      absl::MutexLock flushing(&self->mutex_);
+      self->Flush();
+    };
+    return !host_->reads->scans().Post(std::move(next_slice), BatchQueue()).ok();
   }
   // Nobody is there any more: they are answered for the count's sake.
   for (const uint32_t slot : slots) {
@@ -522,16 +527,20 @@ void ExchangeStream::Unpark() {
     absl::MutexLock lock(&mutex_);
     parked.swap(parked_);
   }
-  for (Parked& one : parked) {
-    if (one.serializable) {
-      ReadSerializable(one.batch, one.slots, one.may_refresh);
-    } else {
-      // Their index is confirmed: whatever is read from now on is linearizable.
-      ReadNow(one.batch, one.slots, AgeSinceArrival(one.batch), /*refuse=*/true);
-    }
-  }
+  for (const Parked& one : parked) Resume(one);
   absl::MutexLock lock(&mutex_);
   Flush();
+}
+
+void ExchangeStream::Resume(const Parked& reads) {
+  if (reads.serializable) return ReadSerializable(reads.batch, reads.slots, reads.may_refresh);
+  // Their index is confirmed: whatever is read from now on is linearizable.
+  ReadNow(reads.batch, reads.slots, AgeSinceArrival(reads.batch), /*refuse=*/true);
+}
+
+bool ExchangeStream::IsAbandoned(const Batch& batch, uint32_t slot) {
+  absl::MutexLock lock(&mutex_);
+  return cancelled_.contains(batch.request(slot).id()) || end_.has_value() || batch.claimed[slot];
 }
 
 void ExchangeStream::ReadSomeGets(const BatchPtr& batch, Slots* slots, const AgeFn& age,
@@ -617,16 +626,19 @@ bool ExchangeStream::ReadOne(const BatchPtr& batch, uint32_t slot, const AgeFn& 
                              std::shared_ptr<AnswerBudget::Reservation> reservation) {
   const ExchangeRequest& request = batch->request(slot);
   const ReadTerms terms = TermsOf(request);
+  const KvReads::LongRead on_pool = {.reservation = reservation.get(),
+                                     .cancelled = [&] { return IsAbandoned(*batch, slot); }};
+  const KvReads::LongRead* const long_read = reservation != nullptr ? &on_pool : nullptr;
   ExchangeReply reply;
   const auto read = [&](bool* past) {
     absl::Status status;
     if (request.has_range()) {
-      status = host_->reads->Evaluate(caller_, request.range(), terms.min_revision,
-                                      reservation.get(), reply.mutable_range());
+      status = host_->reads->Evaluate(caller_, request.range(), terms.min_revision, long_read,
+                                      reply.mutable_range());
       *past = status.ok() && TellsOfThePast(request.range(), reply.range());
       ClearHeader(reply.mutable_range()->mutable_header());
     } else {
-      status = host_->reads->Evaluate(caller_, request.txn(), terms.min_revision, reservation.get(),
+      status = host_->reads->Evaluate(caller_, request.txn(), terms.min_revision, long_read,
                                       reply.mutable_txn());
       *past = status.ok() && TellsOfThePast(request.txn(), reply.txn());
       ClearHeader(reply.mutable_txn()->mutable_header());
@@ -639,6 +651,10 @@ bool ExchangeStream::ReadOne(const BatchPtr& batch, uint32_t slot, const AgeFn& 
     if (!refuse) return false;
     status = TooStale(now, *terms.max_age);
   }
+  if (KvReads::IsLong(*status)) {
+    ReadScan(batch, slot, age, refuse);
+    return true;
+  }
   if (!status->ok()) reply = ErrorReply(request.id(), *status);
   reply.set_id(request.id());
   SetFreshness(FreshnessOf(now), &reply);
@@ -647,17 +663,10 @@ bool ExchangeStream::ReadOne(const BatchPtr& batch, uint32_t slot, const AgeFn& 
 }
 
 void ExchangeStream::ReadScan(const BatchPtr& batch, uint32_t slot, const AgeFn& age, bool refuse) {
-  const uint64_t id = batch->request(slot).id();
   const bool serializable = WantsSerializable(batch->request(slot));
-  absl::Status posted = host_->reads->scans().Post([self = shared_from_this(), batch, slot, age, id,
-                                                    serializable, refuse]() {
-    bool skip = false;
-    {
-      absl::MutexLock lock(&self->mutex_);
-      // Nobody is there any more, or waits: spare the store a range that may be large.
-      skip = self->cancelled_.contains(id) || self->end_.has_value() || batch->claimed[slot];
-    }
-    if (skip) {
+  auto scan = [self = shared_from_this(), batch, slot, age, serializable, refuse]() {
+    // Spare the store a range that may be large.
+    if (self->IsAbandoned(*batch, slot)) {
       self->AnswerError(batch, slot, absl::CancelledError("the caller cancelled the request"));
       absl::MutexLock lock(&self->mutex_);
       self->Flush();
@@ -675,7 +684,8 @@ void ExchangeStream::ReadScan(const BatchPtr& batch, uint32_t slot, const AgeFn&
     }
     absl::MutexLock lock(&self->mutex_);
     self->Flush();
-  });
+  };
+  const absl::Status posted = host_->reads->scans().Post(std::move(scan), peer_);
   if (!posted.ok()) AnswerError(batch, slot, posted);
 }
 

@@ -114,6 +114,15 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
     bool serializable = false;
     bool may_refresh = false;
   };
+  // Writes of one batch that are not yet proposed.
+  struct Writes {
+    BatchPtr batch = nullptr;
+    Slots slots = {};
+    Caller caller = {};
+    size_t next = 0;  // in `slots`
+  };
+  // A batch is worked on for this long on the thread that it came up on, which serves others too.
+  static constexpr absl::Duration kSlice = absl::Milliseconds(5);
   // Small replies of one message, and whose they are: header and incarnation stand once for all.
   struct Message {
     std::string bytes = {};
@@ -123,6 +132,7 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
   ExchangeStream(ExchangeHost* host, const CallContext& context)
       : host_(host),
         caller_(context.caller()),
+        peer_(context.peer()),
         note_(NoteOf(context)),
         witness_(context.witness()) {}
 
@@ -136,7 +146,15 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
   // Hands on what the caller may do. `caught_up`: what Admission::CatchUp gave, the second time.
   void Judge(const BatchPtr& batch, const Slots& slots,
              const std::optional<absl::Status>& caught_up);
+  // Proposes them after the writes that came before, and paces the costly ones.
   void Propose(const BatchPtr& batch, const Slots& slots, const Caller& caller);
+  void ProposeQueued();
+  // False: it goes on later, on another thread.
+  bool ProposeSome(Writes& writes, absl::Duration slice_end);
+  void ProposeNow(const BatchPtr& batch, const Slots& slots, const Caller& caller,
+                  WritePacer::Turn turn);
+  // In the scan pool. The slices of a batch must not wait for the same caller's long reads.
+  std::string BatchQueue() const { return peer_ + " batches"; }
   void OnResults(const BatchPtr& batch, const Slots& slots,
                  absl::Span<RequestPipeline::SlotResult> results);
   void ReadLinearizable(const BatchPtr& batch, Slots slots);
@@ -152,14 +170,20 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
   void ReadSomeGets(const BatchPtr& batch, Slots* slots, const AgeFn& age, bool refuse,
                     Slots* too_old);
   void RefuseTooOld(const BatchPtr& batch, const Slots& slots, std::optional<absl::Duration> age);
-  // One that is not a plain get. False: too old, and not answered.
+  // One that is not a plain get. False: too old, and not answered. `reservation` is null for the
+  // first try, which hands a long read on to ReadScan.
   bool ReadOne(const BatchPtr& batch, uint32_t slot, const AgeFn& age, bool refuse,
                std::shared_ptr<AnswerBudget::Reservation> reservation);
   void ReadScan(const BatchPtr& batch, uint32_t slot, const AgeFn& age, bool refuse);
   // Goes on with gets that waited for room.
   void Unpark();
-  // False: there are none, or they are parked until the caller has read, or it has gone.
-  bool MayRead(const BatchPtr& batch, absl::Span<const uint32_t> slots, bool refuse);
+  void Resume(const Parked& reads);
+  // False: there are none, or they are parked until the caller has read, or it has gone, or they
+  // continue on the scan pool because `slice_end` has passed.
+  bool MayRead(const BatchPtr& batch, absl::Span<const uint32_t> slots, bool refuse,
+               absl::Duration slice_end);
+  // Whether nobody waits for the answer any more.
+  bool IsAbandoned(const Batch& batch, uint32_t slot);
   // Of a linearizable read of the batch.
   AgeFn AgeSinceArrival(const BatchPtr& batch) const;
   ReplyFreshness FreshnessOf(std::optional<absl::Duration> age) const;
@@ -189,6 +213,7 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
 
   ExchangeHost* const host_;
   const Caller caller_;
+  const std::string peer_;
   const command::v1::Note note_;
   const std::shared_ptr<Witness> witness_;  // may be null
   std::shared_ptr<ExchangeStream> self_;    // until OnDone
@@ -202,6 +227,8 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
   size_t under_way_ ABSL_GUARDED_BY(mutex_) = 0;  // requests not answered
   size_t bytes_under_way_ ABSL_GUARDED_BY(mutex_) = 0;
   std::deque<Message> out_ ABSL_GUARDED_BY(mutex_);  // small replies
+  // In their order. One thread at a time works on the first, without the lock, and then removes it.
+  std::deque<Writes> writes_ ABSL_GUARDED_BY(mutex_);
   std::deque<Parked> parked_ ABSL_GUARDED_BY(mutex_);
   std::deque<Large> large_ ABSL_GUARDED_BY(mutex_);  // each in its turn
   size_t unread_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // in out_, large_ and the write that is out

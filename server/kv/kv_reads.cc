@@ -75,35 +75,55 @@ KvReads::KvReads(const Options& options, const raft::RaftNode* node, const KvSta
       machine_(machine),
       admission_(admission),
       answers_(options.max_answers_bytes),
-      scans_(options.scan_threads, options.max_waiting_scans) {}
+      pacer_(machine),
+      scans_(options.scan_threads, options.max_waiting_scans, kScanThreadsPerCaller) {}
 
 absl::Status KvReads::Evaluate(const Caller& caller, const RangeRequest& request,
-                               int64_t min_revision, AnswerBudget::Reservation* reservation,
+                               int64_t min_revision, const LongRead* long_read,
                                RangeResponse* response) {
-  return EvaluateOne(caller, request, min_revision, reservation, response);
+  return EvaluateOne(caller, request, min_revision, long_read, response);
 }
 
 absl::Status KvReads::Evaluate(const Caller& caller, const TxnRequest& request,
-                               int64_t min_revision, AnswerBudget::Reservation* reservation,
+                               int64_t min_revision, const LongRead* long_read,
                                TxnResponse* response) {
-  return EvaluateOne(caller, request, min_revision, reservation, response);
+  return EvaluateOne(caller, request, min_revision, long_read, response);
+}
+
+storage::WorkMeter KvReads::MeterFor(const LongRead* long_read) const {
+  if (long_read == nullptr) {
+    // The step that exceeds the allowance is already done, so only the one after it is refused.
+    return [spent = size_t{0}, this](size_t work) mutable {
+      return std::exchange(spent, spent + work) <= options_.short_read_work;
+    };
+  }
+  return [spent = size_t{0}, long_read](size_t work) mutable {
+    constexpr size_t kWorkBetweenChecks = size_t{1} << 20;
+    if ((spent += work) < kWorkBetweenChecks) return true;
+    spent = 0;
+    return !long_read->cancelled();
+  };
 }
 
 template <class Request, class Response>
 absl::Status KvReads::EvaluateOne(const Caller& caller, const Request& request,
-                                  int64_t min_revision, AnswerBudget::Reservation* reservation,
+                                  int64_t min_revision, const LongRead* long_read,
                                   Response* response) {
   const auto [store, view, rights] = admission_->BeginReading(caller, *machine_);
   if (absl::Status verdict = rights.Over(request); !verdict.ok()) return verdict;
   const int64_t revision = view->applied().revision;
   if (revision < min_revision) return Behind(revision, min_revision);
   if (absl::Status status = admission_->CheckTrust(); !status.ok()) return status;
+  view->SetWorkMeter(MeterFor(long_read));
+  AnswerBudget::Reservation* const reservation =
+      long_read != nullptr ? long_read->reservation : nullptr;
   std::function<bool(size_t)> take;
   if (reservation != nullptr) {
     take = [reservation](size_t bytes) { return reservation->Grow(bytes); };
   }
   const absl::Status status = ReadOn(*view, request, take, response);
   StopIfDamaged(status);
+  if (IsLong(status) && long_read != nullptr) return absl::CancelledError("the read was cancelled");
   if (!status.ok() && reservation != nullptr && reservation->refused()) {
     return absl::ResourceExhaustedError(
         fmt::format("holdfast: large responses in flight are using all {} bytes reserved for them: "

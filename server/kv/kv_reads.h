@@ -2,8 +2,9 @@
 // server/kv/exchange_service.h) asks once a read may be answered. Whether it may, and how old the
 // answer is, is the door's business. The caller's rights are judged here, with the data (Auth P4).
 //
-// Whatever may look at more than a few records (IsScan) belongs on scans(), and takes the memory of
-// its answer from answers(): both are shared by all doors.
+// Every read is first tried where it comes up, with a small allowance of work. One that exceeds it
+// is long: it starts again on scans(), and takes the memory of its answer from answers(). Both are
+// shared by all doors.
 // Threads: all methods from any thread.
 #pragma once
 
@@ -17,12 +18,14 @@
 #include "etcd/rpc.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
+#include "server/kv/write_pacer.h"
 #include "server/request/admission.h"
 #include "server/request/answer_budget.h"
 #include "server/request/scan_pool.h"
 
 namespace holdfast::server {
 
+// Whether it names a range of keys.
 bool IsScan(const etcdserverpb::RangeRequest& request);
 bool IsScan(const etcdserverpb::TxnRequest& request);
 // One key, the newest value, nothing special: the read that GetMany answers.
@@ -37,12 +40,17 @@ bool TellsOfThePast(const etcdserverpb::TxnRequest& request,
 
 class KvReads {
  public:
+  // In the units of storage::WorkMeter: about a thousand small records, or 60 old versions.
+  static constexpr size_t kShortReadWork = size_t{256} << 10;
+  static constexpr int kScanThreadsPerCaller = 2;
+
   struct Options {
     uint64_t cluster_id = 0;
     uint64_t member_id = 0;
     size_t max_answer_bytes = size_t{512} << 20;
     size_t max_answers_bytes = size_t{768} << 20;
-    int scan_threads = 2;
+    size_t short_read_work = kShortReadWork;
+    int scan_threads = 8;
     size_t max_waiting_scans = 4096;
     // A read met rot. Null: nobody is told.
     std::function<void(const absl::Status&)> on_fatal = nullptr;
@@ -51,14 +59,20 @@ class KvReads {
   KvReads(const Options& options, const raft::RaftNode* node, const KvStateMachine* machine,
           const Admission* admission);
 
+  // Of a read that runs on scans().
+  struct LongRead {
+    AnswerBudget::Reservation* reservation = nullptr;
+    std::function<bool()> cancelled = nullptr;  // asked about once a millisecond
+  };
   // Reads the newest state into `response`, header included. FailedPrecondition: it is below
-  // `min_revision`. `reservation`: of a scan, else null.
+  // `min_revision`. `long_read` is null for the first try, which may end with IsLong.
   absl::Status Evaluate(const Caller& caller, const etcdserverpb::RangeRequest& request,
-                        int64_t min_revision, AnswerBudget::Reservation* reservation,
+                        int64_t min_revision, const LongRead* long_read,
                         etcdserverpb::RangeResponse* response);
   absl::Status Evaluate(const Caller& caller, const etcdserverpb::TxnRequest& request,
-                        int64_t min_revision, AnswerBudget::Reservation* reservation,
+                        int64_t min_revision, const LongRead* long_read,
                         etcdserverpb::TxnResponse* response);
+  static bool IsLong(const absl::Status& status) { return absl::IsAborted(status); }
 
   // Many plain gets of one state, each with a min_revision of its own. `answer` is called once for
   // each, until it returns false: OK with the record (null: no such key) and the state's revision,
@@ -75,6 +89,7 @@ class KvReads {
   void FillHeader(etcdserverpb::ResponseHeader* header) const;
 
   ScanPool& scans() { return scans_; }
+  WritePacer& pacer() { return pacer_; }
   AnswerBudget& answers() { return answers_; }
   // A read that meets rot: what else has rotted is not known, so this member must not go on.
   void StopIfDamaged(const absl::Status& status) const;
@@ -82,7 +97,8 @@ class KvReads {
  private:
   template <class Request, class Response>
   absl::Status EvaluateOne(const Caller& caller, const Request& request, int64_t min_revision,
-                           AnswerBudget::Reservation* reservation, Response* response);
+                           const LongRead* long_read, Response* response);
+  storage::WorkMeter MeterFor(const LongRead* long_read) const;
   absl::Status ReadOn(const storage::MvccStore::View& view,
                       const etcdserverpb::RangeRequest& request,
                       const std::function<bool(size_t)>& take,
@@ -96,6 +112,7 @@ class KvReads {
   const KvStateMachine* const machine_;
   const Admission* const admission_;
   AnswerBudget answers_;
+  WritePacer pacer_;
   ScanPool scans_;
 };
 

@@ -2,7 +2,9 @@
 
 #include <functional>
 #include <optional>
+#include <string>
 #include <thread>
+#include <type_traits>
 #include <utility>
 
 #include <fmt/format.h>
@@ -40,10 +42,12 @@ using grpc::ServerUnaryReactor;
 
 // Store D3: then a physical compaction hurries, for etcdctl waits 5 s.
 constexpr absl::Duration kFreeingGentlyMax = absl::Seconds(3);
+// Wire W10: a response up to this size never waits for room.
+constexpr size_t kSmallResponseBytes = 4096;
 // Physical compactions that wait for the next flush; one flush serves all of them.
 constexpr size_t kMaxWaitingFlushes = 1024;
 
-// Of a long read: holds the answer's memory until the port is done with the call.
+// Of a read: holds a long answer's memory until the port is done with the call.
 class ScanReactor : public ServerUnaryReactor {
  public:
   explicit ScanReactor(AnswerBudget* budget) : reservation_(budget) {}
@@ -70,6 +74,7 @@ class KvServiceImpl : public KvService, public RpcService {
                 .member_id = options.member_id,
                 .max_answer_bytes = options.max_answer_bytes,
                 .max_answers_bytes = options.max_answers_bytes,
+                .short_read_work = options.short_read_work,
                 .scan_threads = options.scan_threads,
                 .max_waiting_scans = options.max_waiting_scans,
                 .on_fatal = options.on_fatal},
@@ -90,6 +95,7 @@ class KvServiceImpl : public KvService, public RpcService {
   KvReads* reads() override { return &reads_; }
 
   void Stop() override {
+    reads_.pacer().Stop();
     reads_.scans().Stop();
     flushes_.Close();
     absl::MutexLock lock(&stop_mutex_);
@@ -127,25 +133,33 @@ class KvServiceImpl : public KvService, public RpcService {
     CallContext* context;
     const Request* request;
     Response* response;
-    ServerUnaryReactor* reactor;
-    AnswerBudget::Reservation* reservation;  // null: a short read
+    ScanReactor* reactor;
     ReadTerms terms;
     base::ClockSample arrival;  // before anything else was done
+    bool serializable;
+    bool may_refresh;  // may still ask for a younger claim
+    bool is_long = false;
+    bool is_large = false;
+    bool only_if_small = false;  // There is no room for a large response.
   };
   template <class Request, class Response>
   ServerUnaryReactor* StartRead(CallContext* context, const Request* request, Response* response,
                                 bool serializable);
-  // Here, or on the scan pool if the read is long.
-  template <class R, class Job>
-  void Run(const R& read, Job job);
+  // Calls Answer: here, or on the scan pool if the read is long.
   template <class R>
-  void ReadLinearizable(R read);
+  void Run(const R& read);
   template <class R>
-  void ReadSerializable(R read, bool may_refresh);
-  template <class R, class AgeOf>
-  void Answer(const R& read, const AgeOf& age_of, bool may_refresh);
+  void Answer(R read);
+  template <class R>
+  void AnswerIfSmall(const R& read);
+  template <class R>
+  std::optional<absl::Status> Evaluate(const R& read, std::optional<absl::Duration>* age);
   template <class Response>
-  ServerUnaryReactor* ProposeWrite(CallContext* context, Command command, Response* response);
+  ServerUnaryReactor* ProposeWrite(CallContext* context, Command command, Response* response,
+                                   WritePacer::Write write = {});
+  template <class Response>
+  void Propose(CallContext* context, Command command, Response* response,
+               ServerUnaryReactor* reactor, WritePacer::Turn turn);
 
   template <class Request>
   absl::Status CheckSize(const Request& request) const {
@@ -194,7 +208,7 @@ ServerUnaryReactor* KvServiceImpl::DeleteRange(CallContext* context,
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
   Command command;
   *command.mutable_delete_range() = *request;
-  return ProposeWrite(context, std::move(command), response);
+  return ProposeWrite(context, std::move(command), response, {.deletion = request});
 }
 
 ServerUnaryReactor* KvServiceImpl::Txn(CallContext* context, const TxnRequest* request,
@@ -211,7 +225,7 @@ ServerUnaryReactor* KvServiceImpl::Txn(CallContext* context, const TxnRequest* r
   }
   Command command;
   *command.mutable_txn() = *request;
-  return ProposeWrite(context, std::move(command), response);
+  return ProposeWrite(context, std::move(command), response, {.txn = request});
 }
 
 template <class Request, class Response>
@@ -223,69 +237,88 @@ ServerUnaryReactor* KvServiceImpl::StartRead(CallContext* context, const Request
   }
   const absl::StatusOr<ReadTerms> terms = ParseReadTerms(*context);
   if (!terms.ok()) return FinishWith(context, ToGrpc(terms.status()));
-  Read<Request, Response> read{context, request, response, nullptr, nullptr, *terms, arrival};
-  if (IsScan(*request)) {
-    auto* reactor = new ScanReactor(&reads_.answers());
-    read.reservation = &reactor->reservation();
-    read.reactor = reactor;
-  } else {
-    read.reactor = context->DefaultReactor();
-  }
+  auto* const reactor = new ScanReactor(&reads_.answers());
+  Read<Request, Response> read{context, request, response,     reactor,
+                               *terms,  arrival, serializable, serializable};
   if (serializable) {
-    Run(read, [this, read] { ReadSerializable(read, /*may_refresh=*/true); });
-  } else {
-    ReadLinearizable(read);
+    Run(read);
+    return reactor;
   }
-  return read.reactor;
-}
-
-template <class R, class Job>
-void KvServiceImpl::Run(const R& read, Job job) {
-  if (read.reservation == nullptr) return job();
-  if (absl::Status posted = reads_.scans().Post(std::move(job)); !posted.ok()) {
-    read.reactor->Finish(ToGrpc(posted));
-  }
-}
-
-template <class R>
-void KvServiceImpl::ReadLinearizable(R read) {
   read.terms.max_age.reset();  // it is as young as its caller's question
   pipeline_->LinearizableRead([this, read](absl::Status status) {
-    if (!status.ok()) return read.reactor->Finish(ToGrpc(status));
-    Run(read, [this, read] {
-      // Nobody is there any more: spare the store a range that may be large.
-      if (read.context->IsCancelled()) return read.reactor->Finish(grpc::Status::CANCELLED);
-      // Freshness 5: the index was asked for after the arrival, so every write acknowledged before
-      // the arrival is in the answer.
-      const auto age = [this, &read] {
-        return std::optional(base::Elapsed(read.arrival, options_.clock->Sample()));
-      };
-      Answer(read, age, /*may_refresh=*/false);
-    });
+    status.ok() ? Run(read) : read.reactor->Finish(ToGrpc(status));
   });
+  return reactor;
 }
 
 template <class R>
-void KvServiceImpl::ReadSerializable(R read, bool may_refresh) {
-  Answer(read, AgeByClaim(*node_, options_.clock), may_refresh);
+void KvServiceImpl::Run(const R& read) {
+  if (!read.is_long) return Answer(read);
+  const absl::Status posted =
+      reads_.scans().Post([this, read] { Answer(read); }, read.context->peer());
+  if (!posted.ok()) read.reactor->Finish(ToGrpc(posted));
 }
 
-template <class R, class AgeOf>
-void KvServiceImpl::Answer(const R& read, const AgeOf& age_of, bool may_refresh) {
-  std::optional<absl::Duration> age;
+// As ReadWithin.
+template <class R>
+std::optional<absl::Status> KvServiceImpl::Evaluate(const R& read,
+                                                    std::optional<absl::Duration>* age) {
   const auto evaluate = [this, &read](bool* past) {
-    absl::Status status = reads_.Evaluate(read.context->caller(), *read.request,
-                                          read.terms.min_revision, read.reservation, read.response);
+    const KvReads::LongRead long_read = {.reservation = &read.reactor->reservation(),
+                                         .cancelled = [&] { return read.context->IsCancelled(); }};
+    absl::Status status =
+        reads_.Evaluate(read.context->caller(), *read.request, read.terms.min_revision,
+                        read.is_long ? &long_read : nullptr, read.response);
     *past = status.ok() && TellsOfThePast(*read.request, *read.response);
     return status;
   };
-  std::optional<absl::Status> status = ReadWithin(read.terms, age_of, evaluate, &age);
+  if (read.serializable) {
+    return ReadWithin(read.terms, AgeByClaim(*node_, options_.clock), evaluate, age);
+  }
+  // Freshness 5: the index was asked for after the arrival, so every write acknowledged before the
+  // arrival is in the answer.
+  const auto since_arrival = [this, &read] {
+    return std::optional(base::Elapsed(read.arrival, options_.clock->Sample()));
+  };
+  return ReadWithin(read.terms, since_arrival, evaluate, age);
+}
+
+// A small response needs no room. Finding out costs a read, of which a burst may bring thousands,
+// so it is done on the scan pool, in a queue apart from the caller's long reads.
+template <class R>
+void KvServiceImpl::AnswerIfSmall(const R& read) {
+  if (!read.is_long && !read.is_large) {
+    R trial = read;
+    trial.only_if_small = true;
+    const std::string queue = read.context->peer() + " trials";
+    if (reads_.scans().Post([this, trial] { Answer(trial); }, queue).ok()) return;
+  }
+  read.context->WaitForRoom([this, read] { Run(read); });
+}
+
+template <class R>
+void KvServiceImpl::Answer(R read) {
+  // Nobody is there any more: spare the store a range that may be large.
+  if (read.context->IsCancelled()) return read.reactor->Finish(grpc::Status::CANCELLED);
+  const bool only_if_small = std::exchange(read.only_if_small, false);
+  if (!only_if_small && !read.context->HasRoomForResponse()) return AnswerIfSmall(read);
+  std::optional<absl::Duration> age;
+  std::optional<absl::Status> status = Evaluate(read, &age);
+  if (only_if_small && read.response->ByteSizeLong() > kSmallResponseBytes) {
+    std::remove_pointer_t<decltype(read.response)>().Swap(read.response);
+    read.is_large = true;
+    return Run(read);
+  }
+  if (status.has_value() && KvReads::IsLong(*status)) {
+    read.response->Clear();
+    read.is_long = true;
+    return Run(read);
+  }
   if (!status.has_value()) {
     read.response->Clear();
-    if (may_refresh &&
-        RefreshClaim(pipeline_, *read.terms.max_age, read.context->TimeLeft(), [this, read] {
-          Run(read, [this, read] { ReadSerializable(read, /*may_refresh=*/false); });
-        })) {
+    if (std::exchange(read.may_refresh, false) &&
+        RefreshClaim(pipeline_, *read.terms.max_age, read.context->TimeLeft(),
+                     [this, read] { Run(read); })) {
       return;
     }
     status = TooStale(age, *read.terms.max_age);
@@ -297,7 +330,7 @@ void KvServiceImpl::Answer(const R& read, const AgeOf& age_of, bool may_refresh)
 
 template <class Response>
 ServerUnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command command,
-                                                Response* response) {
+                                                Response* response, WritePacer::Write write) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kWrite); !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
@@ -309,21 +342,37 @@ ServerUnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command co
   command.set_note(Dated(NoteOf(*context, *why)));
   Sign(context->caller(), &command);
   ServerUnaryReactor* reactor = context->DefaultReactor();
-  pipeline_->ProposeShort(
-      std::move(command), [this, context, response, reactor](ApplyResult result) {
-        if (result.stamp != ApplyResult::Stamp::kNone) {
-          context->AddTrailingMetadata(kDeduplicatedKey,
-                                       result.stamp == ApplyResult::Stamp::kRepeated ? "1" : "0");
-        }
-        if (result.status.ok()) {
-          AddIncarnation(context, machine_->incarnation());
-          CHECK(result.response != nullptr);
-          response->Swap(static_cast<Response*>(result.response.get()));
-          reads_.FillHeader(response->mutable_header());
-        }
-        reactor->Finish(ToGrpc(result.status));
-      });
+  if (!reads_.pacer().IsCostly(write)) {
+    Propose(context, std::move(command), response, reactor, nullptr);
+    return reactor;
+  }
+  auto go = [=, this, command = std::move(command)](WritePacer::Turn turn) mutable {
+    if (context->IsCancelled()) return reactor->Finish(grpc::Status::CANCELLED);
+    Propose(context, std::move(command), response, reactor, std::move(turn));
+  };
+  const absl::Status paced = reads_.pacer().Pace(write, context->peer(), std::move(go));
+  if (!paced.ok()) reactor->Finish(ToGrpc(paced));
   return reactor;
+}
+
+template <class Response>
+void KvServiceImpl::Propose(CallContext* context, Command command, Response* response,
+                            ServerUnaryReactor* reactor, WritePacer::Turn turn) {
+  pipeline_->ProposeShort(std::move(command), [this, context, response, reactor,
+                                               turn = std::move(turn)](ApplyResult result) mutable {
+    turn.reset();
+    if (result.stamp != ApplyResult::Stamp::kNone) {
+      context->AddTrailingMetadata(kDeduplicatedKey,
+                                   result.stamp == ApplyResult::Stamp::kRepeated ? "1" : "0");
+    }
+    if (result.status.ok()) {
+      AddIncarnation(context, machine_->incarnation());
+      CHECK(result.response != nullptr);
+      response->Swap(static_cast<Response*>(result.response.get()));
+      reads_.FillHeader(response->mutable_header());
+    }
+    reactor->Finish(ToGrpc(result.status));
+  });
 }
 
 ServerUnaryReactor* KvServiceImpl::Compact(CallContext* context, const CompactionRequest* request,

@@ -2,9 +2,9 @@
 //
 // Reads. A linearizable Range waits for its index (RequestPipeline::LinearizableRead) and reads the
 // store on the responder thread; a serializable one reads on the port's thread, with or without a
-// leader. A transaction that only reads is not proposed. Whatever may look at more than a few
-// records runs on threads of its own (ScanPool), and the memory of all such answers together is
-// bounded (AnswerBudget).
+// leader. A transaction that only reads is not proposed. A read that turns out to be long
+// runs on threads of its own (ScanPool), and the memory of all such answers together is bounded
+// (AnswerBudget). A read waits while its connection has many responses that are not yet sent.
 //
 // Freshness (docs/internals/freshness.md, section 5): every answer of Range and of a read-only Txn,
 // and the refusals that concern age, carry trailing metadata:
@@ -64,7 +64,8 @@ class KvService {
     size_t max_answers_bytes = size_t{768} << 20;
     // About what one part of a RangeStream holds.
     size_t stream_part_bytes = size_t{1} << 20;
-    int scan_threads = 2;
+    size_t short_read_work = KvReads::kShortReadWork;
+    int scan_threads = 8;
     size_t max_waiting_scans = 4096;
     // The store could not be flushed, or a read met rot: the process must stop. Null (tests only):
     // the error is the answer, and the store refuses the next commit.

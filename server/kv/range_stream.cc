@@ -93,9 +93,8 @@ class RangeStream : public grpc::ServerWriteReactor<RangeStreamResponse> {
   }
 
   void Post() {
-    if (absl::Status posted = options_.scans->Post([this] { SendPart(); }); !posted.ok()) {
-      Finish(ToGrpc(posted));
-    }
+    const absl::Status posted = options_.scans->Post([this] { SendPart(); }, context_->peer());
+    if (!posted.ok()) Finish(ToGrpc(posted));
   }
 
   void SendPart() {

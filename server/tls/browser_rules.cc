@@ -51,18 +51,10 @@ HttpResponse Preflight(const HttpRequest& request) {
 
 }  // namespace
 
-std::optional<HttpResponse> ScreenOwnRoutes(const HttpRequest& request) {
-  if (!request.path.starts_with("/v3/holdfast/")) return std::nullopt;
-  const std::string origin = Small(request.Header("Origin"));
-  if (origin.empty() || IsOwnOrigin(origin, request)) return std::nullopt;
-  return PlainError(kForbidden,
-                    fmt::format("holdfast: web pages from '{}' may not call this: a proxy must "
-                                "forward the Host header, and --cors needs TLS",
-                                base::Printable(origin)));
-}
-
 BrowserRules::BrowserRules(const Config& config)
-    : origins_(config.cors.begin(), config.cors.end()), hosts_({"localhost"}) {
+    : checks_every_host_(config.ServesTls() || !config.host_whitelist.empty()),
+      origins_(config.cors.begin(), config.cors.end()),
+      hosts_({"localhost"}) {
   for (const std::string& host : config.host_whitelist) hosts_.insert(NameOf(host));
   const auto add = [this](const std::vector<Url>& urls) {
     for (const Url& url : urls) {
@@ -85,14 +77,16 @@ bool BrowserRules::Knows(std::string_view authority) const {
 std::optional<HttpResponse> BrowserRules::Screen(
     const HttpRequest& request,
     std::vector<std::pair<std::string, std::string>>* answer_headers) const {
+  // A browser sends Origin with every POST, and only a POST reaches the keys.
+  const std::string origin = Small(request.Header("Origin"));
   // Over TLS the browser has compared the name with our certificate.
-  if (!request.tls && !IsProbe(request) && !Knows(request.Header("Host"))) {
+  const bool checks_host = !request.tls && (checks_every_host_ || !origin.empty());
+  if (checks_host && !IsProbe(request) && !Knows(request.Header("Host"))) {
     return PlainError(
         kForbidden,
         fmt::format("holdfast: this member is not known as '{}': add the name to --host-whitelist",
                     base::Printable(NameOf(request.Header("Host")))));
   }
-  const std::string origin = Small(request.Header("Origin"));
   if (origin.empty() || IsOwnOrigin(origin, request)) return std::nullopt;
   if (origins_.contains(origin)) {
     answer_headers->emplace_back("Access-Control-Allow-Origin", origin);

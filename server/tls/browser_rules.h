@@ -29,12 +29,11 @@ class BrowserRules {
  private:
   bool Knows(std::string_view authority) const;
 
+  // Programs have always been able to call a member without TLS by any name. There, the name is
+  // checked only for browsers, unless --host-whitelist is given.
+  const bool checks_every_host_;
   std::set<std::string> origins_;
   std::set<std::string> hosts_;
 };
-
-// Page U2, for a member without TLS: only its own page may call /v3/holdfast/. etcd's routes stay
-// as open as they have always been there.
-std::optional<HttpResponse> ScreenOwnRoutes(const HttpRequest& request);
 
 }  // namespace holdfast::server

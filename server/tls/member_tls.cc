@@ -191,7 +191,6 @@ void MemberTls::RegisterMetrics(MetricsRegistry* registry, std::function<bool()>
 std::optional<HttpResponse> MemberTls::Screen(
     const HttpRequest& request,
     std::vector<std::pair<std::string, std::string>>* answer_headers) const {
-  if (clients_.context == nullptr) return ScreenOwnRoutes(request);  // TLS T1
   return browsers_.Screen(request, answer_headers);
 }
 

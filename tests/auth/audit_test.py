@@ -59,9 +59,6 @@ class Audit(OneMember):
     def test_who_did_what_on_our_port(self):
         self.tells_who_did_what()
 
-    def test_who_did_what_on_grpcs_port(self):
-        self.tells_who_did_what("--client-transport=grpc")
-
     def test_a_denial_has_one_line_by_every_way(self):
         self.start("--audit-log=audit")
         root, ann, _ = self.turn_on()

@@ -114,9 +114,6 @@ class Auth(OneMember):
     def test_every_method_is_guarded_on_our_port(self):
         self.every_method_is_guarded()
 
-    def test_every_method_is_guarded_on_grpcs_port(self):
-        self.every_method_is_guarded("--client-transport=grpc")
-
     def test_a_lease_is_as_guarded_as_its_keys(self):
         self.start()
         root, ann, _ = self.turn_on()

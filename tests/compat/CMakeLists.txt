@@ -13,8 +13,7 @@ target_link_libraries(holdfast-compat PRIVATE holdfast_compat holdfast_source_pa
 add_dependencies(holdfast-compat holdfastd)
 add_test(NAME holdfast_compat COMMAND holdfast-compat)
 add_test(NAME holdfast_compat_tls COMMAND holdfast-compat --tls)
-add_test(NAME holdfast_compat_grpc COMMAND holdfast-compat --holdfastd-arg=--client-transport=grpc)
-set_tests_properties(holdfast_compat holdfast_compat_tls holdfast_compat_grpc
+set_tests_properties(holdfast_compat holdfast_compat_tls
   PROPERTIES LABELS compat TIMEOUT 600 SKIP_RETURN_CODE 77)
 
 # The suite's own parts, its checklist, and that every reason stands in the documentation.
@@ -25,4 +24,4 @@ holdfast_test(outside_clients_test compat PROGRAM compat_tests
   SOURCES outside_clients_test.cc LIBS holdfast_compat holdfast_source_path)
 add_dependencies(compat_tests holdfastd)
 
-holdfast_long_tests(holdfast_compat holdfast_compat_tls holdfast_compat_grpc)
+holdfast_long_tests(holdfast_compat holdfast_compat_tls)

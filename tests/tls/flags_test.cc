@@ -24,8 +24,8 @@ TEST_F(TlsFlags, WithoutHttpsNoFormOfThemIsReadAndEachIsWarnedOf) {
   const std::string file = dir_ + "/holdfastd.toml";
   for (const std::string name :
        {"cert-file", "key-file", "trusted-ca-file", "client-cert-auth", "auto-tls", "cipher-suites",
-        "cors", "host-whitelist", "client-crl-file", "tls-min-version", "peer-cert-file",
-        "peer-auto-tls", "peer-client-cert-auth", "peer-cert-allowed-cn"}) {
+        "client-crl-file", "tls-min-version", "peer-cert-file", "peer-auto-tls",
+        "peer-client-cert-auth", "peer-cert-allowed-cn"}) {
     const std::string flag = "--" + name;
     expect_skipped({flag});
     expect_skipped({"-" + name, "--name=a"});
@@ -67,6 +67,26 @@ TEST_F(TlsFlags, BesideHttpsTheyCountWhereverItStands) {
   }
 }
 
+// Earlier releases ignored these on a plain member, so they stand in units in any form.
+TEST_F(TlsFlags, AMistakeInTheRulesForBrowsersIsAWarningAndAllowsNothing) {
+  const std::pair<const char*, const char*> cases[] = {
+      {"--host-whitelist=b,a:80", "without scheme and port"},
+      {"--cors=*,example.org", "is not an origin"},
+      {"--cors=", "cors"}};
+  for (const auto& [flag, cause] : cases) {
+    const absl::StatusOr<CommandLine> line = ParseCommandLine({flag}, {});
+    ASSERT_TRUE(line.ok()) << line.status();
+    EXPECT_THAT(line->warnings, ElementsAre(HasSubstr(cause)));
+    EXPECT_TRUE(line->config.cors.empty() && line->config.host_whitelist.empty()) << flag;
+  }
+}
+
+TEST_F(TlsFlags, TheTransportOfEarlierReleasesIsAcceptedEvenWithTls) {
+  EXPECT_TRUE(ParseCommandLine(
+                  {"--client-transport=grpc", "--auto-tls", "--listen-client-urls=https://h:1"}, {})
+                  .ok());
+}
+
 TEST_F(TlsFlags, BesideHttpsAMistakeIsRefused) {
   const std::pair<const char*, const char*> cases[] = {
       {"--trusted-ca-file=", "the value is empty"},
@@ -75,9 +95,6 @@ TEST_F(TlsFlags, BesideHttpsAMistakeIsRefused) {
       {"--tls-min-version=TLS1.1", "TLS1.2 or TLS1.3"},
       {"--client-cert-allowed-hostname=,", "is not a host"},
       {"--client-cert-allowed-hostname=.example", "is not a host"},
-      {"--host-whitelist=a:80", "without scheme and port"},
-      {"--cors=example.org", "is not an origin"},
-      {"--client-transport=grpc", "does not support TLS"},
       {"--client-transport=quic", "wire or grpc"},
       {"--listen-client-urls=https://h:1,http://h:1", "separate ports"},
       {"--listen-client-urls=https://0.0.0.0:1", "--advertise-client-urls=https://10.0.0.1:1"},

@@ -81,14 +81,26 @@ class TlsOfMember : public TlsFixture {
   std::unique_ptr<MemberTls> tls_;
 };
 
-TEST_F(TlsOfMember, WithoutHttpsNothingIsOpenedMadeOrScreened) {
+TEST_F(TlsOfMember, WithoutHttpsNothingIsOpenedOrMade) {
   ASSERT_TRUE(Start({"--listen-client-urls=http://localhost:1", "--auto-tls",
                      "--trusted-ca-file=/nowhere", "--cors=http://a", "--peer-auto-tls"})
                   .ok());
   EXPECT_EQ(tls_->context(), nullptr);
   EXPECT_EQ(tls_->peer_dialing(), nullptr);
   EXPECT_FALSE(std::filesystem::exists(data_));
-  EXPECT_EQ(Ask("POST", "strange", "http://b").status, 0);
+}
+
+TEST_F(TlsOfMember, WithoutHttpsWebPagesAreScreenedAndProgramsMayUseAnyName) {
+  const std::string plain = "--listen-client-urls=http://localhost:1";
+  ASSERT_TRUE(Start({plain, "--cors=http://a"}).ok());
+  EXPECT_EQ(Ask("POST", "strange").status, 0);
+  EXPECT_EQ(Ask("POST", "localhost:1", "http://localhost:1").status, 0);
+  EXPECT_EQ(Ask("POST", "localhost:1", "http://a").status, 0);
+  EXPECT_THAT(Ask("POST", "localhost:1", "http://b").body, HasSubstr("--cors"));
+  EXPECT_THAT(Ask("POST", "strange", "http://strange").body, HasSubstr("--host-whitelist"));
+  ASSERT_TRUE(Start({plain, "--host-whitelist=balancer"}).ok());
+  EXPECT_EQ(Ask("POST", "balancer", "http://balancer").status, 0);
+  EXPECT_EQ(Ask("POST", "strange").status, 403);
 }
 
 TEST_F(TlsOfMember, AnEndIsCountedDownAndWarnedOfWithoutFillingTheLog) {
@@ -246,7 +258,7 @@ TEST_F(TlsOfMember, PeerFilesAreKeptFreshWithoutTlsForClients) {
   const test::Credentials own = ca_.Ended("peer");
   EXPECT_THAT(StartAsPeer(own, {"--listen-client-urls=http://localhost:1"}),
               HasSubstr("peer.crt expired at"));
-  EXPECT_EQ(Ask("POST", "strange", "http://b").status, 0);
+  EXPECT_EQ(Ask("POST", "strange").status, 0);
   ca_.Server("peer");
   EXPECT_THAT(LogOfRefreshIn({}), HasSubstr("peer.crt has changed"));
   EXPECT_GT(Metric("holdfast_tls_expiry_seconds{file=\"" + own.cert_file + "\"}"), 0);

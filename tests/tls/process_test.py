@@ -138,7 +138,7 @@ class Tls(unittest.TestCase):
 
     def test_a_member_moves_to_https_and_its_peers_do_not(self) -> None:
         before = self.start(f"{SERVE} --listen-client-urls {HTTP} --key-file nowhere")
-        self.assertIn(" 200", self.curl(f"-H 'Origin: http://page' -H 'Host: any' {before.urls()[0]}{PUT}"))
+        self.assertIn(" 200", self.curl(f"-H 'Host: any' {before.urls()[0]}{PUT}"))
         before.stop()
         plain, url = self.start(f"{SERVE} --listen-client-urls {HTTP},{HTTPS}").urls()
         self.assertEqual(self.etcdctl(url, "get k"), "k\nv\n")

@@ -644,8 +644,8 @@ class OtherOrigin(Pages):
         self.assertIsNone(member.value("k"))
 
     def test_another_site_cannot_roll_a_plain_member_back(self):
-        """etcd's own routes are open to it there (TLS T1)."""
         self.only_its_own_page_calls(self.start())
+        self.forge("kv/put", key=b64("k"), value=b64("forged"))
 
     def test_another_site_cannot_call_a_member_that_has_tls_too(self):
         member, secure = self.start(), self.address()

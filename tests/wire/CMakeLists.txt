@@ -3,7 +3,7 @@ target_link_libraries(holdfast_stepped_port PUBLIC holdfast_wire holdfast_test_c
 target_compile_options(holdfast_stepped_port PRIVATE ${HOLDFAST_TEST_OPTIONS})
 
 holdfast_test(wire_test server
-  SOURCES bounds_test.cc calls_test.cc handshake_test.cc
+  SOURCES bounds_test.cc calls_test.cc fairness_test.cc handshake_test.cc
   LIBS holdfast_stepped_port OpenSSL::SSL)
 
 # Built by ./dev fuzz, with clang.

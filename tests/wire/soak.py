@@ -1,10 +1,13 @@
 #!/usr/bin/env python3
 """Connections that come, flood, stall and vanish, against a member that this starts on 127.0.0.1; an honest client beside them.
 
-soak.py HOLDFASTD [MINUTES]      (./dev soak; ten minutes if none are given)
+soak.py HOLDFASTD [MINUTES]      (./dev soak; ten minutes if none are given; 0: only the floods)
 
 After each fifth of the time all bad clients leave, and the member is measured at rest. Fails if an honest call fails, if descriptors
 or bytes under way are left, or if memory at the last rest is well above that at the first.
+
+Before that, one client at a time floods the member with costly requests (floods.py). It fails if
+that delays another client's small gets and puts.
 """
 
 import collections
@@ -184,20 +187,28 @@ def soak(pid, ports, minutes):
     assert rests[-1] <= rests[0] + GROWTH_MAX, "memory grows"
 
 
-def main():
-    resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
+def with_member(check):
+    """Calls check(pid, ports) with a new member."""
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(1) as log:
         member = subprocess.Popen([sys.argv[1], f"--data-dir={folder}/data", "--auto-tls", f"--listen-peer-urls=http://{HONEST}:0",
                                    f"--listen-client-urls=http://{HONEST}:0,https://{HONEST}:0"], stderr=subprocess.PIPE, text=True)
         try:
             ready = next(line for line in member.stderr if "ready to serve" in line)
             lines = log.submit(member.stderr.readlines)
-            ports = {scheme: int(port) for scheme, port in re.findall(r"(https?)://[\d.]+:(\d+)", ready)}
-            soak(member.pid, ports, float(sys.argv[2]) if len(sys.argv) > 2 else 10)
+            check(member.pid, {scheme: int(port) for scheme, port in re.findall(r"(https?)://[\d.]+:(\d+)", ready)})
         finally:
             member.terminate()
         assert member.wait(30) == 0, "".join(lines.result()[-50:])
-        print(f"level; the member wrote {len(lines.result())} lines of log, and stopped in good order")
+        print(f"the member wrote {len(lines.result())} lines of log, and stopped in good order")
+
+
+def main():
+    import floods  # It imports this file.
+    resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
+    minutes = float(sys.argv[2]) if len(sys.argv) > 2 else 10
+    with_member(lambda _, ports: floods.check(ports))
+    if minutes > 0:
+        with_member(lambda pid, ports: soak(pid, ports, minutes))
 
 
 if __name__ == "__main__":

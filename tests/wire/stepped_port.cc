@@ -82,13 +82,18 @@ class TestService final : public RpcService {
   grpc::ServerUnaryReactor* Say(CallContext* context, const BytesValue* request,
                                 BytesValue* response) {
     auto* const reactor = new Checked<grpc::ServerUnaryReactor>(seen_, context);
-    return reactor->Begin([=] {
-      if (const auto x = context->Metadata("x-bin")) context->AddTrailingMetadata("x-bin", *x);
-      if (context->Metadata("fail")) return reactor->End({grpc::NOT_FOUND, request->value()});
-      *response = *request;
-      if (context->Metadata("large")) response->mutable_value()->resize(SteppedPort::kLargeBytes);
-      reactor->End();
-    });
+    return reactor->Begin([=] { Answer(context, request, response, reactor); });
+  }
+  static void Answer(CallContext* context, const BytesValue* request, BytesValue* response,
+                     Checked<grpc::ServerUnaryReactor>* reactor) {
+    if (context->Metadata("patient") && !context->IsCancelled() && !context->HasRoomForResponse()) {
+      return context->WaitForRoom([=] { Answer(context, request, response, reactor); });
+    }
+    if (const auto x = context->Metadata("x-bin")) context->AddTrailingMetadata("x-bin", *x);
+    if (context->Metadata("fail")) return reactor->End({grpc::NOT_FOUND, request->value()});
+    *response = *request;
+    if (context->Metadata("large")) response->mutable_value()->resize(SteppedPort::kLargeBytes);
+    reactor->End();
   }
   grpc::ServerWriteReactor<BytesValue>* Flood(CallContext* context, const BytesValue* request) {
     auto* const reactor = new Flooding(seen_, context);

@@ -5,7 +5,8 @@
 //                                          /t/Flood sends its request again and again
 //                                          /t/Chat  answers each message with itself
 // Metadata: `hold` (nothing is done before Release), and for Say `fail` (its request is the text of
-// an error), `large` (the answer has kLargeBytes), `x-bin` (comes back as a trailer).
+// an error), `large` (the answer has kLargeBytes), `x-bin` (comes back as a trailer),
+// `patient` (it waits for room before it answers, as reads do).
 // With `large`, Chat begins with a message that all such calls share.
 // HTTP: /hold waits for Release, /chat streams its body back, any other path tells its request.
 #pragma once

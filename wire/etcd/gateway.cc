@@ -96,7 +96,8 @@ void Gateway::Handle(HttpRequest request, std::shared_ptr<HttpExchange> exchange
 
 void Gateway::CallUnary(const Target& target, HttpRequest request,
                         std::shared_ptr<HttpExchange> exchange) {
-  absl::StatusOr<grpc::ByteBuffer> message = JsonToGrpc(target.method->input_type(), request.body);
+  absl::StatusOr<grpc::ByteBuffer> message =
+      JsonToGrpc(target.method->input_type(), request.body, options_.max_request_fields);
   if (!message.ok()) return exchange->Send(ErrorResponse(ToGrpc(message.status())));
   const InnerChannel::Entry entry = channel_->Enter();
   if (!entry) return exchange->Send(ErrorResponse(ToGrpc(ErrStopped())));

@@ -24,6 +24,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "google/protobuf/descriptor.h"
+#include "wire/grpc/field_count.h"
 #include "wire/grpc/inner_channel.h"
 #include "wire/http_server.h"
 
@@ -42,6 +43,7 @@ class Gateway {
  public:
   struct Options {
     size_t max_request_bytes = 2 * 1024 * 1024;
+    size_t max_request_fields = kRequestFieldsMax;
   };
   static constexpr size_t kMaxAnswerBytes = size_t{64} << 20;
   // What the channel to the own server has to be made with.

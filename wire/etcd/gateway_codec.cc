@@ -85,13 +85,13 @@ int HttpStatusOf(grpc::StatusCode code) {
 }
 
 absl::StatusOr<grpc::ByteBuffer> JsonToGrpc(const google::protobuf::Descriptor* type,
-                                            std::string_view json) {
+                                            std::string_view json, size_t max_fields) {
   const std::unique_ptr<google::protobuf::Message> message(
       google::protobuf::MessageFactory::generated_factory()->GetPrototype(type)->New());
   const bool blank =
       std::ranges::all_of(json, [](unsigned char c) { return std::isspace(c) != 0; });
   if (!blank) {
-    const auto strict = StrictJson(type, json);
+    const auto strict = StrictJson(type, json, max_fields);
     if (!strict.ok()) return strict.status();
     google::protobuf::util::JsonParseOptions options;
     options.ignore_unknown_fields = true;

@@ -11,6 +11,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "google/protobuf/descriptor.h"
+#include "wire/grpc/field_count.h"
 #include "wire/http_message.h"
 
 namespace holdfast::server {
@@ -20,7 +21,8 @@ int HttpStatusOf(grpc::StatusCode code);
 
 // An empty text is an empty message. InvalidArgument: not JSON, or not of that form.
 absl::StatusOr<grpc::ByteBuffer> JsonToGrpc(const google::protobuf::Descriptor* type,
-                                            std::string_view json);
+                                            std::string_view json,
+                                            size_t max_fields = kRequestFieldsMax);
 // Internal: the bytes are no such message.
 absl::StatusOr<std::string> GrpcToJson(const google::protobuf::Descriptor* type,
                                        const grpc::ByteBuffer& bytes);

@@ -113,18 +113,39 @@ absl::Status CheckMessage(const Descriptor& type, json& object) {
   return absl::OkStatus();
 }
 
+// Before it is parsed, because a parsed value takes many times the room of its text.
+absl::Status CheckDepthAndCount(const Descriptor& type, std::string_view text, size_t max_fields) {
+  int depth = 0;
+  size_t values = 0;
+  bool in_string = false;
+  for (size_t i = 0; i < text.size(); ++i) {
+    const char c = text[i];
+    if (in_string) {
+      if (c == '\\') ++i;
+      in_string = c != '"';
+    } else if (c == '}' || c == ']') {
+      --depth;
+    } else if (c > ' ') {
+      if (depth > kJsonDepthMax) {
+        return absl::InvalidArgumentError(fmt::format("nested deeper than {}", kJsonDepthMax));
+      }
+      in_string = c == '"';
+      const bool opens = c == '{' || c == '[';
+      depth += opens ? 1 : 0;
+      if ((opens || c == ',') && ++values > max_fields) return TooManyFields(type, max_fields);
+    }
+  }
+  return absl::OkStatus();
+}
+
 }  // namespace
 
-absl::StatusOr<std::string> StrictJson(const Descriptor* type, std::string_view text) {
-  bool too_deep = false;
-  const auto watch_depth = [&](int depth, json::parse_event_t, const json&) {
-    too_deep = too_deep || depth > kJsonDepthMax;
-    return !too_deep;
-  };
-  json message = json::parse(text, watch_depth, /*allow_exceptions=*/false);
-  if (too_deep) {
-    return absl::InvalidArgumentError(fmt::format("nested deeper than {}", kJsonDepthMax));
+absl::StatusOr<std::string> StrictJson(const Descriptor* type, std::string_view text,
+                                       size_t max_fields) {
+  if (absl::Status status = CheckDepthAndCount(*type, text, max_fields); !status.ok()) {
+    return status;
   }
+  json message = json::parse(text, nullptr, /*allow_exceptions=*/false);
   if (!message.is_object()) return absl::InvalidArgumentError("the request is not a JSON object");
   if (absl::Status status = CheckMessage(*type, message); !status.ok()) return status;
   return message.dump();

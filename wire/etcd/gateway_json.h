@@ -8,6 +8,7 @@
 
 #include "absl/status/statusor.h"
 #include "google/protobuf/descriptor.h"
+#include "wire/grpc/field_count.h"
 
 namespace holdfast::server {
 
@@ -17,6 +18,7 @@ inline constexpr int kJsonDepthMax = 100;
 // `json` for a message of this type, in a form that leaves nothing to guess. InvalidArgument: not
 // JSON, or a field holds what cannot be its value. Fields that the type does not have are left in.
 absl::StatusOr<std::string> StrictJson(const google::protobuf::Descriptor* type,
-                                       std::string_view json);
+                                       std::string_view json,
+                                       size_t max_fields = kRequestFieldsMax);
 
 }  // namespace holdfast::server

@@ -10,11 +10,12 @@
 #include <grpcpp/support/server_callback.h>
 
 #include <functional>
-#include <optional>
 #include <string_view>
 #include <utility>
 
+#include "absl/status/statusor.h"
 #include "wire/grpc/call_context.h"
+#include "wire/grpc/field_count.h"
 
 namespace holdfast::server {
 
@@ -39,8 +40,8 @@ class Binding {
  public:
   virtual ~Binding() = default;
   // The one request, or what a read waits for. Returns the memory that it takes then, which can be
-  // thirty times its size; nullopt: it is not of the method's type.
-  virtual std::optional<size_t> Parse(std::string_view message) = 0;
+  // thirty times its size, or the error for the client.
+  virtual absl::StatusOr<size_t> Parse(std::string_view message, size_t max_fields) = 0;
   // The one request; null if they come as a stream.
   virtual const google::protobuf::Message* request() const { return nullptr; }
   // Calls the service, and returns its reactor.
@@ -50,12 +51,18 @@ class Binding {
   virtual void OnWritten(bool /*ok*/) {}
 
  protected:
-  static std::optional<size_t> ParseInto(std::string_view bytes,
-                                         google::protobuf::Message* message) {
-    if (!message->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return std::nullopt;
-    return message->SpaceUsedLong();
+  static absl::StatusOr<size_t> ParseInto(std::string_view bytes, size_t max_fields,
+                                          google::protobuf::Message* message) {
+    constexpr size_t kFieldBytes = 80;  // about what an empty nested message takes
+    const absl::StatusOr<size_t> fields = CountFields(*message->GetDescriptor(), bytes, max_fields);
+    if (!fields.ok()) return fields.status();
+    if (!message->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
+      return absl::InternalError("grpc: error unmarshalling request");
+    }
+    return bytes.size() + *fields * kFieldBytes;
   }
-  static std::optional<size_t> ParseInto(std::string_view bytes, grpc::ByteBuffer* message) {
+  static absl::StatusOr<size_t> ParseInto(std::string_view bytes, size_t /*max_fields*/,
+                                          grpc::ByteBuffer* message) {
     const grpc::Slice slice(bytes.data(), bytes.size());
     grpc::ByteBuffer(&slice, 1).Swap(message);
     return bytes.size();
@@ -96,8 +103,8 @@ class UnaryBinding final : public BindingOf<grpc::ServerCallbackUnary, grpc::Ser
  public:
   using UnaryBinding::BindingOf::BindingOf;
 
-  std::optional<size_t> Parse(std::string_view message) override {
-    return this->ParseInto(message, &request_);
+  absl::StatusOr<size_t> Parse(std::string_view message, size_t max_fields) override {
+    return this->ParseInto(message, max_fields, &request_);
   }
   const google::protobuf::Message* request() const override { return &request_; }
   grpc::internal::ServerReactor* Start() override { return this->Bind(&request_, &response_); }
@@ -140,8 +147,8 @@ class WriterBinding final
  public:
   using WriterBinding::Writing::Writing;
 
-  std::optional<size_t> Parse(std::string_view message) override {
-    return this->ParseInto(message, &request_);
+  absl::StatusOr<size_t> Parse(std::string_view message, size_t max_fields) override {
+    return this->ParseInto(message, max_fields, &request_);
   }
   const google::protobuf::Message* request() const override { return &request_; }
   grpc::internal::ServerReactor* Start() override { return this->Bind(&request_); }
@@ -157,8 +164,8 @@ class BidiBinding final
  public:
   using BidiBinding::Writing::Writing;
 
-  std::optional<size_t> Parse(std::string_view message) override {
-    return this->ParseInto(message, wanted_);
+  absl::StatusOr<size_t> Parse(std::string_view message, size_t max_fields) override {
+    return this->ParseInto(message, max_fields, wanted_);
   }
   grpc::internal::ServerReactor* Start() override { return this->Bind(); }
   void OnRead(bool ok) override { this->reactor_->OnReadDone(ok); }

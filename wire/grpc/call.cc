@@ -49,6 +49,7 @@ class GrpcCall final : public Http2Stream,
         worker_(connection->worker()),
         id_(id),
         account_(connection->account()),
+        shares_(connection->shares()),
         head_(std::move(head)),
         staged_charge_(account_.get()),
         connection_(connection),
@@ -77,6 +78,8 @@ class GrpcCall final : public Http2Stream,
   std::string peer() const override { return account_->remote().ToString(); }
   std::string_view certificate_name() const override { return account_->certificate_name(); }
   void AddTrailingMetadata(std::string_view key, std::string_view value) override;
+  bool HasRoomForResponse() const override { return shares_->room.HasRoom(); }
+  void WaitForRoom(EventLoop::Task then) override;
   void TryCancel() override;
   grpc::ServerUnaryReactor* DefaultReactor() override { return &plain_reactor_; }
 
@@ -99,6 +102,10 @@ class GrpcCall final : public Http2Stream,
       EndIfDone();
     });
   }
+  // Runs work that the client has asked for, in its connection's share of the loop's time.
+  void RunInTurn(EventLoop::Task task) {
+    worker_->fair_work->Run({shares_, &shares_->work}, std::move(task));
+  }
   void OnHeadWanted();
   void OnReadWanted();
   void OnWriteWanted();
@@ -110,6 +117,7 @@ class GrpcCall final : public Http2Stream,
   void AskDoorkeeper();
   void StartService();
   void Deliver();
+  void DeliverMessage();
   void QueueStaged();
   void SendWhatIsQueued();
   void End(grpc::Status status);
@@ -129,6 +137,7 @@ class GrpcCall final : public Http2Stream,
   Http2Worker* const worker_;
   const int32_t id_;
   const std::shared_ptr<Ledger::Account> account_;
+  const std::shared_ptr<CallShares> shares_;
   Http2Head head_;
   Time deadline_ = Time::max();
   std::shared_ptr<Witness> witness_;
@@ -139,6 +148,7 @@ class GrpcCall final : public Http2Stream,
   Http2Head trailers_;
   grpc::Status service_status_;
   bool finishes_with_message_ = false;
+  size_t room_taken_ = 0;
 
   std::atomic<int> asked_ = 0;  // steps on their way to the loop
   std::atomic<bool> cancelled_ = false;
@@ -154,6 +164,8 @@ class GrpcCall final : public Http2Stream,
   bool reading_ = false;
   bool writing_ = false;
   bool finished_ = false;
+  bool delivering_ = false;  // the next message waits for its turn
+  std::optional<ResponseRoom::Place> waiting_for_room_;
 
   std::optional<MessageReader> in_;  // while open
   size_t unconsumed_ = 0;            // bytes for which the window was not opened again
@@ -252,8 +264,11 @@ void GrpcCall::OnRequestEnd() {
   request_ended_ = true;
   if (!open()) return;
   if (route_.method->streams_requests) return Deliver();
-  if (const absl::Status status = ParseNext(); !status.ok()) return Abort(status);
-  AskDoorkeeper();
+  RunInTurn([this, self = shared_from_this()] {
+    if (!open()) return;
+    if (const absl::Status status = ParseNext(); !status.ok()) return Abort(status);
+    AskDoorkeeper();
+  });
 }
 
 // REQUIRES: a message is whole, or no more will come.
@@ -266,8 +281,9 @@ absl::Status GrpcCall::ParseNext() {
     connection_->CountWaste(kWasteOfUnpacking);
     return message.status();
   }
-  const std::optional<size_t> parsed_bytes = binding_->Parse(*message);
-  if (!parsed_bytes.has_value()) return absl::InternalError("grpc: error unmarshalling request");
+  const absl::StatusOr<size_t> parsed_bytes =
+      binding_->Parse(*message, worker_->limits.max_request_fields);
+  if (!parsed_bytes.ok()) return parsed_bytes.status();
   route_.counts->received.Add();
   request_bytes_ = *parsed_bytes;
   in_->Shrink();
@@ -281,8 +297,9 @@ void GrpcCall::AskDoorkeeper() {
   self_ = shared_from_this();
   keeper->Consider(this, binding_->request(), [this](grpc::Status verdict) {
     worker_->loop->Post([this, verdict = std::move(verdict)] {
-      const std::shared_ptr<GrpcCall> self = std::move(self_);
-      if (open()) verdict.ok() ? StartService() : End(verdict);
+      RunInTurn([this, self = std::move(self_), verdict] {
+        if (open()) verdict.ok() ? StartService() : End(verdict);
+      });
     });
   });
 }
@@ -302,12 +319,23 @@ void GrpcCall::OnReadWanted() {
 
 // Wire W5: the window opens for what the service has taken, and for the message that it waits for.
 void GrpcCall::Deliver() {
-  if (!reading_) return;
+  if (!reading_ || delivering_) return;
   const absl::StatusOr<size_t> whole = in_->NextBytes();
   if (!whole.ok()) return Abort(whole.status());
   const size_t behind = *whole == 0 ? 0 : std::min(unconsumed_, in_->waiting() - *whole);
   connection_->Consume(id_, std::exchange(unconsumed_, behind) - behind);
   if (*whole == 0 && !request_ended_) return;
+  delivering_ = true;
+  RunInTurn([this, self = shared_from_this()] { DeliverMessage(); });
+}
+
+void GrpcCall::DeliverMessage() {
+  delivering_ = false;
+  if (!reading_) return;  // It was cancelled meanwhile.
+  if (!open()) {
+    reading_ = false;
+    return binding_->OnRead(false);
+  }
   const bool has_message = in_->waiting() > 0;
   if (has_message) {
     if (const absl::Status status = ParseNext(); !status.ok()) return Abort(status);
@@ -324,6 +352,18 @@ absl::Duration GrpcCall::TimeLeft() const {
 void GrpcCall::AddTrailingMetadata(std::string_view key, std::string_view value) {
   if (key.ends_with(kBinarySuffix)) return trailers_.Add(key, EncodeBinaryValue(value));
   trailers_.Add(key, value);
+}
+
+// The service has not finished the call, so it is alive until `then` has run.
+void GrpcCall::WaitForRoom(EventLoop::Task then) {
+  worker_->loop->Post([this, then = std::move(then)]() mutable {
+    if (cancelled_) return std::move(then)();
+    waiting_for_room_ = shares_->room.Wait([this, then = std::move(then)]() mutable {
+      waiting_for_room_.reset();
+      RunInTurn(std::move(then));
+    });
+    shares_->room.ResumeSome();
+  });
 }
 
 // Not by Ask: it may come while OnDone runs.
@@ -350,6 +390,9 @@ void GrpcCall::Finish(grpc::Status status, bool with_message) {
   }
   service_status_ = std::move(status);
   finishes_with_message_ = with_message;
+  if (with_message && staged_.has_value() && staged_->size() > kSmallAnswerBytes) {
+    room_taken_ = shares_->room.Take(staged_->size());
+  }
   Ask<&GrpcCall::OnFinishWanted>();
 }
 
@@ -476,6 +519,7 @@ void GrpcCall::OnClosed(bool answered) {
 
 void GrpcCall::TellReactorOfEnd(bool cancelled) {
   if (cancelled && !cancelled_.exchange(true) && reactor_ != nullptr) reactor_->OnCancel();
+  if (waiting_for_room_.has_value()) shares_->room.Remove (*waiting_for_room_)();
   if (std::exchange(reading_, false)) binding_->OnRead(false);
   if (std::exchange(writing_, false)) binding_->OnWritten(false);
 }
@@ -484,6 +528,8 @@ void GrpcCall::EndIfDone() {
   if (!finished_ || connection_ != nullptr || asked_ > 0) return;
   const std::shared_ptr<GrpcCall> last = std::move(self_);
   reactor_->OnDone();
+  shares_->room.GiveBack(std::exchange(room_taken_, 0));
+  shares_->room.ResumeSome();
 }
 
 void GrpcCall::StopSharing() {

@@ -10,7 +10,9 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 
+#include "absl/functional/any_invocable.h"
 #include "absl/functional/function_ref.h"
 #include "absl/time/time.h"
 #include "wire/caller.h"
@@ -46,6 +48,12 @@ class CallContext {
   void set_witness(std::shared_ptr<Witness> witness) {
     if (witness_seat_ != nullptr) witness_seat_->swap(witness);
   }
+
+  // Wire W10: false while the connection has so much to send that a response which may be large
+  // should not be made yet.
+  virtual bool HasRoomForResponse() const { return true; }
+  // Calls `then` once, when there may be room or the call is cancelled. REQUIRES: there was none.
+  virtual void WaitForRoom(absl::AnyInvocable<void() &&> then) { std::move(then)(); }
 
   // Before Finish.
   virtual void AddTrailingMetadata(std::string_view key, std::string_view value) = 0;

@@ -1,5 +1,5 @@
 // A service for clients. It names its methods once, and both our port and a server of gRPC's (the
-// way from inside the process, and --client-transport=grpc) can call them (Wire W1):
+// way from inside the process) can call them (Wire W1):
 //
 //   LockService() : RpcService("v3lockpb.Lock") { Serve("Lock", &LockService::Lock); }
 //   grpc::ServerUnaryReactor* Lock(CallContext*, const LockRequest*, LockResponse*);

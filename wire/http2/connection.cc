@@ -216,15 +216,11 @@ void Http2Connection::OnEvents(uint32_t events) {
 
 void Http2Connection::Read() {
   if (!serving() || !unsent_.empty()) return;
+  if (shares_->work.has_backlog()) return ReadSoon();
   std::array<char, kRoundReadBytes> bytes;
   const Socket::Moved count = socket_.Read(bytes);
   if (!count.has_value()) return Close();
-  if (socket_.HasPending() && !std::exchange(read_due_, true)) {
-    worker_->loop->Defer([self = shared_from_this()] {
-      self->read_due_ = false;
-      self->Read();
-    });
-  }
+  if (socket_.HasPending()) ReadSoon();
   if (*count == 0) return;
   last_moved_ = now();
   const ssize_t result =
@@ -232,6 +228,14 @@ void Http2Connection::Read() {
   if (result >= 0) return FlushSoon();
   Fail(fault_.value_or(Fault{Refusals::kProtocol, NGHTTP2_PROTOCOL_ERROR,
                              nghttp2_strerror(static_cast<int>(result))}));
+}
+
+void Http2Connection::ReadSoon() {
+  if (std::exchange(read_due_, true)) return;
+  worker_->loop->Defer([self = shared_from_this()] {
+    self->read_due_ = false;
+    self->Read();
+  });
 }
 
 void Http2Connection::FlushSoon() {

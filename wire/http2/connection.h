@@ -21,6 +21,8 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "wire/event_loop.h"
+#include "wire/grpc/response_room.h"
+#include "wire/http2/fair_work.h"
 #include "wire/http2/ledger.h"
 #include "wire/http2/limits.h"
 #include "wire/http2/session.h"
@@ -44,12 +46,20 @@ struct Http2Worker {
   Refusals* refusals = nullptr;
   std::function<std::shared_ptr<Http2Stream>(Http2Connection*, int32_t id, Http2Head)> new_stream;
   std::shared_ptr<EventLoop> loop;
+  std::optional<FairWork> fair_work;  // of that loop
   // Only who has a deadline is here: idle connections cost no time.
   std::set<std::pair<Http2Stream::Time, Http2Connection*>> looks;
   std::optional<Http2Stream::Time> sweeping_until = std::nullopt;  // of a sweep under way
   // How many calls wait with a message that exists once: each is charged its part.
   absl::flat_hash_map<const void*, size_t> sharers;
   std::string frames;  // of the one that writes now
+};
+
+// What the calls of one connection share. They may outlive the connection.
+struct CallShares {
+  explicit CallShares(const Http2Limits& limits) : room(limits.max_unsent_bytes) {}
+  FairWork::Caller work;
+  ResponseRoom room;
 };
 
 class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
@@ -62,6 +72,7 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   // For its streams.
   Http2Worker* worker() const { return worker_; }
   const std::shared_ptr<Ledger::Account>& account() const { return account_; }
+  const std::shared_ptr<CallShares>& shares() const { return shares_; }
   const Socket& socket() const { return socket_; }
   // One copy for each request other than gRPC that is under way.
   std::weak_ptr<const void>& http_ticket() { return http_ticket_; }
@@ -96,6 +107,7 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
 
   void OnEvents(uint32_t events);
   void Read();
+  void ReadSoon();
   void FlushSoon();
   void Flush();
   // False: the socket is full, or the connection closed.
@@ -130,6 +142,7 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   Http2Worker* const worker_;
   Socket socket_;
   std::shared_ptr<Ledger::Account> account_;
+  const std::shared_ptr<CallShares> shares_ = std::make_shared<CallShares>(worker_->limits);
   std::optional<Ledger::Charge> charge_;
   std::optional<Http2Session> session_;
   absl::flat_hash_map<int32_t, std::shared_ptr<Http2Stream>> streams_;

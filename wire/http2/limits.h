@@ -5,6 +5,8 @@
 #include <cstddef>
 #include <cstdint>
 
+#include "wire/grpc/field_count.h"
+
 namespace holdfast::server {
 
 struct Http2Limits {
@@ -14,6 +16,9 @@ struct Http2Limits {
   size_t max_headers = 128;
   // Of a gRPC request, packed and unpacked.
   size_t max_message_bytes = size_t{2} << 20;
+  size_t max_request_fields = kRequestFieldsMax;
+  // Reads wait while the finished responses of their connection hold this much (Wire W10).
+  size_t max_unsent_bytes = size_t{16} << 20;
   // What a client may send on a stream ahead of what its service has taken.
   uint32_t stream_window_bytes = uint32_t{1} << 20;
   // Under way: streams, heads, requests and unsent answers. All together is above what a member

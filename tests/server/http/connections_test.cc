@@ -15,7 +15,6 @@
 #include "server/http/client_port.h"
 #include "server/http/descriptor_plan.h"
 #include "tests/eventually.h"
-#include "wire/connection_table.h"
 
 namespace holdfast::server {
 namespace {
@@ -54,19 +53,6 @@ TEST(DescriptorPlanTest, EveryPartFitsAtAnyLimit) {
       << "the operator's limit, and what a member has open itself";
 }
 
-TEST(RemoteAddressTest, GrpcsNameAndTheSocketsAreTheSame) {
-  const auto v4 = RemoteAddress::Parse("ipv4:10.0.0.1:5000");
-  ASSERT_TRUE(v4.has_value());
-  EXPECT_EQ(v4->port, 5000);
-  EXPECT_EQ(v4, RemoteAddress::Parse("ipv6:%5B::ffff:10.0.0.1%5D:5000"));
-  EXPECT_EQ(RemoteAddress::Parse("ipv6:[fe80::1%25eth0]:1"),
-            RemoteAddress::Parse("ipv6:[fe80::1]:1"));
-  for (const char* other :
-       {"", "inproc", "unix:/run/x", "ipv4:10.0.0.1", "ipv4:10.0.0.1:x", "a:b:1"}) {
-    EXPECT_EQ(RemoteAddress::Parse(other), std::nullopt) << other;
-  }
-}
-
 // The watch says that it is there, then nothing.
 class SilentWatch : public RpcService {
  public:
@@ -94,7 +80,7 @@ class SilentWatch : public RpcService {
   }
 };
 
-class ConnectionsTest : public testing::TestWithParam<ClientTransport> {
+class ConnectionsTest : public testing::Test {
  protected:
   ConnectionsTest() {
     ClientPort::Options options;
@@ -103,7 +89,6 @@ class ConnectionsTest : public testing::TestWithParam<ClientTransport> {
     options.metrics_urls = {{.host = "127.0.0.1", .port = 0}};
     options.services = {&watch_};
     options.max_request_bytes = 4096;
-    options.transport = GetParam();
     options.fds_end = kEnd;
     options.connection_counts = &counts_;
     auto port = ClientPort::Open(options);
@@ -168,7 +153,7 @@ class Watcher {
       stream_;
 };
 
-TEST_P(ConnectionsTest, ANewOneTakesThePlaceOfTheOneThatWasIdleLongest) {
+TEST_F(ConnectionsTest, ANewOneTakesThePlaceOfTheOneThatWasIdleLongest) {
   // The oldest of all, on each address; silent, and not idle.
   Watcher first(port_->bound()[0].Address());
   Watcher second(port_->bound()[1].Address());
@@ -194,7 +179,7 @@ TEST_P(ConnectionsTest, ANewOneTakesThePlaceOfTheOneThatWasIdleLongest) {
   EXPECT_EQ(counts_.turned_away.value(), 0u);
 }
 
-TEST_P(ConnectionsTest, WhereNobodyIsIdleANewOneIsTurnedAway) {
+TEST_F(ConnectionsTest, WhereNobodyIsIdleANewOneIsTurnedAway) {
   Watcher watcher(port_->bound()[0].Address());
   ASSERT_TRUE(watcher.Answers());
   LeaveFree(0);
@@ -214,7 +199,7 @@ TEST_P(ConnectionsTest, WhereNobodyIsIdleANewOneIsTurnedAway) {
   EXPECT_NE(Idle(), nullptr);
 }
 
-TEST_P(ConnectionsTest, GrpcsHealthIsToldUntilThePortStops) {
+TEST_F(ConnectionsTest, GrpcsHealthIsToldUntilThePortStops) {
   using Response = grpc::health::v1::HealthCheckResponse;
   const auto stub = grpc::health::v1::Health::NewStub(
       grpc::CreateChannel(port_->bound()[0].Address(), grpc::InsecureChannelCredentials()));
@@ -234,40 +219,6 @@ TEST_P(ConnectionsTest, GrpcsHealthIsToldUntilThePortStops) {
   ASSERT_TRUE(reader->Read(&health));
   EXPECT_EQ(health.status(), Response::NOT_SERVING);
   EXPECT_TRUE(reader->Finish().ok());
-}
-
-INSTANTIATE_TEST_SUITE_P(BothPorts, ConnectionsTest,
-                         testing::Values(ClientTransport::kWire, ClientTransport::kGrpc));
-
-// The number of a descriptor that gRPC has closed belongs to somebody else soon.
-TEST(ConnectionTableTest, ClosesNothingThatOnlyHasTheSameNumber) {
-  Url url = {.host = "127.0.0.1", .port = 0};
-  const auto sockets = ListenSockets::Open("listen", &url);
-  ASSERT_TRUE(sockets.ok());
-  const auto accept_one = [&] {
-    int fd = -1;
-    EXPECT_TRUE(
-        Eventually([&] { return (fd = accept(sockets->fds()[0], nullptr, nullptr)) >= 0; }));
-    return fd;
-  };
-  ConnectionTable table;
-  RawClient before(url.port);
-  const int number = accept_one();
-  table.Add(number);
-  EXPECT_EQ(table.Count(), 1u);
-  RawClient after(url.port);
-  const int accepted = accept_one();
-  ASSERT_EQ(dup3(accepted, number, O_CLOEXEC), number);
-  close(accepted);
-  EXPECT_EQ(before.ReadAll(), "");
-  EXPECT_FALSE(table.CloseIdlest());
-  EXPECT_EQ(table.Count(), 0u);
-  EXPECT_EQ(send(number, "alive", 5, MSG_NOSIGNAL), 5);
-  EXPECT_EQ(after.ReadUntil("alive"), "alive");
-  table.Add(number);
-  EXPECT_TRUE(table.CloseIdlest());
-  EXPECT_EQ(after.ReadAll(), "");
-  close(number);
 }
 
 }  // namespace

@@ -77,17 +77,24 @@ class ExchangeStreamTest : public ::testing::Test, protected DoorMember {
     request.mutable_put()->set_value(std::string(size, 'x'));
     ASSERT_EQ(door().Call(request).reply.code(), 0u);
   }
+  // The key "a" is small, and the range from "a" to "b" is a long read of three keys.
+  void PutLongRange() {
+    PutValue("a", 10);
+    for (const char* key : {"a1", "a2"}) PutValue(key, KvReads::kShortReadWork);
+  }
   // Nothing that goes to the scan threads begins until the holder is gone.
   class ScansHeld {
    public:
     explicit ScansHeld(KvReads* reads) {
-      for (int i = 0; i < 2; ++i) {
-        CHECK_OK(reads->scans().Post([state = state_] {
+      const int threads = KvService::Options().scan_threads;
+      for (int i = 0; i < threads; ++i) {
+        const auto hold = [state = state_] {
           ++state->held;
           state->go_on.WaitForNotification();
-        }));
+        };
+        CHECK_OK(reads->scans().Post(hold, std::to_string(i)));
       }
-      while (state_->held < 2) std::this_thread::yield();
+      while (state_->held < threads) std::this_thread::yield();
     }
     ~ScansHeld() { Release(); }
     void Release() {
@@ -195,20 +202,34 @@ TEST_F(ExchangeStreamTest, ABatchOfExactlyTheLimitIsTaken) {
 // ---------------------------------------------------------------- who waits for whom
 
 TEST_F(ExchangeStreamTest, AScanHoldsUpNoGetBehindIt) {
-  PutValue("a", 10);
+  PutLongRange();
   auto caller = Open();
   ScansHeld held(service_->reads());
   ExchangeRequests batch;
-  Add(1, "range { key: 'a' range_end: 'b' }", &batch);
+  // First, because the rest of a batch goes to the scan threads if its slice of time ends.
+  Add(5, "txn { success { request_range { key: 'a' } } }", &batch);
+  Add(1, "range { key: 'a' range_end: 'b' keys_only: true }", &batch);
   Add(2, "range { key: 'a' }", &batch);
   Add(3, "put { key: 'c' }", &batch);
   Add(4, "range { key: 'a' serializable: true }", &batch);
-  Add(5, "txn { success { request_range { key: 'a' } } }", &batch);
   caller->Send(batch);
   for (const uint64_t id : {2, 3, 4, 5}) EXPECT_TRUE(caller->Await(id).has_value()) << id;
   EXPECT_FALSE(caller->Find(1).has_value());
   held.Release();
-  EXPECT_EQ(caller->Await(1)->reply.range().count(), 1);
+  EXPECT_EQ(caller->Await(1)->reply.range().count(), 3);
+}
+
+TEST_F(ExchangeStreamTest, WritesStayBehindACostlyOne) {
+  PutLongRange();
+  auto caller = Open();
+  ExchangeRequests batch;
+  Add(1, "delete_range { key: 'a' range_end: 'b' }", &batch);
+  Add(2, "put { key: 'a' }", &batch);
+  caller->Send(batch);
+  caller->Send(Request(3, "put { key: 'a1' }"));
+  EXPECT_EQ(caller->Await(1)->reply.delete_range().deleted(), 3);
+  EXPECT_EQ(caller->Await(2)->reply.put().header().revision(), 6);
+  EXPECT_EQ(caller->Await(3)->reply.put().header().revision(), 7);
 }
 
 TEST_F(ExchangeStreamTest, AWriteThatWaitsHoldsUpNoReadAndNoLaterBatch) {
@@ -426,12 +447,12 @@ TEST_F(ExchangeStreamTest, ManyGetsOfALargeValueTakeBoundedMemory) {
 // ---------------------------------------------------------------- giving up
 
 TEST_F(ExchangeStreamTest, AScanThatNobodyWaitsForIsNotBegun) {
-  PutValue("a", 10);
+  PutLongRange();
   auto caller = Open();
   ScansHeld held(service_->reads());
   ExchangeRequests batch, cancel;
-  Add(1, "range { key: 'a' range_end: 'b' serializable: true }", &batch);
-  Add(2, "range { key: 'a' range_end: 'b' serializable: true }", &batch);
+  Add(1, "range { key: 'a' range_end: 'b' keys_only: true serializable: true }", &batch);
+  Add(2, "range { key: 'a' range_end: 'b' keys_only: true serializable: true }", &batch);
   Add(3, "range { key: 'a' serializable: true }", &batch);
   caller->Send(batch);
   ASSERT_TRUE(caller->Await(3).has_value());  // the scans wait for a thread
@@ -441,7 +462,7 @@ TEST_F(ExchangeStreamTest, AScanThatNobodyWaitsForIsNotBegun) {
   caller->Send(cancel);
   ASSERT_TRUE(caller->Await(4).has_value());  // the cancel was read
   held.Release();
-  EXPECT_EQ(caller->Await(2)->reply.range().count(), 1);
+  EXPECT_EQ(caller->Await(2)->reply.range().count(), 3);
   caller->CloseWrites();
   const auto end = caller->AwaitEnd();
   ASSERT_TRUE(end.has_value());
@@ -451,11 +472,11 @@ TEST_F(ExchangeStreamTest, AScanThatNobodyWaitsForIsNotBegun) {
 }
 
 TEST_F(ExchangeStreamTest, NorOneThatStillWaitsForItsReadIndex) {
-  PutValue("a", 10);
+  PutLongRange();
   auto caller = Open();
   node_->set_reads(Mode::kHold);
   ExchangeRequests cancel;
-  caller->Send(Request(1, "range { key: 'a' range_end: 'b' }"));
+  caller->Send(Request(1, "range { key: 'a' range_end: 'b' keys_only: true }"));
   ASSERT_TRUE(Eventually([&] { return node_->held_reads() == 1; }));
   cancel.add_cancel(1);
   Add(2, "put { key: 'c' }", &cancel);

@@ -385,6 +385,23 @@ TEST_F(KvServiceTest, AnAnswerTooLargeTellsToPage) {
   EXPECT_EQ(txn.status.error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED);
 }
 
+TEST_F(KvServiceTest, WhatAReadCostsDecidesWhetherItNeedsTheScanPool) {
+  std::string puts;
+  for (int i = 0; i < 4; ++i) puts += fmt::format("success {{ request_put {{ key: 'k{}' }} }}", i);
+  for (int i = 0; i < 300; ++i) {
+    Call call;
+    Txn(call, puts);
+  }
+  const std::string old_get = "success { request_range { key: 'k0' revision: 2 } }";
+  const std::string old_gets = old_get + old_get + old_get + old_get;
+  Call before, small, after;
+  EXPECT_EQ(Txn(before, old_gets).responses(3).response_range().kvs(0).version(), 1);
+  service_->reads()->scans().Stop();
+  EXPECT_EQ(Range(small, "key: 'k' range_end: 'l'").kvs_size(), 4);
+  Txn(after, old_gets);
+  ExpectError(after, ErrStopped());
+}
+
 TEST_F(KvServiceTest, APhysicalCompactionIsFlushed) {
   for (int i = 0; i < 3; ++i) PutOk("key: 'a' value: 'x'");
   Call call, again;

@@ -18,7 +18,6 @@
 #include "etcd/auth.grpc.pb.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "server/auth/auth.h"
-#include "server/http/listener.h"
 #include "server/maintenance/maintenance_service.h"
 #include "server/members/cluster_service.h"
 #include "server/members/publisher.h"

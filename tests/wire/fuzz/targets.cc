@@ -18,7 +18,6 @@
 #include "bench/cluster/certificates.h"
 #include "tests/link/stepped_link.h"
 #include "tests/wire/stepped_port.h"
-#include "wire/connection_table.h"
 #include "wire/grpc/framing.h"
 #include "wire/link/limits.h"
 #include "wire/tls/tls_context.h"
@@ -169,7 +168,6 @@ void ReadAddresses(std::string_view input) {
   HttpRequest request;
   CHECK(!ParseTarget(input, &request) || request.path.starts_with('/'));
   CHECK(!WithoutEmptySteps(input).starts_with("//"));
-  RemoteAddress::Parse(input);
 }
 
 using Target = void (*)(std::string_view);

@@ -1,0 +1,124 @@
+#include "server/kv/write_pacer.h"
+
+#include <algorithm>
+#include <condition_variable>
+#include <cstdint>
+#include <mutex>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/steady.h"
+#include "storage/mvcc/mvcc_store.h"
+
+namespace holdfast::server {
+namespace {
+
+constexpr int kPacedCallersAtOnce = 4;
+constexpr size_t kPacedWritesWaitingMax = 4096;
+// Reads of single keys at the newest revision, up to which a transaction is not examined.
+constexpr size_t kFewReads = 8;
+
+// Calls `visit(key, range_end, revision)` for each read that applying the write may make, in both
+// branches of a transaction.
+template <class Visit>
+void ForEachReadOf(WritePacer::Write write, Visit visit) {
+  if (write.deletion != nullptr) visit(write.deletion->key(), write.deletion->range_end(), 0);
+  std::vector<const etcdserverpb::TxnRequest*> nested;
+  for (const etcdserverpb::TxnRequest* txn = write.txn; txn != nullptr;) {
+    for (const etcdserverpb::Compare& compare : txn->compare()) {
+      visit(compare.key(), compare.range_end(), 0);
+    }
+    for (const auto* branch : {&txn->success(), &txn->failure()}) {
+      for (const etcdserverpb::RequestOp& op : *branch) {
+        const auto& range = op.request_range();
+        const auto& deletion = op.request_delete_range();
+        if (op.has_request_range()) visit(range.key(), range.range_end(), range.revision());
+        if (!deletion.range_end().empty()) visit(deletion.key(), deletion.range_end(), 0);
+        if (op.has_request_txn()) nested.push_back(&op.request_txn());
+      }
+    }
+    txn = nested.empty() ? nullptr : nested.back();
+    if (txn != nullptr) nested.pop_back();
+  }
+}
+
+}  // namespace
+
+struct WritePacer::Signals {
+  std::mutex mutex;
+  std::condition_variable changed;
+  bool stopped = false;
+};
+
+WritePacer::WritePacer(const KvStateMachine* machine)
+    : machine_(machine),
+      signals_(std::make_shared<Signals>()),
+      lanes_(kPacedCallersAtOnce, kPacedWritesWaitingMax, /*threads_per_caller=*/1) {}
+
+bool WritePacer::MayBeCostly(Write write) {
+  size_t reads = 0;
+  bool visits_many = false;
+  ForEachReadOf(write, [&](const std::string& /*key*/, const std::string& end, int64_t revision) {
+    ++reads;
+    visits_many = visits_many || !end.empty() || revision > 0;
+  });
+  return visits_many || reads > kFewReads;
+}
+
+bool WritePacer::Exceeds(Write write, size_t work) const {
+  const std::shared_ptr<storage::MvccStore> store = machine_->store();
+  const std::unique_ptr<storage::MvccStore::View> view = store->NewView();
+  size_t spent = 0;
+  bool exceeded = false;
+  view->SetWorkMeter([&](size_t step) {
+    exceeded = std::exchange(spent, spent + step) > work;
+    return !exceeded;
+  });
+  ForEachReadOf(write, [&](const std::string& key, const std::string& end, int64_t revision) {
+    if (exceeded) return;
+    storage::RangeResult unused;
+    // The write itself meets any error again.
+    view->Range({.key = key,
+                 .range_end = end,
+                 .revision = revision,
+                 .count_only = true,
+                 .sum_bytes = true},
+                &unused)
+        .IgnoreError();
+  });
+  return exceeded;
+}
+
+absl::Status WritePacer::Pace(Write write, std::string_view caller, Go go) {
+  return lanes_.Post(
+      [this, write, go = std::move(go)]() mutable { GiveTurn(write, std::move(go)); }, caller);
+}
+
+void WritePacer::GiveTurn(Write write, Go go) {
+  const bool pauses = Exceeds(write, kVeryCostlyWork);
+  const absl::Duration begin = base::SteadyNow();
+  const auto ended = std::make_shared<bool>(false);
+  std::move(go)(Turn(nullptr, [signals = signals_, ended](const void* /*nothing*/) {
+    const std::lock_guard lock(signals->mutex);
+    *ended = true;
+    signals->changed.notify_all();
+  }));
+  std::unique_lock lock(signals_->mutex);
+  signals_->changed.wait(lock, [&] { return *ended || signals_->stopped; });
+  if (!pauses) return;
+  const absl::Duration pause = std::min(kPauseFactor * (base::SteadyNow() - begin), kPauseMax);
+  signals_->changed.wait_for(lock, absl::ToChronoNanoseconds(pause),
+                             [this] { return signals_->stopped; });
+}
+
+void WritePacer::Stop() {
+  {
+    const std::lock_guard lock(signals_->mutex);
+    signals_->stopped = true;
+    signals_->changed.notify_all();
+  }
+  lanes_.Stop();
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,123 @@
+// Wire W9 and W10: a caller is charged for its work, and is slowed down instead of refused.
+#include <gmock/gmock.h>
+#include <google/protobuf/struct.pb.h>
+#include <gtest/gtest.h>
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "tests/wire/frame_client.h"
+#include "wire/grpc/field_count.h"
+#include "wire/http2/fair_work.h"
+
+namespace holdfast::server::frames {
+namespace {
+
+using std::chrono::milliseconds;
+using ::testing::HasSubstr;
+
+class FairWorkTest : public testing::Test {
+ protected:
+  using Caller = std::shared_ptr<FairWork::Caller>;
+
+  static Caller NewCaller() { return std::make_shared<FairWork::Caller>(); }
+  void Ask(const Caller& caller, char name, std::chrono::microseconds cost) {
+    work_.Run(caller, [this, name, cost] {
+      done_ += name;
+      now_ += cost;
+    });
+  }
+
+  FairWork::Time now_;
+  std::string done_;
+  std::shared_ptr<EventLoop> loop_ = EventLoop::Stepped(nullptr);
+  FairWork work_{loop_.get(), [this] { return now_; }};
+};
+
+TEST_F(FairWorkTest, AFloodGetsOneSliceOfEachRoundAndAModestCallerNeverWaits) {
+  const Caller flood = NewCaller();
+  const Caller modest = NewCaller();
+  for (const char name : std::string("abcd")) Ask(flood, name, milliseconds(5));
+  EXPECT_TRUE(flood->has_backlog());
+  for (int round = 0; round < 3; ++round) {
+    Ask(modest, '.', std::chrono::microseconds(50));
+    loop_->Turn();
+  }
+  EXPECT_EQ(done_, "a.b.c.d");
+  EXPECT_FALSE(flood->has_backlog());
+  now_ += FairWork::kDebtMax;
+  Ask(flood, 'e', milliseconds(5));
+  EXPECT_EQ(done_.back(), 'e');
+}
+
+TEST_F(FairWorkTest, ManyFloodsShareThatSliceInTurn) {
+  for (const char name : std::string("abc")) {
+    const Caller flood = NewCaller();
+    for (int i = 0; i < 3; ++i) Ask(flood, name, milliseconds(5));
+  }
+  done_.clear();
+  while (loop_->Turn()) done_ += '.';
+  EXPECT_EQ(done_, "a.b.c.a.b.c.");
+}
+
+std::string PatientCalls(int count) {
+  std::string bytes;
+  for (int i = 0; i < count; ++i) {
+    bytes += Say(2 * i + 1, "", {{"large", ""}, {"patient", ""}, {"hold", ""}});
+  }
+  return bytes;
+}
+
+TEST(ResponseRoom, ABurstBeyondTheConnectionsLimitIsSlowedDownAndFullyAnswered) {
+  constexpr int kCalls = 100;
+  constexpr size_t kLimit = 10 * SteppedPort::kLargeBytes;
+  SteppedPort port({.max_unsent_bytes = kLimit / 4, .max_connection_bytes = kLimit});
+  Client client(&port, Hello(100) + PatientCalls(kCalls));
+  client.Release();
+  EXPECT_LT(port.http2().ledger().bytes(), kLimit);
+  EXPECT_TRUE(Client(&port).IsServed(1));
+  for (int i = 0; i < kCalls; ++i) client.Send(Window(2 * i + 1, 1 << 20));
+  for (int i = 0; i < kCalls; ++i) EXPECT_EQ(client.streams[2 * i + 1].status(), "0 ") << i;
+}
+
+TEST(ResponseRoom, ACallThatWaitsEndsWhenItIsCancelledOrItsClientVanishes) {
+  SteppedPort port({.max_unsent_bytes = SteppedPort::kLargeBytes});
+  Client client(&port, Hello(100) + PatientCalls(10));
+  client.Release();
+  client.Send(Cancel(19));
+  EXPECT_EQ(port.seen.done, 1);
+  client.Vanish();
+  port.Run();
+  EXPECT_EQ(port.seen.done, 10);
+}
+
+TEST(FieldCount, CountsNestedAndUnknownFieldsButNotWhatLooksLikeThemInAValue) {
+  google::protobuf::ListValue list;
+  list.add_values()->set_string_value(std::string("\n\0\n\0", 4));
+  list.add_values()->mutable_list_value()->add_values()->set_number_value(1);
+  const auto& type = *google::protobuf::ListValue::descriptor();
+  const std::string bytes = list.SerializeAsString() + "\x78\x01";
+  EXPECT_EQ(CountFields(type, bytes, 7).value_or(0), 7U);
+  EXPECT_FALSE(CountFields(type, bytes, 6).ok());
+}
+
+// The parser reads all of them before it finds that the message is cut short.
+TEST(FieldCount, ALengthThatIsTooLargeHidesNoFields) {
+  std::string bytes = "\n\xff\x7f\x32\xff\x7f";
+  for (int i = 0; i < 100; ++i) bytes += {'\n', '\0'};
+  EXPECT_FALSE(CountFields(*google::protobuf::ListValue::descriptor(), bytes, 50).ok());
+}
+
+TEST(FieldCount, ARequestWithTooManyFieldsNeverReachesItsService) {
+  SteppedPort port({.max_request_fields = 100});
+  std::string fields;
+  for (int i = 0; i < 101; ++i) fields += {'\x12', '\0'};
+  Client client(&port, Hello() + Call(1, "Say") + Data(1, MessagePrefix(fields.size()) + fields));
+  EXPECT_THAT(client.streams[1].status(), HasSubstr("more than 100 fields"));
+  EXPECT_EQ(port.seen.begun, 0);
+  EXPECT_TRUE(client.IsServed(3));
+}
+
+}  // namespace
+}  // namespace holdfast::server::frames
