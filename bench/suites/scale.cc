@@ -7,6 +7,7 @@
 #include <chrono>
 #include <filesystem>
 #include <memory>
+#include <optional>
 #include <string>
 #include <system_error>
 #include <utility>
@@ -31,7 +32,9 @@ constexpr double kGoal = 0.2;  // of the first size's rate may be lost
 constexpr uint64_t kDiskCopies = 3;
 constexpr uint64_t kDiskPerKey = 160;
 constexpr uint64_t kDiskPerMember = uint64_t{512} << 20;  // log files, whatever is in them
-constexpr uint64_t kChunk = 250'000;                      // keys loaded at once
+constexpr int kQuickReads = 10;
+constexpr int64_t kFirstPageKeys = 500;
+constexpr uint64_t kChunk = 250'000;  // keys loaded at once
 constexpr absl::Duration kSettleLimit = absl::Minutes(3);
 constexpr absl::Duration kCallTimeout = absl::Minutes(2);
 constexpr absl::Duration kStopTimeout = absl::Minutes(2);
@@ -194,6 +197,7 @@ class Bench {
 
   absl::Status Load() {
     const int64_t begin_ns = MonotonicNs();
+    const CpuSample before = TakeCpuSample(servers_.pids);
     const uint64_t chunk = kChunk / session_->TxnKeys() * session_->TxnKeys();
     for (uint64_t done = 0; done < keys_;) {
       if (absl::Status status = InTime(); !status.ok()) return status;
@@ -207,6 +211,7 @@ class Bench {
     const auto settled = SleepUntilQuiet(servers_.pids, kSettleLimit, cancelled_);
     if (!settled.ok()) return settled.status();
     Add("settle", "s", *settled, Better::kLower);
+    Add("load_cpu", "s", TakeCpuSample(servers_.pids).servers - before.servers, Better::kLower);
     if (absl::Status status = AddMemoryOfMembers(); !status.ok()) return status;
     const double members = double(servers_.pids.size());
     const double disk = double(servers_.cluster->DiskBytes());
@@ -251,7 +256,11 @@ class Bench {
   absl::Status Ranges() {
     if (absl::Status status = InTime(); !status.ok()) return status;
     Say("ranges");
-    const auto times = MeasureRanges(options_, servers_.endpoints[0], cancelled_);
+    // Background work left over from the puts would count as the ranges' CPU time.
+    if (const auto quiet = SleepUntilQuiet(servers_.pids, kSettleLimit, cancelled_); !quiet.ok()) {
+      return quiet.status();
+    }
+    const auto times = MeasureRanges(options_, servers_.endpoints[0], cancelled_, servers_.pids);
     if (!times.ok()) return times.status();
     table_.metrics.insert(table_.metrics.end(), times->begin(), times->end());
     return absl::OkStatus();
@@ -306,34 +315,51 @@ const Metric* Find(const Table& table, const std::string& name) {
 
 absl::StatusOr<std::vector<Metric>> MeasureRanges(const Options& options,
                                                   const std::string& endpoint,
-                                                  const std::atomic<bool>& cancelled) {
+                                                  const std::atomic<bool>& cancelled,
+                                                  const std::vector<pid_t>& pids) {
   const DataShape shape(options.key_prefix, options.key_size, options.value_size, options.seed);
   const uint64_t keys = std::min(options.load, options.scale.range_keys);
   const uint64_t first = (options.load - keys) / 2;
-  uint64_t kvs = 0;
-  uint64_t count = 0;
-  const auto whole =
-      Ask(endpoint, shape, cancelled, {{.first = first, .end = first + keys}}, &kvs, &count);
-  if (!whole.ok()) return whole.status();
-  if (kvs != keys) return WrongAnswer("range", kvs, keys);
-
   // As a client pages that knows its last key: each page goes to the range's end.
   std::vector<RangePart> pages;
   for (uint64_t k = first; k < first + keys; k += options.scale.page) {
     pages.push_back({.first = k, .end = first + keys, .limit = int64_t(options.scale.page)});
   }
-  const auto paged = Ask(endpoint, shape, cancelled, pages, &kvs, &count);
-  if (!paged.ok()) return paged.status();
-  if (kvs != keys) return WrongAnswer("pages", kvs, keys);
-
-  const auto counted =
-      Ask(endpoint, shape, cancelled,
-          {{.first = 0, .end = options.load, .limit = 0, .count_only = true}}, &kvs, &count);
-  if (!counted.ok()) return counted.status();
-  if (count != options.load) return WrongAnswer("count", count, options.load);
-  return std::vector<Metric>{{"range_in_one", "s", *whole, Better::kLower},
-                             {"range_in_pages", "s", *paged, Better::kLower},
-                             {"count_all", "s", *counted, Better::kLower}};
+  struct Read {
+    std::string name;
+    std::vector<RangePart> parts;
+    uint64_t kvs;
+    std::optional<uint64_t> count;
+    int times;  // Quick reads are repeated, because CPU time is counted in steps of 10 ms.
+  };
+  const std::vector<Read> reads = {
+      {"count_all", {{.end = options.load, .count_only = true}}, 0, options.load, kQuickReads},
+      {"first_page",
+       {{.end = options.load, .limit = kFirstPageKeys}},
+       std::min<uint64_t>(options.load, kFirstPageKeys),
+       options.load,
+       kQuickReads},
+      {"range_in_one", {{.first = first, .end = first + keys}}, keys, keys, 1},
+      {"range_in_pages", pages, keys, std::nullopt, 1}};
+  std::vector<Metric> metrics;
+  for (const Read& read : reads) {
+    double seconds = 0;
+    const CpuSample begin = TakeCpuSample(pids);
+    for (int i = 0; i < read.times; ++i) {
+      uint64_t kvs = 0;
+      uint64_t count = 0;
+      const auto took = Ask(endpoint, shape, cancelled, read.parts, &kvs, &count);
+      if (!took.ok()) return took.status();
+      if (kvs != read.kvs) return WrongAnswer(read.name.c_str(), kvs, read.kvs);
+      if (count != read.count.value_or(count)) return WrongAnswer("count", count, *read.count);
+      seconds += *took;
+    }
+    metrics.push_back({read.name, "s", seconds / read.times, Better::kLower});
+    if (pids.empty()) continue;
+    const double cpu = TakeCpuSample(pids).servers - begin.servers;
+    metrics.push_back({read.name + "_cpu", "s", cpu / read.times, Better::kLower});
+  }
+  return metrics;
 }
 
 uint64_t ScaleDiskBytes(uint64_t keys, int members, size_t pair_bytes) {

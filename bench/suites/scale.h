@@ -18,12 +18,14 @@
 
 namespace holdfast::bench {
 
-// Times three reads of a store that holds options.load keys: a range of options.scale.range_keys in
-// one response ("range_in_one"), the same in pages ("range_in_pages"), and the count of all keys
-// ("count_all"). DataLoss if a response has the wrong number of keys.
+// Times four reads of a store that holds options.load keys: the count of all keys ("count_all"),
+// the first 500 of them ("first_page"), a range of options.scale.range_keys in one response
+// ("range_in_one"), and the same in pages ("range_in_pages"). With `pids`, each also has the CPU
+// time of those processes ("count_all_cpu"). DataLoss if a response has the wrong number of keys.
 absl::StatusOr<std::vector<Metric>> MeasureRanges(const Options& options,
                                                   const std::string& endpoint,
-                                                  const std::atomic<bool>& cancelled);
+                                                  const std::atomic<bool>& cancelled,
+                                                  const std::vector<pid_t>& pids = {});
 
 // What a cluster of `members` needs on the disk for `keys`, its peak while loading included.
 uint64_t ScaleDiskBytes(uint64_t keys, int members, size_t pair_bytes);
