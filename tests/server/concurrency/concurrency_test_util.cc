@@ -6,7 +6,24 @@ namespace holdfast::server::testing {
 
 namespace {
 
+// gRPC 1.51 ends its callback threads with the last channel that used them, and may crash if one of
+// those threads drops that channel. These tests have such a channel each, so one more is kept for
+// good. The client library does the same (client/call/grpc_use.h).
+void KeepCallbackThreads() {
+  static const auto* const stub = [] {
+    auto* const kept = new etcdserverpb::KV::Stub(grpc::CreateChannel("", nullptr));
+    const etcdserverpb::RangeRequest request;
+    Pending<etcdserverpb::RangeResponse> call;
+    call.Begin([&](auto* context, auto* response, auto done) {
+      kept->async()->Range(context, &request, response, std::move(done));
+    });
+    return kept;
+  }();
+  CHECK(stub != nullptr);
+}
+
 std::unique_ptr<bench::LocalCluster> StartOne(const std::string& binary) {
+  KeepCallbackThreads();
   bench::LocalClusterOptions options;
   options.binary = binary;
   options.members = 1;
