@@ -7,6 +7,7 @@ import json
 import lzma
 import os
 import re
+import signal
 import subprocess
 import sys
 import tempfile
@@ -107,6 +108,9 @@ class Server:
 
     def signal(self, number: int) -> None:
         self.process.send_signal(number)
+        if number == signal.SIGSTOP and self.process.returncode is None:
+            # On a busy machine, some threads can serve another request before they all have stopped.
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def kill(self) -> None:
         if self.process:
