@@ -160,8 +160,9 @@ void ExchangeStream::Flush() {
     finished_ = true;
     return Finish(ToGrpc(*end_));
   }
+  const size_t held_bytes = std::max(bytes_under_way_, queued_write_bytes_);
   if (!reading_ && !read_to_end_ && !stopping_ &&
-      bytes_under_way_ < host_->options.max_bytes_under_way && HasRoom()) {
+      held_bytes < host_->options.max_bytes_under_way && HasRoom()) {
     reading_ = true;
     StartRead(&incoming_);
   }

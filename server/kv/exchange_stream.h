@@ -229,6 +229,8 @@ class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::By
   std::deque<Message> out_ ABSL_GUARDED_BY(mutex_);  // small replies
   // In their order. One thread at a time works on the first, without the lock, and then removes it.
   std::deque<Writes> writes_ ABSL_GUARDED_BY(mutex_);
+  // The batches in writes_. A write that has timed out is no longer under way, but is still here.
+  size_t queued_write_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
   std::deque<Parked> parked_ ABSL_GUARDED_BY(mutex_);
   std::deque<Large> large_ ABSL_GUARDED_BY(mutex_);  // each in its turn
   size_t unread_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // in out_, large_ and the write that is out

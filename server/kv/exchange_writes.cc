@@ -21,6 +21,7 @@ void ExchangeStream::Propose(const BatchPtr& batch, const Slots& slots, const Ca
   {
     const absl::MutexLock lock(&mutex_);
     writes_.push_back({batch, slots, caller});
+    queued_write_bytes_ += batch->bytes;
     if (writes_.size() > 1) return;
   }
   ProposeQueued();
@@ -35,6 +36,7 @@ void ExchangeStream::ProposeQueued() {
     const bool done = ProposeSome(first, slice_end);
     mutex_.Lock();
     if (!done) break;
+    queued_write_bytes_ -= first.batch->bytes;
   }
   Flush();
 }

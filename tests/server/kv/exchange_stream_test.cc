@@ -365,6 +365,40 @@ TEST_F(SmallLimits, ACallerThatNeverReadsStopsTheServerFromReadingOn) {
   EXPECT_EQ(revision(), before + static_cast<int64_t>(kBatches));
 }
 
+TEST_F(SmallLimits, WritesThatTimeOutBehindACostlyOneStillHoldTheirCallerBack) {
+  for (const char* key : {"a1", "a2"}) PutValue(key, WritePacer::kCostlyWork);
+  auto caller = Open();
+  node_->set_proposals(Mode::kHold);
+  // The second waits for the result of the first, and all later writes wait for the second.
+  for (const uint64_t id : {1, 2}) {
+    ASSERT_TRUE(caller->Send(Request(id, "txn { compare { key: 'a' range_end: 'b' } }")));
+  }
+  ASSERT_TRUE(Eventually([&] { return node_->held_proposals() == 1; }));
+  constexpr uint64_t kFirst = 3;
+  constexpr uint64_t kLast = 40;
+  ExchangeRequest request = Request(kFirst, "put { key: 'k' } timeout_ms: 1");
+  request.mutable_put()->set_value(std::string(kUnderWay / 4, 'x'));
+  std::thread writer([&] {
+    for (uint64_t id = kFirst; id <= kLast; ++id) {
+      request.set_id(id);
+      if (!caller->Send(request)) return;
+    }
+  });
+  const uint64_t first_unanswered = AtRest([&] {
+    clock_.Advance(absl::Milliseconds(2));
+    uint64_t id = kFirst;
+    while (caller->Find(id).has_value()) ++id;
+    return id;
+  });
+  EXPECT_LE(first_unanswered - kFirst, 5u);
+  node_->set_proposals(Mode::kApply);
+  node_->ReleaseHeld();
+  const bool all = caller->AwaitAnswers(kLast);
+  EXPECT_TRUE(all);
+  if (!all) caller->Cancel();  // or the writer would not end
+  writer.join();
+}
+
 TEST_F(SmallLimits, ACallerWithTooMuchUnderWayIsHeldBack) {
   auto caller = Open();
   node_->set_proposals(Mode::kHold);
