@@ -222,6 +222,22 @@ class WhoAnswers(AgentTest):
         self.assertEqual(status["revision"], now)
 
 
+class CostlyRequests(AgentTest):
+    def test_a_request_with_too_many_fields_is_refused_without_a_member(self) -> None:
+        self.found_store()
+        revision = self.store.put(KEY, "200")
+        agent = self.agent()
+        agent.await_disk(revision)
+        self.kill_store()
+        client = agent.client()
+        empty_compares = b"\x0a\x00" * 500_000
+        with self.assertRaises(grpc.RpcError) as refusal:
+            client.channel.unary_unary(path_of("Txn"))(empty_compares, PATIENCE, compression=grpc.Compression.Gzip)
+        self.assertEqual(refusal.exception.code(), grpc.StatusCode.INVALID_ARGUMENT)
+        self.assertIn("too many operations", refusal.exception.details())
+        self.assertEqual(client.local(KEY).value, "200")
+
+
 class BehindARelay(AgentTest):
     def setUp(self) -> None:
         super().setUp()

@@ -85,5 +85,13 @@ TEST(GatewayJson, WhatIsNoRequestIsRefusedQuickly) {
   EXPECT_TRUE(Read<Range>(" \n").ok());
 }
 
+TEST(GatewayJson, ValuesAreCountedBeforeTheyAreParsedButNotInsideStrings) {
+  std::string values;
+  for (size_t i = 0; i < kRequestFieldsMax; ++i) values += "{},";
+  ExpectRefused<etcdserverpb::TxnRequest>(R"({"compare":[)" + values + "{}]}",
+                                          "too many operations");
+  EXPECT_TRUE(Read<etcdserverpb::TxnRequest>(R"({"unknown":"\")" + values + R"("})").ok());
+}
+
 }  // namespace
 }  // namespace holdfast::server
