@@ -28,7 +28,7 @@ import service_manager
 from agent_calls import probe, read
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "peers"))
-from members import Server  # noqa: E402
+from members import Server, eventually  # noqa: E402
 from ports import own_host as address, reserved_address  # noqa: E402
 
 PACKAGES, SOURCE = sys.argv[1], sys.argv[2]
@@ -44,6 +44,11 @@ TOOLS = ["cmake", "g++", "make", "pkg-config"]  # what the programs of users are
 
 def say(text: str) -> None:
     print(f"packages_test: {text}", flush=True)
+
+
+def listens(host: str, port: int) -> bool:
+    with socket.socket() as probe_socket:
+        return probe_socket.connect_ex((host, port)) == 0
 
 
 def make_bare_debian(root: str) -> None:
@@ -219,6 +224,7 @@ class Packages(unittest.TestCase):
             with open(self.machine.path(f"/etc/holdfast/{name}.toml"), "w", encoding="utf-8") as file:
                 file.write(mine)
             members.append(self.start(name, f"/etc/holdfast/{name}.toml"))
+        eventually(lambda: all(listens(address(number), 2379) for number in (1, 2, 3)))
         return members, ",".join(f"{address(number)}:2379" for number in (1, 2, 3))
 
     def test_a_machine_from_install_to_purge(self) -> None:
