@@ -40,8 +40,8 @@ if(NOT CMAKE_BUILD_TYPE)
 endif()
 # -g1 keeps line numbers for perf and stack traces at half the link time; CHECKs stay on always.
 set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O2 -g1 -fno-omit-frame-pointer")
-# For what only holdfastd runs: nobody replaces its functions, so no call needs a detour.
-set(HOLDFAST_MEMBER_OPTIONS -fno-plt -fno-semantic-interposition)
+# No function of ours is replaced at run time, so the compiler may inline it and call it directly.
+add_compile_options(-fno-plt -fno-semantic-interposition)
 # No program names a folder of the machine that built it.
 add_compile_options(-ffile-prefix-map=${PROJECT_SOURCE_DIR}=.)
 # A second clone finds in the cache what the first has compiled.

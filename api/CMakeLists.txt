@@ -32,6 +32,9 @@ list(JOIN includes "" includes)
 file(CONFIGURE OUTPUT ${proto_out}/services.cc CONTENT "${includes}")
 set_property(SOURCE ${proto_out}/services.cc PROPERTY OBJECT_DEPENDS ${services})
 add_library(holdfast_api STATIC ${messages} ${proto_out}/services.cc)
+# In generated code, assertions only check Protobuf against itself, and slow down every message.
+# Our own sources keep the assertions of all libraries.
+target_compile_definitions(holdfast_api PRIVATE $<$<CONFIG:RelWithDebInfo>:NDEBUG>)
 add_dependencies(holdfast_api holdfast_api_files)
 target_include_directories(holdfast_api SYSTEM PUBLIC ${proto_out})
 target_link_libraries(holdfast_api PUBLIC gRPC::grpc++ protobuf::libprotobuf)

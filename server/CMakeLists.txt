@@ -1,5 +1,3 @@
-add_compile_options(${HOLDFAST_MEMBER_OPTIONS})
-
 # What a member is told, and its directory. It is apart because the man pages link it.
 add_library(holdfast_server_config STATIC
   config/compaction_policy.cc config/config.cc config/config_file.cc config/data_dir.cc

@@ -1,5 +1,3 @@
-add_compile_options(${HOLDFAST_MEMBER_OPTIONS})
-
 add_library(holdfast_damage STATIC damage.cc)
 target_link_libraries(holdfast_damage PUBLIC holdfast_base)
 add_library(holdfast_file STATIC file.cc file_shrinking.cc)

@@ -1,5 +1,3 @@
-add_compile_options(${HOLDFAST_MEMBER_OPTIONS})
-
 # What a service is written against (Wire W1).
 add_library(holdfast_wire_service STATIC
   grpc/field_count.cc grpc/grpc_log.cc grpc/grpc_status.cc grpc/inner_channel.cc grpc/relay.cc grpc/service.cc
