@@ -44,7 +44,7 @@ Token TokenOf(const CallAnswer& answer) {
 
 // `verb`: of static storage.
 CallName What(std::string_view verb, std::string_view key) {
-  return {.verb = verb, .key = std::string(key)};
+  return {.verb = verb, .key = internal::ShortText(key)};
 }
 
 // The answer in a reply of the stream; null: it is of another kind.
@@ -225,14 +225,13 @@ class Client::Impl {
   void Range(CallName what, const RangeQuery& query, const ReadOptions& options,
              Done<Read<RangeResult>> done) {
     StartRange(SpecOf(std::move(what), query, options),
-               internal::ToRequest(query).SerializeAsString(),
-               std::make_shared<RangeAnswer>(std::move(done)));
+               std::make_shared<RangeAnswer>(query, std::move(done)));
   }
 
   void Get(std::string_view key, const ReadOptions& options,
            Done<Read<std::optional<Entry>>> done) {
     const RangeQuery query = RangeQuery::Key(key);
-    StartRange(SpecOf(What("Get", key), query, Allowed(key, "", options)), internal::EncodeGet(key),
+    StartRange(SpecOf(What("Get", key), query, Allowed(key, "", options)),
                std::make_shared<GetAnswer>(this, key, options, std::move(done)));
   }
 
@@ -246,8 +245,7 @@ class Client::Impl {
     spec.rungs = {{.linearizable = false}};
     spec.past_revision = query.revision;
     spec.deadline = deadline;
-    StartRange(std::move(spec), internal::ToRequest(query).SerializeAsString(),
-               std::make_shared<RangeAnswer>(std::move(done)));
+    StartRange(std::move(spec), std::make_shared<RangeAnswer>(query, std::move(done)));
   }
 
   void DeleteRange(CallName what, const RangeQuery& query, const WriteOptions& options,
@@ -338,7 +336,9 @@ class Client::Impl {
   // message, of the last one that came; `Tell` hands it to the caller.
   class RangeAnswer {
    public:
-    explicit RangeAnswer(Done<Read<RangeResult>> done) : done_(std::move(done)) {}
+    RangeAnswer(const RangeQuery& query, Done<Read<RangeResult>> done)
+        : request_(internal::ToRequest(query).SerializeAsString()), done_(std::move(done)) {}
+    std::string Request() const { return request_; }
     void Keep(etcdserverpb::RangeResponse& response) { result_ = internal::FromResponse(response); }
     void Tell(const absl::StatusOr<CallAnswer>& answer) {
       if (!answer.ok()) return std::move(done_)(answer.status());
@@ -346,6 +346,7 @@ class Client::Impl {
     }
 
    private:
+    const std::string request_;
     Done<Read<RangeResult>> done_;
     RangeResult result_;
   };
@@ -354,6 +355,7 @@ class Client::Impl {
     GetAnswer(const Impl* impl, std::string_view key, const ReadOptions& options,
               Done<Read<std::optional<Entry>>> done)
         : impl_(impl), key_(key), options_(options), done_(std::move(done)) {}
+    std::string Request() const { return internal::EncodeGet(key_.view()); }
     void Keep(etcdserverpb::RangeResponse& response) {
       entry_.reset();
       if (response.kvs_size() > 0) entry_ = internal::ToEntry(*response.mutable_kvs(0));
@@ -364,13 +366,13 @@ class Client::Impl {
             Read<std::optional<Entry>>{std::move(entry_), answer->fresh, answer->incarnation});
       }
       std::move(done_)(impl_->OrLocal<std::optional<Entry>>(
-          key_, options_, answer.status(),
-          [this](const internal::MirrorImpl& mirror) { return mirror.Get(key_); }));
+          key_.view(), options_, answer.status(),
+          [this](const internal::MirrorImpl& mirror) { return mirror.Get(key_.view()); }));
     }
 
    private:
     const Impl* const impl_;
-    const std::string key_;
+    const internal::ShortText key_;
     const ReadOptions options_;
     Done<Read<std::optional<Entry>>> done_;
     std::optional<Entry> entry_;
@@ -441,16 +443,18 @@ class Client::Impl {
   };
 
   template <class Answer>
-  void StartRange(CallSpec&& spec, std::string body, std::shared_ptr<Answer> answer) {
+  void StartRange(CallSpec&& spec, std::shared_ptr<Answer> answer) {
     spec.method = Method::kRange;
-    spec.encode = [body = std::move(body)](const internal::Rung& rung) {
+    // The last callback owns the answer, and a call uses the other two only before it.
+    spec.encode = [answer = answer.get()](const internal::Rung& rung) {
+      std::string body = answer->Request();
       if (rung.linearizable) return body;
       // One message after another is one with the fields of both.
       etcdserverpb::RangeRequest serializable;
       serializable.set_serializable(true);
       return body + serializable.SerializeAsString();
     };
-    spec.decode = [answer](RpcReply& reply, AnswerHeader* header) {
+    spec.decode = [answer = answer.get()](RpcReply& reply, AnswerHeader* header) {
       return DecodeReply<etcdserverpb::RangeResponse>(
           reply, header, [&](auto& response) { answer->Keep(response); });
     };

@@ -85,7 +85,7 @@ bool Copy::Shields() const {
 // The prefix itself is a key that the agent may read, and that costs a member one lookup.
 void Copy::AskStore() {
   internal::CallSpec spec;
-  spec.what = {.verb = "Revision check of", .key = prefix()};
+  spec.what = {.verb = "Revision check of", .key = internal::ShortText(prefix())};
   spec.rungs = {{}};
   spec.strict = true;  // The endpoint may be another agent.
   spec.deadline = CatchUp::kQuestionTimeMax;

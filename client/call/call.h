@@ -26,9 +26,9 @@
 #include <memory>
 #include <optional>
 #include <string>
-#include <vector>
 
 #include "absl/base/thread_annotations.h"
+#include "absl/container/inlined_vector.h"
 #include "absl/functional/any_invocable.h"
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
@@ -57,6 +57,7 @@ struct Rung {
   // Whether it takes a member in touch with the leader to satisfy it.
   bool needs_quorum() const { return linearizable || bounded() || min_revision > 0; }
 };
+using Rungs = absl::InlinedVector<Rung, 1>;
 
 // What a stamped write came to, beside its verdict. Read by whoever stamped it, in `done`.
 struct WriteFate {
@@ -76,7 +77,7 @@ struct CallSpec {
   CallName what;  // for error texts
   Method method = Method::kRange;
   bool write = false;
-  std::vector<Rung> rungs;  // not empty
+  Rungs rungs;  // not empty
   absl::Duration deadline;
   uint64_t past_revision = 0;  // the read is of this revision; 0: of the newest
   uint64_t cluster_id = 0;     // that a token names; 0: any

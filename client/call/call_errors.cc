@@ -57,7 +57,7 @@ std::string_view WhyInDoubt(RungEnd why) {
 
 std::string CallName::ToText() const {
   if (!key.has_value()) return std::string(verb);
-  return fmt::format("{} \"{}\"", verb, base::Printable(*key));
+  return fmt::format("{} \"{}\"", verb, base::Printable(key->view()));
 }
 
 std::string WhatItSaid(const RpcReply& reply, absl::Duration timeout) {
@@ -104,7 +104,9 @@ void CallErrors::OnTry(size_t endpoint, Outcome outcome, bool sent, const std::s
 }
 
 void CallErrors::OnTooOld(const Freshness& fresh) {
-  if (!youngest_.has_value() || fresh.MaxAge() < youngest_->MaxAge()) youngest_ = fresh;
+  if (youngest_ == nullptr || fresh.MaxAge() < youngest_->MaxAge()) {
+    youngest_ = std::make_unique<Freshness>(fresh);
+  }
 }
 
 void CallErrors::OnPushBack(absl::Duration retry_after) {
@@ -147,7 +149,7 @@ absl::Status CallErrors::GaveUp(RungEnd why, int attempts, bool skipped) const {
       Tried() +
       (skipped ? " (Linearizable reads have been failing, so this read did not attempt one.)" : "");
   const char* effect = spec_.write ? "It had no effect. " : "";
-  if (youngest_.has_value()) {
+  if (youngest_ != nullptr) {
     const bool unknown = youngest_->MaxAge() == absl::InfiniteDuration();
     absl::Status status =
         StatusOf(absl::StatusCode::kFailedPrecondition,

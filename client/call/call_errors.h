@@ -4,6 +4,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -14,6 +15,7 @@
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "client/call/outcome.h"
+#include "client/call/short_text.h"
 #include "holdfast/freshness.h"
 
 namespace holdfast::internal {
@@ -25,7 +27,7 @@ struct RpcReply;
 // What a call is called in the texts of errors, which are rare: Get "/config/a".
 struct CallName {
   std::string_view verb = {};  // of static storage
-  std::optional<std::string> key = std::nullopt;
+  std::optional<ShortText> key = std::nullopt;
 
   std::string ToText() const;
 };
@@ -101,9 +103,9 @@ class CallErrors {
   const Dispatcher& dispatcher_;
   std::vector<Said> log_;  // by endpoint; or empty
   Reach reach_ = Reach::kNowhere;
-  bool pushed_back_ = false;           // the last that was heard
-  absl::Duration retry_after_;         // as somebody said last; 0: nobody did
-  std::optional<Freshness> youngest_;  // of the answers that were too old
+  bool pushed_back_ = false;             // the last that was heard
+  absl::Duration retry_after_;           // as somebody said last; 0: nobody did
+  std::unique_ptr<Freshness> youngest_;  // of the answers that were too old
 };
 
 }  // namespace holdfast::internal

@@ -9,6 +9,7 @@
 #include <grpcpp/impl/codegen/proto_utils.h>
 
 #include "base/check.h"
+#include "base/prefetch.h"
 #include "client/call/exchange_wire.h"
 #include "client/call/outcome.h"
 
@@ -18,6 +19,10 @@ namespace {
 constexpr char kPath[] = "/holdfast.v1.Exchange/Stream";
 // Where a server does not say.
 constexpr size_t kBatchBytesDefault = size_t{1} << 20;
+
+// With thousands of tries under way, an owner has left the CPU's cache when its reply comes.
+constexpr size_t kPrefetchAhead = 2;
+constexpr size_t kOwnerBytes = 1024;  // about the size of a Call
 
 template <class Message>
 bool Parse(const grpc::ByteBuffer& bytes, Message* message) {
@@ -361,7 +366,11 @@ void ExchangeLink::OnMessage(Stream* stream, const grpc::ByteBuffer& bytes) {
   for (Held& one : unary) StartUnary(one.id, std::move(one.request));
   Send();
   RpcReply reply;
-  for (Ended& one : ended) {
+  for (size_t i = 0; i < ended.size(); ++i) {
+    if (i + kPrefetchAhead < ended.size()) {
+      base::PrefetchMemory(ended[i + kPrefetchAhead].owner.get(), kOwnerBytes);
+    }
+    Ended& one = ended[i];
     ToReply(*one.reply, *message, &reply);
     one.owner->OnTryDone(one.hedge, reply);
     one.owner.reset();

@@ -63,8 +63,8 @@ int FieldOf(Method method) {
 
 // Up, so that the server does not give up before the caller does, and never to 0, its own.
 uint64_t ToMs(absl::Duration timeout) {
-  return static_cast<uint64_t>(
-      std::max<int64_t>(1, absl::ToInt64Milliseconds(absl::Ceil(timeout, absl::Milliseconds(1)))));
+  const absl::Duration rounded_up = timeout + (absl::Milliseconds(1) - absl::Nanoseconds(1));
+  return static_cast<uint64_t>(std::max<int64_t>(1, absl::ToInt64Milliseconds(rounded_up)));
 }
 
 uint64_t MaxAgeMs(const RpcRequest& request) {

@@ -94,7 +94,7 @@ std::optional<absl::Status> Logins::AnswerNow(const absl::StatusOr<LoginSecret>&
 
 void Logins::Ask(const LoginSecret& login, std::optional<size_t> first) {
   CallSpec spec;
-  spec.what = {.verb = "The login of", .key = login.user};
+  spec.what = {.verb = "The login of", .key = ShortText(login.user)};
   spec.method = Method::kAuthenticate;
   spec.rungs = {{.linearizable = false}};  // Auth L1: any member, with a leader or without
   spec.deadline = kDeadline;

@@ -256,8 +256,8 @@ std::vector<OpResult> FromResponse(etcdserverpb::TxnResponse& response) {
   return results;
 }
 
-std::vector<Rung> RungsOf(const ReadOptions& options) {
-  std::vector<Rung> rungs;
+Rungs RungsOf(const ReadOptions& options) {
+  Rungs rungs;
   switch (options.level()) {
     case ReadOptions::Level::kLinearizable:
       rungs.push_back({});

@@ -25,7 +25,7 @@ Entry ToEntry(mvccpb::KeyValue& kv);
 std::vector<OpResult> FromResponse(etcdserverpb::TxnResponse& response);
 
 // What `options` accepts, best first.
-std::vector<Rung> RungsOf(const ReadOptions& options);
+Rungs RungsOf(const ReadOptions& options);
 
 absl::Status Check(const RangeQuery& query, const ReadOptions& options);
 absl::Status Check(const Txn& txn);

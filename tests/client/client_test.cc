@@ -15,6 +15,7 @@
 #include "base/clock.h"
 #include "base/strings.h"
 #include "client/call/retry_budget.h"
+#include "client/call/short_text.h"
 #include "holdfast/client.h"
 #include "tests/client/fake_server.h"
 
@@ -82,6 +83,18 @@ Answer WithKey(int64_t revision = 5) {
 std::string Text(const absl::Status& status) { return std::string(base::Message(status)); }
 
 // --- What goes over the wire -------------------------------------------------------------------
+
+TEST_F(ClientTest, AKeyOfAnyLengthIsSentWholeAndNamedInTheError) {
+  a_.Always(Answer::Error(grpc::StatusCode::INVALID_ARGUMENT, "refused"));
+  const auto client = Open({a_.endpoint()});
+  constexpr size_t kInline = internal::ShortText::kInlineBytes;
+  for (const size_t length : {size_t{1}, kInline, kInline + 1}) {
+    const std::string key = std::string(length - 1, 'k') + "z";
+    const std::string error = Text(client->Get(key).status());
+    EXPECT_EQ(a_.seen().back().range.key(), key);
+    EXPECT_NE(error.find('"' + key + '"'), std::string::npos) << error;
+  }
+}
 
 TEST_F(ClientTest, ReadsAndWrites) {
   a_.SetHandler([](const Seen& seen) {

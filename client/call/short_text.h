@@ -1,0 +1,35 @@
+// Owned bytes that need no allocation at the length of an ordinary key. With thousands of calls in
+// flight, each allocation that a call keeps costs a cache miss when the call ends.
+#pragma once
+
+#include <array>
+#include <cstddef>
+#include <memory>
+#include <string>
+#include <string_view>
+
+namespace holdfast::internal {
+
+class ShortText {
+ public:
+  static constexpr size_t kInlineBytes = 48;
+
+  explicit ShortText(std::string_view text) {
+    if (text.size() <= kInlineBytes) {
+      size_ = text.copy(inline_.data(), kInlineBytes);
+    } else {
+      long_ = std::make_shared<const std::string>(text);
+    }
+  }
+
+  std::string_view view() const {
+    return long_ != nullptr ? *long_ : std::string_view(inline_.data(), size_);
+  }
+
+ private:
+  std::array<char, kInlineBytes> inline_ = {};
+  size_t size_ = 0;  // of inline_
+  std::shared_ptr<const std::string> long_;
+};
+
+}  // namespace holdfast::internal
