@@ -161,8 +161,8 @@ void ExchangeStream::Flush() {
     return Finish(ToGrpc(*end_));
   }
   const size_t held_bytes = std::max(bytes_under_way_, queued_write_bytes_);
-  if (!reading_ && !read_to_end_ && !stopping_ &&
-      held_bytes < host_->options.max_bytes_under_way && HasRoom()) {
+  if (!reading_ && !read_to_end_ && !stopping_ && held_bytes < host_->options.max_bytes_under_way &&
+      HasRoom()) {
     reading_ = true;
     StartRead(&incoming_);
   }
@@ -558,7 +558,11 @@ void ExchangeStream::ReadSomeGets(const BatchPtr& batch, Slots* slots, const Age
     const ExchangeRequest& request = batch->request((*slots)[i]);
     gets.push_back({request.range().key(), static_cast<int64_t>(request.min_revision())});
   }
+  // Estimates, so that buffers are not copied as they grow.
+  constexpr size_t kUsualResponseBytes = 384;
+  constexpr size_t kEnvelopeBytes = 24;
   std::string responses;
+  responses.reserve(std::min(window * kUsualResponseBytes, kMessageBytes));
   std::vector<Piece> pieces;
   std::vector<bool> visited(slots->size());
   pieces.reserve(window);
@@ -613,6 +617,8 @@ void ExchangeStream::ReadSomeGets(const BatchPtr& batch, Slots* slots, const Age
       }
       std::string* out = Tail(incarnation);
       const size_t before = out->size();
+      if (before == 0)
+        out->reserve(responses.size() - piece.begin + pieces.size() * kEnvelopeBytes);
       AppendRangeReply(request.id(), response, fresh, out);
       NoteQueued(out->size() - before, 1);
     }

@@ -7,6 +7,7 @@
 
 #include "absl/hash/hash.h"
 #include "base/check.h"
+#include "base/prefetch.h"
 #include "base/strings.h"
 
 namespace holdfast::storage::mvcc {
@@ -48,6 +49,30 @@ LayerTable::Node* LayerTable::Lookup(const HashedKey& key) const {
 }
 
 const LayerTable::Node* LayerTable::Find(const HashedKey& key) const { return Lookup(key); }
+
+// Each pass asks for the memory that the next one reads.
+void LayerTable::Prefetch(absl::Span<const HashedKey> keys) const {
+  constexpr size_t kNodeBytes = 128;
+  constexpr size_t kVersionBytes = 384;
+  const Slots& slots = *slots_.load(std::memory_order_acquire);
+  const size_t mask = slots.size() - 1;
+  const auto by_hash = [&](const HashedKey& key) {
+    for (size_t at = key.hash & mask;; at = (at + 1) & mask) {
+      const Node* const node = slots[at].node.load(std::memory_order_acquire);
+      if (node == nullptr || slots[at].hash == key.hash) return node;
+    }
+  };
+  for (const HashedKey& key : keys) base::PrefetchMemory(&slots[key.hash & mask], sizeof(Slot));
+  for (const HashedKey& key : keys) {
+    if (const Node* const node = by_hash(key)) base::PrefetchMemory(node, kNodeBytes);
+  }
+  for (const HashedKey& key : keys) {
+    const Node* const node = by_hash(key);
+    const Version* const newest =
+        node != nullptr ? node->newest_.load(std::memory_order_acquire) : nullptr;
+    if (newest != nullptr) base::PrefetchMemory(newest, kVersionBytes);
+  }
+}
 
 void LayerTable::Descend(std::string_view key, Path* path) const {
   Node* at = head_;

@@ -18,6 +18,8 @@
 #include <string_view>
 #include <vector>
 
+#include "absl/types/span.h"
+
 namespace holdfast::storage::mvcc {
 
 // Counts the commits since the store was opened, from 1.
@@ -95,6 +97,8 @@ class LayerTable {
   const Node* Find(const HashedKey& key) const;
   const Node* FirstFrom(std::string_view key) const;
   const Node* LastBefore(std::string_view key) const;
+  // Loads these keys and their newest versions into the CPU's cache, all at once. For a few dozen.
+  void Prefetch(absl::Span<const HashedKey> keys) const;
 
   // The rest is the writer's. A new newest version, of these parts together.
   // REQUIRES: `commit` is the one under way.

@@ -6,6 +6,7 @@
 
 #include <fmt/format.h>
 
+#include "absl/container/inlined_vector.h"
 #include "base/check.h"
 #include "base/prefix_end.h"
 #include "base/strings.h"
@@ -44,9 +45,16 @@ absl::Status RecordReader::FindMany(
     absl::FunctionRef<bool(size_t index, const FoundRecord* found)> visit) const {
   std::vector<size_t> unknown;
   FoundRecord found;
+  constexpr size_t kGroup = 16;
+  absl::InlinedVector<HashedKey, kGroup> group;
   for (size_t i = 0; i < keys.size(); ++i) {
+    if (i % kGroup == 0) {
+      group.clear();
+      for (const std::string_view key : keys.subspan(i, kGroup)) group.emplace_back(key);
+      for (const auto& layer : *sight_.layers) (*layer)[Family::kCurrent].Prefetch(group);
+    }
     bool exists = false;
-    if (const Version* const newest = sight_.FindInLayers(Family::kCurrent, HashedKey(keys[i]))) {
+    if (const Version* const newest = sight_.FindInLayers(Family::kCurrent, group[i % kGroup])) {
       Take(*newest, &found);
       if (!visit(i, &found)) return absl::OkStatus();
     } else if (FindCached(keys[i], &found, &exists)) {

@@ -73,13 +73,9 @@ ModRevision RocksWriter::NextMod() {
 void RocksWriter::Prefetch(absl::Span<const std::string_view> keys) {
   CHECK(!open_);
   if (keys.size() < kPrefetchKeysMin) return;
-  missing_.clear();
-  for (const std::string_view key : keys) {
-    if (sight_.FindInLayers(Family::kCurrent, HashedKey(key)) == nullptr) missing_.push_back(key);
-  }
   // It lands in the record cache. An error is not lost: whoever needs the key looks for it himself,
   // and meets it.
-  reader_.FindMany(missing_, [](size_t, const FoundRecord*) { return true; }).IgnoreError();
+  reader_.FindMany(keys, [](size_t, const FoundRecord*) { return true; }).IgnoreError();
 }
 
 LayerTable& RocksWriter::TableFor(Family family, size_t bytes) {

@@ -101,9 +101,8 @@ class RocksWriter : public MvccStore::Writer {
   mutable size_t known_metas_bytes_ = 0;
   EventSink sink_;
   RecordReader reader_;
-  FoundRecord previous_;                   // scratch of Put
-  mutable std::string meta_key_;           // scratch of MetaKey
-  std::vector<std::string_view> missing_;  // scratch of Prefetch
+  FoundRecord previous_;          // scratch of Put
+  mutable std::string meta_key_;  // scratch of MetaKey
 };
 
 }  // namespace holdfast::storage::mvcc

@@ -139,7 +139,7 @@ void ComparePages(const OldView& old, TwinWorkload& workload) {
 void CompareMany(const OldView& old, const MvccTwin& twin, TwinWorkload& workload) {
   const std::map<std::string, KeyValue> records = twin.Records(old.sight);
   std::vector<std::string> keys;
-  for (uint64_t n = workload.rng().Below(12); n > 0; --n) keys.push_back(workload.RandomKey());
+  for (uint64_t n = workload.rng().Below(40); n > 0; --n) keys.push_back(workload.RandomKey());
   const std::vector<std::string_view> asked(keys.begin(), keys.end());
   std::vector<int> told(keys.size());
   const absl::Status status = old.view->GetMany(asked, [&](size_t i, const KeyValueView* kv) {
