@@ -371,7 +371,8 @@ TEST_F(SmallLimits, WritesThatTimeOutBehindACostlyOneStillHoldTheirCallerBack) {
   node_->set_proposals(Mode::kHold);
   // The second waits for the result of the first, and all later writes wait for the second.
   for (const uint64_t id : {1, 2}) {
-    ASSERT_TRUE(caller->Send(Request(id, "txn { compare { key: 'a' range_end: 'b' } }")));
+    ASSERT_TRUE(caller->Send(
+        Request(id, "txn { success { request_delete_range { key: 'a' range_end: 'b' } } }")));
   }
   ASSERT_TRUE(Eventually([&] { return node_->held_proposals() == 1; }));
   constexpr uint64_t kFirst = 3;
