@@ -343,6 +343,12 @@ RecordCursor::RecordCursor(const RecordReader& reader, const KeySpan& span, int6
   CHECK(span.kind != KeySpan::Kind::kSingle);
 }
 
+void RecordCursor::OpenAt(std::string_view key, FamilyCursor::Access access) {
+  const std::string_view end = span_.kind == KeySpan::Kind::kBounded ? span_.end : "";
+  keys_ = std::make_unique<FamilyCursor>(reader_.sight_, Family::kCurrent, "", end, access);
+  keys_->Seek(key);
+}
+
 bool RecordCursor::Next() {
   if (span_.empty() || !status_.ok()) return false;
   if (keys_ == nullptr) {
@@ -350,11 +356,13 @@ bool RecordCursor::Next() {
       status_ = RecordReader::StoppedByMeter();
       return false;
     }
-    keys_ = std::make_unique<FamilyCursor>(reader_.sight_, Family::kCurrent, "",
-                                           span_.kind == KeySpan::Kind::kBounded ? span_.end : "");
-    keys_->Seek(span_.begin);
+    OpenAt(span_.begin, FamilyCursor::Access::kCached);
   } else if (keys_->Valid()) {
     keys_->Step();
+  }
+  if (!bulk_ && bytes_read_ > kCachedBytesMax && keys_->Valid()) {
+    bulk_ = true;
+    OpenAt(std::string(key()), FamilyCursor::Access::kBulk);
   }
   for (; keys_->Valid(); keys_->Step()) {
     const absl::StatusOr<bool> exists = ReadKey();
@@ -370,6 +378,7 @@ bool RecordCursor::Next() {
 
 absl::StatusOr<bool> RecordCursor::ReadKey() {
   found_.bytes = keys_->value();
+  bytes_read_ += key().size() + found_.bytes.size();
   if (!DecodeRecord(found_.bytes, &found_.record)) return Undecodable("record", key());
   if (!reader_.Spend(RecordReader::kStepWork + found_.bytes.size())) {
     return RecordReader::StoppedByMeter();

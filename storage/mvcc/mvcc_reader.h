@@ -141,6 +141,10 @@ class RecordCursor {
   std::string_view bytes() const { return found_.bytes; }
 
  private:
+  // Store D4: a scan that has read this much goes on in bulk.
+  static constexpr size_t kCachedBytesMax = size_t{1} << 20;
+
+  void OpenAt(std::string_view key, FamilyCursor::Access access);
   // The record of the key at hand as of at_. False: it had none.
   absl::StatusOr<bool> ReadKey();
 
@@ -148,6 +152,8 @@ class RecordCursor {
   const KeySpan span_;
   const int64_t at_;
   std::unique_ptr<FamilyCursor> keys_;  // from the first Next() on
+  size_t bytes_read_ = 0;
+  bool bulk_ = false;
   FoundRecord found_;
   absl::Status status_;
 };

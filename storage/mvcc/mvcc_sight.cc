@@ -34,12 +34,17 @@ absl::StatusOr<std::optional<std::string_view>> Sight::Get(Family family, std::s
 }
 
 FamilyCursor::FamilyCursor(const Sight& sight, Family family, std::string_view begin,
-                           std::string_view end)
+                           std::string_view end, Access access)
     : commit_(sight.commit), begin_(begin), end_(end) {
   // Without the bounds, a step beyond the last key would walk over all that was deleted there.
   rocksdb::ReadOptions options = sight.options();
   if (!begin.empty()) options.iterate_lower_bound = &begin_;
   if (!end.empty()) options.iterate_upper_bound = &end_;
+  if (access == Access::kBulk) {
+    constexpr size_t kBulkReadBytes = size_t{128} << 10;
+    options.fill_cache = false;
+    options.readahead_size = kBulkReadBytes;
+  }
   base_ = sight.database->NewIterator(family, options);
   for (auto layer = sight.layers->rbegin(); layer != sight.layers->rend(); ++layer) {
     heads_.push_back({.table = &(**layer)[family]});

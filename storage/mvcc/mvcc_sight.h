@@ -41,8 +41,12 @@ struct Sight {
 // between two steps, at keys that the cursor has reached.
 class FamilyCursor {
  public:
+  // kBulk reads table files in large pieces, and leaves the block cache to other readers.
+  enum class Access { kCached, kBulk };
+
   // `end` empty: none. All arguments outlive this.
-  FamilyCursor(const Sight& sight, Family family, std::string_view begin, std::string_view end);
+  FamilyCursor(const Sight& sight, Family family, std::string_view begin, std::string_view end,
+               Access access = Access::kCached);
   FamilyCursor(const FamilyCursor&) = delete;
   FamilyCursor& operator=(const FamilyCursor&) = delete;
 

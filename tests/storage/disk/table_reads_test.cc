@@ -21,6 +21,7 @@
 
 #include "base/check.h"
 #include "base/rng.h"
+#include "base/strings.h"
 #include "storage/damage.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"
 
@@ -32,6 +33,7 @@ enum class Cached { kAll, kHalf, kNothing, kCannotTell };
 struct Disk {
   std::function<Cached()> cached;
   bool broken = false;
+  size_t reads = 0;
   std::set<std::pair<int, off_t>> asked_for;
   std::string calls;  // 'a': asked for a block that is not cached; 'w': waited for such a one
 };
@@ -58,6 +60,7 @@ extern "C" ssize_t preadv2(int fd, const iovec* into, int /*count*/, off_t offse
 }
 
 extern "C" ssize_t pread(int fd, void* into, size_t bytes, off_t offset) {
+  if (fake_disk != nullptr) ++fake_disk->reads;
   if (fake_disk != nullptr && fake_disk->asked_for.contains({fd, offset})) {
     fake_disk->calls += 'w';
     errno = EIO;
@@ -153,6 +156,38 @@ TEST_F(TableReads, AllBlocksAreAskedForBeforeOneIsWaitedFor) {
   const std::vector<std::string> keys = FarApart();
   store_->NewWriter()->Prefetch(std::vector<std::string_view>(keys.begin(), keys.end()));
   EXPECT_EQ(disk_.calls, std::string(keys.size(), 'a') + std::string(keys.size(), 'w'));
+}
+
+TEST_F(TableReads, ALongScanReadsInLargePiecesAndLeavesTheCacheToOthers) {
+  constexpr size_t kValueBytes = 4000;  // a block for each key
+  MvccStore::Options options = {.dir = dir_.store()};
+  options.block_cache_bytes = kKeys * kValueBytes / 2;
+  options.record_cache_bytes = 0;
+  store_ = MustOpen(options);
+  auto writer = store_->NewWriter();
+  writer->UseSegments();
+  for (uint64_t number = 0; number < kKeys; ++number) {
+    std::string& value = model_[Key(number)];
+    while (value.size() < kValueBytes) base::AppendBigEndian64(value, rng_.Next());
+    MustPut(*writer, Key(number), value);
+  }
+  MustCommit(*writer, 1);
+  CHECK_OK(store_->Flush().status());
+  writer.reset();
+  store_.reset();
+  store_ = MustOpen(options);
+  ExpectEachOnceAndRight({Key(1)});
+
+  fake_disk = &disk_;
+  std::map<std::string, std::string> scanned;
+  CHECK_OK(store_->NewView()->ScanRecords(
+      "", [&](const KeyValueView& kv) { return scanned.emplace(kv.key, kv.value).second; }));
+  EXPECT_TRUE(scanned == model_);
+  EXPECT_LT(disk_.reads, kKeys / 4);
+
+  disk_.reads = 0;
+  ExpectEachOnceAndRight({Key(1)});
+  EXPECT_EQ(disk_.reads, 0U);
 }
 
 TEST_F(TableReads, WhoeverHasHadEnoughGetsNoMore) {
