@@ -6,18 +6,9 @@ set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)  # There are none, and scanning doubles the preprocessing.
 
-# What the client library stands on.
-find_package(Threads REQUIRED)
-find_package(Protobuf CONFIG QUIET)
-if(NOT Protobuf_FOUND)
-  find_package(Protobuf REQUIRED)
-endif()
-find_package(absl REQUIRED)
-find_package(OpenSSL 3 REQUIRED)
-find_package(gRPC CONFIG REQUIRED)
-find_package(spdlog REQUIRED)
-find_package(nlohmann_json REQUIRED)
+include(cmake/dependencies.cmake)
 
 add_library(holdfast_warnings INTERFACE)
 set(HOLDFAST_SANITIZE "" CACHE STRING "address or thread: build everything with that sanitizer")
@@ -51,14 +42,15 @@ if(CCACHE)
     CCACHE_DEPEND=1 ${CCACHE})
 endif()
 
-find_package(RocksDB CONFIG REQUIRED)
-find_package(CLI11 REQUIRED)
-find_package(tomlplusplus REQUIRED)
-find_package(GTest REQUIRED)
-find_package(benchmark REQUIRED)
-
+# Another compiler finds other things to warn about, which must not stop a user's build.
+option(HOLDFAST_WERROR "Treat warnings as errors, as CI does" OFF)
+set(holdfast_werror $<$<BOOL:${HOLDFAST_WERROR}>:-Werror>)
 target_compile_options(holdfast_warnings INTERFACE
-  $<BUILD_INTERFACE:-Wall -Wextra -Werror -Wno-unused-parameter -Wnon-virtual-dtor>)
+  $<BUILD_INTERFACE:-Wall -Wextra ${holdfast_werror} -Wno-unused-parameter -Wnon-virtual-dtor>)
+if(absl_VERSION VERSION_GREATER_EQUAL 20250814)
+  # It deprecates the spelling of its locks that is the only one in Debian 12's release.
+  target_compile_options(holdfast_warnings INTERFACE $<BUILD_INTERFACE:-Wno-deprecated-declarations>)
+endif()
 # Tests compile in half of the time so; what they test stays as it is shipped.
 set(HOLDFAST_TEST_OPTIONS -O0)
 set(HOLDFAST_TEST_UNIT_SOURCES 12)

@@ -5,28 +5,24 @@
 #include <type_traits>
 #include <utility>
 
-#include <grpcpp/impl/codegen/proto_utils.h>
 #include <grpcpp/support/byte_buffer.h>
 
 #include "absl/status/status.h"
+#include "base/proto_buffer.h"
 #include "client/call/rpc.h"
 #include "wire/grpc/field_count.h"
 
 namespace holdfast::agent {
 
-// A copy of a buffer shares its bytes.
-inline bool Decode(grpc::ByteBuffer bytes, google::protobuf::MessageLite* message) {
-  return grpc::SerializationTraits<google::protobuf::MessageLite>::Deserialize(&bytes, message)
-      .ok();
+inline bool Decode(const grpc::ByteBuffer& bytes, google::protobuf::MessageLite* message) {
+  return base::ParseFromBuffer(bytes, message);
 }
 
 // The agent does not know the members' --max-txn-ops, so it allows more than their default.
 inline constexpr size_t kAgentRequestFieldsMax = 2 * server::kRequestFieldsMax;
 
 inline grpc::ByteBuffer Encode(const google::protobuf::MessageLite& message) {
-  grpc::Slice slice(message.ByteSizeLong());
-  message.SerializeWithCachedSizesToArray(const_cast<uint8_t*>(slice.begin()));
-  return {&slice, 1};
+  return base::SerializeToBuffer(message);
 }
 
 // For the caller, if a member's bytes or its own are not of their type.

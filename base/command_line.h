@@ -11,6 +11,8 @@
 
 #include <CLI/CLI.hpp>
 
+#include "base/help_text.h"
+
 namespace holdfast::base {
 
 // The option of `command`, or of a command above it, that `word` names. Null: there is none.
@@ -66,6 +68,7 @@ inline std::vector<std::string> SeparateValues(const CLI::App& app,
 
 // `words` does not include the program's name. Throws CLI::ParseError.
 inline void ParseCommandLine(CLI::App& app, const std::vector<std::string>& words) {
+  HelpText::UseFor(app);
   std::vector<std::string> safe = SeparateValues(app, words);
   std::reverse(safe.begin(), safe.end());  // CLI11 takes them from the back.
   app.parse(safe);

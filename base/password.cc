@@ -1,7 +1,7 @@
 #include "base/password.h"
 
 #include <crypt.h>
-#include <fmt/core.h>
+#include <fmt/format.h>
 #include <openssl/crypto.h>
 
 #include <cerrno>

@@ -27,8 +27,7 @@ using absl::base_internal::ThreadIdentity;
 using absl::synchronization_internal::KernelTimeout;
 using absl::synchronization_internal::Waiter;
 
-// Another release may wait otherwise: look at its per_thread_sem.h, and whether this is still
-// needed.
+// This file replaces private functions of one release, and is compiled only for that one.
 static_assert(ABSL_LTS_RELEASE_VERSION == 20220623);
 // The place of its own semaphore is ours then. It begins with one number, at 0, and Abseil itself
 // only ever wakes whoever sleeps on that.

@@ -138,6 +138,28 @@ absl::StatusOr<Number> ParseSize(std::string_view text, Number min, Number max) 
   return Bad("{} is out of range: write {} to {} bytes", Printable(all), min, max);
 }
 
+bool ParseDuration(std::string_view text, absl::Duration* duration) {
+  if (absl::ParseDuration(ToAbsl(text), duration)) return true;
+  const auto starts_with_digit = [&text] {
+    return !text.empty() && absl::ascii_isdigit(static_cast<unsigned char>(text.front()));
+  };
+  absl::Duration sum;
+  for (const auto& [unit, hours] : {std::pair('w', 7 * 24), std::pair('d', 24)}) {
+    const size_t end = text.find_first_not_of("0123456789.");
+    if (!starts_with_digit() || end == std::string_view::npos || text[end] != unit) continue;
+    absl::Duration count;
+    if (!absl::ParseDuration(std::string(text.substr(0, end)) + "h", &count)) return false;
+    sum += count * hours;
+    text.remove_prefix(end + 1);
+    if (!text.empty()) continue;
+    *duration = sum;
+    return true;
+  }
+  if (!starts_with_digit() || !absl::ParseDuration(ToAbsl(text), duration)) return false;
+  *duration += sum;
+  return true;
+}
+
 bool IsUtf8(std::string_view text) {
   while (!text.empty()) {
     const size_t bytes = FirstOf(text).bytes;

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "absl/time/time.h"
 
 namespace holdfast::base {
 
@@ -36,6 +37,10 @@ template <class Number>
 absl::StatusOr<Number> ParseSize(std::string_view text,
                                  Number min = std::numeric_limits<Number>::min(),
                                  Number max = std::numeric_limits<Number>::max());
+
+// As absl::ParseDuration ("250ms", "1h30m", "inf"), and also with weeks and days in front: "30d",
+// "1w2d12h". A day has 24 hours.
+bool ParseDuration(std::string_view text, absl::Duration* duration);
 
 bool IsUtf8(std::string_view text);
 

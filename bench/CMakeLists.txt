@@ -42,13 +42,10 @@ add_library(holdfast_bench_lib STATIC
   suites/write_path.cc
   scaling/exchange_load.cc scaling/fan_out_model.cc scaling/model_command.cc scaling/scale_model.cc
   scaling/scale_parameters.cc scaling/scale_simulation.cc scaling/stage_cost.cc)
-find_library(NGHTTP2 nghttp2 REQUIRED)
-find_package(PkgConfig REQUIRED)
-pkg_check_modules(CAIRO REQUIRED IMPORTED_TARGET cairo)
 target_link_libraries(holdfast_bench_lib
   PUBLIC holdfast_local_cluster holdfast_load_admission holdfast_crypto CLI11::CLI11
          nlohmann_json::nlohmann_json OpenSSL::Crypto Threads::Threads
-  PRIVATE absl::function_ref crypt ${NGHTTP2} PkgConfig::CAIRO)
+  PRIVATE absl::function_ref holdfast_deps::crypt holdfast_deps::nghttp2 holdfast_deps::cairo)
 
 # The services in other languages are built into the drills.
 foreach(language js py)
@@ -95,14 +92,13 @@ function(holdfast_micro_bench name)
   add_dependencies(micro_benchmarks ${name})
 endfunction()
 # jemalloc first, as in holdfastd.
-find_library(JEMALLOC jemalloc REQUIRED)
-holdfast_micro_bench(mvcc_bench holdfast_mvcc ${JEMALLOC} RocksDB::rocksdb-shared)
-holdfast_micro_bench(history_bench holdfast_mvcc ${JEMALLOC} RocksDB::rocksdb-shared)
-holdfast_micro_bench(apply_bench holdfast_server ${JEMALLOC})
+holdfast_micro_bench(mvcc_bench holdfast_mvcc holdfast_deps::jemalloc RocksDB::rocksdb-shared)
+holdfast_micro_bench(history_bench holdfast_mvcc holdfast_deps::jemalloc RocksDB::rocksdb-shared)
+holdfast_micro_bench(apply_bench holdfast_server holdfast_deps::jemalloc)
 holdfast_micro_bench(log_bench holdfast_raft_log RocksDB::rocksdb-shared)
 holdfast_micro_bench(core_bench holdfast_raft)
 # jemalloc first, as in holdfastd.
-holdfast_micro_bench(replication_bench holdfast_server ${JEMALLOC})
+holdfast_micro_bench(replication_bench holdfast_server holdfast_deps::jemalloc)
 holdfast_micro_bench(mirror_bench holdfast_client holdfast_base absl::flat_hash_map)
 
 # ./dev demo

@@ -14,8 +14,16 @@ target_link_libraries(holdfast_accounts PRIVATE
 set(holdfast_inner_objects $<TARGET_OBJECTS:holdfast_base> $<TARGET_OBJECTS:holdfast_api>
     $<TARGET_OBJECTS:holdfast_accounts> $<TARGET_OBJECTS:holdfast_crypto>)
 
+# These have no CMake package that an installed library could name, so they are linked by path.
+set(holdfast_plain_libraries ${HOLDFAST_crypt_LIBRARY})
+set(holdfast_pc_isal "")
+if(TARGET holdfast_deps::isal)
+  list(APPEND holdfast_plain_libraries ${HOLDFAST_isal_LIBRARY})
+  set(holdfast_pc_isal libisal)
+endif()
+
 # One archive that needs no other of ours: the objects of base/ and api/ are inside, so that a
-# service links libholdfast.a and Debian's packages, whether in this tree or installed.
+# service links libholdfast.a and its dependencies, whether in this tree or installed.
 add_library(holdfast_client STATIC
   c/c_api.cc client.cc config/config_json.cc config/endpoint.cc engine.cc common/error.cc common/freshness.cc common/observer.cc config/options.cc
   common/descriptor.cc config/login_secret.cc config/named_file.cc config/policy.cc common/process.cc config/tls_files.cc
@@ -23,7 +31,7 @@ add_library(holdfast_client STATIC
   call/dispatcher.cc call/endpoint_set.cc call/event_loop.cc call/exchange_link.cc
   call/exchange_wire.cc call/fresh_gate.cc call/grpc_use.cc call/handshake_errors.cc call/hedge.cc
   call/hedge_queue.cc call/logins.cc call/outcome.cc call/retry_budget.cc call/router.cc call/rpc.cc
-  call/send_queue.cc call/session.cc call/steady_timers.cc call/try_table.cc call/wire.cc
+  call/send_queue.cc call/server_check.cc call/session.cc call/steady_timers.cc call/try_table.cc call/wire.cc
   call/address_keeper.cc call/endpoint_monitor.cc reach/address_file.cc reach/probe_record.cc
   disk/cache_directory.cc disk/disk_file.cc disk/disk_keeper.cc
   disk/generation_file.cc disk/last_good.cc disk/last_good_snapshot.cc disk/override_file.cc
@@ -53,7 +61,9 @@ target_compile_options(holdfast_client PRIVATE
 target_link_libraries(holdfast_client
   PUBLIC absl::any_invocable absl::status absl::statusor absl::strings absl::time
   PRIVATE absl::flat_hash_map absl::synchronization gRPC::grpc++ protobuf::libprotobuf
-          OpenSSL::Crypto spdlog::spdlog isal crypt $<BUILD_INTERFACE:nlohmann_json::nlohmann_json>)
+          OpenSSL::Crypto spdlog::spdlog ${holdfast_plain_libraries}
+          $<BUILD_INTERFACE:holdfast_deps::xxhash_headers>
+          $<BUILD_INTERFACE:nlohmann_json::nlohmann_json>)
 add_dependencies(holdfast_client holdfast_api)
 
 # libholdfast.so: the C interface (holdfast/holdfast.h) and nothing else. The C++ interface is in the
@@ -87,7 +97,7 @@ target_link_libraries(holdfast_c PRIVATE
   $<BUILD_INTERFACE:absl::flat_hash_map> $<BUILD_INTERFACE:absl::btree>
   $<BUILD_INTERFACE:absl::synchronization> $<BUILD_INTERFACE:gRPC::grpc++>
   $<BUILD_INTERFACE:protobuf::libprotobuf> $<BUILD_INTERFACE:spdlog::spdlog>
-  $<BUILD_INTERFACE:OpenSSL::Crypto> $<BUILD_INTERFACE:isal> $<BUILD_INTERFACE:crypt>)
+  $<BUILD_INTERFACE:OpenSSL::Crypto> ${holdfast_plain_libraries})
 add_dependencies(holdfast_c holdfast_api)
 
 install(TARGETS holdfast_c EXPORT holdfast_c_targets
@@ -110,15 +120,14 @@ if(PROJECT_IS_TOP_LEVEL)
   add_executable(holdfast_example_c examples/config_service.c)
   set_target_properties(holdfast_example_c PROPERTIES C_STANDARD 99 C_STANDARD_REQUIRED ON
                         C_EXTENSIONS OFF)
-  target_compile_options(holdfast_example_c PRIVATE -Wall -Wextra -Werror -pedantic)
+  target_compile_options(holdfast_example_c PRIVATE -Wall -Wextra ${holdfast_werror} -pedantic)
   target_link_libraries(holdfast_example_c PRIVATE holdfast::c)
 
   # pkg-config: holdfast (the C interface) and holdfast++ (the C++ one, static).
-  set(holdfast_pc_requires grpc++ protobuf spdlog libisal absl_any_invocable absl_statusor absl_time
-      absl_synchronization absl_flat_hash_map absl_btree libcrypto libcrypt)
+  set(holdfast_pc_requires grpc++ protobuf spdlog ${holdfast_pc_isal} absl_any_invocable
+      absl_statusor absl_time absl_synchronization absl_flat_hash_map absl_btree libcrypto libcrypt)
   # For --static the C one has the libraries themselves: pkg-config looks for the packages of
   # Requires.private whenever it is asked for --cflags, and a C program needs none of them.
-  find_package(PkgConfig REQUIRED)
   execute_process(COMMAND ${PKG_CONFIG_EXECUTABLE} --static --libs ${holdfast_pc_requires}
                   OUTPUT_VARIABLE holdfast_pc_static OUTPUT_STRIP_TRAILING_WHITESPACE
                   COMMAND_ERROR_IS_FATAL ANY)

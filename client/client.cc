@@ -7,10 +7,10 @@
 #include <utility>
 
 #include <fmt/format.h>
-#include <grpcpp/impl/codegen/proto_utils.h>
 
 #include "absl/synchronization/notification.h"
 #include "base/check.h"
+#include "base/proto_buffer.h"
 #include "base/strings.h"
 #include "client/call/dispatcher.h"
 #include "client/call/grpc_use.h"
@@ -73,7 +73,8 @@ bool DecodeReply(RpcReply& reply, AnswerHeader* header, Keep keep) {
     return true;
   }
   Response response;
-  if (!grpc::SerializationTraits<Response>::Deserialize(&reply.body, &response).ok()) return false;
+  if (!base::ParseFromBuffer(reply.body, &response)) return false;
+  reply.body.Clear();
   *header = {response.header().cluster_id(), response.header().revision()};
   keep(response);
   return true;

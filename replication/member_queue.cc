@@ -90,9 +90,10 @@ void MemberQueue::Transfer(RaftCore& core, NodeId to, int64_t deadline_ns,
     return std::move(done)(
         absl::ResourceExhaustedError("too many leadership transfers are queued"));
   }
+  const bool chosen = bool(to);
   if (!to) to = BestSuccessor(core);
   if (!to) return std::move(done)(absl::UnavailableError("no other voter is up to date"));
-  const absl::Status begun = core.TransferLeadership(to);
+  const absl::Status begun = core.TransferLeadership(to, chosen);
   if (!begun.ok()) return std::move(done)(begun);
   transferring_.push_back({core.term(), to, deadline_ns, std::move(done)});
 }

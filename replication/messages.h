@@ -19,7 +19,8 @@ enum class MessageType : uint8_t {
   kAppend = 1,          // AppendEntries: prev_index, prev_term, entries, commit
   kAppendReply = 2,     // match_index; or reject with hint_index, hint_term
   kHeartbeat = 3,       // round, commit (already capped to what the receiver has). round 0: only
-                        // spreads the commit index, wants no reply
+                        // spreads the commit index, wants no reply. match_index: announces how
+                        // far the leader's log is durable (Freshness T1)
   kHeartbeatReply = 4,  // round, echoed
   kVote = 5,            // RequestVote: prev_index/prev_term are the candidate's last entry;
                         // pre_vote: for a term not yet taken; forced: a leadership transfer
@@ -30,9 +31,10 @@ enum class MessageType : uint8_t {
   kProposeReply = 10,   // leader -> follower, only as a refusal: propose_id certainly not appended
   kProbe = 11,          // Freshness L1: nonce, boot; urgent: do not wait for the next tick
   kConfirm = 12,        // Freshness L3: nonce, boot, read_index
-  kTimeoutNow = 13,     // thesis 3.10
+  kTimeoutNow = 13,     // thesis 3.10; forced: an operator has chosen the receiver
   kSnapshot = 14,       // never on the wire: the driver's word that a snapshot arrived
                         // (prev_index, prev_term: its mark; payloads: {membership, directory})
+  kReport = 15,         // between drivers, without a term: payloads: {a Report (report.h)}
 };
 
 struct Message {

@@ -20,6 +20,7 @@ struct Progress {
   Index match_index;  // known durable there and equal to our log
   Index next_index{1};
   Index commit_sent;  // the commit index this peer was last told
+  Index announced;    // Freshness T1: the durable index this peer was last told
   // Append messages in flight. Bounded by CoreOptions::max_inflight_*.
   struct Append {
     Index last;

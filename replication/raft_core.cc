@@ -30,7 +30,8 @@ absl::Status CoreOptions::Validate() const {
   }
   if (max_append_bytes == 0 || max_inflight_messages == 0 || max_inflight_bytes == 0 ||
       max_uncommitted_bytes == 0 || max_apply_bytes == 0 || max_unapplied_bytes == 0 ||
-      max_unapplied_entries == 0 || max_pending_reads == 0 || max_pending_probes == 0) {
+      max_unapplied_entries == 0 || max_pending_reads == 0 || max_pending_probes == 0 ||
+      max_distant_rounds == 0) {
     return absl::InvalidArgumentError("the core's limits must be positive");
   }
   return absl::OkStatus();
@@ -112,6 +113,7 @@ void RaftCore::ResetForTerm(Term term) {
   pending_probes_.clear();
   heartbeat_due_ = commit_to_spread_ = false;
   transfer_to_ = NodeId(0);
+  announced_ = Index();
   uncommitted_bytes_ = 0;
   uncommitted_sizes_.clear();
   quorum_check_elapsed_ = disk_stall_elapsed_ = heartbeat_elapsed_ = 0;
@@ -315,6 +317,8 @@ void RaftCore::Step(Message m) {
       return;
     case MessageType::kTimeoutNow:
       return StepTimeoutNow(m);
+    case MessageType::kReport:  // The driver's.
+      return;
   }
 }
 
@@ -440,6 +444,8 @@ void RaftCore::StepHeartbeat(const Message& m) {
     return;
   }
   AdvanceCommit(m.commit);
+  announced_ = std::max(announced_, m.match_index);
+  CommitWithLeader();
   if (m.round == 0) return;
   Message reply = Make(MessageType::kHeartbeatReply, m.from);
   reply.round = m.round;
@@ -560,7 +566,9 @@ void RaftCore::StartRead(uint64_t read_id) {
 void RaftCore::OnDurable(uint64_t seq) {
   log_.OnDurable(seq);
   disk_stall_elapsed_ = 0;
-  if (role_ == Role::kLeader) MaybeCommit();
+  if (role_ != Role::kLeader) return CommitWithLeader();
+  if (!distant_.empty()) sends_due_ = true;
+  MaybeCommit();
 }
 
 void RaftCore::OnApplied(Index index) {
@@ -731,6 +739,7 @@ Ready RaftCore::TakeReady() {
       if (release) SendAppends(peer, progress);
     }
     SpreadCommit();
+    AnnounceDurable();
   }
   sends_due_ = false;
   if (release) {
@@ -754,6 +763,7 @@ void RaftCore::CheckInvariants() const {
   CHECK((role_ == Role::kLeader) == (leader_ == options_.id));
   CHECK(hard_state_.term >= log_.last_term());
   CHECK(role_ == Role::kLeader || !transfer_to_);
+  CHECK(role_ != Role::kLeader || announced_ <= log_.durable());
   CHECK(!membership_.voters.empty());
   for (const auto& [peer, p] : progress_) {
     CHECK(peer != options_.id);

@@ -33,6 +33,8 @@
 //   C8 Membership is derived from the log, never cached as a second truth.
 //   C10 A leader that gathers writes and sends no entries until its last ones are applied; at most
 //      until the next tick, or max_gathered_bytes.
+//   C11 A distant voter that forms a majority with the leader commits and reads in one round trip,
+//      so it may know of a commit before the leader does (Freshness T1 to T5).
 //
 // Threads: one. Ownership: entries are shared and immutable.
 #pragma once
@@ -42,6 +44,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -83,6 +86,9 @@ struct CoreOptions {
   size_t max_pending_reads = 65536;                 // beyond it followers' questions are dropped
   size_t max_pending_probes = 1024;
   size_t max_gathered_bytes = size_t{64} << 10;  // C10: more in one write would save little
+  // Freshness T1: reads wait for what was announced, so nothing is announced behind more than this.
+  size_t max_announced_bytes = size_t{64} << 10;
+  size_t max_distant_rounds = 8;  // Freshness T5: read rounds in flight
   absl::Status Validate() const;
 };
 
@@ -117,7 +123,7 @@ struct FetchRequest {
 // every round in `rounds_started`.
 struct RoundConfirmed {
   uint64_t round = 0;
-  Index index;  // the commit index when the round was sent
+  Index index;  // the read index when the round was sent
 };
 
 struct Ready {
@@ -163,6 +169,8 @@ class RaftCore {
   // C10: fewer and larger writes and messages, at the price of their overlap.
   void SetGathering(bool on) { gathering_ = on; }
   bool gathering() const { return gathering_; }
+  // C11: the peers that are worth its extra messages. Any set is safe.
+  void SetDistant(std::set<NodeId> peers);
   void Step(Message message);
   ProposeOutcome Propose(uint64_t propose_id, std::vector<std::string> payloads);
   // The same at the leader, without an id: nobody has to be told. Payloads are moved from if they
@@ -190,7 +198,10 @@ class RaftCore {
   // Thesis 3.10. From here on nothing is proposed until `to` leads or an election timeout is over.
   // Ok also if `to` leads already or is just being asked. Unavailable: not the leader, or `to` is
   // not heard from. NotFound: `to` is no voter. FailedPrecondition: another hand-over is under way.
-  absl::Status TransferLeadership(NodeId to);
+  // `chosen`: an operator has named `to`, which learns that from TakeChosen.
+  absl::Status TransferLeadership(NodeId to, bool chosen = false);
+  // True once, at a leader that an operator has chosen.
+  bool TakeChosen();
   // Whom leadership is being handed to; 0: nobody.
   NodeId transferring_to() const { return transfer_to_; }
   void OnDurable(uint64_t seq);
@@ -244,7 +255,7 @@ class RaftCore {
   // Freshness L2: rounds are named (term, n); this is round n of the present term.
   struct Round {
     uint64_t n = 0;
-    Index commit_at_send;
+    Index index_at_send;
     bool gate_held = false;  // L1
     bool on_demand = false;  // a read or an urgent probe waits for it
     std::vector<PendingRead> reads;
@@ -300,6 +311,12 @@ class RaftCore {
   void SpreadCommit();
   void CheckForLostAppends();
   void GrantRead(const PendingRead& read, Index index);
+
+  // One round trip (raft_core_distant.cc).
+  bool FormsMajorityWith(NodeId peer) const;
+  Index read_index() const;
+  void AnnounceDurable();
+  void CommitWithLeader();
 
   // Leader: membership and hand-over (raft_core_members.cc).
   void AppendMembership(const Membership& next);
@@ -370,6 +387,13 @@ class RaftCore {
   bool commit_to_spread_ = false;
   NodeId transfer_to_;
   uint32_t transfer_elapsed_ = 0;
+  bool transfer_chosen_ = false;
+  Term chosen_in_;  // the term that an operator has given to this member
+  std::set<NodeId> distant_;
+  bool majority_is_distant_ = false;
+  // Freshness T1. At the leader: the highest index announced in this term. At a follower: the
+  // highest that this term's leader has announced to it.
+  Index announced_;
   bool sends_due_ = false;  // a peer's progress changed: look whether it can be sent more
   bool gathering_ = false;
   Index released_;  // C10: the last entry that has left since the last tick

@@ -259,6 +259,10 @@ void RaftCore::SpreadCommit() {
 // ---------------------------------------------------------------- rounds: reads and freshness
 
 void RaftCore::StepReadIndex(const Message& m) {
+  // Freshness T4: the question itself is the asker's acknowledgement of our term.
+  if (distant_.contains(m.from) && FormsMajorityWith(m.from) && own_term_committed()) {
+    return GrantRead({m.from, m.read_id}, read_index());
+  }
   // A question that is dropped is asked again by the follower's driver.
   if (pending_reads_.size() >= options_.max_pending_reads) return;
   pending_reads_.push_back({m.from, m.read_id});
@@ -276,11 +280,10 @@ bool RaftCore::RoundDue() const {
   if (role_ != Role::kLeader) return false;
   if (heartbeat_due_) return true;
   if (!own_term_committed()) return false;
-  // Reads share rounds: while one is out on demand, later reads gather for the next.
-  if (std::any_of(rounds_.begin(), rounds_.end(),
-                  [](const Round& round) { return round.on_demand; })) {
-    return false;
-  }
+  // Reads share rounds: while one is out on demand, later reads gather for the next. With a distant
+  // majority that wait would be long, so several may be out (Freshness T5).
+  const size_t out = std::ranges::count_if(rounds_, &Round::on_demand);
+  if (out >= (majority_is_distant_ ? options_.max_distant_rounds : 1)) return false;
   return !pending_reads_.empty() || AnyUrgent(pending_probes_);
 }
 
@@ -292,7 +295,7 @@ void RaftCore::StartRound() {
   heartbeat_due_ = false;
   Round round;
   round.n = ++round_;
-  round.commit_at_send = commit_;
+  round.index_at_send = read_index();
   round.gate_held = own_term_committed();
   if (round.gate_held) {
     round.reads = std::exchange(pending_reads_, {});
@@ -332,15 +335,15 @@ void RaftCore::ConfirmRounds() {
     const Round round = std::move(rounds_.front());
     rounds_.pop_front();
     // C6: what was committed when the round left; one quorum answer confirms all that wait on it.
-    for (const PendingRead& read : round.reads) GrantRead(read, round.commit_at_send);
+    for (const PendingRead& read : round.reads) GrantRead(read, round.index_at_send);
     for (const PendingProbe& probe : round.probes) {
       Message m = Make(MessageType::kConfirm, probe.from);  // Freshness L3
       m.nonce = probe.nonce;
       m.boot = probe.boot;
-      m.read_index = commit_;
+      m.read_index = read_index();
       Send(std::move(m));
     }
-    if (round.gate_held) ready_.round_confirmed = {round.n, round.commit_at_send};  // L4
+    if (round.gate_held) ready_.round_confirmed = {round.n, round.index_at_send};  // L4
   }
 }
 

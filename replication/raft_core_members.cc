@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "base/check.h"
 #include "base/strings.h"
@@ -132,8 +133,10 @@ void RaftCore::PromoteLearners() {
 
 // ---------------------------------------------------------------- transfer
 
-absl::Status RaftCore::TransferLeadership(NodeId to) {
+absl::Status RaftCore::TransferLeadership(NodeId to, bool chosen) {
   if (role_ != Role::kLeader) return absl::UnavailableError("this member is not the leader");
+  if (chosen && to == options_.id) chosen_in_ = hard_state_.term;
+  if (chosen && to == transfer_to_) transfer_chosen_ = true;
   if (to == options_.id || (transfer_to_ && transfer_to_ == to)) return absl::OkStatus();
   if (transfer_to_) {
     return absl::FailedPreconditionError("leadership is being handed to another member");
@@ -147,8 +150,13 @@ absl::Status RaftCore::TransferLeadership(NodeId to) {
   }
   transfer_to_ = to;
   transfer_elapsed_ = 0;
+  transfer_chosen_ = chosen;
   MaybeSendTimeoutNow();
   return absl::OkStatus();
+}
+
+bool RaftCore::TakeChosen() {
+  return role_ == Role::kLeader && std::exchange(chosen_in_, Term()) == hard_state_.term;
 }
 
 // The target must have everything, or it could not win; and no step of a membership change may be
@@ -156,7 +164,9 @@ absl::Status RaftCore::TransferLeadership(NodeId to) {
 void RaftCore::MaybeSendTimeoutNow() {
   if (!transfer_to_ || !membership_settled()) return;
   if (progress_.at(transfer_to_).match_index < log_.last()) return;
-  Send(Make(MessageType::kTimeoutNow, transfer_to_));
+  Message m = Make(MessageType::kTimeoutNow, transfer_to_);
+  m.forced = transfer_chosen_;
+  Send(std::move(m));
 }
 
 void RaftCore::TickTransfer() {
@@ -173,6 +183,7 @@ void RaftCore::StepTimeoutNow(const Message& m) {
   // From the leader we follow, in its term; anything else is late.
   if (role_ != Role::kFollower || m.from != leader_ || !Promotable()) return;
   BecomeCandidate(/*forced=*/true);
+  if (m.forced) chosen_in_ = hard_state_.term;
 }
 
 }  // namespace holdfast::raft

@@ -23,6 +23,7 @@
 #include "replication/freshness_record.h"
 #include "replication/log_hold.h"
 #include "replication/member_queue.h"
+#include "replication/placement_driver.h"
 #include "replication/proposal_queue.h"
 #include "replication/read_queue.h"
 #include "replication/recovery.h"
@@ -123,6 +124,9 @@ class RaftNodeImpl final : public SteppedNode {
   void Carry(Ready ready);
   void InstallSnapshot(AppendBatch& append);
   void SendMessages(std::vector<Message> messages);
+  void QueueReports(std::vector<Message> reports) {
+    std::ranges::move(reports, std::back_inserter(reports_));
+  }
   void Fetch(const FetchRequest& request);
   void SendSnapshotTo(NodeId peer);
   void MaybeFlush();
@@ -167,6 +171,8 @@ class RaftNodeImpl final : public SteppedNode {
   ProposalQueue proposals_;
   ReadQueue reads_;
   MemberQueue members_;
+  std::optional<PlacementDriver> placement_;
+  std::vector<Message> reports_;  // They leave after the turn's Ready has been carried out.
   base::ClockSample now_;
   int64_t next_tick_ns_ = 0;
   bool ticked_ = false;           // in this turn
@@ -174,6 +180,7 @@ class RaftNodeImpl final : public SteppedNode {
   std::atomic<bool> lone_{true};  // written in turns; as of the last one, see kMaxLoneEntries
   std::optional<int64_t> leaderless_since_ns_;
   Term seen_term_;
+  NodeId seen_leader_;
   Role seen_role_ = Role::kFollower;
   Role published_role_ = Role::kFollower;
   int64_t last_probe_ns_ = 0;
@@ -257,6 +264,7 @@ RaftNodeImpl::RaftNodeImpl(NodeOptions options, const RaftCore::Recovered& recov
       tracker_.Restore(*kept, core_.applied());
     }
   }
+  if (options_.placement) placement_.emplace(*options_.placement, options_.boot, &core_);
   TellTransport();
   // Nobody else could lead: no reason to wait for a timeout.
   if (core_.membership().voters == std::set<NodeId>{options_.core.id}) core_.Campaign();
@@ -286,6 +294,7 @@ void RaftNodeImpl::OnDurable(uint64_t seq, std::vector<Message> after_durable) {
   if (!after_durable.empty() && !dead_) transport_->Send(std::move(after_durable));
   PostOrHere([this, seq, own = std::move(own)]() mutable {
     core_.OnDurable(seq);
+    if (placement_) placement_->OnDurable(seq, now_.boot_ns);
     SendMessages(std::move(own));
   });
 }
@@ -360,15 +369,26 @@ void RaftNodeImpl::FreshClaim(absl::Duration max_age, absl::Duration timeout,
 
 void RaftNodeImpl::Receive(std::vector<Message> messages) {
   const size_t bytes = BytesOf(messages);
+  const bool timed = std::ranges::count(messages, MessageType::kReport, &Message::type) > 0;
+  const int64_t arrived_ns = timed ? options_.clock->Sample().boot_ns : 0;
   // A full inbox loses messages, as a network may.
   (void)TryHere(
-      [this, messages = std::move(messages)]() mutable {
-        for (Message& m : messages) core_.Step(std::move(m));
+      [this, arrived_ns, messages = std::move(messages)]() mutable {
+        for (Message& m : messages) {
+          if (m.type != MessageType::kReport) {
+            core_.Step(std::move(m));
+          } else if (placement_) {
+            QueueReports(placement_->OnReport(m, arrived_ns, now_.boot_ns));
+          }
+        }
       },
       bytes);
 }
 
-void RaftNodeImpl::OnPeerConnected(NodeId) {}
+void RaftNodeImpl::OnPeerConnected(NodeId peer) {
+  if (!options_.placement) return;
+  Post([this, peer] { QueueReports(placement_->OnPeerConnected(peer, now_.boot_ns)); });
+}
 
 void RaftNodeImpl::OnPeerLost(NodeId peer) {
   Post([this, peer] { core_.OnPeerUnreachable(peer); });
@@ -488,6 +508,7 @@ void RaftNodeImpl::Turn(absl::Span<Input> inputs, Ticks ticks) {
   do {
     Carry(core_.TakeReady());
   } while (core_.HasReady() && !dead_);
+  SendMessages(std::exchange(reports_, {}));
   tracker_.OnApplied(core_.applied());
   reads_.OnApplied(core_.applied());
   OfferFresh();
@@ -509,6 +530,7 @@ void RaftNodeImpl::RunTicks() {
   }
   if (now_.boot_ns >= next_tick_ns_) next_tick_ns_ = now_.boot_ns + tick_ns_;
   reads_.Expire(now_.boot_ns);
+  if (ticked_ && placement_) QueueReports(placement_->OnTick(now_.boot_ns));
 }
 
 void RaftNodeImpl::OfferProposals() {
@@ -572,6 +594,8 @@ Message RaftNodeImpl::MakeProbe(NodeId leader, Term term, bool urgent) {
 
 void RaftNodeImpl::Carry(Ready ready) {
   if (!ready.damage.empty()) return Fatal(storage::DamageError({.what = ready.damage}));
+  const bool new_leader =
+      std::exchange(seen_leader_, core_.leader()) != core_.leader() || core_.term() != seen_term_;
   if (core_.term() != seen_term_ || core_.role() != seen_role_) {
     tracker_.ForgetRounds();
     seen_term_ = core_.term();
@@ -584,6 +608,9 @@ void RaftNodeImpl::Carry(Ready ready) {
   if (dead_) return;
   // What needs no disk leaves first: the others write while this member does.
   SendMessages(std::move(ready.messages));
+  if (placement_ && !ready.append.log.entries.empty()) {
+    placement_->OnWrite(ready.append.seq, now_.boot_ns);
+  }
   if (!ready.append.empty()) log_worker_.Append(std::move(ready.append));
   if (!ready.apply.empty()) apply_worker_.Apply(std::move(ready.apply));
   if (ready.round_confirmed) {
@@ -595,6 +622,7 @@ void RaftNodeImpl::Carry(Ready ready) {
   }
   for (const ReadGrant& grant : ready.reads) reads_.Grant(grant.read_id, grant.index);
   for (const uint64_t id : ready.reads_dropped) reads_.AskAgain(id);
+  if (new_leader) reads_.AskAgainAbove(core_.commit());
   for (const uint64_t id : ready.proposals_refused) proposals_.Refused(id);
   for (const FetchRequest& request : ready.fetches) Fetch(request);
   for (const NodeId peer : ready.snapshots_wanted) SendSnapshotTo(peer);
@@ -777,6 +805,7 @@ void RaftNodeImpl::Publish() {
   published_.is_learner = core_.membership().learners.contains(options_.core.id);
   published_.membership = membership_;
   published_.membership_settled = settled_;
+  if (placement_) published_.placement = placement_->status();
   published_leaderless_since_ns_ = leaderless_since_ns_;
   published_claim_ = tracker_.claim();
   if (published_pairs_taken_ != tracker_.taken()) {

@@ -36,6 +36,7 @@
 #include "replication/freshness.h"
 #include "replication/freshness_record.h"
 #include "replication/member_change.h"
+#include "replication/placement.h"
 #include "replication/raft_core.h"
 #include "storage/log_store.h"
 
@@ -109,6 +110,8 @@ struct NodeOptions {
   double leaderless_grace = 2.0;
   // A read or probe unanswered for this long is asked again.
   absl::Duration ask_again = absl::Milliseconds(500);
+  // nullopt: this member sends no reports, so nobody moves the leader or uses contract C11.
+  std::optional<PlacementOptions> placement;
   // Keeps Freshness F4's record; not owned, null: none is kept.
   FreshnessRecord* freshness_record = nullptr;
   // Called on a broken promise of the disk (failed fsync, failed apply): logs and stops the process
@@ -130,6 +133,7 @@ struct NodeStatus {
   absl::Duration leaderless = absl::ZeroDuration();
   std::shared_ptr<const Membership> membership;  // never null
   bool membership_settled = false;               // committed, and not joint
+  PlacementStatus placement;
 };
 
 class RaftNode {
@@ -215,7 +219,7 @@ class RaftNode {
   // FailedPrecondition: this member does not lead. NotFound: `to` is no voter. Unavailable: `to` is
   // not heard from. DeadlineExceeded: it did not take over within an election timeout (or
   // `timeout`); this member may go on leading.
-  // `to` == 0: whichever voter is up to date.
+  // `to` == 0: whichever voter is up to date. Any other is an operator's choice (Placement D5).
   using TransferDone = absl::AnyInvocable<void(absl::Status) &&>;
   virtual void TransferLeadership(NodeId to, absl::Duration timeout, TransferDone done) = 0;
 

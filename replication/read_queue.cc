@@ -40,6 +40,12 @@ void ReadQueue::AskAgain(uint64_t id) {
   if (!node.empty()) MoveInto(waiting_, node.mapped());
 }
 
+void ReadQueue::AskAgainAbove(Index commit) {
+  for (auto it = granted_.upper_bound(commit); it != granted_.end(); it = granted_.erase(it)) {
+    MoveInto(waiting_, it->second);
+  }
+}
+
 void ReadQueue::OnApplied(Index applied) {
   while (!granted_.empty() && granted_.begin()->first <= applied) {
     auto node = granted_.extract(granted_.begin());

@@ -34,6 +34,8 @@ class ReadQueue {
   // The core's answers.
   void Grant(uint64_t id, Index index);
   void AskAgain(uint64_t id);
+  // For a change of leader. A granted index that is not committed may never be reached then.
+  void AskAgainAbove(Index commit);
   void OnApplied(Index applied);
   // Fails those past their deadline.
   void Expire(int64_t now_ns);

@@ -31,7 +31,7 @@ add_library(holdfast_server STATIC
   apply/state_machine.cc apply/txn_execution.cc
   peers/address_file.cc
   peers/known_peers.cc
-  peers/sites.cc
+  peers/routes.cc peers/sites.cc
   peers/peer_calls.cc peers/peer_codec.cc peers/peer_disks.cc peers/peer_port.cc
   peers/peer_snapshot_assembler.cc peers/peer_snapshot_partials.cc peers/peer_snapshot_receiver.cc
   peers/peer_snapshot_sender.cc peers/peer_stream.cc peers/peer_transport.cc
@@ -73,17 +73,14 @@ add_library(holdfast_server STATIC
   ui/client_census.cc ui/overview_service.cc ui/page_files.cc ui/shared_rounds.cc
   start/backup_reader.cc start/fatal.cc start/first_identity.cc start/force_new_cluster.cc
   start/identity.cc start/join.cc start/repair.cc start/restore_import.cc start/thread_policy.cc
-  replica.cc server.cc ${page_bytes})
-# prometheus-cpp's own CMake package also requires what its pull and push parts need.
-find_library(PROMETHEUS_CPP_CORE prometheus-cpp-core REQUIRED)
+  peer_metrics.cc replica.cc server.cc ${page_bytes})
 target_link_libraries(holdfast_server
   PUBLIC holdfast_server_config holdfast_load_admission holdfast_wire_gateway holdfast_wire_link
          holdfast_api holdfast_mvcc holdfast_raft_log holdfast_raft holdfast_crypto
          absl::any_invocable absl::flat_hash_set absl::function_ref absl::hash
          absl::inlined_vector absl::span
-  PRIVATE ${PROMETHEUS_CPP_CORE} OpenSSL::Crypto xxhash)
+  PRIVATE holdfast_deps::prometheus-cpp-core OpenSSL::Crypto holdfast_deps::xxhash)
 
 add_executable(holdfastd main.cc)
 # jemalloc first, so that RocksDB, gRPC and we all allocate through it.
-find_library(JEMALLOC jemalloc REQUIRED)
-target_link_libraries(holdfastd PRIVATE ${JEMALLOC} holdfast_server holdfast_steady_absl)
+target_link_libraries(holdfastd PRIVATE holdfast_deps::jemalloc holdfast_server holdfast_steady_absl)

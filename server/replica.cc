@@ -162,6 +162,7 @@ absl::Status Replica::OpenTransport() {
   };
   options.on_replaced = options_.on_replaced;
   options.site = options_.config.site;
+  options.traffic = peer_traffic_;
   options.snapshot_bytes_per_second = options_.config.snapshot_rate_bytes;
   absl::StatusOr<std::unique_ptr<PeerTransport>> transport =
       PeerTransport::Create(options, options_.messenger);
@@ -180,6 +181,7 @@ absl::Status Replica::OpenNode() {
       static_cast<uint32_t>(absl::FDivDuration(config.election_timeout, options.tick));
   options.seed = base::RandomSeed();
   options.boot = base::RandomNonZero();
+  options.placement.emplace().priority = config.leader_priority;
   options.snapshot_count = config.snapshot_count;
   options.snapshot_log_bytes = config.log_bytes;
   freshness_file_ = std::make_unique<raft::FreshnessFile>(data_dir_->freshness_record_path());

@@ -68,6 +68,8 @@ class Replica {
   // Clients are served meanwhile: what they ask for waits for the successor, and goes on to it.
   void HandOver(absl::Duration at_most);
   Topology topology() const { return transport_->topology(); }
+  const PeerTraffic& peer_traffic() const { return *peer_traffic_; }
+  NodeId NextHop(NodeId to) const { return transport_->NextHop(to); }
   // Ends the peers' streams, before the messenger stops.
   void LeavePeers() { transport_->Stop(); }
   // After both ports are closed. Idempotent.
@@ -94,6 +96,7 @@ class Replica {
   std::unique_ptr<storage::LogStore> log_;
   Index known_commit_;  // as recovered; a hint
   std::unique_ptr<raft::FreshnessFile> freshness_file_;
+  const std::shared_ptr<PeerTraffic> peer_traffic_ = std::make_shared<PeerTraffic>();
   std::unique_ptr<PeerTransport> transport_;
   StorageMetrics metrics_;
   std::unique_ptr<storage::LogStore> measured_log_;

@@ -1,6 +1,7 @@
 #include "server/server.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <chrono>
@@ -30,6 +31,7 @@
 #include "server/members/succession.h"
 #include "server/metrics/server_metrics.h"
 #include "server/mirror/mirror_service.h"
+#include "server/peer_metrics.h"
 #include "server/peers/address_file.h"
 #include "server/peers/peer_port.h"
 #include "server/replica.h"
@@ -74,7 +76,6 @@ class ServerImpl : public Server {
   absl::Status OpenAuditLog();
   absl::StatusOr<std::string> FoundersHash() const;
   void MakeComponents(const absl::StatusOr<std::string>& root_hash);
-  void RegisterPeerMetrics();
   absl::Status OpenPeerPort();
   absl::Status OpenClientPort();
   HealthSources HealthOf() const;
@@ -293,16 +294,18 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
       AuthHost{ids, node, machine, pipeline, admission,
                std::bind_front(&Members::CheckLevelIsKnown, members),
                [this] { return replica_->awaits_rights(); }, audit_.get(),
-               /*founds=*/!config_.root_password_file.empty()}));
+               /*founds=*/!config_.root_password_file.empty(), config_.auth_open_member_list}));
   add(std::make_unique<ChangesService>(
       ChangesService::Options{
           .raise_level = [this](auto done) { auth_->RaiseLevel(std::move(done)); },
           .on_fatal = on_fatal},
       ids, node, machine, pipeline, admission));
-  add(std::make_unique<Leases>(Leases::Options{.heartbeat_interval = config_.heartbeat_interval,
-                                               .election_timeout = config_.election_timeout,
-                                               .on_fatal = on_fatal},
-                               ids, node, machine, pipeline, admission, messenger_.get()));
+  add(std::make_unique<Leases>(
+      Leases::Options{.heartbeat_interval = config_.heartbeat_interval,
+                      .election_timeout = config_.election_timeout,
+                      .on_fatal = on_fatal,
+                      .next_hop = std::bind_front(&Replica::NextHop, replica_.get())},
+      ids, node, machine, pipeline, admission, messenger_.get()));
   add(std::make_unique<KeyValues>(KeyValues::Options{.max_txn_ops = config_.max_txn_ops,
                                                      .max_request_bytes = config_.max_request_bytes,
                                                      .session_ttl = config_.session_ttl,
@@ -318,38 +321,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   add(std::make_unique<Coordination>(kStopGrace));
 }
 
-void ServerImpl::RegisterPeerMetrics() {
-  metrics_->registry()->AddSamples(
-      "holdfast_peer_links", "Other members that this one is connected to, by protocol.",
-      MetricKind::kGauge, [this] {
-        std::vector<MetricSample> samples;
-        for (const char* protocol : {"frames", "tls", "grpc"}) {
-          samples.push_back({{{"protocol", protocol}}, double(messenger_->CountMembers(protocol))});
-        }
-        return samples;
-      });
-  metrics_->registry()->AddSamples(
-      "holdfast_peer_round_trip_seconds", "Round trip to each connected member.",
-      MetricKind::kGauge, [this] {
-        Topology topology = replica_->topology();
-        std::vector<MetricSample> samples;
-        for (const auto& [id, time] : topology.round_trips) {
-          samples.push_back(
-              {{{"peer", fmt::format("{:x}", id.value)}, {"peer_site", topology.sites[id]}},
-               absl::ToDoubleSeconds(time)});
-        }
-        return samples;
-      });
-  metrics_->registry()->AddSamples(
-      "holdfast_site_critical", "1 if the loss of this member's site would leave no quorum.",
-      MetricKind::kGauge, [this] {
-        const bool critical = replica_->topology().critical_site == config_.site;
-        return std::vector<MetricSample>{{{{"site", config_.site}}, critical ? 1.0 : 0.0}};
-      });
-}
-
 absl::Status ServerImpl::OpenPeerPort() {
-  RegisterPeerMetrics();
+  AddPeerMetrics(config_, replica_.get(), messenger_.get(), metrics_->registry());
   const auto connections = static_cast<size_t>(descriptors_.peer_connections);
   absl::StatusOr<PeerPort> port =
       PeerPort::Open(config_.listen_peer_urls, messenger_.get(), tls_->peer_accepting(),

@@ -19,9 +19,10 @@ file(WRITE ${holdfast_test_commands} "")
 
 # A test of ctest that runs the cases in SOURCES. Its program has the same name, unless PROGRAM names
 # one that it shares with other tests of the folder, which makes for fewer units and links.
+# OWN_MAIN says that SOURCES define main().
 # Labels: unit, storage, raft, simulation, server, client, compat, deploy, process.
 function(holdfast_test name label)
-  cmake_parse_arguments(T "" "PROGRAM" "SOURCES;LIBS" ${ARGN})
+  cmake_parse_arguments(T "OWN_MAIN" "PROGRAM" "SOURCES;LIBS" ${ARGN})
   set(program ${name})
   set(selection "")
   if(T_PROGRAM)
@@ -33,7 +34,11 @@ function(holdfast_test name label)
     add_executable(${program})
   endif()
   target_sources(${program} PRIVATE ${T_SOURCES})
-  holdfast_as_test(${program} ${T_LIBS} holdfast_test_main)
+  if(T_OWN_MAIN)
+    holdfast_as_test(${program} ${T_LIBS} holdfast_source_path)
+  else()
+    holdfast_as_test(${program} ${T_LIBS} holdfast_test_main)
+  endif()
   add_test(NAME ${name} COMMAND ${program} ${selection})
   file(APPEND ${holdfast_test_commands} "${name} ${program} ${selection}\n")
   set_tests_properties(${name} PROPERTIES LABELS ${label} TIMEOUT 600)
@@ -47,10 +52,17 @@ function(holdfast_long_tests)
   set_tests_properties(${ARGN} PROPERTIES COST 100)
 endfunction()
 
-add_library(holdfast_source_path STATIC source_path.cc)
+# Tests that compare with etcd are skipped without it. The system's is newer than conda-forge's.
+find_program(HOLDFAST_TEST_ETCD etcd PATHS /usr/bin NO_DEFAULT_PATH)
+find_program(HOLDFAST_TEST_ETCDCTL etcdctl PATHS /usr/bin NO_DEFAULT_PATH)
+find_program(HOLDFAST_TEST_ETCD etcd)
+find_program(HOLDFAST_TEST_ETCDCTL etcdctl)
+add_library(holdfast_source_path STATIC outside_programs.cc source_path.cc)
 target_include_directories(holdfast_source_path PUBLIC ${PROJECT_SOURCE_DIR})
 target_compile_definitions(holdfast_source_path PRIVATE
-  HOLDFAST_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
+  HOLDFAST_SOURCE_DIR="${PROJECT_SOURCE_DIR}" HOLDFAST_TEST_PYTHON="${HOLDFAST_TEST_PYTHON}"
+  HOLDFAST_TEST_ETCD="${HOLDFAST_TEST_ETCD}" HOLDFAST_TEST_ETCDCTL="${HOLDFAST_TEST_ETCDCTL}")
+target_link_libraries(holdfast_test_main PUBLIC holdfast_source_path)
 
 foreach(folder wall_clock history mutants tls secrets base storage replication wire link server client bench process
         accounts auth ctl compat headers deploy upgrade peers agent recovery ui manual

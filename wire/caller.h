@@ -15,6 +15,7 @@ struct Caller {
     kBadToken,
     kDeniedUser,  // let in only to learn what became of a stamp (Auth P7)
     kMember,      // this process, in nobody's name
+    kStranger,    // not logged in, and let in only to read the open member list (Auth P9)
   };
   Kind kind = Kind::kNobody;
   uint64_t user_id = 0;

@@ -7,8 +7,6 @@
 #include <array>
 #include <utility>
 
-#include "base/user_text.h"
-
 namespace holdfast::server {
 namespace {
 
@@ -27,10 +25,9 @@ HttpConnection::HttpConnection(std::shared_ptr<HttpShared> shared, uint64_t id, 
       id_(id),
       socket_(std::move(socket)),
       brief_(brief),
-      since_(shared_->loop->now()) {
-  http_parser_init(&parser_, HTTP_REQUEST);
-  parser_.data = this;
-}
+      parser_({.max_head_bytes = shared_->options.max_head_bytes,
+               .max_headers = shared_->options.max_headers}),
+      since_(shared_->loop->now()) {}
 
 HttpConnection::~HttpConnection() {
   CountAsIdle(false);
@@ -86,36 +83,46 @@ bool HttpConnection::Expired(Time now) {
 bool HttpConnection::Read() {
   const bool wanted =
       state_ == State::kReading || (state_ == State::kAnswering && streams_body_ && !complete_);
-  if (!wanted || !input_.empty()) return true;
+  if (!wanted) return true;
   std::array<char, kReadBytes> bytes;
   const Socket::Moved count = socket_.Read(bytes);
   // In the middle of a request, or between two of them.
   if (!count.has_value()) return false;
-  input_.assign(bytes.data(), *count);
+  parser_.Add({bytes.data(), *count});
   return Parse();
 }
 
 bool HttpConnection::Parse() {
-  if (input_.empty()) return true;
+  if (!parser_.HasInput()) return true;
   if (!began_) {
     began_ = true;
     since_ = shared_->loop->now();
   }
-  http_parser_pause(&parser_, 0);
-  const size_t n = http_parser_execute(&parser_, &Settings(), input_.data(), input_.size());
-  const http_errno error = HTTP_PARSER_ERRNO(&parser_);
-  if (error == HPE_PAUSED) {
-    input_.erase(0, n);
-  } else {
-    input_.clear();
-  }
-  if (error != HPE_OK && error != HPE_PAUSED) {
+  // The next request stays unread until this one is answered.
+  while (!complete_) {
+    std::optional<HttpResponse> refusal;
+    switch (parser_.Next()) {
+      case HttpRequestParser::Event::kNeedMore:
+        return true;
+      case HttpRequestParser::Event::kHead:
+        refusal = OnHead(parser_.TakeHead());
+        break;
+      case HttpRequestParser::Event::kBody:
+        refusal = OnBody(parser_.body());
+        break;
+      case HttpRequestParser::Event::kEnd:
+        OnComplete();
+        break;
+      case HttpRequestParser::Event::kFault:
+        refusal = parser_.refusal();
+        break;
+    }
+    if (!refusal.has_value()) continue;
     if (state_ == State::kAnswering) return false;  // in the middle of a streamed body
-    Refuse(refused_ != 0 ? Refusal(refused_, refused_why_)
-                         : Refusal(400, http_errno_description(error)));
+    Refuse(*refusal);
     return true;
   }
-  if (complete_ && state_ == State::kReading) Handle();
+  if (state_ == State::kReading) Handle();
   return true;
 }
 
@@ -185,7 +192,7 @@ void HttpConnection::Begin(const HttpResponse& head) {
   if (streaming_) return;
   streaming_ = true;
   // HTTP/1.0 knows no chunks: the answer ends with the connection.
-  chunked_ = IsHttp11();
+  chunked_ = is_http11_;
   if (!chunked_) keep_alive_ = false;
   Append(EncodeHead(head, -1, chunked_, Fate()));
 }
@@ -268,129 +275,69 @@ void HttpConnection::NextRequest() {
   state_ = State::kReading;
   request_ = HttpRequest();
   target_.clear();
-  head_bytes_ = 0;
-  value_began_ = began_ = has_head_ = complete_ = streams_body_ = false;
+  began_ = has_head_ = complete_ = streams_body_ = false;
   streaming_ = chunked_ = head_only_ = answer_complete_ = false;
   exchange_.reset();
   exchange_number_ = 0;
   since_ = shared_->loop->now();
 }
 
-const http_parser_settings& HttpConnection::Settings() {
-  static const http_parser_settings settings = [] {
-    http_parser_settings s;
-    http_parser_settings_init(&s);
-    s.on_url = [](http_parser* p, const char* at, size_t n) { return Of(p)->OnUrl({at, n}); };
-    s.on_header_field = [](http_parser* p, const char* at, size_t n) {
-      return Of(p)->OnHeaderName({at, n});
-    };
-    s.on_header_value = [](http_parser* p, const char* at, size_t n) {
-      return Of(p)->OnHeaderValue({at, n});
-    };
-    s.on_headers_complete = [](http_parser* p) { return Of(p)->OnHeadComplete(); };
-    s.on_body = [](http_parser* p, const char* at, size_t n) { return Of(p)->OnBody({at, n}); };
-    s.on_message_complete = [](http_parser* p) { return Of(p)->OnComplete(); };
-    return s;
-  }();
-  return settings;
-}
-
-int HttpConnection::RefuseWith(int status, std::string_view why) {
-  refused_ = status;
-  refused_why_ = why;
-  return -1;
-}
-
-int HttpConnection::CountHead(size_t bytes) {
-  head_bytes_ += bytes;
-  return head_bytes_ > shared_->options.max_head_bytes ? RefuseWith(431) : 0;
-}
-
-int HttpConnection::OnUrl(std::string_view piece) {
-  target_ += piece;
-  return CountHead(piece.size());
-}
-
-int HttpConnection::OnHeaderName(std::string_view piece) {
-  if (complete_ || has_head_) return 0;  // a trailer: not kept
-  auto& headers = request_.headers;
-  if (headers.empty() || value_began_) {
-    if (headers.size() == shared_->options.max_headers) return RefuseWith(431);
-    headers.emplace_back();
-    value_began_ = false;
-  }
-  headers.back().first += piece;
-  return CountHead(piece.size());
-}
-
-int HttpConnection::OnHeaderValue(std::string_view piece) {
-  if (has_head_) return CountHead(piece.size());
-  value_began_ = true;
-  request_.headers.back().second += piece;
-  return CountHead(piece.size());
-}
-
-int HttpConnection::OnHeadComplete() {
+std::optional<HttpResponse> HttpConnection::OnHead(HttpRequestParser::Head head) {
   has_head_ = true;
+  is_http11_ = head.is_http11;
+  keep_alive_ = head.keep_alive;
+  target_ = std::move(head.target);
+  request_.method = std::move(head.method);
   // Nobody here changes the protocol: an offer to is passed over, as the standard allows.
-  parser_.upgrade = 0;
-  keep_alive_ = http_should_keep_alive(&parser_) != 0;
-  request_.method = http_method_str(static_cast<http_method>(parser_.method));
-  for (auto& [name, value] : request_.headers) value = base::Trim(value);
-  if (const std::string_view fault = HeadFault(request_, IsHttp11()); !fault.empty()) {
-    return RefuseWith(400, fault);
+  request_.headers = std::move(head.headers);
+  if (const std::string_view fault = HeadFault(request_, is_http11_); !fault.empty()) {
+    return Refusal(400, fault);
   }
   const bool asks_options = request_.method == "OPTIONS";
   if (!ParseTarget(target_, &request_) && !(asks_options && target_ == "*")) {
-    return RefuseWith(400, "not a path");
+    return Refusal(400, "not a path");
   }
   if (brief_ && request_.method != "GET" && request_.method != "HEAD" && !asks_options) {
-    return RefuseWith(503, "all connections are in use: only GET requests are served");
+    return Refusal(503, "all connections are in use: only GET requests are served");
   }
-  const bool has_length = parser_.content_length != UINT64_MAX;
   streams_body_ = shared_->options.streams_body && shared_->options.streams_body(request_);
-  if (!streams_body_ && has_length && parser_.content_length > shared_->options.max_body_bytes) {
-    return RefuseWith(413);
+  if (!streams_body_ && head.body_bytes.value_or(0) > shared_->options.max_body_bytes) {
+    return Refusal(413);
   }
   // HTTP/1.0 has no such header, and would take the answer to it for the request's.
   if (const std::string_view expected = request_.Header("Expect");
-      IsHttp11() && !expected.empty()) {
+      is_http11_ && !expected.empty()) {
     if (!EqualsIgnoringCase(expected, "100-continue")) {
-      return RefuseWith(417, "only 100-continue can be expected");
+      return Refusal(417, "only 100-continue can be expected");
     }
-    const bool has_body =
-        (parser_.flags & F_CHUNKED) != 0 || (has_length && parser_.content_length > 0);
-    if (has_body) Append(kContinue);
+    if (head.body_bytes != 0) Append(kContinue);
   }
   if (streams_body_) Handle();
-  return 0;
+  return std::nullopt;
 }
 
-int HttpConnection::OnBody(std::string_view piece) {
+std::optional<HttpResponse> HttpConnection::OnBody(std::string_view piece) {
   if (!streams_body_) {
     if (request_.body.size() + piece.size() > shared_->options.max_body_bytes) {
-      return RefuseWith(413);
+      return Refusal(413);
     }
     if (shared_->arriving_bytes + piece.size() > shared_->options.max_arriving_bytes) {
-      return RefuseWith(503);
+      return Refusal(503);
     }
     shared_->arriving_bytes += piece.size();
     arriving_bytes_ += piece.size();
     request_.body += piece;
-    return 0;
+    return std::nullopt;
   }
   if (const auto exchange = exchange_.lock()) exchange->TellBody(piece, false);
-  return 0;
+  return std::nullopt;
 }
 
-int HttpConnection::OnComplete() {
+void HttpConnection::OnComplete() {
   complete_ = true;
   if (streams_body_) {
     if (const auto exchange = exchange_.lock()) exchange->TellBody({}, true);
   }
-  // The next request stays unread until this one is answered.
-  http_parser_pause(&parser_, 1);
-  return 0;
 }
 
 }  // namespace holdfast::server

@@ -1,17 +1,17 @@
 // One HTTP/1.1 connection on the loop of its HttpServer. Internal to http_server.
 #pragma once
 
-#include <http_parser.h>
-
 #include <chrono>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <unordered_map>
 
 #include "absl/functional/function_ref.h"
 #include "wire/event_loop.h"
+#include "wire/http_request_parser.h"
 #include "wire/http_server.h"
 
 namespace holdfast::server {
@@ -85,22 +85,13 @@ class HttpConnection final : private HttpResponder {
   // What the answer's head says of it. Clients of HTTP/1.0 wait for its end unless they are told.
   std::string_view Fate() const {
     if (!KeepAlive()) return "close";
-    return parser_.http_major == 1 && parser_.http_minor == 0 ? "keep-alive" : "";
+    return is_http11_ ? "" : "keep-alive";
   }
 
-  static HttpConnection* Of(http_parser* parser) {
-    return static_cast<HttpConnection*>(parser->data);
-  }
-  static const http_parser_settings& Settings();
-  int OnUrl(std::string_view piece);
-  int OnHeaderName(std::string_view piece);
-  int OnHeaderValue(std::string_view piece);
-  int OnHeadComplete();
-  int OnBody(std::string_view piece);
-  int OnComplete();
-  int CountHead(size_t bytes);
-  int RefuseWith(int status, std::string_view why = "");
-  bool IsHttp11() const { return parser_.http_major == 1 && parser_.http_minor >= 1; }
+  // Both return the refusal of the request, if there is one.
+  std::optional<HttpResponse> OnHead(HttpRequestParser::Head head);
+  std::optional<HttpResponse> OnBody(std::string_view piece);
+  void OnComplete();
 
   const std::shared_ptr<HttpShared> shared_;
   const uint64_t id_;
@@ -111,24 +102,20 @@ class HttpConnection final : private HttpResponder {
   State state_ = State::kReading;
 
   // The request.
-  http_parser parser_;
-  std::string input_;  // read, and not yet parsed; at most one read's worth
+  HttpRequestParser parser_;
   std::string target_;
   HttpRequest request_;
-  size_t head_bytes_ = 0;
   size_t arriving_bytes_ = 0;  // this connection's part
-  bool value_began_ = false;
+  bool is_http11_ = true;
   bool began_ = false;     // its first byte is there
   bool has_head_ = false;  // the whole head is
   bool complete_ = false;  // all of it is
   bool streams_body_ = false;
   bool keep_alive_ = true;
   bool peer_closed_ = false;
-  bool first_ = true;             // no request was answered yet
-  int refused_ = 0;               // the status that a callback of the parser chose
-  std::string_view refused_why_;  // a text that stays
-  Time since_;  // the begin of the present wait: for a request, or for the client to take
-                // something of the answer
+  bool first_ = true;  // no request was answered yet
+  Time since_;         // the begin of the present wait: for a request, or for the client to take
+                       // something of the answer
 
   // The answer.
   std::weak_ptr<HttpExchange> exchange_;

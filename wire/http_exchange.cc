@@ -24,6 +24,7 @@ void HttpExchange::Send(HttpResponse response) {
 }
 
 void HttpExchange::Begin(HttpResponse head) {
+  head.headers.emplace_back("X-Accel-Buffering", "no");  // nginx would hold back the events.
   reach_([whole = WithHeaders(std::move(head))](HttpResponder& to) { to.Begin(whole); });
 }
 

@@ -1,9 +1,9 @@
 #include "wire/http_message.h"
 
 #include <fmt/format.h>
-#include <http_parser.h>
 
 #include <algorithm>
+#include <boost/beast/http/status.hpp>
 #include <cctype>
 #include <ctime>
 #include <optional>
@@ -115,9 +115,6 @@ bool ParseTarget(std::string_view target, HttpRequest* request) {
 std::string_view HeadFault(const HttpRequest& request, bool needs_host) {
   int hosts = 0;
   for (const auto& [name, value] : request.headers) {
-    // Some take `Content-Length : 5` for a length and some do not: then they disagree where the
-    // next request begins.
-    if (name.find_first_of(" \t") != std::string::npos) return "a header name contains a space";
     if (!EqualsIgnoringCase(name, "Host")) continue;
     if (++hosts > 1) return "more than one Host header";
     if (!IsHost(value)) return "malformed Host header";
@@ -137,14 +134,10 @@ std::string WithoutEmptySteps(std::string_view target) {
 }
 
 std::string_view ReasonPhrase(int status) {
-  switch (status) {
-#define HOLDFAST_REASON(number, name, text) \
-  case number:                              \
-    return #text;
-    HTTP_STATUS_MAP(HOLDFAST_REASON)
-#undef HOLDFAST_REASON
-  }
-  return "Unknown";
+  const boost::beast::http::status known = boost::beast::http::int_to_status(status);
+  if (known == boost::beast::http::status::unknown) return "Unknown";
+  const auto phrase = boost::beast::http::obsolete_reason(known);
+  return {phrase.data(), phrase.size()};
 }
 
 std::string HttpDate() {

@@ -1,6 +1,6 @@
 // A small HTTP/1.1 server: one loop thread for all connections.
 //
-// It reads requests (http-parser does the syntax), gives each to the handler, and writes the
+// It reads requests (http_request_parser.h), gives each to the handler, and writes the
 // answer when it comes, from whichever thread: whole, or streamed in chunks. A connection has one
 // request at a time; what a client sends ahead waits in its socket.
 //

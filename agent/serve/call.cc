@@ -8,7 +8,7 @@
 namespace holdfast::agent {
 namespace {
 
-using Reactor = grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>;
+using Reactor = server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>;
 
 }  // namespace
 
@@ -69,7 +69,7 @@ void Call::Answer(const grpc::ByteBuffer& message, const Metadata& trailers) {
   CHECK(on_written_ == nullptr);
   if (!BeginFinish(trailers)) return;
   outgoing_ = message;
-  StartWriteAndFinish(&outgoing_, {}, grpc::Status::OK);
+  StartWriteAndFinish(&outgoing_, grpc::Status::OK);
 }
 
 void Call::Refuse(const absl::Status& why, const Metadata& trailers) {

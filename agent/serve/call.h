@@ -10,7 +10,6 @@
 #include <string>
 
 #include <grpcpp/support/byte_buffer.h>
-#include <grpcpp/support/server_callback.h>
 
 #include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
@@ -20,7 +19,7 @@
 
 namespace holdfast::agent {
 
-class Call final : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer> {
+class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer> {
  public:
   // Somebody has to finish it. `listener` outlives it.
   static std::shared_ptr<Call> Make(server::CallContext* context, std::string path,

@@ -21,6 +21,7 @@
 #include "wire/etcd/gateway.h"
 #include "wire/etcd/gateway_codec.h"
 #include "wire/etcd/grpc_health.h"
+#include "wire/grpc/inner_services.h"
 #include "wire/grpc/service.h"
 #include "wire/http2_server.h"
 
@@ -51,7 +52,7 @@ class AnyMethod final : public server::RpcService {
   }
 
  private:
-  grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* Begin(server::CallContext* context) {
+  server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* Begin(server::CallContext* context) {
     std::string path(named_ ? methods().front().path : context->Metadata(":path").value_or(""));
     const std::shared_ptr<Call> call = Call::Make(context, std::move(path), listener_);
     take_(call);
@@ -131,9 +132,11 @@ class Listener::Door {
     for (const server::GatewayRoute& route : server::GatewayRoutes()) names.insert(route.method);
     grpc::ServerBuilder builder;
     builder.SetMaxReceiveMessageSize(kRequestBytesMax);
+    std::vector<server::RpcService*> services;
     for (const std::string_view name : names) {
-      builder.RegisterService(&gateway_methods_.emplace_back(name, &options_.config, take_));
+      services.push_back(&gateway_methods_.emplace_back(name, &options_.config, take_));
     }
+    inner_services_.Register(&builder, services);
     inner_server_ = builder.BuildAndStart();
     gateway_ = std::make_unique<server::Gateway>(
         server::Gateway::Options{.max_request_bytes = kRequestBytesMax,
@@ -179,6 +182,7 @@ class Listener::Door {
   AnyMethod any_method_;
   server::GrpcHealth health_;
   std::deque<AnyMethod> gateway_methods_;
+  server::InnerServices inner_services_;
   std::unique_ptr<grpc::Server> inner_server_;
   std::unique_ptr<server::Gateway> gateway_;
   std::unique_ptr<server::HttpServer> http1_;

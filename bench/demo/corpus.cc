@@ -1,8 +1,11 @@
 #include "bench/demo/corpus.h"
 
+#include <cstdlib>
 #include <filesystem>
 #include <fstream>
+#include <initializer_list>
 #include <iterator>
+#include <optional>
 #include <string_view>
 
 #include <fmt/format.h>
@@ -12,13 +15,19 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr const char* kSuffixList = "/usr/share/publicsuffix/public_suffix_list.dat";
-constexpr const char* kBundle = "/etc/ssl/certs/ca-certificates.crt";
-constexpr const char* kZoneTree = "/usr/share/zoneinfo";
+// The first of these paths that exists. A relative one is looked for in the conda environment.
+std::optional<fs::path> Find(std::initializer_list<fs::path> paths) {
+  const char* const conda = std::getenv("CONDA_PREFIX");
+  for (const fs::path& path : paths) {
+    if (path.is_relative() && conda == nullptr) continue;
+    const fs::path whole = path.is_relative() ? conda / path : path;
+    if (std::error_code error; fs::exists(whole, error)) return whole;
+  }
+  return std::nullopt;
+}
 
-absl::Status Missing(const std::string& path, const char* package) {
-  return absl::NotFoundError(
-      fmt::format("cannot read {}: install Debian's package {}", path, package));
+absl::Status Unreadable(const fs::path& path) {
+  return absl::NotFoundError(fmt::format("cannot read {}", path.string()));
 }
 
 void Add(Corpus& corpus, const char* source, std::string_view name, std::string value) {
@@ -28,8 +37,10 @@ void Add(Corpus& corpus, const char* source, std::string_view name, std::string 
 }
 
 absl::Status AddPublicSuffixes(Corpus& corpus) {
-  std::ifstream in(kSuffixList);
-  if (!in) return Missing(kSuffixList, "publicsuffix");
+  const auto list = Find({"/usr/share/publicsuffix/public_suffix_list.dat"});
+  if (!list.has_value()) return absl::OkStatus();
+  std::ifstream in(*list);
+  if (!in) return Unreadable(*list);
   std::string section = "ICANN";
   for (std::string line; std::getline(in, line);) {
     if (line.find("===BEGIN PRIVATE DOMAINS===") != std::string::npos) section = "PRIVATE";
@@ -40,8 +51,11 @@ absl::Status AddPublicSuffixes(Corpus& corpus) {
 }
 
 absl::Status AddCertificates(Corpus& corpus) {
-  std::ifstream in(kBundle);
-  if (!in) return Missing(kBundle, "ca-certificates");
+  const auto bundle = Find(
+      {"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "ssl/cacert.pem"});
+  if (!bundle.has_value()) return absl::OkStatus();
+  std::ifstream in(*bundle);
+  if (!in) return Unreadable(*bundle);
   std::string pem;
   int number = 0;
   for (std::string line; std::getline(in, line);) {
@@ -54,18 +68,20 @@ absl::Status AddCertificates(Corpus& corpus) {
 }
 
 absl::Status AddZones(Corpus& corpus) {
+  const auto zones = Find({"/usr/share/zoneinfo", "share/zoneinfo"});
+  if (!zones.has_value()) return absl::OkStatus();
   std::error_code error;
   auto tree = fs::recursive_directory_iterator(
-      kZoneTree, fs::directory_options::follow_directory_symlink, error);
-  if (error) return Missing(kZoneTree, "tzdata");
+      *zones, fs::directory_options::follow_directory_symlink, error);
+  if (error) return Unreadable(*zones);
   for (const fs::directory_entry& file : tree) {
     if (!file.is_regular_file()) continue;
     std::ifstream in(file.path(), std::ios::binary);
-    if (!in) return Missing(file.path(), "tzdata");
+    if (!in) return Unreadable(file.path());
     std::string bytes((std::istreambuf_iterator<char>(in)), std::istreambuf_iterator<char>());
-    Add(corpus, "zoneinfo", fs::relative(file.path(), kZoneTree).string(), std::move(bytes));
+    Add(corpus, "zoneinfo", fs::relative(file.path(), *zones).string(), std::move(bytes));
   }
-  std::ifstream source(std::string(kZoneTree) + "/tzdata.zi");
+  std::ifstream source(*zones / "tzdata.zi");
   int number = 0;
   for (std::string line; std::getline(source, line);) {
     Add(corpus, "tzdata.zi", fmt::format("{:06}", ++number), line);
@@ -80,6 +96,10 @@ absl::StatusOr<Corpus> LoadCorpus() {
   for (const auto& add : {AddPublicSuffixes, AddCertificates, AddZones}) {
     const absl::Status added = add(corpus);
     if (!added.ok()) return added;
+  }
+  if (corpus.entries.empty()) {
+    return absl::NotFoundError(
+        "the demo has no input: install the package tzdata, ca-certificates or publicsuffix");
   }
   return corpus;
 }

@@ -1,4 +1,4 @@
-// Real configuration from Debian's own packages, as key-value pairs.
+// Real configuration from the system's own packages, as key-value pairs.
 #pragma once
 
 #include <cstdint>
@@ -21,7 +21,7 @@ struct Corpus {
 //   rule ca-certificates/NAME       one key a certificate of the bundle; value: its PEM text
 //   zoneinfo/ZONE              one key a file of the tree; value: the compiled zone, binary
 //   tzdata.zi/LINE-NUMBER      one key a line of the zones' source
-// NotFound: a package is missing; the text names it.
+// A source that the system lacks is left out. NotFound: it has none, or one is unreadable.
 inline constexpr const char* kCorpusPrefix = "/config/";
 absl::StatusOr<Corpus> LoadCorpus();
 

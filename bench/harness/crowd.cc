@@ -109,7 +109,7 @@ class Arrival {
            const std::string& token) {
     const uint32_t size = htonl(uint32_t(request.ByteSizeLong()));
     request_.assign(1, '\0').append(reinterpret_cast<const char*>(&size), sizeof(size));
-    request.AppendToString(&request_);
+    CHECK(request.AppendToString(&request_));
     answer_.clear();
     const std::array fields = {HeaderField(":method", "POST"),
                                HeaderField(":scheme", "http"),

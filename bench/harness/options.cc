@@ -14,6 +14,7 @@
 #include "base/command_line.h"
 #include "base/rng.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "bench/cluster/endpoint.h"
 #include "bench/cluster/local_cluster.h"
 #include "bench/load/operation.h"
@@ -76,7 +77,7 @@ void AddDuration(CLI::App* app, const std::string& name, absl::Duration* out,
   app->add_option_function<std::string>(
          name,
          [name, out](const std::string& text) {
-           if (!absl::ParseDuration(text, out) || *out < absl::ZeroDuration()) {
+           if (!base::ParseDuration(text, out) || *out < absl::ZeroDuration()) {
              throw CLI::ValidationError(name,
                                         "'" + text + "' is not a duration such as 10s or 1m30s");
            }

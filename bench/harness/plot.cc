@@ -1,7 +1,7 @@
 #include "bench/harness/plot.h"
 
-#include <cairo-svg.h>
-#include <cairo.h>
+#include <cairo/cairo-svg.h>
+#include <cairo/cairo.h>
 #include <fmt/format.h>
 
 #include <algorithm>

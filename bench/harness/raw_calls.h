@@ -19,6 +19,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "base/proto_buffer.h"
 #include "bench/load/histogram.h"
 
 namespace holdfast::bench {
@@ -39,18 +40,12 @@ class RawChannels {
   std::vector<std::unique_ptr<grpc::GenericStub>> stubs_;
 };
 
-template <class Message>
-grpc::ByteBuffer Pack(const Message& message) {
-  grpc::ByteBuffer buffer;
-  bool own = false;
-  const grpc::Status status = grpc::SerializationTraits<Message>::Serialize(message, &buffer, &own);
-  return status.ok() ? buffer : grpc::ByteBuffer();
+inline grpc::ByteBuffer Pack(const google::protobuf::MessageLite& message) {
+  return base::SerializeToBuffer(message);
 }
 // Nothing is taken from `buffer`. False if it does not parse.
-template <class Message>
-bool Unpack(const grpc::ByteBuffer& buffer, Message* message) {
-  grpc::ByteBuffer copy(buffer);  // shares the bytes
-  return grpc::SerializationTraits<Message>::Deserialize(&copy, message).ok();
+inline bool Unpack(const grpc::ByteBuffer& buffer, google::protobuf::MessageLite* message) {
+  return base::ParseFromBuffer(buffer, message);
 }
 
 // --- unary calls, a closed loop ---

@@ -25,6 +25,7 @@
 #include "base/strings.h"
 #include "storage/file.h"
 #include "storage/log/segmented_log.h"
+#include "storage/mvcc/rocksdb_open.h"
 
 namespace holdfast::bench {
 namespace {
@@ -126,9 +127,8 @@ class RocksWal : public Contender {
     options.recycle_log_file_num = recycle ? 2 : 0;
     options.wal_recovery_mode = recycle ? rocksdb::WALRecoveryMode::kSkipAnyCorruptedRecords
                                         : rocksdb::WALRecoveryMode::kAbsoluteConsistency;
-    rocksdb::DB* db = nullptr;
-    CHECK(rocksdb::DB::Open(options, dir, &db).ok());
-    db_.reset(db);
+    const auto open = [&](auto* db) { return rocksdb::DB::Open(options, dir, db); };
+    CHECK(storage::mvcc::OpenInto(&db_, open).ok());
     CHECK((db_->GetDBOptions().recycle_log_file_num > 0) == recycle);
     synced_.sync = true;
   }

@@ -48,9 +48,9 @@ class CountingPass {
         calls_(KernelCounter::Open(KernelEvent::kSystemCall, pids)) {}
 
   void Observe(bool begin) {
-    (begin ? begin_ : end_) = {.ns = MonotonicNs(),
-                               .switches = switches_.ok() ? (*switches_)->Read() : 0,
-                               .calls = calls_.ok() ? (*calls_)->Read() : 0};
+    (begin ? begin_ : end_) = Reading{.ns = MonotonicNs(),
+                                      .switches = switches_.ok() ? (*switches_)->Read() : 0,
+                                      .calls = calls_.ok() ? (*calls_)->Read() : 0};
   }
 
   bool Covers(int64_t ns) const { return begin_.ns <= ns && ns < end_.ns; }

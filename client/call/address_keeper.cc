@@ -3,10 +3,9 @@
 #include <algorithm>
 #include <utility>
 
-#include <grpcpp/impl/codegen/proto_utils.h>
-
 #include "absl/strings/match.h"
 #include "absl/synchronization/notification.h"
+#include "base/proto_buffer.h"
 #include "base/steady.h"
 #include "client/call/outcome.h"
 #include "client/config/tls_files.h"
@@ -22,8 +21,7 @@ std::optional<KnownAddress> Identify(Method method, RpcReply& reply) {
     return KnownAddress{reply.peer, 0};
   }
   etcdserverpb::CompactionResponse head;  // Every response begins with a header, as this one does.
-  using Traits = grpc::SerializationTraits<etcdserverpb::CompactionResponse>;
-  if (!reply.status.ok() || !Traits::Deserialize(&reply.body, &head).ok()) return std::nullopt;
+  if (!reply.status.ok() || !base::ParseFromBuffer(reply.body, &head)) return std::nullopt;
   if (head.header().cluster_id() == 0) return std::nullopt;
   return KnownAddress{reply.peer, head.header().cluster_id()};
 }

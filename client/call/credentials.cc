@@ -1,9 +1,12 @@
 #include "client/call/credentials.h"
 
+#include <functional>
+#include <utility>
 #include <vector>
 
 #include <grpcpp/security/tls_credentials_options.h>
 
+#include "client/call/server_check.h"
 #include "client/config/tls_files.h"
 
 namespace holdfast::internal {
@@ -19,20 +22,57 @@ std::shared_ptr<grpc::ChannelCredentials> Verifying(const TlsMaterial& material)
   return grpc::SslCredentials(options);
 }
 
-// Only gRPC's experimental classes can leave the checks out.
-std::shared_ptr<grpc::ChannelCredentials> TrustingAnybody(const TlsMaterial& material) {
-  namespace tls = grpc::experimental;
+namespace tls = grpc::experimental;
+
+// Only gRPC's experimental classes can replace its checks.
+std::shared_ptr<grpc::ChannelCredentials> CheckedBy(
+    std::shared_ptr<tls::CertificateVerifier> verifier, const TlsMaterial& material) {
   tls::TlsChannelCredentialsOptions options;
   options.set_verify_server_certs(false);
   options.set_check_call_host(false);
-  options.set_certificate_verifier(std::make_shared<tls::NoOpCertificateVerifier>());
+  options.set_certificate_verifier(std::move(verifier));
+  std::vector<tls::IdentityKeyCertPair> pairs;
   if (material.identity.has_value()) {
-    const std::vector<tls::IdentityKeyCertPair> pairs = {
+    pairs = {
         {.private_key = material.identity->key, .certificate_chain = material.identity->chain}};
-    options.set_certificate_provider(std::make_shared<tls::StaticDataCertificateProvider>(pairs));
     options.watch_identity_key_cert_pairs();
   }
+  // Without any, gRPC would look for the system's roots, although it does not use them.
+  if (!material.roots.empty()) options.watch_root_certs();
+  if (!pairs.empty() || !material.roots.empty()) {
+    options.set_certificate_provider(
+        std::make_shared<tls::StaticDataCertificateProvider>(material.roots, pairs));
+  }
   return tls::TlsCredentials(options);
+}
+
+class ServerVerifier final : public tls::ExternalCertificateVerifier {
+ public:
+  ServerVerifier(std::string roots, std::string host)
+      : roots_(std::move(roots)), host_(std::move(host)) {}
+
+  bool Verify(tls::TlsCustomVerificationCheckRequest* request, std::function<void(grpc::Status)>,
+              grpc::Status* verdict) override {
+    const grpc::string_ref chain = request->peer_cert_full_chain();
+    const absl::Status status = CheckServer(roots_, {chain.data(), chain.size()}, host_);
+    *verdict = status.ok() ? grpc::Status::OK
+                           : grpc::Status(grpc::UNAUTHENTICATED, std::string(status.message()));
+    return true;  // The callback is not needed.
+  }
+  void Cancel(tls::TlsCustomVerificationCheckRequest*) override {}
+
+ private:
+  const std::string roots_;
+  const std::string host_;
+};
+
+// As a certificate names it.
+std::string CertifiedHostOf(const Endpoint& endpoint) {
+  if (endpoint.target.starts_with("unix:")) return "localhost";
+  std::string host = endpoint.name.substr(0, endpoint.name.rfind(':'));
+  if (host.starts_with('[')) return host.substr(1, host.find_first_of("%]") - 1);
+  if (host.ends_with('.')) host.pop_back();
+  return host;
 }
 
 }  // namespace
@@ -41,8 +81,14 @@ absl::StatusOr<std::shared_ptr<grpc::ChannelCredentials>> CredentialsFor(const E
   if (endpoint.tls == nullptr) return grpc::InsecureChannelCredentials();
   const TlsFiles::State files = endpoint.tls->Read();
   if (files.material == nullptr) return files.problem;
-  return endpoint.tls->options().insecure_skip_verify ? TrustingAnybody(*files.material)
-                                                      : Verifying(*files.material);
+  const TlsMaterial& material = *files.material;
+  if (endpoint.tls->options().insecure_skip_verify) {
+    return CheckedBy(std::make_shared<tls::NoOpCertificateVerifier>(), material);
+  }
+  const std::string host = CertifiedHostOf(endpoint);
+  if (!NeedsOwnServerCheck(material, host)) return Verifying(material);
+  return CheckedBy(tls::ExternalCertificateVerifier::Create<ServerVerifier>(material.roots, host),
+                   material);
 }
 
 absl::StatusOr<std::shared_ptr<grpc::ChannelCredentials>> CredentialsFor(std::string_view endpoint,

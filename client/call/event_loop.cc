@@ -1,6 +1,7 @@
 #include "client/call/event_loop.h"
 
 #include <algorithm>
+#include <mutex>
 #include <utility>
 
 #include <grpc/support/time.h>
@@ -26,6 +27,8 @@ class AlarmTimer : public EventLoop::Timer, public Event {
     if (timers_->Cancel(id_)) RunSoon();
   }
   void Run(bool) override {
+    // Newer releases of gRPC still write to an alarm in Set after it has fired.
+    { const std::lock_guard set_has_returned(setting_); }
     const std::shared_ptr<AlarmTimer> self = std::move(self_);
     std::move(function_)();
   }
@@ -33,13 +36,17 @@ class AlarmTimer : public EventLoop::Timer, public Event {
  private:
   // An alarm whose time is over is how another thread gets something into a queue; no timer of
   // gRPC's takes part.
-  void RunSoon() { alarm_.Set(queue_, gpr_time_0(GPR_CLOCK_MONOTONIC), static_cast<Event*>(this)); }
+  void RunSoon() {
+    const std::lock_guard lock(setting_);
+    alarm_.Set(queue_, gpr_time_0(GPR_CLOCK_MONOTONIC), static_cast<Event*>(this));
+  }
 
   const std::shared_ptr<SteadyTimers> timers_;
   grpc::CompletionQueue* const queue_;
   absl::AnyInvocable<void() &&> function_;
   std::shared_ptr<AlarmTimer> self_;  // until it has run
   SteadyTimers::Id id_;
+  std::mutex setting_;
   grpc::Alarm alarm_;
 };
 

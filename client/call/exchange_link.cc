@@ -6,10 +6,11 @@
 #include <google/protobuf/arena.h>
 #include <grpcpp/client_context.h>
 #include <grpcpp/generic/generic_stub.h>
-#include <grpcpp/impl/codegen/proto_utils.h>
 
 #include "base/check.h"
 #include "base/prefetch.h"
+#include "base/proto_arena.h"
+#include "base/proto_buffer.h"
 #include "client/call/exchange_wire.h"
 #include "client/call/outcome.h"
 
@@ -23,12 +24,6 @@ constexpr size_t kBatchBytesDefault = size_t{1} << 20;
 // With thousands of tries under way, an owner has left the CPU's cache when its reply comes.
 constexpr size_t kPrefetchAhead = 2;
 constexpr size_t kOwnerBytes = 1024;  // about the size of a Call
-
-template <class Message>
-bool Parse(const grpc::ByteBuffer& bytes, Message* message) {
-  grpc::ByteBuffer copy = bytes;  // shares the bytes
-  return grpc::SerializationTraits<Message>::Deserialize(&copy, message).ok();
-}
 
 // The server has said no, where a lost connection says nothing.
 bool IsRefusal(grpc::StatusCode code) {
@@ -338,8 +333,8 @@ void ExchangeLink::OnWritten(Stream* stream) {
 
 void ExchangeLink::OnMessage(Stream* stream, const grpc::ByteBuffer& bytes) {
   google::protobuf::Arena arena;
-  auto* message = google::protobuf::Arena::CreateMessage<v1::ExchangeReplies>(&arena);
-  const bool readable = Parse(bytes, message);
+  auto* message = base::NewInArena<v1::ExchangeReplies>(&arena);
+  const bool readable = base::ParseFromBuffer(bytes, message);
   std::vector<Held> unary;
   std::vector<Ended> ended;
   {
@@ -407,7 +402,7 @@ bool ExchangeLink::AddPart(const v1::ExchangePart& part, v1::ExchangeReply** who
   std::string& bytes = parts_[part.id()];
   bytes += part.bytes();
   if (!part.last()) return true;
-  *whole = google::protobuf::Arena::CreateMessage<v1::ExchangeReply>(arena);
+  *whole = base::NewInArena<v1::ExchangeReply>(arena);
   const bool readable = (*whole)->ParseFromString(bytes) && (*whole)->id() == part.id();
   parts_bytes_ -= bytes.size();
   parts_.erase(part.id());

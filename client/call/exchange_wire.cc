@@ -3,29 +3,28 @@
 #include <algorithm>
 
 #include <google/protobuf/io/coded_stream.h>
-#include <google/protobuf/wire_format_lite.h>
 
 #include "base/check.h"
+#include "base/proto_wire.h"
 
 namespace holdfast::internal {
 namespace {
 
-using google::protobuf::internal::WireFormatLite;
 using google::protobuf::io::CodedOutputStream;
 using v1::ExchangeReply;
 using v1::ExchangeRequest;
 using v1::ExchangeRequests;
 
-constexpr WireFormatLite::WireType kVarint = WireFormatLite::WIRETYPE_VARINT;
-constexpr WireFormatLite::WireType kFixed64 = WireFormatLite::WIRETYPE_FIXED64;
-constexpr WireFormatLite::WireType kBytes = WireFormatLite::WIRETYPE_LENGTH_DELIMITED;
+constexpr base::WireType kVarint = base::WireType::kVarint;
+constexpr base::WireType kFixed64 = base::WireType::kFixed64;
+constexpr base::WireType kBytes = base::WireType::kBytes;
 
 // All fields of these messages have numbers below 16.
 constexpr size_t kTagSize = 1;
 constexpr size_t kFixed64Size = 8;
 
-constexpr uint8_t Tag(int field, WireFormatLite::WireType type) {
-  return static_cast<uint8_t>(WireFormatLite::MakeTag(field, type));
+constexpr uint8_t Tag(int field, base::WireType type) {
+  return static_cast<uint8_t>(base::FieldTag(field, type));
 }
 
 size_t VarintSize(uint64_t value) { return CodedOutputStream::VarintSize64(value); }
@@ -133,7 +132,7 @@ void AppendCancels(const std::vector<uint64_t>& ids, std::string* out) {
   if (ids.empty()) return;
   v1::ExchangeRequests message;
   for (const uint64_t id : ids) message.add_cancel(id);
-  message.AppendToString(out);
+  CHECK(message.AppendToString(out));
 }
 
 void ToReply(v1::ExchangeReply& from, const v1::ExchangeReplies& message, RpcReply* reply) {

@@ -49,6 +49,16 @@ void AwaitRemains() {
   }
 }
 
+// Abseil measures the processor's frequency when a thread first waits for any mutex, which takes
+// milliseconds. If one of gRPC's last threads did that during a fork, the child would wait for the
+// result forever. This does it before there are such threads.
+void FinishAbseilSetup() {
+  absl::Mutex mutex;
+  const absl::MutexLock lock(&mutex);
+  const bool never = false;
+  mutex.AwaitWithDeadline(absl::Condition(&never), absl::InfinitePast());
+}
+
 // A channel that goes nowhere (gRPC makes one where there are no credentials), and the one call
 // that makes gRPC count it among those with callbacks.
 class CallbackThreads {
@@ -81,6 +91,7 @@ class Life {
     if (clients_++ > 0) return;
     alive = true;
     shared_ = grpc_is_initialized() != 0;
+    FinishAbseilSetup();
     grpc_init();
   }
 

@@ -36,8 +36,11 @@ std::string WhyNotLetIn(const TlsOptions& files, const std::optional<TlsIdentity
   if (!own->HasBegun()) {
     return fmt::format("{} is not valid before {}: check the clocks", ours, InUtc(own->begins));
   }
-  if (!own->for_clients)
-    return ours + " is not valid for clients: it needs the extended key usage clientAuth";
+  if (!own->for_clients) {
+    return ours +
+           " is not valid for clients: it needs the extended key usage clientAuth, and the key "
+           "usage digitalSignature";
+  }
   return fmt::format(
       "it may not accept {} (issued by another CA, revoked, or its name is not allowed)", ours);
 }
@@ -53,7 +56,7 @@ std::optional<std::string> LikelyCause(const Endpoint& endpoint, const TlsMateri
   if (Mentions(said, {"certificate verify failed"})) {
     return fmt::format(
         "the server's certificate is not signed by {}, or it is expired or not yet valid by this "
-        "machine's clock",
+        "machine's clock, or it lacks the usage serverAuth",
         files.ca_file.empty() ? "a CA of this system (give the CA file)"
                               : "a CA in " + base::Legible(files.ca_file));
   }

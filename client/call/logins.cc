@@ -3,9 +3,9 @@
 #include <utility>
 
 #include <fmt/format.h>
-#include <grpcpp/impl/codegen/proto_utils.h>
 
 #include "absl/strings/match.h"
+#include "base/proto_buffer.h"
 #include "base/strings.h"
 #include "client/call/dispatcher.h"
 #include "client/call/endpoint_set.h"
@@ -110,8 +110,7 @@ void Logins::Ask(const LoginSecret& login, std::optional<size_t> first) {
   const auto token = std::make_shared<AuthToken>();
   spec.decode = [token](RpcReply& reply, AnswerHeader*) {
     etcdserverpb::AuthenticateResponse response;
-    using Traits = grpc::SerializationTraits<etcdserverpb::AuthenticateResponse>;
-    if (!Traits::Deserialize(&reply.body, &response).ok()) return false;
+    if (!base::ParseFromBuffer(reply.body, &response)) return false;
     const auto fit = ReadLoginSecret(Credentials::Token(std::move(*response.mutable_token())));
     if (fit.ok()) *token = fit->secret;
     return fit.ok();

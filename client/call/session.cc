@@ -5,13 +5,13 @@
 #include <utility>
 
 #include <fmt/format.h>
-#include <grpcpp/impl/codegen/proto_utils.h>
 
 #define XXH_INLINE_ALL  // no shared object for users of the library
 #include <xxhash.h>
 
 #include "absl/synchronization/blocking_counter.h"
 #include "base/check.h"
+#include "base/proto_buffer.h"
 #include "base/rng.h"
 #include "base/strings.h"
 #include "client/call/grpc_time.h"
@@ -173,8 +173,7 @@ void WriteSessions::OpenSession(const std::shared_ptr<Job>& job) {
   spec.encode = [](const Rung&) { return std::string(); };
   const auto response = std::make_shared<v1::SessionOpenResponse>();
   spec.decode = [response](RpcReply& reply, AnswerHeader* header) {
-    using Traits = grpc::SerializationTraits<v1::SessionOpenResponse>;
-    if (!Traits::Deserialize(&reply.body, response.get()).ok()) return false;
+    if (!base::ParseFromBuffer(reply.body, response.get())) return false;
     *header = {response->header().cluster_id(), response->header().revision()};
     return response->session() != 0 && response->window() != 0;
   };
@@ -241,8 +240,7 @@ void WriteSessions::CloseSession(uint64_t id, Call::Done done) {
   spec.encode = [body = request.SerializeAsString()](const Rung&) { return body; };
   spec.decode = [](RpcReply& reply, AnswerHeader* header) {
     v1::SessionCloseResponse response;
-    using Traits = grpc::SerializationTraits<v1::SessionCloseResponse>;
-    if (!Traits::Deserialize(&reply.body, &response).ok()) return false;
+    if (!base::ParseFromBuffer(reply.body, &response)) return false;
     *header = {response.header().cluster_id(), response.header().revision()};
     return true;
   };

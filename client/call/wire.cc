@@ -5,10 +5,10 @@
 
 #include <fmt/format.h>
 #include <google/protobuf/io/coded_stream.h>
-#include <google/protobuf/wire_format_lite.h>
 
 #include "base/check.h"
 #include "base/prefix_end.h"
+#include "base/proto_wire.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 
@@ -168,12 +168,11 @@ constexpr size_t kHeadMax = 5 + 10;
 
 // A field of bytes. An empty one is left out, as its default.
 void AppendBytes(int field, std::string_view bytes, std::string* out) {
-  using google::protobuf::internal::WireFormatLite;
   using google::protobuf::io::CodedOutputStream;
   if (bytes.empty()) return;
   uint8_t head[kHeadMax];
-  uint8_t* end = CodedOutputStream::WriteVarint32ToArray(
-      WireFormatLite::MakeTag(field, WireFormatLite::WIRETYPE_LENGTH_DELIMITED), head);
+  uint8_t* end =
+      CodedOutputStream::WriteVarint32ToArray(base::FieldTag(field, base::WireType::kBytes), head);
   end = CodedOutputStream::WriteVarint64ToArray(bytes.size(), end);
   out->append(reinterpret_cast<const char*>(head), static_cast<size_t>(end - head));
   out->append(bytes);

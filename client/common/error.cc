@@ -17,6 +17,7 @@
 #include "base/rng.h"
 #include "base/strings.h"
 #include "client/common/claim.h"
+#include "client/common/cord.h"
 
 namespace holdfast {
 namespace {
@@ -127,7 +128,7 @@ void SetMaybeCommitted(absl::Status& status) {
 
 void SetWriteTicket(absl::Status& status, uint64_t ticket) {
   status.SetPayload(kWriteTicketUrl,
-                    absl::Cord(fmt::format("{} {}", ClockNames::Get().process, ticket)));
+                    CordOf(fmt::format("{} {}", ClockNames::Get().process, ticket)));
 }
 
 uint64_t WriteTicket(const absl::Status& status) {
@@ -146,7 +147,7 @@ std::optional<std::string> ServerSaid(const absl::Status& status) {
 }
 
 void SetRetryAfter(absl::Status& status, absl::Duration delay) {
-  status.SetPayload(kRetryAfterUrl, absl::Cord(std::to_string(absl::ToInt64Nanoseconds(delay))));
+  status.SetPayload(kRetryAfterUrl, CordOf(std::to_string(absl::ToInt64Nanoseconds(delay))));
 }
 
 void SetBestAvailable(absl::Status& status, const Freshness& fresh) {
@@ -155,7 +156,7 @@ void SetBestAvailable(absl::Status& status, const Freshness& fresh) {
   const bool known = claim.proof != Proof::kUnknown;
   status.SetPayload(
       kBestAvailableUrl,
-      absl::Cord(fmt::format(
+      CordOf(fmt::format(
           "{} {} {} {} {} {} {} {} {} {} {} {}", names.process,
           names.NameOf(FreshnessAccess::Clock(fresh)), static_cast<uint64_t>(claim.at.boot_ns),
           static_cast<uint64_t>(claim.at.mono_ns), static_cast<uint64_t>(claim.at.raw_ns),

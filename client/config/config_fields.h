@@ -13,9 +13,10 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/status/status.h"
-#include "absl/strings/cord.h"
 #include "absl/time/time.h"
 #include "base/strings.h"
+#include "base/user_text.h"
+#include "client/common/cord.h"
 #include "holdfast/entry.h"
 
 namespace holdfast::internal {
@@ -35,7 +36,7 @@ class ConfigFields {
         fmt::format("the client's configuration: {} must be an object: {{\"field\": value}}",
                     path_.empty() ? std::string_view("it")
                                   : std::string_view(path_).substr(0, path_.size() - 1))));
-    status_.SetPayload(kConfigPathUrl, absl::Cord(path_.substr(0, path_.size() - 1)));
+    status_.SetPayload(kConfigPathUrl, CordOf(path_.substr(0, path_.size() - 1)));
   }
 
   // Each gives false, and leaves `*out` alone, if the field is not there.
@@ -76,7 +77,7 @@ class ConfigFields {
     const json* const value = Find(name);
     if (value == nullptr) return false;
     absl::Duration parsed;
-    if (!value->is_string() || !absl::ParseDuration(value->get<std::string>(), &parsed) ||
+    if (!value->is_string() || !base::ParseDuration(value->get<std::string>(), &parsed) ||
         parsed < absl::ZeroDuration()) {
       return Fail(name, "must be a duration, such as \"250ms\", \"5m\" or \"4h30m\"");
     }
@@ -122,7 +123,7 @@ class ConfigFields {
     if (status_.ok()) {
       status_ = absl::InvalidArgumentError(base::ToAbsl(
           fmt::format("the client's configuration: {}{} {}", path_, base::Printable(name), why)));
-      status_.SetPayload(kConfigPathUrl, absl::Cord(path_ + std::string(name)));
+      status_.SetPayload(kConfigPathUrl, CordOf(path_ + std::string(name)));
     }
     return false;
   }

@@ -1,6 +1,7 @@
 #include "client/config/tls_files.h"
 
 #include <filesystem>
+#include <set>
 #include <string_view>
 #include <system_error>
 #include <utility>
@@ -134,6 +135,9 @@ absl::Status TakeRoots(const TlsOptions& files, const FileBytes& ca, TlsMaterial
   const auto roots = CertificatesIn(ca);
   if (!roots.ok()) return OfFile("CA", files.ca_file, roots.status());
   into.roots = AsPem(*roots);
+  std::set<uint64_t> names;
+  for (const OwnedCertificate& root : *roots) names.insert(X509_subject_name_hash(root.get()));
+  into.roots_share_a_name = names.size() < roots->size();
   return absl::OkStatus();
 }
 
@@ -162,7 +166,7 @@ absl::Status TakeIdentity(const TlsOptions& files, const FileBytes& cert, const 
                    .key = WrittenBy(write_key),
                    .begins = DateOf(X509_get0_notBefore(own)),
                    .ends = DateOf(X509_get0_notAfter(own)),
-                   .for_clients = (X509_get_extended_key_usage(own) & XKU_SSL_CLIENT) != 0};
+                   .for_clients = X509_check_purpose(own, X509_PURPOSE_SSL_CLIENT, 0) == 1};
   return absl::OkStatus();
 }
 
@@ -188,7 +192,7 @@ TlsFiles::State TlsFiles::Read() {
   std::array bytes = {BytesOfFile(options_.ca_file), BytesOfFile(options_.cert_file),
                       BytesOfFile(options_.key_file)};
   State state = last();
-  if (bytes == bytes_) return state;
+  if (bytes == bytes_ && !waits_for_dates_) return state;
   bytes_ = std::move(bytes);
   // A client that is open at exit() may be in a handshake: OpenSSL must not free its tables then.
   OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
@@ -198,6 +202,15 @@ TlsFiles::State TlsFiles::Read() {
   state.problem = TakeRoots(options_, bytes_[0], next);
   state.problem.Update(TakeIdentity(options_, bytes_[1], bytes_[2], next));
   ERR_pop_to_mark();
+  waits_for_dates_ = state.material != nullptr && state.material->identity.has_value() &&
+                     state.material->identity->IsValid() && !next.identity->IsValid();
+  if (waits_for_dates_) {
+    const std::string_view why =
+        next.identity->HasBegun() ? "it has expired; renew it" : "it is not valid yet";
+    state.problem.Update(
+        OfFile("certificate", options_.cert_file, absl::InvalidArgumentError(base::ToAbsl(why))));
+    next.identity = state.material->identity;
+  }
   // A CA file that was never read must not come to mean the system's roots.
   if (state.material != nullptr ? next != *state.material : state.problem.ok()) {
     state.material = std::make_shared<const TlsMaterial>(std::move(next));

@@ -25,16 +25,18 @@ struct TlsIdentity {
   std::string key;
   absl::Time begins;
   absl::Time ends;
-  bool for_clients = true;  // by its extended key usage
+  bool for_clients = true;  // by its key usages
 
   // By the wall clock; negative once it has ended.
   absl::Duration Left() const;
   bool HasBegun() const { return Left() <= ends - begins; }
+  bool IsValid() const { return HasBegun() && Left() > absl::ZeroDuration(); }
   bool operator==(const TlsIdentity&) const = default;
 };
 
 struct TlsMaterial {
   std::string roots;  // PEM; empty: the system's
+  bool roots_share_a_name = false;
   std::optional<TlsIdentity> identity;
 
   bool operator==(const TlsMaterial&) const = default;
@@ -45,8 +47,8 @@ class TlsFiles {
   struct State {
     // The same object until something has changed. Null: the files have never been usable.
     std::shared_ptr<const TlsMaterial> material;
-    // InvalidArgument: what is wrong with the files as they are. A certificate's dates are not:
-    // the server judges them.
+    // InvalidArgument: what is wrong with the files as they are. A certificate's dates count only
+    // while the one that it would replace is valid. Otherwise the server judges them.
     absl::Status problem;
   };
 
@@ -67,6 +69,7 @@ class TlsFiles {
   std::mutex reading_;
   // Of CA, certificate and key: the same bytes are not parsed again.
   std::array<absl::StatusOr<std::string>, 3> bytes_;
+  bool waits_for_dates_ = false;  // The same bytes may be accepted later.
   mutable std::mutex mutex_;
   State state_;  // under mutex_
 };

@@ -22,6 +22,7 @@ add_library(holdfast_ctl STATIC
   migrate/ordered_writer.cc
   output.cc
   passwords.cc
+  piped_secrets.cc
   remote/remote.cc remote/first_to_connect.cc
   backup/snapshot_commands.cc
   backup/snapshot_restore.cc
@@ -37,6 +38,7 @@ add_library(holdfast_ctl STATIC
   changes/last_words.cc
   changes/line_diff.cc
   changes/moment.cc
+  changes/plan_warnings.cc
   changes/revivals.cc
   changes/secrets.cc
   shell_line.cc
@@ -67,5 +69,5 @@ target_link_libraries(holdfast_ctl PUBLIC
 add_dependencies(holdfast_ctl holdfast_api)
 
 add_executable(holdfastctl main.cc)
-target_link_libraries(holdfastctl PRIVATE holdfast_ctl holdfast_steady_absl)
+target_link_libraries(holdfastctl PRIVATE holdfast_ctl holdfast_grpc_log holdfast_steady_absl)
 install(TARGETS holdfastctl RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT holdfastctl)

@@ -1,5 +1,6 @@
 #include "client/ctl/command_line.h"
 
+#include <charconv>
 #include <cstdint>
 #include <cstdlib>
 #include <utility>
@@ -94,8 +95,9 @@ void AddCommonOptions(CLI::App& app, CommandLine& line) {
       ->allow_extra_args(false)
       ->envname("HOLDFAST_ENDPOINTS")
       ->capture_default_str();
-  app.add_option("-w,--write-out", line.output,
-                 "Output format: simple or json; `snapshot status` also supports table")
+  app.add_option(
+         "-w,--write-out", line.output,
+         "Output format: simple or json; `member list` and `snapshot status` also support table")
       ->check(CLI::IsMember({"simple", "json", "table"}))
       ->take_last()  // an alias may have one already
       ->capture_default_str();
@@ -290,7 +292,6 @@ void AddBackupCommands(CLI::App& app, CommandLine& line) {
       "backup",
       "Back up to a directory: a full backup first, then incremental backups of what is new");
   BackupArgs& args = line.backup;
-  backup->add_option("DIR", args.dir, "The backup directory; created if it is missing");
   backup->add_flag("--full", args.full,
                    "Start with a full backup, even if an incremental one is possible");
   backup->add_option("--every", line.every,
@@ -314,6 +315,8 @@ void AddBackupCommands(CLI::App& app, CommandLine& line) {
     command->add_option("DIR", args.dir, "The backup directory")->required();
     command->footer(kFooter);
   }
+  // This comes last, because newer releases of CLI11 refuse a name that the parent already has.
+  backup->add_option("DIR", args.dir, "The backup directory; created if it is missing");
 }
 
 void AddCacheCommands(CLI::App& app, CommandLine& line) {
@@ -509,7 +512,7 @@ void AddAuthCommands(CLI::App& app, AuthArgs& args) {
            .require_subcommand(1);
   const auto parse = [&args](const std::string& text) {
     absl::Duration& age = args.max_age;
-    if (absl::ParseDuration(text, &age) &&
+    if (base::ParseDuration(text, &age) &&
         (age == absl::ZeroDuration() || (age >= kLimitMin && age <= kLimitMax))) {
       return;
     }
@@ -656,6 +659,13 @@ std::string ProgramOf(const CLI::App& app, const CommandLine& line) {
 CLI::Validator Whole(int64_t min, int64_t max) {
   return CLI::Validator(
       [min, max](std::string& text) {
+        // Release 0.5.0 accepted hexadecimal numbers.
+        if (text.starts_with("0x") || text.starts_with("0X")) {
+          uint64_t value = 0;
+          const char* const end = text.data() + text.size();
+          const auto read = std::from_chars(text.data() + 2, end, value, /*base=*/16);
+          if (read.ec == std::errc() && read.ptr == end) text = fmt::to_string(value);
+        }
         const auto number = base::ParseWhole<int64_t>(text, min, max);
         if (!number.ok()) return std::string(base::Message(number.status()));
         text = fmt::to_string(*number);
@@ -718,7 +728,8 @@ void FinishCommandLine(const CLI::App& app, CommandLine& line) {
     SplitLists(*list);
   }
   line.common.json = line.output == "json";
-  if (!absl::ParseDuration(line.timeout, &line.common.timeout) ||
+  line.common.table = line.output == "table";
+  if (!base::ParseDuration(line.timeout, &line.common.timeout) ||
       line.common.timeout <= absl::ZeroDuration()) {
     throw CLI::ValidationError(
         "--timeout", "'" + line.timeout + "' is not a duration above zero, such as 500ms or 5s");
@@ -727,7 +738,7 @@ void FinishCommandLine(const CLI::App& app, CommandLine& line) {
   line.common.program = ProgramOf(app, line);
   line.get.consistency = ConsistencyOrThrow(line.consistency);
   const bool repeats = app.get_subcommand("backup")->count("--every") > 0;
-  if (repeats && (!absl::ParseDuration(line.every, &line.backup.every) ||
+  if (repeats && (!base::ParseDuration(line.every, &line.backup.every) ||
                   line.backup.every <= absl::ZeroDuration())) {
     throw CLI::ValidationError("--every",
                                "'" + line.every + "' is not a duration above zero, such as 1m");

@@ -186,8 +186,7 @@ absl::StatusOr<ReadOptions> ParseConsistency(std::string_view text) {
     return ReadOptions::Linearizable().OrStale(absl::InfiniteDuration());
   }
   absl::Duration bound;
-  if (text.starts_with(kBounded) &&
-      absl::ParseDuration(base::ToAbsl(text.substr(kBounded.size())), &bound) &&
+  if (text.starts_with(kBounded) && base::ParseDuration(text.substr(kBounded.size()), &bound) &&
       bound >= absl::ZeroDuration()) {
     return ReadOptions::Bounded(bound);
   }
@@ -317,8 +316,8 @@ ExitCode ListMembers(const Common& common, Io io) {
   const auto members = AskMembers(common);
   if (!members.ok()) return Fail(members.status(), io);
   const auto roles = AskRoles(common);
-  io.out << (common.json ? MembersJson(*members, roles) : MembersText(*members, roles))
-         << std::flush;
+  const auto format = common.json ? MembersJson : common.table ? MembersTable : MembersText;
+  io.out << format(*members, roles) << std::flush;
   if (!members->linearizable) {
     io.err
         << "holdfastctl: no quorum responded; this is one member's local view and may be stale\n";

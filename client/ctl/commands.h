@@ -22,6 +22,8 @@ struct Io {
   std::ostream& out;      // results only
   std::ostream& err;      // everything else
   bool terminal = false;  // somebody types at `in`
+  enum class Sink { kTerminal, kFile, kPipe };
+  Sink sink = Sink::kTerminal;  // where `out` leads
 };
 
 struct Common {
@@ -30,6 +32,7 @@ struct Common {
   absl::Duration timeout = absl::Seconds(5);
   TlsOptions tls = {};
   Credentials credentials = {};
+  bool table = false;
   std::string why = {};  // of what is written, for the history
   // How a command line begins that is printed for copying: it reaches the same store.
   std::string program = "holdfastctl";

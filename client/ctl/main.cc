@@ -1,4 +1,5 @@
 // holdfastctl: keys and members of a Holdfast (or etcd v3) store from the command line.
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <atomic>
@@ -10,21 +11,29 @@
 #include <vector>
 
 #include <fmt/format.h>
-#include <grpc/support/log.h>
 #include <CLI/CLI.hpp>
 
 #include "base/command_line.h"
+#include "base/grpc_log_sink.h"
 #include "base/standard_output.h"
 #include "base/strings.h"
 #include "client/config/tls_files.h"
 #include "client/ctl/clients/clients_command.h"
 #include "client/ctl/command_line.h"
 #include "client/ctl/members/member_commands.h"
+#include "client/ctl/piped_secrets.h"
 
 namespace holdfast::ctl {
 namespace {
 
-Io Console() { return {std::cin, std::cout, std::cerr, isatty(STDIN_FILENO) == 1}; }
+Io::Sink SinkOfOutput() {
+  if (isatty(STDOUT_FILENO) == 1) return Io::Sink::kTerminal;
+  struct stat output = {};
+  const bool file = fstat(STDOUT_FILENO, &output) == 0 && S_ISREG(output.st_mode);
+  return file ? Io::Sink::kFile : Io::Sink::kPipe;
+}
+
+Io Console() { return {std::cin, std::cout, std::cerr, isatty(STDIN_FILENO) == 1, SinkOfOutput()}; }
 
 ExitCode RunSnapshot(const CLI::App& snapshot, const CommandLine& line) {
   const Common& common = line.common;
@@ -142,30 +151,58 @@ bool TlsIsUsable(std::string_view whose, const std::vector<std::string>& endpoin
   return status.ok();
 }
 
+bool InputIsData(const CLI::App& app, const CommandLine& line) {
+  return app.got_subcommand("txn") ||
+         (app.got_subcommand("put") && line.value.value_or("-") == "-") ||
+         line.restore.source == "-";
+}
+
+// Says why not.
+bool ReadPipes(const CLI::App& app, CommandLine& line) {
+  std::vector<std::string*> paths = {&line.auth.password_file, &line.accounts.password_file,
+                                     &line.recover.password_file, &line.restore.root_password_file};
+  if (Dials(app)) {
+    for (TlsOptions* const tls : {&line.common.tls, &line.migrate.from_tls}) {
+      paths.insert(paths.end(), {&tls->ca_file, &tls->cert_file, &tls->key_file});
+    }
+    for (LoginArgs* const login : {&line.login, &line.from_login}) {
+      paths.insert(paths.end(), {&login->password_file, &login->token_file});
+    }
+  }
+  const absl::Status status = CopyPipedSecrets(paths, InputIsData(app, line));
+  if (!status.ok()) std::cerr << "holdfastctl: " << base::Message(status) << "\n";
+  return status.ok();
+}
+
+// `status` prints a table in any case.
+bool HasTable(const CLI::App& app) {
+  return app.got_subcommand("status") || app.get_subcommand("member")->got_subcommand("list") ||
+         app.get_subcommand("snapshot")->got_subcommand("status");
+}
+
 // Says why not.
 bool FindCredentials(const CLI::App& app, CommandLine& line) {
   if (Recovers(app)) return true;  // what the environment names is the password that was lost
-  const bool input_is_data =
-      app.got_subcommand("txn") || (app.got_subcommand("put") && line.value.value_or("-") == "-");
+  const bool input_is_data = InputIsData(app, line);
   const auto find = [&](const LoginArgs& args, const char* lead, Credentials& credentials) {
     const auto found = CredentialsOf(args, lead, input_is_data, Console());
     if (!found.ok()) std::cerr << "holdfastctl: " << base::Message(found.status()) << "\n";
     credentials = found.value_or(Credentials());
     return found.ok();
   };
-  return find(WithVariables(line.login), "--", line.common.credentials) &&
+  return find(line.login, "--", line.common.credentials) &&
          find(line.from_login, "--from-", line.migrate.from_credentials);
 }
 
 // gRPC writes up to three lines for each handshake that fails, and calls a refusal "corruption".
 // Only the server's alert adds to our own message.
-void LogOfGrpc(gpr_log_func_args* entry) {
+void LogOfGrpc(const base::GrpcLogLine& line) {
   static std::atomic<bool> alert_told = false;
-  const std::string_view file = entry->file;
-  const std::string_view text = entry->message;
+  const std::string_view file = line.file;
+  const std::string_view text = line.text;
   const size_t alert = text.find(" alert ");
   if (!file.ends_with("ssl_transport_security.cc") && !file.ends_with("secure_endpoint.cc")) {
-    std::fputs(fmt::format("holdfastctl: gRPC: {}\n", text).c_str(), stderr);
+    if (line.is_error) std::fputs(fmt::format("holdfastctl: gRPC: {}\n", text).c_str(), stderr);
   } else if (alert != text.npos && !alert_told.exchange(true)) {
     std::fputs(fmt::format("holdfastctl: a server sent the TLS{}\n", text.substr(alert)).c_str(),
                stderr);
@@ -185,12 +222,17 @@ int Main(int argc, char** argv) {
     std::cerr << UsageText(app, error);
     return kUsage;
   }
+  if (line.common.table && !HasTable(app)) {
+    std::cerr << "holdfastctl: warning: this command has no table, so -w table has no effect\n";
+  }
+  if (!Recovers(app)) line.login = WithVariables(line.login);
+  if (!ReadPipes(app, line)) return kUsage;
   if (Dials(app) && !(TlsIsUsable("", line.common.endpoints, line.common.tls) &&
                       TlsIsUsable("the source: ", line.migrate.from, line.migrate.from_tls) &&
                       FindCredentials(app, line))) {
     return kUsage;
   }
-  if (std::getenv("GRPC_VERBOSITY") == nullptr) gpr_set_log_function(LogOfGrpc);
+  if (std::getenv("GRPC_VERBOSITY") == nullptr) base::SetGrpcLogSink(LogOfGrpc);
   return RunChosen(app, line);
 }
 

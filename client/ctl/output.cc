@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "client/call/wire.h"
 #include "client/common/entry_json.h"
 #include "client/ctl/changes/changes_json.h"
@@ -307,6 +308,38 @@ std::string MembersText(const MemberList& members, const std::map<uint64_t, std:
                        Joined(m.clienturls()), m.islearner(), RoleOf(m, roles));
   }
   return out;
+}
+
+std::string FramedTable(const std::vector<std::vector<std::string>>& rows) {
+  std::vector<size_t> widths;
+  for (const auto& row : rows) {
+    widths.resize(std::max(widths.size(), row.size()));
+    for (size_t i = 0; i < row.size(); ++i) widths[i] = std::max(widths[i], row[i].size());
+  }
+  std::string line = "+";
+  for (const size_t width : widths) line += std::string(width + 2, '-') + "+";
+  line += "\n";
+  std::string out = line;
+  for (size_t i = 0; i < rows.size(); ++i) {
+    out += "|";
+    for (size_t j = 0; j < rows[i].size(); ++j) {
+      out += fmt::format(" {:<{}} |", rows[i][j], widths[j]);
+    }
+    out += "\n";
+    if (i == 0) out += line;
+  }
+  return out + line;
+}
+
+std::string MembersTable(const MemberList& members, const std::map<uint64_t, std::string>& roles) {
+  std::vector<std::vector<std::string>> rows = {
+      {"ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER", "ROLE"}};
+  for (const etcdserverpb::Member& m : members.response.members()) {
+    rows.push_back({fmt::format("{:x}", m.id()), m.name().empty() ? "unstarted" : "started",
+                    base::Legible(m.name()), Joined(m.peerurls()), Joined(m.clienturls()),
+                    fmt::to_string(m.islearner()), RoleOf(m, roles)});
+  }
+  return FramedTable(rows);
 }
 
 std::string MembersJson(const MemberList& members, const std::map<uint64_t, std::string>& roles) {

@@ -36,6 +36,7 @@ std::string HealthText(const std::vector<EndpointHealth>& all);
 std::string HealthJson(const std::vector<EndpointHealth>& all);
 // etcdctl's columns, and behind them the role. `roles` may lack a member.
 std::string MembersText(const MemberList& members, const std::map<uint64_t, std::string>& roles);
+std::string MembersTable(const MemberList& members, const std::map<uint64_t, std::string>& roles);
 std::string MembersJson(const MemberList& members, const std::map<uint64_t, std::string>& roles);
 std::string MemberAnswerJson(const MemberAnswer& answer);
 
@@ -47,6 +48,8 @@ std::string WatchJson(const etcdserverpb::WatchResponse& response);
 
 // Rows of equally many cells, the first the heading: columns as wide as their widest cell.
 std::string ColumnsText(const std::vector<std::vector<std::string>>& rows);
+// The same with a frame, as etcdctl's `-w table` prints it.
+std::string FramedTable(const std::vector<std::vector<std::string>>& rows);
 
 // "rev=5 age=0.003s proof=proven source=leader".
 std::string FreshnessText(const Freshness& fresh);

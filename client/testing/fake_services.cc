@@ -13,6 +13,7 @@
 #include <fmt/format.h>
 #include <grpcpp/support/server_callback.h>
 
+#include "base/check.h"
 #include "base/record_digest.h"
 #include "client/testing/fake_watch.h"
 #include "client/testing/fake_world.h"
@@ -150,7 +151,7 @@ grpc::Status FindOutcome(World& world, const Stamp& stamp, google::protobuf::Mes
   grpc::Status status;
   if (*found) {
     ++world.deduplicated;
-    response->ParseFromString(outcome->second.response);
+    CHECK(response->ParseFromString(outcome->second.response));
     status = outcome->second.status;
   }
   session.lowest = std::max(session.lowest, stamp.lowest_unacknowledged);

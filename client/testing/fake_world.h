@@ -14,7 +14,7 @@
 #include <string_view>
 #include <vector>
 
-#include <grpcpp/impl/codegen/service_type.h>
+#include <grpcpp/grpcpp.h>
 #include <grpcpp/server.h>
 #include <grpcpp/server_context.h>
 
@@ -23,6 +23,7 @@
 #include "client/testing/fake_data.h"
 #include "client/testing/fake_users.h"
 #include "client/testing/fault_list.h"
+#include "etcd/rpc.grpc.pb.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/client.pb.h"
 #include "holdfast/testing/fake_store.h"

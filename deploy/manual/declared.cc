@@ -3,6 +3,7 @@
 #include <string_view>
 
 #include "absl/strings/str_split.h"
+#include "base/help_text.h"
 
 namespace holdfast::manual {
 
@@ -13,15 +14,19 @@ std::vector<const CLI::App*> CommandsOf(const CLI::App& command) {
 }
 
 std::vector<const CLI::Option*> OptionsOf(const CLI::App& command) {
-  return command.get_options([](const CLI::Option* option) {
-    return option->nonpositional() && !option->get_group().empty();
+  std::vector<const CLI::Option*> options = base::OwnOptions(command);
+  std::erase_if(options, [](const CLI::Option* option) {
+    return !option->nonpositional() || option->get_group().empty();
   });
+  return options;
 }
 
 std::vector<const CLI::Option*> PositionalsOf(const CLI::App& command) {
-  return command.get_options([](const CLI::Option* option) {
-    return option->get_positional() && !option->get_group().empty();
+  std::vector<const CLI::Option*> options = base::OwnOptions(command);
+  std::erase_if(options, [](const CLI::Option* option) {
+    return !option->get_positional() || option->get_group().empty();
   });
+  return options;
 }
 
 std::string FullName(const CLI::App& command) {

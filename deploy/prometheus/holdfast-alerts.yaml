@@ -43,6 +43,15 @@ groups:
           summary: "the leader of {{ $labels.job }} cannot reach member {{ $labels.peer }}"
           runbook: docs/run/monitor.md#holdfastmembercutoff
 
+      # The cluster works, but the member that relays has become a single point of failure.
+      - alert: HoldfastLinkCut
+        expr: holdfast_peers_relayed{job=~".*holdfast.*"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reaches another member only through a third"
+          runbook: docs/run/monitor.md#holdfastlinkcut
+
       # Needs --site on the members. Half an hour allows for moving a member to another site.
       - alert: HoldfastSiteHoldsQuorum
         expr: max by (job, site) (holdfast_site_critical{job=~".*holdfast.*"}) == 1

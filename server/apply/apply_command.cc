@@ -306,7 +306,7 @@ void NoteRevisions(const Command& command, const Rights& rights, const ApplyCont
     } else {
       name.set_user(base::Legible(user));  // else the whole note could not be read
     }
-    name.AppendToString(&note);
+    CHECK(name.AppendToString(&note));
   }
   if (context.epoch != nullptr) {
     note.append(context.epoch->Extend(command, context.index, context.term, since + 1));

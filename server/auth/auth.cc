@@ -18,7 +18,10 @@ Auth::Auth(const Options& options, AuthHost host)
       upkeep_(&host_, &errands_, options.root_hash),
       recovery_(&host_, &errands_, options.data_dir) {
   LookAtDenyFile();  // before the first call
-  deny_ticker_.emplace(kLookInterval, [this] { LookAtDenyFile(); });
+  deny_ticker_.emplace(kLookInterval, [this] {
+    LookAtDenyFile();
+    identities_.ReloadJwtKeys();
+  });
 }
 
 void Auth::OnServing(const std::vector<Url>&, const std::shared_ptr<InnerChannel>&) {
@@ -59,6 +62,9 @@ void Auth::RegisterMetrics(MetricsRegistry* registry) {
   registry->AddGauge("holdfast_auth_deny_file_failing",
                      "1 while the deny-users file cannot be read.",
                      [=, this] { return number(deny_file_failing_); });
+  registry->AddGauge("holdfast_auth_jwt_keys_failing",
+                     "1 while the key files of --auth-token cannot be used.",
+                     [=, this] { return number(identities_.jwt_keys_failing()); });
   registry->AddGauge("holdfast_auth_token_key_age_seconds",
                      "Age of the token signing key, by the time recorded in the Raft log.",
                      [=, this] { return number(TokenKeyAgeMs(*host_.machine) / 1000); });

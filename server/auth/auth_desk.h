@@ -13,6 +13,7 @@
 #include "server/auth/auth_host.h"
 #include "server/auth/password_pool.h"
 #include "server/request/scan_pool.h"
+#include "wire/grpc/reactor.h"
 
 namespace holdfast::server {
 
@@ -21,7 +22,7 @@ absl::Status CheckPassword(const base::Secret& password, size_t min_length);
 
 class AuthDesk {
  public:
-  using Reactor = grpc::ServerUnaryReactor;
+  using Reactor = UnaryReactor;
   using Header = etcdserverpb::ResponseHeader;
   static constexpr size_t kListingsWaitingMax = 1024;
 

@@ -28,8 +28,9 @@ struct AuthHost {
   std::function<void(uint32_t level, Consent, Done)> check_level = {};
   // Auth G4: the store is being replayed, and may show a time before auth was on.
   std::function<bool()> awaits_rights = [] { return false; };
-  AuditLog* audit = nullptr;  // null: none is kept
-  bool founds = false;        // Auth F1: it has --root-password-file
+  AuditLog* audit = nullptr;       // null: none is kept
+  bool founds = false;             // Auth F1: it has --root-password-file
+  bool opens_member_list = false;  // Auth P9
 
   // Not OK: auth is still to be turned on, or lacks its key; until then no client is served.
   absl::Status CheckSetUp(const AuthTables& tables) const;

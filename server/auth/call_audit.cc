@@ -75,7 +75,7 @@ std::string ShownValue(const Message& message, const FieldDescriptor* field, boo
     case FieldDescriptor::CPPTYPE_ENUM: {
       // Not GetEnum, which keeps a descriptor of each unknown number for good.
       const auto* known = field->enum_type()->FindValueByNumber(read.GetEnumValue(message, field));
-      return known != nullptr ? known->name() : "";
+      return known != nullptr ? std::string(known->name()) : "";
     }
     default:
       return "";

@@ -1,6 +1,7 @@
 #include "server/auth/deny_file.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <sstream>
 #include <vector>

@@ -1,5 +1,7 @@
 #include "server/auth/door.h"
 
+#include "base/log.h"
+#include "base/log_limit.h"
 #include "server/auth/call_audit.h"
 #include "server/auth/rpc_rights.h"
 #include "wire/etcd/etcd_errors.h"
@@ -29,6 +31,7 @@ class MethodKeeper final : public Doorkeeper {
       absl::Status verdict = Judge(*context, request, caught_up, &caller);
       if (needs_newest) verdict.Update(caught_up);
       if (!verdict.ok()) host_.TellAge(context, age);
+      if (Is(RpcRight::Manner::kMemberList) && verdict == ErrUserEmpty()) NameOpenMemberList();
       Conclude(context, request, caller, verdict);
       done(ToGrpc(verdict));
     };
@@ -41,6 +44,15 @@ class MethodKeeper final : public Doorkeeper {
   bool Is(RpcRight::Manner manner) const { return right_.manner == manner; }
   bool NeedsNewest() const {
     return Is(RpcRight::Manner::kAfterReadIndex) && host_.machine->level() > 0;
+  }
+
+  void NameOpenMemberList() const {
+    if (const auto left_out = hints_.Pass()) {
+      LOG_WARN(
+          "refused the member list to a client that has not logged in. Patroni and `etcdctl "
+          "--cluster` ask for it first, and need --auth-open-member-list{}",
+          base::LeftOut(*left_out));
+    }
   }
 
   void Conclude(CallContext* context, const Message* request, const Caller& caller,
@@ -68,6 +80,11 @@ class MethodKeeper final : public Doorkeeper {
     if (tables->enabled()) {
       verdict = right_.judge(host_.admission->RightsOf(caller, *host_.machine), request);
     }
+    if (!verdict.ok() && Is(RpcRight::Manner::kMemberList) && host_.opens_member_list &&
+        caller.kind != Caller::Kind::kUser) {
+      *found = {Caller::Kind::kStranger};
+      return absl::OkStatus();
+    }
     if (caught_up.has_value()) {
       verdict = Admission::Settled(std::move(verdict), *caught_up);
       if (Is(RpcRight::Manner::kRefusesInside) && !absl::IsUnavailable(verdict)) verdict = {};
@@ -84,6 +101,7 @@ class MethodKeeper final : public Doorkeeper {
   const RpcRight& right_;
   const AuthHost& host_;
   Identities* const identities_;
+  mutable base::LogLimit hints_{1, std::chrono::minutes(10)};
 };
 
 }  // namespace

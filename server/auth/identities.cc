@@ -55,7 +55,7 @@ Caller Identities::ByCertificate(const CallContext& context, const AuthTables& t
 }
 
 TokenVerdict Identities::ByJwt(std::string_view token, const AuthTables& tables) {
-  const JwtTokens* const jwt = Jwt();
+  const std::shared_ptr<const JwtTokens> jwt = Jwt();
   const auto claims = jwt != nullptr ? jwt->Verify(token, UnixSeconds()) : std::nullopt;
   if (!claims.has_value()) return {};
   TokenVerdict verdict = {.from_the_future = claims->revision > tables.state.revision()};
@@ -67,29 +67,51 @@ TokenVerdict Identities::ByJwt(std::string_view token, const AuthTables& tables)
 }
 
 bool Identities::IssuesSlowly() {
-  const JwtTokens* const jwt = Jwt();
+  const std::shared_ptr<const JwtTokens> jwt = Jwt();
   return jwt != nullptr && jwt->can_sign();
 }
 
 absl::StatusOr<std::string> Identities::Issue(const AuthTables& tables, const UserRecord& user,
                                               const base::Secret& password) {
   // The least revision that will do: a member that has missed others' changes takes it too.
-  if (IssuesSlowly()) return Jwt()->Sign(user.name(), tables.PasswordId(user), UnixSeconds());
+  if (const std::shared_ptr<const JwtTokens> jwt = Jwt(); jwt != nullptr && jwt->can_sign()) {
+    return jwt->Sign(user.name(), tables.PasswordId(user), UnixSeconds());
+  }
   return Tokens::Issue(tables, user, password, machine_->logged_time_ms());
 }
 
-const JwtTokens* Identities::Jwt() {
+std::shared_ptr<const JwtTokens> Identities::Jwt() {
+  if (!jwt_needed_) {
+    const std::lock_guard loading(load_mutex_);
+    LoadJwtKeys();
+    jwt_needed_ = true;
+  }
   const std::lock_guard lock(jwt_mutex_);
-  if (jwt_ != nullptr || base::SteadyNow() < open_jwt_at_) return jwt_.get();
+  return jwt_;
+}
+
+void Identities::ReloadJwtKeys() {
+  const std::lock_guard loading(load_mutex_);
+  if (jwt_needed_) LoadJwtKeys();
+}
+
+void Identities::LoadJwtKeys() {
+  const Fingerprint keys = JwtTokens::FingerprintOfKeys(options_.auth_token);
+  if (std::exchange(jwt_keys_, keys) == keys && base::SteadyNow() < open_jwt_at_) return;
   absl::StatusOr<std::unique_ptr<JwtTokens>> opened = JwtTokens::Open(options_.auth_token);
+  jwt_keys_failing_ = !opened.ok();
   open_jwt_at_ = opened.ok() ? absl::InfiniteDuration() : base::SteadyNow() + kOpenAgainAfter;
+  const std::lock_guard lock(jwt_mutex_);
   if (opened.ok()) {
+    if (jwt_needed_) LOG_INFO("the JWT keys have changed, and are in use");
     jwt_ = *std::move(opened);
+  } else if (jwt_ != nullptr) {
+    LOG_ERROR("the last valid JWT keys remain in use, but only until a restart: {}",
+              base::Message(opened.status()));
   } else {
     LOG_ERROR("JWTs are disabled on this member, which issues simple tokens instead: {}",
               base::Message(opened.status()));
   }
-  return jwt_.get();
 }
 
 }  // namespace holdfast::server

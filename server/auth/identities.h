@@ -4,8 +4,10 @@
 // Threads: all.
 #pragma once
 
+#include <atomic>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -22,7 +24,7 @@ std::string_view TokenOf(const CallContext& context);
 
 class Identities {
  public:
-  // After --auth-token could not be used.
+  // After key files could not be used, even if they have not changed.
   static constexpr absl::Duration kOpenAgainAfter = absl::Minutes(1);
 
   struct Options {
@@ -39,19 +41,28 @@ class Identities {
                                     const base::Secret& password);
   // Whether Issue signs by a private key, which takes too long for a port's loop.
   bool IssuesSlowly();
+  // Takes the JWT keys from their files if those have changed and are usable (Auth T6).
+  void ReloadJwtKeys();
+  bool jwt_keys_failing() const { return jwt_keys_failing_; }
 
  private:
   Caller ByCertificate(const CallContext& context, const AuthTables& tables) const;
   TokenVerdict ByJwt(std::string_view token, const AuthTables& tables);
   // Opens the flag's files at the first need: without auth it has no effect. Null: no JWTs.
-  const JwtTokens* Jwt();
+  std::shared_ptr<const JwtTokens> Jwt();
+  // REQUIRES: load_mutex_ is held.
+  void LoadJwtKeys();
 
   const Options options_;
   const KvStateMachine* const machine_;
   Tokens tokens_;
+  std::mutex load_mutex_;  // Held while files are read, so that no call waits for a disk.
+  std::optional<Fingerprint> jwt_keys_;  // Of the files when they were last tried.
+  absl::Duration open_jwt_at_ = absl::InfiniteDuration();  // By the steady clock.
+  std::atomic<bool> jwt_needed_ = false;
+  std::atomic<bool> jwt_keys_failing_ = false;
   std::mutex jwt_mutex_;
-  std::unique_ptr<JwtTokens> jwt_;
-  absl::Duration open_jwt_at_ = -absl::InfiniteDuration();  // by the steady clock
+  std::shared_ptr<const JwtTokens> jwt_;
 };
 
 }  // namespace holdfast::server

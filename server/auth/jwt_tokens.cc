@@ -1,7 +1,7 @@
 #include "server/auth/jwt_tokens.h"
 
 #include <fcntl.h>
-#include <fmt/core.h>
+#include <fmt/format.h>
 #include <openssl/evp.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -17,6 +17,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "server/auth/operator_files.h"
 
 namespace holdfast::server {
 namespace {
@@ -83,6 +84,14 @@ absl::StatusOr<base::Secret> ReadKeyFile(const JwtOptions& options, std::string_
   return key;
 }
 
+Fingerprint Sha256Of(std::string_view bytes) {
+  // Looking the algorithm up takes longer than running it.
+  static const EVP_MD* const kSha256 = EVP_MD_fetch(nullptr, "SHA256", nullptr);
+  Fingerprint print;
+  CHECK(EVP_Digest(bytes.data(), bytes.size(), print.data(), nullptr, kSha256, nullptr) == 1);
+  return print;
+}
+
 // Times may have a fraction (RFC 7519 2), and Go may write any number with an exponent.
 std::optional<double> NumberIn(const nlohmann::json& claims, const char* name) {
   const auto it = claims.find(name);
@@ -105,8 +114,7 @@ absl::StatusOr<std::unique_ptr<JwtTokens>> JwtTokens::Open(std::string_view auth
 
   absl::Duration ttl;
   if (const std::string_view text = options->at("ttl"); !text.empty()) {
-    if (!absl::ParseDuration(base::ToAbsl(text), &ttl) || ttl < absl::ZeroDuration() ||
-        ttl > kJwtTtlMax) {
+    if (!base::ParseDuration(text, &ttl) || ttl < absl::ZeroDuration() || ttl > kJwtTtlMax) {
       return BadFlag(fmt::format("ttl={} is not a valid duration: write 30s, 10m or 24h",
                                  base::Legible(text)));
     }
@@ -120,6 +128,23 @@ absl::StatusOr<std::unique_ptr<JwtTokens>> JwtTokens::Open(std::string_view auth
   absl::StatusOr<base::JwtKey> key = base::JwtKey::Make(method, public_key->Reveal(), *private_key);
   if (!key.ok()) return BadFlag(base::Message(key.status()));
   return std::make_unique<JwtTokens>(*std::move(key), ttl_s == 0 ? kTtlDefaultSeconds : ttl_s);
+}
+
+Fingerprint JwtTokens::FingerprintOfKeys(std::string_view auth_token_flag) {
+  std::string contents;
+  for (const std::string_view item : base::ListItems(auth_token_flag)) {
+    const size_t equals = item.find('=');
+    if (equals == std::string_view::npos || !base::Trim(item.substr(0, equals)).ends_with("-key")) {
+      continue;
+    }
+    absl::StatusOr<std::string> bytes =
+        ReadOperatorsFile(std::string(base::Trim(item.substr(equals + 1))), kKeyFileBytesMax);
+    contents += bytes.ok() ? *bytes : bytes.status().ToString();
+    if (bytes.ok()) base::Wipe(&*bytes);
+  }
+  const Fingerprint print = Sha256Of(contents);
+  base::Wipe(&contents);
+  return print;
 }
 
 absl::StatusOr<std::string> JwtTokens::Sign(std::string_view username, uint64_t revision,
@@ -151,10 +176,7 @@ std::optional<JwtTokens::Verified> JwtTokens::Read(std::string_view token) const
 }
 
 std::optional<JwtTokens::Verified> JwtTokens::Recall(std::string_view token) const {
-  // Looking the algorithm up takes longer than running it.
-  static const EVP_MD* const kSha256 = EVP_MD_fetch(nullptr, "SHA256", nullptr);
-  Fingerprint print;
-  CHECK(EVP_Digest(token.data(), token.size(), print.data(), nullptr, kSha256, nullptr) == 1);
+  const Fingerprint print = Sha256Of(token);
   {
     const std::lock_guard lock(mutex_);
     if (const Verified* known = verified_.Find(print)) return *known;

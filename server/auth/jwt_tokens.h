@@ -32,6 +32,9 @@ class JwtTokens {
   // Reads the keys' files. Null for "simple" and for nothing. InvalidArgument says what to mend.
   static absl::StatusOr<std::unique_ptr<JwtTokens>> Open(std::string_view auth_token_flag);
 
+  // Changes when the content of the flag's files does. It logs nothing.
+  static Fingerprint FingerprintOfKeys(std::string_view auth_token_flag);
+
   JwtTokens(base::JwtKey key, int64_t ttl_s) : key_(std::move(key)), ttl_s_(ttl_s) {}
 
   bool can_sign() const { return key_.can_sign(); }

@@ -18,7 +18,7 @@ base::Secret AsItWasHashed(const base::Secret& password, const UserRecord& user)
 
 struct Logins::Login {
   CallContext* context;
-  grpc::ServerUnaryReactor* reactor;
+  UnaryReactor* reactor;
   const std::string& name;
   base::Secret password;
   etcdserverpb::AuthenticateResponse* response;
@@ -29,9 +29,8 @@ struct Logins::Login {
   bool proven = false;
 };
 
-grpc::ServerUnaryReactor* Logins::Start(CallContext* context, const std::string& name,
-                                        base::Secret password,
-                                        etcdserverpb::AuthenticateResponse* response) {
+UnaryReactor* Logins::Start(CallContext* context, const std::string& name, base::Secret password,
+                            etcdserverpb::AuthenticateResponse* response) {
   const std::shared_ptr<Witness> witness = context->witness();
   // Audit A2: any other name may be a password in the wrong box.
   if (witness != nullptr && host_.machine->auth()->FindUser(name) != nullptr)
@@ -39,7 +38,7 @@ grpc::ServerUnaryReactor* Logins::Start(CallContext* context, const std::string&
   // Under an alarm and behind a fence too: whoever is to look at those has to log in.
   const absl::Status admitted = host_.admission->Admit(*context, Admission::Call::kLocal);
   if (!admitted.ok()) return FinishWith(context, ToGrpc(admitted));
-  grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+  UnaryReactor* const reactor = context->DefaultReactor();
   Try(std::make_shared<Login>(Login{context, reactor, name, std::move(password), response}));
   return reactor;
 }

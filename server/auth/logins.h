@@ -13,6 +13,7 @@
 #include "server/auth/identities.h"
 #include "server/auth/password_pool.h"
 #include "server/request/scan_pool.h"
+#include "wire/grpc/reactor.h"
 
 namespace holdfast::server {
 
@@ -30,9 +31,8 @@ class Logins {
   Logins(const AuthHost* host, Identities* identities, PasswordPool* pool)
       : host_(*host), identities_(identities), pool_(pool) {}
 
-  grpc::ServerUnaryReactor* Start(CallContext* context, const std::string& name,
-                                  base::Secret password,
-                                  etcdserverpb::AuthenticateResponse* response);
+  UnaryReactor* Start(CallContext* context, const std::string& name, base::Secret password,
+                      etcdserverpb::AuthenticateResponse* response);
   const Counts& counts() const { return counts_; }
   void Stop() { signer_.Stop(); }
 

@@ -92,7 +92,7 @@ constexpr RpcRight kRpcRights[] = {
     {"/v3lockpb.Lock/Lock", kKeysInside},
     {"/v3lockpb.Lock/Unlock", kKeysInside},
 
-    {"/etcdserverpb.Cluster/MemberList", AnyKnown},
+    {"/etcdserverpb.Cluster/MemberList", AnyKnown, Manner::kMemberList},
     {"/etcdserverpb.Cluster/MemberAdd", RootOnly, Manner::kAfterReadIndex},
     {"/etcdserverpb.Cluster/MemberRemove", RootOnly, Manner::kAfterReadIndex},
     {"/etcdserverpb.Cluster/MemberUpdate", RootOnly, Manner::kAfterReadIndex},

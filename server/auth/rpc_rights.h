@@ -22,6 +22,8 @@ struct RpcRight {
     kStampable,
     // Opens for anybody, and refuses each request in its own way (Auth P6).
     kRefusesInside,
+    // May be opened to callers who have not logged in (Auth P9).
+    kMemberList,
   };
   std::string_view path;
   // Null: open, and a token is not looked at. `request`: of the method's type; null for a stream.

@@ -23,6 +23,8 @@ using command::v1::Note;
 
 // The tags and lengths of one key's compare and operation.
 constexpr size_t kKeyOverheadBytes = 40;
+// Kubernetes keeps its objects here, and takes one revision to be one object.
+constexpr std::string_view kKubernetesPrefix = "/registry/";
 
 absl::Status MayChange(const Rights& rights, storage::KeySpan keys) {
   absl::Status verdict = rights.OverKeys(Use::kRead, keys);
@@ -69,6 +71,8 @@ class RestorePlanner {
   absl::Status ChooseResumed();
   bool LookAt(const ChangedKey& changed);
   absl::Status CheckUntouched(const ChangedKey& changed);
+  // Changes H11: the key gets a revision of its own.
+  bool GoesAlone(std::string_view key) const;
   // True: it belongs to the part that is being planned.
   bool Place(const ChangedKey& changed);
   void AddWrite(const ChangedKey& changed);
@@ -91,6 +95,8 @@ class RestorePlanner {
   int64_t parts_ = 0;
   int64_t part_keys_ = 0;
   size_t part_bytes_ = 0;
+  bool last_went_alone_ = false;
+  bool first_went_alone_ = false;
   std::string next_key_;               // the first of the second part
   std::optional<std::string> common_;  // prefix of all keys that differ
 };
@@ -101,9 +107,10 @@ absl::StatusOr<ChangePlan> RestorePlanner::Run() {
   repairs_ = *std::move(repairs);
   if (absl::Status status = ChooseTask(); !status.ok()) return status;
   const int64_t newer = task_.undo() ? task_.to_revision() + 1 : search_->state().revision;
-  absl::Status status =
-      ForEachChangedKey(search_, scope_, task_.to_revision(), newer, task_.next_key(),
-                        [this](const ChangedKey& changed) { return LookAt(changed); });
+  absl::Status status = ForEachChangedKey(
+      search_, scope_, task_.to_revision(), newer, task_.next_key(),
+      [this](const ChangedKey& changed) { return LookAt(changed); },
+      /*few=*/request_.resume() && GoesAlone(task_.next_key()));
   if (!status.ok()) return status;
   const RepairMark* const mark = OwnMark();
   // Also if its first call is sent again.
@@ -135,6 +142,9 @@ absl::Status RestorePlanner::ChooseTask() {
   task_.set_why(request_.why());
   task_.set_force(request_.force());
   task_.set_incarnation(terms_.incarnation);
+  // A caller that cannot resume gets one revision, as it always has.
+  const bool whole = request_.grouping() == v1::GROUPING_DEFAULT && !request_.in_parts();
+  task_.set_grouping(whole ? v1::KEYS_TOGETHER : request_.grouping());
   // An undo concerns the keys of its revision alone: those are judged one by one.
   if (request_.has_undo()) return ChooseUndo();
   if (absl::Status verdict = MayChange(*terms_.rights, scope_.span()); !verdict.ok()) {
@@ -242,11 +252,20 @@ absl::Status RestorePlanner::CheckUntouched(const ChangedKey& changed) {
   return note.status();
 }
 
+bool RestorePlanner::GoesAlone(std::string_view key) const {
+  return task_.grouping() == v1::KEY_BY_KEY ||
+         (task_.grouping() == v1::GROUPING_DEFAULT && key.starts_with(kKubernetesPrefix));
+}
+
 bool RestorePlanner::Place(const ChangedKey& changed) {
   const SearchLimits& limits = search_->limits();
   const size_t bytes = 2 * changed.key.size() + kKeyOverheadBytes +
                        (changed.older.has_value() ? changed.older->value.size() : 0);
-  if (parts_ == 0 || part_keys_ == limits.part_keys || part_bytes_ + bytes > limits.part_bytes) {
+  const bool alone = GoesAlone(changed.key);
+  if (parts_ == 0) first_went_alone_ = alone;
+  const bool apart = std::exchange(last_went_alone_, alone) || alone;
+  if (parts_ == 0 || apart || part_keys_ == limits.part_keys ||
+      part_bytes_ + bytes > limits.part_bytes) {
     if (++parts_ == 2) next_key_ = changed.key;
     part_keys_ = 0;
     part_bytes_ = 0;
@@ -294,7 +313,8 @@ absl::Status RestorePlanner::AddRepairMark() {
     return absl::FailedPreconditionError(
         fmt::format("holdfast: this takes {} revisions, because one revision holds at most {} keys "
                     "and {} bytes; nothing was written: set in_parts to write it in batches",
-                    parts_, search_->limits().part_keys, search_->limits().part_bytes));
+                    parts_, task_.grouping() == v1::KEY_BY_KEY ? 1 : search_->limits().part_keys,
+                    search_->limits().part_bytes));
   }
   if (request_.has_undo()) {
     task_.set_prefix(*common_);
@@ -337,7 +357,9 @@ const RepairMark* RestorePlanner::OwnMark() const {
 // Changes K1: of this revision alone. What came before it is what is being taken back, and what
 // others write meanwhile nobody has looked at.
 absl::Status RestorePlanner::AddOwnAcceptance() {
-  if (plan_.txn.success().empty()) return absl::OkStatus();
+  // One acceptance for each key would push out all others.
+  const bool one_of_many = first_went_alone_ && !next_key_.empty();
+  if (plan_.txn.success().empty() || one_of_many) return absl::OkStatus();
   v1::Acceptance acceptance;
   acceptance.set_incarnation(terms_.incarnation);
   acceptance.set_prefix(*common_);
@@ -358,6 +380,9 @@ absl::StatusOr<ChangePlan> PlanRestore(Search* search, const PlanTerms& terms,
   if (request.to().at_case() == v1::Moment::AT_NOT_SET && !request.has_undo() &&
       !request.resume()) {
     return absl::InvalidArgumentError("holdfast: the request must set one of to, undo and resume");
+  }
+  if (!v1::Grouping_IsValid(request.grouping())) {
+    return absl::InvalidArgumentError("holdfast: this member does not know that grouping");
   }
   if (request.one_key() && (request.prefix().empty() || request.resume())) {
     return absl::InvalidArgumentError(

@@ -86,7 +86,7 @@ bool SameContent(const KeyState& a, const KeyState& b) {
 
 absl::Status ForEachChangedKey(Search* search, const KeyScope& scope, int64_t older, int64_t newer,
                                std::string_view start_key,
-                               absl::FunctionRef<bool(const ChangedKey&)> visit) {
+                               absl::FunctionRef<bool(const ChangedKey&)> visit, bool few) {
   const auto look_at = [&](std::string_view key) {
     if (!scope.Contains(key)) return true;
     const ChangedKey states = ReadStates(search, key, older, newer);
@@ -94,7 +94,8 @@ absl::Status ForEachChangedKey(Search* search, const KeyScope& scope, int64_t ol
   };
   if (scope.one_key()) {
     if (scope.prefix() >= start_key) look_at(scope.prefix());
-  } else if (const auto keys = KeysByHistory(search, scope, older, newer, start_key)) {
+  } else if (const auto keys =
+                 few ? std::nullopt : KeysByHistory(search, scope, older, newer, start_key)) {
     for (const std::string& key : *keys) {
       if (!look_at(key)) break;
     }

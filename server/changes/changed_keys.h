@@ -31,8 +31,9 @@ struct ChangedKey {
 
 // In key order, from `start_key` on, until `visit` returns false. Holds one key's values at a time,
 // and SearchLimits::kept_bytes of keys. REQUIRES: both revisions can be read, and older <= newer.
+// `few`: `visit` wants only the next few, so reading the history since `older` would not pay.
 absl::Status ForEachChangedKey(Search* search, const KeyScope& scope, int64_t older, int64_t newer,
                                std::string_view start_key,
-                               absl::FunctionRef<bool(const ChangedKey&)> visit);
+                               absl::FunctionRef<bool(const ChangedKey&)> visit, bool few = false);
 
 }  // namespace holdfast::server

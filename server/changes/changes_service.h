@@ -52,7 +52,7 @@ class ChangesService : public Component, public RpcService {
   void Stop() override;
 
  private:
-  using Reactor = grpc::ServerUnaryReactor;
+  using Reactor = UnaryReactor;
   struct Call;
   using CallPtr = std::shared_ptr<Call>;
   // Fills the answer but for its header. What only reads has a plan without operations.

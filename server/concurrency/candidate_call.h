@@ -5,8 +5,6 @@
 #include <memory>
 #include <utility>
 
-#include <grpcpp/support/server_callback.h>
-
 #include "absl/status/status.h"
 #include "server/concurrency/candidacy.h"
 #include "wire/grpc/call_context.h"
@@ -14,7 +12,7 @@
 
 namespace holdfast::server {
 
-class CandidateCall : public grpc::ServerUnaryReactor {
+class CandidateCall : public UnaryReactor {
  public:
   // `fill` writes the answer. Deletes itself when the port is done with it.
   static CandidateCall* Start(const std::shared_ptr<WaitingCalls>& calls, CallContext* context,

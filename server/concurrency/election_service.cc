@@ -14,8 +14,8 @@ using etcdserverpb::RangeRequest;
 using etcdserverpb::TxnRequest;
 using etcdserverpb::TxnResponse;
 
-grpc::ServerUnaryReactor* Refuse(CallContext* context, const absl::Status& status) {
-  grpc::ServerUnaryReactor* reactor = context->DefaultReactor();
+UnaryReactor* Refuse(CallContext* context, const absl::Status& status) {
+  UnaryReactor* reactor = context->DefaultReactor();
   reactor->Finish(ToGrpc(status));
   return reactor;
 }
@@ -31,7 +31,7 @@ TxnRequest IfStillThere(const v3electionpb::LeaderKey& leader) {
   return request;
 }
 
-class ObserveCall : public grpc::ServerWriteReactor<v3electionpb::LeaderResponse> {
+class ObserveCall : public WriteReactor<v3electionpb::LeaderResponse> {
  public:
   static ObserveCall* Start(const std::shared_ptr<WaitingCalls>& calls, CallContext* context,
                             const std::string& name) {
@@ -65,9 +65,9 @@ ElectionService::ElectionService(std::shared_ptr<WaitingCalls> calls)
   Serve("Resign", &ElectionService::Resign);
 }
 
-grpc::ServerUnaryReactor* ElectionService::Campaign(CallContext* context,
-                                                    const v3electionpb::CampaignRequest* request,
-                                                    v3electionpb::CampaignResponse* response) {
+UnaryReactor* ElectionService::Campaign(CallContext* context,
+                                        const v3electionpb::CampaignRequest* request,
+                                        v3electionpb::CampaignResponse* response) {
   Candidacy::Options options = {.terms = CallerTerms::Of(*context),
                                 .name = request->name(),
                                 .lease = request->lease(),
@@ -85,9 +85,9 @@ grpc::ServerUnaryReactor* ElectionService::Campaign(CallContext* context,
                               });
 }
 
-grpc::ServerUnaryReactor* ElectionService::Proclaim(CallContext* context,
-                                                    const v3electionpb::ProclaimRequest* request,
-                                                    v3electionpb::ProclaimResponse* response) {
+UnaryReactor* ElectionService::Proclaim(CallContext* context,
+                                        const v3electionpb::ProclaimRequest* request,
+                                        v3electionpb::ProclaimResponse* response) {
   if (!request->has_leader()) return Refuse(context, ErrMissingLeaderKey());
   const v3electionpb::LeaderKey& leader = request->leader();
   // To compare with 0 would ask that the key is not there, and would then create it.
@@ -110,9 +110,9 @@ grpc::ServerUnaryReactor* ElectionService::Proclaim(CallContext* context,
   return call;
 }
 
-grpc::ServerUnaryReactor* ElectionService::Leader(CallContext* context,
-                                                  const v3electionpb::LeaderRequest* request,
-                                                  v3electionpb::LeaderResponse* response) {
+UnaryReactor* ElectionService::Leader(CallContext* context,
+                                      const v3electionpb::LeaderRequest* request,
+                                      v3electionpb::LeaderResponse* response) {
   RangeRequest range;
   SetPrefix(request->name() + "/", &range);
   range.set_sort_target(RangeRequest::CREATE);
@@ -131,14 +131,14 @@ grpc::ServerUnaryReactor* ElectionService::Leader(CallContext* context,
   return call;
 }
 
-grpc::ServerWriteReactor<v3electionpb::LeaderResponse>* ElectionService::Observe(
+WriteReactor<v3electionpb::LeaderResponse>* ElectionService::Observe(
     CallContext* context, const v3electionpb::LeaderRequest* request) {
   return ObserveCall::Start(calls_, context, request->name());
 }
 
-grpc::ServerUnaryReactor* ElectionService::Resign(CallContext* context,
-                                                  const v3electionpb::ResignRequest* request,
-                                                  v3electionpb::ResignResponse* response) {
+UnaryReactor* ElectionService::Resign(CallContext* context,
+                                      const v3electionpb::ResignRequest* request,
+                                      v3electionpb::ResignResponse* response) {
   if (!request->has_leader()) return Refuse(context, ErrMissingLeaderKey());
   TxnRequest txn = IfStillThere(request->leader());
   txn.add_success()->mutable_request_delete_range()->set_key(request->leader().key());

@@ -18,18 +18,16 @@ class ElectionService : public RpcService {
  public:
   explicit ElectionService(std::shared_ptr<WaitingCalls> calls);
 
-  grpc::ServerUnaryReactor* Campaign(CallContext* context,
-                                     const v3electionpb::CampaignRequest* request,
-                                     v3electionpb::CampaignResponse* response);
-  grpc::ServerUnaryReactor* Proclaim(CallContext* context,
-                                     const v3electionpb::ProclaimRequest* request,
-                                     v3electionpb::ProclaimResponse* response);
-  grpc::ServerUnaryReactor* Leader(CallContext* context, const v3electionpb::LeaderRequest* request,
-                                   v3electionpb::LeaderResponse* response);
-  grpc::ServerWriteReactor<v3electionpb::LeaderResponse>* Observe(
-      CallContext* context, const v3electionpb::LeaderRequest* request);
-  grpc::ServerUnaryReactor* Resign(CallContext* context, const v3electionpb::ResignRequest* request,
-                                   v3electionpb::ResignResponse* response);
+  UnaryReactor* Campaign(CallContext* context, const v3electionpb::CampaignRequest* request,
+                         v3electionpb::CampaignResponse* response);
+  UnaryReactor* Proclaim(CallContext* context, const v3electionpb::ProclaimRequest* request,
+                         v3electionpb::ProclaimResponse* response);
+  UnaryReactor* Leader(CallContext* context, const v3electionpb::LeaderRequest* request,
+                       v3electionpb::LeaderResponse* response);
+  WriteReactor<v3electionpb::LeaderResponse>* Observe(CallContext* context,
+                                                      const v3electionpb::LeaderRequest* request);
+  UnaryReactor* Resign(CallContext* context, const v3electionpb::ResignRequest* request,
+                       v3electionpb::ResignResponse* response);
 
  private:
   const std::shared_ptr<WaitingCalls> calls_;

@@ -12,9 +12,8 @@ LockService::LockService(std::shared_ptr<WaitingCalls> calls)
   Serve("Unlock", &LockService::Unlock);
 }
 
-grpc::ServerUnaryReactor* LockService::Lock(CallContext* context,
-                                            const v3lockpb::LockRequest* request,
-                                            v3lockpb::LockResponse* response) {
+UnaryReactor* LockService::Lock(CallContext* context, const v3lockpb::LockRequest* request,
+                                v3lockpb::LockResponse* response) {
   Candidacy::Options options = {.terms = CallerTerms::Of(*context),
                                 .name = request->name(),
                                 .lease = request->lease(),
@@ -28,9 +27,8 @@ grpc::ServerUnaryReactor* LockService::Lock(CallContext* context,
                               });
 }
 
-grpc::ServerUnaryReactor* LockService::Unlock(CallContext* context,
-                                              const v3lockpb::UnlockRequest* request,
-                                              v3lockpb::UnlockResponse* response) {
+UnaryReactor* LockService::Unlock(CallContext* context, const v3lockpb::UnlockRequest* request,
+                                  v3lockpb::UnlockResponse* response) {
   etcdserverpb::DeleteRangeRequest deletion;
   deletion.set_key(request->key());
   auto* call = new PassedOnCall;

@@ -18,10 +18,10 @@ class LockService : public RpcService {
  public:
   explicit LockService(std::shared_ptr<WaitingCalls> calls);
 
-  grpc::ServerUnaryReactor* Lock(CallContext* context, const v3lockpb::LockRequest* request,
-                                 v3lockpb::LockResponse* response);
-  grpc::ServerUnaryReactor* Unlock(CallContext* context, const v3lockpb::UnlockRequest* request,
-                                   v3lockpb::UnlockResponse* response);
+  UnaryReactor* Lock(CallContext* context, const v3lockpb::LockRequest* request,
+                     v3lockpb::LockResponse* response);
+  UnaryReactor* Unlock(CallContext* context, const v3lockpb::UnlockRequest* request,
+                       v3lockpb::UnlockResponse* response);
 
  private:
   const std::shared_ptr<WaitingCalls> calls_;

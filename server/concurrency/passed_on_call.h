@@ -4,13 +4,12 @@
 
 #include <utility>
 
-#include <grpcpp/support/server_callback.h>
-
 #include "server/concurrency/inner_client.h"
+#include "wire/grpc/reactor.h"
 
 namespace holdfast::server {
 
-class PassedOnCall : public grpc::ServerUnaryReactor {
+class PassedOnCall : public UnaryReactor {
  public:
   // Before the reactor is handed to the port. The inner call's end calls Finish.
   void CancelsWith(InnerClient::Call inner) { inner_ = std::move(inner); }

@@ -44,7 +44,7 @@ absl::StatusOr<CompactionPolicy> ParseCompactionPolicy(std::string_view mode,
   policy.mode = Mode::kPeriodic;
   if (number.ok()) {
     policy.period = absl::Hours(*number);
-  } else if (!absl::ParseDuration(base::ToAbsl(retention), &policy.period)) {
+  } else if (!base::ParseDuration(retention, &policy.period)) {
     return Bad(retention, "is neither a number of hours nor a duration such as 10m or 1h30m");
   }
   if (policy.period < CompactionPolicy::kPeriodMin ||

@@ -59,6 +59,7 @@ struct Config {
   // network.
   static constexpr size_t kVotersMax = 9;
   static constexpr size_t kMembersMax = 64;
+  static constexpr uint64_t kLeaderPriorityMax = 1000;
   static constexpr size_t kNameBytesMax = 128;
   static constexpr size_t kTokenBytesMax = 128;
   static constexpr absl::Duration kHeartbeatMin = absl::Milliseconds(10);
@@ -75,7 +76,8 @@ struct Config {
   static constexpr absl::Duration kAuthTokenTtlMax = absl::Hours(24 * 365 * 10);
 
   std::string name = "default";
-  std::string site;      // empty: not set
+  std::string site;  // empty: not set
+  uint64_t leader_priority = 0;
   std::string data_dir;  // empty: NAME.holdfast
 
   // Empty lists are filled by Complete().
@@ -130,6 +132,7 @@ struct Config {
   bool peer_auto_tls = false;
 
   // These count only once there are users.
+  bool auth_open_member_list = false;
   std::string auth_token = "simple";  // or jwt,OPTIONS: server/auth/jwt_tokens.h reads them
   absl::Duration auth_token_ttl = absl::Hours(24);
   int bcrypt_cost = base::kBcryptCostDefault;

@@ -1,6 +1,7 @@
 #include "server/config/config_file.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <toml++/toml.h>
 
 #include <algorithm>
@@ -102,6 +103,10 @@ std::string NotToml(const std::string& path, std::string_view text,
                     const toml::parse_error& error) {
   const size_t line = error.source().begin.line;
   const std::string_view wrong = base::Trim(LineOf(text, line));
+  if (error.description().find("cannot redefine") != std::string_view::npos) {
+    const std::string_view key = base::Trim(wrong.substr(0, wrong.find('=')));
+    return fmt::format("{} line {}: {} is already set in an earlier line", path, line, key);
+  }
   // etcd's file: YAML, perhaps with a mark before its first line.
   const bool yaml = wrong == "---" || wrong.ends_with(':') || wrong.find(": ") < wrong.find('=');
   const auto lines = static_cast<size_t>(std::ranges::count(text, '\n')) + 1;

@@ -80,7 +80,7 @@ absl::Status SetSignedSize(std::string_view text, int64_t* out) {
 // As etcd's flags have them: "10m", "1h30m", "100ms".
 absl::Status SetDuration(std::string_view text, absl::Duration* out) {
   absl::Duration duration;
-  if (!absl::ParseDuration(base::ToAbsl(text), &duration)) {
+  if (!base::ParseDuration(text, &duration)) {
     return Bad("'{}' is not a duration: write 10m, 30s or 100ms", base::Legible(text));
   }
   if (duration == absl::InfiniteDuration()) return Bad("'{}' is too long", base::Legible(text));
@@ -261,6 +261,12 @@ constexpr Flag kFlags[] = {
      "The provider or data center in which this member runs. Members warn if the loss of one site "
      "would leave no quorum (default: none)",
      [](std::string_view v, Config* c) { return SetSite(base::Trim(v), &c->site); }},
+    {"leader-priority", "N",
+     "From 0 to 1000. Of the voters at which writes are about equally fast, the one with the "
+     "highest priority leads (default: 0)",
+     [](std::string_view v, Config* c) {
+       return SetNumber(v, 0, Config::kLeaderPriorityMax, &c->leader_priority);
+     }},
     {"data-dir", kDir, "Directory for this member's data (default: NAME.holdfast)",
      [](std::string_view v, Config* c) { return SetText(v, &c->data_dir); }},
     {"listen-client-urls", kUrls,
@@ -456,6 +462,11 @@ constexpr Flag kFlags[] = {
      "File with root's password. Enables authentication before the first client is served. Has no "
      "effect once the cluster has had a user or a role",
      [](std::string_view v, Config* c) { return SetText(v, &c->root_password_file); }},
+    {"auth-open-member-list", kYesOrNo,
+     "Give the members' ids, names and client URLs to clients that have not logged in, as Patroni "
+     "and etcdctl --cluster need (default: false)",
+     [](std::string_view v, Config* c) { return SetBool(v, &c->auth_open_member_list); },
+     NamesOf<kTruths>},
     {"audit-log", kFile,
      "File that records logins, root's requests and denied requests as JSON lines, or stderr "
      "(default: no audit log)",

@@ -8,6 +8,7 @@
 #include <optional>
 
 #include "absl/strings/ascii.h"
+#include "base/help_text.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "server/config/config_file.h"
@@ -29,7 +30,7 @@ constexpr std::string_view kForeignVariables[] = {
     "HOLDFAST_SERVICE_PORT_", "HOLDFAST_PORT",         "HOLDFAST_PORT_",
     "HOLDFAST_CACERT",        "HOLDFAST_CERT",         "HOLDFAST_KEY",
     "HOLDFAST_USER",          "HOLDFAST_PASSWORD",     "HOLDFAST_PASSWORD_FILE",
-    "HOLDFAST_TOKEN_FILE",    "HOLDFAST_LIBRARY",
+    "HOLDFAST_TOKEN_FILE",    "HOLDFAST_LIBRARY",      "HOLDFAST_WERROR",
 };
 
 bool IsForeign(std::string_view variable) {
@@ -163,6 +164,7 @@ absl::StatusOr<FromFlags> ReadFlags(const std::vector<std::string>& args, TlsSid
     std::ranges::reverse(*normal);  // CLI11 takes them from the back
     app.parse(*normal);
   } catch (const CLI::CallForHelp&) {
+    base::HelpText::UseFor(app);
     result.print = app.help();
     return result;
   } catch (const CLI::ParseError& error) {

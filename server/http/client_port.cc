@@ -36,6 +36,11 @@ size_t LoopsForThisMachine() {
 // For HTTP/1.1, and for who is still silent: gRPC's clients keep at least half of the descriptors.
 size_t QuarterOf(int descriptors) { return static_cast<size_t>(descriptors) / 4; }
 
+InnerServices::CountsOf CountsOf(RpcMetrics* metrics) {
+  if (metrics == nullptr) return nullptr;
+  return std::bind_front(&RpcMetrics::Find, metrics);
+}
+
 HttpResponse Version() { return {.content_type = "application/json", .body = VersionJson()}; }
 
 }  // namespace
@@ -79,26 +84,25 @@ absl::StatusOr<std::vector<ClientAcceptor::Port>> ClientPort::OpenSockets(const 
   return ports;
 }
 
+std::vector<RpcService*> ClientPort::AllServices(const Options& options) {
+  std::vector<RpcService*> services = options.services;
+  services.push_back(&grpc_health_);
+  return services;
+}
+
 void ClientPort::StartGrpc(const Options& options) {
   grpc::ServerBuilder builder;
   builder.SetMaxSendMessageSize(INT_MAX);
   builder.SetMaxReceiveMessageSize(
       static_cast<int>(options.max_request_bytes + kMessageOverheadBytes));
-  std::vector<std::unique_ptr<grpc::experimental::ServerInterceptorFactoryInterface>> creators;
-  creators.push_back(NewWitnessInterceptors());
-  if (options.rpc_metrics != nullptr) {
-    creators.push_back(options.rpc_metrics->NewInterceptorFactory());
-  }
-  builder.experimental().SetInterceptorCreators(std::move(creators));
-  builder.RegisterService(&grpc_health_);
-  for (RpcService* service : options.services) builder.RegisterService(service);
+  inner_services_.Register(&builder, AllServices(options), CountsOf(options.rpc_metrics));
   server_ = builder.BuildAndStart();
 }
 
 absl::Status ClientPort::StartAll(const Options& options) {
   if (options.guard) {
-    absl::Status guarded = options.guard(&grpc_health_);
-    for (RpcService* service : options.services) guarded.Update(options.guard(service));
+    absl::Status guarded;
+    for (RpcService* service : AllServices(options)) guarded.Update(options.guard(service));
     if (!guarded.ok()) return guarded;
   }
   absl::StatusOr<std::vector<ClientAcceptor::Port>> ports = OpenSockets(options);
@@ -145,11 +149,8 @@ absl::Status ClientPort::StartHttp(const Options& options) {
 
 absl::Status ClientPort::StartHttp2(const Options& options, const HttpServer::Options& http) {
   Http2Server::Options http2;
-  http2.services = options.services;
-  http2.services.push_back(&grpc_health_);
-  if (options.rpc_metrics != nullptr) {
-    http2.counts_of = std::bind_front(&RpcMetrics::Find, options.rpc_metrics);
-  }
+  http2.services = AllServices(options);
+  http2.counts_of = CountsOf(options.rpc_metrics);
   http2.http = http;
   http2.limits.max_message_bytes = http.max_body_bytes;
   http2.limits.max_request_fields = options.max_request_fields;

@@ -27,6 +27,7 @@
 #include "wire/etcd/gateway.h"
 #include "wire/etcd/grpc_health.h"
 #include "wire/grpc/inner_channel.h"
+#include "wire/grpc/inner_services.h"
 #include "wire/http2_server.h"
 #include "wire/http_server.h"
 #include "wire/url.h"
@@ -83,6 +84,7 @@ class ClientPort {
   explicit ClientPort(const Options& options);
   absl::Status StartAll(const Options& options);
   absl::StatusOr<std::vector<ClientAcceptor::Port>> OpenSockets(const Options& options);
+  std::vector<RpcService*> AllServices(const Options& options);
   void StartGrpc(const Options& options);
   absl::Status StartHttp(const Options& options);
   absl::Status StartHttp2(const Options& options, const HttpServer::Options& http);
@@ -101,6 +103,7 @@ class ClientPort {
   std::vector<Url> metrics_bound_;
   std::vector<Url> http_bound_;
   // It has no sockets, and serves only the calls from inside the process.
+  InnerServices inner_services_;
   std::unique_ptr<grpc::Server> server_;
   std::vector<std::shared_ptr<InnerChannel>> inner_channels_;
   std::unique_ptr<Gateway> gateway_;

@@ -2,9 +2,9 @@
 
 #include <cstddef>
 
-#include <grpcpp/impl/codegen/proto_utils.h>
-
 #include "base/check.h"
+#include "base/proto_arena.h"
+#include "base/proto_buffer.h"
 
 namespace holdfast::server {
 namespace {
@@ -102,9 +102,10 @@ void PutOptional(int field, std::optional<uint64_t> value, std::string* out) {
 
 v1::ExchangeRequests* ParseExchangeRequests(grpc::ByteBuffer* bytes,
                                             google::protobuf::Arena* arena) {
-  auto* requests = google::protobuf::Arena::CreateMessage<v1::ExchangeRequests>(arena);
-  using Traits = grpc::SerializationTraits<v1::ExchangeRequests>;
-  return Traits::Deserialize(bytes, requests).ok() ? requests : nullptr;
+  auto* requests = base::NewInArena<v1::ExchangeRequests>(arena);
+  const bool parsed = base::ParseFromBuffer(*bytes, requests);
+  bytes->Clear();
+  return parsed ? requests : nullptr;
 }
 
 void AppendGetResponse(const storage::KeyValueView* kv, int64_t revision, std::string* out) {

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/proto_arena.h"
 #include "base/strings.h"
 #include "server/apply/kv_validate.h"
 #include "server/kv/kv_reads.h"
@@ -57,7 +58,7 @@ bool Scans(const ExchangeRequest& request) {
 }
 
 Command* ToCommand(ExchangeRequest* request, Arena* arena) {
-  auto* command = Arena::CreateMessage<Command>(arena);
+  auto* command = base::NewInArena<Command>(arena);
   switch (request->request_case()) {
     case ExchangeRequest::kPut:
       command->unsafe_arena_set_allocated_put(request->unsafe_arena_release_put());

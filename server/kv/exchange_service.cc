@@ -19,7 +19,7 @@
 namespace holdfast::server {
 namespace {
 
-using Reactor = grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>;
+using Reactor = BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>;
 
 class ExchangeServiceImpl : public ExchangeService, public RpcService, private ExchangeHost {
  public:

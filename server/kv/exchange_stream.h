@@ -16,7 +16,6 @@
 #include <vector>
 
 #include <grpcpp/support/byte_buffer.h>
-#include <grpcpp/support/server_callback.h>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/container/flat_hash_set.h"
@@ -58,7 +57,7 @@ class ExchangeHost {
   virtual void WakeSweeper() = 0;
 };
 
-class ExchangeStream : public grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>,
+class ExchangeStream : public BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>,
                        public std::enable_shared_from_this<ExchangeStream> {
  public:
   // To be returned to gRPC.

@@ -38,7 +38,6 @@ using etcdserverpb::RangeResponse;
 using etcdserverpb::RangeStreamResponse;
 using etcdserverpb::TxnRequest;
 using etcdserverpb::TxnResponse;
-using grpc::ServerUnaryReactor;
 
 // Store D3: then a physical compaction hurries, for etcdctl waits 5 s.
 constexpr absl::Duration kFreeingGentlyMax = absl::Seconds(3);
@@ -48,7 +47,7 @@ constexpr size_t kSmallResponseBytes = 4096;
 constexpr size_t kMaxWaitingFlushes = 1024;
 
 // Of a read: holds a long answer's memory until the port is done with the call.
-class ScanReactor : public ServerUnaryReactor {
+class ScanReactor : public UnaryReactor {
  public:
   explicit ScanReactor(AnswerBudget* budget) : reservation_(budget) {}
   AnswerBudget::Reservation& reservation() { return reservation_; }
@@ -102,16 +101,15 @@ class KvServiceImpl : public KvService, public RpcService {
     if (flusher_.joinable()) flusher_.join();
   }
 
-  ServerUnaryReactor* Range(CallContext* context, const RangeRequest* request,
-                            RangeResponse* response);
-  ServerUnaryReactor* Put(CallContext* context, const PutRequest* request, PutResponse* response);
-  ServerUnaryReactor* DeleteRange(CallContext* context, const DeleteRangeRequest* request,
-                                  DeleteRangeResponse* response);
-  ServerUnaryReactor* Txn(CallContext* context, const TxnRequest* request, TxnResponse* response);
-  ServerUnaryReactor* Compact(CallContext* context, const CompactionRequest* request,
-                              CompactionResponse* response);
-  grpc::ServerWriteReactor<RangeStreamResponse>* RangeStream(CallContext* context,
-                                                             const RangeRequest* request) {
+  UnaryReactor* Range(CallContext* context, const RangeRequest* request, RangeResponse* response);
+  UnaryReactor* Put(CallContext* context, const PutRequest* request, PutResponse* response);
+  UnaryReactor* DeleteRange(CallContext* context, const DeleteRangeRequest* request,
+                            DeleteRangeResponse* response);
+  UnaryReactor* Txn(CallContext* context, const TxnRequest* request, TxnResponse* response);
+  UnaryReactor* Compact(CallContext* context, const CompactionRequest* request,
+                        CompactionResponse* response);
+  WriteReactor<RangeStreamResponse>* RangeStream(CallContext* context,
+                                                 const RangeRequest* request) {
     return StartRangeStream(
         context, request,
         {.cluster_id = options_.cluster_id,
@@ -143,8 +141,8 @@ class KvServiceImpl : public KvService, public RpcService {
     bool only_if_small = false;  // There is no room for a large response.
   };
   template <class Request, class Response>
-  ServerUnaryReactor* StartRead(CallContext* context, const Request* request, Response* response,
-                                bool serializable);
+  UnaryReactor* StartRead(CallContext* context, const Request* request, Response* response,
+                          bool serializable);
   // Calls Answer: here, or on the scan pool if the read is long.
   template <class R>
   void Run(const R& read);
@@ -155,11 +153,11 @@ class KvServiceImpl : public KvService, public RpcService {
   template <class R>
   std::optional<absl::Status> Evaluate(const R& read, std::optional<absl::Duration>* age);
   template <class Response>
-  ServerUnaryReactor* ProposeWrite(CallContext* context, Command command, Response* response,
-                                   WritePacer::Write write = {});
+  UnaryReactor* ProposeWrite(CallContext* context, Command command, Response* response,
+                             WritePacer::Write write = {});
   template <class Response>
-  void Propose(CallContext* context, Command command, Response* response,
-               ServerUnaryReactor* reactor, WritePacer::Turn turn);
+  void Propose(CallContext* context, Command command, Response* response, UnaryReactor* reactor,
+               WritePacer::Turn turn);
 
   template <class Request>
   absl::Status CheckSize(const Request& request) const {
@@ -176,21 +174,21 @@ class KvServiceImpl : public KvService, public RpcService {
   const Admission* const admission_;
 
   KvReads reads_;
-  base::BoundedQueue<ServerUnaryReactor*> flushes_;
+  base::BoundedQueue<UnaryReactor*> flushes_;
   absl::Mutex stop_mutex_;  // joins once
   std::thread flusher_;     // last: it uses everything above
 };
 
-ServerUnaryReactor* KvServiceImpl::Range(CallContext* context, const RangeRequest* request,
-                                         RangeResponse* response) {
+UnaryReactor* KvServiceImpl::Range(CallContext* context, const RangeRequest* request,
+                                   RangeResponse* response) {
   if (absl::Status status = CheckRange(*request); !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
   return StartRead(context, request, response, request->serializable());
 }
 
-ServerUnaryReactor* KvServiceImpl::Put(CallContext* context, const PutRequest* request,
-                                       PutResponse* response) {
+UnaryReactor* KvServiceImpl::Put(CallContext* context, const PutRequest* request,
+                                 PutResponse* response) {
   absl::Status status = CheckPut(*request);
   if (status.ok()) status = CheckSize(*request);
   if (status.ok()) status = admission_->CheckSpace(context->caller(), request->ByteSizeLong());
@@ -200,9 +198,8 @@ ServerUnaryReactor* KvServiceImpl::Put(CallContext* context, const PutRequest* r
   return ProposeWrite(context, std::move(command), response);
 }
 
-ServerUnaryReactor* KvServiceImpl::DeleteRange(CallContext* context,
-                                               const DeleteRangeRequest* request,
-                                               DeleteRangeResponse* response) {
+UnaryReactor* KvServiceImpl::DeleteRange(CallContext* context, const DeleteRangeRequest* request,
+                                         DeleteRangeResponse* response) {
   absl::Status status = CheckDeleteRange(*request);
   if (status.ok()) status = CheckSize(*request);
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
@@ -211,8 +208,8 @@ ServerUnaryReactor* KvServiceImpl::DeleteRange(CallContext* context,
   return ProposeWrite(context, std::move(command), response, {.deletion = request});
 }
 
-ServerUnaryReactor* KvServiceImpl::Txn(CallContext* context, const TxnRequest* request,
-                                       TxnResponse* response) {
+UnaryReactor* KvServiceImpl::Txn(CallContext* context, const TxnRequest* request,
+                                 TxnResponse* response) {
   absl::Status status = CheckTxn(*request, {.max_ops = options_.max_txn_ops});
   if (status.ok()) status = CheckSize(*request);
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
@@ -229,8 +226,8 @@ ServerUnaryReactor* KvServiceImpl::Txn(CallContext* context, const TxnRequest* r
 }
 
 template <class Request, class Response>
-ServerUnaryReactor* KvServiceImpl::StartRead(CallContext* context, const Request* request,
-                                             Response* response, bool serializable) {
+UnaryReactor* KvServiceImpl::StartRead(CallContext* context, const Request* request,
+                                       Response* response, bool serializable) {
   const base::ClockSample arrival = options_.clock->Sample();
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kRead); !status.ok()) {
     return FinishWith(context, ToGrpc(status));
@@ -329,8 +326,8 @@ void KvServiceImpl::Answer(R read) {
 }
 
 template <class Response>
-ServerUnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command command,
-                                                Response* response, WritePacer::Write write) {
+UnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command command, Response* response,
+                                          WritePacer::Write write) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kWrite); !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
@@ -341,7 +338,7 @@ ServerUnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command co
   if (!why.ok()) return FinishWith(context, ToGrpc(why.status()));
   command.set_note(Dated(NoteOf(*context, *why)));
   Sign(context->caller(), &command);
-  ServerUnaryReactor* reactor = context->DefaultReactor();
+  UnaryReactor* reactor = context->DefaultReactor();
   if (!reads_.pacer().IsCostly(write)) {
     Propose(context, std::move(command), response, reactor, nullptr);
     return reactor;
@@ -357,7 +354,7 @@ ServerUnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command co
 
 template <class Response>
 void KvServiceImpl::Propose(CallContext* context, Command command, Response* response,
-                            ServerUnaryReactor* reactor, WritePacer::Turn turn) {
+                            UnaryReactor* reactor, WritePacer::Turn turn) {
   pipeline_->ProposeShort(std::move(command), [this, context, response, reactor,
                                                turn = std::move(turn)](ApplyResult result) mutable {
     turn.reset();
@@ -375,8 +372,8 @@ void KvServiceImpl::Propose(CallContext* context, Command command, Response* res
   });
 }
 
-ServerUnaryReactor* KvServiceImpl::Compact(CallContext* context, const CompactionRequest* request,
-                                           CompactionResponse* response) {
+UnaryReactor* KvServiceImpl::Compact(CallContext* context, const CompactionRequest* request,
+                                     CompactionResponse* response) {
   // It drops data for good: not while nobody knows whose is right.
   absl::Status status = admission_->Admit(*context, Admission::Call::kAdmin);
   if (status.ok()) status = admission_->CheckTrust();
@@ -384,14 +381,14 @@ ServerUnaryReactor* KvServiceImpl::Compact(CallContext* context, const Compactio
   Command command;
   *command.mutable_compaction() = *request;
   Sign(context->caller(), &command);
-  ServerUnaryReactor* reactor = context->DefaultReactor();
+  UnaryReactor* reactor = context->DefaultReactor();
   const bool physical = request->physical();
   pipeline_->Propose(std::move(command), [this, response, reactor, physical](ApplyResult result) {
     if (!result.status.ok()) return reactor->Finish(ToGrpc(result.status));
     response->Swap(static_cast<CompactionResponse*>(result.response.get()));
     reads_.FillHeader(response->mutable_header());
     if (!physical) return reactor->Finish(grpc::Status::OK);
-    ServerUnaryReactor* waiting = reactor;
+    UnaryReactor* waiting = reactor;
     if (!flushes_.TryPush(std::move(waiting), 1)) {
       reactor->Finish(ToGrpc(flushes_.closed() ? ErrStopped() : ErrTooManyRequests()));
     }
@@ -411,13 +408,13 @@ void KvServiceImpl::FreeSpace(SteadyTime gently_until) {
 
 void KvServiceImpl::FlushLoop() {
   for (;;) {
-    const std::vector<ServerUnaryReactor*> waiting = flushes_.DrainAll();
+    const std::vector<UnaryReactor*> waiting = flushes_.DrainAll();
     if (waiting.empty()) return;  // closed
     const SteadyTime begin = SteadyNow();
     const absl::Status status = machine_->Flush().status();
     if (!status.ok() && options_.on_fatal) options_.on_fatal(status);
     if (status.ok()) FreeSpace(begin + ToSteady(kFreeingGentlyMax));
-    for (ServerUnaryReactor* reactor : waiting) reactor->Finish(ToGrpc(status));
+    for (UnaryReactor* reactor : waiting) reactor->Finish(ToGrpc(status));
   }
 }
 

@@ -30,7 +30,7 @@ absl::Status CheckStream(const RangeRequest& request) {
   return absl::OkStatus();
 }
 
-class RangeStream : public grpc::ServerWriteReactor<RangeStreamResponse> {
+class RangeStream : public WriteReactor<RangeStreamResponse> {
  public:
   RangeStream(CallContext* context, const RangeRequest* request, RangeStreamOptions options)
       : context_(context),
@@ -178,9 +178,9 @@ class RangeStream : public grpc::ServerWriteReactor<RangeStreamResponse> {
 
 }  // namespace
 
-grpc::ServerWriteReactor<RangeStreamResponse>* StartRangeStream(CallContext* context,
-                                                                const RangeRequest* request,
-                                                                RangeStreamOptions options) {
+WriteReactor<RangeStreamResponse>* StartRangeStream(CallContext* context,
+                                                    const RangeRequest* request,
+                                                    RangeStreamOptions options) {
   return new RangeStream(context, request, std::move(options));
 }
 

@@ -14,8 +14,6 @@
 #include <cstdint>
 #include <functional>
 
-#include <grpcpp/support/server_callback.h>
-
 #include "absl/status/status.h"
 #include "base/clock.h"
 #include "etcd/rpc.pb.h"
@@ -42,7 +40,7 @@ struct RangeStreamOptions {
   std::function<void(const absl::Status&)> on_damage = nullptr;
 };
 
-grpc::ServerWriteReactor<etcdserverpb::RangeStreamResponse>* StartRangeStream(
+WriteReactor<etcdserverpb::RangeStreamResponse>* StartRangeStream(
     CallContext* context, const etcdserverpb::RangeRequest* request, RangeStreamOptions options);
 
 }  // namespace holdfast::server

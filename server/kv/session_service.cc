@@ -11,7 +11,6 @@ namespace holdfast::server {
 namespace {
 
 using command::v1::Command;
-using grpc::ServerUnaryReactor;
 
 }  // namespace
 
@@ -30,10 +29,9 @@ SessionService::SessionService(const MemberIds& ids, raft::RaftNode* node, KvSta
 }
 
 template <class Response>
-ServerUnaryReactor* SessionService::Propose(CallContext* context, Command command,
-                                            Response* response) {
+UnaryReactor* SessionService::Propose(CallContext* context, Command command, Response* response) {
   Sign(context->caller(), &command);
-  ServerUnaryReactor* reactor = context->DefaultReactor();
+  UnaryReactor* reactor = context->DefaultReactor();
   pipeline_->Propose(std::move(command), [this, context, response, reactor](ApplyResult result) {
     if (result.status.ok()) {
       AddIncarnation(context, machine_->incarnation());
@@ -48,8 +46,8 @@ ServerUnaryReactor* SessionService::Propose(CallContext* context, Command comman
   return reactor;
 }
 
-ServerUnaryReactor* SessionService::Open(CallContext* context, const v1::SessionOpenRequest*,
-                                         v1::SessionOpenResponse* response) {
+UnaryReactor* SessionService::Open(CallContext* context, const v1::SessionOpenRequest*,
+                                   v1::SessionOpenResponse* response) {
   absl::Status status = admission_->Admit(*context, Admission::Call::kWrite);
   if (status.ok()) status = admission_->CheckSpace();
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
@@ -62,9 +60,8 @@ ServerUnaryReactor* SessionService::Open(CallContext* context, const v1::Session
   return Propose(context, std::move(command), response);
 }
 
-ServerUnaryReactor* SessionService::Close(CallContext* context,
-                                          const v1::SessionCloseRequest* request,
-                                          v1::SessionCloseResponse* response) {
+UnaryReactor* SessionService::Close(CallContext* context, const v1::SessionCloseRequest* request,
+                                    v1::SessionCloseResponse* response) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kWrite); !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }

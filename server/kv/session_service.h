@@ -23,15 +23,14 @@ class SessionService : public RpcService {
   SessionService(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
                  RequestPipeline* pipeline, const Admission* admission, const Options& options);
 
-  grpc::ServerUnaryReactor* Open(CallContext* context, const v1::SessionOpenRequest* request,
-                                 v1::SessionOpenResponse* response);
-  grpc::ServerUnaryReactor* Close(CallContext* context, const v1::SessionCloseRequest* request,
-                                  v1::SessionCloseResponse* response);
+  UnaryReactor* Open(CallContext* context, const v1::SessionOpenRequest* request,
+                     v1::SessionOpenResponse* response);
+  UnaryReactor* Close(CallContext* context, const v1::SessionCloseRequest* request,
+                      v1::SessionCloseResponse* response);
 
  private:
   template <class Response>
-  grpc::ServerUnaryReactor* Propose(CallContext* context, command::v1::Command command,
-                                    Response* response);
+  UnaryReactor* Propose(CallContext* context, command::v1::Command command, Response* response);
 
   const MemberIds ids_;
   raft::RaftNode* const node_;

@@ -261,11 +261,14 @@ void LeaseRouter::Loop::AskHere(Kind kind, std::vector<Item> items) {
 
 void LeaseRouter::Loop::AskLeader(Kind kind, const Messenger::Destination& leader,
                                   std::vector<Item> items) {
+  const NodeId hop = state_->options.next_hop(leader.member);
+  // A relay is connected already, so it needs no URL.
+  const Messenger::Destination to = hop == leader.member ? leader : Messenger::Destination{"", hop};
   const auto ask = [&](const auto& question, auto request) {
     request.set_cluster_id(state_->ids.cluster_id);
     request.set_to(leader.member.value);
     for (const Item& item : items) request.add_ids(item.id);
-    return question.Ask(state_->messenger, leader, request, kCallTimeout);
+    return question.Ask(state_->messenger, to, request, kCallTimeout);
   };
   const LinkCallRef call = kind == kRenew ? ask(kAskRenew, raft::v1::RenewLeasesRequest())
                                           : ask(kAskTimes, raft::v1::LeaseTimesRequest());

@@ -11,6 +11,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <thread>
@@ -38,6 +39,8 @@ class LeaseRouter {
     absl::Duration timeout = absl::Seconds(7);  // etcd's request timeout
     // Without a leader for so long a request fails, as a write does.
     absl::Duration leaderless_max = absl::Seconds(2);
+    // The member to ask in order to reach a given one (Peers N9). Must not block.
+    std::function<NodeId(NodeId)> next_hop = std::identity();
   };
   // What is pointed at outlives the router's Stop.
   LeaseRouter(const MemberIds& ids, raft::RaftNode* node, Lessor* lessor, Messenger* messenger,

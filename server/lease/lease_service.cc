@@ -32,7 +32,6 @@ using etcdserverpb::LeaseRevokeRequest;
 using etcdserverpb::LeaseRevokeResponse;
 using etcdserverpb::LeaseTimeToLiveRequest;
 using etcdserverpb::LeaseTimeToLiveResponse;
-using grpc::ServerUnaryReactor;
 
 // Positive, as etcd chooses them: clients print ids in hex, and some parse them as signed.
 int64_t RandomLeaseId() {
@@ -73,22 +72,21 @@ class LeaseServiceImpl : public LeaseService, public RpcService {
   RpcService* service() override { return this; }
   void Stop() override;
 
-  ServerUnaryReactor* LeaseGrant(CallContext* context, const LeaseGrantRequest* request,
-                                 LeaseGrantResponse* response);
-  ServerUnaryReactor* LeaseRevoke(CallContext* context, const LeaseRevokeRequest* request,
-                                  LeaseRevokeResponse* response);
-  grpc::ServerBidiReactor<LeaseKeepAliveRequest, LeaseKeepAliveResponse>* LeaseKeepAlive(
-      CallContext* context);
-  ServerUnaryReactor* LeaseTimeToLive(CallContext* context, const LeaseTimeToLiveRequest* request,
-                                      LeaseTimeToLiveResponse* response);
-  ServerUnaryReactor* LeaseLeases(CallContext* context, const LeaseLeasesRequest* request,
-                                  LeaseLeasesResponse* response);
+  UnaryReactor* LeaseGrant(CallContext* context, const LeaseGrantRequest* request,
+                           LeaseGrantResponse* response);
+  UnaryReactor* LeaseRevoke(CallContext* context, const LeaseRevokeRequest* request,
+                            LeaseRevokeResponse* response);
+  BidiReactor<LeaseKeepAliveRequest, LeaseKeepAliveResponse>* LeaseKeepAlive(CallContext* context);
+  UnaryReactor* LeaseTimeToLive(CallContext* context, const LeaseTimeToLiveRequest* request,
+                                LeaseTimeToLiveResponse* response);
+  UnaryReactor* LeaseLeases(CallContext* context, const LeaseLeasesRequest* request,
+                            LeaseLeasesResponse* response);
 
  private:
   template <class Response>
-  ServerUnaryReactor* Propose(CallContext* context, Command command, Response* response);
+  UnaryReactor* Propose(CallContext* context, Command command, Response* response);
   // On the scanning thread; the reactor is finished with the status that `scan` gives.
-  void QueueScan(ServerUnaryReactor* reactor, absl::AnyInvocable<absl::Status() &&> scan);
+  void QueueScan(UnaryReactor* reactor, absl::AnyInvocable<absl::Status() &&> scan);
   absl::Status MayRenew(const Caller& caller, int64_t id) const;
   void Renew(const Caller& caller, int64_t id, LeaseRouter::Done done);
   void WatchLeader();
@@ -127,11 +125,10 @@ void LeaseServiceImpl::Stop() {
 // ---------------------------------------------------------------- proposals
 
 template <class Response>
-ServerUnaryReactor* LeaseServiceImpl::Propose(CallContext* context, Command command,
-                                              Response* response) {
+UnaryReactor* LeaseServiceImpl::Propose(CallContext* context, Command command, Response* response) {
   Sign(context->caller(), &command);
   if (command.has_lease_revoke()) command.set_note(DatedLeaseEnd(NoteOf(*context)));
-  ServerUnaryReactor* reactor = context->DefaultReactor();
+  UnaryReactor* reactor = context->DefaultReactor();
   pipeline_->Propose(std::move(command), [this, context, response, reactor](ApplyResult result) {
     if (result.status.ok()) {
       AddIncarnation(context, machine_->incarnation());
@@ -144,9 +141,8 @@ ServerUnaryReactor* LeaseServiceImpl::Propose(CallContext* context, Command comm
   return reactor;
 }
 
-ServerUnaryReactor* LeaseServiceImpl::LeaseGrant(CallContext* context,
-                                                 const LeaseGrantRequest* request,
-                                                 LeaseGrantResponse* response) {
+UnaryReactor* LeaseServiceImpl::LeaseGrant(CallContext* context, const LeaseGrantRequest* request,
+                                           LeaseGrantResponse* response) {
   absl::Status status = admission_->Admit(*context, Admission::Call::kWrite);
   if (status.ok()) status = admission_->CheckSpace();
   if (status.ok() && request->ttl() > kTtlMaxS) status = ErrLeaseTtlTooLarge();
@@ -157,9 +153,8 @@ ServerUnaryReactor* LeaseServiceImpl::LeaseGrant(CallContext* context,
   return Propose(context, std::move(command), response);
 }
 
-ServerUnaryReactor* LeaseServiceImpl::LeaseRevoke(CallContext* context,
-                                                  const LeaseRevokeRequest* request,
-                                                  LeaseRevokeResponse* response) {
+UnaryReactor* LeaseServiceImpl::LeaseRevoke(CallContext* context, const LeaseRevokeRequest* request,
+                                            LeaseRevokeResponse* response) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kWrite); !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
@@ -170,8 +165,8 @@ ServerUnaryReactor* LeaseServiceImpl::LeaseRevoke(CallContext* context,
 
 // ---------------------------------------------------------------- renewals
 
-grpc::ServerBidiReactor<LeaseKeepAliveRequest, LeaseKeepAliveResponse>*
-LeaseServiceImpl::LeaseKeepAlive(CallContext* context) {
+BidiReactor<LeaseKeepAliveRequest, LeaseKeepAliveResponse>* LeaseServiceImpl::LeaseKeepAlive(
+    CallContext* context) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kWrite); !status.ok()) {
     return NewRefusedLeaseStream(status);
   }
@@ -202,13 +197,13 @@ void LeaseServiceImpl::WatchLeader() {
 
 // ---------------------------------------------------------------- questions
 
-ServerUnaryReactor* LeaseServiceImpl::LeaseTimeToLive(CallContext* context,
-                                                      const LeaseTimeToLiveRequest* request,
-                                                      LeaseTimeToLiveResponse* response) {
+UnaryReactor* LeaseServiceImpl::LeaseTimeToLive(CallContext* context,
+                                                const LeaseTimeToLiveRequest* request,
+                                                LeaseTimeToLiveResponse* response) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kRead); !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
-  ServerUnaryReactor* reactor = context->DefaultReactor();
+  UnaryReactor* reactor = context->DefaultReactor();
   const Caller caller = context->caller();
   // The leader's word first, then a read that is no older than the call: a lease that went in
   // between is told as gone.
@@ -255,12 +250,12 @@ absl::Status LeaseServiceImpl::FillTimeToLive(const Caller& caller, int64_t id, 
   return bytes > kKeysAnswerBytesMax ? TooLarge() : absl::OkStatus();
 }
 
-ServerUnaryReactor* LeaseServiceImpl::LeaseLeases(CallContext* context, const LeaseLeasesRequest*,
-                                                  LeaseLeasesResponse* response) {
+UnaryReactor* LeaseServiceImpl::LeaseLeases(CallContext* context, const LeaseLeasesRequest*,
+                                            LeaseLeasesResponse* response) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kRead); !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
-  ServerUnaryReactor* reactor = context->DefaultReactor();
+  UnaryReactor* reactor = context->DefaultReactor();
   const auto list = [=, this, caller = context->caller()](const absl::Status& caught_up) {
     QueueScan(reactor,
               [=, this] { return Admission::Settled(FillLeases(caller, response), caught_up); });
@@ -293,7 +288,7 @@ absl::Status LeaseServiceImpl::FillLeases(const Caller& caller,
   return verdict.ok() && too_many ? TooLarge() : ReadError(std::move(verdict));
 }
 
-void LeaseServiceImpl::QueueScan(ServerUnaryReactor* reactor,
+void LeaseServiceImpl::QueueScan(UnaryReactor* reactor,
                                  absl::AnyInvocable<absl::Status() &&> scan) {
   const absl::Status posted = scans_.Post(
       [reactor, scan = std::move(scan)]() mutable { reactor->Finish(ToGrpc(std::move(scan)())); });

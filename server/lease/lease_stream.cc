@@ -12,7 +12,7 @@ namespace holdfast::server {
 
 using etcdserverpb::LeaseKeepAliveRequest;
 using etcdserverpb::LeaseKeepAliveResponse;
-using Reactor = grpc::ServerBidiReactor<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
+using Reactor = BidiReactor<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
 
 // Invariant of the gRPC side: at most one read and one write are out; Finish is called once, with
 // no write out, and nothing is started after it.

@@ -17,6 +17,7 @@
 #include "server/apply/state_machine.h"
 #include "server/lease/lease_router.h"
 #include "server/request/answer.h"
+#include "wire/grpc/reactor.h"
 
 namespace holdfast::server {
 
@@ -43,11 +44,11 @@ class LeaseStreams {
 using LeaseRenewal = std::function<void(int64_t id, LeaseRouter::Done done)>;
 
 // A stream that serves. `wants_leader`: it was opened with hasleader.
-grpc::ServerBidiReactor<etcdserverpb::LeaseKeepAliveRequest, etcdserverpb::LeaseKeepAliveResponse>*
+BidiReactor<etcdserverpb::LeaseKeepAliveRequest, etcdserverpb::LeaseKeepAliveResponse>*
 NewLeaseStream(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
                LeaseRenewal renew, LeaseStreams* streams, bool wants_leader);
 // A stream that ends at once.
-grpc::ServerBidiReactor<etcdserverpb::LeaseKeepAliveRequest, etcdserverpb::LeaseKeepAliveResponse>*
+BidiReactor<etcdserverpb::LeaseKeepAliveRequest, etcdserverpb::LeaseKeepAliveResponse>*
 NewRefusedLeaseStream(const absl::Status& status);
 
 }  // namespace holdfast::server

@@ -24,6 +24,7 @@ class Leases : public Component {
     absl::Duration heartbeat_interval = absl::Milliseconds(100);
     absl::Duration election_timeout = absl::Seconds(1);
     std::function<void(const absl::Status&)> on_fatal = nullptr;
+    std::function<NodeId(NodeId)> next_hop = std::identity();  // As in LeaseRouter::Options.
   };
   // What is pointed at outlives this.
   Leases(const Options& options, const MemberIds& ids, raft::RaftNode* node,

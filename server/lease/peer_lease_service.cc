@@ -21,6 +21,22 @@ void AddTimes(const LeaseTime& time, raft::v1::LeaseTimesReply* reply) {
   one->set_left_ms(time.left_ms);
 }
 
+// Peers N9: a member that is cut off from the leader asks through this one. Without a URL the
+// messenger dials nobody, so the request reaches the leader directly or fails.
+template <class Request, class Reply>
+bool Relay(const PeerQuestion<Request, Reply>& question, const MemberIds& ids, Messenger* messenger,
+           const LinkCallRef& call, const Request& request) {
+  const NodeId to(request.to());
+  if (request.cluster_id() != ids.cluster_id || to == ids.self || !call->vouched_member()) {
+    return false;
+  }
+  const LinkCallRef onward = question.Ask(messenger, {"", to}, request, call->timeout());
+  onward->Listen({.on_end = [&question, call, onward](const absl::Status&) {
+    question.Answer(call, question.Await(onward));
+  }});
+  return true;
+}
+
 }  // namespace
 
 template <class Request, class Reply>
@@ -47,10 +63,12 @@ void PeerLeaseService::Ask(const LinkCallRef& call, const Request& request, bool
 
 PeerLeaseService::PeerLeaseService(const MemberIds& ids, Lessor* lessor, Messenger* messenger)
     : ids_(ids), lessor_(lessor) {
-  kAskRenew.Serve(messenger, [this](const LinkCallRef& call, const auto& request) {
+  kAskRenew.Serve(messenger, [this, messenger](const LinkCallRef& call, const auto& request) {
+    if (Relay(kAskRenew, ids_, messenger, call, request)) return;
     Ask(call, request, /*renew=*/true, AddRenewal);
   });
-  kAskTimes.Serve(messenger, [this](const LinkCallRef& call, const auto& request) {
+  kAskTimes.Serve(messenger, [this, messenger](const LinkCallRef& call, const auto& request) {
+    if (Relay(kAskTimes, ids_, messenger, call, request)) return;
     Ask(call, request, /*renew=*/false, AddTimes);
   });
 }

@@ -1,5 +1,6 @@
 // What the other members ask this one, as the leader, about leases (PeerLeases in
 // holdfast/raft.proto): batches of renewals and questions from their clients (lease_router.h).
+// A connected member's request for another member is passed on to that one.
 //
 // Threads: the messenger's loop, never blocked; answers are given on the lessor's thread.
 #pragma once

@@ -9,7 +9,8 @@ namespace holdfast::server {
 Maintenance::Maintenance(const Options& options, const MemberIds& ids, raft::RaftNode* node,
                          KvStateMachine* machine, RequestPipeline* pipeline, Admission* admission,
                          Messenger* messenger)
-    : quota_bytes_(std::max<int64_t>(options.space.quota_bytes, 0)),
+    : space_(options.space),
+      data_dir_(options.data_dir),
       compaction_{.policy = options.compaction,
                   .history_bytes = options.history_bytes,
                   .data_dir = options.data_dir,
@@ -24,15 +25,20 @@ Maintenance::Maintenance(const Options& options, const MemberIds& ids, raft::Raf
       space_guard_(ids, node, machine, pipeline, admission, options.data_dir, options.space),
       service_(ids, node, machine, pipeline, admission,
                {.on_fatal = options.on_fatal,
-                .quota_bytes = quota_bytes_,
+                .quota_bytes = std::max<int64_t>(space_.quota_bytes, 0),
                 .on_defragmented = [this] { space_guard_.LookNow(); }}) {
   machine->AddListener(&check_log_);
 }
 
 void Maintenance::RegisterMetrics(MetricsRegistry* registry) {
-  registry->AddGauge("etcd_server_quota_backend_bytes",
-                     "Current backend storage quota size in bytes.",
-                     [this] { return static_cast<double>(quota_bytes_); });
+  registry->AddGauge(
+      "etcd_server_quota_backend_bytes",
+      "The quota; without one, the size at which the store would fill its disk.", [this] {
+        return CapacityOf(space_, ReadDiskSpace(data_dir_), machine_->store()->disk_bytes());
+      });
+  registry->AddCounterOf("etcd_server_proposals_failed_total",
+                         "Proposals that were turned away or timed out.",
+                         [this] { return static_cast<double>(pipeline_->failed_proposals()); });
   registry->AddGauge("holdfast_history_bytes",
                      "Approximate size of the revisions since the last compaction.",
                      [this] { return static_cast<double>(history_.bytes); });

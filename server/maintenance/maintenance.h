@@ -50,7 +50,8 @@ class Maintenance : public Component {
   int64_t history_horizon() const { return history_.horizon; }
 
  private:
-  const int64_t quota_bytes_;
+  const SpaceLimits space_;
+  const std::string data_dir_;
   const Compactor::Options compaction_;
   raft::RaftNode* const node_;
   KvStateMachine* const machine_;

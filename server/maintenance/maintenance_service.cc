@@ -23,8 +23,6 @@
 namespace holdfast::server {
 namespace {
 
-using grpc::ServerUnaryReactor;
-
 std::string StorageVersion() { return fmt::format("{}.0", kEtcdClusterVersion); }
 
 // As Go prints the message, the space at its end included: etcdctl shows it as it comes.
@@ -97,9 +95,8 @@ absl::StatusOr<etcdserverpb::DowngradeInfo> MaintenanceService::ReadDowngrade() 
   return info;
 }
 
-ServerUnaryReactor* MaintenanceService::Status(CallContext* context,
-                                               const etcdserverpb::StatusRequest*,
-                                               etcdserverpb::StatusResponse* response) {
+UnaryReactor* MaintenanceService::Status(CallContext* context, const etcdserverpb::StatusRequest*,
+                                         etcdserverpb::StatusResponse* response) {
   if (grpc::Status status = Admit(*context, Admission::Call::kLocal); !status.ok()) {
     return FinishWith(context, status);
   }
@@ -142,9 +139,9 @@ ServerUnaryReactor* MaintenanceService::Status(CallContext* context,
   return FinishWith(context, grpc::Status::OK);
 }
 
-ServerUnaryReactor* MaintenanceService::Alarm(CallContext* context,
-                                              const etcdserverpb::AlarmRequest* request,
-                                              etcdserverpb::AlarmResponse* response) {
+UnaryReactor* MaintenanceService::Alarm(CallContext* context,
+                                        const etcdserverpb::AlarmRequest* request,
+                                        etcdserverpb::AlarmResponse* response) {
   if (grpc::Status status = Admit(*context, Admission::Call::kAdmin); !status.ok()) {
     return FinishWith(context, status);
   }
@@ -154,7 +151,7 @@ ServerUnaryReactor* MaintenanceService::Alarm(CallContext* context,
   alarm->set_action(static_cast<command::v1::Alarm::Action>(request->action()));
   alarm->set_member_id(request->memberid());
   alarm->set_type(static_cast<uint32_t>(request->alarm()));
-  ServerUnaryReactor* reactor = context->DefaultReactor();
+  UnaryReactor* reactor = context->DefaultReactor();
   pipeline_->Propose(std::move(command), [this, response, reactor](ApplyResult result) {
     if (result.status.ok()) {
       CHECK(result.response != nullptr);
@@ -166,13 +163,13 @@ ServerUnaryReactor* MaintenanceService::Alarm(CallContext* context,
   return reactor;
 }
 
-ServerUnaryReactor* MaintenanceService::Defragment(CallContext* context,
-                                                   const etcdserverpb::DefragmentRequest*,
-                                                   etcdserverpb::DefragmentResponse*) {
+UnaryReactor* MaintenanceService::Defragment(CallContext* context,
+                                             const etcdserverpb::DefragmentRequest*,
+                                             etcdserverpb::DefragmentResponse*) {
   if (grpc::Status status = Admit(*context, Admission::Call::kAdmin); !status.ok()) {
     return FinishWith(context, status);
   }
-  ServerUnaryReactor* reactor = context->DefaultReactor();
+  UnaryReactor* reactor = context->DefaultReactor();
   base::WorkThread::Job job = [this, reactor](std::atomic<bool>* stop) {
     if (stop->load()) return reactor->Finish(ToGrpc(ErrStopped()));
     const absl::Status status = machine_->store()->Defragment(stop);
@@ -189,8 +186,8 @@ ServerUnaryReactor* MaintenanceService::Defragment(CallContext* context,
 }
 
 template <class Run>
-ServerUnaryReactor* MaintenanceService::OnHashThread(CallContext* context, Run run) {
-  ServerUnaryReactor* reactor = context->DefaultReactor();
+UnaryReactor* MaintenanceService::OnHashThread(CallContext* context, Run run) {
+  UnaryReactor* reactor = context->DefaultReactor();
   base::WorkThread::Job job = [this, context, reactor, run](std::atomic<bool>* stop) {
     if (stop->load()) return reactor->Finish(ToGrpc(ErrStopped()));
     const auto [store, view, rights] = admission_->BeginReading(context->caller(), *machine_);
@@ -208,8 +205,8 @@ ServerUnaryReactor* MaintenanceService::OnHashThread(CallContext* context, Run r
   return reactor;
 }
 
-ServerUnaryReactor* MaintenanceService::Hash(CallContext* context, const etcdserverpb::HashRequest*,
-                                             etcdserverpb::HashResponse* response) {
+UnaryReactor* MaintenanceService::Hash(CallContext* context, const etcdserverpb::HashRequest*,
+                                       etcdserverpb::HashResponse* response) {
   if (grpc::Status status = Admit(*context, Admission::Call::kAdmin); !status.ok()) {
     return FinishWith(context, status);
   }
@@ -224,9 +221,9 @@ ServerUnaryReactor* MaintenanceService::Hash(CallContext* context, const etcdser
                       });
 }
 
-ServerUnaryReactor* MaintenanceService::HashKV(CallContext* context,
-                                               const etcdserverpb::HashKVRequest* request,
-                                               etcdserverpb::HashKVResponse* response) {
+UnaryReactor* MaintenanceService::HashKV(CallContext* context,
+                                         const etcdserverpb::HashKVRequest* request,
+                                         etcdserverpb::HashKVResponse* response) {
   if (grpc::Status status = Admit(*context, Admission::Call::kAdmin); !status.ok()) {
     return FinishWith(context, status);
   }
@@ -245,7 +242,7 @@ ServerUnaryReactor* MaintenanceService::HashKV(CallContext* context,
   });
 }
 
-grpc::ServerWriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Snapshot(
+WriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Snapshot(
     CallContext* context, const etcdserverpb::SnapshotRequest*) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kAdmin); !status.ok()) {
     return SnapshotStreams::Refuse(status);
@@ -264,9 +261,9 @@ grpc::ServerWriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Sn
   });
 }
 
-ServerUnaryReactor* MaintenanceService::MoveLeader(CallContext* context,
-                                                   const etcdserverpb::MoveLeaderRequest* request,
-                                                   etcdserverpb::MoveLeaderResponse*) {
+UnaryReactor* MaintenanceService::MoveLeader(CallContext* context,
+                                             const etcdserverpb::MoveLeaderRequest* request,
+                                             etcdserverpb::MoveLeaderResponse*) {
   if (grpc::Status status = Admit(*context, Admission::Call::kAdmin); !status.ok()) {
     return FinishWith(context, status);
   }
@@ -277,8 +274,7 @@ ServerUnaryReactor* MaintenanceService::MoveLeader(CallContext* context,
   if (!to || !status.membership->voters.contains(to)) {
     return FinishWith(context, ToGrpc(ErrBadLeaderTransferee()));
   }
-  if (to == ids_.self) return FinishWith(context, grpc::Status::OK);
-  ServerUnaryReactor* reactor = context->DefaultReactor();
+  UnaryReactor* reactor = context->DefaultReactor();
   node_->TransferLeadership(to, kTransferWaitMax, [reactor](absl::Status moved) {
     if (absl::IsFailedPrecondition(moved)) moved = ErrNotLeader();
     if (absl::IsNotFound(moved)) moved = ErrBadLeaderTransferee();
@@ -290,8 +286,8 @@ ServerUnaryReactor* MaintenanceService::MoveLeader(CallContext* context,
   return reactor;
 }
 
-void MaintenanceService::ProposeDowngrade(const Caller& caller, ServerUnaryReactor* reactor,
-                                          bool enabled, std::string target,
+void MaintenanceService::ProposeDowngrade(const Caller& caller, UnaryReactor* reactor, bool enabled,
+                                          std::string target,
                                           etcdserverpb::DowngradeResponse* response) {
   command::v1::Command command;
   Sign(caller, &command);
@@ -308,9 +304,9 @@ void MaintenanceService::ProposeDowngrade(const Caller& caller, ServerUnaryReact
   });
 }
 
-ServerUnaryReactor* MaintenanceService::Downgrade(CallContext* context,
-                                                  const etcdserverpb::DowngradeRequest* request,
-                                                  etcdserverpb::DowngradeResponse* response) {
+UnaryReactor* MaintenanceService::Downgrade(CallContext* context,
+                                            const etcdserverpb::DowngradeRequest* request,
+                                            etcdserverpb::DowngradeResponse* response) {
   using Request = etcdserverpb::DowngradeRequest;
   if (grpc::Status status = Admit(*context, Admission::Call::kAdmin); !status.ok()) {
     return FinishWith(context, status);
@@ -326,7 +322,7 @@ ServerUnaryReactor* MaintenanceService::Downgrade(CallContext* context,
     if (!checked.ok()) return FinishWith(context, ToGrpc(checked.status()));
     target = *std::move(checked);
   }
-  ServerUnaryReactor* reactor = context->DefaultReactor();
+  UnaryReactor* reactor = context->DefaultReactor();
   const Caller caller = context->caller();
   pipeline_->LinearizableRead(
       [this, caller, action, reactor, target, response](absl::Status status) mutable {

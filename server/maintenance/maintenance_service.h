@@ -46,32 +46,29 @@ class MaintenanceService final : public RpcService {
 
   // Of this member alone, with or without a leader, at once. Carries kv_service.h's freshness
   // trailers.
-  grpc::ServerUnaryReactor* Status(CallContext* context, const etcdserverpb::StatusRequest* request,
-                                   etcdserverpb::StatusResponse* response);
+  UnaryReactor* Status(CallContext* context, const etcdserverpb::StatusRequest* request,
+                       etcdserverpb::StatusResponse* response);
   // All three actions through the log, GET too: as etcd, it fails without a quorum.
-  grpc::ServerUnaryReactor* Alarm(CallContext* context, const etcdserverpb::AlarmRequest* request,
-                                  etcdserverpb::AlarmResponse* response);
+  UnaryReactor* Alarm(CallContext* context, const etcdserverpb::AlarmRequest* request,
+                      etcdserverpb::AlarmResponse* response);
   // Gives the space of deleted and compacted records back at once, instead of some time. Nobody
   // waits for it but the caller. One at a time: ErrTooManyRequests.
-  grpc::ServerUnaryReactor* Defragment(CallContext* context,
-                                       const etcdserverpb::DefragmentRequest* request,
-                                       etcdserverpb::DefragmentResponse* response);
+  UnaryReactor* Defragment(CallContext* context, const etcdserverpb::DefragmentRequest* request,
+                           etcdserverpb::DefragmentResponse* response);
   // state_hash.h, of this member's own state.
-  grpc::ServerUnaryReactor* Hash(CallContext* context, const etcdserverpb::HashRequest* request,
-                                 etcdserverpb::HashResponse* response);
-  grpc::ServerUnaryReactor* HashKV(CallContext* context, const etcdserverpb::HashKVRequest* request,
-                                   etcdserverpb::HashKVResponse* response);
-  grpc::ServerWriteReactor<etcdserverpb::SnapshotResponse>* Snapshot(
+  UnaryReactor* Hash(CallContext* context, const etcdserverpb::HashRequest* request,
+                     etcdserverpb::HashResponse* response);
+  UnaryReactor* HashKV(CallContext* context, const etcdserverpb::HashKVRequest* request,
+                       etcdserverpb::HashKVResponse* response);
+  WriteReactor<etcdserverpb::SnapshotResponse>* Snapshot(
       CallContext* context, const etcdserverpb::SnapshotRequest* request);
   // Asked of the leader. ErrNotLeader; ErrBadLeaderTransferee: no voter; ErrTimeoutLeaderTransfer:
   // the other did not take over within an election timeout, and this member leads on.
-  grpc::ServerUnaryReactor* MoveLeader(CallContext* context,
-                                       const etcdserverpb::MoveLeaderRequest* request,
-                                       etcdserverpb::MoveLeaderResponse* response);
+  UnaryReactor* MoveLeader(CallContext* context, const etcdserverpb::MoveLeaderRequest* request,
+                           etcdserverpb::MoveLeaderResponse* response);
   // downgrade.h. The answer's version is the cluster's.
-  grpc::ServerUnaryReactor* Downgrade(CallContext* context,
-                                      const etcdserverpb::DowngradeRequest* request,
-                                      etcdserverpb::DowngradeResponse* response);
+  UnaryReactor* Downgrade(CallContext* context, const etcdserverpb::DowngradeRequest* request,
+                          etcdserverpb::DowngradeResponse* response);
 
  private:
   grpc::Status Admit(const CallContext& context, Admission::Call call) const;
@@ -79,8 +76,8 @@ class MaintenanceService final : public RpcService {
   void StopIfFatal(const absl::Status& status) const;
   // Runs `hash` on the thread for it, with a view and its StopScan.
   template <class Run>
-  grpc::ServerUnaryReactor* OnHashThread(CallContext* context, Run run);
-  void ProposeDowngrade(const Caller& caller, grpc::ServerUnaryReactor* reactor, bool enabled,
+  UnaryReactor* OnHashThread(CallContext* context, Run run);
+  void ProposeDowngrade(const Caller& caller, UnaryReactor* reactor, bool enabled,
                         std::string target, etcdserverpb::DowngradeResponse* response);
   absl::StatusOr<etcdserverpb::DowngradeInfo> ReadDowngrade() const;
 

@@ -32,7 +32,7 @@ class SnapshotStreams {
   // etcd sends 32 KiB: the time of a message is hardly longer for more.
   static constexpr size_t kPieceBytes = size_t{128} << 10;
 
-  using Reactor = grpc::ServerWriteReactor<etcdserverpb::SnapshotResponse>;
+  using Reactor = WriteReactor<etcdserverpb::SnapshotResponse>;
   struct Options {
     std::string version;  // SnapshotResponse.version
     absl::Duration stall_max = absl::Seconds(60);

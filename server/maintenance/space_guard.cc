@@ -63,6 +63,14 @@ int64_t RoomLeft(const SpaceLimits& limits, const std::optional<DiskSpace>& disk
   return room;
 }
 
+std::optional<double> CapacityOf(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
+                                 uint64_t store_bytes) {
+  if (limits.quota_bytes > 0) return static_cast<double>(limits.quota_bytes);
+  if (!disk.has_value()) return std::nullopt;
+  const uint64_t reserve = std::min(ReserveOf(limits, disk->total_bytes), disk->free_bytes);
+  return static_cast<double>(std::max<uint64_t>(1, store_bytes + disk->free_bytes - reserve));
+}
+
 int64_t RoomForDeleted(const SpaceLimits& limits, const std::optional<DiskSpace>& disk) {
   constexpr int64_t kReservePart = 8;
   if (!disk.has_value()) return Admission::kNoLimit;

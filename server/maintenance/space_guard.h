@@ -61,6 +61,12 @@ std::optional<std::string> Shortage(const SpaceLimits& limits, const std::option
 int64_t RoomLeft(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
                  uint64_t store_bytes);
 
+// The quota, or else the size that the store would have when only the reserve is free. etcd's
+// alerts divide by it, so it is never 0. nullopt: there is no quota, and the disk does not tell.
+// Pure.
+std::optional<double> CapacityOf(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
+                                 uint64_t store_bytes);
+
 // For MvccStore::Options::room_for_deleted: deleted values may use an eighth of the reserve, for
 // the rest must hold the log and RocksDB's flushes. Pure.
 int64_t RoomForDeleted(const SpaceLimits& limits, const std::optional<DiskSpace>& disk);

@@ -27,28 +27,36 @@ ClusterService::ClusterService(const MemberAnswers& answers, RequestPipeline* pi
   Serve("MemberPromote", &ClusterService::MemberPromote);
 }
 
-grpc::ServerUnaryReactor* ClusterService::MemberList(CallContext* context,
-                                                     const etcdserverpb::MemberListRequest* request,
-                                                     etcdserverpb::MemberListResponse* response) {
+UnaryReactor* ClusterService::MemberList(CallContext* context,
+                                         const etcdserverpb::MemberListRequest* request,
+                                         etcdserverpb::MemberListResponse* response) {
   if (absl::Status status = answers_.admission->Admit(*context, Admission::Call::kLocal);
       !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
-  if (!request->linearizable()) {
+  const auto fill = [this, response, stranger = context->caller().kind == Caller::Kind::kStranger] {
     answers_.Fill(*answers_.node->status().membership, response);
+    if (!stranger) return;
+    for (etcdserverpb::Member& member : *response->mutable_members()) {
+      member.clear_peerurls();
+      member.clear_islearner();
+    }
+  };
+  if (!request->linearizable()) {
+    fill();
     return FinishWith(context, grpc::Status::OK);
   }
-  grpc::ServerUnaryReactor* reactor = context->DefaultReactor();
-  pipeline_->LinearizableRead([this, response, reactor](absl::Status status) {
-    if (status.ok()) answers_.Fill(*answers_.node->status().membership, response);
+  UnaryReactor* reactor = context->DefaultReactor();
+  pipeline_->LinearizableRead([fill, reactor](absl::Status status) {
+    if (status.ok()) fill();
     reactor->Finish(ToGrpc(status));
   });
   return reactor;
 }
 
-grpc::ServerUnaryReactor* ClusterService::MemberAdd(CallContext* context,
-                                                    const etcdserverpb::MemberAddRequest* request,
-                                                    etcdserverpb::MemberAddResponse* response) {
+UnaryReactor* ClusterService::MemberAdd(CallContext* context,
+                                        const etcdserverpb::MemberAddRequest* request,
+                                        etcdserverpb::MemberAddResponse* response) {
   absl::StatusOr<std::vector<std::string>> urls = CheckedPeerUrls(
       std::vector<std::string>(request->peerurls().begin(), request->peerurls().end()),
       answers_.peer_tls);
@@ -60,17 +68,17 @@ grpc::ServerUnaryReactor* ClusterService::MemberAdd(CallContext* context,
   return answers_.Change(change, context, response);
 }
 
-grpc::ServerUnaryReactor* ClusterService::MemberRemove(
-    CallContext* context, const etcdserverpb::MemberRemoveRequest* request,
-    etcdserverpb::MemberRemoveResponse* response) {
+UnaryReactor* ClusterService::MemberRemove(CallContext* context,
+                                           const etcdserverpb::MemberRemoveRequest* request,
+                                           etcdserverpb::MemberRemoveResponse* response) {
   const raft::MemberChange change = {
       .kind = Kind::kRemove, .id = NodeId(request->id()), .peer_urls = {}, .replaces = {}};
   return answers_.Change(change, context, response);
 }
 
-grpc::ServerUnaryReactor* ClusterService::MemberUpdate(
-    CallContext* context, const etcdserverpb::MemberUpdateRequest* request,
-    etcdserverpb::MemberUpdateResponse* response) {
+UnaryReactor* ClusterService::MemberUpdate(CallContext* context,
+                                           const etcdserverpb::MemberUpdateRequest* request,
+                                           etcdserverpb::MemberUpdateResponse* response) {
   absl::StatusOr<std::vector<std::string>> urls = CheckedPeerUrls(
       std::vector<std::string>(request->peerurls().begin(), request->peerurls().end()),
       answers_.peer_tls);
@@ -82,9 +90,9 @@ grpc::ServerUnaryReactor* ClusterService::MemberUpdate(
   return answers_.Change(change, context, response);
 }
 
-grpc::ServerUnaryReactor* ClusterService::MemberPromote(
-    CallContext* context, const etcdserverpb::MemberPromoteRequest* request,
-    etcdserverpb::MemberPromoteResponse* response) {
+UnaryReactor* ClusterService::MemberPromote(CallContext* context,
+                                            const etcdserverpb::MemberPromoteRequest* request,
+                                            etcdserverpb::MemberPromoteResponse* response) {
   const raft::MemberChange change = {
       .kind = Kind::kPromote, .id = NodeId(request->id()), .peer_urls = {}, .replaces = {}};
   return answers_.Change(change, context, response);

@@ -18,24 +18,20 @@ class ClusterService final : public RpcService {
 
   // Peer URLs come from the log's membership, names and client URLs from what each member has
   // published (empty before that). Linearizable if asked for, else as this member knows it.
-  grpc::ServerUnaryReactor* MemberList(CallContext* context,
-                                       const etcdserverpb::MemberListRequest* request,
-                                       etcdserverpb::MemberListResponse* response);
+  UnaryReactor* MemberList(CallContext* context, const etcdserverpb::MemberListRequest* request,
+                           etcdserverpb::MemberListResponse* response);
 
   // The new member is a learner when this answers, whatever was asked for; a voter-to-be gets its
   // vote by itself as soon as it keeps up. Errors of all four: member_changer.h.
-  grpc::ServerUnaryReactor* MemberAdd(CallContext* context,
-                                      const etcdserverpb::MemberAddRequest* request,
-                                      etcdserverpb::MemberAddResponse* response);
-  grpc::ServerUnaryReactor* MemberRemove(CallContext* context,
-                                         const etcdserverpb::MemberRemoveRequest* request,
-                                         etcdserverpb::MemberRemoveResponse* response);
-  grpc::ServerUnaryReactor* MemberUpdate(CallContext* context,
-                                         const etcdserverpb::MemberUpdateRequest* request,
-                                         etcdserverpb::MemberUpdateResponse* response);
-  grpc::ServerUnaryReactor* MemberPromote(CallContext* context,
-                                          const etcdserverpb::MemberPromoteRequest* request,
-                                          etcdserverpb::MemberPromoteResponse* response);
+  UnaryReactor* MemberAdd(CallContext* context, const etcdserverpb::MemberAddRequest* request,
+                          etcdserverpb::MemberAddResponse* response);
+  UnaryReactor* MemberRemove(CallContext* context, const etcdserverpb::MemberRemoveRequest* request,
+                             etcdserverpb::MemberRemoveResponse* response);
+  UnaryReactor* MemberUpdate(CallContext* context, const etcdserverpb::MemberUpdateRequest* request,
+                             etcdserverpb::MemberUpdateResponse* response);
+  UnaryReactor* MemberPromote(CallContext* context,
+                              const etcdserverpb::MemberPromoteRequest* request,
+                              etcdserverpb::MemberPromoteResponse* response);
 
  private:
   const MemberAnswers answers_;

@@ -35,12 +35,12 @@ struct MemberAnswers {
 
   // Makes the change, then answers with all members, and with the new one where there is one.
   template <class Response>
-  grpc::ServerUnaryReactor* Change(const raft::MemberChange& change, CallContext* context,
-                                   Response* response) const {
+  UnaryReactor* Change(const raft::MemberChange& change, CallContext* context,
+                       Response* response) const {
     if (absl::Status status = admission->Admit(*context, Admission::Call::kAdmin); !status.ok()) {
       return FinishWith(context, ToGrpc(status));
     }
-    grpc::ServerUnaryReactor* reactor = context->DefaultReactor();
+    UnaryReactor* reactor = context->DefaultReactor();
     changer->Change(change, [answers = *this, id = change.id.value, response,
                              reactor](MemberChanger::Result membership) {
       if (membership.ok()) {

@@ -22,9 +22,9 @@ MemberService::MemberService(const MemberAnswers& answers)
   Serve("MemberRoles", &MemberService::MemberRoles);
 }
 
-grpc::ServerUnaryReactor* MemberService::MemberReplace(
-    CallContext* context, const holdfast::v1::MemberReplaceRequest* request,
-    holdfast::v1::MemberReplaceResponse* response) {
+UnaryReactor* MemberService::MemberReplace(CallContext* context,
+                                           const holdfast::v1::MemberReplaceRequest* request,
+                                           holdfast::v1::MemberReplaceResponse* response) {
   std::vector<std::string> asked(request->peer_urls().begin(), request->peer_urls().end());
   if (asked.empty()) {
     const raft::NodeStatus status = answers_.node->status();
@@ -43,17 +43,17 @@ grpc::ServerUnaryReactor* MemberService::MemberReplace(
   return answers_.Change(change, context, response);
 }
 
-grpc::ServerUnaryReactor* MemberService::MemberDemote(
-    CallContext* context, const holdfast::v1::MemberDemoteRequest* request,
-    holdfast::v1::MemberDemoteResponse* response) {
+UnaryReactor* MemberService::MemberDemote(CallContext* context,
+                                          const holdfast::v1::MemberDemoteRequest* request,
+                                          holdfast::v1::MemberDemoteResponse* response) {
   const raft::MemberChange change = {
       .kind = Kind::kDemote, .id = NodeId(request->id()), .peer_urls = {}, .replaces = {}};
   return answers_.Change(change, context, response);
 }
 
-grpc::ServerUnaryReactor* MemberService::MemberRoles(CallContext* context,
-                                                     const holdfast::v1::MemberRolesRequest*,
-                                                     holdfast::v1::MemberRolesResponse* response) {
+UnaryReactor* MemberService::MemberRoles(CallContext* context,
+                                         const holdfast::v1::MemberRolesRequest*,
+                                         holdfast::v1::MemberRolesResponse* response) {
   if (absl::Status status = answers_.admission->Admit(*context, Admission::Call::kLocal);
       !status.ok()) {
     return FinishWith(context, ToGrpc(status));

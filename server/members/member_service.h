@@ -15,16 +15,14 @@ class MemberService final : public RpcService {
   explicit MemberService(const MemberAnswers& answers);
 
   // Errors of both: member_changer.h.
-  grpc::ServerUnaryReactor* MemberReplace(CallContext* context,
-                                          const holdfast::v1::MemberReplaceRequest* request,
-                                          holdfast::v1::MemberReplaceResponse* response);
-  grpc::ServerUnaryReactor* MemberDemote(CallContext* context,
-                                         const holdfast::v1::MemberDemoteRequest* request,
-                                         holdfast::v1::MemberDemoteResponse* response);
+  UnaryReactor* MemberReplace(CallContext* context,
+                              const holdfast::v1::MemberReplaceRequest* request,
+                              holdfast::v1::MemberReplaceResponse* response);
+  UnaryReactor* MemberDemote(CallContext* context, const holdfast::v1::MemberDemoteRequest* request,
+                             holdfast::v1::MemberDemoteResponse* response);
   // As this member knows them; at once.
-  grpc::ServerUnaryReactor* MemberRoles(CallContext* context,
-                                        const holdfast::v1::MemberRolesRequest* request,
-                                        holdfast::v1::MemberRolesResponse* response);
+  UnaryReactor* MemberRoles(CallContext* context, const holdfast::v1::MemberRolesRequest* request,
+                            holdfast::v1::MemberRolesResponse* response);
 
  private:
   const MemberAnswers answers_;

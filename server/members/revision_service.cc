@@ -23,9 +23,9 @@ RevisionService::RevisionService(const MemberIds& ids, const raft::RaftNode* nod
   Serve("Raise", &RevisionService::Raise);
 }
 
-grpc::ServerUnaryReactor* RevisionService::Raise(CallContext* context,
-                                                 const holdfast::v1::RaiseRevisionRequest* request,
-                                                 holdfast::v1::RaiseRevisionResponse* response) {
+UnaryReactor* RevisionService::Raise(CallContext* context,
+                                     const holdfast::v1::RaiseRevisionRequest* request,
+                                     holdfast::v1::RaiseRevisionResponse* response) {
   absl::Status status = admission_->Admit(*context, Admission::Call::kAdmin);
   if (status.ok() && (request->revision() < 1 || request->revision() > kRaisedRevisionMax)) {
     status = absl::InvalidArgumentError(
@@ -35,7 +35,7 @@ grpc::ServerUnaryReactor* RevisionService::Raise(CallContext* context,
   command::v1::Command command;
   Sign(context->caller(), &command);
   command.mutable_raise_revision()->set_revision(request->revision());
-  grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+  UnaryReactor* const reactor = context->DefaultReactor();
   const auto answer = [this, response, reactor](const ApplyResult& result) {
     FillClusterHeader(ids_, node_->status().term, response->mutable_header());
     response->mutable_header()->set_revision(machine_->applied_state().revision);

@@ -25,9 +25,8 @@ class RevisionService final : public RpcService {
   RevisionService(const MemberIds& ids, const raft::RaftNode* node, const KvStateMachine* machine,
                   RequestPipeline* pipeline, const Admission* admission, LevelCheck* level_check);
 
-  grpc::ServerUnaryReactor* Raise(CallContext* context,
-                                  const holdfast::v1::RaiseRevisionRequest* request,
-                                  holdfast::v1::RaiseRevisionResponse* response);
+  UnaryReactor* Raise(CallContext* context, const holdfast::v1::RaiseRevisionRequest* request,
+                      holdfast::v1::RaiseRevisionResponse* response);
 
  private:
   const MemberIds ids_;

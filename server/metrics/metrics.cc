@@ -9,9 +9,10 @@
 namespace holdfast::server {
 namespace {
 
-prometheus::ClientMetric ToMetric(const DurationHistogram& histogram) {
-  const DurationHistogram::Values values = histogram.values();
+prometheus::ClientMetric ToMetric(const HistogramSample& sample) {
+  const DurationHistogram::Values& values = sample.values;
   prometheus::ClientMetric metric;
+  for (const auto& [name, value] : sample.labels) metric.label.push_back({name, value});
   metric.histogram.sample_count = values.total;
   metric.histogram.sample_sum = values.sum_seconds;
   uint64_t cumulative = 0;
@@ -31,31 +32,6 @@ prometheus::ClientMetric ToMetric(const MetricSample& sample, MetricKind kind) {
 
 }  // namespace
 
-void DurationHistogram::Observe(absl::Duration duration) {
-  const uint64_t ns =
-      static_cast<uint64_t>(std::max<int64_t>(0, absl::ToInt64Nanoseconds(duration)));
-  sum_ns_.fetch_add(ns, std::memory_order_relaxed);
-  for (int i = 0; i < kBuckets; ++i) {
-    if (ns <= uint64_t{1'000'000} << i) {
-      counts_[i].fetch_add(1, std::memory_order_relaxed);
-      return;
-    }
-  }
-  slower_.fetch_add(1, std::memory_order_relaxed);
-}
-
-DurationHistogram::Values DurationHistogram::values() const {
-  Values values;
-  // The total is made of the buckets that were read, so that it fits them.
-  values.total = slower_.load(std::memory_order_relaxed);
-  for (int i = 0; i < kBuckets; ++i) {
-    values.counts[i] = counts_[i].load(std::memory_order_relaxed);
-    values.total += values.counts[i];
-  }
-  values.sum_seconds = static_cast<double>(sum_ns_.load(std::memory_order_relaxed)) / 1e9;
-  return values;
-}
-
 void MetricsRegistry::AddCounter(std::string name, std::string help, const Counter* counter) {
   AddCounterOf(std::move(name), std::move(help),
                [counter] { return static_cast<double>(counter->value()); });
@@ -63,9 +39,15 @@ void MetricsRegistry::AddCounter(std::string name, std::string help, const Count
 
 void MetricsRegistry::AddHistogram(std::string name, std::string help,
                                    const DurationHistogram* histogram) {
+  AddHistograms(std::move(name), std::move(help), [histogram] {
+    return std::vector<HistogramSample>{{{}, histogram->values()}};
+  });
+}
+
+void MetricsRegistry::AddHistograms(std::string name, std::string help, Histograms histograms) {
   std::lock_guard lock(mutex_);
   families_.push_back(
-      {.name = std::move(name), .help = std::move(help), .histogram = histogram, .samples = {}});
+      {.name = std::move(name), .help = std::move(help), .histograms = std::move(histograms)});
 }
 
 namespace {
@@ -108,9 +90,11 @@ std::string MetricsRegistry::Scrape() const {
     prometheus::MetricFamily out;
     out.name = family.name;
     out.help = family.help;
-    if (family.histogram != nullptr) {
+    if (family.histograms != nullptr) {
       out.type = prometheus::MetricType::Histogram;
-      out.metric.push_back(ToMetric(*family.histogram));
+      for (const HistogramSample& sample : family.histograms()) {
+        out.metric.push_back(ToMetric(sample));
+      }
     } else {
       out.type = family.kind == MetricKind::kCounter ? prometheus::MetricType::Counter
                                                      : prometheus::MetricType::Gauge;

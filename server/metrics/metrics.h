@@ -23,31 +23,12 @@
 
 #include "absl/time/time.h"
 #include "base/counter.h"
+#include "base/duration_histogram.h"
 
 namespace holdfast::server {
 
 using base::Counter;
-
-// Durations in buckets of 1, 2, 4 ... ms, as etcd's disk histograms have them.
-class DurationHistogram {
- public:
-  static constexpr int kBuckets = 14;  // 1 ms to 8.192 s; slower ones only in the total
-  static double BoundSeconds(int bucket) { return 0.001 * static_cast<double>(1 << bucket); }
-
-  void Observe(absl::Duration duration);
-
-  struct Values {
-    std::array<uint64_t, kBuckets> counts{};  // not cumulative
-    uint64_t total = 0;                       // never less than the sum of the buckets
-    double sum_seconds = 0;
-  };
-  Values values() const;
-
- private:
-  std::array<std::atomic<uint64_t>, kBuckets> counts_{};
-  std::atomic<uint64_t> slower_ = 0;
-  std::atomic<uint64_t> sum_ns_ = 0;
-};
+using base::DurationHistogram;
 
 using MetricLabels = std::vector<std::pair<std::string, std::string>>;
 
@@ -55,6 +36,10 @@ using MetricLabels = std::vector<std::pair<std::string, std::string>>;
 struct MetricSample {
   MetricLabels labels;
   double value = 0;
+};
+struct HistogramSample {
+  MetricLabels labels;
+  DurationHistogram::Values values;
 };
 enum class MetricKind { kCounter, kGauge };
 
@@ -69,6 +54,8 @@ class MetricsRegistry {
   void AddCounterOf(std::string name, std::string help, Gauge value);
   using Samples = std::function<std::vector<MetricSample>()>;
   void AddSamples(std::string name, std::string help, MetricKind kind, Samples samples);
+  using Histograms = std::function<std::vector<HistogramSample>()>;
+  void AddHistograms(std::string name, std::string help, Histograms histograms);
 
   // In the order of their adding.
   std::string Scrape() const;
@@ -78,8 +65,8 @@ class MetricsRegistry {
     std::string name;
     std::string help;
     MetricKind kind = MetricKind::kGauge;
-    const DurationHistogram* histogram = nullptr;
-    Samples samples;
+    Histograms histograms = nullptr;
+    Samples samples = nullptr;
   };
   mutable std::mutex mutex_;
   std::vector<Family> families_;

@@ -11,7 +11,6 @@ namespace holdfast::server {
 namespace {
 
 using google::protobuf::MethodDescriptor;
-using grpc::experimental::InterceptionHookPoints;
 
 constexpr std::array<const char*, CallCounts::kCodes> kCodeNames = {
     "OK",       "Canceled",       "Unknown",          "InvalidArgument",   "DeadlineExceeded",
@@ -26,49 +25,6 @@ const char* TypeOf(const MethodDescriptor& method) {
   }
   return method.server_streaming() ? "server_stream" : "unary";
 }
-
-class CountingInterceptor : public grpc::experimental::Interceptor {
- public:
-  explicit CountingInterceptor(RpcMetrics::Method* method) : method_(method) {}
-
-  void Intercept(grpc::experimental::InterceptorBatchMethods* batch) override {
-    // A read that met the end of the stream comes here too, without a message.
-    if (batch->QueryInterceptionHookPoint(InterceptionHookPoints::POST_RECV_MESSAGE) &&
-        batch->GetRecvMessage() != nullptr) {
-      method_->received.Add();
-    }
-    if (batch->QueryInterceptionHookPoint(InterceptionHookPoints::PRE_SEND_MESSAGE)) {
-      method_->sent.Add();
-    }
-    if (batch->QueryInterceptionHookPoint(InterceptionHookPoints::PRE_SEND_STATUS)) {
-      const int code = static_cast<int>(batch->GetSendStatus().error_code());
-      const int known = code >= 0 && code < CallCounts::kCodes
-                            ? code
-                            : static_cast<int>(grpc::StatusCode::UNKNOWN);
-      method_->handled[static_cast<size_t>(known)].Add();
-    }
-    batch->Proceed();
-  }
-
- private:
-  RpcMetrics::Method* const method_;
-};
-
-class Factory : public grpc::experimental::ServerInterceptorFactoryInterface {
- public:
-  explicit Factory(const RpcMetrics* metrics) : metrics_(metrics) {}
-
-  grpc::experimental::Interceptor* CreateServerInterceptor(
-      grpc::experimental::ServerRpcInfo* info) override {
-    RpcMetrics::Method* method = metrics_->Find(info->method());
-    if (method == nullptr) return nullptr;
-    method->started.Add();
-    return new CountingInterceptor(method);
-  }
-
- private:
-  const RpcMetrics* const metrics_;
-};
 
 MetricLabels LabelsOf(const RpcMetrics::Method& method) {
   return {
@@ -94,11 +50,6 @@ RpcMetrics::RpcMetrics(const std::vector<std::string>& services) {
 }
 
 RpcMetrics::~RpcMetrics() = default;
-
-std::unique_ptr<grpc::experimental::ServerInterceptorFactoryInterface>
-RpcMetrics::NewInterceptorFactory() {
-  return std::make_unique<Factory>(this);
-}
 
 RpcMetrics::Method* RpcMetrics::Find(std::string_view path) const {
   const auto it = by_path_.find(base::ToAbsl(path));
@@ -128,6 +79,28 @@ void RpcMetrics::Register(MetricsRegistry* registry) const {
   registry->AddSamples("grpc_server_msg_sent_total",
                        "Total number of gRPC stream messages sent by the server.",
                        MetricKind::kCounter, each(&Method::sent));
+  const auto sum = [this](Counter Method::*counter) {
+    return [this, counter] {
+      uint64_t total = 0;
+      for (const auto& method : methods_) total += ((*method).*counter).value();
+      return static_cast<double>(total);
+    };
+  };
+  registry->AddCounterOf("etcd_network_client_grpc_received_bytes_total",
+                         "Bytes of the messages received from gRPC clients.",
+                         sum(&Method::received_bytes));
+  registry->AddCounterOf("etcd_network_client_grpc_sent_bytes_total",
+                         "Bytes of the messages sent to gRPC clients.", sum(&Method::sent_bytes));
+  registry->AddHistograms("grpc_server_handling_seconds",
+                          "Time from the start of a unary call to its response.", [this] {
+                            std::vector<HistogramSample> samples;
+                            for (const auto& method : methods_) {
+                              const DurationHistogram::Values values = method->durations.values();
+                              if (method->type != "unary" || values.total == 0) continue;
+                              samples.push_back({LabelsOf(*method), values});
+                            }
+                            return samples;
+                          });
   registry->AddSamples(
       "grpc_server_handled_total",
       "Total number of RPCs completed on the server, regardless of success or failure.",

@@ -1,12 +1,8 @@
 // grpc_server_*: how many calls of each method started, and how each ended.
 //
-// Every known method has its counters from the start. Our port adds to them itself; on a server of
-// gRPC's an interceptor does.
+// Every known method has its counters from the start. The calls add to them.
 // Threads: all.
 #pragma once
-
-#include <grpcpp/grpcpp.h>
-#include <grpcpp/support/server_interceptor.h>
 
 #include <memory>
 #include <string>
@@ -15,7 +11,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "server/metrics/metrics.h"
-#include "wire/grpc/call.h"
+#include "wire/grpc/call_counts.h"
 
 namespace holdfast::server {
 
@@ -25,9 +21,6 @@ class RpcMetrics {
   // names are passed over.
   explicit RpcMetrics(const std::vector<std::string>& services);
   ~RpcMetrics();
-
-  // For ServerBuilder::experimental().SetInterceptorCreators. Outlived by this object.
-  std::unique_ptr<grpc::experimental::ServerInterceptorFactoryInterface> NewInterceptorFactory();
 
   void Register(MetricsRegistry* registry) const;
 

@@ -77,6 +77,25 @@ void ServerMetrics::RegisterRaft() {
                        const raft::NodeStatus status = node->status();
                        return Number(status.last.value - status.commit.value);
                      });
+  registry_.AddSamples("holdfast_leader_cost_seconds",
+                       "How long a write would take if this member were the leader.",
+                       MetricKind::kGauge, [node] {
+                         const absl::Duration cost = node->status().placement.cost;
+                         std::vector<MetricSample> samples;
+                         if (cost < absl::InfiniteDuration()) {
+                           samples.push_back({{}, absl::ToDoubleSeconds(cost)});
+                         }
+                         return samples;
+                       });
+  registry_.AddCounterOf("holdfast_leader_moves_total",
+                         "How often this member began to hand leadership to a better placed voter.",
+                         [node] { return Number(node->status().placement.moves); });
+  registry_.AddGauge("holdfast_leader_pinned",
+                     "1 if this member leads because an operator chose it with move-leader.",
+                     [node] { return node->status().placement.pinned ? 1.0 : 0.0; });
+  registry_.AddGauge("holdfast_leader_pause_seconds",
+                     "Time until leadership may move by itself again.",
+                     [node] { return absl::ToDoubleSeconds(node->status().placement.pause_left); });
   registry_.AddGauge("holdfast_raft_term", "Current Raft term of this member.",
                      [node] { return Number(node->status().term.value); });
   registry_.AddGauge("holdfast_applied_index",

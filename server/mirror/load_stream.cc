@@ -372,7 +372,7 @@ void LoadStream::FillHead(v1::LoadHead::Kind kind, int64_t revision, uint64_t in
 
 void LoadStream::AnswerHead() {
   response_.set_last(true);
-  StartWriteAndFinish(&response_, grpc::WriteOptions(), grpc::Status::OK);
+  StartWriteAndFinish(&response_, grpc::Status::OK);
 }
 
 void LoadStream::Fail(const absl::Status& status) {

@@ -75,7 +75,7 @@ class LoadHost {
   ScanPool scans_;  // last: jobs use everything above
 };
 
-class LoadStream : public grpc::ServerWriteReactor<v1::LoadResponse> {
+class LoadStream : public WriteReactor<v1::LoadResponse> {
  public:
   // `request` and `context` live until OnDone, as gRPC has it; `host` outlives the stream.
   LoadStream(CallContext* context, const v1::LoadRequest* request, LoadHost* host);

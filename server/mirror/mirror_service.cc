@@ -51,24 +51,23 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
     host_.Stop();
   }
 
-  grpc::ServerWriteReactor<v1::LoadResponse>* Load(CallContext* context,
-                                                   const v1::LoadRequest* request) {
+  WriteReactor<v1::LoadResponse>* Load(CallContext* context, const v1::LoadRequest* request) {
     return new LoadStream(context, request, &host_);
   }
 
-  grpc::ServerUnaryReactor* Report(CallContext* context, const v1::ReportRequest* request,
-                                   v1::ReportResponse* response) {
+  UnaryReactor* Report(CallContext* context, const v1::ReportRequest* request,
+                       v1::ReportResponse* response) {
     absl::Status status = host_.admission->Admit(*context, Admission::Call::kLocal);
     if (status.ok()) status = clients_.Take(*request, context->peer());
     if (status.ok()) status = acceptances_.Fill(context->caller(), *request, response);
     return FinishWith(context, ToGrpc(status));
   }
 
-  grpc::ServerUnaryReactor* Clients(CallContext* context, const v1::ClientsRequest*,
-                                    v1::ClientsResponse* response) {
+  UnaryReactor* Clients(CallContext* context, const v1::ClientsRequest*,
+                        v1::ClientsResponse* response) {
     const absl::Status status = host_.admission->Admit(*context, Admission::Call::kLocal);
     if (!status.ok()) return FinishWith(context, ToGrpc(status));
-    grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+    UnaryReactor* const reactor = context->DefaultReactor();
     // Megabytes of reports: not on the port's thread.
     const absl::Status posted = listings_.Post([this, response, reactor] {
       etcdserverpb::ResponseHeader* header = response->mutable_header();

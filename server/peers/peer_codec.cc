@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 #include <google/protobuf/io/coded_stream.h>
-#include <google/protobuf/wire_format_lite.h>
 
 #include <algorithm>
 #include <memory>
@@ -10,12 +9,12 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/proto_wire.h"
 #include "base/strings.h"
 
 namespace holdfast::server {
 namespace {
 
-using google::protobuf::internal::WireFormatLite;
 using google::protobuf::io::CodedInputStream;
 using google::protobuf::io::CodedOutputStream;
 using raft::MessageType;
@@ -30,6 +29,7 @@ constexpr size_t kMaxPayloadOverhead = 16;
 // Field numbers of raft.proto.
 constexpr uint32_t kFrameHello = 1;
 constexpr uint32_t kFrameMessages = 2;
+constexpr uint32_t kFrameNeighbors = 3;
 constexpr uint32_t kEntryTerm = 1;
 constexpr uint32_t kEntryIndex = 2;
 constexpr uint32_t kEntryType = 3;
@@ -57,9 +57,11 @@ constexpr uint32_t kMessageForced = 20;
 constexpr uint32_t kMessagePayloads = 21;
 constexpr uint32_t kMessageProposeId = 22;
 
-constexpr uint32_t VarintTag(uint32_t field) { return field << 3; }
+constexpr uint32_t VarintTag(uint32_t field) {
+  return base::FieldTag(field, base::WireType::kVarint);
+}
 constexpr uint32_t BytesTag(uint32_t field) {
-  return field << 3 | WireFormatLite::WIRETYPE_LENGTH_DELIMITED;
+  return base::FieldTag(field, base::WireType::kBytes);
 }
 
 absl::Status Malformed(const std::string& what) {
@@ -159,10 +161,6 @@ struct WireMessage {
 };
 
 // Each reads one thing and returns false where the bytes are no such thing.
-bool Skip(CodedInputStream& in, uint32_t tag) {
-  return tag >> 3 != 0 && WireFormatLite::SkipField(&in, tag);
-}
-
 bool ReadLength(CodedInputStream& in, int* out) {
   uint64_t length = 0;
   if (!in.ReadVarint64(&length)) return false;
@@ -170,6 +168,25 @@ bool ReadLength(CodedInputStream& in, int* out) {
   if (left < 0 || length > static_cast<uint64_t>(left)) return false;
   *out = static_cast<int>(length);
   return true;
+}
+
+// No release writes groups, which proto3 does not have.
+bool Skip(CodedInputStream& in, uint32_t tag) {
+  if (base::FieldOfTag(tag) == 0) return false;
+  uint64_t number = 0;
+  int length = 0;
+  switch (base::TypeOfTag(tag)) {
+    case base::WireType::kVarint:
+      return in.ReadVarint64(&number);
+    case base::WireType::kFixed64:
+      return in.Skip(sizeof(uint64_t));
+    case base::WireType::kFixed32:
+      return in.Skip(sizeof(uint32_t));
+    case base::WireType::kBytes:
+      return ReadLength(in, &length) && in.Skip(length);
+    default:
+      return false;
+  }
 }
 
 bool ReadString(CodedInputStream& in, std::string* out) {
@@ -301,7 +318,7 @@ bool ReadNestedMessage(CodedInputStream& in, WireMessage* out) {
   return true;
 }
 
-bool ReadHello(CodedInputStream& in, raft::v1::Hello* out) {
+bool ReadProtobuf(CodedInputStream& in, google::protobuf::MessageLite* out) {
   int length = 0;
   if (!ReadLength(in, &length)) return false;
   const auto limit = in.PushLimit(length);
@@ -313,7 +330,8 @@ bool ReadHello(CodedInputStream& in, raft::v1::Hello* out) {
 // kSnapshot is the driver's own word and never comes from a peer.
 bool IsWireType(uint32_t type) {
   return type >= static_cast<uint32_t>(MessageType::kAppend) &&
-         type <= static_cast<uint32_t>(MessageType::kTimeoutNow);
+         type <= static_cast<uint32_t>(MessageType::kReport) &&
+         type != static_cast<uint32_t>(MessageType::kSnapshot);
 }
 
 // Raft paper 5.3: entries follow prev_index without a gap, terms never fall, and none is newer
@@ -348,7 +366,7 @@ absl::Status Check(WireMessage* in) {
   if (!m.entries.empty() && m.type != MessageType::kAppend) {
     return Malformed(fmt::format("type {} carries entries", in->type));
   }
-  if (!m.payloads.empty() && m.type != MessageType::kPropose) {
+  if (!m.payloads.empty() && m.type != MessageType::kPropose && m.type != MessageType::kReport) {
     return Malformed(fmt::format("type {} carries payloads", in->type));
   }
   return CheckEntries(m);
@@ -404,7 +422,9 @@ absl::StatusOr<PeerFrame> DecodeFrame(std::string_view bytes) {
       }
     } else if (tag == BytesTag(kFrameHello)) {
       if (!frame.hello) frame.hello.emplace();
-      ok = ReadHello(in, &*frame.hello);
+      ok = ReadProtobuf(in, &*frame.hello);
+    } else if (tag == BytesTag(kFrameNeighbors)) {
+      ok = ReadProtobuf(in, &frame.neighbors.emplace());
     } else {
       ok = Skip(in, tag);
     }

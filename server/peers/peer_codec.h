@@ -33,6 +33,7 @@ std::string EncodeHello(const raft::v1::Hello& hello);
 struct PeerFrame {
   std::optional<raft::v1::Hello> hello;
   std::vector<raft::Message> messages;
+  std::optional<raft::v1::Neighbors> neighbors;
 };
 // InvalidArgument says what is wrong.
 absl::StatusOr<PeerFrame> DecodeFrame(std::string_view bytes);

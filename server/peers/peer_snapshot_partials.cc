@@ -78,7 +78,7 @@ absl::Status SnapshotPartials::Open(SteadyTime now) {
     if (error) return DirectoryError(dir_, error);
   }
   if (!parked_.name.empty()) {
-    LOG_INFO("found a partial snapshot at index {} from member {}; the transfer can resume",
+    LOG_INFO("found a partial snapshot at index {} from member {:x}; the transfer can resume",
              parked_.meta.index(), parked_.meta.from());
   }
   return absl::OkStatus();
@@ -144,7 +144,7 @@ void SnapshotPartials::Expire(SteadyTime now) {
 }
 
 void SnapshotPartials::Drop(Parked parked, std::string_view why) const {
-  LOG_INFO("removing the partially received snapshot at index {} from member {}: {}",
+  LOG_INFO("removing the partially received snapshot at index {} from member {:x}: {}",
            parked.meta.index(), parked.meta.from(), why);
   parked.assembler.reset();
   SnapshotAssembler::RemovePartial(dir_, parked.name);

@@ -95,13 +95,13 @@ void SnapshotReceiver::Stop() {
 absl::Status SnapshotReceiver::CheckSender(const SnapshotMeta& meta) const {
   if (meta.cluster_id() != options_.cluster_id) {
     return absl::FailedPreconditionError(base::ToAbsl(
-        fmt::format("member {} belongs to cluster {:x}, member {} to cluster {:x}: "
+        fmt::format("member {:x} belongs to cluster {:x}, member {:x} to cluster {:x}: "
                     "check the peer URLs and the initial cluster of both",
                     meta.from(), meta.cluster_id(), options_.self.value, options_.cluster_id)));
   }
   if (meta.to() != options_.self.value || meta.from() == 0 || meta.from() == options_.self.value) {
     return absl::FailedPreconditionError(
-        base::ToAbsl(fmt::format("a snapshot from member {} for member {} came to member {}",
+        base::ToAbsl(fmt::format("a snapshot from member {:x} for member {:x} came to member {:x}",
                                  meta.from(), meta.to(), options_.self.value)));
   }
   absl::Status levels =
@@ -146,7 +146,7 @@ absl::StatusOr<std::string> SnapshotReceiver::ReceiveFiles(LinkCall* call,
   const SteadyTime start = SteadyNow();
   const uint64_t had = (*assembler)->have_bytes();
   LOG_INFO(
-      "receiving a snapshot at index {} from member {}: {} files, {:.1f} MiB, {:.1f} MiB already "
+      "receiving a snapshot at index {} from member {:x}: {} files, {:.1f} MiB, {:.1f} MiB already "
       "received",
       meta.index(), meta.from(), meta.files_size(), double(SnapshotBytes(meta)) / kMebibyte,
       double(had) / kMebibyte);
@@ -156,6 +156,7 @@ absl::StatusOr<std::string> SnapshotReceiver::ReceiveFiles(LinkCall* call,
   absl::Status taken = call->Write(answer.SerializeAsString()) ? absl::OkStatus() : Gone();
   SnapshotChunk chunk;
   while (taken.ok() && ReadMessage(call, &chunk)) {
+    options_.traffic->Add(NodeId(meta.from()), {.received_bytes = chunk.data().size()});
     taken = chunk.has_meta() ? absl::InvalidArgumentError("a second snapshot on one call")
                              : (*assembler)->Take(chunk);
   }

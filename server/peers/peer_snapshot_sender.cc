@@ -140,14 +140,14 @@ void SnapshotSender::Run(Job* job) {
   const NodeId to = job->snapshot.to;
   const Index index = job->snapshot.mark.index;
   const SteadyTime start = SteadyNow();
-  LOG_INFO("sending a snapshot at index {} to member {}", index.value, to.value);
+  LOG_INFO("sending a snapshot at index {} to member {:x}", index.value, to.value);
   const absl::Status status = SendWithRetries(job);
   if (status.ok()) {
     const std::chrono::duration<double> took = SteadyNow() - start;
-    LOG_INFO("member {} has installed the snapshot at index {}: {:.1f} MiB sent in {:.1f} s",
+    LOG_INFO("member {:x} has installed the snapshot at index {}: {:.1f} MiB sent in {:.1f} s",
              to.value, index.value, double(job->sent) / kMebibyte, took.count());
   } else {
-    LOG_WARN("stopped sending the snapshot at index {} to member {}: {}", index.value, to.value,
+    LOG_WARN("stopped sending the snapshot at index {} to member {:x}: {}", index.value, to.value,
              base::Message(status));
   }
   {
@@ -183,9 +183,10 @@ absl::Status SnapshotSender::SendWithRetries(Job* job) {
       return status;
     }
     if (now >= next_warning) {
-      LOG_WARN("snapshot to member {} was interrupted at {:.1f} of {:.1f} MiB and will resume: {}",
-               job->snapshot.to.value, double(job->furthest) / kMebibyte,
-               double(job->bytes) / kMebibyte, base::Message(status));
+      LOG_WARN(
+          "snapshot to member {:x} was interrupted at {:.1f} of {:.1f} MiB and will resume: {}",
+          job->snapshot.to.value, double(job->furthest) / kMebibyte, double(job->bytes) / kMebibyte,
+          base::Message(status));
       next_warning = now + kReportInterval;
     }
     if (absl::Status over = WaitUntil(job, now + pause); !over.ok()) return over;
@@ -244,8 +245,9 @@ absl::Status SnapshotSender::Push(Job* job, LinkCall* call, uint64_t* installed)
         fmt::format("the receiver reports {} of {} bytes", answer.have_bytes(), job->bytes)));
   }
   if (answer.have_bytes() > 0) {
-    LOG_INFO("member {} has {:.1f} of {:.1f} MiB of this snapshot already", job->snapshot.to.value,
-             double(answer.have_bytes()) / kMebibyte, double(job->bytes) / kMebibyte);
+    LOG_INFO("member {:x} has {:.1f} of {:.1f} MiB of this snapshot already",
+             job->snapshot.to.value, double(answer.have_bytes()) / kMebibyte,
+             double(job->bytes) / kMebibyte);
   }
   absl::Status error;
   if (!SendFiles(job, answer.have_bytes(), call, &error)) return error;
@@ -300,13 +302,14 @@ bool SnapshotSender::SendFile(Job* job, int number, uint64_t skip, uint64_t befo
     const uint64_t at = before + offset + chunk.data().size();
     job->furthest = std::max(job->furthest, at);
     job->sent += chunk.data().size();
+    options_.traffic->Add(job->snapshot.to, {.sent_bytes = chunk.data().size()});
     if (now >= job->next_report) Report(job, at, now);
   }
   return true;
 }
 
 void SnapshotSender::Report(Job* job, uint64_t at, SteadyTime now) const {
-  LOG_INFO("snapshot at index {} to member {}: {:.1f} of {:.1f} MiB ({:.0f} %)",
+  LOG_INFO("snapshot at index {} to member {:x}: {:.1f} of {:.1f} MiB ({:.0f} %)",
            job->snapshot.mark.index.value, job->snapshot.to.value, double(at) / kMebibyte,
            double(job->bytes) / kMebibyte, 100.0 * double(at) / double(job->bytes));
   job->next_report = now + kReportInterval;

@@ -90,7 +90,14 @@ void PeerStream::UseForEntries(const LinkCallRef& call) {
 void PeerStream::SendOn(LinkCall& call, const std::vector<const raft::Message*>& messages) {
   size_t queued = call.unsent();
   std::string frame;
+  PeerTraffic::Totals traffic;
+  const auto write = [&] {
+    traffic.sent_bytes += frame.size();
+    call.Write(std::exchange(frame, {}));
+  };
   for (const raft::Message* message : messages) {
+    // An earlier release would close the stream at a message that it does not know.
+    if (message->type == raft::MessageType::kReport && !peer_routes_) continue;
     const size_t bytes = MaxEncodedBytes(*message);
     if (bytes > options_.max_frame_bytes) {
       if (!warnings_.Pass()) continue;
@@ -99,15 +106,17 @@ void PeerStream::SendOn(LinkCall& call, const std::vector<const raft::Message*>&
           "it",
           peer_.value, options_.max_frame_bytes);
     } else if (queued > 0 && queued + bytes > options_.max_queued_bytes) {
+      ++traffic.unsent_messages;
       if (!warnings_.Pass()) continue;
       LOG_WARN("dropped messages to member {:x}: {} bytes are queued already", peer_.value, queued);
     } else {
-      if (frame.size() + bytes > options_.max_frame_bytes) call.Write(std::exchange(frame, {}));
+      if (frame.size() + bytes > options_.max_frame_bytes) write();
       AppendMessage(*message, &frame);
       queued += bytes;
     }
   }
-  if (!frame.empty()) call.Write(std::move(frame));
+  if (!frame.empty()) write();
+  options_.traffic->Add(peer_, traffic);
 }
 
 // What came together is one input of the node, up to the size of a frame.
@@ -115,7 +124,8 @@ void PeerStream::OnFrames(const std::vector<std::string>& frames) {
   std::vector<raft::Message> messages;
   size_t bytes = 0;
   const auto deliver = [&] {
-    if (!messages.empty()) owner_->OnMessages(std::exchange(messages, {}));
+    if (bytes > 0) options_.traffic->Add(peer_, {.received_bytes = bytes});
+    if (!messages.empty()) owner_->OnMessages(*this, std::exchange(messages, {}));
     bytes = 0;
   };
   for (const std::string& encoded : frames) {
@@ -128,7 +138,8 @@ void PeerStream::OnFrames(const std::vector<std::string>& frames) {
       continue;
     }
     if (const absl::Status wrong = CheckMessages(*frame); !wrong.ok()) return Close(wrong);
-    if (bytes + encoded.size() > options_.max_frame_bytes) deliver();
+    if (frame->neighbors || bytes + encoded.size() > options_.max_frame_bytes) deliver();
+    if (frame->neighbors) owner_->OnNeighbors(*this, *frame->neighbors);
     bytes += encoded.size();
     std::ranges::move(frame->messages, std::back_inserter(messages));
   }
@@ -145,6 +156,7 @@ std::string PeerStream::OwnHello() const {
   hello.set_incarnation(incarnation());
   hello.set_level(options_.program_level);
   hello.set_entries_call(true);
+  hello.set_routes(true);
   hello.set_site(options_.site);
   owner_->Introduce(&hello);
   return EncodeHello(hello);
@@ -199,7 +211,11 @@ absl::Status PeerStream::TakeHello(const PeerFrame& frame) {
         fmt::format("member {:x} identifies itself as member {:x}", peer_.value, hello.from()));
   }
   if (!dialed_) peer_ = NodeId(hello.from());
-  peer_disk_ = hello.disk_id();
+  peer_identity_.set_id(hello.from());
+  peer_identity_.set_disk_id(hello.disk_id());
+  peer_identity_.set_incarnation(hello.incarnation());
+  peer_identity_.set_level(hello.level());
+  peer_routes_ = hello.routes();
   peer_site_ = base::Printable(hello.site(), kSiteBytesShown);
   peer_knows_entries_ = hello.entries_call();
   peer_level_.store(hello.level());
@@ -210,9 +226,12 @@ absl::Status PeerStream::CheckMessages(const PeerFrame& frame) const {
   if (frame.hello) return Refusal("a second hello on one stream");
   if (absl::Status old = CheckLevel(); !old.ok()) return old;
   for (const raft::Message& message : frame.messages) {
-    if (message.from != peer_ || message.to != self_) {
+    const bool from_peer = message.from == peer_ && message.to != peer_;
+    const bool to_self = message.to == self_ && message.from != self_;
+    // A relayed message has one end on this stream, so it takes one extra hop at most.
+    if (peer_routes_ ? !from_peer && !to_self : !from_peer || !to_self) {
       return absl::InvalidArgumentError(base::ToAbsl(
-          fmt::format("a message from {} to {} on the stream of members {} and {}",
+          fmt::format("a message from {:x} to {:x} on the stream of members {:x} and {:x}",
                       message.from.value, message.to.value, peer_.value, self_.value)));
     }
   }

@@ -40,8 +40,9 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
     // The peer said who it is, and may talk to us. The owner calls Open or Refuse before it
     // returns.
     virtual void OnGreeted(PeerStream* stream) = 0;
-    // In the order sent.
-    virtual void OnMessages(std::vector<raft::Message> messages) = 0;
+    // In the order sent. If the peer routes, either end of a message may be a third member.
+    virtual void OnMessages(const PeerStream& stream, std::vector<raft::Message> messages) = 0;
+    virtual void OnNeighbors(const PeerStream& stream, const raft::v1::Neighbors& neighbors) = 0;
     virtual void OnStreamDone(PeerStream* stream, const absl::Status& why) = 0;
 
    protected:
@@ -59,7 +60,9 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   std::string_view protocol() const { return call_->protocol(); }
   bool dialed() const { return dialed_; }
   // As it said of itself, from OnGreeted on; 0: it has none.
-  uint64_t peer_disk() const { return peer_disk_; }
+  uint64_t peer_disk() const { return peer_identity_.disk_id(); }
+  const raft::v1::Neighbors::Member& peer_identity() const { return peer_identity_; }
+  bool peer_routes() const { return peer_routes_; }
   const std::string& peer_site() const { return peer_site_; }
   std::optional<absl::Duration> round_trip() const { return call_->round_trip(); }
   SteadyTime created() const { return created_; }
@@ -75,6 +78,8 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   void UseForEntries(const LinkCallRef& call);
   // Never blocks. Drops what does not fit, and everything unless it is open.
   void Send(const std::vector<const raft::Message*>& messages);
+  // Never blocks, and drops nothing. REQUIRES: the stream was opened.
+  void SendFrame(const std::string& frame) { call_->Write(frame); }
   // Cancels the stream; OnStreamDone follows. Called on the loop, nothing is delivered after it.
   void Close(const absl::Status& why);
   // The same, but a peer that dialed us gets `why` with its code.
@@ -96,10 +101,11 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   const LinkCallRef call_;
   const bool dialed_;
   const SteadyTime created_ = SteadyNow();
-  NodeId peer_;                      // written once, before OnGreeted
-  uint64_t peer_disk_ = 0;           // likewise
-  std::string peer_site_;            // likewise
-  bool peer_knows_entries_ = false;  // likewise
+  NodeId peer_;                                // written once, before OnGreeted
+  raft::v1::Neighbors::Member peer_identity_;  // likewise
+  bool peer_routes_ = false;                   // likewise
+  std::string peer_site_;                      // likewise
+  bool peer_knows_entries_ = false;            // likewise
   mutable std::mutex entries_mutex_;
   LinkCallRef entries_;               // null: everything takes call_
   std::atomic<uint32_t> peer_level_;  // ours until it has greeted; written after peer_

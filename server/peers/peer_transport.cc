@@ -42,6 +42,7 @@
 #include "server/peers/peer_snapshot_receiver.h"
 #include "server/peers/peer_snapshot_sender.h"
 #include "server/peers/peer_stream.h"
+#include "server/peers/routes.h"
 
 namespace holdfast::server {
 namespace {
@@ -50,6 +51,8 @@ constexpr absl::Duration kReverseDialAfter = absl::Seconds(2);
 // From the creation of a stream to the peer's Hello, connecting included.
 constexpr absl::Duration kGreetingTimeout = absl::Seconds(5);
 constexpr absl::Duration kHousekeepingInterval = absl::Seconds(1);
+// A member that has just stopped also seems reachable through a relay, until that one notices.
+constexpr absl::Duration kRelayLoggedAfter = absl::Seconds(1);
 constexpr absl::Duration kWarnInterval = absl::Seconds(10);
 constexpr absl::Duration kSameRefusalInterval = absl::Minutes(10);
 // Begins the answer to a member that was removed, and is known by it.
@@ -149,6 +152,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
 
   void SetNode(raft::RaftNode* node) override;
   Topology topology() override;
+  NodeId NextHop(NodeId to) override;
   void Stop() override {
     std::call_once(stop_once_, [this] { StopOnce(); });
   }
@@ -177,7 +181,8 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   absl::Status Screen(const raft::v1::Hello& hello) override;
   void Introduce(raft::v1::Hello* hello) override;
   void OnGreeted(PeerStream* stream) override;
-  void OnMessages(std::vector<raft::Message> messages) override;
+  void OnMessages(const PeerStream& stream, std::vector<raft::Message> messages) override;
+  void OnNeighbors(const PeerStream& stream, const raft::v1::Neighbors& neighbors) override;
   void OnStreamDone(PeerStream* stream, const absl::Status& why) override;
 
   LinkMethod Method(std::string_view path) const {
@@ -191,7 +196,10 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   absl::Status CheckNotRemoved(NodeId id, const raft::NodeStatus& status)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Writes to the disk when a peer is met for the first time in its life.
-  absl::Status CheckDisk(const PeerStream& stream);
+  absl::Status CheckDisk(NodeId id, uint64_t disk);
+  void ScreenRelayed(const raft::NodeStatus& status) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // The open stream to the member, or else to a relay. Null if there is neither.
+  StreamRef StreamFor(NodeId to) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // False: it was not its peer's stream, or another has taken its place.
   bool Detach(PeerStream* stream, bool refused) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void ScheduleDial(NodeId id, const PeerStream& stream, bool refused, Peer* peer)
@@ -211,6 +219,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   void HousekeepingLoop();
   void Housekeep(SteadyTime now);
   void RememberPeers(const raft::Membership& membership, SteadyTime now);
+  void LogRelays(SteadyTime now);
   void WarnOfCriticalSite();
   std::vector<StreamRef> DialDue(SteadyTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   SteadyTime NextWake(SteadyTime now) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -219,6 +228,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   Messenger* const messenger_;
   std::atomic<raft::RaftNode*> node_{nullptr};
   PeerDisks disks_;
+  Routes routes_{options_.self};  // Its lock comes after mutex_.
   SnapshotReceiver receiver_;
   SnapshotSender sender_;
   WarnLimiter warnings_;
@@ -235,6 +245,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   std::optional<std::set<std::string>> remembered_;  // housekeeping thread; as in known_peers.h
   AddressFile addresses_{options_.data_dir};         // housekeeping thread
   std::optional<std::string> warned_site_;           // housekeeping thread
+  std::map<NodeId, SteadyTime> log_relay_at_;        // housekeeping thread
   Wakeup wakeup_;
   std::atomic<bool> housekeeping_{true};
   std::thread housekeeper_;
@@ -263,12 +274,30 @@ Topology PeerTransportImpl::topology() {
     for (const auto& [id, peer] : peers_) {
       if (!peer.member) continue;
       if (!peer.site.empty()) topology.sites[id] = peer.site;
-      if (peer.stream == nullptr || !peer.stream->opened()) continue;
-      if (const auto time = peer.stream->round_trip()) topology.round_trips[id] = *time;
+      const StreamRef stream = StreamFor(id);
+      if (stream == nullptr) continue;
+      if (stream != peer.stream) {
+        topology.relays[id] = stream->peer();
+      } else if (const auto time = stream->round_trip()) {
+        topology.round_trips[id] = *time;
+      }
     }
   }
   if (membership != nullptr) topology.critical_site = CriticalSite(*membership, topology.sites);
   return topology;
+}
+
+PeerTransportImpl::StreamRef PeerTransportImpl::StreamFor(NodeId to) {
+  const auto it = peers_.find(to);
+  const bool open =
+      it != peers_.end() && it->second.stream != nullptr && it->second.stream->opened();
+  return open ? it->second.stream : routes_.RelayFor(to);
+}
+
+NodeId PeerTransportImpl::NextHop(NodeId to) {
+  absl::MutexLock lock(&mutex_);
+  const StreamRef stream = StreamFor(to);
+  return stream == nullptr ? to : stream->peer();
 }
 
 // --- whoever has the node's turn, and the log thread ---
@@ -288,13 +317,15 @@ void PeerTransportImpl::Send(std::vector<raft::Message> messages) {
   }
   {
     absl::MutexLock lock(&mutex_);
-    for (Outgoing& o : outgoing) {
-      if (auto it = peers_.find(o.to); it != peers_.end()) o.stream = it->second.stream;
-    }
+    for (Outgoing& o : outgoing) o.stream = StreamFor(o.to);
   }
   // Without a connection everything is dropped at once: Raft repeats what still matters.
   for (Outgoing& o : outgoing) {
-    if (o.stream != nullptr) o.stream->Send(o.messages);
+    if (o.stream != nullptr) {
+      o.stream->Send(o.messages);
+    } else {
+      options_.traffic->Add(o.to, {.unsent_messages = o.messages.size()});
+    }
   }
 }
 
@@ -317,6 +348,9 @@ bool PeerTransportImpl::LeadsIn(Term term) const {
 }
 
 void PeerTransportImpl::SetMembership(const raft::Membership& membership) {
+  std::vector<NodeId> ids = membership.All();
+  std::erase(ids, options_.self);
+  options_.traffic->SetPeers({ids.begin(), ids.end()});
   {
     absl::MutexLock lock(&mutex_);
     const auto own = membership.peer_urls.find(options_.self);
@@ -449,18 +483,17 @@ absl::Status PeerTransportImpl::CheckNotRemoved(NodeId id, const raft::NodeStatu
 
 // What a member has published counts; before that, or before it is known here, what it had when it
 // was first met.
-absl::Status PeerTransportImpl::CheckDisk(const PeerStream& stream) {
-  const NodeId id = stream.peer();
+absl::Status PeerTransportImpl::CheckDisk(NodeId id, uint64_t disk) {
   const uint64_t published = options_.published_disk ? options_.published_disk(id) : 0;
   const uint64_t known = published != 0 ? published : disks_.Of(id);
-  if (known != 0 && stream.peer_disk() != known) {
+  if (known != 0 && disk != known) {
     return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
         "member {:x} has lost its data (disk id {:x} instead of {:x}) and must not take part under "
         "its old ID, because it may have forgotten a vote. It replaces itself at its next start; "
         "with --repair=manual, run `holdfastctl member replace {:x}`",
-        id.value, stream.peer_disk(), known, id.value)));
+        id.value, disk, known, id.value)));
   }
-  return stream.peer_disk() == 0 ? absl::OkStatus() : disks_.Note(id, stream.peer_disk());
+  return disk == 0 ? absl::OkStatus() : disks_.Note(id, disk);
 }
 
 absl::StatusOr<bool> PeerTransportImpl::Admit(PeerStream* stream, const raft::NodeStatus& status,
@@ -521,7 +554,7 @@ void PeerTransportImpl::Introduce(raft::v1::Hello* hello) {
 void PeerTransportImpl::OnGreeted(PeerStream* stream) {
   raft::RaftNode* const node = node_.load();
   const raft::NodeStatus status = node->status();
-  const absl::Status disk = CheckDisk(*stream);
+  const absl::Status disk = CheckDisk(stream->peer(), stream->peer_disk());
   absl::StatusOr<bool> replaces;
   {
     absl::MutexLock lock(&mutex_);
@@ -532,17 +565,46 @@ void PeerTransportImpl::OnGreeted(PeerStream* stream) {
   if (!replaces.ok()) return stream->Refuse(replaces.status());
   if (*replaces) node->OnPeerLost(stream->peer());
   stream->Open();
+  routes_.OnOpened(stream->shared_from_this());
   LOG_INFO("connected to member {:x} ({} {}, {})", stream->peer().value,
            stream->dialed() ? "dialed" : "accepted from", stream->remote(), stream->protocol());
   node->OnPeerConnected(stream->peer());
 }
 
-void PeerTransportImpl::OnMessages(std::vector<raft::Message> messages) {
-  node_.load()->Receive(std::move(messages));
+void PeerTransportImpl::OnMessages(const PeerStream& stream, std::vector<raft::Message> messages) {
+  routes_.Relay(stream, &messages);
+  if (!messages.empty()) node_.load()->Receive(std::move(messages));
+}
+
+void PeerTransportImpl::OnNeighbors(const PeerStream& stream,
+                                    const raft::v1::Neighbors& neighbors) {
+  const raft::NodeStatus status = node_.load()->status();
+  std::vector<Routes::Member> members;
+  for (const Routes::Member& member : neighbors.members()) {
+    const NodeId id(member.id());
+    if (!id || id == options_.self || members.size() == kMaxStreams) continue;
+    if (CheckDisk(id, member.disk_id()).ok()) members.push_back(member);
+  }
+  routes_.SetAdvertised(stream, std::move(members));
+  absl::MutexLock lock(&mutex_);
+  ScreenRelayed(status);
+}
+
+// A relay has admitted these members, but this one may know more about them than it does.
+void PeerTransportImpl::ScreenRelayed(const raft::NodeStatus& status) {
+  const uint64_t ours = options_.incarnation ? options_.incarnation() : 0;
+  routes_.Screen([&](const Routes::Member& member) ABSL_NO_THREAD_SAFETY_ANALYSIS {
+    const NodeId id(member.id());
+    const uint64_t disk = options_.published_disk ? options_.published_disk(id) : 0;
+    return CheckNotRemoved(id, status).ok() && member.level() >= options_.NeededLevel() &&
+           (disk == 0 || member.disk_id() == disk) &&
+           (ours == 0 || member.incarnation() == 0 || member.incarnation() == ours);
+  });
 }
 
 void PeerTransportImpl::OnStreamDone(PeerStream* stream, const absl::Status& why) {
   LogEnd(*stream, why);
+  routes_.OnClosed(*stream);
   const bool removed = stream->refused_by_peer() && absl::IsPermissionDenied(why) &&
                        base::Message(why).starts_with(kRemovedText);
   const bool replaced =
@@ -646,6 +708,7 @@ void PeerTransportImpl::Housekeep(SteadyTime now) {
     }
     CloseRemoved(status);
     CloseForgetful();
+    ScreenRelayed(status);
     if (!stopping_ && node != nullptr) dialing = DialDue(now);
   }
   // In live_ already: Stop waits for them. A stream closed meanwhile ends by itself.
@@ -654,7 +717,21 @@ void PeerTransportImpl::Housekeep(SteadyTime now) {
   receiver_.Tend(now);
   if (status.membership == nullptr) return;
   if (!options_.data_dir.empty()) RememberPeers(*status.membership, now);
+  for (const auto& [id, time] : topology().round_trips) options_.traffic->AddRoundTrip(id, time);
+  LogRelays(now);
   WarnOfCriticalSite();
+}
+
+void PeerTransportImpl::LogRelays(SteadyTime now) {
+  std::map<NodeId, SteadyTime> before = std::exchange(log_relay_at_, {});
+  const std::map<NodeId, NodeId> relays = topology().relays;
+  for (const auto& [id, relay] : relays) {
+    SteadyTime& at = log_relay_at_[id];
+    at = before.try_emplace(id, now + ToSteady(kRelayLoggedAfter)).first->second;
+    if (now < at) continue;
+    at = SteadyTime::max();
+    LOG_INFO("member {:x} is reached only through member {:x}", id.value, relay.value);
+  }
 }
 
 void PeerTransportImpl::WarnOfCriticalSite() {

@@ -19,6 +19,7 @@
 
 #include "absl/status/statusor.h"
 #include "replication/raft_node.h"
+#include "server/peers/peer_traffic.h"
 #include "server/peers/sites.h"
 
 namespace holdfast::server {
@@ -56,6 +57,7 @@ class PeerTransport : public raft::Transport {
     // one, whose URLs are noted by then. It must not go on. Called on the messenger's loop.
     std::function<void(NodeId dialer)> on_second_store = nullptr;
     std::string site = {};  // this member's; empty: not set
+    std::shared_ptr<PeerTraffic> traffic = std::make_shared<PeerTraffic>();
     // Where received snapshots are assembled; emptied at start but for one that broke off.
     std::string snapshot_dir;
     size_t max_queued_bytes = size_t{64} << 20;
@@ -87,6 +89,8 @@ class PeerTransport : public raft::Transport {
   virtual void SetNode(raft::RaftNode* node) = 0;
   // Any thread, after SetNode.
   virtual Topology topology() = 0;
+  // Any thread. The member that relays to `to` while there is no stream to it; otherwise `to`.
+  virtual NodeId NextHop(NodeId to) = 0;
   // Ends all streams and snapshots; no call into the node after it returns. Idempotent; never on
   // the messenger's loop. Later incoming calls are refused.
   virtual void Stop() = 0;

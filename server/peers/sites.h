@@ -15,6 +15,7 @@ namespace holdfast::server {
 struct Topology {
   std::map<NodeId, std::string> sites;           // Of the members that have named one.
   std::map<NodeId, absl::Duration> round_trips;  // To the members that are connected.
+  std::map<NodeId, NodeId> relays;  // For members that are reached only through another.
   std::optional<std::string> critical_site;
 };
 

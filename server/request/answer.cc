@@ -8,8 +8,8 @@ void FillClusterHeader(const MemberIds& ids, Term term, etcdserverpb::ResponseHe
   header->set_raft_term(term.value);
 }
 
-grpc::ServerUnaryReactor* FinishWith(CallContext* context, const grpc::Status& status) {
-  grpc::ServerUnaryReactor* reactor = context->DefaultReactor();
+UnaryReactor* FinishWith(CallContext* context, const grpc::Status& status) {
+  UnaryReactor* reactor = context->DefaultReactor();
   reactor->Finish(status);
   return reactor;
 }

@@ -22,6 +22,6 @@ struct MemberIds {
 void FillClusterHeader(const MemberIds& ids, Term term, etcdserverpb::ResponseHeader* header);
 
 // A call that ends at once.
-grpc::ServerUnaryReactor* FinishWith(CallContext* context, const grpc::Status& status);
+UnaryReactor* FinishWith(CallContext* context, const grpc::Status& status);
 
 }  // namespace holdfast::server

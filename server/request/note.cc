@@ -8,6 +8,7 @@
 #include <optional>
 
 #include "absl/time/clock.h"
+#include "base/check.h"
 #include "base/user_text.h"
 
 namespace holdfast::server {
@@ -67,7 +68,7 @@ std::string Dated(const command::v1::Note& note) {
   command::v1::Note time;
   time.set_at_ms(absl::ToUnixMillis(absl::Now()));
   std::string encoded = time.SerializeAsString();
-  note.AppendToString(&encoded);
+  CHECK(note.AppendToString(&encoded));
   return encoded;
 }
 

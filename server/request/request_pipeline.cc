@@ -84,6 +84,7 @@ class RequestPipelineImpl : public RequestPipeline {
   void ProposeBatch(absl::Span<Command* const> commands, BatchDone done) override;
   void LinearizableRead(ReadDone done) override;
   uint64_t linearizable_reads() const override { return reads_.value(); }
+  uint64_t failed_proposals() const override { return failed_.value(); }
   void FreshClaim(absl::Duration max_age, absl::Duration timeout,
                   absl::AnyInvocable<void() &&> done) override;
   void Complete(std::vector<Completion> completions) override;
@@ -93,6 +94,7 @@ class RequestPipelineImpl : public RequestPipeline {
   struct Waiter {
     Done done = {};
     bool is_short = false;  // see ProposeShort
+    bool is_read = false;
     base::ClockSample start = {};
   };
   // Requests by sequence, which is by age: the sweeper stops at the first that is young enough.
@@ -177,6 +179,7 @@ class RequestPipelineImpl : public RequestPipeline {
   std::atomic<raft::RaftNode*> node_ = nullptr;
   std::atomic<uint64_t> last_sequence_ = 0;
   base::Counter reads_;
+  base::Counter failed_;
   std::atomic<size_t> waiting_ = 0;
   std::atomic<bool> stopped_ = false;
   std::array<Shard, kShards> shards_;
@@ -215,7 +218,7 @@ void RequestPipelineImpl::ProposeOne(Command command, Waiter waiter) {
          {absl::InvalidArgumentError("holdfast: name and client URLs must be UTF-8"), nullptr});
     return;
   }
-  if (!Register(sequence, std::move(waiter))) return;
+  if (!Register(sequence, std::move(waiter))) return failed_.Add();
   if (Gathered* const gathered = Gathering()) {
     if (gathered->bytes + payload.size() > Gathered::kBytesMax) ProposeGathered(gathered);
     gathered->bytes += payload.size();
@@ -258,7 +261,7 @@ void RequestPipelineImpl::ProposeBatch(absl::Span<Command* const> commands, Batc
   group->done = std::move(done);
   group->told.resize(commands.size());
   group->left = commands.size();
-  if (!Register(group)) return;
+  if (!Register(group)) return failed_.Add(commands.size());
   // Too large ones are told apart first: what is proposed must lie close together.
   std::vector<std::string> payloads;
   std::vector<size_t> slots;  // of each payload
@@ -289,6 +292,7 @@ void RequestPipelineImpl::ProposeBatch(absl::Span<Command* const> commands, Batc
       absl::MutexLock lock(&groups_mutex_);
       if (!TakeSlot(first + slots[payload], &refused)) return;
     }
+    failed_.Add();
     refused.results.push_back({slots[payload], {RefusalOf(status), nullptr}});
     PostGroup(std::move(refused));
   });
@@ -367,7 +371,7 @@ void RequestPipelineImpl::LinearizableRead(ReadDone done) {
   Done wrapped = [done = std::move(done)](ApplyResult result) mutable {
     std::move(done)(std::move(result.status));
   };
-  if (!Register(sequence, Waiter{.done = std::move(wrapped)})) return;
+  if (!Register(sequence, Waiter{.done = std::move(wrapped), .is_read = true})) return;
   if (Gathered* const gathered = Gathering()) return gathered->reads.push_back(sequence);
   AskReadIndex({sequence});
 }
@@ -446,6 +450,7 @@ void RequestPipelineImpl::Answer(uint64_t sequence, ApplyResult result) {
 }
 
 void RequestPipelineImpl::OnRefused(uint64_t sequence, const absl::Status& status) {
+  failed_.Add();
   Answer(sequence, {RefusalOf(status), nullptr});
 }
 
@@ -564,6 +569,7 @@ void RequestPipelineImpl::SweepShards(const LeaderHistory& history, const base::
     waiting_.fetch_sub(given_up.size());
     for (auto& [sequence, waiter] : given_up) {
       const Verdict verdict = Judge(waiter.start, now, leaderless);
+      if (!waiter.is_read) failed_.Add();
       Post(sequence, std::move(waiter.done), {GivenUp(history, verdict, waiter.start), nullptr});
     }
   }
@@ -579,6 +585,7 @@ void RequestPipelineImpl::SweepGroups(const LeaderHistory& history, const base::
       const Verdict verdict = Judge(group->start, now, leaderless);
       if (verdict == Verdict::kWait) break;
       waiting_.fetch_sub(group->left);
+      failed_.Add(group->left);
       given_up.push_back({group, TakeRest(*group, GivenUp(history, verdict, group->start))});
       groups_.erase(groups_.begin());
     }

@@ -88,6 +88,8 @@ class RequestPipeline : public Proposer {
   virtual void LinearizableRead(ReadDone done) = 0;
   // How often that was called.
   virtual uint64_t linearizable_reads() const { return 0; }
+  // Proposals that were turned away or given up, whether or not they took effect.
+  virtual uint64_t failed_proposals() const { return 0; }
   // As RaftNode::FreshClaim, on a responder thread.
   virtual void FreshClaim(absl::Duration max_age, absl::Duration timeout,
                           absl::AnyInvocable<void() &&> done) = 0;

@@ -1,6 +1,7 @@
 #include "server/tls/auto_tls.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 

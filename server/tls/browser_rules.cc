@@ -30,8 +30,11 @@ bool IsProbe(const HttpRequest& request) {
          std::ranges::count(kProbes, root) != 0;
 }
 
-// A plain request may have come through a proxy that ends TLS.
+// A plain request may have come through a proxy that ends TLS. If the proxy has also replaced Host,
+// the browser's own verdict is left. No script can set it, and browsers send it only over HTTPS and
+// to localhost, where a hostile name cannot be pointed at the proxy.
 bool IsOwnOrigin(const std::string& origin, const HttpRequest& request) {
+  if (request.Header("Sec-Fetch-Site") == "same-origin") return true;
   const std::string host = Small(request.Header("Host"));
   return origin == "https://" + host || (!request.tls && origin == "http://" + host);
 }
@@ -98,7 +101,8 @@ std::optional<HttpResponse> BrowserRules::Screen(
     return PlainError(
         kForbidden,
         fmt::format(
-            "holdfast: web pages from '{}' may not call this member: add the origin to --cors",
+            "holdfast: web pages from '{}' may not call this member: add the origin to --cors, or "
+            "have your proxy pass on the Host header",
             base::Printable(origin)));
   }
   answer_headers->emplace_back("Vary", "Origin");

@@ -1,6 +1,7 @@
 #include "server/tls/exposure.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <string_view>
 

@@ -120,7 +120,7 @@ void MemberTls::Refresh(absl::Time now) {
   absl::Status status;
   for (const Side* side : open_) {
     if (side->auto_tls.has_value()) status.Update(side->auto_tls->Renew(now));
-    status.Update(side->context->Reload());
+    status.Update(side->context->Reload(now));
   }
   if (reload_failing_.exchange(!status.ok()) && status.ok()) {
     LOG_INFO("TLS: all files are valid again");
@@ -140,7 +140,7 @@ void MemberTls::Report(const absl::Status& reload, absl::Time now) {
   };
   if (!reload.ok()) {
     say(base::LogLevel::kError,
-        fmt::format("the last valid TLS files remain in use, but a restart would fail: {}",
+        fmt::format("the last valid TLS files remain in use, but only until a restart: {}",
                     base::Message(reload)));
   }
   for (const Side* side : open_) {

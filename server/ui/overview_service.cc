@@ -64,9 +64,8 @@ void OverviewService::Stop() {
   answers_.Stop();
 }
 
-grpc::ServerUnaryReactor* OverviewService::Get(CallContext* context,
-                                               const v1::OverviewRequest* request,
-                                               v1::OverviewResponse* response) {
+UnaryReactor* OverviewService::Get(CallContext* context, const v1::OverviewRequest* request,
+                                   v1::OverviewResponse* response) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kLocal); !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
@@ -74,7 +73,7 @@ grpc::ServerUnaryReactor* OverviewService::Get(CallContext* context,
   const bool denied =
       request->with_clients() && !admission_->RightsOf(context->caller(), *machine_).AsRoot().ok();
   SharedRounds& rounds = request->with_clients() && !denied ? with_clients_ : without_clients_;
-  grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+  UnaryReactor* const reactor = context->DefaultReactor();
   rounds.Join([denied, response, reactor](const SharedRounds::Result& overview) {
     if (overview.ok()) {
       *response = *overview;

@@ -59,8 +59,8 @@ class OverviewService : public Component, public RpcService {
  private:
   using Questions = std::map<NodeId, LinkCallRef>;
 
-  grpc::ServerUnaryReactor* Get(CallContext* context, const v1::OverviewRequest* request,
-                                v1::OverviewResponse* response);
+  UnaryReactor* Get(CallContext* context, const v1::OverviewRequest* request,
+                    v1::OverviewResponse* response);
   // These block.
   SharedRounds::Result Round(bool with_clients);
   raft::v1::GlanceReply Glance(bool with_clients) const;

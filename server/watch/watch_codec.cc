@@ -1,16 +1,14 @@
 #include "server/watch/watch_codec.h"
 
-#include <google/protobuf/wire_format_lite.h>
-
 #include <utility>
 
 #include "base/check.h"
+#include "base/proto_wire.h"
 
 namespace holdfast::server {
 namespace {
 
 using etcdserverpb::WatchResponse;
-using google::protobuf::internal::WireFormatLite;
 using mvccpb::Event;
 using mvccpb::KeyValue;
 using storage::KeyValueView;
@@ -33,14 +31,14 @@ size_t VarintBytes(uint64_t value) {
   return bytes;
 }
 
-void AppendTag(std::string& out, int field, WireFormatLite::WireType type) {
-  AppendVarint(out, WireFormatLite::MakeTag(field, type));
+void AppendTag(std::string& out, int field, base::WireType type) {
+  AppendVarint(out, base::FieldTag(field, type));
 }
 
 // A field that has its default value is left out, as proto3 does.
 void AppendNumber(std::string& out, int field, uint64_t value) {
   if (value == 0) return;
-  AppendTag(out, field, WireFormatLite::WIRETYPE_VARINT);
+  AppendTag(out, field, base::WireType::kVarint);
   AppendVarint(out, value);
 }
 
@@ -49,7 +47,7 @@ void AppendSigned(std::string& out, int field, int64_t value) {
 }
 
 void AppendBytes(std::string& out, int field, std::string_view bytes) {
-  AppendTag(out, field, WireFormatLite::WIRETYPE_LENGTH_DELIMITED);
+  AppendTag(out, field, base::WireType::kBytes);
   AppendVarint(out, bytes.size());
   out.append(bytes);
 }
@@ -78,7 +76,7 @@ EncodedEvent::EncodedEvent(const storage::EventView& event, bool with_previous)
   const size_t inner_bytes = type_bytes + 1 + VarintBytes(kv.size()) + kv.size();
   std::string out;
   out.reserve(inner_bytes + 1 + kVarintBytesMax);
-  AppendTag(out, WatchResponse::kEventsFieldNumber, WireFormatLite::WIRETYPE_LENGTH_DELIMITED);
+  AppendTag(out, WatchResponse::kEventsFieldNumber, base::WireType::kBytes);
   AppendVarint(out, inner_bytes);
   inner_begin_ = out.size();
   if (is_delete_) AppendNumber(out, Event::kTypeFieldNumber, Event::DELETE);
@@ -99,7 +97,7 @@ const SharedBytes& EncodedEvent::with_previous() const {
   const std::string_view inner = std::string_view(*plain_).substr(inner_begin_);
   std::string out;
   out.reserve(inner.size() + previous_.size() + 1 + kVarintBytesMax);
-  AppendTag(out, WatchResponse::kEventsFieldNumber, WireFormatLite::WIRETYPE_LENGTH_DELIMITED);
+  AppendTag(out, WatchResponse::kEventsFieldNumber, base::WireType::kBytes);
   AppendVarint(out, inner.size() + previous_.size());
   out.append(inner).append(previous_);
   return full_ = std::make_shared<const std::string>(std::move(out));

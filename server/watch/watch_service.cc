@@ -16,6 +16,7 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
+#include "base/proto_buffer.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
@@ -76,7 +77,7 @@ class Open {
   std::set<std::shared_ptr<Reactor>> reactors_;
 };
 
-class Reactor : public grpc::ServerBidiReactor<ByteBuffer, ByteBuffer>,
+class Reactor : public BidiReactor<ByteBuffer, ByteBuffer>,
                 public WatchSink,
                 public std::enable_shared_from_this<Reactor> {
  public:
@@ -166,7 +167,7 @@ void Reactor::OnReadDone(bool ok) {
     return;
   }
   WatchRequest request;
-  if (!grpc::SerializationTraits<WatchRequest>::Deserialize(&in_, &request).ok()) {
+  if (!base::ParseFromBuffer(in_, &request)) {
     return End(absl::InternalError("holdfast: not a WatchRequest"));
   }
   if (!request.has_create_request() || stream_->MayWatch(request.create_request()).ok()) {
@@ -300,7 +301,7 @@ class WatchServiceImpl : public WatchService, public RpcService {
     open_.AwaitNone(kCutOffMax);
   }
 
-  grpc::ServerBidiReactor<ByteBuffer, ByteBuffer>* Watch(CallContext* context) {
+  BidiReactor<ByteBuffer, ByteBuffer>* Watch(CallContext* context) {
     auto reactor = std::make_shared<Reactor>(context, admission_, &open_);
     reactor->Begin(hub_);
     return reactor.get();

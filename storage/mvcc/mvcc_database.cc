@@ -27,6 +27,7 @@
 #include "storage/mvcc/mvcc_notes.h"
 #include "storage/mvcc/mvcc_options.h"
 #include "storage/mvcc/mvcc_rewrite.h"
+#include "storage/mvcc/rocksdb_open.h"
 
 namespace holdfast::storage::mvcc {
 namespace {
@@ -263,15 +264,14 @@ absl::Status Database::OpenFiles(const MvccStore::Options& options) {
       {kCurrentFamily, rocks.current},
       {kHistoryFamily, rocks.history}};
   std::vector<rocksdb::ColumnFamilyHandle*> handles;
-  rocksdb::DB* db = nullptr;
-  const rocksdb::Status status = rocksdb::DB::Open(rocks.db, dir_, families, &handles, &db);
+  const rocksdb::Status status = OpenInto(
+      &db_, [&](auto* db) { return rocksdb::DB::Open(rocks.db, dir_, families, &handles, db); });
   if (IsLockHeld(status)) {
     return absl::FailedPreconditionError(fmt::format(
         "{} is in use by another process: stop it, or give this one another directory ({})", dir_,
         status.ToString()));
   }
   if (!status.ok()) return ToStatus(status, fmt::format("cannot open {}", dir_));
-  db_.reset(db);
   meta_ = handles[0];
   current_ = handles[1];
   history_ = handles[2];
@@ -405,15 +405,16 @@ absl::Status Database::Checkpoint(const std::string& dir, AppliedState* applied)
   options.max_open_files = kCheckpointOpenFilesMax;
   options.skip_stats_update_on_db_open = true;
   std::vector<rocksdb::ColumnFamilyHandle*> handles;
-  rocksdb::DB* db = nullptr;
-  status = rocksdb::DB::OpenForReadOnly(
-      options, target,
-      {{rocksdb::kDefaultColumnFamilyName, rocksdb::ColumnFamilyOptions()},
-       {kCurrentFamily, rocksdb::ColumnFamilyOptions()},
-       {kHistoryFamily, rocksdb::ColumnFamilyOptions()}},
-      &handles, &db);
+  std::unique_ptr<rocksdb::DB> copy;
+  status = OpenInto(&copy, [&](auto* db) {
+    return rocksdb::DB::OpenForReadOnly(
+        options, target,
+        {{rocksdb::kDefaultColumnFamilyName, rocksdb::ColumnFamilyOptions()},
+         {kCurrentFamily, rocksdb::ColumnFamilyOptions()},
+         {kHistoryFamily, rocksdb::ColumnFamilyOptions()}},
+        &handles, db);
+  });
   if (!status.ok()) return ToStatus(status, fmt::format("cannot read the checkpoint {}", dir));
-  const std::unique_ptr<rocksdb::DB> copy(db);
   // A copy is what other members begin with: rot must not go along. The files are links to our own,
   // so what is wrong with them is wrong with us.
   absl::Status result =

@@ -6,7 +6,6 @@
 
 #include <rocksdb/cache.h>
 #include <rocksdb/compaction_filter.h>
-#include <rocksdb/convenience.h>
 #include <rocksdb/filter_policy.h>
 #include <rocksdb/slice_transform.h>
 #include <rocksdb/sst_file_manager.h>
@@ -22,6 +21,12 @@
 
 namespace holdfast::storage::mvcc {
 namespace {
+
+// Store V4: members with different releases of RocksDB read each other's tables. These settings are
+// what release 7.8 writes, and must not follow RocksDB's defaults.
+constexpr uint32_t kTableFormatVersion = 5;
+constexpr rocksdb::ChecksumType kTableChecksum = rocksdb::kXXH3;
+constexpr rocksdb::CompressionType kTableCompression = rocksdb::kLZ4Compression;
 
 // One flush beside the apply thread and one compaction; a second one only once flushed files pile
 // up, also beside a defragmentation, which takes a place for as long as it rewrites a file.
@@ -134,14 +139,6 @@ class ErrorListener : public rocksdb::EventListener {
   const std::shared_ptr<BackgroundErrors> errors_;
 };
 
-rocksdb::CompressionType FastCompression() {
-  const auto supported = rocksdb::GetSupportedCompressions();
-  for (auto type : {rocksdb::kLZ4Compression, rocksdb::kSnappyCompression}) {
-    if (std::find(supported.begin(), supported.end(), type) != supported.end()) return type;
-  }
-  return rocksdb::kNoCompression;
-}
-
 rocksdb::DBOptions MakeDbOptions(const MvccStore::Options& options) {
   rocksdb::DBOptions db;
   db.create_if_missing = true;
@@ -190,6 +187,8 @@ RocksOptions MakeRocksOptions(const MvccStore::Options& options,
   // Index and filter blocks live in the cache too, cut in partitions: memory is bounded by the
   // cache and not by the number of keys.
   rocksdb::BlockBasedTableOptions table;
+  table.format_version = kTableFormatVersion;
+  table.checksum = kTableChecksum;
   table.block_cache = rocksdb::NewLRUCache(options.block_cache_bytes, /*num_shard_bits=*/4,
                                            /*strict_capacity_limit=*/false,
                                            /*high_pri_pool_ratio=*/0.5);
@@ -209,7 +208,8 @@ RocksOptions MakeRocksOptions(const MvccStore::Options& options,
   family.level_compaction_dynamic_level_bytes = true;
   // What is flushed is written once more soon, by a compaction: compressing it twice would be a
   // tenth of what applying a write costs.
-  family.compression_per_level = {rocksdb::kNoCompression, FastCompression()};
+  family.compression = kTableCompression;
+  family.compression_per_level = {rocksdb::kNoCompression, kTableCompression};
   family.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   if (options.memtables != nullptr) family.memtable_factory = options.memtables;
 

@@ -4,5 +4,5 @@ holdfast_test(accounts_test client
 
 # Debian's Python: it needs its PyJWT.
 add_test(NAME accounts_process_test
-  COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/process_test.py ${CMAKE_BINARY_DIR})
+  COMMAND ${HOLDFAST_TEST_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/process_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(accounts_process_test PROPERTIES LABELS process TIMEOUT 300)

@@ -4,11 +4,14 @@
 access_test.py BUILD_DIR SOURCE_DIR [TEST...]
 """
 
+import importlib.util
 import json
 import os
 import shutil
 import signal
+import sys
 import time
+import unittest
 
 from agents import (AGENT, BUILD, SOURCE, AgentTest, eventually, holdfastctl, main,
                     once, output, prefix, refusal_of, run)
@@ -116,6 +119,7 @@ class Tokens(WithUsers):
         with self.refused("PERMISSION_DENIED"):
             alice.parts("Load", prefix=b"/secrets/")
 
+    @unittest.skipUnless(importlib.util.find_spec("etcd3"), "Python's etcd3 is not installed")
     def test_python_etcd3_logs_in_over_tls(self) -> None:
         output("sh", "-ec", FUNCTIONS + "".join(SET_UP[2:5]), cwd=self.folder)
         address = self.address()
@@ -124,7 +128,7 @@ class Tokens(WithUsers):
         self.subject.reload()
         script = (f"import etcd3; print(etcd3.client(*{address.split(':')}, ca_cert='ca.crt', "
                   f"user='alice', password='password of alice').get('{KEY}')[0])")
-        self.assertEqual(output("/usr/bin/python3", "-c", script, cwd=self.folder), "b'plain'\n")
+        self.assertEqual(output(sys.executable, "-c", script, cwd=self.folder), "b'plain'\n")
         (self.folder / "a.key").write_text("no key")
         self.assertIn("key_file=", self.subject.try_reload())
 

@@ -16,6 +16,13 @@ std::string MachineFile(const char* name) {
   return std::string(directory != nullptr ? directory : "") + "/" + name;
 }
 
+FILE* OpenWith(const char* function, const char* path, const char* mode) {
+  const auto real =
+      reinterpret_cast<FILE* (*)(const char*, const char*)>(dlsym(RTLD_NEXT, function));
+  const bool boot_id = strcmp(path, "/proc/sys/kernel/random/boot_id") == 0;
+  return real(boot_id ? MachineFile("boot_id").c_str() : path, mode);
+}
+
 }  // namespace
 
 // NOLINTBEGIN(readability-*): these have the C library's names.
@@ -26,10 +33,9 @@ extern "C" int adjtimex(timex* state) noexcept {
   return synchronized ? TIME_OK : TIME_ERROR;
 }
 
+// Which of the two libstdc++ calls depends on how it was built.
+extern "C" FILE* fopen(const char* path, const char* mode) { return OpenWith("fopen", path, mode); }
 extern "C" FILE* fopen64(const char* path, const char* mode) {
-  const auto real =
-      reinterpret_cast<FILE* (*)(const char*, const char*)>(dlsym(RTLD_NEXT, "fopen64"));
-  const bool boot_id = strcmp(path, "/proc/sys/kernel/random/boot_id") == 0;
-  return real(boot_id ? MachineFile("boot_id").c_str() : path, mode);
+  return OpenWith("fopen64", path, mode);
 }
 // NOLINTEND(readability-*)

@@ -6,7 +6,7 @@ holdfast_test(auth_member_test server PROGRAM auth_tests
 
 # Debian's Python: they need its grpcio.
 foreach(test audit_test judge_test process_test root_test)
-  add_test(NAME auth_${test} COMMAND /usr/bin/python3 -B
+  add_test(NAME auth_${test} COMMAND ${HOLDFAST_TEST_PYTHON} -B
     ${CMAKE_CURRENT_SOURCE_DIR}/${test}.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
   set_tests_properties(auth_${test} PROPERTIES LABELS process TIMEOUT 600)
 endforeach()

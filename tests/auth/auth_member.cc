@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "base/proto_buffer.h"
 #include "wire/grpc/deadline.h"
 
 namespace holdfast::server::testing {
@@ -61,7 +62,7 @@ std::string TextCall::Read() {
     return fmt::format("{} {}", static_cast<int>(status.error_code()), status.error_message());
   }
   const std::unique_ptr<Message> message = NewMessage(method_->output_type());
-  CHECK(grpc::SerializationTraits<Message>::Deserialize(&bytes, message.get()).ok());
+  CHECK(base::ParseFromBuffer(bytes, message.get()));
   if (const auto* header = method_->output_type()->FindFieldByName("header")) {
     message->GetReflection()->ClearField(message.get(), header);
   }
@@ -111,10 +112,8 @@ AuthMember::AuthMember()
   services.insert(services.end(), {kv_->service(), exchange_->service(), sessions_.get(),
                                    mirrors_->service(), watches_->service()});
   grpc::ServerBuilder builder;
-  for (RpcService* service : services) {
-    CHECK_OK(auth_->door()->Guard(service));
-    builder.RegisterService(service);
-  }
+  for (RpcService* service : services) CHECK_OK(auth_->door()->Guard(service));
+  inner_services_.Register(&builder, services);
   server_ = builder.BuildAndStart();
   channel_ = server_->InProcessChannel({});
   Apply({"cluster_birth { incarnation: 1 }"});

@@ -201,9 +201,7 @@ TEST_F(EtcdAuth, StrangersHoldNeitherManyStreamsNorMuchMemory) {
 TEST_F(EtcdAuth, AMethodWithoutARowKeepsThePortShut) {
   struct Forgotten : RpcService {
     Forgotten() : RpcService("etcdserverpb.KV") { Serve("Dump", &Forgotten::Dump); }
-    grpc::ServerUnaryReactor* Dump(CallContext*, const mvccpb::KeyValue*, mvccpb::KeyValue*) {
-      return nullptr;
-    }
+    UnaryReactor* Dump(CallContext*, const mvccpb::KeyValue*, mvccpb::KeyValue*) { return nullptr; }
   } service;
   EXPECT_THAT(auth_->door()->Guard(&service).ToString(), HasSubstr("KV/Dump has no permission"));
 }

@@ -32,7 +32,7 @@ def walk(message):
     yield message.DESCRIPTOR.name, message
     for about, value in message.ListFields():
         if about.message_type:
-            for inner in value if about.label == about.LABEL_REPEATED else [value]:
+            for inner in [value] if hasattr(value, "ListFields") else value:
                 yield from walk(inner)
 
 

@@ -20,7 +20,9 @@ import grpc
 from judge_doors import PATIENCE, Doors, Member, Refusal, load_api, request_of
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tls"))
+sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
 from manual import FUNCTIONS, commands  # noqa: E402
+from members import eventually  # noqa: E402
 
 BUILD, SOURCE = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve()
 DENIED, NO_NAME, BAD_TOKEN = (f"etcdserver: {text}" for text in ("permission denied", "user name is empty", "invalid auth token"))
@@ -199,6 +201,39 @@ class Auth(OneMember):
         self.shell("export HOLDFAST_USER=root:hush-root; holdfastctl auth end-tokens --all; holdfastctl put a again")
         with self.refused(BAD_TOKEN):
             root.ask("Put", key=b"a")
+
+    def test_jwt_keys_are_reloaded_and_an_unusable_file_changes_nothing(self):
+        Path("key").write_text("a" * 64)
+        self.start("--auth-token=jwt,priv-key=key,sign-method=HS256")
+        _, ann, _ = self.turn_on()
+
+        def await_failing(value):
+            line = f"holdfast_auth_jwt_keys_failing {value}"
+            eventually(lambda: line in self.shell(f"curl -sS {self.url}/metrics").splitlines())
+
+        Path("key").unlink()
+        await_failing(1)
+        ann.ask("Put", key=b"a")
+        self.shell(f"printf {'b' * 64} > next; mv next key")
+        await_failing(0)
+        eventually(lambda: BAD_TOKEN in self.raw("etcdserverpb", "Maintenance/Status", ann.token))
+        token = self.doors().ask("Authenticate", name="ann", password="hush-ann").token
+        self.assertEqual(token.count("."), 2)
+        self.doors(token).ask("Put", key=b"a")
+
+    def test_an_open_member_list_shows_strangers_only_what_they_need(self):
+        self.start("--auth-open-member-list")
+        _, _, bob = self.turn_on()
+        for token in ("", bob.token[:-1]):
+            for linearizable in (False, True):
+                member, = self.post("cluster/member/list", f"-H 'Authorization: {token}'",
+                                    linearizable=linearizable)["members"]
+                self.assertEqual(set(member), {"ID", "name", "clientURLs"})
+        member, = self.post("cluster/member/list", f"-H 'Authorization: {bob.token}'")["members"]
+        self.assertIn("peerURLs", member)
+        for package, method in client_methods():
+            let_in = method in OPEN or method == "Cluster/MemberList"
+            self.assertEqual(NO_NAME in self.raw(package, method, ""), not let_in, method)
 
     def test_the_manual_and_the_example_of_the_readme(self):
         self.start_with_tls()

@@ -139,7 +139,8 @@ TEST(Rights, EveryFieldOfARequestIsVisitedOrHarmless) {
   for (size_t next = 0; next < types.size(); ++next) {
     for (int i = 0; i < types[next]->field_count(); ++i) {
       const auto* field = types[next]->field(i);
-      EXPECT_TRUE(visited.contains(field->name()) || harmless.contains(field->name()))
+      EXPECT_TRUE(visited.contains(std::string(field->name())) ||
+                  harmless.contains(std::string(field->name())))
           << field->full_name();
       const auto* inner = field->message_type();
       if (inner != nullptr && std::ranges::count(types, inner) == 0) types.push_back(inner);

@@ -136,7 +136,7 @@ class FoundedTables : public ::testing::Test {
     AuthExport out(std::make_shared<AuthTables>(tables));
     while (const auto item = out.Next()) {
       if (into != nullptr) CHECK_OK(into->Take(*item));
-      if (!item->has_state()) items.push_back(item->ShortDebugString());
+      if (!item->has_state()) items.push_back(Text(*item));
     }
     return items;
   }

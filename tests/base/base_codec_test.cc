@@ -28,6 +28,19 @@ TEST(Crc32c, ExtendsFromAnyCut) {
   }
 }
 
+TEST(Crc32c, ThePortableCodeAgreesAtEveryLengthAndAlignment) {
+  EXPECT_EQ(ExtendCrc32cPortably(0, "123456789"), 0xE3069283u);
+  std::string bytes;
+  for (int i = 0; i < 600; ++i) bytes.push_back(static_cast<char>(i * 167 + i / 256));
+  for (size_t begin = 0; begin < 9; ++begin) {
+    const uint32_t before = Crc32c(std::string_view(bytes).substr(0, begin));
+    for (size_t length = 0; begin + length <= bytes.size(); ++length) {
+      const std::string_view part = std::string_view(bytes).substr(begin, length);
+      ASSERT_EQ(ExtendCrc32cPortably(before, part), ExtendCrc32c(before, part)) << length;
+    }
+  }
+}
+
 TEST(Crc32c, EveryFlippedBitShows) {
   std::string text = "0123456789abcdef";
   const uint32_t good = Crc32c(text);

@@ -117,5 +117,20 @@ TEST(UserText, AMisspeltWordIsFound) {
   EXPECT_EQ(Nearest("xyz", known), "");
 }
 
+TEST(UserText, DurationsMayHaveDaysAndWeeks) {
+  const std::pair<const char*, absl::Duration> cases[] = {
+      {"30d", absl::Hours(720)},      {"1.5d", absl::Hours(36)},
+      {"1w2d12h", absl::Hours(228)},  {"1d30m", absl::Minutes(1470)},
+      {"250ms", absl::Seconds(0.25)}, {"inf", absl::InfiniteDuration()}};
+  absl::Duration duration;
+  for (const auto& [text, expected] : cases) {
+    EXPECT_TRUE(base::ParseDuration(text, &duration)) << text;
+    EXPECT_EQ(duration, expected) << text;
+  }
+  for (const char* text : {"", "d", "30", "-1d", "1d-1h", "1d1w", "1d2", "1..d", "1dinf", "1dd"}) {
+    EXPECT_FALSE(base::ParseDuration(text, &duration)) << text;
+  }
+}
+
 }  // namespace
 }  // namespace holdfast::base

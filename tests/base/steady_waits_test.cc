@@ -46,6 +46,7 @@ const std::map<std::string, std::string> kDates = {
     {"server/maintenance/compactor.cc", "how long ago a rollback was moved, by whichever member"},
     {"server/ui/overview_service.cc", "shows people what time a member takes it to be"},
     {"server/tls/member_tls.cc", "when a certificate ends"},
+    {"wire/tls/tls_context.h", "whether a new certificate is valid"},
     {"wire/http_message.cc", "the Date of an answer"},
     {"server/start/force_new_cluster.cc", "the date of a line in the log"},
     {"server/maintenance/maintenance_service.cc", "the date in a backup's head"},
@@ -58,6 +59,11 @@ template <class Words>
 bool HasOneOf(std::string_view code, const Words& words) {
   return std::ranges::any_of(
       words, [code](std::string_view word) { return code.find(word) != std::string_view::npos; });
+}
+
+// The infinite past is over whatever the clock says.
+bool WaitsByTheWallClock(std::string_view code) {
+  return HasOneOf(code, kWallWaits) && code.find("absl::InfinitePast()") == std::string_view::npos;
 }
 
 TEST(SteadyWaits, NoSourceWaitsByTheWallClock) {
@@ -75,7 +81,7 @@ TEST(SteadyWaits, NoSourceWaitsByTheWallClock) {
       std::string line;
       for (int number = 1; std::getline(in, line); ++number) {
         const std::string_view code = Code(line);
-        EXPECT_FALSE(HasOneOf(code, kWallWaits))
+        EXPECT_FALSE(WaitsByTheWallClock(code))
             << name << ":" << number << ": waits by the wall clock; see base/steady.h\n"
             << line;
         if (!HasOneOf(code, kWallTimes)) continue;
@@ -96,11 +102,11 @@ TEST(SteadyWaits, TheRulesThemselves) {
        {"ready_.WaitWithTimeout(&mutex_, timeout);", "mutex_.ReaderLockWhenWithDeadline(c, t)",
         "done.WaitForNotificationWithTimeout(kMax)", "mutex_.AwaitWithTimeout(c, t)",
         "context.set_deadline(std::chrono::system_clock::now() + kTimeout);"}) {
-    EXPECT_TRUE(HasOneOf(wrong, kWallWaits)) << wrong;
+    EXPECT_TRUE(WaitsByTheWallClock(wrong)) << wrong;
   }
   for (const char* right : {"ready_.WaitFor(&mutex_, timeout);", "wake_.wait_for(lock, kTick)",
                             "ready_.Wait(&mutex_);", "context.set_deadline(GrpcDeadline(t));"}) {
-    EXPECT_FALSE(HasOneOf(right, kWallWaits)) << right;
+    EXPECT_FALSE(WaitsByTheWallClock(right)) << right;
   }
   EXPECT_FALSE(HasOneOf(Code("x;  // absl::Now() is wall time"), kWallTimes));
 }

@@ -18,24 +18,24 @@ holdfast_test(scaling_test unit PROGRAM bench_tests
 holdfast_test(bench_port_test process PROGRAM bench_tests
   SOURCES bench_port_test.cc LIBS holdfast_bench_lib)
 add_dependencies(bench_tests holdfastd)
-add_test(NAME bench_auth_test COMMAND python3 -B
+add_test(NAME bench_auth_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
   ${CMAKE_CURRENT_SOURCE_DIR}/auth_process_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(bench_auth_test PROPERTIES LABELS process TIMEOUT 600)
-add_test(NAME bench_accounts_test COMMAND python3 -B
+add_test(NAME bench_accounts_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
   ${CMAKE_CURRENT_SOURCE_DIR}/accounts_process_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(bench_accounts_test PROPERTIES LABELS process TIMEOUT 600)
-add_test(NAME bench_write_path_test COMMAND python3 -B
+add_test(NAME bench_write_path_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
   ${CMAKE_CURRENT_SOURCE_DIR}/write_path_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(bench_write_path_test PROPERTIES LABELS process TIMEOUT 600)
-add_test(NAME bench_agent_test COMMAND python3 -B
+add_test(NAME bench_agent_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
   ${CMAKE_CURRENT_SOURCE_DIR}/agent_process_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(bench_agent_test PROPERTIES LABELS process TIMEOUT 600)
 
-add_test(NAME bench_changes_test COMMAND python3 -B
+add_test(NAME bench_changes_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
   ${CMAKE_CURRENT_SOURCE_DIR}/changes_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(bench_changes_test PROPERTIES LABELS process TIMEOUT 300)
 
-add_test(NAME bench_sites_test COMMAND python3 -B
+add_test(NAME bench_sites_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
   ${CMAKE_CURRENT_SOURCE_DIR}/sites_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(bench_sites_test PROPERTIES LABELS process TIMEOUT 600)
 

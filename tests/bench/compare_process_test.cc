@@ -15,6 +15,7 @@
 #include "bench/harness/options.h"
 #include "bench/harness/session.h"
 #include "bench/suites/compare.h"
+#include "tests/outside_programs.h"
 
 namespace holdfast::bench {
 namespace {
@@ -26,7 +27,7 @@ const std::atomic<bool> kGoOn{false};
 class CompareProcessTest : public testing::Test {
  protected:
   void SetUp() override {
-    if (access("/usr/bin/etcd", X_OK) != 0) GTEST_SKIP() << "etcd is not installed";
+    if (access(kEtcdPath, X_OK) != 0) GTEST_SKIP() << "etcd is not installed";
   }
 
   static Options Parsed(const std::string& line) {
@@ -40,7 +41,8 @@ class CompareProcessTest : public testing::Test {
 TEST_F(CompareProcessTest, OneCommandMeasuresEveryGoal) {
   const std::string html = testing::TempDir() + "/compare.html";
   const Options options = Parsed(
-      "compare --local 1 --local-etcd 1 --holdfastd /usr/bin/etcd --runs 1 --duration 150ms "
+      "compare --local 1 --local-etcd 1 --holdfastd " + std::string(kEtcdPath) +
+      " --runs 1 --duration 150ms "
       "--load-keys 500 --native-callers 50 --clients 10 --etcd-clients 5,20 --memory-keys 1000 "
       "-w json --html " +
       html);

@@ -30,7 +30,7 @@ Measurement Rates(Probe probe, Target target, uint32_t clients, const std::vecto
   return measured;
 }
 
-const GoalRow& Row(const std::vector<GoalRow>& rows, const std::string& name) {
+const GoalRow& Row(const std::vector<GoalRow>& rows, std::string_view name) {
   for (const GoalRow& row : rows) {
     if (row.name == name) return row;
   }

@@ -22,6 +22,7 @@
 #include "bench/cluster/endpoint.h"
 #include "bench/harness/session.h"
 #include "tests/eventually.h"
+#include "tests/outside_programs.h"
 
 namespace holdfast::bench {
 namespace {
@@ -33,7 +34,7 @@ constexpr absl::Duration kPatience = absl::Seconds(30);
 class LocalClusterTest : public testing::Test {
  protected:
   void SetUp() override {
-    if (access("/usr/bin/etcd", X_OK) != 0) GTEST_SKIP() << "etcd is not installed";
+    if (access(kEtcdPath, X_OK) != 0) GTEST_SKIP() << "etcd is not installed";
     std::string pattern = testing::TempDir() + "local-cluster-test-XXXXXX";
     ASSERT_NE(mkdtemp(pattern.data()), nullptr);
     root_ = pattern;
@@ -44,7 +45,7 @@ class LocalClusterTest : public testing::Test {
 
   LocalClusterOptions Etcd(int members) const {
     LocalClusterOptions options;
-    options.binary = "/usr/bin/etcd";
+    options.binary = kEtcdPath;
     options.members = members;
     options.root = root_;
     return options;
@@ -193,7 +194,7 @@ TEST_F(LocalClusterTest, ServersDieWithTheirParent) {
 // Not a test: the body of the child process above.
 TEST(DISABLED_Helper, HoldsACluster) {
   LocalClusterOptions options;
-  options.binary = "/usr/bin/etcd";
+  options.binary = kEtcdPath;
   options.members = 1;
   options.root = getenv("HOLDFAST_HELPER_ROOT");
   auto started = LocalCluster::Start(options);

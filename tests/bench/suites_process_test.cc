@@ -14,6 +14,7 @@
 #include "bench/suites/lease.h"
 #include "bench/suites/scale.h"
 #include "bench/suites/watch.h"
+#include "tests/outside_programs.h"
 
 namespace holdfast::bench {
 namespace {
@@ -25,7 +26,7 @@ const std::atomic<bool> kGoOn{false};
 class SuiteTest : public testing::Test {
  protected:
   void SetUp() override {
-    if (access("/usr/bin/etcd", X_OK) != 0) GTEST_SKIP() << "etcd is not installed";
+    if (access(kEtcdPath, X_OK) != 0) GTEST_SKIP() << "etcd is not installed";
   }
 
   // The tables of etcd's one run.

@@ -17,7 +17,7 @@ holdfast_test(ctl_program_test client PROGRAM client_tests
 add_dependencies(client_tests holdfastctl holdfast-bench holdfast-demo)
 
 add_test(NAME ctl_auth_test
-  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/ctl_auth_test.py ${CMAKE_BINARY_DIR})
+  COMMAND ${HOLDFAST_TEST_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/ctl_auth_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(ctl_auth_test PROPERTIES LABELS process TIMEOUT 300)
 
 # An outside project finds and links the installed library.
@@ -38,20 +38,19 @@ holdfast_test(mirror_test client PROGRAM mirror_tests
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # Other languages: the shared library, through Python's ctypes and from C99.
-find_program(HOLDFAST_PYTHON python3 REQUIRED)
-add_test(NAME bindings_test COMMAND ${HOLDFAST_PYTHON} -B
+add_test(NAME bindings_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
   ${CMAKE_CURRENT_SOURCE_DIR}/bindings_test.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
-add_test(NAME login_process_test COMMAND ${HOLDFAST_PYTHON} -B
+add_test(NAME login_process_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
   ${CMAKE_CURRENT_SOURCE_DIR}/login_process_test.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
 set_tests_properties(bindings_test login_process_test PROPERTIES LABELS client TIMEOUT 300)
 
 # Processes that crash with new data, and their successors.
-holdfast_test(client_probation_test client
+holdfast_test(client_probation_test client OWN_MAIN
   SOURCES probation_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # fork(): what a parent with a client leaves to its children. The processes are this program, anew.
-holdfast_test(client_fork_test client
+holdfast_test(client_fork_test client OWN_MAIN
   SOURCES fork_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
@@ -84,7 +83,7 @@ holdfast_test(client_tls_member_test client PROGRAM client_tests
   SOURCES tls_member_test.cc
   LIBS holdfast_local_cluster holdfast_test_certificates holdfast_client holdfast_warnings)
 target_compile_definitions(client_tests PRIVATE
-  "HOLDFAST_RUN_PYTHON=\"HOLDFAST_LIBRARY='$<TARGET_FILE:holdfast_c>' PYTHONPATH='${PROJECT_SOURCE_DIR}/client/python' '${HOLDFAST_PYTHON}' -B\"")
+  "HOLDFAST_RUN_PYTHON=\"HOLDFAST_LIBRARY='$<TARGET_FILE:holdfast_c>' PYTHONPATH='${PROJECT_SOURCE_DIR}/client/python' '${HOLDFAST_TEST_PYTHON}' -B\"")
 add_dependencies(client_tests holdfastd holdfastctl holdfast_c)
 
 # Its testing:: is holdfast::testing, which for the sources beside it would hide gtest's.

@@ -641,7 +641,6 @@ TEST_F(ClientTest, InATotalOutageTheServersSeeTenPercentMore) {
   AllAlways(Answer::NoLeader());
   const auto client = OpenAll();
   constexpr int kCalls = 500;
-  int held_back = 0;
   for (int i = 0; i < kCalls; ++i) {
     const absl::Status status =
         i % 2 == 0 ? client->Get("k").status() : client->Put("k", "v").status();
@@ -649,7 +648,6 @@ TEST_F(ClientTest, InATotalOutageTheServersSeeTenPercentMore) {
     EXPECT_FALSE(MaybeCommitted(status));
     if (status.code() == StatusCode::kResourceExhausted) {
       EXPECT_TRUE(RetryAfter(status).has_value());
-      ++held_back;
     } else {
       EXPECT_EQ(status.code(), StatusCode::kUnavailable);
     }

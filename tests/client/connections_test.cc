@@ -92,9 +92,12 @@ class CountingSocket {
     stop_ = true;
     thread_.join();
     close(listen_);
+    for (const int one : held_) close(one);
   }
   const std::string& endpoint() const { return endpoint_; }
   int connects() const { return connects_; }
+  // From now on connections stay open and silent: to gRPC an attempt that is still going on.
+  void Hold() { holds_ = true; }
 
  private:
   void Run() {
@@ -103,8 +106,12 @@ class CountingSocket {
       if (poll(&ready, 1, 20) <= 0) continue;
       const int one = accept4(listen_, nullptr, nullptr, SOCK_CLOEXEC);
       if (one < 0) continue;
+      if (holds_) {
+        held_.push_back(one);
+      } else {
+        close(one);
+      }
       ++connects_;
-      close(one);
     }
   }
 
@@ -112,6 +119,8 @@ class CountingSocket {
   std::string endpoint_;
   std::atomic<bool> stop_ = false;
   std::atomic<int> connects_ = 0;
+  std::atomic<bool> holds_ = false;
+  std::vector<int> held_;
   std::thread thread_;
 };
 
@@ -132,6 +141,7 @@ TEST(Connections, WhatWasDialedForACallRestsAfterwards) {
   const auto second = connections.ForTry(0);
   EXPECT_NE(second, first);
   EXPECT_EQ(connections.redials(), 1u);
+  socket.Hold();
   const int before = socket.connects();
   second->GetState(/*try_to_connect=*/true);
   ASSERT_TRUE(Eventually([&] { return socket.connects() > before; }));

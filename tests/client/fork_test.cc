@@ -180,6 +180,8 @@ void RunsPrograms(const Terms& terms) {
   const char* const count = "exit $(ls /proc/self/fd | wc -l)";
   const int before = system(count);
   auto client = *terms.OpenMirrored();
+  // While gRPC connects, it briefly has descriptors that are not closed on exec.
+  CHECK_OK(client->Put("/c/k", "connected").status());
   int wrong = 0;
   absl::BlockingCounter answered(kPrograms);
   for (int i = 0; i < kPrograms; ++i) {

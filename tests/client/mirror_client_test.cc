@@ -9,6 +9,7 @@
 #include <mutex>
 #include <thread>
 
+#include "absl/strings/numbers.h"
 #include "absl/synchronization/notification.h"
 #include "base/strings.h"
 #include "client/disk/override_file.h"

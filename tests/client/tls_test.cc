@@ -9,6 +9,7 @@
 #include "absl/strings/str_replace.h"
 #include "base/clock.h"
 #include "base/pem.h"
+#include "client/call/server_check.h"
 #include "client/config/config_json.h"
 #include "client/config/endpoint.h"
 #include "client/config/tls_files.h"
@@ -108,6 +109,37 @@ TEST_F(TlsFilesTest, ABadFileNamesItsCauseAndLeavesTheLastGoodOnes) {
   EXPECT_THAT(files.Read().problem.ToString(), HasSubstr("too weak"));
 }
 
+TEST_F(TlsFilesTest, ACertificateOutsideItsDatesDoesNotReplaceAValidOne) {
+  TlsFiles files(tls_);
+  const auto good = files.Read().material;
+  ca_.Ended("client");
+  EXPECT_THAT(files.Read().problem.ToString(), HasSubstr("it has expired"));
+  ca_.Issue("client", {.begins = absl::Hours(1)});
+  EXPECT_THAT(files.Read().problem.ToString(), HasSubstr("not valid yet"));
+  EXPECT_EQ(files.last().material, good);
+  ca_.Client("client");
+  EXPECT_EQ(files.Read().problem, absl::OkStatus());
+  EXPECT_NE(files.last().material, good);
+}
+
+TEST_F(TlsFilesTest, TheOwnCheckOfAServerAcceptsShortWildcardsAndNothingElseNew) {
+  const auto check = [this](const Credentials& server, const std::string& host) {
+    return internal::CheckServer(ContentOf(ca_.ca_file()), ContentOf(server.cert_file), host)
+        .ToString();
+  };
+  const test::CertificateSpec spec = {.hosts = {"*.etcd"}};
+  EXPECT_EQ(check(ca_.Issue("s", spec), "a.etcd"), "OK");
+  EXPECT_EQ(check(Authority(ca_, "below").Issue("s", spec), "a.etcd"), "OK");
+  EXPECT_EQ(check(ca_.Issue("a.etcd", {.hosts = {}}), "a.etcd"), "OK");
+  EXPECT_THAT(check(ca_.Issue("a.other", spec), "a.other"), HasSubstr("is not in peer"));
+  EXPECT_THAT(check(ca_.Issue("10.0.0.1", {.hosts = {}}), "10.0.0.1"), HasSubstr("is not in peer"));
+  for (const Credentials& bad : {Authority(dir_ + "/twin").Issue("s", spec), ca_.Ended(),
+                                 ca_.Client("localhost"), ca_.Issue("weak", {.rsa_bits = 1024})}) {
+    EXPECT_THAT(check(bad, "localhost"), HasSubstr("verify failed")) << bad.cert_file;
+  }
+  EXPECT_FALSE(internal::CheckServer(ContentOf(ca_.ca_file()), "", "localhost").ok());
+}
+
 // With the batch stream, and without.
 class TlsCallTest : public WithTlsFiles, public ::testing::WithParamInterface<bool> {
  protected:
@@ -169,6 +201,18 @@ TEST_P(TlsCallTest, TheServerIsVerifiedUnlessToldOtherwise) {
   tls_.ca_file = "";
   EXPECT_THAT(Refusal(*Open()), HasSubstr("a CA of this system"));
   tls_.insecure_skip_verify = true;
+  EXPECT_EQ(Write(*Open()), absl::OkStatus());
+}
+
+TEST_P(TlsCallTest, TwoCasOfOneNameAreBothTrustedAndAThirdIsNot) {
+  const Authority second(dir_ + "/second");
+  tls_.ca_file = dir_ + "/both";
+  ReplaceContent(tls_.ca_file, ContentOf(ca_.ca_file()) + ContentOf(second.ca_file()));
+  Serve(Authority(dir_ + "/third").Server());
+  EXPECT_THAT(Refusal(*Open()), HasSubstr("not signed by a CA in " + tls_.ca_file));
+  Serve(second.Issue("server", {.hosts = {"elsewhere.example"}}));
+  EXPECT_THAT(Refusal(*Open()), HasSubstr("is not valid for 127.0.0.1"));
+  Serve(Authority(second, "below").Server());
   EXPECT_EQ(Write(*Open()), absl::OkStatus());
 }
 

@@ -15,6 +15,11 @@ add_test(NAME holdfast_compat COMMAND holdfast-compat)
 add_test(NAME holdfast_compat_tls COMMAND holdfast-compat --tls)
 set_tests_properties(holdfast_compat holdfast_compat_tls
   PROPERTIES LABELS compat TIMEOUT 600 SKIP_RETURN_CODE 77)
+# The cases expect the answers of etcd 3.4.23, and some earlier ones differ.
+execute_process(COMMAND ${HOLDFAST_TEST_ETCD} --version OUTPUT_VARIABLE etcd_says ERROR_QUIET)
+if(etcd_says MATCHES "etcd Version: ([0-9.]+)" AND CMAKE_MATCH_1 VERSION_LESS 3.4.23)
+  set_tests_properties(holdfast_compat holdfast_compat_tls PROPERTIES DISABLED ON)
+endif()
 
 # The suite's own parts, its checklist, and that every reason stands in the documentation.
 holdfast_test(compat_test compat PROGRAM compat_tests

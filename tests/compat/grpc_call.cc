@@ -54,8 +54,9 @@ std::unique_ptr<Message> NewMessage(const google::protobuf::Descriptor* type) {
 
 class NoErrors : public google::protobuf::io::ErrorCollector {
  public:
-  void AddError(int line, google::protobuf::io::ColumnNumber column,
-                const std::string& message) override {}
+  // Protobuf has renamed the method, so one of these overrides it.
+  void AddError(int, google::protobuf::io::ColumnNumber, const std::string&) {}
+  void RecordError(int, google::protobuf::io::ColumnNumber, absl::string_view) {}
 };
 
 std::string Bytes(const grpc::ByteBuffer& buffer) {
@@ -168,7 +169,7 @@ GrpcCall::Answer GrpcCall::Read(absl::Duration timeout) {
     if (ok) {
       answer.kind = Answer::Kind::kMessage;
       answer.message = NewMessage(method_->output_type());
-      answer.message->ParseFromString(Bytes(incoming_));
+      static_cast<void>(answer.message->ParseFromString(Bytes(incoming_)));
       return answer;
     }
     stream_->Finish(&status_, Tag(kTagFinish));

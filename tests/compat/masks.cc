@@ -216,7 +216,7 @@ std::string Masks::PrintValue(const Message& message, const FieldDescriptor& fie
       const int number = repeated ? r.GetRepeatedEnumValue(message, &field, index)
                                   : r.GetEnumValue(message, &field);
       const auto* value = field.enum_type()->FindValueByNumber(number);
-      return value == nullptr ? fmt::format("{}", number) : value->name();
+      return value == nullptr ? fmt::format("{}", number) : std::string(value->name());
     }
     default:
       return "<a type that etcd's API does not have>";

@@ -15,6 +15,7 @@
 #include "bench/cluster/dial.h"
 #include "bench/cluster/local_cluster.h"
 #include "program.h"
+#include "tests/outside_programs.h"
 #include "tests/source_path.h"
 
 namespace holdfast::compat {
@@ -177,8 +178,7 @@ TEST_P(OutsideClientsTest, NodesEtcd3) {
 
 TEST_P(OutsideClientsTest, PythonsGrpcio) {
   // Debian's own Python: python3-grpcio belongs to it.
-  ExpectScriptPasses(
-      {"/usr/bin/python3", "-B", SourcePath("tests/compat/clients/python_client.py")});
+  ExpectScriptPasses({kPythonPath, "-B", SourcePath("tests/compat/clients/python_client.py")});
 }
 
 TEST_P(OutsideClientsTest, CurlWithHttp1) { ExpectCurlIsServed("--http1.1", "1.1"); }
@@ -208,9 +208,11 @@ TEST_P(OutsideClientsTest, EtcdctlLogsIn) {
 
 TEST_P(OutsideClientsTest, PythonsEtcd3LogsIn) {
   if (!tls()) GTEST_SKIP() << "its grpcio sends no call credentials in plain text";
+  if (std::system(fmt::format("'{}' -c 'import etcd3' 2>/dev/null", kPythonPath).c_str()) != 0) {
+    GTEST_SKIP() << "Python's etcd3 is not installed";
+  }
   EnableAuth();
-  ExpectScriptPasses(
-      {"/usr/bin/python3", "-B", SourcePath("tests/compat/clients/python_login.py")});
+  ExpectScriptPasses({kPythonPath, "-B", SourcePath("tests/compat/clients/python_login.py")});
 }
 
 TEST_P(OutsideClientsTest, CurlLogsIn) {

@@ -122,7 +122,8 @@ Outcome Session::CtlProto(const std::string& rest) {
   const std::string bytes = program.ReadAll(kProgramTimeout);
   last_message_.reset(
       google::protobuf::MessageFactory::generated_factory()->GetPrototype(type)->New());
-  if (!last_message_->ParseFromString(bytes)) return {"no " + type->name() + ": " + bytes, false};
+  if (!last_message_->ParseFromString(bytes))
+    return {fmt::format("no {}: {}", type->name(), bytes), false};
   return {masks_.Print(*last_message_), false};
 }
 

@@ -11,12 +11,13 @@
 
 #include "absl/status/statusor.h"
 #include "case_file.h"
+#include "tests/outside_programs.h"
 
 namespace holdfast::compat {
 
 struct SuiteOptions {
   std::string cases_dir;
-  std::string etcd = "/usr/bin/etcd";
+  std::string etcd = kEtcdPath;
   std::string holdfastd;
   std::vector<std::string> holdfastd_args;  // behind those of a group
   bool tls = false;                         // both sides, with client certificates

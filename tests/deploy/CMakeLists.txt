@@ -1,12 +1,11 @@
-# What operators are given in deploy/. Debian's own Python: python3-yaml belongs to it.
-find_program(HOLDFAST_DEBIAN_PYTHON python3 PATHS /usr/bin NO_DEFAULT_PATH REQUIRED)
-foreach(name agent_deploy_test alerts_test deploy_test)
-  add_test(NAME ${name} COMMAND ${HOLDFAST_DEBIAN_PYTHON} -B
+# What operators are given in deploy/.
+foreach(name agent_deploy_test alerts_test deploy_test dev_test)
+  add_test(NAME ${name} COMMAND ${HOLDFAST_TEST_PYTHON} -B
     ${CMAKE_CURRENT_SOURCE_DIR}/${name}.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
   # 77: promtool is missing.
   set_tests_properties(${name} PROPERTIES LABELS deploy TIMEOUT 300 SKIP_RETURN_CODE 77)
 endforeach()
-add_test(NAME manual_test COMMAND ${HOLDFAST_DEBIAN_PYTHON} -B
+add_test(NAME manual_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
   ${CMAKE_CURRENT_SOURCE_DIR}/manual_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(manual_test PROPERTIES LABELS deploy TIMEOUT 300)
 holdfast_test(manual_text_test deploy SOURCES manual_text_test.cc LIBS holdfast_manual)

@@ -373,6 +373,21 @@ tests:
       - {alertname: HoldfastDataOld, eval_time: 8m}
 
   - interval: 1m
+    name: the link between two members is cut
+    input_series:
+      - {series: 'holdfast_peers_relayed{job="holdfast", instance="a"}', values: '1x20'}
+      - {series: 'holdfast_peers_relayed{job="holdfast", instance="c"}', values: '0x20'}
+    alert_rule_test:
+      - {alertname: HoldfastLinkCut, eval_time: 5m}
+      - alertname: HoldfastLinkCut
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: "a reaches another member only through a third"
+              runbook: docs/run/monitor.md#holdfastlinkcut
+
+  - interval: 1m
     name: two of three members run at one site
     input_series:
       - {series: 'holdfast_site_critical{job="holdfast", instance="a", site="east"}', values: '1x40'}

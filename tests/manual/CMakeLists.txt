@@ -1,5 +1,5 @@
 # The manual: its links, and the examples of each task page.
-set(python /usr/bin/python3 -B)
+set(python ${HOLDFAST_TEST_PYTHON} -B)
 add_test(NAME manual_links_test COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/links_test.py)
 add_test(NAME manual_page_test
   COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/page_test.py ${CMAKE_BINARY_DIR})

@@ -25,7 +25,7 @@ END
 systemctl enable --now holdfastd"""
 READY = "eventually curl -fs http://127.0.0.1:2379/readyz"
 # A checkout in which everything is built already.
-CHECKOUT = """cp $SOURCE/dev .; mkdir build; ln -s $BUILD/bin build/bin
+CHECKOUT = """cp -r $SOURCE/dev $SOURCE/deps .; mkdir build; ln -s $BUILD/bin build/bin
 echo 'build holdfastd holdfastctl holdfast-agent: phony' > build/build.ninja"""
 
 

@@ -90,7 +90,8 @@ class Frozen:
             for entry in database:
                 file = os.path.relpath(entry["file"], self.source_dir)
                 self.compiles[file] = shlex.split(entry["command"])
-            return "no work to do" in run(["ninja", "-n", *targets], self.build_dir)
+            # A dry run would stop at CMake's check of its globs, which always seems to be due.
+            return "no work to do" in run(["ninja", *targets], self.build_dir)
 
     def sources(self):
         for folder in SOURCE_FOLDERS:

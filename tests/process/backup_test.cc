@@ -8,6 +8,7 @@
 #include <thread>
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <nlohmann/json.hpp>
 
 #include "absl/time/clock.h"
@@ -15,6 +16,7 @@
 #include "client/ctl/backup/backup_file.h"
 #include "client/ctl/migrate/migrate.h"
 #include "client/ctl/remote/remote.h"
+#include "tests/outside_programs.h"
 #include "tests/process/member_calls.h"
 #include "tests/process/process_util.h"
 
@@ -178,8 +180,7 @@ TEST_F(BackupTest, AClusterIsRestoredAndNobodyTakesItForTheOldOne) {
   // etcdctl's own file is as good.
   const std::string theirs = Path("theirs");
   setenv("ETCDCTL_API", "3", 1);
-  end = RunToEnd(
-      {"/usr/bin/etcdctl", "--endpoints", cluster->endpoint(1), "snapshot", "save", theirs});
+  end = RunToEnd({kEtcdctlPath, "--endpoints", cluster->endpoint(1), "snapshot", "save", theirs});
   ASSERT_EQ(end.exit_code, 0) << end.output;
   const auto info = ctl::ReadBackup(theirs);
   ASSERT_TRUE(info.ok()) << info.status();
@@ -364,7 +365,7 @@ TEST_F(BackupTest, IncrementsLeadToEveryRevisionAndEndWithTheHistory) {
   // What was not yet backed up is compacted away: the next one is full again, and says why.
   Fill(*cluster, 50, 60);
   const StoreState now = StateOf(cluster->Endpoints());
-  end = RunToEnd({"/usr/bin/etcdctl", "--endpoints", cluster->endpoint(0), "compact",
+  end = RunToEnd({kEtcdctlPath, "--endpoints", cluster->endpoint(0), "compact",
                   fmt::format("{}", now.revision)});
   ASSERT_EQ(end.exit_code, 0) << end.output;
   end = backup();
@@ -440,7 +441,7 @@ class EtcdWriter {
 
 TEST_F(BackupTest, ALiveEtcdIsMovedOverWithNothingLostOrDoubled) {
   bench::LocalClusterOptions options;
-  options.binary = "/usr/bin/etcd";
+  options.binary = kEtcdPath;
   options.members = 1;
   options.root = testing::TempDir();
   const auto etcd = LocalCluster::Start(options);

@@ -22,17 +22,20 @@ class Cluster:
     by_name          URLs that others dial have host names instead of addresses.
     listen_by_name   So do the listen URLs, which etcd does not allow.
     peer_tls         Members use mutual TLS, with certificates for their host names.
+    priorities       The --leader-priority of some members.
     """
 
     def __init__(self, network: Network, program: list, sites: str = "ABC", *,
                  by_name: bool = False, listen_by_name: bool = False, peer_tls: bool = False,
-                 election_timeout_ms: int = 1000) -> None:
+                 election_timeout_ms: int = 1000,
+                 priorities: dict[str, int] | None = None) -> None:
         self.network, self.sites = network, sites
         self._program = program
         self._by_name = by_name or listen_by_name or peer_tls
         self._listen_by_name = listen_by_name
         self._peer_tls = peer_tls
         self._election_timeout_ms = election_timeout_ms
+        self._priorities = priorities or {}
         self._processes: dict[str, subprocess.Popen] = {}
         self.site_of_id: dict[str, str] = {}
 
@@ -59,6 +62,13 @@ class Cluster:
     def freeze(self, site: str) -> None:
         """Stops the member. Its kernel still acknowledges data, so not even TCP times out."""
         self._processes[site].send_signal(signal.SIGSTOP)
+
+    def delay_flushes(self, site: str, milliseconds: int) -> None:
+        """Makes each fsync and fdatasync of the member take that much longer."""
+        self.network.spawn(
+            site, ["strace", "-qq", "-f", "-o", "/dev/null", "-e", "trace=fsync,fdatasync",
+                   "-e", f"inject=fsync,fdatasync:delay_enter={milliseconds * 1000}",
+                   "-p", str(self._processes[site].pid)])
 
     def thaw(self) -> None:
         for process in self._processes.values():
@@ -128,6 +138,8 @@ class Cluster:
             "initial-cluster": ",".join(f"{one}={url}" for one, url in peer_urls.items()),
             "election-timeout": self._election_timeout_ms,
         }
+        if site in self._priorities:
+            flags["leader-priority"] = self._priorities[site]
         if self._peer_tls:
             flags |= {"peer-cert-file": directory / f"{site}.crt",
                       "peer-key-file": directory / f"{site}.key",

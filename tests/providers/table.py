@@ -2,7 +2,7 @@
 """Measures Holdfast and etcd on slow, lossy and silent networks, and prints one table.
 
 It runs the scenarios of the tests in this folder, with default timeouts. It needs root and an idle
-machine, and takes about eight minutes. The members keep their data in memory.
+machine, and takes about a quarter of an hour. The members keep their data in memory.
 """
 
 import argparse
@@ -10,12 +10,14 @@ import contextlib
 import shutil
 import statistics
 import sys
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import client_scenarios
 import member_scenarios
+import placement_scenarios
 import sandbox
 from client_scenarios import WITH_CLIENT_SITES
 from clients import MIRRORED_PREFIX, Agent, Library, Watch
@@ -89,6 +91,67 @@ def large_put(system: System, **quality) -> str:
         result = member_scenarios.large_put(cluster, **quality)
     slowest = max(result.gets, key=lambda call: call.seconds)
     return f"{result.elections}; {outcome(result.put)}; {outcome(slowest)}"
+
+
+def milliseconds(seconds: float) -> str:
+    return f"{seconds * 1000:.0f} ms"
+
+
+def put_after_slowdown(system: System, disk: bool) -> str:
+    with system.cluster() as cluster:
+        placement_scenarios.slow_down_leader(cluster, disk)
+        placement_scenarios.puts_for(cluster, "B", seconds=20)
+        return milliseconds(
+            placement_scenarios.median_seconds(lambda: cluster.member("B").put("key"), count=5))
+
+
+@row("Put; linearizable get at A while C leads", "85 ms")
+def distant_leader(system):
+    with system.cluster() as cluster:
+        cluster.move_leader("C")
+        member = cluster.member("A")
+        return "; ".join(milliseconds(placement_scenarios.median_seconds(request))
+                         for request in (lambda: member.put("key"), lambda: member.get("key")))
+
+
+@row("A get next to five other readers, to one alone: at A; at the leader C", "1.1")
+def shared_reads(system):
+    with system.cluster() as cluster:
+        cluster.move_leader("C")
+        times = [placement_scenarios.alone_and_among_readers(cluster, site) for site in "AC"]
+        return "; ".join(f"{among / alone:.2f}" for alone, among in times)
+
+
+@row("C wins an election: time until A or B leads", "30 s")
+def elected_far_away(system):
+    with system.cluster() as cluster:
+        placement_scenarios.elect(cluster, "C")
+        return recovery(wait_for, "a move", lambda: cluster.leader_seen_by("A") in ("A", "B"))
+
+
+@row("Put at B, 20 s after the leader's network became 400 ms slower", "200 ms")
+def slow_network(system):
+    return put_after_slowdown(system, disk=False)
+
+
+@row("Put at B, 20 s after the leader's disk became 400 ms slower", "200 ms")
+def slow_disk(system):
+    return put_after_slowdown(system, disk=True)
+
+
+@row("From 5 s after B is cut from the leader: puts at B; a watch's next event", "all; 1 s")
+def cut_from_leader(system):
+    with system.cluster() as cluster:
+        cluster.move_leader("A")
+        program = "etcdctl" if system.is_etcd else system.build / "bin/holdfastctl"
+        watch = Watch(program, cluster, "B", MIRRORED_PREFIX, endpoints=[cluster.endpoint("B")])
+        cluster.network.cut("A", "B")
+        time.sleep(5)
+        puts = placement_scenarios.puts_for(cluster, "B", seconds=5)
+        cluster.member("A").put(MIRRORED_PREFIX + "key", "during the cut")
+        event = recovery(wait_for, "an event",
+                         lambda: watch.has_seen(MIRRORED_PREFIX + "key", "during the cut"))
+        return f"{successes(puts)}; {event}"
 
 
 @row("A quiet watch continues after its member goes silent", "13 s")

@@ -1,7 +1,7 @@
 // Auth T6, against the RFCs' examples and PyJWT (other_jwt.py).
 #include "base/jwt.h"
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 #include <gmock/gmock.h>
 #include <openssl/err.h>
 #include <sys/stat.h>
@@ -11,6 +11,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_replace.h"
 #include "server/auth/jwt_tokens.h"
+#include "tests/outside_programs.h"
 #include "tests/secrets/scratch.h"
 #include "tests/source_path.h"
 
@@ -32,7 +33,7 @@ class Jwt : public testing::Test {
     return files;
   }
   static int PyJwt(std::string_view verb) {
-    return std::system(fmt::format("/usr/bin/python3 -B '{}' {} '{}'",
+    return std::system(fmt::format("'{}' -B '{}' {} '{}'", kPythonPath,
                                    std::string(SourcePath("tests/secrets/other_jwt.py")), verb,
                                    Files().Path(""))
                            .c_str());

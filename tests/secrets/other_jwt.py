@@ -36,8 +36,10 @@ def sign():
         Path(f"{method}.theirs").write_text(jwt.encode(CLAIMS, key, method, headers={"kid": "any"}))
     save("pkcs1", long, forms.PrivateFormat.TraditionalOpenSSL, forms.PublicFormat.PKCS1)
     save("locked", keys["ES256"], lock=forms.BestAvailableEncryption(b"passphrase"))
-    for bits in (512, 1024):
-        save(f"rsa{bits}", rsa.generate_private_key(65537, bits))
+    save("rsa1024", rsa.generate_private_key(65537, 1024))
+    short = rsa.RSAPublicNumbers(65537, 2**512 - 1).public_key()  # too short to be generated
+    Path("rsa512.pub").write_bytes(
+        short.public_bytes(forms.Encoding.PEM, forms.PublicFormat.SubjectPublicKeyInfo))
     Path("none.theirs").write_text(jwt.encode(CLAIMS, None, "none"))
     Path("crit.theirs").write_text(jwt.encode(CLAIMS, keys["HS256"], "HS256", headers={"crit": ["x"], "x": 1}))
     jwt.register_algorithm("misnamed", jwt.algorithms.get_default_algorithms()["HS256"])

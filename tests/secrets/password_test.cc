@@ -1,6 +1,6 @@
 #include "base/password.h"
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 #include <gmock/gmock.h>
 
 #include "absl/strings/escaping.h"

@@ -85,6 +85,16 @@ TEST_P(Dialing, ThePortMustBeTheHostThatWasDialed) {
   EXPECT_EQ(Dial(port, good_), "in") << "nobody asks where a dialer comes from";
 }
 
+TEST_P(Dialing, AWildcardCoversOneLabelAsInGo) {
+  const TlsOptions port = Showing(ca_.Issue("b", {.hosts = {"*.etcd", "*.my_pods.example", "*"}}));
+  for (const char* host : {"b.etcd", "B.ETCD", "etcd_0.etcd", "b.my_pods.example"}) {
+    EXPECT_EQ(Dial(good_, port, host), "in") << host;
+  }
+  for (const char* host : {"etcd", "a.b.etcd", "b.etcd.example", "betcd", "b"}) {
+    EXPECT_EQ(Dial(good_, port, host), "dialer: hostname mismatch") << host;
+  }
+}
+
 TEST_P(Dialing, BothEndsMakeTheSameChecks) {
   ExpectRefusedBothWays(good_, foreign_, "unable to get local issuer certificate");
   ExpectRefusedBothWays(good_, ca_.Ended(), "certificate has expired");

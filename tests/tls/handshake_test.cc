@@ -262,6 +262,28 @@ TEST_F(Handshakes, HalfARotationLeavesTheOldPair) {
   EXPECT_EQ(Outcome({.host = "next"}), "in");
 }
 
+TEST_F(Handshakes, ACertificateOutsideItsDatesReplacesOnlyAnotherSuch) {
+  Open();
+  ca_.Ended("server");
+  EXPECT_THAT(context_->Reload().ToString(), HasSubstr("server.crt is valid only from"));
+  EXPECT_EQ(Outcome(), "in");
+  ca_.Issue("server", {.begins = absl::Hours(1)});
+  EXPECT_FALSE(context_->Reload().ok());
+  EXPECT_EQ(Outcome(), "in");
+  EXPECT_TRUE(context_->Reload(absl::Now() + absl::Hours(2)).ok());
+  EXPECT_NE(Outcome(), "in");
+  ca_.Ended("server");
+  EXPECT_TRUE(context_->Reload().ok());
+}
+
+TEST_P(ClientCertificates, AnExpiredCaDoesNotReplaceAValidOne) {
+  options_.trusted_ca_file = File(ContentOf(ca_.ca_file()));
+  Open();
+  File(ContentOf(ca_.Issue("old", {.usage = "", .ends = -absl::Hours(1)}).cert_file));
+  EXPECT_THAT(context_->Reload().ToString(), HasSubstr("is valid only from"));
+  EXPECT_EQ(Of(alice_), "in");
+}
+
 TEST_F(Handshakes, GoOnWhileFilesAreReloaded) {
   options_.trusted_ca_file = ca_.ca_file();
   options_.crl_file = ca_.Revoke({});

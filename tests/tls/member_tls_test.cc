@@ -192,6 +192,22 @@ TEST_F(TlsOfMember, PlainHttpMustCallItByAKnownName) {
   EXPECT_EQ(Ask("POST", "strange").status, 0);
 }
 
+TEST_F(TlsOfMember, BehindAProxyThatReplacesHostTheBrowserSaysWhosePageItIs) {
+  StartWithFiles();
+  const auto is_served = [this](const char* host, const char* site) {
+    HttpRequest request;
+    request.method = "POST";
+    request.headers = {{"host", host}, {"origin", "https://public"}, {"sec-fetch-site", site}};
+    HttpHeaders added;
+    return !tls_->Screen(request, &added).has_value();
+  };
+  EXPECT_TRUE(is_served("10.0.0.1:2379", "same-origin"));
+  for (const char* site : {"same-site", "cross-site", ""}) {
+    EXPECT_FALSE(is_served("10.0.0.1:2379", site)) << site;
+  }
+  EXPECT_FALSE(is_served("strange", "same-origin"));
+}
+
 TEST_F(TlsOfMember, APageMustBeItsOwnOrNamed) {
   StartWithFiles({"--cors=https://ui"});
   EXPECT_EQ(Ask("POST", "h:1", "https://h:1", true).status, 0);

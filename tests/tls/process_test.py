@@ -102,7 +102,9 @@ class Tls(unittest.TestCase):
         self.shell("".join(REVOKE) + """
             issue bob; new foreign; new ended
             openssl req -new -key ended.key -subj /CN=ended -out ended.csr
-            openssl x509 -req -in ended.csr -CA ca.crt -CAkey ca.key -days -1 -out ended.crt""")
+            printf '%s\\n' serial=serial '[any]' commonName=supplied >> ca.cnf; echo 01 > serial
+            openssl ca -config ca.cnf -batch -policy any -outdir . -notext \\
+                -startdate 20200101000000Z -enddate 20210101000000Z -in ended.csr -out ended.crt""")
         member = self.start(f"{SERVE} --client-crl-file revoked.crl")
         [url] = member.urls()
         for name, alert in (("", "certificate required"), ("ended", "certificate expired"),

@@ -4,6 +4,7 @@ target_compile_options(holdfast_stepped_port PRIVATE ${HOLDFAST_TEST_OPTIONS})
 
 holdfast_test(wire_test server
   SOURCES bounds_test.cc calls_test.cc fairness_test.cc handshake_test.cc
+    http_request_parser_test.cc inner_services_test.cc
   LIBS holdfast_stepped_port OpenSSL::SSL)
 
 # Built by ./dev fuzz, with clang.

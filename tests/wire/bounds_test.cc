@@ -49,11 +49,32 @@ TEST(Bounds, WhatBreaksTheProtocolEndsItsConnectionAlone) {
   EXPECT_TRUE(other.IsServed(1));
 }
 
-TEST(Bounds, AMalformedHeadOrAnIgnoredWindowEndsOnlyItsStream) {
+TEST(Bounds, TheLastWordsOfAGoClientAreNoProtocolError) {
+  SteppedPort port;
+  Client client(&port);
+  ASSERT_TRUE(client.IsServed(1));
+  client.Send(Frame(NGHTTP2_GOAWAY, 0, 0, Number(1) + Number(NGHTTP2_NO_ERROR) + "shutdown"));
+  EXPECT_THAT(client.goaway, HasSubstr("NO_ERROR"));
+  EXPECT_TRUE(client.closed);
+  EXPECT_EQ(port.refused(Refusals::kProtocol), 0);
+}
+
+TEST(Bounds, AnIgnoredWindowIsAFlowControlError) {
   SteppedPort port;
   Client client(&port);
   client.Send(Call(1, "Chat", {{"hold", ""}}) + Data(1, std::string(2 << 20, '\0'), false));
-  EXPECT_EQ(client.streams[1].reset, NGHTTP2_FLOW_CONTROL_ERROR);
+  if (nghttp2_version(0x014300) == nullptr) {
+    EXPECT_EQ(client.streams[1].reset, NGHTTP2_FLOW_CONTROL_ERROR);
+    EXPECT_TRUE(client.IsServed(3));
+  } else {  // From 1.67 on, nghttp2 ends the connection.
+    EXPECT_THAT(client.goaway, HasSubstr("FLOW_CONTROL_ERROR"));
+  }
+  EXPECT_TRUE(Client(&port).IsServed(1));
+}
+
+TEST(Bounds, AMalformedHeadEndsOnlyItsStream) {
+  SteppedPort port;
+  Client client(&port);
   client.Send(Call(3, "Say", {{"Capital", "x"}}));
   EXPECT_EQ(client.streams[3].reset, NGHTTP2_PROTOCOL_ERROR);
   client.Wait(1min);

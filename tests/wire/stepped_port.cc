@@ -52,7 +52,7 @@ class Checked : public Reactor {
   bool cancelled_ = false;
 };
 
-struct Flooding final : Checked<grpc::ServerWriteReactor<BytesValue>> {
+struct Flooding final : Checked<WriteReactor<BytesValue>> {
   static constexpr int kMessages = 1000;
   using Checked::Checked;
   void OnWriteDone(bool ok) override {
@@ -63,7 +63,7 @@ struct Flooding final : Checked<grpc::ServerWriteReactor<BytesValue>> {
   int left = kMessages;
 };
 
-struct Chatting final : Checked<grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>> {
+struct Chatting final : Checked<BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>> {
   using Checked::Checked;
   void OnReadDone(bool ok) override { ok ? StartWrite(&message) : End(); }
   void OnWriteDone(bool ok) override { ok ? StartRead(&message) : End(); }
@@ -79,13 +79,12 @@ class TestService final : public RpcService {
   }
 
  private:
-  grpc::ServerUnaryReactor* Say(CallContext* context, const BytesValue* request,
-                                BytesValue* response) {
-    auto* const reactor = new Checked<grpc::ServerUnaryReactor>(seen_, context);
+  UnaryReactor* Say(CallContext* context, const BytesValue* request, BytesValue* response) {
+    auto* const reactor = new Checked<UnaryReactor>(seen_, context);
     return reactor->Begin([=] { Answer(context, request, response, reactor); });
   }
   static void Answer(CallContext* context, const BytesValue* request, BytesValue* response,
-                     Checked<grpc::ServerUnaryReactor>* reactor) {
+                     Checked<UnaryReactor>* reactor) {
     if (context->Metadata("patient") && !context->IsCancelled() && !context->HasRoomForResponse()) {
       return context->WaitForRoom([=] { Answer(context, request, response, reactor); });
     }
@@ -95,12 +94,12 @@ class TestService final : public RpcService {
     if (context->Metadata("large")) response->mutable_value()->resize(SteppedPort::kLargeBytes);
     reactor->End();
   }
-  grpc::ServerWriteReactor<BytesValue>* Flood(CallContext* context, const BytesValue* request) {
+  WriteReactor<BytesValue>* Flood(CallContext* context, const BytesValue* request) {
     auto* const reactor = new Flooding(seen_, context);
     reactor->message = request;
     return reactor->Begin([=] { reactor->StartWrite(request); });
   }
-  grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* Chat(CallContext* context) {
+  BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* Chat(CallContext* context) {
     auto* const reactor = new Chatting(seen_, context);
     return reactor->Begin([=] {
       reactor->StartSendInitialMetadata();

@@ -25,13 +25,13 @@ namespace {
 
 // Descriptors are found by name, which alone would not link their files in.
 void LinkDescriptors() {
-  etcdserverpb::RangeRequest::descriptor();
-  etcdserverpb::AuthStatusRequest::descriptor();
-  v3electionpb::LeaderRequest::descriptor();
-  v3lockpb::LockRequest::descriptor();
-  v1::HistoryRequest::descriptor();
-  v1::OverviewRequest::descriptor();
-  v1::WhoAmIRequest::descriptor();
+  static_cast<void>(etcdserverpb::RangeRequest::descriptor());
+  static_cast<void>(etcdserverpb::AuthStatusRequest::descriptor());
+  static_cast<void>(v3electionpb::LeaderRequest::descriptor());
+  static_cast<void>(v3lockpb::LockRequest::descriptor());
+  static_cast<void>(v1::HistoryRequest::descriptor());
+  static_cast<void>(v1::OverviewRequest::descriptor());
+  static_cast<void>(v1::WhoAmIRequest::descriptor());
 }
 
 struct UnaryCall {

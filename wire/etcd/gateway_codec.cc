@@ -95,8 +95,8 @@ absl::StatusOr<grpc::ByteBuffer> JsonToGrpc(const google::protobuf::Descriptor* 
     if (!strict.ok()) return strict.status();
     google::protobuf::util::JsonParseOptions options;
     options.ignore_unknown_fields = true;
-    const auto parsed = google::protobuf::util::JsonStringToMessage(
-        google::protobuf::StringPiece(*strict), message.get(), options);
+    const auto parsed =
+        google::protobuf::util::JsonStringToMessage(*strict, message.get(), options);
     if (!parsed.ok()) {
       return absl::InvalidArgumentError(
           absl::string_view(parsed.message().data(), parsed.message().size()));

@@ -4,7 +4,7 @@
 
 namespace holdfast::server {
 
-class GrpcHealth::Watcher final : public grpc::ServerWriteReactor<Response> {
+class GrpcHealth::Watcher final : public WriteReactor<Response> {
  public:
   Watcher(GrpcHealth* health, Response::ServingStatus first) : health_(health) {
     response_.set_status(first);
@@ -13,7 +13,7 @@ class GrpcHealth::Watcher final : public grpc::ServerWriteReactor<Response> {
 
   void SayNotServing() {
     response_.set_status(Response::NOT_SERVING);
-    StartWriteAndFinish(&response_, {}, grpc::Status::OK);
+    StartWriteAndFinish(&response_, grpc::Status::OK);
   }
 
  private:
@@ -46,19 +46,18 @@ void GrpcHealth::Stop() {
   for (Watcher* watcher : std::exchange(waiting_, {})) watcher->SayNotServing();
 }
 
-grpc::ServerUnaryReactor* GrpcHealth::Check(CallContext* context, const Request* request,
-                                            Response* response) {
+UnaryReactor* GrpcHealth::Check(CallContext* context, const Request* request, Response* response) {
   const std::lock_guard lock(mutex_);
   response->set_status(stopped_ ? Response::NOT_SERVING : Response::SERVING);
-  grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+  UnaryReactor* const reactor = context->DefaultReactor();
   reactor->Finish(request->service().empty()
                       ? grpc::Status::OK
                       : grpc::Status(grpc::StatusCode::NOT_FOUND, "service name unknown"));
   return reactor;
 }
 
-grpc::ServerWriteReactor<GrpcHealth::Response>* GrpcHealth::Watch(CallContext* /*context*/,
-                                                                  const Request* request) {
+WriteReactor<GrpcHealth::Response>* GrpcHealth::Watch(CallContext* /*context*/,
+                                                      const Request* request) {
   const std::lock_guard lock(mutex_);
   if (!request->service().empty()) return new Watcher(this, Response::SERVICE_UNKNOWN);
   return new Watcher(this, stopped_ ? Response::NOT_SERVING : Response::SERVING);

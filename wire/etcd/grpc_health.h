@@ -21,8 +21,8 @@ class GrpcHealth final : public RpcService {
   using Response = grpc::health::v1::HealthCheckResponse;
   class Watcher;
 
-  grpc::ServerUnaryReactor* Check(CallContext* context, const Request* request, Response* response);
-  grpc::ServerWriteReactor<Response>* Watch(CallContext* context, const Request* request);
+  UnaryReactor* Check(CallContext* context, const Request* request, Response* response);
+  WriteReactor<Response>* Watch(CallContext* context, const Request* request);
 
   std::mutex mutex_;
   bool stopped_ = false;

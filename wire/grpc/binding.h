@@ -1,13 +1,11 @@
-// The seam (Wire W1): gRPC's reactors, which services are written against, bound to calls of ours.
+// Connects a service's reactor to a call (Wire W1).
 //
-// A reactor talks to one of gRPC's abstract classes, ServerCallbackUnary and its kin. A binding is
-// such a class for one kind of method: it holds the typed messages, so that the call knows only
-// bytes. It has no state of the call, and no lock.
+// A binding knows the message types of one method and holds the messages, so that the call knows
+// only bytes. It has no state of the call, and no lock.
 #pragma once
 
 #include <google/protobuf/message.h>
 #include <grpcpp/support/byte_buffer.h>
-#include <grpcpp/support/server_callback.h>
 
 #include <functional>
 #include <string_view>
@@ -16,6 +14,7 @@
 #include "absl/status/statusor.h"
 #include "wire/grpc/call_context.h"
 #include "wire/grpc/field_count.h"
+#include "wire/grpc/reactor.h"
 
 namespace holdfast::server {
 
@@ -35,7 +34,6 @@ class BoundCall : public CallContext {
   ~BoundCall() = default;
 };
 
-// Threads: the call's loop.
 class Binding {
  public:
   virtual ~Binding() = default;
@@ -45,10 +43,10 @@ class Binding {
   // The one request; null if they come as a stream.
   virtual const google::protobuf::Message* request() const { return nullptr; }
   // Calls the service, and returns its reactor.
-  virtual grpc::internal::ServerReactor* Start() = 0;
-  virtual void OnHeadSent(bool ok) = 0;
-  virtual void OnRead(bool /*ok*/) {}
-  virtual void OnWritten(bool /*ok*/) {}
+  virtual ServerReactor* Start() = 0;
+  // These may come before Start has returned.
+  void OnRead(bool ok) { reactor_->OnReadDone(ok); }
+  void OnWritten(bool ok) { reactor_->OnWriteDone(ok); }
 
  protected:
   static absl::StatusOr<size_t> ParseInto(std::string_view bytes, size_t max_fields,
@@ -67,116 +65,97 @@ class Binding {
     grpc::ByteBuffer(&slice, 1).Swap(message);
     return bytes.size();
   }
+
+  ServerReactor* reactor_ = nullptr;
 };
 
 // `Arguments`: what the service's method takes after its context.
-template <class Abstract, class Reactor, class... Arguments>
-class BindingOf : public Binding, public Abstract {
+template <class Request, class Response, class Reactor, class... Arguments>
+class BindingOf : public Binding, private ServerReactor::Operations {
  public:
   using Handler = std::function<Reactor*(CallContext*, Arguments...)>;
   BindingOf(const Handler* handler, BoundCall* call) : call_(call), handler_(handler) {}
 
-  void OnHeadSent(bool ok) override { reactor_->OnSendInitialMetadataDone(ok); }
-  void SendInitialMetadata() override { call_->SendHead(); }
+  absl::StatusOr<size_t> Parse(std::string_view message, size_t max_fields) final {
+    return ParseInto(message, max_fields, wanted_);
+  }
 
  protected:
   Reactor* Bind(Arguments... arguments) {
-    reactor_ = (*handler_)(call_, arguments...);
-    this->BindReactor(reactor_);
-    return reactor_;
+    Reactor* const reactor = (*handler_)(call_, arguments...);
+    reactor_ = reactor;
+    reactor->Bind(this);
+    return reactor;
   }
 
   BoundCall* const call_;
-  Reactor* reactor_ = nullptr;
+  Request* wanted_ = nullptr;  // where the next request goes
 
  private:
-  // For gRPC's own count of what is outstanding, which would end calls on its threads: unused.
-  grpc::internal::ServerReactor* reactor() override { return reactor_; }
-  void CallOnDone() override {}
+  void SendHead() final { call_->SendHead(); }
+  void Read(void* request) final {
+    wanted_ = static_cast<Request*>(request);
+    Request().Swap(wanted_);  // the one before is no longer charged
+    call_->Read();
+  }
+  void Write(const void* response) final {
+    call_->Stage(*static_cast<const Response*>(response));
+    call_->Write();
+  }
+  void Finish(const void* last_response, grpc::Status status) override {
+    if (last_response != nullptr) call_->Stage(*static_cast<const Response*>(last_response));
+    call_->Finish(std::move(status), /*with_message=*/last_response != nullptr);
+  }
 
   const Handler* const handler_;
 };
 
 template <class Request, class Response>
-class UnaryBinding final : public BindingOf<grpc::ServerCallbackUnary, grpc::ServerUnaryReactor,
-                                            const Request*, Response*> {
+class UnaryBinding final
+    : public BindingOf<Request, Response, UnaryReactor, const Request*, Response*> {
  public:
-  using UnaryBinding::BindingOf::BindingOf;
-
-  absl::StatusOr<size_t> Parse(std::string_view message, size_t max_fields) override {
-    return this->ParseInto(message, max_fields, &request_);
+  UnaryBinding(const typename UnaryBinding::Handler* handler, BoundCall* call)
+      : UnaryBinding::BindingOf(handler, call) {
+    this->wanted_ = &request_;
   }
+
   const google::protobuf::Message* request() const override { return &request_; }
-  grpc::internal::ServerReactor* Start() override { return this->Bind(&request_, &response_); }
-  void Finish(grpc::Status status) override {
+  ServerReactor* Start() override { return this->Bind(&request_, &response_); }
+
+ private:
+  void Finish(const void* /*last_response*/, grpc::Status status) override {
     const bool ok = status.ok();
     if (ok) this->call_->Stage(response_);
     Response().Swap(&response_);  // a slow reader holds its answer once, not twice
     this->call_->Finish(std::move(status), ok);
   }
 
- private:
   Request request_;
   Response response_;
 };
 
-template <class Response, class Base>
-class Writing : public Base {
- public:
-  using Base::Base;
-
-  void OnWritten(bool ok) override { this->reactor_->OnWriteDone(ok); }
-  void Write(const Response* message, grpc::WriteOptions /*options*/) override {
-    this->call_->Stage(*message);
-    this->call_->Write();
-  }
-  void WriteAndFinish(const Response* message, grpc::WriteOptions /*options*/,
-                      grpc::Status status) override {
-    this->call_->Stage(*message);
-    this->call_->Finish(std::move(status), /*with_message=*/true);
-  }
-  void Finish(grpc::Status status) override {
-    this->call_->Finish(std::move(status), /*with_message=*/false);
-  }
-};
-
 template <class Request, class Response>
 class WriterBinding final
-    : public Writing<Response, BindingOf<grpc::ServerCallbackWriter<Response>,
-                                         grpc::ServerWriteReactor<Response>, const Request*>> {
+    : public BindingOf<Request, Response, WriteReactor<Response>, const Request*> {
  public:
-  using WriterBinding::Writing::Writing;
-
-  absl::StatusOr<size_t> Parse(std::string_view message, size_t max_fields) override {
-    return this->ParseInto(message, max_fields, &request_);
+  WriterBinding(const typename WriterBinding::Handler* handler, BoundCall* call)
+      : WriterBinding::BindingOf(handler, call) {
+    this->wanted_ = &request_;
   }
+
   const google::protobuf::Message* request() const override { return &request_; }
-  grpc::internal::ServerReactor* Start() override { return this->Bind(&request_); }
+  ServerReactor* Start() override { return this->Bind(&request_); }
 
  private:
   Request request_;
 };
 
 template <class Request, class Response>
-class BidiBinding final
-    : public Writing<Response, BindingOf<grpc::ServerCallbackReaderWriter<Request, Response>,
-                                         grpc::ServerBidiReactor<Request, Response>>> {
+class BidiBinding final : public BindingOf<Request, Response, BidiReactor<Request, Response>> {
  public:
-  using BidiBinding::Writing::Writing;
+  using BidiBinding::BindingOf::BindingOf;
 
-  absl::StatusOr<size_t> Parse(std::string_view message, size_t max_fields) override {
-    return this->ParseInto(message, max_fields, wanted_);
-  }
-  grpc::internal::ServerReactor* Start() override { return this->Bind(); }
-  void OnRead(bool ok) override { this->reactor_->OnReadDone(ok); }
-  void Read(Request* message) override {
-    Request().Swap(message);  // the one before is no longer charged
-    wanted_ = message;
-    this->call_->Read();
-  }
-
- private:
-  Request* wanted_ = nullptr;
+  ServerReactor* Start() override { return this->Bind(); }
 };
 
 }  // namespace holdfast::server

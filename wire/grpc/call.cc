@@ -36,10 +36,6 @@ absl::Status NoRoomToGoOn() {
       "effect");
 }
 
-class PlainReactor final : public grpc::ServerUnaryReactor {
-  void OnDone() override {}
-};
-
 class GrpcCall final : public Http2Stream,
                        public BoundCall,
                        public std::enable_shared_from_this<GrpcCall> {
@@ -54,9 +50,7 @@ class GrpcCall final : public Http2Stream,
         staged_charge_(account_.get()),
         connection_(connection),
         charge_(account_.get()),
-        since_(worker_->loop->now()) {
-    witness_seat_ = &witness_;
-  }
+        since_(worker_->loop->now()) {}
 
   // Http2Stream.
   void OnHead() override;
@@ -81,7 +75,6 @@ class GrpcCall final : public Http2Stream,
   bool HasRoomForResponse() const override { return shares_->room.HasRoom(); }
   void WaitForRoom(EventLoop::Task then) override;
   void TryCancel() override;
-  grpc::ServerUnaryReactor* DefaultReactor() override { return &plain_reactor_; }
 
   // BoundCall.
   void SendHead() override { Ask<&GrpcCall::OnHeadWanted>(); }
@@ -140,7 +133,6 @@ class GrpcCall final : public Http2Stream,
   const std::shared_ptr<CallShares> shares_;
   Http2Head head_;
   Time deadline_ = Time::max();
-  std::shared_ptr<Witness> witness_;
 
   // The service's, until it asks for the step that takes them.
   std::optional<Outgoing> staged_;  // nullopt: there was no room for it
@@ -157,10 +149,9 @@ class GrpcCall final : public Http2Stream,
   Http2Connection* connection_;  // null: the stream is closed
   Ledger::Charge charge_;
   Time since_;  // the request began; later, the client last took something of the answer
-  PlainReactor plain_reactor_;
   std::unique_ptr<Binding> binding_;
-  grpc::internal::ServerReactor* reactor_ = nullptr;  // null: the service does not have the call
-  std::shared_ptr<GrpcCall> self_;                    // while it has, or the doorkeeper
+  ServerReactor* reactor_ = nullptr;  // null: the service does not have the call
+  std::shared_ptr<GrpcCall> self_;    // while it has, or the doorkeeper
   bool reading_ = false;
   bool writing_ = false;
   bool finished_ = false;
@@ -171,6 +162,7 @@ class GrpcCall final : public Http2Stream,
   size_t unconsumed_ = 0;            // bytes for which the window was not opened again
   size_t request_bytes_ = 0;         // of the message that the service has
   bool request_ended_ = false;
+  const SteadyTime begun_ = SteadyNow();
 
   Outgoing out_;
   bool head_sent_ = false;
@@ -284,7 +276,7 @@ absl::Status GrpcCall::ParseNext() {
   const absl::StatusOr<size_t> parsed_bytes =
       binding_->Parse(*message, worker_->limits.max_request_fields);
   if (!parsed_bytes.ok()) return parsed_bytes.status();
-  route_.counts->received.Add();
+  route_.counts->CountReceived(message->size());
   request_bytes_ = *parsed_bytes;
   in_->Shrink();
   UpdateCharge();
@@ -385,9 +377,7 @@ void GrpcCall::Stage(const google::protobuf::MessageLite& message) {
 }
 
 void GrpcCall::Finish(grpc::Status status, bool with_message) {
-  if (witness_ != nullptr) {
-    witness_->OnEnd({static_cast<absl::StatusCode>(status.error_code()), status.error_message()});
-  }
+  TellWitnessOfEnd(status);
   service_status_ = std::move(status);
   finishes_with_message_ = with_message;
   if (with_message && staged_.has_value() && staged_->size() > kSmallAnswerBytes) {
@@ -398,7 +388,6 @@ void GrpcCall::Finish(grpc::Status status, bool with_message) {
 
 void GrpcCall::OnHeadWanted() {
   if (open()) SendWhatIsQueued();
-  binding_->OnHeadSent(open());
 }
 
 void GrpcCall::OnWriteWanted() {
@@ -419,10 +408,10 @@ void GrpcCall::QueueStaged() {
   if (!open()) return;
   if (!message.has_value()) return RefuseForRoom();
   if (out_.size() == 0) since_ = worker_->loop->now();
+  route_.counts->CountSent(message->size());
   out_.Append(*std::move(message));
   shared_key_ = out_.shared_key();
   if (shared_key_ != nullptr) ++worker_->sharers[shared_key_];
-  route_.counts->sent.Add();
   UpdateCharge();
   SendWhatIsQueued();
 }
@@ -506,9 +495,7 @@ Http2Stream::Time GrpcCall::Look(Time now) {
 
 void GrpcCall::OnClosed(bool answered) {
   connection_ = nullptr;
-  const int code = answered ? status_->error_code() : grpc::StatusCode::CANCELLED;
-  const bool known = code >= 0 && code < CallCounts::kCodes;
-  route_.counts->handled[known ? code : grpc::StatusCode::UNKNOWN].Add();
+  route_.counts->CountEnd(answered ? status_->error_code() : grpc::StatusCode::CANCELLED, begun_);
   in_.reset();
   out_.Clear();
   StopSharing();

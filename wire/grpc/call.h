@@ -6,26 +6,16 @@
 // happens.
 #pragma once
 
-#include <array>
 #include <cstdint>
 #include <memory>
 
-#include "base/counter.h"
+#include "wire/grpc/call_counts.h"
 #include "wire/http2/stream.h"
 
 namespace holdfast::server {
 
 class Http2Connection;
 struct RpcMethod;
-
-// Of one method.
-struct CallCounts {
-  static constexpr int kCodes = 17;  // OK to UNAUTHENTICATED
-  base::Counter started;
-  base::Counter received;  // messages
-  base::Counter sent;
-  std::array<base::Counter, kCodes> handled;
-};
 
 // Both outlive the call.
 struct CallRoute {

@@ -4,8 +4,6 @@
 // Threads: all, but AddTrailingMetadata one at a time.
 #pragma once
 
-#include <grpcpp/support/server_callback.h>
-
 #include <memory>
 #include <optional>
 #include <string>
@@ -16,6 +14,7 @@
 #include "absl/functional/function_ref.h"
 #include "absl/time/time.h"
 #include "wire/caller.h"
+#include "wire/grpc/reactor.h"
 #include "wire/grpc/witness.h"
 
 namespace holdfast::server {
@@ -42,12 +41,8 @@ class CallContext {
   const Caller& caller() const { return caller_; }
   void set_caller(const Caller& caller) { caller_ = caller; }
   // Likewise. Null: nobody listens.
-  std::shared_ptr<Witness> witness() const {
-    return witness_seat_ != nullptr ? *witness_seat_ : nullptr;
-  }
-  void set_witness(std::shared_ptr<Witness> witness) {
-    if (witness_seat_ != nullptr) witness_seat_->swap(witness);
-  }
+  const std::shared_ptr<Witness>& witness() const { return witness_; }
+  void set_witness(std::shared_ptr<Witness> witness) { witness_ = std::move(witness); }
 
   // Wire W10: false while the connection has so much to send that a response which may be large
   // should not be made yet.
@@ -60,15 +55,20 @@ class CallContext {
   // Breaks the call off. Its reactor still has to finish.
   virtual void TryCancel() = 0;
   // For a unary call that needs no reaction.
-  virtual grpc::ServerUnaryReactor* DefaultReactor() = 0;
+  UnaryReactor* DefaultReactor() { return &plain_reactor_; }
 
  protected:
   ~CallContext() = default;
 
-  std::shared_ptr<Witness>* witness_seat_ = nullptr;  // of whoever sees the call end
+  void TellWitnessOfEnd(const grpc::Status& status) const {
+    if (witness_ == nullptr) return;
+    witness_->OnEnd({static_cast<absl::StatusCode>(status.error_code()), status.error_message()});
+  }
 
  private:
   Caller caller_;
+  std::shared_ptr<Witness> witness_;
+  PlainReactor plain_reactor_;
 };
 
 }  // namespace holdfast::server

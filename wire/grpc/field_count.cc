@@ -5,15 +5,16 @@
 
 #include <cstdint>
 
+#include "base/proto_wire.h"
+
 namespace holdfast::server {
 namespace {
 
+using base::WireType;
 using google::protobuf::Descriptor;
 using google::protobuf::FieldDescriptor;
 
 constexpr int kParserDepthMax = 100;  // Protobuf rejects anything deeper.
-enum WireType : uint8_t { kVarint = 0, kFixed64 = 1, kLengthDelimited = 2, kFixed32 = 5 };
-constexpr uint32_t kWireTypeBits = 3;
 
 // Takes the fields off `allowance`, and returns false if that runs out. It must see at least the
 // fields that the parser would, so it passes over what it does not understand.
@@ -25,16 +26,16 @@ bool SpendOnFields(const Descriptor& type, std::string_view bytes, int depth, si
   for (uint32_t tag = 0; in.ReadVarint32(&tag);) {
     if (*allowance == 0) return false;
     --*allowance;
-    const uint32_t wire_type = tag & ((1U << kWireTypeBits) - 1);
-    if (wire_type == kFixed64) in.Skip(sizeof(uint64_t));
-    if (wire_type == kFixed32) in.Skip(sizeof(uint32_t));
-    if (wire_type != kVarint && wire_type != kLengthDelimited) continue;
+    const WireType wire_type = base::TypeOfTag(tag);
+    if (wire_type == WireType::kFixed64 && !in.Skip(sizeof(uint64_t))) break;
+    if (wire_type == WireType::kFixed32 && !in.Skip(sizeof(uint32_t))) break;
+    if (wire_type != WireType::kVarint && wire_type != WireType::kBytes) continue;
     if (!in.ReadVarint64(&number)) break;
-    if (wire_type == kVarint) continue;
+    if (wire_type == WireType::kVarint) continue;
     const std::string_view content = bytes.substr(in.CurrentPosition(), number);
-    in.Skip(static_cast<int>(content.size()));
+    if (!in.Skip(static_cast<int>(content.size()))) break;
     if (content.empty() || depth > kParserDepthMax) continue;
-    const FieldDescriptor* field = type.FindFieldByNumber(static_cast<int>(tag >> kWireTypeBits));
+    const FieldDescriptor* field = type.FindFieldByNumber(static_cast<int>(base::FieldOfTag(tag)));
     const Descriptor* nested = field != nullptr ? field->message_type() : nullptr;
     if (nested != nullptr && !SpendOnFields(*nested, content, depth + 1, allowance)) return false;
   }

@@ -1,26 +1,27 @@
 #include "wire/grpc/grpc_log.h"
 
-#include <grpc/support/log.h>
+#include <cstdlib>
 
+#include "base/grpc_log_sink.h"
 #include "base/log.h"
 #include "base/log_limit.h"
 
 namespace holdfast::server {
 namespace {
 
-void Write(gpr_log_func_args* line) {
+void Write(const base::GrpcLogLine& line) {
   static base::LogLimit limit;
-  if (line->severity != GPR_LOG_SEVERITY_ERROR) {
-    // Somebody asked for them, by GRPC_VERBOSITY.
-    LOG_INFO("gRPC: {}", line->message);
+  static const bool verbose = std::getenv("GRPC_VERBOSITY") != nullptr;
+  if (!line.is_error) {
+    if (verbose) LOG_INFO("gRPC: {}", line.text);
   } else if (const auto left_out = limit.Pass()) {
-    LOG_WARN("gRPC: {}{}", line->message, base::LeftOut(*left_out));
+    LOG_WARN("gRPC: {}{}", line.text, base::LeftOut(*left_out));
   }
 }
 
 }  // namespace
 
-GrpcLog::GrpcLog() { gpr_set_log_function(Write); }
-GrpcLog::~GrpcLog() { gpr_set_log_function(nullptr); }
+GrpcLog::GrpcLog() { base::SetGrpcLogSink(Write); }
+GrpcLog::~GrpcLog() { base::SetGrpcLogSink(nullptr); }
 
 }  // namespace holdfast::server

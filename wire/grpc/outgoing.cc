@@ -19,8 +19,8 @@ std::string_view ViewOf(const grpc::Slice& slice) {
 Outgoing::Outgoing(const google::protobuf::MessageLite& message, size_t length)
     : own_(MessagePrefix(length)) {
   own_.resize(kMessagePrefixBytes + length);
-  message.SerializeWithCachedSizesToArray(
-      reinterpret_cast<uint8_t*>(own_.data() + kMessagePrefixBytes));
+  static_cast<void>(message.SerializeWithCachedSizesToArray(
+      reinterpret_cast<uint8_t*>(own_.data() + kMessagePrefixBytes)));
 }
 
 Outgoing::Outgoing(const grpc::ByteBuffer& message) : own_(MessagePrefix(message.Length())) {

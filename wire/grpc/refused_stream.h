@@ -5,7 +5,7 @@
 
 namespace holdfast::server {
 
-// `Reactor`: what gRPC wants to be given, as grpc::ServerBidiReactor<Request, Response>.
+// `Reactor`: what the method returns, such as BidiReactor<Request, Response>.
 template <class Reactor>
 class RefusedStream final : public Reactor {
  public:

@@ -1,21 +1,18 @@
-// A service for clients. It names its methods once, and both our port and a server of gRPC's (the
-// way from inside the process) can call them (Wire W1):
+// A service for clients. It names its methods once, and both the client port and calls from inside
+// the process (inner_services.h) can reach them (Wire W1):
 //
 //   LockService() : RpcService("v3lockpb.Lock") { Serve("Lock", &LockService::Lock); }
-//   grpc::ServerUnaryReactor* Lock(CallContext*, const LockRequest*, LockResponse*);
+//   UnaryReactor* Lock(CallContext*, const LockRequest*, LockResponse*);
 //
 // Methods and reactions run on a loop that serves many connections: they must not block.
 #pragma once
-
-#include <grpcpp/impl/codegen/proto_utils.h>
-#include <grpcpp/impl/codegen/server_callback_handlers.h>
-#include <grpcpp/impl/service_type.h>
 
 #include <deque>
 #include <functional>
 #include <memory>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "wire/grpc/binding.h"
 #include "wire/grpc/call_context.h"
@@ -43,8 +40,10 @@ struct RpcMethod {
   const Doorkeeper* doorkeeper = nullptr;  // null: every call comes in
 };
 
-class RpcService : public grpc::Service {
+class RpcService {
  public:
+  virtual ~RpcService() = default;
+
   const std::deque<RpcMethod>& methods() const { return methods_; }
   // Before the first call.
   void SetDoorkeeper(size_t method, const Doorkeeper* keeper) {
@@ -57,54 +56,35 @@ class RpcService : public grpc::Service {
 
   template <class Self, class Request, class Response>
   void Serve(std::string_view name,
-             grpc::ServerUnaryReactor* (Self::*method)(CallContext*, const Request*, Response*)) {
-    Bind<UnaryBinding<Request, Response>, grpc::internal::CallbackUnaryHandler<Request, Response>>(
-        name, RpcType::NORMAL_RPC, method);
+             UnaryReactor* (Self::*method)(CallContext*, const Request*, Response*)) {
+    Add<UnaryBinding<Request, Response>>(name, /*streams_requests=*/false, method);
   }
   template <class Self, class Request, class Response>
   void Serve(std::string_view name,
-             grpc::ServerWriteReactor<Response>* (Self::*method)(CallContext*, const Request*)) {
-    Bind<WriterBinding<Request, Response>,
-         grpc::internal::CallbackServerStreamingHandler<Request, Response>>(
-        name, RpcType::SERVER_STREAMING, method);
+             WriteReactor<Response>* (Self::*method)(CallContext*, const Request*)) {
+    Add<WriterBinding<Request, Response>>(name, /*streams_requests=*/false, method);
   }
   // Either type may be grpc::ByteBuffer, for a service that codes its messages itself.
   template <class Self, class Request, class Response>
-  void Serve(std::string_view name,
-             grpc::ServerBidiReactor<Request, Response>* (Self::*method)(CallContext*)) {
-    Bind<BidiBinding<Request, Response>, grpc::internal::CallbackBidiHandler<Request, Response>>(
-        name, RpcType::BIDI_STREAMING, method);
+  void Serve(std::string_view name, BidiReactor<Request, Response>* (Self::*method)(CallContext*)) {
+    Add<BidiBinding<Request, Response>>(name, /*streams_requests=*/true, method);
   }
 
  private:
-  using RpcType = grpc::internal::RpcMethod::RpcType;
-  class KeptHandler;
-  // The call that a KeptHandler hands to gRPC's own handler, which passes no argument through.
-  struct Arrival {
-    CallContext* context = nullptr;
-    grpc::Status verdict;
-  };
-  static Arrival& Arriving();  // of this thread
-
-  template <class Ours, class Grpcs, class Self, class Reactor, class... Arguments>
-  void Bind(std::string_view name, RpcType kind,
-            Reactor* (Self::*method)(CallContext*, Arguments...)) {
-    const typename Ours::Handler handler = std::bind_front(method, static_cast<Self*>(this));
-    AddBoth(
-        name, kind,
-        [handler](BoundCall* call) { return std::unique_ptr<Binding>(new Ours(&handler, call)); },
-        new Grpcs([handler](grpc::CallbackServerContext*, Arguments... arguments) -> Reactor* {
-          const Arrival& call = Arriving();
-          if (!call.verdict.ok()) return new RefusedStream<Reactor>(call.verdict);
-          return handler(call.context, arguments...);
-        }));
+  template <class MethodBinding, class Self, class Reactor, class... Arguments>
+  void Add(std::string_view name, bool streams_requests,
+           Reactor* (Self::*method)(CallContext*, Arguments...)) {
+    typename MethodBinding::Handler handler = std::bind_front(method, static_cast<Self*>(this));
+    auto bind = [handler = std::move(handler)](BoundCall* call) {
+      return std::unique_ptr<Binding>(new MethodBinding(&handler, call));
+    };
+    methods_.push_back({.path = "/" + name_ + "/" + std::string(name),
+                        .streams_requests = streams_requests,
+                        .bind = std::move(bind)});
   }
-  // Takes `grpcs`.
-  void AddBoth(std::string_view name, RpcType kind, decltype(RpcMethod::bind) ours,
-               grpc::internal::MethodHandler* grpcs);
 
   const std::string name_;
-  std::deque<RpcMethod> methods_;  // gRPC keeps pointers to the paths
+  std::deque<RpcMethod> methods_;
 };
 
 }  // namespace holdfast::server

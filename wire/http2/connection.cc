@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "wire/greeting.h"
 #include "wire/http2/head_rules.h"
+#include "wire/http2/waste_limits.h"
 
 namespace holdfast::server {
 namespace {
@@ -83,6 +84,15 @@ struct Http2Connection::Callbacks {
     Of(user).OnFrame(*frame);
     return Verdict(user);
   }
+  // Go's gRPC client names one of its own streams in its last GOAWAY, which nghttp2 would answer as
+  // a protocol error. The first reason that is given for ending a session counts.
+  static int InvalidFrame(nghttp2_session* session, const nghttp2_frame* frame, int, void*) {
+    if (frame->hd.type == NGHTTP2_GOAWAY && frame->hd.stream_id == 0 &&
+        frame->goaway.error_code == NGHTTP2_NO_ERROR) {
+      nghttp2_session_terminate_session(session, NGHTTP2_NO_ERROR);
+    }
+    return 0;
+  }
   static int Data(nghttp2_session* session, uint8_t, int32_t id, const uint8_t* bytes,
                   size_t length, void* user) {
     nghttp2_session_consume_connection(session, length);
@@ -121,6 +131,7 @@ struct Http2Connection::Callbacks {
       nghttp2_session_callbacks_set_on_begin_headers_callback(all, BeginHead);
       nghttp2_session_callbacks_set_on_header_callback(all, Field);
       nghttp2_session_callbacks_set_on_frame_recv_callback(all, Frame);
+      nghttp2_session_callbacks_set_on_invalid_frame_recv_callback(all, InvalidFrame);
       nghttp2_session_callbacks_set_on_data_chunk_recv_callback(all, Data);
       nghttp2_session_callbacks_set_on_frame_send_callback(all, FrameSent);
       nghttp2_session_callbacks_set_on_frame_not_send_callback(all, FrameNotSent);
@@ -176,8 +187,8 @@ void Http2Connection::Start() {
   nghttp2_option_set_max_deflate_dynamic_table_size(option, kAnswerTableBytes);
   nghttp2_option_set_no_http_messaging(option, 1);  // head_rules.h instead
   // nghttp2's own guard stands behind CountWaste, which tells the client why.
-  nghttp2_option_set_stream_reset_rate_limit(option, uint64_t{2} * limits.resets_at_once,
-                                             uint64_t{2} * limits.resets_per_second);
+  SetWasteLimits(option, uint64_t{2} * limits.resets_at_once,
+                 uint64_t{2} * limits.resets_per_second);
   session_.emplace(Callbacks::All(), option, this);
   nghttp2_option_del(option);
   const std::array<nghttp2_settings_entry, 4> settings = {{

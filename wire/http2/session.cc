@@ -44,8 +44,10 @@ Http2Session::Http2Session(const nghttp2_session_callbacks* callbacks, const ngh
                     void* self) { return kOf(self)->Reallocate(block, bytes); }};
   const auto page = static_cast<size_t>(sysconf(_SC_PAGESIZE));
   const size_t bytes = RoundUp(kFirstBytes, page);
-  pages_ = unused_ = {static_cast<char*>(aligned_alloc(page, bytes)), bytes};
-  CHECK(pages_.data() != nullptr);
+  // Not aligned_alloc: conda-forge's jemalloc replaces free() but leaves that one to the C library.
+  void* block = nullptr;
+  CHECK(posix_memalign(&block, page, bytes) == 0);
+  pages_ = unused_ = {static_cast<char*>(block), bytes};
   madvise(pages_.data(), bytes, MADV_DONTNEED);  // what others left there would be kept too
   CHECK(nghttp2_session_server_new3(&session_, callbacks, user, option, &memory) == 0);
   unused_ = {};

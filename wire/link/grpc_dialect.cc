@@ -13,6 +13,8 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "wire/grpc/framing.h"
+#include "wire/http2/limits.h"
+#include "wire/http2/waste_limits.h"
 #include "wire/link/dialect.h"
 #include "wire/link/limits.h"
 
@@ -89,6 +91,7 @@ class GrpcDialect final : public Dialect {
   struct Stream {
     MessageQueue queue;
     std::optional<absl::Status> finish;  // to be sent behind the queue
+    bool had_turn = false;
   };
   // Of the block of headers that is being read.
   struct Fields {
@@ -106,6 +109,7 @@ class GrpcDialect final : public Dialect {
 
   bool dialed() const { return !authority_.empty(); }
   Stream* Resume(uint32_t call);
+  bool BeginRound();
   void OnField(std::string_view name, std::string_view value);
   void OnFrame(const nghttp2_frame& frame);
 
@@ -167,6 +171,8 @@ GrpcDialect::GrpcDialect(std::string authority, Sink* sink)
   CHECK(nghttp2_option_new(&option) == 0);
   nghttp2_option_set_no_auto_window_update(option, 1);
   nghttp2_option_set_no_closed_streams(option, 1);
+  const Http2Limits as_for_clients;
+  SetWasteLimits(option, as_for_clients.resets_at_once, as_for_clients.resets_per_second);
   const auto make = dialed() ? nghttp2_session_client_new2 : nghttp2_session_server_new2;
   CHECK(make(&session_, callbacks, this, option) == 0);
   nghttp2_option_del(option);
@@ -198,7 +204,7 @@ absl::Status GrpcDialect::Produce(std::string* out, size_t bytes) {
     const uint8_t* frame = nullptr;
     const ssize_t size = nghttp2_session_mem_send(session_, &frame);
     if (size < 0) return Http2Failure(size);
-    if (size == 0) break;
+    if (size == 0 && !BeginRound()) break;
     out->append(AsText(frame, size));
   }
   const bool ended = out->empty() && nghttp2_session_want_read(session_) == 0;
@@ -232,12 +238,25 @@ GrpcDialect::Stream* GrpcDialect::Resume(uint32_t call) {
   return &it->second;
 }
 
+// Each call sends one frame in a round, so that a snapshot does not hold up a heartbeat. Newer
+// releases of nghttp2 would send all data of the oldest call first. False: nobody sent in the last.
+bool GrpcDialect::BeginRound() {
+  bool any = false;
+  for (auto& [call, stream] : streams_) {
+    if (!std::exchange(stream.had_turn, false)) continue;
+    nghttp2_session_resume_data(session_, static_cast<int32_t>(call));
+    any = true;
+  }
+  return any;
+}
+
 ssize_t GrpcDialect::Provide(nghttp2_session* session, int32_t call, uint8_t* into, size_t room,
                              uint32_t* flags, nghttp2_data_source* /*source*/, void* self) {
   const auto it = Of(self).streams_.find(call);
-  if (it == Of(self).streams_.end()) return NGHTTP2_ERR_DEFERRED;
+  if (it == Of(self).streams_.end() || it->second.had_turn) return NGHTTP2_ERR_DEFERRED;
   Stream& stream = it->second;
   const auto count = static_cast<ssize_t>(std::min(room, stream.queue.bytes()));
+  stream.had_turn = count > 0;
   stream.queue.MoveTo(reinterpret_cast<char*>(into), count);
   if (stream.queue.bytes() > 0 || !stream.finish.has_value()) {
     return count > 0 ? count : ssize_t{NGHTTP2_ERR_DEFERRED};

@@ -65,15 +65,4 @@ inline std::string BareHost(const std::string& host) {
   return bare;
 }
 
-// As Go's VerifyHostname, which etcd asks: the common name does not count.
-inline constexpr unsigned kHostRules =
-    X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
-
-inline bool IsFor(X509* certificate, const std::string& host) {
-  constexpr int kNoAddress = -2;
-  const int as_address = X509_check_ip_asc(certificate, host.c_str(), 0);
-  if (as_address != kNoAddress) return as_address == 1;
-  return X509_check_host(certificate, host.data(), host.size(), kHostRules, nullptr) == 1;
-}
-
 }  // namespace holdfast::server::openssl

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/certificate.h"
+#include "base/certificate_checks.h"
 #include "base/rng.h"
 #include "wire/tls/tls_file.h"
 
@@ -30,7 +31,8 @@ bool PairServes(const std::string& cert_file, const std::string& key_file,
   ERR_clear_error();
   return together && openssl::TimeOf(X509_get0_notBefore(own)) <= begin &&
          openssl::TimeOf(X509_get0_notAfter(own)) >= end &&
-         std::ranges::all_of(hosts, [own](const auto& host) { return openssl::IsFor(own, host); });
+         std::ranges::all_of(hosts,
+                             [own](const auto& host) { return base::CertificateIsFor(own, host); });
 }
 
 }  // namespace holdfast::server

@@ -1,13 +1,16 @@
 #include "wire/tls/tls_context.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <span>
 #include <utility>
 
+#include "base/certificate_checks.h"
 #include "base/log.h"
 #include "wire/tls/cipher_suites.h"
+#include "wire/tls/refusal_reasons.h"
 #include "wire/tls/tls_file.h"
 
 namespace holdfast::server {
@@ -137,11 +140,14 @@ absl::Status CheckComplete(const TlsOptions& options) {
 }
 
 // Why a certificate is refused; empty: it is not. The error that is left in `verification` chooses
-// the alert.
+// the alert. `dialed_name`: null unless this end has dialed a host name.
 std::string Objection(X509_STORE_CTX* verification, const TlsOptions& options,
-                      const RevocationLists& revocations) {
-  if (X509_verify_cert(verification) != 1) {
-    return X509_verify_cert_error_string(X509_STORE_CTX_get_error(verification));
+                      const RevocationLists& revocations, TlsRole role, const char* dialed_name) {
+  if (X509_verify_cert(verification) != 1) return ReasonOfRefusal(verification, role);
+  X509* shown = X509_STORE_CTX_get0_cert(verification);
+  if (dialed_name != nullptr && !base::CertificateIsFor(shown, dialed_name)) {
+    X509_STORE_CTX_set_error(verification, X509_V_ERR_HOSTNAME_MISMATCH);
+    return ReasonOfRefusal(verification, role);
   }
   const auto refuse = [verification](int error, std::string_view flag) {
     X509_STORE_CTX_set_error(verification, error);
@@ -150,9 +156,10 @@ std::string Objection(X509_STORE_CTX* verification, const TlsOptions& options,
   if (AnyListed(X509_STORE_CTX_get0_chain(verification), revocations)) {
     return refuse(X509_V_ERR_CERT_REVOKED, WordingOf(options).crl);
   }
-  X509* shown = X509_STORE_CTX_get0_cert(verification);
   const std::vector<std::string>& hosts = options.allowed_hostnames;
-  const auto is_for = [shown](const std::string& host) { return openssl::IsFor(shown, host); };
+  const auto is_for = [shown](const std::string& host) {
+    return base::CertificateIsFor(shown, host);
+  };
   if (!hosts.empty() && std::ranges::none_of(hosts, is_for)) {
     return refuse(X509_V_ERR_HOSTNAME_MISMATCH, WordingOf(options).hostnames);
   }
@@ -174,19 +181,17 @@ std::string ObjectionTo(X509* certificate, const Certificates& above, const SSL_
       X509_STORE_CTX_init(verification.get(), SSL_CTX_get_cert_store(context), certificate,
                           untrusted) == 1) {
     X509_STORE_CTX_set_flags(verification.get(), X509_V_FLAG_NO_CHECK_TIME);
-    objection = Objection(verification.get(), options, revocations);
+    objection = Objection(verification.get(), options, revocations, TlsRole::kClient, nullptr);
   }
   sk_X509_free(untrusted);
   ERR_clear_error();
   return objection;
 }
 
+// OpenSSL checks an address. VerifyOtherEnd checks a name, because OpenSSL rejects some wildcards.
 bool ExpectHost(SSL* session, const std::string& host) {
-  // To OpenSSL no name means any, and a dot in front every name below.
   if (host.empty() || host.starts_with('.')) return false;
-  if (X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(session), host.c_str()) == 1) return true;
-  SSL_set_hostflags(session, openssl::kHostRules);
-  return SSL_set1_host(session, host.c_str()) == 1 &&
+  return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(session), host.c_str()) == 1 ||
          SSL_set_tlsext_host_name(session, host.c_str()) == 1;
 }
 
@@ -219,6 +224,7 @@ bool DemandCertificates(SSL_CTX* context, const Certificates& authorities) {
   SSL_CTX_set_verify_depth(context, TlsContext::kIntermediatesMax);
   SSL_CTX_set_max_cert_list(context, TlsContext::kClientChainBytesMax);
   X509_STORE* store = SSL_CTX_get_cert_store(context);
+  X509_STORE_set_get_issuer(store, base::FindTrustedIssuer);
   const bool named = authorities.size() <= TlsContext::kNamedAuthoritiesMax;
   // As in Go, what stands in the file is trusted, be it a root or not.
   return X509_STORE_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN) == 1 &&
@@ -243,6 +249,21 @@ void Narrow(const Certificates& certificates, TlsContext::Validity* validity) {
     validity->begin = std::max(validity->begin, openssl::TimeOf(X509_get0_notBefore(one.get())));
     validity->end = std::min(validity->end, openssl::TimeOf(X509_get0_notAfter(one.get())));
   }
+}
+
+bool IsValidAt(const X509* certificate, absl::Time now) {
+  return openssl::TimeOf(X509_get0_notBefore(certificate)) <= now &&
+         now < openssl::TimeOf(X509_get0_notAfter(certificate));
+}
+
+// TLS T5: a certificate that is outside its dates does not replace one that works.
+absl::Status OutsideItsDates(const TlsFile& file, const X509* certificate) {
+  const auto text = [](const ASN1_TIME* time) {
+    return absl::FormatTime("%Y-%m-%d %H:%M:%S UTC", openssl::TimeOf(time), absl::UTCTimeZone());
+  };
+  return absl::InvalidArgumentError(fmt::format(
+      "{} is valid only from {} to {}: install a current certificate, or check the clock",
+      file.name(), text(X509_get0_notBefore(certificate)), text(X509_get0_notAfter(certificate))));
 }
 
 // What was read from a file, and by what to tell that the file is still the same.
@@ -270,11 +291,10 @@ void WarnOfRefusalByMembers(const std::vector<OwnIdentity>& identities, const Tl
     warnings->push_back(fmt::format("members {} will refuse --{}={}: {}", who, own.files.cert_flag,
                                     own.files.cert, why));
   };
-  if (X509_check_purpose(identities.back().certificate(), X509_PURPOSE_SSL_CLIENT, 0) != 1) {
-    warn("that this one connects to", identities.back(), "it needs the usage clientAuth");
-  }
+  const std::string missing = MissingUsage(identities.back().certificate(), TlsRole::kClient);
+  if (!missing.empty()) warn("that this one connects to", identities.back(), missing);
   for (const std::string& host : options.own_hosts) {
-    if (openssl::IsFor(identities.front().certificate(), openssl::BareHost(host))) continue;
+    if (base::CertificateIsFor(identities.front().certificate(), openssl::BareHost(host))) continue;
     warn("that connect to this one", identities.front(),
          fmt::format("it needs {} in subjectAltName", host));
   }
@@ -338,7 +358,7 @@ ssl_st* TlsContext::NewSessionTo(const std::string& host) const {
   return session.release();
 }
 
-absl::Status TlsContext::Reload() {
+absl::Status TlsContext::Reload(absl::Time now) {
   const std::lock_guard reloading(reload_mutex_);
   const std::shared_ptr<const State> before = state();
   const auto next = std::make_shared<State>(*before);
@@ -346,8 +366,8 @@ absl::Status TlsContext::Reload() {
   const auto note = [&faults](const absl::Status& status) {
     if (!status.ok()) faults.emplace_back(status.message());
   };
-  note(LoadAuthorities(next.get()));
-  for (size_t i = 0; i < next->identities.size(); ++i) note(LoadIdentity(i, next.get()));
+  note(LoadAuthorities(now, next.get()));
+  for (size_t i = 0; i < next->identities.size(); ++i) note(LoadIdentity(i, now, next.get()));
   note(LoadRevocations(next.get()));
   {
     const std::lock_guard lock(mutex_);
@@ -367,7 +387,7 @@ absl::Status TlsContext::Reload() {
   return absl::InvalidArgumentError(fmt::format("{}", fmt::join(faults, "; ")));
 }
 
-absl::Status TlsContext::LoadIdentity(size_t index, State* state) const {
+absl::Status TlsContext::LoadIdentity(size_t index, absl::Time now, State* state) const {
   OwnIdentity& identity = state->identities[index];
   const TlsFile cert_file(identity.files.cert_flag, identity.files.cert);
   const TlsFile key_file(identity.files.key_flag, identity.files.key);
@@ -388,18 +408,27 @@ absl::Status TlsContext::LoadIdentity(size_t index, State* state) const {
                     key_file.name(), cert_file.name()));
   }
   std::rotate(chain->begin(), own, own + 1);  // some write the CA first
+  if (identity.key != nullptr && IsValidAt(identity.certificate(), now) &&
+      !IsValidAt(chain->front().get(), now)) {
+    return OutsideItsDates(cert_file, chain->front().get());
+  }
   State next = *state;
   next.identities[index].chain = {std::make_shared<Certificates>(*std::move(chain)), digest};
   next.identities[index].key = *std::move(key);
   return Rebuild(std::move(next), state);
 }
 
-absl::Status TlsContext::LoadAuthorities(State* state) const {
+absl::Status TlsContext::LoadAuthorities(absl::Time now, State* state) const {
   if (options_.trusted_ca_file.empty()) return absl::OkStatus();
   const TlsFile file(WordingOf(options_).ca, options_.trusted_ca_file);
   if (file.Digest() == state->authorities.digest) return absl::OkStatus();
   auto authorities = file.Certificates();
   if (!authorities.ok()) return authorities.status();
+  const auto valid = [now](const auto& authority) { return IsValidAt(authority.get(), now); };
+  if (std::ranges::any_of(*state->authorities.all, valid) &&
+      std::ranges::none_of(*authorities, valid)) {
+    return OutsideItsDates(file, authorities->front().get());
+  }
   State next = *state;
   next.authorities = {std::make_shared<Certificates>(*std::move(authorities)), file.Digest()};
   return Rebuild(std::move(next), state);
@@ -444,12 +473,15 @@ absl::Status TlsContext::Rebuild(State next, State* state) const {
 int TlsContext::VerifyOtherEnd(x509_store_ctx_st* verification, void* context) {
   auto* self = static_cast<TlsContext*>(context);
   if (self->options_.trusts_anybody) return 1;
-  const std::string objection =
-      Objection(verification, self->options_, *self->state()->revocations.all);
-  if (objection.empty()) return 1;
-  const X509* shown = X509_STORE_CTX_get0_cert(verification);
   const auto* session = static_cast<const SSL*>(
       X509_STORE_CTX_get_ex_data(verification, SSL_get_ex_data_X509_STORE_CTX_idx()));
+  const bool dials = SSL_is_server(session) == 0;
+  const std::string objection =
+      Objection(verification, self->options_, *self->state()->revocations.all,
+                dials ? TlsRole::kServer : TlsRole::kClient,
+                dials ? SSL_get_servername(session, TLSEXT_NAMETYPE_host_name) : nullptr);
+  if (objection.empty()) return 1;
+  const X509* shown = X509_STORE_CTX_get0_cert(verification);
   int fd = -1;
   BIO_get_fd(SSL_get_rbio(session), &fd);
   const Refused refused = {fd, Shown(X509_get_subject_name(shown)),
@@ -490,12 +522,13 @@ std::vector<std::string> TlsContext::Warnings() const {
         fmt::format("every user of this machine may read the key: chmod o-r {}", own.files.key));
   }
   const OwnIdentity& port = now->identities.front();
-  if (X509_check_purpose(port.certificate(), X509_PURPOSE_SSL_SERVER, 0) != 1 ||
-      X509_get_ext_by_NID(port.certificate(), NID_subject_alt_name, -1) < 0) {
-    warnings.push_back(
-        fmt::format("{}s will refuse --{}={}: a server's certificate needs the usage serverAuth, "
-                    "and the member's names or addresses in subjectAltName",
-                    words.other_end, words.cert, options_.cert_file));
+  std::string unfit = MissingUsage(port.certificate(), TlsRole::kServer);
+  if (unfit.empty() && X509_get_ext_by_NID(port.certificate(), NID_subject_alt_name, -1) < 0) {
+    unfit = "it needs the member's names or addresses in subjectAltName";
+  }
+  if (!unfit.empty()) {
+    warnings.push_back(fmt::format("{}s will refuse --{}={}: {}", words.other_end, words.cert,
+                                   options_.cert_file, unfit));
   }
   if (options_.between_members && !options_.trusts_anybody) {
     WarnOfRefusalByMembers(now->identities, options_, *now->revocations.all, &warnings);

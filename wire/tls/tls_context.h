@@ -18,6 +18,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "base/log_limit.h"
 #include "wire/tls/tls_options.h"
@@ -56,7 +57,7 @@ class TlsContext {
 
   // Reads the files again. Certificate with key, CAs and revocation lists are taken each by
   // themselves; of one that is bad the last good state stays, and the error says so (TLS T5).
-  absl::Status Reload();
+  absl::Status Reload(absl::Time now = absl::Now());
 
   // Changes when the revocation lists do. One atomic load.
   uint64_t revocations_version() const { return revocations_version_.load(); }
@@ -82,8 +83,8 @@ class TlsContext {
   TlsContext(TlsOptions options, std::string tls12_suites);
   std::shared_ptr<const State> state() const;
   // Each leaves `state` as it was if it fails.
-  absl::Status LoadIdentity(size_t index, State* state) const;
-  absl::Status LoadAuthorities(State* state) const;
+  absl::Status LoadIdentity(size_t index, absl::Time now, State* state) const;
+  absl::Status LoadAuthorities(absl::Time now, State* state) const;
   absl::Status LoadRevocations(State* state) const;
   absl::Status Rebuild(State next, State* state) const;
   static int VerifyOtherEnd(x509_store_ctx_st* verification, void* context);

@@ -42,11 +42,9 @@ CLI::App& WithScopes(CLI::App& command, AccountsArgs& args) {
 void AddSpan(CLI::App& command, const char* name, absl::Duration& span, absl::Duration min,
              const char* help) {
   const auto take = [name, &span, min](const std::string& text) {
-    if (absl::ParseDuration(base::ToAbsl(base::Trim(text)), &span) && span >= min &&
-        span <= kSpanMax)
-      return;
+    if (base::ParseDuration(base::Trim(text), &span) && span >= min && span <= kSpanMax) return;
     throw CLI::ValidationError(
-        name, fmt::format("'{}' is not a duration of at least {}, such as 15m or 720h",
+        name, fmt::format("'{}' is not a duration of at least {}, such as 15m or 30d",
                           base::Legible(text), absl::FormatDuration(min)));
   };
   command.add_option_function<std::string>(name, take, help)->type_name("DURATION");

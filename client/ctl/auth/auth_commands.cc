@@ -13,6 +13,7 @@
 #include "base/check.h"
 #include "base/prefix_end.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/output.h"
 #include "client/ctl/passwords.h"
@@ -335,6 +336,12 @@ absl::Status AuthCommand::RoleGrantPermission() {
   if (!args_.range_end.empty() && args_.range_end <= args_.key) {
     return absl::InvalidArgumentError(
         "ENDKEY must sort after KEY: it is the exclusive end of the range");
+  }
+  if (args_.key.find('*') != std::string::npos) {
+    io_.err << fmt::format(
+        "holdfastctl: warning: the * in '{}' is an ordinary character, not a wildcard. For all "
+        "keys that begin with some text, give that text and --prefix\n",
+        base::Legible(args_.key));
   }
   return Change(&AuthStub::RoleGrantPermission, request,
                 fmt::format("Role {} updated", args_.role));

@@ -19,6 +19,7 @@
 #include "client/ctl/backup/backup_users.h"
 #include "client/ctl/backup/snapshot_stream.h"
 #include "client/ctl/json_fields.h"
+#include "client/ctl/output.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -27,7 +28,7 @@ using nlohmann::ordered_json;
 
 std::string Hex(const std::string& bytes) { return absl::BytesToHexString(base::ToAbsl(bytes)); }
 
-std::string TimeText(int64_t unix_ms) {
+std::string BackupTimeText(int64_t unix_ms) {
   if (unix_ms == 0) return "unknown";
   return absl::FormatTime(absl::RFC3339_sec, absl::FromUnixMillis(unix_ms), absl::UTCTimeZone());
 }
@@ -129,7 +130,7 @@ ordered_json ToJson(const BackupInfo& info) {
                       {"totalSize", info.file_bytes},
                       {"clusterId", fmt::format("{:x}", info.header.cluster_id())},
                       {"incarnation", fmt::format("{:x}", info.header.incarnation())},
-                      {"time", TimeText(unix_ms)},
+                      {"time", BackupTimeText(unix_ms)},
                       {"version", info.header.version()},
                       {"hashChecked", info.had_hash}};
   SetIdHex(out, "cluster_id", info.header.cluster_id());
@@ -148,7 +149,7 @@ std::vector<std::vector<std::string>> ToRows(const BackupInfo& info) {
        fmt::format("{}", header.after_revision() == 0 ? info.counts.records : info.counts.events),
        fmt::format("{}", info.counts.leases), fmt::format("{}", info.file_bytes),
        fmt::format("{:x}", header.cluster_id()), fmt::format("{:x}", header.incarnation()),
-       TimeText(header.wall_time_unix_ms()), header.version()}};
+       BackupTimeText(header.wall_time_unix_ms()), header.version()}};
   // A backup of format 1 keeps the columns that scripts know.
   if (const auto& auth = info.auth) {
     rows[0].insert(rows[0].end(), {"USERS", "ROLES", "AUTH"});
@@ -159,27 +160,6 @@ std::vector<std::vector<std::string>> ToRows(const BackupInfo& info) {
 }
 
 }  // namespace
-
-std::string FramedTable(const std::vector<std::vector<std::string>>& rows) {
-  std::vector<size_t> widths;
-  for (const auto& row : rows) {
-    widths.resize(std::max(widths.size(), row.size()));
-    for (size_t i = 0; i < row.size(); ++i) widths[i] = std::max(widths[i], row[i].size());
-  }
-  std::string line = "+";
-  for (const size_t width : widths) line += std::string(width + 2, '-') + "+";
-  line += "\n";
-  std::string out = line;
-  for (size_t i = 0; i < rows.size(); ++i) {
-    out += "|";
-    for (size_t j = 0; j < rows[i].size(); ++j) {
-      out += fmt::format(" {:<{}} |", rows[i][j], widths[j]);
-    }
-    out += "\n";
-    if (i == 0) out += line;
-  }
-  return out + line;
-}
 
 absl::StatusOr<SavedBackup> SaveBackup(const Remote& remote, const std::string& path) {
   absl::Status last;

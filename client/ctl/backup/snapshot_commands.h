@@ -49,7 +49,4 @@ ExitCode SnapshotSave(const Common& common, const std::string& path, Io io);
 ExitCode SnapshotStatus(const Common& common, const std::string& path, TableStyle style, Io io);
 ExitCode SnapshotRestore(const Common& common, const RestoreArgs& args, Io io);
 
-// Rows of equally many cells, the first the heading, with lines around them as etcdctl draws them.
-std::string FramedTable(const std::vector<std::vector<std::string>>& rows);
-
 }  // namespace holdfast::ctl

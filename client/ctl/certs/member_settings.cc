@@ -6,6 +6,7 @@
 #include <set>
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include "absl/strings/ascii.h"
 #include "base/user_text.h"

@@ -1,5 +1,6 @@
 #include "client/ctl/changes/changes_command.h"
 
+#include <algorithm>
 #include <optional>
 #include <utility>
 
@@ -10,6 +11,8 @@
 #include "client/ctl/changes/changes_json.h"
 #include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/changes/changes_text.h"
+#include "client/ctl/changes/moment.h"
+#include "client/ctl/changes/plan_warnings.h"
 #include "client/ctl/changes/secrets.h"
 #include "client/ctl/output.h"
 
@@ -18,6 +21,23 @@ namespace {
 
 constexpr int64_t kDifferencesAPage = 1000;
 
+// Removes the revisions before `since`. True if there were any. One without a time counts as older
+// than any time.
+bool DropEarlier(const v1::Moment& since, v1::HistoryResponse* page) {
+  auto& revisions = *page->mutable_revisions();
+  const auto earlier = std::find_if(revisions.begin(), revisions.end(), [&](const auto& one) {
+    return one.revision() < since.revision() || one.note().at_ms() < since.unix_ms();
+  });
+  if (earlier == revisions.end()) return false;
+  revisions.erase(earlier, revisions.end());
+  page->set_more(false);
+  return true;
+}
+
+std::string SinceText(const v1::Moment& since) {
+  return since.has_revision() ? fmt::to_string(since.revision()) : TimeText(since.unix_ms());
+}
+
 // How a page of the history goes on, or that it does not.
 std::string EndOfHistory(const Common& common, const ChangesArgs& args,
                          const v1::HistoryResponse& page) {
@@ -25,6 +45,8 @@ std::string EndOfHistory(const Common& common, const ChangesArgs& args,
     std::string options = fmt::format("--before {}", page.revisions().rbegin()->revision());
     if (args.limit != ChangesArgs().limit) options += fmt::format(" --limit {}", args.limit);
     if (args.keys != ChangesArgs().keys) options += fmt::format(" --keys {}", args.keys);
+    if (args.since.at_case() != v1::Moment::AT_NOT_SET)
+      options += " --since " + SinceText(args.since);
     return "Older revisions: " + LineAbout(common, "history", {args.prefix, args.one_key}, options);
   }
   std::string end = page.revisions().empty()
@@ -106,8 +128,9 @@ ExitCode ShowHistory(const Common& common, const ChangesArgs& args, Io io) {
   request.set_limit(args.limit);
   request.set_before(args.before);
   request.set_keys(args.keys);
-  const auto page = remote->ReadOrStale(&ChangesRemote::Stub::History, request, io.err);
+  auto page = remote->ReadOrStale(&ChangesRemote::Stub::History, request, io.err);
   if (!page.ok()) return ChangeFailed(page.status(), args, io);
+  const bool dropped = DropEarlier(args.since, &*page);
   if (common.json) {
     nlohmann::json out = HistoryJson(*page);
     out["freshness"] = FreshnessJson(remote->fresh());
@@ -116,7 +139,9 @@ ExitCode ShowHistory(const Common& common, const ChangesArgs& args, Io io) {
   }
   for (const v1::Revision& revision : page->revisions()) io.out << RevisionText(revision);
   io.out << std::flush;
-  io.err << EndOfHistory(common, args, *page) << "\n";
+  io.err << (dropped ? fmt::format("Revisions before {} are not shown.", SinceText(args.since))
+                     : EndOfHistory(common, args, *page))
+         << "\n";
   return kOk;
 }
 
@@ -150,6 +175,7 @@ ExitCode ShowDiff(const Common& common, const ChangesArgs& args, Io io) {
 ExitCode AcceptPrefix(const Common& common, const ChangesArgs& args, Io io) {
   auto remote = ChangesRemote::Open(common, args.work);
   if (!remote.ok()) return Complain(remote.status(), io.err);
+  io.err << WarningOfPrefix(args, &*remote);
   v1::AcceptRequest request;
   request.set_prefix(args.prefix);
   request.set_why(common.why);

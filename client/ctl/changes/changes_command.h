@@ -21,11 +21,13 @@ struct ChangesArgs {
   int64_t limit = 50;
   int64_t before = 0;
   int64_t keys = 10;
+  v1::Moment since;  // nothing set: no bound
 
   v1::Moment from;
   v1::Moment to;
 
   int64_t undo = 0;  // the revision; 0: it is a rollback
+  v1::Grouping grouping = v1::GROUPING_DEFAULT;
   bool resume = false;
   bool abandon = false;
   bool force = false;

@@ -62,6 +62,15 @@ void AddQuestion(CLI::App& command, CommandLine& line) {
   command.add_flag("-y,--yes", line.changes.yes,
                    "Do not ask for confirmation; required without a terminal");
   AddWhy(command, line.common);
+  v1::Grouping& grouping = line.changes.grouping;
+  CLI::Option* const apart = command.add_flag_callback(
+      "--key-by-key", [&grouping] { grouping = v1::KEY_BY_KEY; },
+      "Write each key in a revision of its own; the default under /registry/, for Kubernetes");
+  command
+      .add_flag_callback(
+          "--keys-together", [&grouping] { grouping = v1::KEYS_TOGETHER; },
+          "Use as few revisions as possible, also under /registry/")
+      ->excludes(apart);
 }
 
 void AddHistory(CLI::App& app, ChangesArgs& args) {
@@ -73,6 +82,16 @@ void AddHistory(CLI::App& app, ChangesArgs& args) {
       ->capture_default_str();
   history.add_option("--before", args.before, "Only revisions before this one")
       ->transform(Whole(1));
+  const auto since = [&args](const std::string& text) {
+    args.since = MomentOrThrow("--since", text);
+    if (args.since.at_case() == v1::Moment::AT_NOT_SET) {
+      args.since.set_unix_ms(absl::ToUnixMillis(absl::Now()));
+    }
+  };
+  history
+      .add_option_function<std::string>("--since", since,
+                                        std::string("Only revisions from then on: ") + kMomentHelp)
+      ->type_name("WHEN");
   history.add_option("--keys", args.keys, "Number of keys to list for each revision; at most 100")
       ->transform(Whole(1, kHistoryKeysMax))
       ->capture_default_str();
@@ -129,7 +148,7 @@ void AddRollback(CLI::App& app, CommandLine& line) {
   rollback
       .add_flag("--resume", args.resume,
                 "Finish an interrupted rollback or undo that runs in batches")
-      ->excludes("--to", "--one-key");
+      ->excludes("--to", "--one-key", "--key-by-key", "--keys-together");
   rollback
       .add_flag("--abandon", args.abandon,
                 "Abandon an interrupted rollback or undo; the keys stay as they are")

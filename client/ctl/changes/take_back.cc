@@ -13,11 +13,13 @@
 
 #include "absl/strings/escaping.h"
 #include "base/strings.h"
+#include "base/user_text.h"
 #include "client/ctl/changes/changes_command.h"
 #include "client/ctl/changes/changes_json.h"
 #include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/changes/last_words.h"
+#include "client/ctl/changes/plan_warnings.h"
 #include "client/ctl/changes/revivals.h"
 #include "client/ctl/changes/secrets.h"
 #include "holdfast/account_records.h"
@@ -29,6 +31,8 @@ namespace {
 constexpr int64_t kPlanKeysShown = 20;
 constexpr size_t kPlanLinesAKey = 40;
 constexpr int64_t kKeysCheckedAPage = 10'000;
+// Batches of one key are reported at each so many keys.
+constexpr int64_t kKeysAReport = 500;
 // In a row.
 constexpr int kLostAnswersMax = 5;
 
@@ -61,6 +65,8 @@ class Restoration {
 
   // What brings the keys to where the plan has them, from the beginning.
   v1::RestoreRequest PlannedRequest() const;
+  std::string GroupingOption() const;
+  std::string RollbackTo(const Scope& keys, int64_t revision) const;
   std::string PlannedLine(bool force) const;
   std::string UndoLine(int64_t revision, std::string_view options) const;
   std::string TakeBackLine() const;
@@ -82,6 +88,7 @@ class Restoration {
   etcdserverpb::ResponseHeader header_;  // of the last answer
   int64_t undone_ = args_.undo;          // the revision; 0: it is a rollback
   bool force_ = args_.force;
+  v1::Grouping grouping_ = args_.grouping;
 
   std::string prefix_;            // under which the store knows it while it is unfinished
   bool in_parts_ = args_.resume;  // it was unfinished at some time
@@ -101,10 +108,9 @@ ExitCode Restoration::Run() {
   // It is part of the question then, and must be seen wherever standard output goes.
   if (asks || !common_.json) (asks ? io_.err : io_.out) << PlanText() << std::flush;
   io_.err << (masked_ ? kSecretsAreMasked : "") << revivals_.Warning();
-  // A time such as 10m resolves to this revision if the cluster is younger than that.
-  if (undone_ == 0 && plan_.to_revision() <= 1 && plan_.tally().removed() > 0) {
-    io_.err << "holdfastctl: warning: the target is before the cluster's first write, so this "
-               "rollback only deletes keys; `history` lists the revisions to choose from\n";
+  if (!args_.resume) io_.err << WarningsOf(plan_, args_, &remote_);
+  if (args_.grouping == v1::KEY_BY_KEY && plan_.parts() < KeysIn(plan_.tally())) {
+    return Leave(kRefused, "nothing was changed: the member is too old for --key-by-key");
   }
   // Of one that is resumed, the record has to go in any case.
   if (plan_.parts() == 0 && !args_.resume) return Leave(kOk, "");
@@ -141,6 +147,7 @@ absl::Status Restoration::Plan() {
   }
   undone_ = repair->undo() ? repair->to_revision() + 1 : 0;
   force_ = repair->force();
+  grouping_ = repair->grouping();
   first_revision_ = repair->first_revision();
   return absl::OkStatus();
 }
@@ -259,6 +266,9 @@ ExitCode Restoration::Carry() {
     last_words.Set(InterruptedText());
     if (parts_done_ == 1)
       io_.err << "If this is interrupted, resume with: " << ResumeLine() << "\n";
+    if (KeysIn(answer->tally()) == 1 && plan_.parts() > kPlanKeysShown &&
+        answer->unfinished().keys_done() % kKeysAReport != 0)
+      continue;
     io_.err << fmt::format("Batch committed as revision {}: {} so far.\n", answer->revision(),
                            Counted(answer->unfinished().keys_done(), "key"));
   }
@@ -319,6 +329,15 @@ ExitCode Restoration::Done() {
   if (last_revision_ == 0 && !answer_lost_ && !in_parts_) {
     return Leave(kOk, "nothing was changed: the keys already have the target values");
   }
+  if (in_parts_ && grouping_ == v1::KEY_BY_KEY) {
+    io_.err << "If the guards of mirrors reject these changes: "
+            << LineAbout(common_, "accept", {prefix_}) << "\n";
+  }
+  if (in_parts_ && undone_ != 0) {
+    io_.err << fmt::format(
+        "To revert this takes a rollback, which also reverts later writes to {}.\n",
+        ScopeText({prefix_}));
+  }
   if (common_.json) {
     using nlohmann::json;
     const auto known = [](bool is, const json& value) { return is ? value : json(nullptr); };
@@ -375,6 +394,7 @@ v1::RestoreRequest Restoration::PlannedRequest() const {
   request.set_one_key(args_.one_key);
   request.set_force(force_);
   request.set_in_parts(true);
+  request.set_grouping(grouping_);
   if (undone_ != 0) {
     request.set_undo(undone_);
   } else {
@@ -383,9 +403,18 @@ v1::RestoreRequest Restoration::PlannedRequest() const {
   return request;
 }
 
+std::string Restoration::GroupingOption() const {
+  if (grouping_ == v1::KEY_BY_KEY) return " --key-by-key";
+  return grouping_ == v1::KEYS_TOGETHER ? " --keys-together" : "";
+}
+
+std::string Restoration::RollbackTo(const Scope& keys, int64_t revision) const {
+  return LineAbout(common_, "rollback", keys, fmt::format("--to {}{}", revision, GroupingOption()));
+}
+
 std::string Restoration::PlannedLine(bool force) const {
-  return undone_ != 0 ? UndoLine(undone_, force ? "--force" : "")
-                      : RollbackLine(common_, scope(), plan_.to_revision());
+  if (undone_ == 0) return RollbackTo(scope(), plan_.to_revision());
+  return UndoLine(undone_, base::Trim((force ? "--force" : "") + GroupingOption()));
 }
 
 // With the prefix: that may be all that the caller has a right to.
@@ -396,8 +425,8 @@ std::string Restoration::UndoLine(int64_t revision, std::string_view options) co
 }
 
 std::string Restoration::TakeBackLine() const {
-  if (first_answer_lost_) return RollbackLine(common_, scope(), plan_.header().revision());
-  if (in_parts_) return RollbackLine(common_, {prefix_}, first_revision_ - 1);
+  if (first_answer_lost_) return RollbackTo(scope(), plan_.header().revision());
+  if (in_parts_) return RollbackTo({prefix_}, first_revision_ - 1);
   return UndoLine(last_revision_, "");
 }
 

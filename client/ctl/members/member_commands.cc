@@ -71,9 +71,20 @@ std::string Quoted(std::string_view text) {
   return quoted + "\"";
 }
 
+// The line before the settings. It is a comment, because the output is a file for a shell or for
+// systemd. But scripts for release 0.5.0, which had neither TLS nor logins, look for a line that
+// starts with "Member". They get one that a shell can also run, as a command that fails silently.
+// The id is always the second word.
+std::string HeadOfSettings(const std::string& line, const Common& common, Io io) {
+  const bool secured = common.tls.given() || common.credentials.given() ||
+                       std::ranges::any_of(common.endpoints, [](const std::string& endpoint) {
+                         return endpoint.starts_with("https://");
+                       });
+  if (secured || io.sink == Io::Sink::kFile) return "#" + line;
+  return io.sink == Io::Sink::kPipe ? line + " 2>/dev/null || :" : line;
+}
+
 // As `etcdctl member add` prints it, with our prefix: holdfastd reads these variables as they are.
-// The output is a file for a shell or for systemd, so the line before them is a comment. There is
-// no blank behind its #: a script that takes the second word for the id still gets it.
 void PrintHowToStart(const MemberAnswer& answer, const std::string& name, uint64_t replaced,
                      Io io) {
   const Member& member = answer.member;
@@ -98,12 +109,29 @@ absl::StatusOr<MemberAnswer> Run(const Common& common, const MemberRequest& requ
   } else {
     const uint64_t id =
         answer->member.id() != 0 && request.kind == Kind::kAdd ? answer->member.id() : request.id;
-    io.out << fmt::format("{}Member {:16x} {} cluster {:16x}\n",
-                          request.kind == Kind::kAdd ? "#" : "", id, done,
-                          answer->header.cluster_id())
+    const std::string line =
+        fmt::format("Member {:16x} {} cluster {:16x}", id, done, answer->header.cluster_id());
+    io.out << (request.kind == Kind::kAdd ? HeadOfSettings(line, common, io) : line) << "\n"
            << std::flush;
   }
   return answer;
+}
+
+// etcd's errors, which the members use too, do not say what is wrong with the target.
+ExitCode FailToMove(const Common& common, uint64_t to, const absl::Status& status, Io io) {
+  io.err << "holdfastctl: " << base::Message(status) << "\n";
+  if (absl::IsAborted(status)) {
+    io.err << "holdfastctl: the outcome is unknown: check with `holdfastctl status` which member "
+              "leads, and whether the target is running\n";
+    return kMaybeCommitted;
+  }
+  if (base::Message(status).find("bad leader transferee") != std::string_view::npos) {
+    io.err << fmt::format("holdfastctl: {:x} is {}\n", to,
+                          AskRoles(common).contains(to)
+                              ? "not a voter: promote it first"
+                              : "not the id of a voter: see `holdfastctl member list`");
+  }
+  return ExitCodeOf(status);
 }
 
 // Of a command that names one member.
@@ -166,8 +194,9 @@ ExitCode ReplaceMember(const Common& common, const std::string& id,
     io.out << MemberAnswerJson(*answer) << std::flush;
     return kOk;
   }
-  io.out << fmt::format("#Member {:16x} replaces {:16x} in cluster {:16x}\n", answer->member.id(),
-                        *old, answer->header.cluster_id());
+  const std::string line = fmt::format("Member {:16x} replaces {:16x} in cluster {:16x}",
+                                       answer->member.id(), *old, answer->header.cluster_id());
+  io.out << HeadOfSettings(line, common, io) << "\n";
   const Member* const replaced = Find(answer->members, *old);
   const std::string name = replaced != nullptr && !replaced->name().empty()
                                ? replaced->name()
@@ -182,7 +211,7 @@ ExitCode MoveLeaderTo(const Common& common, const std::string& id, Io io) {
   const auto to = ParseMemberId(id);
   if (!to.ok()) return UsageError(to.status(), io);
   const auto from = MoveLeader(common, *to);
-  if (!from.ok()) return Fail(from.status(), io);
+  if (!from.ok()) return FailToMove(common, *to, from.status(), io);
   if (common.json) {
     nlohmann::json out;
     SetId(out, "from", *from);

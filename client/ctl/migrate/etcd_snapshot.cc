@@ -28,7 +28,7 @@ std::vector<std::string> FieldsOf(const UnknownFieldSet& record, int number) {
   for (int i = 0; i < record.field_count(); ++i) {
     const UnknownField& field = record.field(i);
     if (field.number() == number && field.type() == UnknownField::TYPE_LENGTH_DELIMITED) {
-      values.push_back(field.length_delimited());
+      values.emplace_back(field.length_delimited());
     }
   }
   return values;

@@ -17,7 +17,11 @@ const { Etcd3 } = require(positionals[0]);
 
 const client = new Etcd3({
   hosts: flags.endpoint,
-  grpcOptions: { 'grpc.enable_http_proxy': 0 },
+  grpcOptions: {
+    'grpc.enable_http_proxy': 0,
+    // Current releases of Node do not accept an IP address as the server's name in TLS.
+    ...(flags.cacert && { 'grpc.ssl_target_name_override': 'localhost' }),
+  },
   credentials: flags.cacert && {
     rootCertificate: readFileSync(flags.cacert),
     certChain: readFileSync(flags.cert),

@@ -66,6 +66,7 @@ std::string Details(const Message& m) {
     case MessageType::kConfirm:
       return fmt::format("nonce={} index={}", m.nonce, m.read_index.value);
     case MessageType::kTimeoutNow:
+    case MessageType::kReport:
       return "";
     case MessageType::kSnapshot:
       return fmt::format("at={}", At(m.prev_index, m.prev_term));
@@ -150,6 +151,8 @@ std::string_view TypeName(MessageType type) {
       return "probe";
     case MessageType::kConfirm:
       return "confirm";
+    case MessageType::kReport:
+      return "report";
     case MessageType::kTimeoutNow:
       return "timeout-now";
     case MessageType::kSnapshot:

@@ -43,6 +43,10 @@ std::string Figures::ToString(double real_seconds, double processor_seconds) con
       f.elections, f.leader_commits, f.commits, f.applied, f.truncations, f.turns, f.messages,
       f.packets, f.events);
   out += fmt::format(
+      "distance  {} announcements, {} commits by a follower first, {} automatic moves, {} packets "
+      "relayed\n",
+      f.announcements, f.follower_commits, f.placement_moves, f.relayed);
+  out += fmt::format(
       "clients   {} operations: {} writes ok ({} lost the compare), {} refused, {} unknown ({} of "
       "them seen later)\n",
       f.operations, f.writes_ok, f.failed_cas, f.refused, f.unknown, f.unknown_seen);
@@ -90,6 +94,9 @@ std::vector<std::string> Figures::Missing() const {
       {"replayed", replayed},
       {"elections", elections},
       {"commits", commits},
+      {"commits by a follower first", follower_commits},
+      {"automatic moves of the leader", placement_moves},
+      {"relayed packets", relayed},
       {"truncations", truncations},
       {"writes ok", writes_ok},
       {"lost compares", failed_cas},

@@ -15,6 +15,7 @@ struct Figures {
   // Raft.
   uint64_t elections = 0, leader_commits = 0, commits = 0, truncations = 0, applied = 0;
   uint64_t turns = 0, messages = 0, packets = 0, fetches = 0, compactions = 0, flushes = 0;
+  uint64_t follower_commits = 0, announcements = 0, placement_moves = 0, relayed = 0;
   // Clients.
   uint64_t operations = 0, writes_ok = 0, refused = 0, unknown = 0;
   uint64_t linearizable_reads = 0, follower_reads = 0, refused_reads = 0;

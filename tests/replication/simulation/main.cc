@@ -3,6 +3,7 @@
 // Exit code 0: every promise was kept. 1: one was broken, or a whole batch never met a kind of
 // trouble that it is there for. 2: wrong flags.
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <CLI/CLI.hpp>
 #include <cstdio>

@@ -53,6 +53,10 @@ raft::NodeOptions Member::DrawOptions() {
   options.snapshot_count = o.snapshot_count;
   options.snapshot_log_bytes = o.snapshot_log_bytes;
   options.catch_up_entries = o.catch_up_entries;
+  if (!world_.Chance(o.old_release)) {
+    options.placement = o.placement;
+    options.placement->priority = world_.rng.Below(o.priorities);
+  }
   options.freshness_record = this;
   options.on_fatal = [this](const absl::Status& status) {
     failed_ = true;
@@ -110,6 +114,7 @@ void Member::Start() {
 
 void Member::EndLife() {
   world_.figures.member_ns += static_cast<uint64_t>(world_.now_ns - started_ns_);
+  world_.figures.placement_moves += node_->status().placement.moves;
   node_.reset();
   if (suspended_) clock_->Wake();
   paused_ = suspended_ = failed_ = false;

@@ -92,8 +92,8 @@ void Member::ObserveCommit(Term reign, const std::vector<storage::EntryRef>& may
     ++world_.figures.leader_commits;
     witness.SawLeaderCommit(id_, reign, commit, *term, may_be_new, world_.Instant());
   } else if (commit > log.mark_index() && commit > witness.acked()) {
-    witness.Fail(fmt::format("member {} takes {} for committed before any leader did", id_.value,
-                             commit.value));
+    ++world_.figures.follower_commits;
+    witness.SawFollowerCommit(id_, seen_term_, commit, *log.TermAt(commit), world_.Instant());
   }
   seen_commit_ = commit;
 }

@@ -47,7 +47,8 @@ void Network::SendPacket(Member& from, NodeId to, std::vector<Message> messages)
   const SimOptions& o = world_.options;
   Link& way = link(from.id(), to);
   if (!Connected(from, to)) return;
-  if (way.cuts > 0 || world_.Chance(o.loss)) {
+  const Member* const relay = way.cuts > 0 && o.relay ? RelayBetween(from.id(), to) : nullptr;
+  if ((way.cuts > 0 && relay == nullptr) || world_.Chance(o.loss)) {
     ++figures.lost;
     return;
   }
@@ -64,7 +65,10 @@ void Network::SendPacket(Member& from, NodeId to, std::vector<Message> messages)
     way.busy_until_ns = leaves_ns;
   }
   int64_t at_ns = leaves_ns + Delay(way);
-  if (world_.Chance(o.reorder)) {
+  if (relay != nullptr) {
+    ++figures.relayed;
+    at_ns = leaves_ns + Delay(link(from.id(), relay->id())) + Delay(link(relay->id(), to));
+  } else if (world_.Chance(o.reorder)) {
     ++figures.reordered;
   } else {
     at_ns = std::max(at_ns, way.last_arrival_ns[entries] + 1);
@@ -78,6 +82,14 @@ void Network::SendPacket(Member& from, NodeId to, std::vector<Message> messages)
     Schedule(way, {from.id(), to, messages}, at_ns + Delay(way));
   }
   Schedule(way, {from.id(), to, std::move(messages)}, at_ns);
+}
+
+const Member* Network::RelayBetween(NodeId from, NodeId to) const {
+  for (const Member* relay : world_.members()) {
+    const NodeId id = relay->id();
+    if (id != from && id != to && relay->runs() && !IsCut(from, id) && !IsCut(id, to)) return relay;
+  }
+  return nullptr;
 }
 
 void Network::DrawDistance(NodeId a, NodeId b) {
@@ -162,6 +174,9 @@ void Network::CheckMayLeave(Member& from, const Message& m) {
     case MessageType::kHeartbeat:
     case MessageType::kTimeoutNow:
       if (disk.term < m.term) broken("a leader's word");
+      if (m.type != MessageType::kHeartbeat || !m.match_index) break;
+      ++world_.figures.announcements;
+      if (disk.term == m.term && from.disk().last() < m.match_index) broken("an announcement");
       break;
     case MessageType::kAppendReply:
       if (m.reject || disk.term > m.term) break;

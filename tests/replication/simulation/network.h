@@ -85,6 +85,7 @@ class Network {
   bool Connected(const Member& from, NodeId to) const;
   void SendPacket(Member& from, NodeId to, std::vector<raft::Message> messages);
   void Schedule(const Link& link, Packet packet, int64_t at_ns);
+  const Member* RelayBetween(NodeId from, NodeId to) const;
   void DrawDistance(NodeId a, NodeId b);
   int64_t Delay(const Link& link);
   void CheckMessage(Member& from, const raft::Message& message);

@@ -254,6 +254,7 @@ void Operators::CheckDone(const MemberChange& change, const Membership& now) {
       if (!now.learners.contains(change.id)) broken("and it is no learner");
       break;
     case Kind::kUpdate:
+      if (now.Removed(change.id)) break;  // Its replacement has been promoted since.
       if (!now.peer_urls.contains(change.id) || now.peer_urls.at(change.id) != change.peer_urls) {
         broken("and has another address");
       }

@@ -113,6 +113,23 @@ void DrawDistances(base::Rng& rng, SimOptions& o) {
   o.deadline_ms = 5000;
 }
 
+// Runs are short, so most get short waits. In half of them every peer counts as distant.
+void DrawPlacement(base::Rng& rng, SimOptions& o) {
+  if (rng.OneIn(2)) {
+    o.placement.distant_from = absl::ZeroDuration();
+    o.placement.distant_flushes = 0;
+  }
+  if (rng.OneIn(2)) {
+    o.placement.report_every = absl::Milliseconds(100);
+    o.placement.hold = absl::Milliseconds(Pick<int64_t>(rng, {200, 1000}));
+    o.placement.first_pause = absl::Seconds(1);
+  }
+  o.priorities = Pick<uint64_t>(rng, {1, 1, 3});
+  if (rng.OneIn(10)) o.old_release = 300;
+  if (rng.OneIn(4)) o.core.max_announced_bytes = 300;
+  o.relay = rng.OneIn(3);
+}
+
 }  // namespace
 
 SimOptions SimOptions::FromSeed(uint64_t seed) {
@@ -133,6 +150,7 @@ SimOptions SimOptions::FromSeed(uint64_t seed) {
   if (rng.OneIn(2)) o.change_every_ms = Pick<int64_t>(rng, {700, 2000, 5000});
   if (rng.OneIn(3)) o.transfer_every_ms = Pick<int64_t>(rng, {400, 1500, 5000});
   if (rng.OneIn(5)) DrawDistances(rng, o);
+  DrawPlacement(rng, o);
   return o;
 }
 
@@ -152,7 +170,8 @@ std::string SimOptions::ToString() const {
       "  disks: fsync {} us, slow {} (to {} ms) stall every {} ms (to {} ms) error every {} ms "
       "rot every {} ms, segments of {}\n"
       "  snapshots: to {} ms, fail {} late {}; change every {} ms, transfer every {} ms\n"
-      "  distances: round trips to {} ms, bandwidth to {} B/s",
+      "  distances: round trips to {} ms, bandwidth to {} B/s, relay {}\n"
+      "  placement: distant from {}, hold {}, priorities {}, old release {}, announced {} B",
       seed, voters, learners, safety_ms, tick_ms, heartbeat_ms(), election_ms(),
       core.max_append_bytes, core.max_inflight_messages, core.max_inflight_bytes,
       core.cached_entry_bytes, core.max_apply_bytes, core.max_uncommitted_bytes,
@@ -166,7 +185,9 @@ std::string SimOptions::ToString() const {
       turn_hold_ms_max, apply_hold, fetch_hold, maintenance_hold, hold_ms_max, fsync_us_max,
       slow_fsync, slow_fsync_ms_max, stall_every_ms, stall_ms_max, disk_error_every_ms,
       rot_every_ms, segment_entries, snapshot_ms_max, snapshot_fail, snapshot_late, change_every_ms,
-      transfer_every_ms, round_trip_ms_max, bytes_per_second_max);
+      transfer_every_ms, round_trip_ms_max, bytes_per_second_max, relay,
+      absl::FormatDuration(placement.distant_from), absl::FormatDuration(placement.hold),
+      priorities, old_release, core.max_announced_bytes);
 }
 
 }  // namespace holdfast::sim

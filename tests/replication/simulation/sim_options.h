@@ -19,7 +19,10 @@ struct SimOptions {
 
   // The node.
   int64_t tick_ms = 10;
-  raft::CoreOptions core;  // id is set for each member
+  raft::CoreOptions core;            // id is set for each member
+  raft::PlacementOptions placement;  // priority is drawn for each start
+  uint64_t priorities = 1;
+  uint64_t old_release = 0;  // of a start: the member sends no reports
   size_t max_queued_bytes = size_t{64} << 20;
   uint64_t snapshot_count = 100'000;
   uint64_t snapshot_log_bytes = uint64_t{256} << 20;
@@ -39,6 +42,7 @@ struct SimOptions {
   int64_t round_trip_ms_max = 0;
   int64_t bytes_per_second_max = 0;  // 0: unlimited
   bool split_packets = false;
+  bool relay = false;  // packets go around a cut through a third member
   uint64_t loss = 0, duplicate = 0, reorder = 0, slow = 0;
   int64_t slow_ms_max = 100;
   int64_t cut_every_ms = 0, cut_ms_max = 2000;

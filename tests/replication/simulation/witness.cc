@@ -178,7 +178,7 @@ void Witness::SawAppendOfLeader(Term term, Term prev_term, const std::vector<Ent
                         "at {} was not committed",
                         term.value, entry->index.value, before.index.value));
       }
-      if (!reign.furthest_commit) {
+      if (!reign.leader_has_committed) {
         Fail(
             fmt::format("thesis 4.1: the leader of term {} changed the membership at {} before "
                         "an entry of its own term was committed",
@@ -279,7 +279,29 @@ void Witness::SawLeaderCommit(NodeId leader, Term leader_term, Index commit, Ter
                      entry_term.value));
   }
   reign.furthest_commit = std::max(reign.furthest_commit, commit);
+  reign.leader_has_committed = true;
   if (commit > acked()) acked_.emplace_back(now_ns, commit);
+}
+
+void Witness::SawFollowerCommit(NodeId follower, Term its_term, Index commit, Term entry_term,
+                                int64_t now_ns) {
+  const auto broken = [&](const char* what) {
+    Fail(fmt::format("Freshness T2: follower {} commits ({}, term {}), {}", follower.value,
+                     commit.value, entry_term.value, what));
+  };
+  const auto reign = leaders_.find(entry_term);
+  const Config* const config = ConfigAt(commit, entry_term);
+  if (reign == leaders_.end() || config == nullptr) return broken("which no leader appended");
+  if (entry_term < its_term) return broken("an entry of an older term");
+  if (!OnMajorityOfDisks(config->membership, commit, entry_term)) {
+    return broken("without a majority of disks");
+  }
+  // A leader that was elected meanwhile must have it too.
+  for (auto later = std::next(reign); later != leaders_.end(); ++later) {
+    if (!disk(later->second.leader).Holds(commit, entry_term)) broken("which a later leader lacks");
+  }
+  reign->second.furthest_commit = std::max(reign->second.furthest_commit, commit);
+  acked_.emplace_back(now_ns, commit);
 }
 
 void Witness::SawCommitted(NodeId member, Index index, Term term) {

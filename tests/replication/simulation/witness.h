@@ -72,6 +72,10 @@ class Witness {
   // acknowledgement of freshness section 1. `may_be_new`: config entries of the same turn.
   void SawLeaderCommit(NodeId leader, Term leader_term, Index commit, Term entry_term,
                        const std::vector<storage::EntryRef>& may_be_new, int64_t now_ns);
+  // `follower`, whose term was at least `its_term`, is the first to know of a commit (Freshness
+  // T2). That is an acknowledgement too, so later reads and claims anywhere must cover it.
+  void SawFollowerCommit(NodeId follower, Term its_term, Index commit, Term entry_term,
+                         int64_t now_ns);
   // Anybody says that (index, term) is committed. State machine safety (5.4.3).
   void SawCommitted(NodeId member, Index index, Term term);
   bool IsCommitted(Index index, Term term) const {
@@ -115,7 +119,8 @@ class Witness {
   struct Reign {
     NodeId leader;
     const Config* config;
-    Index furthest_commit;
+    Index furthest_commit;  // by anybody
+    bool leader_has_committed = false;
   };
 
   template <class Has>

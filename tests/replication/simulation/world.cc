@@ -276,6 +276,7 @@ void World::Account() {
   figures.promotions = witness.promotions();
   for (Member* member : members_) {
     if (member->up()) figures.member_ns += static_cast<uint64_t>(now_ns - member->started_ns());
+    if (member->up()) figures.placement_moves += member->node().status().placement.moves;
     figures.truncations += member->disk().truncations();
     figures.compactions += member->disk().compactions();
     figures.applied += member->machine().applied_entries();

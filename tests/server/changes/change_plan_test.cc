@@ -189,6 +189,34 @@ TEST_F(ChangePlans, PartsNeedConsentAndExcuseNothingBetweenThem) {
                     "no unfinished rollback of");
 }
 
+TEST_F(ChangePlans, EachKeyOfKubernetesGetsARevisionOfItsOwn) {
+  for (const char* key : {"/a/1", "/a/2", "/registry/1", "/registry/2", "/registry/3", "/z"}) {
+    Put(key, "v");
+  }
+  const Contents before = contents();
+  const int64_t deleted = Run("delete_range { key: '/' range_end: '0' }");
+  ASSERT_TRUE(Accept("/kept").ok());
+  const auto parts = [&](const std::string& options) {
+    return Restore(fmt::format("undo: {} dry_run: true {}", deleted, options)).value().parts();
+  };
+  EXPECT_EQ(parts("in_parts: true"), 5);
+  EXPECT_EQ(parts("in_parts: true grouping: KEY_BY_KEY"), 6);
+  EXPECT_EQ(parts("in_parts: true grouping: KEYS_TOGETHER"), 1);
+  EXPECT_EQ(parts(""), 1);
+  ExpectNothingDone(fmt::format("undo: {} grouping: KEY_BY_KEY", deleted),
+                    StatusCode::kFailedPrecondition, "set in_parts");
+
+  std::vector<int64_t> sizes;
+  auto done = Restore(fmt::format("undo: {} in_parts: true", deleted)).value();
+  for (; done.has_unfinished(); done = Restore("prefix: '/' resume: true").value()) {
+    sizes.push_back(done.tally().added());
+  }
+  EXPECT_THAT(sizes, ElementsAre(2, 1, 1, 1));
+  EXPECT_EQ(contents(), before);
+  EXPECT_EQ(Accepted().size(), 3);
+  EXPECT_TRUE(Repairs().empty());
+}
+
 TEST_F(ChangePlans, AFirstCallThatIsSentAgainGoesOnAndLeavesNoMark) {
   for (const char* request : {"undo: 2", "prefix: 'a/' to { revision: 1 }"}) {
     PutThree();

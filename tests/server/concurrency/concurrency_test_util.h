@@ -26,12 +26,14 @@
 #include "server/concurrency/lock_service.h"
 #include "server/concurrency/waiting_calls.h"
 #include "tests/eventually.h"
+#include "tests/outside_programs.h"
+#include "wire/grpc/inner_services.h"
 
 namespace holdfast::server::testing {
 
 // Long enough for a busy machine; only a failing test waits that long.
 inline constexpr absl::Duration kPatience = absl::Seconds(30);
-inline constexpr char kEtcd[] = "/usr/bin/etcd";
+inline const char* const kEtcd = kEtcdPath;
 
 inline std::shared_ptr<grpc::Channel> Dial(const std::string& endpoint) {
   grpc::ChannelArguments arguments;
@@ -54,8 +56,7 @@ class OurServices {
     grpc::ServerBuilder builder;
     int port = 0;
     builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port);
-    builder.RegisterService(&election_);
-    builder.RegisterService(&lock_);
+    inner_services_.Register(&builder, {&election_, &lock_});
     server_ = builder.BuildAndStart();
     CHECK(server_ != nullptr);
     channel_ = Dial(fmt::format("127.0.0.1:{}", port));
@@ -76,6 +77,7 @@ class OurServices {
   const std::shared_ptr<WaitingCalls> calls_;
   ElectionService election_;
   LockService lock_;
+  InnerServices inner_services_;
   std::unique_ptr<grpc::Server> server_;
   std::shared_ptr<grpc::Channel> channel_;
 };

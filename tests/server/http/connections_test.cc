@@ -57,7 +57,7 @@ TEST(DescriptorPlanTest, EveryPartFitsAtAnyLimit) {
 class SilentWatch : public RpcService {
  public:
   SilentWatch() : RpcService("etcdserverpb.Watch") { Serve("Watch", &SilentWatch::Watch); }
-  using Base = grpc::ServerBidiReactor<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse>;
+  using Base = BidiReactor<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse>;
   Base* Watch(CallContext*) {
     class Stream : public Base {
      public:

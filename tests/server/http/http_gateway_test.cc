@@ -24,9 +24,9 @@ using ::testing::StartsWith;
 class FakeKv : public RpcService {
  public:
   FakeKv() : RpcService("etcdserverpb.KV") { Serve("Range", &FakeKv::Range); }
-  grpc::ServerUnaryReactor* Range(CallContext* context, const etcdserverpb::RangeRequest* request,
-                                  etcdserverpb::RangeResponse* response) {
-    grpc::ServerUnaryReactor* reactor = context->DefaultReactor();
+  UnaryReactor* Range(CallContext* context, const etcdserverpb::RangeRequest* request,
+                      etcdserverpb::RangeResponse* response) {
+    UnaryReactor* reactor = context->DefaultReactor();
     if (request->key().empty()) {
       reactor->Finish(ToGrpc(ErrEmptyKey()));
       return reactor;
@@ -46,10 +46,8 @@ class FakeKv : public RpcService {
 class FakeWatch : public RpcService {
  public:
   FakeWatch() : RpcService("etcdserverpb.Watch") { Serve("Watch", &FakeWatch::Watch); }
-  grpc::ServerBidiReactor<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse>* Watch(
-      CallContext*) {
-    class Stream
-        : public grpc::ServerBidiReactor<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse> {
+  BidiReactor<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse>* Watch(CallContext*) {
+    class Stream : public BidiReactor<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse> {
      public:
       explicit Stream(std::promise<void>* cancelled) : cancelled_(cancelled) {
         StartRead(&request_);

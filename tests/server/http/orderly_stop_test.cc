@@ -18,6 +18,7 @@
 #include "server/http/client_port.h"
 #include "tests/eventually.h"
 #include "wire/etcd/gateway.h"
+#include "wire/grpc/inner_services.h"
 
 namespace holdfast::server {
 namespace {
@@ -32,10 +33,10 @@ constexpr std::string_view kRange = R"({"key":"Zm9v"})";
 class EchoKv : public RpcService {
  public:
   EchoKv() : RpcService("etcdserverpb.KV") { Serve("Range", &EchoKv::Range); }
-  grpc::ServerUnaryReactor* Range(CallContext* context, const etcdserverpb::RangeRequest* request,
-                                  etcdserverpb::RangeResponse* response) {
+  UnaryReactor* Range(CallContext* context, const etcdserverpb::RangeRequest* request,
+                      etcdserverpb::RangeResponse* response) {
     response->add_kvs()->set_key(request->key());
-    grpc::ServerUnaryReactor* reactor = context->DefaultReactor();
+    UnaryReactor* reactor = context->DefaultReactor();
     reactor->Finish(grpc::Status::OK);
     return reactor;
   }
@@ -46,7 +47,7 @@ class InnerChannelTest : public testing::Test {
  protected:
   InnerChannelTest() {
     grpc::ServerBuilder builder;
-    builder.RegisterService(&kv_);
+    inner_services_.Register(&builder, {&kv_});
     server_ = builder.BuildAndStart();
     channel_ = std::make_shared<InnerChannel>(server_->InProcessChannel({}));
   }
@@ -73,6 +74,7 @@ class InnerChannelTest : public testing::Test {
   }
 
   EchoKv kv_;
+  InnerServices inner_services_;
   std::unique_ptr<grpc::Server> server_;
   std::shared_ptr<InnerChannel> channel_;
 };

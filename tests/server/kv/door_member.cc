@@ -25,7 +25,7 @@ DoorMember::DoorMember(DoorKind kind, ExchangeService::Options options)
   exchange_ = ExchangeService::Create(options, node_.get(), pipeline_.get(), machine_.get(),
                                       admission_.get(), service_->reads());
   grpc::ServerBuilder builder;
-  builder.RegisterService(exchange_->service());
+  inner_services_.Register(&builder, {exchange_->service()});
   builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_);
   builder.SetMaxReceiveMessageSize(64 << 20);
   exchange_server_ = builder.BuildAndStart();

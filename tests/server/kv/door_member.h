@@ -8,6 +8,7 @@
 #include "door.h"
 #include "kv_test_member.h"
 #include "server/kv/exchange_service.h"
+#include "wire/grpc/inner_services.h"
 
 namespace holdfast::server::testing {
 
@@ -36,6 +37,7 @@ class DoorMember : public TestMember {
  private:
   const DoorKind kind_;
   std::unique_ptr<ExchangeService> exchange_;
+  InnerServices inner_services_;
   std::unique_ptr<grpc::Server> exchange_server_;
   int port_ = 0;
   std::unique_ptr<Door> door_;

@@ -12,6 +12,7 @@
 #include "server/apply/state_machine.h"
 #include "server/kv/kv_service.h"
 #include "server/request/request_pipeline.h"
+#include "wire/grpc/inner_services.h"
 
 namespace holdfast::server::testing {
 
@@ -39,7 +40,7 @@ struct TestMember {
     service_ =
         KvService::Create(options, node_.get(), pipeline_.get(), machine_.get(), admission_.get());
     grpc::ServerBuilder builder;
-    builder.RegisterService(service_->service());
+    inner_services_.Register(&builder, {service_->service()});
     server_ = builder.BuildAndStart();
     stub_ = etcdserverpb::KV::NewStub(server_->InProcessChannel({}));
   }
@@ -56,6 +57,7 @@ struct TestMember {
   std::unique_ptr<FakeNode> node_;
   std::unique_ptr<Admission> admission_;
   std::unique_ptr<KvService> service_;
+  InnerServices inner_services_;
   std::unique_ptr<grpc::Server> server_;
   std::unique_ptr<etcdserverpb::KV::Stub> stub_;
 };

@@ -14,6 +14,7 @@
 #include "kv_test_util.h"
 #include "server/apply/session_table.h"
 #include "server/kv/session_clock.h"
+#include "wire/grpc/inner_services.h"
 
 namespace holdfast::server {
 namespace {
@@ -41,7 +42,7 @@ class SessionServiceTest : public ::testing::Test {
         MemberIds{.cluster_id = kCluster, .self = FakeNode::kSelf}, node_.get(), machine_.get(),
         pipeline_.get(), admission_.get(), SessionService::Options{.ttl = absl::Minutes(5)});
     grpc::ServerBuilder builder;
-    builder.RegisterService(service_.get());
+    inner_services_.Register(&builder, {service_.get()});
     server_ = builder.BuildAndStart();
     stub_ = v1::Sessions::NewStub(server_->InProcessChannel({}));
   }
@@ -77,6 +78,7 @@ class SessionServiceTest : public ::testing::Test {
   std::unique_ptr<FakeNode> node_;
   std::unique_ptr<Admission> admission_;
   std::unique_ptr<SessionService> service_;
+  InnerServices inner_services_;
   std::unique_ptr<grpc::Server> server_;
   std::unique_ptr<v1::Sessions::Stub> stub_;
 };

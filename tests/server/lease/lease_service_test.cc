@@ -19,6 +19,7 @@
 #include "tests/server/kv/kv_test_util.h"
 #include "tests/server/peers/test_port.h"
 #include "wire/grpc/deadline.h"
+#include "wire/grpc/inner_services.h"
 
 namespace holdfast::server {
 namespace {
@@ -54,7 +55,7 @@ class LeaseServiceTest : public ::testing::Test {
                                     router_.get(), admission_.get());
     peer_service_ = std::make_unique<PeerLeaseService>(ids, &lessor_, peers_.messenger());
     grpc::ServerBuilder builder;
-    builder.RegisterService(service_->service());
+    inner_services_.Register(&builder, {service_->service()});
     server_ = builder.BuildAndStart();
     stub_ = etcdserverpb::Lease::NewStub(server_->InProcessChannel({}));
     peer_stub_ = raft::v1::PeerLeases::NewStub(peers_.OldChannel());
@@ -105,6 +106,7 @@ class LeaseServiceTest : public ::testing::Test {
   std::unique_ptr<LeaseService> service_;
   std::unique_ptr<PeerLeaseService> peer_service_;
   TestPort peers_;
+  InnerServices inner_services_;
   std::unique_ptr<grpc::Server> server_;
   std::unique_ptr<etcdserverpb::Lease::Stub> stub_;
   std::unique_ptr<raft::v1::PeerLeases::Stub> peer_stub_;

@@ -12,6 +12,7 @@
 
 #include "storage/damage.h"
 #include "wire/etcd/etcd_errors.h"
+#include "wire/grpc/inner_services.h"
 #include "wire/grpc/service.h"
 
 namespace holdfast::server {
@@ -54,7 +55,7 @@ class SnapshotStreamTest : public testing::Test, public RpcService {
                   .on_damage = [this](const absl::Status&) { ++damages_; }}) {
     Serve("Snapshot", &SnapshotStreamTest::Snapshot);
     grpc::ServerBuilder builder;
-    builder.RegisterService(static_cast<RpcService*>(this));
+    inner_services_.Register(&builder, {this});
     server_ = builder.BuildAndStart();
     stub_ = etcdserverpb::Maintenance::NewStub(server_->InProcessChannel({}));
   }
@@ -63,8 +64,8 @@ class SnapshotStreamTest : public testing::Test, public RpcService {
     server_->Shutdown();
   }
 
-  grpc::ServerWriteReactor<SnapshotResponse>* Snapshot(CallContext* context,
-                                                       const etcdserverpb::SnapshotRequest*) {
+  WriteReactor<SnapshotResponse>* Snapshot(CallContext* context,
+                                           const etcdserverpb::SnapshotRequest*) {
     return streams_.Start(
         context, [this] { return std::make_unique<FakeExport>(size_, fails_after_, &alive_); });
   }
@@ -74,6 +75,7 @@ class SnapshotStreamTest : public testing::Test, public RpcService {
   std::atomic<int> alive_ = 0;
   std::atomic<int> damages_ = 0;
   SnapshotStreams streams_;
+  InnerServices inner_services_;
   std::unique_ptr<grpc::Server> server_;
   std::unique_ptr<etcdserverpb::Maintenance::Stub> stub_;
 };

@@ -20,6 +20,7 @@
 #include "tests/server/kv/kv_test_member.h"
 #include "tests/server/kv/kv_test_util.h"
 #include "wire/etcd/call_terms.h"
+#include "wire/grpc/inner_services.h"
 
 namespace holdfast::server {
 namespace {
@@ -71,7 +72,7 @@ class MirrorServiceTest : public ::testing::Test, protected testing::TestMember 
     service_ = MirrorService::Create(options, {.cluster_id = kCluster, .self = NodeId(kMember)},
                                      node_.get(), machine_.get(), admission_.get());
     grpc::ServerBuilder builder;
-    builder.RegisterService(service_->service());
+    inner_services_.Register(&builder, {service_->service()});
     mirror_server_ = builder.BuildAndStart();
     mirror_ = v1::Mirror::NewStub(mirror_server_->InProcessChannel({}));
   }
@@ -125,6 +126,7 @@ class MirrorServiceTest : public ::testing::Test, protected testing::TestMember 
   }
 
   std::unique_ptr<MirrorService> service_;
+  InnerServices inner_services_;
   std::unique_ptr<grpc::Server> mirror_server_;
   std::unique_ptr<v1::Mirror::Stub> mirror_;
 };

@@ -149,7 +149,7 @@ TEST(PeerCodec, EveryFieldOfEveryTypeSurvivesTheWire) {
 }
 
 TEST(PeerCodec, UnknownTypesAreRefused) {
-  for (const uint32_t type : {0u, 14u, 15u, 255u, 256u + 3u, 0xffffffffu}) {
+  for (const uint32_t type : {0u, 14u, 16u, 255u, 256u + 3u, 0xffffffffu}) {
     raft::v1::Message wire = Encoded(Heartbeat(1, 2, 3));
     wire.set_type(type);
     ExpectRefused(std::move(wire), "unknown type");

@@ -139,7 +139,11 @@ void FakeNode::Receive(std::vector<raft::Message> messages) {
   size_t bytes = 0;
   for (const raft::Message& message : messages) {
     PerPeer& peer = peers_[message.from.value];
-    EXPECT_EQ(peer.connected, peer.lost + 1) << "a message without a connection";
+    // The connection may be that of a relay.
+    const auto connected = [](const auto& one) {
+      return one.second.connected == one.second.lost + 1;
+    };
+    EXPECT_TRUE(std::ranges::any_of(peers_, connected)) << "a message without a connection";
     peer.rounds.push_back(message.round);
     for (const raft::EntryRef& entry : message.entries) bytes += entry->payload.size();
   }

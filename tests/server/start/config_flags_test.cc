@@ -6,6 +6,7 @@
 #include <cctype>
 #include <fstream>
 #include <iterator>
+#include <regex>
 #include <string>
 #include <vector>
 
@@ -251,6 +252,20 @@ TEST(ConfigEnvironment, WhatOthersSetIsLeftAlone) {
             "default");
 }
 
+// The members that `./dev up` and the tests start inherit what a developer or CI has set.
+TEST(ConfigEnvironment, TheVariablesOfTheBuildScriptAreLeftAlone) {
+  std::ifstream file(SourcePath("dev"));
+  const std::string script(std::istreambuf_iterator<char>(file), {});
+  const std::string help = script.substr(script.find("\nenvironment: "));
+  const std::regex variable("HOLDFAST_[A-Z_]+");
+  Args environment;
+  for (std::sregex_iterator it(help.begin(), help.end(), variable), end; it != end; ++it) {
+    environment.push_back(it->str() + "=1");
+  }
+  ASSERT_THAT(environment, testing::Contains("HOLDFAST_WERROR=1"));
+  EXPECT_EQ(Parsed({}, environment).name, "default");
+}
+
 struct ErrorCase {
   std::string what;
   Args args;
@@ -356,7 +371,7 @@ TEST(ConfigErrors, OfTheFileNameTheLine) {
        "line 2: the key 'datadir' is unknown: did you mean data-dir?"},
       {"name = \"a\"\n\nmax-txn-ops = \"x\"\n", "line 3: max-txn-ops = x: 'x' is not"},
       {"name = \n", "line 1 is not TOML"},
-      {"name = \"a\"\nname = \"b\"\n", "line 2 is not TOML"},
+      {"name = \"a\"\nname = \"b\"\n", "line 2: name is already set"},
       {"[listen]\nclient = 1\n", "'listen' must be"},
       {"heartbeat-interval = 1.5\n", "line 1: 'heartbeat-interval' must be"},
       {"config-file = \"other.toml\"\n", "'config-file' is unknown"},

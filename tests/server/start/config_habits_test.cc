@@ -234,6 +234,7 @@ TEST_F(ConfigHabits, AFileThatIsNoTomlIsToldHowToWriteTheLine) {
       {std::string("n\0a\0", 4), "it is UTF-16: save it as UTF-8"},
       {"name = \"a\"\ndata-dir = \"/\xE9t\xE9\"\n", "line 2 is not UTF-8: save the file as UTF-8"},
       {"data-dir = \"a\"\ndata_dir = \"b\"\n", "line 2: data-dir is already set in line 1"},
+      {"site = \"a\"\nsite = \"a\"\n", "line 2: site is already set in an earlier line"},
       {"data-dir = [\"a\", \"b\"]\n", "one value, and not a list"},
   };
   for (const auto& [text, part] : cases)

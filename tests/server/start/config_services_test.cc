@@ -25,6 +25,7 @@
 #include "server/start/fatal.h"
 #include "tests/server/peers/test_port.h"
 #include "wire/etcd/etcd_errors.h"
+#include "wire/grpc/inner_services.h"
 
 namespace holdfast::server {
 namespace {
@@ -48,9 +49,8 @@ class ServicesTest : public testing::Test {
                               .quota_bytes = 7}) {
     node_.set_status(LedStatus());
     grpc::ServerBuilder builder;
-    builder.RegisterService(&cluster_service_);
-    builder.RegisterService(auth_services_.client_services().front());
-    builder.RegisterService(&maintenance_service_);
+    inner_services_.Register(&builder, {&cluster_service_, auth_services_.client_services().front(),
+                                        &maintenance_service_});
     server_ = builder.BuildAndStart();
     const auto channel = server_->InProcessChannel(grpc::ChannelArguments());
     cluster_ = etcdserverpb::Cluster::NewStub(channel);
@@ -80,6 +80,7 @@ class ServicesTest : public testing::Test {
   ClusterService cluster_service_;
   Auth auth_services_;
   MaintenanceService maintenance_service_;
+  InnerServices inner_services_;
   std::unique_ptr<grpc::Server> server_;
   std::unique_ptr<etcdserverpb::Cluster::Stub> cluster_;
   std::unique_ptr<etcdserverpb::Auth::Stub> auth_;

@@ -21,6 +21,7 @@
 #include "server/members/peer_member_service.h"
 #include "server/request/admission.h"
 #include "tests/server/peers/test_port.h"
+#include "wire/grpc/inner_services.h"
 
 namespace holdfast::server {
 namespace {
@@ -66,10 +67,7 @@ struct Member {
         members(Answers()),
         maintenance(Ids(), &node, &machine, &pipeline, &admission, MaintenanceService::Options()) {
     grpc::ServerBuilder builder;
-    for (grpc::Service* service :
-         std::initializer_list<grpc::Service*>{&cluster, &members, &maintenance}) {
-      builder.RegisterService(service);
-    }
+    inner_services.Register(&builder, {&cluster, &members, &maintenance});
     server = builder.BuildAndStart();
     const auto channel = server->InProcessChannel(grpc::ChannelArguments());
     cluster_stub = etcdserverpb::Cluster::NewStub(channel);
@@ -96,6 +94,7 @@ struct Member {
   ClusterService cluster;
   MemberService members;
   MaintenanceService maintenance;
+  InnerServices inner_services;
   std::unique_ptr<grpc::Server> server;
   std::unique_ptr<etcdserverpb::Cluster::Stub> cluster_stub;
   std::unique_ptr<v1::Members::Stub> members_stub;

@@ -143,7 +143,8 @@ TEST_F(MemberProcessTest, ALearnerServesLikeAnyMember) {
               AllOf(HasSubstr("proof=proven"), HasSubstr("k\nv\n")));
   EXPECT_TRUE(HasRole(*standby, *standby, "learner"));
   EXPECT_THAT(Ctl(0, "move-leader " + IdOf(*standby)).text,
-              HasSubstr("etcdserver: bad leader transferee"));
+              AllOf(HasSubstr("etcdserver: bad leader transferee"), HasSubstr("promote it first")));
+  EXPECT_THAT(Ctl(0, "move-leader abc").text, HasSubstr("abc is not the id of a voter"));
 
   ASSERT_TRUE(
       Eventually([&] { return Ctl(*standby, "member promote " + IdOf(*standby)).exit_code == 0; }));

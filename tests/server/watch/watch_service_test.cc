@@ -12,6 +12,7 @@
 #include "tests/server/kv/kv_fake_node.h"
 #include "tests/server/kv/kv_test_util.h"
 #include "wire/etcd/etcd_errors.h"
+#include "wire/grpc/inner_services.h"
 
 namespace holdfast::server {
 namespace {
@@ -42,7 +43,7 @@ class WatchServiceTest : public ::testing::Test {
     service_ = WatchService::Create(hub_.get(), admission_.get());
     grpc::ServerBuilder builder;
     builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_);
-    builder.RegisterService(service_->service());
+    inner_services_.Register(&builder, {service_->service()});
     server_ = builder.BuildAndStart();
     channel_ = grpc::CreateChannel("127.0.0.1:" + std::to_string(port_),
                                    grpc::InsecureChannelCredentials());
@@ -84,6 +85,7 @@ class WatchServiceTest : public ::testing::Test {
   std::unique_ptr<testing::FakeNode> node_;
   std::unique_ptr<Admission> admission_;
   std::unique_ptr<WatchService> service_;
+  InnerServices inner_services_;
   std::unique_ptr<grpc::Server> server_;
   int port_ = 0;
   std::shared_ptr<grpc::Channel> channel_;

@@ -5,6 +5,8 @@
 
 #include <atomic>
 #include <cstdio>
+#include <filesystem>
+#include <fstream>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -73,6 +75,28 @@ class TableWrites : public ::testing::Test {
 TEST_F(TableWrites, EachPieceWaitsForTheOneBefore) {
   WriteTable(6 << 10);
   EXPECT_GE(pieces_that_waited, 3);
+}
+
+// Store V4. A table ends with the type of its checksums (1 byte), two block handles (40 bytes), the
+// format version (4 bytes) and a magic number (8 bytes).
+TEST_F(TableWrites, TablesHaveTheFormatThatEverySupportedRocksDbReads) {
+  WriteTable(10);
+  std::atomic<bool> stop = false;
+  ASSERT_TRUE(store_->Defragment(&stop).ok());
+  WriteTable(10);
+  writer_.reset();
+  store_.reset();
+  int tables = 0;
+  for (const auto& entry : std::filesystem::recursive_directory_iterator(dir_.store())) {
+    if (entry.path().extension() != ".sst") continue;
+    ++tables;
+    std::string footer(53, '\0');
+    std::ifstream file(entry.path(), std::ios::binary);
+    ASSERT_TRUE(file.seekg(-53, std::ios::end).read(footer.data(), 53));
+    EXPECT_EQ(footer[0], 4) << "the checksums are not XXH3";
+    EXPECT_EQ(footer.substr(41, 4), std::string("\5\0\0\0", 4));
+  }
+  EXPECT_GE(tables, 2);
 }
 
 TEST_F(TableWrites, WhatRocksDbHasMergedGoesThroughTheTrash) {

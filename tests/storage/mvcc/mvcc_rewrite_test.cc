@@ -15,6 +15,7 @@
 #include "absl/synchronization/notification.h"
 #include "storage/mvcc/mvcc_database.h"
 #include "storage/mvcc/mvcc_options.h"
+#include "storage/mvcc/rocksdb_open.h"
 #include "tests/eventually.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"
 
@@ -60,14 +61,15 @@ TEST(FileRewriter, WhatWritesNeedCompactedDoesNotWaitForIt) {
   rocksdb::ColumnFamilyOptions held = options.meta;
   held.compaction_filter = &filter;
   std::vector<rocksdb::ColumnFamilyHandle*> families;
-  rocksdb::DB* raw = nullptr;
-  ASSERT_TRUE(rocksdb::DB::Open(options.db, dir.store(),
-                                {{rocksdb::kDefaultColumnFamilyName, options.meta},
-                                 {kRewritten, held},
-                                 {kWritten, options.meta}},
-                                &families, &raw)
-                  .ok());
-  const std::unique_ptr<rocksdb::DB> db(raw);
+  std::unique_ptr<rocksdb::DB> db;
+  const auto open = [&](auto* into) {
+    return rocksdb::DB::Open(options.db, dir.store(),
+                             {{rocksdb::kDefaultColumnFamilyName, options.meta},
+                              {kRewritten, held},
+                              {kWritten, options.meta}},
+                             &families, into);
+  };
+  ASSERT_TRUE(mvcc::OpenInto(&db, open).ok());
   rocksdb::WriteOptions no_wal;
   no_wal.disableWAL = true;
   const auto write = [&](rocksdb::ColumnFamilyHandle* family) {

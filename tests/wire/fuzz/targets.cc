@@ -19,6 +19,7 @@
 #include "tests/link/stepped_link.h"
 #include "tests/wire/stepped_port.h"
 #include "wire/grpc/framing.h"
+#include "wire/http_request_parser.h"
 #include "wire/link/limits.h"
 #include "wire/tls/tls_context.h"
 #include "wire/url.h"
@@ -147,6 +148,29 @@ std::vector<std::string> MessagesOf(std::string_view input, size_t piece) {
   return messages;
 }
 
+// Everything that the parser returns for `input` if that arrives in pieces of this size.
+std::string RequestsOf(std::string_view input, size_t piece) {
+  using Event = HttpRequestParser::Event;
+  HttpRequestParser parser({.max_head_bytes = 8192, .max_headers = 8});
+  std::string seen;
+  size_t complete = 0;
+  for (size_t at = 0; at < input.size(); at += piece) {
+    parser.Add(input.substr(at, piece));
+    for (Event event = parser.Next(); event != Event::kNeedMore; event = parser.Next()) {
+      if (event == Event::kFault) return seen.substr(0, complete);
+      if (event == Event::kHead) seen += parser.TakeHead().target;
+      if (event == Event::kBody) seen += parser.body();
+      if (event == Event::kEnd) complete = (seen += '\n').size();
+    }
+  }
+  return seen.substr(0, complete);
+}
+
+void ConverseInHttp1(std::string_view input) {
+  Converse(Protocol::kHttp1, input);
+  CHECK(RequestsOf(input, 1) == RequestsOf(input, input.size()));
+}
+
 void ReadMessages(std::string_view input) {
   CHECK(MessagesOf(input, 3) == MessagesOf(input, input.size()));
 }
@@ -176,7 +200,7 @@ Target ChosenTarget() {
   const std::map<std::string, Target> targets = {
       {"addresses", ReadAddresses},
       {"greeting", Greet},
-      {"http1", [](std::string_view input) { Converse(Protocol::kHttp1, input); }},
+      {"http1", ConverseInHttp1},
       {"http2", [](std::string_view input) { Converse(Protocol::kHttp2, input); }},
       {"link", ConverseOnLink},
       {"messages", ReadMessages},

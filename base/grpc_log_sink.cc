@@ -1,0 +1,67 @@
+#include "base/grpc_log_sink.h"
+
+#include <grpc/support/log.h>
+#include <grpcpp/grpcpp.h>
+
+#include <atomic>
+
+// From release 1.65 on, gRPC writes to Abseil's log.
+#if GRPC_CPP_VERSION_MAJOR > 1 || GRPC_CPP_VERSION_MINOR >= 65
+#define HOLDFAST_GRPC_LOGS_TO_ABSEIL
+#include "absl/log/globals.h"
+#include "absl/log/initialize.h"
+#include "absl/log/log_sink.h"
+#include "absl/log/log_sink_registry.h"
+#endif
+
+namespace holdfast::base {
+namespace {
+
+std::atomic<GrpcLogSink> grpc_log_sink = nullptr;
+
+void PassToSink(const GrpcLogLine& line) {
+  if (const GrpcLogSink sink = grpc_log_sink) sink(line);
+}
+
+#ifdef HOLDFAST_GRPC_LOGS_TO_ABSEIL
+
+class AbseilSink final : public absl::LogSink {
+ public:
+  AbseilSink() {
+    absl::InitializeLog();
+    absl::AddLogSink(this);
+  }
+  void Send(const absl::LogEntry& entry) override {
+    if (entry.log_severity() == absl::LogSeverity::kFatal) return;  // It goes to stderr.
+    PassToSink({.file = entry.source_filename(),
+                .text = entry.text_message(),
+                .is_error = entry.log_severity() == absl::LogSeverity::kError});
+  }
+};
+
+void RedirectGrpcLog(bool redirect) {
+  [[maybe_unused]] static const auto* const kRegistered = new AbseilSink;
+  absl::SetStderrThreshold(redirect ? absl::LogSeverityAtLeast::kFatal
+                                    : absl::LogSeverityAtLeast::kError);
+}
+
+#else
+
+void OnGrpcLog(gpr_log_func_args* line) {
+  PassToSink({.file = line->file,
+              .text = line->message,
+              .is_error = line->severity == GPR_LOG_SEVERITY_ERROR});
+}
+
+void RedirectGrpcLog(bool redirect) { gpr_set_log_function(redirect ? OnGrpcLog : nullptr); }
+
+#endif
+
+}  // namespace
+
+void SetGrpcLogSink(GrpcLogSink sink) {
+  grpc_log_sink = sink;
+  RedirectGrpcLog(sink != nullptr);
+}
+
+}  // namespace holdfast::base

@@ -1,0 +1,31 @@
+// Protobuf messages to and from gRPC's buffers, through the public interfaces of both libraries.
+// This is only a header, so the code that includes it links them.
+#pragma once
+
+#include <google/protobuf/message_lite.h>
+#include <grpcpp/support/byte_buffer.h>
+#include <grpcpp/support/proto_buffer_reader.h>
+#include <grpcpp/support/slice.h>
+
+#include <climits>
+#include <cstdint>
+
+namespace holdfast::base {
+
+// A copy of a buffer shares its bytes. Returns false if they are not such a message.
+inline bool ParseFromBuffer(grpc::ByteBuffer bytes, google::protobuf::MessageLite* message) {
+  grpc::ProtoBufferReader reader(&bytes);
+  return reader.status().ok() && message->ParseFromZeroCopyStream(&reader);
+}
+
+// The result is not Valid() if the message exceeds Protobuf's limit of 2 GiB.
+inline grpc::ByteBuffer SerializeToBuffer(const google::protobuf::MessageLite& message) {
+  const size_t length = message.ByteSizeLong();
+  if (length > INT_MAX) return {};
+  grpc::Slice slice(length);
+  // Nobody shares the new slice yet.
+  static_cast<void>(message.SerializeWithCachedSizesToArray(const_cast<uint8_t*>(slice.begin())));
+  return {&slice, 1};
+}
+
+}  // namespace holdfast::base

@@ -1,0 +1,53 @@
+// One round trip at a distant follower (Freshness T1 to T5, which also have the proof).
+#include <algorithm>
+#include <utility>
+
+#include "replication/raft_core.h"
+
+namespace holdfast::raft {
+
+void RaftCore::SetDistant(std::set<NodeId> peers) {
+  distant_ = std::move(peers);
+  std::map<NodeId, bool> near;
+  near[options_.id] = true;
+  for (const auto& [peer, p] : progress_) {
+    near[peer] = !distant_.contains(peer) && p.silent_ticks < options_.election_ticks;
+  }
+  majority_is_distant_ = !distant_.empty() && CountVotes(membership_, near) != VoteOutcome::kWon;
+}
+
+// Only a settled membership is certain to be the one in force for every uncommitted entry.
+bool RaftCore::FormsMajorityWith(NodeId peer) const {
+  const std::set<NodeId>& voters = membership_.voters;
+  return membership_settled() && voters.size() <= 3 && voters.contains(options_.id) &&
+         voters.contains(peer) && peer != options_.id;
+}
+
+// T3: a follower may have committed anything that was announced.
+Index RaftCore::read_index() const { return std::max(commit_, announced_); }
+
+// T1. The announcement travels behind the entries that it names.
+void RaftCore::AnnounceDurable() {
+  for (const NodeId peer : distant_) {
+    if (!FormsMajorityWith(peer)) continue;
+    Progress& p = progress_.at(peer);
+    const Index index = std::min(log_.durable(), p.next_index - 1);
+    if (p.state != ProgressState::kReplicate || index <= std::max(commit_, p.announced) ||
+        p.inflight_bytes > options_.max_announced_bytes) {
+      continue;
+    }
+    announced_ = std::max(announced_, index);
+    Message m = Make(MessageType::kHeartbeat, peer);
+    m.match_index = p.announced = index;
+    Send(std::move(m));
+  }
+}
+
+// T2. An entry of the current term can only have come from its leader, so the two logs match up to
+// there. As at the leader, older entries commit only together with such an entry (C5).
+void RaftCore::CommitWithLeader() {
+  const Index on_both = std::min(announced_, log_.durable());
+  if (on_both > commit_ && log_.TermAt(on_both) == hard_state_.term) AdvanceCommit(on_both);
+}
+
+}  // namespace holdfast::raft

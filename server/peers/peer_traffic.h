@@ -1,0 +1,68 @@
+// Counts what this member exchanges with each of the others, for etcd's etcd_network_peer_*
+// metrics.
+//
+// Threads: any. Limits: it ignores an id that is not a member's.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <mutex>
+#include <set>
+
+#include "absl/time/time.h"
+#include "base/duration_histogram.h"
+#include "base/ids.h"
+
+namespace holdfast::server {
+
+class PeerTraffic {
+ public:
+  struct Totals {
+    uint64_t sent_bytes = 0;
+    uint64_t received_bytes = 0;
+    uint64_t unsent_messages = 0;  // There was no connection, or its queue was full.
+  };
+  struct OfPeer {
+    Totals totals;
+    base::DurationHistogram::Values round_trips;
+  };
+
+  void SetPeers(const std::set<NodeId>& ids) {
+    const std::lock_guard lock(mutex_);
+    std::erase_if(peers_, [&ids](const auto& peer) { return !ids.contains(peer.first); });
+    for (const NodeId id : ids) peers_.try_emplace(id);
+  }
+
+  void Add(NodeId id, const Totals& more) {
+    const std::lock_guard lock(mutex_);
+    const auto peer = peers_.find(id);
+    if (peer == peers_.end()) return;
+    peer->second.totals.sent_bytes += more.sent_bytes;
+    peer->second.totals.received_bytes += more.received_bytes;
+    peer->second.totals.unsent_messages += more.unsent_messages;
+  }
+
+  void AddRoundTrip(NodeId id, absl::Duration time) {
+    const std::lock_guard lock(mutex_);
+    const auto peer = peers_.find(id);
+    if (peer != peers_.end()) peer->second.round_trips.Observe(time);
+  }
+
+  std::map<NodeId, OfPeer> Read() const {
+    const std::lock_guard lock(mutex_);
+    std::map<NodeId, OfPeer> all;
+    for (const auto& [id, peer] : peers_) all[id] = {peer.totals, peer.round_trips.values()};
+    return all;
+  }
+
+ private:
+  struct Peer {
+    Totals totals;
+    base::DurationHistogram round_trips;
+  };
+
+  mutable std::mutex mutex_;
+  std::map<NodeId, Peer> peers_;
+};
+
+}  // namespace holdfast::server

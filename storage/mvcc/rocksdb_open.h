@@ -1,0 +1,25 @@
+// Opens a RocksDB database with every supported release. Older ones return a raw pointer, and newer
+// ones only a std::unique_ptr.
+#pragma once
+
+#include <rocksdb/db.h>
+#include <rocksdb/version.h>
+
+#include <memory>
+
+namespace holdfast::storage::mvcc {
+
+// Calls `open` with the argument in which rocksdb::DB::Open and its variants return the database.
+template <class Open>
+rocksdb::Status OpenInto(std::unique_ptr<rocksdb::DB>* db, const Open& open) {
+#if ROCKSDB_MAJOR >= 10
+  return open(db);
+#else
+  rocksdb::DB* opened = nullptr;
+  rocksdb::Status status = open(&opened);
+  db->reset(opened);
+  return status;
+#endif
+}
+
+}  // namespace holdfast::storage::mvcc

@@ -1,0 +1,101 @@
+#!/usr/bin/env python3
+"""holdfastctl as scripts and hurried operators use it: old forms, pipes and slips."""
+
+import subprocess
+
+from changes_base import Changes, b64
+from shell import PATIENCE, USAGE, main
+
+
+class Habits(Changes):
+    def setUp(self) -> None:
+        super().setUp()
+        self.serve()
+
+    def bash(self, script: str, code: int = 0) -> str:
+        self.write("script", script.encode())
+        shell = self.spawn("setsid bash -eo pipefail script", {"HOLDFAST_ENDPOINTS": self.endpoints},
+                           stderr=subprocess.STDOUT)
+        said = shell.communicate(timeout=PATIENCE)[0].decode()
+        self.assertEqual(shell.returncode, code, said)
+        return said
+
+    def test_member_add_serves_scripts_that_parse_it_and_scripts_that_run_it(self) -> None:
+        add = f"holdfastctl member add d --learner --peer-urls http://{self.address()} 2>/dev/null"
+        self.bash(f"id=$({add} | awk '/^Member/ {{print $2}}'); holdfastctl member remove $id")
+        remove = "; holdfastctl member remove $(holdfastctl member list | awk -F, '/unstarted/ {print $1}')"
+        for run in (f'eval "$({add})"', f"{add} | cat > d.env; . ./d.env",
+                    f"{add} > d.env; grep -q '^#Member' d.env; . ./d.env"):
+            self.assertRegex(self.bash(f"{run}; echo $HOLDFAST_NAME{remove}"), r"\Ad\nMember .* removed")
+        self.assertRegex(self.bash(f"HOLDFAST_USER=root:unused {add}"), r"\A#Member +\w+ added to cluster +\w+\n")
+
+    def test_hexadecimal_numbers_days_and_tables(self) -> None:
+        for value in range(2, 18):
+            self.put("k", str(value))
+        self.assertEqual(self.ctl("get k --rev 0x10 --print-value-only"), "16\n")
+        for number in ("0x", "0x1g", "0x-1", "0xffffffffffffffff"):
+            self.ctl(f"get k --rev {number}", USAGE)
+        self.ctl("get k --consistency bounded=30d --timeout 1d")
+        self.ctl("role add r")
+        self.assertEqual(self.ctl("auth limit role r --max-age 30d"), "Limit of role r: 720h\n")
+        self.assertRegex(self.ctl("member list -w table"), r"\| ID +\| STATUS .*\n.*\n\| \w+ \| started \| m0 ")
+        self.assertEqual(self.said, "")
+        self.ctl("get k -w table")
+        self.assertIn("-w table has no effect", self.said)
+
+    def test_a_prefix_that_matches_nothing_is_warned_of(self) -> None:
+        before, changed = self.put("/app/a", "1"), self.put("/app/a", "2")
+        for line, words in ((f"undo {changed} 4", "one at a time"),
+                            (f"undo {changed} /ap/", "did not change /ap/"),
+                            (f"rollback /ap/ --to {before}", "no changes to /ap/"),
+                            (f"rollback '/app/*' --to {before}", "ordinary character")):
+            self.ctl(line + " --yes")
+            self.assertIn(words, self.said)
+        self.assertEqual(self.revision(), changed)
+        for line in (f"undo {changed} /app/", f"undo {changed} /app/", f"rollback /app/ --to {before}"):
+            self.ctl(line + " --yes")
+            self.assertNotIn("warning", self.said)
+        for prefix in ("/ap/", "/app/"):
+            self.ctl("accept " + prefix)
+            self.assertEqual("check its spelling" in self.said, prefix == "/ap/")
+        self.ctl("role add r")
+        self.ctl("role grant-permission r read '/app/*'")
+        self.assertIn("not a wildcard", self.said)
+
+    def test_history_since_a_revision_or_a_time(self) -> None:
+        revisions = [self.put("k", str(value)) for value in range(4)]
+
+        def listed(options: str) -> list[int]:
+            return [one["revision"] for one in self.json("history " + options)["revisions"]]
+
+        self.assertEqual(listed(f"--since {revisions[2]}"), revisions[:1:-1])
+        self.assertEqual(listed("--since 1d"), revisions[::-1])
+        self.assertEqual(listed("--since 2200-01-01T00:00Z"), [])
+        self.ctl(f"history --since {revisions[1]} --limit 2")
+        self.assertIn(f"--since {revisions[1]}", self.offered("Older revisions", self.said))
+
+    def test_secrets_come_from_pipes(self) -> None:
+        self.bash("holdfastctl user add root --new-user-password-file <(echo sesame); holdfastctl auth enable")
+        login = "holdfastctl --user root --password-file"
+        self.bash(f"{login} <(echo sesame) put k v; echo sesame | {login} /dev/stdin get k")
+        self.bash(f"holdfastctl --token-file <({login} <(echo sesame) auth token) get k")
+        self.assertIn("did its command fail?", self.bash(f"{login} <(false) get k", USAGE))
+        self.assertIn("too much data", self.bash(f"{login} <(yes) get k", USAGE))
+        self.assertIn("reads its data", self.bash(f"{login} /dev/stdin put k < <(echo sesame)", USAGE))
+
+    def test_objects_of_kubernetes_come_back_one_in_each_revision(self) -> None:
+        for prefix, options, revisions in (("/registry/", "", 30), ("/registry/", "--keys-together", 1),
+                                           ("/app/", "--key-by-key", 30), ("/app/", "", 1)):
+            for number in range(30):
+                self.put(f"{prefix}{number}", "v")
+            held = self.held(prefix)
+            self.call("kv/deleterange", key=b64(prefix), range_end=b64(prefix + "~"))
+            deleted = self.revision()
+            self.ctl(f"undo {deleted} --yes {options}")
+            self.assertEqual((self.held(prefix), self.revision() - deleted), (held, revisions))
+            self.assertEqual("restart the API servers" in self.said, options == "--keys-together")
+            self.assertLess(self.said.count("\n"), 5)
+
+
+if __name__ == "__main__":
+    main()

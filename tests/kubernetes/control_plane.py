@@ -1,0 +1,200 @@
+"""A control plane of Kubernetes on loopback: three members, an API server and a controller manager.
+
+kubeadm makes the certificates and the members' command lines. There is no kubelet, so no pod runs.
+"""
+
+import contextlib
+import http.client
+import json
+import os
+import secrets
+import shutil
+import ssl
+import subprocess
+import sys
+import threading
+import unittest
+from collections.abc import Iterator
+from pathlib import Path
+
+import yaml
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
+from members import NEW, PATIENCE, Server, eventually  # noqa: E402
+from ports import reserved_address  # noqa: E402
+
+KUBERNETES = Path(sys.argv[2]).resolve()
+PATCHES = Path(__file__).resolve().parents[2] / "deploy/kubernetes/kubeadm"
+ETCD = shutil.which("etcd")
+# Kubernetes refuses to advertise a loopback address. Nothing connects to this one (RFC 5737).
+ADVERTISED = "192.0.2.1"
+
+
+def kubeadm(folder: Path, phase: str, etcd: dict | None = None, patched: bool = False) -> None:
+    init = {"kind": "InitConfiguration", "localAPIEndpoint": {"advertiseAddress": ADVERTISED},
+            "nodeRegistration": {"name": "node", "criSocket": f"unix://{folder}/none"}}
+    if patched:
+        init["patches"] = {"directory": str(PATCHES)}
+    cluster = {"kind": "ClusterConfiguration", "kubernetesVersion": "v1.34.0",
+               "certificatesDir": str(folder / "pki"), "encryptionAlgorithm": "ECDSA-P256",
+               "apiServer": {"certSANs": ["127.0.0.1"]}, "etcd": {"local": etcd or {"dataDir": str(folder)}}}
+    config = folder / "kubeadm.yaml"
+    config.write_text(yaml.safe_dump_all({"apiVersion": "kubeadm.k8s.io/v1beta4"} | part for part in (init, cluster)))
+    done = subprocess.run([KUBERNETES / "kubeadm", "init", "phase", *phase.split(), "--config", config],
+                          env={"KUBEADM_INIT_DRYRUN_DIR": str(folder / "manifests"), "PATH": os.environ["PATH"]},
+                          capture_output=True, text=True, timeout=PATIENCE)
+    assert done.returncode == 0, done.stderr
+
+
+class Store:
+    """Three members of Holdfast, or of etcd, each with the command of kubeadm's pod."""
+
+    def __init__(self, test: unittest.TestCase, folder: Path, etcd: bool = False) -> None:
+        self.folder, self.is_etcd = folder, etcd
+        self.members = [Server() for _ in range(3)]
+
+        def urls(scheme: str) -> list[str]:
+            return [f"{scheme}://{test.enterContext(reserved_address())}" for _ in self.members]
+
+        self.urls, peers, self.probes = urls("https"), urls("https"), urls("http")
+        names = [f"{'etcd' if etcd else 'holdfast'}{number}" for number in range(3)]
+        self.settings = [
+            {"name": name, "data-dir": str(folder / name), "initial-advertise-peer-urls": peer,
+             "initial-cluster": ",".join(map("=".join, zip(names, peers))), "listen-peer-urls": peer,
+             "listen-client-urls": url, "advertise-client-urls": url, "listen-metrics-urls": probe}
+            for name, url, peer, probe in zip(names, self.urls, peers, self.probes)]
+        self.commands = [self._command(settings) for settings in self.settings]
+        for member in self.members:
+            test.addCleanup(member.kill)
+
+    def _command(self, settings: dict[str, str]) -> list[str]:
+        extra = [{"name": name, "value": value} for name, value in settings.items()]
+        kubeadm(self.folder, "etcd local --dry-run", {"dataDir": settings["data-dir"], "extraArgs": extra},
+                patched=not self.is_etcd)
+        pod = yaml.safe_load((self.folder / "manifests/etcd.yaml").read_text())
+        program, *flags = pod["spec"]["containers"][0]["command"]
+        if not self.is_etcd:
+            return [NEW.parent / program, *flags]
+        # These are the flags of etcd 3.6, and Debian has 3.4.
+        return [ETCD, *(flag.replace("--watch-progress", "--experimental-watch-progress")
+                        for flag in flags if not flag.startswith("--feature-gates"))]
+
+    def start(self) -> None:
+        for member, command in zip(self.members, self.commands):
+            member.run(command)
+        for member in self.members:
+            member.says("published")
+        for probe in self.probes:
+            eventually(lambda: self._get(probe, "/health" if self.is_etcd else "/readyz")[0] == 200)
+
+    @staticmethod
+    def _get(url: str, path: str) -> tuple[int, str]:
+        with contextlib.closing(http.client.HTTPConnection(url.removeprefix("http://"), timeout=PATIENCE)) as probe:
+            probe.request("GET", path)
+            response = probe.getresponse()
+            return response.status, response.read().decode()
+
+    def metrics(self) -> list[dict[str, float]]:
+        pages = (self._get(probe, "/metrics")[1].splitlines() for probe in self.probes)
+        return [{name: float(value) for name, value in (line.rsplit(" ", 1) for line in page if line[0] != "#")}
+                for page in pages]
+
+    def cpu_seconds(self) -> float:
+        return sum(metrics["process_cpu_seconds_total"] for metrics in self.metrics())
+
+    def leader(self) -> Server:
+        return self.members[[metrics["etcd_server_is_leader"] for metrics in self.metrics()].index(1)]
+
+    def tls_options(self, lead: str = "--") -> list[str]:
+        pki = self.folder / "pki"
+        return [f"{lead}cacert={pki}/etcd/ca.crt", f"{lead}cert={pki}/apiserver-etcd-client.crt",
+                f"{lead}key={pki}/apiserver-etcd-client.key"]
+
+    def ctl(self, *words: str) -> str:
+        done = subprocess.run([NEW.parent / "holdfastctl", "--endpoints", ",".join(self.urls), *self.tls_options(),
+                               *words], capture_output=True, text=True, timeout=5 * PATIENCE, cwd=self.folder)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+
+class ApiError(Exception):
+    """The HTTP status and the message."""
+
+
+class ApiServer(Server):
+    def __init__(self, test: unittest.TestCase, folder: Path) -> None:
+        super().__init__()
+        self._test, self._folder, self._pki = test, folder, folder / "pki"
+        self._address = test.enterContext(reserved_address())
+        self._token = secrets.token_hex()
+        self._tls = ssl.create_default_context(cafile=self._pki / "ca.crt")
+        self._of_thread = threading.local()
+        (folder / "tokens").write_text(f"{self._token},admin,1,system:masters\n")
+        test.addCleanup(self.kill)
+
+    def start(self, store: Store) -> None:
+        pki = self._pki
+        self._of_thread = threading.local()
+        self.run([KUBERNETES / "kube-apiserver", "--bind-address=127.0.0.1",
+                  "--secure-port=" + self._address.split(":")[1], f"--advertise-address={ADVERTISED}",
+                  "--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.96.0.0/24",
+                  "--shutdown-watch-termination-grace-period=1s",
+                  "--etcd-servers=" + ",".join(store.urls), f"--etcd-cafile={pki}/etcd/ca.crt",
+                  f"--etcd-certfile={pki}/apiserver-etcd-client.crt", f"--etcd-keyfile={pki}/apiserver-etcd-client.key",
+                  f"--tls-cert-file={pki}/apiserver.crt", f"--tls-private-key-file={pki}/apiserver.key",
+                  f"--token-auth-file={self._folder}/tokens", "--authorization-mode=RBAC",
+                  "--service-account-issuer=https://kubernetes.default.svc",
+                  f"--service-account-key-file={pki}/sa.pub", f"--service-account-signing-key-file={pki}/sa.key"])
+        self.says("Serving securely")
+        eventually(lambda: self.status_of("/readyz") == 200)
+
+    def start_controllers(self) -> None:
+        config = self._folder / "kubeconfig"
+        config.write_text(json.dumps({
+            "apiVersion": "v1", "kind": "Config", "current-context": "test",
+            "clusters": [{"name": "test", "cluster": {"server": f"https://{self._address}",
+                                                      "certificate-authority": f"{self._pki}/ca.crt"}}],
+            "users": [{"name": "test", "user": {"token": self._token}}],
+            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}]}))
+        manager = Server()
+        self._test.addCleanup(manager.kill)
+        manager.run([KUBERNETES / "kube-controller-manager", f"--kubeconfig={config}", "--secure-port=0",
+                     "--kube-api-qps=200", "--kube-api-burst=200", f"--flex-volume-plugin-dir={self._folder}/flex",
+                     f"--service-account-private-key-file={self._pki}/sa.key"])
+        eventually(lambda: self.status_of("/api/v1/namespaces/default/serviceaccounts/default") == 200)
+
+    def _connect(self) -> http.client.HTTPSConnection:
+        connection = http.client.HTTPSConnection(self._address, context=self._tls, timeout=2 * PATIENCE)
+        self._test.addCleanup(connection.close)
+        return connection
+
+    def _send(self, connection, method: str, path: str, body: dict | None = None) -> http.client.HTTPResponse:
+        connection.request(method, path, body and json.dumps(body),
+                           {"Authorization": "Bearer " + self._token, "Content-Type": "application/json"})
+        return connection.getresponse()
+
+    def status_of(self, path: str) -> int:
+        with contextlib.closing(self._connect()) as connection:
+            return self._send(connection, "GET", path).status
+
+    def call(self, method: str, path: str, body: dict | None = None) -> dict:
+        if not hasattr(self._of_thread, "connection"):
+            self._of_thread.connection = self._connect()
+        response = self._send(self._of_thread.connection, method, path, body)
+        answer = json.load(response)
+        if response.status >= 300:
+            raise ApiError(response.status, answer["message"])
+        return answer
+
+    def pages(self, path: str, limit: int = 100) -> Iterator[dict]:
+        token = ""
+        while token is not None:
+            page = self.call("GET", f"{path}?limit={limit}&continue={token}")
+            yield page
+            token = page["metadata"].get("continue")
+
+    def watch(self, path: str, version: str) -> Iterator[dict]:
+        """It is open when this returns."""
+        response = self._send(self._connect(), "GET", f"{path}?watch=1&resourceVersion={version}")
+        self._test.addCleanup(response.close)
+        return map(json.loads, response)

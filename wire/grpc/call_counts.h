@@ -1,0 +1,38 @@
+// How many calls of one method started, and how they ended. Threads: all.
+#pragma once
+
+#include <array>
+
+#include "base/counter.h"
+#include "base/duration_histogram.h"
+#include "wire/steady_time.h"
+
+namespace holdfast::server {
+
+struct CallCounts {
+  static constexpr int kCodes = 17;  // OK to UNAUTHENTICATED
+  static constexpr int kUnknownCode = 2;
+
+  void CountReceived(size_t bytes) {
+    received.Add();
+    received_bytes.Add(bytes);
+  }
+  void CountSent(size_t bytes) {
+    sent.Add();
+    sent_bytes.Add(bytes);
+  }
+  void CountEnd(int code, SteadyTime begun) {
+    handled[code >= 0 && code < kCodes ? code : kUnknownCode].Add();
+    durations.Observe(absl::FromChrono(SteadyNow() - begun));
+  }
+
+  base::Counter started;
+  base::Counter received;  // messages
+  base::Counter sent;
+  base::Counter received_bytes;
+  base::Counter sent_bytes;
+  std::array<base::Counter, kCodes> handled;
+  base::DurationHistogram durations;
+};
+
+}  // namespace holdfast::server

@@ -1,0 +1,96 @@
+// The objects through which a service takes part in a call (Wire W1).
+//
+// They follow the contract of gRPC's callback API: each read and write is answered once, OnCancel
+// comes at most once, and OnDone comes last and only after Finish. They are our own classes because
+// gRPC offers no public way to drive its reactors from another transport.
+//
+// Threads: all, with one read and one write at a time. No reaction is called from inside a Start
+// method or Finish, so these are safe under a lock. They may be called from the constructor on.
+#pragma once
+
+#include <grpcpp/support/status.h>
+
+#include <atomic>
+#include <mutex>
+#include <optional>
+#include <utility>
+
+namespace holdfast::server {
+
+class ServerReactor {
+ public:
+  // Carries out what a reactor starts. The pointers have the message types of the call's method.
+  class Operations {
+   public:
+    virtual void SendHead() = 0;
+    virtual void Read(void* request) = 0;
+    virtual void Write(const void* response) = 0;
+    // `last_response` may be null.
+    virtual void Finish(const void* last_response, grpc::Status status) = 0;
+
+   protected:
+    ~Operations() = default;
+  };
+
+  virtual ~ServerReactor() = default;
+
+  void StartSendInitialMetadata();
+  void Finish(grpc::Status status) { FinishWith(nullptr, std::move(status)); }
+
+  virtual void OnReadDone(bool /*ok*/) {}
+  virtual void OnWriteDone(bool /*ok*/) {}
+  virtual void OnCancel() {}
+  virtual void OnDone() = 0;
+
+  // Attaches the reactor to its call, and passes on what it has started so far.
+  void Bind(Operations* operations);
+
+ protected:
+  void ReadInto(void* request);
+  void WriteFrom(const void* response);
+  void FinishWith(const void* last_response, grpc::Status status);
+
+ private:
+  // What was started before Bind.
+  struct Backlog {
+    bool send_head = false;
+    void* read = nullptr;
+    const void* write = nullptr;
+    const void* last_response = nullptr;
+    std::optional<grpc::Status> status;
+  };
+
+  // Returns the call's operations. If there are none yet, it calls `defer` and returns null.
+  template <class Defer>
+  Operations* BoundOr(const Defer& defer);
+
+  std::atomic<Operations*> operations_ = nullptr;
+  std::mutex mutex_;
+  Backlog backlog_;
+};
+
+// Finishing with OK sends the response that the method was given.
+class UnaryReactor : public ServerReactor {};
+
+// A response must stay unchanged until its OnWriteDone, or until OnDone if it is the last.
+template <class Response>
+class WriteReactor : public ServerReactor {
+ public:
+  void StartWrite(const Response* response) { WriteFrom(response); }
+  void StartWriteAndFinish(const Response* response, grpc::Status status) {
+    FinishWith(response, std::move(status));
+  }
+};
+
+template <class Request, class Response>
+class BidiReactor : public WriteReactor<Response> {
+ public:
+  void StartRead(Request* request) { this->ReadInto(request); }
+};
+
+// For a unary call that needs no reaction. The call owns it.
+class PlainReactor final : public UnaryReactor {
+  void OnDone() override {}
+};
+
+}  // namespace holdfast::server
