@@ -174,11 +174,13 @@ void June12Replay::StartProduct(size_t number) {
                   ReadOptions::Linearizable().OrStale(absl::InfiniteDuration()))
             .status();
       }));
+      caller_of_[number] = callers_.back().get();
       return;
     case Need::kRegistration:
       registrations_.push_back(
           std::make_unique<Writer>(client, fmt::format("/registrations/{}", number), kCalls, track,
                                    nullptr, kRegistrationDeadline));
+      caller_of_[number] = &registrations_.back()->caller();
       return;
   }
 }

@@ -52,6 +52,7 @@ class June12Replay {
   void AddTable();
   void AddLoginsTable();
   void AddPlot();
+  Track::Totals During(size_t product) const;
   Track::Totals During(Need need) const;
   std::vector<const Track*> TracksOf(Need need) const;
 
@@ -68,7 +69,8 @@ class June12Replay {
   std::vector<std::unique_ptr<Client>> clients_;
   std::vector<std::shared_ptr<LinkLog>> links_;  // of each
   std::map<Need, DrillOracle::History*> histories_;
-  std::vector<Track*> tracks_;  // by product
+  std::vector<Track*> tracks_;                 // by product
+  std::map<size_t, const Caller*> caller_of_;  // by product, if its calls wait for a server
   std::vector<std::unique_ptr<Writer>> writers_;
   std::vector<std::unique_ptr<Writer>> registrations_;
   std::vector<std::unique_ptr<MirrorReader>> readers_;

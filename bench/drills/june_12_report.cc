@@ -32,10 +32,17 @@ std::vector<const Track*> June12Replay::TracksOf(Need need) const {
   return tracks;
 }
 
+Track::Totals June12Replay::During(size_t product) const {
+  const auto caller = caller_of_.find(product);
+  return caller != caller_of_.end() ? caller->second->Answered(fault_ns_, back_ns_)
+                                    : tracks_[product]->Between(fault_ns_, back_ns_);
+}
+
 Track::Totals June12Replay::During(Need need) const {
   Track::Totals sum;
-  for (const Track* track : TracksOf(need)) {
-    const Track::Totals one = track->Between(fault_ns_, back_ns_);
+  for (size_t i = 0; i < tracks_.size(); ++i) {
+    if (ProductsOfJune12()[i].need != need) continue;
+    const Track::Totals one = During(i);
     sum.served += one.served;
     sum.reduced += one.reduced;
     sum.refused += one.refused;
@@ -137,10 +144,12 @@ void June12Replay::AddTable() {
     table.columns.insert(table.columns.end(), {"etcd linearizable served", "failed",
                                                "serializable served, age unknown", "failed"});
   }
-  const auto add_own = [&](const std::string& name, const std::string& needs, const Track& track) {
-    const Track::Totals own = track.Between(fault_ns_, back_ns_);
+  const auto add_row = [&](const std::string& name, const std::string& needs, Track::Totals own) {
     table.rows.push_back({name, needs, percent(own.ServedPercent()), percent(own.RefusedPercent()),
                           percent(own.FailedPercent())});
+  };
+  const auto add_own = [&](const std::string& name, const std::string& needs, const Track& track) {
+    add_row(name, needs, track.Between(fault_ns_, back_ns_));
   };
   const auto add_etcds = [&](const Track& track, const char* remark = "") {
     const Track::Totals other = track.Between(fault_ns_, back_ns_);
@@ -149,7 +158,7 @@ void June12Replay::AddTable() {
   };
   for (size_t i = 0; i < tracks_.size(); ++i) {
     const Product& product = ProductsOfJune12()[i];
-    add_own(product.name, NeedText(product.need), *tracks_[i]);
+    add_row(product.name, NeedText(product.need), During(i));
     if (etcd_ == nullptr) continue;
     add_etcds(etcd_->linearizable(i));
     add_etcds(etcd_->serializable(i), product.need == Need::kToken ? " stale!" : "");

@@ -125,7 +125,7 @@ void Caller::Run() {
     const CallOutcome outcome = judge_(status);
     {
       std::lock_guard lock(mutex_);
-      made_.push_back({began_ns, ended_ns - began_ns, status.code(), outcome});
+      made_.push_back({began_ns, ended_ns - began_ns, status.code(), outcome, due_ns});
       if (!status.ok()) last_error_ = status;
     }
     do {
@@ -142,6 +142,17 @@ std::vector<Caller::Made> Caller::Between(int64_t from_ns, int64_t to_ns) const 
     if (one.at_ns >= from_ns && one.at_ns < to_ns) made.push_back(one);
   }
   return made;
+}
+
+Track::Totals Caller::Answered(int64_t from_ns, int64_t to_ns) const {
+  int64_t first_ns = from_ns, last_ns = to_ns;
+  std::lock_guard lock(mutex_);
+  for (const Made& one : made_) {
+    const int64_t ended_ns = one.at_ns + one.took_ns;
+    if (one.due_ns < from_ns) first_ns = std::max(first_ns, ended_ns + 1);
+    if (ended_ns >= to_ns) last_ns = std::min(last_ns, one.due_ns);
+  }
+  return track_->Between(first_ns, last_ns);
 }
 
 absl::Status Caller::last_error() const {

@@ -70,6 +70,7 @@ class Caller {
     int64_t took_ns = 0;
     absl::StatusCode code = absl::StatusCode::kOk;
     CallOutcome outcome = CallOutcome::kServed;
+    int64_t due_ns = 0;
   };
   // Returns what came of one call; `due_ns` is when it was to be made.
   using Call = std::function<absl::Status(int64_t due_ns)>;
@@ -81,6 +82,9 @@ class Caller {
 
   // Copies of the calls that began in [from, to).
   std::vector<Made> Between(int64_t from_ns, int64_t to_ns) const;
+  // The totals of the calls that were both due and answered in [from, to). A call that spans either
+  // end is left out: one that waits for the end of an outage is rightly served after it.
+  Track::Totals Answered(int64_t from_ns, int64_t to_ns) const;
   absl::Status last_error() const;
 
  private:

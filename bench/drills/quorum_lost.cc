@@ -71,7 +71,7 @@ absl::Status QuorumLost(DrillRun& run) {
       LongestSeconds(writes, CallOutcome::kRefused) < kAtOnce_s,
       SecondsText(LongestSeconds(writes, CallOutcome::kRefused)),
       fmt::format("< {} s, from {} s after the fault", kAtOnce_s, absl::ToDoubleSeconds(kKnown)));
-  const Track::Totals refused = all.write_track->Between(known_ns, back_ns);
+  const Track::Totals refused = all.service_writes()->Answered(known_ns, back_ns);
   run.AddGoal("writes rejected with a clear status",
               refused.offered() > 0 && refused.refused == refused.offered(),
               ShareText(refused.RefusedPercent(), refused.offered()), "100 %");

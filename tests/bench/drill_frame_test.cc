@@ -240,6 +240,31 @@ TEST(CallerTest, CallsThatAreDueWhileOneHangsShareItsFate) {
   EXPECT_EQ(caller.last_error().code(), absl::StatusCode::kUnavailable);
 }
 
+TEST(CallerTest, ACallThatOutlastsAPeriodIsNotCountedAsAnsweredInIt) {
+  Timeline timeline;
+  Track* const track = timeline.AddTrack("t");
+  const int64_t fault_ns = BootNs();
+  std::atomic<int64_t> back_ns{0};
+  std::atomic<bool> done{false};
+  Caller caller(1000, track, [&](int64_t due_ns) {
+    if (due_ns < fault_ns + 3 * kSlotNs) return absl::UnavailableError("");
+    if (back_ns == 0) {
+      // This call waits for the end of the outage, and is served then.
+      while (BootNs() < due_ns + 3 * kSlotNs) {
+      }
+      back_ns = BootNs();
+    }
+    done = true;
+    return absl::OkStatus();
+  });
+  while (!done) {
+  }
+  caller.Stop();
+  EXPECT_GT(track->Between(fault_ns, back_ns).served, 0u);
+  EXPECT_EQ(caller.Answered(fault_ns, back_ns).served, 0u);
+  EXPECT_GT(caller.Answered(fault_ns, back_ns).refused, 0u);
+}
+
 TEST(QuantileSecondsTest, IsTheNearestRank) {
   std::vector<Caller::Made> calls;
   for (int i = 1; i <= 10; ++i) calls.push_back({.at_ns = 0, .took_ns = i * 1'000'000'000LL});
