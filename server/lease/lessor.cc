@@ -188,8 +188,8 @@ void Lessor::Loop::Run() {
     more_ = proposals.more;
     Propose(proposals);
     StartRound();
+    PublishStats();  // First, so that a caller who has its response sees it counted.
     Deliver();
-    PublishStats();
   }
   core_.EndTerm();
   for (auto& [tag, done] : std::exchange(waiting_, {})) std::move(done)(ErrStopped());
