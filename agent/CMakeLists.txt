@@ -13,9 +13,10 @@ add_library(holdfast_agent STATIC
   store/envelope.cc store/member_call.cc store/members.cc store/readers.cc
   store/rights_file.cc store/rights_table.cc store/silence_watch.cc serve/load.cc start/first_process.cc
   serve/call.cc serve/endless_streams.cc serve/pass_on.cc serve/reads.cc serve/routes.cc
-  serve/watch_call.cc serve/writes.cc serve/listener.cc start/sockets.cc agent.cc)
+  serve/watch_call.cc serve/writes.cc
+  serve/workers_kv_backend.cc serve/listener.cc start/sockets.cc agent.cc)
 target_compile_definitions(holdfast_agent PRIVATE HOLDFAST_VERSION="${PROJECT_VERSION}")
-target_link_libraries(holdfast_agent PUBLIC holdfast_wire_gateway holdfast::holdfast OpenSSL::Crypto)
+target_link_libraries(holdfast_agent PUBLIC holdfast_wire_workers_kv holdfast::holdfast OpenSSL::Crypto)
 
 add_executable(holdfast-agent main.cc)
 target_link_libraries(holdfast-agent PRIVATE holdfast_agent holdfast_agent_flags holdfast_steady_absl)

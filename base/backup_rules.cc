@@ -48,15 +48,15 @@ absl::Status BackupRules::CheckOpen(std::string_view what) const {
 
 absl::Status BackupRules::OnHeader(const Header& header) {
   if (state_ != State::kEmpty) return Broken("a second header");
-  if (header.format != kBackupFormat && header.format != kBackupFormatWithAuth) {
+  if (header.format < kBackupFormat || header.format > kBackupFormatWithBoth) {
     return absl::FailedPreconditionError(
         ToAbsl(fmt::format("the backup has format {}, and this program reads formats up to {}: use "
                            "the release that wrote it, or a newer one",
-                           header.format, kBackupFormatWithAuth)));
+                           header.format, kBackupFormatWithBoth)));
   }
   // Users and roles change without a revision.
   const bool holds_nothing =
-      header.format == kBackupFormat && header.after_revision == header.revision;
+      !BackupHasAuth(header.format) && header.after_revision == header.revision;
   if (header.revision < 1 || header.after_revision < 0 || header.after_revision > header.revision ||
       holds_nothing) {
     return Broken("its header has the impossible revision {} (base revision {})", header.revision,
@@ -123,8 +123,8 @@ absl::Status BackupRules::OnEvent(const Record& record, bool deletion) {
 
 absl::Status BackupRules::OnAuthItem(AuthPlace place) {
   if (absl::Status status = CheckOpen("a user or role"); !status.ok()) return status;
-  if (header_.format != kBackupFormatWithAuth)
-    return Broken("a backup in format 1 contains a user or role");
+  if (!BackupHasAuth(header_.format))
+    return Broken("a backup in format {} contains a user or role", header_.format);
   const bool is_state = std::get<AuthPart>(place) == AuthPart::kState;
   if (place <= last_auth_ || is_state != (counts_.auth_items == 0) ||
       is_state != std::get<1>(place).empty()) {
@@ -139,7 +139,7 @@ absl::Status BackupRules::OnAuthItem(AuthPlace place) {
 absl::Status BackupRules::OnEnd(const Counts& told) {
   if (absl::Status status = CheckOpen("an end record"); !status.ok()) return status;
   if (told.auth_items != counts_.auth_items ||
-      (header_.format == kBackupFormatWithAuth && counts_.auth_items == 0)) {
+      (BackupHasAuth(header_.format) && counts_.auth_items == 0)) {
     return Broken("its users and roles are incomplete: it declares {} items but contains {}",
                   told.auth_items, counts_.auth_items);
   }

@@ -25,6 +25,19 @@ namespace holdfast::base {
 inline constexpr uint32_t kBackupFormat = 1;
 // With users and roles: an older program refuses it, and so restores no store without its locks.
 inline constexpr uint32_t kBackupFormatWithAuth = 2;
+// The same two with attributes of keys. An older program would restore keys that never expire.
+inline constexpr uint32_t kBackupFormatWithAttributes = 3;
+inline constexpr uint32_t kBackupFormatWithBoth = 4;
+constexpr bool BackupHasAuth(uint32_t format) {
+  return format == kBackupFormatWithAuth || format == kBackupFormatWithBoth;
+}
+constexpr bool BackupHasAttributes(uint32_t format) {
+  return format >= kBackupFormatWithAttributes;
+}
+constexpr uint32_t BackupFormatFor(bool auth, bool attributes) {
+  if (attributes) return auth ? kBackupFormatWithBoth : kBackupFormatWithAttributes;
+  return auth ? kBackupFormatWithAuth : kBackupFormat;
+}
 // Metadata of Maintenance.Snapshot, of any value: asks for users and roles alone, as an increment
 // whose after_revision is its revision. A cluster that never had any sends its usual format 1.
 inline constexpr char kAuthOnlyKey[] = "holdfast-auth-only";

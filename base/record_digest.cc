@@ -19,9 +19,14 @@ std::string RecordDigest::ToBytes() const {
   return bytes;
 }
 
-RecordDigest DigestOfContent(std::string_view key, std::string_view value) {
+RecordDigest DigestOfContent(std::string_view key, std::string_view value, int64_t expires,
+                             std::string_view metadata) {
   // The key's hash seeds the value's: no copy, and no two splits of the same bytes are alike.
-  const uint64_t seed = XXH3_64bits(key.data(), key.size());
+  uint64_t seed = XXH3_64bits(key.data(), key.size());
+  if (expires != 0 || !metadata.empty()) {
+    seed = XXH3_64bits_withSeed(&expires, sizeof(expires), seed);
+    seed = XXH3_64bits_withSeed(metadata.data(), metadata.size(), seed);
+  }
   return ToDigest(XXH3_128bits_withSeed(value.data(), value.size(), seed ^ key.size()));
 }
 

@@ -29,9 +29,11 @@ struct RecordDigest {
   friend bool operator==(const RecordDigest&, const RecordDigest&) = default;
 };
 
-// Of key and value alone: the same content under other revisions has the same digest.
-RecordDigest DigestOfContent(std::string_view key, std::string_view value);
-// Of everything in the record; `content` is DigestOfContent(key, value).
+// Of key, value and attributes: the same content under other revisions has the same digest. Without
+// attributes it is the digest that releases without them compute.
+RecordDigest DigestOfContent(std::string_view key, std::string_view value, int64_t expires = 0,
+                             std::string_view metadata = {});
+// Of everything in the record; `content` is its DigestOfContent.
 RecordDigest DigestOfRecord(const RecordDigest& content, uint64_t create_revision,
                             uint64_t mod_revision, uint64_t version, int64_t lease);
 

@@ -269,8 +269,9 @@ class Client::Impl {
     spec.what = What("Put", key);
     spec.write = true;
     spec.invalid = internal::CheckKey(key);
-    Write<etcdserverpb::PutResponse>(std::move(spec), Method::kPut, internal::EncodePut(key, value),
-                                     options, std::make_shared<PutAnswer>(std::move(done)));
+    Write<etcdserverpb::PutResponse>(std::move(spec), Method::kPut,
+                                     internal::EncodePut(key, value, options.attributes), options,
+                                     std::make_shared<PutAnswer>(std::move(done)));
   }
 
   void Commit(const Txn& txn, const WriteOptions& options, Done<TxnResult> done) {
@@ -472,8 +473,18 @@ class Client::Impl {
     auto decode = [answer](RpcReply& reply, AnswerHeader* header) {
       return DecodeReply<Response>(reply, header, [&](auto& response) { answer->Keep(response); });
     };
-    auto tell = [answer](const absl::StatusOr<CallAnswer>& call) { answer->Tell(call); };
+    auto tell = [answer](const absl::StatusOr<CallAnswer>& call) {
+      // The library sends a lease only as base::kAttributesRequiredLease.
+      if (!absl::IsInvalidArgument(call.status()) ||
+          base::Message(call.status()).find("lease is provided") == std::string_view::npos) {
+        return answer->Tell(call);
+      }
+      answer->Tell(absl::FailedPreconditionError(
+          "the server does not support an expiry or metadata, and nothing was written: upgrade "
+          "holdfastd"));
+    };
     spec.invalid.Update(internal::CheckWhy(options.why));
+    spec.invalid.Update(internal::CheckAttributes(options.attributes, method == Method::kPut));
     if (spec.write && spec.invalid.ok() && InOwnProcess()) {
       return sessions_.Start({.what = std::move(spec.what),
                               .method = method,

@@ -109,25 +109,31 @@ setup_promtool() {
 }
 
 # Node's client of etcd, for tests and drills, in the versions of the lock file.
-setup_etcd3() {
-  local from=tests/compat/clients dir=$BUILD/tools/node
+setup_etcd3() { setup_npm etcd3 tests/compat/clients node; }
+
+# The real clients of Workers KV. They take about 600 MB.
+setup_workers() { setup_npm "workerd and wrangler" tests/workers_kv/clients workers; }
+
+# setup_npm WHAT DIRECTORY_OF_PACKAGE_JSON DIRECTORY_UNDER_TOOLS
+setup_npm() {
+  local what=$1 from=$2 dir=$BUILD/tools/$3
   cmp -s "$from/package-lock.json" "$dir/installed" && return 0
   if [ "$DEPS" = system ]; then
-    say "--system installs nothing, so what needs etcd3 is skipped"
+    say "--system installs nothing, so what needs $what is skipped"
     return 0
   fi
   if ! command -v npm >/dev/null; then
-    [ "$DEPS" = apt ] || { say "there is no npm, and what needs etcd3 is skipped" && return 0; }
+    [ "$DEPS" = apt ] || { say "there is no npm, and what needs $what is skipped" && return 0; }
     install_packages nodejs npm
   fi
-  say "getting etcd3 by npm"
+  say "getting $what by npm"
   mkdir -p "$dir"
   cp "$from"/package{,-lock}.json "$dir"
   if (cd "$dir" && npm ci --ignore-scripts --no-audit --no-fund) >"$dir/log" 2>&1; then
     cp "$from/package-lock.json" "$dir/installed"
   else
     rm -rf "$dir/node_modules" "$dir/installed"
-    say "there is no etcd3, and what needs it is skipped: see $dir/log"
+    say "npm could not install $what, so some tests are skipped: see $dir/log"
   fi
 }
 

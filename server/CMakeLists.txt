@@ -43,6 +43,7 @@ add_library(holdfast_server STATIC
   kv/exchange_stream.cc kv/key_values.cc kv/kv_reads.cc kv/kv_service.cc kv/range_stream.cc
   kv/session_clock.cc kv/session_service.cc kv/session_stamp.cc
   kv/exchange_writes.cc kv/write_pacer.cc
+  expiry/clock_votes.cc expiry/cluster_clock.cc expiry/expiry.cc request/attribute_gate.cc
   watch/watch_catch_up.cc watch/watch_codec.cc watch/watch_hub.cc watch/watch_index.cc
   watch/watch_rights.cc watch/watch_service.cc watch/watch_stream.cc watch/watching.cc
   lease/lease_clock.cc lease/lease_router.cc lease/lease_service.cc lease/lease_stream.cc
@@ -75,7 +76,7 @@ add_library(holdfast_server STATIC
   start/identity.cc start/join.cc start/repair.cc start/restore_import.cc start/thread_policy.cc
   peer_metrics.cc replica.cc server.cc ${page_bytes})
 target_link_libraries(holdfast_server
-  PUBLIC holdfast_server_config holdfast_load_admission holdfast_wire_gateway holdfast_wire_link
+  PUBLIC holdfast_server_config holdfast_load_admission holdfast_wire_workers_kv holdfast_wire_link
          holdfast_api holdfast_mvcc holdfast_raft_log holdfast_raft holdfast_crypto
          absl::any_invocable absl::flat_hash_set absl::function_ref absl::hash
          absl::inlined_vector absl::span

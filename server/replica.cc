@@ -152,7 +152,7 @@ absl::Status Replica::OpenTransport() {
   options.program_level = kProgramLevel;
   // Not the state machine's, which may rise a moment after a checkpoint has it.
   options.data_level = [this] { return data_dir_->level(); };
-  options.store_level = [this] { return machine_->has_segments() ? kSegmentsLevel : 0; };
+  options.store_level = [this] { return machine_->store_level(); };
   options.on_level = std::bind_front(&Replica::RaiseLevel, this);
   options.peer_disks_path = data_dir_->peer_disks_path();
   options.on_removed = options_.on_removed;

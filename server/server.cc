@@ -22,6 +22,7 @@
 #include "server/changes/changes_service.h"
 #include "server/concurrency/coordination.h"
 #include "server/config/version.h"
+#include "server/expiry/expiry.h"
 #include "server/http/client_port.h"
 #include "server/http/descriptor_plan.h"
 #include "server/kv/key_values.h"
@@ -306,6 +307,10 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                       .on_fatal = on_fatal,
                       .next_hop = std::bind_front(&Replica::NextHop, replica_.get())},
       ids, node, machine, pipeline, admission, messenger_.get()));
+  Expiry* const expiry = add(std::make_unique<Expiry>(
+      ids, node, machine, pipeline, admission, messenger_.get(),
+      std::bind_front(&Members::CheckLevelIsKnown, members, kAttributesLevel, Consent::kAll)));
+  admission->SetAttributeGate(expiry);
   add(std::make_unique<KeyValues>(KeyValues::Options{.max_txn_ops = config_.max_txn_ops,
                                                      .max_request_bytes = config_.max_request_bytes,
                                                      .session_ttl = config_.session_ttl,

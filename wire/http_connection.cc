@@ -301,8 +301,11 @@ std::optional<HttpResponse> HttpConnection::OnHead(HttpRequestParser::Head head)
     return Refusal(503, "all connections are in use: only GET requests are served");
   }
   streams_body_ = shared_->options.streams_body && shared_->options.streams_body(request_);
-  if (!streams_body_ && head.body_bytes.value_or(0) > shared_->options.max_body_bytes) {
-    return Refusal(413);
+  data_body_bytes_ = shared_->options.DataBodyBytesOf(request_);
+  if (!streams_body_) {
+    if (auto refusal = shared_->options.RefuseBody(head.body_bytes.value_or(0), data_body_bytes_)) {
+      return refusal;
+    }
   }
   // HTTP/1.0 has no such header, and would take the answer to it for the request's.
   if (const std::string_view expected = request_.Header("Expect");
@@ -318,8 +321,10 @@ std::optional<HttpResponse> HttpConnection::OnHead(HttpRequestParser::Head head)
 
 std::optional<HttpResponse> HttpConnection::OnBody(std::string_view piece) {
   if (!streams_body_) {
-    if (request_.body.size() + piece.size() > shared_->options.max_body_bytes) {
-      return Refusal(413);
+    const size_t size = request_.body.size() + piece.size();
+    if (auto refusal = shared_->options.RefuseBody(size, data_body_bytes_)) return refusal;
+    if (data_body_bytes_ != 0) {
+      since_ = std::min<Time>(since_ + UploadTimeOf(piece.size()), shared_->loop->now());
     }
     if (shared_->arriving_bytes + piece.size() > shared_->options.max_arriving_bytes) {
       return Refusal(503);

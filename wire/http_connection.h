@@ -105,7 +105,8 @@ class HttpConnection final : private HttpResponder {
   HttpRequestParser parser_;
   std::string target_;
   HttpRequest request_;
-  size_t arriving_bytes_ = 0;  // this connection's part
+  size_t arriving_bytes_ = 0;   // this connection's part
+  size_t data_body_bytes_ = 0;  // HttpServer::Options::data_body_bytes
   bool is_http11_ = true;
   bool began_ = false;     // its first byte is there
   bool has_head_ = false;  // the whole head is

@@ -18,25 +18,6 @@ std::optional<int> HexDigit(char c) {
   return std::nullopt;
 }
 
-// A '%' that no two hex digits follow stands for itself.
-std::string Decode(std::string_view text, bool plus_is_space) {
-  std::string out;
-  out.reserve(text.size());
-  for (size_t i = 0; i < text.size(); ++i) {
-    if (text[i] == '%' && i + 2 < text.size()) {
-      const std::optional<int> high = HexDigit(text[i + 1]);
-      const std::optional<int> low = HexDigit(text[i + 2]);
-      if (high.has_value() && low.has_value()) {
-        out += static_cast<char>(*high * 16 + *low);
-        i += 2;
-        continue;
-      }
-    }
-    out += text[i] == '+' && plus_is_space ? ' ' : text[i];
-  }
-  return out;
-}
-
 template <class Pairs, class Equal>
 std::string_view FindFirst(const Pairs& pairs, std::string_view name, const Equal& equal) {
   for (const auto& [key, value] : pairs) {
@@ -63,6 +44,24 @@ bool IsHost(std::string_view host) {
 }
 
 }  // namespace
+
+std::string PercentDecoded(std::string_view text, bool plus_is_space) {
+  std::string out;
+  out.reserve(text.size());
+  for (size_t i = 0; i < text.size(); ++i) {
+    if (text[i] == '%' && i + 2 < text.size()) {
+      const std::optional<int> high = HexDigit(text[i + 1]);
+      const std::optional<int> low = HexDigit(text[i + 2]);
+      if (high.has_value() && low.has_value()) {
+        out += static_cast<char>(*high * 16 + *low);
+        i += 2;
+        continue;
+      }
+    }
+    out += text[i] == '+' && plus_is_space ? ' ' : text[i];
+  }
+  return out;
+}
 
 bool EqualsIgnoringCase(std::string_view a, std::string_view b) {
   return std::ranges::equal(
@@ -95,8 +94,9 @@ bool ParseTarget(std::string_view target, HttpRequest* request) {
   if (local.size() == target.size() && !target.starts_with('/')) return false;
   target = local.substr(0, local.find('#'));
   const size_t mark = target.find('?');
-  request->path = Decode(target.substr(0, mark), false);
-  if (request->path.empty()) request->path.push_back('/');
+  request->raw_path = target.substr(0, mark);
+  if (request->raw_path.empty()) request->raw_path.push_back('/');
+  request->path = PercentDecoded(request->raw_path);
   if (mark == std::string_view::npos) return true;
   std::string_view rest = target.substr(mark + 1);
   while (!rest.empty()) {
@@ -106,8 +106,8 @@ bool ParseTarget(std::string_view target, HttpRequest* request) {
     if (item.empty()) continue;
     const size_t equals = item.find('=');
     request->query.emplace_back(
-        Decode(item.substr(0, equals), true),
-        equals == std::string_view::npos ? "" : Decode(item.substr(equals + 1), true));
+        PercentDecoded(item.substr(0, equals), true),
+        equals == std::string_view::npos ? "" : PercentDecoded(item.substr(equals + 1), true));
   }
   return true;
 }
@@ -153,7 +153,8 @@ std::string EncodeHead(const HttpResponse& response, int64_t length, bool chunke
                        std::string_view connection) {
   std::string head =
       fmt::format("HTTP/1.1 {} {}\r\nContent-Type: {}\r\nDate: {}\r\n", response.status,
-                  ReasonPhrase(response.status), response.content_type, HttpDate());
+                  response.reason.empty() ? ReasonPhrase(response.status) : response.reason,
+                  response.content_type, HttpDate());
   head += "X-Content-Type-Options: nosniff\r\n";  // Page U3
   if (length >= 0) head += fmt::format("Content-Length: {}\r\n", length);
   if (chunked) head += "Transfer-Encoding: chunked\r\n";

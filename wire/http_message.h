@@ -19,6 +19,7 @@ struct HttpRequest {
   bool tls = false;                   // it came under TLS
   std::string peer = {};              // HOST:PORT
   std::string certificate_name = {};  // as Socket::CertificateName
+  std::string raw_path = {};          // as it was written, for routes in which %2F is not a slash
 
   // The first with that name; empty if there is none.
   std::string_view Header(std::string_view name) const;
@@ -31,6 +32,8 @@ struct HttpResponse {
   std::string content_type = "text/plain; charset=utf-8";
   std::string body;
   HttpHeaders headers = {};
+  // In place of the usual reason phrase. REQUIRES: printable ASCII. HTTP/2 has none.
+  std::string reason = {};
 };
 
 // As Go's http.Error writes it, for etcd's clients match such texts.
@@ -38,6 +41,9 @@ HttpResponse PlainError(int status, std::string_view text);
 
 // Of a request that no handler sees: the status in words, and `why` if there is more to say.
 HttpResponse Refusal(int status, std::string_view why = "");
+
+// A '%' that no two hex digits follow stands for itself.
+std::string PercentDecoded(std::string_view text, bool plus_is_space = false);
 
 // The path of a request line, and what its query says. False: not a path.
 bool ParseTarget(std::string_view target, HttpRequest* request);

@@ -10,6 +10,16 @@
 
 namespace holdfast::server {
 
+std::optional<HttpResponse> HttpServer::Options::RefuseBody(uint64_t bytes,
+                                                            size_t data_limit) const {
+  if (bytes <= (data_limit != 0 ? data_limit : max_body_bytes)) return std::nullopt;
+  if (data_limit == 0) return Refusal(413);
+  const std::string why = "the limit is " + std::to_string(data_limit) + " bytes";
+  HttpResponse response = Refusal(413, why);
+  response.reason = std::string(ReasonPhrase(413)) + ": " + why;
+  return response;
+}
+
 void RouteRequest(const HttpServer::Options& options, Serves serves, std::string_view target,
                   HttpRequest request, std::shared_ptr<HttpExchange> exchange) {
   if (serves == Serves::kGrpc) {
@@ -25,7 +35,8 @@ void RouteRequest(const HttpServer::Options& options, Serves serves, std::string
     return exchange->Send({.body = {}, .headers = {{"Allow", "GET, HEAD, POST, OPTIONS"}}});
   }
   // As etcd, and not served at once: a proxy in front may have rules for the path that is meant.
-  if (std::string meant = WithoutEmptySteps(target); !meant.empty()) {
+  if (std::string meant = WithoutEmptySteps(target);
+      !meant.empty() && options.DataBodyBytesOf(request) == 0) {
     // 308 keeps a POST what it is.
     const bool reads = request.method == "GET" || request.method == "HEAD";
     HttpResponse response = PlainError(reads ? 301 : 308, meant);

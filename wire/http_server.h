@@ -30,6 +30,11 @@ namespace holdfast::server {
 
 struct HttpShared;
 
+inline constexpr size_t kUploadBytesPerSecondMin = size_t{64} << 10;
+inline std::chrono::microseconds UploadTimeOf(size_t bytes) {
+  return std::chrono::microseconds(bytes * 1'000'000 / kUploadBytesPerSecondMin);
+}
+
 class HttpServer {
  public:
   using Handler = std::function<void(HttpRequest, std::shared_ptr<HttpExchange>)>;
@@ -39,6 +44,9 @@ class HttpServer {
     std::function<std::optional<HttpResponse>(const HttpRequest&, HttpHeaders*)> screen;
     // Requests that are handled as soon as their head is there; null: none.
     std::function<bool(const HttpRequest&)> streams_body;
+    // Not 0: the request's path and body are a user's data. The path is never redirected, the body
+    // may have so many bytes, and it gets the time that it needs at kUploadBytesPerSecondMin.
+    std::function<size_t(const HttpRequest&)> data_body_bytes;
     size_t max_connections = 512;
     // Beyond those, for one GET each: somebody must be able to ask how the server is.
     size_t max_brief_connections = 16;
@@ -54,6 +62,12 @@ class HttpServer {
     std::chrono::milliseconds idle_max{75'000};     // between two requests
     std::chrono::milliseconds stall_max{60'000};    // the client takes nothing of an answer
     EventLoop::Factory start_loop = EventLoop::Start;
+
+    size_t DataBodyBytesOf(const HttpRequest& request) const {
+      return data_body_bytes ? data_body_bytes(request) : 0;
+    }
+    // A 413 if the body is too long. `data_limit`: what DataBodyBytesOf has returned.
+    std::optional<HttpResponse> RefuseBody(uint64_t bytes, size_t data_limit) const;
   };
   static absl::StatusOr<std::unique_ptr<HttpServer>> Start(const Options& options);
   ~HttpServer();

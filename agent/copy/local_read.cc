@@ -109,6 +109,8 @@ void FillKeyValue(const EntryView& record, mvccpb::KeyValue* out, bool keys_only
   out->set_mod_revision(static_cast<int64_t>(record.mod_revision));
   out->set_version(static_cast<int64_t>(record.version));
   out->set_lease(record.lease);
+  out->set_holdfast_expires(record.expires);
+  if (!record.metadata.empty()) out->set_holdfast_metadata(std::string(record.metadata));
 }
 
 void LocalRead::Walk(const KeySpan& span, absl::FunctionRef<bool(const EntryView&)> visit) {
@@ -126,6 +128,7 @@ absl::Status LocalRead::Answer(const RangeRequest& request, etcdserverpb::RangeR
                        : request.limit() > 0 ? static_cast<size_t>(request.limit())
                                              : SIZE_MAX;
   const bool descending = request.sort_order() == RangeRequest::DESCEND;
+  const bool counts_all = !request.holdfast_uncounted() || descending || request.count_only();
   std::deque<EntryView> chosen;
   size_t count = 0;
   Walk(KeySpan::Of(request.key(), request.range_end()), [&](const EntryView& record) {
@@ -136,10 +139,10 @@ absl::Status LocalRead::Answer(const RangeRequest& request, etcdserverpb::RangeR
       chosen.push_back(record);
     }
     if (chosen.size() > limit) chosen.pop_back();
-    return true;
+    return counts_all || count <= limit;
   });
   for (const EntryView& record : chosen) {
-    bytes_ += sizeof(mvccpb::KeyValue) + record.key.size();
+    bytes_ += sizeof(mvccpb::KeyValue) + record.key.size() + record.metadata.size();
     bytes_ += request.keys_only() ? 0 : record.value.size();
   }
   if (bytes_ > bytes_max_) {

@@ -18,7 +18,8 @@ constexpr size_t kEventOwnBytes = 320;
 
 size_t BytesOf(const mvccpb::Event& event) {
   return kEventOwnBytes + event.kv().key().size() + event.kv().value().size() +
-         event.prev_kv().key().size() + event.prev_kv().value().size();
+         event.prev_kv().key().size() + event.prev_kv().value().size() +
+         event.kv().holdfast_metadata().size() + event.prev_kv().holdfast_metadata().size();
 }
 
 }  // namespace

@@ -15,6 +15,7 @@
 #include "absl/strings/match.h"
 #include "agent/messages.h"
 #include "agent/serve/routes.h"
+#include "agent/serve/workers_kv_backend.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "wire/etcd/etcd_errors.h"
@@ -24,6 +25,8 @@
 #include "wire/grpc/inner_services.h"
 #include "wire/grpc/service.h"
 #include "wire/http2_server.h"
+#include "wire/workers_kv/handler.h"
+#include "wire/workers_kv/route.h"
 
 namespace holdfast::agent {
 namespace {
@@ -65,6 +68,7 @@ class AnyMethod final : public server::RpcService {
 };
 
 bool IsProbe(const HttpRequest& request) {
+  if (workers_kv::Handler::Serves(request)) return false;
   return request.path == "/livez" || request.path == "/readyz" || request.path == "/metrics";
 }
 
@@ -73,6 +77,7 @@ bool IsProbe(const HttpRequest& request) {
 bool IsOfWebPage(const HttpRequest& request, const ListenerConfig& listener) {
   if (IsProbe(request)) return false;
   if (!request.Header("Origin").empty()) return true;
+  if (workers_kv::IsFromWorkerd(request)) return false;
   const std::string_view authority = request.Header("Host");
   if (listener.is_unix() || authority.empty() || authority.starts_with('[')) return false;
   const std::string name(authority.substr(0, authority.find(':')));
@@ -100,8 +105,10 @@ class Listener::Door {
       return Screen(request);
     };
     http.streams_body = [this](const HttpRequest& request) {
-      return gateway_ != nullptr && gateway_->StreamsBody(request);
+      return gateway_ != nullptr && !workers_kv::Handler::Serves(request) &&
+             gateway_->StreamsBody(request);
     };
+    if (serves_store()) http.data_body_bytes = workers_kv::Handler::BodyBytesMax;
     http.max_body_bytes = serves_store() ? kRequestBytesMax : http.max_body_bytes;
     http.max_connections = std::min<size_t>(kHttpConnectionsMax, options_.fds_end / 2);
     auto http1 = server::HttpServer::Start(http);
@@ -138,12 +145,14 @@ class Listener::Door {
     }
     inner_services_.Register(&builder, services);
     inner_server_ = builder.BuildAndStart();
+    const auto channel = std::make_shared<server::InnerChannel>(
+        inner_server_->InProcessChannel(server::Gateway::ChannelArguments()));
+    workers_kv_ = std::make_unique<workers_kv::Handler>(workers_kv::Handler::Options{
+        .backend = WorkersKvBackend(options_.parts, options_.config, channel)});
     gateway_ = std::make_unique<server::Gateway>(
         server::Gateway::Options{.max_request_bytes = kRequestBytesMax,
                                  .max_request_fields = kAgentRequestFieldsMax},
-        server::GatewayRoutes(),
-        std::make_shared<server::InnerChannel>(
-            inner_server_->InProcessChannel(server::Gateway::ChannelArguments())));
+        server::GatewayRoutes(), channel);
   }
 
   void Take(const std::shared_ptr<Call>& call) const {
@@ -155,6 +164,7 @@ class Listener::Door {
 
   std::optional<HttpResponse> Screen(const HttpRequest& request) const {
     if (!open_) return server::ErrorResponse(server::ToGrpc(server::ErrPermissionDenied()));
+    if (auto refusal = workers_kv::RefuseWithoutNamespace(request)) return refusal;
     if (!IsOfWebPage(request, options_.config)) return std::nullopt;
     return server::PlainError(kForbidden,
                               "holdfast: the agent rejects requests from web pages: send no Origin "
@@ -162,6 +172,10 @@ class Listener::Door {
   }
 
   void Handle(HttpRequest request, const std::shared_ptr<server::HttpExchange>& exchange) {
+    if (workers_kv_ != nullptr && workers_kv::Handler::Serves(request)) {
+      return workers_kv_->Handle(std::move(request),
+                                 std::bind_front(&server::HttpExchange::Send, exchange));
+    }
     if (gateway_ != nullptr && server::Gateway::Serves(request.path)) {
       return gateway_->Handle(std::move(request), exchange);
     }
@@ -185,6 +199,7 @@ class Listener::Door {
   server::InnerServices inner_services_;
   std::unique_ptr<grpc::Server> inner_server_;
   std::unique_ptr<server::Gateway> gateway_;
+  std::unique_ptr<workers_kv::Handler> workers_kv_;
   std::unique_ptr<server::HttpServer> http1_;
   std::unique_ptr<server::Http2Server> http2_;
 };

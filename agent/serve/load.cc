@@ -94,7 +94,8 @@ class Loading : public OnStrand<Loading> {
       if (!keys_.Contains(record.key)) return false;
       if (!whole) digest.Add(internal::DigestOfEntry(record));
       head.set_records(head.records() + 1);
-      head.set_bytes(head.bytes() + record.key.size() + record.value.size());
+      head.set_bytes(head.bytes() + record.key.size() + record.value.size() +
+                     record.metadata.size());
       return true;
     });
     if (!whole && !forked && request_.digest() == digest.ToBytes()) return AnswerUnchanged(first);
@@ -117,7 +118,8 @@ class Loading : public OnStrand<Loading> {
     size_t bytes = 0;
     records_->ScanFrom(keys_.begin, [&](const EntryView& record) {
       if (!keys_.Contains(record.key)) return false;
-      bytes += sizeof(mvccpb::KeyValue) + record.key.size() + record.value.size();
+      bytes += sizeof(mvccpb::KeyValue) + record.key.size() + record.value.size() +
+               record.metadata.size();
       part.set_last(bytes <= kLoadPartBytes || part.records().empty());
       if (part.last()) FillKeyValue(record, part.add_records());
       return part.last();

@@ -31,6 +31,12 @@ using Verdict = CatchUp::Verdict;
 constexpr char kConsistencyKey[] = "holdfast-consistency";
 constexpr size_t kStreamPartBytes = size_t{1} << 20;
 
+void CountAndLabel(const Parts& parts, bool confirmed, const Freshness& fresh, Metadata* marks) {
+  const bool held = fresh.superseded();
+  ++(confirmed ? parts.reads.linearizable : held ? parts.reads.held : parts.reads.stale);
+  marks->emplace_back(kConsistencyKey, confirmed ? "linearizable" : held ? "held" : "stale");
+}
+
 // The ranges of a request, and whether any of its keys is never to be served stale (Agent R3).
 struct StalenessSurvey {
   const Copies& copies;
@@ -318,9 +324,7 @@ void Reading::Answer(Read<MirrorSnapshot> version, const Freshness& now, bool co
   }
   marks_ = MarksOf(told, version.incarnation);
   if (!status.ok()) return call_->Refuse(status, marks_);
-  const bool held = version.fresh.superseded();
-  ++(confirmed ? parts_.reads.linearizable : held ? parts_.reads.held : parts_.reads.stale);
-  marks_.emplace_back(kConsistencyKey, confirmed ? "linearizable" : held ? "held" : "stale");
+  CountAndLabel(parts_, confirmed, version.fresh, &marks_);
   in_parts_ ? SendPart() : call_->Answer(answer_, marks_);
 }
 
@@ -339,7 +343,8 @@ void Reading::SendPart() {
   const bool keys_only = std::get<RangeRequest>(request_).keys_only();
   size_t bytes = 0;
   version->value.ScanFrom(rest.keys.begin, [&](const EntryView& record) {
-    bytes += sizeof(mvccpb::KeyValue) + record.key.size() + (keys_only ? 0 : record.value.size());
+    bytes += sizeof(mvccpb::KeyValue) + record.key.size() + record.metadata.size() +
+             (keys_only ? 0 : record.value.size());
     if (rest.records == 0 || !rest.keys.Contains(record.key)) return false;
     if (bytes > kStreamPartBytes && records.kvs_size() > 0) return false;
     FillKeyValue(record, records.add_kvs(), keys_only);
@@ -368,6 +373,25 @@ void StartRange(const Parts& parts, const std::shared_ptr<Call>& call,
 void ServeRange(const Parts& parts, const std::shared_ptr<Call>& call,
                 const grpc::ByteBuffer& bytes) {
   StartRange(parts, call, bytes, /*in_parts=*/false);
+}
+
+std::optional<Reply> GetAtOnce(const Parts& parts, const grpc::ByteBuffer& bytes) {
+  RangeRequest request;
+  if (!Decode(bytes, &request) || !request.range_end().empty()) return std::nullopt;
+  const std::optional<ReadPlan> plan = PlanOf(request);
+  if (!plan.has_value() || !plan->serializable || plan->revision != 0) return std::nullopt;
+  const KeySpan& key = plan->spans.front();
+  Copy* const copy = parts.copies.Holding(key);
+  if (copy == nullptr) return std::nullopt;
+  const Result<MirrorSnapshot> now = copy->mirror().SnapshotFor(key.begin, key.end);
+  if (!now.ok()) return std::nullopt;
+  LocalRead read(now->value, static_cast<int64_t>(now->fresh.revision()));
+  RangeResponse response;
+  if (!read.Answer(request, &response).ok() || !read.leased_key().empty()) return std::nullopt;
+  Reply reply = {
+      .status = {}, .body = Encode(response), .trailers = MarksOf(now->fresh, now->incarnation)};
+  CountAndLabel(parts, /*confirmed=*/false, now->fresh, &reply.trailers);
+  return reply;
 }
 
 void ServeRangeStream(const Parts& parts, const std::shared_ptr<Call>& call,

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 
 #include "agent/serve/call.h"
 #include "agent/serve/parts.h"
@@ -17,5 +18,9 @@ void ServeRangeStream(const Parts& parts, const std::shared_ptr<Call>& call,
 // `request`: what `bytes` say.
 void ServeReadingTxn(const Parts& parts, const std::shared_ptr<Call>& call,
                      const grpc::ByteBuffer& bytes, etcdserverpb::TxnRequest request);
+
+// The reply to a serializable Range of one key, if a mirror has it without waiting for anything.
+// It checks no permissions. With nullopt, ServeRange has the answer.
+std::optional<Reply> GetAtOnce(const Parts& parts, const grpc::ByteBuffer& bytes);
 
 }  // namespace holdfast::agent

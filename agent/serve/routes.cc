@@ -19,6 +19,7 @@
 #include "base/user_text.h"
 #include "wire/etcd/api_version.h"
 #include "wire/etcd/gateway.h"
+#include "wire/workers_kv/layout.h"
 
 namespace holdfast::agent {
 namespace {
@@ -78,6 +79,18 @@ std::string Warnings(const Parts& parts) {
                 : R"(its age is only estimated, which "at_least": "estimated" would accept)";
     }
     text += fmt::format("warning: the mirror of {} is not served: {}\n", prefix, why);
+  }
+  const auto is_of_workers_kv = [](const auto& copy) {
+    return copy->prefix().starts_with(workers_kv::kDataPrefix);
+  };
+  for (const std::string_view names : {workers_kv::kNamespacesPrefix, workers_kv::kTitlesPrefix}) {
+    const auto has_names = [&](const auto& copy) { return names.starts_with(copy->prefix()); };
+    if (std::ranges::any_of(parts.copies.all(), is_of_workers_kv) &&
+        std::ranges::none_of(parts.copies.all(), has_names)) {
+      text += fmt::format(
+          "warning: {} is not mirrored, so Workers KV may fail after a restart in an outage\n",
+          names);
+    }
   }
   if (parts.readers.disk_failing()) text += "warning: agent.readers cannot be written to disk\n";
   return text;

@@ -34,7 +34,7 @@ struct Found {
 template <class Record>
 absl::StatusOr<Record> RecordIn(const AccountBook& book, const EntryView& entry) {
   const auto parse = [&] { return accounts::Parse<Record>(entry); };
-  if (entry.lease != 0) return parse();  // the one flaw that is not in the bytes
+  if (entry.lease != 0 || entry.expires != 0) return parse();  // flaws that are not in the bytes
   return std::get<ParseMemo<Record>>(*book.memos).Get(entry.value, parse);
 }
 

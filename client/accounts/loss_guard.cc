@@ -129,7 +129,8 @@ absl::Status CheckAccountLosses(std::string_view prefix, double share, const Mir
   VersionStore::Diff(
       before, after, SIZE_MAX,
       [&](std::string_view key, const EntryView* was, const EntryView* is) {
-        if (was == nullptr || (is != nullptr && is->value == was->value && is->lease == was->lease))
+        if (was == nullptr || (is != nullptr && is->value == was->value &&
+                               is->lease == was->lease && is->expires == was->expires))
           return;
         if (!excused.contains(key)) touch(*was);
       });

@@ -112,6 +112,11 @@ absl::StatusOr<Record> Parse(const EntryView& entry) {
                      "it has a lease, and a mirror cannot see a lease expire during an outage: put "
                      "it without a lease");
   }
+  if (entry.expires != 0) {
+    return BadRecord(entry,
+                     "it has an expiry, and a mirror keeps expired keys during an outage: put it "
+                     "without one");
+  }
   Fields fields(entry.value);
   Record record;
   ReadFields(fields, record);

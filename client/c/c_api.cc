@@ -327,6 +327,10 @@ hf_entry hf_read_entry(const hf_read* read, size_t index) {
   CHECK_MSG(index < read->entries.size(), "hf_read_entry: the index is not below hf_read_size");
   return ToC(read->entries[index]);
 }
+hf_attributes hf_read_attributes(const hf_read* read, size_t index) {
+  CHECK(index < read->entries.size());
+  return {read->entries[index].expires, Bytes(read->entries[index].metadata)};
+}
 hf_freshness hf_read_freshness(const hf_read* read) { return ToC(read->fresh); }
 void hf_read_free(hf_read* read) { delete read; }
 
@@ -369,11 +373,27 @@ hf_code hf_delete_prefix(hf_client* client, hf_bytes prefix, uint64_t deadline_m
 
 hf_code hf_put_if(hf_client* client, hf_bytes key, hf_bytes value, uint64_t mod_revision,
                   uint64_t deadline_ms, hf_write_result* result, hf_error** error) {
-  const auto expected = static_cast<int64_t>(mod_revision);
+  hf_put_options options = {};
+  options.deadline_ms = deadline_ms;
+  options.if_mod_revision = &mod_revision;
+  return hf_put_with(client, key, value, &options, result, error);
+}
+
+hf_code hf_put_with(hf_client* client, hf_bytes key, hf_bytes value, const hf_put_options* options,
+                    hf_write_result* result, hf_error** error) {
+  const hf_put_options given = options != nullptr ? *options : hf_put_options{};
+  hf::KeyAttributes attributes = {FromMs(given.ttl_ms), given.expires,
+                                  std::string(View(given.metadata))};
+  hf::WriteOptions write_options = WriteOptionsOf(given.deadline_ms);
+  if (given.if_mod_revision == nullptr) {
+    write_options.attributes = std::move(attributes);
+    return Finish(client->client->Put(View(key), View(value), write_options), result, error);
+  }
+  const auto expected = static_cast<int64_t>(*given.if_mod_revision);
   const hf::Txn txn = hf::Txn()
                           .If({hf::Compare::ModRevision(View(key)).Equal(expected)})
-                          .Then({hf::Op::Put(View(key), View(value))});
-  const auto done = client->client->Commit(txn, WriteOptionsOf(deadline_ms));
+                          .Then({hf::Op::Put(View(key), View(value)).With(std::move(attributes))});
+  const auto done = client->client->Commit(txn, write_options);
   if (!done.ok()) return Fail(done.status(), error);
   Fill(*done, 0, done->succeeded, result);
   return HF_OK;
@@ -432,6 +452,12 @@ int hf_snapshot_find(const hf_snapshot* snapshot, hf_bytes key, hf_entry* entry)
   if (!found.has_value()) return 0;
   *entry = ToC(*found);
   return 1;
+}
+
+hf_attributes hf_snapshot_attributes(const hf_snapshot* snapshot, hf_bytes key) {
+  const auto found = snapshot->snapshot.Find(View(key));
+  return found.has_value() ? hf_attributes{found->expires, Bytes(found->metadata)}
+                           : hf_attributes{};
 }
 
 void hf_snapshot_scan(const hf_snapshot* snapshot, hf_bytes prefix,

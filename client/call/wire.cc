@@ -7,6 +7,7 @@
 #include <google/protobuf/io/coded_stream.h>
 
 #include "base/check.h"
+#include "base/key_attributes.h"
 #include "base/prefix_end.h"
 #include "base/proto_wire.h"
 #include "base/strings.h"
@@ -59,6 +60,12 @@ Op Op::Put(std::string_view key, std::string_view value) {
   op.kind_ = Kind::kPut;
   op.query_.key = key;
   op.value_ = value;
+  return op;
+}
+
+Op Op::With(KeyAttributes attributes) const {
+  Op op = *this;
+  op.attributes_ = std::move(attributes);
   return op;
 }
 
@@ -147,6 +154,20 @@ etcdserverpb::Compare ToMessage(const Compare& compare) {
   return out;
 }
 
+int64_t TtlSeconds(absl::Duration ttl) {
+  const absl::Duration unit = absl::Seconds(1);
+  return absl::ToInt64Seconds(ttl < absl::ZeroDuration() ? absl::Floor(ttl, unit)
+                                                         : absl::Ceil(ttl, unit));
+}
+
+void SetAttributes(const KeyAttributes& attributes, etcdserverpb::PutRequest* put) {
+  if (attributes.empty()) return;
+  put->set_holdfast_ttl(TtlSeconds(attributes.ttl));
+  put->set_holdfast_expires(attributes.expires);
+  if (!attributes.metadata.empty()) put->set_holdfast_metadata(attributes.metadata);
+  base::RequireAttributes(put);
+}
+
 void AddOp(const Op& op, etcdserverpb::RequestOp* out) {
   switch (op.kind()) {
     case Op::Kind::kGet:
@@ -155,6 +176,7 @@ void AddOp(const Op& op, etcdserverpb::RequestOp* out) {
     case Op::Kind::kPut:
       out->mutable_request_put()->set_key(op.query().key);
       out->mutable_request_put()->set_value(op.value());
+      SetAttributes(op.attributes(), out->mutable_request_put());
       break;
     case Op::Kind::kDelete:
       out->mutable_request_delete_range()->set_key(op.query().key);
@@ -199,6 +221,8 @@ Entry ToEntry(mvccpb::KeyValue& kv) {
   entry.mod_revision = static_cast<uint64_t>(kv.mod_revision());
   entry.version = static_cast<uint64_t>(kv.version());
   entry.lease = kv.lease();
+  entry.expires = kv.holdfast_expires();
+  entry.metadata = kv.holdfast_metadata();
   return entry;
 }
 
@@ -220,11 +244,24 @@ std::string EncodeGet(std::string_view key) {
   return out;
 }
 
-std::string EncodePut(std::string_view key, std::string_view value) {
+absl::Status CheckAttributes(const KeyAttributes& attributes, bool of_put) {
+  if (attributes.empty()) return absl::OkStatus();
+  if (!of_put) return absl::InvalidArgumentError("only a put can have an expiry or metadata");
+  return base::CheckKeyAttributes(TtlSeconds(attributes.ttl), attributes.expires,
+                                  attributes.metadata.size());
+}
+
+std::string EncodePut(std::string_view key, std::string_view value,
+                      const KeyAttributes& attributes) {
   std::string out;
   out.reserve(key.size() + value.size() + 2 * kHeadMax);
   AppendBytes(etcdserverpb::PutRequest::kKeyFieldNumber, key, &out);
   AppendBytes(etcdserverpb::PutRequest::kValueFieldNumber, value, &out);
+  if (!attributes.empty()) {
+    etcdserverpb::PutRequest rest;
+    SetAttributes(attributes, &rest);
+    out += rest.SerializeAsString();
+  }
   return out;
 }
 
@@ -320,7 +357,9 @@ absl::Status Check(const Txn& txn) {
   }
   for (const auto* ops : {&txn.then_ops(), &txn.else_ops()}) {
     for (const Op& op : *ops) {
-      if (const absl::Status status = CheckQuery(op.query()); !status.ok()) return status;
+      absl::Status status = CheckQuery(op.query());
+      status.Update(CheckAttributes(op.attributes(), op.kind() == Op::Kind::kPut));
+      if (!status.ok()) return status;
     }
   }
   return absl::OkStatus();

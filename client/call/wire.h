@@ -17,7 +17,9 @@ etcdserverpb::TxnRequest ToRequest(const Txn& txn);
 // An encoded RangeRequest of one key, and an encoded PutRequest: the requests that there are many
 // of, without a message's detour.
 std::string EncodeGet(std::string_view key);
-std::string EncodePut(std::string_view key, std::string_view value);
+std::string EncodePut(std::string_view key, std::string_view value,
+                      const KeyAttributes& attributes);
+absl::Status CheckAttributes(const KeyAttributes& attributes, bool of_put);
 
 // Moves the bytes out of `response`.
 RangeResult FromResponse(etcdserverpb::RangeResponse& response);

@@ -22,6 +22,10 @@ nlohmann::json RecordJson(const Record& record, bool keys_only = false) {
     // JavaScript and jq round numbers beyond 2^53.
     out["lease_hex"] = fmt::format("{:x}", static_cast<uint64_t>(record.lease));
   }
+  if (record.expires != 0) out["expires"] = record.expires;
+  if (!record.metadata.empty()) {
+    out["metadata"] = absl::Base64Escape({record.metadata.data(), record.metadata.size()});
+  }
   return out;
 }
 

@@ -27,7 +27,7 @@ add_library(holdfast_ctl STATIC
   backup/snapshot_commands.cc
   backup/snapshot_restore.cc
   backup/snapshot_stream.cc
-  keys/txn_script.cc
+  keys/attribute_options.cc keys/txn_script.cc
   keys/watch_command.cc
   # history, diff, rollback, undo, accept
   changes/changes_command.cc

@@ -11,6 +11,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/changes/changes_options.h"
+#include "client/ctl/keys/attribute_options.h"
 #include "client/ctl/shell_line.h"
 
 namespace holdfast::ctl {
@@ -150,6 +151,7 @@ void AddWrites(CLI::App& app, CommandLine& line) {
       "VALUE", [&line](const std::string& value) { line.value = value; },
       "The value. If it is '-' or omitted, it is read from standard input, byte for byte; if it is "
       "omitted, empty input is an error");
+  AddAttributeOptions(*put, line.attributes);
   put->footer(kFooter);
   CLI::App* del = app.add_subcommand("del", "Delete keys, and print how many were deleted");
   del->add_option("KEY", line.key, "The key")->required();

@@ -33,6 +33,7 @@ struct CommandLine {
   GetArgs get;
   std::string key;
   std::optional<std::string> value;
+  KeyAttributes attributes;
   bool prefix = false;
   std::string member_id;
   std::string member_name;

@@ -230,8 +230,8 @@ ExitCode Get(const Common& common, const GetArgs& args, Io io) {
   return kNotFound;
 }
 
-ExitCode Put(const Common& common, const std::string& key, std::optional<std::string> value,
-             Io io) {
+ExitCode Put(const Common& common, const std::string& key, std::optional<std::string> value, Io io,
+             const KeyAttributes& attributes) {
   const auto client = OpenClient(common);
   if (!client.ok()) return UsageError(client.status(), io);
   if (!value.has_value() || value == "-") {
@@ -245,7 +245,9 @@ ExitCode Put(const Common& common, const std::string& key, std::optional<std::st
     }
     value = *std::move(input);
   }
-  const auto result = (*client)->Put(key, *value, WriteOptionsOf(common));
+  WriteOptions options = WriteOptionsOf(common);
+  options.attributes = attributes;
+  const auto result = (*client)->Put(key, *value, options);
   if (!result.ok()) return Fail(result.status(), io);
   io.out << (common.json ? PutJson(*result) : "OK\n") << std::flush;
   return kOk;

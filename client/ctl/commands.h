@@ -63,7 +63,8 @@ absl::StatusOr<ReadOptions> ParseConsistency(std::string_view text);
 ExitCode Get(const Common& common, const GetArgs& args, Io io);
 // "-": the value is read from io.in, to its end. nullopt: too, but an empty one is wrong usage:
 // then a variable was not set, and what the key holds would be lost.
-ExitCode Put(const Common& common, const std::string& key, std::optional<std::string> value, Io io);
+ExitCode Put(const Common& common, const std::string& key, std::optional<std::string> value, Io io,
+             const KeyAttributes& attributes = {});
 ExitCode Delete(const Common& common, const std::string& key, bool prefix, Io io);
 ExitCode RunTxn(const Common& common, Io io);  // the script is read from io.in
 ExitCode Status(const Common& common, Io io);

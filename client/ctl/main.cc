@@ -90,7 +90,8 @@ bool Recovers(const CLI::App& app) { return app.get_subcommand("auth")->got_subc
 ExitCode RunChosen(const CLI::App& app, CommandLine& line) {
   if (Recovers(app)) return RecoverRoot(line.common, line.recover, Console());
   if (app.got_subcommand("get")) return Get(line.common, line.get, Console());
-  if (app.got_subcommand("put")) return Put(line.common, line.key, line.value, Console());
+  if (app.got_subcommand("put"))
+    return Put(line.common, line.key, line.value, Console(), line.attributes);
   if (app.got_subcommand("del")) return Delete(line.common, line.key, line.prefix, Console());
   if (app.got_subcommand("txn")) return RunTxn(line.common, Console());
   if (app.got_subcommand("watch")) return Watch(line.common, line.watch, Console());

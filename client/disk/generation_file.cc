@@ -12,6 +12,7 @@
 #include "base/crc32c.h"
 #include "base/frames.h"
 #include "base/strings.h"
+#include "client/disk/entry_codec.h"
 
 namespace holdfast::internal {
 namespace {
@@ -56,7 +57,7 @@ std::vector<HeldSet> DecodeHeld(ByteDecoder& in) {
 std::string EncodeHeader(const GenerationHeader& header) {
   ByteEncoder out;
   out.Raw(kHeader);
-  out.U32(kGenerationFormat);
+  out.U32(header.attributes ? kGenerationFormatWithAttributes : kGenerationFormat);
   out.U64(header.number);
   out.U64(header.cluster_id);
   out.U64(header.incarnation);
@@ -76,12 +77,15 @@ absl::StatusOr<GenerationHeader> DecodeHeader(std::string_view frame) {
   if (in.Raw(kHeader.size()) != kHeader) {
     return absl::DataLossError("it does not have the header of a cache file");
   }
-  if (const uint32_t format = in.U32(); format != kGenerationFormat) {
+  const uint32_t format = in.U32();
+  if (format != kGenerationFormat && format != kGenerationFormatWithAttributes) {
     return absl::UnimplementedError(base::ToAbsl(fmt::format(
-        "it has format {}, but this release reads format {}: a {} version wrote it", format,
-        kGenerationFormat, format > kGenerationFormat ? "later" : "damaged or unknown")));
+        "it has format {}, but this release reads formats up to {}: a {} version wrote it", format,
+        kGenerationFormatWithAttributes,
+        format > kGenerationFormat ? "later" : "damaged or unknown")));
   }
   GenerationHeader header;
+  header.attributes = format == kGenerationFormatWithAttributes;
   header.number = in.U64();
   header.cluster_id = in.U64();
   header.incarnation = in.U64();
@@ -111,11 +115,12 @@ class Tally {
           base::ToAbsl(fmt::format("the keys are out of order at {}", base::Printable(entry.key))));
     }
     last_key_ = entry.key;
-    const base::RecordDigest content = base::DigestOfContent(entry.key, entry.value);
+    const base::RecordDigest content =
+        base::DigestOfContent(entry.key, entry.value, entry.expires, entry.metadata);
     content_->content.Add(content);
     content_->digest.Add(base::DigestOfRecord(content, entry.create_revision, entry.mod_revision,
                                               entry.version, entry.lease));
-    content_->bytes += entry.key.size() + entry.value.size();
+    content_->bytes += entry.key.size() + entry.value.size() + entry.metadata.size();
     ++content_->records;
     return absl::OkStatus();
   }
@@ -125,26 +130,6 @@ class Tally {
   GenerationContent* const content_;
   std::string last_key_;
 };
-
-void EncodeEntry(const EntryView& entry, ByteEncoder& out) {
-  out.Text(entry.key);
-  out.Text(entry.value);
-  out.U64(entry.create_revision);
-  out.U64(entry.mod_revision);
-  out.U64(entry.version);
-  out.I64(entry.lease);
-}
-
-EntryView DecodeEntry(ByteDecoder& in) {
-  EntryView entry;
-  entry.key = in.Text();
-  entry.value = in.Text();
-  entry.create_revision = in.U64();
-  entry.mod_revision = in.U64();
-  entry.version = in.U64();
-  entry.lease = in.I64();
-  return entry;
-}
 
 // The end names the header too: header and records are of one writing.
 std::string EncodeEnd(const GenerationContent& content, uint32_t header_crc) {
@@ -158,11 +143,11 @@ std::string EncodeEnd(const GenerationContent& content, uint32_t header_crc) {
   return out.Take();
 }
 
-absl::Status ReadRecords(std::string_view block, bool keep, Tally& tally,
+absl::Status ReadRecords(std::string_view block, bool attributes, bool keep, Tally& tally,
                          std::vector<Entry>& entries) {
   ByteDecoder in(block);
   while (!in.at_end()) {
-    const EntryView entry = DecodeEntry(in);
+    const EntryView entry = DecodeEntry(in, attributes);
     if (!in.ok()) return Damaged("a record extends beyond its block");
     if (absl::Status status = tally.Add(entry); !status.ok()) return Damaged(base::Message(status));
     if (keep) entries.push_back(entry.ToEntry());
@@ -190,7 +175,8 @@ absl::StatusOr<GenerationContent> ReadFrames(base::FrameReader& reader, bool wit
     if (body.empty() || static_cast<uint8_t>(body[0]) != kRecords) {
       return Damaged("a block has an unknown type");
     }
-    absl::Status status = ReadRecords(body.substr(1), with_entries, tally, content.entries);
+    absl::Status status = ReadRecords(body.substr(1), content.header.attributes, with_entries,
+                                      tally, content.entries);
     if (!status.ok()) return status;
   }
   if (frame != EncodeEnd(content, header_crc)) {
@@ -224,11 +210,15 @@ absl::StatusOr<OpenedFile> OpenGeneration(const std::string& path) {
 absl::StatusOr<GenerationContent> WriteGeneration(const GenerationHeader& header,
                                                   RecordScan records, PartFile& file) {
   base::FrameWriter writer([&](std::string_view bytes) { return file.Append(bytes); });
-  const std::string head = EncodeHeader(header);
-  absl::Status status = writer.Write(head);
-  if (!status.ok()) return status;
   GenerationContent content;
   content.header = header;
+  records([&](const EntryView& entry) {
+    content.header.attributes = HasAttributes(entry);
+    return !content.header.attributes;
+  });
+  const std::string head = EncodeHeader(content.header);
+  absl::Status status = writer.Write(head);
+  if (!status.ok()) return status;
   Tally tally(header.prefix, &content);
   ByteEncoder block;
   const auto write_block = [&] {
@@ -240,7 +230,7 @@ absl::StatusOr<GenerationContent> WriteGeneration(const GenerationHeader& header
     status = tally.Add(entry);
     if (!status.ok()) return false;
     if (block.size() == 0) block.U8(kRecords);
-    EncodeEntry(entry, block);
+    EncodeEntry(entry, content.header.attributes, block);
     if (block.size() >= kGenerationBlockBytes) write_block();
     return status.ok();
   });

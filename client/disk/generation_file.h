@@ -23,8 +23,9 @@
 
 namespace holdfast::internal {
 
-// The newest format that this code reads, and the one that it writes.
 inline constexpr uint32_t kGenerationFormat = 1;
+// The newest format. It is written only if a record has an expiry or metadata.
+inline constexpr uint32_t kGenerationFormatWithAttributes = 2;
 // Of keys and values in one block, which has its own CRC; one record more may come on top.
 inline constexpr size_t kGenerationBlockBytes = size_t{128} << 10;
 
@@ -36,6 +37,7 @@ struct GenerationHeader {
   std::string prefix = {};
   StoredClaim claim = {};
   std::vector<HeldSet> held_before = {};  // `ago`: when the file was written
+  bool attributes = false;  // kGenerationFormatWithAttributes; WriteGeneration decides that
 };
 
 struct GenerationContent {

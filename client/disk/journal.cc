@@ -8,15 +8,19 @@
 #include <fmt/format.h>
 
 #include "client/disk/byte_codec.h"
+#include "client/disk/entry_codec.h"
 
 namespace holdfast::internal {
 namespace {
 
 constexpr uint8_t kJournalFormat = 1;
+// For a change in which a record has an expiry or metadata.
+constexpr uint8_t kJournalFormatWithAttributes = 2;
 
 std::string EncodeChange(const JournalChange& change) {
   ByteEncoder out;
-  out.U8(kJournalFormat);
+  const bool attributes = std::ranges::any_of(change.put, HasAttributes<Entry>);
+  out.U8(attributes ? kJournalFormatWithAttributes : kJournalFormat);
   out.Digest(change.before);
   out.Digest(change.after.digest);
   out.U64(change.after.cluster_id);
@@ -25,14 +29,7 @@ std::string EncodeChange(const JournalChange& change) {
   out.U8(change.other_history ? 1 : 0);
   out.U64(change.refused_revision);
   out.U32(static_cast<uint32_t>(change.put.size()));
-  for (const Entry& entry : change.put) {
-    out.Text(entry.key);
-    out.Text(entry.value);
-    out.U64(entry.create_revision);
-    out.U64(entry.mod_revision);
-    out.U64(entry.version);
-    out.I64(entry.lease);
-  }
+  for (const Entry& entry : change.put) EncodeEntry(entry, attributes, out);
   for (const auto* const keys : {&change.deleted, &change.withdrawn}) {
     out.U32(static_cast<uint32_t>(keys->size()));
     for (const std::string& key : *keys) out.Text(key);
@@ -42,15 +39,15 @@ std::string EncodeChange(const JournalChange& change) {
 
 std::optional<JournalChange> DecodeChange(std::string_view bytes) {
   ByteDecoder in(bytes);
-  if (in.U8() != kJournalFormat) return std::nullopt;
+  const uint8_t format = in.U8();
+  if (format != kJournalFormat && format != kJournalFormatWithAttributes) return std::nullopt;
   JournalChange change;
   change.before = in.Digest();
   change.after = {in.Digest(), in.U64(), in.U64(), in.U64()};
   change.other_history = in.U8() != 0;
   change.refused_revision = in.U64();
   for (uint32_t left = in.U32(); left > 0 && in.ok(); --left) {
-    change.put.push_back(
-        {std::string(in.Text()), std::string(in.Text()), in.U64(), in.U64(), in.U64(), in.I64()});
+    change.put.push_back(DecodeEntry(in, format == kJournalFormatWithAttributes).ToEntry());
   }
   for (auto* const keys : {&change.deleted, &change.withdrawn}) {
     for (uint32_t left = in.U32(); left > 0 && in.ok(); --left) keys->emplace_back(in.Text());

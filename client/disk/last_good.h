@@ -76,7 +76,7 @@ struct Suspect {
   friend bool operator==(const Suspect&, const Suspect&) = default;
 };
 
-// All records, in key order, given to `visit` until it returns false.
+// All records, in key order, given to `visit` until it returns false. It may be called twice.
 using RecordVisitor = absl::FunctionRef<bool(const EntryView&)>;
 using RecordScan = absl::FunctionRef<void(RecordVisitor visit)>;
 

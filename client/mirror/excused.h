@@ -25,10 +25,10 @@ using Excused = std::map<std::string, ExcusedChange, std::less<>>;
 using Guard = std::function<absl::Status(const MirrorSnapshot& before, const MirrorSnapshot& after,
                                          const Excused& excused)>;
 
-// Of key and value; nullopt: there is no such key.
+// Of key, value and metadata; nullopt: there is no such key.
 inline std::optional<size_t> BytesOf(const std::optional<EntryView>& entry) {
   if (!entry.has_value()) return std::nullopt;
-  return entry->key.size() + entry->value.size();
+  return entry->key.size() + entry->value.size() + entry->metadata.size();
 }
 
 // How many keys `set` has with `excused` laid over it.

@@ -28,7 +28,8 @@ size_t KeysGone(const MirrorSnapshot& before, const MirrorSnapshot& after,
   VersionStore::Diff(before, after, SIZE_MAX,
                      [&](std::string_view key, const EntryView* was, const EntryView* is) {
                        if (excused.contains(key)) return;
-                       if (was == nullptr || (was->lease != 0 && !count_leased)) return;
+                       if (was == nullptr) return;
+                       if ((was->lease != 0 || was->expires != 0) && !count_leased) return;
                        if (is == nullptr && !ignored.contains(key)) ++gone;
                      });
   for (const auto& [key, change] : excused) {

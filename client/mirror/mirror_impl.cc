@@ -18,7 +18,9 @@ EntryView ToView(const mvccpb::KeyValue& kv) {
           static_cast<uint64_t>(kv.create_revision()),
           static_cast<uint64_t>(kv.mod_revision()),
           static_cast<uint64_t>(kv.version()),
-          kv.lease()};
+          kv.lease(),
+          kv.holdfast_expires(),
+          kv.holdfast_metadata()};
 }
 
 }  // namespace

@@ -381,7 +381,7 @@ void MirrorSet::OnLoadPart(uint64_t connection, size_t index, v1::LoadResponse p
   const std::string& prefix = feed.mirror->prefix();
   for (const mvccpb::KeyValue& kv : part.records()) {
     if (!kv.key().starts_with(prefix)) return Break(NotOfPrefix(kv, prefix));
-    feed.bytes += kv.key().size() + kv.value().size();
+    feed.bytes += kv.key().size() + kv.value().size() + kv.holdfast_metadata().size();
   }
   if (feed.bytes > feed.mirror->policy().max_bytes()) {
     // Kept to itself: the rest of the connection is well.

@@ -5,7 +5,9 @@
 #include <set>
 #include <utility>
 
+#include "absl/time/clock.h"
 #include "base/check.h"
+#include "base/key_attributes.h"
 
 namespace holdfast::testing::internal {
 namespace {
@@ -153,7 +155,8 @@ grpc::Status FakeData::Range(const RangeRequest& request, const View& view,
 
 grpc::Status FakeData::Put(const PutRequest& request, PutResponse* response) {
   if (request.key().empty()) return NoKey();
-  if ((request.ignore_value() || request.ignore_lease()) && Find(request.key()) == nullptr) {
+  const bool keeps_lease = request.ignore_lease() && !base::RequiresAttributes(request);
+  if ((request.ignore_value() || keeps_lease) && Find(request.key()) == nullptr) {
     return Invalid("etcdserver: key not found");
   }
   DoPut(request, response);
@@ -227,6 +230,12 @@ void FakeData::DoPut(const PutRequest& request, PutResponse* response) {
   version.kv.set_key(request.key());
   version.kv.set_value(request.ignore_value() ? before.value() : request.value());
   version.kv.set_lease(request.ignore_lease() ? before.lease() : request.lease());
+  // The fake has no clock of its own that could delete the key: a test does that.
+  version.kv.set_holdfast_expires(request.holdfast_ttl() != 0
+                                      ? absl::ToUnixSeconds(absl::Now()) + request.holdfast_ttl()
+                                      : request.holdfast_expires());
+  version.kv.set_holdfast_metadata(request.ignore_value() ? before.holdfast_metadata()
+                                                          : request.holdfast_metadata());
   version.kv.set_mod_revision(revision_ + 1);
   version.kv.set_create_revision(there ? before.create_revision() : revision_ + 1);
   version.kv.set_version(before.version() + 1);

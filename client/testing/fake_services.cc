@@ -289,8 +289,9 @@ std::string DigestOf(const std::vector<mvccpb::KeyValue>& records) {
   base::RecordDigest digest;
   for (const mvccpb::KeyValue& kv : records) {
     digest.Add(base::DigestOfRecord(
-        base::DigestOfContent(kv.key(), kv.value()), static_cast<uint64_t>(kv.create_revision()),
-        static_cast<uint64_t>(kv.mod_revision()), static_cast<uint64_t>(kv.version()), kv.lease()));
+        base::DigestOfContent(kv.key(), kv.value(), kv.holdfast_expires(), kv.holdfast_metadata()),
+        static_cast<uint64_t>(kv.create_revision()), static_cast<uint64_t>(kv.mod_revision()),
+        static_cast<uint64_t>(kv.version()), kv.lease()));
   }
   return digest.ToBytes();
 }

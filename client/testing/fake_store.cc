@@ -22,7 +22,9 @@ Entry ToEntry(const mvccpb::KeyValue& kv) {
           .create_revision = static_cast<uint64_t>(kv.create_revision()),
           .mod_revision = static_cast<uint64_t>(kv.mod_revision()),
           .version = static_cast<uint64_t>(kv.version()),
-          .lease = kv.lease()};
+          .lease = kv.lease(),
+          .expires = kv.holdfast_expires(),
+          .metadata = kv.holdfast_metadata()};
 }
 
 PrefixReport ToReport(const holdfast::v1::PrefixReport& from) {

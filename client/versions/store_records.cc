@@ -8,13 +8,14 @@
 namespace holdfast::internal {
 
 EntryView ToView(const Entry& entry) {
-  return {entry.key,          entry.value,   entry.create_revision,
-          entry.mod_revision, entry.version, entry.lease};
+  return {entry.key,     entry.value, entry.create_revision, entry.mod_revision,
+          entry.version, entry.lease, entry.expires,         entry.metadata};
 }
 
 base::RecordDigest DigestOfEntry(const EntryView& entry) {
-  return base::DigestOfRecord(base::DigestOfContent(entry.key, entry.value), entry.create_revision,
-                              entry.mod_revision, entry.version, entry.lease);
+  return base::DigestOfRecord(
+      base::DigestOfContent(entry.key, entry.value, entry.expires, entry.metadata),
+      entry.create_revision, entry.mod_revision, entry.version, entry.lease);
 }
 
 std::optional<EntryView> StoreRecords::Find(std::string_view key) const {

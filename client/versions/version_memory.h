@@ -11,6 +11,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <cstdlib>
+#include <cstring>
 #include <string_view>
 #include <utility>
 #include <vector>
@@ -92,14 +93,32 @@ struct Record {
   uint64_t mod_revision;
   uint64_t version;
   int64_t lease;
-  uint32_t key_size;
+  uint32_t key_size : 31;
+  uint32_t has_attributes : 1;
   uint32_t value_size;
-  // key_size + value_size bytes follow.
+  // The key and the value follow. With attributes, a Tail and the metadata follow those, unaligned.
+  struct Tail {
+    int64_t expires;
+    size_t metadata_size;
+  };
 
   const char* bytes() const { return reinterpret_cast<const char*>(this + 1); }
   std::string_view key() const { return {bytes(), key_size}; }
   std::string_view value() const { return {bytes() + key_size, value_size}; }
-  size_t block_bytes() const { return sizeof(Record) + key_size + value_size; }
+  int64_t expires() const { return has_attributes ? tail().expires : 0; }
+  std::string_view metadata() const {
+    if (!has_attributes) return {};
+    return {bytes() + key_size + value_size + sizeof(Tail), tail().metadata_size};
+  }
+  size_t block_bytes() const {
+    return sizeof(Record) + key_size + value_size +
+           (has_attributes ? sizeof(Tail) + tail().metadata_size : 0);
+  }
+  Tail tail() const {
+    Tail copy;
+    std::memcpy(&copy, bytes() + key_size + value_size, sizeof(copy));
+    return copy;
+  }
 };
 
 }  // namespace holdfast::internal

@@ -15,8 +15,8 @@
 namespace holdfast::internal {
 
 inline EntryView ViewOf(const Record& record) {
-  return {record.key(),        record.value(), record.create_revision,
-          record.mod_revision, record.version, record.lease};
+  return {record.key(),   record.value(), record.create_revision, record.mod_revision,
+          record.version, record.lease,   record.expires(),       record.metadata()};
 }
 
 class VersionChain;

@@ -20,11 +20,14 @@ namespace {
 bool SameRecord(const Record& record, const EntryView& entry) {
   return record.mod_revision == entry.mod_revision &&
          record.create_revision == entry.create_revision && record.version == entry.version &&
-         record.lease == entry.lease && record.value() == entry.value && record.key() == entry.key;
+         record.lease == entry.lease && record.expires() == entry.expires &&
+         record.metadata() == entry.metadata && record.value() == entry.value &&
+         record.key() == entry.key;
 }
 
 void AddDigests(VersionNode& version, const Record& record, bool add) {
-  const base::RecordDigest content = base::DigestOfContent(record.key(), record.value());
+  const base::RecordDigest content =
+      base::DigestOfContent(record.key(), record.value(), record.expires(), record.metadata());
   const base::RecordDigest whole = base::DigestOfRecord(
       content, record.create_revision, record.mod_revision, record.version, record.lease);
   if (add) {
@@ -156,7 +159,7 @@ class VersionStore::Impl {
   }
 
   void Put(const EntryView& entry) {
-    CHECK(entry.key.size() <= std::numeric_limits<uint32_t>::max());
+    CHECK(entry.key.size() <= std::numeric_limits<int32_t>::max());
     CHECK(entry.value.size() <= std::numeric_limits<uint32_t>::max());
     VersionNode& version = Building();
     const Record* present = version.table.Find(entry.key);
@@ -164,7 +167,7 @@ class VersionStore::Impl {
     const Record* record = NewRecord(entry);
     const Record* before = version.table.Set(chain_->memory, record);
     version.tree.Set(chain_->memory, record);
-    version.bytes += record->key_size + record->value_size;
+    version.bytes += record->key_size + record->value_size + record->metadata().size();
     AddDigests(version, *record, true);
     if (before != nullptr) TakeOut(version, *before);
   }
@@ -263,7 +266,10 @@ class VersionStore::Impl {
   }
 
   const Record* NewRecord(const EntryView& entry) {
-    void* block = chain_->memory.Allocate(sizeof(Record) + entry.key.size() + entry.value.size());
+    const bool has_attributes = entry.expires != 0 || !entry.metadata.empty();
+    const Record::Tail tail = {entry.expires, entry.metadata.size()};
+    void* block = chain_->memory.Allocate(sizeof(Record) + entry.key.size() + entry.value.size() +
+                                          (has_attributes ? sizeof(tail) + tail.metadata_size : 0));
     Record* record = static_cast<Record*>(block);
     record->create_revision = entry.create_revision;
     record->mod_revision = entry.mod_revision;
@@ -273,12 +279,17 @@ class VersionStore::Impl {
     record->value_size = static_cast<uint32_t>(entry.value.size());
     char* bytes = reinterpret_cast<char*>(record + 1);
     std::copy(entry.key.begin(), entry.key.end(), bytes);
-    std::copy(entry.value.begin(), entry.value.end(), bytes + entry.key.size());
+    bytes = std::copy(entry.value.begin(), entry.value.end(), bytes + entry.key.size());
+    record->has_attributes = has_attributes;
+    if (has_attributes) {
+      std::memcpy(bytes, &tail, sizeof(tail));
+      std::copy(entry.metadata.begin(), entry.metadata.end(), bytes + sizeof(tail));
+    }
     return record;
   }
 
   void TakeOut(VersionNode& version, const Record& record) {
-    version.bytes -= record.key_size + record.value_size;
+    version.bytes -= record.key_size + record.value_size + record.metadata().size();
     AddDigests(version, record, false);
     chain_->memory.Drop(&record, record.block_bytes());
   }

@@ -119,7 +119,7 @@ class VersionStore {
   std::unique_ptr<Impl> impl_;
 };
 
-// Keys and values alone: under whatever revisions.
+// Keys, values and attributes: under whatever revisions.
 inline bool SameContent(const MirrorSnapshot& a, const MirrorSnapshot& b) {
   return a.size() == b.size() && VersionStore::ContentDigest(a) == VersionStore::ContentDigest(b);
 }

@@ -52,6 +52,15 @@ groups:
           summary: "{{ $labels.instance }} reaches another member only through a third"
           runbook: docs/run/monitor.md#holdfastlinkcut
 
+      # The metric is 0 until a key has an expiry.
+      - alert: HoldfastClockWrong
+        expr: abs(holdfast_clock_offset_seconds{job=~".*holdfast.*"}) > 30
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from the other members' clocks"
+          runbook: docs/run/monitor.md#holdfastclockwrong
+
       # Needs --site on the members. Half an hour allows for moving a member to another site.
       - alert: HoldfastSiteHoldsQuorum
         expr: max by (job, site) (holdfast_site_critical{job=~".*holdfast.*"}) == 1

@@ -46,6 +46,8 @@ Signer SignerNeededBy(const Command& command) {
     case Command::kCheck:
     case Command::kSessionTime:
     case Command::kUseSegments:
+    case Command::kUseAttributes:
+    case Command::kExpire:
     case Command::OP_NOT_SET:
       break;
   }

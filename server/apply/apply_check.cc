@@ -68,11 +68,15 @@ absl::StatusOr<ApplyResult> ApplyCheck(const command::v1::Check& request,
     digest.Add(writer.revision());
     digest.Add(writer.compact_revision());
     status = writer.ScanRecords(request.from(), [&](const storage::KeyValueView& kv) {
-      if (!fits(kv.key, kv.key.size() + kv.value.size())) return false;
+      if (!fits(kv.key, kv.key.size() + kv.value.size() + kv.metadata.size())) return false;
       digest.Add(kv.key);
       digest.Add(kv.value);
       for (const int64_t number : {kv.create_revision, kv.mod_revision, kv.version, kv.lease}) {
         digest.Add(number);
+      }
+      if (kv.expires != 0 || !kv.metadata.empty()) {
+        digest.Add(kv.expires);
+        digest.Add(kv.metadata);
       }
       return true;
     });

@@ -126,6 +126,7 @@ std::optional<absl::Status> RefusedByAlarm(const Command& command, const AlarmSe
     case Command::kDeleteRange:
     case Command::kCompaction:
     case Command::kRaiseRevision:
+    case Command::kExpire:
     case Command::kSessionClose:
     case Command::kLeaseRevoke:
       if (alarms.all_corrupt()) return ErrCorrupt();
@@ -214,6 +215,16 @@ absl::StatusOr<ApplyResult> ApplyClusterBirth(const command::v1::ClusterBirth& b
   return ApplyResult{};
 }
 
+absl::StatusOr<ApplyResult> ApplyExpire(const command::v1::Expire& expire,
+                                        MvccStore::Writer& writer) {
+  writer.BeginRevision();
+  const absl::Status status =
+      writer.Expire(expire.until(), kMaxExpireKeys, kMaxExpireBytes).status();
+  writer.EndRevision();
+  if (!status.ok()) return status;
+  return ApplyResult{};
+}
+
 bool IsStampable(const Command& command) {
   return command.has_put() || command.has_delete_range() || command.has_txn();
 }
@@ -279,6 +290,12 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const Rights&
       writer.UseSegments();
       context.effects->uses_segments = true;
       return ApplyResult{};
+    case Command::kUseAttributes:
+      context.effects->uses_attributes |= !writer.expiry().uses_attributes;
+      writer.UseAttributes();
+      return ApplyResult{};
+    case Command::kExpire:
+      return ApplyExpire(command.expire(), writer);
     case Command::kRaiseRevision:
       if (command.raise_revision().revision() > writer.revision()) {
         writer.SkipTo(command.raise_revision().revision());

@@ -43,6 +43,9 @@ inline constexpr size_t kMaxCompareBytes = size_t{64} << 20;
 //   of it stands in one batch in memory until it is committed.
 inline constexpr size_t kMaxDeleteBytes = size_t{512} << 20;
 inline constexpr size_t kDeleteOverheadBytes = 256;
+//   What one Expire command deletes. Other writes wait for it.
+inline constexpr size_t kMaxExpireKeys = 1000;
+inline constexpr size_t kMaxExpireBytes = size_t{4} << 20;
 
 // What a member keeps in the store's meta records, beside the data: it travels with checkpoints.
 inline constexpr char kMetaClusterId[] = "cluster_id";     // 8 bytes, big endian

@@ -38,6 +38,7 @@ struct ApplyEffects {
   bool alarms_changed = false;
   bool auth_changed = false;
   bool uses_segments = false;
+  bool uses_attributes = false;
   bool raises_revision = false;
   uint64_t logged_time_ms = 0;  // what it has moved on to; 0: it has not
   std::vector<LeaseChange> leases;

@@ -64,6 +64,8 @@ void FillKeyValue(storage::KeyValue&& kv, mvccpb::KeyValue* out) {
   out->set_mod_revision(kv.mod_revision);
   out->set_version(kv.version);
   out->set_lease(kv.lease);
+  out->set_holdfast_expires(kv.expires);
+  if (!kv.metadata.empty()) out->set_holdfast_metadata(std::move(kv.metadata));
 }
 
 void FillRangeResponse(storage::RangeResult&& result, etcdserverpb::RangeResponse* out) {
@@ -90,6 +92,8 @@ bool IsAnswer(const absl::Status& read_error) {
   return absl::IsOutOfRange(read_error) || absl::IsResourceExhausted(read_error);
 }
 
-size_t AnswerBytes(const storage::KeyValue& kv) { return kv.key.size() + kv.value.size(); }
+size_t AnswerBytes(const storage::KeyValue& kv) {
+  return kv.key.size() + kv.metadata.size() + kv.value.size();
+}
 
 }  // namespace holdfast::server

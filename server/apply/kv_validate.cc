@@ -8,6 +8,7 @@
 
 #include <fmt/format.h>
 
+#include "base/key_attributes.h"
 #include "base/log.h"
 #include "base/log_limit.h"
 #include "wire/etcd/etcd_errors.h"
@@ -160,8 +161,12 @@ absl::Status CheckRange(const RangeRequest& request) {
 absl::Status CheckPut(const etcdserverpb::PutRequest& request) {
   if (request.key().empty()) return ErrEmptyKey();
   if (request.ignore_value() && !request.value().empty()) return ErrValueProvided();
-  if (request.ignore_lease() && request.lease() != 0) return ErrLeaseProvided();
-  return absl::OkStatus();
+  if (request.ignore_value() && !request.holdfast_metadata().empty()) return ErrValueProvided();
+  if (request.ignore_lease() && request.lease() != 0 && !base::RequiresAttributes(request)) {
+    return ErrLeaseProvided();
+  }
+  return base::CheckKeyAttributes(request.holdfast_ttl(), request.holdfast_expires(),
+                                  request.holdfast_metadata().size());
 }
 
 absl::Status CheckDeleteRange(const DeleteRangeRequest& request) {

@@ -16,7 +16,9 @@ inline constexpr uint32_t kRightsLevelMax = kMarksLevel;
 inline constexpr uint32_t kSegmentsLevel = 4;
 // The command RaiseRevision. It leaves nothing in the store that a program of level 4 cannot read.
 inline constexpr uint32_t kRaiseRevisionLevel = 5;
-inline constexpr uint32_t kProgramLevel = kRaiseRevisionLevel;
+// Keys with an expiry or metadata: store format 4. The store itself says that it has this one.
+inline constexpr uint32_t kAttributesLevel = 6;
+inline constexpr uint32_t kProgramLevel = kAttributesLevel;
 
 // Who has to say so. A member that answers, and does not know the level, always prevents it.
 enum class Consent { kAll, kMajority };

@@ -163,6 +163,7 @@ class KvStateMachineImpl : public KvStateMachine {
         applied_(store->store->applied().index.value),
         logged_time_ms_(records.logged_time_ms),
         has_segments_(store->store->has_segments()),
+        has_attributes_(store->store->expiry().uses_attributes),
         alarms_(records.alarms),
         tables_(std::move(tables)),
         epoch_(std::move(epoch)),
@@ -238,6 +239,7 @@ class KvStateMachineImpl : public KvStateMachine {
 
   uint32_t level() const override { return auth()->state.level(); }
   bool has_segments() const override { return has_segments_.load(); }
+  bool has_attributes() const override { return has_attributes_.load(); }
   uint64_t logged_time_ms() const override { return logged_time_ms_.load(); }
 
   std::shared_ptr<const AuthTables> auth() const override {
@@ -261,6 +263,7 @@ class KvStateMachineImpl : public KvStateMachine {
   absl::Status ReloadRecords();
   absl::Status PublishAuth(Index since);
   void NoteSegments();
+  void NoteAttributes();
   void PublishEpoch();
 
   const Options options_;
@@ -269,6 +272,7 @@ class KvStateMachineImpl : public KvStateMachine {
   std::atomic<uint64_t> applied_;
   std::atomic<uint64_t> logged_time_ms_;
   std::atomic<bool> has_segments_;
+  std::atomic<bool> has_attributes_;
   // Apply thread. Of store_: goes before it.
   std::unique_ptr<MvccStore::Writer> writer_;
   Command command_;                     // apply thread; kept for its memory
@@ -311,6 +315,7 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
     }
   }
   if (effects.uses_segments) NoteSegments();
+  if (effects.uses_attributes) NoteAttributes();
   if (effects.auth_changed) {
     if (absl::Status status = PublishAuth(last); !status.ok()) return status;
   }
@@ -322,7 +327,8 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
   // or without a key. Each `auth enable` brings a new one. And a recovery is told of only once.
   // Store V3: an older program is to refuse the store, not to stumble over the log.
   // After a raise of the revision, an older program can start without having to replay it.
-  if (milestones() != milestones_before || effects.uses_segments || effects.raises_revision) {
+  if (milestones() != milestones_before || effects.uses_segments || effects.raises_revision ||
+      effects.uses_attributes) {
     if (absl::Status status = Flush().status(); !status.ok()) return status;
   }
   if (effects.logged_time_ms != 0) logged_time_ms_ = effects.logged_time_ms;
@@ -417,6 +423,13 @@ void KvStateMachineImpl::NoteSegments() {
       "be a member");
 }
 
+void KvStateMachineImpl::NoteAttributes() {
+  if (has_attributes_.exchange(true)) return;
+  LOG_INFO(
+      "the store has format 4 from now on, for keys with an expiry or metadata: holdfastd 0.12.0 "
+      "and older can no longer open it or be a member");
+}
+
 void KvStateMachineImpl::PublishEpoch() {
   absl::MutexLock lock(&mutex_);
   recent_ = {.id = epoch_.id(), .first = epoch_.since(), .last = writer_->revision()};
@@ -491,6 +504,7 @@ absl::Status KvStateMachineImpl::InstallCheckpoint(const std::string& dir,
   if (absl::Status status = directory_.Use(*path, mark); !status.ok()) return status;
 
   if ((*opened)->store->has_segments()) NoteSegments();
+  if ((*opened)->store->expiry().uses_attributes) NoteAttributes();
   NewWriter(*(*opened)->store);
   epoch_ = *std::move(epoch);
   PublishEpoch();

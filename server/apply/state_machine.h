@@ -24,6 +24,7 @@
 #include "server/apply/alarm_set.h"
 #include "server/apply/apply_listener.h"
 #include "server/apply/apply_result.h"
+#include "server/apply/level.h"
 #include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
@@ -69,6 +70,13 @@ class KvStateMachine : public raft::StateMachine {
   virtual uint32_t level() const = 0;  // of users and roles: level.h
   // Store format 3; true before a checkpoint can have it (Store V3).
   virtual bool has_segments() const = 0;
+  // Store format 4, likewise.
+  virtual bool has_attributes() const { return false; }
+  uint32_t store_format() const { return has_attributes() ? 4 : has_segments() ? 3 : 2; }
+  // What a program has to know to open the store, apart from users and roles; 0: nothing.
+  uint32_t store_level() const {
+    return has_attributes() ? kAttributesLevel : has_segments() ? kSegmentsLevel : 0;
+  }
   // Stands still without a quorum (Auth T2).
   virtual uint64_t logged_time_ms() const = 0;
 

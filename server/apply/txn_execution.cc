@@ -289,19 +289,27 @@ absl::Status TxnExecution::RunRange(const RangeRequest& request,
 absl::Status TxnExecution::RunPut(const PutRequest& put, etcdserverpb::PutResponse* response) {
   CHECK(writer_ != nullptr);
   std::string kept_value;
+  std::string kept_metadata;
   int64_t lease = put.lease();
   if (put.ignore_value() || put.ignore_lease()) {
     auto found = reader_.Get(put.key());
     if (!found.ok()) return FromRead(found.status(), max_bytes_);
     CHECK(found->has_value());  // CheckPut saw it, and nothing on the path deletes it
     if (put.ignore_value()) kept_value = std::move((*found)->value);
+    if (put.ignore_value()) kept_metadata = std::move((*found)->metadata);
     if (put.ignore_lease()) lease = (*found)->lease;
+  }
+  // An older member passes on fields that it does not know, unchecked, and applies the put without.
+  storage::Attributes attributes;
+  if (writer_->expiry().uses_attributes) {
+    attributes = {std::max<int64_t>(put.holdfast_expires(), 0),
+                  put.ignore_value() ? kept_metadata : put.holdfast_metadata()};
   }
   const bool want_prev = response != nullptr && put.prev_kv();
   std::optional<KeyValue> prev;
   if (absl::Status status =
           FromWrite(writer_->Put(put.key(), put.ignore_value() ? kept_value : put.value(), lease,
-                                 want_prev ? &prev : nullptr));
+                                 attributes, want_prev ? &prev : nullptr));
       !status.ok()) {
     return status;
   }

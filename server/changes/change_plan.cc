@@ -52,6 +52,17 @@ absl::Status NoRepair(std::string_view prefix) {
 
 bool Leased(const KeyState& state) { return state.has_value() && state->lease != 0; }
 
+bool HasExpired(const KeyState& state, absl::Time now) {
+  return state.has_value() && state->expires != 0 && absl::FromUnixSeconds(state->expires) <= now;
+}
+
+// Its owner has only extended its life.
+bool WasRenewed(const ChangedKey& key) {
+  return key.older.has_value() && key.now.has_value() && key.older->expires != 0 &&
+         key.now->expires > key.older->expires && key.now->value == key.older->value &&
+         key.now->metadata == key.older->metadata;
+}
+
 class RestorePlanner {
  public:
   RestorePlanner(Search* search, const PlanTerms& terms, const v1::RestoreRequest& request,
@@ -109,7 +120,14 @@ absl::StatusOr<ChangePlan> RestorePlanner::Run() {
   const int64_t newer = task_.undo() ? task_.to_revision() + 1 : search_->state().revision;
   absl::Status status = ForEachChangedKey(
       search_, scope_, task_.to_revision(), newer, task_.next_key(),
-      [this](const ChangedKey& changed) { return LookAt(changed); },
+      [this](const ChangedKey& changed) {
+        if (!HasExpired(changed.older, terms_.cluster_time) || WasRenewed(changed)) {
+          return LookAt(changed);
+        }
+        ChangedKey without_old_version = changed;
+        without_old_version.older.reset();
+        return LookAt(without_old_version);
+      },
       /*few=*/request_.resume() && GoesAlone(task_.next_key()));
   if (!status.ok()) return status;
   const RepairMark* const mark = OwnMark();
@@ -206,7 +224,8 @@ bool RestorePlanner::LookAt(const ChangedKey& changed) {
   if (SameContent(changed.now, changed.older)) return true;  // an undo finds it taken back
   v1::Tally* const tally = response_->mutable_tally();
   // Changes H7: a dead session's lock must not come back, nor a live service's registration go.
-  if (Leased(changed.now) || Leased(changed.older) || Leased(changed.newer)) {
+  if (WasRenewed(changed) || Leased(changed.now) || Leased(changed.older) ||
+      Leased(changed.newer)) {
     if (request_.dry_run() || next_key_.empty()) tally->set_leased(tally->leased() + 1);
     return true;
   }
@@ -259,8 +278,10 @@ bool RestorePlanner::GoesAlone(std::string_view key) const {
 
 bool RestorePlanner::Place(const ChangedKey& changed) {
   const SearchLimits& limits = search_->limits();
-  const size_t bytes = 2 * changed.key.size() + kKeyOverheadBytes +
-                       (changed.older.has_value() ? changed.older->value.size() : 0);
+  const size_t bytes =
+      2 * changed.key.size() + kKeyOverheadBytes +
+      (changed.older.has_value() ? changed.older->value.size() + changed.older->metadata.size()
+                                 : 0);
   const bool alone = GoesAlone(changed.key);
   if (parts_ == 0) first_went_alone_ = alone;
   const bool apart = std::exchange(last_went_alone_, alone) || alone;
@@ -286,6 +307,9 @@ void RestorePlanner::AddWrite(const ChangedKey& changed) {
   }
   if (changed.older.has_value()) {
     AddPut(changed.key, changed.older->value, &plan_.txn);
+    etcdserverpb::PutRequest& put = *plan_.txn.mutable_success()->rbegin()->mutable_request_put();
+    put.set_holdfast_expires(changed.older->expires);
+    put.set_holdfast_metadata(changed.older->metadata);
   } else {
     AddDelete(changed.key, &plan_.txn);
   }

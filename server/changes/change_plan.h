@@ -26,7 +26,8 @@ inline constexpr int kConflictsShownMax = 10;
 struct PlanTerms {
   const Rights* rights = nullptr;
   uint64_t incarnation = 0;
-  absl::Time now = {};  // by the wall clock
+  absl::Time now = {};           // by the wall clock
+  absl::Time cluster_time = {};  // by which keys expire
 };
 
 struct ChangePlan {

@@ -14,7 +14,9 @@ KeyState Copy(const std::optional<storage::KeyValueView>& kv) {
   return storage::KeyValue{.key = {},
                            .value = std::string(kv->value),
                            .mod_revision = kv->mod_revision,
-                           .lease = kv->lease};
+                           .lease = kv->lease,
+                           .expires = kv->expires,
+                           .metadata = std::string(kv->metadata)};
 }
 
 // Goes through some more of the prefix's keys, from `*from` on. False: there are no more.
@@ -81,7 +83,8 @@ ChangedKey ReadStates(Search* search, std::string_view key, int64_t older, int64
 
 bool SameContent(const KeyState& a, const KeyState& b) {
   if (!a.has_value() || !b.has_value()) return a.has_value() == b.has_value();
-  return a->lease == b->lease && a->value == b->value;
+  return a->lease == b->lease && a->expires == b->expires && a->metadata == b->metadata &&
+         a->value == b->value;
 }
 
 absl::Status ForEachChangedKey(Search* search, const KeyScope& scope, int64_t older, int64_t newer,

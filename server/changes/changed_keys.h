@@ -18,7 +18,7 @@ namespace holdfast::server {
 // Without its key. nullopt: there is no such key.
 using KeyState = std::optional<storage::KeyValue>;
 
-// Value and lease; revisions do not count.
+// Value, lease and attributes; revisions do not count.
 bool SameContent(const KeyState& a, const KeyState& b);
 
 struct ChangedKey {

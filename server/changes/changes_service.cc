@@ -213,8 +213,11 @@ void ChangesService::Evaluate(const CallPtr& call) {
     return End(call, Behind(revision, call->terms.min_revision));
   }
   Search search(reading.view.get(), wanted);
+  const absl::Time now = absl::Now();
+  const AttributeGate* const gate = admission_->attribute_gate();
+  const absl::Time cluster_time = gate != nullptr ? gate->Now().value_or(now) : now;
   absl::StatusOr<ChangePlan> plan =
-      call->work(&search, {&reading.rights, machine_->incarnation(), absl::Now()});
+      call->work(&search, {&reading.rights, machine_->incarnation(), now, cluster_time});
   if (!plan.ok()) return End(call, absl::IsCancelled(plan.status()) ? ErrStopped() : plan.status());
   if (plan->txn.success().empty()) return End(call, admission_->CheckTrust(), revision);
   if (machine_->incarnation() == 0) return End(call, ErrNoLeader());  // a mark names one

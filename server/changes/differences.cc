@@ -40,7 +40,9 @@ void DifferencePage::Fill(const storage::KeyValue& kv, v1::Difference::Side* sid
   side->set_size(std::ssize(kv.value));
   side->set_mod_revision(kv.mod_revision);
   side->set_lease(kv.lease);
-  bytes_ += side->value().size();
+  side->set_expires(kv.expires);
+  side->set_metadata(kv.metadata);
+  bytes_ += side->value().size() + kv.metadata.size();
 }
 
 void Count(const KeyState& before, const KeyState& after, v1::Tally* tally) {

@@ -95,7 +95,7 @@ class Detour {
 
   // True, and it begins anew: this event has filled a round.
   bool Add(const storage::EventView& event) {
-    bytes_ += event.kv.key.size() + event.kv.value.size() +
+    bytes_ += event.kv.key.size() + event.kv.value.size() + event.kv.metadata.size() +
               (event.previous.has_value() ? event.previous->value.size() : 0);
     if (++events_ <= limits_.events && bytes_ <= limits_.bytes) return false;
     events_ = bytes_ = 0;

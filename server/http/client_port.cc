@@ -120,6 +120,8 @@ absl::Status ClientPort::StartHttp(const Options& options) {
       std::make_unique<Gateway>(Gateway::Options{.max_request_bytes = max_body_bytes,
                                                  .max_request_fields = options.max_request_fields},
                                 GatewayRoutes(), OpenInnerChannel(Gateway::ChannelArguments()));
+  workers_kv_ = std::make_unique<workers_kv::Handler>(workers_kv::Handler::Options{
+      .backend = workers_kv::ChannelBackend(OpenInnerChannel(Gateway::ChannelArguments()))});
 
   const auto handler = [this](bool metrics_only) {
     return [this, metrics_only](HttpRequest request, std::shared_ptr<HttpExchange> exchange) {
@@ -131,7 +133,10 @@ absl::Status ClientPort::StartHttp(const Options& options) {
   http.screen = options.screen;
   http.max_body_bytes = max_body_bytes;
   http.max_connections = std::min(http.max_connections, QuarterOf(options.fds_end));
-  http.streams_body = [this](const HttpRequest& request) { return gateway_->StreamsBody(request); };
+  http.streams_body = [this](const HttpRequest& request) {
+    return !workers_kv::Handler::Serves(request) && gateway_->StreamsBody(request);
+  };
+  http.data_body_bytes = workers_kv::Handler::BodyBytesMax;
   absl::StatusOr<std::unique_ptr<HttpServer>> started = HttpServer::Start(http);
   if (!started.ok()) return started.status();
   http_ = *std::move(started);
@@ -205,6 +210,10 @@ absl::Status ClientPort::StartAccepting(const Options& options,
 
 void ClientPort::Handle(HttpRequest request, std::shared_ptr<HttpExchange> exchange,
                         bool metrics_only) {
+  if (!metrics_only && workers_kv::Handler::Serves(request)) {
+    return workers_kv_->Handle(std::move(request),
+                               std::bind_front(&HttpExchange::Send, std::move(exchange)));
+  }
   if (Health::Serves(request.path)) return health_.Handle(request, std::move(exchange));
   const bool reads = request.method == "GET" || request.method == "HEAD";
   const bool is_metrics = request.path == "/metrics" && metrics_ != nullptr;

@@ -31,6 +31,7 @@
 #include "wire/http2_server.h"
 #include "wire/http_server.h"
 #include "wire/url.h"
+#include "wire/workers_kv/handler.h"
 
 namespace holdfast::server {
 
@@ -107,6 +108,7 @@ class ClientPort {
   std::unique_ptr<grpc::Server> server_;
   std::vector<std::shared_ptr<InnerChannel>> inner_channels_;
   std::unique_ptr<Gateway> gateway_;
+  std::unique_ptr<workers_kv::Handler> workers_kv_;
   // Metrics ports have a server of their own, so that clients cannot take its connections away.
   std::unique_ptr<HttpServer> http_;
   std::unique_ptr<HttpServer> metrics_http_;

@@ -76,7 +76,9 @@ size_t KvBytes(const storage::KeyValueView& kv) {
          NumberBytes(Kv::kModRevisionFieldNumber, static_cast<uint64_t>(kv.mod_revision)) +
          NumberBytes(Kv::kVersionFieldNumber, static_cast<uint64_t>(kv.version)) +
          TextBytes(Kv::kValueFieldNumber, kv.value) +
-         NumberBytes(Kv::kLeaseFieldNumber, static_cast<uint64_t>(kv.lease));
+         NumberBytes(Kv::kLeaseFieldNumber, static_cast<uint64_t>(kv.lease)) +
+         NumberBytes(Kv::kHoldfastExpiresFieldNumber, static_cast<uint64_t>(kv.expires)) +
+         TextBytes(Kv::kHoldfastMetadataFieldNumber, kv.metadata);
 }
 void PutKv(const storage::KeyValueView& kv, std::string* out) {
   using Kv = mvccpb::KeyValue;
@@ -86,6 +88,8 @@ void PutKv(const storage::KeyValueView& kv, std::string* out) {
   PutNumber(Kv::kVersionFieldNumber, static_cast<uint64_t>(kv.version), out);
   PutText(Kv::kValueFieldNumber, kv.value, out);
   PutNumber(Kv::kLeaseFieldNumber, static_cast<uint64_t>(kv.lease), out);
+  PutNumber(Kv::kHoldfastExpiresFieldNumber, static_cast<uint64_t>(kv.expires), out);
+  PutText(Kv::kHoldfastMetadataFieldNumber, kv.metadata, out);
 }
 
 // An optional field is sent with its default value too.

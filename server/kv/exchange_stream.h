@@ -150,6 +150,8 @@ class ExchangeStream : public BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>,
   void ProposeQueued();
   // False: it goes on later, on another thread.
   bool ProposeSome(Writes& writes, absl::Duration slice_end);
+  // Has the attribute gate opened for the next write, and then goes on with the queue.
+  void OpenGate(Writes& writes);
   void ProposeNow(const BatchPtr& batch, const Slots& slots, const Caller& caller,
                   WritePacer::Turn turn);
   // In the scan pool. The slices of a batch must not wait for the same caller's long reads.

@@ -1,8 +1,10 @@
 // The batch stream proposes its writes in the order in which they came (Wire W11).
+#include <algorithm>
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "base/key_attributes.h"
 #include "base/steady.h"
 #include "server/kv/exchange_request.h"
 #include "server/kv/exchange_stream.h"
@@ -13,6 +15,11 @@ namespace {
 WritePacer::Write WriteIn(const v1::ExchangeRequest& request) {
   return {.txn = request.has_txn() ? &request.txn() : nullptr,
           .deletion = request.has_delete_range() ? &request.delete_range() : nullptr};
+}
+
+bool IsAttributed(const v1::ExchangeRequest& request) {
+  return request.has_put() ? base::HasAttributes(request.put())
+                           : request.has_txn() && HasAttributedPut(request.txn());
 }
 
 }  // namespace
@@ -43,12 +50,21 @@ void ExchangeStream::ProposeQueued() {
 
 bool ExchangeStream::ProposeSome(Writes& writes, absl::Duration slice_end) {
   WritePacer& pacer = host_->reads->pacer();
+  AttributeGate* const gate = host_->admission->attribute_gate();
   const BatchPtr batch = writes.batch;
+  bool gate_is_open = gate == nullptr;
   while (writes.next < writes.slots.size()) {
     Slots cheap;
     bool slice_is_over = false;
+    bool at_gate = false;
     for (; writes.next < writes.slots.size() && !slice_is_over; ++writes.next) {
-      const WritePacer::Write write = WriteIn(batch->request(writes.slots[writes.next]));
+      const v1::ExchangeRequest& request = batch->request(writes.slots[writes.next]);
+      if (!gate_is_open && IsAttributed(request)) {
+        gate_is_open = gate->IsOpen();
+        at_gate = !gate_is_open;
+        if (at_gate) break;
+      }
+      const WritePacer::Write write = WriteIn(request);
       if (WritePacer::MayBeCostly(write)) {
         if (pacer.IsCostly(write)) break;
         slice_is_over = base::SteadyNow() >= slice_end;
@@ -58,6 +74,10 @@ bool ExchangeStream::ProposeSome(Writes& writes, absl::Duration slice_end) {
     if (!cheap.empty()) ProposeNow(batch, cheap, writes.caller, nullptr);
     if (writes.next == writes.slots.size()) break;
     const auto self = shared_from_this();
+    if (at_gate) {
+      OpenGate(writes);
+      return false;
+    }
     if (slice_is_over) {
       const auto next_slice = [self] { self->ProposeQueued(); };
       if (host_->reads->scans().Post(next_slice, BatchQueue()).ok()) return false;
@@ -80,16 +100,50 @@ bool ExchangeStream::ProposeSome(Writes& writes, absl::Duration slice_end) {
   return true;
 }
 
-void ExchangeStream::ProposeNow(const BatchPtr& batch, const Slots& slots, const Caller& caller,
+void ExchangeStream::OpenGate(Writes& writes) {
+  const v1::ExchangeRequest& first = writes.batch->request(writes.slots[writes.next]);
+  // `writes` stays at the front of the queue until ProposeQueued goes on.
+  auto go_on = [self = shared_from_this(), &writes](const absl::Status& status) {
+    if (absl::IsPermissionDenied(status)) {
+      self->AnswerError(writes.batch, writes.slots[writes.next++], status);
+    } else if (!status.ok()) {
+      // Every other write with attributes would wait as long for the same answer.
+      const auto rest = writes.slots.begin() + static_cast<ptrdiff_t>(writes.next);
+      const auto refuse = [&](uint32_t slot) {
+        if (!IsAttributed(writes.batch->request(slot))) return false;
+        self->AnswerError(writes.batch, slot, status);
+        return true;
+      };
+      writes.slots.erase(std::remove_if(rest, writes.slots.end(), refuse), writes.slots.end());
+    }
+    self->ProposeQueued();
+  };
+  host_->admission->attribute_gate()->Open(writes.caller, first.has_put() ? &first.put() : nullptr,
+                                           first.has_txn() ? &first.txn() : nullptr, go_on);
+}
+
+void ExchangeStream::ProposeNow(const BatchPtr& batch, const Slots& asked, const Caller& caller,
                                 WritePacer::Turn turn) {
   std::vector<command::v1::Command*> commands;
-  commands.reserve(slots.size());
+  commands.reserve(asked.size());
+  Slots slots;
+  slots.reserve(asked.size());
+  const AttributeGate* const gate = host_->admission->attribute_gate();
   const std::string note = Dated(note_);
-  for (const uint32_t slot : slots) {
-    commands.push_back(ToCommand(batch->mutable_request(slot), &batch->arena));
-    commands.back()->set_note(note);
-    Sign(caller, commands.back());
+  for (const uint32_t slot : asked) {
+    const bool attributed = gate != nullptr && IsAttributed(batch->request(slot));
+    command::v1::Command* const command = ToCommand(batch->mutable_request(slot), &batch->arena);
+    if (absl::Status status = attributed ? gate->Resolve(command) : absl::OkStatus();
+        !status.ok()) {
+      AnswerError(batch, slot, status);
+      continue;
+    }
+    command->set_note(note);
+    Sign(caller, command);
+    commands.push_back(command);
+    slots.push_back(slot);
   }
+  if (commands.empty()) return;
   // Of a caller that is denied already, the witness has heard.
   Witness* const witness = caller == caller_ ? witness_.get() : nullptr;
   host_->pipeline->ProposeBatch(

@@ -172,6 +172,10 @@ absl::Status KvReads::ReadOn(const storage::MvccStore::View& view, const RangeRe
                              RangeResponse* response) const {
   storage::RangeOptions range = ToRangeOptions(request, options_.max_answer_bytes);
   range.take = take;
+  if (request.holdfast_uncounted() && request.sort_order() == RangeRequest::NONE &&
+      request.sort_target() == RangeRequest::KEY) {
+    range.page_bytes = SIZE_MAX;
+  }
   storage::RangeResult result;
   if (absl::Status status = view.Range(range, &result); !status.ok()) {
     return ReadErrorForClient(status, options_.max_answer_bytes);

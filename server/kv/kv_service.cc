@@ -12,6 +12,7 @@
 #include "absl/synchronization/mutex.h"
 #include "base/bounded_queue.h"
 #include "base/check.h"
+#include "base/key_attributes.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "server/apply/kv_validate.h"
 #include "server/kv/bounded_read.h"
@@ -154,7 +155,10 @@ class KvServiceImpl : public KvService, public RpcService {
   std::optional<absl::Status> Evaluate(const R& read, std::optional<absl::Duration>* age);
   template <class Response>
   UnaryReactor* ProposeWrite(CallContext* context, Command command, Response* response,
-                             WritePacer::Write write = {});
+                             WritePacer::Write write, const PutRequest* put = nullptr);
+  template <class Response>
+  void Pace(CallContext* context, Command command, Response* response, UnaryReactor* reactor,
+            WritePacer::Write write);
   template <class Response>
   void Propose(CallContext* context, Command command, Response* response, UnaryReactor* reactor,
                WritePacer::Turn turn);
@@ -195,7 +199,7 @@ UnaryReactor* KvServiceImpl::Put(CallContext* context, const PutRequest* request
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
   Command command;
   *command.mutable_put() = *request;
-  return ProposeWrite(context, std::move(command), response);
+  return ProposeWrite(context, std::move(command), response, {}, request);
 }
 
 UnaryReactor* KvServiceImpl::DeleteRange(CallContext* context, const DeleteRangeRequest* request,
@@ -327,7 +331,7 @@ void KvServiceImpl::Answer(R read) {
 
 template <class Response>
 UnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command command, Response* response,
-                                          WritePacer::Write write) {
+                                          WritePacer::Write write, const PutRequest* put) {
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kWrite); !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
@@ -339,9 +343,28 @@ UnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command command,
   command.set_note(Dated(NoteOf(*context, *why)));
   Sign(context->caller(), &command);
   UnaryReactor* reactor = context->DefaultReactor();
-  if (!reads_.pacer().IsCostly(write)) {
-    Propose(context, std::move(command), response, reactor, nullptr);
+  AttributeGate* const gate = admission_->attribute_gate();
+  const bool attributed = put != nullptr ? base::HasAttributes(*put)
+                                         : write.txn != nullptr && HasAttributedPut(*write.txn);
+  if (gate == nullptr || !attributed) {
+    Pace(context, std::move(command), response, reactor, write);
     return reactor;
+  }
+  auto pass = [=, this, command = std::move(command)](absl::Status status) mutable {
+    if (status.ok()) status = gate->Resolve(&command);
+    if (!status.ok()) return reactor->Finish(ToGrpc(status));
+    Pace(context, std::move(command), response, reactor, write);
+  };
+  gate->IsOpen() ? pass(absl::OkStatus())
+                 : gate->Open(context->caller(), put, write.txn, std::move(pass));
+  return reactor;
+}
+
+template <class Response>
+void KvServiceImpl::Pace(CallContext* context, Command command, Response* response,
+                         UnaryReactor* reactor, WritePacer::Write write) {
+  if (!reads_.pacer().IsCostly(write)) {
+    return Propose(context, std::move(command), response, reactor, nullptr);
   }
   auto go = [=, this, command = std::move(command)](WritePacer::Turn turn) mutable {
     if (context->IsCancelled()) return reactor->Finish(grpc::Status::CANCELLED);
@@ -349,7 +372,6 @@ UnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command command,
   };
   const absl::Status paced = reads_.pacer().Pace(write, context->peer(), std::move(go));
   if (!paced.ok()) reactor->Finish(ToGrpc(paced));
-  return reactor;
 }
 
 template <class Response>

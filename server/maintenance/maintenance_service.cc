@@ -129,12 +129,15 @@ UnaryReactor* MaintenanceService::Status(CallContext* context, const etcdserverp
   if (admission_->fenced()) response->add_errors(std::string(base::Message(ErrCorrupt())));
   std::optional<absl::Duration> age;
   if (claim.has_value()) age = claim->AgeAt(options_.clock->Sample());
-  const bool segments = machine_->has_segments();
   AddIncarnation(context, machine_->incarnation());
   context->AddTrailingMetadata("holdfast-release", std::string(kVersion));
-  context->AddTrailingMetadata("holdfast-level",
-                               fmt::to_string(segments ? kSegmentsLevel : machine_->level()));
-  context->AddTrailingMetadata("holdfast-store-format", segments ? "3" : "2");
+  context->AddTrailingMetadata(
+      "holdfast-level", fmt::to_string(std::max(machine_->store_level(), machine_->level())));
+  context->AddTrailingMetadata("holdfast-store-format", fmt::to_string(machine_->store_format()));
+  const AttributeGate* const gate = admission_->attribute_gate();
+  if (const std::optional<absl::Time> now = gate != nullptr ? gate->Now() : std::nullopt) {
+    context->AddTrailingMetadata(kTimeKey, fmt::to_string(absl::ToUnixMillis(*now)));
+  }
   AddFreshness(context, age, status.role == raft::Role::kLeader);
   return FinishWith(context, grpc::Status::OK);
 }

@@ -109,7 +109,9 @@ absl::Status SnapshotExportImpl::AddHeader() {
   if (!epoch.ok()) return epoch.status();
   Frame frame;
   backup::v1::Header& header = *frame.mutable_header();
-  header.set_format(base::kBackupFormat);
+  // The store is at least as new as the view.
+  const bool attributes = store_->expiry().uses_attributes;
+  header.set_format(base::BackupFormatFor(/*auth=*/false, attributes));
   header.set_cluster_id(origin_.cluster_id);
   header.set_incarnation(origin_.incarnation);
   header.set_revision(view_->applied().revision);
@@ -120,7 +122,7 @@ absl::Status SnapshotExportImpl::AddHeader() {
   step_ = Step::kRecords;
   if (origin_.auth != nullptr && !origin_.auth->untouched()) {
     auth_ = std::make_unique<AuthExport>(origin_.auth);
-    header.set_format(base::kBackupFormatWithAuth);
+    header.set_format(base::BackupFormatFor(/*auth=*/true, attributes && !origin_.auth_only));
     if (origin_.auth_only) header.set_after_revision(header.revision());
     step_ = Step::kAuth;
   }
@@ -145,7 +147,9 @@ absl::Status SnapshotExportImpl::AddRecords() {
         kv.set_mod_revision(record.mod_revision);
         kv.set_version(record.version);
         kv.set_lease(record.lease);
-        bytes += record.key.size() + record.value.size();
+        kv.set_holdfast_expires(record.expires);
+        if (!record.metadata.empty()) kv.set_holdfast_metadata(std::string(record.metadata));
+        bytes += record.key.size() + record.metadata.size() + record.value.size();
         return true;
       });
   if (!scanned.ok()) return scanned;

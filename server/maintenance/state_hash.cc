@@ -60,6 +60,10 @@ absl::Status AddRecords(const storage::MvccStore::View& view, int64_t revision, 
         for (const int64_t number : {kv.create_revision, kv.mod_revision, kv.version, kv.lease}) {
           hash->Add(number);
         }
+        if (kv.expires != 0 || !kv.metadata.empty()) {
+          hash->Add(kv.expires);
+          hash->Add(kv.metadata);
+        }
         return stopper->GoOn();
       });
   return stopper->Of(status);

@@ -174,6 +174,12 @@ absl::Status LevelCheck::Judge(uint32_t level, Consent consent, const Levels& sa
                     "was changed: {}",
                     fmt::join(to_do, "; ")));
   }
+  if (level == kAttributesLevel) {
+    return absl::FailedPreconditionError(
+        fmt::format("holdfast: before the first key with an expiry or metadata, every member must "
+                    "confirm that its holdfastd supports them; nothing was changed: {}",
+                    fmt::join(to_do, "; ")));
+  }
   if (level == kSegmentsLevel) {
     return absl::FailedPreconditionError(
         fmt::format("the store keeps format 2 until every member agrees to format 3: {}",

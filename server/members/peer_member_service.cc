@@ -56,7 +56,7 @@ bool PeerMemberService::ReadRound() const {
 
 absl::Status PeerMemberService::CheckAsker(const LinkCall& call, uint32_t level) const {
   absl::Status status =
-      CheckProgramLevel(NodeId(), level, machine_->has_segments() ? kSegmentsLevel : data_level());
+      CheckProgramLevel(NodeId(), level, std::max(machine_->store_level(), data_level()));
   static base::LogLimit limit(/*lines=*/1);  // it asks again and again
   if (const auto left_out = status.ok() ? std::nullopt : limit.Pass()) {
     LOG_WARN("peer call from {} refused: {}{}", call.remote(), base::Message(status),

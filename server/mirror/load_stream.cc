@@ -167,14 +167,15 @@ void LoadStream::CompareDigest(uint64_t epoch) {
   if (!BeginWaiting()) return;
   const absl::Status posted = host_->pool(class_)->Post([this, epoch] {
     const auto revision = static_cast<int64_t>(request_->revision());
+    bool lacks_attributes = false;
     const absl::StatusOr<bool> same =
-        context_->IsCancelled()
-            ? absl::CancelledError()
-            : host_->summaries.Confirms(request_->prefix(), revision, request_->digest());
+        context_->IsCancelled() ? absl::CancelledError()
+                                : host_->summaries.Confirms(request_->prefix(), revision,
+                                                            request_->digest(), &lacks_attributes);
     EndWaiting();
     if (!same.ok() && !absl::IsOutOfRange(same.status())) return Fail(same.status());
     if (same.value_or(false)) return Resume(epoch);
-    forked_ = same.ok();
+    forked_ = same.ok() && !lacks_attributes;
     AskForSummary(revision);
   });
   if (posted.ok()) return;
@@ -303,7 +304,7 @@ absl::Status LoadStream::FillPart() {
   if (part.more) next_key_ = part.kvs.back().key + '\0';
   sent_records_ += part.kvs.size();
   for (storage::KeyValue& kv : part.kvs) {
-    part_bytes_ += kv.key.size() + kv.value.size();
+    part_bytes_ += kv.key.size() + kv.value.size() + kv.metadata.size();
     FillKeyValue(std::move(kv), response_.add_records());
   }
   if (last_ && sent_records_ != summary_.records) {

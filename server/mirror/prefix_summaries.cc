@@ -16,9 +16,10 @@ namespace {
 constexpr int kScanTries = 3;
 
 base::RecordDigest DigestOf(const storage::KeyValueView& kv) {
-  return base::DigestOfRecord(
-      base::DigestOfContent(kv.key, kv.value), static_cast<uint64_t>(kv.create_revision),
-      static_cast<uint64_t>(kv.mod_revision), static_cast<uint64_t>(kv.version), kv.lease);
+  return base::DigestOfRecord(base::DigestOfContent(kv.key, kv.value, kv.expires, kv.metadata),
+                              static_cast<uint64_t>(kv.create_revision),
+                              static_cast<uint64_t>(kv.mod_revision),
+                              static_cast<uint64_t>(kv.version), kv.lease);
 }
 
 }  // namespace
@@ -132,7 +133,7 @@ absl::StatusOr<PrefixSummary> PrefixSummaries::Read(const std::string& prefix) c
 }
 
 absl::StatusOr<bool> PrefixSummaries::Confirms(const std::string& prefix, int64_t revision,
-                                               const std::string& digest) {
+                                               const std::string& digest, bool* lacks_attributes) {
   const std::string key = digest + prefix;
   {
     std::lock_guard lock(mutex_);
@@ -143,7 +144,10 @@ absl::StatusOr<bool> PrefixSummaries::Confirms(const std::string& prefix, int64_
   const absl::StatusOr<PrefixSummary> then = ReadOnce(prefix, revision);
   if (!then.ok() && options_.on_damage) options_.on_damage(then.status());
   if (!then.ok()) return then.status();
-  if (then->digest.ToBytes() != digest) return false;
+  if (then->digest.ToBytes() != digest) {
+    *lacks_attributes = then->digest_without_attributes.ToBytes() == digest;
+    return false;
+  }
   std::lock_guard lock(mutex_);
   if (confirmed_.size() >= options_.entries) confirmed_.clear();
   int64_t& newest = confirmed_[key];
@@ -175,8 +179,14 @@ absl::StatusOr<PrefixSummary> PrefixSummaries::ReadOnce(const std::string& prefi
     const absl::Status scanned =
         view->ScanRecordsAt(summary.revision, from, [&](const storage::KeyValueView& kv) {
           if (!kv.key.starts_with(prefix)) return false;
-          const size_t bytes = kv.key.size() + kv.value.size();
-          summary.digest.Add(DigestOf(kv));
+          const size_t bytes = kv.key.size() + kv.value.size() + kv.metadata.size();
+          const base::RecordDigest digest = DigestOf(kv);
+          summary.digest.Add(digest);
+          storage::KeyValueView bare = kv;
+          bare.expires = 0;
+          bare.metadata = {};
+          summary.digest_without_attributes.Add(
+              kv.expires == 0 && kv.metadata.empty() ? digest : DigestOf(bare));
           ++summary.records;
           summary.bytes += bytes;
           page += bytes;

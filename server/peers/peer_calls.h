@@ -91,6 +91,8 @@ inline constexpr PeerQuestion<raft::v1::DigestsRequest, raft::v1::DigestsReply> 
     "/holdfast.raft.v1.PeerChecks/Digests"};
 inline constexpr PeerQuestion<raft::v1::FenceRequest, raft::v1::FenceReply> kAskFence = {
     "/holdfast.raft.v1.PeerChecks/Fence"};
+inline constexpr PeerQuestion<raft::v1::TimeRequest, raft::v1::TimeReply> kAskTime = {
+    "/holdfast.raft.v1.PeerClock/Time"};
 inline constexpr PeerQuestion<raft::v1::GlanceRequest, raft::v1::GlanceReply> kAskGlance = {
     "/holdfast.raft.v1.PeerOverview/Glance"};
 

@@ -20,6 +20,7 @@
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/request/alarm_watch.h"
+#include "server/request/attribute_gate.h"
 #include "server/request/request_pipeline.h"
 #include "server/rights/rights.h"
 #include "wire/grpc/call_context.h"
@@ -78,6 +79,10 @@ class Admission {
   void SetDeniedUsers(std::set<std::string> names);
   uint64_t denials_version() const { return denials_version_; }  // moves with each of those
 
+  // Set only while no request is served. Null (tests): writes with attributes need no gate.
+  void SetAttributeGate(AttributeGate* gate) { attribute_gate_ = gate; }
+  AttributeGate* attribute_gate() const { return attribute_gate_; }
+
   // For good: until the process ends.
   void Fence() { fenced_.store(true, std::memory_order_release); }
   bool fenced() const { return fenced_.load(std::memory_order_acquire); }
@@ -106,6 +111,7 @@ class Admission {
   mutable std::mutex denied_mutex_;
   std::set<std::string> denied_users_;
   std::function<void()> on_no_space_;
+  AttributeGate* attribute_gate_ = nullptr;
   std::atomic<bool> fenced_ = false;
   std::atomic<bool> short_of_space_ = false;
   mutable std::atomic<int64_t> room_ = kNoLimit;

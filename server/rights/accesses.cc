@@ -1,5 +1,7 @@
 #include "server/rights/accesses.h"
 
+#include "base/key_attributes.h"
+
 #include <vector>
 
 namespace holdfast::server {
@@ -39,7 +41,8 @@ bool VisitAccesses(const etcdserverpb::RangeRequest& request, AccessVisitor visi
 
 bool VisitAccesses(const etcdserverpb::PutRequest& request, AccessVisitor visit) {
   const auto key = storage::KeySpan::Of(request.key(), "");
-  return VisitWrite({Use::kWrite, key, request.lease()}, request.prev_kv(), visit);
+  const int64_t lease = base::RequiresAttributes(request) ? 0 : request.lease();
+  return VisitWrite({Use::kWrite, key, lease}, request.prev_kv(), visit);
 }
 
 bool VisitAccesses(const etcdserverpb::DeleteRangeRequest& request, AccessVisitor visit) {

@@ -133,8 +133,8 @@ class Importer {
   absl::Status WriteLeases();
   absl::Status WriteAuth();
   absl::Status Put(const mvccpb::KeyValue& kv) {
-    return store_.Put(
-        {kv.key(), kv.value(), kv.create_revision(), kv.mod_revision(), kv.version(), kv.lease()});
+    return store_.Put({kv.key(), kv.value(), kv.create_revision(), kv.mod_revision(), kv.version(),
+                       kv.lease(), kv.holdfast_expires(), kv.holdfast_metadata()});
   }
 
   const RestorePlan& plan_;

@@ -7,6 +7,7 @@
 
 #include "absl/strings/ascii.h"
 #include "base/strings.h"
+#include "wire/workers_kv/route.h"
 
 namespace holdfast::server {
 namespace {
@@ -41,8 +42,11 @@ bool IsOwnOrigin(const std::string& origin, const HttpRequest& request) {
 
 HttpResponse Preflight(const HttpRequest& request) {
   HttpResponse response;
-  response.headers = {{"Access-Control-Allow-Methods", "GET, HEAD, POST, OPTIONS"},
-                      {"Access-Control-Max-Age", kPreflightSeconds}};
+  const bool is_workers_kv = workers_kv::DialectOf(request).has_value();
+  response.headers = {
+      {"Access-Control-Allow-Methods",
+       is_workers_kv ? "GET, HEAD, POST, PUT, DELETE, OPTIONS" : "GET, HEAD, POST, OPTIONS"},
+      {"Access-Control-Max-Age", kPreflightSeconds}};
   // Any may be metadata of a call.
   const std::string_view asked = request.Header("Access-Control-Request-Headers");
   if (!asked.empty()) {
@@ -80,11 +84,14 @@ bool BrowserRules::Knows(std::string_view authority) const {
 std::optional<HttpResponse> BrowserRules::Screen(
     const HttpRequest& request,
     std::vector<std::pair<std::string, std::string>>* answer_headers) const {
-  // A browser sends Origin with every POST, and only a POST reaches the keys.
+  if (auto refusal = workers_kv::RefuseWithoutNamespace(request)) return refusal;
+  // A browser sends Origin with every POST. A GET reaches the keys only through Workers KV.
+  const bool is_workers_kv = workers_kv::DialectOf(request).has_value();
   const std::string origin = Small(request.Header("Origin"));
   // Over TLS the browser has compared the name with our certificate.
-  const bool checks_host = !request.tls && (checks_every_host_ || !origin.empty());
-  if (checks_host && !IsProbe(request) && !Knows(request.Header("Host"))) {
+  const bool checks_host = !request.tls && (checks_every_host_ || !origin.empty() || is_workers_kv);
+  const bool exempt = is_workers_kv ? workers_kv::IsFromWorkerd(request) : IsProbe(request);
+  if (checks_host && !exempt && !Knows(request.Header("Host"))) {
     return PlainError(
         kForbidden,
         fmt::format("holdfast: this member is not known as '{}': add the name to --host-whitelist",

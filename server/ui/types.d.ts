@@ -33,6 +33,8 @@ interface Scope { prefix: Base64, one_key?: boolean }
 interface KeyValue {
   key: Base64, value?: Base64, create_revision: Int64, mod_revision: Int64, version: Int64,
   lease?: Int64,
+  holdfast_expires?: Int64,
+  holdfast_metadata?: Base64,
 }
 interface RangeAnswer extends Answer { kvs?: KeyValue[], more?: boolean, count?: Int64 }
 interface TxnAnswer extends Answer {
@@ -74,7 +76,7 @@ interface HistoryAnswer extends Answer {
   revisions?: Revision[], more?: boolean, compact_revision?: Int64,
 }
 
-interface Side { value?: Base64, size?: Int64, lease?: Int64 }
+interface Side { value?: Base64, size?: Int64, lease?: Int64, expires?: Int64, metadata?: Base64 }
 interface Difference { key: Base64, before?: Side, after?: Side }
 interface Tally { added?: Int64, changed?: Int64, removed?: Int64, leased?: Int64 }
 interface Diff { differences?: Difference[], tally?: Tally }

@@ -63,6 +63,8 @@ std::string EncodeKeyValue(const KeyValueView& kv, size_t* key_end) {
   AppendSigned(out, KeyValue::kVersionFieldNumber, kv.version);
   if (!kv.value.empty()) AppendBytes(out, KeyValue::kValueFieldNumber, kv.value);
   AppendSigned(out, KeyValue::kLeaseFieldNumber, kv.lease);
+  AppendSigned(out, KeyValue::kHoldfastExpiresFieldNumber, kv.expires);
+  if (!kv.metadata.empty()) AppendBytes(out, KeyValue::kHoldfastMetadataFieldNumber, kv.metadata);
   return out;
 }
 

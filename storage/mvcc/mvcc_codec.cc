@@ -11,6 +11,10 @@ constexpr char kTombstoneKind = 'T';
 // The same two with a position.
 constexpr char kPlacedLiveKind = 'l';
 constexpr char kPlacedTombstoneKind = 't';
+// A live record with attributes, without and with a position.
+constexpr char kAttributedKind = 'A';
+constexpr char kPlacedAttributedKind = 'a';
+constexpr size_t kExpiryStateBytes = 16;
 constexpr size_t kAppliedStateBytes = 4 * 8;
 
 bool TakeInt64(std::string_view* in, int64_t* value) {
@@ -63,7 +67,10 @@ size_t EncodeVarint(uint64_t value, char* out) {
 
 size_t EncodeRecordHeader(const Record& record, char* out) {
   char* at = out;
-  if (record.position != 0) {
+  const bool attributed = record.expires != 0 || !record.metadata.empty();
+  if (attributed) {
+    *at++ = record.position != 0 ? kPlacedAttributedKind : kAttributedKind;
+  } else if (record.position != 0) {
     *at++ = record.live ? kPlacedLiveKind : kPlacedTombstoneKind;
   } else {
     *at++ = record.live ? kLiveKind : kTombstoneKind;
@@ -76,6 +83,10 @@ size_t EncodeRecordHeader(const Record& record, char* out) {
     at += EncodeVarint(static_cast<uint64_t>(record.version), at);
     at += EncodeVarint(static_cast<uint64_t>(record.lease), at);
   }
+  if (attributed) {
+    at += EncodeVarint(static_cast<uint64_t>(record.expires), at);
+    at += EncodeVarint(record.metadata.size(), at);
+  }
   return static_cast<size_t>(at - out);
 }
 
@@ -85,14 +96,19 @@ bool DecodeRecord(std::string_view bytes, Record* record) {
   bytes.remove_prefix(1);
   *record = Record{};
   if (!TakeInt64(&bytes, &record->mod.main) || !TakeUint32(&bytes, &record->mod.sub)) return false;
-  if (kind == kPlacedLiveKind || kind == kPlacedTombstoneKind) {
+  if (kind == kPlacedLiveKind || kind == kPlacedTombstoneKind || kind == kPlacedAttributedKind) {
     if (!TakeVarint(&bytes, &record->position) || record->position == 0) return false;
   }
   if (kind == kTombstoneKind || kind == kPlacedTombstoneKind) return bytes.empty();
-  if (kind != kLiveKind && kind != kPlacedLiveKind) return false;
+  const bool attributed = kind == kAttributedKind || kind == kPlacedAttributedKind;
+  if (kind != kLiveKind && kind != kPlacedLiveKind && !attributed) return false;
   record->live = true;
   if (!TakeInt64(&bytes, &record->create_revision) || !TakeInt64(&bytes, &record->version) ||
       !TakeInt64(&bytes, &record->lease)) {
+    return false;
+  }
+  if (attributed &&
+      !(TakeInt64(&bytes, &record->expires) && TakeSized(&bytes, &record->metadata))) {
     return false;
   }
   record->value = bytes;
@@ -151,9 +167,33 @@ std::string EncodeLeasePrefix(int64_t lease) {
   return out;
 }
 
+std::string EncodeExpiryPrefix(int64_t second) {
+  std::string out(1, kExpiryPrefix);
+  base::AppendBigEndian64(out, static_cast<uint64_t>(second));
+  return out;
+}
+
+std::string EncodeExpiryState(const ExpiryState& state) {
+  CHECK(state.uses_attributes);
+  std::string out;
+  for (const int64_t number : {state.keys, state.first}) {
+    base::AppendBigEndian64(out, static_cast<uint64_t>(number));
+  }
+  return out;
+}
+
+bool DecodeExpiryState(std::string_view bytes, ExpiryState* state) {
+  if (bytes.size() != kExpiryStateBytes) return false;
+  *state = {.uses_attributes = true,
+            .keys = static_cast<int64_t>(base::ReadBigEndian64(bytes)),
+            .first = static_cast<int64_t>(base::ReadBigEndian64(bytes.substr(8)))};
+  return true;
+}
+
 KeyValueView AsKeyValueView(std::string_view key, const Record& record) {
   CHECK(record.live);
-  return {key, record.value, record.create_revision, record.mod.main, record.version, record.lease};
+  return {key,          record.value,   record.create_revision, record.mod.main, record.version,
+          record.lease, record.expires, record.metadata};
 }
 
 bool MakeEventView(std::string_view key, const Record& record, std::string_view previous,
@@ -184,6 +224,8 @@ void FillKeyValue(std::string_view key, const Record& record, bool with_value, K
   kv->mod_revision = record.mod.main;
   kv->version = record.version;
   kv->lease = record.lease;
+  kv->expires = record.expires;
+  kv->metadata.assign(record.metadata);
 }
 
 }  // namespace holdfast::storage::mvcc

@@ -2,7 +2,8 @@
 //
 //   current:  key -> record
 //   record:   kind, mod main, mod sub; one whose event lies in a segment also its position; a live
-//             one also create, version, lease; then the value
+//             one also create, version, lease; one with attributes also its expiry, the length of
+//             its metadata, and the metadata; then the value
 //   history:  main (8 bytes, big endian), sub (4 bytes, big endian) ->
 //             key length, key, record length, record after the event, record before it (or
 //             nothing); from the first revision of the segments on: a block of them
@@ -10,7 +11,8 @@
 //   meta:     kOwnMetaPrefix + name -> the store's; kUserMetaPrefix + key -> the state machine's;
 //             kLeasePrefix + lease (8 bytes, big endian) + key -> nothing: the key is attached;
 //             kNotesPrefix: storage/mvcc/mvcc_notes.h; kKeyIndexPrefix: storage/mvcc/key_index.h;
-//             kCountBlockPrefix: storage/mvcc/count_blocks.h
+//             kCountBlockPrefix: storage/mvcc/count_blocks.h;
+//             kExpiryPrefix + second (8 bytes, big endian) + key -> nothing: the key expires then
 //
 // Integers inside values are varints (7 bits a byte, low first). A history entry holds both records
 // in exactly the form of `current`: an undo step is a decode and nothing else.
@@ -33,6 +35,8 @@ namespace holdfast::storage::mvcc {
 inline constexpr uint32_t kFormatVersion = 2;
 //   3: history in segments. A store has it from the commit of Writer::UseSegments on.
 inline constexpr uint32_t kSegmentsFormatVersion = 3;
+//   4: records with attributes, with or without segments. From Writer::UseAttributes on.
+inline constexpr uint32_t kAttributesFormatVersion = 4;
 
 inline constexpr char kOwnMetaPrefix = '\0';
 inline constexpr char kUserMetaPrefix = '\1';
@@ -40,6 +44,8 @@ inline constexpr char kLeasePrefix = '\2';
 inline constexpr char kNotesPrefix = '\3';
 inline constexpr char kKeyIndexPrefix = '\4';
 inline constexpr char kCountBlockPrefix = '\5';
+inline constexpr char kExpiryPrefix = '\6';
+inline constexpr std::string_view kExpiryStateKey{"\0expiry", 7};  // only in format 4
 inline constexpr std::string_view kKeyIndexRevisionKey{"\0indexed", 8};
 inline constexpr std::string_view kFormatKey{"\0format", 7};
 inline constexpr std::string_view kAppliedKey{"\0applied", 8};
@@ -63,16 +69,19 @@ struct Record {
   int64_t create_revision = 0;
   int64_t version = 0;
   int64_t lease = 0;
-  std::string_view value;  // of the bytes it was decoded from
+  int64_t expires = 0;
+  std::string_view metadata;  // both of the bytes it was decoded from
+  std::string_view value;
 
   bool IsCreation() const { return live && version == 1; }
 };
 
-// Kind byte, four 64 bit varints of at most 10 bytes, the mod revision's 10 + 5.
-inline constexpr size_t kRecordHeaderBytesMax = 1 + 10 + 5 + 4 * 10;
+// Kind byte, six 64 bit varints of at most 10 bytes, the mod revision's 10 + 5.
+inline constexpr size_t kRecordHeaderBytesMax = 1 + 10 + 5 + 6 * 10;
 inline constexpr size_t kVarintBytesMax = 10;
 
-// Writes everything but the value, which follows as is; returns the number of bytes.
+// Writes everything but the metadata and the value, which follow as they are; returns the number of
+// bytes.
 // REQUIRES: `out` has kRecordHeaderBytesMax bytes.
 size_t EncodeRecordHeader(const Record& record, char* out);
 bool DecodeRecord(std::string_view bytes, Record* record);
@@ -103,6 +112,14 @@ bool DecodeAppliedState(std::string_view bytes, AppliedState* state);
 // Where a lease's attachments begin; with a key behind it, one of them.
 std::string EncodeLeasePrefix(int64_t lease);
 inline constexpr size_t kLeasePrefixBytes = 1 + 8;
+
+// Where the keys that expire at this second begin; with a key behind it, one of them.
+std::string EncodeExpiryPrefix(int64_t second);
+inline constexpr size_t kExpiryPrefixBytes = 1 + 8;
+
+// REQUIRES: state.uses_attributes, which decoding sets.
+std::string EncodeExpiryState(const ExpiryState& state);
+bool DecodeExpiryState(std::string_view bytes, ExpiryState* state);
 
 // REQUIRES: record.live.
 KeyValueView AsKeyValueView(std::string_view key, const Record& record);

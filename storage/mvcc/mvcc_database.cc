@@ -304,12 +304,21 @@ absl::Status Database::CheckContents(AppliedState* applied) {
     return DamagedData(dir_, "it has no valid format record");
   }
   const uint32_t version = base::ReadBigEndian32(format.ToStringView());
-  if (version > kSegmentsFormatVersion) return NewerFormat(dir_);
+  if (version > kAttributesFormatVersion) return NewerFormat(dir_);
   if (version < kFormatVersion) {
     // An older store is a valid newer one without leases. Said before anything new is written, so
     // that the older program refuses what it would not keep up.
     LOG_INFO("{}: upgrading format {} to {}", dir_, version, kFormatVersion);
     if (absl::Status raised = WriteFormat(); !raised.ok()) return raised;
+  }
+
+  if (version == kAttributesFormatVersion) {
+    std::string expiry;
+    status = db_->Get(rocksdb::ReadOptions(), meta_, rocksdb::Slice(kExpiryStateKey), &expiry);
+    if (!status.ok() && !status.IsNotFound()) return ToStatus(status, "cannot read the store");
+    if (!DecodeExpiryState(expiry, &expiry_at_open_)) {
+      return DamagedData(dir_, "it has no valid record of its expiring keys");
+    }
   }
 
   std::string dropped;

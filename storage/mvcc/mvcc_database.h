@@ -123,6 +123,7 @@ class Database {
   HistoryFiles& segments() const { return *segments_; }
   const MvccStore::SegmentOptions& segment_options() const { return segment_options_; }
   const HistoryEnd& history_end_at_open() const { return history_end_at_open_; }
+  const ExpiryState& expiry_at_open() const { return expiry_at_open_; }
 
  private:
   Database() = default;
@@ -142,6 +143,7 @@ class Database {
   std::unique_ptr<rocksdb::Env> env_;
   MvccStore::SegmentOptions segment_options_;
   HistoryEnd history_end_at_open_;
+  ExpiryState expiry_at_open_;
   std::unique_ptr<rocksdb::DB> db_;
   rocksdb::ColumnFamilyHandle* current_ = nullptr;  // owned; given back before db_ goes
   rocksdb::ColumnFamilyHandle* history_ = nullptr;

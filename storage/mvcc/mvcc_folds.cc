@@ -94,10 +94,14 @@ class Fold {
       base::AppendBigEndian64(bytes, static_cast<uint64_t>(dropped));
       Note(batch_.Put(meta, kDroppedKey, bytes));
     }
+    if (to_.expiry != from_.expiry) {
+      Note(batch_.Put(meta, kExpiryStateKey, EncodeExpiryState(to_.expiry)));
+      Note(batch_.Put(meta, kFormatKey, EncodeFormat(kAttributesFormatVersion)));
+    }
     if (to_.history_end.first_revision == 0) return;
     Note(batch_.Put(meta, kHistoryEndKey, EncodeHistoryEnd(to_.history_end)));
     // With the first record that an older program could misread, at the latest.
-    if (from_.history_end.first_revision == 0) {
+    if (from_.history_end.first_revision == 0 && !to_.expiry.uses_attributes) {
       Note(batch_.Put(meta, kFormatKey, EncodeFormat(kSegmentsFormatVersion)));
     }
   }
@@ -130,7 +134,9 @@ Folds::Folds(Database& database, const AppliedState& applied, size_t layer_bytes
       layer_bytes_(layer_bytes),
       layers_(std::make_shared<const Layers>(1, std::make_shared<Layer>())),
       snapshot_(TakeSnapshot()) {
-  progress_.newest = {.applied = applied, .history_end = database.history_end_at_open()};
+  progress_.newest = {.applied = applied,
+                      .history_end = database.history_end_at_open(),
+                      .expiry = database.expiry_at_open()};
   progress_.folded = progress_.newest;
   thread_ = std::thread([this] { Run(); });
 }

@@ -29,6 +29,7 @@ struct Committed {
   CommitNumber number = 0;
   AppliedState applied;
   HistoryEnd history_end;
+  ExpiryState expiry = {};
   // Since the store was opened: what went into layers, and of that into the family `history`.
   uint64_t bytes = 0;
   uint64_t history_bytes = 0;

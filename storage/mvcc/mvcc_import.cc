@@ -35,13 +35,21 @@ class MvccImportImpl : public MvccImport {
     record.create_revision = kv.create_revision;
     record.version = kv.version;
     record.lease = kv.lease;
+    record.expires = kv.expires;
+    record.metadata = kv.metadata;
     char header[mvcc::kRecordHeaderBytesMax];
     std::string bytes(header, mvcc::EncodeRecordHeader(record, header));
-    bytes.append(kv.value);
+    bytes.append(kv.metadata).append(kv.value);
+    expiry_.uses_attributes |= kv.expires != 0 || !kv.metadata.empty();
     newest_ = std::max(newest_, kv.mod_revision);
     rocksdb::Status status = batch_.Put(database_->current(), rocksdb::Slice(kv.key), bytes);
     if (status.ok() && kv.lease != 0) {
       status = batch_.Put(database_->meta(), mvcc::EncodeLeasePrefix(kv.lease).append(kv.key), "");
+    }
+    if (status.ok() && kv.expires != 0) {
+      status =
+          batch_.Put(database_->meta(), mvcc::EncodeExpiryPrefix(kv.expires).append(kv.key), "");
+      ++expiry_.keys;
     }
     return Collected(status, kv.key.size() + bytes.size());
   }
@@ -76,6 +84,7 @@ class MvccImportImpl : public MvccImport {
   absl::Status Finish(const AppliedState& state) override {
     CHECK(state.compact_revision >= 0 && state.compact_revision <= state.revision);
     CHECK(newest_ <= state.revision);
+    if (absl::Status status = AddExpiryState(); !status.ok()) return status;
     // The applied state alone and last: a store that has it has everything.
     if (absl::Status status = WriteBatch(); !status.ok()) return status;
     if (absl::Status status = database_->Flush(); !status.ok()) return status;
@@ -89,7 +98,18 @@ class MvccImportImpl : public MvccImport {
   }
 
  private:
-  // Takes the attachment of the record away that `key` has so far.
+  absl::Status AddExpiryState() {
+    if (!expiry_.uses_attributes) return absl::OkStatus();
+    rocksdb::Status status = batch_.Put(database_->meta(), rocksdb::Slice(mvcc::kExpiryStateKey),
+                                        mvcc::EncodeExpiryState(expiry_));
+    if (status.ok()) {
+      status = batch_.Put(database_->meta(), rocksdb::Slice(mvcc::kFormatKey),
+                          mvcc::EncodeFormat(mvcc::kAttributesFormatVersion));
+    }
+    return Collected(status, 0);
+  }
+
+  // Takes the record that `key` has so far out of the indexes of leases and expiry.
   absl::Status Detach(std::string_view key) {
     const rocksdb::Status found = batch_.GetFromBatchAndDB(
         database_->db(), rocksdb::ReadOptions(), database_->current(), rocksdb::Slice(key), &old_);
@@ -98,6 +118,12 @@ class MvccImportImpl : public MvccImport {
     Record record;
     if (!mvcc::DecodeRecord(old_, &record)) {
       return absl::InternalError("a record that was just imported cannot be read");
+    }
+    if (record.expires != 0) {
+      const rocksdb::Status status =
+          batch_.Delete(database_->meta(), mvcc::EncodeExpiryPrefix(record.expires).append(key));
+      if (!status.ok()) return ToStatus(status, "cannot add a record to the import batch");
+      --expiry_.keys;
     }
     if (record.lease == 0) return absl::OkStatus();
     return ToStatus(
@@ -122,6 +148,7 @@ class MvccImportImpl : public MvccImport {
   rocksdb::WriteBatchWithIndex batch_{rocksdb::BytewiseComparator(), 0, /*overwrite_key=*/true};
   size_t batch_bytes_ = 0;
   int64_t newest_ = 0;
+  ExpiryState expiry_;
   std::string greatest_;  // of all keys so far
   std::string old_;       // scratch of Detach
 };

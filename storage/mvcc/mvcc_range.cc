@@ -54,7 +54,9 @@ class Answer {
   // In key order.
   absl::Status Add(std::string_view key, const Record& record) {
     ++result_.count;
-    if (options_.sum_bytes) result_.bytes += static_cast<int64_t>(key.size() + record.value.size());
+    const size_t small_parts = key.size() + record.metadata.size();
+    if (options_.sum_bytes)
+      result_.bytes += static_cast<int64_t>(small_parts + record.value.size());
     if (options_.count_only || !Passes(options_, record)) return absl::OkStatus();
     ++matched_;
     if (options_.page_bytes > 0 &&
@@ -70,7 +72,7 @@ class Answer {
       if (!Before(candidate, KeyOf(result_.kvs.front()))) return absl::OkStatus();
       DropWorst();
     }
-    const size_t size = key.size() + (keep_value_ ? record.value.size() : 0);
+    const size_t size = small_parts + (keep_value_ ? record.value.size() : 0);
     if (size > options_.max_bytes - bytes_) return TooLarge();
     bytes_ += size;
     if (bytes_ > taken_ && !Take()) return TooLarge();
@@ -108,7 +110,8 @@ class Answer {
 
   void DropWorst() {
     std::pop_heap(result_.kvs.begin(), result_.kvs.end(), order_);
-    bytes_ -= result_.kvs.back().key.size() + result_.kvs.back().value.size();
+    const KeyValue& worst = result_.kvs.back();
+    bytes_ -= worst.key.size() + worst.metadata.size() + worst.value.size();
     result_.kvs.pop_back();
   }
 

@@ -26,8 +26,8 @@ absl::Status MvccStore::View::GetMany(
       continue;
     }
     const KeyValue& kv = **found;
-    const KeyValueView view = {kv.key,          kv.value,   kv.create_revision,
-                               kv.mod_revision, kv.version, kv.lease};
+    const KeyValueView view = {kv.key,     kv.value, kv.create_revision, kv.mod_revision,
+                               kv.version, kv.lease, kv.expires,         kv.metadata};
     if (!visit(i, &view)) break;
   }
   return absl::OkStatus();
@@ -46,6 +46,8 @@ class RocksMvccStore : public MvccStore {
   bool has_segments() const override {
     return folds_.progress().newest.history_end.first_revision != 0;
   }
+
+  ExpiryState expiry() const override { return folds_.progress().newest.expiry; }
 
   std::unique_ptr<View> NewView() const override {
     return std::make_unique<mvcc::RocksView>(folds_.Pin());

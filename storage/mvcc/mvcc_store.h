@@ -8,7 +8,8 @@
 //            compaction is one range delete of a sorted prefix. With Writer::UseSegments the events
 //            lie in files of our own, and this is their index.
 //   meta:    applied {index, term, revision, compact revision}, which keys are attached to which
-//            lease, the notes of revisions, and the state machine's own records.
+//            lease, which keys expire when, the notes of revisions, and the state machine's own
+//            records.
 // A commit goes to a layer in memory, and many of them reach RocksDB in one fold: one WriteBatch,
 // with the applied index of its data. docs/internals/store.md has the rules.
 //
@@ -48,6 +49,8 @@ struct KeyValue {
   int64_t mod_revision = 0;
   int64_t version = 0;
   int64_t lease = 0;
+  int64_t expires = 0;  // in Unix seconds; 0: never
+  std::string metadata = {};
 };
 
 // A record in somebody else's memory.
@@ -58,6 +61,26 @@ struct KeyValueView {
   int64_t mod_revision = 0;
   int64_t version = 0;
   int64_t lease = 0;
+  int64_t expires = 0;
+  std::string_view metadata = {};
+};
+
+// What a put may give a key beside its value and lease.
+struct Attributes {
+  int64_t expires = 0;
+  std::string_view metadata = {};
+
+  bool empty() const { return expires == 0 && metadata.empty(); }
+};
+
+// What a store knows of its expiring keys without reading them.
+struct ExpiryState {
+  bool uses_attributes = false;  // Writer::UseAttributes
+  int64_t keys = 0;              // that have an expiry
+  int64_t first = 0;             // none of them expires before this second
+
+  bool MayBeDue(int64_t now) const { return keys > 0 && first <= now; }
+  friend bool operator==(const ExpiryState&, const ExpiryState&) = default;
 };
 
 // One change of one key. `sub` orders the changes of one revision. Of a delete, `kv` has the key
@@ -248,14 +271,25 @@ class MvccStore {
     // The events of all later revisions go to segments, also after a restart; from the next
     // commit on the store has format 3. REQUIRES: no revision is open.
     virtual void UseSegments() = 0;
+    // Records may have attributes from now on; from the next commit on the store has format 4.
+    virtual void UseAttributes() = 0;
+    virtual const ExpiryState& expiry() const = 0;
 
     // A hint, between two revisions: these keys are about to be written or read. Looks up at once
     // what the commands of a batch would look up one by one. An error shows when they do.
     virtual void Prefetch(absl::Span<const std::string_view> keys) { static_cast<void>(keys); }
 
     // REQUIRES: between BeginRevision and EndRevision. `prev`, if not null, gets the record before.
+    // REQUIRES too: `attributes` is empty, or UseAttributes was called; `expires` is not negative.
     virtual absl::Status Put(std::string_view key, std::string_view value, int64_t lease,
-                             std::optional<KeyValue>* prev) = 0;
+                             const Attributes& attributes, std::optional<KeyValue>* prev) = 0;
+    absl::Status Put(std::string_view key, std::string_view value, int64_t lease,
+                     std::optional<KeyValue>* prev) {
+      return Put(key, value, lease, Attributes(), prev);
+    }
+    // Deletes keys that expire at the second `until` or earlier, the earliest first, and returns
+    // their number. Stops at `max_keys`, or once their records add up to `max_bytes`.
+    virtual absl::StatusOr<int64_t> Expire(int64_t until, size_t max_keys, size_t max_bytes) = 0;
     // Deletes every live key in the range (RangeOptions' rules for range_end); `prev`, if not null,
     // gets the deleted records in key order.
     virtual absl::StatusOr<int64_t> DeleteRange(std::string_view key, std::string_view range_end,
@@ -309,6 +343,7 @@ class MvccStore {
 
   virtual AppliedState applied() const = 0;            // of the last Commit
   virtual bool has_segments() const { return false; }  // likewise: Writer::UseSegments
+  virtual ExpiryState expiry() const { return {}; }    // likewise
   virtual std::unique_ptr<View> NewView() const = 0;
   virtual std::unique_ptr<Writer> NewWriter() = 0;
 

@@ -26,6 +26,7 @@ RocksWriter::RocksWriter(Database& database, Folds& folds)
       next_(folds.progress().newest),
       layers_(folds.layers()),
       sight_{.database = &database, .layers = layers_.get()},
+      expiry_cursor_(EncodeExpiryPrefix(next_.expiry.first)),
       reader_(&sight_, kNewest) {
   ++next_.number;
   if (next_.history_end.first_revision != 0) {
@@ -91,9 +92,10 @@ void RocksWriter::Append(const HashedKey& key, Record record, std::string_view p
   std::array<char, kRecordHeaderBytesMax> header;
   const size_t header_bytes = EncodeRecordHeader(record, header.data());
   const std::string_view bytes =
-      TableFor(Family::kCurrent, key.key.size() + header_bytes + record.value.size())
+      TableFor(Family::kCurrent,
+               key.key.size() + header_bytes + record.metadata.size() + record.value.size())
           .Push(key, next_.number, Version::Kind::kValue,
-                {{header.data(), header_bytes}, record.value})
+                {{header.data(), header_bytes}, record.metadata, record.value})
           ->bytes();
   if (sink_) {
     EventView event;
@@ -131,7 +133,8 @@ void RocksWriter::AddToHistory(ModRevision mod, std::initializer_list<std::strin
 }
 
 absl::Status RocksWriter::Put(std::string_view key, std::string_view value, int64_t lease,
-                              std::optional<KeyValue>* prev) {
+                              const Attributes& attributes, std::optional<KeyValue>* prev) {
+  CHECK(attributes.empty() || (next_.expiry.uses_attributes && attributes.expires >= 0));
   const ModRevision mod = NextMod();
   if (prev != nullptr) prev->reset();
   const HashedKey hashed(key);
@@ -150,7 +153,10 @@ absl::Status RocksWriter::Put(std::string_view key, std::string_view value, int6
   record.create_revision = lives ? old.create_revision : mod.main;
   record.version = lives ? old.version + 1 : 1;
   record.lease = lease;
+  record.expires = attributes.expires;
+  record.metadata = attributes.metadata;
   record.value = value;
+  Schedule(key, lives ? old.expires : 0, attributes.expires);
   Attach(key, lives ? old.lease : 0, lease);
   existed ? Append(hashed, record, previous_.bytes, old.position) : Append(hashed, record, {}, 0);
   return absl::OkStatus();
@@ -168,6 +174,7 @@ void RocksWriter::Attach(std::string_view key, int64_t from_lease, int64_t to_le
 
 void RocksWriter::Delete(const HashedKey& key, const Record& old, std::string_view previous) {
   Attach(key.key, old.lease, 0);
+  Schedule(key.key, old.expires, 0);
   Record tombstone;
   tombstone.mod = NextMod();
   Append(key, tombstone, previous, old.position);

@@ -39,9 +39,12 @@ class RocksWriter : public MvccStore::Writer {
   bool EndRevision() override;
   void NoteRevisions(int64_t since, std::string_view note) override;
   void UseSegments() override;
+  void UseAttributes() override { next_.expiry.uses_attributes = true; }
+  const ExpiryState& expiry() const override { return next_.expiry; }
   void Prefetch(absl::Span<const std::string_view> keys) override;
   absl::Status Put(std::string_view key, std::string_view value, int64_t lease,
-                   std::optional<KeyValue>* prev) override;
+                   const Attributes& attributes, std::optional<KeyValue>* prev) override;
+  absl::StatusOr<int64_t> Expire(int64_t until, size_t max_keys, size_t max_bytes) override;
   absl::StatusOr<int64_t> DeleteRange(std::string_view key, std::string_view range_end,
                                       std::vector<KeyValue>* prev) override;
   absl::StatusOr<std::optional<KeyValue>> Get(std::string_view key) const override;
@@ -78,6 +81,8 @@ class RocksWriter : public MvccStore::Writer {
   void Delete(const HashedKey& key, const Record& old, std::string_view previous);
   // Moves `key` from one lease to another; 0: none.
   void Attach(std::string_view key, int64_t from_lease, int64_t to_lease);
+  // Moves `key` in the expiry index from one second to another; 0: none.
+  void Schedule(std::string_view key, int64_t from_second, int64_t to_second);
   // Valid until the next call.
   std::string_view MetaKey(std::string_view key) const;
   // `key`: of the meta family, prefix byte included.
@@ -99,6 +104,9 @@ class RocksWriter : public MvccStore::Writer {
   // look for them again. One that enters a layer leaves this. Emptied when it is full.
   mutable absl::flat_hash_map<std::string, std::optional<std::string>> known_metas_;
   mutable size_t known_metas_bytes_ = 0;
+  // The expiry index has no entry below this one. A scan that began earlier would have to step over
+  // every entry that was deleted.
+  std::string expiry_cursor_;
   EventSink sink_;
   RecordReader reader_;
   FoundRecord previous_;          // scratch of Put

@@ -133,7 +133,11 @@ TEST(Rights, EveryFieldOfARequestIsVisitedOrHarmless) {
                                           "filters",
                                           "watch_id",
                                           "fragment",
-                                          "holdfast_epoch"};
+                                          "holdfast_epoch",
+                                          "holdfast_uncounted",
+                                          "holdfast_expires",
+                                          "holdfast_metadata",
+                                          "holdfast_ttl"};
   std::vector types = {etcdserverpb::TxnRequest::descriptor(),
                        etcdserverpb::WatchCreateRequest::descriptor()};
   for (size_t next = 0; next < types.size(); ++next) {

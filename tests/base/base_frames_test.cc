@@ -152,7 +152,7 @@ TEST_F(Rules, NothingComesBeforeTheHeaderOrBehindTheEnd) {
 }
 
 TEST_F(Rules, ANewerFormatIsNotDamage) {
-  EXPECT_TRUE(absl::IsFailedPrecondition(rules_.OnHeader({kBackupFormatWithAuth + 1, 9, 0})));
+  EXPECT_TRUE(absl::IsFailedPrecondition(rules_.OnHeader({kBackupFormatWithBoth + 1, 9, 0})));
 }
 
 TEST_F(Rules, KeysAscendAndAreNotNewerThanTheBackup) {

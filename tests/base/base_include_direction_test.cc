@@ -44,6 +44,7 @@ const std::map<std::string, std::set<std::string>> kRooms = {
     {"server/kv", {"rpc", "rights", "apply", "request", "metrics"}},
     {"server/watch", {"rpc", "rights", "apply", "request", "metrics"}},
     {"server/lease", {"rpc", "rights", "apply", "request", "metrics", "peers"}},
+    {"server/expiry", {"rpc", "rights", "apply", "request", "metrics", "peers"}},
     {"server/mirror", {"rpc", "rights", "apply", "request", "metrics"}},
     {"server/changes", {"rpc", "rights", "apply", "request", "metrics"}},
     {"server/ui", {"config", "rpc", "apply", "request", "peers"}},
@@ -145,8 +146,9 @@ TEST(IncludeDirection, IsKeptByEverySourceFile) {
         const std::string include = IncludeOf(line);
         includes += include.empty() ? 0 : 1;
         const std::string path = folder + "/" + fs::relative(file.path(), root).string();
-        // That room alone of wire/ knows etcd's messages.
-        if (RoomOf(path) == "wire/etcd" && FolderOf(include) == "api") continue;
+        // Only these directories of wire/ know etcd's messages.
+        const bool knows_api = RoomOf(path) == "wire/etcd" || RoomOf(path) == "wire/workers_kv";
+        if (knows_api && FolderOf(include) == "api") continue;
         EXPECT_TRUE(Allowed(folder, include))
             << name << ":" << number << ": " << folder << "/ must not include " << include;
         EXPECT_TRUE(RoomAllowed(path, include))

@@ -301,7 +301,7 @@ TEST_F(LastGoodTest, AFileOfALaterFormatIsPassedOverAndNeverRemoved) {
     return absl::OkStatus();
   });
   std::string header = "last-good";
-  base::AppendBigEndian32(header, kGenerationFormat + 1);
+  base::AppendBigEndian32(header, kGenerationFormatWithAttributes + 1);
   ASSERT_TRUE(writer.Write(header + "whatever").ok());
   const std::string path = dir_.path() + "/" + CacheStem(kPrefix) + ".000000000003.good";
   WriteFile(path, later);

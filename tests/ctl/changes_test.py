@@ -175,7 +175,7 @@ revision {good} """)
         self.put("/s/service", "up", lease=live)
         self.put("/s/plain", "new")
         self.assertRegex(self.ctl("history /s/"), "(?s)with a lease.*end of a lease")
-        self.assertIn("Skipped: 2 keys with a lease", self.ctl(f"rollback /s/ --to {then} -y"))
+        self.assertIn("Skipped: 2 keys with a lease or a renewed TTL", self.ctl(f"rollback /s/ --to {then} -y"))
         self.assertEqual(self.held("/s/"), {"plain": b"old", "service": b"up"})
 
     def test_large_values_and_bytes_that_are_no_text(self) -> None:

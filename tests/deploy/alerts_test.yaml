@@ -388,6 +388,21 @@ tests:
               runbook: docs/run/monitor.md#holdfastlinkcut
 
   - interval: 1m
+    name: the clock of one member is a minute behind
+    input_series:
+      - {series: 'holdfast_clock_offset_seconds{job="holdfast", instance="a"}', values: '-60x20'}
+      - {series: 'holdfast_clock_offset_seconds{job="holdfast", instance="b"}', values: '1x20'}
+    alert_rule_test:
+      - {alertname: HoldfastClockWrong, eval_time: 5m}
+      - alertname: HoldfastClockWrong
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: "The clock of a differs from the other members' clocks"
+              runbook: docs/run/monitor.md#holdfastclockwrong
+
+  - interval: 1m
     name: two of three members run at one site
     input_series:
       - {series: 'holdfast_site_critical{job="holdfast", instance="a", site="east"}', values: '1x40'}

@@ -69,6 +69,10 @@ def main() -> int:
     if why := lab.why_impossible():
         print(f"skipped: {why}")
         return SKIPPED
+    workers = build / "tools/workers/installed"
+    if "$BUILD/tools/workers" in page.read_text("utf-8") and not workers.exists():
+        print("skipped: it needs the npm packages of `./dev setup`")
+        return SKIPPED
     for number in range(count):
         with tempfile.TemporaryDirectory() as directory:
             if subprocess.call([*lab.NAMESPACES, sys.executable, "-B", __file__, build, page,

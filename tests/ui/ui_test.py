@@ -221,7 +221,7 @@ class Writing(OwnOrigin):
         tab.sees("/c/lock", "#history")
         tab.click("Roll back to here", entry(good))
         tab.sees(": 1 re-created, 1 deleted", "dialog")
-        tab.sees("1 key with a lease will be skipped", "dialog")
+        tab.sees("1 key with a lease or a renewed TTL will be skipped", "dialog")
         self.confirm("Roll back")
         tab.sees("Done: 2 keys", "#said")
         self.assertEqual([member.value(key) for key in ("/c/gone", "/c/new", "/c/lock")], ["1", None, "held"])

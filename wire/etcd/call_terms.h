@@ -18,6 +18,8 @@ inline constexpr char kAgeKey[] = "holdfast-age-ms";
 inline constexpr char kProofKey[] = "holdfast-proof";
 inline constexpr char kSourceKey[] = "holdfast-source";
 inline constexpr char kIncarnationKey[] = "holdfast-incarnation";
+// Of Maintenance.Status: the cluster's time in Unix milliseconds, once keys have attributes.
+inline constexpr char kTimeKey[] = "holdfast-time-ms";
 inline constexpr char kMaxAgeKey[] = "holdfast-max-age-ms";
 inline constexpr char kMinRevisionKey[] = "holdfast-min-revision";
 inline constexpr char kHasLeaderKey[] = "hasleader";

@@ -66,7 +66,8 @@ class HttpStream final : public Http2Stream,
   Time since_;  // the request began; later, the client last took something of the answer
 
   HttpRequest request_;
-  std::string body_;  // not yet with the handler
+  std::string body_;            // not yet with the handler
+  size_t data_body_bytes_ = 0;  // HttpServer::Options::data_body_bytes
   bool streams_body_ = false;
   bool passing_body_ = false;  // a piece of it is on the handler's loop
   bool end_to_pass_ = false;
@@ -110,13 +111,18 @@ void HttpStream::OnHead() {
   UpdateCharge();
   if (const std::optional<HttpResponse> refusal = ReadHead()) return Send(*refusal);
   streams_body_ = handling_->options.streams_body && handling_->options.streams_body(request_);
+  data_body_bytes_ = handling_->options.DataBodyBytesOf(request_);
   if (streams_body_) Handle();
 }
 
 void HttpStream::OnData(std::string_view bytes) {
   if (state_ == State::kComplete) return;
   if (!streams_body_) {
-    if (body_.size() + bytes.size() > handling_->options.max_body_bytes) return Send(Refusal(413));
+    const size_t size = body_.size() + bytes.size();
+    if (auto refusal = handling_->options.RefuseBody(size, data_body_bytes_)) return Send(*refusal);
+    if (data_body_bytes_ != 0) {
+      since_ = std::min<Time>(since_ + UploadTimeOf(bytes.size()), worker_->loop->now());
+    }
     if (account_->Full())
       return Send(Refusal(503, "too many bytes are in flight on this connection"));
     connection_->Consume(id_, bytes.size());

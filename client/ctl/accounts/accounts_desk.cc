@@ -14,8 +14,8 @@ std::string UtcText(int64_t unix_seconds) {
 }
 
 EntryView ViewOfEntry(const Entry& entry) {
-  return {entry.key,          entry.value,   entry.create_revision,
-          entry.mod_revision, entry.version, entry.lease};
+  return {entry.key,     entry.value, entry.create_revision, entry.mod_revision,
+          entry.version, entry.lease, entry.expires,         entry.metadata};
 }
 
 Compare Unchanged(const EntryView& entry) {

@@ -151,7 +151,8 @@ absl::Status WriteLeases(const std::map<int64_t, int64_t>& leases, BackupWriter*
 }
 
 // Every event with after < revision <= up_to.
-absl::Status WriteEvents(Remote& remote, int64_t after, int64_t up_to, BackupWriter* writer) {
+absl::Status WriteEvents(Remote& remote, int64_t after, int64_t up_to, uint32_t format,
+                         BackupWriter* writer) {
   if (after == up_to) return absl::OkStatus();
   Frame frame;
   size_t bytes = 0;
@@ -161,7 +162,16 @@ absl::Status WriteEvents(Remote& remote, int64_t after, int64_t up_to, BackupWri
     if (revision.revision > up_to) return false;
     auto& out = *frame.mutable_revisions()->add_revisions();
     out.set_revision(revision.revision);
-    for (mvccpb::Event& event : revision.events) *out.add_events() = std::move(event);
+    for (mvccpb::Event& event : revision.events) {
+      const mvccpb::KeyValue& kv = event.kv();
+      if ((kv.holdfast_expires() != 0 || !kv.holdfast_metadata().empty()) &&
+          !base::BackupHasAttributes(format)) {
+        written = absl::FailedPreconditionError(
+            "keys have an expiry or metadata now, which the format of the last backup cannot hold");
+        return false;
+      }
+      *out.add_events() = std::move(event);
+    }
     bytes += out.ByteSizeLong();
     if (bytes >= kFrameBytes || revision.revision == up_to) {
       written = writer->Write(frame);
@@ -304,7 +314,8 @@ absl::Status DirectoryBackup::AddIncrement(const Generation& generation,
   header.set_epoch(now.epoch);
   header.set_wall_time_unix_ms(absl::ToUnixMillis(absl::Now()));
   header.set_version("holdfastctl " HOLDFAST_VERSION);
-  header.set_format(auth.summary.has_value() ? base::kBackupFormatWithAuth : base::kBackupFormat);
+  header.set_format(
+      base::BackupFormatFor(auth.summary.has_value(), base::BackupHasAttributes(tail.format())));
   BackupWriter writer(file->get(), header);
   for (const Frame& frame : auth.frames) {
     if (absl::Status status = writer.Write(frame); !status.ok()) return status;
@@ -312,7 +323,8 @@ absl::Status DirectoryBackup::AddIncrement(const Generation& generation,
   // What was alive at `now` was so before or is so after, but for what lived only between.
   std::map<int64_t, int64_t> leases;
   if (absl::Status status = AddLeases(remote_, &leases); !status.ok()) return status;
-  if (absl::Status status = WriteEvents(remote_, tail.revision(), now.revision, &writer);
+  if (absl::Status status =
+          WriteEvents(remote_, tail.revision(), now.revision, header.format(), &writer);
       !status.ok()) {
     return status;
   }

@@ -333,7 +333,7 @@ absl::StatusOr<backup::v1::Header> ReadBackupHeader(const std::string& path) {
 
 absl::StatusOr<std::optional<AuthSummary>> ReadBackupAuth(const std::string& path) {
   const auto info = ReadBeginning(path, [](const BackupInfo& seen, const Frame& frame) {
-    return seen.header.format() == base::kBackupFormat ||
+    return !base::BackupHasAuth(seen.header.format()) ||
            (seen.auth.has_value() && !frame.has_auth());
   });
   if (!info.ok()) return info.status();

@@ -12,7 +12,7 @@ absl::Status CheckAuthHeader(const backup::v1::Header& header, const StoreState&
   if (header.cluster_id() != of.cluster_id || header.incarnation() != of.incarnation) {
     return absl::FailedPreconditionError("the cluster's incarnation changed during the backup");
   }
-  if (header.format() == base::kBackupFormat) {
+  if (!base::BackupHasAuth(header.format())) {
     return absl::UnimplementedError("its release cannot send users: upgrade it to 0.9.0 or later");
   }
   return header.revision() >= of.revision

@@ -31,6 +31,8 @@ json SideJson(bool there, const v1::Difference::Side& side) {
               {"size", side.size()},
               {"mod_revision", side.mod_revision()}};
   if (side.lease() != 0) SetId(out, "lease", side.lease());
+  if (side.expires() != 0) out["expires"] = side.expires();
+  if (!side.metadata().empty()) out["metadata"] = absl::Base64Escape(side.metadata());
   return out;
 }
 

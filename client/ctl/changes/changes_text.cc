@@ -23,6 +23,8 @@ std::string KindText(const command::v1::Note& note) {
       return "write";
     case Note::LEASE_END:
       return "end of a lease";
+    case Note::EXPIRY:
+      return "expiry";
     case Note::ROLLBACK:
       return fmt::format("rollback to {}", note.revision());
     case Note::UNDO:
@@ -55,6 +57,11 @@ std::string SideText(bool there, const v1::Difference::Side& side, bool with_dig
   std::string out =
       fmt::format("revision {}, {}", side.mod_revision(), Counted(side.size(), "byte"));
   if (side.lease() != 0) out += fmt::format(", lease {:x}", static_cast<uint64_t>(side.lease()));
+  if (side.expires() != 0) {
+    out += absl::FormatTime(", expires %Y-%m-%dT%H:%M:%SZ", absl::FromUnixSeconds(side.expires()),
+                            absl::UTCTimeZone());
+  }
+  if (!side.metadata().empty()) out += ", metadata " + NameText(side.metadata());
   if (!with_digest) return out;
   Sha256 hash;
   hash.Add(side.value());

@@ -210,7 +210,8 @@ std::string Restoration::PlanText() const {
     out += fmt::format("Changed since: {}.\n", Counted(plan_.changed_since(), "key"));
   }
   if (tally.leased() > 0) {
-    out += fmt::format("Skipped: {} with a lease.\n", Counted(tally.leased(), "key"));
+    out +=
+        fmt::format("Skipped: {} with a lease or a renewed TTL.\n", Counted(tally.leased(), "key"));
   }
   if (KeysIn(tally) == 0) return out + "No key has to be changed.\n";
   return out + fmt::format("To do: {} to add, {} to change, {} to remove; in {}.\n",

@@ -16,6 +16,7 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/escaping.h"
+#include "base/key_attributes.h"
 #include "base/prefix_end.h"
 #include "base/steady.h"
 #include "base/strings.h"
@@ -116,7 +117,15 @@ struct Marker {
   }
 };
 
-size_t BytesOf(const mvccpb::KeyValue& kv) { return kv.key().size() + kv.value().size() + 32; }
+size_t BytesOf(const mvccpb::KeyValue& kv) {
+  return kv.key().size() + kv.value().size() + kv.holdfast_metadata().size() + 32;
+}
+
+bool HasExpired(const mvccpb::KeyValue& kv) {
+  constexpr absl::Duration kClockError = absl::Seconds(5);
+  return kv.holdfast_expires() != 0 &&
+         absl::FromUnixSeconds(kv.holdfast_expires()) <= absl::Now() + kClockError;
+}
 
 // All keys of a range at one revision, one after the other, by pages.
 class Scan {
@@ -517,6 +526,10 @@ absl::Status Migration::AddOp(const mvccpb::Event& event, OrderedWriter::Step* s
       if (!alive.ok()) return alive.status();
       if (*alive) put.set_lease(event.kv().lease());
     }
+    put.set_holdfast_expires(event.kv().holdfast_expires());
+    put.set_holdfast_metadata(event.kv().holdfast_metadata());
+    // With a lease, only the verification shows that an older target has dropped them.
+    if (base::HasAttributes(put) && put.lease() == 0) base::RequireAttributes(&put);
   }
   step->bytes += BytesOf(event.kv());
   step->ops.push_back(std::move(op));
@@ -732,13 +745,17 @@ absl::Status Migration::Verify() {
     if (!*more_theirs && !*more_ours) break;
     const bool only_theirs = !*more_ours || (*more_theirs && theirs.key() < ours.key());
     const bool only_ours = !*more_theirs || (*more_ours && ours.key() < theirs.key());
-    if (only_theirs) {
+    if (only_theirs && HasExpired(theirs)) {
+      ++same;  // The target has deleted it since that revision.
+    } else if (only_theirs) {
       ++missing;
       show("missing in the target", theirs.key());
     } else if (only_ours) {
       ++extra;
       show("only in the target", ours.key());
-    } else if (ours.value() != theirs.value() || ours.lease() != theirs.lease()) {
+    } else if (ours.value() != theirs.value() || ours.lease() != theirs.lease() ||
+               ours.holdfast_expires() != theirs.holdfast_expires() ||
+               ours.holdfast_metadata() != theirs.holdfast_metadata()) {
       ++different;
       show("different", ours.key());
     } else {
@@ -847,6 +864,14 @@ ExitCode Migrate(const Common& common, const MigrateArgs& args, Io io) {
       Remote::Open(common.endpoints, common.timeout, common.tls, common.credentials);
   if (!target.ok()) return Fail(target.status(), io);
   const absl::Status status = Migration(common, args, source->get(), target->get(), io).Run();
+  // See base::RequireAttributes.
+  if (base::Message(status).find("lease is provided") != std::string_view::npos) {
+    return Fail(
+        absl::FailedPreconditionError(
+            "the source has keys with an expiry or metadata, which the target cannot store: "
+            "upgrade the target, or write those keys again without them"),
+        io);
+  }
   return status.ok() ? kOk : Fail(status, io);
 }
 

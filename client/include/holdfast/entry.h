@@ -15,6 +15,10 @@ struct Entry {
   uint64_t mod_revision = 0;
   uint64_t version = 0;  // 1 after the key's creation, +1 with every put
   int64_t lease = 0;     // 0: none
+  // In Unix seconds; 0: never. A mirror that is cut off from the store keeps the key beyond this
+  // time, so compare it with the clock where that matters (docs/use/expiry.md).
+  int64_t expires = 0;
+  std::string metadata = {};
 };
 
 // A record in somebody else's memory.
@@ -25,9 +29,12 @@ struct EntryView {
   uint64_t mod_revision = 0;
   uint64_t version = 0;
   int64_t lease = 0;
+  int64_t expires = 0;
+  std::string_view metadata = {};
 
   Entry ToEntry() const {
-    return {std::string(key), std::string(value), create_revision, mod_revision, version, lease};
+    return {std::string(key), std::string(value),   create_revision, mod_revision, version, lease,
+            expires,          std::string(metadata)};
   }
 };
 

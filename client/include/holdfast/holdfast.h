@@ -243,11 +243,18 @@ typedef struct hf_entry {
   int64_t lease;
 } hf_entry;
 
+/* What a key has beside its value: docs/use/expiry.md. */
+typedef struct hf_attributes {
+  int64_t expires; /* in Unix seconds; 0: never */
+  hf_bytes metadata;
+} hf_attributes;
+
 /* The records that a read found, by key, and how old they are. */
 typedef struct hf_read hf_read;
 HF_API size_t hf_read_size(const hf_read* read);
 /* REQUIRES: index < hf_read_size(read). */
 HF_API hf_entry hf_read_entry(const hf_read* read, size_t index);
+HF_API hf_attributes hf_read_attributes(const hf_read* read, size_t index);
 /* As of now: it grows while the read is kept. */
 HF_API hf_freshness hf_read_freshness(const hf_read* read);
 HF_API void hf_read_free(hf_read* read);
@@ -301,6 +308,21 @@ HF_API hf_code hf_delete_prefix(hf_client* client, hf_bytes prefix, uint64_t dea
  * result->applied says which. */
 HF_API hf_code hf_put_if(hf_client* client, hf_bytes key, hf_bytes value, uint64_t mod_revision,
                          uint64_t deadline_ms, hf_write_result* result, hf_error** error);
+
+/* All zero: as hf_put. */
+typedef struct hf_put_options {
+  uint64_t ttl_ms;   /* by the cluster's clock, rounded up to seconds */
+  int64_t expires;   /* in Unix seconds; not together with ttl_ms */
+  hf_bytes metadata; /* at most 1,024 bytes */
+  uint64_t deadline_ms;
+  const uint64_t* if_mod_revision; /* not NULL: as hf_put_if */
+} hf_put_options;
+
+/* A put with an expiry or metadata. HF_FAILED_PRECONDITION if the store does not support them. */
+HF_API hf_code hf_put_with(hf_client* client, hf_bytes key, hf_bytes value,
+                           const hf_put_options* options, hf_write_result* result,
+                           hf_error** error);
+
 /* Asks again for the outcome of the write that ended in this error: it can not take effect twice.
  * HF_FAILED_PRECONDITION if that can no longer be asked. */
 HF_API hf_code hf_resolve(hf_client* client, const hf_error* maybe_committed, uint64_t deadline_ms,
@@ -337,6 +359,8 @@ HF_API uint64_t hf_snapshot_revision(const hf_snapshot* snapshot);
 HF_API hf_freshness hf_snapshot_freshness(const hf_snapshot* snapshot);
 /* Not 0: found. The bytes live as long as the snapshot. */
 HF_API int hf_snapshot_find(const hf_snapshot* snapshot, hf_bytes key, hf_entry* entry);
+/* All zero if there is no such key. */
+HF_API hf_attributes hf_snapshot_attributes(const hf_snapshot* snapshot, hf_bytes key);
 /* By key; until `visit` returns 0. */
 HF_API void hf_snapshot_scan(const hf_snapshot* snapshot, hf_bytes prefix,
                              int (*visit)(void* context, const hf_entry* entry), void* context);

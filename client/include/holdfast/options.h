@@ -206,12 +206,25 @@ class ReadOptions {
 
 inline constexpr size_t kWhyBytesMax = 256;
 
+// What a put gives a key beside its value (docs/use/expiry.md). A put without them clears them. A
+// server that does not support them stores nothing: the put is FAILED_PRECONDITION.
+struct KeyAttributes {
+  // At most one of these two. The TTL is counted by the cluster's clock, and rounded up to seconds.
+  absl::Duration ttl = absl::ZeroDuration();
+  int64_t expires = 0;        // in Unix seconds
+  std::string metadata = {};  // any bytes, at most 1,024
+
+  bool empty() const { return ttl == absl::ZeroDuration() && expires == 0 && metadata.empty(); }
+};
+
 struct WriteOptions {
   absl::Duration deadline = kDefaultDeadline;
   // The reason, which the store's history keeps with the revision (docs/run/rollback.md); an etcd
   // passes it over. UTF-8 of at most kWhyBytesMax, else the write is INVALID_ARGUMENT and is not
   // sent. A write that has one is a call of its own, never part of a batch.
   std::string why = {};
+  // For Put alone; any other write is INVALID_ARGUMENT with them. In a Txn, use Op::With.
+  KeyAttributes attributes = {};
 
   WriteOptions& Why(std::string_view reason);
 };

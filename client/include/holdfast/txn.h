@@ -85,7 +85,11 @@ class Op {
   static Op Delete(std::string_view key);
   static Op DeletePrefix(std::string_view prefix);
 
+  // This put, with an expiry or metadata: Op::Put(key, value).With({.ttl = absl::Hours(1)}).
+  Op With(KeyAttributes attributes) const;
+
   Kind kind() const { return kind_; }
+  const KeyAttributes& attributes() const { return attributes_; }
   const RangeQuery& query() const { return query_; }   // kDelete uses key and range_end only
   const std::string& value() const { return value_; }  // of kPut
 
@@ -93,6 +97,7 @@ class Op {
   Kind kind_ = Kind::kGet;
   RangeQuery query_;
   std::string value_;
+  KeyAttributes attributes_;
 };
 
 class Txn {

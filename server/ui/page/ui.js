@@ -526,7 +526,9 @@ function difference(change) {
       h('p.dim', `Values larger than ${size(VALUE_BYTES)} are not compared here.`) :
       before && after && before.value === after.value ? h('p.dim', 'The value is unchanged.') :
         lineDiff(sides.map(side => side && bytesOf(side.value))),
-    before && after && before.lease !== after.lease && h('p.dim', 'The lease changed.'));
+    before && after && before.lease !== after.lease && h('p.dim', 'The lease changed.'),
+    before && after && before.expires !== after.expires && h('p.dim', 'The expiry changed.'),
+    before && after && before.metadata !== after.metadata && h('p.dim', 'The metadata changed.'));
   compared.set(change, node);
   return node.cloneNode(true);
 }
@@ -687,7 +689,8 @@ async function preview(dialog, verb, what, again, {intro, seen, consent} = {}) {
   dialog.show(intro,
     h('p', !parts ? 'There is nothing to revert.' : [h('b', count(total(tally), 'key')),
       ` will be reverted to revision ${plan.to_revision}: ${sums.join(', ')}.`]),
-    tally.leased && notice('warn', `${count(tally.leased, 'key')} with a lease will be skipped.`),
+    tally.leased && notice('warn',
+      `${count(tally.leased, 'key')} with a lease or a renewed TTL will be skipped.`),
     num(parts) > 1 && notice('warn',
       `This is written in ${parts} batches, so clients will see the intermediate states.`),
     changed && notice('warn', [h('b', `${count(changed, 'key')} changed again later:`),
@@ -855,7 +858,8 @@ function edit(base, original) {
     /** @type {TxnAnswer} */
     const {succeeded, header, responses} = await call('kv/txn', {
       compare: [{key, target: 'MOD', result: 'EQUAL', mod_revision: base.mod_revision}],
-      success: [{request_put: {key, value, lease: base.lease}}],
+      success: [{request_put: {key, value, lease: base.lease,
+        holdfast_expires: base.holdfast_expires, holdfast_metadata: base.holdfast_metadata}}],
       failure: [{request_range: {key}}],
     }, why);
     const now = succeeded ? undefined : responses[0].response_range.kvs?.[0];
@@ -1132,13 +1136,17 @@ function valueCard({range}) {
       text(string ?? hexDump(shown), ODD_IN_LINES)),
     h('p', h('small', `${size(bytes.length)} · revision ${kv.mod_revision} · `,
       `version ${kv.version} · created in revision ${kv.create_revision}`,
-      kv.lease && ` · lease ${BigInt(kv.lease).toString(16)}`)));
+      kv.lease && ` · lease ${BigInt(kv.lease).toString(16)}`,
+      kv.holdfast_expires &&
+        ` · expires ${new Date(num(kv.holdfast_expires) * 1000).toISOString()}`,
+      kv.holdfast_metadata && ` · ${size(bytesOf(kv.holdfast_metadata).length)} of metadata`)));
 }
 
 // ---- History
 
 /** @type {Record<string, string>} */
 const KINDS = {
+  EXPIRY: 'keys expired',
   LEASE_END: 'lease expired or revoked', ROLLBACK: 'rollback to', UNDO: 'undo of',
   ACCEPT: 'accepted', ABANDON: 'rollback abandoned',
 };

@@ -218,7 +218,7 @@ TEST(MvccDurability, ANewerFormatIsRefused) {
     auto database = mvcc::Database::Open(StoreOptions(dir.store()), &applied);
     ASSERT_TRUE(database.ok());
     std::string version;
-    base::AppendBigEndian32(version, mvcc::kSegmentsFormatVersion + 1);
+    base::AppendBigEndian32(version, mvcc::kAttributesFormatVersion + 1);
     rocksdb::WriteBatch batch;
     batch.Put((*database)->meta(), rocksdb::Slice(mvcc::kFormatKey), version);
     ASSERT_TRUE((*database)->Write(&batch).ok());

@@ -19,7 +19,8 @@ namespace holdfast::storage {
 namespace {
 
 auto Fields(const KeyValue& kv) {
-  return std::tie(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease);
+  return std::tie(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease,
+                  kv.expires, kv.metadata);
 }
 
 auto Fields(const AppliedState& state) {

@@ -1,0 +1,43 @@
+#include "agent/serve/workers_kv_backend.h"
+
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "agent/serve/reads.h"
+#include "agent/store/member_call.h"
+#include "base/steady.h"
+#include "wire/grpc/grpc_status.h"
+
+namespace holdfast::agent {
+namespace {
+
+workers_kv::BackendReply ToBackendReply(Reply reply) {
+  return {server::FromGrpc(reply.status), reply.body, std::move(reply.trailers)};
+}
+
+}  // namespace
+
+workers_kv::Backend WorkersKvBackend(const Parts& parts, const ListenerConfig& listener,
+                                     std::shared_ptr<server::InnerChannel> channel) {
+  return
+      [&parts, open = !listener.by_token, inner = workers_kv::ChannelBackend(std::move(channel))](
+          workers_kv::BackendCall call, std::function<void(workers_kv::BackendReply)> done) {
+        // A call through gRPC would take most of the time of a get.
+        if (open && call.method == workers_kv::kRangeMethod) {
+          std::optional<Reply> reply = GetAtOnce(parts, call.request);
+          if (reply.has_value()) return done(ToBackendReply(*std::move(reply)));
+        }
+        if (call.method != workers_kv::kTimeMethod) return inner(std::move(call), std::move(done));
+        // The agent asks as itself, because a reader may have no credentials.
+        MemberCall::Start(&parts.members,
+                          {.path = std::string(call.method),
+                           .identity = Identity::kAgent,
+                           .deadline = base::SteadyNow() + call.timeout},
+                          call.request, [done = std::move(done)](const Reply& reply) {
+                            done(ToBackendReply(reply));
+                          });
+      };
+}
+
+}  // namespace holdfast::agent

@@ -1,0 +1,40 @@
+// The limits of a key's attributes, its expiry and its metadata. Clients and servers share them.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+
+#include "absl/status/status.h"
+
+namespace holdfast::base {
+
+inline constexpr size_t kMetadataBytesMax = 1024;
+// The end of the year 9999, in Unix seconds. A time in milliseconds is above it.
+inline constexpr int64_t kExpiresMax = 253'402'300'799;
+inline constexpr int64_t kTtlSecondsMax = int64_t{100} * 365 * 24 * 3600;
+
+// A put with attributes may carry this lease together with `ignore_lease`. A server that does not
+// know attributes refuses that combination, where it would otherwise store a key that never
+// expires.
+inline constexpr int64_t kAttributesRequiredLease = -1;
+
+// Zero means that there is no TTL, or no expiry. InvalidArgument names the limit.
+absl::Status CheckKeyAttributes(int64_t ttl_seconds, int64_t expires, size_t metadata_bytes);
+
+// For an etcdserverpb.PutRequest.
+template <class Put>
+bool HasAttributes(const Put& put) {
+  return put.holdfast_expires() != 0 || put.holdfast_ttl() != 0 || !put.holdfast_metadata().empty();
+}
+// REQUIRES: the put has attributes and no lease.
+template <class Put>
+void RequireAttributes(Put* put) {
+  put->set_lease(kAttributesRequiredLease);
+  put->set_ignore_lease(true);
+}
+template <class Put>
+bool RequiresAttributes(const Put& put) {
+  return put.ignore_lease() && put.lease() == kAttributesRequiredLease && HasAttributes(put);
+}
+
+}  // namespace holdfast::base

@@ -1,0 +1,65 @@
+// Asks the voters for their wall clocks, and tells them this member's. It asks only once the store
+// has keys with attributes, so other clusters have no such traffic.
+//
+// Threads: all; one of its own.
+#pragma once
+
+#include <memory>
+#include <optional>
+
+#include "absl/functional/any_invocable.h"
+#include "absl/status/status.h"
+#include "absl/time/time.h"
+#include "base/ticker.h"
+#include "replication/raft_node.h"
+#include "server/apply/state_machine.h"
+#include "server/expiry/clock_votes.h"
+#include "server/request/answer.h"
+
+namespace holdfast::server {
+
+class Messenger;
+
+// A TTL is refused while the cluster's time is less certain than this.
+inline constexpr absl::Duration kClockDoubtMax = absl::Seconds(60);
+
+class ClusterClock {
+ public:
+  static constexpr absl::Duration kAskInterval = absl::Seconds(10);
+  static constexpr absl::Duration kAskTimeout = absl::Seconds(3);
+  static constexpr size_t kWaitingMax = 10000;
+
+  // What is pointed at outlives this.
+  ClusterClock(const MemberIds& ids, const raft::RaftNode* node, const KvStateMachine* machine,
+               Messenger* messenger);
+  ~ClusterClock() { Stop(); }
+  ClusterClock(const ClusterClock&) = delete;
+  ClusterClock& operator=(const ClusterClock&) = delete;
+
+  // nullopt: no majority has been heard.
+  std::optional<ClusterTime> Now() const;
+  // True once the time is certain enough for a TTL, or the voters have had kAskTimeout to answer
+  // this member's first question. It is not worth waiting longer than that.
+  bool IsSettled() const;
+  // Calls `done` once: with OK as soon as IsSettled(), or with an error if the member stops.
+  using Done = absl::AnyInvocable<void(absl::Status) &&>;
+  void WhenSettled(Done done);
+
+  // Idempotent.
+  void Stop();
+
+ private:
+  struct State;  // shared with the answers, which may come after Stop
+
+  void Tick();
+  void AskVoters();
+
+  const MemberIds ids_;
+  const raft::RaftNode* const node_;
+  const KvStateMachine* const machine_;
+  Messenger* const messenger_;
+  const std::shared_ptr<State> state_;
+  base::Ticker ticker_;  // last: it uses everything above
+};
+
+}  // namespace holdfast::server

@@ -1,0 +1,143 @@
+#include "server/expiry/expiry.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/functional/function_ref.h"
+#include "absl/time/clock.h"
+#include "base/key_attributes.h"
+#include "base/steady.h"
+#include "server/metrics/metrics.h"
+#include "server/request/note.h"
+#include "wire/etcd/etcd_errors.h"
+
+namespace holdfast::server {
+namespace {
+
+// The leader learns only of its own progress. Without a pause between steps, a slightly slower
+// member would fall further and further behind, and so would the responses to its clients.
+constexpr absl::Duration kStepPauseMax = absl::Milliseconds(20);
+
+void ForEachPutIn(etcdserverpb::TxnRequest* txn,
+                  absl::FunctionRef<void(etcdserverpb::PutRequest*)> visit) {
+  for (auto* branch : {txn->mutable_success(), txn->mutable_failure()}) {
+    for (etcdserverpb::RequestOp& op : *branch) {
+      if (op.has_request_put()) visit(op.mutable_request_put());
+      if (op.has_request_txn()) ForEachPutIn(op.mutable_request_txn(), visit);
+    }
+  }
+}
+
+absl::Status CheckClusterTime(const std::optional<ClusterTime>& now) {
+  if (!now.has_value()) return ErrNoLeader();
+  if (now->latest - now->earliest <= kClockDoubtMax) return absl::OkStatus();
+  return absl::FailedPreconditionError(fmt::format(
+      "holdfast: a TTL cannot be counted, because the clocks of the members that respond differ by "
+      "{} s; nothing was written: correct the wrong clock, or start the other members",
+      absl::ToInt64Seconds(now->latest - now->earliest)));
+}
+
+}  // namespace
+
+absl::Status ResolveAttributes(const std::optional<ClusterTime>& now,
+                               command::v1::Command* command) {
+  absl::Status status;
+  const auto resolve = [&](etcdserverpb::PutRequest* put) {
+    if (base::RequiresAttributes(*put)) {
+      put->clear_lease();
+      put->clear_ignore_lease();
+    }
+    if (put->holdfast_ttl() == 0) return;
+    status = CheckClusterTime(now);
+    if (!status.ok()) return;
+    // Rounded up, so that the key lives for at least its TTL.
+    put->set_holdfast_expires(absl::ToUnixSeconds(now->latest) + 1 + put->holdfast_ttl());
+    put->clear_holdfast_ttl();
+  };
+  if (command->has_put()) resolve(command->mutable_put());
+  if (command->has_txn()) ForEachPutIn(command->mutable_txn(), resolve);
+  return status;
+}
+
+Expiry::Expiry(const MemberIds& ids, const raft::RaftNode* node, const KvStateMachine* machine,
+               RequestPipeline* pipeline, const Admission* admission, Messenger* messenger,
+               CheckLevel check_level)
+    : node_(node),
+      machine_(machine),
+      pipeline_(pipeline),
+      admission_(admission),
+      check_level_(std::move(check_level)),
+      clock_(ids, node, machine, messenger) {
+  errand_.Start([this] {
+    for (absl::Duration pause; errand_.Pause(pause);) {
+      const absl::Duration start = base::SteadyNow();
+      const bool deleted = DeleteSome();
+      pause = deleted ? std::min((base::SteadyNow() - start) / 2, kStepPauseMax) : kLookInterval;
+    }
+  });
+}
+
+void Expiry::Stop() {
+  errand_.Stop();
+  clock_.Stop();
+}
+
+void Expiry::RegisterMetrics(MetricsRegistry* registry) {
+  registry->AddGauge("holdfast_expiring_keys", "Keys that have a time of expiry.",
+                     [this] { return static_cast<double>(machine_->store()->expiry().keys); });
+  registry->AddGauge("holdfast_clock_offset_seconds",
+                     "How far this member's wall clock is ahead of the cluster's time; 0 until a "
+                     "key has an expiry.",
+                     [this] {
+                       const std::optional<ClusterTime> now = clock_.Now();
+                       return now.has_value() ? absl::ToDoubleSeconds(absl::Now() - now->earliest)
+                                              : 0.0;
+                     });
+}
+
+void Expiry::Open(const Caller& caller, const etcdserverpb::PutRequest* put,
+                  const etcdserverpb::TxnRequest* txn, Done done) {
+  if (machine_->has_attributes()) return clock_.WhenSettled(std::move(done));
+  // The new format cannot be taken back, so a write that will be denied must not cause it.
+  admission_->CatchUp([=, this, done = std::move(done)](const absl::Status& caught_up) mutable {
+    if (!caught_up.ok()) return std::move(done)(ErrNoLeader());
+    const Rights rights = admission_->RightsOf(caller, *machine_);
+    absl::Status verdict = put != nullptr ? rights.Over(*put) : rights.Over(*txn);
+    if (!verdict.ok()) return std::move(done)(std::move(verdict));
+    if (machine_->has_attributes()) return clock_.WhenSettled(std::move(done));
+    RaiseFormat(std::move(done));
+  });
+}
+
+void Expiry::RaiseFormat(Done done) {
+  check_level_([this, done = std::move(done)](const absl::Status& agreed) mutable {
+    if (!agreed.ok()) {
+      return std::move(done)(absl::IsFailedPrecondition(agreed) ? agreed : ErrNoLeader());
+    }
+    command::v1::Command command;
+    command.mutable_use_attributes();
+    pipeline_->Propose(std::move(command),
+                       [this, done = std::move(done)](const ApplyResult& result) mutable {
+                         if (!result.status.ok()) return std::move(done)(ErrNoLeader());
+                         clock_.WhenSettled(std::move(done));
+                       });
+  });
+}
+
+bool Expiry::DeleteSome() {
+  if (!machine_->has_attributes() || node_->status().role != raft::Role::kLeader) return false;
+  const std::optional<ClusterTime> now = clock_.Now();
+  if (!now.has_value()) return false;
+  const int64_t until = absl::ToUnixSeconds(now->earliest);
+  if (!machine_->store()->expiry().MayBeDue(until)) return false;
+  command::v1::Note note;
+  note.set_kind(command::v1::Note::EXPIRY);
+  command::v1::Command command;
+  command.set_note(Dated(note));
+  command.mutable_expire()->set_until(until);
+  return errand_.Propose(*pipeline_, std::move(command)).ok();
+}
+
+}  // namespace holdfast::server

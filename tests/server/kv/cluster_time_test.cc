@@ -1,0 +1,97 @@
+// The time by which keys expire, and from which TTLs count (Expiry E3).
+#include <gtest/gtest.h>
+
+#include <map>
+
+#include "base/key_attributes.h"
+#include "server/expiry/expiry.h"
+
+namespace holdfast::server {
+namespace {
+
+constexpr int64_t kTrueTime = 1'800'000'000;
+constexpr int64_t kOneYear = int64_t{365} * 24 * 3600;
+
+raft::Membership VotersOf(std::initializer_list<uint64_t> ids) {
+  raft::Membership membership;
+  for (const uint64_t id : ids) membership.voters.insert(NodeId(id));
+  return membership;
+}
+
+// `ahead` has the error of each member's clock, in seconds.
+std::optional<ClusterTime> TimeOfClocks(const std::map<uint64_t, int64_t>& ahead,
+                                        const raft::Membership& membership,
+                                        absl::Duration later = absl::ZeroDuration()) {
+  ClockVotes votes;
+  for (const auto& [id, error] : ahead) {
+    votes.Record(NodeId(id), absl::FromUnixSeconds(kTrueTime + error), absl::ZeroDuration());
+  }
+  return votes.At(later, membership);
+}
+
+std::pair<int64_t, int64_t> ErrorsOf(const std::optional<ClusterTime>& time) {
+  if (!time.has_value()) return {INT64_MIN, INT64_MIN};
+  return {absl::ToUnixSeconds(time->earliest) - kTrueTime,
+          absl::ToUnixSeconds(time->latest) - kTrueTime};
+}
+using ClockErrors = std::pair<int64_t, int64_t>;
+
+TEST(ClusterTimeTest, NoMinorityMovesIt) {
+  EXPECT_EQ(ErrorsOf(TimeOfClocks({{1, kOneYear}, {2, 0}, {3, 0}}, VotersOf({1, 2, 3}))),
+            ClockErrors(0, 0));
+  EXPECT_EQ(ErrorsOf(TimeOfClocks({{1, -kOneYear}, {2, 0}, {3, 0}}, VotersOf({1, 2, 3}))),
+            ClockErrors(0, 0));
+  EXPECT_EQ(ErrorsOf(TimeOfClocks({{1, kOneYear}, {2, kOneYear}, {3, 0}, {4, 0}, {5, 0}},
+                                  VotersOf({1, 2, 3, 4, 5}))),
+            ClockErrors(0, 0));
+}
+
+TEST(ClusterTimeTest, WithABareMajorityBothBoundsErrOnTheSafeSide) {
+  EXPECT_EQ(ErrorsOf(TimeOfClocks({{1, kOneYear}, {2, 0}}, VotersOf({1, 2, 3}))),
+            ClockErrors(0, kOneYear));
+  EXPECT_EQ(ErrorsOf(TimeOfClocks({{1, -kOneYear}, {2, 0}}, VotersOf({1, 2, 3}))),
+            ClockErrors(-kOneYear, 0));
+}
+
+TEST(ClusterTimeTest, LearnersAndOldReadingsDoNotCount) {
+  EXPECT_FALSE(TimeOfClocks({{1, 0}, {4, 0}}, VotersOf({1, 2, 3})).has_value());
+  EXPECT_EQ(ErrorsOf(TimeOfClocks({{1, 0}, {2, 0}}, VotersOf({1, 2, 3}), absl::Seconds(7))),
+            ClockErrors(7, 7));
+  EXPECT_FALSE(TimeOfClocks({{1, 0}, {2, 0}}, VotersOf({1, 2, 3}), absl::Hours(2)).has_value());
+}
+
+TEST(ClusterTimeTest, AJointConfigurationNeedsBothMajorities) {
+  raft::Membership joint = VotersOf({1, 2, 4});
+  joint.voters_outgoing = VotersOf({1, 2, 3}).voters;
+  EXPECT_EQ(ErrorsOf(TimeOfClocks({{1, kOneYear}, {2, 0}, {3, 0}, {4, kOneYear}}, joint)),
+            ClockErrors(0, kOneYear));
+}
+
+TEST(ClusterTimeTest, ATtlBecomesATimeInEveryBranch) {
+  command::v1::Command command;
+  etcdserverpb::PutRequest* const put = command.mutable_txn()
+                                            ->add_failure()
+                                            ->mutable_request_txn()
+                                            ->add_success()
+                                            ->mutable_request_put();
+  put->set_holdfast_ttl(60);
+  base::RequireAttributes(put);
+  ASSERT_TRUE(ResolveAttributes(TimeOfClocks({{1, 0}}, VotersOf({1})), &command).ok());
+  etcdserverpb::PutRequest wanted;
+  wanted.set_holdfast_expires(kTrueTime + 61);
+  EXPECT_EQ(put->DebugString(), wanted.DebugString());
+}
+
+TEST(ClusterTimeTest, OnlyATtlNeedsClocksThatAgree) {
+  const auto doubtful = TimeOfClocks({{1, kOneYear}, {2, 0}}, VotersOf({1, 2, 3}));
+  command::v1::Command command;
+  command.mutable_put()->set_holdfast_expires(kTrueTime + 60);
+  EXPECT_TRUE(ResolveAttributes(doubtful, &command).ok());
+  command.mutable_put()->clear_holdfast_expires();
+  command.mutable_put()->set_holdfast_ttl(60);
+  EXPECT_TRUE(absl::IsFailedPrecondition(ResolveAttributes(doubtful, &command)));
+  EXPECT_TRUE(absl::IsUnavailable(ResolveAttributes(std::nullopt, &command)));
+}
+
+}  // namespace
+}  // namespace holdfast::server

@@ -1,0 +1,201 @@
+#!/usr/bin/python3
+"""Keys with an expiry and metadata on real members: the rules of docs/internals/expiry.md.
+
+expiry_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent)
+With HOLDFAST_OLD_SERVER, it also tries a cluster that has a member of that release.
+"""
+
+import subprocess
+import sys
+import time
+import unittest
+
+from kv import KvTest
+
+import members
+from agents import BUILD, ENVIRONMENT, SOURCE, eventually, holdfastctl, main, run
+from calls import Refusal
+
+YEAR = 365 * 24 * 3600
+
+
+class ExpiryTest(KvTest):
+    def ctl(self, *words: str) -> str:
+        return holdfastctl("--endpoints", self.member.client, *words)
+
+    def attributes(self, client=None) -> dict:
+        records = (client or self.store).get("/config/").body.kvs
+        return {kv.key.decode(): (kv.holdfast_expires, kv.holdfast_metadata) for kv in records}
+
+    def store_format(self) -> str:
+        return self.store.ask("Status").marks["holdfast-store-format"]
+
+
+class Clocks(ExpiryTest):
+    def test_a_leader_whose_clock_is_a_year_ahead_deletes_nothing(self):
+        self.found_store(3)
+        leader = next(member for member in self.members if member.status()["leader"] == member.id())
+        leader.clock.set_ahead(YEAR)
+        self.client(leader.client).put("/config/first", "v", holdfast_ttl=3600)
+        eventually(lambda: leader.metrics()["holdfast_clock_offset_seconds"] > YEAR - 60)
+        at_leader = self.client(leader.client)
+        self.store.put("/config/stays", "v", holdfast_expires=int(time.time()) + 3600)
+        self.store.put("/config/goes", "v", holdfast_expires=int(time.time()) + 2)
+        eventually(lambda: at_leader.get("/config/goes").value is None)
+        self.assertEqual(at_leader.get("/config/stays").value, "v")
+        at_leader.put("/config/ttl", "v", holdfast_ttl=3600)
+        self.assertLess(self.attributes()["/config/ttl"][0], time.time() + 3700)
+        hashes = {self.client(member.client).ask("HashKV", revision=at_leader.get("k").revision).body.hash
+                  for member in self.members if self.client(member.client).get("k")}
+        self.assertEqual(len(hashes), 1)
+
+    def test_keys_that_expired_while_the_store_was_down_are_deleted_with_events(self):
+        self.found_store()
+        for first in range(0, 2500, 100):
+            puts = [{"request_put": {"key": f"/config/{first + n}".encode(), "holdfast_ttl": 3600}}
+                    for n in range(100)]
+            revision = self.store.ask("Txn", success=puts).revision
+        self.store.put("/config/stays", "v")
+        agent = self.agent()
+        self.kill_store()
+        self.member.clock.set_ahead(7200)
+        self.revive_store()
+        events = self.store.watch("/config/", start_revision=revision + 2).events_of(2500)
+        self.assertEqual({value for _, _, value in events[0]}, {None})
+        # The deletion guard of the mirror lets them go.
+        eventually(lambda: agent.client().local("/config/").values == {"/config/stays": "v"})
+
+
+class FullStore(ExpiryTest):
+    def test_keys_expire_while_writes_are_refused_for_lack_of_space(self):
+        self.found_store()
+        self.store.put("/config/k", "v", holdfast_ttl=3600)
+        self.store.ask("Alarm", action="ACTIVATE", alarm="NOSPACE", memberID=int(self.member.id()))
+        with self.refused("RESOURCE_EXHAUSTED"):
+            self.store.put("/config/other", "v", holdfast_ttl=3600)
+        self.member.clock.set_ahead(7200)
+        eventually(lambda: not self.attributes())
+
+
+class Tools(ExpiryTest):
+    def setUp(self) -> None:
+        super().setUp()
+        self.found_store()
+
+    def test_the_format_changes_only_on_first_use(self):
+        self.ctl("put", "/config/k", "v")
+        eventually(lambda: self.store_format() == "3")
+        for bad in ["--ttl", "0"], ["--ttl", ""], ["--expires", "3600"], ["--expires", "2020-01-01T00:00:00Z"],\
+                 ["--metadata", "m" * 1025]:
+            self.assertNotEqual(run("holdfastctl", "--endpoints", self.member.client, "put", "k", "v", *bad).returncode, 0)
+        self.assertEqual((self.store_format(), self.store.get("k").value), ("3", None))
+        self.ctl("put", "/config/k", "v", "--ttl", "1h")
+        self.assertEqual(self.store_format(), "4")
+
+    def test_backups_keep_attributes(self):
+        self.ctl("put", "/config/plain", "v")
+        self.ctl("backup", str(self.folder / "backups"))
+        for name in "first", "second":
+            self.ctl("put", f"/config/{name}", "v", "--ttl", "1h", "--metadata", name)
+            self.ctl("backup", str(self.folder / "backups"))
+        self.ctl("snapshot", "save", str(self.folder / "snapshot"))
+        wanted = self.attributes()
+        for backup in "backups", "snapshot":
+            member = self.new_member(f"from-{backup}")
+            member.flags.append(f"--initial-cluster={member.name}={member.peer}")
+            holdfastctl("snapshot", "restore", self.folder / backup, "--data-dir", member.data, "--name", member.name,
+                        "--initial-advertise-peer-urls", member.peer, "--initial-cluster-token", backup, *member.flags)
+            member.start()
+            member.await_vote()
+            restored = self.client(member.client)
+            self.assertEqual(self.attributes(restored), wanted)
+            member.clock.set_ahead(7200)
+            eventually(lambda: list(self.attributes(restored)) == ["/config/plain"])
+
+    def test_a_rollback_restores_attributes_but_no_key_that_has_expired(self):
+        self.ctl("put", "/config/long", "v", "--ttl", "10h", "--metadata", "m")
+        self.ctl("put", "/config/short", "v", "--ttl", "1h")
+        self.ctl("put", "/config/renewed", "v", "--ttl", "1h")
+        self.ctl("put", "/config/extended", "v", "--ttl", "5h")
+        self.ctl("put", "/config/made-permanent", "v", "--ttl", "1h")
+        before, revision = self.attributes(), self.store.get("k").revision
+        self.ctl("put", "/config/long", "v")
+        self.ctl("put", "/config/renewed", "v", "--ttl", "10h")
+        self.ctl("put", "/config/made-permanent", "v")
+        self.ctl("put", "/config/extended", "v", "--ttl", "10h")
+        self.member.clock.set_ahead(7200)
+        eventually(lambda: "/config/short" not in self.attributes())
+        self.assertIn("expir", self.ctl("history", "/config/short"))
+        wanted = {**self.attributes(), "/config/long": before["/config/long"]}
+        del wanted["/config/made-permanent"]
+        self.assertIn("Skipped: 2 keys", self.ctl("rollback", "/config/", "--to", str(revision), "--yes"))
+        self.assertEqual(self.attributes(), wanted)
+
+    def test_migrate_copies_attributes(self):
+        self.ctl("put", "/config/k", "v", "--ttl", "1h", "--metadata", "m")
+        target = self.new_member("target")
+        target.flags.append(f"--initial-cluster=target={target.peer}")
+        target.start()
+        target.await_vote()
+        holdfastctl("--endpoints", target.client, "migrate", "--from", self.member.client, "--until-caught-up", "--verify")
+        self.assertEqual(self.attributes(self.client(target.client)), self.attributes())
+
+    def test_a_mirror_follows_attributes_and_keeps_them_on_disk(self):
+        self.store.put("/config/k", "v")
+        agent = self.agent()
+        for fields in {"holdfast_ttl": 3600}, {"holdfast_metadata": b"m"}, {"holdfast_ttl": 99, "holdfast_metadata": b"n"}:
+            revision = self.store.put("/config/k", "v", **fields)
+            self.assertEqual(self.attributes(agent.client()), self.attributes())
+        wanted = self.attributes()
+        agent.await_disk(revision)
+        self.kill_store()
+        agent.kill()
+        self.assertEqual(self.attributes(agent.start().client()), wanted)
+
+    def test_python_and_c_write_and_read_attributes(self):
+        script = f"""if True:
+            import holdfast
+            with holdfast.Client(endpoints=["{self.member.client}"]) as client:
+                client.put("/config/a", "v", ttl=3600, metadata="m")
+                assert client.put_if("/config/b", "v", 0, expires=4102444800).applied
+                assert not client.put_if("/config/b", "v", 0, ttl=1).applied
+                for entry in client.get("/config/a").entries + client.get("/config/b").entries:
+                    print((entry.expires, entry.metadata))"""
+        environment = {**ENVIRONMENT, "PYTHONPATH": f"{SOURCE}/client/python",
+                       "HOLDFAST_LIBRARY": str(next(BUILD.glob("*/libholdfast.so")))}
+        printed = subprocess.check_output([sys.executable, "-B", "-c", script], env=environment, text=True)
+        self.assertEqual(printed.splitlines(), list(map(str, self.attributes().values())))
+        self.assertEqual(self.attributes()["/config/b"], (4102444800, b""))
+
+
+class Members(ExpiryTest):
+    def test_a_member_that_joins_by_snapshot_can_expire_the_keys(self):
+        self.found_store()
+        self.store.put("/config/k", "v", holdfast_ttl=3600, holdfast_metadata=b"m")
+        for _ in range(members.ENTRIES_KEPT // 100 + 3):
+            for answer in [self.store.begin("Put", key=b"filler") for _ in range(100)]:
+                answer()
+        late = self.add(learner=True)
+        late.start()
+        eventually(lambda: late.metrics().get("holdfast_expiring_keys") == 1)
+        self.member.clock.set_ahead(7200)
+        eventually(lambda: late.metrics()["holdfast_expiring_keys"] == 0)
+        self.assertIsNone(self.client(late.client).local("/config/k").value)
+
+    @unittest.skipUnless(members.OLD, "HOLDFAST_OLD_SERVER is not set")
+    def test_nothing_is_written_until_every_member_is_upgraded(self):
+        new, _, old = self.found(members.NEW, members.NEW, members.old_program(type(self)))
+        for member in new, old:
+            done = run("holdfastctl", "--endpoints", member.client, "put", "/config/k", "v", "--ttl", "1h")
+            self.assertRegex(done.stderr, "FAILED_PRECONDITION.*upgrade")
+        with self.assertRaisesRegex(Refusal, "FAILED_PRECONDITION"):
+            self.client(new.client).put("/config/k", "v", holdfast_ttl=60)
+        self.assertEqual(self.attributes(self.client(old.client)), {})
+        old.stop()
+        old.start()
+        self.settle()
+        self.client(new.client).put("/config/k", "v", holdfast_ttl=60)
+
+
+if __name__ == "__main__":
+    main()

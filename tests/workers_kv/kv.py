@@ -1,0 +1,119 @@
+"""What the tests of Workers KV and of expiry share. Their arguments are the build and the source."""
+
+import contextlib
+import dataclasses
+import http.client
+import json
+import struct
+import sys
+from pathlib import Path
+from urllib.parse import quote
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "agent"))
+from agents import BUILD, NO_GUARDS, AgentTest, prefix  # noqa: E402
+from calls import connect  # noqa: E402
+from members import Member  # noqa: E402
+
+REST = "/client/v4/accounts/any/storage/kv/namespaces"
+MIB = 1 << 20
+ALL_OF_KV = prefix("/kv/", **NO_GUARDS)
+
+
+@dataclasses.dataclass
+class Response:
+    status: int
+    reason: str
+    headers: http.client.HTTPMessage
+    body: bytes
+
+    json = property(lambda self: json.loads(self.body))
+    result = property(lambda self: self.json["result"])
+    code = property(lambda self: (self.status, self.json["errors"][0]["code"]))
+    cache = property(lambda self: self.headers["CF-Cache-Status"])
+
+
+def request(address, method, target, body=None, headers=None) -> Response:
+    if isinstance(body, (dict, list)):
+        body = json.dumps(body)
+    with contextlib.closing(connect(address)) as connection:
+        connection.request(method, target, body, headers or {})
+        response = connection.getresponse()
+        return Response(response.status, response.reason, response.headers, response.read())
+
+
+@dataclasses.dataclass
+class Space:
+    """One namespace at one address."""
+
+    address: str
+    id: str
+    headers: dict = dataclasses.field(default_factory=dict)
+
+    prefix = property(lambda self: f"/kv/data/{self.id}/")
+
+    def at(self, address: str, **headers: str) -> "Space":
+        return Space(address, self.id, {name.replace("_", "-"): text for name, text in headers.items()})
+
+    def plain(self, method, rest, body=None, headers=None) -> Response:
+        return request(self.address, method, f"/kv/{self.id}/{rest}", body, {**self.headers, **(headers or {})})
+
+    def rest(self, method, rest, body=None, headers=None) -> Response:
+        return request(self.address, method, f"{REST}/{self.id}{rest}", body, {**self.headers, **(headers or {})})
+
+    def binding(self, method, rest, body=None) -> Response:
+        headers = {**self.headers, "Host": "fake-host", "Holdfast-Namespace": self.id}
+        return request(self.address, method, f"/{rest}", body, headers)
+
+    def get(self, key: str) -> Response:
+        return self.binding("GET", quote(key, safe=""))
+
+    def put(self, key: str, value, query: str = "") -> None:
+        response = self.binding("PUT", f"{quote(key, safe='')}?{query}", value)
+        assert response.status == 200, response
+
+    def names(self, query: str = "") -> list[str]:
+        names, cursor = [], ""
+        while True:
+            page = self.binding("GET", f"?{query}&cursor={cursor}").json
+            names += [key["name"] for key in page["keys"]]
+            if page["list_complete"]:
+                return names
+            cursor = page["cursor"]
+
+
+class WallClock:
+    """The wall clock of the processes that have `environment`."""
+
+    def __init__(self, file: Path) -> None:
+        self._file = file
+        file.write_bytes(bytes(8))
+        self.environment = {"LD_PRELOAD": f"{BUILD}/bin/libholdfast_wall_clock.so",
+                            "TEST_WALL_AHEAD_FILE": str(file), "ASAN_OPTIONS": "verify_asan_link_order=0"}
+
+    def set_ahead(self, seconds: int) -> None:
+        """Abseil extrapolates the time, so a process may take 2 s to notice."""
+        with self._file.open("r+b") as file:  # In place, because the process has mapped it.
+            file.write(struct.pack("q", seconds))
+
+
+class MemberWithClock(Member):
+    def __init__(self, test, name: str) -> None:
+        super().__init__(test, name)
+        self.clock = WallClock(test.folder / f"{name}.clock")
+
+    def run(self, command, env=None, cwd=None) -> None:
+        super().run(command, self.clock.environment, cwd)
+
+
+class KvTest(AgentTest):
+    def new_member(self, name: str) -> Member:
+        return MemberWithClock(self, name)
+
+    def namespace(self, title: str = "test", headers=None, **fields) -> Space:
+        response = request(self.member.client, "POST", REST, {"title": title, **fields}, headers)
+        self.assertEqual(response.status, 200, response)
+        return Space(self.member.client, response.result["id"], headers or {})
+
+    def stored(self, begin: str) -> list:
+        """The records under a prefix, without their values."""
+        return list(self.store.get(begin, keys_only=True).body.kvs)

@@ -1,0 +1,112 @@
+#!/usr/bin/python3
+"""Workers KV through the agent and at a member while the cluster is in trouble.
+
+outage_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent)
+"""
+
+import signal
+
+from kv import ALL_OF_KV, MIB, KvTest, WallClock
+
+from agents import eventually, main, prefix
+from calls import fetch, span
+
+
+class Outages(KvTest):
+    def test_the_agent_serves_every_kind_of_read_without_the_store_and_after_a_restart(self):
+        self.found_store(3)
+        agent = self.agent(ALL_OF_KV)
+        kv = self.namespace().at(agent.address)
+        large = self.random.randbytes(25 * MIB)
+        kv.put("large", large)
+        kv.put("session", "ann", "expiration_ttl=3600")
+        self.assertEqual(kv.plain("PUT", "k", "v", {"CF-KV-Metadata": "[1]"}).status, 200)
+        eventually(lambda: kv.get("k").cache == "HIT" and kv.get("k").status == 200)
+        agent.await_disk(self.store.get("k").revision, "/kv/")
+
+        def check_reads(names):
+            self.assertEqual((kv.get("k").body, kv.get("k").headers["CF-KV-Metadata"]), (b"v", "[1]"))
+            self.assertEqual((kv.get("none").status, kv.get("none").cache), (404, "STALE"))
+            self.assertTrue(kv.get("large").body == large)
+            self.assertEqual(kv.names("key_count_limit=1"), names)
+            self.assertEqual(kv.binding("POST", "bulk/get", {"keys": ["k"]}).json, {"k": "v"})
+            self.assertEqual(kv.rest("GET", "/values/k").cache, "STALE")
+            self.assertEqual(kv.at(kv.address, Holdfast_Max_Age_Ms="1000").get("k").status, 503)
+
+        for member in self.members:
+            member.signal(signal.SIGSTOP)
+        eventually(lambda: kv.get("k").cache == "STALE")
+        check_reads(["k", "large", "session"])
+        self.kill_store()
+        agent.kill()
+        clock = WallClock(self.folder / "agent.clock")
+        agent.environment.update(clock.environment)
+        agent.start()
+        check_reads(["k", "large", "session"])
+        response = kv.binding("PUT", "k", "new")
+        self.assertEqual(response.status, 503)
+        self.assertIn("the write was not done", response.reason)
+        # It has not heard the cluster's time since its start, so it goes by its own clock.
+        clock.set_ahead(3700)
+        eventually(lambda: kv.get("session").status == 404)
+        self.assertEqual(kv.names(), ["k", "large"])
+        self.revive_store()
+        eventually(lambda: kv.get("session").status == 200 and kv.get("k").cache == "HIT")
+
+    def test_a_policy_limits_the_age(self):
+        self.found_store()
+        kv = self.namespace()
+        kv.put("k", "v")
+        agent = self.agent(prefix("/kv/ns/"), prefix(kv.prefix, policy="fail-closed", max_age="2s"))
+        self.assertEqual(kv.at(agent.address).get("k").body, b"v")
+        self.assertIn("warning: /kv/title/ is not mirrored", fetch(agent.address, "/readyz").text)
+        self.kill_store()
+        eventually(lambda: kv.at(agent.address).get("k").status == 503)
+
+    def test_the_last_member_serves_workers_but_not_the_rest_api(self):
+        self.found_store(3)
+        kv = self.namespace()
+        kv.put("k", "v")
+        through_agent = kv.at(self.agent().address)  # It does not mirror the namespace.
+        for member in self.members[1:]:
+            member.kill()
+        eventually(lambda: kv.get("k").cache == "STALE")
+        eventually(lambda: through_agent.get("k").body == b"v")
+        self.assertEqual(kv.get("k").body, b"v")
+        self.assertEqual(kv.rest("GET", "/values/k").code, (503, 90503))
+
+    def test_a_rejected_update_does_not_reach_a_worker(self):
+        self.found_store()
+        kv = self.namespace(prefix="/config/")
+        kv.put("k", "good")
+        worker = kv.at(self.agent(ALL_OF_KV, prefix(check=self.refusing_check())).address)
+        kv.put("k", "bad")
+        eventually(lambda: worker.get("k").cache == "STALE")
+        self.assertEqual(worker.get("k").body, b"good")
+
+    def test_the_agent_checks_tokens_or_lends_its_identity(self):
+        (self.folder / "root").write_text("secret")
+        self.found_store(1, f"--root-password-file={self.folder}/root")
+        self.store.token = self.store.ask("Authenticate", name="root", password="secret").body.token
+        kv = self.namespace(headers={"Authorization": f"Bearer {self.store.token}"})
+        self.store.ask("UserAdd", name="edge", password="password")
+        self.store.ask("RoleAdd", name="edge")
+        self.store.ask("UserGrantRole", user="edge", role="edge")
+        self.store.ask("RoleGrantPermission", name="edge", perm={"permType": "READWRITE", **span("/kv/")})
+        agent = self.new_agent(ALL_OF_KV, credentials={"user": "edge", "password": "password"})
+        by_token = agent.listen(readers="by-token")
+        lent = kv.at(agent.listen(address=f"unix:{self.folder}/agent.sock", identity="agent"))
+        agent.start().await_store()
+        eventually(lambda: lent.get("k").status == 404)
+        lent.put("k", "v", "expiration_ttl=60")
+        self.assertEqual(kv.at(agent.address).binding("PUT", "k", "v").status, 401)
+        known = kv.at(by_token, X_Auth_Email="edge", X_Auth_Key="password")
+        eventually(lambda: known.get("k").body == b"v")
+        self.assertEqual(kv.at(by_token).get("k").status, 401)
+        self.kill_store()
+        self.assertEqual([known.get("k").body, lent.get("k").body], [b"v", b"v"])
+        self.assertNotEqual(kv.at(by_token, Authorization="Bearer unknown").get("k").status, 200)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,48 @@
+// How the Workers KV handler reaches the keys: by calls of the etcd API to its own process, a
+// member or an agent. Permissions, the audit log and mirrors therefore apply as to any other call.
+#pragma once
+
+#include <grpcpp/support/byte_buffer.h>
+
+#include <functional>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/time/time.h"
+#include "wire/grpc/inner_channel.h"
+
+namespace holdfast::workers_kv {
+
+using CallMetadata = std::vector<std::pair<std::string, std::string>>;
+
+inline constexpr std::string_view kRangeMethod = "/etcdserverpb.KV/Range";
+// Called only for the cluster's time, in its trailers. Nothing else of it reaches a client.
+inline constexpr std::string_view kTimeMethod = "/etcdserverpb.Maintenance/Status";
+
+struct BackendCall {
+  std::string_view method;  // Always a constant.
+  grpc::ByteBuffer request;
+  CallMetadata metadata;
+  absl::Duration timeout;
+};
+
+struct BackendReply {
+  absl::Status status;
+  grpc::ByteBuffer response = {};
+  CallMetadata trailers = {};
+
+  // Returns an empty string if there is no such trailer.
+  std::string_view Trailer(std::string_view name) const;
+};
+
+// Never blocks, and calls `done` exactly once, on any thread.
+using Backend = std::function<void(BackendCall call, std::function<void(BackendReply)> done)>;
+
+// Calls fail with "server stopped" once the channel is closed.
+Backend ChannelBackend(std::shared_ptr<server::InnerChannel> channel);
+
+}  // namespace holdfast::workers_kv

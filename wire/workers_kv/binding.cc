@@ -1,0 +1,169 @@
+#include "wire/workers_kv/binding.h"
+
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/strings.h"
+#include "wire/workers_kv/limits.h"
+#include "wire/workers_kv/namespaces.h"
+#include "wire/workers_kv/reads.h"
+#include "wire/workers_kv/responses.h"
+#include "wire/workers_kv/route.h"
+#include "wire/workers_kv/writes.h"
+
+namespace holdfast::workers_kv {
+namespace {
+
+using server::HttpRequest;
+using server::HttpResponse;
+using BindingResult = absl::StatusOr<HttpResponse>;
+
+constexpr size_t kReasonBytesMax = 400;
+
+struct BindingTarget {
+  std::string namespace_name;
+  std::string path;  // Behind the namespace, and not decoded.
+  std::string metadata;
+  bool from_worker = false;
+};
+
+// Miniflare posts to the namespace, and puts the Worker's request into headers.
+absl::StatusOr<BindingTarget> TargetOf(HttpRequest* request) {
+  BindingTarget target;
+  target.metadata = request->Header("CF-KV-Metadata");
+  std::string_view path = request->raw_path;
+  if (DialectOf(*request) == Dialect::kWorkerd) {
+    target.namespace_name = request->Header(kNamespaceHeader);
+    target.path = path.substr(1);
+    target.from_worker = true;
+    return target;
+  }
+  path.remove_prefix(kPlainPath.size());
+  target.namespace_name = server::PercentDecoded(TakeSegment(&path));
+  target.path = path;
+  if (request->HasQuery("MF-Binding")) return BadRequest("Miniflare's RPC is not supported");
+  const std::string_view url = request->Header("MF-URL");
+  if (url.empty()) return target;
+  HttpRequest inner;
+  if (!server::ParseTarget(url, &inner)) return BadRequest("MF-URL is not a URL");
+  request->query = std::move(inner.query);
+  target.path = inner.raw_path.substr(1);
+  target.metadata = request->Header("MF-Header-CF-KV-Metadata");
+  target.from_worker = true;
+  return target;
+}
+
+ReadLevel LevelOf(std::optional<int64_t> cache_ttl) {
+  return {absl::Seconds(cache_ttl.value_or(kCacheTtlSecondsDefault))};
+}
+
+Task<BindingResult> BindingGet(Store& store, const Namespace& space, const std::string& key,
+                               const HttpRequest& request) {
+  const Number cache_ttl = NumberInQuery(request, "cache_ttl", kCacheTtlSecondsMin, INT32_MAX);
+  if (!cache_ttl.ok()) co_return cache_ttl.status();
+  const ReadLevel level = LevelOf(*cache_ttl);
+  absl::StatusOr<Lookup> found = co_await Get(store, space, key, level, /*with_value=*/true);
+  if (!found.ok()) co_return found.status();
+  std::optional<Pair>& pair = found->pair;
+  HttpResponse response = pair ? ValueResponse(std::move(pair->value)) : BindingError(NoSuchKey());
+  AddCacheStatus(found->cache_status, &response);
+  if (pair && !pair->metadata.empty()) {
+    response.headers.emplace_back("CF-KV-Metadata",
+                                  Dump(MetadataAsJson(pair->metadata), /*ascii_only=*/true));
+  }
+  if (pair && pair->expires != 0) {
+    response.headers.emplace_back("CF-Expiration", std::to_string(pair->expires));
+  }
+  co_return response;
+}
+
+Task<BindingResult> BindingList(Store& store, const Namespace& space, const HttpRequest& request) {
+  if (request.HasQuery("limit")) co_return BadRequest("limit is unknown: use key_count_limit");
+  const ReadLevel level = LevelOf(std::nullopt);
+  absl::StatusOr<Page> page = co_await List(store, space, request, "key_count_limit", level);
+  if (!page.ok()) co_return page.status();
+  // workerd parses the metadata of a list once more.
+  for (Json& entry : page->keys) {
+    if (Json* const metadata = MemberOf(entry, "metadata")) *metadata = Dump(*metadata);
+  }
+  Json body;
+  body["list_complete"] = page->cursor.empty();
+  if (!page->cursor.empty()) body["cursor"] = page->cursor;
+  body["keys"] = std::move(page->keys);
+  HttpResponse response = JsonResponse(Dump(body));
+  AddCacheStatus(page->cache_status, &response);
+  co_return response;
+}
+
+Task<BindingResult> BindingBulkGet(Store& store, const Namespace& space,
+                                   const HttpRequest& request) {
+  if (absl::Status status = co_await store.LeaveNetworkThreadFor(request.body.size());
+      !status.ok()) {
+    co_return status;
+  }
+  const absl::StatusOr<BulkGet> wanted = BulkGet::Parse(request.body);
+  if (!wanted.ok()) co_return wanted.status();
+  const ReadLevel level = LevelOf(wanted->cache_ttl);
+  absl::StatusOr<BulkValues> values = co_await GetMany(store, space, *wanted, level);
+  if (!values.ok()) co_return values.status();
+  HttpResponse response = JsonResponse(std::move(values->json));
+  AddCacheStatus(values->cache_status, &response);
+  co_return response;
+}
+
+Task<BindingResult> ServeTarget(Store& store, const BindingTarget& target, HttpRequest& request) {
+  const absl::StatusOr<Namespace> space = co_await FindNamespace(store, target.namespace_name);
+  if (!space.ok()) co_return space.status();
+  store.UseNamespace(*space);
+  if (target.path.empty() && IsRead(request))
+    co_return co_await BindingList(store, *space, request);
+  if (target.path == "bulk/get" && request.method == "POST") {
+    co_return co_await BindingBulkGet(store, *space, request);
+  }
+  const std::string key = server::PercentDecoded(target.path);
+  absl::Status status = CheckKey(key);
+  if (!status.ok()) co_return status;
+  if (IsRead(request)) co_return co_await BindingGet(store, *space, key, request);
+
+  Written written;
+  if (request.method == "DELETE") {
+    const std::vector<std::string> keys(1, key);
+    written = co_await Delete(store, *space, keys);
+  } else if (request.method == "PUT") {
+    std::vector<Pair> pairs(1);
+    pairs[0].key = key;
+    pairs[0].value = std::move(request.body);
+    status = pairs[0].SetExpiry(request);
+    if (!target.metadata.empty()) status.Update(pairs[0].SetMetadata(target.metadata));
+    if (!status.ok()) co_return status;
+    written = co_await Put(store, *space, pairs);
+  } else {
+    written.status = WrongMethod(request, "GET, PUT or DELETE");
+  }
+  if (!written.status.ok()) co_return written.status;
+  co_return HttpResponse();
+}
+
+}  // namespace
+
+Task<HttpResponse> ServeBinding(Store& store, HttpRequest& request) {
+  const absl::StatusOr<BindingTarget> target = TargetOf(&request);
+  if (!target.ok()) co_return BindingError(target.status());
+  BindingResult response = co_await ServeTarget(store, *target, request);
+  if (response.ok()) co_return *std::move(response);
+  HttpResponse error = BindingError(response.status());
+  // A Worker would take a 404 for a missing key, and a misspelled namespace for an empty one.
+  if (target->from_worker && error.status == 404) error.status = 400;
+  co_return error;
+}
+
+HttpResponse BindingError(const absl::Status& error) {
+  HttpResponse response = server::PlainError(HttpStatusOf(error), base::Message(error));
+  // The exception in the Worker shows the reason phrase. workerd never reads the body.
+  response.reason = base::Printable(base::Message(error), kReasonBytesMax);
+  return response;
+}
+
+}  // namespace holdfast::workers_kv

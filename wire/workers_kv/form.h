@@ -1,0 +1,18 @@
+// The multipart/form-data body (RFC 7578) in which Cloudflare's clients send a value with its
+// metadata.
+#pragma once
+
+#include <string_view>
+
+#include "absl/status/status.h"
+#include "wire/workers_kv/input.h"
+
+namespace holdfast::workers_kv {
+
+bool IsForm(std::string_view content_type);
+
+// Sets the value and the metadata of `pair`. The metadata is either one field of JSON, or fields
+// such as `metadata[list][]`, from which an object of strings is rebuilt (Workers KV C7).
+absl::Status ParseForm(std::string_view content_type, std::string_view body, Pair* pair);
+
+}  // namespace holdfast::workers_kv

@@ -1,0 +1,84 @@
+#include "wire/workers_kv/handler.h"
+
+#include <condition_variable>
+#include <mutex>
+#include <utility>
+
+#include "wire/workers_kv/binding.h"
+#include "wire/workers_kv/limits.h"
+#include "wire/workers_kv/rest.h"
+#include "wire/workers_kv/route.h"
+#include "wire/workers_kv/store.h"
+
+namespace holdfast::workers_kv {
+namespace {
+
+// Every response may quote keys or values. These keep browsers and shared caches away from them.
+// The HTTP server adds "X-Content-Type-Options: nosniff" to every response.
+void AddProtectiveHeaders(server::HttpResponse* response) {
+  server::HttpHeaders& headers = response->headers;
+  headers.emplace_back("Content-Security-Policy", "sandbox; default-src 'none'");
+  headers.emplace_back("Cross-Origin-Resource-Policy", "same-origin");
+  headers.emplace_back("Cache-Control", "no-store");
+  if (response->status == 429) headers.emplace_back("Retry-After", "1");
+}
+
+Task<server::HttpResponse> Serve(SharedState* shared, server::HttpRequest& request) {
+  const bool is_rest = DialectOf(request) == Dialect::kRest;
+  Store store(shared);
+  absl::Status status = store.ActFor(request);
+  if (status.ok()) status = store.Reserve(request.body.size());
+  if (!status.ok()) co_return is_rest ? RestError(status) : BindingError(status);
+  if (is_rest) co_return co_await ServeRest(store, request);
+  co_return co_await ServeBinding(store, request);
+}
+
+}  // namespace
+
+struct Handler::State {
+  Detached Run(server::HttpRequest request, Respond respond) {
+    server::HttpResponse response = co_await Serve(&shared, request);
+    AddProtectiveHeaders(&response);
+    std::exchange(respond, nullptr)(std::move(response));
+    const std::lock_guard lock(mutex);
+    if (--running == 0) idle.notify_all();
+  }
+
+  std::mutex mutex;
+  std::condition_variable idle;
+  size_t running = 0;
+  SharedState shared;
+};
+
+Handler::Handler(Options options) : state_(std::make_unique<State>()) {
+  state_->shared.backend = std::move(options.backend);
+  state_->shared.clock = options.clock;
+  state_->shared.wall_clock = std::move(options.wall_clock);
+}
+
+Handler::~Handler() {
+  std::unique_lock lock(state_->mutex);
+  state_->idle.wait(lock, [this] { return state_->running == 0; });
+}
+
+bool Handler::Serves(const server::HttpRequest& request) { return DialectOf(request).has_value(); }
+
+size_t Handler::BodyBytesMax(const server::HttpRequest& request) {
+  const std::optional<Dialect> dialect = DialectOf(request);
+  if (!dialect.has_value()) return 0;
+  const std::string_view path = request.raw_path;
+  const bool bulk =
+      dialect == Dialect::kRest && (path.ends_with("/bulk") || path.ends_with("/bulk/delete"));
+  // A value that is slightly too large gets the handler's message, which a Worker can read.
+  return bulk ? kBulkBytesMax : kValueBytesMax + kFormOverheadBytesMax;
+}
+
+void Handler::Handle(server::HttpRequest request, Respond respond) {
+  {
+    const std::lock_guard lock(state_->mutex);
+    ++state_->running;
+  }
+  state_->Run(std::move(request), std::move(respond));
+}
+
+}  // namespace holdfast::workers_kv

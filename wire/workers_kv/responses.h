@@ -1,0 +1,37 @@
+// The parts of a response that both protocols share.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "absl/status/status.h"
+#include "wire/http_message.h"
+#include "wire/workers_kv/errors.h"
+#include "wire/workers_kv/store.h"
+
+namespace holdfast::workers_kv {
+
+inline server::HttpResponse JsonResponse(std::string json) {
+  return {.content_type = "application/json", .body = std::move(json)};
+}
+
+// Whatever a value holds, a browser saves it and does not display or run it.
+inline server::HttpResponse ValueResponse(std::string value) {
+  return {.content_type = "application/octet-stream",
+          .body = std::move(value),
+          .headers = {{"Content-Disposition", "attachment"}}};
+}
+
+inline void AddCacheStatus(CacheStatus status, server::HttpResponse* response) {
+  response->headers.emplace_back("CF-Cache-Status", ToString(status));
+}
+
+inline absl::Status WrongMethod(const server::HttpRequest& request, std::string_view allowed) {
+  return HttpError(405, request.method + " is not allowed here: use " + std::string(allowed));
+}
+
+inline bool IsRead(const server::HttpRequest& request) {
+  return request.method == "GET" || request.method == "HEAD";
+}
+
+}  // namespace holdfast::workers_kv

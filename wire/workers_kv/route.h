@@ -1,0 +1,56 @@
+// Which requests belong to the Workers KV interface, and what they name. A path is split first and
+// decoded afterwards, once, and it is never normalized: `a%2F..%2Fb` is a key.
+#pragma once
+
+#include <cstddef>
+#include <optional>
+#include <string_view>
+
+#include "wire/http_message.h"
+
+namespace holdfast::workers_kv {
+
+// workerd adds it to each request. With it, every path is a key.
+inline constexpr std::string_view kNamespaceHeader = "Holdfast-Namespace";
+inline constexpr std::string_view kPlainPath = "/kv/";
+inline constexpr std::string_view kRestPath = "/client/v4/";
+
+enum class Dialect { kWorkerd, kPlain, kRest };
+
+// Returns nullopt for a request to another part of the server.
+inline std::optional<Dialect> DialectOf(const server::HttpRequest& request) {
+  for (const auto& [name, value] : request.headers) {
+    if (server::EqualsIgnoringCase(name, kNamespaceHeader)) return Dialect::kWorkerd;
+  }
+  if (request.raw_path.starts_with(kPlainPath)) return Dialect::kPlain;
+  if (request.raw_path.starts_with(kRestPath)) return Dialect::kRest;
+  return std::nullopt;
+}
+
+// workerd always sends this Host. A web page reaches a server under it only if the user's own
+// resolver points the name there.
+inline bool IsFromWorkerd(const server::HttpRequest& request) {
+  return request.Header("Host") == "fake-host" && DialectOf(request) == Dialect::kWorkerd;
+}
+
+// workerd sends a binding's requests with this header. Without a namespace, they would get a
+// refusal that says nothing to the Worker.
+inline std::optional<server::HttpResponse> RefuseWithoutNamespace(
+    const server::HttpRequest& request) {
+  if (request.Header("CF-KV-FLPROD-405").empty() || DialectOf(request).has_value()) {
+    return std::nullopt;
+  }
+  constexpr char kWhy[] = "add the header Holdfast-Namespace to the binding's injectRequestHeaders";
+  server::HttpResponse response = server::PlainError(400, kWhy);
+  response.reason = kWhy;
+  return response;
+}
+
+// Removes the first segment of a path and its slash, and returns the segment.
+inline std::string_view TakeSegment(std::string_view* path) {
+  const std::string_view segment = path->substr(0, path->find('/'));
+  path->remove_prefix(segment.size() + (segment.size() < path->size() ? 1 : 0));
+  return segment;
+}
+
+}  // namespace holdfast::workers_kv

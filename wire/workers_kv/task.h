@@ -1,0 +1,111 @@
+// Coroutines for requests that make several calls to the store without blocking a thread.
+//
+// A Task starts when it is awaited, and continues on the thread that completes what it waits for.
+// The caller is suspended until the task ends, so parameters may be references. GCC 12 destroys
+// some temporaries of a co_await expression twice, so give every argument a name first.
+#pragma once
+
+#include <atomic>
+#include <coroutine>
+#include <exception>
+#include <functional>
+#include <optional>
+#include <utility>
+
+#include "base/work_thread.h"
+
+namespace holdfast::workers_kv {
+
+template <class T>
+class [[nodiscard]] Task {
+ public:
+  struct promise_type;
+  using Handle = std::coroutine_handle<promise_type>;
+
+  struct ResumeCaller : std::suspend_always {
+    std::coroutine_handle<> await_suspend(Handle task) noexcept { return task.promise().caller; }
+  };
+  struct promise_type {
+    std::optional<T> result;
+    std::coroutine_handle<> caller;
+
+    Task get_return_object() { return Task(Handle::from_promise(*this)); }
+    std::suspend_always initial_suspend() noexcept { return {}; }
+    ResumeCaller final_suspend() noexcept { return {}; }
+    void return_value(T value) { result.emplace(std::move(value)); }
+    void unhandled_exception() { std::terminate(); }
+  };
+
+  Task(Task&& other) noexcept : handle_(std::exchange(other.handle_, nullptr)) {}
+  ~Task() {
+    if (handle_) handle_.destroy();
+  }
+
+  bool await_ready() const { return false; }
+  std::coroutine_handle<> await_suspend(std::coroutine_handle<> caller) {
+    handle_.promise().caller = caller;
+    return handle_;
+  }
+  T await_resume() { return *std::move(handle_.promise().result); }
+
+ private:
+  explicit Task(Handle handle) : handle_(handle) {}
+  Handle handle_;
+};
+
+// The outermost coroutine. It starts at once and frees itself, so it must own its parameters.
+struct Detached {
+  struct promise_type {
+    Detached get_return_object() { return {}; }
+    std::suspend_never initial_suspend() noexcept { return {}; }
+    std::suspend_never final_suspend() noexcept { return {}; }
+    void return_void() {}
+    void unhandled_exception() { std::terminate(); }
+  };
+};
+
+// Turns a callback into something to await. The callback must be called exactly once, on any
+// thread, before or after the coroutine begins to wait.
+template <class T>
+class Completion {
+ public:
+  std::function<void(T)> Callback() {
+    return [this](T result) {
+      result_.emplace(std::move(result));
+      if (other_has_arrived_.exchange(true)) waiting_.resume();
+    };
+  }
+
+  bool await_ready() const { return false; }
+  bool await_suspend(std::coroutine_handle<> waiting) {
+    waiting_ = waiting;
+    return !other_has_arrived_.exchange(true);
+  }
+  T await_resume() { return *std::move(result_); }
+
+ private:
+  std::optional<T> result_;
+  std::coroutine_handle<> waiting_;
+  std::atomic<bool> other_has_arrived_ = false;
+};
+
+// Moves the coroutine to a thread. The result is false if the thread has too much to do.
+class ContinueOn {
+ public:
+  explicit ContinueOn(base::WorkThread* thread) : thread_(thread) {}
+
+  bool await_ready() const { return false; }
+  bool await_suspend(std::coroutine_handle<> waiting) {
+    // Once the job is posted, this object may be gone.
+    if (thread_->TryPost([waiting](std::atomic<bool>*) { waiting.resume(); })) return true;
+    moved_ = false;
+    return false;
+  }
+  bool await_resume() const { return moved_; }
+
+ private:
+  base::WorkThread* const thread_;
+  bool moved_ = true;
+};
+
+}  // namespace holdfast::workers_kv

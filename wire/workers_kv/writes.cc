@@ -1,0 +1,177 @@
+#include "wire/workers_kv/writes.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/crc32c.h"
+#include "base/key_attributes.h"
+#include "base/prefix_end.h"
+#include "base/user_text.h"
+#include "wire/workers_kv/errors.h"
+#include "wire/workers_kv/limits.h"
+#include "wire/workers_kv/namespaces.h"
+
+namespace holdfast::workers_kv {
+namespace {
+
+using etcdserverpb::PutRequest;
+using etcdserverpb::TxnRequest;
+using etcdserverpb::TxnResponse;
+
+// A key takes two operations, and a transaction may have 128 by default.
+constexpr size_t kKeysPerBatch = 50;
+// The parts of an upload that is never committed expire after this time.
+constexpr int64_t kUncommittedPartSeconds = 3600;
+// A client computes `expiration` a moment before the request arrives.
+constexpr int64_t kExpirationSlackSeconds = 2;
+
+bool NeedsParts(const Namespace& space, const Pair& pair) {
+  return space.owns_prefix() &&
+         (pair.value.size() > kPartBytes || Manifest::LooksLikeOne(pair.value));
+}
+
+absl::Status CheckPair(const Namespace& space, const Pair& pair, int64_t now) {
+  const size_t limit = space.owns_prefix() ? kValueBytesMax : kPartBytes;
+  if (pair.value.size() > limit) {
+    return HttpError(
+        413, fmt::format("Value length of {} exceeds limit of {}{}", pair.value.size(), limit,
+                         space.owns_prefix() ? "" : " for a namespace with a prefix"));
+  }
+  if (pair.expires == 0 || pair.expires + kExpirationSlackSeconds >= now + kTtlSecondsMin) {
+    return absl::OkStatus();
+  }
+  return BadRequest(fmt::format(
+      "Invalid expiration of {}: it must be at least {} seconds after the current time, {}",
+      pair.expires, kTtlSecondsMin, now));
+}
+
+void SetAttributes(const Pair& pair, PutRequest* put) {
+  put->set_holdfast_ttl(pair.ttl);
+  put->set_holdfast_expires(pair.expires);
+  if (!put->ignore_value()) put->set_holdfast_metadata(pair.metadata);
+  if (base::HasAttributes(*put)) base::RequireAttributes(put);
+}
+
+void DeleteParts(const Namespace& space, const std::string& key, TxnRequest* txn) {
+  if (!space.owns_prefix()) return;
+  const std::string prefix = space.PartsPrefix(key);
+  AddDelete(prefix, prefix + '\xff', txn);
+}
+
+Task<absl::Status> Commit(Store& store, const Namespace& space, const TxnRequest& txn) {
+  const absl::StatusOr<TxnResponse> response = co_await store.Write(txn);
+  if (!response.ok()) co_return response.status();
+  co_return response->succeeded() ? absl::OkStatus() : ForgetNamespace(store, space);
+}
+
+// Makes the uploaded parts the key's value, with its expiry, and deletes all its other parts.
+TxnRequest CommitOfParts(const Namespace& space, const Pair& pair, const Manifest& manifest) {
+  TxnRequest txn = TransactionIn(space);
+  SetAttributes(pair, AddPut(space.StoreKey(pair.key), manifest.Encode(), &txn));
+  for (size_t part = 0; part < manifest.parts(); ++part) {
+    RequireExists(manifest.PartKey(space, pair.key, part), true, &txn);
+    PutRequest* const put = AddPut(manifest.PartKey(space, pair.key, part), "", &txn);
+    put->set_ignore_value(true);
+    SetAttributes(pair, put);
+  }
+  const std::string all = space.PartsPrefix(pair.key);
+  const std::string own = manifest.PartsPrefix(space, pair.key);
+  AddDelete(all, own, &txn);
+  AddDelete(base::PrefixEnd(own), all + '\xff', &txn);
+  etcdserverpb::RangeRequest* const current = txn.add_failure()->mutable_request_range();
+  current->set_key(space.StoreKey(pair.key));
+  current->set_keys_only(true);
+  return txn;
+}
+
+Task<absl::Status> PutInParts(Store& store, const Namespace& space, const Pair& pair) {
+  if (absl::Status status = co_await store.LeaveNetworkThreadFor(pair.value.size()); !status.ok()) {
+    co_return status;
+  }
+  Manifest manifest;
+  manifest.upload = RandomId();
+  manifest.bytes = pair.value.size();
+  manifest.crc32c = base::Crc32c(pair.value);
+  int64_t first_revision = 0;
+  for (size_t part = 0; part < manifest.parts(); ++part) {
+    TxnRequest txn = TransactionIn(space);
+    PutRequest* const put = AddPut(manifest.PartKey(space, pair.key, part),
+                                   pair.value.substr(part * kPartBytes, kPartBytes), &txn);
+    put->set_holdfast_ttl(kUncommittedPartSeconds);
+    base::RequireAttributes(put);
+    const absl::StatusOr<TxnResponse> written = co_await store.Write(txn);
+    if (!written.ok()) co_return written.status();
+    if (!written->succeeded()) co_return ForgetNamespace(store, space);
+    if (part == 0) first_revision = written->header().revision();
+  }
+  const TxnRequest txn = CommitOfParts(space, pair, manifest);
+  const absl::StatusOr<TxnResponse> response = co_await store.Write(txn);
+  if (!response.ok() || response->succeeded()) co_return response.status();
+  // If the key was written during the upload, this write counts as having come just before that one
+  // (Workers KV C3).
+  const etcdserverpb::RangeResponse& current = response->responses(0).response_range();
+  if (current.kvs_size() > 0 && current.kvs(0).mod_revision() > first_revision) {
+    co_return absl::OkStatus();
+  }
+  co_return HttpError(409,
+                      "the write was not done (the key or its namespace was deleted meanwhile)");
+}
+
+}  // namespace
+
+Task<Written> Put(Store& store, const Namespace& space, std::vector<Pair>& pairs) {
+  Written written;
+  int64_t now = 0;
+  if (std::ranges::any_of(pairs, [](const Pair& pair) { return pair.expires != 0; })) {
+    now = co_await store.Now(/*may_wait=*/true);
+  }
+  for (const Pair& pair : pairs) {
+    written.status = CheckPair(space, pair, now);
+    if (written.status.ok()) continue;
+    if (pairs.size() > 1) {
+      written.status = InContext(fmt::format("key '{}'", base::Legible(pair.key)), written.status);
+    }
+    co_return written;
+  }
+
+  while (written.count < pairs.size()) {
+    size_t end = written.count;
+    TxnRequest txn = TransactionIn(space);
+    for (size_t bytes = 0; end < std::min(pairs.size(), written.count + kKeysPerBatch); ++end) {
+      Pair& pair = pairs[end];
+      bytes += pair.value.size();
+      if (bytes > kPartBytes || NeedsParts(space, pair)) break;
+      SetAttributes(pair, AddPut(space.StoreKey(pair.key), std::move(pair.value), &txn));
+      DeleteParts(space, pair.key, &txn);
+    }
+    if (end > written.count) {
+      written.status = co_await Commit(store, space, txn);
+    } else {
+      written.status = co_await PutInParts(store, space, pairs[end]);
+      ++end;
+    }
+    if (!written.status.ok()) break;
+    written.count = end;
+  }
+  co_return written;
+}
+
+Task<Written> Delete(Store& store, const Namespace& space, const std::vector<std::string>& keys) {
+  Written written;
+  while (written.count < keys.size()) {
+    const size_t end = std::min(keys.size(), written.count + kKeysPerBatch);
+    TxnRequest txn = TransactionIn(space);
+    for (size_t i = written.count; i < end; ++i) {
+      AddDelete(space.StoreKey(keys[i]), "", &txn);
+      DeleteParts(space, keys[i], &txn);
+    }
+    written.status = co_await Commit(store, space, txn);
+    if (!written.status.ok()) break;
+    written.count = end;
+  }
+  co_return written;
+}
+
+}  // namespace holdfast::workers_kv
