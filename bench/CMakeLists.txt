@@ -31,6 +31,7 @@ add_library(holdfast_bench_lib STATIC
   load/schedule.cc load/thread_usage.cc load/time_series.cc load/workload.cc
   harness/account_set.cc harness/agent_process.cc harness/auth_calls.cc harness/crowd.cc
   harness/drill_load.cc harness/go_load.cc harness/goals.cc harness/html_report.cc
+  harness/http_client.cc
   harness/lease_streams.cc harness/metrics_page.cc harness/options.cc harness/options_check.cc
   harness/plot.cc harness/put_load.cc harness/raw_calls.cc harness/report.cc harness/session.cc
   harness/side_by_side.cc harness/watch_message.cc harness/watchers.cc
@@ -39,7 +40,7 @@ add_library(holdfast_bench_lib STATIC
   suites/catchup.cc suites/changes.cc suites/changes_notes.cc suites/client_port.cc
   suites/compaction.cc suites/compare.cc suites/compare_report.cc suites/failover.cc suites/lease.cc
   suites/members.cc suites/mirror.cc suites/scale.cc suites/sites.cc suites/watch.cc
-  suites/write_path.cc
+  suites/agent_http.cc suites/expiring_keys.cc suites/write_path.cc
   scaling/exchange_load.cc scaling/fan_out_model.cc scaling/model_command.cc scaling/scale_model.cc
   scaling/scale_parameters.cc scaling/scale_simulation.cc scaling/stage_cost.cc)
 target_link_libraries(holdfast_bench_lib
@@ -48,9 +49,10 @@ target_link_libraries(holdfast_bench_lib
   PRIVATE absl::function_ref holdfast_deps::crypt holdfast_deps::nghttp2 holdfast_deps::cairo)
 
 # The services in other languages are built into the drills.
-foreach(language js py)
-  set(script ${CMAKE_CURRENT_SOURCE_DIR}/drills/services/config_reader.${language})
-  file(READ ${script} config_reader_${language})
+foreach(name config_reader.js config_reader.py config_worker.js)
+  set(script ${CMAKE_CURRENT_SOURCE_DIR}/drills/services/${name})
+  string(REPLACE . _ variable ${name})
+  file(READ ${script} ${variable})
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${script})
 endforeach()
 configure_file(drills/service_scripts.cc.in service_scripts.cc @ONLY)
@@ -68,7 +70,7 @@ add_library(holdfast_drills STATIC
   drills/repair.cc drills/request_rate.cc drills/restore.cc drills/revoked.cc
   drills/rights_cut_off.cc drills/run_program.cc drills/server_view.cc drills/service.cc
   drills/service_process.cc drills/standard.cc drills/store.cc drills/timeline.cc
-  drills/unavailable.cc
+  drills/june_12_worker.cc drills/unavailable.cc
   ${CMAKE_CURRENT_BINARY_DIR}/service_scripts.cc)
 target_link_libraries(holdfast_drills PUBLIC holdfast_bench_lib)
 # The drills mostly wait. Not -O0: the linker would give its slow copies of templates to the load.

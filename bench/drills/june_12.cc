@@ -138,6 +138,10 @@ absl::Status June12Replay::StartAgent() {
   auto town = AgentTown::Start(run_, *store_, histories_.at(Need::kConfig));
   if (!town.ok()) return town.status();
   agent_ = *std::move(town);
+  auto worker = WorkerService::Start(run_, *store_);
+  if (worker.ok()) worker_ = *std::move(worker);
+  if (!absl::IsNotFound(worker.status())) return worker.status();
+  run_.Note(fmt::format("the row of a Worker is skipped: {}", base::Message(worker.status())));
   return absl::OkStatus();
 }
 
@@ -209,6 +213,9 @@ absl::Status June12Replay::Outage() {
   gone_ns_ = Timeline::Now();
   if (absl::Status status = run_.Sleep(outage_ / 6); !status.ok()) return status;
   if (people_ != nullptr) people_->Crash();
+  if (worker_ != nullptr) {
+    if (absl::Status status = worker_->RestartAgent(); !status.ok()) return status;
+  }
   const absl::Duration gone_for = absl::Nanoseconds(Timeline::Now() - gone_ns_);
   if (absl::Status status = run_.Sleep(outage_ * 2 / 3 - gone_for); !status.ok()) return status;
   timeline.Begin("back");
@@ -245,6 +252,7 @@ void June12Replay::StopAll() {
   for (const auto& town : logins_) town->Stop();
   if (people_ != nullptr) people_->Stop();
   if (agent_ != nullptr) agent_->Stop();
+  if (worker_ != nullptr) worker_->Stop();
   rate_->Stop();
 }
 

@@ -33,18 +33,6 @@ bool IsThere(const std::string& path) {
   return std::filesystem::exists(path, ignored);
 }
 
-// In the folders of a variable such as PATH.
-std::optional<std::string> FindAlong(const char* variable, const std::string& name) {
-  const char* const folders = std::getenv(variable);
-  for (const absl::string_view folder :
-       absl::StrSplit(folders == nullptr ? "" : folders, ':', absl::SkipEmpty())) {
-    std::error_code ignored;
-    std::string path = std::filesystem::absolute(std::string(folder), ignored) / name;
-    if (IsThere(path)) return path;
-  }
-  return std::nullopt;
-}
-
 absl::StatusOr<AgentAnswer> ParseEtcdctlFields(const std::string& said) {
   constexpr std::string_view kField = "\"ModRevision\" : ";
   const size_t at = said.find(kField);

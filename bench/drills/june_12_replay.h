@@ -14,6 +14,7 @@
 #include "bench/drills/june_12_etcd.h"
 #include "bench/drills/june_12_logins.h"
 #include "bench/drills/june_12_people.h"
+#include "bench/drills/june_12_worker.h"
 #include "bench/drills/request_rate.h"
 #include "bench/drills/standard.h"
 
@@ -62,8 +63,9 @@ class June12Replay {
   std::unique_ptr<EtcdTown> etcd_;
   // Holdfast's, then etcd's if there is one. None with a holdfastd from before users and roles.
   std::vector<std::unique_ptr<LoginTown>> logins_;
-  std::unique_ptr<PeopleTown> people_;  // null without the example service
-  std::unique_ptr<AgentTown> agent_;    // null without holdfast-agent
+  std::unique_ptr<PeopleTown> people_;     // null without the example service
+  std::unique_ptr<AgentTown> agent_;       // null without holdfast-agent
+  std::unique_ptr<WorkerService> worker_;  // null without that or workerd
   std::unique_ptr<RequestRate> rate_;
   std::unique_ptr<Client> writers_client_;
   std::vector<std::unique_ptr<Client>> clients_;

@@ -127,6 +127,7 @@ void June12Replay::Report() {
   run_.Judge();
   if (people_ != nullptr) people_->Report(fault_ns_, back_ns_);
   if (agent_ != nullptr) agent_->Report(fault_ns_, back_ns_);
+  if (worker_ != nullptr) worker_->Report(fault_ns_, back_ns_);
   AddTable();
   AddLoginsTable();
   if (agent_ != nullptr) agent_->AddTable();
@@ -166,6 +167,7 @@ void June12Replay::AddTable() {
   if (agent_ != nullptr) {
     for (const Track* track : agent_->tracks()) add_own(track->name(), "config", *track);
   }
+  if (worker_ != nullptr) add_own(worker_->track().name(), "config", worker_->track());
   if (!logins_.empty())
     add_own("services that log in", "a login, a read", logins_[0]->of_any_age());
   if (logins_.size() > 1) {

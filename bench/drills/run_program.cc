@@ -7,10 +7,12 @@
 
 #include <cerrno>
 #include <cstdlib>
+#include <filesystem>
 #include <fstream>
 #include <iterator>
 #include <utility>
 
+#include "absl/strings/str_split.h"
 #include "bench/cluster/server_process.h"
 
 namespace holdfast::bench {
@@ -40,6 +42,17 @@ absl::StatusOr<std::string> RunProgram(std::vector<std::string> command,
 absl::StatusOr<std::string> RunEtcdctl(std::vector<std::string> args, const std::string& output) {
   args.insert(args.begin(), {"ETCDCTL_API=3", "etcdctl"});
   return RunProgram(std::move(args), output);
+}
+
+std::optional<std::string> FindAlong(const char* variable, const std::string& name) {
+  const char* const folders = std::getenv(variable);
+  for (const absl::string_view folder :
+       absl::StrSplit(folders == nullptr ? "" : folders, ':', absl::SkipEmpty())) {
+    std::error_code ignored;
+    std::string path = std::filesystem::absolute(std::string(folder), ignored) / name;
+    if (std::filesystem::exists(path, ignored)) return path;
+  }
+  return std::nullopt;
 }
 
 }  // namespace holdfast::bench

@@ -1,6 +1,7 @@
 // Other programs, as the clients of a drill.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -13,5 +14,8 @@ namespace holdfast::bench {
 // not installed. Unknown: it failed. Threads: all, each with a file of its own.
 absl::StatusOr<std::string> RunProgram(std::vector<std::string> command, const std::string& output);
 absl::StatusOr<std::string> RunEtcdctl(std::vector<std::string> args, const std::string& output);
+
+// Looks for a file in the directories of a variable such as PATH.
+std::optional<std::string> FindAlong(const char* variable, const std::string& name);
 
 }  // namespace holdfast::bench

@@ -6,5 +6,6 @@ namespace holdfast::bench {
 
 extern const char kNodeConfigReader[];
 extern const char kPythonConfigReader[];
+extern const char kConfigWorker[];
 
 }  // namespace holdfast::bench

@@ -46,21 +46,32 @@ absl::StatusOr<std::unique_ptr<AgentProcess>> AgentProcess::Start(
   nlohmann::json config = {{"endpoints", terms.endpoints}, {"disk_dir", files}};
   config["listen"][0]["address"] = agent->endpoint();
   config["prefixes"][0]["prefix"] = terms.prefix;
+  if (!terms.second_prefix.empty()) config["prefixes"][1]["prefix"] = terms.second_prefix;
   const std::string config_file = files + ".json";
   if (!(std::ofstream(config_file) << config << std::flush)) {
     return absl::UnavailableError("cannot write " + config_file);
   }
-  const auto pid = StartServer(terms.program, {"--config", config_file}, agent->log_file_);
-  if (!pid.ok()) return pid.status();
-  agent->pid_ = *pid;
-  if (absl::Status ready = agent->AwaitReady(cancelled); !ready.ok()) return ready;
+  agent->program_ = terms.program;
+  agent->config_file_ = config_file;
+  if (absl::Status ready = agent->Restart(cancelled); !ready.ok()) return ready;
   return agent;
 }
 
-AgentProcess::~AgentProcess() {
+AgentProcess::~AgentProcess() { Kill(); }
+
+void AgentProcess::Kill() {
   if (pid_ == 0) return;
   kill(pid_, SIGKILL);
   TEMP_FAILURE_RETRY(waitpid(pid_, nullptr, 0));
+  pid_ = 0;
+}
+
+absl::Status AgentProcess::Restart(const std::atomic<bool>& cancelled) {
+  Kill();
+  const auto pid = StartServer(program_, {"--config", config_file_}, log_file_);
+  if (!pid.ok()) return pid.status();
+  pid_ = *pid;
+  return AwaitReady(cancelled);
 }
 
 std::string AgentProcess::endpoint() const { return fmt::format("127.0.0.1:{}", port_); }

@@ -1,4 +1,4 @@
-// holdfast-agent as a child process, with one prefix and the defaults of all else.
+// holdfast-agent as a child process, with one or two prefixes and the defaults of all else.
 #pragma once
 
 #include <sys/types.h>
@@ -23,6 +23,7 @@ class AgentProcess {
     std::string program;
     std::vector<std::string> endpoints;  // it talks to no other member
     std::string prefix;
+    std::string second_prefix = {};
   };
   // Returns when it has its copy. Its port and its files are among those of `cluster`, which must
   // live longer. Unavailable, with the end of its log: it ended, or was not ready in a minute.
@@ -33,6 +34,9 @@ class AgentProcess {
   AgentProcess(const AgentProcess&) = delete;
   AgentProcess& operator=(const AgentProcess&) = delete;
 
+  // Kills it with SIGKILL, and starts it again on the same port and files. Errors as for Start.
+  absl::Status Restart(const std::atomic<bool>& cancelled);
+
   pid_t pid() const { return pid_; }
   int port() const { return port_; }
   std::string endpoint() const;  // "127.0.0.1:port"
@@ -41,7 +45,10 @@ class AgentProcess {
  private:
   AgentProcess() = default;
   absl::Status AwaitReady(const std::atomic<bool>& cancelled) const;
+  void Kill();
 
+  std::string program_;
+  std::string config_file_;
   std::string log_file_;
   int port_ = 0;
   pid_t pid_ = 0;

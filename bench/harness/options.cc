@@ -478,6 +478,8 @@ void AddLease(CLI::App& app, Options& o) {
       ->capture_default_str();
   AddDuration(command, "--expire-ttl", &o.lease.expire_ttl, "TTL of those leases (default 10s)");
   command->add_option("--revoke", o.lease.revoke, "leases to revoke")->capture_default_str();
+  command->add_option("--ttl-keys", o.lease.ttl_keys,
+                      "instead of leases, measure this many keys that expire by themselves");
 }
 
 void AddMirror(CLI::App& app, Options& o) {
@@ -638,6 +640,8 @@ void AddAgent(CLI::App& app, Options& o) {
   CLI::App* command =
       app.add_subcommand("agent", "Measure calls, watches and memory of holdfast-agent");
   AddParts(command, o.agent.parts);
+  command->add_option("--http-rate", o.agent.http_rate, "http: gets per second")
+      ->capture_default_str();
   command->add_option("--runs", o.runs, "number of runs, each on a new cluster (default 3)");
   command->add_option("--slices", o.agent.slices,
                       "calls: timed intervals with and without the agent in each run (default 10)");
@@ -741,7 +745,7 @@ void FillSuiteDefaults(Options& o) {
   } else if (o.command == Command::kCompaction && o.key_space == 0) {
     o.key_space = std::max<uint64_t>(o.compaction.revisions / 10, o.txn_ops);
   } else if (o.command == Command::kLease) {
-    o.key_space = o.lease.leases + o.lease.expire + kDefaultKeySpace;
+    o.key_space = o.lease.leases + o.lease.expire + 2 * o.lease.ttl_keys + kDefaultKeySpace;
   } else if (o.command == Command::kMirror) {
     o.key_space = o.mirror.keys;
   }

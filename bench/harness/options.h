@@ -126,6 +126,7 @@ struct LeaseOptions {
   uint64_t expire = 10'000;  // leases that are let expire
   absl::Duration expire_ttl = absl::Seconds(10);
   uint64_t revoke = 10'000;
+  uint64_t ttl_keys = 0;  // Not 0: measure so many keys with a TTL, and no leases.
 };
 
 struct MirrorOptions {
@@ -183,7 +184,8 @@ struct WritePathOptions {
 // The goals of holdfast-agent: agent.
 struct AgentBenchOptions {
   std::string program;  // also of the drill june-12
-  std::vector<std::string> parts = {"calls", "memory", "watches"};
+  std::vector<std::string> parts = {"calls", "memory", "watches", "http"};
+  double http_rate = 5'000;
   uint32_t slices = 10;  // of each side of a call, in each run
   absl::Duration slice = absl::Milliseconds(100);
   uint64_t copy_bytes = uint64_t{10} << 20;

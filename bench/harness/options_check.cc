@@ -10,6 +10,7 @@
 #include "bench/cluster/endpoint.h"
 #include "bench/cluster/local_cluster.h"
 #include "bench/harness/options.h"
+#include "bench/harness/side_by_side.h"
 #include "bench/load/operation.h"
 
 namespace holdfast::bench {
@@ -290,6 +291,12 @@ absl::Status ValidateLease(const Options& o) {
   if (lease.revoke > std::min(lease.leases, lease.etcd_leases)) {
     return OutOfRange("--revoke", "at most --leases and --etcd-leases");
   }
+  if (lease.ttl_keys > kMaxLeases) {
+    return OutOfRange("--ttl-keys", fmt::format("at most {}", kMaxLeases));
+  }
+  if (lease.ttl_keys > 0 && SidesOf(o) != std::vector{Side::kHoldfast}) {
+    return absl::InvalidArgumentError("--ttl-keys needs --local, and no other servers");
+  }
   if (lease.expire_ttl < absl::Seconds(1)) return OutOfRange("--expire-ttl", "at least 1s");
   return absl::OkStatus();
 }
@@ -387,6 +394,8 @@ absl::Status ValidateAgent(const Options& o) {
     }
   }
   // A copy takes more than its keys and values, and an agent's may take 1 GiB.
+  if (!(agent.http_rate >= 1 && agent.http_rate <= 1e6))
+    return OutOfRange("--http-rate", "1 to 1000000");
   if (agent.copy_bytes > uint64_t{512} << 20) return OutOfRange("--copy-bytes", "at most 512M");
   return absl::OkStatus();
 }

@@ -246,6 +246,7 @@ absl::StatusOr<Turn> TakeAgentTurn(const Options& options, uint32_t run,
   turn.version = servers->version;
   if (HasAgentPart(options, "calls")) status = MeasureAgentCalls(site, turn);
   if (status.ok() && HasAgentPart(options, "watches")) status = MeasureAgentWatches(site, turn);
+  if (status.ok() && HasAgentPart(options, "http")) status = MeasureAgentHttp(site, turn);
   // Last: the members go on working off its load.
   if (status.ok() && HasAgentPart(options, "memory")) {
     status = MeasureAgentMemory(site, kEmptyTitle, "small/", 0, turn);
@@ -278,6 +279,7 @@ std::vector<SuiteGoal> AgentGoals(const Options& options) {
       at_most(kCopyTitle, metric, kMemoryGoalMb);
     }
   }
+  if (HasAgentPart(options, "http")) AddAgentHttpGoals(goals);
   return goals;
 }
 

@@ -42,4 +42,8 @@ struct AgentSite {
 absl::Status MeasureAgentCalls(const AgentSite& site, Turn& turn);
 void AddAgentCallGoals(std::vector<SuiteGoal>& goals);
 
+// The part "http".
+absl::Status MeasureAgentHttp(const AgentSite& site, Turn& turn);
+void AddAgentHttpGoals(std::vector<SuiteGoal>& goals);
+
 }  // namespace holdfast::bench

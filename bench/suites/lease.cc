@@ -14,6 +14,7 @@
 #include "bench/harness/put_load.h"
 #include "bench/harness/raw_calls.h"
 #include "bench/load/keys.h"
+#include "bench/suites/expiring_keys.h"
 #include "etcd/rpc.pb.h"
 
 namespace holdfast::bench {
@@ -361,6 +362,7 @@ class Bench {
 }  // namespace
 
 absl::StatusOr<BenchReport> LeaseBench(const Options& options, const std::atomic<bool>& cancelled) {
+  if (options.lease.ttl_keys > 0) return ExpiringKeysBench(options, cancelled);
   std::string load = fmt::format("{} leases", options.lease.leases);
   if (options.local_etcd > 0 && options.lease.etcd_leases < options.lease.leases) {
     load += fmt::format(" ({} on etcd)", options.lease.etcd_leases);

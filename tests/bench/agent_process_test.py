@@ -19,11 +19,12 @@ PUTS = ["put outside the prefix", "put inside the prefix"]
 
 class Suite(BenchTest):
     def test_every_part_tells_its_figures_and_goals(self):
-        report = self.report(bench(f"{BRIEFLY} --runs 2 --watches 7,1000", self.folder))
+        report = self.report(bench(f"{BRIEFLY} --runs 2 --watches 7,1000 --http-rate 200", self.folder))
         self.assertEqual([(goal["metric"], goal["goal"]["at_most"]) for goal in report["goals"]],
                          [("ratio", 0.6), ("ratio", 1.7), ("ratio", 1.7), ("added", 0.2),
                           ("agent_store_watches", 1), ("agent_store_watches", 1),
-                          ("rss", 20), ("anon", 20), ("rss_less_data", 20), ("anon_less_data", 20)])
+                          ("rss", 20), ("anon", 20), ("rss_less_data", 20), ("anon_less_data", 20),
+                          ("agent_p99", 1)])
         self.assertNotIn("not measured", [goal["verdict"] for goal in report["goals"]])
         turns = report["sides"]["holdfast"]["runs"]
         self.assertEqual(len(turns), 2)
@@ -45,6 +46,12 @@ class Suite(BenchTest):
             for title, keys in (("memory, one key", 1), ("memory, a large copy", 1024)):
                 self.assertEqual(tables[title]["keys"], keys)
                 self.assertTrue(0 < tables[title]["anon"] < tables[title]["rss"])
+
+    def test_keys_with_a_ttl_are_measured(self):
+        report = self.report(bench("lease --local 1 --ttl-keys 3000 --rate 100 --warmup 0s --duration 300ms "
+                                   "--expire-ttl 20s --runs 1", self.folder))
+        self.assertEqual([goal["metric"] for goal in report["goals"]], ["ratio", "ratio", "gone_after", "expiring_max"])
+        self.assertNotIn("not measured", [goal["verdict"] for goal in report["goals"]])
 
     def test_mistakes_are_named(self):
         ends = self.folder / "ends"

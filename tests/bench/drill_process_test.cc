@@ -83,7 +83,7 @@ TEST_P(OutageDrillTest, June12) {
   ExpectMet(drill, "people log in");
   ExpectMet(drill, "bad logins accepted");
   size_t rows = 16;
-  for (const std::string language : {"Node", "Go", "Python"}) {
+  for (const std::string language : {"Node", "Go", "Python", "a Worker"}) {
     if (drill["notes"].dump().find("the row of " + language) != std::string::npos) continue;
     ExpectMet(drill, language + " through the agent");
     ++rows;

@@ -1,0 +1,56 @@
+// A row of june-12: an unmodified Worker in workerd reads kConfigKey through its KV binding, from
+// an agent of its own. That agent is killed and started again while every member is down.
+#pragma once
+
+#include <sys/types.h>
+
+#include <cstdint>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "bench/drills/load.h"
+#include "bench/drills/store.h"
+#include "bench/harness/agent_process.h"
+
+namespace holdfast::bench {
+
+// Threads: one.
+class WorkerService {
+ public:
+  // NotFound if workerd is not installed. `run` and `store` must live longer.
+  static absl::StatusOr<std::unique_ptr<WorkerService>> Start(DrillRun& run, DrillStore& store);
+  ~WorkerService();
+
+  // The Worker gets no requests until the agent is ready again.
+  absl::Status RestartAgent();
+  void Stop() { caller_->Stop(); }
+  // REQUIRES: Stop() was called.
+  void Report(int64_t fault_ns, int64_t back_ns) const;
+  const Track& track() const { return *track_; }
+
+ private:
+  struct Answer {
+    int64_t asked_ns;
+    int64_t answered_ns;
+    uint64_t value;
+    std::string cache_status;
+  };
+
+  explicit WorkerService(DrillRun& run) : run_(run) {}
+  absl::Status StartWorkerd(const std::string& program, DrillStore& store);
+  absl::Status Read();
+
+  DrillRun& run_;
+  std::mutex agent_mutex_;  // Held during a read and during the restart.
+  std::unique_ptr<AgentProcess> agent_;
+  pid_t workerd_ = 0;
+  std::string endpoint_;
+  Track* track_ = nullptr;
+  std::vector<Answer> answers_;
+  std::unique_ptr<Caller> caller_;
+};
+
+}  // namespace holdfast::bench
