@@ -102,8 +102,10 @@ class Cluster:
 
         def leads() -> bool:
             leader = self.leader_seen_by(target)
-            if leader not in (None, target):
-                self.member(leader).call("maintenance/transfer-leadership", targetID=target_id)
+            if leader is None:
+                return False
+            # Also if the target has won by itself. Otherwise placement would move the leader away.
+            self.member(leader).call("maintenance/transfer-leadership", targetID=target_id)
             return all(self.leader_seen_by(site) == target for site in self.sites)
 
         wait_for(f"member {target} to lead", leads)
