@@ -112,7 +112,14 @@ setup_promtool() {
 setup_etcd3() { setup_npm etcd3 tests/compat/clients node; }
 
 # The real clients of Workers KV. They take about 600 MB.
-setup_workers() { setup_npm "workerd and wrangler" tests/workers_kv/clients workers; }
+setup_workers() {
+  # Debian 12 has Node 18, on which wrangler refuses to start.
+  if ! node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' 2>/dev/null; then
+    say "there is no Node 20 or later, so what needs workerd and wrangler is skipped"
+    return 0
+  fi
+  setup_npm "workerd and wrangler" tests/workers_kv/clients workers
+}
 
 # setup_npm WHAT DIRECTORY_OF_PACKAGE_JSON DIRECTORY_UNDER_TOOLS
 setup_npm() {
