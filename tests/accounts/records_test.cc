@@ -55,6 +55,7 @@ TEST(AccountRecords, SoAreOtherKindsPlacesAndLeases) {
   ExpectBad({"/a/users/ann ", "{}"}, "spaces");
   ExpectBad({"/a/keys/a.b", "{}"}, "its name");
   ExpectBad({.key = "/a/users/ann", .value = "{}", .lease = 7}, "lease");
+  ExpectBad({.key = "/a/users/ann", .value = "{}", .expires = 7}, "expiry");
   ExpectBad({"/a/keys/k", R"({"user": "ann"})"}, R"("sha256" is missing)");
   ExpectBad({"/a/keys/k", R"({"user": "ann", "sha256": "sesame"})"}, "hex");
   ExpectBad({"/a/signers/s", R"({"public_key": "sesame"})"}, "32 bytes");

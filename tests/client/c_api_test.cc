@@ -385,6 +385,25 @@ TEST_F(CApi, ASnapshotStaysAsItIs) {
   hf_snapshot_free(snapshot);
 }
 
+TEST_F(CApi, ASnapshotHasTheAttributesOfAPut) {
+  store_.Put("/c/plain", "1");
+  Open();
+  hf_put_options options = {};
+  options.expires = 4'102'444'800;
+  options.metadata = hf_str("m");
+  hf_write_result written;
+  ASSERT_EQ(hf_put_with(client_, hf_str("/c/a"), hf_str("v"), &options, &written, nullptr), HF_OK);
+  AwaitRevision(written.revision);
+  hf_snapshot* snapshot = nullptr;
+  ASSERT_EQ(hf_mirror_snapshot(mirror(), &snapshot, nullptr), HF_OK);
+  const hf_attributes found = hf_snapshot_attributes(snapshot, hf_str("/c/a"));
+  EXPECT_EQ(found.expires, options.expires);
+  EXPECT_EQ(Str(found.metadata), "m");
+  EXPECT_EQ(hf_snapshot_attributes(snapshot, hf_str("/c/plain")).expires, 0);
+  EXPECT_EQ(hf_snapshot_attributes(snapshot, hf_str("/c/none")).expires, 0);
+  hf_snapshot_free(snapshot);
+}
+
 TEST_F(CApi, VisitsWithoutACopyAndScans) {
   store_.Put({{"/c/a", "1"}, {"/c/b", "2"}});
   Open();

@@ -71,6 +71,14 @@ class Keys(OneMember):
             self.assertIn(words, response.reason)
         self.assertEqual(self.store.get("k").revision, revision)
 
+    def test_a_page_does_not_visit_the_keys_behind_it(self):
+        self.store.put_all({f"/config/{number}": "v" for number in range(100)})
+        for client in self.store, self.agent().client():
+            page = client.get("/config/", limit=3, holdfast_uncounted=True).body
+            self.assertEqual((len(page.kvs), page.more), (3, True))
+            self.assertLessEqual(page.count, 4)
+            self.assertEqual(client.get("/config/", limit=3).body.count, 100)
+
     def test_a_cursor_works_only_in_its_namespace(self):
         for key in "ab":
             self.kv.put(key, "v")

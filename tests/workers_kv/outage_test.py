@@ -73,6 +73,8 @@ class Outages(KvTest):
         eventually(lambda: kv.get("k").cache == "STALE")
         eventually(lambda: through_agent.get("k").body == b"v")
         self.assertEqual(kv.get("k").body, b"v")
+        for space in kv, through_agent:
+            self.assertEqual(space.at(space.address, Holdfast_Max_Age_Ms="1000").get("k").status, 503)
         self.assertEqual(kv.rest("GET", "/values/k").code, (503, 90503))
 
     def test_a_rejected_update_does_not_reach_a_worker(self):
