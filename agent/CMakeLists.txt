@@ -7,16 +7,17 @@ target_compile_definitions(holdfast_agent_flags PUBLIC HOLDFAST_VERSION="${PROJE
 target_link_libraries(holdfast_agent_flags PUBLIC holdfast_base CLI11::CLI11)
 
 add_library(holdfast_agent STATIC
-  config/check_program.cc config/commented_json.cc config/config.cc child.cc
+  config/check_program.cc config/commented_json.cc config/config.cc
   start/directory.cc start/estate.cc start/hand_over.cc start/inheritance.cc
   copy/catch_up.cc copy/copies.cc copy/local_read.cc copy/ring.cc copy/watch_hub.cc
   store/envelope.cc store/member_call.cc store/members.cc store/readers.cc
   store/rights_file.cc store/rights_table.cc store/silence_watch.cc serve/load.cc start/first_process.cc
   serve/call.cc serve/endless_streams.cc serve/pass_on.cc serve/reads.cc serve/routes.cc
-  serve/watch_call.cc serve/writes.cc
+  serve/mark_bad.cc serve/watch_call.cc serve/writes.cc
   serve/workers_kv_backend.cc serve/listener.cc start/sockets.cc agent.cc)
 target_compile_definitions(holdfast_agent PRIVATE HOLDFAST_VERSION="${PROJECT_VERSION}")
-target_link_libraries(holdfast_agent PUBLIC holdfast_wire_workers_kv holdfast::holdfast OpenSSL::Crypto)
+target_link_libraries(holdfast_agent PUBLIC holdfast_wire_workers_kv holdfast::holdfast holdfast_host
+  OpenSSL::Crypto)
 
 add_executable(holdfast-agent main.cc)
 target_link_libraries(holdfast-agent PRIVATE holdfast_agent holdfast_agent_flags holdfast_steady_absl)

@@ -175,6 +175,8 @@ absl::StatusOr<pid_t> Agent::HandOver(Succession succession) {
 }
 
 void Agent::Stop() {
+  // While the watches are still open, so that no client keeps a value that was on trial.
+  if (engine_.mirrors() != nullptr) engine_.mirrors()->LeaveRollouts();
   for (const auto& listener : listeners_) listener->StopAccepting();
   const absl::Duration give_up = base::SteadyNow() + kGreetingTimeMax;
   do {

@@ -71,7 +71,7 @@ class Life {
  public:
   // REQUIRES: no other thread is there yet.
   Life(CommandLine line, std::vector<std::string> command)
-      : line_(std::move(line)), succession_{std::move(command), Environment(), {}} {
+      : line_(std::move(line)), succession_{std::move(command), base::Environment(), {}} {
     signal(SIGXFSZ, SIG_IGN);  // a file beyond its limit is an error of the disk's
     signal(SIGCHLD, SIG_DFL);  // ignored, it would take a check's exit code along
     sigemptyset(&signals_);

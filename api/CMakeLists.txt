@@ -7,9 +7,10 @@ set(services "")
 set(protos etcd/kv etcd/rpc etcd/health etcd/election etcd/lock etcd/auth
            holdfast/raft holdfast/command holdfast/members holdfast/backup
            holdfast/client holdfast/exchange holdfast/access holdfast/auth holdfast/agent
-           holdfast/changes holdfast/overview)
+           holdfast/changes holdfast/overview holdfast/rollouts)
 if(NOT PROJECT_IS_TOP_LEVEL)  # what the client library speaks
-  set(protos etcd/kv etcd/rpc etcd/auth holdfast/command holdfast/client holdfast/exchange)
+  set(protos etcd/kv etcd/rpc etcd/auth holdfast/command holdfast/client holdfast/exchange
+             holdfast/rollouts)
 endif()
 foreach(proto ${protos})
   set(outputs ${proto_out}/${proto}.pb.cc ${proto_out}/${proto}.pb.h

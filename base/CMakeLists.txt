@@ -1,6 +1,6 @@
 add_library(holdfast_base STATIC
   address_book.cc backup_rules.cc boot_identity.cc check.cc clock.cc crc32c.cc file.cc file_error.cc frames.cc futex.cc log.cc log_limit.cc
-  pem.cc record_digest.cc key_attributes.cc rng.cc secret_text.cc standard_output.cc steady.cc strings.cc user_text.cc)
+  pem.cc record_digest.cc key_attributes.cc labels.cc rng.cc secret_text.cc standard_output.cc steady.cc strings.cc user_text.cc)
 target_include_directories(holdfast_base PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(holdfast_base PUBLIC
   holdfast_warnings absl::status absl::statusor absl::strings absl::synchronization absl::time
@@ -28,6 +28,10 @@ add_library(holdfast_grpc_log STATIC grpc_log_sink.cc)
 target_link_libraries(holdfast_grpc_log PRIVATE holdfast_base gRPC::grpc++
   $<TARGET_NAME_IF_EXISTS:absl::log_globals> $<TARGET_NAME_IF_EXISTS:absl::log_initialize>
   $<TARGET_NAME_IF_EXISTS:absl::log_sink_registry>)
+
+# Runs other programs, and writes files for them. The client library does not need it.
+add_library(holdfast_host STATIC child.cc key_files.cc program_run.cc)
+target_link_libraries(holdfast_host PUBLIC holdfast_base)
 
 # Passwords and JWTs. Apart, so that a program that uses neither links without libcrypt.
 add_library(holdfast_crypto STATIC jwt.cc password.cc recovery_request.cc)

@@ -80,22 +80,28 @@ bool DecodeReply(RpcReply& reply, AnswerHeader* header, Keep keep) {
   return true;
 }
 
-// What the answer to a call comes to, without the answer's own message.
-struct Ignore {
-  void operator()(const google::protobuf::MessageLite&) const {}
+// What a WriteResult takes from the store's own message.
+struct WriteFacts {
+  int64_t deleted = 0;
+  uint64_t rollout = 0;
+
+  template <class Response>
+  void Keep(const Response& response) {
+    rollout = static_cast<uint64_t>(response.header().holdfast_rollout());
+    if constexpr (requires { response.deleted(); }) deleted = response.deleted();
+  }
+  WriteResult With(const CallAnswer& answer) const {
+    return {TokenOf(answer), deleted, answer.attempts, answer.deduplicated, rollout};
+  }
 };
 
-// Of whatever write the answer is: its header, and how many keys went.
-auto DecodeWrite(std::shared_ptr<int64_t> deleted) {
-  return [deleted](Method method, RpcReply& reply, AnswerHeader* header) {
-    if (method == Method::kPut) {
-      return DecodeReply<etcdserverpb::PutResponse>(reply, header, Ignore());
-    }
-    if (method == Method::kTxn) {
-      return DecodeReply<etcdserverpb::TxnResponse>(reply, header, Ignore());
-    }
-    return DecodeReply<etcdserverpb::DeleteRangeResponse>(
-        reply, header, [&](const auto& response) { *deleted = response.deleted(); });
+// Of whatever write the answer is.
+auto DecodeWrite(std::shared_ptr<WriteFacts> facts) {
+  return [facts](Method method, RpcReply& reply, AnswerHeader* header) {
+    const auto keep = [&facts](const auto& response) { facts->Keep(response); };
+    if (method == Method::kPut) return DecodeReply<etcdserverpb::PutResponse>(reply, header, keep);
+    if (method == Method::kTxn) return DecodeReply<etcdserverpb::TxnResponse>(reply, header, keep);
+    return DecodeReply<etcdserverpb::DeleteRangeResponse>(reply, header, keep);
   };
 }
 
@@ -260,7 +266,7 @@ class Client::Impl {
     request.set_range_end(query.range_end);
     Write<etcdserverpb::DeleteRangeResponse>(std::move(spec), Method::kDeleteRange,
                                              request.SerializeAsString(), options,
-                                             std::make_shared<DeleteAnswer>(std::move(done)));
+                                             std::make_shared<WriteAnswer>(std::move(done)));
   }
 
   void Put(std::string_view key, std::string_view value, const WriteOptions& options,
@@ -271,7 +277,7 @@ class Client::Impl {
     spec.invalid = internal::CheckKey(key);
     Write<etcdserverpb::PutResponse>(std::move(spec), Method::kPut,
                                      internal::EncodePut(key, value, options.attributes), options,
-                                     std::make_shared<PutAnswer>(std::move(done)));
+                                     std::make_shared<WriteAnswer>(std::move(done)));
   }
 
   void Commit(const Txn& txn, const WriteOptions& options, Done<TxnResult> done) {
@@ -285,18 +291,45 @@ class Client::Impl {
                                      std::make_shared<TxnAnswer>(txn, std::move(done)));
   }
 
+  // Not in a session: a proposal that is made twice does no harm.
+  void Propose(const std::vector<Op>& changes, const ProposeOptions& options, Done<uint64_t> done) {
+    const absl::StatusOr<v1::ProposeRequest> request = internal::ToProposal(changes, options);
+    const auto response = std::make_shared<v1::ProposeResponse>();
+    CallSpec spec;
+    spec.what = {.verb = "Propose"};
+    spec.method = Method::kPropose;
+    spec.write = true;
+    spec.invalid = request.status();
+    spec.deadline = options.deadline;
+    spec.rungs = {{}};
+    spec.encode = [body = request.ok() ? request->SerializeAsString() : ""](const internal::Rung&) {
+      return body;
+    };
+    spec.decode = [response](RpcReply& reply, AnswerHeader* header) {
+      if (!base::ParseFromBuffer(reply.body, response.get())) return false;
+      *header = {response->header().cluster_id(), response->header().revision()};
+      return true;
+    };
+    dispatcher_.Start(std::move(spec), [response, done = std::move(done)](
+                                           const absl::StatusOr<CallAnswer>& answer) mutable {
+      if (answer.ok()) return std::move(done)(static_cast<uint64_t>(response->id()));
+      if (!absl::IsUnimplemented(answer.status())) return std::move(done)(answer.status());
+      std::move(done)(absl::UnimplementedError(
+          "the server has no staged rollouts, and nothing was written: upgrade holdfastd"));
+    });
+  }
+
   void Resolve(const absl::Status& maybe_committed, const WriteOptions& options,
                Done<WriteResult> done) {
     if (!InOwnProcess()) return std::move(done)(internal::Dispatcher::AfterFork());
-    const auto deleted = std::make_shared<int64_t>(0);
+    const auto facts = std::make_shared<WriteFacts>();
     internal::Call::Done then =
-        [deleted, done = std::move(done)](absl::StatusOr<CallAnswer> answer) mutable {
+        [facts, done = std::move(done)](absl::StatusOr<CallAnswer> answer) mutable {
           if (!answer.ok()) return std::move(done)(answer.status());
-          std::move(done)(
-              WriteResult{TokenOf(*answer), *deleted, answer->attempts, answer->deduplicated});
+          std::move(done)(facts->With(*answer));
         };
     const uint64_t ticket = internal::WriteTicket(maybe_committed);
-    if (ticket != 0 && sessions_.Resolve(ticket, options.deadline, DecodeWrite(deleted), then)) {
+    if (ticket != 0 && sessions_.Resolve(ticket, options.deadline, DecodeWrite(facts), then)) {
       return;
     }
     CallSpec spec;
@@ -380,31 +413,16 @@ class Client::Impl {
     std::optional<Entry> entry_;
   };
 
-  class PutAnswer {
+  class WriteAnswer : public WriteFacts {
    public:
-    explicit PutAnswer(Done<WriteResult> done) : done_(std::move(done)) {}
-    void Keep(const etcdserverpb::PutResponse&) {}
+    explicit WriteAnswer(Done<WriteResult> done) : done_(std::move(done)) {}
     void Tell(const absl::StatusOr<CallAnswer>& answer) {
       if (!answer.ok()) return std::move(done_)(answer.status());
-      std::move(done_)(WriteResult{TokenOf(*answer), 0, answer->attempts, answer->deduplicated});
+      std::move(done_)(With(*answer));
     }
 
    private:
     Done<WriteResult> done_;
-  };
-  class DeleteAnswer {
-   public:
-    explicit DeleteAnswer(Done<WriteResult> done) : done_(std::move(done)) {}
-    void Keep(const etcdserverpb::DeleteRangeResponse& response) { deleted_ = response.deleted(); }
-    void Tell(const absl::StatusOr<CallAnswer>& answer) {
-      if (!answer.ok()) return std::move(done_)(answer.status());
-      std::move(done_)(
-          WriteResult{TokenOf(*answer), deleted_, answer->attempts, answer->deduplicated});
-    }
-
-   private:
-    Done<WriteResult> done_;
-    int64_t deleted_ = 0;
   };
   class TxnAnswer {
    public:
@@ -414,6 +432,7 @@ class Client::Impl {
           done_(std::move(done)) {}
     void Keep(etcdserverpb::TxnResponse& response) {
       succeeded_ = response.succeeded();
+      rollout_ = static_cast<uint64_t>(response.header().holdfast_rollout());
       results_ = internal::FromResponse(response);
     }
     void Tell(const absl::StatusOr<CallAnswer>& answer) {
@@ -423,7 +442,7 @@ class Client::Impl {
                                  oldest < answer->revision
                                      ? internal::OfPastRevision(answer->fresh, oldest)
                                      : answer->fresh,
-                                 answer->attempts, answer->deduplicated});
+                                 answer->attempts, answer->deduplicated, rollout_});
     }
 
    private:
@@ -441,6 +460,7 @@ class Client::Impl {
     const uint64_t else_;
     Done<TxnResult> done_;
     bool succeeded_ = false;
+    uint64_t rollout_ = 0;
     std::vector<OpResult> results_;
   };
 
@@ -484,6 +504,8 @@ class Client::Impl {
           "holdfastd"));
     };
     spec.invalid.Update(internal::CheckWhy(options.why));
+    spec.invalid.Update(internal::CheckWhy(options.push));
+    if (!options.push.empty() && spec.invalid.ok()) body += internal::EncodePush(options.push);
     spec.invalid.Update(internal::CheckAttributes(options.attributes, method == Method::kPut));
     if (spec.write && spec.invalid.ok() && InOwnProcess()) {
       return sessions_.Start({.what = std::move(spec.what),
@@ -683,6 +705,17 @@ void Client::DeletePrefix(std::string_view prefix, const WriteOptions& options,
 
 void Client::Commit(const Txn& txn, const WriteOptions& options, Done<TxnResult> done) {
   impl_->Commit(txn, options, std::move(done));
+}
+
+void Client::Propose(const std::vector<Op>& changes, const ProposeOptions& options,
+                     Done<uint64_t> done) {
+  impl_->Propose(changes, options, std::move(done));
+}
+
+absl::StatusOr<uint64_t> Client::Propose(const std::vector<Op>& changes,
+                                         const ProposeOptions& options) {
+  return WaitFor<uint64_t>(impl_->loop(),
+                           [&](auto done) { Propose(changes, options, std::move(done)); });
 }
 
 Mirror* Client::mirror(std::string_view key_or_prefix) const {

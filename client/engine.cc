@@ -31,7 +31,8 @@ absl::Status Engine::OpenMirrors(const ClientOptions& options, MirrorHosting hos
                   std::move(then)(dispatcher_.router().InUse());
                 });
               },
-          .hosting = std::move(hosting)},
+          .hosting = std::move(hosting),
+          .labels = options.labels},
       scheduler_, MakeGrpcUplinks(scheduler_));
   return mirrors_->Open();
 }

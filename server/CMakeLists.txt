@@ -68,7 +68,12 @@ add_library(holdfast_server STATIC
   auth/jwt_tokens.cc auth/logins.cc auth/operator_files.cc auth/password_pool.cc
   auth/root_recovery.cc auth/rpc_rights.cc auth/tokens.cc auth/upkeep.cc
   changes/change_plan.cc changes/changed_keys.cc changes/changes_service.cc changes/differences.cc
-  changes/history_list.cc changes/mark_writes.cc changes/moments.cc
+  changes/history_list.cc changes/moments.cc
+  apply/apply_proposal.cc apply/apply_staging.cc apply/mark_writes.cc apply/revision_notes.cc
+  apply/staging_records.cc
+  rollouts/board.cc rollouts/census_rounds.cc rollouts/check_ins.cc rollouts/controller.cc
+  rollouts/driver.cc rollouts/past_rollouts.cc rollouts/plans.cc rollouts/rollout_log.cc
+  rollouts/rollouts_service.cc rollouts/rules.cc
   tls/auto_tls.cc tls/browser_rules.cc tls/exposure.cc tls/member_tls.cc
   http/client_port.cc http/descriptor_plan.cc http/health.cc
   ui/client_census.cc ui/overview_service.cc ui/page_files.cc ui/shared_rounds.cc

@@ -36,6 +36,7 @@
 #include "server/peers/address_file.h"
 #include "server/peers/peer_port.h"
 #include "server/replica.h"
+#include "server/rollouts/rollouts.h"
 #include "server/start/fatal.h"
 #include "server/start/first_identity.h"
 #include "server/start/thread_policy.h"
@@ -250,6 +251,7 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
     components_.push_back(std::move(component));
     return added;
   };
+  RolloutBoard* const board = add(std::make_unique<RolloutBoard>(machine, on_fatal));
   add(std::make_unique<Watching>(
       WatchHub::Options{.max_request_bytes = config_.max_request_bytes,
                         .progress_interval = config_.watch_progress_interval,
@@ -257,7 +259,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                         .fence = [admission] { return admission->CheckTrust(); },
                         .on_fatal = on_fatal,
                         .seed = base::RandomSeed(),
-                        .admission = admission},
+                        .admission = admission,
+                        .rollouts = std::bind_front(&RolloutBoard::Announce, board)},
       ids, node, machine, admission));
   MirrorService* const mirrors =
       add(MirrorService::Create({.limits = {.snapshots = static_cast<int>(config_.mirror_loads),
@@ -272,7 +275,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                                      .reserve_bytes = config_.disk_reserve_bytes},
                            .compaction = config_.compaction,
                            .history_bytes = config_.history_bytes,
-                           .on_fatal = on_fatal},
+                           .on_fatal = on_fatal,
+                           .needed_from = std::bind_front(&RolloutBoard::NeededFrom, board)},
       ids, node, machine, pipeline, admission, messenger_.get()));
   Members* const members = add(std::make_unique<Members>(
       Members::Options{.election_timeout = config_.election_timeout,
@@ -301,6 +305,13 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
           .raise_level = [this](auto done) { auth_->RaiseLevel(std::move(done)); },
           .on_fatal = on_fatal},
       ids, node, machine, pipeline, admission));
+  add(std::make_unique<Rollouts>(
+      RolloutsService::Options{.site = config_.site,
+                               .check_level = std::bind_front(&Members::CheckLevelIsKnown, members,
+                                                              kStagingLevel, Consent::kAll),
+                               .on_fatal = on_fatal},
+      std::bind_front(&ClientTable::FindRevocations, mirrors->client_table()), ids, node, machine,
+      pipeline, admission, messenger_.get(), board));
   add(std::make_unique<Leases>(
       Leases::Options{.heartbeat_interval = config_.heartbeat_interval,
                       .election_timeout = config_.election_timeout,

@@ -274,6 +274,7 @@ std::string DescribePrefix(const PrefixOptions& one, const PrefixTerms& terms) {
       policy.max_bytes(), policy.hold_if_deletes(), policy.hold_if_grows());
   if (!policy.always_guards_deletes()) text += ", deletions rejected only if the store is replaced";
   if (policy.ignore_accept()) text += ", ignore_accept";
+  if (policy.no_trials()) text += ", no trials";
   if (policy.memory_only()) text += ", memory only";
   if (!policy.defaults().empty()) text += fmt::format(", {} defaults", policy.defaults().size());
   if (!terms.check.empty()) text += ", check " + base::Legible(terms.check.front());

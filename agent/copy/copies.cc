@@ -32,6 +32,14 @@ class MirrorLog final : public Observer {
                base::LeftOut(*left_out));
     }
   }
+  void OnTrial(const TrialChange& trial) override {
+    base::Log(trial.why.ok() ? base::LogLevel::kInfo : base::LogLevel::kWarn,
+              "{}: the trial of rollout {} {}{}", base::Legible(trial.prefix), trial.rollout,
+              trial.serving    ? "begins"
+              : trial.why.ok() ? "is over"
+                               : "has failed: ",
+              base::Legible(base::Message(trial.why), kReasonMax));
+  }
   void OnDiskProblem(std::string_view prefix, const absl::Status& why) override {
     if (const auto left_out = disk_problems_.Pass()) {
       LOG_WARN("disk cache of {}: {}{}", base::Legible(prefix), base::Message(why),
@@ -74,6 +82,11 @@ Copy::Copy(const PrefixOptions& options, const PrefixTerms& terms, internal::Eng
                  .hurry = [this](int64_t revision) { mirror_->Hurry(revision); },
                  .follow_time_max = CatchUp::kFollowTimeMax +
                                     (terms.check.empty() ? absl::ZeroDuration() : kCheckTimeMax)}) {
+}
+
+void Copy::Attach(internal::MirrorImpl* mirror) {
+  mirror_ = mirror;
+  if (mirror->follows_crashed_trial()) hub_.DistrustReads(topic_);
 }
 
 bool Copy::Shields() const {
@@ -220,6 +233,7 @@ Copies::Copies(const Config& config, internal::Engine* engine, internal::Schedul
       never_stale_.push_back(KeySpan::OfPrefix(prefix));
       continue;
     }
+    if (terms.strict) policy.NoTrials();  // A proposed value is not linearizable.
     if (!terms.check.empty()) policy.Validate(ValidatorOf(terms.check, prefix), kCheckBudget);
     copies_.push_back(
         std::make_unique<Copy>(config.client.prefixes[i], terms, engine, scheduler, &hub_));

@@ -30,12 +30,13 @@ class Copy final : public internal::MirrorTap {
   Copy(const PrefixOptions& options, const PrefixTerms& terms, internal::Engine* engine,
        internal::Scheduler* scheduler, WatchHub* hub);
   // Once the engine's mirrors are open, and before anybody reads.
-  void Attach(internal::MirrorImpl* mirror) { mirror_ = mirror; }
+  void Attach(internal::MirrorImpl* mirror);
 
   const std::string& prefix() const { return options_.prefix; }
   const KeySpan& span() const { return span_; }
   const PrefixTerms& terms() const { return terms_; }
   const internal::MirrorImpl& mirror() const { return *mirror_; }
+  void MarkBad(std::string_view why) { mirror_->MarkBad(why); }
   CatchUp& catch_up() { return catch_up_; }
   WatchHub::Topic* topic() const { return topic_; }
   // Of what is served; revision 0: nothing of the store.
@@ -55,6 +56,7 @@ class Copy final : public internal::MirrorTap {
   void OnLoaded(const v1::LoadHead& head) override;
   void OnEvents(const etcdserverpb::WatchResponse& response) override;
   void OnOpening(uint64_t revision, const etcdserverpb::WatchResponse& events) override;
+  void OnRollouts(int64_t announced) override { hub_.OnRollouts(topic_, announced); }
   void OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info) override;
 
  private:

@@ -50,7 +50,9 @@ void Ring::OnOpening(int64_t revision, const etcdserverpb::WatchResponse& respon
 const Ring::Events* Ring::opening() const {
   // Its values are those of the set that was accepted, even if earlier ones are withheld.
   const bool fits = usable_ && !pending_after_.has_value() && opening_at_ == first_ - 1;
-  return fits && layer_ == nullptr && withheld_through_ <= opening_at_ ? &opening_ : nullptr;
+  return fits && layer_ == nullptr && trial_ == nullptr && withheld_through_ <= opening_at_
+             ? &opening_
+             : nullptr;
 }
 
 void Ring::OnLoaded(const Position& head) {
@@ -82,7 +84,7 @@ Ring::Events Ring::TakePending(int64_t through) {
   return batch;
 }
 
-bool Ring::Complete(Events& batch, const MirrorSnapshot& before) const {
+bool Ring::Complete(Events& batch, const internal::StoreRecords& before) const {
   std::unordered_map<std::string_view, const mvccpb::Event*> newest;
   for (mvccpb::Event& event : batch) {
     const std::string& key = event.kv().key();
@@ -102,7 +104,15 @@ bool Ring::Complete(Events& batch, const MirrorSnapshot& before) const {
 Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info) {
   const Position now = PositionOf(info);
   const bool other_history = !info.usable || !usable_ || now.origin != origin_;
-  const bool other_file = info.layer != layer_;
+  // The commit of a change that was on trial brings events like any other write.
+  const bool commits = info.trial == nullptr && internal::SameContent(records_, records);
+  const bool distrusted = usable_ && now.revision > last_ && distrusted_revisions_ > 0;
+  if (distrusted) --distrusted_revisions_;
+  // A client may have read the trial's values at this revision, and watch from the next one.
+  if (trial_ != nullptr && info.trial != trial_ && !commits && now.revision <= last_) {
+    distrusted_revisions_ = std::max(distrusted_revisions_, 1);
+  }
+  const bool other_file = info.layer != layer_ || (info.trial != trial_ && !commits) || distrusted;
   const bool anew = other_file || (usable_ && other_history);
   if (usable_ && !info.usable) OnLoaded(now);  // forgotten
 
@@ -117,7 +127,7 @@ Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::Ve
   }
   if (gap || !batch.empty()) changed_at_ = gap ? now.revision : RevisionOf(batch.back());
   gap = gap || other_file;
-  const bool unfit = !gap && !Complete(batch, records_);
+  const bool unfit = !gap && !Complete(batch, {records_, beneath_trial_});
   if (other_history) withheld_through_ = 0;
   if (unfit || other_file || (gap && held_)) withheld_through_ = now.revision;
 
@@ -128,6 +138,8 @@ Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::Ve
   if (other_file || info.withdrawn != withdrawn_) override_id_ = OverrideIn(info).id();
   withdrawn_ = info.withdrawn;
   layer_ = info.layer;
+  trial_ = info.trial;
+  beneath_trial_ = info.trial != nullptr ? info.hidden : nullptr;
   if (gap || unfit) {
     BeginAnew(now.revision);
     return {anew ? Change::kAnew : Change::kGap};
@@ -172,7 +184,7 @@ void Ring::Bequeath(v1::AgentEstate::Ring* out) const {
 
 void Ring::Inherit(const v1::AgentEstate::Ring& old) {
   if (!usable_ || Origin{old.cluster_id(), old.incarnation()} != origin_) return;
-  const bool own_gap = layer_ != nullptr || withheld_through_ != 0;
+  const bool own_gap = layer_ != nullptr || trial_ != nullptr || withheld_through_ != 0;
   withheld_through_ = std::max(withheld_through_, old.withheld_through());
   if (own_gap || old.first() > first_ || old.last() < first_ - 1) return;
   if (!std::ranges::is_sorted(old.events(), {}, RevisionOf)) return;

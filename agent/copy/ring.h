@@ -75,6 +75,10 @@ class Ring {
   const Events& events() const { return events_; }
   Events::const_iterator From(int64_t revision) const;
 
+  // Clients may hold values that an earlier process had on trial. So the next two revisions that
+  // are published void what they have read: the first may be the very one that they have read at.
+  void DistrustReads() { distrusted_revisions_ = 2; }
+
   void Bequeath(v1::AgentEstate::Ring* out) const;
   // Puts a predecessor's events before its own, if they lead up to them.
   void Inherit(const v1::AgentEstate::Ring& old);
@@ -82,7 +86,7 @@ class Ring {
  private:
   Events TakePending(int64_t through);
   // Gives each its prev_kv. False: one of them may not be heard.
-  bool Complete(Events& batch, const MirrorSnapshot& before) const;
+  bool Complete(Events& batch, const internal::StoreRecords& before) const;
   void BeginAnew(int64_t revision);
 
   const bool checked_;
@@ -109,7 +113,10 @@ class Ring {
   MirrorSnapshot records_;
   std::shared_ptr<const internal::OperatorsLayer> layer_;
   std::shared_ptr<const internal::WithdrawnKeys> withdrawn_;
+  std::shared_ptr<const internal::ProposedChange> trial_;
+  std::shared_ptr<const internal::HiddenRecords> beneath_trial_;
   uint64_t override_id_ = 0;
+  int distrusted_revisions_ = 0;
 };
 
 }  // namespace holdfast::agent

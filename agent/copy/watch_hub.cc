@@ -113,6 +113,16 @@ void WatchHub::OnPublished(Topic* topic, const MirrorSnapshot& records,
   for (const auto& wake : wakes) wake();
 }
 
+void WatchHub::OnRollouts(Topic* topic, int64_t announced) {
+  const std::lock_guard lock(mutex_);
+  topic->rollouts_ = announced;
+}
+
+void WatchHub::DistrustReads(Topic* topic) {
+  const std::lock_guard lock(mutex_);
+  topic->ring_.DistrustReads();
+}
+
 void WatchHub::Bequeath(const Topic* topic, v1::AgentEstate::Ring* out) {
   const std::lock_guard lock(mutex_);
   topic->ring_.Bequeath(out);
@@ -282,6 +292,7 @@ void WatchHub::Stream::ServeNext() {
     bookmark->set_delivered_revision(delivered);
     bookmark->set_incarnation(ring.origin().incarnation);
     bookmark->set_override_id(ring.override_id());
+    bookmark->set_rollouts(watch.topic->rollouts_);
     if (watch.behind || fresh.proof() == Proof::kUnknown) continue;
     const int64_t age_us =
         absl::ToInt64Microseconds(absl::Ceil(fresh.MaxAge(), absl::Microseconds(1)));

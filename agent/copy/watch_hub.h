@@ -49,7 +49,8 @@ class WatchHub {
    private:
     friend class WatchHub;
     Ring ring_;
-    Freshness fresh_;  // of the ring's end
+    Freshness fresh_;       // of the ring's end
+    int64_t rollouts_ = 0;  // as in WatchBookmark
     std::unordered_map<std::string, std::set<Watch*>> by_key_;
     std::map<KeySpan, std::set<Watch*>> by_span_;
   };
@@ -61,6 +62,8 @@ class WatchHub {
   void OnOpening(Topic* topic, int64_t revision, const etcdserverpb::WatchResponse& events);
   void OnPublished(Topic* topic, const MirrorSnapshot& records, const internal::VersionInfo& info,
                    Freshness fresh);
+  void OnRollouts(Topic* topic, int64_t announced);
+  void DistrustReads(Topic* topic);
   void Bequeath(const Topic* topic, v1::AgentEstate::Ring* out);
   void Inherit(Topic* topic, const v1::AgentEstate::Ring& old);
 

@@ -34,7 +34,8 @@ constexpr size_t kStreamPartBytes = size_t{1} << 20;
 void CountAndLabel(const Parts& parts, bool confirmed, const Freshness& fresh, Metadata* marks) {
   const bool held = fresh.superseded();
   ++(confirmed ? parts.reads.linearizable : held ? parts.reads.held : parts.reads.stale);
-  marks->emplace_back(kConsistencyKey, confirmed ? "linearizable" : held ? "held" : "stale");
+  const char* const weaker = fresh.trial() ? "trial" : held ? "held" : "stale";
+  marks->emplace_back(kConsistencyKey, confirmed ? "linearizable" : weaker);
 }
 
 // The ranges of a request, and whether any of its keys is never to be served stale (Agent R3).
@@ -295,7 +296,12 @@ void Reading::Answer(Read<MirrorSnapshot> version, const Freshness& now, bool co
   const auto newest = static_cast<int64_t>(now.revision());
   const bool past = std::cmp_not_equal(version.fresh.revision(), newest);
   const Source source = version.fresh.source();
-  confirmed = confirmed && (source == Source::kMirror || source == Source::kDisk);
+  // Rollout S6: a caller that insists on the leader gets what the store has.
+  if (confirmed && version.fresh.trial() && server::WantsLeader(call_->context())) {
+    return AskMember(/*or_copy=*/false);
+  }
+  confirmed =
+      confirmed && !version.fresh.trial() && (source == Source::kMirror || source == Source::kDisk);
   if (confirmed) {
     // Freshness 5: the question was sent after the arrival.
     internal::Claim claim = internal::FreshnessAccess::ToClaim(version.fresh);

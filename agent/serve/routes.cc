@@ -11,6 +11,7 @@
 
 #include "absl/strings/ascii.h"
 #include "agent/serve/load.h"
+#include "agent/serve/mark_bad.h"
 #include "agent/serve/pass_on.h"
 #include "agent/serve/reads.h"
 #include "agent/serve/watch_call.h"
@@ -43,6 +44,8 @@ const std::unordered_map<std::string, ServeRequest>& OneRequestMethods() {
         {"/etcdserverpb.KV/DeleteRange", ServeDeleteRange},
         {"/etcdserverpb.KV/Txn", ServeTxn},
         {"/holdfast.v1.Mirror/Load", ServeLoad},
+        {"/holdfast.v1.Rollouts/MarkBad", ServeMarkBad},
+        {"/holdfast.v1.Rollouts/CheckIn", PassOn},
         {"/etcdserverpb.Cluster/MemberList", ServeMemberList},
         {internal::PathOf(internal::Method::kSessionOpen), PassOn},
         {internal::PathOf(internal::Method::kSessionClose), PassOn}};

@@ -22,7 +22,7 @@ namespace {
 constexpr char kLockFile[] = "/agent.lock";
 constexpr char kEventsFile[] = "/agent.events";
 
-bool IsFile(const OwnedFd& fd, const std::string& path) {
+bool IsFile(const base::OwnedFd& fd, const std::string& path) {
   struct stat opened = {};
   struct stat named = {};
   return fstat(fd.get(), &opened) == 0 && stat(path.c_str(), &named) == 0 &&
@@ -31,7 +31,7 @@ bool IsFile(const OwnedFd& fd, const std::string& path) {
 
 }  // namespace
 
-absl::StatusOr<Directory> Directory::Claim(const std::string& path, OwnedFd inherited) {
+absl::StatusOr<Directory> Directory::Claim(const std::string& path, base::OwnedFd inherited) {
   Directory directory(path);
   if (path.empty()) {
     LOG_WARN(
@@ -45,7 +45,8 @@ absl::StatusOr<Directory> Directory::Claim(const std::string& path, OwnedFd inhe
     return directory;
   }
   internal::MakeDirectories(path).IgnoreError();  // the next step tells
-  OwnedFd lock(open(file.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, S_IRUSR | S_IWUSR));
+  base::OwnedFd lock(
+      open(file.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, S_IRUSR | S_IWUSR));
   if (lock.valid() && flock(lock.get(), LOCK_EX | LOCK_NB) == 0) {
     directory.lock_ = std::move(lock);
     directory.SignLock();
@@ -87,7 +88,7 @@ void Directory::LeaveRings(const v1::AgentEstate& estate) const {
 v1::AgentEstate Directory::TakeRings() const {
   if (!lock_.valid()) return {};
   const std::string file = path_ + kEventsFile;
-  const OwnedFd fd(open(file.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
+  const base::OwnedFd fd(open(file.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
   if (!fd.valid()) return {};
   unlink(file.c_str());
   base::FrameReader frames(base::SourceOf(fd.get(), UINT64_MAX));

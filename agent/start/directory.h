@@ -6,7 +6,7 @@
 #include <string>
 
 #include "absl/status/statusor.h"
-#include "agent/child.h"
+#include "base/child.h"
 #include "holdfast/agent.pb.h"
 
 namespace holdfast::agent {
@@ -15,14 +15,14 @@ class Directory {
  public:
   // An empty `path`: there is none. `inherited`: a predecessor's lock, maybe of another directory.
   // FailedPrecondition: another agent has it.
-  static absl::StatusOr<Directory> Claim(const std::string& path, OwnedFd inherited);
+  static absl::StatusOr<Directory> Claim(const std::string& path, base::OwnedFd inherited);
 
   // Invalid: the directory cannot be written.
-  const OwnedFd& lock() const { return lock_; }
+  const base::OwnedFd& lock() const { return lock_; }
   // For the text that another agent gives.
   void SignLock() const;
   // A successor has it too.
-  void LetGo() { lock_ = OwnedFd(); }
+  void LetGo() { lock_ = base::OwnedFd(); }
 
   void LeaveRings(const v1::AgentEstate& estate) const;
   // Empty if there are none that can be read. The file is gone afterwards.
@@ -32,7 +32,7 @@ class Directory {
   explicit Directory(std::string path) : path_(std::move(path)) {}
 
   std::string path_;
-  OwnedFd lock_;
+  base::OwnedFd lock_;
 };
 
 }  // namespace holdfast::agent

@@ -29,7 +29,7 @@ constexpr size_t kWordBytesMax = 4096;
 // The old one's end, with one deadline for all that is said.
 class Channel {
  public:
-  explicit Channel(OwnedFd fd) : fd_(std::move(fd)) {}
+  explicit Channel(base::OwnedFd fd) : fd_(std::move(fd)) {}
 
   // Aborted: it has closed its end without a word.
   absl::Status Expect(std::string_view letter) const {
@@ -64,7 +64,7 @@ class Channel {
                                        absl::FormatDuration(kSuccessorTimeMax));
   }
 
-  const OwnedFd fd_;
+  const base::OwnedFd fd_;
   const absl::Duration give_up_ = base::SteadyNow() + kSuccessorTimeMax;
 };
 
@@ -76,15 +76,15 @@ absl::StatusOr<pid_t> StartSuccessor(const Succession& succession,
   if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends.data()) != 0) {
     return absl::InternalError(strerror(errno));
   }
-  const Channel channel{OwnedFd(ends[0])};
-  ChildTerms terms = {.command = succession.command,
-                      .environment = succession.environment,
-                      .descriptors = {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO, ends[1]}};
+  const Channel channel{base::OwnedFd(ends[0])};
+  base::ChildTerms terms = {.command = succession.command,
+                            .environment = succession.environment,
+                            .descriptors = {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO, ends[1]}};
   terms.descriptors.insert(terms.descriptors.end(), succession.descriptors.begin(),
                            succession.descriptors.end());
   terms.environment.push_back(
       fmt::format("{}={}", kInheritsVariable, succession.descriptors.size() + 1));
-  const absl::StatusOr<pid_t> pid = StartChild(terms);
+  const absl::StatusOr<pid_t> pid = base::StartChild(terms);
   close(ends[1]);
   if (!pid.ok()) {
     return absl::InternalError(fmt::format(
@@ -101,22 +101,24 @@ absl::StatusOr<pid_t> StartSuccessor(const Succession& succession,
   int end = 0;
   waitpid(*pid, &end, 0);
   if (!absl::IsAborted(status)) return status;
-  return absl::AbortedError(fmt::format("the new agent {} before it was ready", HowItEnded(end)));
+  return absl::AbortedError(
+      fmt::format("the new agent {} before it was ready", base::HowItEnded(end)));
 }
 
 absl::StatusOr<v1::AgentEstate> Predecessor::AskForEstate() const {
-  if (absl::Status status = WriteAll(channel_.get(), kLoaded); !status.ok()) return status;
+  if (absl::Status status = base::WriteAll(channel_.get(), kLoaded); !status.ok()) return status;
   base::FrameReader frames(base::SourceOf(channel_.get(), UINT64_MAX));
   return ReadEstate(&frames);
 }
 
 // One that has gone meanwhile needs no word.
 void Predecessor::SayReady() {
-  if (exists()) WriteAll(std::exchange(channel_, OwnedFd()).get(), kReady).IgnoreError();
+  if (exists())
+    base::WriteAll(std::exchange(channel_, base::OwnedFd()).get(), kReady).IgnoreError();
 }
 
 void Predecessor::SayFailed(std::string_view why) {
-  if (exists()) WriteAll(channel_.get(), std::string(kFailed).append(why)).IgnoreError();
+  if (exists()) base::WriteAll(channel_.get(), std::string(kFailed).append(why)).IgnoreError();
 }
 
 }  // namespace holdfast::agent

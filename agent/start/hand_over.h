@@ -18,7 +18,7 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "agent/child.h"
+#include "base/child.h"
 #include "holdfast/agent.pb.h"
 
 namespace holdfast::agent {
@@ -37,7 +37,7 @@ absl::StatusOr<pid_t> StartSuccessor(const Succession& succession,
 class Predecessor {
  public:
   // An invalid `channel`: there is none.
-  explicit Predecessor(OwnedFd channel) : channel_(std::move(channel)) {}
+  explicit Predecessor(base::OwnedFd channel) : channel_(std::move(channel)) {}
   bool exists() const { return channel_.valid(); }
 
   // Once the copies are loaded: what it has by then reaches at least as far.
@@ -46,7 +46,7 @@ class Predecessor {
   void SayFailed(std::string_view why);
 
  private:
-  OwnedFd channel_;
+  base::OwnedFd channel_;
 };
 
 }  // namespace holdfast::agent

@@ -35,9 +35,9 @@ Inheritance Inheritance::Take() {
     if (fstat(fd, &info) != 0) break;
     fcntl(fd, F_SETFD, FD_CLOEXEC);
     if (from_predecessor > 0 && fd == kFirstInherited) {
-      inheritance.predecessor = OwnedFd(fd);
+      inheritance.predecessor = base::OwnedFd(fd);
     } else if (from_predecessor > 0 && !S_ISSOCK(info.st_mode)) {
-      inheritance.lock = OwnedFd(fd);
+      inheritance.lock = base::OwnedFd(fd);
     } else {
       inheritance.sockets.emplace_back(fd);
     }

@@ -4,7 +4,7 @@
 
 #include <vector>
 
-#include "agent/child.h"
+#include "base/child.h"
 
 namespace holdfast::agent {
 
@@ -15,10 +15,10 @@ inline constexpr char kInheritsVariable[] = "HOLDFAST_AGENT_INHERITS";
 inline constexpr char kManagedVariable[] = "HOLDFAST_AGENT_MANAGED";
 
 struct Inheritance {
-  std::vector<OwnedFd> sockets;
-  bool managed = false;  // a service manager may have made them
-  OwnedFd predecessor;   // a channel; invalid: there is none
-  OwnedFd lock;          // of its directory
+  std::vector<base::OwnedFd> sockets;
+  bool managed = false;       // a service manager may have made them
+  base::OwnedFd predecessor;  // a channel; invalid: there is none
+  base::OwnedFd lock;         // of its directory
 
   // Takes the variables out of the environment. REQUIRES: no other thread is there yet.
   static Inheritance Take();

@@ -57,7 +57,7 @@ ListenerConfig PlaceOf(const Address& address) {
   return place;
 }
 
-ListenerConfig PlaceOf(const OwnedFd& socket) {
+ListenerConfig PlaceOf(const base::OwnedFd& socket) {
   Address address;
   getsockname(socket.get(), reinterpret_cast<sockaddr*>(&address.storage), &address.size);
   return PlaceOf(address);
@@ -89,12 +89,12 @@ bool IsFor(const ListenerConfig& place, const ListenerConfig& listener) {
 }
 
 // Invalid: errno says why.
-OwnedFd Connect(const Address& address) {
-  OwnedFd socket_fd(socket(address.storage.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
+base::OwnedFd Connect(const Address& address) {
+  base::OwnedFd socket_fd(socket(address.storage.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
   setsockopt(socket_fd.get(), SOL_SOCKET, SO_RCVTIMEO, &kFetchTimeMax, sizeof(kFetchTimeMax));
   setsockopt(socket_fd.get(), SOL_SOCKET, SO_SNDTIMEO, &kFetchTimeMax, sizeof(kFetchTimeMax));
   return connect(socket_fd.get(), address.get(), address.size) == 0 ? std::move(socket_fd)
-                                                                    : OwnedFd();
+                                                                    : base::OwnedFd();
 }
 
 absl::Status CannotListen(const ListenerConfig& listener, std::string_view why) {
@@ -128,7 +128,7 @@ absl::StatusOr<server::ListenSockets> OpenUnix(const ListenerConfig& listener) {
     if (Connect(address).valid()) return CannotListen(listener, "another process listens there");
     if (errno == ECONNREFUSED) unlink(listener.path.c_str());  // of a process that has ended
   }
-  OwnedFd socket_fd(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+  base::OwnedFd socket_fd(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
   if (bind(socket_fd.get(), address.get(), address.size) != 0) {
     return CannotListen(listener,
                         errno == ENOENT ? "its directory does not exist" : strerror(errno));
@@ -157,10 +157,10 @@ bool IsOwn(const ListenerConfig& listener) {
 }  // namespace
 
 absl::StatusOr<std::vector<server::ListenSockets>> OpenSockets(
-    const std::vector<ListenerConfig>& listeners, std::vector<OwnedFd> given, bool by_predecessor,
-    bool managed) {
+    const std::vector<ListenerConfig>& listeners, std::vector<base::OwnedFd> given,
+    bool by_predecessor, bool managed) {
   std::vector<std::vector<int>> inherited(listeners.size());
-  for (OwnedFd& socket : given) {
+  for (base::OwnedFd& socket : given) {
     const ListenerConfig place = PlaceOf(socket);
     const auto its = std::ranges::find_if(listeners, std::bind_front(IsFor, place));
     if (its != listeners.end()) {
@@ -190,12 +190,13 @@ absl::StatusOr<std::vector<server::ListenSockets>> OpenSockets(
 }
 
 absl::StatusOr<std::string> FetchPage(const ListenerConfig& listener, const std::string& path) {
-  OwnedFd socket;
+  base::OwnedFd socket;
   for (const Address& address : AddressesOf(listener)) {
     if (!socket.valid()) socket = Connect(address);
   }
   if (!socket.valid()) return absl::UnavailableError(strerror(errno));
-  const absl::Status sent = WriteAll(socket.get(), fmt::format("GET {} HTTP/1.0\r\n\r\n", path));
+  const absl::Status sent =
+      base::WriteAll(socket.get(), fmt::format("GET {} HTTP/1.0\r\n\r\n", path));
   if (!sent.ok()) return sent;
   std::string answer;
   std::array<char, 4096> piece{};

@@ -5,8 +5,8 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "agent/child.h"
 #include "agent/config/config.h"
+#include "base/child.h"
 #include "wire/listen_socket.h"
 
 namespace holdfast::agent {
@@ -14,8 +14,8 @@ namespace holdfast::agent {
 // Of each listener. Of those `given`, a predecessor's that the file no longer names are
 // closed; a service manager's are an error, for its callers would wait for ever.
 absl::StatusOr<std::vector<server::ListenSockets>> OpenSockets(
-    const std::vector<ListenerConfig>& listeners, std::vector<OwnedFd> given, bool by_predecessor,
-    bool managed);
+    const std::vector<ListenerConfig>& listeners, std::vector<base::OwnedFd> given,
+    bool by_predecessor, bool managed);
 
 // The body of the answer to GET `path`, from whoever listens there.
 absl::StatusOr<std::string> FetchPage(const ListenerConfig& listener, const std::string& path);

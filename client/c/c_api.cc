@@ -115,6 +115,21 @@ hf::WriteOptions WriteOptionsOf(uint64_t deadline_ms) {
   return options;
 }
 
+absl::StatusOr<std::vector<hf::Op>> OpsOf(const hf_change* changes, size_t size) {
+  std::vector<hf::Op> ops;
+  for (size_t i = 0; i < size; ++i) {
+    const hf_change& change = changes[i];
+    if (change.kind < HF_PUT || change.kind > HF_DELETE_PREFIX) {
+      return absl::InvalidArgumentError("hf_change.kind is not a valid hf_change_kind");
+    }
+    const std::string_view key = View(change.key);
+    ops.push_back(change.kind == HF_PUT      ? hf::Op::Put(key, View(change.value))
+                  : change.kind == HF_DELETE ? hf::Op::Delete(key)
+                                             : hf::Op::DeletePrefix(key));
+  }
+  return ops;
+}
+
 // Of a WriteResult or a TxnResult.
 template <class Written>
 void Fill(const Written& written, int64_t deleted, bool applied, hf_write_result* out) {
@@ -332,6 +347,7 @@ hf_attributes hf_read_attributes(const hf_read* read, size_t index) {
   return {read->entries[index].expires, Bytes(read->entries[index].metadata)};
 }
 hf_freshness hf_read_freshness(const hf_read* read) { return ToC(read->fresh); }
+int hf_read_is_trial(const hf_read* read) { return read->fresh.trial() ? 1 : 0; }
 void hf_read_free(hf_read* read) { delete read; }
 
 hf_code hf_get(hf_client* client, hf_bytes key, const hf_read_options* options, hf_read** out,
@@ -396,6 +412,33 @@ hf_code hf_put_with(hf_client* client, hf_bytes key, hf_bytes value, const hf_pu
   const auto done = client->client->Commit(txn, write_options);
   if (!done.ok()) return Fail(done.status(), error);
   Fill(*done, 0, done->succeeded, result);
+  return HF_OK;
+}
+
+hf_code hf_propose(hf_client* client, const hf_change* changes, size_t size, const char* why,
+                   int accept, uint64_t deadline_ms, uint64_t* rollout, hf_error** error) {
+  const auto ops = OpsOf(changes, size);
+  if (!ops.ok()) return Fail(ops.status(), error);
+  const auto id = client->client->Propose(*ops, {.deadline = WriteOptionsOf(deadline_ms).deadline,
+                                                 .why = why != nullptr ? why : "",
+                                                 .accept = accept != 0});
+  if (id.ok() && rollout != nullptr) *rollout = *id;
+  return Finish(id.status(), error);
+}
+
+hf_code hf_push(hf_client* client, const hf_change* changes, size_t size, const char* why,
+                uint64_t deadline_ms, hf_write_result* result, hf_error** error) {
+  if (why == nullptr || why[0] == '\0') {
+    return Fail(absl::InvalidArgumentError("a push needs a reason"), error);
+  }
+  auto ops = OpsOf(changes, size);
+  if (!ops.ok()) return Fail(ops.status(), error);
+  const auto done = client->client->Commit(hf::Txn().Then(*std::move(ops)),
+                                           WriteOptionsOf(deadline_ms).Why(why).Push(why));
+  if (!done.ok()) return Fail(done.status(), error);
+  int64_t deleted = 0;
+  for (const hf::OpResult& one : done->results) deleted += one.deleted;
+  Fill(*done, deleted, true, result);
   return HF_OK;
 }
 
@@ -489,6 +532,11 @@ void hf_mirror_mark_good(const hf_mirror* mirror, uint64_t revision) {
 void hf_mirror_mark_accepted(const hf_mirror* mirror, uint64_t revision) {
   ToCpp(mirror)->MarkAccepted(revision);
 }
+
+void hf_mirror_mark_bad(const hf_mirror* mirror, const char* why) {
+  ToCpp(mirror)->MarkBad(why != nullptr ? why : "");
+}
+uint64_t hf_mirror_trial(const hf_mirror* mirror) { return ToCpp(mirror)->status().trial; }
 
 void hf_mirror_get_status(const hf_mirror* mirror, hf_mirror_status* status) {
   const hf::MirrorStatus s = ToCpp(mirror)->status();

@@ -279,7 +279,8 @@ Call::Try& Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
   // A member without a leader says so at once instead of holding the request: a write then knows
   // that it had no effect, a ladder goes on. All others rather wait out an election there.
   request.require_leader =
-      spec_.write ? !spec_.awaits_leader : rung().linearizable && !IsLast(progress_.rung);
+      spec_.write ? !spec_.awaits_leader
+                  : rung().linearizable && (!IsLast(progress_.rung) || was_unconfirmed_);
   if (rung().bounded()) request.max_age = std::max(rung().max_age, absl::ZeroDuration());
   if (spec_.stamp) request.stamp = spec_.stamp();
   request.why = spec_.why;
@@ -501,6 +502,7 @@ Call::MaybeVerdict Call::Success(const Try& of, RpcReply& reply) {
   }
   const bool confirmed = rung().linearizable && !reply.age.unconfirmed;
   if (spec_.strict && spec_.past_revision == 0 && rung().linearizable && !confirmed) {
+    was_unconfirmed_ = true;
     Report(endpoint, Outcome::kNoQuorum);
     return Again(endpoint, Outcome::kNoQuorum, "a response that a quorum has not confirmed");
   }

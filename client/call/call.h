@@ -288,6 +288,9 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
   std::optional<Failover> failover_ ABSL_GUARDED_BY(mutex_);
   int free_retries_ ABSL_GUARDED_BY(mutex_) = 0;
   bool denied_ ABSL_GUARDED_BY(mutex_) = false;  // by the budget, since the last try began
+  // An agent has responded from its copy, perhaps with a change on trial. So later tries insist on
+  // the leader, and it forwards them.
+  bool was_unconfirmed_ ABSL_GUARDED_BY(mutex_) = false;
   // Of a stamped write: a try that has ended may have taken effect. One that is overdue puts the
   // write in doubt only until it turns out that it was never sent.
   bool doubted_ ABSL_GUARDED_BY(mutex_) = false;

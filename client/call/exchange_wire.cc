@@ -52,6 +52,7 @@ int FieldOf(Method method) {
     case Method::kSessionOpen:
     case Method::kSessionClose:
     case Method::kAuthenticate:
+    case Method::kPropose:
     case Method::kHealthCheck:
     case Method::kAuthStatus:
     case Method::kMemberList:

@@ -64,6 +64,8 @@ const char* PathOf(Method method) {
       return "/holdfast.v1.Sessions/Open";
     case Method::kSessionClose:
       return "/holdfast.v1.Sessions/Close";
+    case Method::kPropose:
+      return "/holdfast.v1.Rollouts/Propose";
     case Method::kAuthenticate:
       return "/etcdserverpb.Auth/Authenticate";
     case Method::kHealthCheck:
@@ -143,6 +145,7 @@ void AgeReport::FillClaim(Claim* claim) const {
                                              : Proof::kUnknown;
   claim->source = source;
   claim->superseded = held;
+  claim->trial = trial;
 }
 
 AgeReport ParseAgeReport(std::optional<std::string_view> age_ms,
@@ -156,6 +159,7 @@ AgeReport ParseAgeReport(std::optional<std::string_view> age_ms,
   }
   report.unconfirmed = consistency.has_value() && consistency != "linearizable";
   report.held = consistency == "held";
+  report.trial = consistency == "trial";
   if (!age_ms.has_value() || (proof != "proven" && proof != "estimated")) return report;
   int64_t ms = 0;
   const char* end = age_ms->data() + age_ms->size();

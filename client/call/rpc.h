@@ -42,10 +42,11 @@ void DropChannel(std::shared_ptr<grpc::Channel>& channel);
 struct AgeReport {
   std::optional<absl::Duration> age;  // only if the server calls it proven
   Source source = Source::kUnknown;
-  // These three come from an agent (Agent R2).
+  // These four come from an agent (Agent R2).
   std::optional<absl::Duration> estimated_age = {};
   bool unconfirmed = false;  // The answer is not linearizable, whatever was asked for.
   bool held = false;
+  bool trial = false;
 
   // Gives `claim` the age, the proof and the source.
   void FillClaim(Claim* claim) const;
@@ -65,6 +66,7 @@ enum class Method : uint8_t {
   kSessionOpen,
   kSessionClose,
   kAuthenticate,
+  kPropose,
   // These three are the client's own questions about an endpoint (client/reach/).
   kHealthCheck,
   kAuthStatus,

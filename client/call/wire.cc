@@ -319,6 +319,34 @@ absl::Status CheckKey(std::string_view key) {
   return absl::InvalidArgumentError("the key is empty; a key has at least one byte");
 }
 
+std::string EncodePush(const std::string& reason) {
+  etcdserverpb::TxnRequest field;
+  field.set_holdfast_push(reason);
+  return field.SerializeAsString();
+}
+
+absl::StatusOr<v1::ProposeRequest> ToProposal(const std::vector<Op>& changes,
+                                              const ProposeOptions& options) {
+  if (absl::Status status = CheckWhy(options.why); !status.ok()) return status;
+  if (changes.empty()) return absl::InvalidArgumentError("the proposal has no changes");
+  v1::ProposeRequest request;
+  request.set_why(options.why);
+  request.set_accept(options.accept);
+  for (const Op& op : changes) {
+    if (absl::Status status = CheckKey(op.query().key); !status.ok()) return status;
+    if (op.kind() == Op::Kind::kGet || !op.attributes().empty()) {
+      return absl::InvalidArgumentError(
+          "a proposal has only puts and deletes, without an expiry or metadata");
+    }
+    v1::KeyChange* const change = request.add_changes();
+    change->set_key(op.query().key);
+    change->set_value(op.value());
+    change->set_deleted(op.kind() == Op::Kind::kDelete);
+    change->set_range_end(op.query().range_end);
+  }
+  return request;
+}
+
 absl::Status CheckWhy(std::string_view why) {
   if (why.size() > kWhyBytesMax) {
     return absl::InvalidArgumentError(

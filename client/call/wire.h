@@ -7,6 +7,7 @@
 
 #include "client/call/call.h"
 #include "etcd/rpc.pb.h"
+#include "holdfast/rollouts.pb.h"
 #include "holdfast/txn.h"
 #include "holdfast/types.h"
 
@@ -19,6 +20,10 @@ etcdserverpb::TxnRequest ToRequest(const Txn& txn);
 std::string EncodeGet(std::string_view key);
 std::string EncodePut(std::string_view key, std::string_view value,
                       const KeyAttributes& attributes);
+// The field holdfast_push, to be appended to an encoded put, delete or transaction.
+std::string EncodePush(const std::string& reason);
+absl::StatusOr<v1::ProposeRequest> ToProposal(const std::vector<Op>& changes,
+                                              const ProposeOptions& options);
 absl::Status CheckAttributes(const KeyAttributes& attributes, bool of_put);
 
 // Moves the bytes out of `response`.

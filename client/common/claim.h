@@ -21,6 +21,7 @@ struct Claim {
   uint64_t revision = 0;
   absl::Duration reduced_after = absl::InfiniteDuration();  // of the prefix's policy
   bool superseded = false;
+  bool trial = false;
 };
 
 struct FreshnessAccess {

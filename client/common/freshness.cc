@@ -102,6 +102,7 @@ Freshness FreshnessAccess::Make(const Claim& claim, std::shared_ptr<const base::
   fresh.revision_ = claim.revision;
   fresh.reduced_after_ = claim.reduced_after;
   fresh.superseded_ = claim.superseded;
+  fresh.trial_ = claim.trial;
   return fresh;
 }
 
@@ -112,7 +113,8 @@ Claim FreshnessAccess::ToClaim(const Freshness& fresh) {
           fresh.source_,
           fresh.revision_,
           fresh.reduced_after_,
-          fresh.superseded_};
+          fresh.superseded_,
+          fresh.trial_};
 }
 
 const std::shared_ptr<const base::Clock>& FreshnessAccess::Clock(const Freshness& fresh) {

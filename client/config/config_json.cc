@@ -86,6 +86,7 @@ void ParseModifiers(Fields& fields, Policy& policy) {
   if (fields.Number("hold_if_deletes", &number)) policy.HoldIfDeletes(number);
   if (fields.Number("hold_if_grows", &number)) policy.HoldIfGrows(number);
   if (fields.Bool("ignore_accept", &flag) && flag) policy.IgnoreAccept();
+  if (fields.Bool("trials", &flag) && !flag) policy.NoTrials();
   if (fields.Duration("probation", &duration)) policy.Probation(duration);
   if (fields.Duration("startup_wait", &duration)) policy.StartupWait(duration);
   if (fields.Duration("forget_when_denied", &duration)) policy.ForgetWhenDenied(duration);
@@ -206,6 +207,9 @@ absl::StatusOr<ClientOptions> ParseClientConfigTree(const json& root, const More
   if (std::string choice; fields.Text("endpoint_choice", &choice) && choice != "nearest") {
     if (choice != "random") fields.Fail("endpoint_choice", "must be \"nearest\" or \"random\"");
     options.endpoint_choice = EndpointChoice::kRandom;
+  }
+  if (std::vector<Entry> labels; fields.Entries("labels", &labels)) {
+    for (const Entry& label : labels) options.labels[label.key] = label.value;
   }
   if (const json* prefixes = fields.Find("prefixes"); prefixes != nullptr) {
     if (!prefixes->is_array()) fields.Fail("prefixes", "must be a list of objects");

@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 
 #include "absl/strings/numbers.h"
+#include "base/labels.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/config/endpoint.h"
@@ -134,6 +135,12 @@ absl::Status ClientOptions::Validate() const {
   if (!(max_clock_slow >= 0 && max_clock_slow < 1)) {
     return Invalid("max_clock_slow", "must be at least 0 and below 1");
   }
+  if (labels.size() > base::kLabelsMax) {
+    return Invalid("labels", fmt::format("has more than {} entries", base::kLabelsMax));
+  }
+  for (const auto& [label, value] : labels) {
+    if (absl::Status status = base::CheckLabel(label, value); !status.ok()) return status;
+  }
   if (absl::Status status = hedge.Validate(); !status.ok()) return status;
   if (absl::Status status = CheckPrefixes(prefixes); !status.ok()) return status;
   return retry.Validate();
@@ -199,6 +206,11 @@ ReadOptions& ReadOptions::Deadline(absl::Duration deadline) {
 
 ReadOptions& ReadOptions::MaxEntries(int64_t entries) {
   max_entries_ = entries;
+  return *this;
+}
+
+WriteOptions& WriteOptions::Push(std::string_view reason) {
+  push = reason;
   return *this;
 }
 

@@ -77,6 +77,11 @@ Policy& Policy::IgnoreAccept() {
   return *this;
 }
 
+Policy& Policy::NoTrials() {
+  no_trials_ = true;
+  return *this;
+}
+
 Policy& Policy::Probation(absl::Duration duration) {
   probation_ = duration;
   return *this;

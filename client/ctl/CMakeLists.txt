@@ -43,6 +43,12 @@ add_library(holdfast_ctl STATIC
   changes/secrets.cc
   shell_line.cc
   changes/take_back.cc
+  # rule, rollout, canary
+  rollouts/canary.cc
+  rollouts/rollout_commands.cc
+  rollouts/rollout_options.cc
+  rollouts/rollout_text.cc
+  rollouts/rule_commands.cc
   # migrate --users
   migrate/bolt_file.cc
   migrate/etcd_snapshot.cc
@@ -65,7 +71,7 @@ target_include_directories(holdfast_ctl SYSTEM PUBLIC
 target_link_libraries(holdfast_ctl PUBLIC
   holdfast::holdfast holdfast_warnings gRPC::grpc++ protobuf::libprotobuf spdlog::spdlog
   nlohmann_json::nlohmann_json CLI11::CLI11
-  PRIVATE holdfast_certificate holdfast_crypto crypt OpenSSL::Crypto)
+  PRIVATE holdfast_certificate holdfast_crypto holdfast_host crypt OpenSSL::Crypto)
 add_dependencies(holdfast_ctl holdfast_api)
 
 add_executable(holdfastctl main.cc)

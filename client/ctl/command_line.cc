@@ -12,6 +12,7 @@
 #include "base/user_text.h"
 #include "client/ctl/changes/changes_options.h"
 #include "client/ctl/keys/attribute_options.h"
+#include "client/ctl/rollouts/rollout_options.h"
 #include "client/ctl/shell_line.h"
 
 namespace holdfast::ctl {
@@ -688,6 +689,7 @@ void Declare(CLI::App& app, CommandLine& line) {
   AddWrites(app, line);
   AddWatch(app, line);
   DeclareChanges(app, line);
+  DeclareRollouts(app, line);
   app.add_subcommand("status", "Show the status of each endpoint, and the age of its data")
       ->footer(kFooter);
   app.add_subcommand(
@@ -719,7 +721,8 @@ void RefuseEmptyLogins(int argc, char** argv) {
   for (int i = 1; i < argc && std::string_view(argv[i]) != "--"; ++i) {
     const std::string_view word = argv[i];
     if (!word.starts_with("--") || word.find('=') != word.size() - 1) continue;
-    if (word.ends_with("-password=") || word.ends_with("-user=") || word == "--why=") {
+    if (word.ends_with("-password=") || word.ends_with("-user=") || word == "--why=" ||
+        word == "--push=" || word == "--steps=" || word == "--check=") {
       throw CLI::ValidationError(std::string(word.substr(0, word.size() - 1)), FlawOfWord(""));
     }
   }

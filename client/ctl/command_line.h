@@ -22,6 +22,7 @@
 #include "client/ctl/maintenance/maintenance_commands.h"
 #include "client/ctl/migrate/migrate.h"
 #include "client/ctl/passwords.h"
+#include "client/ctl/rollouts/rollout_commands.h"
 
 namespace holdfast::ctl {
 
@@ -54,6 +55,7 @@ struct CommandLine {
   AuthArgs auth;
   RecoverArgs recover;
   ChangesArgs changes;
+  RolloutArgs rollouts;
 };
 
 // A whole number from `min` to `max`. CLI11's own checks print their limits as fractions, of which

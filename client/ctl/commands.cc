@@ -19,6 +19,7 @@
 #include "client/ctl/members/site_report.h"
 #include "client/ctl/output.h"
 #include "client/ctl/remote/admin.h"
+#include "client/ctl/rollouts/rollout_commands.h"
 
 namespace holdfast::ctl {
 
@@ -108,7 +109,17 @@ bool Confirmed(Client& client, absl::Duration timeout, Io io) {
 }
 
 WriteOptions WriteOptionsOf(const Common& common) {
-  return {.deadline = common.timeout, .why = common.why};
+  // Under a prefix that is not staged, a push is an ordinary write with a reason.
+  const std::string& push = common.staging.push;
+  return {.deadline = common.timeout, .why = common.why.empty() ? push : common.why, .push = push};
+}
+
+void TellOfProposal(const Common& common, uint64_t rollout, Io io) {
+  if (rollout == 0) return;
+  io.err << fmt::format(
+      "holdfastctl: the prefix is staged, so this was proposed as rollout {0}, and reads show the "
+      "old value for now. To follow it: {1} rollout status --id {0} --wait\n",
+      rollout, common.program);
 }
 
 // As the member has them that is furthest: one that lags may not know that they are done.
@@ -245,10 +256,13 @@ ExitCode Put(const Common& common, const std::string& key, std::optional<std::st
     }
     value = *std::move(input);
   }
+  if (common.staging.propose)
+    return ProposeChanges(common, {Op::Put(key, *value).With(attributes)}, io);
   WriteOptions options = WriteOptionsOf(common);
   options.attributes = attributes;
   const auto result = (*client)->Put(key, *value, options);
   if (!result.ok()) return Fail(result.status(), io);
+  TellOfProposal(common, result->rollout, io);
   io.out << (common.json ? PutJson(*result) : "OK\n") << std::flush;
   return kOk;
 }
@@ -259,10 +273,14 @@ ExitCode Delete(const Common& common, const std::string& key, bool prefix, Io io
   if (prefix && key.empty() && io.terminal && !Confirmed(**client, common.timeout, io)) {
     return UsageError(absl::CancelledError("nothing was deleted"), io);
   }
+  if (common.staging.propose) {
+    return ProposeChanges(common, {prefix ? Op::DeletePrefix(key) : Op::Delete(key)}, io);
+  }
   const WriteOptions options = WriteOptionsOf(common);
   const auto result =
       prefix ? (*client)->DeletePrefix(key, options) : (*client)->Delete(key, options);
   if (!result.ok()) return Fail(result.status(), io);
+  TellOfProposal(common, result->rollout, io);
   io.out << (common.json ? DeleteJson(*result) : fmt::format("{}\n", result->deleted))
          << std::flush;
   return kOk;
@@ -275,8 +293,19 @@ ExitCode RunTxn(const Common& common, Io io) {
   if (!script.ok()) return UsageError(script.status(), io);
   const auto txn = ParseTxnScript(*script);
   if (!txn.ok()) return UsageError(txn.status(), io);
+  if (common.staging.propose) {
+    if (txn->compares().empty() && txn->else_ops().empty()) {
+      return ProposeChanges(common, txn->then_ops(), io);
+    }
+    return UsageError(
+        absl::InvalidArgumentError(
+            "with --staged, the script has no compares and only one list of operations: begin it "
+            "with a blank line. A rollout halts by itself if one of its keys changes"),
+        io);
+  }
   const auto result = (*client)->Commit(*txn, WriteOptionsOf(common));
   if (!result.ok()) return Fail(result.status(), io);
+  TellOfProposal(common, result->rollout, io);
   io.out << (common.json ? TxnJson(*txn, *result) : TxnText(*txn, *result)) << std::flush;
   return result->succeeded ? kOk : kNotFound;
 }

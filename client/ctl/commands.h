@@ -36,6 +36,14 @@ struct Common {
   std::string why = {};  // of what is written, for the history
   // How a command line begins that is printed for copying: it reaches the same store.
   std::string program = "holdfastctl";
+  // How a write treats a staged prefix.
+  struct Staging {
+    std::string push = {};  // the reason to write at once
+    bool propose = false;
+    bool accept = false;
+    bool no_wait = false;
+  };
+  Staging staging = {};
 };
 
 // Asks whoever sits at the terminal whether to go on.

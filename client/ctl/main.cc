@@ -85,6 +85,15 @@ ExitCode RunMember(const CLI::App& member, const CommandLine& line) {
   return ListMembers(common, Console());
 }
 
+ExitCode RunRollouts(const std::string& command, const CommandLine& line) {
+  const auto run = command == "set"      ? SetRule
+                   : command == "remove" ? RemoveRule
+                   : command == "list"   ? ListRules
+                   : command == "status" ? ShowRollouts
+                                         : SteerRollout;
+  return run(line.common, line.rollouts, Console());
+}
+
 bool Recovers(const CLI::App& app) { return app.get_subcommand("auth")->got_subcommand("recover"); }
 
 ExitCode RunChosen(const CLI::App& app, CommandLine& line) {
@@ -102,6 +111,7 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line) {
     return (line.changes.abandon ? AbandonRollback : TakeBack)(line.common, line.changes,
                                                                Console());
   }
+  if (app.got_subcommand("canary")) return RunCanary(line.common, line.rollouts, Console());
   if (app.got_subcommand("clients")) return Clients(line.common, Console());
   if (app.got_subcommand("status")) return Status(line.common, Console());
   if (app.got_subcommand("move-leader")) {
@@ -119,6 +129,9 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line) {
   const CLI::App& group = *app.get_subcommands().front();
   if (group.get_name() == "alarm") {
     return (group.got_subcommand("list") ? ListAlarms : DisarmAlarms)(line.common, Console());
+  }
+  if (group.get_name() == "rule" || group.get_name() == "rollout") {
+    return RunRollouts(group.get_subcommands().front()->get_name(), line);
   }
   if (group.get_name() == "member") return RunMember(group, line);
   if (group.get_name() == "certs") {

@@ -101,8 +101,9 @@ std::string Joined(const auto& texts) {
 }  // namespace
 
 std::string FreshnessText(const Freshness& fresh) {
-  return fmt::format("rev={} age={} proof={} source={}", fresh.revision(), AgeText(fresh),
-                     ToString(fresh.proof()), ToString(fresh.source()));
+  return fmt::format("rev={} age={} proof={} source={}{}", fresh.revision(), AgeText(fresh),
+                     ToString(fresh.proof()), ToString(fresh.source()),
+                     fresh.trial() ? " trial" : "");
 }
 
 json FreshnessJson(const Freshness& fresh) { return ToJson(fresh); }

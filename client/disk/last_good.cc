@@ -222,6 +222,25 @@ class LastGoodImpl : public LastGood {
   absl::Status NoteClaim(const GenerationInfo& info) override;
   absl::Status NoteTrial(const std::vector<Suspect>& changes,
                          const std::optional<base::RecordDigest>& set) override;
+  absl::Status NoteRollout(const RolloutMark& mark) override {
+    absl::MutexLock lock(&trial_mutex_);
+    Trial trial = trial_;
+    trial.rollout = mark;
+    return SetTrial(std::move(trial));
+  }
+  std::vector<RolloutMark> CrashedRollouts() const override {
+    std::vector<RolloutMark> marks;
+    for (const DeadTrial& dead : ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/false)) {
+      if (dead.trial.rollout.rollout != 0) marks.push_back(dead.trial.rollout);
+    }
+    return marks;
+  }
+  void ForgetCrashedRollouts() override {
+    for (DeadTrial& dead : ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/false)) {
+      const bool marked = std::exchange(dead.trial.rollout, {}).rollout != 0;
+      if (marked && dead.trial.empty()) unlink(dead.path.c_str());
+    }
+  }
   absl::Status NoteChange(const JournalChange& change) override {
     absl::Status status = journal_.Append(change);
     if (!status.ok()) RemoveGenerations(place_.dir, place_.stem).IgnoreError();
@@ -627,7 +646,7 @@ void LastGoodImpl::ForgetIdleTrials(const std::vector<GenerationName>& generatio
     const Trial& trial = dead.trial;
     if (!trial.changes.empty() || trial.set.has_value()) continue;
     const bool there = std::any_of(generations.begin(), generations.end(), [&](const auto& name) {
-      return name.number == trial.generation->number;
+      return trial.generation.has_value() && name.number == trial.generation->number;
     });
     if (!there) unlink(dead.path.c_str());
   }
@@ -727,6 +746,7 @@ absl::Status LastGoodImpl::NoteTrial(const std::vector<Suspect>& changes,
   absl::MutexLock lock(&trial_mutex_);
   Trial trial{.changes = changes, .set = set};
   if (!trial.empty()) trial.generation = trial_.generation;
+  trial.rollout = trial_.rollout;
   return SetTrial(std::move(trial));
 }
 

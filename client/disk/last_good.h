@@ -76,6 +76,13 @@ struct Suspect {
   friend bool operator==(const Suspect&, const Suspect&) = default;
 };
 
+// A proposed change that a mirror had when its process ended (Rollout G2).
+struct RolloutMark {
+  int64_t rollout = 0;  // 0: none
+  uint64_t mirror = 0;
+  friend bool operator==(const RolloutMark&, const RolloutMark&) = default;
+};
+
 // All records, in key order, given to `visit` until it returns false. It may be called twice.
 using RecordVisitor = absl::FunctionRef<bool(const EntryView&)>;
 using RecordScan = absl::FunctionRef<void(RecordVisitor visit)>;
@@ -154,6 +161,13 @@ class LastGood {
   // InvalidArgument: too many changes; name the set.
   virtual absl::Status NoteTrial(const std::vector<Suspect>& changes,
                                  const std::optional<base::RecordDigest>& set) = 0;
+  // This process is about to validate the change of a rollout; an empty mark: it no longer has one.
+  // Threads and cost: as NoteTrial.
+  virtual absl::Status NoteRollout(const RolloutMark& mark) = 0;
+  // Of the processes that have crashed, the newest first.
+  virtual std::vector<RolloutMark> CrashedRollouts() const = 0;
+  // Removes the records of crashed processes that hold nothing but such a mark.
+  virtual void ForgetCrashedRollouts() = 0;
   // This change is about to be served, and the next Load shall include it. If that fails, the
   // generations are removed, which needs no space.
   virtual absl::Status NoteChange(const JournalChange& change) = 0;

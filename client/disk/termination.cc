@@ -1,5 +1,6 @@
 #include "client/disk/termination.h"
 
+#include <poll.h>
 #include <signal.h>
 #include <unistd.h>
 
@@ -23,10 +24,28 @@ Slot* Slots() {
   return slots;
 }
 
-// Only what is safe in a signal handler: atomics, getpid, unlink, sigaction, raise.
+struct TerminationDelays {
+  std::atomic<pid_t> owner{0};  // A forked child does not wait.
+  std::atomic<int> count{0};
+  std::atomic<bool> waiting{false};
+};
+constinit TerminationDelays termination_delays;
+
+void AwaitTerminationDelays(pid_t self) {
+  constexpr int kLookEveryMs = 10;
+  if (termination_delays.owner != self) return;
+  termination_delays.waiting = true;
+  for (int ms = 0; ms < TerminationDelay::kWaitMs && termination_delays.count > 0;
+       ms += kLookEveryMs) {
+    poll(nullptr, 0, kLookEveryMs);
+  }
+}
+
+// Only what is safe in a signal handler: atomics, getpid, poll, unlink, sigaction, raise.
 void OnTermination(int signal) {
   const int saved = errno;
   const pid_t self = getpid();
+  AwaitTerminationDelays(self);
   Slot* const slots = Slots();
   for (int i = 0; i < RemovedAtTermination::kSlots; ++i) {
     if (slots[i].owner.load(std::memory_order_acquire) == self) unlink(slots[i].path);
@@ -58,6 +77,15 @@ RemovedAtTermination::~RemovedAtTermination() {
   Slots()[slot_].owner.store(0, std::memory_order_release);
   Slots()[slot_].taken.store(false);
 }
+
+TerminationDelay::TerminationDelay() {
+  termination_delays.owner = getpid();
+  ++termination_delays.count;
+}
+
+TerminationDelay::~TerminationDelay() { --termination_delays.count; }
+
+bool TerminationDelay::IsWaiting() { return termination_delays.waiting; }
 
 void HandleTermination() {
   Slots();  // made here, and not in the handler

@@ -6,6 +6,8 @@
 // where, SIGTERM, SIGINT or SIGHUP has its default action, a handler removes this process's trial
 // records, and then lets the kernel do what it would have done.
 //
+// During a staged rollout, the handler first waits for the mirrors to say farewell to the cluster.
+//
 // SIGKILL cannot be told from a crash.
 #pragma once
 
@@ -27,6 +29,20 @@ class RemovedAtTermination {
 
  private:
   int slot_ = -1;
+};
+
+// While one exists, a process that is told to end goes on for up to kWaitMs. Threads: any.
+class TerminationDelay {
+ public:
+  static constexpr int kWaitMs = 1500;
+
+  TerminationDelay();
+  ~TerminationDelay();
+  TerminationDelay(const TerminationDelay&) = delete;
+  TerminationDelay& operator=(const TerminationDelay&) = delete;
+
+  // Whether the process has been told to end, and waits.
+  static bool IsWaiting();
 };
 
 // Idempotent. Handlers of the service's own, and ignored signals, stay as they are.

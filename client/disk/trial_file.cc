@@ -40,6 +40,11 @@ std::string EncodeTrial(const Trial& trial) {
   out.U8(trial.generation.has_value() ? 1 : 0);
   out.U64(generation.number);
   out.Digest(generation.digest);
+  // At the end, where older libraries ignore it.
+  if (trial.rollout.rollout != 0) {
+    out.U64(static_cast<uint64_t>(trial.rollout.rollout));
+    out.U64(trial.rollout.mirror);
+  }
   return out.Take();
 }
 
@@ -62,6 +67,7 @@ std::optional<Trial> DecodeTrial(std::string_view bytes) {
   generation.number = in.U64();
   generation.digest = in.Digest();
   if (has_generation) trial.generation = generation;
+  if (!in.at_end()) trial.rollout = {.rollout = in.I64(), .mirror = in.U64()};
   return in.ok() ? trial : Trial{};
 }
 

@@ -44,7 +44,8 @@ struct Trial {
   std::vector<Suspect> changes = {};
   std::optional<base::RecordDigest> set = {};
   std::optional<TrialGeneration> generation = {};  // that is served whole
-  bool empty() const { return changes.empty() && !set && !generation; }
+  RolloutMark rollout = {};
+  bool empty() const { return changes.empty() && !set && !generation && rollout.rollout == 0; }
   friend bool operator==(const Trial&, const Trial&) = default;
 };
 

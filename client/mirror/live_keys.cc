@@ -55,6 +55,27 @@ std::vector<std::shared_ptr<LiveSlot>> LiveKeys::Forget(const MirrorSnapshot& se
   return Take(defaults, served);
 }
 
+void LiveKeys::RememberBeforeTrial(absl::FunctionRef<bool(std::string_view key)> is_named) {
+  for (const auto& live : slots_) {
+    live->content_before_trial = live->content;
+    live->before_trial = is_named(live->key) ? live->latest : nullptr;
+  }
+}
+
+std::vector<Verdict::Parsed> LiveKeys::BeforeTrial(const MirrorSnapshot& served) {
+  std::vector<Verdict::Parsed> remembered;
+  for (size_t i = 0; i < slots_.size(); ++i) {
+    LiveSlot& live = *slots_[i];
+    const AnyValue value = std::exchange(live.before_trial, nullptr);
+    const base::RecordDigest content = ContentOf(served, live.key);
+    if (value == nullptr || value == live.latest) continue;
+    if (content == live.content_before_trial || content == base::RecordDigest()) {
+      remembered.push_back({i, live.content_before_trial, value});
+    }
+  }
+  return remembered;
+}
+
 void LiveKeys::Show(const MirrorSnapshot& served) {
   auto shown = std::make_shared<LiveValues>();
   of_store_ = true;

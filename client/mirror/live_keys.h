@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
+#include "absl/functional/function_ref.h"
 #include "base/record_digest.h"
 #include "client/mirror/judge.h"
 #include "client/mirror/published.h"
@@ -27,6 +28,9 @@ struct LiveSlot {
   const ParseAny parse;
   base::RecordDigest content;  // of what is parsed; the engine's
   AnyValue latest;             // the engine's
+  // The two above, from before the last trial that has named the key; the engine's.
+  base::RecordDigest content_before_trial;
+  AnyValue before_trial;  // null: there was no such trial
   // False: a default that stands in for the store's value, which is not parsed yet.
   bool of_store = true;
   Published value;
@@ -62,6 +66,9 @@ class LiveKeys {
                                               const MirrorSnapshot& served);
   // The store's values are gone from `served`: who has a default has that. Returned: as Take.
   std::vector<std::shared_ptr<LiveSlot>> Forget(const MirrorSnapshot& served);
+  void RememberBeforeTrial(absl::FunctionRef<bool(std::string_view key)> is_named);
+  // The remembered values that fit `served` again, also those of keys that it does not have.
+  std::vector<Verdict::Parsed> BeforeTrial(const MirrorSnapshot& served);
   // As of the last Add or Take; null: there are none.
   const std::shared_ptr<const LiveValues>& values() const { return values_; }
 

@@ -69,6 +69,10 @@ void MirrorImpl::TakeHead() {
 absl::Status MirrorImpl::LoadFromDisk(std::unique_ptr<LastGood> files) {
   const absl::Duration now = options_.scheduler->Now();
   files_ = std::move(files);
+  for (const RolloutMark& crash : files_->CrashedRollouts()) {
+    rollouts_.NoteCrash(crash);
+    follows_crashed_trial_ = true;
+  }
   if (auto first = files_->PollOverride(); !first.ok()) {
     TellDiskProblem(first.status());
   } else if (first->has_value()) {
@@ -137,6 +141,7 @@ void MirrorImpl::NoteTrial() {
 }
 
 void MirrorImpl::OnGood(uint64_t revision) {
+  if (!claim_of_good_.has_value() && accepted_.SameHistory(head_)) claim_of_good_ = Claim();
   NoteTrial();
   if (keeper_ == nullptr) return;
   keeper_->MarkGood(slot_, revision);
@@ -145,7 +150,8 @@ void MirrorImpl::OnGood(uint64_t revision) {
 }
 
 void MirrorImpl::EndProbation() {
-  if (!usable_ || accepted_.layer != nullptr) return;  // as Probation::Advance
+  // As Probation::Advance.
+  if (!usable_ || accepted_.layer != nullptr || accepted_.trial != nullptr) return;
   probation_.Pass(accepted_);
   OnGood(accepted_.revision);
 }
@@ -255,6 +261,7 @@ void MirrorImpl::TakeOverrideOfAgent(const v1::LoadHead::Override& told) {
 }
 
 void MirrorImpl::LayOver(const Override& file) {
+  EndTrial();
   Build();
   head_.layer = overlay_.Lay(file, head_.records);
   head_changed_ = true;  // if only in whose words

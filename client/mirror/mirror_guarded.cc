@@ -59,6 +59,13 @@ absl::Status MirrorImpl::CheckGuards() const {
   if (!usable_) return absl::OkStatus();
   // An acceptance holds nothing that would pass without it.
   absl::Status status = AskGuards({});
+  if (!status.ok() && head_.trial != nullptr && head_.trial != accepted_.trial) {
+    if (!heeds_accept()) return status;
+    if (head_.trial->accept) return absl::OkStatus();
+    return absl::Status(
+        status.code(),
+        fmt::format("{}. If intended, propose it again with --accept", base::Message(status)));
+  }
   if (!status.ok() && !excuses_.excused().empty()) status = AskGuards(excuses_.excused());
   if (status.ok()) return status;
   std::string why = head_.SameHistory(accepted_) ? "" : "the store was replaced or rolled back: ";

@@ -84,6 +84,8 @@ bool MirrorImpl::TakeOrigin(const v1::LoadHead& head) {
   // A claim of another history's data says nothing of this one's.
   if (another) {
     head_claim_.reset();
+    rollouts_.ForgetRevisions();
+    claim_of_good_.reset();
     guards_waived_to_ = 0;  // it was of other revisions
     excuses_ = Excuses();
     excuses_.OnLoaded(head.revision());
@@ -94,6 +96,7 @@ bool MirrorImpl::TakeOrigin(const v1::LoadHead& head) {
   head_.epoch = head.epoch();
   if (head.forked()) ++forks_;
   head_.forks = forks_;
+  if (CurrentTrial* const trial = rollouts_.trial()) trial->touched = true;
   if (options_.tap != nullptr) options_.tap->OnLoaded(head);
   return another;
 }
@@ -137,6 +140,9 @@ void MirrorImpl::Apply(const etcdserverpb::WatchResponse& response) {
     } else {
       overlay_.Put(entry.emplace(ToView(event.kv())));
     }
+    if (head_.trial != nullptr && head_.trial->keys.Names(event.kv().key())) {
+      rollouts_.trial()->touched = true;
+    }
     if (heeds_accept()) excuses_.OnEvent(head_, revision, event.kv().key(), BytesOf(entry));
     head_changed_ = true;
   }
@@ -161,6 +167,7 @@ void MirrorImpl::TakeClaim(uint64_t revision, uint64_t epoch, Claim claim) {
   Flush();
   if (revision > head_.revision || (revision == head_.revision && epoch != 0)) head_.epoch = epoch;
   head_.revision = std::max(head_.revision, revision);
+  if (head_.trial != nullptr) Consider();  // The trial may have waited for this revision.
   claim.revision = revision;
   head_claim_ = claim;
   head_claim_build_ = head_.build;
@@ -190,6 +197,7 @@ absl::Status MirrorImpl::CheckHead(bool looked_at) const {
 }
 
 void MirrorImpl::Consider() {
+  ReviewTrial();
   if (candidate_.has_value()) return;
   Build();  // head_ speaks of all that was applied
   if (head_.build == judged_build_) return;
@@ -203,10 +211,13 @@ void MirrorImpl::Consider() {
   // Not head_.revision, to which a bookmark may have added.
   const uint64_t built_at = head_.records.revision();
   const bool looked_at = same || (built_at != 0 && built_at <= guards_waived_to_);
-  if (absl::Status status = CheckHead(looked_at); !status.ok()) return Refuse(head_, status);
-  if (absl::Status status = looked_at ? absl::OkStatus() : CheckGuards(); !status.ok()) {
+  absl::Status status = CheckHead(looked_at);
+  const bool asks_guards = status.ok() && !looked_at;
+  if (asks_guards) status = CheckGuards();
+  if (!status.ok()) {
+    if (RejectsTrial(head_, status)) return Consider();
     Refuse(head_, status);
-    held_by_guard_ = true;
+    held_by_guard_ = asks_guards;
     return;
   }
   const bool validate = !same && !options_.policy.validators().empty();
@@ -223,16 +234,17 @@ void MirrorImpl::Consider() {
 
 void MirrorImpl::OnVerdict(const Verdict& verdict) {
   const Version candidate = *std::exchange(candidate_, std::nullopt);
-  if (lives_.CameSince()) {
-    judged_build_ = 0;  // a parser came meanwhile: it has a word too
-  } else if (!verdict.status.ok()) {
+  // A parser that came meanwhile has a word too.
+  if (std::exchange(candidate_is_void_, false) || lives_.CameSince()) {
+    judged_build_ = 0;
+  } else if (verdict.status.ok()) {
+    Accept(candidate, verdict.parsed);
+  } else if (!RejectsTrial(candidate, verdict.status)) {
     Refuse(candidate, verdict.status);
     if (absl::IsDeadlineExceeded(verdict.status)) {
       ask_again_at_ = options_.scheduler->Now() + ask_again_wait_;
       ask_again_wait_ = std::min(2 * ask_again_wait_, kAskAgainMax);
     }
-  } else {
-    Accept(candidate, verdict.parsed);
   }
   Consider();
 }
@@ -244,6 +256,7 @@ void MirrorImpl::Refuse(const Version& version, const absl::Status& why) {
 
 void MirrorImpl::Refuse(uint64_t revision, const absl::Status& why) {
   const bool again = refused_revision_ == revision;
+  if (refused_revision_ == 0) refusing_since_ = revision;
   refused_revision_ = revision;
   held_by_guard_ = false;
   ask_again_at_.reset();
@@ -280,12 +293,20 @@ void MirrorImpl::Accept(const Version& version, const std::vector<Verdict::Parse
   const MirrorSnapshot before = usable_ ? accepted_.records : MirrorSnapshot();
   const bool changed = !usable_ || !SameContent(accepted_.records, version.records);
   const bool another = !version.SameHistory(accepted_);
-  if (changed && usable_ && accepted_.layer == nullptr) {
+  if (changed && usable_ && accepted_.layer == nullptr && accepted_.trial == nullptr) {
+    if (!another && probation_.IsBest(accepted_.records)) claim_of_good_ = claim_;
     const bool stood =
         probation_.IsGood(accepted_.records) || accepted_.records.revision() <= guards_waived_to_;
     held_before_.Remember(options_.scheduler->Now(), accepted_.records, stood);
   }
   const bool journaled = JournalChangeTo(version);
+  const bool ends_trial = accepted_.trial != nullptr && version.trial == nullptr;
+  // A trial comes and goes without touching the disk.
+  if (written_build_ == accepted_.build && !another && (!changed || version.trial != nullptr) &&
+      accepted_.layer == nullptr && version.layer == nullptr &&
+      accepted_.of_store().Digest() == version.of_store().Digest()) {
+    written_build_ = version.build;
+  }
   EndWithdrawalAt(version);
   accepted_ = version;
   // Freshness 1: a claim stays true while the data moves forward, but not into another incarnation.
@@ -315,10 +336,9 @@ void MirrorImpl::Accept(const Version& version, const std::vector<Verdict::Parse
   }
   const auto parsed_anew = lives_.Take(parsed, accepted_.records);
   Publish();
-  for (const auto& live : parsed_anew) {
-    for (auto& tell : live->changed) tell(live->latest);
-  }
-  if (journaled && !changed) WriteSoon();
+  NoteTrialServed();
+  TellLives(parsed_anew);
+  if ((journaled || ends_trial) && !changed) WriteSoon();
   if (!changed) return;
   for (Mirror::Changed& tell : changed_) tell(before, accepted_.records);
   WriteSoon();
@@ -340,7 +360,8 @@ void MirrorImpl::Publish() {
                                      .layer = accepted_.layer,
                                      .lives = lives_.values(),
                                      .hidden = accepted_.hidden,
-                                     .withdrawn = withdrawn});
+                                     .withdrawn = withdrawn,
+                                     .trial = accepted_.trial});
   if (refused_revision_ == 0) TellHeldBack();
   if (options_.tap != nullptr) options_.tap->OnPublished(accepted_.records, Info());
   Notify();
@@ -428,6 +449,8 @@ void MirrorImpl::Forget() {
 }
 
 void MirrorImpl::DropRecords() {
+  EndTrial();
+  claim_of_good_.reset();
   Build();
   const Version before = accepted_;
   const std::shared_ptr<const OperatorsLayer> newest = head_.layer;
@@ -449,9 +472,7 @@ void MirrorImpl::DropRecords() {
   Publish();
   forgotten_ = true;
   news_ = true;
-  for (const auto& live : fallen_back) {
-    for (auto& tell : live->changed) tell(live->latest);
-  }
+  TellLives(fallen_back);
   if (!served) return;
   for (Mirror::Changed& tell : changed_) tell(before.records, accepted_.records);
 }
@@ -494,6 +515,7 @@ void MirrorImpl::FillReport(v1::PrefixReport* report) const {
   report->set_source(std::string(ToString(now.fresh.source())));
   report->set_records(now.records);
   report->set_bytes(now.bytes);
+  report->set_revocations(keeps_revocations());
 }
 
 }  // namespace holdfast::internal

@@ -24,6 +24,7 @@
 #include <vector>
 
 #include "base/clock.h"
+#include "base/rng.h"
 #include "client/common/process.h"
 #include "client/disk/disk_keeper.h"
 #include "client/disk/last_good.h"
@@ -35,6 +36,7 @@
 #include "client/mirror/mirror_tap.h"
 #include "client/mirror/probation.h"
 #include "client/mirror/refused_set.h"
+#include "client/mirror/rollout_part.h"
 #include "client/mirror/version.h"
 #include "client/versions/version_store.h"
 #include "etcd/rpc.pb.h"
@@ -56,6 +58,8 @@ inline constexpr absl::Duration kAskAgainMax = absl::Seconds(60);
 // While a set is refused, old versions stay in memory with the one that is served. Beyond this, and
 // the size of the set, both are built anew without them.
 inline constexpr size_t kRetiredBytesMax = size_t{64} << 20;
+// Rollout S7: a trial that no member renews ends after so long.
+inline constexpr absl::Duration kTrialLeaseMax = absl::Seconds(60);
 
 class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
  public:
@@ -120,6 +124,10 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void OnChange(Mirror::Changed changed);
   void MarkGood(uint64_t revision);
   void MarkAccepted(uint64_t revision);
+  void MarkBad(std::string_view why);
+  uint64_t trial_id() const { return trial_id_; }  // as MirrorStatus::trial
+  // An earlier process has crashed while it had a change on trial.
+  bool follows_crashed_trial() const { return follows_crashed_trial_; }
   const std::string& prefix() const { return options_.prefix; }
   const Policy& policy() const { return options_.policy; }
   Mirror* handle() { return &handle_; }
@@ -189,6 +197,14 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void TakeAcceptances(const v1::ReportResponse& response);
   // Changes with every refusal and its end: a reason to report soon.
   uint64_t refusals_seen() const { return refusals_seen_; }
+  void FillCheckIn(v1::MirrorCheckIn* out) const;
+  void TakeCheckIn(const v1::CheckInResponse& response, absl::Duration sent_at);
+  // Changes when there is a reason to check in at once.
+  uint64_t rollout_news() const { return rollouts_.news() + refusals_seen_; }
+  bool validating() const { return candidate_.has_value(); }
+  void EndTrialsForGood();
+  // No rollout is in progress, so nobody needs to hear of crashes during earlier ones.
+  void ForgetCrashedRollouts();
   std::optional<absl::Status> expired() const;  // why reads are refused now
 
  private:
@@ -208,7 +224,11 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   // Of the keys in [begin, end); an empty end: none.
   absl::Status CheckWithdrawn(std::string_view begin, std::string_view end,
                               const VersionInfo& info) const;
-  Freshness FreshnessOf(const VersionInfo& info) const;
+  // `trial`: of keys that include a proposed change. By default, of all keys.
+  Freshness FreshnessOf(const VersionInfo& info, bool trial) const;
+  Freshness FreshnessOf(const VersionInfo& info) const {
+    return FreshnessOf(info, info.trial != nullptr);
+  }
   // Of what does not stand in the store's newest revision: it has no age (Freshness W6).
   Freshness Ageless(Source source, const VersionInfo* info = nullptr) const;
   // Of all keys that begin with `prefix`; `defaults`: those are what is served.
@@ -270,6 +290,23 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void TakeHead();
   void TellDiskProblem(const absl::Status& status);
 
+  // Rollouts: mirror_trial.cc. None of these considers the head afterwards.
+  std::string WhyNoTrial() const;  // empty: it can begin one
+  void BeginTrial(const v1::CheckInResponse::Offer& offer, absl::Duration until);
+  void LayTrial(std::shared_ptr<const ProposedChange> change);  // null: none
+  void NoteRollout(const RolloutMark& mark);
+  void TellTrial(const ProposedChange& change, bool serving, const absl::Status& why);
+  void NoteTrialServed();
+  void ReviewTrial();
+  void LiftTrial(const absl::Status& why);      // from the head
+  void EndTrial(const absl::Status& why = {});  // also in what is served
+  // True: the proposed change in `version` is to blame for `why`, and is dropped.
+  bool RejectsTrial(const Version& version, const absl::Status& why);
+  void ServeInstead(const StoreRecords& older);
+  void GoBackToGood(std::string_view why);
+  std::vector<std::shared_ptr<LiveSlot>> ParseServed();
+  static void TellLives(const std::vector<std::shared_ptr<LiveSlot>>& parsed);
+
   const Options options_;
   std::function<void(uint64_t revision)> hurry_;  // constant after the start; may be null
   Mirror handle_{this};
@@ -290,6 +327,8 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   std::atomic<bool> forgotten_ = false;
   std::atomic<bool> adopted_ = false;
   std::atomic<bool> disk_failing_ = false;
+  std::atomic<uint64_t> trial_id_ = 0;
+  bool follows_crashed_trial_ = false;  // constant after the start
   mutable std::mutex wait_mutex_;
   mutable std::condition_variable wait_changed_;
   mutable std::atomic<int> waiters_{0};
@@ -300,6 +339,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   bool head_changed_ = false;         // since the last build
   uint64_t judged_build_ = 0;         // the last head that was judged, or is being judged
   std::optional<Version> candidate_;  // being judged
+  bool candidate_is_void_ = false;    // Its verdict no longer counts.
   std::optional<Claim> head_claim_;   // newest, and the build that it is of
   uint64_t head_claim_build_ = 0;
   std::optional<Claim> candidate_claim_;  // newest that is of candidate_ or before
@@ -309,7 +349,8 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   bool usable_ = false;
   bool news_ = false;  // for the observer, whether or not the link changes
   uint64_t refused_revision_ = 0;
-  bool held_by_guard_ = false;  // that refusal is a guard's
+  uint64_t refusing_since_ = 0;  // the first of the revisions that were refused in a row
+  bool held_by_guard_ = false;   // that refusal is a guard's
   // The last refusal was for time: asked again, ever more seldom.
   std::optional<absl::Duration> ask_again_at_;
   absl::Duration ask_again_wait_ = kAskAgainFirst;
@@ -336,6 +377,16 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
 
   Probation probation_{options_.policy.probation()};
   absl::Duration take_from_ = -absl::InfiniteDuration();  // see kLiveGrace
+
+  // Also true of the last good set. nullopt: that is of another history, or there is none.
+  std::optional<Claim> claim_of_good_;
+
+  RolloutPart rollouts_{base::RandomNonZero()};
+  bool forgot_crashed_rollouts_ = false;
+  absl::Duration ignore_bad_until_ = -absl::InfiniteDuration();
+  absl::Duration withdraw_trial_at_;  // of a committed one that is still being served
+  bool trials_ended_ = false;
+  bool parse_owed_ = false;  // Live values still show what is no longer served.
 
   // Disk.
   std::unique_ptr<LastGood> files_;

@@ -59,7 +59,8 @@ class MirrorImpl::LiveImpl : public LiveCore {
       } else if (entry == nullptr) {
         fresh = mirror_->Ageless(info.claim.source, &info);
       } else {
-        fresh = mirror_->FreshnessOf(info);
+        fresh =
+            mirror_->FreshnessOf(info, info.trial != nullptr && info.trial->keys.Names(slot_->key));
       }
     });
     return fresh;

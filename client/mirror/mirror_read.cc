@@ -82,8 +82,9 @@ absl::Status MirrorImpl::CheckLeased(const EntryView& entry, const VersionInfo& 
   return status;
 }
 
-Freshness MirrorImpl::FreshnessOf(const VersionInfo& info) const {
+Freshness MirrorImpl::FreshnessOf(const VersionInfo& info, bool trial) const {
   Claim claim = info.claim;
+  claim.trial = trial;
   claim.revision = info.revision;
   claim.superseded = info.superseded;
   claim.reduced_after = options_.policy.reduced_after().value_or(absl::InfiniteDuration());
@@ -133,7 +134,7 @@ absl::StatusOr<Freshness> MirrorImpl::VisitWith(std::string_view key, Look look)
       status = CheckWithdrawn(key, std::string(key) + '\0', info);
     }
     if (defaults || !status.ok()) return;
-    fresh = FreshnessOf(info);
+    fresh = FreshnessOf(info, info.trial != nullptr && info.trial->keys.Names(key));
     look(entry, &info);
   });
   if (!status.ok()) return status;
@@ -163,7 +164,8 @@ Freshness MirrorImpl::FreshnessIn(std::string_view prefix, const VersionInfo& in
   if (info.layer != nullptr && info.layer->file.NamesAnyIn(prefix)) {
     return Ageless(Source::kOverride, &info);
   }
-  return defaults ? Ageless(Source::kDefault) : FreshnessOf(info);
+  if (defaults) return Ageless(Source::kDefault);
+  return FreshnessOf(info, info.trial != nullptr && info.trial->keys.NamesAnyIn(prefix));
 }
 
 Result<MirrorSnapshot> MirrorImpl::Snapshot() const { return SnapshotFor("", ""); }
@@ -183,8 +185,9 @@ Result<MirrorSnapshot> MirrorImpl::SnapshotFor(std::string_view begin, std::stri
     } else {
       defaults = DefaultsOf(info);
     }
+    const bool trial = info.trial != nullptr && info.trial->keys.NamesAnyBetween(begin, end);
     read.fresh = overridden ? Ageless(Source::kOverride, &info)
-                 : *may     ? FreshnessOf(info)
+                 : *may     ? FreshnessOf(info, trial)
                             : Ageless(Source::kDefault);
   });
   if (!status.ok()) return status;
@@ -347,6 +350,7 @@ MirrorStatus MirrorImpl::status() const {
     status.denied = told_denied_;
   }
   status.forgotten = forgotten_;
+  status.trial = trial_id_;
   status.updates = updates_;
   status.rejections = rejections_;
   status.loads = loads_;
@@ -375,6 +379,7 @@ std::string MirrorImpl::Dump() const {
     text += fmt::format("  rejected: revision {}: {}\n", now.refused_revision,
                         base::Message(now.refused_why));
   }
+  if (now.trial != 0) text += fmt::format("  on trial: the change of rollout {}\n", now.trial);
   if (disk_failing()) text += "  the disk cache cannot be written\n";
   if (!now.denied.ok()) {
     text += fmt::format("  denied{}: {}\n", now.forgotten ? ", and data deleted" : "",
@@ -407,6 +412,7 @@ absl::Status Mirror::WaitFor(const Token& token, absl::Duration timeout) const {
 void Mirror::OnChange(Changed changed) { impl_->OnChange(std::move(changed)); }
 void Mirror::MarkGood(uint64_t revision) { impl_->MarkGood(revision); }
 void Mirror::MarkAccepted(uint64_t revision) { impl_->MarkAccepted(revision); }
+void Mirror::MarkBad(std::string_view why) { impl_->MarkBad(why); }
 const std::string& Mirror::prefix() const { return impl_->prefix(); }
 MirrorStatus Mirror::status() const { return impl_->status(); }
 

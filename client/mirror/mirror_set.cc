@@ -177,6 +177,7 @@ absl::Status MirrorSet::AwaitFirstData() {
 }
 
 void MirrorSet::Close() {
+  LeaveRollouts();
   const auto done = std::make_shared<absl::Notification>();
   scheduler_->Post([self = shared_from_this(), done] {
     if (self->uplink_ != nullptr) {
@@ -187,6 +188,7 @@ void MirrorSet::Close() {
       self->uplink_->Report(leaving);
     }
     self->closed_ = true;
+    self->termination_delay_.reset();
     self->uplink_.reset();
     for (Feed& feed : self->feeds_) feed.mirror->Close();
     done->Notify();
@@ -295,6 +297,7 @@ void MirrorSet::Disconnect(const absl::Status& why) {
     told_why_ = why;
   }
   pass_untried_ = logging_in_ = false;
+  next_check_in_ = -absl::InfiniteDuration();
   for (Feed& feed : feeds_) {
     feed.Idle();
     // That was this member's word: the next one is asked at once.
@@ -695,6 +698,7 @@ void MirrorSet::OnBookmark(Feed& feed, const etcdserverpb::WatchBookmark& bookma
   feed.heard = now;
   feed.live = true;
   feed.told_through = std::max(feed.told_through, feed.mirror->position().revision);
+  NoteRollouts(feed, bookmark.rollouts());
   MarkAgainIfWanted(feed);
   UpdateLinks(now, absl::OkStatus());
   const absl::Duration age =
@@ -771,6 +775,8 @@ void MirrorSet::Tick() {
   }
   UpdateLinks(now, why_broken_);
   ReportIfDue(now);
+  CheckInIfDue();
+  WatchForTermination();
 }
 
 void MirrorSet::UpdateLinks(absl::Duration now, const absl::Status& why) {
@@ -838,6 +844,8 @@ std::string MirrorSet::Metrics() const {
   metric("mirror_superseded", "gauge",
          "1 if the mirror has rejected or not yet accepted a newer revision.",
          [](const MirrorImpl& m) { return m.fresh().superseded() ? 1 : 0; });
+  metric("mirror_trial", "gauge", "The rollout whose change the mirror is trying; 0: none.",
+         [](const MirrorImpl& m) { return m.trial_id(); });
   metric("mirror_denied", "gauge", "1 if the store denies this client access to the prefix.",
          [](const MirrorImpl& m) { return m.status().denied.ok() ? 0 : 1; });
   metric("mirror_disk_failing", "gauge", "1 if the disk cache could not be written.",

@@ -31,6 +31,7 @@
 #include "client/config/endpoint.h"
 #include "client/disk/disk_keeper.h"
 #include "client/disk/scheduler.h"
+#include "client/disk/termination.h"
 #include "client/mirror/denials.h"
 #include "client/mirror/endpoint_turns.h"
 #include "client/mirror/mirror_impl.h"
@@ -85,6 +86,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     // Calls its argument, on any thread, with the endpoint to begin with. Null: the first.
     std::function<void(absl::AnyInvocable<void(size_t) &&>)> first_endpoint = nullptr;
     MirrorHosting hosting = {};
+    std::map<std::string, std::string> labels = {};
   };
 
   // `uplinks` and `scheduler` are shared with whoever wants to.
@@ -98,6 +100,11 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   // Ends everything; mirrors keep what they have. Blocks until the disk has what it should.
   // REQUIRES: not on the scheduler's thread.
   void Close();
+
+  // Tells the cluster that these mirrors are going, so that no rollout takes that for a crash.
+  // Those that serve other programs end their trials. Close does this too. REQUIRES: as for
+  // WriteCopies.
+  void LeaveRollouts();
 
   // Blocks until the disk has what is served now, or has refused it. REQUIRES: between Open and
   // Close, and not on the scheduler's thread.
@@ -161,7 +168,11 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     uint64_t refusals_reported = 0;
     uint64_t turned_away_on = 0;     // the connection whose last word on it was about rights
     std::optional<Denials> denials;  // with Policy::ForgetWhenDenied
+    int64_t rollouts = 0;            // as the last bookmark has announced them
+    uint64_t news_checked_in = 0;
+    bool in_check_in = false;  // The last check-in has named this mirror.
 
+    bool TakesPart() const { return rollouts != 0 || mirror->trial_id() != 0; }
     void Idle();  // nothing of it is under way any more
   };
 
@@ -204,6 +215,16 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   // --- reports: mirror_report.cc ---
   void ReportIfDue(absl::Duration now);
   void Report();
+
+  // --- rollouts: mirror_check_in.cc ---
+  void NoteRollouts(Feed& feed, int64_t announced);
+  v1::CheckInRequest MakeCheckIn(bool leaving);
+  void CheckInIfDue();
+  void OnCheckedIn(uint64_t connection, absl::Duration sent_at,
+                   const absl::StatusOr<v1::CheckInResponse>& response);
+  // `heard` runs once the farewell has a response, or at once if there is none to send.
+  void SayFarewell(const std::function<void()>& heard);
+  void WatchForTermination();
 
   // --- logins and rights: mirror_auth.cc ---
   static AuthWord WordOf(const absl::Status& status);
@@ -261,6 +282,10 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   bool logging_in_ = false;    // the connection waits for that
   uint64_t report_pass_ = 0;   // the number of the last report's
   absl::Duration repeat_report_from_;
+  absl::Duration next_check_in_ = -absl::InfiniteDuration();
+  uint64_t checking_in_on_ = 0;  // the connection on which a check-in awaits its response
+  bool left_rollouts_ = false;
+  std::optional<TerminationDelay> termination_delay_;  // while a farewell would be needed
   bool flush_posted_ = false;
   absl::Status why_broken_;
   std::atomic<uint64_t> attempts_{0}, breaks_{0}, moves_{0};

@@ -25,6 +25,8 @@ class MirrorTap {
   // All events of the revision at which the mirror was loaded or started, without prev_kv. They
   // are in the records already.
   virtual void OnOpening(uint64_t /*revision*/, const etcdserverpb::WatchResponse& /*events*/) {}
+  // WatchBookmark.rollouts has changed.
+  virtual void OnRollouts(int64_t /*announced*/) {}
   // Readers get this from now on. It shows every event up to `info.revision`, and no later one.
   virtual void OnPublished(const MirrorSnapshot& records, const VersionInfo& info) = 0;
 };

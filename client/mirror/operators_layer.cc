@@ -7,7 +7,7 @@ namespace holdfast::internal {
 namespace {
 
 void PutOver(const Override& file, VersionStore& store) {
-  for (const Entry& entry : file.put) store.Put({.key = entry.key, .value = entry.value});
+  for (const Entry& entry : file.put) store.Put(internal::ToView(entry));
   for (const std::string& key : file.deleted) store.Delete(key);
 }
 
@@ -89,6 +89,11 @@ std::shared_ptr<const OperatorsLayer> Overlay::Lay(const Override& file,
     layer_ = std::make_shared<OperatorsLayer>(OperatorsLayer{file, DefaultsUnder(file)});
   }
   return layer_;
+}
+
+void Overlay::LayProposed(const Override& change, const MirrorSnapshot& head) {
+  Lay(change, head);
+  keys_.clear();
 }
 
 MirrorSnapshot Overlay::DefaultsUnder(const Override& file) {

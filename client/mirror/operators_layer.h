@@ -40,6 +40,8 @@ class Overlay {
   // This file takes the place of the one before; not present: none does. REQUIRES: `head` was built
   // last, and nothing has changed since.
   std::shared_ptr<const OperatorsLayer> Lay(const Override& file, const MirrorSnapshot& head);
+  // The same for the change of a rollout, whose keys are not an operator's.
+  void LayProposed(const Override& change, const MirrorSnapshot& head);
   // Keys of this file and of the one before: its changes are the operator's own.
   const std::set<std::string, std::less<>>& keys() const { return keys_; }
   // As of now; null: no file is in force.

@@ -14,6 +14,11 @@ namespace {
 // A probation during which much changes is watched at so many points.
 constexpr int kCheckpoints = 10;
 
+absl::Status MarkedBad(std::string_view why) {
+  return absl::FailedPreconditionError(
+      fmt::format("the service has marked this data as bad, so it is quarantined: {}", why));
+}
+
 }  // namespace
 
 void Probation::Begin(const Loaded& copy, const Version& version, absl::Duration now) {
@@ -34,12 +39,14 @@ absl::Status Probation::CheckSuspects(const Version& head, const Version& served
     if (ContentOf(head.records, suspect.key) != suspect.content) continue;
     // A deletion is no suspect while the data served does not have the key either.
     if (suspect.content == base::RecordDigest() && !served.records.Find(suspect.key)) continue;
+    if (marked_bad_.has_value()) return MarkedBad(*marked_bad_);
     return absl::FailedPreconditionError(base::ToAbsl(
         fmt::format("\"{}\": a process crashed while this value was in probation, so the value is "
                     "quarantined: change it, or have the service mark the revision as accepted",
                     base::Printable(suspect.key))));
   }
   if (suspect_set_.has_value() && VersionStore::ContentDigest(head.records) == *suspect_set_) {
+    if (marked_bad_.has_value()) return MarkedBad(*marked_bad_);
     return absl::FailedPreconditionError(
         "a process crashed while this data was in probation, so the data is quarantined: change "
         "it, or have the service mark the revision as accepted");
@@ -47,7 +54,20 @@ absl::Status Probation::CheckSuspects(const Version& head, const Version& served
   return absl::OkStatus();
 }
 
+std::optional<MirrorSnapshot> Probation::Quarantine(const Version& served, std::string_view why,
+                                                    absl::Duration now) {
+  if (!good_.has_value() || IsBest(served.records)) return std::nullopt;
+  const Trial trial = NextTrial(served).value_or(Trial());
+  suspects_.insert(suspects_.end(), trial.changes.begin(), trial.changes.end());
+  if (trial.set.has_value()) suspect_set_ = trial.set;
+  marked_bad_ = why;
+  begun_at_ = now;
+  StartOver();
+  return good_;
+}
+
 bool Probation::ForgetSuspects() {
+  marked_bad_.reset();
   const bool any = !suspects_.empty() || suspect_set_.has_value();
   suspects_.clear();
   suspect_set_.reset();
@@ -85,8 +105,8 @@ std::optional<Trial> Probation::NextTrial(const Version& served) {
 }
 
 std::optional<uint64_t> Probation::Advance(const Version& served, absl::Duration now) {
-  if (served.layer != nullptr) {
-    // An operator's values prove nothing about the store's: their time begins when his ends.
+  if (served.layer != nullptr || served.trial != nullptr) {
+    // Other values prove nothing about the store's, whose time begins when those are gone.
     StartOver();
     return std::nullopt;
   }

@@ -10,6 +10,8 @@
 #include <cstdint>
 #include <deque>
 #include <optional>
+#include <string>
+#include <string_view>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -34,6 +36,10 @@ class Probation {
   // --- what processes before this one may have died of ---
   // OK: nothing of it is in `head` that `served` has not.
   absl::Status CheckSuspects(const Version& head, const Version& served) const;
+  // Makes suspects of all that `served` has changed since the last good set, and returns that set.
+  // nullopt: there is nothing better than `served`.
+  std::optional<MirrorSnapshot> Quarantine(const Version& served, std::string_view why,
+                                           absl::Duration now);
   bool ForgetSuspects();  // false: there were none
   // They have been held back for long enough; false: not yet, or there were none.
   bool ExpireSuspects(absl::Duration now);
@@ -70,6 +76,7 @@ class Probation {
   absl::Duration begun_at_;
   std::vector<Suspect> suspects_;
   std::optional<base::RecordDigest> suspect_set_;
+  std::optional<std::string> marked_bad_;  // the reason, if the newest suspects are not of a crash
 
   std::optional<MirrorSnapshot> good_;  // the newest that is past its probation
   bool good_on_trial_ = false;          // a copy on disk that was not: there is nothing better

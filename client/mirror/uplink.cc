@@ -18,6 +18,7 @@
 #include "client/call/rpc.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/client.grpc.pb.h"
+#include "holdfast/rollouts.grpc.pb.h"
 #include "holdfast/types.h"
 
 namespace holdfast::internal {
@@ -31,6 +32,8 @@ constexpr char kRetryAfterKey[] = "holdfast-retry-after-ms";
 constexpr int64_t kRetryAfterMsMax = 10 * 60 * 1000;
 constexpr int64_t kPageKeys = 1000;
 constexpr absl::Duration kUnaryDeadline = absl::Seconds(5);
+// The response to a check-in may carry a change of some MiB over a slow link.
+constexpr absl::Duration kCheckInDeadline = absl::Seconds(14);
 constexpr size_t kSaidMax = 300;
 
 absl::Status ToStatus(const grpc::Status& status, const Endpoint& from) {
@@ -66,10 +69,11 @@ std::optional<absl::Duration> AgeOf(const grpc::ClientContext& context) {
 // The stubs live as long as any call made by them.
 struct Stubs {
   Stubs(Endpoint to, const std::shared_ptr<grpc::Channel>& channel)
-      : endpoint(std::move(to)), watch(channel), mirror(channel), kv(channel) {}
+      : endpoint(std::move(to)), watch(channel), mirror(channel), rollouts(channel), kv(channel) {}
   const Endpoint endpoint;
   etcdserverpb::Watch::Stub watch;
   v1::Mirror::Stub mirror;
+  v1::Rollouts::Stub rollouts;
   etcdserverpb::KV::Stub kv;
   std::atomic<bool> answered = false;
 };
@@ -433,39 +437,60 @@ class GrpcUplink : public Uplink {
   }
 
   void Report(const v1::ReportRequest& request) override {
+    const auto start = [](Stubs& stubs, auto&&... call) { stubs.mirror.async()->Report(call...); };
+    Ask<v1::ReportResponse>(
+        start, request, kUnaryDeadline,
+        [sink = sink_, connection = connection_](const absl::StatusOr<v1::ReportResponse>& answer) {
+          const auto to = sink.lock();
+          if (to != nullptr && answer.ok() && answer->accepted_size() > 0) {
+            to->OnReportAnswer(connection, *answer);
+          }
+        });
+  }
+
+  void CheckIn(const v1::CheckInRequest& request, CheckedIn done) override {
+    const auto start = [](Stubs& stubs, auto&&... call) {
+      stubs.rollouts.async()->CheckIn(call...);
+    };
+    Ask<v1::CheckInResponse>(start, request, kCheckInDeadline, std::move(done));
+  }
+
+ private:
+  // A unary call that outlives this connection. `done` runs on the scheduler's thread.
+  template <class Response, class Start, class Request>
+  void Ask(Start start, const Request& request, absl::Duration deadline,
+           std::function<void(const absl::StatusOr<Response>&)> done) {
     struct Call {
       std::shared_ptr<Stubs> stubs;
       grpc::ClientContext context;
-      v1::ReportRequest request;
-      v1::ReportResponse response;
+      Request request;
+      Response response;
     };
     auto call = std::make_shared<Call>();
     call->stubs = stubs_;
     call->request = request;
-    call->context.set_deadline(GrpcDeadlineIn(kUnaryDeadline));
+    call->context.set_deadline(GrpcDeadlineIn(deadline));
     AddToken(token_, call->context);
     CancelAtEnd({call, &call->context});
-    stubs_->mirror.async()->Report(
-        &call->context, &call->request, &call->response,
-        [call, scheduler = scheduler_, sink = sink_,
-         connection = connection_](const grpc::Status& status) {
-          if (status.ok() && call->response.accepted_size() > 0) {
-            scheduler->Post([sink, connection, response = std::move(call->response)] {
-              if (const auto to = sink.lock()) to->OnReportAnswer(connection, response);
-            });
-          }
-          if (AuthWordOf(status) != AuthWord::kNoLogin) return;
-          scheduler->Post([sink, connection] {
-            if (const auto to = sink.lock()) to->OnReportUnknown(connection);
+    const std::function<void(grpc::Status)> answered =
+        [call, scheduler = scheduler_, sink = sink_, connection = connection_,
+         done = std::move(done)](const grpc::Status& status) {
+          absl::StatusOr<Response> answer = std::move(call->response);
+          if (!status.ok()) answer = ToStatus(status, call->stubs->endpoint);
+          scheduler->Post([sink, connection, done, answer = std::move(answer),
+                           unknown = AuthWordOf(status) == AuthWord::kNoLogin] {
+            const auto to = sink.lock();
+            if (unknown && to != nullptr) to->OnReportUnknown(connection);
+            done(answer);
           });
-        });
+        };
+    start(*stubs_, &call->context, &call->request, &call->response, answered);
     // gRPC's own deadline may be late (steady_timers.h).
-    scheduler_->After(kUnaryDeadline, [weak = std::weak_ptr<Call>(call)] {
+    scheduler_->After(deadline, [weak = std::weak_ptr<Call>(call)] {
       if (const auto late = weak.lock()) late->context.TryCancel();
     });
   }
 
- private:
   const std::shared_ptr<Scheduler> scheduler_;
   const uint64_t connection_;
   const std::weak_ptr<UplinkSink> sink_;

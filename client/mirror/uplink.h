@@ -7,17 +7,20 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
 
 #include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "client/config/endpoint.h"
 #include "client/config/login_secret.h"
 #include "client/disk/scheduler.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/client.pb.h"
+#include "holdfast/rollouts.pb.h"
 
 namespace holdfast::internal {
 
@@ -60,6 +63,9 @@ class Uplink {
   virtual bool answered() const = 0;
   // Best effort.
   virtual void Report(const v1::ReportRequest& request) = 0;
+  // `done` runs once, on the scheduler's thread, even after this is destroyed.
+  using CheckedIn = std::function<void(const absl::StatusOr<v1::CheckInResponse>&)>;
+  virtual void CheckIn(const v1::CheckInRequest& request, CheckedIn done) = 0;
 };
 
 class UplinkFactory {

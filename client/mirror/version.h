@@ -10,6 +10,8 @@
 
 namespace holdfast::internal {
 
+struct ProposedChange;
+
 struct Version {
   MirrorSnapshot records;
   uint64_t build = 0;  // which head it is, or was
@@ -21,7 +23,8 @@ struct Version {
   uint64_t forks = 0;      // How often this mirror had found the store rolled back.
   bool from_disk = false;  // nothing of this run is in it
   std::shared_ptr<const OperatorsLayer> layer = nullptr;  // null: no operator's file is in it
-  std::shared_ptr<const HiddenRecords> hidden = nullptr;  // Beneath `layer`.
+  std::shared_ptr<const HiddenRecords> hidden = nullptr;  // Beneath `layer` or `trial`.
+  std::shared_ptr<const ProposedChange> trial = nullptr;  // Never together with `layer`.
   // The revisions of the last two changes. After a whole copy both are its revision.
   uint64_t last_change = 0;
   uint64_t change_before_last = 0;

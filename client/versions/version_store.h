@@ -39,6 +39,7 @@ namespace holdfast::internal {
 
 struct OperatorsLayer;
 struct LiveValues;
+struct ProposedChange;
 using WithdrawnKeys = std::set<std::string, std::less<>>;
 
 // What is published together with the records, and may change without them.
@@ -55,9 +56,11 @@ struct VersionInfo {
   std::shared_ptr<const OperatorsLayer> layer = nullptr;
   // What live values make of these records; null: there are none.
   std::shared_ptr<const LiveValues> lives = nullptr;
-  std::shared_ptr<const HiddenRecords> hidden = nullptr;  // Beneath `layer`.
+  std::shared_ptr<const HiddenRecords> hidden = nullptr;  // Beneath `layer` or `trial`.
   // Keys whose records are known to be outdated, and are not served. Null: there are none.
   std::shared_ptr<const WithdrawnKeys> withdrawn = nullptr;
+  // The change of a rollout that is part of the records; null: none is.
+  std::shared_ptr<const ProposedChange> trial = nullptr;
 };
 
 class VersionStore {

@@ -8,6 +8,7 @@
 #include "server/apply/apply_session.h"
 #include "server/apply/level.h"
 #include "server/apply/marks.h"
+#include "server/apply/staging_keys.h"
 #include "server/rights/auth_change.h"
 #include "server/rights/auth_records.h"
 #include "wire/etcd/etcd_errors.h"
@@ -86,7 +87,9 @@ absl::Status CheckRights(const Command& command, const Rights& rights,
   absl::flat_hash_set<int64_t> judged_leases;
   // Changes M2: below the level it is judged as an older member judges it.
   const bool with_marks = command.with_marks() && rights.tables().state.level() >= kMarksLevel;
+  const bool of_rollout = with_marks && command.staging() != command::v1::NOT_STAGING;
   VisitAccessesOf(command, [&](const KeyAccess& access) {
+    if (of_rollout && (access.use == Use::kRead || IsStagingKey(access.keys.begin))) return true;
     if (with_marks && access.keys.kind == storage::KeySpan::Kind::kSingle &&
         IsMarkKey(access.keys.begin)) {
       return true;
@@ -117,7 +120,7 @@ absl::StatusOr<ApplyResult> ApplyAuthChange(const std::string& encoded, const Ap
                                             storage::MvccStore::Writer& writer) {
   auth::v1::Change change;
   if (!change.ParseFromString(encoded) || !auth::v1::Change::Kind_IsValid(change.kind()) ||
-      change.level() > kRightsLevelMax) {
+      !KnowsStoredLevel(change.level())) {
     return absl::DataLossError(
         "this release does not recognize the change to users or roles: run the release that wrote "
         "it");

@@ -10,11 +10,14 @@
 #include "server/apply/apply_auth.h"
 #include "server/apply/apply_check.h"
 #include "server/apply/apply_lease.h"
+#include "server/apply/apply_proposal.h"
 #include "server/apply/apply_session.h"
+#include "server/apply/apply_staging.h"
 #include "server/apply/epochs.h"
 #include "server/apply/kv_codec.h"
 #include "server/apply/kv_validate.h"
 #include "server/apply/lease_record.h"
+#include "server/apply/level.h"
 #include "server/apply/txn_execution.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -119,7 +122,8 @@ std::optional<absl::Status> RefusedByAlarm(const Command& command, const AlarmSe
     case Command::kSessionOpen:
     case Command::kLeaseGrant: {
       if (alarms.all_corrupt()) return ErrCorrupt();
-      const bool grows = !command.has_txn() || Puts(command.txn());
+      const bool grows = (!command.has_txn() || Puts(command.txn())) &&
+                         command.staging() != command::v1::ROLLOUT_END;
       if (grows && alarms.no_space()) return ErrNoSpace();
       return std::nullopt;
     }
@@ -229,10 +233,71 @@ bool IsStampable(const Command& command) {
   return command.has_put() || command.has_delete_range() || command.has_txn();
 }
 
-// As ApplyCommand, without the stamp.
+absl::StatusOr<ApplyResult> ExecuteWrite(const Command& command, bool want_answer,
+                                         MvccStore::Writer& writer) {
+  if (command.has_put()) {
+    return Execute<etcdserverpb::PutResponse>(
+        want_answer, writer, [&](TxnExecution& e) { return e.PreparePut(command.put()); },
+        [&](TxnExecution& e, auto* response) { return e.RunPut(command.put(), response); });
+  }
+  if (command.has_delete_range()) {
+    return Execute<etcdserverpb::DeleteRangeResponse>(
+        want_answer, writer,
+        [&](TxnExecution& e) { return e.PrepareDelete(command.delete_range()); },
+        [&](TxnExecution& e, auto* response) {
+          return e.RunDelete(command.delete_range(), response);
+        });
+  }
+  return Execute<etcdserverpb::TxnResponse>(
+      want_answer, writer, [&](TxnExecution& e) { return e.Prepare(command.txn()); },
+      [&](TxnExecution& e, auto* response) { return e.Run(command.txn(), response); });
+}
+
+absl::StatusOr<ApplyResult> WithRulesRead(absl::StatusOr<ApplyResult> result,
+                                          const ApplyContext& context, MvccStore::Writer& writer) {
+  if (!result.ok()) return result;
+  absl::StatusOr<RuleTable> rules = RuleTable::Read(RangesOf(writer));
+  if (!rules.ok()) return rules.status();
+  *context.rules = *std::move(rules);
+  context.effects->staging_changed = true;
+  return result;
+}
+
+absl::StatusOr<ApplyResult> ApplyWrite(const Command& command, const Rights& rights,
+                                       bool want_answer, const ApplyContext& context,
+                                       MvccStore::Writer& writer, std::string* more_note) {
+  if (context.rules == nullptr || rights.tables().state.level() < kStagingLevel) {
+    return ExecuteWrite(command, want_answer, writer);
+  }
+  absl::StatusOr<StagingVerdict> verdict = JudgeStaging(command, rights, *context.rules);
+  if (!verdict.ok()) return Refused(verdict.status());
+  *more_note = std::move(verdict->note);
+  context.effects->staging_changed |= verdict->changes_records;
+  if (verdict->proposal_under != nullptr) {
+    return ApplyProposal(command, rights, *verdict->proposal_under, writer);
+  }
+  absl::StatusOr<ApplyResult> result = ExecuteWrite(command, want_answer, writer);
+  if (!verdict->changes_rules) return result;
+  return WithRulesRead(std::move(result), context, writer);
+}
+
+absl::StatusOr<ApplyResult> ApplyAuth(const Command& command, const ApplyContext& context,
+                                      MvccStore::Writer& writer) {
+  const auto has_rules = [&context] {
+    return context.rules != nullptr && context.auth != nullptr &&
+           context.auth->state.level() >= kStagingLevel;
+  };
+  const bool had_rules = has_rules();
+  absl::StatusOr<ApplyResult> result = ApplyAuthChange(command.auth(), context, writer);
+  // A member that restarts reads whatever was written just before the level rose.
+  if (has_rules() == had_rules) return result;
+  return WithRulesRead(std::move(result), context, writer);
+}
+
+// As ApplyCommand, without the stamp. `more_note` gets what is to be added to the command's note.
 absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const Rights& rights,
                                            bool want_answer, const ApplyContext& context,
-                                           MvccStore::Writer& writer) {
+                                           MvccStore::Writer& writer, std::string* more_note) {
   if (absl::Status verdict = CheckRights(command, rights, writer); !verdict.ok()) {
     if (verdict != ErrPermissionDenied()) return verdict;  // the disk's
     return Refused(std::move(verdict));
@@ -242,20 +307,9 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const Rights&
   }
   switch (command.op_case()) {
     case Command::kPut:
-      return Execute<etcdserverpb::PutResponse>(
-          want_answer, writer, [&](TxnExecution& e) { return e.PreparePut(command.put()); },
-          [&](TxnExecution& e, auto* response) { return e.RunPut(command.put(), response); });
     case Command::kDeleteRange:
-      return Execute<etcdserverpb::DeleteRangeResponse>(
-          want_answer, writer,
-          [&](TxnExecution& e) { return e.PrepareDelete(command.delete_range()); },
-          [&](TxnExecution& e, auto* response) {
-            return e.RunDelete(command.delete_range(), response);
-          });
     case Command::kTxn:
-      return Execute<etcdserverpb::TxnResponse>(
-          want_answer, writer, [&](TxnExecution& e) { return e.Prepare(command.txn()); },
-          [&](TxnExecution& e, auto* response) { return e.Run(command.txn(), response); });
+      return ApplyWrite(command, rights, want_answer, context, writer, more_note);
     case Command::kCompaction:
       return ApplyCompaction(command.compaction(), want_answer, writer);
     case Command::kMemberAttributes:
@@ -285,7 +339,7 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const Rights&
     case Command::kSessionTime:
       return ApplySessionTime(command.session_time(), context, writer);
     case Command::kAuth:
-      return ApplyAuthChange(command.auth(), context, writer);
+      return ApplyAuth(command, context, writer);
     case Command::kUseSegments:
       writer.UseSegments();
       context.effects->uses_segments = true;
@@ -312,10 +366,10 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const Rights&
 // Changes H1: the door's note, then the name that the signer has at this place of the log, then the
 // epoch. Several encoded messages in a row are one, so nothing is parsed.
 void NoteRevisions(const Command& command, const Rights& rights, const ApplyContext& context,
-                   int64_t since, MvccStore::Writer& writer) {
+                   int64_t since, std::string_view more_note, MvccStore::Writer& writer) {
   thread_local command::v1::Note name;  // both are kept for their memory
   thread_local std::string note;
-  note.assign(command.note());
+  note.assign(command.note()).append(more_note);
   if (rights.user() != nullptr) {
     const std::string& user = rights.user()->name();
     if (base::IsUtf8(user)) {
@@ -335,10 +389,11 @@ absl::StatusOr<ApplyResult> ApplyNoted(const Command& command, const Rights& rig
                                        bool want_answer, const ApplyContext& context,
                                        MvccStore::Writer& writer) {
   const int64_t since = writer.revision();
+  std::string more_note;
   absl::StatusOr<ApplyResult> result =
-      ApplyUnstamped(command, rights, want_answer, context, writer);
+      ApplyUnstamped(command, rights, want_answer, context, writer, &more_note);
   if (result.ok() && writer.revision() != since) {
-    NoteRevisions(command, rights, context, since, writer);
+    NoteRevisions(command, rights, context, since, more_note, writer);
   }
   return result;
 }

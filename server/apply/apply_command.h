@@ -31,6 +31,7 @@ namespace holdfast::server {
 
 class AuthTables;
 class NewestEpoch;
+class RuleTable;
 
 // Limits of one transaction. Part of the state machine: all members must have the same, so they are
 // constants and no settings.
@@ -64,6 +65,7 @@ struct ApplyContext {
   ApplyEffects* effects = nullptr;  // added to
   AuthTables* auth = nullptr;    // as `alarms`; null: there are no users, and no command makes one
   NewestEpoch* epoch = nullptr;  // as `alarms`; null: revisions get no epoch
+  RuleTable* rules = nullptr;    // as `alarms`; null: no prefix is staged
 };
 
 // Not OK: the disk failed, or the command is none that this program knows (written by a newer one);

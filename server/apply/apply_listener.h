@@ -40,7 +40,8 @@ struct ApplyEffects {
   bool uses_segments = false;
   bool uses_attributes = false;
   bool raises_revision = false;
-  uint64_t logged_time_ms = 0;  // what it has moved on to; 0: it has not
+  bool staging_changed = false;  // rules or rollouts
+  uint64_t logged_time_ms = 0;   // what it has moved on to; 0: it has not
   std::vector<LeaseChange> leases;
   std::vector<CheckResult> checks;
 };

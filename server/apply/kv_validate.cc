@@ -11,6 +11,7 @@
 #include "base/key_attributes.h"
 #include "base/log.h"
 #include "base/log_limit.h"
+#include "base/user_text.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -49,6 +50,17 @@ absl::Status TooManyOps(size_t ops, size_t max_ops) {
         ops, max_ops, base::LeftOut(*left_out));
   }
   return ErrTooManyOps();
+}
+
+absl::Status CheckPushReason(const std::string& reason) {
+  // The field is not a string, because an older member would log it unchecked.
+  if (!base::IsUtf8(reason)) {
+    return absl::InvalidArgumentError("holdfast: the reason for the push is not UTF-8");
+  }
+  if (reason.size() <= kPushReasonBytesMax) return absl::OkStatus();
+  return absl::InvalidArgumentError(
+      fmt::format("holdfast: the reason for the push has {} bytes, and the limit is {}: shorten it",
+                  reason.size(), kPushReasonBytesMax));
 }
 
 absl::Status CheckTxnLevel(const TxnRequest& txn, size_t max_ops, int depth);
@@ -159,6 +171,7 @@ absl::Status CheckRange(const RangeRequest& request) {
 }
 
 absl::Status CheckPut(const etcdserverpb::PutRequest& request) {
+  if (absl::Status status = CheckPushReason(request.holdfast_push()); !status.ok()) return status;
   if (request.key().empty()) return ErrEmptyKey();
   if (request.ignore_value() && !request.value().empty()) return ErrValueProvided();
   if (request.ignore_value() && !request.holdfast_metadata().empty()) return ErrValueProvided();
@@ -170,10 +183,12 @@ absl::Status CheckPut(const etcdserverpb::PutRequest& request) {
 }
 
 absl::Status CheckDeleteRange(const DeleteRangeRequest& request) {
+  if (absl::Status status = CheckPushReason(request.holdfast_push()); !status.ok()) return status;
   return request.key().empty() ? ErrEmptyKey() : absl::OkStatus();
 }
 
 absl::Status CheckTxn(const TxnRequest& request, const TxnLimits& limits) {
+  if (absl::Status status = CheckPushReason(request.holdfast_push()); !status.ok()) return status;
   if (absl::Status status = CheckTxnLevel(request, limits.max_ops, /*depth=*/1); !status.ok()) {
     return status;
   }

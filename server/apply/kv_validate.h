@@ -20,6 +20,8 @@ namespace holdfast::server {
 // not parse stops the cluster.
 inline constexpr int kMaxTxnDepth = 32;
 
+inline constexpr size_t kPushReasonBytesMax = 256;
+
 struct TxnLimits {
   // etcd's --max-txn-ops: the longest of compare, success and failure; a nested transaction gets
   // what its parent left.

@@ -18,7 +18,15 @@ inline constexpr uint32_t kSegmentsLevel = 4;
 inline constexpr uint32_t kRaiseRevisionLevel = 5;
 // Keys with an expiry or metadata: store format 4. The store itself says that it has this one.
 inline constexpr uint32_t kAttributesLevel = 6;
-inline constexpr uint32_t kProgramLevel = kAttributesLevel;
+// Rules for staged prefixes, which change what apply does. It is stored like the levels of users
+// and roles.
+inline constexpr uint32_t kStagingLevel = 7;
+inline constexpr uint32_t kProgramLevel = kStagingLevel;
+
+// Whether this program knows a level that is stored with users and roles.
+constexpr bool KnowsStoredLevel(uint32_t level) {
+  return level <= kRightsLevelMax || level == kStagingLevel;
+}
 
 // Who has to say so. A member that answers, and does not know the level, always prevents it.
 enum class Consent { kAll, kMajority };

@@ -20,6 +20,7 @@
 #include "server/apply/epochs.h"
 #include "server/apply/level.h"
 #include "server/apply/session_table.h"
+#include "server/apply/staging_records.h"
 #include "server/rights/auth_records.h"
 #include "storage/damage.h"
 
@@ -135,11 +136,11 @@ absl::Status CheckCluster(const std::string& dir, std::optional<uint64_t> found,
 }
 
 absl::Status TellLevel(const KvStateMachine::Options& options, uint32_t level) {
-  if (level > kRightsLevelMax) {
+  if (!KnowsStoredLevel(level)) {
     return absl::FailedPreconditionError(
         fmt::format("the cluster version is level {}, and this holdfastd supports up to level {}: "
                     "run a newer version",
-                    level, kRightsLevelMax));
+                    level, kProgramLevel));
   }
   return level > 0 && options.on_level ? options.on_level(level) : absl::OkStatus();
 }
@@ -153,11 +154,18 @@ absl::StatusOr<AuthTables> AdoptAuth(const KvStateMachine::Options& options,
   return tables;
 }
 
+// Below the level, such keys are ordinary ones.
+absl::StatusOr<RuleTable> RulesOf(const MvccStore& store, const AuthTables& tables) {
+  if (tables.state.level() < kStagingLevel) return RuleTable();
+  const auto view = store.NewView();
+  return RuleTable::Read(RangesOf(*view));
+}
+
 class KvStateMachineImpl : public KvStateMachine {
  public:
   KvStateMachineImpl(const Options& options, DbDirectory directory,
                      std::shared_ptr<OpenStore> store, ClusterRecords records, AuthTables tables,
-                     NewestEpoch epoch)
+                     NewestEpoch epoch, RuleTable rules)
       : options_(options),
         directory_(std::move(directory)),
         applied_(store->store->applied().index.value),
@@ -167,6 +175,7 @@ class KvStateMachineImpl : public KvStateMachine {
         alarms_(records.alarms),
         tables_(std::move(tables)),
         epoch_(std::move(epoch)),
+        rules_(std::move(rules)),
         store_(std::move(store)),
         records_(std::move(records)),
         installed_(directory_.installed()),
@@ -240,6 +249,7 @@ class KvStateMachineImpl : public KvStateMachine {
   uint32_t level() const override { return auth()->state.level(); }
   bool has_segments() const override { return has_segments_.load(); }
   bool has_attributes() const override { return has_attributes_.load(); }
+  uint64_t staging_version() const override { return staging_version_.load(); }
   uint64_t logged_time_ms() const override { return logged_time_ms_.load(); }
 
   std::shared_ptr<const AuthTables> auth() const override {
@@ -273,6 +283,7 @@ class KvStateMachineImpl : public KvStateMachine {
   std::atomic<uint64_t> logged_time_ms_;
   std::atomic<bool> has_segments_;
   std::atomic<bool> has_attributes_;
+  std::atomic<uint64_t> staging_version_ = 0;
   // Apply thread. Of store_: goes before it.
   std::unique_ptr<MvccStore::Writer> writer_;
   Command command_;                     // apply thread; kept for its memory
@@ -280,6 +291,7 @@ class KvStateMachineImpl : public KvStateMachine {
   AlarmSet alarms_;                     // apply thread; as the writer's state has them
   AuthTables tables_;                   // the same
   NewestEpoch epoch_;                   // the same
+  RuleTable rules_;                     // the same
   std::vector<ApplyListener*> listeners_;
   // Apply thread: who gets the events of the batch under way, in the order of listeners_.
   std::vector<ApplyListener*> event_listeners_;
@@ -322,6 +334,7 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
   if (absl::Status status = writer_->Commit(last, entries.back()->term); !status.ok()) {
     return status;
   }
+  if (effects.staging_changed) ++staging_version_;
   PublishEpoch();
   // The log's commit hint lags by a heartbeat: killed now and restarted alone, it would be open,
   // or without a key. Each `auth enable` brings a new one. And a recovery is told of only once.
@@ -364,7 +377,8 @@ absl::Status KvStateMachineImpl::ApplyEntry(const storage::Entry& entry,
                                 .alarms = &alarms_,
                                 .effects = effects,
                                 .auth = &tables_,
-                                .epoch = &epoch_};
+                                .epoch = &epoch_,
+                                .rules = &rules_};
   absl::StatusOr<ApplyResult> result = ApplyCommand(command_, own, context, *writer_);
   if (!result.ok()) {
     return storage::Annotate(result.status(),
@@ -499,6 +513,8 @@ absl::Status KvStateMachineImpl::InstallCheckpoint(const std::string& dir,
   if (!tables.ok()) return tables.status();
   absl::StatusOr<NewestEpoch> epoch = NewestEpoch::Of(*(*opened)->store->NewView());
   if (!epoch.ok()) return epoch.status();
+  absl::StatusOr<RuleTable> rules = RulesOf(*(*opened)->store, *tables);
+  if (!rules.ok()) return rules.status();
   // Should the next step fail, either of the two may be the named one: both stay.
   (*opened)->replaced = false;
   if (absl::Status status = directory_.Use(*path, mark); !status.ok()) return status;
@@ -507,6 +523,7 @@ absl::Status KvStateMachineImpl::InstallCheckpoint(const std::string& dir,
   if ((*opened)->store->expiry().uses_attributes) NoteAttributes();
   NewWriter(*(*opened)->store);
   epoch_ = *std::move(epoch);
+  rules_ = *std::move(rules);
   PublishEpoch();
   alarms_ = records->alarms;
   logged_time_ms_ = records->logged_time_ms;
@@ -521,6 +538,7 @@ absl::Status KvStateMachineImpl::InstallCheckpoint(const std::string& dir,
     auth_before_.reset();
   }
   other->replaced = true;
+  ++staging_version_;
   for (ApplyListener* listener : listeners_) listener->OnReplaced(state);
   applied_.store(state.index.value, std::memory_order_release);
   return absl::OkStatus();
@@ -562,9 +580,11 @@ absl::StatusOr<std::unique_ptr<KvStateMachine>> KvStateMachine::Open(const Optio
   if (!tables.ok()) return tables.status();
   absl::StatusOr<NewestEpoch> epoch = NewestEpoch::Of(*(*store)->store->NewView());
   if (!epoch.ok()) return epoch.status();
+  absl::StatusOr<RuleTable> rules = RulesOf(*(*store)->store, *tables);
+  if (!rules.ok()) return rules.status();
   return std::make_unique<KvStateMachineImpl>(options, *std::move(directory), *std::move(store),
                                               *std::move(records), *std::move(tables),
-                                              *std::move(epoch));
+                                              *std::move(epoch), *std::move(rules));
 }
 
 }  // namespace holdfast::server

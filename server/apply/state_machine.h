@@ -77,6 +77,8 @@ class KvStateMachine : public raft::StateMachine {
   uint32_t store_level() const {
     return has_attributes() ? kAttributesLevel : has_segments() ? kSegmentsLevel : 0;
   }
+  // Changes after each commit that has changed a rule or a rollout.
+  virtual uint64_t staging_version() const { return 0; }
   // Stands still without a quorum (Auth T2).
   virtual uint64_t logged_time_ms() const = 0;
 

@@ -29,7 +29,7 @@ void AuthHost::ProposeOwn(const auth::v1::Change& change, Done done) const {
 }
 
 void AuthHost::RaiseLevel(Consent consent, Done done) const {
-  if (machine->level() == kRightsLevelMax) return std::move(done)(absl::OkStatus());
+  if (machine->level() >= kRightsLevelMax) return std::move(done)(absl::OkStatus());
   check_level(kRightsLevelMax, consent, [this, done = std::move(done)](absl::Status known) mutable {
     if (!known.ok()) return std::move(done)(std::move(known));
     auth::v1::Change raise;

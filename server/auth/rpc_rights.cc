@@ -78,6 +78,14 @@ constexpr RpcRight kRpcRights[] = {
     {"/holdfast.v1.Changes/Repairs", kKeysInside},
     {"/holdfast.v1.Changes/Abandon", kKeysInside},
 
+    {"/holdfast.v1.Rollouts/SetRule", kKeysInside},
+    {"/holdfast.v1.Rollouts/RemoveRule", kKeysInside},
+    {"/holdfast.v1.Rollouts/Propose", kKeysInside},
+    {"/holdfast.v1.Rollouts/Steer", kKeysInside},
+    {"/holdfast.v1.Rollouts/Status", kKeysInside},
+    {"/holdfast.v1.Rollouts/CheckIn", kKeysInside},
+    {"/holdfast.v1.Rollouts/MarkBad", AnyUser},
+
     {"/etcdserverpb.Lease/LeaseGrant", AnyUser},
     {"/etcdserverpb.Lease/LeaseRevoke", kKeysInside},
     {"/etcdserverpb.Lease/LeaseKeepAlive", kKeysInside},

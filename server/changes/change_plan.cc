@@ -9,10 +9,10 @@
 #include <vector>
 
 #include "base/user_text.h"
+#include "server/apply/mark_writes.h"
 #include "server/apply/marks.h"
 #include "server/changes/changed_keys.h"
 #include "server/changes/differences.h"
-#include "server/changes/mark_writes.h"
 #include "server/changes/moments.h"
 #include "server/request/note.h"
 

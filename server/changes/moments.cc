@@ -74,31 +74,6 @@ absl::StatusOr<int64_t> RevisionAtTime(const MvccStore::View& view, int64_t unix
 
 }  // namespace
 
-absl::StatusOr<std::optional<Note>> NoteAt(const MvccStore::View& view, int64_t revision) {
-  const auto found = view.FindNote(revision);
-  if (!found.ok()) return found.status();
-  Note note;
-  if (!found->has_value() || (*found)->revision != revision ||
-      !note.ParseFromString((*found)->bytes)) {
-    return std::nullopt;
-  }
-  note.clear_epoch();
-  note.clear_epoch_term();
-  if (note.ByteSizeLong() == 0) return std::nullopt;
-  return note;
-}
-
-std::string DescribeRevision(const MvccStore::View& view, int64_t revision) {
-  std::string text = fmt::format("at revision {}", revision);
-  const auto found = NoteAt(view, revision);
-  if (!found.ok() || !found->has_value()) return text;
-  const Note& note = **found;
-  const std::string& who = note.user().empty() ? note.certificate() : note.user();
-  if (!who.empty()) text += " by " + base::Legible(who);
-  if (!note.from().empty()) text += " from " + base::Legible(note.from());
-  return text;
-}
-
 absl::Status CheckReadable(const storage::AppliedState& state, int64_t revision) {
   if (revision > state.revision) {
     return absl::OutOfRangeError(fmt::format(

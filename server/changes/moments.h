@@ -10,16 +10,10 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "holdfast/changes.pb.h"
+#include "server/apply/revision_notes.h"
 #include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
-
-// nullopt: it has none. Errors: the disk's.
-absl::StatusOr<std::optional<command::v1::Note>> NoteAt(const storage::MvccStore::View& view,
-                                                        int64_t revision);
-
-// For messages: "at revision 7 by deploy from 10.0.0.5", as far as it is known.
-std::string DescribeRevision(const storage::MvccStore::View& view, int64_t revision);
 
 // OutOfRange, in words that say what there is, unless the state as of it can be read.
 absl::Status CheckReadable(const storage::AppliedState& state, int64_t revision);

@@ -14,6 +14,7 @@
 #include "absl/status/status.h"
 #include "base/prefix_end.h"
 #include "server/apply/marks.h"
+#include "server/apply/staging_keys.h"
 #include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
@@ -29,7 +30,8 @@ class KeyScope {
   // Points into this.
   storage::KeySpan span() const { return storage::KeySpan::Of(prefix_, end_); }
   bool Contains(std::string_view key) const {
-    return (one_key() ? key == prefix_ : key.starts_with(prefix_)) && !IsMarkKey(key);
+    return (one_key() ? key == prefix_ : key.starts_with(prefix_)) && !IsMarkKey(key) &&
+           !IsStagingKey(key);
   }
 
  private:

@@ -381,7 +381,8 @@ void ExchangeStream::OnResults(const BatchPtr& batch, const Slots& slots,
       deduplicated = result.stamp == ApplyResult::Stamp::kRepeated;
     }
     const auto* put = dynamic_cast<etcdserverpb::PutResponse*>(result.response.get());
-    if (result.status.ok() && put != nullptr && !put->has_prev_kv()) {
+    if (result.status.ok() && put != nullptr && !put->has_prev_kv() &&
+        put->header().holdfast_rollout() == 0) {
       std::string* out = Tail(incarnation);
       const size_t before = out->size();
       AppendPutReply(id, put->header().revision(), deduplicated, out);

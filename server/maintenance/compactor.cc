@@ -184,7 +184,7 @@ class Compactor::Impl {
         furthest = LeastCompaction(applied.compact_revision, furthest, leading ? bytes_max : room,
                                    [&](int64_t from) { return store->history_bytes(from); });
       }
-      return BeforeRepairs(*store, furthest);
+      return BeforeRepairs(*store, cramped ? furthest : std::min(furthest, options_.needed_from()));
     };
     const std::optional<int64_t> target =
         schedule_.Tick(Now(), {.revision = applied.revision,

@@ -105,6 +105,8 @@ class Compactor {
     std::string data_dir;
     SpaceLimits space;
     std::function<void(const absl::Status&)> on_fatal = nullptr;  // a flush has failed
+    // The oldest revision that a rollout may still need. It does not block.
+    std::function<int64_t()> needed_from = [] { return INT64_MAX; };
   };
   // What is pointed at outlives this.
   Compactor(const Options& options, raft::RaftNode* node, KvStateMachine* machine,

@@ -28,6 +28,7 @@ class Maintenance : public Component {
     CompactionPolicy compaction;
     uint64_t history_bytes = 0;
     std::function<void(const absl::Status&)> on_fatal;
+    std::function<int64_t()> needed_from = [] { return INT64_MAX; };  // as Compactor has it
   };
   // What is pointed at outlives this. `admission` is told of lacking space and of data that
   // differs.

@@ -180,6 +180,12 @@ absl::Status LevelCheck::Judge(uint32_t level, Consent consent, const Levels& sa
                     "confirm that its holdfastd supports them; nothing was changed: {}",
                     fmt::join(to_do, "; ")));
   }
+  if (level == kStagingLevel) {
+    return absl::FailedPreconditionError(
+        fmt::format("holdfast: before the first rule, every member must confirm that its holdfastd "
+                    "supports staged rollouts; nothing was changed: {}",
+                    fmt::join(to_do, "; ")));
+  }
   if (level == kSegmentsLevel) {
     return absl::FailedPreconditionError(
         fmt::format("the store keeps format 2 until every member agrees to format 3: {}",

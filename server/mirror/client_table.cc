@@ -133,6 +133,20 @@ void ClientTable::Visit(const Visitor& visit) {
   }
 }
 
+std::string ClientTable::FindRevocations(std::string_view prefix) {
+  const auto holds_some = [prefix](const v1::PrefixReport& mirror) {
+    return mirror.revocations() &&
+           (prefix.starts_with(mirror.prefix()) || mirror.prefix().starts_with(prefix));
+  };
+  std::string who;
+  Visit([&](const v1::ReportRequest& report, std::string_view peer, absl::Duration /*ago*/) {
+    if (who.empty() && std::ranges::any_of(report.prefixes(), holds_some)) {
+      who = fmt::format("{} at {}", report.name(), peer.substr(0, peer.rfind(':')));
+    }
+  });
+  return who;
+}
+
 std::array<uint64_t, ClientTable::kLinks.size()> ClientTable::CountByLink() {
   std::lock_guard lock(mutex_);
   Expire();

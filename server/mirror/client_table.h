@@ -1,10 +1,10 @@
 // What clients say of themselves (Mirror.Report), kept in memory for a while: who runs with which
 // data, and who refuses it.
 //
-// It is hearsay: nothing in this program decides by it.
-// Limits: Options. What is too long in a report is cut, not refused, but for the id and the number
-// of prefixes; when the table is full, whoever was heard longest ago goes.
-// Threads: all methods from any thread.
+// Reports are unverified. The only decision that rests on them is the refusal to stage a prefix
+// that holds revocations (Rollout S12). Limits: Options. What is too long in a report is cut, not
+// refused, but for the id and the number of prefixes; when the table is full, whoever was heard
+// longest ago goes. Threads: all methods from any thread.
 #pragma once
 
 #include <array>
@@ -49,6 +49,9 @@ class ClientTable {
   using Visitor = std::function<void(const v1::ReportRequest& report, std::string_view peer,
                                      absl::Duration heard_ago)>;
   void Visit(const Visitor& visit);
+
+  // Names a client that mirrors keys of the prefix as revocations; empty: none does.
+  std::string FindRevocations(std::string_view prefix);
 
   // The links that are told apart; everything else counts as `other`.
   static constexpr std::array<std::string_view, 7> kLinks = {

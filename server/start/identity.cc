@@ -60,11 +60,11 @@ absl::StatusOr<Identity> IdentityOf(const Config& config) {
 }
 
 absl::StatusOr<Identity> IdentityOf(const Config& config, const DataDir::Owner& found) {
-  if (found.level > kRightsLevelMax) {
+  if (!KnowsStoredLevel(found.level)) {
     return absl::FailedPreconditionError(
         fmt::format("{} has cluster version level {}, and this holdfastd supports levels up to {}: "
                     "start the release that wrote it",
-                    config.data_dir, found.level, kRightsLevelMax));
+                    config.data_dir, found.level, kProgramLevel));
   }
   Identity identity;
   identity.cluster_id = found.cluster_id;

@@ -29,6 +29,7 @@
 #include "server/apply/db_directory.h"
 #include "server/apply/lease_record.h"
 #include "server/apply/level.h"
+#include "server/apply/staging_records.h"
 #include "server/rights/auth_backup.h"
 #include "server/rights/auth_records.h"
 #include "server/start/backup_reader.h"
@@ -133,6 +134,7 @@ class Importer {
   absl::Status WriteLeases();
   absl::Status WriteAuth();
   absl::Status Put(const mvccpb::KeyValue& kv) {
+    has_rules_ |= kv.key().starts_with(kRuleKeys) && DecodeRule(kv.key(), kv.value()).has_value();
     return store_.Put({kv.key(), kv.value(), kv.create_revision(), kv.mod_revision(), kv.version(),
                        kv.lease(), kv.holdfast_expires(), kv.holdfast_metadata()});
   }
@@ -144,6 +146,7 @@ class Importer {
   backup::v1::Header header_;          // of the file before
   std::map<int64_t, int64_t> leases_;  // id -> TTL in seconds
   AuthImport auth_;
+  bool has_rules_ = false;  // A staged prefix stays staged after a restore.
 };
 
 absl::Status Importer::Run() {
@@ -264,8 +267,8 @@ absl::Status Importer::WriteLeases() {
 absl::Status Importer::WriteAuth() {
   if (plan_.without_users) auth_.DropUsers();
   absl::StatusOr<AuthTables> tables = std::move(auth_).Finish(plan_.root_password_hash);
-  if (!tables.ok() || tables->untouched()) return tables.status();
-  tables->state.set_level(kUpkeepLevel);
+  if (!tables.ok() || (tables->untouched() && !has_rules_)) return tables.status();
+  tables->state.set_level(has_rules_ ? kStagingLevel : kUpkeepLevel);
   LOG_INFO("restoring {} user(s) and {} role(s); auth is {}", tables->users().size(),
            tables->roles().size(), tables->enabled() ? "on" : "off");
   return WriteAuthTables(*tables, [this](const std::string& key, const std::string& value) {

@@ -143,6 +143,8 @@ class WatchHub : public ApplyListener {
     uint64_t seed = 0;  // of the jitter
     // Knows the age of rights, and who is denied here. Null: the tables alone decide.
     const Admission* admission = nullptr;
+    // For WatchBookmark.rollouts. It does not block. Null: there are none.
+    std::function<int64_t(const storage::KeySpan& keys)> rollouts = nullptr;
   };
   // etcd's least; smaller values are raised to it.
   static constexpr absl::Duration kProgressIntervalMin = absl::Milliseconds(100);

@@ -296,6 +296,7 @@ void WatchHubImpl::Mark(StreamState& stream, const etcdserverpb::WatchMark& mark
     bookmark->set_epoch(machine_->RecentEpochOf(delivered));
     bookmark->set_behind(behind);
     bookmark->set_since_epoch(since_epoch);
+    if (options_.rollouts) bookmark->set_rollouts(options_.rollouts(it->second->range.span()));
     // Freshness F3: a claim of an index that is delivered. Evaluated now; what comes after, the
     // client counts itself.
     std::optional<raft::Claim> claim;

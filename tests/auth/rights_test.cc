@@ -137,6 +137,7 @@ TEST(Rights, EveryFieldOfARequestIsVisitedOrHarmless) {
                                           "holdfast_uncounted",
                                           "holdfast_expires",
                                           "holdfast_metadata",
+                                          "holdfast_push",
                                           "holdfast_ttl"};
   std::vector types = {etcdserverpb::TxnRequest::descriptor(),
                        etcdserverpb::WatchCreateRequest::descriptor()};

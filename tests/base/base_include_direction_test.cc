@@ -47,6 +47,7 @@ const std::map<std::string, std::set<std::string>> kRooms = {
     {"server/expiry", {"rpc", "rights", "apply", "request", "metrics", "peers"}},
     {"server/mirror", {"rpc", "rights", "apply", "request", "metrics"}},
     {"server/changes", {"rpc", "rights", "apply", "request", "metrics"}},
+    {"server/rollouts", {"rpc", "rights", "apply", "request", "metrics", "peers"}},
     {"server/ui", {"config", "rpc", "apply", "request", "peers"}},
     {"server/maintenance", {"config", "rpc", "rights", "apply", "request", "metrics", "peers"}},
     {"server/concurrency", {"rpc"}},

@@ -34,7 +34,7 @@ holdfast_test(client_testing_test client
 holdfast_test(mirror_test client PROGRAM mirror_tests
   SOURCES endpoint_turns_test.cc mirror_age_test.cc mirror_client_test.cc mirror_model_test.cc
     mirror_override_test.cc mirror_probation_test.cc mirror_set_test.cc repairs_test.cc
-    accept_test.cc excuses_test.cc fail_closed_test.cc
+    accept_test.cc excuses_test.cc fail_closed_test.cc mirror_trial_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # Other languages: the shared library, through Python's ctypes and from C99.

@@ -135,6 +135,7 @@ class MirrorSetTest : public testing::Test {
     bookmark->set_nonce(request.holdfast_mark().nonce());
     bookmark->set_delivered_revision(static_cast<int64_t>(revision_));
     bookmark->set_incarnation(incarnation_);
+    bookmark->set_rollouts(rollouts_);
     if (age_.has_value()) {
       bookmark->set_age_us(static_cast<uint64_t>(absl::ToInt64Microseconds(*age_)));
     }
@@ -171,6 +172,7 @@ class MirrorSetTest : public testing::Test {
   std::atomic<bool> done_ = false;
   uint64_t revision_ = 10;
   uint64_t incarnation_ = kIncarnation;
+  int64_t rollouts_ = 0;  // as in WatchBookmark
   std::optional<absl::Duration> age_ = absl::Milliseconds(100);
   std::optional<absl::Duration> load_age_;
   internal::MirrorTiming timing_;

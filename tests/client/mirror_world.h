@@ -10,6 +10,7 @@
 #include <mutex>
 #include <optional>
 #include <string>
+#include <thread>
 #include <utility>
 #include <vector>
 
@@ -46,10 +47,12 @@ class VirtualScheduler : public internal::Scheduler {
   void Drain() {
     while (internal::Task task = Next()) std::move(task)();
   }
+  // While this is true, Advance lets no time pass: another thread is about to post its result.
+  void StandStillWhile(std::function<bool()> busy) { busy_ = std::move(busy); }
 
   void Advance(absl::Duration by) {
     const absl::Duration end = now_ + by;
-    Drain();
+    Settle();
     for (;;) {
       absl::Duration next = end;
       {
@@ -82,10 +85,15 @@ class VirtualScheduler : public internal::Scheduler {
       clock_->Advance(to - now_);
       now_ = to;
     }
-    Drain();
+    Settle();
+  }
+
+  void Settle() {
+    for (Drain(); busy_ && busy_(); Drain()) std::this_thread::yield();
   }
 
   base::FakeClock* const clock_;
+  std::function<bool()> busy_;
   absl::Duration now_ = absl::Seconds(1000);
   // Open and Close of the tested class post from another thread, and its disk's asks for the time.
   mutable std::mutex mutex_;
@@ -137,6 +145,7 @@ class ScriptedUplinks : public internal::UplinkFactory {
   std::function<void(Line&, const Line::Load&)> on_load;  // may be null
   std::function<void(Line&, const etcdserverpb::WatchRequest&)> on_request;
   std::function<void(Line&, const v1::ReportRequest&)> on_report;  // may be null
+  std::function<absl::StatusOr<v1::CheckInResponse>(const v1::CheckInRequest&)> on_check_in;
 
  private:
   class End : public internal::Uplink {
@@ -163,6 +172,11 @@ class ScriptedUplinks : public internal::UplinkFactory {
     void Report(const v1::ReportRequest& request) override {
       line_->reports.push_back(request);
       if (owner_->on_report) owner_->on_report(*line_, request);
+    }
+    void CheckIn(const v1::CheckInRequest& request, CheckedIn done) override {
+      absl::StatusOr<v1::CheckInResponse> response = absl::UnimplementedError("no rollouts");
+      if (owner_->on_check_in) response = owner_->on_check_in(request);
+      owner_->scheduler_->Post([done = std::move(done), response] { done(response); });
     }
 
    private:

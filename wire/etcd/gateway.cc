@@ -15,6 +15,7 @@
 #include "holdfast/access.pb.h"
 #include "holdfast/changes.pb.h"
 #include "holdfast/overview.pb.h"
+#include "holdfast/rollouts.pb.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/etcd/gateway_codec.h"
 #include "wire/etcd/gateway_stream.h"
@@ -31,6 +32,7 @@ void LinkDescriptors() {
   static_cast<void>(v3lockpb::LockRequest::descriptor());
   static_cast<void>(v1::HistoryRequest::descriptor());
   static_cast<void>(v1::OverviewRequest::descriptor());
+  static_cast<void>(v1::SteerRequest::descriptor());
   static_cast<void>(v1::WhoAmIRequest::descriptor());
 }
 

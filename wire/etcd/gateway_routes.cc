@@ -69,6 +69,12 @@ const std::vector<GatewayRoute>& GatewayRoutes() {
       {"/v3/holdfast/change/accept", "holdfast.v1.Changes.Accept"},
       {"/v3/holdfast/change/repairs", "holdfast.v1.Changes.Repairs"},
       {"/v3/holdfast/change/abandon", "holdfast.v1.Changes.Abandon"},
+      {"/v3/holdfast/rollout/set-rule", "holdfast.v1.Rollouts.SetRule"},
+      {"/v3/holdfast/rollout/remove-rule", "holdfast.v1.Rollouts.RemoveRule"},
+      {"/v3/holdfast/rollout/propose", "holdfast.v1.Rollouts.Propose"},
+      {"/v3/holdfast/rollout/steer", "holdfast.v1.Rollouts.Steer"},
+      {"/v3/holdfast/rollout/status", "holdfast.v1.Rollouts.Status"},
+      {"/v3/holdfast/rollout/mark-bad", "holdfast.v1.Rollouts.MarkBad"},
       {"/v3/holdfast/overview", "holdfast.v1.Overview.Get"},
       {"/v3/holdfast/whoami", "holdfast.v1.Access.WhoAmI"},
   };

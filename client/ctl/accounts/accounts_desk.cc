@@ -58,7 +58,9 @@ absl::Status Desk::Commit(const Txn& txn) {
     absl::Status status = accounts::CheckRecord(args.prefix, {op.query().key, op.value()});
     if (!status.ok()) return status;
   }
-  const auto result = client.Commit(txn, {.deadline = read.deadline()});
+  // Rollout S12. Under a prefix without a rule, this is an ordinary write.
+  const auto result =
+      client.Commit(txn, {.deadline = read.deadline(), .push = "accounts are never staged"});
   if (!result.ok() || result->succeeded) return result.status();
   overtaken = true;
   return absl::AbortedError("other clients keep changing these records: try again");

@@ -25,18 +25,6 @@ v1::Moment MomentOrThrow(const char* name, const std::string& text) {
   return *moment;
 }
 
-void AddWhy(CLI::App& command, Common& common) {
-  const auto flaw = [](const std::string& text) -> std::string {
-    // `--why $UNSET --dry-run` must not be a run.
-    if (text.starts_with("--") && text.find(' ') == text.npos)
-      return "it needs a value; use '' for none";
-    return std::string(base::Message(internal::CheckWhy(text)));
-  };
-  command.add_option("--why", common.why, "Reason to record in the history; at most 256 bytes")
-      ->check(flaw)
-      ->take_last();
-}
-
 // Not --key: that is the key of the TLS certificate, and may stand behind any command.
 CLI::Option* AddScope(CLI::App& command, ChangesArgs& args, const char* help) {
   CLI::Option* const prefix = command.add_option("PREFIX", args.prefix, help);
@@ -176,6 +164,20 @@ void AddUndo(CLI::App& app, CommandLine& line) {
 }
 
 }  // namespace
+
+std::string FlawOfReason(const std::string& text) {
+  // `--why $UNSET --dry-run` must not be a run.
+  if (text.starts_with("--") && text.find(' ') == text.npos)
+    return "it needs a value; use '' for none";
+  return std::string(base::Message(internal::CheckWhy(text)));
+}
+
+CLI::Option* AddWhy(CLI::App& command, Common& common) {
+  return command
+      .add_option("--why", common.why, "Reason to record in the history; at most 256 bytes")
+      ->check(FlawOfReason)
+      ->take_last();
+}
 
 void DeclareChanges(CLI::App& app, CommandLine& line) {
   for (const char* name : {"put", "del", "txn"}) AddWhy(*app.get_subcommand(name), line.common);

@@ -75,9 +75,9 @@ absl::Status ChangesRemote::AskAround(Way way, const Call& call) {
 
 ChangesRemote::Reply ChangesRemote::Probe(const Route& route) {
   Reply reply = AskOne(route, Way::kOwnView, std::min(remote_->timeout(), kProbeTimeMax),
-                       [](Stub& stub, grpc::ClientContext* context) {
+                       [](const Channel& channel, grpc::ClientContext* context) {
                          v1::RepairsResponse unused;
-                         return stub.Repairs(context, {}, &unused);
+                         return Stub(channel).Repairs(context, {}, &unused);
                        });
   // Whatever else it has against this call, it is there.
   const bool there = reply.kind == Reply::Kind::kFinal && !absl::IsUnauthenticated(reply.status);
@@ -93,8 +93,7 @@ ChangesRemote::Reply ChangesRemote::AskOne(const Route& route, Way way, absl::Du
     context.set_deadline(internal::GrpcDeadlineIn(timeout));
     internal::AddToken(token, context);
     if (way != Way::kOwnView) context.AddMetadata("hasleader", "true");
-    Stub stub(route.channel);
-    said = call(stub, &context);
+    said = call(route.channel, &context);
     return FromGrpc(*said, route.endpoint);
   });
   if (status.ok() || IsRefusal(status)) return {Kind::kFinal, status};

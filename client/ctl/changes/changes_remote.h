@@ -1,4 +1,4 @@
-// The service Changes, on whichever endpoint has it and can answer.
+// The services Changes and Rollouts, on whichever endpoint has them and can answer.
 //
 // A call may have much to look through, and so gets long. That a silent member does not cost as
 // much, each is first asked something small; which also shows, before a write is sent, whether it
@@ -26,22 +26,22 @@ namespace holdfast::ctl {
 class ChangesRemote {
  public:
   using Stub = v1::Changes::Stub;
-  template <class Request, class Response>
-  using Method = grpc::Status (Stub::*)(grpc::ClientContext*, const Request&, Response*);
+  template <class Service, class Request, class Response>
+  using Method = grpc::Status (Service::*)(grpc::ClientContext*, const Request&, Response*);
 
   // `work`: the time that one call has. An election is waited out for `common.timeout`.
   static absl::StatusOr<ChangesRemote> Open(const Common& common, absl::Duration work);
 
   // Linearizable.
-  template <class Request, class Response>
-  absl::StatusOr<Response> Read(Method<Request, Response> method, const Request& request) {
+  template <class Service, class Request, class Response>
+  absl::StatusOr<Response> Read(Method<Service, Request, Response> method, const Request& request) {
     return Ask(Way::kRead, method, request);
   }
 
   // Linearizable; without a quorum, this and all later ones are of one member's own data, and `err`
   // is told how old that is.
-  template <class Request, class Response>
-  absl::StatusOr<Response> ReadOrStale(Method<Request, Response> method, Request request,
+  template <class Service, class Request, class Response>
+  absl::StatusOr<Response> ReadOrStale(Method<Service, Request, Response> method, Request request,
                                        std::ostream& err) {
     if (!stale_) {
       absl::StatusOr<Response> response = Ask(Way::kReadAtOnce, method, request);
@@ -54,8 +54,9 @@ class ChangesRemote {
   }
 
   // Never sent again once it may have taken effect. The next call then begins at another endpoint.
-  template <class Request, class Response>
-  absl::StatusOr<Response> Write(Method<Request, Response> method, const Request& request) {
+  template <class Service, class Request, class Response>
+  absl::StatusOr<Response> Write(Method<Service, Request, Response> method,
+                                 const Request& request) {
     return Ask(Way::kWrite, method, request);
   }
 
@@ -67,7 +68,8 @@ class ChangesRemote {
 
  private:
   enum class Way { kRead, kReadAtOnce, kOwnView, kWrite };
-  using Call = std::function<grpc::Status(Stub&, grpc::ClientContext*)>;
+  using Channel = std::shared_ptr<grpc::Channel>;
+  using Call = std::function<grpc::Status(const Channel&, grpc::ClientContext*)>;
   // What came of asking one endpoint.
   struct Reply {
     enum class Kind { kFinal, kAbsent, kNoService, kNotNow };
@@ -78,15 +80,18 @@ class ChangesRemote {
   ChangesRemote(std::unique_ptr<Remote> remote, absl::Duration work)
       : remote_(std::move(remote)), work_(work) {}
 
-  template <class Request, class Response>
-  absl::StatusOr<Response> Ask(Way way, Method<Request, Response> method, const Request& request) {
+  template <class Service, class Request, class Response>
+  absl::StatusOr<Response> Ask(Way way, Method<Service, Request, Response> method,
+                               const Request& request) {
     Response response;
-    const absl::Status status = AskAround(way, [&](Stub& stub, grpc::ClientContext* context) {
-      const base::ClockSample before = base::RealClock::Get()->Sample();
-      grpc::Status said = (stub.*method)(context, request, &response);
-      fresh_ = FreshnessTold(*context, before, response.header().revision());
-      return said;
-    });
+    const absl::Status status =
+        AskAround(way, [&](const Channel& channel, grpc::ClientContext* context) {
+          Service stub(channel);
+          const base::ClockSample before = base::RealClock::Get()->Sample();
+          grpc::Status said = (stub.*method)(context, request, &response);
+          fresh_ = FreshnessTold(*context, before, response.header().revision());
+          return said;
+        });
     if (!status.ok()) return status;
     return response;
   }

@@ -33,6 +33,18 @@ std::string KindText(const command::v1::Note& note) {
       return "accept";
     case Note::ABANDON:
       return "rollback abandoned";
+    case Note::RULE:
+      return "rule";
+    case Note::PROPOSAL:
+      return "proposal";
+    case Note::ROLLOUT:
+      return fmt::format("step of rollout {}", note.revision());
+    case Note::ROLLOUT_COMMIT:
+      return fmt::format("commit of rollout {}", note.revision());
+    case Note::ROLLOUT_REVERT:
+      return fmt::format("revert of rollout {}", note.revision());
+    case Note::PUSH:
+      return note.revision() != 0 ? fmt::format("push of rollout {}", note.revision()) : "push";
     default:
       return "change";  // of a later release
   }

@@ -18,6 +18,7 @@
 #include "absl/strings/escaping.h"
 #include "base/key_attributes.h"
 #include "base/prefix_end.h"
+#include "base/staging_prefixes.h"
 #include "base/steady.h"
 #include "base/strings.h"
 #include "base/ticker.h"
@@ -38,6 +39,7 @@ constexpr int64_t kPageKeysMin = 10;
 constexpr size_t kPageBytes = size_t{1} << 20;
 // Of one transaction: below etcd's and our request limit of 1.5 MiB with room for its own.
 constexpr size_t kTxnBytesMax = size_t{1} << 20;
+constexpr uint64_t kStagingKeysShownMax = 20;
 constexpr absl::Duration kReportEvery = absl::Seconds(1);
 constexpr absl::Duration kKeepAliveEvery = absl::Milliseconds(500);
 constexpr absl::Duration kSourceGiveUp = absl::Seconds(60);
@@ -145,6 +147,12 @@ class Scan {
       *kv = std::move(*page_.mutable_kvs(at_++));
       if (!IsOfMigration(kv->key())) return true;
     }
+  }
+  // The same, and so are the keys of rules and rollouts.
+  absl::StatusOr<bool> NextCopied(mvccpb::KeyValue* kv) {
+    absl::StatusOr<bool> more = Next(kv);
+    while (more.value_or(false) && base::IsStagingKey(kv->key())) more = Next(kv);
+    return more;
   }
   int64_t revision() const { return revision_; }
 
@@ -348,7 +356,7 @@ class Migration {
   absl::Status Finish();
   absl::Status PutMarker(const std::string& before, bool create);
   bool Wanted(const std::string& key) const {
-    return !IsOfMigration(key) && key.starts_with(marker_.prefix);
+    return !IsOfMigration(key) && !base::IsStagingKey(key) && key.starts_with(marker_.prefix);
   }
   bool Full(const OrderedWriter::Step& step, size_t more) const {
     return static_cast<int>(step.ops.size()) + 2 > args_.max_txn_ops ||
@@ -365,6 +373,7 @@ class Migration {
   LeaseCopier leases_;
   std::optional<UserMigration> users_;
   uint64_t keys_ = 0;
+  uint64_t staging_keys_ = 0;  // that were left out
   uint64_t events_ = 0;
   absl::Duration reported_ = -absl::InfiniteDuration();
 };
@@ -595,6 +604,12 @@ absl::Status Migration::Copy() {
           "migration, and start over with --force");
     }
     if (!more.ok()) return more.status();
+    if (*more && base::IsStagingKey(event.kv().key()) && ++staging_keys_ <= kStagingKeysShownMax) {
+      io_.err << fmt::format(
+          "holdfastctl: warning: {} is not copied, because it belongs to staged rollouts: run "
+          "`holdfastctl rule set` on the target afterwards\n",
+          base::Printable(event.kv().key()));
+    }
     if (*more && Wanted(event.kv().key())) {
       if (Full(step, BytesOf(event.kv()))) {
         marker_.next_key = event.kv().key();
@@ -734,8 +749,8 @@ absl::Status Migration::Verify() {
   Scan target(&target_, from, base::PrefixEnd(marker_.prefix), 0);
   mvccpb::KeyValue ours, theirs;
   uint64_t same = 0, missing = 0, extra = 0, different = 0, shown = 0;
-  auto more_theirs = source.Next(&theirs);
-  auto more_ours = target.Next(&ours);
+  auto more_theirs = source.NextCopied(&theirs);
+  auto more_ours = target.NextCopied(&ours);
   const auto show = [&](std::string_view what, const std::string& key) {
     if (++shown <= 20) io_.err << fmt::format("{}: {}\n", what, base::Printable(key));
   };
@@ -761,8 +776,8 @@ absl::Status Migration::Verify() {
     } else {
       ++same;
     }
-    if (!only_ours) more_theirs = source.Next(&theirs);
-    if (!only_theirs) more_ours = target.Next(&ours);
+    if (!only_ours) more_theirs = source.NextCopied(&theirs);
+    if (!only_theirs) more_ours = target.NextCopied(&ours);
   }
   io_.err << fmt::format(
       "holdfastctl: verified at revision {} of the source: {} keys equal, {} missing, {} "

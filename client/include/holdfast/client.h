@@ -75,6 +75,12 @@ class Client {
                                            const WriteOptions& options = {});
   absl::StatusOr<TxnResult> Commit(const Txn& txn, const WriteOptions& options = {});
 
+  // Proposes puts and deletes under one staged prefix (docs/run/rollouts.md), and returns the id of
+  // their rollout without waiting for it; 0: they only delete prefixes that are empty. A later
+  // change of a key replaces an earlier one. It is safe to repeat after an unknown outcome.
+  absl::StatusOr<uint64_t> Propose(const std::vector<Op>& changes,
+                                   const ProposeOptions& options = {});
+
   // The copy of a prefix, or of the mirrored prefix that `key_or_prefix` lies in; null: there is
   // none. Lives as long as the client.
   Mirror* mirror(std::string_view key_or_prefix) const;
@@ -122,6 +128,7 @@ class Client {
   void Delete(std::string_view key, const WriteOptions& options, Done<WriteResult> done);
   void DeletePrefix(std::string_view prefix, const WriteOptions& options, Done<WriteResult> done);
   void Commit(const Txn& txn, const WriteOptions& options, Done<TxnResult> done);
+  void Propose(const std::vector<Op>& changes, const ProposeOptions& options, Done<uint64_t> done);
 
  private:
   class Impl;

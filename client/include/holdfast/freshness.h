@@ -69,6 +69,9 @@ class Freshness {
   // True if a newer revision was seen and not taken (refused, or held back): then the data is older
   // than the connection.
   bool superseded() const { return superseded_; }
+  // True if the data includes a proposed change that this mirror is trying, and that the store has
+  // not committed (docs/run/rollouts.md). Age and revision are those of the data beneath it.
+  bool trial() const { return trial_; }
   // What the policy of the key's prefix makes of the age now.
   Grade grade() const;
   // True if the age is at most `max_age` now, proven at least so well. Within(InfiniteDuration())
@@ -93,6 +96,7 @@ class Freshness {
   Source source_ = Source::kUnknown;
   absl::Duration reduced_after_ = absl::InfiniteDuration();
   bool superseded_ = false;
+  bool trial_ = false;
   uint64_t revision_ = 0;
 };
 

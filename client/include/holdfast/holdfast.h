@@ -257,6 +257,8 @@ HF_API hf_entry hf_read_entry(const hf_read* read, size_t index);
 HF_API hf_attributes hf_read_attributes(const hf_read* read, size_t index);
 /* As of now: it grows while the read is kept. */
 HF_API hf_freshness hf_read_freshness(const hf_read* read);
+/* Not 0: it includes a proposed change that the mirror is trying (docs/run/rollouts.md). */
+HF_API int hf_read_is_trial(const hf_read* read);
 HF_API void hf_read_free(hf_read* read);
 
 typedef enum hf_level {
@@ -328,6 +330,26 @@ HF_API hf_code hf_put_with(hf_client* client, hf_bytes key, hf_bytes value,
 HF_API hf_code hf_resolve(hf_client* client, const hf_error* maybe_committed, uint64_t deadline_ms,
                           hf_write_result* result, hf_error** error);
 
+/* --- staged prefixes: docs/run/rollouts.md --- */
+
+typedef enum hf_change_kind { HF_PUT = 0, HF_DELETE = 1, HF_DELETE_PREFIX = 2 } hf_change_kind;
+
+typedef struct hf_change {
+  int32_t kind; /* hf_change_kind */
+  hf_bytes key;
+  hf_bytes value; /* of HF_PUT */
+} hf_change;
+
+/* Proposes changes under one staged prefix, and gives the id of their rollout without waiting for
+ * it. A later change of a key replaces an earlier one. `why` may be NULL. `accept` not 0: the
+ * guards of mirrors let it pass. It waits, and is safe to repeat after an unknown outcome. */
+HF_API hf_code hf_propose(hf_client* client, const hf_change* changes, size_t size, const char* why,
+                          int accept, uint64_t deadline_ms, uint64_t* rollout, hf_error** error);
+/* Writes the changes at once, in one transaction, even under a staged prefix. `why` is required. It
+ * waits. */
+HF_API hf_code hf_push(hf_client* client, const hf_change* changes, size_t size, const char* why,
+                       uint64_t deadline_ms, hf_write_result* result, hf_error** error);
+
 /* --- mirrors: reads from this process's memory, store up or down --- */
 
 typedef struct hf_mirror hf_mirror;
@@ -378,6 +400,11 @@ HF_API void hf_mirror_mark_good(const hf_mirror* mirror, uint64_t revision);
 /* Somebody has looked: what a guard (mass deletion, growth) refused up to `revision` is to be
  * served. */
 HF_API void hf_mirror_mark_accepted(const hf_mirror* mirror, uint64_t revision);
+
+/* The data that is served now harms this service: see Mirror::MarkBad. `why` may be NULL. */
+HF_API void hf_mirror_mark_bad(const hf_mirror* mirror, const char* why);
+/* The rollout whose change the mirror is trying; 0: none. */
+HF_API uint64_t hf_mirror_trial(const hf_mirror* mirror);
 
 typedef struct hf_mirror_status {
   hf_freshness fresh;

@@ -47,6 +47,7 @@ struct MirrorStatus {
   // until it does again.
   absl::Status denied;
   bool forgotten = false;  // by Policy::ForgetWhenDenied, and nothing has come since
+  uint64_t trial = 0;  // the rollout whose change is being validated or served on trial; 0: none
 };
 
 // Threads: all methods from any thread. Owned by the Client.
@@ -84,6 +85,10 @@ class Mirror {
   // A person or program has looked: a set refused at this revision or before by a guard (mass
   // deletion, growth) is to be served. What a validator refuses stays refused.
   void MarkAccepted(uint64_t revision);
+  // The data that is served now harms this service. A change on trial is dropped, and its rollout
+  // is halted. One that a rollout has just committed is reverted for everyone. Data in probation is
+  // quarantined as after a crash, and the last good data is served again, with its own age.
+  void MarkBad(std::string_view why);
 
   const std::string& prefix() const;
   MirrorStatus status() const;

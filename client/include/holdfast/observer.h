@@ -39,6 +39,14 @@ struct Rejection {
   absl::Status why;
 };
 
+// A mirror begins or ends serving a proposed change (docs/run/rollouts.md), or rejects it.
+struct TrialChange {
+  std::string prefix;
+  uint64_t rollout = 0;
+  bool serving = false;
+  absl::Status why;  // not OK: this mirror has rejected the change, or it was marked bad
+};
+
 // Threads: called on the thread that feeds the mirrors, one call at a time, under none of its
 // locks; must not block, for events wait meanwhile (reads do not). OnDiskProblem may also come
 // inside Client::Open, on its caller's thread.
@@ -50,6 +58,7 @@ class Observer {
   virtual void OnLastGoodWritten(std::string_view /*prefix*/, uint64_t /*revision*/) {}
   // The copy on disk could not be written or read; the client goes on without.
   virtual void OnDiskProblem(std::string_view /*prefix*/, const absl::Status&) {}
+  virtual void OnTrial(const TrialChange&) {}
 };
 
 }  // namespace holdfast

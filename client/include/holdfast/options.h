@@ -3,6 +3,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -108,7 +109,8 @@ struct ClientOptions {
   // An end on purpose is no crash: where SIGTERM, SIGINT or SIGHUP is left to the kernel (SIG_DFL),
   // Open() takes it, says on disk that this process was told to end, and then lets the kernel go
   // on. The service's own handlers are never touched; a service that has one destroys its Client in
-  // an orderly end. False: no handler at all.
+  // an orderly end. During a rollout it also tells the cluster, which takes up to 1.5 seconds.
+  // False: no handler at all.
   bool handle_termination = true;
   // As `holdfastctl clients` shows this process. Empty: the executable's name.
   std::string name = {};
@@ -138,6 +140,10 @@ struct ClientOptions {
   Credentials credentials = {};
 
   EndpointChoice endpoint_choice = EndpointChoice::kNearest;
+
+  // By which the steps of a rollout select this client's mirrors, such as {{"zone", "fra1"}}. At
+  // most 32; names and values consist of letters, digits and -_./
+  std::map<std::string, std::string> labels = {};
 
   absl::Status Validate() const;
 };
@@ -225,8 +231,19 @@ struct WriteOptions {
   std::string why = {};
   // For Put alone; any other write is INVALID_ARGUMENT with them. In a Txn, use Op::With.
   KeyAttributes attributes = {};
+  // Not empty: the write takes effect at once even under a staged prefix, and the history keeps
+  // this reason for it. It is limited as `why` is.
+  std::string push = {};
 
   WriteOptions& Why(std::string_view reason);
+  WriteOptions& Push(std::string_view reason);
+};
+
+struct ProposeOptions {
+  absl::Duration deadline = kDefaultDeadline;
+  std::string why = {};  // as in WriteOptions
+  // The change is meant to delete or add much: the guards of mirrors let it pass.
+  bool accept = false;
 };
 
 }  // namespace holdfast

@@ -70,6 +70,9 @@ class Policy {
   // What these two guards hold is accepted by Mirror::MarkAccepted in this process, or for all
   // mirrors by `holdfastctl accept`, `rollback` and `undo`. With this the store has no such say.
   Policy& IgnoreAccept();
+  // The mirror never serves a proposed change on trial, but only what the store has committed. That
+  // is always so for FailClosedAfter.
+  Policy& NoTrials();
   // New data becomes last-known-good once the process has served it for so long (default 60 s), or
   // by MarkGood. If the process ends before, the next start begins with what was good before it.
   // It has no effect on FailClosedAfter.
@@ -110,6 +113,7 @@ class Policy {
   bool always_guards_deletes() const { return always_guards_deletes_; }
   double hold_if_grows() const { return hold_if_grows_; }
   bool ignore_accept() const { return ignore_accept_; }
+  bool no_trials() const { return no_trials_; }
   absl::Duration probation() const { return probation_; }
   absl::Duration startup_wait() const { return startup_wait_; }
   const std::vector<Entry>& defaults() const { return defaults_; }
@@ -128,6 +132,7 @@ class Policy {
   int keep_generations_ = 3;
   bool memory_only_ = false;
   bool ignore_accept_ = false;
+  bool no_trials_ = false;
   bool always_guards_deletes_ = true;
   std::vector<ValidatorTerms> validators_;
   double hold_if_deletes_ = 0.3;

@@ -134,6 +134,7 @@ struct TxnResult {
   Freshness fresh;
   int attempts = 1;
   bool deduplicated = false;  // as WriteResult's
+  uint64_t rollout = 0;       // likewise
 };
 
 }  // namespace holdfast

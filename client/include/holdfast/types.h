@@ -59,6 +59,9 @@ struct WriteResult {
   int attempts = 1;
   // The answer is that of an earlier try, which had taken effect unheard: the token is its own.
   bool deduplicated = false;
+  // Not 0: the rule of a staged prefix has made the write a proposal, with this id. Reads show the
+  // old value until the rollout commits it.
+  uint64_t rollout = 0;
 };
 
 }  // namespace holdfast

@@ -28,12 +28,15 @@ ApplyResult ChangeWorld::Apply(Command command, command::v1::Note note) {
   if (!old_release) command.set_note(note.SerializeAsString());
   Sign(caller(), &command);
   index_ = index_ + 1;
-  AlarmSet alarms;
   ApplyEffects effects;
-  auto result = ApplyCommand(
-      command, /*want_answer=*/true,
-      {.index = index_, .term = Term(1), .alarms = &alarms, .effects = &effects, .auth = &tables_},
-      *writer_);
+  auto result = ApplyCommand(command, /*want_answer=*/true,
+                             {.index = index_,
+                              .term = Term(1),
+                              .alarms = &alarms,
+                              .effects = &effects,
+                              .auth = &tables_,
+                              .rules = &rules_},
+                             *writer_);
   CHECK_MSG(result.ok(), result.status().ToString());
   CHECK_OK(writer_->Commit(index_, Term(1)));
   return *std::move(result);

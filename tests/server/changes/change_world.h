@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "holdfast/changes.pb.h"
+#include "server/apply/staging_records.h"
 #include "server/changes/change_plan.h"
 #include "server/rights/auth_tables.h"
 #include "tests/server/kv/kv_test_util.h"
@@ -55,6 +56,7 @@ class ChangeWorld {
   std::string user;  // empty: nobody
   bool old_release = false;
   int64_t now_ms = kBeginMs;
+  AlarmSet alarms;
 
  private:
   Caller caller() const;
@@ -65,6 +67,7 @@ class ChangeWorld {
   std::unique_ptr<storage::MvccStore> store_;
   std::unique_ptr<storage::MvccStore::Writer> writer_;
   AuthTables tables_;
+  RuleTable rules_;
   Index index_;
 };
 

@@ -1,4 +1,4 @@
-// Descriptors and other programs: what checks and the successor share. Threads: any.
+// Starts other programs. Threads: any.
 #pragma once
 
 #include <sys/types.h>
@@ -12,9 +12,7 @@
 #include "absl/status/statusor.h"
 #include "base/file.h"
 
-namespace holdfast::agent {
-
-using base::OwnedFd;
+namespace holdfast::base {
 
 // Blocks until all is written. Internal: with the system's words.
 absl::Status WriteAll(int fd, std::string_view bytes);
@@ -35,4 +33,4 @@ absl::StatusOr<pid_t> StartChild(const ChildTerms& terms);
 // "ended with 3" or "was killed by signal 9", of what waitpid has told.
 std::string HowItEnded(int wait_status);
 
-}  // namespace holdfast::agent
+}  // namespace holdfast::base

@@ -1,4 +1,4 @@
-#include "agent/child.h"
+#include "base/child.h"
 
 #include <fcntl.h>
 #include <spawn.h>
@@ -10,7 +10,7 @@
 
 #include <fmt/format.h>
 
-namespace holdfast::agent {
+namespace holdfast::base {
 namespace {
 
 std::vector<char*> Pointers(const std::vector<std::string>& texts) {
@@ -24,7 +24,7 @@ std::vector<char*> Pointers(const std::vector<std::string>& texts) {
 }  // namespace
 
 absl::Status WriteAll(int fd, std::string_view bytes) {
-  return base::WriteAll(fd, "", bytes, [](std::string_view, const std::string&, int error) {
+  return WriteAll(fd, "", bytes, [](std::string_view, const std::string&, int error) {
     return absl::InternalError(strerror(error));
   });
 }
@@ -76,4 +76,4 @@ std::string HowItEnded(int wait_status) {
                                 : fmt::format("was killed by signal {}", WTERMSIG(wait_status));
 }
 
-}  // namespace holdfast::agent
+}  // namespace holdfast::base

@@ -1,4 +1,4 @@
-#include "server/changes/mark_writes.h"
+#include "server/apply/mark_writes.h"
 
 #include "server/apply/marks.h"
 

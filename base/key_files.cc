@@ -1,0 +1,98 @@
+#include "base/key_files.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <set>
+
+#include <fmt/format.h>
+
+#include "base/file.h"
+#include "base/user_text.h"
+
+namespace holdfast::base {
+namespace {
+
+absl::Status NoFile(std::string_view key, std::string_view why) {
+  return absl::InvalidArgumentError(
+      fmt::format("the key '{}' cannot be a file, because {}", Legible(key), why));
+}
+
+// Calls `visit` with each directory that leads to the path, the outermost first.
+template <class Visit>
+absl::Status ForEachParent(std::string_view path, Visit visit) {
+  for (size_t end = path.find('/'); end != std::string_view::npos; end = path.find('/', end + 1)) {
+    if (absl::Status status = visit(path.substr(0, end)); !status.ok()) return status;
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+absl::StatusOr<std::string_view> PathOfKey(std::string_view prefix, std::string_view key) {
+  const std::string_view path = key.substr(prefix.rfind('/') + 1);  // All of it without a /.
+  if (path.size() > kFilePathBytesMax) {
+    return NoFile(key, fmt::format("its path is longer than {} bytes", kFilePathBytesMax));
+  }
+  if (path.find('\0') != std::string_view::npos) return NoFile(key, "it has a zero byte");
+  for (size_t begin = 0; begin <= path.size();) {
+    const size_t end = std::min(path.find('/', begin), path.size());
+    const std::string_view name = path.substr(begin, end - begin);
+    if (name.empty()) return NoFile(key, "a name in its path is empty");
+    if (name == "." || name == "..") return NoFile(key, fmt::format("its path has '{}'", name));
+    if (name.size() > kFileNameBytesMax) {
+      return NoFile(key, fmt::format("a name in it is longer than {} bytes", kFileNameBytesMax));
+    }
+    begin = end + 1;
+  }
+  return path;
+}
+
+absl::Status CheckKeyFiles(std::string_view prefix, const std::vector<KeyFile>& files) {
+  for (auto file = files.begin(); file != files.end(); ++file) {
+    if (const auto path = PathOfKey(prefix, file->key); !path.ok()) return path.status();
+    const std::string directory = fmt::format("{}/", file->key);
+    const auto below = std::ranges::lower_bound(file, files.end(), directory, {}, &KeyFile::key);
+    if (below != files.end() && below->key.starts_with(directory)) {
+      return NoFile(file->key, fmt::format("'{}' needs it to be a directory", Legible(below->key)));
+    }
+  }
+  return absl::OkStatus();
+}
+
+absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix,
+                           const std::vector<KeyFile>& files, mode_t mode) {
+  if (absl::Status status = CheckKeyFiles(prefix, files); !status.ok()) return status;
+  const OwnedFd root(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!root.valid()) return DiskError("open", directory, errno);
+  const auto failed = [&directory](std::string_view action, std::string_view path) {
+    const int error = errno;
+    return DiskError(action, fmt::format("{}/{}", directory, Legible(path)), error);
+  };
+  const mode_t directory_mode = mode | S_IRWXU | ((mode & (S_IRGRP | S_IROTH)) >> 2);
+  std::set<std::string_view> made;
+  const auto make = [&](std::string_view parent) {
+    if (!made.insert(parent).second) return absl::OkStatus();
+    const std::string name(parent);
+    // The umask must not decide who can read them.
+    const bool ok = mkdirat(root.get(), name.c_str(), S_IRWXU) == 0 &&
+                    fchmodat(root.get(), name.c_str(), directory_mode, 0) == 0;
+    return ok ? absl::OkStatus() : failed("create", parent);
+  };
+  for (const KeyFile& file : files) {
+    const std::string_view path = *PathOfKey(prefix, file.key);
+    if (absl::Status status = ForEachParent(path, make); !status.ok()) return status;
+    const std::string name(path);
+    const OwnedFd fd(openat(root.get(), name.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
+                            S_IRUSR | S_IWUSR));
+    if (!fd.valid() || fchmod(fd.get(), mode) != 0) return failed("create", path);
+    absl::Status written =
+        WriteAll(fd.get(), fmt::format("{}/{}", directory, name), file.value, DiskError);
+    if (!written.ok()) return written;
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace holdfast::base

@@ -1,0 +1,21 @@
+// The prefixes under which members keep rules and rollouts (server/apply/staging_keys.h).
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <string_view>
+
+namespace holdfast::base {
+
+inline constexpr std::string_view kRuleKeys = "holdfast/rules/";
+inline constexpr std::string_view kRolloutKeys = "holdfast/rollouts/";
+inline constexpr std::string_view kWaitingKeys = "holdfast/waiting/";
+inline constexpr std::string_view kSetKeys = "holdfast/sets/";
+inline constexpr std::array kStagingKeys = {kRuleKeys, kRolloutKeys, kWaitingKeys, kSetKeys};
+
+inline bool IsStagingKey(std::string_view key) {
+  return std::ranges::any_of(kStagingKeys,
+                             [key](std::string_view kind) { return key.starts_with(kind); });
+}
+
+}  // namespace holdfast::base

@@ -1,0 +1,155 @@
+// holdfastctl canary (Rollout S10): a mirror whose validator writes the data into a directory, and
+// runs a command on it.
+#include <sys/stat.h>
+
+#include <atomic>
+#include <cerrno>
+#include <csignal>
+#include <cstdlib>
+#include <filesystem>
+#include <limits>
+#include <memory>
+#include <mutex>
+#include <system_error>
+#include <vector>
+
+#include <fmt/format.h>
+
+#include "absl/strings/str_replace.h"
+#include "base/child.h"
+#include "base/file.h"
+#include "base/key_files.h"
+#include "base/labels.h"
+#include "base/program_run.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/ctl/rollouts/rollout_commands.h"
+#include "client/ctl/shell_line.h"
+
+namespace holdfast::ctl {
+namespace {
+
+// The check's own limit comes first. This is for writing the files.
+constexpr absl::Duration kCanaryFilesBudget = absl::Minutes(1);
+constexpr size_t kCanaryReasonBytesMax = 400;
+
+class CanaryLog final : public Observer {
+ public:
+  explicit CanaryLog(Io io) : io_(io) {}
+
+  void Say(const std::string& line) {
+    const std::lock_guard lock(mutex_);
+    io_.out << line << "\n" << std::flush;
+  }
+  void OnState(const StateChange& change) override {
+    if (change.why.ok() && change.to != Link::kLive) return;
+    Say(fmt::format("The mirror is {}{}{}", ToString(change.to), change.why.ok() ? "" : ": ",
+                    base::Legible(base::Message(change.why), kCanaryReasonBytesMax)));
+  }
+  void OnTrial(const TrialChange& trial) override {
+    if (trial.serving) Say(fmt::format("Rollout {}: the check has passed", trial.rollout));
+    if (trial.why.ok()) return;
+    Say(fmt::format("Rollout {}: rejected: {}", trial.rollout, base::Message(trial.why)));
+  }
+
+ private:
+  std::mutex mutex_;
+  const Io io_;
+};
+
+absl::Status RunCheckIn(const std::string& directory, const RolloutArgs& args) {
+  // Keys and values reach the command only as files, and nothing is pasted into it but a path that
+  // needs no quotes.
+  const absl::StatusOr<base::ProgramEnd> end = base::RunProgram(
+      {.command = {"/bin/sh", "-c", absl::StrReplaceAll(args.check, {{"{}", directory}})},
+       .variables = {"HOLDFAST_CHECK_PREFIX=" + args.prefix, "HOLDFAST_CHECK_DIR=" + directory},
+       .keep_output = true,
+       .time_max = args.check_time});
+  if (!end.ok()) return About("cannot start the check", end.status());
+  if (end->succeeded()) return absl::OkStatus();
+  if (!end->wait_status.has_value()) {
+    return absl::FailedPreconditionError(
+        fmt::format("the check did not finish within {}", absl::FormatDuration(args.check_time)));
+  }
+  const std::string said =
+      absl::StrReplaceAll(end->said, {{directory + "/", ""}, {"\r", ""}, {"\n", " "}});
+  return absl::FailedPreconditionError(
+      fmt::format("the check {}{}{}", base::HowItEnded(*end->wait_status), said.empty() ? "" : ": ",
+                  base::Legible(base::Trim(said), kCanaryReasonBytesMax)));
+}
+
+std::string TemporaryDirectoryPattern() {
+  const char* const variable = std::getenv("TMPDIR");
+  const std::string_view parent = variable != nullptr ? variable : "";
+  const bool plain = parent.starts_with('/') && ShellWord(parent) == parent;
+  return fmt::format("{}/holdfast-canary-XXXXXX", plain ? parent : "/tmp");
+}
+
+absl::Status CheckRecords(const RolloutArgs& args, const MirrorSnapshot& records) {
+  std::vector<base::KeyFile> files;
+  records.Scan("", [&files](const EntryView& record) {
+    files.push_back({record.key, record.value});
+    return true;
+  });
+  std::string directory = TemporaryDirectoryPattern();
+  if (mkdtemp(directory.data()) == nullptr) return base::DiskError("create", directory, errno);
+  absl::Status status = base::WriteKeyFiles(directory, args.prefix, files, S_IRUSR | S_IWUSR);
+  if (status.ok()) status = RunCheckIn(directory, args);
+  std::error_code ignored;
+  std::filesystem::remove_all(directory, ignored);
+  return status;
+}
+
+}  // namespace
+
+ExitCode RunCanary(const Common& common, const RolloutArgs& args, Io io) {
+  // Before any thread starts, so that only sigwait takes them.
+  sigset_t ends;
+  sigemptyset(&ends);
+  sigaddset(&ends, SIGINT);
+  sigaddset(&ends, SIGTERM);
+  pthread_sigmask(SIG_BLOCK, &ends, nullptr);
+
+  const auto log = std::make_shared<CanaryLog>(io);
+  const auto mirror = std::make_shared<std::atomic<Mirror*>>(nullptr);
+  // A canary that rejected committed data could not try the change that repairs it.
+  const Validator check_trials = [args, mirror](const MirrorSnapshot&,
+                                                const MirrorSnapshot& after) {
+    // A trial cannot begin before a member has chosen this mirror, long after its first load.
+    const Mirror* const own = mirror->load();
+    return own != nullptr && own->status().trial != 0 ? CheckRecords(args, after)
+                                                      : absl::OkStatus();
+  };
+  ClientOptions options = {.endpoints = common.endpoints,
+                           .name = "holdfastctl canary",
+                           .observer = log,
+                           .tls = common.tls,
+                           .credentials = common.credentials,
+                           .labels = args.labels};
+  options.labels.try_emplace(std::string(base::kCanaryLabel), base::kCanaryValue);
+  options.prefixes = {
+      {args.prefix, Policy::FailStatic()
+                        .MemoryOnly()
+                        .HoldIfDeletes(1)
+                        .HoldIfGrows(std::numeric_limits<double>::infinity())
+                        .StartupWait(common.timeout)
+                        .Validate(check_trials, args.check_time + kCanaryFilesBudget)}};
+  const auto client = Client::Open(std::move(options));
+  if (absl::IsDataLoss(client.status())) {
+    io.err << "holdfastctl: " << base::Message(client.status()) << "\n";
+    return kUnavailable;
+  }
+  if (!client.ok()) return Complain(client.status(), io.err);
+  *mirror = (*client)->mirror(args.prefix);
+  const Result<MirrorSnapshot> committed = mirror->load()->Snapshot();
+  const absl::Status now =
+      committed.ok() ? CheckRecords(args, committed->value) : committed.status();
+  log->Say(now.ok()
+               ? "The committed data passes the check. Waiting for changes."
+               : fmt::format("Warning: the committed data does not pass: {}", base::Message(now)));
+  int signal_number = 0;
+  sigwait(&ends, &signal_number);
+  return kOk;
+}
+
+}  // namespace holdfast::ctl

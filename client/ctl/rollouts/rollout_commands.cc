@@ -1,0 +1,234 @@
+#include "client/ctl/rollouts/rollout_commands.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <iostream>
+#include <thread>
+#include <utility>
+
+#include <fmt/format.h>
+#include <nlohmann/json.hpp>
+
+#include "base/steady.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/call/wire.h"
+#include "client/ctl/changes/changes_json.h"
+#include "client/ctl/changes/changes_remote.h"
+#include "client/ctl/output.h"
+#include "client/ctl/rollouts/rollout_text.h"
+#include "client/ctl/shell_line.h"
+#include "holdfast/rollouts.grpc.pb.h"
+
+namespace holdfast::ctl {
+namespace {
+
+using RolloutsStub = v1::Rollouts::Stub;
+
+constexpr absl::Duration kFollowEvery = absl::Milliseconds(250);
+// Mirrors need a moment to check in, so until then it is no news that there are none.
+constexpr absl::Duration kFirstProgressAfter = absl::Milliseconds(1500);
+constexpr absl::Duration kFollowWithoutQuorumFor = absl::Minutes(5);
+
+// One line for each change. On a terminal, the last line also counts the time down.
+class ProgressDisplay {
+ public:
+  explicit ProgressDisplay(Io io)
+      : err_(io.err), terminal_(&io.err == &std::cerr && isatty(STDERR_FILENO) == 1) {}
+  ~ProgressDisplay() { Erase(); }
+  ProgressDisplay(const ProgressDisplay&) = delete;
+  ProgressDisplay& operator=(const ProgressDisplay&) = delete;
+
+  void Show(const std::string& state, const std::string& time_left) {
+    Erase();
+    if (std::exchange(shown_, state) != state)
+      err_ << state << (terminal_ ? "" : time_left) << "\n";
+    counting_ = terminal_ && !time_left.empty();
+    if (counting_) err_ << "  " << time_left.substr(2);
+    err_ << std::flush;
+  }
+
+ private:
+  void Erase() {
+    if (std::exchange(counting_, false)) err_ << "\r\033[K" << std::flush;
+  }
+
+  std::ostream& err_;
+  const bool terminal_;
+  std::string shown_;
+  bool counting_ = false;
+};
+
+std::string FollowLine(const Common& common, int64_t id) {
+  return fmt::format("{} rollout status --id {} --wait", common.program, id);
+}
+
+ExitCode TellEnd(const Common& common, const v1::Rollout& rollout, Io io) {
+  io.out << (common.json ? SafeJson({{"rollout", RolloutJson(rollout)}})
+                         : fmt::format("Rollout {}: {}", rollout.id(), StateText(rollout, nullptr)))
+         << "\n"
+         << std::flush;
+  const v1::Rollout::State state = rollout.state();
+  const bool failed = state == v1::Rollout::HALTED || state == v1::Rollout::REVERTED ||
+                      state == v1::Rollout::REPLACED;
+  return failed ? kRefused : kOk;
+}
+
+// Returns the rollout once it is committed or has failed. NotFound: there is no such rollout.
+absl::StatusOr<v1::Rollout> AwaitRollout(ChangesRemote& remote,
+                                         const v1::RolloutStatusRequest& request, Io io) {
+  ProgressDisplay display(io);
+  const absl::Duration began = base::SteadyNow();
+  for (absl::Duration heard = began;;
+       std::this_thread::sleep_for(absl::ToChronoMilliseconds(kFollowEvery))) {
+    const auto status = remote.Read(&RolloutsStub::Status, request);
+    if (absl::IsUnavailable(status.status()) &&
+        base::SteadyNow() - heard < kFollowWithoutQuorumFor) {
+      display.Show("no quorum responds, so the rollout cannot go on; still waiting", "");
+      continue;
+    }
+    if (!status.ok()) return status.status();
+    heard = base::SteadyNow();
+    const auto staged = std::ranges::find_if(
+        status->prefixes(), [](const auto& one) { return !one.rollouts().empty(); });
+    if (staged == status->prefixes().end()) return absl::NotFoundError("");
+    const v1::Rollout& rollout = staged->rollouts(0);
+    if (rollout.state() > v1::Rollout::TRYING) return rollout;
+    if (heard - began < kFirstProgressAfter) continue;
+    display.Show(StateText(rollout, &staged->progress()), TimeLeftText(staged->progress()));
+  }
+}
+
+ExitCode Follow(const Common& common, ChangesRemote& remote, const std::string& prefix, int64_t id,
+                Io io) {
+  v1::RolloutStatusRequest request;
+  request.set_prefix(prefix);
+  request.set_id(id);
+  const absl::StatusOr<v1::Rollout> rollout = AwaitRollout(remote, request, io);
+  if (rollout.ok()) return TellEnd(common, *rollout, io);
+  if (absl::IsNotFound(rollout.status())) {
+    io.err << fmt::format(
+        "holdfastctl: the outcome of rollout {} is unknown: you may not read its keys, its rule "
+        "was "
+        "removed, or its history was compacted\n",
+        id);
+  } else {
+    io.err << fmt::format("holdfastctl: {}\nholdfastctl: rollout {} may still be committed: {}\n",
+                          base::Message(rollout.status()), id, FollowLine(common, id));
+  }
+  return kMaybeCommitted;
+}
+
+// The one rollout that `rollout status --wait` is about.
+ExitCode FollowNewest(const Common& common, ChangesRemote& remote,
+                      const v1::RolloutStatusResponse& status, Io io) {
+  std::vector<const v1::Rollout*> newest;
+  for (const auto& staged : status.prefixes()) {
+    if (!staged.rollouts().empty()) newest.push_back(&staged.rollouts(0));
+  }
+  if (newest.size() == 1) return Follow(common, remote, newest[0]->prefix(), newest[0]->id(), io);
+  io.err << (newest.empty()
+                 ? "holdfastctl: there is no rollout to wait for\n"
+                 : "holdfastctl: several prefixes have a rollout: name one, or an --id\n");
+  return newest.empty() ? kNotFound : kUsage;
+}
+
+std::string SteeredText(v1::SteerRequest::Action action, const v1::SteerResponse& answer) {
+  const v1::Rollout& rollout = answer.rollout();
+  if (rollout.state() == v1::Rollout::WAITING) return "about to start";
+  if (action == v1::SteerRequest::NEXT) return fmt::format("step {} was ended", rollout.step());
+  return StateText(rollout, nullptr);
+}
+
+}  // namespace
+
+ExitCode RolloutCallFailed(const absl::Status& status, Io io) {
+  if (absl::IsUnimplemented(status)) {
+    io.err << "holdfastctl: no endpoint has staged rollouts, and nothing was written: they are "
+              "etcd, or an older holdfastd\n";
+    return kRefused;
+  }
+  const ExitCode code = Complain(status, io.err);
+  if (!absl::IsUnknown(status)) return code;
+  io.err
+      << "holdfastctl: it was sent, and may have taken effect: see `holdfastctl rollout status`\n";
+  return kMaybeCommitted;
+}
+
+ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io io) {
+  const auto request =
+      internal::ToProposal(changes, {.why = common.why, .accept = common.staging.accept});
+  if (!request.ok()) return Complain(request.status(), io.err);
+  auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
+  if (!remote.ok()) return Complain(remote.status(), io.err);
+  const auto answer = remote->Write(&RolloutsStub::Propose, *request);
+  if (!answer.ok()) return RolloutCallFailed(answer.status(), io);
+  if (answer->id() == 0 || common.staging.no_wait) {
+    const std::string text = answer->id() == 0
+                                 ? "There are no such keys, so nothing was proposed."
+                                 : fmt::format("Proposed as rollout {}. To follow it: {}",
+                                               answer->id(), FollowLine(common, answer->id()));
+    io.out << (common.json ? SafeJson({{"rollout", {{"id", answer->id()}}}}) : text) << "\n"
+           << std::flush;
+    return kOk;
+  }
+  io.err << fmt::format(
+      "Proposed as rollout {}. It goes on if you interrupt this command. To stop it: {}\n",
+      answer->id(),
+      ShellLine(common.program + " rollout halt", answer->prefix(),
+                fmt::format("--id {}", answer->id())));
+  return Follow(common, *remote, answer->prefix(), answer->id(), io);
+}
+
+ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io) {
+  auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
+  if (!remote.ok()) return Complain(remote.status(), io.err);
+  v1::RolloutStatusRequest request;
+  request.set_prefix(args.prefix);
+  request.set_id(args.id);
+  request.set_past(args.past);
+  const auto status = remote->ReadOrStale(&RolloutsStub::Status, request, io.err);
+  if (!status.ok()) return RolloutCallFailed(status.status(), io);
+  if (args.wait) return FollowNewest(common, *remote, *status, io);
+  nlohmann::json prefixes = nlohmann::json::array();
+  for (const auto& staged : status->prefixes()) {
+    if (args.id != 0 && staged.rollouts().empty()) continue;
+    prefixes.push_back(StagedPrefixJson(staged));
+    if (!common.json) io.out << StagedPrefixText(staged);
+  }
+  if (common.json) {
+    io.out << SafeJson({{"header", HeaderJson(status->header())},
+                        {"freshness", FreshnessJson(remote->fresh())},
+                        {"prefixes", prefixes}})
+           << "\n";
+  }
+  io.out << std::flush;
+  if (!prefixes.empty()) return kOk;
+  io.err << (args.id != 0 ? fmt::format("There is no rollout {} that you may read.\n", args.id)
+             : args.prefix.empty() ? "No prefix that you may read is staged.\n"
+                                   : fmt::format("{} is not staged, or you may not read it.\n",
+                                                 base::Legible(args.prefix)));
+  return args.id != 0 || !args.prefix.empty() ? kNotFound : kOk;
+}
+
+ExitCode SteerRollout(const Common& common, const RolloutArgs& args, Io io) {
+  auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
+  if (!remote.ok()) return Complain(remote.status(), io.err);
+  v1::SteerRequest request;
+  request.set_prefix(args.prefix);
+  request.set_action(args.action);
+  request.set_id(args.id);
+  request.set_why(common.why);
+  const auto answer = remote->Write(&RolloutsStub::Steer, request);
+  if (!answer.ok()) return RolloutCallFailed(answer.status(), io);
+  io.out << (common.json ? SafeJson({{"header", HeaderJson(answer->header())},
+                                     {"rollout", RolloutJson(answer->rollout())}})
+                         : fmt::format("Rollout {}: {}", answer->rollout().id(),
+                                       SteeredText(args.action, *answer)))
+         << "\n"
+         << std::flush;
+  return kOk;
+}
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,185 @@
+#include "client/ctl/rollouts/rollout_options.h"
+
+#include <functional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+
+#include "base/labels.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/ctl/changes/changes_options.h"
+
+namespace holdfast::ctl {
+namespace {
+
+// As the server has it.
+constexpr int64_t kPastRolloutsMax = 100;
+
+// A variable that was not set must not come to mean the default, or no check.
+std::string FlawIfBlank(const std::string& text) {
+  return base::Trim(text).empty() ? "it is empty" : base::IsUtf8(text) ? "" : "it is not UTF-8";
+}
+
+void AddDuration(CLI::App& command, const char* name, const char* help,
+                 const std::function<void(absl::Duration)>& take) {
+  const auto parse = [name, take](const std::string& text) {
+    absl::Duration time;
+    if (!base::ParseDuration(text, &time) || time < absl::ZeroDuration() ||
+        time > absl::Hours(24)) {
+      throw CLI::ValidationError(
+          name, fmt::format("'{}' is not a duration of up to 24h, such as 30s or 5m",
+                            base::Legible(text)));
+    }
+    take(time);
+  };
+  command.add_option_function<std::string>(name, parse, help)->type_name("DURATION");
+}
+
+void AddStagedPrefix(CLI::App& command, RolloutArgs& args, const char* help) {
+  const auto flaw = [](const std::string& text) { return text.empty() ? "it is empty" : ""; };
+  command.add_option("PREFIX", args.prefix, help)->check(flaw)->required();
+}
+
+void AddStagedWrite(CLI::App& write, Common::Staging& staging) {
+  CLI::Option* const staged = write.add_flag(
+      "--staged", staging.propose,
+      "Propose the change to a staged prefix, and wait until its rollout commits or halts it");
+  write.add_flag("--no-wait", staging.no_wait, "With --staged, do not wait for the rollout")
+      ->needs(staged);
+  write
+      .add_flag("--accept", staging.accept,
+                "With --staged, let the change pass the guards against mass deletion and growth")
+      ->needs(staged);
+  write
+      .add_option("--push", staging.push,
+                  "In an emergency, write to a staged prefix at once; the reason is recorded")
+      ->type_name("REASON")
+      ->check(FlawIfBlank)
+      ->check(FlawOfReason)
+      ->excludes(staged);
+}
+
+void AddRuleSet(CLI::App& rules, CommandLine& line) {
+  v1::Rule& rule = line.rollouts.rule;
+  CLI::App& set = *rules.add_subcommand(
+      "set", "Create or replace the rule of a prefix; an option that is omitted gets its default");
+  AddStagedPrefix(set, line.rollouts, "The prefix");
+  set.add_flag_callback(
+         "--staged", [&rule] { rule.set_staged(true); },
+         "Changes under the prefix reach a few mirrors first, and are then committed for everyone")
+      ->required();
+  set.add_option("--steps", *rule.mutable_steps(),
+                 "How many mirrors serve a change by the end of each step, optionally with a "
+                 "label, as in 'canary=yes:1, site=fra1:5%, 10%'; default: '1, 1%, 10%'")
+      ->check(FlawIfBlank);
+  AddDuration(set, "--step-time", "How long the mirrors of a step must serve it; default: 1m",
+              [&rule](absl::Duration time) { rule.set_step_ms(absl::ToInt64Milliseconds(time)); });
+  AddDuration(set, "--watch-time",
+              "How long after the commit a failure still reverts it; 0 for not at all; default: 5m",
+              [&rule](absl::Duration time) { rule.set_watch_ms(absl::ToInt64Milliseconds(time)); });
+  AddDuration(
+      set, "--give-up-after", "How long a step waits for mirrors; default: 10m",
+      [&rule](absl::Duration time) { rule.set_give_up_ms(absl::ToInt64Milliseconds(time)); });
+  set.add_option_function<uint32_t>(
+         "--tolerate", [&rule](uint32_t mirrors) { rule.set_tolerate(mirrors); },
+         "Number of mirrors that may fail without stopping a rollout; default: 0")
+      ->transform(Whole(0, 1'000'000));
+  set.add_option_function<std::string>(
+         "--plain-writes",
+         [&rule](const std::string& way) { rule.set_propose_plain_writes(way == "propose"); },
+         "refuse (the default): a write without --staged fails; propose: it succeeds and becomes a "
+         "proposal, so reads show the old value until that is committed")
+      ->check(CLI::IsMember({"refuse", "propose"}));
+  AddWhy(set, line.common);
+}
+
+void AddRule(CLI::App& app, CommandLine& line) {
+  CLI::App& rules = *app.add_subcommand("rule", "Show and change which prefixes are staged");
+  rules.require_subcommand(1);
+  AddRuleSet(rules, line);
+  rules.add_subcommand("list", "Print the rules");
+  CLI::App& remove = *rules.add_subcommand(
+      "remove", "Remove the rule of a prefix, and drop the changes that it has not committed");
+  AddStagedPrefix(remove, line.rollouts, "The prefix");
+  AddWhy(remove, line.common);
+}
+
+void AddRolloutId(CLI::App& command, RolloutArgs& args, const char* help) {
+  command.add_option("--id", args.id, help)->transform(Whole(1));
+}
+
+void AddRollout(CLI::App& app, CommandLine& line) {
+  RolloutArgs& args = line.rollouts;
+  CLI::App& rollout = *app.add_subcommand("rollout", "Show and steer changes to staged prefixes");
+  rollout.require_subcommand(1);
+  CLI::App& status = *rollout.add_subcommand("status", "Print the rollouts of the staged prefixes");
+  status.add_option("PREFIX", args.prefix, "Only this prefix; default: all");
+  AddRolloutId(status, args, "Only this rollout");
+  status.add_option("--past", args.past, "Number of earlier rollouts to list; at most 100")
+      ->transform(Whole(0, kPastRolloutsMax))
+      ->excludes("--id");
+  status
+      .add_flag("--wait", args.wait,
+                "Show the progress of the newest rollout until it is committed (exit code 0) or "
+                "has failed (5)")
+      ->excludes("--past");
+  const auto add_order = [&](const char* name, v1::SteerRequest::Action action, const char* help) {
+    CLI::App& order = *rollout.add_subcommand(name, help);
+    AddStagedPrefix(order, args, "The staged prefix");
+    AddRolloutId(order, args, "Only if it is this rollout, which may be the waiting one");
+    order.callback([&args, action] { args.action = action; });
+    return AddWhy(order, line.common);
+  };
+  add_order("halt", v1::SteerRequest::HALT,
+            "Drop the change that is being tried, or revert the one that was just committed");
+  add_order("next", v1::SteerRequest::NEXT, "End the current step now");
+  add_order("push", v1::SteerRequest::PUSH, "In an emergency, commit the change for everyone now")
+      ->check(FlawIfBlank)
+      ->required();
+}
+
+void AddCanary(CLI::App& app, RolloutArgs& args) {
+  CLI::App& canary = *app.add_subcommand(
+      "canary", "Try each change to a staged prefix with a command, until interrupted");
+  AddStagedPrefix(canary, args, "The prefix");
+  canary
+      .add_option("--check", args.check,
+                  "A shell command that exits with 0 if the change is good. {} stands for a "
+                  "directory with a file for each key, as in 'nginx -t -c {}/nginx.conf'")
+      ->type_name("COMMAND")
+      ->check(FlawIfBlank)
+      ->required();
+  AddDuration(canary, "--check-timeout", "A check that takes longer has failed; default: 30s",
+              [&args](absl::Duration time) { args.check_time = time; });
+  const auto add_labels = [&args](const std::vector<std::string>& labels) {
+    for (const std::string& label : labels) {
+      const size_t equal = label.find('=');
+      const std::string name = label.substr(0, equal);
+      args.labels[name] = equal == std::string::npos ? "" : label.substr(equal + 1);
+      if (const absl::Status status = base::CheckLabel(name, args.labels[name]); !status.ok()) {
+        throw CLI::ValidationError("--label", std::string(base::Message(status)));
+      }
+    }
+  };
+  canary
+      .add_option_function<std::vector<std::string>>(
+          "--label", add_labels, "A label for the steps of the rule, in addition to canary=yes")
+      ->type_name("NAME=VALUE")
+      ->allow_extra_args(false);
+}
+
+}  // namespace
+
+void DeclareRollouts(CLI::App& app, CommandLine& line) {
+  for (const char* name : {"put", "del", "txn"}) {
+    AddStagedWrite(*app.get_subcommand(name), line.common.staging);
+  }
+  AddRule(app, line);
+  AddRollout(app, line);
+  AddCanary(app, line.rollouts);
+}
+
+}  // namespace holdfast::ctl

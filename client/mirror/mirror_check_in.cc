@@ -1,0 +1,114 @@
+// How a MirrorSet checks in with a member while a rollout is in progress (Rollout S5).
+#include <algorithm>
+#include <future>
+#include <memory>
+#include <utility>
+
+#include "absl/synchronization/notification.h"
+#include "base/user_text.h"
+#include "client/mirror/mirror_set.h"
+
+namespace holdfast::internal {
+namespace {
+
+// Unless the member asks for less.
+constexpr absl::Duration kCheckInPauseMax = absl::Seconds(5);
+constexpr absl::Duration kCheckInPauseMin = absl::Milliseconds(100);
+constexpr absl::Duration kCheckInRetryPause = absl::Seconds(1);
+// A farewell that is lost counts as a crash, so it is worth a round trip to a distant member.
+constexpr absl::Duration kFarewellWaitMax = absl::Seconds(1);
+
+}  // namespace
+
+void MirrorSet::NoteRollouts(Feed& feed, int64_t announced) {
+  if (announced == 0) feed.mirror->ForgetCrashedRollouts();
+  if (std::exchange(feed.rollouts, announced) == announced) return;
+  if (MirrorTap* const tap = feed.mirror->tap()) tap->OnRollouts(announced);
+  next_check_in_ = -absl::InfiniteDuration();
+  CheckInIfDue();
+}
+
+v1::CheckInRequest MirrorSet::MakeCheckIn(bool leaving) {
+  v1::CheckInRequest request;
+  for (Feed& feed : feeds_) {
+    feed.in_check_in = feed.TakesPart() && (feed.live || leaving);
+    if (!feed.in_check_in) continue;
+    feed.mirror->FillCheckIn(request.add_mirrors());
+    feed.news_checked_in = feed.mirror->rollout_news();
+  }
+  request.set_name(base::Legible(options_.name));
+  request.mutable_labels()->insert(options_.labels.begin(), options_.labels.end());
+  request.set_leaving(leaving);
+  return request;
+}
+
+void MirrorSet::CheckInIfDue() {
+  if (uplink_ == nullptr || left_rollouts_ || checking_in_on_ == connection_) return;
+  const absl::Duration now = scheduler_->Now();
+  const auto is_due = [&](const Feed& feed) {
+    return feed.live && feed.TakesPart() &&
+           (now >= next_check_in_ || feed.news_checked_in != feed.mirror->rollout_news());
+  };
+  if (std::ranges::none_of(feeds_, is_due)) return;
+  checking_in_on_ = connection_;
+  next_check_in_ = now + kCheckInPauseMax;
+  report_pass_ = TakePass().number;
+  uplink_->CheckIn(MakeCheckIn(/*leaving=*/false),
+                   [weak = weak_from_this(), connection = connection_, now](const auto& response) {
+                     if (const auto self = weak.lock())
+                       self->OnCheckedIn(connection, now, response);
+                   });
+}
+
+void MirrorSet::OnCheckedIn(uint64_t connection, absl::Duration sent_at,
+                            const absl::StatusOr<v1::CheckInResponse>& response) {
+  if (!current(connection)) return;
+  checking_in_on_ = 0;
+  const absl::Duration pause = response.ok() ? std::clamp(absl::Milliseconds(response->next_ms()),
+                                                          kCheckInPauseMin, kCheckInPauseMax)
+                                             : kCheckInRetryPause;
+  next_check_in_ = std::min(next_check_in_, sent_at + pause);
+  if (!response.ok()) return;
+  for (Feed& feed : feeds_) {
+    if (feed.in_check_in) feed.mirror->TakeCheckIn(*response, sent_at);
+  }
+}
+
+void MirrorSet::SayFarewell(const std::function<void()>& heard) {
+  v1::CheckInRequest farewell;
+  if (!std::exchange(left_rollouts_, true)) farewell = MakeCheckIn(/*leaving=*/true);
+  if (farewell.mirrors().empty() || uplink_ == nullptr) return heard();
+  TakePass();
+  uplink_->CheckIn(farewell, [heard](const auto& /*response*/) { heard(); });
+}
+
+// Rollout G3: a service that leaves SIGTERM to the kernel must not look as if it had crashed.
+void MirrorSet::WatchForTermination() {
+  if (left_rollouts_ || !options_.handle_termination) return;
+  if (std::ranges::none_of(feeds_, &Feed::TakesPart)) return termination_delay_.reset();
+  if (!termination_delay_.has_value()) {
+    HandleTermination();
+    termination_delay_.emplace();
+  }
+  if (!TerminationDelay::IsWaiting()) return;
+  SayFarewell([weak = weak_from_this()] {
+    if (const auto self = weak.lock()) self->termination_delay_.reset();
+  });
+}
+
+void MirrorSet::LeaveRollouts() {
+  const auto ended = std::make_shared<absl::Notification>();
+  const auto heard = std::make_shared<std::promise<void>>();
+  const std::future<void> farewell_heard = heard->get_future();
+  scheduler_->Post([self = shared_from_this(), ended, heard] {
+    self->SayFarewell([heard] { heard->set_value(); });
+    for (Feed& feed : self->feeds_) {
+      if (feed.mirror->tap() != nullptr) feed.mirror->EndTrialsForGood();
+    }
+    ended->Notify();
+  });
+  ended->WaitForNotification();
+  farewell_heard.wait_for(absl::ToChronoMilliseconds(kFarewellWaitMax));
+}
+
+}  // namespace holdfast::internal

@@ -1,0 +1,137 @@
+#include "server/apply/apply_staging.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/key_attributes.h"
+#include "base/prefix_end.h"
+#include "base/user_text.h"
+
+namespace holdfast::server {
+namespace {
+
+using command::v1::Command;
+using command::v1::Note;
+
+void ForEachWrite(const Command& command, absl::FunctionRef<void(const storage::KeySpan&)> visit) {
+  const auto writes = [visit](const KeyAccess& access) {
+    if (access.use == Use::kWrite) visit(access.keys);
+    return true;
+  };
+  if (command.has_put()) VisitAccesses(command.put(), writes);
+  if (command.has_delete_range()) VisitAccesses(command.delete_range(), writes);
+  if (command.has_txn()) VisitAccesses(command.txn(), writes);
+}
+
+const std::string& PushReason(const Command& command) {
+  if (command.has_put()) return command.put().holdfast_push();
+  if (command.has_delete_range()) return command.delete_range().holdfast_push();
+  return command.txn().holdfast_push();
+}
+
+bool IsPlainPut(const etcdserverpb::PutRequest& put) {
+  return put.lease() == 0 && !put.ignore_value() && !put.ignore_lease() &&
+         !base::HasAttributes(put);
+}
+
+// Whether it consists of nothing but new values and deletions.
+bool IsPlainWrite(const Command& command) {
+  if (command.has_put()) return IsPlainPut(command.put());
+  const auto plain = [](const etcdserverpb::RequestOp& op) {
+    return op.has_request_delete_range() || (op.has_request_put() && IsPlainPut(op.request_put()));
+  };
+  return command.txn().compare().empty() && std::ranges::all_of(command.txn().success(), plain);
+}
+
+bool LiesUnder(const storage::KeySpan& keys, std::string_view prefix) {
+  using Kind = storage::KeySpan::Kind;
+  if (!keys.begin.starts_with(prefix)) return false;
+  if (keys.kind == Kind::kSingle) return true;
+  const std::string end = base::PrefixEnd(prefix);
+  return end == storage::KeySpan::kZero || (keys.kind == Kind::kBounded && keys.end <= end);
+}
+
+// Without rules these keys are empty, so a deletion of all keys works again.
+absl::Status CheckNotReserved(const Command& command, const RuleTable& rules) {
+  std::string_view reserved;
+  ForEachWrite(command, [&](const storage::KeySpan& keys) {
+    if (keys.kind != storage::KeySpan::Kind::kSingle && rules.rules().empty()) return;
+    for (const std::string_view kind : kStagingKeys) {
+      if (TouchesPrefix(keys, kind)) reserved = kind;
+    }
+  });
+  if (reserved.empty()) return absl::OkStatus();
+  return absl::FailedPreconditionError(
+      fmt::format("holdfast: {} is reserved for staged rollouts; nothing was written: use "
+                  "`holdfastctl rule` and `holdfastctl rollout`",
+                  reserved));
+}
+
+absl::StatusOr<StagingVerdict> AsProposal(const Command& command, const v1::Rule& rule) {
+  bool inside = true;
+  ForEachWrite(command, [&](const auto& keys) { inside &= LiesUnder(keys, rule.prefix()); });
+  if (!inside) {
+    return absl::FailedPreconditionError(
+        fmt::format("holdfast: {0} is staged, and a proposal cannot also change keys outside it; "
+                    "nothing was written: change the keys under {0} separately",
+                    base::Legible(rule.prefix())));
+  }
+  Note note;
+  note.set_kind(Note::PROPOSAL);
+  return StagingVerdict{
+      .proposal_under = &rule, .changes_records = true, .note = note.SerializeAsString()};
+}
+
+}  // namespace
+
+absl::Status MayPush(const Rights& rights) {
+  absl::Status verdict = rights.OverKeys(Use::kWrite, storage::KeySpan::Of(kPushPermissionKey, ""));
+  if (!absl::IsPermissionDenied(verdict)) return verdict;
+  return absl::PermissionDeniedError(
+      fmt::format("holdfast: permission denied: skipping the steps of a rollout needs permission "
+                  "to write the key {}",
+                  kPushPermissionKey));
+}
+
+absl::StatusOr<StagingVerdict> JudgeStaging(const Command& command, const Rights& rights,
+                                            const RuleTable& rules) {
+  StagingVerdict verdict;
+  // Members write rollouts, rollbacks and undos themselves, and none of these is staged.
+  if (command.with_marks() || command.by_member()) {
+    ForEachWrite(command, [&verdict](const storage::KeySpan& keys) {
+      verdict.changes_rules |= keys.begin.starts_with(kRuleKeys);
+      verdict.changes_records |= IsStagingKey(keys.begin);
+    });
+    return verdict;
+  }
+  const v1::Rule* rule = nullptr;
+  ForEachWrite(command, [&](const storage::KeySpan& keys) {
+    if (rule == nullptr) rule = rules.Find(keys);
+  });
+  if (absl::Status status = CheckNotReserved(command, rules); !status.ok()) return status;
+  if (command.staging() != command::v1::NOT_STAGING) {
+    if (rule != nullptr) return AsProposal(command, *rule);
+    return absl::FailedPreconditionError(
+        "holdfast: the keys are not under a staged prefix; nothing was written");
+  }
+  if (rule == nullptr) return verdict;
+  if (const std::string& reason = PushReason(command); !reason.empty()) {
+    if (absl::Status status = MayPush(rights); !status.ok()) return status;
+    Note note;
+    note.set_kind(Note::PUSH);
+    note.set_why(base::IsUtf8(reason) ? reason : base::Legible(reason));
+    verdict.note = note.SerializeAsString();
+    return verdict;
+  }
+  if (rule->propose_plain_writes() && IsPlainWrite(command)) return AsProposal(command, *rule);
+  return absl::FailedPreconditionError(fmt::format(
+      "holdfast: {} is staged, so it changes by rollout{}; nothing was written: use `holdfastctl "
+      "put --staged`, or `--push REASON` in an emergency",
+      base::Legible(rule->prefix()),
+      rule->propose_plain_writes()
+          ? ", and a write with a compare, a read, a lease, an expiry or metadata cannot become one"
+          : ""));
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,55 @@
+// The keys in which members keep rules and rollouts (Rollout R1). From cluster level 7 on, clients
+// can read them but not write them.
+//
+//   holdfast/rules/PREFIX       a Rule, as JSON
+//   holdfast/rollouts/PREFIX    the Rollout in progress, or the last one
+//   holdfast/waiting/PREFIX     the Rollout that comes next
+//   holdfast/sets/ID/KEY        what rollout ID does to KEY: "+" and the new value, or "-"
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "base/staging_prefixes.h"
+#include "storage/key_span.h"
+
+namespace holdfast::server {
+
+using base::IsStagingKey;
+using base::kRolloutKeys;
+using base::kRuleKeys;
+using base::kSetKeys;
+using base::kStagingKeys;
+using base::kWaitingKeys;
+
+// Whoever may write this key may skip the steps of a rollout. The key itself is never written.
+inline constexpr std::string_view kPushPermissionKey = "holdfast/push";
+
+inline std::string RuleKey(std::string_view prefix) {
+  return std::string(kRuleKeys).append(prefix);
+}
+inline std::string RolloutKey(std::string_view prefix) {
+  return std::string(kRolloutKeys).append(prefix);
+}
+inline std::string WaitingKey(std::string_view prefix) {
+  return std::string(kWaitingKeys).append(prefix);
+}
+inline std::string SetPrefix(int64_t rollout) {
+  return std::string(kSetKeys) + std::to_string(rollout) + "/";
+}
+
+// Whether any key with the prefix can be among `keys`.
+inline bool TouchesPrefix(const storage::KeySpan& keys, std::string_view prefix) {
+  using Kind = storage::KeySpan::Kind;
+  if (keys.empty()) return false;
+  if (keys.begin.starts_with(prefix)) return true;
+  return keys.kind != Kind::kSingle && keys.begin < prefix &&
+         (keys.kind == Kind::kUnbounded || prefix < keys.end);
+}
+
+inline bool PrefixesOverlap(std::string_view a, std::string_view b) {
+  return a.starts_with(b) || b.starts_with(a);
+}
+
+}  // namespace holdfast::server

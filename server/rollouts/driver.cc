@@ -1,0 +1,179 @@
+#include "server/rollouts/driver.h"
+
+#include <fmt/format.h>
+
+#include <utility>
+
+#include "base/log.h"
+#include "base/log_limit.h"
+#include "base/steady.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "server/rollouts/timing.h"
+#include "wire/etcd/etcd_errors.h"
+
+namespace holdfast::server {
+namespace {
+
+// Rollout S8: without a password, so that changing it harms nothing.
+Caller ProposerOf(const v1::Rollout& rollout) {
+  const uint64_t id = rollout.proposer_id();
+  return {.kind = id != 0 ? Caller::Kind::kUser : Caller::Kind::kNobody, .user_id = id};
+}
+
+bool IsLostPermission(const absl::Status& status) {
+  return absl::IsPermissionDenied(status) || absl::IsUnauthenticated(status) ||
+         status == ErrUserEmpty() || status == ErrAuthOldRevision();
+}
+
+std::string LostPermissionText(const v1::Rollout& rollout) {
+  if (rollout.proposer_id() == 0) return "auth was turned on after it was proposed";
+  return fmt::format("its proposer, {}, may no longer write its keys", rollout.proposer());
+}
+
+}  // namespace
+
+RolloutDriver::RolloutDriver(const RolloutParts& parts) : parts_(parts) {
+  errand_.Start([this] {
+    for (absl::Duration pause = kRoundPause; errand_.Pause(pause);) pause = Round();
+  });
+}
+
+absl::Duration RolloutDriver::Round() {
+  const absl::StatusOr<RolloutBoard::State> state = parts_.board->Current();
+  if (!state.ok()) return kRoundPause;
+  const auto& prefixes = (*state)->prefixes;
+  parts_.check_ins->Prune(**state);
+  const raft::NodeStatus status = parts_.node->status();
+  const bool leads = status.role == raft::Role::kLeader && parts_.admission->CheckTrust().ok() &&
+                     parts_.machine->incarnation() != 0;
+  const bool same_term = std::exchange(term_, status.term) == status.term;
+  const auto is_over = [&](const auto& entry) {
+    return !leads || !same_term || !prefixes.contains(entry.first);
+  };
+  std::erase_if(followed_, is_over);
+  std::erase_if(queued_, is_over);
+  if (!leads) return kRoundPause;
+  int64_t mirrors = 0;
+  for (const auto& [prefix, staged] : prefixes) {
+    if (staged.in_progress() == nullptr) followed_.erase(prefix);
+    const absl::Status done =
+        staged.in_progress() != nullptr ? Drive(staged) : StartWhenDue(staged);
+    if (followed_.contains(prefix)) mirrors += std::ssize(followed_[prefix].memory.mirrors);
+    // The next round plans it again.
+    if (done.ok() || WasOvertaken(done)) continue;
+    static base::LogLimit limit;
+    if (const auto left_out = limit.Pass()) {
+      LOG_WARN("{}: the rollout cannot go on for now: {}{}", base::Legible(prefix),
+               base::Message(done), base::LeftOut(*left_out));
+    }
+    if (absl::IsUnavailable(done)) break;
+  }
+  return kRoundPause + kRoundPausePerMirror * std::min<int64_t>(mirrors, CheckIns::kMirrorsMax);
+}
+
+absl::Status RolloutDriver::StartWhenDue(const StagedPrefix& staged) {
+  if (!staged.waiting.has_value()) return absl::OkStatus();
+  const absl::Duration now = base::SteadyNow();
+  Queued& queued = queued_[staged.rule.prefix()];
+  if (std::exchange(queued.rollout, staged.waiting->id()) != staged.waiting->id())
+    queued.since = now;
+  if (std::exchange(queued.revision, staged.waiting_revision) != staged.waiting_revision) {
+    queued.changed_at = now;
+  }
+  // Rollout S2: a job may still be writing.
+  if (staged.waiting->plain() && now - queued.changed_at < kPlainWritesPause &&
+      now - queued.since < kPlainWritesWaitMax) {
+    return absl::OkStatus();
+  }
+  return parts_.log->StartWaiting(staged);
+}
+
+absl::Status RolloutDriver::Drive(const StagedPrefix& staged) {
+  const v1::Rollout& rollout = *staged.in_progress();
+  const bool trying = rollout.state() == v1::Rollout::TRYING;
+  if (rollout.incarnation() != parts_.machine->incarnation()) {
+    return trying ? End(staged, v1::Rollout::HALTED, "the store was restored during the rollout")
+                  : End(staged, v1::Rollout::COMMITTED, "");
+  }
+  Followed& followed = followed_[staged.rule.prefix()];
+  if (followed.rollout != rollout.id()) followed = {.rollout = rollout.id()};
+  if (const std::string why = trying ? Obstacle(staged, &followed) : ""; !why.empty()) {
+    return End(staged, v1::Rollout::HALTED, why);
+  }
+  v1::CensusRequest question;
+  question.set_rollout(rollout.id());
+  const ControllerRound round = {.now = base::SteadyNow(),
+                                 .censuses = parts_.censuses->Poll(question, &followed.questions),
+                                 .proposal_waits = staged.waiting.has_value()};
+  return Carry(staged, Decide(rollout, round, &followed.memory));
+}
+
+std::string RolloutDriver::Obstacle(const StagedPrefix& staged, Followed* followed) const {
+  if (base::SteadyNow() < followed->check_keys_at) return "";
+  followed->check_keys_at = base::SteadyNow() + kCheckKeysEvery;
+  const v1::Rollout& rollout = *staged.in_progress();
+  const Rights rights = parts_.admission->RightsOf(ProposerOf(rollout), *parts_.machine);
+  for (const auto& [key, value] : *staged.changes) {
+    if (IsLostPermission(rights.OverKeys(Use::kWrite, storage::KeySpan::Of(key, "")))) {
+      return LostPermissionText(rollout);
+    }
+  }
+  const auto check = [](const RolloutPlanner& planner) -> absl::StatusOr<RolloutPlan> {
+    if (absl::Status status = planner.CheckKeys(); !status.ok()) return status;
+    return RolloutPlan();
+  };
+  const absl::Status keys = parts_.log->MakePlan(staged, check).status();
+  return absl::IsAborted(keys) ? std::string(base::Message(keys)) : "";
+}
+
+absl::Status RolloutDriver::Carry(const StagedPrefix& staged, const RolloutDecision& decision) {
+  using Action = RolloutDecision::Action;
+  absl::Status status;
+  switch (decision.action) {
+    case Action::kWait:
+      return absl::OkStatus();
+    case Action::kHalt:
+      return End(staged, v1::Rollout::HALTED, decision.why);
+    case Action::kFinish:
+      return End(staged, v1::Rollout::COMMITTED, "");
+    case Action::kRevert:
+      return Write(staged, [&](const RolloutPlanner& plan) { return plan.Revert(decision.why); });
+    case Action::kUpdate:
+      status =
+          Write(staged, [&](const RolloutPlanner& plan) { return plan.Update(decision.next); });
+      break;
+    case Action::kCommit:
+      status = Commit(staged);
+      break;
+  }
+  // A trial must not last for as long as the store is full.
+  if (status != ErrNoSpace()) return status;
+  return End(staged, v1::Rollout::HALTED, "the store is out of space");
+}
+
+absl::Status RolloutDriver::Commit(const StagedPrefix& staged) {
+  const v1::Rollout& rollout = *staged.in_progress();
+  absl::Status status = Write(
+      staged, [](const RolloutPlanner& plan) { return plan.Commit(); }, ProposerOf(rollout));
+  if (IsLostPermission(status)) {
+    return End(staged, v1::Rollout::HALTED, LostPermissionText(rollout));
+  }
+  if (absl::IsAborted(status) && !WasOvertaken(status)) {
+    return End(staged, v1::Rollout::HALTED, base::Message(status));
+  }
+  return status;
+}
+
+absl::Status RolloutDriver::Write(const StagedPrefix& staged, RolloutLog::Plan plan,
+                                  const Caller& caller) {
+  absl::StatusOr<RolloutPlan> made = parts_.log->MakePlan(staged, plan);
+  return made.ok() ? parts_.log->Write(*std::move(made), caller).status() : made.status();
+}
+
+absl::Status RolloutDriver::End(const StagedPrefix& staged, v1::Rollout::State state,
+                                std::string_view why) {
+  return Write(staged, [&](const RolloutPlanner& plan) { return plan.End(state, why); });
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,79 @@
+// Runs the controller (controller.h) for every rollout while this member leads: it gathers what the
+// mirrors have said, and writes what was decided.
+//
+// Threads: one of its own.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <string>
+
+#include "replication/raft_node.h"
+#include "server/request/admission.h"
+#include "server/request/errand.h"
+#include "server/rollouts/board.h"
+#include "server/rollouts/census_rounds.h"
+#include "server/rollouts/check_ins.h"
+#include "server/rollouts/controller.h"
+#include "server/rollouts/rollout_log.h"
+
+namespace holdfast::server {
+
+// What the driver and the service share. All of it outlives them.
+struct RolloutParts {
+  const raft::RaftNode* node = nullptr;
+  const KvStateMachine* machine = nullptr;
+  const Admission* admission = nullptr;
+  RolloutBoard* board = nullptr;
+  CheckIns* check_ins = nullptr;
+  CensusRounds* censuses = nullptr;
+  RolloutLog* log = nullptr;
+};
+
+class RolloutDriver {
+ public:
+  // Between two rounds. A large fleet makes a large census, and so gets fewer rounds.
+  static constexpr absl::Duration kRoundPause = absl::Milliseconds(200);
+  static constexpr absl::Duration kRoundPausePerMirror = absl::Microseconds(50);
+  // Between two looks at the keys of a change, which may be thousands.
+  static constexpr absl::Duration kCheckKeysEvery = absl::Seconds(1);
+
+  explicit RolloutDriver(const RolloutParts& parts);
+  // REQUIRES: the log has been stopped.
+  void Stop() { errand_.Stop(); }
+
+ private:
+  struct Followed {
+    int64_t rollout = 0;
+    ControllerMemory memory = {};
+    CensusRounds::Open questions = {};
+    absl::Duration check_keys_at = -absl::InfiniteDuration();
+  };
+  struct Queued {
+    int64_t rollout = 0;
+    int64_t revision = 0;
+    absl::Duration since;
+    absl::Duration changed_at;
+  };
+
+  // Returns the pause until the next round.
+  absl::Duration Round();
+  absl::Status StartWhenDue(const StagedPrefix& staged);
+  absl::Status Drive(const StagedPrefix& staged);
+  // Why a change that is being tried must not go on; empty: it may.
+  std::string Obstacle(const StagedPrefix& staged, Followed* followed) const;
+  absl::Status Carry(const StagedPrefix& staged, const RolloutDecision& decision);
+  absl::Status Commit(const StagedPrefix& staged);
+  absl::Status Write(const StagedPrefix& staged, RolloutLog::Plan plan,
+                     const Caller& caller = RolloutLog::kMember);
+  absl::Status End(const StagedPrefix& staged, v1::Rollout::State state, std::string_view why);
+
+  const RolloutParts parts_;
+  // Of this member's current term as leader, by prefix.
+  Term term_;
+  std::map<std::string, Followed> followed_;
+  std::map<std::string, Queued> queued_;
+  Errand errand_;  // last: its thread uses everything above
+};
+
+}  // namespace holdfast::server

@@ -1,0 +1,345 @@
+#include "server/rollouts/plans.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+#include "base/prefix_end.h"
+#include "base/record_digest.h"
+#include "base/user_text.h"
+#include "server/apply/mark_writes.h"
+#include "server/apply/marks.h"
+#include "server/apply/revision_notes.h"
+#include "server/request/note.h"
+
+namespace holdfast::server {
+namespace {
+
+using command::v1::Note;
+using storage::MvccStore;
+using StoredRecord = std::optional<storage::KeyValue>;
+
+// The tags and lengths of one key's compare and operation.
+constexpr size_t kRevertKeyOverhead = 40;
+
+// Calls `visit(key, proposed value, record)` for each key of the change.
+template <class Visit>
+absl::Status ForEachRecord(const MvccStore::View& view, const ChangeSet& changes, Visit visit) {
+  for (const auto& [key, value] : changes) {
+    const absl::StatusOr<StoredRecord> record = view.Get(key);
+    if (!record.ok()) return record.status();
+    visit(key, value, *record);
+  }
+  return absl::OkStatus();
+}
+
+int64_t ModRevisionOf(const StoredRecord& record) {
+  return record.has_value() ? record->mod_revision : 0;
+}
+
+uint64_t BaseDigestOf(std::string_view key, const StoredRecord& record) {
+  return base::DigestOfContent(key, std::to_string(ModRevisionOf(record))).low;
+}
+
+bool HoldsAlready(const StoredRecord& record, const std::optional<std::string>& value) {
+  if (!record.has_value() || !value.has_value()) return record.has_value() == value.has_value();
+  return record->value == *value && record->lease == 0 && record->expires == 0 &&
+         record->metadata.empty();
+}
+
+void DeleteChangeSet(int64_t rollout, etcdserverpb::TxnRequest* txn) {
+  etcdserverpb::DeleteRangeRequest* const range =
+      txn->add_success()->mutable_request_delete_range();
+  range->set_key(SetPrefix(rollout));
+  range->set_range_end(base::PrefixEnd(range->key()));
+}
+
+// Cut between two characters.
+std::string AsReason(std::string_view text) {
+  if (text.size() <= kWhyBytesMax) return std::string(text);
+  size_t end = kWhyBytesMax - 3;
+  while (end > 0 && (text[end] & 0xC0) == 0x80) --end;
+  return fmt::format("{}...", text.substr(0, end));
+}
+
+}  // namespace
+
+RolloutPlan RolloutPlanner::Store(v1::Rollout record) const {
+  RolloutPlan plan;
+  const std::string key = RolloutKey(staged_.rule.prefix());
+  RequireUnchanged(key, staged_.current_revision, &plan.txn);
+  AddPut(key, EncodeMark(record), &plan.txn);
+  plan.note.set_kind(Note::ROLLOUT);
+  plan.note.set_revision(record.id());
+  plan.record = std::move(record);
+  return plan;
+}
+
+RolloutPlan RolloutPlanner::Conclude(v1::Rollout record, v1::Rollout::State state,
+                                     std::string_view outcome) const {
+  record.set_state(state);
+  record.set_outcome(std::string(outcome));
+  record.set_changed_ms(now_ms_);
+  record.clear_chosen();
+  record.clear_step_first();
+  if (state == v1::Rollout::HALTED || state == v1::Rollout::REVERTED) {
+    record.set_last_failed_id(record.id());
+    record.set_last_failed_ms(now_ms_);
+  }
+  RolloutPlan plan = Store(std::move(record));
+  DeleteChangeSet(plan.record.id(), &plan.txn);
+  plan.note.set_why(AsReason(outcome));
+  plan.staging = command::v1::ROLLOUT_END;
+  return plan;
+}
+
+absl::StatusOr<RolloutPlan> RolloutPlanner::Start() const {
+  v1::Rollout record = staged_.waiting.value_or(v1::Rollout());
+  const absl::StatusOr<ChangeSet> changes = ReadChangeSet(RangesOf(view_), record.id());
+  if (!changes.ok()) return changes.status();
+  etcdserverpb::TxnRequest unchanged;
+  size_t revert_bytes = 0;
+  record.clear_keys();
+  record.clear_bytes();
+  const absl::StatusOr<std::string> overtaken = DescribeChangeSince(*changes, record.id());
+  if (!overtaken.ok()) return overtaken.status();
+  const auto look_at = [&](const std::string& key, const auto& value, const StoredRecord& now) {
+    if (HoldsAlready(now, value)) return AddDelete(SetPrefix(record.id()) + key, &unchanged);
+    std::string& scope = *record.mutable_scope();
+    if (record.keys() == 0) scope = key;
+    scope.erase(std::ranges::mismatch(scope, key).in1, scope.end());
+    record.set_keys(record.keys() + 1);
+    record.set_bytes(record.bytes() + std::ssize(key) + (value ? std::ssize(*value) : 0));
+    record.set_base_digest(record.base_digest() + BaseDigestOf(key, now));
+    if (now.has_value()) revert_bytes += kRevertKeyOverhead + now->value.size();
+  };
+  if (absl::Status status = ForEachRecord(view_, *changes, look_at); !status.ok()) return status;
+  *record.mutable_rule() = staged_.rule;
+  record.set_state(v1::Rollout::TRYING);
+  record.set_base_revision(view_.applied().revision);
+  record.set_changed_ms(now_ms_);
+  if (staged_.current.has_value()) {
+    record.set_last_failed_id(staged_.current->last_failed_id());
+    record.set_last_failed_ms(staged_.current->last_failed_ms());
+  }
+  RolloutPlan plan;
+  if (record.incarnation() != incarnation_) {
+    plan = Conclude(record, v1::Rollout::HALTED, "the store was restored after it was proposed");
+  } else if (record.keys() == 0) {
+    plan = Conclude(record, v1::Rollout::UNCHANGED, "");
+  } else if (!overtaken->empty()) {
+    // It must not undo a push or a rollback that its proposer did not know of.
+    plan = Conclude(record, v1::Rollout::HALTED, *overtaken + ", after it was proposed");
+  } else if (revert_bytes > kRevertBytesMax) {
+    plan = Conclude(record, v1::Rollout::HALTED,
+                    fmt::format("it replaces or deletes more than {} MiB, which could not be "
+                                "reverted in one revision: propose it in several parts",
+                                kRevertBytesMax >> 20));
+  } else {
+    plan = Store(record);
+    plan.txn.MergeFrom(unchanged);
+  }
+  const std::string& prefix = staged_.rule.prefix();
+  RequireUnchanged(RuleKey(prefix), staged_.rule_revision, &plan.txn);
+  RequireUnchanged(WaitingKey(prefix), staged_.waiting_revision, &plan.txn);
+  AddDelete(WaitingKey(prefix), &plan.txn);
+  return plan;
+}
+
+RolloutPlan RolloutPlanner::DropWaiting(std::string_view why) const {
+  RolloutPlan plan;
+  plan.record = staged_.waiting.value_or(v1::Rollout());
+  plan.record.set_state(v1::Rollout::HALTED);
+  plan.record.set_outcome(std::string(why));
+  const std::string key = WaitingKey(staged_.rule.prefix());
+  RequireUnchanged(key, staged_.waiting_revision, &plan.txn);
+  AddDelete(key, &plan.txn);
+  DeleteChangeSet(plan.record.id(), &plan.txn);
+  plan.note.set_kind(Note::ROLLOUT);
+  plan.note.set_revision(plan.record.id());
+  plan.note.set_why(AsReason(why));
+  plan.staging = command::v1::ROLLOUT_END;
+  return plan;
+}
+
+RolloutPlan RolloutPlanner::Update(const v1::Rollout& next) const { return Store(next); }
+
+RolloutPlan RolloutPlanner::End(v1::Rollout::State state, std::string_view outcome) const {
+  return Conclude(*staged_.in_progress(), state, outcome);
+}
+
+absl::Status RolloutPlanner::CheckKeys() const {
+  uint64_t digest = 0;
+  absl::Status read = ForEachRecord(
+      view_, *staged_.changes, [&digest](const std::string& key, const auto&, const auto& now) {
+        digest += BaseDigestOf(key, now);
+      });
+  if (!read.ok() || digest == staged_.in_progress()->base_digest()) return read;
+  const auto what = DescribeChangeSince(*staged_.changes, staged_.in_progress()->base_revision());
+  if (!what.ok()) return what.status();
+  return absl::AbortedError(fmt::format("{}, after the rollout had started",
+                                        what->empty() ? "one of its keys was changed" : *what));
+}
+
+absl::StatusOr<std::string> RolloutPlanner::DescribeChangeSince(const ChangeSet& changes,
+                                                                int64_t since) const {
+  const v1::Rollout& last = staged_.current ? *staged_.current : v1::Rollout::default_instance();
+  std::string what;
+  if (view_.applied().revision == since) return what;
+  for (const auto& entry : changes) {
+    const auto name = [&](const storage::EventView& event) {
+      if (event.revision == last.committed_revision() ||
+          event.revision == last.reverted_revision()) {
+        return true;
+      }
+      what = fmt::format("'{}' was changed {}", base::Legible(entry.first),
+                         DescribeRevision(view_, event.revision));
+      return false;
+    };
+    absl::Status read = view_.ScanKeyHistory(entry.first, since, name);
+    if (!read.ok() && !absl::IsOutOfRange(read)) return read;
+    if (!what.empty()) break;
+  }
+  return what;
+}
+
+// Changes K1.
+absl::Status RolloutPlanner::AddOwnAcceptance(RolloutPlan* plan) const {
+  v1::Acceptance acceptance;
+  acceptance.set_incarnation(incarnation_);
+  acceptance.set_prefix(plan->record.scope().substr(0, kRulePrefixBytesMax));
+  const std::string key = AcceptedOnlyKey(view_.applied().revision);
+  const absl::Status status = RequireAsInView(view_, key, &plan->txn);
+  return status.ok() ? AddAcceptance(view_, key, acceptance, &plan->txn) : status;
+}
+
+absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason) const {
+  if (absl::Status status = CheckKeys(); !status.ok()) return status;
+  v1::Rollout record = *staged_.in_progress();
+  record.set_state(v1::Rollout::WATCHING);
+  record.set_changed_ms(now_ms_);
+  const bool pushed = !push_reason.empty();
+  RolloutPlan plan = !pushed && record.rule().watch_ms() > 0
+                         ? Store(record)
+                         : Conclude(record, v1::Rollout::COMMITTED,
+                                    pushed ? fmt::format("pushed: {}", push_reason) : "");
+  plan.staging = command::v1::ROLLOUT_STEP;
+  plan.note.set_kind(pushed ? Note::PUSH : Note::ROLLOUT_COMMIT);
+  plan.note.set_why(pushed ? std::string(push_reason) : record.why());
+  plan.note.set_from(record.from());
+  const auto write = [&plan](const std::string& key, const auto& value, const StoredRecord& now) {
+    RequireUnchanged(key, ModRevisionOf(now), &plan.txn);
+    value.has_value() ? AddPut(key, *value, &plan.txn) : AddDelete(key, &plan.txn);
+  };
+  absl::Status status = ForEachRecord(view_, *staged_.changes, write);
+  if (status.ok() && record.accept()) status = AddOwnAcceptance(&plan);
+  if (!status.ok()) return status;
+  return plan;
+}
+
+absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why) const {
+  const v1::Rollout& record = *staged_.in_progress();
+  const int64_t committed = record.committed_revision();
+  etcdserverpb::TxnRequest writes;
+  int64_t kept = 0;
+  absl::Status status;
+  const auto revert = [&](const std::string& key, const auto& value, const StoredRecord& now) {
+    storage::RangeResult old;
+    status.Update(view_.Range({.key = key, .range_end = "", .revision = committed - 1}, &old));
+    const bool untouched = ModRevisionOf(now) == (value.has_value() ? committed : 0);
+    // Changes H7: a key must not come back without the lease that it had.
+    if (!status.ok() || !untouched || (!old.kvs.empty() && old.kvs.front().lease != 0)) {
+      ++kept;
+      return;
+    }
+    RequireUnchanged(key, ModRevisionOf(now), &writes);
+    if (old.kvs.empty()) return AddDelete(key, &writes);
+    AddPut(key, old.kvs.front().value, &writes);
+    etcdserverpb::PutRequest& put = *writes.mutable_success()->rbegin()->mutable_request_put();
+    put.set_holdfast_expires(old.kvs.front().expires);
+    put.set_holdfast_metadata(old.kvs.front().metadata);
+  };
+  status.Update(ForEachRecord(view_, *staged_.changes, revert));
+  if (absl::IsOutOfRange(status)) {
+    v1::Rollout failed = record;
+    failed.set_last_failed_id(record.id());
+    failed.set_last_failed_ms(now_ms_);
+    return Conclude(
+        failed, v1::Rollout::COMMITTED,
+        fmt::format("it could not be reverted, because its history was compacted: {}", why));
+  }
+  if (!status.ok()) return status;
+  RolloutPlan plan = Conclude(
+      record, v1::Rollout::REVERTED,
+      kept == 0 ? std::string(why)
+                : fmt::format("{} ({} of its keys stay as they are, because they were changed "
+                              "again or had a lease)",
+                              why, kept));
+  plan.note.set_kind(Note::ROLLOUT_REVERT);
+  plan.txn.MergeFrom(writes);
+  if (status = AddOwnAcceptance(&plan); !status.ok()) return status;
+  return plan;
+}
+
+absl::StatusOr<RolloutPlan> PlanSetRule(const StagingState& state, const v1::Rule& rule) {
+  for (const auto& [prefix, staged] : state.prefixes) {
+    if (prefix == rule.prefix() || !PrefixesOverlap(prefix, rule.prefix())) continue;
+    return absl::FailedPreconditionError(
+        fmt::format("holdfast: {} overlaps {}, which has a rule, and rules cannot nest: remove "
+                    "that rule first",
+                    base::Legible(rule.prefix()), base::Legible(prefix)));
+  }
+  if (state.prefixes.size() >= kRulesMax && !state.prefixes.contains(rule.prefix())) {
+    return absl::ResourceExhaustedError(
+        fmt::format("holdfast: there are {} rules, which is the limit: remove one", kRulesMax));
+  }
+  RolloutPlan plan;
+  etcdserverpb::Compare* const no_newer_rule = plan.txn.add_compare();
+  no_newer_rule->set_key(std::string(kRuleKeys));
+  no_newer_rule->set_range_end(base::PrefixEnd(kRuleKeys));
+  no_newer_rule->set_target(etcdserverpb::Compare::MOD);
+  no_newer_rule->set_result(etcdserverpb::Compare::LESS);
+  no_newer_rule->set_mod_revision(state.revision + 1);
+  AddPut(RuleKey(rule.prefix()), EncodeMark(rule), &plan.txn);
+  plan.note.set_kind(Note::RULE);
+  return plan;
+}
+
+RolloutPlan PlanRemoveRule(const StagedPrefix& staged) {
+  RolloutPlan plan;
+  const std::string& prefix = staged.rule.prefix();
+  for (const auto& [key, revision] : {std::pair(RuleKey(prefix), staged.rule_revision),
+                                      std::pair(RolloutKey(prefix), staged.current_revision),
+                                      std::pair(WaitingKey(prefix), staged.waiting_revision)}) {
+    RequireUnchanged(key, revision, &plan.txn);
+    AddDelete(key, &plan.txn);
+  }
+  if (staged.current.has_value()) DeleteChangeSet(staged.current->id(), &plan.txn);
+  if (staged.waiting.has_value()) DeleteChangeSet(staged.waiting->id(), &plan.txn);
+  plan.note.set_kind(Note::RULE);
+  plan.staging = command::v1::ROLLOUT_END;
+  return plan;
+}
+
+absl::Status CheckNoForeignKeys(const MvccStore::View& view) {
+  for (const std::string_view kind : kStagingKeys) {
+    storage::RangeResult found;
+    absl::Status read = view.Range({.key = std::string(kind),
+                                    .range_end = base::PrefixEnd(kind),
+                                    .limit = 1,
+                                    .keys_only = true},
+                                   &found);
+    if (!read.ok()) return read;
+    if (found.kvs.empty()) continue;
+    return absl::FailedPreconditionError(
+        fmt::format("holdfast: rules need the keys under {0} for themselves, but there are {1} "
+                    "already, such as '{2}'; nothing was changed: move them, or delete them with "
+                    "`holdfastctl del {0} --prefix`",
+                    kind, found.count, base::Legible(found.kvs.front().key)));
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,472 @@
+#include "server/rollouts/rollouts_service.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <type_traits>
+#include <utility>
+#include <vector>
+
+#include "absl/time/clock.h"
+#include "base/prefix_end.h"
+#include "base/steady.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "holdfast/auth.pb.h"
+#include "server/apply/apply_staging.h"
+#include "server/request/note.h"
+#include "server/rollouts/past_rollouts.h"
+#include "storage/damage.h"
+#include "wire/etcd/call_terms.h"
+#include "wire/etcd/etcd_errors.h"
+#include "wire/grpc/grpc_status.h"
+
+namespace holdfast::server {
+namespace {
+
+using Order = v1::SteerRequest;
+
+absl::Status OverScope(const Rights& rights, Use use, const v1::Rollout& rollout) {
+  if (rights.user() != nullptr && rights.user()->id() == rollout.proposer_id()) {
+    return rights.AsUser();
+  }
+  const std::string end = rollout.keys() == 1 ? "" : base::PrefixEnd(rollout.scope());
+  return rights.OverKeys(use, storage::KeySpan::Of(rollout.scope(), end));
+}
+
+absl::Status MaySetRule(const Rights& rights, const std::string& prefix) {
+  return rights.OverKeys(Use::kWrite, storage::KeySpan::Of(RuleKey(prefix), ""));
+}
+
+absl::Status NotStaged(std::string_view key) {
+  return absl::FailedPreconditionError(
+      fmt::format("holdfast: '{}' is not under a staged prefix; nothing was written: `holdfastctl "
+                  "rule list` shows the staged prefixes",
+                  base::Legible(key)));
+}
+
+absl::StatusOr<etcdserverpb::TxnRequest> ProposedWrites(const v1::ProposeRequest& request) {
+  if (request.changes().empty()) {
+    return absl::InvalidArgumentError("holdfast: the proposal has no changes");
+  }
+  etcdserverpb::TxnRequest txn;
+  for (const v1::KeyChange& change : request.changes()) {
+    if (change.key().empty()) return ErrEmptyKey();
+    if (change.deleted() ? !change.value().empty() : !change.range_end().empty()) {
+      return absl::InvalidArgumentError(
+          "holdfast: a change has either a value, or `deleted` and perhaps a range_end");
+    }
+    if (change.deleted()) {
+      etcdserverpb::DeleteRangeRequest* const range =
+          txn.add_success()->mutable_request_delete_range();
+      range->set_key(change.key());
+      range->set_range_end(change.range_end());
+    } else {
+      etcdserverpb::PutRequest* const put = txn.add_success()->mutable_request_put();
+      put->set_key(change.key());
+      put->set_value(change.value());
+    }
+  }
+  return txn;
+}
+
+// The one that an order is meant for.
+absl::StatusOr<const v1::Rollout*> TargetOf(const StagedPrefix& staged, const Order& order) {
+  for (const v1::Rollout* const rollout :
+       {staged.in_progress(), staged.waiting.has_value() ? &*staged.waiting : nullptr}) {
+    if (rollout == nullptr || (order.id() != 0 && order.id() != rollout->id())) continue;
+    // One that is committed can only be reverted.
+    const bool is_committed = rollout->state() == v1::Rollout::WATCHING;
+    if (!is_committed || order.action() == Order::HALT) return rollout;
+  }
+  return absl::FailedPreconditionError(fmt::format(
+      "holdfast: {} has no rollout {}{}; nothing was changed: see `holdfastctl rollout status`",
+      base::Legible(staged.rule.prefix()), order.id() != 0 ? fmt::format("{} ", order.id()) : "",
+      order.action() == Order::HALT ? "in progress" : "that is still being tried"));
+}
+
+std::string HaltedBy(const Rights& rights, const command::v1::Note& note) {
+  const std::string who = rights.user() != nullptr      ? base::Legible(rights.user()->name())
+                          : !note.certificate().empty() ? note.certificate()
+                                                        : "a client at " + note.from();
+  return fmt::format("stopped by {}{}{}", who, note.why().empty() ? "" : ": ", note.why());
+}
+
+absl::StatusOr<RolloutPlan> PlanOrder(const RolloutPlanner& planner, const v1::Rollout& target,
+                                      const Order& order, const std::string& halted_by) {
+  if (order.action() == Order::PUSH) return planner.Commit(order.why());
+  if (order.action() == Order::NEXT) {
+    v1::Rollout next = target;
+    next.set_step(target.step() + 1);
+    next.clear_step_first();
+    RolloutPlan plan = planner.Update(next);
+    plan.note.set_why(order.why());
+    return plan;
+  }
+  if (target.state() == v1::Rollout::WAITING) return planner.DropWaiting(halted_by);
+  if (target.state() == v1::Rollout::WATCHING) return planner.Revert(halted_by);
+  return planner.End(v1::Rollout::HALTED, halted_by);
+}
+
+// Without what only members need.
+v1::Rollout ForCallers(v1::Rollout rollout) {
+  rollout.clear_chosen();
+  rollout.clear_step_first();
+  rollout.clear_base_digest();
+  rollout.clear_proposer_id();
+  return rollout;
+}
+
+}  // namespace
+
+template <auto kWork, ScanPool RolloutsService::*kPool, class Request, class Response>
+RolloutsService::Reactor* RolloutsService::Queue(CallContext* context, const Request* request,
+                                                 Response* response) {
+  absl::Status status = parts_.admission->Admit(*context, Admission::Call::kWrite);
+  if constexpr (!std::is_same_v<Request, v1::RolloutStatusRequest>) {
+    status.Update(CheckWhy(request->why()));
+  }
+  if (!status.ok()) return FinishWith(context, ToGrpc(status));
+  Reactor* const reactor = context->DefaultReactor();
+  const auto serve = [=, this] {
+    absl::Status done = absl::CancelledError("holdfast: the request was cancelled");
+    for (int attempt = 0; attempt < kAttemptsMax && !context->IsCancelled(); ++attempt) {
+      response->Clear();
+      done = (this->*kWork)(*context, *request, response);
+      if (!WasOvertaken(done)) break;
+    }
+    if (storage::DamageOf(done).has_value() && options_.on_fatal) options_.on_fatal(done);
+    const int64_t revision = response->header().revision();
+    FillClusterHeader(ids_, parts_.node->status().term, response->mutable_header());
+    response->mutable_header()->set_revision(revision);
+    AddIncarnation(context, parts_.machine->incarnation());
+    reactor->Finish(ToGrpc(done));
+  };
+  if (status = (this->*kPool).Post(serve, context->peer()); !status.ok()) {
+    reactor->Finish(ToGrpc(status));
+  }
+  return reactor;
+}
+
+RolloutsService::RolloutsService(Options options, const MemberIds& ids, const RolloutParts& parts)
+    : RpcService("holdfast.v1.Rollouts"), options_(std::move(options)), ids_(ids), parts_(parts) {
+  using Self = RolloutsService;
+  Serve("SetRule",
+        &Self::Queue<&Self::SetRule, &Self::proposals_, v1::SetRuleRequest, v1::SetRuleResponse>);
+  Serve("RemoveRule", &Self::Queue<&Self::RemoveRule, &Self::orders_, v1::RemoveRuleRequest,
+                                   v1::RemoveRuleResponse>);
+  Serve("Propose",
+        &Self::Queue<&Self::Propose, &Self::proposals_, v1::ProposeRequest, v1::ProposeResponse>);
+  Serve("Steer", &Self::Queue<&Self::Steer, &Self::orders_, Order, v1::SteerResponse>);
+  Serve("Status", &Self::Queue<&Self::Status, &Self::reads_, v1::RolloutStatusRequest,
+                               v1::RolloutStatusResponse>);
+  Serve("CheckIn", &Self::CheckIn);
+  Serve("MarkBad", &Self::MarkBad);
+}
+
+void RolloutsService::Stop() {
+  proposals_.Stop();
+  orders_.Stop();
+  reads_.Stop();
+}
+
+RolloutsService::Reactor* RolloutsService::CheckIn(CallContext* context,
+                                                   const v1::CheckInRequest* request,
+                                                   v1::CheckInResponse* response) {
+  absl::Status status = parts_.admission->Admit(*context, Admission::Call::kRead);
+  if (!status.ok()) return FinishWith(context, ToGrpc(status));
+  // In this order: each of them holds for what is read after it.
+  const std::optional<absl::Duration> age = parts_.admission->Age();
+  const int64_t revision = parts_.machine->applied_state().revision;
+  const RolloutBoard::State state = parts_.board->Recent();
+  const bool is_current = state->version == parts_.machine->staging_version();
+  response->set_revision(is_current ? revision : state->revision);
+  const Rights rights = RightsOf(*context);
+  status = parts_.check_ins->Take(
+      *state, *request,
+      {.now = base::SteadyNow(),
+       .peer = context->peer(),
+       .site = options_.site,
+       .age = age,
+       .incarnation = parts_.machine->incarnation(),
+       .may_read = [&rights](std::string_view prefix) { return rights.ToReadPrefix(prefix); }},
+      response);
+  return FinishWith(context, ToGrpc(status));
+}
+
+RolloutsService::Reactor* RolloutsService::MarkBad(CallContext* context,
+                                                   const v1::MarkBadRequest* /*request*/,
+                                                   v1::MarkBadResponse* /*response*/) {
+  return FinishWith(context, ToGrpc(absl::FailedPreconditionError(
+                                 "holdfast: only an agent can mark its mirror as bad: call the "
+                                 "agent that the program reads from, or halt the rollout")));
+}
+
+absl::StatusOr<RolloutBoard::State> RolloutsService::NewestState() const {
+  if (absl::Status status = parts_.log->CatchUp(); !status.ok()) return status;
+  return parts_.board->Current();
+}
+
+Rights RolloutsService::RightsOf(const CallContext& context) const {
+  return parts_.admission->RightsOf(context.caller(), *parts_.machine);
+}
+
+absl::Status RolloutsService::Write(CallContext& context, RolloutPlan plan,
+                                    etcdserverpb::ResponseHeader* header) const {
+  plan.note.MergeFrom(NoteOf(context));
+  const absl::StatusOr<int64_t> revision = parts_.log->Write(std::move(plan), context.caller());
+  header->set_revision(revision.value_or(0));
+  return revision.status();
+}
+
+absl::Status RolloutsService::SetRule(CallContext& context, const v1::SetRuleRequest& request,
+                                      v1::SetRuleResponse* response) {
+  const absl::StatusOr<v1::Rule> rule = CompleteRule(request.rule());
+  if (!rule.ok()) return rule.status();
+  absl::Status status = parts_.log->CatchUp();
+  if (status.ok()) status = MaySetRule(RightsOf(context), rule->prefix());
+  if (status.ok()) status = CheckNoRevocations(rule->prefix());
+  if (status.ok()) status = RaiseLevel();
+  if (!status.ok()) return status;
+  const absl::StatusOr<RolloutBoard::State> state = parts_.board->Current();
+  absl::StatusOr<RolloutPlan> plan = state.ok() ? PlanSetRule(**state, *rule) : state.status();
+  if (!plan.ok()) return plan.status();
+  plan->note.set_why(request.why());
+  *response->mutable_rule() = *rule;
+  return Write(context, *std::move(plan), response->mutable_header());
+}
+
+absl::Status RolloutsService::CheckNoRevocations(const std::string& prefix) const {
+  if (parts_.board->Recent()->prefixes.contains(prefix)) return absl::OkStatus();
+  v1::CensusRequest question;
+  question.set_revocations_in(prefix);
+  for (const auto& [member, census] : parts_.censuses->Ask(question, kCensusPatience)) {
+    if (census.holds_revocations().empty()) continue;
+    return absl::FailedPreconditionError(fmt::format(
+        "holdfast: {} cannot be staged, because {} mirrors keys of it as credentials, with a "
+        "fail-closed policy or as accounts, and a revocation must take effect at once",
+        base::Legible(prefix), base::Legible(census.holds_revocations())));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status RolloutsService::RaiseLevel() const {
+  {
+    const std::shared_ptr<storage::MvccStore> store = parts_.machine->store();
+    const absl::Status foreign = CheckNoForeignKeys(*store->NewView());
+    // After the look at the keys, which another member may have written at the new level.
+    if (parts_.machine->level() >= kStagingLevel) return absl::OkStatus();
+    if (!foreign.ok()) return foreign;
+  }
+  if (absl::Status known = parts_.log->Await(options_.check_level); !known.ok()) return known;
+  auth::v1::Change raise;
+  raise.set_kind(auth::v1::Change::RAISE_LEVEL);
+  raise.set_level(kStagingLevel);
+  command::v1::Command command;
+  command.set_auth(raise.SerializeAsString());
+  return parts_.log->Propose(std::move(command), RolloutLog::kMember).status();
+}
+
+absl::Status RolloutsService::RemoveRule(CallContext& context, const v1::RemoveRuleRequest& request,
+                                         v1::RemoveRuleResponse* response) {
+  const absl::StatusOr<RolloutBoard::State> state = NewestState();
+  if (!state.ok()) return state.status();
+  absl::Status verdict = MaySetRule(RightsOf(context), request.prefix());
+  if (!verdict.ok()) return verdict;
+  const auto found = (*state)->prefixes.find(request.prefix());
+  if (found == (*state)->prefixes.end()) {
+    return absl::NotFoundError(
+        fmt::format("holdfast: there is no rule for '{}': `holdfastctl rule list` shows the rules",
+                    base::Legible(request.prefix())));
+  }
+  const StagedPrefix& staged = found->second;
+  if (staged.current.has_value() && staged.current->state() == v1::Rollout::TRYING) {
+    response->add_dropped(staged.current->id());
+  }
+  if (staged.waiting.has_value()) response->add_dropped(staged.waiting->id());
+  RolloutPlan plan = PlanRemoveRule(staged);
+  plan.note.set_why(request.why());
+  return Write(context, std::move(plan), response->mutable_header());
+}
+
+void RolloutsService::StartIfIdle(const std::string& key) const {
+  const absl::StatusOr<RolloutBoard::State> state = parts_.board->Current();
+  const StagedPrefix* const staged = state.ok() ? (*state)->Find(key) : nullptr;
+  if (staged == nullptr || staged->in_progress() != nullptr || !staged->waiting.has_value()) return;
+  // If this fails, the leader starts it.
+  parts_.log->StartWaiting(*staged).IgnoreError();
+}
+
+absl::Status RolloutsService::Propose(CallContext& context, const v1::ProposeRequest& request,
+                                      v1::ProposeResponse* response) {
+  absl::StatusOr<etcdserverpb::TxnRequest> writes = ProposedWrites(request);
+  if (!writes.ok()) return writes.status();
+  const absl::StatusOr<RolloutBoard::State> state = NewestState();
+  if (!state.ok()) return state.status();
+  if (absl::Status verdict = RightsOf(context).Over(*writes); !verdict.ok()) return verdict;
+  const std::string& key = request.changes(0).key();
+  // Without a rule the level may be too low, and then the writes would be executed.
+  const StagedPrefix* const staged = (*state)->Find(key);
+  if (staged == nullptr) return NotStaged(key);
+  command::v1::Command command;
+  command.mutable_txn()->Swap(&*writes);
+  command.set_staging(request.accept() ? command::v1::ACCEPTED_PROPOSAL : command::v1::PROPOSAL);
+  command.set_note(Dated(NoteOf(context, request.why())));
+  auto header = parts_.log->Propose(command, context.caller());
+  // Of two proposals at the same moment, the first may not have left the waiting place yet.
+  if (absl::IsFailedPrecondition(header.status())) {
+    StartIfIdle(key);
+    header = parts_.log->Propose(command, context.caller());
+  }
+  if (!header.ok()) return header.status();
+  StartIfIdle(key);
+  response->mutable_header()->set_revision(header->revision());
+  response->set_id(header->holdfast_rollout());
+  response->set_prefix(staged->rule.prefix());
+  return absl::OkStatus();
+}
+
+absl::Status RolloutsService::Steer(CallContext& context, const Order& request,
+                                    v1::SteerResponse* response) {
+  if (request.action() < Order::HALT || request.action() > Order::PUSH) {
+    return absl::InvalidArgumentError("holdfast: the action must be HALT, NEXT or PUSH");
+  }
+  if (request.action() == Order::PUSH && base::Trim(request.why()).empty()) {
+    return absl::InvalidArgumentError("holdfast: a push needs a reason");
+  }
+  // Another attempt must not take the order to the next rollout, or to the next step.
+  Order order = request;
+  std::optional<int32_t> step;
+  for (int attempt = 0; attempt < kAttemptsMax && !context.IsCancelled(); ++attempt) {
+    response->Clear();
+    absl::Status status = TryToSteer(context, &order, &step, response);
+    if (!WasOvertaken(status)) return status;
+  }
+  return absl::AbortedError("holdfast: the rollout keeps changing; nothing was changed: try again");
+}
+
+absl::Status RolloutsService::TryToSteer(CallContext& context, Order* order,
+                                         std::optional<int32_t>* step,
+                                         v1::SteerResponse* response) {
+  const Order& request = *order;
+  const absl::StatusOr<RolloutBoard::State> state = NewestState();
+  if (!state.ok()) return state.status();
+  const StagedPrefix* const staged = (*state)->Find(request.prefix());
+  if (staged == nullptr) return NotStaged(request.prefix());
+  const absl::StatusOr<const v1::Rollout*> found = TargetOf(*staged, request);
+  if (!found.ok()) return found.status();
+  const v1::Rollout& target = **found;
+  const Rights rights = RightsOf(context);
+  absl::Status verdict = OverScope(rights, Use::kWrite, target);
+  if (verdict.ok() && request.action() != Order::HALT) verdict = MayPush(rights);
+  if (!verdict.ok()) return verdict;
+  order->set_id(target.id());
+  const int32_t step_now = target.state() == v1::Rollout::WAITING ? -1 : target.step();
+  if (std::exchange(*step, step_now).value_or(step_now) != step_now &&
+      request.action() == Order::NEXT) {
+    response->mutable_rollout()->set_id(target.id());
+    response->mutable_rollout()->set_state(target.state());
+    response->mutable_rollout()->set_step(target.step());
+    response->mutable_header()->set_revision((*state)->revision);
+    return absl::OkStatus();  // That step has ended by itself.
+  }
+  if (request.action() != Order::HALT && target.state() == v1::Rollout::WAITING) {
+    absl::Status status = Advance(context, *staged, response->mutable_header());
+    response->mutable_rollout()->set_id(target.id());
+    // A push is planned again until it reaches the commit. NEXT must not skip the first step.
+    return status.ok() && request.action() == Order::PUSH ? ErrOvertaken() : status;
+  }
+  const std::string halted_by = HaltedBy(rights, NoteOf(context, request.why()));
+  absl::StatusOr<RolloutPlan> plan = parts_.log->MakePlan(
+      *staged, [&](const auto& planner) { return PlanOrder(planner, target, request, halted_by); });
+  if (absl::IsAborted(plan.status())) {
+    return absl::AbortedError(fmt::format("holdfast: {}; nothing was written: propose it again",
+                                          base::Message(plan.status())));
+  }
+  if (!plan.ok()) return plan.status();
+  if (OverScope(rights, Use::kRead, target).ok()) {
+    *response->mutable_rollout() = ForCallers(plan->record);
+  } else {
+    response->mutable_rollout()->set_id(target.id());
+    response->mutable_rollout()->set_state(plan->record.state());
+  }
+  absl::Status status = Write(context, *std::move(plan), response->mutable_header());
+  v1::Rollout* const written = response->mutable_rollout();
+  const int64_t revision = response->header().revision();
+  if (request.action() == Order::PUSH) written->set_committed_revision(revision);
+  if (written->state() == v1::Rollout::REVERTED) written->set_reverted_revision(revision);
+  return status;
+}
+
+absl::Status RolloutsService::Advance(CallContext& context, const StagedPrefix& staged,
+                                      etcdserverpb::ResponseHeader* header) const {
+  const v1::Rollout* const before = staged.in_progress();
+  if (before != nullptr && before->state() == v1::Rollout::TRYING) {
+    return absl::FailedPreconditionError(
+        fmt::format("holdfast: {} is being tried first; nothing was changed: halt or push that one",
+                    NameOfRollout(*before)));
+  }
+  absl::StatusOr<RolloutPlan> plan =
+      parts_.log->MakePlan(staged, [before](const RolloutPlanner& planner) {
+        return before != nullptr ? planner.End(v1::Rollout::COMMITTED, "") : planner.Start();
+      });
+  return plan.ok() ? Write(context, *std::move(plan), header) : plan.status();
+}
+
+absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStatusRequest& request,
+                                     v1::RolloutStatusResponse* response) {
+  if (request.past() < 0 || request.past() > kPastMax || request.id() < 0) {
+    return absl::InvalidArgumentError(
+        fmt::format("holdfast: past must be from 0 to {}, and id must not be negative", kPastMax));
+  }
+  const absl::Duration began = base::SteadyNow();
+  const auto age = request.serializable() ? parts_.admission->Age() : absl::ZeroDuration();
+  const auto state = request.serializable() ? parts_.board->Current() : NewestState();
+  if (!state.ok()) return state.status();
+  const Admission::Reading reading =
+      parts_.admission->BeginReading(context.caller(), *parts_.machine);
+  if (!reading.rights.AsUser().ok()) return reading.rights.AsUser();
+  response->mutable_header()->set_revision(reading.view->applied().revision);
+  for (const auto& [prefix, staged] : (*state)->prefixes) {
+    if (!PrefixesOverlap(prefix, request.prefix())) continue;
+    const auto rollouts = request.id() != 0 ? FindRollout(*reading.view, staged, request.id())
+                                            : ListRollouts(*reading.view, staged,
+                                                           static_cast<size_t>(request.past()));
+    if (!rollouts.ok()) return rollouts.status();
+    v1::RolloutStatusResponse::Prefix shown;
+    for (const v1::Rollout& rollout : *rollouts) {
+      if (!OverScope(reading.rights, Use::kRead, rollout).ok()) continue;
+      if (IsInProgress(rollout)) {
+        *shown.mutable_progress() = ProgressNow(rollout, began + kCensusPatience);
+      }
+      *shown.add_rollouts() = ForCallers(rollout);
+    }
+    if (shown.rollouts().empty() && !reading.rights.ToReadPrefix(prefix).ok()) continue;
+    *shown.mutable_rule() = staged.rule;
+    *response->add_prefixes() = std::move(shown);
+  }
+  AddFreshness(&context, age.has_value() ? std::optional(*age + base::SteadyNow() - began) : age,
+               parts_.node->status().role == raft::Role::kLeader);
+  return absl::OkStatus();
+}
+
+v1::RolloutProgress RolloutsService::ProgressNow(const v1::Rollout& rollout,
+                                                 absl::Duration give_up) const {
+  // Enough for members that respond, even if a silent one has used up the time.
+  constexpr absl::Duration kPatienceMin = absl::Milliseconds(50);
+  v1::CensusRequest question;
+  question.set_rollout(rollout.id());
+  const ControllerRound round = {
+      .now = base::SteadyNow(),
+      .censuses =
+          parts_.censuses->Ask(question, std::max(give_up - base::SteadyNow(), kPatienceMin))};
+  v1::RolloutProgress progress = ProgressOf(rollout, round);
+  if (rollout.state() == v1::Rollout::WATCHING) {
+    const int64_t watched_ms = absl::ToUnixMillis(absl::Now()) - rollout.changed_ms();
+    progress.set_left_ms(
+        std::clamp<int64_t>(rollout.rule().watch_ms() - watched_ms, 0, rollout.rule().watch_ms()));
+  }
+  return progress;
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,89 @@
+// holdfast.v1.Rollouts (api/holdfast/rollouts.proto, docs/internals/rollouts.md).
+//
+// Threads: the port's for check-ins. The other calls wait for the log, on three threads of their
+// own, so that neither proposals nor status requests can hold up a halt.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <optional>
+#include <string>
+
+#include "absl/status/status.h"
+#include "holdfast/rollouts.pb.h"
+#include "server/request/answer.h"
+#include "server/request/scan_pool.h"
+#include "server/rollouts/driver.h"
+#include "wire/grpc/service.h"
+
+namespace holdfast::server {
+
+class RolloutsService : public RpcService {
+ public:
+  struct Options {
+    std::string site;
+    // Asks all members whether they know kStagingLevel.
+    std::function<void(Errand::Answer answer)> check_level;
+    std::function<void(const absl::Status&)> on_fatal = nullptr;  // A read has met damaged data.
+  };
+  // Plans for one call.
+  static constexpr int kAttemptsMax = 5;
+  // Calls of one caller that wait for one thread.
+  static constexpr size_t kWaitingMax = 64;
+  static constexpr int kPastMax = 100;
+  // How long a call waits for the other members' censuses.
+  static constexpr absl::Duration kCensusPatience = absl::Milliseconds(900);
+
+  RolloutsService(Options options, const MemberIds& ids, const RolloutParts& parts);
+  // REQUIRES: the log has been stopped.
+  void Stop();
+
+ private:
+  using Reactor = UnaryReactor;
+
+  Reactor* CheckIn(CallContext* context, const v1::CheckInRequest* request,
+                   v1::CheckInResponse* response);
+  Reactor* MarkBad(CallContext* context, const v1::MarkBadRequest* request,
+                   v1::MarkBadResponse* response);
+  // Serves `kWork` on a thread of `kPool`.
+  template <auto kWork, ScanPool RolloutsService::*kPool, class Request, class Response>
+  Reactor* Queue(CallContext* context, const Request* request, Response* response);
+
+  // Each is called again if its write was overtaken.
+  absl::Status SetRule(CallContext& context, const v1::SetRuleRequest& request,
+                       v1::SetRuleResponse* response);
+  absl::Status RemoveRule(CallContext& context, const v1::RemoveRuleRequest& request,
+                          v1::RemoveRuleResponse* response);
+  absl::Status Propose(CallContext& context, const v1::ProposeRequest& request,
+                       v1::ProposeResponse* response);
+  absl::Status Steer(CallContext& context, const v1::SteerRequest& request,
+                     v1::SteerResponse* response);
+  absl::Status Status(CallContext& context, const v1::RolloutStatusRequest& request,
+                      v1::RolloutStatusResponse* response);
+
+  // Notes in `order` and `step` which rollout and which step it has found.
+  absl::Status TryToSteer(CallContext& context, v1::SteerRequest* order,
+                          std::optional<int32_t>* step, v1::SteerResponse* response);
+  absl::StatusOr<RolloutBoard::State> NewestState() const;
+  Rights RightsOf(const CallContext& context) const;
+  absl::Status CheckNoRevocations(const std::string& prefix) const;
+  absl::Status RaiseLevel() const;
+  // Starts the waiting proposal of the key's prefix, unless a rollout is in progress.
+  void StartIfIdle(const std::string& key) const;
+  // Ends the watch that the waiting proposal waits for, or else starts the proposal.
+  absl::Status Advance(CallContext& context, const StagedPrefix& staged,
+                       etcdserverpb::ResponseHeader* header) const;
+  absl::Status Write(CallContext& context, RolloutPlan plan,
+                     etcdserverpb::ResponseHeader* header) const;
+  v1::RolloutProgress ProgressNow(const v1::Rollout& rollout, absl::Duration give_up) const;
+
+  const Options options_;
+  const MemberIds ids_;
+  const RolloutParts parts_;
+  ScanPool proposals_{1, kWaitingMax};
+  ScanPool orders_{1, kWaitingMax};
+  ScanPool reads_{2, kWaitingMax};
+};
+
+}  // namespace holdfast::server

@@ -1,0 +1,133 @@
+#include "server/rollouts/rules.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cmath>
+#include <utility>
+
+#include "absl/strings/numbers.h"
+#include "base/labels.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "server/apply/staging_keys.h"
+
+namespace holdfast::server {
+namespace {
+
+// Where the manual and `holdfastctl accounts` keep credentials.
+constexpr std::array<std::string_view, 3> kRevocationPrefixes = {"/accounts/", "/accounts-signing/",
+                                                                 "/auth/"};
+constexpr std::string_view kMembersPrefix = "holdfast/";
+
+absl::Status InvalidRule(std::string_view why) {
+  return absl::InvalidArgumentError(fmt::format("holdfast: {}", why));
+}
+
+bool ParseAmount(std::string_view text, RolloutStep* step) {
+  if (text == "all") text = "100%";
+  if (text.ends_with('%')) {
+    text.remove_suffix(1);
+    return absl::SimpleAtod(base::ToAbsl(text), &step->percent) && step->percent > 0 &&
+           step->percent <= 100;
+  }
+  step->count = base::ParseWhole<int64_t>(text, 1, INT32_MAX).value_or(0);
+  return step->count > 0;
+}
+
+absl::StatusOr<RolloutStep> ParseStep(std::string_view text) {
+  RolloutStep step;
+  const size_t colon = text.rfind(':');
+  const size_t equal = text.find('=');
+  const bool has_label = colon != std::string_view::npos;
+  if ((has_label && equal > colon) ||
+      !ParseAmount(base::Trim(has_label ? text.substr(colon + 1) : text), &step)) {
+    return InvalidRule(fmt::format(
+        "the step '{}' is invalid: write a number of mirrors (3) or a share of them (10%), "
+        "optionally after a label (site=fra1:10%), and put commas between the steps",
+        base::Legible(text)));
+  }
+  if (!has_label) return step;
+  step.label = base::Trim(text.substr(0, equal));
+  step.value = base::Trim(text.substr(equal + 1, colon - equal - 1));
+  if (const absl::Status status = base::CheckLabel(step.label, step.value); !status.ok()) {
+    return InvalidRule(base::Message(status));
+  }
+  return step;
+}
+
+absl::Status CheckRulePrefix(std::string_view prefix) {
+  if (prefix.empty() || prefix.size() > kRulePrefixBytesMax) {
+    return InvalidRule(fmt::format("a rule needs a prefix of 1 to {} bytes", kRulePrefixBytesMax));
+  }
+  if (PrefixesOverlap(prefix, kMembersPrefix)) {
+    return InvalidRule(fmt::format("{} cannot be staged, because members keep their own keys in {}",
+                                   base::Legible(prefix), kMembersPrefix));
+  }
+  for (const std::string_view credentials : kRevocationPrefixes) {
+    if (!PrefixesOverlap(prefix, credentials)) continue;
+    return InvalidRule(
+        fmt::format("{} cannot be staged, because it overlaps {}, where a revocation must take "
+                    "effect at once: stage only a prefix that holds configuration",
+                    base::Legible(prefix), credentials));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status CheckRuleTime(std::string_view name, int64_t ms, absl::Duration least) {
+  if (absl::Milliseconds(ms) >= least && absl::Milliseconds(ms) <= kRuleTimeMax) {
+    return absl::OkStatus();
+  }
+  return InvalidRule(fmt::format("the {} must be from {} to {}", name, absl::FormatDuration(least),
+                                 absl::FormatDuration(kRuleTimeMax)));
+}
+
+}  // namespace
+
+int64_t RolloutStep::Target(int64_t mirrors) const {
+  if (count > 0) return std::min(count, mirrors);
+  return static_cast<int64_t>(std::ceil(static_cast<double>(mirrors) * percent / 100));
+}
+
+std::string RolloutStep::ToString() const {
+  const std::string amount = count > 0 ? std::to_string(count) : fmt::format("{}%", percent);
+  return label.empty() ? amount : fmt::format("{}={}:{}", label, value, amount);
+}
+
+absl::StatusOr<std::vector<RolloutStep>> ParseSteps(std::string_view text) {
+  std::vector<std::string_view> items = base::ListItems(text);
+  if (!items.empty() && items.back() == "all") items.pop_back();
+  if (items.empty() || items.size() > kRolloutStepsMax) {
+    return InvalidRule(fmt::format("a rule needs 1 to {} steps before the commit, such as '{}'",
+                                   kRolloutStepsMax, kDefaultSteps));
+  }
+  std::vector<RolloutStep> steps;
+  for (const std::string_view item : items) {
+    absl::StatusOr<RolloutStep> step = ParseStep(item);
+    if (!step.ok()) return step.status();
+    steps.push_back(*std::move(step));
+  }
+  return steps;
+}
+
+absl::StatusOr<v1::Rule> CompleteRule(v1::Rule rule) {
+  rule.DiscardUnknownFields();
+  if (absl::Status status = CheckRulePrefix(rule.prefix()); !status.ok()) return status;
+  if (!rule.staged()) return InvalidRule("the rule has no effect: set staged");
+  const auto steps = ParseSteps(rule.steps().empty() ? kDefaultSteps : rule.steps());
+  if (!steps.ok()) return steps.status();
+  rule.clear_steps();
+  for (const RolloutStep& step : *steps) {
+    rule.mutable_steps()->append(rule.steps().empty() ? "" : ", ").append(step.ToString());
+  }
+  if (!rule.has_step_ms()) rule.set_step_ms(absl::ToInt64Milliseconds(kDefaultStepTime));
+  if (!rule.has_watch_ms()) rule.set_watch_ms(absl::ToInt64Milliseconds(kDefaultWatchTime));
+  if (!rule.has_give_up_ms()) rule.set_give_up_ms(absl::ToInt64Milliseconds(kDefaultGiveUpTime));
+  absl::Status status = CheckRuleTime("step time", rule.step_ms(), absl::Milliseconds(100));
+  status.Update(CheckRuleTime("watch time", rule.watch_ms(), absl::ZeroDuration()));
+  status.Update(CheckRuleTime("time to give up", rule.give_up_ms(), absl::Seconds(5)));
+  if (!status.ok()) return status;
+  return rule;
+}
+
+}  // namespace holdfast::server

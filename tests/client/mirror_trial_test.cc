@@ -1,0 +1,341 @@
+// A mirror's part in a rollout, in virtual time, with a member that the test plays.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <chrono>
+#include <cstdint>
+#include <filesystem>
+#include <future>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "base/rng.h"
+#include "tests/client/guarded_fixture.h"
+
+namespace holdfast::test {
+namespace {
+
+using ::testing::ElementsAre;
+using ::testing::HasSubstr;
+using TrialState = v1::MirrorCheckIn::Trial;
+
+// After so long, a mirror has had a bookmark and has checked in.
+constexpr absl::Duration kCheckedIn = absl::Seconds(2);
+
+class MirrorTrial : public GuardedTest {
+ protected:
+  MirrorTrial() {
+    store_ = {{"/a/k", "old"}, {"/a/other", "old"}};
+    uplinks_->on_check_in = [this](const v1::CheckInRequest& request) { return Answer(request); };
+    scheduler_->StandStillWhile([this] { return mirror().validating(); });
+  }
+
+  void Begin(Policy policy = Policy::FailStatic()) {
+    GuardedTest::Begin(std::move(policy));
+    scheduler_->Advance(kProven);
+    mirror().OnChange([this](const MirrorSnapshot&, const MirrorSnapshot& after) {
+      const std::string value(after.Find("/a/k").value_or(EntryView()).value);
+      if (seen_.empty() || seen_.back() != value) seen_.push_back(value);
+    });
+    scheduler_->Drain();
+  }
+  // An empty value deletes.
+  void Offer(const Records& changes, bool accept = false) {
+    offer_.Clear();
+    offer_.set_base_revision(static_cast<int64_t>(revision_));
+    offer_.set_rollout(static_cast<int64_t>(revision_));
+    offer_.set_accept(accept);
+    for (const auto& [key, value] : changes) {
+      v1::KeyChange* const change = offer_.add_changes();
+      change->set_key(key);
+      change->set_value(value);
+      change->set_deleted(value.empty());
+    }
+    rollouts_ = static_cast<int64_t>(++revision_);
+    scheduler_->Advance(kCheckedIn);
+  }
+  void EndRollout() {
+    offer_.Clear();
+    rollouts_ = 0;
+    ++revision_;
+    scheduler_->Advance(kCheckedIn);
+  }
+  v1::CheckInResponse Answer(const v1::CheckInRequest& request) {
+    said_ = request;
+    ++check_ins_;
+    v1::CheckInResponse response;
+    response.set_revision(static_cast<int64_t>(revision_));
+    response.set_incarnation(incarnation_);
+    response.set_next_ms(5000);
+    if (member_is_stale_) return response;
+    response.set_valid_ms(60'000);
+    if (offer_.rollout() == 0) return response;
+    *response.add_offers() = offer_;
+    response.mutable_offers(0)->set_mirror(request.mirrors(0).id());
+    return response;
+  }
+  const TrialState& Said() const { return said_.mirrors(0).trials(0); }
+  // Goes on with the disk as it is now, as if the process had been killed.
+  void CrashAndRestart() {
+    const std::string copy = dir_ + ".crashed";
+    std::filesystem::copy(dir_, copy, std::filesystem::copy_options::recursive);
+    Close();
+    std::filesystem::remove_all(dir_);
+    std::filesystem::rename(copy, dir_);
+    GuardedTest::Begin();
+  }
+  std::shared_ptr<internal::LiveCore> OpenLive(const char* key, const internal::ParseAny& parse) {
+    auto live = std::async(std::launch::async, [&] { return mirror().OpenLive(key, parse); });
+    while (live.wait_for(std::chrono::seconds(0)) != std::future_status::ready) scheduler_->Drain();
+    return live.get().value();
+  }
+  static Policy RejectingBad() {
+    return Policy::FailStatic().Validate([](const MirrorSnapshot&, const MirrorSnapshot& after) {
+      const bool bad = after.Find("/a/k").value_or(EntryView()).value == "bad";
+      return bad ? absl::InvalidArgumentError("no good") : absl::OkStatus();
+    });
+  }
+
+  v1::CheckInResponse::Offer offer_;
+  bool member_is_stale_ = false;
+  v1::CheckInRequest said_;
+  int check_ins_ = 0;
+  std::vector<std::string> seen_;  // the values of /a/k
+};
+
+TEST_F(MirrorTrial, WithoutARolloutItNeverChecksIn) {
+  Begin();
+  Commit({{"/a/k", "new"}});
+  Close();
+  EXPECT_EQ(check_ins_, 0);
+}
+
+TEST_F(MirrorTrial, TheChangeIsServedAndLabelledUntilTheRolloutIsHalted) {
+  Begin();
+  Offer({{"/a/k", "new"}});
+  EXPECT_TRUE(mirror().Get("/a/k")->fresh.trial());
+  EXPECT_FALSE(mirror().Get("/a/other")->fresh.trial());
+  EXPECT_EQ(mirror().status().trial, offer_.rollout());
+  scheduler_->Advance(absl::Minutes(3));
+  EXPECT_EQ(Said().state(), TrialState::SERVING);
+  EXPECT_NEAR(static_cast<double>(Said().served_ms()), 180'000, 6000);
+  Commit({{"/a/other", "changed meanwhile"}});
+  EXPECT_EQ(Value("/a/other"), "changed meanwhile");
+  EndRollout();
+  EXPECT_THAT(seen_, ElementsAre("old", "new", "old"));
+  EXPECT_FALSE(mirror().Snapshot()->fresh.trial());
+  EXPECT_TRUE(Taken());
+}
+
+TEST_F(MirrorTrial, ReadersSeeNothingOfTheCommit) {
+  int validated = 0;
+  Begin(Policy::FailStatic().Validate([&validated](const auto&, const auto&) {
+    ++validated;
+    return absl::OkStatus();
+  }));
+  Offer({{"/a/k", "new"}, {"/a/more", "new"}});
+  validated = 0;
+  Commit({{"/a/k", "new"}, {"/a/more", "new"}}, absl::ZeroDuration());
+  EndRollout();
+  EXPECT_THAT(seen_, ElementsAre("old", "new"));
+  EXPECT_EQ(validated, 0);
+  EXPECT_FALSE(mirror().Get("/a/k")->fresh.trial());
+  EXPECT_EQ(mirror().Get("/a/k")->value.value_or(Entry()).mod_revision, revision_ - 1);
+}
+
+TEST_F(MirrorTrial, ARejectedChangeIsNeverServedNorTriedAgain) {
+  Begin(RejectingBad());
+  Offer({{"/a/k", "bad"}});
+  EXPECT_EQ(Said().state(), TrialState::REJECTED);
+  EXPECT_THAT(Said().why(), HasSubstr("no good"));
+  scheduler_->Advance(absl::Minutes(1));
+  EXPECT_EQ(said_.mirrors(0).trials_size(), 1);
+  EXPECT_THAT(seen_, ElementsAre("old"));
+  EXPECT_TRUE(Taken()) << "the store's own data is not held back";
+}
+
+TEST_F(MirrorTrial, AChangeThatAnUpdateOfTheStoreMakesInvalidIsRejected) {
+  Begin(Policy::FailStatic().Validate([](const MirrorSnapshot&, const MirrorSnapshot& after) {
+    const bool both = after.Find("/a/x").has_value() && after.Find("/a/y").has_value();
+    return both ? absl::InvalidArgumentError("x excludes y") : absl::OkStatus();
+  }));
+  Offer({{"/a/x", "1"}});
+  Commit({{"/a/y", "1"}}, absl::Seconds(10));
+  EXPECT_EQ(Said().state(), TrialState::REJECTED);
+  EXPECT_TRUE(Taken());
+}
+
+TEST_F(MirrorTrial, ALiveValueGoesBackEvenIfOnlyTheTrialHadItsKey) {
+  Begin();
+  const auto parse = [](std::string_view text) -> absl::StatusOr<internal::AnyValue> {
+    return internal::AnyValue(std::make_shared<std::string>(text));
+  };
+  std::vector<std::shared_ptr<internal::LiveCore>> lives;
+  for (const char* key : {"/a/k", "/a/other"}) lives.push_back(OpenLive(key, parse));
+  Commit({{"/a/other", ""}});
+  Offer({{"/a/k", "new"}, {"/a/other", "new"}});
+  for (const char* value : {"new", "old"}) {
+    for (const auto& live : lives) {
+      EXPECT_EQ(*std::static_pointer_cast<const std::string>(live->Current()), value);
+    }
+    EndRollout();
+  }
+}
+
+TEST_F(MirrorTrial, GuardsJudgeTheWayInButNotTheWayBack) {
+  Begin();
+  Offer(Keys(0, 5000, File(100)));
+  EXPECT_THAT(Said().why(), HasSubstr("propose it again with --accept"));
+  EndRollout();
+  Offer(Keys(0, 5000, File(100)), /*accept=*/true);
+  EXPECT_EQ(mirror().status().records, 5002);
+  scheduler_->Advance(kProven);
+  EndRollout();
+  EXPECT_TRUE(Taken());
+}
+
+TEST_F(MirrorTrial, ItEndsWithinAMinuteIfNoMemberCanRenewIt) {
+  Begin();
+  for (const bool reachable : {true, false}) {
+    member_is_stale_ = false;
+    Offer({{"/a/k", "new"}});
+    member_is_stale_ = true;
+    if (!reachable) {
+      RefuseAll();
+      Fail(line(), absl::UnavailableError("gone"));
+    }
+    scheduler_->Advance(absl::Seconds(50));
+    EXPECT_EQ(Value("/a/k"), "new") << "an election does not end it";
+    scheduler_->Advance(absl::Seconds(11));
+    EXPECT_EQ(Value("/a/k"), "old");
+  }
+}
+
+TEST_F(MirrorTrial, APushToOneOfItsKeysEndsItAtOnce) {
+  Begin();
+  Offer({{"/a/k", "new"}, {"/a/other", "new"}});
+  Commit({{"/a/k", "pushed"}}, absl::ZeroDuration());
+  EXPECT_TRUE(Taken());
+  scheduler_->Advance(absl::Seconds(10));
+  EXPECT_TRUE(Taken()) << "although the member still offers it";
+}
+
+TEST_F(MirrorTrial, ItSurvivesAReloadButNotARestoreOfTheStore) {
+  Begin();
+  Offer({{"/a/more", "new"}});
+  for (const bool restored : {false, true}) {
+    ++revision_;
+    if (restored) {
+      ++incarnation_;
+      offer_.Clear();
+    }
+    Fail(line(), absl::UnavailableError("gone"));
+    scheduler_->Advance(absl::Seconds(3));
+    EXPECT_EQ(Value("/a/more"), restored ? "none" : "new");
+  }
+}
+
+TEST_F(MirrorTrial, TheChangeNeverReachesTheDisk) {
+  KeepOnDisk();
+  Begin();
+  Offer({{"/a/k", "new"}});
+  Commit({{"/a/other", "changed meanwhile"}}, kProven);
+  mirror().MarkGood(revision_);
+  scheduler_->Advance(kProven);
+  RefuseAll();
+  Restart();
+  EXPECT_EQ(Value("/a/k"), "old");
+}
+
+TEST_F(MirrorTrial, ASuccessorReportsACrashAndDoesNotTryTheChangeAgain) {
+  KeepOnDisk();
+  Begin();
+  Offer({{"/a/k", "new"}});
+  const uint64_t predecessor = said_.mirrors(0).id();
+  CrashAndRestart();
+  EXPECT_EQ(Said().state(), TrialState::CRASHED);
+  EXPECT_EQ(Said().predecessor(), predecessor);
+  EXPECT_TRUE(Taken());
+  EndRollout();
+  Restart();
+  EXPECT_FALSE(mirror().follows_crashed_trial()) << "the marker goes with the rollout";
+}
+
+TEST_F(MirrorTrial, ACleanStopIsAFarewellAndNoCrash) {
+  KeepOnDisk();
+  Begin();
+  Offer({{"/a/k", "new"}});
+  Close();
+  EXPECT_TRUE(said_.leaving());
+  offer_.Clear();
+  GuardedTest::Begin();
+  EXPECT_EQ(said_.mirrors(0).trials_size(), 0);
+}
+
+TEST_F(MirrorTrial, MarkBadDropsTheTrial) {
+  Begin();
+  Offer({{"/a/k", "new"}});
+  for (int failures = 0; failures < 3; ++failures) mirror().MarkBad("errors rose");
+  scheduler_->Advance(kCheckedIn);
+  EXPECT_EQ(said_.mirrors(0).bad_revision(), 0) << "the committed data is not to blame";
+  EXPECT_EQ(Said().state(), TrialState::BAD);
+  EXPECT_EQ(Said().why(), "errors rose");
+  EXPECT_THAT(seen_, ElementsAre("old", "new", "old"));
+}
+
+TEST_F(MirrorTrial, MarkBadOfCommittedDataGoesBackToTheLastGoodDataWithItsAge) {
+  Begin();
+  rollouts_ = 1;
+  Commit({{"/a/k", "harmful"}}, absl::Seconds(20));
+  for (int failures = 0; failures < 3; ++failures) mirror().MarkBad("errors rose");
+  scheduler_->Advance(kCheckedIn);
+  EXPECT_EQ(said_.mirrors(0).bad_revision(), revision_);
+  EXPECT_EQ(Value("/a/k"), "old");
+  EXPECT_TRUE(mirror().fresh().superseded());
+  EXPECT_GE(mirror().fresh().MaxAge(), absl::Seconds(22));
+  Commit({{"/a/k", "repaired"}});
+  EXPECT_TRUE(Taken());
+}
+
+TEST_F(MirrorTrial, CredentialsAreNeverTriedAndNeverGoBack) {
+  Begin(Policy::FailClosedAfter(absl::Minutes(5)));
+  Offer({{"/a/k", "new"}});
+  EXPECT_THAT(said_.mirrors(0).unable(), HasSubstr("credentials"));
+  Commit({{"/a/k", "revoked"}});
+  mirror().MarkBad("by mistake");
+  scheduler_->Advance(kCheckedIn);
+  EXPECT_THAT(seen_, ElementsAre("old", "revoked"));
+}
+
+TEST_F(MirrorTrial, APolicyCanTurnTrialsOff) {
+  Begin(Policy::FailStatic().NoTrials());
+  Offer({{"/a/k", "new"}});
+  EXPECT_THAT(said_.mirrors(0).unable(), HasSubstr("turn trials off"));
+  EXPECT_TRUE(Taken());
+}
+
+TEST_F(MirrorTrial, WhateverHappensItEndsUpWithTheDataOfTheStore) {
+  KeepOnDisk();
+  Begin(RejectingBad().HoldIfDeletes(1));
+  base::Rng rng(1);
+  for (int round = 0; round < 300; ++round) {
+    const std::string value = "v" + std::to_string(round);
+    const Records change = {{"/a/k", rng.OneIn(5) ? "bad" : value},
+                            {"/a/x", store_.contains("/a/x") ? "" : value}};
+    Offer(change);
+    if (rng.OneIn(2)) Commit({{"/a/other", value}}, absl::Seconds(rng.Below(90)));
+    if (rng.OneIn(5)) Commit({{"/a/k", "pushed " + value}}, absl::Seconds(rng.Below(2)));
+    if (rng.OneIn(5)) Fail(line(), absl::UnavailableError("gone"));
+    scheduler_->Advance(absl::Seconds(3));
+    if (change[0].second != "bad" && rng.OneIn(2)) Commit(change, absl::Seconds(rng.Below(2)));
+    EndRollout();
+    ASSERT_TRUE(Taken()) << round;
+    ASSERT_FALSE(mirror().fresh().trial()) << round;
+  }
+  EXPECT_THAT(seen_, ::testing::Not(::testing::Contains("bad")));
+}
+
+}  // namespace
+}  // namespace holdfast::test

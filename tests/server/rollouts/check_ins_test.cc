@@ -1,0 +1,118 @@
+// What a member offers to the mirrors that check in, and whom it does not listen to.
+#include "server/rollouts/check_ins.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include <fmt/format.h>
+
+#include "tests/server/kv/kv_test_util.h"
+
+namespace holdfast::server::testing {
+namespace {
+
+class RolloutCheckIns : public ::testing::Test {
+ protected:
+  RolloutCheckIns() {
+    staged_.current = Parse<v1::Rollout>(
+        "id: 5 incarnation: 7 state: TRYING base_revision: 5 rule { step_ms: 60000 }");
+    staged_.changes =
+        std::make_shared<ChangeSet>(ChangeSet{{"/a/x/k", "new"}, {"/a/y/k", std::nullopt}});
+    staged_.chosen = {1};
+  }
+
+  v1::CheckInResponse CheckIn(const std::string& mirror) {
+    v1::CheckInResponse response;
+    CHECK_OK(table_.Take(state_, Parse<v1::CheckInRequest>(fmt::format("mirrors {{ {} }}", mirror)),
+                         visit_, &response));
+    return response;
+  }
+  v1::Census Census() const { return table_.TakeCensus(5, visit_.now); }
+
+  StagingState state_;
+  StagedPrefix& staged_ = state_.prefixes["/a/"];
+  CheckIns table_;
+  CheckIns::Visit visit_ = {.now = absl::Hours(1),
+                            .incarnation = 7,
+                            .may_read = [](std::string_view) { return absl::OkStatus(); }};
+};
+
+TEST_F(RolloutCheckIns, OnlyAChosenMirrorGetsTheChangeAndOnlyItsOwnKeys) {
+  EXPECT_EQ(CheckIn("id: 2 prefix: '/a/'").offers_size(), 0);
+  EXPECT_EQ(Text(CheckIn("id: 1 prefix: '/a/y/'").offers(0)),
+            R"(mirror: 1 rollout: 5 base_revision: 5 changes { key: "/a/y/k" deleted: true })");
+  EXPECT_EQ(CheckIn("id: 1 prefix: '/'").offers(0).changes_size(), 2);
+  EXPECT_EQ(CheckIn("id: 1 prefix: '/' trials { rollout: 5 }").offers(0).changes_size(), 0);
+}
+
+TEST_F(RolloutCheckIns, AMirrorThatHasNoKeyOfTheChangeDoesNotCount) {
+  CheckIn("id: 2 prefix: '/a/z/'");
+  EXPECT_EQ(Census().mirrors_size(), 0);
+}
+
+TEST_F(RolloutCheckIns, AStaleMemberRenewsNoTrial) {
+  visit_.age = absl::Seconds(10);
+  EXPECT_EQ(CheckIn("id: 1 prefix: '/a/'").valid_ms(), 50'000);
+  for (const auto age : {std::optional(absl::Seconds(11)), std::optional<absl::Duration>()}) {
+    visit_.age = age;
+    const v1::CheckInResponse response = CheckIn("id: 1 prefix: '/a/'");
+    EXPECT_EQ(response.valid_ms(), 0);
+    EXPECT_EQ(response.offers_size(), 0);
+  }
+}
+
+TEST_F(RolloutCheckIns, ARolloutFromABackupIsOfferedToNobody) {
+  visit_.incarnation = 8;
+  EXPECT_EQ(CheckIn("id: 1 prefix: '/a/'").offers_size(), 0);
+}
+
+TEST_F(RolloutCheckIns, AClientThatMayNotReadIsToldSoAndHasNoSay) {
+  visit_.may_read = [](std::string_view) { return absl::PermissionDeniedError("denied"); };
+  const v1::CheckInResponse response =
+      CheckIn("id: 1 prefix: '/a/' trials { rollout: 5 state: REJECTED }");
+  EXPECT_THAT(response.ignored(0).why(), ::testing::HasSubstr("only a client that may read /a/"));
+  EXPECT_EQ(response.offers_size(), 0);
+  EXPECT_EQ(Census().mirrors_size(), 0);
+}
+
+TEST_F(RolloutCheckIns, AMirrorThatWasNotChosenCannotFailATrial) {
+  CheckIn("id: 2 prefix: '/a/' trials { rollout: 5 state: REJECTED }");
+  EXPECT_EQ(Census().mirrors(0).state(), v1::Census::Mirror::UNABLE);
+}
+
+TEST_F(RolloutCheckIns, AFailureOutlastsACheckInThatWasDelayed) {
+  CheckIn("id: 1 prefix: '/a/' trials { rollout: 5 state: BAD why: 'a\\033[2Jb' }");
+  CheckIn("id: 1 prefix: '/a/' trials { rollout: 5 state: SERVING }");
+  EXPECT_EQ(Census().mirrors(0).state(), v1::Census::Mirror::BAD);
+  EXPECT_EQ(Census().mirrors(0).why().find('\033'), std::string::npos);
+}
+
+TEST_F(RolloutCheckIns, AFullTableFitsOneMessageAndStillHearsTheChosen) {
+  v1::CheckInRequest request;
+  request.set_name(std::string(1000, 'n'));
+  for (int i = 0; i < CheckIns::kMirrorsPerRequestMax; ++i) {
+    request.add_mirrors()->set_unable(std::string(1000, 'u'));
+  }
+  for (uint64_t id = 2; id < CheckIns::kMirrorsMax + 2000;) {
+    for (v1::MirrorCheckIn& mirror : *request.mutable_mirrors()) mirror.set_id(id++);
+    v1::CheckInResponse response;
+    ASSERT_TRUE(table_.Take(state_, request, visit_, &response).ok());
+  }
+  CheckIn("id: 1 prefix: '/a/'");
+  EXPECT_EQ(Census().mirrors_size(), CheckIns::kMirrorsMax + 1);
+  EXPECT_LT(Census().ByteSizeLong(), size_t{1} << 20);
+
+  request.add_mirrors();
+  v1::CheckInResponse response;
+  EXPECT_TRUE(absl::IsInvalidArgument(table_.Take(state_, request, visit_, &response)));
+  table_.Prune(StagingState());
+  EXPECT_EQ(Census().mirrors_size(), 0);
+}
+
+}  // namespace
+}  // namespace holdfast::server::testing

@@ -1,0 +1,330 @@
+// The steps and gates of a rollout, in virtual time.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <cstdint>
+#include <iterator>
+#include <set>
+
+#include "tests/server/rollouts/fleet_world.h"
+
+namespace holdfast::server::testing {
+namespace {
+
+using ::testing::HasSubstr;
+using Fate = FleetProcess::Reaction;
+using v1::Rollout;
+
+constexpr uint64_t kFleetSeeds = 10;
+
+TEST(RolloutController, AGoodChangeGoesToOneThenOnePercentThenTenPercent) {
+  FleetWorld world(1, "");
+  world.Add(1000);
+  for (const int exposed : {1, 10, 100}) {
+    world.Pass(absl::Seconds(30));
+    EXPECT_EQ(world.Exposed(), exposed);
+    EXPECT_EQ(world.progress().serving(), exposed);
+    EXPECT_EQ(world.progress().mirrors(), 1000);
+    world.Pass(absl::Seconds(30));
+  }
+  EXPECT_EQ(world.state(), Rollout::TRYING) << "each step lasts a full minute";
+  EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(30));
+  EXPECT_EQ(world.state(), Rollout::WATCHING);
+  EXPECT_EQ(world.Exposed(), 100);
+  EXPECT_EQ(absl::Trunc(world.RunWhile(Rollout::WATCHING), absl::Seconds(1)), absl::Minutes(5));
+  EXPECT_EQ(world.state(), Rollout::COMMITTED);
+}
+
+TEST(RolloutController, AStepThatAddsNoMirrorTakesNoTime) {
+  FleetWorld world(1, "");
+  world.Add(5);
+  EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(70));
+  EXPECT_EQ(world.state(), Rollout::WATCHING);
+  EXPECT_EQ(world.Exposed(), 1);
+}
+
+TEST(RolloutController, ARejectionHaltsWithinFiveSecondsAndNamesItsReason) {
+  for (uint64_t seed = 0; seed < kFleetSeeds; ++seed) {
+    FleetWorld world(seed, "");
+    world.Add(200, {.reaction = Fate::kRejects});
+    EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(5)) << seed;
+    EXPECT_EQ(world.rollout().outcome(), "service at 192.0.2.1 rejected it: too many features");
+    EXPECT_EQ(world.Exposed(), 1) << seed;
+  }
+}
+
+TEST(RolloutController, AChangeThatKillsSilentlyReachesTwoProcesses) {
+  for (uint64_t seed = 0; seed < kFleetSeeds; ++seed) {
+    for (const int seconds : {0, 20, 59}) {
+      FleetWorld world(seed, "");
+      world.Add(200, {.reaction = Fate::kDies, .dies_after = absl::Seconds(seconds)});
+      world.RunWhile(Rollout::TRYING);
+      EXPECT_THAT(world.rollout().outcome(), HasSubstr("2 mirrors went silent")) << seed;
+      EXPECT_EQ(world.Exposed(), 2) << seed;
+    }
+  }
+}
+
+TEST(RolloutController, ASuccessorReportsTheCrashSoOnlyOneProcessDies) {
+  FleetWorld world(1, "");
+  world.Add(200, {.reaction = Fate::kDiesAndRestarts});
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("crashed while it had the change"));
+  EXPECT_EQ(world.Count(&FleetProcess::crashed), 1);
+}
+
+TEST(RolloutController, TheOnlyMirrorDyingHaltsIt) {
+  FleetWorld world(1, "");
+  world.Add(1, {.reaction = Fate::kDies});
+  EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(20));
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("1 mirror went silent"));
+}
+
+TEST(RolloutController, OneAccidentOnlyBringsInAReplacement) {
+  FleetWorld world(1, "steps: '1'");
+  world.Add(20);
+  world.Pass(absl::Seconds(30));
+  world.FirstExposed().alive = false;
+  EXPECT_GE(world.RunWhile(Rollout::TRYING), absl::Minutes(1)) << "the next one serves it all";
+  EXPECT_EQ(world.state(), Rollout::WATCHING);
+  EXPECT_EQ(world.Exposed(), 2);
+}
+
+TEST(RolloutController, AChangeThatMakesProcessesExitInOrderReachesTwo) {
+  FleetWorld world(1, "");
+  world.Add(200);
+  while (world.state() == Rollout::TRYING) {
+    world.Pass(absl::Seconds(5));
+    for (FleetProcess& process : world.processes) {
+      if (process.alive && process.got_change) world.Leave(&process);
+    }
+  }
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("2 mirrors stopped soon after getting"));
+  EXPECT_EQ(world.Exposed(), 2);
+}
+
+TEST(RolloutController, ATenthOfTheChosenMayBeRedeployed) {
+  FleetWorld world(1, "steps: '50%'");
+  world.Add(200);
+  world.Pass(absl::Seconds(10));
+  int redeployed = 0;
+  for (FleetProcess& process : world.processes) {
+    if (process.got_change && ++redeployed <= 11) world.Leave(&process);
+  }
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world.state(), Rollout::WATCHING);
+}
+
+TEST(RolloutController, AMirrorThatMovesToAnotherMemberIsNotSilent) {
+  FleetWorld world(1, "steps: '10'");
+  world.Add(20);
+  for (int moves = 0; moves < 2; ++moves) {
+    world.Pass(absl::Seconds(10));
+    for (FleetProcess& process : world.processes) process.member = (process.member + 1) % 3;
+  }
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world.state(), Rollout::WATCHING) << world.rollout().outcome();
+  EXPECT_EQ(world.Exposed(), 10);
+}
+
+TEST(RolloutController, WithoutMirrorsItGivesUpAndSaysWhatToDo) {
+  FleetWorld world(1, "");
+  EXPECT_GE(world.RunWhile(Rollout::TRYING), absl::Minutes(10));
+  EXPECT_EQ(world.state(), Rollout::HALTED);
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("`holdfastctl canary`"));
+}
+
+TEST(RolloutController, AMirrorThatIsUnableIsNeverChosen) {
+  FleetWorld world(1, "give_up_ms: 20000");
+  FleetProcess unable;
+  unable.says.set_unable("an override is in force");
+  world.Add(3, unable);
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("cannot try it: an override is in force"));
+  EXPECT_EQ(world.Exposed(), 0);
+}
+
+TEST(RolloutController, ARuleCanTolerateFailures) {
+  for (const int invalids : {2, 3}) {
+    FleetWorld world(1, "steps: '100%' tolerate: 2");
+    world.Add(10);
+    world.Add(invalids, {.reaction = Fate::kRejects});
+    world.RunWhile(Rollout::TRYING);
+    EXPECT_EQ(world.state(), invalids == 2 ? Rollout::WATCHING : Rollout::HALTED);
+  }
+}
+
+TEST(RolloutController, StepsSelectByLabelAndByTheSiteOfTheMember) {
+  FleetWorld world(1, "steps: 'tier=test:all, site=site2:2'");
+  world.Add(3, {.labels = {{"tier", "test"}, {"site", "lab"}}});
+  world.Add(30);
+  world.Pass(absl::Seconds(30));
+  EXPECT_EQ(world.Exposed(), 3);
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world.Exposed(), 5);
+  EXPECT_EQ(world.Count([](const FleetProcess& process) {
+    return process.got_change && process.labels.empty() && process.member == 2;
+  }),
+            2);
+}
+
+TEST(RolloutController, AStepWhoseLabelNobodyHasIsNotSkipped) {
+  FleetWorld world(1, "steps: 'tier=tset:1, 10%' give_up_ms: 20000");
+  world.Add(10, {.labels = {{"tier", "test"}}});
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("with the label tier=tset"));
+  EXPECT_EQ(world.Exposed(), 0);
+}
+
+TEST(RolloutController, CanariesGoFirstAndDoNotStandInForServices) {
+  for (const Fate fate : {Fate::kRejects, Fate::kServes}) {
+    FleetWorld world(1, "steps: '1'");
+    world.Add(50);
+    world.Add(1, {.labels = {{"canary", "yes"}}, .reaction = fate});
+    world.RunWhile(Rollout::TRYING);
+    EXPECT_TRUE(world.processes.back().got_change);
+    EXPECT_EQ(world.Exposed(), fate == Fate::kRejects ? 1 : 2);
+  }
+}
+
+TEST(RolloutController, ACanaryThatComesLateStillHasItsSay) {
+  FleetWorld world(1, "steps: '1'");
+  world.Add(5);
+  world.Pass(absl::Seconds(30));
+  world.Add(1, {.labels = {{"canary", "yes"}}, .reaction = Fate::kRejects});
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world.state(), Rollout::HALTED);
+}
+
+TEST(RolloutController, ACanaryThatNeverAcceptsTheChangeIsNotPassedOver) {
+  FleetWorld world(1, "");
+  world.Add(5);
+  world.Add(1, {.labels = {{"canary", "yes"}}});
+  world.Pass(absl::Seconds(1));
+  world.processes.back().alive = false;
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("for a canary to accept the change"));
+  EXPECT_EQ(world.Exposed(), 0);
+}
+
+TEST(RolloutController, ACanaryAloneIsEnough) {
+  FleetWorld world(1, "");
+  world.Add(1, {.labels = {{"canary", "yes"}}});
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world.state(), Rollout::WATCHING);
+}
+
+TEST(RolloutController, TheDrawIsFair) {
+  std::set<int64_t> first;
+  for (uint64_t seed = 0; seed < 40; ++seed) {
+    FleetWorld world(seed, "");
+    world.Add(4);
+    world.Pass(absl::Seconds(5));
+    first.insert(std::distance(world.processes.begin(),
+                               std::ranges::find_if(world.processes, &FleetProcess::got_change)));
+  }
+  EXPECT_EQ(first, (std::set<int64_t>{0, 1, 2, 3}));
+}
+
+class WatchedRollout : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    world_.Add(200);
+    world_.RunWhile(Rollout::TRYING);
+    world_.Pass(absl::Seconds(10));
+    ASSERT_EQ(world_.state(), Rollout::WATCHING);
+  }
+  void Kill(int count) {
+    for (FleetProcess& process : world_.processes) {
+      if (process.alive && count-- > 0) process.alive = false;
+    }
+  }
+  Rollout::State End() {
+    world_.RunWhile(Rollout::WATCHING);
+    return world_.state();
+  }
+
+  FleetWorld world_{1, "step_ms: 1000"};
+};
+
+TEST_F(WatchedRollout, ARejectionOfTheCommitRevertsIt) {
+  v1::MirrorCheckIn& says = world_.processes.front().says;
+  says.mutable_rejection()->set_first_revision(FleetWorld::kCommittedAt);
+  says.mutable_rejection()->set_why("unknown field");
+  EXPECT_EQ(End(), Rollout::REVERTED);
+  EXPECT_THAT(world_.rollout().outcome(), HasSubstr("rejected it: unknown field"));
+}
+
+TEST_F(WatchedRollout, FailuresFromBeforeTheCommitDoNotRevertIt) {
+  world_.processes.front().says.mutable_rejection()->set_first_revision(FleetWorld::kRollout + 1);
+  world_.processes.back().says.set_bad_revision(FleetWorld::kCommittedAt - 1);
+  EXPECT_EQ(End(), Rollout::COMMITTED);
+}
+
+TEST_F(WatchedRollout, MarkBadRevertsIt) {
+  world_.processes.front().says.set_bad_revision(FleetWorld::kCommittedAt);
+  EXPECT_EQ(End(), Rollout::REVERTED);
+}
+
+TEST_F(WatchedRollout, OneMoreThanOnePercentMayVanish) {
+  Kill(3);
+  world_.Pass(absl::Minutes(1));
+  EXPECT_EQ(world_.state(), Rollout::WATCHING);
+  Kill(1);
+  EXPECT_EQ(End(), Rollout::REVERTED);
+}
+
+TEST_F(WatchedRollout, MirrorsThatVanishWithTheirMemberDoNotRevertIt) {
+  world_.member_is_up.at(1) = false;
+  EXPECT_EQ(End(), Rollout::COMMITTED);
+}
+
+TEST_F(WatchedRollout, AWaitingProposalShortensTheWatch) {
+  world_.proposal_waits = true;
+  EXPECT_LT(world_.RunWhile(Rollout::WATCHING), absl::Seconds(21));
+  EXPECT_EQ(world_.state(), Rollout::COMMITTED);
+}
+
+// Leaders change, members fail for a while, and processes come, leave and move.
+void Disturb(FleetWorld* world, const FleetProcess& like) {
+  base::Rng& rng = world->rng();
+  if (rng.Below(300) == 0) world->ChangeLeader();
+  if (rng.Below(200) == 0) {
+    world->member_is_up = {true, true, true};
+    world->member_is_up.at(rng.Below(3)) = rng.Below(2) == 0;
+  }
+  if (rng.Below(100) == 0) world->Add(1, like);
+  for (FleetProcess& process : world->processes) {
+    if (!process.alive) continue;
+    if (!world->member_is_up.at(process.member)) {
+      process.member = rng.Below(3);
+    } else if (!process.got_change && rng.Below(5000) == 0) {
+      world->Leave(&process);
+    }
+  }
+}
+
+TEST(RolloutController, OnABadDayAGoodChangeIsCommittedAndADeadlyOneNever) {
+  for (uint64_t seed = 0; seed < 10 * kFleetSeeds; ++seed) {
+    FleetWorld world(seed, "");
+    const FleetProcess like = {.reaction = static_cast<Fate>(seed % 4),
+                               .dies_after = absl::Seconds(world.rng().Below(55))};
+    world.Add(50, like);
+    const absl::Duration began = world.now();
+    while (world.state() == Rollout::TRYING) {
+      ASSERT_LT(world.now() - began, absl::Hours(1)) << seed;
+      Disturb(&world, like);
+      world.Tick();
+    }
+    if (like.reaction == Fate::kServes) {
+      EXPECT_EQ(world.state(), Rollout::WATCHING) << seed << ": " << world.rollout().outcome();
+      EXPECT_GE(world.now() - began, absl::Minutes(1)) << seed;
+      continue;
+    }
+    EXPECT_EQ(world.state(), Rollout::HALTED) << seed;
+    EXPECT_LE(world.Count(&FleetProcess::crashed), 2) << seed;
+  }
+}
+
+}  // namespace
+}  // namespace holdfast::server::testing

@@ -1,0 +1,164 @@
+#include "tests/server/rollouts/fleet_world.h"
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+
+#include "base/check.h"
+#include "tests/server/kv/kv_test_util.h"
+
+namespace holdfast::server::testing {
+
+using Reaction = FleetProcess::Reaction;
+using TrialReport = v1::MirrorCheckIn::Trial;
+
+FleetWorld::FleetWorld(uint64_t seed, const std::string& rule) : rng_(seed) {
+  v1::Rollout rollout;
+  rollout.set_id(kRollout);
+  rollout.set_prefix("/a/");
+  rollout.set_incarnation(kIncarnation);
+  rollout.set_state(v1::Rollout::TRYING);
+  *rollout.mutable_rule() =
+      CompleteRule(Parse<v1::Rule>("prefix: '/a/' staged: true " + rule)).value();
+  Store(rollout);
+}
+
+void FleetWorld::Store(const v1::Rollout& rollout) {
+  rollout_ = rollout;
+  staging_.prefixes["/a/"] = {.rule = rollout.rule(),
+                              .current = rollout,
+                              .waiting = std::nullopt,
+                              .changes = std::make_shared<ChangeSet>(ChangeSet{{"/a/k", "new"}}),
+                              .steps = ParseSteps(rollout.rule().steps()).value(),
+                              .chosen = {rollout.chosen().begin(), rollout.chosen().end()}};
+  // The next bookmark announces the new record.
+  for (FleetProcess& process : processes) {
+    process.next_check_in = std::min(process.next_check_in, now_ + kTick * rng_.Below(5));
+  }
+}
+
+void FleetWorld::Add(int count, const FleetProcess& like) {
+  for (int i = 0; i < count; ++i) {
+    FleetProcess& process = processes.emplace_back(like);
+    process.id = rng_.Next();
+    process.member = rng_.Below(members_.size());
+    process.next_check_in = now_ + kTick * rng_.Below(5);
+    process.says.set_revision(kRollout);
+  }
+}
+
+v1::CheckInResponse FleetWorld::CheckIn(const FleetProcess& process, bool leaving) {
+  v1::CheckInRequest request;
+  request.set_name("service");
+  request.set_leaving(leaving);
+  request.mutable_labels()->insert(process.labels.begin(), process.labels.end());
+  v1::MirrorCheckIn* const mirror = request.add_mirrors();
+  *mirror = process.says;
+  mirror->set_id(process.id);
+  mirror->set_prefix("/a/");
+  if (process.serving_since.has_value()) {
+    TrialReport* const trial = mirror->add_trials();
+    trial->set_rollout(kRollout);
+    trial->set_state(TrialReport::SERVING);
+    trial->set_served_ms(absl::ToInt64Milliseconds(now_ - *process.serving_since));
+  }
+  v1::CheckInResponse response;
+  CHECK_OK(members_.at(process.member)
+               .Take(staging_, request,
+                     {.now = now_,
+                      .peer = "192.0.2.1:1000",
+                      .site = "site" + std::to_string(process.member),
+                      .incarnation = kIncarnation,
+                      .may_read = [](std::string_view) { return absl::OkStatus(); }},
+                     &response));
+  return response;
+}
+
+void FleetWorld::Leave(FleetProcess* process) {
+  CheckIn(*process, /*leaving=*/true);
+  process->alive = false;
+}
+
+void FleetWorld::Run(FleetProcess* process) {
+  if (process->reaction >= Reaction::kDies && process->serving_since.has_value() &&
+      now_ - *process->serving_since >= process->dies_after) {
+    process->alive = false;
+    process->crashed = true;
+    if (process->reaction == Reaction::kDies) return;
+    FleetProcess successor = {.reaction = process->reaction};
+    TrialReport* const crash = successor.says.add_trials();
+    crash->set_rollout(kRollout);
+    crash->set_state(TrialReport::CRASHED);
+    crash->set_predecessor(process->id);
+    return Add(1, successor);
+  }
+  if (now_ < process->next_check_in || !member_is_up.at(process->member)) return;
+  const v1::CheckInResponse response = CheckIn(*process, /*leaving=*/false);
+  process->next_check_in = now_ + absl::Milliseconds(response.next_ms());
+  if (response.offers().empty()) process->serving_since.reset();
+  if (response.offers().empty() || response.offers(0).changes().empty()) return;
+  process->got_change = true;
+  process->next_check_in = now_;
+  if (process->reaction != Reaction::kRejects) {
+    process->serving_since = now_;
+    return;
+  }
+  TrialReport* const rejection = process->says.add_trials();
+  rejection->set_rollout(kRollout);
+  rejection->set_state(TrialReport::REJECTED);
+  rejection->set_why("too many features");
+}
+
+void FleetWorld::Control() {
+  ControllerRound round = {.now = now_, .proposal_waits = proposal_waits};
+  for (size_t member = 0; member < members_.size(); ++member) {
+    if (!member_is_up.at(member)) continue;
+    round.censuses[member + 1] = members_.at(member).TakeCensus(kRollout, now_);
+  }
+  RolloutDecision decision = Decide(rollout_, round, &memory_);
+  progress_ = decision.progress;
+  using Action = RolloutDecision::Action;
+  if (decision.action == Action::kWait) return;
+  decision.next.set_outcome(decision.why);
+  if (decision.action == Action::kCommit) decision.next.set_committed_revision(kCommittedAt);
+  const std::map<Action, v1::Rollout::State> states = {{Action::kUpdate, v1::Rollout::TRYING},
+                                                       {Action::kCommit, v1::Rollout::WATCHING},
+                                                       {Action::kHalt, v1::Rollout::HALTED},
+                                                       {Action::kRevert, v1::Rollout::REVERTED},
+                                                       {Action::kFinish, v1::Rollout::COMMITTED}};
+  decision.next.set_state(states.at(decision.action));
+  Store(decision.next);
+}
+
+void FleetWorld::Tick() {
+  now_ += kTick;
+  for (FleetProcess& process : processes) {
+    if (process.alive) Run(&process);
+  }
+  if (IsInProgress(rollout_)) Control();
+}
+
+void FleetWorld::Pass(absl::Duration time) {
+  for (const absl::Duration end = now_ + time; now_ < end;) Tick();
+}
+
+absl::Duration FleetWorld::RunWhile(v1::Rollout::State state) {
+  const absl::Duration began = now_;
+  while (rollout_.state() == state) {
+    CHECK_MSG(now_ - began < absl::Hours(2), "the rollout never ends");
+    Tick();
+  }
+  return now_ - began;
+}
+
+int FleetWorld::Count(const std::function<bool(const FleetProcess&)>& fits) const {
+  return static_cast<int>(std::ranges::count_if(processes, fits));
+}
+
+FleetProcess& FleetWorld::FirstExposed() {
+  const auto found = std::ranges::find_if(processes, &FleetProcess::got_change);
+  CHECK(found != processes.end());
+  return *found;
+}
+
+}  // namespace holdfast::server::testing

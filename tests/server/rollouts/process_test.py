@@ -1,0 +1,341 @@
+#!/usr/bin/env python3
+"""Staged rollouts on real members, with real agents, canaries and Python clients.
+
+process_test.py BUILD_DIR SOURCE_DIR [TEST...]
+(built: holdfastd, holdfastctl, holdfast-agent, holdfast_c)
+"""
+
+import signal
+import unittest
+
+from staged import Staged, holdfast  # first, because it sets the path
+
+from agents import main, once, prefix
+from calls import Refusal, base64_of, fetch
+from members import ENTRIES_KEPT, NEW, OLD, PATIENCE, eventually, old_program
+
+REFUSED, NOT_FOUND, USAGE = 5, 1, 2
+
+
+class Commands(Staged):
+    def test_a_good_change_is_invisible_until_one_revision_commits_it(self):
+        self.stage(size=3)
+        self.canary("grep -q . {}/a")
+        watch = self.store.watch("/config/")
+        script = "\nput /config/a new\nput /config/b new\n\n\n"
+        said = self.ctl("txn", "--staged", "--why", "ticket 7", given=script)
+        self.assertIn("committed at revision", said)
+        revision = int(self.rollout()["committed_revision"])
+        self.assertEqual(watch.events(revision),
+                         [(revision, "/config/a", "new"), (revision, "/config/b", "new")])
+        self.assertIn("ticket 7", self.ctl("history", "/config/"))
+        hashes = {one.call("maintenance/hashkv", revision=revision)["hash"]
+                  for one in self.members if once(lambda: self.has(one, revision))}
+        self.assertEqual(len(hashes), 1)
+
+    def test_a_plain_write_is_refused_with_what_to_do(self):
+        self.stage()
+        self.assertIn("put --staged", self.ctl("put", "/config/a", "new", code=REFUSED))
+        with self.refused("FAILED_PRECONDITION", "holdfast: /config/ is staged"):
+            self.store.put("/config/a", "new")
+        self.assertIn("not under a staged prefix",
+                      self.ctl("put", "--staged", "/other", "1", code=REFUSED))
+        self.assertIn("it is empty", self.ctl("put", "--push", "", "/config/a", "1", code=USAGE))
+        self.ctl("rule", "remove", "/config/")
+        self.store.put("/config/a", "new")
+
+    def test_the_plain_writes_of_an_etcd_client_can_become_a_proposal(self):
+        self.stage("--plain-writes=propose")
+        self.canary("true")
+        self.store.put("/config/a", "new")
+        self.assertEqual(self.stored(), "old")
+        self.ctl("rollout", "status", "/config/", "--wait")
+        self.assertEqual(self.stored(), "new")
+
+    def test_a_failed_check_halts_with_its_output_and_values_stay_data(self):
+        self.stage()
+        self.canary("! grep -r touch {}")
+        said = self.ctl("put", "--staged", "/config/$(touch x)", "`touch x`", code=REFUSED)
+        self.assertRegex(said, r"halted: holdfastctl canary .* rejected it: .*`touch x`")
+        self.assertIn("../../x", self.ctl("put", "--staged", "/config/../../x", "1", code=REFUSED))
+        self.assertFalse((self.folder / "x").exists())
+        metric = 'holdfast_rollout_last_failure_timestamp_seconds{prefix="/config/"}'
+        eventually(lambda: self.member.metrics()[metric] > 0)
+
+    def test_without_a_mirror_it_says_what_it_waits_for_and_a_push_is_recorded(self):
+        self.stage()
+        self.propose("new")
+        once(lambda: "`holdfastctl canary` does" in self.ctl("rollout", "status"))
+        self.ctl("rollout", "push", "/config/", code=USAGE)
+        self.ctl("rollout", "push", "/config/", "--why", "incident 1")
+        self.ctl("put", "/config/b", "1", "--push", "incident 2")
+        self.assertEqual(self.stored(), "new")
+        self.assertRegex(self.ctl("history", "/config/"), r"(?s)push.*incident 2.*push.*incident 1")
+        self.ctl("rollout", "status", "--id", "999", code=NOT_FOUND)
+
+    def test_two_proposals_at_once_are_rolled_out_one_after_the_other(self):
+        self.stage("--watch-time=0s", size=3)
+        self.canary("true")
+        both = [self.spawn("--endpoints", member.client, "put", "--staged", f"/config/{key}", "new")
+                for member, key in zip(self.members, "ab")]
+        self.assertEqual([one.wait(PATIENCE) for one in both], [0, 0])
+        self.assertEqual(self.store.get("/config/").values, {"/config/a": "new", "/config/b": "new"})
+
+    def test_halt_drops_a_trial_and_reverts_a_commit(self):
+        self.stage("--steps=1", "--step-time=1h")
+        self.propose("new")
+        self.assertIn("halted: stopped by", self.ctl("rollout", "halt", "/config/"))
+        self.propose("newer")
+        self.ctl("rollout", "next", "/config/")
+        self.await_state("watching")
+        self.assertEqual(self.stored(), "newer")
+        self.assertIn("reverted", self.ctl("rollout", "halt", "/config/", "--why", "errors"))
+        self.assertEqual(self.stored(), "old")
+        self.assertIn("no rollout", self.ctl("rollout", "halt", "/config/", code=REFUSED))
+        self.assertEqual([one["state"] for one in self.status("--past=5")["rollouts"]],
+                         ["reverted", "halted"])
+
+
+class Agents(Staged):
+    def test_a_trial_is_labelled_and_its_commit_is_an_ordinary_event(self):
+        self.stage("--steps=1", "--step-time=1h")
+        client = self.agent().client()
+        self.propose("new")
+        once(lambda: client.get("/config/a").value == "new")
+        self.assertEqual(client.get("/config/a").consistency, "trial")
+        strict = client.ask("Range", [("hasleader", "true")], key=b"/config/a")
+        self.assertEqual(strict.value, "old")
+        watch = client.watch("/config/", prev_kv=True)
+        self.ctl("rollout", "next", "/config/")
+        [event] = watch.next().events
+        self.assertEqual((event.prev_kv.value, event.kv.value), (b"old", b"new"))
+        once(lambda: client.get("/config/a").consistency == "linearizable")
+
+    def test_no_watcher_keeps_the_value_of_a_halted_trial(self):
+        self.stage("--step-time=1h")
+        agent = self.agent()
+        client = agent.client()
+        self.propose("new")
+        read = once(lambda: (answer := client.get("/config/a")).value == "new" and answer)
+        watch = client.watch("/config/", start_revision=read.revision + 1)
+        marked = fetch(agent.address, "/v3/holdfast/rollout/mark-bad",
+                       {"prefix": base64_of("/config/"), "why": "errors rose"})
+        self.assertEqual(marked.json["rollout"], str(self.rollout()["id"]))
+        self.assertGreater(watch.canceled().compact_revision, 0)
+        self.assertIn("marked it bad: errors rose", self.await_state("halted")["outcome"])
+        self.assertEqual(client.get("/config/a").value, "old")
+        late = client.watches()
+        late.ask("/config/", start_revision=read.revision + 1)
+        self.assertGreater(late.canceled().compact_revision, 0)
+
+    def test_its_check_rejects_a_change_and_a_strict_prefix_tries_none(self):
+        self.stage("--steps=100%")
+        strict = self.agent(prefix(strict=True))
+        self.agent(prefix(check=self.refusing_check()))
+        said = self.ctl("put", "--staged", "/config/a", "bad", code=REFUSED)
+        self.assertRegex(said, "agent-2 .* rejected it: .*no bad values")
+        self.assertNotIn("trial", strict.log)
+
+    def test_an_agent_that_is_killed_on_trial_halts_it_and_one_that_is_stopped_does_not(self):
+        self.stage("--step-time=1h")
+        agent = self.agent()
+        self.propose("new")
+        for end in (agent.stop, agent.kill):
+            once(lambda: agent.client().local("/config/a").value == "new")
+            self.assertEqual(self.rollout()["state"], "trying")
+            end()
+            agent.start()
+        self.assertIn("crashed while it had the change", self.await_state("halted")["outcome"])
+        self.assertEqual(agent.client().local("/config/a").value, "old")
+
+    def test_a_library_behind_an_agent_takes_part_itself(self):
+        self.stage("--steps=tier=app:1", "--step-time=1h")
+        agent = self.agent()
+        mirror = self.mirror(endpoints=[agent.address], labels={"tier": "app"})
+        self.propose("new")
+        eventually(lambda: mirror.get("/config/a").value == b"new")
+        self.assertEqual(agent.client().get("/config/a").value, "old")
+
+
+class Libraries(Staged):
+    def test_python_proposes_tries_marks_bad_and_pushes(self):
+        self.stage("--step-time=1h")
+        mirror = self.mirror()
+        with holdfast.Client(endpoints=[self.member.client]) as client:
+            rollout = client.propose({"/config/b": b"\0new"}, replace="/config/", why="swap")
+            eventually(lambda: mirror.get("/config/b").trial)
+            self.assertEqual([(one.key, one.value) for one in mirror.scan("/config/").entries],
+                             [(b"/config/b", b"\0new")])
+            self.assertEqual(mirror.status()["trial"], rollout)
+            mirror.mark_bad("errors rose")
+            self.assertIn("errors rose", self.await_state("halted")["outcome"])
+            self.assertEqual(mirror.get("/config/a").value, b"old")
+            with self.assertRaisesRegex(holdfast.Error, "needs a reason"):
+                client.push({"/config/a": "now"}, why="")
+            client.push({"/config/a": None, "/config/c": "now"}, why="incident")
+        self.assertEqual(self.store.get("/config/").values, {"/config/c": "now"})
+
+    def test_a_failure_after_the_commit_reverts_it_for_everyone(self):
+        self.stage("--steps=canary=yes:1")
+        self.canary("true")
+        mirror = self.mirror()
+        self.ctl("put", "--staged", "/config/a", "new")
+        eventually(lambda: mirror.get("/config/a").value == b"new")
+        mirror.mark_bad("errors rose")
+        self.assertIn("errors rose", self.await_state("reverted")["outcome"])
+        self.assertEqual(self.stored(), "old")
+        eventually(lambda: mirror.status()["refused_revision"] == 0)
+
+    def test_sigterm_without_a_handler_is_a_farewell(self):
+        self.stage("--step-time=1h")
+        service = self.service()
+        self.propose("new")
+        self.assertEqual(service.stdout.readline(), "new\n")
+        once(lambda: self.status()["progress"]["serving"] == 1)
+        once(lambda: self.catches(service, signal.SIGTERM))
+        service.terminate()
+        self.assertEqual(service.wait(PATIENCE), -signal.SIGTERM)
+        progress = self.status()["progress"]
+        self.assertEqual((progress["mirrors"], progress["silent"]), (0, 0))
+
+    def test_a_prefix_that_a_client_mirrors_as_credentials_cannot_be_staged(self):
+        self.found_store(3)
+        self.mirror(prefixes=[prefix("/keys/", policy="fail-closed", max_age="5m")], name="login")
+        once(lambda: "login" in self.ctl("clients"))
+        self.assertRegex(self.ctl("rule", "set", "/keys/", "--staged", code=REFUSED),
+                         "login.* a revocation must take effect at once")
+
+
+class BadDays(Staged):
+    def test_the_leader_is_killed_between_all_steps(self):
+        self.stage("--steps=1,2,3", "--step-time=2s", "--watch-time=2s", size=3)
+        mirrors = [self.mirror() for _ in range(4)]
+        self.propose("new")
+        for step in range(4):
+            once(lambda: self.rollout()["step"] >= step)
+            leader = once(self.leader)
+            leader.kill()
+            leader.start()
+        self.await_state("committed")
+        self.store = self.client(self.member.client)
+        [record] = once(lambda: self.store.get("/config/a")).body.kvs
+        self.assertEqual((record.value, record.version), (b"new", 2), "it was written once")
+        for mirror in mirrors:
+            eventually(lambda: not (read := mirror.get("/config/a")).trial and read.value == b"new")
+
+    def test_a_silent_member_delays_nothing_for_good(self):
+        self.stage(size=3)
+        next(one for one in self.members[1:] if one is not self.leader()).signal(signal.SIGSTOP)
+        self.endpoints = self.member.client
+        self.canary("true")
+        self.assertIn("committed", self.ctl("put", "--staged", "/config/a", "new"))
+
+    def test_the_survivor_shows_the_rollout_and_it_goes_on_with_the_quorum(self):
+        self.stage(size=3)
+        self.propose("new")
+        for member in self.members[1:]:
+            member.kill()
+        self.assertIn("trying", self.ctl("--timeout=1s", "rollout", "status"))
+        self.member.kill()
+        self.revive_store()
+        self.assertIn("put --staged", self.ctl("put", "/config/a", "1", code=REFUSED))
+        self.canary("true")
+        self.ctl("rollout", "status", "--wait")
+
+    def test_a_member_that_joins_by_snapshot_has_the_rules(self):
+        self.stage()
+        self.propose("new")
+        with holdfast.Client(endpoints=[self.member.client]) as client:
+            for _ in range(ENTRIES_KEPT + 300):
+                client.put("/filler", "")
+        late = self.add(learner=True)
+        late.start()
+        late.says("snapshot")
+        eventually(lambda: late.metrics().get('holdfast_rollout_step{prefix="/config/"}') == 1)
+        with self.assertRaises(Refusal):
+            self.store.put("/config/a", "1")
+        revision = self.store.put("/filler", "last")
+        once(lambda: self.has(late, revision))
+        self.assertEqual(*(one.call("maintenance/hashkv", revision=revision)["hash"]
+                           for one in self.members))
+
+    def test_a_restored_backup_keeps_the_rule_and_halts_the_rollout(self):
+        self.stage("--step-time=1h")
+        self.propose("new")
+        self.ctl("snapshot", "save", "backup")
+        self.member.kill()
+        self.member.data = self.folder / "restored"
+        self.ctl("snapshot", "restore", "backup", "--name=a", f"--data-dir={self.member.data}",
+                 self.everybody(), f"--initial-advertise-peer-urls={self.member.peer}")
+        self.revive_store()
+        self.assertIn("restored", self.await_state("halted")["outcome"])
+        self.assertIn("put --staged", self.ctl("put", "/config/a", "1", code=REFUSED))
+        self.assertEqual(self.stored(), "old")
+
+    def test_migrate_leaves_rules_out_and_says_so(self):
+        self.stage()
+        source = self.member.client
+        self.folder = self.folder / "target"
+        self.folder.mkdir()
+        self.found_store()
+        self.endpoints = self.member.client
+        said = self.ctl("migrate", "--from", source, "--until-caught-up", "--verify")
+        self.assertIn("holdfast/rules//config/ is not copied", said)
+        self.assertEqual(self.stored(), "old")
+        self.ctl("rule", "set", "/config/", "--staged")
+
+    def test_a_full_store_can_revert_but_takes_no_proposal(self):
+        self.stage("--steps=1", "--step-time=1h")
+        self.propose("new")
+        self.ctl("rollout", "next", "/config/")
+        self.await_state("watching")
+        self.member.call("maintenance/alarm", action="ACTIVATE", alarm="NOSPACE",
+                         memberID=self.member.id())
+        self.ctl("rollout", "halt", "/config/")
+        self.assertEqual(self.stored(), "old")
+        self.assertIn("space", self.ctl("put", "--staged", "/config/a", "1", code=REFUSED))
+
+    @unittest.skipUnless(OLD, "HOLDFAST_OLD_SERVER is not set")
+    def test_a_member_of_an_older_release_prevents_the_first_rule(self):
+        self.member, *_ = self.found(NEW, NEW, old_program(type(self)))
+        self.endpoints = self.member.client
+        self.assertIn("upgrade", self.ctl("rule", "set", "/config/", "--staged", code=REFUSED))
+        self.ctl("put", "/config/a", "1")
+
+
+class WithAuth(Staged):
+    ROOT, ANN, BOB = "--user=root:r", "--user=ann:a", "--user=bob:b"
+
+    def setUp(self):
+        super().setUp()
+        self.stage("--step-time=1h")
+        for line in ("user add root:r", "user add ann:a", "user add bob:b", "role add config",
+                     "role grant-permission config readwrite /config/ --prefix",
+                     "user grant-role ann config", "auth enable"):
+            self.ctl(*line.split())
+        self.login = [self.ROOT]
+        self.ctl(self.ANN, "put", "--staged", "--no-wait", "/config/a", "new", "--why=secret plan")
+
+    def test_a_proposer_who_loses_the_permission_loses_the_rollout(self):
+        self.ctl(self.ROOT, "user", "revoke-role", "ann", "config")
+        self.assertIn("its proposer, ann, may no longer", self.await_state("halted")["outcome"])
+
+    def test_each_command_needs_its_permission(self):
+        self.assertNotIn("secret", self.ctl(self.BOB, "rollout", "status"))
+        self.assertIn("denied", self.ctl(self.BOB, "rollout", "halt", "/config/", code=REFUSED))
+        self.assertIn("denied", self.ctl(self.ANN, "rule", "remove", "/config/", code=REFUSED))
+        for words in (("next",), ("push", "--why=now")):
+            said = self.ctl(self.ANN, "rollout", *words, "/config/", code=REFUSED)
+            self.assertIn("holdfast/push", said)
+        self.ctl(self.ROOT, "role", "grant-permission", "config", "write", "holdfast/push")
+        self.assertIn("committed", self.ctl(self.ANN, "rollout", "push", "/config/", "--why=now"))
+
+    def test_auth_and_the_rollout_survive_a_restart(self):
+        self.member.kill()
+        self.revive_store()
+        self.ctl("get", "/config/a", code=REFUSED)
+        self.assertEqual(self.rollout()["proposer"], "ann")
+
+
+if __name__ == "__main__":
+    main()

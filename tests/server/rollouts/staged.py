@@ -1,0 +1,109 @@
+"""A cluster whose prefix /config/ is staged, and the programs that take part in its rollouts."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+BUILD, SOURCE = (Path(argument).resolve() for argument in sys.argv[1:3])
+PYTHON_CLIENT = {"HOLDFAST_LIBRARY": str(BUILD / "client/libholdfast.so"),
+                 "PYTHONPATH": str(SOURCE / "client/python")}
+os.environ.update(PYTHON_CLIENT)
+sys.path += [str(SOURCE / "tests/agent"), PYTHON_CLIENT["PYTHONPATH"]]
+
+import agents  # noqa: E402
+import holdfast  # noqa: E402
+from members import PATIENCE  # noqa: E402
+
+# It prints each new value of /config/a, and has no signal handler.
+SERVICE = """
+import sys, time, holdfast
+client = holdfast.Client(endpoints=sys.argv[1:], prefixes=[
+    {"prefix": "/config/", "policy": "fail-static", "memory_only": True}])
+value = b"old"
+while True:
+    if (now := client.mirror("/config/").get("/config/a").value) != value:
+        print((value := now).decode(), flush=True)
+    time.sleep(0.01)
+"""
+
+
+class Staged(agents.AgentTest):
+    def setUp(self):
+        super().setUp()
+        self.endpoints, self.login = "", []
+
+    def stage(self, *options, size=1):
+        self.found_store(size)
+        self.store.put("/config/a", "old")
+        quick = [] if any("--step-time" in one for one in options) else ["--step-time=200ms"]
+        self.ctl("rule", "set", "/config/", "--staged", *quick, *options)
+
+    def run_program(self, command, variables, **streams):
+        process = self.enterContext(subprocess.Popen(
+            command, cwd=self.folder, env=agents.ENVIRONMENT | variables, text=True,
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, **streams))
+        self.addCleanup(process.kill)
+        return process
+
+    def spawn(self, *words):
+        endpoints = self.endpoints or ",".join(member.client for member in self.members)
+        timeout = [] if words[0].startswith("--timeout") else [f"--timeout={PATIENCE}s"]
+        return self.run_program(["holdfastctl", *timeout, *words],
+                                {"HOLDFAST_ENDPOINTS": endpoints}, stderr=subprocess.STDOUT)
+
+    def ctl(self, *words, code=0, given=""):
+        process = self.spawn(*words)
+        said = process.communicate(given, PATIENCE)[0]
+        self.assertEqual(process.returncode, code, f"{words}\n{said}")
+        return said
+
+    def canary(self, check):
+        lines = self.spawn("canary", "/config/", "--check", check).stdout
+        self.assertTrue(any("Waiting for changes" in line for line in iter(lines.readline, "")))
+
+    def mirror(self, **options):
+        options = {"endpoints": [member.client for member in self.members],
+                   "prefixes": [agents.prefix(policy="fail-static")], **options}
+        for one in options["prefixes"]:
+            one["memory_only"] = True
+        client = self.enterContext(holdfast.Client(**options))
+        return client.mirror(options["prefixes"][0]["prefix"])
+
+    def service(self):
+        return self.run_program([sys.executable, "-c", SERVICE, self.member.client], PYTHON_CLIENT)
+
+    @staticmethod
+    def catches(process, signal):
+        mask = re.search(r"SigCgt:\s*(\w+)", Path(f"/proc/{process.pid}/status").read_text())[1]
+        return int(mask, 16) >> (signal - 1) & 1
+
+    def propose(self, value):
+        self.ctl("put", "--staged", "--no-wait", "/config/a", value)
+
+    def status(self, *options):
+        said = self.ctl(*self.login, "-w", "json", "rollout", "status", "/config/", *options)
+        return json.loads(said[said.index("{"):])["prefixes"][0]
+
+    def rollout(self):
+        return self.status()["rollouts"][0]
+
+    def await_state(self, state):
+        def reached():
+            rollout = self.rollout()
+            self.assertIn(rollout["state"], ("waiting", "trying", "watching", state), rollout)
+            return rollout["state"] == state and rollout
+
+        return agents.once(reached)
+
+    def stored(self):
+        return self.store.get("/config/a").value
+
+    def leader(self):
+        return next((one for one in self.members if one.status().get("leader") == one.id()), None)
+
+    @staticmethod
+    def has(member, revision):
+        return int(member.status()["header"]["revision"]) >= revision
