@@ -305,11 +305,17 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
           .raise_level = [this](auto done) { auth_->RaiseLevel(std::move(done)); },
           .on_fatal = on_fatal},
       ids, node, machine, pipeline, admission));
+  const auto check_staging_level = [this, members](auto done) {
+    if (config_.use_segments) {
+      return members->CheckLevelIsKnown(kStagingLevel, Consent::kAll, std::move(done));
+    }
+    std::move(done)(absl::FailedPreconditionError(
+        "holdfast: a rule would prevent the downgrade that --store-format 2 keeps possible; "
+        "nothing was changed: remove that flag from every member first"));
+  };
   add(std::make_unique<Rollouts>(
-      RolloutsService::Options{.site = config_.site,
-                               .check_level = std::bind_front(&Members::CheckLevelIsKnown, members,
-                                                              kStagingLevel, Consent::kAll),
-                               .on_fatal = on_fatal},
+      RolloutsService::Options{
+          .site = config_.site, .check_level = check_staging_level, .on_fatal = on_fatal},
       std::bind_front(&ClientTable::FindRevocations, mirrors->client_table()), ids, node, machine,
       pipeline, admission, messenger_.get(), board));
   add(std::make_unique<Leases>(

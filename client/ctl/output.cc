@@ -34,6 +34,7 @@ json ToJson(const Freshness& fresh) {
               {"revision", fresh.revision()}};
   out["age_seconds"] =
       age == absl::InfiniteDuration() ? json(nullptr) : json(absl::ToDoubleSeconds(age));
+  if (fresh.trial()) out["trial"] = true;
   return out;
 }
 

@@ -55,13 +55,22 @@ bool LiesUnder(const storage::KeySpan& keys, std::string_view prefix) {
 // Without rules these keys are empty, so a deletion of all keys works again.
 absl::Status CheckNotReserved(const Command& command, const RuleTable& rules) {
   std::string_view reserved;
+  bool in_range = false;
   ForEachWrite(command, [&](const storage::KeySpan& keys) {
     if (keys.kind != storage::KeySpan::Kind::kSingle && rules.rules().empty()) return;
     for (const std::string_view kind : kStagingKeys) {
-      if (TouchesPrefix(keys, kind)) reserved = kind;
+      if (!TouchesPrefix(keys, kind)) continue;
+      reserved = kind;
+      in_range = !keys.begin.starts_with(kind);
     }
   });
   if (reserved.empty()) return absl::OkStatus();
+  if (in_range) {
+    return absl::FailedPreconditionError(fmt::format(
+        "holdfast: the range includes {}, which is reserved for staged rollouts; nothing "
+        "was deleted: delete less, or first use `holdfastctl rule remove` for each rule",
+        reserved));
+  }
   return absl::FailedPreconditionError(
       fmt::format("holdfast: {} is reserved for staged rollouts; nothing was written: use "
                   "`holdfastctl rule` and `holdfastctl rollout`",

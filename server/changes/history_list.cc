@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "server/apply/staging_keys.h"
 #include "server/changes/moments.h"
 
 namespace holdfast::server {
@@ -149,13 +150,14 @@ void CollectFromKeys(Search* search, const KeyScope& scope, int64_t before,
   look_up_all();
 }
 
-// An accept and an abandon change no key of the prefix. Their marks stand for them.
+// An accept, an abandon and a rule change no key of the prefix. Their marks stand for them.
 void CollectMarks(Search* search, const KeyScope& scope, int64_t before, NewestRevisions* newest) {
   const storage::MvccStore::View& view = search->view();
   const auto collect = [&](const std::string& marks, command::v1::Note::Kind kind) {
     const auto add = [&](const EventView& event) {
       // The accept that pushes an old mark out is of another prefix.
-      if (event.revision < before && event.is_delete == (kind == command::v1::Note::ABANDON)) {
+      if (event.revision < before && !(event.is_delete && kind == command::v1::Note::ACCEPT) &&
+          (event.is_delete || kind != command::v1::Note::ABANDON)) {
         const auto note = NoteAt(view, event.revision);
         if (!search->Keep(note.status())) return false;
         if (note->has_value() && (*note)->kind() == kind) newest->Add(event);
@@ -170,6 +172,7 @@ void CollectMarks(Search* search, const KeyScope& scope, int64_t before, NewestR
   };
   collect(AcceptedKey(scope.prefix()), command::v1::Note::ACCEPT);
   collect(RepairKey(scope.prefix()), command::v1::Note::ABANDON);
+  collect(RuleKey(scope.prefix()), command::v1::Note::RULE);
 }
 
 absl::Status CheckNumber(std::string_view name, int64_t number, int64_t max) {

@@ -70,6 +70,10 @@ absl::Status FromStoreError(const absl::Status& error, bool is_write) {
   if (absl::IsResourceExhausted(error)) return HttpError(429, why);
   if (absl::IsInvalidArgument(error)) return BadRequest(why);
   if (!is_write) return HttpError(503, fmt::format("the store cannot be read ({})", why));
+  // Clients retry a 503, and this refusal lasts.
+  if (absl::IsFailedPrecondition(error) && absl::StrContains(error.message(), " is staged, ")) {
+    return BadRequest(why);
+  }
   if (absl::IsFailedPrecondition(error) || error == server::ErrNoLeader() ||
       why.starts_with("holdfast: not sent")) {
     return HttpError(503, fmt::format("the write was not done ({})", why));

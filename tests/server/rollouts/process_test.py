@@ -41,7 +41,9 @@ class Commands(Staged):
         self.assertIn("not under a staged prefix",
                       self.ctl("put", "--staged", "/other", "1", code=REFUSED))
         self.assertIn("it is empty", self.ctl("put", "--push", "", "/config/a", "1", code=USAGE))
-        self.ctl("rule", "remove", "/config/")
+        self.assertIn("rule remove", self.ctl("del", "", "--prefix", code=REFUSED))
+        self.ctl("rule", "remove", "/config/", "--why", "too slow")
+        self.assertRegex(self.ctl("history", "/config/"), "rule  from .*\n    why: too slow")
         self.store.put("/config/a", "new")
 
     def test_the_plain_writes_of_an_etcd_client_can_become_a_proposal(self):
@@ -99,10 +101,13 @@ class Commands(Staged):
 class Agents(Staged):
     def test_a_trial_is_labelled_and_its_commit_is_an_ordinary_event(self):
         self.stage("--steps=1", "--step-time=1h")
-        client = self.agent().client()
+        agent = self.agent()
+        client = agent.client()
         self.propose("new")
         once(lambda: client.get("/config/a").value == "new")
         self.assertEqual(client.get("/config/a").consistency, "trial")
+        said = self.ctl("--endpoints", agent.address, "-w", "json", "get", "/config/a")
+        self.assertIn('"trial":true', said)
         strict = client.ask("Range", [("hasleader", "true")], key=b"/config/a")
         self.assertEqual(strict.value, "old")
         watch = client.watch("/config/", prev_kv=True)
@@ -130,7 +135,7 @@ class Agents(Staged):
 
     def test_its_check_rejects_a_change_and_a_strict_prefix_tries_none(self):
         self.stage("--steps=100%")
-        strict = self.agent(prefix(strict=True))
+        strict = self.agent(prefix(linearizable="strict"))
         self.agent(prefix(check=self.refusing_check()))
         said = self.ctl("put", "--staged", "/config/a", "bad", code=REFUSED)
         self.assertRegex(said, "agent-2 .* rejected it: .*no bad values")
@@ -212,7 +217,7 @@ class BadDays(Staged):
         mirrors = [self.mirror() for _ in range(4)]
         self.propose("new")
         for step in range(4):
-            once(lambda: self.rollout()["step"] >= step)
+            once(lambda: (now := self.rollout())["step"] >= step or now["state"] != "trying")
             leader = once(self.leader)
             leader.kill()
             leader.start()
@@ -294,6 +299,10 @@ class BadDays(Staged):
         self.ctl("rollout", "halt", "/config/")
         self.assertEqual(self.stored(), "old")
         self.assertIn("space", self.ctl("put", "--staged", "/config/a", "1", code=REFUSED))
+
+    def test_a_member_that_keeps_the_way_back_open_refuses_the_first_rule(self):
+        self.found_store(1, "--store-format=2")
+        self.assertIn("--store-format 2", self.ctl("rule", "set", "/a/", "--staged", code=REFUSED))
 
     @unittest.skipUnless(OLD, "HOLDFAST_OLD_SERVER is not set")
     def test_a_member_of_an_older_release_prevents_the_first_rule(self):

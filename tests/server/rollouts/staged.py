@@ -1,5 +1,6 @@
 """A cluster whose prefix /config/ is staged, and the programs that take part in its rollouts."""
 
+import importlib.util
 import json
 import os
 import re
@@ -11,11 +12,16 @@ BUILD, SOURCE = (Path(argument).resolve() for argument in sys.argv[1:3])
 PYTHON_CLIENT = {"HOLDFAST_LIBRARY": str(BUILD / "client/libholdfast.so"),
                  "PYTHONPATH": str(SOURCE / "client/python")}
 os.environ.update(PYTHON_CLIENT)
-sys.path += [str(SOURCE / "tests/agent"), PYTHON_CLIENT["PYTHONPATH"]]
+sys.path.append(str(SOURCE / "tests/agent"))
 
 import agents  # noqa: E402
-import holdfast  # noqa: E402
 from members import PATIENCE  # noqa: E402
+
+# Under another name, because the generated messages are in a package `holdfast` too.
+_spec = importlib.util.spec_from_file_location("holdfast_client",
+                                               SOURCE / "client/python/holdfast/__init__.py")
+holdfast = sys.modules[_spec.name] = importlib.util.module_from_spec(_spec)
+_spec.loader.exec_module(holdfast)
 
 # It prints each new value of /config/a, and has no signal handler.
 SERVICE = """
