@@ -189,6 +189,17 @@ groups:
           summary: "clients of {{ $labels.job }} have rejected an update"
           runbook: docs/run/monitor.md#holdfastmirrorsrefuse
 
+      # Every member exports the same time, unless it lags, so the newest one counts. It is 0 if no
+      # rollout of the prefix has ever failed.
+      - alert: HoldfastRolloutFailed
+        expr: |
+          time() - max by (job, prefix) (
+            holdfast_rollout_last_failure_timestamp_seconds{job=~".*holdfast.*"} > 0) < 15 * 60
+        labels: {severity: warning}
+        annotations:
+          summary: "a rollout of {{ $labels.prefix }} in {{ $labels.job }} was halted or reverted"
+          runbook: docs/run/monitor.md#holdfastrolloutfailed
+
       # Two weeks cover a holiday. Lower the threshold if you use short-lived certificates.
       - alert: HoldfastCertificateEnds
         expr: holdfast_tls_expiry_seconds{job=~".*holdfast.*"} < 14 * 86400

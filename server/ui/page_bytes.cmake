@@ -1,6 +1,6 @@
 # Writes the source that page_bytes.h declares:  cmake -DPAGE=FOLDER -DOUTPUT=FILE -P page_bytes.cmake
-set(names kPageHtml kPageCss kPageScript)
-set(files index.html ui.css ui.js)
+set(names kPageHtml kPageCss kPageScript kPageRolloutsScript)
+set(files index.html ui.css ui.js rollouts.js)
 string(REPEAT "...." 24 line)
 set(source "#include \"server/ui/page_bytes.h\"\n\nnamespace holdfast::server {\n")
 foreach(name file IN ZIP_LISTS names files)
@@ -10,6 +10,6 @@ foreach(name file IN ZIP_LISTS names files)
   # Every byte as an escape, so that none can end the literal or lengthen the escape before it.
   string(REGEX REPLACE "(..)" "\\\\x\\1" text "${hex}")
   string(REGEX REPLACE "(${line})" "\\1\"\n    \"" text "${text}")
-  string(APPEND source "\nconstinit const std::string_view ${name}(\n    \"${text}\", ${size});\n")
+  string(APPEND source "\nextern constinit const std::string_view ${name}(\n    \"${text}\", ${size});\n")
 endforeach()
 file(WRITE ${OUTPUT} "${source}\n}  // namespace holdfast::server\n")

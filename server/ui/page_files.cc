@@ -7,6 +7,9 @@
 #include "server/ui/page_bytes.h"
 
 namespace holdfast::server {
+
+extern const std::string_view kPageRolloutsScript;  // page_bytes.cmake
+
 namespace {
 
 constexpr int kMovedForGood = 301;
@@ -23,6 +26,7 @@ constexpr PageFile kPageFiles[] = {
     {kHome, "text/html; charset=utf-8", &kPageHtml},
     {"/ui/ui.css", "text/css; charset=utf-8", &kPageCss},
     {"/ui/ui.js", "text/javascript; charset=utf-8", &kPageScript},
+    {"/ui/rollouts.js", "text/javascript; charset=utf-8", &kPageRolloutsScript},
 };
 
 // Page U3.

@@ -1,16 +1,17 @@
-// The types of page/ui.js. They stand here so that the page does not carry them.
+// The types of page/*.js. They stand here so that the page does not carry them.
 
 type Bytes = string;  // one character a byte, as atob() gives them
 type Child = Node | string | false | 0 | null | undefined | Child[];
 type Props = Record<string, string | boolean | undefined | (() => unknown)>;
 
-/** What the address says behind its #. With neither `keys` nor `key`, the cluster is shown. */
+/** What the address says behind its #. Without `keys`, `key` or `rollouts`, it is the cluster. */
 interface Place {
   keys?: Bytes;     // a prefix
   from?: Bytes;     // the first key of the page
   to?: Bytes;       // the end of a range that is no prefix
   key?: Bytes;
   before?: string;  // the history below this revision
+  rollouts?: Bytes;  // a prefix; empty: all staged prefixes
 }
 
 /** What a preview adds to the dry run that it shows. */
@@ -18,6 +19,13 @@ interface PreviewOptions {
   intro?: Child;     // shown above the plan
   seen?: Int64;      // the revision at which `intro` was read: no later write is overwritten
   consent?: string;  // the label of a box that must be ticked before anything is written
+}
+
+/** A button that steers a rollout. */
+interface Order {
+  label: string;
+  action: 'HALT' | 'NEXT' | 'PUSH';
+  effect: Child;  // shown before it is confirmed
 }
 
 /** A line of a diff: ' ', '-' or '+', and its text. */
@@ -91,3 +99,21 @@ interface Restored extends Answer, Diff {
   to_revision: Int64, to_note?: Note, revision?: Int64, unfinished?: Repair, parts?: Int64,
   changed_since?: Int64, conflicts?: {key: Base64, revision: Int64, note?: Note}[],
 }
+
+interface Rule {
+  prefix: Base64, steps: string, step_ms?: Int64, watch_ms?: Int64, give_up_ms?: Int64,
+  tolerate?: number, propose_plain_writes?: boolean,
+}
+interface Rollout {
+  id: Int64, prefix: Base64, state?: string, proposer?: string, from?: string, why?: string,
+  proposed_ms?: Int64, keys?: Int64, bytes?: Int64, scope?: Base64, accept?: boolean,
+  plain?: boolean, base_revision?: Int64, step?: number, committed_revision?: Int64,
+  reverted_revision?: Int64, outcome?: string, changed_ms?: Int64,
+}
+interface RolloutProgress {
+  steps?: number, step?: string, mirrors?: Int64, unable?: Int64, serving?: Int64, failed?: Int64,
+  silent?: Int64, left_ms?: Int64, waiting_for?: string, notes?: string[],
+}
+interface StagedPrefix { rule: Rule, rollouts?: Rollout[], progress?: RolloutProgress }
+interface RolloutStatus extends Answer { prefixes?: StagedPrefix[] }
+interface Steered extends Answer { rollout: Rollout }

@@ -79,7 +79,8 @@ class Alerts(unittest.TestCase):
         """The rules of 0.12.0 and before link to docs/operations.md."""
         forwards = dict(re.findall(r'<a id="([\w-]+)"></a>\s*\[.*?\]\((.*?)\)',
                                    read("docs/operations.md")))
-        added_later = {"HoldfastClockWrong", "HoldfastLinkCut", "HoldfastSiteHoldsQuorum"}
+        added_later = {"HoldfastClockWrong", "HoldfastLinkCut", "HoldfastRolloutFailed",
+                       "HoldfastSiteHoldsQuorum"}
         for alert in (one for one in deployed.alerts(SOURCE) if one["alert"] not in added_later):
             with self.subTest(alert["alert"]):
                 self.assertEqual(f"docs/{forwards.get(alert['alert'].lower())}",

@@ -67,6 +67,7 @@ tests:
       - {alertname: HoldfastConnectionsTurnedAway, eval_time: 33m}
       - {alertname: HoldfastMirrorsStale, eval_time: 33m}
       - {alertname: HoldfastMirrorsRefuse, eval_time: 33m}
+      - {alertname: HoldfastRolloutFailed, eval_time: 33m}
 
   - interval: 1m
     name: an etcd beside it is none of our business
@@ -290,6 +291,26 @@ tests:
             exp_annotations:
               summary: "clients of holdfast have rejected an update"
               runbook: docs/run/monitor.md#holdfastmirrorsrefuse
+
+  - interval: 1m
+    name: two rollouts of one prefix fail, and one member lags
+    input_series:
+      - {series: 'holdfast_rollout_last_failure_timestamp_seconds{job="holdfast", instance="a", prefix="/config/"}', values: '0x4 290x24 1790x10'}
+      - {series: 'holdfast_rollout_last_failure_timestamp_seconds{job="holdfast", instance="b", prefix="/config/"}', values: '0x4 290x24 1790x10'}
+      - {series: 'holdfast_rollout_last_failure_timestamp_seconds{job="holdfast", instance="c", prefix="/config/"}', values: '0x4 290x35'}
+      - {series: 'holdfast_rollout_last_failure_timestamp_seconds{job="holdfast", instance="a", prefix="/flags/"}', values: '0x40'}
+    alert_rule_test:
+      - {alertname: HoldfastRolloutFailed, eval_time: 4m}
+      - alertname: HoldfastRolloutFailed
+        eval_time: 5m
+        exp_alerts: &rollout_failed
+          - exp_labels: {severity: warning, job: holdfast, prefix: /config/}
+            exp_annotations:
+              summary: "a rollout of /config/ in holdfast was halted or reverted"
+              runbook: docs/run/monitor.md#holdfastrolloutfailed
+      - {alertname: HoldfastRolloutFailed, eval_time: 19m, exp_alerts: *rollout_failed}
+      - {alertname: HoldfastRolloutFailed, eval_time: 20m}
+      - {alertname: HoldfastRolloutFailed, eval_time: 30m, exp_alerts: *rollout_failed}
 
   - interval: 1m
     name: a certificate that ends, and a new one that cannot be used

@@ -111,6 +111,11 @@ class Deployed(unittest.TestCase):
         members = self.start("--auto-tls", "--listen-metrics-urls=https://127.0.0.1:0")
         for member in members:
             member.wait_for("/readyz")
+        # The metrics of rollouts have a series only for a staged prefix.
+        rule = json.dumps({"rule": {"prefix": "L2Mv", "staged": True}})
+        self.assertEqual(members[0].get("/v3/holdfast/rollout/set-rule", rule)[0], 200)
+        # A member updates them in the background, and before it reports the status.
+        self.assertEqual(members[0].get("/v3/holdfast/rollout/status", "{}")[0], 200)
         pages = ""
         for member in members:
             for alarm in ("NOSPACE", "CORRUPT"):  # told only while in force

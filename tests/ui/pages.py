@@ -2,6 +2,7 @@
 
 import base64
 import json
+import os
 import subprocess
 import sys
 from contextlib import closing
@@ -71,12 +72,38 @@ class Member(members.Member):
                link: str = "live", token: str = "") -> None:
         """As a mirror does, but with whatever the test wants it to say. The call has no path in the JSON gateway."""
         request = message(f"{client:016x}", name, "test", message(prefix, link, revision, refused, why, "mirror"))
+        self._grpc("Mirror/Report", request, token)
+
+    def check_in(self, mirror: int, name: str, prefix: Text, unable: str = "") -> None:
+        """As a mirror does during a rollout. It counts as alive for a few seconds."""
+        # Field 1 is a fixed64, which message() cannot write.
+        fields = b"\x09" + mirror.to_bytes(8, "little") + message("", prefix, 1, unable)[2:]
+        self._grpc("Rollouts/CheckIn", message(name, message("label", "value"), fields))
+
+    def _grpc(self, method: str, request: bytes, token: str = "") -> None:
         done = subprocess.run(
             ["curl", "-sSi", "--noproxy", "*", "--http2-prior-knowledge", "-H", "content-type: application/grpc",
              "-H", "te: trailers", "-H", f"token: {token}", "--data-binary", "@-",
-             f"http://{self.client}/holdfast.v1.Mirror/Report"],
+             f"http://{self.client}/holdfast.v1.{method}"],
             input=b"\0" + len(request).to_bytes(4, "big") + request, capture_output=True, timeout=PATIENCE)
         assert b"grpc-status: 0" in done.stdout, done
+
+    def stage(self, prefix: Text, token: str = "", **rule) -> None:
+        """By default, no step ends while a test runs."""
+        self.call("holdfast/rollout/set-rule", token, rule={"prefix": b64(prefix), "staged": True, "step_ms": 600_000, **rule})
+
+    def propose(self, changes: dict[Text, Text | None], why: str = "", token: str = "") -> int:
+        """Returns the id of the rollout. None deletes."""
+        listed = [{"key": b64(key), **({"deleted": True} if value is None else {"value": b64(value)})} for key, value in changes.items()]
+        return int(self.call("holdfast/rollout/propose", token, changes=listed, why=why)["id"])
+
+    def steer(self, prefix: Text, action: str, why: str = "", token: str = "") -> None:
+        self.call("holdfast/rollout/steer", token, prefix=b64(prefix), action=action, why=why)
+
+    def rollout(self, number: int, token: str = "") -> dict:
+        prefixes = self.call("holdfast/rollout/status", token, id=number)["prefixes"]
+        [found] = [rollout for staged in prefixes for rollout in staged.get("rollouts", [])]
+        return found
 
     def add_user(self, name: str, role: str, *permissions: dict) -> None:
         """Its password is its name, backwards."""
@@ -107,6 +134,13 @@ class Pages(members.Cluster):
         self.settle()
         return self.members[0]
 
+    def canary(self, prefix: str, check: str = "true", *flags: str) -> None:
+        """A real mirror, until the test ends."""
+        canary = self.enterContext(subprocess.Popen(
+            [members.NEW.with_name("holdfastctl"), "--endpoints", self.members[0].client, *flags, "canary", prefix, "--check", check],
+            env={"PATH": os.defpath, "TMPDIR": str(self.folder)}, stdout=subprocess.DEVNULL))
+        self.addCleanup(canary.kill)
+
     def visit(self, **place: Text) -> None:
         self.tab.go(f"http://{self.members[0].client}/ui/#" + "&".join(f"{name}={quote(at)}" for name, at in place.items()))
 
@@ -120,3 +154,7 @@ class Pages(members.Cluster):
 
 def entry(revision: int) -> str:
     return f'#history li[data-id="{revision}"]'
+
+
+def rollout(number: int) -> str:
+    return f'#view li[data-id="{number}"]'

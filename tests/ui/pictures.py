@@ -10,7 +10,7 @@ from contextlib import closing
 from pathlib import Path
 
 from chromium import Tab
-from pages import Pages, entry
+from pages import Pages, entry, rollout
 
 IMAGES = Path(sys.argv[3]) if sys.argv[3:] else Path(__file__).resolve().parents[2] / "docs/images"
 LOADS = 21
@@ -65,6 +65,28 @@ class Pictures(Pages):
         tab.sees("Reason", "dialog")
         tab.type("the sale is over")
         self.shoot("undo", "light", 620)
+
+    def test_picture_of_rollouts(self):
+        tab, member = self.tab, self.start("node1")
+        for name in ("root", "deploy", "oncall"):
+            member.call("auth/user/add", name=name, password=name[::-1])
+            member.call("auth/user/grant", user=name, role="root")
+        member.call("auth/enable")
+        deploy, key = member.token("deploy"), "/config/edge/limits"
+        member.write({key: limits(100, 50)}, "first import", deploy)
+        member.stage("/config/", deploy)
+        for _ in range(3):
+            self.canary("/config/", "if grep -q ': 0,' {}/edge/limits; then echo the rate is 0; exit 1; fi", "--user", "deploy:yolped")
+        self.visit(rollouts="")
+        self.log_in("oncall")
+        member.propose({key: limits(200, 50)}, "more capacity", deploy)
+        member.steer("/config/", "PUSH", "customers are being throttled", deploy)
+        tab.sees("rejected it", rollout(member.propose({key: limits(0, 50)}, "regenerate limits", deploy)))
+        trying = rollout(member.propose({key: limits(500, 50)}, "raise limits for the sale", deploy))
+        tab.sees("served by 3 of 3", trying)
+        tab.click("Diff", trying)
+        tab.sees("burst", trying)
+        self.shoot("rollouts", "light", 720)
 
     def test_time_to_load(self):
         self.start("node1", "node2", "node3")

@@ -17,7 +17,7 @@ import chromium
 from pages import Pages, b64, entry
 
 HTML = '<img src=x onerror="window.hacked=1"><script>window.hacked=1</script>'
-FILES = {"": "index.html", "ui.css": "ui.css", "ui.js": "ui.js"}
+FILES = {"": "index.html", "ui.css": "ui.css", "ui.js": "ui.js", "rollouts.js": "rollouts.js"}
 
 
 class OwnOrigin(Pages):
@@ -57,10 +57,10 @@ class OwnOrigin(Pages):
 
 
 class Looking(OwnOrigin):
-    def test_three_files_below_60_kib(self):
+    def test_four_files_below_80_kib(self):
         member = self.start()
         served = {name: member.file(f"/ui/{path}") for path, name in FILES.items()}
-        self.assertLess(sum(map(len, served.values())), 60 * 1024)
+        self.assertLess(sum(map(len, served.values())), 80 * 1024)
         self.assertEqual(served, {path.name: path.read_bytes() for path in (Path(__file__).parents[2] / "server/ui/page").iterdir()})
         self.visit()
         self.tab.sees("Leader: a", "#head")

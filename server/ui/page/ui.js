@@ -1,6 +1,15 @@
 // The operators' page. Rules U1 to U4: docs/internals/web-ui.md. Types: server/ui/types.d.ts.
 // Answers are kept in Sources; draw() makes all that is shown from them, and patches it in.
 
+import {refreshRollouts, rolloutSources, rolloutsView} from './rollouts.js';
+
+// For rollouts.js.
+export {
+  DIFF, Dialog, Source, author, button, bytesOf, call, card, count, difference, differences, draw,
+  el, endOf, h, keyName, leaderless, link, notice, num, prefixLink, refusal, size, span, text, when,
+  writeButton,
+};
+
 const POLL_MS = 2000;
 const READ_MS = 30000;
 const WRITE_MS = 20000;
@@ -222,7 +231,8 @@ function when(ms) {
 class Refusal extends Error {
   /** @param {number} code gRPC's; 0: no answer came @param {string} message */
   constructor(code, message) {
-    super(code === 7 ? 'permission denied' : message.replace(/^(etcdserver|holdfast): /, ''));
+    const words = message.replace(/^(etcdserver|holdfast): /, '');
+    super(code === 7 && !words.startsWith('permission denied: ') ? 'permission denied' : words);
     this.denied = code === 7;
     // Whether a write may have taken effect all the same.
     this.unknown = [0, 1, 2, 4, 13, 14].includes(code) &&
@@ -347,6 +357,8 @@ function browse(place) {
 let cluster = clusterSources();
 /** @type {Browser | null} */
 let browser = null;
+/** @type {import('./rollouts.js').Rollouts | null} */
+let rollouts = null;
 let loggedOut = false;
 /** @type {{key: Base64, value: string} | null} an edit that was closed, and not saved */
 let draft = null;
@@ -371,9 +383,12 @@ const address = place => '#' + Object.entries(place).filter(([, value]) => value
 const link = (place, ...children) => el('a', {href: address(place)}, children);
 
 function navigate() {
-  const fields = [...location.hash.matchAll(/[#&](keys?|from|to|before)=([^&]*)/g)];
-  browser = browse(Object.fromEntries(fields.map(([, name, value]) =>
-    [name, encode(value).replace(/%([0-9a-f]{2})/gi, unhex)])));
+  const fields = [...location.hash.matchAll(/[#&](keys?|from|to|before|rollouts)=([^&]*)/g)];
+  /** @type {Place} */
+  const place = Object.fromEntries(fields.map(([, name, value]) =>
+    [name, encode(value).replace(/%([0-9a-f]{2})/gi, unhex)]));
+  browser = browse(place);
+  rollouts = browser || place.rollouts === undefined ? null : rolloutSources(place.rollouts);
   $('prefix').value = typed(browser?.prefix ?? '');
   refresh(true);
   draw();
@@ -383,6 +398,7 @@ function navigate() {
 function refresh(anew = false) {
   if (loggedOut) return;
   for (const source of Object.values(cluster)) source.load(anew);
+  if (rollouts) refreshRollouts(rollouts, anew);
   if (!browser) return;
   const newest = num(cluster.overview.data?.header.revision);
   const live = follows(browser);
@@ -404,7 +420,7 @@ function logOut(why) {
   loggedOut = true;
   for (const dialog of document.querySelectorAll('dialog')) dialog.close();
   cluster = clusterSources();
-  browser = null;
+  browser = rollouts = null;
   $('refused').textContent = why;
   draw();
   $('name').focus();
@@ -646,11 +662,14 @@ class Dialog {
     this.why.focus();
   }
 
-  /** @param {Refusal} error @param {Child} [before] what is written already */
-  failed({unknown, message}, before) {
+  /**
+   * @param {Refusal} error @param {Child} [before] what is written already
+   * @param {string} [evidence] what shows whether the write was applied
+   */
+  failed({unknown, message}, before, evidence = 'the history') {
     if (!unknown) return this.tell('bad', before, 'The request was rejected: ', text(message), '.');
     this.tell('warn', before, 'The outcome is unknown (', text(message),
-      '). The write may have been applied, or may still be applied. Check the history.');
+      `). The write may have been applied, or may still be applied. Check ${evidence}.`);
   }
 }
 
@@ -1149,16 +1168,23 @@ const KINDS = {
   EXPIRY: 'keys expired',
   LEASE_END: 'lease expired or revoked', ROLLBACK: 'rollback to', UNDO: 'undo of',
   ACCEPT: 'accepted', ABANDON: 'rollback abandoned',
+  RULE: 'rule', PROPOSAL: 'proposal', ROLLOUT: 'step of rollout',
+  ROLLOUT_COMMIT: 'commit of rollout', ROLLOUT_REVERT: 'revert of rollout', PUSH: 'push',
 };
 
+/** @param {Note} note */
+const kindText = ({kind = '', revision}) =>
+  [KINDS[kind] ?? kind, revision && `${kind === 'PUSH' ? ' of rollout' : ''} ${revision}`];
+
 /** @param {Note} [note] */
-const undoable = note => !note?.kind || note.kind === 'ROLLBACK' || note.kind === 'UNDO';
+const undoable = note => !note?.kind ||
+  ['ROLLBACK', 'UNDO', 'ROLLOUT_COMMIT', 'ROLLOUT_REVERT', 'PUSH'].includes(note.kind);
 
 /** @param {Browser} browser @param {Revision} entry @param {boolean} newest */
 function historyEntry({scope, diffs}, {revision, note, count: all, keys = []}, newest) {
   const diff = diffs.get(revision);
   const kind = note?.kind;
-  const mark = kind === 'ACCEPT' || kind === 'ABANDON';  // it changes no key of the prefix
+  const mark = ['ACCEPT', 'ABANDON', 'RULE'].includes(kind ?? '');  // it changes no key here
   const toggle = () => {
     if (!diffs.delete(revision)) {
       diffs.set(revision, new Source('holdfast/change/diff', {
@@ -1171,7 +1197,7 @@ function historyEntry({scope, diffs}, {revision, note, count: all, keys = []}, n
   const rest = num(all) - keys.length;
   return el('li', {'data-id': revision},
     h('div.row', h('h3', `Revision ${revision}`),
-      kind && h('span.pill', KINDS[kind] ?? kind, note.revision && ` ${note.revision}`),
+      kind && h('span.pill', kindText(note)),
       h('span.actions',
         !newest &&
           writeButton('Roll back to here', () => restore('Roll back', {...scope, to: {revision}})),
@@ -1230,11 +1256,13 @@ function draw() {
   $('login').hidden = !loggedOut;
   $('find').hidden = !browser;
   patch($('tabs'), !loggedOut && [
-    el('a', {'href': '#', 'aria-current': !browser && 'page'}, 'Cluster'),
-    el('a', {'href': '#keys=', 'aria-current': !!browser && 'page'}, 'Keys')]);
+    el('a', {'href': '#', 'aria-current': !browser && !rollouts && 'page'}, 'Cluster'),
+    el('a', {'href': '#keys=', 'aria-current': !!browser && 'page'}, 'Keys'),
+    el('a', {'href': '#rollouts=', 'aria-current': !!rollouts && 'page'}, 'Rollouts')]);
   patch($('head'), head());
   patch($('notices'), notices());
-  patch($('view'), !loggedOut && (browser ? keysView(browser) : clusterView()));
+  patch($('view'), !loggedOut &&
+    (browser ? keysView(browser) : rollouts ? rolloutsView(rollouts) : clusterView()));
   document.title = `${leaderless() ? 'No leader · ' : ''}Holdfast`;
   if (focused instanceof HTMLElement && focused !== document.activeElement) {
     // It was moved, or it is gone: then the keyboard goes on from near by.
