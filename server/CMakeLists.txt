@@ -17,7 +17,7 @@ add_custom_command(
   OUTPUT ${page_bytes}
   COMMAND ${CMAKE_COMMAND} -DPAGE=${CMAKE_CURRENT_SOURCE_DIR}/ui/page -DOUTPUT=${page_bytes}
           -P ${CMAKE_CURRENT_SOURCE_DIR}/ui/page_bytes.cmake
-  DEPENDS ui/page_bytes.cmake ui/page/index.html ui/page/ui.css ui/page/ui.js
+  DEPENDS ui/page_bytes.cmake ui/page/index.html ui/page/ui.css ui/page/ui.js ui/page/rollouts.js
   VERBATIM)
 
 # One library for all folders, so that its units are full (cmake/units.cmake). A test checks which

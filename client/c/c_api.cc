@@ -15,6 +15,7 @@
 #include "base/strings.h"
 #include "client/c/c_bridge.h"
 #include "client/config/config_json.h"
+#include "client/mirror/closing_after_error.h"
 #include "holdfast/client.h"
 #include "holdfast/holdfast.h"
 
@@ -328,6 +329,11 @@ hf_code hf_open(const char* config_json, const hf_open_options* options, hf_clie
 }
 
 void hf_close(hf_client* client) { delete client; }
+
+void hf_close_after_error(hf_client* client) {
+  const hf::internal::ClosingAfterError failed;
+  delete client;
+}
 
 hf_link hf_state(const hf_client* client, hf_bytes key_or_prefix) {
   return static_cast<hf_link>(client->client->state(View(key_or_prefix)));

@@ -6,6 +6,7 @@
 
 #include "absl/synchronization/notification.h"
 #include "base/user_text.h"
+#include "client/mirror/closing_after_error.h"
 #include "client/mirror/mirror_set.h"
 
 namespace holdfast::internal {
@@ -100,7 +101,9 @@ void MirrorSet::LeaveRollouts() {
   const auto ended = std::make_shared<absl::Notification>();
   const auto heard = std::make_shared<std::promise<void>>();
   const std::future<void> farewell_heard = heard->get_future();
-  scheduler_->Post([self = shared_from_this(), ended, heard] {
+  const bool failed = ClosingAfterError::OnThisThread();
+  scheduler_->Post([self = shared_from_this(), ended, heard, failed] {
+    self->left_rollouts_ |= failed;
     self->SayFarewell([heard] { heard->set_value(); });
     for (Feed& feed : self->feeds_) {
       if (feed.mirror->tap() != nullptr) feed.mirror->EndTrialsForGood();

@@ -248,8 +248,9 @@ bool ProposalWriter::FindPlace() {
   }
   refusal_ = absl::FailedPreconditionError(fmt::format(
       "holdfast: {} is already waiting to change other keys of {}; nothing was written: try again "
-      "once it has started, or drop it with `holdfastctl rollout halt --id {}`",
-      NameOfRollout(*waiting_), base::Legible(rule_.prefix()), waiting_->id()));
+      "once it has started, or drop it with `holdfastctl rollout halt {} --id {}`",
+      NameOfRollout(*waiting_), base::Legible(rule_.prefix()), base::Legible(rule_.prefix()),
+      waiting_->id()));
   return false;
 }
 

@@ -60,7 +60,7 @@ std::string DescribeMirror(const Said& said) {
     case Said::UNABLE:
       return fmt::format("{} cannot try it: {}", who, said.why());
     case Said::LEFT:
-      return who + " has stopped";
+      return who + " has stopped since the rollout began";
     default:
       return who + " went silent";
   }
@@ -195,7 +195,7 @@ void Judgement::Count() {
       lost_.push_back(&Said::default_instance());
     }
   }
-  for (std::vector<const Said*>* const group : {&failed_, &lost_, &unable}) {
+  for (std::vector<const Said*>* const group : {&failed_, &lost_, &quit_, &unable}) {
     std::ranges::stable_partition(*group, [](const Said* said) { return !said->who().empty(); });
     for (const Said* const said : *group) {
       if (progress_.notes_size() == kProgressNotesMax || said->who().empty()) break;
@@ -264,8 +264,13 @@ void Judgement::JudgeTrial() {
   }
   if (decision_.action == Action::kHalt) return;
   if (std::cmp_greater_equal(next_.step(), steps_.size()) && TryOnCanaries()) {
-    return End(Action::kCommit, "");
+    // Half of them are lost, and no other mirror could show that it was an accident.
+    const bool doubtful = progress_.silent() > tolerated &&
+                          2 * progress_.silent() >= std::ssize(chosen_) &&
+                          !Choose(1, [](const Mirror& /*any*/) { return true; });
+    return doubtful ? End(Action::kHalt, SilenceText()) : End(Action::kCommit, "");
   }
+  if (decision_.action == Action::kHalt) return;
   if (next_.step() != rollout_.step() || next_.chosen_size() != rollout_.chosen_size() ||
       next_.has_step_first() != rollout_.has_step_first()) {
     return End(Action::kUpdate, "");
@@ -289,12 +294,13 @@ bool Judgement::TryOnCanaries() {
   bool one_has_passed = false;
   for (const auto& [id, mirror] : memory_.mirrors) {
     if (!mirror.said.canary()) continue;
-    known = &mirror.said;
+    if (known == nullptr || !HasFailed(*known)) known = &mirror.said;
     if (chosen_.contains(id)) chosen.push_back(id);
-    one_has_passed |= known->state() == Said::SERVING || known->served_ms() > 0;
+    one_has_passed |= mirror.said.state() == Said::SERVING || mirror.said.served_ms() > 0;
   }
   if (!HaveServed(chosen, absl::ZeroDuration())) return false;
   if (known == nullptr || one_has_passed) return true;
+  if (HasFailed(*known)) End(Action::kHalt, DescribeMirror(*known));
   progress_.set_waiting_for(
       fmt::format("a canary to accept the change ({})", DescribeMirror(*known)));
   return false;
@@ -380,10 +386,11 @@ bool Judgement::WaitForMirrors() {
   // No other mirror is there to show whether the silence was an accident.
   if (progress_.silent() > rollout_.rule().tolerate()) End(Action::kHalt, SilenceText());
   const RolloutStep& step = steps_[static_cast<size_t>(next_.step())];
+  const Said* const example = quit_.empty() ? unable_ : quit_.front();
   progress_.set_waiting_for(fmt::format(
       "a mirror of {}{} that can try the change ({})", base::Legible(rollout_.prefix()),
       step.label.empty() ? "" : fmt::format(" with the label {}={}", step.label, step.value),
-      unable_ != nullptr ? DescribeMirror(*unable_)
+      example != nullptr ? DescribeMirror(*example)
                          : "plain etcd clients and older libraries take no part, but "
                            "`holdfastctl canary` does"));
   return false;

@@ -57,6 +57,7 @@ absl::Duration RolloutDriver::Round() {
   int64_t mirrors = 0;
   for (const auto& [prefix, staged] : prefixes) {
     if (staged.in_progress() == nullptr) followed_.erase(prefix);
+    NoteWaiting(staged);
     const absl::Status done =
         staged.in_progress() != nullptr ? Drive(staged) : StartWhenDue(staged);
     if (followed_.contains(prefix)) mirrors += std::ssize(followed_[prefix].memory.mirrors);
@@ -72,8 +73,8 @@ absl::Duration RolloutDriver::Round() {
   return kRoundPause + kRoundPausePerMirror * std::min<int64_t>(mirrors, CheckIns::kMirrorsMax);
 }
 
-absl::Status RolloutDriver::StartWhenDue(const StagedPrefix& staged) {
-  if (!staged.waiting.has_value()) return absl::OkStatus();
+void RolloutDriver::NoteWaiting(const StagedPrefix& staged) {
+  if (!staged.waiting.has_value()) return;
   const absl::Duration now = base::SteadyNow();
   Queued& queued = queued_[staged.rule.prefix()];
   if (std::exchange(queued.rollout, staged.waiting->id()) != staged.waiting->id())
@@ -81,6 +82,12 @@ absl::Status RolloutDriver::StartWhenDue(const StagedPrefix& staged) {
   if (std::exchange(queued.revision, staged.waiting_revision) != staged.waiting_revision) {
     queued.changed_at = now;
   }
+}
+
+absl::Status RolloutDriver::StartWhenDue(const StagedPrefix& staged) {
+  if (!staged.waiting.has_value()) return absl::OkStatus();
+  const absl::Duration now = base::SteadyNow();
+  const Queued& queued = queued_[staged.rule.prefix()];
   // Rollout S2: a job may still be writing.
   if (staged.waiting->plain() && now - queued.changed_at < kPlainWritesPause &&
       now - queued.since < kPlainWritesWaitMax) {

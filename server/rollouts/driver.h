@@ -58,6 +58,7 @@ class RolloutDriver {
 
   // Returns the pause until the next round.
   absl::Duration Round();
+  void NoteWaiting(const StagedPrefix& staged);
   absl::Status StartWhenDue(const StagedPrefix& staged);
   absl::Status Drive(const StagedPrefix& staged);
   // Why a change that is being tried must not go on; empty: it may.

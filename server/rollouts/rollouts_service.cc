@@ -16,6 +16,7 @@
 #include "server/apply/apply_staging.h"
 #include "server/request/note.h"
 #include "server/rollouts/past_rollouts.h"
+#include "server/rollouts/timing.h"
 #include "storage/damage.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
@@ -35,7 +36,12 @@ absl::Status OverScope(const Rights& rights, Use use, const v1::Rollout& rollout
 }
 
 absl::Status MaySetRule(const Rights& rights, const std::string& prefix) {
-  return rights.OverKeys(Use::kWrite, storage::KeySpan::Of(RuleKey(prefix), ""));
+  absl::Status verdict = rights.OverKeys(Use::kWrite, storage::KeySpan::Of(RuleKey(prefix), ""));
+  if (!absl::IsPermissionDenied(verdict)) return verdict;
+  return absl::PermissionDeniedError(
+      fmt::format("holdfast: permission denied: changing this rule needs permission to write the "
+                  "key {}",
+                  base::Legible(RuleKey(prefix))));
 }
 
 absl::Status NotStaged(std::string_view key) {
@@ -461,10 +467,14 @@ v1::RolloutProgress RolloutsService::ProgressNow(const v1::Rollout& rollout,
       .censuses =
           parts_.censuses->Ask(question, std::max(give_up - base::SteadyNow(), kPatienceMin))};
   v1::RolloutProgress progress = ProgressOf(rollout, round);
+  const int64_t elapsed_ms = absl::ToUnixMillis(absl::Now()) - rollout.changed_ms();
+  // Until then it is no news that mirrors have not checked in.
+  if (elapsed_ms >= 0 && absl::Milliseconds(elapsed_ms) < kFirstCheckInsWithin) {
+    progress.clear_waiting_for();
+  }
   if (rollout.state() == v1::Rollout::WATCHING) {
-    const int64_t watched_ms = absl::ToUnixMillis(absl::Now()) - rollout.changed_ms();
     progress.set_left_ms(
-        std::clamp<int64_t>(rollout.rule().watch_ms() - watched_ms, 0, rollout.rule().watch_ms()));
+        std::clamp<int64_t>(rollout.rule().watch_ms() - elapsed_ms, 0, rollout.rule().watch_ms()));
   }
   return progress;
 }

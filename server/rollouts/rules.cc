@@ -96,7 +96,7 @@ std::string RolloutStep::ToString() const {
 
 absl::StatusOr<std::vector<RolloutStep>> ParseSteps(std::string_view text) {
   std::vector<std::string_view> items = base::ListItems(text);
-  if (!items.empty() && items.back() == "all") items.pop_back();
+  if (items.size() > 1 && items.back() == "all") items.pop_back();
   if (items.empty() || items.size() > kRolloutStepsMax) {
     return InvalidRule(fmt::format("a rule needs 1 to {} steps before the commit, such as '{}'",
                                    kRolloutStepsMax, kDefaultSteps));

@@ -34,8 +34,8 @@ struct RolloutStep {
   std::string ToString() const;
 };
 
-// Such as "canary=yes:1, site=fra1:5%, 10%, all". A last step "all" stands for the commit, which
-// follows in any case, and is left out. InvalidArgument names the step.
+// Such as "canary=yes:1, site=fra1:5%, 10%, all". "all" after other steps stands for the commit,
+// which follows in any case, and is left out. InvalidArgument names the step.
 absl::StatusOr<std::vector<RolloutStep>> ParseSteps(std::string_view text);
 
 // With the defaults filled in, and the steps in their usual spelling. InvalidArgument otherwise.

@@ -8,5 +8,6 @@ namespace holdfast::server {
 extern const std::string_view kPageHtml;
 extern const std::string_view kPageCss;
 extern const std::string_view kPageScript;
+extern const std::string_view kPageRolloutsScript;
 
 }  // namespace holdfast::server

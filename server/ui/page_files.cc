@@ -8,8 +8,6 @@
 
 namespace holdfast::server {
 
-extern const std::string_view kPageRolloutsScript;  // page_bytes.cmake
-
 namespace {
 
 constexpr int kMovedForGood = 301;

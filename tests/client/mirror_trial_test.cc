@@ -32,6 +32,11 @@ class MirrorTrial : public GuardedTest {
     scheduler_->StandStillWhile([this] { return mirror().validating(); });
   }
 
+  // The farewell needs the members of this class.
+  void TearDown() override {
+    if (set_ != nullptr) Close();
+  }
+
   void Begin(Policy policy = Policy::FailStatic()) {
     GuardedTest::Begin(std::move(policy));
     scheduler_->Advance(kProven);
@@ -79,6 +84,7 @@ class MirrorTrial : public GuardedTest {
   const TrialState& Said() const { return said_.mirrors(0).trials(0); }
   // Goes on with the disk as it is now, as if the process had been killed.
   void CrashAndRestart() {
+    OnAnotherThread([this] { set_->WriteCopies(); });
     const std::string copy = dir_ + ".crashed";
     std::filesystem::copy(dir_, copy, std::filesystem::copy_options::recursive);
     Close();
@@ -86,10 +92,13 @@ class MirrorTrial : public GuardedTest {
     std::filesystem::rename(copy, dir_);
     GuardedTest::Begin();
   }
-  std::shared_ptr<internal::LiveCore> OpenLive(const char* key, const internal::ParseAny& parse) {
-    auto live = std::async(std::launch::async, [&] { return mirror().OpenLive(key, parse); });
-    while (live.wait_for(std::chrono::seconds(0)) != std::future_status::ready) scheduler_->Drain();
-    return live.get().value();
+  // For a call that waits for the scheduler.
+  template <class Call>
+  auto OnAnotherThread(Call call) -> decltype(call()) {
+    auto result = std::async(std::launch::async, call);
+    while (result.wait_for(std::chrono::seconds(0)) != std::future_status::ready)
+      scheduler_->Drain();
+    return result.get();
   }
   static Policy RejectingBad() {
     return Policy::FailStatic().Validate([](const MirrorSnapshot&, const MirrorSnapshot& after) {
@@ -173,7 +182,9 @@ TEST_F(MirrorTrial, ALiveValueGoesBackEvenIfOnlyTheTrialHadItsKey) {
     return internal::AnyValue(std::make_shared<std::string>(text));
   };
   std::vector<std::shared_ptr<internal::LiveCore>> lives;
-  for (const char* key : {"/a/k", "/a/other"}) lives.push_back(OpenLive(key, parse));
+  for (const char* key : {"/a/k", "/a/other"}) {
+    lives.push_back(OnAnotherThread([&] { return mirror().OpenLive(key, parse); }).value());
+  }
   Commit({{"/a/other", ""}});
   Offer({{"/a/k", "new"}, {"/a/other", "new"}});
   for (const char* value : {"new", "old"}) {

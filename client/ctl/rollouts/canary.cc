@@ -23,8 +23,10 @@
 #include "base/program_run.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/rollouts/rollout_commands.h"
 #include "client/ctl/shell_line.h"
+#include "holdfast/rollouts.grpc.pb.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -100,6 +102,26 @@ absl::Status CheckRecords(const RolloutArgs& args, const MirrorSnapshot& records
   return status;
 }
 
+absl::Status CheckChange(const RolloutArgs& args, const MirrorSnapshot& before,
+                         const MirrorSnapshot& after) {
+  absl::Status status = CheckRecords(args, after);
+  if (status.ok() || CheckRecords(args, before).ok()) return status;
+  return absl::FailedPreconditionError(
+      fmt::format("the committed data fails the check too; {}", base::Message(status)));
+}
+
+// A canary on a mistyped prefix must not look as if it protected anything.
+void WarnIfNotStaged(const Common& common, const std::string& prefix, CanaryLog* log) {
+  auto remote = ChangesRemote::Open(common, common.timeout);
+  if (!remote.ok()) return;
+  v1::RolloutStatusRequest request;
+  request.set_prefix(prefix);
+  const auto status = remote->Read(&v1::Rollouts::Stub::Status, request);
+  if (!status.ok() || !status->prefixes().empty()) return;
+  log->Say(fmt::format("Warning: {} is not staged, so no change is checked until it has a rule.",
+                       base::Legible(prefix)));
+}
+
 }  // namespace
 
 ExitCode RunCanary(const Common& common, const RolloutArgs& args, Io io) {
@@ -113,11 +135,11 @@ ExitCode RunCanary(const Common& common, const RolloutArgs& args, Io io) {
   const auto log = std::make_shared<CanaryLog>(io);
   const auto mirror = std::make_shared<std::atomic<Mirror*>>(nullptr);
   // A canary that rejected committed data could not try the change that repairs it.
-  const Validator check_trials = [args, mirror](const MirrorSnapshot&,
+  const Validator check_trials = [args, mirror](const MirrorSnapshot& before,
                                                 const MirrorSnapshot& after) {
     // A trial cannot begin before a member has chosen this mirror, long after its first load.
     const Mirror* const own = mirror->load();
-    return own != nullptr && own->status().trial != 0 ? CheckRecords(args, after)
+    return own != nullptr && own->status().trial != 0 ? CheckChange(args, before, after)
                                                       : absl::OkStatus();
   };
   ClientOptions options = {.endpoints = common.endpoints,
@@ -133,7 +155,7 @@ ExitCode RunCanary(const Common& common, const RolloutArgs& args, Io io) {
                         .HoldIfDeletes(1)
                         .HoldIfGrows(std::numeric_limits<double>::infinity())
                         .StartupWait(common.timeout)
-                        .Validate(check_trials, args.check_time + kCanaryFilesBudget)}};
+                        .Validate(check_trials, 2 * args.check_time + kCanaryFilesBudget)}};
   const auto client = Client::Open(std::move(options));
   if (absl::IsDataLoss(client.status())) {
     io.err << "holdfastctl: " << base::Message(client.status()) << "\n";
@@ -141,6 +163,7 @@ ExitCode RunCanary(const Common& common, const RolloutArgs& args, Io io) {
   }
   if (!client.ok()) return Complain(client.status(), io.err);
   *mirror = (*client)->mirror(args.prefix);
+  WarnIfNotStaged(common, args.prefix, log.get());
   const Result<MirrorSnapshot> committed = mirror->load()->Snapshot();
   const absl::Status now =
       committed.ok() ? CheckRecords(args, committed->value) : committed.status();

@@ -225,6 +225,8 @@ HF_API hf_code hf_open(const char* config_json, const hf_open_options* options, 
                        hf_error** error);
 /* Ends what is outstanding and waits for the client's threads. */
 HF_API void hf_close(hf_client* client);
+/* The same, for a program that ends because it has failed: a rollout counts that like a crash. */
+HF_API void hf_close_after_error(hf_client* client);
 
 /* Of the mirrored prefix that the key lies in. */
 HF_API hf_link hf_state(const hf_client* client, hf_bytes key_or_prefix);

@@ -80,6 +80,14 @@ TEST(RolloutController, TheOnlyMirrorDyingHaltsIt) {
   EXPECT_THAT(world.rollout().outcome(), HasSubstr("1 mirror went silent"));
 }
 
+TEST(RolloutController, SoDoesOneOfOnlyTwo) {
+  FleetWorld world(1, "steps: '2'");
+  world.Add(1);
+  world.Add(1, {.reaction = Fate::kDies});
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("1 mirror went silent"));
+}
+
 TEST(RolloutController, OneAccidentOnlyBringsInAReplacement) {
   FleetWorld world(1, "steps: '1'");
   world.Add(20);
@@ -178,10 +186,10 @@ TEST(RolloutController, AStepWhoseLabelNobodyHasIsNotSkipped) {
 
 TEST(RolloutController, CanariesGoFirstAndDoNotStandInForServices) {
   for (const Fate fate : {Fate::kRejects, Fate::kServes}) {
-    FleetWorld world(1, "steps: '1'");
+    FleetWorld world(1, "steps: '1' tolerate: 1");
     world.Add(50);
     world.Add(1, {.labels = {{"canary", "yes"}}, .reaction = fate});
-    world.RunWhile(Rollout::TRYING);
+    EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Minutes(2));
     EXPECT_TRUE(world.processes.back().got_change);
     EXPECT_EQ(world.Exposed(), fate == Fate::kRejects ? 1 : 2);
   }

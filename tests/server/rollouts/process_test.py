@@ -202,6 +202,18 @@ class Libraries(Staged):
         self.assertEqual(service.wait(PATIENCE), -signal.SIGTERM)
         progress = self.status()["progress"]
         self.assertEqual((progress["mirrors"], progress["silent"]), (0, 0))
+        self.assertIn("has stopped", progress["notes"][0])
+
+    def test_an_exception_that_ends_a_python_service_is_no_farewell(self):
+        self.stage("--step-time=1h")
+        for value in ("raise", "raise in with"):
+            service = self.service()
+            self.propose(value)
+            once(lambda: self.status()["progress"]["serving"] == 1)
+            service.communicate("now\n", PATIENCE)
+            self.assertEqual(service.returncode, 1)
+            self.assertFalse([one for one in self.status()["progress"]["notes"] if "stopped" in one])
+            self.ctl("rollout", "halt", "/config/")
 
     def test_a_prefix_that_a_client_mirrors_as_credentials_cannot_be_staged(self):
         self.found_store(3)

@@ -33,13 +33,14 @@ TEST(StagingRule, HasTheDefaultsOfTheManual) {
 
 TEST(StagingRule, StepsAreReadAsPeopleTypeThem) {
   for (const auto& [typed, stored] :
-       {std::pair("1,1%,10%,all", "1, 1%, 10%"), std::pair(" 2 ,\t0.5% ,\r\n", "2, 0.5%"),
+       {std::pair("1,1%,10%,all", "1, 1%, 10%"), std::pair("all", "100%"),
+        std::pair(" 2 ,\t0.5% ,\r\n", "2, 0.5%"),
         std::pair("canary = yes : 1, site=fra1:all, all", "canary=yes:1, site=fra1:100%")}) {
     EXPECT_EQ(WithSteps(typed), stored);
   }
-  for (const char* steps : {"all", ",", "0", "-1", "0%", "101%", "nan%", "1.5", "1 10%", "1;2", "%",
-                            "site:1", "=a:1", "a=:1", "a=b", "a=b c:1", "99999999999999999999",
-                            "1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17"}) {
+  for (const char* steps :
+       {",", "0", "-1", "0%", "101%", "nan%", "1.5", "1 10%", "1;2", "%", "site:1", "=a:1", "a=:1",
+        "a=b", "a=b c:1", "99999999999999999999", "1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17"}) {
     EXPECT_EQ(WithSteps(steps), "refused") << steps;
   }
 }

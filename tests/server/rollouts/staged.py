@@ -32,6 +32,11 @@ value = b"old"
 while True:
     if (now := client.mirror("/config/").get("/config/a").value) != value:
         print((value := now).decode(), flush=True)
+    if value == b"raise" and sys.stdin.readline():
+        raise ValueError(value)
+    if value == b"raise in with" and sys.stdin.readline():
+        with client:
+            raise ValueError(value)
     time.sleep(0.01)
 """
 
@@ -79,7 +84,8 @@ class Staged(agents.AgentTest):
         return client.mirror(options["prefixes"][0]["prefix"])
 
     def service(self):
-        return self.run_program([sys.executable, "-c", SERVICE, self.member.client], PYTHON_CLIENT)
+        return self.run_program([sys.executable, "-c", SERVICE, self.member.client], PYTHON_CLIENT,
+                                stderr=subprocess.DEVNULL)
 
     @staticmethod
     def catches(process, signal):

@@ -25,7 +25,8 @@ from judge_doors import load_api, request_of
 from members import NEW, OLD, PATIENCE, ROOT, Cluster, Member, Refusal, eventually, old_program
 
 PAGE = SOURCE / "server/ui/page"
-FILES = {"/ui/": ("index.html", "text/html"), "/ui/ui.css": ("ui.css", "text/css"), "/ui/ui.js": ("ui.js", "text/javascript")}
+FILES = {"/ui/": ("index.html", "text/html"), "/ui/ui.css": ("ui.css", "text/css"), "/ui/ui.js": ("ui.js", "text/javascript"),
+         "/ui/rollouts.js": ("rollouts.js", "text/javascript")}
 VERSIONS = ("--http1.1", "--http2-prior-knowledge")
 POLICY = ("default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; base-uri 'none'; "
           "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'")
@@ -107,11 +108,11 @@ class Files(Cluster):
         member = self.alone(f"--listen-client-http-urls=http://{http}", f"--listen-metrics-urls=http://{metrics}")
         self.assert_page_at(http)
         for address in (member.client, metrics):
-            self.assertEqual([curl(address, path).status for path in ("/ui", *FILES)], [404] * 4)
+            self.assertEqual([curl(address, path).status for path in ("/ui", *FILES)], [404] * 5)
 
     def test_it_can_be_turned_off(self) -> None:
         member = self.alone("--ui=false")
-        self.assertEqual([curl(member.client, path).status for path in ("/ui", *FILES)], [404] * 4)
+        self.assertEqual([curl(member.client, path).status for path in ("/ui", *FILES)], [404] * 5)
 
 
 def overview(member: Member, token: str = "", **fields) -> dict:
