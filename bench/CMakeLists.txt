@@ -70,7 +70,7 @@ add_library(holdfast_drills STATIC
   drills/repair.cc drills/request_rate.cc drills/restore.cc drills/revoked.cc
   drills/rights_cut_off.cc drills/run_program.cc drills/server_view.cc drills/service.cc
   drills/service_process.cc drills/standard.cc drills/store.cc drills/timeline.cc
-  drills/june_12_worker.cc drills/unavailable.cc
+  drills/june_12_worker.cc drills/rollout.cc drills/unavailable.cc
   ${CMAKE_CURRENT_BINARY_DIR}/service_scripts.cc)
 target_link_libraries(holdfast_drills PUBLIC holdfast_bench_lib)
 # The drills mostly wait. Not -O0: the linker would give its slow copies of templates to the load.

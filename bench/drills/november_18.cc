@@ -3,6 +3,9 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <map>
+#include <set>
+#include <span>
 
 #include "bench/drills/all.h"
 #include "bench/drills/etcd_reader.h"
@@ -15,8 +18,12 @@ namespace holdfast::bench {
 namespace {
 
 constexpr absl::Duration kPeriodInLife = absl::Minutes(5);
-constexpr absl::Duration kPeriod = absl::Seconds(4);
+// A rollout of a plain write takes nearly this long: the server's timers are not compressed.
+constexpr absl::Duration kPeriod = absl::Milliseconds(7500);
 constexpr absl::Duration kProbationInLife = absl::Seconds(60);
+constexpr absl::Duration kStepInLife = absl::Seconds(60);
+constexpr absl::Duration kWatchInLife = absl::Seconds(30);  // as when the next proposal is waiting
+constexpr absl::Duration kLastRolloutLimit = absl::Seconds(60);
 constexpr absl::Duration kRestartPause = absl::Seconds(1);  // a supervisor's; not compressed
 constexpr absl::Duration kLook = absl::Milliseconds(100);
 constexpr int64_t kUpWindowNs = 500'000'000;
@@ -34,15 +41,17 @@ constexpr Push kPushes[] = {
     {"all deleted", Poison::kNone, true},        {"crashes", Poison::kCrashing, false},
     {"twice the size", Poison::kDoubled, false}, {"unparsable", Poison::kUnparsable, false},
     {"all deleted", Poison::kNone, true}};
+static_assert(std::size(kPushes) == kBadFiles);
 
 class Replay {
  public:
   explicit Replay(DrillRun& run) : run_(run) {}
 
   absl::Status Play() {
+    const auto pushes = std::span(kPushes).first(run_.options().drill.bad_files);
     period_ = kPeriod;
     if (run_.options().drill.length > absl::ZeroDuration()) {
-      period_ = run_.options().drill.length / int(2 * std::size(kPushes));
+      period_ = run_.options().drill.length / int(2 * pushes.size());
     }
     run_.SetFactor(
         absl::FDivDuration(kPeriodInLife, period_),
@@ -50,13 +59,14 @@ class Replay {
                     absl::FDivDuration(kPeriodInLife, period_), absl::FormatDuration(period_),
                     absl::FormatDuration(absl::Trunc(Probation(), absl::Milliseconds(1)))));
     if (absl::Status status = Start(); !status.ok()) return status;
-    for (const Push& push : kPushes) {
+    for (const Push& push : pushes) {
       if (absl::Status status = PushBad(push); !status.ok()) return status;
       if (absl::Status status = PushGood(); !status.ok()) return status;
     }
     run_.timeline().End();
     end_ns_ = Timeline::Now();
-    for (auto* const side : {&own_, &plain_}) {
+    if (absl::Status status = AwaitLastRollout(); !status.ok()) return status;
+    for (Side* const side : Sides()) {
       for (const auto& service : side->services) service->Kill();
     }
     Report();
@@ -68,6 +78,8 @@ class Replay {
     std::vector<std::unique_ptr<Service>> services;
     std::vector<Track*> tracks;
   };
+
+  std::vector<Side*> Sides() { return {&own_, &plain_, &staged_plain_, &staged_mirrors_}; }
 
   absl::Duration Probation() const {
     return kProbationInLife / absl::FDivDuration(kPeriodInLife, period_);
@@ -89,6 +101,7 @@ class Replay {
       }
     }
     if (absl::Status status = WriteGood(); !status.ok()) return status;
+    if (absl::Status status = StartStaged(); !status.ok()) return status;
     for (int i = 0; i < kServices; ++i) {
       if (absl::Status status = AddService(own_, ServiceRole::kFeatures, *store_, i);
           !status.ok()) {
@@ -101,13 +114,71 @@ class Replay {
       }
     }
     const absl::Status served = run_.Await("all services serve", absl::Seconds(20), [&] {
-      return std::ranges::all_of(own_.services,
-                                 [&](const auto& one) { return one->report().value == good_; });
+      return ServesGood(own_) && ServesGood(staged_plain_) && ServesGood(staged_mirrors_);
     });
     if (!served.ok()) return served;
     run_.timeline().Begin("good");
     begin_ns_ = Timeline::Now();
-    return Tend(period_);
+    return Tend(2 * Probation());
+  }
+
+  // The writer and the consumers of the etcd side, on a staged prefix that mirrors also read.
+  absl::Status StartStaged() {
+    // Faster writes would replace files that still wait for their rollout.
+    if (period_ < kPeriod) {
+      run_.Note(fmt::format("the staged prefix is skipped, because it needs {} for each push",
+                            absl::FormatDuration(kPeriod)));
+      return absl::OkStatus();
+    }
+    auto store = DrillStore::Start(run_, {});
+    if (!store.ok()) return store.status();
+    staged_store_ = *std::move(store);
+    staged_ = std::make_unique<EtcdReader>(staged_store_->direct());
+    // On a busy machine, the plain client may need several attempts to connect.
+    absl::Status status = run_.Await("the plain writer has connected", absl::Seconds(20), [&] {
+      return staged_->Put(kFeatureKey, FeatureFile(good_, Poison::kNone)).ok();
+    });
+    v1::Rule rule;
+    rule.set_prefix(kFeaturePrefix);
+    rule.set_propose_plain_writes(true);
+    rule.set_step_ms(absl::ToInt64Milliseconds(run_.Played(kStepInLife)));
+    rule.set_watch_ms(absl::ToInt64Milliseconds(run_.Played(kWatchInLife)));
+    if (status.ok()) status = StagePrefix(staged_store_->direct(), rule);
+    for (int i = 0; i < kServices && status.ok(); ++i) {
+      status = AddService(staged_plain_, ServiceRole::kPlain, *staged_store_, i);
+      status.Update(AddService(staged_mirrors_, ServiceRole::kFeatures, *staged_store_, i));
+    }
+    return status;
+  }
+
+  // The writer never waits for a rollout, so the last one can end after the last push.
+  absl::Status AwaitLastRollout() {
+    const int64_t until_ns = Timeline::Now() + absl::ToInt64Nanoseconds(kLastRolloutLimit);
+    while (!ServesGood(staged_plain_) && Timeline::Now() < until_ns) {
+      if (absl::Status status = Tend(kLook); !status.ok()) return status;
+    }
+    NoteArrivals();
+    return absl::OkStatus();
+  }
+
+  void NoteArrivals() {
+    for (const auto& service : staged_plain_.services) {
+      reached_[service->report().value].insert(service.get());
+    }
+  }
+
+  bool ServesGood(const Side& side) const {
+    return std::ranges::all_of(side.services,
+                               [&](const auto& one) { return one->report().value == good_; });
+  }
+
+  // The same plain etcd put goes to etcd and to the staged prefix.
+  absl::Status PutPlain(const std::string& file) {
+    for (EtcdReader* const writer : {etcd_.get(), staged_.get()}) {
+      if (writer == nullptr) continue;
+      if (absl::Status status = writer->Put(kFeatureKey, file); !status.ok()) return status;
+    }
+    return absl::OkStatus();
   }
 
   absl::Status AddService(Side& side, ServiceRole role, const DrillStore& store, int number) {
@@ -115,7 +186,7 @@ class Replay {
     terms.role = role;
     terms.endpoints = store.direct();
     terms.name = kName;
-    terms.disk_dir = store_->Directory(fmt::format("bot-{}", number));
+    terms.disk_dir = store.Directory(fmt::format("bot-{}", number));
     terms.prefix = kFeaturePrefix;
     terms.key = kFeatureKey;
     terms.probation = Probation();
@@ -129,11 +200,12 @@ class Replay {
     const int64_t until_ns = Timeline::Now() + absl::ToInt64Nanoseconds(length);
     int64_t asked_ns = 0;
     while (Timeline::Now() < until_ns) {
-      for (auto* const side : {&own_, &plain_}) {
+      for (Side* const side : Sides()) {
         for (const auto& service : side->services) {
           if (absl::Status status = service->Tend(kRestartPause); !status.ok()) return status;
         }
       }
+      NoteArrivals();
       if (Timeline::Now() - asked_ns > 1'000'000'000) {
         asked_ns = Timeline::Now();
         const Refusals refusals = RefusalsSeen(store_->direct(), kName, kFeaturePrefix);
@@ -154,7 +226,7 @@ class Replay {
     }
     const auto put = store_->admin().Commit(Txn().Then(std::move(puts)));
     if (!put.ok()) return put.status();
-    return etcd_ == nullptr ? absl::OkStatus() : etcd_->Put(kFeatureKey, file);
+    return PutPlain(file);
   }
 
   absl::Status PushGood() {
@@ -173,16 +245,12 @@ class Replay {
       const auto gone = store_->admin().DeletePrefix(kFeaturePrefix);
       if (!gone.ok()) return gone.status();
       // A plain consumer reads "no such key" as an empty file.
-      if (etcd_ != nullptr) {
-        if (absl::Status status = etcd_->Put(kFeatureKey, ""); !status.ok()) return status;
-      }
+      if (absl::Status status = PutPlain(""); !status.ok()) return status;
     } else {
       const std::string file = FeatureFile(fmt::format("{}", ++bad_), push.poison);
       const auto put = store_->admin().Put(kFeatureKey, file);
       if (!put.ok()) return put.status();
-      if (etcd_ != nullptr) {
-        if (absl::Status status = etcd_->Put(kFeatureKey, file); !status.ok()) return status;
-      }
+      if (absl::Status status = PutPlain(file); !status.ok()) return status;
     }
     if (absl::Status status = Tend(period_); !status.ok()) return status;
     const bool serving = std::ranges::all_of(own_.services, [&](const auto& one) {
@@ -255,17 +323,51 @@ class Replay {
                      "rejections reported"};
     table.rows = rows_;
     run_.AddTable(std::move(table));
-    if (etcd_ != nullptr) {
+    if (etcd_ != nullptr || staged_ != nullptr) {
       DrillTable both;
       both.title = "both sides, over all pushes";
       both.columns = {"", "answering", "restarts", "bad files used"};
-      both.rows = {{"with the Holdfast client", fmt::format("{:.1f} %", up),
-                    fmt::format("{}", Restarts(own_)), fmt::format("{}", Poisoned(own_))},
-                   {"plain etcd client", fmt::format("{:.1f} %", MeanOf(Up(plain_))),
-                    fmt::format("{}", Restarts(plain_)), fmt::format("{}", Poisoned(plain_))}};
+      const auto add = [&](const char* name, const Side& side) {
+        if (side.services.empty()) return;
+        both.rows.push_back({name, fmt::format("{:.1f} %", MeanOf(Up(side))),
+                             fmt::to_string(Restarts(side)), fmt::to_string(Poisoned(side))});
+      };
+      add("with the Holdfast client", own_);
+      add("plain etcd client", plain_);
+      add("staged prefix: plain etcd client", staged_plain_);
+      add("staged prefix: Holdfast client", staged_mirrors_);
       run_.AddTable(std::move(both));
     }
+    if (staged_ != nullptr) ReportStaged();
     AddPlot();
+  }
+
+  // On a slow machine a file can replace one that still waits, which is then never tried.
+  void ReportStaged() {
+    run_.AddGoal("staged: restarts of plain etcd consumers", Restarts(staged_plain_) == 0,
+                 fmt::to_string(Restarts(staged_plain_)), "0");
+    run_.AddGoal("staged: bad files that plain etcd consumers used", Poisoned(staged_plain_) == 0,
+                 fmt::to_string(Poisoned(staged_plain_)), "0");
+    const int pushed = version_ - 1;  // The first file was there before the rule.
+    int arrived = 0;
+    for (int version = 2; version <= version_; ++version) {
+      arrived += std::ssize(reached_[fmt::format("v{}", version)]) == kServices ? 1 : 0;
+    }
+    run_.AddSpeedGoal("staged: good files that reached plain etcd consumers",
+                      ServesGood(staged_plain_), arrived == pushed,
+                      fmt::format("{} of {}", arrived, pushed), "all");
+    DrillTable table = {.title = "the staged prefix: rollouts that were halted",
+                        .columns = {"reason", "rollout"}};
+    for (const v1::Rollout& rollout : RolloutsOf(staged_store_->direct(), kFeaturePrefix)) {
+      if (rollout.state() != v1::Rollout::HALTED) continue;
+      table.rows.push_back({rollout.outcome(), fmt::to_string(rollout.id())});
+    }
+    run_.AddSpeedGoal("staged: bad files whose rollout was halted",
+                      std::ssize(table.rows) <= pushed, std::ssize(table.rows) == pushed,
+                      fmt::format("{} of {}", table.rows.size(), pushed), "all");
+    run_.AddGoal("staged: restarts of all mirrors together", Restarts(staged_mirrors_) <= 2,
+                 fmt::to_string(Restarts(staged_mirrors_)), "<= 2, by the file that crashes them");
+    run_.AddTable(std::move(table));
   }
 
   void AddPlot() {
@@ -274,21 +376,18 @@ class Replay {
                                 fmt::format("{:.0f}x speed; a healthy store and {} consumers on "
                                             "each side; crashed ones restart after 1 s",
                                             run_.factor(), kServices));
-    PlotPanel own;
-    own.title = "With the Holdfast client: services that respond";
-    own.y_label = "%";
-    own.y_max = 105;
-    own.lines.push_back({.name = "", .color = PlotColor::kBlue, .width = 2.2, .points = Up(own_)});
-    plot.panels.push_back(std::move(own));
-    if (etcd_ != nullptr) {
-      PlotPanel other;
-      other.title = "Plain etcd client: services that respond";
-      other.y_label = "%";
-      other.y_max = 105;
-      other.lines.push_back(
-          {.name = "", .color = PlotColor::kRed, .width = 2.2, .points = Up(plain_)});
-      plot.panels.push_back(std::move(other));
-    }
+    const auto add = [&](const char* name, PlotColor color, const Side& side) {
+      if (side.services.empty()) return;
+      PlotPanel panel;
+      panel.title = fmt::format("{}: services that respond", name);
+      panel.y_label = "%";
+      panel.y_max = 105;
+      panel.lines.push_back({.name = "", .color = color, .width = 2.2, .points = Up(side)});
+      plot.panels.push_back(std::move(panel));
+    };
+    add("With the Holdfast client", PlotColor::kBlue, own_);
+    add("Plain etcd client", PlotColor::kRed, plain_);
+    add("Plain etcd client on a staged Holdfast prefix", PlotColor::kGreen, staged_plain_);
     PlotPanel age;
     age.title = "With the Holdfast client: reported age of the file in use";
     age.y_label = "real-time minutes";
@@ -307,7 +406,10 @@ class Replay {
   std::unique_ptr<DrillStore> store_;
   std::unique_ptr<DrillStore> etcd_store_;
   std::unique_ptr<EtcdReader> etcd_;
-  Side own_, plain_;
+  std::unique_ptr<DrillStore> staged_store_;
+  std::unique_ptr<EtcdReader> staged_;
+  Side own_, plain_, staged_plain_, staged_mirrors_;
+  std::map<std::string, std::set<const Service*>> reached_;  // of staged_plain_, by file
   std::string good_;
   int version_ = 0, bad_ = 0, refusing_ = 0;
   std::string why_;

@@ -39,6 +39,8 @@ const std::vector<DrillEntry>& AllDrills() {
       {21, "people-restart", "the login service is killed while all servers are down",
        PeopleAfterRestart, HasLoginService},
       {22, "repair", "one command rolls back a bad change or accepts a rejected one", Repair},
+      {23, "rollout", "good and bad changes to a staged prefix that many processes mirror",
+       StagedRollout},
       {0, "june-12", "12 June 2025: the store is down for 2 h 36 min", June12},
       {0, "november-18", "18 November 2025: a bad file every five minutes", November18},
   };

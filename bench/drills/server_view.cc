@@ -5,12 +5,17 @@
 #include <chrono>
 #include <map>
 
+#include "base/strings.h"
+#include "bench/cluster/dial.h"
 #include "holdfast/client.grpc.pb.h"
+#include "holdfast/rollouts.grpc.pb.h"
 
 namespace holdfast::bench {
 namespace {
 
 constexpr auto kTimeout = std::chrono::seconds(1);
+constexpr auto kSetRuleTimeout = std::chrono::seconds(20);
+constexpr int kPastRollouts = 100;
 
 }  // namespace
 
@@ -44,6 +49,34 @@ Refusals RefusalsSeen(const std::vector<std::string>& endpoints, const std::stri
     }
   }
   return refusals;
+}
+
+absl::Status StagePrefix(const std::vector<std::string>& endpoints, const v1::Rule& rule) {
+  v1::SetRuleRequest request;
+  *request.mutable_rule() = rule;
+  request.mutable_rule()->set_staged(true);
+  grpc::ClientContext context;
+  context.set_deadline(std::chrono::system_clock::now() + kSetRuleTimeout);
+  v1::SetRuleResponse response;
+  const grpc::Status status =
+      v1::Rollouts::NewStub(Dial(endpoints.front()))->SetRule(&context, request, &response);
+  return {absl::StatusCode(status.error_code()), base::ToAbsl(status.error_message())};
+}
+
+std::vector<v1::Rollout> RolloutsOf(const std::vector<std::string>& endpoints,
+                                    const std::string& prefix) {
+  v1::RolloutStatusRequest request;
+  request.set_prefix(prefix);
+  request.set_past(kPastRollouts);
+  for (const std::string& endpoint : endpoints) {
+    grpc::ClientContext context;
+    context.set_deadline(std::chrono::system_clock::now() + kTimeout);
+    v1::RolloutStatusResponse response;
+    if (!v1::Rollouts::NewStub(Dial(endpoint))->Status(&context, request, &response).ok()) continue;
+    if (response.prefixes().empty()) break;
+    return {response.prefixes(0).rollouts().rbegin(), response.prefixes(0).rollouts().rend()};
+  }
+  return {};
 }
 
 }  // namespace holdfast::bench

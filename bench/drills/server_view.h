@@ -1,10 +1,12 @@
-// What the store's members know of the clients that hold copies (Mirror.Clients).
+// What the store's members know of the clients that hold copies (Mirror.Clients), and of rollouts.
 #pragma once
 
 #include <string>
 #include <vector>
 
+#include "absl/status/status.h"
 #include "holdfast/client.pb.h"
+#include "holdfast/rollouts.pb.h"
 
 namespace holdfast::bench {
 
@@ -18,5 +20,11 @@ struct Refusals {
 };
 Refusals RefusalsSeen(const std::vector<std::string>& endpoints, const std::string& name,
                       const std::string& prefix);
+
+// Sets the rule, as a staged one.
+absl::Status StagePrefix(const std::vector<std::string>& endpoints, const v1::Rule& rule);
+// The recent rollouts of a staged prefix, oldest first. Empty if no member responds.
+std::vector<v1::Rollout> RolloutsOf(const std::vector<std::string>& endpoints,
+                                    const std::string& prefix);
 
 }  // namespace holdfast::bench

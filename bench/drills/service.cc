@@ -24,6 +24,7 @@
 #include "bench/drills/load.h"
 #include "bench/load/proc_stats.h"
 #include "holdfast/client.h"
+#include "holdfast/observer.h"
 
 namespace holdfast::bench {
 namespace {
@@ -58,6 +59,14 @@ PrefixOptions PrefixOf(const ServiceTerms& terms) {
   return prefix;
 }
 
+// Reads could miss a trial that is served only for a moment.
+class TrialReporter : public Observer {
+ public:
+  void OnTrial(const TrialChange& change) override {
+    if (change.serving) Tell("T");
+  }
+};
+
 // What has happened since the last sample.
 struct Tally {
   uint64_t served = 0, reduced = 0, refused = 0, failed = 0, poisoned = 0;
@@ -74,6 +83,7 @@ class ReaderService {
     options.name = terms_.name;
     options.disk_dir = terms_.disk_dir;
     options.prefixes = {PrefixOf(terms_)};
+    options.observer = std::make_shared<TrialReporter>();
     const int64_t begin_ns = BootNs();
     auto client = Client::Open(std::move(options));
     const int64_t open_us = (BootNs() - begin_ns) / 1000;
@@ -126,7 +136,7 @@ class ReaderService {
       first_told_ = true;
       Tell(fmt::format("F {}", (at_ns - started_ns_) / 1000));
     }
-    if (terms_.role == ServiceRole::kFeatures) Obey();
+    if (terms_.role == ServiceRole::kFeatures || terms_.role == ServiceRole::kTrusting) Obey();
   }
 
   // What the service has the file for: it is parsed when it changes, and used for each request.
@@ -236,11 +246,10 @@ struct RoleName {
   ServiceRole role;
   const char* name;
 };
-constexpr RoleName kRoles[] = {{ServiceRole::kReader, "reader"},
-                               {ServiceRole::kFeatures, "features"},
-                               {ServiceRole::kPlain, "plain"},
-                               {ServiceRole::kForks, "forks"},
-                               {ServiceRole::kDisk, "disk"}};
+constexpr RoleName kRoles[] = {
+    {ServiceRole::kReader, "reader"},     {ServiceRole::kFeatures, "features"},
+    {ServiceRole::kTrusting, "trusting"}, {ServiceRole::kPlain, "plain"},
+    {ServiceRole::kForks, "forks"},       {ServiceRole::kDisk, "disk"}};
 
 }  // namespace
 

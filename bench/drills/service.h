@@ -32,6 +32,7 @@ int RunService(const std::vector<std::string>& args);
 enum class ServiceRole {
   kReader,    // reads a key of a mirrored prefix, as fast as it is told to
   kFeatures,  // the bot management of november-18: obeys a feature file (features.h)
+  kTrusting,  // the same without a validator
   kPlain,     // the same on a plain etcd client: takes what it gets
   kForks,     // forks while it has a client, and writes in both
   kDisk,      // writes generations of a copy to disk_dir, one after the other (generations.h)
@@ -77,6 +78,7 @@ struct ServiceReport {
   uint64_t refused = 0;
   uint64_t errors = 0;
   uint64_t poisoned = 0;  // bad values that the service was given to use
+  uint64_t trials = 0;    // proposed changes that its mirror began to serve
   std::string last_error;
   double cpu_s = 0;  // of the newest life
 };

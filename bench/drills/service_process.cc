@@ -62,6 +62,7 @@ absl::Status Service::Start() {
     fresh.refused = report_.refused;
     fresh.errors = report_.errors;
     fresh.poisoned = report_.poisoned;
+    fresh.trials = report_.trials;
     fresh.last_error = report_.last_error;
     report_ = std::move(fresh);
   }
@@ -147,6 +148,9 @@ void Service::Take(const std::string& line) {
       report_.until_read = absl::Microseconds(us);
       return;
     }
+    case 'T':
+      ++report_.trials;
+      return;
     case 'V':
       words >> report_.written;
       return;

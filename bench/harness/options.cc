@@ -682,6 +682,14 @@ void AddDrills(CLI::App& app, Options& o) {
                     "report a failed check of speed as 'slow', without failing the drill");
   command->add_flag("--silent", o.drill.silent,
                     "failed members stop responding (SIGSTOP) instead of refusing connections");
+  command->add_option("--bad-files", o.drill.bad_files, "november-18: number of bad files to push")
+      ->capture_default_str();
+  AddParts(command, o.drill.parts);
+  command->get_option("--parts")->description("rollout: parts to run (default: all)");
+  command->add_option("--mirrors", o.drill.mirrors, "rollout: number of processes with a mirror")
+      ->capture_default_str();
+  AddDuration(command, "--step-time", &o.drill.step_time,
+              "rollout: length of each step (default: 1m, as in a rule)");
   AddAgentProgram(command, o);
   command->add_option("--seed", o.seed, "seed for all random choices (default: random, printed)");
   AddWriteOut(command, o);

@@ -202,6 +202,9 @@ struct ChangesBenchOptions {
 
 inline constexpr uint32_t kMaxSimulatedClients = 20'000;
 
+inline constexpr uint32_t kMaxRolloutMirrors = 500;  // a process each
+inline constexpr uint32_t kBadFiles = 7;             // of november-18
+
 // The drills of the client library: drill.
 struct DrillOptions {
   std::vector<std::string> names;  // "list", "all", names, numbers
@@ -211,6 +214,11 @@ struct DrillOptions {
   bool beside_etcd = true;         // june-12 and november-18: the plain etcd client as well
   bool correctness_only = false;   // a missed time or rate is reported, and fails no drill
   bool silent = false;             // members that fail are stopped (SIGSTOP) instead of killed
+  uint32_t bad_files = kBadFiles;  // november-18 pushes the first so many
+  // Of rollout.
+  std::vector<std::string> parts = {"rejected", "crash-restart", "crash", "good", "quorum"};
+  uint32_t mirrors = 200;
+  absl::Duration step_time;  // 0: the default of a rule
 };
 
 // What an operation costs each stage: stages.

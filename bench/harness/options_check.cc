@@ -230,6 +230,17 @@ absl::Status ValidateDrills(const Options& o) {
     return OutOfRange("--simulated-clients", fmt::format("at most {}", kMaxSimulatedClients));
   }
   if (o.drill.length > absl::Minutes(10)) return OutOfRange("--duration", "at most 10m");
+  if (o.drill.bad_files < 1 || o.drill.bad_files > kBadFiles) {
+    return OutOfRange("--bad-files", fmt::format("from 1 to {}", kBadFiles));
+  }
+  // With fewer, two crashes would be the whole fleet.
+  if (o.drill.mirrors < 3 || o.drill.mirrors > kMaxRolloutMirrors) {
+    return OutOfRange("--mirrors", fmt::format("from 3 to {}", kMaxRolloutMirrors));
+  }
+  if (o.drill.step_time != absl::ZeroDuration() &&
+      (o.drill.step_time < absl::Seconds(1) || o.drill.step_time > absl::Minutes(10))) {
+    return OutOfRange("--step-time", "from 1s to 10m");
+  }
   for (const std::string& name : o.drill.names) {
     if (name == "list" && o.drill.names.size() > 1) {
       return absl::InvalidArgumentError("'list' cannot be combined with drill names");

@@ -35,6 +35,10 @@ add_test(NAME bench_changes_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
   ${CMAKE_CURRENT_SOURCE_DIR}/changes_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(bench_changes_test PROPERTIES LABELS process TIMEOUT 300)
 
+add_test(NAME bench_staged_drills_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
+  ${CMAKE_CURRENT_SOURCE_DIR}/staged_drills_test.py ${CMAKE_BINARY_DIR})
+set_tests_properties(bench_staged_drills_test PROPERTIES LABELS process TIMEOUT 300)
+
 add_test(NAME bench_sites_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
   ${CMAKE_CURRENT_SOURCE_DIR}/sites_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(bench_sites_test PROPERTIES LABELS process TIMEOUT 600)

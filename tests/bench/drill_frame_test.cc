@@ -51,6 +51,18 @@ TEST(DrillOptionsTest, TakeEveryFlag) {
   EXPECT_TRUE(o.json);
 }
 
+TEST(DrillOptionsTest, SelectPartsOfTheRolloutDrill) {
+  const ParseResult all = ParseCommandLine({"drill", "rollout"});
+  EXPECT_EQ(all.options.drill.parts.size(), 5u);
+  EXPECT_EQ(all.options.drill.mirrors, 200u);
+  const ParseResult some = ParseCommandLine(
+      {"drill", "rollout", "--parts", "good,crash", "--mirrors", "5", "--step-time", "2s"});
+  ASSERT_TRUE(some.run) << some.text;
+  EXPECT_THAT(some.options.drill.parts, ElementsAre("good", "crash"));
+  EXPECT_EQ(some.options.drill.mirrors, 5u);
+  EXPECT_EQ(some.options.drill.step_time, absl::Seconds(2));
+}
+
 TEST(DrillOptionsTest, ListMayBeWrittenLarge) {
   const ParseResult parsed = ParseCommandLine({"drill", "LIST"});
   ASSERT_TRUE(parsed.run) << parsed.text;
@@ -66,6 +78,17 @@ TEST(DrillOptionsTest, RefuseWhatMakesNoSense) {
               HasSubstr("at most 10m"));
   EXPECT_THAT(ParseCommandLine({"drill", "herd", "--simulated-clients", "20001"}).text,
               HasSubstr("at most 20000"));
+  for (const auto& [flag, value] : {std::pair("--parts", "nothing"),
+                                    {"--mirrors", "2"},
+                                    {"--mirrors", "501"},
+                                    {"--step-time", "999ms"},
+                                    {"--step-time", "11m"},
+                                    {"--bad-files", "0"},
+                                    {"--bad-files", "8"}}) {
+    const ParseResult parsed = ParseCommandLine({"drill", "all", flag, value});
+    EXPECT_FALSE(parsed.run) << flag << " " << value;
+    EXPECT_THAT(parsed.text, HasSubstr(flag));
+  }
 }
 
 TEST(DrillsNamedTest, AreFoundByNameAndNumberOnceEachInTheirOrder) {

@@ -1,0 +1,44 @@
+#!/usr/bin/env python3
+"""The drills with a staged prefix: what happens in them, not how fast.
+
+staged_drills_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd)
+"""
+
+import sys
+import unittest
+
+from auth_process_test import SEED, BenchTest
+
+
+class StagedDrills(BenchTest):
+    def drill(self, done):
+        """Its report, and what it measured for each goal."""
+        drill = self.report(done)["drills"][0]
+        return drill, {goal["what"]: goal["measured"] for goal in drill["goals"]}
+
+    def test_bad_changes_stop_and_good_ones_arrive(self):
+        print("seed", SEED)
+        rollout = "drill rollout --correctness-only --mirrors 4 --step-time 2s --parts"
+        rejected, crashed, good, november = self.together(
+            [f"{rollout} rejected", f"{rollout} crash-restart", f"{rollout} good",
+             "drill november-18 --correctness-only --without-etcd --bad-files 1"])
+
+        drill, measured = self.drill(rejected)
+        self.assertEqual(measured["rejected: processes that served the change"], "0 of 4")
+        self.assertIn("300 features, at most 200", drill["notes"][0])
+
+        drill, measured = self.drill(crashed)
+        self.assertIn(measured["crash-restart: processes that crashed"], ("1 of 4", "2 of 4"))
+
+        drill, measured = self.drill(good)
+        self.assertIn("good: time until all serve the change", measured)
+
+        drill, measured = self.drill(november)
+        self.assertEqual(measured["staged: restarts of plain etcd consumers"], "0")
+        self.assertEqual(measured["staged: good files that reached plain etcd consumers"], "1 of 1")
+        self.assertIn("staged prefix: plain etcd client",
+                      [row[0] for row in drill["tables"][1]["rows"]])
+
+
+if __name__ == "__main__":
+    unittest.main(argv=[sys.argv[0], "-v", *sys.argv[2:]])
