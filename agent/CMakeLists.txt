@@ -7,7 +7,8 @@ target_compile_definitions(holdfast_agent_flags PUBLIC HOLDFAST_VERSION="${PROJE
 target_link_libraries(holdfast_agent_flags PUBLIC holdfast_base CLI11::CLI11)
 
 add_library(holdfast_agent STATIC
-  config/check_program.cc config/commented_json.cc config/config.cc
+  config/check_program.cc config/commented_json.cc config/config.cc config/file_terms.cc
+  files/file_directory.cc files/file_keeper.cc
   start/directory.cc start/estate.cc start/hand_over.cc start/inheritance.cc
   copy/catch_up.cc copy/copies.cc copy/local_read.cc copy/ring.cc copy/watch_hub.cc
   store/envelope.cc store/member_call.cc store/members.cc store/readers.cc

@@ -86,6 +86,7 @@ absl::Status Agent::Serve(const Predecessor& predecessor) {
       return status;
   }
   directory_.SignLock();
+  copies_.KeepFiles(true);
   GiveMemoryBack(&timers_);
   return absl::OkStatus();
 }
@@ -162,6 +163,7 @@ uint32_t Agent::Callers() const {
 
 absl::StatusOr<pid_t> Agent::HandOver(Succession succession) {
   if (engine_.mirrors() != nullptr) engine_.mirrors()->WriteCopies();
+  copies_.KeepFiles(false);  // Two agents must not write them at once.
   succession.descriptors = listening_;
   if (directory_.lock().valid()) succession.descriptors.push_back(directory_.lock().get());
   absl::StatusOr<pid_t> successor = StartSuccessor(succession, [this] {
@@ -169,7 +171,7 @@ absl::StatusOr<pid_t> Agent::HandOver(Succession succession) {
     readers_.Bequeath(&estate);
     return estate;
   });
-  if (successor.ok()) readers_.Close(/*for_successor=*/true);
+  successor.ok() ? readers_.Close(/*for_successor=*/true) : copies_.KeepFiles(true);
   successor.ok() ? directory_.LetGo() : directory_.SignLock();
   return successor;
 }
@@ -191,6 +193,7 @@ void Agent::Stop() {
     waits.emplace_back(&Listener::AwaitCalls, listener.get(), kCallsTimeMax);
   }
   for (std::thread& wait : waits) wait.join();
+  copies_.KeepFiles(false);
   readers_.Close(/*for_successor=*/false);
   engine_.sessions().Close();
   if (engine_.mirrors() == nullptr) return;

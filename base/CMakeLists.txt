@@ -30,7 +30,7 @@ target_link_libraries(holdfast_grpc_log PRIVATE holdfast_base gRPC::grpc++
   $<TARGET_NAME_IF_EXISTS:absl::log_sink_registry>)
 
 # Runs other programs, and writes files for them. The client library does not need it.
-add_library(holdfast_host STATIC child.cc key_files.cc program_run.cc)
+add_library(holdfast_host STATIC child.cc file_check.cc key_files.cc program_run.cc)
 target_link_libraries(holdfast_host PUBLIC holdfast_base)
 
 # Passwords and JWTs. Apart, so that a program that uses neither links without libcrypt.

@@ -62,6 +62,11 @@ absl::Status CheckKeyFiles(std::string_view prefix, const std::vector<KeyFile>& 
   return absl::OkStatus();
 }
 
+mode_t DirectoryModeFor(mode_t mode) {
+  const mode_t readers = mode & (S_IRGRP | S_IROTH);
+  return S_IRWXU | readers | (readers >> 2);
+}
+
 absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix,
                            const std::vector<KeyFile>& files, mode_t mode) {
   if (absl::Status status = CheckKeyFiles(prefix, files); !status.ok()) return status;
@@ -71,7 +76,7 @@ absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix
     const int error = errno;
     return DiskError(action, fmt::format("{}/{}", directory, Legible(path)), error);
   };
-  const mode_t directory_mode = mode | S_IRWXU | ((mode & (S_IRGRP | S_IROTH)) >> 2);
+  const mode_t directory_mode = DirectoryModeFor(mode);
   std::set<std::string_view> made;
   const auto make = [&](std::string_view parent) {
     if (!made.insert(parent).second) return absl::OkStatus();

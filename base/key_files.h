@@ -31,8 +31,11 @@ absl::StatusOr<std::string_view> PathOfKey(std::string_view prefix, std::string_
 // REQUIRES: `files` is sorted by key.
 absl::Status CheckKeyFiles(std::string_view prefix, const std::vector<KeyFile>& files);
 
+// Whoever may read files of this mode may search the directory, and only its owner may change it.
+mode_t DirectoryModeFor(mode_t mode);
+
 // Checks them, and creates them in `directory`, which must exist, be empty, and be writable by no
-// other user. Nothing is synced. Subdirectories get `mode` with a search bit for each read bit.
+// other user. Nothing is synced.
 absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix,
                            const std::vector<KeyFile>& files, mode_t mode);
 

@@ -183,13 +183,19 @@ absl::Status ParseListeners(const json* list, std::vector<ListenerConfig>* liste
   return absl::OkStatus();
 }
 
-PrefixTerms ParseTerms(ConfigFields& fields, const PrefixOptions& prefix) {
+PrefixTerms ParseTerms(ConfigFields& fields, const PrefixOptions& prefix,
+                       const std::vector<PrefixTerms>& before) {
   PrefixTerms terms;
   if (fields.Texts("check", &terms.check) && (terms.check.empty() || terms.check[0].empty())) {
     fields.Fail("check", R"(must name a program, such as ["/usr/local/bin/check-config"])");
   }
   terms.strict = Either(fields, "linearizable", "or-stale", "strict");
   terms.keep_leased = Either(fields, "leased", "fresh", "keep");
+  std::vector<std::string> directories;
+  for (const PrefixTerms& other : before) {
+    if (other.files.has_value()) directories.push_back(other.files->directory);
+  }
+  terms.files = ParseFileTerms(fields, prefix, directories);
   RefuseField(fields, "probation", "does not apply to the agent: data cannot crash it");
   RefuseField(fields, "startup_wait",
               "does not apply to the agent: it starts without waiting for the store");
@@ -278,6 +284,7 @@ std::string DescribePrefix(const PrefixOptions& one, const PrefixTerms& terms) {
   if (policy.memory_only()) text += ", memory only";
   if (!policy.defaults().empty()) text += fmt::format(", {} defaults", policy.defaults().size());
   if (!terms.check.empty()) text += ", check " + base::Legible(terms.check.front());
+  if (terms.files.has_value()) text += ", files in " + base::Legible(terms.files->directory);
   return text + "\n";
 }
 
@@ -310,7 +317,7 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
     if (prefix.policy.rule() != Policy::Rule::kNeverStale && !fields.Has("max_bytes")) {
       unbounded.push_back(config.terms.size());
     }
-    config.terms.push_back(ParseTerms(fields, prefix));
+    config.terms.push_back(ParseTerms(fields, prefix, config.terms));
     // The library takes a kill for a crash on the newest data. An agent interprets none, and is
     // killed for its memory.
     prefix.policy.Probation(absl::ZeroDuration());
@@ -360,6 +367,10 @@ absl::Status CheckNamedFiles(const Config& config) {
   for (const ListenerConfig& listener : config.listeners) status.Update(OpenTls(listener).status());
   for (const PrefixTerms& terms : config.terms) {
     if (!terms.check.empty()) status.Update(CheckCanRun(terms.check.front()));
+    if (!terms.files.has_value()) continue;
+    for (const auto* const command : {&terms.files->check, &terms.files->reload}) {
+      if (!command->empty()) status.Update(CheckCanRun(command->front()));
+    }
   }
   if (config.client.tls.given())
     status.Update(internal::TlsFiles(config.client.tls).Read().problem);

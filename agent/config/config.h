@@ -12,6 +12,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "agent/config/file_terms.h"
 #include "holdfast/options.h"
 #include "wire/tls/tls_context.h"
 #include "wire/url.h"
@@ -48,6 +49,9 @@ struct PrefixTerms {
   std::vector<std::string> check;  // a program and its arguments; empty: none
   bool strict = false;
   bool keep_leased = false;
+  std::optional<FileTerms> files;
+
+  bool validates() const { return !check.empty() || files.has_value(); }
 };
 
 struct Config {

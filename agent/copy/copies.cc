@@ -53,11 +53,15 @@ class MirrorLog final : public Observer {
   base::LogLimit disk_problems_;
 };
 
-Validator ValidatorOf(const std::vector<std::string>& command, const std::string& prefix) {
+Validator ValidatorOf(const Copy* copy) {
   // Copies on disk are judged on the thread that opens the mirrors.
-  return [command, prefix, opener = std::this_thread::get_id()](const MirrorSnapshot& /*before*/,
-                                                                const MirrorSnapshot& after) {
-    absl::Status verdict = RunCheck(command, prefix, after);
+  return [copy, opener = std::this_thread::get_id()](const MirrorSnapshot& /*before*/,
+                                                     const MirrorSnapshot& after) {
+    const std::string& prefix = copy->prefix();
+    const std::vector<std::string>& command = copy->terms().check;
+    absl::Status verdict =
+        copy->files() != nullptr ? copy->files()->Check(after) : absl::OkStatus();
+    if (verdict.ok() && !command.empty()) verdict = RunCheck(command, prefix, after);
     if (!absl::IsDeadlineExceeded(verdict) || std::this_thread::get_id() != opener) return verdict;
     // A machine that is slow to boot must not come up without its configuration.
     LOG_WARN("{}: serving the disk cache unchecked: {}", base::Legible(prefix),
@@ -76,12 +80,15 @@ Copy::Copy(const PrefixOptions& options, const PrefixTerms& terms, internal::Eng
       engine_(*engine),
       scheduler_(*scheduler),
       hub_(*hub),
-      topic_(hub->AddTopic(/*checked=*/!terms.check.empty())),
+      topic_(hub->AddTopic(/*checked=*/terms.validates())),
       catch_up_({.scheduler = scheduler,
                  .ask = [this] { AskStore(); },
                  .hurry = [this](int64_t revision) { mirror_->Hurry(revision); },
                  .follow_time_max = CatchUp::kFollowTimeMax +
-                                    (terms.check.empty() ? absl::ZeroDuration() : kCheckTimeMax)}) {
+                                    (terms.validates() ? kCheckTimeMax : absl::ZeroDuration())}) {
+  if (!terms.files.has_value()) return;
+  files_ = std::make_unique<FileKeeper>(options.prefix, *terms.files,
+                                        [this](const std::string& why) { MarkBad(why); });
 }
 
 void Copy::Attach(internal::MirrorImpl* mirror) {
@@ -90,7 +97,7 @@ void Copy::Attach(internal::MirrorImpl* mirror) {
 }
 
 bool Copy::Shields() const {
-  if (!terms_.check.empty()) return true;
+  if (terms_.validates()) return true;
   const MirrorStatus status = mirror_->status();
   return status.refused_revision != 0 || status.fresh.superseded() || status.overridden;
 }
@@ -158,6 +165,7 @@ void Copy::OnPublished(const MirrorSnapshot& records, const internal::VersionInf
   const Freshness fresh =
       internal::FreshnessAccess::Make(info.claim, dispatcher.clock(), dispatcher.max_clock_slow());
   hub_.OnPublished(topic_, records, info, fresh);
+  if (files_ != nullptr && info.usable) files_->Offer(records, info.trial != nullptr);
   Position in_store = now;
   in_store.origin.forks = 0;  // The store's answers do not count them.
   catch_up_.OnPublished(
@@ -234,9 +242,9 @@ Copies::Copies(const Config& config, internal::Engine* engine, internal::Schedul
       continue;
     }
     if (terms.strict) policy.NoTrials();  // A proposed value is not linearizable.
-    if (!terms.check.empty()) policy.Validate(ValidatorOf(terms.check, prefix), kCheckBudget);
     copies_.push_back(
         std::make_unique<Copy>(config.client.prefixes[i], terms, engine, scheduler, &hub_));
+    if (terms.validates()) policy.Validate(ValidatorOf(copies_.back().get()), kCheckBudget);
   }
   const auto tap_of = [this](std::string_view prefix) -> internal::MirrorTap* {
     return Holding(KeySpan::OfPrefix(std::string(prefix)));
@@ -246,6 +254,12 @@ Copies::Copies(const Config& config, internal::Engine* engine, internal::Schedul
       ->OpenMirrors(options, {.start_empty = true, .tap_of = tap_of, .callers = std::move(callers)})
       .IgnoreError();
   for (const auto& copy : copies_) copy->Attach(engine->mirrors()->Find(copy->prefix()));
+}
+
+void Copies::KeepFiles(bool keep) {
+  for (const auto& copy : copies_) {
+    if (copy->files() != nullptr) keep ? copy->files()->Resume() : copy->files()->Pause();
+  }
 }
 
 Copy* Copies::Holding(const KeySpan& keys) const {

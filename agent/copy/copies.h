@@ -15,6 +15,7 @@
 #include "agent/config/config.h"
 #include "agent/copy/catch_up.h"
 #include "agent/copy/watch_hub.h"
+#include "agent/files/file_keeper.h"
 #include "agent/key_span.h"
 #include "agent/store/readers.h"
 #include "client/engine.h"
@@ -37,6 +38,7 @@ class Copy final : public internal::MirrorTap {
   const PrefixTerms& terms() const { return terms_; }
   const internal::MirrorImpl& mirror() const { return *mirror_; }
   void MarkBad(std::string_view why) { mirror_->MarkBad(why); }
+  FileKeeper* files() const { return files_.get(); }  // null: it keeps none
   CatchUp& catch_up() { return catch_up_; }
   WatchHub::Topic* topic() const { return topic_; }
   // Of what is served; revision 0: nothing of the store.
@@ -76,6 +78,7 @@ class Copy final : public internal::MirrorTap {
   WatchHub::Topic* const topic_;
   internal::MirrorImpl* mirror_ = nullptr;
   CatchUp catch_up_;
+  std::unique_ptr<FileKeeper> files_;
   // Of the store that the mirror has loaded from last.
   std::atomic<uint64_t> forks_ = 0;  // as in Origin
   std::atomic<uint64_t> loaded_incarnation_ = 0;
@@ -98,6 +101,8 @@ class Copies {
   bool NeverStale(const KeySpan& keys) const;
   const std::vector<std::unique_ptr<Copy>>& all() const { return copies_; }
   StoreSeen store_seen() const;
+  // As FileKeeper::Resume and Pause, for all prefixes.
+  void KeepFiles(bool keep);
   WatchHub& hub() { return hub_; }
 
  private:

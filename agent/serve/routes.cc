@@ -62,6 +62,10 @@ const std::unordered_map<std::string, ServeRequest>& OneRequestMethods() {
   return methods;
 }
 
+std::string ProblemOfFiles(const Copy& copy) {
+  return copy.files() != nullptr ? copy.files()->problem() : "";
+}
+
 // These do not fail the probe: taking the agent out of service would not help its callers.
 std::string Warnings(const Parts& parts) {
   std::string text;
@@ -70,6 +74,9 @@ std::string Warnings(const Parts& parts) {
     const std::string prefix = base::Legible(copy->prefix());
     if (mirror.disk_failing())
       text += fmt::format("warning: {} cannot be written to disk\n", prefix);
+    if (const std::string problem = ProblemOfFiles(*copy); !problem.empty()) {
+      text += fmt::format("warning: the files of {}: {}\n", prefix, problem);
+    }
     if (const uint64_t refused = mirror.status().refused_revision; refused != 0) {
       text += fmt::format("warning: revision {} of {} is rejected\n", refused, prefix);
     }
@@ -134,6 +141,10 @@ std::string MetricsText(const Parts& parts, uint32_t callers) {
   const auto failing = [](const auto& copy) { return copy->mirror().disk_failing(); };
   sample("disk_failing",
          parts.readers.disk_failing() || std::ranges::any_of(parts.copies.all(), failing) ? 1 : 0);
+  family("files_failing", "gauge", "Prefixes whose files cannot be written or reloaded.");
+  sample("files_failing", std::ranges::count_if(parts.copies.all(), [](const auto& copy) {
+           return !ProblemOfFiles(*copy).empty();
+         }));
   return text;
 }
 

@@ -127,6 +127,12 @@ class ConfigFields {
     }
     return false;
   }
+  // The fields of `object`, which is the value of this object's field `name`.
+  ConfigFields Inner(const json& object, std::string_view name) const {
+    return {object, fmt::format("{}{}.", path_, name)};
+  }
+  // Takes the error of such an inner object for its own.
+  void Adopt(const absl::Status& status) { status_.Update(status); }
   // After all fields were read.
   absl::Status Status();
 

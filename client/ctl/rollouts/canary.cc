@@ -15,12 +15,10 @@
 
 #include <fmt/format.h>
 
-#include "absl/strings/str_replace.h"
-#include "base/child.h"
 #include "base/file.h"
+#include "base/file_check.h"
 #include "base/key_files.h"
 #include "base/labels.h"
-#include "base/program_run.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/changes/changes_remote.h"
@@ -60,24 +58,10 @@ class CanaryLog final : public Observer {
 };
 
 absl::Status RunCheckIn(const std::string& directory, const RolloutArgs& args) {
-  // Keys and values reach the command only as files, and nothing is pasted into it but a path that
-  // needs no quotes.
-  const absl::StatusOr<base::ProgramEnd> end = base::RunProgram(
-      {.command = {"/bin/sh", "-c", absl::StrReplaceAll(args.check, {{"{}", directory}})},
-       .variables = {"HOLDFAST_CHECK_PREFIX=" + args.prefix, "HOLDFAST_CHECK_DIR=" + directory},
-       .keep_output = true,
-       .time_max = args.check_time});
-  if (!end.ok()) return About("cannot start the check", end.status());
-  if (end->succeeded()) return absl::OkStatus();
-  if (!end->wait_status.has_value()) {
-    return absl::FailedPreconditionError(
-        fmt::format("the check did not finish within {}", absl::FormatDuration(args.check_time)));
-  }
-  const std::string said =
-      absl::StrReplaceAll(end->said, {{directory + "/", ""}, {"\r", ""}, {"\n", " "}});
-  return absl::FailedPreconditionError(
-      fmt::format("the check {}{}{}", base::HowItEnded(*end->wait_status), said.empty() ? "" : ": ",
-                  base::Legible(base::Trim(said), kCanaryReasonBytesMax)));
+  // Nothing is pasted into the command but a path that needs no quotes.
+  const absl::Status status = base::RunOnFiles(
+      {"the check", {"/bin/sh", "-c", args.check}, directory, args.prefix, args.check_time});
+  return status.ok() ? status : absl::FailedPreconditionError(status.message());
 }
 
 std::string TemporaryDirectoryPattern() {

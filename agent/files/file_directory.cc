@@ -1,0 +1,233 @@
+#include "agent/files/file_directory.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <csignal>
+#include <cstdio>
+#include <cstdlib>
+#include <filesystem>
+#include <system_error>
+
+#include <fmt/format.h>
+
+#include "base/file.h"
+#include "base/user_text.h"
+
+namespace holdfast::agent {
+namespace {
+
+constexpr char kCurrentLink[] = "..data";
+constexpr char kNextLink[] = "..next";
+constexpr char kReloadMarker[] = "..reload";
+constexpr std::string_view kVersionStem = "..version-";
+constexpr std::string_view kCheckStem = "..check-";
+// Beyond so many, syncing the whole file system is faster than syncing each.
+constexpr size_t kFilesSyncedOneByOne = 64;
+
+absl::Status FilesError(std::string_view action, const std::string& path, int error) {
+  return absl::InternalError(fmt::format("cannot {} {}: {}", action, base::Legible(path),
+                                         std::generic_category().message(error)));
+}
+
+std::string TargetOfLink(const std::string& path) {
+  std::error_code error;
+  return std::filesystem::read_symlink(path, error);
+}
+
+std::vector<std::string> NamesIn(const std::string& directory) {
+  std::vector<std::string> names;
+  std::error_code error;
+  for (std::filesystem::directory_iterator entry(directory, error), end; !error && entry != end;
+       entry.increment(error)) {
+    names.push_back(entry->path().filename());
+  }
+  return names;
+}
+
+// All that is below the directory, without following links.
+std::vector<std::filesystem::directory_entry> EntriesBelow(const std::string& directory) {
+  std::vector<std::filesystem::directory_entry> entries;
+  std::error_code error;
+  for (std::filesystem::recursive_directory_iterator entry(directory, error), end;
+       !error && entry != end; entry.increment(error)) {
+    entries.push_back(*entry);
+  }
+  return entries;
+}
+
+absl::Status SyncTree(const std::string& directory, size_t files) {
+  const auto sync = [](const std::string& path, int (*how)(int)) {
+    const base::OwnedFd fd(open(path.c_str(), O_RDONLY | O_CLOEXEC));
+    return fd.valid() && how(fd.get()) == 0 ? absl::OkStatus() : FilesError("sync", path, errno);
+  };
+  if (files > kFilesSyncedOneByOne) return sync(directory, syncfs);
+  absl::Status status = sync(directory, fsync);
+  for (const auto& entry : EntriesBelow(directory)) status.Update(sync(entry.path(), fsync));
+  return status;
+}
+
+// Another agent is at work there during a graceful reload.
+bool IsCheckOfLivingProcess(std::string_view name) {
+  name.remove_prefix(kCheckStem.size());
+  const auto pid = base::ParseWhole<int64_t>(name.substr(0, name.find('-')), 1, INT32_MAX);
+  return pid.ok() && kill(static_cast<pid_t>(*pid), 0) == 0;
+}
+
+void RemoveTree(const std::string& path) {
+  std::error_code ignored;
+  std::filesystem::remove_all(path, ignored);
+}
+
+}  // namespace
+
+absl::Status FileDirectory::CheckKeys(const Files& files) const {
+  if (absl::Status status = base::CheckKeyFiles(prefix_, files); !status.ok()) return status;
+  for (const std::string& name : TopNames(files)) {
+    if (!name.starts_with("..")) continue;
+    return absl::InvalidArgumentError(fmt::format(
+        "'{}' cannot be a file, because the agent keeps names that begin with two dots for itself",
+        base::Legible(name)));
+  }
+  return absl::OkStatus();
+}
+
+std::vector<std::string> FileDirectory::TopNames(const Files& files) const {
+  std::vector<std::string> names;
+  for (const base::KeyFile& file : files) {
+    const std::string_view path = base::PathOfKey(prefix_, file.key).value_or("");
+    const std::string_view name = path.substr(0, path.find('/'));
+    if (names.empty() || names.back() != name) names.emplace_back(name);
+  }
+  std::ranges::sort(names);
+  return names;
+}
+
+bool FileDirectory::IsOwnLink(const std::string& name) const {
+  return TargetOfLink(PathOf(name)) == fmt::format("{}/{}", kCurrentLink, name);
+}
+
+bool FileDirectory::HasFiles() const { return !EntriesBelow(PathOf(kCurrentLink)).empty(); }
+
+bool FileDirectory::Holds(const Files& files) const {
+  const std::string version = TargetOfLink(PathOf(kCurrentLink));
+  return !version.empty() && IsInVersion(files, PathOf(version)) &&
+         std::ranges::all_of(TopNames(files), [this](const auto& name) { return IsOwnLink(name); });
+}
+
+bool FileDirectory::HasHeld(const Files& files) const {
+  return std::ranges::any_of(NamesIn(path_), [&](const std::string& name) {
+    return name.starts_with(kVersionStem) && IsInVersion(files, PathOf(name));
+  });
+}
+
+bool FileDirectory::IsInVersion(const Files& files, const std::string& version) const {
+  const auto is_there = [&](const base::KeyFile& file) {
+    const std::string path =
+        fmt::format("{}/{}", version, base::PathOfKey(prefix_, file.key).value_or(""));
+    const base::OwnedFd fd(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK));
+    struct stat info = {};
+    if (fstat(fd.get(), &info) != 0 || info.st_mode != (S_IFREG | mode_)) return false;
+    const auto content = base::ReadAll(fd.get(), path, file.value.size(), FilesError);
+    return content.ok() && *content == file.value;
+  };
+  const auto is_no_directory = [](const std::filesystem::directory_entry& entry) {
+    std::error_code error;
+    return !entry.is_directory(error);
+  };
+  return std::ranges::all_of(files, is_there) &&
+         std::ranges::count_if(EntriesBelow(version), is_no_directory) == std::ssize(files);
+}
+
+absl::StatusOr<std::string> FileDirectory::Write(const Files& files,
+                                                 const std::string& stem) const {
+  const mode_t directory_mode = base::DirectoryModeFor(mode_);
+  if (mkdir(path_.c_str(), directory_mode) == 0) {
+    chmod(path_.c_str(), directory_mode);  // whatever the umask is
+  } else if (errno != EEXIST) {
+    return FilesError("create", path_, errno);
+  }
+  std::string directory = PathOf(stem + "XXXXXX");
+  if (mkdtemp(directory.data()) == nullptr) return FilesError("write to", path_, errno);
+  absl::Status status = base::WriteKeyFiles(directory, prefix_, files, mode_);
+  if (status.ok() && chmod(directory.c_str(), directory_mode) != 0) {
+    status = FilesError("change the mode of", directory, errno);
+  }
+  if (status.ok()) return directory;
+  RemoveTree(directory);
+  return status;
+}
+
+absl::Status FileDirectory::WithCopy(
+    const Files& files, absl::FunctionRef<absl::Status(const std::string& directory)> use) const {
+  const auto directory = Write(files, fmt::format("{}{}-", kCheckStem, getpid()));
+  if (!directory.ok()) return directory.status();
+  absl::Status status = use(*directory);
+  RemoveTree(*directory);
+  return status;
+}
+
+absl::Status FileDirectory::Replace(const Files& files) const {
+  const std::vector<std::string> names = TopNames(files);
+  for (const std::string& name : names) {
+    struct stat info = {};
+    if (lstat(PathOf(name).c_str(), &info) != 0 || IsOwnLink(name)) continue;
+    // An editor has saved one of the agent's files in place of its link.
+    const std::string own = PathOf(fmt::format("{}/{}", kCurrentLink, name));
+    if (S_ISREG(info.st_mode) && access(own.c_str(), F_OK) == 0) continue;
+    return absl::FailedPreconditionError(fmt::format(
+        "{} is in the way, and is not the agent's: move it", base::Legible(PathOf(name))));
+  }
+  const std::string before = TargetOfLink(PathOf(kCurrentLink));
+  const absl::StatusOr<std::string> written = Write(files, std::string(kVersionStem));
+  if (!written.ok()) return written.status();
+  const std::string version = std::filesystem::path(*written).filename();
+  absl::Status status = Swap(files, version);
+  if (TargetOfLink(PathOf(kCurrentLink)) != version) {
+    RemoveTree(*written);
+    return status;
+  }
+  for (const std::string& name : names) {
+    if (!IsOwnLink(name)) status.Update(SetLink(name, fmt::format("{}/{}", kCurrentLink, name)));
+  }
+  status.Update(base::SyncDirectory(path_, FilesError));
+  // The version before stays for readers that are in the middle of it.
+  Tidy(names, {version, before});
+  return status;
+}
+
+absl::Status FileDirectory::Swap(const Files& files, const std::string& version) const {
+  absl::Status status = SyncTree(PathOf(version), files.size());
+  if (status.ok()) status = base::WriteSynced(PathOf(kReloadMarker), "", FilesError);
+  if (status.ok()) status = base::SyncDirectory(path_, FilesError);
+  if (status.ok()) status = SetLink(kCurrentLink, version);
+  return status;
+}
+
+absl::Status FileDirectory::SetLink(const std::string& name, const std::string& target) const {
+  const std::string next = PathOf(kNextLink);
+  unlink(next.c_str());
+  const bool done =
+      symlink(target.c_str(), next.c_str()) == 0 && rename(next.c_str(), PathOf(name).c_str()) == 0;
+  return done ? absl::OkStatus() : FilesError("create", PathOf(name), errno);
+}
+
+void FileDirectory::Tidy(const std::vector<std::string>& names,
+                         const std::vector<std::string>& versions) const {
+  for (const std::string& name : NamesIn(path_)) {
+    const bool unused = name.starts_with(kVersionStem) ? std::ranges::count(versions, name) == 0
+                        : name.starts_with(kCheckStem)
+                            ? !IsCheckOfLivingProcess(name)
+                            : !std::ranges::binary_search(names, name) && IsOwnLink(name);
+    if (unused) RemoveTree(PathOf(name));
+  }
+}
+
+bool FileDirectory::IsReloadDue() const { return access(PathOf(kReloadMarker).c_str(), F_OK) == 0; }
+
+void FileDirectory::NoteReloaded() const { unlink(PathOf(kReloadMarker).c_str()); }
+
+}  // namespace holdfast::agent

@@ -1,0 +1,78 @@
+// Keeps a directory equal to what one mirror serves (docs/run/files.md, Agent F1 to F4).
+//
+// Threads: all; one of its own writes the files and runs the reload command.
+#pragma once
+
+#include <condition_variable>
+#include <cstdint>
+#include <functional>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <thread>
+
+#include "absl/status/status.h"
+#include "absl/time/time.h"
+#include "agent/config/config.h"
+#include "agent/files/file_directory.h"
+#include "holdfast/snapshot.h"
+
+namespace holdfast::agent {
+
+class FileKeeper {
+ public:
+  static constexpr absl::Duration kReloadTimeMax = absl::Seconds(10);
+  // Between attempts after a failure. The pause doubles.
+  static constexpr absl::Duration kRetryPauseMin = absl::Seconds(1);
+  static constexpr absl::Duration kRetryPauseMax = absl::Seconds(30);
+
+  // `terms` outlives this. `trial_failed` is told why a change on trial could not be put to use.
+  // It writes nothing before Resume.
+  FileKeeper(const std::string& prefix, const FileTerms& terms,
+             std::function<void(const std::string& why)> trial_failed);
+  ~FileKeeper();
+  FileKeeper(const FileKeeper&) = delete;
+  FileKeeper& operator=(const FileKeeper&) = delete;
+
+  // The mirror's validator. DeadlineExceeded: it cannot tell for now.
+  absl::Status Check(const MirrorSnapshot& records) const;
+  // Never blocks. Of several calls during one update, only the last counts.
+  void Offer(const MirrorSnapshot& records, bool trial);
+
+  void Resume();
+  // Waits until what was offered has had one attempt, and then writes nothing more.
+  void Pause();
+
+  // Empty: the files are up to date, or are about to be.
+  std::string problem() const;
+
+ private:
+  struct Wanted {
+    MirrorSnapshot records;
+    bool trial = false;
+  };
+  void Run();
+  absl::Status Update(const Wanted& wanted);
+  absl::Status Reload(const Wanted& wanted, bool replaced);
+  void BlameTrial(const Wanted& tried, const absl::Status& why);
+
+  const std::string prefix_;
+  const FileTerms& terms_;
+  const FileDirectory directory_;
+  const std::function<void(const std::string& why)> trial_failed_;
+  bool has_served_keys_ = false;  // its thread's
+  bool reload_works_ = true;      // the same
+
+  mutable std::mutex mutex_;
+  std::condition_variable changed_;
+  std::optional<Wanted> wanted_;  // under mutex_, as the rest
+  bool is_new_ = false;
+  bool working_ = false;
+  uint64_t updates_ = 0;  // that have begun
+  bool paused_ = true;
+  bool ending_ = false;
+  std::string problem_;
+  std::thread thread_;  // last: it uses everything above
+};
+
+}  // namespace holdfast::agent

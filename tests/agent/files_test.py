@@ -1,0 +1,184 @@
+#!/usr/bin/env python3
+"""An agent that keeps a prefix as files.
+
+files_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent)
+"""
+
+import os
+import shutil
+
+from agents import NO_GUARDS, AgentTest, Loops, holdfastctl, main, once, prefix, run
+from calls import fetch
+from members import eventually
+
+
+class Files(AgentTest):
+    def setUp(self):
+        super().setUp()
+        self.found_store()
+        self.store.put_all({"/config/a": "1", "/config/sub/b": "1"})
+        self.out, self.reloads = self.folder / "out", self.folder / "reloads"
+        self.reloads.write_text("")
+        # While the file `broken` exists, both commands fail.
+        self.files = {
+            "directory": str(self.out),
+            "check": [self.script("check", '! test -e broken && ! grep -rH bad "$1"/*'), "{}"],
+            "reload": [self.script("reload", '! test -e broken && ! grep -q fatal "$1"/a && '
+                                             'cat "$1"/a >> reloads'), "{}"]}
+
+    def keeper(self, **fields):
+        agent = self.agent(prefix(files=self.files, **fields))
+        self.await_reloads("1")
+        return agent
+
+    def on_disk(self):
+        return {str(path.relative_to(self.out / "..data")): path.read_text()
+                for path in (self.out / "..data").rglob("*") if path.is_file()}
+
+    def await_reloads(self, values):
+        eventually(lambda: len(self.reloads.read_text()) >= len(values)
+                   and not (self.out / "..reload").exists())
+        self.assertEqual(self.reloads.read_text(), values)
+
+    def ctl(self, *words):
+        return holdfastctl("--endpoints", self.member.client, *words)
+
+    def test_each_change_is_swapped_in_and_reloaded_once(self):
+        self.files["mode"] = "0640"
+        self.keeper(**NO_GUARDS)
+        (self.out / "mine").write_text("")
+        self.assertEqual((self.out / "sub/b").stat().st_mode & 0o777, 0o640)
+        self.assertEqual(self.out.stat().st_mode & 0o777, 0o750)
+        self.store.put("/config/a", "1")
+        self.store.put("/config/a", "2")
+        self.await_reloads("12")
+        self.store.delete("/config/sub/b")
+        self.await_reloads("122")
+        self.assertEqual(self.on_disk(), {"a": "2"})
+        names = sorted(name.split("-")[0] for name in os.listdir(self.out))
+        self.assertEqual(names, ["..data", "..version", "..version", "a", "mine"])
+
+    def test_a_reader_never_sees_half_of_a_change(self):
+        del self.files["check"]
+        self.keeper()
+        numbers, seen = iter(range(1 << 30)), set()
+
+        def read():
+            version = (self.out / "..data").resolve()
+            try:
+                a, b = ((version / name).read_text() for name in ("a", "sub/b"))
+            except FileNotFoundError:  # Two more versions have come since.
+                return
+            self.assertEqual(a, b)
+            seen.add(a)
+
+        def write():
+            self.store.put_all(dict.fromkeys(("/config/a", "/config/sub/b"), str(next(numbers))))
+
+        with Loops(read, write) as loops:
+            loops.until(lambda: len(seen) > 20)
+
+    def test_a_failed_check_keeps_the_old_files_and_is_reported(self):
+        self.keeper()
+        self.store.put("/config/sub/$(touch x)", "bad `touch x`")
+        said = once(lambda: "check of the files" in (said := self.ctl("clients")) and said)
+        self.assertIn("sub/$(touch x):bad `touch x`", said)
+        self.assertEqual(self.on_disk(), {"a": "1", "sub/b": "1"})
+        self.assertFalse((self.folder / "x").exists())
+        self.store.put_all({"/config/sub/$(touch x)": "good", "/config/a": "2"})
+        self.await_reloads("12")
+
+    def test_a_key_that_cannot_be_a_file_is_rejected(self):
+        agent = self.keeper()
+        for key in ("../escaped", "/escaped", "a/under", "sub", "..data/x", "sub/"):
+            revision = self.store.put("/config/" + key, "x")
+            eventually(lambda: f"revision {revision} of" in fetch(agent.address, "/readyz").text)
+            self.assertEqual(self.on_disk(), {"a": "1", "sub/b": "1"})
+            self.store.ask("DeleteRange", key=f"/config/{key}".encode())
+        self.assertIn("cannot be a file", agent.log)
+        self.assertFalse((self.folder / "escaped").exists())
+
+    def test_a_foreign_file_or_link_is_never_replaced_or_followed(self):
+        agent = self.keeper()
+        (self.folder / "elsewhere").mkdir()
+        (self.out / "new").symlink_to(self.folder / "elsewhere")
+        self.store.put_all({"/config/new/c": "2", "/config/a": "2"})
+        eventually(lambda: "new is in the way" in fetch(agent.address, "/readyz").text)
+        self.assertIn("holdfast_agent_files_failing 1", fetch(agent.address, "/metrics").text)
+        self.assertEqual(os.listdir(self.folder / "elsewhere"), [])
+        (self.out / "new").unlink()
+        self.await_reloads("12")
+
+    def test_after_a_reboot_in_an_outage_the_files_are_there(self):
+        agent = self.keeper()
+        agent.await_disk(self.store.get("/config/a").revision)
+        self.kill_store()
+        agent.kill()
+        (self.folder / "broken").touch()
+        self.assertEqual(agent.start().client().local("/config/a").value, "1")
+        self.assertEqual(self.on_disk(), {"a": "1", "sub/b": "1"})
+        agent.stop()
+        (self.folder / "broken").unlink()
+        for damage, reloads in ((lambda: (self.out / "a").write_text("edited"), "11"),
+                                (lambda: run("sed", "-i", "s/1/2/", self.out / "a"), "111"),
+                                (lambda: shutil.rmtree(self.out), "1111")):
+            damage()
+            agent.start()
+            self.await_reloads(reloads)
+            agent.stop()
+
+    def test_an_empty_store_and_a_lost_cache_do_not_remove_the_files(self):
+        del self.files["check"]
+        agent = self.keeper()
+        agent.stop()
+        shutil.rmtree(agent.disk)
+        self.store.delete("/config/")
+        self.kill_store()  # or the member may give the agent the copy that it has sent last
+        self.revive_store()
+        agent.start().says("the files of the last run are kept")
+        self.assertEqual(self.on_disk(), {"a": "1", "sub/b": "1"})
+
+    def test_a_failed_reload_is_repeated_even_by_the_next_process(self):
+        del self.files["check"]
+        agent = self.keeper()
+        (self.folder / "broken").touch()
+        agent.await_disk(self.store.put("/config/a", "2"))
+        agent.says("the reload command exited with code 1")
+        agent.kill()
+        (self.folder / "broken").unlink()
+        agent.start()
+        self.await_reloads("12")
+
+    def test_a_graceful_reload_of_the_agent_reloads_nothing(self):
+        agent = self.keeper()
+        agent.reload()
+        agent.await_predecessors()
+        self.store.put("/config/a", "2")
+        self.await_reloads("12")
+
+    def test_a_failed_check_or_reload_halts_a_rollout(self):
+        agent = self.keeper()
+        self.ctl("rule", "set", "/config/", "--staged", "--step-time=1h")
+        for value, cause in (("bad", "check of the files"), ("fatal", "the reload command")):
+            done = run("holdfastctl", "--endpoints", self.member.client, "put", "--staged",
+                       "/config/a", value)
+            self.assertRegex(done.stdout, "halted: .*" + cause)
+        self.await_reloads("11")
+        self.ctl("put", "--staged", "--no-wait", "/config/a", "2")
+        self.await_reloads("112")
+        agent.stop()
+        self.assertEqual(self.reloads.read_text(), "1121", "no trial outlives the agent")
+
+    def test_settings_that_cannot_work_are_named_with_their_line(self):
+        for prefixes, cause in (
+                ([prefix(files={"directory": "out"})], r"files.directory must be an absolute path"),
+                ([prefix(files={"directory": "/o", "reload": "nginx -s reload"})], "list of strings"),
+                ([prefix(files={"directory": "/o", "relaod": []})], "files.relaod is unknown"),
+                ([prefix(files=self.files, policy="fail-closed", max_age="1m")], "fail-static"),
+                ([prefix(name, files=self.files) for name in ("/a/", "/b/")], "overlaps")):
+            done = run("holdfast-agent", "--check-config", "--config", self.new_agent(*prefixes).file)
+            self.assertRegex(done.stderr, r"json:\d+: .*" + cause)
+
+
+if __name__ == "__main__":
+    main()
