@@ -102,6 +102,7 @@ if(PROJECT_IS_TOP_LEVEL)
   holdfast_need_library(liblz4-dev lz4-c lz4 lz4.h)
   holdfast_need_library(libnghttp2-dev libnghttp2 nghttp2 nghttp2/nghttp2.h)
   holdfast_need_library(libxxhash-dev xxhash xxhash xxhash.h)
+  holdfast_need_library(libyaml-dev yaml yaml yaml.h)
   # Its own CMake package also requires what its pull and push parts need.
   holdfast_need_library(prometheus-cpp-dev prometheus-cpp prometheus-cpp-core
     prometheus/text_serializer.h)

@@ -18,14 +18,17 @@ PACKAGES=(
   libxxhash-dev         # digests of the state, compared between members
   libspdlog-dev         # logging (this Abseil has no absl/log)
   libcli11-dev          # command lines
-  libtomlplusplus-dev   # the configuration file
+  libtomlplusplus-dev   # the configuration file, and TOML for holdfastctl apply
+  libyaml-dev           # YAML for holdfastctl apply; its events keep scalars as they were written
   nlohmann-json3-dev    # -w json
   libgtest-dev libgmock-dev libbenchmark-dev
   curl openssl          # clients of TLS that are not ours, and the certificates of the manual
   strace                # shows that no write is answered before it is on the disk
   iproute2              # the networks of the machines on which the manual's examples run
   python3               # the Python example and its test, and ./dev mutants
+  python3-pip python3-setuptools python3-wheel   # the test of `pip install`
   python3-yaml          # reads what deploy/ gives to Prometheus and Kubernetes
+  nginx git             # the manual's page on files configures one from the other
   groff-base            # finds what is wrong in a man page
   etcd-server etcd-client          # the reference for compatibility tests and side-by-side figures
   curl python3-grpcio python3-protobuf   # clients that others wrote, for outside_clients_test

@@ -43,6 +43,19 @@ add_library(holdfast_ctl STATIC
   changes/secrets.cc
   shell_line.cc
   changes/take_back.cc
+  # apply, export
+  files/apply_command.cc
+  files/apply_plan.cc
+  files/decode_file.cc
+  files/directory_tree.cc
+  files/encode_file.cc
+  files/env_file.cc
+  files/export_command.cc
+  files/file_options.cc
+  files/json_source.cc
+  files/source_tree.cc
+  files/toml_source.cc
+  files/yaml_source.cc
   # rule, rollout, canary
   rollouts/canary.cc
   rollouts/rollout_commands.cc
@@ -71,7 +84,8 @@ target_include_directories(holdfast_ctl SYSTEM PUBLIC
 target_link_libraries(holdfast_ctl PUBLIC
   holdfast::holdfast holdfast_warnings gRPC::grpc++ protobuf::libprotobuf spdlog::spdlog
   nlohmann_json::nlohmann_json CLI11::CLI11
-  PRIVATE holdfast_certificate holdfast_crypto holdfast_host crypt OpenSSL::Crypto)
+  PRIVATE holdfast_certificate holdfast_crypto holdfast_host crypt OpenSSL::Crypto
+          holdfast_deps::yaml tomlplusplus::tomlplusplus)
 add_dependencies(holdfast_ctl holdfast_api)
 
 add_executable(holdfastctl main.cc)

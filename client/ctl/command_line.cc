@@ -11,6 +11,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/changes/changes_options.h"
+#include "client/ctl/files/file_options.h"
 #include "client/ctl/keys/attribute_options.h"
 #include "client/ctl/rollouts/rollout_options.h"
 #include "client/ctl/shell_line.h"
@@ -688,6 +689,7 @@ void Declare(CLI::App& app, CommandLine& line) {
   AddGet(app, line);
   AddWrites(app, line);
   AddWatch(app, line);
+  DeclareFiles(app, line);
   DeclareChanges(app, line);
   DeclareRollouts(app, line);
   app.add_subcommand("status", "Show the status of each endpoint, and the age of its data")

@@ -18,6 +18,7 @@
 #include "client/ctl/changes/changes_command.h"
 #include "client/ctl/clients/cache_command.h"
 #include "client/ctl/commands.h"
+#include "client/ctl/files/file_commands.h"
 #include "client/ctl/keys/watch_command.h"
 #include "client/ctl/maintenance/maintenance_commands.h"
 #include "client/ctl/migrate/migrate.h"
@@ -56,6 +57,7 @@ struct CommandLine {
   RecoverArgs recover;
   ChangesArgs changes;
   RolloutArgs rollouts;
+  FilesArgs files;
 };
 
 // A whole number from `min` to `max`. CLI11's own checks print their limits as fractions, of which

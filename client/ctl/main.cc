@@ -104,6 +104,8 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line) {
   if (app.got_subcommand("del")) return Delete(line.common, line.key, line.prefix, Console());
   if (app.got_subcommand("txn")) return RunTxn(line.common, Console());
   if (app.got_subcommand("watch")) return Watch(line.common, line.watch, Console());
+  if (app.got_subcommand("apply")) return ApplyFiles(line.common, line.files, Console());
+  if (app.got_subcommand("export")) return ExportFiles(line.common, line.files, Console());
   if (app.got_subcommand("history")) return ShowHistory(line.common, line.changes, Console());
   if (app.got_subcommand("diff")) return ShowDiff(line.common, line.changes, Console());
   if (app.got_subcommand("accept")) return AcceptPrefix(line.common, line.changes, Console());

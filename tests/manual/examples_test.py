@@ -73,6 +73,9 @@ def main() -> int:
     if "$BUILD/tools/workers" in page.read_text("utf-8") and not workers.exists():
         print("skipped: it needs the npm packages of `./dev setup`")
         return SKIPPED
+    if "/usr/sbin/nginx" in page.read_text("utf-8") and not Path("/usr/sbin/nginx").exists():
+        print("skipped: it needs nginx")
+        return SKIPPED
     for number in range(count):
         with tempfile.TemporaryDirectory() as directory:
             if subprocess.call([*lab.NAMESPACES, sys.executable, "-B", __file__, build, page,

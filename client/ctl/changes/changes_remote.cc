@@ -93,6 +93,9 @@ ChangesRemote::Reply ChangesRemote::AskOne(const Route& route, Way way, absl::Du
     context.set_deadline(internal::GrpcDeadlineIn(timeout));
     internal::AddToken(token, context);
     if (way != Way::kOwnView) context.AddMetadata("hasleader", "true");
+    if (way == Way::kWrite && !why_.empty()) {
+      context.AddMetadata("holdfast-why", internal::EncodeWhy(why_));
+    }
     said = call(route.channel, &context);
     return FromGrpc(*said, route.endpoint);
   });

@@ -14,6 +14,7 @@
 #include <memory>
 #include <optional>
 #include <ostream>
+#include <string>
 #include <utility>
 
 #include "absl/status/statusor.h"
@@ -60,6 +61,9 @@ class ChangesRemote {
     return Ask(Way::kWrite, method, request);
   }
 
+  // For the history, of later writes whose request has no field for a reason.
+  void SendReason(std::string why) { why_ = std::move(why); }
+
   // As the endpoint knows it that answered last; nullopt: none, or nobody could tell.
   std::optional<v1::Repair> Unfinished(const std::string& prefix);
 
@@ -104,6 +108,7 @@ class ChangesRemote {
   absl::Duration work_;
   size_t first_ = 0;  // the endpoint to begin with
   bool stale_ = false;
+  std::string why_;
   Freshness fresh_;
 };
 

@@ -66,8 +66,8 @@ bool IsText(std::string_view value) {
 
 std::string SideText(bool there, const v1::Difference::Side& side, bool with_digest) {
   if (!there) return "no such key";
-  std::string out =
-      fmt::format("revision {}, {}", side.mod_revision(), Counted(side.size(), "byte"));
+  std::string out = Counted(side.size(), "byte");
+  if (side.mod_revision() != 0) out = fmt::format("revision {}, {}", side.mod_revision(), out);
   if (side.lease() != 0) out += fmt::format(", lease {:x}", static_cast<uint64_t>(side.lease()));
   if (side.expires() != 0) {
     out += absl::FormatTime(", expires %Y-%m-%dT%H:%M:%SZ", absl::FromUnixSeconds(side.expires()),

@@ -53,13 +53,7 @@ void AddStagedWrite(CLI::App& write, Common::Staging& staging) {
       .add_flag("--accept", staging.accept,
                 "With --staged, let the change pass the guards against mass deletion and growth")
       ->needs(staged);
-  write
-      .add_option("--push", staging.push,
-                  "In an emergency, write to a staged prefix at once; the reason is recorded")
-      ->type_name("REASON")
-      ->check(FlawIfBlank)
-      ->check(FlawOfReason)
-      ->excludes(staged);
+  AddPush(write, staging)->excludes(staged);
 }
 
 void AddRuleSet(CLI::App& rules, CommandLine& line) {
@@ -172,6 +166,15 @@ void AddCanary(CLI::App& app, RolloutArgs& args) {
 }
 
 }  // namespace
+
+CLI::Option* AddPush(CLI::App& write, Common::Staging& staging) {
+  return write
+      .add_option("--push", staging.push,
+                  "In an emergency, write to a staged prefix at once; the reason is recorded")
+      ->type_name("REASON")
+      ->check(FlawIfBlank)
+      ->check(FlawOfReason);
+}
 
 void DeclareRollouts(CLI::App& app, CommandLine& line) {
   for (const char* name : {"put", "del", "txn"}) {

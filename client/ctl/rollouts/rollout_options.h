@@ -8,4 +8,6 @@ namespace holdfast::ctl {
 // REQUIRES: `app` has the commands that write.
 void DeclareRollouts(CLI::App& app, CommandLine& line);
 
+CLI::Option* AddPush(CLI::App& write, Common::Staging& staging);
+
 }  // namespace holdfast::ctl

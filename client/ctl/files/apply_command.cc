@@ -1,0 +1,349 @@
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <filesystem>
+#include <optional>
+#include <string>
+#include <system_error>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+#include <nlohmann/json.hpp>
+
+#include "absl/strings/match.h"
+#include "base/file.h"
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/ctl/changes/changes_json.h"
+#include "client/ctl/changes/changes_remote.h"
+#include "client/ctl/changes/changes_text.h"
+#include "client/ctl/changes/last_words.h"
+#include "client/ctl/changes/secrets.h"
+#include "client/ctl/files/apply_plan.h"
+#include "client/ctl/files/directory_tree.h"
+#include "client/ctl/files/file_commands.h"
+#include "client/ctl/rollouts/rollout_commands.h"
+#include "etcd/rpc.grpc.pb.h"
+#include "holdfast/rollouts.grpc.pb.h"
+
+namespace holdfast::ctl {
+namespace {
+
+// --dry-run shows everything.
+constexpr int kAppliedKeysShown = 50;
+constexpr size_t kAppliedLinesShown = 60;
+// With --yes, if others write to the prefix between the comparison and the commit.
+constexpr int kApplyAttemptsMax = 5;
+constexpr size_t kSourceNameBytesInReason = 50;
+
+absl::Status SourceError(std::string_view /*action*/, const std::string& /*path*/, int error) {
+  return absl::InvalidArgumentError(std::generic_category().message(error));
+}
+
+absl::StatusOr<FileValues> ReadSourceFile(const FilesArgs& args) {
+  const base::OwnedFd file(args.path == "-" ? dup(STDIN_FILENO)
+                                            : open(args.path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file.valid()) return SourceError("", "", errno);
+  const std::optional<FileFormat> format = args.format ? args.format : FormatOfName(args.path);
+  if (format.value_or(FileFormat::kDirectory) == FileFormat::kDirectory) {
+    return absl::InvalidArgumentError(
+        "it is not a directory, and its name does not tell its format: add --format json, yaml, "
+        "toml, env or consul; or use `holdfastctl put KEY - < FILE` to store it as one value");
+  }
+  const auto bytes = base::ReadAll(file.get(), "it", kSourceBytesMax, SourceError);
+  return bytes.ok() ? DecodeFile(*format, *bytes) : bytes.status();
+}
+
+absl::StatusOr<FileValues> ReadSource(const FilesArgs& args) {
+  std::error_code error;
+  const bool is_directory = args.path != "-" && std::filesystem::is_directory(args.path, error) &&
+                            args.format.value_or(FileFormat::kDirectory) == FileFormat::kDirectory;
+  absl::StatusOr<FileValues> values =
+      is_directory ? ReadDirectoryTree(args.path) : ReadSourceFile(args);
+  const std::string name = args.path == "-" ? "standard input" : base::Legible(args.path);
+  if (!values.ok()) return is_directory ? values.status() : About(name, values.status());
+  if (!values->empty() || args.allow_empty) return values;
+  return absl::InvalidArgumentError(
+      fmt::format("{} has no keys: add --allow-empty if that is intended", name));
+}
+
+std::string DifferenceLine(const v1::Difference& difference) {
+  const char* const verb = !difference.has_before() ? "add"
+                           : difference.has_after() ? "change"
+                                                    : "remove";
+  return fmt::format("{:<6}  {}\n", verb, base::Legible(difference.key(), 1000));
+}
+
+class Application {
+ public:
+  Application(Common common, const FilesArgs& args, Io io, FileValues source, Client* client,
+              ChangesRemote* remote)
+      : common_(std::move(common)),
+        args_(args),
+        io_(io),
+        source_(std::move(source)),
+        client_(*client),
+        remote_(*remote) {}
+
+  ExitCode Run() {
+    for (int attempt = 1;; ++attempt) {
+      if (const std::optional<ExitCode> code = Attempt()) return *code;
+      if (!args_.yes || attempt == kApplyAttemptsMax) break;
+      io_.err << "holdfastctl: the prefix has changed meanwhile; comparing again\n";
+    }
+    return Leave(kRefused, "the prefix has changed meanwhile; nothing was changed: try again");
+  }
+
+ private:
+  // nullopt: somebody has written to the prefix since it was read.
+  std::optional<ExitCode> Attempt();
+  absl::Status Compare();
+  absl::Status FindRule();
+  // Equal for equal plans.
+  std::string Fingerprint() const;
+  void ShowPlan(std::ostream& to) const;
+  nlohmann::json Json(int64_t revision) const;
+  ExitCode Leave(ExitCode code, std::string_view words) const;
+  ExitCode Propose() const;
+  std::optional<ExitCode> Commit();
+  ExitCode CommitFailed(const absl::Status& status, size_t bytes) const;
+  ExitCode Committed(int64_t revision);
+  ExitCode AcceptIfAsked();
+  // What is shown of the plan, with its secrets hidden.
+  google::protobuf::RepeatedPtrField<v1::Difference> Shown() const;
+
+  const Common common_;
+  const FilesArgs& args_;
+  const Io io_;
+  const FileValues source_;
+  Client& client_;
+  ChangesRemote& remote_;
+
+  ApplyPlan plan_;
+  int64_t read_at_ = 0;
+  bool proposes_ = false;
+  // An earlier rollout may still change keys that now look right.
+  bool follows_rollout_ = false;
+};
+
+absl::Status Application::Compare() {
+  const auto read = client_.Scan(
+      args_.prefix,
+      ReadOptions::Linearizable().Deadline(common_.timeout).MaxEntries(2 * kSourceKeysMax));
+  if (!read.ok()) return read.status();
+  // An agent also responds in an outage, during a trial, and while it rejects the newest data.
+  if (read->fresh.trial() || read->fresh.superseded() || !read->fresh.Within(2 * common_.timeout)) {
+    return absl::UnavailableError(
+        "the endpoint is an agent that does not serve the current data; nothing was changed: name "
+        "a member");
+  }
+  read_at_ = static_cast<int64_t>(read->fresh.revision());
+  plan_ = PlanApply(args_.prefix, read->value, source_, args_.prune);
+  return absl::OkStatus();
+}
+
+// Before the keys are read, so that a rollout cannot be committed unnoticed between the two.
+absl::Status Application::FindRule() {
+  proposes_ = common_.staging.propose;
+  follows_rollout_ = false;
+  if (!common_.staging.push.empty()) return absl::OkStatus();
+  v1::RolloutStatusRequest request;
+  request.set_prefix(args_.prefix);
+  const auto status = remote_.Read(&v1::Rollouts::Stub::Status, request);
+  if (!status.ok()) {
+    return absl::IsUnimplemented(status.status()) ? absl::OkStatus() : status.status();
+  }
+  for (const auto& staged : status->prefixes()) {
+    if (!args_.prefix.starts_with(staged.rule().prefix())) continue;
+    proposes_ = true;
+    for (const v1::Rollout& rollout : staged.rollouts()) {
+      const std::string& scope = rollout.scope();
+      follows_rollout_ |= rollout.state() <= v1::Rollout::TRYING &&
+                          (scope.starts_with(args_.prefix) || args_.prefix.starts_with(scope));
+    }
+  }
+  return absl::OkStatus();
+}
+
+std::optional<ExitCode> Application::Attempt() {
+  absl::Status status = FindRule();
+  if (status.ok()) status = Compare();
+  if (!status.ok()) return Complain(status, io_.err);
+  const bool asks = !args_.dry_run && !args_.yes && io_.terminal && args_.path != "-";
+  if (asks || !common_.json) ShowPlan(asks ? io_.err : io_.out);
+  if (plan_.differences.empty() && !follows_rollout_) {
+    return Leave(args_.dry_run ? kOk : AcceptIfAsked(), "");
+  }
+  if (plan_.differences.size() > kAppliedKeysMax) {
+    return Leave(kRefused, fmt::format("one revision can change at most {} keys; nothing was "
+                                       "changed: apply the source in several parts",
+                                       kAppliedKeysMax));
+  }
+  if (args_.dry_run) return Leave(kOk, "dry run: nothing was changed");
+  if (!args_.yes && !asks) {
+    return Leave(
+        kUsage,
+        "nothing was changed: there is no terminal to ask for confirmation; add --yes to proceed");
+  }
+  if (asks && !SaysYes(io_)) return Leave(kUsage, "nothing was changed");
+  if (asks) {
+    // The compare of the commit does not see a deletion, and a proposal has no compare.
+    const std::string confirmed = Fingerprint();
+    if (status = FindRule(); status.ok()) status = Compare();
+    if (!status.ok()) return Complain(status, io_.err);
+    if (Fingerprint() != confirmed) return std::nullopt;
+  }
+  return proposes_ ? Propose() : Commit();
+}
+
+std::string Application::Fingerprint() const {
+  std::string all = fmt::format("{} {}", proposes_, follows_rollout_);
+  for (const v1::Difference& one : plan_.differences) one.AppendToString(&all);
+  return all;
+}
+
+google::protobuf::RepeatedPtrField<v1::Difference> Application::Shown() const {
+  const int count = args_.dry_run ? plan_.differences.size()
+                                  : std::min(plan_.differences.size(), kAppliedKeysShown);
+  google::protobuf::RepeatedPtrField<v1::Difference> shown(plan_.differences.begin(),
+                                                           plan_.differences.begin() + count);
+  for (v1::Difference& one : shown) {
+    if (args_.keys_only && one.has_before()) one.mutable_before()->clear_value();
+    if (args_.keys_only && one.has_after()) one.mutable_after()->clear_value();
+  }
+  if (!args_.show_secrets && MaskSecrets(&shown)) io_.err << kSecretsAreMasked;
+  return shown;
+}
+
+void Application::ShowPlan(std::ostream& to) const {
+  const auto shown = Shown();
+  for (const v1::Difference& one : shown) {
+    to << (args_.keys_only ? DifferenceLine(one)
+                           : DifferenceText(one, args_.dry_run ? SIZE_MAX : kAppliedLinesShown));
+  }
+  if (const int more = plan_.differences.size() - shown.size(); more > 0) {
+    to << fmt::format("And {}; --dry-run shows all.\n", Counted(more, "more key"));
+  }
+  const v1::Tally& tally = plan_.tally;
+  to << (plan_.differences.empty()
+             ? fmt::format("No key has to be changed; {} unchanged.\n", plan_.unchanged)
+             : fmt::format("To do: {} to add, {} to change, {} to remove; {} unchanged.\n",
+                           Counted(tally.added(), "key"), tally.changed(), tally.removed(),
+                           plan_.unchanged));
+  if (plan_.left > 0) {
+    to << fmt::format("Not in the source, and removed only with --prune: {}.\n",
+                      Counted(plan_.left, "key"));
+  }
+  if (follows_rollout_) {
+    to << "An earlier rollout is not committed yet, so the whole source is proposed after it.\n";
+  } else if (proposes_ && !plan_.differences.empty()) {
+    to << "The prefix is staged, so this is proposed as a rollout.\n";
+  }
+  to << std::flush;
+}
+
+nlohmann::json Application::Json(int64_t revision) const {
+  nlohmann::json differences = nlohmann::json::array();
+  for (const v1::Difference& one : Shown()) differences.push_back(DifferenceJson(one));
+  return {{"changed", revision != 0},        {"revision", revision != 0 ? revision : read_at_},
+          {"tally", TallyJson(plan_.tally)}, {"unchanged", plan_.unchanged},
+          {"not_in_source", plan_.left},     {"differences", differences}};
+}
+
+ExitCode Application::Leave(ExitCode code, std::string_view words) const {
+  if (common_.json) io_.out << SafeJson(Json(0)) << "\n" << std::flush;
+  if (!words.empty()) io_.err << "holdfastctl: " << words << "\n";
+  return code;
+}
+
+ExitCode Application::Propose() const {
+  std::vector<Op> changes;
+  if (follows_rollout_) {
+    if (args_.prune) changes.push_back(Op::DeletePrefix(args_.prefix));
+    for (const auto& [name, value] : source_)
+      changes.push_back(Op::Put(args_.prefix + name, value));
+  } else {
+    for (const v1::Difference& one : plan_.differences) {
+      changes.push_back(one.has_after() ? Op::Put(one.key(), one.after().value())
+                                        : Op::Delete(one.key()));
+    }
+  }
+  return changes.empty() ? Leave(kOk, "") : ProposeChanges(common_, changes, io_);
+}
+
+std::optional<ExitCode> Application::Commit() {
+  etcdserverpb::TxnRequest txn = TxnOfPlan(args_.prefix, plan_, read_at_);
+  txn.set_holdfast_push(common_.staging.push);
+  remote_.SendReason(common_.why);
+  const LastWords last_words(
+      "holdfastctl: interrupted; the change may have been committed: apply it again\n");
+  const auto answer = remote_.Write(&etcdserverpb::KV::Stub::Txn, txn);
+  if (!answer.ok()) return CommitFailed(answer.status(), txn.ByteSizeLong());
+  if (!answer->succeeded()) return std::nullopt;
+  return Committed(answer->header().revision());
+}
+
+ExitCode Application::CommitFailed(const absl::Status& status, size_t bytes) const {
+  if (absl::StrContains(status.message(), "request is too large") ||
+      absl::StrContains(status.message(), "larger than")) {
+    return Leave(kRefused, fmt::format("the change has {} bytes, which is more than the members' "
+                                       "--max-request-bytes; nothing was changed: raise that "
+                                       "flag, or apply the source in several parts",
+                                       bytes));
+  }
+  io_.err << "holdfastctl: " << base::Message(status) << "\n";
+  if (!absl::IsUnknown(status)) return absl::IsUnavailable(status) ? kUnavailable : kRefused;
+  io_.err << "holdfastctl: the change was sent, and may have been committed: it is safe to apply "
+             "it again\n";
+  return kMaybeCommitted;
+}
+
+ExitCode Application::Committed(int64_t revision) {
+  io_.out << (common_.json ? SafeJson(Json(revision))
+                           : fmt::format("Done, as revision {}: {}.\nTo revert: {}", revision,
+                                         TallyText(plan_.tally),
+                                         LineAbout(common_, fmt::format("undo {}", revision),
+                                                   {args_.prefix})))
+          << "\n"
+          << std::flush;
+  return AcceptIfAsked();
+}
+
+ExitCode Application::AcceptIfAsked() {
+  if (!common_.staging.accept) return kOk;
+  v1::AcceptRequest request;
+  request.set_prefix(args_.prefix);
+  request.set_why(common_.why);
+  const absl::Status accepted = remote_.Write(&ChangesRemote::Stub::Accept, request).status();
+  if (accepted.ok()) return kOk;
+  io_.err << fmt::format("holdfastctl: the keys are right, but may not be accepted ({}): run {}\n",
+                         base::Message(accepted), LineAbout(common_, "accept", {args_.prefix}));
+  return kMaybeCommitted;
+}
+
+}  // namespace
+
+ExitCode ApplyFiles(const Common& common, const FilesArgs& args, Io io) {
+  absl::StatusOr<FileValues> source = ReadSource(args);
+  if (!source.ok()) {
+    io.err << "holdfastctl: " << base::Message(source.status()) << "; nothing was changed\n";
+    return kUsage;
+  }
+  const auto client = OpenClient(common);
+  if (!client.ok()) return Complain(client.status(), io.err);
+  auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
+  if (!remote.ok()) return Complain(remote.status(), io.err);
+  Common with_reason = common;
+  if (common.why.empty()) {
+    with_reason.why = !common.staging.push.empty()
+                          ? common.staging.push
+                          : "apply " + base::Legible(args.path, kSourceNameBytesInReason);
+  }
+  return Application(std::move(with_reason), args, io, *std::move(source), client->get(), &*remote)
+      .Run();
+}
+
+}  // namespace holdfast::ctl

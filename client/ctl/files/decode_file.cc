@@ -1,0 +1,81 @@
+#include <algorithm>
+#include <filesystem>
+#include <map>
+#include <string>
+
+#include <fmt/format.h>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
+#include "base/user_text.h"
+#include "client/ctl/files/env_file.h"
+#include "client/ctl/files/formats.h"
+#include "client/ctl/files/source_tree.h"
+
+namespace holdfast::ctl {
+namespace {
+
+absl::Status CheckLinesAreUtf8(std::string_view text) {
+  for (size_t line = 1; !text.empty(); ++line) {
+    const std::string_view one = text.substr(0, text.find('\n'));
+    if (!base::IsUtf8(one)) return FlawInLine(line, "it is not UTF-8: save the file as UTF-8");
+    text.remove_prefix(std::min(one.size() + 1, text.size()));
+  }
+  return absl::OkStatus();
+}
+
+// [{"key": "a/b", "flags": 0, "value": "BASE64"}, ...]
+absl::StatusOr<FileValues> ValuesOfConsulExport(const SourceNode& list) {
+  SourceNode map = {.kind = SourceNode::Kind::kMap};
+  for (const SourceNode::Member& item : list.members) {
+    const auto field = [&item](std::string_view name) -> const SourceNode* {
+      const auto found = std::ranges::find(item.value->members, name, &SourceNode::Member::name);
+      return found != item.value->members.end() ? found->value.get() : nullptr;
+    };
+    const SourceNode* const key = field("key");
+    const SourceNode* const value = field("value");
+    SourceNode decoded = {.line = item.line};
+    if (key == nullptr || value == nullptr || key->kind != SourceNode::Kind::kString ||
+        value->kind != SourceNode::Kind::kString ||
+        !absl::Base64Unescape(value->text, &decoded.text)) {
+      return FlawInLine(item.line,
+                        "a list is read as the output of `consul kv export`, so each item needs a "
+                        "\"key\", and a \"value\" in base64");
+    }
+    // Consul's web UI stores a folder as such a key.
+    if (key->text.ends_with('/') && decoded.text.empty()) continue;
+    map.members.push_back({key->text, item.line, std::make_shared<SourceNode>(std::move(decoded))});
+  }
+  return FlattenTree(map);
+}
+
+}  // namespace
+
+std::optional<FileFormat> FormatOfName(std::string_view path) {
+  const std::string name = absl::AsciiStrToLower(std::filesystem::path(path).filename().string());
+  if (name.ends_with(".json")) return FileFormat::kJson;
+  if (name.ends_with(".yaml") || name.ends_with(".yml")) return FileFormat::kYaml;
+  if (name.ends_with(".toml")) return FileFormat::kToml;
+  if (name.ends_with(".env") || name.starts_with(".env.")) return FileFormat::kEnv;
+  return std::nullopt;
+}
+
+absl::StatusOr<FileValues> DecodeFile(FileFormat format, std::string_view bytes) {
+  const absl::StatusOr<std::string> text = base::DecodeText(bytes);
+  if (!text.ok()) return text.status();
+  if (absl::Status status = CheckLinesAreUtf8(*text); !status.ok()) return status;
+  if (format == FileFormat::kEnv) return ParseEnvFile(*text);
+  const bool is_json = format == FileFormat::kJson || format == FileFormat::kConsul;
+  const absl::StatusOr<SourceNode::Ref> root = is_json                       ? ParseJsonTree(*text)
+                                               : format == FileFormat::kYaml ? ParseYamlTree(*text)
+                                                                             : ParseTomlTree(*text);
+  if (!root.ok()) return root.status();
+  if (*root == nullptr) return FileValues();
+  if (is_json && (*root)->kind == SourceNode::Kind::kList) return ValuesOfConsulExport(**root);
+  if (format == FileFormat::kConsul) {
+    return FlawInLine((*root)->line, "the output of `consul kv export` is a list");
+  }
+  return FlattenTree(**root);
+}
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,241 @@
+#include "client/ctl/files/directory_tree.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <filesystem>
+#include <system_error>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+
+#include "base/file.h"
+#include "base/key_files.h"
+#include "base/user_text.h"
+
+namespace holdfast::ctl {
+namespace {
+
+using TreePath = std::filesystem::path;
+
+bool IsLeftOutOfTree(const std::string& name) { return name == ".git" || name.starts_with(".."); }
+
+bool IsWithin(const TreePath& inner, const TreePath& outer) {
+  return std::ranges::mismatch(outer, inner).in1 == outer.end();
+}
+
+// The library's hints are about its cache.
+absl::Status TreeError(std::string_view action, const std::string& path, int error) {
+  return absl::FailedPreconditionError(fmt::format("cannot {} {}: {}", action, base::Legible(path),
+                                                   std::generic_category().message(error)));
+}
+
+class TreeReader {
+ public:
+  TreeReader(std::string name, TreePath root) : name_(std::move(name)), root_(std::move(root)) {}
+
+  absl::StatusOr<FileValues> Read() && {
+    if (absl::Status status = ReadDirectory(root_, ""); !status.ok()) return status;
+    return std::move(values_);
+  }
+
+ private:
+  absl::Status Flaw(const std::string& key, std::string_view what) const {
+    return absl::InvalidArgumentError(
+        fmt::format("{} {}", base::Legible((TreePath(name_) / key).string()), what));
+  }
+
+  // `directory` has no symbolic link in it.
+  absl::Status ReadDirectory(const TreePath& directory, const std::string& path) {
+    std::error_code error;
+    for (std::filesystem::directory_iterator entry(directory, error), end; !error && entry != end;
+         entry.increment(error)) {
+      const std::string name = entry->path().filename().string();
+      if (IsLeftOutOfTree(name)) continue;
+      if (absl::Status status = ReadEntry(*entry, path + name); !status.ok()) return status;
+    }
+    return error ? TreeError("read", directory, error.value()) : absl::OkStatus();
+  }
+
+  absl::Status ReadEntry(std::filesystem::directory_entry entry, const std::string& key) {
+    if (++entries_ > kSourceValuesMax || values_.size() == kSourceKeysMax) {
+      return Flaw("", fmt::format("has more than {} files", kSourceKeysMax));
+    }
+    if (key.size() > base::kFilePathBytesMax) return Flaw(key, "is nested too deeply");
+    std::error_code error;
+    if (entry.is_symlink(error)) {
+      const TreePath target = std::filesystem::canonical(entry.path(), error);
+      if (error) return Flaw(key, "is a symbolic link that leads nowhere");
+      const TreePath inside = target.lexically_relative(root_);
+      if (!IsWithin(target, root_) || std::ranges::count(inside, TreePath(".git")) > 0) {
+        return Flaw(key, "is a symbolic link that leads outside the directory, or into .git");
+      }
+      if (IsWithin(entry.path(), target)) return Flaw(key, "is a symbolic link that makes a loop");
+      entry.assign(target, error);
+    }
+    if (entry.is_directory(error)) return ReadDirectory(entry.path(), key + "/");
+    if (!entry.is_regular_file(error)) return Flaw(key, "is neither a file nor a directory");
+    const base::OwnedFd file(open(entry.path().c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
+    if (!file.valid()) return TreeError("read", entry.path(), errno);
+    auto bytes = base::ReadAll(file.get(), entry.path(), kSourceBytesMax - bytes_, TreeError);
+    if (absl::IsInvalidArgument(bytes.status())) {
+      return Flaw(key, fmt::format("makes the files larger than {} MiB", kSourceBytesMax >> 20));
+    }
+    if (!bytes.ok()) return bytes.status();
+    bytes_ += bytes->size();
+    values_[key] = *std::move(bytes);
+    return absl::OkStatus();
+  }
+
+  const std::string name_;
+  const TreePath root_;
+  FileValues values_;
+  size_t entries_ = 0;
+  size_t bytes_ = 0;
+};
+
+// The directory that holds `key`, reached without following a link. Invalid: see errno.
+base::OwnedFd OpenParent(const std::string& directory, const std::string& key, bool create) {
+  base::OwnedFd parent(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  for (const TreePath& name : TreePath(key).parent_path()) {
+    if (!parent.valid()) break;
+    if (create && mkdirat(parent.get(), name.c_str(), ACCESSPERMS) != 0 && errno != EEXIST) {
+      return base::OwnedFd();
+    }
+    parent = base::OwnedFd(
+        openat(parent.get(), name.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW));
+  }
+  return parent;
+}
+
+// A rename replaces a symbolic link, and never writes through it.
+absl::Status ReplaceFileIn(const base::OwnedFd& parent, const TreePath& path,
+                           const std::string& bytes) {
+  if (!parent.valid()) return TreeError("open the directory of", path, errno);
+  const std::string name = path.filename();
+  const std::string temporary = fmt::format("..holdfast-export-{}", getpid());
+  struct stat old = {};
+  const bool replaces = fstatat(parent.get(), name.c_str(), &old, 0) == 0;
+  const mode_t mode = replaces && S_ISREG(old.st_mode) ? old.st_mode & ACCESSPERMS : DEFFILEMODE;
+  const base::OwnedFd file(
+      openat(parent.get(), temporary.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode));
+  if (!file.valid()) return TreeError("write", path, errno);
+  if (replaces && S_ISREG(old.st_mode)) fchmod(file.get(), mode);  // whatever the umask is
+  absl::Status status = base::WriteAll(file.get(), path, bytes, TreeError);
+  if (status.ok() && renameat(parent.get(), temporary.c_str(), parent.get(), name.c_str()) != 0) {
+    status = TreeError("replace", path, errno);
+  }
+  if (!status.ok()) unlinkat(parent.get(), temporary.c_str(), 0);
+  return status;
+}
+
+// Removes a file or a link, and the directories that this leaves empty. Of a file that is only
+// reached through a link, it is that link which goes.
+absl::Status RemoveFromTree(const std::string& directory, const std::string& key) {
+  TreePath path = key;
+  base::OwnedFd parent = OpenParent(directory, path, /*create=*/false);
+  while (!parent.valid() && (errno == ENOTDIR || errno == ELOOP) && path.has_parent_path()) {
+    path = path.parent_path();
+    parent = OpenParent(directory, path, /*create=*/false);
+  }
+  if ((!parent.valid() || unlinkat(parent.get(), path.filename().c_str(), 0) != 0) &&
+      errno != ENOENT) {
+    return TreeError("remove", TreePath(directory) / key, errno);
+  }
+  for (path = path.parent_path(); !path.empty(); path = path.parent_path()) {
+    parent = OpenParent(directory, path, /*create=*/false);
+    if (unlinkat(parent.get(), path.filename().c_str(), AT_REMOVEDIR) != 0) break;
+  }
+  return absl::OkStatus();
+}
+
+absl::Status CheckTreeKeys(const FileValues& values) {
+  std::vector<base::KeyFile> files;
+  files.reserve(values.size());
+  for (const auto& [key, value] : values) files.push_back({key, value});
+  if (absl::Status status = base::CheckKeyFiles("", files); !status.ok()) return status;
+  for (const auto& [key, value] : values) {
+    for (const TreePath& name : TreePath(key)) {
+      if (!IsLeftOutOfTree(name)) continue;
+      return absl::InvalidArgumentError(
+          fmt::format("the key '{}' cannot be a file, because a name in its path is .git or begins "
+                      "with two dots",
+                      base::Legible(key)));
+    }
+  }
+  return absl::OkStatus();
+}
+
+// Whether the file or one of its directories is a symbolic link.
+bool IsBehindLink(const std::string& directory, const std::string& key) {
+  std::error_code error;
+  for (TreePath path = key; !path.empty(); path = path.parent_path()) {
+    if (std::filesystem::is_symlink(directory / path, error)) return true;
+  }
+  return false;
+}
+
+}  // namespace
+
+absl::StatusOr<FileValues> ReadDirectoryTree(const std::string& directory) {
+  std::error_code error;
+  TreePath root = std::filesystem::canonical(directory, error);
+  if (error) return TreeError("read", directory, error.value());
+  return TreeReader(directory, std::move(root)).Read();
+}
+
+absl::StatusOr<TreeChanges> WriteDirectoryTree(const std::string& directory,
+                                               const FileValues& values, bool prune) {
+  if (absl::Status status = CheckTreeKeys(values); !status.ok()) return status;
+  std::error_code error;
+  std::filesystem::create_directories(directory, error);
+  if (error) return TreeError("create", directory, error.value());
+  absl::StatusOr<FileValues> there = ReadDirectoryTree(directory);
+  if (!there.ok()) return there.status();
+  if (!prune) {  // A file that stays must not be in the way of a key.
+    FileValues both = *there;
+    both.insert(values.begin(), values.end());
+    if (absl::Status status = CheckTreeKeys(both); !status.ok()) return status;
+  }
+  TreeChanges changes;
+  for (const auto& [key, value] : *there) {
+    if (values.contains(key)) continue;
+    ++(prune ? changes.removed : changes.others);
+    if (!prune) continue;
+    if (absl::Status status = RemoveFromTree(directory, key); !status.ok()) return status;
+  }
+  // Files first. A link stays if it then shows the right value, and else becomes a file.
+  std::vector<const FileValues::value_type*> others;
+  const auto write = [&](const std::string& key, const std::string& value) {
+    ++changes.written;
+    return ReplaceFileIn(OpenParent(directory, key, /*create=*/true), TreePath(directory) / key,
+                         value);
+  };
+  for (const auto& entry : values) {
+    const auto& [key, value] = entry;
+    const auto old = there->find(key);
+    if (IsBehindLink(directory, key)) {
+      others.push_back(&entry);
+    } else if (old == there->end() || old->second != value) {
+      if (absl::Status status = write(key, value); !status.ok()) return status;
+    }
+  }
+  for (const auto* const entry : others) {
+    const base::OwnedFd file(
+        open((TreePath(directory) / entry->first).c_str(), O_RDONLY | O_CLOEXEC));
+    const auto shown = base::ReadAll(file.get(), entry->first, kSourceBytesMax, TreeError);
+    if (shown.ok() && *shown == entry->second) continue;
+    if (absl::Status status = write(entry->first, entry->second); !status.ok()) return status;
+  }
+  return changes;
+}
+
+absl::Status ReplaceOneFile(const std::string& path, const std::string& bytes) {
+  return ReplaceFileIn(OpenParent(base::DirectoryOf(path), "", /*create=*/false), path, bytes);
+}
+
+}  // namespace holdfast::ctl

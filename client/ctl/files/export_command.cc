@@ -1,0 +1,114 @@
+#include <algorithm>
+#include <filesystem>
+#include <string>
+#include <system_error>
+#include <utility>
+
+#include <fmt/format.h>
+#include <nlohmann/json.hpp>
+
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/ctl/changes/changes_json.h"
+#include "client/ctl/changes/changes_text.h"
+#include "client/ctl/files/directory_tree.h"
+#include "client/ctl/files/file_commands.h"
+#include "client/ctl/output.h"
+
+namespace holdfast::ctl {
+namespace {
+
+absl::StatusOr<FileFormat> FormatToExport(const FilesArgs& args) {
+  std::error_code error;
+  const bool is_stream = args.path == "-";
+  const bool is_directory = !is_stream && std::filesystem::is_directory(args.path, error);
+  const FileFormat format =
+      args.format.value_or(is_directory ? FileFormat::kDirectory
+                                        : FormatOfName(args.path).value_or(FileFormat::kDirectory));
+  if (is_stream && format == FileFormat::kDirectory) {
+    return absl::InvalidArgumentError("standard output needs a --format other than dir");
+  }
+  if (args.prune && format != FileFormat::kDirectory) {
+    return absl::InvalidArgumentError("--prune applies only to a directory");
+  }
+  const std::filesystem::file_status there = std::filesystem::status(args.path, error);
+  if (is_stream || !exists(there)) return format;
+  if (format == FileFormat::kDirectory ? !is_directory : !is_regular_file(there)) {
+    return absl::InvalidArgumentError(fmt::format(
+        "{} exists, and is not a {}: name another destination, or - with a --format",
+        base::Legible(args.path), format == FileFormat::kDirectory ? "directory" : "regular file"));
+  }
+  if (args.overwrite || std::filesystem::is_empty(args.path, error)) return format;
+  return absl::InvalidArgumentError(fmt::format(
+      "{} is not empty; nothing was written: add --overwrite", base::Legible(args.path)));
+}
+
+absl::StatusOr<TreeChanges> WriteExport(FileFormat format, const FileValues& values,
+                                        const FilesArgs& args, Io io) {
+  if (format == FileFormat::kDirectory) return WriteDirectoryTree(args.path, values, args.prune);
+  const absl::StatusOr<std::string> bytes = EncodeFile(format, values);
+  if (!bytes.ok()) return bytes.status();
+  if (args.path == "-") {
+    if (!(io.out << *bytes << std::flush)) return absl::InternalError("cannot write the output");
+  } else if (absl::Status status = ReplaceOneFile(args.path, *bytes); !status.ok()) {
+    return status;
+  }
+  return TreeChanges{.written = 1};
+}
+
+}  // namespace
+
+ExitCode ExportFiles(const Common& common, const FilesArgs& args, Io io) {
+  const absl::StatusOr<FileFormat> format = FormatToExport(args);
+  if (!format.ok()) return Complain(format.status(), io.err);
+  const auto client = OpenClient(common);
+  if (!client.ok()) return Complain(client.status(), io.err);
+  ReadOptions options = args.consistency;
+  auto read =
+      (*client)->Scan(args.prefix, options.Deadline(common.timeout).MaxEntries(kSourceKeysMax));
+  if (!read.ok()) return Complain(read.status(), io.err);
+  if (read->value.empty()) {
+    io.err << fmt::format("holdfastctl: {} has no keys; nothing was written\n",
+                          ScopeText({args.prefix}));
+    return kNotFound;
+  }
+  FileValues values;
+  int64_t with_more = 0;
+  for (Entry& entry : read->value) {
+    with_more += entry.lease != 0 || entry.expires != 0 || !entry.metadata.empty() ? 1 : 0;
+    values[entry.key.substr(args.prefix.size())] = std::move(entry.value);
+  }
+  const absl::StatusOr<TreeChanges> done = WriteExport(*format, values, args, io);
+  if (!done.ok()) {
+    io.err << "holdfastctl: " << base::Message(done.status()) << "\n";
+    return kRefused;
+  }
+  if (with_more > 0) {
+    io.err << fmt::format(
+        "holdfastctl: warning: the leases, expiries and metadata of {} are not "
+        "exported\n",
+        Counted(with_more, "key"));
+  }
+  if (done->others > 0) {
+    io.err << fmt::format("holdfastctl: warning: the directory also has {}; --prune removes them\n",
+                          Counted(static_cast<int64_t>(done->others), "other file"));
+  }
+  if (read->fresh.trial() || !read->fresh.Within(common.timeout)) {
+    io.err << "holdfastctl: warning: this may not be the current data: "
+           << FreshnessText(read->fresh) << "\n";
+  }
+  if (args.path == "-") return kOk;
+  io.out << (common.json
+                 ? SafeJson({{"revision", read->fresh.revision()},
+                             {"keys", values.size()},
+                             {"files_written", done->written},
+                             {"files_removed", done->removed}})
+                 : fmt::format("Exported {} at revision {}: {} written, {} removed.",
+                               Counted(std::ssize(values), "key"), read->fresh.revision(),
+                               Counted(static_cast<int64_t>(done->written), "file"), done->removed))
+         << "\n"
+         << std::flush;
+  return kOk;
+}
+
+}  // namespace holdfast::ctl

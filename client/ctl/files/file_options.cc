@@ -1,0 +1,85 @@
+#include "client/ctl/files/file_options.h"
+
+#include <map>
+#include <string>
+
+#include "base/strings.h"
+#include "client/ctl/changes/changes_options.h"
+#include "client/ctl/rollouts/rollout_options.h"
+
+namespace holdfast::ctl {
+namespace {
+
+void AddPrefixAndPath(CLI::App& command, FilesArgs& args, const char* path, const char* help) {
+  // Without the slash, --prune for /config would also remove /config-old/.
+  const auto flaw_of_prefix = [](const std::string& text) {
+    return text.ends_with('/') ? "" : "it must end with a slash, as in /config/";
+  };
+  command.add_option("PREFIX", args.prefix, "The prefix, which ends with a slash")
+      ->check(flaw_of_prefix)
+      ->required();
+  const auto flaw_of_path = [](const std::string& text) {
+    return text.empty() ? "it is empty" : "";
+  };
+  command.add_option(path, args.path, help)->check(flaw_of_path)->required();
+  const std::map<std::string, FileFormat> formats = {
+      {"dir", FileFormat::kDirectory}, {"json", FileFormat::kJson},
+      {"yaml", FileFormat::kYaml},     {"toml", FileFormat::kToml},
+      {"env", FileFormat::kEnv},       {"consul", FileFormat::kConsul}};
+  command
+      .add_option_function<std::string>(
+          "--format", [&args, formats](const std::string& name) { args.format = formats.at(name); },
+          "The format, if the name does not tell it")
+      ->check(CLI::IsMember({"dir", "json", "yaml", "toml", "env", "consul"}));
+}
+
+void AddApply(CLI::App& app, CommandLine& line) {
+  FilesArgs& args = line.files;
+  Common::Staging& staging = line.common.staging;
+  CLI::App& apply = *app.add_subcommand(
+      "apply", "Make a prefix equal to a directory or a configuration file, in one revision");
+  AddPrefixAndPath(apply, args, "SOURCE",
+                   "A directory, a JSON, YAML, TOML or .env file, the output of `consul kv "
+                   "export`, or - for standard input");
+  apply.add_flag("--prune", args.prune, "Remove the keys that the source does not have");
+  CLI::Option* const yes = apply.add_flag("--yes,-y", args.yes, "Do not ask for confirmation");
+  apply.add_flag("--dry-run", args.dry_run, "Only show the differences")->excludes(yes);
+  apply.add_flag("--allow-empty", args.allow_empty, "Accept a source that has no keys");
+  apply.add_flag("--keys-only", args.keys_only, "Show which keys differ, but no values");
+  apply.add_flag("--show-secrets", args.show_secrets,
+                 "Do not hide password hashes and private keys");
+  apply.add_flag("--accept", staging.accept,
+                 "Let the change pass the guards against mass deletion and growth");
+  apply.add_flag("--no-wait", staging.no_wait, "On a staged prefix, do not wait for the rollout");
+  AddPush(apply, staging)
+      ->excludes(apply.add_flag("--staged", staging.propose,
+                                "Propose the change even if no rule is seen to cover the prefix"));
+  AddWhy(apply, line.common);
+}
+
+void AddExport(CLI::App& app, FilesArgs& args) {
+  CLI::App& command = *app.add_subcommand(
+      "export", "Write a prefix to a directory or a configuration file, for `apply` to read");
+  AddPrefixAndPath(command, args, "DESTINATION",
+                   "A directory, a JSON, YAML, TOML or .env file, or - for standard output");
+  CLI::Option* const overwrite = command.add_flag(
+      "--overwrite", args.overwrite, "Replace the file, or files in the directory, if they exist");
+  command.add_flag("--prune", args.prune, "Remove the other files from the directory")
+      ->needs(overwrite);
+  const auto parse = [&args](const std::string& text) {
+    const auto options = ParseConsistency(text);
+    if (!options.ok()) throw CLI::ValidationError(std::string(base::Message(options.status())));
+    args.consistency = *options;
+  };
+  command.add_option_function<std::string>(
+      "--consistency", parse, "As for get: linearizable, stale, bounded=DURATION or stale-if-down");
+}
+
+}  // namespace
+
+void DeclareFiles(CLI::App& app, CommandLine& line) {
+  AddApply(app, line);
+  AddExport(app, line.files);
+}
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,144 @@
+// YAML. A scalar is the text that was written, so `no` and `010` mean nothing else.
+#include <yaml.h>
+
+#include <algorithm>
+#include <map>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+#include <nlohmann/json.hpp>
+
+#include "absl/cleanup/cleanup.h"
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_replace.h"
+#include "client/ctl/files/source_tree.h"
+
+namespace holdfast::ctl {
+namespace {
+
+std::string_view TextOfYaml(const yaml_char_t* text) {
+  return text != nullptr ? reinterpret_cast<const char*>(text) : "";
+}
+
+// By events, because only then can a file be refused before all of it is parsed.
+class YamlTreeReader {
+ public:
+  absl::Status Take(const yaml_event_t& event) {
+    line_ = event.start_mark.line + 1;
+    switch (event.type) {
+      case YAML_DOCUMENT_START_EVENT:
+        ++documents_;
+        return absl::OkStatus();
+      case YAML_SCALAR_EVENT:
+        return TakeScalar(event);
+      case YAML_ALIAS_EVENT:
+        return TakeAlias(TextOfYaml(event.data.alias.anchor));
+      case YAML_MAPPING_START_EVENT:
+        return Open(SourceNode::Kind::kMap, event.data.mapping_start.anchor,
+                    event.data.mapping_start.tag);
+      case YAML_SEQUENCE_START_EVENT:
+        return Open(SourceNode::Kind::kList, event.data.sequence_start.anchor,
+                    event.data.sequence_start.tag);
+      case YAML_MAPPING_END_EVENT:
+      case YAML_SEQUENCE_END_EVENT:
+        return Close();
+      default:
+        return absl::OkStatus();
+    }
+  }
+
+  const SourceNode::Ref& root() const { return tree_.last(); }
+
+ private:
+  absl::Status CheckStart(std::string_view tag) const {
+    if (documents_ > 1)
+      return FlawInLine(line_, "a second document begins, and only one can be read");
+    if (tag.empty() || tag == "!" || tag.starts_with("tag:yaml.org,2002:")) return absl::OkStatus();
+    // Without the tag, which may be a password that lacks its quotes.
+    return FlawInLine(line_, "a value begins with !, which is an unknown tag: quote it");
+  }
+
+  absl::Status Anchored(std::string_view anchor, absl::Status added) {
+    if (!anchor.empty()) anchors_[std::string(anchor)] = tree_.last();
+    return added;
+  }
+
+  absl::Status Open(SourceNode::Kind kind, const yaml_char_t* anchor, const yaml_char_t* tag) {
+    open_anchors_.emplace_back(TextOfYaml(anchor));
+    const absl::Status status = CheckStart(TextOfYaml(tag));
+    return status.ok() ? tree_.Open(kind, line_) : status;
+  }
+
+  absl::Status Close() {
+    const std::string anchor = std::move(open_anchors_.back());
+    open_anchors_.pop_back();
+    return Anchored(anchor, tree_.Close());
+  }
+
+  absl::Status TakeAlias(std::string_view anchor) {
+    const auto found = anchors_.find(anchor);
+    if (found != anchors_.end()) return tree_.Add(found->second);
+    return FlawInLine(line_, "a value begins with *, but names no earlier value: quote it");
+  }
+
+  absl::Status TakeScalar(const yaml_event_t& event) {
+    const auto& scalar = event.data.scalar;
+    std::string text(reinterpret_cast<const char*>(scalar.value), scalar.length);
+    const std::string_view tag = TextOfYaml(scalar.tag);
+    const bool plain = scalar.style == YAML_PLAIN_SCALAR_STYLE && tag.empty();
+    // Such as what follows a last "---".
+    if (plain && text.empty() && open_anchors_.empty()) return absl::OkStatus();
+    if (absl::Status status = CheckStart(tag); !status.ok()) return status;
+    if (tree_.expects_name()) {
+      const bool merges = plain && text == "<<";
+      tree_.Name(std::move(text), line_, merges);
+      return absl::OkStatus();
+    }
+    if (tag == "tag:yaml.org,2002:binary" &&
+        !absl::Base64Unescape(absl::StrReplaceAll(text, {{"\n", ""}, {" ", ""}}), &text)) {
+      return FlawInLine(line_, "the binary value is not base64");
+    }
+    const bool literal = plain && nlohmann::json::accept(text);
+    const auto kind = literal ? SourceNode::Kind::kLiteral : SourceNode::Kind::kString;
+    return Anchored(TextOfYaml(scalar.anchor), tree_.AddScalar(kind, std::move(text), line_));
+  }
+
+  SourceTreeBuilder tree_;
+  std::map<std::string, SourceNode::Ref, std::less<>> anchors_;
+  std::vector<std::string> open_anchors_;  // one for each open map or list
+  int documents_ = 0;
+  size_t line_ = 0;
+};
+
+absl::Status FlawOfYaml(const yaml_parser_t& parser, std::string_view text) {
+  const size_t line = parser.error == YAML_READER_ERROR
+                          ? std::ranges::count(text.substr(0, parser.problem_offset), '\n')
+                          : parser.problem_mark.line;
+  const size_t at = parser.problem_mark.index;
+  const bool tab = at < text.size() && text[at] == '\t';
+  return FlawInLine(
+      line + 1, fmt::format("it is not YAML: {}", tab ? "it is indented with a tab"
+                                                  : parser.problem != nullptr ? parser.problem
+                                                                              : "out of memory"));
+}
+
+}  // namespace
+
+absl::StatusOr<SourceNode::Ref> ParseYamlTree(std::string_view text) {
+  yaml_parser_t parser;
+  if (yaml_parser_initialize(&parser) == 0) return absl::ResourceExhaustedError("out of memory");
+  const absl::Cleanup end_parser = [&parser] { yaml_parser_delete(&parser); };
+  yaml_parser_set_input_string(&parser, reinterpret_cast<const unsigned char*>(text.data()),
+                               text.size());
+  for (YamlTreeReader reader;;) {
+    yaml_event_t event;
+    if (yaml_parser_parse(&parser, &event) == 0) return FlawOfYaml(parser, text);
+    const absl::Cleanup end_event = [&event] { yaml_event_delete(&event); };
+    if (event.type == YAML_STREAM_END_EVENT) return reader.root();
+    if (absl::Status status = reader.Take(event); !status.ok()) return status;
+  }
+}
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,147 @@
+#!/usr/bin/env python3
+"""holdfastctl apply and export, against real members.
+
+files_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
+"""
+
+import os
+import random
+
+from changes_base import Changes
+from shell import ANN, REFUSED, ROOT, UNAVAILABLE, USAGE, main
+
+SEED = int(os.environ.get("HOLDFAST_SEED") or random.randrange(1 << 32))
+NOT_FOUND = 1
+
+
+class Files(Changes):
+    def tree(self, name, files):
+        (self.folder / name).mkdir(exist_ok=True)
+        for path, content in files.items():
+            (self.folder / name / path).parent.mkdir(parents=True, exist_ok=True)
+            (self.folder / name / path).write_bytes(content)
+
+    def test_only_what_differs_is_written_in_one_revision_that_undo_takes_back(self):
+        self.serve(3)
+        for key in ("same", "old", "extra"):
+            self.put("/c/" + key, "1")
+        self.put("/c-other", "1")
+        before, start = self.held("/c"), self.revision()
+        self.tree("conf", {"same": b"1", "old": b"2", "sub/new": b"3", ".git/HEAD": b"x"})
+        said = self.ctl("apply /c/ conf --dry-run")
+        self.assertIn("-1\n+2\n", said)
+        self.assertIn("removed only with --prune: 1 key", said)
+        self.assertIn("add --yes", self.ctl("apply /c/ conf", USAGE))
+        self.ask("apply /c/ conf", "no\n", USAGE)
+        self.assertEqual(self.revision(), start)
+
+        said = self.ctl("apply /c/ conf --prune --yes --why 'commit é1'")
+        self.assertEqual(self.held("/c/"), {"same": b"1", "old": b"2", "sub/new": b"3"})
+        [revision] = self.json("history /c --limit 1")["revisions"]
+        self.assertEqual((revision["revision"], revision["count"], revision["note"]["why"]),
+                         (start + 1, 3, "commit é1"))
+        self.assertFalse(self.json("apply /c/ conf --prune --yes")["changed"])
+        self.assertEqual(self.revision(), start + 1)
+        self.paste(self.offered("To revert", said))
+        self.assertEqual(self.held("/c"), before)
+
+    def test_what_was_confirmed_is_not_applied_over_a_newer_write(self):
+        self.serve()
+        self.tree("conf", {"a": b"1"})
+        said = self.ask("apply /c/ conf --prune", "yes\n", REFUSED, lambda: self.put("/c/b", "1"))
+        self.assertIn("has changed meanwhile", said)
+        self.assertEqual(self.held("/c/"), {"b": b"1"})
+        self.tree("conf", {"b": b"1"})
+        self.ask("apply /c/ conf", "yes\n", REFUSED, lambda: self.ctl("del /c/b"))
+        self.assertEqual(self.held("/c/"), {})
+
+    def test_accept_works_even_if_no_key_differs(self):
+        self.serve()
+        self.tree("conf", {"a": b"1"})
+        for _ in range(2):
+            self.ctl("apply /c/ conf --yes --accept")
+        self.assertEqual([one["note"]["kind"] for one in self.json("history /c/")["revisions"]],
+                         ["accept", "accept", "write"])
+
+    def test_an_empty_missing_or_broken_source_changes_nothing(self):
+        self.serve()
+        self.put("/c/a", "1")
+        self.tree("empty", {})
+        self.write("empty.yaml", b"# nothing\n")
+        self.write("broken.env", b"A=1\nB\n")
+        self.write("plain.conf", b"a")
+        for source, cause in (("empty", "--allow-empty"), ("empty.yaml", "--allow-empty"),
+                              ("- --format json", "--allow-empty"), ("missing", "No such file"),
+                              ("''", "it is empty"), ("broken.env", "broken.env: line 2"),
+                              ("plain.conf", "--format"), ("/dev/zero --format env", "/dev/zero")):
+            self.assertIn(cause, self.ctl(f"apply /c/ {source} --prune --yes", USAGE))
+        self.assertIn("slash", self.ctl("apply /c empty --prune --yes --allow-empty", USAGE))
+        self.assertEqual(self.held("/c/"), {"a": b"1"})
+        self.ctl("apply /c/ empty --prune --yes --allow-empty")
+        self.assertIn("no keys", self.ctl("export /c/ out", NOT_FOUND))
+
+    def test_export_and_apply_are_the_identity(self):
+        print(f"HOLDFAST_SEED={SEED}")
+        draw = random.Random(SEED)
+        self.serve()
+        for number, destination in enumerate(("dir", "a.json", "a.yml", "a.toml", ".env", "consul")):
+            for _ in range(30):
+                text = "".join(draw.choices("a0 '\"\\\n\r#$é", k=draw.randrange(9)))
+                self.put(f"/{number}/d{draw.randrange(3)}/k{draw.randrange(99)}",
+                         draw.randbytes(9) if destination in ("dir", "consul") else text)
+            options = "--format consul" if destination == "consul" else ""
+            self.ctl(f"export /{number}/ {destination} {options}")
+            self.assertIn("--overwrite", self.ctl(f"export /{number}/ {destination} {options}", USAGE))
+            self.ctl(f"apply /copy/ {destination} {options} --prune --yes")
+            self.assertEqual(self.held("/copy/"), self.held(f"/{number}/"), destination)
+
+    def test_ten_thousand_files_are_one_revision_and_too_much_is_refused_whole(self):
+        self.serve(3)
+        self.tree("conf", {f"{i % 100}/{i}.conf": b"x" * 100 for i in range(10_000)})
+        start = self.revision()
+        self.assertIn("10000 keys added", self.ctl("apply /c/ conf --yes"))
+        self.assertEqual((self.revision(), len(self.held("/c/"))), (start + 1, 10_000))
+        for size in (1700 << 10, 8 << 20):
+            self.tree("conf", {"large": b"x" * size})
+            self.assertIn("--max-request-bytes", self.ctl("apply /c/ conf --yes", REFUSED))
+        self.ctl(f"undo {start + 1} /c/ --yes")
+        self.assertEqual(self.held("/c/"), {})
+
+    def test_on_a_staged_prefix_it_proposes_and_a_reverted_source_wins(self):
+        self.serve()
+        self.put("/c/a", "1")
+        self.ctl("rule set /c/ --staged")
+        self.write("new.env", b"a=2\nb=2")
+        self.write("old.env", b"a=1")
+        self.assertIn("Proposed as rollout", self.ctl("apply /c/ new.env --yes --no-wait"))
+        self.assertIn("whole source", self.ctl("apply /c/ old.env --prune --yes --no-wait"))
+        for expected in ({"a": b"2", "b": b"2"}, {"a": b"1"}):
+            self.ctl("rollout push /c/ --why test")
+            self.assertEqual(self.held("/c/"), expected)
+        self.ctl("apply /c/ new.env --yes --push fire")
+        self.assertEqual(self.held("/c/"), {"a": b"2", "b": b"2"})
+
+    def test_it_needs_only_the_prefix_and_can_keep_values_out_of_a_log(self):
+        self.serve()
+        self.enable()
+        self.write("a.env", b"password=sesame")
+        self.assertIn("add     app/password\n", self.ctl(f"{ANN} apply app/ a.env -y --keys-only"))
+        self.assertIn("denied", self.ctl(f"{ANN} apply other/ a.env -y --keys-only", REFUSED))
+        self.assertEqual(self.json(f"{ROOT} export app/ out")["keys"], 2)
+
+    def test_without_a_quorum_it_exports_on_request_and_applies_nothing(self):
+        self.serve(3)
+        self.put("/c/a", "1")
+        self.endpoints = self.endpoints.split(",")[-1]
+        for member in self.members[:-1]:
+            member.kill()
+            member.wait()
+        self.assertEqual(self.ctl("export /c/ - --format env --consistency stale"), "a='1'\n")
+        self.write("a.env", b"a=2")
+        process = self.spawn(f"holdfastctl --endpoints {self.endpoints} --timeout 1s "
+                             "apply /c/ a.env --yes")
+        self.assertEqual(process.wait(), UNAVAILABLE)
+
+
+if __name__ == "__main__":
+    main()
