@@ -45,7 +45,7 @@ add_library(holdfast_client STATIC
   mirror/mirror_check_in.cc mirror/mirror_trial.cc mirror/rollout_part.cc
   versions/store_records.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
-  versions/version_store.cc mirror/mirror_adopted.cc c/c_bridge.cc
+  versions/version_store.cc mirror/mirror_adopted.cc c/c_bridge.cc c/c_txn.cc c/c_watch.cc
   ${holdfast_inner_objects})
 add_library(holdfast::holdfast ALIAS holdfast_client)
 set_target_properties(holdfast_client PROPERTIES OUTPUT_NAME holdfast EXPORT_NAME holdfast)

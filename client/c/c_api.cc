@@ -23,11 +23,6 @@ namespace hf = holdfast;
 
 // --- the opaque objects ---
 
-struct hf_read {
-  std::vector<hf::Entry> entries;
-  hf::Freshness fresh;
-};
-
 struct hf_snapshot {
   hf::MirrorSnapshot snapshot;
   hf::Freshness fresh;
@@ -45,10 +40,12 @@ namespace {
 
 using hf::c_bridge::Copy;
 using hf::c_bridge::Fail;
+using hf::c_bridge::Fill;
 using hf::c_bridge::FromMs;
 using hf::c_bridge::ToC;
 using hf::c_bridge::ToNs;
 using hf::c_bridge::View;
+using hf::c_bridge::WriteOptionsOf;
 
 static_assert(HF_OK == static_cast<int>(absl::StatusCode::kOk));
 static_assert(HF_UNAUTHENTICATED == static_cast<int>(absl::StatusCode::kUnauthenticated));
@@ -110,12 +107,6 @@ absl::Status ToCpp(const hf_read_options* in, hf::ReadOptions* out) {
   return absl::OkStatus();
 }
 
-hf::WriteOptions WriteOptionsOf(uint64_t deadline_ms) {
-  hf::WriteOptions options;
-  if (deadline_ms != 0) options.deadline = FromMs(deadline_ms);
-  return options;
-}
-
 absl::StatusOr<std::vector<hf::Op>> OpsOf(const hf_change* changes, size_t size) {
   std::vector<hf::Op> ops;
   for (size_t i = 0; i < size; ++i) {
@@ -129,21 +120,6 @@ absl::StatusOr<std::vector<hf::Op>> OpsOf(const hf_change* changes, size_t size)
                                              : hf::Op::DeletePrefix(key));
   }
   return ops;
-}
-
-// Of a WriteResult or a TxnResult.
-template <class Written>
-void Fill(const Written& written, int64_t deleted, bool applied, hf_write_result* out) {
-  if (out == nullptr) return;
-  *out = {};
-  out->revision = written.token.revision;
-  out->deleted = deleted;
-  out->attempts = written.attempts;
-  out->applied = applied ? 1 : 0;
-  out->deduplicated = written.deduplicated ? 1 : 0;
-  const std::string text = written.token.Serialize();
-  CHECK(text.size() < HF_TOKEN_SIZE);
-  std::memcpy(out->token, text.c_str(), text.size() + 1);
 }
 
 hf_code Finish(const absl::StatusOr<hf::WriteResult>& written, hf_write_result* result,

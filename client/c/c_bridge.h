@@ -2,10 +2,15 @@
 #pragma once
 
 #include <cstdint>
+#include <cstring>
+#include <map>
 #include <memory>
+#include <mutex>
 #include <string>
 #include <string_view>
+#include <vector>
 
+#include "base/check.h"
 #include "holdfast/client.h"
 #include "holdfast/holdfast.h"
 
@@ -14,8 +19,20 @@ struct hf_error {
   std::string text;
 };
 
+struct hf_read {
+  std::vector<holdfast::Entry> entries;
+  holdfast::Freshness fresh;
+};
+
+namespace holdfast::c_bridge {
+class MirrorFeed;
+}
+
 struct hf_client {
   std::unique_ptr<holdfast::Client> client;
+  std::mutex feeds_mutex = {};
+  // Of the mirrors that have been watched.
+  std::map<holdfast::Mirror*, std::shared_ptr<holdfast::c_bridge::MirrorFeed>> feeds = {};
 };
 
 namespace holdfast::c_bridge {
@@ -26,5 +43,26 @@ char* Copy(std::string_view text);
 uint64_t ToNs(absl::Duration age);
 absl::Duration FromMs(uint64_t ms);
 hf_freshness ToC(const Freshness& fresh);
+
+inline WriteOptions WriteOptionsOf(uint64_t deadline_ms) {
+  WriteOptions options;
+  if (deadline_ms != 0) options.deadline = FromMs(deadline_ms);
+  return options;
+}
+
+// Of a WriteResult or a TxnResult.
+template <class Written>
+void Fill(const Written& written, int64_t deleted, bool applied, hf_write_result* out) {
+  if (out == nullptr) return;
+  *out = {};
+  out->revision = written.token.revision;
+  out->deleted = deleted;
+  out->attempts = written.attempts;
+  out->applied = applied ? 1 : 0;
+  out->deduplicated = written.deduplicated ? 1 : 0;
+  const std::string text = written.token.Serialize();
+  CHECK(text.size() < HF_TOKEN_SIZE);
+  std::memcpy(out->token, text.c_str(), text.size() + 1);
+}
 
 }  // namespace holdfast::c_bridge

@@ -2,5 +2,5 @@
 # Debian's folder for every Python 3 of the system. A STRING: -D would make a PATH absolute.
 set(HOLDFAST_PYTHON_DIR lib/python3/dist-packages/holdfast
     CACHE STRING "Where the Python module is installed, under the prefix")
-install(FILES holdfast/__init__.py holdfast/py.typed DESTINATION ${HOLDFAST_PYTHON_DIR}
-        COMPONENT holdfast_python)
+install(DIRECTORY holdfast/ DESTINATION ${HOLDFAST_PYTHON_DIR} COMPONENT holdfast_python
+        PATTERN __pycache__ EXCLUDE)

@@ -42,7 +42,10 @@ add_test(NAME bindings_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
   ${CMAKE_CURRENT_SOURCE_DIR}/bindings_test.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
 add_test(NAME login_process_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
   ${CMAKE_CURRENT_SOURCE_DIR}/login_process_test.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
-set_tests_properties(bindings_test login_process_test PROPERTIES LABELS client TIMEOUT 300)
+add_test(NAME python_client_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
+  ${CMAKE_CURRENT_SOURCE_DIR}/python_client_test.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
+set_tests_properties(bindings_test login_process_test python_client_test
+  PROPERTIES LABELS client TIMEOUT 300)
 
 # Processes that crash with new data, and their successors.
 holdfast_test(client_probation_test client OWN_MAIN

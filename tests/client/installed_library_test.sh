@@ -99,11 +99,11 @@ grep -oE '\bhf_[a-z_]+\(' "$prefix/include/holdfast/holdfast.h" | tr -d '(' | so
   grep -v '^hf_str$' >"$work/declared"
 diff "$work/declared" "$work/exported" >&2 || fail "declared (<) and exported (>) are not the same"
 
-# --- the Python module: as a package that is installed, and as one file beside the code ---
+# --- the Python module: as a package that is installed, and as a copy beside the code ---
 packages=$prefix/lib/python3/dist-packages
 [ -f "$packages/holdfast/py.typed" ] || fail "the Python module is not marked as typed"
 mkdir "$work/python"
-cp "$packages/holdfast/__init__.py" "$work/python/holdfast.py"
+cp -r "$packages/holdfast" "$work/python/"
 for path in "$packages" "$work/python"; do
   found=$(PYTHONPATH=$path LD_LIBRARY_PATH=$libdir python3 -B -c \
     'import holdfast; print(holdfast.__file__, holdfast.version())')

@@ -332,6 +332,74 @@ HF_API hf_code hf_put_with(hf_client* client, hf_bytes key, hf_bytes value,
 HF_API hf_code hf_resolve(hf_client* client, const hf_error* maybe_committed, uint64_t deadline_ms,
                           hf_write_result* result, hf_error** error);
 
+/* --- transactions: compare, then one of two lists of operations, all in one revision --- */
+
+/* A key that does not exist has version, revisions and lease 0, and every compare of its value is
+ * false. */
+typedef enum hf_target {
+  HF_VALUE = 0,
+  HF_VERSION = 1,
+  HF_CREATE_REVISION = 2,
+  HF_MOD_REVISION = 3,
+  HF_LEASE = 4
+} hf_target;
+typedef enum hf_relation {
+  HF_EQUAL = 0,
+  HF_NOT_EQUAL = 1,
+  HF_GREATER = 2,
+  HF_LESS = 3
+} hf_relation;
+
+typedef struct hf_compare {
+  int32_t target;   /* hf_target */
+  int32_t relation; /* hf_relation */
+  hf_bytes key;
+  hf_bytes value; /* of HF_VALUE */
+  int64_t number; /* of the others */
+} hf_compare;
+
+typedef enum hf_op_kind {
+  HF_OP_PUT = 0,
+  HF_OP_DELETE = 1,
+  HF_OP_DELETE_PREFIX = 2,
+  HF_OP_GET = 3,
+  HF_OP_SCAN = 4 /* the first 10,000 keys of a prefix */
+} hf_op_kind;
+
+typedef struct hf_op {
+  int32_t kind; /* hf_op_kind */
+  hf_bytes key;
+  /* The rest is of HF_OP_PUT, as in hf_put_options. */
+  hf_bytes value;
+  hf_bytes metadata;
+  uint64_t ttl_ms;
+  int64_t expires;
+} hf_op;
+
+/* By default, the store takes at most 128 compares, and 128 operations in each list. */
+typedef struct hf_txn {
+  const hf_compare* compares;
+  size_t compares_size;
+  const hf_op* then_ops; /* if all compares hold */
+  size_t then_size;
+  const hf_op* else_ops;
+  size_t else_size;
+  const char* why; /* the reason, for the history; may be NULL */
+  uint64_t deadline_ms;
+} hf_txn;
+
+typedef struct hf_op_result {
+  hf_read* read;   /* never NULL, and empty for a write; the caller frees it */
+  int64_t deleted; /* of a delete: keys that existed */
+  int64_t count;   /* of a scan: all keys of the prefix, which may be more than were read */
+} hf_op_result;
+
+/* It waits, and takes effect once, like the writes above. result->applied says whether the compares
+ * held. `op_results` has room for the longer list, and is filled for the list that ran. `rollout`
+ * is not 0 if a staged prefix has made the write a proposal. All three may be NULL. */
+HF_API hf_code hf_commit(hf_client* client, const hf_txn* txn, hf_write_result* result,
+                         hf_op_result* op_results, uint64_t* rollout, hf_error** error);
+
 /* --- staged prefixes: docs/run/rollouts.md --- */
 
 typedef enum hf_change_kind { HF_PUT = 0, HF_DELETE = 1, HF_DELETE_PREFIX = 2 } hf_change_kind;
@@ -428,6 +496,23 @@ HF_API char* hf_mirror_refused_why(const hf_mirror* mirror);
 HF_API char* hf_mirror_denied_why(const hf_mirror* mirror);
 /* Not 0: its copies were removed for that ("forget_when_denied"), and nothing has come since. */
 HF_API int hf_mirror_forgotten(const hf_mirror* mirror);
+
+/* --- watches: what changes in a mirror, for an event loop --- */
+
+/* It may be kept and freed after hf_close, and then gets no more changes. */
+typedef struct hf_watch hf_watch;
+
+/* Follows the keys that begin with `prefix`, whatever their age. HF_FAILED_PRECONDITION: they are
+ * not under a mirrored prefix. */
+HF_API hf_code hf_watch_open(hf_client* client, hf_bytes prefix, hf_watch** out, hf_error** error);
+/* For poll(): it is readable while hf_watch_take has something. Do not read or close it. */
+HF_API int hf_watch_fd(const hf_watch* watch);
+/* Never waits. 0: there is nothing new. Otherwise the keys whose value, expiry or metadata differs
+ * from the last take: `before` has their records of then, and `after` those of `revision`. So a new
+ * key is only in `after`, and a deleted one only in `before`. The first take has all keys. Both
+ * reads may be empty, have no age, and are freed by the caller. */
+HF_API int hf_watch_take(hf_watch* watch, hf_read** before, hf_read** after, uint64_t* revision);
+HF_API void hf_watch_free(hf_watch* watch);
 
 /* --- live values: one key, always there --- */
 

@@ -1,0 +1,282 @@
+#!/usr/bin/env python3
+"""Watches, live values, typed reads, transactions and asyncio in Python, on a real member.
+
+python_client_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfast_c)
+"""
+
+import asyncio
+import base64
+import gc
+import json
+import os
+import queue
+import re
+import shutil
+import subprocess
+import sys
+import threading
+import unittest
+import weakref
+from pathlib import Path
+
+BUILD, SOURCE = (Path(argument).resolve() for argument in sys.argv[1:3])
+os.environ.update(HOLDFAST_LIBRARY=str(BUILD / "client/libholdfast.so"),
+                  PYTHONPATH=str(SOURCE / "client/python"))
+sys.path[:0] = [os.environ["PYTHONPATH"], str(SOURCE / "tests/peers")]
+
+import holdfast  # noqa: E402
+from holdfast import Compare, Op  # noqa: E402
+from holdfast.aio import AsyncClient  # noqa: E402
+from members import NEW, PATIENCE, Cluster, eventually  # noqa: E402
+
+
+def changes(update):
+    return [(one.key.decode(), one.before and one.before.value, one.value) for one in update.changes]
+
+
+class Base(Cluster):
+    def setUp(self):
+        super().setUp()
+        [self.member] = self.found(NEW)
+        self.config = {"endpoints": [self.member.client], "disk_dir": self.folder / "cache",
+                       "prefixes": [{"prefix": "/c/", "hold_if_deletes": 1}]}
+        self.rejections = queue.SimpleQueue()
+        self.client = self.enterContext(holdfast.Client(
+            on_rejected=lambda prefix, revision, why: self.rejections.put(why), **self.config))
+        self.mirror = self.client.mirror("/c/")
+
+    def write(self, *ops):
+        self.mirror.wait_for(self.client.txn(then=ops).token, PATIENCE)
+
+
+class Watches(Base):
+    def test_the_first_update_has_all_keys_and_later_ones_whole_revisions(self):
+        self.write(Op.put("/c/a/1", "1"), Op.put("/c/b", "1"))
+        watch, empty = self.client.watch("/c/a/"), self.client.watch("/c/none/")
+        self.assertEqual(changes(watch.next(PATIENCE)), [("/c/a/1", None, b"1")])
+        self.assertEqual(changes(empty.next(PATIENCE)), [])
+        self.write(Op.put("/c/b", "2"))
+        written = self.client.txn(then=[Op.put("/c/a/2", ""), Op.delete("/c/a/1")])
+        update = watch.next(PATIENCE)
+        self.assertEqual(changes(update), [("/c/a/1", b"1", None), ("/c/a/2", None, b"")])
+        self.assertEqual(update.revision, written.revision)
+        self.assertIsNone(empty.next(0))
+
+    def test_changes_that_nobody_takes_are_merged(self):
+        self.write(Op.put("/c/a", "0"))
+        slow, marker = self.client.watch("/c/"), self.client.watch("/c/last")
+        slow.next(PATIENCE), marker.next(PATIENCE)
+        for number in range(1, 50):
+            self.write(Op.put("/c/a", str(number)), Op.put(f"/c/t{number}", ""),
+                       Op.delete(f"/c/t{number - 1}"))
+        self.write(Op.delete("/c/t49"), Op.put("/c/last", ""))
+        marker.next(PATIENCE)
+        self.assertEqual(changes(slow.next(PATIENCE)), [("/c/a", b"0", b"49"), ("/c/last", None, b"")])
+
+    def test_a_callback_may_use_the_client_and_may_fail(self):
+        seen = queue.SimpleQueue()
+
+        def copy(update):
+            for one in update.changes:
+                seen.put(self.client.put("/copy", one.value).applied)
+                raise RuntimeError("a bug")
+
+        with self.assertLogs("holdfast") as logs:
+            subscription = self.client.on_change("/c/", copy)
+            for value in "12":
+                self.client.put("/c/a", value)
+                self.assertTrue(seen.get(timeout=PATIENCE))
+            subscription.close()
+            eventually(lambda: len(logs.output) == 2)
+        self.assertIn("a bug", logs.output[0])
+        self.assertEqual(self.client.get("/copy").value, b"2")
+
+    def test_closing_the_client_ends_its_watches_and_frees_their_descriptors(self):
+        watch = self.client.watch("/c/")
+        before = len(os.listdir("/proc/self/fd"))
+        for _ in range(200):
+            self.client.watch("/c/")
+        self.assertLess(len(os.listdir("/proc/self/fd")), before + 20)
+        reader = threading.Thread(target=list, args=[watch])
+        reader.start()
+        self.client.close()
+        reader.join(PATIENCE)
+        self.assertFalse(reader.is_alive())
+        with self.assertRaisesRegex(ValueError, "closed"):
+            self.client.watch("/c/")
+
+    def test_an_exit_with_a_subscription_is_no_crash(self):
+        program = f"""import holdfast
+client = holdfast.Client(endpoints=["{self.member.client}"], disk_dir="own", prefixes=[{{"prefix": "/c/"}}])
+client.on_change("/c/", lambda update: client)
+client.mirror("/c/").wait_for(client.put("/c/a", "1").token, {PATIENCE})"""
+        subprocess.run([sys.executable, "-B", "-c", program], cwd=self.folder, check=True)
+        self.assertEqual([one.name for one in (self.folder / "own").rglob("*") if "trial" in one.name], [])
+
+    def test_only_a_mirror_can_be_watched(self):
+        with self.assertRaisesRegex(holdfast.Error, "not under a mirrored prefix"):
+            self.client.watch("/other/")
+
+
+class Values(Base):
+    def test_a_live_value_is_parsed_once_and_an_invalid_one_is_rejected(self):
+        parsed, told = [], queue.SimpleQueue()
+
+        def parse(data):
+            parsed.append(data)
+            return json.loads(data)
+
+        self.write(Op.put("/c/limits", "[1]"))
+        limits = self.client.live("/c/limits", parse)
+        limits.on_change(told.put)
+        self.assertEqual(told.get(timeout=PATIENCE), [1])
+        self.assertIs(limits.value, limits.get())
+        self.write(Op.put("/c/limits-other", "x"), Op.put("/c/limits", "[2]"))
+        self.assertEqual(told.get(timeout=PATIENCE), [2])
+        self.assertEqual(parsed, [b"[1]", b"[2]"])
+        self.client.put("/c/limits", "[")
+        self.assertIn("Expecting value", self.rejections.get(timeout=PATIENCE))
+        self.assertEqual(limits.value, [2])
+        self.write(Op.delete("/c/limits"))
+        self.assertEqual((limits.value, limits.freshness().max_age), ([2], None))
+        self.assertRaises(holdfast.Error, limits.get)
+        self.client.close()
+        self.assertRaises(ValueError, getattr, limits, "value")
+
+    def test_a_live_value_needs_a_valid_key_and_does_not_keep_its_client(self):
+        self.write(Op.put("/c/a", "x"))
+        for key, cause in (("/c/none", "NOT_FOUND"), ("/c/a", "INVALID_ARGUMENT")):
+            with self.assertRaises(holdfast.Error) as caught:
+                self.client.live(key, int)
+            self.assertEqual(caught.exception.code, cause)
+        other = holdfast.Client(**self.config)
+        other.mirror("/c/").wait_for(other.put("/c/a", "y").token, PATIENCE)
+        other.live("/c/a", bytes)
+        other = weakref.ref(other)
+        gc.collect()
+        self.assertIsNone(other())
+
+    def test_typed_reads_take_the_default_only_for_a_missing_key(self):
+        def read(value):
+            self.write(Op.put("/c/k", value))
+            return self.mirror.get("/c/k")
+
+        missing = self.mirror.get("/c/none")
+        self.assertEqual((missing.as_int(7), missing.as_str(), missing.as_json([])), (7, None, []))
+        self.assertEqual(read("\ufeff010\r\n").as_int(7), 10)
+        self.assertEqual(read("0.5").as_float(1), 0.5)
+        self.assertEqual(read(" é\n").as_str(""), " é\n")
+        self.assertEqual([read(word).as_bool(True) for word in ("No", "off\n", "0", "TRUE")],
+                         [False, False, False, True])
+        for value, typed in (("", "as_int"), ("nan", "as_float"), ("maybe", "as_bool"),
+                             (b"\xff", "as_str"), ("{", "as_json")):
+            with self.assertRaisesRegex(ValueError, "the value of '/c/k' is not"):
+                getattr(read(value), typed)(1)
+
+    def test_in_an_outage_the_error_names_the_read_that_works(self):
+        self.write(Op.put("/c/a", "1"))
+        self.member.kill()
+        for key, names_it in (("/c/a", True), ("/other", False)):
+            with self.assertRaises(holdfast.Error) as caught:
+                self.client.get(key, deadline=0.2)
+            self.assertEqual("client.mirror(key).get(key)" in str(caught.exception), names_it)
+        self.assertEqual(self.mirror.get("/c/a").as_int(), 1)
+
+
+class Transactions(Base):
+    def test_each_compare_and_operation(self):
+        revision = self.client.put("/k/a", "1").revision
+        holds = [Compare.value("/k/a", "==", "1"), Compare.value("/k/a", "<", b"2"),
+                 Compare.version("/k/none", "==", 0), Compare.create_revision("/k/a", ">", 0),
+                 Compare.mod_revision("/k/a", "==", revision), Compare.lease("/k/a", "!=", 5)]
+        done = self.client.txn(holds, [Op.put("/k/b", "2", ttl=3600, metadata="m"), Op.scan("/k/"),
+                                       Op.delete("/k/a"), Op.delete_prefix("/x/")], [Op.get("/k/a")])
+        self.assertTrue(done.applied)
+        self.assertEqual([(one.key, one.metadata) for one in done.results[1].read.entries],
+                         [(b"/k/a", b""), (b"/k/b", b"m")])
+        self.assertEqual([one.deleted for one in done.results], [0, 0, 1, 0])
+        failed = self.client.txn(holds, [Op.delete("/k/b")], [Op.get("/k/b")])
+        self.assertEqual((failed.applied, failed.results[0].read.value), (False, b"2"))
+        self.assertRaises(TypeError, Compare.value, "/k/a", "==", 1)
+        self.assertRaises(ValueError, Compare.version, "/k/a", "=", 1)
+
+    def test_every_write_takes_a_reason(self):
+        self.client.put("/k/a", "1", why="put é")
+        self.assertFalse(self.client.put_if("/k/a", "2", 1, why="not applied").applied)
+        self.client.put_if("/k/b", "2", 0, why="put_if")
+        self.assertEqual(self.client.delete("/k/a", why="delete").deleted, 1)
+        self.client.delete_prefix("/k/", why="delete_prefix")
+        self.client.txn(then=[Op.put("/k/a", "")], why="txn")
+        history = self.member.call("holdfast/change/history", prefix=base64.b64encode(b"/k/").decode())
+        self.assertEqual([one["note"]["why"] for one in history["revisions"]],
+                         ["txn", "delete_prefix", "delete", "put_if", "put é"])
+        self.assertRaises(ValueError, self.client.put, "/k/a", "1", why="cut\0off")
+
+
+class Asyncio(Base):
+    def test_calls_and_watches_do_not_block_the_loop(self):
+        async def run():
+            async with await AsyncClient.open(**self.config) as client:
+                watch = client.watch("/c/")
+                self.assertEqual(changes(await anext(watch)), [])
+                with self.assertRaises(asyncio.TimeoutError):
+                    await asyncio.wait_for(anext(watch), 0.01)
+                update, _ = await asyncio.gather(anext(watch), client.put("/c/a", "1", why="w"))
+                self.assertEqual(changes(update), [("/c/a", None, b"1")])
+                reads = await asyncio.gather(*(client.get("/c/a") for _ in range(200)))
+                self.assertEqual({one.as_int() for one in reads}, {1})
+                self.assertEqual((await client.live("/c/a", int)).value, 1)
+                ended = asyncio.ensure_future(anext(watch, "ended"))
+            self.assertEqual(await ended, "ended")
+            with self.assertRaisesRegex(ValueError, "closed"):
+                await client.get("/c/a")
+
+        asyncio.run(asyncio.wait_for(run(), PATIENCE))
+
+    def test_the_example(self):
+        self.client.put("/e/limits", '{"rps": 200}')
+        example = self.enterContext(subprocess.Popen(
+            [sys.executable, "-B", SOURCE / "client/examples/rate_limiter.py", self.member.client,
+             "/e/limits", self.folder / "example"], stdout=subprocess.PIPE, text=True))
+        self.addCleanup(example.kill)
+        for said, following in (("200 requests", 0), ("must be positive", 5), ("5 requests", 6)):
+            self.assertIn(said, example.stdout.readline())
+            self.client.put("/e/limits", json.dumps({"rps": following}))
+
+
+class Installing(Cluster):
+    def python(self, *words, **variables):
+        return subprocess.run([sys.executable, "-B", *words], cwd=self.folder, capture_output=True,
+                              text=True, env=os.environ | variables, check=False)
+
+    def test_pip_installs_a_working_module(self):
+        if self.python("-c", "import setuptools, wheel, pip").returncode != 0:
+            self.skipTest("this Python lacks pip, setuptools or wheel")
+        shutil.copytree(SOURCE / "client/python", self.folder / "checkout/client/python")
+        shutil.copy(SOURCE / "pyproject.toml", self.folder / "checkout")
+        done = self.python("-m", "pip", "install", "--no-index", "--no-build-isolation",
+                           "--target", "site", "./checkout", PYTHONPATH="")
+        self.assertEqual(done.returncode, 0, done.stderr)
+        done = self.python("-c", "import holdfast.aio; print(holdfast.version())", PYTHONPATH="site")
+        self.assertIn(f'version = "{done.stdout.strip()}"', (SOURCE / "pyproject.toml").read_text())
+        self.assertTrue((self.folder / "site/holdfast/py.typed").exists())
+
+    @unittest.skipUnless(shutil.which("mypy"), "mypy is not installed")
+    def test_the_examples_of_the_manual_pass_mypy(self):
+        blocks = re.findall(r"(?s)```python\n(.*?)```", (SOURCE / "docs/use/c-and-python.md").read_text())
+        self.assertGreaterEqual(len(blocks), 4)
+        for number, block in enumerate(blocks):
+            (self.folder / f"example_{number}.py").write_text(block)
+        done = subprocess.run(["mypy", "--strict", "."], cwd=self.folder, capture_output=True, text=True,
+                              env=os.environ | {"MYPYPATH": os.environ["PYTHONPATH"]}, check=False)
+        self.assertEqual(done.returncode, 0, done.stdout)
+
+    def test_a_missing_or_older_library_is_named(self):
+        for library in ("/no/such/libholdfast.so", "libc.so.6"):
+            said = self.python("-c", "import holdfast", HOLDFAST_LIBRARY=library).stderr
+            self.assertRegex(said.splitlines()[-1],
+                             f"^OSError: .*{re.escape(library)}.* the package libholdfast0.5")
+
+
+if __name__ == "__main__":
+    unittest.main(argv=[sys.argv[0], *sys.argv[3:]])
