@@ -3,6 +3,7 @@
 #include <grp.h>
 #include <pwd.h>
 #include <sys/un.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
@@ -17,6 +18,7 @@
 #include "absl/strings/strip.h"
 #include "agent/config/check_program.h"
 #include "agent/config/commented_json.h"
+#include "base/file.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/common/process.h"
@@ -368,6 +370,12 @@ absl::Status CheckNamedFiles(const Config& config) {
   for (const PrefixTerms& terms : config.terms) {
     if (!terms.check.empty()) status.Update(CheckCanRun(terms.check.front()));
     if (!terms.files.has_value()) continue;
+    if (const std::string parent = base::DirectoryOf(terms.files->directory);
+        access(parent.c_str(), F_OK) != 0) {
+      status.Update(absl::InvalidArgumentError(fmt::format(
+          "the directory {} does not exist, so the files cannot be kept in it: create it",
+          base::Legible(parent))));
+    }
     for (const auto* const command : {&terms.files->check, &terms.files->reload}) {
       if (!command->empty()) status.Update(CheckCanRun(command->front()));
     }

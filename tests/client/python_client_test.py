@@ -156,6 +156,17 @@ class Values(Base):
         gc.collect()
         self.assertIsNone(other())
 
+    def test_a_new_client_finds_a_key_that_was_just_written(self):
+        self.client.put("/c/new", "1")
+        with holdfast.Client(endpoints=[self.member.client],
+                             prefixes=[{"prefix": "/c/", "memory_only": True}]) as other:
+            self.assertEqual(other.live("/c/new", int).value, 1)
+
+    def test_what_would_silently_do_the_wrong_thing_is_refused(self):
+        self.assertRaises(TypeError, self.client.live, "/c/a", bool)
+        self.assertRaises(TypeError, self.client.on_change, "/c/", asyncio.sleep)
+        self.assertFalse(self.client.txn([Compare.version("/c/a", ">", 0)], [Op.delete("/c/a")]))
+
     def test_typed_reads_take_the_default_only_for_a_missing_key(self):
         def read(value):
             self.write(Op.put("/c/k", value))

@@ -295,7 +295,9 @@ ExitCode Application::CommitFailed(const absl::Status& status, size_t bytes) con
                                        bytes));
   }
   io_.err << "holdfastctl: " << base::Message(status) << "\n";
-  if (!absl::IsUnknown(status)) return absl::IsUnavailable(status) ? kUnavailable : kRefused;
+  if (!absl::IsUnknown(status)) {
+    return Leave(absl::IsUnavailable(status) ? kUnavailable : kRefused, "nothing was changed");
+  }
   io_.err << "holdfastctl: the change was sent, and may have been committed: it is safe to apply "
              "it again\n";
   return kMaybeCommitted;

@@ -72,7 +72,9 @@ class TreeReader {
       if (error) return Flaw(key, "is a symbolic link that leads nowhere");
       const TreePath inside = target.lexically_relative(root_);
       if (!IsWithin(target, root_) || std::ranges::count(inside, TreePath(".git")) > 0) {
-        return Flaw(key, "is a symbolic link that leads outside the directory, or into .git");
+        return Flaw(key,
+                    "is a symbolic link that leads outside the directory, or into .git: replace it "
+                    "by a copy");
       }
       if (IsWithin(entry.path(), target)) return Flaw(key, "is a symbolic link that makes a loop");
       entry.assign(target, error);
@@ -204,8 +206,9 @@ absl::StatusOr<TreeChanges> WriteDirectoryTree(const std::string& directory,
   TreeChanges changes;
   for (const auto& [key, value] : *there) {
     if (values.contains(key)) continue;
-    ++(prune ? changes.removed : changes.others);
+    changes.others += prune ? 0 : 1;
     if (!prune) continue;
+    changes.removed.push_back(key);
     if (absl::Status status = RemoveFromTree(directory, key); !status.ok()) return status;
   }
   // Files first. A link stays if it then shows the right value, and else becomes a file.

@@ -3,6 +3,7 @@
 
 #include <cstddef>
 #include <string>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "client/ctl/files/formats.h"
@@ -15,7 +16,7 @@ absl::StatusOr<FileValues> ReadDirectoryTree(const std::string& directory);
 
 struct TreeChanges {
   size_t written = 0;
-  size_t removed = 0;
+  std::vector<std::string> removed = {};
   size_t others = 0;  // files that are no key, and were left
 };
 // Creates the directory if need be, and replaces each file that differs. `prune` removes the files

@@ -83,6 +83,7 @@ ExitCode ExportFiles(const Common& common, const FilesArgs& args, Io io) {
     io.err << "holdfastctl: " << base::Message(done.status()) << "\n";
     return kRefused;
   }
+  for (const std::string& file : done->removed) io.err << "removed " << base::Legible(file) << "\n";
   if (with_more > 0) {
     io.err << fmt::format(
         "holdfastctl: warning: the leases, expiries and metadata of {} are not "
@@ -93,19 +94,19 @@ ExitCode ExportFiles(const Common& common, const FilesArgs& args, Io io) {
     io.err << fmt::format("holdfastctl: warning: the directory also has {}; --prune removes them\n",
                           Counted(static_cast<int64_t>(done->others), "other file"));
   }
-  if (read->fresh.trial() || !read->fresh.Within(common.timeout)) {
+  if (read->fresh.trial() || read->fresh.superseded() || !read->fresh.Within(common.timeout)) {
     io.err << "holdfastctl: warning: this may not be the current data: "
            << FreshnessText(read->fresh) << "\n";
   }
   if (args.path == "-") return kOk;
-  io.out << (common.json
-                 ? SafeJson({{"revision", read->fresh.revision()},
-                             {"keys", values.size()},
-                             {"files_written", done->written},
-                             {"files_removed", done->removed}})
-                 : fmt::format("Exported {} at revision {}: {} written, {} removed.",
-                               Counted(std::ssize(values), "key"), read->fresh.revision(),
-                               Counted(static_cast<int64_t>(done->written), "file"), done->removed))
+  io.out << (common.json ? SafeJson({{"revision", read->fresh.revision()},
+                                     {"keys", values.size()},
+                                     {"files_written", done->written},
+                                     {"files_removed", done->removed.size()}})
+                         : fmt::format("Exported {} at revision {}: {} written, {} removed.",
+                                       Counted(std::ssize(values), "key"), read->fresh.revision(),
+                                       Counted(static_cast<int64_t>(done->written), "file"),
+                                       done->removed.size()))
          << "\n"
          << std::flush;
   return kOk;
