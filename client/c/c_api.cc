@@ -14,8 +14,8 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "client/c/c_bridge.h"
+#include "client/common/closing_after_error.h"
 #include "client/config/config_json.h"
-#include "client/mirror/closing_after_error.h"
 #include "holdfast/client.h"
 #include "holdfast/holdfast.h"
 

@@ -6,7 +6,7 @@
 
 #include "absl/synchronization/notification.h"
 #include "base/user_text.h"
-#include "client/mirror/closing_after_error.h"
+#include "client/common/closing_after_error.h"
 #include "client/mirror/mirror_set.h"
 
 namespace holdfast::internal {

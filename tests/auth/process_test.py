@@ -30,7 +30,7 @@ OPEN = {"Auth/Authenticate", "Auth/AuthStatus", "Health/Check", "Health/Watch"}
 # What an empty request of a user without roles is not denied.
 OF_USERS = re.compile(r"KV/(?!Compact)|Lease/|Sessions/|Exchange/|Mirror/Report|Maintenance/(Status|Alarm)|Access/WhoAmI"
                       r"|Cluster/MemberList|Members/MemberRoles|Election/(Proclaim|Resign)|Lock/Unlock"
-                      r"|Overview/|Changes/(Restore|Repairs)")
+                      r"|Overview/|Changes/(Restore|Repairs)|Rollouts/")
 
 
 def client_methods():

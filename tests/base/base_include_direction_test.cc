@@ -61,7 +61,7 @@ const std::map<std::string, std::set<std::string>> kRooms = {
     {"storage/mvcc", {"history"}},
     {"client/common", {}},
     {"client/config", {"common"}},
-    {"client/c", {"common", "config"}},
+    {"client/c", {"common", "config", "versions"}},
     {"client/accounts", {"c", "common", "disk", "mirror", "versions"}},
     {"client/reach", {"config", "disk"}},
     {"client/call", {"common", "config", "disk", "reach"}},

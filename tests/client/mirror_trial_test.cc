@@ -269,9 +269,18 @@ TEST_F(MirrorTrial, ASuccessorReportsACrashAndDoesNotTryTheChangeAgain) {
   EXPECT_EQ(Said().state(), TrialState::CRASHED);
   EXPECT_EQ(Said().predecessor(), predecessor);
   EXPECT_TRUE(Taken());
+}
+
+// An agent cancels its watches whenever it finds the mark.
+TEST_F(MirrorTrial, WithoutProbationTheMarkOfACrashGoesWithTheRollout) {
+  KeepOnDisk();
+  Begin(Policy::FailStatic().Probation(absl::ZeroDuration()));
+  Offer({{"/a/k", "new"}});
+  CrashAndRestart();
+  EXPECT_TRUE(mirror().follows_crashed_trial());
   EndRollout();
   Restart();
-  EXPECT_FALSE(mirror().follows_crashed_trial()) << "the marker goes with the rollout";
+  EXPECT_FALSE(mirror().follows_crashed_trial());
 }
 
 TEST_F(MirrorTrial, ACleanStopIsAFarewellAndNoCrash) {

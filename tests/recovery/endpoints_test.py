@@ -25,6 +25,9 @@ ARGUMENTS = {
     "auth token": "--user u:password", "accounts add": "u --no-password", "accounts import": "users",
     "accounts password": "u --no-password", "accounts scopes": "u --scopes read",
     "accounts remove-key": "0123456789abcdef", "accounts remove-signer": "0123456789abcdef",
+    "apply": "/k/ source.env --yes", "export": "/k/ exported", "canary": "/k/ --check true",
+    "rule set": "/k/ --staged", "rule remove": "/k/", "rollout halt": "/k/", "rollout next": "/k/",
+    "rollout push": "/k/ --why now",
     **{f"accounts {name}": "u" for name in ("disable", "enable", "end-sessions", "key", "remove", "show")},
 }
 HASH = "$2b$04$38Li2XCJlgJGBlAroeRz6.FNGSnUGQKbHcM/d/48ynSQX2mGCs0RW"
@@ -47,6 +50,7 @@ class Endpoints(OperatorTest):
     def give_up(self, endpoint: str) -> None:
         self.maxDiff = None
         (self.folder / "password").write_text("password")
+        (self.folder / "source.env").write_text("k=v")
         (self.folder / "users").write_text(f"u:{HASH}\n")
 
         def attempt(command: str):
