@@ -180,8 +180,11 @@ void MirrorImpl::WriteSoon() {
   next_disk_try_ = options_.scheduler->Now() + kDiskRetryEvery;
   GenerationInfo info = Generation();
   info.held_before = held_before_.Sets(options_.scheduler->Now());
+  // A proposed change holds up probation, but must not begin one where there is none.
+  const bool is_good =
+      probation_.IsGood(accepted_.records) || (accepted_.trial != nullptr && without_probation());
   keeper_->Write(slot_, {accepted_.build, accepted_.of_store(), std::move(info),
-                         !keeps_revocations() && !probation_.IsGood(accepted_.records)});
+                         !keeps_revocations() && !is_good});
 }
 
 // The newest claim for what lies on disk, if it is what is served.

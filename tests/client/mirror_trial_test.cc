@@ -5,7 +5,9 @@
 #include <chrono>
 #include <cstdint>
 #include <filesystem>
+#include <fstream>
 #include <future>
+#include <iterator>
 #include <memory>
 #include <optional>
 #include <string>
@@ -251,13 +253,16 @@ TEST_F(MirrorTrial, ItSurvivesAReloadButNotARestoreOfTheStore) {
 TEST_F(MirrorTrial, TheChangeNeverReachesTheDisk) {
   KeepOnDisk();
   Begin();
-  Offer({{"/a/k", "new"}});
+  Offer({{"/a/k", "proposed"}});
   Commit({{"/a/other", "changed meanwhile"}}, kProven);
-  mirror().MarkGood(revision_);
-  scheduler_->Advance(kProven);
-  RefuseAll();
-  Restart();
-  EXPECT_EQ(Value("/a/k"), "old");
+  OnAnotherThread([this] { set_->WriteCopies(); });
+  std::string on_disk;
+  for (const auto& file : std::filesystem::directory_iterator(dir_)) {
+    std::ifstream in(file.path());
+    on_disk.append(std::istreambuf_iterator<char>(in), {});
+  }
+  EXPECT_NE(on_disk.find("changed meanwhile"), std::string::npos);
+  EXPECT_EQ(on_disk.find("proposed"), std::string::npos);
 }
 
 TEST_F(MirrorTrial, ASuccessorReportsACrashAndDoesNotTryTheChangeAgain) {
