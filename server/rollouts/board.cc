@@ -42,8 +42,9 @@ absl::Status ReadStagedPrefix(const storage::MvccStore::View& view, const Staged
     return absl::OkStatus();
   }
   absl::StatusOr<ChangeSet> changes = ReadChangeSet(RangesOf(view), rollout->id());
-  if (changes.ok()) staged->changes = std::make_shared<ChangeSet>(*std::move(changes));
-  return changes.status();
+  if (!changes.ok()) return changes.status();
+  staged->changes = std::make_shared<ChangeSet>(*std::move(changes));
+  return absl::OkStatus();
 }
 
 }  // namespace

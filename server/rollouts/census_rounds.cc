@@ -73,7 +73,8 @@ CensusRounds::Censuses CensusRounds::Poll(v1::CensusRequest question, Open* open
   return censuses;
 }
 
-CensusRounds::Censuses CensusRounds::Ask(v1::CensusRequest question, absl::Duration patience) {
+CensusRounds::Censuses CensusRounds::Ask(const v1::CensusRequest& question,
+                                         absl::Duration patience) {
   const absl::Duration give_up = base::SteadyNow() + patience;
   Open open;
   Send(question, &open);

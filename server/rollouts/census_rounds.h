@@ -40,7 +40,7 @@ class CensusRounds {
   // member again that has no open question. So a silent member delays nothing.
   Censuses Poll(v1::CensusRequest question, Open* open);
   // Asks once, and waits for the responses for up to `patience`.
-  Censuses Ask(v1::CensusRequest question, absl::Duration patience);
+  Censuses Ask(const v1::CensusRequest& question, absl::Duration patience);
   void Stop() { answers_.Stop(); }
 
  private:

@@ -196,7 +196,8 @@ void Judgement::Count() {
     }
   }
   for (std::vector<const Said*>* const group : {&failed_, &lost_, &quit_, &unable}) {
-    std::ranges::stable_partition(*group, [](const Said* said) { return !said->who().empty(); });
+    std::stable_partition(group->begin(), group->end(),
+                          [](const Said* said) { return !said->who().empty(); });
     for (const Said* const said : *group) {
       if (progress_.notes_size() == kProgressNotesMax || said->who().empty()) break;
       progress_.add_notes(group == &lost_ ? said->who() + " went silent" : DescribeMirror(*said));
@@ -214,7 +215,7 @@ void Judgement::Count() {
 }
 
 std::string Judgement::FailureText() const {
-  const std::string first = DescribeMirror(*failed_.front());
+  std::string first = DescribeMirror(*failed_.front());
   if (failed_.size() == 1) return first;
   return fmt::format("{} failed, such as this one: {}", MirrorsText(std::ssize(failed_)), first);
 }

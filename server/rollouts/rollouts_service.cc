@@ -259,7 +259,7 @@ absl::Status RolloutsService::CheckNoRevocations(const std::string& prefix) cons
 absl::Status RolloutsService::RaiseLevel() const {
   {
     const std::shared_ptr<storage::MvccStore> store = parts_.machine->store();
-    const absl::Status foreign = CheckNoForeignKeys(*store->NewView());
+    absl::Status foreign = CheckNoForeignKeys(*store->NewView());
     // After the look at the keys, which another member may have written at the new level.
     if (parts_.machine->level() >= kStagingLevel) return absl::OkStatus();
     if (!foreign.ok()) return foreign;
