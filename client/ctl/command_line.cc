@@ -22,8 +22,8 @@ namespace {
 constexpr char kFooter[] =
     "Exit codes:\n"
     "  0  success\n"
-    "  1  get: no such key; txn: the compares did not hold\n"
-    "  2  usage error; nothing was sent\n"
+    "  1  get, export: no such key; txn: the compares did not hold\n"
+    "  2  usage error, or a change was not confirmed; nothing was changed\n"
     "  3  unavailable: no quorum, no endpoint reachable, or data older than the bound; a write or "
     "membership change had no effect\n"
     "  4  outcome unknown: the write or change was sent and may have taken effect, or a rollback "
@@ -370,7 +370,8 @@ void AddMigrate(CLI::App& app, CommandLine& line) {
   migrate->add_flag(
       "--until-caught-up", args.until_caught_up,
       "Exit once the target has caught up; by default, follow the source until interrupted");
-  migrate->add_flag("--verify", args.verify, "When done, compare all keys, values and leases");
+  migrate->add_flag("--verify", args.verify,
+                    "When done, compare all keys, values, leases, expiries and metadata");
   migrate->add_flag(
       "--finish", args.finish,
       "Remove the progress marker when done. The migration cannot be resumed afterwards");

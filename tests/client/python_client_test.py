@@ -113,6 +113,15 @@ client.mirror("/c/").wait_for(client.put("/c/a", "1").token, {PATIENCE})"""
         subprocess.run([sys.executable, "-B", "-c", program], cwd=self.folder, check=True)
         self.assertEqual([one.name for one in (self.folder / "own").rglob("*") if "trial" in one.name], [])
 
+    def test_a_watch_ends_in_a_forked_child_and_goes_on_in_the_parent(self):
+        watch = self.client.watch("/c/")
+        watch.next(PATIENCE)
+        self.write(Op.put("/c/a", "1"))
+        if (child := os.fork()) == 0:
+            os._exit(len(list(watch)))
+        self.assertEqual(os.waitpid(child, 0)[1], 0)
+        self.assertEqual(changes(watch.next(PATIENCE)), [("/c/a", None, b"1")])
+
     def test_only_a_mirror_can_be_watched(self):
         with self.assertRaisesRegex(holdfast.Error, "not under a mirrored prefix"):
             self.client.watch("/other/")

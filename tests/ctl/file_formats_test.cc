@@ -93,6 +93,12 @@ TEST(FileFormats, AScalarIsTheTextThatWasWritten) {
                         {"export", "1"}}));
 }
 
+TEST(FileFormats, ANoBreakSpaceInATextStaysAndIsNotBlamed) {
+  EXPECT_EQ(DecodeFile(kYaml, "a: 10\u00a0km\nb: '\u00a0'").value(),
+            (FileValues{{"a", "10\u00a0km"}, {"b", "\u00a0"}}));
+  EXPECT_EQ(FlawOfFile(kYaml, "a: 10\u00a0km\na: 1"), FlawOfFile(kYaml, "a: 10 km\na: 1"));
+}
+
 TEST(FileFormats, YamlAliasesAndMergesAreExpanded) {
   EXPECT_EQ(
       DecodeFile(kYaml, "a: &a {x: 1, y: &y 2}\nb:\n  x: 3\n  <<: [*a, {y: 4}]\nc: *y").value(),
@@ -118,6 +124,16 @@ TEST(FileFormats, AMistakeIsNamedWithItsLine) {
            {kYaml, "a: !vault x", "line 1: a value begins with !"},
            {kYaml, "a: &a [*a]", "names no earlier value"},
            {kYaml, "a: {{ x }}", "line 1: a name must be a text"},
+           {kYaml, "a: 1\nb: 'x\nc: 2\n", "line 2: it is not YAML: a quote is not closed"},
+           {kYaml, "a: 1\nb:2\nc: 3\n", "line 2: it is not YAML: a name needs a colon"},
+           {kYaml, "a:\n\u00a0\u00a0b: 1", "line 2: an unquoted text"},
+           {kYaml, "a:\n\u00a0\u00a0b: 1", "no-break space"},
+           {kYaml, "a:\n  b:\u00a01", "no-break space"},
+           {kYaml, "a:\n  -\u00a0b", "no-break space"},
+           {kYaml, "a: 1\u00a0# note", "no-break space"},
+           {kYaml, "a: 1\nb:\u00a02\nc: 3", "no-break space"},
+           {kJson, "{\"a\":\u00a01}", "no-break space"},
+           {kEnv, "export\u00a0A=1", "no-break space"},
            {kToml, "a = 1\na = 2", "line 2: it is not TOML"},
            {kEnv, "A=1\n\nexport A=2", "line 3: 'A' is given twice; see also line 1"},
            {kEnv, "A=1\rB=2\r", "line 1: a line ends with a bare carriage return"},

@@ -11,7 +11,7 @@ from changes_base import Changes
 from shell import ANN, REFUSED, ROOT, UNAVAILABLE, USAGE, main
 
 SEED = int(os.environ.get("HOLDFAST_SEED") or random.randrange(1 << 32))
-NOT_FOUND = 1
+NOT_FOUND, MAYBE_COMMITTED = 1, 4
 
 
 class Files(Changes):
@@ -105,6 +105,39 @@ class Files(Changes):
             self.tree("conf", {"large": b"x" * size})
             self.assertIn("--max-request-bytes", self.ctl("apply /c/ conf --yes", REFUSED))
         self.ctl(f"undo {start + 1} /c/ --yes")
+        self.assertEqual(self.held("/c/"), {})
+
+    def test_more_than_one_revision_holds_is_applied_in_batches_on_request(self):
+        self.serve()
+        self.put("/c/old", "1")
+        start = self.revision()
+        lines = "".join(f"k{i}={i}\n" for i in range(25_000))
+        self.write("many.env", lines.encode())
+        self.assertIn("--in-batches", self.ctl("apply /c/ many.env --yes", REFUSED))
+        self.write("huge.env", f"{lines}z={'x' * (2 << 20)}".encode())
+        self.assertIn("largest batch", self.ctl("apply /c/ huge.env --yes --in-batches", REFUSED))
+        self.assertEqual(self.revision(), start)
+
+        said = self.ctl("apply /c/ many.env --prune --yes --in-batches")
+        self.assertIn(f"in 3 batches, from revision {start + 1} to {start + 3}", said)
+        self.assertEqual(self.held("/c/"), {f"k{i}": b"%d" % i for i in range(25_000)})
+        self.paste(self.offered("To revert", said))
+        self.assertEqual(self.held("/c/"), {"old": b"1"})
+
+        files = {name: name.encode() * (500 << 10) for name in "abcde"}
+        self.tree("large", files)
+        self.assertEqual(len(self.json("apply /l/ large --yes --in-batches")["batches"]), 3)
+        self.assertEqual(self.held("/l/"), files)
+
+    def test_a_batch_that_fails_leaves_a_change_that_can_be_finished(self):
+        self.serve()
+        self.ctl("rule set /c/staged/ --staged")
+        self.tree("conf", {"a": b"x" * (1 << 20), "staged/b": b"1"})
+        said = self.ctl("apply /c/ conf --yes --in-batches", MAYBE_COMMITTED)
+        self.assertIn("partly done, with at least 1 of 2 batches", said)
+        self.assertEqual(list(self.held("/c/")), ["a"])
+        self.assertIn("1 key added", self.ctl("apply /c/ conf --yes --in-batches --push now"))
+        self.paste(self.offered("To revert", said))
         self.assertEqual(self.held("/c/"), {})
 
     def test_on_a_staged_prefix_it_proposes_and_a_reverted_source_wins(self):

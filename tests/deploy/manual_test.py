@@ -102,7 +102,7 @@ class ManPages(unittest.TestCase):
     def test_exit_codes_defaults_and_the_environment(self) -> None:
         page = text_of(source_of("holdfastctl"))
         self.assertIn(".SH EXIT STATUS\n.TP\n0\nsuccess\n.TP\n1\n", page)
-        self.assertEqual(page.count("usage error; nothing was sent"), 1)
+        self.assertEqual(page.count("usage error, or a change was not confirmed"), 1)
         self.assertRegex(page, r"--endpoints TEXT\n.*default: 127\.0\.0\.1:2379;.*environment: HOLDFAST_ENDPOINTS\)\n")
         self.assertIn("-w, --write-out simple|json|table\n", page)
         self.assertIn('\n.nf\n  mod("/config/a") = "7"\n\n  put /config/a "new value"\n\n  get /config/a\n.fi\n', page)

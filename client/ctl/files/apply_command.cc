@@ -38,6 +38,7 @@ constexpr size_t kAppliedLinesShown = 60;
 // With --yes, if others write to the prefix between the comparison and the commit.
 constexpr int kApplyAttemptsMax = 5;
 constexpr size_t kSourceNameBytesInReason = 50;
+constexpr const char* kUseBatches = "add --in-batches if readers may see the change partly done";
 
 absl::Status SourceError(std::string_view /*action*/, const std::string& /*path*/, int error) {
   return absl::InvalidArgumentError(std::generic_category().message(error));
@@ -105,12 +106,14 @@ class Application {
   // Equal for equal plans.
   std::string Fingerprint() const;
   void ShowPlan(std::ostream& to) const;
-  nlohmann::json Json(int64_t revision) const;
+  nlohmann::json Json() const;
   ExitCode Leave(ExitCode code, std::string_view words) const;
   ExitCode Propose() const;
   std::optional<ExitCode> Commit();
   ExitCode CommitFailed(const absl::Status& status, size_t bytes) const;
-  ExitCode Committed(int64_t revision);
+  ExitCode PartlyCommitted(std::string_view cause, size_t batches) const;
+  ExitCode Committed();
+  std::string RevertLine() const;
   ExitCode AcceptIfAsked();
   // What is shown of the plan, with its secrets hidden.
   google::protobuf::RepeatedPtrField<v1::Difference> Shown() const;
@@ -124,6 +127,7 @@ class Application {
 
   ApplyPlan plan_;
   int64_t read_at_ = 0;
+  std::vector<int64_t> committed_;  // the revision of each batch
   bool proposes_ = false;
   // An earlier rollout may still change keys that now look right.
   bool follows_rollout_ = false;
@@ -177,10 +181,12 @@ std::optional<ExitCode> Application::Attempt() {
   if (plan_.differences.empty() && !follows_rollout_) {
     return Leave(args_.dry_run ? kOk : AcceptIfAsked(), "");
   }
-  if (plan_.differences.size() > kAppliedKeysMax) {
-    return Leave(kRefused, fmt::format("one revision can change at most {} keys; nothing was "
-                                       "changed: apply the source in several parts",
-                                       kAppliedKeysMax));
+  if (plan_.differences.size() > kAppliedKeysMax && (!args_.in_batches || proposes_)) {
+    return Leave(
+        kRefused,
+        fmt::format(
+            "one revision can change at most {} keys; nothing was changed: {}", kAppliedKeysMax,
+            proposes_ ? "a rollout cannot be split, so apply the source in parts" : kUseBatches));
   }
   if (args_.dry_run) return Leave(kOk, "dry run: nothing was changed");
   if (!args_.yes && !asks) {
@@ -245,16 +251,20 @@ void Application::ShowPlan(std::ostream& to) const {
   to << std::flush;
 }
 
-nlohmann::json Application::Json(int64_t revision) const {
+nlohmann::json Application::Json() const {
   nlohmann::json differences = nlohmann::json::array();
   for (const v1::Difference& one : Shown()) differences.push_back(DifferenceJson(one));
-  return {{"changed", revision != 0},        {"revision", revision != 0 ? revision : read_at_},
-          {"tally", TallyJson(plan_.tally)}, {"unchanged", plan_.unchanged},
-          {"not_in_source", plan_.left},     {"differences", differences}};
+  return {{"changed", !committed_.empty()},
+          {"revision", committed_.empty() ? read_at_ : committed_.back()},
+          {"batches", committed_},
+          {"tally", TallyJson(plan_.tally)},
+          {"unchanged", plan_.unchanged},
+          {"not_in_source", plan_.left},
+          {"differences", differences}};
 }
 
 ExitCode Application::Leave(ExitCode code, std::string_view words) const {
-  if (common_.json) io_.out << SafeJson(Json(0)) << "\n" << std::flush;
+  if (common_.json) io_.out << SafeJson(Json()) << "\n" << std::flush;
   if (!words.empty()) io_.err << "holdfastctl: " << words << "\n";
   return code;
 }
@@ -275,24 +285,36 @@ ExitCode Application::Propose() const {
 }
 
 std::optional<ExitCode> Application::Commit() {
-  etcdserverpb::TxnRequest txn = TxnOfPlan(args_.prefix, plan_, read_at_);
-  txn.set_holdfast_push(common_.staging.push);
+  auto txns = TxnsOfPlan(args_.prefix, plan_, read_at_, args_.in_batches);
   remote_.SendReason(common_.why);
   const LastWords last_words(
       "holdfastctl: interrupted; the change may have been committed: apply it again\n");
-  const auto answer = remote_.Write(&etcdserverpb::KV::Stub::Txn, txn);
-  if (!answer.ok()) return CommitFailed(answer.status(), txn.ByteSizeLong());
-  if (!answer->succeeded()) return std::nullopt;
-  return Committed(answer->header().revision());
+  for (etcdserverpb::TxnRequest& txn : txns) {
+    txn.set_holdfast_push(common_.staging.push);
+    const auto answer = remote_.Write(&etcdserverpb::KV::Stub::Txn, txn);
+    if (answer.ok() && answer->succeeded()) {
+      committed_.push_back(answer->header().revision());
+    } else if (!committed_.empty()) {
+      return PartlyCommitted(
+          answer.ok() ? "the prefix has changed meanwhile" : base::Message(answer.status()),
+          txns.size());
+    } else if (answer.ok()) {
+      return std::nullopt;
+    } else {
+      return CommitFailed(answer.status(), txn.ByteSizeLong());
+    }
+  }
+  return Committed();
 }
 
 ExitCode Application::CommitFailed(const absl::Status& status, size_t bytes) const {
   if (absl::StrContains(status.message(), "request is too large") ||
       absl::StrContains(status.message(), "larger than")) {
-    return Leave(kRefused, fmt::format("the change has {} bytes, which is more than the members' "
-                                       "--max-request-bytes; nothing was changed: raise that "
-                                       "flag, or apply the source in several parts",
-                                       bytes));
+    return Leave(kRefused,
+                 fmt::format("{} has {} bytes, which is more than the members' "
+                             "--max-request-bytes; nothing was changed: raise that flag, or {}",
+                             args_.in_batches ? "the largest batch" : "the change", bytes,
+                             args_.in_batches ? "leave out the largest values" : kUseBatches));
   }
   io_.err << "holdfastctl: " << base::Message(status) << "\n";
   if (!absl::IsUnknown(status)) {
@@ -303,12 +325,28 @@ ExitCode Application::CommitFailed(const absl::Status& status, size_t bytes) con
   return kMaybeCommitted;
 }
 
-ExitCode Application::Committed(int64_t revision) {
-  io_.out << (common_.json ? SafeJson(Json(revision))
-                           : fmt::format("Done, as revision {}: {}.\nTo revert: {}", revision,
-                                         TallyText(plan_.tally),
-                                         LineAbout(common_, fmt::format("undo {}", revision),
-                                                   {args_.prefix})))
+ExitCode Application::PartlyCommitted(std::string_view cause, size_t batches) const {
+  io_.err << fmt::format(
+      "holdfastctl: {}\nholdfastctl: the change is partly done, with at least {} of {} batches: "
+      "apply it again to finish it\n    To revert: {}\n",
+      cause, committed_.size(), batches, RollbackLine(common_, {args_.prefix}, committed_[0] - 1));
+  return kMaybeCommitted;
+}
+
+std::string Application::RevertLine() const {
+  return committed_.size() == 1
+             ? LineAbout(common_, fmt::format("undo {}", committed_[0]), {args_.prefix})
+             : RollbackLine(common_, {args_.prefix}, committed_[0] - 1);
+}
+
+ExitCode Application::Committed() {
+  const std::string revisions =
+      committed_.size() == 1 ? fmt::format("as revision {}", committed_[0])
+                             : fmt::format("in {} batches, from revision {} to {}",
+                                           committed_.size(), committed_[0], committed_.back());
+  io_.out << (common_.json ? SafeJson(Json())
+                           : fmt::format("Done, {}: {}.\nTo revert: {}", revisions,
+                                         TallyText(plan_.tally), RevertLine()))
           << "\n"
           << std::flush;
   return AcceptIfAsked();

@@ -1,5 +1,7 @@
 #include "client/ctl/files/apply_plan.h"
 
+#include <algorithm>
+
 #include "base/prefix_end.h"
 
 namespace holdfast::ctl {
@@ -28,6 +30,26 @@ etcdserverpb::TxnRequest* TxnForOperation(int number, int total, etcdserverpb::T
     txn = txn->mutable_success()->rbegin()->mutable_request_txn();
   }
   return txn;
+}
+
+void FillOperation(const v1::Difference& difference, etcdserverpb::RequestOp* operation) {
+  if (difference.has_after()) {
+    operation->mutable_request_put()->set_key(difference.key());
+    operation->mutable_request_put()->set_value(difference.after().value());
+  } else {
+    operation->mutable_request_delete_range()->set_key(difference.key());
+  }
+}
+
+// A key that is larger than a batch is a batch by itself.
+int EndOfBatch(const ApplyPlan& plan, int begin) {
+  const int last = std::min(plan.differences.size(), begin + kApplyBatchKeysMax);
+  size_t bytes = 0;
+  for (int end = begin; end < last; ++end) {
+    bytes += plan.differences[end].key().size() + plan.differences[end].after().value().size();
+    if (bytes > kApplyBatchBytesMax && end > begin) return end;
+  }
+  return last;
 }
 
 }  // namespace
@@ -69,27 +91,27 @@ ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
   return plan;
 }
 
-etcdserverpb::TxnRequest TxnOfPlan(const std::string& prefix, const ApplyPlan& plan,
-                                   int64_t revision) {
-  etcdserverpb::TxnRequest txn;
-  etcdserverpb::Compare* const unchanged = txn.add_compare();
-  unchanged->set_key(prefix);
-  unchanged->set_range_end(base::PrefixEnd(prefix));
-  unchanged->set_target(etcdserverpb::Compare::MOD);
-  unchanged->set_result(etcdserverpb::Compare::LESS);
-  unchanged->set_mod_revision(revision + 1);
-  int number = 0;
-  for (const v1::Difference& difference : plan.differences) {
-    etcdserverpb::RequestOp* const operation =
-        TxnForOperation(number++, plan.differences.size(), &txn)->add_success();
-    if (difference.has_after()) {
-      operation->mutable_request_put()->set_key(difference.key());
-      operation->mutable_request_put()->set_value(difference.after().value());
-    } else {
-      operation->mutable_request_delete_range()->set_key(difference.key());
+std::vector<etcdserverpb::TxnRequest> TxnsOfPlan(const std::string& prefix, const ApplyPlan& plan,
+                                                 int64_t revision, bool in_batches) {
+  std::vector<etcdserverpb::TxnRequest> txns;
+  const int total = plan.differences.size();
+  for (int begin = 0, end = 0; begin < total; begin = end) {
+    end = in_batches ? EndOfBatch(plan, begin) : total;
+    etcdserverpb::TxnRequest& txn = txns.emplace_back();
+    etcdserverpb::Compare* const unchanged = txn.add_compare();
+    unchanged->set_key(begin == 0 ? prefix : plan.differences[begin].key());
+    unchanged->set_range_end(end == total ? base::PrefixEnd(prefix) : plan.differences[end].key());
+    unchanged->set_target(etcdserverpb::Compare::MOD);
+    unchanged->set_result(etcdserverpb::Compare::LESS);
+    unchanged->set_mod_revision(revision + 1);
+    for (int i = begin; i < end; ++i) {
+      FillOperation(plan.differences[i],
+                    TxnForOperation(i - begin, end - begin, &txn)->add_success());
     }
   }
-  return txn;
+  const auto largest = std::ranges::max_element(txns, {}, &etcdserverpb::TxnRequest::ByteSizeLong);
+  std::rotate(txns.begin(), largest, largest + 1);
+  return txns;
 }
 
 }  // namespace holdfast::ctl

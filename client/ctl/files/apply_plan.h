@@ -1,4 +1,4 @@
-// What `holdfastctl apply` has to change, and the one transaction that does it. Pure.
+// What `holdfastctl apply` has to change, and the transactions that do it. Pure.
 #pragma once
 
 #include <cstddef>
@@ -15,6 +15,9 @@ namespace holdfast::ctl {
 
 // Keys that one transaction changes. Each takes four of the 65,536 fields that a request may have.
 inline constexpr int kAppliedKeysMax = 15'000;
+// With --in-batches. One undo takes back that many keys, and etcd's default request holds them.
+inline constexpr int kApplyBatchKeysMax = 10'000;
+inline constexpr size_t kApplyBatchBytesMax = size_t{1} << 20;
 
 struct ApplyPlan {
   google::protobuf::RepeatedPtrField<v1::Difference> differences;  // in key order
@@ -27,9 +30,11 @@ struct ApplyPlan {
 ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
                     const FileValues& source, bool prune);
 
-// It fails its compare if a key under the prefix was written after `revision`.
-// REQUIRES: the plan has at most kAppliedKeysMax differences.
-etcdserverpb::TxnRequest TxnOfPlan(const std::string& prefix, const ApplyPlan& plan,
-                                   int64_t revision);
+// One transaction, or with `in_batches` one for each range of keys. Each fails its compare if a key
+// in its part of the prefix was written after `revision`. The largest comes first, so that nothing
+// is changed if the members find one too large.
+// REQUIRES: the plan has differences, and without `in_batches` at most kAppliedKeysMax.
+std::vector<etcdserverpb::TxnRequest> TxnsOfPlan(const std::string& prefix, const ApplyPlan& plan,
+                                                 int64_t revision, bool in_batches);
 
 }  // namespace holdfast::ctl

@@ -7,6 +7,8 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
+#include "absl/strings/str_replace.h"
+#include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/files/env_file.h"
 #include "client/ctl/files/formats.h"
@@ -49,6 +51,21 @@ absl::StatusOr<FileValues> ValuesOfConsulExport(const SourceNode& list) {
   return FlattenTree(map);
 }
 
+absl::StatusOr<FileValues> ParseFileText(FileFormat format, std::string_view text) {
+  if (format == FileFormat::kEnv) return ParseEnvFile(text);
+  const bool is_json = format == FileFormat::kJson || format == FileFormat::kConsul;
+  const absl::StatusOr<SourceNode::Ref> root = is_json                       ? ParseJsonTree(text)
+                                               : format == FileFormat::kYaml ? ParseYamlTree(text)
+                                                                             : ParseTomlTree(text);
+  if (!root.ok()) return root.status();
+  if (*root == nullptr) return FileValues();
+  if (is_json && (*root)->kind == SourceNode::Kind::kList) return ValuesOfConsulExport(**root);
+  if (format == FileFormat::kConsul) {
+    return FlawInLine((*root)->line, "the output of `consul kv export` is a list");
+  }
+  return FlattenTree(**root);
+}
+
 }  // namespace
 
 std::optional<FileFormat> FormatOfName(std::string_view path) {
@@ -64,18 +81,13 @@ absl::StatusOr<FileValues> DecodeFile(FileFormat format, std::string_view bytes)
   const absl::StatusOr<std::string> text = base::DecodeText(bytes);
   if (!text.ok()) return text.status();
   if (absl::Status status = CheckLinesAreUtf8(*text); !status.ok()) return status;
-  if (format == FileFormat::kEnv) return ParseEnvFile(*text);
-  const bool is_json = format == FileFormat::kJson || format == FileFormat::kConsul;
-  const absl::StatusOr<SourceNode::Ref> root = is_json                       ? ParseJsonTree(*text)
-                                               : format == FileFormat::kYaml ? ParseYamlTree(*text)
-                                                                             : ParseTomlTree(*text);
-  if (!root.ok()) return root.status();
-  if (*root == nullptr) return FileValues();
-  if (is_json && (*root)->kind == SourceNode::Kind::kList) return ValuesOfConsulExport(**root);
-  if (format == FileFormat::kConsul) {
-    return FlawInLine((*root)->line, "the output of `consul kv export` is a list");
-  }
-  return FlattenTree(**root);
+  absl::StatusOr<FileValues> values = ParseFileText(format, *text);
+  if (values.ok() || text->find(kNoBreakSpace) == std::string::npos) return values;
+  const std::string spaced = absl::StrReplaceAll(*text, {{base::ToAbsl(kNoBreakSpace), " "}});
+  if (ParseFileText(format, spaced).status() == values.status()) return values;
+  return absl::InvalidArgumentError(
+      fmt::format("{} (the cause is a no-break space, U+00A0: replace it by a space)",
+                  base::Message(values.status())));
 }
 
 }  // namespace holdfast::ctl

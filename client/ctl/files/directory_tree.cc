@@ -116,7 +116,7 @@ base::OwnedFd OpenParent(const std::string& directory, const std::string& key, b
 
 // A rename replaces a symbolic link, and never writes through it.
 absl::Status ReplaceFileIn(const base::OwnedFd& parent, const TreePath& path,
-                           const std::string& bytes) {
+                           const std::string& bytes, bool sync) {
   if (!parent.valid()) return TreeError("open the directory of", path, errno);
   const std::string name = path.filename();
   const std::string temporary = fmt::format("..holdfast-export-{}", getpid());
@@ -128,10 +128,12 @@ absl::Status ReplaceFileIn(const base::OwnedFd& parent, const TreePath& path,
   if (!file.valid()) return TreeError("write", path, errno);
   if (replaces && S_ISREG(old.st_mode)) fchmod(file.get(), mode);  // whatever the umask is
   absl::Status status = base::WriteAll(file.get(), path, bytes, TreeError);
+  if (status.ok() && sync && fsync(file.get()) != 0) status = TreeError("sync", path, errno);
   if (status.ok() && renameat(parent.get(), temporary.c_str(), parent.get(), name.c_str()) != 0) {
     status = TreeError("replace", path, errno);
   }
   if (!status.ok()) unlinkat(parent.get(), temporary.c_str(), 0);
+  if (status.ok() && sync && fsync(parent.get()) != 0) status = TreeError("sync", path, errno);
   return status;
 }
 
@@ -216,7 +218,7 @@ absl::StatusOr<TreeChanges> WriteDirectoryTree(const std::string& directory,
   const auto write = [&](const std::string& key, const std::string& value) {
     ++changes.written;
     return ReplaceFileIn(OpenParent(directory, key, /*create=*/true), TreePath(directory) / key,
-                         value);
+                         value, /*sync=*/false);
   };
   for (const auto& entry : values) {
     const auto& [key, value] = entry;
@@ -234,11 +236,15 @@ absl::StatusOr<TreeChanges> WriteDirectoryTree(const std::string& directory,
     if (shown.ok() && *shown == entry->second) continue;
     if (absl::Status status = write(entry->first, entry->second); !status.ok()) return status;
   }
+  // This is much faster than a sync of each of many files.
+  const base::OwnedFd top = OpenParent(directory, "", /*create=*/false);
+  if (syncfs(top.get()) != 0) return TreeError("sync", directory, errno);
   return changes;
 }
 
 absl::Status ReplaceOneFile(const std::string& path, const std::string& bytes) {
-  return ReplaceFileIn(OpenParent(base::DirectoryOf(path), "", /*create=*/false), path, bytes);
+  return ReplaceFileIn(OpenParent(base::DirectoryOf(path), "", /*create=*/false), path, bytes,
+                       /*sync=*/true);
 }
 
 }  // namespace holdfast::ctl

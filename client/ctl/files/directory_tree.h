@@ -1,4 +1,5 @@
 // A directory as keys and values, and back, byte for byte. Nothing outside it is read or written.
+// What is written is on disk when the function returns.
 #pragma once
 
 #include <cstddef>

@@ -19,6 +19,7 @@ struct FilesArgs {
   bool yes = false;
   bool dry_run = false;
   bool allow_empty = false;
+  bool in_batches = false;
   bool keys_only = false;
   bool show_secrets = false;
 

@@ -12,6 +12,8 @@
 
 namespace holdfast::ctl {
 
+inline constexpr std::string_view kNoBreakSpace = "\u00a0";
+
 // InvalidArgument.
 absl::Status FlawInLine(size_t line, std::string_view what);
 

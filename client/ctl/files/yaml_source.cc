@@ -22,6 +22,20 @@ std::string_view TextOfYaml(const yaml_char_t* text) {
   return text != nullptr ? reinterpret_cast<const char*>(text) : "";
 }
 
+// Text that was copied from a web page has no-break spaces where YAML needs spaces. It is often
+// still valid, with other keys than it appears to have.
+bool HasSpaceThatIsNoSyntax(std::string_view text, bool is_name) {
+  for (size_t at = text.find(kNoBreakSpace); at != std::string_view::npos;
+       at = text.find(kNoBreakSpace, at + 1)) {
+    const std::string_view after = text.substr(at + kNoBreakSpace.size());
+    if (is_name || at == 0 || text[at - 1] == ':' || text[at - 1] == '-' || text[at - 1] == ' ' ||
+        after.empty() || after.starts_with('#')) {
+      return true;
+    }
+  }
+  return false;
+}
+
 // By events, because only then can a file be refused before all of it is parsed.
 class YamlTreeReader {
  public:
@@ -91,6 +105,9 @@ class YamlTreeReader {
     // Such as what follows a last "---".
     if (plain && text.empty() && open_anchors_.empty()) return absl::OkStatus();
     if (absl::Status status = CheckStart(tag); !status.ok()) return status;
+    if (plain && HasSpaceThatIsNoSyntax(text, tree_.expects_name())) {
+      return FlawInLine(line_, "an unquoted text has a character that only looks like a space");
+    }
     if (tree_.expects_name()) {
       const bool merges = plain && text == "<<";
       tree_.Name(std::move(text), line_, merges);
@@ -113,15 +130,22 @@ class YamlTreeReader {
 };
 
 absl::Status FlawOfYaml(const yaml_parser_t& parser, std::string_view text) {
-  const size_t line = parser.error == YAML_READER_ERROR
-                          ? std::ranges::count(text.substr(0, parser.problem_offset), '\n')
-                          : parser.problem_mark.line;
+  const std::string_view context = parser.context != nullptr ? parser.context : "";
+  std::string_view problem = parser.problem != nullptr ? parser.problem : "out of memory";
+  size_t line = parser.problem_mark.line;
   const size_t at = parser.problem_mark.index;
-  const bool tab = at < text.size() && text[at] == '\t';
-  return FlawInLine(
-      line + 1, fmt::format("it is not YAML: {}", tab ? "it is indented with a tab"
-                                                  : parser.problem != nullptr ? parser.problem
-                                                                              : "out of memory"));
+  if (parser.error == YAML_READER_ERROR) {
+    line = std::ranges::count(text.substr(0, parser.problem_offset), '\n');
+  } else if (at < text.size() && text[at] == '\t') {
+    problem = "it is indented with a tab";
+  } else if (context.ends_with("quoted scalar") && problem.starts_with("found unexpected")) {
+    line = parser.context_mark.line;
+    problem = "a quote is not closed";
+  } else if (context.ends_with("simple key")) {
+    line = parser.context_mark.line;
+    problem = "a name needs a colon and a space after it";
+  }
+  return FlawInLine(line + 1, fmt::format("it is not YAML: {}", problem));
 }
 
 }  // namespace
