@@ -405,8 +405,8 @@ constexpr Flag kFlags[] = {
      }},
     {"store-format", "FORMAT",
      "Store format, 2 or 3. The cluster moves to format 3 once every member agrees. Set 2 on any "
-     "member to prevent that, so that you can still downgrade to a release before 0.12.0 (default: "
-     "3)",
+     "member to prevent that, so that you can still downgrade to a release before 0.12.0; keys "
+     "cannot expire and prefixes cannot be staged then (default: 3)",
      [](std::string_view v, Config* c) { return SetWord(v, kStoreFormats, &c->use_segments); },
      NamesOf<kStoreFormats>},
     {"watch-progress-notify-interval", "DURATION",
