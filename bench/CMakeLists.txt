@@ -34,6 +34,7 @@ add_library(holdfast_bench_lib STATIC
   harness/http_client.cc
   harness/lease_streams.cc harness/metrics_page.cc harness/options.cc harness/options_check.cc
   harness/plot.cc harness/put_load.cc harness/raw_calls.cc harness/report.cc harness/session.cc
+  harness/file_tree.cc harness/run_program.cc
   harness/side_by_side.cc harness/watch_message.cc harness/watchers.cc
   suites/accounts.cc suites/accounts_checks.cc suites/agent.cc suites/agent_calls.cc suites/auth.cc
   suites/auth_cost.cc suites/auth_storm.cc suites/auth_users.cc suites/bare_crypto.cc
@@ -41,12 +42,20 @@ add_library(holdfast_bench_lib STATIC
   suites/compaction.cc suites/compare.cc suites/compare_report.cc suites/failover.cc suites/lease.cc
   suites/members.cc suites/mirror.cc suites/scale.cc suites/sites.cc suites/watch.cc
   suites/agent_http.cc suites/expiring_keys.cc suites/write_path.cc
+  suites/agent_files.cc suites/changes_apply.cc suites/mirror_python.cc
   scaling/exchange_load.cc scaling/fan_out_model.cc scaling/model_command.cc scaling/scale_model.cc
   scaling/scale_parameters.cc scaling/scale_simulation.cc scaling/stage_cost.cc)
 target_link_libraries(holdfast_bench_lib
   PUBLIC holdfast_local_cluster holdfast_load_admission holdfast_crypto CLI11::CLI11
          nlohmann_json::nlohmann_json OpenSSL::Crypto Threads::Threads
   PRIVATE absl::function_ref holdfast_deps::crypt holdfast_deps::nghttp2 holdfast_deps::cairo)
+
+# The Python program of `mirror` is built in, as a string.
+set(script ${CMAKE_CURRENT_SOURCE_DIR}/suites/mirror_python.py)
+file(READ ${script} mirror_python_py)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${script})
+file(CONFIGURE OUTPUT mirror_python_py.inc CONTENT "R\"script(@mirror_python_py@)script\"" @ONLY)
+target_include_directories(holdfast_bench_lib PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 
 # The services in other languages are built into the drills.
 foreach(name config_reader.js config_reader.py config_worker.js)
@@ -68,7 +77,7 @@ add_library(holdfast_drills STATIC
   drills/login_site.cc drills/logins.cc drills/november_18.cc drills/paused.cc
   drills/people_restart.cc drills/quorum_lost.cc drills/reboot.cc drills/registry.cc
   drills/repair.cc drills/request_rate.cc drills/restore.cc drills/revoked.cc
-  drills/rights_cut_off.cc drills/run_program.cc drills/server_view.cc drills/service.cc
+  drills/rights_cut_off.cc drills/server_view.cc drills/service.cc
   drills/service_process.cc drills/standard.cc drills/store.cc drills/timeline.cc
   drills/june_12_worker.cc drills/rollout.cc drills/unavailable.cc
   ${CMAKE_CURRENT_BINARY_DIR}/service_scripts.cc)

@@ -14,9 +14,9 @@
 #include "absl/strings/str_split.h"
 #include "base/strings.h"
 #include "bench/drills/auth_store.h"
-#include "bench/drills/run_program.h"
 #include "bench/drills/service_scripts.h"
 #include "bench/drills/standard.h"
+#include "bench/harness/run_program.h"
 
 namespace holdfast::bench {
 namespace {

@@ -16,10 +16,10 @@
 #include "bench/cluster/server_process.h"
 #include "bench/drills/auth_store.h"
 #include "bench/drills/june_12_replay.h"
-#include "bench/drills/run_program.h"
 #include "bench/drills/service_scripts.h"
 #include "bench/drills/standard.h"
 #include "bench/harness/http_client.h"
+#include "bench/harness/run_program.h"
 
 namespace holdfast::bench {
 namespace {

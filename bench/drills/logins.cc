@@ -6,8 +6,8 @@
 
 #include "bench/drills/all.h"
 #include "bench/drills/auth_store.h"
-#include "bench/drills/run_program.h"
 #include "bench/drills/standard.h"
+#include "bench/harness/run_program.h"
 
 namespace holdfast::bench {
 namespace {

@@ -10,10 +10,10 @@
 #include "bench/cluster/local_cluster.h"
 #include "bench/drills/all.h"
 #include "bench/drills/features.h"
-#include "bench/drills/run_program.h"
 #include "bench/drills/server_view.h"
 #include "bench/drills/service.h"
 #include "bench/drills/standard.h"
+#include "bench/harness/run_program.h"
 
 namespace holdfast::bench {
 namespace {

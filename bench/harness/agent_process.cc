@@ -46,6 +46,7 @@ absl::StatusOr<std::unique_ptr<AgentProcess>> AgentProcess::Start(
   nlohmann::json config = {{"endpoints", terms.endpoints}, {"disk_dir", files}};
   config["listen"][0]["address"] = agent->endpoint();
   config["prefixes"][0]["prefix"] = terms.prefix;
+  if (!terms.files.empty()) config["prefixes"][0]["files"] = nlohmann::json::parse(terms.files);
   if (!terms.second_prefix.empty()) config["prefixes"][1]["prefix"] = terms.second_prefix;
   const std::string config_file = files + ".json";
   if (!(std::ofstream(config_file) << config << std::flush)) {

@@ -24,6 +24,7 @@ class AgentProcess {
     std::vector<std::string> endpoints;  // it talks to no other member
     std::string prefix;
     std::string second_prefix = {};
+    std::string files = {};  // the field "files" of the first prefix, as JSON
   };
   // Returns when it has its copy. Its port and its files are among those of `cluster`, which must
   // live longer. Unavailable, with the end of its log: it ended, or was not ready in a minute.

@@ -498,6 +498,10 @@ void AddMirror(CLI::App& app, Options& o) {
       ->capture_default_str();
   AddBytes(command, "--disk-bytes", &o.mirror.disk_bytes,
            "size of the mirror that starts from disk; 0 skips it (default 10M)");
+  command
+      ->add_option("--python", o.mirror.python,
+                   "also measure callbacks in this Python, which must find the module holdfast")
+      ->type_name("PROGRAM");
 }
 
 // Of the suites that measure beside etcd unless they are told otherwise.
@@ -546,6 +550,17 @@ void AddParts(CLI::App* app, std::vector<std::string>& parts) {
       ->type_name("LIST");
 }
 
+void AddFileTrees(CLI::App* command, Options& o, std::vector<uint32_t>& files, const char* about) {
+  command->add_option("--files", files, about)
+      ->delimiter(',')
+      ->check(CLI::Range(2U, kMaxTreeFiles))
+      ->type_name("N,...");
+  command
+      ->add_option("--holdfastctl", o.holdfastctl,
+                   "the holdfastctl binary (default: next to holdfast-bench)")
+      ->type_name("PROGRAM");
+}
+
 void AddWritePath(CLI::App& app, Options& o) {
   CLI::App* command = app.add_subcommand(
       "write-path", "Measure what a put costs: one client, many, with watchers, and batched");
@@ -559,13 +574,14 @@ void AddWritePath(CLI::App& app, Options& o) {
 }
 
 void AddChanges(CLI::App& app, Options& o) {
-  CLI::App* command =
-      app.add_subcommand("changes", "Measure history, rollback, and the cost of revision metadata");
+  CLI::App* command = app.add_subcommand(
+      "changes", "Measure history, rollback, apply, and the cost of revision metadata");
   AddParts(command, o.changes.parts);
   command->add_option("--keys", o.changes.keys, "rollback: keys in the store")
       ->check(CLI::Range(uint64_t{1000}, kMaxScaleKeys))
       ->capture_default_str();
-  command->add_option("--runs", o.runs, "rollback: number of runs (default 3)");
+  command->add_option("--runs", o.runs, "rollback and apply: number of runs (default 3)");
+  AddFileTrees(command, o, o.changes.files, "apply: numbers of files (default 10000,100000)");
   command->add_option("--before", o.before, "notes: a holdfastd that stores no revision metadata")
       ->type_name("PROGRAM");
   command->add_option("--pairs", o.changes.pairs, "notes: pairs of clusters")
@@ -638,7 +654,7 @@ void AddAgentProgram(CLI::App* command, Options& o) {
 
 void AddAgent(CLI::App& app, Options& o) {
   CLI::App* command =
-      app.add_subcommand("agent", "Measure calls, watches and memory of holdfast-agent");
+      app.add_subcommand("agent", "Measure calls, watches, files and memory of holdfast-agent");
   AddParts(command, o.agent.parts);
   command->add_option("--http-rate", o.agent.http_rate, "http: gets per second")
       ->capture_default_str();
@@ -657,6 +673,7 @@ void AddAgent(CLI::App& app, Options& o) {
               "wait before watches and memory are measured (default 1s)");
   AddBytes(command, "--copy-bytes", &o.agent.copy_bytes,
            "memory: size of the large mirror (default 10M)");
+  AddFileTrees(command, o, o.agent.files, "files: numbers of files (default 100,1000)");
   command->add_option("--seed", o.seed, "seed for keys and values (default: random, printed)");
   AddAgentProgram(command, o);
   AddWriteOut(command, o);
@@ -828,6 +845,7 @@ void FillDefaults(Options& o) {
   }
   if (o.key_space == 0) o.key_space = o.load > 0 ? o.load : kDefaultKeySpace;
   if (o.holdfastd.empty()) o.holdfastd = BinaryBesideOwn("holdfastd");
+  if (o.holdfastctl.empty()) o.holdfastctl = BinaryBesideOwn("holdfastctl");
   if (o.agent.program.empty()) o.agent.program = BinaryBesideOwn("holdfast-agent");
 }
 

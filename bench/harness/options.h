@@ -136,6 +136,7 @@ struct MirrorOptions {
   double many_rate = 100;           // with all mirrors: each put is delivered to each of them
   uint64_t large_keys = 1'000'000;  // 0: no large mirror
   uint64_t disk_bytes = uint64_t{10} << 20;  // 0: no start from disk
+  std::string python;                        // empty: no phase in Python
 };
 
 // Linux has some 28,000 ports for connections from one address to another.
@@ -184,7 +185,8 @@ struct WritePathOptions {
 // The goals of holdfast-agent: agent.
 struct AgentBenchOptions {
   std::string program;  // also of the drill june-12
-  std::vector<std::string> parts = {"calls", "memory", "watches", "http"};
+  std::vector<std::string> parts = {"calls", "memory", "watches", "http", "files"};
+  std::vector<uint32_t> files = {100, 1'000};
   double http_rate = 5'000;
   uint32_t slices = 10;  // of each side of a call, in each run
   absl::Duration slice = absl::Milliseconds(100);
@@ -192,9 +194,12 @@ struct AgentBenchOptions {
   std::vector<uint32_t> watches = {1'000, 10'000};
 };
 
-// History and rollback: changes.
+inline constexpr uint32_t kMaxTreeFiles = 200'000;  // as holdfastctl apply
+
+// History, rollback and apply: changes.
 struct ChangesBenchOptions {
-  std::vector<std::string> parts = {"rollback", "notes"};
+  std::vector<std::string> parts = {"rollback", "apply", "notes"};
+  std::vector<uint32_t> files = {10'000, 100'000};
   uint64_t keys = 1'000'000;  // a hundredth is rolled back, and of a tenth the history is read
   uint32_t pairs = 10;
   uint32_t slices = 12;  // of each side of a pair
@@ -243,7 +248,8 @@ struct Options {
   int local = 0;       // members of a holdfastd cluster to be started
   int local_etcd = 0;  // members of an etcd cluster to be started
   std::string holdfastd;
-  std::string before;  // write-path, changes: another holdfastd, as a side of its own
+  std::string holdfastctl;  // agent, changes
+  std::string before;       // write-path, changes: another holdfastd, as a side of its own
   std::string etcd = "etcd";
   std::vector<std::string> holdfastd_args;
   std::vector<std::string> etcd_args;

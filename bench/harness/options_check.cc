@@ -329,6 +329,9 @@ absl::Status ValidateMirror(const Options& o) {
   if (!(m.many_rate > 0 && m.many_rate <= kMaxRate)) {
     return OutOfRange("--many-rate", fmt::format("above 0, at most {:.0f}", kMaxRate));
   }
+  if (!m.python.empty() && (!o.endpoints.empty() || o.tls)) {
+    return absl::InvalidArgumentError("--python needs --local, without --tls");
+  }
   if (m.disk_bytes > uint64_t{1} << 30) return OutOfRange("--disk-bytes", "at most 1G");
   if (o.value_size < kStampBytes) {
     return OutOfRange("--value-size", fmt::format("at least {} for this command", kStampBytes));
@@ -391,6 +394,14 @@ absl::Status ValidateStages(const Options& o) {
   return absl::OkStatus();
 }
 
+absl::Status ValidateFileTrees(const Options& o) {
+  for (const auto* const files : {&o.agent.files, &o.changes.files}) {
+    const auto is_repeated = [files](uint32_t n) { return std::ranges::count(*files, n) > 1; };
+    if (std::ranges::any_of(*files, is_repeated)) return OutOfRange("--files", "different numbers");
+  }
+  return absl::OkStatus();
+}
+
 absl::Status ValidateAgent(const Options& o) {
   if (o.command != Command::kAgent) return absl::OkStatus();
   constexpr uint32_t kMaxWatches = 100'000;  // on one stream, if it comes to that
@@ -425,6 +436,7 @@ absl::Status Options::Validate() const {
   if (status.ok()) status = ValidateDrills(*this);
   if (status.ok()) status = ValidateStages(*this);
   if (status.ok()) status = ValidateAgent(*this);
+  if (status.ok()) status = ValidateFileTrees(*this);
   return status;
 }
 

@@ -247,6 +247,7 @@ absl::StatusOr<Turn> TakeAgentTurn(const Options& options, uint32_t run,
   if (HasAgentPart(options, "calls")) status = MeasureAgentCalls(site, turn);
   if (status.ok() && HasAgentPart(options, "watches")) status = MeasureAgentWatches(site, turn);
   if (status.ok() && HasAgentPart(options, "http")) status = MeasureAgentHttp(site, turn);
+  if (status.ok() && HasAgentPart(options, "files")) status = MeasureAgentFiles(site, turn);
   // Last: the members go on working off its load.
   if (status.ok() && HasAgentPart(options, "memory")) {
     status = MeasureAgentMemory(site, kEmptyTitle, "small/", 0, turn);
@@ -280,6 +281,7 @@ std::vector<SuiteGoal> AgentGoals(const Options& options) {
     }
   }
   if (HasAgentPart(options, "http")) AddAgentHttpGoals(goals);
+  if (HasAgentPart(options, "files")) AddAgentFilesGoals(options, goals);
   return goals;
 }
 

@@ -46,4 +46,8 @@ void AddAgentCallGoals(std::vector<SuiteGoal>& goals);
 absl::Status MeasureAgentHttp(const AgentSite& site, Turn& turn);
 void AddAgentHttpGoals(std::vector<SuiteGoal>& goals);
 
+// The part "files".
+absl::Status MeasureAgentFiles(const AgentSite& site, Turn& turn);
+void AddAgentFilesGoals(const Options& options, std::vector<SuiteGoal>& goals);
+
 }  // namespace holdfast::bench

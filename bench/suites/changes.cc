@@ -7,8 +7,10 @@
 #include <string>
 #include <utility>
 
+#include "absl/strings/str_join.h"
 #include "base/strings.h"
 #include "bench/cluster/monotonic.h"
+#include "bench/harness/file_tree.h"
 #include "bench/harness/put_load.h"
 #include "bench/harness/raw_calls.h"
 #include "bench/harness/session.h"
@@ -187,7 +189,7 @@ absl::StatusOr<BenchReport> ChangesBench(const Options& options,
   const auto chosen = [&](const char* part) {
     return std::count(options.changes.parts.begin(), options.changes.parts.end(), part) > 0;
   };
-  std::vector<Turn> turns(chosen("rollback") ? options.runs : 1);
+  std::vector<Turn> turns(chosen("rollback") || chosen("apply") ? options.runs : 1);
   std::vector<SuiteGoal> goals;
   absl::Status status;
   if (chosen("rollback")) {
@@ -204,6 +206,7 @@ absl::StatusOr<BenchReport> ChangesBench(const Options& options,
     }
     status = Rollbacks(options, cancelled).Measure(turns);
   }
+  if (chosen("apply") && status.ok()) status = MeasureApply(options, cancelled, turns, goals);
   if (chosen("notes") && options.before.empty()) {
     turns[0].notes.emplace_back(
         "the part 'notes' was skipped: give the holdfastd to compare with in --before");
@@ -213,12 +216,17 @@ absl::StatusOr<BenchReport> ChangesBench(const Options& options,
   if (absl::IsCancelled(status)) return status;
   if (!status.ok()) turns[0].wrong.emplace_back(base::Message(status));
   const uint64_t keys = options.changes.keys;
-  return ReportOf(
-      options, ReadHardware(),
-      fmt::format("{} keys of {} B: a rollback of {} of them, the history of {}; {} background "
-                  "puts per second",
-                  keys, options.value_size, keys / kChangedShare, keys / 10, options.rate),
-      {{Side::kHoldfast, turns}}, goals);
+  std::vector<std::string> load;
+  if (chosen("rollback")) {
+    load.push_back(
+        fmt::format("{} keys of {} B: a rollback of {} of them, the history of {}; {} background "
+                    "puts per second",
+                    keys, options.value_size, keys / kChangedShare, keys / 10, options.rate));
+  }
+  if (chosen("apply")) load.push_back(fmt::format("files of {} B", kTreeFileBytes));
+  if (chosen("notes")) load.push_back(fmt::format("puts of {} B", options.value_size));
+  return ReportOf(options, ReadHardware(), absl::StrJoin(load, "; "), {{Side::kHoldfast, turns}},
+                  goals);
 }
 
 }  // namespace holdfast::bench

@@ -218,6 +218,10 @@ class Bench {
     Mirrors mirrors;
     absl::Status status = OpenMirrors(options_.key_prefix, options_.mirror.keys, 1, &mirrors);
     if (status.ok()) status = Phase("idle", options_.mirror.idle_rate, mirrors);
+    if (status.ok() && !options_.mirror.python.empty()) {
+      Progress(side_, "python");
+      status = MeasurePythonCallbacks(options_, servers_, turn_);
+    }
     if (status.ok()) status = Phase("one mirror", options_.rate, mirrors);
     if (status.ok()) status = Phase("one, as many", options_.mirror.many_rate, mirrors);
     if (!status.ok()) return status;
@@ -431,8 +435,9 @@ absl::StatusOr<BenchReport> MirrorBench(const Options& options,
       "mirror of {} keys",
       options.mirror.keys, options.mirror.idle_rate, LoopName(options), options.mirror.mirrors,
       options.mirror.many_rate, options.mirror.large_keys);
-  return SideBySide(options, load,
-                    [&](Side side, uint32_t) { return Bench(options, side, cancelled).Run(); });
+  return SideBySide(
+      options, load, [&](Side side, uint32_t) { return Bench(options, side, cancelled).Run(); },
+      PythonCallbackGoals(options));
 }
 
 }  // namespace holdfast::bench

@@ -1,6 +1,7 @@
 // holdfast-bench mirror: copies of a prefix in this process, and how well they keep up.
 //
 //   idle       --idle-rate puts a second, one mirror: put to visible
+//   python     with --python, the same for a callback in Python
 //   one        --rate, one mirror
 //   many       --many-rate, first one mirror, then --mirrors of them, each a client of its own
 //   large      a mirror of --large keys: loading it, its memory, then changes in a closed loop
@@ -11,6 +12,7 @@
 #pragma once
 
 #include <atomic>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "bench/harness/options.h"
@@ -20,5 +22,9 @@ namespace holdfast::bench {
 
 // Not passed if a mirror missed a change, or did not have what was loaded. Progress goes to stderr.
 absl::StatusOr<BenchReport> MirrorBench(const Options& options, const std::atomic<bool>& cancelled);
+
+// The phase "python". REQUIRES: the servers are local, and have the keys of --keys.
+absl::Status MeasurePythonCallbacks(const Options& options, const Servers& servers, Turn& turn);
+std::vector<SuiteGoal> PythonCallbackGoals(const Options& options);
 
 }  // namespace holdfast::bench

@@ -19,12 +19,12 @@ PUTS = ["put outside the prefix", "put inside the prefix"]
 
 class Suite(BenchTest):
     def test_every_part_tells_its_figures_and_goals(self):
-        report = self.report(bench(f"{BRIEFLY} --runs 2 --watches 7,1000 --http-rate 200", self.folder))
+        report = self.report(bench(f"{BRIEFLY} --runs 2 --watches 7,1000 --http-rate 200 --files 3", self.folder))
         self.assertEqual([(goal["metric"], goal["goal"]["at_most"]) for goal in report["goals"]],
                          [("ratio", 0.6), ("ratio", 1.7), ("ratio", 1.7), ("added", 0.2),
                           ("agent_store_watches", 1), ("agent_store_watches", 1),
                           ("rss", 20), ("anon", 20), ("rss_less_data", 20), ("anon_less_data", 20),
-                          ("agent_p99", 1)])
+                          ("agent_p99", 1), ("served_max", 1000)])
         self.assertNotIn("not measured", [goal["verdict"] for goal in report["goals"]])
         turns = report["sides"]["holdfast"]["runs"]
         self.assertEqual(len(turns), 2)
@@ -43,6 +43,9 @@ class Suite(BenchTest):
                 self.assertEqual((watches["agent_store_watches"], watches["member_store_watches"]), (1, count))
                 for way in ("agent", "member"):
                     self.assertEqual(watches[f"{way}_events"], count * watches[f"{way}_puts"])
+            nginx = tables["nginx, 3 files"]
+            self.assertTrue(0 < nginx["on_disk"] < nginx["served"] <= nginx["served_max"])
+            self.assertGreater(nginx["by_hand"], 0)
             for title, keys in (("memory, one key", 1), ("memory, a large copy", 1024)):
                 self.assertEqual(tables[title]["keys"], keys)
                 self.assertTrue(0 < tables[title]["anon"] < tables[title]["rss"])
@@ -60,6 +63,7 @@ class Suite(BenchTest):
         for words, code, cause in (("--parts all", 2, "calls,memory,watches"), ("--slices 0", 2, "--slices"),
                                    ("--watches 0", 2, "--watches"), ("--watches 5,5", 2, "--watches"),
                                    ("--rate 0", 2, "--rate"), ("--copy-bytes 1G", 2, "--copy-bytes"),
+                                   ("--files 1", 2, "--files"), ("--files 5,5", 2, "--files"),
                                    ("--tls", 2, "--tls"), ("--agent ./none", 1, "no program ./none"),
                                    ("--runs 1 --agent ./ends", 1, "the agent exited; its log ends with: no room")):
             done = bench("agent " + words, self.folder)

@@ -1,4 +1,4 @@
-#include "bench/drills/run_program.h"
+#include "bench/harness/run_program.h"
 
 #include <fmt/format.h>
 #include <signal.h>

@@ -1,4 +1,4 @@
-// Other programs, as the clients of a drill.
+// Other programs, as the clients of a drill or a benchmark.
 #pragma once
 
 #include <optional>
@@ -9,7 +9,7 @@
 
 namespace holdfast::bench {
 
-// Runs a command, as env(1) takes it, with no variable of whoever runs the drill but PATH, for 30 s
+// Runs a command, as env(1) takes it, with no variable of this process but PATH, for 30 s
 // at most, and returns all that it printed; the file `output` holds that meanwhile. NotFound: it is
 // not installed. Unknown: it failed. Threads: all, each with a file of its own.
 absl::StatusOr<std::string> RunProgram(std::vector<std::string> command, const std::string& output);

@@ -1,0 +1,81 @@
+// How soon a callback of the Python module hears of a put.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <sstream>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_join.h"
+#include "base/strings.h"
+#include "bench/harness/file_tree.h"
+#include "bench/harness/run_program.h"
+#include "bench/load/histogram.h"
+#include "bench/load/keys.h"
+#include "bench/suites/mirror.h"
+
+namespace holdfast::bench {
+namespace {
+
+constexpr char kPythonTitle[] = "python";
+constexpr double kCallbackGoalMs = 10;
+// RunProgram allows 30 s in all.
+constexpr absl::Duration kPythonDurationMax = absl::Seconds(10);
+constexpr double kPythonPutsMax = 1000;
+constexpr char kMirrorPythonScript[] =
+#include "mirror_python_py.inc"
+    ;
+
+}  // namespace
+
+absl::Status MeasurePythonCallbacks(const Options& options, const Servers& servers, Turn& turn) {
+  const double seconds = absl::ToDoubleSeconds(std::min(options.duration, kPythonDurationMax));
+  const double rate = std::max(options.mirror.idle_rate, 1 / seconds);
+  const auto puts = static_cast<uint64_t>(std::clamp(rate * seconds, 1.0, kPythonPutsMax));
+  std::string key;
+  DataShape(options.key_prefix, options.key_size, options.value_size, options.seed)
+      .WriteKey(0, &key);
+  std::vector<std::string> command;
+  for (const char* const name : {"HOME", "PYTHONPATH", "HOLDFAST_LIBRARY", "LD_LIBRARY_PATH"}) {
+    if (const char* const value = std::getenv(name))
+      command.push_back(fmt::format("{}={}", name, value));
+  }
+  command.insert(command.end(), {options.mirror.python, "-B", "-c", kMirrorPythonScript,
+                                 absl::StrJoin(servers.endpoints, ","), options.key_prefix, key,
+                                 fmt::to_string(rate), fmt::to_string(puts)});
+  const auto said = RunProgram(std::move(command), PathBesideCluster(servers, "python.log"));
+  const std::string output = said.ok() ? *said : std::string(base::Message(said.status()));
+
+  LatencyHistogram after_put;
+  LatencyHistogram after_update;
+  std::istringstream lines(output);
+  for (int64_t put_ns = 0, update_ns = 0; lines >> put_ns >> update_ns;) {
+    after_put.Record(put_ns);
+    after_update.Record(update_ns);
+  }
+  if (!said.ok() || after_put.count() != puts) {
+    return absl::InternalError(fmt::format("{} failed: {}", options.mirror.python, output));
+  }
+  const auto ms = [](const LatencyHistogram& latency, double q) {
+    return static_cast<double>(latency.QuantileNs(q)) * 1e-6;
+  };
+  turn.tables.push_back({kPythonTitle,
+                         {{"callbacks", "", static_cast<double>(puts), Better::kNeither},
+                          {"p50", "ms", ms(after_put, 0.5), Better::kLower},
+                          {"p99", "ms", ms(after_put, 0.99), Better::kLower},
+                          {"after_update_p50", "ms", ms(after_update, 0.5), Better::kLower},
+                          {"after_update_max", "ms", ms(after_update, 1), Better::kLower}}});
+  return absl::OkStatus();
+}
+
+std::vector<SuiteGoal> PythonCallbackGoals(const Options& options) {
+  if (options.mirror.python.empty()) return {};
+  return {{.table = kPythonTitle,
+           .metric = "after_update_max",
+           .bound = kCallbackGoalMs,
+           .at_least = false}};
+}
+
+}  // namespace holdfast::bench
