@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -67,8 +68,17 @@ mode_t DirectoryModeFor(mode_t mode) {
   return S_IRWXU | readers | (readers >> 2);
 }
 
+bool FileHasValue(const std::string& path, std::string_view value, mode_t mode) {
+  const OwnedFd fd(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK));
+  struct stat info = {};
+  if (fstat(fd.get(), &info) != 0 || info.st_mode != (S_IFREG | mode)) return false;
+  const auto content = ReadAll(fd.get(), path, value.size(), DiskError);
+  return content.ok() && *content == value;
+}
+
 absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix,
-                           const std::vector<KeyFile>& files, mode_t mode) {
+                           const std::vector<KeyFile>& files, mode_t mode,
+                           const std::string& earlier) {
   if (absl::Status status = CheckKeyFiles(prefix, files); !status.ok()) return status;
   const OwnedFd root(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!root.valid()) return DiskError("open", directory, errno);
@@ -90,6 +100,11 @@ absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix
     const std::string_view path = *PathOfKey(prefix, file.key);
     if (absl::Status status = ForEachParent(path, make); !status.ok()) return status;
     const std::string name(path);
+    const std::string same = fmt::format("{}/{}", earlier, name);
+    if (!earlier.empty() && FileHasValue(same, file.value, mode) &&
+        linkat(AT_FDCWD, same.c_str(), root.get(), name.c_str(), 0) == 0) {
+      continue;
+    }
     const OwnedFd fd(openat(root.get(), name.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
                             S_IRUSR | S_IWUSR));
     if (!fd.valid() || fchmod(fd.get(), mode) != 0) return failed("create", path);

@@ -34,9 +34,14 @@ absl::Status CheckKeyFiles(std::string_view prefix, const std::vector<KeyFile>& 
 // Whoever may read files of this mode may search the directory, and only its owner may change it.
 mode_t DirectoryModeFor(mode_t mode);
 
+// Whether it is a regular file with exactly this content and mode.
+bool FileHasValue(const std::string& path, std::string_view value, mode_t mode);
+
 // Checks them, and creates them in `directory`, which must exist, be empty, and be writable by no
-// other user. Nothing is synced.
+// other user. Nothing is synced. A file that `earlier`, another such directory, has with the same
+// value and mode becomes a hard link to that one, which is several times faster.
 absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix,
-                           const std::vector<KeyFile>& files, mode_t mode);
+                           const std::vector<KeyFile>& files, mode_t mode,
+                           const std::string& earlier = "");
 
 }  // namespace holdfast::base

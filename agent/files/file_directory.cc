@@ -110,10 +110,12 @@ bool FileDirectory::IsOwnLink(const std::string& name) const {
   return TargetOfLink(PathOf(name)) == fmt::format("{}/{}", kCurrentLink, name);
 }
 
+std::string FileDirectory::Version() const { return TargetOfLink(PathOf(kCurrentLink)); }
+
 bool FileDirectory::HasFiles() const { return !EntriesBelow(PathOf(kCurrentLink)).empty(); }
 
 bool FileDirectory::Holds(const Files& files) const {
-  const std::string version = TargetOfLink(PathOf(kCurrentLink));
+  const std::string version = Version();
   return !version.empty() && IsInVersion(files, PathOf(version)) &&
          std::ranges::all_of(TopNames(files), [this](const auto& name) { return IsOwnLink(name); });
 }
@@ -128,11 +130,7 @@ bool FileDirectory::IsInVersion(const Files& files, const std::string& version) 
   const auto is_there = [&](const base::KeyFile& file) {
     const std::string path =
         fmt::format("{}/{}", version, base::PathOfKey(prefix_, file.key).value_or(""));
-    const base::OwnedFd fd(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK));
-    struct stat info = {};
-    if (fstat(fd.get(), &info) != 0 || info.st_mode != (S_IFREG | mode_)) return false;
-    const auto content = base::ReadAll(fd.get(), path, file.value.size(), FilesError);
-    return content.ok() && *content == file.value;
+    return base::FileHasValue(path, file.value, mode_);
   };
   const auto is_no_directory = [](const std::filesystem::directory_entry& entry) {
     std::error_code error;
@@ -142,8 +140,8 @@ bool FileDirectory::IsInVersion(const Files& files, const std::string& version) 
          std::ranges::count_if(EntriesBelow(version), is_no_directory) == std::ssize(files);
 }
 
-absl::StatusOr<std::string> FileDirectory::Write(const Files& files,
-                                                 const std::string& stem) const {
+absl::StatusOr<std::string> FileDirectory::Write(const Files& files, const std::string& stem,
+                                                 const std::string& earlier) const {
   const mode_t directory_mode = base::DirectoryModeFor(mode_);
   if (mkdir(path_.c_str(), directory_mode) == 0) {
     chmod(path_.c_str(), directory_mode);  // whatever the umask is
@@ -152,7 +150,7 @@ absl::StatusOr<std::string> FileDirectory::Write(const Files& files,
   }
   std::string directory = PathOf(stem + "XXXXXX");
   if (mkdtemp(directory.data()) == nullptr) return FilesError("write to", path_, errno);
-  absl::Status status = base::WriteKeyFiles(directory, prefix_, files, mode_);
+  absl::Status status = base::WriteKeyFiles(directory, prefix_, files, mode_, earlier);
   if (status.ok() && chmod(directory.c_str(), directory_mode) != 0) {
     status = FilesError("change the mode of", directory, errno);
   }
@@ -163,7 +161,8 @@ absl::StatusOr<std::string> FileDirectory::Write(const Files& files,
 
 absl::Status FileDirectory::WithCopy(
     const Files& files, absl::FunctionRef<absl::Status(const std::string& directory)> use) const {
-  const auto directory = Write(files, fmt::format("{}{}-", kCheckStem, getpid()));
+  // Without hard links, through which `use` could change the files in use.
+  const auto directory = Write(files, fmt::format("{}{}-", kCheckStem, getpid()), "");
   if (!directory.ok()) return directory.status();
   absl::Status status = use(*directory);
   RemoveTree(*directory);
@@ -181,21 +180,22 @@ absl::Status FileDirectory::Replace(const Files& files) const {
     return absl::FailedPreconditionError(fmt::format(
         "{} is in the way, and is not the agent's: move it", base::Legible(PathOf(name))));
   }
-  const std::string before = TargetOfLink(PathOf(kCurrentLink));
-  const absl::StatusOr<std::string> written = Write(files, std::string(kVersionStem));
+  const absl::StatusOr<std::string> written =
+      Write(files, std::string(kVersionStem), PathOf(kCurrentLink));
   if (!written.ok()) return written.status();
   const std::string version = std::filesystem::path(*written).filename();
   absl::Status status = Swap(files, version);
-  if (TargetOfLink(PathOf(kCurrentLink)) != version) {
+  if (Version() != version) {
     RemoveTree(*written);
     return status;
   }
   for (const std::string& name : names) {
     if (!IsOwnLink(name)) status.Update(SetLink(name, fmt::format("{}/{}", kCurrentLink, name)));
   }
+  for (const std::string& name : NamesIn(path_)) {
+    if (!std::ranges::binary_search(names, name) && IsOwnLink(name)) unlink(PathOf(name).c_str());
+  }
   status.Update(base::SyncDirectory(path_, FilesError));
-  // The version before stays for readers that are in the middle of it.
-  Tidy(names, {version, before});
   return status;
 }
 
@@ -215,13 +215,13 @@ absl::Status FileDirectory::SetLink(const std::string& name, const std::string& 
   return done ? absl::OkStatus() : FilesError("create", PathOf(name), errno);
 }
 
-void FileDirectory::Tidy(const std::vector<std::string>& names,
-                         const std::vector<std::string>& versions) const {
+void FileDirectory::Tidy(const std::string& previous) const {
+  const std::string current = Version();
+  if (current == previous) return;
   for (const std::string& name : NamesIn(path_)) {
-    const bool unused = name.starts_with(kVersionStem) ? std::ranges::count(versions, name) == 0
-                        : name.starts_with(kCheckStem)
-                            ? !IsCheckOfLivingProcess(name)
-                            : !std::ranges::binary_search(names, name) && IsOwnLink(name);
+    const bool unused = name.starts_with(kVersionStem)
+                            ? name != current && name != previous
+                            : name.starts_with(kCheckStem) && !IsCheckOfLivingProcess(name);
     if (unused) RemoveTree(PathOf(name));
   }
 }

@@ -41,6 +41,11 @@ class FileDirectory {
   // After an error or a crash, either the old or the new files are there, and a reload is due if
   // it is the new ones.
   absl::Status Replace(const Files& files) const;
+  // The name of the current version; empty if there is none.
+  std::string Version() const;
+  // If `previous` has been replaced, removes what is older. That one stays for readers that are in
+  // the middle of it.
+  void Tidy(const std::string& previous) const;
 
   bool IsReloadDue() const;
   void NoteReloaded() const;
@@ -51,10 +56,11 @@ class FileDirectory {
   bool IsOwnLink(const std::string& name) const;
   bool IsInVersion(const Files& files, const std::string& version) const;
   absl::Status SetLink(const std::string& name, const std::string& target) const;
-  // Returns the path of a new directory whose name begins with `stem`.
-  absl::StatusOr<std::string> Write(const Files& files, const std::string& stem) const;
+  // Returns the path of a new directory whose name begins with `stem`. For `earlier`, see
+  // WriteKeyFiles.
+  absl::StatusOr<std::string> Write(const Files& files, const std::string& stem,
+                                    const std::string& earlier) const;
   absl::Status Swap(const Files& files, const std::string& version) const;
-  void Tidy(const std::vector<std::string>& names, const std::vector<std::string>& versions) const;
 
   const std::string path_;
   const std::string prefix_;

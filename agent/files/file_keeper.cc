@@ -103,7 +103,9 @@ void FileKeeper::Run() {
     ++updates_;
     changed_.notify_all();
     lock.unlock();
+    const std::string previous = directory_.Version();
     const std::string problem(base::Message(Update(wanted)));
+    directory_.Tidy(previous);  // After the reload, because removing many files is slow.
     lock.lock();
     if (!problem.empty() && problem != problem_) {
       LOG_WARN("files of {}: {}", base::Legible(prefix_), problem);
@@ -124,15 +126,22 @@ absl::Status FileKeeper::Update(const Wanted& wanted) {
         "the prefix has no keys, so the files of the last run are kept: write the keys again, or "
         "delete the directory");
   }
-  const bool replaces = !directory_.Holds(files);
+  // After a failed sync, the files can look right without being on disk.
+  const bool replaces = !directory_.Holds(files) || (replace_failed_ && directory_.IsReloadDue());
   if (replaces) {
-    if (absl::Status status = directory_.Replace(files); !status.ok()) {
+    const absl::Status status = directory_.Replace(files);
+    replace_failed_ = !status.ok();
+    if (!status.ok()) {
       BlameTrial(wanted, status);  // It must not pass as if it had been tried.
       return status;
     }
     LOG_INFO("files of {}: {} now has revision {}{}", base::Legible(prefix_),
              base::Legible(terms_.directory), wanted.records.revision(),
              wanted.trial ? ", with a change on trial" : "");
+    if (files.empty()) {
+      LOG_WARN("files of {}: the prefix has no keys, so there are no files",
+               base::Legible(prefix_));
+    }
   }
   return directory_.IsReloadDue() ? Reload(wanted, replaces) : absl::OkStatus();
 }

@@ -62,6 +62,7 @@ class FileKeeper {
   const std::function<void(const std::string& why)> trial_failed_;
   bool has_served_keys_ = false;  // its thread's
   bool reload_works_ = true;      // the same
+  bool replace_failed_ = false;   // the same
 
   mutable std::mutex mutex_;
   std::condition_variable changed_;

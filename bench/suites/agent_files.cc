@@ -120,6 +120,7 @@ class NginxChanges {
     absl::Status status = Start();
     while (status.ok() && std::ssize(rounds) < kNginxChanges)
       status = ChangeByPut(rounds.emplace_back());
+    if (status.ok()) status = Settle();  // A killed agent would leave its reload marker.
     agent_.reset();
     for (std::vector<Metric>& round : rounds) {
       if (status.ok()) status = ChangeByHand(round);

@@ -266,3 +266,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} cannot write its disk cache"
           runbook: docs/run/monitor.md#holdfastagentdisk
+
+      - alert: HoldfastAgentFiles
+        expr: holdfast_agent_files_failing{job=~".*holdfast.*"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot write or reload its files"
+          runbook: docs/run/monitor.md#holdfastagentfiles

@@ -55,8 +55,21 @@ class Files(AgentTest):
         self.store.delete("/config/sub/b")
         self.await_reloads("122")
         self.assertEqual(self.on_disk(), {"a": "2"})
-        names = sorted(name.split("-")[0] for name in os.listdir(self.out))
-        self.assertEqual(names, ["..data", "..version", "..version", "a", "mine"])
+        eventually(lambda: sorted(name.split("-")[0] for name in os.listdir(self.out))
+                   == ["..data", "..version", "..version", "a", "mine"])
+
+    def test_only_unchanged_files_are_shared_with_the_previous_version(self):
+        self.files["check"] = [self.script("scribble", 'echo check >> "$1"/sub/b'), "{}"]
+        self.keeper()
+        previous = (self.out / "..data").resolve()
+        self.store.put("/config/a", "2")
+        self.await_reloads("12")
+        self.assertTrue((self.out / "sub/b").samefile(previous / "sub/b"))
+        self.assertEqual((previous / "a").read_text(), "1")
+        (self.out / "sub/b").write_text("9")
+        self.store.put("/config/a", "3")
+        self.await_reloads("123")
+        self.assertEqual(self.on_disk(), {"a": "3", "sub/b": "1"})
 
     def test_a_reader_never_sees_half_of_a_change(self):
         del self.files["check"]
@@ -168,6 +181,18 @@ class Files(AgentTest):
         self.await_reloads("112")
         agent.stop()
         self.assertEqual(self.reloads.read_text(), "1121", "no trial outlives the agent")
+
+    def test_files_that_cannot_be_written_halt_a_rollout(self):
+        self.keeper()
+        (self.out / "new").mkdir()
+        self.ctl("rule", "set", "/config/", "--staged", "--step-time=1h")
+        done = run("holdfastctl", "--endpoints", self.member.client, "put", "--staged",
+                   "/config/new", "2")
+        self.assertRegex(done.stdout, "halted: .*new is in the way")
+        self.assertEqual(self.on_disk(), {"a": "1", "sub/b": "1"})
+
+    def test_a_prefix_without_keys_gets_a_warning(self):
+        self.agent(prefix("/confgi/", files={"directory": str(self.out)})).says("has no keys")
 
     def test_settings_that_cannot_work_are_named_with_their_line(self):
         for prefixes, cause in (

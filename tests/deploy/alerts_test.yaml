@@ -48,6 +48,7 @@ tests:
       - {alertname: HoldfastAgentDown, eval_time: 33m}
       - {alertname: HoldfastAgentsBehind, eval_time: 33m}
       - {alertname: HoldfastAgentDisk, eval_time: 33m}
+      - {alertname: HoldfastAgentFiles, eval_time: 33m}
       - {alertname: HoldfastAuditLogIncomplete, eval_time: 33m}
       - {alertname: HoldfastRootRecovered, eval_time: 33m}
       - {alertname: HoldfastCertificateEnds, eval_time: 33m}
@@ -367,6 +368,7 @@ tests:
       - {series: 'holdfast_client_mirror_superseded{job="holdfast-agent", instance="q", prefix="/config/"}', values: '0 1x20'}
       - {series: 'holdfast_client_mirror_age_seconds{job="holdfast-agent", instance="q", prefix="/config/"}', values: '0+60x21'}
       - {series: 'holdfast_agent_disk_failing{job="holdfast-agent", instance="q"}', values: '0 1x20'}
+      - {series: 'holdfast_agent_files_failing{job="holdfast-agent", instance="q"}', values: '0 2x20'}
     alert_rule_test:
       - alertname: HoldfastAgentDown
         eval_time: 8m
@@ -382,6 +384,13 @@ tests:
             exp_annotations:
               summary: "q of holdfast-agent cannot write its disk cache"
               runbook: docs/run/monitor.md#holdfastagentdisk
+      - alertname: HoldfastAgentFiles
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast-agent, instance: q}
+            exp_annotations:
+              summary: "q of holdfast-agent cannot write or reload its files"
+              runbook: docs/run/monitor.md#holdfastagentfiles
       - alertname: HoldfastAgentsBehind
         eval_time: 8m
         exp_alerts:
