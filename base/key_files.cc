@@ -30,6 +30,13 @@ absl::Status ForEachParent(std::string_view path, Visit visit) {
   return absl::OkStatus();
 }
 
+bool HaveSameOwners(const std::string& path, const OwnedFd& directory) {
+  struct stat one = {};
+  struct stat other = {};
+  return lstat(path.c_str(), &one) == 0 && fstat(directory.get(), &other) == 0 &&
+         one.st_uid == other.st_uid && one.st_gid == other.st_gid;
+}
+
 }  // namespace
 
 absl::StatusOr<std::string_view> PathOfKey(std::string_view prefix, std::string_view key) {
@@ -101,7 +108,7 @@ absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix
     if (absl::Status status = ForEachParent(path, make); !status.ok()) return status;
     const std::string name(path);
     const std::string same = fmt::format("{}/{}", earlier, name);
-    if (!earlier.empty() && FileHasValue(same, file.value, mode) &&
+    if (!earlier.empty() && HaveSameOwners(same, root) && FileHasValue(same, file.value, mode) &&
         linkat(AT_FDCWD, same.c_str(), root.get(), name.c_str(), 0) == 0) {
       continue;
     }

@@ -39,7 +39,7 @@ bool FileHasValue(const std::string& path, std::string_view value, mode_t mode);
 
 // Checks them, and creates them in `directory`, which must exist, be empty, and be writable by no
 // other user. Nothing is synced. A file that `earlier`, another such directory, has with the same
-// value and mode becomes a hard link to that one, which is several times faster.
+// value, mode and owners becomes a hard link to that one, which is several times faster.
 absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix,
                            const std::vector<KeyFile>& files, mode_t mode,
                            const std::string& earlier = "");

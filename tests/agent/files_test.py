@@ -70,6 +70,11 @@ class Files(AgentTest):
         self.store.put("/config/a", "3")
         self.await_reloads("123")
         self.assertEqual(self.on_disk(), {"a": "3", "sub/b": "1"})
+        if os.geteuid() == 0:  # As if the agent had had another group.
+            os.chown(self.out / "sub/b", -1, os.getegid() + 1)
+            self.store.put("/config/a", "4")
+            self.await_reloads("1234")
+            self.assertEqual((self.out / "sub/b").stat().st_gid, os.getegid())
 
     def test_a_reader_never_sees_half_of_a_change(self):
         del self.files["check"]

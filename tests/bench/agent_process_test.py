@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """holdfast-bench agent, and the agent's rows of june-12: what is reported, not how fast it was.
 
-agent_process_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd, holdfast-agent)
+agent_process_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd, holdfastctl, holdfast-agent)
 """
 
 import json

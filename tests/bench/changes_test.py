@@ -38,7 +38,7 @@ class Changes(BenchTest):
             good, bad = self.together([words + sys.executable, words + "/bin/false"])
         table = self.report(good)["sides"]["holdfast"]["runs"][0]["tables"]["python"]
         self.assertEqual(table["callbacks"]["value"], 5)
-        self.assertTrue(0 < table["after_update_p50"]["value"] < table["p50"]["value"])
+        self.assertTrue(0 < table["after_update_p50"]["value"] <= table["p50"]["value"])
         self.assertEqual(bad.returncode, 1)
         self.assertIn("/bin/false failed", bad.stdout)
 

@@ -13,6 +13,7 @@
 
 #include "absl/strings/str_replace.h"
 #include "base/rng.h"
+#include "client/ctl/files/apply_plan.h"
 #include "client/ctl/files/directory_tree.h"
 #include "client/ctl/files/formats.h"
 
@@ -94,9 +95,9 @@ TEST(FileFormats, AScalarIsTheTextThatWasWritten) {
 }
 
 TEST(FileFormats, ANoBreakSpaceInATextStaysAndIsNotBlamed) {
-  EXPECT_EQ(DecodeFile(kYaml, "a: 10\u00a0km\nb: '\u00a0'").value(),
-            (FileValues{{"a", "10\u00a0km"}, {"b", "\u00a0"}}));
-  EXPECT_EQ(FlawOfFile(kYaml, "a: 10\u00a0km\na: 1"), FlawOfFile(kYaml, "a: 10 km\na: 1"));
+  EXPECT_EQ(DecodeFile(kYaml, "a\u00a0a: 5\u00a0-\u00a07\nb: '\u00a0'").value(),
+            (FileValues{{"a\u00a0a", "5\u00a0-\u00a07"}, {"b", "\u00a0"}}));
+  EXPECT_THAT(FlawOfFile(kYaml, "a\u00a0b: 1\na\u00a0b: 2"), testing::EndsWith("see also line 1"));
 }
 
 TEST(FileFormats, YamlAliasesAndMergesAreExpanded) {
@@ -126,8 +127,7 @@ TEST(FileFormats, AMistakeIsNamedWithItsLine) {
            {kYaml, "a: {{ x }}", "line 1: a name must be a text"},
            {kYaml, "a: 1\nb: 'x\nc: 2\n", "line 2: it is not YAML: a quote is not closed"},
            {kYaml, "a: 1\nb:2\nc: 3\n", "line 2: it is not YAML: a name needs a colon"},
-           {kYaml, "a:\n\u00a0\u00a0b: 1", "line 2: an unquoted text"},
-           {kYaml, "a:\n\u00a0\u00a0b: 1", "no-break space"},
+           {kYaml, "a:\n\u00a0\u00a0b: 1", "line 2: a no-break space"},
            {kYaml, "a:\n  b:\u00a01", "no-break space"},
            {kYaml, "a:\n  -\u00a0b", "no-break space"},
            {kYaml, "a: 1\u00a0# note", "no-break space"},
@@ -194,6 +194,21 @@ TEST(FileFormats, WhatIsExportedIsReadBackTheSame) {
       ASSERT_EQ(DecodeFile(format, *file).value(), given) << *file;
     }
   }
+}
+
+TEST(ApplyPlan, TheBatchesCompareEachKeyOfThePrefixOnceAndTheLargestIsFirst) {
+  const std::string half(kApplyBatchBytesMax / 2, 'x');
+  const FileValues source = {{"b", half}, {"d", half + half + half}, {"f", half}, {"g", ""}};
+  auto txns = TxnsOfPlan("/p/", PlanApply("/p/", {}, source, false), 7, true);
+  std::string told;
+  for (const etcdserverpb::TxnRequest& txn : txns) {
+    ASSERT_EQ(txn.compare_size(), 1);
+    EXPECT_EQ(txn.compare(0).mod_revision(), 8);
+    told += fmt::format("[{}, {}):", txn.compare(0).key(), txn.compare(0).range_end());
+    for (const auto& operation : txn.success()) told += " " + operation.request_put().key();
+    told += "\n";
+  }
+  EXPECT_EQ(told, "[/p/d, /p/f): /p/d\n[/p/, /p/d): /p/b\n[/p/f, /p0): /p/f /p/g\n");
 }
 
 TEST(FileFormats, AnExportIsWrittenAsPeopleWouldWriteIt) {

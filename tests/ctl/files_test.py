@@ -115,14 +115,20 @@ class Files(Changes):
         self.write("many.env", lines.encode())
         self.assertIn("--in-batches", self.ctl("apply /c/ many.env --yes", REFUSED))
         self.write("huge.env", f"{lines}z={'x' * (2 << 20)}".encode())
-        self.assertIn("largest batch", self.ctl("apply /c/ huge.env --yes --in-batches", REFUSED))
+        self.assertIn("leave out /c/z,", self.ctl("apply /c/ huge.env --yes --in-batches", REFUSED))
         self.assertEqual(self.revision(), start)
 
-        said = self.ctl("apply /c/ many.env --prune --yes --in-batches")
+        said = self.ctl("apply /c/ many.env --yes --in-batches")
+        self.assertIn("This takes 3 revisions", said)
         self.assertIn(f"in 3 batches, from revision {start + 1} to {start + 3}", said)
-        self.assertEqual(self.held("/c/"), {f"k{i}": b"%d" % i for i in range(25_000)})
+        self.assertEqual(self.held("/c/"), {f"k{i}": b"%d" % i for i in range(25_000)} | {"old": b"1"})
+        self.write("few.env", b"old=1")
+        prune = "apply /c/ few.env --prune --yes --in-batches"
+        self.assertIn("removes 25000 of 25001 keys", self.ctl(prune, REFUSED))
         self.paste(self.offered("To revert", said))
         self.assertEqual(self.held("/c/"), {"old": b"1"})
+        self.ctl("apply /c/ many.env --yes --in-batches")
+        self.assertIn("25000 removed", self.ctl(prune + " --accept"))
 
         files = {name: name.encode() * (500 << 10) for name in "abcde"}
         self.tree("large", files)
@@ -137,7 +143,7 @@ class Files(Changes):
         self.assertIn("partly done, with at least 1 of 2 batches", said)
         self.assertEqual(list(self.held("/c/")), ["a"])
         self.assertIn("1 key added", self.ctl("apply /c/ conf --yes --in-batches --push now"))
-        self.paste(self.offered("To revert", said))
+        self.paste(self.offered("before the first batch", said))
         self.assertEqual(self.held("/c/"), {})
 
     def test_on_a_staged_prefix_it_proposes_and_a_reverted_source_wins(self):

@@ -27,6 +27,7 @@
 #include "client/ctl/files/file_commands.h"
 #include "client/ctl/rollouts/rollout_commands.h"
 #include "etcd/rpc.grpc.pb.h"
+#include "holdfast/policy.h"
 #include "holdfast/rollouts.grpc.pb.h"
 
 namespace holdfast::ctl {
@@ -103,6 +104,8 @@ class Application {
   std::optional<ExitCode> Attempt();
   absl::Status Compare();
   absl::Status FindRule();
+  // Empty: the plan can be carried out.
+  std::string Obstacle() const;
   // Equal for equal plans.
   std::string Fingerprint() const;
   void ShowPlan(std::ostream& to) const;
@@ -111,7 +114,7 @@ class Application {
   ExitCode Propose() const;
   std::optional<ExitCode> Commit();
   ExitCode CommitFailed(const absl::Status& status, size_t bytes) const;
-  ExitCode PartlyCommitted(std::string_view cause, size_t batches) const;
+  ExitCode PartlyCommitted(std::string_view cause) const;
   ExitCode Committed();
   std::string RevertLine() const;
   ExitCode AcceptIfAsked();
@@ -126,6 +129,7 @@ class Application {
   ChangesRemote& remote_;
 
   ApplyPlan plan_;
+  std::vector<etcdserverpb::TxnRequest> txns_;  // of the plan, unless it is proposed
   int64_t read_at_ = 0;
   std::vector<int64_t> committed_;  // the revision of each batch
   bool proposes_ = false;
@@ -146,6 +150,10 @@ absl::Status Application::Compare() {
   }
   read_at_ = static_cast<int64_t>(read->fresh.revision());
   plan_ = PlanApply(args_.prefix, read->value, source_, args_.prune);
+  txns_.clear();
+  if (!proposes_ && (args_.in_batches || plan_.differences.size() <= kAppliedKeysMax)) {
+    txns_ = TxnsOfPlan(args_.prefix, plan_, read_at_, args_.in_batches);
+  }
   return absl::OkStatus();
 }
 
@@ -181,13 +189,7 @@ std::optional<ExitCode> Application::Attempt() {
   if (plan_.differences.empty() && !follows_rollout_) {
     return Leave(args_.dry_run ? kOk : AcceptIfAsked(), "");
   }
-  if (plan_.differences.size() > kAppliedKeysMax && (!args_.in_batches || proposes_)) {
-    return Leave(
-        kRefused,
-        fmt::format(
-            "one revision can change at most {} keys; nothing was changed: {}", kAppliedKeysMax,
-            proposes_ ? "a rollout cannot be split, so apply the source in parts" : kUseBatches));
-  }
+  if (const std::string obstacle = Obstacle(); !obstacle.empty()) return Leave(kRefused, obstacle);
   if (args_.dry_run) return Leave(kOk, "dry run: nothing was changed");
   if (!args_.yes && !asks) {
     return Leave(
@@ -203,6 +205,26 @@ std::optional<ExitCode> Application::Attempt() {
     if (Fingerprint() != confirmed) return std::nullopt;
   }
   return proposes_ ? Propose() : Commit();
+}
+
+std::string Application::Obstacle() const {
+  if (txns_.empty() && plan_.differences.size() > kAppliedKeysMax) {
+    return fmt::format(
+        "one revision can change at most {} keys; nothing was changed: {}", kAppliedKeysMax,
+        proposes_ ? "a rollout cannot be split, so apply the source in parts" : kUseBatches);
+  }
+  // A mirror's guard sees each batch by itself, and could let most of a mass deletion pass.
+  const int64_t removed = plan_.tally.removed();
+  const int64_t stored = removed + plan_.tally.changed() + plan_.unchanged + plan_.left;
+  if (txns_.size() > 1 && !common_.staging.accept &&
+      static_cast<double>(removed) >
+          Policy::FailStatic().hold_if_deletes() * static_cast<double>(stored)) {
+    return fmt::format(
+        "this removes {} of {} keys, and batches would hide that from the guards of "
+        "mirrors; nothing was changed: add --accept if that is intended",
+        removed, stored);
+  }
+  return "";
 }
 
 std::string Application::Fingerprint() const {
@@ -243,6 +265,10 @@ void Application::ShowPlan(std::ostream& to) const {
     to << fmt::format("Not in the source, and removed only with --prune: {}.\n",
                       Counted(plan_.left, "key"));
   }
+  if (txns_.size() > 1) {
+    to << fmt::format("This takes {} revisions, so readers can see it partly done.\n",
+                      txns_.size());
+  }
   if (follows_rollout_) {
     to << "An earlier rollout is not committed yet, so the whole source is proposed after it.\n";
   } else if (proposes_ && !plan_.differences.empty()) {
@@ -257,6 +283,7 @@ nlohmann::json Application::Json() const {
   return {{"changed", !committed_.empty()},
           {"revision", committed_.empty() ? read_at_ : committed_.back()},
           {"batches", committed_},
+          {"partly_done", !committed_.empty() && committed_.size() < txns_.size()},
           {"tally", TallyJson(plan_.tally)},
           {"unchanged", plan_.unchanged},
           {"not_in_source", plan_.left},
@@ -285,19 +312,22 @@ ExitCode Application::Propose() const {
 }
 
 std::optional<ExitCode> Application::Commit() {
-  auto txns = TxnsOfPlan(args_.prefix, plan_, read_at_, args_.in_batches);
+  if (txns_.size() > 1) {
+    // A second run, after an interruption, no longer knows this revision.
+    io_.err << fmt::format("To return to the state before the first batch: {}\n",
+                           RollbackLine(common_, {args_.prefix}, read_at_));
+  }
   remote_.SendReason(common_.why);
   const LastWords last_words(
       "holdfastctl: interrupted; the change may have been committed: apply it again\n");
-  for (etcdserverpb::TxnRequest& txn : txns) {
+  for (etcdserverpb::TxnRequest& txn : txns_) {
     txn.set_holdfast_push(common_.staging.push);
     const auto answer = remote_.Write(&etcdserverpb::KV::Stub::Txn, txn);
     if (answer.ok() && answer->succeeded()) {
       committed_.push_back(answer->header().revision());
     } else if (!committed_.empty()) {
-      return PartlyCommitted(
-          answer.ok() ? "the prefix has changed meanwhile" : base::Message(answer.status()),
-          txns.size());
+      return PartlyCommitted(answer.ok() ? "the prefix has changed meanwhile"
+                                         : base::Message(answer.status()));
     } else if (answer.ok()) {
       return std::nullopt;
     } else {
@@ -310,11 +340,18 @@ std::optional<ExitCode> Application::Commit() {
 ExitCode Application::CommitFailed(const absl::Status& status, size_t bytes) const {
   if (absl::StrContains(status.message(), "request is too large") ||
       absl::StrContains(status.message(), "larger than")) {
-    return Leave(kRefused,
-                 fmt::format("{} has {} bytes, which is more than the members' "
-                             "--max-request-bytes; nothing was changed: raise that flag, or {}",
-                             args_.in_batches ? "the largest batch" : "the change", bytes,
-                             args_.in_batches ? "leave out the largest values" : kUseBatches));
+    const auto size_of = [](const v1::Difference& one) { return one.after().size(); };
+    const v1::Difference& largest = *std::ranges::max_element(plan_.differences, {}, size_of);
+    const std::string other_way = std::cmp_greater(size_of(largest), kApplyBatchBytesMax)
+                                      ? fmt::format(", or leave out {}, which has {} bytes",
+                                                    base::Legible(largest.key()), size_of(largest))
+                                  : args_.in_batches ? ""
+                                                     : fmt::format(", or {}", kUseBatches);
+    return Leave(
+        kRefused,
+        fmt::format("{} has {} bytes, which is more than the members' "
+                    "--max-request-bytes; nothing was changed: raise that flag{}",
+                    txns_.size() > 1 ? "the largest batch" : "the change", bytes, other_way));
   }
   io_.err << "holdfastctl: " << base::Message(status) << "\n";
   if (!absl::IsUnknown(status)) {
@@ -325,12 +362,13 @@ ExitCode Application::CommitFailed(const absl::Status& status, size_t bytes) con
   return kMaybeCommitted;
 }
 
-ExitCode Application::PartlyCommitted(std::string_view cause, size_t batches) const {
-  io_.err << fmt::format(
-      "holdfastctl: {}\nholdfastctl: the change is partly done, with at least {} of {} batches: "
-      "apply it again to finish it\n    To revert: {}\n",
-      cause, committed_.size(), batches, RollbackLine(common_, {args_.prefix}, committed_[0] - 1));
-  return kMaybeCommitted;
+ExitCode Application::PartlyCommitted(std::string_view cause) const {
+  io_.err << "holdfastctl: " << cause << "\n";
+  return Leave(kMaybeCommitted,
+               fmt::format("the change is partly done, with at least {} of {} batches: remove the "
+                           "cause, and apply it again. A rollback would also revert what others "
+                           "have written meanwhile",
+                           committed_.size(), txns_.size()));
 }
 
 std::string Application::RevertLine() const {

@@ -110,7 +110,7 @@ std::vector<etcdserverpb::TxnRequest> TxnsOfPlan(const std::string& prefix, cons
     }
   }
   const auto largest = std::ranges::max_element(txns, {}, &etcdserverpb::TxnRequest::ByteSizeLong);
-  std::rotate(txns.begin(), largest, largest + 1);
+  if (largest != txns.end()) std::rotate(txns.begin(), largest, largest + 1);
   return txns;
 }
 

@@ -33,7 +33,7 @@ ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
 // One transaction, or with `in_batches` one for each range of keys. Each fails its compare if a key
 // in its part of the prefix was written after `revision`. The largest comes first, so that nothing
 // is changed if the members find one too large.
-// REQUIRES: the plan has differences, and without `in_batches` at most kAppliedKeysMax.
+// REQUIRES: without `in_batches`, the plan has at most kAppliedKeysMax differences.
 std::vector<etcdserverpb::TxnRequest> TxnsOfPlan(const std::string& prefix, const ApplyPlan& plan,
                                                  int64_t revision, bool in_batches);
 

@@ -7,6 +7,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_replace.h"
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -84,7 +85,11 @@ absl::StatusOr<FileValues> DecodeFile(FileFormat format, std::string_view bytes)
   absl::StatusOr<FileValues> values = ParseFileText(format, *text);
   if (values.ok() || text->find(kNoBreakSpace) == std::string::npos) return values;
   const std::string spaced = absl::StrReplaceAll(*text, {{base::ToAbsl(kNoBreakSpace), " "}});
-  if (ParseFileText(format, spaced).status() == values.status()) return values;
+  const auto line_of = [](const absl::Status& flaw) {
+    return std::string(flaw.message().substr(0, flaw.message().find(':')));
+  };
+  const bool is_cause = line_of(ParseFileText(format, spaced).status()) != line_of(values.status());
+  if (!is_cause || absl::StrContains(values.status().message(), "no-break")) return values;
   return absl::InvalidArgumentError(
       fmt::format("{} (the cause is a no-break space, U+00A0: replace it by a space)",
                   base::Message(values.status())));

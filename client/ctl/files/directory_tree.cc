@@ -236,9 +236,11 @@ absl::StatusOr<TreeChanges> WriteDirectoryTree(const std::string& directory,
     if (shown.ok() && *shown == entry->second) continue;
     if (absl::Status status = write(entry->first, entry->second); !status.ok()) return status;
   }
+  if (changes.written == 0 && changes.removed.empty()) return changes;
   // This is much faster than a sync of each of many files.
   const base::OwnedFd top = OpenParent(directory, "", /*create=*/false);
-  if (syncfs(top.get()) != 0) return TreeError("sync", directory, errno);
+  if (syncfs(top.get()) != 0)
+    return TreeError("sync the files that were replaced in", directory, errno);
   return changes;
 }
 

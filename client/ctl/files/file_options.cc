@@ -46,7 +46,8 @@ void AddApply(CLI::App& app, CommandLine& line) {
   apply.add_flag("--dry-run", args.dry_run, "Only show the differences")->excludes(yes);
   apply.add_flag("--allow-empty", args.allow_empty, "Accept a source that has no keys");
   apply.add_flag("--in-batches", args.in_batches,
-                 "Commit a large change as several revisions; readers then see it partly done");
+                 "Commit at most 1 MiB and 10,000 keys in each revision; readers can then see the "
+                 "change partly done");
   apply.add_flag("--keys-only", args.keys_only, "Show which keys differ, but no values");
   apply.add_flag("--show-secrets", args.show_secrets,
                  "Do not hide password hashes and private keys");

@@ -23,17 +23,15 @@ std::string_view TextOfYaml(const yaml_char_t* text) {
 }
 
 // Text that was copied from a web page has no-break spaces where YAML needs spaces. It is often
-// still valid, with other keys than it appears to have.
-bool HasSpaceThatIsNoSyntax(std::string_view text, bool is_name) {
-  for (size_t at = text.find(kNoBreakSpace); at != std::string_view::npos;
-       at = text.find(kNoBreakSpace, at + 1)) {
-    const std::string_view after = text.substr(at + kNoBreakSpace.size());
-    if (is_name || at == 0 || text[at - 1] == ':' || text[at - 1] == '-' || text[at - 1] == ' ' ||
-        after.empty() || after.starts_with('#')) {
-      return true;
-    }
-  }
-  return false;
+// still valid, with other keys or values than it appears to have.
+bool HasSpaceThatIsNoSyntax(std::string_view text) {
+  const auto has = [text](std::string_view before, std::string_view after) {
+    return text.find(fmt::format("{}{}{}", before, kNoBreakSpace, after)) != std::string_view::npos;
+  };
+  if (text.find(kNoBreakSpace) == std::string_view::npos) return false;
+  return text.starts_with(kNoBreakSpace) || text.ends_with(kNoBreakSpace) ||
+         text.starts_with(fmt::format("-{}", kNoBreakSpace)) || has(":", "") || has("", "#") ||
+         has(" ", "");
 }
 
 // By events, because only then can a file be refused before all of it is parsed.
@@ -105,8 +103,10 @@ class YamlTreeReader {
     // Such as what follows a last "---".
     if (plain && text.empty() && open_anchors_.empty()) return absl::OkStatus();
     if (absl::Status status = CheckStart(tag); !status.ok()) return status;
-    if (plain && HasSpaceThatIsNoSyntax(text, tree_.expects_name())) {
-      return FlawInLine(line_, "an unquoted text has a character that only looks like a space");
+    if (plain && HasSpaceThatIsNoSyntax(text)) {
+      return FlawInLine(line_,
+                        "a no-break space (U+00A0) is no space to YAML: replace it by one, or "
+                        "quote the text to keep it");
     }
     if (tree_.expects_name()) {
       const bool merges = plain && text == "<<";
