@@ -895,7 +895,7 @@ void Declare(CLI::App& app, Options& o) {
   AddStages(app, o);
   AddModel(app, o);
   for (const char* name : {"compare", "scale", "compaction", "go-client", "tls", "idle", "auth",
-                           "write-path", "changes", "agent"}) {
+                           "write-path", "changes", "agent", "lease", "mirror"}) {
     app.get_subcommand(name)->add_flag(
         "--goals", o.goals, "also show the project's performance goals, and whether each is met");
   }

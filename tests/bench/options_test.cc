@@ -197,7 +197,7 @@ TEST(CommandLineTest, CompareMeasuresTheGoalsUnlessWorkloadsAreNamed) {
 
 TEST(CommandLineTest, EveryCommandWithGoalsShowsThemOnRequest) {
   for (const std::string command : {"compare", "scale", "compaction", "go-client", "tls", "idle",
-                                    "auth", "write-path", "changes", "agent"}) {
+                                    "auth", "write-path", "changes", "agent", "lease", "mirror"}) {
     EXPECT_FALSE(Parse(command).options.goals) << command;
     const ParseResult result = Parse(command + " --goals");
     EXPECT_TRUE(result.run) << result.text;
