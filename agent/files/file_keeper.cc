@@ -110,6 +110,8 @@ void FileKeeper::Run() {
     if (!problem.empty() && problem != problem_) {
       LOG_WARN("files of {}: {}", base::Legible(prefix_), problem);
     }
+    if (problem.empty() && !problem_.empty())
+      LOG_INFO("files of {}: up to date again", base::Legible(prefix_));
     if (problem.empty()) pause = kRetryPauseMin;
     problem_ = problem;
     working_ = false;

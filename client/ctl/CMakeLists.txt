@@ -52,7 +52,7 @@ add_library(holdfast_ctl STATIC
   files/env_file.cc
   files/export_command.cc
   files/file_options.cc
-  files/json_source.cc
+  files/json_source.cc files/lookalikes.cc
   files/source_tree.cc
   files/toml_source.cc
   files/yaml_source.cc

@@ -104,6 +104,8 @@ class Files(Changes):
         for size in (1700 << 10, 8 << 20):
             self.tree("conf", {"large": b"x" * size})
             self.assertIn("--max-request-bytes", self.ctl("apply /c/ conf --yes", REFUSED))
+        self.tree("few", {"a": b"1"})
+        self.assertIn("unless you add --accept", self.ctl("apply /c/ few --prune --dry-run --keys-only"))
         self.ctl(f"undo {start + 1} /c/ --yes")
         self.assertEqual(self.held("/c/"), {})
 
@@ -124,7 +126,7 @@ class Files(Changes):
         self.assertEqual(self.held("/c/"), {f"k{i}": b"%d" % i for i in range(25_000)} | {"old": b"1"})
         self.write("few.env", b"old=1")
         prune = "apply /c/ few.env --prune --yes --in-batches"
-        self.assertIn("removes 25000 of 25001 keys", self.ctl(prune, REFUSED))
+        self.assertIn("would hide this mass deletion", self.ctl(prune, REFUSED))
         self.paste(self.offered("To revert", said))
         self.assertEqual(self.held("/c/"), {"old": b"1"})
         self.ctl("apply /c/ many.env --yes --in-batches")
@@ -143,7 +145,7 @@ class Files(Changes):
         self.assertIn("partly done, with at least 1 of 2 batches", said)
         self.assertEqual(list(self.held("/c/")), ["a"])
         self.assertIn("1 key added", self.ctl("apply /c/ conf --yes --in-batches --push now"))
-        self.paste(self.offered("before the first batch", said))
+        self.paste(self.offered("its own batches", said))
         self.assertEqual(self.held("/c/"), {})
 
     def test_on_a_staged_prefix_it_proposes_and_a_reverted_source_wins(self):

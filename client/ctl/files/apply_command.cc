@@ -104,6 +104,8 @@ class Application {
   std::optional<ExitCode> Attempt();
   absl::Status Compare();
   absl::Status FindRule();
+  // Whether mirrors with the default guards would reject the plan as a mass deletion.
+  bool NeedsAcceptance() const;
   // Empty: the plan can be carried out.
   std::string Obstacle() const;
   // Equal for equal plans.
@@ -207,6 +209,14 @@ std::optional<ExitCode> Application::Attempt() {
   return proposes_ ? Propose() : Commit();
 }
 
+bool Application::NeedsAcceptance() const {
+  const int64_t removed = plan_.tally.removed();
+  const int64_t stored = removed + plan_.tally.changed() + plan_.unchanged + plan_.left;
+  return !common_.staging.accept && std::cmp_greater_equal(stored, Policy::kDeleteGuardFloor) &&
+         static_cast<double>(removed) >
+             Policy::FailStatic().hold_if_deletes() * static_cast<double>(stored);
+}
+
 std::string Application::Obstacle() const {
   if (txns_.empty() && plan_.differences.size() > kAppliedKeysMax) {
     return fmt::format(
@@ -214,15 +224,9 @@ std::string Application::Obstacle() const {
         proposes_ ? "a rollout cannot be split, so apply the source in parts" : kUseBatches);
   }
   // A mirror's guard sees each batch by itself, and could let most of a mass deletion pass.
-  const int64_t removed = plan_.tally.removed();
-  const int64_t stored = removed + plan_.tally.changed() + plan_.unchanged + plan_.left;
-  if (txns_.size() > 1 && !common_.staging.accept &&
-      static_cast<double>(removed) >
-          Policy::FailStatic().hold_if_deletes() * static_cast<double>(stored)) {
-    return fmt::format(
-        "this removes {} of {} keys, and batches would hide that from the guards of "
-        "mirrors; nothing was changed: add --accept if that is intended",
-        removed, stored);
+  if (txns_.size() > 1 && NeedsAcceptance()) {
+    return "batches would hide this mass deletion from the guards of mirrors; nothing was changed: "
+           "add --accept if it is intended";
   }
   return "";
 }
@@ -265,6 +269,8 @@ void Application::ShowPlan(std::ostream& to) const {
     to << fmt::format("Not in the source, and removed only with --prune: {}.\n",
                       Counted(plan_.left, "key"));
   }
+  if (NeedsAcceptance())
+    to << "Mirrors may reject the removal of so many keys, unless you add --accept.\n";
   if (txns_.size() > 1) {
     to << fmt::format("This takes {} revisions, so readers can see it partly done.\n",
                       txns_.size());
@@ -313,13 +319,15 @@ ExitCode Application::Propose() const {
 
 std::optional<ExitCode> Application::Commit() {
   if (txns_.size() > 1) {
-    // A second run, after an interruption, no longer knows this revision.
-    io_.err << fmt::format("To return to the state before the first batch: {}\n",
-                           RollbackLine(common_, {args_.prefix}, read_at_));
+    io_.err << fmt::format(
+        "Keep this command in case of an interruption, because a second run can "
+        "only revert its own batches: {}\n",
+        RollbackLine(common_, {args_.prefix}, read_at_));
   }
   remote_.SendReason(common_.why);
   const LastWords last_words(
-      "holdfastctl: interrupted; the change may have been committed: apply it again\n");
+      fmt::format("holdfastctl: interrupted; the change may {}: apply it again\n",
+                  txns_.size() > 1 ? "be partly done" : "have been committed"));
   for (etcdserverpb::TxnRequest& txn : txns_) {
     txn.set_holdfast_push(common_.staging.push);
     const auto answer = remote_.Write(&etcdserverpb::KV::Stub::Txn, txn);

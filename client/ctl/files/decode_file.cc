@@ -8,11 +8,13 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
-#include "absl/strings/str_replace.h"
+#include "absl/strings/numbers.h"
+#include "absl/strings/strip.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/files/env_file.h"
 #include "client/ctl/files/formats.h"
+#include "client/ctl/files/lookalikes.h"
 #include "client/ctl/files/source_tree.h"
 
 namespace holdfast::ctl {
@@ -67,6 +69,27 @@ absl::StatusOr<FileValues> ParseFileText(FileFormat format, std::string_view tex
   return FlattenTree(**root);
 }
 
+// Of FlawInLine; 0: it has none.
+size_t LineOfFlaw(const absl::Status& flaw) {
+  const absl::string_view start = flaw.message().substr(0, flaw.message().find(':'));
+  size_t line = 0;
+  return absl::SimpleAtoi(absl::StripPrefix(start, "line "), &line) ? line : 0;
+}
+
+// A parser's message does not help with a line that looks right.
+absl::Status WithItsCause(const absl::Status& flaw, FileFormat format, std::string_view text) {
+  const size_t line = LineOfFlaw(flaw);
+  std::string_view rest = text;
+  for (size_t n = 1; n < line; ++n) rest.remove_prefix(rest.find('\n') + 1);
+  const std::string_view name = NameOfLookalike(rest.substr(0, rest.find('\n')));
+  if (line == 0 || name.empty() || absl::StrContains(flaw.message(), "(U+") ||
+      LineOfFlaw(ParseFileText(format, WithoutLookalikes(text)).status()) == line) {
+    return flaw;
+  }
+  return absl::InvalidArgumentError(
+      fmt::format("{}; the line has {}: retype it", base::Message(flaw), name));
+}
+
 }  // namespace
 
 std::optional<FileFormat> FormatOfName(std::string_view path) {
@@ -83,16 +106,8 @@ absl::StatusOr<FileValues> DecodeFile(FileFormat format, std::string_view bytes)
   if (!text.ok()) return text.status();
   if (absl::Status status = CheckLinesAreUtf8(*text); !status.ok()) return status;
   absl::StatusOr<FileValues> values = ParseFileText(format, *text);
-  if (values.ok() || text->find(kNoBreakSpace) == std::string::npos) return values;
-  const std::string spaced = absl::StrReplaceAll(*text, {{base::ToAbsl(kNoBreakSpace), " "}});
-  const auto line_of = [](const absl::Status& flaw) {
-    return std::string(flaw.message().substr(0, flaw.message().find(':')));
-  };
-  const bool is_cause = line_of(ParseFileText(format, spaced).status()) != line_of(values.status());
-  if (!is_cause || absl::StrContains(values.status().message(), "no-break")) return values;
-  return absl::InvalidArgumentError(
-      fmt::format("{} (the cause is a no-break space, U+00A0: replace it by a space)",
-                  base::Message(values.status())));
+  if (!values.ok()) return WithItsCause(values.status(), format, *text);
+  return values;
 }
 
 }  // namespace holdfast::ctl

@@ -135,9 +135,9 @@ absl::StatusOr<std::string> EncodeFile(FileFormat format, const FileValues& valu
   std::string out;
   for (const auto& [key, value] : values) {
     if (const std::string_view why = WhyNotInFormat(format, key, value); !why.empty()) {
-      return absl::InvalidArgumentError(
-          fmt::format("this format cannot hold '{}', because {}: export to a directory instead",
-                      base::Legible(key), why));
+      return absl::InvalidArgumentError(fmt::format(
+          "this format cannot hold '{}', because {}: use --format consul, or a directory",
+          base::Legible(key), why));
     }
     if (format == FileFormat::kEnv) out += EnvLine(key, value);
   }
@@ -149,7 +149,7 @@ absl::StatusOr<std::string> EncodeFile(FileFormat format, const FileValues& valu
   const absl::StatusOr<FileValues> again = DecodeFile(format, out);
   if (again.ok() && *again == values) return out;
   return absl::InvalidArgumentError(
-      fmt::format("the file could not be applied again ({}): export to a directory instead",
+      fmt::format("the file could not be applied again ({}): use --format consul, or a directory",
                   again.ok() ? "it would give other keys" : base::Message(again.status())));
 }
 

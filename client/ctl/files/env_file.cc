@@ -9,6 +9,7 @@
 #include "absl/strings/str_replace.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/ctl/files/lookalikes.h"
 #include "client/ctl/files/source_tree.h"
 
 namespace holdfast::ctl {
@@ -46,7 +47,8 @@ class EnvReader {
     if (base::Trim(RestOfLine()).find('\r') != std::string_view::npos) {
       return FlawInLine(line, "a line ends with a bare carriage return: save it with LF or CR LF");
     }
-    if (rest_.starts_with("export ") || rest_.starts_with("export\t")) {
+    const bool exported = rest_.starts_with("export ") || rest_.starts_with("export\t");
+    if (exported) {
       const std::string_view after = base::Trim(RestOfLine().substr(6));
       if (!after.starts_with('=')) Take(6);
       SkipBlanks();
@@ -60,21 +62,27 @@ class EnvReader {
       return FlawInLine(line, "write NAME=VALUE, with letters, digits and _./- in the name");
     }
     Take(1);
-    absl::StatusOr<std::string> value = ReadValue();
+    absl::StatusOr<std::string> value = ReadValue(exported);
     if (!value.ok()) return FlawInLine(line, base::Message(value.status()));
     tree_.Name(std::string(name), line);
     return tree_.AddScalar(SourceNode::Kind::kString, *std::move(value), line);
   }
 
-  absl::StatusOr<std::string> ReadValue() {
+  absl::StatusOr<std::string> ReadValue(bool exported) {
     const std::string_view all = RestOfLine();
     SkipBlanks();
     if (!rest_.starts_with('"') && !rest_.starts_with('\'')) {
-      if (rest_.starts_with("\u201C") || rest_.starts_with("\u2018")) {
-        return absl::InvalidArgumentError("the value begins with a typographic quote: use \" or '");
+      const std::string_view value =
+          base::Trim(all.substr(0, std::min(all.find(" #"), all.find("\t#"))));
+      if (absl::Status status = CheckUnquotedText(value, /*is_yaml=*/false); !status.ok())
+        return status;
+      if (exported && value.find('=', value.find_first_of(" \t")) != std::string_view::npos) {
+        return absl::InvalidArgumentError("write one NAME=VALUE in each line, or quote the value");
       }
-      return std::string(base::Trim(all.substr(0, std::min(all.find(" #"), all.find("\t#")))));
+      return std::string(value);
     }
+    const bool is_windows_path = rest_.size() > 4 && absl::ascii_isupper(rest_[1]) &&
+                                 rest_.substr(2, 2) == ":\\" && rest_[4] != '\\';
     const char quote = Take(1).front();
     std::string value;
     while (!rest_.empty() && rest_.front() != quote) {
@@ -82,6 +90,11 @@ class EnvReader {
       constexpr std::string_view kMeanings = "\n\r\t\"\\$`";
       const bool escapes = quote == '"' && rest_.size() > 1 && rest_.front() == '\\';
       const size_t letter = escapes ? kLetters.find(rest_[1]) : std::string_view::npos;
+      if (is_windows_path && letter < kLetters.find('"')) {
+        return absl::InvalidArgumentError(fmt::format(
+            "in double quotes, \\{} is a control character: put a Windows path in single quotes",
+            rest_[1]));
+      }
       value += letter != std::string_view::npos ? kMeanings[letter] : rest_.front();
       Take(letter != std::string_view::npos ? 2 : 1);
     }

@@ -12,8 +12,6 @@
 
 namespace holdfast::ctl {
 
-inline constexpr std::string_view kNoBreakSpace = "\u00a0";
-
 // InvalidArgument.
 absl::Status FlawInLine(size_t line, std::string_view what);
 

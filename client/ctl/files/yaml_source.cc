@@ -13,6 +13,8 @@
 #include "absl/cleanup/cleanup.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_replace.h"
+#include "base/strings.h"
+#include "client/ctl/files/lookalikes.h"
 #include "client/ctl/files/source_tree.h"
 
 namespace holdfast::ctl {
@@ -20,18 +22,6 @@ namespace {
 
 std::string_view TextOfYaml(const yaml_char_t* text) {
   return text != nullptr ? reinterpret_cast<const char*>(text) : "";
-}
-
-// Text that was copied from a web page has no-break spaces where YAML needs spaces. It is often
-// still valid, with other keys or values than it appears to have.
-bool HasSpaceThatIsNoSyntax(std::string_view text) {
-  const auto has = [text](std::string_view before, std::string_view after) {
-    return text.find(fmt::format("{}{}{}", before, kNoBreakSpace, after)) != std::string_view::npos;
-  };
-  if (text.find(kNoBreakSpace) == std::string_view::npos) return false;
-  return text.starts_with(kNoBreakSpace) || text.ends_with(kNoBreakSpace) ||
-         text.starts_with(fmt::format("-{}", kNoBreakSpace)) || has(":", "") || has("", "#") ||
-         has(" ", "");
 }
 
 // By events, because only then can a file be refused before all of it is parsed.
@@ -103,10 +93,9 @@ class YamlTreeReader {
     // Such as what follows a last "---".
     if (plain && text.empty() && open_anchors_.empty()) return absl::OkStatus();
     if (absl::Status status = CheckStart(tag); !status.ok()) return status;
-    if (plain && HasSpaceThatIsNoSyntax(text)) {
-      return FlawInLine(line_,
-                        "a no-break space (U+00A0) is no space to YAML: replace it by one, or "
-                        "quote the text to keep it");
+    if (const absl::Status status = CheckUnquotedText(plain ? text : "", /*is_yaml=*/true);
+        !status.ok()) {
+      return FlawInLine(line_, base::Message(status));
     }
     if (tree_.expects_name()) {
       const bool merges = plain && text == "<<";
