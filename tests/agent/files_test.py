@@ -126,6 +126,7 @@ class Files(AgentTest):
         self.assertEqual(os.listdir(self.folder / "elsewhere"), [])
         (self.out / "new").unlink()
         self.await_reloads("12")
+        agent.says("up to date again")
 
     def test_after_a_reboot_in_an_outage_the_files_are_there(self):
         agent = self.keeper()

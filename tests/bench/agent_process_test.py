@@ -6,6 +6,7 @@ agent_process_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd,
 
 import json
 import os
+import shutil
 import sys
 import unittest
 from unittest import mock
@@ -14,17 +15,20 @@ from auth_process_test import SEED, BenchTest, bench
 
 BRIEFLY = "agent --slices 2 --slice 10ms --rate 100 --warmup 0s --duration 300ms --copy-bytes 280K"
 GETS = ["serializable get", "linearizable get", "linearizable, amid puts", "linearizable, behind a put"]
+# Only the setup with apt installs it.
+NGINX = bool(shutil.which("nginx") or shutil.which("/usr/sbin/nginx"))
 PUTS = ["put outside the prefix", "put inside the prefix"]
 
 
 class Suite(BenchTest):
     def test_every_part_tells_its_figures_and_goals(self):
-        report = self.report(bench(f"{BRIEFLY} --runs 2 --watches 7,1000 --http-rate 200 --files 3", self.folder))
+        parts = "--files 3" if NGINX else "--parts calls,memory,watches,http"
+        report = self.report(bench(f"{BRIEFLY} --runs 2 --watches 7,1000 --http-rate 200 {parts}", self.folder))
         self.assertEqual([(goal["metric"], goal["goal"]["at_most"]) for goal in report["goals"]],
                          [("ratio", 0.6), ("ratio", 1.7), ("ratio", 1.7), ("added", 0.2),
                           ("agent_store_watches", 1), ("agent_store_watches", 1),
                           ("rss", 20), ("anon", 20), ("rss_less_data", 20), ("anon_less_data", 20),
-                          ("agent_p99", 1), ("served_max", 1000)])
+                          ("agent_p99", 1)] + [("served_max", 1000)] * NGINX)
         self.assertNotIn("not measured", [goal["verdict"] for goal in report["goals"]])
         turns = report["sides"]["holdfast"]["runs"]
         self.assertEqual(len(turns), 2)
@@ -43,9 +47,10 @@ class Suite(BenchTest):
                 self.assertEqual((watches["agent_store_watches"], watches["member_store_watches"]), (1, count))
                 for way in ("agent", "member"):
                     self.assertEqual(watches[f"{way}_events"], count * watches[f"{way}_puts"])
-            nginx = tables["nginx, 3 files"]
-            self.assertTrue(0 < nginx["on_disk"] < nginx["served"] <= nginx["served_max"])
-            self.assertGreater(nginx["by_hand"], 0)
+            if NGINX:
+                nginx = tables["nginx, 3 files"]
+                self.assertTrue(0 < nginx["on_disk"] < nginx["served"] <= nginx["served_max"])
+                self.assertGreater(nginx["by_hand"], 0)
             for title, keys in (("memory, one key", 1), ("memory, a large copy", 1024)):
                 self.assertEqual(tables[title]["keys"], keys)
                 self.assertTrue(0 < tables[title]["anon"] < tables[title]["rss"])

@@ -4,6 +4,7 @@
 files_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 """
 
+import json
 import os
 import random
 
@@ -144,6 +145,10 @@ class Files(Changes):
         said = self.ctl("apply /c/ conf --yes --in-batches", MAYBE_COMMITTED)
         self.assertIn("partly done, with at least 1 of 2 batches", said)
         self.assertEqual(list(self.held("/c/")), ["a"])
+        self.tree("conf", {"a": b"y" * (1 << 20)})
+        again = self.ctl("apply /c/ conf --yes --in-batches --keys-only -w json", MAYBE_COMMITTED)
+        told = json.loads(again[again.index("{"):again.rindex("}") + 1])
+        self.assertEqual((told["partly_done"], told["batches"]), (True, [self.revision()]))
         self.assertIn("1 key added", self.ctl("apply /c/ conf --yes --in-batches --push now"))
         self.paste(self.offered("its own batches", said))
         self.assertEqual(self.held("/c/"), {})
