@@ -7,6 +7,13 @@
 #include "client/config/tls_files.h"
 
 namespace holdfast::internal {
+namespace {
+
+bool HasFailed(grpc::Channel& channel) {
+  return channel.GetState(/*try_to_connect=*/false) == GRPC_CHANNEL_TRANSIENT_FAILURE;
+}
+
+}  // namespace
 
 bool Redial::OnUnreachable(size_t endpoint, absl::Duration now) {
   if (out_since_[endpoint].has_value()) return false;
@@ -37,21 +44,30 @@ Connections::Connections(std::vector<Endpoint> endpoints, std::shared_ptr<const 
   }
 }
 
-// gRPC keeps a connection that is to be tried again until that time has come, minutes after its
-// channel has gone, and lives on for it (client/call/grpc_use.h). This ends the wait.
 Connections::~Connections() {
   const absl::MutexLock lock(&mutex_);
-  for (const Slot& slot : slots_) {
-    grpc::experimental::ChannelResetConnectionBackoff(slot.channel.get());
-  }
+  for (Slot& slot : slots_) DropChannel(slot.channel);
 }
 
 Connections::Slot Connections::NewSlot(size_t endpoint, bool patient) const {
   const Endpoint& to = endpoints_[endpoint];
   Slot slot{.channel = nullptr, .patient = patient};
   if (to.tls != nullptr) slot.made_with = to.tls->Read().material;
-  slot.channel = MakeChannel(to, patient ? Dialing::kOnce : Dialing::kLessAndLess);
+  slot.channel = MakeChannel(to, patient ? Dialing::kPatiently : Dialing::kLessAndLess);
   return slot;
+}
+
+void Connections::Renew(size_t endpoint, bool patient) {
+  DropChannel(slots_[endpoint].channel);
+  slots_[endpoint] = NewSlot(endpoint, patient);
+}
+
+void Connections::Rest(size_t endpoint) {
+  Slot unused = NewSlot(endpoint, /*patient=*/false);
+  unused.resting = true;
+  unused.made_with = slots_[endpoint].made_with;  // Newer TLS files have not been tried yet.
+  unused.cause = std::move(slots_[endpoint].cause);
+  slots_[endpoint] = std::move(unused);
 }
 
 void Connections::TakeNewFiles(size_t endpoint) {
@@ -65,14 +81,12 @@ void Connections::TakeNewFiles(size_t endpoint) {
   }
   const TlsFiles::State files = endpoints_[endpoint].tls->Read();
   const absl::MutexLock lock(&mutex_);
-  Slot& slot = slots_[endpoint];
-  if (files.material == slot.made_with) return;
-  grpc::experimental::ChannelResetConnectionBackoff(slot.channel.get());  // as in the destructor
-  slot = NewSlot(endpoint, /*patient=*/false);
+  if (files.material != slots_[endpoint].made_with) Renew(endpoint, /*patient=*/false);
 }
 
 // gRPC gives an attempt as long as it would wait before the next one: minutes, late in an outage.
 bool Connections::Rests(Slot& slot, absl::Duration now) {
+  if (slot.resting) return true;
   const grpc_connectivity_state state = slot.channel->GetState(/*try_to_connect=*/false);
   if (state != GRPC_CHANNEL_CONNECTING) {
     slot.connecting_since.reset();
@@ -90,9 +104,16 @@ std::shared_ptr<grpc::Channel> Connections::ForTry(size_t endpoint) {
   const absl::Duration now = Now();
   const std::optional<absl::Duration> out = redial_.OutFor(endpoint, now);
   if (!out.has_value() || *out < Redial::kOwnFor || !Rests(slot, now)) return slot.channel;
-  if (!redial_.Take(endpoint, now)) return nullptr;
+  if (!redial_.Take(endpoint, now)) {
+    // The channel failed when no call was waiting, and gRPC has been retrying it since then.
+    if (slot.patient && HasFailed(*slot.channel)) {
+      DropChannel(slot.channel);
+      Rest(endpoint);
+    }
+    return nullptr;
+  }
   // A fresh one connects at once; calls on the old one keep it.
-  slot = NewSlot(endpoint, /*patient=*/true);
+  Renew(endpoint, /*patient=*/true);
   ++redials_;
   return slot.channel;
 }
@@ -101,24 +122,25 @@ void Connections::OnTry(size_t endpoint, bool reached) {
   absl::MutexLock lock(&mutex_);
   if (reached) return redial_.OnReached(endpoint);
   Slot& slot = slots_[endpoint];
-  if (!redial_.OnUnreachable(endpoint, Now()) || !slot.patient) return;
-  // A new outage of what the last one had made patient: it may be short.
-  slot = NewSlot(endpoint, /*patient=*/false);
+  if (redial_.OnUnreachable(endpoint, Now())) {
+    slot.resting = false;
+    // A new outage of what the last one had made patient: it may be short.
+    if (slot.patient) Renew(endpoint, /*patient=*/false);
+  } else if (slot.patient && HasFailed(*slot.channel)) {
+    // The attempt has just failed, so gRPC's wait is short. DropChannel would connect once more.
+    Rest(endpoint);
+  }
 }
 
 void Connections::OnResponds(size_t endpoint) {
   const absl::MutexLock lock(&mutex_);
   redial_.OnReached(endpoint);
-  Slot& slot = slots_[endpoint];
-  if (slot.channel->GetState(/*try_to_connect=*/false) != GRPC_CHANNEL_TRANSIENT_FAILURE) return;
-  DropChannel(slot.channel);
-  slot = NewSlot(endpoint, /*patient=*/false);
+  if (HasFailed(*slots_[endpoint].channel)) Renew(endpoint, /*patient=*/false);
 }
 
 void Connections::Replace(size_t endpoint) {
   const absl::MutexLock lock(&mutex_);
-  DropChannel(slots_[endpoint].channel);
-  slots_[endpoint] = NewSlot(endpoint, /*patient=*/false);
+  Renew(endpoint, /*patient=*/false);
 }
 
 void Connections::SetCause(size_t endpoint, std::string cause) {

@@ -4,10 +4,11 @@
 // more seldom. That is right for a short outage and too slow to notice the end of a long one, for a
 // call on a connection that rests fails at once and hastens nothing. So while calls come, this
 // client dials for them beside gRPC, one endpoint at a time, and never sooner than a tenth of how
-// long that endpoint has been out (between Redial::kMin and kMax). What was dialed so does not go
-// on by itself; until the next dial a call to that endpoint fails at once. Whence:
+// long that endpoint has been out (between Redial::kMin and kMax). Such a channel is dropped when
+// it fails; until the next dial a call to that endpoint fails at once. Whence:
 //   - an outage's end is noticed within a tenth of its length and 10 s, while there are calls;
-//   - in a long outage a client connects at most once in 10 s, with calls or without.
+//   - in a long outage a client connects about once in 10 s, with calls or without. If the last
+//     call leaves before its attempt fails, gRPC repeats that attempt less and less often.
 // A channel keeps the TLS files that it was made with. One that has no connection is replaced when
 // they have changed; one that has, stays.
 // Threads: all methods from any thread.
@@ -86,7 +87,8 @@ class Connections {
  private:
   struct Slot {
     std::shared_ptr<grpc::Channel> channel;
-    bool patient = false;  // does not dial again by itself
+    bool patient = false;  // Made for one attempt in a long outage.
+    bool resting = false;  // Idle in place of a failed patient channel, until the outage ends.
     // Since when it was always found connecting.
     std::optional<absl::Duration> connecting_since = std::nullopt;
     std::shared_ptr<const TlsMaterial> made_with = nullptr;  // or with newer ones
@@ -96,6 +98,10 @@ class Connections {
 
   absl::Duration Now() const { return absl::Nanoseconds(clock_->Sample().boot_ns); }
   Slot NewSlot(size_t endpoint, bool patient) const;
+  // Replaces the endpoint's channel, and leaves no timer of the old one behind.
+  void Renew(size_t endpoint, bool patient) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Replaces a patient channel that has failed, so that gRPC does not try it again.
+  void Rest(size_t endpoint) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void TakeNewFiles(size_t endpoint) ABSL_LOCKS_EXCLUDED(mutex_);
   // Whether a call would find no connection there, soon or at once.
   bool Rests(Slot& slot, absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);

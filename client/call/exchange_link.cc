@@ -37,7 +37,7 @@ bool IsRefusal(grpc::StatusCode code) {
 class ExchangeLink::Stream {
  public:
   Stream(ExchangeLink* link, const std::shared_ptr<grpc::Channel>& channel)
-      : link_(link), stub_(channel) {}
+      : link_(link), channel_(channel), stub_(channel) {}
 
   void Start(std::shared_ptr<Stream> self, const AuthToken& token) {
     AddToken(token, context_);
@@ -58,6 +58,7 @@ class ExchangeLink::Stream {
   // A connection has taken the stream. On the loop's thread.
   bool connected() const { return connected_; }
   void Cancel() { context_.TryCancel(); }
+  const std::shared_ptr<grpc::Channel>& channel() const { return channel_; }
 
  private:
   class Step : public Event {
@@ -111,6 +112,7 @@ class ExchangeLink::Stream {
   }
 
   ExchangeLink* const link_;
+  const std::shared_ptr<grpc::Channel> channel_;
   grpc::GenericStub stub_;
   grpc::ClientContext context_;
   std::unique_ptr<grpc::GenericClientAsyncReaderWriter> call_;
@@ -151,7 +153,8 @@ TryHandle ExchangeLink::Start(const std::shared_ptr<grpc::Channel>& channel, Rpc
     const Steady::time_point now = Steady::now();
     if (request.token != token_) unary = !TakeToken(request.token);
     if (state_ == State::kNone && unary_until_.has_value()) {
-      const bool same = channel == channel_ && channel->GetState(false) == GRPC_CHANNEL_READY;
+      const bool same =
+          channel == channel_.lock() && channel->GetState(false) == GRPC_CHANNEL_READY;
       if (same && now < *unary_until_) {
         unary = true;
       } else {
@@ -191,13 +194,13 @@ TryHandle ExchangeLink::Start(const std::shared_ptr<grpc::Channel>& channel, Rpc
         tries_.Find(id)->bytes = bytes;
         held_bytes_ += bytes;
         held_.push_back({id, std::move(request)});
-        if (state_ == State::kNone || channel != channel_) OpenStream(channel);
+        if (state_ == State::kNone || channel != channel_.lock()) OpenStream(channel);
       }
     }
   }
   if (stream != nullptr) stream->Write(std::move(message));
   if (unary && id != 0) {
-    StartUnary(id, std::move(request));
+    StartUnary(channel, id, std::move(request));
   } else if (unary) {
     return TryHandle(Rpc::Start(
         &loop_, channel, std::move(request),
@@ -254,18 +257,15 @@ void ExchangeLink::Enqueue(uint64_t id, const RpcRequest& request) {
 }
 
 // Beside the stream. The slot stays, so that Cancel() finds it.
-void ExchangeLink::StartUnary(uint64_t id, RpcRequest request) {
-  std::shared_ptr<grpc::Channel> channel;
-  {
-    absl::MutexLock lock(&mutex_);
-    TryTable::Entry* const entry = tries_.Find(id);
-    if (entry == nullptr) return;  // cancelled meanwhile
-    request.timeout = absl::FromChrono(entry->deadline - Steady::now());
-    channel = channel_;
-    // Under the lock, which the reply's handler takes: the handle is there before it is erased.
-    unary_[id] = Rpc::Start(&loop_, channel, std::move(request),
-                            [this, id](RpcReply reply) { OnUnary(id, std::move(reply)); });
-  }
+void ExchangeLink::StartUnary(const std::shared_ptr<grpc::Channel>& channel, uint64_t id,
+                              RpcRequest request) {
+  absl::MutexLock lock(&mutex_);
+  TryTable::Entry* const entry = tries_.Find(id);
+  if (entry == nullptr) return;  // cancelled meanwhile
+  request.timeout = absl::FromChrono(entry->deadline - Steady::now());
+  // Under the lock, which the reply's handler takes: the handle is there before it is erased.
+  unary_[id] = Rpc::Start(&loop_, channel, std::move(request),
+                          [this, id](RpcReply reply) { OnUnary(id, std::move(reply)); });
 }
 
 void ExchangeLink::OnUnary(uint64_t id, RpcReply reply) {
@@ -358,7 +358,7 @@ void ExchangeLink::OnMessage(Stream* stream, const grpc::ByteBuffer& bytes) {
       if (whole != nullptr) take(whole);
     }
   }
-  for (Held& one : unary) StartUnary(one.id, std::move(one.request));
+  for (Held& one : unary) StartUnary(stream->channel(), one.id, std::move(one.request));
   Send();
   RpcReply reply;
   for (size_t i = 0; i < ended.size(); ++i) {
@@ -439,7 +439,7 @@ void ExchangeLink::OnEnd(Stream* stream, const grpc::Status& status) {
       for (const uint64_t id : tries_.Ids(where)) ended.push_back(TakeEnded(id));
     }
   }
-  for (Held& one : unary) StartUnary(one.id, std::move(one.request));
+  for (Held& one : unary) StartUnary(stream->channel(), one.id, std::move(one.request));
   std::string said = status.error_message();
   if (said.empty()) said = "the batch stream closed";
   // Said of the stream, these words are no proof that a request in it had no effect.

@@ -139,7 +139,7 @@ class ExchangeLink : private Deferred {
   // Whether a try that waits may be put into the queue, or has to go on as a call of its own.
   bool Fits(const RpcRequest& request, uint64_t id) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Enqueue(uint64_t id, const RpcRequest& request) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void StartUnary(uint64_t id, RpcRequest request);
+  void StartUnary(const std::shared_ptr<grpc::Channel>& channel, uint64_t id, RpcRequest request);
   void OnUnary(uint64_t id, RpcReply reply);
   void OnOpened(const v1::ExchangeLimits& limits, std::vector<Held>* unary)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -163,7 +163,8 @@ class ExchangeLink : private Deferred {
   absl::CondVar gone_;
   State state_ ABSL_GUARDED_BY(mutex_) = State::kNone;
   std::shared_ptr<Stream> stream_ ABSL_GUARDED_BY(mutex_);  // null: kNone
-  std::shared_ptr<grpc::Channel> channel_ ABSL_GUARDED_BY(mutex_);
+  // The last stream's. It is not kept alive here, because gRPC would go on connecting it.
+  std::weak_ptr<grpc::Channel> channel_ ABSL_GUARDED_BY(mutex_);
   AuthToken token_ ABSL_GUARDED_BY(mutex_);
   int streams_alive_ ABSL_GUARDED_BY(mutex_) = 0;
   // Unary only, until then or a reconnect.

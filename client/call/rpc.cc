@@ -36,6 +36,11 @@ constexpr int kReconnectMaxMs = 3000;
 // more. Who keeps a connection through long outages wants it rarer, and dials himself when there
 // are calls (connections.h).
 constexpr int kReconnectSeldomMs = 120'000;
+// An attempt in a long outage may take two minutes. The back-off after it is long enough to drop
+// the channel before it connects again, and no longer, because its timer keeps gRPC alive
+// (grpc_use.h).
+constexpr int kPatientConnectTimeoutMs = 120'000;
+constexpr int kPatientReconnectFirstMs = 1000;
 // etcd's servers take offence at pings more often than every 5 s.
 constexpr int kKeepaliveTimeMs = 10'000;
 constexpr int kKeepaliveTimeoutMs = 3000;
@@ -108,11 +113,12 @@ std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint, Dialing dia
   // this process, whose back-off would be ours.
   args.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   args.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
+  const bool patient = dialing == Dialing::kPatiently;
+  const int timeout_ms = endpoint.tls != nullptr ? kConnectTlsTimeoutMs : kConnectTimeoutMs;
   // gRPC uses the "min reconnect backoff" as its connect timeout.
-  args.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS,
-              endpoint.tls != nullptr ? kConnectTlsTimeoutMs : kConnectTimeoutMs);
+  args.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, patient ? kPatientConnectTimeoutMs : timeout_ms);
   args.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS,
-              dialing == Dialing::kOnce ? kReconnectSeldomMs : kReconnectFirstMs);
+              patient ? kPatientReconnectFirstMs : kReconnectFirstMs);
   args.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS,
               dialing == Dialing::kByItself ? kReconnectMaxMs : kReconnectSeldomMs);
   args.SetInt(GRPC_ARG_DNS_MIN_TIME_BETWEEN_RESOLUTIONS_MS, kResolveAgainMs);

@@ -30,12 +30,13 @@ namespace holdfast::internal {
 enum class Dialing {
   kByItself,     // tries again by itself: soon at first, every three seconds then
   kLessAndLess,  // the same, but more and more seldom, up to two minutes
-  kOnce,         // rests; whoever wants another attempt makes another channel
+  kPatiently,    // like kLessAndLess, but an attempt may take two minutes
 };
 // A connection to one endpoint, made on first use.
 std::shared_ptr<grpc::Channel> MakeChannel(const Endpoint& endpoint,
                                            Dialing dialing = Dialing::kByItself);
 // Resets `channel`, and ends its wait for the next attempt, for which gRPC would stay alive.
+// Ending the wait starts one more attempt, which is abandoned immediately.
 void DropChannel(std::shared_ptr<grpc::Channel>& channel);
 
 // What the server's trailing metadata says about the age of its answer (Freshness 5).

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include <atomic>
+#include <chrono>
 #include <memory>
 #include <string>
 #include <thread>
@@ -156,6 +157,43 @@ TEST(Connections, WhatWasDialedForACallRestsAfterwards) {
   EXPECT_EQ(connections.ForTry(0), third);
   connections.OnTry(0, /*reached=*/false);
   EXPECT_NE(connections.ForTry(0), third) << "a new outage may be short";
+}
+
+// gRPC would try it again, less and less often, and stay alive for its timer after the client.
+TEST(Connections, AChannelThatWasDialedForACallIsDroppedWhenItFails) {
+  for (const bool call_waits : {true, false}) {
+    SCOPED_TRACE(call_waits ? "a call waits" : "no call waits");
+    const CountingSocket socket;
+    auto clock = std::make_shared<base::FakeClock>();
+    Connections connections({{socket.endpoint(), "dns:///" + socket.endpoint()}}, clock);
+    const auto fails = [](const std::shared_ptr<grpc::Channel>& channel) {
+      const auto deadline = std::chrono::system_clock::now() + std::chrono::minutes(1);
+      while (true) {
+        const grpc_connectivity_state state = channel->GetState(/*try_to_connect=*/true);
+        if (state == GRPC_CHANNEL_TRANSIENT_FAILURE) return true;
+        if (!channel->WaitForStateChange(state, deadline)) return false;
+      }
+    };
+    ASSERT_TRUE(fails(connections.ForTry(0)));
+    connections.OnTry(0, /*reached=*/false);
+    clock->Advance(absl::Minutes(5));
+    const std::weak_ptr<grpc::Channel> dialed = connections.ForTry(0);
+    ASSERT_EQ(connections.redials(), 1u);
+    ASSERT_TRUE(fails(dialed.lock()));
+    connections.SetCause(0, "the certificate has expired");
+    if (call_waits) {
+      connections.OnTry(0, /*reached=*/false);
+      EXPECT_TRUE(dialed.expired());
+    }
+    EXPECT_EQ(connections.ForTry(0), nullptr);
+    EXPECT_TRUE(dialed.expired());
+    EXPECT_EQ(connections.Cause(0), "the certificate has expired");
+
+    connections.OnResponds(0);
+    EXPECT_NE(connections.ForTry(0), nullptr) << "the outage is over";
+    connections.OnTry(0, /*reached=*/false);
+    EXPECT_NE(connections.ForTry(0), nullptr) << "a new outage may be short";
+  }
 }
 
 // By hand: how often a client connects in an outage, with calls and without.

@@ -17,6 +17,7 @@
 #include "holdfast/client.h"
 #include "tests/client/fake_exchange.h"
 #include "tests/client/fake_server.h"
+#include "tests/eventually.h"
 
 namespace holdfast::internal {
 namespace {
@@ -245,6 +246,18 @@ TEST_F(ExchangeLinkTest, ARefusedConnectionProvesThatNothingWasSent) {
   const Waiter::Reply reply = Start(Put("k"))->Wait();
   EXPECT_EQ(reply.status.error_code(), StatusCode::UNAVAILABLE);
   EXPECT_FALSE(reply.sent);
+}
+
+// gRPC would go on connecting it, whatever its owner has decided.
+TEST_F(ExchangeLinkTest, TheChannelOfAFailedStreamIsNotKept) {
+  FakeExchange server;
+  Connect(server.endpoint());
+  const auto put = Start(Put("k"));
+  server.WaitForRequests(1);
+  server.End({StatusCode::UNAVAILABLE, "gone"});
+  put->Wait();
+  const std::weak_ptr<grpc::Channel> channel = std::exchange(channel_, nullptr);
+  EXPECT_TRUE(Eventually([&] { return channel.expired(); }));
 }
 
 TEST_F(ExchangeLinkTest, AServerWithoutTheDoorGetsCallsAndEachOnce) {
