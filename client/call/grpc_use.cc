@@ -37,16 +37,33 @@ constexpr auto kLastWordsMax = std::chrono::milliseconds(250);
 // later is refused.
 constexpr auto kCallsEndMax = std::chrono::seconds(2);
 
-// After the last client: what of gRPC ends by itself, such as the wait before a connection would
-// have been tried again, is given so long. Only where nobody else had gRPC in use before.
-constexpr auto kRemainsMax = std::chrono::milliseconds(250);
-constexpr auto kRemainsLook = std::chrono::milliseconds(1);
+// gRPC outlives the last client until its timers have fired and its threads have ended. That
+// usually takes at most 100 ms, and closing the client waits for it.
+constexpr auto kCloseWaitMax = std::chrono::milliseconds(250);
+// It can take longer: a connection's last timer runs for a second (client/call/rpc.cc), and a new
+// thread in the pool of gRPC 1.51 sleeps for another second. Only a fork needs to wait for that.
+// The limit is for a service that began to use gRPC itself while the client was open.
+constexpr auto kForkWaitMax = std::chrono::seconds(3);
+constexpr auto kShutdownPollInterval = std::chrono::milliseconds(1);
 
-void AwaitRemains() {
-  const auto enough = std::chrono::steady_clock::now() + kRemainsMax;
-  while (grpc_is_initialized() != 0 && std::chrono::steady_clock::now() < enough) {
-    std::this_thread::sleep_for(kRemainsLook);
+using Steady = std::chrono::steady_clock;
+constexpr Steady::time_point kNoWait = Steady::time_point::min();
+
+// Until when a fork waits for gRPC to end. It is kNoWait while a client is open.
+std::atomic<Steady::time_point> fork_waits_until = kNoWait;
+
+// Returns false if gRPC is still alive at the deadline, which another thread may change meanwhile.
+bool AwaitShutdown(const std::atomic<Steady::time_point>& deadline) {
+  while (Steady::now() < deadline.load()) {
+    if (grpc_is_initialized() == 0) return true;
+    std::this_thread::sleep_for(kShutdownPollInterval);
   }
+  return false;
+}
+
+void BeforeFork() {
+  Steady::time_point deadline = fork_waits_until;
+  if (AwaitShutdown(fork_waits_until)) fork_waits_until.compare_exchange_strong(deadline, kNoWait);
 }
 
 // Abseil measures the processor's frequency when a thread first waits for any mutex, which takes
@@ -91,6 +108,7 @@ class Life {
     if (clients_++ > 0) return;
     alive = true;
     shared_ = grpc_is_initialized() != 0;
+    maybe_own_ = Steady::now() < fork_waits_until.exchange(kNoWait);
     FinishAbseilSetup();
     grpc_init();
   }
@@ -111,7 +129,11 @@ class Life {
     if (channels_ == 0) threads_ = nullptr;
     // In this call, and not on a thread of gRPC's own: whoever forks next finds nothing of it.
     grpc_shutdown_blocking();
-    if (threads_ == nullptr && !shared_) AwaitRemains();
+    if (threads_ == nullptr) {
+      const Steady::time_point now = Steady::now();
+      const bool fork_waits = shared_ ? maybe_own_ : !AwaitShutdown(now + kCloseWaitMax);
+      if (fork_waits) fork_waits_until = now + kForkWaitMax;
+    }
     alive = threads_ != nullptr;
   }
 
@@ -140,8 +162,9 @@ class Life {
   std::mutex mutex_;
   std::condition_variable calls_end_;
   int clients_ = 0;
-  bool shared_ = false;  // with others, since before the first client
-  int channels_ = 0;     // whose calls end in callbacks
+  bool shared_ = false;     // with others, since before the first client
+  bool maybe_own_ = false;  // gRPC may only have been shutting down after an earlier client.
+  int channels_ = 0;        // whose calls end in callbacks
   std::vector<std::weak_ptr<grpc::ClientContext>> calls_;  // at most twice those under way
   size_t look_at_ = 1;
   std::unique_ptr<CallbackThreads> threads_;
@@ -160,6 +183,9 @@ Life* TheLife() {
 }
 
 const uint64_t loaded_in = ProcessGeneration();
+
+[[maybe_unused]] const int delays_forks =
+    pthread_atfork(BeforeFork, nullptr, [] { fork_waits_until = kNoWait; });
 
 // Debian's Abseil looks for deadlocks under one lock of the whole process, at each use of any
 // mutex. If a thread holds it at a fork, the child would wait for it for good.

@@ -5,9 +5,10 @@
 // stay locked, and the child's epoll instance is the parent's own: a child that uses it hangs or
 // aborts, and can make the parent abort. (gRPC's fork handlers ask that no thread be inside gRPC,
 // which those of a client always are.) So a process forked while gRPC was alive never gets a
-// client; one forked after the last client was closed does.
+// client; one forked after the last client was closed does. If gRPC is still ending at that time,
+// the fork waits for it.
 //
-// Threads: all of it from any thread. Nothing here runs at a fork.
+// Threads: all of it from any thread.
 #pragma once
 
 #include <memory>

@@ -2,8 +2,10 @@
 // case is a service in a process of its own (this program, started anew), for the store of the test
 // is gRPC's too.
 #include <gmock/gmock.h>
+#include <grpc/grpc.h>
 #include <gtest/gtest.h>
 #include <netinet/in.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/socket.h>
@@ -11,12 +13,14 @@
 #include <unistd.h>
 
 #include <array>
+#include <chrono>
 #include <cstdio>
 #include <filesystem>
 #include <functional>
 #include <iostream>
 #include <map>
 #include <memory>
+#include <semaphore>
 #include <string>
 #include <thread>
 #include <vector>
@@ -126,8 +130,8 @@ void ClosedBeforeTheFork(const Terms& terms) {
   InChild([&] { UseOwn(terms, "another child"); });
 }
 
-// gRPC keeps a connection that it means to try again.
-void ClosedInAnOutage(const Terms& terms) {
+// An address that refuses connections for as long as this process lives.
+std::string RefusingEndpoint() {
   const int nobody = socket(AF_INET, SOCK_STREAM, 0);
   sockaddr_in address = {};
   address.sin_family = AF_INET;
@@ -135,9 +139,14 @@ void ClosedInAnOutage(const Terms& terms) {
   socklen_t size = sizeof(address);
   CHECK(bind(nobody, reinterpret_cast<sockaddr*>(&address), size) == 0);
   CHECK(getsockname(nobody, reinterpret_cast<sockaddr*>(&address), &size) == 0);
+  return absl::StrCat("127.0.0.1:", ntohs(address.sin_port));
+}
+
+// gRPC keeps a connection that it means to try again.
+void ClosedInAnOutage(const Terms& terms) {
   {
     auto client =
-        *Client::Open({.endpoints = {absl::StrCat("127.0.0.1:", ntohs(address.sin_port))},
+        *Client::Open({.endpoints = {RefusingEndpoint()},
                        .prefixes = {{"/c/", Policy::FailOpenAfter(absl::Minutes(1),
                                                                   {{.key = "/c/k", .value = "1"}})
                                                 .StartupWait(absl::ZeroDuration())}},
@@ -145,6 +154,46 @@ void ClosedInAnOutage(const Terms& terms) {
     Say("parent", client->Get("/c/k").status());
   }
   InChild([&] { UseOwn(terms, "child"); });
+}
+
+// In a long outage, the client replaces its channel for each attempt to connect.
+void ClosedInALongOutage(const Terms& terms) {
+  {
+    const auto clock = std::make_shared<base::FakeClock>();
+    auto client = *Client::Open({.endpoints = {RefusingEndpoint()}, .clock = clock});
+    for (int i = 0; i < 3; ++i) {
+      Say("parent", client->Get("/c/k").status());
+      clock->Advance(absl::Minutes(1));
+    }
+  }
+  InChild([&] { UseOwn(terms, "child"); });
+}
+
+// The test's own reference stands for a thread of gRPC that is slow to end. It is released only
+// after the fork has ended, or has been waiting for a while.
+void ClosedWhileGrpcLingers(const Terms& terms, int clients) {
+  static std::binary_semaphore fork_begun(0);
+  static std::binary_semaphore fork_ended(0);
+  {
+    const auto client = *terms.Open();
+    grpc_init();
+  }
+  for (int i = 1; i < clients; ++i) CHECK_OK(terms.Open().status());
+  CHECK(pthread_atfork([] { fork_begun.release(); }, [] { fork_ended.release(); }, nullptr) == 0);
+  const std::jthread lingering([] {
+    fork_begun.acquire();
+    (void)fork_ended.try_acquire_for(std::chrono::milliseconds(100));
+    grpc_shutdown_blocking();
+  });
+  InChild([&] { UseOwn(terms, "child"); });
+}
+
+// The service begins to use gRPC after the client, and goes on using it.
+void OthersAfterTheClient(const Terms& terms) {
+  auto client = *terms.Open();
+  const testing::FakeStore server;
+  client = nullptr;
+  InChild([&] { Say("child's own", terms.Open().status()); });
 }
 
 // A server of the service's own.
@@ -224,8 +273,12 @@ void ReadsTheParentsCopy(const Terms& terms) {
 const std::map<std::string, void (*)(const Terms&)> services = {
     {"c", InC},
     {"closed", ClosedBeforeTheFork},
+    {"lingers", [](const Terms& terms) { ClosedWhileGrpcLingers(terms, 1); }},
+    {"lingers-twice", [](const Terms& terms) { ClosedWhileGrpcLingers(terms, 2); }},
+    {"long-outage", ClosedInALongOutage},
     {"open", OpenAtTheFork},
     {"others", OthersAtTheFork},
+    {"others-later", OthersAfterTheClient},
     {"outage", ClosedInAnOutage},
     {"programs", RunsPrograms},
     {"reads", ReadsTheParentsCopy},
@@ -276,6 +329,20 @@ TEST_F(ForkTest, AClientClosedBeforeTheForkIsNoMatter) {
 
 TEST_F(ForkTest, NorIsOneClosedWhileNobodyCouldBeReached) {
   EXPECT_THAT(Run("outage"), ElementsAre("parent: UNAVAILABLE", "child: OK"));
+}
+
+TEST_F(ForkTest, AChildOpensAClientAfterItsParentClosedOneInALongOutage) {
+  EXPECT_THAT(Run("long-outage"), ElementsAre("parent: UNAVAILABLE", "parent: UNAVAILABLE",
+                                              "parent: UNAVAILABLE", "child: OK"));
+}
+
+TEST_F(ForkTest, TheForkWaitsForGrpcToEnd) {
+  EXPECT_THAT(Run("lingers"), ElementsAre("child: OK"));
+  EXPECT_THAT(Run("lingers-twice"), ElementsAre("child: OK"));
+}
+
+TEST_F(ForkTest, TheForkGoesOnIfGrpcStaysInUse) {
+  EXPECT_THAT(Run("others-later"), ElementsAre("child's own: FAILED_PRECONDITION, advised"));
 }
 
 TEST_F(ForkTest, OthersWhoUseGrpcAtTheForkCountToo) {
