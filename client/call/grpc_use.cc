@@ -7,7 +7,9 @@
 #include <condition_variable>
 #include <cstdint>
 #include <filesystem>
+#include <fstream>
 #include <mutex>
+#include <string>
 #include <system_error>
 #include <thread>
 #include <utility>
@@ -52,10 +54,28 @@ constexpr Steady::time_point kNoWait = Steady::time_point::min();
 // Until when a fork waits for gRPC to end. It is kNoWait while a client is open.
 std::atomic<Steady::time_point> fork_waits_until = kNoWait;
 
+// Whether one of gRPC's detached threads is still ending. It takes locks of Abseil as it ends, and
+// a child that inherited one of them locked would hang. Sleeping threads do not count: they belong
+// to another copy of gRPC in this process, such as Python's.
+bool ThreadsAreEnding() {
+  std::error_code error;
+  for (std::filesystem::directory_iterator thread("/proc/self/task", error), end;
+       !error && thread != end; thread.increment(error)) {
+    std::string id;
+    std::string name;
+    char state = 'S';
+    std::ifstream(thread->path() / "stat") >> id >> name >> state;
+    const bool of_grpc =
+        name == "(grpc_shutdown)" || name == "(event_engine)" || name == "(timer_manager)";
+    if (of_grpc && state != 'S') return true;
+  }
+  return false;
+}
+
 // Returns false if gRPC is still alive at the deadline, which another thread may change meanwhile.
 bool AwaitShutdown(const std::atomic<Steady::time_point>& deadline) {
   while (Steady::now() < deadline.load()) {
-    if (grpc_is_initialized() == 0) return true;
+    if (grpc_is_initialized() == 0 && !ThreadsAreEnding()) return true;
     std::this_thread::sleep_for(kShutdownPollInterval);
   }
   return false;

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include <array>
+#include <atomic>
 #include <chrono>
 #include <cstdio>
 #include <filesystem>
@@ -188,6 +189,29 @@ void ClosedWhileGrpcLingers(const Terms& terms, int clients) {
   InChild([&] { UseOwn(terms, "child"); });
 }
 
+// A thread with the name of gRPC's clean-up thread stays busy in the same way.
+void ClosedWhileAThreadEnds(const Terms& terms) {
+  static std::atomic<bool> fork_begun = false;
+  static std::atomic<bool> fork_ended = false;
+  CHECK(pthread_atfork([] { fork_begun = true; }, [] { fork_ended = true; }, nullptr) == 0);
+  auto client = *terms.Open();
+  std::atomic<bool> named = false;
+  bool ran_at_the_fork = false;
+  std::thread ending([&] {
+    CHECK(pthread_setname_np(pthread_self(), "grpc_shutdown") == 0);
+    named = true;
+    while (!fork_begun) std::this_thread::yield();
+    const auto end = std::chrono::steady_clock::now() + std::chrono::milliseconds(100);
+    while (!fork_ended && std::chrono::steady_clock::now() < end) std::this_thread::yield();
+    ran_at_the_fork = fork_ended;
+  });
+  while (!named) std::this_thread::yield();
+  client = nullptr;
+  InChild([] { _exit(0); });
+  ending.join();
+  Say(ran_at_the_fork ? "ran at the fork" : "ended before the fork");
+}
+
 // The service begins to use gRPC after the client, and goes on using it.
 void OthersAfterTheClient(const Terms& terms) {
   auto client = *terms.Open();
@@ -282,6 +306,7 @@ const std::map<std::string, void (*)(const Terms&)> services = {
     {"outage", ClosedInAnOutage},
     {"programs", RunsPrograms},
     {"reads", ReadsTheParentsCopy},
+    {"thread", ClosedWhileAThreadEnds},
 };
 
 // --- the test ---
@@ -339,6 +364,10 @@ TEST_F(ForkTest, AChildOpensAClientAfterItsParentClosedOneInALongOutage) {
 TEST_F(ForkTest, TheForkWaitsForGrpcToEnd) {
   EXPECT_THAT(Run("lingers"), ElementsAre("child: OK"));
   EXPECT_THAT(Run("lingers-twice"), ElementsAre("child: OK"));
+}
+
+TEST_F(ForkTest, TheForkWaitsForTheLastThreadOfGrpc) {
+  EXPECT_THAT(Run("thread"), ElementsAre("ended before the fork"));
 }
 
 TEST_F(ForkTest, TheForkGoesOnIfGrpcStaysInUse) {
