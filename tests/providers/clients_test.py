@@ -77,6 +77,7 @@ class SilentMember(ProvidersTest):
         self.assertLess(statistics.median(put.seconds for put in puts), 1)
         self.network.heal()
         wait_for("the library to write again", lambda: library.put("back") is None)
+        self.cluster.wait_until_all_writable()  # The other two can have a leader before A knows it.
         self.assertEqual(self.cluster.member("A").versions("rejected/"), {})
 
 
