@@ -305,13 +305,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
           .raise_level = [this](auto done) { auth_->RaiseLevel(std::move(done)); },
           .on_fatal = on_fatal},
       ids, node, machine, pipeline, admission));
-  const auto check_staging_level = [this, members](auto done) {
-    if (config_.use_segments) {
-      return members->CheckLevelIsKnown(kStagingLevel, Consent::kAll, std::move(done));
-    }
-    std::move(done)(absl::FailedPreconditionError(
-        "holdfast: a rule would prevent the downgrade that --store-format 2 keeps possible; "
-        "nothing was changed: remove that flag from every member first"));
+  const auto check_staging_level = [members](auto done) {
+    members->CheckLevelIsKnown(kStagingLevel, Consent::kAll, std::move(done));
   };
   add(std::make_unique<Rollouts>(
       RolloutsService::Options{

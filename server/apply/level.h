@@ -23,6 +23,12 @@ inline constexpr uint32_t kAttributesLevel = 6;
 inline constexpr uint32_t kStagingLevel = 7;
 inline constexpr uint32_t kProgramLevel = kStagingLevel;
 
+// The highest level that a member lets the cluster rise to. With --store-format=2 it is that of the
+// last release without store format 3, so that a downgrade stays possible (Store V2).
+constexpr uint32_t AgreedLevel(bool use_segments) {
+  return use_segments ? kProgramLevel : kSegmentsLevel - 1;
+}
+
 // Whether this program knows a level that is stored with users and roles.
 constexpr bool KnowsStoredLevel(uint32_t level) {
   return level <= kRightsLevelMax || level == kStagingLevel;

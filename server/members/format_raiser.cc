@@ -17,7 +17,7 @@ FormatRaiser::FormatRaiser(const MemberIds& ids, const raft::RaftNode* node,
     : node_(node),
       machine_(machine),
       pipeline_(pipeline),
-      check_(ids, node, machine, pipeline, messenger) {
+      check_(ids, node, machine, pipeline, messenger, kProgramLevel) {
   errand_.Start([this] { Run(); });
 }
 

@@ -21,7 +21,7 @@ class FormatRaiser {
   static constexpr absl::Duration kPauseMin = absl::Milliseconds(100);
   static constexpr absl::Duration kPauseMax = absl::Seconds(5);
 
-  // What is pointed at outlives this.
+  // What is pointed at outlives this. REQUIRES: this member does not have --store-format=2.
   FormatRaiser(const MemberIds& ids, const raft::RaftNode* node, const KvStateMachine* machine,
                RequestPipeline* pipeline, Messenger* messenger);
   ~FormatRaiser() { Stop(); }

@@ -50,12 +50,13 @@ struct LevelCheck::State {
 
 LevelCheck::LevelCheck(const MemberIds& ids, const raft::RaftNode* node,
                        const KvStateMachine* machine, RequestPipeline* pipeline,
-                       Messenger* messenger, absl::Duration ask_timeout)
+                       Messenger* messenger, uint32_t agreed_level, absl::Duration ask_timeout)
     : ids_(ids),
       node_(node),
       machine_(machine),
       pipeline_(pipeline),
       messenger_(messenger),
+      agreed_level_(agreed_level),
       ask_timeout_(ask_timeout),
       state_(std::make_shared<State>()) {}
 
@@ -122,12 +123,13 @@ absl::StatusOr<LevelCheck::Levels> LevelCheck::AskAll() {
       if (state_->stopping) call->Cancel(ErrStopped());
     }
   }
-  Levels said = {{ids_.self, kProgramLevel}};
+  Levels said;
+  said[ids_.self] = Offer{.level = agreed_level_, .keeps_format = agreed_level_ < kProgramLevel};
   for (const auto& [id, call] : questions) {
     const auto reply = kAskMembers.Await(call);
     // Somebody else may have the member's address by now.
     if (reply.ok() && reply->cluster_id() == ids_.cluster_id && reply->member_id() == id.value) {
-      said[id] = reply->level();
+      said[id] = Offer{.level = reply->level(), .keeps_format = reply->keeps_format()};
     }
   }
   std::lock_guard lock(state_->mutex);
@@ -139,19 +141,24 @@ absl::StatusOr<LevelCheck::Levels> LevelCheck::AskAll() {
 absl::Status LevelCheck::Judge(uint32_t level, Consent consent, const Levels& said) const {
   // Read anew: who was added during the round has not answered.
   const std::shared_ptr<const raft::Membership> membership = node_->status().membership;
-  std::vector<std::string> old, silent;
+  std::vector<std::string> old, flagged, silent;
   for (const NodeId id : membership->All()) {
     const auto answer = said.find(id);
     if (answer == said.end()) {
       silent.push_back(NameOf(id, *membership, *machine_));
-    } else if (answer->second < level) {
-      old.push_back(NameOf(id, *membership, *machine_));
+    } else if (answer->second.level < level) {
+      (answer->second.keeps_format ? flagged : old).push_back(NameOf(id, *membership, *machine_));
     }
   }
   std::vector<std::string> to_do;
   if (!old.empty()) {
     to_do.push_back(fmt::format("upgrade {}{}", fmt::join(old, ", "),
-                                level >= kSegmentsLevel ? " and remove --store-format 2" : ""));
+                                level >= kSegmentsLevel ? " and remove --store-format=2" : ""));
+  }
+  if (!flagged.empty()) {
+    to_do.push_back(fmt::format(
+        "restart {} without --store-format=2 once you no longer need to be able to downgrade",
+        fmt::join(flagged, ", ")));
   }
   const auto heard =
       std::ranges::count_if(membership->voters, [&](NodeId id) { return said.contains(id); });

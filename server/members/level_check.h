@@ -1,4 +1,5 @@
 // Asks every member whether its program knows a level, before the data is raised to it (Auth G1).
+// Every feature that raises a level asks here, so this also enforces --store-format=2 (Store V2).
 //
 // Nothing is remembered: a member that said yes yesterday may run an older program today. Even so
 // the answer only keeps the cluster from shutting out members that it needs. What keeps the data
@@ -34,17 +35,17 @@ class LevelCheck {
   // To connect, and for PeerMemberService::kReadWaitMax; below the 5 s that etcdctl waits.
   static constexpr absl::Duration kAskTimeout = absl::Seconds(3);
 
-  // What is pointed at outlives this.
+  // What is pointed at outlives this. `agreed_level` is this member's own answer: see AgreedLevel.
   LevelCheck(const MemberIds& ids, const raft::RaftNode* node, const KvStateMachine* machine,
-             RequestPipeline* pipeline, Messenger* messenger,
+             RequestPipeline* pipeline, Messenger* messenger, uint32_t agreed_level,
              absl::Duration ask_timeout = kAskTimeout);
   ~LevelCheck() { Stop(); }
 
   // Never blocks. `done` once, on the thread of this class, or at once with ErrTooManyRequests or
   // ErrStopped. OK: every member, learners too, has said since this call that it knows `level`;
   // or a majority of the voters, if that is enough, and nobody that it does not.
-  // FailedPrecondition: names those to upgrade and those to start. Else the error of the read, such
-  // as ErrNoLeader.
+  // FailedPrecondition: names the members to upgrade, to start, or to restart without
+  // --store-format=2. Else the error of the read, such as ErrNoLeader.
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
   void Check(uint32_t level, Consent consent, Done done);
 
@@ -54,7 +55,11 @@ class LevelCheck {
 
  private:
   struct State;  // shared with the callback of the read, which may come after Stop
-  using Levels = std::map<NodeId, uint32_t>;  // of those who answered
+  struct Offer {
+    uint32_t level = 0;
+    bool keeps_format = false;  // It has --store-format=2. Older releases do not report that.
+  };
+  using Levels = std::map<NodeId, Offer>;  // of those who answered
 
   void Run();
   absl::Status AwaitRead();
@@ -66,6 +71,7 @@ class LevelCheck {
   const KvStateMachine* const machine_;
   RequestPipeline* const pipeline_;
   Messenger* const messenger_;
+  const uint32_t agreed_level_;
   const absl::Duration ask_timeout_;
   const std::shared_ptr<State> state_;
   std::thread thread_;

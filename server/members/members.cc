@@ -20,9 +20,9 @@ Members::Members(Options options, const MemberIds& ids, raft::RaftNode* node,
       changer_(ids, node, messenger,
                {.timeout = RequestTimeout(options_.election_timeout),
                 .leaderless_max = 2 * options_.election_timeout}),
-      level_check_(ids, node, machine, pipeline, messenger),
+      level_check_(ids, node, machine, pipeline, messenger, AgreedLevel(options_.use_segments)),
       peer_service_(ids, node, machine, &changer_, messenger, options_.data_dir,
-                    options_.use_segments ? kProgramLevel : kSegmentsLevel - 1),
+                    AgreedLevel(options_.use_segments)),
       cluster_({ids, node, machine, admission, &changer_, options_.peer_tls}, pipeline),
       members_({ids, node, machine, admission, &changer_, options_.peer_tls}),
       revisions_(ids, node, machine, pipeline, admission, &level_check_) {}
@@ -56,7 +56,10 @@ void Members::OnServing(const std::vector<Url>& bound,
     }
     format_raiser_ = std::make_unique<FormatRaiser>(ids_, node_, machine_, pipeline_, messenger_);
   } else if (!options_.use_segments && machine_->has_segments()) {
-    LOG_WARN("--store-format 2 has no effect: the store has format 3 already");
+    LOG_WARN(
+        "--store-format 2 has no effect on the store, which has format {} already. It still keeps "
+        "the cluster version from rising further",
+        machine_->store_format());
   }
 }
 

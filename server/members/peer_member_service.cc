@@ -76,6 +76,7 @@ absl::StatusOr<raft::v1::MembersReply> PeerMemberService::Members(
   reply.set_incarnation(machine_->incarnation());
   reply.set_membership(status.membership->Encode());
   reply.set_level(agreed_level_);
+  reply.set_keeps_format(agreed_level_ < kProgramLevel);
   reply.set_data_level(data_level());
   // The status may be a turn old, and this member may have only just joined itself.
   const Index joined_at = data_dir_ != nullptr ? data_dir_->joined_at() : Index();

@@ -1,18 +1,19 @@
 #!/usr/bin/env python3
 """Real members on their way to store format 3, and with damaged segments (docs/internals/store.md).
 
-format_test.py BUILD_DIR [TEST...]     (built: holdfastd)
+format_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 HOLDFAST_OLD_SERVER names a holdfastd of release 0.5.0, plain or .xz; without it, its cases are skipped.
 """
 
 import shutil
+import subprocess
 import sys
 import unittest
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import KEEP_FORMAT, KEY, NEW, OLD, Member, Refusal, eventually, old_program
-from under_load import ClusterUnderLoad, encoded, main
+from members import KEEP_FORMAT, KEY, NEW, OLD, PATIENCE, Member, Refusal, eventually, old_program
+from under_load import STEADY, ClusterUnderLoad, encoded, main
 
 RAISED = "the store has format 3 from now on"
 TOO_OLD = "is too old for this cluster"
@@ -20,6 +21,13 @@ TOO_OLD = "is too old for this cluster"
 
 def segments(member: Member) -> list[Path]:
     return sorted(member.data.glob("db/*/*.history"))
+
+
+def holdfastctl(member: Member, *words) -> subprocess.CompletedProcess:
+    command = [NEW.with_name("holdfastctl"), f"--endpoints={member.client}",
+               f"--timeout={PATIENCE}s", *words]
+    return subprocess.run(command, env={}, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                          timeout=2 * PATIENCE, check=False)
 
 
 def store_format(member: Member) -> int:
@@ -57,7 +65,7 @@ class ThisRelease(FormatCluster):
         c.stop()
         a.await_vote()  # from here on another leads
         c.start(NEW, KEEP_FORMAT)
-        self.await_hindrance("upgrade c (")
+        self.await_hindrance("restart c (")
         self.assertFalse(segments(a))
 
         self.restart(c)
@@ -76,6 +84,48 @@ class ThisRelease(FormatCluster):
         self.restart(b, NEW, KEEP_FORMAT)
         b.says("--store-format 2 has no effect")
         self.judge()
+
+    def test_the_flag_of_one_member_holds_every_feature_through_every_member(self):
+        source = self.new_member("source")
+        source.start()
+        source.await_vote()
+        source.put("migrated")
+        features = (("put", "/expiring", "v", "--ttl=1h"),
+                    ("put", "/labelled", "v", "--metadata=m"),
+                    ("migrate", "--from", source.client, "--force", "--until-caught-up", "--finish",
+                     "--bump-revision=1000"),
+                    ("rule", "set", "/staged/", "--staged"))
+
+        def assert_refused(members, cure):
+            for member in members:
+                for words in features:
+                    done = holdfastctl(member, *words)
+                    self.assertEqual(done.returncode, 5, done)
+                    self.assertRegex(done.stderr, cure)
+            self.assertEqual({store_format(member) for member in members}, {2})
+
+        self.flags += [KEEP_FORMAT, STEADY]
+        [a] = self.found(NEW)
+        self.flags.remove(KEEP_FORMAT)
+        for name in "bc":
+            self.add(name=name).start()
+            self.settle()
+        _, b, c = self.members
+        without_flag = r"restart a \(\w+\) without --store-format=2"
+        assert_refused(self.members, without_flag)  # a leads
+        a.call("maintenance/transfer-leadership", targetID=b.id())
+        a.stop()
+        assert_refused([b, c], r"start or remove a \(")
+        self.restart(a)
+        assert_refused(self.members, without_flag)  # a follows
+
+        a.flags.remove(KEEP_FORMAT)
+        self.restart(a)
+        for words in features:
+            done = holdfastctl(a, *words)
+            self.assertEqual(done.returncode, 0, done)
+        self.assertEqual(store_format(a), 4)
+        self._judged = True
 
     def test_a_member_that_is_silent_holds_it_up_and_gets_the_segments_by_snapshot(self):
         self.flags.append(KEEP_FORMAT)

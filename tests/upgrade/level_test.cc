@@ -51,11 +51,12 @@ struct Teller : raft::v1::PeerMembers::Service {
     reply->set_cluster_id(cluster);
     reply->set_member_id(id);
     reply->set_level(level);
+    reply->set_keeps_format(keeps_format);
     return fails ? grpc::Status::CANCELLED : grpc::Status::OK;
   }
   std::atomic<uint64_t> id, cluster{kCluster};
   std::atomic<uint32_t> level{kAuthLevel}, asked{0};
-  std::atomic<bool> holds{false}, fails{false};
+  std::atomic<bool> holds{false}, fails{false}, keeps_format{false};
 };
 
 class Asking : public testing::Test {
@@ -92,8 +93,9 @@ class Asking : public testing::Test {
   FakeMachine machine_;
   FakePipeline pipeline_{&machine_};
   TestPort peers_;
-  std::optional<LevelCheck> check_{std::in_place,      kIds,          &node_, &machine_, &pipeline_,
-                                   peers_.messenger(), absl::Hours(1)};
+  std::optional<LevelCheck> check_{std::in_place, kIds,          &node_,
+                                   &machine_,     &pipeline_,    peers_.messenger(),
+                                   kProgramLevel, absl::Hours(1)};
 };
 
 TEST_F(Asking, AYesIsNotRemembered) {
@@ -120,7 +122,8 @@ TEST_F(Asking, AMajorityPassesOverWhoIsSilentAndNotOverWhoIsOld) {
 }
 
 TEST_F(Asking, AMemberThatHangsIsSilent) {
-  check_.emplace(kIds, &node_, &machine_, &pipeline_, peers_.messenger(), absl::Milliseconds(50));
+  check_.emplace(kIds, &node_, &machine_, &pipeline_, peers_.messenger(), kProgramLevel,
+                 absl::Milliseconds(50));
   voter_.holds = true;
   EXPECT_THAT(Ask().Wait(), IsRefusal("start or remove bert"));
 }
@@ -169,6 +172,36 @@ TEST_F(Asking, StopAnswersEverybody) {
     ASSERT_TRUE(outcome.called());
     EXPECT_EQ(outcome.Wait(), ErrStopped());
   }
+}
+
+// Store V2.
+TEST_F(Asking, ThisMembersOwnStoreFormatFlagHoldsEveryLevelOfLaterReleases) {
+  check_.emplace(kIds, &node_, &machine_, &pipeline_, peers_.messenger(),
+                 AgreedLevel(/*use_segments=*/false), absl::Hours(1));
+  voter_.level = kProgramLevel;
+  learner_.level = kProgramLevel;
+  EXPECT_EQ(Ask(kRightsLevelMax).Wait(), absl::OkStatus());
+  for (uint32_t level = kSegmentsLevel; level <= kProgramLevel; ++level) {
+    for (const Consent consent : {Consent::kAll, Consent::kMajority}) {
+      EXPECT_THAT(Ask(level, consent).Wait(), IsRefusal(": restart a without --store-format=2"))
+          << level;
+    }
+  }
+}
+
+TEST_F(Asking, AnotherMembersStoreFormatFlagHoldsUntilItIsRemoved) {
+  learner_.level = kProgramLevel;
+  voter_.level = AgreedLevel(/*use_segments=*/false);
+  voter_.keeps_format = true;
+  for (uint32_t level = kSegmentsLevel; level <= kProgramLevel; ++level) {
+    EXPECT_THAT(Ask(level).Wait(), IsRefusal(": restart bert (b) without --store-format=2"))
+        << level;
+  }
+  voter_.keeps_format = false;  // An older release may have the flag too, and does not report it.
+  EXPECT_THAT(Ask(kProgramLevel).Wait(),
+              IsRefusal(": upgrade bert (b) and remove --store-format=2"));
+  voter_.level = kProgramLevel;
+  EXPECT_EQ(Ask(kProgramLevel).Wait(), absl::OkStatus());
 }
 
 // Store V1.

@@ -314,7 +314,7 @@ class BadDays(Staged):
 
     def test_a_member_that_keeps_the_way_back_open_refuses_the_first_rule(self):
         self.found_store(1, "--store-format=2")
-        self.assertIn("--store-format 2", self.ctl("rule", "set", "/a/", "--staged", code=REFUSED))
+        self.assertIn("--store-format=2", self.ctl("rule", "set", "/a/", "--staged", code=REFUSED))
 
     @unittest.skipUnless(OLD, "HOLDFAST_OLD_SERVER is not set")
     def test_a_member_of_an_older_release_prevents_the_first_rule(self):
