@@ -60,7 +60,8 @@ absl::Status Replica::OpenDataDir() {
            identity_.cluster_id, config.data_dir);
   if (options_.restore.has_value()) {
     return ImportRestore(*options_.restore, config.data_dir, *data_dir_, identity_,
-                         {.dir = {}, .block_cache_bytes = config.cache_bytes});
+                         {.dir = {}, .block_cache_bytes = config.cache_bytes}, /*step=*/{},
+                         AgreedLevel(config.use_segments));
   }
   RemoveRestoreLeftovers(config.data_dir);
   return absl::OkStatus();

@@ -125,6 +125,10 @@ class Importer {
       : plan_(plan), dir_(std::move(dir)), store_(*store), step_(step) {}
 
   absl::Status Run();
+  // After Run: the cluster version that the keys need, apart from users and roles.
+  uint32_t level() const {
+    return has_rules_ ? kStagingLevel : has_attributes_ ? kAttributesLevel : 0;
+  }
 
  private:
   absl::Status ImportFile(size_t number);
@@ -135,6 +139,7 @@ class Importer {
   absl::Status WriteAuth();
   absl::Status Put(const mvccpb::KeyValue& kv) {
     has_rules_ |= kv.key().starts_with(kRuleKeys) && DecodeRule(kv.key(), kv.value()).has_value();
+    has_attributes_ |= kv.holdfast_expires() != 0 || !kv.holdfast_metadata().empty();
     return store_.Put({kv.key(), kv.value(), kv.create_revision(), kv.mod_revision(), kv.version(),
                        kv.lease(), kv.holdfast_expires(), kv.holdfast_metadata()});
   }
@@ -147,6 +152,7 @@ class Importer {
   std::map<int64_t, int64_t> leases_;  // id -> TTL in seconds
   AuthImport auth_;
   bool has_rules_ = false;  // A staged prefix stays staged after a restore.
+  bool has_attributes_ = false;
 };
 
 absl::Status Importer::Run() {
@@ -278,7 +284,7 @@ absl::Status Importer::WriteAuth() {
 
 absl::Status ImportData(const RestorePlan& plan, const std::string& data_dir,
                         const Identity& identity, const storage::MvccStore::Options& options,
-                        const RestoreStep& step) {
+                        const RestoreStep& step, uint32_t agreed_level) {
   const auto import = MvccImport::Open(options);
   if (!import.ok()) return import.status();
   std::string cluster_id;
@@ -288,6 +294,14 @@ absl::Status ImportData(const RestorePlan& plan, const std::string& data_dir,
   }
   Importer importer(plan, RestoreDir(data_dir), import->get(), step);
   if (absl::Status status = importer.Run(); !status.ok()) return status;
+  if (importer.level() > agreed_level) {
+    return absl::FailedPreconditionError(fmt::format(
+        "the backup has {}, which --store-format=2 does not allow: start the member '{}' without "
+        "that flag, or restore an earlier backup",
+        importer.level() == kStagingLevel ? "rules for staged prefixes"
+                                          : "keys with an expiry or metadata",
+        base::Legible(plan.name)));
+  }
   const int64_t revision = plan.revision + plan.bump_revision;
   return (*import)->Finish({.index = kFirstIndex,
                             .term = kFirstTerm,
@@ -383,7 +397,7 @@ absl::StatusOr<Identity> RestoredIdentity(const Config& config, const RestorePla
 
 absl::Status ImportRestore(const RestorePlan& plan, const std::string& data_dir, const DataDir& dir,
                            const Identity& identity, storage::MvccStore::Options store,
-                           const RestoreStep& step) {
+                           const RestoreStep& step, uint32_t agreed_level) {
   const auto at = [&step](const char* name) {
     if (step) step(name);
   };
@@ -397,7 +411,8 @@ absl::Status ImportRestore(const RestorePlan& plan, const std::string& data_dir,
   if (!directory.ok()) return directory.status();
   store.dir = directory->current();
   at("opened");
-  if (absl::Status status = ImportData(plan, data_dir, identity, store, step); !status.ok()) {
+  if (absl::Status status = ImportData(plan, data_dir, identity, store, step, agreed_level);
+      !status.ok()) {
     return status;
   }
   at("data");

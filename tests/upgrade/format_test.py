@@ -127,6 +127,25 @@ class ThisRelease(FormatCluster):
         self.assertEqual(store_format(a), 4)
         self._judged = True
 
+    def test_a_member_with_the_flag_restores_no_backup_of_a_later_format(self):
+        [a] = self.found(NEW)
+        for name, words, reason in (("expiry", ("put", "/k", "v", "--ttl=1h"), "an expiry"),
+                                    ("rule", ("rule", "set", "/s/", "--staged"), "rules")):
+            member, backup = self.new_member(name), self.folder / f"{name}.backup"
+            member.flags.append(f"--initial-cluster={name}={member.peer}")
+            restore = ("snapshot", "restore", backup, "--data-dir", member.data, "--name", name,
+                       "--initial-advertise-peer-urls", member.peer, *member.flags)
+            for step in (words, ("snapshot", "save", backup), restore):
+                done = holdfastctl(a, *step)
+                self.assertEqual(done.returncode, 0, done)
+            member.launch(NEW, KEEP_FORMAT)
+            self.assertNotEqual(member.exit_code(), 0)
+            self.assertRegex(member.log, f"{reason}.*--store-format=2.*'{name}'")
+            member.start()
+            member.await_vote()
+            self.assertEqual(member.get(), "secret")
+        self._judged = True
+
     def test_a_member_that_is_silent_holds_it_up_and_gets_the_segments_by_snapshot(self):
         self.flags.append(KEEP_FORMAT)
         [a] = self.found(NEW)
