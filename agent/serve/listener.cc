@@ -69,7 +69,8 @@ class AnyMethod final : public server::RpcService {
 
 bool IsProbe(const HttpRequest& request) {
   if (workers_kv::Handler::Serves(request)) return false;
-  return request.path == "/livez" || request.path == "/readyz" || request.path == "/metrics";
+  return request.path == "/livez" || request.path == "/readyz" || request.path == "/metrics" ||
+         request.path == "/version";
 }
 
 // Agent A3. A browser names the page in Origin; a page whose own name was pointed at loopback shows

@@ -90,7 +90,8 @@ std::optional<HttpResponse> BrowserRules::Screen(
   const std::string origin = Small(request.Header("Origin"));
   // Over TLS the browser has compared the name with our certificate.
   const bool checks_host = !request.tls && (checks_every_host_ || !origin.empty() || is_workers_kv);
-  const bool exempt = is_workers_kv ? workers_kv::IsFromWorkerd(request) : IsProbe(request);
+  const bool is_probe = !is_workers_kv && IsProbe(request);
+  const bool exempt = is_probe || workers_kv::IsFromWorkerd(request);
   if (checks_host && !exempt && !Knows(request.Header("Host"))) {
     return PlainError(
         kForbidden,
@@ -104,6 +105,9 @@ std::optional<HttpResponse> BrowserRules::Screen(
     answer_headers->emplace_back("Access-Control-Allow-Credentials", "true");
   } else if (origins_.contains("*")) {
     answer_headers->emplace_back("Access-Control-Allow-Origin", "*");
+  } else if (is_probe) {
+    // Monitors and proxies may send an Origin. Without CORS headers, no page can read the response.
+    return std::nullopt;
   } else {
     return PlainError(
         kForbidden,

@@ -379,8 +379,9 @@ class Listeners(AgentTest):
                     page = fetch(address, path, request, **headers)
                     self.assertIn(page.status, range(400, 500))
                     self.assertNotIn(base64_of("plain"), page.text)
-                for path in ("/livez", "/readyz", "/metrics"):
+                for path in ("/livez", "/readyz", "/metrics", "/version"):
                     self.assertEqual(fetch(address, path, **headers).status, 200, path)
+                self.assertEqual(fetch(address, "/dump", **headers).status, 403)
         for address, host in ((tcp, f"localhost:{port}"), (tcp, f"[::1]:{port}"), (unix, "any.example")):
             self.assertEqual(fetch(address, "/v3/kv/range", request, Host=host).json["kvs"][0]["value"],
                              base64_of("plain"))

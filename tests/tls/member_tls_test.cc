@@ -208,6 +208,26 @@ TEST_F(TlsOfMember, BehindAProxyThatReplacesHostTheBrowserSaysWhosePageItIs) {
   EXPECT_FALSE(is_served("strange", "same-origin"));
 }
 
+TEST_F(TlsOfMember, AProbeMayHaveAnyOriginButOnlyANamedPageCanReadIt) {
+  StartWithFiles({"--cors=https://ui"});
+  for (const bool tls : {false, true}) {
+    for (const char* path :
+         {"/health", "/livez", "/readyz", "/readyz/data_corruption", "/metrics", "/version"}) {
+      for (const char* method : {"GET", "HEAD"}) {
+        const HttpResponse passed = Ask(method, "strange", "https://other", tls, path);
+        EXPECT_EQ(passed.status, 0) << method << " " << path;
+        EXPECT_TRUE(passed.headers.empty()) << method << " " << path;
+      }
+      EXPECT_EQ(Ask("POST", "localhost", "https://other", tls, path).status, 403) << path;
+      EXPECT_THAT(Ask("GET", "localhost", "https://ui", tls, path).headers,
+                  Contains(Pair("Access-Control-Allow-Origin", "https://ui")));
+    }
+    for (const char* path : {"/v3/kv/range", "/healthy"}) {
+      EXPECT_EQ(Ask("GET", "localhost", "https://other", tls, path).status, 403) << path;
+    }
+  }
+}
+
 TEST_F(TlsOfMember, APageMustBeItsOwnOrNamed) {
   StartWithFiles({"--cors=https://ui"});
   EXPECT_EQ(Ask("POST", "h:1", "https://h:1", true).status, 0);

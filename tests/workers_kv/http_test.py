@@ -105,6 +105,8 @@ class Keys(OneMember):
             for target, headers in [(f"/kv/{self.kv.id}/metrics", {"Host": "rebound.example"}),
                                     (f"/kv/{self.kv.id}/metrics", {"Origin": "https://other.example"}),
                                     (f"/kv/{self.kv.id}/metrics", {"Host": "fake-host"}),
+                                    ("/metrics", {"Origin": "https://other.example",
+                                                  "Holdfast-Namespace": "test"}),
                                     ("/metrics", {"Host": "rebound.example", "Holdfast-Namespace": "test"})]:
                 self.assertEqual(request(address, "GET", target, None, headers).status, 403, headers)
 
