@@ -39,7 +39,7 @@ inline absl::Status DecodeRequest(const grpc::ByteBuffer& bytes,
     if (!bytes.TrySingleSlice(&slice).ok() && !bytes.DumpToSingleSlice(&slice).ok()) {
       return Malformed();
     }
-    const absl::StatusOr<size_t> fields = server::CountFields(
+    const absl::StatusOr<size_t> fields = server::CountRequestFields(
         *request->GetDescriptor(), {reinterpret_cast<const char*>(slice.begin()), slice.size()},
         kAgentRequestFieldsMax);
     if (!fields.ok()) return fields.status();

@@ -56,7 +56,7 @@ constexpr std::string_view kHttpFlag = "listen-client-http-urls";
 // Longer than any pause between two dials of a peer (server/peers/peer_transport.h).
 constexpr absl::Duration kFounderWait = absl::Seconds(4);
 
-// For a compare and an operation in each branch, with all their options.
+// A higher --max-txn-ops also allows more fields in other requests, such as a proposed rollout.
 constexpr size_t kFieldsPerTxnOp = 40;
 
 class ServerImpl : public Server {

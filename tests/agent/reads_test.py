@@ -237,6 +237,23 @@ class CostlyRequests(AgentTest):
         self.assertIn("too many operations", refusal.exception.details())
         self.assertEqual(client.local(KEY).value, "200")
 
+    def test_a_nested_transaction_within_the_limits_of_the_members_is_served(self) -> None:
+        def nested(innermost: dict) -> dict:
+            """Leaves 48 of the 128 operations of --max-txn-ops for the innermost level."""
+            middle = {"success": [{"request_txn": innermost}] * 40}
+            return {"success": [{"request_txn": middle}] * 40}
+
+        self.found_store()
+        revision = self.store.put(KEY, "200")
+        agent = self.agent()
+        agent.await_disk(revision)
+        request = nested({"compare": [{"key": b"k"}] * 45})  # 147,000 fields
+        for client in self.store, agent.client():
+            self.assertEqual(len(client.ask("Txn", **request).body.responses), 40)
+        request = nested({"compare": [{"key": base64_of("k")}] * 45})  # 150,000 JSON values
+        for address in self.member.client, agent.address:
+            self.assertEqual(fetch(address, "/v3/kv/txn", request).status, 200)
+
 
 class BehindARelay(AgentTest):
     def setUp(self) -> None:

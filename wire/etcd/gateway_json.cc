@@ -115,6 +115,10 @@ absl::Status CheckMessage(const Descriptor& type, json& object) {
 
 // Before it is parsed, because a parsed value takes many times the room of its text.
 absl::Status CheckDepthAndCount(const Descriptor& type, std::string_view text, size_t max_fields) {
+  // No valid transaction is denser than its shortest operation, `{"requestTxn":{}},`, which counts
+  // as three values in 18 bytes. So its size limits it, however it nests.
+  constexpr size_t kTxnBytesPerValueMin = 5;
+  if (IsTxnRequest(type)) max_fields += text.size() / kTxnBytesPerValueMin;
   int depth = 0;
   size_t values = 0;
   bool in_string = false;

@@ -52,12 +52,15 @@ class Binding {
   static absl::StatusOr<size_t> ParseInto(std::string_view bytes, size_t max_fields,
                                           google::protobuf::Message* message) {
     constexpr size_t kFieldBytes = 80;  // about what an empty nested message takes
-    const absl::StatusOr<size_t> fields = CountFields(*message->GetDescriptor(), bytes, max_fields);
+    // Keeps the estimate for the densest transaction below Http2Limits::max_connection_bytes.
+    constexpr size_t kChargedFieldsMax = 2'000'000;
+    const absl::StatusOr<size_t> fields =
+        CountRequestFields(*message->GetDescriptor(), bytes, max_fields);
     if (!fields.ok()) return fields.status();
     if (!message->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
       return absl::InternalError("grpc: error unmarshalling request");
     }
-    return bytes.size() + *fields * kFieldBytes;
+    return bytes.size() + (*fields < kChargedFieldsMax ? *fields : kChargedFieldsMax) * kFieldBytes;
   }
   static absl::StatusOr<size_t> ParseInto(std::string_view bytes, size_t /*max_fields*/,
                                           grpc::ByteBuffer* message) {

@@ -12,13 +12,21 @@
 
 namespace holdfast::server {
 
-// A put in a transaction has at most eight fields.
+// Not counting the compares and operations of a transaction: see CountRequestFields.
 inline constexpr size_t kRequestFieldsMax = 65'536;
 
 // Returns the number of fields in an encoded message, nested and unknown ones included, or
 // TooManyFields as soon as it exceeds `limit`. Malformed bytes are left for the parser to reject.
 absl::StatusOr<size_t> CountFields(const google::protobuf::Descriptor& type, std::string_view bytes,
                                    size_t limit);
+
+// Like CountFields, but a compare or operation of a transaction does not count toward `limit`
+// unless it is empty or has more fields than a valid one. Nesting lets a transaction within
+// --max-txn-ops fill a whole request with operations, so only the request's size can bound those.
+absl::StatusOr<size_t> CountRequestFields(const google::protobuf::Descriptor& type,
+                                          std::string_view bytes, size_t limit);
+
+bool IsTxnRequest(const google::protobuf::Descriptor& type);
 
 // For a transaction, it is etcd's error for too many operations.
 absl::Status TooManyFields(const google::protobuf::Descriptor& type, size_t limit);

@@ -13,7 +13,8 @@
 
 namespace holdfast::ctl {
 
-// Keys that one transaction changes. Each takes four of the 65,536 fields that a request may have.
+// Keys that one transaction changes. Each takes four fields, and some older members allow only
+// 65,536 fields in a transaction.
 inline constexpr int kAppliedKeysMax = 15'000;
 // With --in-batches. One undo takes back that many keys, and etcd's default request holds them.
 inline constexpr int kApplyBatchKeysMax = 10'000;

@@ -8,6 +8,7 @@
 
 #include "etcd/rpc.pb.h"
 #include "wire/etcd/gateway_codec.h"
+#include "wire/grpc/field_count.h"
 
 namespace holdfast::server {
 namespace {
@@ -91,6 +92,47 @@ TEST(GatewayJson, ValuesAreCountedBeforeTheyAreParsedButNotInsideStrings) {
   ExpectRefused<etcdserverpb::TxnRequest>(R"({"compare":[)" + values + "{}]}",
                                           "too many operations");
   EXPECT_TRUE(Read<etcdserverpb::TxnRequest>(R"({"unknown":"\")" + values + R"("})").ok());
+}
+
+TEST(GatewayJson, TheDensestValidTransactionsAreNotLimitedByTheirValues) {
+  for (const std::string op : {R"({"requestTxn":{}})", R"({"requestTxn":{"success":[]}})",
+                               R"({"requestTxn":{"compare":[{"key":"YQ"},{"key":"YQ"}]}})"}) {
+    std::string txn = R"({"success":[)" + op;
+    for (int i = 0; i < 1000; ++i) txn += "," + op;
+    txn += "]}";
+    EXPECT_TRUE(JsonToGrpc(etcdserverpb::TxnRequest::descriptor(), txn, 10).ok()) << op;
+  }
+}
+
+absl::StatusOr<size_t> FieldsOf(const etcdserverpb::TxnRequest& txn, size_t limit) {
+  return CountRequestFields(*etcdserverpb::TxnRequest::descriptor(), txn.SerializeAsString(),
+                            limit);
+}
+
+TEST(RequestFields, TheOperationsOfANestedTransactionAreCountedButNotLimited) {
+  etcdserverpb::TxnRequest inner, outer;
+  for (int i = 0; i < 64; ++i) {
+    inner.add_compare()->set_key("k");
+    inner.add_success()->mutable_request_txn();
+    inner.add_failure()->mutable_request_range()->set_key("k");
+  }
+  for (int i = 0; i < 64; ++i) *outer.add_success()->mutable_request_txn() = inner;
+  EXPECT_EQ(FieldsOf(outer, 10).value_or(0), size_t{64 * (2 + 64 * (2 + 2 + 3))});
+  EXPECT_FALSE(
+      CountFields(*etcdserverpb::TxnRequest::descriptor(), outer.SerializeAsString(), 10).ok());
+}
+
+TEST(RequestFields, EmptyComparesAndOperationsAreLimitedAtAnyDepth) {
+  etcdserverpb::TxnRequest compares, operations, outer;
+  for (int i = 0; i < 100; ++i) {
+    compares.add_compare();
+    operations.add_success();
+    outer.add_compare()->set_key("k");  // What these leave unused is of no help to the others.
+  }
+  *outer.add_success()->mutable_request_txn() = compares;
+  EXPECT_FALSE(FieldsOf(compares, 50).ok());
+  EXPECT_FALSE(FieldsOf(operations, 50).ok());
+  EXPECT_FALSE(FieldsOf(outer, 50).ok());
 }
 
 }  // namespace
