@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """holdfastctl migrate and revisions (docs/run/from-etcd.md). The store of the test is the source."""
 
-from operators import NEW, REFUSED, OperatorTest, main, run
+from operators import NEW, REFUSED, OperatorTest, holdfastctl, main, run
 
 FINISH = ("--until-caught-up", "--verify", "--finish")
 REQUEST_BYTES_MAX = 1536 * 1024
@@ -50,6 +50,30 @@ class Migrate(OperatorTest):
         self.assertIn("start or remove", self.migrate(*FINISH, code=REFUSED))
         self.assertIn("resuming", self.migrate(*FINISH, "--bump-revision=0"))
         self.assertLess(self.moved.get("/config/a").revision, 100)
+
+    def assert_finishes_only_without_an_explicit_bump(self, reason: str, *login: str) -> None:
+        self.store.put("/config/a", "1")
+        self.assertIn(reason, self.migrate(*login, *FINISH, "--bump-revision=1000", code=REFUSED))
+        said = self.migrate(*login, *FINISH)
+        self.assertRegex(said, f"(?s)resuming.*WARNING: .*revision was not raised.*{reason}")
+        self.assertIn("already has 1 keys", self.migrate(*login, *FINISH, code=REFUSED))
+        self.assertLess(self.moved.get("/config/a").revision, 100)
+
+    def test_a_user_without_the_role_root_finishes_with_a_warning(self):
+        self.begin()
+        for words in (("user", "add", "root:sesame-r"), ("user", "add", "mover:sesame-m"),
+                      ("role", "add", "all"), ("user", "grant-role", "mover", "all"),
+                      ("role", "grant-permission", "all", "readwrite", "", "--prefix"),
+                      ("auth", "enable")):
+            holdfastctl(self.endpoints(self.target), *words)
+        token = self.target.call("auth/authenticate", name="mover", password="sesame-m")["token"]
+        self.moved = self.client(self.target.client, token)
+        self.assert_finishes_only_without_an_explicit_bump("permission denied",
+                                                           "--user=mover:sesame-m")
+
+    def test_a_target_that_keeps_store_format_2_finishes_with_a_warning(self):
+        self.begin("--store-format=2")
+        self.assert_finishes_only_without_an_explicit_bump("without --store-format=2")
 
     def test_a_value_just_under_the_limit_is_moved(self):
         self.begin()
