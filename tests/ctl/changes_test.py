@@ -37,8 +37,15 @@ class OneMember(Changes):
                 if options:
                     shown = "".join(base64.b64decode(one["after"]["value"]).decode()
                                     for one in json.loads(shown)["differences"])
-                self.assertEqual([secret in shown for secret in secrets], [bool(flag)] * 6, shown)
-                self.assertEqual("--show-secrets" in self.said, not flag)
+                visible = bool(options or flag)
+                self.assertEqual([secret in shown for secret in secrets], [visible] * 6, shown)
+                self.assertEqual("--show-secrets" in self.said, not visible)
+        for command in (f"undo {good}", f"rollback /tls/ --to {good - 1}"):
+            self.assertNotIn("c2VjcmV0", self.ctl(f"{command} --dry-run") + self.said)
+            plan = self.json(f"{command} --dry-run")["plan"]
+            self.assertEqual(base64.b64decode(plan["differences"][0]["before"]["value"]).decode(),
+                             pem)
+            self.assertNotIn("masked", plan)
 
         self.ctl("accounts disable eve")
         disabled = self.revision()

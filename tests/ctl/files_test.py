@@ -4,6 +4,7 @@
 files_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 """
 
+import base64
 import json
 import os
 import random
@@ -45,6 +46,16 @@ class Files(Changes):
         self.assertEqual(self.revision(), start + 1)
         self.paste(self.offered("To revert", said))
         self.assertEqual(self.held("/c"), before)
+
+    def test_secrets_are_hidden_in_text_and_not_in_json(self):
+        self.serve()
+        pem = b"-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----\n"
+        self.tree("conf", {"key": pem})
+        self.assertNotIn("c2VjcmV0", self.ctl("apply /c/ conf --dry-run"))
+        self.assertIn("c2VjcmV0", self.ctl("apply /c/ conf --dry-run --show-secrets"))
+        for options in ("--dry-run", "--dry-run --show-secrets", "--yes"):
+            [difference] = self.json(f"apply /c/ conf {options}")["differences"]
+            self.assertEqual(base64.b64decode(difference["after"]["value"]), pem)
 
     def test_what_was_confirmed_is_not_applied_over_a_newer_write(self):
         self.serve()

@@ -77,7 +77,7 @@ class DiffPrinter {
   }
 
   void Print(v1::DiffResponse page) {
-    if (!show_secrets_ && MaskSecrets(page.mutable_differences())) masked_ = true;
+    if (!json_ && !show_secrets_ && MaskSecrets(page.mutable_differences())) masked_ = true;
     for (const v1::Difference& difference : page.differences()) {
       if (json_) {
         io_.out << (std::exchange(any_, true) ? "," : "") << SafeJson(DifferenceJson(difference));
@@ -91,7 +91,7 @@ class DiffPrinter {
   void End(const v1::DiffResponse& first, const Scope& scope) {
     if (masked_) io_.err << kSecretsAreMasked;
     if (json_) {
-      io_.out << (masked_ ? R"(],"masked":true})" : "]}") << "\n" << std::flush;
+      io_.out << "]}\n" << std::flush;
       return;
     }
     io_.err << fmt::format("From revision {} to {}, in {}: {}.\n", first.from_revision(),

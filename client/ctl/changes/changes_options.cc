@@ -40,7 +40,7 @@ void CheckScope(const ChangesArgs& args) {
 
 void AddShowSecrets(CLI::App& command, ChangesArgs& args) {
   command.add_flag("--show-secrets", args.show_secrets,
-                   "Print password hashes and private keys, which are otherwise hidden");
+                   "Print password hashes and private keys, which text output otherwise hides");
 }
 
 void AddQuestion(CLI::App& command, CommandLine& line) {

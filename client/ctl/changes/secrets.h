@@ -1,4 +1,5 @@
-// Keeps password hashes and private keys out of what diff, rollback and undo print.
+// Keeps password hashes and private keys out of the text that diff, rollback, undo and apply print.
+// JSON output is never masked, because a program would take the placeholder for the stored value.
 #pragma once
 
 #include <string>

@@ -50,7 +50,8 @@ class Restoration {
 
   absl::Status Plan();
   void FindRevivals();
-  std::string PlanText() const;
+  void ShowPlan(std::ostream& to) const;
+  std::string PlanText(const google::protobuf::RepeatedPtrField<v1::Difference>& shown) const;
   nlohmann::json PlanAsJson() const;
   // Ends without having changed anything.
   ExitCode Leave(ExitCode code, std::string_view words);
@@ -84,7 +85,6 @@ class Restoration {
 
   v1::RestoreResponse plan_;
   Revivals revivals_;
-  bool masked_ = false;                  // Some values of the plan are.
   etcdserverpb::ResponseHeader header_;  // of the last answer
   int64_t undone_ = args_.undo;          // the revision; 0: it is a rollback
   bool force_ = args_.force;
@@ -103,11 +103,10 @@ class Restoration {
 ExitCode Restoration::Run() {
   if (const absl::Status status = Plan(); !status.ok()) return ChangeFailed(status, args_, io_);
   FindRevivals();
-  masked_ = !args_.show_secrets && MaskSecrets(plan_.mutable_differences());
   const bool asks = !args_.dry_run && !args_.yes && io_.terminal;
   // It is part of the question then, and must be seen wherever standard output goes.
-  if (asks || !common_.json) (asks ? io_.err : io_.out) << PlanText() << std::flush;
-  io_.err << (masked_ ? kSecretsAreMasked : "") << revivals_.Warning();
+  if (asks || !common_.json) ShowPlan(asks ? io_.err : io_.out);
+  io_.err << revivals_.Warning();
   if (!args_.resume) io_.err << WarningsOf(plan_, args_, &remote_);
   if (args_.grouping == v1::KEY_BY_KEY && plan_.parts() < KeysIn(plan_.tally())) {
     return Leave(kRefused, "nothing was changed: the member is too old for --key-by-key");
@@ -176,7 +175,6 @@ void Restoration::FindRevivals() {
 
 nlohmann::json Restoration::PlanAsJson() const {
   nlohmann::json plan = PlanJson(plan_, undone_);
-  if (masked_) plan["masked"] = true;
   if (revivals_.count > 0) plan["revived"] = revivals_.count;
   for (const Revivals::One& one : revivals_.named) {
     plan["revivals"].push_back({{"key", absl::Base64Escape(one.key)}, {"what", one.what}});
@@ -184,7 +182,15 @@ nlohmann::json Restoration::PlanAsJson() const {
   return plan;
 }
 
-std::string Restoration::PlanText() const {
+void Restoration::ShowPlan(std::ostream& to) const {
+  google::protobuf::RepeatedPtrField<v1::Difference> shown = plan_.differences();
+  const bool masked = !args_.show_secrets && MaskSecrets(&shown);
+  to << PlanText(shown) << std::flush;
+  if (masked) io_.err << kSecretsAreMasked;
+}
+
+std::string Restoration::PlanText(
+    const google::protobuf::RepeatedPtrField<v1::Difference>& shown) const {
   const command::v1::Note* const note = plan_.has_to_note() ? &plan_.to_note() : nullptr;
   std::string out = fmt::format("{} {}", args_.resume ? "The rest of the" : "The", name());
   const std::string within =
@@ -193,7 +199,7 @@ std::string Restoration::PlanText() const {
                       : fmt::format(" of {} to\n{}", ScopeText(scope()),
                                     NoteText(plan_.to_revision(), note));
   out += "\n";
-  for (const v1::Difference& one : plan_.differences()) out += DifferenceText(one, kPlanLinesAKey);
+  for (const v1::Difference& one : shown) out += DifferenceText(one, kPlanLinesAKey);
   const v1::Tally& tally = plan_.tally();
   if (const int64_t more = KeysIn(tally) - plan_.differences_size(); more > 0) {
     const int64_t from = undone_ != 0 ? undone_ : plan_.header().revision();

@@ -120,7 +120,7 @@ class Application {
   ExitCode Committed();
   std::string RevertLine() const;
   ExitCode AcceptIfAsked();
-  // What is shown of the plan, with its secrets hidden.
+  // The part of the plan that is shown, as text or as JSON.
   google::protobuf::RepeatedPtrField<v1::Difference> Shown() const;
 
   const Common common_;
@@ -246,12 +246,12 @@ google::protobuf::RepeatedPtrField<v1::Difference> Application::Shown() const {
     if (args_.keys_only && one.has_before()) one.mutable_before()->clear_value();
     if (args_.keys_only && one.has_after()) one.mutable_after()->clear_value();
   }
-  if (!args_.show_secrets && MaskSecrets(&shown)) io_.err << kSecretsAreMasked;
   return shown;
 }
 
 void Application::ShowPlan(std::ostream& to) const {
-  const auto shown = Shown();
+  auto shown = Shown();
+  if (!args_.show_secrets && MaskSecrets(&shown)) io_.err << kSecretsAreMasked;
   for (const v1::Difference& one : shown) {
     to << (args_.keys_only ? DifferenceLine(one)
                            : DifferenceText(one, args_.dry_run ? SIZE_MAX : kAppliedLinesShown));
