@@ -15,6 +15,8 @@ API = Path(__file__).resolve().parents[3] / "api"
 with tempfile.TemporaryDirectory() as generated:
     protos = [f"etcd/{name}.proto" for name in ("kv", "rpc", "health", "lock")]
     subprocess.run(["protoc", f"--python_out={generated}", *protos], cwd=API, check=True)
+    # Without this file, an installed package `etcd` would win, whatever the order of the path.
+    Path(generated, "etcd/__init__.py").touch()
     sys.path.insert(0, generated)
     from etcd import health_pb2 as health, lock_pb2 as lock, rpc_pb2 as rpc
 
