@@ -31,7 +31,7 @@ constexpr std::string_view kForeignVariables[] = {
     "HOLDFAST_CACERT",        "HOLDFAST_CERT",         "HOLDFAST_KEY",
     "HOLDFAST_USER",          "HOLDFAST_PASSWORD",     "HOLDFAST_PASSWORD_FILE",
     "HOLDFAST_TOKEN_FILE",    "HOLDFAST_LIBRARY",      "HOLDFAST_WERROR",
-    "HOLDFAST_CACHE_DIR",
+    "HOLDFAST_CACHE_DIR",     "HOLDFAST_OLD_RELEASES",
 };
 
 bool IsForeign(std::string_view variable) {

@@ -245,11 +245,12 @@ TEST(ConfigPrecedence, TheFileMayBeNamedInTheEnvironment) {
 }
 
 TEST(ConfigEnvironment, WhatOthersSetIsLeftAlone) {
-  EXPECT_EQ(Parsed({}, {"HOLDFAST_SERVICE_HOST=10.0.0.1", "HOLDFAST_PORT_2379_TCP=tcp://10.0.0.1",
-                        "HOLDFAST_BUILD_DIR=build", "HOLDFAST_CACHE_DIR=/c",
-                        "HOLDFAST_ENDPOINTS=a:2379", "HOLDFAST_NAME=", "NAME=x"})
-                .name,
-            "default");
+  EXPECT_EQ(
+      Parsed({}, {"HOLDFAST_SERVICE_HOST=10.0.0.1", "HOLDFAST_PORT_2379_TCP=tcp://10.0.0.1",
+                  "HOLDFAST_BUILD_DIR=build", "HOLDFAST_CACHE_DIR=/c", "HOLDFAST_OLD_RELEASES=/r",
+                  "HOLDFAST_ENDPOINTS=a:2379", "HOLDFAST_NAME=", "NAME=x"})
+          .name,
+      "default");
 }
 
 // The members that `./dev up` and the tests start inherit what a developer or CI has set.
