@@ -2,6 +2,8 @@
 
 import base64
 import contextlib
+import functools
+import hashlib
 import http.client
 import json
 import lzma
@@ -19,7 +21,11 @@ from pathlib import Path
 from ports import reserved_address
 
 NEW = Path(sys.argv[1]).resolve() / "bin/holdfastd"
-OLD = os.environ.get("HOLDFAST_OLD_SERVER")
+OLD_RELEASES = os.environ.get("HOLDFAST_OLD_RELEASES")
+# The commits of the servers in that directory.
+RELEASE_0_5 = "b6d1670"  # cluster version 0: no users, store format 2, gRPC between members
+RELEASE_0_12 = "69091ea"  # cluster version 4: no expiry and no staged rollouts
+BEFORE_0_13 = "ab356657"  # cluster version 7, although it reports 0.12.0
 KEEP_FORMAT = "--store-format=2"  # older releases may be members
 PATIENCE = 60  # seconds
 ENTRIES_KEPT = 5000  # behind a cut of the log
@@ -40,14 +46,47 @@ def eventually(holds) -> None:
         time.sleep(0.01)
 
 
-def old_program(case: type[unittest.TestCase]) -> Path:
-    """That of HOLDFAST_OLD_SERVER, plain or .xz, for as long as the tests of `case` run."""
-    if not OLD.endswith(".xz"):
-        return Path(OLD).resolve()
-    program = Path(case.enterClassContext(tempfile.TemporaryDirectory())) / "holdfastd"
-    program.write_bytes(lzma.decompress(Path(OLD).read_bytes()))
-    program.chmod(0o700)
+@functools.cache
+def version_of(program: Path) -> tuple[int, ...]:
+    """Fails with the loader's message if the program cannot run, as when a library is missing."""
+    done = subprocess.run([program, "--version"], env={}, capture_output=True, text=True,
+                          timeout=PATIENCE, check=False)
+    found = re.match(r"holdfastd (\d+)\.(\d+)\.(\d+)", done.stdout)
+    assert done.returncode == 0 and found, f"{program} --version: {done.stdout}{done.stderr}"
+    return tuple(map(int, found.groups()))
+
+
+def _unpacked(packed: Path) -> Path:
+    """Unpacks into the build directory. Parallel tests see either no file or the whole program."""
+    content = packed.read_bytes()
+    digest = hashlib.sha256(content).hexdigest()[:16]
+    program = NEW.parents[1] / "old-releases" / digest / packed.stem
+    if not program.exists():
+        program.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=program.parent) as scratch:
+            draft = Path(scratch) / program.name
+            draft.write_bytes(lzma.decompress(content))
+            draft.chmod(0o755)
+            with contextlib.suppress(FileExistsError):  # Another test was faster.
+                os.link(draft, program)
     return program
+
+
+def old_program(commit: str) -> Path:
+    """The server holdfastd.COMMIT or holdfastd.COMMIT.xz in HOLDFAST_OLD_RELEASES.
+
+    If it is missing or cannot run, the test fails, so that CI never skips an upgrade unnoticed.
+    """
+    program = Path(OLD_RELEASES).resolve() / f"holdfastd.{commit}"
+    if not program.exists():
+        packed = program.with_name(f"{program.name}.xz")
+        assert packed.exists(), f"HOLDFAST_OLD_RELEASES: there is neither {program} nor {packed}"
+        program = _unpacked(packed)
+    version_of(program)
+    return program
+
+
+needs_old_releases = unittest.skipUnless(OLD_RELEASES, "HOLDFAST_OLD_RELEASES is not set")
 
 
 class Server:
@@ -139,6 +178,13 @@ class Member(Server):
     def start(self, program: Path = NEW, *flags: str) -> None:
         self.launch(program, *flags)
         self.says("ready to serve client requests")
+
+    def stop(self, patience: float = PATIENCE) -> None:
+        self.process.terminate()
+        code = self.exit_code(patience)
+        # Release 0.5.0 can crash if a JSON request arrives while it stops. It loses no data.
+        known_crash = code == -signal.SIGSEGV and version_of(self.program) == (0, 5, 0)
+        assert code == 0 or known_crash, self.log
 
     def _request(self, *request, patience: float = PATIENCE) -> tuple[int, bytes]:
         with contextlib.closing(http.client.HTTPConnection(self.client, timeout=patience)) as connection:

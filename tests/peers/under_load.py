@@ -13,7 +13,7 @@ import unittest
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-from members import ENTRIES_KEPT, NEW, PATIENCE, Cluster, Member, Refusal, eventually
+from members import ENTRIES_KEPT, NEW, PATIENCE, Cluster, Member, Refusal, eventually, version_of
 
 SEED = os.environ.get("HOLDFAST_SEED") or str(random.randrange(1, 10**9))
 PACE = 0.02  # seconds between the puts of a writer: the cores are the members'
@@ -100,11 +100,14 @@ class ClusterUnderLoad(Cluster):
         return self.members[:]
 
     def await_links(self) -> None:
-        """Until every pair has its stream: in frames, and by gRPC only where one is of an older release."""
+        """Until every pair has its stream: in frames, or by gRPC with a release before 0.8.0."""
+        def protocol(other: Member) -> str:
+            has_frames = other.program == NEW or version_of(other.program) >= (0, 8)
+            return "frames" if has_frames else "grpc"
+
         for member in self.members:
             if member.program == NEW:
-                due = Counter("frames" if other.program == NEW else "grpc"
-                              for other in self.members if other is not member)
+                due = Counter(protocol(other) for other in self.members if other is not member)
                 with contextlib.suppress(AssertionError):  # the line below says more
                     eventually(lambda: member.links() == due)
                     continue

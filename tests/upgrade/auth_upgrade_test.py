@@ -2,7 +2,7 @@
 """Real members before and after the first use of users and roles (Auth G1 to G3).
 
 auth_upgrade_test.py BUILD_DIR [TEST...]     (built: holdfastd)
-HOLDFAST_OLD_SERVER names a holdfastd of release 0.5.0, plain or .xz; without it, its cases are skipped.
+The cases with release 0.5.0 need HOLDFAST_OLD_RELEASES (see tests/peers/members.py).
 """
 
 import shutil
@@ -12,8 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import (ENTRIES_KEPT, FAILED_PRECONDITION, KEEP_FORMAT, NEW, OLD, ROOT, UNAVAILABLE, Cluster,  # noqa: E402
-                     Member, Refusal, old_program)
+from members import (ENTRIES_KEPT, FAILED_PRECONDITION, KEEP_FORMAT, NEW,  # noqa: E402
+                     RELEASE_0_5, ROOT, UNAVAILABLE, Cluster, Member, Refusal, needs_old_releases,
+                     old_program)
 
 TOO_OLD = "is too old for this cluster"
 
@@ -113,13 +114,13 @@ class ThisRelease(AuthCluster):
         self.assert_guards(c)
 
 
-@unittest.skipUnless(OLD, "HOLDFAST_OLD_SERVER names no holdfastd of release 0.5.0")
+@needs_old_releases
 class WithTheOldRelease(AuthCluster):
     new_flags = (KEEP_FORMAT,)
 
     @classmethod
     def setUpClass(cls) -> None:
-        cls.old = old_program(cls)
+        cls.old = old_program(RELEASE_0_5)
 
     def switch(self, member: Member, program: Path) -> None:
         member.stop()

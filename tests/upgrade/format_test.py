@@ -2,17 +2,17 @@
 """Real members on their way to store format 3, and with damaged segments (docs/internals/store.md).
 
 format_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
-HOLDFAST_OLD_SERVER names a holdfastd of release 0.5.0, plain or .xz; without it, its cases are skipped.
+The cases with release 0.5.0 need HOLDFAST_OLD_RELEASES (see tests/peers/members.py).
 """
 
 import shutil
 import subprocess
 import sys
-import unittest
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import KEEP_FORMAT, KEY, NEW, OLD, PATIENCE, Member, Refusal, eventually, old_program
+from members import (KEEP_FORMAT, KEY, NEW, PATIENCE, RELEASE_0_5, Member, Refusal, eventually,
+                     needs_old_releases, old_program)
 from under_load import STEADY, ClusterUnderLoad, encoded, main
 
 RAISED = "the store has format 3 from now on"
@@ -203,10 +203,10 @@ class ThisRelease(FormatCluster):
         self.judge()
 
 
-@unittest.skipUnless(OLD, "no HOLDFAST_OLD_SERVER")
+@needs_old_releases
 class WithTheOldRelease(FormatCluster):
     def test_the_old_form_is_written_until_the_last_member_is_upgraded(self):
-        old = old_program(type(self))
+        old = old_program(RELEASE_0_5)
         a, b, c = self.found(old, old, old)
         self.writers.start(self.members)
         first = self.put("first")
@@ -251,7 +251,7 @@ class WithTheOldRelease(FormatCluster):
         a.put("later")
         c.stop()
         c.data = early  # as if it had said yes, and never heard more
-        c.start(old_program(type(self)))
+        c.start(old_program(RELEASE_0_5))
         c.says(TOO_OLD)
         self.assertEqual(c.get(serializable=True), "secret")
         self._judged = True

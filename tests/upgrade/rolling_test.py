@@ -1,28 +1,30 @@
 #!/usr/bin/env python3
-"""Members of this release beside those of one that speaks gRPC to its peers, under load (docs/run/upgrade.md).
+"""Members of this release beside those of older ones, under load (docs/run/upgrade.md).
 
 rolling_test.py BUILD_DIR [TEST...]     (built: holdfastd)
-HOLDFAST_OLD_SERVER names a holdfastd of 0.5.0 to 0.7.0, plain or .xz; without it, all is skipped.
+HOLDFAST_OLD_RELEASES names the directory of the older servers (see tests/peers/members.py).
+To rehearse an upgrade, HOLDFAST_OLD_SERVER names one holdfastd, which the class Rolling then uses.
 """
 
+import os
 import sys
 import unittest
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import KEEP_FORMAT, NEW, OLD, old_program  # noqa: E402
+from members import (BEFORE_0_13, KEEP_FORMAT, NEW, OLD_RELEASES, RELEASE_0_5,  # noqa: E402
+                     RELEASE_0_12, needs_old_releases, old_program, version_of)
 from under_load import LARGE, ClusterUnderLoad, main  # noqa: E402
 
+OLD_SERVER = os.environ.get("HOLDFAST_OLD_SERVER")
 
-@unittest.skipUnless(OLD, "HOLDFAST_OLD_SERVER names no holdfastd of an earlier release")
-class Rolling(ClusterUnderLoad):
-    new_flags = (KEEP_FORMAT,)
 
-    @classmethod
-    def setUpClass(cls) -> None:
-        cls.old = old_program(cls)
+class RollingCluster(ClusterUnderLoad):
+    def upgrade_from(self, old: Path) -> None:
+        self.old = old
+        self.new_flags = (KEEP_FORMAT,) if version_of(old) < (0, 12) else ()
 
-    def test_one_member_at_a_time_and_back(self) -> None:
+    def one_member_at_a_time_and_back(self) -> None:
         self.writers.start(self.found_steady(self.old, self.old, self.old))
         lease = self.grant(self.members[0])
         for program in (NEW, self.old):
@@ -37,6 +39,30 @@ class Rolling(ClusterUnderLoad):
                     self.keep_alive(lease, through)
                 self.assert_equal_hashes()
         self.judge()
+
+
+@needs_old_releases
+class FromLaterReleases(RollingCluster):
+    def test_from_0_12_and_back(self) -> None:
+        self.upgrade_from(old_program(RELEASE_0_12))
+        self.one_member_at_a_time_and_back()
+
+    def test_from_before_0_13_and_back(self) -> None:
+        self.upgrade_from(old_program(BEFORE_0_13))
+        self.one_member_at_a_time_and_back()
+
+
+@unittest.skipUnless(OLD_RELEASES or OLD_SERVER,
+                     "HOLDFAST_OLD_RELEASES is not set, and HOLDFAST_OLD_SERVER names no holdfastd")
+class Rolling(RollingCluster):
+    """Release 0.5.0 differs most, because it speaks gRPC to its peers."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.upgrade_from(Path(OLD_SERVER).resolve() if OLD_SERVER else old_program(RELEASE_0_5))
+
+    def test_one_member_at_a_time_and_back(self) -> None:
+        self.one_member_at_a_time_and_back()
 
     def every_call(self, leading: Path, other: Path) -> None:
         leader, alike, unlike = self.found_steady(leading, leading, other)

@@ -2,13 +2,12 @@
 """Keys with an expiry and metadata on real members: the rules of docs/internals/expiry.md.
 
 expiry_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent)
-With HOLDFAST_OLD_SERVER, it also tries a cluster that has a member of that release.
+With HOLDFAST_OLD_RELEASES, it also tries a cluster that has a member of release 0.12.0.
 """
 
 import subprocess
 import sys
 import time
-import unittest
 
 from kv import KvTest
 
@@ -182,9 +181,10 @@ class Members(ExpiryTest):
         eventually(lambda: late.metrics()["holdfast_expiring_keys"] == 0)
         self.assertIsNone(self.client(late.client).local("/config/k").value)
 
-    @unittest.skipUnless(members.OLD, "HOLDFAST_OLD_SERVER is not set")
+    @members.needs_old_releases
     def test_nothing_is_written_until_every_member_is_upgraded(self):
-        new, _, old = self.found(members.NEW, members.NEW, members.old_program(type(self)))
+        without_expiry = members.old_program(members.RELEASE_0_12)
+        new, _, old = self.found(members.NEW, members.NEW, without_expiry)
         for member in new, old:
             done = run("holdfastctl", "--endpoints", member.client, "put", "/config/k", "v", "--ttl", "1h")
             self.assertRegex(done.stderr, "FAILED_PRECONDITION.*upgrade")

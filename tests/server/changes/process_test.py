@@ -1,22 +1,21 @@
 #!/usr/bin/env python3
 """Notes and the service Changes on real members, by HTTP and JSON; also beside older releases.
 
-process_test.py BUILD_DIR [TEST...]     (built: holdfastd)
-HOLDFAST_OLD_SERVER names a holdfastd of release 0.5.0, and HOLDFAST_LEVEL_2_SERVER one of 0.9.0 or
-0.10.0; without them their cases are skipped.
+process_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
+The cases with older releases need HOLDFAST_OLD_RELEASES (see tests/peers/members.py).
 """
 
 import base64
+import itertools
 import json
-import os
+import subprocess
 import sys
 import unittest
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "peers"))
-from members import KEY, NEW, OLD, ROOT, Cluster, Member, Refusal, eventually, old_program  # noqa: E402
-
-LEVEL_2 = os.environ.get("HOLDFAST_LEVEL_2_SERVER")
+from members import (KEY, NEW, PATIENCE, RELEASE_0_5, RELEASE_0_12, ROOT, Cluster,  # noqa: E402
+                     Member, Refusal, eventually, needs_old_releases, old_program)
 
 
 def b64(text):
@@ -113,10 +112,10 @@ class ThisRelease(ChangeCluster):
                 change(a, call, one, serializable=True)
 
 
-@unittest.skipUnless(OLD, "HOLDFAST_OLD_SERVER names no holdfastd of release 0.5.0")
+@needs_old_releases
 class WithTheFirstRelease(ChangeCluster):
     def test_a_rollback_works_half_way_and_the_way_back_stays_open(self):
-        old = old_program(type(self))
+        old = old_program(RELEASE_0_5)
         a, b, c = self.found(NEW, old, old)
         b.put("bad")
         self.assertNotIn("note", newest(a))
@@ -131,23 +130,78 @@ class WithTheFirstRelease(ChangeCluster):
         self.assertEqual(newest(a)["note"]["why"], "half way")
 
 
-@unittest.skipUnless(LEVEL_2, "HOLDFAST_LEVEL_2_SERVER names no holdfastd of release 0.9.0 or 0.10.0")
-class WithLevelTwo(ChangeCluster):
-    def test_root_needs_no_level_and_others_raise_it_once_all_know_it(self):
-        a, b, c = self.found(*[Path(LEVEL_2)] * 3)
+@needs_old_releases
+class WithUsersOfAnOlderRelease(ChangeCluster):
+    def test_root_and_others_undo_through_either_release_during_an_upgrade(self):
+        a, b, c = self.found(*[old_program(RELEASE_0_12)] * 3)
         one = self.enable_auth(a)
         for member in (a, b, c):
             member.stop()
             member.start()
             self.settle()
+            for through, token in itertools.product((a, c), (self.token, one)):
+                a.put("bad", one)
+                bad = newest(through, one, prefix=KEY)["revision"]
+                change(through, "restore", token, undo=bad)
+                self.assertEqual({other.get(one) for other in self.members}, {"secret"})
+            self.assertEqual(a.identity()["level"], 3)
+
+
+class AtLevelTwo(ChangeCluster):
+    """A restored cluster with users has cluster version 2, like one from 0.9.0 or 0.10.0."""
+
+    def ctl(self, *words):
+        done = subprocess.run([NEW.with_name("holdfastctl"), f"--timeout={PATIENCE}s", *words],
+                              env={}, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                              timeout=2 * PATIENCE, check=False)
+        self.assertEqual(done.returncode, 0, done.stderr)
+
+    def restore_with_users(self):
+        """Returns the token of user `one` in the restored cluster."""
+        a, _, _ = self.found(NEW, NEW, NEW)
+        self.enable_auth(a)
+        backup = self.folder / "backup"
+        self.ctl("--endpoints", a.client, "--user={name}:{password}".format(**ROOT),
+                 "snapshot", "save", backup)
+        for member in self.members:
+            member.kill()
+        for member in self.members:
+            member.data = self.folder / f"{member.name}-restored"
+            self.ctl("snapshot", "restore", backup, "--data-dir", member.data,
+                     "--name", member.name, self.everybody(),
+                     "--initial-advertise-peer-urls", member.peer, "--bump-revision=0")
+            member.start()
+        self.settle()
+        self.token = a.login()
+        a.put("secret", self.token)
+        return a.call("auth/authenticate", name="one", password="of one prefix")["token"]
+
+    def test_root_needs_no_level_and_others_raise_it_once_all_have_confirmed_it(self):
+        one = self.restore_with_users()
+        a, b, c = self.members
+
+        def put_bad():
             a.put("bad", one)
-            bad = newest(a, one, prefix=KEY)["revision"]
-            if member is not c:
-                with self.assertRaisesRegex(Refusal, "rollbacks without root.*upgrade"):
-                    change(a, "restore", one, undo=bad)
-            change(a, "restore", one if member is c else self.token, undo=bad)
-            self.assertEqual({other.get(one) for other in self.members}, {"secret"})
-            self.assertEqual(a.identity()["level"], 3 if member is c else 2)
+            return newest(a, one, prefix=KEY)["revision"]
+
+        change(a, "restore", self.token, undo=put_bad())
+        self.assertEqual(a.identity()["level"], 2)
+
+        c.stop()
+        a.await_vote()
+        bad = put_bad()
+        with self.assertRaisesRegex(Refusal, r"rollbacks without root.*start or remove c \("):
+            change(a, "restore", one, undo=bad)
+        self.assertEqual(a.get(one), "bad")
+        change(a, "restore", self.token, undo=bad)
+        self.assertEqual({member.get(one) for member in (a, b)}, {"secret"})
+        self.assertEqual(a.identity()["level"], 2)
+
+        c.start()
+        self.settle()
+        change(a, "restore", one, undo=put_bad())
+        self.assertEqual({member.get(one) for member in self.members}, {"secret"})
+        self.assertEqual({member.identity()["level"] for member in self.members}, {3})
 
 
 if __name__ == "__main__":

@@ -6,13 +6,13 @@ process_test.py BUILD_DIR SOURCE_DIR [TEST...]
 """
 
 import signal
-import unittest
 
 from staged import Staged, holdfast  # first, because it sets the path
 
 from agents import main, once, prefix
 from calls import Refusal, base64_of, fetch
-from members import ENTRIES_KEPT, NEW, OLD, PATIENCE, eventually, old_program
+from members import (ENTRIES_KEPT, NEW, PATIENCE, RELEASE_0_12, eventually, needs_old_releases,
+                     old_program)
 
 REFUSED, NOT_FOUND, USAGE = 5, 1, 2
 
@@ -316,9 +316,9 @@ class BadDays(Staged):
         self.found_store(1, "--store-format=2")
         self.assertIn("--store-format=2", self.ctl("rule", "set", "/a/", "--staged", code=REFUSED))
 
-    @unittest.skipUnless(OLD, "HOLDFAST_OLD_SERVER is not set")
+    @needs_old_releases
     def test_a_member_of_an_older_release_prevents_the_first_rule(self):
-        self.member, *_ = self.found(NEW, NEW, old_program(type(self)))
+        self.member, *_ = self.found(NEW, NEW, old_program(RELEASE_0_12))
         self.endpoints = self.member.client
         self.assertIn("upgrade", self.ctl("rule", "set", "/config/", "--staged", code=REFUSED))
         self.ctl("put", "/config/a", "1")

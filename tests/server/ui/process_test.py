@@ -2,7 +2,7 @@
 """What real members serve for the web UI: its files, and the overview (docs/reference/http.md).
 
 process_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd)
-HOLDFAST_OLD_SERVER: a holdfastd from before the overview, for one more test.
+With HOLDFAST_OLD_RELEASES, one more case runs beside release 0.5.0, which has no overview.
 """
 
 import base64
@@ -22,7 +22,8 @@ SOURCE = Path(sys.argv[2]).resolve()
 sys.path += [str(SOURCE / "tests/auth"), str(SOURCE / "tests/peers")]
 
 from judge_doors import load_api, request_of
-from members import NEW, OLD, PATIENCE, ROOT, Cluster, Member, Refusal, eventually, old_program
+from members import (NEW, PATIENCE, RELEASE_0_5, ROOT, Cluster, Member, Refusal, eventually,
+                     needs_old_releases, old_program)
 
 PAGE = SOURCE / "server/ui/page"
 FILES = {"/ui/": ("index.html", "text/html"), "/ui/ui.css": ("ui.css", "text/css"), "/ui/ui.js": ("ui.js", "text/javascript"),
@@ -221,9 +222,9 @@ class Overview(Cluster):
         self.assertEqual(set(overview(a, root, with_clients=True)), {"header", "members", "clients"})
         self.assertEqual(a.call("holdfast/whoami", ann)["user"], "ann")
 
-    @unittest.skipUnless(OLD, "no HOLDFAST_OLD_SERVER")
+    @needs_old_releases
     def test_a_member_of_an_older_release_is_called_so(self) -> None:
-        a, _, _ = self.three(old_program(type(self)))
+        a, _, _ = self.three(old_program(RELEASE_0_5))
         eventually(lambda: "older release" in silent(overview(a)).get("c", ""))
 
 
