@@ -183,7 +183,8 @@ class Member(Server):
         self.process.terminate()
         code = self.exit_code(patience)
         # Release 0.5.0 can crash if a JSON request arrives while it stops. It loses no data.
-        known_crash = code == -signal.SIGSEGV and version_of(self.program) == (0, 5, 0)
+        known_crash = (code == -signal.SIGSEGV and self.program not in (None, NEW)
+                       and version_of(self.program) == (0, 5, 0))
         assert code == 0 or known_crash, self.log
 
     def _request(self, *request, patience: float = PATIENCE) -> tuple[int, bytes]:
