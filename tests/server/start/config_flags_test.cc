@@ -192,7 +192,7 @@ TEST(ConfigFlags, HelpNamesEveryFlagAndVersionHasBothNumbers) {
   }
   absl::StatusOr<CommandLine> version = ParseCommandLine({"--version"}, {});
   ASSERT_TRUE(version.ok());
-  EXPECT_EQ(version->print, "holdfastd 0.12.0\netcd Version: 3.5.17\n");
+  EXPECT_EQ(version->print, "holdfastd " HOLDFAST_VERSION "\netcd Version: 3.5.17\n");
 }
 
 TEST(ConfigFlags, TheDocumentationNamesEveryFlagAndVariable) {
