@@ -18,3 +18,7 @@ set_tests_properties(mixed_builds_test PROPERTIES LABELS process TIMEOUT 900
 add_test(NAME format_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
   ${CMAKE_CURRENT_SOURCE_DIR}/format_test.py ${CMAKE_BINARY_DIR})
 set_tests_properties(format_test PROPERTIES LABELS process TIMEOUT 300)
+
+add_test(NAME version_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
+  ${CMAKE_CURRENT_SOURCE_DIR}/version_test.py)
+set_tests_properties(version_test PROPERTIES LABELS unit TIMEOUT 60)
