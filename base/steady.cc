@@ -33,7 +33,9 @@ void SteadyCondVar::Signal() {
   FutexWake(&signals_, 1);
 }
 
-void SteadyCondVar::ReleaseAndSignal(absl::ReleasableMutexLock* lock) {
+// The analysis cannot follow a lock that is passed by pointer.
+void SteadyCondVar::ReleaseAndSignal(absl::ReleasableMutexLock* lock)
+    ABSL_NO_THREAD_SAFETY_ANALYSIS {
   std::atomic<int32_t>* const word = &signals_;
   const bool sleeps = waiting_.load(std::memory_order_relaxed) > 0;
   word->fetch_add(1, std::memory_order_relaxed);

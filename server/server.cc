@@ -6,9 +6,9 @@
 #include <algorithm>
 #include <chrono>
 #include <condition_variable>
+#include <functional>
 #include <mutex>
 #include <optional>
-#include <ranges>
 #include <thread>
 #include <utility>
 #include <vector>
@@ -450,7 +450,7 @@ void ServerImpl::Stop() {
     replica_->HandOver(kHandOverMax);
     if (succession_ != nullptr) succession_->Stop();
     if (thread_policy_ != nullptr) thread_policy_->Stop();
-    for (const auto& component : std::views::reverse(components_)) component->Stop();
+    std::for_each(components_.rbegin(), components_.rend(), std::mem_fn(&Component::Stop));
     CloseClientPort();
     peer_port_.acceptor.reset();
     replica_->LeavePeers();

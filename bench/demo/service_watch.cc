@@ -63,7 +63,10 @@ ServiceReport ServiceWatch::Take() {
 ServiceReport ServiceWatch::TakeWithReads(absl::Duration limit) {
   {
     absl::MutexLock lock(&mutex_);
-    const auto enough = [this] { return report_.reads >= 2; };
+    const auto enough = [this] {
+      mutex_.AssertReaderHeld();
+      return report_.reads >= 2;
+    };
     mutex_.AwaitWithTimeout(absl::Condition(&enough), limit);
   }
   return Take();

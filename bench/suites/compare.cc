@@ -329,8 +329,8 @@ std::vector<Step> StepsOf(const Options& options, Target target) {
     if (target == Target::kNative) add(Probe::kStampedPut, options.compare.native_callers);
   }
   std::vector<Workload> workloads = options.workloads;
-  std::ranges::stable_partition(workloads,
-                                [](const Workload& workload) { return workload.value_size == 0; });
+  std::stable_partition(workloads.begin(), workloads.end(),
+                        [](const Workload& workload) { return workload.value_size == 0; });
   for (const Workload& workload : workloads) {
     if (workload.read == ReadLevel::kMirror && target != Target::kNative) continue;
     steps.push_back({.workload = workload, .clients = options.clients});
@@ -340,7 +340,7 @@ std::vector<Step> StepsOf(const Options& options, Target target) {
 
 std::vector<Target> TurnsOf(const Options& options, uint32_t run) {
   std::vector<Target> turns = options.compare.targets;
-  std::ranges::rotate(turns, turns.begin() + std::ptrdiff_t(run % turns.size()));
+  std::rotate(turns.begin(), turns.begin() + std::ptrdiff_t(run % turns.size()), turns.end());
   return turns;
 }
 

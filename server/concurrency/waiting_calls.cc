@@ -52,8 +52,10 @@ void WaitingCalls::StopAll() {
 
 bool WaitingCalls::Drain(absl::Duration timeout) {
   absl::MutexLock lock(&mutex_);
-  return left_.WaitFor(&mutex_, timeout,
-                       [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return calls_.empty(); });
+  return left_.WaitFor(&mutex_, timeout, [this] {
+    mutex_.AssertHeld();
+    return calls_.empty();
+  });
 }
 
 void WaitingCalls::Leave(WaitingCall* call) {

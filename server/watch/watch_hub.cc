@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <chrono>
 
-#include "absl/cleanup/cleanup.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "server/watch/watch_hub_impl.h"
@@ -61,14 +60,17 @@ bool WatchHubImpl::DispatchHere(const storage::AppliedState& state) {
   {
     std::lock_guard lock(pending_mutex_);
     if (dispatching_ || pending_.state.revision != 0 || !mutex_.TryLock()) return false;
-    const absl::Cleanup unlock = [this] { mutex_.Unlock(); };
-    if (!IsLight()) return false;
+    if (!IsLight()) {
+      mutex_.Unlock();
+      return false;
+    }
     RefreshTerm();
     current_.events.swap(collecting_);
     current_.state = state;
     collecting_bytes_ = 0;
     while (current_.state.revision != 0) DispatchChunk();
     sinks = TakeSinks();
+    mutex_.Unlock();
   }
   Wake(sinks);
   return true;

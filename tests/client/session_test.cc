@@ -177,6 +177,7 @@ TEST_F(SessionTest, TheFirstWriteOpensASessionAndEachGetsTheNextSequence) {
   EXPECT_NE(stamps[0].digest, stamps[1].digest);
   // A transaction that only reads is none.
   EXPECT_TRUE(client->Commit(Txn().Then({Op::Get("k")})).ok());
+  absl::MutexLock lock(&mutex_);
   EXPECT_FALSE(StampOf(all_.back()).has_value());
 }
 
@@ -501,6 +502,7 @@ TEST_F(SessionTest, AClientThatGoesClosesItsSession) {
   EXPECT_TRUE(client->Put("k", "v").ok());
   client = nullptr;
   ASSERT_EQ(Count("SessionClose"), 1);
+  absl::MutexLock lock(&mutex_);
   EXPECT_EQ(all_.back().session, 0xa1u);
 }
 

@@ -99,8 +99,10 @@ TEST_P(SteadyWait, OfASteadyCondVar) {
   absl::Mutex mutex;
   SteadyCondVar changed;
   bool woken = false;
-  Check(SleepOn(&changed, &mutex, &woken,
-                [&](absl::Duration timeout) { return !changed.WaitFor(&mutex, timeout); }));
+  Check(SleepOn(&changed, &mutex, &woken, [&](absl::Duration timeout) {
+    mutex.AssertHeld();
+    return !changed.WaitFor(&mutex, timeout);
+  }));
 }
 
 TEST_P(SteadyWait, OfABoundedQueue) {
