@@ -10,9 +10,10 @@ add_library(holdfast_accounts OBJECT
   accounts/c_accounts.cc accounts/remembered.cc accounts/signing.cc)
 target_include_directories(holdfast_accounts PRIVATE include)
 target_link_libraries(holdfast_accounts PRIVATE
-  holdfast_base holdfast_api OpenSSL::Crypto nlohmann_json::nlohmann_json)
-set(holdfast_inner_objects $<TARGET_OBJECTS:holdfast_base> $<TARGET_OBJECTS:holdfast_api>
-    $<TARGET_OBJECTS:holdfast_accounts> $<TARGET_OBJECTS:holdfast_crypto>)
+  holdfast_base holdfast_messages OpenSSL::Crypto nlohmann_json::nlohmann_json)
+set(holdfast_inner_objects $<TARGET_OBJECTS:holdfast_base> $<TARGET_OBJECTS:holdfast_messages>
+    $<TARGET_OBJECTS:holdfast_library_stubs> $<TARGET_OBJECTS:holdfast_accounts>
+    $<TARGET_OBJECTS:holdfast_crypto>)
 
 # These have no CMake package that an installed library could name, so they are linked by path.
 set(holdfast_plain_libraries ${HOLDFAST_crypt_LIBRARY})
@@ -54,7 +55,7 @@ target_include_directories(holdfast_client
          $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>
   PRIVATE ${PROJECT_SOURCE_DIR})
 target_include_directories(holdfast_client SYSTEM PRIVATE
-  $<TARGET_PROPERTY:holdfast_api,INTERFACE_INCLUDE_DIRECTORIES>)
+  $<TARGET_PROPERTY:holdfast_messages,INTERFACE_INCLUDE_DIRECTORIES>)
 target_compile_definitions(holdfast_client PRIVATE HOLDFAST_VERSION="${PROJECT_VERSION}")
 target_compile_features(holdfast_client PUBLIC cxx_std_20)
 target_compile_options(holdfast_client PRIVATE
@@ -65,7 +66,7 @@ target_link_libraries(holdfast_client
           OpenSSL::Crypto spdlog::spdlog ${holdfast_plain_libraries}
           $<BUILD_INTERFACE:holdfast_deps::xxhash_headers>
           $<BUILD_INTERFACE:nlohmann_json::nlohmann_json>)
-add_dependencies(holdfast_client holdfast_api)
+add_dependencies(holdfast_client holdfast_api_files)
 
 # libholdfast.so: the C interface (holdfast/holdfast.h) and nothing else. The C++ interface is in the
 # static library alone: its binary form hangs on the compiler, the standard library and Abseil's
@@ -99,7 +100,7 @@ target_link_libraries(holdfast_c PRIVATE
   $<BUILD_INTERFACE:absl::synchronization> $<BUILD_INTERFACE:gRPC::grpc++>
   $<BUILD_INTERFACE:protobuf::libprotobuf> $<BUILD_INTERFACE:spdlog::spdlog>
   $<BUILD_INTERFACE:OpenSSL::Crypto> ${holdfast_plain_libraries})
-add_dependencies(holdfast_c holdfast_api)
+add_dependencies(holdfast_c holdfast_api_files)
 
 install(TARGETS holdfast_c EXPORT holdfast_c_targets
         LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT holdfast_client)

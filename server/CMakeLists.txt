@@ -82,7 +82,7 @@ add_library(holdfast_server STATIC
   peer_metrics.cc replica.cc server.cc ${page_bytes})
 target_link_libraries(holdfast_server
   PUBLIC holdfast_server_config holdfast_load_admission holdfast_wire_workers_kv holdfast_wire_link
-         holdfast_api holdfast_mvcc holdfast_raft_log holdfast_raft holdfast_crypto
+         holdfast_messages holdfast_mvcc holdfast_raft_log holdfast_raft holdfast_crypto
          absl::any_invocable absl::flat_hash_set absl::function_ref absl::hash
          absl::inlined_vector absl::span
   PRIVATE holdfast_deps::prometheus-cpp-core OpenSSL::Crypto holdfast_deps::xxhash)

@@ -79,14 +79,11 @@ add_library(holdfast_ctl STATIC
   accounts/accounts_users.cc)
 target_compile_definitions(holdfast_ctl PRIVATE HOLDFAST_VERSION="${PROJECT_VERSION}")
 target_include_directories(holdfast_ctl PUBLIC ${PROJECT_SOURCE_DIR})
-target_include_directories(holdfast_ctl SYSTEM PUBLIC
-  $<TARGET_PROPERTY:holdfast_api,INTERFACE_INCLUDE_DIRECTORIES>)
 target_link_libraries(holdfast_ctl PUBLIC
-  holdfast::holdfast holdfast_warnings gRPC::grpc++ protobuf::libprotobuf spdlog::spdlog
+  holdfast::holdfast holdfast_api holdfast_warnings spdlog::spdlog
   nlohmann_json::nlohmann_json CLI11::CLI11
   PRIVATE holdfast_certificate holdfast_crypto holdfast_host crypt OpenSSL::Crypto
           holdfast_deps::yaml tomlplusplus::tomlplusplus)
-add_dependencies(holdfast_ctl holdfast_api)
 
 add_executable(holdfastctl main.cc)
 target_link_libraries(holdfastctl PRIVATE holdfast_ctl holdfast_grpc_log holdfast_steady_absl)

@@ -6,13 +6,13 @@ add_library(holdfast::testing ALIAS holdfast_testing)
 set_target_properties(holdfast_testing PROPERTIES EXPORT_NAME testing)
 target_include_directories(holdfast_testing PRIVATE ${PROJECT_SOURCE_DIR})
 target_include_directories(holdfast_testing SYSTEM PRIVATE
-  $<TARGET_PROPERTY:holdfast_api,INTERFACE_INCLUDE_DIRECTORIES>)
+  $<TARGET_PROPERTY:holdfast_messages,INTERFACE_INCLUDE_DIRECTORIES>)
 target_compile_options(holdfast_testing PRIVATE
   $<TARGET_PROPERTY:holdfast_warnings,INTERFACE_COMPILE_OPTIONS>)
 target_link_libraries(holdfast_testing
   PUBLIC holdfast::holdfast
   PRIVATE absl::synchronization gRPC::grpc++ protobuf::libprotobuf)
-add_dependencies(holdfast_testing holdfast_api)
+add_dependencies(holdfast_testing holdfast_api_files)
 
 install(TARGETS holdfast_testing EXPORT holdfast_targets COMPONENT holdfast_client
         ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT holdfast_client)

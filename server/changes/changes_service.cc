@@ -10,7 +10,7 @@
 #include "base/clock.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "holdfast/changes.grpc.pb.h"
+#include "holdfast/changes.pb.h"
 #include "server/apply/kv_validate.h"
 #include "server/apply/level.h"
 #include "server/apply/marks.h"
@@ -76,7 +76,7 @@ struct ChangesService::Call {
 ChangesService::ChangesService(Options options, const MemberIds& ids, raft::RaftNode* node,
                                KvStateMachine* machine, RequestPipeline* pipeline,
                                const Admission* admission)
-    : RpcService(v1::Changes::service_full_name()),
+    : RpcService("holdfast.v1.Changes"),
       options_(std::move(options)),
       ids_(ids),
       node_(node),

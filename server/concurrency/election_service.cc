@@ -57,7 +57,7 @@ class ObserveCall : public WriteReactor<v3electionpb::LeaderResponse> {
 }  // namespace
 
 ElectionService::ElectionService(std::shared_ptr<WaitingCalls> calls)
-    : RpcService(v3electionpb::Election::service_full_name()), calls_(std::move(calls)) {
+    : RpcService("v3electionpb.Election"), calls_(std::move(calls)) {
   Serve("Campaign", &ElectionService::Campaign);
   Serve("Proclaim", &ElectionService::Proclaim);
   Serve("Leader", &ElectionService::Leader);

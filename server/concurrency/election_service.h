@@ -8,7 +8,7 @@
 #include <memory>
 #include <utility>
 
-#include "etcd/election.grpc.pb.h"
+#include "etcd/election.pb.h"
 #include "server/concurrency/waiting_calls.h"
 #include "wire/grpc/service.h"
 

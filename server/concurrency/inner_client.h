@@ -9,13 +9,12 @@
 #include <functional>
 #include <memory>
 
-#include <grpcpp/channel.h>
 #include <grpcpp/client_context.h>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
-#include "etcd/rpc.grpc.pb.h"
+#include "etcd/rpc.pb.h"
 #include "server/concurrency/caller_terms.h"
 #include "wire/grpc/inner_channel.h"
 
@@ -32,19 +31,10 @@ class InnerClient {
   template <class Response>
   using Done = std::function<void(const absl::Status&, Response*)>;
 
-  struct Stubs {
-    explicit Stubs(std::shared_ptr<InnerChannel> inner);
-    // To be entered for every call.
-    const std::shared_ptr<InnerChannel> channel;
-    const std::unique_ptr<etcdserverpb::KV::Stub> kv;
-    const std::unique_ptr<etcdserverpb::Watch::Stub> watch;
-    const std::unique_ptr<etcdserverpb::Lease::Stub> lease;
-  };
-
   // Until a channel is set, every call is answered Unavailable; once it is closed, Stopped(). Set
   // once.
   void SetChannel(std::shared_ptr<InnerChannel> channel);
-  std::shared_ptr<const Stubs> stubs() const;  // null before SetChannel
+  std::shared_ptr<InnerChannel> channel() const;  // null before SetChannel
   static absl::Status NotReady();
   // Of a code that is not worth another try.
   static absl::Status Stopped();
@@ -64,14 +54,12 @@ class InnerClient {
                      Done<etcdserverpb::LeaseKeepAliveResponse> done);
 
  private:
-  template <class Service, class Request, class Response>
-  Call Start(const std::unique_ptr<Service> Stubs::*service,
-             void (Service::async::*method)(grpc::ClientContext*, const Request*, Response*,
-                                            std::function<void(grpc::Status)>),
-             const CallerTerms& terms, const Request& request, Done<Response> done);
+  template <class Response>
+  Call Start(const char* path, const CallerTerms& terms,
+             const google::protobuf::MessageLite& request, Done<Response> done);
 
   mutable absl::Mutex mutex_;
-  std::shared_ptr<const Stubs> stubs_ ABSL_GUARDED_BY(mutex_);
+  std::shared_ptr<InnerChannel> channel_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace holdfast::server

@@ -1,10 +1,14 @@
 #include "server/concurrency/inner_watch.h"
 
+#include <grpcpp/channel.h>
+#include <grpcpp/generic/generic_stub.h>
+
 #include <string_view>
 #include <utility>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
+#include "base/proto_buffer.h"
 #include "base/strings.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/grpc_status.h"
@@ -12,16 +16,15 @@
 namespace holdfast::server {
 namespace {
 
-class InnerWatchCall
-    : public InnerWatch,
-      public grpc::ClientBidiReactor<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse> {
+class InnerWatchCall : public InnerWatch,
+                       public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer> {
  public:
-  InnerWatchCall(std::shared_ptr<const InnerClient::Stubs> stubs, InnerChannel::Ticket ticket,
+  InnerWatchCall(std::shared_ptr<InnerChannel> channel, InnerChannel::Ticket ticket,
                  std::shared_ptr<grpc::ClientContext> context,
                  std::vector<etcdserverpb::WatchCreateRequest> watches, OnResponse on_response,
                  OnEnd on_end)
       : ticket_(std::move(ticket)),
-        stubs_(std::move(stubs)),
+        channel_(std::move(channel)),
         context_(std::move(context)),
         watches_(std::move(watches)),
         on_response_(std::move(on_response)),
@@ -29,7 +32,8 @@ class InnerWatchCall
 
   void Open(const std::shared_ptr<InnerWatchCall>& self) {
     self_ = self;
-    stubs_->watch->async()->Watch(context_.get(), this);
+    grpc::GenericStub(channel_->channel())
+        .PrepareBidiStreamingCall(context_.get(), "/etcdserverpb.Watch/Watch", {}, this);
     // For the reads that are started outside of reactions.
     AddHold();
     WriteNext();
@@ -62,13 +66,21 @@ class InnerWatchCall
  private:
   void WriteNext() {
     if (written_ == watches_.size()) return;
-    *request_.mutable_create_request() = watches_[written_++];
+    etcdserverpb::WatchRequest request;
+    *request.mutable_create_request() = watches_[written_++];
+    request_ = base::SerializeToBuffer(request);
     StartWrite(&request_);
   }
   void OnWriteDone(bool ok) override {
     if (ok) WriteNext();
   }
   void OnReadDone(bool ok) override {
+    etcdserverpb::WatchResponse response;
+    if (ok && !base::ParseFromBuffer(response_, &response)) {
+      context_->TryCancel();
+      ok = false;
+    }
+    response_.Clear();
     bool release = false;
     {
       absl::MutexLock lock(&mutex_);
@@ -79,7 +91,7 @@ class InnerWatchCall
     if (release) {
       RemoveHold();
     } else {
-      on_response_(std::move(response_));
+      on_response_(std::move(response));
     }
   }
   void OnDone(const grpc::Status& status) override {
@@ -90,15 +102,15 @@ class InnerWatchCall
   }
 
   const InnerChannel::Ticket ticket_;
-  const std::shared_ptr<const InnerClient::Stubs> stubs_;
+  const std::shared_ptr<InnerChannel> channel_;
   const std::shared_ptr<grpc::ClientContext> context_;
   const std::vector<etcdserverpb::WatchCreateRequest> watches_;
   const OnResponse on_response_;
   const OnEnd on_end_;
   std::shared_ptr<InnerWatchCall> self_;
   size_t written_ = 0;
-  etcdserverpb::WatchRequest request_;    // the write under way
-  etcdserverpb::WatchResponse response_;  // the read under way
+  grpc::ByteBuffer request_;   // the write under way
+  grpc::ByteBuffer response_;  // the read under way
   absl::Mutex mutex_;
   bool reading_ ABSL_GUARDED_BY(mutex_) = true;  // from Open on
   bool cancelled_ ABSL_GUARDED_BY(mutex_) = false;
@@ -117,18 +129,18 @@ class NoStream : public InnerWatch {
 std::shared_ptr<InnerWatch> InnerWatch::Start(const InnerClient& client, const CallerTerms& terms,
                                               std::vector<etcdserverpb::WatchCreateRequest> watches,
                                               OnResponse on_response, OnEnd on_end) {
-  std::shared_ptr<const InnerClient::Stubs> stubs = client.stubs();
-  if (stubs == nullptr) {
+  std::shared_ptr<InnerChannel> channel = client.channel();
+  if (channel == nullptr) {
     on_end(InnerClient::NotReady());
     return std::make_shared<NoStream>();
   }
-  const InnerChannel::Entry entry = stubs->channel->Enter();
+  const InnerChannel::Entry entry = channel->Enter();
   if (!entry) {
     on_end(InnerClient::Stopped());
     return std::make_shared<NoStream>();
   }
   auto call = std::make_shared<InnerWatchCall>(
-      stubs, entry.ticket(), terms.NewContext(std::chrono::milliseconds::zero()),
+      channel, entry.ticket(), terms.NewContext(std::chrono::milliseconds::zero()),
       std::move(watches), std::move(on_response), std::move(on_end));
   call->Open(call);
   return call;

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "etcd/rpc.grpc.pb.h"
+#include "etcd/rpc.pb.h"
 #include "server/concurrency/caller_terms.h"
 #include "server/concurrency/inner_client.h"
 

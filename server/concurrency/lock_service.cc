@@ -7,7 +7,7 @@
 namespace holdfast::server {
 
 LockService::LockService(std::shared_ptr<WaitingCalls> calls)
-    : RpcService(v3lockpb::Lock::service_full_name()), calls_(std::move(calls)) {
+    : RpcService("v3lockpb.Lock"), calls_(std::move(calls)) {
   Serve("Lock", &LockService::Lock);
   Serve("Unlock", &LockService::Unlock);
 }

@@ -8,7 +8,7 @@
 #include <memory>
 #include <utility>
 
-#include "etcd/lock.grpc.pb.h"
+#include "etcd/lock.pb.h"
 #include "server/concurrency/waiting_calls.h"
 #include "wire/grpc/service.h"
 

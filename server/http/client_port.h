@@ -7,7 +7,8 @@
 // Threads: all.
 #pragma once
 
-#include <grpcpp/grpcpp.h>
+#include <grpcpp/server.h>
+#include <grpcpp/support/channel_arguments.h>
 
 #include <chrono>
 #include <climits>

@@ -9,7 +9,7 @@
 #include <sys/prctl.h>
 
 #include "absl/container/flat_hash_set.h"
-#include "holdfast/exchange.grpc.pb.h"
+#include "holdfast/exchange.pb.h"
 #include "server/kv/exchange_stream.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/grpc_status.h"
@@ -26,7 +26,7 @@ class ExchangeServiceImpl : public ExchangeService, public RpcService, private E
   ExchangeServiceImpl(const Options& options_in, raft::RaftNode* node_in,
                       RequestPipeline* pipeline_in, KvStateMachine* machine_in,
                       const Admission* admission_in, KvReads* reads_in)
-      : RpcService(v1::Exchange::service_full_name()) {
+      : RpcService("holdfast.v1.Exchange") {
     Serve("Stream", &ExchangeServiceImpl::Stream);
     options = options_in;
     node = node_in;

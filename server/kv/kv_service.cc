@@ -13,7 +13,7 @@
 #include "base/bounded_queue.h"
 #include "base/check.h"
 #include "base/key_attributes.h"
-#include "etcd/rpc.grpc.pb.h"
+#include "etcd/rpc.pb.h"
 #include "server/apply/kv_validate.h"
 #include "server/kv/bounded_read.h"
 #include "server/kv/range_stream.h"
@@ -64,7 +64,7 @@ class KvServiceImpl : public KvService, public RpcService {
  public:
   KvServiceImpl(const Options& options, raft::RaftNode* node, RequestPipeline* pipeline,
                 KvStateMachine* machine, const Admission* admission)
-      : RpcService(etcdserverpb::KV::service_full_name()),
+      : RpcService("etcdserverpb.KV"),
         options_(options),
         node_(node),
         pipeline_(pipeline),

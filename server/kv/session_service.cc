@@ -17,7 +17,7 @@ using command::v1::Command;
 SessionService::SessionService(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
                                RequestPipeline* pipeline, const Admission* admission,
                                const Options& options)
-    : RpcService(v1::Sessions::service_full_name()),
+    : RpcService("holdfast.v1.Sessions"),
       ids_(ids),
       node_(node),
       machine_(machine),

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "absl/time/time.h"
-#include "holdfast/client.grpc.pb.h"
+#include "holdfast/client.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/request/admission.h"

@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/rng.h"
 #include "base/ticker.h"
-#include "etcd/rpc.grpc.pb.h"
+#include "etcd/rpc.pb.h"
 #include "server/apply/lease_record.h"
 #include "server/lease/lease_stream.h"
 #include "server/request/note.h"
@@ -49,7 +49,7 @@ class LeaseServiceImpl : public LeaseService, public RpcService {
   LeaseServiceImpl(const Options& options, const MemberIds& ids, raft::RaftNode* node,
                    KvStateMachine* machine, RequestPipeline* pipeline, LeaseRouter* router,
                    const Admission* admission)
-      : RpcService(etcdserverpb::Lease::service_full_name()),
+      : RpcService("etcdserverpb.Lease"),
         options_(options),
         min_ttl_s_(MinTtlS(options.heartbeat_interval, options.election_timeout)),
         ids_(ids),

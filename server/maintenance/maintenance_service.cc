@@ -42,7 +42,7 @@ int64_t WallTimeMs() { return absl::ToUnixMillis(absl::Now()); }
 MaintenanceService::MaintenanceService(const MemberIds& ids, raft::RaftNode* node,
                                        KvStateMachine* machine, RequestPipeline* pipeline,
                                        const Admission* admission, const Options& options)
-    : RpcService(etcdserverpb::Maintenance::service_full_name()),
+    : RpcService("etcdserverpb.Maintenance"),
       ids_(ids),
       node_(node),
       machine_(machine),

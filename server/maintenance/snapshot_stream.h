@@ -16,11 +16,11 @@
 #include <string>
 #include <thread>
 
-#include <grpcpp/grpcpp.h>
+#include <grpcpp/support/status.h>
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "etcd/rpc.grpc.pb.h"
+#include "etcd/rpc.pb.h"
 #include "server/maintenance/snapshot_export.h"
 #include "wire/grpc/call_context.h"
 

@@ -17,9 +17,7 @@ using Kind = raft::MemberChange::Kind;
 }  // namespace
 
 ClusterService::ClusterService(const MemberAnswers& answers, RequestPipeline* pipeline)
-    : RpcService(etcdserverpb::Cluster::service_full_name()),
-      answers_(answers),
-      pipeline_(pipeline) {
+    : RpcService("etcdserverpb.Cluster"), answers_(answers), pipeline_(pipeline) {
   Serve("MemberList", &ClusterService::MemberList);
   Serve("MemberAdd", &ClusterService::MemberAdd);
   Serve("MemberRemove", &ClusterService::MemberRemove);

@@ -4,7 +4,7 @@
 // change on the changer's.
 #pragma once
 
-#include "etcd/rpc.grpc.pb.h"
+#include "etcd/rpc.pb.h"
 #include "server/members/member_answer.h"
 #include "server/request/request_pipeline.h"
 #include "wire/grpc/service.h"

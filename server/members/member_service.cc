@@ -10,13 +10,12 @@
 namespace holdfast::server {
 namespace {
 
-using Kind = raft::MemberChange::Kind;
 using holdfast::v1::MemberRole;
 
 }  // namespace
 
 MemberService::MemberService(const MemberAnswers& answers)
-    : RpcService(holdfast::v1::Members::service_full_name()), answers_(answers) {
+    : RpcService("holdfast.v1.Members"), answers_(answers) {
   Serve("MemberReplace", &MemberService::MemberReplace);
   Serve("MemberDemote", &MemberService::MemberDemote);
   Serve("MemberRoles", &MemberService::MemberRoles);
@@ -36,7 +35,7 @@ UnaryReactor* MemberService::MemberReplace(CallContext* context,
   }
   absl::StatusOr<std::vector<std::string>> urls = CheckedPeerUrls(asked, answers_.peer_tls);
   if (!urls.ok()) return FinishWith(context, ToGrpc(urls.status()));
-  const raft::MemberChange change = {.kind = Kind::kReplace,
+  const raft::MemberChange change = {.kind = raft::MemberChange::Kind::kReplace,
                                      .id = MemberChanger::NewId(),
                                      .peer_urls = *std::move(urls),
                                      .replaces = NodeId(request->id())};
@@ -46,8 +45,10 @@ UnaryReactor* MemberService::MemberReplace(CallContext* context,
 UnaryReactor* MemberService::MemberDemote(CallContext* context,
                                           const holdfast::v1::MemberDemoteRequest* request,
                                           holdfast::v1::MemberDemoteResponse* response) {
-  const raft::MemberChange change = {
-      .kind = Kind::kDemote, .id = NodeId(request->id()), .peer_urls = {}, .replaces = {}};
+  const raft::MemberChange change = {.kind = raft::MemberChange::Kind::kDemote,
+                                     .id = NodeId(request->id()),
+                                     .peer_urls = {},
+                                     .replaces = {}};
   return answers_.Change(change, context, response);
 }
 

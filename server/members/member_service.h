@@ -3,7 +3,7 @@
 // Threads: the port's; a change is answered on the changer's.
 #pragma once
 
-#include "holdfast/members.grpc.pb.h"
+#include "holdfast/members.pb.h"
 #include "server/members/member_answer.h"
 #include "wire/grpc/service.h"
 

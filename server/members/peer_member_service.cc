@@ -17,11 +17,6 @@
 #include "server/peers/peer_calls.h"
 
 namespace holdfast::server {
-namespace {
-
-using Kind = raft::MemberChange::Kind;
-
-}  // namespace
 
 PeerMemberService::PeerMemberService(const MemberIds& ids, raft::RaftNode* node,
                                      KvStateMachine* machine, MemberChanger* changer,
@@ -114,7 +109,7 @@ raft::v1::ChangeMembersReply PeerMemberService::ChangeMembers(
     reply.set_text(fmt::format("holdfast: {}", base::Message(old)));
     return reply;
   }
-  if (request.kind() > static_cast<uint32_t>(Kind::kReplace)) {
+  if (request.kind() > static_cast<uint32_t>(raft::MemberChange::Kind::kReplace)) {
     reply.set_code(static_cast<uint32_t>(absl::StatusCode::kUnimplemented));
     reply.set_text(
         "holdfast: the leader does not know this kind of membership change: it runs "
@@ -122,7 +117,7 @@ raft::v1::ChangeMembersReply PeerMemberService::ChangeMembers(
     return reply;
   }
   raft::MemberChange change;
-  change.kind = static_cast<Kind>(request.kind());
+  change.kind = static_cast<raft::MemberChange::Kind>(request.kind());
   change.id = NodeId(request.id());
   change.peer_urls.assign(request.peer_urls().begin(), request.peer_urls().end());
   change.replaces = NodeId(request.replaces());

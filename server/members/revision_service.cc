@@ -13,7 +13,7 @@ namespace holdfast::server {
 RevisionService::RevisionService(const MemberIds& ids, const raft::RaftNode* node,
                                  const KvStateMachine* machine, RequestPipeline* pipeline,
                                  const Admission* admission, LevelCheck* level_check)
-    : RpcService(holdfast::v1::Revisions::service_full_name()),
+    : RpcService("holdfast.v1.Revisions"),
       ids_(ids),
       node_(node),
       machine_(machine),

@@ -5,7 +5,7 @@
 
 #include <cstdint>
 
-#include "holdfast/members.grpc.pb.h"
+#include "holdfast/members.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/members/level_check.h"

@@ -15,11 +15,11 @@
 #include <string>
 
 #include <grpcpp/alarm.h>
-#include <grpcpp/grpcpp.h>
+#include <grpcpp/support/status.h>
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "holdfast/client.grpc.pb.h"
+#include "holdfast/client.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/mirror/load_admission.h"

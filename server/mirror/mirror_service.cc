@@ -6,7 +6,7 @@
 
 #include "base/strings.h"
 #include "base/ticker.h"
-#include "holdfast/client.grpc.pb.h"
+#include "holdfast/client.pb.h"
 #include "server/mirror/acceptances.h"
 #include "server/mirror/load_stream.h"
 #include "wire/etcd/etcd_errors.h"
@@ -22,7 +22,7 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
  public:
   MirrorServiceImpl(const Options& options, const MemberIds& ids, raft::RaftNode* node,
                     KvStateMachine* machine, const Admission* admission)
-      : RpcService(v1::Mirror::service_full_name()),
+      : RpcService("holdfast.v1.Mirror"),
         host_(options, ids, node, machine, admission),
         clients_(options.clients),
         acceptances_(machine, admission),

@@ -71,7 +71,7 @@ absl::Status Malformed(const std::string& what) {
 // ---------------------------------------------------------------- encoding
 
 // Counts what Writer writes.
-class Counter {
+class LengthCounter {
  public:
   size_t bytes() const { return bytes_; }
   void Varint(uint64_t value) { bytes_ += CodedOutputStream::VarintSize64(value); }
@@ -130,7 +130,7 @@ void PutMessage(Sink& out, const raft::Message& m) {
   PutScalar(out, kMessagePrevTerm, m.prev_term.value);
   PutScalar(out, kMessageCommit, m.commit.value);
   for (const raft::EntryRef& entry : m.entries) {
-    Counter length;
+    LengthCounter length;
     PutEntry(length, *entry);
     out.Tag(BytesTag(kMessageEntries));
     out.Varint(length.bytes());
@@ -387,7 +387,7 @@ size_t MaxEncodedBytes(const raft::Message& message) {
 
 void AppendMessage(const raft::Message& message, std::string* frame) {
   CHECK(message.type != MessageType::kSnapshot);
-  Counter length;
+  LengthCounter length;
   PutMessage(length, message);
   const size_t before = frame->size();
   frame->resize(before + MaxEncodedBytes(message));

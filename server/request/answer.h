@@ -1,7 +1,7 @@
 // What the answers of all services have in common.
 #pragma once
 
-#include <grpcpp/grpcpp.h>
+#include <grpcpp/support/status.h>
 
 #include <cstdint>
 

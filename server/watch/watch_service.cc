@@ -4,7 +4,8 @@
 // lock; it calls OnDone after Finish and after every reaction has returned.
 #include "server/watch/watch_service.h"
 
-#include <grpcpp/grpcpp.h>
+#include <grpcpp/support/byte_buffer.h>
+#include <grpcpp/support/slice.h>
 
 #include <chrono>
 #include <condition_variable>
@@ -17,7 +18,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "base/proto_buffer.h"
-#include "etcd/rpc.grpc.pb.h"
+#include "etcd/rpc.pb.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
@@ -287,7 +288,7 @@ bool Open::AwaitNone(absl::Duration at_most) {
 class WatchServiceImpl : public WatchService, public RpcService {
  public:
   WatchServiceImpl(WatchHub* hub, const Admission* admission)
-      : RpcService(etcdserverpb::Watch::service_full_name()), hub_(hub), admission_(admission) {
+      : RpcService("etcdserverpb.Watch"), hub_(hub), admission_(admission) {
     Serve("Watch", &WatchServiceImpl::Watch);
   }
   ~WatchServiceImpl() override { Stop(); }

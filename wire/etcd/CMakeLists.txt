@@ -9,5 +9,5 @@ target_link_libraries(holdfast_wire_gateway
   PUBLIC holdfast_wire holdfast_wire_etcd nlohmann_json::nlohmann_json)
 # Its messages are linked by whoever uses it: the client library has them inside.
 target_include_directories(holdfast_wire_gateway SYSTEM PUBLIC
-  $<TARGET_PROPERTY:holdfast_api,INTERFACE_INCLUDE_DIRECTORIES>)
-add_dependencies(holdfast_wire_gateway holdfast_api)
+  $<TARGET_PROPERTY:holdfast_messages,INTERFACE_INCLUDE_DIRECTORIES>)
+add_dependencies(holdfast_wire_gateway holdfast_api_files)

@@ -1,5 +1,8 @@
 #include "wire/etcd/gateway.h"
 
+#include <grpcpp/channel.h>
+#include <grpcpp/generic/generic_stub.h>
+
 #include <fmt/format.h>
 
 #include <atomic>

@@ -12,8 +12,7 @@
 // request, `max_request_bytes` may wait to be sent.
 #pragma once
 
-#include <grpcpp/generic/generic_stub.h>
-#include <grpcpp/grpcpp.h>
+#include <grpcpp/support/channel_arguments.h>
 
 #include <memory>
 #include <string>

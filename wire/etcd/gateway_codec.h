@@ -1,7 +1,9 @@
 // JSON and protobuf, HTTP and gRPC: what one is in terms of the other. Internal to the gateway.
 #pragma once
 
-#include <grpcpp/grpcpp.h>
+#include <grpcpp/client_context.h>
+#include <grpcpp/support/byte_buffer.h>
+#include <grpcpp/support/status.h>
 
 #include <memory>
 #include <string>

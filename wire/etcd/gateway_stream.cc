@@ -1,5 +1,6 @@
 #include "wire/etcd/gateway_stream.h"
 
+#include <grpcpp/channel.h>
 #include <grpcpp/generic/generic_stub.h>
 
 #include <deque>

@@ -2,8 +2,6 @@
 // Internal to the gateway.
 #pragma once
 
-#include <grpcpp/grpcpp.h>
-
 #include <memory>
 #include <string>
 

@@ -13,12 +13,14 @@
 // Threads: all methods from any thread; an Entry on one.
 #pragma once
 
-#include <grpcpp/channel.h>
-
 #include <chrono>
 #include <condition_variable>
 #include <memory>
 #include <mutex>
+
+namespace grpc {
+class Channel;
+}
 
 namespace holdfast::server {
 

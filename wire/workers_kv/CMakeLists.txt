@@ -3,4 +3,4 @@ add_library(holdfast_wire_workers_kv STATIC
   backend.cc binding.cc errors.cc form.cc handler.cc input.cc layout.cc namespaces.cc reads.cc
   rest.cc store.cc writes.cc)
 target_link_libraries(holdfast_wire_workers_kv PUBLIC holdfast_wire_gateway PRIVATE OpenSSL::Crypto)
-add_dependencies(holdfast_wire_workers_kv holdfast_api)
+add_dependencies(holdfast_wire_workers_kv holdfast_api_files)

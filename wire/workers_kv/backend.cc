@@ -1,5 +1,6 @@
 #include "wire/workers_kv/backend.h"
 
+#include <grpcpp/channel.h>
 #include <grpcpp/client_context.h>
 #include <grpcpp/generic/generic_stub.h>
 

@@ -1,5 +1,7 @@
 #include "door_member.h"
 
+#include <grpcpp/grpcpp.h>
+
 #include "door_cases.h"
 
 namespace holdfast::server::testing {

@@ -10,6 +10,7 @@
 
 #include <thread>
 
+#include "holdfast/client.grpc.pb.h"
 #include "kv_fake_node.h"
 #include "kv_test_util.h"
 #include "server/apply/session_table.h"

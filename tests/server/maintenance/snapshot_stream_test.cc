@@ -1,6 +1,7 @@
 // Maintenance.Snapshot on the wire: sizes, the hash at the end, slow and vanishing callers.
 #include "server/maintenance/snapshot_stream.h"
 
+#include <grpcpp/grpcpp.h>
 #include <gtest/gtest.h>
 #include <openssl/sha.h>
 
@@ -10,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "etcd/rpc.grpc.pb.h"
 #include "storage/damage.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/inner_services.h"
