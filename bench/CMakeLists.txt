@@ -21,21 +21,28 @@ add_library(holdfast_local_cluster STATIC
   cluster/server_process.cc
   cluster/tcp_proxy.cc)
 target_link_libraries(holdfast_local_cluster
-  PUBLIC holdfast_reserved_port holdfast_base holdfast_api holdfast_client
+  PUBLIC holdfast_reserved_port holdfast_base holdfast_library_stubs holdfast_client
   PRIVATE holdfast_test_certificates OpenSSL::SSL)
 
-# The load, the harness and the suites of holdfast-bench, as a library so that tests can link them.
+# The part of the load and the harness that the demo needs too.
+add_library(holdfast_bench_core STATIC
+  load/histogram.cc load/keys.cc load/operation.cc load/proc_stats.cc load/run_stats.cc
+  load/time_series.cc load/workload.cc
+  harness/account_set.cc harness/agent_process.cc harness/auth_calls.cc harness/drill_load.cc
+  harness/http_client.cc harness/interrupts.cc harness/metrics_page.cc harness/plot.cc
+  harness/raw_calls.cc harness/report.cc harness/run_program.cc)
+target_link_libraries(holdfast_bench_core
+  PUBLIC holdfast_local_cluster holdfast_crypto nlohmann_json::nlohmann_json OpenSSL::Crypto
+         Threads::Threads
+  PRIVATE absl::function_ref holdfast_deps::cairo)
+
+# The rest of them, and the suites of holdfast-bench, as a library so that tests can link them.
 add_library(holdfast_bench_lib STATIC
-  load/grpc_transport.cc load/histogram.cc load/kernel_counts.cc load/keys.cc
-  load/native_transport.cc load/operation.cc load/proc_stats.cc load/run_stats.cc load/runner.cc
-  load/schedule.cc load/thread_usage.cc load/time_series.cc load/workload.cc
-  harness/account_set.cc harness/agent_process.cc harness/auth_calls.cc harness/crowd.cc
-  harness/drill_load.cc harness/go_load.cc harness/goals.cc harness/html_report.cc
-  harness/http_client.cc
-  harness/lease_streams.cc harness/metrics_page.cc harness/options.cc harness/options_check.cc
-  harness/plot.cc harness/put_load.cc harness/raw_calls.cc harness/report.cc harness/session.cc
-  harness/file_tree.cc harness/run_program.cc
-  harness/side_by_side.cc harness/watch_message.cc harness/watchers.cc
+  load/grpc_transport.cc load/kernel_counts.cc load/native_transport.cc load/runner.cc
+  load/schedule.cc load/thread_usage.cc
+  harness/crowd.cc harness/file_tree.cc harness/go_load.cc harness/goals.cc harness/html_report.cc
+  harness/lease_streams.cc harness/options.cc harness/options_check.cc harness/put_load.cc
+  harness/session.cc harness/side_by_side.cc harness/watch_message.cc harness/watchers.cc
   suites/accounts.cc suites/accounts_checks.cc suites/agent.cc suites/agent_calls.cc suites/auth.cc
   suites/auth_cost.cc suites/auth_storm.cc suites/auth_users.cc suites/bare_crypto.cc
   suites/catchup.cc suites/changes.cc suites/changes_notes.cc suites/client_port.cc
@@ -46,9 +53,10 @@ add_library(holdfast_bench_lib STATIC
   scaling/exchange_load.cc scaling/fan_out_model.cc scaling/model_command.cc scaling/scale_model.cc
   scaling/scale_parameters.cc scaling/scale_simulation.cc scaling/stage_cost.cc)
 target_link_libraries(holdfast_bench_lib
-  PUBLIC holdfast_local_cluster holdfast_load_admission holdfast_crypto CLI11::CLI11
-         nlohmann_json::nlohmann_json OpenSSL::Crypto Threads::Threads
-  PRIVATE absl::function_ref holdfast_deps::crypt holdfast_deps::nghttp2 holdfast_deps::cairo)
+  PUBLIC holdfast_bench_core holdfast_api holdfast_load_admission CLI11::CLI11
+  PRIVATE absl::function_ref holdfast_deps::crypt holdfast_deps::nghttp2)
+# It includes <linux/tcp.h>, which conflicts with <netinet/tcp.h>.
+set_source_files_properties(load/thread_usage.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 # The Python program of `mirror` is built in, as a string.
 set(script ${CMAKE_CURRENT_SOURCE_DIR}/suites/mirror_python.py)
@@ -66,23 +74,27 @@ foreach(name config_reader.js config_reader.py config_worker.js)
 endforeach()
 configure_file(drills/service_scripts.cc.in service_scripts.cc @ONLY)
 
-# holdfast-bench drill: what services with the client library go through.
-add_library(holdfast_drills STATIC
-  drills/all_gone.cc drills/auth_store.cc drills/bad_config.cc drills/clocks_apart.cc
-  drills/cold_start.cc drills/deposed_leader.cc drills/disk_damage.cc drills/drill_oracle.cc
-  drills/drill_run.cc drills/drills.cc drills/etcd_reader.cc drills/features.cc drills/fork.cc
-  drills/generations.cc drills/half_open.cc drills/herd.cc drills/june_12.cc drills/june_12_agent.cc
-  drills/june_12_etcd.cc drills/june_12_logins.cc drills/june_12_people.cc drills/june_12_report.cc
-  drills/leader_killed.cc drills/line_process.cc drills/load.cc drills/login_process.cc
-  drills/login_site.cc drills/logins.cc drills/november_18.cc drills/paused.cc
-  drills/people_restart.cc drills/quorum_lost.cc drills/reboot.cc drills/registry.cc
-  drills/repair.cc drills/request_rate.cc drills/restore.cc drills/revoked.cc
-  drills/rights_cut_off.cc drills/server_view.cc drills/service.cc
-  drills/service_process.cc drills/standard.cc drills/store.cc drills/timeline.cc
-  drills/june_12_worker.cc drills/rollout.cc drills/unavailable.cc
+# holdfast-bench drill: what services with the client library go through. The first library has
+# what all drills share, and june-12, which the demo plays.
+add_library(holdfast_drills_core STATIC
+  drills/auth_store.cc drills/drill_oracle.cc drills/drill_run.cc drills/drills.cc
+  drills/etcd_reader.cc drills/june_12.cc drills/june_12_agent.cc drills/june_12_etcd.cc
+  drills/june_12_logins.cc drills/june_12_people.cc drills/june_12_report.cc
+  drills/june_12_worker.cc drills/line_process.cc drills/load.cc drills/login_process.cc
+  drills/login_site.cc drills/request_rate.cc drills/standard.cc drills/store.cc drills/timeline.cc
   ${CMAKE_CURRENT_BINARY_DIR}/service_scripts.cc)
-target_link_libraries(holdfast_drills PUBLIC holdfast_bench_lib)
+target_link_libraries(holdfast_drills_core PUBLIC holdfast_bench_core)
+add_library(holdfast_drills STATIC
+  drills/all_gone.cc drills/bad_config.cc drills/clocks_apart.cc drills/cold_start.cc
+  drills/deposed_leader.cc drills/disk_damage.cc drills/features.cc drills/fork.cc
+  drills/generations.cc drills/half_open.cc drills/herd.cc drills/leader_killed.cc drills/logins.cc
+  drills/november_18.cc drills/paused.cc drills/people_restart.cc drills/quorum_lost.cc
+  drills/reboot.cc drills/registry.cc drills/repair.cc drills/restore.cc drills/revoked.cc
+  drills/rights_cut_off.cc drills/rollout.cc drills/server_view.cc drills/service.cc
+  drills/service_process.cc drills/unavailable.cc)
+target_link_libraries(holdfast_drills PUBLIC holdfast_drills_core holdfast_bench_lib)
 # The drills mostly wait. Not -O0: the linker would give its slow copies of templates to the load.
+target_compile_options(holdfast_drills_core PRIVATE -O1)
 target_compile_options(holdfast_drills PRIVATE -O1)
 
 add_executable(holdfast-bench main.cc)
@@ -115,6 +127,14 @@ holdfast_micro_bench(mirror_bench holdfast_client holdfast_base absl::flat_hash_
 # ./dev demo
 add_executable(holdfast-demo demo/corpus.cc demo/demo.cc demo/main.cc demo/service_watch.cc)
 target_link_libraries(holdfast-demo PRIVATE holdfast_local_cluster holdfast::holdfast CLI11::CLI11)
+target_compile_options(holdfast-demo PRIVATE -O0)  # It is not shipped, and it mostly waits.
+add_executable(holdfast-demo-outage demo/outage_main.cc)
+target_link_libraries(holdfast-demo-outage PRIVATE holdfast_drills_core)
+# What the demo needs for its first result, and all that it needs. `./dev budget` measures them.
+add_custom_target(demo_start)
+add_dependencies(demo_start holdfastd holdfast-demo holdfast_example_config_service)
+add_custom_target(demo)
+add_dependencies(demo demo_start holdfast-demo-outage holdfast-agent holdfast_example_login_service)
 
 # What a call of the client library costs.
 add_executable(client_bench EXCLUDE_FROM_ALL micro/client_bench.cc)

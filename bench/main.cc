@@ -1,7 +1,5 @@
 // holdfast-bench: see docs/reference/bench.md.
 #include <fmt/format.h>
-#include <signal.h>
-#include <unistd.h>
 
 #include <atomic>
 #include <cstdio>
@@ -16,6 +14,7 @@
 #include "bench/drills/drills.h"
 #include "bench/drills/service.h"
 #include "bench/harness/html_report.h"
+#include "bench/harness/interrupts.h"
 #include "bench/harness/options.h"
 #include "bench/harness/report.h"
 #include "bench/harness/session.h"
@@ -42,28 +41,10 @@ namespace holdfast::bench {
 namespace {
 
 constexpr int kFailure = 1;
-constexpr int kInterrupted = 130;
-
-// Set by the first SIGINT or SIGTERM: the run unwinds, and with it go servers and their files.
-std::atomic<bool> cancelled{false};
-static_assert(std::atomic<bool>::is_always_lock_free);
-
-// At the second one the process ends at once; started servers die with it.
-void OnSignal(int) {
-  if (cancelled.exchange(true)) _exit(kInterrupted);
-}
-
-void InstallSignalHandlers() {
-  struct sigaction action = {};
-  action.sa_handler = OnSignal;
-  sigemptyset(&action.sa_mask);
-  sigaction(SIGINT, &action, nullptr);
-  sigaction(SIGTERM, &action, nullptr);
-}
 
 int Fail(const absl::Status& status) {
   fmt::print(stderr, "holdfast-bench: {}\n", base::Message(status));
-  return absl::IsCancelled(status) ? kInterrupted : kFailure;
+  return absl::IsCancelled(status) ? kInterruptedExitCode : kFailure;
 }
 
 std::string RunTitle(const Workload& workload, const Options& options, uint32_t run) {
@@ -137,7 +118,7 @@ absl::Status Measure(const Options& options, Session& session) {
   return ok > 0 ? absl::OkStatus() : absl::UnavailableError("no request succeeded");
 }
 
-int RunAgainstCluster(const Options& options) {
+int RunAgainstCluster(const Options& options, const std::atomic<bool>& cancelled) {
   std::unique_ptr<LocalCluster> cluster;
   std::vector<std::string> endpoints;
   std::vector<pid_t> pids = options.pids;
@@ -163,7 +144,7 @@ absl::StatusOr<BenchReport> Passed(const absl::StatusOr<std::string>& text) {
   return BenchReport{.text = *text, .passed = true};
 }
 
-absl::StatusOr<BenchReport> RunCommand(const Options& options) {
+absl::StatusOr<BenchReport> RunCommand(const Options& options, const std::atomic<bool>& cancelled) {
   switch (options.command) {
     case Command::kFailover:
       return Passed(Failover(options, cancelled));
@@ -219,17 +200,17 @@ int Main(int argc, char** argv) {
   }
   // Debian builds Abseil with deadlock detection on: a global lock and a graph for each Mutex.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
-  InstallSignalHandlers();
+  const std::atomic<bool>& cancelled = CatchInterrupts();
   switch (parsed.options.command) {
     case Command::kPut:
     case Command::kGet:
     case Command::kMixed:
     case Command::kRun:
-      return RunAgainstCluster(parsed.options);
+      return RunAgainstCluster(parsed.options, cancelled);
     default:
       break;
   }
-  const absl::StatusOr<BenchReport> report = RunCommand(parsed.options);
+  const absl::StatusOr<BenchReport> report = RunCommand(parsed.options, cancelled);
   if (!report.ok()) return Fail(report.status());
   std::cout << report->text;
   return report->passed ? 0 : kFailure;

@@ -34,4 +34,8 @@ absl::Status StagedRollout(DrillRun& run);
 absl::Status June12(DrillRun& run);
 absl::Status November18(DrillRun& run);
 
+// The demo plays this drill without linking the others.
+inline constexpr DrillEntry kJune12Drill = {
+    0, "june-12", "12 June 2025: the store is down for 2 h 36 min", June12};
+
 }  // namespace holdfast::bench

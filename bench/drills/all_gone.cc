@@ -44,15 +44,15 @@ ServiceTerms TermsOf(const DrillStore& store) {
   return terms;
 }
 
-class Run {
+class AllGoneRun {
  public:
-  explicit Run(DrillRun& run) : run_(run) {}
+  explicit AllGoneRun(DrillRun& run) : run_(run) {}
 
   absl::Status Play() {
     const absl::Duration asked = run_.options().drill.length;
     outage_ = asked > absl::ZeroDuration() ? asked : kOutage;
     settle_ = std::min(kSettled, outage_ / 2);
-    for (const auto step : {&Run::Prepare, &Run::Outage, &Run::Return}) {
+    for (const auto step : {&AllGoneRun::Prepare, &AllGoneRun::Outage, &AllGoneRun::Return}) {
       if (absl::Status status = (this->*step)(); !status.ok()) return status;
     }
     Report();
@@ -158,7 +158,7 @@ class Run {
 absl::Status AllGone(DrillRun& run) {
   run.SetFactor(absl::FDivDuration(kBoundInLife, kBound),
                 "30x speed: the 5 min age limit of auth data is 10 s here");
-  return Run(run).Play();
+  return AllGoneRun(run).Play();
 }
 
 }  // namespace holdfast::bench

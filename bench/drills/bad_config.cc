@@ -18,9 +18,9 @@ constexpr absl::Duration kHold = absl::Seconds(3);  // each bad value is there f
 constexpr absl::Duration kSoon = absl::Seconds(15);
 constexpr const char* kName = "bot-management";
 
-class Run {
+class BadConfigRun {
  public:
-  explicit Run(DrillRun& run) : run_(run) {}
+  explicit BadConfigRun(DrillRun& run) : run_(run) {}
 
   absl::Status Play() {
     if (absl::Status status = Prepare(); !status.ok()) return status;
@@ -174,7 +174,7 @@ class Run {
 
 absl::Status BadConfig(DrillRun& run) {
   run.SetFactor(30, "the 60 s probation is 2 s here");
-  return Run(run).Play();
+  return BadConfigRun(run).Play();
 }
 
 }  // namespace holdfast::bench

@@ -29,12 +29,12 @@ uint64_t GoodRevision(const std::string& dir) {
   return newest;
 }
 
-class Run {
+class ColdStartRun {
  public:
-  explicit Run(DrillRun& run) : run_(run) {}
+  explicit ColdStartRun(DrillRun& run) : run_(run) {}
 
   absl::Status Play() {
-    for (const auto step : {&Run::Prepare, &Run::Outage, &Run::Return}) {
+    for (const auto step : {&ColdStartRun::Prepare, &ColdStartRun::Outage, &ColdStartRun::Return}) {
       if (absl::Status status = (this->*step)(); !status.ok()) return status;
     }
     Report();
@@ -172,6 +172,6 @@ class Run {
 
 }  // namespace
 
-absl::Status ColdStart(DrillRun& run) { return Run(run).Play(); }
+absl::Status ColdStart(DrillRun& run) { return ColdStartRun(run).Play(); }
 
 }  // namespace holdfast::bench

@@ -90,12 +90,13 @@ class DiskTrouble : public Observer {
   std::string last_;
 };
 
-class Run {
+class DiskDamageRun {
  public:
-  explicit Run(DrillRun& run) : run_(run), rng_(run.options().seed) {}
+  explicit DiskDamageRun(DrillRun& run) : run_(run), rng_(run.options().seed) {}
 
   absl::Status Play() {
-    for (const auto step : {&Run::Prepare, &Run::Damage, &Run::BadDisks, &Run::KillWriters}) {
+    for (const auto step : {&DiskDamageRun::Prepare, &DiskDamageRun::Damage,
+                            &DiskDamageRun::BadDisks, &DiskDamageRun::KillWriters}) {
       if (absl::Status status = (this->*step)(); !status.ok()) return status;
     }
     return absl::OkStatus();
@@ -310,7 +311,7 @@ class Run {
 
 absl::Status DiskDamage(DrillRun& run) {
   run.Note("this drill has no plot, because it has no outage to show over time");
-  return Run(run).Play();
+  return DiskDamageRun(run).Play();
 }
 
 }  // namespace holdfast::bench

@@ -19,16 +19,6 @@
 namespace holdfast::bench {
 namespace {
 
-std::string ListText() {
-  std::string text = "holdfast-bench drill NAME... | NUMBER... | all\n\n";
-  for (const DrillEntry& entry : AllDrills()) {
-    text +=
-        fmt::format("  {:>2}  {:<16} {}\n", entry.number > 0 ? fmt::to_string(entry.number) : "",
-                    entry.name, entry.title);
-  }
-  return text;
-}
-
 // The files' names for the report; empty where the drill has no plot.
 absl::StatusOr<std::string> WritePlotOf(const DrillEntry& entry, const DrillRun& run,
                                         const Hardware& hardware) {
@@ -71,13 +61,6 @@ constexpr double kStallWorthANote_s = 0.3;
 
 void PrintNow(const std::string& text) { std::cout << text << std::flush; }
 
-bool LeftOut(const DrillEntry* entry) {
-  const absl::Status possible = entry->possible != nullptr ? entry->possible() : absl::OkStatus();
-  if (!possible.ok())
-    fmt::print(stderr, "drill {} is skipped: {}\n", entry->name, base::Message(possible));
-  return !possible.ok();
-}
-
 // Ends early only if the bench was interrupted: one drill that could not be carried out does not
 // take the others with it.
 absl::Status RunOne(const DrillEntry& entry, const Options& options, const Hardware& hardware,
@@ -108,13 +91,8 @@ absl::Status RunOne(const DrillEntry& entry, const Options& options, const Hardw
 
 }  // namespace
 
-absl::StatusOr<BenchReport> RunDrills(const Options& options, const std::atomic<bool>& cancelled) {
-  if (options.drill.names == std::vector<std::string>{"list"}) {
-    return BenchReport{.text = ListText(), .passed = true};
-  }
-  auto drills = DrillsNamed(options.drill.names);
-  if (!drills.ok()) return drills.status();
-  if (std::ranges::count(options.drill.names, "all") > 0) std::erase_if(*drills, LeftOut);
+absl::StatusOr<BenchReport> PlayDrills(const std::vector<const DrillEntry*>& drills,
+                                       const Options& options, const std::atomic<bool>& cancelled) {
   std::error_code error;
   std::filesystem::create_directories(options.drill.out, error);
   if (error) {
@@ -125,7 +103,7 @@ absl::StatusOr<BenchReport> RunDrills(const Options& options, const std::atomic<
   nlohmann::json json = HeaderJson(options, hardware);
   if (!options.json) PrintNow(HeaderText(options, hardware));
   bool passed = true;
-  for (const DrillEntry* entry : *drills) {
+  for (const DrillEntry* entry : drills) {
     if (absl::Status status = RunOne(*entry, options, hardware, cancelled, json, &passed);
         !status.ok()) {
       return status;
@@ -133,9 +111,9 @@ absl::StatusOr<BenchReport> RunDrills(const Options& options, const std::atomic<
   }
   std::string text;
   if (options.json) text = json.dump(2) + "\n";
-  if (!options.json && drills->size() > 1) {
+  if (!options.json && drills.size() > 1) {
     text =
-        fmt::format("\n{} drills: {}\n", drills->size(), passed ? "all passed" : "NOT all passed");
+        fmt::format("\n{} drills: {}\n", drills.size(), passed ? "all passed" : "NOT all passed");
   }
   return BenchReport{.text = text, .passed = passed};
 }

@@ -2,8 +2,10 @@
 #pragma once
 
 #include <atomic>
+#include <vector>
 
 #include "absl/status/statusor.h"
+#include "bench/drills/drill_run.h"
 #include "bench/harness/options.h"
 #include "bench/harness/side_by_side.h"
 
@@ -13,5 +15,8 @@ namespace holdfast::bench {
 // leaves a plot of each in options.drill.out. Not passed: a goal was missed, or a drill could not
 // be carried out. InvalidArgument: an unknown name, or the directory cannot be made.
 absl::StatusOr<BenchReport> RunDrills(const Options& options, const std::atomic<bool>& cancelled);
+// The same for the given drills, whatever options.drill.names says.
+absl::StatusOr<BenchReport> PlayDrills(const std::vector<const DrillEntry*>& drills,
+                                       const Options& options, const std::atomic<bool>& cancelled);
 
 }  // namespace holdfast::bench

@@ -65,9 +65,9 @@ struct Counts {
   std::atomic<uint64_t> rounds_told{0};
 };
 
-class Run {
+class ForkRun {
  public:
-  explicit Run(DrillRun& run) : run_(run), rng_(run.options().seed) {}
+  explicit ForkRun(DrillRun& run) : run_(run), rng_(run.options().seed) {}
 
   absl::Status Play() {
     auto store = DrillStore::Start(run_, {});
@@ -198,6 +198,6 @@ class Run {
 
 }  // namespace
 
-absl::Status Fork(DrillRun& run) { return Run(run).Play(); }
+absl::Status Fork(DrillRun& run) { return ForkRun(run).Play(); }
 
 }  // namespace holdfast::bench

@@ -59,10 +59,10 @@ class Links : public Observer {
   State auth_, config_;
 };
 
-class Run {
+class HerdRun {
  public:
-  explicit Run(DrillRun& run) : run_(run) {}
-  ~Run() {
+  explicit HerdRun(DrillRun& run) : run_(run) {}
+  ~HerdRun() {
     for (const auto& set : sets_) set->Close();
     sets_.clear();
     for (const auto& scheduler : schedulers_) scheduler->Stop();
@@ -77,7 +77,7 @@ class Run {
                    fmt::format("the 5 min outage is {} here, long enough for each client to reach "
                                "its longest retry interval; client timers run at normal speed",
                                absl::FormatDuration(outage_)));
-    for (const auto step : {&Run::Prepare, &Run::Outage, &Run::Return}) {
+    for (const auto step : {&HerdRun::Prepare, &HerdRun::Outage, &HerdRun::Return}) {
       if (absl::Status status = (this->*step)(); !status.ok()) return status;
     }
     Report();
@@ -261,6 +261,6 @@ class Run {
 
 }  // namespace
 
-absl::Status Herd(DrillRun& run) { return Run(run).Play(); }
+absl::Status Herd(DrillRun& run) { return HerdRun(run).Play(); }
 
 }  // namespace holdfast::bench

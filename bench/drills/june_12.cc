@@ -85,7 +85,7 @@ absl::Status June12Replay::StartLogins() {
 }
 
 absl::Status June12Replay::StartPeople() {
-  if (const absl::Status there = HasLoginService(); !there.ok()) {
+  if (const absl::Status there = FindLoginService().status(); !there.ok()) {
     run_.Note(fmt::format("the row of people is skipped: {}", base::Message(there)));
     return absl::OkStatus();
   }

@@ -15,9 +15,9 @@ constexpr absl::Duration kPause = absl::Seconds(6);
 constexpr absl::Duration kCalm = absl::Seconds(4);
 constexpr int kShortPauses = 30;
 
-class Run {
+class PausedRun {
  public:
-  explicit Run(DrillRun& run) : run_(run) {}
+  explicit PausedRun(DrillRun& run) : run_(run) {}
 
   absl::Status Play() {
     if (absl::Status status = Prepare(); !status.ok()) return status;
@@ -149,7 +149,7 @@ class Run {
 
 absl::Status Paused(DrillRun& run) {
   run.SetFactor(absl::FDivDuration(kPauseInLife, kPause), "pauses of 30 s are 6 s here");
-  return Run(run).Play();
+  return PausedRun(run).Play();
 }
 
 }  // namespace holdfast::bench

@@ -4,10 +4,32 @@
 #include <algorithm>
 #include <set>
 
+#include "base/strings.h"
 #include "bench/drills/all.h"
 #include "bench/drills/drill_run.h"
+#include "bench/drills/drills.h"
 
 namespace holdfast::bench {
+namespace {
+
+std::string ListText() {
+  std::string text = "holdfast-bench drill NAME... | NUMBER... | all\n\n";
+  for (const DrillEntry& entry : AllDrills()) {
+    text +=
+        fmt::format("  {:>2}  {:<16} {}\n", entry.number > 0 ? fmt::to_string(entry.number) : "",
+                    entry.name, entry.title);
+  }
+  return text;
+}
+
+bool LeftOut(const DrillEntry* entry) {
+  const absl::Status possible = entry->possible != nullptr ? entry->possible() : absl::OkStatus();
+  if (!possible.ok())
+    fmt::print(stderr, "drill {} is skipped: {}\n", entry->name, base::Message(possible));
+  return !possible.ok();
+}
+
+}  // namespace
 
 const std::vector<DrillEntry>& AllDrills() {
   static const auto& drills = *new std::vector<DrillEntry>{
@@ -41,7 +63,7 @@ const std::vector<DrillEntry>& AllDrills() {
       {22, "repair", "one command rolls back a bad change or accepts a rejected one", Repair},
       {23, "rollout", "good and bad changes to a staged prefix that many processes mirror",
        StagedRollout},
-      {0, "june-12", "12 June 2025: the store is down for 2 h 36 min", June12},
+      kJune12Drill,
       {0, "november-18", "18 November 2025: a bad file every five minutes", November18},
   };
   return drills;
@@ -67,6 +89,16 @@ absl::StatusOr<std::vector<const DrillEntry*>> DrillsNamed(const std::vector<std
   std::vector<const DrillEntry*> in_order(wanted.begin(), wanted.end());
   std::ranges::sort(in_order);  // they lie in one array
   return in_order;
+}
+
+absl::StatusOr<BenchReport> RunDrills(const Options& options, const std::atomic<bool>& cancelled) {
+  if (options.drill.names == std::vector<std::string>{"list"}) {
+    return BenchReport{.text = ListText(), .passed = true};
+  }
+  auto drills = DrillsNamed(options.drill.names);
+  if (!drills.ok()) return drills.status();
+  if (std::ranges::count(options.drill.names, "all") > 0) std::erase_if(*drills, LeftOut);
+  return PlayDrills(*drills, options, cancelled);
 }
 
 }  // namespace holdfast::bench

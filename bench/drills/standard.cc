@@ -7,7 +7,6 @@
 #include <utility>
 
 #include "bench/harness/drill_load.h"
-#include "bench/harness/report.h"
 
 namespace holdfast::bench {
 namespace {

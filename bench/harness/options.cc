@@ -12,7 +12,6 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "base/command_line.h"
-#include "base/rng.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "bench/cluster/endpoint.h"
@@ -29,8 +28,7 @@ constexpr uint32_t kDrillClients = 12;
 // Large values, so that gigabytes do not take all day; few enough keys a second for small machines.
 constexpr size_t kCatchupValueSize = 16 * 1024;
 constexpr absl::Duration kCatchupDuration = absl::Seconds(10);
-constexpr double kSuiteRate = 1000;             // puts a second, of watch, compaction and lease
-constexpr uint64_t kSeedSpace = 1'000'000'000;  // short enough to be typed again
+constexpr double kSuiteRate = 1000;  // puts a second, of watch, compaction and lease
 
 const char* const kAbout =
     "Measures throughput and latency of a Holdfast or etcd cluster over the etcd v3 gRPC API.\n"
@@ -817,7 +815,7 @@ void FillDefaults(Options& o) {
     o.duration = o.compare.round_trips_ms.empty() ? kCompareDuration : kSitesDuration;
   }
   if (o.command == Command::kModel && o.seed == 0) o.seed = 1;
-  if (o.seed == 0) o.seed = 1 + base::RandomSeed() % kSeedSpace;
+  if (o.seed == 0) o.seed = DrawSeed();
   if (o.total == 0 && o.duration == absl::ZeroDuration()) o.duration = absl::Seconds(10);
   if (o.command == Command::kPut) o.workloads = {PutWorkload()};
   if (o.command == Command::kGet) o.workloads = {GetWorkload()};

@@ -9,6 +9,7 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
+#include "base/rng.h"
 #include "bench/load/keys.h"
 #include "bench/load/workload.h"
 
@@ -319,6 +320,9 @@ struct Options {
   // InvalidArgument names the flag and what it may be.
   absl::Status Validate() const;
 };
+
+// A seed that is not 0, and short enough to be typed again.
+inline uint64_t DrawSeed() { return 1 + base::RandomSeed() % 1'000'000'000; }
 
 struct ParseResult {
   bool run = false;   // else print `text` and exit with exit_code
