@@ -35,11 +35,12 @@ set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O2 -g1 -fno-omit-frame-pointer")
 add_compile_options(-fno-plt -fno-semantic-interposition)
 # No program names a folder of the machine that built it.
 add_compile_options(-ffile-prefix-map=${PROJECT_SOURCE_DIR}=.)
+include(cmake/compile_jobs.cmake)
 # A second clone finds in the cache what the first has compiled.
 find_program(CCACHE ccache)
 if(CCACHE)
   set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_BASEDIR=${PROJECT_SOURCE_DIR} CCACHE_NOHASHDIR=1
-    CCACHE_DEPEND=1 ${CCACHE})
+    CCACHE_DEPEND=1 CCACHE_SLOPPINESS=pch_defines,time_macros ${CCACHE})
 endif()
 
 # Another compiler finds other things to warn about, which must not stop a user's build.
@@ -53,7 +54,6 @@ if(absl_VERSION VERSION_GREATER_EQUAL 20250814)
 endif()
 # Tests compile in half of the time so; what they test stays as it is shipped.
 set(HOLDFAST_TEST_OPTIONS -O0)
-set(HOLDFAST_TEST_UNIT_SOURCES 12)
 
 enable_testing()
 add_subdirectory(base)
@@ -70,3 +70,4 @@ add_subdirectory(deploy/systemd)
 add_subdirectory(tests)
 
 include(cmake/units.cmake)
+include(cmake/precompiled.cmake)

@@ -18,13 +18,13 @@ absl::Time FirstWall() { return absl::FromUnixSeconds(1'767'225'600); }  // 2026
 
 }  // namespace
 
-class FakeClock::Impl : public internal::MachineClock {
+class FakeClock::Impl : public holdfast::internal::MachineClock {
  public:
   base::ClockSample Sample() const override {
     absl::MutexLock lock(&mutex_);
     return now_;
   }
-  internal::WallReading Wall() const override {
+  holdfast::internal::WallReading Wall() const override {
     absl::MutexLock lock(&mutex_);
     return {wall_, synchronized_, synchronized_ ? kWallError : absl::InfiniteDuration()};
   }

@@ -24,7 +24,7 @@ constexpr int64_t kMaxSearchSteps = 20'000'000;  // about half a second
 constexpr int64_t kDeadEndsOfFirstWalk = 64;
 
 std::string Shown(const std::string& text) {
-  return text.size() <= kMaxShown ? text : text.substr(0, kMaxShown) + "...";
+  return text.size() <= kMaxShown ? text : fmt::format("{}...", text.substr(0, kMaxShown));
 }
 
 bool TakesEffect(const Op& op) {

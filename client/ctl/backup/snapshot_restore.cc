@@ -150,7 +150,7 @@ class RestoreDirectory {
   bool kept_ = false;
 };
 
-struct Source {
+struct BackupSource {
   std::string path;
   BackupInfo info;
   bool has_accounts = false;
@@ -172,7 +172,7 @@ auto NoteAccounts(bool* found) {
 }
 
 // From a pipe into the directory, where it has no name yet, and verified on the way.
-absl::StatusOr<Source> CopyStream(const std::string& path, const std::string& dir) {
+absl::StatusOr<BackupSource> CopyStream(const std::string& path, const std::string& dir) {
   const auto from = OpenSource(path);
   if (!from.ok()) return from.status();
   auto copy = DurableFile::Create(dir + "/new");
@@ -192,7 +192,7 @@ absl::StatusOr<Source> CopyStream(const std::string& path, const std::string& di
                         base::ToAbsl(fmt::format("{}: {}", path == "-" ? "standard input" : path,
                                                  base::Message(info.status()))));
   }
-  return Source{path, *std::move(info), has_accounts, *std::move(copy)};
+  return BackupSource{path, *std::move(info), has_accounts, *std::move(copy)};
 }
 
 // After a rollback of the store, two generations can hold the same revision with different data.
@@ -224,7 +224,7 @@ void WarnOfShorterHistory(const std::vector<Generation>& all, Io io) {
 }
 
 // The files that lead to the revision asked for, all of them verified.
-absl::StatusOr<std::vector<Source>> Sources(const RestoreArgs& args, const std::string& dir) {
+absl::StatusOr<std::vector<BackupSource>> Sources(const RestoreArgs& args, const std::string& dir) {
   std::vector<std::string> paths = {args.source};
   std::error_code ignored;
   if (fs::is_directory(args.source, ignored)) {
@@ -232,7 +232,7 @@ absl::StatusOr<std::vector<Source>> Sources(const RestoreArgs& args, const std::
     if (!chain.ok()) return chain.status();
     paths = *chain;
   }
-  std::vector<Source> sources;
+  std::vector<BackupSource> sources;
   for (const std::string& path : paths) {
     if (IsStream(path)) {
       auto source = CopyStream(path, dir);
@@ -272,18 +272,18 @@ absl::StatusOr<base::Secret> RootPassword(const RestoreArgs& args, Io io) {
 
 // Each member is restored by itself, and all must come to the same hash.
 absl::StatusOr<std::string> RootHash(const base::Secret& password, const RestoreArgs& args,
-                                     const std::vector<Source>& sources) {
+                                     const std::vector<BackupSource>& sources) {
   if (password.empty()) return std::string();
   Sha256 seed;
-  for (const Source& source : sources) seed.Add(source.info.sha256);
+  for (const BackupSource& source : sources) seed.Add(source.info.sha256);
   seed.Add(args.initial_cluster_token);
   return base::HashPassword(password, base::kBcryptCostDefault, seed.Finish());
 }
 
 // What the new cluster takes from the backup, and whether its auth is on.
-AuthSummary RestoredAuth(const RestoreArgs& args, const std::vector<Source>& sources) {
+AuthSummary RestoredAuth(const RestoreArgs& args, const std::vector<BackupSource>& sources) {
   AuthSummary auth;
-  for (const Source& source : sources) {
+  for (const BackupSource& source : sources) {
     if (!args.without_users) auth = source.info.auth.value_or(auth);
   }
   auth.enabled |= !args.root_password_file.empty();
@@ -291,7 +291,7 @@ AuthSummary RestoredAuth(const RestoreArgs& args, const std::vector<Source>& sou
 }
 
 // Users have no history, and who goes back to before a mishap must know if they do not go along.
-void WarnOfLaterUsers(int64_t revision, const std::vector<Source>& sources, Io io) {
+void WarnOfLaterUsers(int64_t revision, const std::vector<BackupSource>& sources, Io io) {
   const BackupInfo& last = sources.back().info;
   if (sources.size() < 2 || last.header.revision() <= revision) return;
   const AuthSummary after = last.auth.value_or(AuthSummary());
@@ -304,10 +304,10 @@ void WarnOfLaterUsers(int64_t revision, const std::vector<Source>& sources, Io i
 }
 
 // A backup cannot know what was revoked after it.
-void WarnOfRevocations(int64_t revision, const std::vector<Source>& sources, uint64_t users,
+void WarnOfRevocations(int64_t revision, const std::vector<BackupSource>& sources, uint64_t users,
                        Io io) {
   const char* const kind = "holdfastctl: WARNING: {} revert to the backup of revision {}. {}\n";
-  if (std::ranges::any_of(sources, &Source::has_accounts)) {
+  if (std::ranges::any_of(sources, &BackupSource::has_accounts)) {
     io.err << fmt::format(fmt::runtime(kind), "accounts", revision,
                           "Users who were disabled or removed since, old passwords and removed API "
                           "keys work again: repeat those revocations before services connect");
@@ -320,12 +320,13 @@ void WarnOfRevocations(int64_t revision, const std::vector<Source>& sources, uin
 }
 
 // Everything durable before the plan, which is what makes it count.
-absl::Status LayDown(const RestoreArgs& args, int64_t revision, const std::vector<Source>& sources,
-                     const std::string& root_hash, const std::string& dir) {
+absl::Status LayDown(const RestoreArgs& args, int64_t revision,
+                     const std::vector<BackupSource>& sources, const std::string& root_hash,
+                     const std::string& dir) {
   ordered_json files = ordered_json::array();
   for (size_t i = 0; i < sources.size(); ++i) {
     const std::string name = fmt::format("backup-{:05}", i);
-    const Source& source = sources[i];
+    const BackupSource& source = sources[i];
     const std::string to = fmt::format("{}/{}", dir, name);
     absl::Status status;
     if (source.copy != nullptr) {

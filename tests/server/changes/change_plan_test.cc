@@ -15,6 +15,7 @@ namespace holdfast::server {
 namespace {
 
 using absl::StatusCode;
+using testing::Contents;
 using ::testing::ElementsAre;
 using testing::Parse;
 
