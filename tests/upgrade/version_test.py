@@ -1,15 +1,16 @@
 #!/usr/bin/env python3
 """The tree has one version, and never that of a release that it differs from.
 
-version_test.py [TEST...]
+version_test.py [TEST... | --record]
 The section "Versions" of CONTRIBUTING.md has the rule and the procedure.
 """
 
-import datetime
+import hashlib
 import os
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 import unittest
 from pathlib import Path
@@ -18,9 +19,7 @@ SOURCE = Path(__file__).resolve().parents[2]
 RELEASES = ".ci/releases"
 NUMBER = r"\d+\.\d+\.\d+"
 IN_DEVELOPMENT = "in development"
-FIRST_RECORDED = (0, 12, 0)  # From this release on, each one has a line in RELEASES.
-MONTHS = ("January February March April May June July August September October November "
-          "December").split()
+FIRST_RECORDED = (0, 13, 0)  # From this release on, each one has a line in RELEASES.
 
 
 def numbers(version: str) -> tuple[int, ...]:
@@ -31,11 +30,11 @@ def find(root: Path, name: str, pattern: str) -> list:
     return re.findall(pattern, (root / name).read_text("utf-8"), re.MULTILINE)
 
 
-def git(root: Path, *words: str, **variables: str) -> str:
+def git(root: Path, *words: str) -> str:
     # A git hook that runs the tests has variables that would select its own repository.
     environment = {name: text for name, text in os.environ.items() if not name.startswith("GIT_")}
     done = subprocess.run(["git", "-c", f"safe.directory={root}", *words], cwd=root, text=True,
-                          env=environment | variables, capture_output=True, check=False)
+                          env=environment, capture_output=True, check=False)
     assert done.returncode == 0, f"git {' '.join(words)}: {done.stderr}"
     return done.stdout.strip()
 
@@ -55,15 +54,15 @@ def headings(root: Path) -> list[tuple[str, str]]:
     return found
 
 
-def recorded_commits(root: Path) -> dict[str, str]:
+def recorded_digests(root: Path) -> dict[str, str]:
     lines = [line.split() for line in find(root, RELEASES, r"^[^#\n].*")]
-    commits = dict(lines)
-    assert len(commits) == len(lines), f"{RELEASES} names a release twice"
-    return commits
+    digests = dict(lines)
+    assert len(digests) == len(lines), f"{RELEASES} names a release twice"
+    return digests
 
 
 def check_changelog(root: Path) -> None:
-    version, sections, commits = project_version(root), headings(root), recorded_commits(root)
+    version, sections, digests = project_version(root), headings(root), recorded_digests(root)
     assert sections[0][0] == version, f"CHANGELOG.md must begin with the section for {version}"
     order = [numbers(number) for number, _ in sections]
     assert order == sorted(set(order), reverse=True), "CHANGELOG.md: the versions must descend"
@@ -71,28 +70,39 @@ def check_changelog(root: Path) -> None:
         assert (date == IN_DEVELOPMENT) == number.endswith(".99"), (
             f"CHANGELOG.md: {number} must be '{IN_DEVELOPMENT}' if and only if it ends in .99")
     for number, _ in sections[1:]:
-        assert number in commits or numbers(number) < FIRST_RECORDED, (
-            f"{RELEASES} lacks the commit of release {number}")
-    for number in commits:
+        assert number in digests or numbers(number) < FIRST_RECORDED, (
+            f"{RELEASES} lacks the digest of release {number}")
+    for number in digests:
         assert numbers(number) <= numbers(version), f"{version} is below the release {number}"
 
 
-def check_against_git(root: Path) -> None:
+def digest_of_tree(root: Path) -> str:
+    """Covers the name and content of every file that git tracks, apart from RELEASES."""
+    digest = hashlib.sha256()
+    for name in sorted(set(git(root, "ls-files", "-z").split("\0")) - {RELEASES}):
+        if (root / name).is_file():
+            digest.update(name.encode() + b"\0")
+            digest.update(hashlib.sha256((root / name).read_bytes()).digest())
+    return digest.hexdigest()
+
+
+def check_against_release(root: Path) -> None:
     version, date = headings(root)[0]
-    commit = recorded_commits(root).get(version)
-    if commit:
-        changed = git(root, "diff", "--name-only", commit, "--", ".", f":!{RELEASES}").splitlines()
-        assert not changed, (
-            f"the tree reports {version}, but differs from that release in {', '.join(changed[:5])}"
-            f": set the version to {version.rpartition('.')[0]}.99 (CONTRIBUTING.md, Versions)")
-    elif date != IN_DEVELOPMENT:
-        # A commit cannot name itself, so the record follows the release. It must not be forgotten.
-        day, month, year = date.split()
-        released = datetime.date(int(year), MONTHS.index(month) + 1, int(day))
-        written = datetime.date.fromisoformat(git(root, "log", "-1", "--format=%as"))
-        assert written <= released + datetime.timedelta(days=1), (
-            f"there are commits after the date of {version}: record that release in {RELEASES}, or "
-            "correct its date in CHANGELOG.md (CONTRIBUTING.md, Versions)")
+    if date == IN_DEVELOPMENT:
+        return
+    recorded = recorded_digests(root).get(version)
+    assert recorded, f"{RELEASES} lacks the digest of release {version} (CONTRIBUTING.md, Versions)"
+    assert recorded == digest_of_tree(root), (
+        f"the tree reports {version}, but differs from that release: set the version to "
+        f"{version.rpartition('.')[0]}.99 (CONTRIBUTING.md, Versions)")
+
+
+def record(root: Path) -> None:
+    version, date = headings(root)[0]
+    assert date != IN_DEVELOPMENT, f"{version} is not a release"
+    assert version not in recorded_digests(root), f"{version} is released already"
+    with (root / RELEASES).open("a") as releases:
+        releases.write(f"{version} {digest_of_tree(root)}\n")
 
 
 class ThisTree(unittest.TestCase):
@@ -113,9 +123,7 @@ class ThisTree(unittest.TestCase):
 
     @unittest.skipUnless((SOURCE / ".git").exists() and shutil.which("git"), "no git repository")
     def test_it_does_not_report_a_release_that_it_differs_from(self) -> None:
-        if git(SOURCE, "rev-parse", "--is-shallow-repository") == "true":
-            self.skipTest("a shallow clone may lack the commit of the release")
-        check_against_git(SOURCE)
+        check_against_release(SOURCE)
 
 
 @unittest.skipUnless(shutil.which("git"), "git is not installed")
@@ -129,7 +137,7 @@ class TheChecks(unittest.TestCase):
         self.write("code", "released")
         self.set_version("1.2.0", self.RELEASE)
         git(self.root, "init", "--quiet")
-        self.released = self.commit("2027-05-03")
+        git(self.root, "add", "--all")
 
     def write(self, name: str, text: str) -> None:
         (self.root / name).write_text(text)
@@ -138,46 +146,31 @@ class TheChecks(unittest.TestCase):
         self.write("CMakeLists.txt", f"project(holdfast VERSION {version} LANGUAGES CXX)\n")
         self.write("CHANGELOG.md", "".join(f"## {section}\n" for section in sections))
 
-    def commit(self, day: str) -> str:
-        git(self.root, "add", "--all")
-        git(self.root, "-c", "user.name=test", "-c", "user.email=test@localhost", "commit",
-            "--message=change", f"--date={day}T12:00:00Z",
-            GIT_CONFIG_GLOBAL=os.devnull, GIT_CONFIG_NOSYSTEM="1")
-        return git(self.root, "rev-parse", "HEAD")
-
-    def record(self) -> None:
-        self.write(RELEASES, f"1.2.0 {self.released}\n")
-        self.commit("2027-05-03")
-
     def check(self) -> None:
         check_changelog(self.root)
-        check_against_git(self.root)
+        check_against_release(self.root)
 
     def assert_fails(self, words: str) -> None:
         with self.assertRaisesRegex(AssertionError, words):
             self.check()
 
     def test_the_first_change_after_a_release_needs_another_number(self) -> None:
-        self.check()
-        self.record()
+        record(self.root)
+        self.write("untracked", "ignored")
         self.check()
         self.write("code", "changed")
-        self.assert_fails("differs from that release in code: set the version to 1.2.99")
-        self.commit("2027-05-03")
-        self.assert_fails("differs from that release")
+        self.assert_fails("differs from that release: set the version to 1.2.99")
+        self.assertRaisesRegex(AssertionError, "released already", record, self.root)
         self.set_version("1.2.99", f"1.2.99, {IN_DEVELOPMENT}", self.RELEASE)
-        self.commit("2027-06-01")
         self.check()
 
     def test_a_release_must_be_recorded(self) -> None:
-        self.write("code", "changed")
-        self.commit("2027-05-05")
-        self.assert_fails("record that release")
+        self.assert_fails("lacks the digest of release 1.2.0")
         self.set_version("1.2.99", f"1.2.99, {IN_DEVELOPMENT}", self.RELEASE)
-        self.assert_fails("lacks the commit of release 1.2.0")
+        self.assert_fails("lacks the digest of release 1.2.0")
 
     def test_the_changelog_must_match(self) -> None:
-        self.record()
+        record(self.root)
         for version, sections, words in (
                 ("1.2.0", ["Unreleased", self.RELEASE], "lacks a version"),
                 ("1.2.99", [self.RELEASE], "must begin with"),
@@ -190,4 +183,7 @@ class TheChecks(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    unittest.main(verbosity=2)
+    if sys.argv[1:] == ["--record"]:
+        record(SOURCE)
+    else:
+        unittest.main(verbosity=2)
