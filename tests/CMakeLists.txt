@@ -1,7 +1,17 @@
+include(CheckLinkerFlag)
+if(NOT HOLDFAST_SANITIZE)
+  check_linker_flag(CXX "-fuse-ld=gold;-Wl,--fatal-warnings" HOLDFAST_HAS_GOLD)
+endif()
+
 function(holdfast_as_test target)
   target_link_libraries(${target} PUBLIC ${ARGN} GTest::gmock)
+  if(holdfast_server IN_LIST ARGN)  # The tests call it through stubs, which it does not link itself.
+    target_link_libraries(${target} PUBLIC holdfast_api)
+  endif()
   target_compile_options(${target} PRIVATE ${HOLDFAST_TEST_OPTIONS})
-  set_property(TARGET ${target} PROPERTY HOLDFAST_UNIT_SOURCES ${HOLDFAST_TEST_UNIT_SOURCES})
+  if(HOLDFAST_HAS_GOLD)  # It links faster than the default linker.
+    target_link_options(${target} PRIVATE -fuse-ld=gold)
+  endif()
 endfunction()
 
 # What several test programs share.
@@ -13,38 +23,54 @@ endfunction()
 
 holdfast_test_library(holdfast_test_main SOURCES main.cc)
 
+include(${PROJECT_SOURCE_DIR}/cmake/test_labels.cmake)
+
 # For tests/mutants: a line for each test, with its name, its program and its arguments.
 set(holdfast_test_commands ${CMAKE_BINARY_DIR}/test_commands.txt)
 file(WRITE ${holdfast_test_commands} "")
+# For tests/deploy/labels_test.py, which checks that they do not use real time.
+set(holdfast_deterministic_sources ${CMAKE_BINARY_DIR}/deterministic_sources.txt)
+file(WRITE ${holdfast_deterministic_sources} "")
 
-# A test of ctest that runs the cases in SOURCES. Its program has the same name, unless PROGRAM names
-# one that it shares with other tests of the folder, which makes for fewer units and links.
-# OWN_MAIN says that SOURCES define main().
-# Labels: unit, storage, raft, simulation, server, client, compat, deploy, process.
+# A test of ctest that runs the cases in the sources after DETERMINISTIC or REAL_TIME. If it has
+# both kinds, the second becomes a test of its own, with _real_time after the name. The program has
+# the test's name, unless PROGRAM names one that it shares with other tests of the folder, which
+# makes for fewer units and links. OWN_MAIN says that the sources define main().
 function(holdfast_test name label)
-  cmake_parse_arguments(T "OWN_MAIN" "PROGRAM" "SOURCES;LIBS" ${ARGN})
+  cmake_parse_arguments(T "OWN_MAIN" "PROGRAM" "DETERMINISTIC;REAL_TIME;LIBS" ${ARGN})
   set(program ${name})
-  set(selection "")
   if(T_PROGRAM)
     set(program ${T_PROGRAM})
-    list(JOIN T_SOURCES "," selection)
-    set(selection --sources=${selection})
   endif()
   if(NOT TARGET ${program})
     add_executable(${program})
   endif()
-  target_sources(${program} PRIVATE ${T_SOURCES})
+  target_sources(${program} PRIVATE ${T_DETERMINISTIC} ${T_REAL_TIME})
   if(T_OWN_MAIN)
     holdfast_as_test(${program} ${T_LIBS} holdfast_source_path)
-  else()
-    holdfast_as_test(${program} ${T_LIBS} holdfast_test_main)
+    holdfast_add_test(${name} ${label} REAL_TIME ${program})
+    file(APPEND ${holdfast_test_commands} "${name} ${program}\n")
+    return()
   endif()
-  add_test(NAME ${name} COMMAND ${program} ${selection})
-  file(APPEND ${holdfast_test_commands} "${name} ${program} ${selection}\n")
-  set_tests_properties(${name} PROPERTIES LABELS ${label} TIMEOUT 600)
-  if(HOLDFAST_SANITIZE)  # An instrumented test runs many times slower.
-    set_tests_properties(${name} PROPERTIES TIMEOUT 3600)
-  endif()
+  holdfast_as_test(${program} ${T_LIBS} holdfast_test_main)
+  string(JOIN "," sources ${T_DETERMINISTIC} ${T_REAL_TIME})
+  file(APPEND ${holdfast_test_commands} "${name} ${program} --sources=${sources}\n")
+  foreach(timing DETERMINISTIC REAL_TIME)
+    if(T_${timing})
+      list(JOIN T_${timing} "," sources)
+      holdfast_add_test(${name} ${label} ${timing} ${program} --sources=${sources})
+      string(APPEND name _real_time)
+    endif()
+  endforeach()
+  foreach(source IN LISTS T_DETERMINISTIC)
+    file(APPEND ${holdfast_deterministic_sources} "${CMAKE_CURRENT_SOURCE_DIR}/${source}\n")
+  endforeach()
+endfunction()
+
+# A test that runs a script of this folder, with the system's Python and the further arguments.
+function(holdfast_python_test name label timing script)
+  holdfast_add_test(${name} ${label} ${timing}
+    ${HOLDFAST_TEST_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${ARGN})
 endfunction()
 
 # Tests that take a minute or more. They start first, so that none of them runs alone at the end.
@@ -66,7 +92,7 @@ target_link_libraries(holdfast_test_main PUBLIC holdfast_source_path)
 
 foreach(folder wall_clock history mutants tls secrets base storage replication wire link server client bench process
         accounts auth ctl compat headers deploy upgrade peers agent recovery ui manual
-        providers workers_kv sanitize)
+        providers workers_kv sanitize budget)
   # The folder and those below it inherit this label, by which `./dev test` selects.
   set_property(DIRECTORY PROPERTY LABELS tests/${folder})
   add_subdirectory(${folder})

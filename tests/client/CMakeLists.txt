@@ -1,89 +1,89 @@
 holdfast_test_library(holdfast_fake_server SOURCES fake_server.cc
   LIBS holdfast_reserved_port holdfast_api holdfast_base)
 holdfast_test(client_test client PROGRAM client_tests
-  SOURCES client_test.cc clients_command_test.cc connections_test.cc ctl_output_test.cc ctl_test.cc hedge_test.cc
-          policy_test.cc txn_script_test.cc uplink_test.cc version_store_test.cc
+  DETERMINISTIC ctl_output_test.cc txn_script_test.cc version_store_test.cc
+  REAL_TIME client_test.cc clients_command_test.cc connections_test.cc ctl_test.cc hedge_test.cc
+    policy_test.cc uplink_test.cc
   LIBS holdfast_fake_server holdfast_ctl holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # Of its own: its tests fork, which a process with gRPC's threads should not.
 holdfast_test(cache_test client
-  SOURCES cache_ctl_test.cc cache_format_test.cc descriptor_test.cc last_good_test.cc override_file_test.cc
+  DETERMINISTIC cache_ctl_test.cc cache_format_test.cc descriptor_test.cc override_file_test.cc
+  REAL_TIME last_good_test.cc
   LIBS holdfast_ctl holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # The programs as a shell starts them.
 holdfast_test(ctl_program_test client PROGRAM client_tests
-  SOURCES ctl_program_test.cc
+  REAL_TIME ctl_program_test.cc
   LIBS holdfast_fake_server holdfast_local_cluster holdfast_base holdfast_api holdfast_warnings)
 add_dependencies(client_tests holdfastctl holdfast-bench holdfast-demo)
 
-add_test(NAME ctl_auth_test
-  COMMAND ${HOLDFAST_TEST_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/ctl_auth_test.py ${CMAKE_BINARY_DIR})
-set_tests_properties(ctl_auth_test PROPERTIES LABELS process TIMEOUT 300)
+holdfast_python_test(ctl_auth_test process REAL_TIME ctl_auth_test.py ${CMAKE_BINARY_DIR})
 
 # An outside project finds and links the installed library.
-add_test(NAME find_package_test
-  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/find_package_test.sh ${PROJECT_SOURCE_DIR} ${CMAKE_BINARY_DIR})
-set_tests_properties(find_package_test PROPERTIES LABELS client TIMEOUT 300)
+holdfast_add_test(find_package_test client REAL_TIME
+  ${CMAKE_CURRENT_SOURCE_DIR}/find_package_test.sh ${PROJECT_SOURCE_DIR} ${CMAKE_BINARY_DIR})
 
 # What is shipped for the tests of services. It shares no program: its testing:: would hide gtest's.
 holdfast_test(client_testing_test client
-  SOURCES c_api_test.cc fake_store_test.cc service_example_test.cc
+  REAL_TIME c_api_test.cc fake_store_test.cc service_example_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # Mirrors: the engine in virtual time, and the whole client on a store in this process.
 holdfast_test(mirror_test client PROGRAM mirror_tests
-  SOURCES endpoint_turns_test.cc mirror_age_test.cc mirror_client_test.cc mirror_model_test.cc
+  DETERMINISTIC endpoint_turns_test.cc mirror_age_test.cc mirror_model_test.cc
     mirror_override_test.cc mirror_probation_test.cc mirror_set_test.cc repairs_test.cc
     accept_test.cc excuses_test.cc fail_closed_test.cc mirror_trial_test.cc
+  REAL_TIME mirror_client_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # Other languages: the shared library, through Python's ctypes and from C99.
-add_test(NAME bindings_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
-  ${CMAKE_CURRENT_SOURCE_DIR}/bindings_test.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
-add_test(NAME login_process_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
-  ${CMAKE_CURRENT_SOURCE_DIR}/login_process_test.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
-add_test(NAME python_client_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
-  ${CMAKE_CURRENT_SOURCE_DIR}/python_client_test.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
-set_tests_properties(bindings_test login_process_test python_client_test
-  PROPERTIES LABELS client TIMEOUT 300)
+holdfast_python_test(bindings_test client REAL_TIME bindings_test.py ${CMAKE_BINARY_DIR}
+  ${PROJECT_SOURCE_DIR})
+holdfast_python_test(login_process_test client REAL_TIME login_process_test.py ${CMAKE_BINARY_DIR}
+  ${PROJECT_SOURCE_DIR})
+holdfast_python_test(python_client_test client REAL_TIME python_client_test.py ${CMAKE_BINARY_DIR}
+  ${PROJECT_SOURCE_DIR})
 
 # Processes that crash with new data, and their successors.
 holdfast_test(client_probation_test client OWN_MAIN
-  SOURCES probation_test.cc
+  REAL_TIME probation_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # fork(): what a parent with a client leaves to its children. The processes are this program, anew.
 holdfast_test(client_fork_test client OWN_MAIN
-  SOURCES fork_test.cc
+  REAL_TIME fork_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 holdfast_test(client_session_test client PROGRAM client_tests
-  SOURCES session_test.cc
+  REAL_TIME session_test.cc
   LIBS holdfast_fake_server holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # Probes, failovers and remembered addresses.
 holdfast_test(client_reach_test client PROGRAM client_tests
-  SOURCES address_keeper_test.cc failover_test.cc probe_record_test.cc
+  DETERMINISTIC probe_record_test.cc
+  REAL_TIME address_keeper_test.cc failover_test.cc
   LIBS holdfast_fake_server holdfast_local_cluster holdfast_test_certificates holdfast_client
        holdfast_base holdfast_api holdfast_warnings)
 
 # Tries over the batch stream.
 holdfast_test(client_exchange_test client PROGRAM client_tests
-  SOURCES exchange_link_test.cc fake_exchange.cc
+  REAL_TIME exchange_link_test.cc fake_exchange.cc
   LIBS holdfast_fake_server holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # Logins and denials: the whole client on a FakeStore, and the mirrors' engine in virtual time.
 holdfast_test(client_auth_test client PROGRAM mirror_tests
-  SOURCES login_test.cc mirror_denied_test.cc
+  DETERMINISTIC mirror_denied_test.cc
+  REAL_TIME login_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
 
 # TLS: on a server in the test's process, and on real members.
 holdfast_test(client_tls_test client PROGRAM client_tests
-  SOURCES tls_test.cc
+  REAL_TIME tls_test.cc
   LIBS holdfast_fake_server holdfast_test_certificates holdfast_client holdfast_base holdfast_api
        holdfast_warnings OpenSSL::Crypto)
 holdfast_test(client_tls_member_test client PROGRAM client_tests
-  SOURCES tls_member_test.cc
+  REAL_TIME tls_member_test.cc
   LIBS holdfast_local_cluster holdfast_test_certificates holdfast_client holdfast_warnings)
 target_compile_definitions(client_tests PRIVATE
   "HOLDFAST_RUN_PYTHON=\"HOLDFAST_LIBRARY='$<TARGET_FILE:holdfast_c>' PYTHONPATH='${PROJECT_SOURCE_DIR}/client/python' '${HOLDFAST_TEST_PYTHON}' -B\"")

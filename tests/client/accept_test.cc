@@ -215,20 +215,18 @@ TEST_F(AcceptTest, MaxBytesIsNotWaived) {
 }
 
 TEST_F(AcceptTest, AValidatorIsNotWaived) {
-  // It runs on a thread of its own, in real time.
+  // It runs on a thread of its own.
   const auto await = [this](const auto& done) {
-    const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
-    while (!done() && std::chrono::steady_clock::now() < deadline) scheduler_->Drain();
-    return done();
+    while (!done()) scheduler_->Drain();
   };
   const auto small = [](const MirrorSnapshot&, const MirrorSnapshot& after) {
     return after.bytes() < 50'000 ? absl::OkStatus() : absl::InvalidArgumentError("too much");
   };
   Begin(Policy::FailStatic().Validate(small, absl::Hours(1)));
-  ASSERT_TRUE(await([this] { return Taken(); }));
+  await([this] { return Taken(); });
   Rollback({{"/a/file", File(100'000)}});
   scheduler_->Advance(kAsked);
-  EXPECT_TRUE(await([this] { return Why().find("too much") != std::string::npos; })) << Why();
+  await([this] { return Why().find("too much") != std::string::npos; });
   EXPECT_EQ(Value("/a/file").size(), 20'000u);
   EXPECT_LE(ReportsIn(absl::Seconds(10)), 2u);
 }

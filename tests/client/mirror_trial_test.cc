@@ -98,6 +98,7 @@ class MirrorTrial : public GuardedTest {
   template <class Call>
   auto OnAnotherThread(Call call) -> decltype(call()) {
     auto result = std::async(std::launch::async, call);
+    // No deadline: this only asks whether the call has ended.
     while (result.wait_for(std::chrono::seconds(0)) != std::future_status::ready)
       scheduler_->Drain();
     return result.get();

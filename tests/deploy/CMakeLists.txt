@@ -1,13 +1,16 @@
 # What operators are given in deploy/.
-foreach(name agent_deploy_test alerts_test deploy_test dev_test)
-  add_test(NAME ${name} COMMAND ${HOLDFAST_TEST_PYTHON} -B
-    ${CMAKE_CURRENT_SOURCE_DIR}/${name}.py ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
-  # 77: promtool is missing.
-  set_tests_properties(${name} PROPERTIES LABELS deploy TIMEOUT 300 SKIP_RETURN_CODE 77)
+foreach(name agent_deploy_test alerts_test deploy_test)
+  holdfast_python_test(${name} deploy REAL_TIME ${name}.py ${CMAKE_BINARY_DIR}
+    ${PROJECT_SOURCE_DIR})
 endforeach()
-add_test(NAME manual_test COMMAND ${HOLDFAST_TEST_PYTHON} -B
-  ${CMAKE_CURRENT_SOURCE_DIR}/manual_test.py ${CMAKE_BINARY_DIR})
-set_tests_properties(manual_test PROPERTIES LABELS deploy TIMEOUT 300)
-holdfast_test(manual_text_test deploy SOURCES manual_text_test.cc LIBS holdfast_manual)
-holdfast_test(empty_values_test deploy SOURCES empty_values_test.cc
+
+# The build itself.
+foreach(name dev_test labels_test)
+  holdfast_python_test(${name} deploy DETERMINISTIC ${name}.py ${CMAKE_BINARY_DIR}
+    ${PROJECT_SOURCE_DIR})
+endforeach()
+
+holdfast_python_test(manual_test deploy REAL_TIME manual_test.py ${CMAKE_BINARY_DIR})
+holdfast_test(manual_text_test deploy DETERMINISTIC manual_text_test.cc LIBS holdfast_manual)
+holdfast_test(empty_values_test deploy DETERMINISTIC empty_values_test.cc
   LIBS holdfast_agent_flags holdfast_bench_lib holdfast_ctl holdfast_server_config)

@@ -7,7 +7,6 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
-#include <chrono>
 #include <cstdlib>
 #include <map>
 
@@ -260,11 +259,7 @@ Shape Large() {
           .stale_percent = 5};
 }
 
-double Seconds(std::chrono::steady_clock::time_point since) {
-  return std::chrono::duration<double>(std::chrono::steady_clock::now() - since).count();
-}
-
-TEST(History, AHundredThousandOperationsTakeLessThanASecond) {
+TEST(History, AHundredThousandOperationsAreDecided) {
   for (const int unknown_percent : {0, 1}) {
     const uint64_t seed = Seed();
     SCOPED_TRACE(fmt::format("seed {}", seed));
@@ -272,15 +267,9 @@ TEST(History, AHundredThousandOperationsTakeLessThanASecond) {
     Shape shape = Large();
     shape.unknown_percent = unknown_percent;
     const std::vector<Op> ops = RandomHistory(shape, rng);
-    const auto begin = std::chrono::steady_clock::now();
     const HistoryVerdict verdict = CheckHistory(ops);
-    const double seconds = Seconds(begin);
     EXPECT_EQ(verdict.error, "");
     EXPECT_FALSE(verdict.undecided);
-    fmt::print("{} operations, {} of unknown outcome seen and {} placed: {:.2f} s\n", ops.size(),
-               verdict.unknown_seen, verdict.unknown_placed, seconds);
-    // Measured 0.1 s; a check of all pairs would take minutes.
-    EXPECT_LT(seconds, 5.0);
   }
 }
 

@@ -5,39 +5,39 @@ holdfast_test_library(holdfast_process_testing
 add_dependencies(holdfast_process_testing holdfastd)
 
 holdfast_test(process_test process PROGRAM process_tests
-  SOURCES bad_start_test.cc disk_full_test.cc freshness_oracle_test.cc kill_test.cc
+  REAL_TIME bad_start_test.cc disk_full_test.cc freshness_oracle_test.cc kill_test.cc
           linearizability_test.cc membership_test.cc quorum_loss_test.cc
   LIBS holdfast_process_testing)
 holdfast_test(repair_test process PROGRAM process_tests
-  SOURCES repair_test.cc LIBS holdfast_process_testing)
+  REAL_TIME repair_test.cc LIBS holdfast_process_testing)
 add_dependencies(process_tests holdfastctl)
 holdfast_test(lease_process_test process PROGRAM process_tests
-  SOURCES lease_test.cc
+  REAL_TIME lease_test.cc
   LIBS holdfast_process_testing holdfast_server)
 holdfast_test(watch_process_test process PROGRAM process_tests
-  SOURCES watch_test.cc LIBS holdfast_process_testing)
+  REAL_TIME watch_test.cc LIBS holdfast_process_testing)
 holdfast_test(ctl_watch_test process PROGRAM process_tests
-  SOURCES ctl_watch_test.cc
+  REAL_TIME ctl_watch_test.cc
   LIBS holdfast_process_testing holdfast_ctl)
 holdfast_test(backup_process_test process PROGRAM process_tests
-  SOURCES backup_test.cc ctl_files_test.cc
+  REAL_TIME backup_test.cc ctl_files_test.cc
   LIBS holdfast_process_testing holdfast_ctl)
 add_dependencies(process_tests holdfastctl)
 holdfast_test(mirror_process_test process PROGRAM process_tests
-  SOURCES mirror_load_test.cc
+  REAL_TIME mirror_load_test.cc
   LIBS holdfast_process_testing holdfast_ctl)
 holdfast_test(session_process_test process PROGRAM process_tests
-  SOURCES session_test.cc LIBS holdfast_process_testing)
+  REAL_TIME session_test.cc LIBS holdfast_process_testing)
 holdfast_test(fsync_before_ack_test process PROGRAM process_tests
-  SOURCES fsync_before_ack_test.cc strace_log.cc
+  REAL_TIME fsync_before_ack_test.cc strace_log.cc
   LIBS holdfast_process_testing holdfast_door_testing)
 holdfast_test(exchange_storm_test process PROGRAM process_tests
-  SOURCES exchange_storm_test.cc
+  REAL_TIME exchange_storm_test.cc
   LIBS holdfast_process_testing holdfast_door_testing)
 holdfast_test(crowd_process_test process PROGRAM process_tests
-  SOURCES crowd_test.cc stop_test.cc LIBS holdfast_process_testing)
+  REAL_TIME crowd_test.cc stop_test.cc LIBS holdfast_process_testing)
 holdfast_test(maint_process_test process PROGRAM process_tests
-  SOURCES divergence_process_test.cc maint_calls.cc maint_kill_test.cc space_process_test.cc
+  REAL_TIME divergence_process_test.cc maint_calls.cc maint_kill_test.cc space_process_test.cc
   LIBS holdfast_process_testing holdfast_local_cluster holdfast_mvcc holdfast_api holdfast::holdfast)
 add_dependencies(process_tests holdfastd holdfastctl)
 

@@ -1,4 +1,4 @@
 holdfast_test(secrets_test server
-  SOURCES auth_flags_test.cc jwt_test.cc password_pool_test.cc password_test.cc
+  DETERMINISTIC auth_flags_test.cc jwt_test.cc password_pool_test.cc password_test.cc
   LIBS holdfast_server holdfast_source_path
        holdfast_test_certificates)

@@ -1,10 +1,9 @@
 add_library(holdfast_stepped_port STATIC stepped_port.cc)
-target_link_libraries(holdfast_stepped_port PUBLIC holdfast_wire holdfast_test_certificates)
-target_compile_options(holdfast_stepped_port PRIVATE ${HOLDFAST_TEST_OPTIONS})
+holdfast_as_test(holdfast_stepped_port holdfast_wire holdfast_test_certificates)
 
 holdfast_test(wire_test server
-  SOURCES bounds_test.cc calls_test.cc fairness_test.cc handshake_test.cc
-    http_request_parser_test.cc inner_services_test.cc
+  DETERMINISTIC bounds_test.cc calls_test.cc fairness_test.cc http_request_parser_test.cc
+  REAL_TIME handshake_test.cc inner_services_test.cc
   LIBS holdfast_stepped_port OpenSSL::SSL)
 
 # Built by ./dev fuzz, with clang.

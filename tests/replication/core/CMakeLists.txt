@@ -1,5 +1,5 @@
 holdfast_test(raft_test raft
-  SOURCES cluster.cc cluster_rules.cc cluster_world.cc fake_disk.cc member.cc sim_options.cc
+  DETERMINISTIC cluster.cc cluster_rules.cc cluster_world.cc fake_disk.cc member.cc sim_options.cc
           witness.cc
           core_log_test.cc freshness_test.cc raft_change_liveness_test.cc member_change_test.cc membership_test.cc
           placement_test.cc raft_one_round_trip_test.cc

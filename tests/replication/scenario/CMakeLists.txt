@@ -2,10 +2,10 @@ add_library(holdfast_scenario STATIC
   args.cc commands.cc describe.cc script.cc world.cc ../core/fake_disk.cc ../core/member.cc)
 target_include_directories(holdfast_scenario PUBLIC
   ${CMAKE_CURRENT_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR}/../core)
-target_link_libraries(holdfast_scenario PUBLIC holdfast_raft)
+holdfast_as_test(holdfast_scenario holdfast_raft)
 
 holdfast_test(scenario_test raft
-  SOURCES script_test.cc scenario_test.cc
+  DETERMINISTIC script_test.cc scenario_test.cc
   LIBS holdfast_scenario holdfast_source_path)
 
 # scenario-tool [--rewrite] FILES

@@ -9,5 +9,5 @@ add_executable(holdfast-sim main.cc)
 target_link_libraries(holdfast-sim PRIVATE holdfast_simulation CLI11::CLI11)
 
 holdfast_test(simulation_test simulation
-  SOURCES simulation_test.cc
+  DETERMINISTIC simulation_test.cc
   LIBS holdfast_simulation)

@@ -63,6 +63,7 @@ double ProcessorSeconds() {
 double Now() {
   using std::chrono::duration;
   using std::chrono::steady_clock;
+  // No deadline: tests give a number of seeds, and only print the time.
   return duration<double>(steady_clock::now().time_since_epoch()).count();
 }
 

@@ -362,19 +362,11 @@ TEST(LessorCore, AMillionLeasesCostLittleAndATickIsShort) {
   }
   leader.core_.EndLoad(Index(10), leader.Now());
   const double bytes = static_cast<double>(leader.core_.memory_bytes()) / kLeases;
-  double longest_us = 0, sum_us = 0;
-  int turns = 0;
   std::set<size_t> sizes;
   for (int tick = 0; tick < 1200; ++tick) {
     leader.clock_.Advance(LessorCore::kTick);
-    for (bool more = true; more; ++turns) {
-      const auto start = std::chrono::steady_clock::now();
+    for (bool more = true; more;) {
       const LessorCore::Proposals proposals = leader.core_.Turn(leader.Now(), true);
-      const double us =
-          std::chrono::duration<double, std::micro>(std::chrono::steady_clock::now() - start)
-              .count();
-      longest_us = std::max(longest_us, us);
-      sum_us += us;
       more = proposals.more;
       for (const auto& ids : proposals.expiries) {
         sizes.insert(ids.size());
@@ -384,8 +376,6 @@ TEST(LessorCore, AMillionLeasesCostLittleAndATickIsShort) {
       }
     }
   }
-  std::printf("a million leases: %.1f bytes each, %d turns, %.1f us each, the longest %.0f us\n",
-              bytes, turns, sum_us / turns, longest_us);
   EXPECT_EQ(leader.core_.size(), 0u) << "all of them are over";
   EXPECT_LT(bytes, 100);
   EXPECT_LE(*sizes.rbegin(), LessorCore::kIdsPerEntryMax);

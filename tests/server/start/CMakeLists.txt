@@ -1,16 +1,17 @@
 holdfast_test(server_config_test server PROGRAM server_start_tests
-  SOURCES config_flags_test.cc config_habits_test.cc config_identity_test.cc
-          config_data_dir_test.cc config_services_test.cc thread_policy_test.cc
+  DETERMINISTIC config_flags_test.cc config_habits_test.cc config_identity_test.cc
+    config_data_dir_test.cc
+  REAL_TIME config_services_test.cc thread_policy_test.cc
   LIBS holdfast_source_path holdfast_server)
 holdfast_test(server_member_test server PROGRAM server_start_tests
-  SOURCES member_changes_test.cc member_join_test.cc
+  REAL_TIME member_changes_test.cc member_join_test.cc
   LIBS holdfast_server)
 holdfast_test(server_backup_test server PROGRAM server_start_tests
-  SOURCES backup_test.cc
+  DETERMINISTIC backup_test.cc
   LIBS holdfast_server holdfast_raft_log OpenSSL::Crypto nlohmann_json::nlohmann_json)
 holdfast_test(server_member_process_test process PROGRAM server_start_tests
-  SOURCES member_process_test.cc
+  REAL_TIME member_process_test.cc
   LIBS holdfast_local_cluster absl::strings absl::time)
 add_dependencies(server_start_tests holdfastd holdfastctl)
 holdfast_test(server_repair_test server PROGRAM server_start_tests
-  SOURCES repair_step_test.cc LIBS holdfast_server)
+  DETERMINISTIC repair_step_test.cc LIBS holdfast_server)
