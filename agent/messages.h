@@ -20,6 +20,8 @@ inline bool Decode(const grpc::ByteBuffer& bytes, google::protobuf::MessageLite*
 
 // The agent does not know the members' --max-txn-ops, so it allows more than their default.
 inline constexpr size_t kAgentRequestFieldsMax = 2 * server::kRequestFieldsMax;
+// With the operations of a transaction. No request within a member's default size has more.
+inline constexpr size_t kAgentTxnFieldsMax = size_t{1} << 20;
 
 inline grpc::ByteBuffer Encode(const google::protobuf::MessageLite& message) {
   return base::SerializeToBuffer(message);
@@ -43,6 +45,9 @@ inline absl::Status DecodeRequest(const grpc::ByteBuffer& bytes,
         *request->GetDescriptor(), {reinterpret_cast<const char*>(slice.begin()), slice.size()},
         kAgentRequestFieldsMax);
     if (!fields.ok()) return fields.status();
+    if (*fields > kAgentTxnFieldsMax) {
+      return server::TooManyFields(*request->GetDescriptor(), kAgentTxnFieldsMax);
+    }
   }
   return Decode(bytes, request) ? absl::OkStatus() : Malformed();
 }

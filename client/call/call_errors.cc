@@ -14,7 +14,7 @@
 namespace holdfast::internal {
 namespace {
 
-constexpr size_t kSaidMax = 200;  // bytes of what a server said
+constexpr size_t kSaidMax = 600;  // Bytes of a server's message, which may name several members.
 
 // What helps against a refusal, by etcd's text.
 std::string_view WayOut(std::string_view said) {

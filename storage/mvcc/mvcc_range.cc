@@ -15,7 +15,10 @@
 namespace holdfast::storage::mvcc {
 namespace {
 
-constexpr size_t kTakeStepBytes = size_t{64} << 10;
+// Memory is reserved in steps that double. The first is small, because a nested transaction can
+// have hundreds of thousands of ranges with one key each.
+constexpr size_t kTakeStepBytesMin = 256;
+constexpr size_t kTakeStepBytesMax = size_t{64} << 10;
 
 bool Passes(const RangeOptions& options, const Record& record) {
   const auto within = [](int64_t revision, int64_t min, int64_t max) {
@@ -102,7 +105,8 @@ class Answer {
   };
 
   bool Take() {
-    const size_t step = std::max(bytes_ - taken_, kTakeStepBytes);
+    const size_t step =
+        std::max(bytes_ - taken_, std::clamp(taken_, kTakeStepBytesMin, kTakeStepBytesMax));
     if (options_.take && !options_.take(step)) return false;
     taken_ += step;
     return true;

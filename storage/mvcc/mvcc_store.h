@@ -125,7 +125,7 @@ struct RangeOptions {
   int64_t min_create_revision = 0, max_create_revision = 0;  // 0: no bound
   // A named limit, not etcd's: the answer's keys and values together. Beyond it ResourceExhausted.
   size_t max_bytes = SIZE_MAX;
-  // Asked before the answer grows by so many bytes (in steps of some 64 KiB); false ends the read
+  // Asked before the answer grows by so many bytes (in steps of up to 64 KiB); false ends the read
   // with ResourceExhausted. Null: nobody counts.
   std::function<bool(size_t bytes)> take = nullptr;
   // One page of a longer read in key order: what lies behind the answer is not counted (`count` is

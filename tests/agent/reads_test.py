@@ -253,6 +253,10 @@ class CostlyRequests(AgentTest):
         request = nested({"compare": [{"key": base64_of("k")}] * 45})  # 150,000 JSON values
         for address in self.member.client, agent.address:
             self.assertEqual(fetch(address, "/v3/kv/txn", request).status, 200)
+        # Each of the 16,000 ranges finds the key, and so reserves memory for its response.
+        request = nested({"success": [{"request_range": {"key": KEY.encode()}}] * 10})
+        for client in self.store, agent.client():
+            self.assertEqual(len(client.ask("Txn", **request).body.responses), 40)
 
 
 class BehindARelay(AgentTest):

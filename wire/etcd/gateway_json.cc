@@ -118,7 +118,9 @@ absl::Status CheckDepthAndCount(const Descriptor& type, std::string_view text, s
   // No valid transaction is denser than its shortest operation, `{"requestTxn":{}},`, which counts
   // as three values in 18 bytes. So its size limits it, however it nests.
   constexpr size_t kTxnBytesPerValueMin = 5;
-  if (IsTxnRequest(type)) max_fields += text.size() / kTxnBytesPerValueMin;
+  // Only a request above 5 MiB can reach this. An agent accepts 16 MiB.
+  constexpr size_t kTxnValuesMax = size_t{1} << 20;
+  if (IsTxnRequest(type)) max_fields += std::min(text.size() / kTxnBytesPerValueMin, kTxnValuesMax);
   int depth = 0;
   size_t values = 0;
   bool in_string = false;

@@ -96,12 +96,18 @@ TEST(GatewayJson, ValuesAreCountedBeforeTheyAreParsedButNotInsideStrings) {
 
 TEST(GatewayJson, TheDensestValidTransactionsAreNotLimitedByTheirValues) {
   for (const std::string op : {R"({"requestTxn":{}})", R"({"requestTxn":{"success":[]}})",
-                               R"({"requestTxn":{"compare":[{"key":"YQ"},{"key":"YQ"}]}})"}) {
+                               R"({"requestTxn":{"compare":[{"key":"YQ=="},{"key":"YQ=="}]}})"}) {
     std::string txn = R"({"success":[)" + op;
     for (int i = 0; i < 1000; ++i) txn += "," + op;
     txn += "]}";
     EXPECT_TRUE(JsonToGrpc(etcdserverpb::TxnRequest::descriptor(), txn, 10).ok()) << op;
   }
+}
+
+TEST(GatewayJson, ATransactionOfManyMegabytesIsLimitedByItsValues) {
+  std::string txn = R"({"success":[)";
+  for (int i = 0; i < 400'000; ++i) txn += R"({"requestTxn":{}},)";
+  ExpectRefused<etcdserverpb::TxnRequest>(txn + "{}]}", "too many operations");
 }
 
 absl::StatusOr<size_t> FieldsOf(const etcdserverpb::TxnRequest& txn, size_t limit) {

@@ -48,6 +48,29 @@ class MvccRange : public testing::Test {
   std::unique_ptr<MvccStore::View> view_;
 };
 
+TEST_F(MvccRange, ReservesLittleMoreMemoryThanTheAnswerTakes) {
+  constexpr size_t kKeys = 2000, kBytesPerKey = 6 + 100;
+  for (size_t i = 0; i < kKeys; ++i) {
+    MustPut(*writer_, "k" + std::to_string(10'000 + i), std::string(100, 'v'));
+  }
+  MustCommit(*writer_, 2);
+  view_ = store_->NewView();
+  for (const size_t keys : {size_t{1}, size_t{20}, kKeys}) {
+    size_t reserved = 0;
+    RangeOptions options;
+    options.key = "k";
+    options.range_end = "l";
+    options.limit = static_cast<int64_t>(keys);
+    options.take = [&reserved](size_t bytes) {
+      reserved += bytes;
+      return true;
+    };
+    ASSERT_EQ(Read(options).kvs.size(), keys);
+    EXPECT_GE(reserved, keys * kBytesPerKey);
+    EXPECT_LE(reserved, 3 * keys * kBytesPerKey);
+  }
+}
+
 TEST_F(MvccRange, TheSpansOfARequest) {
   struct Case {
     std::string key;
