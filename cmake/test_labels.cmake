@@ -1,11 +1,12 @@
 # Registers tests with ctest, and decides which of them `./dev test` runs (tests/README.md).
 
-# `./dev test` runs the deterministic tests, except these, which need too much to be compiled.
-set(holdfast_costly_tests bench_test drill_test scaling_test empty_values_test)
+# `./dev test` runs the deterministic tests, except those of these programs. They need the bench or
+# the man pages, or are mostly real-time tests, and would take too long to compile.
+set(holdfast_costly_programs bench_tests cache_test client_tests empty_values_test manual_text_test
+  server_http_test server_mirror_test server_peer_test server_start_tests tls_test)
 # Of the real-time tests, it runs only these.
 set(holdfast_main_real_time_tests
-  agent_reads_test auth_process_test ctl_files_test holdfast_compat outside_clients_test
-  process_test tls_process_test)
+  agent_reads_test auth_process_test ctl_files_test process_test tls_process_test)
 # What they start, and the programs of the main tests.
 add_custom_target(main_tests)
 add_dependencies(main_tests holdfastd holdfastctl holdfast-agent)
@@ -24,7 +25,7 @@ function(holdfast_add_test name label timing program)
   add_test(NAME ${name} COMMAND ${program} ${ARGN})
   if(timing STREQUAL DETERMINISTIC)
     list(APPEND label deterministic)
-    if(NOT name IN_LIST holdfast_costly_tests)
+    if(NOT program IN_LIST holdfast_costly_programs)
       list(APPEND label main)
     endif()
   elseif(timing STREQUAL REAL_TIME)
