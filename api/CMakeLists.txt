@@ -42,7 +42,7 @@ endfunction()
 function(holdfast_generated_unit target suffix)
   set(text "")
   foreach(proto IN LISTS ARGN)
-    # Every source with messages defines these two names for itself.
+    # With Protobuf 3.21, every source with messages defines these two names for itself.
     foreach(name schemas file_default_instances)
       string(MAKE_C_IDENTIFIER ${name}_${proto} unique)
       string(APPEND text "#undef ${name}\n#define ${name} ${unique}\n")
@@ -57,8 +57,12 @@ endfunction()
 # service can link its own copy of some of them next to libholdfast.a.
 list(TRANSFORM library_protos REPLACE ".+" "${proto_out}/\\0.pb.cc" OUTPUT_VARIABLE messages)
 holdfast_generated_library(holdfast_messages ${messages})
-if(program_protos)
+if(program_protos AND Protobuf_VERSION MATCHES "^3\\.21\\.")
   holdfast_generated_unit(holdfast_messages .pb.cc ${program_protos})
+else()  # Other releases define other names, which would clash in one unit.
+  foreach(proto IN LISTS program_protos)
+    target_sources(holdfast_messages PRIVATE ${proto_out}/${proto}.pb.cc)
+  endforeach()
 endif()
 
 # The stubs that the client library uses.
