@@ -22,6 +22,11 @@ function(holdfast_precompile name)
   add_library(${name} OBJECT EXCLUDE_FROM_ALL ${PROJECT_BINARY_DIR}/units/${name}.cc)
   target_link_libraries(${name} PRIVATE gRPC::grpc++ protobuf::libprotobuf spdlog::spdlog)
   target_precompile_headers(${name} PRIVATE ${common_headers} ${ARGN})
+  # gcc's output differs each time, which would keep clones from sharing the ccache. So ccache reads
+  # this file in its place, and learns from -fpch-deps which headers to check for changes.
+  file(CONFIGURE OUTPUT ${PROJECT_BINARY_DIR}/CMakeFiles/${name}.dir/cmake_pch.hxx.gch.sum
+    CONTENT "${common_headers};${ARGN}")
+  target_compile_options(${name} PRIVATE -fpch-deps)
 endfunction()
 
 holdfast_precompile(holdfast_precompiled)
