@@ -54,11 +54,15 @@ def units_of(build: Path, target: str) -> set[Unit]:
 
 
 def measure_unit(build: Path, unit: Unit) -> Counter[str]:
-    # -H lists the headers on stderr. -P leaves their paths out of the text.
-    done = subprocess.run([*unit.command, "-E", "-P", "-H", unit.source], cwd=build,
-                          capture_output=True, check=True)
-    sections = subprocess.check_output(["size", "-A", unit.object_file], cwd=build, text=True)
-    code = sum(map(int, re.findall(r"^\.text\S* +(\d+)", sections, re.MULTILINE)))
+    # -H lists the headers on stderr, and -P leaves their paths out of the text. With
+    # -fpch-preprocess, a precompiled header counts once, and not again in each unit that uses it.
+    options = ["-E", "-P", "-H", "-fpch-preprocess"]
+    done = subprocess.run([*unit.command, *options, unit.source], cwd=build, capture_output=True,
+                          check=True)
+    code = 0
+    if not unit.object_file.endswith(".gch"):
+        sections = subprocess.check_output(["size", "-A", unit.object_file], cwd=build, text=True)
+        code = sum(map(int, re.findall(r"^\.text\S* +(\d+)", sections, re.MULTILINE)))
     figures = Counter({"preprocessed bytes": len(done.stdout), "bytes of machine code": code})
     for name, pattern in COSTLY_HEADERS.items():
         figures[f"units with {name}"] = 1 if re.search(pattern, done.stderr) else 0
