@@ -33,7 +33,7 @@ class Budget(unittest.TestCase):
         self.append("common.h", declarations(1000, 1000))
         for name in ("server", "start", "demo"):
             self.append(f"{name}.cc", f'#include "common.h"\nint {name}() {{ return 1; }}\n')
-        subprocess.run(["cmake", "-G", "Ninja", "-B", "build", f"-DCMAKE_CXX_COMPILER={sys.argv[1]}"],
+        subprocess.run(["cmake", "-GNinja", "-Bbuild", f"-DCMAKE_CXX_COMPILER={sys.argv[1]}"],
                        cwd=self.root, capture_output=True, check=True)
         self.assertEqual(self.budget("--record").returncode, 0)
 
