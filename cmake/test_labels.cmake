@@ -1,15 +1,15 @@
 # Registers tests with ctest, and decides which of them `./dev test` runs (tests/README.md).
 
 # `./dev test` runs the deterministic tests, except those of these programs. They need the bench or
-# the man pages, or are mostly real-time tests, and would take too long to compile.
-set(holdfast_costly_programs bench_tests cache_test client_tests empty_values_test manual_text_test
-  server_http_test server_mirror_test server_peer_test server_start_tests tls_test)
+# the man pages, which would take too long to compile.
+set(holdfast_costly_programs bench_tests client_tests empty_values_test manual_text_test)
 # Of the real-time tests, it runs only these.
 set(holdfast_main_real_time_tests
   agent_reads_test auth_process_test ctl_files_test process_test tls_process_test)
 # What they start, and the programs of the main tests.
 add_custom_target(main_tests)
-add_dependencies(main_tests holdfastd holdfastctl holdfast-agent)
+add_dependencies(main_tests holdfastd holdfastctl holdfast-agent holdfast_c
+  holdfast_example_edge_service)
 
 # Each real-time test holds one of these slots, however many tests ctest is told to run at a time.
 file(CONFIGURE OUTPUT ${CMAKE_BINARY_DIR}/test_resources.json CONTENT [[
