@@ -1,8 +1,9 @@
 # Registers tests with ctest, and decides which of them `./dev test` runs (tests/README.md).
 
 # `./dev test` runs the deterministic tests, except those of these programs. They need the bench or
-# the man pages, which would take too long to compile.
-set(holdfast_costly_programs bench_tests client_tests empty_values_test manual_text_test)
+# the man pages, or are mostly real-time tests, and would take too long to compile.
+set(holdfast_costly_programs bench_tests client_tests empty_values_test manual_text_test
+  server_peer_test server_start_tests)
 # Of the real-time tests, it runs only these.
 set(holdfast_main_real_time_tests
   agent_reads_test auth_process_test ctl_files_test process_test tls_process_test)
