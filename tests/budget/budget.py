@@ -56,7 +56,8 @@ def units_of(build: Path, target: str) -> set[Unit]:
 def measure_unit(build: Path, unit: Unit) -> Counter[str]:
     # -H lists the headers on stderr, and -P leaves their paths out of the text. With
     # -fpch-preprocess, a precompiled header counts once, and not again in each unit that uses it.
-    options = ["-E", "-P", "-H", "-fpch-preprocess"]
+    # gcc crashes if the unit has -fpch-deps but not -MD.
+    options = ["-E", "-P", "-H", "-fpch-preprocess", "-MD", "-MF", os.devnull]
     done = subprocess.run([*unit.command, *options, unit.source], cwd=build, capture_output=True,
                           check=True)
     code = 0
