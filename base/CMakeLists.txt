@@ -1,6 +1,6 @@
 add_library(holdfast_base STATIC
   address_book.cc backup_rules.cc boot_identity.cc check.cc clock.cc crc32c.cc file.cc file_error.cc frames.cc futex.cc log.cc log_limit.cc
-  pem.cc record_digest.cc key_attributes.cc labels.cc rng.cc secret_text.cc standard_output.cc steady.cc strings.cc user_text.cc)
+  pem.cc record_digest.cc key_attributes.cc labels.cc rng.cc secret_text.cc standard_output.cc steady.cc store_id.cc strings.cc user_text.cc)
 target_include_directories(holdfast_base PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(holdfast_base PUBLIC
   holdfast_warnings absl::status absl::statusor absl::strings absl::synchronization absl::time

@@ -69,6 +69,12 @@ std::vector<NodeId> Membership::All() const {
   return {all.begin(), all.end()};
 }
 
+std::vector<std::string> Membership::AllPeerUrls() const {
+  std::vector<std::string> all;
+  for (const auto& [id, urls] : peer_urls) all.insert(all.end(), urls.begin(), urls.end());
+  return all;
+}
+
 bool Membership::Removed(NodeId id) const {
   return std::find(removed.begin(), removed.end(), id) != removed.end();
 }

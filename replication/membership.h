@@ -38,6 +38,7 @@ struct Membership {
   bool joint() const { return !voters_outgoing.empty(); }
   bool Removed(NodeId id) const;
   std::vector<NodeId> All() const;  // ascending
+  std::vector<std::string> AllPeerUrls() const;
 
   std::string Encode() const;
   // DataLoss if `bytes` is not what Encode wrote (this release's format, or release 0.1's).

@@ -20,7 +20,8 @@ enum class MessageType : uint8_t {
   kAppendReply = 2,     // match_index; or reject with hint_index, hint_term
   kHeartbeat = 3,       // round, commit (already capped to what the receiver has). round 0: only
                         // spreads the commit index, wants no reply. match_index: announces how
-                        // far the leader's log is durable (Freshness T1)
+                        // far the leader's log is durable (Freshness T1).
+                        // reject: the receiver's log is from a lost history
   kHeartbeatReply = 4,  // round, echoed
   kVote = 5,            // RequestVote: prev_index/prev_term are the candidate's last entry;
                         // pre_vote: for a term not yet taken; forced: a leadership transfer

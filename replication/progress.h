@@ -41,6 +41,7 @@ struct Progress {
   Index snapshot_index;        // kSnapshot: what was sent, 0 while it is being made
   uint64_t acked_round = 0;    // Freshness L2
   bool recent_active = false;  // since the last quorum check
+  bool lost_history = false;   // It has committed entries that this leader never had.
   uint32_t silent_ticks = 0;   // since the last answer of any kind
   // A learner's rounds (thesis 4.2.1): each ends when it has what was the log's end at its start.
   Index catch_up_target;  // 0: no round yet

@@ -436,6 +436,10 @@ void RaftCore::StepAppend(Message m) {
 
 void RaftCore::StepHeartbeat(const Message& m) {
   HearLeader(m);
+  if (m.reject) {
+    ready_.damage = kLostHistoryText;
+    return;
+  }
   // The leader caps this by our match index, so we must have it.
   if (m.commit > log_.last()) {
     ready_.damage =

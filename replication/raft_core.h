@@ -62,6 +62,11 @@
 
 namespace holdfast::raft {
 
+// Why a member has to be rebuilt although its files are intact.
+inline constexpr char kLostHistoryText[] =
+    "this member's data is from a history that the cluster has lost: the other members' disks were "
+    "put back to an earlier state";
+
 enum class Role : uint8_t { kFollower, kPreCandidate, kCandidate, kLeader };
 std::string_view RoleName(Role role);
 

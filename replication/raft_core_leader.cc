@@ -77,7 +77,7 @@ void RaftCore::MaybeCommit() {
 
 void RaftCore::StepAppendReply(const Message& m) {
   const auto it = progress_.find(m.from);
-  if (it == progress_.end()) return;
+  if (it == progress_.end() || it->second.lost_history) return;
   Progress& p = it->second;
   p.recent_active = true;
   p.silent_ticks = 0;
@@ -93,7 +93,12 @@ void RaftCore::StepAppendReply(const Message& m) {
     p.BecomeProbe(std::min(m.prev_index, agree + 1));
     return;
   }
-  CHECK_MSG(m.match_index <= log_.last(), "a follower acknowledged what this leader never had");
+  // A leader has every committed entry (paper 5.4), unless a majority's disks were put back and
+  // this follower's was not. Nothing that it says counts from now on, and heartbeats tell it so.
+  if (m.match_index > log_.last()) {
+    p.lost_history = heartbeat_due_ = true;
+    return;
+  }
   p.heard_ack = true;
   p.match_index = std::max(p.match_index, m.match_index);
   p.next_index = std::max(p.next_index, p.match_index + 1);
@@ -108,7 +113,7 @@ void RaftCore::StepAppendReply(const Message& m) {
 
 void RaftCore::StepHeartbeatReply(const Message& m) {
   const auto it = progress_.find(m.from);
-  if (it == progress_.end()) return;
+  if (it == progress_.end() || it->second.lost_history) return;
   Progress& p = it->second;
   p.recent_active = true;
   p.silent_ticks = 0;
@@ -134,6 +139,7 @@ void RaftCore::CheckForLostAppends() {
 // ---------------------------------------------------------------- appends
 
 void RaftCore::SendAppends(NodeId peer, Progress& p) {
+  if (p.lost_history) return;
   switch (p.state) {
     case ProgressState::kSnapshot:
       return;
@@ -311,6 +317,9 @@ void RaftCore::StartRound() {
     m.round = round_;
     m.commit = std::min(commit_, p.match_index);
     p.commit_sent = std::max(p.commit_sent, m.commit);
+    m.reject = p.lost_history;
+    // An earlier release ignores `reject`, but stops at a commit index beyond its log.
+    if (p.lost_history) m.commit = Index(UINT64_MAX);
     Send(std::move(m));
   }
   ConfirmRounds();  // a single voter is its own quorum

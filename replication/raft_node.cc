@@ -64,8 +64,8 @@ size_t BytesOf(const std::vector<Message>& messages) {
 
 class RaftNodeImpl final : public SteppedNode {
  public:
-  RaftNodeImpl(NodeOptions options, const RaftCore::Recovered& recovered, storage::LogStore* log,
-               StateMachine* machine, Transport* transport);
+  RaftNodeImpl(NodeOptions options, Membership bootstrap, const RaftCore::Recovered& recovered,
+               storage::LogStore* log, StateMachine* machine, Transport* transport);
   // Without threads: a crash.
   ~RaftNodeImpl() override {
     if (raft_thread_.joinable()) Stop();
@@ -205,6 +205,7 @@ class RaftNodeImpl final : public SteppedNode {
   LogHold log_hold_;
   // Being made or sent: the log keeps what follows them. At most one a peer and term.
   std::map<std::pair<NodeId, Term>, Index> snapshots_out_;
+  const Membership bootstrap_;
   std::shared_ptr<const Membership> membership_;
   bool settled_ = false;  // membership_settled(), as the transport was told
   std::atomic<bool> dead_{false};
@@ -229,8 +230,9 @@ class RaftNodeImpl final : public SteppedNode {
   std::thread raft_thread_;
 };
 
-RaftNodeImpl::RaftNodeImpl(NodeOptions options, const RaftCore::Recovered& recovered,
-                           storage::LogStore* log, StateMachine* machine, Transport* transport)
+RaftNodeImpl::RaftNodeImpl(NodeOptions options, Membership bootstrap,
+                           const RaftCore::Recovered& recovered, storage::LogStore* log,
+                           StateMachine* machine, Transport* transport)
     : options_(std::move(options)),
       log_(log),
       machine_(machine),
@@ -248,7 +250,7 @@ RaftNodeImpl::RaftNodeImpl(NodeOptions options, const RaftCore::Recovered& recov
       flushed_(recovered.applied),
       log_bytes_at_flush_(log->disk_bytes()),
       log_hold_(options_.catch_up_bytes, options_.core.election_ticks),
-      membership_(std::make_shared<Membership>(core_.membership())),
+      bootstrap_(std::move(bootstrap)),
       inbox_(options_.max_queued_bytes),
       apply_worker_(
           machine, [this](Index index) { PostOrHere([this, index] { core_.OnApplied(index); }); },
@@ -653,8 +655,13 @@ void RaftNodeImpl::InstallSnapshot(AppendBatch& append) {
 
 void RaftNodeImpl::TellTransport() {
   settled_ = core_.membership_settled();
-  membership_ = std::make_shared<Membership>(core_.membership());
-  transport_->SetMembership(core_.Reachable());
+  // A member that has joined replays memberships from before its time. They are of no concern to
+  // anybody outside the core, where they only keep it from standing for election.
+  const NodeId self = options_.core.id;
+  const bool past = bootstrap_.learners.contains(self) && !core_.membership().Contains(self) &&
+                    !core_.membership().Removed(self);
+  membership_ = std::make_shared<Membership>(past ? bootstrap_ : core_.membership());
+  transport_->SetMembership(past ? bootstrap_ : core_.Reachable());
 }
 
 void RaftNodeImpl::SendMessages(std::vector<Message> messages) {
@@ -802,7 +809,7 @@ void RaftNodeImpl::Publish() {
   published_.commit = core_.commit();
   published_.applied = core_.applied();
   published_.last = core_.log().last();
-  published_.is_learner = core_.membership().learners.contains(options_.core.id);
+  published_.is_learner = membership_->learners.contains(options_.core.id);
   published_.membership = membership_;
   published_.membership_settled = settled_;
   if (placement_) published_.placement = placement_->status();
@@ -852,7 +859,8 @@ absl::StatusOr<std::unique_ptr<RaftNodeImpl>> Make(NodeOptions options, const Me
   if (!options.on_fatal) options.on_fatal = StopTheProcess;
   auto recovered = Recover(bootstrap, log, *machine);
   if (!recovered.ok()) return recovered.status();
-  return std::make_unique<RaftNodeImpl>(std::move(options), *recovered, log, machine, transport);
+  return std::make_unique<RaftNodeImpl>(std::move(options), bootstrap, *recovered, log, machine,
+                                        transport);
 }
 
 }  // namespace

@@ -138,7 +138,8 @@ struct NodeStatus {
 
 class RaftNode {
  public:
-  // `bootstrap` is the first membership, used only when the log is empty and without a mark. The
+  // `bootstrap` is the first membership, used only when the log is empty and without a mark. If it
+  // has this member as a learner, status() reports it until the log reaches that point. The
   // log store, state machine and transport must outlive the node. Nothing runs before Run(): what
   // is asked for until then waits. DataLoss: log and state machine do not fit each other.
   static absl::StatusOr<std::unique_ptr<RaftNode>> Open(NodeOptions options,

@@ -159,16 +159,13 @@ absl::StatusOr<Membership> MembershipAtEnd(const RaftCore::Recovered& recovered)
 
 absl::StatusOr<storage::LogBatch> GoOnAlone(const RaftCore::Recovered& recovered, NodeId self,
                                             const std::vector<std::string>& peer_urls,
-                                            std::string payload) {
+                                            std::vector<std::string> payloads) {
   const absl::StatusOr<Membership> now = MembershipAtEnd(recovered);
   if (!now.ok()) return now.status();
   if (now->Removed(self) || !now->Contains(self)) {
     return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
         "member {:x} no longer belongs to the cluster: start from the data of a current member",
         self.value)));
-  }
-  if (now->All() == std::vector<NodeId>{self} && now->voters.contains(self)) {
-    return absl::FailedPreconditionError("this member is already the only member of its cluster");
   }
   Membership alone;
   alone.voters = {self};
@@ -184,11 +181,13 @@ absl::StatusOr<storage::LogBatch> GoOnAlone(const RaftCore::Recovered& recovered
 
   storage::LogBatch batch;
   const Term term = Term(recovered.hard_state.term.value + 1);
-  batch.entries = {std::make_shared<const storage::Entry>(storage::Entry{
-                       term, recovered.last + 1, storage::EntryType::kConfig, alone.Encode()}),
-                   std::make_shared<const storage::Entry>(storage::Entry{
-                       term, recovered.last + 2, storage::EntryType::kNormal, std::move(payload)})};
-  batch.hard_state = {term, NodeId(0), recovered.last + 2};
+  batch.entries = {std::make_shared<const storage::Entry>(
+      storage::Entry{term, recovered.last + 1, storage::EntryType::kConfig, alone.Encode()})};
+  for (std::string& payload : payloads) {
+    batch.entries.push_back(std::make_shared<const storage::Entry>(storage::Entry{
+        term, batch.entries.back()->index + 1, storage::EntryType::kNormal, std::move(payload)}));
+  }
+  batch.hard_state = {term, NodeId(0), batch.entries.back()->index};
   return batch;
 }
 

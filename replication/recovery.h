@@ -85,12 +85,12 @@ absl::StatusOr<Membership> MembershipAtEnd(const RaftCore::Recovered& recovered)
 
 // The last resort when a majority is lost for good: what to append so that `self` goes on alone
 // with everything in its log. One batch, so one atomic frame: the next term; a membership of `self`
-// alone, everybody else removed for good; then `payload`, a command that gives the state machine
+// alone, everybody else removed for good; then `payloads`, the commands that give the state machine
 // its new incarnation. Everything counts as committed, what the old cluster had not committed
 // included: nobody is left who could tell the difference, and an entry that was acknowledged must
-// not go. FailedPrecondition: `self` was removed from the cluster, or is alone in it already.
+// not go. FailedPrecondition: `self` was removed from the cluster.
 absl::StatusOr<storage::LogBatch> GoOnAlone(const RaftCore::Recovered& recovered, NodeId self,
                                             const std::vector<std::string>& peer_urls,
-                                            std::string payload);
+                                            std::vector<std::string> payloads);
 
 }  // namespace holdfast::raft

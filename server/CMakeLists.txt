@@ -30,7 +30,7 @@ add_library(holdfast_server STATIC
   apply/epochs.cc  apply/kv_codec.cc apply/kv_validate.cc apply/lease_record.cc apply/marks.cc apply/session_table.cc
   apply/state_machine.cc apply/txn_execution.cc
   peers/address_file.cc
-  peers/known_peers.cc
+  peers/known_peers.cc peers/meeting.cc
   peers/routes.cc peers/sites.cc
   peers/peer_calls.cc peers/peer_codec.cc peers/peer_disks.cc peers/peer_port.cc
   peers/peer_snapshot_assembler.cc peers/peer_snapshot_partials.cc peers/peer_snapshot_receiver.cc
@@ -54,7 +54,7 @@ add_library(holdfast_server STATIC
   members/cluster_service.cc members/format_raiser.cc members/level_check.cc
   members/member_answer.cc members/member_changer.cc members/member_rules.cc
   members/member_service.cc members/members.cc members/peer_member_service.cc members/publisher.cc
-  members/revision_service.cc members/succession.cc
+  members/history_check.cc members/own_store.cc members/revision_service.cc members/succession.cc
   maintenance/compactor.cc maintenance/divergence.cc maintenance/divergence_checker.cc
   maintenance/downgrade.cc maintenance/history_limits.cc maintenance/maintenance.cc
   maintenance/maintenance_service.cc maintenance/snapshot_export.cc maintenance/snapshot_stream.cc

@@ -51,7 +51,9 @@ absl::Status Replica::OpenDataDir() {
       .name = config.name,
       .bootstrap = bootstrap.voters.empty() ? std::string() : bootstrap.Encode(),
       .level = identity_.level,
-      .joined_at = identity_.joined_at};
+      .joined_at = identity_.joined_at,
+      .joined = identity_.joined,
+      .predecessor = identity_.predecessor};
   absl::StatusOr<std::unique_ptr<DataDir>> data_dir = DataDir::Open(config.data_dir, owner);
   if (!data_dir.ok()) return data_dir.status();
   data_dir_ = *std::move(data_dir);
@@ -125,9 +127,12 @@ absl::Status Replica::OpenLog() {
       log_.reset();
       if (absl::Status status = open(); !status.ok()) return status;
     }
-  } else {
-    ForgetForcedNewCluster(config.data_dir);
   }
+  const absl::StatusOr<OwnStore> own =
+      OwnStore::Find(identity_.self, identity_.bootstrap, identity_.joined, *log_, machine_.get());
+  if (!own.ok()) return storage::Annotate(own.status(), "cannot read the Raft log");
+  own_store_ = *own;
+  history_.emplace(log_.get(), machine_.get());
   known_commit_ = log_->recovered().hard_state.commit;
   const storage::AppliedState applied = machine_->applied_state();
   LOG_INFO(
@@ -145,7 +150,13 @@ absl::Status Replica::OpenTransport() {
   options.cluster_id = identity_.cluster_id;
   options.snapshot_dir = data_dir_->snapshot_dir();
   options.disk_id = data_dir_->disk_id();
-  options.incarnation = [this] { return machine_->incarnation(); };
+  options.store = [this] { return store(); };
+  options.history = [this] { return history_->Describe(node_->status().last); };
+  options.contradicts = std::bind_front(&HistoryCheck::Contradicts, &*history_);
+  options.on_lost_history = [this] {
+    admission_->Fence();
+    options_.on_fatal(storage::DamageError({.what = raft::kLostHistoryText}));
+  };
   options.published_disk = [this](NodeId id) {
     const std::optional<MemberAttributes> published = machine_->member(id.value);
     return published ? published->disk_id : 0;

@@ -15,6 +15,8 @@
 #include "server/apply/state_machine.h"
 #include "server/config/config.h"
 #include "server/config/data_dir.h"
+#include "server/members/history_check.h"
+#include "server/members/own_store.h"
 #include "server/metrics/measured_storage.h"
 #include "server/peers/peer_transport.h"
 #include "server/request/admission.h"
@@ -36,7 +38,7 @@ class Replica {
     std::optional<RestorePlan>
         restore;  // what the data directory is to be filled from, if anything
     std::function<void()> on_removed;
-    std::function<void()> on_replaced;
+    std::function<void(const base::StoreId& newer)> on_replaced;
     std::function<void(const absl::Status&)> on_fatal;
   };
   // Finds out who this member is, and opens what it has. Nothing runs before Run(): whoever listens
@@ -56,6 +58,8 @@ class Replica {
   bool awaits_rights() const;
 
   MemberIds ids() const { return {.cluster_id = identity_.cluster_id, .self = identity_.self}; }
+  base::StoreId store() const { return own_store_->Get(); }
+  const Predecessor& predecessor() const { return identity_.predecessor; }
   const DataDir& data_dir() const { return *data_dir_; }
   const storage::LogStore* log() const { return log_.get(); }
   const StorageMetrics* metrics() const { return &metrics_; }
@@ -95,6 +99,8 @@ class Replica {
   std::unique_ptr<KvStateMachine> machine_;
   std::unique_ptr<storage::LogStore> log_;
   Index known_commit_;  // as recovered; a hint
+  std::optional<OwnStore> own_store_;
+  std::optional<HistoryCheck> history_;
   std::unique_ptr<raft::FreshnessFile> freshness_file_;
   const std::shared_ptr<PeerTraffic> peer_traffic_ = std::make_shared<PeerTraffic>();
   std::unique_ptr<PeerTransport> transport_;

@@ -39,6 +39,7 @@
 #include "server/rollouts/rollouts.h"
 #include "server/start/fatal.h"
 #include "server/start/first_identity.h"
+#include "server/start/force_new_cluster.h"
 #include "server/start/thread_policy.h"
 #include "server/tls/member_tls.h"
 #include "server/ui/overview_service.h"
@@ -135,6 +136,7 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   for (const auto& component : components_) component->RegisterMetrics(metrics_->registry());
   succession_ = std::make_unique<Succession>(
       Succession::Options{.data_dir = config_.data_dir,
+                          .store = [this] { return replica_->store(); },
                           .refuse_clients = [this] { replica_->admission()->Fence(); },
                           .stop = on_removed_},
       replica_->ids(), replica_->node(), replica_->machine(), messenger_.get());
@@ -216,13 +218,15 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
                        .store_files_max = descriptors_.store_files,
                        .restore = restore,
                        .on_removed = [this] { OnRemoved(); },
-                       .on_replaced = [this] { succession_->StandDown(); },
+                       .on_replaced = [this](const auto& newer) { succession_->StandDown(newer); },
                        .on_fatal = DieIn(config_.data_dir)});
     if (!replica.ok()) return replica.status();
     replica_ = *std::move(replica);
     return absl::OkStatus();
   };
-  absl::Status status = CheckNotReplaced(config_.data_dir);
+  if (!config_.force_new_cluster) ForgetForcedNewCluster(config_.data_dir);
+  absl::Status status;
+  if (!WillForceNewCluster(config_)) status = CheckNotReplaced(config_.data_dir);
   if (status.ok()) status = CheckForDamage(config_.data_dir);
   if (status.ok()) status = open();
   const std::optional<storage::Damage> damage = storage::DamageOf(status);
@@ -286,7 +290,9 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                        .listen_client_urls = config_.listen_client_urls,
                        .advertise_client_urls = config_.advertise_client_urls,
                        .peer_tls = tls_->peer_dialing() != nullptr,
-                       .use_segments = config_.use_segments},
+                       .use_segments = config_.use_segments,
+                       .store = [this] { return replica_->store(); },
+                       .predecessor = replica_->predecessor()},
       ids, node, machine, pipeline, admission, messenger_.get()));
   auth_ = add(std::make_unique<Auth>(
       Auth::Options{.data_dir = config_.data_dir,
@@ -299,7 +305,8 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
       AuthHost{ids, node, machine, pipeline, admission,
                std::bind_front(&Members::CheckLevelIsKnown, members),
                [this] { return replica_->awaits_rights(); }, audit_.get(),
-               /*founds=*/!config_.root_password_file.empty(), config_.auth_open_member_list}));
+               /*founds=*/!config_.root_password_file.empty(), config_.auth_open_member_list,
+               [this] { return replica_->store(); }}));
   add(std::make_unique<ChangesService>(
       ChangesService::Options{
           .raise_level = [this](auto done) { auth_->RaiseLevel(std::move(done)); },

@@ -51,6 +51,7 @@ struct OpenStore {
 struct ClusterRecords {
   std::optional<uint64_t> cluster_id;
   uint64_t incarnation = 0;
+  uint64_t since_ms = 0;
   std::map<uint64_t, MemberAttributes> members;
   AlarmSet alarms;
   uint64_t logged_time_ms = 0;
@@ -107,6 +108,7 @@ absl::StatusOr<ClusterRecords> ReadRecords(const MvccStore& store) {
           return false;
         }
         records.members[proto.id()] = FromProto(proto);
+        if (proto.id() == records.incarnation) records.since_ms = proto.disk_id();
         return true;
       });
   if (!scanned.ok()) return scanned;
@@ -228,6 +230,11 @@ class KvStateMachineImpl : public KvStateMachine {
   uint64_t incarnation() const override {
     absl::MutexLock lock(&mutex_);
     return records_.incarnation;
+  }
+
+  base::StoreId store_id() const override {
+    absl::MutexLock lock(&mutex_);
+    return {options_.cluster_id, records_.incarnation, records_.since_ms};
   }
 
   absl::StatusOr<uint64_t> EpochOf(int64_t revision) const override {

@@ -31,6 +31,8 @@ struct AuthHost {
   AuditLog* audit = nullptr;       // null: none is kept
   bool founds = false;             // Auth F1: it has --root-password-file
   bool opens_member_list = false;  // Auth P9
+  // The store that this member belongs to.
+  std::function<base::StoreId()> store = [] { return base::StoreId(); };
 
   // Not OK: auth is still to be turned on, or lacks its key; until then no client is served.
   absl::Status CheckSetUp(const AuthTables& tables) const;
@@ -48,9 +50,9 @@ struct AuthHost {
   void TellAge(CallContext* context, std::optional<absl::Duration> age) const {
     AddFreshness(context, age, node->status().role == raft::Role::kLeader);
     // 0 too, so that an agent can tell a member without data from one of an earlier release.
-    const uint64_t incarnation = machine->incarnation();
-    incarnation != 0 ? AddIncarnation(context, incarnation)
-                     : context->AddTrailingMetadata(kIncarnationKey, "0");
+    const base::StoreId applied = machine->store_id();
+    applied.known() ? AddStore(context, applied)
+                    : context->AddTrailingMetadata(kIncarnationKey, "0");
   }
 };
 

@@ -18,12 +18,17 @@ class MethodKeeper final : public Doorkeeper {
 
   bool LetsInAtOnce(CallContext* context, const Message* request) const override {
     Caller caller;
+    if (!CheckCallersStore(*context, host_.store).ok()) return false;
     if (NeedsNewest() || !Judge(*context, request, std::nullopt, &caller).ok()) return false;
     Conclude(context, request, caller, absl::OkStatus());
     return true;
   }
 
   void Consider(CallContext* context, const Message* request, Verdict done) const override {
+    if (const absl::Status replaced = CheckCallersStore(*context, host_.store); !replaced.ok()) {
+      Conclude(context, request, Caller(), replaced);
+      return done(ToGrpc(replaced));
+    }
     const bool needs_newest = NeedsNewest();
     auto decide = [=, this, done = std::move(done)](const absl::Status& caught_up) {
       const std::optional<absl::Duration> age = host_.admission->Age();

@@ -277,7 +277,7 @@ void ChangesService::End(const CallPtr& call, absl::Status status, int64_t revis
       status = TooStale(age, *call->terms.max_age);
     }
   }
-  AddIncarnation(call->context, machine_->incarnation());
+  AddStore(call->context, machine_->store_id());
   FillClusterHeader(ids_, node.term, call->header());
   call->header()->set_revision(revision);
   call->reactor->Finish(ToGrpc(status));

@@ -224,6 +224,12 @@ absl::StatusOr<MemberFile> ReadMember(const std::string& path) {
     return unreadable;
   }
   member.owner.bootstrap = absl::HexStringToBytes(base::ToAbsl(bootstrap));
+  member.owner.joined = base::StoreId::Parse(TextOf(json, "store")).value_or(base::StoreId());
+  Predecessor& predecessor = member.owner.predecessor;
+  predecessor.store = base::StoreId::Parse(TextOf(json, "replaces")).value_or(base::StoreId());
+  for (const nlohmann::json& url : json.value("given_up", nlohmann::json::array())) {
+    if (url.is_string()) predecessor.given_up.push_back(url.get<std::string>());
+  }
   if (format < DataDir::kFormatWithLevel) return member;
   const nlohmann::json level = json.value("level", nlohmann::json());
   const nlohmann::json joined_at = json.value("joined_at", nlohmann::json());
@@ -400,6 +406,11 @@ absl::Status DataDir::WriteMember(uint32_t level) {
   if (level > 0) {
     member["level"] = level;
     member["joined_at"] = owner_.joined_at.value;
+  }
+  if (owner_.joined.known()) member["store"] = owner_.joined.ToText();
+  if (owner_.predecessor.store.known()) {
+    member["replaces"] = owner_.predecessor.store.ToText();
+    member["given_up"] = owner_.predecessor.given_up;
   }
   const std::string fresh = fmt::format("{}/{}", path_, kMemberFileNew);
   const std::string final_name = fmt::format("{}/{}", path_, kMemberFile);

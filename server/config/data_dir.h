@@ -3,7 +3,8 @@
 //   DIR/LOCK         flock()ed by the running member; holds its process id
 //   DIR/member.json  {format, cluster_id, member_id, disk_id, name, created, bootstrap}: whose
 //                    directory this is, and the membership it began with; in format 3 also
-//                    {level, joined_at}
+//                    {level, joined_at}; in either, if they apply, {store, replaces, given_up},
+//                    which earlier releases ignore
 //   DIR/log/         the Raft log          (storage/log/segmented_log)
 //   DIR/db/          the state machine     (server/apply/state_machine)
 //   DIR/snap/        snapshots on their way in
@@ -29,14 +30,23 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "base/file_error.h"
 #include "base/ids.h"
+#include "base/store_id.h"
 
 namespace holdfast::server {
 
 using base::ExplainFileError;
+
+// The store that a restored cluster replaces. It is not known if the cluster replaces none.
+struct Predecessor {
+  base::StoreId store = {};
+  std::vector<std::string> given_up = {};  // The peer URLs at which its members are to be notified.
+  friend bool operator==(const Predecessor&, const Predecessor&) = default;
+};
 
 class DataDir {
  public:
@@ -59,6 +69,8 @@ class DataDir {
     uint32_t level = 0;
     // What was committed when it joined a cluster whose level was above 0; else 0.
     Index joined_at = {};
+    base::StoreId joined = {};  // The store that it joined; not known for a founding member.
+    Predecessor predecessor = {};
     friend bool operator==(const Owner&, const Owner&) = default;
   };
   // What member.json in `path` says; nullopt: there is no member. Changes nothing, takes no lock.

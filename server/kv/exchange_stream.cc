@@ -191,6 +191,10 @@ void ExchangeStream::SendNext() {
   } else {
     envelope.set_incarnation(host_->machine->incarnation());
   }
+  if (const base::StoreId store = host_->machine->store_id();
+      store.incarnation == envelope.incarnation()) {
+    envelope.set_since_ms(store.since_ms);
+  }
   // One part a message, each large reply in its turn: none holds up the others, or the small ones.
   if (!large_.empty() && large_.front().incarnation == envelope.incarnation()) {
     Large large = std::move(large_.front());

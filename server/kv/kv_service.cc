@@ -325,7 +325,7 @@ void KvServiceImpl::Answer(R read) {
     status = TooStale(age, *read.terms.max_age);
   }
   AddFreshness(read.context, age, node_->status().role == raft::Role::kLeader);
-  AddIncarnation(read.context, machine_->incarnation());
+  AddStore(read.context, machine_->store_id());
   read.reactor->Finish(ToGrpc(*status));
 }
 
@@ -385,7 +385,7 @@ void KvServiceImpl::Propose(CallContext* context, Command command, Response* res
                                    result.stamp == ApplyResult::Stamp::kRepeated ? "1" : "0");
     }
     if (result.status.ok()) {
-      AddIncarnation(context, machine_->incarnation());
+      AddStore(context, machine_->store_id());
       CHECK(result.response != nullptr);
       response->Swap(static_cast<Response*>(result.response.get()));
       reads_.FillHeader(response->mutable_header());

@@ -88,7 +88,7 @@ class RangeStream : public WriteReactor<RangeStreamResponse> {
 
   void End(const absl::Status& status) {
     AddFreshness(context_, Age(), options_.node->status().role == raft::Role::kLeader);
-    AddIncarnation(context_, options_.machine->incarnation());
+    AddStore(context_, options_.machine->store_id());
     Finish(ToGrpc(status));
   }
 

@@ -34,7 +34,7 @@ UnaryReactor* SessionService::Propose(CallContext* context, Command command, Res
   UnaryReactor* reactor = context->DefaultReactor();
   pipeline_->Propose(std::move(command), [this, context, response, reactor](ApplyResult result) {
     if (result.status.ok()) {
-      AddIncarnation(context, machine_->incarnation());
+      AddStore(context, machine_->store_id());
       CHECK(result.response != nullptr);
       response->Swap(static_cast<Response*>(result.response.get()));
       const int64_t revision = response->header().revision();

@@ -131,7 +131,7 @@ UnaryReactor* LeaseServiceImpl::Propose(CallContext* context, Command command, R
   UnaryReactor* reactor = context->DefaultReactor();
   pipeline_->Propose(std::move(command), [this, context, response, reactor](ApplyResult result) {
     if (result.status.ok()) {
-      AddIncarnation(context, machine_->incarnation());
+      AddStore(context, machine_->store_id());
       CHECK(result.response != nullptr);
       response->Swap(static_cast<Response*>(result.response.get()));
       FillHeader(response->header().revision(), response->mutable_header());

@@ -129,7 +129,7 @@ UnaryReactor* MaintenanceService::Status(CallContext* context, const etcdserverp
   if (admission_->fenced()) response->add_errors(std::string(base::Message(ErrCorrupt())));
   std::optional<absl::Duration> age;
   if (claim.has_value()) age = claim->AgeAt(options_.clock->Sample());
-  AddIncarnation(context, machine_->incarnation());
+  AddStore(context, machine_->store_id());
   context->AddTrailingMetadata("holdfast-release", std::string(kVersion));
   context->AddTrailingMetadata(
       "holdfast-level", fmt::to_string(std::max(machine_->store_level(), machine_->level())));
@@ -255,12 +255,12 @@ WriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Snapshot(
     auto [store, view, auth] = machine_->Pin();
     LOG_INFO("sending a backup of revision {}", view->applied().revision);
     return SnapshotExport::Create(std::move(store), std::move(view),
-                                  {.cluster_id = ids_.cluster_id,
-                                   .incarnation = machine_->incarnation(),
+                                  {.store = machine_->store_id(),
                                    .version = std::string(kVersion),
                                    .wall_time_unix_ms = WallTimeMs(),
                                    .auth = std::move(auth),
-                                   .auth_only = auth_only});
+                                   .auth_only = auth_only,
+                                   .peer_urls = node_->status().membership->AllPeerUrls()});
   });
 }
 

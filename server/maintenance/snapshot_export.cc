@@ -112,8 +112,10 @@ absl::Status SnapshotExportImpl::AddHeader() {
   // The store is at least as new as the view.
   const bool attributes = store_->expiry().uses_attributes;
   header.set_format(base::BackupFormatFor(/*auth=*/false, attributes));
-  header.set_cluster_id(origin_.cluster_id);
-  header.set_incarnation(origin_.incarnation);
+  header.set_cluster_id(origin_.store.cluster_id);
+  header.set_incarnation(origin_.store.incarnation);
+  header.set_since_ms(origin_.store.since_ms);
+  header.mutable_peer_urls()->Assign(origin_.peer_urls.begin(), origin_.peer_urls.end());
   header.set_revision(view_->applied().revision);
   header.set_epoch(*epoch);
   header.set_compact_revision(view_->applied().compact_revision);

@@ -16,8 +16,10 @@
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "absl/status/statusor.h"
+#include "base/store_id.h"
 #include "server/rights/auth_tables.h"
 #include "storage/mvcc/mvcc_store.h"
 
@@ -32,12 +34,12 @@ class SnapshotExport {
  public:
   // What goes into the backup beside the view.
   struct Origin {
-    uint64_t cluster_id = 0;
-    uint64_t incarnation = 0;
+    base::StoreId store;
     std::string version;                               // of this program
     int64_t wall_time_unix_ms = 0;                     // for people
     std::shared_ptr<const AuthTables> auth = nullptr;  // of the same instant as the view
     bool auth_only = false;                            // base::kAuthOnlyKey
+    std::vector<std::string> peer_urls = {};           // of all members
   };
 
   virtual ~SnapshotExport() = default;

@@ -124,8 +124,11 @@ class SpaceGuard::Impl {
                data_dir_);
     }
     const uint64_t store_bytes = machine_->store()->current_bytes();
-    const int64_t room = RoomLeft(limits_, disk, store_bytes);
-    const std::optional<std::string> shortage = Shortage(limits_, disk, store_bytes);
+    // The size of a store that is catching up is a size that the cluster's store had in the past.
+    SpaceLimits limits = limits_;
+    if (IsCatchingUp()) limits.quota_bytes = 0;
+    const int64_t room = RoomLeft(limits, disk, store_bytes);
+    const std::optional<std::string> shortage = Shortage(limits, disk, store_bytes);
     admission_->SetRoom(room);
     admission_->SetShortOfSpace(shortage.has_value());
     const bool refused = admission_->TakeRefusedForRoom();
@@ -147,6 +150,13 @@ class SpaceGuard::Impl {
     refused_ = refused;
     if (short_ || proposal_->due) Raise();
     CompactDropped();
+  }
+
+  bool IsCatchingUp() const {
+    constexpr absl::Duration kCurrentWithin = absl::Seconds(1);
+    const raft::NodeStatus status = node_->status();
+    if (status.role == raft::Role::kLeader && status.applied >= status.commit) return false;
+    return admission_->Age().value_or(absl::InfiniteDuration()) > kCurrentWithin;
   }
 
   void CompactDropped() {

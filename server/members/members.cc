@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "base/log.h"
-#include "base/rng.h"
+#include "server/members/own_store.h"
 #include "server/request/request_pipeline.h"
 
 namespace holdfast::server {
@@ -22,7 +22,7 @@ Members::Members(Options options, const MemberIds& ids, raft::RaftNode* node,
                 .leaderless_max = 2 * options_.election_timeout}),
       level_check_(ids, node, machine, pipeline, messenger, AgreedLevel(options_.use_segments)),
       peer_service_(ids, node, machine, &changer_, messenger, options_.data_dir,
-                    AgreedLevel(options_.use_segments)),
+                    AgreedLevel(options_.use_segments), options_.store),
       cluster_({ids, node, machine, admission, &changer_, options_.peer_tls}, pipeline),
       members_({ids, node, machine, admission, &changer_, options_.peer_tls}),
       revisions_(ids, node, machine, pipeline, admission, &level_check_) {}
@@ -39,11 +39,16 @@ void Members::OnServing(const std::vector<Url>& bound,
       if (listen.port == 0 && (url.port == 0 || listen.tls == url.tls)) url.port = bound[i].port;
     }
   }
+  std::vector<command::v1::Command> birth;
+  if (!options_.store().known()) {
+    birth = BirthCommands(NewStoreId(options_.predecessor.store, ids_.cluster_id), /*current=*/0,
+                          options_.predecessor.given_up);
+  }
   publisher_ = std::make_unique<Publisher>(
       ids_, node_, machine_, pipeline_,
       MemberAttributes{
           .name = options_.name, .client_urls = ToStrings(advertised), .disk_id = options_.disk_id},
-      base::RandomNonZero());
+      std::move(birth));
   if (options_.use_segments && !machine_->has_segments()) {
     // A member that rebuilds itself starts with an empty store, whatever the cluster's format is.
     if (options_.data_dir != nullptr && !options_.data_dir->created() &&

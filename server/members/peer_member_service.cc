@@ -21,13 +21,14 @@ namespace holdfast::server {
 PeerMemberService::PeerMemberService(const MemberIds& ids, raft::RaftNode* node,
                                      KvStateMachine* machine, MemberChanger* changer,
                                      Messenger* messenger, const DataDir* data_dir,
-                                     uint32_t agreed_level)
+                                     uint32_t agreed_level, std::function<base::StoreId()> store)
     : ids_(ids),
       node_(node),
       machine_(machine),
       changer_(changer),
       data_dir_(data_dir),
-      agreed_level_(agreed_level) {
+      agreed_level_(agreed_level),
+      store_(std::move(store)) {
   kAskMembers.ServeOnThread(messenger, std::bind_front(&PeerMemberService::Members, this));
   kAskChange.ServeOnThread(messenger, std::bind_front(&PeerMemberService::ChangeMembers, this));
 }
@@ -68,7 +69,9 @@ absl::StatusOr<raft::v1::MembersReply> PeerMemberService::Members(
   const raft::NodeStatus status = node_->status();
   reply.set_cluster_id(ids_.cluster_id);
   reply.set_member_id(ids_.self.value);
-  reply.set_incarnation(machine_->incarnation());
+  const base::StoreId store = store_();
+  reply.set_incarnation(store.incarnation);
+  if (store.known()) reply.set_store(store.ToText());
   reply.set_membership(status.membership->Encode());
   reply.set_level(agreed_level_);
   reply.set_keeps_format(agreed_level_ < kProgramLevel);

@@ -26,9 +26,11 @@ class PeerMemberService {
 
   // All, and this, live until the messenger is stopped. Without a `data_dir` the level is 0.
   // `agreed_level`: the highest that this member lets the cluster rise to.
-  PeerMemberService(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                    MemberChanger* changer, Messenger* messenger, const DataDir* data_dir = nullptr,
-                    uint32_t agreed_level = kProgramLevel);
+  PeerMemberService(
+      const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine, MemberChanger* changer,
+      Messenger* messenger, const DataDir* data_dir = nullptr,
+      uint32_t agreed_level = kProgramLevel,
+      std::function<base::StoreId()> store = [] { return base::StoreId(); });
 
  private:
   absl::StatusOr<raft::v1::MembersReply> Members(const LinkCall& call,
@@ -45,6 +47,7 @@ class PeerMemberService {
   MemberChanger* const changer_;
   const DataDir* const data_dir_;
   const uint32_t agreed_level_;
+  const std::function<base::StoreId()> store_;
 };
 
 }  // namespace holdfast::server

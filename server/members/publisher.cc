@@ -6,21 +6,20 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/check.h"
 #include "base/log.h"
 #include "base/strings.h"
 
 namespace holdfast::server {
 
 Publisher::Publisher(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                     RequestPipeline* pipeline, MemberAttributes attributes, uint64_t incarnation)
+                     RequestPipeline* pipeline, MemberAttributes attributes,
+                     std::vector<command::v1::Command> birth)
     : ids_(ids),
       node_(node),
       machine_(machine),
       pipeline_(pipeline),
       attributes_(std::move(attributes)),
-      incarnation_(incarnation) {
-  CHECK(incarnation_ != 0);
+      birth_(std::move(birth)) {
   errand_.Start([this] { Run(); });
 }
 
@@ -33,10 +32,11 @@ bool Publisher::IsPublished() const {
 void Publisher::Run() {
   absl::Duration backoff = kBackoffMin;
   bool announced = false;
+  size_t births_done = 0;
   for (absl::Duration pause; errand_.Pause(pause);) {
     const raft::NodeStatus status = node_->status();
     const bool published = IsPublished();
-    const bool born = machine_->incarnation() != 0;
+    const bool born = births_done == birth_.size() || machine_->incarnation() != 0;
     if (published && !std::exchange(announced, true)) {
       LOG_INFO("published {{Name:{} ClientURLs:[{}]}} to cluster {:x}", attributes_.name,
                fmt::join(attributes_.client_urls, " "), ids_.cluster_id);
@@ -44,8 +44,9 @@ void Publisher::Run() {
     if (published && born) return;
 
     command::v1::Command command;
-    if (!born && status.role == raft::Role::kLeader) {
-      command.mutable_cluster_birth()->set_incarnation(incarnation_);
+    const bool gives_birth = !born && status.role == raft::Role::kLeader;
+    if (gives_birth) {
+      command = birth_[births_done];
     } else if (!published && status.leader) {
       auto* attributes = command.mutable_member_attributes();
       attributes->set_id(ids_.self.value);
@@ -58,6 +59,7 @@ void Publisher::Run() {
       continue;
     }
     if (const absl::Status answer = errand_.Propose(*pipeline_, std::move(command)); answer.ok()) {
+      if (gives_birth) ++births_done;
       pause = absl::ZeroDuration();
       backoff = kBackoffMin;
     } else {

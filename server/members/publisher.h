@@ -5,7 +5,7 @@
 // member that starts without a quorum has something to say as soon as there is one.
 #pragma once
 
-#include <cstdint>
+#include <vector>
 
 #include "absl/time/time.h"
 #include "replication/raft_node.h"
@@ -22,9 +22,11 @@ class Publisher {
   static constexpr absl::Duration kBackoffMin = absl::Milliseconds(100);
   static constexpr absl::Duration kBackoffMax = absl::Seconds(5);
 
-  // `incarnation`: random, not 0; what this member proposes if it comes to that.
+  // `birth`: what this member proposes if it leads a cluster without an incarnation. It is empty if
+  // the member knows that there is one.
   Publisher(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-            RequestPipeline* pipeline, MemberAttributes attributes, uint64_t incarnation);
+            RequestPipeline* pipeline, MemberAttributes attributes,
+            std::vector<command::v1::Command> birth);
   ~Publisher() { Stop(); }
   // Ends the thread. Idempotent. The member's pipeline may still call back afterwards.
   void Stop() { errand_.Stop(); }
@@ -38,7 +40,7 @@ class Publisher {
   KvStateMachine* const machine_;
   RequestPipeline* const pipeline_;
   const MemberAttributes attributes_;
-  const uint64_t incarnation_;
+  const std::vector<command::v1::Command> birth_;
   Errand errand_;
 };
 

@@ -1,24 +1,23 @@
-// Ends a store that --force-new-cluster has replaced, as soon as the old and the new one can reach
-// each other (docs/internals/recovery.md).
+// Ends a replaced store as soon as it and the newer store can reach each other
+// (docs/internals/recovery.md, "Replaced stores").
 //
-// The member that was forced tells the members that it gave up, until each has answered. An old
-// member also learns it when it dials the new store (server/peers/peer_transport.h). It then
-// refuses clients, writes a marker that prevents its next start, tells its own peers, and stops.
+// Every member of the newer store looks for old members at the peer URLs that were given up, and
+// notifies them. An old member also finds out in a handshake (server/peers/peer_stream.h). It then
+// refuses clients, writes the marker DIR/replaced, which prevents its next start, notifies its own
+// peers, and stops. The marker names the newer store.
 //
-//   DIR/given-up   a line "INCARNATION MEMBER UNIX-TIME URL" for each peer URL that was given up
-//   DIR/replaced   this member belongs to a store that was replaced
-//
-// Threads: all. It has a thread of its own only while there is somebody to tell.
+// Threads: all. It has a thread of its own only while there may be somebody to notify.
 #pragma once
 
-#include <cstdint>
 #include <functional>
 #include <mutex>
+#include <optional>
+#include <set>
 #include <string>
-#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
+#include "base/store_id.h"
 #include "holdfast/raft.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
@@ -29,21 +28,23 @@ namespace holdfast::server {
 
 class Messenger;
 
-// Called by --force-new-cluster once the new incarnation is in the log. `old`: the members before.
-absl::Status NoteGivenUp(const std::string& data_dir, uint64_t incarnation,
-                         const raft::Membership& old, NodeId self);
-// FailedPrecondition, with what the operator can do, if this member has stood down.
+// nullopt: there is no marker. The store is not known if an earlier release wrote the marker.
+std::optional<base::StoreId> ReadReplacedMarker(const std::string& data_dir);
+absl::Status RemoveReplacedMarker(const std::string& data_dir);
+// FailedPrecondition, with what the operator can do, if there is a marker.
 absl::Status CheckNotReplaced(const std::string& data_dir);
+
+// The store of the member that sent `reply`, as far as its release can tell.
+base::StoreId StoreIn(const raft::v1::MembersReply& reply);
 
 class Succession {
  public:
   static constexpr absl::Duration kTellEvery = absl::Milliseconds(500);
   static constexpr absl::Duration kTellTimeout = absl::Seconds(2);
-  // After this an address has probably gone to somebody else.
-  static constexpr absl::Duration kTellFor = absl::Hours(30 * 24);
 
   struct Options {
     std::string data_dir;
+    std::function<base::StoreId()> store;  // This member's.
     std::function<void()> refuse_clients;
     std::function<void()> stop;  // It must not block.
   };
@@ -54,22 +55,17 @@ class Succession {
   Succession(const Succession&) = delete;
   Succession& operator=(const Succession&) = delete;
 
-  // This member's store was replaced. Does not block; only the first call counts.
-  void StandDown();
+  // `newer` has replaced this member's store; an earlier release does not say which store that is.
+  // Does not block, and only the first call counts.
+  void StandDown(const base::StoreId& newer);
   void Stop();
 
  private:
-  struct Notice {
-    uint64_t incarnation = 0;
-    NodeId to;
-    std::string url;
-    NodeId relayed_by;
-  };
-
   absl::Status OnNotice(const raft::v1::ReplacedRequest& request);
-  // Returns those that have not answered.
-  std::vector<Notice> Tell(const std::vector<Notice>& notices) const;
-  void TellPeersAndStop();
+  void NotifyGivenUp();
+  // Removes the URLs at which no member of a replaced store remains.
+  void NotifyOnce(std::set<std::string>* urls);
+  void NotifyPeersAndStop(const base::StoreId& newer);
 
   const Options options_;
   const MemberIds ids_;

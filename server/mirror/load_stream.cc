@@ -365,6 +365,9 @@ void LoadStream::FillHead(v1::LoadHead::Kind kind, int64_t revision, uint64_t in
   head->set_kind(kind);
   head->set_revision(static_cast<uint64_t>(revision));
   head->set_incarnation(incarnation);
+  if (const base::StoreId store = host_->machine->store_id(); store.incarnation == incarnation) {
+    head->set_since_ms(store.since_ms);
+  }
   head->set_epoch(epoch);
   head->set_forked(forked_);
   head->set_unchecked(unchecked_);
@@ -377,7 +380,7 @@ void LoadStream::AnswerHead() {
 }
 
 void LoadStream::Fail(const absl::Status& status) {
-  AddIncarnation(context_, host_->machine->incarnation());
+  AddStore(context_, host_->machine->store_id());
   Finish(ToGrpc(status));
 }
 

@@ -32,7 +32,7 @@ PeerStream::PeerStream(const PeerTransport::Options& options, Owner* owner, Link
       peer_level_(options.program_level) {}
 
 void PeerStream::Start() {
-  if (dialed_) call_->Write(OwnHello());
+  if (dialed_) call_->Write(EncodeHello(OwnHello()));
   const auto on_end = [self = shared_from_this()](const absl::Status& why) {
     if (const LinkCallRef entries = self->entries_call()) entries->Cancel(absl::CancelledError());
     // That the peer broke it off is no refusal: the next one may stand.
@@ -134,7 +134,9 @@ void PeerStream::OnFrames(const std::vector<std::string>& frames) {
     if (!frame.ok()) return Refuse(frame.status());
     if (!opened_) {
       const absl::Status hello = TakeHello(*frame);
-      hello.ok() ? owner_->OnGreeted(this) : Refuse(hello);
+      if (!hello.ok()) return Refuse(hello);
+      // The reason for a refusal follows with the end of the call.
+      if (!dialed_ || !frame->hello->refuses()) owner_->OnGreeted(this);
       continue;
     }
     if (const absl::Status wrong = CheckMessages(*frame); !wrong.ok()) return Close(wrong);
@@ -146,46 +148,23 @@ void PeerStream::OnFrames(const std::vector<std::string>& frames) {
   deliver();
 }
 
-std::string PeerStream::OwnHello() const {
+raft::v1::Hello PeerStream::OwnHello() const {
   raft::v1::Hello hello;
   hello.set_protocol(kPeerProtocol);
   hello.set_cluster_id(options_.cluster_id);
   hello.set_from(self_.value);
   hello.set_to(peer_.value);
   hello.set_disk_id(options_.disk_id);
-  hello.set_incarnation(incarnation());
+  const base::StoreId store = options_.store();
+  hello.set_incarnation(store.incarnation);
+  if (store.known()) hello.set_store(store.ToText());
+  *hello.mutable_history() = options_.history();
   hello.set_level(options_.program_level);
   hello.set_entries_call(true);
   hello.set_routes(true);
   hello.set_site(options_.site);
   owner_->Introduce(&hello);
-  return EncodeHello(hello);
-}
-
-// Asked anew for each greeting: a member learns it while it runs.
-uint64_t PeerStream::incarnation() const {
-  return options_.incarnation ? options_.incarnation() : 0;
-}
-
-absl::Status PeerStream::CheckCluster(const raft::v1::Hello& hello) const {
-  if (hello.cluster_id() != options_.cluster_id) {
-    return Refusal(
-        fmt::format("member {:x} belongs to cluster {:x}, member {:x} to cluster {:x}: "
-                    "check the peer URLs and the initial cluster of both",
-                    hello.from(), hello.cluster_id(), self_.value, options_.cluster_id));
-  }
-  if (!dialed_) {
-    if (absl::Status status = owner_->Screen(hello); !status.ok()) return status;
-  }
-  const uint64_t ours = incarnation();
-  if (hello.incarnation() != 0 && ours != 0 && hello.incarnation() != ours) {
-    return Refusal(fmt::format(
-        "member {:x} belongs to incarnation {:x} of the cluster, member {:x} to incarnation {:x}: "
-        "the cluster was recreated from one member (--force-new-cluster), so every other member "
-        "must be added again as a new member, without its old data",
-        hello.from(), hello.incarnation(), self_.value, ours));
-  }
-  return absl::OkStatus();
+  return hello;
 }
 
 absl::Status PeerStream::TakeHello(const PeerFrame& frame) {
@@ -198,7 +177,12 @@ absl::Status PeerStream::TakeHello(const PeerFrame& frame) {
         "member {:x} speaks peer protocol {}, member {:x} speaks {}: upgrade the older one",
         hello.from(), hello.protocol(), self_.value, kPeerProtocol));
   }
-  if (absl::Status status = CheckCluster(hello); !status.ok()) return status;
+  peer_reads_refusals_ = hello.has_history();
+  contradicts_ = hello.cluster_id() == options_.cluster_id &&
+                 (hello.contradicts() || options_.contradicts(hello.history()));
+  if (absl::Status status = owner_->Screen(hello, dialed_, contradicts_); !status.ok())
+    return status;
+  if (dialed_ && hello.refuses()) return absl::OkStatus();
   if (hello.to() != self_.value) {
     return Refusal(
         fmt::format("member {:x} expected member {:x} at the address of member {:x}: check the "
@@ -240,7 +224,7 @@ absl::Status PeerStream::CheckMessages(const PeerFrame& frame) const {
 
 void PeerStream::Open() {
   call_->Vouch(peer_);
-  if (!dialed_) call_->Write(OwnHello());
+  if (!dialed_) call_->Write(EncodeHello(OwnHello()));
   opened_ = true;
   if (!dialed_ || !peer_knows_entries_ || call_->protocol() == "grpc") return;
   const LinkCallRef entries =
@@ -257,6 +241,13 @@ void PeerStream::Close(const absl::Status& why) {
 void PeerStream::Refuse(const absl::Status& why) {
   if (dialed_ || opened_) return Close(why);
   closed_ = true;
+  // The peer has to know whose refusal this is before it acts on it.
+  if (peer_reads_refusals_) {
+    raft::v1::Hello hello = OwnHello();
+    hello.set_contradicts(contradicts_);
+    hello.set_refuses(true);
+    call_->Write(EncodeHello(hello));
+  }
   call_->Finish(why);
 }
 

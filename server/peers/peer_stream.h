@@ -32,10 +32,10 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
  public:
   class Owner {
    public:
-    // Sees the hello of a member of this cluster that has dialed us, before anything else of it is
-    // checked. An error refuses it.
-    virtual absl::Status Screen(const raft::v1::Hello& hello) = 0;
-    // Adds what only the membership says of this member.
+    // Sees every hello of this protocol before anything else of it is checked, also one that comes
+    // with a refusal. An error refuses the peer. `contradicts`: the two have different histories.
+    virtual absl::Status Screen(const raft::v1::Hello& hello, bool dialed, bool contradicts) = 0;
+    // Adds what the Raft node says of this member.
     virtual void Introduce(raft::v1::Hello* hello) = 0;
     // The peer said who it is, and may talk to us. The owner calls Open or Refuse before it
     // returns.
@@ -89,9 +89,7 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   LinkCallRef entries_call() const;
   void SendOn(LinkCall& call, const std::vector<const raft::Message*>& messages);
   void OnFrames(const std::vector<std::string>& frames);
-  std::string OwnHello() const;
-  uint64_t incarnation() const;
-  absl::Status CheckCluster(const raft::v1::Hello& hello) const;
+  raft::v1::Hello OwnHello() const;
   absl::Status TakeHello(const PeerFrame& frame);
   absl::Status CheckMessages(const PeerFrame& frame) const;
 
@@ -106,6 +104,8 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   bool peer_routes_ = false;                   // likewise
   std::string peer_site_;                      // likewise
   bool peer_knows_entries_ = false;            // likewise
+  bool peer_reads_refusals_ = false;           // likewise
+  bool contradicts_ = false;                   // likewise
   mutable std::mutex entries_mutex_;
   LinkCallRef entries_;               // null: everything takes call_
   std::atomic<uint32_t> peer_level_;  // ours until it has greeted; written after peer_

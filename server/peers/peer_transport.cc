@@ -32,11 +32,11 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/synchronization/mutex.h"
 #include "base/check.h"
-#include "base/incarnation.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "server/peers/address_file.h"
 #include "server/peers/known_peers.h"
+#include "server/peers/meeting.h"
 #include "server/peers/peer_calls.h"
 #include "server/peers/peer_disks.h"
 #include "server/peers/peer_snapshot_receiver.h"
@@ -55,11 +55,6 @@ constexpr absl::Duration kHousekeepingInterval = absl::Seconds(1);
 constexpr absl::Duration kRelayLoggedAfter = absl::Seconds(1);
 constexpr absl::Duration kWarnInterval = absl::Seconds(10);
 constexpr absl::Duration kSameRefusalInterval = absl::Minutes(10);
-// Begins the answer to a member that was removed, and is known by it.
-constexpr std::string_view kRemovedText = "this member was removed from the cluster";
-// Follows it for a member whose whole store was replaced. An earlier release stops for the first
-// part.
-constexpr std::string_view kReplacedText = " by --force-new-cluster";
 // Streams of all kinds, and peers that are not in our membership: what strangers could otherwise
 // make us keep.
 constexpr size_t kMaxStreams = 256;
@@ -111,29 +106,6 @@ class WarnLimiter {
   std::map<NodeId, Last> last_ ABSL_GUARDED_BY(mutex_);
 };
 
-// A sole voter has itself added every member that its cluster ever had. If one dials it that it has
-// never heard of, then it has lost that part of its log: its disk was wiped or put back.
-bool ShowsSecondStore(const raft::v1::Hello& hello, const raft::NodeStatus& status,
-                      uint64_t incarnation) {
-  const raft::Membership& membership = *status.membership;
-  const NodeId dialer(hello.from());
-  const bool sole =
-      !membership.joint() && membership.voters.size() == 1 && membership.IsVoter(status.id);
-  if (!sole || membership.Contains(dialer) || membership.Removed(dialer)) return false;
-  if (hello.incarnation() == 0) return false;
-  if (!membership.removed.empty()) {
-    // The dialer may be one that was removed long ago, or that the store added which this member
-    // has replaced. While the log is replayed, the incarnation may still be that store's.
-    const bool replayed = status.role == raft::Role::kLeader && status.applied >= status.commit;
-    if (!replayed || incarnation != hello.incarnation() ||
-        membership.removed.size() >= raft::Membership::kMaxRemoved) {
-      return false;
-    }
-  }
-  // A learner may have joined by an entry that was never committed.
-  return !hello.learner() || (incarnation != 0 && incarnation != hello.incarnation());
-}
-
 class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
  public:
   PeerTransportImpl(const Options& options, Messenger* messenger)
@@ -169,8 +141,9 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
     // Of a member; a stranger (connected, but not in our membership) has none.
     bool member = false;
     std::vector<std::string> urls;
-    std::string site;  // as of its last greeting
-    StreamRef stream;  // dialing, open, or ending
+    std::string site;          // as of its last greeting
+    bool contradicts = false;  // Its history differs from ours, until a handshake succeeds.
+    StreamRef stream;          // dialing, open, or ending
     // When to dial, if there is no stream by then.
     SteadyTime dial_at;
     size_t next_url = 0;
@@ -178,7 +151,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   };
   using PeerMap = std::map<NodeId, Peer>;
 
-  absl::Status Screen(const raft::v1::Hello& hello) override;
+  absl::Status Screen(const raft::v1::Hello& hello, bool dialed, bool contradicts) override;
   void Introduce(raft::v1::Hello* hello) override;
   void OnGreeted(PeerStream* stream) override;
   void OnMessages(const PeerStream& stream, std::vector<raft::Message> messages) override;
@@ -210,6 +183,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   void DropMember(NodeId id, bool removed, Peer* peer) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void CloseRemoved(const raft::NodeStatus& status) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void CloseForgetful() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void CloseOtherStores() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   size_t CountStrangers() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // What the snapshot sender asks, on its threads.
   std::vector<std::string> UrlsOf(NodeId to);
@@ -436,6 +410,17 @@ void PeerTransportImpl::CloseForgetful() {
   }
 }
 
+// This member did not know its own store yet when they greeted.
+void PeerTransportImpl::CloseOtherStores() {
+  const uint64_t ours = options_.store().incarnation;
+  for (const auto& [id, peer] : peers_) {
+    if (ours == 0 || peer.stream == nullptr || !peer.stream->opened()) continue;
+    const uint64_t theirs = peer.stream->peer_identity().incarnation();
+    if (theirs == 0 || theirs == ours) continue;
+    peer.stream->Close(absl::AbortedError("it belongs to another store"));
+  }
+}
+
 // --- streams ---
 
 void PeerTransportImpl::Accept(const LinkCallRef& call) {
@@ -523,28 +508,50 @@ absl::StatusOr<bool> PeerTransportImpl::Admit(PeerStream* stream, const raft::No
   return older->opened();
 }
 
-absl::Status PeerTransportImpl::Screen(const raft::v1::Hello& hello) {
+absl::Status PeerTransportImpl::Screen(const raft::v1::Hello& hello, bool dialed,
+                                       bool contradicts) {
   const raft::NodeStatus status = node_.load()->status();
-  const raft::Membership* const membership = status.membership.get();
-  if (membership == nullptr) return absl::OkStatus();
-  const uint64_t ours = options_.incarnation ? options_.incarnation() : 0;
-  if (base::Replaces(ours, hello.incarnation()) && membership->Removed(NodeId(hello.from()))) {
-    return absl::PermissionDeniedError(
-        fmt::format("{}{}, says member {:x}", kRemovedText, kReplacedText, options_.self.value));
+  base::StoreId own = options_.store();
+  own.cluster_id = options_.cluster_id;
+  static const raft::Membership kNoMembers;
+  const Meeting meeting = Meet({.self = options_.self,
+                                .store = own,
+                                .membership = status.membership ? *status.membership : kNoMembers,
+                                .has_leader = static_cast<bool>(status.leader)},
+                               hello, dialed, contradicts);
+  const NodeId peer(hello.from());
+  switch (meeting.consequence) {
+    case Meeting::Consequence::kNone:
+      break;
+    case Meeting::Consequence::kReplaced:
+      options_.on_replaced(StoreIn(hello));
+      break;
+    case Meeting::Consequence::kLostHistory:
+      options_.on_lost_history();
+      break;
+    case Meeting::Consequence::kSecondStore: {
+      if (!options_.on_second_store) return absl::OkStatus();
+      const absl::Status noted =
+          WriteKnownPeers(options_.data_dir, {hello.peer_urls().begin(), hello.peer_urls().end()});
+      if (!noted.ok()) LOG_WARN("{}", base::Message(noted));
+      options_.on_second_store(peer);
+    }
   }
-  if (options_.on_second_store && ShowsSecondStore(hello, status, ours)) {
-    const absl::Status noted =
-        WriteKnownPeers(options_.data_dir, {hello.peer_urls().begin(), hello.peer_urls().end()});
-    if (!noted.ok()) LOG_WARN("{}", base::Message(noted));
-    options_.on_second_store(NodeId(hello.from()));
-    return absl::UnavailableError("this member has lost its data");
+  absl::MutexLock lock(&mutex_);
+  if (const auto it = peers_.find(peer); contradicts && it != peers_.end()) {
+    it->second.contradicts = true;
+    ScreenRelayed(status);
   }
-  return absl::OkStatus();
+  return meeting.refusal;
 }
 
 void PeerTransportImpl::Introduce(raft::v1::Hello* hello) {
-  const std::shared_ptr<const raft::Membership> membership = node_.load()->status().membership;
+  const raft::NodeStatus status = node_.load()->status();
+  const raft::Membership* const membership = status.membership.get();
   if (membership == nullptr) return;
+  for (const NodeId voter : membership->voters) {
+    if (status.leader) hello->add_led_voters(voter.value);
+  }
   hello->set_learner(!membership->IsVoter(options_.self));
   const auto own = membership->peer_urls.find(options_.self);
   if (own == membership->peer_urls.end()) return;
@@ -560,7 +567,10 @@ void PeerTransportImpl::OnGreeted(PeerStream* stream) {
     absl::MutexLock lock(&mutex_);
     replaces = Admit(stream, status, disk);
     const auto peer = peers_.find(stream->peer());
-    if (replaces.ok() && peer != peers_.end()) peer->second.site = stream->peer_site();
+    if (replaces.ok() && peer != peers_.end()) {
+      peer->second.site = stream->peer_site();
+      peer->second.contradicts = false;
+    }
   }
   if (!replaces.ok()) return stream->Refuse(replaces.status());
   if (*replaces) node->OnPeerLost(stream->peer());
@@ -592,10 +602,11 @@ void PeerTransportImpl::OnNeighbors(const PeerStream& stream,
 
 // A relay has admitted these members, but this one may know more about them than it does.
 void PeerTransportImpl::ScreenRelayed(const raft::NodeStatus& status) {
-  const uint64_t ours = options_.incarnation ? options_.incarnation() : 0;
+  const uint64_t ours = options_.store().incarnation;
   routes_.Screen([&](const Routes::Member& member) ABSL_NO_THREAD_SAFETY_ANALYSIS {
     const NodeId id(member.id());
     const uint64_t disk = options_.published_disk ? options_.published_disk(id) : 0;
+    if (const auto it = peers_.find(id); it != peers_.end() && it->second.contradicts) return false;
     return CheckNotRemoved(id, status).ok() && member.level() >= options_.NeededLevel() &&
            (disk == 0 || member.disk_id() == disk) &&
            (ours == 0 || member.incarnation() == 0 || member.incarnation() == ours);
@@ -609,8 +620,8 @@ void PeerTransportImpl::OnStreamDone(PeerStream* stream, const absl::Status& why
                        base::Message(why).starts_with(kRemovedText);
   const bool replaced =
       removed && base::Message(why).substr(kRemovedText.size()).starts_with(kReplacedText);
-  if (replaced && options_.on_replaced) {
-    options_.on_replaced();
+  if (replaced) {
+    options_.on_replaced(base::StoreId());
   } else if (removed && !told_removed_.exchange(true) && options_.on_removed) {
     options_.on_removed();
   }
@@ -708,6 +719,7 @@ void PeerTransportImpl::Housekeep(SteadyTime now) {
     }
     CloseRemoved(status);
     CloseForgetful();
+    CloseOtherStores();
     ScreenRelayed(status);
     if (!stopping_ && node != nullptr) dialing = DialDue(now);
   }

@@ -3,12 +3,12 @@
 //
 // Threads: raft::Transport's methods as it says; the messenger's loop calls back into the node.
 // Who is let in: members, and members-to-be that this one has not heard of yet. Refused for good
-// are members that were removed (they are told, and stop: on_removed), members of another cluster
-// or incarnation, and whoever comes under a member's id without that member's data (disk_id): it
-// may have voted and acknowledged, and has forgotten it. A member whose program is below the level
-// of the data is neither told nor believed anything, from the moment the level rises (Auth G2).
-// Limits: `max_queued_bytes` for each call to a peer; beyond it messages are dropped, and Raft
-// repeats them.
+// are members that were removed (they are told, and stop: on_removed), members of another store
+// or history (peer_stream.h), and whoever comes under a member's id without that member's data
+// (disk_id): it may have voted and acknowledged, and has forgotten it. A member whose program is
+// below the level of the data is neither told nor believed anything, from the moment the level
+// rises (Auth G2). Limits: `max_queued_bytes` for each call to a peer; beyond it messages are
+// dropped, and Raft repeats them.
 #pragma once
 
 #include <algorithm>
@@ -18,6 +18,8 @@
 #include <string>
 
 #include "absl/status/statusor.h"
+#include "base/store_id.h"
+#include "holdfast/raft.pb.h"
 #include "replication/raft_node.h"
 #include "server/peers/peer_traffic.h"
 #include "server/peers/sites.h"
@@ -32,8 +34,14 @@ class PeerTransport : public raft::Transport {
     NodeId self;
     uint64_t cluster_id = 0;
     uint64_t disk_id = 0;  // of this member's data directory; 0: unknown
+    // The store that this member belongs to, once it knows that; any thread, cheap.
+    std::function<base::StoreId()> store = [] { return base::StoreId(); };
+    // As in server/members/history_check.h.
+    std::function<raft::v1::History()> history = [] { return raft::v1::History(); };
+    std::function<bool(const raft::v1::History&)> contradicts = [](const auto&) { return false; };
+    // The cluster has a leader, and a history that this member's contradicts. It must not go on.
+    std::function<void()> on_lost_history = [] {};
     // What this member knows, 0 if it does not; any thread, cheap. Null: never known.
-    std::function<uint64_t()> incarnation = nullptr;
     std::function<uint64_t(NodeId)> published_disk = nullptr;
     // The highest level that this program knows (server/apply/level.h).
     uint32_t program_level = 0;
@@ -49,8 +57,9 @@ class PeerTransport : public raft::Transport {
     // Another member says that this one was removed, and the removal is committed. Called once, on
     // the messenger's loop; must not block.
     std::function<void()> on_removed = nullptr;
-    // Called in its place if --force-new-cluster has removed this member, perhaps more than once.
-    std::function<void()> on_replaced = nullptr;
+    // Called in its place if this member's store was replaced, perhaps more than once. An earlier
+    // release does not say by which store.
+    std::function<void(const base::StoreId& newer)> on_replaced = [](const auto&) {};
     // Where the other members' URLs are kept (known_peers.h); empty: nowhere.
     std::string data_dir = {};
     // This member takes itself for the whole cluster, and has been dialed by a member of the real

@@ -145,7 +145,7 @@ RolloutsService::Reactor* RolloutsService::Queue(CallContext* context, const Req
     const int64_t revision = response->header().revision();
     FillClusterHeader(ids_, parts_.node->status().term, response->mutable_header());
     response->mutable_header()->set_revision(revision);
-    AddIncarnation(context, parts_.machine->incarnation());
+    AddStore(context, parts_.machine->store_id());
     reactor->Finish(ToGrpc(done));
   };
   if (status = (this->*kPool).Post(serve, context->peer()); !status.ok()) {

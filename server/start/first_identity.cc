@@ -44,6 +44,35 @@ absl::Status CheckNothingAbove(const std::string& data_dir) {
       data_dir, above.string(), restore ? "a restored backup" : "the data of a member"));
 }
 
+// Decision 029. Only the operator's explicit wish makes a restore look for the source's members.
+absl::StatusOr<Predecessor> PredecessorOf(Messenger* messenger, const RestorePlan& plan,
+                                          uint64_t cluster_id) {
+  if (!plan.source.known()) return Predecessor();
+  // The other restored members may be running at those URLs already.
+  const auto leads_another_cluster = [cluster_id](const ClusterView& view) {
+    return view.linearizable && view.cluster_id != cluster_id;
+  };
+  const absl::Status down =
+      CheckNobodyResponds(messenger, plan.source_urls, plan.source, leads_another_cluster);
+  if (down.ok()) {
+    LOG_INFO("this cluster replaces the store {}, whose members stop when they reach it",
+             plan.source.ToText());
+    return Predecessor{plan.source,
+                       plan.must_replace ? plan.source_urls : std::vector<std::string>()};
+  }
+  if (plan.must_replace) {
+    return absl::FailedPreconditionError(
+        fmt::format("the backup was restored with --replace-source, but its cluster is running: "
+                    "{}. Nothing was changed. Stop that cluster, or restore again with --copy",
+                    base::Message(down)));
+  }
+  LOG_WARN(
+      "the cluster that the backup was taken of is running: {}. This cluster is an independent "
+      "copy, and does not replace it. Keep that cluster's clients away from this one",
+      base::Message(down));
+  return Predecessor();
+}
+
 }  // namespace
 
 absl::StatusOr<Identity> FindIdentity(Messenger* messenger, const Config& config,
@@ -61,6 +90,12 @@ absl::StatusOr<Identity> FindIdentity(Messenger* messenger, const Config& config
   if (!identity.ok() || joins) return identity;
   if (absl::Status fresh = CheckNeverStarted(messenger, config, *identity); !fresh.ok())
     return fresh;
+  if (restore.has_value()) {
+    absl::StatusOr<Predecessor> predecessor =
+        PredecessorOf(messenger, *restore, identity->cluster_id);
+    if (!predecessor.ok()) return predecessor.status();
+    identity->predecessor = *std::move(predecessor);
+  }
   return identity;
 }
 

@@ -5,29 +5,26 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <iterator>
 #include <string_view>
 #include <utility>
 #include <vector>
 
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
-#include "base/incarnation.h"
 #include "base/log.h"
-#include "base/rng.h"
 #include "base/strings.h"
 #include "holdfast/command.pb.h"
 #include "replication/recovery.h"
 #include "server/config/data_dir.h"
+#include "server/members/own_store.h"
 #include "server/members/succession.h"
 #include "server/start/join.h"
-#include "wire/link/connector.h"
 
 namespace holdfast::server {
 namespace {
 
 constexpr std::string_view kDoneFile = "forced-new-cluster";
-constexpr absl::Duration kAskTimeout = absl::Seconds(2);
-constexpr size_t kReadBytes = size_t{4} << 20;  // of the log at a time
 
 std::string DonePath(const std::string& data_dir) {
   return fmt::format("{}/{}", data_dir, kDoneFile);
@@ -39,68 +36,41 @@ absl::Status NoteDone(const std::string& data_dir) {
       absl::FormatTime(absl::RFC3339_sec, absl::Now(), absl::UTCTimeZone()) + "\n");
 }
 
-absl::Status CheckNobodyAnswers(Messenger* messenger, const raft::Membership& membership,
-                                const Identity& self) {
-  for (const auto& [id, urls] : membership.peer_urls) {
-    if (id == self.self) continue;
-    for (const std::string& url : urls) {
-      const absl::StatusOr<ClusterView> view = AskPeer(messenger, url, NodeId(), kAskTimeout);
-      if (IsBarred(view.status())) {
-        return absl::FailedPreconditionError(fmt::format(
-            "--force-new-cluster is for the case where a majority is lost permanently, but a "
-            "process at "
-            "{} is running and cannot be queried ({}): nothing was changed. Fix this member's TLS "
-            "settings. If that process is not a member, stop it or block the address",
-            url, base::Message(view.status())));
-      }
-      if (!view.ok() || view->cluster_id != self.cluster_id) continue;
-      return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
-          "--force-new-cluster is for the case where a majority is lost permanently, but member "
-          "{:x} "
-          "responds at {}: nothing was changed. If enough members are left for a quorum, start "
-          "them and this one without the flag. If not, stop the others, choose the member with the "
-          "highest raft index (`endpoint status` shows it), and give the flag to that member only",
-          view->teller.value, url)));
+// The newest store that this member knows of, which the forced one has to follow.
+base::StoreId NewestKnown(base::StoreId newest, const Identity& self, const std::string& data_dir) {
+  for (const base::StoreId& other : {self.joined, self.predecessor.store,
+                                     ReadReplacedMarker(data_dir).value_or(base::StoreId())}) {
+    if (other.known() &&
+        (!newest.known() || base::Compare(other, newest) == base::Lineage::kNewer)) {
+      newest = other;
     }
   }
-  return absl::OkStatus();
+  return newest;
+}
+
+std::vector<std::string> UrlsOfOthers(raft::Membership membership, NodeId self) {
+  membership.peer_urls.erase(self);
+  return membership.AllPeerUrls();
 }
 
 }  // namespace
 
-absl::StatusOr<uint64_t> IncarnationAtEnd(const storage::LogStore& log,
-                                          const KvStateMachine& machine) {
-  uint64_t incarnation = machine.incarnation();
-  const Index last = log.recovered().last;
-  for (Index next = machine.applied() + 1; next <= last;) {
-    const auto entries = log.Read(next, last, kReadBytes);
-    if (!entries.ok()) return entries.status();
-    for (const storage::EntryRef& entry : *entries) {
-      next = entry->index + 1;
-      command::v1::Command command;
-      if (entry->type != storage::EntryType::kNormal || !command.ParseFromString(entry->payload) ||
-          !command.has_cluster_birth()) {
-        continue;
-      }
-      // As it will be applied (apply_command.cc).
-      const command::v1::ClusterBirth& birth = command.cluster_birth();
-      if (birth.replaces() == incarnation) incarnation = birth.incarnation();
-    }
-  }
-  return incarnation;
+bool WillForceNewCluster(const Config& config) {
+  std::error_code ignored;
+  return config.force_new_cluster && !std::filesystem::exists(DonePath(config.data_dir), ignored);
 }
 
 absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
                                      const Identity& self, storage::LogStore* log,
                                      const KvStateMachine& machine) {
-  if (std::error_code ignored; std::filesystem::exists(DonePath(config.data_dir), ignored)) {
+  if (!WillForceNewCluster(config)) {
     LOG_WARN(
         "--force-new-cluster was already applied at an earlier start and is ignored: remove the "
         "flag");
     return false;
   }
-  const absl::StatusOr<uint64_t> old_incarnation = IncarnationAtEnd(*log, machine);
-  if (!old_incarnation.ok()) return old_incarnation.status();
+  const absl::StatusOr<base::StoreId> old = StoreAt(log->recovered().last, *log, machine);
+  if (!old.ok()) return old.status();
   const auto recovered = raft::Recover(self.bootstrap, log, machine);
   if (!recovered.ok()) return recovered.status();
   if (recovered->last < self.joined_at) {
@@ -112,24 +82,32 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
   }
   const absl::StatusOr<raft::Membership> now = raft::MembershipAtEnd(*recovered);
   if (!now.ok()) return now.status();
-  if (now->All() == std::vector<NodeId>{self.self} && now->voters.contains(self.self)) {
-    LOG_WARN(
-        "--force-new-cluster: this member is already the only member of its cluster: remove the "
-        "flag");
+  if (!old->known() && now->All() == std::vector<NodeId>{self.self}) {
+    LOG_WARN("--force-new-cluster has no effect on a new cluster of one member: remove the flag");
     if (absl::Status status = NoteDone(config.data_dir); !status.ok()) return status;
     return true;  // Recover may have appended
   }
-  if (absl::Status status = CheckNobodyAnswers(messenger, *now, self); !status.ok()) return status;
+  std::vector<std::string> given_up = UrlsOfOthers(*now, self.self);
+  const absl::Status alone =
+      CheckNobodyResponds(messenger, given_up, *old, [](const ClusterView&) { return true; });
+  if (!alone.ok()) {
+    return absl::FailedPreconditionError(fmt::format(
+        "--force-new-cluster is for the case where a majority is lost permanently, but {}: nothing "
+        "was changed. If enough members are left for a quorum, start them and this one without the "
+        "flag. If not, stop the others, choose the member with the highest raft index (`endpoint "
+        "status` shows it), and give the flag to that member only",
+        base::Message(alone)));
+  }
 
-  const uint64_t incarnation = *old_incarnation == 0
-                                   ? base::RandomNonZero()
-                                   : base::SuccessorOf(*old_incarnation, base::RandomSeed());
-  command::v1::Command birth;
-  birth.mutable_cluster_birth()->set_incarnation(incarnation);
-  birth.mutable_cluster_birth()->set_replaces(*old_incarnation);
+  std::ranges::copy(GivenUpUrls(machine, config.data_dir), std::back_inserter(given_up));
+  const base::StoreId store = NewStoreId(NewestKnown(*old, self, config.data_dir), self.cluster_id);
+  std::vector<std::string> birth;
+  for (const command::v1::Command& command : BirthCommands(store, old->incarnation, given_up)) {
+    birth.push_back(command.SerializeAsString());
+  }
   std::vector<std::string> urls = ToStrings(config.initial_advertise_peer_urls);
   std::ranges::sort(urls);
-  auto batch = raft::GoOnAlone(*recovered, self.self, urls, birth.SerializeAsString());
+  auto batch = raft::GoOnAlone(*recovered, self.self, urls, std::move(birth));
   if (!batch.ok()) return batch.status();
   std::vector<std::string> gone;
   for (const NodeId id : now->All()) {
@@ -137,12 +115,13 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
   }
   LOG_WARN(
       "--force-new-cluster: continuing as the only member of incarnation {:x} (previously {:x}), "
-      "with the log up to index {}, term {}. The members {} are removed permanently: they stop as "
+      "with the log up to index {}, term {}. The other members ({}) are removed permanently: they "
+      "stop as "
       "soon as they can reach this one. Acknowledged writes that this member did not have are lost",
-      incarnation, *old_incarnation, recovered->last.value, batch->hard_state->term.value,
-      fmt::join(gone, ", "));
+      store.incarnation, old->incarnation, recovered->last.value, batch->hard_state->term.value,
+      gone.empty() ? "none" : fmt::to_string(fmt::join(gone, ", ")));
   if (absl::Status status = log->Append({*std::move(batch)}); !status.ok()) return status;
-  absl::Status noted = NoteGivenUp(config.data_dir, *old_incarnation, *now, self.self);
+  absl::Status noted = RemoveReplacedMarker(config.data_dir);
   if (noted.ok()) noted = NoteDone(config.data_dir);
   if (!noted.ok()) return noted;
   return true;

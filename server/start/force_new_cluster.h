@@ -1,10 +1,11 @@
 // --force-new-cluster: a majority is lost for good, and this member goes on alone with what it has.
 //
 // One frame is appended to its log (raft::GoOnAlone): the next term, a membership of itself alone,
-// and a ClusterBirth that replaces the incarnation. So a crash leaves the old cluster or the new
+// and the commands that give the store its new id. So a crash leaves the old cluster or the new
 // one, and nothing between. The cluster id and the member's own id stay; the others' ids are
 // removed for good, and members of the old incarnation stand down when they come back
-// (server/members/succession.h).
+// (server/members/succession.h). The new store is also newer than the one in DIR/replaced, so this
+// is the way to go back to a replaced store on purpose.
 //
 // DIR/forced-new-cluster says that it was done: the flag may stay on by mistake, it is carried out
 // once. A start without the flag removes the file, so that it can be used again another day.
@@ -37,12 +38,10 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
                                      const Identity& self, storage::LogStore* log,
                                      const KvStateMachine& machine);
 
+// Whether the flag is set and has not been carried out yet.
+bool WillForceNewCluster(const Config& config);
+
 // Of a start without the flag.
 void ForgetForcedNewCluster(const std::string& data_dir);
-
-// The incarnation that `machine` will have once it has applied all of `log`: births may lie in the
-// part that it has not applied yet.
-absl::StatusOr<uint64_t> IncarnationAtEnd(const storage::LogStore& log,
-                                          const KvStateMachine& machine);
 
 }  // namespace holdfast::server

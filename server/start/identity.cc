@@ -71,6 +71,8 @@ absl::StatusOr<Identity> IdentityOf(const Config& config, const DataDir::Owner& 
   identity.self = found.member_id;
   identity.level = found.level;
   identity.joined_at = found.joined_at;
+  identity.joined = found.joined;
+  identity.predecessor = found.predecessor;
   // What the flags say counts no more; but if they are those of this cluster's first start and of
   // another of its members, then two members' directories were mixed up.
   const absl::StatusOr<Identity> flags = IdentityOf(config);

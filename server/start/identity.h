@@ -32,6 +32,8 @@ struct Identity {
   // As in DataDir::Owner.
   uint32_t level = 0;
   Index joined_at = {};
+  base::StoreId joined = {};
+  Predecessor predecessor = {};
 };
 
 NodeId MemberId(std::vector<std::string> peer_urls, std::string_view token);

@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "server/apply/level.h"
+#include "server/members/succession.h"
 #include "server/peers/peer_calls.h"
 #include "storage/damage.h"
 
@@ -130,7 +131,8 @@ absl::StatusOr<ClusterView> Decode(const raft::v1::MembersReply& reply) {
   ClusterView view;
   view.cluster_id = reply.cluster_id();
   view.teller = NodeId(reply.member_id());
-  view.incarnation = reply.incarnation();
+  view.store = StoreIn(reply);
+  if (!reply.store().empty()) view.joined = view.store;
   view.linearizable = reply.linearizable();
   view.level = reply.data_level();
   if (view.level > 0) view.joined_at = Index(reply.commit());
@@ -220,6 +222,7 @@ absl::StatusOr<Identity> IdentityIn(const ClusterView& view, const Config& confi
   identity.bootstrap = membership;
   identity.level = view.level;
   identity.joined_at = view.joined_at;
+  identity.joined = view.joined;
   return identity;
 }
 
@@ -289,6 +292,26 @@ absl::StatusOr<Identity> Join(Messenger* messenger, const Config& config, const 
     }
     std::this_thread::sleep_for(ToSteady(times.retry));
   }
+}
+
+absl::Status CheckNobodyResponds(Messenger* messenger, const std::vector<std::string>& urls,
+                                 const base::StoreId& store,
+                                 absl::FunctionRef<bool(const ClusterView&)> counts,
+                                 const JoinTimes& times) {
+  for (const auto& [url, view] : AskAll(messenger, urls, NodeId(), times.ask)) {
+    if (IsBarred(view.status())) {
+      return Refuse(
+          "a process at {} is running and cannot be queried ({}; fix this member's TLS settings, "
+          "or, if that process is not a member, stop it or block the address)",
+          url, base::Message(view.status()));
+    }
+    if (!view.ok() || !counts(*view)) continue;
+    if (view->cluster_id == store.cluster_id ||
+        base::Compare(view->store, store) != base::Lineage::kUnrelated) {
+      return Refuse("member {:x} responds at {}", view->teller.value, url);
+    }
+  }
+  return absl::OkStatus();
 }
 
 absl::Status CheckNeverStarted(Messenger* messenger, const Config& config, const Identity& identity,

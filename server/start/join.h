@@ -17,6 +17,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
@@ -33,13 +34,14 @@ class Messenger;
 struct ClusterView {
   uint64_t cluster_id = 0;
   NodeId teller;
-  uint64_t incarnation = 0;  // 0: not known there
+  base::StoreId store;  // An earlier release may name a store that it is only replaying.
   raft::Membership membership;
   std::map<NodeId, MemberAttributes> published;
   bool linearizable = false;  // else that member's own view, which may be old
   // What one that joins now has in its DataDir::Owner.
   uint32_t level = 0;
   Index joined_at = {};
+  base::StoreId joined = {};
 };
 
 struct JoinTimes {
@@ -65,7 +67,15 @@ absl::StatusOr<Identity> Join(Messenger* messenger, const Config& config,
 absl::Status CheckNeverStarted(Messenger* messenger, const Config& config, const Identity& identity,
                                const JoinTimes& times = {});
 
-// The decisions of the two, for tests. Pure.
+// For a store that is about to replace `store`. FailedPrecondition, saying who it is, if a process
+// at one of `urls` cannot be asked, or is a member of that cluster or of a related store. Only the
+// members that `counts` accepts count.
+absl::Status CheckNobodyResponds(Messenger* messenger, const std::vector<std::string>& urls,
+                                 const base::StoreId& store,
+                                 absl::FunctionRef<bool(const ClusterView&)> counts,
+                                 const JoinTimes& times = {});
+
+// The decisions of Join and CheckNeverStarted, for tests. Pure.
 //   NotFound: the view has no member at our URLs; if it is old, a newer one may have
 absl::StatusOr<Identity> IdentityIn(const ClusterView& view, const Config& config);
 absl::Status CheckNeverStartedIn(const ClusterView& view, const Config& config,

@@ -90,6 +90,7 @@ Json ToJson(const RepairPlan& plan) {
                {"membership", base::ToStd(absl::BytesToHexString(base::ToAbsl(plan.membership)))},
                {"aside", plan.aside}};
   if (plan.kind.has_value()) json["kind"] = static_cast<int>(*plan.kind);
+  if (plan.joined.known()) json["store"] = plan.joined.ToText();
   if (plan.level > 0) {
     json["format"] = kFormatWithLevel;
     json["level"] = plan.level;
@@ -119,6 +120,7 @@ std::optional<RepairPlan> FromJson(const std::string& text) {
   plan.aside = TextIn(json, "aside");
   plan.level = level;
   plan.joined_at = Index(NumberIn(json, "joined_at"));
+  plan.joined = base::StoreId::Parse(TextIn(json, "store")).value_or(base::StoreId());
   return plan;
 }
 
@@ -309,6 +311,7 @@ absl::Status Repair::AskOnce() {
     plan_.membership = newest->membership.Encode();
     plan_.level = newest->level;
     plan_.joined_at = newest->joined_at;
+    plan_.joined = newest->joined;
     plan_.aside = std::string(DataDir::kAsidePrefix) +
                   absl::FormatTime(kTimeFormat, absl::Now(), absl::UTCTimeZone());
     return WritePlan(dir_, plan_);
@@ -394,7 +397,8 @@ absl::Status Repair::BeBorn() {
                            .name = config_.name,
                            .bootstrap = plan_.membership,
                            .level = plan_.level,
-                           .joined_at = plan_.joined_at});
+                           .joined_at = plan_.joined_at,
+                           .joined = plan_.joined});
   if (!born.ok()) return born.status();
   std::error_code error;
   fs::remove(PathOf(dir_, DataDir::kRepairFile), error);

@@ -90,6 +90,13 @@ absl::StatusOr<RestorePlan> Parse(const nlohmann::json& json) {
   if (base::ImportPasswordHash(plan.root_password_hash).value_or("") != plan.root_password_hash) {
     return absl::DataLossError("its root_password_hash is not a bcrypt hash");
   }
+  if (const auto replaces = json.find("replaces"); replaces != json.end()) {
+    const auto source = base::StoreId::Parse(replaces->at("store").get<std::string>());
+    if (!source.has_value()) return absl::DataLossError("the store that it replaces is invalid");
+    plan.source = *source;
+    plan.source_urls = replaces->at("peer_urls").get<std::vector<std::string>>();
+    plan.must_replace = replaces->at("required").get<bool>();
+  }
   for (const nlohmann::json& item : json.at("files")) {
     RestorePlan::File file;
     file.name = item.at("name").get<std::string>();

@@ -6,6 +6,7 @@
 //               initial_advertise_peer_urls, revision, bump_revision,
 //               files: [{name, bytes, sha256}]}   (bytes: of the frames; sha256: of those, hex)
 //   format 2 adds {without_users, root_password_hash}, and is written only if one of them is asked
+//   in either, if it is to replace its source: replaces: {store, peer_urls, required}
 //
 // While plan.json is there, nothing else in DIR counts: a start wipes what an earlier one left of
 // db/ and log/, imports from the beginning, syncs, and removes plan.json last. So a crash at any
@@ -16,7 +17,7 @@
 // later, or has nothing, gets it as a snapshot and never replays a log over an empty store. The
 // cluster id depends on the plan's files and revisions, besides the members: members that restored
 // different backups, or none, refuse each other instead of differing in silence. The incarnation is
-// left out: the first leader gives a new one, as in every new cluster.
+// left out: the first leader gives a new one, which follows the backup's if it replaces that store.
 //
 // Revisions: the store begins at revision + bump_revision, and with a bump everything before is
 // compacted; without one, everything before `revision` is. Leases begin with all of their time. A
@@ -61,6 +62,10 @@ struct RestorePlan {
   std::vector<File> files;
   bool without_users = false;
   std::string root_password_hash;  // empty: as in the backup
+  // The store that the backup was taken of, if the restore is to replace it, and its peer URLs.
+  base::StoreId source = {};
+  std::vector<std::string> source_urls = {};
+  bool must_replace = false;  // False: it becomes a copy if the source is running.
 };
 
 // nullopt: nothing is to be restored. DataLoss: plan.json cannot be read. FailedPrecondition: of a

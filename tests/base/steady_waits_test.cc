@@ -38,7 +38,7 @@ const std::map<std::string, std::string> kDates = {
     {"client/examples/config_service.cc", "prints the time"},
     {"client/disk/surroundings.cc", "estimates an age across a reboot (Freshness 7)"},
     {"client/disk/override_file.cc", "the age of a file, whose times are the wall clock's"},
-    {"server/members/succession.cc", "how long ago members were given up, across restarts"},
+    {"server/members/own_store.cc", "when a store replaced another one"},
     {"server/auth/identities.cc", "when a JWT ends"},
     {"server/auth/audit_log.cc", "the date of a line"},
     {"server/auth/root_recovery.cc", "how old a request is"},

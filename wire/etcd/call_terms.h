@@ -6,9 +6,11 @@
 #include <cstdint>
 #include <optional>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "base/store_id.h"
 #include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
@@ -45,8 +47,11 @@ bool WantsLeader(const CallContext& context);
 // `age`: nullopt if unknown. Before Finish.
 void AddFreshness(CallContext* context, std::optional<absl::Duration> age, bool is_leader);
 
-// Which incarnation of the cluster answers. 0 (none yet): nothing is added. Before Finish.
-void AddIncarnation(CallContext* context, uint64_t incarnation);
+// Which store responds. Nothing is added while that is not known. Before Finish.
+void AddStore(CallContext* context, const base::StoreId& store);
+
+// Unavailable if the caller has seen a store that replaced the one that `own` returns.
+absl::Status CheckCallersStore(const CallContext& context, absl::FunctionRef<base::StoreId()> own);
 
 // Whole milliseconds, never less than the age.
 int64_t RoundUpToMs(absl::Duration age);

@@ -98,5 +98,25 @@ TEST(ChangeLiveness, AMemberThatLacksWhatItAcknowledgedSaysSo) {
   EXPECT_NE(ready.damage, "");
 }
 
+TEST(LostHistory, AFollowerThatHasMoreCommittedThanItsLeaderIsToldAndNeverCounted) {
+  Member leader(StoryOptions(1), Past());
+  leader.Lead();
+  const uint64_t term = leader->term().value;
+  leader.Step(AckFrom(2, term, leader->log().last().value));
+  const auto told = OfType(leader.Step(AckFrom(3, term, 50)), MessageType::kHeartbeat);
+  const auto notice = std::ranges::find(told, NodeId(3), &Message::to);
+  ASSERT_NE(notice, told.end());
+  Member follower(StoryOptions(3), Past());
+  follower->Step(*notice);
+  EXPECT_EQ(follower.Take().damage, kLostHistoryText);
+
+  const Index committed = leader->commit();
+  leader.Propose("after the revert");
+  leader.Step(AckFrom(3, term, leader->log().last().value));
+  EXPECT_EQ(leader->commit(), committed);
+  leader.Step(AckFrom(2, term, leader->log().last().value));
+  EXPECT_EQ(leader->commit(), leader->log().last());
+}
+
 }  // namespace
 }  // namespace holdfast::raft::test

@@ -245,7 +245,7 @@ RaftCore::Recovered RecoveredOf(const RecoveredLog& log) {
 
 TEST(GoOnAlone, KeepsEverythingRaisesTheTermAndRemovesTheOthers) {
   const RaftCore::Recovered found = RecoveredOf(LogOf(MarkAt(5, 1), 20, 2, 4, 12));
-  const auto batch = GoOnAlone(found, kSelf, {"http://new"}, "birth");
+  const auto batch = GoOnAlone(found, kSelf, {"http://new"}, {"birth"});
   ASSERT_TRUE(batch.ok()) << batch.status();
   EXPECT_FALSE(batch->reset.has_value());
   EXPECT_EQ(batch->hard_state, (storage::HardState{Term(5), NodeId(0), Index(22)}));
@@ -276,7 +276,7 @@ TEST(GoOnAlone, StartsFromTheNewestConfigEntryAlsoAJointOne) {
   joint.removed = {NodeId(7)};
   log.config_entries = {std::make_shared<const storage::Entry>(
       storage::Entry{Term(2), Index(18), storage::EntryType::kConfig, joint.Encode()})};
-  const auto batch = GoOnAlone(RecoveredOf(log), kSelf, {"http://new"}, "");
+  const auto batch = GoOnAlone(RecoveredOf(log), kSelf, {"http://new"}, {});
   ASSERT_TRUE(batch.ok());
   const auto alone = Membership::Decode(batch->entries[0]->payload);
   EXPECT_FALSE(alone->joint());
@@ -288,25 +288,24 @@ TEST(GoOnAlone, ALearnerMayBeTheSurvivor) {
   Membership with_learner = Three();
   with_learner.learners = {NodeId(9)};
   log.mark.membership = with_learner.Encode();
-  const auto batch = GoOnAlone(RecoveredOf(log), NodeId(9), {"http://new"}, "");
+  const auto batch = GoOnAlone(RecoveredOf(log), NodeId(9), {"http://new"}, {});
   ASSERT_TRUE(batch.ok());
   const auto alone = Membership::Decode(batch->entries[0]->payload);
   EXPECT_EQ(alone->voters, std::set<NodeId>{NodeId(9)});
   EXPECT_TRUE(alone->learners.empty());
 }
 
-TEST(GoOnAlone, RefusesWhoLeftAndWhoIsAlone) {
+TEST(GoOnAlone, RefusesWhoLeftButNotWhoIsAlone) {
   RecoveredLog log = LogOf(MarkAt(5, 1), 20, 2, 4, 12);
   EXPECT_TRUE(absl::IsFailedPrecondition(
-      GoOnAlone(RecoveredOf(log), NodeId(8), {"http://x"}, "").status()));
+      GoOnAlone(RecoveredOf(log), NodeId(8), {"http://x"}, {}).status()));
   Membership alone;
   alone.voters = {kSelf};
   alone.removed = {NodeId(2)};
   log.mark.membership = alone.Encode();
-  EXPECT_TRUE(
-      absl::IsFailedPrecondition(GoOnAlone(RecoveredOf(log), kSelf, {"http://x"}, "").status()));
+  EXPECT_TRUE(GoOnAlone(RecoveredOf(log), kSelf, {"http://x"}, {}).ok());
   EXPECT_TRUE(absl::IsFailedPrecondition(
-      GoOnAlone(RecoveredOf(log), NodeId(2), {"http://x"}, "").status()));
+      GoOnAlone(RecoveredOf(log), NodeId(2), {"http://x"}, {}).status()));
 }
 
 TEST(GoOnAlone, OldRemovedIdsMakeRoom) {
@@ -314,7 +313,7 @@ TEST(GoOnAlone, OldRemovedIdsMakeRoom) {
   Membership full = Three();
   for (size_t i = 0; i < Membership::kMaxRemoved; ++i) full.removed.push_back(NodeId(1000 + i));
   log.mark.membership = full.Encode();
-  const auto batch = GoOnAlone(RecoveredOf(log), kSelf, {"http://x"}, "");
+  const auto batch = GoOnAlone(RecoveredOf(log), kSelf, {"http://x"}, {});
   ASSERT_TRUE(batch.ok());
   const auto alone = Membership::Decode(batch->entries[0]->payload);
   EXPECT_EQ(alone->removed.size(), Membership::kMaxRemoved);

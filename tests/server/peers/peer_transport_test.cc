@@ -422,8 +422,12 @@ TEST(PeerDisks, ADamagedFileBeginsAnew) {
 
 TEST(PeerTransport, OnlyWhereBothKnowAnIncarnationMustItBeTheSame) {
   for (const uint64_t theirs : {uint64_t{0}, uint64_t{7}, uint64_t{8}}) {
-    TestMember one(1, [theirs](Options* o) { o->incarnation = [theirs] { return theirs; }; });
-    TestMember two(2, [](Options* o) { o->incarnation = [] { return uint64_t{7}; }; });
+    TestMember one(1, [theirs](Options* o) {
+      o->store = [theirs, id = o->cluster_id] { return base::StoreId{id, theirs}; };
+    });
+    TestMember two(2, [](Options* o) {
+      o->store = [id = o->cluster_id] { return base::StoreId{id, 7}; };
+    });
     if (theirs != 8) {
       Introduce({&one, &two});
       ExpectConnected(one, two);

@@ -14,4 +14,4 @@ holdfast_test(server_member_process_test process PROGRAM server_start_tests
   LIBS holdfast_local_cluster absl::strings absl::time)
 add_dependencies(server_start_tests holdfastd holdfastctl)
 holdfast_test(server_repair_test server PROGRAM server_start_tests
-  DETERMINISTIC repair_step_test.cc LIBS holdfast_server)
+  DETERMINISTIC own_store_test.cc repair_step_test.cc LIBS holdfast_server)

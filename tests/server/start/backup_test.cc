@@ -104,8 +104,7 @@ Dump DumpOf(const MvccStore& store) {
 
 std::string Export(const std::shared_ptr<MvccStore>& store, size_t piece = size_t{32} << 10) {
   const auto out = SnapshotExport::Create(
-      store, store->NewView(),
-      {.cluster_id = 7, .incarnation = 9, .version = "test", .wall_time_unix_ms = 1});
+      store, store->NewView(), {.store = {7, 9}, .version = "test", .wall_time_unix_ms = 1});
   std::string all;
   while (!out->done()) {
     const auto next = out->Next(piece);
@@ -170,8 +169,7 @@ TEST(SnapshotExport, IsOfItsViewWhileWritesGoOn) {
   const auto store = SampleStore(dir / "db");
   const std::string before = Export(store);
   const auto out = SnapshotExport::Create(
-      store, store->NewView(),
-      {.cluster_id = 7, .incarnation = 9, .version = "test", .wall_time_unix_ms = 1});
+      store, store->NewView(), {.store = {7, 9}, .version = "test", .wall_time_unix_ms = 1});
   std::string all = *out->Next(100'000);
   const auto writer = store->NewWriter();
   for (int i = 0; i < 1000; ++i) Put(*writer, fmt::format("/k/{}", i), "later");

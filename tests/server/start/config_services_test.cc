@@ -20,6 +20,7 @@
 #include "server/auth/auth.h"
 #include "server/maintenance/maintenance_service.h"
 #include "server/members/cluster_service.h"
+#include "server/members/own_store.h"
 #include "server/members/publisher.h"
 #include "server/request/admission.h"
 #include "server/start/fatal.h"
@@ -301,7 +302,8 @@ MemberAttributes Attributes() { return {.name = "a", .client_urls = {"http://a:2
 TEST_F(ServicesTest, PublisherRetriesUntilItsRecordIsApplied) {
   pipeline_.refusals_ = 1;
   machine_.set_incarnation(7);
-  Publisher publisher(kIds, &node_, &machine_, &pipeline_, Attributes(), 9);
+  Publisher publisher(kIds, &node_, &machine_, &pipeline_, Attributes(),
+                      BirthCommands({.incarnation = 9}, 0, {}));
   const auto proposed = pipeline_.WaitForProposals(2);
   EXPECT_EQ(proposed[1].member_attributes().id(), kSelf.value);
   publisher.Stop();
@@ -312,7 +314,8 @@ TEST_F(ServicesTest, PublisherRetriesUntilItsRecordIsApplied) {
 TEST_F(ServicesTest, PublisherSaysNothingTwice) {
   machine_.set_incarnation(7);
   machine_.set_member(kSelf.value, Attributes());
-  Publisher publisher(kIds, &node_, &machine_, &pipeline_, Attributes(), 9);
+  Publisher publisher(kIds, &node_, &machine_, &pipeline_, Attributes(),
+                      BirthCommands({.incarnation = 9}, 0, {}));
   publisher.Stop();
   EXPECT_EQ(pipeline_.proposals(), 0u);
 }
@@ -320,7 +323,8 @@ TEST_F(ServicesTest, PublisherSaysNothingTwice) {
 TEST_F(ServicesTest, PublisherReplacesAnOldRecord) {
   machine_.set_incarnation(7);
   machine_.set_member(kSelf.value, {.name = "a", .client_urls = {"http://old:2379"}});
-  Publisher publisher(kIds, &node_, &machine_, &pipeline_, Attributes(), 9);
+  Publisher publisher(kIds, &node_, &machine_, &pipeline_, Attributes(),
+                      BirthCommands({.incarnation = 9}, 0, {}));
   const auto proposed = pipeline_.WaitForProposals(1);
   EXPECT_THAT(proposed[0].member_attributes().client_urls(), ElementsAre("http://a:2379"));
 }
@@ -330,27 +334,31 @@ TEST_F(ServicesTest, PublisherAddsTheDiskToARecordOfAnEarlierRelease) {
   machine_.set_member(kSelf.value, Attributes());
   MemberAttributes attributes = Attributes();
   attributes.disk_id = 0xd1;
-  Publisher publisher(kIds, &node_, &machine_, &pipeline_, attributes, 9);
+  Publisher publisher(kIds, &node_, &machine_, &pipeline_, attributes,
+                      BirthCommands({.incarnation = 9}, 0, {}));
   EXPECT_EQ(pipeline_.WaitForProposals(1)[0].member_attributes().disk_id(), 0xd1u);
 }
 
 TEST_F(ServicesTest, OnlyTheLeaderGivesTheIncarnation) {
   {
-    Publisher follower(kIds, &node_, &machine_, &pipeline_, Attributes(), 9);
+    Publisher follower(kIds, &node_, &machine_, &pipeline_, Attributes(),
+                       BirthCommands({.incarnation = 9}, 0, {}));
     pipeline_.WaitForProposals(1);
   }
   EXPECT_EQ(machine_.incarnation(), 0u);
   raft::NodeStatus leading = LedStatus();
   leading.role = raft::Role::kLeader;
   node_.set_status(leading);
-  Publisher leader(kIds, &node_, &machine_, &pipeline_, Attributes(), 9);
+  Publisher leader(kIds, &node_, &machine_, &pipeline_, Attributes(),
+                   BirthCommands({.incarnation = 9}, 0, {}));
   const auto proposed = pipeline_.WaitForProposals(2);
   EXPECT_EQ(proposed[1].cluster_birth().incarnation(), 9u);
 }
 
 TEST_F(ServicesTest, PublisherStopsWhileThereIsNoLeader) {
   node_.set_status(LeaderlessStatus());
-  Publisher publisher(kIds, &node_, &machine_, &pipeline_, Attributes(), 9);
+  Publisher publisher(kIds, &node_, &machine_, &pipeline_, Attributes(),
+                      BirthCommands({.incarnation = 9}, 0, {}));
   publisher.Stop();
   EXPECT_EQ(pipeline_.proposals(), 0u);
 }

@@ -14,12 +14,9 @@
 #include <string>
 
 #include "base/strings.h"
-#include "holdfast/command.pb.h"
 #include "server/apply/state_machine.h"
 #include "server/config/data_dir.h"
 #include "server/start/fatal.h"
-#include "server/start/force_new_cluster.h"
-#include "storage/log/memory_log.h"
 #include "tests/server/peers/test_port.h"
 
 namespace holdfast::server {
@@ -318,38 +315,6 @@ TEST_F(RepairFiles, AMemberAloneIsLeftAsItIs) {
   EXPECT_THAT(std::string(base::Message(repaired)), testing::HasSubstr("nothing was changed"));
   EXPECT_TRUE(fs::exists(dir_ + "/damage"));
   EXPECT_FALSE(fs::exists(dir_ + "/repair.json"));
-}
-
-// --- the incarnation ---
-
-storage::EntryRef Birth(uint64_t index, uint64_t incarnation, uint64_t replaces) {
-  command::v1::Command command;
-  command.mutable_cluster_birth()->set_incarnation(incarnation);
-  command.mutable_cluster_birth()->set_replaces(replaces);
-  return std::make_shared<const storage::Entry>(storage::Entry{
-      Term(1), Index(index), storage::EntryType::kNormal, command.SerializeAsString()});
-}
-
-// Replaced by exactly one birth; and known from the log before it is applied.
-TEST_F(RepairFiles, TheIncarnationIsReplacedOnceAndIsKnownFromTheLog) {
-  storage::MemoryLog log;
-  storage::LogBatch batch;
-  batch.entries = {Birth(1, 11, 0), Birth(2, 22, 0), Birth(3, 33, 11), Birth(4, 44, 11)};
-  ASSERT_TRUE(log.Append({batch}).ok());
-  log.Reopen();
-  const uint64_t known_after[] = {0, 11, 11, 33, 33};
-  for (size_t applied = 0; applied <= batch.entries.size(); ++applied) {
-    KvStateMachine::Options options;
-    options.dir = dir_ + "/db" + std::to_string(applied);
-    options.cluster_id = 7;
-    const auto machine = KvStateMachine::Open(options);
-    ASSERT_TRUE(machine.ok()) << machine.status();
-    ASSERT_TRUE((*machine)->Apply(absl::MakeConstSpan(batch.entries).subspan(0, applied)).ok());
-    EXPECT_EQ((*machine)->incarnation(), known_after[applied]);
-    const auto at_end = IncarnationAtEnd(log, **machine);
-    ASSERT_TRUE(at_end.ok()) << at_end.status();
-    EXPECT_EQ(*at_end, 33u);
-  }
 }
 
 TEST(FatalText, TellsDamageFromAFailedWrite) {

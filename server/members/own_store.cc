@@ -1,0 +1,137 @@
+#include "server/members/own_store.h"
+
+#include <algorithm>
+#include <filesystem>
+#include <fstream>
+#include <map>
+#include <optional>
+
+#include "absl/time/clock.h"
+#include "absl/time/time.h"
+#include "base/rng.h"
+
+namespace holdfast::server {
+namespace {
+
+constexpr size_t kScanLogBytes = size_t{1} << 20;
+constexpr absl::Duration kGivenUpFor = absl::Hours(30 * 24);
+constexpr size_t kGivenUpUrlsMax = 64;
+// Releases up to 0.13.0 list the members that they gave up in this file, on the survivor alone.
+constexpr char kGivenUpFile[] = "given-up";
+
+bool LogReachesArrival(NodeId self, const storage::RecoveredLog& log, Index limit) {
+  const auto names_self = [self](const std::string& encoded) {
+    const absl::StatusOr<raft::Membership> membership = raft::Membership::Decode(encoded);
+    return membership.ok() && membership->Contains(self);
+  };
+  if (log.mark.index != Index() && names_self(log.mark.membership)) return true;
+  return std::ranges::any_of(log.config_entries, [&](const storage::EntryRef& entry) {
+    return entry->index <= limit && names_self(entry->payload);
+  });
+}
+
+// A force appends a membership and then two commands, so only those places have to be read.
+Index NextPlaceOfForce(const storage::RecoveredLog& log, Index from) {
+  for (const storage::EntryRef& entry : log.config_entries) {
+    if (entry->index + 2 >= from) return std::max(from, entry->index + 1);
+  }
+  return log.last + 1;
+}
+
+}  // namespace
+
+absl::StatusOr<base::StoreId> StoreAt(Index limit, const storage::LogStore& log,
+                                      const KvStateMachine& machine) {
+  base::StoreId store = machine.store_id();
+  std::map<uint64_t, uint64_t> times;
+  for (Index next = machine.applied() + 1;;) {
+    if (store.known()) next = NextPlaceOfForce(log.recovered(), next);
+    if (next > limit) return store;
+    const auto entries = log.Read(next, store.known() ? next : limit, kScanLogBytes);
+    // The log does not fit the data, which the start of the Raft node repairs or reports.
+    if (absl::IsOutOfRange(entries.status())) return store;
+    if (!entries.ok()) return entries.status();
+    for (const storage::EntryRef& entry : *entries) {
+      next = entry->index + 1;
+      command::v1::Command command;
+      if (entry->type != storage::EntryType::kNormal || !command.ParseFromString(entry->payload)) {
+        continue;
+      }
+      times[command.member_attributes().id()] = command.member_attributes().disk_id();
+      // The same condition as in ApplyClusterBirth.
+      const command::v1::ClusterBirth& birth = command.cluster_birth();
+      if (birth.incarnation() == 0 || birth.replaces() != store.incarnation) continue;
+      const std::optional<MemberAttributes> applied = machine.member(birth.incarnation());
+      store.incarnation = birth.incarnation();
+      store.since_ms = applied.has_value() ? applied->disk_id : times[store.incarnation];
+    }
+  }
+}
+
+absl::StatusOr<OwnStore> OwnStore::Find(NodeId self, const raft::Membership& bootstrap,
+                                        const base::StoreId& joined, const storage::LogStore& log,
+                                        const KvStateMachine* machine) {
+  const storage::RecoveredLog& recovered = log.recovered();
+  const Index committed = std::min(recovered.hard_state.commit, recovered.last);
+  OwnStore own(self, machine);
+  own.arrived_ = bootstrap.IsVoter(self) || LogReachesArrival(self, recovered, committed);
+  const absl::StatusOr<base::StoreId> store =
+      own.arrived_ ? StoreAt(committed, log, *machine) : absl::StatusOr<base::StoreId>(joined);
+  if (!store.ok()) return store.status();
+  own.at_start_ = *store;
+  return own;
+}
+
+base::StoreId OwnStore::Get() const {
+  if (at_start_.known()) return at_start_;
+  // A member publishes its attributes after it has joined, so they prove that it has caught up.
+  const bool caught_up = arrived_ || machine_->member(self_.value).has_value();
+  const base::StoreId applied = machine_->store_id();
+  return caught_up ? applied : base::StoreId{.cluster_id = applied.cluster_id};
+}
+
+base::StoreId NewStoreId(const base::StoreId& predecessor, uint64_t cluster_id) {
+  const int64_t now_ms = std::max<int64_t>(absl::ToUnixMillis(absl::Now()), 0);
+  return base::SuccessorOf(predecessor, cluster_id, static_cast<uint64_t>(now_ms),
+                           base::RandomSeed());
+}
+
+std::vector<command::v1::Command> BirthCommands(const base::StoreId& store, uint64_t current,
+                                                const std::vector<std::string>& given_up) {
+  std::vector<command::v1::Command> commands;
+  if (store.since_ms != 0) {
+    command::v1::MemberAttributes& record = *commands.emplace_back().mutable_member_attributes();
+    record.set_id(store.incarnation);
+    record.set_disk_id(store.since_ms);
+    for (const std::string& url : given_up) {
+      const auto& urls = record.client_urls();
+      if (std::cmp_less(urls.size(), kGivenUpUrlsMax) && std::ranges::count(urls, url) == 0) {
+        record.add_client_urls(url);
+      }
+    }
+  }
+  command::v1::ClusterBirth& birth = *commands.emplace_back().mutable_cluster_birth();
+  birth.set_incarnation(store.incarnation);
+  birth.set_replaces(current);
+  return commands;
+}
+
+std::vector<std::string> GivenUpUrls(const KvStateMachine& machine, const std::string& data_dir) {
+  const auto is_recent = [](absl::Time time) { return absl::Now() - time < kGivenUpFor; };
+  const base::StoreId store = machine.store_id();
+  std::vector<std::string> urls;
+  if (const std::optional<MemberAttributes> record = machine.member(store.incarnation);
+      record.has_value() && is_recent(absl::FromUnixMillis(static_cast<int64_t>(store.since_ms)))) {
+    urls = record->client_urls;
+  }
+  // Each line is "INCARNATION MEMBER UNIX-TIME URL".
+  std::ifstream file(std::filesystem::path(data_dir) / kGivenUpFile);
+  std::string skipped;
+  std::string url;
+  for (int64_t at = 0; file >> skipped >> skipped >> at >> url;) {
+    if (is_recent(absl::FromUnixSeconds(at))) urls.push_back(url);
+  }
+  return urls;
+}
+
+}  // namespace holdfast::server
