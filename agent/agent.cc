@@ -50,7 +50,7 @@ void GiveMemoryBack(internal::Scheduler* timers) {
 bool Shows(const Copy& copy, const v1::AgentEstate::Ring& old) {
   if (old.changed_at() == 0) return true;
   const Position now = copy.position();
-  return now.revision != 0 && (now.origin != Origin{old.cluster_id(), old.incarnation()} ||
+  return now.revision != 0 && (now.origin != Origin{{old.cluster_id(), old.incarnation()}} ||
                                now.revision >= old.changed_at());
 }
 

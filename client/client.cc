@@ -39,7 +39,7 @@ constexpr int64_t kPageBytesAimed = 1 << 20;
 constexpr int64_t kPageMax = 10'000;
 
 Token TokenOf(const CallAnswer& answer) {
-  return {answer.revision, answer.cluster_id, answer.incarnation};
+  return {answer.revision, answer.store.cluster_id, answer.store.incarnation};
 }
 
 // `verb`: of static storage.
@@ -247,7 +247,7 @@ class Client::Impl {
   void NextPage(CallName what, const RangeQuery& query, uint64_t incarnation,
                 absl::Duration deadline, Done<Read<RangeResult>> done) {
     CallSpec spec;
-    spec.incarnation = incarnation;
+    spec.store.incarnation = incarnation;
     spec.what = std::move(what);
     spec.rungs = {{.linearizable = false}};
     spec.past_revision = query.revision;
@@ -361,8 +361,8 @@ class Client::Impl {
     spec.hedge = options.hedge();
     spec.deadline = options.deadline();
     if (options.level() == ReadOptions::Level::kAtLeast) {
-      spec.cluster_id = options.token().cluster_id;
-      spec.incarnation = options.token().incarnation;
+      spec.store.cluster_id = options.token().cluster_id;
+      spec.store.incarnation = options.token().incarnation;
     }
     return spec;
   }
@@ -377,7 +377,8 @@ class Client::Impl {
     void Keep(etcdserverpb::RangeResponse& response) { result_ = internal::FromResponse(response); }
     void Tell(const absl::StatusOr<CallAnswer>& answer) {
       if (!answer.ok()) return std::move(done_)(answer.status());
-      std::move(done_)(Read<RangeResult>{std::move(result_), answer->fresh, answer->incarnation});
+      std::move(done_)(
+          Read<RangeResult>{std::move(result_), answer->fresh, answer->store.incarnation});
     }
 
    private:
@@ -397,8 +398,8 @@ class Client::Impl {
     }
     void Tell(const absl::StatusOr<CallAnswer>& answer) {
       if (answer.ok()) {
-        return std::move(done_)(
-            Read<std::optional<Entry>>{std::move(entry_), answer->fresh, answer->incarnation});
+        return std::move(done_)(Read<std::optional<Entry>>{std::move(entry_), answer->fresh,
+                                                           answer->store.incarnation});
       }
       std::move(done_)(impl_->OrLocal<std::optional<Entry>>(
           key_.view(), options_, answer.status(),

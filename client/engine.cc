@@ -32,7 +32,8 @@ absl::Status Engine::OpenMirrors(const ClientOptions& options, MirrorHosting hos
                 });
               },
           .hosting = std::move(hosting),
-          .labels = options.labels},
+          .labels = options.labels,
+          .stores = &dispatcher_.stores()},
       scheduler_, MakeGrpcUplinks(scheduler_));
   return mirrors_->Open();
 }

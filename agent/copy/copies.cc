@@ -129,8 +129,7 @@ void Copy::AskStore() {
       LOG_DEBUG("{}", base::Message(answer.status()));
       return catch_up_.OnAnswer(std::nullopt);
     }
-    catch_up_.OnAnswer(Position{
-        {answer->cluster_id, answer->incarnation}, static_cast<int64_t>(answer->revision), *epoch});
+    catch_up_.OnAnswer(Position{{answer->store}, static_cast<int64_t>(answer->revision), *epoch});
   });
 }
 
@@ -143,8 +142,7 @@ void Copy::OnLoaded(const v1::LoadHead& head) {
     kept_.clear();
   }
   loaded_incarnation_ = head.incarnation();
-  hub_.OnLoaded(topic_, {{head.cluster_id(), head.incarnation(), forks_},
-                         static_cast<int64_t>(head.revision())});
+  hub_.OnLoaded(topic_, {{internal::StoreOf(head), forks_}, static_cast<int64_t>(head.revision())});
 }
 
 void Copy::OnEvents(const etcdserverpb::WatchResponse& response) {
@@ -181,13 +179,13 @@ Position Copy::position() const {
 Wanted Copy::Wants(KeySpan keys) const {
   const Position served = position();
   if (served.revision == 0) return {std::move(keys)};
-  return {std::move(keys), served.origin.incarnation, served.origin.forks != forks_};
+  return {std::move(keys), served.origin.store.incarnation, served.origin.forks != forks_};
 }
 
 StoreSeen Copy::store_seen() const {
   const uint64_t loaded = loaded_incarnation_;
-  return {loaded != 0 ? loaded : position().origin.incarnation, mirror_->link() == Link::kLive,
-          mirror_->status().updates};
+  return {loaded != 0 ? loaded : position().origin.store.incarnation,
+          mirror_->link() == Link::kLive, mirror_->status().updates};
 }
 
 StoreSeen Copies::store_seen() const {

@@ -170,8 +170,8 @@ Ring::Events::const_iterator Ring::From(int64_t revision) const {
 }
 
 void Ring::Bequeath(v1::AgentEstate::Ring* out) const {
-  out->set_cluster_id(origin_.cluster_id);
-  out->set_incarnation(origin_.incarnation);
+  out->set_cluster_id(origin_.store.cluster_id);
+  out->set_incarnation(origin_.store.incarnation);
   out->set_first(first_);
   out->set_last(last_);
   out->set_withheld_through(withheld_through_);
@@ -183,7 +183,7 @@ void Ring::Bequeath(v1::AgentEstate::Ring* out) const {
 }
 
 void Ring::Inherit(const v1::AgentEstate::Ring& old) {
-  if (!usable_ || Origin{old.cluster_id(), old.incarnation()} != origin_) return;
+  if (!usable_ || Origin{{old.cluster_id(), old.incarnation()}} != origin_) return;
   const bool own_gap = layer_ != nullptr || trial_ != nullptr || withheld_through_ != 0;
   withheld_through_ = std::max(withheld_through_, old.withheld_through());
   if (own_gap || old.first() > first_ || old.last() < first_ - 1) return;

@@ -25,9 +25,8 @@ inline constexpr size_t kRingBytes = size_t{16} << 20;
 inline int64_t RevisionOf(const mvccpb::Event& event) { return event.kv().mod_revision(); }
 
 inline Position PositionOf(const internal::VersionInfo& info) {
-  return {{info.cluster_id, info.incarnation, info.forks},
-          info.usable ? static_cast<int64_t>(info.revision) : 0,
-          info.epoch};
+  return {
+      {info.store, info.forks}, info.usable ? static_cast<int64_t>(info.revision) : 0, info.epoch};
 }
 
 // For a mirror behind the agent. Its id is 0 if there is nothing to tell.

@@ -290,7 +290,7 @@ void WatchHub::Stream::ServeNext() {
         Queue(watch, delivered).mutable_holdfast_bookmark();
     bookmark->set_nonce(nonce);
     bookmark->set_delivered_revision(delivered);
-    bookmark->set_incarnation(ring.origin().incarnation);
+    bookmark->set_incarnation(ring.origin().store.incarnation);
     bookmark->set_override_id(ring.override_id());
     bookmark->set_rollouts(watch.topic->rollouts_);
     if (watch.behind || fresh.proof() == Proof::kUnknown) continue;
@@ -364,7 +364,7 @@ void WatchHub::Stream::QueueProgress() {
 
 WatchResponse& WatchHub::Stream::Queue(const Watch& watch, int64_t revision) {
   WatchResponse& response = queue_.emplace_back();
-  response.mutable_header()->set_cluster_id(watch.topic->ring_.origin().cluster_id);
+  response.mutable_header()->set_cluster_id(watch.topic->ring_.origin().store.cluster_id);
   response.mutable_header()->set_revision(revision);
   response.set_watch_id(watch.id);
   return response;

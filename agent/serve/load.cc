@@ -40,7 +40,7 @@ class Loading : public OnStrand<Loading> {
 
  private:
   void Judge(const Wanted& wanted) {
-    judged_incarnation_ = wanted.incarnation;
+    judged_store_ = wanted.store;
     if (!call_->listener().by_token) return OnJudged(absl::OkStatus());
     parts_.readers.Judge(TokenOf(call_->context()), {wanted}, Step(&Loading::OnJudged));
   }
@@ -56,11 +56,12 @@ class Loading : public OnStrand<Loading> {
       all = absl::FailedPreconditionError(
           "some of its keys have updates that are blocked by a rejected change");
     }
-    if (all.ok() && call_->listener().by_token && all->info.incarnation != judged_incarnation_) {
-      return Judge({keys_, all->info.incarnation});
+    if (all.ok() && call_->listener().by_token &&
+        all->info.store.incarnation != judged_incarnation_) {
+      return Judge({keys_, all->info.store.incarnation});
     }
     // Only the store can tell which of the two copies is the outdated one.
-    const bool other_store = all.ok() && request_.incarnation() != all->info.incarnation;
+    const bool other_store = all.ok() && request_.incarnation() != all->info.store.incarnation;
     const bool ahead = all.ok() && !other_store && request_.revision() > all->info.revision;
     const bool in_doubt =
         request_.revision() != 0 && (other_store || ahead) && verdict != CatchUp::Verdict::kCurrent;
@@ -75,12 +76,13 @@ class Loading : public OnStrand<Loading> {
   }
 
   void Begin(const internal::MirrorImpl::Export& all, bool forked) {
-    marks_ = MarksOf(all.fresh, all.info.incarnation);
+    marks_ = MarksOf(parts_, all.fresh, all.info.store.incarnation);
     v1::LoadResponse first;
     v1::LoadHead& head = *first.mutable_head();
     head.set_revision(all.info.revision);
-    head.set_incarnation(all.info.incarnation);
-    head.set_cluster_id(all.info.cluster_id);
+    head.set_incarnation(all.info.store.incarnation);
+    head.set_cluster_id(all.info.store.cluster_id);
+    head.set_since_ms(parts_.members.stores().Complete(all.info.store).since_ms);
     head.set_epoch(all.info.epoch);
     head.set_forked(forked && request_.has_epoch());
     if (auto over = OverrideIn(all.info); over.id() != 0)

@@ -6,22 +6,28 @@
 
 #include <fmt/format.h>
 
+#include "agent/serve/parts.h"
 #include "agent/store/envelope.h"
+#include "base/store_id.h"
 #include "holdfast/freshness.h"
 #include "wire/etcd/call_terms.h"
 
 namespace holdfast::agent {
 
-inline Metadata MarksOf(const Freshness& fresh, uint64_t incarnation) {
+inline void AddStoreMarks(const base::StoreId& store, Metadata* marks) {
+  if (!store.known()) return;
+  marks->emplace_back(server::kIncarnationKey, fmt::format("{:x}", store.incarnation));
+  if (store.since_ms != 0) marks->emplace_back(base::kStoreKey, store.ToText());
+}
+
+inline Metadata MarksOf(const Parts& parts, const Freshness& fresh, uint64_t incarnation) {
   Metadata marks;
   if (const absl::Duration age = fresh.MaxAge(); age != absl::InfiniteDuration()) {
     marks.emplace_back(server::kAgeKey, std::to_string(server::RoundUpToMs(age)));
   }
   marks.emplace_back(server::kProofKey, ToString(fresh.proof()));
   marks.emplace_back(server::kSourceKey, ToString(fresh.source()));
-  if (incarnation != 0) {
-    marks.emplace_back(server::kIncarnationKey, fmt::format("{:x}", incarnation));
-  }
+  AddStoreMarks(parts.members.stores().Complete({.incarnation = incarnation}), &marks);
   return marks;
 }
 

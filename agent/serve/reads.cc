@@ -236,7 +236,7 @@ void Reading::AnswerFromCopy(bool confirmed) {
   if (confirmed && !copy_->Shields()) return AskMember(/*or_copy=*/true);
   if (absl::IsDataLoss(now.status())) return call_->Refuse(NothingKnown());
   call_->Refuse({now.status().code(), fmt::format("holdfast: {}", base::Message(now.status()))},
-                MarksOf(BestAvailable(now.status()).value_or(Freshness()), 0));
+                MarksOf(parts_, BestAvailable(now.status()).value_or(Freshness()), 0));
 }
 
 absl::Status Reading::NothingKnown() const {
@@ -261,7 +261,7 @@ absl::Status Reading::CheckTerms(const Freshness& fresh) const {
 absl::Status Reading::Evaluate(LocalRead& read, const Read<MirrorSnapshot>& version,
                                int64_t newest) {
   etcdserverpb::ResponseHeader header;
-  header.set_cluster_id(copy_->position().origin.cluster_id);
+  header.set_cluster_id(copy_->position().origin.store.cluster_id);
   header.set_revision(newest);
   if (const auto* const txn = std::get_if<TxnRequest>(&request_)) {
     etcdserverpb::TxnResponse response;
@@ -328,7 +328,7 @@ void Reading::Answer(Read<MirrorSnapshot> version, const Freshness& now, bool co
         "data that is proven to be at most {} old, or with \"leased\": \"keep\"",
         base::Printable(read.leased_key()), absl::FormatDuration(kFreshWithin)));
   }
-  marks_ = MarksOf(told, version.incarnation);
+  marks_ = MarksOf(parts_, told, version.incarnation);
   if (!status.ok()) return call_->Refuse(status, marks_);
   CountAndLabel(parts_, confirmed, version.fresh, &marks_);
   in_parts_ ? SendPart() : call_->Answer(answer_, marks_);
@@ -394,8 +394,9 @@ std::optional<Reply> GetAtOnce(const Parts& parts, const grpc::ByteBuffer& bytes
   LocalRead read(now->value, static_cast<int64_t>(now->fresh.revision()));
   RangeResponse response;
   if (!read.Answer(request, &response).ok() || !read.leased_key().empty()) return std::nullopt;
-  Reply reply = {
-      .status = {}, .body = Encode(response), .trailers = MarksOf(now->fresh, now->incarnation)};
+  Reply reply = {.status = {},
+                 .body = Encode(response),
+                 .trailers = MarksOf(parts, now->fresh, now->incarnation)};
   CountAndLabel(parts, /*confirmed=*/false, now->fresh, &reply.trailers);
   return reply;
 }

@@ -9,6 +9,7 @@
 
 #include "absl/strings/match.h"
 #include "agent/messages.h"
+#include "agent/serve/marks.h"
 #include "agent/serve/pass_on.h"
 #include "agent/serve/reads.h"
 #include "base/strings.h"
@@ -82,10 +83,7 @@ void WriteInSession(const Parts& parts, const Call& call, internal::Method metho
        then = std::move(then)](const internal::Call::Verdict& answer) mutable {
         if (!answer.ok()) return std::move(then)({.status = AsServerWould(answer.status())});
         Reply reply = {.status = {}, .body = Encode(*response)};
-        if (answer->incarnation != 0) {
-          reply.trailers.emplace_back(server::kIncarnationKey,
-                                      fmt::format("{:x}", answer->incarnation));
-        }
+        AddStoreMarks(answer->store, &reply.trailers);
         std::move(then)(std::move(reply));
       });
 }
@@ -121,9 +119,11 @@ void Write(const Parts& parts, const std::shared_ptr<Call>& call, const grpc::By
   OnReply then = [call, changed = std::move(changed)](const Reply& reply) {
     AnswerWhenShown(call, changed, reply);
   };
-  // A caller with a stamp has a session of its own.
-  if (call->listener().identity == Identity::kAgent &&
-      !call->context().Metadata(server::kSessionKey)) {
+  // A caller with a stamp has a session of its own. A member has to hear of the stores that a
+  // caller has seen, and the agent's session would name only the agent's.
+  const server::CallContext& context = call->context();
+  if (call->listener().identity == Identity::kAgent && !context.Metadata(server::kSessionKey) &&
+      !parts.members.stores().MayBeBehind(context.Metadata(base::kStoreKey).value_or(""))) {
     return WriteInSession<Response>(parts, *call, method, request.SerializeAsString(),
                                     std::move(then));
   }

@@ -29,8 +29,10 @@ SilenceWatch::Kind KindOf(const Envelope& envelope) {
 // Turns the cancellation of a call that was given up into a lost connection, and says if it did.
 bool EndedInSilence(bool given_up, grpc::Status& status) {
   if (!given_up || status.error_code() != grpc::StatusCode::CANCELLED) return false;
-  status = {grpc::StatusCode::UNAVAILABLE,
-            "holdfast: the member stopped responding, and may have executed the request"};
+  status = {
+      grpc::StatusCode::UNAVAILABLE,
+      "holdfast: the member stopped responding or may have been replaced, and may have executed "
+      "the request"};
   return true;
 }
 
@@ -63,9 +65,13 @@ std::shared_ptr<MemberCall> MemberCall::Start(Members* members, Envelope envelop
 }
 
 void MemberCall::Find() {
-  members_.Find(envelope_.identity, [self = shared_from_this()](absl::StatusOr<Members::Way> way) {
-    way.ok() ? self->Send(*std::move(way)) : self->End(NoWay(way.status()));
-  });
+  members_.Find(
+      envelope_.identity,
+      [self = shared_from_this()](absl::StatusOr<Members::Way> way) {
+        if (way.ok()) return self->Send(*std::move(way));
+        self->End(self->replaced_.any() ? std::move(self->refusal_) : NoWay(way.status()));
+      },
+      replaced_);
 }
 
 void MemberCall::Send(Members::Way way) {
@@ -99,7 +105,13 @@ void MemberCall::OnEnd(Try& attempt) {
   if (silent && KindOf(envelope_) == SilenceWatch::Kind::kRead && resends_++ < kResendsMax) {
     return Find();
   }
-  reply.body.Swap(&attempt.answer);
+  if (internal::Classify(reply.status, {}) == internal::Outcome::kReplaced) {
+    replaced_[attempt.way.endpoint] = true;
+    refusal_ = std::move(reply);
+    refusal_.sent = false;
+    return Find();
+  }
+  if (reply.status.ok()) reply.body.Swap(&attempt.answer);
   if (reply.status.ok() && !reply.body.Valid()) {
     reply.status = {grpc::StatusCode::INTERNAL,
                     "holdfast: the member returned OK without a response message"};
@@ -145,6 +157,7 @@ std::shared_ptr<MemberStream> MemberStream::Start(Members* members, Envelope env
 
 void MemberStream::Open(Members::Way way, absl::AnyInvocable<void() &&> opened) {
   way_ = std::move(way);
+  stores_version_ = members_.stores().version();
   members_.Address(envelope_, way_, &context_);
   watched_ =
       members_.silence().Add(way_.endpoint, SilenceWatch::Kind::kWait, [weak = weak_from_this()] {
@@ -182,6 +195,10 @@ void MemberStream::Read(absl::AnyInvocable<void(grpc::ByteBuffer) &&> then) {
 void MemberStream::Write(const grpc::ByteBuffer& message, absl::AnyInvocable<void() &&> then) {
   const std::lock_guard lock(mutex_);
   if (finishing_) return;
+  if (members_.stores().version() != stores_version_) {
+    given_up_ = true;
+    return context_.TryCancel();
+  }
   // A write that fails says no more than the read that follows.
   stream_->Write(message, Tag([self = shared_from_this(), then = std::move(then)](bool ok) mutable {
                    if (ok) std::move(then)();

@@ -1,5 +1,5 @@
 // One call to a member, in bytes: sent once, on a connection that stands (Agent R5). Only a read
-// is sent again, if its member turns out to be silent.
+// is sent again, if its member turns out to be silent, and any call that a replaced store refused.
 // Threads: all. Callbacks run inside Start or on the library's thread, and must not block.
 #pragma once
 
@@ -43,6 +43,8 @@ class MemberCall : public std::enable_shared_from_this<MemberCall> {
   OnReply done_;
   bool logged_in_again_ = false;
   int resends_ = 0;
+  internal::EndpointFlags replaced_;  // The endpoints that have refused it for that reason.
+  Reply refusal_;                     // The last of those refusals.
 
   std::mutex mutex_;
   bool cancelled_ = false;
@@ -87,6 +89,7 @@ class MemberStream : public std::enable_shared_from_this<MemberStream> {
   grpc::ByteBuffer incoming_;
   grpc::Status status_;
   SilenceWatch::Entry watched_;
+  uint64_t stores_version_ = 0;         // when it was opened
   std::atomic<bool> given_up_ = false;  // for its member's silence
 
   std::mutex mutex_;

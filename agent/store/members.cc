@@ -71,8 +71,8 @@ struct Members::Search {
   absl::Duration give_up = {};  // on the endpoint that is being tried
 };
 
-void Members::Find(Identity identity, Found found) {
-  auto search = std::make_unique<Search>(Search{identity, std::move(found)});
+void Members::Find(Identity identity, Found found, internal::EndpointFlags refused) {
+  auto search = std::make_unique<Search>(Search{identity, std::move(found), refused});
   internal::Logins* const logins = dispatcher_.logins();
   if (identity == Identity::kCaller || logins == nullptr || logins->pass().number != 0) {
     if (!dispatcher_.monitor().choosing()) return TryNext(std::move(search));
@@ -139,7 +139,16 @@ void Members::Address(const Envelope& envelope, const Way& way,
       left < internal::kLongestWait) {
     context->set_deadline(internal::GrpcDeadlineIn(left));
   }
-  for (const auto& [key, value] : envelope.metadata) context->AddMetadata(key, value);
+  // The member has to be as new as what either the caller or the agent has seen.
+  std::string seen = dispatcher_.stores().Header();
+  for (const auto& [key, value] : envelope.metadata) {
+    if (key == base::kStoreKey) {
+      seen += "," + value;
+    } else {
+      context->AddMetadata(key, value);
+    }
+  }
+  if (!seen.empty()) context->AddMetadata(base::kStoreKey, seen);
   if (envelope.identity == Identity::kAgent) return internal::AddToken(way.pass.token, *context);
   if (!envelope.token.empty()) {
     const bool legal = MayPassOn("token", envelope.token);
@@ -163,6 +172,14 @@ Reply Members::Conclude(const Envelope& envelope, const Way& way,
   if (tells) {
     const bool answered = outcome == Outcome::kOk || outcome == Outcome::kRefused;
     dispatcher_.router().Report(way.endpoint, outcome, /*needs_quorum=*/writes || !answered);
+  }
+  // The newer store was seen after the call began, or the member's release checks no requests.
+  if (const absl::Status replaced = dispatcher_.stores().Admit(internal::StoreTold(context));
+      !replaced.ok() && status.ok()) {
+    dispatcher_.router().Report(way.endpoint, Outcome::kReplaced, /*needs_quorum=*/false);
+    return {.status = {grpc::StatusCode::UNAVAILABLE,
+                       fmt::format("holdfast: {}, and may have executed the request",
+                                   base::Message(replaced))}};
   }
   Reply reply = {.status = status};
   if (envelope.identity == Identity::kCaller && envelope.token.empty() &&

@@ -49,7 +49,8 @@ class Members {
   };
   // An error says why there is none; nothing has been sent.
   using Found = absl::AnyInvocable<void(absl::StatusOr<Way>) &&>;
-  void Find(Identity identity, Found found);
+  // Endpoints in `refused` are left out.
+  void Find(Identity identity, Found found, internal::EndpointFlags refused = {});
 
   // Gives a call its deadline, metadata and token.
   void Address(const Envelope& envelope, const Way& way, grpc::ClientContext* context) const;
@@ -60,6 +61,7 @@ class Members {
   void LogInAgain(const Way& way, absl::AnyInvocable<void(bool) &&> done);
 
   grpc::CompletionQueue* queue() { return dispatcher_.loop().queue(); }
+  const internal::SeenStores& stores() const { return dispatcher_.stores(); }
   SilenceWatch& silence() { return silence_; }
   uint64_t passed_on() const { return passed_on_; }
 

@@ -11,8 +11,9 @@ SilenceWatch::Entry SilenceWatch::Add(size_t endpoint, Kind kind, std::function<
   if (members_.size() == 1) return nullptr;  // There is no other member to turn to.
   const std::lock_guard lock(mutex_);
   Calls& calls = kind == Kind::kWait ? members_[endpoint].waits : members_[endpoint].prompt;
-  const auto added = calls.emplace_hint(calls.end(), ++last_id_,
-                                        Watched{kind, base::SteadyNow(), std::move(give_up)});
+  const auto added = calls.emplace_hint(
+      calls.end(), ++last_id_,
+      Watched{kind, base::SteadyNow(), dispatcher_.stores().version(), std::move(give_up)});
   if (!std::exchange(looking_, true)) {
     dispatcher_.loop().After(internal::EndpointAdvice::kReportEvery, [this] { Look(); });
   }
@@ -40,6 +41,10 @@ void SilenceWatch::LookAt(size_t endpoint, std::vector<std::function<void()>>* g
   Member& member = members_[endpoint];
   if (!member.prompt.empty()) {
     monitor.OnWaiting(endpoint, base::SteadyNow() - member.prompt.begin()->second.since);
+  }
+  for (auto& [id, call] : member.waits) {
+    if (call.stores_version == dispatcher_.stores().version()) break;  // The later ones are newer.
+    if (call.give_up != nullptr) given_up->push_back(std::exchange(call.give_up, nullptr));
   }
   if (!monitor.Avoid(endpoint)) return;
   const bool grace_is_over = monitor.SilentFor(endpoint) >= kGrace;

@@ -1,5 +1,6 @@
 // Watches the calls and streams that the agent has forwarded. It has a member probed that leaves a
-// call unanswered, and gives up whatever waits for a member that is silent (Agent R5).
+// call unanswered, and gives up whatever waits for a member that is silent (Agent R5). When the
+// agent sees a newer store, it also gives up the streams and waits that began before.
 //
 // Why nothing grows: each entry is a forwarded call, and Members limits those.
 // Threads: all. Callbacks run on the loop's thread and under no lock.
@@ -41,6 +42,7 @@ class SilenceWatch {
   struct Watched {
     Kind kind = Kind::kRead;
     absl::Duration since;
+    uint64_t stores_version = 0;
     std::function<void()> give_up;  // null: it has run
   };
   // By their ids, so the oldest comes first.

@@ -60,8 +60,8 @@ int WriteGenerations(const std::string& dir, const std::function<void(const std:
     ++number;
     const std::vector<Entry> records = GenerationRecords(number);
     internal::GenerationInfo info;
-    info.cluster_id = 1;
-    info.incarnation = 1;
+    info.store.cluster_id = 1;
+    info.store.incarnation = 1;
     info.revision = number;
     const absl::Status written = (*disk)->WriteRecords(
         [&](internal::RecordVisitor visit) {

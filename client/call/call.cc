@@ -284,6 +284,7 @@ Call::Try& Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
   if (rung().bounded()) request.max_age = std::max(rung().max_age, absl::ZeroDuration());
   if (spec_.stamp) request.stamp = spec_.stamp();
   request.why = spec_.why;
+  request.stores = &dispatcher_->stores();
   const absl::Duration left = TimeLeft(now.steady);
   const absl::Duration patience = TryTimeout(left);
   // A member hashes a password for as long as its login lives, so a slow one is given up.
@@ -493,12 +494,22 @@ Call::MaybeVerdict Call::Success(const Try& of, RpcReply& reply) {
   }
   const auto revision = static_cast<uint64_t>(std::max<int64_t>(0, header.revision));
   const Freshness fresh = FreshnessOf(reply, revision);
-  if (spec_.cluster_id != 0 && header.cluster_id != spec_.cluster_id) {
-    return errors_.OtherCluster(endpoint, header.cluster_id);
+  const base::StoreId store = {header.cluster_id, reply.store.incarnation, reply.store.since_ms};
+  // The newer store was seen after the try began, or the member's release checks no requests.
+  if (const absl::Status replaced = dispatcher_->stores().Admit(store); !replaced.ok()) {
+    Report(endpoint, Outcome::kReplaced);
+    const std::string said(replaced.message());
+    if (!spec_.write || spec_.harmless) return Again(endpoint, Outcome::kReplaced, said);
+    // The newer store has the write if it had reached the survivor.
+    if (spec_.fate != nullptr) spec_.fate->in_doubt = true;
+    return errors_.OutcomeUnknown(endpoint, said);
+  }
+  if (spec_.store.cluster_id != 0 && store.cluster_id != spec_.store.cluster_id) {
+    return errors_.OtherCluster(endpoint, store.cluster_id);
   }
   // Freshness 7: data of another incarnation never merges, for its revisions are others.
-  if (spec_.incarnation != 0 && reply.incarnation != 0 && reply.incarnation != spec_.incarnation) {
-    return errors_.OtherIncarnation(endpoint, reply.incarnation);
+  if (spec_.store.known() && store.known() && store.incarnation != spec_.store.incarnation) {
+    return errors_.OtherIncarnation(endpoint, store.incarnation);
   }
   const bool confirmed = rung().linearizable && !reply.age.unconfirmed;
   if (spec_.strict && spec_.past_revision == 0 && rung().linearizable && !confirmed) {
@@ -537,12 +548,7 @@ Call::MaybeVerdict Call::Success(const Try& of, RpcReply& reply) {
     dispatcher_->router().OnFresh(endpoint);
     gate_ = FreshGate::Pass::kYes;
   }
-  return CallAnswer{fresh,
-                    revision,
-                    header.cluster_id,
-                    reply.incarnation,
-                    attempts_,
-                    reply.deduplicated.value_or(false)};
+  return CallAnswer{fresh, revision, store, attempts_, reply.deduplicated.value_or(false)};
 }
 
 void Call::Report(size_t endpoint, Outcome outcome) {
@@ -576,7 +582,7 @@ Call::MaybeVerdict Call::Again(size_t endpoint, Outcome outcome, const std::stri
   CHECK(MayDifferElsewhere(outcome));
   errors_.OnTry(endpoint, outcome, sent_rung_.has_value(), said);
   if (outcome == Outcome::kTooOld || outcome == Outcome::kBehind) progress_.answered = true;
-  if (outcome == Outcome::kOldRights) progress_.answered = true;
+  if (outcome == Outcome::kOldRights || outcome == Outcome::kReplaced) progress_.answered = true;
   // Whichever of two tries comes last goes on.
   if (Busy()) return std::nullopt;
   return progress_.swept ? PauseAfterRound() : NextTry(Now());

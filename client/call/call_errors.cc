@@ -300,7 +300,7 @@ absl::Status CallErrors::OtherCluster(size_t endpoint, uint64_t cluster_id) cons
   return StatusOf(absl::StatusCode::kFailedPrecondition,
                   fmt::format("{}: {} belongs to cluster {:x}, but the token to cluster {:x}; use "
                               "the endpoints of the cluster that issued the token",
-                              What(), NameOf(endpoint), cluster_id, spec_.cluster_id));
+                              What(), NameOf(endpoint), cluster_id, spec_.store.cluster_id));
 }
 
 absl::Status CallErrors::OtherIncarnation(size_t endpoint, uint64_t incarnation) const {
@@ -310,7 +310,7 @@ absl::Status CallErrors::OtherIncarnation(size_t endpoint, uint64_t incarnation)
           "{}: {} belongs to incarnation {:x} of the cluster, but the request refers to "
           "incarnation {:x}: the cluster was recreated from one member's data or from a backup, so "
           "earlier revisions do not apply; discard what you read before, and read again",
-          What(), NameOf(endpoint), incarnation, spec_.incarnation));
+          What(), NameOf(endpoint), incarnation, spec_.store.incarnation));
 }
 
 absl::Status CallErrors::OlderStore(uint64_t revision, uint64_t min_revision) const {

@@ -21,6 +21,7 @@
 #include "client/call/logins.h"
 #include "client/call/router.h"
 #include "client/config/endpoint.h"
+#include "client/reach/seen_stores.h"
 #include "holdfast/options.h"
 
 namespace holdfast::internal {
@@ -56,6 +57,8 @@ class Dispatcher {
   // Null: the client has no credentials.
   Logins* logins() const { return logins_.get(); }
 
+  SeenStores& stores() { return stores_; }
+
   // For Call only.
   void Forget(const Call& call);
   EventLoop& loop() { return loop_; }
@@ -84,6 +87,7 @@ class Dispatcher {
   const std::shared_ptr<const base::Clock> clock_;
   std::vector<Endpoint> endpoints_;  // shuffled
   Connections connections_;          // of the same order
+  SeenStores stores_;
   CallStats stats_;
   Router router_;
   EventLoop loop_;

@@ -79,8 +79,8 @@ void EndpointSet::Succeed(Health& health, absl::Duration now) {
 void EndpointSet::Report(size_t endpoint, Outcome outcome, bool needs_quorum, absl::Duration now) {
   CHECK(endpoint < states_.size());
   State& state = states_[endpoint];
-  // Who cannot judge this user is no use for stale reads either.
-  if (!Reached(outcome) || outcome == Outcome::kOldRights) {
+  // Who cannot judge this user, or has been replaced, is no use for stale reads either.
+  if (!Reached(outcome) || outcome == Outcome::kOldRights || outcome == Outcome::kReplaced) {
     state.timed_out = outcome == Outcome::kTimedOut;
     Fail(state.reach, now);
     return;

@@ -39,8 +39,9 @@ class ExchangeLink::Stream {
   Stream(ExchangeLink* link, const std::shared_ptr<grpc::Channel>& channel)
       : link_(link), channel_(channel), stub_(channel) {}
 
-  void Start(std::shared_ptr<Stream> self, const AuthToken& token) {
+  void Start(std::shared_ptr<Stream> self, const AuthToken& token, const SeenStores* stores) {
     AddToken(token, context_);
+    AddSeenStores(stores, context_);
     self_ = std::move(self);
     call_ = stub_.PrepareCall(&context_, kPath, link_->loop_.queue());
     call_->StartCall(started_.tag());
@@ -151,7 +152,11 @@ TryHandle ExchangeLink::Start(const std::shared_ptr<grpc::Channel>& channel, Rpc
   {
     absl::MutexLock lock(&mutex_);
     const Steady::time_point now = Steady::now();
-    if (request.token != token_) unary = !TakeToken(request.token);
+    const SeenStores* const stores = request.stores;
+    const uint64_t stores_version = stores == nullptr ? 0 : stores->version();
+    if (request.token != token_ || stores_version != stores_version_) {
+      unary = !TakeToken(request.token, stores_version);
+    }
     if (state_ == State::kNone && unary_until_.has_value()) {
       const bool same =
           channel == channel_.lock() && channel->GetState(false) == GRPC_CHANNEL_READY;
@@ -194,7 +199,7 @@ TryHandle ExchangeLink::Start(const std::shared_ptr<grpc::Channel>& channel, Rpc
         tries_.Find(id)->bytes = bytes;
         held_bytes_ += bytes;
         held_.push_back({id, std::move(request)});
-        if (state_ == State::kNone || channel != channel_.lock()) OpenStream(channel);
+        if (state_ == State::kNone || channel != channel_.lock()) OpenStream(channel, stores);
       }
     }
   }
@@ -209,7 +214,8 @@ TryHandle ExchangeLink::Start(const std::shared_ptr<grpc::Channel>& channel, Rpc
   return TryHandle(this, id);
 }
 
-void ExchangeLink::OpenStream(const std::shared_ptr<grpc::Channel>& channel) {
+void ExchangeLink::OpenStream(const std::shared_ptr<grpc::Channel>& channel,
+                              const SeenStores* stores) {
   // One that was replaced has got nothing: its tries wait for this one.
   if (stream_ != nullptr) stream_->Cancel();
   channel_ = channel;
@@ -217,7 +223,7 @@ void ExchangeLink::OpenStream(const std::shared_ptr<grpc::Channel>& channel) {
   stream_ = std::make_shared<Stream>(this, channel);
   ++streams_alive_;
   ++counts_.streams;
-  stream_->Start(stream_, token_);
+  stream_->Start(stream_, token_, stores);
 }
 
 void ExchangeLink::LeaveStream() {
@@ -231,13 +237,14 @@ void ExchangeLink::LeaveStream() {
   queue_.TakeAll(alive);
 }
 
-bool ExchangeLink::TakeToken(const AuthToken& token) {
+bool ExchangeLink::TakeToken(const AuthToken& token, uint64_t stores_version) {
   if (stream_ != nullptr) {
     if (tries_.size() > 0) return false;
     stream_->Cancel();
     LeaveStream();
   }
   token_ = token;
+  stores_version_ = stores_version;
   unary_until_.reset();  // it may have been the token that was refused
   return true;
 }

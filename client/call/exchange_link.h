@@ -15,9 +15,9 @@
 // A stream that breaks answers what was handed to gRPC with UNAVAILABLE and `sent`, and what was
 // not with UNAVAILABLE and not `sent`. The next try opens another.
 //
-// A stream is of the token that it was opened with. Tries with another one go as unary calls until
-// the stream has answered all that it has, so that a login leaves no write in doubt; then it is
-// replaced.
+// A stream is of the token and the seen stores that it was opened with. Tries with others go as
+// unary calls until the stream has answered all that it has, so that a login leaves no write in
+// doubt; then it is replaced.
 //
 // Memory: what waits to be sent is bounded by kQueueBytesMax, tries by TryTable::kTriesMax; beyond,
 // a try ends with RESOURCE_EXHAUSTED, not sent. Replies in parts are bounded by kPartsBytesMax.
@@ -130,12 +130,13 @@ class ExchangeLink : private Deferred {
   void OnTimer();
   void OnCancelled();
 
-  void OpenStream(const std::shared_ptr<grpc::Channel>& channel)
+  void OpenStream(const std::shared_ptr<grpc::Channel>& channel, const SeenStores* stores)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // What was to be sent on it is forgotten, its tries and `held_` are not.
   void LeaveStream() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // False: not yet; the stream of another token is still at work.
-  bool TakeToken(const AuthToken& token) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  bool TakeToken(const AuthToken& token, uint64_t stores_version)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Whether a try that waits may be put into the queue, or has to go on as a call of its own.
   bool Fits(const RpcRequest& request, uint64_t id) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Enqueue(uint64_t id, const RpcRequest& request) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -166,6 +167,7 @@ class ExchangeLink : private Deferred {
   // The last stream's. It is not kept alive here, because gRPC would go on connecting it.
   std::weak_ptr<grpc::Channel> channel_ ABSL_GUARDED_BY(mutex_);
   AuthToken token_ ABSL_GUARDED_BY(mutex_);
+  uint64_t stores_version_ ABSL_GUARDED_BY(mutex_) = 0;
   int streams_alive_ ABSL_GUARDED_BY(mutex_) = 0;
   // Unary only, until then or a reconnect.
   std::optional<Steady::time_point> unary_until_ ABSL_GUARDED_BY(mutex_);

@@ -151,7 +151,7 @@ void ToReply(v1::ExchangeReply& from, const v1::ExchangeReplies& message, RpcRep
   }
   reply->exchange = &from;
   reply->header = &message.header();
-  reply->incarnation = message.incarnation();
+  reply->store = {.incarnation = message.incarnation(), .since_ms = message.since_ms()};
   reply->age.source = SourceOf(from.source());
   if (from.has_age_ms() && from.age_ms() <= static_cast<uint64_t>(kAgeMsMax)) {
     reply->age.age = absl::Milliseconds(static_cast<int64_t>(from.age_ms()));

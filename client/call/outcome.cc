@@ -2,6 +2,8 @@
 
 #include <string>
 
+#include "base/store_id.h"
+
 namespace holdfast::internal {
 namespace {
 
@@ -64,6 +66,7 @@ Outcome Classify(const grpc::Status& status, const Asked& asked) {
   const AuthWord word = AuthWordOf(status);
   if (word == AuthWord::kOldRights) return Outcome::kOldRights;
   if (word == AuthWord::kNoLogin) return Outcome::kNoLogin;
+  if (IsEtcdText(status, base::kStoreReplacedText)) return Outcome::kReplaced;
   if (!asked.sent) {
     // This client itself holds as much as it may.
     if (code == grpc::StatusCode::RESOURCE_EXHAUSTED) return Outcome::kOverloaded;
@@ -115,6 +118,7 @@ bool CertainlyNoEffect(Outcome outcome) {
     case Outcome::kBehind:
     case Outcome::kOldRights:
     case Outcome::kNoLogin:
+    case Outcome::kReplaced:
     case Outcome::kRefused:
       return true;
     case Outcome::kOk:
@@ -163,6 +167,8 @@ std::string_view ToString(Outcome outcome) {
       return "rights too old";
     case Outcome::kNoLogin:
       return "not logged in";
+    case Outcome::kReplaced:
+      return "replaced store";
   }
   return "?";
 }

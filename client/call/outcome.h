@@ -24,8 +24,9 @@ enum class Outcome {
   kRefused,      // a definite no: the same request gets the same answer everywhere
   kOldRights,    // this member's users and roles are too old to judge by; it did nothing
   kNoLogin,      // it does not know who is calling, and did nothing: a login may help
+  kReplaced,     // this client has seen a newer store than the member's, which did nothing
 };
-inline constexpr size_t kOutcomes = 13;
+inline constexpr size_t kOutcomes = 14;
 
 // What was asked, as far as the outcome depends on it.
 struct Asked {

@@ -88,6 +88,17 @@ void AddToken(const AuthToken& token, grpc::ClientContext& context) {
   context.AddMetadata(kTokenKey, std::string(token->Reveal()));
 }
 
+void AddSeenStores(const SeenStores* stores, grpc::ClientContext& context) {
+  const std::string header = stores == nullptr ? "" : stores->Header();
+  if (!header.empty()) context.AddMetadata(base::kStoreKey, header);
+}
+
+base::StoreId StoreTold(const grpc::ClientContext& context) {
+  const auto& trailing = context.GetServerTrailingMetadata();
+  return base::StoreId::Parse(Find(trailing, base::kStoreKey).value_or(""))
+      .value_or(base::StoreId{.incarnation = ParseIncarnation(Find(trailing, kIncarnationKey))});
+}
+
 std::string EncodeWhy(std::string_view why) {
   std::string out;
   for (size_t i = 0; i < why.size(); ++i) {
@@ -219,6 +230,7 @@ Rpc::Rpc(EventLoop* loop, const std::shared_ptr<grpc::Channel>& channel, RpcRequ
   if (request_.stamp.has_value()) context_.AddMetadata(kSessionKey, request_.stamp->ToText());
   if (!request_.why.empty()) context_.AddMetadata(kWhyKey, EncodeWhy(request_.why));
   AddToken(request_.token, context_);
+  AddSeenStores(request_.stores, context_);
 }
 
 // Beside gRPC's own, which tells the server, and which a wall clock that is set back stops.
@@ -278,7 +290,7 @@ void Rpc::OnFinished(bool) {
   const auto& trailing = context_.GetServerTrailingMetadata();
   reply_.age = ParseAgeReport(Find(trailing, kAgeKey), Find(trailing, kProofKey),
                               Find(trailing, kSourceKey), Find(trailing, kConsistencyKey));
-  reply_.incarnation = ParseIncarnation(Find(trailing, kIncarnationKey));
+  reply_.store = StoreTold(context_);
   if (const auto told = Find(trailing, kDeduplicatedKey); told == "0" || told == "1") {
     reply_.deduplicated = told == "1";
   }

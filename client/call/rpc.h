@@ -16,10 +16,12 @@
 
 #include "absl/functional/any_invocable.h"
 #include "absl/time/time.h"
+#include "base/store_id.h"
 #include "client/call/event_loop.h"
 #include "client/common/claim.h"
 #include "client/config/endpoint.h"
 #include "client/config/login_secret.h"
+#include "client/reach/seen_stores.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/exchange.pb.h"
 #include "holdfast/freshness.h"
@@ -94,7 +96,8 @@ struct RpcRequest {
   std::optional<Stamp> stamp = std::nullopt;
   absl::Duration timeout = absl::ZeroDuration();
   AuthToken token = nullptr;
-  std::string why = {};  // of a write; the batch stream has no place for it
+  std::string why = {};                // of a write; the batch stream has no place for it
+  const SeenStores* stores = nullptr;  // It outlives the try. Null: any store may execute it.
 };
 
 // A reason as metadata has it: %XX for what is no printable ASCII, for '%', and for a blank at
@@ -103,6 +106,11 @@ std::string EncodeWhy(std::string_view why);
 
 // Has the call say who makes it, if there is a token.
 void AddToken(const AuthToken& token, grpc::ClientContext& context);
+
+// Has a member refuse the call if one of `stores` has replaced its own. `stores` may be null.
+void AddSeenStores(const SeenStores* stores, grpc::ClientContext& context);
+// The store that has responded to a call that has ended. Its cluster id may be missing.
+base::StoreId StoreTold(const grpc::ClientContext& context);
 
 struct RpcReply {
   grpc::Status status;
@@ -118,7 +126,7 @@ struct RpcReply {
   v1::ExchangeReply* exchange = nullptr;
   const etcdserverpb::ResponseHeader* header = nullptr;  // with `exchange`; without a revision
   AgeReport age;
-  uint64_t incarnation = 0;  // 0: not told
+  base::StoreId store;  // The cluster id is in the answer's header.
   // Of a stamped write: this is what its stamp is answered for good; whether it was answered
   // before.
   std::optional<bool> deduplicated = std::nullopt;

@@ -288,6 +288,12 @@ void AddSnapshotCommands(CLI::App& app, CommandLine& line) {
       "Do not restore users and roles; auth is then off, unless you give --root-password-file");
   AddWord(*restore, "--root-password-file", "FILE", args.root_password_file,
           "File with a new password for root; creates root if necessary, and turns auth on");
+  restore->add_flag(
+      "--replace-source", args.replace_source,
+      "The new cluster replaces the one that the backup is of: that cluster's members "
+      "stop, and clients refuse it. This is the default if it reuses a peer URL");
+  restore->add_flag("--copy", args.copy,
+                    "The new cluster is an independent copy, even if it reuses a peer URL");
   restore->footer(kFooter);
 }
 

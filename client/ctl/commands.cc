@@ -131,18 +131,26 @@ std::string UnfinishedText(const Common& common, const std::vector<EndpointStatu
   return out.empty() ? out : "\n" + out;
 }
 
-// Empty unless two endpoints belong to different incarnations of one cluster.
+// Empty unless two endpoints belong to different stores of one cluster, or one replaced the other.
 std::string TwoStoresText(const std::vector<EndpointStatus>& all) {
-  std::map<uint64_t, const EndpointStatus*> first_of_cluster;
+  std::vector<std::pair<std::string, base::StoreId>> stores;
   for (const EndpointStatus& one : all) {
-    if (!one.status.ok() || one.info.incarnation == 0) continue;
-    const EndpointStatus& first =
-        *first_of_cluster.try_emplace(one.status->header().cluster_id(), &one).first->second;
-    if (first.info.incarnation == one.info.incarnation) continue;
-    return fmt::format(
-        "{} and {} are two different stores (incarnations {:x} and {:x}) with the same cluster id: "
-        "stop one of them (docs/run/recover.md)",
-        first.endpoint, one.endpoint, first.info.incarnation, one.info.incarnation);
+    if (!one.status.ok() || !one.info.store.known()) continue;
+    base::StoreId store = one.info.store;
+    store.cluster_id = one.status->header().cluster_id();
+    for (const auto& [endpoint, other] : stores) {
+      const base::Lineage lineage = base::Compare(store, other);
+      const bool related = lineage != base::Lineage::kUnrelated;
+      if (store == other || (!related && store.cluster_id != other.cluster_id)) continue;
+      return fmt::format(
+          "{} and {} are two different stores (incarnations {:x} and {:x}): stop {} "
+          "(docs/run/recover.md)",
+          endpoint, one.endpoint, other.incarnation, store.incarnation,
+          related
+              ? "the older one, at " + (lineage == base::Lineage::kOlder ? one.endpoint : endpoint)
+              : "one of them");
+    }
+    stores.emplace_back(one.endpoint, store);
   }
   return "";
 }

@@ -266,7 +266,7 @@ std::string StatusJson(const std::vector<EndpointStatus>& all,
     if (!one.info.release.empty()) item["release"] = one.info.release;
     if (one.info.level.has_value()) item["level"] = *one.info.level;
     if (one.info.store_format.has_value()) item["store_format"] = *one.info.store_format;
-    if (one.info.incarnation != 0) SetId(item, "incarnation", one.info.incarnation);
+    if (one.info.store.incarnation != 0) SetId(item, "incarnation", one.info.store.incarnation);
     AddSiteFields(overview, s.header().member_id(), item);
     item["errors"] = json::array();
     for (const std::string& error : s.errors()) item["errors"].push_back(error);

@@ -59,8 +59,8 @@ std::string EncodeHeader(const GenerationHeader& header) {
   out.Raw(kHeader);
   out.U32(header.attributes ? kGenerationFormatWithAttributes : kGenerationFormat);
   out.U64(header.number);
-  out.U64(header.cluster_id);
-  out.U64(header.incarnation);
+  out.U64(header.store.cluster_id);
+  out.U64(header.store.incarnation);
   out.U64(header.revision);
   out.Text(header.prefix);
   Encode(header.claim, out);
@@ -87,8 +87,8 @@ absl::StatusOr<GenerationHeader> DecodeHeader(std::string_view frame) {
   GenerationHeader header;
   header.attributes = format == kGenerationFormatWithAttributes;
   header.number = in.U64();
-  header.cluster_id = in.U64();
-  header.incarnation = in.U64();
+  header.store.cluster_id = in.U64();
+  header.store.incarnation = in.U64();
   header.revision = in.U64();
   header.prefix = in.Text();
   header.claim = DecodeStoredClaim(in);

@@ -16,6 +16,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/record_digest.h"
+#include "base/store_id.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/last_good.h"
 #include "client/disk/stored_claim.h"
@@ -31,8 +32,7 @@ inline constexpr size_t kGenerationBlockBytes = size_t{128} << 10;
 
 struct GenerationHeader {
   uint64_t number = 0;
-  uint64_t cluster_id = 0;
-  uint64_t incarnation = 0;
+  base::StoreId store = {};  // The file does not keep its time.
   uint64_t revision = 0;
   std::string prefix = {};
   StoredClaim claim = {};

@@ -23,8 +23,8 @@ std::string EncodeChange(const JournalChange& change) {
   out.U8(attributes ? kJournalFormatWithAttributes : kJournalFormat);
   out.Digest(change.before);
   out.Digest(change.after.digest);
-  out.U64(change.after.cluster_id);
-  out.U64(change.after.incarnation);
+  out.U64(change.after.store.cluster_id);
+  out.U64(change.after.store.incarnation);
   out.U64(change.after.revision);
   out.U8(change.other_history ? 1 : 0);
   out.U64(change.refused_revision);
@@ -72,13 +72,13 @@ std::vector<JournalChange> PathFrom(const JournalPosition& generation,
     if (parent == by_digest.end()) continue;
     const auto follows = [&](size_t node) {
       const JournalPosition& at = nodes[node].change.after;
-      return change->after.incarnation == at.incarnation &&
+      return change->after.store == at.store &&
              std::max(change->after.revision, change->refused_revision) > at.revision;
     };
     // A digest can repeat: that of an empty set, and that of the same records in another store.
     const JournalPosition& from = nodes[parent->second].change.after;
     const bool leads_elsewhere =
-        change->after.incarnation != from.incarnation || change->after.digest != from.digest;
+        change->after.store != from.store || change->after.digest != from.digest;
     if (change->other_history ? !leads_elsewhere : !follows(parent->second)) continue;
     if (parent->second == newest || (change->refused_revision == 0 && follows(newest))) {
       newest = nodes.size();

@@ -17,6 +17,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/record_digest.h"
+#include "base/store_id.h"
 #include "client/disk/record_log.h"
 #include "holdfast/entry.h"
 
@@ -25,8 +26,7 @@ namespace holdfast::internal {
 // Identifies a set of the store's records.
 struct JournalPosition {
   base::RecordDigest digest = {};
-  uint64_t cluster_id = 0;
-  uint64_t incarnation = 0;
+  base::StoreId store = {};  // The file does not keep its time.
   uint64_t revision = 0;
 };
 

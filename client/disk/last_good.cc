@@ -113,10 +113,8 @@ std::function<Claim()> ClaimOf(const GenerationHeader& header, const TrialGenera
 GenerationInfo InfoNow(const GenerationHeader& header, const TrialGeneration& id,
                        const std::optional<SideRecord>& side, const Surroundings& surroundings,
                        double max_clock_slow, absl::Time latest_wall) {
-  GenerationInfo info{.cluster_id = header.cluster_id,
-                      .incarnation = header.incarnation,
-                      .revision = header.revision,
-                      .held_before = header.held_before};
+  GenerationInfo info{
+      .store = header.store, .revision = header.revision, .held_before = header.held_before};
   const absl::Duration since = SinceWritten(header.claim, surroundings, max_clock_slow);
   for (HeldSet& set : info.held_before) set.ago += since;
   info.claim = ClaimOf(header, id, side, surroundings, max_clock_slow, latest_wall)();
@@ -124,7 +122,7 @@ GenerationInfo InfoNow(const GenerationHeader& header, const TrialGeneration& id
 }
 
 JournalPosition PositionOf(const base::RecordDigest& digest, const GenerationInfo& info) {
-  return {digest, info.cluster_id, info.incarnation, info.revision};
+  return {digest, info.store, info.revision};
 }
 
 // Brings `loaded`, a generation whose records have this digest, up to the journal's newest set.
@@ -144,8 +142,7 @@ absl::Status Replay(Journal& journal, const base::RecordDigest& digest, Loaded* 
     loaded->withdrawn.insert(loaded->withdrawn.end(), change.withdrawn.begin(),
                              change.withdrawn.end());
     if (change.refused_revision != 0) loaded->withdrawn_until = change.refused_revision;
-    info.cluster_id = change.after.cluster_id;
-    info.incarnation = change.after.incarnation;
+    info.store = change.after.store;
     info.revision = change.after.revision;
   }
   info.claim.revision = std::max(info.claim.revision, info.revision);
@@ -266,8 +263,7 @@ class LastGoodImpl : public LastGood {
   // A generation that this process wrote or loaded.
   struct Mine {
     TrialGeneration id;
-    uint64_t cluster_id = 0;
-    uint64_t incarnation = 0;
+    base::StoreId store = {};
     uint64_t revision = 0;
     bool good = false;
   };
@@ -321,7 +317,7 @@ class LastGoodImpl : public LastGood {
   // The generation that the data is of; none: no longer any.
   std::optional<Mine> in_hand_;
   std::vector<Mine> unproven_;
-  uint64_t incarnation_ = 0;  // of the data
+  base::StoreId store_;  // of the data
   std::map<uint64_t, Health> health_;
   // Of dead processes that had on trial what was loaded for want of anything else.
   std::vector<std::string> held_against_;
@@ -402,16 +398,13 @@ absl::Status LastGoodImpl::Take(const View& view, const GenerationName& name,
   if (rejected) {
     if (absl::Status status = rejected(*loaded); !status.ok()) return status;
   }
-  in_hand_ = Mine{.id = id,
-                  .cluster_id = loaded->info.cluster_id,
-                  .incarnation = loaded->info.incarnation,
-                  .revision = loaded->info.revision,
-                  .good = name.good};
+  in_hand_ = Mine{
+      .id = id, .store = loaded->info.store, .revision = loaded->info.revision, .good = name.good};
   // What is appended behind a record that was cut off would never be read.
   if (name.number == view.generations.front().number) journal_.Trim(position).IgnoreError();
   pending_claim_.reset();
   claim_written_.reset();
-  incarnation_ = loaded->info.incarnation;
+  store_ = loaded->info.store;
   health_[name.number] = Health::kSound;
   held_against_ = std::move(held_against);
   if (!name.good || crashes > 0) {
@@ -526,8 +519,7 @@ absl::StatusOr<LastGoodImpl::Mine> LastGoodImpl::WriteGenerationFile(RecordScan 
   GenerationName name{.stem = place_.stem, .number = 1, .good = !on_trial};
   if (!files->generations.empty()) name.number = files->generations.front().number + 1;
   GenerationHeader header{.number = name.number,
-                          .cluster_id = info.cluster_id,
-                          .incarnation = info.incarnation,
+                          .store = info.store,
                           .revision = info.revision,
                           .prefix = options_.prefix,
                           .held_before = info.held_before};
@@ -539,11 +531,8 @@ absl::StatusOr<LastGoodImpl::Mine> LastGoodImpl::WriteGenerationFile(RecordScan 
   if (!content.ok()) return content.status();
   absl::Status status = (*file)->Sync();
   if (!status.ok()) return status;
-  const Mine mine{.id = IdOf(*content),
-                  .cluster_id = info.cluster_id,
-                  .incarnation = info.incarnation,
-                  .revision = info.revision,
-                  .good = !on_trial};
+  const Mine mine{
+      .id = IdOf(*content), .store = info.store, .revision = info.revision, .good = !on_trial};
   // Before it can be found: whoever finds it must also find that it is on trial.
   if (on_trial) status = PutOnTrial(mine.id);
   if (status.ok()) status = (*file)->Commit(place_.PathOf(name));
@@ -559,7 +548,7 @@ absl::Status LastGoodImpl::WriteRecords(RecordScan records, const GenerationInfo
   // What is served is no longer that generation, whatever comes of this.
   in_hand_.reset();
   PutOnTrial(std::nullopt).IgnoreError();
-  incarnation_ = info.incarnation;
+  store_ = info.store;
   active_ = options_.surroundings.clock->Sample();
   const auto writer = BecomeWriter();
   if (!writer.ok() || !*writer) return writer.status();
@@ -694,8 +683,8 @@ void LastGoodImpl::LeaveIfIdle() {
 
 absl::Status LastGoodImpl::NoteClaim(const GenerationInfo& info) {
   const auto fits = [&] {
-    return in_hand_.has_value() && info.cluster_id == in_hand_->cluster_id &&
-           info.incarnation == in_hand_->incarnation && info.revision == in_hand_->revision;
+    return in_hand_.has_value() && info.store == in_hand_->store &&
+           info.revision == in_hand_->revision;
   };
   FollowFork();
   if (!fits()) return absl::OkStatus();
@@ -762,7 +751,7 @@ absl::Status LastGoodImpl::Rename(const Mine& mine) const {
 absl::Status LastGoodImpl::MarkGood(uint64_t revision) {
   std::vector<TrialGeneration> good;
   for (const Mine& mine : unproven_) {
-    if (mine.incarnation != incarnation_ || mine.revision > revision) continue;
+    if (mine.store != store_ || mine.revision > revision) continue;
     if (!mine.good) {
       if (absl::Status status = Rename(mine); !status.ok()) return status;
     }

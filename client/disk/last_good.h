@@ -34,6 +34,7 @@
 #include "absl/time/time.h"
 #include "base/clock.h"
 #include "base/record_digest.h"
+#include "base/store_id.h"
 #include "client/common/claim.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/held_set.h"
@@ -62,8 +63,7 @@ struct Surroundings {
 
 // What is known of a generation beside its records.
 struct GenerationInfo {
-  uint64_t cluster_id = 0;
-  uint64_t incarnation = 0;
+  base::StoreId store = {};  // The file does not keep its time.
   uint64_t revision = 0;
   Claim claim = {};                       // of the process that wrote it: in `clock`'s samples
   std::vector<HeldSet> held_before = {};  // `ago`: as of now

@@ -13,7 +13,7 @@ namespace holdfast::internal {
 namespace {
 
 JournalPosition JournalPositionOf(const Version& version) {
-  return {version.of_store().Digest(), version.cluster_id, version.incarnation, version.revision};
+  return {version.of_store().Digest(), version.store, version.revision};
 }
 
 }  // namespace

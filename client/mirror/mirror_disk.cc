@@ -29,8 +29,7 @@ void MirrorImpl::BeginWith(const Loaded& copy) {
   head_ = {.records = store_.Build(copy.info.revision),
            .build = head_.build + 1,
            .revision = std::max(copy.info.revision, copy.info.claim.revision),
-           .incarnation = copy.info.incarnation,
-           .cluster_id = copy.info.cluster_id,
+           .store = copy.info.store,
            .from_disk = copy.generation > 0};
   excuses_ = Excuses();
 }
@@ -163,10 +162,7 @@ void MirrorImpl::MarkGood(uint64_t revision) {
 }
 
 GenerationInfo MirrorImpl::Generation() const {
-  return {.cluster_id = accepted_.cluster_id,
-          .incarnation = accepted_.incarnation,
-          .revision = accepted_.revision,
-          .claim = claim_};
+  return {.store = accepted_.store, .revision = accepted_.revision, .claim = claim_};
 }
 
 // An operator's values are never written. What lies beneath them has not been tried, and is written

@@ -30,7 +30,8 @@ std::string_view PrefixInCommand(std::string_view prefix) {
 std::string RevertAdvice(const Version& accepted, const Version& head, std::string_view prefix) {
   if (!head.SameHistory(accepted)) return ". Check that it is the right store";
   // An etcd has no incarnation, and no rollback.
-  if (head.incarnation == 0 || accepted.revision == 0 || head.last_change <= accepted.revision) {
+  if (head.store.incarnation == 0 || accepted.revision == 0 ||
+      head.last_change <= accepted.revision) {
     return "";
   }
   // An undo reverts one revision, so it is enough only if no other was rejected.
@@ -91,7 +92,7 @@ void MirrorImpl::TakeAcceptances(const v1::ReportResponse& response) {
   if (!heeds_accept()) return;
   bool news = false;
   for (const v1::Acceptance& one : response.accepted()) {
-    if (one.incarnation() != head_.incarnation) continue;
+    if (one.incarnation() != head_.store.incarnation) continue;
     if (!one.prefix().starts_with(prefix()) && !prefix().starts_with(one.prefix())) continue;
     news |= excuses_.Add(
         {.last = one.last_revision(), .first = one.first_revision(), .prefix = one.prefix()});

@@ -56,7 +56,7 @@ void MirrorImpl::AttachDisk(DiskKeeper* keeper, size_t slot) {
 
 MirrorImpl::Position MirrorImpl::position() {
   Build();  // the digest is of all that was applied
-  Position position{head_.revision, head_.incarnation, head_.cluster_id, "", head_.epoch};
+  Position position{head_.revision, head_.store, "", head_.epoch};
   if (head_.revision > 0) position.digest = head_.of_store().Digest().ToBytes();
   return position;
 }
@@ -79,8 +79,7 @@ void MirrorImpl::TakeSnapshot(const v1::LoadHead& head, std::vector<v1::LoadResp
 }
 
 bool MirrorImpl::TakeOrigin(const v1::LoadHead& head) {
-  const bool another = head.incarnation() != head_.incarnation ||
-                       head.cluster_id() != head_.cluster_id || head.forked();
+  const bool another = StoreOf(head) != head_.store || head.forked();
   // A claim of another history's data says nothing of this one's.
   if (another) {
     head_claim_.reset();
@@ -91,8 +90,7 @@ bool MirrorImpl::TakeOrigin(const v1::LoadHead& head) {
     excuses_.OnLoaded(head.revision());
   }
   head_.revision = head.revision();
-  head_.incarnation = head.incarnation();
-  head_.cluster_id = head.cluster_id();
+  head_.store = StoreOf(head);
   head_.epoch = head.epoch();
   if (head.forked()) ++forks_;
   head_.forks = forks_;
@@ -350,8 +348,7 @@ void MirrorImpl::Publish() {
   claim_.source = accepted_.from_disk ? Source::kDisk : Source::kMirror;
   const std::shared_ptr<const WithdrawnKeys> withdrawn = AllWithdrawn();
   store_.Publish(accepted_.records, {.revision = accepted_.revision,
-                                     .incarnation = accepted_.incarnation,
-                                     .cluster_id = accepted_.cluster_id,
+                                     .store = accepted_.store,
                                      .epoch = accepted_.epoch,
                                      .forks = accepted_.forks,
                                      .claim = claim_,

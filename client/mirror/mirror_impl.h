@@ -147,12 +147,14 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   // --- engine ---
   struct Position {
     uint64_t revision = 0;  // 0: nothing yet
-    uint64_t incarnation = 0;
-    uint64_t cluster_id = 0;
+    base::StoreId store;
     std::string digest;  // empty: no statement
     uint64_t epoch = 0;  // as in Version
   };
   Position position();
+  const base::StoreId& store() const { return head_.store; }
+  // The observer hears of the next SetLink even if the link stays as it is.
+  void NoteNews() { news_ = true; }
   // The engine begins with this mirror.
   void Begin() {
     if (accepted_.from_disk) take_from_ = absl::InfiniteDuration();
@@ -247,7 +249,9 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   absl::Status CheckGuards() const;
   absl::Status AskGuards(const Excused& excused) const;
   // An etcd has no incarnation, and accepts nothing.
-  bool heeds_accept() const { return !options_.policy.ignore_accept() && head_.incarnation != 0; }
+  bool heeds_accept() const {
+    return !options_.policy.ignore_accept() && head_.store.incarnation != 0;
+  }
   void OnVerdict(const Verdict& verdict);
   void Accept(const Version& version, const std::vector<Verdict::Parsed>& parsed);
   bool Register(const std::shared_ptr<LiveSlot>& live);

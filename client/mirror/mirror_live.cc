@@ -27,7 +27,7 @@ class MirrorImpl::LiveImpl : public LiveCore {
     bool there = false;
     const auto look = [&](const EntryView* entry, const VersionInfo* info) {
       there = entry != nullptr;
-      if (info != nullptr) now.incarnation = info->incarnation;
+      if (info != nullptr) now.incarnation = info->store.incarnation;
       if (there) now.value = info == nullptr ? slot_->default_value : info->lives->Of(slot_.get());
     };
     absl::StatusOr<Freshness> fresh = mirror_->VisitWith(slot_->key, look);

@@ -151,7 +151,7 @@ Result<std::optional<Entry>> MirrorImpl::Get(std::string_view key) const {
   absl::StatusOr<Freshness> fresh =
       VisitWith(key, [&read](const EntryView* entry, const VersionInfo* info) {
         if (entry != nullptr) read.value = entry->ToEntry();
-        if (info != nullptr) read.incarnation = info->incarnation;
+        if (info != nullptr) read.incarnation = info->store.incarnation;
       });
   if (!fresh.ok()) return fresh.status();
   read.fresh = *std::move(fresh);
@@ -181,7 +181,7 @@ Result<MirrorSnapshot> MirrorImpl::SnapshotFor(std::string_view begin, std::stri
     status = may.ok() ? CheckWithdrawn(begin, end, info) : may.status();
     if (!status.ok()) return;
     if (*may) {
-      read.incarnation = info.incarnation;
+      read.incarnation = info.store.incarnation;
     } else {
       defaults = DefaultsOf(info);
     }
@@ -218,7 +218,7 @@ Result<std::vector<Entry>> MirrorImpl::Scan(std::string_view prefix) const {
   if (!may.ok()) return may.status();
   const Freshness fresh = FreshnessIn(prefix, info, !*may);
   if (!*may) return Read<std::vector<Entry>>{DefaultsOf(info).Entries(prefix), fresh};
-  Read<std::vector<Entry>> read{{}, fresh, info.incarnation};
+  Read<std::vector<Entry>> read{{}, fresh, info.store.incarnation};
   absl::Status status;
   if (info.withdrawn != nullptr) {
     const std::string end = base::PrefixEnd(prefix);
@@ -286,8 +286,8 @@ absl::Status MirrorImpl::WaitFor(const Token& token, absl::Duration timeout) con
       [&]() -> std::optional<absl::Status> {
         const VersionInfo info = Info();
         if (!info.usable) return std::nullopt;
-        if (other(token.cluster_id, info.cluster_id) ||
-            other(token.incarnation, info.incarnation)) {
+        if (other(token.cluster_id, info.store.cluster_id) ||
+            other(token.incarnation, info.store.incarnation)) {
           return absl::FailedPreconditionError(
               "the token comes from a different cluster or incarnation than the mirror's data, so "
               "its revision does not apply");

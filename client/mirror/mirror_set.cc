@@ -6,7 +6,6 @@
 #include <fmt/format.h>
 
 #include "absl/synchronization/notification.h"
-#include "base/incarnation.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/call/handshake_errors.h"
@@ -114,6 +113,7 @@ absl::Status MirrorSet::Open() {
                                  .newest_only = policy.rule() == Policy::Rule::kFailClosed});
     if (files.ok()) {
       status = feed.mirror->LoadFromDisk(*std::move(files));
+      stores_.Recall(feed.mirror->store());
       feed.mirror->AttachDisk(disk_.get(),
                               disk_->Add(feed.mirror->files(), feed.mirror->DiskEvents()));
       any_disk = true;
@@ -332,6 +332,14 @@ void MirrorSet::Break(const absl::Status& why) {
   });
 }
 
+void MirrorSet::Shun(const absl::Status& why) {
+  // The link may be stale already, and the observer would then not hear why it stays so.
+  if (!std::exchange(told_replaced_, true)) {
+    for (Feed& feed : feeds_) feed.mirror->NoteNews();
+  }
+  Break(why);
+}
+
 // --- loading ---
 
 void MirrorSet::LoadNext() {
@@ -347,7 +355,7 @@ void MirrorSet::LoadNext() {
     v1::LoadRequest request;
     request.set_prefix(feed.mirror->prefix());
     request.set_revision(position.revision);
-    request.set_incarnation(position.incarnation);
+    request.set_incarnation(position.store.incarnation);
     request.set_digest(position.digest);
     request.set_epoch(position.epoch);
     request.set_takes_override(true);
@@ -371,12 +379,7 @@ void MirrorSet::OnLoadPart(uint64_t connection, size_t index, v1::LoadResponse p
   if (part.has_head()) {
     feed.head = part.head();
     etcd_ = etcd_ || part.head().incarnation() == 0;
-    const MirrorImpl::Position position = feed.mirror->position();
-    if (feed.head->cluster_id() == position.cluster_id &&
-        base::Replaces(position.incarnation, feed.head->incarnation())) {
-      return Break(absl::FailedPreconditionError(
-          "the member belongs to a store that was replaced by --force-new-cluster"));
-    }
+    if (absl::Status newest = stores_.Admit(StoreOf(*feed.head)); !newest.ok()) return Shun(newest);
   }
   if (!feed.head.has_value())
     return Break(absl::InternalError("a full sync began without its header"));
@@ -433,6 +436,7 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
     return Break(absl::InternalError("a full sync ended before its last part"));
   }
   const v1::LoadHead head = *std::exchange(feed.head, std::nullopt);
+  if (absl::Status newest = stores_.Check(StoreOf(head)); !newest.ok()) return Shun(newest);
   std::vector<v1::LoadResponse> parts = std::exchange(feed.parts, {});
   const MirrorImpl::Position position = feed.mirror->position();
   feed.mirror->TakeOverrideOfAgent(head.agent_override());
@@ -451,9 +455,8 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
         feed.mirror->TakeTooLarge(head.revision(), feed.bytes);
         return;
       }
-      const bool same =
-          head.incarnation() == position.incarnation && head.cluster_id() == position.cluster_id;
-      if (same && !head.forked() && head.revision() < position.revision) {
+      if (StoreOf(head) == position.store && !head.forked() &&
+          head.revision() < position.revision) {
         return Break(absl::FailedPreconditionError(
             base::ToAbsl(fmt::format("the member is at revision {}, behind this mirror's {}",
                                      head.revision(), position.revision))));
@@ -468,6 +471,7 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
         {.at = feed.asked, .extra = *age, .proof = Proof::kProven, .source = Source::kMirror});
   }
   feed.unchecked = head.unchecked();
+  told_replaced_ = false;
   StartWatch(feed);
 }
 
@@ -568,6 +572,8 @@ void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
   }
   Feed& feed = feeds_[static_cast<size_t>(id) - 1];
   if (feed.phase != Feed::Phase::kWatching) return;
+  // A call of this client may have seen a newer store since the load.
+  if (absl::Status newest = stores_.Check(feed.mirror->store()); !newest.ok()) return Shun(newest);
   if (response.canceled()) {
     if (response.compact_revision() == 0) {
       return Break(absl::UnavailableError(base::ToAbsl(fmt::format(
@@ -644,7 +650,7 @@ void MirrorSet::FlushSoon() {
 absl::Status MirrorSet::CheckHistory(const Feed& feed,
                                      const etcdserverpb::WatchBookmark& bookmark) const {
   const MirrorImpl::Position position = feed.mirror->position();
-  if (bookmark.incarnation() != 0 && bookmark.incarnation() != position.incarnation) {
+  if (bookmark.incarnation() != 0 && bookmark.incarnation() != position.store.incarnation) {
     return absl::FailedPreconditionError(
         "the member belongs to a different incarnation of the store than the mirror's data");
   }

@@ -38,6 +38,7 @@
 #include "client/mirror/uplink.h"
 #include "client/reach/endpoint_advice.h"
 #include "client/reach/return_timer.h"
+#include "client/reach/seen_stores.h"
 #include "holdfast/options.h"
 
 namespace holdfast::internal {
@@ -87,6 +88,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     std::function<void(absl::AnyInvocable<void(size_t) &&>)> first_endpoint = nullptr;
     MirrorHosting hosting = {};
     std::map<std::string, std::string> labels = {};
+    SeenStores* stores = nullptr;  // as `logins`; null: the mirrors keep their own
   };
 
   // `uplinks` and `scheduler` are shared with whoever wants to.
@@ -180,6 +182,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void Attempt();
   EndpointTurns::End HowItEnded(const absl::Status& why, absl::Duration now) const;
   void Break(const absl::Status& why);
+  // The member's store was replaced.
+  void Shun(const absl::Status& why);
   void Disconnect(const absl::Status& why);
   // For another endpoint, unless that was done lately.
   void Leave(absl::Duration now, const char* why);
@@ -250,6 +254,9 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   }
 
   const Options options_;
+  bool told_replaced_ = false;  // since the last load
+  SeenStores own_stores_;
+  SeenStores& stores_ = options_.stores != nullptr ? *options_.stores : own_stores_;
   const std::shared_ptr<Scheduler> scheduler_;
   const std::shared_ptr<UplinkFactory> uplinks_;
   const std::string client_id_;

@@ -47,7 +47,7 @@ void MirrorImpl::FillCheckIn(v1::MirrorCheckIn* out) const {
 }
 
 void MirrorImpl::TakeCheckIn(const v1::CheckInResponse& response, absl::Duration sent_at) {
-  if (response.valid_ms() == 0 || response.incarnation() != head_.incarnation ||
+  if (response.valid_ms() == 0 || response.incarnation() != head_.store.incarnation ||
       !rollouts_.TakeRevision(response.revision())) {
     return;
   }

@@ -5,20 +5,25 @@
 #include <cstdint>
 #include <memory>
 
+#include "base/store_id.h"
 #include "client/mirror/operators_layer.h"
+#include "holdfast/client.pb.h"
 #include "holdfast/snapshot.h"
 
 namespace holdfast::internal {
 
 struct ProposedChange;
 
+inline base::StoreId StoreOf(const v1::LoadHead& head) {
+  return {head.cluster_id(), head.incarnation(), head.since_ms()};
+}
+
 struct Version {
   MirrorSnapshot records;
   uint64_t build = 0;  // which head it is, or was
   // What they show. Up to this revision, which may be later than theirs, nothing else has changed.
   uint64_t revision = 0;  // 0: nothing of the store
-  uint64_t incarnation = 0;
-  uint64_t cluster_id = 0;
+  base::StoreId store = {};
   uint64_t epoch = 0;      // Of `revision`, as the member last told it; 0: unknown.
   uint64_t forks = 0;      // How often this mirror had found the store rolled back.
   bool from_disk = false;  // nothing of this run is in it
@@ -32,8 +37,7 @@ struct Version {
   StoreRecords of_store() const { return {records, hidden}; }
   // Whether their revisions can be compared.
   bool SameHistory(const Version& other) const {
-    return incarnation == other.incarnation && cluster_id == other.cluster_id &&
-           forks == other.forks;
+    return store == other.store && forks == other.forks;
   }
   const Override* file() const { return layer == nullptr ? nullptr : &layer->file; }
   // What it comes to for who reads it, and so for who judges it: while there is nothing of the

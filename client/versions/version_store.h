@@ -30,6 +30,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "base/record_digest.h"
+#include "base/store_id.h"
 #include "client/common/claim.h"
 #include "client/versions/store_records.h"
 #include "holdfast/entry.h"
@@ -45,8 +46,7 @@ using WithdrawnKeys = std::set<std::string, std::less<>>;
 // What is published together with the records, and may change without them.
 struct VersionInfo {
   uint64_t revision = 0;
-  uint64_t incarnation = 0;
-  uint64_t cluster_id = 0;
+  base::StoreId store = {};
   uint64_t epoch = 0;  // as in Version
   uint64_t forks = 0;  // likewise
   Claim claim = {};    // of these records; its revision is `revision`

@@ -17,7 +17,7 @@ using testing::ElementsAre;
 using testing::IsEmpty;
 using testing::Pair;
 
-constexpr Origin kStore = {7, 77};
+constexpr Origin kStore = {{7, 77}};
 constexpr absl::Duration kNoAge = absl::InfiniteDuration();
 
 class Waiting : public testing::Test {

@@ -32,7 +32,7 @@ class CacheCtlTest : public test::CacheTest {
     auto last_good = Open();
     ASSERT_TRUE(Write(*last_good, {{"/config/a", "1"}}, InfoAt(10)).ok());
     internal::GenerationInfo newest = InfoAt(20);
-    newest.cluster_id = 0xfedcba9876543211;
+    newest.store.cluster_id = 0xfedcba9876543211;
     ASSERT_TRUE(Write(*last_good, {{"/config/a", "2"}, {"/config/b", "\xff"}}, newest).ok());
     machine_.Advance(absl::Seconds(30));
   }

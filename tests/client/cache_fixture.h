@@ -131,8 +131,7 @@ class CacheTest : public testing::Test {
   // Known to be fresh just now.
   internal::GenerationInfo InfoAt(uint64_t revision,
                                   absl::Duration extra = absl::ZeroDuration()) const {
-    return {.cluster_id = 7,
-            .incarnation = 9,
+    return {.store = {7, 9},
             .revision = revision,
             .claim = {.at = machine_.clock->Sample(),
                       .extra = extra,

@@ -7,12 +7,14 @@
 #include <utility>
 #include <vector>
 
+#include <fmt/format.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include "absl/synchronization/blocking_counter.h"
 #include "absl/synchronization/notification.h"
 #include "base/clock.h"
+#include "base/store_id.h"
 #include "base/strings.h"
 #include "client/call/retry_budget.h"
 #include "client/call/short_text.h"
@@ -389,6 +391,37 @@ TEST_F(ClientTest, ATokenOfAnotherIncarnationIsRefused) {
   const Token before{.revision = 5, .cluster_id = 7, .incarnation = 0xdef};
   const auto other = client->Get("k", ReadOptions::AtLeast(before));
   EXPECT_EQ(other.status().code(), StatusCode::kFailedPrecondition) << other.status();
+}
+
+// An answer of the store that replaced the first one at `since_ms`, or of the first one.
+Answer OfStore(uint64_t since_ms) {
+  const base::StoreId first = {7, 0xabc};
+  const base::StoreId store = since_ms == 0 ? first : base::SuccessorOf(first, 7, since_ms, 1);
+  Answer answer = WithKey();
+  answer.trailing = {{"holdfast-incarnation", fmt::format("{:x}", store.incarnation)}};
+  if (since_ms != 0) answer.trailing.emplace_back(base::kStoreKey, store.ToText());
+  return answer;
+}
+
+TEST_F(ClientTest, AnAnswerOfAReplacedStoreIsNeverUsed) {
+  const Answer newer = OfStore(1000);
+  FirstThen(newer, OfStore(0));
+  const auto client = OpenAll();
+  ASSERT_TRUE(client->Get("k").ok());
+  EXPECT_THAT(Text(client->Get("k", ReadOptions::Stale()).status()), HasSubstr("was replaced by"));
+  EXPECT_TRUE(MaybeCommitted(client->Put("k", "v").status()));
+  for (const Seen& seen : AllSeen()) {
+    if (seen.method != "Put") continue;
+    EXPECT_EQ(seen.metadata.at(base::kStoreKey), newer.trailing.back().second);
+  }
+}
+
+TEST_F(ClientTest, AWriteThatAReplacedStoreRefusesGoesToAnotherMember) {
+  FirstThen(Answer::Error(grpc::StatusCode::UNAVAILABLE, std::string(base::kStoreReplacedText)),
+            OfStore(1000));
+  const auto put = OpenAll()->Put("k", "v");
+  ASSERT_TRUE(put.ok()) << put.status();
+  EXPECT_EQ(put->attempts, 2);
 }
 
 TEST_F(ClientTest, AtLeastGoesToTheQuorumIfNoMemberHasTheToken) {

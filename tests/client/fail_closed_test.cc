@@ -226,7 +226,7 @@ TEST_F(FailClosedTest, KeysWithALeaseMayGoInAnyNumberUnlessTheStoreIsReplaced) {
 
 internal::JournalChange Step(uint64_t from, uint64_t to) {
   return {.before = {from, 0},
-          .after = {.digest = {to, 0}, .incarnation = 1, .revision = to},
+          .after = {.digest = {to, 0}, .store = {.incarnation = 1}, .revision = to},
           .put = {{.key = "k", .value = std::to_string(to)}}};
 }
 

@@ -77,8 +77,8 @@ TEST_F(LastGoodTest, WhatWasWrittenIsReadBackWithItsAge) {
   EXPECT_EQ(loaded->entries[0].mod_revision, 20U);
   EXPECT_EQ(loaded->entries[0].create_revision, 1U);
   EXPECT_EQ(loaded->entries[0].version, 3U);
-  EXPECT_EQ(loaded->info.cluster_id, 7U);
-  EXPECT_EQ(loaded->info.incarnation, 9U);
+  EXPECT_EQ(loaded->info.store.cluster_id, 7U);
+  EXPECT_EQ(loaded->info.store.incarnation, 9U);
   EXPECT_EQ(loaded->info.revision, 20U);
   EXPECT_EQ(loaded->generation, 2U);
   EXPECT_TRUE(loaded->good);
@@ -707,7 +707,7 @@ TEST_F(LastGoodTest, AClaimOfOtherDataDoesNotCount) {
   ASSERT_TRUE(Write(*last_good, kOld, InfoAt(10)).ok());
   machine_.Advance(absl::Minutes(1));
   GenerationInfo other = InfoAt(10);
-  other.incarnation = 1;
+  other.store.incarnation = 1;
   ASSERT_TRUE(last_good->NoteClaim(other).ok());
   ASSERT_TRUE(last_good->NoteClaim(InfoAt(11)).ok());
   EXPECT_GE(AgeOf(Load()->info.claim), absl::Minutes(1));
@@ -917,7 +917,7 @@ TEST_F(TrialTest, MarkGoodIsOfThisIncarnationOnly) {
   auto last_good = Open();
   ASSERT_TRUE(Write(*last_good, kOld, InfoAt(100), true).ok());
   GenerationInfo restored = InfoAt(30);
-  restored.incarnation = 10;
+  restored.store.incarnation = 10;
   ASSERT_TRUE(Write(*last_good, kNew, restored, true).ok());
   ASSERT_TRUE(last_good->MarkGood(100).ok());
   EXPECT_THAT(FilesWith(dir_.path(), ".good"), ElementsAre(HasSubstr("002.good")));

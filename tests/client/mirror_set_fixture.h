@@ -69,6 +69,7 @@ class MirrorSetTest : public testing::Test {
     options.timing = timing_;
     options.observer = observer_;
     options.disk_dir = dir_;
+    options.stores = &stores_;
     options.surroundings = {.clock = clock_,
                             .wall = [] { return internal::WallReading{}; },
                             .boot_id = "boot",
@@ -167,6 +168,7 @@ class MirrorSetTest : public testing::Test {
   std::shared_ptr<base::FakeClock> clock_;
   std::shared_ptr<VirtualScheduler> scheduler_;
   std::shared_ptr<ScriptedUplinks> uplinks_;
+  internal::SeenStores stores_;
   std::shared_ptr<internal::MirrorSet> set_;
   absl::Status opened_;
   std::atomic<bool> done_ = false;

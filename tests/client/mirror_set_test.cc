@@ -266,6 +266,22 @@ TEST_F(MirrorSetTest, EventsCountOnceABookmarkSaysWhoseTheyAre) {
   EXPECT_FALSE(line().open);
 }
 
+TEST_F(MirrorSetTest, LeavesItsStoreOnceACallHasSeenANewerOne) {
+  Serve();
+  Open({{"/a/", Policy::FailStatic()}});
+  const base::StoreId newer = base::SuccessorOf({7, kIncarnation}, 7, 1000, 1);
+  ASSERT_TRUE(stores_.Admit(newer).ok());
+  Event(line(), 1, "/a/k", "of the replaced store", 11);
+  scheduler_->Advance(absl::Seconds(60));
+  EXPECT_EQ(Value("/a/k"), "v");
+  EXPECT_GE(mirror().fresh().MaxAge(), absl::Seconds(60));
+  EXPECT_GT(connects(), 2u) << "it asks the others";
+  incarnation_ = newer.incarnation;
+  scheduler_->Advance(absl::Seconds(60));
+  EXPECT_EQ(mirror().Get("/a/k")->incarnation, newer.incarnation);
+  EXPECT_EQ(mirror().link(), Link::kLive);
+}
+
 TEST_F(MirrorSetTest, ARevisionThatGoesBackWithinOneIncarnationIsAnError) {
   Serve(20);
   Open({{"/a/", Policy::FailStatic()}});

@@ -168,11 +168,11 @@ TEST_F(BackupTest, AClusterIsRestoredAndNobodyTakesItForTheOldOne) {
   EXPECT_EQ(status["revision"], before.revision);
   EXPECT_EQ(status["totalKey"], data.size());
   EXPECT_EQ(status["totalLeases"], 1);
-  EXPECT_EQ(status["incarnation"], fmt::format("{:x}", before.incarnation));
+  EXPECT_EQ(status["incarnation"], fmt::format("{:x}", before.store.incarnation));
   EXPECT_EQ(status["hashChecked"], true);
   EXPECT_EQ(status["totalSize"], fs::file_size(file));
   EXPECT_EQ(status["total_size"], status["totalSize"]);
-  EXPECT_EQ(status["clusterId"], fmt::format("{:x}", before.cluster_id));
+  EXPECT_EQ(status["clusterId"], fmt::format("{:x}", before.store.cluster_id));
   EXPECT_EQ(status["cluster_id_hex"], status["clusterId"]);
   EXPECT_EQ(status["incarnation_hex"], status["incarnation"]);
   EXPECT_GT(status["time_unix_ms"], 0);
@@ -192,8 +192,8 @@ TEST_F(BackupTest, AClusterIsRestoredAndNobodyTakesItForTheOldOne) {
   for (int i = 0; i < 3; ++i) EXPECT_EQ(Everything(cluster->endpoint(i)), data) << i;
   const StoreState after = StateOf(cluster->Endpoints());
   EXPECT_EQ(after.revision, before.revision + kBump);
-  EXPECT_NE(after.incarnation, before.incarnation);
-  EXPECT_NE(after.cluster_id, before.cluster_id);
+  EXPECT_NE(after.store.incarnation, before.store.incarnation);
+  EXPECT_NE(after.store.cluster_id, before.store.cluster_id);
   EXPECT_FALSE(fs::exists(cluster->data_dir(0) + "/restore"));
 
   // Who resumes a watch of the old cluster, even behind its last revision, is told.

@@ -237,8 +237,8 @@ absl::StatusOr<std::string> DirectoryBackup::WhyFull(const std::vector<Generatio
                        base::Message(header.status()));
   }
   *tail = *header;
-  const absl::Status continues = remote_.CheckContinues(
-      {tail->cluster_id(), tail->incarnation(), tail->revision(), tail->epoch()}, now);
+  const absl::Status continues =
+      remote_.CheckContinues({StoreOf(*tail), tail->revision(), tail->epoch()}, now);
   if (CallsForFull(continues)) return std::string(base::Message(continues));
   if (!continues.ok()) return continues;
   if (IncrementsOf(newest) >= args_.increments_max) {
@@ -250,6 +250,14 @@ absl::StatusOr<std::string> DirectoryBackup::WhyFull(const std::vector<Generatio
 absl::Status DirectoryBackup::Run() {
   const auto all = ListBackups(args_.dir);
   if (!all.ok()) return all.status();
+  // The directory never goes back to a replaced store. Earlier releases let it, so their
+  // generations count only while they are the newest.
+  for (const Generation& generation : *all) {
+    const auto header = ReadBackupHeader(generation.files.front().path);
+    if (header.ok() && (header->since_ms() != 0 || &generation == &all->back())) {
+      remote_.stores().Recall(StoreOf(*header));
+    }
+  }
   const auto now = remote_.State();
   if (!now.ok()) return now.status();
   backup::v1::Header tail;
@@ -295,6 +303,9 @@ absl::Status DirectoryBackup::Continue(const Generation& generation, const backu
 absl::Status DirectoryBackup::AddFull(int generation) {
   const auto saved = SaveBackup(remote_, args_.dir + "/new-full");
   if (!saved.ok()) return saved.status();
+  if (absl::Status newest = remote_.stores().Check(StoreOf(saved->info.header)); !newest.ok()) {
+    return newest;
+  }
   const std::string path =
       fmt::format("{}/{}", args_.dir, BackupName(generation, 0, saved->info.header.revision()));
   if (absl::Status status = saved->file->Commit(path); !status.ok()) return status;

@@ -27,6 +27,7 @@
 #include "base/backup_rules.h"
 #include "base/file.h"
 #include "base/frames.h"
+#include "base/store_id.h"
 #include "holdfast/backup.pb.h"
 
 namespace holdfast::ctl {
@@ -84,6 +85,10 @@ struct AuthSummary {
 };
 
 // What a backup says, once all of it was found sound.
+inline base::StoreId StoreOf(const backup::v1::Header& header) {
+  return {header.cluster_id(), header.incarnation(), header.since_ms()};
+}
+
 struct BackupInfo {
   backup::v1::Header header;
   base::BackupRules::Counts counts;

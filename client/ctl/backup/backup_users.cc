@@ -9,7 +9,7 @@ namespace holdfast::ctl {
 namespace {
 
 absl::Status CheckAuthHeader(const backup::v1::Header& header, const StoreState& of) {
-  if (header.cluster_id() != of.cluster_id || header.incarnation() != of.incarnation) {
+  if (StoreOf(header) != of.store) {
     return absl::FailedPreconditionError("the cluster's incarnation changed during the backup");
   }
   if (!base::BackupHasAuth(header.format())) {

@@ -30,6 +30,9 @@ struct RestoreArgs {
   bool mark_compacted = true;  // always done: a backup has no history
   bool without_users = false;
   std::string root_password_file;  // empty: root stays as the backup has it
+  // With neither, it replaces its source if it takes one of the source's peer URLs.
+  bool replace_source = false;
+  bool copy = false;
 };
 
 enum class TableStyle { kSimple, kTable };

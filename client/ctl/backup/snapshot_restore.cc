@@ -11,6 +11,7 @@
 #include <fmt/ranges.h>
 #include <nlohmann/json.hpp>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_split.h"
 #include "base/file.h"
@@ -69,6 +70,9 @@ absl::Status CheckCluster(const RestoreArgs& args) {
     return absl::InvalidArgumentError(base::ToAbsl(
         fmt::format("--initial-cluster has {} for '{}', but --initial-advertise-peer-urls has {}",
                     fmt::join(named, ","), args.name, fmt::join(advertised, ","))));
+  }
+  if (args.replace_source && args.copy) {
+    return absl::InvalidArgumentError("give either --replace-source or --copy, but not both");
   }
   if (args.bump_revision < 0) {
     return absl::InvalidArgumentError("--bump-revision cannot be negative");
@@ -319,6 +323,25 @@ void WarnOfRevocations(int64_t revision, const std::vector<BackupSource>& source
   }
 }
 
+// "host:port" of a peer URL, or of a "NAME=URL" in --initial-cluster.
+std::string PeerAddress(std::string_view text) {
+  const size_t scheme = text.find("://");
+  if (scheme != std::string_view::npos) text.remove_prefix(scheme + 3);
+  return absl::AsciiStrToLower(base::ToAbsl(text.substr(0, text.find('/'))));
+}
+
+// Decision 029. holdfastd still checks that the source is not running.
+bool ReplacesSource(const RestoreArgs& args, const backup::v1::Header& header) {
+  if (args.copy || !StoreOf(header).known()) return false;
+  std::set<std::string> taken;
+  for (const std::string_view item : base::ListItems(args.initial_cluster)) {
+    taken.insert(PeerAddress(item));
+  }
+  return args.replace_source || std::ranges::any_of(header.peer_urls(), [&](const auto& url) {
+           return taken.contains(PeerAddress(url));
+         });
+}
+
 // Everything durable before the plan, which is what makes it count.
 absl::Status LayDown(const RestoreArgs& args, int64_t revision,
                      const std::vector<BackupSource>& sources, const std::string& root_hash,
@@ -347,6 +370,12 @@ absl::Status LayDown(const RestoreArgs& args, int64_t revision,
                        {"revision", revision},
                        {"bump_revision", args.bump_revision},
                        {"files", files}};
+  if (const backup::v1::Header& header = sources.back().info.header; ReplacesSource(args, header)) {
+    plan["replaces"] = {{"store", StoreOf(header).ToText()},
+                        {"peer_urls", std::vector<std::string>(header.peer_urls().begin(),
+                                                               header.peer_urls().end())},
+                        {"required", args.replace_source}};
+  }
   // An older holdfastd would pass over these fields; it refuses the format.
   if (args.without_users || !root_hash.empty()) {
     plan["format"] = 2;
@@ -393,6 +422,13 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
   for (const std::string& line : left_out) io.err << "holdfastctl: skipped: " << line << "\n";
   const auto sources = Sources(args, dir);
   if (!sources.ok()) return Complain(sources.status(), io.err);
+  const backup::v1::Header& header = sources->back().info.header;
+  if (args.replace_source && !ReplacesSource(args, header)) {
+    return Complain(absl::FailedPreconditionError(
+                        "the backup does not say which store it is of: restore without "
+                        "--replace-source, and stop the old members yourself"),
+                    io.err);
+  }
   if (*directory == nullptr) directory = RestoreDirectory::Make(args.data_dir);
   if (!directory.ok()) return Complain(directory.status(), io.err);
   const int64_t revision =
@@ -411,7 +447,8 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
     ordered_json out = {{"dataDir", args.data_dir},
                         {"revision", revision},
                         {"firstRevision", begins},
-                        {"files", sources->size()}};
+                        {"files", sources->size()},
+                        {"replacesSource", ReplacesSource(args, header)}};
     AddSnakeCase(out);
     AddAuthFields(out, auth);
     io.out << JsonLine(out);
@@ -428,6 +465,12 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
                         !auth.enabled       ? "off: any client that can connect has full access"
                         : password->empty() ? "on"
                                             : "on, and root has the new password");
+  io.out << fmt::format(
+      fmt::runtime(
+          ReplacesSource(args, header)
+              ? "It replaces cluster {:x}, unless that is running: old members will stop.\n"
+              : "It is a copy, and does not replace cluster {:x} (see --replace-source).\n"),
+      header.cluster_id());
   return kOk;
 }
 

@@ -19,7 +19,7 @@ absl::Status CatchUp(const Route& route, const internal::AuthToken& token, absl:
   etcdserverpb::RangeResponse response;
   grpc::ClientContext context;
   context.set_deadline(internal::GrpcDeadlineIn(timeout));
-  internal::AddToken(token, context);
+  route.Address(token, context);
   return FromGrpc(etcdserverpb::KV::Stub(route.channel).Range(&context, request, &response),
                   route.endpoint);
 }
@@ -29,7 +29,7 @@ absl::Status CatchUp(const Route& route, const internal::AuthToken& token, absl:
 SnapshotStream::SnapshotStream(const Route& route, const internal::AuthToken& token,
                                SnapshotOf what)
     : endpoint_(route.endpoint), watchdog_([this] { CancelWhenSilent(); }) {
-  internal::AddToken(token, context_);
+  route.Address(token, context_);
   if (what == SnapshotOf::kUsers) context_.AddMetadata(base::kAuthOnlyKey, "true");
   stream_ = etcdserverpb::Maintenance::NewStub(route.channel)->Snapshot(&context_, {});
 }

@@ -91,7 +91,7 @@ ChangesRemote::Reply ChangesRemote::AskOne(const Route& route, Way way, absl::Du
   const absl::Status status = remote_->LoggedIn(route, [&](const internal::AuthToken& token) {
     grpc::ClientContext context;
     context.set_deadline(internal::GrpcDeadlineIn(timeout));
-    internal::AddToken(token, context);
+    route.Address(token, context);
     if (way != Way::kOwnView) context.AddMetadata("hasleader", "true");
     if (way == Way::kWrite && !why_.empty()) {
       context.AddMetadata("holdfast-why", internal::EncodeWhy(why_));

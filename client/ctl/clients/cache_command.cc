@@ -121,8 +121,8 @@ ordered_json ToJson(const GenerationListing& one, const Surroundings& surroundin
       {"state", StateOf(one)},   {"good", one.good},     {"crashes", one.crashes},
       {"sound", one.health.ok()}};
   if (!one.health.ok()) out["problem"] = std::string(base::Message(one.health));
-  SetId(out, "clusterId", one.info.cluster_id);
-  SetId(out, "incarnation", one.info.incarnation);
+  SetId(out, "clusterId", one.info.store.cluster_id);
+  SetId(out, "incarnation", one.info.store.incarnation);
   out["revision"] = one.info.revision;
   out["records"] = one.records;
   out["bytes"] = one.bytes;

@@ -192,7 +192,7 @@ absl::Status Watcher::Follow(const Route& route, const internal::AuthToken& toke
   failed_ = false;
   bool created = false;
   grpc::ClientContext context;
-  internal::AddToken(token, context);
+  route.Address(token, context);
   const auto stub = etcdserverpb::Watch::NewStub(route.channel);
   const auto stream = stub->Watch(&context);
   stream->Write(Create());

@@ -88,7 +88,7 @@ struct Marker {
     if (copying) out["copying_from"] = absl::Base64Escape(next_key);
     if (part != 0) out["part"] = part;
     if (mends != 0) out["mends"] = mends;
-    out["seen"] = {seen.incarnation, seen.revision, seen.epoch};
+    out["seen"] = {seen.store.incarnation, seen.revision, seen.epoch, seen.store.since_ms};
     return out.dump();
   }
   static std::optional<Marker> Decode(const std::string& text) {
@@ -103,7 +103,8 @@ struct Marker {
       marker.part = in.value("part", 0);
       marker.mends = in.value("mends", 0);
       if (const auto seen = in.find("seen"); seen != in.end()) {
-        marker.seen = {marker.source_cluster, seen->at(0), seen->at(1), seen->at(2)};
+        marker.seen = {{marker.source_cluster, seen->at(0)}, seen->at(1), seen->at(2)};
+        if (seen->size() > 3) marker.seen.store.since_ms = seen->at(3);
       }
       if (!absl::Base64Unescape(in.at("prefix").get<std::string>(), &marker.prefix)) {
         return std::nullopt;
@@ -430,7 +431,7 @@ absl::Status Migration::Begin() {
   }
   const auto target = target_.State();
   if (!target.ok()) return target.status();
-  if (source->cluster_id == target->cluster_id) {
+  if (source->store.cluster_id == target->store.cluster_id) {
     return absl::InvalidArgumentError("--from and --endpoints are the same cluster");
   }
   etcdserverpb::RangeRequest request;
@@ -441,7 +442,7 @@ absl::Status Migration::Begin() {
   if (!found.kvs().empty()) {
     before = found.kvs(0).value();
     const std::optional<Marker> marker = Marker::Decode(before);
-    const bool same = marker.has_value() && marker->source_cluster == source->cluster_id &&
+    const bool same = marker.has_value() && marker->source_cluster == source->store.cluster_id &&
                       marker->prefix == args_.prefix;
     if (same && !args_.force) {
       if (absl::Status status = LookAtUsers(); !status.ok()) return status;
@@ -473,7 +474,7 @@ absl::Status Migration::Begin() {
   if (absl::Status status = LookAtUsers(); !status.ok()) return status;
   // That may have taken minutes, in which the source compacts.
   if (users_.has_value()) source = source_.State().value_or(*source);
-  marker_ = {.source_cluster = source->cluster_id,
+  marker_ = {.source_cluster = source->store.cluster_id,
              .prefix = args_.prefix,
              .revision = source->revision,
              .copying = true,
@@ -489,6 +490,7 @@ absl::Status Migration::Begin() {
 }
 
 absl::Status Migration::ConfirmSource() {
+  source_.stores().Recall(marker_.seen.store);
   const absl::Duration begin = base::SteadyNow();
   while (true) {
     const absl::StatusOr<StoreState> now = source_.State();

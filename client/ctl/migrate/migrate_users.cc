@@ -50,8 +50,8 @@ UserMigration::UserMigration(Common common, const MigrateArgs& args, Remote* sou
 absl::StatusOr<UserSet> UserMigration::ReadSource() {
   const auto state = source_.State();
   if (!state.ok()) return state.status();
-  source_id_ = fmt::format("{:x}", state->cluster_id);
-  if (state->incarnation == 0) return etcd_.Read();
+  source_id_ = fmt::format("{:x}", state->store.cluster_id);
+  if (state->store.incarnation == 0) return etcd_.Read();
   if (!args_.etcd_snapshot.empty()) {
     return absl::InvalidArgumentError("it is Holdfast, not etcd: leave out --etcd-snapshot");
   }

@@ -88,6 +88,7 @@ void OrderedWriter::Send(Step step, const std::string& before) {
   flight->step = std::move(step);
   flight->context.set_deadline(internal::GrpcDeadlineIn(target_.timeout()));
   internal::AddToken(target_.token(), flight->context);
+  internal::AddSeenStores(&target_.stores(), flight->context);
   Flight* const raw = flight.get();
   flights_.push_back(std::move(flight));
   stub_->async()->Txn(&raw->context, &raw->request, &raw->response,

@@ -84,7 +84,7 @@ ReleaseInfo ReleaseTold(const grpc::ClientContext& context) {
   return {.release = base::Printable(Trailer(context, "holdfast-release").value_or("")),
           .level = number("holdfast-level"),
           .store_format = number("holdfast-store-format"),
-          .incarnation = internal::ParseIncarnation(Trailer(context, "holdfast-incarnation"))};
+          .store = internal::StoreTold(context)};
 }
 
 EndpointStatus AskOne(const std::string& text, const Common& common) {

@@ -61,7 +61,7 @@ absl::Status Login::Call(const Route& route, absl::Duration timeout,
   return With(route, timeout, [&](const internal::AuthToken& token) {
     grpc::ClientContext context;
     context.set_deadline(internal::GrpcDeadlineIn(timeout));
-    internal::AddToken(token, context);
+    route.Address(token, context);
     return FromGrpc(call(&context), route.endpoint);
   });
 }

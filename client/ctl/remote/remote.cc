@@ -19,7 +19,6 @@
 namespace holdfast::ctl {
 namespace {
 
-constexpr char kIncarnationKey[] = "holdfast-incarnation";
 constexpr char kStateKey[] = "holdfastctl/state";  // it need not exist
 constexpr absl::Duration kReconnect = absl::Milliseconds(200);
 // Leases of one keep-alive stream that are sent before their answers are read.
@@ -68,6 +67,11 @@ absl::StatusOr<internal::Endpoint> EndpointOf(const std::string& text, const Tls
   return internal::ParseEndpoint(text, std::make_shared<internal::TlsFiles>(tls));
 }
 
+void Route::Address(const internal::AuthToken& token, grpc::ClientContext& context) const {
+  internal::AddToken(token, context);
+  internal::AddSeenStores(stores, context);
+}
+
 absl::StatusOr<std::unique_ptr<Remote>> Remote::Open(const std::vector<std::string>& endpoints,
                                                      absl::Duration timeout, const TlsOptions& tls,
                                                      const Credentials& credentials) {
@@ -77,7 +81,7 @@ absl::StatusOr<std::unique_ptr<Remote>> Remote::Open(const std::vector<std::stri
   for (const std::string& text : endpoints) {
     const auto endpoint = internal::ParseEndpoint(text, files);
     if (!endpoint.ok()) return endpoint.status();
-    remote->routes_.push_back({*endpoint});
+    remote->routes_.push_back({.endpoint = *endpoint, .stores = &remote->stores_});
   }
   if (remote->routes_.empty()) return absl::InvalidArgumentError("no endpoint is given");
   return remote;
@@ -114,9 +118,18 @@ std::vector<Route> Remote::routes() const {
   return all;
 }
 
+absl::Status Remote::CallAt(const Route& route, absl::Duration timeout, const ChannelCall& call) {
+  return login_.Call(route, timeout, [&](grpc::ClientContext* context) {
+    grpc::Status status = call(route.channel, context);
+    if (!status.ok()) return status;
+    const absl::Status newest = stores_.Admit(internal::StoreTold(*context));
+    if (newest.ok()) return status;
+    return grpc::Status(grpc::StatusCode::UNAVAILABLE, std::string(newest.message()));
+  });
+}
+
 absl::Status Remote::Once(const ChannelCall& call) {
-  const Route route = RouteTo(Preferred());
-  return login_.Call(route, timeout_, std::bind_front(call, route.channel));
+  return CallAt(RouteTo(Preferred()), timeout_, call);
 }
 
 absl::Status Remote::Try(const ChannelCall& call) {
@@ -126,7 +139,7 @@ absl::Status Remote::Try(const ChannelCall& call) {
   for (size_t i = 0; i < routes_.size(); ++i) {
     const size_t at = (first + i) % routes_.size();
     const Route route = RouteTo(at);
-    absl::Status status = login_.Call(route, share, std::bind_front(call, route.channel));
+    absl::Status status = CallAt(route, share, call);
     if (!absl::IsUnavailable(status) && !absl::IsDeadlineExceeded(status)) {
       preferred_.store(at);
       return status;
@@ -143,10 +156,11 @@ absl::Status Remote::Range(const etcdserverpb::RangeRequest& request,
     const grpc::Status status =
         etcdserverpb::KV::NewStub(channel)->Range(context, request, response);
     if (status.ok() && state != nullptr) {
-      state->cluster_id = response->header().cluster_id();
+      state->store = internal::StoreTold(*context);
+      state->store.cluster_id = response->header().cluster_id();
       state->revision = response->header().revision();
       state->epoch = response->holdfast_epoch();
-      state->incarnation = internal::ParseIncarnation(Trailer(*context, kIncarnationKey));
+      stores_.Recall(state->store);  // Only here is the cluster id known for every store.
     }
     return status;
   });
@@ -168,10 +182,11 @@ absl::Status Remote::CheckContinues(const StoreState& earlier) {
 }
 
 absl::Status Remote::CheckContinues(const StoreState& earlier, const StoreState& now) {
-  if (now.cluster_id != earlier.cluster_id || now.incarnation != earlier.incarnation) {
+  if (now.store != earlier.store) {
     return absl::FailedPreconditionError(fmt::format(
         "the incarnation has changed: now cluster {:x}, incarnation {:x}; previously {:x}, {:x}",
-        now.cluster_id, now.incarnation, earlier.cluster_id, earlier.incarnation));
+        now.store.cluster_id, now.store.incarnation, earlier.store.cluster_id,
+        earlier.store.incarnation));
   }
   if (now.revision < earlier.revision) {
     return absl::FailedPreconditionError(
@@ -308,7 +323,7 @@ absl::Status RevisionWatch::Run(int64_t from_revision, absl::Duration give_up, c
 RevisionWatch::End RevisionWatch::RunOnce(const Route& route, const internal::AuthToken& token,
                                           const Visit& visit, absl::Status* status) {
   grpc::ClientContext context;
-  internal::AddToken(token, context);
+  route.Address(token, context);
   // A member that lost its quorum would hold us on old data without a word.
   context.AddMetadata("hasleader", "true");
   {

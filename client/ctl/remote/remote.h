@@ -23,9 +23,11 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "base/clock.h"
+#include "base/store_id.h"
 #include "client/config/endpoint.h"
 #include "client/config/tls_files.h"
 #include "client/ctl/remote/login.h"
+#include "client/reach/seen_stores.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/freshness.h"
 
@@ -43,6 +45,10 @@ struct Route {
   internal::Endpoint endpoint;
   std::shared_ptr<grpc::Channel> channel = nullptr;
   std::shared_ptr<const internal::TlsMaterial> made_with = nullptr;
+  const internal::SeenStores* stores = nullptr;  // Those of its Remote.
+
+  // Tells the member who is calling, and which stores the caller has seen.
+  void Address(const internal::AuthToken& token, grpc::ClientContext& context) const;
 };
 
 using ChannelCall =
@@ -59,8 +65,7 @@ absl::Status WhyCanceled(const etcdserverpb::WatchResponse& response);
 
 // Which data answers, and how far it is.
 struct StoreState {
-  uint64_t cluster_id = 0;
-  uint64_t incarnation = 0;  // 0: not told, as by an etcd
+  base::StoreId store;
   int64_t revision = 0;
   uint64_t epoch = 0;  // Of `revision` (docs/internals/recovery.md); 0: unknown.
 };
@@ -123,15 +128,19 @@ class Remote {
     return login_.With(route, timeout_, attempt);
   }
   internal::AuthToken token() const { return login_.token(); }
+  // No call or stream uses a store that one of these has replaced.
+  internal::SeenStores& stores() { return stores_; }
   absl::Duration timeout() const { return timeout_; }
 
  private:
   explicit Remote(const Credentials& credentials) : login_(credentials) {}
   // A channel without a connection is made anew when the TLS files have changed.
   Route RouteTo(size_t endpoint) const;
+  absl::Status CallAt(const Route& route, absl::Duration timeout, const ChannelCall& call);
   // The endpoint that answered last. The first use chooses one with FirstToConnect.
   size_t Preferred() const;
 
+  internal::SeenStores stores_;
   mutable Login login_;
   mutable std::mutex mutex_;
   mutable std::vector<Route> routes_;  // their number is fixed

@@ -1,0 +1,142 @@
+#include "client/reach/seen_stores.h"
+
+#include <fcntl.h>
+
+#include <algorithm>
+#include <sstream>
+#include <string_view>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/file.h"
+#include "base/rng.h"
+#include "client/disk/disk_file.h"
+
+namespace holdfast::internal {
+namespace {
+
+constexpr std::string_view kStoresFileHead = "holdfast-stores 1";
+constexpr size_t kStoresFileBytesMax = 4096;
+
+}  // namespace
+
+SeenStores::SeenStores(std::string dir) : dir_(std::move(dir)) { Load(); }
+
+base::StoreId SeenStores::CompleteLocked(const base::StoreId& store) const {
+  for (const Seen& seen : stores_) {
+    const bool same =
+        seen.id == store || (store.cluster_id == 0 && seen.id.incarnation == store.incarnation);
+    if (same && seen.id.since_ms >= store.since_ms) return seen.id;
+  }
+  return store;
+}
+
+base::StoreId SeenStores::Complete(const base::StoreId& store) const {
+  const std::lock_guard lock(mutex_);
+  return CompleteLocked(store);
+}
+
+absl::Status SeenStores::CheckLocked(const base::StoreId& store) const {
+  const base::StoreId whole = CompleteLocked(store);
+  for (const Seen& seen : stores_) {
+    if (seen.replaced || base::Compare(whole, seen.id) != base::Lineage::kOlder) continue;
+    return absl::FailedPreconditionError("the member belongs to a store that " +
+                                         base::ReplacedBy(whole, seen.id));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status SeenStores::Check(const base::StoreId& store) const {
+  const std::lock_guard lock(mutex_);
+  return CheckLocked(store);
+}
+
+absl::Status SeenStores::Admit(const base::StoreId& store) {
+  if (!store.known()) return absl::OkStatus();
+  const std::lock_guard lock(mutex_);
+  if (absl::Status status = CheckLocked(store); !status.ok()) return status;
+  if (Add(store)) Save();
+  return absl::OkStatus();
+}
+
+void SeenStores::Recall(const base::StoreId& store) {
+  const std::lock_guard lock(mutex_);
+  // Without its time it would be ordered by generations, which a store with a time has overruled.
+  const bool overruled =
+      store.since_ms == 0 && std::ranges::any_of(stores_, [&](const Seen& seen) {
+        return seen.id.since_ms != 0 && base::Compare(store, seen.id) != base::Lineage::kUnrelated;
+      });
+  if (!overruled) Add(store);
+}
+
+bool SeenStores::Add(const base::StoreId& store) {
+  if (!store.known() || store.cluster_id == 0) return false;
+  const auto same = std::ranges::find(stores_, store, &Seen::id);
+  if (same != stores_.end()) {
+    if (same->id.since_ms >= store.since_ms) return false;
+    stores_.erase(same);
+  }
+  Seen added = {store, /*replaced=*/!CheckLocked(store).ok()};
+  bool replaces = store.since_ms != 0;
+  for (Seen& seen : stores_) {
+    if (added.replaced || base::Compare(seen.id, store) != base::Lineage::kOlder) continue;
+    seen.replaced = replaces = true;
+  }
+  if (stores_.size() == kStoresMax) {
+    const auto replaced = std::ranges::find_if(stores_, &Seen::replaced);
+    stores_.erase(replaced == stores_.end() ? stores_.begin() : replaced);
+  }
+  stores_.push_back(added);
+  if (replaces) version_.fetch_add(1, std::memory_order_release);
+  return replaces;
+}
+
+std::string SeenStores::Header() const {
+  const std::lock_guard lock(mutex_);
+  std::string header;
+  for (const Seen& seen : stores_) {
+    if (!seen.replaced) header += (header.empty() ? "" : ",") + seen.id.ToText();
+  }
+  return header;
+}
+
+bool SeenStores::MayBeBehind(std::string_view header) const {
+  if (header.empty()) return false;
+  const std::lock_guard lock(mutex_);
+  return stores_.empty() || std::ranges::any_of(stores_, [header](const Seen& seen) {
+           return !seen.replaced && base::FindNewer(header, seen.id).has_value();
+         });
+}
+
+void SeenStores::Load() {
+  if (dir_.empty()) return;
+  const std::string path = dir_ + "/stores";
+  const auto file = OpenFile(path, O_RDONLY | O_NONBLOCK);
+  if (!file.ok()) return;
+  std::istringstream lines(
+      base::ReadAll(file->get(), path, kStoresFileBytesMax, DiskError).value_or(""));
+  std::string line;
+  if (!std::getline(lines, line) || line != kStoresFileHead) return;
+  while (std::getline(lines, line)) {
+    if (const auto store = base::StoreId::Parse(line)) Add(*store);
+  }
+}
+
+void SeenStores::Save() {
+  if (dir_.empty()) return;
+  // Other clients may have added to the file. What was seen last must not make room for that.
+  const base::StoreId newest = stores_.back().id;
+  Load();
+  Add(newest);
+  std::string text = fmt::format("{}\n", kStoresFileHead);
+  for (const Seen& seen : stores_) text += seen.id.ToText() + "\n";
+  if (!MakeDirectories(dir_).ok()) return;
+  const auto file =
+      PartFile::Create(fmt::format("{}/stores-{:016x}", dir_, base::RandomSeed()), nullptr);
+  if (file.ok() && (*file)->Append(text).ok() && (*file)->Sync().ok()) {
+    (*file)->Commit(dir_ + "/stores").IgnoreError();
+  }
+}
+
+}  // namespace holdfast::internal

@@ -1,0 +1,102 @@
+// What a client remembers of the stores that it has seen.
+#include "client/reach/seen_stores.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <string>
+
+namespace holdfast::internal {
+namespace {
+
+class SeenStoresTest : public testing::Test {
+ protected:
+  void SetUp() override { ASSERT_NE(mkdtemp(dir_.data()), nullptr); }
+  void TearDown() override { std::filesystem::remove_all(dir_); }
+
+  std::string dir_ = testing::TempDir() + "storesXXXXXX";
+  const base::StoreId first_ = {7, 0x1234'5678'9abc'def0};
+  const base::StoreId forced_ = base::SuccessorOf(first_, 7, 1000, 1);
+  const base::StoreId forced_twice_ = base::SuccessorOf(forced_, 7, 2000, 2);
+  const base::StoreId restored_ = base::SuccessorOf(first_, 8, 3000, 3);
+  const base::StoreId unrelated_ = {9, 0x9999'9999'9999'9999};
+};
+
+TEST_F(SeenStoresTest, RefusesAnOlderStoreAlsoAfterAnUnrelatedOneAndARestart) {
+  SeenStores seen(dir_);
+  for (const base::StoreId& store : {first_, forced_, restored_, unrelated_}) {
+    ASSERT_TRUE(seen.Admit(store).ok());
+  }
+  EXPECT_EQ(seen.Header(), restored_.ToText() + "," + unrelated_.ToText());
+  SeenStores restarted(dir_);
+  for (SeenStores* const stores : {&seen, &restarted}) {
+    EXPECT_THAT(stores->Admit(forced_).ToString(), testing::HasSubstr("replaced by a restore"));
+    EXPECT_FALSE(stores->Admit({.incarnation = first_.incarnation}).ok());
+    EXPECT_TRUE(stores->Admit(restored_).ok());
+    EXPECT_TRUE(stores->Admit(base::SuccessorOf(first_, 7, 4000, 4)).ok()) << "the way back";
+  }
+}
+
+TEST_F(SeenStoresTest, WritesNothingAndKeepsStreamsWhileNoStoreWasReplaced) {
+  SeenStores seen(dir_);
+  ASSERT_TRUE(seen.Admit(first_).ok());
+  ASSERT_TRUE(seen.Admit(unrelated_).ok());
+  EXPECT_TRUE(std::filesystem::is_empty(dir_));
+  EXPECT_EQ(seen.version(), 0U);
+  EXPECT_FALSE(seen.MayBeBehind(first_.ToText()));
+  EXPECT_TRUE(seen.MayBeBehind(forced_.ToText()));
+  ASSERT_TRUE(seen.Admit(forced_).ok());
+  EXPECT_NE(seen.version(), 0U);
+}
+
+TEST_F(SeenStoresTest, ACacheFileDoesNotUndoARevertAndAForce) {
+  const base::StoreId reverted_and_forced = base::SuccessorOf(first_, 7, 5000, 5);
+  ASSERT_TRUE(SeenStores(dir_).Admit(reverted_and_forced).ok());
+  SeenStores restarted(dir_);
+  restarted.Recall({7, forced_twice_.incarnation});
+  EXPECT_TRUE(restarted.Admit(reverted_and_forced).ok());
+}
+
+TEST_F(SeenStoresTest, ACacheFileOfAnEarlierReleaseIsEnough) {
+  SeenStores seen;
+  seen.Recall({7, forced_.incarnation});
+  EXPECT_FALSE(seen.Admit(first_).ok());
+}
+
+TEST_F(SeenStoresTest, ClientsOfSeveralClustersShareADirectory) {
+  SeenStores one(dir_);
+  SeenStores other(dir_);
+  ASSERT_TRUE(one.Admit(forced_).ok());
+  ASSERT_TRUE(other.Admit(base::SuccessorOf(unrelated_, 9, 1, 1)).ok());
+  const SeenStores restarted(dir_);
+  EXPECT_FALSE(restarted.Check(first_).ok());
+  EXPECT_FALSE(restarted.Check(unrelated_).ok());
+}
+
+TEST_F(SeenStoresTest, ManyForcesPushOutNoOtherCluster) {
+  SeenStores seen(dir_);
+  ASSERT_TRUE(seen.Admit(base::SuccessorOf(unrelated_, 9, 1, 1)).ok());
+  base::StoreId store = first_;
+  for (size_t i = 0; i < 3 * SeenStores::kStoresMax; ++i) {
+    store = base::SuccessorOf(store, 7, 0, i);
+    ASSERT_TRUE(seen.Admit(store).ok());
+  }
+  const SeenStores restarted(dir_);
+  EXPECT_FALSE(restarted.Check(unrelated_).ok());
+  EXPECT_FALSE(restarted.Check(forced_).ok());
+  EXPECT_TRUE(restarted.Check(store).ok());
+}
+
+TEST_F(SeenStoresTest, WorksWithADamagedFileAndWithoutADisk) {
+  std::ofstream(dir_ + "/stores") << "holdfast-stores 1\nnonsense\n" << forced_.ToText() << "\n7.";
+  EXPECT_FALSE(SeenStores(dir_).Check(first_).ok());
+  SeenStores homeless(dir_ + "/stores/below-a-file");
+  ASSERT_TRUE(homeless.Admit(forced_).ok());
+  EXPECT_FALSE(homeless.Check(first_).ok());
+}
+
+}  // namespace
+}  // namespace holdfast::internal
