@@ -24,6 +24,7 @@
 #include "agent/start/sockets.h"
 #include "base/command_line.h"
 #include "base/log.h"
+#include "base/log_queue.h"
 #include "base/standard_output.h"
 #include "base/strings.h"
 #include "wire/grpc/grpc_log.h"
@@ -106,6 +107,7 @@ class Life {
       if (has_first_process_) DiscardSignalsFor(kEchoTime);
       while (!IsEnd(sigwaitinfo(&signals_, nullptr))) {
       }
+      base::FlushLog();
       _exit(0);
     }).detach();
     Stop();
@@ -146,6 +148,7 @@ class Life {
     const std::string text = fmt::format("cannot start: {}", base::Message(why));
     LOG_ERROR("{}", text);
     if (!predecessor_.exists()) manager_.Tell("", text);
+    base::FlushLog();  // The predecessor kills this process once it knows of the failure.
     predecessor_.SayFailed(base::Message(why));
     return exit_code;
   }
@@ -234,6 +237,7 @@ int Main(int argc, char** argv) {
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   const server::GrpcLog grpc_log;
   Life life(line, {argv, argv + argc});
+  base::StartLogQueue();
   const int exit_code = life.Run();
   base::FlushLog();
   _exit(exit_code);  // the agent's threads run until here

@@ -1,5 +1,6 @@
 add_library(holdfast_base STATIC
   address_book.cc backup_rules.cc boot_identity.cc check.cc clock.cc crc32c.cc file.cc file_error.cc frames.cc futex.cc log.cc log_limit.cc
+  log_queue.cc
   pem.cc record_digest.cc key_attributes.cc labels.cc rng.cc secret_text.cc standard_output.cc steady.cc strings.cc user_text.cc)
 target_include_directories(holdfast_base PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(holdfast_base PUBLIC
@@ -25,7 +26,7 @@ endif()
 
 # Also only for our own programs.
 add_library(holdfast_grpc_log STATIC grpc_log_sink.cc)
-target_link_libraries(holdfast_grpc_log PRIVATE holdfast_base gRPC::grpc++
+target_link_libraries(holdfast_grpc_log PRIVATE holdfast_base gRPC::grpc++ protobuf::libprotobuf
   $<TARGET_NAME_IF_EXISTS:absl::log_globals> $<TARGET_NAME_IF_EXISTS:absl::log_initialize>
   $<TARGET_NAME_IF_EXISTS:absl::log_sink_registry>)
 

@@ -1,17 +1,16 @@
 #include "base/check.h"
 
-#include <cstdio>
 #include <cstdlib>
 
-#include "base/log.h"
+#include <fmt/core.h>
+
+#include "base/log_queue.h"
 
 namespace holdfast::base {
 
 void CheckFailed(const char* file, int line, const char* text, const std::string& message) {
-  FlushLog();
-  std::fprintf(stderr, "%s:%d: CHECK failed: %s%s%s\n", file, line, text,
-               message.empty() ? "" : ": ", message.c_str());
-  std::fflush(stderr);
+  WriteLastLogLine(fmt::format("{}:{}: CHECK failed: {}{}{}\n", file, line, text,
+                               message.empty() ? "" : ": ", message));
   std::abort();
 }
 

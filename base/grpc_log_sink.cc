@@ -1,9 +1,13 @@
 #include "base/grpc_log_sink.h"
 
+#include <google/protobuf/stubs/common.h>
 #include <grpc/support/log.h>
 #include <grpcpp/grpcpp.h>
 
 #include <atomic>
+
+#include "base/log.h"
+#include "base/log_limit.h"
 
 // From release 1.65 on, gRPC writes to Abseil's log.
 #if GRPC_CPP_VERSION_MAJOR > 1 || GRPC_CPP_VERSION_MINOR >= 65
@@ -62,6 +66,20 @@ void RedirectGrpcLog(bool redirect) { gpr_set_log_function(redirect ? OnGrpcLog 
 void SetGrpcLogSink(GrpcLogSink sink) {
   grpc_log_sink = sink;
   RedirectGrpcLog(sink != nullptr);
+}
+
+void RedirectProtobufLog() {
+#if GOOGLE_PROTOBUF_VERSION < 4022000
+  google::protobuf::SetLogHandler(
+      [](google::protobuf::LogLevel level, const char*, int, const std::string& text) {
+        static LogLimit limit;  // A client can cause lines, for example with invalid UTF-8.
+        if (level == google::protobuf::LOGLEVEL_FATAL) {
+          LOG_ERROR("Protobuf: {}", text);
+        } else if (const auto left_out = limit.Pass()) {
+          LOG_WARN("Protobuf: {}{}", text, LeftOut(*left_out));
+        }
+      });
+#endif
 }
 
 }  // namespace holdfast::base

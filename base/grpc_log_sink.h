@@ -17,4 +17,8 @@ struct GrpcLogLine {
 using GrpcLogSink = void (*)(const GrpcLogLine& line);
 void SetGrpcLogSink(GrpcLogSink sink);
 
+// Sends Protobuf's lines to our log, where old releases would write them to standard error. Newer
+// releases share gRPC's log.
+void RedirectProtobufLog();
+
 }  // namespace holdfast::base

@@ -22,6 +22,7 @@
 
 #include "absl/synchronization/mutex.h"
 #include "base/log.h"
+#include "base/log_queue.h"
 #include "base/standard_output.h"
 #include "base/strings.h"
 #include "server/config/data_dir.h"
@@ -157,6 +158,7 @@ int Run(const CommandLine& line) {
     fprintf(stderr, "holdfastd: %s\n", std::string(base::Message(status)).c_str());
     return kExitUsage;
   }
+  base::StartLogQueue();
   const GrpcLog grpc_log;
   signals.Watch();
   LOG_INFO("holdfastd {}, etcd API level {}", kVersion, kEtcdApiVersion);

@@ -16,6 +16,7 @@
 #include "agent/serve/reads.h"
 #include "agent/serve/watch_call.h"
 #include "agent/serve/writes.h"
+#include "base/log_queue.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "wire/etcd/api_version.h"
@@ -136,6 +137,8 @@ std::string MetricsText(const Parts& parts, uint32_t callers) {
   sample("watches", parts.copies.hub().watches());
   family("connections", "gauge", "Open client connections.");
   sample("connections", callers);
+  family("log_lines_dropped_total", "counter", "Log lines that standard error did not accept.");
+  sample("log_lines_dropped_total", base::DroppedLogLines());
   family("disk_failing", "gauge",
          "1 if a disk cache or the permissions of tokens cannot be written to disk.");
   const auto failing = [](const auto& copy) { return copy->mirror().disk_failing(); };

@@ -9,6 +9,7 @@
 #include <fstream>
 #include <system_error>
 
+#include "base/log_queue.h"
 #include "base/user_text.h"
 
 namespace holdfast::server {
@@ -21,15 +22,12 @@ absl::Status AuditFile::Failure(std::string_view verb) const {
 }
 
 void AuditFile::Close() {
-  if (fd_ >= 0 && path_ != kStandardError) close(fd_);
+  if (fd_ >= 0) close(fd_);
   fd_ = -1;
 }
 
 absl::Status AuditFile::Follow() {
-  if (path_ == kStandardError) {
-    fd_ = STDERR_FILENO;
-    return absl::OkStatus();
-  }
+  if (path_ == kStandardError) return absl::OkStatus();
   struct stat named = {};
   struct stat held = {};
   if (stat(path_.c_str(), &named) == 0 && fstat(fd_, &held) == 0 && named.st_dev == held.st_dev &&
@@ -48,6 +46,10 @@ absl::Status AuditFile::Follow() {
 }
 
 absl::Status AuditFile::Append(std::string_view line) {
+  if (path_ == kStandardError) {
+    errno = base::WriteLogAndWait(line);
+    return errno == 0 ? absl::OkStatus() : Failure("write");
+  }
   if (torn_ && write(fd_, "\n", 1) != 1) return Failure("write");
   torn_ = false;
   for (size_t done = 0; done < line.size();) {
@@ -55,9 +57,8 @@ absl::Status AuditFile::Append(std::string_view line) {
     if (wrote < 0 && errno == EINTR) continue;
     if (wrote <= 0) {
       absl::Status failure = Failure("write");
-      // Takes half a line back, where nobody else writes.
-      torn_ = done > 0 && (path_ == kStandardError ||
-                           ftruncate(fd_, lseek(fd_, 0, SEEK_END) - static_cast<off_t>(done)) != 0);
+      // Removes the partial line.
+      torn_ = done > 0 && ftruncate(fd_, lseek(fd_, 0, SEEK_END) - static_cast<off_t>(done)) != 0;
       return failure;
     }
     done += static_cast<size_t>(wrote);
@@ -66,6 +67,7 @@ absl::Status AuditFile::Append(std::string_view line) {
 }
 
 absl::Status AuditFile::Sync() {
+  if (path_ == kStandardError) return absl::OkStatus();  // A sync could block without a limit.
   // EINVAL: a pipe, a socket or a terminal.
   return fdatasync(fd_) == 0 || errno == EINVAL ? absl::OkStatus() : Failure("sync");
 }

@@ -3,5 +3,5 @@ holdfast_test(unit_test unit
     base_log_limit_test.cc base_file_test.cc base_incarnation_test.cc base_pem_test.cc
     base_rng_test.cc base_user_text_test.cc base_include_direction_test.cc key_files_test.cc
     steady_waits_test.cc
-  REAL_TIME eventually_test.cc base_bounded_queue_test.cc
+  REAL_TIME eventually_test.cc base_bounded_queue_test.cc base_log_queue_test.cc
   LIBS holdfast_base holdfast_host holdfast_source_path OpenSSL::Crypto)

@@ -21,7 +21,11 @@ void Write(const base::GrpcLogLine& line) {
 
 }  // namespace
 
-GrpcLog::GrpcLog() { base::SetGrpcLogSink(Write); }
+GrpcLog::GrpcLog() {
+  base::SetGrpcLogSink(Write);
+  base::RedirectProtobufLog();
+}
+
 GrpcLog::~GrpcLog() { base::SetGrpcLogSink(nullptr); }
 
 }  // namespace holdfast::server
