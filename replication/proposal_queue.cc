@@ -133,7 +133,10 @@ void ProposalQueue::Refused(uint64_t propose_id) {
   auto node = forwarded_.extract(propose_id);
   if (node.empty()) return;
   forwarded_bytes_ -= node.mapped().bytes;
-  for (ProposalBatch& batch : node.mapped().batches) Hold(std::move(batch), refused_);
+  for (ProposalBatch& batch : node.mapped().batches) {
+    rejected_ += batch.payloads.size();
+    Hold(std::move(batch), refused_);
+  }
 }
 
 void ProposalQueue::ReleaseRefused() {
@@ -166,6 +169,7 @@ void ProposalQueue::RecoverLost(const RaftCore& core) {
       size_t kept_bytes = 0;
       for (size_t i = 0; i < kept; ++i) kept_bytes += BytesOf(batch.payloads[i]);
       if (kept > 0) batch.TakeFront(kept_bytes);
+      lost_ += batch.payloads.size();
       Hold(std::move(batch), waiting_);
     }
   }

@@ -66,6 +66,10 @@ class ProposalQueue {
   // Batches forwarded more than max_wait_ns ago: no refusal will come any more.
   void ForgetForwarded(int64_t now_ns);
 
+  // How many proposals RecoverLost() and Refused() have queued again.
+  uint64_t lost() const { return lost_; }
+  uint64_t rejected() const { return rejected_; }
+
  private:
   static constexpr size_t kMaxBatchBytes = size_t{1} << 20;
   static constexpr size_t kMaxWaitingBytes = size_t{64} << 20;
@@ -90,6 +94,8 @@ class ProposalQueue {
   std::map<uint64_t, Forwarded> forwarded_;
   size_t forwarded_bytes_ = 0;
   uint64_t next_id_;
+  uint64_t lost_ = 0;
+  uint64_t rejected_ = 0;
 };
 
 }  // namespace holdfast::raft

@@ -231,6 +231,7 @@ class RaftCore {
   NodeId vote() const { return hard_state_.vote; }
   NodeId leader() const { return leader_; }
   Index commit() const { return commit_; }
+  uint64_t follower_commits() const { return follower_commits_; }
   Index applied() const { return applied_; }
   Index durable() const { return log_.durable(); }
   const CoreLog& log() const { return log_; }
@@ -394,7 +395,8 @@ class RaftCore {
   // Freshness T1. At the leader: the highest index announced in this term. At a follower: the
   // highest that this term's leader has announced to it.
   Index announced_;
-  bool sends_due_ = false;  // a peer's progress changed: look whether it can be sent more
+  uint64_t follower_commits_ = 0;  // Entries that were committed by Freshness T2.
+  bool sends_due_ = false;         // a peer's progress changed: look whether it can be sent more
   bool gathering_ = false;
   Index released_;  // C10: the last entry that has left since the last tick
   size_t gathered_bytes_ = 0;

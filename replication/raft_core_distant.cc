@@ -47,7 +47,9 @@ void RaftCore::AnnounceDurable() {
 // there. As at the leader, older entries commit only together with such an entry (C5).
 void RaftCore::CommitWithLeader() {
   const Index on_both = std::min(announced_, log_.durable());
-  if (on_both > commit_ && log_.TermAt(on_both) == hard_state_.term) AdvanceCommit(on_both);
+  if (on_both <= commit_ || log_.TermAt(on_both) != hard_state_.term) return;
+  follower_commits_ += on_both.value - commit_.value;
+  AdvanceCommit(on_both);
 }
 
 }  // namespace holdfast::raft

@@ -20,6 +20,7 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/strings.h"
+#include "base/ticker.h"
 #include "replication/freshness_record.h"
 #include "replication/log_hold.h"
 #include "replication/member_queue.h"
@@ -27,6 +28,7 @@
 #include "replication/proposal_queue.h"
 #include "replication/read_queue.h"
 #include "replication/recovery.h"
+#include "replication/stall_watch.h"
 #include "replication/stepped_node.h"
 #include "replication/workers.h"
 #include "storage/damage.h"
@@ -92,6 +94,9 @@ class RaftNodeImpl final : public SteppedNode {
   void TransferLeadership(NodeId to, absl::Duration timeout, TransferDone done) override;
   std::vector<PeerStatus> peers() const override;
   NodeStatus status() const override;
+  ThreadStalls stalls() const override {
+    return {.raft = stall_watch_.stalled_for(), .apply = apply_worker_.stalled_for()};
+  }
   void Stop() override;
 
   void RunRaft() override;
@@ -101,6 +106,10 @@ class RaftNodeImpl final : public SteppedNode {
   bool RunApply() override { return apply_worker_.RunOnce(); }
   bool RunFetch() override { return fetcher_.RunOnce(); }
   bool RunMaintenance() override { return maintenance_.RunOnce(); }
+  void RunWatchdog() override {
+    stall_watch_.Check(/*has_work=*/true, own_turns_);  // Ticks are work even for an idle member.
+    apply_worker_.CheckProgress();
+  }
   bool HasLogWork() const override { return log_worker_.has_work(); }
   bool HasApplyWork() const override { return apply_worker_.has_work(); }
   bool HasFetchWork() const override { return fetcher_.has_work(); }
@@ -208,6 +217,9 @@ class RaftNodeImpl final : public SteppedNode {
   std::shared_ptr<const Membership> membership_;
   bool settled_ = false;  // membership_settled(), as the transport was told
   std::atomic<bool> dead_{false};
+  // Borrowed turns run no ticks, so they are not progress. A stuck borrower stops this count too.
+  std::atomic<uint64_t> own_turns_{0};
+  StallWatch stall_watch_;
 
   base::BoundedQueue<Input> inbox_;
 
@@ -227,6 +239,7 @@ class RaftNodeImpl final : public SteppedNode {
   ApplyWorker apply_worker_;
   LogWorker log_worker_;
   std::thread raft_thread_;
+  std::optional<base::Ticker> watchdog_;
 };
 
 RaftNodeImpl::RaftNodeImpl(NodeOptions options, const RaftCore::Recovered& recovered,
@@ -278,6 +291,7 @@ void RaftNodeImpl::Run() {
   apply_worker_.Start();
   log_worker_.Start();
   raft_thread_ = std::thread([this] { TakeTurns(); });
+  watchdog_.emplace(StallWatch::kInterval, [this] { RunWatchdog(); });
 }
 
 // ---------------------------------------------------------------- any thread
@@ -459,6 +473,7 @@ NodeStatus RaftNodeImpl::status() const {
 void RaftNodeImpl::Stop() {
   absl::MutexLock lock(&stop_mutex_);
   if (std::exchange(stopped_, true)) return;
+  watchdog_.reset();
   inbox_.Close();
   if (raft_thread_.joinable()) {
     raft_thread_.join();
@@ -498,6 +513,7 @@ void RaftNodeImpl::Turn(absl::Span<Input> inputs, Ticks ticks) {
   if (dead_) return;
   const auto leave = absl::MakeCleanup([was = std::exchange(in_turn, true)] { in_turn = was; });
   borrowed_ = ticks == Ticks::kLeave;
+  if (!borrowed_) ++own_turns_;
   // Taken before anything of this turn is sent: the sample of its probes and rounds.
   now_ = options_.clock->Sample();
   for (Input& input : inputs) input();
@@ -629,6 +645,7 @@ void RaftNodeImpl::Carry(Ready ready) {
   if (ready.membership_changed || core_.membership_settled() != settled_) TellTransport();
   // A received snapshot that the core had no use for: its directory goes.
   for (auto& [dir, in] : std::exchange(snapshots_in_, {})) {
+    const auto exempt = stall_watch_.Exempt();
     std::filesystem::remove_all(dir);
     std::move(in.done)(absl::OkStatus());
   }
@@ -640,6 +657,7 @@ void RaftNodeImpl::InstallSnapshot(AppendBatch& append) {
   const auto in = snapshots_in_.extract(append.snapshot_dir);
   CHECK(!in.empty());
   LOG_INFO("installing a snapshot at index {}", append.log.reset->index.value);
+  const auto exempt = stall_watch_.Exempt();
   // C7: the data first, in one atomic step, then the log; a crash between is finished at start.
   const absl::Status installed =
       apply_worker_.InstallAndWait(append.snapshot_dir, *append.log.reset);
@@ -701,6 +719,7 @@ void RaftNodeImpl::SendSnapshotTo(NodeId peer) {
     Post([this, peer, term, taken = std::move(taken)]() mutable {
       const bool still_leading = core_.role() == Role::kLeader && core_.term() == term;
       if (!taken.ok() || !still_leading) {
+        const auto exempt = stall_watch_.Exempt();
         if (taken.ok()) std::filesystem::remove_all(taken->dir);
         LOG_WARN("cannot prepare a snapshot for member {:x}: {}", peer.value,
                  taken.ok() ? "leadership was lost" : taken.status().ToString());
@@ -806,6 +825,9 @@ void RaftNodeImpl::Publish() {
   published_.membership = membership_;
   published_.membership_settled = settled_;
   if (placement_) published_.placement = placement_->status();
+  published_.follower_commits = core_.follower_commits();
+  published_.proposals_lost = proposals_.lost();
+  published_.proposals_rejected = proposals_.rejected();
   published_leaderless_since_ns_ = leaderless_since_ns_;
   published_claim_ = tracker_.claim();
   if (published_pairs_taken_ != tracker_.taken()) {

@@ -134,6 +134,16 @@ struct NodeStatus {
   std::shared_ptr<const Membership> membership;  // never null
   bool membership_settled = false;               // committed, and not joint
   PlacementStatus placement;
+  // Totals since the start of the process.
+  uint64_t follower_commits = 0;    // Entries that were committed by Freshness T2.
+  uint64_t proposals_lost = 0;      // Queued again, because they were lost with a leader.
+  uint64_t proposals_rejected = 0;  // Queued again, because the leader did not append them.
+};
+
+// For how long each thread has had work without making progress (stall_watch.h).
+struct ThreadStalls {
+  absl::Duration raft;
+  absl::Duration apply;
 };
 
 class RaftNode {
@@ -244,6 +254,8 @@ class RaftNode {
                                   absl::AnyInvocable<void(absl::Status) &&> done) = 0;
 
   virtual NodeStatus status() const = 0;
+  // Any thread. It takes no lock, so it returns even if a thread of the node is stuck.
+  virtual ThreadStalls stalls() const { return {}; }
 
   // Flushes the state machine, stops the threads, refuses everything still waiting (Unavailable).
   // Idempotent.

@@ -39,6 +39,8 @@ class SteppedNode : public RaftNode {
   virtual bool RunApply() = 0;        // one StateMachine::Apply for all that is queued
   virtual bool RunFetch() = 0;        // LogStore::Read for slow members
   virtual bool RunMaintenance() = 0;  // flush, checkpoint, freshness record
+  // One check of the watchdog behind stalls(). It may also be called from inside a callback.
+  virtual void RunWatchdog() = 0;
 
   // Whether the Run* above would find something.
   virtual bool HasLogWork() const = 0;

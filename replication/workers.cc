@@ -1,7 +1,9 @@
 #include "replication/workers.h"
 
+#include <pthread.h>
 #include <sys/prctl.h>
 
+#include <ctime>
 #include <utility>
 
 #include "absl/synchronization/notification.h"
@@ -12,6 +14,16 @@ namespace holdfast::raft {
 namespace {
 
 void NameThread(const char* name) { prctl(PR_SET_NAME, name); }
+
+// Returns 0 if the thread does not run.
+uint64_t CpuNanosOf(std::thread& thread) {
+  clockid_t clock = 0;
+  timespec used = {};
+  if (thread.joinable() && pthread_getcpuclockid(thread.native_handle(), &clock) == 0) {
+    clock_gettime(clock, &used);
+  }
+  return static_cast<uint64_t>(absl::ToInt64Nanoseconds(absl::DurationFromTimespec(used)));
+}
 
 }  // namespace
 
@@ -100,12 +112,24 @@ ApplyWorker::ApplyWorker(StateMachine* machine, Applied applied, Fatal fatal)
 
 ApplyWorker::~ApplyWorker() { Stop(); }
 
-void ApplyWorker::Apply(std::vector<EntryRef> entries) { queue_.Push(std::move(entries)); }
+void ApplyWorker::Apply(std::vector<EntryRef> entries) {
+  ++items_queued_;
+  queue_.Push(std::move(entries));
+}
+
+// CPU time counts as progress. One entry can take minutes, for example to delete a huge range, and
+// a member that was restarted for it would only begin the same entry again.
+void ApplyWorker::CheckProgress() {
+  const uint64_t done = items_done_;
+  stall_watch_.Check(/*has_work=*/items_queued_ > done, done + CpuNanosOf(thread_));
+}
 
 absl::Status ApplyWorker::InstallAndWait(const std::string& dir, const storage::LogMark& mark) {
   absl::Status result;
   absl::Notification done;
+  ++items_queued_;
   queue_.Push(Task([&] {
+    const auto exempt = stall_watch_.Exempt();
     result = machine_->InstallCheckpoint(dir, mark);
     done.Notify();
   }));
@@ -148,6 +172,7 @@ void ApplyWorker::CarryOut(std::vector<Item> items) {
     std::get<Task>(item)();
   }
   ApplyAll(std::move(entries));
+  items_done_ += items.size();
 }
 
 void ApplyWorker::ApplyAll(std::vector<EntryRef> entries) {

@@ -18,6 +18,7 @@
 #include "absl/status/status.h"
 #include "base/bounded_queue.h"
 #include "replication/raft_core.h"
+#include "replication/stall_watch.h"
 
 namespace holdfast::raft {
 
@@ -76,6 +77,10 @@ class ApplyWorker {
   bool has_work() const { return !queue_.empty(); }
   void Stop();
 
+  // Call it every StallWatch::kInterval, from one thread, and not during Start() or Stop().
+  void CheckProgress();
+  absl::Duration stalled_for() const { return stall_watch_.stalled_for(); }
+
  private:
   using Task = absl::AnyInvocable<void()>;
   using Item = std::variant<std::vector<EntryRef>, Task>;
@@ -87,6 +92,9 @@ class ApplyWorker {
   StateMachine* const machine_;
   const Applied applied_;
   const Fatal fatal_;
+  std::atomic<uint64_t> items_queued_{0};
+  std::atomic<uint64_t> items_done_{0};
+  StallWatch stall_watch_;
   base::BoundedQueue<Item> queue_{SIZE_MAX};
   std::thread thread_;
 };

@@ -375,7 +375,8 @@ HealthSources ServerImpl::HealthOf() const {
                 // One lookup: a range, as etcd's check has it, would count every key here.
                 const std::shared_ptr<storage::MvccStore> store = replica_->machine()->store();
                 std::move(done)(store->NewView()->Get("health").status());
-              }};
+              },
+          .stalls = [this] { return replica_->node()->stalls(); }};
 }
 
 absl::Status ServerImpl::OpenClientPort() {

@@ -104,8 +104,8 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 720
-          # Checks that the member can read its own data. It does not require a leader, because a
-          # restart would not bring one back.
+          # Checks that the member can read its own data and is not stuck. It does not require a
+          # leader, because a restart would not bring one back.
           livenessProbe:
             httpGet: {path: /livez, port: client}
             periodSeconds: 10

@@ -22,11 +22,20 @@ constexpr std::string_view kHealth = "/health";
 struct Check {
   const char* type;  // the path it belongs to
   const char* name;
-  enum class Kind { kSerializableRead, kLinearizableRead, kDataCorruption, kNonLearner } kind;
+  enum class Kind {
+    kSerializableRead,
+    kLinearizableRead,
+    kDataCorruption,
+    kNonLearner,
+    kRaftThread,
+    kApplyThread
+  } kind;
 };
 // In the order of the answer.
-constexpr std::array<Check, 5> kChecks = {{
+constexpr std::array<Check, 7> kChecks = {{
     {"livez", "serializable_read", Check::Kind::kSerializableRead},
+    {"livez", "raft_thread", Check::Kind::kRaftThread},
+    {"livez", "apply_thread", Check::Kind::kApplyThread},
     {"readyz", "data_corruption", Check::Kind::kDataCorruption},
     {"readyz", "serializable_read", Check::Kind::kSerializableRead},
     {"readyz", "linearizable_read", Check::Kind::kLinearizableRead},
@@ -57,6 +66,13 @@ std::string Escaped(std::string_view text) {
 std::string HealthJson(std::string_view reason) {
   return fmt::format(R"({{"health":"{}","reason":"{}"}})", reason.empty() ? "true" : "false",
                      Escaped(reason));
+}
+
+absl::Status CheckThread(std::string_view name, absl::Duration stalled_for) {
+  if (stalled_for < Health::kStallMax) return absl::OkStatus();
+  return absl::UnavailableError(fmt::format(
+      "the {} thread has made no progress for {} s: check the disk, then restart this member", name,
+      absl::ToInt64Seconds(stalled_for)));
 }
 
 std::set<std::string> Excluded(const HttpRequest& request) {
@@ -222,6 +238,12 @@ void Health::HandleChecks(const HttpRequest& request, std::shared_ptr<HttpExchan
         done(sources_.alarms().Any(AlarmType::kCorrupt)
                  ? absl::FailedPreconditionError("alarm activated: CORRUPT")
                  : absl::OkStatus());
+        break;
+      case Check::Kind::kRaftThread:
+        done(CheckThread("Raft", sources_.stalls().raft));
+        break;
+      case Check::Kind::kApplyThread:
+        done(CheckThread("apply", sources_.stalls().apply));
         break;
       case Check::Kind::kNonLearner:
         done(sources_.is_learner() ? absl::FailedPreconditionError("not supported for learner")

@@ -15,6 +15,8 @@
 
 #include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
+#include "absl/time/time.h"
+#include "replication/raft_node.h"
 #include "server/apply/alarm_set.h"
 #include "server/metrics/metrics.h"
 #include "wire/http_server.h"
@@ -30,10 +32,14 @@ struct HealthSources {
   // the request timeout.
   using ReadDone = absl::AnyInvocable<void(absl::Status) &&>;
   std::function<void(bool serializable, ReadDone done)> read;
+  std::function<raft::ThreadStalls()> stalls;
 };
 
 class Health {
  public:
+  // /livez fails once the Raft or the apply thread has made no progress for this long.
+  static constexpr absl::Duration kStallMax = absl::Seconds(30);
+
   explicit Health(HealthSources sources);
   ~Health();
 

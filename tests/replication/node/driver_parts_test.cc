@@ -195,6 +195,7 @@ TEST(ProposalQueue, WhatWasLostWithTheLeaderIsProposedAgainOnceThatIsCertain) {
   ASSERT_EQ(again.size(), 1u);
   EXPECT_THAT(again[0].payloads, ElementsAre("lost", "lost too"));
   EXPECT_TRUE(offer().empty());
+  EXPECT_EQ(queue.lost(), 2u);
 }
 
 TEST(ProposalQueue, AfterASnapshotTheOutcomeOfAForwardedProposalStaysUnknown) {

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <filesystem>
 #include <fstream>
+#include <functional>
+#include <future>
 #include <memory>
 #include <string>
 #include <utility>
@@ -16,6 +18,7 @@
 #include "replication/freshness_record.h"
 #include "replication/proposal_queue.h"
 #include "replication/read_queue.h"
+#include "replication/stall_watch.h"
 #include "replication/stepped_node.h"
 #include "replication/workers.h"
 #include "storage/log/memory_log.h"
@@ -66,6 +69,7 @@ class ToldMachine : public StateMachine {
   explicit ToldMachine(Effects* effects) : effects_(effects) {}
   absl::Status Apply(absl::Span<const EntryRef> entries) override {
     if (std::exchange(fail_next, false)) return absl::DataLossError("apply failed");
+    meanwhile();
     ++applies;
     index_ = entries.back()->index;
     term_ = entries.back()->term;
@@ -78,6 +82,7 @@ class ToldMachine : public StateMachine {
   }
   absl::Status InstallCheckpoint(const std::string&, const storage::LogMark& mark) override {
     if (std::exchange(fail_next, false)) return absl::DataLossError("install failed");
+    meanwhile();
     effects_->push_back("install " + std::to_string(mark.index.value));
     index_ = mark.index;
     term_ = mark.term;
@@ -86,6 +91,7 @@ class ToldMachine : public StateMachine {
   std::optional<storage::LogMark> installed_mark() const override { return std::nullopt; }
 
   bool fail_next = false;
+  std::function<void()> meanwhile = [] {};  // Runs in the middle of an apply or an install.
   int applies = 0;
   Index flushes_to{UINT64_MAX};
 
@@ -229,6 +235,12 @@ class Driver : public ::testing::Test {
     }
   }
 
+  // Runs the watchdog while no other thread moves. Its first check sees the earlier progress.
+  ThreadStalls StallsAfter(absl::Duration time) {
+    for (int64_t i = 0; i <= time / StallWatch::kInterval; ++i) node_->RunWatchdog();
+    return node_->stalls();
+  }
+
   Effects effects_;
   base::FakeClock clock_;
   ToldLog log_{&effects_};
@@ -311,6 +323,120 @@ TEST_F(Driver, InstallsASnapshotBeforeItResetsTheLog) {
   Settle();
   EXPECT_THAT(effects_, ElementsAre("install 10", "reset to 10", "free space"));
   EXPECT_TRUE(done);
+}
+
+TEST_F(Driver, ReportsARaftThreadThatTakesNoTurns) {
+  LeadThree();
+  const ThreadStalls stalls = StallsAfter(absl::Minutes(1));
+  EXPECT_EQ(stalls.raft, absl::Minutes(1));
+  EXPECT_EQ(stalls.apply, absl::ZeroDuration()) << "it has no work";
+  node_->RunRaft();
+  node_->RunWatchdog();
+  EXPECT_EQ(node_->stalls().raft, absl::ZeroDuration());
+}
+
+TEST_F(Driver, ReportsAnApplyThreadThatLeavesEntriesWaitingOrHangsInThem) {
+  Start(MembersOf({1, 2, 3}, {}));
+  ReceiveEntries(2, 1, {EntryAt(node_->core().log().last().value + 1, 1)}, /*commit=*/9);
+  node_->RunRaft();
+  node_->RunLog();
+  node_->RunRaft();
+  ASSERT_TRUE(node_->HasApplyWork());
+  EXPECT_GE(StallsAfter(absl::Minutes(1)).apply, absl::Minutes(1));
+  ThreadStalls inside;
+  machine_.meanwhile = [&] { inside = StallsAfter(absl::Minutes(1)); };
+  node_->RunApply();
+  EXPECT_GE(inside.apply, absl::Minutes(2));
+  EXPECT_EQ(StallsAfter(absl::Minutes(1)).apply, absl::ZeroDuration());
+}
+
+TEST_F(Driver, ReportsNoStallWithoutAQuorumAndOneCheckForAPause) {
+  Start(MembersOf({1, 2, 3}, {}));
+  for (int i = 0; i < 100; ++i) {
+    clock_.Advance(StallWatch::kInterval);
+    Settle();
+    node_->RunWatchdog();
+    ASSERT_EQ(node_->stalls().raft + node_->stalls().apply, absl::ZeroDuration());
+  }
+  clock_.Advance(absl::Hours(1));
+  node_->RunWatchdog();
+  EXPECT_EQ(node_->stalls().raft, StallWatch::kInterval);
+}
+
+TEST_F(Driver, ReportsNoStallWhileASnapshotIsInstalled) {
+  const Membership members = MembersOf({1, 2, 3}, {});
+  Start(members);
+  ThreadStalls inside = {.raft = absl::InfiniteDuration(), .apply = absl::InfiniteDuration()};
+  machine_.meanwhile = [&] { inside = StallsAfter(absl::Hours(1)); };
+  node_->OnSnapshotReceived(NodeId(2), Term(1), {Index(10), Term(1), members.Encode()},
+                            testing::TempDir() + "no-such-snapshot", [](absl::Status) {});
+  Settle();
+  EXPECT_EQ(inside.raft + inside.apply, absl::ZeroDuration());
+  const ThreadStalls after = StallsAfter(absl::Minutes(1));
+  EXPECT_EQ(after.raft, absl::Minutes(1));
+  EXPECT_EQ(after.apply, absl::ZeroDuration());
+}
+
+TEST_F(Driver, ReportsNoStallWhileALongApplyComputes) {
+  ApplyWorker worker(
+      &machine_, [](Index) {}, [](const absl::Status&) {});
+  std::promise<void> checked;
+  absl::Duration stalled;
+  machine_.meanwhile = [&] {
+    for (int i = 0; i < 10; ++i) {
+      // The loop ends once the thread's CPU clock has moved, however coarse that clock is.
+      timespec before = {};
+      clock_gettime(CLOCK_THREAD_CPUTIME_ID, &before);
+      for (timespec now = before; now.tv_nsec == before.tv_nsec;) {
+        clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
+      }
+      worker.CheckProgress();
+      stalled += worker.stalled_for();
+    }
+    checked.set_value();
+  };
+  worker.Start();
+  worker.Apply({EntryAt(1, 1)});
+  checked.get_future().wait();
+  worker.Stop();
+  EXPECT_EQ(stalled, absl::ZeroDuration());
+}
+
+TEST_F(Driver, CountsTheEntriesThatItCommitsAsAFollower) {
+  Start(MembersOf({1, 2, 3}, {}));
+  const uint64_t last = node_->core().log().last().value;
+  ReceiveEntries(2, 1, {EntryAt(last + 1, 1), EntryAt(last + 2, 1), EntryAt(last + 3, 1)},
+                 last + 1);
+  Settle();
+  EXPECT_EQ(node_->status().follower_commits, 0u) << "the leader committed these";
+  Message announcement = From(2, 1, MessageType::kHeartbeat);
+  announcement.match_index = Index(last + 3);
+  Receive(announcement);
+  Receive(announcement);
+  Settle();
+  EXPECT_EQ(node_->status().follower_commits, 2u);
+}
+
+TEST_F(Driver, CountsTheWritesThatItProposesAgain) {
+  Start(MembersOf({1, 2, 3}, {}));
+  Receive(From(2, 1, MessageType::kHeartbeat));
+  node_->ProposeMany({"a", "b", "c"}, [](size_t, const absl::Status&) { FAIL(); });
+  Settle();
+  Message rejection = From(2, 1, MessageType::kProposeReply);
+  rejection.reject = true;
+  rejection.propose_id = transport_.OfType(MessageType::kPropose).at(0).propose_id;
+  Receive(rejection);
+  Settle();
+  clock_.Advance(absl::Milliseconds(10));
+  Settle();
+  EXPECT_EQ(node_->status().proposals_rejected, 3u);
+  EXPECT_EQ(node_->status().proposals_lost, 0u);
+  const uint64_t next = node_->core().log().last().value + 1;
+  ReceiveEntries(3, 2, {EntryAt(next, 2)}, next);
+  Settle();
+  EXPECT_EQ(node_->status().proposals_rejected, 3u);
+  EXPECT_EQ(node_->status().proposals_lost, 3u);
+  EXPECT_EQ(transport_.OfType(MessageType::kPropose).size(), 3u);
 }
 
 TEST_F(Driver, LeavesTheLogAloneIfASnapshotCanNotBeInstalled) {

@@ -93,7 +93,8 @@ class ClientPortTest : public testing::Test {
                       .read =
                           [this](bool serializable, HealthSources::ReadDone done) {
                             std::move(done)(serializable ? absl::OkStatus() : linearizable_);
-                          }};
+                          },
+                      .stalls = [this] { return stalls_; }};
     options.rpc_metrics = &rpcs_;
     options.metrics = &metrics_;
     rpcs_.Register(&metrics_);
@@ -116,6 +117,7 @@ class ClientPortTest : public testing::Test {
   FakeKv kv_;
   FakeWatch watch_;
   AlarmSet alarms_;
+  raft::ThreadStalls stalls_;
   std::atomic<bool> has_leader_ = true;
   absl::Status linearizable_;
   RpcMetrics rpcs_{{"etcdserverpb.KV"}};
@@ -194,6 +196,21 @@ TEST_F(ClientPortTest, HealthInEtcdsWords) {
   EXPECT_THAT(Ask(Post("/health", "")), StartsWith("HTTP/1.1 405"));
   EXPECT_THAT(Ask(Post("/version", "")),
               AllOf(StartsWith("HTTP/1.1 405"), HasSubstr("Allow: GET, HEAD")));
+}
+
+TEST_F(ClientPortTest, LivezNamesAThreadThatIsStuck) {
+  has_leader_ = false;
+  stalls_ = {.raft = Health::kStallMax - absl::Seconds(1), .apply = absl::ZeroDuration()};
+  EXPECT_THAT(Get("/livez?verbose"), HasSubstr("[+]raft_thread ok\n[+]apply_thread ok\nok"));
+  stalls_.raft = Health::kStallMax;
+  EXPECT_THAT(
+      Get("/livez"),
+      AllOf(StartsWith("HTTP/1.1 503"), HasSubstr("[+]apply_thread ok"),
+            HasSubstr("[-]raft_thread failed: the Raft thread has made no progress for 30 s")));
+  EXPECT_THAT(Get("/livez?exclude=raft_thread"), StartsWith("HTTP/1.1 200"));
+  stalls_.apply = absl::Minutes(1);
+  EXPECT_THAT(Get("/livez/apply_thread"),
+              HasSubstr("[-]apply_thread failed: the apply thread has made no progress for 60 s"));
 }
 
 TEST_F(ClientPortTest, AMetricsPortServesNothingElse) {
