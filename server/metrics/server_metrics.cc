@@ -4,6 +4,7 @@
 
 #include <string>
 
+#include "base/log_queue.h"
 #include "server/config/version.h"
 #include "server/metrics/process_metrics.h"
 
@@ -40,6 +41,9 @@ ServerMetrics::ServerMetrics(const MemberIds& ids, raft::RaftNode* node, KvState
   RegisterStore();
   rpcs_.Register(&registry_);
   AddProcessMetrics(&registry_);
+  registry_.AddCounterOf("holdfast_log_lines_dropped_total",
+                         "Log lines that standard error did not accept.",
+                         [] { return Number(base::DroppedLogLines()); });
   AddConnectionMetrics(&clients_, &peers_, clients_end, &registry_);
 }
 
@@ -77,6 +81,18 @@ void ServerMetrics::RegisterRaft() {
                        const raft::NodeStatus status = node->status();
                        return Number(status.last.value - status.commit.value);
                      });
+  registry_.AddCounterOf("holdfast_follower_commits_total",
+                         "Log entries that this member committed as a follower, without waiting "
+                         "for the leader's commit index.",
+                         [node] { return Number(node->status().follower_commits); });
+  registry_.AddSamples("holdfast_proposals_repeated_total",
+                       "Forwarded writes that this member queued to propose again.",
+                       MetricKind::kCounter, [node] {
+                         const raft::NodeStatus status = node->status();
+                         return std::vector<MetricSample>{
+                             {{{"reason", "lost"}}, Number(status.proposals_lost)},
+                             {{{"reason", "rejected"}}, Number(status.proposals_rejected)}};
+                       });
   registry_.AddSamples("holdfast_leader_cost_seconds",
                        "How long a write would take if this member were the leader.",
                        MetricKind::kGauge, [node] {
