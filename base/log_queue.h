@@ -1,5 +1,5 @@
 // Keeps a blocked reader of standard error from blocking holdfastd or holdfast-agent. Log lines
-// wait in a bounded queue, and one thread writes them in order (decision 029).
+// wait in a bounded queue, and one thread writes them in order (decision 030).
 //
 // Threads: any thread may call anything here, unless a comment says otherwise.
 #pragma once
