@@ -11,6 +11,8 @@
 namespace holdfast::base {
 
 int WriteStandardError(std::string_view text) {
+  // EINVAL: a pipe, a socket or a terminal.
+  if (text.empty()) return fdatasync(STDERR_FILENO) == 0 || errno == EINVAL ? 0 : errno;
   while (!text.empty()) {
     const ssize_t written = write(STDERR_FILENO, text.data(), text.size());
     if (written >= 0) {
@@ -113,7 +115,8 @@ void LogQueue::WriteLines() {
     bytes_ -= line.text.size();
     lock.unlock();
     const uint64_t missing = line.number - last_written - 1;
-    const int error = write_(missing == 0 ? line.text : notice_(missing) + line.text);
+    int error = write_(missing == 0 ? line.text : notice_(missing) + line.text);
+    if (error == 0 && missing != 0 && line.text.empty()) error = write_(line.text);
     lock.lock();
     if (error == 0) {
       last_written = line.number;

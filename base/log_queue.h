@@ -27,13 +27,14 @@ void StartLogQueue();
 uint64_t DroppedLogLines();
 
 // Writes `text` unformatted to standard error, by LogQueue::AddAndWait() if there is a queue.
-// Returns 0 or an errno value.
+// An empty text syncs what was written before. Returns 0 or an errno value.
 int WriteLogAndWait(std::string_view text);
 
 // Writes `text` unformatted to standard error after all earlier lines, and flushes the log.
 void WriteLastLogLine(std::string_view text);
 
-// Blocks until all of `text` is written to standard error. Returns 0 or an errno value.
+// Blocks until all of `text` is written to standard error. An empty text syncs it instead. Returns
+// 0 or an errno value.
 int WriteStandardError(std::string_view text);
 
 // A full queue drops its oldest lines, so it always holds the last lines before an exit.

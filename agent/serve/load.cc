@@ -40,7 +40,7 @@ class Loading : public OnStrand<Loading> {
 
  private:
   void Judge(const Wanted& wanted) {
-    judged_store_ = wanted.store;
+    judged_incarnation_ = wanted.incarnation;
     if (!call_->listener().by_token) return OnJudged(absl::OkStatus());
     parts_.readers.Judge(TokenOf(call_->context()), {wanted}, Step(&Loading::OnJudged));
   }

@@ -67,7 +67,10 @@ absl::Status AuditFile::Append(std::string_view line) {
 }
 
 absl::Status AuditFile::Sync() {
-  if (path_ == kStandardError) return absl::OkStatus();  // A sync could block without a limit.
+  if (path_ == kStandardError) {
+    errno = base::WriteLogAndWait("");
+    return errno == 0 ? absl::OkStatus() : Failure("sync");
+  }
   // EINVAL: a pipe, a socket or a terminal.
   return fdatasync(fd_) == 0 || errno == EINVAL ? absl::OkStatus() : Failure("sync");
 }
