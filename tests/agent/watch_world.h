@@ -29,7 +29,7 @@ class FakePrefix {
 
   void Load(int64_t revision, uint64_t incarnation = 1) {
     head_ = revision;
-    info_.incarnation = incarnation;
+    info_.store.incarnation = incarnation;
     hub_.OnLoaded(topic_, {{0, incarnation}, revision});
   }
   // One revision. An empty value deletes.

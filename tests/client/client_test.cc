@@ -408,7 +408,8 @@ TEST_F(ClientTest, AnAnswerOfAReplacedStoreIsNeverUsed) {
   FirstThen(newer, OfStore(0));
   const auto client = OpenAll();
   ASSERT_TRUE(client->Get("k").ok());
-  EXPECT_THAT(Text(client->Get("k", ReadOptions::Stale()).status()), HasSubstr("was replaced by"));
+  EXPECT_THAT(Text(client->Get("k", ReadOptions::Bounded(absl::InfiniteDuration())).status()),
+              HasSubstr("was replaced by"));
   EXPECT_TRUE(MaybeCommitted(client->Put("k", "v").status()));
   for (const Seen& seen : AllSeen()) {
     if (seen.method != "Put") continue;

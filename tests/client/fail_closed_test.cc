@@ -250,7 +250,7 @@ TEST_F(FailClosedTest, TheJournalLeadsToTheNewestSetOfAnyProcess) {
   internal::JournalChange restored = Step(20, 20);
   restored.other_history = true;
   ASSERT_TRUE(journal.Append(restored).ok());
-  EXPECT_EQ(journal.ChangesAfter({.digest = {20, 0}, .incarnation = 9})->size(), 1U);
+  EXPECT_EQ(journal.ChangesAfter({.digest = {20, 0}, .store = {.incarnation = 9}})->size(), 1U);
   EXPECT_EQ(journal.ChangesAfter(restored.after)->size(), 0U);
 }
 

@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """No member serves a second or an empty store next to the real one (docs/internals/recovery.md)."""
 
+import os
 import shutil
 import signal
 
 from operators import (NEW, NO_GUARDS, REFUSED, OperatorTest, eventually, health, holdfastctl,
-                       main, once, prefix, run)
+                       main, once, prefix, refusal_of, run)
 
 REPLACED = "was replaced by --force-new-cluster"
 
@@ -57,28 +58,168 @@ class Forced(OperatorTest):
             member.signal(signal.SIGCONT)
         self.stand_down()
 
-    def test_a_mirror_does_not_go_back_and_status_fails(self):
+    def test_clients_do_not_go_back_and_status_fails(self):
         agent = self.agent(prefix(**NO_GUARDS))
+        backups = self.folder / "backups"
         for member in self.old:
             member.kill()
         self.force()
         self.client(self.survivor.client).put("/config/a", "new")
         once(lambda: agent.client().local("/config/a").value == "new")
-        # Clients reach both stores, but the stores do not reach each other.
+        self.ctl("backup", backups)
         self.survivor.kill()
-        (self.survivor.data / "given-up").unlink()
         for member in self.old:
             member.start()
         for member in self.old:
             member.await_vote()
-        eventually(lambda: REPLACED in run("holdfast-agent", "--config", agent.file, "--dump").stdout)
-        self.assertEqual(agent.client().local("/config/a").value, "new")
-        self.survivor.listen = "http://" + self.address()
-        self.survivor.start()
+        agent.says(REPLACED)
+        for restart in False, True:
+            if restart:
+                agent.kill()
+                agent.start()
+            client = agent.client()
+            eventually(lambda: REPLACED in refusal_of(lambda: client.put("/jobs/1", "lost")).text)
+            eventually(lambda: REPLACED in refusal_of(client.lease).text)
+            self.assertEqual(client.local("/config/a").value, "new")
+        self.assertEqual(self.client(self.old[0].client).get("/jobs/").values, {})
+        backup = run("holdfastctl", self.endpoints(), "backup", backups)
+        self.assertNotEqual(backup.returncode, 0)
+        self.assertIn(REPLACED, backup.stderr)
+        # Clients reach both stores, but the stores do not reach each other.
+        for member in self.members:
+            member.kill()
+        for member in self.members:
+            member.listen = "http://" + self.address()
+            member.start()
         self.survivor.await_vote()
         status = run("holdfastctl", self.endpoints(), "status")
         self.assertEqual(status.returncode, REFUSED, status)
-        self.assertIn("two different stores", status.stderr)
+        self.assertRegex(status.stderr, f"two different stores .* older one, at {self.old[0].client}")
+
+    def test_a_client_that_names_a_newer_store_stops_nobody(self):
+        answer = self.store.get("/config/a")
+        incarnation = int(answer.marks["holdfast-incarnation"], 16)
+        newer = f"{answer.body.header.cluster_id:x}.{incarnation ^ 1:x}.1"
+        with self.refused("UNAVAILABLE", "holdfast: STORE_REPLACED"):
+            self.store.ask("Put", [("holdfast-store", newer)], key=b"/config/a", value=b"lost")
+        for member in self.members:
+            self.assertEqual(self.contents(member), {"/config/a": "old"})
+
+    def test_forcing_a_replaced_member_goes_back_to_its_data(self):
+        agent = self.agent(prefix(**NO_GUARDS))
+        for member in self.old:
+            self.contents(member)
+        for member in self.old:
+            member.signal(signal.SIGSTOP)
+        self.force()
+        self.client(self.survivor.client).put("/config/a", "mistake")
+        once(lambda: agent.client().local("/config/a").value == "mistake")
+        for member in self.old:
+            member.signal(signal.SIGCONT)
+        self.stand_down()
+        self.old[0].launch(NEW, "--force-new-cluster")
+        self.assertEqual(self.old[0].exit_code(), 1, "the newer store is still running")
+        self.survivor.kill()
+        self.old[0].start(NEW, "--force-new-cluster")
+        once(lambda: agent.client().local("/config/a").value == "old")
+        self.survivor.launch(NEW)
+        self.assertEqual(self.survivor.exit_code(), 0, self.survivor.log)
+        self.assertIn(REPLACED, self.survivor.log)
+
+
+class Restored(OperatorTest):
+    """A backup is restored as a cluster of one, while the third member is down."""
+
+    def setUp(self):
+        super().setUp()
+        self.found_store(3)
+        self.store.put("/config/a", "old")
+        self.ctl("backup", self.folder / "backups")
+        *self.old, self.lost = self.members
+        self.lost.kill()
+        self.restored = self.new_member("restored")
+
+    def restore_during_an_outage(self, *words: str) -> None:
+        for member in self.old:
+            member.kill()
+        self.restore(self.folder / "backups", [self.restored], *words)
+        self.restored.start()
+        self.restored.await_vote()
+        for member in self.old:
+            member.launch(NEW)
+
+    def assert_replaced(self) -> None:
+        for member in self.old:
+            self.assertEqual(member.exit_code(), 0, member.log)
+            self.assertIn("was replaced by a restore", member.log)
+        self.assertEqual(health(self.restored), 200)
+
+    def assert_production_goes_on(self) -> None:
+        for member in self.old:
+            member.says("belongs to cluster")
+        for member in *self.old, self.restored:
+            self.assertEqual(self.contents(member), {"/config/a": "old"})
+
+    def test_at_a_members_address_it_replaces_the_cluster(self):
+        self.restored.peer = self.lost.peer
+        self.restore_during_an_outage()
+        self.assert_replaced()
+
+    def test_elsewhere_it_replaces_the_cluster_on_request(self):
+        self.restore_during_an_outage("--replace-source")
+        self.assert_replaced()
+
+    def test_a_copy_at_a_members_address_stops_nobody(self):
+        self.restored.peer = self.lost.peer
+        self.restore_during_an_outage("--copy")
+        self.assert_production_goes_on()
+
+    def test_elsewhere_it_stops_nobody_even_if_production_calls_there_later(self):
+        self.restore_during_an_outage()
+        for member in self.old:
+            member.await_vote()
+        holdfastctl(self.endpoints(*self.old), "member", "add", "spare", "--learner", "--peer-urls",
+                    self.restored.peer)
+        self.assert_production_goes_on()
+
+    def test_it_never_replaces_a_running_cluster(self):
+        self.restored.peer = self.lost.peer
+        self.contents(self.old[0])
+        self.restore(self.folder / "backups", [self.restored], "--replace-source")
+        self.restored.launch(NEW)
+        self.assertEqual(self.restored.exit_code(), 1)
+        self.assertIn("its cluster is running", self.restored.log)
+        shutil.rmtree(self.restored.data)
+        self.restore(self.folder / "backups", [self.restored])
+        self.restored.start()
+        self.restored.says("independent copy")
+        self.assert_production_goes_on()
+
+    def test_members_can_start_one_after_another(self):
+        self.kill_store()
+        for member in self.members:
+            shutil.rmtree(member.data)
+        self.restore(self.folder / "backups", self.members, "--replace-source")
+        for member in self.old:
+            member.start()
+        self.contents(self.old[0])
+        self.lost.start()
+        self.assertEqual(self.contents(self.lost), {"/config/a": "old"})
+
+
+class Joiner(OperatorTest):
+    def test_it_raises_no_alarm_for_data_that_was_deleted_before_it_joined(self):
+        self.found_store(1, "--snapshot-count=100000")
+        for i in range(60):
+            self.store.put(f"/reports/{i}", os.urandom(100_000).hex())
+        self.store.put("/config/a", "1")
+        self.ctl("del", "--prefix", "/reports/")
+        self.store.put("/config/a", "2")
+        self.ctl("compact", "--all")
+        joiner = self.add(learner=True)
+        joiner.start(NEW, "--quota-backend-bytes=4MiB")
+        self.assertEqual(self.contents(joiner), {"/config/a": "2"})
+        self.assertEqual(self.ctl("alarm", "list"), "")
 
 
 class Founder(OperatorTest):
