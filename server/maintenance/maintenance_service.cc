@@ -188,6 +188,15 @@ UnaryReactor* MaintenanceService::Defragment(CallContext* context,
   return reactor;
 }
 
+bool MaintenanceService::DefragmentInBackground() {
+  return defragmenter_.TryPost([this](std::atomic<bool>* stop) {
+    if (stop->load()) return;
+    LOG_INFO("defragmenting, because the data that this member has replayed exceeds its quota");
+    StopIfFatal(machine_->store()->Defragment(stop));
+    options_.on_defragmented();
+  });
+}
+
 template <class Run>
 UnaryReactor* MaintenanceService::OnHashThread(CallContext* context, Run run) {
   UnaryReactor* reactor = context->DefaultReactor();

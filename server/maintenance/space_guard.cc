@@ -85,7 +85,7 @@ class SpaceGuard::Impl {
  public:
   Impl(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
        RequestPipeline* pipeline, Admission* admission, std::string data_dir,
-       const SpaceLimits& limits)
+       const SpaceLimits& limits, Defragment defragment)
       : ids_(ids),
         node_(node),
         machine_(machine),
@@ -93,6 +93,7 @@ class SpaceGuard::Impl {
         admission_(admission),
         data_dir_(std::move(data_dir)),
         limits_(limits),
+        defragment_(std::move(defragment)),
         ticker_(kInterval, [this] { Tick(); }) {
     admission_->OnNoSpace([this] {
       proposal_->due = true;
@@ -104,7 +105,13 @@ class SpaceGuard::Impl {
   Impl& operator=(const Impl&) = delete;
 
   void Stop() { ticker_.Stop(); }
-  void LookNow() { Tick(); }
+  void LookNow() {
+    {
+      const std::lock_guard lock(looking_);
+      defragmenting_ = false;
+    }
+    Tick();
+  }
   bool alarm_is_due() const { return proposal_->due; }
 
  private:
@@ -124,9 +131,8 @@ class SpaceGuard::Impl {
                data_dir_);
     }
     const uint64_t store_bytes = machine_->store()->current_bytes();
-    // The size of a store that is catching up is a size that the cluster's store had in the past.
     SpaceLimits limits = limits_;
-    if (IsCatchingUp()) limits.quota_bytes = 0;
+    if (IsCatchingUp() || HoldsPastData(disk, store_bytes)) limits.quota_bytes = 0;
     const int64_t room = RoomLeft(limits, disk, store_bytes);
     const std::optional<std::string> shortage = Shortage(limits, disk, store_bytes);
     admission_->SetRoom(room);
@@ -157,6 +163,20 @@ class SpaceGuard::Impl {
     const raft::NodeStatus status = node_->status();
     if (status.role == raft::Role::kLeader && status.applied >= status.commit) return false;
     return admission_->Age().value_or(absl::InfiniteDuration()) > kCurrentWithin;
+  }
+
+  // A follower that has just caught up still stores what it has replayed and deleted again.
+  bool HoldsPastData(const std::optional<DiskSpace>& disk, uint64_t store_bytes) {
+    const raft::NodeStatus status = node_->status();
+    if (has_caught_up_ || !status.leader) return defragmenting_;
+    const bool only_quota = Shortage(limits_, std::nullopt, store_bytes).has_value() &&
+                            RoomLeft({.reserve_bytes = limits_.reserve_bytes}, disk, 0) >
+                                static_cast<int64_t>(store_bytes);
+    const bool wanted = defragment_ != nullptr && only_quota && status.leader != ids_.self &&
+                        machine_->alarms().alarms().empty();
+    defragmenting_ = wanted && defragment_();
+    has_caught_up_ = !wanted || defragmenting_;
+    return wanted;
   }
 
   void CompactDropped() {
@@ -214,8 +234,11 @@ class SpaceGuard::Impl {
   Admission* const admission_;
   const std::string data_dir_;
   const SpaceLimits limits_;
+  const Defragment defragment_;
   const std::shared_ptr<Proposal> proposal_ = std::make_shared<Proposal>();
-  std::mutex looking_;  // Guards the next three.
+  std::mutex looking_;          // Guards the next five.
+  bool has_caught_up_ = false;  // once, since the start
+  bool defragmenting_ = false;
   bool blind_ = false;
   bool short_ = false;
   bool refused_ = false;  // a request did not fit before the last look
@@ -226,9 +249,9 @@ class SpaceGuard::Impl {
 
 SpaceGuard::SpaceGuard(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
                        RequestPipeline* pipeline, Admission* admission, std::string data_dir,
-                       const SpaceLimits& limits)
+                       const SpaceLimits& limits, Defragment defragment)
     : impl_(std::make_unique<Impl>(ids, node, machine, pipeline, admission, std::move(data_dir),
-                                   limits)) {}
+                                   limits, std::move(defragment))) {}
 SpaceGuard::~SpaceGuard() = default;
 void SpaceGuard::Stop() { impl_->Stop(); }
 void SpaceGuard::LookNow() { impl_->LookNow(); }

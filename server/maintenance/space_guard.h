@@ -14,11 +14,14 @@
 // it, as in etcd; if space is still short then, it comes back. The alarm is proposed before
 // the first refusal is answered. When the store had to drop deleted values (Store S8), the guard
 // compacts the history up to there.
+// The quota does not apply while the member catches up, because its store then passes through sizes
+// of the past. If what remains of those exceeds the quota afterwards, it defragments first.
 //
 // Threads: one of its own, until Stop.
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -78,10 +81,13 @@ class SpaceGuard {
   // An alarm that could not be raised is tried again after it.
   static constexpr absl::Duration kRetry = absl::Seconds(1);
 
+  // Begins to defragment the store, and calls LookNow afterwards. False: it cannot do so now.
+  using Defragment = std::function<bool()>;
+
   // `admission` outlives the guard.
   SpaceGuard(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
              RequestPipeline* pipeline, Admission* admission, std::string data_dir,
-             const SpaceLimits& limits);
+             const SpaceLimits& limits, Defragment defragment = nullptr);
   ~SpaceGuard();
   void Stop();
   // After space was freed, so that the next write is not judged by an older figure. Any thread.

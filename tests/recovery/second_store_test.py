@@ -219,6 +219,9 @@ class Joiner(OperatorTest):
         joiner = self.add(learner=True)
         joiner.start(NEW, "--quota-backend-bytes=4MiB")
         self.assertEqual(self.contents(joiner), {"/config/a": "2"})
+        joiner.says("defragmenting")
+        eventually(lambda: int(joiner.status()["dbSize"]) < 1 << 20)
+        self.client(joiner.client).put("/config/a", "3")
         self.assertEqual(self.ctl("alarm", "list"), "")
 
 
