@@ -1,6 +1,7 @@
 #include "server/replica.h"
 
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <chrono>
@@ -14,6 +15,7 @@
 #include "base/strings.h"
 #include "server/apply/level.h"
 #include "server/maintenance/space_guard.h"
+#include "server/members/succession.h"
 #include "server/start/first_identity.h"
 #include "server/start/force_new_cluster.h"
 #include "storage/damage.h"
@@ -132,6 +134,7 @@ absl::Status Replica::OpenLog() {
       OwnStore::Find(identity_.self, identity_.bootstrap, identity_.joined, *log_, machine_.get());
   if (!own.ok()) return storage::Annotate(own.status(), "cannot read the Raft log");
   own_store_ = *own;
+  waits_for_source_ = identity_.predecessor.presumed && !own->Get().known();
   history_.emplace(log_.get(), machine_.get());
   known_commit_ = log_->recovered().hard_state.commit;
   const storage::AppliedState applied = machine_->applied_state();
@@ -151,6 +154,14 @@ absl::Status Replica::OpenTransport() {
   options.snapshot_dir = data_dir_->snapshot_dir();
   options.disk_id = data_dir_->disk_id();
   options.store = [this] { return store(); };
+  options.presumed_source = [this] {
+    return waits_for_source_ ? identity_.predecessor.store : base::StoreId();
+  };
+  options.on_source_is_running = [this] {
+    LOG_ERROR("cannot start: {}", base::Message(NoteSourceIsRunning(options_.config.data_dir)));
+    base::FlushLog();
+    _exit(1);
+  };
   options.history = [this] { return history_->Describe(node_->status().last); };
   options.contradicts = std::bind_front(&HistoryCheck::Contradicts, &*history_);
   options.on_lost_history = [this] {
@@ -212,6 +223,10 @@ absl::Status Replica::OpenNode() {
   machine_->AddListener(alarm_watch_.get());
   admission_ = std::make_unique<Admission>(node_.get(), alarm_watch_.get(), pipeline_.get());
   return absl::OkStatus();
+}
+
+base::StoreId Replica::store() const {
+  return waits_for_source_ ? base::StoreId{.cluster_id = identity_.cluster_id} : own_store_->Get();
 }
 
 Index Replica::IndexOfRights() const {

@@ -58,7 +58,11 @@ class Replica {
   bool awaits_rights() const;
 
   MemberIds ids() const { return {.cluster_id = identity_.cluster_id, .self = identity_.self}; }
-  base::StoreId store() const { return own_store_->Get(); }
+  base::StoreId store() const;
+  // True from the start of a restored member that replaces its source only by presumption, until
+  // EndWaitForSource. Meanwhile it names no store to its peers, so it stops nobody.
+  bool waits_for_source() const { return waits_for_source_; }
+  void EndWaitForSource() { waits_for_source_ = false; }
   const Predecessor& predecessor() const { return identity_.predecessor; }
   const DataDir& data_dir() const { return *data_dir_; }
   const storage::LogStore* log() const { return log_.get(); }
@@ -100,6 +104,7 @@ class Replica {
   std::unique_ptr<storage::LogStore> log_;
   Index known_commit_;  // as recovered; a hint
   std::optional<OwnStore> own_store_;
+  std::atomic<bool> waits_for_source_ = false;
   std::optional<HistoryCheck> history_;
   std::unique_ptr<raft::FreshnessFile> freshness_file_;
   const std::shared_ptr<PeerTraffic> peer_traffic_ = std::make_shared<PeerTraffic>();

@@ -144,6 +144,12 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   if (absl::Status status = OpenPeerPort(); !status.ok()) return status;
   replica_->WaitForReplay();
   if (replica_->data_dir().created() && !restore.has_value()) WaitForFormerPeers();
+  if (replica_->waits_for_source()) {
+    LOG_INFO("waiting {} in case the backup's cluster is running and expects a member here",
+             absl::FormatDuration(kFounderWait));
+    std::this_thread::sleep_for(absl::ToChronoMilliseconds(kFounderWait));
+    replica_->EndWaitForSource();
+  }
   tls_->WarnOfExposures(auth_enabled() || !auth_->CheckSetUp().ok());
   if (absl::Status status = OpenClientPort(); !status.ok()) return status;
   if (config_.batch_scheduling) {
@@ -226,6 +232,7 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
   };
   if (!config_.force_new_cluster) ForgetForcedNewCluster(config_.data_dir);
   absl::Status status;
+  if (config_.force_new_cluster) WarnIfForcedBefore(config_);
   if (!WillForceNewCluster(config_)) status = CheckNotReplaced(config_.data_dir);
   if (status.ok()) status = CheckForDamage(config_.data_dir);
   if (status.ok()) status = open();
@@ -233,10 +240,11 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
   if (!damage.has_value()) return status;
   LOG_ERROR("{}", base::Message(status));
   if (config_.force_new_cluster) {
-    return absl::FailedPreconditionError(
-        fmt::format("--force-new-cluster needs intact data, and this member's data is damaged: {}. "
-                    "Choose another surviving member",
-                    Describe(*damage)));
+    return absl::FailedPreconditionError(fmt::format(
+        "--force-new-cluster needs intact data, and this member's data is damaged: {}. "
+        "Choose another surviving member. If the cluster has a quorum, remove the flag, "
+        "and this member repairs itself",
+        Describe(*damage)));
   }
   if (status = RepairSelf(messenger_.get(), config_, *damage); !status.ok()) return status;
   return open();

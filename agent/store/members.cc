@@ -169,7 +169,11 @@ Reply Members::Conclude(const Envelope& envelope, const Way& way,
   // Callers hang up, and a lock may take as long as it likes: neither is the member's fault.
   const bool tells = status.error_code() == grpc::StatusCode::UNAVAILABLE ||
                      (of_keys && status.error_code() != grpc::StatusCode::CANCELLED);
-  if (tells) {
+  // Nor is it a fault that a caller names a store which the agent has never seen.
+  const bool by_caller = outcome == Outcome::kReplaced &&
+                         dispatcher_.stores().MayBeBehind(
+                             agent::Find(envelope.metadata, base::kStoreKey).value_or(""));
+  if (tells && !by_caller) {
     const bool answered = outcome == Outcome::kOk || outcome == Outcome::kRefused;
     dispatcher_.router().Report(way.endpoint, outcome, /*needs_quorum=*/writes || !answered);
   }

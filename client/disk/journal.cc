@@ -43,7 +43,7 @@ std::optional<JournalChange> DecodeChange(std::string_view bytes) {
   if (format != kJournalFormat && format != kJournalFormatWithAttributes) return std::nullopt;
   JournalChange change;
   change.before = in.Digest();
-  change.after = {in.Digest(), in.U64(), in.U64(), in.U64()};
+  change.after = {in.Digest(), {in.U64(), in.U64()}, in.U64()};
   change.other_history = in.U8() != 0;
   change.refused_revision = in.U64();
   for (uint32_t left = in.U32(); left > 0 && in.ok(); --left) {

@@ -227,6 +227,7 @@ absl::StatusOr<MemberFile> ReadMember(const std::string& path) {
   member.owner.joined = base::StoreId::Parse(TextOf(json, "store")).value_or(base::StoreId());
   Predecessor& predecessor = member.owner.predecessor;
   predecessor.store = base::StoreId::Parse(TextOf(json, "replaces")).value_or(base::StoreId());
+  predecessor.presumed = json.value("presumed", nlohmann::json()) == true;
   for (const nlohmann::json& url : json.value("given_up", nlohmann::json::array())) {
     if (url.is_string()) predecessor.given_up.push_back(url.get<std::string>());
   }
@@ -411,6 +412,7 @@ absl::Status DataDir::WriteMember(uint32_t level) {
   if (owner_.predecessor.store.known()) {
     member["replaces"] = owner_.predecessor.store.ToText();
     member["given_up"] = owner_.predecessor.given_up;
+    member["presumed"] = owner_.predecessor.presumed;
   }
   const std::string fresh = fmt::format("{}/{}", path_, kMemberFileNew);
   const std::string final_name = fmt::format("{}/{}", path_, kMemberFile);

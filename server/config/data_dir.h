@@ -3,8 +3,8 @@
 //   DIR/LOCK         flock()ed by the running member; holds its process id
 //   DIR/member.json  {format, cluster_id, member_id, disk_id, name, created, bootstrap}: whose
 //                    directory this is, and the membership it began with; in format 3 also
-//                    {level, joined_at}; in either, if they apply, {store, replaces, given_up},
-//                    which earlier releases ignore
+//                    {level, joined_at}; in either, if they apply, {store, replaces, given_up,
+//                    presumed}, which earlier releases ignore
 //   DIR/log/         the Raft log          (storage/log/segmented_log)
 //   DIR/db/          the state machine     (server/apply/state_machine)
 //   DIR/snap/        snapshots on their way in
@@ -45,6 +45,7 @@ using base::ExplainFileError;
 struct Predecessor {
   base::StoreId store = {};
   std::vector<std::string> given_up = {};  // The peer URLs at which its members are to be notified.
+  bool presumed = false;  // The operator has not said so, but has taken one of its peer URLs.
   friend bool operator==(const Predecessor&, const Predecessor&) = default;
 };
 

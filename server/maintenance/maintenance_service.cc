@@ -262,6 +262,9 @@ WriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Snapshot(
   const bool auth_only = context->Metadata(base::kAuthOnlyKey).has_value();
   return snapshots_.Start(context, [this, auth_only] {
     auto [store, view, auth] = machine_->Pin();
+    // Decision 029.
+    const MemberAttributes record =
+        machine_->member(machine_->incarnation()).value_or(MemberAttributes());
     LOG_INFO("sending a backup of revision {}", view->applied().revision);
     return SnapshotExport::Create(std::move(store), std::move(view),
                                   {.store = machine_->store_id(),
@@ -269,7 +272,8 @@ WriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Snapshot(
                                    .wall_time_unix_ms = WallTimeMs(),
                                    .auth = std::move(auth),
                                    .auth_only = auth_only,
-                                   .peer_urls = node_->status().membership->AllPeerUrls()});
+                                   .peer_urls = node_->status().membership->AllPeerUrls(),
+                                   .given_up = record.client_urls});
   });
 }
 

@@ -116,6 +116,7 @@ absl::Status SnapshotExportImpl::AddHeader() {
   header.set_incarnation(origin_.store.incarnation);
   header.set_since_ms(origin_.store.since_ms);
   header.mutable_peer_urls()->Assign(origin_.peer_urls.begin(), origin_.peer_urls.end());
+  header.mutable_given_up()->Assign(origin_.given_up.begin(), origin_.given_up.end());
   header.set_revision(view_->applied().revision);
   header.set_epoch(*epoch);
   header.set_compact_revision(view_->applied().compact_revision);

@@ -40,6 +40,7 @@ class SnapshotExport {
     std::shared_ptr<const AuthTables> auth = nullptr;  // of the same instant as the view
     bool auth_only = false;                            // base::kAuthOnlyKey
     std::vector<std::string> peer_urls = {};           // of all members
+    std::vector<std::string> given_up = {};            // as in backup.proto
   };
 
   virtual ~SnapshotExport() = default;

@@ -22,6 +22,26 @@ using base::Lineage;
 using base::StoreId;
 
 constexpr std::string_view kReplacedFile = "replaced";
+constexpr std::string_view kSourceRunningWord = "source-is-running";
+
+// The first word of the marker; nullopt if there is none.
+std::optional<std::string> ReadMarkerWord(const std::string& data_dir) {
+  const std::filesystem::path path = std::filesystem::path(data_dir) / kReplacedFile;
+  if (std::error_code ignored; !std::filesystem::exists(path, ignored)) return std::nullopt;
+  std::string word;
+  std::ifstream(path) >> word;
+  return word;
+}
+
+absl::Status SourceIsRunning(const std::string& data_dir) {
+  return absl::FailedPreconditionError(fmt::format(
+      "a backup was restored into {} with the peer URL of a member of the backup's cluster, and "
+      "that "
+      "cluster is running. To rebuild that member, empty the directory and start it without a "
+      "restore. To test the backup, restore it again with --copy and other URLs. To replace the "
+      "cluster, stop it and restore again with --replace-source",
+      data_dir));
+}
 
 std::string ReplacedAdvice(const std::string& data_dir, const StoreId& own, const StoreId& newer) {
   return fmt::format(
@@ -45,11 +65,17 @@ raft::v1::ReplacedRequest NoticeFor(NodeId to, const StoreId& older, const Store
 }  // namespace
 
 std::optional<StoreId> ReadReplacedMarker(const std::string& data_dir) {
-  const std::filesystem::path path = std::filesystem::path(data_dir) / kReplacedFile;
-  if (std::error_code ignored; !std::filesystem::exists(path, ignored)) return std::nullopt;
-  std::string text;
-  std::ifstream(path) >> text;
-  return StoreId::Parse(text).value_or(StoreId());
+  const std::optional<std::string> word = ReadMarkerWord(data_dir);
+  if (!word.has_value()) return std::nullopt;
+  return StoreId::Parse(*word).value_or(StoreId());
+}
+
+absl::Status NoteSourceIsRunning(const std::string& data_dir) {
+  // Without the marker, a later start during a network fault would replace the running cluster.
+  const absl::Status noted =
+      DataDir::WriteFile(data_dir, kReplacedFile, fmt::format("{}\n", kSourceRunningWord));
+  if (!noted.ok()) LOG_ERROR("{}", base::Message(noted));
+  return SourceIsRunning(data_dir);
 }
 
 absl::Status RemoveReplacedMarker(const std::string& data_dir) {
@@ -60,6 +86,7 @@ absl::Status RemoveReplacedMarker(const std::string& data_dir) {
 }
 
 absl::Status CheckNotReplaced(const std::string& data_dir) {
+  if (ReadMarkerWord(data_dir) == kSourceRunningWord) return SourceIsRunning(data_dir);
   const std::optional<StoreId> newer = ReadReplacedMarker(data_dir);
   if (!newer.has_value()) return absl::OkStatus();
   const auto owner = DataDir::ReadOwner(data_dir).value_or(std::nullopt);
@@ -102,23 +129,27 @@ absl::Status Succession::OnNotice(const raft::v1::ReplacedRequest& request) {
 void Succession::NotifyGivenUp() {
   // The URLs are in the replicated state, so the replay has to reach this member's store first.
   while (!options_.store().known() || machine_->store_id() != options_.store()) {
-    if (!telling_.Pause(kTellEvery / 10)) return;
+    if (!telling_.Pause(kTellEvery / 20)) return;
   }
-  const std::vector<std::string> given_up = GivenUpUrls(*machine_, options_.data_dir);
-  std::set<std::string> urls(given_up.begin(), given_up.end());
+  // An old member that has stopped may be put back or forced, so its URL stays of interest.
+  std::set<std::string> strangers;
   do {
-    NotifyOnce(&urls);
-  } while (!urls.empty() && telling_.Pause(kTellEvery));
+    const std::vector<std::string> given_up = GivenUpUrls(*machine_, options_.data_dir);
+    if (given_up.empty()) return;
+    std::set<std::string> urls(given_up.begin(), given_up.end());
+    for (const std::string& url : strangers) urls.erase(url);
+    // A member of an earlier release that has joined at such a URL names a past store for a while.
+    for (const std::string& url : node_->status().membership->AllPeerUrls()) urls.erase(url);
+    NotifyOnce(urls, &strangers);
+  } while (telling_.Pause(kTellEvery));
 }
 
-void Succession::NotifyOnce(std::set<std::string>* urls) {
+void Succession::NotifyOnce(const std::set<std::string>& urls, std::set<std::string>* strangers) {
   const StoreId own = options_.store();
-  // A member of an earlier release that has joined at such a URL names a past store for a while.
-  for (const std::string& url : node_->status().membership->AllPeerUrls()) urls->erase(url);
   raft::v1::MembersRequest question;
   question.set_level(kProgramLevel);
   std::map<std::string, LinkCallRef> calls;
-  for (const std::string& url : *urls) {
+  for (const std::string& url : urls) {
     calls[url] = kAskMembers.Ask(messenger_, {url}, question, kTellTimeout);
   }
   for (const auto& [url, call] : calls) {
@@ -126,15 +157,12 @@ void Succession::NotifyOnce(std::set<std::string>* urls) {
     if (!reply.ok()) continue;
     const StoreId theirs = StoreIn(*reply);
     const Lineage lineage = base::Compare(theirs, own);
-    if (lineage == Lineage::kNewer && theirs.cluster_id == own.cluster_id) StandDown(theirs);
-    absl::Status told;
-    if (lineage == Lineage::kOlder) {
-      const auto notice = NoticeFor(NodeId(reply->member_id()), theirs, own);
-      told =
-          kTellReplaced.Await(kTellReplaced.Ask(messenger_, {url}, notice, kTellTimeout)).status();
-    }
+    if (lineage == Lineage::kUnrelated && theirs.known()) strangers->insert(url);
+    if (lineage == Lineage::kNewer) StandDown(theirs);
+    if (lineage != Lineage::kOlder) continue;
     // Release 0.12.0 does not know the call. It is told when it dials the newer store.
-    if (theirs.known() && (told.ok() || absl::IsUnimplemented(told))) urls->erase(url);
+    const auto notice = NoticeFor(NodeId(reply->member_id()), theirs, own);
+    kTellReplaced.Ask(messenger_, {url}, notice, kTellTimeout)->Wait().IgnoreError();
   }
 }
 

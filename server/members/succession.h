@@ -31,6 +31,9 @@ class Messenger;
 // nullopt: there is no marker. The store is not known if an earlier release wrote the marker.
 std::optional<base::StoreId> ReadReplacedMarker(const std::string& data_dir);
 absl::Status RemoveReplacedMarker(const std::string& data_dir);
+// Writes the marker for a restored member that its source has called, and returns what
+// CheckNotReplaced says from now on.
+absl::Status NoteSourceIsRunning(const std::string& data_dir);
 // FailedPrecondition, with what the operator can do, if there is a marker.
 absl::Status CheckNotReplaced(const std::string& data_dir);
 
@@ -39,7 +42,7 @@ base::StoreId StoreIn(const raft::v1::MembersReply& reply);
 
 class Succession {
  public:
-  static constexpr absl::Duration kTellEvery = absl::Milliseconds(500);
+  static constexpr absl::Duration kTellEvery = absl::Seconds(1);
   static constexpr absl::Duration kTellTimeout = absl::Seconds(2);
 
   struct Options {
@@ -63,8 +66,8 @@ class Succession {
  private:
   absl::Status OnNotice(const raft::v1::ReplacedRequest& request);
   void NotifyGivenUp();
-  // Removes the URLs at which no member of a replaced store remains.
-  void NotifyOnce(std::set<std::string>* urls);
+  // Adds the URLs at which an unrelated store responds to `strangers`.
+  void NotifyOnce(const std::set<std::string>& urls, std::set<std::string>* strangers);
   void NotifyPeersAndStop(const base::StoreId& newer);
 
   const Options options_;

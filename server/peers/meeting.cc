@@ -53,6 +53,12 @@ Meeting Meet(const Meeting::Self& self, const raft::v1::Hello& hello, bool diale
   const bool same_cluster = theirs.cluster_id == self.store.cluster_id;
   const bool is_member = same_cluster && self.membership.Contains(peer);
   const base::Lineage lineage = base::Compare(theirs, self.store);
+  // An earlier release does not say whether it has a leader.
+  if (!same_cluster && theirs.known() && (hello.led_voters_size() > 0 || !hello.has_history()) &&
+      base::Compare(theirs, self.presumed_source) != base::Lineage::kUnrelated) {
+    return {absl::FailedPreconditionError("a backup of that cluster was restored at this address"),
+            Consequence::kSourceIsRunning};
+  }
   // A restored store has taken this one's place only where this one expects a member. That it calls
   // here shows no more than that an address leads to the wrong place.
   if (lineage == base::Lineage::kNewer && (same_cluster || dialed)) {

@@ -26,12 +26,15 @@ struct Meeting {
     kReplaced,     // The peer's store has replaced this member's.
     kLostHistory,  // The cluster has continued with another history.
     kSecondStore,  // It takes itself for the whole cluster, because its disk was wiped or put back.
+    kSourceIsRunning,  // It was restored at the address of a member of a running cluster.
   };
   struct Self {
     NodeId self;
     base::StoreId store;  // It always has the cluster id.
     const raft::Membership& membership;
     bool has_leader = false;
+    // While it is known, this member waits to see whether that store calls (decision 029).
+    base::StoreId presumed_source = {};
   };
 
   absl::Status refusal;  // OK: the two may exchange Raft messages.

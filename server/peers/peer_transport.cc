@@ -517,7 +517,8 @@ absl::Status PeerTransportImpl::Screen(const raft::v1::Hello& hello, bool dialed
   const Meeting meeting = Meet({.self = options_.self,
                                 .store = own,
                                 .membership = status.membership ? *status.membership : kNoMembers,
-                                .has_leader = static_cast<bool>(status.leader)},
+                                .has_leader = static_cast<bool>(status.leader),
+                                .presumed_source = options_.presumed_source()},
                                hello, dialed, contradicts);
   const NodeId peer(hello.from());
   switch (meeting.consequence) {
@@ -528,6 +529,9 @@ absl::Status PeerTransportImpl::Screen(const raft::v1::Hello& hello, bool dialed
       break;
     case Meeting::Consequence::kLostHistory:
       options_.on_lost_history();
+      break;
+    case Meeting::Consequence::kSourceIsRunning:
+      options_.on_source_is_running();
       break;
     case Meeting::Consequence::kSecondStore: {
       if (!options_.on_second_store) return absl::OkStatus();

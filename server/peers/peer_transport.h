@@ -36,6 +36,9 @@ class PeerTransport : public raft::Transport {
     uint64_t disk_id = 0;  // of this member's data directory; 0: unknown
     // The store that this member belongs to, once it knows that; any thread, cheap.
     std::function<base::StoreId()> store = [] { return base::StoreId(); };
+    // As in Meeting::Self. Any thread, cheap.
+    std::function<base::StoreId()> presumed_source = [] { return base::StoreId(); };
+    std::function<void()> on_source_is_running = [] {};  // This member must not go on.
     // As in server/members/history_check.h.
     std::function<raft::v1::History()> history = [] { return raft::v1::History(); };
     std::function<bool(const raft::v1::History&)> contradicts = [](const auto&) { return false; };

@@ -57,8 +57,11 @@ absl::StatusOr<Predecessor> PredecessorOf(Messenger* messenger, const RestorePla
   if (down.ok()) {
     LOG_INFO("this cluster replaces the store {}, whose members stop when they reach it",
              plan.source.ToText());
-    return Predecessor{plan.source,
-                       plan.must_replace ? plan.source_urls : std::vector<std::string>()};
+    if (!plan.must_replace) return Predecessor{.store = plan.source, .presumed = true};
+    Predecessor predecessor = {.store = plan.source, .given_up = plan.source_urls};
+    predecessor.given_up.insert(predecessor.given_up.end(), plan.given_up.begin(),
+                                plan.given_up.end());
+    return predecessor;
   }
   if (plan.must_replace) {
     return absl::FailedPreconditionError(

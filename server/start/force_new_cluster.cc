@@ -63,12 +63,7 @@ bool WillForceNewCluster(const Config& config) {
 absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
                                      const Identity& self, storage::LogStore* log,
                                      const KvStateMachine& machine) {
-  if (!WillForceNewCluster(config)) {
-    LOG_WARN(
-        "--force-new-cluster was already applied at an earlier start and is ignored: remove the "
-        "flag");
-    return false;
-  }
+  if (!WillForceNewCluster(config)) return false;
   const absl::StatusOr<base::StoreId> old = StoreAt(log->recovered().last, *log, machine);
   if (!old.ok()) return old.status();
   const auto recovered = raft::Recover(self.bootstrap, log, machine);
@@ -125,6 +120,15 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
   if (noted.ok()) noted = NoteDone(config.data_dir);
   if (!noted.ok()) return noted;
   return true;
+}
+
+void WarnIfForcedBefore(const Config& config) {
+  if (WillForceNewCluster(config)) return;
+  LOG_WARN(
+      "--force-new-cluster was already applied at an earlier start and is ignored: remove the "
+      "flag. "
+      "If you mean to force the cluster again, delete {} and start this member once more",
+      DonePath(config.data_dir));
 }
 
 void ForgetForcedNewCluster(const std::string& data_dir) {

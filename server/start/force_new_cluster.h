@@ -41,6 +41,9 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
 // Whether the flag is set and has not been carried out yet.
 bool WillForceNewCluster(const Config& config);
 
+// Logs why the flag is ignored, if it is.
+void WarnIfForcedBefore(const Config& config);
+
 // Of a start without the flag.
 void ForgetForcedNewCluster(const std::string& data_dir);
 

@@ -95,6 +95,7 @@ absl::StatusOr<RestorePlan> Parse(const nlohmann::json& json) {
     if (!source.has_value()) return absl::DataLossError("the store that it replaces is invalid");
     plan.source = *source;
     plan.source_urls = replaces->at("peer_urls").get<std::vector<std::string>>();
+    plan.given_up = replaces->at("given_up").get<std::vector<std::string>>();
     plan.must_replace = replaces->at("required").get<bool>();
   }
   for (const nlohmann::json& item : json.at("files")) {

@@ -6,7 +6,7 @@
 //               initial_advertise_peer_urls, revision, bump_revision,
 //               files: [{name, bytes, sha256}]}   (bytes: of the frames; sha256: of those, hex)
 //   format 2 adds {without_users, root_password_hash}, and is written only if one of them is asked
-//   in either, if it is to replace its source: replaces: {store, peer_urls, required}
+//   in either, if it is to replace its source: replaces: {store, peer_urls, given_up, required}
 //
 // While plan.json is there, nothing else in DIR counts: a start wipes what an earlier one left of
 // db/ and log/, imports from the beginning, syncs, and removes plan.json last. So a crash at any
@@ -65,7 +65,8 @@ struct RestorePlan {
   // The store that the backup was taken of, if the restore is to replace it, and its peer URLs.
   base::StoreId source = {};
   std::vector<std::string> source_urls = {};
-  bool must_replace = false;  // False: it becomes a copy if the source is running.
+  std::vector<std::string> given_up = {};  // by the source
+  bool must_replace = false;               // False: it becomes a copy if the source is running.
 };
 
 // nullopt: nothing is to be restored. DataLoss: plan.json cannot be read. FailedPrecondition: of a

@@ -81,7 +81,7 @@ TEST_F(SeenStoresTest, ManyForcesPushOutNoOtherCluster) {
   ASSERT_TRUE(seen.Admit(base::SuccessorOf(unrelated_, 9, 1, 1)).ok());
   base::StoreId store = first_;
   for (size_t i = 0; i < 3 * SeenStores::kStoresMax; ++i) {
-    store = base::SuccessorOf(store, 7, 0, i);
+    store = base::SuccessorOf(store, 7, 2000, i);
     ASSERT_TRUE(seen.Admit(store).ok());
   }
   const SeenStores restarted(dir_);

@@ -96,6 +96,27 @@ class Forced(OperatorTest):
         self.assertEqual(status.returncode, REFUSED, status)
         self.assertRegex(status.stderr, f"two different stores .* older one, at {self.old[0].client}")
 
+    def test_a_migration_does_not_resume_from_the_replaced_source(self):
+        target = self.new_member("target")
+        target.start()
+        target.await_vote()
+        source = ",".join(member.client for member in self.members)
+
+        def migrate():
+            return run("holdfastctl", self.endpoints(target), "migrate", "--from", source,
+                       "--until-caught-up")
+
+        self.assertEqual(migrate().returncode, 0)
+        for member in self.old:
+            member.kill()
+        self.force()
+        self.assertIn("no longer has the history", migrate().stderr)
+        self.survivor.kill()
+        for member in self.old:
+            member.start()
+        self.contents(self.old[0])
+        self.assertIn(REPLACED, migrate().stderr)
+
     def test_a_client_that_names_a_newer_store_stops_nobody(self):
         answer = self.store.get("/config/a")
         incarnation = int(answer.marks["holdfast-incarnation"], 16)
@@ -194,6 +215,49 @@ class Restored(OperatorTest):
         self.restored.start()
         self.restored.says("independent copy")
         self.assert_production_goes_on()
+
+    def test_it_does_not_start_where_a_cluster_that_has_moved_expects_a_member(self):
+        self.kill_store()
+        shutil.rmtree(self.member.data)
+        self.found_store(1)
+        self.store.put("/config/a", "old")
+        self.ctl("snapshot", "save", self.folder / "alone")
+        grown = []
+        for name in "de":
+            grown.append(self.add(name=name))
+            grown[-1].start()
+            grown[-1].await_vote()
+        self.await_voters(3)
+        self.member.kill()
+        self.contents(grown[0])
+        self.restored.peer = self.member.peer
+        self.restore(self.folder / "alone", [self.restored])
+        for _ in range(2):
+            self.restored.launch(NEW)
+            self.assertEqual(self.restored.exit_code(), 1)
+            self.assertIn("that cluster is running", self.restored.log)
+        for member in grown:
+            self.assertEqual(self.contents(member), {"/config/a": "old"})
+
+    def test_it_stops_what_its_source_had_replaced(self):
+        for member in self.old:
+            member.kill()
+        self.lost.start(NEW, "--force-new-cluster")
+        self.lost.await_vote()
+        self.ctl("backup", self.folder / "backups")
+        self.lost.kill()
+        self.restore_during_an_outage("--replace-source")
+        self.assert_replaced()
+
+    def test_it_stops_when_the_operator_goes_back_to_its_source(self):
+        self.restore_during_an_outage("--replace-source")
+        self.assert_replaced()
+        self.restored.kill()
+        self.old[0].start(NEW, "--force-new-cluster")
+        self.old[0].await_vote()
+        self.restored.launch(NEW)
+        self.assertEqual(self.restored.exit_code(), 0, self.restored.log)
+        self.assertEqual(self.contents(self.old[0]), {"/config/a": "old"})
 
     def test_members_can_start_one_after_another(self):
         self.kill_store()

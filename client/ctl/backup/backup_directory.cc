@@ -186,6 +186,16 @@ absl::Status WriteEvents(Remote& remote, int64_t after, int64_t up_to, uint32_t 
 }
 
 // The errors after which the newest generation cannot be continued.
+// If the members cannot be listed, the header keeps those of the previous file.
+void UpdatePeerUrls(Remote& remote, backup::v1::Header* header) {
+  etcdserverpb::MemberListResponse list;
+  if (!remote.Call(&etcdserverpb::Cluster::Stub::MemberList, {}, &list).ok()) return;
+  header->clear_peer_urls();
+  for (const etcdserverpb::Member& member : list.members()) {
+    header->mutable_peer_urls()->MergeFrom(member.peerurls());
+  }
+}
+
 bool CallsForFull(const absl::Status& status) {
   return absl::IsFailedPrecondition(status) || absl::IsOutOfRange(status) ||
          absl::IsUnknown(status);
@@ -323,6 +333,7 @@ absl::Status DirectoryBackup::AddIncrement(const Generation& generation,
   header.set_after_revision(tail.revision());
   header.set_revision(now.revision);
   header.set_epoch(now.epoch);
+  UpdatePeerUrls(remote_, &header);
   header.set_wall_time_unix_ms(absl::ToUnixMillis(absl::Now()));
   header.set_version("holdfastctl " HOLDFAST_VERSION);
   header.set_format(

@@ -371,10 +371,12 @@ absl::Status LayDown(const RestoreArgs& args, int64_t revision,
                        {"bump_revision", args.bump_revision},
                        {"files", files}};
   if (const backup::v1::Header& header = sources.back().info.header; ReplacesSource(args, header)) {
-    plan["replaces"] = {{"store", StoreOf(header).ToText()},
-                        {"peer_urls", std::vector<std::string>(header.peer_urls().begin(),
-                                                               header.peer_urls().end())},
-                        {"required", args.replace_source}};
+    plan["replaces"] = {
+        {"store", StoreOf(header).ToText()},
+        {"peer_urls",
+         std::vector<std::string>(header.peer_urls().begin(), header.peer_urls().end())},
+        {"given_up", std::vector<std::string>(header.given_up().begin(), header.given_up().end())},
+        {"required", args.replace_source}};
   }
   // An older holdfastd would pass over these fields; it refuses the format.
   if (args.without_users || !root_hash.empty()) {

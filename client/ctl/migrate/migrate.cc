@@ -79,6 +79,7 @@ struct Marker {
 
   // A state of the source at or after `revision`. Its revision is 0 in an earlier release's marker.
   StoreState seen = {};
+  base::StoreId replaced_by = {};  // The source has been seen with this newer store.
 
   std::string Encode() const {
     json out = {{"format", 1},
@@ -89,6 +90,7 @@ struct Marker {
     if (part != 0) out["part"] = part;
     if (mends != 0) out["mends"] = mends;
     out["seen"] = {seen.store.incarnation, seen.revision, seen.epoch, seen.store.since_ms};
+    if (replaced_by.known()) out["replaced_by"] = replaced_by.ToText();
     return out.dump();
   }
   static std::optional<Marker> Decode(const std::string& text) {
@@ -102,6 +104,8 @@ struct Marker {
       marker.copying = in.contains("copying_from");
       marker.part = in.value("part", 0);
       marker.mends = in.value("mends", 0);
+      marker.replaced_by =
+          base::StoreId::Parse(in.value("replaced_by", "")).value_or(base::StoreId());
       if (const auto seen = in.find("seen"); seen != in.end()) {
         marker.seen = {{marker.source_cluster, seen->at(0)}, seen->at(1), seen->at(2)};
         if (seen->size() > 3) marker.seen.store.since_ms = seen->at(3);
@@ -346,6 +350,8 @@ class Migration {
   // Moves marker_.seen to the source's newest state. FailedPrecondition: the source no longer has
   // the history that was copied.
   absl::Status ConfirmSource();
+  // Records in the target's marker that no later run may resume from the replaced source.
+  absl::Status NoteReplaced(const base::StoreId& newer);
   // Until a signal, --until-caught-up, or this revision of the source.
   absl::Status Follow(int64_t until = INT64_MAX);
   absl::Status FollowToTheEnd();
@@ -489,12 +495,28 @@ absl::Status Migration::Begin() {
   return absl::OkStatus();
 }
 
+absl::Status Migration::NoteReplaced(const base::StoreId& newer) {
+  if (writer_ != nullptr) writer_->Drain().IgnoreError();
+  etcdserverpb::RangeRequest request;
+  request.set_key(MarkerKey());
+  etcdserverpb::RangeResponse found;
+  absl::Status status = target_.Range(request, &found);
+  if (!status.ok() || found.kvs().empty()) return status;
+  marker_ = Marker::Decode(found.kvs(0).value()).value_or(marker_);
+  marker_.replaced_by = newer;
+  return PutMarker(found.kvs(0).value(), /*create=*/false);
+}
+
 absl::Status Migration::ConfirmSource() {
   source_.stores().Recall(marker_.seen.store);
+  source_.stores().Recall(marker_.replaced_by);
   const absl::Duration begin = base::SteadyNow();
   while (true) {
     const absl::StatusOr<StoreState> now = source_.State();
     absl::Status status = now.status();
+    if (now.ok() && base::Compare(now->store, marker_.seen.store) == base::Lineage::kNewer) {
+      if (absl::Status noted = NoteReplaced(now->store); !noted.ok()) return noted;
+    }
     if (now.ok() && now->revision < marker_.revision) {
       status = absl::FailedPreconditionError(
           fmt::format("the revision went back, from {} to {}", marker_.revision, now->revision));
@@ -511,7 +533,8 @@ absl::Status Migration::ConfirmSource() {
       marker_.seen = *now;
       return absl::OkStatus();
     }
-    const bool passing = absl::IsUnavailable(status) || absl::IsUnauthenticated(status);
+    const bool passing = (absl::IsUnavailable(status) || absl::IsUnauthenticated(status)) &&
+                         !marker_.replaced_by.known();
     if (!passing || base::SteadyNow() - begin > kSourceGiveUp) return About("the source", status);
     std::this_thread::sleep_for(absl::ToChronoMilliseconds(kKeepAliveEvery));
   }

@@ -132,8 +132,12 @@ void Member::CheckPublished() {
   if (status.commit != core().commit()) broken("commit index");
   if (status.applied != core().applied()) broken("applied index");
   if (status.last != core().log().last()) broken("last index");
-  if (!(*status.membership == core().membership())) broken("membership");
-  if (status.is_learner != core().membership().learners.contains(id_)) broken("side");
+  // A joiner shows no membership from before its own time.
+  const raft::Membership& in_log = core().membership();
+  const bool arrived = in_log.Contains(id_) || in_log.Removed(id_) || bootstrap_.IsVoter(id_);
+  const raft::Membership& shown = arrived ? in_log : bootstrap_;
+  if (!(*status.membership == shown)) broken("membership");
+  if (status.is_learner != shown.learners.contains(id_)) broken("side");
   for (const raft::RaftNode::PeerStatus& peer : node_->peers()) {
     if (core().role() != Role::kLeader) return broken("role: it shows peers");
     if (!world_.Exists(peer.id) || peer.match <= core().log().mark_index()) continue;
