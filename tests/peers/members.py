@@ -101,11 +101,11 @@ class Server:
         self._written = threading.Condition()
 
     def run(self, command: list, env: dict[str, str] | None = None,
-            cwd: Path | None = None) -> None:
+            cwd: Path | None = None, stdout: int | None = None) -> None:
         """Starts it with a new log, and does not wait. It inherits no environment variables."""
         self.log = ""
-        self.process = subprocess.Popen(command, env=env or {}, cwd=cwd, stderr=subprocess.PIPE,
-                                        text=True)
+        self.process = subprocess.Popen(command, env=env or {}, cwd=cwd, stdout=stdout,
+                                        stderr=subprocess.PIPE, text=True)
         self._reader = threading.Thread(target=self._listen, args=[self.process.stderr])
         self._reader.start()
 
