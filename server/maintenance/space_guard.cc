@@ -161,7 +161,8 @@ class SpaceGuard::Impl {
   bool IsCatchingUp() const {
     constexpr absl::Duration kCurrentWithin = absl::Seconds(1);
     const raft::NodeStatus status = node_->status();
-    if (status.role == raft::Role::kLeader && status.applied >= status.commit) return false;
+    const bool has_replayed = has_caught_up_ || status.applied >= status.commit;
+    if (status.role == raft::Role::kLeader && has_replayed) return false;
     return admission_->Age().value_or(absl::InfiniteDuration()) > kCurrentWithin;
   }
 

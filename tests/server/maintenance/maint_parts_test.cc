@@ -86,11 +86,43 @@ TEST(SpaceLimits, RequestsShareWhatIsLeft) {
   EXPECT_FALSE(admission.TakeRefusedForRoom());
 }
 
-TEST(SpaceGuard, ARequestThatWouldPassTheQuotaIsRefusedAndRaisesTheAlarm) {
+raft::NodeStatus LeadingStatus() {
+  raft::NodeStatus status = LedStatus();
+  status.role = raft::Role::kLeader;
+  status.applied = status.commit;
+  return status;
+}
+
+TEST(SpaceGuard, AFollowerAppliesItsQuotaOnlyOnceItHasCaughtUpAndDefragmented) {
   FakeNode node;
   FakeMachine machine;
   FakePipeline pipeline(&machine);
   node.set_status(LedStatus());
+  Admission admission(&node);
+  int defragmentations = 0;
+  SpaceGuard guard(kIds, &node, &machine, &pipeline, &admission, testing::TempDir(),
+                   {.quota_bytes = 4096, .reserve_bytes = -1},
+                   [&defragmentations] { return ++defragmentations > 0; });
+  guard.Stop();  // The test does the looking.
+  guard.LookNow();
+  EXPECT_TRUE(admission.CheckSpace().ok());
+  EXPECT_EQ(defragmentations, 0);
+  const auto look_when_current = [&] {
+    node.claim_ = raft::Claim{.at = base::RealClock::Get()->Sample(), .index = Index()};
+    guard.LookNow();
+  };
+  look_when_current();
+  EXPECT_TRUE(admission.CheckSpace().ok());
+  look_when_current();
+  EXPECT_EQ(admission.CheckSpace(), ErrNoSpace());
+  EXPECT_EQ(defragmentations, 1);
+}
+
+TEST(SpaceGuard, ARequestThatWouldPassTheQuotaIsRefusedAndRaisesTheAlarm) {
+  FakeNode node;
+  FakeMachine machine;
+  FakePipeline pipeline(&machine);
+  node.set_status(LeadingStatus());
   Admission admission(&node);
   // FakeStore says 4096.
   SpaceGuard guard(kIds, &node, &machine, &pipeline, &admission, testing::TempDir(),
@@ -104,7 +136,7 @@ TEST(SpaceGuard, RaisesTheAlarmOnceAndAgainWhenItIsClearedTooEarly) {
   FakeNode node;
   FakeMachine machine;
   FakePipeline pipeline(&machine);
-  node.set_status(LedStatus());
+  node.set_status(LeadingStatus());
   Admission admission(&node);
   pipeline.refusals_ = 1;  // the first try is lost
   EXPECT_TRUE(admission.CheckSpace().ok());

@@ -62,7 +62,8 @@ struct Member {
       : self(id),
         changer(Ids(), &node, port.messenger(),
                 {.timeout = timeout, .leaderless_max = absl::Seconds(2)}),
-        peers(Ids(), &node, &machine, &changer, port.messenger()),
+        peers(Ids(), &node, &machine, &changer, port.messenger(), nullptr, kProgramLevel,
+              [this] { return machine.store_id(); }),
         cluster(Answers(), &pipeline),
         members(Answers()),
         maintenance(Ids(), &node, &machine, &pipeline, &admission, MaintenanceService::Options()) {
