@@ -129,6 +129,8 @@ absl::Status Replica::OpenLog() {
       log_.reset();
       if (absl::Status status = open(); !status.ok()) return status;
     }
+  } else {
+    ForgetForcedNewCluster(config.data_dir);
   }
   const absl::StatusOr<OwnStore> own =
       OwnStore::Find(identity_.self, identity_.bootstrap, identity_.joined, *log_, machine_.get());

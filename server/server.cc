@@ -230,7 +230,6 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
     replica_ = *std::move(replica);
     return absl::OkStatus();
   };
-  if (!config_.force_new_cluster) ForgetForcedNewCluster(config_.data_dir);
   absl::Status status;
   if (config_.force_new_cluster) WarnIfForcedBefore(config_);
   if (!WillForceNewCluster(config_)) status = CheckNotReplaced(config_.data_dir);

@@ -36,9 +36,8 @@ std::optional<std::string> ReadMarkerWord(const std::string& data_dir) {
 absl::Status SourceIsRunning(const std::string& data_dir) {
   return absl::FailedPreconditionError(fmt::format(
       "a backup was restored into {} with the peer URL of a member of the backup's cluster, and "
-      "that "
-      "cluster is running. To rebuild that member, empty the directory and start it without a "
-      "restore. To test the backup, restore it again with --copy and other URLs. To replace the "
+      "that cluster is running. To rebuild that member, empty the directory and start it without "
+      "a restore. To test the backup, restore it again with --copy and other URLs. To replace the "
       "cluster, stop it and restore again with --replace-source",
       data_dir));
 }

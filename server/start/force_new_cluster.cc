@@ -111,8 +111,8 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
   LOG_WARN(
       "--force-new-cluster: continuing as the only member of incarnation {:x} (previously {:x}), "
       "with the log up to index {}, term {}. The other members ({}) are removed permanently: they "
-      "stop as "
-      "soon as they can reach this one. Acknowledged writes that this member did not have are lost",
+      "stop as soon as they can reach this one. Acknowledged writes that this member did not have "
+      "are lost",
       store.incarnation, old->incarnation, recovered->last.value, batch->hard_state->term.value,
       gone.empty() ? "none" : fmt::to_string(fmt::join(gone, ", ")));
   if (absl::Status status = log->Append({*std::move(batch)}); !status.ok()) return status;
@@ -126,8 +126,7 @@ void WarnIfForcedBefore(const Config& config) {
   if (WillForceNewCluster(config)) return;
   LOG_WARN(
       "--force-new-cluster was already applied at an earlier start and is ignored: remove the "
-      "flag. "
-      "If you mean to force the cluster again, delete {} and start this member once more",
+      "flag. If you mean to force the cluster again, delete {} and start this member once more",
       DonePath(config.data_dir));
 }
 
