@@ -9,6 +9,11 @@
 #include "base/log.h"
 #include "base/log_limit.h"
 
+// Later releases of Protobuf write to Abseil's log, and do not have this header.
+#if GOOGLE_PROTOBUF_VERSION < 4022000
+#include <google/protobuf/stubs/logging.h>
+#endif
+
 // From release 1.65 on, gRPC writes to Abseil's log.
 #if GRPC_CPP_VERSION_MAJOR > 1 || GRPC_CPP_VERSION_MINOR >= 65
 #define HOLDFAST_GRPC_LOGS_TO_ABSEIL
