@@ -85,7 +85,10 @@ void Member::ObserveCommit(Term reign, const std::vector<storage::EntryRef>& may
   for (Index i = std::max(seen_commit_, log.mark_index()) + 1; i <= commit; ++i) {
     witness.SawCommitted(id_, i, *log.TermAt(i));
   }
-  const bool by_leader = core().role() == Role::kLeader || (reign && commit > witness.acked());
+  // A leader can commit, append and step down in one turn, after a follower has committed first.
+  const bool appended = !may_be_new.empty() && log.TermAt(commit) == reign;
+  const bool by_leader =
+      core().role() == Role::kLeader || (reign && (commit > witness.acked() || appended));
   if (by_leader) {
     const auto term = log.TermAt(commit);
     if (!term) return witness.Fail("a leader committed what its log does not have");
