@@ -81,7 +81,7 @@ add_library(holdfast_server STATIC
   start/identity.cc start/join.cc start/repair.cc start/restore_import.cc start/thread_policy.cc
   peer_metrics.cc replica.cc server.cc ${page_bytes})
 target_link_libraries(holdfast_server
-  PUBLIC holdfast_server_config holdfast_load_admission holdfast_wire_workers_kv holdfast_wire_link
+  PUBLIC holdfast_server_config holdfast_load_admission holdfast_workers_kv holdfast_wire_link
          holdfast_messages holdfast_mvcc holdfast_raft_log holdfast_raft holdfast_crypto
          absl::any_invocable absl::flat_hash_set absl::function_ref absl::hash
          absl::inlined_vector absl::span

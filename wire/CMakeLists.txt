@@ -20,4 +20,3 @@ set_source_files_properties(http_request_parser.cc PROPERTIES SKIP_UNITY_BUILD_I
 add_subdirectory(etcd)
 add_subdirectory(link)
 add_subdirectory(tls)
-add_subdirectory(workers_kv)

@@ -25,8 +25,8 @@
 #include "wire/grpc/inner_services.h"
 #include "wire/grpc/service.h"
 #include "wire/http2_server.h"
-#include "wire/workers_kv/handler.h"
-#include "wire/workers_kv/route.h"
+#include "workers_kv/handler.h"
+#include "workers_kv/route.h"
 
 namespace holdfast::agent {
 namespace {

@@ -21,7 +21,7 @@
 #include "base/user_text.h"
 #include "wire/etcd/api_version.h"
 #include "wire/etcd/gateway.h"
-#include "wire/workers_kv/layout.h"
+#include "workers_kv/layout.h"
 
 namespace holdfast::agent {
 namespace {

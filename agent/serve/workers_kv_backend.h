@@ -5,7 +5,7 @@
 
 #include "agent/config/config.h"
 #include "agent/serve/parts.h"
-#include "wire/workers_kv/backend.h"
+#include "workers_kv/backend.h"
 
 namespace holdfast::agent {
 

@@ -32,7 +32,7 @@
 #include "wire/http2_server.h"
 #include "wire/http_server.h"
 #include "wire/url.h"
-#include "wire/workers_kv/handler.h"
+#include "workers_kv/handler.h"
 
 namespace holdfast::server {
 

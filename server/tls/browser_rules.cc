@@ -7,7 +7,7 @@
 
 #include "absl/strings/ascii.h"
 #include "base/strings.h"
-#include "wire/workers_kv/route.h"
+#include "workers_kv/route.h"
 
 namespace holdfast::server {
 namespace {

@@ -17,8 +17,9 @@
 namespace holdfast {
 namespace {
 
-const std::set<std::string> kFolders = {"agent",       "api",    "base",    "bench", "client",
-                                        "replication", "server", "storage", "tests", "wire"};
+const std::set<std::string> kFolders = {"agent",  "api",         "base",      "bench",
+                                        "client", "replication", "server",    "storage",
+                                        "tests",  "wire",        "workers_kv"};
 
 // Who may include whom, besides itself. bench and tests may include everything.
 const std::map<std::string, std::set<std::string>> kArrows = {
@@ -26,8 +27,9 @@ const std::map<std::string, std::set<std::string>> kArrows = {
     {"storage", {"base"}},
     {"replication", {"storage/log_store.h", "storage/damage.h", "base"}},
     {"wire", {"base"}},
-    {"agent", {"client", "wire", "api", "base"}},
-    {"server", {"replication", "storage", "wire", "api", "base"}},
+    {"workers_kv", {"wire", "api", "base"}},
+    {"agent", {"client", "workers_kv", "wire", "api", "base"}},
+    {"server", {"replication", "storage", "workers_kv", "wire", "api", "base"}},
     {"client", {"api", "base"}},
 };
 
@@ -147,9 +149,8 @@ TEST(IncludeDirection, IsKeptByEverySourceFile) {
         const std::string include = IncludeOf(line);
         includes += include.empty() ? 0 : 1;
         const std::string path = folder + "/" + fs::relative(file.path(), root).string();
-        // Only these directories of wire/ know etcd's messages.
-        const bool knows_api = RoomOf(path) == "wire/etcd" || RoomOf(path) == "wire/workers_kv";
-        if (knows_api && FolderOf(include) == "api") continue;
+        // Only this directory of wire/ knows etcd's messages.
+        if (RoomOf(path) == "wire/etcd" && FolderOf(include) == "api") continue;
         EXPECT_TRUE(Allowed(folder, include))
             << name << ":" << number << ": " << folder << "/ must not include " << include;
         EXPECT_TRUE(RoomAllowed(path, include))

@@ -46,7 +46,7 @@ const std::map<std::string, std::string> kDates = {
     {"client/testing/fake_data.cc", "the time at which a TTL ends"},
     {"server/expiry/expiry.cc", "how far this member's clock is from the cluster's"},
     {"server/expiry/cluster_clock.cc", "this member's vote on the time by which keys expire"},
-    {"wire/workers_kv/handler.h", "hides expired keys until the cluster's time is known"},
+    {"workers_kv/handler.h", "hides expired keys until the cluster's time is known"},
     {"server/rollouts/rollout_log.cc", "the dates in a rollout's record"},
     {"server/rollouts/rollouts_service.cc", "shows people how long a commit is still watched"},
     {"server/request/note.cc", "the date of a revision"},
@@ -79,7 +79,7 @@ TEST(SteadyWaits, NoSourceWaitsByTheWallClock) {
   size_t files = 0;
   std::map<std::string, int> dates;
   for (const char* folder :
-       {"agent", "base", "client", "replication", "server", "storage", "wire"}) {
+       {"agent", "base", "client", "replication", "server", "storage", "wire", "workers_kv"}) {
     for (const fs::directory_entry& file : fs::recursive_directory_iterator(SourcePath(folder))) {
       const std::string extension = file.path().extension();
       if (!file.is_regular_file() || (extension != ".h" && extension != ".cc")) continue;

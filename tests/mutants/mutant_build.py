@@ -14,6 +14,7 @@ import shutil
 import subprocess
 
 SOURCE_FOLDERS = ("agent", "api", "base", "bench", "client", "replication", "wire", "server", "storage",
+                  "workers_kv",
                   "tests")
 MAX_BUILDS = 3  # before giving up on a tree that changes faster than it builds
 

@@ -1,5 +1,5 @@
 holdfast_test(workers_kv_test unit DETERMINISTIC handler_test.cc input_test.cc
-  LIBS holdfast_wire_workers_kv holdfast_api)
+  LIBS holdfast_workers_kv holdfast_api)
 
 # Debian's Python: they need its grpcio.
 foreach(test clients_test expiry_test http_test outage_test)

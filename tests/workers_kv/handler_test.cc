@@ -1,5 +1,5 @@
 // The handler against a scripted store, for the cases that depend on time or on a race.
-#include "wire/workers_kv/handler.h"
+#include "workers_kv/handler.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -16,8 +16,8 @@
 #include "etcd/auth.pb.h"
 #include "etcd/rpc.pb.h"
 #include "wire/etcd/etcd_errors.h"
-#include "wire/workers_kv/layout.h"
-#include "wire/workers_kv/limits.h"
+#include "workers_kv/layout.h"
+#include "workers_kv/limits.h"
 
 namespace holdfast::workers_kv {
 namespace {

@@ -1,5 +1,5 @@
 // The parsers of the Workers KV interface.
-#include "wire/workers_kv/input.h"
+#include "workers_kv/input.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -9,9 +9,9 @@
 #include <vector>
 
 #include "base/rng.h"
-#include "wire/workers_kv/errors.h"
-#include "wire/workers_kv/form.h"
-#include "wire/workers_kv/layout.h"
+#include "workers_kv/errors.h"
+#include "workers_kv/form.h"
+#include "workers_kv/layout.h"
 
 namespace holdfast::workers_kv {
 namespace {

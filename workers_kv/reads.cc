@@ -1,4 +1,4 @@
-#include "wire/workers_kv/reads.h"
+#include "workers_kv/reads.h"
 
 #include <fmt/format.h>
 
@@ -9,8 +9,8 @@
 #include "base/prefix_end.h"
 #include "base/user_text.h"
 #include "wire/http_server.h"
-#include "wire/workers_kv/errors.h"
-#include "wire/workers_kv/limits.h"
+#include "workers_kv/errors.h"
+#include "workers_kv/limits.h"
 
 namespace holdfast::workers_kv {
 namespace {

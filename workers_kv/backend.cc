@@ -1,4 +1,4 @@
-#include "wire/workers_kv/backend.h"
+#include "workers_kv/backend.h"
 
 #include <grpcpp/channel.h>
 #include <grpcpp/client_context.h>

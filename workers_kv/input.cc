@@ -1,4 +1,4 @@
-#include "wire/workers_kv/input.h"
+#include "workers_kv/input.h"
 
 #include <fmt/format.h>
 
@@ -10,8 +10,8 @@
 #include "base/key_attributes.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "wire/workers_kv/errors.h"
-#include "wire/workers_kv/limits.h"
+#include "workers_kv/errors.h"
+#include "workers_kv/limits.h"
 
 namespace holdfast::workers_kv {
 namespace {

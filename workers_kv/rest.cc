@@ -1,4 +1,4 @@
-#include "wire/workers_kv/rest.h"
+#include "workers_kv/rest.h"
 
 #include <fmt/format.h>
 
@@ -8,13 +8,13 @@
 #include <vector>
 
 #include "base/strings.h"
-#include "wire/workers_kv/form.h"
-#include "wire/workers_kv/limits.h"
-#include "wire/workers_kv/namespaces.h"
-#include "wire/workers_kv/reads.h"
-#include "wire/workers_kv/responses.h"
-#include "wire/workers_kv/route.h"
-#include "wire/workers_kv/writes.h"
+#include "workers_kv/form.h"
+#include "workers_kv/limits.h"
+#include "workers_kv/namespaces.h"
+#include "workers_kv/reads.h"
+#include "workers_kv/responses.h"
+#include "workers_kv/route.h"
+#include "workers_kv/writes.h"
 
 namespace holdfast::workers_kv {
 namespace {

@@ -6,9 +6,9 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "wire/workers_kv/layout.h"
-#include "wire/workers_kv/store.h"
-#include "wire/workers_kv/task.h"
+#include "workers_kv/layout.h"
+#include "workers_kv/store.h"
+#include "workers_kv/task.h"
 
 namespace holdfast::workers_kv {
 

@@ -1,4 +1,4 @@
-#include "wire/workers_kv/form.h"
+#include "workers_kv/form.h"
 
 #include <fmt/format.h>
 
@@ -12,7 +12,7 @@
 #include "base/key_attributes.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "wire/workers_kv/errors.h"
+#include "workers_kv/errors.h"
 
 namespace holdfast::workers_kv {
 namespace {

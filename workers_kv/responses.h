@@ -6,8 +6,8 @@
 
 #include "absl/status/status.h"
 #include "wire/http_message.h"
-#include "wire/workers_kv/errors.h"
-#include "wire/workers_kv/store.h"
+#include "workers_kv/errors.h"
+#include "workers_kv/store.h"
 
 namespace holdfast::workers_kv {
 

@@ -5,7 +5,7 @@
 #include <string_view>
 
 #include "absl/status/status.h"
-#include "wire/workers_kv/input.h"
+#include "workers_kv/input.h"
 
 namespace holdfast::workers_kv {
 

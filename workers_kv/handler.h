@@ -12,7 +12,7 @@
 #include "absl/time/clock.h"
 #include "base/clock.h"
 #include "wire/http_message.h"
-#include "wire/workers_kv/backend.h"
+#include "workers_kv/backend.h"
 
 namespace holdfast::workers_kv {
 

@@ -1,4 +1,4 @@
-#include "wire/workers_kv/errors.h"
+#include "workers_kv/errors.h"
 
 #include <fmt/format.h>
 

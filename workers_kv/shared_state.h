@@ -15,8 +15,8 @@
 #include "absl/time/time.h"
 #include "base/clock.h"
 #include "base/work_thread.h"
-#include "wire/workers_kv/backend.h"
-#include "wire/workers_kv/layout.h"
+#include "workers_kv/backend.h"
+#include "workers_kv/layout.h"
 
 namespace holdfast::workers_kv {
 

@@ -1,4 +1,4 @@
-#include "wire/workers_kv/layout.h"
+#include "workers_kv/layout.h"
 
 #include <fmt/format.h>
 #include <openssl/rand.h>
@@ -11,7 +11,7 @@
 #include "absl/strings/str_split.h"
 #include "base/check.h"
 #include "base/strings.h"
-#include "wire/workers_kv/limits.h"
+#include "workers_kv/limits.h"
 
 namespace holdfast::workers_kv {
 namespace {

@@ -1,4 +1,4 @@
-#include "wire/workers_kv/writes.h"
+#include "workers_kv/writes.h"
 
 #include <fmt/format.h>
 
@@ -9,9 +9,9 @@
 #include "base/key_attributes.h"
 #include "base/prefix_end.h"
 #include "base/user_text.h"
-#include "wire/workers_kv/errors.h"
-#include "wire/workers_kv/limits.h"
-#include "wire/workers_kv/namespaces.h"
+#include "workers_kv/errors.h"
+#include "workers_kv/limits.h"
+#include "workers_kv/namespaces.h"
 
 namespace holdfast::workers_kv {
 namespace {

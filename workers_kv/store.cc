@@ -1,4 +1,4 @@
-#include "wire/workers_kv/store.h"
+#include "workers_kv/store.h"
 
 #include <fmt/format.h>
 #include <openssl/sha.h>
@@ -17,8 +17,8 @@
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/relay.h"
 #include "wire/http_server.h"
-#include "wire/workers_kv/errors.h"
-#include "wire/workers_kv/limits.h"
+#include "workers_kv/errors.h"
+#include "workers_kv/limits.h"
 
 namespace holdfast::workers_kv {
 namespace {

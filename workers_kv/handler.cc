@@ -1,14 +1,14 @@
-#include "wire/workers_kv/handler.h"
+#include "workers_kv/handler.h"
 
 #include <condition_variable>
 #include <mutex>
 #include <utility>
 
-#include "wire/workers_kv/binding.h"
-#include "wire/workers_kv/limits.h"
-#include "wire/workers_kv/rest.h"
-#include "wire/workers_kv/route.h"
-#include "wire/workers_kv/store.h"
+#include "workers_kv/binding.h"
+#include "workers_kv/limits.h"
+#include "workers_kv/rest.h"
+#include "workers_kv/route.h"
+#include "workers_kv/store.h"
 
 namespace holdfast::workers_kv {
 namespace {

@@ -12,8 +12,8 @@
 #include "absl/time/time.h"
 #include "etcd/rpc.pb.h"
 #include "wire/http_message.h"
-#include "wire/workers_kv/shared_state.h"
-#include "wire/workers_kv/task.h"
+#include "workers_kv/shared_state.h"
+#include "workers_kv/task.h"
 
 namespace holdfast::workers_kv {
 

@@ -4,8 +4,8 @@
 
 #include "absl/status/status.h"
 #include "wire/http_message.h"
-#include "wire/workers_kv/store.h"
-#include "wire/workers_kv/task.h"
+#include "workers_kv/store.h"
+#include "workers_kv/task.h"
 
 namespace holdfast::workers_kv {
 

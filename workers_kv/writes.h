@@ -7,10 +7,10 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "wire/workers_kv/input.h"
-#include "wire/workers_kv/layout.h"
-#include "wire/workers_kv/store.h"
-#include "wire/workers_kv/task.h"
+#include "workers_kv/input.h"
+#include "workers_kv/layout.h"
+#include "workers_kv/store.h"
+#include "workers_kv/task.h"
 
 namespace holdfast::workers_kv {
 
