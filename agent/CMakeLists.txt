@@ -17,7 +17,7 @@ add_library(holdfast_agent STATIC
   serve/mark_bad.cc serve/watch_call.cc serve/writes.cc
   serve/workers_kv_backend.cc serve/listener.cc start/sockets.cc agent.cc)
 target_compile_definitions(holdfast_agent PRIVATE HOLDFAST_VERSION="${PROJECT_VERSION}")
-target_link_libraries(holdfast_agent PUBLIC holdfast_workers_kv holdfast::holdfast holdfast_host
+target_link_libraries(holdfast_agent PUBLIC holdfast_workers_kv holdfast::holdfast holdfast_key_files
   OpenSSL::Crypto)
 
 add_executable(holdfast-agent main.cc)

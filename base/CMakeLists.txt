@@ -1,10 +1,11 @@
 add_library(holdfast_base STATIC
-  address_book.cc backup_rules.cc boot_identity.cc check.cc clock.cc crc32c.cc file.cc file_error.cc frames.cc futex.cc log.cc log_limit.cc
-  log_queue.cc pem.cc record_digest.cc key_attributes.cc labels.cc rng.cc secret_text.cc standard_output.cc steady.cc store_id.cc strings.cc user_text.cc)
+  address_book.cc boot_identity.cc check.cc clock.cc crc32c.cc file.cc file_error.cc frames.cc
+  futex.cc log.cc log_limit.cc log_queue.cc pem.cc rng.cc secret_text.cc standard_output.cc
+  steady.cc strings.cc user_text.cc)
 target_include_directories(holdfast_base PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(holdfast_base PUBLIC
   holdfast_warnings absl::status absl::statusor absl::strings absl::synchronization absl::time
-  absl::flat_hash_map absl::btree spdlog::spdlog PRIVATE holdfast_deps::xxhash_headers)
+  absl::flat_hash_map absl::btree spdlog::spdlog)
 if(TARGET holdfast_deps::isal)
   target_link_libraries(holdfast_base PRIVATE holdfast_deps::isal)
   target_compile_definitions(holdfast_base PRIVATE HOLDFAST_HAS_ISAL)
@@ -29,12 +30,12 @@ target_link_libraries(holdfast_grpc_log PRIVATE holdfast_base gRPC::grpc++ proto
   $<TARGET_NAME_IF_EXISTS:absl::log_globals> $<TARGET_NAME_IF_EXISTS:absl::log_initialize>
   $<TARGET_NAME_IF_EXISTS:absl::log_sink_registry>)
 
-# Runs other programs, and writes files for them. The client library does not need it.
-add_library(holdfast_host STATIC child.cc file_check.cc key_files.cc program_run.cc)
+# Runs other programs. The client library does not need it.
+add_library(holdfast_host STATIC child.cc program_run.cc)
 target_link_libraries(holdfast_host PUBLIC holdfast_base)
 
 # Passwords and JWTs. Apart, so that a program that uses neither links without libcrypt.
-add_library(holdfast_crypto STATIC jwt.cc password.cc recovery_request.cc)
+add_library(holdfast_crypto STATIC jwt.cc password.cc)
 target_link_libraries(holdfast_crypto
   PUBLIC holdfast_base
   PRIVATE holdfast_deps::crypt OpenSSL::Crypto nlohmann_json::nlohmann_json)

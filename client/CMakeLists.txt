@@ -1,4 +1,4 @@
-# libholdfast, holdfastctl and the examples. Knows api/ and base/ only.
+# libholdfast, holdfastctl and the examples. Knows api/, protocol/ and base/ only.
 include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 
@@ -13,7 +13,7 @@ target_link_libraries(holdfast_accounts PRIVATE
   holdfast_base holdfast_messages OpenSSL::Crypto nlohmann_json::nlohmann_json)
 set(holdfast_inner_objects $<TARGET_OBJECTS:holdfast_base> $<TARGET_OBJECTS:holdfast_messages>
     $<TARGET_OBJECTS:holdfast_library_stubs> $<TARGET_OBJECTS:holdfast_accounts>
-    $<TARGET_OBJECTS:holdfast_crypto>)
+    $<TARGET_OBJECTS:holdfast_crypto> $<TARGET_OBJECTS:holdfast_protocol>)
 
 # These have no CMake package that an installed library could name, so they are linked by path.
 set(holdfast_plain_libraries ${HOLDFAST_crypt_LIBRARY})
@@ -23,8 +23,8 @@ if(TARGET holdfast_deps::isal)
   set(holdfast_pc_isal libisal)
 endif()
 
-# One archive that needs no other of ours: the objects of base/ and api/ are inside, so that a
-# service links libholdfast.a and its dependencies, whether in this tree or installed.
+# One archive that needs no other of ours: the objects of base/, protocol/ and api/ are inside, so
+# that a service links libholdfast.a and its dependencies, whether in this tree or installed.
 add_library(holdfast_client STATIC
   c/c_api.cc client.cc config/config_json.cc config/endpoint.cc engine.cc common/error.cc common/freshness.cc common/observer.cc config/options.cc
   common/descriptor.cc config/login_secret.cc config/named_file.cc config/policy.cc common/process.cc config/tls_files.cc
@@ -109,6 +109,9 @@ install(EXPORT holdfast_c_targets NAMESPACE holdfast:: FILE holdfastCTargets.cma
 
 add_subdirectory(testing)
 if(PROJECT_IS_TOP_LEVEL)
+  # A prefix as files, for holdfastctl and the agent.
+  add_library(holdfast_key_files STATIC files/file_check.cc files/key_files.cc)
+  target_link_libraries(holdfast_key_files PUBLIC holdfast_host)
   add_subdirectory(ctl)
   add_subdirectory(python)
 

@@ -495,7 +495,7 @@ class Client::Impl {
       return DecodeReply<Response>(reply, header, [&](auto& response) { answer->Keep(response); });
     };
     auto tell = [answer](const absl::StatusOr<CallAnswer>& call) {
-      // The library sends a lease only as base::kAttributesRequiredLease.
+      // The library sends a lease only as protocol::kAttributesRequiredLease.
       if (!absl::IsInvalidArgument(call.status()) ||
           base::Message(call.status()).find("lease is provided") == std::string_view::npos) {
         return answer->Tell(call);

@@ -7,7 +7,7 @@ add_compile_options(-w)
 set(CMAKE_UNITY_BUILD OFF)
 
 # What nobody links is neither built nor installed.
-foreach(folder base api client)
+foreach(folder base api protocol client)
   add_subdirectory(${folder} EXCLUDE_FROM_ALL)
 endforeach()
 # The warnings in public headers are ours as well.

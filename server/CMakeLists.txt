@@ -3,7 +3,7 @@ add_library(holdfast_server_config STATIC
   config/compaction_policy.cc config/config.cc config/config_file.cc config/data_dir.cc
   config/flag_table.cc config/flags.cc)
 target_link_libraries(holdfast_server_config
-  PUBLIC holdfast_wire holdfast_damage holdfast_base
+  PUBLIC holdfast_wire holdfast_damage holdfast_protocol
   PRIVATE CLI11::CLI11 nlohmann_json::nlohmann_json tomlplusplus::tomlplusplus)
 target_compile_definitions(holdfast_server_config PUBLIC HOLDFAST_VERSION="${PROJECT_VERSION}")
 
@@ -82,7 +82,7 @@ add_library(holdfast_server STATIC
   peer_metrics.cc replica.cc server.cc ${page_bytes})
 target_link_libraries(holdfast_server
   PUBLIC holdfast_server_config holdfast_load_admission holdfast_workers_kv holdfast_wire_link
-         holdfast_messages holdfast_mvcc holdfast_raft_log holdfast_raft holdfast_crypto
+         holdfast_messages holdfast_mvcc holdfast_raft_log holdfast_raft holdfast_recovery_request
          absl::any_invocable absl::flat_hash_set absl::function_ref absl::hash
          absl::inlined_vector absl::span
   PRIVATE holdfast_deps::prometheus-cpp-core OpenSSL::Crypto holdfast_deps::xxhash)

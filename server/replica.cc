@@ -157,7 +157,7 @@ absl::Status Replica::OpenTransport() {
   options.disk_id = data_dir_->disk_id();
   options.store = [this] { return store(); };
   options.presumed_source = [this] {
-    return waits_for_source_ ? identity_.predecessor.store : base::StoreId();
+    return waits_for_source_ ? identity_.predecessor.store : protocol::StoreId();
   };
   options.on_source_is_running = [this] {
     LOG_ERROR("cannot start: {}", base::Message(NoteSourceIsRunning(options_.config.data_dir)));
@@ -227,8 +227,9 @@ absl::Status Replica::OpenNode() {
   return absl::OkStatus();
 }
 
-base::StoreId Replica::store() const {
-  return waits_for_source_ ? base::StoreId{.cluster_id = identity_.cluster_id} : own_store_->Get();
+protocol::StoreId Replica::store() const {
+  return waits_for_source_ ? protocol::StoreId{.cluster_id = identity_.cluster_id}
+                           : own_store_->Get();
 }
 
 Index Replica::IndexOfRights() const {

@@ -38,7 +38,7 @@ class Replica {
     std::optional<RestorePlan>
         restore;  // what the data directory is to be filled from, if anything
     std::function<void()> on_removed;
-    std::function<void(const base::StoreId& newer)> on_replaced;
+    std::function<void(const protocol::StoreId& newer)> on_replaced;
     std::function<void(const absl::Status&)> on_fatal;
   };
   // Finds out who this member is, and opens what it has. Nothing runs before Run(): whoever listens
@@ -58,7 +58,7 @@ class Replica {
   bool awaits_rights() const;
 
   MemberIds ids() const { return {.cluster_id = identity_.cluster_id, .self = identity_.self}; }
-  base::StoreId store() const;
+  protocol::StoreId store() const;
   // True from the start of a restored member that replaces its source only by presumption, until
   // EndWaitForSource. Meanwhile it names no store to its peers, so it stops nobody.
   bool waits_for_source() const { return waits_for_source_; }

@@ -9,9 +9,9 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_split.h"
-#include "base/key_attributes.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "protocol/key_attributes.h"
 #include "workers_kv/errors.h"
 
 namespace holdfast::workers_kv {
@@ -136,7 +136,7 @@ absl::Status ParseForm(std::string_view content_type, std::string_view body, Pai
       pair->value = content;
     } else if (name.starts_with(kMetadataField)) {
       const std::string_view path = name.substr(kMetadataField.size());
-      if (path.empty() || content.size() > base::kMetadataBytesMax) {
+      if (path.empty() || content.size() > protocol::kMetadataBytesMax) {
         if (absl::Status status = pair->SetMetadata(content); !status.ok()) return status;
       } else if (!SetAtPath(path, content, &rebuilt)) {
         return BadRequest(

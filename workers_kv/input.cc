@@ -7,9 +7,9 @@
 #include <utility>
 
 #include "absl/strings/escaping.h"
-#include "base/key_attributes.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "protocol/key_attributes.h"
 #include "workers_kv/errors.h"
 #include "workers_kv/limits.h"
 
@@ -169,7 +169,7 @@ Json* MemberOf(Json& object, const char* name) {
 
 Json MetadataAsJson(std::string_view metadata) {
   if (metadata.empty()) return nullptr;
-  absl::StatusOr<Json> json = ParseJson(metadata, base::kMetadataBytesMax);
+  absl::StatusOr<Json> json = ParseJson(metadata, protocol::kMetadataBytesMax);
   return json.ok() ? *std::move(json) : Json(metadata);
 }
 
@@ -212,9 +212,9 @@ Number NumberInJson(Json& object, const char* name, int64_t min, int64_t max) {
 }
 
 absl::Status Pair::SetMetadata(std::string_view json_text) {
-  if (json_text.size() > base::kMetadataBytesMax) {
+  if (json_text.size() > protocol::kMetadataBytesMax) {
     return HttpError(413, fmt::format("Metadata length of {} exceeds limit of {}", json_text.size(),
-                                      base::kMetadataBytesMax));
+                                      protocol::kMetadataBytesMax));
   }
   if (!IsJson(json_text)) return BadRequest("the metadata is not JSON");
   metadata = json_text == "null" ? "" : json_text;
@@ -225,16 +225,18 @@ absl::Status Pair::SetExpiry(const server::HttpRequest& request) {
   for (const char* const name : kMistakenExpiryNames) {
     if (request.HasQuery(name)) return MistakenExpiry(name);
   }
-  return SetExpiryOf(NumberInQuery(request, "expiration_ttl", kTtlSecondsMin, base::kTtlSecondsMax),
-                     NumberInQuery(request, "expiration", 1, base::kExpiresMax), this);
+  return SetExpiryOf(
+      NumberInQuery(request, "expiration_ttl", kTtlSecondsMin, protocol::kTtlSecondsMax),
+      NumberInQuery(request, "expiration", 1, protocol::kExpiresMax), this);
 }
 
 absl::Status Pair::SetExpiry(Json& object) {
   for (const char* const name : kMistakenExpiryNames) {
     if (MemberOf(object, name) != nullptr) return MistakenExpiry(name);
   }
-  return SetExpiryOf(NumberInJson(object, "expiration_ttl", kTtlSecondsMin, base::kTtlSecondsMax),
-                     NumberInJson(object, "expiration", 1, base::kExpiresMax), this);
+  return SetExpiryOf(
+      NumberInJson(object, "expiration_ttl", kTtlSecondsMin, protocol::kTtlSecondsMax),
+      NumberInJson(object, "expiration", 1, protocol::kExpiresMax), this);
 }
 
 absl::StatusOr<std::vector<Pair>> ParsePairs(Json& array) {

@@ -6,9 +6,9 @@
 #include <utility>
 
 #include "base/crc32c.h"
-#include "base/key_attributes.h"
 #include "base/prefix_end.h"
 #include "base/user_text.h"
+#include "protocol/key_attributes.h"
 #include "workers_kv/errors.h"
 #include "workers_kv/limits.h"
 #include "workers_kv/namespaces.h"
@@ -51,7 +51,7 @@ void SetAttributes(const Pair& pair, PutRequest* put) {
   put->set_holdfast_ttl(pair.ttl);
   put->set_holdfast_expires(pair.expires);
   if (!put->ignore_value()) put->set_holdfast_metadata(pair.metadata);
-  if (base::HasAttributes(*put)) base::RequireAttributes(put);
+  if (protocol::HasAttributes(*put)) protocol::RequireAttributes(put);
 }
 
 void DeleteParts(const Namespace& space, const std::string& key, TxnRequest* txn) {
@@ -100,7 +100,7 @@ Task<absl::Status> PutInParts(Store& store, const Namespace& space, const Pair& 
     PutRequest* const put = AddPut(manifest.PartKey(space, pair.key, part),
                                    pair.value.substr(part * kPartBytes, kPartBytes), &txn);
     put->set_holdfast_ttl(kUncommittedPartSeconds);
-    base::RequireAttributes(put);
+    protocol::RequireAttributes(put);
     const absl::StatusOr<TxnResponse> written = co_await store.Write(txn);
     if (!written.ok()) co_return written.status();
     if (!written->succeeded()) co_return ForgetNamespace(store, space);

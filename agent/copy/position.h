@@ -3,13 +3,13 @@
 
 #include <cstdint>
 
-#include "base/store_id.h"
+#include "protocol/store_id.h"
 
 namespace holdfast::agent {
 
 // Revisions can be compared only within one (Freshness 7).
 struct Origin {
-  base::StoreId store = {};
+  protocol::StoreId store = {};
   uint64_t forks = 0;  // How often the copy had found the store rolled back.
 
   bool operator==(const Origin&) const = default;

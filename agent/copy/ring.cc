@@ -36,7 +36,7 @@ v1::LoadHead::Override OverrideIn(const internal::VersionInfo& info) {
   if (info.withdrawn != nullptr) {
     message.mutable_withdrawn()->Add(info.withdrawn->begin(), info.withdrawn->end());
   }
-  message.set_id(base::DigestOfContent("", message.SerializeAsString()).low | 1);
+  message.set_id(protocol::DigestOfContent("", message.SerializeAsString()).low | 1);
   return message;
 }
 

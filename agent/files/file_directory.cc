@@ -85,7 +85,7 @@ void RemoveTree(const std::string& path) {
 }  // namespace
 
 absl::Status FileDirectory::CheckKeys(const Files& files) const {
-  if (absl::Status status = base::CheckKeyFiles(prefix_, files); !status.ok()) return status;
+  if (absl::Status status = key_files::CheckKeyFiles(prefix_, files); !status.ok()) return status;
   for (const std::string& name : TopNames(files)) {
     if (!name.starts_with("..")) continue;
     return absl::InvalidArgumentError(fmt::format(
@@ -97,8 +97,8 @@ absl::Status FileDirectory::CheckKeys(const Files& files) const {
 
 std::vector<std::string> FileDirectory::TopNames(const Files& files) const {
   std::vector<std::string> names;
-  for (const base::KeyFile& file : files) {
-    const std::string_view path = base::PathOfKey(prefix_, file.key).value_or("");
+  for (const key_files::KeyFile& file : files) {
+    const std::string_view path = key_files::PathOfKey(prefix_, file.key).value_or("");
     const std::string_view name = path.substr(0, path.find('/'));
     if (names.empty() || names.back() != name) names.emplace_back(name);
   }
@@ -127,10 +127,10 @@ bool FileDirectory::HasHeld(const Files& files) const {
 }
 
 bool FileDirectory::IsInVersion(const Files& files, const std::string& version) const {
-  const auto is_there = [&](const base::KeyFile& file) {
+  const auto is_there = [&](const key_files::KeyFile& file) {
     const std::string path =
-        fmt::format("{}/{}", version, base::PathOfKey(prefix_, file.key).value_or(""));
-    return base::FileHasValue(path, file.value, mode_);
+        fmt::format("{}/{}", version, key_files::PathOfKey(prefix_, file.key).value_or(""));
+    return key_files::FileHasValue(path, file.value, mode_);
   };
   const auto is_no_directory = [](const std::filesystem::directory_entry& entry) {
     std::error_code error;
@@ -142,7 +142,7 @@ bool FileDirectory::IsInVersion(const Files& files, const std::string& version) 
 
 absl::StatusOr<std::string> FileDirectory::Write(const Files& files, const std::string& stem,
                                                  const std::string& earlier) const {
-  const mode_t directory_mode = base::DirectoryModeFor(mode_);
+  const mode_t directory_mode = key_files::DirectoryModeFor(mode_);
   if (mkdir(path_.c_str(), directory_mode) == 0) {
     chmod(path_.c_str(), directory_mode);  // whatever the umask is
   } else if (errno != EEXIST) {
@@ -150,7 +150,7 @@ absl::StatusOr<std::string> FileDirectory::Write(const Files& files, const std::
   }
   std::string directory = PathOf(stem + "XXXXXX");
   if (mkdtemp(directory.data()) == nullptr) return FilesError("write to", path_, errno);
-  absl::Status status = base::WriteKeyFiles(directory, prefix_, files, mode_, earlier);
+  absl::Status status = key_files::WriteKeyFiles(directory, prefix_, files, mode_, earlier);
   if (status.ok() && chmod(directory.c_str(), directory_mode) != 0) {
     status = FilesError("change the mode of", directory, errno);
   }

@@ -15,13 +15,13 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
-#include "base/key_files.h"
+#include "client/files/key_files.h"
 
 namespace holdfast::agent {
 
 class FileDirectory {
  public:
-  using Files = std::vector<base::KeyFile>;  // sorted by key
+  using Files = std::vector<key_files::KeyFile>;  // sorted by key
 
   FileDirectory(std::string path, std::string prefix, mode_t mode)
       : path_(std::move(path)), prefix_(std::move(prefix)), mode_(mode) {}

@@ -4,10 +4,10 @@
 #include <utility>
 
 #include "agent/config/check_program.h"
-#include "base/file_check.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/files/file_check.h"
 #include "client/versions/version_store.h"
 
 namespace holdfast::agent {
@@ -50,7 +50,8 @@ absl::Status FileKeeper::Check(const MirrorSnapshot& records) const {
   bool written = false;
   absl::Status status = directory_.WithCopy(files, [&](const std::string& copy) {
     written = true;
-    return base::RunOnFiles({"the check of the files", terms_.check, copy, prefix_, kCheckTimeMax});
+    return key_files::RunOnFiles(
+        {"the check of the files", terms_.check, copy, prefix_, kCheckTimeMax});
   });
   return written ? status : absl::DeadlineExceededError(status.message());
 }
@@ -160,7 +161,7 @@ void FileKeeper::BlameTrial(const Wanted& tried, const absl::Status& why) {
 absl::Status FileKeeper::Reload(const Wanted& wanted, bool replaced) {
   absl::Status status;
   if (!terms_.reload.empty()) {
-    status = base::RunOnFiles(
+    status = key_files::RunOnFiles(
         {"the reload command", terms_.reload, terms_.directory, prefix_, kReloadTimeMax});
   }
   // Agent F4: a program that was not running before says nothing about the change.

@@ -91,7 +91,7 @@ class Loading : public OnStrand<Loading> {
     if (whole && !forked && request_.digest() == all.records.Digest().ToBytes()) {
       return AnswerUnchanged(first);
     }
-    base::RecordDigest digest;
+    protocol::RecordDigest digest;
     all.records.ScanFrom(keys_.begin, [&](const EntryView& record) {
       if (!keys_.Contains(record.key)) return false;
       if (!whole) digest.Add(internal::DigestOfEntry(record));

@@ -8,16 +8,16 @@
 
 #include "agent/serve/parts.h"
 #include "agent/store/envelope.h"
-#include "base/store_id.h"
 #include "holdfast/freshness.h"
+#include "protocol/store_id.h"
 #include "wire/etcd/call_terms.h"
 
 namespace holdfast::agent {
 
-inline void AddStoreMarks(const base::StoreId& store, Metadata* marks) {
+inline void AddStoreMarks(const protocol::StoreId& store, Metadata* marks) {
   if (!store.known()) return;
   marks->emplace_back(server::kIncarnationKey, fmt::format("{:x}", store.incarnation));
-  if (store.since_ms != 0) marks->emplace_back(base::kStoreKey, store.ToText());
+  if (store.since_ms != 0) marks->emplace_back(protocol::kStoreKey, store.ToText());
 }
 
 inline Metadata MarksOf(const Parts& parts, const Freshness& fresh, uint64_t incarnation) {

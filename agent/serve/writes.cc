@@ -123,7 +123,7 @@ void Write(const Parts& parts, const std::shared_ptr<Call>& call, const grpc::By
   // caller has seen, and the agent's session would name only the agent's.
   const server::CallContext& context = call->context();
   if (call->listener().identity == Identity::kAgent && !context.Metadata(server::kSessionKey) &&
-      !parts.members.stores().MayBeBehind(context.Metadata(base::kStoreKey).value_or(""))) {
+      !parts.members.stores().MayBeBehind(context.Metadata(protocol::kStoreKey).value_or(""))) {
     return WriteInSession<Response>(parts, *call, method, request.SerializeAsString(),
                                     std::move(then));
   }

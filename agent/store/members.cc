@@ -142,13 +142,13 @@ void Members::Address(const Envelope& envelope, const Way& way,
   // The member has to be as new as what either the caller or the agent has seen.
   std::string seen = dispatcher_.stores().Header();
   for (const auto& [key, value] : envelope.metadata) {
-    if (key == base::kStoreKey) {
+    if (key == protocol::kStoreKey) {
       seen += "," + value;
     } else {
       context->AddMetadata(key, value);
     }
   }
-  if (!seen.empty()) context->AddMetadata(base::kStoreKey, seen);
+  if (!seen.empty()) context->AddMetadata(protocol::kStoreKey, seen);
   if (envelope.identity == Identity::kAgent) return internal::AddToken(way.pass.token, *context);
   if (!envelope.token.empty()) {
     const bool legal = MayPassOn("token", envelope.token);
@@ -172,7 +172,7 @@ Reply Members::Conclude(const Envelope& envelope, const Way& way,
   // Nor is it a fault that a caller names a store which the agent has never seen.
   const bool by_caller = outcome == Outcome::kReplaced &&
                          dispatcher_.stores().MayBeBehind(
-                             agent::Find(envelope.metadata, base::kStoreKey).value_or(""));
+                             agent::Find(envelope.metadata, protocol::kStoreKey).value_or(""));
   if (tells && !by_caller) {
     const bool answered = outcome == Outcome::kOk || outcome == Outcome::kRefused;
     dispatcher_.router().Report(way.endpoint, outcome, /*needs_quorum=*/writes || !answered);

@@ -494,7 +494,8 @@ Call::MaybeVerdict Call::Success(const Try& of, RpcReply& reply) {
   }
   const auto revision = static_cast<uint64_t>(std::max<int64_t>(0, header.revision));
   const Freshness fresh = FreshnessOf(reply, revision);
-  const base::StoreId store = {header.cluster_id, reply.store.incarnation, reply.store.since_ms};
+  const protocol::StoreId store = {header.cluster_id, reply.store.incarnation,
+                                   reply.store.since_ms};
   // The newer store was seen after the try began, or the member's release checks no requests.
   if (const absl::Status replaced = dispatcher_->stores().Admit(store); !replaced.ok()) {
     Report(endpoint, Outcome::kReplaced);

@@ -80,7 +80,7 @@ struct CallSpec {
   Rungs rungs;  // not empty
   absl::Duration deadline;
   uint64_t past_revision = 0;  // the read is of this revision; 0: of the newest
-  base::StoreId store;         // that a token or an earlier page names; a part that is 0: any
+  protocol::StoreId store;     // that a token or an earlier page names; a part that is 0: any
   bool hedge = false;          // its serializable rungs may be hedged
   bool strict = false;         // an agent's stale answer does not count for a linearizable one
   absl::Status invalid;        // not OK: the answer, without any try
@@ -111,7 +111,7 @@ struct CallSpec {
 struct CallAnswer {
   Freshness fresh;
   uint64_t revision = 0;  // of the header
-  base::StoreId store;
+  protocol::StoreId store;
   int attempts = 0;
   bool deduplicated = false;
 };

@@ -90,13 +90,14 @@ void AddToken(const AuthToken& token, grpc::ClientContext& context) {
 
 void AddSeenStores(const SeenStores* stores, grpc::ClientContext& context) {
   const std::string header = stores == nullptr ? "" : stores->Header();
-  if (!header.empty()) context.AddMetadata(base::kStoreKey, header);
+  if (!header.empty()) context.AddMetadata(protocol::kStoreKey, header);
 }
 
-base::StoreId StoreTold(const grpc::ClientContext& context) {
+protocol::StoreId StoreTold(const grpc::ClientContext& context) {
   const auto& trailing = context.GetServerTrailingMetadata();
-  return base::StoreId::Parse(Find(trailing, base::kStoreKey).value_or(""))
-      .value_or(base::StoreId{.incarnation = ParseIncarnation(Find(trailing, kIncarnationKey))});
+  return protocol::StoreId::Parse(Find(trailing, protocol::kStoreKey).value_or(""))
+      .value_or(
+          protocol::StoreId{.incarnation = ParseIncarnation(Find(trailing, kIncarnationKey))});
 }
 
 std::string EncodeWhy(std::string_view why) {

@@ -16,7 +16,6 @@
 
 #include "absl/functional/any_invocable.h"
 #include "absl/time/time.h"
-#include "base/store_id.h"
 #include "client/call/event_loop.h"
 #include "client/common/claim.h"
 #include "client/config/endpoint.h"
@@ -25,6 +24,7 @@
 #include "etcd/rpc.pb.h"
 #include "holdfast/exchange.pb.h"
 #include "holdfast/freshness.h"
+#include "protocol/store_id.h"
 
 namespace holdfast::internal {
 
@@ -110,7 +110,7 @@ void AddToken(const AuthToken& token, grpc::ClientContext& context);
 // Has a member refuse the call if one of `stores` has replaced its own. `stores` may be null.
 void AddSeenStores(const SeenStores* stores, grpc::ClientContext& context);
 // The store that has responded to a call that has ended. Its cluster id may be missing.
-base::StoreId StoreTold(const grpc::ClientContext& context);
+protocol::StoreId StoreTold(const grpc::ClientContext& context);
 
 struct RpcReply {
   grpc::Status status;
@@ -126,7 +126,7 @@ struct RpcReply {
   v1::ExchangeReply* exchange = nullptr;
   const etcdserverpb::ResponseHeader* header = nullptr;  // with `exchange`; without a revision
   AgeReport age;
-  base::StoreId store;  // The cluster id is in the answer's header.
+  protocol::StoreId store;  // The cluster id is in the answer's header.
   // Of a stamped write: this is what its stamp is answered for good; whether it was answered
   // before.
   std::optional<bool> deduplicated = std::nullopt;

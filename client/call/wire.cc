@@ -7,11 +7,11 @@
 #include <google/protobuf/io/coded_stream.h>
 
 #include "base/check.h"
-#include "base/key_attributes.h"
 #include "base/prefix_end.h"
 #include "base/proto_wire.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "protocol/key_attributes.h"
 
 namespace holdfast {
 
@@ -165,7 +165,7 @@ void SetAttributes(const KeyAttributes& attributes, etcdserverpb::PutRequest* pu
   put->set_holdfast_ttl(TtlSeconds(attributes.ttl));
   put->set_holdfast_expires(attributes.expires);
   if (!attributes.metadata.empty()) put->set_holdfast_metadata(attributes.metadata);
-  base::RequireAttributes(put);
+  protocol::RequireAttributes(put);
 }
 
 void AddOp(const Op& op, etcdserverpb::RequestOp* out) {
@@ -247,8 +247,8 @@ std::string EncodeGet(std::string_view key) {
 absl::Status CheckAttributes(const KeyAttributes& attributes, bool of_put) {
   if (attributes.empty()) return absl::OkStatus();
   if (!of_put) return absl::InvalidArgumentError("only a put can have an expiry or metadata");
-  return base::CheckKeyAttributes(TtlSeconds(attributes.ttl), attributes.expires,
-                                  attributes.metadata.size());
+  return protocol::CheckKeyAttributes(TtlSeconds(attributes.ttl), attributes.expires,
+                                      attributes.metadata.size());
 }
 
 std::string EncodePut(std::string_view key, std::string_view value,

@@ -7,11 +7,11 @@
 #include <fmt/format.h>
 
 #include "absl/strings/numbers.h"
-#include "base/labels.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/config/endpoint.h"
 #include "client/config/tls_files.h"
+#include "protocol/labels.h"
 
 namespace holdfast {
 namespace {
@@ -135,11 +135,11 @@ absl::Status ClientOptions::Validate() const {
   if (!(max_clock_slow >= 0 && max_clock_slow < 1)) {
     return Invalid("max_clock_slow", "must be at least 0 and below 1");
   }
-  if (labels.size() > base::kLabelsMax) {
-    return Invalid("labels", fmt::format("has more than {} entries", base::kLabelsMax));
+  if (labels.size() > protocol::kLabelsMax) {
+    return Invalid("labels", fmt::format("has more than {} entries", protocol::kLabelsMax));
   }
   for (const auto& [label, value] : labels) {
-    if (absl::Status status = base::CheckLabel(label, value); !status.ok()) return status;
+    if (absl::Status status = protocol::CheckLabel(label, value); !status.ok()) return status;
   }
   if (absl::Status status = hedge.Validate(); !status.ok()) return status;
   if (absl::Status status = CheckPrefixes(prefixes); !status.ok()) return status;

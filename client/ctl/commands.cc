@@ -133,22 +133,22 @@ std::string UnfinishedText(const Common& common, const std::vector<EndpointStatu
 
 // Empty unless two endpoints belong to different stores of one cluster, or one replaced the other.
 std::string TwoStoresText(const std::vector<EndpointStatus>& all) {
-  std::vector<std::pair<std::string, base::StoreId>> stores;
+  std::vector<std::pair<std::string, protocol::StoreId>> stores;
   for (const EndpointStatus& one : all) {
     if (!one.status.ok() || !one.info.store.known()) continue;
-    base::StoreId store = one.info.store;
+    protocol::StoreId store = one.info.store;
     store.cluster_id = one.status->header().cluster_id();
     for (const auto& [endpoint, other] : stores) {
-      const base::Lineage lineage = base::Compare(store, other);
-      const bool related = lineage != base::Lineage::kUnrelated;
+      const protocol::Lineage lineage = protocol::Compare(store, other);
+      const bool related = lineage != protocol::Lineage::kUnrelated;
       if (store == other || (!related && store.cluster_id != other.cluster_id)) continue;
       return fmt::format(
           "{} and {} are two different stores (incarnations {:x} and {:x}): stop {} "
           "(docs/run/recover.md)",
           endpoint, one.endpoint, other.incarnation, store.incarnation,
-          related
-              ? "the older one, at " + (lineage == base::Lineage::kOlder ? one.endpoint : endpoint)
-              : "one of them");
+          related ? "the older one, at " +
+                        (lineage == protocol::Lineage::kOlder ? one.endpoint : endpoint)
+                  : "one of them");
     }
     stores.emplace_back(one.endpoint, store);
   }

@@ -7,8 +7,8 @@
 
 #include "absl/time/time.h"
 #include "base/clock.h"
-#include "base/record_digest.h"
 #include "base/strings.h"
+#include "protocol/record_digest.h"
 
 namespace holdfast::internal {
 
@@ -23,7 +23,7 @@ class ByteEncoder {
     out_ += text;
   }
   void Raw(std::string_view bytes) { out_ += bytes; }
-  void Digest(const base::RecordDigest& digest) { out_ += digest.ToBytes(); }
+  void Digest(const protocol::RecordDigest& digest) { out_ += digest.ToBytes(); }
   void Sample(const base::ClockSample& sample) {
     I64(sample.boot_ns);
     I64(sample.mono_ns);
@@ -72,7 +72,7 @@ class ByteDecoder {
   }
   int64_t I64() { return static_cast<int64_t>(U64()); }
   std::string_view Text() { return Raw(U32()); }
-  base::RecordDigest Digest() {
+  protocol::RecordDigest Digest() {
     const uint64_t high = U64();
     return {.low = U64(), .high = high};
   }

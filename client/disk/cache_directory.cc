@@ -12,8 +12,8 @@
 
 #include <fmt/format.h>
 
-#include "base/record_digest.h"
 #include "client/disk/disk_file.h"
+#include "protocol/record_digest.h"
 
 namespace holdfast::internal {
 namespace {
@@ -50,7 +50,7 @@ std::string CacheStem(std::string_view prefix) {
   }
   while (!readable.empty() && readable.back() == '_') readable.pop_back();
   if (readable.empty()) readable = "all";
-  return fmt::format("{}-{:016x}", readable, base::DigestOfContent(prefix, "").high);
+  return fmt::format("{}-{:016x}", readable, protocol::DigestOfContent(prefix, "").high);
 }
 
 std::string FileNameOf(const GenerationName& name) {

@@ -115,11 +115,11 @@ class Tally {
           base::ToAbsl(fmt::format("the keys are out of order at {}", base::Printable(entry.key))));
     }
     last_key_ = entry.key;
-    const base::RecordDigest content =
-        base::DigestOfContent(entry.key, entry.value, entry.expires, entry.metadata);
+    const protocol::RecordDigest content =
+        protocol::DigestOfContent(entry.key, entry.value, entry.expires, entry.metadata);
     content_->content.Add(content);
-    content_->digest.Add(base::DigestOfRecord(content, entry.create_revision, entry.mod_revision,
-                                              entry.version, entry.lease));
+    content_->digest.Add(protocol::DigestOfRecord(content, entry.create_revision,
+                                                  entry.mod_revision, entry.version, entry.lease));
     content_->bytes += entry.key.size() + entry.value.size() + entry.metadata.size();
     ++content_->records;
     return absl::OkStatus();

@@ -15,12 +15,12 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "base/record_digest.h"
-#include "base/store_id.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/last_good.h"
 #include "client/disk/stored_claim.h"
 #include "holdfast/entry.h"
+#include "protocol/record_digest.h"
+#include "protocol/store_id.h"
 
 namespace holdfast::internal {
 
@@ -32,7 +32,7 @@ inline constexpr size_t kGenerationBlockBytes = size_t{128} << 10;
 
 struct GenerationHeader {
   uint64_t number = 0;
-  base::StoreId store = {};  // The file does not keep its time.
+  protocol::StoreId store = {};  // The file does not keep its time.
   uint64_t revision = 0;
   std::string prefix = {};
   StoredClaim claim = {};
@@ -44,9 +44,9 @@ struct GenerationContent {
   GenerationHeader header;
   std::vector<Entry> entries;  // by key; empty if they were not asked for
   size_t records = 0;
-  size_t bytes = 0;            // of keys and values
-  base::RecordDigest digest;   // of the records, as VersionStore::RecordsDigest
-  base::RecordDigest content;  // of keys and values, as VersionStore::ContentDigest
+  size_t bytes = 0;                // of keys and values
+  protocol::RecordDigest digest;   // of the records, as VersionStore::RecordsDigest
+  protocol::RecordDigest content;  // of keys and values, as VersionStore::ContentDigest
   uint64_t file_bytes = 0;
 };
 

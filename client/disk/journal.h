@@ -16,22 +16,22 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "base/record_digest.h"
-#include "base/store_id.h"
 #include "client/disk/record_log.h"
 #include "holdfast/entry.h"
+#include "protocol/record_digest.h"
+#include "protocol/store_id.h"
 
 namespace holdfast::internal {
 
 // Identifies a set of the store's records.
 struct JournalPosition {
-  base::RecordDigest digest = {};
-  base::StoreId store = {};  // The file does not keep its time.
+  protocol::RecordDigest digest = {};
+  protocol::StoreId store = {};  // The file does not keep its time.
   uint64_t revision = 0;
 };
 
 struct JournalChange {
-  base::RecordDigest before = {};
+  protocol::RecordDigest before = {};
   JournalPosition after = {};
   bool other_history = false;  // The revisions before and after cannot be compared.
   std::vector<Entry> put = {};

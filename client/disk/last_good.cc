@@ -121,12 +121,12 @@ GenerationInfo InfoNow(const GenerationHeader& header, const TrialGeneration& id
   return info;
 }
 
-JournalPosition PositionOf(const base::RecordDigest& digest, const GenerationInfo& info) {
+JournalPosition PositionOf(const protocol::RecordDigest& digest, const GenerationInfo& info) {
   return {digest, info.store, info.revision};
 }
 
 // Brings `loaded`, a generation whose records have this digest, up to the journal's newest set.
-absl::Status Replay(Journal& journal, const base::RecordDigest& digest, Loaded* loaded) {
+absl::Status Replay(Journal& journal, const protocol::RecordDigest& digest, Loaded* loaded) {
   const auto changes = journal.ChangesAfter(PositionOf(digest, loaded->info));
   if (!changes.ok() || changes->empty()) return changes.status();
   ApplyChanges(*changes, &loaded->entries);
@@ -157,9 +157,9 @@ bool Holds(const GenerationContent& content, const Suspect& suspect) {
       std::lower_bound(content.entries.begin(), content.entries.end(), suspect.key,
                        [](const Entry& entry, const std::string& key) { return entry.key < key; });
   if (at == content.entries.end() || at->key != suspect.key) {
-    return suspect.content == base::RecordDigest{};
+    return suspect.content == protocol::RecordDigest{};
   }
-  return base::DigestOfContent(at->key, at->value) == suspect.content;
+  return protocol::DigestOfContent(at->key, at->value) == suspect.content;
 }
 
 // A generation counts as what somebody died of if it was on trial as a whole and nobody proved it
@@ -218,7 +218,7 @@ class LastGoodImpl : public LastGood {
   bool writes() const override { return writes_; }
   absl::Status NoteClaim(const GenerationInfo& info) override;
   absl::Status NoteTrial(const std::vector<Suspect>& changes,
-                         const std::optional<base::RecordDigest>& set) override;
+                         const std::optional<protocol::RecordDigest>& set) override;
   absl::Status NoteRollout(const RolloutMark& mark) override {
     absl::MutexLock lock(&trial_mutex_);
     Trial trial = trial_;
@@ -263,7 +263,7 @@ class LastGoodImpl : public LastGood {
   // A generation that this process wrote or loaded.
   struct Mine {
     TrialGeneration id;
-    base::StoreId store = {};
+    protocol::StoreId store = {};
     uint64_t revision = 0;
     bool good = false;
   };
@@ -317,7 +317,7 @@ class LastGoodImpl : public LastGood {
   // The generation that the data is of; none: no longer any.
   std::optional<Mine> in_hand_;
   std::vector<Mine> unproven_;
-  base::StoreId store_;  // of the data
+  protocol::StoreId store_;  // of the data
   std::map<uint64_t, Health> health_;
   // Of dead processes that had on trial what was loaded for want of anything else.
   std::vector<std::string> held_against_;
@@ -731,7 +731,7 @@ absl::Status LastGoodImpl::PutOnTrial(const std::optional<TrialGeneration>& gene
 }
 
 absl::Status LastGoodImpl::NoteTrial(const std::vector<Suspect>& changes,
-                                     const std::optional<base::RecordDigest>& set) {
+                                     const std::optional<protocol::RecordDigest>& set) {
   absl::MutexLock lock(&trial_mutex_);
   Trial trial{.changes = changes, .set = set};
   if (!trial.empty()) trial.generation = trial_.generation;

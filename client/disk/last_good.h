@@ -33,8 +33,6 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "base/clock.h"
-#include "base/record_digest.h"
-#include "base/store_id.h"
 #include "client/common/claim.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/held_set.h"
@@ -42,6 +40,8 @@
 #include "client/disk/override_file.h"
 #include "holdfast/entry.h"
 #include "holdfast/snapshot.h"
+#include "protocol/record_digest.h"
+#include "protocol/store_id.h"
 
 namespace holdfast::internal {
 
@@ -63,7 +63,7 @@ struct Surroundings {
 
 // What is known of a generation beside its records.
 struct GenerationInfo {
-  base::StoreId store = {};  // The file does not keep its time.
+  protocol::StoreId store = {};  // The file does not keep its time.
   uint64_t revision = 0;
   Claim claim = {};                       // of the process that wrote it: in `clock`'s samples
   std::vector<HeldSet> held_before = {};  // `ago`: as of now
@@ -72,7 +72,7 @@ struct GenerationInfo {
 // A change that was on trial when a process ended: not to be served again.
 struct Suspect {
   std::string key;
-  base::RecordDigest content;  // of key and value; all zero: the key was deleted
+  protocol::RecordDigest content;  // of key and value; all zero: the key was deleted
   friend bool operator==(const Suspect&, const Suspect&) = default;
 };
 
@@ -101,7 +101,7 @@ struct Loaded {
   std::vector<Suspect> suspects;
   // Too many changes to name each: this content of the whole set (of the newest crash that had
   // one).
-  std::optional<base::RecordDigest> suspect_set;
+  std::optional<protocol::RecordDigest> suspect_set;
   // What is wrong with the files that were passed over, for people.
   std::vector<std::string> passed_over;
   // The journal's changes are in `entries` and `info`, so no generation holds this set.
@@ -160,7 +160,7 @@ class LastGood {
   // Empty, with no set: nothing is on trial, no generation either.
   // InvalidArgument: too many changes; name the set.
   virtual absl::Status NoteTrial(const std::vector<Suspect>& changes,
-                                 const std::optional<base::RecordDigest>& set) = 0;
+                                 const std::optional<protocol::RecordDigest>& set) = 0;
   // This process is about to validate the change of a rollout; an empty mark: it no longer has one.
   // Threads and cost: as NoteTrial.
   virtual absl::Status NoteRollout(const RolloutMark& mark) = 0;

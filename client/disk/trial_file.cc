@@ -35,7 +35,7 @@ std::string EncodeTrial(const Trial& trial) {
     out.Digest(suspect.content);
   }
   out.U8(trial.set.has_value() ? 1 : 0);
-  out.Digest(trial.set.value_or(base::RecordDigest{}));
+  out.Digest(trial.set.value_or(protocol::RecordDigest{}));
   const TrialGeneration generation = trial.generation.value_or(TrialGeneration{});
   out.U8(trial.generation.has_value() ? 1 : 0);
   out.U64(generation.number);
@@ -60,7 +60,7 @@ std::optional<Trial> DecodeTrial(std::string_view bytes) {
     trial.changes.push_back(std::move(suspect));
   }
   const bool has_set = in.U8() != 0;
-  const base::RecordDigest set = in.Digest();
+  const protocol::RecordDigest set = in.Digest();
   if (has_set) trial.set = set;
   const bool has_generation = in.U8() != 0;
   TrialGeneration generation;

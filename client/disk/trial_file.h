@@ -22,10 +22,10 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "base/record_digest.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/last_good.h"
 #include "client/disk/termination.h"
+#include "protocol/record_digest.h"
 
 namespace holdfast::internal {
 
@@ -36,13 +36,13 @@ inline constexpr size_t kDeadTrialsMax = 16;
 
 struct TrialGeneration {
   uint64_t number = 0;
-  base::RecordDigest digest;  // of its records
+  protocol::RecordDigest digest;  // of its records
   friend bool operator==(const TrialGeneration&, const TrialGeneration&) = default;
 };
 
 struct Trial {
   std::vector<Suspect> changes = {};
-  std::optional<base::RecordDigest> set = {};
+  std::optional<protocol::RecordDigest> set = {};
   std::optional<TrialGeneration> generation = {};  // that is served whole
   RolloutMark rollout = {};
   bool empty() const { return changes.empty() && !set && !generation && rollout.rollout == 0; }

@@ -5,14 +5,14 @@
 #include <limits>
 #include <utility>
 
-#include "base/record_digest.h"
 #include "holdfast/policy.h"
+#include "protocol/record_digest.h"
 
 namespace holdfast::internal {
 namespace {
 
 // On disk, and so for ever the same: the content digest of the key without a value.
-uint64_t HashOf(std::string_view key) { return base::DigestOfContent(key, "").low; }
+uint64_t HashOf(std::string_view key) { return protocol::DigestOfContent(key, "").low; }
 
 HeldSet OutlineOf(const MirrorSnapshot& set) {
   HeldSet outline{.keys = set.size(), .bytes = set.bytes()};

@@ -124,7 +124,7 @@ Verdict Judge::Run(uint64_t build, const std::vector<Policy::ValidatorTerms>& va
     const std::optional<EntryView> entry = after.Find(one.key);
     // A value that is needed always stays, whatever becomes of its key.
     if (!entry.has_value()) continue;
-    const base::RecordDigest content = base::DigestOfContent(entry->key, entry->value);
+    const protocol::RecordDigest content = protocol::DigestOfContent(entry->key, entry->value);
     if (content == one.content) continue;
     absl::StatusOr<AnyValue> value = one.parse(entry->value);
     if (!value.ok()) {

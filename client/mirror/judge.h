@@ -13,10 +13,10 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "base/record_digest.h"
 #include "client/disk/scheduler.h"
 #include "holdfast/policy.h"
 #include "holdfast/snapshot.h"
+#include "protocol/record_digest.h"
 
 namespace holdfast::internal {
 
@@ -28,7 +28,7 @@ struct ParsedKey {
   size_t id = 0;
   std::string key;
   ParseAny parse;
-  base::RecordDigest content;  // of what is parsed now
+  protocol::RecordDigest content;  // of what is parsed now
 };
 
 struct Verdict {
@@ -36,7 +36,7 @@ struct Verdict {
   absl::Status status;
   struct Parsed {
     size_t id = 0;
-    base::RecordDigest content;
+    protocol::RecordDigest content;
     AnyValue value;
   };
   std::vector<Parsed> parsed;  // of keys whose content is new

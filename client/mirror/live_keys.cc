@@ -6,8 +6,8 @@ namespace holdfast::internal {
 
 bool LiveKeys::ChangedIn(const MirrorSnapshot& records) const {
   return std::any_of(slots_.begin(), slots_.end(), [&records](const auto& live) {
-    const base::RecordDigest content = ContentOf(records, live->key);
-    return content != base::RecordDigest() && content != live->content;
+    const protocol::RecordDigest content = ContentOf(records, live->key);
+    return content != protocol::RecordDigest() && content != live->content;
   });
 }
 
@@ -50,7 +50,7 @@ std::vector<std::shared_ptr<LiveSlot>> LiveKeys::Forget(const MirrorSnapshot& se
   for (size_t i = 0; i < slots_.size(); ++i) {
     const LiveSlot& live = *slots_[i];
     if (live.default_value == nullptr || ContentOf(served, live.key) == live.content) continue;
-    defaults.push_back({i, base::RecordDigest(), live.default_value});
+    defaults.push_back({i, protocol::RecordDigest(), live.default_value});
   }
   return Take(defaults, served);
 }
@@ -67,9 +67,9 @@ std::vector<Verdict::Parsed> LiveKeys::BeforeTrial(const MirrorSnapshot& served)
   for (size_t i = 0; i < slots_.size(); ++i) {
     LiveSlot& live = *slots_[i];
     const AnyValue value = std::exchange(live.before_trial, nullptr);
-    const base::RecordDigest content = ContentOf(served, live.key);
+    const protocol::RecordDigest content = ContentOf(served, live.key);
     if (value == nullptr || value == live.latest) continue;
-    if (content == live.content_before_trial || content == base::RecordDigest()) {
+    if (content == live.content_before_trial || content == protocol::RecordDigest()) {
       remembered.push_back({i, live.content_before_trial, value});
     }
   }

@@ -14,22 +14,22 @@
 
 #include "absl/functional/any_invocable.h"
 #include "absl/functional/function_ref.h"
-#include "base/record_digest.h"
 #include "client/mirror/judge.h"
 #include "client/mirror/published.h"
 #include "holdfast/snapshot.h"
+#include "protocol/record_digest.h"
 
 namespace holdfast::internal {
 
 struct LiveSlot {
-  LiveSlot(std::string_view k, ParseAny p, AnyValue first, base::RecordDigest c)
+  LiveSlot(std::string_view k, ParseAny p, AnyValue first, protocol::RecordDigest c)
       : key(k), parse(std::move(p)), content(c), latest(first), value(std::move(first)) {}
   const std::string key;
   const ParseAny parse;
-  base::RecordDigest content;  // of what is parsed; the engine's
-  AnyValue latest;             // the engine's
+  protocol::RecordDigest content;  // of what is parsed; the engine's
+  AnyValue latest;                 // the engine's
   // The two above, from before the last trial that has named the key; the engine's.
-  base::RecordDigest content_before_trial;
+  protocol::RecordDigest content_before_trial;
   AnyValue before_trial;  // null: there was no such trial
   // False: a default that stands in for the store's value, which is not parsed yet.
   bool of_store = true;

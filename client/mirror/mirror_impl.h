@@ -147,12 +147,12 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   // --- engine ---
   struct Position {
     uint64_t revision = 0;  // 0: nothing yet
-    base::StoreId store;
+    protocol::StoreId store;
     std::string digest;  // empty: no statement
     uint64_t epoch = 0;  // as in Version
   };
   Position position();
-  const base::StoreId& store() const { return head_.store; }
+  const protocol::StoreId& store() const { return head_.store; }
   // The observer hears of the next SetLink even if the link stays as it is.
   void NoteNews() { news_ = true; }
   // The engine begins with this mirror.

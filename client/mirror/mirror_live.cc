@@ -97,7 +97,7 @@ absl::StatusOr<std::shared_ptr<LiveCore>> MirrorImpl::OpenLive(std::string_view 
           base::ToAbsl(fmt::format("{}: {}", base::Printable(key), base::Message(value.status()))));
     }
     auto live = std::make_shared<LiveSlot>(key, parse, *std::move(value),
-                                           base::DigestOfContent(entry->key, entry->value));
+                                           protocol::DigestOfContent(entry->key, entry->value));
     if (const std::optional<EntryView> fallback = defaults_.Find(key)) {
       absl::StatusOr<AnyValue> parsed = parse(fallback->value);
       if (parsed.ok()) live->default_value = *std::move(parsed);

@@ -38,7 +38,7 @@ absl::Status Probation::CheckSuspects(const Version& head, const Version& served
     if (head.file() != nullptr && head.file()->Names(suspect.key)) continue;
     if (ContentOf(head.records, suspect.key) != suspect.content) continue;
     // A deletion is no suspect while the data served does not have the key either.
-    if (suspect.content == base::RecordDigest() && !served.records.Find(suspect.key)) continue;
+    if (suspect.content == protocol::RecordDigest() && !served.records.Find(suspect.key)) continue;
     if (marked_bad_.has_value()) return MarkedBad(*marked_bad_);
     return absl::FailedPreconditionError(base::ToAbsl(
         fmt::format("\"{}\": a process crashed while this value was in probation, so the value is "
@@ -93,8 +93,8 @@ std::optional<Trial> Probation::NextTrial(const Version& served) {
         [&](std::string_view key, const EntryView*, const EntryView* after) {
           if (file != nullptr && file->Names(key)) return;
           trial.changes.push_back(
-              {std::string(key),
-               after == nullptr ? base::RecordDigest() : base::DigestOfContent(key, after->value)});
+              {std::string(key), after == nullptr ? protocol::RecordDigest()
+                                                  : protocol::DigestOfContent(key, after->value)});
         });
     if (!all || trial.changes.size() > kSuspectKeysMax) {
       trial = {.set = VersionStore::ContentDigest(served.records)};

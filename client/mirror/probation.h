@@ -75,7 +75,7 @@ class Probation {
   const absl::Duration length_;
   absl::Duration begun_at_;
   std::vector<Suspect> suspects_;
-  std::optional<base::RecordDigest> suspect_set_;
+  std::optional<protocol::RecordDigest> suspect_set_;
   std::optional<std::string> marked_bad_;  // the reason, if the newest suspects are not of a crash
 
   std::optional<MirrorSnapshot> good_;  // the newest that is past its probation

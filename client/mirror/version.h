@@ -5,16 +5,16 @@
 #include <cstdint>
 #include <memory>
 
-#include "base/store_id.h"
 #include "client/mirror/operators_layer.h"
 #include "holdfast/client.pb.h"
 #include "holdfast/snapshot.h"
+#include "protocol/store_id.h"
 
 namespace holdfast::internal {
 
 struct ProposedChange;
 
-inline base::StoreId StoreOf(const v1::LoadHead& head) {
+inline protocol::StoreId StoreOf(const v1::LoadHead& head) {
   return {head.cluster_id(), head.incarnation(), head.since_ms()};
 }
 
@@ -23,7 +23,7 @@ struct Version {
   uint64_t build = 0;  // which head it is, or was
   // What they show. Up to this revision, which may be later than theirs, nothing else has changed.
   uint64_t revision = 0;  // 0: nothing of the store
-  base::StoreId store = {};
+  protocol::StoreId store = {};
   uint64_t epoch = 0;      // Of `revision`, as the member last told it; 0: unknown.
   uint64_t forks = 0;      // How often this mirror had found the store rolled back.
   bool from_disk = false;  // nothing of this run is in it

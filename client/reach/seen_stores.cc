@@ -23,7 +23,7 @@ constexpr size_t kStoresFileBytesMax = 4096;
 
 SeenStores::SeenStores(std::string dir) : dir_(std::move(dir)) { Load(); }
 
-base::StoreId SeenStores::CompleteLocked(const base::StoreId& store) const {
+protocol::StoreId SeenStores::CompleteLocked(const protocol::StoreId& store) const {
   for (const Seen& seen : stores_) {
     const bool same =
         seen.id == store || (store.cluster_id == 0 && seen.id.incarnation == store.incarnation);
@@ -32,27 +32,27 @@ base::StoreId SeenStores::CompleteLocked(const base::StoreId& store) const {
   return store;
 }
 
-base::StoreId SeenStores::Complete(const base::StoreId& store) const {
+protocol::StoreId SeenStores::Complete(const protocol::StoreId& store) const {
   const std::lock_guard lock(mutex_);
   return CompleteLocked(store);
 }
 
-absl::Status SeenStores::CheckLocked(const base::StoreId& store) const {
-  const base::StoreId whole = CompleteLocked(store);
+absl::Status SeenStores::CheckLocked(const protocol::StoreId& store) const {
+  const protocol::StoreId whole = CompleteLocked(store);
   for (const Seen& seen : stores_) {
-    if (seen.replaced || base::Compare(whole, seen.id) != base::Lineage::kOlder) continue;
+    if (seen.replaced || protocol::Compare(whole, seen.id) != protocol::Lineage::kOlder) continue;
     return absl::FailedPreconditionError("the member belongs to a store that " +
-                                         base::ReplacedBy(whole, seen.id));
+                                         protocol::ReplacedBy(whole, seen.id));
   }
   return absl::OkStatus();
 }
 
-absl::Status SeenStores::Check(const base::StoreId& store) const {
+absl::Status SeenStores::Check(const protocol::StoreId& store) const {
   const std::lock_guard lock(mutex_);
   return CheckLocked(store);
 }
 
-absl::Status SeenStores::Admit(const base::StoreId& store) {
+absl::Status SeenStores::Admit(const protocol::StoreId& store) {
   if (!store.known()) return absl::OkStatus();
   const std::lock_guard lock(mutex_);
   if (absl::Status status = CheckLocked(store); !status.ok()) return status;
@@ -60,17 +60,17 @@ absl::Status SeenStores::Admit(const base::StoreId& store) {
   return absl::OkStatus();
 }
 
-void SeenStores::Recall(const base::StoreId& store) {
+void SeenStores::Recall(const protocol::StoreId& store) {
   const std::lock_guard lock(mutex_);
   // Without its time it would be ordered by generations, which a store with a time has overruled.
-  const bool overruled =
-      store.since_ms == 0 && std::ranges::any_of(stores_, [&](const Seen& seen) {
-        return seen.id.since_ms != 0 && base::Compare(store, seen.id) != base::Lineage::kUnrelated;
-      });
+  const bool overruled = store.since_ms == 0 && std::ranges::any_of(stores_, [&](const Seen& seen) {
+                           return seen.id.since_ms != 0 && protocol::Compare(store, seen.id) !=
+                                                               protocol::Lineage::kUnrelated;
+                         });
   if (!overruled) Add(store);
 }
 
-bool SeenStores::Add(const base::StoreId& store) {
+bool SeenStores::Add(const protocol::StoreId& store) {
   if (!store.known() || store.cluster_id == 0) return false;
   const auto same = std::ranges::find(stores_, store, &Seen::id);
   if (same != stores_.end()) {
@@ -80,7 +80,7 @@ bool SeenStores::Add(const base::StoreId& store) {
   Seen added = {store, /*replaced=*/!CheckLocked(store).ok()};
   bool replaces = store.since_ms != 0;
   for (Seen& seen : stores_) {
-    if (added.replaced || base::Compare(seen.id, store) != base::Lineage::kOlder) continue;
+    if (added.replaced || protocol::Compare(seen.id, store) != protocol::Lineage::kOlder) continue;
     seen.replaced = replaces = true;
   }
   if (stores_.size() == kStoresMax) {
@@ -105,7 +105,7 @@ bool SeenStores::MayBeBehind(std::string_view header) const {
   if (header.empty()) return false;
   const std::lock_guard lock(mutex_);
   return stores_.empty() || std::ranges::any_of(stores_, [header](const Seen& seen) {
-           return !seen.replaced && base::FindNewer(header, seen.id).has_value();
+           return !seen.replaced && protocol::FindNewer(header, seen.id).has_value();
          });
 }
 
@@ -119,14 +119,14 @@ void SeenStores::Load() {
   std::string line;
   if (!std::getline(lines, line) || line != kStoresFileHead) return;
   while (std::getline(lines, line)) {
-    if (const auto store = base::StoreId::Parse(line)) Add(*store);
+    if (const auto store = protocol::StoreId::Parse(line)) Add(*store);
   }
 }
 
 void SeenStores::Save() {
   if (dir_.empty()) return;
   // Other clients may have added to the file. What was seen last must not make room for that.
-  const base::StoreId newest = stores_.back().id;
+  const protocol::StoreId newest = stores_.back().id;
   Load();
   Add(newest);
   std::string text = fmt::format("{}\n", kStoresFileHead);

@@ -18,7 +18,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "base/store_id.h"
+#include "protocol/store_id.h"
 
 namespace holdfast::internal {
 
@@ -31,16 +31,16 @@ class SeenStores {
   explicit SeenStores(std::string dir = "");
 
   // FailedPrecondition, with the reason, if a store that was seen has replaced this one.
-  absl::Status Check(const base::StoreId& store) const;
+  absl::Status Check(const protocol::StoreId& store) const;
   // The same, and the store counts as seen from now on, unless its cluster id is missing.
-  absl::Status Admit(const base::StoreId& store);
+  absl::Status Admit(const protocol::StoreId& store);
   // For a store that a file of an earlier run names, perhaps without its time.
-  void Recall(const base::StoreId& store);
+  void Recall(const protocol::StoreId& store);
   // Adds the cluster id and the time, which caches and earlier releases leave out, if they are
   // known.
-  base::StoreId Complete(const base::StoreId& store) const;
+  protocol::StoreId Complete(const protocol::StoreId& store) const;
 
-  // The value for base::kStoreKey; empty if no store was seen.
+  // The value for protocol::kStoreKey; empty if no store was seen.
   std::string Header() const;
   // Whether another client's header may name a store that is newer than all of these.
   bool MayBeBehind(std::string_view header) const;
@@ -49,14 +49,14 @@ class SeenStores {
 
  private:
   struct Seen {
-    base::StoreId id;
+    protocol::StoreId id;
     bool replaced = false;
   };
 
   // These require mutex_. Add returns whether the store may have replaced another one.
-  base::StoreId CompleteLocked(const base::StoreId& store) const;
-  absl::Status CheckLocked(const base::StoreId& store) const;
-  bool Add(const base::StoreId& store);
+  protocol::StoreId CompleteLocked(const protocol::StoreId& store) const;
+  absl::Status CheckLocked(const protocol::StoreId& store) const;
+  bool Add(const protocol::StoreId& store);
   void Load();
   void Save();
 

@@ -7,7 +7,7 @@
 
 #include "absl/time/clock.h"
 #include "base/check.h"
-#include "base/key_attributes.h"
+#include "protocol/key_attributes.h"
 
 namespace holdfast::testing::internal {
 namespace {
@@ -155,7 +155,7 @@ grpc::Status FakeData::Range(const RangeRequest& request, const View& view,
 
 grpc::Status FakeData::Put(const PutRequest& request, PutResponse* response) {
   if (request.key().empty()) return NoKey();
-  const bool keeps_lease = request.ignore_lease() && !base::RequiresAttributes(request);
+  const bool keeps_lease = request.ignore_lease() && !protocol::RequiresAttributes(request);
   if ((request.ignore_value() || keeps_lease) && Find(request.key()) == nullptr) {
     return Invalid("etcdserver: key not found");
   }

@@ -14,7 +14,6 @@
 #include <grpcpp/support/server_callback.h>
 
 #include "base/check.h"
-#include "base/record_digest.h"
 #include "client/testing/fake_watch.h"
 #include "client/testing/fake_world.h"
 #include "client/testing/gated_call.h"
@@ -22,6 +21,7 @@
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/client.grpc.pb.h"
 #include "holdfast/types.h"
+#include "protocol/record_digest.h"
 
 namespace holdfast::testing::internal {
 namespace {
@@ -286,10 +286,11 @@ class FakeWatchService : public etcdserverpb::Watch::CallbackService {
 // --- Mirror ---
 
 std::string DigestOf(const std::vector<mvccpb::KeyValue>& records) {
-  base::RecordDigest digest;
+  protocol::RecordDigest digest;
   for (const mvccpb::KeyValue& kv : records) {
-    digest.Add(base::DigestOfRecord(
-        base::DigestOfContent(kv.key(), kv.value(), kv.holdfast_expires(), kv.holdfast_metadata()),
+    digest.Add(protocol::DigestOfRecord(
+        protocol::DigestOfContent(kv.key(), kv.value(), kv.holdfast_expires(),
+                                  kv.holdfast_metadata()),
         static_cast<uint64_t>(kv.create_revision()), static_cast<uint64_t>(kv.mod_revision()),
         static_cast<uint64_t>(kv.version()), kv.lease()));
   }

@@ -9,7 +9,7 @@
 #include <emmintrin.h>
 #endif
 
-#define XXH_INLINE_ALL  // as base/record_digest.cc
+#define XXH_INLINE_ALL  // as protocol/record_digest.cc
 #include <xxhash.h>
 
 namespace holdfast::internal {

@@ -12,9 +12,9 @@ EntryView ToView(const Entry& entry) {
           entry.version, entry.lease, entry.expires,         entry.metadata};
 }
 
-base::RecordDigest DigestOfEntry(const EntryView& entry) {
-  return base::DigestOfRecord(
-      base::DigestOfContent(entry.key, entry.value, entry.expires, entry.metadata),
+protocol::RecordDigest DigestOfEntry(const EntryView& entry) {
+  return protocol::DigestOfRecord(
+      protocol::DigestOfContent(entry.key, entry.value, entry.expires, entry.metadata),
       entry.create_revision, entry.mod_revision, entry.version, entry.lease);
 }
 
@@ -43,8 +43,8 @@ void StoreRecords::ScanFrom(std::string_view from,
   while (more && next != hidden->end()) visit_next();
 }
 
-base::RecordDigest StoreRecords::Digest() const {
-  base::RecordDigest digest = VersionStore::RecordsDigest(shown);
+protocol::RecordDigest StoreRecords::Digest() const {
+  protocol::RecordDigest digest = VersionStore::RecordsDigest(shown);
   if (hidden == nullptr) return digest;
   for (const auto& [key, entry] : *hidden) {
     if (const std::optional<EntryView> over = shown.Find(key)) digest.Remove(DigestOfEntry(*over));
@@ -65,7 +65,7 @@ void StoreRecords::ForEachChangedKey(const StoreRecords& newer,
                        if (!overridden.contains(key)) visit(key);
                      });
   const auto digest = [](const std::optional<EntryView>& entry) {
-    return entry.has_value() ? DigestOfEntry(*entry) : base::RecordDigest();
+    return entry.has_value() ? DigestOfEntry(*entry) : protocol::RecordDigest();
   };
   for (const std::string_view key : overridden) {
     if (digest(Find(key)) != digest(newer.Find(key))) visit(key);

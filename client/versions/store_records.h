@@ -10,9 +10,9 @@
 #include <string_view>
 
 #include "absl/functional/function_ref.h"
-#include "base/record_digest.h"
 #include "holdfast/entry.h"
 #include "holdfast/snapshot.h"
+#include "protocol/record_digest.h"
 
 namespace holdfast::internal {
 
@@ -27,13 +27,13 @@ struct StoreRecords {
   // In key order, until `visit` returns false.
   void ScanFrom(std::string_view from, absl::FunctionRef<bool(const EntryView&)> visit) const;
   // As VersionStore::RecordsDigest.
-  base::RecordDigest Digest() const;
+  protocol::RecordDigest Digest() const;
   // Visits each key whose record differs in `newer`, a later version of the same chain.
   void ForEachChangedKey(const StoreRecords& newer,
                          absl::FunctionRef<void(std::string_view key)> visit) const;
 };
 
 EntryView ToView(const Entry& entry);
-base::RecordDigest DigestOfEntry(const EntryView& entry);
+protocol::RecordDigest DigestOfEntry(const EntryView& entry);
 
 }  // namespace holdfast::internal

@@ -6,11 +6,11 @@
 #include <cstddef>
 #include <cstdint>
 
-#include "base/record_digest.h"
 #include "client/versions/key_tree.h"
 #include "client/versions/shard_table.h"
 #include "client/versions/version_memory.h"
 #include "holdfast/entry.h"
+#include "protocol/record_digest.h"
 
 namespace holdfast::internal {
 
@@ -36,8 +36,8 @@ class VersionNode {
   uint64_t id = 0;  // its stamp; rises along the chain
   uint64_t revision = 0;
   size_t bytes = 0;  // of keys and values
-  base::RecordDigest content;
-  base::RecordDigest records;
+  protocol::RecordDigest content;
+  protocol::RecordDigest records;
 
   const VersionChain* chain = nullptr;
   std::atomic<uint64_t> references = 0;

@@ -26,9 +26,9 @@ bool SameRecord(const Record& record, const EntryView& entry) {
 }
 
 void AddDigests(VersionNode& version, const Record& record, bool add) {
-  const base::RecordDigest content =
-      base::DigestOfContent(record.key(), record.value(), record.expires(), record.metadata());
-  const base::RecordDigest whole = base::DigestOfRecord(
+  const protocol::RecordDigest content =
+      protocol::DigestOfContent(record.key(), record.value(), record.expires(), record.metadata());
+  const protocol::RecordDigest whole = protocol::DigestOfRecord(
       content, record.create_revision, record.mod_revision, record.version, record.lease);
   if (add) {
     version.content.Add(content);
@@ -357,11 +357,11 @@ void VersionStore::Publish(const MirrorSnapshot& version, const VersionInfo& inf
 VersionInfo VersionStore::info() const { return impl_->info(); }
 VersionStore::Memory VersionStore::memory() const { return impl_->memory(); }
 
-base::RecordDigest VersionStore::ContentDigest(const MirrorSnapshot& version) {
-  return version.node_ == nullptr ? base::RecordDigest() : version.node_->content;
+protocol::RecordDigest VersionStore::ContentDigest(const MirrorSnapshot& version) {
+  return version.node_ == nullptr ? protocol::RecordDigest() : version.node_->content;
 }
-base::RecordDigest VersionStore::RecordsDigest(const MirrorSnapshot& version) {
-  return version.node_ == nullptr ? base::RecordDigest() : version.node_->records;
+protocol::RecordDigest VersionStore::RecordsDigest(const MirrorSnapshot& version) {
+  return version.node_ == nullptr ? protocol::RecordDigest() : version.node_->records;
 }
 
 bool VersionStore::Diff(

@@ -29,12 +29,12 @@
 #include <string_view>
 
 #include "absl/functional/function_ref.h"
-#include "base/record_digest.h"
-#include "base/store_id.h"
 #include "client/common/claim.h"
 #include "client/versions/store_records.h"
 #include "holdfast/entry.h"
 #include "holdfast/snapshot.h"
+#include "protocol/record_digest.h"
+#include "protocol/store_id.h"
 
 namespace holdfast::internal {
 
@@ -46,7 +46,7 @@ using WithdrawnKeys = std::set<std::string, std::less<>>;
 // What is published together with the records, and may change without them.
 struct VersionInfo {
   uint64_t revision = 0;
-  base::StoreId store = {};
+  protocol::StoreId store = {};
   uint64_t epoch = 0;  // as in Version
   uint64_t forks = 0;  // likewise
   Claim claim = {};    // of these records; its revision is `revision`
@@ -96,9 +96,9 @@ class VersionStore {
   void Publish(const MirrorSnapshot& version, const VersionInfo& info);
   VersionInfo info() const;  // published last
 
-  // Of one version's records (base/record_digest.h): kept up to date by every change.
-  static base::RecordDigest ContentDigest(const MirrorSnapshot& version);
-  static base::RecordDigest RecordsDigest(const MirrorSnapshot& version);
+  // Of one version's records (protocol/record_digest.h): kept up to date by every change.
+  static protocol::RecordDigest ContentDigest(const MirrorSnapshot& version);
+  static protocol::RecordDigest RecordsDigest(const MirrorSnapshot& version);
   // The keys that differ between two versions of this store's chain, `before` the older one, at
   // most `max`; `visit` gets the key and its record in each (null: not there). False: there are
   // more. Order: any. Cost: of what differs, not of what there is, where the versions are near each
@@ -127,9 +127,10 @@ inline bool SameContent(const MirrorSnapshot& a, const MirrorSnapshot& b) {
   return a.size() == b.size() && VersionStore::ContentDigest(a) == VersionStore::ContentDigest(b);
 }
 // All zero: the key is not there.
-inline base::RecordDigest ContentOf(const MirrorSnapshot& version, std::string_view key) {
+inline protocol::RecordDigest ContentOf(const MirrorSnapshot& version, std::string_view key) {
   const std::optional<EntryView> entry = version.Find(key);
-  return entry.has_value() ? base::DigestOfContent(entry->key, entry->value) : base::RecordDigest();
+  return entry.has_value() ? protocol::DigestOfContent(entry->key, entry->value)
+                           : protocol::RecordDigest();
 }
 
 }  // namespace holdfast::internal

@@ -4,9 +4,9 @@
 
 #include <algorithm>
 
-#include "base/key_attributes.h"
 #include "base/prefix_end.h"
 #include "base/user_text.h"
+#include "protocol/key_attributes.h"
 
 namespace holdfast::server {
 namespace {
@@ -32,7 +32,7 @@ const std::string& PushReason(const Command& command) {
 
 bool IsPlainPut(const etcdserverpb::PutRequest& put) {
   return put.lease() == 0 && !put.ignore_value() && !put.ignore_lease() &&
-         !base::HasAttributes(put);
+         !protocol::HasAttributes(put);
 }
 
 // Whether it consists of nothing but new values and deletions.

@@ -8,10 +8,10 @@
 
 #include <fmt/format.h>
 
-#include "base/key_attributes.h"
 #include "base/log.h"
 #include "base/log_limit.h"
 #include "base/user_text.h"
+#include "protocol/key_attributes.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -175,11 +175,11 @@ absl::Status CheckPut(const etcdserverpb::PutRequest& request) {
   if (request.key().empty()) return ErrEmptyKey();
   if (request.ignore_value() && !request.value().empty()) return ErrValueProvided();
   if (request.ignore_value() && !request.holdfast_metadata().empty()) return ErrValueProvided();
-  if (request.ignore_lease() && request.lease() != 0 && !base::RequiresAttributes(request)) {
+  if (request.ignore_lease() && request.lease() != 0 && !protocol::RequiresAttributes(request)) {
     return ErrLeaseProvided();
   }
-  return base::CheckKeyAttributes(request.holdfast_ttl(), request.holdfast_expires(),
-                                  request.holdfast_metadata().size());
+  return protocol::CheckKeyAttributes(request.holdfast_ttl(), request.holdfast_expires(),
+                                      request.holdfast_metadata().size());
 }
 
 absl::Status CheckDeleteRange(const DeleteRangeRequest& request) {

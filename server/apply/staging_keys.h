@@ -11,17 +11,17 @@
 #include <string>
 #include <string_view>
 
-#include "base/staging_prefixes.h"
+#include "protocol/staging_prefixes.h"
 #include "storage/key_span.h"
 
 namespace holdfast::server {
 
-using base::IsStagingKey;
-using base::kRolloutKeys;
-using base::kRuleKeys;
-using base::kSetKeys;
-using base::kStagingKeys;
-using base::kWaitingKeys;
+using protocol::IsStagingKey;
+using protocol::kRolloutKeys;
+using protocol::kRuleKeys;
+using protocol::kSetKeys;
+using protocol::kStagingKeys;
+using protocol::kWaitingKeys;
 
 // Whoever may write this key may skip the steps of a rollout. The key itself is never written.
 inline constexpr std::string_view kPushPermissionKey = "holdfast/push";

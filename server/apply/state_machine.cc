@@ -232,7 +232,7 @@ class KvStateMachineImpl : public KvStateMachine {
     return records_.incarnation;
   }
 
-  base::StoreId store_id() const override {
+  protocol::StoreId store_id() const override {
     absl::MutexLock lock(&mutex_);
     return {options_.cluster_id, records_.incarnation, records_.since_ms};
   }

@@ -19,8 +19,8 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "base/store_id.h"
 #include "etcd/rpc.pb.h"
+#include "protocol/store_id.h"
 #include "replication/raft_node.h"
 #include "server/apply/alarm_set.h"
 #include "server/apply/apply_listener.h"
@@ -64,7 +64,7 @@ class KvStateMachine : public raft::StateMachine {
   virtual uint64_t incarnation() const = 0;
   // Of the data as it has been applied so far (see OwnStore). The time is the `disk_id` in the
   // attributes whose member id is the incarnation (decision 029).
-  virtual base::StoreId store_id() const { return {.incarnation = incarnation()}; }
+  virtual protocol::StoreId store_id() const { return {.incarnation = incarnation()}; }
   // As server::EpochAt. It reads from the store only if the revision is not of the newest epoch.
   virtual absl::StatusOr<uint64_t> EpochOf(int64_t /*revision*/) const { return 0; }
   // Never reads from the store: 0 also for a revision that is not known to be of the newest epoch.

@@ -32,7 +32,7 @@ struct AuthHost {
   bool founds = false;             // Auth F1: it has --root-password-file
   bool opens_member_list = false;  // Auth P9
   // The store that this member belongs to.
-  std::function<base::StoreId()> store = [] { return base::StoreId(); };
+  std::function<protocol::StoreId()> store = [] { return protocol::StoreId(); };
 
   // Not OK: auth is still to be turned on, or lacks its key; until then no client is served.
   absl::Status CheckSetUp(const AuthTables& tables) const;
@@ -50,7 +50,7 @@ struct AuthHost {
   void TellAge(CallContext* context, std::optional<absl::Duration> age) const {
     AddFreshness(context, age, node->status().role == raft::Role::kLeader);
     // 0 too, so that an agent can tell a member without data from one of an earlier release.
-    const base::StoreId applied = machine->store_id();
+    const protocol::StoreId applied = machine->store_id();
     applied.known() ? AddStore(context, applied)
                     : context->AddTrailingMetadata(kIncarnationKey, "0");
   }

@@ -42,22 +42,23 @@ void RootRecovery::TellOfRecovery() {
 }
 
 void RootRecovery::TakeRequest() {
-  const std::string path = fmt::format("{}/{}", data_dir_, base::kRecoveryRequestFile);
-  const absl::StatusOr<std::string> file = ReadOperatorsFile(path, base::kRecoveryBytesMax);
+  const std::string path = fmt::format("{}/{}", data_dir_, protocol::kRecoveryRequestFile);
+  const absl::StatusOr<std::string> file = ReadOperatorsFile(path, protocol::kRecoveryBytesMax);
   if (absl::IsNotFound(file.status()) || unlink(path.c_str()) != 0) return;  // or withdrawn
   const absl::StatusOr<auth::v1::Change> vote = PrepareVote(file);
   const std::string answer =
-      vote.ok() ? Cast(*vote) : AnswerOf(base::kRecoveryRefused, base::Message(vote.status()));
+      vote.ok() ? Cast(*vote) : AnswerOf(protocol::kRecoveryRefused, base::Message(vote.status()));
   LOG_WARN("a request to recover root's password: {}", answer);
   const size_t colon = answer.find(": ");
   host_.Audit("recovery-vote",
               {{"outcome", answer.substr(0, colon)}, {"answer", answer.substr(colon + 2)}});
-  const absl::Status told = DataDir::WriteFile(data_dir_, base::kRecoveryAnswerFile, answer + "\n");
+  const absl::Status told =
+      DataDir::WriteFile(data_dir_, protocol::kRecoveryAnswerFile, answer + "\n");
   if (!told.ok()) LOG_ERROR("{}", base::Message(told));
 }
 
 // The date decides only whether this member votes: apply looks at none.
-absl::Status RootRecovery::CheckOrigin(const base::RecoveryRequest& request) const {
+absl::Status RootRecovery::CheckOrigin(const protocol::RecoveryRequest& request) const {
   if (request.cluster_id != host_.ids.cluster_id) {
     return absl::FailedPreconditionError(fmt::format(
         "the request is for cluster {:x}, and this member is of cluster {:x}: make a new one with "
@@ -65,7 +66,7 @@ absl::Status RootRecovery::CheckOrigin(const base::RecoveryRequest& request) con
         request.cluster_id, host_.ids.cluster_id));
   }
   const absl::Time made = absl::FromUnixSeconds(request.made_unix_s);
-  const absl::Duration life = absl::Seconds(base::kRecoveryLifeSeconds);
+  const absl::Duration life = absl::Seconds(protocol::kRecoveryLifeSeconds);
   if (absl::AbsDuration(absl::Now() - made) <= life) return absl::OkStatus();
   return absl::FailedPreconditionError(
       fmt::format("the request is of {}, and holds for {}: make a new one, or check the clocks",
@@ -75,7 +76,7 @@ absl::Status RootRecovery::CheckOrigin(const base::RecoveryRequest& request) con
 
 absl::StatusOr<auth::v1::Change> RootRecovery::PrepareVote(
     const absl::StatusOr<std::string>& file) {
-  const auto request = file.ok() ? base::RecoveryRequest::Parse(*file) : file.status();
+  const auto request = file.ok() ? protocol::RecoveryRequest::Parse(*file) : file.status();
   if (!request.ok()) return request.status();
   if (absl::Status status = CheckOrigin(*request); !status.ok()) return status;
   if (const absl::Status status = errands_.CatchUp(); !status.ok()) {
@@ -97,7 +98,7 @@ absl::StatusOr<auth::v1::Change> RootRecovery::PrepareVote(
 std::string RootRecovery::Cast(const auth::v1::Change& vote) {
   AuthTables trial = *host_.machine->auth();
   if (IsCarriedOut(vote, trial)) {
-    return AnswerOf(base::kRecoveryDone,
+    return AnswerOf(protocol::kRecoveryDone,
                     "root has this request's password already; nothing was changed");
   }
   // Auth G3: a request that is refused raises no level.
@@ -106,23 +107,23 @@ std::string RootRecovery::Cast(const auth::v1::Change& vote) {
   if (status.ok() && host_.machine->level() < kUpkeepLevel) {
     status = errands_.RaiseLevel(Consent::kMajority);
   }
-  if (!status.ok()) return AnswerOf(base::kRecoveryRefused, base::Message(status));
+  if (!status.ok()) return AnswerOf(protocol::kRecoveryRefused, base::Message(status));
 
   status = errands_.Propose(vote);
   const std::shared_ptr<const AuthTables> tables = host_.machine->auth();
   if (IsCarriedOut(vote, *tables)) {
-    return AnswerOf(base::kRecoveryDone,
+    return AnswerOf(protocol::kRecoveryDone,
                     "root has the new password, and its earlier logins have ended");
   }
   if (absl::IsFailedPrecondition(status))
-    return AnswerOf(base::kRecoveryRefused, base::Message(status));
+    return AnswerOf(protocol::kRecoveryRefused, base::Message(status));
   if (!status.ok()) {
-    return AnswerOf(base::kRecoveryUnknown,
+    return AnswerOf(protocol::kRecoveryUnknown,
                     fmt::format("{}; it is safe to run the command again", base::Message(status)));
   }
   const Tally tally = CountVotes(vote, tables->state);
   return AnswerOf(
-      base::kRecoveryCounted,
+      protocol::kRecoveryCounted,
       fmt::format("{} of {} votes; within an hour, give the same request to another voting member",
                   tally.votes, tally.needed));
 }

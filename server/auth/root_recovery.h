@@ -1,5 +1,5 @@
 // This member's part in giving root a new password (Auth R1 to R3): takes a request from the data
-// directory, votes, and answers there (base/recovery_request.h).
+// directory, votes, and answers there (protocol/recovery_request.h).
 //
 // Threads: one at a time.
 #pragma once
@@ -7,7 +7,7 @@
 #include <cstdint>
 #include <string>
 
-#include "base/recovery_request.h"
+#include "protocol/recovery_request.h"
 #include "server/auth/errands.h"
 
 namespace holdfast::server {
@@ -22,7 +22,7 @@ class RootRecovery {
   void TellOfRecovery();
 
  private:
-  absl::Status CheckOrigin(const base::RecoveryRequest& request) const;
+  absl::Status CheckOrigin(const protocol::RecoveryRequest& request) const;
   absl::StatusOr<auth::v1::Change> PrepareVote(const absl::StatusOr<std::string>& file);
   // The answer.
   std::string Cast(const auth::v1::Change& vote);

@@ -224,9 +224,11 @@ absl::StatusOr<MemberFile> ReadMember(const std::string& path) {
     return unreadable;
   }
   member.owner.bootstrap = absl::HexStringToBytes(base::ToAbsl(bootstrap));
-  member.owner.joined = base::StoreId::Parse(TextOf(json, "store")).value_or(base::StoreId());
+  member.owner.joined =
+      protocol::StoreId::Parse(TextOf(json, "store")).value_or(protocol::StoreId());
   Predecessor& predecessor = member.owner.predecessor;
-  predecessor.store = base::StoreId::Parse(TextOf(json, "replaces")).value_or(base::StoreId());
+  predecessor.store =
+      protocol::StoreId::Parse(TextOf(json, "replaces")).value_or(protocol::StoreId());
   predecessor.presumed = json.value("presumed", nlohmann::json()) == true;
   for (const nlohmann::json& url : json.value("given_up", nlohmann::json::array())) {
     if (url.is_string()) predecessor.given_up.push_back(url.get<std::string>());

@@ -35,7 +35,7 @@
 #include "absl/status/statusor.h"
 #include "base/file_error.h"
 #include "base/ids.h"
-#include "base/store_id.h"
+#include "protocol/store_id.h"
 
 namespace holdfast::server {
 
@@ -43,7 +43,7 @@ using base::ExplainFileError;
 
 // The store that a restored cluster replaces. It is not known if the cluster replaces none.
 struct Predecessor {
-  base::StoreId store = {};
+  protocol::StoreId store = {};
   std::vector<std::string> given_up = {};  // The peer URLs at which its members are to be notified.
   bool presumed = false;  // The operator has not said so, but has taken one of its peer URLs.
   friend bool operator==(const Predecessor&, const Predecessor&) = default;
@@ -70,7 +70,7 @@ class DataDir {
     uint32_t level = 0;
     // What was committed when it joined a cluster whose level was above 0; else 0.
     Index joined_at = {};
-    base::StoreId joined = {};  // The store that it joined; not known for a founding member.
+    protocol::StoreId joined = {};  // The store that it joined; not known for a founding member.
     Predecessor predecessor = {};
     friend bool operator==(const Owner&, const Owner&) = default;
   };

@@ -7,8 +7,8 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/time/clock.h"
-#include "base/key_attributes.h"
 #include "base/steady.h"
+#include "protocol/key_attributes.h"
 #include "server/metrics/metrics.h"
 #include "server/request/note.h"
 #include "wire/etcd/etcd_errors.h"
@@ -45,7 +45,7 @@ absl::Status ResolveAttributes(const std::optional<ClusterTime>& now,
                                command::v1::Command* command) {
   absl::Status status;
   const auto resolve = [&](etcdserverpb::PutRequest* put) {
-    if (base::RequiresAttributes(*put)) {
+    if (protocol::RequiresAttributes(*put)) {
       put->clear_lease();
       put->clear_ignore_lease();
     }

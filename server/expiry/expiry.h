@@ -20,8 +20,8 @@
 
 namespace holdfast::server {
 
-// Replaces each TTL by a time, and removes base::kAttributesRequiredLease. Errors, only if there is
-// a TTL: ErrNoLeader without a time; FailedPrecondition beyond kClockDoubtMax.
+// Replaces each TTL by a time, and removes protocol::kAttributesRequiredLease. Errors, only if
+// there is a TTL: ErrNoLeader without a time; FailedPrecondition beyond kClockDoubtMax.
 absl::Status ResolveAttributes(const std::optional<ClusterTime>& now,
                                command::v1::Command* command);
 

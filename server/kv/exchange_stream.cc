@@ -191,7 +191,7 @@ void ExchangeStream::SendNext() {
   } else {
     envelope.set_incarnation(host_->machine->incarnation());
   }
-  if (const base::StoreId store = host_->machine->store_id();
+  if (const protocol::StoreId store = host_->machine->store_id();
       store.incarnation == envelope.incarnation()) {
     envelope.set_since_ms(store.since_ms);
   }

@@ -4,8 +4,8 @@
 #include <utility>
 #include <vector>
 
-#include "base/key_attributes.h"
 #include "base/steady.h"
+#include "protocol/key_attributes.h"
 #include "server/kv/exchange_request.h"
 #include "server/kv/exchange_stream.h"
 
@@ -18,7 +18,7 @@ WritePacer::Write WriteIn(const v1::ExchangeRequest& request) {
 }
 
 bool IsAttributed(const v1::ExchangeRequest& request) {
-  return request.has_put() ? base::HasAttributes(request.put())
+  return request.has_put() ? protocol::HasAttributes(request.put())
                            : request.has_txn() && HasAttributedPut(request.txn());
 }
 

@@ -12,8 +12,8 @@
 #include "absl/synchronization/mutex.h"
 #include "base/bounded_queue.h"
 #include "base/check.h"
-#include "base/key_attributes.h"
 #include "etcd/rpc.pb.h"
+#include "protocol/key_attributes.h"
 #include "server/apply/kv_validate.h"
 #include "server/kv/bounded_read.h"
 #include "server/kv/range_stream.h"
@@ -344,7 +344,7 @@ UnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command command,
   Sign(context->caller(), &command);
   UnaryReactor* reactor = context->DefaultReactor();
   AttributeGate* const gate = admission_->attribute_gate();
-  const bool attributed = put != nullptr ? base::HasAttributes(*put)
+  const bool attributed = put != nullptr ? protocol::HasAttributes(*put)
                                          : write.txn != nullptr && HasAttributedPut(*write.txn);
   if (gate == nullptr || !attributed) {
     Pace(context, std::move(command), response, reactor, write);

@@ -7,10 +7,10 @@
 
 #include <fmt/format.h>
 
-#include "base/backup_rules.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "base/strings.h"
+#include "protocol/backup_rules.h"
 #include "server/apply/apply_command.h"
 #include "server/apply/level.h"
 #include "server/config/version.h"
@@ -259,7 +259,7 @@ WriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Snapshot(
   if (absl::Status status = admission_->Admit(*context, Admission::Call::kAdmin); !status.ok()) {
     return SnapshotStreams::Refuse(status);
   }
-  const bool auth_only = context->Metadata(base::kAuthOnlyKey).has_value();
+  const bool auth_only = context->Metadata(protocol::kAuthOnlyKey).has_value();
   return snapshots_.Start(context, [this, auth_only] {
     auto [store, view, auth] = machine_->Pin();
     // Decision 029.

@@ -4,10 +4,10 @@
 #include <optional>
 #include <utility>
 
-#include "base/backup_rules.h"
 #include "base/check.h"
 #include "base/frames.h"
 #include "holdfast/backup.pb.h"
+#include "protocol/backup_rules.h"
 #include "server/apply/epochs.h"
 #include "server/apply/lease_record.h"
 #include "server/rights/auth_backup.h"
@@ -111,7 +111,7 @@ absl::Status SnapshotExportImpl::AddHeader() {
   backup::v1::Header& header = *frame.mutable_header();
   // The store is at least as new as the view.
   const bool attributes = store_->expiry().uses_attributes;
-  header.set_format(base::BackupFormatFor(/*auth=*/false, attributes));
+  header.set_format(protocol::BackupFormatFor(/*auth=*/false, attributes));
   header.set_cluster_id(origin_.store.cluster_id);
   header.set_incarnation(origin_.store.incarnation);
   header.set_since_ms(origin_.store.since_ms);
@@ -125,7 +125,7 @@ absl::Status SnapshotExportImpl::AddHeader() {
   step_ = Step::kRecords;
   if (origin_.auth != nullptr && !origin_.auth->untouched()) {
     auth_ = std::make_unique<AuthExport>(origin_.auth);
-    header.set_format(base::BackupFormatFor(/*auth=*/true, attributes && !origin_.auth_only));
+    header.set_format(protocol::BackupFormatFor(/*auth=*/true, attributes && !origin_.auth_only));
     if (origin_.auth_only) header.set_after_revision(header.revision());
     step_ = Step::kAuth;
   }
@@ -211,8 +211,8 @@ absl::Status SnapshotExportImpl::AddEnd() {
   *frame.mutable_end() = counts_;
   step_ = Step::kDone;
   if (absl::Status status = Add(frame); !status.ok()) return status;
-  const uint64_t padding = base::BackupPadding(writer_.bytes());
-  if (padding == base::kNoPadding) return absl::OkStatus();
+  const uint64_t padding = protocol::BackupPadding(writer_.bytes());
+  if (padding == protocol::kNoPadding) return absl::OkStatus();
   frame.set_padding(std::string(padding, '\0'));
   return Add(frame);
 }

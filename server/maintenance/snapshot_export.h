@@ -19,7 +19,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "base/store_id.h"
+#include "protocol/store_id.h"
 #include "server/rights/auth_tables.h"
 #include "storage/mvcc/mvcc_store.h"
 
@@ -34,11 +34,11 @@ class SnapshotExport {
  public:
   // What goes into the backup beside the view.
   struct Origin {
-    base::StoreId store;
+    protocol::StoreId store;
     std::string version;                               // of this program
     int64_t wall_time_unix_ms = 0;                     // for people
     std::shared_ptr<const AuthTables> auth = nullptr;  // of the same instant as the view
-    bool auth_only = false;                            // base::kAuthOnlyKey
+    bool auth_only = false;                            // protocol::kAuthOnlyKey
     std::vector<std::string> peer_urls = {};           // of all members
     std::vector<std::string> given_up = {};            // as in backup.proto
   };

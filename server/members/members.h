@@ -33,9 +33,9 @@ class Members : public Component {
     uint64_t disk_id = 0;
     std::vector<Url> listen_client_urls;  // as given: port 0 is the system's choice
     std::vector<Url> advertise_client_urls;
-    bool peer_tls = false;                 // this member can dial https:// URLs
-    bool use_segments = true;              // false: the cluster keeps store format 2 (Store V2)
-    std::function<base::StoreId()> store;  // The one that this member belongs to.
+    bool peer_tls = false;                     // this member can dial https:// URLs
+    bool use_segments = true;                  // false: the cluster keeps store format 2 (Store V2)
+    std::function<protocol::StoreId()> store;  // The one that this member belongs to.
     Predecessor predecessor;
   };
   // What is pointed at outlives this.

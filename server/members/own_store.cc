@@ -40,9 +40,9 @@ Index NextPlaceOfForce(const storage::RecoveredLog& log, Index from) {
 
 }  // namespace
 
-absl::StatusOr<base::StoreId> StoreAt(Index limit, const storage::LogStore& log,
-                                      const KvStateMachine& machine) {
-  base::StoreId store = machine.store_id();
+absl::StatusOr<protocol::StoreId> StoreAt(Index limit, const storage::LogStore& log,
+                                          const KvStateMachine& machine) {
+  protocol::StoreId store = machine.store_id();
   std::map<uint64_t, uint64_t> times;
   for (Index next = machine.applied() + 1;;) {
     if (store.known()) next = NextPlaceOfForce(log.recovered(), next);
@@ -69,34 +69,35 @@ absl::StatusOr<base::StoreId> StoreAt(Index limit, const storage::LogStore& log,
 }
 
 absl::StatusOr<OwnStore> OwnStore::Find(NodeId self, const raft::Membership& bootstrap,
-                                        const base::StoreId& joined, const storage::LogStore& log,
+                                        const protocol::StoreId& joined,
+                                        const storage::LogStore& log,
                                         const KvStateMachine* machine) {
   const storage::RecoveredLog& recovered = log.recovered();
   const Index committed = std::min(recovered.hard_state.commit, recovered.last);
   OwnStore own(self, machine);
   own.arrived_ = bootstrap.IsVoter(self) || LogReachesArrival(self, recovered, committed);
-  const absl::StatusOr<base::StoreId> store =
-      own.arrived_ ? StoreAt(committed, log, *machine) : absl::StatusOr<base::StoreId>(joined);
+  const absl::StatusOr<protocol::StoreId> store =
+      own.arrived_ ? StoreAt(committed, log, *machine) : absl::StatusOr<protocol::StoreId>(joined);
   if (!store.ok()) return store.status();
   own.at_start_ = *store;
   return own;
 }
 
-base::StoreId OwnStore::Get() const {
+protocol::StoreId OwnStore::Get() const {
   if (at_start_.known()) return at_start_;
   // A member publishes its attributes after it has joined, so they prove that it has caught up.
   const bool caught_up = arrived_ || machine_->member(self_.value).has_value();
-  const base::StoreId applied = machine_->store_id();
-  return caught_up ? applied : base::StoreId{.cluster_id = applied.cluster_id};
+  const protocol::StoreId applied = machine_->store_id();
+  return caught_up ? applied : protocol::StoreId{.cluster_id = applied.cluster_id};
 }
 
-base::StoreId NewStoreId(const base::StoreId& predecessor, uint64_t cluster_id) {
+protocol::StoreId NewStoreId(const protocol::StoreId& predecessor, uint64_t cluster_id) {
   const int64_t now_ms = std::max<int64_t>(absl::ToUnixMillis(absl::Now()), 0);
-  return base::SuccessorOf(predecessor, cluster_id, static_cast<uint64_t>(now_ms),
-                           base::RandomSeed());
+  return protocol::SuccessorOf(predecessor, cluster_id, static_cast<uint64_t>(now_ms),
+                               base::RandomSeed());
 }
 
-std::vector<command::v1::Command> BirthCommands(const base::StoreId& store, uint64_t current,
+std::vector<command::v1::Command> BirthCommands(const protocol::StoreId& store, uint64_t current,
                                                 const std::vector<std::string>& given_up) {
   std::vector<command::v1::Command> commands;
   if (store.since_ms != 0) {
@@ -118,7 +119,7 @@ std::vector<command::v1::Command> BirthCommands(const base::StoreId& store, uint
 
 std::vector<std::string> GivenUpUrls(const KvStateMachine& machine, const std::string& data_dir) {
   const auto is_recent = [](absl::Time time) { return absl::Now() - time < kGivenUpFor; };
-  const base::StoreId store = machine.store_id();
+  const protocol::StoreId store = machine.store_id();
   std::vector<std::string> urls;
   if (const std::optional<MemberAttributes> record = machine.member(store.incarnation);
       record.has_value() && is_recent(absl::FromUnixMillis(static_cast<int64_t>(store.since_ms)))) {

@@ -11,8 +11,8 @@
 
 #include "absl/status/statusor.h"
 #include "base/ids.h"
-#include "base/store_id.h"
 #include "holdfast/command.pb.h"
+#include "protocol/store_id.h"
 #include "replication/membership.h"
 #include "server/apply/state_machine.h"
 #include "storage/log_store.h"
@@ -26,33 +26,33 @@ class OwnStore {
   // `bootstrap` and `joined` are what the data directory has recorded. Nothing has been appended
   // to `log` since it was opened, and `machine` outlives the result.
   static absl::StatusOr<OwnStore> Find(NodeId self, const raft::Membership& bootstrap,
-                                       const base::StoreId& joined, const storage::LogStore& log,
-                                       const KvStateMachine* machine);
+                                       const protocol::StoreId& joined,
+                                       const storage::LogStore& log, const KvStateMachine* machine);
 
   // It is not known in the first moments of a cluster, and while a member that joined through an
   // earlier release catches up.
-  base::StoreId Get() const;
+  protocol::StoreId Get() const;
 
  private:
   OwnStore(NodeId self, const KvStateMachine* machine) : self_(self), machine_(machine) {}
 
   NodeId self_;
   const KvStateMachine* machine_;
-  base::StoreId at_start_;
+  protocol::StoreId at_start_;
   // The log reaches the member's own arrival, so it has no earlier store ahead of it.
   bool arrived_ = false;
 };
 
 // The store that `machine` will have once it has applied `log` up to `limit`.
-absl::StatusOr<base::StoreId> StoreAt(Index limit, const storage::LogStore& log,
-                                      const KvStateMachine& machine);
+absl::StatusOr<protocol::StoreId> StoreAt(Index limit, const storage::LogStore& log,
+                                          const KvStateMachine& machine);
 
 // The id for a store that replaces `predecessor` now, or for a first store if that is not known.
-base::StoreId NewStoreId(const base::StoreId& predecessor, uint64_t cluster_id);
+protocol::StoreId NewStoreId(const protocol::StoreId& predecessor, uint64_t cluster_id);
 
 // The commands that turn the incarnation `current` into `store`, in their order. `given_up` has the
 // peer URLs at which members of the replaced stores may return.
-std::vector<command::v1::Command> BirthCommands(const base::StoreId& store, uint64_t current,
+std::vector<command::v1::Command> BirthCommands(const protocol::StoreId& store, uint64_t current,
                                                 const std::vector<std::string>& given_up);
 
 // Those URLs for the store that `machine` has now. After 30 days there are none, because an address

@@ -21,7 +21,8 @@ namespace holdfast::server {
 PeerMemberService::PeerMemberService(const MemberIds& ids, raft::RaftNode* node,
                                      KvStateMachine* machine, MemberChanger* changer,
                                      Messenger* messenger, const DataDir* data_dir,
-                                     uint32_t agreed_level, std::function<base::StoreId()> store)
+                                     uint32_t agreed_level,
+                                     std::function<protocol::StoreId()> store)
     : ids_(ids),
       node_(node),
       machine_(machine),
@@ -69,7 +70,7 @@ absl::StatusOr<raft::v1::MembersReply> PeerMemberService::Members(
   const raft::NodeStatus status = node_->status();
   reply.set_cluster_id(ids_.cluster_id);
   reply.set_member_id(ids_.self.value);
-  const base::StoreId store = store_();
+  const protocol::StoreId store = store_();
   reply.set_incarnation(store.incarnation);
   if (store.known()) reply.set_store(store.ToText());
   reply.set_membership(status.membership->Encode());

@@ -30,7 +30,7 @@ class PeerMemberService {
       const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine, MemberChanger* changer,
       Messenger* messenger, const DataDir* data_dir = nullptr,
       uint32_t agreed_level = kProgramLevel,
-      std::function<base::StoreId()> store = [] { return base::StoreId(); });
+      std::function<protocol::StoreId()> store = [] { return protocol::StoreId(); });
 
  private:
   absl::StatusOr<raft::v1::MembersReply> Members(const LinkCall& call,
@@ -47,7 +47,7 @@ class PeerMemberService {
   MemberChanger* const changer_;
   const DataDir* const data_dir_;
   const uint32_t agreed_level_;
-  const std::function<base::StoreId()> store_;
+  const std::function<protocol::StoreId()> store_;
 };
 
 }  // namespace holdfast::server

@@ -18,8 +18,8 @@
 namespace holdfast::server {
 namespace {
 
-using base::Lineage;
-using base::StoreId;
+using protocol::Lineage;
+using protocol::StoreId;
 
 constexpr std::string_view kReplacedFile = "replaced";
 constexpr std::string_view kSourceRunningWord = "source-is-running";
@@ -48,7 +48,7 @@ std::string ReplacedAdvice(const std::string& data_dir, const StoreId& own, cons
       "store lacks. To use this machine again, move the directory aside and run `holdfastctl "
       "member add` against the newer store. To read those writes, or to go back to this data, see "
       "docs/run/recover.md#an-old-member-comes-back",
-      base::ReplacedBy(own, newer), data_dir);
+      protocol::ReplacedBy(own, newer), data_dir);
 }
 
 // Earlier releases ignore `newer`, and stop if the other fields describe them.
@@ -119,7 +119,7 @@ absl::Status Succession::OnNotice(const raft::v1::ReplacedRequest& request) {
   const StoreId own = options_.store();
   if (!own.known()) return absl::UnavailableError("this member does not know its store yet");
   const std::optional<StoreId> newer = StoreId::Parse(request.newer_store());
-  const bool replaced = newer.has_value() ? base::Compare(own, *newer) == Lineage::kOlder
+  const bool replaced = newer.has_value() ? protocol::Compare(own, *newer) == Lineage::kOlder
                                           : own.incarnation == request.incarnation();
   if (replaced) StandDown(newer.value_or(StoreId()));
   return absl::OkStatus();
@@ -155,7 +155,7 @@ void Succession::NotifyOnce(const std::set<std::string>& urls, std::set<std::str
     const auto reply = kAskMembers.Await(call);
     if (!reply.ok()) continue;
     const StoreId theirs = StoreIn(*reply);
-    const Lineage lineage = base::Compare(theirs, own);
+    const Lineage lineage = protocol::Compare(theirs, own);
     if (lineage == Lineage::kUnrelated && theirs.known()) strangers->insert(url);
     if (lineage == Lineage::kNewer) StandDown(theirs);
     if (lineage != Lineage::kOlder) continue;

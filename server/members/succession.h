@@ -17,8 +17,8 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "base/store_id.h"
 #include "holdfast/raft.pb.h"
+#include "protocol/store_id.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/request/answer.h"
@@ -29,7 +29,7 @@ namespace holdfast::server {
 class Messenger;
 
 // nullopt: there is no marker. The store is not known if an earlier release wrote the marker.
-std::optional<base::StoreId> ReadReplacedMarker(const std::string& data_dir);
+std::optional<protocol::StoreId> ReadReplacedMarker(const std::string& data_dir);
 absl::Status RemoveReplacedMarker(const std::string& data_dir);
 // Writes the marker for a restored member that its source has called, and returns what
 // CheckNotReplaced says from now on.
@@ -38,7 +38,7 @@ absl::Status NoteSourceIsRunning(const std::string& data_dir);
 absl::Status CheckNotReplaced(const std::string& data_dir);
 
 // The store of the member that sent `reply`, as far as its release can tell.
-base::StoreId StoreIn(const raft::v1::MembersReply& reply);
+protocol::StoreId StoreIn(const raft::v1::MembersReply& reply);
 
 class Succession {
  public:
@@ -47,7 +47,7 @@ class Succession {
 
   struct Options {
     std::string data_dir;
-    std::function<base::StoreId()> store;  // This member's.
+    std::function<protocol::StoreId()> store;  // This member's.
     std::function<void()> refuse_clients;
     std::function<void()> stop;  // It must not block.
   };
@@ -60,7 +60,7 @@ class Succession {
 
   // `newer` has replaced this member's store; an earlier release does not say which store that is.
   // Does not block, and only the first call counts.
-  void StandDown(const base::StoreId& newer);
+  void StandDown(const protocol::StoreId& newer);
   void Stop();
 
  private:
@@ -68,7 +68,7 @@ class Succession {
   void NotifyGivenUp();
   // Adds the URLs at which an unrelated store responds to `strangers`.
   void NotifyOnce(const std::set<std::string>& urls, std::set<std::string>* strangers);
-  void NotifyPeersAndStop(const base::StoreId& newer);
+  void NotifyPeersAndStop(const protocol::StoreId& newer);
 
   const Options options_;
   const MemberIds ids_;

@@ -365,7 +365,8 @@ void LoadStream::FillHead(v1::LoadHead::Kind kind, int64_t revision, uint64_t in
   head->set_kind(kind);
   head->set_revision(static_cast<uint64_t>(revision));
   head->set_incarnation(incarnation);
-  if (const base::StoreId store = host_->machine->store_id(); store.incarnation == incarnation) {
+  if (const protocol::StoreId store = host_->machine->store_id();
+      store.incarnation == incarnation) {
     head->set_since_ms(store.since_ms);
   }
   head->set_epoch(epoch);

@@ -15,11 +15,11 @@ namespace {
 
 constexpr int kScanTries = 3;
 
-base::RecordDigest DigestOf(const storage::KeyValueView& kv) {
-  return base::DigestOfRecord(base::DigestOfContent(kv.key, kv.value, kv.expires, kv.metadata),
-                              static_cast<uint64_t>(kv.create_revision),
-                              static_cast<uint64_t>(kv.mod_revision),
-                              static_cast<uint64_t>(kv.version), kv.lease);
+protocol::RecordDigest DigestOf(const storage::KeyValueView& kv) {
+  return protocol::DigestOfRecord(
+      protocol::DigestOfContent(kv.key, kv.value, kv.expires, kv.metadata),
+      static_cast<uint64_t>(kv.create_revision), static_cast<uint64_t>(kv.mod_revision),
+      static_cast<uint64_t>(kv.version), kv.lease);
 }
 
 }  // namespace
@@ -180,7 +180,7 @@ absl::StatusOr<PrefixSummary> PrefixSummaries::ReadOnce(const std::string& prefi
         view->ScanRecordsAt(summary.revision, from, [&](const storage::KeyValueView& kv) {
           if (!kv.key.starts_with(prefix)) return false;
           const size_t bytes = kv.key.size() + kv.value.size() + kv.metadata.size();
-          const base::RecordDigest digest = DigestOf(kv);
+          const protocol::RecordDigest digest = DigestOf(kv);
           summary.digest.Add(digest);
           storage::KeyValueView bare = kv;
           bare.expires = 0;

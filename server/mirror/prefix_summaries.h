@@ -25,7 +25,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "base/clock.h"
-#include "base/record_digest.h"
+#include "protocol/record_digest.h"
 #include "server/apply/state_machine.h"
 #include "server/request/scan_pool.h"
 
@@ -35,11 +35,11 @@ struct PrefixSummary {
   int64_t revision = 0;
   Index index = {};  // applied, at that revision
   uint64_t incarnation = 0;
-  base::RecordDigest digest = {};
+  protocol::RecordDigest digest = {};
   uint64_t records = 0;
   uint64_t bytes = 0;  // of keys, values and metadata
   // As a library computes it that does not know expiry and metadata.
-  base::RecordDigest digest_without_attributes = {};
+  protocol::RecordDigest digest_without_attributes = {};
 };
 
 class PrefixSummaries {

@@ -41,34 +41,34 @@ bool PeerHasTheLeader(const Meeting::Self& self, const raft::v1::Hello& hello) {
 
 }  // namespace
 
-base::StoreId StoreIn(const raft::v1::Hello& hello) {
-  return base::StoreId::Parse(hello.store())
-      .value_or(base::StoreId{hello.cluster_id(), hello.incarnation()});
+protocol::StoreId StoreIn(const raft::v1::Hello& hello) {
+  return protocol::StoreId::Parse(hello.store())
+      .value_or(protocol::StoreId{hello.cluster_id(), hello.incarnation()});
 }
 
 Meeting Meet(const Meeting::Self& self, const raft::v1::Hello& hello, bool dialed,
              bool contradicts) {
-  const base::StoreId theirs = StoreIn(hello);
+  const protocol::StoreId theirs = StoreIn(hello);
   const NodeId peer(hello.from());
   const bool same_cluster = theirs.cluster_id == self.store.cluster_id;
   const bool is_member = same_cluster && self.membership.Contains(peer);
-  const base::Lineage lineage = base::Compare(theirs, self.store);
+  const protocol::Lineage lineage = protocol::Compare(theirs, self.store);
   // An earlier release does not say whether it has a leader.
   if (!same_cluster && theirs.known() && (hello.led_voters_size() > 0 || !hello.has_history()) &&
-      base::Compare(theirs, self.presumed_source) != base::Lineage::kUnrelated) {
+      protocol::Compare(theirs, self.presumed_source) != protocol::Lineage::kUnrelated) {
     return {absl::FailedPreconditionError("a backup of that cluster was restored at this address"),
             Consequence::kSourceIsRunning};
   }
   // A restored store has taken this one's place only where this one expects a member. That it calls
   // here shows no more than that an address leads to the wrong place.
-  if (lineage == base::Lineage::kNewer && (same_cluster || dialed)) {
+  if (lineage == protocol::Lineage::kNewer && (same_cluster || dialed)) {
     return {
         absl::FailedPreconditionError(fmt::format("the store of member {:x} {}", self.self.value,
-                                                  base::ReplacedBy(self.store, theirs))),
+                                                  protocol::ReplacedBy(self.store, theirs))),
         Consequence::kReplaced};
   }
   // One of our own members names a past store while it replays, if it runs an earlier release.
-  if (lineage == base::Lineage::kOlder && !dialed && (!is_member || !hello.store().empty())) {
+  if (lineage == protocol::Lineage::kOlder && !dialed && (!is_member || !hello.store().empty())) {
     return {absl::PermissionDeniedError(fmt::format("{}{} or a restore, says member {:x}",
                                                     kRemovedText, kReplacedText, self.self.value))};
   }
@@ -81,7 +81,7 @@ Meeting Meet(const Meeting::Self& self, const raft::v1::Hello& hello, bool diale
   if (!dialed && ShowsSecondStore(self, hello)) {
     return {absl::UnavailableError("this member has lost its data"), Consequence::kSecondStore};
   }
-  if (theirs.known() && self.store.known() && lineage != base::Lineage::kSame) {
+  if (theirs.known() && self.store.known() && lineage != protocol::Lineage::kSame) {
     return {absl::FailedPreconditionError(fmt::format(
         "member {:x} belongs to incarnation {:x} of the cluster, member {:x} to incarnation {:x}: "
         "they are members of different stores (docs/run/recover.md)",

@@ -7,8 +7,8 @@
 
 #include "absl/status/status.h"
 #include "base/ids.h"
-#include "base/store_id.h"
 #include "holdfast/raft.pb.h"
+#include "protocol/store_id.h"
 #include "replication/membership.h"
 
 namespace holdfast::server {
@@ -30,18 +30,18 @@ struct Meeting {
   };
   struct Self {
     NodeId self;
-    base::StoreId store;  // It always has the cluster id.
+    protocol::StoreId store;  // It always has the cluster id.
     const raft::Membership& membership;
     bool has_leader = false;
     // While it is known, this member waits to see whether that store calls (decision 029).
-    base::StoreId presumed_source = {};
+    protocol::StoreId presumed_source = {};
   };
 
   absl::Status refusal;  // OK: the two may exchange Raft messages.
   Consequence consequence = Consequence::kNone;
 };
 
-base::StoreId StoreIn(const raft::v1::Hello& hello);
+protocol::StoreId StoreIn(const raft::v1::Hello& hello);
 
 // `dialed`: this member has called one of its peer URLs. `contradicts`: one of the two has proof
 // that their histories differ.

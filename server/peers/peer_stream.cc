@@ -155,7 +155,7 @@ raft::v1::Hello PeerStream::OwnHello() const {
   hello.set_from(self_.value);
   hello.set_to(peer_.value);
   hello.set_disk_id(options_.disk_id);
-  const base::StoreId store = options_.store();
+  const protocol::StoreId store = options_.store();
   hello.set_incarnation(store.incarnation);
   if (store.known()) hello.set_store(store.ToText());
   *hello.mutable_history() = options_.history();

@@ -511,7 +511,7 @@ absl::StatusOr<bool> PeerTransportImpl::Admit(PeerStream* stream, const raft::No
 absl::Status PeerTransportImpl::Screen(const raft::v1::Hello& hello, bool dialed,
                                        bool contradicts) {
   const raft::NodeStatus status = node_.load()->status();
-  base::StoreId own = options_.store();
+  protocol::StoreId own = options_.store();
   own.cluster_id = options_.cluster_id;
   static const raft::Membership kNoMembers;
   const Meeting meeting = Meet({.self = options_.self,
@@ -625,7 +625,7 @@ void PeerTransportImpl::OnStreamDone(PeerStream* stream, const absl::Status& why
   const bool replaced =
       removed && base::Message(why).substr(kRemovedText.size()).starts_with(kReplacedText);
   if (replaced) {
-    options_.on_replaced(base::StoreId());
+    options_.on_replaced(protocol::StoreId());
   } else if (removed && !told_removed_.exchange(true) && options_.on_removed) {
     options_.on_removed();
   }

@@ -18,8 +18,8 @@
 #include <string>
 
 #include "absl/status/statusor.h"
-#include "base/store_id.h"
 #include "holdfast/raft.pb.h"
+#include "protocol/store_id.h"
 #include "replication/raft_node.h"
 #include "server/peers/peer_traffic.h"
 #include "server/peers/sites.h"
@@ -35,9 +35,9 @@ class PeerTransport : public raft::Transport {
     uint64_t cluster_id = 0;
     uint64_t disk_id = 0;  // of this member's data directory; 0: unknown
     // The store that this member belongs to, once it knows that; any thread, cheap.
-    std::function<base::StoreId()> store = [] { return base::StoreId(); };
+    std::function<protocol::StoreId()> store = [] { return protocol::StoreId(); };
     // As in Meeting::Self. Any thread, cheap.
-    std::function<base::StoreId()> presumed_source = [] { return base::StoreId(); };
+    std::function<protocol::StoreId()> presumed_source = [] { return protocol::StoreId(); };
     std::function<void()> on_source_is_running = [] {};  // This member must not go on.
     // As in server/members/history_check.h.
     std::function<raft::v1::History()> history = [] { return raft::v1::History(); };
@@ -62,7 +62,7 @@ class PeerTransport : public raft::Transport {
     std::function<void()> on_removed = nullptr;
     // Called in its place if this member's store was replaced, perhaps more than once. An earlier
     // release does not say by which store.
-    std::function<void(const base::StoreId& newer)> on_replaced = [](const auto&) {};
+    std::function<void(const protocol::StoreId& newer)> on_replaced = [](const auto&) {};
     // Where the other members' URLs are kept (known_peers.h); empty: nowhere.
     std::string data_dir = {};
     // This member takes itself for the whole cluster, and has been dialed by a member of the real

@@ -1,6 +1,6 @@
 #include "server/rights/accesses.h"
 
-#include "base/key_attributes.h"
+#include "protocol/key_attributes.h"
 
 #include <vector>
 
@@ -41,7 +41,7 @@ bool VisitAccesses(const etcdserverpb::RangeRequest& request, AccessVisitor visi
 
 bool VisitAccesses(const etcdserverpb::PutRequest& request, AccessVisitor visit) {
   const auto key = storage::KeySpan::Of(request.key(), "");
-  const int64_t lease = base::RequiresAttributes(request) ? 0 : request.lease();
+  const int64_t lease = protocol::RequiresAttributes(request) ? 0 : request.lease();
   return VisitWrite({Use::kWrite, key, lease}, request.prev_kv(), visit);
 }
 

@@ -37,7 +37,7 @@ class AuthImport {
   // The auth revision leaps over all that the old cluster can have reached, so no JWT of it holds.
   static constexpr uint64_t kRevisionLeap = 1'000'000'000;
 
-  // REQUIRES: in the order of base::BackupRules. A state begins anew: the last file counts.
+  // REQUIRES: in the order of protocol::BackupRules. A state begins anew: the last file counts.
   // DataLoss: no cluster holds such a thing.
   absl::Status Take(const backup::v1::Auth::Item& item);
   // And roles: as if there never were any.

@@ -6,9 +6,9 @@
 #include <array>
 #include <utility>
 
-#include "base/labels.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "protocol/labels.h"
 #include "server/rollouts/timing.h"
 
 namespace holdfast::server {
@@ -86,13 +86,13 @@ Heard DescribeCheckIn(const StagedPrefix& staged, const v1::Rollout& rollout,
   const auto has_label = [&](std::string_view name, std::string_view value) {
     const auto found = request.labels().find(std::string(name));
     if (found != request.labels().end()) return found->second == value;
-    return name == base::kSiteLabel && visit.site == value;
+    return name == protocol::kSiteLabel && visit.site == value;
   };
   Heard said;
   said.set_id(mirror.id());
   said.set_who(fmt::format("{} at {}", base::Legible(request.name(), kClientNameBytesMax),
                            visit.peer.substr(0, visit.peer.rfind(':'))));
-  said.set_canary(has_label(base::kCanaryLabel, base::kCanaryValue));
+  said.set_canary(has_label(protocol::kCanaryLabel, protocol::kCanaryValue));
   for (size_t i = 0; i < staged.steps.size(); ++i) {
     const RolloutStep& step = staged.steps[i];
     if (step.label.empty() || has_label(step.label, step.value)) {

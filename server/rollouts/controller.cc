@@ -7,8 +7,8 @@
 #include <utility>
 #include <vector>
 
-#include "base/labels.h"
 #include "base/user_text.h"
+#include "protocol/labels.h"
 #include "server/rollouts/rules.h"
 #include "server/rollouts/timing.h"
 
@@ -80,7 +80,7 @@ class Judgement {
         steps_(ParseSteps(rollout.rule().steps()).value_or(std::vector<RolloutStep>())),
         step_time_(absl::Milliseconds(rollout.rule().step_ms())),
         canaries_first_(std::ranges::none_of(
-            steps_, [](const RolloutStep& step) { return step.label == base::kCanaryLabel; })),
+            steps_, [](const RolloutStep& step) { return step.label == protocol::kCanaryLabel; })),
         chosen_(rollout.chosen().begin(), rollout.chosen().end()) {
     decision_.next = rollout;
   }

@@ -7,8 +7,8 @@
 #include <utility>
 
 #include "base/prefix_end.h"
-#include "base/record_digest.h"
 #include "base/user_text.h"
+#include "protocol/record_digest.h"
 #include "server/apply/mark_writes.h"
 #include "server/apply/marks.h"
 #include "server/apply/revision_notes.h"
@@ -40,7 +40,7 @@ int64_t ModRevisionOf(const StoredRecord& record) {
 }
 
 uint64_t BaseDigestOf(std::string_view key, const StoredRecord& record) {
-  return base::DigestOfContent(key, std::to_string(ModRevisionOf(record))).low;
+  return protocol::DigestOfContent(key, std::to_string(ModRevisionOf(record))).low;
 }
 
 bool HoldsAlready(const StoredRecord& record, const std::optional<std::string>& value) {

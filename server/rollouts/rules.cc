@@ -7,9 +7,9 @@
 #include <utility>
 
 #include "absl/strings/numbers.h"
-#include "base/labels.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "protocol/labels.h"
 #include "server/apply/staging_keys.h"
 
 namespace holdfast::server {
@@ -50,7 +50,7 @@ absl::StatusOr<RolloutStep> ParseStep(std::string_view text) {
   if (!has_label) return step;
   step.label = base::Trim(text.substr(0, equal));
   step.value = base::Trim(text.substr(equal + 1, colon - equal - 1));
-  if (const absl::Status status = base::CheckLabel(step.label, step.value); !status.ok()) {
+  if (const absl::Status status = protocol::CheckLabel(step.label, step.value); !status.ok()) {
     return InvalidRule(base::Message(status));
   }
   return step;

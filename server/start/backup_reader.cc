@@ -6,7 +6,7 @@ namespace holdfast::server {
 namespace {
 
 using backup::v1::Frame;
-using base::BackupRules;
+using protocol::BackupRules;
 
 BackupRules::Record RecordOf(const mvccpb::KeyValue& kv) {
   return {kv.key(), kv.create_revision(), kv.mod_revision(), kv.version(), kv.lease()};

@@ -1,5 +1,5 @@
-// Reads a backup stream frame by frame, as strictly as base/backup_rules.h says. holdfastctl has
-// its own (client/ctl/backup/backup_file.h) over the same rules: see there why.
+// Reads a backup stream frame by frame, as strictly as protocol/backup_rules.h says. holdfastctl
+// has its own (client/ctl/backup/backup_file.h) over the same rules: see there why.
 //
 // Threads: one at a time. Memory: one frame.
 #pragma once
@@ -7,9 +7,9 @@
 #include <utility>
 
 #include "absl/status/statusor.h"
-#include "base/backup_rules.h"
 #include "base/frames.h"
 #include "holdfast/backup.pb.h"
+#include "protocol/backup_rules.h"
 
 namespace holdfast::server {
 
@@ -25,7 +25,7 @@ class BackupReader {
   absl::Status Check(const backup::v1::Frame& frame);
 
   base::FrameReader frames_;
-  base::BackupRules rules_;
+  protocol::BackupRules rules_;
   std::string bytes_;
 };
 

@@ -37,11 +37,13 @@ absl::Status NoteDone(const std::string& data_dir) {
 }
 
 // The newest store that this member knows of, which the forced one has to follow.
-base::StoreId NewestKnown(base::StoreId newest, const Identity& self, const std::string& data_dir) {
-  for (const base::StoreId& other : {self.joined, self.predecessor.store,
-                                     ReadReplacedMarker(data_dir).value_or(base::StoreId())}) {
+protocol::StoreId NewestKnown(protocol::StoreId newest, const Identity& self,
+                              const std::string& data_dir) {
+  for (const protocol::StoreId& other :
+       {self.joined, self.predecessor.store,
+        ReadReplacedMarker(data_dir).value_or(protocol::StoreId())}) {
     if (other.known() &&
-        (!newest.known() || base::Compare(other, newest) == base::Lineage::kNewer)) {
+        (!newest.known() || protocol::Compare(other, newest) == protocol::Lineage::kNewer)) {
       newest = other;
     }
   }
@@ -64,7 +66,7 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
                                      const Identity& self, storage::LogStore* log,
                                      const KvStateMachine& machine) {
   if (!WillForceNewCluster(config)) return false;
-  const absl::StatusOr<base::StoreId> old = StoreAt(log->recovered().last, *log, machine);
+  const absl::StatusOr<protocol::StoreId> old = StoreAt(log->recovered().last, *log, machine);
   if (!old.ok()) return old.status();
   const auto recovered = raft::Recover(self.bootstrap, log, machine);
   if (!recovered.ok()) return recovered.status();
@@ -95,7 +97,8 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
   }
 
   std::ranges::copy(GivenUpUrls(machine, config.data_dir), std::back_inserter(given_up));
-  const base::StoreId store = NewStoreId(NewestKnown(*old, self, config.data_dir), self.cluster_id);
+  const protocol::StoreId store =
+      NewStoreId(NewestKnown(*old, self, config.data_dir), self.cluster_id);
   std::vector<std::string> birth;
   for (const command::v1::Command& command : BirthCommands(store, old->incarnation, given_up)) {
     birth.push_back(command.SerializeAsString());

@@ -32,7 +32,7 @@ struct Identity {
   // As in DataDir::Owner.
   uint32_t level = 0;
   Index joined_at = {};
-  base::StoreId joined = {};
+  protocol::StoreId joined = {};
   Predecessor predecessor = {};
 };
 

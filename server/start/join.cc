@@ -295,7 +295,7 @@ absl::StatusOr<Identity> Join(Messenger* messenger, const Config& config, const 
 }
 
 absl::Status CheckNobodyResponds(Messenger* messenger, const std::vector<std::string>& urls,
-                                 const base::StoreId& store,
+                                 const protocol::StoreId& store,
                                  absl::FunctionRef<bool(const ClusterView&)> counts,
                                  const JoinTimes& times) {
   for (const auto& [url, view] : AskAll(messenger, urls, NodeId(), times.ask)) {
@@ -307,7 +307,7 @@ absl::Status CheckNobodyResponds(Messenger* messenger, const std::vector<std::st
     }
     if (!view.ok() || !counts(*view)) continue;
     if (view->cluster_id == store.cluster_id ||
-        base::Compare(view->store, store) != base::Lineage::kUnrelated) {
+        protocol::Compare(view->store, store) != protocol::Lineage::kUnrelated) {
       return Refuse("member {:x} responds at {}", view->teller.value, url);
     }
   }

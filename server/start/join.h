@@ -34,14 +34,14 @@ class Messenger;
 struct ClusterView {
   uint64_t cluster_id = 0;
   NodeId teller;
-  base::StoreId store;  // An earlier release may name a store that it is only replaying.
+  protocol::StoreId store;  // An earlier release may name a store that it is only replaying.
   raft::Membership membership;
   std::map<NodeId, MemberAttributes> published;
   bool linearizable = false;  // else that member's own view, which may be old
   // What one that joins now has in its DataDir::Owner.
   uint32_t level = 0;
   Index joined_at = {};
-  base::StoreId joined = {};
+  protocol::StoreId joined = {};
 };
 
 struct JoinTimes {
@@ -71,7 +71,7 @@ absl::Status CheckNeverStarted(Messenger* messenger, const Config& config, const
 // at one of `urls` cannot be asked, or is a member of that cluster or of a related store. Only the
 // members that `counts` accepts count.
 absl::Status CheckNobodyResponds(Messenger* messenger, const std::vector<std::string>& urls,
-                                 const base::StoreId& store,
+                                 const protocol::StoreId& store,
                                  absl::FunctionRef<bool(const ClusterView&)> counts,
                                  const JoinTimes& times = {});
 

@@ -120,7 +120,7 @@ std::optional<RepairPlan> FromJson(const std::string& text) {
   plan.aside = TextIn(json, "aside");
   plan.level = level;
   plan.joined_at = Index(NumberIn(json, "joined_at"));
-  plan.joined = base::StoreId::Parse(TextIn(json, "store")).value_or(base::StoreId());
+  plan.joined = protocol::StoreId::Parse(TextIn(json, "store")).value_or(protocol::StoreId());
   return plan;
 }
 

@@ -67,7 +67,7 @@ struct RepairPlan {
   // As in DataDir::Owner, once accepted.
   uint32_t level = 0;
   Index joined_at = {};
-  base::StoreId joined = {};
+  protocol::StoreId joined = {};
 
   friend bool operator==(const RepairPlan&, const RepairPlan&) = default;
 };

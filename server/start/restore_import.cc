@@ -91,7 +91,7 @@ absl::StatusOr<RestorePlan> Parse(const nlohmann::json& json) {
     return absl::DataLossError("its root_password_hash is not a bcrypt hash");
   }
   if (const auto replaces = json.find("replaces"); replaces != json.end()) {
-    const auto source = base::StoreId::Parse(replaces->at("store").get<std::string>());
+    const auto source = protocol::StoreId::Parse(replaces->at("store").get<std::string>());
     if (!source.has_value()) return absl::DataLossError("the store that it replaces is invalid");
     plan.source = *source;
     plan.source_urls = replaces->at("peer_urls").get<std::vector<std::string>>();

@@ -63,7 +63,7 @@ struct RestorePlan {
   bool without_users = false;
   std::string root_password_hash;  // empty: as in the backup
   // The store that the backup was taken of, if the restore is to replace it, and its peer URLs.
-  base::StoreId source = {};
+  protocol::StoreId source = {};
   std::vector<std::string> source_urls = {};
   std::vector<std::string> given_up = {};  // by the source
   bool must_replace = false;               // False: it becomes a copy if the source is running.

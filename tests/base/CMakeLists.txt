@@ -4,4 +4,4 @@ holdfast_test(unit_test unit
     base_rng_test.cc base_user_text_test.cc base_include_direction_test.cc key_files_test.cc
     steady_waits_test.cc
   REAL_TIME eventually_test.cc base_bounded_queue_test.cc base_log_queue_test.cc
-  LIBS holdfast_base holdfast_host holdfast_source_path OpenSSL::Crypto)
+  LIBS holdfast_protocol holdfast_key_files holdfast_source_path OpenSSL::Crypto)

@@ -6,9 +6,9 @@
 #include <string>
 #include <vector>
 
-#include "base/backup_rules.h"
 #include "base/frames.h"
 #include "base/strings.h"
+#include "protocol/backup_rules.h"
 
 namespace holdfast::base {
 namespace {

@@ -24,13 +24,14 @@ const std::set<std::string> kFolders = {"agent",  "api",         "base",      "b
 // Who may include whom, besides itself. bench and tests may include everything.
 const std::map<std::string, std::set<std::string>> kArrows = {
     {"base", {}},
+    {"protocol", {"base"}},
     {"storage", {"base"}},
     {"replication", {"storage/log_store.h", "storage/damage.h", "base"}},
     {"wire", {"base"}},
-    {"workers_kv", {"wire", "api", "base"}},
-    {"agent", {"client", "workers_kv", "wire", "api", "base"}},
-    {"server", {"replication", "storage", "workers_kv", "wire", "api", "base"}},
-    {"client", {"api", "base"}},
+    {"workers_kv", {"wire", "protocol", "api", "base"}},
+    {"agent", {"client", "workers_kv", "wire", "protocol", "api", "base"}},
+    {"server", {"replication", "storage", "workers_kv", "wire", "protocol", "api", "base"}},
+    {"client", {"protocol", "api", "base"}},
 };
 
 // The same for the rooms of a folder. What lies in the folder itself puts the rooms together: it
@@ -62,6 +63,7 @@ const std::map<std::string, std::set<std::string>> kRooms = {
     {"storage/history", {"mvcc"}},
     {"storage/mvcc", {"history"}},
     {"client/common", {}},
+    {"client/files", {}},
     {"client/config", {"common"}},
     {"client/c", {"common", "config", "versions"}},
     {"client/accounts", {"c", "common", "disk", "mirror", "versions"}},
@@ -149,8 +151,9 @@ TEST(IncludeDirection, IsKeptByEverySourceFile) {
         const std::string include = IncludeOf(line);
         includes += include.empty() ? 0 : 1;
         const std::string path = folder + "/" + fs::relative(file.path(), root).string();
-        // Only this directory of wire/ knows etcd's messages.
-        if (RoomOf(path) == "wire/etcd" && FolderOf(include) == "api") continue;
+        // Only this directory of wire/ knows the store's API.
+        const bool is_api = FolderOf(include) == "api" || FolderOf(include) == "protocol";
+        if (RoomOf(path) == "wire/etcd" && is_api) continue;
         EXPECT_TRUE(Allowed(folder, include))
             << name << ":" << number << ": " << folder << "/ must not include " << include;
         EXPECT_TRUE(RoomAllowed(path, include))

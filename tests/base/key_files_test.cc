@@ -1,4 +1,4 @@
-#include "base/key_files.h"
+#include "client/files/key_files.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -10,7 +10,7 @@
 #include <iterator>
 #include <string>
 
-namespace holdfast::base {
+namespace holdfast::key_files {
 namespace {
 
 using namespace std::string_literals;
@@ -52,4 +52,4 @@ TEST(KeyFiles, ValuesAreWrittenByteForByte) {
 }
 
 }  // namespace
-}  // namespace holdfast::base
+}  // namespace holdfast::key_files

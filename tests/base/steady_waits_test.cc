@@ -78,8 +78,8 @@ TEST(SteadyWaits, NoSourceWaitsByTheWallClock) {
   namespace fs = std::filesystem;
   size_t files = 0;
   std::map<std::string, int> dates;
-  for (const char* folder :
-       {"agent", "base", "client", "replication", "server", "storage", "wire", "workers_kv"}) {
+  for (const char* folder : {"agent", "base", "client", "protocol", "replication", "server",
+                             "storage", "wire", "workers_kv"}) {
     for (const fs::directory_entry& file : fs::recursive_directory_iterator(SourcePath(folder))) {
       const std::string extension = file.path().extension();
       if (!file.is_regular_file() || (extension != ".h" && extension != ".cc")) continue;

@@ -1,5 +1,5 @@
 // The order of stores (docs/internals/decisions/029-order-of-stores.md).
-#include "base/store_id.h"
+#include "protocol/store_id.h"
 
 #include <gtest/gtest.h>
 
@@ -8,7 +8,7 @@
 
 #include "base/rng.h"
 
-namespace holdfast::base {
+namespace holdfast::protocol {
 namespace {
 
 constexpr StoreId kFirstStore = {7, 0x1234'5678'9abc'def0};
@@ -74,4 +74,4 @@ TEST(StoreText, IsReadBackAndNothingElseIs) {
 }
 
 }  // namespace
-}  // namespace holdfast::base
+}  // namespace holdfast::protocol

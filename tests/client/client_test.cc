@@ -14,11 +14,11 @@
 #include "absl/synchronization/blocking_counter.h"
 #include "absl/synchronization/notification.h"
 #include "base/clock.h"
-#include "base/store_id.h"
 #include "base/strings.h"
 #include "client/call/retry_budget.h"
 #include "client/call/short_text.h"
 #include "holdfast/client.h"
+#include "protocol/store_id.h"
 #include "tests/client/fake_server.h"
 
 namespace holdfast {
@@ -395,11 +395,12 @@ TEST_F(ClientTest, ATokenOfAnotherIncarnationIsRefused) {
 
 // An answer of the store that replaced the first one at `since_ms`, or of the first one.
 Answer OfStore(uint64_t since_ms) {
-  const base::StoreId first = {7, 0xabc};
-  const base::StoreId store = since_ms == 0 ? first : base::SuccessorOf(first, 7, since_ms, 1);
+  const protocol::StoreId first = {7, 0xabc};
+  const protocol::StoreId store =
+      since_ms == 0 ? first : protocol::SuccessorOf(first, 7, since_ms, 1);
   Answer answer = WithKey();
   answer.trailing = {{"holdfast-incarnation", fmt::format("{:x}", store.incarnation)}};
-  if (since_ms != 0) answer.trailing.emplace_back(base::kStoreKey, store.ToText());
+  if (since_ms != 0) answer.trailing.emplace_back(protocol::kStoreKey, store.ToText());
   return answer;
 }
 
@@ -413,12 +414,12 @@ TEST_F(ClientTest, AnAnswerOfAReplacedStoreIsNeverUsed) {
   EXPECT_TRUE(MaybeCommitted(client->Put("k", "v").status()));
   for (const Seen& seen : AllSeen()) {
     if (seen.method != "Put") continue;
-    EXPECT_EQ(seen.metadata.at(base::kStoreKey), newer.trailing.back().second);
+    EXPECT_EQ(seen.metadata.at(protocol::kStoreKey), newer.trailing.back().second);
   }
 }
 
 TEST_F(ClientTest, AWriteThatAReplacedStoreRefusesGoesToAnotherMember) {
-  FirstThen(Answer::Error(grpc::StatusCode::UNAVAILABLE, std::string(base::kStoreReplacedText)),
+  FirstThen(Answer::Error(grpc::StatusCode::UNAVAILABLE, std::string(protocol::kStoreReplacedText)),
             OfStore(1000));
   const auto put = OpenAll()->Put("k", "v");
   ASSERT_TRUE(put.ok()) << put.status();

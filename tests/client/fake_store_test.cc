@@ -11,11 +11,11 @@
 #include <gtest/gtest.h>
 
 #include "absl/synchronization/notification.h"
-#include "base/record_digest.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/client.grpc.pb.h"
 #include "holdfast/client.h"
 #include "holdfast/testing/fake_clock.h"
+#include "protocol/record_digest.h"
 
 namespace holdfast::testing {
 namespace {
@@ -482,11 +482,12 @@ TEST(FakeStore, ALoadIsWholeResumedOrUnchanged) {
   // The history is gone, but nothing of the prefix has changed.
   store.Put("elsewhere", "y");
   store.Compact();
-  base::RecordDigest digest;
+  protocol::RecordDigest digest;
   for (const auto& kv : whole.records) {
-    digest.Add(base::DigestOfRecord(
-        base::DigestOfContent(kv.key(), kv.value()), static_cast<uint64_t>(kv.create_revision()),
-        static_cast<uint64_t>(kv.mod_revision()), static_cast<uint64_t>(kv.version()), 0));
+    digest.Add(protocol::DigestOfRecord(protocol::DigestOfContent(kv.key(), kv.value()),
+                                        static_cast<uint64_t>(kv.create_revision()),
+                                        static_cast<uint64_t>(kv.mod_revision()),
+                                        static_cast<uint64_t>(kv.version()), 0));
   }
   const Loaded unchanged = Load(store, at, whole.head.incarnation(), digest.ToBytes());
   EXPECT_EQ(unchanged.head.kind(), LoadHead::UNCHANGED);

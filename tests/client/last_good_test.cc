@@ -47,7 +47,7 @@ uint64_t SeedOfRun() {
 }
 
 Suspect Put(const std::string& key, const std::string& value) {
-  return {key, base::DigestOfContent(key, value)};
+  return {key, protocol::DigestOfContent(key, value)};
 }
 
 class LastGoodTest : public CacheTest {
@@ -810,7 +810,7 @@ TEST_F(TrialTest, TheLastTrialReplacesTheOneBefore) {
 
 TEST_F(TrialTest, TooManyChangesAreNamedByTheirSet) {
   WriteTwo();
-  const base::RecordDigest set{.low = 4, .high = 5};
+  const protocol::RecordDigest set{.low = 4, .high = 5};
   Crash([&](LastGood& it) { it.NoteTrial({}, set).IgnoreError(); });
   EXPECT_EQ(Load()->suspect_set, set);
   std::vector<Suspect> many(60'000, Put("/config/a", "3"));
@@ -966,7 +966,7 @@ TEST_F(TrialTest, AGenerationThatHoldsASuspectIsPassedOverWhoeverWroteIt) {
   ASSERT_TRUE(writer->ForgetSuspects().ok());
   EXPECT_EQ(Load()->info.revision, 30U);
   Crash([&](LastGood& it) {
-    it.NoteTrial({}, base::DigestOfContent("/config/a", "bad")).IgnoreError();
+    it.NoteTrial({}, protocol::DigestOfContent("/config/a", "bad")).IgnoreError();
   });
   EXPECT_EQ(Load()->info.revision, 20U);
 }

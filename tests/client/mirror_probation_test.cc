@@ -48,7 +48,7 @@ TEST_F(TrialTest, ATrialNamesWhatDiffersFromTheGoodSetButForTheOperatorsKeys) {
   EXPECT_EQ(Serve(first, {}), std::nullopt) << "there is nothing to go back to";
   probation_.Pass(first);
   Version second = Put("k", "2");
-  const Suspect k{"k", base::DigestOfContent("k", "2")};
+  const Suspect k{"k", protocol::DigestOfContent("k", "2")};
   EXPECT_EQ(Serve(second, {}), (Trial{.changes = {k}}));
   Version third = Put("mended", "3");
   OperatorsLayer layer;

@@ -269,7 +269,7 @@ TEST_F(MirrorSetTest, EventsCountOnceABookmarkSaysWhoseTheyAre) {
 TEST_F(MirrorSetTest, LeavesItsStoreOnceACallHasSeenANewerOne) {
   Serve();
   Open({{"/a/", Policy::FailStatic()}});
-  const base::StoreId newer = base::SuccessorOf({7, kIncarnation}, 7, 1000, 1);
+  const protocol::StoreId newer = protocol::SuccessorOf({7, kIncarnation}, 7, 1000, 1);
   ASSERT_TRUE(stores_.Admit(newer).ok());
   Event(line(), 1, "/a/k", "of the replaced store", 11);
   scheduler_->Advance(absl::Seconds(60));

@@ -18,16 +18,16 @@ class SeenStoresTest : public testing::Test {
   void TearDown() override { std::filesystem::remove_all(dir_); }
 
   std::string dir_ = testing::TempDir() + "storesXXXXXX";
-  const base::StoreId first_ = {7, 0x1234'5678'9abc'def0};
-  const base::StoreId forced_ = base::SuccessorOf(first_, 7, 1000, 1);
-  const base::StoreId forced_twice_ = base::SuccessorOf(forced_, 7, 2000, 2);
-  const base::StoreId restored_ = base::SuccessorOf(first_, 8, 3000, 3);
-  const base::StoreId unrelated_ = {9, 0x9999'9999'9999'9999};
+  const protocol::StoreId first_ = {7, 0x1234'5678'9abc'def0};
+  const protocol::StoreId forced_ = protocol::SuccessorOf(first_, 7, 1000, 1);
+  const protocol::StoreId forced_twice_ = protocol::SuccessorOf(forced_, 7, 2000, 2);
+  const protocol::StoreId restored_ = protocol::SuccessorOf(first_, 8, 3000, 3);
+  const protocol::StoreId unrelated_ = {9, 0x9999'9999'9999'9999};
 };
 
 TEST_F(SeenStoresTest, RefusesAnOlderStoreAlsoAfterAnUnrelatedOneAndARestart) {
   SeenStores seen(dir_);
-  for (const base::StoreId& store : {first_, forced_, restored_, unrelated_}) {
+  for (const protocol::StoreId& store : {first_, forced_, restored_, unrelated_}) {
     ASSERT_TRUE(seen.Admit(store).ok());
   }
   EXPECT_EQ(seen.Header(), restored_.ToText() + "," + unrelated_.ToText());
@@ -36,7 +36,7 @@ TEST_F(SeenStoresTest, RefusesAnOlderStoreAlsoAfterAnUnrelatedOneAndARestart) {
     EXPECT_THAT(stores->Admit(forced_).ToString(), testing::HasSubstr("replaced by a restore"));
     EXPECT_FALSE(stores->Admit({.incarnation = first_.incarnation}).ok());
     EXPECT_TRUE(stores->Admit(restored_).ok());
-    EXPECT_TRUE(stores->Admit(base::SuccessorOf(first_, 7, 4000, 4)).ok()) << "the way back";
+    EXPECT_TRUE(stores->Admit(protocol::SuccessorOf(first_, 7, 4000, 4)).ok()) << "the way back";
   }
 }
 
@@ -53,7 +53,7 @@ TEST_F(SeenStoresTest, WritesNothingAndKeepsStreamsWhileNoStoreWasReplaced) {
 }
 
 TEST_F(SeenStoresTest, ACacheFileDoesNotUndoARevertAndAForce) {
-  const base::StoreId reverted_and_forced = base::SuccessorOf(first_, 7, 5000, 5);
+  const protocol::StoreId reverted_and_forced = protocol::SuccessorOf(first_, 7, 5000, 5);
   ASSERT_TRUE(SeenStores(dir_).Admit(reverted_and_forced).ok());
   SeenStores restarted(dir_);
   restarted.Recall({7, forced_twice_.incarnation});
@@ -70,7 +70,7 @@ TEST_F(SeenStoresTest, ClientsOfSeveralClustersShareADirectory) {
   SeenStores one(dir_);
   SeenStores other(dir_);
   ASSERT_TRUE(one.Admit(forced_).ok());
-  ASSERT_TRUE(other.Admit(base::SuccessorOf(unrelated_, 9, 1, 1)).ok());
+  ASSERT_TRUE(other.Admit(protocol::SuccessorOf(unrelated_, 9, 1, 1)).ok());
   const SeenStores restarted(dir_);
   EXPECT_FALSE(restarted.Check(first_).ok());
   EXPECT_FALSE(restarted.Check(unrelated_).ok());
@@ -78,10 +78,10 @@ TEST_F(SeenStoresTest, ClientsOfSeveralClustersShareADirectory) {
 
 TEST_F(SeenStoresTest, ManyForcesPushOutNoOtherCluster) {
   SeenStores seen(dir_);
-  ASSERT_TRUE(seen.Admit(base::SuccessorOf(unrelated_, 9, 1, 1)).ok());
-  base::StoreId store = first_;
+  ASSERT_TRUE(seen.Admit(protocol::SuccessorOf(unrelated_, 9, 1, 1)).ok());
+  protocol::StoreId store = first_;
   for (size_t i = 0; i < 3 * SeenStores::kStoresMax; ++i) {
-    store = base::SuccessorOf(store, 7, 2000, i);
+    store = protocol::SuccessorOf(store, 7, 2000, i);
     ASSERT_TRUE(seen.Admit(store).ok());
   }
   const SeenStores restarted(dir_);

@@ -64,16 +64,16 @@ void ExpectShows(const MirrorSnapshot& snapshot, const Model& model) {
   EXPECT_TRUE(expected == model.end()) << "not shown: " << expected->first;
   EXPECT_EQ(snapshot.bytes(), bytes);
 
-  base::RecordDigest content;
-  base::RecordDigest records;
+  protocol::RecordDigest content;
+  protocol::RecordDigest records;
   for (const auto& [key, entry] : model) {
     const std::optional<EntryView> found = snapshot.Find(key);
     ASSERT_TRUE(found.has_value()) << key;
     EXPECT_TRUE(Same(*found, ViewOf(entry))) << key;
-    const base::RecordDigest one = base::DigestOfContent(key, entry.value);
+    const protocol::RecordDigest one = protocol::DigestOfContent(key, entry.value);
     content.Add(one);
-    records.Add(base::DigestOfRecord(one, entry.create_revision, entry.mod_revision, entry.version,
-                                     entry.lease));
+    records.Add(protocol::DigestOfRecord(one, entry.create_revision, entry.mod_revision,
+                                         entry.version, entry.lease));
   }
   EXPECT_EQ(VersionStore::ContentDigest(snapshot), content);
   EXPECT_EQ(VersionStore::RecordsDigest(snapshot), records);

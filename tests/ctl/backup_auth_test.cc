@@ -4,8 +4,8 @@
 #include <google/protobuf/text_format.h>
 #include <gtest/gtest.h>
 
-#include "base/backup_rules.h"
 #include "holdfast/backup.pb.h"
+#include "protocol/backup_rules.h"
 
 namespace holdfast::base {
 namespace {

@@ -2,7 +2,7 @@
 # the includes of others. `./dev lint` builds the objects of the headers that a change can affect.
 file(GLOB_RECURSE headers RELATIVE ${PROJECT_SOURCE_DIR}
   ${PROJECT_SOURCE_DIR}/base/*.h ${PROJECT_SOURCE_DIR}/storage/*.h
-  ${PROJECT_SOURCE_DIR}/workers_kv/*.h
+  ${PROJECT_SOURCE_DIR}/protocol/*.h ${PROJECT_SOURCE_DIR}/workers_kv/*.h
   ${PROJECT_SOURCE_DIR}/wire/*.h ${PROJECT_SOURCE_DIR}/agent/*.h
   ${PROJECT_SOURCE_DIR}/replication/*.h ${PROJECT_SOURCE_DIR}/server/*.h
   ${PROJECT_SOURCE_DIR}/client/*.h ${PROJECT_SOURCE_DIR}/bench/*.h ${PROJECT_SOURCE_DIR}/deploy/*.h

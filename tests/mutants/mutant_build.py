@@ -13,9 +13,8 @@ import shlex
 import shutil
 import subprocess
 
-SOURCE_FOLDERS = ("agent", "api", "base", "bench", "client", "replication", "wire", "server", "storage",
-                  "workers_kv",
-                  "tests")
+SOURCE_FOLDERS = ("agent", "api", "base", "bench", "client", "protocol", "replication", "wire",
+                  "server", "storage", "workers_kv", "tests")
 MAX_BUILDS = 3  # before giving up on a tree that changes faster than it builds
 
 

@@ -11,10 +11,10 @@
 #include <fmt/format.h>
 #include <grpcpp/grpcpp.h>
 
-#include "base/record_digest.h"
 #include "client/ctl/clients/clients_command.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/client.grpc.pb.h"
+#include "protocol/record_digest.h"
 #include "tests/process/process_util.h"
 
 namespace holdfast {
@@ -32,12 +32,12 @@ struct Copy {
     request.set_prefix(prefix);
     request.set_revision(head.revision());
     request.set_incarnation(head.incarnation());
-    base::RecordDigest sum;
+    protocol::RecordDigest sum;
     for (const mvccpb::KeyValue& kv : records) {
-      sum.Add(base::DigestOfRecord(base::DigestOfContent(kv.key(), kv.value()),
-                                   static_cast<uint64_t>(kv.create_revision()),
-                                   static_cast<uint64_t>(kv.mod_revision()),
-                                   static_cast<uint64_t>(kv.version()), kv.lease()));
+      sum.Add(protocol::DigestOfRecord(protocol::DigestOfContent(kv.key(), kv.value()),
+                                       static_cast<uint64_t>(kv.create_revision()),
+                                       static_cast<uint64_t>(kv.mod_revision()),
+                                       static_cast<uint64_t>(kv.version()), kv.lease()));
     }
     request.set_digest(sum.ToBytes());
     return request;

@@ -1,6 +1,6 @@
 # What an etcd says on the wire, for a member and for the agent: errors, the terms of a read.
 add_library(holdfast_wire_etcd STATIC call_terms.cc etcd_errors.cc)
-target_link_libraries(holdfast_wire_etcd PUBLIC holdfast_wire_service)
+target_link_libraries(holdfast_wire_etcd PUBLIC holdfast_wire_service holdfast_protocol)
 
 # The JSON gateway, and gRPC's health protocol.
 add_library(holdfast_wire_gateway STATIC

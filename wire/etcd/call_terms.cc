@@ -53,20 +53,22 @@ void AddFreshness(CallContext* context, std::optional<absl::Duration> age, bool 
   context->AddTrailingMetadata(kSourceKey, is_leader ? "leader" : "follower");
 }
 
-void AddStore(CallContext* context, const base::StoreId& store) {
+void AddStore(CallContext* context, const protocol::StoreId& store) {
   if (!store.known()) return;
   context->AddTrailingMetadata(kIncarnationKey, fmt::format("{:x}", store.incarnation));
-  if (store.since_ms != 0) context->AddTrailingMetadata(base::kStoreKey, store.ToText());
+  if (store.since_ms != 0) context->AddTrailingMetadata(protocol::kStoreKey, store.ToText());
 }
 
-absl::Status CheckCallersStore(const CallContext& context, absl::FunctionRef<base::StoreId()> own) {
-  const std::optional<std::string_view> seen = context.Metadata(base::kStoreKey);
+absl::Status CheckCallersStore(const CallContext& context,
+                               absl::FunctionRef<protocol::StoreId()> own) {
+  const std::optional<std::string_view> seen = context.Metadata(protocol::kStoreKey);
   if (!seen.has_value()) return absl::OkStatus();
-  const base::StoreId store = own();
-  const std::optional<base::StoreId> newer = base::FindNewer(*seen, store);
+  const protocol::StoreId store = own();
+  const std::optional<protocol::StoreId> newer = protocol::FindNewer(*seen, store);
   if (!newer.has_value()) return absl::OkStatus();
-  return absl::UnavailableError(fmt::format("{}: this member's store {}", base::kStoreReplacedText,
-                                            base::ReplacedBy(store, *newer)));
+  return absl::UnavailableError(fmt::format("{}: this member's store {}",
+                                            protocol::kStoreReplacedText,
+                                            protocol::ReplacedBy(store, *newer)));
 }
 
 absl::Status TooStale(std::optional<absl::Duration> age, absl::Duration max_age) {

@@ -10,7 +10,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "base/store_id.h"
+#include "protocol/store_id.h"
 #include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
@@ -48,10 +48,11 @@ bool WantsLeader(const CallContext& context);
 void AddFreshness(CallContext* context, std::optional<absl::Duration> age, bool is_leader);
 
 // Which store responds. Nothing is added while that is not known. Before Finish.
-void AddStore(CallContext* context, const base::StoreId& store);
+void AddStore(CallContext* context, const protocol::StoreId& store);
 
 // Unavailable if the caller has seen a store that replaced the one that `own` returns.
-absl::Status CheckCallersStore(const CallContext& context, absl::FunctionRef<base::StoreId()> own);
+absl::Status CheckCallersStore(const CallContext& context,
+                               absl::FunctionRef<protocol::StoreId()> own);
 
 // Whole milliseconds, never less than the age.
 int64_t RoundUpToMs(absl::Duration age);

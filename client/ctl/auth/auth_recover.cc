@@ -17,7 +17,6 @@
 #include "absl/time/clock.h"
 #include "base/file.h"
 #include "base/password.h"
-#include "base/recovery_request.h"
 #include "base/steady.h"
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -27,6 +26,7 @@
 #include "client/ctl/remote/remote.h"
 #include "client/disk/disk_file.h"
 #include "etcd/auth.grpc.pb.h"
+#include "protocol/recovery_request.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -34,7 +34,7 @@ namespace {
 constexpr absl::Duration kAnswerWait = absl::Seconds(30);
 constexpr absl::Duration kAnswerPoll = absl::Milliseconds(50);
 
-absl::StatusOr<base::RecoveryRequest> RequestFor(const Common& common) {
+absl::StatusOr<protocol::RecoveryRequest> RequestFor(const Common& common) {
   const auto remote = Remote::Open(common.endpoints, common.timeout, common.tls);
   if (!remote.ok()) return remote.status();
   etcdserverpb::AuthStatusResponse auth;
@@ -48,8 +48,8 @@ absl::StatusOr<base::RecoveryRequest> RequestFor(const Common& common) {
     return absl::FailedPreconditionError(
         "auth is off, so no recovery is needed: `holdfastctl user passwd root` sets the password");
   }
-  return base::RecoveryRequest{auth.header().cluster_id(), auth.authrevision(),
-                               absl::ToUnixSeconds(absl::Now()), ""};
+  return protocol::RecoveryRequest{auth.header().cluster_id(), auth.authrevision(),
+                                   absl::ToUnixSeconds(absl::Now()), ""};
 }
 
 absl::Status MakeRecoveryRequest(const Common& common, const RecoverArgs& args, Io io) {
@@ -83,19 +83,19 @@ absl::Status MakeRecoveryRequest(const Common& common, const RecoverArgs& args, 
       "root:\n"
       "  holdfastctl auth recover --data-dir DIR --request {1}\n",
       request->cluster_id, args.request,
-      absl::FormatDuration(absl::Seconds(base::kRecoveryLifeSeconds)));
+      absl::FormatDuration(absl::Seconds(protocol::kRecoveryLifeSeconds)));
   return absl::OkStatus();
 }
 
-absl::StatusOr<base::RecoveryRequest> ReadRecoveryRequest(const std::string& path) {
+absl::StatusOr<protocol::RecoveryRequest> ReadRecoveryRequest(const std::string& path) {
   const auto file = internal::OpenFile(path, O_RDONLY);
   if (!file.ok()) return file.status();
   if (struct stat about = {}; fstat(file->get(), &about) == 0 && S_ISDIR(about.st_mode)) {
     return absl::InvalidArgumentError(path + " is a directory: name the file that --new wrote");
   }
-  const auto bytes = base::ReadAll(file->get(), path, base::kRecoveryBytesMax, base::DiskError);
+  const auto bytes = base::ReadAll(file->get(), path, protocol::kRecoveryBytesMax, base::DiskError);
   if (!bytes.ok()) return bytes.status();
-  auto request = base::RecoveryRequest::Parse(*bytes);
+  auto request = protocol::RecoveryRequest::Parse(*bytes);
   if (!request.ok()) return About(path, request.status());
   return request;
 }
@@ -153,8 +153,9 @@ absl::Status MemberDirectory::Open() {
 }
 
 absl::Status MemberDirectory::Lay(const std::string& request) {
-  const std::string part = fmt::format("{}.part", base::kRecoveryRequestFile);
-  for (const char* old : {base::kRecoveryRequestFile, base::kRecoveryAnswerFile, part.c_str()}) {
+  const std::string part = fmt::format("{}.part", protocol::kRecoveryRequestFile);
+  for (const char* old :
+       {protocol::kRecoveryRequestFile, protocol::kRecoveryAnswerFile, part.c_str()}) {
     if (Remove(old) || errno == ENOENT) continue;
     return internal::DiskError("remove", fmt::format("{}/{}", path_, old), errno);
   }
@@ -163,7 +164,7 @@ absl::Status MemberDirectory::Lay(const std::string& request) {
   const absl::Cleanup tidy = [&] { Remove(part.c_str()); };
   if (absl::Status status = WriteAll(file.get(), path_, request); !status.ok()) return status;
   if ((geteuid() != about_.st_uid && fchown(file.get(), about_.st_uid, about_.st_gid) != 0) ||
-      renameat(dir_.get(), part.c_str(), dir_.get(), base::kRecoveryRequestFile) != 0) {
+      renameat(dir_.get(), part.c_str(), dir_.get(), protocol::kRecoveryRequestFile) != 0) {
     return internal::DiskError("submit the request in", path_, errno);
   }
   return absl::OkStatus();
@@ -180,14 +181,14 @@ absl::StatusOr<std::string> MemberDirectory::Ask(const std::string& request) {
   const timespec pause = absl::ToTimespec(kAnswerPoll);
   const absl::Duration give_up = base::SteadyNow() + kAnswerWait;
   while (base::SteadyNow() < give_up && sigtimedwait(&ends, nullptr, &pause) < 0) {
-    const internal::Fd file = Entry(base::kRecoveryAnswerFile);
+    const internal::Fd file = Entry(protocol::kRecoveryAnswerFile);
     if (!file.valid()) continue;
-    auto answer = base::ReadAll(file.get(), path_, base::kRecoveryBytesMax, base::DiskError);
-    Remove(base::kRecoveryAnswerFile);
+    auto answer = base::ReadAll(file.get(), path_, protocol::kRecoveryBytesMax, base::DiskError);
+    Remove(protocol::kRecoveryAnswerFile);
     // While ours lies there, this is the answer to a command that gave up waiting.
-    if (answer.ok() && !Entry(base::kRecoveryRequestFile).valid()) return answer;
+    if (answer.ok() && !Entry(protocol::kRecoveryRequestFile).valid()) return answer;
   }
-  if (Remove(base::kRecoveryRequestFile)) {
+  if (Remove(protocol::kRecoveryRequestFile)) {
     return absl::UnavailableError(
         "the member did not pick up the request, so it was withdrawn and had no effect. See the "
         "member's log; a release before 0.9.0 must be upgraded first");
@@ -195,7 +196,7 @@ absl::StatusOr<std::string> MemberDirectory::Ask(const std::string& request) {
   return fmt::format(
       "{}: the member picked up the request but has not responded; see its log, or submit the "
       "request again",
-      base::kRecoveryUnknown);
+      protocol::kRecoveryUnknown);
 }
 
 ExitCode HandIn(const Common& common, const RecoverArgs& args, Io io) {
@@ -206,11 +207,11 @@ ExitCode HandIn(const Common& common, const RecoverArgs& args, Io io) {
   if (absl::Status status = directory.Open(); !status.ok()) return Complain(status, io.err);
   const auto answer = directory.Ask(request->ToText());
   if (!answer.ok()) return Complain(answer.status(), io.err);
-  const std::string line = base::Legible(base::Trim(*answer), base::kRecoveryBytesMax);
+  const std::string line = base::Legible(base::Trim(*answer), protocol::kRecoveryBytesMax);
   const std::string word = line.substr(0, line.find(':'));
-  if (word != base::kRecoveryDone && word != base::kRecoveryCounted) {
+  if (word != protocol::kRecoveryDone && word != protocol::kRecoveryCounted) {
     io.err << "holdfastctl: " << line << "\n";
-    return word == base::kRecoveryRefused ? kRefused : kMaybeCommitted;
+    return word == protocol::kRecoveryRefused ? kRefused : kMaybeCommitted;
   }
   io.out << (common.json ? JsonLine(nlohmann::json{{"outcome", word}, {"answer", line}})
                          : line + "\n");

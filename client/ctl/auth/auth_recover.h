@@ -1,7 +1,8 @@
 // holdfastctl auth recover: a new password for root, by a majority of the members' machines.
 //
 // One request is made, and handed to each member through its data directory
-// (base/recovery_request.h). Whether it is of this cluster, recent and unused, the member judges.
+// (protocol/recovery_request.h). Whether it is of this cluster, recent and unused, the member
+// judges.
 #pragma once
 
 #include <string>

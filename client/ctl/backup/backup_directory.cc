@@ -165,7 +165,7 @@ absl::Status WriteEvents(Remote& remote, int64_t after, int64_t up_to, uint32_t 
     for (mvccpb::Event& event : revision.events) {
       const mvccpb::KeyValue& kv = event.kv();
       if ((kv.holdfast_expires() != 0 || !kv.holdfast_metadata().empty()) &&
-          !base::BackupHasAttributes(format)) {
+          !protocol::BackupHasAttributes(format)) {
         written = absl::FailedPreconditionError(
             "keys have an expiry or metadata now, which the format of the last backup cannot hold");
         return false;
@@ -336,8 +336,8 @@ absl::Status DirectoryBackup::AddIncrement(const Generation& generation,
   UpdatePeerUrls(remote_, &header);
   header.set_wall_time_unix_ms(absl::ToUnixMillis(absl::Now()));
   header.set_version("holdfastctl " HOLDFAST_VERSION);
-  header.set_format(
-      base::BackupFormatFor(auth.summary.has_value(), base::BackupHasAttributes(tail.format())));
+  header.set_format(protocol::BackupFormatFor(auth.summary.has_value(),
+                                              protocol::BackupHasAttributes(tail.format())));
   BackupWriter writer(file->get(), header);
   for (const Frame& frame : auth.frames) {
     if (absl::Status status = writer.Write(frame); !status.ok()) return status;

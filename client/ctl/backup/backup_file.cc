@@ -20,7 +20,7 @@ namespace {
 
 namespace fs = std::filesystem;
 using backup::v1::Frame;
-using base::BackupRules;
+using protocol::BackupRules;
 
 absl::Status FileError(std::string_view what, const std::string& path, int error) {
   const std::string text = fmt::format("cannot {} {}: {}", what, path, std::strerror(error));
@@ -103,7 +103,7 @@ class BackupBytes {
   explicit BackupBytes(const base::FrameReader::Source& from) : from_(from) {}
 
   absl::StatusOr<size_t> Read(char* out, size_t n) {
-    while (!ended_ && buffer_.size() - at_ <= base::kBackupHashBytes) {
+    while (!ended_ && buffer_.size() - at_ <= protocol::kBackupHashBytes) {
       buffer_.erase(0, std::exchange(at_, 0));
       const size_t had = buffer_.size();
       buffer_.resize(had + kChunk);
@@ -114,7 +114,7 @@ class BackupBytes {
       total_ += *got;
       ended_ = *got == 0;
     }
-    const size_t held = ended_ && !had_hash() ? 0 : base::kBackupHashBytes;
+    const size_t held = ended_ && !had_hash() ? 0 : protocol::kBackupHashBytes;
     n = std::min(n, buffer_.size() - at_ - held);
     std::memcpy(out, buffer_.data() + at_, n);
     at_ += n;
@@ -122,7 +122,9 @@ class BackupBytes {
   }
 
   // Once all was read.
-  bool had_hash() const { return total_ % base::kBackupAlignment == base::kBackupHashBytes; }
+  bool had_hash() const {
+    return total_ % protocol::kBackupAlignment == protocol::kBackupHashBytes;
+  }
   std::string_view hash() const { return std::string_view(buffer_).substr(at_); }
   uint64_t total() const { return total_; }
   // At least the first kHeadBytes, if there are so many.
@@ -221,7 +223,7 @@ void Sha256::Add(std::string_view bytes) {
   EVP_DigestUpdate(static_cast<EVP_MD_CTX*>(context_), bytes.data(), bytes.size());
 }
 std::string Sha256::Finish() {
-  std::string digest(base::kBackupHashBytes, '\0');
+  std::string digest(protocol::kBackupHashBytes, '\0');
   EVP_DigestFinal_ex(static_cast<EVP_MD_CTX*>(context_),
                      reinterpret_cast<unsigned char*>(digest.data()), nullptr);
   return digest;
@@ -306,7 +308,7 @@ absl::StatusOr<BackupInfo> ReadBackup(const base::FrameReader::Source& source,
   }
   info.file_bytes = bytes.total();
   info.had_hash = bytes.had_hash();
-  info.frame_bytes = info.file_bytes - (info.had_hash ? base::kBackupHashBytes : 0);
+  info.frame_bytes = info.file_bytes - (info.had_hash ? protocol::kBackupHashBytes : 0);
   info.sha256 = hash.Finish();
   if (info.had_hash && bytes.hash() != info.sha256) {
     return absl::DataLossError(
@@ -333,7 +335,7 @@ absl::StatusOr<backup::v1::Header> ReadBackupHeader(const std::string& path) {
 
 absl::StatusOr<std::optional<AuthSummary>> ReadBackupAuth(const std::string& path) {
   const auto info = ReadBeginning(path, [](const BackupInfo& seen, const Frame& frame) {
-    return !base::BackupHasAuth(seen.header.format()) ||
+    return !protocol::BackupHasAuth(seen.header.format()) ||
            (seen.auth.has_value() && !frame.has_auth());
   });
   if (!info.ok()) return info.status();
@@ -371,7 +373,8 @@ absl::Status BackupWriter::Finish() {
   frame.mutable_end()->set_events(rules_.counts().events);
   frame.mutable_end()->set_auth_items(rules_.counts().auth_items);
   if (absl::Status status = Put(frame); !status.ok()) return status;
-  if (const uint64_t padding = base::BackupPadding(frames_.bytes()); padding != base::kNoPadding) {
+  if (const uint64_t padding = protocol::BackupPadding(frames_.bytes());
+      padding != protocol::kNoPadding) {
     frame.set_padding(std::string(padding, '\0'));
     if (absl::Status status = Put(frame); !status.ok()) return status;
   }

@@ -8,7 +8,7 @@
 //
 // holdfastd reads backups by a reader of its own (server/start/backup_reader.h): client/ and
 // server/ do not know each other, base/ knows no messages and api/ holds no code. What must not
-// differ, the rules of a sound backup, is in base/backup_rules.h, under both.
+// differ, the rules of a sound backup, is in protocol/backup_rules.h, under both.
 //
 // Threads: one at a time. Memory: one frame. Errors: DataLoss: not a sound backup;
 // FailedPrecondition: of a newer format, or of another program; NotFound, ResourceExhausted (disk
@@ -24,11 +24,11 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "base/backup_rules.h"
 #include "base/file.h"
 #include "base/frames.h"
-#include "base/store_id.h"
 #include "holdfast/backup.pb.h"
+#include "protocol/backup_rules.h"
+#include "protocol/store_id.h"
 
 namespace holdfast::ctl {
 
@@ -85,13 +85,13 @@ struct AuthSummary {
 };
 
 // What a backup says, once all of it was found sound.
-inline base::StoreId StoreOf(const backup::v1::Header& header) {
+inline protocol::StoreId StoreOf(const backup::v1::Header& header) {
   return {header.cluster_id(), header.incarnation(), header.since_ms()};
 }
 
 struct BackupInfo {
   backup::v1::Header header;
-  base::BackupRules::Counts counts;
+  protocol::BackupRules::Counts counts;
   std::optional<AuthSummary> auth;  // in format 2
   uint64_t frame_bytes = 0;         // without the hash
   uint64_t file_bytes = 0;
@@ -132,7 +132,7 @@ class BackupWriter {
   DurableFile& file_;
   Sha256 hash_;
   base::FrameWriter frames_;
-  base::BackupRules rules_;
+  protocol::BackupRules rules_;
   backup::v1::Header header_;
   bool begun_ = false;
 };

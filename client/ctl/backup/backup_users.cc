@@ -12,7 +12,7 @@ absl::Status CheckAuthHeader(const backup::v1::Header& header, const StoreState&
   if (StoreOf(header) != of.store) {
     return absl::FailedPreconditionError("the cluster's incarnation changed during the backup");
   }
-  if (!base::BackupHasAuth(header.format())) {
+  if (!protocol::BackupHasAuth(header.format())) {
     return absl::UnimplementedError("its release cannot send users: upgrade it to 0.9.0 or later");
   }
   return header.revision() >= of.revision

@@ -2,9 +2,9 @@
 
 #include <utility>
 
-#include "base/backup_rules.h"
 #include "client/call/grpc_time.h"
 #include "client/call/rpc.h"
+#include "protocol/backup_rules.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -30,7 +30,7 @@ SnapshotStream::SnapshotStream(const Route& route, const internal::AuthToken& to
                                SnapshotOf what)
     : endpoint_(route.endpoint), watchdog_([this] { CancelWhenSilent(); }) {
   route.Address(token, context_);
-  if (what == SnapshotOf::kUsers) context_.AddMetadata(base::kAuthOnlyKey, "true");
+  if (what == SnapshotOf::kUsers) context_.AddMetadata(protocol::kAuthOnlyKey, "true");
   stream_ = etcdserverpb::Maintenance::NewStub(route.channel)->Snapshot(&context_, {});
 }
 

@@ -14,8 +14,8 @@
 #include <fmt/format.h>
 
 #include "base/file.h"
-#include "base/key_files.h"
 #include "base/user_text.h"
+#include "client/files/key_files.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -65,7 +65,7 @@ class TreeReader {
     if (++entries_ > kSourceValuesMax || values_.size() == kSourceKeysMax) {
       return Flaw("", fmt::format("has more than {} files", kSourceKeysMax));
     }
-    if (key.size() > base::kFilePathBytesMax) return Flaw(key, "is nested too deeply");
+    if (key.size() > key_files::kFilePathBytesMax) return Flaw(key, "is nested too deeply");
     std::error_code error;
     if (entry.is_symlink(error)) {
       const TreePath target = std::filesystem::canonical(entry.path(), error);
@@ -158,10 +158,10 @@ absl::Status RemoveFromTree(const std::string& directory, const std::string& key
 }
 
 absl::Status CheckTreeKeys(const FileValues& values) {
-  std::vector<base::KeyFile> files;
+  std::vector<key_files::KeyFile> files;
   files.reserve(values.size());
   for (const auto& [key, value] : values) files.push_back({key, value});
-  if (absl::Status status = base::CheckKeyFiles("", files); !status.ok()) return status;
+  if (absl::Status status = key_files::CheckKeyFiles("", files); !status.ok()) return status;
   for (const auto& [key, value] : values) {
     for (const TreePath& name : TreePath(key)) {
       if (!IsLeftOutOfTree(name)) continue;

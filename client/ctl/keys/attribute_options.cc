@@ -6,9 +6,9 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/time/clock.h"
-#include "base/key_attributes.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "protocol/key_attributes.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -20,7 +20,7 @@ absl::Duration TtlOption(const std::string& text) {
   } else if (!base::ParseDuration(text, &ttl)) {
     ttl = absl::ZeroDuration();
   }
-  if (ttl >= absl::Seconds(1) && ttl <= absl::Seconds(base::kTtlSecondsMax)) return ttl;
+  if (ttl >= absl::Seconds(1) && ttl <= absl::Seconds(protocol::kTtlSecondsMax)) return ttl;
   throw CLI::ValidationError(
       "--ttl", fmt::format("'{}' is not a duration from 1s to 100 years, such as 90, 15m or 24h",
                            base::Legible(text)));
@@ -34,7 +34,8 @@ int64_t ExpiresOption(const std::string& text) {
     expires = 0;
   }
   // A TTL in the wrong option, or a mistyped year, would delete the key at once.
-  if (expires > absl::ToUnixSeconds(absl::Now()) && expires <= base::kExpiresMax) return expires;
+  if (expires > absl::ToUnixSeconds(absl::Now()) && expires <= protocol::kExpiresMax)
+    return expires;
   throw CLI::ValidationError(
       "--expires",
       fmt::format("'{}' is not a future time, in Unix seconds or such as 2030-01-31T12:00:00Z",

@@ -108,17 +108,17 @@ absl::StatusOr<BoltMeta> NewestMeta(int fd) {
 absl::Status CheckBoltEnd(int fd, uint64_t size) {
   constexpr uint64_t kChunk = uint64_t{1} << 20;
   if (size % kBoltPageBytesMin == 0) return absl::OkStatus();
-  if (size % kBoltPageBytesMin != base::kBackupHashBytes) {
+  if (size % kBoltPageBytesMin != protocol::kBackupHashBytes) {
     return BoltDamage("it ends neither with a page nor with a SHA-256");
   }
-  size -= base::kBackupHashBytes;
+  size -= protocol::kBackupHashBytes;
   Sha256 hash;
   for (uint64_t at = 0; at < size; at += kChunk) {
     const auto chunk = BytesAt(fd, at, std::min(kChunk, size - at));
     if (!chunk.ok()) return chunk.status();
     hash.Add(*chunk);
   }
-  const auto told = BytesAt(fd, size, base::kBackupHashBytes);
+  const auto told = BytesAt(fd, size, protocol::kBackupHashBytes);
   if (!told.ok() || *told == hash.Finish()) return told.status();
   return BoltDamage("its SHA-256 does not match the checksum at its end");
 }

@@ -16,9 +16,7 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/escaping.h"
-#include "base/key_attributes.h"
 #include "base/prefix_end.h"
-#include "base/staging_prefixes.h"
 #include "base/steady.h"
 #include "base/strings.h"
 #include "base/ticker.h"
@@ -26,6 +24,8 @@
 #include "client/ctl/migrate/ordered_writer.h"
 #include "client/ctl/remote/remote.h"
 #include "holdfast/members.grpc.pb.h"
+#include "protocol/key_attributes.h"
+#include "protocol/staging_prefixes.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -79,7 +79,7 @@ struct Marker {
 
   // A state of the source at or after `revision`. Its revision is 0 in an earlier release's marker.
   StoreState seen = {};
-  base::StoreId replaced_by = {};  // The source has been seen with this newer store.
+  protocol::StoreId replaced_by = {};  // The source has been seen with this newer store.
 
   std::string Encode() const {
     json out = {{"format", 1},
@@ -105,7 +105,7 @@ struct Marker {
       marker.part = in.value("part", 0);
       marker.mends = in.value("mends", 0);
       marker.replaced_by =
-          base::StoreId::Parse(in.value("replaced_by", "")).value_or(base::StoreId());
+          protocol::StoreId::Parse(in.value("replaced_by", "")).value_or(protocol::StoreId());
       if (const auto seen = in.find("seen"); seen != in.end()) {
         marker.seen = {{marker.source_cluster, seen->at(0)}, seen->at(1), seen->at(2)};
         if (seen->size() > 3) marker.seen.store.since_ms = seen->at(3);
@@ -156,7 +156,7 @@ class Scan {
   // The same, and so are the keys of rules and rollouts.
   absl::StatusOr<bool> NextCopied(mvccpb::KeyValue* kv) {
     absl::StatusOr<bool> more = Next(kv);
-    while (more.value_or(false) && base::IsStagingKey(kv->key())) more = Next(kv);
+    while (more.value_or(false) && protocol::IsStagingKey(kv->key())) more = Next(kv);
     return more;
   }
   int64_t revision() const { return revision_; }
@@ -351,7 +351,7 @@ class Migration {
   // the history that was copied.
   absl::Status ConfirmSource();
   // Records in the target's marker that no later run may resume from the replaced source.
-  absl::Status NoteReplaced(const base::StoreId& newer);
+  absl::Status NoteReplaced(const protocol::StoreId& newer);
   // Until a signal, --until-caught-up, or this revision of the source.
   absl::Status Follow(int64_t until = INT64_MAX);
   absl::Status FollowToTheEnd();
@@ -363,7 +363,7 @@ class Migration {
   absl::Status Finish();
   absl::Status PutMarker(const std::string& before, bool create);
   bool Wanted(const std::string& key) const {
-    return !IsOfMigration(key) && !base::IsStagingKey(key) && key.starts_with(marker_.prefix);
+    return !IsOfMigration(key) && !protocol::IsStagingKey(key) && key.starts_with(marker_.prefix);
   }
   bool Full(const OrderedWriter::Step& step, size_t more) const {
     return static_cast<int>(step.ops.size()) + 2 > args_.max_txn_ops ||
@@ -495,7 +495,7 @@ absl::Status Migration::Begin() {
   return absl::OkStatus();
 }
 
-absl::Status Migration::NoteReplaced(const base::StoreId& newer) {
+absl::Status Migration::NoteReplaced(const protocol::StoreId& newer) {
   if (writer_ != nullptr) writer_->Drain().IgnoreError();
   etcdserverpb::RangeRequest request;
   request.set_key(MarkerKey());
@@ -514,7 +514,8 @@ absl::Status Migration::ConfirmSource() {
   while (true) {
     const absl::StatusOr<StoreState> now = source_.State();
     absl::Status status = now.status();
-    if (now.ok() && base::Compare(now->store, marker_.seen.store) == base::Lineage::kNewer) {
+    if (now.ok() &&
+        protocol::Compare(now->store, marker_.seen.store) == protocol::Lineage::kNewer) {
       if (absl::Status noted = NoteReplaced(now->store); !noted.ok()) return noted;
     }
     if (now.ok() && now->revision < marker_.revision) {
@@ -563,7 +564,7 @@ absl::Status Migration::AddOp(const mvccpb::Event& event, OrderedWriter::Step* s
     put.set_holdfast_expires(event.kv().holdfast_expires());
     put.set_holdfast_metadata(event.kv().holdfast_metadata());
     // With a lease, only the verification shows that an older target has dropped them.
-    if (base::HasAttributes(put) && put.lease() == 0) base::RequireAttributes(&put);
+    if (protocol::HasAttributes(put) && put.lease() == 0) protocol::RequireAttributes(&put);
   }
   step->bytes += BytesOf(event.kv());
   step->ops.push_back(std::move(op));
@@ -629,7 +630,8 @@ absl::Status Migration::Copy() {
           "migration, and start over with --force");
     }
     if (!more.ok()) return more.status();
-    if (*more && base::IsStagingKey(event.kv().key()) && ++staging_keys_ <= kStagingKeysShownMax) {
+    if (*more && protocol::IsStagingKey(event.kv().key()) &&
+        ++staging_keys_ <= kStagingKeysShownMax) {
       io_.err << fmt::format(
           "holdfastctl: warning: {} is not copied, because it belongs to staged rollouts: run "
           "`holdfastctl rule set` on the target afterwards\n",
@@ -917,7 +919,7 @@ ExitCode Migrate(const Common& common, const MigrateArgs& args, Io io) {
       Remote::Open(common.endpoints, common.timeout, common.tls, common.credentials);
   if (!target.ok()) return Fail(target.status(), io);
   const absl::Status status = Migration(common, args, source->get(), target->get(), io).Run();
-  // See base::RequireAttributes.
+  // See protocol::RequireAttributes.
   if (base::Message(status).find("lease is provided") != std::string_view::npos) {
     return Fail(
         absl::FailedPreconditionError(

@@ -33,7 +33,7 @@ struct ReleaseInfo {
   std::string release = {};
   std::optional<uint32_t> level = std::nullopt;
   std::optional<uint32_t> store_format = std::nullopt;
-  base::StoreId store = {};
+  protocol::StoreId store = {};
 };
 
 struct EndpointStatus {

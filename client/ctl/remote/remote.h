@@ -23,13 +23,13 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "base/clock.h"
-#include "base/store_id.h"
 #include "client/config/endpoint.h"
 #include "client/config/tls_files.h"
 #include "client/ctl/remote/login.h"
 #include "client/reach/seen_stores.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "holdfast/freshness.h"
+#include "protocol/store_id.h"
 
 namespace holdfast::ctl {
 
@@ -65,7 +65,7 @@ absl::Status WhyCanceled(const etcdserverpb::WatchResponse& response);
 
 // Which data answers, and how far it is.
 struct StoreState {
-  base::StoreId store;
+  protocol::StoreId store;
   int64_t revision = 0;
   uint64_t epoch = 0;  // Of `revision` (docs/internals/recovery.md); 0: unknown.
 };

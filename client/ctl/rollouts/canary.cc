@@ -16,15 +16,15 @@
 #include <fmt/format.h>
 
 #include "base/file.h"
-#include "base/file_check.h"
-#include "base/key_files.h"
-#include "base/labels.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/rollouts/rollout_commands.h"
 #include "client/ctl/shell_line.h"
+#include "client/files/file_check.h"
+#include "client/files/key_files.h"
 #include "holdfast/rollouts.grpc.pb.h"
+#include "protocol/labels.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -59,7 +59,7 @@ class CanaryLog final : public Observer {
 
 absl::Status RunCheckIn(const std::string& directory, const RolloutArgs& args) {
   // Nothing is pasted into the command but a path that needs no quotes.
-  const absl::Status status = base::RunOnFiles(
+  const absl::Status status = key_files::RunOnFiles(
       {"the check", {"/bin/sh", "-c", args.check}, directory, args.prefix, args.check_time});
   return status.ok() ? status : absl::FailedPreconditionError(status.message());
 }
@@ -72,14 +72,14 @@ std::string TemporaryDirectoryPattern() {
 }
 
 absl::Status CheckRecords(const RolloutArgs& args, const MirrorSnapshot& records) {
-  std::vector<base::KeyFile> files;
+  std::vector<key_files::KeyFile> files;
   records.Scan("", [&files](const EntryView& record) {
     files.push_back({record.key, record.value});
     return true;
   });
   std::string directory = TemporaryDirectoryPattern();
   if (mkdtemp(directory.data()) == nullptr) return base::DiskError("create", directory, errno);
-  absl::Status status = base::WriteKeyFiles(directory, args.prefix, files, S_IRUSR | S_IWUSR);
+  absl::Status status = key_files::WriteKeyFiles(directory, args.prefix, files, S_IRUSR | S_IWUSR);
   if (status.ok()) status = RunCheckIn(directory, args);
   std::error_code ignored;
   std::filesystem::remove_all(directory, ignored);
@@ -132,7 +132,7 @@ ExitCode RunCanary(const Common& common, const RolloutArgs& args, Io io) {
                            .tls = common.tls,
                            .credentials = common.credentials,
                            .labels = args.labels};
-  options.labels.try_emplace(std::string(base::kCanaryLabel), base::kCanaryValue);
+  options.labels.try_emplace(std::string(protocol::kCanaryLabel), protocol::kCanaryValue);
   options.prefixes = {
       {args.prefix, Policy::FailStatic()
                         .MemoryOnly()

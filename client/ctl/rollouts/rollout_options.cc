@@ -7,10 +7,10 @@
 
 #include <fmt/format.h>
 
-#include "base/labels.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/ctl/changes/changes_options.h"
+#include "protocol/labels.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -153,7 +153,7 @@ void AddCanary(CLI::App& app, RolloutArgs& args) {
       const size_t equal = label.find('=');
       const std::string name = label.substr(0, equal);
       args.labels[name] = equal == std::string::npos ? "" : label.substr(equal + 1);
-      if (const absl::Status status = base::CheckLabel(name, args.labels[name]); !status.ok()) {
+      if (const absl::Status status = protocol::CheckLabel(name, args.labels[name]); !status.ok()) {
         throw CLI::ValidationError("--label", std::string(base::Message(status)));
       }
     }

@@ -3,7 +3,7 @@
 
 #include <map>
 
-#include "base/key_attributes.h"
+#include "protocol/key_attributes.h"
 #include "server/expiry/expiry.h"
 
 namespace holdfast::server {
@@ -75,7 +75,7 @@ TEST(ClusterTimeTest, ATtlBecomesATimeInEveryBranch) {
                                             ->add_success()
                                             ->mutable_request_put();
   put->set_holdfast_ttl(60);
-  base::RequireAttributes(put);
+  protocol::RequireAttributes(put);
   ASSERT_TRUE(ResolveAttributes(TimeOfClocks({{1, 0}}, VotersOf({1})), &command).ok());
   etcdserverpb::PutRequest wanted;
   wanted.set_holdfast_expires(kTrueTime + 61);

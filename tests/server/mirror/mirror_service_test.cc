@@ -15,8 +15,8 @@
 #include <grpcpp/grpcpp.h>
 #include <gtest/gtest.h>
 
-#include "base/record_digest.h"
 #include "holdfast/client.grpc.pb.h"
+#include "protocol/record_digest.h"
 #include "tests/server/kv/kv_test_member.h"
 #include "tests/server/kv/kv_test_util.h"
 #include "wire/etcd/call_terms.h"
@@ -41,13 +41,13 @@ struct Loaded {
   int parts = 0;
   std::vector<mvccpb::KeyValue> records;
 
-  base::RecordDigest digest() const {
-    base::RecordDigest sum;
+  protocol::RecordDigest digest() const {
+    protocol::RecordDigest sum;
     for (const mvccpb::KeyValue& kv : records) {
-      sum.Add(base::DigestOfRecord(base::DigestOfContent(kv.key(), kv.value()),
-                                   static_cast<uint64_t>(kv.create_revision()),
-                                   static_cast<uint64_t>(kv.mod_revision()),
-                                   static_cast<uint64_t>(kv.version()), kv.lease()));
+      sum.Add(protocol::DigestOfRecord(protocol::DigestOfContent(kv.key(), kv.value()),
+                                       static_cast<uint64_t>(kv.create_revision()),
+                                       static_cast<uint64_t>(kv.mod_revision()),
+                                       static_cast<uint64_t>(kv.version()), kv.lease()));
     }
     return sum;
   }
@@ -115,7 +115,7 @@ class MirrorServiceTest : public ::testing::Test, protected testing::TestMember 
     return loaded;
   }
   v1::LoadRequest With(const std::string& prefix, int64_t revision,
-                       const base::RecordDigest* digest = nullptr,
+                       const protocol::RecordDigest* digest = nullptr,
                        uint64_t incarnation = kIncarnation) {
     v1::LoadRequest request;
     request.set_prefix(prefix);
@@ -208,7 +208,7 @@ TEST_F(MirrorServiceTest, ResumesExactlyWhileAWatchCouldGoOn) {
 TEST_F(MirrorServiceTest, WhoIsFarBehindIsNotResumedThoughTheHistoryIsThere) {
   Open({.resume_from = [] { return 6; }});
   Put("/c/a", "1");
-  const base::RecordDigest digest = Load(With("/c/", 0)).digest();
+  const protocol::RecordDigest digest = Load(With("/c/", 0)).digest();
   for (int i = 0; i < 9; ++i) Put("/other", "v");
   EXPECT_EQ(Load(With("/c/", 5, &digest)).head.kind(), LoadHead::RESUME);
   EXPECT_EQ(Load(With("/c/", 4, &digest)).head.kind(), LoadHead::UNCHANGED);
@@ -245,7 +245,7 @@ TEST_F(MirrorServiceTest, TheSameRecordsAreUnchangedWhateverElseWasWrittenAndCom
   for (int i = 0; i < 10; ++i) Put(fmt::format("/c/{}", i), "value");
   Apply("delete_range { key: '/c/3' }");
   const Loaded first = Load(With("/c/", 0));
-  const base::RecordDigest digest = first.digest();
+  const protocol::RecordDigest digest = first.digest();
   for (int i = 0; i < 10; ++i) Put("/other", "x");
   Compact(revision());
   const auto at = static_cast<int64_t>(first.head.revision());
@@ -271,7 +271,7 @@ TEST_F(MirrorServiceTest, OneScanServesManyAlsoWhileOthersWrite) {
   Open(options);
   for (int i = 0; i < 10; ++i) Put(fmt::format("/c/{}", i), "value");
   const Loaded first = Load(With("/c/", 0));
-  const base::RecordDigest digest = first.digest();
+  const protocol::RecordDigest digest = first.digest();
   for (int i = 0; i < 20; ++i) {
     Put("/other", "x");
     const Loaded loaded = Load(With("/c/", 9, &digest, 5));

@@ -14,7 +14,7 @@ class MeetingTest : public testing::Test {
   static constexpr bool kDialed = true;
   static constexpr bool kAccepted = false;
 
-  static raft::v1::Hello HelloOf(uint64_t from, const base::StoreId& store) {
+  static raft::v1::Hello HelloOf(uint64_t from, const protocol::StoreId& store) {
     raft::v1::Hello hello;
     hello.set_from(from);
     hello.set_cluster_id(store.cluster_id);
@@ -22,14 +22,14 @@ class MeetingTest : public testing::Test {
     if (store.known()) hello.set_store(store.ToText());
     return hello;
   }
-  Meeting MeetAs(const base::StoreId& own, const raft::v1::Hello& hello, bool dialed,
+  Meeting MeetAs(const protocol::StoreId& own, const raft::v1::Hello& hello, bool dialed,
                  bool contradicts = false) const {
     return Meet({NodeId(1), own, members_, has_leader_}, hello, dialed, contradicts);
   }
 
-  const base::StoreId first_ = {7, 0x1234'5678'9abc'def0};
-  const base::StoreId forced_ = base::SuccessorOf(first_, 7, 1000, 1);
-  const base::StoreId restored_ = base::SuccessorOf(first_, 8, 2000, 2);
+  const protocol::StoreId first_ = {7, 0x1234'5678'9abc'def0};
+  const protocol::StoreId forced_ = protocol::SuccessorOf(first_, 7, 1000, 1);
+  const protocol::StoreId restored_ = protocol::SuccessorOf(first_, 8, 2000, 2);
   raft::Membership members_ = [] {
     raft::Membership three;
     three.voters = {NodeId(1), NodeId(2), NodeId(3)};
@@ -39,7 +39,7 @@ class MeetingTest : public testing::Test {
 };
 
 TEST_F(MeetingTest, AnOldMemberIsToldEvenIfNobodyHasHeardOfIt) {
-  for (const base::StoreId& own : {forced_, restored_}) {
+  for (const protocol::StoreId& own : {forced_, restored_}) {
     const Meeting meeting = MeetAs(own, HelloOf(99, first_), kAccepted);
     EXPECT_TRUE(absl::IsPermissionDenied(meeting.refusal)) << meeting.refusal;
     EXPECT_EQ(meeting.consequence, Consequence::kNone);
@@ -58,7 +58,7 @@ TEST_F(MeetingTest, ARestoredStoreStopsOnlyThoseWhoExpectAMemberAtItsAddress) {
   EXPECT_EQ(MeetAs(forced_, HelloOf(9, restored_), kDialed).consequence, Consequence::kReplaced);
   EXPECT_EQ(MeetAs(forced_, HelloOf(9, restored_), kAccepted).consequence, Consequence::kNone);
   for (const bool dialed : {kDialed, kAccepted}) {
-    const Meeting copy = MeetAs(first_, HelloOf(2, base::SuccessorOf({}, 8, 2000, 5)), dialed);
+    const Meeting copy = MeetAs(first_, HelloOf(2, protocol::SuccessorOf({}, 8, 2000, 5)), dialed);
     EXPECT_TRUE(absl::IsFailedPrecondition(copy.refusal));
     EXPECT_EQ(copy.consequence, Consequence::kNone);
   }

@@ -423,10 +423,10 @@ TEST(PeerDisks, ADamagedFileBeginsAnew) {
 TEST(PeerTransport, OnlyWhereBothKnowAnIncarnationMustItBeTheSame) {
   for (const uint64_t theirs : {uint64_t{0}, uint64_t{7}, uint64_t{8}}) {
     TestMember one(1, [theirs](Options* o) {
-      o->store = [theirs, id = o->cluster_id] { return base::StoreId{id, theirs}; };
+      o->store = [theirs, id = o->cluster_id] { return protocol::StoreId{id, theirs}; };
     });
     TestMember two(2, [](Options* o) {
-      o->store = [id = o->cluster_id] { return base::StoreId{id, 7}; };
+      o->store = [id = o->cluster_id] { return protocol::StoreId{id, 7}; };
     });
     if (theirs != 8) {
       Introduce({&one, &two});

@@ -65,7 +65,7 @@ class LogStory : public testing::Test {
     command.mutable_put()->set_key("k");
     Append(storage::EntryType::kNormal, command.SerializeAsString());
   }
-  void Birth(const base::StoreId& store, uint64_t current) {
+  void Birth(const protocol::StoreId& store, uint64_t current) {
     for (const auto& command : BirthCommands(store, current, {"http://gone", "http://gone"})) {
       Append(storage::EntryType::kNormal, command.SerializeAsString());
     }
@@ -81,8 +81,8 @@ class LogStory : public testing::Test {
     Append(storage::EntryType::kConfig, MembershipOf(1, 2).Encode());
   }
 
-  const base::StoreId first_ = {7, 0x1234'5678'9abc'def0};
-  const base::StoreId forced_ = NewStoreId(first_, 7);
+  const protocol::StoreId first_ = {7, 0x1234'5678'9abc'def0};
+  const protocol::StoreId forced_ = NewStoreId(first_, 7);
   Term term_{1};
   std::vector<storage::EntryRef> entries_;
 };
@@ -91,7 +91,7 @@ TEST_F(LogStory, AForcedMemberKnowsItsStoreBeforeItHasReplayed) {
   ForceAndGrow();
   for (size_t applied = 0; applied <= entries_.size(); ++applied) {
     const StartedDisk disk(entries_, entries_.size(), applied);
-    const base::StoreId own =
+    const protocol::StoreId own =
         OwnStore::Find(NodeId(1), MembershipOf(1), {}, disk.log, disk.machine.get())->Get();
     EXPECT_EQ(own.ToText(), forced_.ToText()) << applied << " applied";
   }
@@ -102,7 +102,7 @@ TEST_F(LogStory, AJoinerNeverNamesAStoreThatItOnlyReplays) {
   for (size_t received = 1; received <= entries_.size(); ++received) {
     const std::vector part(entries_.begin(), entries_.begin() + static_cast<ptrdiff_t>(received));
     const StartedDisk disk(part, received, received);
-    const auto own = [&](const base::StoreId& joined) {
+    const auto own = [&](const protocol::StoreId& joined) {
       return OwnStore::Find(NodeId(2), MembershipOf(1, 2), joined, disk.log, disk.machine.get())
           ->Get();
     };

@@ -1,8 +1,8 @@
-#include "base/key_attributes.h"
+#include "protocol/key_attributes.h"
 
 #include <fmt/format.h>
 
-namespace holdfast::base {
+namespace holdfast::protocol {
 
 absl::Status CheckKeyAttributes(int64_t ttl_seconds, int64_t expires, size_t metadata_bytes) {
   if (ttl_seconds != 0 && expires != 0) {
@@ -25,4 +25,4 @@ absl::Status CheckKeyAttributes(int64_t ttl_seconds, int64_t expires, size_t met
   return absl::OkStatus();
 }
 
-}  // namespace holdfast::base
+}  // namespace holdfast::protocol

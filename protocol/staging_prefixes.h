@@ -5,7 +5,7 @@
 #include <array>
 #include <string_view>
 
-namespace holdfast::base {
+namespace holdfast::protocol {
 
 inline constexpr std::string_view kRuleKeys = "holdfast/rules/";
 inline constexpr std::string_view kRolloutKeys = "holdfast/rollouts/";
@@ -18,4 +18,4 @@ inline bool IsStagingKey(std::string_view key) {
                              [key](std::string_view kind) { return key.starts_with(kind); });
 }
 
-}  // namespace holdfast::base
+}  // namespace holdfast::protocol

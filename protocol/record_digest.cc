@@ -1,11 +1,11 @@
-#include "base/record_digest.h"
+#include "protocol/record_digest.h"
 
 #include "base/strings.h"
 
 #define XXH_INLINE_ALL  // the client library then needs no further shared object
 #include <xxhash.h>
 
-namespace holdfast::base {
+namespace holdfast::protocol {
 namespace {
 
 RecordDigest ToDigest(XXH128_hash_t hash) { return {hash.low64, hash.high64}; }
@@ -14,8 +14,8 @@ RecordDigest ToDigest(XXH128_hash_t hash) { return {hash.low64, hash.high64}; }
 
 std::string RecordDigest::ToBytes() const {
   std::string bytes;
-  AppendBigEndian64(bytes, high);
-  AppendBigEndian64(bytes, low);
+  base::AppendBigEndian64(bytes, high);
+  base::AppendBigEndian64(bytes, low);
   return bytes;
 }
 
@@ -37,4 +37,4 @@ RecordDigest DigestOfRecord(const RecordDigest& content, uint64_t create_revisio
   return ToDigest(XXH3_128bits(words, sizeof(words)));
 }
 
-}  // namespace holdfast::base
+}  // namespace holdfast::protocol

@@ -11,7 +11,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 
-namespace holdfast::base {
+namespace holdfast::key_files {
 
 // Of one name in a path, and of a whole path below the directory.
 inline constexpr size_t kFileNameBytesMax = 255;
@@ -44,4 +44,4 @@ absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix
                            const std::vector<KeyFile>& files, mode_t mode,
                            const std::string& earlier = "");
 
-}  // namespace holdfast::base
+}  // namespace holdfast::key_files

@@ -6,7 +6,7 @@
 
 #include "absl/status/status.h"
 
-namespace holdfast::base {
+namespace holdfast::protocol {
 
 inline constexpr size_t kMetadataBytesMax = 1024;
 // The end of the year 9999, in Unix seconds. A time in milliseconds is above it.
@@ -37,4 +37,4 @@ bool RequiresAttributes(const Put& put) {
   return put.ignore_lease() && put.lease() == kAttributesRequiredLease && HasAttributes(put);
 }
 
-}  // namespace holdfast::base
+}  // namespace holdfast::protocol

@@ -1,4 +1,4 @@
-#include "base/store_id.h"
+#include "protocol/store_id.h"
 
 #include <fmt/format.h>
 
@@ -6,7 +6,7 @@
 #include <charconv>
 #include <tuple>
 
-namespace holdfast::base {
+namespace holdfast::protocol {
 namespace {
 
 constexpr int kFamilyShift = 36;
@@ -94,4 +94,4 @@ std::string ReplacedBy(const StoreId& older, const StoreId& newer) {
                      newer.known() ? fmt::format(" (the newer store is {})", newer.ToText()) : "");
 }
 
-}  // namespace holdfast::base
+}  // namespace holdfast::protocol

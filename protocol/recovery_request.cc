@@ -1,4 +1,4 @@
-#include "base/recovery_request.h"
+#include "protocol/recovery_request.h"
 
 #include <fmt/format.h>
 
@@ -8,7 +8,7 @@
 #include "base/password.h"
 #include "base/user_text.h"
 
-namespace holdfast::base {
+namespace holdfast::protocol {
 namespace {
 
 constexpr std::string_view kRequestMark = "holdfast-recover-root-1";
@@ -20,11 +20,11 @@ constexpr std::string_view kRequestMark = "holdfast-recover-root-1";
 std::string RecoveryRequest::ToText() const {
   const std::string words = fmt::format("{} {:x} {} {} {}", kRequestMark, cluster_id, auth_revision,
                                         made_unix_s, password_hash);
-  return fmt::format("{} {:08x}\n", words, Crc32c(words));
+  return fmt::format("{} {:08x}\n", words, base::Crc32c(words));
 }
 
 absl::StatusOr<RecoveryRequest> RecoveryRequest::Parse(std::string_view bytes) {
-  const absl::StatusOr<std::string> text = DecodeText(bytes);
+  const absl::StatusOr<std::string> text = base::DecodeText(bytes);
   if (!text.ok()) return text.status();
   std::istringstream words(*text);
   RecoveryRequest request;
@@ -36,10 +36,10 @@ absl::StatusOr<RecoveryRequest> RecoveryRequest::Parse(std::string_view bytes) {
         "it is no recovery request: make one with `holdfastctl auth recover --new`");
   }
   if (!rest.empty() || !request.ToText().ends_with(" " + checksum + "\n") ||
-      ImportPasswordHash(request.password_hash).value_or("") != request.password_hash) {
+      base::ImportPasswordHash(request.password_hash).value_or("") != request.password_hash) {
     return absl::InvalidArgumentError("the request was cut or changed: copy the file once more");
   }
   return request;
 }
 
-}  // namespace holdfast::base
+}  // namespace holdfast::protocol

@@ -1,4 +1,4 @@
-#include "base/key_files.h"
+#include "client/files/key_files.h"
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -13,12 +13,12 @@
 #include "base/file.h"
 #include "base/user_text.h"
 
-namespace holdfast::base {
+namespace holdfast::key_files {
 namespace {
 
 absl::Status NoFile(std::string_view key, std::string_view why) {
   return absl::InvalidArgumentError(
-      fmt::format("the key '{}' cannot be a file, because {}", Legible(key), why));
+      fmt::format("the key '{}' cannot be a file, because {}", base::Legible(key), why));
 }
 
 // Calls `visit` with each directory that leads to the path, the outermost first.
@@ -30,7 +30,7 @@ absl::Status ForEachParent(std::string_view path, Visit visit) {
   return absl::OkStatus();
 }
 
-bool HaveSameOwners(const std::string& path, const OwnedFd& directory) {
+bool HaveSameOwners(const std::string& path, const base::OwnedFd& directory) {
   struct stat one = {};
   struct stat other = {};
   return lstat(path.c_str(), &one) == 0 && fstat(directory.get(), &other) == 0 &&
@@ -64,7 +64,8 @@ absl::Status CheckKeyFiles(std::string_view prefix, const std::vector<KeyFile>& 
     const std::string directory = fmt::format("{}/", file->key);
     const auto below = std::ranges::lower_bound(file, files.end(), directory, {}, &KeyFile::key);
     if (below != files.end() && below->key.starts_with(directory)) {
-      return NoFile(file->key, fmt::format("'{}' needs it to be a directory", Legible(below->key)));
+      return NoFile(file->key,
+                    fmt::format("'{}' needs it to be a directory", base::Legible(below->key)));
     }
   }
   return absl::OkStatus();
@@ -76,10 +77,10 @@ mode_t DirectoryModeFor(mode_t mode) {
 }
 
 bool FileHasValue(const std::string& path, std::string_view value, mode_t mode) {
-  const OwnedFd fd(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK));
+  const base::OwnedFd fd(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK));
   struct stat info = {};
   if (fstat(fd.get(), &info) != 0 || info.st_mode != (S_IFREG | mode)) return false;
-  const auto content = ReadAll(fd.get(), path, value.size(), DiskError);
+  const auto content = base::ReadAll(fd.get(), path, value.size(), base::DiskError);
   return content.ok() && *content == value;
 }
 
@@ -87,11 +88,11 @@ absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix
                            const std::vector<KeyFile>& files, mode_t mode,
                            const std::string& earlier) {
   if (absl::Status status = CheckKeyFiles(prefix, files); !status.ok()) return status;
-  const OwnedFd root(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (!root.valid()) return DiskError("open", directory, errno);
+  const base::OwnedFd root(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!root.valid()) return base::DiskError("open", directory, errno);
   const auto failed = [&directory](std::string_view action, std::string_view path) {
     const int error = errno;
-    return DiskError(action, fmt::format("{}/{}", directory, Legible(path)), error);
+    return base::DiskError(action, fmt::format("{}/{}", directory, base::Legible(path)), error);
   };
   const mode_t directory_mode = DirectoryModeFor(mode);
   std::set<std::string_view> made;
@@ -112,14 +113,14 @@ absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix
         linkat(AT_FDCWD, same.c_str(), root.get(), name.c_str(), 0) == 0) {
       continue;
     }
-    const OwnedFd fd(openat(root.get(), name.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
-                            S_IRUSR | S_IWUSR));
+    const base::OwnedFd fd(openat(root.get(), name.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
+                                  S_IRUSR | S_IWUSR));
     if (!fd.valid() || fchmod(fd.get(), mode) != 0) return failed("create", path);
-    absl::Status written =
-        WriteAll(fd.get(), fmt::format("{}/{}", directory, name), file.value, DiskError);
+    absl::Status written = base::WriteAll(fd.get(), fmt::format("{}/{}", directory, name),
+                                          file.value, base::DiskError);
     if (!written.ok()) return written;
   }
   return absl::OkStatus();
 }
 
-}  // namespace holdfast::base
+}  // namespace holdfast::key_files

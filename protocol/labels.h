@@ -6,7 +6,7 @@
 
 #include "absl/status/status.h"
 
-namespace holdfast::base {
+namespace holdfast::protocol {
 
 inline constexpr size_t kLabelsMax = 32;       // of one client
 inline constexpr size_t kLabelBytesMax = 128;  // of a name, and of a value
@@ -20,4 +20,4 @@ inline constexpr std::string_view kSiteLabel = "site";
 // InvalidArgument says what is wrong.
 absl::Status CheckLabel(std::string_view name, std::string_view value);
 
-}  // namespace holdfast::base
+}  // namespace holdfast::protocol

@@ -13,7 +13,7 @@
 #include <string>
 #include <string_view>
 
-namespace holdfast::base {
+namespace holdfast::protocol {
 
 // In a request: the newest stores that the client has seen, separated by commas. In the trailers
 // of a response: the store that responded, if it has replaced another one.
@@ -55,4 +55,4 @@ std::optional<StoreId> FindNewer(std::string_view list, const StoreId& store);
 // For messages: "was replaced by a restore (store ...)".
 std::string ReplacedBy(const StoreId& older, const StoreId& newer);
 
-}  // namespace holdfast::base
+}  // namespace holdfast::protocol

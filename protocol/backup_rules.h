@@ -19,7 +19,7 @@
 
 #include "absl/status/status.h"
 
-namespace holdfast::base {
+namespace holdfast::protocol {
 
 // Of api/holdfast/backup.proto's Header.
 inline constexpr uint32_t kBackupFormat = 1;
@@ -119,4 +119,4 @@ class BackupRules {
   AuthPlace last_auth_;
 };
 
-}  // namespace holdfast::base
+}  // namespace holdfast::protocol

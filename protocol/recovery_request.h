@@ -12,7 +12,7 @@
 
 #include "absl/status/statusor.h"
 
-namespace holdfast::base {
+namespace holdfast::protocol {
 
 inline constexpr char kRecoveryRequestFile[] = "recover-root";
 inline constexpr char kRecoveryAnswerFile[] = "recover-root.answer";
@@ -36,4 +36,4 @@ struct RecoveryRequest {
   static absl::StatusOr<RecoveryRequest> Parse(std::string_view bytes);
 };
 
-}  // namespace holdfast::base
+}  // namespace holdfast::protocol

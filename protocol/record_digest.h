@@ -10,7 +10,7 @@
 #include <string>
 #include <string_view>
 
-namespace holdfast::base {
+namespace holdfast::protocol {
 
 struct RecordDigest {
   uint64_t low = 0;
@@ -37,4 +37,4 @@ RecordDigest DigestOfContent(std::string_view key, std::string_view value, int64
 RecordDigest DigestOfRecord(const RecordDigest& content, uint64_t create_revision,
                             uint64_t mod_revision, uint64_t version, int64_t lease);
 
-}  // namespace holdfast::base
+}  // namespace holdfast::protocol

@@ -7,7 +7,7 @@
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 
-namespace holdfast::base {
+namespace holdfast::key_files {
 
 struct FileCommand {
   std::string what;                  // for messages, such as "the check"
@@ -21,4 +21,4 @@ struct FileCommand {
 // line: it has failed. DeadlineExceeded: it could not be started, or took too long.
 absl::Status RunOnFiles(const FileCommand& run);
 
-}  // namespace holdfast::base
+}  // namespace holdfast::key_files

@@ -1,17 +1,17 @@
-#include "base/backup_rules.h"
+#include "protocol/backup_rules.h"
 
 #include <fmt/format.h>
 
 #include "base/frames.h"
 #include "base/strings.h"
 
-namespace holdfast::base {
+namespace holdfast::protocol {
 namespace {
 
 template <class... Args>
 absl::Status Broken(fmt::format_string<Args...> format, Args&&... args) {
   return absl::DataLossError(
-      ToAbsl("corrupt backup: " + fmt::format(format, std::forward<Args>(args)...)));
+      base::ToAbsl("corrupt backup: " + fmt::format(format, std::forward<Args>(args)...)));
 }
 
 absl::Status CheckRecord(const BackupRules::Record& record) {
@@ -19,7 +19,7 @@ absl::Status CheckRecord(const BackupRules::Record& record) {
   if (record.create_revision < 1 || record.create_revision > record.mod_revision ||
       record.version < 1) {
     return Broken("key {} has impossible revisions: created {}, changed {}, version {}",
-                  Printable(record.key), record.create_revision, record.mod_revision,
+                  base::Printable(record.key), record.create_revision, record.mod_revision,
                   record.version);
   }
   return absl::OkStatus();
@@ -32,7 +32,7 @@ uint64_t BackupPadding(uint64_t bytes) {
   // Head, tag, and the size as a varint of 1 or 2 bytes.
   for (uint64_t total = kBackupAlignment - bytes % kBackupAlignment;; total += kBackupAlignment) {
     for (const uint64_t size_bytes : {1, 2}) {
-      const uint64_t around = kFrameHeadBytes + 1 + size_bytes;
+      const uint64_t around = base::kFrameHeadBytes + 1 + size_bytes;
       if (total < around) continue;
       const uint64_t padding = total - around;
       if ((padding < 128) == (size_bytes == 1)) return padding;
@@ -49,10 +49,10 @@ absl::Status BackupRules::CheckOpen(std::string_view what) const {
 absl::Status BackupRules::OnHeader(const Header& header) {
   if (state_ != State::kEmpty) return Broken("a second header");
   if (header.format < kBackupFormat || header.format > kBackupFormatWithBoth) {
-    return absl::FailedPreconditionError(
-        ToAbsl(fmt::format("the backup has format {}, and this program reads formats up to {}: use "
-                           "the release that wrote it, or a newer one",
-                           header.format, kBackupFormatWithBoth)));
+    return absl::FailedPreconditionError(base::ToAbsl(
+        fmt::format("the backup has format {}, and this program reads formats up to {}: use "
+                    "the release that wrote it, or a newer one",
+                    header.format, kBackupFormatWithBoth)));
   }
   // Users and roles change without a revision.
   const bool holds_nothing =
@@ -74,11 +74,11 @@ absl::Status BackupRules::OnRecord(const Record& record) {
   if (absl::Status status = CheckRecord(record); !status.ok()) return status;
   if (record.mod_revision > header_.revision) {
     return Broken("key {} changed at revision {}, after the backup's revision {}",
-                  Printable(record.key), record.mod_revision, header_.revision);
+                  base::Printable(record.key), record.mod_revision, header_.revision);
   }
   if (any_key_ && record.key <= last_key_) {
-    return Broken("key {} is out of order: it follows {}", Printable(record.key),
-                  Printable(last_key_));
+    return Broken("key {} is out of order: it follows {}", base::Printable(record.key),
+                  base::Printable(last_key_));
   }
   any_key_ = true;
   last_key_.assign(record.key);
@@ -162,4 +162,4 @@ absl::Status BackupRules::OnFinish() const {
   return absl::DataLossError("the backup is cut off: it has no end record");
 }
 
-}  // namespace holdfast::base
+}  // namespace holdfast::protocol

@@ -1,4 +1,4 @@
-#include "base/file_check.h"
+#include "client/files/file_check.h"
 
 #include <fmt/format.h>
 
@@ -8,20 +8,20 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 
-namespace holdfast::base {
+namespace holdfast::key_files {
 
 absl::Status RunOnFiles(const FileCommand& run) {
   constexpr size_t kOutputBytesShown = 400;
   std::vector<std::string> command = run.command;
   for (std::string& word : command) absl::StrReplaceAll({{"{}", run.directory}}, &word);
-  const absl::StatusOr<ProgramEnd> end = RunProgram(
+  const absl::StatusOr<base::ProgramEnd> end = base::RunProgram(
       {.command = command,
        .variables = {"HOLDFAST_CHECK_PREFIX=" + run.prefix, "HOLDFAST_CHECK_DIR=" + run.directory},
        .keep_output = true,
        .time_max = run.time_max});
   if (!end.ok()) {
     return absl::DeadlineExceededError(
-        fmt::format("cannot start {}: {}", run.what, Message(end.status())));
+        fmt::format("cannot start {}: {}", run.what, base::Message(end.status())));
   }
   if (end->succeeded()) return absl::OkStatus();
   const std::optional<int> wait_status = end->wait_status;
@@ -31,9 +31,9 @@ absl::Status RunOnFiles(const FileCommand& run) {
   }
   const std::string said =
       absl::StrReplaceAll(end->said, {{run.directory + "/", ""}, {"\r", ""}, {"\n", " "}});
-  return absl::FailedPreconditionError(fmt::format("{} {}{}{}", run.what, HowItEnded(*wait_status),
-                                                   Trim(said).empty() ? "" : ": ",
-                                                   Legible(Trim(said), kOutputBytesShown)));
+  return absl::FailedPreconditionError(fmt::format(
+      "{} {}{}{}", run.what, base::HowItEnded(*wait_status), base::Trim(said).empty() ? "" : ": ",
+      base::Legible(base::Trim(said), kOutputBytesShown)));
 }
 
-}  // namespace holdfast::base
+}  // namespace holdfast::key_files

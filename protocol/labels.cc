@@ -1,4 +1,4 @@
-#include "base/labels.h"
+#include "protocol/labels.h"
 
 #include <algorithm>
 
@@ -7,7 +7,7 @@
 #include "absl/strings/ascii.h"
 #include "base/user_text.h"
 
-namespace holdfast::base {
+namespace holdfast::protocol {
 namespace {
 
 bool IsLabelWord(std::string_view word) {
@@ -25,7 +25,7 @@ absl::Status CheckLabel(std::string_view name, std::string_view value) {
   return absl::InvalidArgumentError(
       fmt::format("the label '{}={}' is invalid: its name and its value must each have 1 to {} "
                   "letters, digits or characters of -_./",
-                  Legible(name), Legible(value), kLabelBytesMax));
+                  base::Legible(name), base::Legible(value), kLabelBytesMax));
 }
 
-}  // namespace holdfast::base
+}  // namespace holdfast::protocol

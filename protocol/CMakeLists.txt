@@ -1,0 +1,8 @@
+# The rules that members, the agent and clients must apply in the same way.
+add_library(holdfast_protocol STATIC
+  backup_rules.cc key_attributes.cc labels.cc record_digest.cc store_id.cc)
+target_link_libraries(holdfast_protocol PUBLIC holdfast_base PRIVATE holdfast_deps::xxhash_headers)
+
+# It is apart because it needs libcrypt.
+add_library(holdfast_recovery_request STATIC recovery_request.cc)
+target_link_libraries(holdfast_recovery_request PUBLIC holdfast_crypto)
