@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/futex.h"
+#include "base/runtime.h"
 
 namespace holdfast::base {
 
@@ -15,22 +16,45 @@ absl::Duration SteadyNow() {
   return absl::DurationFromTimespec(now);
 }
 
-bool SteadyCondVar::WaitFor(absl::Mutex* mutex, absl::Duration timeout) {
-  const absl::Duration deadline = SteadyNow() + timeout;
+absl::Duration SteadyCondVar::Now() {
+  return Runtime::current_ != nullptr ? Runtime::current_->Now() : SteadyNow();
+}
+
+void SteadyCondVar::Wake(std::atomic<int32_t>* word, int32_t sleepers) {
+  Runtime::current_ != nullptr ? Runtime::current_->Unblock(word, sleepers)
+                               : FutexWake(word, sleepers);
+}
+
+template <class Unlock, class Lock>
+bool SteadyCondVar::Sleep(absl::Duration timeout, Unlock unlock, Lock lock) {
+  const absl::Duration deadline = timeout == absl::InfiniteDuration() ? timeout : Now() + timeout;
   const int32_t seen = signals_.load(std::memory_order_relaxed);
   waiting_.fetch_add(1, std::memory_order_relaxed);
-  mutex->Unlock();
-  const bool in_time = FutexWait(&signals_, seen, deadline);
-  mutex->Lock();
+  unlock();
+  const bool in_time = Runtime::current_ != nullptr
+                           ? Runtime::current_->Block(&signals_, seen, deadline)
+                           : FutexWait(&signals_, seen, deadline);
+  lock();
   waiting_.fetch_sub(1, std::memory_order_relaxed);
   return in_time;
+}
+
+bool SteadyCondVar::WaitFor(absl::Mutex* mutex, absl::Duration timeout) {
+  return Sleep(
+      timeout, [mutex]() ABSL_NO_THREAD_SAFETY_ANALYSIS { mutex->Unlock(); },
+      [mutex]() ABSL_NO_THREAD_SAFETY_ANALYSIS { mutex->Lock(); });
+}
+
+bool SteadyCondVar::WaitFor(std::unique_lock<std::mutex>* lock, absl::Duration timeout) {
+  return Sleep(
+      timeout, [lock] { lock->unlock(); }, [lock] { lock->lock(); });
 }
 
 // Whoever waits has counted itself under the mutex, so a signaller who held it since knows of him.
 void SteadyCondVar::Signal() {
   if (waiting_.load(std::memory_order_relaxed) == 0) return;
   signals_.fetch_add(1, std::memory_order_relaxed);
-  FutexWake(&signals_, 1);
+  Wake(&signals_, 1);
 }
 
 // The analysis cannot follow a lock that is passed by pointer.
@@ -40,13 +64,13 @@ void SteadyCondVar::ReleaseAndSignal(absl::ReleasableMutexLock* lock)
   const bool sleeps = waiting_.load(std::memory_order_relaxed) > 0;
   word->fetch_add(1, std::memory_order_relaxed);
   lock->Release();
-  if (sleeps) FutexWake(word, 1);  // the kernel only uses the address
+  if (sleeps) Wake(word, 1);  // the kernel only uses the address
 }
 
 void SteadyCondVar::SignalAll() {
   if (waiting_.load(std::memory_order_relaxed) == 0) return;
   signals_.fetch_add(1, std::memory_order_relaxed);
-  FutexWake(&signals_, std::numeric_limits<int32_t>::max());
+  Wake(&signals_, std::numeric_limits<int32_t>::max());
 }
 
 }  // namespace holdfast::base

@@ -20,7 +20,7 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/strings.h"
-#include "base/ticker.h"
+#include "base/timer.h"
 #include "replication/freshness_record.h"
 #include "replication/log_hold.h"
 #include "replication/member_queue.h"
@@ -293,7 +293,7 @@ void RaftNodeImpl::Run() {
   apply_worker_.Start();
   log_worker_.Start();
   raft_thread_ = std::thread([this] { TakeTurns(); });
-  watchdog_.emplace(StallWatch::kInterval, [this] { RunWatchdog(); });
+  watchdog_.emplace(base::Runtime::System(), StallWatch::kInterval, [this] { RunWatchdog(); });
 }
 
 // ---------------------------------------------------------------- any thread

@@ -20,7 +20,7 @@ absl::StatusOr<std::unique_ptr<AuditLog>> AuditLog::Open(const std::string& path
 // A `start` without a `stop` before it shows that lines may be missing.
 void AuditLog::Start() {
   Add(Rank::kAdministration, "start", {});
-  ticker_.emplace(kFlushInterval, [this] { Flush(); });
+  ticker_.emplace(base::Runtime::System(), kFlushInterval, [this] { Flush(); });
 }
 
 AuditLog::~AuditLog() {  // NOLINT(bugprone-exception-escape): JSON of strings throws nothing

@@ -19,7 +19,7 @@
 
 #include "absl/status/statusor.h"
 #include "base/log_limit.h"
-#include "base/ticker.h"
+#include "base/timer.h"
 #include "server/auth/audit_file.h"
 
 namespace holdfast::server {

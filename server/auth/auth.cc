@@ -18,14 +18,14 @@ Auth::Auth(const Options& options, AuthHost host)
       upkeep_(&host_, &errands_, options.root_hash),
       recovery_(&host_, &errands_, options.data_dir) {
   LookAtDenyFile();  // before the first call
-  deny_ticker_.emplace(kLookInterval, [this] {
+  deny_ticker_.emplace(base::Runtime::System(), kLookInterval, [this] {
     LookAtDenyFile();
     identities_.ReloadJwtKeys();
   });
 }
 
 void Auth::OnServing(const std::vector<Url>&, const std::shared_ptr<InnerChannel>&) {
-  errands_ticker_.emplace(kLookInterval, [this] { RunErrands(); });
+  errands_ticker_.emplace(base::Runtime::System(), kLookInterval, [this] { RunErrands(); });
 }
 
 void Auth::RunErrands() {

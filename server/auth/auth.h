@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "base/ticker.h"
+#include "base/timer.h"
 #include "server/auth/auth_desk.h"
 #include "server/auth/deny_file.h"
 #include "server/auth/door.h"

@@ -70,7 +70,7 @@ ClusterClock::ClusterClock(const MemberIds& ids, const raft::RaftNode* node,
         state->self = ids.self;
         return state;
       }()),
-      ticker_(kClockTick, [this] { Tick(); }) {
+      ticker_(base::Runtime::System(), kClockTick, [this] { Tick(); }) {
   kAskTime.Serve(messenger, [ids](const LinkCallRef& call, const raft::v1::TimeRequest&) {
     raft::v1::TimeReply reply;
     reply.set_cluster_id(ids.cluster_id);

@@ -10,7 +10,7 @@
 #include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "base/ticker.h"
+#include "base/timer.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/expiry/clock_votes.h"

@@ -61,7 +61,7 @@ SessionClock::SessionClock(raft::RaftNode* node, KvStateMachine* machine, Reques
       machine_(machine),
       pipeline_(pipeline),
       options_(options),
-      ticker_(options.look_every, [this] { Look(); }) {}
+      ticker_(base::Runtime::System(), options.look_every, [this] { Look(); }) {}
 
 void SessionClock::Look() {
   const raft::NodeStatus status = node_->status();

@@ -12,7 +12,7 @@
 #include "absl/time/time.h"
 #include "base/clock.h"
 #include "base/ids.h"
-#include "base/ticker.h"
+#include "base/timer.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/request/answer.h"

@@ -7,7 +7,7 @@
 #include "absl/functional/any_invocable.h"
 #include "base/check.h"
 #include "base/rng.h"
-#include "base/ticker.h"
+#include "base/timer.h"
 #include "etcd/rpc.pb.h"
 #include "server/apply/lease_record.h"
 #include "server/lease/lease_stream.h"
@@ -60,7 +60,8 @@ class LeaseServiceImpl : public LeaseService, public RpcService {
         admission_(admission),
         scans_(/*threads=*/1, kScansQueuedMax),
         // Coarse: the clients in question wait for three election timeouts anyway.
-        leader_watch_(options.election_timeout / 2, [this] { WatchLeader(); }) {
+        leader_watch_(base::Runtime::System(), options.election_timeout / 2,
+                      [this] { WatchLeader(); }) {
     Serve("LeaseGrant", &LeaseServiceImpl::LeaseGrant);
     Serve("LeaseRevoke", &LeaseServiceImpl::LeaseRevoke);
     Serve("LeaseKeepAlive", &LeaseServiceImpl::LeaseKeepAlive);

@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/strings.h"
-#include "base/ticker.h"
+#include "base/timer.h"
 #include "server/apply/marks.h"
 #include "server/maintenance/history_limits.h"
 #include "wire/etcd/etcd_errors.h"
@@ -107,7 +107,8 @@ class Compactor::Impl {
         pipeline_(pipeline),
         figures_(figures),
         schedule_(options.policy, Now()),
-        ticker_(std::min(absl::Seconds(1), schedule_.sample_interval()), [this] { Tick(); }) {}
+        ticker_(base::Runtime::System(), std::min(absl::Seconds(1), schedule_.sample_interval()),
+                [this] { Tick(); }) {}
 
   ~Impl() { Stop(); }
 

@@ -11,7 +11,7 @@
 #include "absl/synchronization/notification.h"
 #include "base/log.h"
 #include "base/strings.h"
-#include "base/ticker.h"
+#include "base/timer.h"
 #include "server/peers/peer_calls.h"
 #include "storage/damage.h"
 
@@ -53,7 +53,7 @@ class DivergenceChecker::Impl {
         admission_(admission),
         messenger_(messenger),
         options_(options),
-        ticker_(kTick, [this] { Tick(); }) {}
+        ticker_(base::Runtime::System(), kTick, [this] { Tick(); }) {}
 
   ~Impl() { Stop(); }
 

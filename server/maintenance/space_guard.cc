@@ -11,7 +11,7 @@
 
 #include "base/log.h"
 #include "base/strings.h"
-#include "base/ticker.h"
+#include "base/timer.h"
 #include "wire/steady_time.h"
 
 namespace holdfast::server {
@@ -94,7 +94,7 @@ class SpaceGuard::Impl {
         data_dir_(std::move(data_dir)),
         limits_(limits),
         defragment_(std::move(defragment)),
-        ticker_(kInterval, [this] { Tick(); }) {
+        ticker_(base::Runtime::System(), kInterval, [this] { Tick(); }) {
     admission_->OnNoSpace([this] {
       proposal_->due = true;
       Raise();

@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "base/strings.h"
-#include "base/ticker.h"
+#include "base/timer.h"
 #include "holdfast/client.pb.h"
 #include "server/mirror/acceptances.h"
 #include "server/mirror/load_stream.h"
@@ -26,7 +26,8 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
         host_(options, ids, node, machine, admission),
         clients_(options.clients),
         acceptances_(machine, admission),
-        ticker_(kStallCheck, [this] { host_.CutStalled(LoadHost::Now()); }) {
+        ticker_(base::Runtime::System(), kStallCheck,
+                [this] { host_.CutStalled(LoadHost::Now()); }) {
     Serve("Load", &MirrorServiceImpl::Load);
     Serve("Report", &MirrorServiceImpl::Report);
     Serve("Clients", &MirrorServiceImpl::Clients);

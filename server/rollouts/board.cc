@@ -75,7 +75,7 @@ RolloutBoard::RolloutBoard(const KvStateMachine* machine,
                            std::function<void(const absl::Status&)> on_fatal)
     : machine_(machine),
       on_fatal_(std::move(on_fatal)),
-      ticker_(kFollowEvery, [this] { Current().IgnoreError(); }) {}
+      ticker_(base::Runtime::System(), kFollowEvery, [this] { Current().IgnoreError(); }) {}
 
 RolloutBoard::State RolloutBoard::Recent() const {
   const std::lock_guard lock(mutex_);

@@ -15,7 +15,7 @@
 
 #include "absl/container/flat_hash_set.h"
 #include "absl/status/statusor.h"
-#include "base/ticker.h"
+#include "base/timer.h"
 #include "server/apply/staging_records.h"
 #include "server/apply/state_machine.h"
 #include "server/rollouts/rules.h"

@@ -41,7 +41,7 @@ ThreadPolicy::ThreadPolicy(std::function<ApplyCounts()> counts, std::function<vo
     : counts_(std::move(counts)),
       gather_(std::move(gather)),
       usable_(sched_getscheduler(0) == SCHED_OTHER),
-      ticker_(kInterval, [this] { Look(); }) {}
+      ticker_(base::Runtime::System(), kInterval, [this] { Look(); }) {}
 
 void ThreadPolicy::LookAtCores(bool batch) {
   const uint64_t looks = std::exchange(batch_looks_, batch ? batch_looks_ + 1 : 0);

@@ -19,7 +19,7 @@
 #include <functional>
 
 #include "absl/time/time.h"
-#include "base/ticker.h"
+#include "base/timer.h"
 
 namespace holdfast::server {
 

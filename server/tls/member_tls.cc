@@ -56,9 +56,10 @@ absl::StatusOr<std::unique_ptr<MemberTls>> MemberTls::Open(const Config& config)
   if (!tls->open_.empty()) {
     tls->Report(absl::OkStatus(), absl::Now());
     // The first tick comes at once, and the files have only just been read.
-    tls->ticker_.emplace(kReloadInterval, [self = tls.get(), first = true]() mutable {
-      if (!std::exchange(first, false)) self->Refresh(absl::Now());
-    });
+    tls->ticker_.emplace(base::Runtime::System(), kReloadInterval,
+                         [self = tls.get(), first = true]() mutable {
+                           if (!std::exchange(first, false)) self->Refresh(absl::Now());
+                         });
   }
   return tls;
 }

@@ -16,7 +16,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "base/ticker.h"
+#include "base/timer.h"
 #include "server/config/config.h"
 #include "server/metrics/metrics.h"
 #include "server/tls/auto_tls.h"

@@ -17,9 +17,9 @@
 namespace holdfast {
 namespace {
 
-const std::set<std::string> kFolders = {"agent",  "api",         "base",      "bench",
-                                        "client", "replication", "server",    "storage",
-                                        "tests",  "wire",        "workers_kv"};
+const std::set<std::string> kFolders = {"agent",  "api",         "base",       "bench",
+                                        "client", "replication", "server",     "storage",
+                                        "tests",  "wire",        "workers_kv", "protocol"};
 
 // Who may include whom, besides itself. bench and tests may include everything.
 const std::map<std::string, std::set<std::string>> kArrows = {

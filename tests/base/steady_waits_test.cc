@@ -27,6 +27,7 @@ constexpr std::string_view kWallWaits[] = {"aitWithTimeout",  // Wait and Await
 constexpr std::string_view kWallTimes[] = {"absl::Now()", "gettimeofday(", "time(nullptr)",
                                            "CLOCK_REALTIME"};
 const std::map<std::string, std::string> kDates = {
+    {"base/runtime.h", "the wall clock of members and agents"},
     {"base/steady_absl.cc", "turns Abseil's wall-clock deadlines into durations"},
     {"client/ctl/auth/auth_recover.cc", "the date of a recovery request"},
     {"client/ctl/backup/backup_directory.cc", "the date in a backup's head"},

@@ -17,7 +17,7 @@
 #include "base/prefix_end.h"
 #include "base/rng.h"
 #include "base/strings.h"
-#include "base/ticker.h"
+#include "base/timer.h"
 #include "client/call/rpc.h"
 #include "client/ctl/output.h"
 #include "client/ctl/remote/remote.h"
@@ -41,7 +41,8 @@ constexpr size_t kMarksMax = 64;
 // on growing when a server hangs.
 class Ages {
  public:
-  explicit Ages(std::ostream& out) : out_(out), ticker_(kTellEvery, [this] { TellIfSilent(); }) {}
+  explicit Ages(std::ostream& out)
+      : out_(out), ticker_(base::Runtime::System(), kTellEvery, [this] { TellIfSilent(); }) {}
 
   // `extra`: of a sample at `at`, as the bookmark has it; nullopt: the member knows no bound.
   void OnBookmark(uint64_t revision, const base::ClockSample& at,
@@ -89,7 +90,7 @@ class Marks {
       : stream_(stream),
         context_(context),
         watch_id_(watch_id),
-        ticker_(kMarkEvery, [this] { Send(); }) {}
+        ticker_(base::Runtime::System(), kMarkEvery, [this] { Send(); }) {}
 
   // W2: the instant before the mark was sent. nullopt: not a mark of ours.
   std::optional<base::ClockSample> Answered(uint64_t nonce) {

@@ -19,7 +19,7 @@
 #include "base/prefix_end.h"
 #include "base/steady.h"
 #include "base/strings.h"
-#include "base/ticker.h"
+#include "base/timer.h"
 #include "client/ctl/migrate/migrate_users.h"
 #include "client/ctl/migrate/ordered_writer.h"
 #include "client/ctl/remote/remote.h"
@@ -226,7 +226,8 @@ class LeaseCopier {
     std::lock_guard lock(mutex_);
     // It may be about to expire: its turn comes at once.
     known_[lease] = {ttl_s, -absl::InfiniteDuration()};
-    if (!renewing_) renewing_.emplace(kKeepAliveEvery, [this] { Renew(); });
+    if (!renewing_)
+      renewing_.emplace(base::Runtime::System(), kKeepAliveEvery, [this] { Renew(); });
   }
   size_t size() {
     std::lock_guard lock(mutex_);

@@ -1,0 +1,141 @@
+// Everything that a member or an agent takes from the operating system in order to run: clocks,
+// randomness, threads and waits (docs/internals/decisions/031-one-runtime.md).
+//
+// An implementation supplies only the virtual functions. Workers and alarms are built on them here,
+// and so are Thread, Timer, Pool and SteadyCondVar. A test can therefore replace the operating
+// system, and run all of these in virtual time and in an order that a seed decides.
+//
+// Threads: all methods from any thread.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <deque>
+#include <map>
+#include <mutex>
+#include <utility>
+#include <vector>
+
+#include "absl/functional/any_invocable.h"
+#include "absl/time/time.h"
+#include "base/clock.h"
+#include "base/steady.h"
+
+namespace holdfast::base {
+
+// As a Clock, it gives the samples by which the age of data is measured.
+class Runtime : public Clock {
+ public:
+  using Task = absl::AnyInvocable<void() &&>;
+  // Identifies a task that waits for its time.
+  using Alarm = std::pair<absl::Duration, uint64_t>;
+
+  // A worker ends when it has had no task for so long, unless it is the last one.
+  static constexpr absl::Duration kWorkerIdleMax = absl::Seconds(5);
+
+  // The real one, which is never destroyed. Its threads do not survive a fork().
+  static Runtime* System();
+
+  // The monotonic clock, for deadlines and durations. Its origin means nothing.
+  virtual absl::Duration Now() const = 0;
+  // The wall clock, for dates only: it can be set, and differs between machines.
+  virtual absl::Time WallTime() const = 0;
+  // For ids and seeds. Keys and tokens come from OpenSSL instead.
+  virtual uint64_t Random() = 0;
+  uint64_t RandomNonZero();
+
+  // Cannot be interrupted. What has to stop in time uses a Timer or a SteadyCondVar.
+  void Sleep(absl::Duration duration);
+
+  // Runs `task` on a worker, whose thread gets `name` (a literal of at most 15 characters). The
+  // task may block: a worker is started if none is idle. The number of tasks is therefore the
+  // caller's to limit, which Pool and Timer do. If the system refuses a thread, the task waits for
+  // the next free worker.
+  void Run(const char* name, Task task);
+  // Like Run, after `delay`.
+  Alarm RunAfter(absl::Duration delay, const char* name, Task task);
+  // False if it is too late: the task has run, or is about to.
+  bool Cancel(const Alarm& alarm);
+
+ protected:
+  // Runs `body` on a new thread, which nobody joins. False if the system has no thread left.
+  virtual bool StartThread(Task body) = 0;
+  // As FutexWait and FutexWake (base/futex.h), with a deadline by Now().
+  virtual bool Block(std::atomic<int32_t>* word, int32_t expected, absl::Duration deadline) = 0;
+  virtual void Unblock(std::atomic<int32_t>* word, int32_t sleepers) = 0;
+
+  // Drops the alarms, and waits until all tasks have run and the workers have ended. The destructor
+  // of an implementation calls it first.
+  void Drain();
+  static void SetForThisThread(Runtime* runtime) { current_ = runtime; }
+
+ private:
+  friend class SteadyCondVar;
+  friend class Thread;
+
+  struct Job {
+    const char* name = nullptr;
+    Task task;
+  };
+
+  bool Spawn(const char* name, Task body);
+  // REQUIRES: `lock` holds mutex_. It is released while a thread is started.
+  void Dispatch(std::unique_lock<std::mutex>& lock, Job job);
+  void Work();
+  void KeepTime();
+
+  // The runtime that started this thread, through which it waits. Null: it uses the kernel.
+  static inline thread_local Runtime* current_ = nullptr;
+
+  std::mutex mutex_;
+  std::deque<Job> jobs_;  // A worker has been woken or started for each.
+  // The last to become idle is woken first, so that the others can end.
+  std::vector<SteadyCondVar*> idle_;
+  int workers_ = 0;
+  bool short_of_threads_ = false;
+  std::map<Alarm, Job> alarms_;
+  uint64_t alarms_set_ = 0;
+  bool keeps_time_ = false;
+  absl::Duration wakes_at_ = absl::InfiniteDuration();  // Of the thread that keeps time.
+  SteadyCondVar earlier_alarm_;
+  bool draining_ = false;
+  SteadyCondVar thread_ended_;
+};
+
+// The operating system. Programs use Runtime::System(), and tests may override a clock.
+class SystemRuntime : public Runtime {
+ public:
+  ~SystemRuntime() override { Drain(); }
+
+  ClockSample Sample() const override { return RealClock::Get()->Sample(); }
+  absl::Duration Now() const override { return SteadyNow(); }
+  absl::Time WallTime() const override { return absl::Now(); }
+  uint64_t Random() override;
+
+ protected:
+  bool StartThread(Task body) override;
+  bool Block(std::atomic<int32_t>* word, int32_t expected, absl::Duration deadline) override;
+  void Unblock(std::atomic<int32_t>* word, int32_t sleepers) override;
+};
+
+// A thread of its own, for a stage that every request passes or that changes its priority. Other
+// work is a Timer or a job of a Pool, which hold no thread while they are idle.
+class Thread {
+ public:
+  Thread() = default;
+  ~Thread() { Join(); }
+  Thread(const Thread&) = delete;
+  Thread& operator=(const Thread&) = delete;
+
+  // REQUIRES: it is not running. Stops the process if the system has no thread left.
+  void Start(Runtime* runtime, const char* name, Runtime::Task body);
+  // Returns when the body has returned and is destroyed. Idempotent, and not from the body.
+  void Join();
+
+ private:
+  std::mutex mutex_;
+  SteadyCondVar ended_;
+  bool running_ = false;
+};
+
+}  // namespace holdfast::base
