@@ -1,4 +1,5 @@
 #include "base/address_book.h"
+#include "base/runtime.h"
 
 #include <netdb.h>
 
@@ -10,7 +11,6 @@
 #include <mutex>
 #include <optional>
 #include <sstream>
-#include <thread>
 #include <utility>
 
 namespace holdfast::base {
@@ -64,14 +64,14 @@ struct AddressBook::Shared : std::enable_shared_from_this<Shared> {
     std::shared_ptr<Lookup>& lookup = running[host];
     if (lookup != nullptr) return lookup;
     lookup = std::make_shared<Lookup>();
-    std::thread([self = shared_from_this(), host, lookup] {
+    Runtime::System()->Run("hf-lookup", [self = shared_from_this(), host, lookup] {
       HostAddresses result = self->look_up(host);
       const std::lock_guard lock(self->mutex);
       if (result.ok()) self->Remember(host, *result);
       lookup->result = std::move(result);
       self->running.erase(host);
       self->ended.notify_all();
-    }).detach();
+    });
     return lookup;
   }
   void Remember(const std::string& host, std::vector<std::string> addresses) {

@@ -1,7 +1,6 @@
 #include "base/log_queue.h"
 
 #include <poll.h>
-#include <sys/prctl.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -28,10 +27,9 @@ int WriteStandardError(std::string_view text) {
 }
 
 LogQueue::LogQueue(Write write, Notice notice, std::chrono::milliseconds patience)
-    : write_(std::move(write)),
-      notice_(std::move(notice)),
-      patience_(patience),
-      thread_([this] { WriteLines(); }) {}
+    : write_(std::move(write)), notice_(std::move(notice)), patience_(patience) {
+  thread_.Start(Runtime::System(), "hf-stderr", [this] { WriteLines(); });
+}
 
 LogQueue::~LogQueue() {
   {
@@ -39,7 +37,7 @@ LogQueue::~LogQueue() {
     stopping_ = true;
   }
   added_.notify_one();
-  thread_.join();
+  thread_.Join();
 }
 
 void LogQueue::Add(std::string text) {
@@ -104,7 +102,6 @@ bool LogQueue::Await(uint64_t number, std::unique_lock<std::mutex>& lock) {
 
 // Each line has its own write, so that it does not mix with those of another process on the pipe.
 void LogQueue::WriteLines() {
-  prctl(PR_SET_NAME, "hf-stderr");
   uint64_t last_written = 0;
   std::unique_lock lock(mutex_);
   while (true) {

@@ -14,7 +14,8 @@
 #include <mutex>
 #include <string>
 #include <string_view>
-#include <thread>
+
+#include "base/runtime.h"
 
 namespace holdfast::base {
 
@@ -101,7 +102,7 @@ class LogQueue {
   std::atomic<uint64_t> finished_ = 0;             // The last line whose write has returned.
   std::atomic<uint64_t> gave_up_at_ = UINT64_MAX;  // finished_ when Flush() last gave up.
   std::atomic<uint64_t> dropped_ = 0;
-  std::thread thread_;
+  Thread thread_;
 };
 
 }  // namespace holdfast::base

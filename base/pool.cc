@@ -12,9 +12,9 @@ Pool::Pool(Runtime* runtime, const char* name, int threads, size_t max_waiting,
     : runtime_(runtime),
       name_(name),
       threads_(threads),
-      max_waiting_(max_waiting),
+      jobs_per_caller_(max_waiting + std::min(threads, threads_per_caller)),
       threads_per_caller_(threads_per_caller) {
-  CHECK(threads > 0 && max_waiting > 0 && threads_per_caller > 0);
+  CHECK(threads > 0 && threads_per_caller > 0);
 }
 
 Pool::Verdict Pool::TryPost(Job&& job, std::string_view caller) {
@@ -23,7 +23,7 @@ Pool::Verdict Pool::TryPost(Job&& job, std::string_view caller) {
   const auto [entry, is_new] = by_caller_.try_emplace(std::string(caller));
   if (is_new) entry->second = queues_.insert(queues_.end(), Queue{.caller = entry->first});
   Queue& queue = *entry->second;
-  if (queue.jobs.size() >= max_waiting_) return Verdict::kFull;
+  if (queue.jobs.size() + queue.running >= jobs_per_caller_) return Verdict::kFull;
   queue.jobs.push_back(std::move(job));
   // Otherwise a thread that finishes a job takes it.
   if (queue.running < threads_per_caller_ && threads_in_use_ < threads_) {

@@ -25,7 +25,8 @@ class Pool {
   using Job = Runtime::Task;
   enum class Verdict : uint8_t { kTaken, kFull, kStopped };
 
-  // `name` is as for Runtime::Run. Each caller may have `max_waiting` jobs that have not begun.
+  // `name` is as for Runtime::Run. Each caller may have `max_waiting` jobs more than it may
+  // have threads.
   Pool(Runtime* runtime, const char* name, int threads, size_t max_waiting,
        int threads_per_caller = INT_MAX);
   ~Pool() { Stop(); }
@@ -50,7 +51,7 @@ class Pool {
   Runtime* const runtime_;
   const char* const name_;
   const int threads_;
-  const size_t max_waiting_;
+  const size_t jobs_per_caller_;
   const int threads_per_caller_;
   std::mutex mutex_;
   Queues queues_;  // Of the callers that have a job, in the order of their turns.

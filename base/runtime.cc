@@ -40,7 +40,11 @@ bool Runtime::Spawn(const char* name, Task body) {
 
 void Runtime::Run(const char* name, Task task) {
   std::unique_lock lock(mutex_);
-  Dispatch(lock, {name, std::move(task)});
+  if (!idle_.empty()) return Dispatch(lock, {name, std::move(task)});
+  // The thread that keeps time starts all workers. A worker would inherit the priority of this
+  // thread, and an event loop would have to wait for its start.
+  lock.unlock();
+  RunAfter(absl::ZeroDuration(), name, std::move(task));
 }
 
 void Runtime::Dispatch(std::unique_lock<std::mutex>& lock, Job job) {
@@ -108,9 +112,10 @@ bool Runtime::Cancel(const Alarm& alarm) {
 
 void Runtime::KeepTime() {
   std::unique_lock lock(mutex_);
-  while (!draining_) {
+  while (true) {
     wakes_at_ = alarms_.empty() ? absl::InfiniteDuration() : alarms_.begin()->first.first;
     if (const absl::Duration left = wakes_at_ - Now(); left > absl::ZeroDuration()) {
+      if (draining_) break;
       earlier_alarm_.WaitFor(&lock, left);
     } else {
       Dispatch(lock, std::move(alarms_.extract(alarms_.begin()).mapped()));

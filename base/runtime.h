@@ -118,7 +118,7 @@ class SystemRuntime : public Runtime {
   void Unblock(std::atomic<int32_t>* word, int32_t sleepers) override;
 };
 
-// A thread of its own, for a stage that every request passes or that changes its priority. Other
+// A thread of its own, for a stage that requests pass through or that changes its priority. Other
 // work is a Timer or a job of a Pool, which hold no thread while they are idle.
 class Thread {
  public:

@@ -31,12 +31,13 @@ add_library(holdfast_server STATIC
   apply/state_machine.cc apply/txn_execution.cc
   peers/address_file.cc
   peers/known_peers.cc peers/meeting.cc
-  peers/routes.cc peers/sites.cc
+  peers/peers.cc peers/routes.cc peers/sites.cc
   peers/peer_calls.cc peers/peer_codec.cc peers/peer_disks.cc peers/peer_port.cc
   peers/peer_snapshot_assembler.cc peers/peer_snapshot_partials.cc peers/peer_snapshot_receiver.cc
   peers/peer_snapshot_sender.cc peers/peer_stream.cc peers/peer_transport.cc
   request/admission.cc request/answer.cc request/errand.cc request/note.cc request/request_pipeline.cc
-  request/responders.cc request/scan_pool.cc
+  request/responders.cc
+  features/features.cc features/format_raiser.cc
   metrics/measured_storage.cc metrics/metrics.cc metrics/process_metrics.cc metrics/rpc_metrics.cc
   metrics/server_metrics.cc
   kv/exchange_codec.cc kv/exchange_request.cc kv/exchange_rights.cc kv/exchange_service.cc
@@ -51,7 +52,7 @@ add_library(holdfast_server STATIC
   lease/peer_lease_service.cc
   mirror/acceptances.cc mirror/client_table.cc mirror/load_stream.cc mirror/mirror_service.cc
   mirror/prefix_summaries.cc
-  members/cluster_service.cc members/format_raiser.cc members/level_check.cc
+  members/cluster_service.cc
   members/member_answer.cc members/member_changer.cc members/member_rules.cc
   members/member_service.cc members/members.cc members/peer_member_service.cc members/publisher.cc
   members/history_check.cc members/own_store.cc members/revision_service.cc members/succession.cc

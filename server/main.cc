@@ -14,15 +14,14 @@
 #include <cstring>
 #include <mutex>
 #include <optional>
-#include <semaphore>
 #include <string>
 #include <string_view>
-#include <thread>
 #include <vector>
 
 #include "absl/synchronization/mutex.h"
 #include "base/log.h"
 #include "base/log_queue.h"
+#include "base/runtime.h"
 #include "base/standard_output.h"
 #include "base/strings.h"
 #include "server/config/data_dir.h"
@@ -73,7 +72,7 @@ class Signals {
 
   // Watches until the process ends.
   void Watch() {
-    std::thread([this] {
+    watcher_->Start(base::Runtime::System(), "hf-signals", [this] {
       while (true) {
         const int signal_number = sigtimedwait(&signals_, nullptr, &kMoreTimeInterval);
         const std::lock_guard lock(mutex_);
@@ -88,16 +87,22 @@ class Signals {
               strsignal(signal_number));
         }
       }
-    }).detach();
+    });
   }
 
   void Serving() {
     const std::lock_guard lock(mutex_);
     stage_ = Stage::kServing;
   }
-  void WaitForFirst() { stop_.acquire(); }
+  void WaitForFirst() {
+    std::unique_lock lock(mutex_);
+    stop_.Wait(&lock, [this] { return stop_asked_; });
+  }
   // As a signal would.
-  void Stop() { stop_.release(); }
+  void Stop() {
+    const std::lock_guard lock(mutex_);
+    AskToStop();
+  }
   // Main returns with `exit_code`. What a log line needs is about to be taken apart.
   int Leaving(int exit_code) {
     const std::lock_guard lock(mutex_);
@@ -109,6 +114,11 @@ class Signals {
  private:
   enum class Stage { kStarting, kServing, kStopping, kLeaving };
 
+  // REQUIRES, of both: mutex_ is held.
+  void AskToStop() {
+    stop_asked_ = true;
+    stop_.Signal();
+  }
   void Take(const char* signal) {
     switch (stage_) {
       case Stage::kStarting:
@@ -118,8 +128,7 @@ class Signals {
       case Stage::kServing:
         LOG_INFO("received {}: stopping (send it again to exit immediately)", signal);
         stage_ = Stage::kStopping;
-        stop_.release();
-        return;
+        return AskToStop();
       case Stage::kStopping:
         LOG_WARN("received {} again: exiting immediately", signal);
         base::FlushLog();
@@ -129,11 +138,13 @@ class Signals {
     }
   }
 
+  base::Thread* const watcher_ = new base::Thread;  // It never ends, so it is never joined.
   sigset_t signals_;
   std::mutex mutex_;
   Stage stage_ = Stage::kStarting;
   int exit_code_ = 0;
-  std::counting_semaphore<> stop_{0};
+  bool stop_asked_ = false;
+  base::SteadyCondVar stop_;
   ServiceManager* const manager_;
 };
 
@@ -165,11 +176,12 @@ int Run(const CommandLine& line) {
   for (const std::string& warning : line.warnings) LOG_WARN("{}", warning);
   manager.Tell(kMoreTime, StartingText(line.config));
   std::atomic<bool> removed = false;
-  absl::StatusOr<std::unique_ptr<Server>> server = Server::Start(line.config, [&removed] {
-    removed = true;
-    // Exit code 0, as etcd's: a supervisor that restarts what failed must leave it alone.
-    signals.Stop();
-  });
+  absl::StatusOr<std::unique_ptr<Server>> server =
+      Server::Start(base::Runtime::System(), line.config, [&removed] {
+        removed = true;
+        // Exit code 0, as etcd's: a supervisor that restarts what failed must leave it alone.
+        signals.Stop();
+      });
   if (!server.ok()) {
     LOG_ERROR("cannot start: {}", base::Message(server.status()));
     manager.Tell("", fmt::format("cannot start: {}", base::Message(server.status())));

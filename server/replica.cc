@@ -4,16 +4,13 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <chrono>
-#include <thread>
 #include <utility>
 
 #include "absl/synchronization/mutex.h"
 #include "base/log.h"
-#include "base/rng.h"
 #include "base/steady.h"
 #include "base/strings.h"
-#include "server/apply/level.h"
+#include "server/apply/feature_table.h"
 #include "server/maintenance/space_guard.h"
 #include "server/members/succession.h"
 #include "server/start/first_identity.h"
@@ -56,7 +53,8 @@ absl::Status Replica::OpenDataDir() {
       .joined_at = identity_.joined_at,
       .joined = identity_.joined,
       .predecessor = identity_.predecessor};
-  absl::StatusOr<std::unique_ptr<DataDir>> data_dir = DataDir::Open(config.data_dir, owner);
+  absl::StatusOr<std::unique_ptr<DataDir>> data_dir =
+      DataDir::Open(options_.runtime, config.data_dir, owner);
   if (!data_dir.ok()) return data_dir.status();
   data_dir_ = *std::move(data_dir);
   LOG_INFO("{} member {} (id {:x}) of cluster {:x} in {}",
@@ -83,7 +81,8 @@ absl::Status Replica::RaiseLevel(uint32_t level) {
 
 absl::Status Replica::OpenMachine() {
   const Config& config = options_.config;
-  pipeline_ = RequestPipeline::Create({.origin = base::RandomNonZero(),
+  pipeline_ = RequestPipeline::Create(options_.runtime,
+                                      {.origin = options_.runtime->RandomNonZero(),
                                        .request_timeout = RequestTimeout(config.election_timeout),
                                        .election_timeout = config.election_timeout,
                                        .max_request_bytes = config.max_request_bytes});
@@ -151,6 +150,7 @@ absl::Status Replica::OpenLog() {
 
 absl::Status Replica::OpenTransport() {
   PeerTransport::Options options;
+  options.runtime = options_.runtime;
   options.self = identity_.self;
   options.cluster_id = identity_.cluster_id;
   options.snapshot_dir = data_dir_->snapshot_dir();
@@ -204,8 +204,9 @@ absl::Status Replica::OpenNode() {
   options.core.heartbeat_ticks = kTicksPerHeartbeat;
   options.core.election_ticks =
       static_cast<uint32_t>(absl::FDivDuration(config.election_timeout, options.tick));
-  options.seed = base::RandomSeed();
-  options.boot = base::RandomNonZero();
+  options.clock = options_.runtime;
+  options.seed = options_.runtime->Random();
+  options.boot = options_.runtime->RandomNonZero();
   options.placement.emplace().priority = config.leader_priority;
   options.snapshot_count = config.snapshot_count;
   options.snapshot_log_bytes = config.log_bytes;
@@ -223,7 +224,8 @@ absl::Status Replica::OpenNode() {
   pipeline_->SetNode(node_.get());
   alarm_watch_ = std::make_unique<AlarmWatch>(machine_.get(), identity_.self);
   machine_->AddListener(alarm_watch_.get());
-  admission_ = std::make_unique<Admission>(node_.get(), alarm_watch_.get(), pipeline_.get());
+  admission_ = std::make_unique<Admission>(options_.runtime, node_.get(), alarm_watch_.get(),
+                                           pipeline_.get());
   return absl::OkStatus();
 }
 
@@ -247,11 +249,10 @@ void Replica::Run() {
 }
 
 void Replica::WaitForReplay() const {
-  const auto deadline =
-      std::chrono::steady_clock::now() + absl::ToChronoMilliseconds(kReplayWaitMax);
+  const absl::Duration deadline = options_.runtime->Now() + kReplayWaitMax;
   while ((machine_->applied() < known_commit_ || awaits_rights()) &&
-         std::chrono::steady_clock::now() < deadline) {
-    std::this_thread::sleep_for(absl::ToChronoMilliseconds(kReplayPoll));
+         options_.runtime->Now() < deadline) {
+    options_.runtime->Sleep(kReplayPoll);
   }
   LOG_INFO("replayed the log to index {} (known to be committed: {})", machine_->applied().value,
            known_commit_.value);

@@ -32,6 +32,7 @@ namespace holdfast::server {
 class Replica {
  public:
   struct Options {
+    base::Runtime* runtime = nullptr;
     Config config;
     Messenger* messenger = nullptr;  // once this has run, stopped before it is destroyed
     int store_files_max = 0;         // that RocksDB keeps open
@@ -109,7 +110,7 @@ class Replica {
   std::unique_ptr<raft::FreshnessFile> freshness_file_;
   const std::shared_ptr<PeerTraffic> peer_traffic_ = std::make_shared<PeerTraffic>();
   std::unique_ptr<PeerTransport> transport_;
-  StorageMetrics metrics_;
+  StorageMetrics metrics_{options_.runtime};
   std::unique_ptr<storage::LogStore> measured_log_;
   std::unique_ptr<raft::StateMachine> measured_machine_;
   std::unique_ptr<raft::RaftNode> node_;

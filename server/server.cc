@@ -14,7 +14,6 @@
 #include <vector>
 
 #include "base/log.h"
-#include "base/rng.h"
 #include "base/strings.h"
 #include "server/auth/auth.h"
 #include "server/auth/call_audit.h"
@@ -23,6 +22,7 @@
 #include "server/concurrency/coordination.h"
 #include "server/config/version.h"
 #include "server/expiry/expiry.h"
+#include "server/features/features.h"
 #include "server/http/client_port.h"
 #include "server/http/descriptor_plan.h"
 #include "server/kv/key_values.h"
@@ -35,6 +35,7 @@
 #include "server/peer_metrics.h"
 #include "server/peers/address_file.h"
 #include "server/peers/peer_port.h"
+#include "server/peers/peers.h"
 #include "server/replica.h"
 #include "server/rollouts/rollouts.h"
 #include "server/start/fatal.h"
@@ -62,8 +63,9 @@ constexpr size_t kFieldsPerTxnOp = 40;
 
 class ServerImpl : public Server {
  public:
-  ServerImpl(const Config& config, std::function<void()> on_removed)
-      : config_(config),
+  ServerImpl(base::Runtime* runtime, const Config& config, std::function<void()> on_removed)
+      : runtime_(runtime),
+        config_(config),
         on_removed_(on_removed ? std::move(on_removed) : [] {}),
         descriptors_(PlanDescriptors(RaiseDescriptorLimit(), config.max_client_connections)) {}
   ~ServerImpl() override { Stop(); }
@@ -78,6 +80,17 @@ class ServerImpl : public Server {
   absl::Status OpenReplica(const std::optional<RestorePlan>& restore);
   absl::Status OpenAuditLog();
   absl::StatusOr<std::string> FoundersHash() const;
+  template <class Part>
+  Part* Add(std::unique_ptr<Part> component) {
+    Part* const added = component.get();
+    components_.push_back(std::move(component));
+    return added;
+  }
+  template <class Part, class... Arguments>
+  Part* Add(Arguments&&... arguments) {
+    return Add(std::make_unique<Part>(member_, std::forward<Arguments>(arguments)...));
+  }
+  void MakeContext();
   void MakeComponents(const absl::StatusOr<std::string>& root_hash);
   absl::Status OpenPeerPort();
   absl::Status OpenClientPort();
@@ -86,6 +99,7 @@ class ServerImpl : public Server {
   void OnRemoved() const;
   void WaitForFormerPeers() const;
 
+  base::Runtime* const runtime_;
   const Config config_;
   const std::function<void()> on_removed_;
   const DescriptorPlan descriptors_;
@@ -95,11 +109,13 @@ class ServerImpl : public Server {
   std::unique_ptr<AuditLog> audit_;  // may be null
   std::unique_ptr<Messenger> messenger_;
   std::unique_ptr<Replica> replica_;
+  std::unique_ptr<Peers> peers_;
+  MemberContext member_;
   std::unique_ptr<ServerMetrics> metrics_;
   std::vector<std::unique_ptr<Component>> components_;
   Auth* auth_ = nullptr;                // one of them
   Maintenance* maintenance_ = nullptr;  // likewise
-  std::unique_ptr<Succession> succession_;
+  Succession* succession_ = nullptr;    // likewise
   PeerPort peer_port_;
   std::unique_ptr<ClientPort> client_port_;
   std::unique_ptr<ThreadPolicy> thread_policy_;
@@ -110,7 +126,7 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   AddressFile::Load(config_.data_dir);
   // A port that is taken, or a bad certificate, shows before the disk is touched.
   if (absl::Status status = CheckPorts(); !status.ok()) return status;
-  absl::StatusOr<std::unique_ptr<MemberTls>> tls = MemberTls::Open(config_);
+  absl::StatusOr<std::unique_ptr<MemberTls>> tls = MemberTls::Open(runtime_, config_);
   if (!tls.ok()) return tls.status();
   tls_ = *std::move(tls);
   if (absl::Status status = OpenAuditLog(); !status.ok()) return status;
@@ -120,26 +136,21 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   } else {
     LOG_INFO("{}", descriptors_.ToString());
   }
-  absl::StatusOr<std::unique_ptr<Messenger>> messenger = Messenger::Start({tls_->peer_dialing()});
+  absl::StatusOr<std::unique_ptr<Messenger>> messenger =
+      Messenger::Start({.tls = tls_->peer_dialing(), .runtime = runtime_});
   if (!messenger.ok()) return messenger.status();
   messenger_ = *std::move(messenger);
   if (absl::Status status = OpenReplica(restore); !status.ok()) return status;
   const absl::StatusOr<std::string> root_hash = FoundersHash();
   // One that joins, or was repaired, gets its users from the others: its file may be long gone.
   if (!root_hash.ok() && replica_->data_dir().level() == 0) return root_hash.status();
-  metrics_ = std::make_unique<ServerMetrics>(replica_->ids(), replica_->node(), replica_->machine(),
-                                             replica_->log(), replica_->metrics(),
+  MakeContext();
+  metrics_ = std::make_unique<ServerMetrics>(member_, replica_->log(), replica_->metrics(),
                                              descriptors_.clients_end);
   const auto auth_enabled = [this] { return replica_->machine()->auth()->enabled(); };
   tls_->RegisterMetrics(metrics_->registry(), auth_enabled);
   MakeComponents(root_hash);
   for (const auto& component : components_) component->RegisterMetrics(metrics_->registry());
-  succession_ = std::make_unique<Succession>(
-      Succession::Options{.data_dir = config_.data_dir,
-                          .store = [this] { return replica_->store(); },
-                          .refuse_clients = [this] { replica_->admission()->Fence(); },
-                          .stop = on_removed_},
-      replica_->ids(), replica_->node(), replica_->machine(), messenger_.get());
   replica_->Run();
   if (absl::Status status = OpenPeerPort(); !status.ok()) return status;
   replica_->WaitForReplay();
@@ -147,13 +158,14 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
   if (replica_->waits_for_source()) {
     LOG_INFO("waiting {} in case the backup's cluster is running and expects a member here",
              absl::FormatDuration(kFounderWait));
-    std::this_thread::sleep_for(absl::ToChronoMilliseconds(kFounderWait));
+    runtime_->Sleep(kFounderWait);
     replica_->EndWaitForSource();
   }
   tls_->WarnOfExposures(auth_enabled() || !auth_->CheckSetUp().ok());
   if (absl::Status status = OpenClientPort(); !status.ok()) return status;
   if (config_.batch_scheduling) {
     thread_policy_ = std::make_unique<ThreadPolicy>(
+        runtime_,
         [this] {
           return ApplyCounts{.calls = replica_->metrics()->apply.values().total,
                              .entries = replica_->machine()->applied().value,
@@ -176,7 +188,7 @@ void ServerImpl::WaitForFormerPeers() const {
   if (!alone || std::ranges::all_of(urls, is_default_host)) return;
   LOG_INFO("bootstrapping a cluster: waiting {} in case this member already belongs to one",
            absl::FormatDuration(kFounderWait));
-  std::this_thread::sleep_for(absl::ToChronoMilliseconds(kFounderWait));
+  runtime_->Sleep(kFounderWait);
 }
 
 void ServerImpl::OnRemoved() const {
@@ -199,7 +211,8 @@ absl::Status ServerImpl::CheckPorts() const {
 
 absl::Status ServerImpl::OpenAuditLog() {
   if (config_.audit_log.empty()) return absl::OkStatus();
-  absl::StatusOr<std::unique_ptr<AuditLog>> audit = AuditLog::Open(config_.audit_log, config_.name);
+  absl::StatusOr<std::unique_ptr<AuditLog>> audit =
+      AuditLog::Open(runtime_, config_.audit_log, config_.name);
   if (!audit.ok()) return audit.status();
   audit_ = *std::move(audit);
   audit_->Start();
@@ -219,13 +232,14 @@ absl::StatusOr<std::string> ServerImpl::FoundersHash() const {
 absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) {
   const auto open = [&]() -> absl::Status {
     absl::StatusOr<std::unique_ptr<Replica>> replica =
-        Replica::Open({.config = config_,
+        Replica::Open({.runtime = runtime_,
+                       .config = config_,
                        .messenger = messenger_.get(),
                        .store_files_max = descriptors_.store_files,
                        .restore = restore,
                        .on_removed = [this] { OnRemoved(); },
                        .on_replaced = [this](const auto& newer) { succession_->StandDown(newer); },
-                       .on_fatal = DieIn(config_.data_dir)});
+                       .on_fatal = DieIn(runtime_, config_.data_dir)});
     if (!replica.ok()) return replica.status();
     replica_ = *std::move(replica);
     return absl::OkStatus();
@@ -249,107 +263,84 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
   return open();
 }
 
+void ServerImpl::MakeContext() {
+  peers_ = std::make_unique<Peers>(replica_->ids(), replica_->node(), messenger_.get(),
+                                   std::bind_front(&Replica::NextHop, replica_.get()));
+  member_ = {.runtime = runtime_,
+             .ids = replica_->ids(),
+             .node = replica_->node(),
+             .machine = replica_->machine(),
+             .pipeline = replica_->pipeline(),
+             .admission = replica_->admission(),
+             .peers = peers_.get(),
+             .on_fatal = DieIn(runtime_, config_.data_dir)};
+  member_.features = Add<Features>(AgreedLevel(config_.use_segments));
+}
+
 // Whoever waits in one may call those above it, and is stopped first.
 void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
-  const MemberIds ids = replica_->ids();
-  raft::RaftNode* const node = replica_->node();
-  KvStateMachine* const machine = replica_->machine();
-  RequestPipeline* const pipeline = replica_->pipeline();
-  Admission* const admission = replica_->admission();
-  const auto on_fatal = DieIn(config_.data_dir);
-  const auto add = [this](auto component) {
-    auto* const added = component.get();
-    components_.push_back(std::move(component));
-    return added;
-  };
-  RolloutBoard* const board = add(std::make_unique<RolloutBoard>(machine, on_fatal));
-  add(std::make_unique<Watching>(
-      WatchHub::Options{.max_request_bytes = config_.max_request_bytes,
-                        .progress_interval = config_.watch_progress_interval,
-                        .election_timeout = config_.election_timeout,
-                        .fence = [admission] { return admission->CheckTrust(); },
-                        .on_fatal = on_fatal,
-                        .seed = base::RandomSeed(),
-                        .admission = admission,
-                        .rollouts = std::bind_front(&RolloutBoard::Announce, board)},
-      ids, node, machine, admission));
-  MirrorService* const mirrors =
-      add(MirrorService::Create({.limits = {.snapshots = static_cast<int>(config_.mirror_loads),
-                                            .bytes_per_second = config_.mirror_rate_bytes},
-                                 .resume_from = [this] { return maintenance_->history_horizon(); },
-                                 .seed = base::RandomSeed(),
-                                 .on_fatal = on_fatal},
-                                ids, node, machine, admission));
-  maintenance_ = add(std::make_unique<Maintenance>(
+  const auto own_store = [this] { return replica_->store(); };
+  auto* const board = Add<RolloutBoard>();
+  Add<Watching>(WatchHub::Options{.max_request_bytes = config_.max_request_bytes,
+                                  .progress_interval = config_.watch_progress_interval,
+                                  .election_timeout = config_.election_timeout,
+                                  .fence = [this] { return member_.admission->CheckTrust(); },
+                                  .seed = runtime_->Random(),
+                                  .admission = member_.admission,
+                                  .rollouts = std::bind_front(&RolloutBoard::Announce, board)});
+  MirrorService* const mirrors = Add(MirrorService::Create(
+      member_, {.limits = {.snapshots = static_cast<int>(config_.mirror_loads),
+                           .bytes_per_second = config_.mirror_rate_bytes},
+                .resume_from = [this] { return maintenance_->history_horizon(); },
+                .seed = runtime_->Random()}));
+  maintenance_ = Add<Maintenance>(
       Maintenance::Options{.data_dir = config_.data_dir,
                            .space = {.quota_bytes = config_.quota_backend_bytes,
                                      .reserve_bytes = config_.disk_reserve_bytes},
                            .compaction = config_.compaction,
                            .history_bytes = config_.history_bytes,
-                           .on_fatal = on_fatal,
-                           .needed_from = std::bind_front(&RolloutBoard::NeededFrom, board)},
-      ids, node, machine, pipeline, admission, messenger_.get()));
-  Members* const members = add(std::make_unique<Members>(
-      Members::Options{.election_timeout = config_.election_timeout,
-                       .data_dir = &replica_->data_dir(),
-                       .name = config_.name,
-                       .disk_id = replica_->data_dir().disk_id(),
-                       .listen_client_urls = config_.listen_client_urls,
-                       .advertise_client_urls = config_.advertise_client_urls,
-                       .peer_tls = tls_->peer_dialing() != nullptr,
-                       .use_segments = config_.use_segments,
-                       .store = [this] { return replica_->store(); },
-                       .predecessor = replica_->predecessor()},
-      ids, node, machine, pipeline, admission, messenger_.get()));
-  auth_ = add(std::make_unique<Auth>(
+                           .needed_from = std::bind_front(&RolloutBoard::NeededFrom, board)});
+  Add<Members>(Members::Options{.election_timeout = config_.election_timeout,
+                                .data_dir = &replica_->data_dir(),
+                                .name = config_.name,
+                                .disk_id = replica_->data_dir().disk_id(),
+                                .listen_client_urls = config_.listen_client_urls,
+                                .advertise_client_urls = config_.advertise_client_urls,
+                                .peer_tls = tls_->peer_dialing() != nullptr,
+                                .use_segments = config_.use_segments,
+                                .store = own_store,
+                                .predecessor = replica_->predecessor()});
+  auth_ = Add(std::make_unique<Auth>(
+      AuthHost{member_, [this] { return replica_->awaits_rights(); }, audit_.get(),
+               /*founds=*/!config_.root_password_file.empty(), config_.auth_open_member_list,
+               own_store},
       Auth::Options{.data_dir = config_.data_dir,
                     .identities = {.auth_token = config_.auth_token,
                                    .token_ttl = config_.auth_token_ttl,
                                    .by_certificate = config_.client_tls.client_cert_auth},
                     .bcrypt_cost = config_.bcrypt_cost,
                     .password_min_length = config_.password_min_length,
-                    .root_hash = root_hash},
-      AuthHost{ids, node, machine, pipeline, admission,
-               std::bind_front(&Members::CheckLevelIsKnown, members),
-               [this] { return replica_->awaits_rights(); }, audit_.get(),
-               /*founds=*/!config_.root_password_file.empty(), config_.auth_open_member_list,
-               [this] { return replica_->store(); }}));
-  add(std::make_unique<ChangesService>(
-      ChangesService::Options{
-          .raise_level = [this](auto done) { auth_->RaiseLevel(std::move(done)); },
-          .on_fatal = on_fatal},
-      ids, node, machine, pipeline, admission));
-  const auto check_staging_level = [members](auto done) {
-    members->CheckLevelIsKnown(kStagingLevel, Consent::kAll, std::move(done));
-  };
-  add(std::make_unique<Rollouts>(
-      RolloutsService::Options{
-          .site = config_.site, .check_level = check_staging_level, .on_fatal = on_fatal},
-      std::bind_front(&ClientTable::FindRevocations, mirrors->client_table()), ids, node, machine,
-      pipeline, admission, messenger_.get(), board));
-  add(std::make_unique<Leases>(
-      Leases::Options{.heartbeat_interval = config_.heartbeat_interval,
-                      .election_timeout = config_.election_timeout,
-                      .on_fatal = on_fatal,
-                      .next_hop = std::bind_front(&Replica::NextHop, replica_.get())},
-      ids, node, machine, pipeline, admission, messenger_.get()));
-  Expiry* const expiry = add(std::make_unique<Expiry>(
-      ids, node, machine, pipeline, admission, messenger_.get(),
-      std::bind_front(&Members::CheckLevelIsKnown, members, kAttributesLevel, Consent::kAll)));
-  admission->SetAttributeGate(expiry);
-  add(std::make_unique<KeyValues>(KeyValues::Options{.max_txn_ops = config_.max_txn_ops,
-                                                     .max_request_bytes = config_.max_request_bytes,
-                                                     .session_ttl = config_.session_ttl,
-                                                     .election_timeout = config_.election_timeout,
-                                                     .on_fatal = on_fatal},
-                                  ids, node, machine, pipeline, admission));
-  add(std::make_unique<OverviewService>(
-      OverviewService::Options{
-          .data_dir = config_.data_dir,
-          .clients = std::bind_front(&ClientTable::Visit, mirrors->client_table()),
-          .topology = [this] { return replica_->topology(); }},
-      ids, node, machine, admission, messenger_.get()));
-  add(std::make_unique<Coordination>(kStopGrace));
+                    .root_hash = root_hash}));
+  Add<ChangesService>();
+  Add<Rollouts>(config_.site,
+                std::bind_front(&ClientTable::FindRevocations, mirrors->client_table()), board);
+  Add<Leases>(Leases::Options{.heartbeat_interval = config_.heartbeat_interval,
+                              .election_timeout = config_.election_timeout});
+  member_.admission->SetAttributeGate(Add<Expiry>());
+  Add<KeyValues>(KeyValues::Options{.max_txn_ops = config_.max_txn_ops,
+                                    .max_request_bytes = config_.max_request_bytes,
+                                    .session_ttl = config_.session_ttl,
+                                    .election_timeout = config_.election_timeout});
+  Add<OverviewService>(OverviewService::Options{
+      .data_dir = config_.data_dir,
+      .clients = std::bind_front(&ClientTable::Visit, mirrors->client_table()),
+      .topology = [this] { return replica_->topology(); }});
+  Add(std::make_unique<Coordination>(kStopGrace));
+  succession_ =
+      Add<Succession>(Succession::Options{.data_dir = config_.data_dir,
+                                          .store = own_store,
+                                          .refuse_clients = [this] { member_.admission->Fence(); },
+                                          .stop = on_removed_});
 }
 
 absl::Status ServerImpl::OpenPeerPort() {
@@ -463,7 +454,6 @@ void ServerImpl::Stop() {
   std::call_once(stop_once_, [this] {
     if (replica_ == nullptr) return;
     replica_->HandOver(kHandOverMax);
-    if (succession_ != nullptr) succession_->Stop();
     if (thread_policy_ != nullptr) thread_policy_->Stop();
     std::for_each(components_.rbegin(), components_.rend(), std::mem_fn(&Component::Stop));
     CloseClientPort();
@@ -476,14 +466,14 @@ void ServerImpl::Stop() {
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<Server>> Server::Start(const Config& config,
+absl::StatusOr<std::unique_ptr<Server>> Server::Start(base::Runtime* runtime, const Config& config,
                                                       std::function<void()> on_removed) {
   const absl::StatusOr<std::optional<RestorePlan>> restore = ReadRestorePlan(config.data_dir);
   if (!restore.ok()) return restore.status();
   const absl::StatusOr<Config> effective =
       restore->has_value() ? ConfigFor(**restore, config) : absl::StatusOr<Config>(config);
   if (!effective.ok()) return effective.status();
-  auto server = std::make_unique<ServerImpl>(*effective, std::move(on_removed));
+  auto server = std::make_unique<ServerImpl>(runtime, *effective, std::move(on_removed));
   if (absl::Status status = server->StartAll(*restore); !status.ok()) return status;
   return server;
 }

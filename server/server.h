@@ -14,6 +14,7 @@
 #include <string>
 
 #include "absl/status/statusor.h"
+#include "base/runtime.h"
 #include "server/config/config.h"
 
 namespace holdfast::server {
@@ -30,7 +31,7 @@ class Server {
   // REQUIRES: config.Validate().ok(). Errors: a text for the operator; nothing is left running.
   // `on_removed` is called once, from any thread, when the others say that this member was removed
   // from the cluster for good: it must not block, and have the server stopped.
-  static absl::StatusOr<std::unique_ptr<Server>> Start(const Config& config,
+  static absl::StatusOr<std::unique_ptr<Server>> Start(base::Runtime* runtime, const Config& config,
                                                        std::function<void()> on_removed = nullptr);
   virtual ~Server() = default;
   // Hands leadership over, refuses new calls, flushes, closes. Any thread; idempotent; returns when

@@ -4,11 +4,15 @@
 #include <chrono>
 
 #include "absl/time/time.h"
+#include "base/runtime.h"
 
 namespace holdfast::server {
 
 using SteadyTime = std::chrono::steady_clock::time_point;
 inline SteadyTime SteadyNow() { return std::chrono::steady_clock::now(); }
 inline SteadyTime::duration ToSteady(absl::Duration d) { return absl::ToChronoNanoseconds(d); }
+inline SteadyTime SteadyNow(const base::Runtime* runtime) {
+  return SteadyTime(ToSteady(runtime->Now()));
+}
 
 }  // namespace holdfast::server

@@ -148,6 +148,7 @@ class Cluster {
   void Listen(size_t i) {
     Member& m = members_[i];
     server::PeerTransport::Options options;
+    options.runtime = base::Runtime::System();
     options.self = NodeId(i + 1);
     options.cluster_id = 1;
     options.snapshot_dir = fmt::format("{}/snap{}", dir_, i);

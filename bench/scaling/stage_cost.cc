@@ -303,7 +303,7 @@ std::string_view StageOf(std::string_view name) {
       {"default-execut", "grpc"}, {"event_engine", "grpc"},    {"grpc", "grpc"},
       {"timer_manager", "grpc"},  {"resolver-execut", "grpc"}, {"hf-raft", "raft"},
       {"hf-log", "log"},          {"hf-apply", "apply"},       {"hf-answer", "answer"},
-      {"hf-scan", "answer"},      {"hf-watch", "watch"},       {"hf-catchup", "watch"},
+      {"hf-scan", "answer"},      {"hf-watch", "watch"},       {"hf-timer", "upkeep"},
       {"hf-task", "upkeep"},      {"hf-fold", "store"},        {"accept", "grpc"},
       {"http", "upkeep"},         {"rocksdb:", "store"}};
   for (const Known& known : kKnown) {

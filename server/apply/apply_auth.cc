@@ -6,7 +6,7 @@
 #include "absl/container/flat_hash_set.h"
 #include "base/strings.h"
 #include "server/apply/apply_session.h"
-#include "server/apply/level.h"
+#include "server/apply/feature_table.h"
 #include "server/apply/marks.h"
 #include "server/apply/staging_keys.h"
 #include "server/rights/auth_change.h"
@@ -86,7 +86,7 @@ absl::Status CheckRights(const Command& command, const Rights& rights,
   absl::Status verdict;
   absl::flat_hash_set<int64_t> judged_leases;
   // Changes M2: below the level it is judged as an older member judges it.
-  const bool with_marks = command.with_marks() && rights.tables().state.level() >= kMarksLevel;
+  const bool with_marks = command.with_marks() && rights.tables().state.level() >= kUserMarks.level;
   const bool of_rollout = with_marks && command.staging() != command::v1::NOT_STAGING;
   VisitAccessesOf(command, [&](const KeyAccess& access) {
     if (of_rollout && (access.use == Use::kRead || IsStagingKey(access.keys.begin))) return true;

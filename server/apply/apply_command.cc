@@ -14,10 +14,10 @@
 #include "server/apply/apply_session.h"
 #include "server/apply/apply_staging.h"
 #include "server/apply/epochs.h"
+#include "server/apply/feature_table.h"
 #include "server/apply/kv_codec.h"
 #include "server/apply/kv_validate.h"
 #include "server/apply/lease_record.h"
-#include "server/apply/level.h"
 #include "server/apply/txn_execution.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -266,7 +266,7 @@ absl::StatusOr<ApplyResult> WithRulesRead(absl::StatusOr<ApplyResult> result,
 absl::StatusOr<ApplyResult> ApplyWrite(const Command& command, const Rights& rights,
                                        bool want_answer, const ApplyContext& context,
                                        MvccStore::Writer& writer, std::string* more_note) {
-  if (context.rules == nullptr || rights.tables().state.level() < kStagingLevel) {
+  if (context.rules == nullptr || rights.tables().state.level() < kStagedRollouts.level) {
     return ExecuteWrite(command, want_answer, writer);
   }
   absl::StatusOr<StagingVerdict> verdict = JudgeStaging(command, rights, *context.rules);
@@ -285,7 +285,7 @@ absl::StatusOr<ApplyResult> ApplyAuth(const Command& command, const ApplyContext
                                       MvccStore::Writer& writer) {
   const auto has_rules = [&context] {
     return context.rules != nullptr && context.auth != nullptr &&
-           context.auth->state.level() >= kStagingLevel;
+           context.auth->state.level() >= kStagedRollouts.level;
   };
   const bool had_rules = has_rules();
   absl::StatusOr<ApplyResult> result = ApplyAuthChange(command.auth(), context, writer);

@@ -1,5 +1,5 @@
 // Rollout S1, S2 and S11: what the rules of staged prefixes make of a write. Part of ApplyCommand,
-// and only from kStagingLevel on.
+// and only from kStagedRollouts.level on.
 #pragma once
 
 #include <string>

@@ -18,7 +18,7 @@
 #include "server/apply/command_keys.h"
 #include "server/apply/db_directory.h"
 #include "server/apply/epochs.h"
-#include "server/apply/level.h"
+#include "server/apply/feature_table.h"
 #include "server/apply/session_table.h"
 #include "server/apply/staging_records.h"
 #include "server/rights/auth_records.h"
@@ -158,7 +158,7 @@ absl::StatusOr<AuthTables> AdoptAuth(const KvStateMachine::Options& options,
 
 // Below the level, such keys are ordinary ones.
 absl::StatusOr<RuleTable> RulesOf(const MvccStore& store, const AuthTables& tables) {
-  if (tables.state.level() < kStagingLevel) return RuleTable();
+  if (tables.state.level() < kStagedRollouts.level) return RuleTable();
   const auto view = store.NewView();
   return RuleTable::Read(RangesOf(*view));
 }

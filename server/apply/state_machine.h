@@ -25,7 +25,7 @@
 #include "server/apply/alarm_set.h"
 #include "server/apply/apply_listener.h"
 #include "server/apply/apply_result.h"
-#include "server/apply/level.h"
+#include "server/apply/feature_table.h"
 #include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
@@ -79,7 +79,7 @@ class KvStateMachine : public raft::StateMachine {
   uint32_t store_format() const { return has_attributes() ? 4 : has_segments() ? 3 : 2; }
   // What a program has to know to open the store, apart from users and roles; 0: nothing.
   uint32_t store_level() const {
-    return has_attributes() ? kAttributesLevel : has_segments() ? kSegmentsLevel : 0;
+    return has_attributes() ? kKeyAttributes.level : has_segments() ? kSegments.level : 0;
   }
   // Changes after each commit that has changed a rule or a rollout.
   virtual uint64_t staging_version() const { return 0; }

@@ -2,16 +2,16 @@
 
 #include <nlohmann/json.hpp>
 
-#include "absl/time/clock.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 
 namespace holdfast::server {
 
-absl::StatusOr<std::unique_ptr<AuditLog>> AuditLog::Open(const std::string& path,
+absl::StatusOr<std::unique_ptr<AuditLog>> AuditLog::Open(base::Runtime* runtime,
+                                                         const std::string& path,
                                                          std::string member) {
-  std::unique_ptr<AuditLog> log(new AuditLog(path, std::move(member)));
+  std::unique_ptr<AuditLog> log(new AuditLog(runtime, path, std::move(member)));
   absl::Status status = log->file_.Follow();
   if (!status.ok() && !absl::IsResourceExhausted(status)) return status;
   return log;
@@ -20,7 +20,7 @@ absl::StatusOr<std::unique_ptr<AuditLog>> AuditLog::Open(const std::string& path
 // A `start` without a `stop` before it shows that lines may be missing.
 void AuditLog::Start() {
   Add(Rank::kAdministration, "start", {});
-  ticker_.emplace(base::Runtime::System(), kFlushInterval, [this] { Flush(); });
+  ticker_.emplace(runtime_, kFlushInterval, [this] { Flush(); });
 }
 
 AuditLog::~AuditLog() {  // NOLINT(bugprone-exception-escape): JSON of strings throws nothing
@@ -33,7 +33,7 @@ AuditLog::~AuditLog() {  // NOLINT(bugprone-exception-escape): JSON of strings t
 
 std::string AuditLog::Line(std::string_view event, const AuditFields& fields) const {
   nlohmann::ordered_json line = {
-      {"time", absl::FormatTime("%Y-%m-%dT%H:%M:%E3SZ", absl::Now(), absl::UTCTimeZone())},
+      {"time", absl::FormatTime("%Y-%m-%dT%H:%M:%E3SZ", runtime_->WallTime(), absl::UTCTimeZone())},
       {"member", member_},
       {"event", event}};
   for (const auto& [name, value] : fields) {

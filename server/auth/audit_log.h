@@ -38,11 +38,12 @@ class AuditLog {
   enum class Rank { kAdministration, kLogin, kRefusalOfUser, kRefusalOfStranger };
 
   // FailedPrecondition: the file cannot be opened. A full disk keeps no member from starting.
-  static absl::StatusOr<std::unique_ptr<AuditLog>> Open(const std::string& path,
+  static absl::StatusOr<std::unique_ptr<AuditLog>> Open(base::Runtime* runtime,
+                                                        const std::string& path,
                                                         std::string member);
   ~AuditLog();  // NOLINT(bugprone-exception-escape): see its definition
 
-  // From here on a thread of its own calls Flush.
+  // From here on a timer calls Flush.
   void Start();
   void Add(Rank rank, std::string_view event, const AuditFields& fields);
   void Flush();
@@ -51,10 +52,12 @@ class AuditLog {
   uint64_t lost() const { return lost_; }
 
  private:
-  AuditLog(const std::string& path, std::string member) : member_(std::move(member)), file_(path) {}
+  AuditLog(base::Runtime* runtime, const std::string& path, std::string member)
+      : runtime_(runtime), member_(std::move(member)), file_(path) {}
   std::string Line(std::string_view event, const AuditFields& fields) const;
   absl::Status WriteWaiting();
 
+  base::Runtime* const runtime_;
   const std::string member_;
   base::LogLimit users_{kRefusalsPerPeriod};
   base::LogLimit strangers_{kRefusalsPerPeriod};

@@ -7,10 +7,10 @@
 
 namespace holdfast::server {
 
-Auth::Auth(const Options& options, AuthHost host)
+Auth::Auth(AuthHost host, const Options& options)
     : host_(std::move(host)),
-      identities_(options.identities, host_.machine),
-      pool_({.cost = options.bcrypt_cost}),
+      identities_(host_, options.identities),
+      pool_(host_.runtime, {.cost = options.bcrypt_cost}),
       desk_(&host_, &pool_, options.password_min_length),
       auth_(NewAuthService(&desk_, &logins_)),
       access_(NewAccessService(&desk_)),
@@ -18,14 +18,14 @@ Auth::Auth(const Options& options, AuthHost host)
       upkeep_(&host_, &errands_, options.root_hash),
       recovery_(&host_, &errands_, options.data_dir) {
   LookAtDenyFile();  // before the first call
-  deny_ticker_.emplace(base::Runtime::System(), kLookInterval, [this] {
+  deny_ticker_.emplace(host_.runtime, kLookInterval, [this] {
     LookAtDenyFile();
     identities_.ReloadJwtKeys();
   });
 }
 
 void Auth::OnServing(const std::vector<Url>&, const std::shared_ptr<InnerChannel>&) {
-  errands_ticker_.emplace(base::Runtime::System(), kLookInterval, [this] { RunErrands(); });
+  errands_ticker_.emplace(host_.runtime, kLookInterval, [this] { RunErrands(); });
 }
 
 void Auth::RunErrands() {

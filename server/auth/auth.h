@@ -29,15 +29,13 @@ class Auth : public Component {
     size_t password_min_length = 0;
     absl::StatusOr<std::string> root_hash = std::string();  // for a host that founds
   };
-  Auth(const Options& options, AuthHost host);
+  Auth(AuthHost host, const Options& options);
   ~Auth() override { Auth::Stop(); }
 
   Door* door() { return &door_; }
   // Not OK: why the door is still shut (Auth F1, T1).
   absl::Status CheckSetUp() const { return host_.CheckSetUp(*host_.machine->auth()); }
-  // To this program's, if every member knows it (Auth G1).
-  void RaiseLevel(AuthHost::Done done) const { host_.RaiseLevel(Consent::kAll, std::move(done)); }
-  // What a thread of its own does each kLookInterval, from OnServing on.
+  // What a timer does each kLookInterval, from OnServing on.
   void RunErrands();
 
   std::vector<RpcService*> client_services() override { return {auth_.get(), access_.get()}; }

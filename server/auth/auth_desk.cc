@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "base/password.h"
-#include "server/apply/level.h"
+#include "server/apply/feature_table.h"
 #include "server/rights/auth_change.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -17,8 +17,8 @@ namespace {
 constexpr absl::Duration kAnyAge = absl::Milliseconds(INT64_MAX);
 constexpr absl::Duration kYoungerClaimWait = absl::Milliseconds(500);
 
-uint32_t LevelOf(const auth::v1::Change& change) {
-  return change.kind() >= auth::v1::Change::ROTATE_KEY ? kUpkeepLevel : kAuthLevel;
+const Feature& FeatureOf(const auth::v1::Change& change) {
+  return change.kind() >= auth::v1::Change::ROTATE_KEY ? kTokenUpkeep : kUsers;
 }
 
 }  // namespace
@@ -69,7 +69,7 @@ AuthDesk::Reactor* AuthDesk::ChangeWithPassword(CallContext* context, auth::v1::
 void AuthDesk::Submit(const Call& call, auth::v1::Change change) {
   const absl::Status admitted = host_.admission->Admit(*call.context, Admission::Call::kAdmin);
   if (!admitted.ok()) return End(call, admitted);
-  if (host_.machine->level() >= LevelOf(change)) return Propose(call, change);
+  if (host_.features->IsEnabled(FeatureOf(change))) return Propose(call, change);
   host_.pipeline->LinearizableRead(
       [this, call, change = std::move(change)](const absl::Status& status) mutable {
         status.ok() ? SubmitFirst(call, std::move(change)) : End(call, status);
@@ -80,13 +80,14 @@ void AuthDesk::Submit(const Call& call, auth::v1::Change change) {
 // level is raised only for one that will change something.
 void AuthDesk::SubmitFirst(const Call& call, auth::v1::Change change) {
   AuthTables trial = *host_.machine->auth();
-  if (trial.state.level() >= LevelOf(change)) return Propose(call, change);
+  const Feature& feature = FeatureOf(change);
+  if (trial.state.level() >= feature.level) return Propose(call, change);
   const auto writes = ChangeAuth(change, 0, &trial);
   if (!writes.ok() || writes->empty()) return End(call, writes.status());
-  host_.RaiseLevel(Consent::kAll,
-                   [this, call, change = std::move(change)](const absl::Status& raised) {
-                     raised.ok() ? Propose(call, change) : End(call, raised);
-                   });
+  host_.features->Require(feature,
+                          [this, call, change = std::move(change)](const absl::Status& raised) {
+                            raised.ok() ? Propose(call, change) : End(call, raised);
+                          });
 }
 
 void AuthDesk::Propose(const Call& call, const auth::v1::Change& change) {
@@ -133,7 +134,7 @@ void AuthDesk::Answer(const Call& call, const ReadTerms& terms, const Fill& fill
   const std::optional<raft::Claim> claim = host_.node->claim();
   absl::Status status = fill(host_.admission->RightsOf(call.context->caller(), *host_.machine));
   std::optional<absl::Duration> age;
-  if (claim.has_value()) age = claim->AgeAt(base::RealClock::Get()->Sample());
+  if (claim.has_value()) age = claim->AgeAt(host_.runtime->Sample());
   if (terms.TooOld(age)) status = TooStale(age, *terms.max_age);
   host_.TellAge(call.context, age);
   End(call, status);

@@ -58,7 +58,7 @@ class AuthDesk {
   const AuthHost& host_;
   PasswordPool* const pool_;
   const size_t password_min_length_;
-  ScanPool listings_{1, kListingsWaitingMax};
+  ScanPool listings_{host_.runtime, 1, kListingsWaitingMax};
 };
 
 }  // namespace holdfast::server

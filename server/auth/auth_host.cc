@@ -28,17 +28,6 @@ void AuthHost::ProposeOwn(const auth::v1::Change& change, Done done) const {
   });
 }
 
-void AuthHost::RaiseLevel(Consent consent, Done done) const {
-  if (machine->level() >= kRightsLevelMax) return std::move(done)(absl::OkStatus());
-  check_level(kRightsLevelMax, consent, [this, done = std::move(done)](absl::Status known) mutable {
-    if (!known.ok()) return std::move(done)(std::move(known));
-    auth::v1::Change raise;
-    raise.set_kind(auth::v1::Change::RAISE_LEVEL);
-    raise.set_level(kRightsLevelMax);
-    ProposeOwn(raise, std::move(done));
-  });
-}
-
 void AuthHost::Audit(std::string_view event, const AuditFields& fields) const {
   if (audit != nullptr) audit->Add(AuditLog::Rank::kAdministration, event, fields);
 }

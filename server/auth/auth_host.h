@@ -6,9 +6,9 @@
 
 #include "absl/functional/any_invocable.h"
 #include "replication/raft_node.h"
-#include "server/apply/level.h"
 #include "server/apply/state_machine.h"
 #include "server/auth/audit_log.h"
+#include "server/features/features.h"
 #include "server/request/admission.h"
 #include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
@@ -16,16 +16,9 @@
 
 namespace holdfast::server {
 
-struct AuthHost {
+struct AuthHost : MemberContext {
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
 
-  MemberIds ids;
-  raft::RaftNode* node = nullptr;
-  KvStateMachine* machine = nullptr;
-  RequestPipeline* pipeline = nullptr;
-  Admission* admission = nullptr;
-  // Auth G1: OK if the programs of the members know this level.
-  std::function<void(uint32_t level, Consent, Done)> check_level = {};
   // Auth G4: the store is being replayed, and may show a time before auth was on.
   std::function<bool()> awaits_rights = [] { return false; };
   AuditLog* audit = nullptr;       // null: none is kept
@@ -38,8 +31,6 @@ struct AuthHost {
   absl::Status CheckSetUp(const AuthTables& tables) const;
   // In the member's own name.
   void ProposeOwn(const auth::v1::Change& change, Done done) const;
-  // To this program's.
-  void RaiseLevel(Consent consent, Done done) const;
   // Of what the member itself did or saw.
   void Audit(std::string_view event, const AuditFields& fields) const;
 

@@ -3,19 +3,11 @@
 #include <utility>
 
 #include "absl/strings/match.h"
-#include "absl/time/clock.h"
 #include "base/log.h"
-#include "base/steady.h"
 #include "base/strings.h"
 #include "server/apply/session_table.h"
 
 namespace holdfast::server {
-namespace {
-
-// JWTs alone go by the date, as whoever else makes or checks them does.
-int64_t UnixSeconds() { return absl::ToUnixSeconds(absl::Now()); }
-
-}  // namespace
 
 std::string_view TokenOf(const CallContext& context) {
   constexpr std::string_view kScheme = "Bearer ";
@@ -28,9 +20,9 @@ std::string_view TokenOf(const CallContext& context) {
 }
 
 // Logged time moves in steps: one more of them, or a token could end the moment after its use.
-Identities::Identities(Options options, const KvStateMachine* machine)
+Identities::Identities(const MemberContext& member, Options options)
     : options_(std::move(options)),
-      machine_(machine),
+      member_(member),
       tokens_(options_.token_ttl + absl::Milliseconds(kSessionAdvanceMsMax)) {}
 
 TokenVerdict Identities::Find(const CallContext& context, const AuthTables& tables) {
@@ -40,7 +32,7 @@ TokenVerdict Identities::Find(const CallContext& context, const AuthTables& tabl
   const std::string_view token = TokenOf(context);
   if (token.empty()) return {ByCertificate(context, tables)};
   if (tables.enabled() && !Tokens::LooksLikeOne(token)) return ByJwt(token, tables);
-  TokenVerdict verdict = tokens_.Check(token, tables, machine_->logged_time_ms());
+  TokenVerdict verdict = tokens_.Check(token, tables, member_.machine->logged_time_ms());
   // It names nobody then, but may tell that auth was turned on a moment ago.
   if (!tables.enabled()) verdict.caller = {};
   return verdict;
@@ -77,7 +69,7 @@ absl::StatusOr<std::string> Identities::Issue(const AuthTables& tables, const Us
   if (const std::shared_ptr<const JwtTokens> jwt = Jwt(); jwt != nullptr && jwt->can_sign()) {
     return jwt->Sign(user.name(), tables.PasswordId(user), UnixSeconds());
   }
-  return Tokens::Issue(tables, user, password, machine_->logged_time_ms());
+  return Tokens::Issue(tables, user, password, member_.machine->logged_time_ms());
 }
 
 std::shared_ptr<const JwtTokens> Identities::Jwt() {
@@ -97,10 +89,10 @@ void Identities::ReloadJwtKeys() {
 
 void Identities::LoadJwtKeys() {
   const Fingerprint keys = JwtTokens::FingerprintOfKeys(options_.auth_token);
-  if (std::exchange(jwt_keys_, keys) == keys && base::SteadyNow() < open_jwt_at_) return;
+  if (std::exchange(jwt_keys_, keys) == keys && member_.runtime->Now() < open_jwt_at_) return;
   absl::StatusOr<std::unique_ptr<JwtTokens>> opened = JwtTokens::Open(options_.auth_token);
   jwt_keys_failing_ = !opened.ok();
-  open_jwt_at_ = opened.ok() ? absl::InfiniteDuration() : base::SteadyNow() + kOpenAgainAfter;
+  open_jwt_at_ = opened.ok() ? absl::InfiniteDuration() : member_.runtime->Now() + kOpenAgainAfter;
   const std::lock_guard lock(jwt_mutex_);
   if (opened.ok()) {
     if (jwt_needed_) LOG_INFO("the JWT keys have changed, and are in use");

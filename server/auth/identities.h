@@ -15,6 +15,7 @@
 #include "server/apply/state_machine.h"
 #include "server/auth/jwt_tokens.h"
 #include "server/auth/tokens.h"
+#include "server/rpc/member_context.h"
 #include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
@@ -32,8 +33,7 @@ class Identities {
     absl::Duration token_ttl = absl::Hours(24);
     bool by_certificate = false;  // --client-cert-auth
   };
-  // `machine` outlives this.
-  Identities(Options options, const KvStateMachine* machine);
+  Identities(const MemberContext& member, Options options);
 
   TokenVerdict Find(const CallContext& context, const AuthTables& tables);
   // REQUIRES: auth is on, and the password is the user's.
@@ -46,6 +46,8 @@ class Identities {
   bool jwt_keys_failing() const { return jwt_keys_failing_; }
 
  private:
+  // JWTs alone go by the date, as whoever else makes or checks them does.
+  int64_t UnixSeconds() const { return absl::ToUnixSeconds(member_.runtime->WallTime()); }
   Caller ByCertificate(const CallContext& context, const AuthTables& tables) const;
   TokenVerdict ByJwt(std::string_view token, const AuthTables& tables);
   // Opens the flag's files at the first need: without auth it has no effect. Null: no JWTs.
@@ -54,7 +56,7 @@ class Identities {
   void LoadJwtKeys();
 
   const Options options_;
-  const KvStateMachine* const machine_;
+  const MemberContext member_;
   Tokens tokens_;
   std::mutex load_mutex_;  // Held while files are read, so that no call waits for a disk.
   std::optional<Fingerprint> jwt_keys_;  // Of the files when they were last tried.

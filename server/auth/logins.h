@@ -50,7 +50,7 @@ class Logins {
   Identities* const identities_;
   PasswordPool* const pool_;
   Counts counts_;
-  ScanPool signer_{1, kSignaturesWaitingMax};  // of JWTs
+  ScanPool signer_{host_.runtime, 1, kSignaturesWaitingMax};  // of JWTs
 };
 
 }  // namespace holdfast::server

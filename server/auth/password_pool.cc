@@ -2,22 +2,20 @@
 
 #include <openssl/hmac.h>
 #include <openssl/rand.h>
-#include <pthread.h>
 #include <sched.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <atomic>
-#include <condition_variable>
 #include <list>
 #include <map>
 #include <mutex>
 #include <optional>
-#include <thread>
 #include <vector>
 
 #include "base/check.h"
 #include "base/log.h"
+#include "base/steady.h"
 #include "base/strings.h"
 #include "server/auth/fingerprints.h"
 #include "server/auth/guessing.h"
@@ -41,7 +39,7 @@ int HashingThreads() {
 
 class PasswordPool::Impl {
  public:
-  explicit Impl(Options options) : options_(options) {
+  Impl(base::Runtime* runtime, Options options) : runtime_(runtime), options_(options) {
     CHECK(RAND_priv_bytes(key_.data(), key_.size()) == 1);
   }
 
@@ -81,7 +79,7 @@ class PasswordPool::Impl {
     Checked done;
   };
 
-  absl::Duration Now() const { return absl::Nanoseconds(options_.clock->Sample().mono_ns); }
+  absl::Duration Now() const { return absl::Nanoseconds(runtime_->Sample().mono_ns); }
   Fingerprint PrintOf(std::initializer_list<std::string_view> parts) const;
 
   // With the mutex. Admit gives the answer, or takes the waiter.
@@ -106,13 +104,14 @@ class PasswordPool::Impl {
   void Conclude(Job& job, bool matches);
   void Work();
 
+  base::Runtime* const runtime_;
   const Options options_;
   Fingerprint key_;
   std::atomic<uint64_t> hashes_ = 0;
   std::atomic<size_t> waiting_ = 0;
 
   std::mutex mutex_;
-  std::condition_variable changed_;
+  base::SteadyCondVar changed_;
   bool stopped_ = false;
   std::list<Line> turns_;  // whose turn it is comes first
   absl::flat_hash_map<std::string, std::list<Line>::iterator> lines_;
@@ -122,7 +121,7 @@ class PasswordPool::Impl {
   std::multimap<absl::Duration, Held> held_;
   RecentByFingerprint<absl::Duration> passed_until_{kPassedMax};
   RecentByFingerprint<Guessing> pairs_{kPairsMax};
-  std::vector<std::thread> threads_;  // from the first job on: a member without users has none
+  std::list<base::Thread> threads_;  // from the first job on: a member without users has none
 };
 
 // Under a key that nobody knows, so the time that looking one up takes tells nothing.
@@ -228,12 +227,14 @@ PasswordPool::Impl::Line& PasswordPool::Impl::LineOf(const std::string& address)
 
 PasswordPool::Impl::Jobs::iterator PasswordPool::Impl::NewJob(const std::string& address) {
   if (options_.threads && threads_.empty()) {
-    for (int i = HashingThreads(); i > 0; --i) threads_.emplace_back([this] { Work(); });
+    for (int i = HashingThreads(); i > 0; --i) {
+      threads_.emplace_back().Start(runtime_, "passwords", [this] { Work(); });
+    }
   }
   Line& line = LineOf(address);
   line.jobs.emplace_back().line = &line;
   ++queued_;
-  changed_.notify_one();
+  changed_.Signal();
   return std::prev(line.jobs.end());
 }
 
@@ -298,7 +299,7 @@ void PasswordPool::Impl::Conclude(Job& job, bool matches) {
     const bool at_once = hold == absl::ZeroDuration();
     if (!at_once && held_.size() < kHeldMax) {
       held_.emplace(now + hold, Held{matches, std::move(waiter.done)});
-      changed_.notify_one();
+      changed_.Signal();
       continue;
     }
     lock.unlock();
@@ -339,16 +340,13 @@ bool PasswordPool::Impl::Step() {
 }
 
 void PasswordPool::Impl::Work() {
-  pthread_setname_np(pthread_self(), "passwords");
   // On Linux it is the thread's own.
   if (nice(kHashingNice) < 0) LOG_DEBUG("cannot lower the priority of password hashing");
   std::unique_lock lock(mutex_);
   while (!stopped_) {
     const absl::Duration idle = turns_.empty() ? UntilDue() : absl::ZeroDuration();
-    if (idle == absl::InfiniteDuration()) {
-      changed_.wait(lock);
-    } else if (idle > absl::ZeroDuration()) {
-      changed_.wait_for(lock, absl::ToChronoNanoseconds(idle));
+    if (idle > absl::ZeroDuration()) {
+      changed_.WaitFor(&lock, idle);
     } else {
       lock.unlock();
       Step();
@@ -360,8 +358,7 @@ void PasswordPool::Impl::Work() {
 void PasswordPool::Impl::Stop() {
   std::unique_lock lock(mutex_);
   stopped_ = true;
-  changed_.notify_all();
-  std::vector<std::thread> threads = std::exchange(threads_, {});
+  changed_.SignalAll();
   Jobs refused;
   while (!turns_.empty()) {
     TakeFromLine(turns_.front().jobs.begin(), refused);
@@ -369,7 +366,7 @@ void PasswordPool::Impl::Stop() {
   }
   lock.unlock();
   Refuse(std::move(refused), ErrStopped());
-  for (std::thread& thread : threads) thread.join();
+  for (base::Thread& thread : threads_) thread.Join();
 
   lock.lock();
   auto held = std::exchange(held_, {});
@@ -377,7 +374,8 @@ void PasswordPool::Impl::Stop() {
   for (auto& [due, answer] : held) Tell(answer.done, ErrStopped());
 }
 
-PasswordPool::PasswordPool(Options options) : impl_(std::make_unique<Impl>(options)) {}
+PasswordPool::PasswordPool(base::Runtime* runtime, Options options)
+    : impl_(std::make_unique<Impl>(runtime, options)) {}
 PasswordPool::~PasswordPool() { Stop(); }
 
 void PasswordPool::Check(Attempt attempt, Checked done) {

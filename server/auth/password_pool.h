@@ -15,8 +15,8 @@
 #include "absl/functional/any_invocable.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "base/clock.h"
 #include "base/password.h"
+#include "base/runtime.h"
 #include "base/secret.h"
 
 namespace holdfast::server {
@@ -36,8 +36,7 @@ class PasswordPool {
 
   struct Options {
     int cost = base::kBcryptCostDefault;  // of new hashes, and of users that do not exist
-    const base::Clock* clock = base::RealClock::Get();
-    bool threads = true;  // false: nothing happens but in Step()
+    bool threads = true;                  // false: nothing happens but in Step()
   };
 
   struct Attempt {
@@ -57,7 +56,7 @@ class PasswordPool {
   using Checked = absl::AnyInvocable<void(absl::StatusOr<bool>) &&>;
   using Hashed = absl::AnyInvocable<void(absl::StatusOr<std::string>) &&>;
 
-  explicit PasswordPool(Options options);
+  PasswordPool(base::Runtime* runtime, Options options);
   ~PasswordPool();  // stops
 
   void Check(Attempt attempt, Checked done);

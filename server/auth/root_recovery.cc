@@ -5,7 +5,6 @@
 
 #include <utility>
 
-#include "absl/time/clock.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "server/auth/operator_files.h"
@@ -67,7 +66,7 @@ absl::Status RootRecovery::CheckOrigin(const protocol::RecoveryRequest& request)
   }
   const absl::Time made = absl::FromUnixSeconds(request.made_unix_s);
   const absl::Duration life = absl::Seconds(protocol::kRecoveryLifeSeconds);
-  if (absl::AbsDuration(absl::Now() - made) <= life) return absl::OkStatus();
+  if (absl::AbsDuration(host_.runtime->WallTime() - made) <= life) return absl::OkStatus();
   return absl::FailedPreconditionError(
       fmt::format("the request is of {}, and holds for {}: make a new one, or check the clocks",
                   absl::FormatTime("%Y-%m-%d %H:%M UTC", made, absl::UTCTimeZone()),
@@ -103,10 +102,7 @@ std::string RootRecovery::Cast(const auth::v1::Change& vote) {
   }
   // Auth G3: a request that is refused raises no level.
   absl::Status status = ChangeAuth(vote, 0, &trial).status();
-  // Auth G1: whoever has lost root's password cannot remove a dead member.
-  if (status.ok() && host_.machine->level() < kUpkeepLevel) {
-    status = errands_.RaiseLevel(Consent::kMajority);
-  }
+  if (status.ok()) status = errands_.Require(kRootRecovery);
   if (!status.ok()) return AnswerOf(protocol::kRecoveryRefused, base::Message(status));
 
   status = errands_.Propose(vote);

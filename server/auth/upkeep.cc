@@ -47,10 +47,9 @@ absl::Status Upkeep::Found() {
   absl::Status status = errands_.CatchUp();
   if (!status.ok() || !host_.machine->auth()->untouched()) return status;
   if (!root_hash_.ok()) return root_hash_.status();
-  // Auth G1: an older member that is passed over goes on showing its keys to anybody.
   const bool had_keys = host_.machine->applied_state().revision > 1;
-  if (status = errands_.RaiseLevel(had_keys ? Consent::kAll : Consent::kMajority); !status.ok())
-    return status;
+  status = errands_.Require(had_keys ? kAuthBootstrap : kAuthBootstrapWithoutKeys);
+  if (!status.ok()) return status;
   auth::v1::Change change;
   change.set_kind(auth::v1::Change::FOUND);
   change.set_password_hash(*root_hash_);
@@ -65,7 +64,7 @@ absl::Status Upkeep::Found() {
 
 absl::Status Upkeep::RotateKey(const AuthTables& tables) {
   // Auth G3: no timer closes the way back to an older release.
-  if (tables.state.level() < kUpkeepLevel) {
+  if (tables.state.level() < kTokenUpkeep.level) {
     if (reminders_.Pass()) {
       LOG_WARN(
           "the token signing key does not rotate automatically yet: run `holdfastctl auth "

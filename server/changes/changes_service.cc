@@ -6,19 +6,18 @@
 #include <string>
 #include <utility>
 
-#include "absl/time/clock.h"
 #include "base/clock.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "holdfast/changes.pb.h"
+#include "server/apply/feature_table.h"
 #include "server/apply/kv_validate.h"
-#include "server/apply/level.h"
 #include "server/apply/marks.h"
 #include "server/changes/differences.h"
 #include "server/changes/history_list.h"
 #include "server/changes/moments.h"
+#include "server/features/features.h"
 #include "server/request/note.h"
-#include "storage/damage.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -73,16 +72,8 @@ struct ChangesService::Call {
   int64_t planned_at = 0;  // the revision of the last attempt's view
 };
 
-ChangesService::ChangesService(Options options, const MemberIds& ids, raft::RaftNode* node,
-                               KvStateMachine* machine, RequestPipeline* pipeline,
-                               const Admission* admission)
-    : RpcService("holdfast.v1.Changes"),
-      options_(std::move(options)),
-      ids_(ids),
-      node_(node),
-      machine_(machine),
-      pipeline_(pipeline),
-      admission_(admission) {
+ChangesService::ChangesService(const MemberContext& member)
+    : RpcService("holdfast.v1.Changes"), member_(member) {
   Serve("History", &ChangesService::History);
   Serve("Diff", &ChangesService::Diff);
   Serve("Restore", &ChangesService::Restore);
@@ -169,7 +160,7 @@ ChangesService::Reactor* ChangesService::Begin(CallContext* context, Manner mann
                                                Response* response, Work work,
                                                std::function<void(int64_t)> on_written) {
   const absl::StatusOr<ReadTerms> terms = ParseReadTerms(*context);
-  absl::Status admitted = admission_->Admit(
+  absl::Status admitted = member_.admission->Admit(
       *context, manner == Manner::kWrite ? Admission::Call::kWrite : Admission::Call::kRead);
   admitted.Update(terms.status());
   if (!admitted.ok()) return FinishWith(context, ToGrpc(admitted));
@@ -181,14 +172,14 @@ ChangesService::Reactor* ChangesService::Begin(CallContext* context, Manner mann
   call->on_written = std::move(on_written);
   call->header = [response] { return response->mutable_header(); };
   call->terms = *terms;
-  call->aged_from = base::RealClock::Get()->Sample();
+  call->aged_from = member_.runtime->Sample();
   AwaitState(call);
   return call->reactor;
 }
 
 void ChangesService::AwaitState(const CallPtr& call) {
   if (call->manner == Manner::kSerializable) return Queue(call);
-  pipeline_->LinearizableRead(
+  member_.pipeline->LinearizableRead(
       [this, call](const absl::Status& status) { status.ok() ? Queue(call) : End(call, status); });
 }
 
@@ -203,33 +194,34 @@ void ChangesService::Evaluate(const CallPtr& call) {
   const auto wanted = [this, &call] { return !stopping_ && !call->context->IsCancelled(); };
   if (!wanted()) return End(call, ErrStopped());
   if (call->manner == Manner::kSerializable) {
-    call->aged_from = base::RealClock::Get()->Sample();
-    call->age = admission_->Age();
+    call->aged_from = member_.runtime->Sample();
+    call->age = member_.admission->Age();
   }
-  const Admission::Reading reading = admission_->BeginReading(call->context->caller(), *machine_);
+  const Admission::Reading reading =
+      member_.admission->BeginReading(call->context->caller(), *member_.machine);
   const int64_t revision = reading.view->applied().revision;
   if (!reading.rights.AsUser().ok()) return End(call, reading.rights.AsUser());
   if (revision < call->terms.min_revision) {
     return End(call, Behind(revision, call->terms.min_revision));
   }
   Search search(reading.view.get(), wanted);
-  const absl::Time now = absl::Now();
-  const AttributeGate* const gate = admission_->attribute_gate();
+  const absl::Time now = member_.runtime->WallTime();
+  const AttributeGate* const gate = member_.admission->attribute_gate();
   const absl::Time cluster_time = gate != nullptr ? gate->Now().value_or(now) : now;
   absl::StatusOr<ChangePlan> plan =
-      call->work(&search, {&reading.rights, machine_->incarnation(), now, cluster_time});
+      call->work(&search, {&reading.rights, member_.machine->incarnation(), now, cluster_time});
   if (!plan.ok()) return End(call, absl::IsCancelled(plan.status()) ? ErrStopped() : plan.status());
-  if (plan->txn.success().empty()) return End(call, admission_->CheckTrust(), revision);
-  if (machine_->incarnation() == 0) return End(call, ErrNoLeader());  // a mark names one
+  if (plan->txn.success().empty()) return End(call, member_.admission->CheckTrust(), revision);
+  if (member_.machine->incarnation() == 0) return End(call, ErrNoLeader());  // a mark names one
   if (++call->attempts > kAttemptsMax) {
     return End(call, Overtaken(*reading.view, plan->txn, call->planned_at));
   }
   call->planned_at = revision;
   // Changes M2: older members would judge the marks by the caller's rights, and deny it.
-  if (machine_->level() >= kMarksLevel || reading.rights.Over(plan->txn).ok()) {
+  if (member_.features->IsEnabled(kUserMarks) || reading.rights.Over(plan->txn).ok()) {
     return Propose(call, *std::move(plan));
   }
-  options_.raise_level([this, call](const absl::Status& raised) {
+  member_.features->Require(kUserMarks, [this, call](const absl::Status& raised) {
     raised.ok() ? AwaitState(call) : End(call, raised);
   });
 }
@@ -237,16 +229,16 @@ void ChangesService::Evaluate(const CallPtr& call) {
 void ChangesService::Propose(const CallPtr& call, ChangePlan plan) {
   const Caller& caller = call->context->caller();
   if (Puts(plan.txn)) {
-    const absl::Status room = admission_->CheckSpace(caller, plan.txn.ByteSizeLong());
+    const absl::Status room = member_.admission->CheckSpace(caller, plan.txn.ByteSizeLong());
     if (!room.ok()) return End(call, room);
   }
   plan.note.MergeFrom(NoteOf(*call->context));
   command::v1::Command command;
   command.mutable_txn()->Swap(&plan.txn);
   command.set_with_marks(true);
-  command.set_note(Dated(plan.note));
+  command.set_note(Dated(plan.note, member_.runtime->WallTime()));
   Sign(caller, &command);
-  pipeline_->Propose(std::move(command), [this, call](const ApplyResult& result) {
+  member_.pipeline->Propose(std::move(command), [this, call](const ApplyResult& result) {
     if (!result.status.ok()) return End(call, result.status);
     const auto& answer = dynamic_cast<const etcdserverpb::TxnResponse&>(*result.response);
     // What overtook it is applied here already.
@@ -257,28 +249,28 @@ void ChangesService::Propose(const CallPtr& call, ChangePlan plan) {
 }
 
 void ChangesService::End(const CallPtr& call, absl::Status status, int64_t revision) {
-  if (storage::DamageOf(status).has_value() && options_.on_fatal) options_.on_fatal(status);
+  member_.StopIfDamaged(status);
   if (call->manner == Manner::kSerializable && absl::IsPermissionDenied(status)) {
     // Auth P3: newer rights could turn this no.
     if (!call->caught_up.has_value()) {
-      return admission_->CatchUp([this, call](absl::Status caught_up) {
+      return member_.admission->CatchUp([this, call](absl::Status caught_up) {
         call->caught_up = std::move(caught_up);
         Queue(call);
       });
     }
     status = Admission::Settled(status, *call->caught_up);
   }
-  const raft::NodeStatus node = node_->status();
+  const raft::NodeStatus node = member_.node->status();
   if (call->manner != Manner::kWrite && status.ok()) {
     std::optional<absl::Duration> age = call->age;
-    if (age.has_value()) *age += base::Elapsed(call->aged_from, base::RealClock::Get()->Sample());
+    if (age.has_value()) *age += base::Elapsed(call->aged_from, member_.runtime->Sample());
     AddFreshness(call->context, age, node.role == raft::Role::kLeader);
     if (call->manner == Manner::kSerializable && call->terms.TooOld(age)) {
       status = TooStale(age, *call->terms.max_age);
     }
   }
-  AddStore(call->context, machine_->store_id());
-  FillClusterHeader(ids_, node.term, call->header());
+  AddStore(call->context, member_.machine->store_id());
+  FillClusterHeader(member_.ids, node.term, call->header());
   call->header()->set_revision(revision);
   call->reactor->Finish(ToGrpc(status));
 }

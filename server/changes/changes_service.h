@@ -32,20 +32,12 @@ namespace holdfast::server {
 
 class ChangesService : public Component, public RpcService {
  public:
-  struct Options {
-    // Changes M2: to this program's level, if every member knows it.
-    std::function<void(absl::AnyInvocable<void(absl::Status) &&> done)> raise_level = nullptr;
-    // A read met rot: the process must stop. Null (tests only): the error is the answer.
-    std::function<void(const absl::Status&)> on_fatal = nullptr;
-  };
   // Plans for one call.
   static constexpr int kAttemptsMax = 5;
   // Calls that wait for a thread of one pool; more are told to come again.
   static constexpr size_t kWaitingMax = 256;
 
-  // What is pointed at outlives this.
-  ChangesService(Options options, const MemberIds& ids, raft::RaftNode* node,
-                 KvStateMachine* machine, RequestPipeline* pipeline, const Admission* admission);
+  explicit ChangesService(const MemberContext& member);
   ~ChangesService() override { ChangesService::Stop(); }
 
   std::vector<RpcService*> client_services() override { return {this}; }
@@ -81,15 +73,10 @@ class ChangesService : public Component, public RpcService {
   void Propose(const CallPtr& call, ChangePlan plan);
   void End(const CallPtr& call, absl::Status status, int64_t revision = 0);
 
-  const Options options_;
-  const MemberIds ids_;
-  raft::RaftNode* const node_;
-  KvStateMachine* const machine_;
-  RequestPipeline* const pipeline_;
-  const Admission* const admission_;
+  const MemberContext member_;
   std::atomic<bool> stopping_ = false;
-  ScanPool reads_{2, kWaitingMax};
-  ScanPool plans_{1, kWaitingMax};
+  ScanPool reads_{member_.runtime, 2, kWaitingMax};
+  ScanPool plans_{member_.runtime, 1, kWaitingMax};
 };
 
 }  // namespace holdfast::server

@@ -20,10 +20,8 @@
 #include <vector>
 
 #include "absl/strings/escaping.h"
-#include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "base/file.h"
-#include "base/rng.h"
 #include "base/strings.h"
 #include "storage/damage.h"
 
@@ -172,12 +170,6 @@ absl::StatusOr<std::string> CleanPath(const std::string& path) {
   return clean;
 }
 
-uint64_t NewDiskId() {
-  uint64_t id = 0;
-  while (id == 0) id = base::RandomSeed();
-  return id;
-}
-
 struct MemberFile {
   DataDir::Owner owner;
   uint64_t disk_id = 0;  // 0: format 1
@@ -263,7 +255,8 @@ absl::Status CheckSame(const std::string& path, const DataDir::Owner& found,
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<DataDir>> DataDir::Open(const std::string& path,
+absl::StatusOr<std::unique_ptr<DataDir>> DataDir::Open(base::Runtime* runtime,
+                                                       const std::string& path,
                                                        const Owner& owner) {
   absl::StatusOr<std::string> found = CleanPath(path);
   if (!found.ok()) return found.status();
@@ -278,7 +271,7 @@ absl::StatusOr<std::unique_ptr<DataDir>> DataDir::Open(const std::string& path,
   if (!lock.ok()) return lock.status();
   std::unique_ptr<DataDir> dir(new DataDir(clean, *lock));
   if (absl::Status status = CheckFreeSpace(clean, kFreeBytesMin); !status.ok()) return status;
-  if (absl::Status status = dir->TakeUp(owner); !status.ok()) return status;
+  if (absl::Status status = dir->TakeUp(runtime, owner); !status.ok()) return status;
   return dir;
 }
 
@@ -352,11 +345,11 @@ absl::StatusOr<std::optional<DataDir::Owner>> DataDir::ReadOwner(const std::stri
   return std::move(member->owner);
 }
 
-absl::Status DataDir::TakeUp(const Owner& owner) {
+absl::Status DataDir::TakeUp(base::Runtime* runtime, const Owner& owner) {
   // Looked at again under the lock: two processes may have come at once.
   if (!Exists(fmt::format("{}/{}", path_, kMemberFile))) {
     created_ = true;
-    return Create(owner);
+    return Create(runtime, owner);
   }
   absl::StatusOr<MemberFile> member = ReadMember(path_);
   if (!member.ok()) return member.status();
@@ -378,16 +371,16 @@ absl::Status DataDir::TakeUp(const Owner& owner) {
   level_ = owner_.level;
   if (disk_id_ != 0) return absl::OkStatus();
   owner_ = owner;
-  disk_id_ = NewDiskId();
+  disk_id_ = runtime->RandomNonZero();
   return WriteMember(owner.level);
 }
 
-absl::Status DataDir::Create(const Owner& owner) {
+absl::Status DataDir::Create(base::Runtime* runtime, const Owner& owner) {
   for (const std::string& part : {log_dir(), db_dir(), snapshot_dir()}) {
     if (absl::Status status = MakeDir(part); !status.ok()) return status;
   }
-  disk_id_ = NewDiskId();
-  created_at_ = absl::FormatTime(absl::RFC3339_sec, absl::Now(), absl::UTCTimeZone());
+  disk_id_ = runtime->RandomNonZero();
+  created_at_ = absl::FormatTime(absl::RFC3339_sec, runtime->WallTime(), absl::UTCTimeZone());
   owner_ = owner;
   return WriteMember(owner.level);
 }

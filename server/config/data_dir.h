@@ -35,6 +35,7 @@
 #include "absl/status/statusor.h"
 #include "base/file_error.h"
 #include "base/ids.h"
+#include "base/runtime.h"
 #include "protocol/store_id.h"
 
 namespace holdfast::server {
@@ -66,7 +67,7 @@ class DataDir {
     // raft::Membership::Encode of the first membership, which is needed until the log has one of
     // its own. Empty: not known (format 1).
     std::string bootstrap = {};
-    // What a program has to know to run this member (server/apply/level.h).
+    // What a program has to know to run this member (server/apply/feature_table.h).
     uint32_t level = 0;
     // What was committed when it joined a cluster whose level was above 0; else 0.
     Index joined_at = {};
@@ -80,7 +81,8 @@ class DataDir {
   // Creates the directory (not its parents) for `owner`, or takes up an existing one, which must be
   // the same member's; and holds its lock until destroyed. The lock also ends with the process,
   // however it ends.
-  static absl::StatusOr<std::unique_ptr<DataDir>> Open(const std::string& path, const Owner& owner);
+  static absl::StatusOr<std::unique_ptr<DataDir>> Open(base::Runtime* runtime,
+                                                       const std::string& path, const Owner& owner);
   // Only locks the directory (which is created if need be), for one who repairs it; nothing but the
   // destructor may be called. Same errors.
   static absl::StatusOr<std::unique_ptr<DataDir>> Hold(const std::string& path);
@@ -124,8 +126,8 @@ class DataDir {
 
  private:
   DataDir(std::string path, int lock_fd) : path_(std::move(path)), lock_fd_(lock_fd) {}
-  absl::Status TakeUp(const Owner& owner);
-  absl::Status Create(const Owner& owner);
+  absl::Status TakeUp(base::Runtime* runtime, const Owner& owner);
+  absl::Status Create(base::Runtime* runtime, const Owner& owner);
   absl::Status WriteMember(uint32_t level);
 
   const std::string path_;

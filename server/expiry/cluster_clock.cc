@@ -6,9 +6,7 @@
 #include <utility>
 #include <vector>
 
-#include "absl/time/clock.h"
-#include "base/clock.h"
-#include "server/peers/peer_calls.h"
+#include "server/peers/peers.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -16,15 +14,17 @@ namespace {
 
 constexpr absl::Duration kClockTick = absl::Seconds(1);
 
-absl::Duration UptimeNow() { return absl::Nanoseconds(base::RealClock::Get()->Sample().boot_ns); }
-
 }  // namespace
 
 struct ClusterClock::State {
+  State(const base::Runtime* runtime, NodeId self) : runtime(runtime), self(self) {}
+
+  absl::Duration UptimeNow() const { return absl::Nanoseconds(runtime->Sample().boot_ns); }
+
   // REQUIRES: `mutex` is held.
   std::optional<ClusterTime> Now(const raft::Membership& voters) {
     const absl::Duration uptime = UptimeNow();
-    votes.Record(self, absl::Now(), uptime);
+    votes.Record(self, runtime->WallTime(), uptime);
     return votes.At(uptime, voters);
   }
 
@@ -49,8 +49,9 @@ struct ClusterClock::State {
     for (Done& done : over) std::move(done)(status);
   }
 
+  const base::Runtime* const runtime;
+  const NodeId self;
   std::mutex mutex;
-  NodeId self;
   ClockVotes votes;
   std::shared_ptr<const raft::Membership> membership;  // that was asked last
   absl::Duration asked_at = -absl::InfiniteDuration();
@@ -59,25 +60,18 @@ struct ClusterClock::State {
   bool stopped = false;
 };
 
-ClusterClock::ClusterClock(const MemberIds& ids, const raft::RaftNode* node,
-                           const KvStateMachine* machine, Messenger* messenger)
-    : ids_(ids),
-      node_(node),
-      machine_(machine),
-      messenger_(messenger),
-      state_([&ids] {
-        auto state = std::make_shared<State>();
-        state->self = ids.self;
-        return state;
-      }()),
-      ticker_(base::Runtime::System(), kClockTick, [this] { Tick(); }) {
-  kAskTime.Serve(messenger, [ids](const LinkCallRef& call, const raft::v1::TimeRequest&) {
-    raft::v1::TimeReply reply;
-    reply.set_cluster_id(ids.cluster_id);
-    reply.set_member_id(ids.self.value);
-    reply.set_unix_ms(absl::ToUnixMillis(absl::Now()));
-    kAskTime.Answer(call, reply);
-  });
+ClusterClock::ClusterClock(const MemberContext& member)
+    : member_(member),
+      state_(std::make_shared<State>(member.runtime, member.ids.self)),
+      ticker_(member_.runtime, kClockTick, [this] { Tick(); }) {
+  kAskTime.Serve(member.peers->messenger(),
+                 [this](const LinkCallRef& call, const raft::v1::TimeRequest&) {
+                   raft::v1::TimeReply reply;
+                   reply.set_cluster_id(member_.ids.cluster_id);
+                   reply.set_member_id(member_.ids.self.value);
+                   reply.set_unix_ms(absl::ToUnixMillis(member_.runtime->WallTime()));
+                   kAskTime.Answer(call, reply);
+                 });
 }
 
 std::optional<ClusterTime> ClusterClock::Now() const {
@@ -114,46 +108,37 @@ void ClusterClock::Stop() {
 }
 
 void ClusterClock::Tick() {
-  if (!machine_->has_attributes()) return;
-  const std::shared_ptr<const raft::Membership> membership = node_->status().membership;
+  if (!member_.machine->has_attributes()) return;
+  const std::shared_ptr<const raft::Membership> membership = member_.node->status().membership;
   if (membership == nullptr) return;
   std::unique_lock lock(state_->mutex);
   const bool due = state_->membership == nullptr || *state_->membership != *membership ||
-                   UptimeNow() - state_->asked_at >= kAskInterval || !state_->IsCertain();
+                   state_->UptimeNow() - state_->asked_at >= kAskInterval || !state_->IsCertain();
   lock.unlock();
   if (due) AskVoters();
   state_->Settle();
 }
 
 void ClusterClock::AskVoters() {
-  const std::shared_ptr<const raft::Membership> membership = node_->status().membership;
+  const std::shared_ptr<const raft::Membership> membership = member_.node->status().membership;
   if (membership == nullptr) return;
   {
     const std::lock_guard lock(state_->mutex);
     state_->membership = membership;
-    state_->asked_at = UptimeNow();
+    state_->asked_at = state_->UptimeNow();
     state_->first_asked_at = std::min(state_->first_asked_at, state_->asked_at);
   }
-  for (const auto& [id, urls] : membership->peer_urls) {
-    if (id == ids_.self || !membership->IsVoter(id)) continue;
-    const auto record = [state = state_, member = id,
-                         cluster = ids_.cluster_id](const std::vector<std::string>& messages) {
-      raft::v1::TimeReply reply;
-      // Somebody else may have the member's address by now.
-      if (!reply.ParseFromString(messages.front()) || reply.cluster_id() != cluster ||
-          reply.member_id() != member.value) {
-        return;
-      }
+  for (const NodeId id : member_.peers->Others()) {
+    if (!membership->IsVoter(id)) continue;
+    const auto record = [state = state_, id](const absl::StatusOr<raft::v1::TimeReply>& reply) {
+      if (!reply.ok()) return;
       {
         const std::lock_guard lock(state->mutex);
-        state->votes.Record(member, absl::FromUnixMillis(reply.unix_ms()), UptimeNow());
+        state->votes.Record(id, absl::FromUnixMillis(reply->unix_ms()), state->UptimeNow());
       }
       state->Settle();
     };
-    for (const std::string& url : urls) {
-      const LinkCallRef call = kAskTime.Ask(messenger_, {url, id}, {}, kAskTimeout);
-      call->Listen({record, [call](const absl::Status& /*end*/) {}});
-    }
+    member_.peers->Ask(kAskTime, id, {}, kAskTimeout, record);
   }
 }
 

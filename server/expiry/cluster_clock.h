@@ -1,7 +1,7 @@
 // Asks the voters for their wall clocks, and tells them this member's. It asks only once the store
 // has keys with attributes, so other clusters have no such traffic.
 //
-// Threads: all; one of its own.
+// Threads: all.
 #pragma once
 
 #include <memory>
@@ -18,8 +18,6 @@
 
 namespace holdfast::server {
 
-class Messenger;
-
 // A TTL is refused while the cluster's time is less certain than this.
 inline constexpr absl::Duration kClockDoubtMax = absl::Seconds(60);
 
@@ -29,9 +27,7 @@ class ClusterClock {
   static constexpr absl::Duration kAskTimeout = absl::Seconds(3);
   static constexpr size_t kWaitingMax = 10000;
 
-  // What is pointed at outlives this.
-  ClusterClock(const MemberIds& ids, const raft::RaftNode* node, const KvStateMachine* machine,
-               Messenger* messenger);
+  explicit ClusterClock(const MemberContext& member);
   ~ClusterClock() { Stop(); }
   ClusterClock(const ClusterClock&) = delete;
   ClusterClock& operator=(const ClusterClock&) = delete;
@@ -54,10 +50,7 @@ class ClusterClock {
   void Tick();
   void AskVoters();
 
-  const MemberIds ids_;
-  const raft::RaftNode* const node_;
-  const KvStateMachine* const machine_;
-  Messenger* const messenger_;
+  const MemberContext member_;
   const std::shared_ptr<State> state_;
   base::Ticker ticker_;  // last: it uses everything above
 };

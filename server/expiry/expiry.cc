@@ -6,9 +6,8 @@
 #include <utility>
 
 #include "absl/functional/function_ref.h"
-#include "absl/time/clock.h"
-#include "base/steady.h"
 #include "protocol/key_attributes.h"
+#include "server/features/features.h"
 #include "server/metrics/metrics.h"
 #include "server/request/note.h"
 #include "wire/etcd/etcd_errors.h"
@@ -61,83 +60,64 @@ absl::Status ResolveAttributes(const std::optional<ClusterTime>& now,
   return status;
 }
 
-Expiry::Expiry(const MemberIds& ids, const raft::RaftNode* node, const KvStateMachine* machine,
-               RequestPipeline* pipeline, const Admission* admission, Messenger* messenger,
-               CheckLevel check_level)
-    : node_(node),
-      machine_(machine),
-      pipeline_(pipeline),
-      admission_(admission),
-      check_level_(std::move(check_level)),
-      clock_(ids, node, machine, messenger) {
-  errand_.Start([this] {
-    for (absl::Duration pause; errand_.Pause(pause);) {
-      const absl::Duration start = base::SteadyNow();
-      const bool deleted = DeleteSome();
-      pause = deleted ? std::min((base::SteadyNow() - start) / 2, kStepPauseMax) : kLookInterval;
-    }
-  });
+absl::Duration Expiry::Step() {
+  const absl::Duration start = member_.runtime->Now();
+  return DeleteSome() ? std::min((member_.runtime->Now() - start) / 2, kStepPauseMax)
+                      : kLookInterval;
 }
 
 void Expiry::Stop() {
   errand_.Stop();
+  timer_.Stop();
   clock_.Stop();
 }
 
 void Expiry::RegisterMetrics(MetricsRegistry* registry) {
-  registry->AddGauge("holdfast_expiring_keys", "Keys that have a time of expiry.",
-                     [this] { return static_cast<double>(machine_->store()->expiry().keys); });
-  registry->AddGauge("holdfast_clock_offset_seconds",
-                     "How far this member's wall clock is ahead of the cluster's time; 0 until a "
-                     "key has an expiry.",
-                     [this] {
-                       const std::optional<ClusterTime> now = clock_.Now();
-                       return now.has_value() ? absl::ToDoubleSeconds(absl::Now() - now->earliest)
-                                              : 0.0;
-                     });
+  registry->AddGauge("holdfast_expiring_keys", "Keys that have a time of expiry.", [this] {
+    return static_cast<double>(member_.machine->store()->expiry().keys);
+  });
+  registry->AddGauge(
+      "holdfast_clock_offset_seconds",
+      "How far this member's wall clock is ahead of the cluster's time; 0 until a "
+      "key has an expiry.",
+      [this] {
+        const std::optional<ClusterTime> now = clock_.Now();
+        return now.has_value() ? absl::ToDoubleSeconds(member_.runtime->WallTime() - now->earliest)
+                               : 0.0;
+      });
 }
 
 void Expiry::Open(const Caller& caller, const etcdserverpb::PutRequest* put,
                   const etcdserverpb::TxnRequest* txn, Done done) {
-  if (machine_->has_attributes()) return clock_.WhenSettled(std::move(done));
+  if (member_.machine->has_attributes()) return clock_.WhenSettled(std::move(done));
   // The new format cannot be taken back, so a write that will be denied must not cause it.
-  admission_->CatchUp([=, this, done = std::move(done)](const absl::Status& caught_up) mutable {
-    if (!caught_up.ok()) return std::move(done)(ErrNoLeader());
-    const Rights rights = admission_->RightsOf(caller, *machine_);
-    absl::Status verdict = put != nullptr ? rights.Over(*put) : rights.Over(*txn);
-    if (!verdict.ok()) return std::move(done)(std::move(verdict));
-    if (machine_->has_attributes()) return clock_.WhenSettled(std::move(done));
-    RaiseFormat(std::move(done));
-  });
-}
-
-void Expiry::RaiseFormat(Done done) {
-  check_level_([this, done = std::move(done)](const absl::Status& agreed) mutable {
-    if (!agreed.ok()) {
-      return std::move(done)(absl::IsFailedPrecondition(agreed) ? agreed : ErrNoLeader());
-    }
-    command::v1::Command command;
-    command.mutable_use_attributes();
-    pipeline_->Propose(std::move(command),
-                       [this, done = std::move(done)](const ApplyResult& result) mutable {
-                         if (!result.status.ok()) return std::move(done)(ErrNoLeader());
-                         clock_.WhenSettled(std::move(done));
-                       });
-  });
+  member_.admission->CatchUp(
+      [=, this, done = std::move(done)](const absl::Status& caught_up) mutable {
+        if (!caught_up.ok()) return std::move(done)(ErrNoLeader());
+        const Rights rights = member_.admission->RightsOf(caller, *member_.machine);
+        absl::Status verdict = put != nullptr ? rights.Over(*put) : rights.Over(*txn);
+        if (!verdict.ok()) return std::move(done)(std::move(verdict));
+        member_.features->Require(
+            kKeyAttributes, [this, done = std::move(done)](const absl::Status& status) mutable {
+              if (status.ok()) return clock_.WhenSettled(std::move(done));
+              std::move(done)(absl::IsFailedPrecondition(status) ? status : ErrNoLeader());
+            });
+      });
 }
 
 bool Expiry::DeleteSome() {
-  if (!machine_->has_attributes() || node_->status().role != raft::Role::kLeader) return false;
+  if (!member_.machine->has_attributes() || member_.node->status().role != raft::Role::kLeader)
+    return false;
   const std::optional<ClusterTime> now = clock_.Now();
   if (!now.has_value()) return false;
   const int64_t until = absl::ToUnixSeconds(now->earliest);
-  if (!machine_->store()->expiry().MayBeDue(until)) return false;
+  if (!member_.machine->store()->expiry().MayBeDue(until)) return false;
   command::v1::Note note;
   note.set_kind(command::v1::Note::EXPIRY);
   command::v1::Command command;
-  command.set_note(Dated(note));
+  command.set_note(Dated(note, member_.runtime->WallTime()));
   command.mutable_expire()->set_until(until);
-  return errand_.Propose(*pipeline_, std::move(command)).ok();
+  return errand_.Propose(*member_.pipeline, std::move(command)).ok();
 }
 
 }  // namespace holdfast::server

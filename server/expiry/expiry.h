@@ -1,7 +1,7 @@
 // Keys that expire (docs/internals/expiry.md): the first use of attributes, the time that a TTL
 // becomes, and the leader's proposals to delete what is due.
 //
-// Threads: all; one of its own, and the clock's.
+// Threads: all.
 #pragma once
 
 #include <functional>
@@ -9,6 +9,7 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
+#include "base/timer.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/expiry/cluster_clock.h"
@@ -17,6 +18,7 @@
 #include "server/request/errand.h"
 #include "server/request/request_pipeline.h"
 #include "server/rpc/component.h"
+#include "server/rpc/member_context.h"
 
 namespace holdfast::server {
 
@@ -29,18 +31,13 @@ class Expiry : public Component, public AttributeGate {
  public:
   static constexpr absl::Duration kLookInterval = absl::Milliseconds(250);
 
-  // Asks all members whether they know kAttributesLevel.
-  using CheckLevel = std::function<void(Done done)>;
-  // What is pointed at outlives this.
-  Expiry(const MemberIds& ids, const raft::RaftNode* node, const KvStateMachine* machine,
-         RequestPipeline* pipeline, const Admission* admission, Messenger* messenger,
-         CheckLevel check_level);
+  explicit Expiry(const MemberContext& member) : member_(member) { timer_.Wake(); }
   ~Expiry() override { Expiry::Stop(); }
 
   void RegisterMetrics(MetricsRegistry* registry) override;
   void Stop() override;
 
-  bool IsOpen() const override { return machine_->has_attributes() && clock_.IsSettled(); }
+  bool IsOpen() const override { return member_.machine->has_attributes() && clock_.IsSettled(); }
   void Open(const Caller& caller, const etcdserverpb::PutRequest* put,
             const etcdserverpb::TxnRequest* txn, Done done) override;
   absl::Status Resolve(command::v1::Command* command) const override {
@@ -52,17 +49,15 @@ class Expiry : public Component, public AttributeGate {
   }
 
  private:
-  void RaiseFormat(Done done);
+  // Returns the pause until the next step.
+  absl::Duration Step();
   // False: nothing is due, or the proposal failed.
   bool DeleteSome();
 
-  const raft::RaftNode* const node_;
-  const KvStateMachine* const machine_;
-  RequestPipeline* const pipeline_;
-  const Admission* const admission_;
-  const CheckLevel check_level_;
-  ClusterClock clock_;
+  const MemberContext member_;
+  ClusterClock clock_{member_};
   Errand errand_;
+  base::Timer timer_{member_.runtime, [this] { return Step(); }};
 };
 
 }  // namespace holdfast::server

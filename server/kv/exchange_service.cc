@@ -1,14 +1,10 @@
 #include "server/kv/exchange_service.h"
 
-#include <chrono>
-#include <condition_variable>
 #include <mutex>
-#include <thread>
 #include <vector>
 
-#include <sys/prctl.h>
-
 #include "absl/container/flat_hash_set.h"
+#include "base/timer.h"
 #include "holdfast/exchange.pb.h"
 #include "server/kv/exchange_stream.h"
 #include "wire/etcd/etcd_errors.h"
@@ -23,28 +19,12 @@ using Reactor = BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>;
 
 class ExchangeServiceImpl : public ExchangeService, public RpcService, private ExchangeHost {
  public:
-  ExchangeServiceImpl(const Options& options_in, raft::RaftNode* node_in,
-                      RequestPipeline* pipeline_in, KvStateMachine* machine_in,
-                      const Admission* admission_in, KvReads* reads_in)
-      : RpcService("holdfast.v1.Exchange") {
+  ExchangeServiceImpl(const MemberContext& member, const Options& exchange_options,
+                      KvReads* kv_reads)
+      : RpcService("holdfast.v1.Exchange"), ExchangeHost(member, exchange_options, kv_reads) {
     Serve("Stream", &ExchangeServiceImpl::Stream);
-    options = options_in;
-    node = node_in;
-    pipeline = pipeline_in;
-    machine = machine_in;
-    admission = admission_in;
-    reads = reads_in;
-    sweeper_ = std::thread([this] { SweepLoop(); });
   }
-  ~ExchangeServiceImpl() override {
-    Stop();
-    {
-      const std::lock_guard lock(mutex_);
-      over_ = true;
-      wake_.notify_one();
-    }
-    sweeper_.join();
-  }
+  ~ExchangeServiceImpl() override { Stop(); }
 
   RpcService* service() override { return this; }
   void RegisterMetrics(MetricsRegistry* registry) override;
@@ -79,49 +59,30 @@ class ExchangeServiceImpl : public ExchangeService, public RpcService, private E
     streams_.erase(stream);
   }
   void WakeSweeper() override {
-    if (awake_.load()) return;
+    if (!awake_.load()) sweeper_.Wake();
+  }
+
+  // Once awake, it stays so for an interval at least, so that few requests have to wake it.
+  absl::Duration Sweep() {
+    if (!awake_.exchange(true) || SweepStreams()) return options.sweep_interval;
+    // One more look with the flag down: who adds a timeout later sees the flag, or is seen.
+    awake_ = false;
+    return SweepStreams() ? absl::ZeroDuration() : base::Timer::kUntilWoken;
+  }
+  // True: a request with a timeout still waits.
+  bool SweepStreams() {
     const std::lock_guard lock(mutex_);
-    timed_ = true;
-    wake_.notify_one();
+    const base::ClockSample now = runtime->Sample();
+    bool waits = false;
+    for (ExchangeStream* stream : streams_) waits = stream->SweepTimeouts(now) || waits;
+    return waits;
   }
 
-  void SweepLoop() {
-    prctl(PR_SET_NAME, "hf-exchange");
-    std::unique_lock lock(mutex_);
-    for (;;) {
-      awake_ = false;
-      wake_.wait(lock, [this] { return timed_ || over_; });
-      // Before the streams are looked at: who adds a timeout later sees the flag down, or is seen.
-      awake_ = true;
-      timed_ = false;
-      bool waits = true;
-      while (waits && !over_) {
-        wake_.wait_for(lock, absl::ToChronoNanoseconds(options.sweep_interval),
-                       [this] { return over_; });
-        waits = timed_;
-        timed_ = false;
-        const base::ClockSample now = options.clock->Sample();
-        for (ExchangeStream* stream : streams_) waits = stream->SweepTimeouts(now) || waits;
-        if (!waits) {
-          // One more look with the flag down.
-          awake_ = false;
-          for (ExchangeStream* stream : streams_) waits = stream->SweepTimeouts(now) || waits;
-          awake_ = waits;
-        }
-      }
-      if (over_) return;
-    }
-  }
-
-  // The standard library's: its timed wait goes by the steady clock. Taken before a stream's.
-  std::mutex mutex_;
-  std::condition_variable wake_;
-  absl::flat_hash_set<ExchangeStream*> streams_;  // these four under mutex_
+  std::mutex mutex_;                              // Taken before a stream's.
+  absl::flat_hash_set<ExchangeStream*> streams_;  // these two under mutex_
   bool closed_ = false;
-  bool timed_ = false;
-  bool over_ = false;
   std::atomic<bool> awake_ = false;
-  std::thread sweeper_;
+  base::Timer sweeper_{runtime, [this] { return Sweep(); }};
 };
 
 void ExchangeServiceImpl::RegisterMetrics(MetricsRegistry* registry) {
@@ -146,10 +107,9 @@ void ExchangeServiceImpl::RegisterMetrics(MetricsRegistry* registry) {
 
 }  // namespace
 
-std::unique_ptr<ExchangeService> ExchangeService::Create(
-    const Options& options, raft::RaftNode* node, RequestPipeline* pipeline,
-    KvStateMachine* machine, const Admission* admission, KvReads* reads) {
-  return std::make_unique<ExchangeServiceImpl>(options, node, pipeline, machine, admission, reads);
+std::unique_ptr<ExchangeService> ExchangeService::Create(const MemberContext& member,
+                                                         const Options& options, KvReads* reads) {
+  return std::make_unique<ExchangeServiceImpl>(member, options, reads);
 }
 
 }  // namespace holdfast::server

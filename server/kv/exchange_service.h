@@ -9,8 +9,8 @@
 // Limits, of each stream: Options. No queue can grow: requests are not read while
 // max_bytes_under_way of them are unanswered or max_bytes_unread of replies are unsent, and the
 // memory of long answers is KvReads'.
-// Threads: the port's, the pipeline's responders, KvReads' scan threads, and one that looks after
-// requests with a timeout of their own.
+// Threads: the port's, the pipeline's responders, KvReads' scan threads, and a timer that looks
+// after requests with a timeout of their own.
 #pragma once
 
 #include <cstddef>
@@ -18,13 +18,13 @@
 #include <memory>
 
 #include "absl/time/time.h"
-#include "base/clock.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/kv/kv_reads.h"
 #include "server/metrics/metrics.h"
 #include "server/request/admission.h"
 #include "server/request/request_pipeline.h"
+#include "server/rpc/member_context.h"
 #include "wire/grpc/service.h"
 
 namespace holdfast::server {
@@ -40,12 +40,9 @@ class ExchangeService {
     size_t part_bytes = size_t{64} << 10;
     // How often timeouts are looked at, while there are requests that have one.
     absl::Duration sweep_interval = absl::Milliseconds(20);
-    base::Clock* clock = base::RealClock::Get();
   };
-  // All must outlive the service.
-  static std::unique_ptr<ExchangeService> Create(const Options& options, raft::RaftNode* node,
-                                                 RequestPipeline* pipeline, KvStateMachine* machine,
-                                                 const Admission* admission, KvReads* reads);
+  static std::unique_ptr<ExchangeService> Create(const MemberContext& member,
+                                                 const Options& options, KvReads* reads);
   virtual ~ExchangeService() = default;
 
   // To be registered with the server that listens on the client address.

@@ -7,7 +7,6 @@
 #include <fmt/format.h>
 
 #include "base/check.h"
-#include "base/steady.h"
 #include "base/strings.h"
 #include "server/apply/kv_validate.h"
 #include "server/kv/bounded_read.h"
@@ -233,7 +232,7 @@ bool ExchangeStream::Batch::Over(size_t slot, const base::ClockSample& now) cons
 
 void ExchangeStream::OnBatch(grpc::ByteBuffer bytes) {
   const auto batch = std::make_shared<Batch>();
-  batch->arrival = host_->options.clock->Sample();
+  batch->arrival = host_->runtime->Sample();
   const size_t size = bytes.Length();
   const size_t most = host_->options.max_request_bytes + kBatchOverhead;
   absl::Status bad;
@@ -425,7 +424,7 @@ void ExchangeStream::ReadLinearizable(const BatchPtr& batch, Slots slots) {
 }
 
 void ExchangeStream::ReadSerializable(const BatchPtr& batch, const Slots& slots, bool may_refresh) {
-  const Slots too_old = ReadNow(batch, slots, AgeByClaim(*host_->node, host_->options.clock),
+  const Slots too_old = ReadNow(batch, slots, AgeByClaim(*host_->node, host_->runtime),
                                 /*refuse=*/!may_refresh);
   if (!too_old.empty()) Refresh(batch, too_old);
 }
@@ -433,7 +432,7 @@ void ExchangeStream::ReadSerializable(const BatchPtr& batch, const Slots& slots,
 void ExchangeStream::Refresh(const BatchPtr& batch, const Slots& slots) {
   // Who can wait for less must not wait for who asks for more.
   std::map<std::pair<absl::Duration, absl::Duration>, Slots> by_bound;
-  const absl::Duration spent = base::Elapsed(batch->arrival, host_->options.clock->Sample());
+  const absl::Duration spent = base::Elapsed(batch->arrival, host_->runtime->Sample());
   for (const uint32_t slot : slots) {
     const absl::Duration left = std::clamp(batch->TimeoutOf(slot) - spent, absl::ZeroDuration(),
                                            KvService::kFreshClaimWait);
@@ -463,7 +462,7 @@ ExchangeStream::Slots ExchangeStream::ReadNow(const BatchPtr& batch, const Slots
     }
   }
   if (!gets.empty()) ReadGets(batch, std::move(gets), age, refuse, &too_old);
-  const absl::Duration slice_end = base::SteadyNow() + kSlice;
+  const absl::Duration slice_end = host_->runtime->Now() + kSlice;
   for (absl::Span<const uint32_t> rest = others; MayRead(batch, rest, refuse, slice_end);
        rest.remove_prefix(1)) {
     if (!ReadOne(batch, rest.front(), age, refuse, nullptr)) too_old.push_back(rest.front());
@@ -496,7 +495,7 @@ void ExchangeStream::ReadGets(const BatchPtr& batch, Slots slots, const AgeFn& a
   } else {
     too_old->insert(too_old->end(), already.begin(), already.end());
   }
-  const absl::Duration slice_end = base::SteadyNow() + kSlice;
+  const absl::Duration slice_end = host_->runtime->Now() + kSlice;
   while (MayRead(batch, slots, refuse, slice_end)) {
     ReadSomeGets(batch, &slots, age, refuse, too_old);
   }
@@ -506,7 +505,7 @@ bool ExchangeStream::MayRead(const BatchPtr& batch, absl::Span<const uint32_t> s
                              absl::Duration slice_end) {
   if (slots.empty()) return false;
   if (absl::MutexLock lock(&mutex_); !end_.has_value()) {
-    if (HasRoom() && base::SteadyNow() < slice_end) return true;
+    if (HasRoom() && host_->runtime->Now() < slice_end) return true;
     const bool serializable = WantsSerializable(batch->request(slots.front()));
     Parked rest = {batch, Slots(slots.begin(), slots.end()), serializable, !refuse};
     if (!HasRoom()) {
@@ -689,7 +688,7 @@ void ExchangeStream::ReadScan(const BatchPtr& batch, uint32_t slot, const AgeFn&
       self->ReadOne(batch, slot, age, /*refuse=*/true, std::move(reservation));
     } else {
       // The claim that the batch began with has aged in the queue.
-      const AgeFn fresher = AgeByClaim(*self->host_->node, self->host_->options.clock);
+      const AgeFn fresher = AgeByClaim(*self->host_->node, self->host_->runtime);
       if (!self->ReadOne(batch, slot, fresher, refuse, std::move(reservation))) {
         self->Refresh(batch, {slot});
       }
@@ -702,7 +701,7 @@ void ExchangeStream::ReadScan(const BatchPtr& batch, uint32_t slot, const AgeFn&
 }
 
 ExchangeStream::AgeFn ExchangeStream::AgeSinceArrival(const BatchPtr& batch) const {
-  return [clock = host_->options.clock, batch]() -> std::optional<absl::Duration> {
+  return [clock = host_->runtime, batch]() -> std::optional<absl::Duration> {
     return base::Elapsed(batch->arrival, clock->Sample());
   };
 }

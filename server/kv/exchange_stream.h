@@ -32,14 +32,14 @@ namespace holdfast::server {
 class ExchangeStream;
 
 // The streams there are, and what they share.
-class ExchangeHost {
+class ExchangeHost : public MemberContext {
  public:
-  ExchangeService::Options options;
-  raft::RaftNode* node = nullptr;
-  RequestPipeline* pipeline = nullptr;
-  KvStateMachine* machine = nullptr;
-  const Admission* admission = nullptr;
-  KvReads* reads = nullptr;
+  ExchangeHost(const MemberContext& member, const ExchangeService::Options& exchange_options,
+               KvReads* kv_reads)
+      : MemberContext(member), options(exchange_options), reads(kv_reads) {}
+
+  const ExchangeService::Options options;
+  KvReads* const reads;
 
   struct Counters {
     Counter requests;

@@ -4,7 +4,6 @@
 #include <utility>
 #include <vector>
 
-#include "base/steady.h"
 #include "protocol/key_attributes.h"
 #include "server/kv/exchange_request.h"
 #include "server/kv/exchange_stream.h"
@@ -35,7 +34,7 @@ void ExchangeStream::Propose(const BatchPtr& batch, const Slots& slots, const Ca
 }
 
 void ExchangeStream::ProposeQueued() {
-  const absl::Duration slice_end = base::SteadyNow() + kSlice;
+  const absl::Duration slice_end = host_->runtime->Now() + kSlice;
   const absl::MutexLock lock(&mutex_);
   for (; !writes_.empty(); writes_.pop_front()) {
     Writes& first = writes_.front();
@@ -67,7 +66,7 @@ bool ExchangeStream::ProposeSome(Writes& writes, absl::Duration slice_end) {
       const WritePacer::Write write = WriteIn(request);
       if (WritePacer::MayBeCostly(write)) {
         if (pacer.IsCostly(write)) break;
-        slice_is_over = base::SteadyNow() >= slice_end;
+        slice_is_over = host_->runtime->Now() >= slice_end;
       }
       cheap.push_back(writes.slots[writes.next]);
     }
@@ -129,7 +128,7 @@ void ExchangeStream::ProposeNow(const BatchPtr& batch, const Slots& asked, const
   Slots slots;
   slots.reserve(asked.size());
   const AttributeGate* const gate = host_->admission->attribute_gate();
-  const std::string note = Dated(note_);
+  const std::string note = Dated(note_, host_->runtime->WallTime());
   for (const uint32_t slot : asked) {
     const bool attributed = gate != nullptr && IsAttributed(batch->request(slot));
     command::v1::Command* const command = ToCommand(batch->mutable_request(slot), &batch->arena);

@@ -2,19 +2,15 @@
 
 namespace holdfast::server {
 
-KeyValues::KeyValues(const Options& options, const MemberIds& ids, raft::RaftNode* node,
-                     KvStateMachine* machine, RequestPipeline* pipeline, const Admission* admission)
-    : kv_(KvService::Create({.cluster_id = ids.cluster_id,
-                             .member_id = ids.self.value,
-                             .max_txn_ops = options.max_txn_ops,
-                             .max_request_bytes = options.max_request_bytes,
-                             .on_fatal = options.on_fatal},
-                            node, pipeline, machine, admission)),
+KeyValues::KeyValues(const MemberContext& member, const Options& options)
+    : kv_(KvService::Create(member, {.max_txn_ops = options.max_txn_ops,
+                                     .max_request_bytes = options.max_request_bytes})),
       exchange_(ExchangeService::Create(
+          member,
           {.max_txn_ops = options.max_txn_ops, .max_request_bytes = options.max_request_bytes},
-          node, pipeline, machine, admission, kv_->reads())),
-      sessions_(ids, node, machine, pipeline, admission, {.ttl = options.session_ttl}),
-      session_clock_(node, machine, pipeline, {.election_timeout = options.election_timeout}) {}
+          kv_->reads())),
+      sessions_(member, {.ttl = options.session_ttl}),
+      session_clock_(member, {.election_timeout = options.election_timeout}) {}
 
 void KeyValues::Stop() {
   session_clock_.Stop();

@@ -25,11 +25,8 @@ class KeyValues : public Component {
     size_t max_request_bytes = size_t{1536} * 1024;
     absl::Duration session_ttl = absl::Hours(1);
     absl::Duration election_timeout = absl::Seconds(1);
-    std::function<void(const absl::Status&)> on_fatal = nullptr;
   };
-  // What is pointed at outlives this.
-  KeyValues(const Options& options, const MemberIds& ids, raft::RaftNode* node,
-            KvStateMachine* machine, RequestPipeline* pipeline, const Admission* admission);
+  KeyValues(const MemberContext& member, const Options& options);
   ~KeyValues() override { Stop(); }
 
   std::vector<RpcService*> client_services() override {

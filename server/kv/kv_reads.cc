@@ -9,7 +9,6 @@
 
 #include "server/apply/apply_command.h"
 #include "server/apply/kv_codec.h"
-#include "storage/damage.h"
 #include "wire/etcd/call_terms.h"
 
 namespace holdfast::server {
@@ -68,15 +67,13 @@ bool TellsOfThePast(const TxnRequest& request, const TxnResponse& response) {
   return ReadAnOlderOne(request, response, response.header().revision());
 }
 
-KvReads::KvReads(const Options& options, const raft::RaftNode* node, const KvStateMachine* machine,
-                 const Admission* admission)
-    : options_(options),
-      node_(node),
-      machine_(machine),
-      admission_(admission),
+KvReads::KvReads(const MemberContext& member, const Options& options)
+    : member_(member),
+      options_(options),
       answers_(options.max_answers_bytes),
-      pacer_(machine),
-      scans_(options.scan_threads, options.max_waiting_scans, kScanThreadsPerCaller) {}
+      pacer_(member),
+      scans_(member.runtime, options.scan_threads, options.max_waiting_scans,
+             kScanThreadsPerCaller) {}
 
 absl::Status KvReads::Evaluate(const Caller& caller, const RangeRequest& request,
                                int64_t min_revision, const LongRead* long_read,
@@ -109,11 +106,11 @@ template <class Request, class Response>
 absl::Status KvReads::EvaluateOne(const Caller& caller, const Request& request,
                                   int64_t min_revision, const LongRead* long_read,
                                   Response* response) {
-  const auto [store, view, rights] = admission_->BeginReading(caller, *machine_);
+  const auto [store, view, rights] = member_.admission->BeginReading(caller, *member_.machine);
   if (absl::Status verdict = rights.Over(request); !verdict.ok()) return verdict;
   const int64_t revision = view->applied().revision;
   if (revision < min_revision) return Behind(revision, min_revision);
-  if (absl::Status status = admission_->CheckTrust(); !status.ok()) return status;
+  if (absl::Status status = member_.admission->CheckTrust(); !status.ok()) return status;
   view->SetWorkMeter(MeterFor(long_read));
   AnswerBudget::Reservation* const reservation =
       long_read != nullptr ? long_read->reservation : nullptr;
@@ -122,7 +119,7 @@ absl::Status KvReads::EvaluateOne(const Caller& caller, const Request& request,
     take = [reservation](size_t bytes) { return reservation->Grow(bytes); };
   }
   const absl::Status status = ReadOn(*view, request, take, response);
-  StopIfDamaged(status);
+  member_.StopIfDamaged(status);
   if (IsLong(status) && long_read != nullptr) return absl::CancelledError("the read was cancelled");
   if (!status.ok() && reservation != nullptr && reservation->refused()) {
     return absl::ResourceExhaustedError(
@@ -137,9 +134,9 @@ absl::Status KvReads::EvaluateOne(const Caller& caller, const Request& request,
 }
 
 void KvReads::GetMany(const Caller& caller, absl::Span<const Get> gets, Answer answer) {
-  const auto [store, view, rights] = admission_->BeginReading(caller, *machine_);
+  const auto [store, view, rights] = member_.admission->BeginReading(caller, *member_.machine);
   const int64_t revision = view->applied().revision;
-  const absl::Status trusted = admission_->CheckTrust();
+  const absl::Status trusted = member_.admission->CheckTrust();
   std::vector<std::string_view> keys;
   std::vector<size_t> index;  // in `gets`, of each key
   keys.reserve(gets.size());
@@ -161,7 +158,7 @@ void KvReads::GetMany(const Caller& caller, absl::Span<const Get> gets, Answer a
     return answer(index[i], absl::OkStatus(), kv, revision);
   });
   if (status.ok()) return;
-  StopIfDamaged(status);
+  member_.StopIfDamaged(status);
   for (size_t i = 0; i < keys.size(); ++i) {
     if (!answered[i] && !answer(index[i], status, nullptr, revision)) return;
   }
@@ -182,8 +179,8 @@ absl::Status KvReads::ReadOn(const storage::MvccStore::View& view, const RangeRe
   }
   FillRangeResponse(std::move(result), response);
   if (!request.holdfast_epoch()) return absl::OkStatus();
-  const absl::StatusOr<uint64_t> epoch =
-      machine_->EpochOf(request.revision() > 0 ? request.revision() : view.applied().revision);
+  const absl::StatusOr<uint64_t> epoch = member_.machine->EpochOf(
+      request.revision() > 0 ? request.revision() : view.applied().revision);
   if (!epoch.ok()) return epoch.status();
   response->set_holdfast_epoch(*epoch);
   return absl::OkStatus();
@@ -195,13 +192,9 @@ absl::Status KvReads::ReadOn(const storage::MvccStore::View& view, const TxnRequ
 }
 
 void KvReads::FillHeader(etcdserverpb::ResponseHeader* header) const {
-  header->set_cluster_id(options_.cluster_id);
-  header->set_member_id(options_.member_id);
-  header->set_raft_term(node_->status().term.value);
-}
-
-void KvReads::StopIfDamaged(const absl::Status& status) const {
-  if (options_.on_fatal && storage::DamageOf(status).has_value()) options_.on_fatal(status);
+  header->set_cluster_id(member_.ids.cluster_id);
+  header->set_member_id(member_.ids.self.value);
+  header->set_raft_term(member_.node->status().term.value);
 }
 
 }  // namespace holdfast::server

@@ -22,6 +22,7 @@
 #include "server/request/admission.h"
 #include "server/request/answer_budget.h"
 #include "server/request/scan_pool.h"
+#include "server/rpc/member_context.h"
 
 namespace holdfast::server {
 
@@ -45,19 +46,13 @@ class KvReads {
   static constexpr int kScanThreadsPerCaller = 2;
 
   struct Options {
-    uint64_t cluster_id = 0;
-    uint64_t member_id = 0;
     size_t max_answer_bytes = size_t{512} << 20;
     size_t max_answers_bytes = size_t{768} << 20;
     size_t short_read_work = kShortReadWork;
     int scan_threads = 8;
     size_t max_waiting_scans = 4096;
-    // A read met rot. Null: nobody is told.
-    std::function<void(const absl::Status&)> on_fatal = nullptr;
   };
-  // All three must outlive this.
-  KvReads(const Options& options, const raft::RaftNode* node, const KvStateMachine* machine,
-          const Admission* admission);
+  KvReads(const MemberContext& member, const Options& options);
 
   // Of a read that runs on scans().
   struct LongRead {
@@ -91,8 +86,6 @@ class KvReads {
   ScanPool& scans() { return scans_; }
   WritePacer& pacer() { return pacer_; }
   AnswerBudget& answers() { return answers_; }
-  // A read that meets rot: what else has rotted is not known, so this member must not go on.
-  void StopIfDamaged(const absl::Status& status) const;
 
  private:
   template <class Request, class Response>
@@ -107,10 +100,8 @@ class KvReads {
                       const std::function<bool(size_t)>& take,
                       etcdserverpb::TxnResponse* response) const;
 
+  const MemberContext member_;
   const Options options_;
-  const raft::RaftNode* const node_;
-  const KvStateMachine* const machine_;
-  const Admission* const admission_;
   AnswerBudget answers_;
   WritePacer pacer_;
   ScanPool scans_;

@@ -1,16 +1,14 @@
 #include "server/kv/kv_service.h"
 
+#include <atomic>
 #include <functional>
 #include <optional>
 #include <string>
-#include <thread>
 #include <type_traits>
 #include <utility>
 
 #include <fmt/format.h>
 
-#include "absl/synchronization/mutex.h"
-#include "base/bounded_queue.h"
 #include "base/check.h"
 #include "etcd/rpc.pb.h"
 #include "protocol/key_attributes.h"
@@ -22,7 +20,6 @@
 #include "server/request/note.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
-#include "wire/steady_time.h"
 
 namespace holdfast::server {
 namespace {
@@ -62,25 +59,16 @@ class ScanReactor : public UnaryReactor {
 // caller is still there; Finish is called exactly once on every path.
 class KvServiceImpl : public KvService, public RpcService {
  public:
-  KvServiceImpl(const Options& options, raft::RaftNode* node, RequestPipeline* pipeline,
-                KvStateMachine* machine, const Admission* admission)
+  KvServiceImpl(const MemberContext& member, const Options& options)
       : RpcService("etcdserverpb.KV"),
         options_(options),
-        node_(node),
-        pipeline_(pipeline),
-        machine_(machine),
-        admission_(admission),
-        reads_({.cluster_id = options.cluster_id,
-                .member_id = options.member_id,
-                .max_answer_bytes = options.max_answer_bytes,
-                .max_answers_bytes = options.max_answers_bytes,
-                .short_read_work = options.short_read_work,
-                .scan_threads = options.scan_threads,
-                .max_waiting_scans = options.max_waiting_scans,
-                .on_fatal = options.on_fatal},
-               node, machine, admission),
-        flushes_(kMaxWaitingFlushes),
-        flusher_([this] { FlushLoop(); }) {
+        member_(member),
+        reads_(member, {.max_answer_bytes = options.max_answer_bytes,
+                        .max_answers_bytes = options.max_answers_bytes,
+                        .short_read_work = options.short_read_work,
+                        .scan_threads = options.scan_threads,
+                        .max_waiting_scans = options.max_waiting_scans}),
+        flushes_(member.runtime, 1, kMaxWaitingFlushes) {
     Serve("Range", &KvServiceImpl::Range);
     Serve("Put", &KvServiceImpl::Put);
     Serve("DeleteRange", &KvServiceImpl::DeleteRange);
@@ -97,9 +85,8 @@ class KvServiceImpl : public KvService, public RpcService {
   void Stop() override {
     reads_.pacer().Stop();
     reads_.scans().Stop();
-    flushes_.Close();
-    absl::MutexLock lock(&stop_mutex_);
-    if (flusher_.joinable()) flusher_.join();
+    stopping_ = true;
+    flushes_.Stop();
   }
 
   UnaryReactor* Range(CallContext* context, const RangeRequest* request, RangeResponse* response);
@@ -113,16 +100,7 @@ class KvServiceImpl : public KvService, public RpcService {
                                                  const RangeRequest* request) {
     return StartRangeStream(
         context, request,
-        {.cluster_id = options_.cluster_id,
-         .member_id = options_.member_id,
-         .part_bytes = options_.stream_part_bytes,
-         .node = node_,
-         .pipeline = pipeline_,
-         .machine = machine_,
-         .admission = admission_,
-         .clock = options_.clock,
-         .scans = &reads_.scans(),
-         .on_damage = [this](const absl::Status& status) { reads_.StopIfDamaged(status); }});
+        {.member = &member_, .part_bytes = options_.stream_part_bytes, .scans = &reads_.scans()});
   }
 
  private:
@@ -168,19 +146,15 @@ class KvServiceImpl : public KvService, public RpcService {
     return request.ByteSizeLong() > options_.max_request_bytes ? ErrRequestTooLarge()
                                                                : absl::OkStatus();
   }
-  void FreeSpace(SteadyTime gently_until);
-  void FlushLoop();
+  absl::Status FreeCompacted();
 
   const Options options_;
-  raft::RaftNode* const node_;
-  RequestPipeline* const pipeline_;
-  KvStateMachine* const machine_;
-  const Admission* const admission_;
+  const MemberContext member_;
 
   KvReads reads_;
-  base::BoundedQueue<UnaryReactor*> flushes_;
-  absl::Mutex stop_mutex_;  // joins once
-  std::thread flusher_;     // last: it uses everything above
+  std::atomic<bool> stopping_ = false;
+  int64_t freed_ = 0;  // The compact revision whose space the last job of flushes_ has freed.
+  ScanPool flushes_;   // last: it uses everything above
 };
 
 UnaryReactor* KvServiceImpl::Range(CallContext* context, const RangeRequest* request,
@@ -195,7 +169,8 @@ UnaryReactor* KvServiceImpl::Put(CallContext* context, const PutRequest* request
                                  PutResponse* response) {
   absl::Status status = CheckPut(*request);
   if (status.ok()) status = CheckSize(*request);
-  if (status.ok()) status = admission_->CheckSpace(context->caller(), request->ByteSizeLong());
+  if (status.ok())
+    status = member_.admission->CheckSpace(context->caller(), request->ByteSizeLong());
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
   Command command;
   *command.mutable_put() = *request;
@@ -221,7 +196,7 @@ UnaryReactor* KvServiceImpl::Txn(CallContext* context, const TxnRequest* request
     return StartRead(context, request, response, IsSerializable(*request));
   }
   if (Puts(*request)) {
-    status = admission_->CheckSpace(context->caller(), request->ByteSizeLong());
+    status = member_.admission->CheckSpace(context->caller(), request->ByteSizeLong());
     if (!status.ok()) return FinishWith(context, ToGrpc(status));
   }
   Command command;
@@ -232,8 +207,9 @@ UnaryReactor* KvServiceImpl::Txn(CallContext* context, const TxnRequest* request
 template <class Request, class Response>
 UnaryReactor* KvServiceImpl::StartRead(CallContext* context, const Request* request,
                                        Response* response, bool serializable) {
-  const base::ClockSample arrival = options_.clock->Sample();
-  if (absl::Status status = admission_->Admit(*context, Admission::Call::kRead); !status.ok()) {
+  const base::ClockSample arrival = member_.runtime->Sample();
+  if (absl::Status status = member_.admission->Admit(*context, Admission::Call::kRead);
+      !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
   const absl::StatusOr<ReadTerms> terms = ParseReadTerms(*context);
@@ -246,7 +222,7 @@ UnaryReactor* KvServiceImpl::StartRead(CallContext* context, const Request* requ
     return reactor;
   }
   read.terms.max_age.reset();  // it is as young as its caller's question
-  pipeline_->LinearizableRead([this, read](absl::Status status) {
+  member_.pipeline->LinearizableRead([this, read](absl::Status status) {
     status.ok() ? Run(read) : read.reactor->Finish(ToGrpc(status));
   });
   return reactor;
@@ -274,12 +250,12 @@ std::optional<absl::Status> KvServiceImpl::Evaluate(const R& read,
     return status;
   };
   if (read.serializable) {
-    return ReadWithin(read.terms, AgeByClaim(*node_, options_.clock), evaluate, age);
+    return ReadWithin(read.terms, AgeByClaim(*member_.node, member_.runtime), evaluate, age);
   }
   // Freshness 5: the index was asked for after the arrival, so every write acknowledged before the
   // arrival is in the answer.
   const auto since_arrival = [this, &read] {
-    return std::optional(base::Elapsed(read.arrival, options_.clock->Sample()));
+    return std::optional(base::Elapsed(read.arrival, member_.runtime->Sample()));
   };
   return ReadWithin(read.terms, since_arrival, evaluate, age);
 }
@@ -318,21 +294,22 @@ void KvServiceImpl::Answer(R read) {
   if (!status.has_value()) {
     read.response->Clear();
     if (std::exchange(read.may_refresh, false) &&
-        RefreshClaim(pipeline_, *read.terms.max_age, read.context->TimeLeft(),
+        RefreshClaim(member_.pipeline, *read.terms.max_age, read.context->TimeLeft(),
                      [this, read] { Run(read); })) {
       return;
     }
     status = TooStale(age, *read.terms.max_age);
   }
-  AddFreshness(read.context, age, node_->status().role == raft::Role::kLeader);
-  AddStore(read.context, machine_->store_id());
+  AddFreshness(read.context, age, member_.node->status().role == raft::Role::kLeader);
+  AddStore(read.context, member_.machine->store_id());
   read.reactor->Finish(ToGrpc(*status));
 }
 
 template <class Response>
 UnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command command, Response* response,
                                           WritePacer::Write write, const PutRequest* put) {
-  if (absl::Status status = admission_->Admit(*context, Admission::Call::kWrite); !status.ok()) {
+  if (absl::Status status = member_.admission->Admit(*context, Admission::Call::kWrite);
+      !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
   auto stamp = SessionStampOf(*context);
@@ -340,10 +317,10 @@ UnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command command,
   if (stamp->has_value()) *command.mutable_session() = **std::move(stamp);
   const absl::StatusOr<std::string> why = WhyOf(*context);
   if (!why.ok()) return FinishWith(context, ToGrpc(why.status()));
-  command.set_note(Dated(NoteOf(*context, *why)));
+  command.set_note(Dated(NoteOf(*context, *why), member_.runtime->WallTime()));
   Sign(context->caller(), &command);
   UnaryReactor* reactor = context->DefaultReactor();
-  AttributeGate* const gate = admission_->attribute_gate();
+  AttributeGate* const gate = member_.admission->attribute_gate();
   const bool attributed = put != nullptr ? protocol::HasAttributes(*put)
                                          : write.txn != nullptr && HasAttributedPut(*write.txn);
   if (gate == nullptr || !attributed) {
@@ -377,75 +354,69 @@ void KvServiceImpl::Pace(CallContext* context, Command command, Response* respon
 template <class Response>
 void KvServiceImpl::Propose(CallContext* context, Command command, Response* response,
                             UnaryReactor* reactor, WritePacer::Turn turn) {
-  pipeline_->ProposeShort(std::move(command), [this, context, response, reactor,
-                                               turn = std::move(turn)](ApplyResult result) mutable {
-    turn.reset();
-    if (result.stamp != ApplyResult::Stamp::kNone) {
-      context->AddTrailingMetadata(kDeduplicatedKey,
-                                   result.stamp == ApplyResult::Stamp::kRepeated ? "1" : "0");
-    }
-    if (result.status.ok()) {
-      AddStore(context, machine_->store_id());
-      CHECK(result.response != nullptr);
-      response->Swap(static_cast<Response*>(result.response.get()));
-      reads_.FillHeader(response->mutable_header());
-    }
-    reactor->Finish(ToGrpc(result.status));
-  });
+  member_.pipeline->ProposeShort(
+      std::move(command),
+      [this, context, response, reactor, turn = std::move(turn)](ApplyResult result) mutable {
+        turn.reset();
+        if (result.stamp != ApplyResult::Stamp::kNone) {
+          context->AddTrailingMetadata(kDeduplicatedKey,
+                                       result.stamp == ApplyResult::Stamp::kRepeated ? "1" : "0");
+        }
+        if (result.status.ok()) {
+          AddStore(context, member_.machine->store_id());
+          CHECK(result.response != nullptr);
+          response->Swap(static_cast<Response*>(result.response.get()));
+          reads_.FillHeader(response->mutable_header());
+        }
+        reactor->Finish(ToGrpc(result.status));
+      });
 }
 
 UnaryReactor* KvServiceImpl::Compact(CallContext* context, const CompactionRequest* request,
                                      CompactionResponse* response) {
   // It drops data for good: not while nobody knows whose is right.
-  absl::Status status = admission_->Admit(*context, Admission::Call::kAdmin);
-  if (status.ok()) status = admission_->CheckTrust();
+  absl::Status status = member_.admission->Admit(*context, Admission::Call::kAdmin);
+  if (status.ok()) status = member_.admission->CheckTrust();
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
   Command command;
   *command.mutable_compaction() = *request;
   Sign(context->caller(), &command);
   UnaryReactor* reactor = context->DefaultReactor();
   const bool physical = request->physical();
-  pipeline_->Propose(std::move(command), [this, response, reactor, physical](ApplyResult result) {
-    if (!result.status.ok()) return reactor->Finish(ToGrpc(result.status));
-    response->Swap(static_cast<CompactionResponse*>(result.response.get()));
-    reads_.FillHeader(response->mutable_header());
-    if (!physical) return reactor->Finish(grpc::Status::OK);
-    UnaryReactor* waiting = reactor;
-    if (!flushes_.TryPush(std::move(waiting), 1)) {
-      reactor->Finish(ToGrpc(flushes_.closed() ? ErrStopped() : ErrTooManyRequests()));
-    }
-  });
+  member_.pipeline->Propose(
+      std::move(command), [this, response, reactor, physical](ApplyResult result) {
+        if (!result.status.ok()) return reactor->Finish(ToGrpc(result.status));
+        response->Swap(static_cast<CompactionResponse*>(result.response.get()));
+        reads_.FillHeader(response->mutable_header());
+        if (!physical) return reactor->Finish(grpc::Status::OK);
+        const absl::Status posted =
+            flushes_.Post([this, reactor] { reactor->Finish(ToGrpc(FreeCompacted())); });
+        if (!posted.ok()) reactor->Finish(ToGrpc(posted));
+      });
   return reactor;
 }
 
-void KvServiceImpl::FreeSpace(SteadyTime gently_until) {
+absl::Status KvServiceImpl::FreeCompacted() {
+  const int64_t compacted = member_.machine->applied_state().compact_revision;
+  if (compacted != 0 && compacted == freed_) return absl::OkStatus();
+  const absl::Duration gently_until = member_.runtime->Now() + kFreeingGentlyMax;
+  if (absl::Status status = member_.machine->Flush().status(); !status.ok()) {
+    member_.on_fatal(status);
+    return status;
+  }
   using Pace = storage::MvccStore::Pace;
-  const std::shared_ptr<storage::MvccStore> store = machine_->store();
-  const auto pace = [&] {
-    return SteadyNow() < gently_until && !flushes_.closed() ? Pace::kGently : Pace::kAtOnce;
-  };
-  while (store->FreeSpace(pace())) {
+  const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
+  while (store->FreeSpace(member_.runtime->Now() < gently_until && !stopping_ ? Pace::kGently
+                                                                              : Pace::kAtOnce)) {
   }
-}
-
-void KvServiceImpl::FlushLoop() {
-  for (;;) {
-    const std::vector<UnaryReactor*> waiting = flushes_.DrainAll();
-    if (waiting.empty()) return;  // closed
-    const SteadyTime begin = SteadyNow();
-    const absl::Status status = machine_->Flush().status();
-    if (!status.ok() && options_.on_fatal) options_.on_fatal(status);
-    if (status.ok()) FreeSpace(begin + ToSteady(kFreeingGentlyMax));
-    for (UnaryReactor* reactor : waiting) reactor->Finish(ToGrpc(status));
-  }
+  freed_ = compacted;
+  return absl::OkStatus();
 }
 
 }  // namespace
 
-std::unique_ptr<KvService> KvService::Create(const Options& options, raft::RaftNode* node,
-                                             RequestPipeline* pipeline, KvStateMachine* machine,
-                                             const Admission* admission) {
-  return std::make_unique<KvServiceImpl>(options, node, pipeline, machine, admission);
+std::unique_ptr<KvService> KvService::Create(const MemberContext& member, const Options& options) {
+  return std::make_unique<KvServiceImpl>(member, options);
 }
 
 }  // namespace holdfast::server

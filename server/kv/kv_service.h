@@ -30,8 +30,8 @@
 //   holdfast-deduplicated  0 | 1: this is what the stamp is answered for good; 1: it was answered
 //                          before, and the write was not executed now. Absent: nothing is settled
 //
-// Threads: the port's, the pipeline's responders, the ScanPool's, and one of its own for physical
-// compactions, whose flush takes long.
+// Threads: the port's, the pipeline's responders, and pools for long reads and for physical
+// compactions.
 #pragma once
 
 #include <cstddef>
@@ -40,12 +40,12 @@
 #include <memory>
 
 #include "absl/time/time.h"
-#include "base/clock.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/kv/kv_reads.h"
 #include "server/request/admission.h"
 #include "server/request/request_pipeline.h"
+#include "server/rpc/member_context.h"
 #include "wire/grpc/service.h"
 
 namespace holdfast::server {
@@ -53,8 +53,6 @@ namespace holdfast::server {
 class KvService {
  public:
   struct Options {
-    uint64_t cluster_id = 0;
-    uint64_t member_id = 0;
     size_t max_txn_ops = 128;
     size_t max_request_bytes = 1536 * 1024;
     // Keys and values of one Range, or of one read-only Txn. Beyond it ResourceExhausted: memory is
@@ -67,18 +65,11 @@ class KvService {
     size_t short_read_work = KvReads::kShortReadWork;
     int scan_threads = 8;
     size_t max_waiting_scans = 4096;
-    // The store could not be flushed, or a read met rot: the process must stop. Null (tests only):
-    // the error is the answer, and the store refuses the next commit.
-    std::function<void(const absl::Status&)> on_fatal = nullptr;
-    base::Clock* clock = base::RealClock::Get();
   };
   // How long a bounded read waits at most for a younger claim (its own deadline may be earlier).
   static constexpr absl::Duration kFreshClaimWait = absl::Milliseconds(500);
 
-  // All four must outlive the service.
-  static std::unique_ptr<KvService> Create(const Options& options, raft::RaftNode* node,
-                                           RequestPipeline* pipeline, KvStateMachine* machine,
-                                           const Admission* admission);
+  static std::unique_ptr<KvService> Create(const MemberContext& member, const Options& options);
   virtual ~KvService() = default;
 
   // To be registered with the server that listens on the client address. Set the server's receive

@@ -37,8 +37,8 @@ class RangeStream : public WriteReactor<RangeStreamResponse> {
         request_(request),
         options_(std::move(options)),
         range_(ToRangeOptions(*request, SIZE_MAX)) {
-    const base::ClockSample arrival = options_.clock->Sample();
-    absl::Status status = options_.admission->Admit(*context, Admission::Call::kRead);
+    const base::ClockSample arrival = member_.runtime->Sample();
+    absl::Status status = member_.admission->Admit(*context, Admission::Call::kRead);
     if (status.ok()) status = CheckStream(*request);
     absl::StatusOr<ReadTerms> terms = ParseReadTerms(*context);
     if (status.ok()) status = terms.status();
@@ -54,7 +54,7 @@ class RangeStream : public WriteReactor<RangeStreamResponse> {
     }
     terms_.max_age.reset();  // a linearizable read is as young as its caller's question
     claim_ = raft::Claim{arrival, absl::ZeroDuration(), Index()};
-    options_.pipeline->LinearizableRead([this](absl::Status waited) {
+    member_.pipeline->LinearizableRead([this](absl::Status waited) {
       if (!waited.ok()) return Finish(ToGrpc(waited));
       Post();
     });
@@ -70,10 +70,10 @@ class RangeStream : public WriteReactor<RangeStreamResponse> {
  private:
   void StartSerializable() {
     // The claim first, the state after it (RaftNode::claim).
-    claim_ = options_.node->claim();
+    claim_ = member_.node->claim();
     if (terms_.TooOld(Age()) &&
-        RefreshClaim(options_.pipeline, *terms_.max_age, context_->TimeLeft(), [this] {
-          claim_ = options_.node->claim();
+        RefreshClaim(member_.pipeline, *terms_.max_age, context_->TimeLeft(), [this] {
+          claim_ = member_.node->claim();
           Post();
         })) {
       return;
@@ -83,12 +83,12 @@ class RangeStream : public WriteReactor<RangeStreamResponse> {
 
   std::optional<absl::Duration> Age() const {
     if (!claim_.has_value()) return std::nullopt;
-    return claim_->AgeAt(options_.clock->Sample());
+    return claim_->AgeAt(member_.runtime->Sample());
   }
 
   void End(const absl::Status& status) {
-    AddFreshness(context_, Age(), options_.node->status().role == raft::Role::kLeader);
-    AddStore(context_, options_.machine->store_id());
+    AddFreshness(context_, Age(), member_.node->status().role == raft::Role::kLeader);
+    AddStore(context_, member_.machine->store_id());
     Finish(ToGrpc(status));
   }
 
@@ -102,16 +102,16 @@ class RangeStream : public WriteReactor<RangeStreamResponse> {
     response_.Clear();
     absl::Status status = ReadPart(response_.mutable_range_response());
     if (!status.ok()) {
-      if (options_.on_damage) options_.on_damage(status);
+      member_.StopIfDamaged(status);
       return End(ReadErrorForClient(status, SIZE_MAX));
     }
     StartWrite(&response_);
   }
 
   absl::Status ReadPart(RangeResponse* response) {
-    if (absl::Status status = options_.admission->CheckTrust(); !status.ok()) return status;
+    if (absl::Status status = member_.admission->CheckTrust(); !status.ok()) return status;
     const auto [store, view, rights] =
-        options_.admission->BeginReading(context_->caller(), *options_.machine);
+        member_.admission->BeginReading(context_->caller(), *member_.machine);
     if (absl::Status verdict = rights.Over(*request_); !verdict.ok()) return verdict;
     if (header_revision_ == 0) {
       if (absl::Status status = Begin(view->applied().revision); !status.ok()) return status;
@@ -158,15 +158,16 @@ class RangeStream : public WriteReactor<RangeStreamResponse> {
     response->set_more(rest > 0);
     response->set_count(count_ + rest);
     etcdserverpb::ResponseHeader* header = response->mutable_header();
-    header->set_cluster_id(options_.cluster_id);
-    header->set_member_id(options_.member_id);
+    header->set_cluster_id(member_.ids.cluster_id);
+    header->set_member_id(member_.ids.self.value);
     header->set_revision(header_revision_);
-    header->set_raft_term(options_.node->status().term.value);
+    header->set_raft_term(member_.node->status().term.value);
   }
 
   CallContext* const context_;
   const RangeRequest* const request_;
   const RangeStreamOptions options_;
+  const MemberContext& member_ = *options_.member;
   storage::RangeOptions range_;  // of the next part
   ReadTerms terms_;
   std::optional<raft::Claim> claim_;  // of the revision that is read

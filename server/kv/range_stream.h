@@ -15,29 +15,22 @@
 #include <functional>
 
 #include "absl/status/status.h"
-#include "base/clock.h"
 #include "etcd/rpc.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/request/admission.h"
 #include "server/request/request_pipeline.h"
 #include "server/request/scan_pool.h"
+#include "server/rpc/member_context.h"
 #include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
 
 // Everything pointed at outlives the stream.
 struct RangeStreamOptions {
-  uint64_t cluster_id = 0;
-  uint64_t member_id = 0;
+  const MemberContext* member = nullptr;
   size_t part_bytes = size_t{1} << 20;
-  const raft::RaftNode* node = nullptr;
-  RequestPipeline* pipeline = nullptr;
-  KvStateMachine* machine = nullptr;
-  const Admission* admission = nullptr;
-  const base::Clock* clock = nullptr;
   ScanPool* scans = nullptr;
-  std::function<void(const absl::Status&)> on_damage = nullptr;
 };
 
 WriteReactor<etcdserverpb::RangeStreamResponse>* StartRangeStream(

@@ -55,21 +55,18 @@ void SessionClockCore::OnDone(Term term, bool applied, const base::ClockSample& 
   }
 }
 
-SessionClock::SessionClock(raft::RaftNode* node, KvStateMachine* machine, RequestPipeline* pipeline,
-                           const Options& options)
-    : node_(node),
-      machine_(machine),
-      pipeline_(pipeline),
+SessionClock::SessionClock(const MemberContext& member, const Options& options)
+    : member_(member),
       options_(options),
-      ticker_(base::Runtime::System(), options.look_every, [this] { Look(); }) {}
+      ticker_(member_.runtime, options.look_every, [this] { Look(); }) {}
 
 void SessionClock::Look() {
-  const raft::NodeStatus status = node_->status();
+  const raft::NodeStatus status = member_.node->status();
   const bool leads = status.role == raft::Role::kLeader;
   // The lookup is cheap, and still nothing that followers need to do.
-  const bool sessions = leads && (machine_->auth()->enabled() || HasSessions());
-  const std::optional<raft::Claim> claim = node_->claim();
-  const base::ClockSample now = options_.clock->Sample();
+  const bool sessions = leads && (member_.machine->auth()->enabled() || HasSessions());
+  const std::optional<raft::Claim> claim = member_.node->claim();
+  const base::ClockSample now = member_.runtime->Sample();
   const bool alive = claim.has_value() && claim->AgeAt(now) < options_.election_timeout;
   std::optional<uint64_t> advance_ms;
   {
@@ -81,15 +78,15 @@ void SessionClock::Look() {
   command::v1::Command command;
   command.mutable_session_time()->set_term(status.term.value);
   command.mutable_session_time()->set_advance_ms(*advance_ms);
-  pipeline_->Propose(std::move(command), [state = state_, clock = options_.clock,
-                                          term = status.term](ApplyResult result) {
+  member_.pipeline->Propose(std::move(command), [state = state_, clock = member_.runtime,
+                                                 term = status.term](ApplyResult result) {
     const std::lock_guard lock(state->mutex);
     state->core.OnDone(term, result.status.ok(), clock->Sample());
   });
 }
 
 bool SessionClock::HasSessions() const {
-  const auto bytes = machine_->store()->NewView()->GetMeta(kMetaSessionClock);
+  const auto bytes = member_.machine->store()->NewView()->GetMeta(kMetaSessionClock);
   SessionClockRecord record;
   if (!bytes.ok()) {
     // The next commit or read that matters meets the same disk, and stops the member.

@@ -46,18 +46,16 @@ class SessionClockCore {
   std::optional<base::ClockSample> since_;
 };
 
-// Threads: one of its own, and the pipeline's responders.
+// Threads: a timer, and the pipeline's responders.
 class SessionClock {
  public:
   struct Options {
     absl::Duration election_timeout = absl::Seconds(1);
     absl::Duration look_every = absl::Seconds(1);
-    const base::Clock* clock = base::RealClock::Get();
   };
-  SessionClock(raft::RaftNode* node, KvStateMachine* machine, RequestPipeline* pipeline,
-               const Options& options);
+  SessionClock(const MemberContext& member, const Options& options);
   ~SessionClock() { Stop(); }
-  // Ends the thread. Idempotent. The member's pipeline may still call back afterwards.
+  // Ends the timer. Idempotent. The member's pipeline may still call back afterwards.
   void Stop() { ticker_.Stop(); }
 
  private:
@@ -68,9 +66,7 @@ class SessionClock {
   void Look();
   bool HasSessions() const;
 
-  raft::RaftNode* const node_;
-  KvStateMachine* const machine_;
-  RequestPipeline* const pipeline_;
+  const MemberContext member_;
   const Options options_;
   // Shared with the callbacks of proposals.
   const std::shared_ptr<State> state_ = std::make_shared<State>();

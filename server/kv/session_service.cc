@@ -3,7 +3,6 @@
 #include <utility>
 
 #include "base/check.h"
-#include "base/rng.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/grpc/grpc_status.h"
 
@@ -14,16 +13,8 @@ using command::v1::Command;
 
 }  // namespace
 
-SessionService::SessionService(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                               RequestPipeline* pipeline, const Admission* admission,
-                               const Options& options)
-    : RpcService("holdfast.v1.Sessions"),
-      ids_(ids),
-      node_(node),
-      machine_(machine),
-      pipeline_(pipeline),
-      admission_(admission),
-      options_(options) {
+SessionService::SessionService(const MemberContext& member, const Options& options)
+    : RpcService("holdfast.v1.Sessions"), member_(member), options_(options) {
   Serve("Open", &SessionService::Open);
   Serve("Close", &SessionService::Close);
 }
@@ -32,29 +23,28 @@ template <class Response>
 UnaryReactor* SessionService::Propose(CallContext* context, Command command, Response* response) {
   Sign(context->caller(), &command);
   UnaryReactor* reactor = context->DefaultReactor();
-  pipeline_->Propose(std::move(command), [this, context, response, reactor](ApplyResult result) {
-    if (result.status.ok()) {
-      AddStore(context, machine_->store_id());
-      CHECK(result.response != nullptr);
-      response->Swap(static_cast<Response*>(result.response.get()));
-      const int64_t revision = response->header().revision();
-      FillClusterHeader(ids_, node_->status().term, response->mutable_header());
-      response->mutable_header()->set_revision(revision);
-    }
-    reactor->Finish(ToGrpc(result.status));
-  });
+  member_.pipeline->Propose(
+      std::move(command), [this, context, response, reactor](ApplyResult result) {
+        if (result.status.ok()) {
+          AddStore(context, member_.machine->store_id());
+          CHECK(result.response != nullptr);
+          response->Swap(static_cast<Response*>(result.response.get()));
+          const int64_t revision = response->header().revision();
+          FillClusterHeader(member_.ids, member_.node->status().term, response->mutable_header());
+          response->mutable_header()->set_revision(revision);
+        }
+        reactor->Finish(ToGrpc(result.status));
+      });
   return reactor;
 }
 
 UnaryReactor* SessionService::Open(CallContext* context, const v1::SessionOpenRequest*,
                                    v1::SessionOpenResponse* response) {
-  absl::Status status = admission_->Admit(*context, Admission::Call::kWrite);
-  if (status.ok()) status = admission_->CheckSpace();
+  absl::Status status = member_.admission->Admit(*context, Admission::Call::kWrite);
+  if (status.ok()) status = member_.admission->CheckSpace();
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
   Command command;
-  uint64_t id = 0;
-  while (id == 0) id = base::RandomSeed();
-  command.mutable_session_open()->set_session(id);
+  command.mutable_session_open()->set_session(member_.runtime->RandomNonZero());
   command.mutable_session_open()->set_ttl_ms(
       static_cast<uint64_t>(absl::ToInt64Milliseconds(options_.ttl)));
   return Propose(context, std::move(command), response);
@@ -62,7 +52,8 @@ UnaryReactor* SessionService::Open(CallContext* context, const v1::SessionOpenRe
 
 UnaryReactor* SessionService::Close(CallContext* context, const v1::SessionCloseRequest* request,
                                     v1::SessionCloseResponse* response) {
-  if (absl::Status status = admission_->Admit(*context, Admission::Call::kWrite); !status.ok()) {
+  if (absl::Status status = member_.admission->Admit(*context, Admission::Call::kWrite);
+      !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
   Command command;

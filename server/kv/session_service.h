@@ -19,9 +19,7 @@ class SessionService : public RpcService {
   struct Options {
     absl::Duration ttl = absl::Hours(1);  // of the sessions opened here
   };
-  // What is pointed at outlives the service.
-  SessionService(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                 RequestPipeline* pipeline, const Admission* admission, const Options& options);
+  SessionService(const MemberContext& member, const Options& options);
 
   UnaryReactor* Open(CallContext* context, const v1::SessionOpenRequest* request,
                      v1::SessionOpenResponse* response);
@@ -32,11 +30,7 @@ class SessionService : public RpcService {
   template <class Response>
   UnaryReactor* Propose(CallContext* context, command::v1::Command command, Response* response);
 
-  const MemberIds ids_;
-  raft::RaftNode* const node_;
-  KvStateMachine* const machine_;
-  RequestPipeline* const pipeline_;
-  const Admission* const admission_;
+  const MemberContext member_;
   const Options options_;
 };
 

@@ -1,21 +1,17 @@
 #include "server/kv/write_pacer.h"
 
 #include <algorithm>
-#include <condition_variable>
 #include <cstdint>
 #include <mutex>
 #include <string>
 #include <utility>
 #include <vector>
 
-#include "base/steady.h"
 #include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
 namespace {
 
-constexpr int kPacedCallersAtOnce = 4;
-constexpr size_t kPacedWritesWaitingMax = 4096;
 // Reads of single keys at the newest revision, up to which a transaction is not examined.
 constexpr size_t kFewReads = 8;
 
@@ -45,17 +41,6 @@ void ForEachReadOf(WritePacer::Write write, Visit visit) {
 
 }  // namespace
 
-struct WritePacer::Signals {
-  std::mutex mutex;
-  std::condition_variable changed;
-  bool stopped = false;
-};
-
-WritePacer::WritePacer(const KvStateMachine* machine)
-    : machine_(machine),
-      signals_(std::make_shared<Signals>()),
-      lanes_(kPacedCallersAtOnce, kPacedWritesWaitingMax, /*threads_per_caller=*/1) {}
-
 bool WritePacer::MayBeCostly(Write write) {
   size_t reads = 0;
   bool visits_many = false;
@@ -67,7 +52,7 @@ bool WritePacer::MayBeCostly(Write write) {
 }
 
 bool WritePacer::Exceeds(Write write, size_t work) const {
-  const std::shared_ptr<storage::MvccStore> store = machine_->store();
+  const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
   const std::unique_ptr<storage::MvccStore::View> view = store->NewView();
   size_t spent = 0;
   bool exceeded = false;
@@ -97,27 +82,18 @@ absl::Status WritePacer::Pace(Write write, std::string_view caller, Go go) {
 
 void WritePacer::GiveTurn(Write write, Go go) {
   const bool pauses = Exceeds(write, kVeryCostlyWork);
-  const absl::Duration begin = base::SteadyNow();
-  const auto ended = std::make_shared<bool>(false);
-  std::move(go)(Turn(nullptr, [signals = signals_, ended](const void* /*nothing*/) {
-    const std::lock_guard lock(signals->mutex);
-    *ended = true;
-    signals->changed.notify_all();
-  }));
-  std::unique_lock lock(signals_->mutex);
-  signals_->changed.wait(lock, [&] { return *ended || signals_->stopped; });
-  if (!pauses) return;
-  const absl::Duration pause = std::min(kPauseFactor * (base::SteadyNow() - begin), kPauseMax);
-  signals_->changed.wait_for(lock, absl::ToChronoNanoseconds(pause),
-                             [this] { return signals_->stopped; });
+  const absl::Duration begin = member_.runtime->Now();
+  const auto give_turn = [&go](auto end) {
+    std::exchange(
+        go, nullptr)(Turn(nullptr, [end](const void* /*nothing*/) { end(absl::OkStatus()); }));
+  };
+  waits_.Await(give_turn).IgnoreError();
+  if (go != nullptr) return std::move(go)(nullptr);  // This has been stopped.
+  if (pauses) waits_.Pause(std::min(kPauseFactor * (member_.runtime->Now() - begin), kPauseMax));
 }
 
 void WritePacer::Stop() {
-  {
-    const std::lock_guard lock(signals_->mutex);
-    signals_->stopped = true;
-    signals_->changed.notify_all();
-  }
+  waits_.Stop();
   lanes_.Stop();
 }
 

@@ -15,7 +15,9 @@
 #include "absl/time/time.h"
 #include "etcd/rpc.pb.h"
 #include "server/apply/state_machine.h"
+#include "server/request/errand.h"
 #include "server/request/scan_pool.h"
+#include "server/rpc/member_context.h"
 
 namespace holdfast::server {
 
@@ -37,8 +39,7 @@ class WritePacer {
   using Turn = std::shared_ptr<const void>;
   using Go = absl::AnyInvocable<void(Turn) &&>;
 
-  // `machine` outlives this.
-  explicit WritePacer(const KvStateMachine* machine);
+  explicit WritePacer(const MemberContext& member) : member_(member) {}
   ~WritePacer() { Stop(); }
   WritePacer(const WritePacer&) = delete;
   WritePacer& operator=(const WritePacer&) = delete;
@@ -53,14 +54,15 @@ class WritePacer {
   void Stop();
 
  private:
-  struct Signals;
+  static constexpr int kCallersAtOnce = 4;
+  static constexpr size_t kWaitingMax = 4096;
 
   bool Exceeds(Write write, size_t work) const;
   void GiveTurn(Write write, Go go);
 
-  const KvStateMachine* const machine_;
-  const std::shared_ptr<Signals> signals_;  // A turn may outlive this.
-  ScanPool lanes_;
+  const MemberContext member_;
+  Errand waits_;
+  ScanPool lanes_{member_.runtime, kCallersAtOnce, kWaitingMax, /*threads_per_caller=*/1};
 };
 
 }  // namespace holdfast::server

@@ -2,15 +2,14 @@
 
 #include <algorithm>
 #include <array>
-#include <chrono>
-#include <condition_variable>
 #include <deque>
 #include <iterator>
 #include <string>
 #include <utility>
 #include <vector>
 
-#include "server/peers/peer_calls.h"
+#include "base/steady.h"
+#include "server/peers/peers.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -56,8 +55,8 @@ struct LeaseRouter::State {
   struct Item {
     int64_t id = 0;
     Done done;
-    SteadyTime start;
-    SteadyTime not_before = {};
+    absl::Duration start;
+    absl::Duration not_before = {};
   };
   struct Ended {
     Kind kind;
@@ -66,18 +65,15 @@ struct LeaseRouter::State {
     bool over_the_wire = false;
   };
 
-  State(const MemberIds& ids, raft::RaftNode* node, Lessor* lessor, Messenger* messenger,
-        const Options& options)
-      : ids(ids), node(node), lessor(lessor), messenger(messenger), options(options) {}
+  State(const MemberContext& member, Lessor* lessor, const Options& options)
+      : member(member), lessor(lessor), options(options) {}
 
-  const MemberIds ids;
-  raft::RaftNode* const node;
+  const MemberContext member;
   Lessor* const lessor;
-  Messenger* const messenger;
   const Options options;
 
   std::mutex mutex;
-  std::condition_variable wake;
+  base::SteadyCondVar wake;
   bool stopping = false;
   bool awake = false;
   size_t waiting = 0;  // not answered yet, wherever they are
@@ -87,8 +83,7 @@ struct LeaseRouter::State {
   void End(Ended end) {
     const std::lock_guard lock(mutex);
     ended.push_back(std::move(end));
-    awake = true;
-    wake.notify_one();
+    if (!std::exchange(awake, true)) wake.Signal();
   }
 };
 
@@ -103,7 +98,7 @@ class LeaseRouter::Loop {
 
   void TakeInbox(bool wait);
   bool Stopping() const;
-  SteadyTime::duration Pause() const;
+  absl::Duration Pause() const;
   void Dispatch(Kind kind, const raft::NodeStatus& status);
   std::vector<Item> TakeDue(Kind kind);
   void AskHere(Kind kind, std::vector<Item> items);
@@ -121,10 +116,10 @@ class LeaseRouter::Loop {
   size_t url_number_ = 0;  // which of the leader's URLs is tried
 };
 
-LeaseRouter::LeaseRouter(const MemberIds& ids, raft::RaftNode* node, Lessor* lessor,
-                         Messenger* messenger, const Options& options)
-    : state_(std::make_shared<State>(ids, node, lessor, messenger, options)),
-      thread_([state = state_] { Loop(state).Run(); }) {}
+LeaseRouter::LeaseRouter(const MemberContext& member, Lessor* lessor, const Options& options)
+    : state_(std::make_shared<State>(member, lessor, options)) {
+  thread_.Start(member.runtime, "hf-renewals", [state = state_] { Loop(state).Run(); });
+}
 
 void LeaseRouter::Renew(int64_t id, Done done) { Add(/*renew=*/true, id, std::move(done)); }
 void LeaseRouter::Times(int64_t id, Done done) { Add(/*renew=*/false, id, std::move(done)); }
@@ -139,8 +134,9 @@ void LeaseRouter::Add(bool renew, int64_t id, Done done) {
       refusal = ErrTooManyRequests();
     } else {
       ++state_->waiting;
-      state_->added[renew ? kRenew : kTimes].push_back({id, std::move(done), SteadyNow()});
-      if (!std::exchange(state_->awake, true)) state_->wake.notify_one();
+      state_->added[renew ? kRenew : kTimes].push_back(
+          {id, std::move(done), state_->member.runtime->Now()});
+      if (!std::exchange(state_->awake, true)) state_->wake.Signal();
       return;
     }
   }
@@ -148,14 +144,13 @@ void LeaseRouter::Add(bool renew, int64_t id, Done done) {
 }
 
 void LeaseRouter::Stop() {
-  const std::lock_guard stopping(stop_mutex_);
   {
     const std::lock_guard lock(state_->mutex);
     state_->stopping = true;
     state_->awake = true;
-    state_->wake.notify_one();
+    state_->wake.Signal();
   }
-  if (thread_.joinable()) thread_.join();
+  thread_.Join();
 }
 
 // ---------------------------------------------------------------- the thread
@@ -163,7 +158,7 @@ void LeaseRouter::Stop() {
 void LeaseRouter::Loop::Run() {
   while (!Stopping()) {
     TakeInbox(/*wait=*/true);
-    const raft::NodeStatus status = state_->node->status();
+    const raft::NodeStatus status = state_->member.node->status();
     for (const Kind kind : {kRenew, kTimes}) {
       GiveUpLate(kind, status);
       Dispatch(kind, status);
@@ -172,9 +167,9 @@ void LeaseRouter::Loop::Run() {
   AnswerAllStopped();
 }
 
-SteadyTime::duration LeaseRouter::Loop::Pause() const {
+absl::Duration LeaseRouter::Loop::Pause() const {
   const bool waiting = !queues_[kRenew].empty() || !queues_[kTimes].empty();
-  return waiting ? ToSteady(kRetryInterval) : ToSteady(absl::Seconds(10));
+  return waiting ? kRetryInterval : absl::Seconds(10);
 }
 
 bool LeaseRouter::Loop::Stopping() const {
@@ -187,7 +182,7 @@ void LeaseRouter::Loop::TakeInbox(bool wait) {
   std::vector<State::Ended> ended;
   {
     std::unique_lock lock(state_->mutex);
-    if (wait) state_->wake.wait_for(lock, Pause(), [this] { return state_->awake; });
+    if (wait) state_->wake.WaitFor(&lock, Pause(), [this] { return state_->awake; });
     state_->awake = false;
     added.swap(state_->added);
     ended.swap(state_->ended);
@@ -199,7 +194,7 @@ void LeaseRouter::Loop::TakeInbox(bool wait) {
 }
 
 void LeaseRouter::Loop::GiveUpLate(Kind kind, const raft::NodeStatus& status) {
-  const SteadyTime now = SteadyNow();
+  const absl::Duration now = state_->member.runtime->Now();
   const Options& options = state_->options;
   const bool leaderless = !status.leader && status.leaderless >= options.leaderless_max;
   std::deque<Item>& queue = queues_[kind];
@@ -208,7 +203,7 @@ void LeaseRouter::Loop::GiveUpLate(Kind kind, const raft::NodeStatus& status) {
     return;
   }
   // By age, but for those that were put back in front, which are older.
-  while (!queue.empty() && now - queue.front().start >= ToSteady(options.timeout)) {
+  while (!queue.empty() && now - queue.front().start >= options.timeout) {
     Answer(std::move(queue.front()), ErrTimeout());
     queue.pop_front();
   }
@@ -216,7 +211,7 @@ void LeaseRouter::Loop::GiveUpLate(Kind kind, const raft::NodeStatus& status) {
 
 void LeaseRouter::Loop::Dispatch(Kind kind, const raft::NodeStatus& status) {
   if (in_flight_[kind] || !status.leader) return;
-  const bool here = status.leader == state_->ids.self;
+  const bool here = status.leader == state_->member.ids.self;
   const auto urls = status.membership->peer_urls.find(status.leader);
   if (!here && (urls == status.membership->peer_urls.end() || urls->second.empty())) return;
   std::vector<Item> items = TakeDue(kind);
@@ -231,7 +226,7 @@ void LeaseRouter::Loop::Dispatch(Kind kind, const raft::NodeStatus& status) {
 }
 
 std::vector<LeaseRouter::State::Item> LeaseRouter::Loop::TakeDue(Kind kind) {
-  const SteadyTime now = SteadyNow();
+  const absl::Duration now = state_->member.runtime->Now();
   std::deque<Item>& queue = queues_[kind];
   std::vector<Item> items;
   std::deque<Item> later;
@@ -261,14 +256,14 @@ void LeaseRouter::Loop::AskHere(Kind kind, std::vector<Item> items) {
 
 void LeaseRouter::Loop::AskLeader(Kind kind, const Messenger::Destination& leader,
                                   std::vector<Item> items) {
-  const NodeId hop = state_->options.next_hop(leader.member);
+  const NodeId hop = state_->member.peers->next_hop(leader.member);
   // A relay is connected already, so it needs no URL.
   const Messenger::Destination to = hop == leader.member ? leader : Messenger::Destination{"", hop};
   const auto ask = [&](const auto& question, auto request) {
-    request.set_cluster_id(state_->ids.cluster_id);
+    request.set_cluster_id(state_->member.ids.cluster_id);
     request.set_to(leader.member.value);
     for (const Item& item : items) request.add_ids(item.id);
-    return question.Ask(state_->messenger, to, request, kCallTimeout);
+    return question.Ask(state_->member.peers->messenger(), to, request, kCallTimeout);
   };
   const LinkCallRef call = kind == kRenew ? ask(kAskRenew, raft::v1::RenewLeasesRequest())
                                           : ask(kAskTimes, raft::v1::LeaseTimesRequest());
@@ -290,7 +285,7 @@ void LeaseRouter::Loop::Finish(State::Ended ended) {
     return;
   }
   if (!whole && ended.over_the_wire) ++url_number_;
-  const SteadyTime again = SteadyNow() + ToSteady(kRetryInterval);
+  const absl::Duration again = state_->member.runtime->Now() + kRetryInterval;
   std::vector<Item> later;
   for (size_t i = 0; i < ended.items.size(); ++i) {
     Item& item = ended.items[i];

@@ -14,7 +14,6 @@
 #include <functional>
 #include <memory>
 #include <mutex>
-#include <thread>
 
 #include "absl/functional/any_invocable.h"
 #include "absl/status/statusor.h"
@@ -24,8 +23,6 @@
 #include "server/request/answer.h"
 
 namespace holdfast::server {
-
-class Messenger;
 
 class LeaseRouter {
  public:
@@ -39,12 +36,9 @@ class LeaseRouter {
     absl::Duration timeout = absl::Seconds(7);  // etcd's request timeout
     // Without a leader for so long a request fails, as a write does.
     absl::Duration leaderless_max = absl::Seconds(2);
-    // The member to ask in order to reach a given one (Peers N9). Must not block.
-    std::function<NodeId(NodeId)> next_hop = std::identity();
   };
-  // What is pointed at outlives the router's Stop.
-  LeaseRouter(const MemberIds& ids, raft::RaftNode* node, Lessor* lessor, Messenger* messenger,
-              const Options& options);
+  // `lessor` outlives the router's Stop.
+  LeaseRouter(const MemberContext& member, Lessor* lessor, const Options& options);
   ~LeaseRouter() { Stop(); }
 
   // `done` once. OK: what the leader knew at some instant after the call; of a renewal, found()
@@ -65,8 +59,7 @@ class LeaseRouter {
   void Add(bool renew, int64_t id, Done done);
 
   const std::shared_ptr<State> state_;
-  std::mutex stop_mutex_;  // joins once
-  std::thread thread_;
+  base::Thread thread_;
 };
 
 }  // namespace holdfast::server

@@ -6,14 +6,12 @@
 
 #include "absl/functional/any_invocable.h"
 #include "base/check.h"
-#include "base/rng.h"
 #include "base/timer.h"
 #include "etcd/rpc.pb.h"
 #include "server/apply/lease_record.h"
 #include "server/lease/lease_stream.h"
 #include "server/request/note.h"
 #include "server/request/scan_pool.h"
-#include "storage/damage.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
@@ -34,9 +32,9 @@ using etcdserverpb::LeaseTimeToLiveRequest;
 using etcdserverpb::LeaseTimeToLiveResponse;
 
 // Positive, as etcd chooses them: clients print ids in hex, and some parse them as signed.
-int64_t RandomLeaseId() {
+int64_t RandomLeaseId(base::Runtime* runtime) {
   int64_t id = 0;
-  while (id == 0) id = static_cast<int64_t>(base::RandomSeed() & INT64_MAX);
+  while (id == 0) id = static_cast<int64_t>(runtime->Random() & INT64_MAX);
   return id;
 }
 
@@ -46,22 +44,15 @@ absl::Status TooLarge() {
 
 class LeaseServiceImpl : public LeaseService, public RpcService {
  public:
-  LeaseServiceImpl(const Options& options, const MemberIds& ids, raft::RaftNode* node,
-                   KvStateMachine* machine, RequestPipeline* pipeline, LeaseRouter* router,
-                   const Admission* admission)
+  LeaseServiceImpl(const MemberContext& member, const Options& options, LeaseRouter* router)
       : RpcService("etcdserverpb.Lease"),
         options_(options),
         min_ttl_s_(MinTtlS(options.heartbeat_interval, options.election_timeout)),
-        ids_(ids),
-        node_(node),
-        machine_(machine),
-        pipeline_(pipeline),
+        member_(member),
         router_(router),
-        admission_(admission),
-        scans_(/*threads=*/1, kScansQueuedMax),
+        scans_(member.runtime, /*threads=*/1, kScansQueuedMax),
         // Coarse: the clients in question wait for three election timeouts anyway.
-        leader_watch_(base::Runtime::System(), options.election_timeout / 2,
-                      [this] { WatchLeader(); }) {
+        leader_watch_(member_.runtime, options.election_timeout / 2, [this] { WatchLeader(); }) {
     Serve("LeaseGrant", &LeaseServiceImpl::LeaseGrant);
     Serve("LeaseRevoke", &LeaseServiceImpl::LeaseRevoke);
     Serve("LeaseKeepAlive", &LeaseServiceImpl::LeaseKeepAlive);
@@ -96,22 +87,18 @@ class LeaseServiceImpl : public LeaseService, public RpcService {
                               LeaseTimeToLiveResponse* response) const;
   absl::Status FillLeases(const Caller& caller, LeaseLeasesResponse* response) const;
   void FillHeader(int64_t revision, etcdserverpb::ResponseHeader* header) const {
-    FillClusterHeader(ids_, node_->status().term, header);
+    FillClusterHeader(member_.ids, member_.node->status().term, header);
     header->set_revision(revision);
   }
   absl::Status ReadError(absl::Status status) const {
-    if (options_.on_fatal && storage::DamageOf(status).has_value()) options_.on_fatal(status);
+    member_.StopIfDamaged(status);
     return status;
   }
 
   const Options options_;
   const int64_t min_ttl_s_;
-  const MemberIds ids_;
-  raft::RaftNode* const node_;
-  KvStateMachine* const machine_;
-  RequestPipeline* const pipeline_;
+  const MemberContext member_;
   LeaseRouter* const router_;
-  const Admission* const admission_;
   LeaseStreams streams_;
   ScanPool scans_;  // these two last: they use everything above
   base::Ticker leader_watch_;
@@ -128,35 +115,39 @@ void LeaseServiceImpl::Stop() {
 template <class Response>
 UnaryReactor* LeaseServiceImpl::Propose(CallContext* context, Command command, Response* response) {
   Sign(context->caller(), &command);
-  if (command.has_lease_revoke()) command.set_note(DatedLeaseEnd(NoteOf(*context)));
+  if (command.has_lease_revoke())
+    command.set_note(DatedLeaseEnd(NoteOf(*context), member_.runtime->WallTime()));
   UnaryReactor* reactor = context->DefaultReactor();
-  pipeline_->Propose(std::move(command), [this, context, response, reactor](ApplyResult result) {
-    if (result.status.ok()) {
-      AddStore(context, machine_->store_id());
-      CHECK(result.response != nullptr);
-      response->Swap(static_cast<Response*>(result.response.get()));
-      FillHeader(response->header().revision(), response->mutable_header());
-    }
-    reactor->Finish(ToGrpc(result.status));
-  });
+  member_.pipeline->Propose(
+      std::move(command), [this, context, response, reactor](ApplyResult result) {
+        if (result.status.ok()) {
+          AddStore(context, member_.machine->store_id());
+          CHECK(result.response != nullptr);
+          response->Swap(static_cast<Response*>(result.response.get()));
+          FillHeader(response->header().revision(), response->mutable_header());
+        }
+        reactor->Finish(ToGrpc(result.status));
+      });
   return reactor;
 }
 
 UnaryReactor* LeaseServiceImpl::LeaseGrant(CallContext* context, const LeaseGrantRequest* request,
                                            LeaseGrantResponse* response) {
-  absl::Status status = admission_->Admit(*context, Admission::Call::kWrite);
-  if (status.ok()) status = admission_->CheckSpace();
+  absl::Status status = member_.admission->Admit(*context, Admission::Call::kWrite);
+  if (status.ok()) status = member_.admission->CheckSpace();
   if (status.ok() && request->ttl() > kTtlMaxS) status = ErrLeaseTtlTooLarge();
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
   Command command;
-  command.mutable_lease_grant()->set_id(request->id() != 0 ? request->id() : RandomLeaseId());
+  command.mutable_lease_grant()->set_id(request->id() != 0 ? request->id()
+                                                           : RandomLeaseId(member_.runtime));
   command.mutable_lease_grant()->set_ttl_s(std::max(request->ttl(), min_ttl_s_));
   return Propose(context, std::move(command), response);
 }
 
 UnaryReactor* LeaseServiceImpl::LeaseRevoke(CallContext* context, const LeaseRevokeRequest* request,
                                             LeaseRevokeResponse* response) {
-  if (absl::Status status = admission_->Admit(*context, Admission::Call::kWrite); !status.ok()) {
+  if (absl::Status status = member_.admission->Admit(*context, Admission::Call::kWrite);
+      !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
   Command command;
@@ -168,29 +159,31 @@ UnaryReactor* LeaseServiceImpl::LeaseRevoke(CallContext* context, const LeaseRev
 
 BidiReactor<LeaseKeepAliveRequest, LeaseKeepAliveResponse>* LeaseServiceImpl::LeaseKeepAlive(
     CallContext* context) {
-  if (absl::Status status = admission_->Admit(*context, Admission::Call::kWrite); !status.ok()) {
+  if (absl::Status status = member_.admission->Admit(*context, Admission::Call::kWrite);
+      !status.ok()) {
     return NewRefusedLeaseStream(status);
   }
   auto renew = std::bind_front(&LeaseServiceImpl::Renew, this, context->caller());
-  return NewLeaseStream(ids_, node_, machine_, std::move(renew), &streams_, WantsLeader(*context));
+  return NewLeaseStream(member_, std::move(renew), &streams_, WantsLeader(*context));
 }
 
 absl::Status LeaseServiceImpl::MayRenew(const Caller& caller, int64_t id) const {
-  if (!machine_->auth()->enabled()) return absl::OkStatus();
-  const auto [store, view, rights] = admission_->BeginReading(caller, *machine_);
+  if (!member_.machine->auth()->enabled()) return absl::OkStatus();
+  const auto [store, view, rights] = member_.admission->BeginReading(caller, *member_.machine);
   return ReadError(rights.OverLease(Use::kWrite, id, *view));
 }
 
 void LeaseServiceImpl::Renew(const Caller& caller, int64_t id, LeaseRouter::Done done) {
   if (MayRenew(caller, id).ok()) return router_->Renew(id, std::move(done));
-  admission_->CatchUp([=, this, done = std::move(done)](const absl::Status& caught_up) mutable {
-    const absl::Status verdict = Admission::Settled(MayRenew(caller, id), caught_up);
-    verdict.ok() ? router_->Renew(id, std::move(done)) : std::move(done)(verdict);
-  });
+  member_.admission->CatchUp(
+      [=, this, done = std::move(done)](const absl::Status& caught_up) mutable {
+        const absl::Status verdict = Admission::Settled(MayRenew(caller, id), caught_up);
+        verdict.ok() ? router_->Renew(id, std::move(done)) : std::move(done)(verdict);
+      });
 }
 
 void LeaseServiceImpl::WatchLeader() {
-  const raft::NodeStatus status = node_->status();
+  const raft::NodeStatus status = member_.node->status();
   if (!status.leader && status.leaderless >= kLeaderlessTimeoutsMax * options_.election_timeout) {
     streams_.EndAll(ErrNoLeader(), /*only_leader_wanting=*/true);
   }
@@ -201,7 +194,8 @@ void LeaseServiceImpl::WatchLeader() {
 UnaryReactor* LeaseServiceImpl::LeaseTimeToLive(CallContext* context,
                                                 const LeaseTimeToLiveRequest* request,
                                                 LeaseTimeToLiveResponse* response) {
-  if (absl::Status status = admission_->Admit(*context, Admission::Call::kRead); !status.ok()) {
+  if (absl::Status status = member_.admission->Admit(*context, Admission::Call::kRead);
+      !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
   UnaryReactor* reactor = context->DefaultReactor();
@@ -210,7 +204,7 @@ UnaryReactor* LeaseServiceImpl::LeaseTimeToLive(CallContext* context,
   // between is told as gone.
   router_->Times(request->id(), [=, this](absl::StatusOr<LeaseTime> time) {
     if (!time.ok()) return reactor->Finish(ToGrpc(time.status()));
-    pipeline_->LinearizableRead([=, this, time = *time](absl::Status status) {
+    member_.pipeline->LinearizableRead([=, this, time = *time](absl::Status status) {
       if (!status.ok()) return reactor->Finish(ToGrpc(status));
       if (!request->keys()) {
         return reactor->Finish(
@@ -226,7 +220,7 @@ UnaryReactor* LeaseServiceImpl::LeaseTimeToLive(CallContext* context,
 absl::Status LeaseServiceImpl::FillTimeToLive(const Caller& caller, int64_t id, bool keys,
                                               const LeaseTime& time,
                                               LeaseTimeToLiveResponse* response) const {
-  const auto [store, view, rights] = admission_->BeginReading(caller, *machine_);
+  const auto [store, view, rights] = member_.admission->BeginReading(caller, *member_.machine);
   absl::Status verdict = keys ? rights.OverLease(Use::kRead, id, *view) : rights.AsUser();
   if (!verdict.ok()) return ReadError(std::move(verdict));
   const auto record = view->GetMeta(LeaseMetaKey(id));
@@ -253,7 +247,8 @@ absl::Status LeaseServiceImpl::FillTimeToLive(const Caller& caller, int64_t id, 
 
 UnaryReactor* LeaseServiceImpl::LeaseLeases(CallContext* context, const LeaseLeasesRequest*,
                                             LeaseLeasesResponse* response) {
-  if (absl::Status status = admission_->Admit(*context, Admission::Call::kRead); !status.ok()) {
+  if (absl::Status status = member_.admission->Admit(*context, Admission::Call::kRead);
+      !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
   UnaryReactor* reactor = context->DefaultReactor();
@@ -263,14 +258,14 @@ UnaryReactor* LeaseServiceImpl::LeaseLeases(CallContext* context, const LeaseLea
   };
   // Auth P3. Beforehand for whoever may be denied: a second scan would cost more.
   const bool may_read_all =
-      admission_->RightsOf(context->caller(), *machine_).ToReadPrefix("").ok();
-  may_read_all ? list(absl::OkStatus()) : admission_->CatchUp(list);
+      member_.admission->RightsOf(context->caller(), *member_.machine).ToReadPrefix("").ok();
+  may_read_all ? list(absl::OkStatus()) : member_.admission->CatchUp(list);
   return reactor;
 }
 
 absl::Status LeaseServiceImpl::FillLeases(const Caller& caller,
                                           LeaseLeasesResponse* response) const {
-  const auto [store, view, rights] = admission_->BeginReading(caller, *machine_);
+  const auto [store, view, rights] = member_.admission->BeginReading(caller, *member_.machine);
   FillHeader(view->applied().revision, response->mutable_header());
   bool too_many = false;
   const absl::Status scanned =
@@ -304,12 +299,9 @@ int64_t LeaseService::MinTtlS(absl::Duration heartbeat_interval, absl::Duration 
       absl::ToDoubleSeconds(absl::Ceil(heartbeat_interval * (3 * ticks / 2), absl::Seconds(1))));
 }
 
-std::unique_ptr<LeaseService> LeaseService::Create(const Options& options, const MemberIds& ids,
-                                                   raft::RaftNode* node, KvStateMachine* machine,
-                                                   RequestPipeline* pipeline, LeaseRouter* router,
-                                                   const Admission* admission) {
-  return std::make_unique<LeaseServiceImpl>(options, ids, node, machine, pipeline, router,
-                                            admission);
+std::unique_ptr<LeaseService> LeaseService::Create(const MemberContext& member,
+                                                   const Options& options, LeaseRouter* router) {
+  return std::make_unique<LeaseServiceImpl>(member, options, router);
 }
 
 }  // namespace holdfast::server

@@ -45,17 +45,12 @@ class LeaseService {
   struct Options {
     absl::Duration heartbeat_interval = absl::Milliseconds(100);
     absl::Duration election_timeout = absl::Seconds(1);
-    // A read met rot: the process must stop. Null: tests only.
-    std::function<void(const absl::Status&)> on_fatal = nullptr;
   };
   // etcd's: the least TTL, one and a half election timeouts in whole heartbeats and seconds.
   static int64_t MinTtlS(absl::Duration heartbeat_interval, absl::Duration election_timeout);
 
-  // All outlive the service.
-  static std::unique_ptr<LeaseService> Create(const Options& options, const MemberIds& ids,
-                                              raft::RaftNode* node, KvStateMachine* machine,
-                                              RequestPipeline* pipeline, LeaseRouter* router,
-                                              const Admission* admission);
+  static std::unique_ptr<LeaseService> Create(const MemberContext& member, const Options& options,
+                                              LeaseRouter* router);
   virtual ~LeaseService() = default;
 
   virtual RpcService* service() = 0;

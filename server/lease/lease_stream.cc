@@ -18,14 +18,9 @@ using Reactor = BidiReactor<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
 // no write out, and nothing is started after it.
 class LeaseStream : public Reactor {
  public:
-  LeaseStream(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-              LeaseRenewal renew, LeaseStreams* streams, bool wants_leader)
-      : ids_(ids),
-        node_(node),
-        machine_(machine),
-        renew_(std::move(renew)),
-        streams_(streams),
-        wants_leader_(wants_leader) {
+  LeaseStream(const MemberContext& member, LeaseRenewal renew, LeaseStreams* streams,
+              bool wants_leader)
+      : member_(member), renew_(std::move(renew)), streams_(streams), wants_leader_(wants_leader) {
     handle_->stream = this;
     if (!streams_->Add(this)) {
       End(ErrStopped());
@@ -73,9 +68,7 @@ class LeaseStream : public Reactor {
   void Flush() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Renew(int64_t id, uint64_t number);
 
-  const MemberIds ids_;
-  raft::RaftNode* const node_;
-  KvStateMachine* const machine_;
+  const MemberContext& member_;
   const LeaseRenewal renew_;
   LeaseStreams* const streams_;
   const bool wants_leader_;
@@ -109,8 +102,8 @@ void LeaseStream::OnReadDone(bool ok) {
     id = request_.id();
     Slot slot{.number = number};
     // Of before the renewal, as etcd's.
-    FillClusterHeader(ids_, node_->status().term, slot.response.mutable_header());
-    slot.response.mutable_header()->set_revision(machine_->applied_state().revision);
+    FillClusterHeader(member_.ids, member_.node->status().term, slot.response.mutable_header());
+    slot.response.mutable_header()->set_revision(member_.machine->applied_state().revision);
     slot.response.set_id(id);
     waiting_.push_back(std::move(slot));
   }
@@ -193,9 +186,9 @@ void LeaseStreams::Close(const absl::Status& status) {
   for (LeaseStream* stream : streams_) stream->End(status);
 }
 
-Reactor* NewLeaseStream(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                        LeaseRenewal renew, LeaseStreams* streams, bool wants_leader) {
-  return new LeaseStream(ids, node, machine, std::move(renew), streams, wants_leader);
+Reactor* NewLeaseStream(const MemberContext& member, LeaseRenewal renew, LeaseStreams* streams,
+                        bool wants_leader) {
+  return new LeaseStream(member, std::move(renew), streams, wants_leader);
 }
 
 Reactor* NewRefusedLeaseStream(const absl::Status& status) {

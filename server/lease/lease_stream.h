@@ -45,8 +45,8 @@ using LeaseRenewal = std::function<void(int64_t id, LeaseRouter::Done done)>;
 
 // A stream that serves. `wants_leader`: it was opened with hasleader.
 BidiReactor<etcdserverpb::LeaseKeepAliveRequest, etcdserverpb::LeaseKeepAliveResponse>*
-NewLeaseStream(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-               LeaseRenewal renew, LeaseStreams* streams, bool wants_leader);
+NewLeaseStream(const MemberContext& member, LeaseRenewal renew, LeaseStreams* streams,
+               bool wants_leader);
 // A stream that ends at once.
 BidiReactor<etcdserverpb::LeaseKeepAliveRequest, etcdserverpb::LeaseKeepAliveResponse>*
 NewRefusedLeaseStream(const absl::Status& status);

@@ -5,21 +5,17 @@
 
 namespace holdfast::server {
 
-Leases::Leases(const Options& options, const MemberIds& ids, raft::RaftNode* node,
-               KvStateMachine* machine, RequestPipeline* pipeline, const Admission* admission,
-               Messenger* messenger)
-    : lessor_({.election_timeout = options.election_timeout, .on_fatal = options.on_fatal}),
-      router_(ids, node, &lessor_, messenger,
+Leases::Leases(const MemberContext& member, const Options& options)
+    : lessor_(member, options.election_timeout),
+      router_(member, &lessor_,
               {.timeout = RequestTimeout(options.election_timeout),
-               .leaderless_max = 2 * options.election_timeout,
-               .next_hop = options.next_hop}),
-      peer_service_(ids, &lessor_, messenger),
-      service_(LeaseService::Create({.heartbeat_interval = options.heartbeat_interval,
-                                     .election_timeout = options.election_timeout,
-                                     .on_fatal = options.on_fatal},
-                                    ids, node, machine, pipeline, &router_, admission)) {
-  machine->AddListener(&lessor_);
-  lessor_.Start(node, pipeline, machine);
+               .leaderless_max = 2 * options.election_timeout}),
+      peer_service_(member, &lessor_),
+      service_(LeaseService::Create(member,
+                                    {.heartbeat_interval = options.heartbeat_interval,
+                                     .election_timeout = options.election_timeout},
+                                    &router_)) {
+  member.machine->AddListener(&lessor_);
 }
 
 void Leases::RegisterMetrics(MetricsRegistry* registry) {

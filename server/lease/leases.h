@@ -23,13 +23,8 @@ class Leases : public Component {
   struct Options {
     absl::Duration heartbeat_interval = absl::Milliseconds(100);
     absl::Duration election_timeout = absl::Seconds(1);
-    std::function<void(const absl::Status&)> on_fatal = nullptr;
-    std::function<NodeId(NodeId)> next_hop = std::identity();  // As in LeaseRouter::Options.
   };
-  // What is pointed at outlives this.
-  Leases(const Options& options, const MemberIds& ids, raft::RaftNode* node,
-         KvStateMachine* machine, RequestPipeline* pipeline, const Admission* admission,
-         Messenger* messenger);
+  Leases(const MemberContext& member, const Options& options);
   ~Leases() override { Stop(); }
 
   std::vector<RpcService*> client_services() override { return {service_->service()}; }

@@ -1,12 +1,12 @@
 #include "server/lease/lessor.h"
 
-#include <chrono>
 #include <optional>
 #include <utility>
 
 #include "absl/container/flat_hash_map.h"
 #include "base/check.h"
 #include "base/log.h"
+#include "base/steady.h"
 #include "base/strings.h"
 #include "server/apply/lease_record.h"
 #include "server/request/note.h"
@@ -34,7 +34,7 @@ struct Lessor::State {
   };
 
   std::mutex mutex;
-  std::condition_variable wake;
+  base::SteadyCondVar wake;
   bool stopping = false;
   bool awake = false;  // something came since the thread looked last
   bool gathering = false;
@@ -53,8 +53,7 @@ struct Lessor::State {
   }
   // REQUIRES: mutex is held.
   void Wake() {
-    awake = true;
-    wake.notify_one();
+    if (!std::exchange(awake, true)) wake.Signal();
   }
 };
 
@@ -62,7 +61,7 @@ struct Lessor::State {
 class Lessor::Loop {
  public:
   explicit Loop(Lessor* lessor)
-      : lessor_(*lessor), state_(lessor->state_), core_(lessor->options_.election_timeout) {}
+      : lessor_(*lessor), state_(lessor->state_), core_(lessor->election_timeout_) {}
 
   void Run();
 
@@ -83,7 +82,7 @@ class Lessor::Loop {
   void Deliver();
   void PublishStats();
 
-  base::ClockSample Now() const { return lessor_.options_.clock->Sample(); }
+  base::ClockSample Now() const { return lessor_.member_.runtime->Sample(); }
 
   Lessor& lessor_;
   const std::shared_ptr<State> state_;
@@ -94,28 +93,19 @@ class Lessor::Loop {
   bool more_ = false;
 };
 
-Lessor::Lessor(const Options& options) : options_(options), state_(std::make_shared<State>()) {}
-
-void Lessor::Start(raft::RaftNode* node, RequestPipeline* pipeline, KvStateMachine* machine) {
-  CHECK(node_ == nullptr);
-  node_ = node;
-  pipeline_ = pipeline;
-  machine_ = machine;
-  thread_ = std::thread([this] { Loop(this).Run(); });
+Lessor::Lessor(const MemberContext& member, absl::Duration election_timeout)
+    : member_(member), election_timeout_(election_timeout), state_(std::make_shared<State>()) {
+  thread_.Start(member.runtime, "hf-lessor", [this] { Loop(this).Run(); });
 }
 
 void Lessor::Stop() {
-  const std::lock_guard stopping(stop_mutex_);
-  std::vector<State::Asked> asks;
   {
     const std::lock_guard lock(state_->mutex);
     state_->stopping = true;
     state_->gathering = false;
     state_->Wake();
-    if (!thread_.joinable()) asks.swap(state_->asks);
   }
-  if (thread_.joinable()) thread_.join();
-  for (State::Asked& ask : asks) std::move(ask.done)(ErrStopped());
+  thread_.Join();
 }
 
 void Lessor::Ask(std::vector<int64_t> ids, bool renew, Done done) {
@@ -202,10 +192,7 @@ bool Lessor::Loop::TakeInbox(std::vector<State::Asked>* asks) {
   bool stopping = false, replaced = false;
   {
     std::unique_lock lock(state_->mutex);
-    if (!more_) {
-      state_->wake.wait_for(lock, absl::ToChronoNanoseconds(LessorCore::kTick),
-                            [this] { return state_->awake; });
-    }
+    if (!more_) state_->wake.WaitFor(&lock, LessorCore::kTick, [this] { return state_->awake; });
     state_->awake = false;
     stopping = state_->stopping;
     replaced = std::exchange(state_->replaced, false);
@@ -224,7 +211,7 @@ bool Lessor::Loop::TakeInbox(std::vector<State::Asked>* asks) {
 }
 
 bool Lessor::Loop::Leads(Term term) const {
-  const raft::NodeStatus status = lessor_.node_->status();
+  const raft::NodeStatus status = lessor_.member_.node->status();
   return status.role == raft::Role::kLeader && status.term == term;
 }
 
@@ -232,12 +219,12 @@ bool Lessor::Loop::Alive(const base::ClockSample& now) const {
   if (!core_.leads() || !Leads(core_.term())) return false;
   // A claim needs a round that a quorum answered, and everything applied that was committed when it
   // began: it grows old when this process, the apply queue or the quorum stands still.
-  const std::optional<raft::Claim> claim = lessor_.node_->claim();
-  return claim.has_value() && claim->AgeAt(now) < lessor_.options_.election_timeout;
+  const std::optional<raft::Claim> claim = lessor_.member_.node->claim();
+  return claim.has_value() && claim->AgeAt(now) < lessor_.election_timeout_;
 }
 
 void Lessor::Loop::FollowLeadership() {
-  const raft::NodeStatus status = lessor_.node_->status();
+  const raft::NodeStatus status = lessor_.member_.node->status();
   const bool leads = status.role == raft::Role::kLeader;
   if (phase_ != Phase::kIdle && !(leads && status.term == core_.term())) EndTerm();
   if (phase_ != Phase::kIdle || !leads) return;
@@ -247,7 +234,7 @@ void Lessor::Loop::FollowLeadership() {
     const std::lock_guard lock(state_->mutex);
     state_->gathering = true;
   }
-  lessor_.node_->ReadIndex(
+  lessor_.member_.node->ReadIndex(
       kRoundTimeout, [this, state = state_, term = status.term](absl::StatusOr<Index> index) {
         state->Post([this, term, ok = index.ok()] { OnTermConfirmed(term, ok); });
       });
@@ -259,7 +246,7 @@ void Lessor::Loop::OnTermConfirmed(Term term, bool confirmed) {
   if (absl::Status status = Load(); !status.ok()) {
     LOG_ERROR("cannot load the leases: {}", base::Message(status));
     EndTerm();
-    if (lessor_.options_.on_fatal) lessor_.options_.on_fatal(status);
+    lessor_.member_.on_fatal(status);
     return;
   }
   phase_ = Phase::kLeading;
@@ -267,7 +254,7 @@ void Lessor::Loop::OnTermConfirmed(Term term, bool confirmed) {
 }
 
 absl::Status Lessor::Loop::Load() {
-  const std::shared_ptr<storage::MvccStore> store = lessor_.machine_->store();
+  const std::shared_ptr<storage::MvccStore> store = lessor_.member_.machine->store();
   const std::unique_ptr<storage::MvccStore::View> view = store->NewView();
   absl::Status bad;
   const absl::Status scanned =
@@ -307,13 +294,13 @@ void Lessor::Loop::ProposeExpiry(const std::vector<int64_t>& ids) {
   command.mutable_lease_expiry()->set_term(core_.term().value);
   command.mutable_lease_expiry()->set_as_of(core_.as_of().value);
   command.mutable_lease_expiry()->mutable_ids()->Assign(ids.begin(), ids.end());
-  command.set_note(DatedLeaseEnd({}));
-  lessor_.pipeline_->Propose(std::move(command),
-                             [this, state = state_, term = core_.term(), ids](ApplyResult result) {
-                               state->Post([this, term, ids, ok = result.status.ok()] {
-                                 core_.OnExpiryDone(term, ids, ok, Now());
-                               });
-                             });
+  command.set_note(DatedLeaseEnd({}, lessor_.member_.runtime->WallTime()));
+  lessor_.member_.pipeline->Propose(
+      std::move(command), [this, state = state_, term = core_.term(), ids](ApplyResult result) {
+        state->Post([this, term, ids, ok = result.status.ok()] {
+          core_.OnExpiryDone(term, ids, ok, Now());
+        });
+      });
 }
 
 void Lessor::Loop::ProposeCheckpoint(const std::vector<Remaining>& leases) {
@@ -325,7 +312,7 @@ void Lessor::Loop::ProposeCheckpoint(const std::vector<Remaining>& leases) {
     remaining->set_id(one.id);
     remaining->set_ms(one.ms);
   }
-  lessor_.pipeline_->Propose(
+  lessor_.member_.pipeline->Propose(
       std::move(command), [this, state = state_, term = core_.term(), leases](ApplyResult result) {
         state->Post([this, term, leases, ok = result.status.ok()] {
           core_.OnCheckpointDone(term, leases, ok, Now());
@@ -337,14 +324,15 @@ void Lessor::Loop::StartRound() {
   // The sample before the round: nothing of the round happens before it.
   const std::optional<uint64_t> round = core_.StartRound(Now());
   if (!round.has_value()) return;
-  lessor_.node_->ReadIndex(kRoundTimeout, [this, state = state_, round = *round,
-                                           term = core_.term()](absl::StatusOr<Index> index) {
-    state->Post([this, round, term, ok = index.ok()] {
-      // A round that another leader answered, because this member had ceased to lead, is told from
-      // one of its own: by the time of its answer the node has told that it follows.
-      core_.OnRound(round, ok && Leads(term), Now());
-    });
-  });
+  lessor_.member_.node->ReadIndex(
+      kRoundTimeout,
+      [this, state = state_, round = *round, term = core_.term()](absl::StatusOr<Index> index) {
+        state->Post([this, round, term, ok = index.ok()] {
+          // A round that another leader answered, because this member had ceased to lead, is told
+          // from one of its own: by the time of its answer the node has told that it follows.
+          core_.OnRound(round, ok && Leads(term), Now());
+        });
+      });
 }
 
 void Lessor::Loop::Deliver() {

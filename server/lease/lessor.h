@@ -13,23 +13,21 @@
 #pragma once
 
 #include <atomic>
-#include <condition_variable>
 #include <cstdint>
 #include <functional>
 #include <memory>
 #include <mutex>
-#include <thread>
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "base/clock.h"
 #include "replication/raft_node.h"
 #include "server/apply/apply_listener.h"
 #include "server/apply/state_machine.h"
 #include "server/lease/lessor_core.h"
 #include "server/request/request_pipeline.h"
+#include "server/rpc/member_context.h"
 
 namespace holdfast::server {
 
@@ -45,12 +43,6 @@ struct LeaseStats {
 
 class Lessor : public ApplyListener {
  public:
-  struct Options {
-    absl::Duration election_timeout = absl::Seconds(1);
-    base::Clock* clock = base::RealClock::Get();
-    // The store could not be read: must not return to business as usual. Null (tests): ignored.
-    std::function<void(const absl::Status&)> on_fatal = nullptr;
-  };
   // Ids in asks that wait: 8 MiB.
   static constexpr size_t kQueuedIdsMax = size_t{1} << 20;
   // Of one ask.
@@ -59,11 +51,9 @@ class Lessor : public ApplyListener {
   // anew.
   static constexpr absl::Duration kRoundTimeout = absl::Seconds(5);
 
-  explicit Lessor(const Options& options);
+  // Add it to the machine's listeners before the node starts.
+  Lessor(const MemberContext& member, absl::Duration election_timeout);
   ~Lessor() override { Stop(); }
-
-  // All outlive the lessor's Stop. Once; add it to the machine's listeners before the node starts.
-  void Start(raft::RaftNode* node, RequestPipeline* pipeline, KvStateMachine* machine);
 
   // The times of leases, in the order of `ids`; if `renew`, after giving each its TTL anew. `done`
   // once, on the lessor's thread or at once. Linearizable.
@@ -86,18 +76,14 @@ class Lessor : public ApplyListener {
  private:
   struct State;  // shared with callbacks that come after Stop
 
-  void Run();
-  const Options options_;
+  const MemberContext member_;
+  const absl::Duration election_timeout_;
   const std::shared_ptr<State> state_;
   std::atomic<uint64_t> granted_ = 0, revoked_ = 0, checkpoints_ = 0;
   std::atomic<uint64_t> leases_ = 0, renewed_ = 0, expired_ = 0;
 
   class Loop;  // what the thread has
-  raft::RaftNode* node_ = nullptr;
-  RequestPipeline* pipeline_ = nullptr;
-  KvStateMachine* machine_ = nullptr;
-  std::mutex stop_mutex_;  // joins once
-  std::thread thread_;
+  base::Thread thread_;
 };
 
 }  // namespace holdfast::server

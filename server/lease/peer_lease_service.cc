@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "base/strings.h"
-#include "server/peers/peer_calls.h"
+#include "server/peers/peers.h"
 
 namespace holdfast::server {
 namespace {
@@ -21,27 +21,18 @@ void AddTimes(const LeaseTime& time, raft::v1::LeaseTimesReply* reply) {
   one->set_left_ms(time.left_ms);
 }
 
-// Peers N9: a member that is cut off from the leader asks through this one. Without a URL the
-// messenger dials nobody, so the request reaches the leader directly or fails.
-template <class Request, class Reply>
-bool Relay(const PeerQuestion<Request, Reply>& question, const MemberIds& ids, Messenger* messenger,
-           const LinkCallRef& call, const Request& request) {
-  const NodeId to(request.to());
-  if (request.cluster_id() != ids.cluster_id || to == ids.self || !call->vouched_member()) {
-    return false;
-  }
-  const LinkCallRef onward = question.Ask(messenger, {"", to}, request, call->timeout());
-  onward->Listen({.on_end = [&question, call, onward](const absl::Status&) {
-    question.Answer(call, question.Await(onward));
-  }});
-  return true;
-}
-
 }  // namespace
 
 template <class Request, class Reply>
 void PeerLeaseService::Ask(const LinkCallRef& call, const Request& request, bool renew,
                            void (*fill)(const LeaseTime&, Reply*)) {
+  // Peers N9: a member that is cut off from the leader asks through this one.
+  const NodeId to(request.to());
+  if (request.cluster_id() == member_.ids.cluster_id && to != member_.ids.self &&
+      call->vouched_member()) {
+    return member_.peers->PassOn(call, renew ? kAskRenew.path : kAskTimes.path, to,
+                                 request.SerializeAsString());
+  }
   const auto answer = [call, fill](const absl::StatusOr<std::vector<LeaseTime>>& times) {
     Reply reply;
     reply.set_code(static_cast<uint32_t>(times.status().code()));
@@ -51,7 +42,7 @@ void PeerLeaseService::Ask(const LinkCallRef& call, const Request& request, bool
     }
     call->WriteLast(reply.SerializeAsString());
   };
-  if (request.cluster_id() != ids_.cluster_id || request.to() != ids_.self.value) {
+  if (request.cluster_id() != member_.ids.cluster_id || request.to() != member_.ids.self.value) {
     return answer(absl::UnavailableError(
         "holdfast: the lease request is meant for another member or cluster: check the peer URLs"));
   }
@@ -61,14 +52,12 @@ void PeerLeaseService::Ask(const LinkCallRef& call, const Request& request, bool
   lessor_->Ask({request.ids().begin(), request.ids().end()}, renew, answer);
 }
 
-PeerLeaseService::PeerLeaseService(const MemberIds& ids, Lessor* lessor, Messenger* messenger)
-    : ids_(ids), lessor_(lessor) {
-  kAskRenew.Serve(messenger, [this, messenger](const LinkCallRef& call, const auto& request) {
-    if (Relay(kAskRenew, ids_, messenger, call, request)) return;
+PeerLeaseService::PeerLeaseService(const MemberContext& member, Lessor* lessor)
+    : member_(member), lessor_(lessor) {
+  kAskRenew.Serve(member.peers->messenger(), [this](const LinkCallRef& call, const auto& request) {
     Ask(call, request, /*renew=*/true, AddRenewal);
   });
-  kAskTimes.Serve(messenger, [this, messenger](const LinkCallRef& call, const auto& request) {
-    if (Relay(kAskTimes, ids_, messenger, call, request)) return;
+  kAskTimes.Serve(member.peers->messenger(), [this](const LinkCallRef& call, const auto& request) {
     Ask(call, request, /*renew=*/false, AddTimes);
   });
 }

@@ -11,21 +11,19 @@
 
 namespace holdfast::server {
 
-class Messenger;
-
 // Reply codes, beside the lessor's: Unavailable, meant for another member or cluster, nothing was
 // done; InvalidArgument, more than Lessor::kAskIdsMax ids.
 class PeerLeaseService {
  public:
   // This and `lessor` live until the messenger is stopped.
-  PeerLeaseService(const MemberIds& ids, Lessor* lessor, Messenger* messenger);
+  PeerLeaseService(const MemberContext& member, Lessor* lessor);
 
  private:
   template <class Request, class Reply>
   void Ask(const LinkCallRef& call, const Request& request, bool renew,
            void (*fill)(const LeaseTime&, Reply*));
 
-  const MemberIds ids_;
+  const MemberContext member_;
   Lessor* const lessor_;
 };
 

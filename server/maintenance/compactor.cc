@@ -4,7 +4,6 @@
 #include <atomic>
 #include <utility>
 
-#include "absl/time/clock.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "base/strings.h"
@@ -12,7 +11,6 @@
 #include "server/apply/marks.h"
 #include "server/maintenance/history_limits.h"
 #include "wire/etcd/etcd_errors.h"
-#include "wire/steady_time.h"
 
 namespace holdfast::server {
 
@@ -98,16 +96,13 @@ void CompactionSchedule::OnDone(absl::Duration now, bool done) {
 
 class Compactor::Impl {
  public:
-  Impl(const Options& options, raft::RaftNode* node, KvStateMachine* machine,
-       RequestPipeline* pipeline, HistoryFigures* figures)
+  Impl(const MemberContext& member, const Options& options, HistoryFigures* figures)
       : options_(options),
         keeps_more_(options.policy.mode == Mode::kDefault && options.history_bytes > 0),
-        node_(node),
-        machine_(machine),
-        pipeline_(pipeline),
+        member_(member),
         figures_(figures),
         schedule_(options.policy, Now()),
-        ticker_(base::Runtime::System(), std::min(absl::Seconds(1), schedule_.sample_interval()),
+        ticker_(member_.runtime, std::min(absl::Seconds(1), schedule_.sample_interval()),
                 [this] { Tick(); }) {}
 
   ~Impl() { Stop(); }
@@ -127,7 +122,7 @@ class Compactor::Impl {
     absl::Status status;  // before `there` is set
   };
 
-  static absl::Duration Now() { return absl::FromChrono(SteadyNow().time_since_epoch()); }
+  absl::Duration Now() const { return member_.runtime->Now(); }
 
   void Tick() {
     if (answer_ != nullptr && answer_->there.load()) {
@@ -150,34 +145,34 @@ class Compactor::Impl {
     command::v1::Command command;
     command.set_by_member(true);
     command.mutable_compaction()->set_revision(*target);
-    pipeline_->Propose(std::move(command), [answer = answer_](ApplyResult result) {
+    member_.pipeline->Propose(std::move(command), [answer = answer_](ApplyResult result) {
       answer->status = std::move(result.status);
       answer->there.store(true);
     });
   }
 
   void FreeSpace() {
-    const std::shared_ptr<storage::MvccStore> store = machine_->store();
+    const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
     const int64_t compacted = store->applied().compact_revision;
     // Store S6: only a flush lets segments go, and the next one may be further away than the quota.
     if (store->has_segments() && std::exchange(flushed_, compacted) != compacted) {
       const absl::Status status = store->Flush().status();
-      if (!status.ok() && options_.on_fatal) return options_.on_fatal(status);
+      if (!status.ok()) return member_.on_fatal(status);
     }
     while (!stopping_ && store->FreeSpace(storage::MvccStore::Pace::kGently)) {
     }
   }
 
   std::optional<int64_t> Look() {
-    const storage::AppliedState applied = machine_->applied_state();
-    const std::shared_ptr<storage::MvccStore> store = machine_->store();
+    const storage::AppliedState applied = member_.machine->applied_state();
+    const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
     const uint64_t bytes = store->history_bytes(applied.compact_revision);
     const uint64_t room = keeps_more_
                               ? RoomForHistory(options_.space, ReadDiskSpace(options_.data_dir),
                                                store->current_bytes(), bytes)
                               : 0;
     const uint64_t bytes_max = std::min(options_.history_bytes, room);
-    const bool leading = node_->status().role == raft::Role::kLeader;
+    const bool leading = member_.node->status().role == raft::Role::kLeader;
     // The leader does not know how full this member's disk is.
     const bool cramped = keeps_more_ && bytes > room && IsCurrent();
     const auto restrain = [&](int64_t furthest) {
@@ -199,14 +194,14 @@ class Compactor::Impl {
   }
 
   bool IsCurrent() const {
-    const std::optional<raft::Claim> claim = node_->claim();
-    return claim.has_value() && claim->AgeAt(base::RealClock::Get()->Sample()) <= kFollowerAgeMax;
+    const std::optional<raft::Claim> claim = member_.node->claim();
+    return claim.has_value() && claim->AgeAt(member_.runtime->Sample()) <= kFollowerAgeMax;
   }
 
   int64_t BeforeRepairs(storage::MvccStore& store, int64_t furthest) const {
     const absl::StatusOr<std::vector<RepairMark>> repairs =
-        ReadRepairs(*store.NewView(), machine_->incarnation());
-    if (repairs.ok()) return SpareRepairs(furthest, *repairs, absl::Now());
+        ReadRepairs(*store.NewView(), member_.machine->incarnation());
+    if (repairs.ok()) return SpareRepairs(furthest, *repairs, member_.runtime->WallTime());
     LOG_WARN("skipping compaction, because unfinished rollbacks cannot be looked up: {}",
              base::Message(repairs.status()));
     return 0;
@@ -214,9 +209,7 @@ class Compactor::Impl {
 
   const Options options_;
   const bool keeps_more_;  // than the schedule would, for its size
-  raft::RaftNode* const node_;
-  KvStateMachine* const machine_;
-  RequestPipeline* const pipeline_;
+  const MemberContext member_;
   HistoryFigures* const figures_;
   std::atomic<bool> stopping_ = false;
   // The ticker's thread.
@@ -227,9 +220,8 @@ class Compactor::Impl {
   base::Ticker ticker_;  // last: it uses everything above
 };
 
-Compactor::Compactor(const Options& options, raft::RaftNode* node, KvStateMachine* machine,
-                     RequestPipeline* pipeline, HistoryFigures* figures)
-    : impl_(std::make_unique<Impl>(options, node, machine, pipeline, figures)) {}
+Compactor::Compactor(const MemberContext& member, const Options& options, HistoryFigures* figures)
+    : impl_(std::make_unique<Impl>(member, options, figures)) {}
 Compactor::~Compactor() = default;
 void Compactor::Stop() { impl_->Stop(); }
 

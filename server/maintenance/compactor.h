@@ -104,13 +104,10 @@ class Compactor {
     uint64_t history_bytes = 0;  // counts with the default policy alone
     std::string data_dir;
     SpaceLimits space;
-    std::function<void(const absl::Status&)> on_fatal = nullptr;  // a flush has failed
     // The oldest revision that a rollout may still need. It does not block.
     std::function<int64_t()> needed_from = [] { return INT64_MAX; };
   };
-  // What is pointed at outlives this.
-  Compactor(const Options& options, raft::RaftNode* node, KvStateMachine* machine,
-            RequestPipeline* pipeline, HistoryFigures* figures);
+  Compactor(const MemberContext& member, const Options& options, HistoryFigures* figures);
   ~Compactor();
   void Stop();
 

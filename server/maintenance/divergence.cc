@@ -9,8 +9,6 @@
 namespace holdfast::server {
 namespace {
 
-using command::v1::Check;
-
 bool Due(const std::optional<absl::Duration>& last, absl::Duration now, absl::Duration interval) {
   return !last.has_value() || now - *last >= interval;
 }
@@ -68,7 +66,7 @@ void Divergence::MaybeCheck(absl::Duration now, Actions* actions) {
   if (cluster_.voters.size() + cluster_.learners.size() < 2) return;
   if (check_under_way_ || cluster_.alarms.all_corrupt()) return;
   if (now - last_check_ < (all_seen_ ? kIdleInterval : kBusyInterval)) return;
-  if (next_.part == Check::META && next_.from.empty()) {
+  if (next_.part == command::v1::Check::META && next_.from.empty()) {
     pass_revision_ = cluster_.revision;
     pass_clean_ = true;
   }
@@ -81,10 +79,10 @@ void Divergence::OnChecked(absl::Duration now, const CheckResult& own) {
   if (!std::exchange(check_under_way_, false)) return;
   next_.from = own.next;
   if (own.next.empty()) {
-    if (next_.part == Check::META) {
-      next_.part = Check::DATA;
+    if (next_.part == command::v1::Check::META) {
+      next_.part = command::v1::Check::DATA;
     } else {
-      next_.part = Check::META;
+      next_.part = command::v1::Check::META;
       all_seen_ = pass_clean_;
     }
   }

@@ -8,11 +8,11 @@
 
 #include <fmt/format.h>
 
-#include "absl/synchronization/notification.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/timer.h"
-#include "server/peers/peer_calls.h"
+#include "server/peers/peers.h"
+#include "server/request/errand.h"
 #include "storage/damage.h"
 
 namespace holdfast::server {
@@ -42,34 +42,23 @@ std::optional<CheckResult> CheckLog::Newest() const {
 
 class DivergenceChecker::Impl {
  public:
-  Impl(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-       RequestPipeline* pipeline, const CheckLog* checks, Admission* admission,
-       Messenger* messenger, const Options& options)
-      : ids_(ids),
-        node_(node),
-        machine_(machine),
-        pipeline_(pipeline),
+  Impl(const MemberContext& member, const CheckLog* checks, std::string data_dir)
+      : member_(member),
         checks_(checks),
-        admission_(admission),
-        messenger_(messenger),
-        options_(options),
-        ticker_(base::Runtime::System(), kTick, [this] { Tick(); }) {}
+        data_dir_(std::move(data_dir)),
+        ticker_(member_.runtime, kTick, [this] { Tick(); }) {}
 
   ~Impl() { Stop(); }
 
   void Stop() {
-    {
-      std::lock_guard lock(mutex_);
-      stopping_ = true;
-      if (calling_ != nullptr) calling_->Cancel(absl::CancelledError("this member is stopping"));
-    }
+    waits_.Stop();
     ticker_.Stop();
   }
 
   void FenceSelf(Index index, const std::string& why) {
-    admission_->Fence();
+    member_.admission->Fence();
     std::lock_guard lock(mutex_);
-    if (!ordered_.has_value()) ordered_ = {ids_.self, index, why};
+    if (!ordered_.has_value()) ordered_ = {member_.ids.self, index, why};
   }
 
  private:
@@ -79,7 +68,7 @@ class DivergenceChecker::Impl {
     std::atomic<bool> ok = false;
   };
 
-  static absl::Duration Now() { return absl::FromChrono(SteadyNow().time_since_epoch()); }
+  absl::Duration Now() const { return member_.runtime->Now(); }
 
   void Tick() {
     std::optional<Divergence::Fence> ordered;
@@ -99,16 +88,16 @@ class DivergenceChecker::Impl {
   }
 
   Divergence::Cluster LookAtCluster() {
-    status_ = node_->status();
+    status_ = member_.node->status();
     Divergence::Cluster cluster;
-    cluster.self = ids_.self;
+    cluster.self = member_.ids.self;
     cluster.leading = status_.role == raft::Role::kLeader;
     cluster.term = status_.term;
     cluster.settled = status_.membership_settled;
     cluster.voters = status_.membership->voters;
     cluster.learners = status_.membership->learners;
-    cluster.revision = machine_->applied_state().revision;
-    cluster.alarms = machine_->alarms();
+    cluster.revision = member_.machine->applied_state().revision;
+    cluster.alarms = member_.machine->alarms();
     return cluster;
   }
 
@@ -122,7 +111,7 @@ class DivergenceChecker::Impl {
     const std::optional<CheckResult> newest = checks_->Newest();
     before_ = newest.has_value() ? newest->index : Index();
     check_ = std::make_shared<Proposal>();
-    pipeline_->Propose(std::move(command), [proposal = check_](ApplyResult result) {
+    member_.pipeline->Propose(std::move(command), [proposal = check_](ApplyResult result) {
       proposal->ok.store(result.status.ok());
       proposal->answered.store(true);
     });
@@ -151,7 +140,7 @@ class DivergenceChecker::Impl {
     alarm->set_type(static_cast<uint32_t>(change.alarm.second));
     auto proposal = std::make_shared<Proposal>();
     // Whether it was done shows in the alarms; if not, it comes again.
-    pipeline_->Propose(std::move(command), [proposal](ApplyResult result) {
+    member_.pipeline->Propose(std::move(command), [proposal](ApplyResult result) {
       proposal->ok.store(result.status.ok());
       proposal->answered.store(true);
     });
@@ -160,8 +149,6 @@ class DivergenceChecker::Impl {
 
   void TellToFence(const Divergence::Fence& fence) {
     raft::v1::FenceRequest request;
-    request.set_cluster_id(ids_.cluster_id);
-    request.set_to(fence.member.value);
     request.set_term(status_.term.value);
     request.set_index(fence.index.value);
     request.set_why(fence.why);
@@ -170,8 +157,6 @@ class DivergenceChecker::Impl {
 
   void Ask(const Divergence::Question& question) {
     raft::v1::DigestsRequest request;
-    request.set_cluster_id(ids_.cluster_id);
-    request.set_to(question.to.value);
     for (const Index index : question.indexes) request.add_indexes(index.value);
     const raft::v1::DigestsReply reply = Call(question.to, kAskDigests, request);
     for (const raft::v1::DigestsReply::Digest& digest : reply.digests()) {
@@ -181,74 +166,51 @@ class DivergenceChecker::Impl {
     }
   }
 
-  // Empty: the member answered at none of its URLs.
+  // Empty: the member did not answer.
   template <class Request, class Reply>
-  Reply Call(NodeId member, const PeerQuestion<Request, Reply>& question, const Request& request) {
-    const auto urls = status_.membership->peer_urls.find(member);
-    if (urls == status_.membership->peer_urls.end()) return {};
-    for (const std::string& url : urls->second) {
-      std::unique_lock lock(mutex_);
-      if (stopping_) break;
-      const LinkCallRef call = question.Ask(messenger_, {url, member}, request, kCallMax);
-      calling_ = call;
-      lock.unlock();
-      if (absl::StatusOr<Reply> reply = question.Await(call); reply.ok()) return *std::move(reply);
-    }
-    return {};
-  }
-
-  bool SleepUntil(const std::function<bool()>& condition, absl::Duration at_most) {
-    const SteadyTime deadline = SteadyNow() + ToSteady(at_most);
-    while (!condition() && SteadyNow() < deadline) {
-      std::this_thread::sleep_for(std::chrono::milliseconds(5));
-    }
-    return condition();
+  Reply Call(NodeId to, const PeerQuestion<Request, Reply>& question, const Request& request) {
+    const auto ask = [&](auto answer) {
+      member_.peers->Ask(question, to, request, kCallMax, answer);
+    };
+    return waits_.Await<absl::StatusOr<Reply>>(ask).value_or(Reply());
   }
 
   // Never comes back to business as usual.
   void EndSelf(const Divergence::Fence& fence) {
     if (std::exchange(ended_, true)) return;
-    admission_->Fence();
+    member_.admission->Fence();
     LOG_ERROR("this member's data differs from the majority's ({}): it no longer serves clients",
               fence.why);
-    if (node_->status().role == raft::Role::kLeader) LeaveLeadership();
-    SleepUntil([this] { return Stopping(); }, kFenceGrace);
-    options_.on_fatal(storage::DamageError(
+    if (member_.node->status().role == raft::Role::kLeader) LeaveLeadership();
+    waits_.Pause(kFenceGrace);
+    member_.on_fatal(storage::DamageError(
         {.part = storage::Damage::Part::kData,
-         .file = options_.data_dir,
+         .file = data_dir_,
          .what = fmt::format("it differs from the data of the majority ({})", fence.why)}));
   }
 
   void LeaveLeadership() {
-    const auto alarm =
-        Propose(Divergence::AlarmChange{{ids_.self.value, AlarmType::kCorrupt}, /*raise=*/true});
-    SleepUntil([&] { return alarm->answered.load() || Stopping(); }, kLeaveMax);
-    struct Wait {
-      absl::Notification done;
+    const auto alarm = Propose(
+        Divergence::AlarmChange{{member_.ids.self.value, AlarmType::kCorrupt}, /*raise=*/true});
+    constexpr absl::Duration kPoll = absl::Milliseconds(5);
+    const auto await = [this](const Proposal& proposal, absl::Duration at_most) {
+      const absl::Duration deadline = Now() + at_most;
+      while (!proposal.answered.load() && Now() < deadline && waits_.Pause(kPoll)) {
+      }
     };
-    const auto wait = std::make_shared<Wait>();
-    node_->TransferLeadership(NodeId(), kLeaveMax,
-                              [wait](const absl::Status&) { wait->done.Notify(); });
-    SleepUntil([&] { return wait->done.HasBeenNotified() || Stopping(); }, 2 * kLeaveMax);
+    await(*alarm, kLeaveMax);
+    const auto transfer = std::make_shared<Proposal>();
+    member_.node->TransferLeadership(
+        NodeId(), kLeaveMax, [transfer](const absl::Status&) { transfer->answered.store(true); });
+    await(*transfer, 2 * kLeaveMax);
   }
 
-  bool Stopping() {
-    std::lock_guard lock(mutex_);
-    return stopping_;
-  }
-
-  const MemberIds ids_;
-  raft::RaftNode* const node_;
-  KvStateMachine* const machine_;
-  RequestPipeline* const pipeline_;
+  const MemberContext member_;
   const CheckLog* const checks_;
-  Admission* const admission_;
-  Messenger* const messenger_;
-  const Options options_;
+  const std::string data_dir_;
 
+  Errand waits_;
   std::mutex mutex_;
-  bool stopping_ = false;                     // under mutex_
-  LinkCallRef calling_;                       // under mutex_
   std::optional<Divergence::Fence> ordered_;  // under mutex_
 
   // The ticker's thread.
@@ -260,36 +222,34 @@ class DivergenceChecker::Impl {
   base::Ticker ticker_;  // last: it uses everything above
 };
 
-DivergenceChecker::DivergenceChecker(const MemberIds& ids, raft::RaftNode* node,
-                                     KvStateMachine* machine, RequestPipeline* pipeline,
-                                     const CheckLog* checks, Admission* admission,
-                                     Messenger* messenger, const Options& options)
-    : impl_(std::make_unique<Impl>(ids, node, machine, pipeline, checks, admission, messenger,
-                                   options)) {}
+DivergenceChecker::DivergenceChecker(const MemberContext& member, const CheckLog* checks,
+                                     std::string data_dir)
+    : impl_(std::make_unique<Impl>(member, checks, std::move(data_dir))) {}
 DivergenceChecker::~DivergenceChecker() = default;
 void DivergenceChecker::FenceSelf(Index index, const std::string& why) {
   impl_->FenceSelf(index, why);
 }
 void DivergenceChecker::Stop() { impl_->Stop(); }
 
-PeerCheckService::PeerCheckService(const MemberIds& ids, const CheckLog* checks,
-                                   DivergenceChecker* checker, Messenger* messenger)
-    : ids_(ids), checks_(checks), checker_(checker) {
-  kAskDigests.Serve(messenger, [this](const LinkCallRef& call, const auto& request) {
-    kAskDigests.Answer(call, Digests(request));
-  });
-  kAskFence.Serve(messenger, [this](const LinkCallRef& call, const auto& request) {
+PeerCheckService::PeerCheckService(const MemberContext& member, const CheckLog* checks,
+                                   DivergenceChecker* checker)
+    : member_(member), checks_(checks), checker_(checker) {
+  kAskDigests.Serve(member.peers->messenger(),
+                    [this](const LinkCallRef& call, const auto& request) {
+                      kAskDigests.Answer(call, Digests(request));
+                    });
+  kAskFence.Serve(member.peers->messenger(), [this](const LinkCallRef& call, const auto& request) {
     kAskFence.Answer(call, Fence(request));
   });
 }
 
 absl::Status PeerCheckService::CheckAddressee(uint64_t cluster_id, uint64_t to) const {
-  if (cluster_id == ids_.cluster_id && to == ids_.self.value) return absl::OkStatus();
+  if (cluster_id == member_.ids.cluster_id && to == member_.ids.self.value) return absl::OkStatus();
   return {
       absl::StatusCode::kFailedPrecondition,
       fmt::format(
           "a consistency check for member {:x} of cluster {:x} reached member {:x} of cluster {:x}",
-          to, cluster_id, ids_.self.value, ids_.cluster_id)};
+          to, cluster_id, member_.ids.self.value, member_.ids.cluster_id)};
 }
 
 absl::StatusOr<raft::v1::DigestsReply> PeerCheckService::Digests(

@@ -28,8 +28,6 @@
 
 namespace holdfast::server {
 
-class Messenger;
-
 // Threads: the listener's calls on the apply thread, the rest from any.
 class CheckLog : public ApplyListener {
  public:
@@ -57,22 +55,14 @@ class DivergenceChecker {
  public:
   // How often is looked whether there is something to do.
   static constexpr absl::Duration kTick = absl::Milliseconds(100);
-  // For an answer of another member. The checker's thread waits for it; nobody else does.
+  // For an answer of another member. The checker waits for it; nobody else does.
   static constexpr absl::Duration kCallMax = absl::Milliseconds(500);
   // A leader that differs: for its alarm, and for a successor.
   static constexpr absl::Duration kLeaveMax = absl::Seconds(2);
   // So that the answer to a Fence still goes out.
   static constexpr absl::Duration kFenceGrace = absl::Milliseconds(200);
 
-  struct Options {
-    std::string data_dir;
-    // The data is not to be trusted: must not return to business as usual.
-    std::function<void(const absl::Status&)> on_fatal;
-  };
-  // All outlive the checker.
-  DivergenceChecker(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                    RequestPipeline* pipeline, const CheckLog* checks, Admission* admission,
-                    Messenger* messenger, const Options& options);
+  DivergenceChecker(const MemberContext& member, const CheckLog* checks, std::string data_dir);
   ~DivergenceChecker();
 
   // This member differs from the majority, says the leader. Returns at once; no client is answered
@@ -94,9 +84,8 @@ class PeerCheckService {
   // A question about more is not the leader's.
   static constexpr int kIndexesMax = 4 * static_cast<int>(Divergence::kRoundsMax);
 
-  // All, and this, live until the messenger is stopped.
-  PeerCheckService(const MemberIds& ids, const CheckLog* checks, DivergenceChecker* checker,
-                   Messenger* messenger);
+  // This, and what it is given, live until the messenger is stopped.
+  PeerCheckService(const MemberContext& member, const CheckLog* checks, DivergenceChecker* checker);
 
   // FailedPrecondition: meant for another member or cluster.
   absl::StatusOr<raft::v1::DigestsReply> Digests(const raft::v1::DigestsRequest& request) const;
@@ -105,7 +94,7 @@ class PeerCheckService {
  private:
   absl::Status CheckAddressee(uint64_t cluster_id, uint64_t to) const;
 
-  const MemberIds ids_;
+  const MemberContext member_;
   const CheckLog* const checks_;
   DivergenceChecker* const checker_;
 };

@@ -6,41 +6,33 @@
 
 namespace holdfast::server {
 
-Maintenance::Maintenance(const Options& options, const MemberIds& ids, raft::RaftNode* node,
-                         KvStateMachine* machine, RequestPipeline* pipeline, Admission* admission,
-                         Messenger* messenger)
+Maintenance::Maintenance(const MemberContext& member, const Options& options)
     : space_(options.space),
       data_dir_(options.data_dir),
       compaction_{.policy = options.compaction,
                   .history_bytes = options.history_bytes,
                   .data_dir = options.data_dir,
                   .space = options.space,
-                  .on_fatal = options.on_fatal,
                   .needed_from = options.needed_from},
-      node_(node),
-      machine_(machine),
-      pipeline_(pipeline),
-      divergence_checker_(ids, node, machine, pipeline, &check_log_, admission, messenger,
-                          {.data_dir = options.data_dir, .on_fatal = options.on_fatal}),
-      peer_checks_(ids, &check_log_, &divergence_checker_, messenger),
-      space_guard_(ids, node, machine, pipeline, admission, options.data_dir, options.space,
+      member_(member),
+      divergence_checker_(member, &check_log_, options.data_dir),
+      peer_checks_(member, &check_log_, &divergence_checker_),
+      space_guard_(member, options.data_dir, options.space,
                    [this] { return service_.DefragmentInBackground(); }),
-      service_(ids, node, machine, pipeline, admission,
-               {.on_fatal = options.on_fatal,
-                .quota_bytes = std::max<int64_t>(space_.quota_bytes, 0),
-                .on_defragmented = [this] { space_guard_.LookNow(); }}) {
-  machine->AddListener(&check_log_);
+      service_(member, {.quota_bytes = std::max<int64_t>(space_.quota_bytes, 0),
+                        .on_defragmented = [this] { space_guard_.LookNow(); }}) {
+  member.machine->AddListener(&check_log_);
 }
 
 void Maintenance::RegisterMetrics(MetricsRegistry* registry) {
   registry->AddGauge(
       "etcd_server_quota_backend_bytes",
       "The quota; without one, the size at which the store would fill its disk.", [this] {
-        return CapacityOf(space_, ReadDiskSpace(data_dir_), machine_->store()->disk_bytes());
+        return CapacityOf(space_, ReadDiskSpace(data_dir_), member_.machine->store()->disk_bytes());
       });
-  registry->AddCounterOf("etcd_server_proposals_failed_total",
-                         "Proposals that were turned away or timed out.",
-                         [this] { return static_cast<double>(pipeline_->failed_proposals()); });
+  registry->AddCounterOf(
+      "etcd_server_proposals_failed_total", "Proposals that were turned away or timed out.",
+      [this] { return static_cast<double>(member_.pipeline->failed_proposals()); });
   registry->AddGauge("holdfast_history_bytes",
                      "Approximate size of the revisions since the last compaction.",
                      [this] { return static_cast<double>(history_.bytes); });
@@ -52,7 +44,7 @@ void Maintenance::RegisterMetrics(MetricsRegistry* registry) {
 
 void Maintenance::OnServing(const std::vector<Url>& /*bound*/,
                             const std::shared_ptr<InnerChannel>& /*self*/) {
-  compactor_ = std::make_unique<Compactor>(compaction_, node_, machine_, pipeline_, &history_);
+  compactor_ = std::make_unique<Compactor>(member_, compaction_, &history_);
 }
 
 void Maintenance::Stop() {

@@ -27,14 +27,9 @@ class Maintenance : public Component {
     SpaceLimits space;
     CompactionPolicy compaction;
     uint64_t history_bytes = 0;
-    std::function<void(const absl::Status&)> on_fatal;
     std::function<int64_t()> needed_from = [] { return INT64_MAX; };  // as Compactor has it
   };
-  // What is pointed at outlives this. `admission` is told of lacking space and of data that
-  // differs.
-  Maintenance(const Options& options, const MemberIds& ids, raft::RaftNode* node,
-              KvStateMachine* machine, RequestPipeline* pipeline, Admission* admission,
-              Messenger* messenger);
+  Maintenance(const MemberContext& member, const Options& options);
   ~Maintenance() override { Stop(); }
 
   std::vector<RpcService*> client_services() override { return {&service_}; }
@@ -54,9 +49,7 @@ class Maintenance : public Component {
   const SpaceLimits space_;
   const std::string data_dir_;
   const Compactor::Options compaction_;
-  raft::RaftNode* const node_;
-  KvStateMachine* const machine_;
-  RequestPipeline* const pipeline_;
+  const MemberContext member_;
   CheckLog check_log_;
   DivergenceChecker divergence_checker_;
   PeerCheckService peer_checks_;

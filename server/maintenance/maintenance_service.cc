@@ -12,11 +12,10 @@
 #include "base/strings.h"
 #include "protocol/backup_rules.h"
 #include "server/apply/apply_command.h"
-#include "server/apply/level.h"
+#include "server/apply/feature_table.h"
 #include "server/config/version.h"
 #include "server/maintenance/downgrade.h"
 #include "server/maintenance/state_hash.h"
-#include "storage/damage.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -35,24 +34,17 @@ std::string AlarmText(const AlarmSet::Alarm& alarm) {
   return text;
 }
 
-int64_t WallTimeMs() { return absl::ToUnixMillis(absl::Now()); }
-
 }  // namespace
 
-MaintenanceService::MaintenanceService(const MemberIds& ids, raft::RaftNode* node,
-                                       KvStateMachine* machine, RequestPipeline* pipeline,
-                                       const Admission* admission, const Options& options)
+MaintenanceService::MaintenanceService(const MemberContext& member, const Options& options)
     : RpcService("etcdserverpb.Maintenance"),
-      ids_(ids),
-      node_(node),
-      machine_(machine),
-      pipeline_(pipeline),
-      admission_(admission),
+      member_(member),
       options_(options),
-      snapshots_({.version = StorageVersion(),
-                  .on_damage = options.on_fatal,
-                  .permits = [=](const Caller& caller) {
-                    return admission->RightsOf(caller, *machine).AsRoot();
+      snapshots_(member.runtime,
+                 {.version = StorageVersion(),
+                  .on_damage = member.on_fatal,
+                  .permits = [this](const Caller& caller) {
+                    return member_.admission->RightsOf(caller, *member_.machine).AsRoot();
                   }}) {
   Serve("Status", &MaintenanceService::Status);
   Serve("Alarm", &MaintenanceService::Alarm);
@@ -65,25 +57,26 @@ MaintenanceService::MaintenanceService(const MemberIds& ids, raft::RaftNode* nod
 }
 
 void MaintenanceService::Stop() {
+  stopping_ = true;
   snapshots_.Stop();
   hasher_.Stop();
   defragmenter_.Stop();
 }
 
 grpc::Status MaintenanceService::Admit(const CallContext& context, Admission::Call call) const {
-  return ToGrpc(admission_->Admit(context, call));
+  return ToGrpc(member_.admission->Admit(context, call));
 }
 
 void MaintenanceService::FillHeader(etcdserverpb::ResponseHeader* header) const {
-  FillClusterHeader(ids_, node_->status().term, header);
+  FillClusterHeader(member_.ids, member_.node->status().term, header);
 }
 
 void MaintenanceService::StopIfFatal(const absl::Status& status) const {
-  if (!status.ok() && options_.on_fatal) options_.on_fatal(status);
+  if (!status.ok()) member_.on_fatal(status);
 }
 
 absl::StatusOr<etcdserverpb::DowngradeInfo> MaintenanceService::ReadDowngrade() const {
-  const std::shared_ptr<storage::MvccStore> store = machine_->store();
+  const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
   const auto record = store->NewView()->GetMeta(kMetaDowngrade);
   if (!record.ok()) return record.status();
   etcdserverpb::DowngradeInfo info;
@@ -101,12 +94,12 @@ UnaryReactor* MaintenanceService::Status(CallContext* context, const etcdserverp
     return FinishWith(context, status);
   }
   // The claim first: the state looked at after it is at least as new.
-  const std::optional<raft::Claim> claim = node_->claim();
-  const raft::NodeStatus status = node_->status();
-  const storage::AppliedState applied = machine_->applied_state();
-  const std::shared_ptr<storage::MvccStore> store = machine_->store();
+  const std::optional<raft::Claim> claim = member_.node->claim();
+  const raft::NodeStatus status = member_.node->status();
+  const storage::AppliedState applied = member_.machine->applied_state();
+  const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
 
-  FillClusterHeader(ids_, status.term, response->mutable_header());
+  FillClusterHeader(member_.ids, status.term, response->mutable_header());
   response->mutable_header()->set_revision(applied.revision);
   response->set_version(std::string(kEtcdApiVersion));
   response->set_dbsize(static_cast<int64_t>(store->disk_bytes()));
@@ -124,17 +117,19 @@ UnaryReactor* MaintenanceService::Status(CallContext* context, const etcdserverp
     response->add_errors(std::string(base::Message(downgrade.status())));
   }
   if (!status.leader) response->add_errors(std::string(base::Message(ErrNoLeader())));
-  const AlarmSet alarms = machine_->alarms();
+  const AlarmSet alarms = member_.machine->alarms();
   for (const AlarmSet::Alarm& alarm : alarms.alarms()) response->add_errors(AlarmText(alarm));
-  if (admission_->fenced()) response->add_errors(std::string(base::Message(ErrCorrupt())));
+  if (member_.admission->fenced()) response->add_errors(std::string(base::Message(ErrCorrupt())));
   std::optional<absl::Duration> age;
-  if (claim.has_value()) age = claim->AgeAt(options_.clock->Sample());
-  AddStore(context, machine_->store_id());
+  if (claim.has_value()) age = claim->AgeAt(member_.runtime->Sample());
+  AddStore(context, member_.machine->store_id());
   context->AddTrailingMetadata("holdfast-release", std::string(kVersion));
   context->AddTrailingMetadata(
-      "holdfast-level", fmt::to_string(std::max(machine_->store_level(), machine_->level())));
-  context->AddTrailingMetadata("holdfast-store-format", fmt::to_string(machine_->store_format()));
-  const AttributeGate* const gate = admission_->attribute_gate();
+      "holdfast-level",
+      fmt::to_string(std::max(member_.machine->store_level(), member_.machine->level())));
+  context->AddTrailingMetadata("holdfast-store-format",
+                               fmt::to_string(member_.machine->store_format()));
+  const AttributeGate* const gate = member_.admission->attribute_gate();
   if (const std::optional<absl::Time> now = gate != nullptr ? gate->Now() : std::nullopt) {
     context->AddTrailingMetadata(kTimeKey, fmt::to_string(absl::ToUnixMillis(*now)));
   }
@@ -155,7 +150,7 @@ UnaryReactor* MaintenanceService::Alarm(CallContext* context,
   alarm->set_member_id(request->memberid());
   alarm->set_type(static_cast<uint32_t>(request->alarm()));
   UnaryReactor* reactor = context->DefaultReactor();
-  pipeline_->Propose(std::move(command), [this, response, reactor](ApplyResult result) {
+  member_.pipeline->Propose(std::move(command), [this, response, reactor](ApplyResult result) {
     if (result.status.ok()) {
       CHECK(result.response != nullptr);
       response->Swap(static_cast<etcdserverpb::AlarmResponse*>(result.response.get()));
@@ -173,47 +168,46 @@ UnaryReactor* MaintenanceService::Defragment(CallContext* context,
     return FinishWith(context, status);
   }
   UnaryReactor* reactor = context->DefaultReactor();
-  base::WorkThread::Job job = [this, reactor](std::atomic<bool>* stop) {
-    if (stop->load()) return reactor->Finish(ToGrpc(ErrStopped()));
-    const absl::Status status = machine_->store()->Defragment(stop);
-    if (status.ok()) options_.on_defragmented();
-    StopIfFatal(status);
-    defragmenter_.Answering();
-    // What was rewritten stays; the caller is told that it was not all.
-    reactor->Finish(ToGrpc(status.ok() && stop->load() ? ErrStopped() : status));
-  };
-  if (!defragmenter_.TryPost(std::move(job))) {
-    reactor->Finish(ToGrpc(defragmenter_.stopped() ? ErrStopped() : ErrTooManyRequests()));
-  }
+  const auto finish = [reactor](const absl::Status& status) { reactor->Finish(ToGrpc(status)); };
+  if (const absl::Status started = StartDefragment(finish); !started.ok()) finish(started);
   return reactor;
 }
 
 bool MaintenanceService::DefragmentInBackground() {
-  return defragmenter_.TryPost([this](std::atomic<bool>* stop) {
-    if (stop->load()) return;
-    LOG_INFO("defragmenting, because the data that this member has replayed exceeds its quota");
-    StopIfFatal(machine_->store()->Defragment(stop));
-    options_.on_defragmented();
+  if (!StartDefragment([](const absl::Status&) {}).ok()) return false;
+  LOG_INFO("defragmenting, because the data that this member has replayed exceeds its quota");
+  return true;
+}
+
+absl::Status MaintenanceService::StartDefragment(std::function<void(const absl::Status&)> done) {
+  if (stopping_) return ErrStopped();
+  if (defragmenting_.exchange(true)) return ErrTooManyRequests();
+  return defragmenter_.Post([this, done = std::move(done)] {
+    if (stopping_) return done(ErrStopped());
+    const absl::Status status = member_.machine->store()->Defragment(&stopping_);
+    if (status.ok()) options_.on_defragmented();
+    StopIfFatal(status);
+    // Before the answer, so that a caller who asks again at once is not refused.
+    defragmenting_ = false;
+    // What was rewritten stays; the caller is told that it was not all.
+    done(status.ok() && stopping_ ? ErrStopped() : status);
   });
 }
 
 template <class Run>
 UnaryReactor* MaintenanceService::OnHashThread(CallContext* context, Run run) {
   UnaryReactor* reactor = context->DefaultReactor();
-  base::WorkThread::Job job = [this, context, reactor, run](std::atomic<bool>* stop) {
-    if (stop->load()) return reactor->Finish(ToGrpc(ErrStopped()));
-    const auto [store, view, rights] = admission_->BeginReading(context->caller(), *machine_);
-    const auto stopped = [context, stop] { return stop->load() || context->IsCancelled(); };
+  const absl::Status posted = hasher_.Post([this, context, reactor, run] {
+    if (stopping_) return reactor->Finish(ToGrpc(ErrStopped()));
+    const auto [store, view, rights] =
+        member_.admission->BeginReading(context->caller(), *member_.machine);
+    const auto stopped = [this, context] { return stopping_ || context->IsCancelled(); };
     absl::Status status = rights.AsRoot();
     if (status.ok()) status = run(*view, stopped);
-    if (storage::DamageOf(status).has_value()) StopIfFatal(status);
-    if (stop->load()) status = ErrStopped();
-    hasher_.Answering();
-    reactor->Finish(ToGrpc(status));
-  };
-  if (!hasher_.TryPost(std::move(job))) {
-    reactor->Finish(ToGrpc(hasher_.stopped() ? ErrStopped() : ErrTooManyRequests()));
-  }
+    member_.StopIfDamaged(status);
+    reactor->Finish(ToGrpc(stopping_ ? ErrStopped() : status));
+  });
+  if (!posted.ok()) reactor->Finish(ToGrpc(posted));
   return reactor;
 }
 
@@ -256,24 +250,26 @@ UnaryReactor* MaintenanceService::HashKV(CallContext* context,
 
 WriteReactor<etcdserverpb::SnapshotResponse>* MaintenanceService::Snapshot(
     CallContext* context, const etcdserverpb::SnapshotRequest*) {
-  if (absl::Status status = admission_->Admit(*context, Admission::Call::kAdmin); !status.ok()) {
+  if (absl::Status status = member_.admission->Admit(*context, Admission::Call::kAdmin);
+      !status.ok()) {
     return SnapshotStreams::Refuse(status);
   }
   const bool auth_only = context->Metadata(protocol::kAuthOnlyKey).has_value();
   return snapshots_.Start(context, [this, auth_only] {
-    auto [store, view, auth] = machine_->Pin();
+    auto [store, view, auth] = member_.machine->Pin();
     // Decision 029.
     const MemberAttributes record =
-        machine_->member(machine_->incarnation()).value_or(MemberAttributes());
+        member_.machine->member(member_.machine->incarnation()).value_or(MemberAttributes());
     LOG_INFO("sending a backup of revision {}", view->applied().revision);
-    return SnapshotExport::Create(std::move(store), std::move(view),
-                                  {.store = machine_->store_id(),
-                                   .version = std::string(kVersion),
-                                   .wall_time_unix_ms = WallTimeMs(),
-                                   .auth = std::move(auth),
-                                   .auth_only = auth_only,
-                                   .peer_urls = node_->status().membership->AllPeerUrls(),
-                                   .given_up = record.client_urls});
+    return SnapshotExport::Create(
+        std::move(store), std::move(view),
+        {.store = member_.machine->store_id(),
+         .version = std::string(kVersion),
+         .wall_time_unix_ms = absl::ToUnixMillis(member_.runtime->WallTime()),
+         .auth = std::move(auth),
+         .auth_only = auth_only,
+         .peer_urls = member_.node->status().membership->AllPeerUrls(),
+         .given_up = record.client_urls});
   });
 }
 
@@ -283,7 +279,7 @@ UnaryReactor* MaintenanceService::MoveLeader(CallContext* context,
   if (grpc::Status status = Admit(*context, Admission::Call::kAdmin); !status.ok()) {
     return FinishWith(context, status);
   }
-  const raft::NodeStatus status = node_->status();
+  const raft::NodeStatus status = member_.node->status();
   if (status.role != raft::Role::kLeader) return FinishWith(context, ToGrpc(ErrNotLeader()));
   const NodeId to(request->targetid());
   // 0 would be anybody to the node; etcd knows no such wish.
@@ -291,7 +287,7 @@ UnaryReactor* MaintenanceService::MoveLeader(CallContext* context,
     return FinishWith(context, ToGrpc(ErrBadLeaderTransferee()));
   }
   UnaryReactor* reactor = context->DefaultReactor();
-  node_->TransferLeadership(to, kTransferWaitMax, [reactor](absl::Status moved) {
+  member_.node->TransferLeadership(to, kTransferWaitMax, [reactor](absl::Status moved) {
     if (absl::IsFailedPrecondition(moved)) moved = ErrNotLeader();
     if (absl::IsNotFound(moved)) moved = ErrBadLeaderTransferee();
     if (absl::IsUnavailable(moved) || absl::IsDeadlineExceeded(moved)) {
@@ -309,7 +305,7 @@ void MaintenanceService::ProposeDowngrade(const Caller& caller, UnaryReactor* re
   Sign(caller, &command);
   command.mutable_downgrade()->set_enabled(enabled);
   command.mutable_downgrade()->set_target_version(std::move(target));
-  pipeline_->Propose(std::move(command), [this, reactor, response](ApplyResult result) {
+  member_.pipeline->Propose(std::move(command), [this, reactor, response](ApplyResult result) {
     if (result.status.ok()) {
       CHECK(result.response != nullptr);
       response->Swap(static_cast<etcdserverpb::DowngradeResponse*>(result.response.get()));
@@ -340,7 +336,7 @@ UnaryReactor* MaintenanceService::Downgrade(CallContext* context,
   }
   UnaryReactor* reactor = context->DefaultReactor();
   const Caller caller = context->caller();
-  pipeline_->LinearizableRead(
+  member_.pipeline->LinearizableRead(
       [this, caller, action, reactor, target, response](absl::Status status) mutable {
         if (!status.ok()) return reactor->Finish(ToGrpc(status));
         const absl::StatusOr<etcdserverpb::DowngradeInfo> info = ReadDowngrade();
@@ -354,7 +350,7 @@ UnaryReactor* MaintenanceService::Downgrade(CallContext* context,
           return ProposeDowngrade(caller, reactor, true, std::move(target), response);
         }
         FillHeader(response->mutable_header());
-        response->mutable_header()->set_revision(machine_->applied_state().revision);
+        response->mutable_header()->set_revision(member_.machine->applied_state().revision);
         response->set_version(StorageVersion());
         reactor->Finish(grpc::Status::OK);
       });

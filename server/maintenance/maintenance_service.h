@@ -8,8 +8,6 @@
 #include <functional>
 
 #include "absl/time/time.h"
-#include "base/clock.h"
-#include "base/work_thread.h"
 #include "etcd/rpc.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
@@ -17,6 +15,7 @@
 #include "server/request/admission.h"
 #include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
+#include "server/request/scan_pool.h"
 #include "wire/grpc/service.h"
 
 namespace holdfast::server {
@@ -28,16 +27,10 @@ class MaintenanceService final : public RpcService {
   static constexpr size_t kHashesMax = 16;
 
   struct Options {
-    // The store could not be written or read: must not return to business as usual. Null (tests
-    // only): the error is the answer.
-    std::function<void(const absl::Status&)> on_fatal = nullptr;
-    const base::Clock* clock = base::RealClock::Get();
     int64_t quota_bytes = 0;                        // told in Status; 0: none
     std::function<void()> on_defragmented = [] {};  // Runs before the answer is sent.
   };
-  // Both outlive the service.
-  MaintenanceService(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                     RequestPipeline* pipeline, const Admission* admission, const Options& options);
+  MaintenanceService(const MemberContext& member, const Options& options);
   ~MaintenanceService() override { Stop(); }
 
   // Answers what waits or streams with ErrStopped, and ends the threads. Before the port is
@@ -76,6 +69,8 @@ class MaintenanceService final : public RpcService {
   grpc::Status Admit(const CallContext& context, Admission::Call call) const;
   void FillHeader(etcdserverpb::ResponseHeader* header) const;  // all but the revision
   void StopIfFatal(const absl::Status& status) const;
+  // Calls `done` afterwards, unless it returns an error.
+  absl::Status StartDefragment(std::function<void(const absl::Status&)> done);
   // Runs `hash` on the thread for it, with a view and its StopScan.
   template <class Run>
   UnaryReactor* OnHashThread(CallContext* context, Run run);
@@ -83,15 +78,13 @@ class MaintenanceService final : public RpcService {
                         std::string target, etcdserverpb::DowngradeResponse* response);
   absl::StatusOr<etcdserverpb::DowngradeInfo> ReadDowngrade() const;
 
-  const MemberIds ids_;
-  raft::RaftNode* const node_;
-  KvStateMachine* const machine_;
-  RequestPipeline* const pipeline_;
-  const Admission* const admission_;
+  const MemberContext member_;
   const Options options_;
   SnapshotStreams snapshots_;
-  base::WorkThread hasher_{kHashesMax};
-  base::WorkThread defragmenter_{0};
+  std::atomic<bool> stopping_ = false;
+  std::atomic<bool> defragmenting_ = false;
+  ScanPool hasher_{member_.runtime, 1, kHashesMax};
+  ScanPool defragmenter_{member_.runtime, 1, 1};
 };
 
 }  // namespace holdfast::server

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/steady.h"
 #include "storage/damage.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/grpc_status.h"
@@ -73,19 +74,19 @@ class SnapshotStreams::Stream : public Reactor {
   void Stop() {
     std::lock_guard lock(mutex_);
     stopping_ = true;
-    changed_.notify_all();
+    changed_.SignalAll();
   }
 
   void OnWriteDone(bool ok) override {
     std::lock_guard lock(mutex_);
     writing_ = false;
     broken_ = broken_ || !ok;
-    changed_.notify_all();
+    changed_.SignalAll();
   }
   void OnCancel() override {
     std::lock_guard lock(mutex_);
     broken_ = true;
-    changed_.notify_all();
+    changed_.SignalAll();
   }
   void OnDone() override { const std::shared_ptr<Stream> last = std::move(self_); }
 
@@ -102,15 +103,15 @@ class SnapshotStreams::Stream : public Reactor {
     lock.unlock();
     StartWrite(&message_);
     lock.lock();
-    const bool in_time = changed_.wait_for(lock, absl::ToChronoMilliseconds(options_.stall_max),
-                                           [this] { return !writing_ || stopping_ || broken_; });
+    const bool in_time = changed_.WaitFor(&lock, options_.stall_max,
+                                          [this] { return !writing_ || stopping_ || broken_; });
     if (!writing_ && !broken_) return absl::OkStatus();
     // What is being written must be given back first, and a stuck write is only by this.
     if (writing_) {
       lock.unlock();
       context_->TryCancel();
       lock.lock();
-      changed_.wait(lock, [this] { return !writing_; });
+      changed_.Wait(&lock, [this] { return !writing_; });
     }
     if (stopping_) return ErrStopped();
     if (!in_time)
@@ -123,7 +124,7 @@ class SnapshotStreams::Stream : public Reactor {
   const Options options_;
   etcdserverpb::SnapshotResponse message_;  // the stream's thread, or gRPC while writing_
   std::mutex mutex_;
-  std::condition_variable changed_;
+  base::SteadyCondVar changed_;
   bool writing_ = false;
   bool broken_ = false;
   bool stopping_ = false;
@@ -138,42 +139,31 @@ SnapshotStreams::Reactor* SnapshotStreams::Start(
     CallContext* context, const std::function<std::unique_ptr<SnapshotExport>()>& make) {
   std::lock_guard lock(mutex_);
   if (stopping_) return Refuse(ErrStopped());
-  const auto slot =
-      std::find_if(slots_.begin(), slots_.end(), [](const Slot& s) { return !s.busy; });
-  if (slot == slots_.end()) return Refuse(ErrTooManyRequests());
-  // Its stream has cleared `busy`, so it is at its end.
-  if (slot->thread.joinable()) slot->thread.join();
+  if (streams_.size() >= kStreamsMax) return Refuse(ErrTooManyRequests());
   auto stream = std::make_shared<Stream>(context, make(), options_);
-  stream->HoldUntilDone(stream);
-  slot->stream = stream;
-  slot->busy = true;
-  slot->thread = std::thread([this, slot, stream] {
+  const absl::Status posted = senders_.Post([this, stream] {
+    stream->HoldUntilDone(stream);
     const absl::Status status = stream->Run();
-    // Nobody reads the store any more, however long gRPC keeps the stream.
+    // Nobody reads the store any more, however long the port keeps the stream.
     stream->Release();
     {
-      std::lock_guard done(mutex_);
-      slot->stream.reset();
-      slot->busy = false;
+      const std::lock_guard done(mutex_);
+      std::erase(streams_, stream);
     }
     stream->Finish(ToGrpc(status));
   });
+  if (!posted.ok()) return Refuse(posted);
+  streams_.push_back(stream);
   return stream.get();
 }
 
 void SnapshotStreams::Stop() {
-  std::array<std::thread, kStreamsMax> threads;
   {
-    std::lock_guard lock(mutex_);
+    const std::lock_guard lock(mutex_);
     stopping_ = true;
-    for (size_t i = 0; i < slots_.size(); ++i) {
-      if (slots_[i].stream != nullptr) slots_[i].stream->Stop();
-      threads[i] = std::move(slots_[i].thread);
-    }
+    for (const std::shared_ptr<Stream>& stream : streams_) stream->Stop();
   }
-  for (std::thread& thread : threads) {
-    if (thread.joinable()) thread.join();
-  }
+  senders_.Stop();
 }
 
 }  // namespace holdfast::server

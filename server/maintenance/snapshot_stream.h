@@ -8,13 +8,11 @@
 // Threads: each stream has one of its own while it lasts, at most kStreamsMax at a time.
 #pragma once
 
-#include <array>
-#include <condition_variable>
 #include <functional>
 #include <memory>
 #include <mutex>
 #include <string>
-#include <thread>
+#include <vector>
 
 #include <grpcpp/support/status.h>
 
@@ -22,6 +20,7 @@
 #include "absl/time/time.h"
 #include "etcd/rpc.pb.h"
 #include "server/maintenance/snapshot_export.h"
+#include "server/request/scan_pool.h"
 #include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
@@ -41,7 +40,8 @@ class SnapshotStreams {
     // Auth P5: asked before each piece. Null: anybody may.
     std::function<absl::Status(const Caller&)> permits = nullptr;
   };
-  explicit SnapshotStreams(Options options) : options_(std::move(options)) {}
+  SnapshotStreams(base::Runtime* runtime, Options options)
+      : options_(std::move(options)), senders_(runtime, kStreamsMax, kStreamsMax) {}
   ~SnapshotStreams() { Stop(); }
 
   // ErrTooManyRequests and ErrStopped are the answer of the reactor, too.
@@ -55,16 +55,12 @@ class SnapshotStreams {
 
  private:
   class Stream;
-  struct Slot {
-    std::shared_ptr<Stream> stream;
-    std::thread thread;
-    bool busy = false;
-  };
 
   const Options options_;
   std::mutex mutex_;
-  bool stopping_ = false;                     // under mutex_
-  std::array<Slot, kStreamsMax> slots_ = {};  // under mutex_
+  bool stopping_ = false;                         // under mutex_
+  std::vector<std::shared_ptr<Stream>> streams_;  // under mutex_
+  ScanPool senders_;
 };
 
 }  // namespace holdfast::server

@@ -12,7 +12,6 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/timer.h"
-#include "wire/steady_time.h"
 
 namespace holdfast::server {
 namespace {
@@ -83,24 +82,19 @@ int64_t RoomForDeleted(const SpaceLimits& limits, const std::optional<DiskSpace>
 
 class SpaceGuard::Impl {
  public:
-  Impl(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-       RequestPipeline* pipeline, Admission* admission, std::string data_dir,
-       const SpaceLimits& limits, Defragment defragment)
-      : ids_(ids),
-        node_(node),
-        machine_(machine),
-        pipeline_(pipeline),
-        admission_(admission),
+  Impl(const MemberContext& member, std::string data_dir, const SpaceLimits& limits,
+       Defragment defragment)
+      : member_(member),
         data_dir_(std::move(data_dir)),
         limits_(limits),
         defragment_(std::move(defragment)),
-        ticker_(base::Runtime::System(), kInterval, [this] { Tick(); }) {
-    admission_->OnNoSpace([this] {
+        ticker_(member_.runtime, kInterval, [this] { Tick(); }) {
+    member_.admission->OnNoSpace([this] {
       proposal_->due = true;
       Raise();
     });
   }
-  ~Impl() { admission_->OnNoSpace(nullptr); }
+  ~Impl() { member_.admission->OnNoSpace(nullptr); }
   Impl(const Impl&) = delete;
   Impl& operator=(const Impl&) = delete;
 
@@ -130,14 +124,14 @@ class SpaceGuard::Impl {
       LOG_WARN("cannot read the free space of {}: no alarm will be raised if the disk fills up",
                data_dir_);
     }
-    const uint64_t store_bytes = machine_->store()->current_bytes();
+    const uint64_t store_bytes = member_.machine->store()->current_bytes();
     SpaceLimits limits = limits_;
     if (IsCatchingUp() || HoldsPastData(disk, store_bytes)) limits.quota_bytes = 0;
     const int64_t room = RoomLeft(limits, disk, store_bytes);
     const std::optional<std::string> shortage = Shortage(limits, disk, store_bytes);
-    admission_->SetRoom(room);
-    admission_->SetShortOfSpace(shortage.has_value());
-    const bool refused = admission_->TakeRefusedForRoom();
+    member_.admission->SetRoom(room);
+    member_.admission->SetShortOfSpace(shortage.has_value());
+    const bool refused = member_.admission->TakeRefusedForRoom();
     if (shortage.has_value() != short_) {
       short_ = shortage.has_value();
       if (short_) {
@@ -160,39 +154,39 @@ class SpaceGuard::Impl {
 
   bool IsCatchingUp() const {
     constexpr absl::Duration kCurrentWithin = absl::Seconds(1);
-    const raft::NodeStatus status = node_->status();
+    const raft::NodeStatus status = member_.node->status();
     const bool has_replayed = has_caught_up_ || status.applied >= status.commit;
     if (status.role == raft::Role::kLeader && has_replayed) return false;
-    return admission_->Age().value_or(absl::InfiniteDuration()) > kCurrentWithin;
+    return member_.admission->Age().value_or(absl::InfiniteDuration()) > kCurrentWithin;
   }
 
   // A follower that has just caught up still stores what it has replayed and deleted again.
   bool HoldsPastData(const std::optional<DiskSpace>& disk, uint64_t store_bytes) {
-    const raft::NodeStatus status = node_->status();
+    const raft::NodeStatus status = member_.node->status();
     if (has_caught_up_ || !status.leader) return defragmenting_;
     const bool only_quota = Shortage(limits_, std::nullopt, store_bytes).has_value() &&
                             RoomLeft({.reserve_bytes = limits_.reserve_bytes}, disk, 0) >
                                 static_cast<int64_t>(store_bytes);
-    const bool wanted = defragment_ != nullptr && only_quota && status.leader != ids_.self &&
-                        machine_->alarms().alarms().empty();
+    const bool wanted = defragment_ != nullptr && only_quota && status.leader != member_.ids.self &&
+                        member_.machine->alarms().alarms().empty();
     defragmenting_ = wanted && defragment_();
     has_caught_up_ = !wanted || defragmenting_;
     return wanted;
   }
 
   void CompactDropped() {
-    const std::shared_ptr<storage::MvccStore> store = machine_->store();
+    const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
     const int64_t revision = store->last_dropping_revision();
     if (revision == 0 || revision <= store->applied().compact_revision) return;
-    if (!node_->status().leader || proposal_->compacting.exchange(true)) return;
+    if (!member_.node->status().leader || proposal_->compacting.exchange(true)) return;
     LOG_WARN("not enough space to keep deleted values: compacting the history to revision {}",
              revision);
     command::v1::Command command;
     command.set_by_member(true);
     command.mutable_compaction()->set_revision(revision);
-    pipeline_->Propose(std::move(command), [proposal = proposal_](const ApplyResult& /*result*/) {
-      proposal->compacting = false;
-    });
+    member_.pipeline->Propose(
+        std::move(command),
+        [proposal = proposal_](const ApplyResult& /*result*/) { proposal->compacting = false; });
   }
 
   static void LogShort(const std::string& why) {
@@ -206,33 +200,29 @@ class SpaceGuard::Impl {
   // Any thread.
   void Raise() {
     const std::lock_guard lock(raising_);
-    const AlarmSet::Alarm alarm = {ids_.self.value, AlarmType::kNoSpace};
-    if (machine_->alarms().alarms().contains(alarm)) {
+    const AlarmSet::Alarm alarm = {member_.ids.self.value, AlarmType::kNoSpace};
+    if (member_.machine->alarms().alarms().contains(alarm)) {
       proposal_->due = false;
       return;
     }
     if (proposal_->under_way.load()) return;
-    if (proposal_->failed.exchange(false)) retry_at_ = SteadyNow() + ToSteady(kRetry);
+    if (proposal_->failed.exchange(false)) retry_at_ = member_.runtime->Now() + kRetry;
     // Without a leader nothing can be raised, and nothing is written either.
-    if (SteadyNow() < retry_at_ || !node_->status().leader) return;
+    if (member_.runtime->Now() < retry_at_ || !member_.node->status().leader) return;
     command::v1::Command command;
     command.set_by_member(true);
     command.mutable_alarm()->set_action(command::v1::Alarm::ACTIVATE);
     command.mutable_alarm()->set_member_id(alarm.first);
     command.mutable_alarm()->set_type(static_cast<uint32_t>(alarm.second));
     proposal_->under_way.store(true);
-    pipeline_->Propose(std::move(command), [proposal = proposal_](ApplyResult result) {
+    member_.pipeline->Propose(std::move(command), [proposal = proposal_](ApplyResult result) {
       proposal->failed.store(!result.status.ok());
       if (result.status.ok()) proposal->due = false;
       proposal->under_way.store(false);
     });
   }
 
-  const MemberIds ids_;
-  raft::RaftNode* const node_;
-  KvStateMachine* const machine_;
-  RequestPipeline* const pipeline_;
-  Admission* const admission_;
+  const MemberContext member_;
   const std::string data_dir_;
   const SpaceLimits limits_;
   const Defragment defragment_;
@@ -244,15 +234,13 @@ class SpaceGuard::Impl {
   bool short_ = false;
   bool refused_ = false;  // a request did not fit before the last look
   std::mutex raising_;
-  SteadyTime retry_at_ = {};  // under raising_
-  base::Ticker ticker_;       // last: it uses everything above
+  absl::Duration retry_at_ = -absl::InfiniteDuration();  // under raising_
+  base::Ticker ticker_;                                  // last: it uses everything above
 };
 
-SpaceGuard::SpaceGuard(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                       RequestPipeline* pipeline, Admission* admission, std::string data_dir,
-                       const SpaceLimits& limits, Defragment defragment)
-    : impl_(std::make_unique<Impl>(ids, node, machine, pipeline, admission, std::move(data_dir),
-                                   limits, std::move(defragment))) {}
+SpaceGuard::SpaceGuard(const MemberContext& member, std::string data_dir, const SpaceLimits& limits,
+                       Defragment defragment)
+    : impl_(std::make_unique<Impl>(member, std::move(data_dir), limits, std::move(defragment))) {}
 SpaceGuard::~SpaceGuard() = default;
 void SpaceGuard::Stop() { impl_->Stop(); }
 void SpaceGuard::LookNow() { impl_->LookNow(); }

@@ -84,10 +84,8 @@ class SpaceGuard {
   // Begins to defragment the store, and calls LookNow afterwards. False: it cannot do so now.
   using Defragment = std::function<bool()>;
 
-  // `admission` outlives the guard.
-  SpaceGuard(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-             RequestPipeline* pipeline, Admission* admission, std::string data_dir,
-             const SpaceLimits& limits, Defragment defragment = nullptr);
+  SpaceGuard(const MemberContext& member, std::string data_dir, const SpaceLimits& limits,
+             Defragment defragment = nullptr);
   ~SpaceGuard();
   void Stop();
   // After space was freed, so that the next write is not judged by an older figure. Any thread.

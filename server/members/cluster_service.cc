@@ -16,8 +16,8 @@ using Kind = raft::MemberChange::Kind;
 
 }  // namespace
 
-ClusterService::ClusterService(const MemberAnswers& answers, RequestPipeline* pipeline)
-    : RpcService("etcdserverpb.Cluster"), answers_(answers), pipeline_(pipeline) {
+ClusterService::ClusterService(const MemberAnswers& answers)
+    : RpcService("etcdserverpb.Cluster"), answers_(answers) {
   Serve("MemberList", &ClusterService::MemberList);
   Serve("MemberAdd", &ClusterService::MemberAdd);
   Serve("MemberRemove", &ClusterService::MemberRemove);
@@ -45,7 +45,7 @@ UnaryReactor* ClusterService::MemberList(CallContext* context,
     return FinishWith(context, grpc::Status::OK);
   }
   UnaryReactor* reactor = context->DefaultReactor();
-  pipeline_->LinearizableRead([fill, reactor](absl::Status status) {
+  answers_.pipeline->LinearizableRead([fill, reactor](absl::Status status) {
     if (status.ok()) fill();
     reactor->Finish(ToGrpc(status));
   });
@@ -60,7 +60,7 @@ UnaryReactor* ClusterService::MemberAdd(CallContext* context,
       answers_.peer_tls);
   if (!urls.ok()) return FinishWith(context, ToGrpc(urls.status()));
   const raft::MemberChange change = {.kind = request->islearner() ? Kind::kAddLearner : Kind::kAdd,
-                                     .id = MemberChanger::NewId(),
+                                     .id = NodeId(answers_.runtime->RandomNonZero()),
                                      .peer_urls = *std::move(urls),
                                      .replaces = {}};
   return answers_.Change(change, context, response);

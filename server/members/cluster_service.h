@@ -14,7 +14,7 @@ namespace holdfast::server {
 class ClusterService final : public RpcService {
  public:
   // `changer` outlives the service, and is stopped before the server that carries it is shut down.
-  ClusterService(const MemberAnswers& answers, RequestPipeline* pipeline);
+  explicit ClusterService(const MemberAnswers& answers);
 
   // Peer URLs come from the log's membership, names and client URLs from what each member has
   // published (empty before that). Linearizable if asked for, else as this member knows it.
@@ -35,7 +35,6 @@ class ClusterService final : public RpcService {
 
  private:
   const MemberAnswers answers_;
-  RequestPipeline* const pipeline_;
 };
 
 }  // namespace holdfast::server

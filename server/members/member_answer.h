@@ -15,11 +15,7 @@
 namespace holdfast::server {
 
 // Everything pointed at outlives the services, each of which has one of these. Threads: all.
-struct MemberAnswers {
-  MemberIds ids;
-  raft::RaftNode* node = nullptr;
-  KvStateMachine* machine = nullptr;
-  const Admission* admission = nullptr;
+struct MemberAnswers : MemberContext {
   MemberChanger* changer = nullptr;
   bool peer_tls = false;  // this member can dial https:// peer URLs
 

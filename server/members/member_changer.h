@@ -14,9 +14,7 @@
 
 #include <cstdint>
 #include <functional>
-#include <list>
 #include <memory>
-#include <thread>
 
 #include "absl/functional/any_invocable.h"
 #include "absl/status/statusor.h"
@@ -24,10 +22,10 @@
 #include "replication/member_change.h"
 #include "replication/raft_node.h"
 #include "server/request/answer.h"
+#include "server/request/errand.h"
+#include "server/request/scan_pool.h"
 
 namespace holdfast::server {
-
-class Messenger;
 
 class MemberChanger {
  public:
@@ -41,8 +39,8 @@ class MemberChanger {
     // Without a leader for so long a change fails, as a write does.
     absl::Duration leaderless_max = absl::Seconds(2);
   };
-  MemberChanger(const MemberIds& ids, raft::RaftNode* node, Messenger* messenger,
-                const Options& options);
+  MemberChanger(const MemberContext& member, const Options& options)
+      : member_(member), options_(options) {}
   ~MemberChanger() { Stop(); }
 
   // `done` once, on a thread of this class, or at once with ErrTooManyRequests or ErrStopped. OK:
@@ -50,9 +48,6 @@ class MemberChanger {
   using Result = absl::StatusOr<raft::Membership>;
   using Done = absl::AnyInvocable<void(Result) &&>;
   void Change(raft::MemberChange change, Done done);
-
-  // A new id: random, never 0.
-  static NodeId NewId();
 
   // For the peer port: tries once, as the leader. `retry`: certainly not done, and another try,
   // here or at another leader, may succeed.
@@ -67,23 +62,17 @@ class MemberChanger {
   void Stop();
 
  private:
-  struct State;  // shared with callbacks that the node may make after Stop
-
-  void Work(raft::MemberChange change, Done done);
   Result Run(const raft::MemberChange& change);
   Led Forward(NodeId leader, const raft::MemberChange& change, absl::Duration timeout);
   Led ForwardTo(const std::string& url, NodeId leader, const raft::MemberChange& change,
                 absl::Duration timeout);
   std::set<NodeId> ActiveMembers() const;
   void WaitUntilShown(const raft::MemberChange& change);
-  bool Sleep(absl::Duration duration);  // false: stopped
-  void JoinFinished();
 
-  const MemberIds ids_;
-  raft::RaftNode* const node_;
-  Messenger* const messenger_;
+  const MemberContext member_;
   const Options options_;
-  const std::shared_ptr<State> state_;
+  Errand waits_;
+  ScanPool changes_{member_.runtime, kWaitingMax, /*max_waiting=*/0};
 };
 
 }  // namespace holdfast::server

@@ -36,7 +36,7 @@ UnaryReactor* MemberService::MemberReplace(CallContext* context,
   absl::StatusOr<std::vector<std::string>> urls = CheckedPeerUrls(asked, answers_.peer_tls);
   if (!urls.ok()) return FinishWith(context, ToGrpc(urls.status()));
   const raft::MemberChange change = {.kind = raft::MemberChange::Kind::kReplace,
-                                     .id = MemberChanger::NewId(),
+                                     .id = NodeId(answers_.runtime->RandomNonZero()),
                                      .peer_urls = *std::move(urls),
                                      .replaces = NodeId(request->id())};
   return answers_.Change(change, context, response);

@@ -8,24 +8,16 @@
 
 namespace holdfast::server {
 
-Members::Members(Options options, const MemberIds& ids, raft::RaftNode* node,
-                 KvStateMachine* machine, RequestPipeline* pipeline, const Admission* admission,
-                 Messenger* messenger)
+Members::Members(const MemberContext& member, Options options)
     : options_(std::move(options)),
-      ids_(ids),
-      node_(node),
-      machine_(machine),
-      pipeline_(pipeline),
-      messenger_(messenger),
-      changer_(ids, node, messenger,
-               {.timeout = RequestTimeout(options_.election_timeout),
-                .leaderless_max = 2 * options_.election_timeout}),
-      level_check_(ids, node, machine, pipeline, messenger, AgreedLevel(options_.use_segments)),
-      peer_service_(ids, node, machine, &changer_, messenger, options_.data_dir,
-                    AgreedLevel(options_.use_segments), options_.store),
-      cluster_({ids, node, machine, admission, &changer_, options_.peer_tls}, pipeline),
-      members_({ids, node, machine, admission, &changer_, options_.peer_tls}),
-      revisions_(ids, node, machine, pipeline, admission, &level_check_) {}
+      member_(member),
+      changer_(member, {.timeout = RequestTimeout(options_.election_timeout),
+                        .leaderless_max = 2 * options_.election_timeout}),
+      peer_service_(member, &changer_, options_.data_dir, AgreedLevel(options_.use_segments),
+                    options_.store),
+      cluster_({member, &changer_, options_.peer_tls}),
+      members_({member, &changer_, options_.peer_tls}),
+      revisions_(member) {}
 
 void Members::OnServing(const std::vector<Url>& bound,
                         const std::shared_ptr<InnerChannel>& /*self*/) {
@@ -41,37 +33,37 @@ void Members::OnServing(const std::vector<Url>& bound,
   }
   std::vector<command::v1::Command> birth;
   if (!options_.store().known()) {
-    birth = BirthCommands(NewStoreId(options_.predecessor.store, ids_.cluster_id), /*current=*/0,
-                          options_.predecessor.given_up);
+    birth = BirthCommands(
+        NewStoreId(member_.runtime, options_.predecessor.store, member_.ids.cluster_id),
+        /*current=*/0, options_.predecessor.given_up);
   }
   publisher_ = std::make_unique<Publisher>(
-      ids_, node_, machine_, pipeline_,
+      member_,
       MemberAttributes{
           .name = options_.name, .client_urls = ToStrings(advertised), .disk_id = options_.disk_id},
       std::move(birth));
-  if (options_.use_segments && !machine_->has_segments()) {
+  if (options_.use_segments && !member_.machine->has_segments()) {
     // A member that rebuilds itself starts with an empty store, whatever the cluster's format is.
     if (options_.data_dir != nullptr && !options_.data_dir->created() &&
-        node_->status().last != Index(0)) {
+        member_.node->status().last != Index(0)) {
       LOG_WARN(
           "the store has format 2. It moves to format 3 seconds after the last member is upgraded, "
           "and then you cannot downgrade to a release before 0.12.0. To keep that option, restart "
           "this member with --store-format=2 before you upgrade the last one "
           "(docs/run/upgrade.md)");
     }
-    format_raiser_ = std::make_unique<FormatRaiser>(ids_, node_, machine_, pipeline_, messenger_);
-  } else if (!options_.use_segments && machine_->has_segments()) {
+    format_raiser_ = std::make_unique<FormatRaiser>(member_);
+  } else if (!options_.use_segments && member_.machine->has_segments()) {
     LOG_WARN(
         "--store-format 2 has no effect on the store, which has format {} already. It still keeps "
         "the cluster version from rising further",
-        machine_->store_format());
+        member_.machine->store_format());
   }
 }
 
 void Members::Stop() {
   if (publisher_ != nullptr) publisher_->Stop();
   if (format_raiser_ != nullptr) format_raiser_->Stop();
-  level_check_.Stop();
   changer_.Stop();
 }
 

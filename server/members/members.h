@@ -8,9 +8,8 @@
 
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
+#include "server/features/format_raiser.h"
 #include "server/members/cluster_service.h"
-#include "server/members/format_raiser.h"
-#include "server/members/level_check.h"
 #include "server/members/member_changer.h"
 #include "server/members/member_service.h"
 #include "server/members/peer_member_service.h"
@@ -38,9 +37,7 @@ class Members : public Component {
     std::function<protocol::StoreId()> store;  // The one that this member belongs to.
     Predecessor predecessor;
   };
-  // What is pointed at outlives this.
-  Members(Options options, const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-          RequestPipeline* pipeline, const Admission* admission, Messenger* messenger);
+  Members(const MemberContext& member, Options options);
   ~Members() override { Stop(); }
 
   std::vector<RpcService*> client_services() override {
@@ -49,21 +46,10 @@ class Members : public Component {
   void OnServing(const std::vector<Url>& bound, const std::shared_ptr<InnerChannel>& self) override;
   void Stop() override;
 
-  // Before the level is raised (Auth G1): see LevelCheck::Check.
-  void CheckLevelIsKnown(uint32_t level, Consent consent,
-                         absl::AnyInvocable<void(absl::Status) &&> done) {
-    level_check_.Check(level, consent, std::move(done));
-  }
-
  private:
   const Options options_;
-  const MemberIds ids_;
-  raft::RaftNode* const node_;
-  KvStateMachine* const machine_;
-  RequestPipeline* const pipeline_;
-  Messenger* const messenger_;
+  const MemberContext member_;
   MemberChanger changer_;
-  LevelCheck level_check_;
   PeerMemberService peer_service_;
   ClusterService cluster_;
   MemberService members_;

@@ -6,9 +6,7 @@
 #include <map>
 #include <optional>
 
-#include "absl/time/clock.h"
 #include "absl/time/time.h"
-#include "base/rng.h"
 
 namespace holdfast::server {
 namespace {
@@ -91,10 +89,11 @@ protocol::StoreId OwnStore::Get() const {
   return caught_up ? applied : protocol::StoreId{.cluster_id = applied.cluster_id};
 }
 
-protocol::StoreId NewStoreId(const protocol::StoreId& predecessor, uint64_t cluster_id) {
-  const int64_t now_ms = std::max<int64_t>(absl::ToUnixMillis(absl::Now()), 0);
+protocol::StoreId NewStoreId(base::Runtime* runtime, const protocol::StoreId& predecessor,
+                             uint64_t cluster_id) {
+  const int64_t now_ms = std::max<int64_t>(absl::ToUnixMillis(runtime->WallTime()), 0);
   return protocol::SuccessorOf(predecessor, cluster_id, static_cast<uint64_t>(now_ms),
-                               base::RandomSeed());
+                               runtime->Random());
 }
 
 std::vector<command::v1::Command> BirthCommands(const protocol::StoreId& store, uint64_t current,
@@ -117,8 +116,9 @@ std::vector<command::v1::Command> BirthCommands(const protocol::StoreId& store, 
   return commands;
 }
 
-std::vector<std::string> GivenUpUrls(const KvStateMachine& machine, const std::string& data_dir) {
-  const auto is_recent = [](absl::Time time) { return absl::Now() - time < kGivenUpFor; };
+std::vector<std::string> GivenUpUrls(const KvStateMachine& machine, const std::string& data_dir,
+                                     absl::Time now) {
+  const auto is_recent = [now](absl::Time time) { return now - time < kGivenUpFor; };
   const protocol::StoreId store = machine.store_id();
   std::vector<std::string> urls;
   if (const std::optional<MemberAttributes> record = machine.member(store.incarnation);

@@ -11,6 +11,7 @@
 
 #include "absl/status/statusor.h"
 #include "base/ids.h"
+#include "base/runtime.h"
 #include "holdfast/command.pb.h"
 #include "protocol/store_id.h"
 #include "replication/membership.h"
@@ -48,7 +49,8 @@ absl::StatusOr<protocol::StoreId> StoreAt(Index limit, const storage::LogStore& 
                                           const KvStateMachine& machine);
 
 // The id for a store that replaces `predecessor` now, or for a first store if that is not known.
-protocol::StoreId NewStoreId(const protocol::StoreId& predecessor, uint64_t cluster_id);
+protocol::StoreId NewStoreId(base::Runtime* runtime, const protocol::StoreId& predecessor,
+                             uint64_t cluster_id);
 
 // The commands that turn the incarnation `current` into `store`, in their order. `given_up` has the
 // peer URLs at which members of the replaced stores may return.
@@ -57,6 +59,7 @@ std::vector<command::v1::Command> BirthCommands(const protocol::StoreId& store, 
 
 // Those URLs for the store that `machine` has now. After 30 days there are none, because an address
 // has probably gone to somebody else by then.
-std::vector<std::string> GivenUpUrls(const KvStateMachine& machine, const std::string& data_dir);
+std::vector<std::string> GivenUpUrls(const KvStateMachine& machine, const std::string& data_dir,
+                                     absl::Time now);
 
 }  // namespace holdfast::server

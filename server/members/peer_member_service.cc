@@ -3,57 +3,45 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <chrono>
 #include <memory>
 #include <optional>
 #include <set>
 #include <utility>
 
-#include "absl/synchronization/notification.h"
 #include "base/log.h"
 #include "base/log_limit.h"
 #include "base/strings.h"
-#include "server/apply/level.h"
-#include "server/peers/peer_calls.h"
+#include "server/apply/feature_table.h"
+#include "server/peers/peers.h"
+#include "server/request/errand.h"
 
 namespace holdfast::server {
 
-PeerMemberService::PeerMemberService(const MemberIds& ids, raft::RaftNode* node,
-                                     KvStateMachine* machine, MemberChanger* changer,
-                                     Messenger* messenger, const DataDir* data_dir,
-                                     uint32_t agreed_level,
+PeerMemberService::PeerMemberService(const MemberContext& member, MemberChanger* changer,
+                                     const DataDir* data_dir, uint32_t agreed_level,
                                      std::function<protocol::StoreId()> store)
-    : ids_(ids),
-      node_(node),
-      machine_(machine),
+    : member_(member),
       changer_(changer),
       data_dir_(data_dir),
       agreed_level_(agreed_level),
       store_(std::move(store)) {
-  kAskMembers.ServeOnThread(messenger, std::bind_front(&PeerMemberService::Members, this));
-  kAskChange.ServeOnThread(messenger, std::bind_front(&PeerMemberService::ChangeMembers, this));
+  kAskMembers.ServeOnThread(member.peers->messenger(),
+                            std::bind_front(&PeerMemberService::Members, this));
+  kAskChange.ServeOnThread(member.peers->messenger(),
+                           std::bind_front(&PeerMemberService::ChangeMembers, this));
 }
 
 // Linearizable, if this member has a leader and hears from it: after the round, what this member
 // knows is no older than this call.
 bool PeerMemberService::ReadRound() const {
-  if (!node_->status().leader) return false;
-  struct Wait {
-    absl::Notification done;
-    bool ok = false;
-  };
-  auto wait = std::make_shared<Wait>();
-  node_->ReadIndex(kReadWaitMax, [wait](absl::StatusOr<Index> index) {
-    wait->ok = index.ok();
-    wait->done.Notify();
-  });
-  wait->done.WaitForNotification();
-  return wait->ok;
+  if (!member_.node->status().leader) return false;
+  const auto read = [this](auto answer) { member_.node->ReadIndex(kReadWaitMax, answer); };
+  return Errand().Await<absl::StatusOr<Index>>(read).ok();
 }
 
 absl::Status PeerMemberService::CheckAsker(const LinkCall& call, uint32_t level) const {
   absl::Status status =
-      CheckProgramLevel(NodeId(), level, std::max(machine_->store_level(), data_level()));
+      CheckProgramLevel(NodeId(), level, std::max(member_.machine->store_level(), data_level()));
   static base::LogLimit limit(/*lines=*/1);  // it asks again and again
   if (const auto left_out = status.ok() ? std::nullopt : limit.Pass()) {
     LOG_WARN("peer call from {} refused: {}{}", call.remote(), base::Message(status),
@@ -67,9 +55,9 @@ absl::StatusOr<raft::v1::MembersReply> PeerMemberService::Members(
   raft::v1::MembersReply reply;
   reply.set_linearizable(ReadRound());
   if (absl::Status old = CheckAsker(call, request.level()); !old.ok()) return old;
-  const raft::NodeStatus status = node_->status();
-  reply.set_cluster_id(ids_.cluster_id);
-  reply.set_member_id(ids_.self.value);
+  const raft::NodeStatus status = member_.node->status();
+  reply.set_cluster_id(member_.ids.cluster_id);
+  reply.set_member_id(member_.ids.self.value);
   const protocol::StoreId store = store_();
   reply.set_incarnation(store.incarnation);
   if (store.known()) reply.set_store(store.ToText());
@@ -79,11 +67,11 @@ absl::StatusOr<raft::v1::MembersReply> PeerMemberService::Members(
   reply.set_data_level(data_level());
   // The status may be a turn old, and this member may have only just joined itself.
   const Index joined_at = data_dir_ != nullptr ? data_dir_->joined_at() : Index();
-  reply.set_commit(std::max({status.commit, machine_->applied(), joined_at}).value);
+  reply.set_commit(std::max({status.commit, member_.machine->applied(), joined_at}).value);
   std::set<NodeId> asked = {NodeId(request.about())};
   for (const NodeId id : status.membership->All()) asked.insert(id);
   for (const NodeId id : asked) {
-    std::optional<MemberAttributes> attributes = machine_->member(id.value);
+    std::optional<MemberAttributes> attributes = member_.machine->member(id.value);
     if (!attributes) continue;
     raft::v1::PublishedMember* published = reply.add_published();
     published->set_id(id.value);
@@ -98,13 +86,13 @@ absl::StatusOr<raft::v1::MembersReply> PeerMemberService::Members(
 raft::v1::ChangeMembersReply PeerMemberService::ChangeMembers(
     const LinkCall& call, const raft::v1::ChangeMembersRequest& request) {
   raft::v1::ChangeMembersReply reply;
-  if (request.cluster_id() != ids_.cluster_id || request.to() != ids_.self.value) {
+  if (request.cluster_id() != member_.ids.cluster_id || request.to() != member_.ids.self.value) {
     // An answer, and no error of the call: nothing was done, and the caller can be sure of it.
     reply.set_code(static_cast<uint32_t>(absl::StatusCode::kUnavailable));
-    reply.set_text(
-        fmt::format("holdfast: a membership change for member {:x} of cluster {:x} reached member "
-                    "{:x} of cluster {:x}; nothing was changed: check the peer URLs",
-                    request.to(), request.cluster_id(), ids_.self.value, ids_.cluster_id));
+    reply.set_text(fmt::format(
+        "holdfast: a membership change for member {:x} of cluster {:x} reached member "
+        "{:x} of cluster {:x}; nothing was changed: check the peer URLs",
+        request.to(), request.cluster_id(), member_.ids.self.value, member_.ids.cluster_id));
     reply.set_retry(true);
     return reply;
   }

@@ -10,7 +10,7 @@
 #include "absl/time/time.h"
 #include "holdfast/raft.pb.h"
 #include "replication/raft_node.h"
-#include "server/apply/level.h"
+#include "server/apply/feature_table.h"
 #include "server/apply/state_machine.h"
 #include "server/config/data_dir.h"
 #include "server/members/member_changer.h"
@@ -24,11 +24,10 @@ class PeerMemberService {
   // For an answer that is certainly not old.
   static constexpr absl::Duration kReadWaitMax = absl::Seconds(1);
 
-  // All, and this, live until the messenger is stopped. Without a `data_dir` the level is 0.
-  // `agreed_level`: the highest that this member lets the cluster rise to.
+  // This, and what it is given, live until the messenger is stopped. Without a `data_dir` the level
+  // is 0. `agreed_level`: the highest that this member lets the cluster rise to.
   PeerMemberService(
-      const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine, MemberChanger* changer,
-      Messenger* messenger, const DataDir* data_dir = nullptr,
+      const MemberContext& member, MemberChanger* changer, const DataDir* data_dir = nullptr,
       uint32_t agreed_level = kProgramLevel,
       std::function<protocol::StoreId()> store = [] { return protocol::StoreId(); });
 
@@ -41,9 +40,7 @@ class PeerMemberService {
   uint32_t data_level() const { return data_dir_ != nullptr ? data_dir_->level() : 0; }
   absl::Status CheckAsker(const LinkCall& call, uint32_t level) const;
 
-  const MemberIds ids_;
-  raft::RaftNode* const node_;
-  KvStateMachine* const machine_;
+  const MemberContext member_;
   MemberChanger* const changer_;
   const DataDir* const data_dir_;
   const uint32_t agreed_level_;

@@ -11,20 +11,14 @@
 
 namespace holdfast::server {
 
-Publisher::Publisher(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                     RequestPipeline* pipeline, MemberAttributes attributes,
+Publisher::Publisher(const MemberContext& member, MemberAttributes attributes,
                      std::vector<command::v1::Command> birth)
-    : ids_(ids),
-      node_(node),
-      machine_(machine),
-      pipeline_(pipeline),
-      attributes_(std::move(attributes)),
-      birth_(std::move(birth)) {
-  errand_.Start([this] { Run(); });
+    : member_(member), attributes_(std::move(attributes)), birth_(std::move(birth)) {
+  errand_.Start(member_.runtime, [this] { Run(); });
 }
 
 bool Publisher::IsPublished() const {
-  const std::optional<MemberAttributes> known = machine_->member(ids_.self.value);
+  const std::optional<MemberAttributes> known = member_.machine->member(member_.ids.self.value);
   return known.has_value() && known->name == attributes_.name &&
          known->client_urls == attributes_.client_urls && known->disk_id == attributes_.disk_id;
 }
@@ -34,12 +28,12 @@ void Publisher::Run() {
   bool announced = false;
   size_t births_done = 0;
   for (absl::Duration pause; errand_.Pause(pause);) {
-    const raft::NodeStatus status = node_->status();
+    const raft::NodeStatus status = member_.node->status();
     const bool published = IsPublished();
-    const bool born = births_done == birth_.size() || machine_->incarnation() != 0;
+    const bool born = births_done == birth_.size() || member_.machine->incarnation() != 0;
     if (published && !std::exchange(announced, true)) {
       LOG_INFO("published {{Name:{} ClientURLs:[{}]}} to cluster {:x}", attributes_.name,
-               fmt::join(attributes_.client_urls, " "), ids_.cluster_id);
+               fmt::join(attributes_.client_urls, " "), member_.ids.cluster_id);
     }
     if (published && born) return;
 
@@ -49,7 +43,7 @@ void Publisher::Run() {
       command = birth_[births_done];
     } else if (!published && status.leader) {
       auto* attributes = command.mutable_member_attributes();
-      attributes->set_id(ids_.self.value);
+      attributes->set_id(member_.ids.self.value);
       attributes->set_name(attributes_.name);
       attributes->mutable_client_urls()->Assign(attributes_.client_urls.begin(),
                                                 attributes_.client_urls.end());
@@ -58,7 +52,8 @@ void Publisher::Run() {
       pause = kPollInterval;  // for a leader, or for the leader's word
       continue;
     }
-    if (const absl::Status answer = errand_.Propose(*pipeline_, std::move(command)); answer.ok()) {
+    if (const absl::Status answer = errand_.Propose(*member_.pipeline, std::move(command));
+        answer.ok()) {
       if (gives_birth) ++births_done;
       pause = absl::ZeroDuration();
       backoff = kBackoffMin;

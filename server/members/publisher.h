@@ -24,8 +24,7 @@ class Publisher {
 
   // `birth`: what this member proposes if it leads a cluster without an incarnation. It is empty if
   // the member knows that there is one.
-  Publisher(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-            RequestPipeline* pipeline, MemberAttributes attributes,
+  Publisher(const MemberContext& member, MemberAttributes attributes,
             std::vector<command::v1::Command> birth);
   ~Publisher() { Stop(); }
   // Ends the thread. Idempotent. The member's pipeline may still call back afterwards.
@@ -35,10 +34,7 @@ class Publisher {
   void Run();
   bool IsPublished() const;
 
-  const MemberIds ids_;
-  raft::RaftNode* const node_;
-  KvStateMachine* const machine_;
-  RequestPipeline* const pipeline_;
+  const MemberContext member_;
   const MemberAttributes attributes_;
   const std::vector<command::v1::Command> birth_;
   Errand errand_;

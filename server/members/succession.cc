@@ -13,7 +13,7 @@
 #include "base/strings.h"
 #include "server/config/data_dir.h"
 #include "server/members/own_store.h"
-#include "server/peers/peer_calls.h"
+#include "server/peers/peers.h"
 
 namespace holdfast::server {
 namespace {
@@ -97,23 +97,18 @@ StoreId StoreIn(const raft::v1::MembersReply& reply) {
   return StoreId::Parse(reply.store()).value_or(StoreId{reply.cluster_id(), reply.incarnation()});
 }
 
-Succession::Succession(Options options, const MemberIds& ids, const raft::RaftNode* node,
-                       const KvStateMachine* machine, Messenger* messenger)
-    : options_(std::move(options)),
-      ids_(ids),
-      node_(node),
-      machine_(machine),
-      messenger_(messenger) {
-  kTellReplaced.Serve(
-      messenger, [this](const LinkCallRef& call, const raft::v1::ReplacedRequest& request) {
-        const absl::Status status = OnNotice(request);
-        status.ok() ? kTellReplaced.Answer(call, raft::v1::ReplacedReply()) : call->Finish(status);
-      });
-  telling_.Start([this] { NotifyGivenUp(); });
+Succession::Succession(const MemberContext& member, Options options)
+    : options_(std::move(options)), member_(member) {
+  kTellReplaced.Serve(member.peers->messenger(), [this](const LinkCallRef& call,
+                                                        const raft::v1::ReplacedRequest& request) {
+    const absl::Status status = OnNotice(request);
+    status.ok() ? kTellReplaced.Answer(call, raft::v1::ReplacedReply()) : call->Finish(status);
+  });
+  telling_.Start(member_.runtime, [this] { NotifyGivenUp(); });
 }
 
 absl::Status Succession::OnNotice(const raft::v1::ReplacedRequest& request) {
-  if (request.cluster_id() != ids_.cluster_id || request.to() != ids_.self.value) {
+  if (request.cluster_id() != member_.ids.cluster_id || request.to() != member_.ids.self.value) {
     return absl::OkStatus();
   }
   const StoreId own = options_.store();
@@ -127,18 +122,19 @@ absl::Status Succession::OnNotice(const raft::v1::ReplacedRequest& request) {
 
 void Succession::NotifyGivenUp() {
   // The URLs are in the replicated state, so the replay has to reach this member's store first.
-  while (!options_.store().known() || machine_->store_id() != options_.store()) {
+  while (!options_.store().known() || member_.machine->store_id() != options_.store()) {
     if (!telling_.Pause(kTellEvery / 20)) return;
   }
   // An old member that has stopped may be put back or forced, so its URL stays of interest.
   std::set<std::string> strangers;
   do {
-    const std::vector<std::string> given_up = GivenUpUrls(*machine_, options_.data_dir);
+    const std::vector<std::string> given_up =
+        GivenUpUrls(*member_.machine, options_.data_dir, member_.runtime->WallTime());
     if (given_up.empty()) return;
     std::set<std::string> urls(given_up.begin(), given_up.end());
     for (const std::string& url : strangers) urls.erase(url);
     // A member of an earlier release that has joined at such a URL names a past store for a while.
-    for (const std::string& url : node_->status().membership->AllPeerUrls()) urls.erase(url);
+    for (const std::string& url : member_.node->status().membership->AllPeerUrls()) urls.erase(url);
     NotifyOnce(urls, &strangers);
   } while (telling_.Pause(kTellEvery));
 }
@@ -149,7 +145,7 @@ void Succession::NotifyOnce(const std::set<std::string>& urls, std::set<std::str
   question.set_level(kProgramLevel);
   std::map<std::string, LinkCallRef> calls;
   for (const std::string& url : urls) {
-    calls[url] = kAskMembers.Ask(messenger_, {url}, question, kTellTimeout);
+    calls[url] = kAskMembers.Ask(member_.peers->messenger(), {url}, question, kTellTimeout);
   }
   for (const auto& [url, call] : calls) {
     const auto reply = kAskMembers.Await(call);
@@ -161,7 +157,9 @@ void Succession::NotifyOnce(const std::set<std::string>& urls, std::set<std::str
     if (lineage != Lineage::kOlder) continue;
     // Release 0.12.0 does not know the call. It is told when it dials the newer store.
     const auto notice = NoticeFor(NodeId(reply->member_id()), theirs, own);
-    kTellReplaced.Ask(messenger_, {url}, notice, kTellTimeout)->Wait().IgnoreError();
+    kTellReplaced.Ask(member_.peers->messenger(), {url}, notice, kTellTimeout)
+        ->Wait()
+        .IgnoreError();
   }
 }
 
@@ -169,7 +167,7 @@ void Succession::StandDown(const StoreId& newer) {
   const std::lock_guard lock(mutex_);
   if (std::exchange(ending_, true)) return;
   options_.refuse_clients();
-  standing_down_.Start([this, newer] { NotifyPeersAndStop(newer); });
+  standing_down_.Start(member_.runtime, [this, newer] { NotifyPeersAndStop(newer); });
 }
 
 void Succession::NotifyPeersAndStop(const StoreId& newer) {
@@ -181,13 +179,13 @@ void Succession::NotifyPeersAndStop(const StoreId& newer) {
     LOG_ERROR("cannot record the replacement in the data directory: {}", base::Message(noted));
   }
   std::vector<LinkCallRef> calls;
-  const raft::NodeStatus status = node_->status();
+  const raft::NodeStatus status = member_.node->status();
   for (const auto& [id, urls] : status.membership->peer_urls) {
-    if (id == ids_.self) continue;
+    if (id == member_.ids.self) continue;
     raft::v1::ReplacedRequest notice = NoticeFor(id, own, newer);
-    notice.set_relayed_by(ids_.self.value);
+    notice.set_relayed_by(member_.ids.self.value);
     for (const std::string& url : urls) {
-      calls.push_back(kTellReplaced.Ask(messenger_, {url}, notice, kTellTimeout));
+      calls.push_back(kTellReplaced.Ask(member_.peers->messenger(), {url}, notice, kTellTimeout));
     }
   }
   for (const LinkCallRef& call : calls) call->Wait().IgnoreError();

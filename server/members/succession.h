@@ -23,10 +23,9 @@
 #include "server/apply/state_machine.h"
 #include "server/request/answer.h"
 #include "server/request/errand.h"
+#include "server/rpc/component.h"
 
 namespace holdfast::server {
-
-class Messenger;
 
 // nullopt: there is no marker. The store is not known if an earlier release wrote the marker.
 std::optional<protocol::StoreId> ReadReplacedMarker(const std::string& data_dir);
@@ -40,7 +39,7 @@ absl::Status CheckNotReplaced(const std::string& data_dir);
 // The store of the member that sent `reply`, as far as its release can tell.
 protocol::StoreId StoreIn(const raft::v1::MembersReply& reply);
 
-class Succession {
+class Succession : public Component {
  public:
   static constexpr absl::Duration kTellEvery = absl::Seconds(1);
   static constexpr absl::Duration kTellTimeout = absl::Seconds(2);
@@ -51,17 +50,14 @@ class Succession {
     std::function<void()> refuse_clients;
     std::function<void()> stop;  // It must not block.
   };
-  // What is pointed at outlives this, and this outlives the messenger's Stop.
-  Succession(Options options, const MemberIds& ids, const raft::RaftNode* node,
-             const KvStateMachine* machine, Messenger* messenger);
-  ~Succession() { Stop(); }
-  Succession(const Succession&) = delete;
-  Succession& operator=(const Succession&) = delete;
+  // This outlives the messenger's Stop.
+  Succession(const MemberContext& member, Options options);
+  ~Succession() override { Succession::Stop(); }
 
   // `newer` has replaced this member's store; an earlier release does not say which store that is.
   // Does not block, and only the first call counts.
   void StandDown(const protocol::StoreId& newer);
-  void Stop();
+  void Stop() override;
 
  private:
   absl::Status OnNotice(const raft::v1::ReplacedRequest& request);
@@ -71,10 +67,7 @@ class Succession {
   void NotifyPeersAndStop(const protocol::StoreId& newer);
 
   const Options options_;
-  const MemberIds ids_;
-  const raft::RaftNode* const node_;
-  const KvStateMachine* const machine_;
-  Messenger* const messenger_;
+  const MemberContext member_;
   std::mutex mutex_;
   bool ending_ = false;  // under mutex_: standing down or stopped
   Errand telling_;

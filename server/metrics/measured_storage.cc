@@ -1,6 +1,5 @@
 #include "server/metrics/measured_storage.h"
 
-#include <chrono>
 #include <utility>
 
 #include "absl/time/time.h"
@@ -8,16 +7,18 @@
 namespace holdfast::server {
 namespace {
 
-class Timer {
+class Stopwatch {
  public:
-  explicit Timer(DurationHistogram* histogram) : histogram_(histogram) {}
-  ~Timer() { histogram_->Observe(absl::FromChrono(std::chrono::steady_clock::now() - begin_)); }
-  Timer(const Timer&) = delete;
-  Timer& operator=(const Timer&) = delete;
+  Stopwatch(const base::Runtime* runtime, DurationHistogram* histogram)
+      : runtime_(runtime), histogram_(histogram) {}
+  ~Stopwatch() { histogram_->Observe(runtime_->Now() - begin_); }
+  Stopwatch(const Stopwatch&) = delete;
+  Stopwatch& operator=(const Stopwatch&) = delete;
 
  private:
+  const base::Runtime* const runtime_;
   DurationHistogram* const histogram_;
-  const std::chrono::steady_clock::time_point begin_ = std::chrono::steady_clock::now();
+  const absl::Duration begin_ = runtime_->Now();
 };
 
 class Log : public storage::LogStore {
@@ -28,7 +29,7 @@ class Log : public storage::LogStore {
   absl::Status Append(absl::Span<const storage::LogBatch> batches) override {
     for (const storage::LogBatch& batch : batches) {
       if (!batch.must_sync) continue;
-      const Timer timer(&metrics_->log_append);
+      const Stopwatch stopwatch(metrics_->runtime, &metrics_->log_append);
       return log_->Append(batches);
     }
     return log_->Append(batches);
@@ -52,7 +53,7 @@ class Machine : public raft::StateMachine {
       : machine_(machine), metrics_(metrics) {}
 
   absl::Status Apply(absl::Span<const raft::EntryRef> entries) override {
-    const Timer timer(&metrics_->apply);
+    const Stopwatch stopwatch(metrics_->runtime, &metrics_->apply);
     return machine_->Apply(entries);
   }
   Index applied() const override { return machine_->applied(); }

@@ -6,6 +6,7 @@
 
 #include <memory>
 
+#include "base/runtime.h"
 #include "replication/raft_node.h"
 #include "server/metrics/metrics.h"
 #include "storage/log_store.h"
@@ -13,6 +14,9 @@
 namespace holdfast::server {
 
 struct StorageMetrics {
+  explicit StorageMetrics(const base::Runtime* timed_by) : runtime(timed_by) {}
+
+  const base::Runtime* const runtime;
   DurationHistogram log_append;  // one write and one fdatasync
   DurationHistogram apply;       // one batch: executed, and committed to the store
   Counter flushes;

@@ -25,16 +25,10 @@ std::vector<std::string> CountedServices() {
 
 }  // namespace
 
-ServerMetrics::ServerMetrics(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                             const storage::LogStore* log, const StorageMetrics* storage,
-                             int clients_end)
-    : ids_(ids),
-      node_(node),
-      machine_(machine),
-      log_(log),
-      storage_(storage),
-      rpcs_(CountedServices()) {
-  machine_->AddListener(&applied_);
+ServerMetrics::ServerMetrics(const MemberContext& member, const storage::LogStore* log,
+                             const StorageMetrics* storage, int clients_end)
+    : member_(member), log_(log), storage_(storage), rpcs_(CountedServices()) {
+  member_.machine->AddListener(&applied_);
   RegisterIdentity();
   RegisterRaft();
   RegisterFreshness();
@@ -48,7 +42,7 @@ ServerMetrics::ServerMetrics(const MemberIds& ids, raft::RaftNode* node, KvState
 }
 
 double ServerMetrics::LeaderChanges() {
-  const raft::NodeStatus status = node_->status();
+  const raft::NodeStatus status = member_.node->status();
   std::lock_guard lock(mutex_);
   if (status.leader && status.term.value != led_term_) {
     led_term_ = status.term.value;
@@ -58,7 +52,7 @@ double ServerMetrics::LeaderChanges() {
 }
 
 void ServerMetrics::RegisterRaft() {
-  raft::RaftNode* node = node_;
+  raft::RaftNode* node = member_.node;
   registry_.AddGauge("etcd_server_has_leader",
                      "Whether or not a leader exists. 1 is existence, 0 is not.",
                      [node] { return YesNo(static_cast<bool>(node->status().leader)); });
@@ -143,7 +137,7 @@ void ServerMetrics::RegisterRaft() {
 }
 
 void ServerMetrics::RegisterStore() {
-  KvStateMachine* machine = machine_;
+  KvStateMachine* machine = member_.machine;
   registry_.AddHistogram("etcd_disk_wal_fsync_duration_seconds",
                          "The latency distributions of fsync called by WAL.",
                          &storage_->log_append);
@@ -203,7 +197,7 @@ void ServerMetrics::RegisterIdentity() {
     });
   };
   constant("etcd_server_id", "Server or member ID in hexadecimal format. 1 for 'server_id' label.",
-           {{"server_id", fmt::format("{:x}", ids_.self.value)}});
+           {{"server_id", fmt::format("{:x}", member_.ids.self.value)}});
   constant("etcd_server_version",
            "Which version is running. 1 for 'server_version' label with current version.",
            {{"server_version", std::string(kEtcdApiVersion)}});
@@ -218,10 +212,10 @@ void ServerMetrics::RegisterFreshness() {
   registry_.AddGauge(
       "holdfast_age_seconds",
       "Upper bound on the age of this member's data; absent while the age is unknown.",
-      [node = node_]() -> std::optional<double> {
-        const std::optional<raft::Claim> claim = node->claim();
+      [this]() -> std::optional<double> {
+        const std::optional<raft::Claim> claim = member_.node->claim();
         if (!claim.has_value()) return std::nullopt;
-        return absl::ToDoubleSeconds(claim->AgeAt(base::RealClock::Get()->Sample()));
+        return absl::ToDoubleSeconds(claim->AgeAt(member_.runtime->Sample()));
       });
 }
 

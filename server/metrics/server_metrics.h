@@ -34,8 +34,8 @@ class ServerMetrics {
  public:
   // What is pointed at outlives this. Before the state machine's first Apply.
   // `clients_end`: where the clients' part of the descriptors ends.
-  ServerMetrics(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                const storage::LogStore* log, const StorageMetrics* storage, int clients_end);
+  ServerMetrics(const MemberContext& member, const storage::LogStore* log,
+                const StorageMetrics* storage, int clients_end);
 
   // The page, for whoever has more to tell.
   MetricsRegistry* registry() { return &registry_; }
@@ -51,9 +51,7 @@ class ServerMetrics {
   void RegisterFreshness();
   double LeaderChanges();
 
-  const MemberIds ids_;
-  raft::RaftNode* const node_;
-  KvStateMachine* const machine_;
+  const MemberContext member_;
   const storage::LogStore* const log_;
   const StorageMetrics* const storage_;
   AppliedMetrics applied_;

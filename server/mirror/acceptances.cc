@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/steady.h"
-
 namespace holdfast::server {
 namespace {
 
@@ -18,9 +16,10 @@ bool Concerns(const v1::Acceptance& acceptance, const v1::PrefixReport& mirror) 
 
 absl::StatusOr<Acceptances::Marks> Acceptances::Recent() {
   const std::lock_guard lock(mutex_);
-  const absl::Duration now = base::SteadyNow();
-  if (now - read_at_ < kReadEvery || machine_->applied_state().revision == revision_) return marks_;
-  const std::shared_ptr<storage::MvccStore> store = machine_->store();
+  const absl::Duration now = member_.runtime->Now();
+  if (now - read_at_ < kReadEvery || member_.machine->applied_state().revision == revision_)
+    return marks_;
+  const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
   const std::unique_ptr<storage::MvccStore::View> view = store->NewView();
   auto marks = ReadAcceptances(*view);
   if (!marks.ok()) return marks.status();
@@ -35,15 +34,15 @@ absl::Status Acceptances::Fill(const Caller& caller, const v1::ReportRequest& re
   std::vector<const v1::PrefixReport*> refusing;
   for (const v1::PrefixReport& mirror : report.prefixes()) {
     if (mirror.refused_revision() != 0 &&
-        admission_->RightsOf(caller, *machine_).ToReadPrefix(mirror.prefix()).ok()) {
+        member_.admission->RightsOf(caller, *member_.machine).ToReadPrefix(mirror.prefix()).ok()) {
       refusing.push_back(&mirror);
     }
   }
   // A member whose data is in doubt lifts no guard.
-  if (refusing.empty() || !admission_->CheckTrust().ok()) return absl::OkStatus();
+  if (refusing.empty() || !member_.admission->CheckTrust().ok()) return absl::OkStatus();
   const absl::StatusOr<Marks> marks = Recent();
   if (!marks.ok()) return marks.status();
-  const uint64_t incarnation = machine_->incarnation();
+  const uint64_t incarnation = member_.machine->incarnation();
   for (const AcceptanceMark& mark : **marks) {
     const auto concerned = [&mark](const auto* mirror) {
       return Concerns(mark.acceptance, *mirror);

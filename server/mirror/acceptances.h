@@ -16,6 +16,7 @@
 #include "server/apply/marks.h"
 #include "server/apply/state_machine.h"
 #include "server/request/admission.h"
+#include "server/rpc/member_context.h"
 
 namespace holdfast::server {
 
@@ -23,9 +24,7 @@ class Acceptances {
  public:
   static constexpr absl::Duration kReadEvery = absl::Milliseconds(200);
 
-  // Both outlive this.
-  Acceptances(const KvStateMachine* machine, const Admission* admission)
-      : machine_(machine), admission_(admission) {}
+  explicit Acceptances(const MemberContext& member) : member_(member) {}
 
   // Of the prefixes that the caller may read. Errors: the disk's.
   absl::Status Fill(const Caller& caller, const v1::ReportRequest& report,
@@ -35,8 +34,7 @@ class Acceptances {
   using Marks = std::shared_ptr<const std::vector<AcceptanceMark>>;
   absl::StatusOr<Marks> Recent();
 
-  const KvStateMachine* const machine_;
-  const Admission* const admission_;
+  const MemberContext member_;
   std::mutex mutex_;
   Marks marks_;  // under mutex_, as the next two
   int64_t revision_ = 0;

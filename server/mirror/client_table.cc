@@ -75,7 +75,7 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
   if (report.leaving()) return absl::OkStatus();
   const size_t bytes = report.ByteSizeLong() + peer.size() + kEntryBytes;
   clients_.push_front(std::make_shared<Client>(
-      Client{std::move(report), std::string(peer), bytes, options_.clock->Sample()}));
+      Client{std::move(report), std::string(peer), bytes, clock_->Sample()}));
   lookup_[id] = clients_.begin();
   bytes_ += bytes;
   while (clients_.size() > options_.clients || bytes_ > options_.bytes) {
@@ -91,7 +91,7 @@ void ClientTable::Remove(Clients::iterator client) {
 }
 
 void ClientTable::Expire() {
-  const base::ClockSample now = options_.clock->Sample();
+  const base::ClockSample now = clock_->Sample();
   while (!clients_.empty() && base::Elapsed(clients_.back()->heard, now) > options_.forget_after) {
     Remove(std::prev(clients_.end()));
   }
@@ -127,7 +127,7 @@ void ClientTable::Visit(const Visitor& visit) {
     Expire();
     all.assign(clients_.begin(), clients_.end());
   }
-  const base::ClockSample now = options_.clock->Sample();
+  const base::ClockSample now = clock_->Sample();
   for (const auto& client : all) {
     visit(client->report, client->peer, base::Elapsed(client->heard, now));
   }

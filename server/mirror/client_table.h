@@ -31,14 +31,13 @@ class ClientTable {
     size_t clients = 20'000;
     size_t bytes = size_t{32} << 20;  // of all reports, as encoded
     absl::Duration forget_after = absl::Minutes(2);
-    const base::Clock* clock = base::RealClock::Get();
   };
   static constexpr size_t kIdBytesMax = 64;
   static constexpr size_t kTextBytesMax = 256;  // name, version, why; a link has 32
   static constexpr size_t kPrefixBytesMax = 256;
   static constexpr size_t kPrefixesMax = 64;
 
-  explicit ClientTable(Options options) : options_(options) {}
+  ClientTable(const base::Clock* clock, Options options) : clock_(clock), options_(options) {}
 
   // InvalidArgument: no id, or one that is not printable; too many prefixes.
   absl::Status Take(v1::ReportRequest report, std::string_view peer);
@@ -76,6 +75,7 @@ class ClientTable {
   void Expire();
   static uint64_t NewRefusals(const v1::ReportRequest* before, const v1::ReportRequest& now);
 
+  const base::Clock* const clock_;
   const Options options_;
   mutable std::mutex mutex_;
   Clients clients_;                                            // under mutex_

@@ -4,12 +4,10 @@
 #include <grpc/support/time.h>
 
 #include <algorithm>
-#include <chrono>
 #include <utility>
 
 #include "base/prefix_end.h"
 #include "server/apply/kv_codec.h"
-#include "storage/damage.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -25,26 +23,17 @@ const char kAllKeys[] = {'\0'};
 
 }  // namespace
 
-LoadHost::LoadHost(const MirrorService::Options& opts, const MemberIds& member_ids,
-                   raft::RaftNode* raft_node, KvStateMachine* state_machine, const Admission* admit)
-    : options(opts),
-      ids(member_ids),
-      node(raft_node),
-      machine(state_machine),
-      admission(admit),
-      summaries(state_machine, {.keep = opts.keep_summaries,
-                                .fence = [admit] { return admit->CheckTrust(); },
-                                .on_damage =
-                                    [on_fatal = opts.on_fatal](const absl::Status& status) {
-                                      if (on_fatal && storage::DamageOf(status)) on_fatal(status);
-                                    }}),
+LoadHost::LoadHost(const MemberContext& member, const MirrorService::Options& opts)
+    : MemberContext(member),
+      options(opts),
+      summaries(machine,
+                {.keep = opts.keep_summaries,
+                 .fence = [this] { return admission->CheckTrust(); },
+                 .on_damage = [this](const absl::Status& status) { StopIfDamaged(status); },
+                 .clock = runtime}),
       load_admission_(opts.limits, opts.seed),
-      auth_scans_(1, kMaxWaitingScans),
-      scans_(opts.scan_threads, kMaxWaitingScans) {}
-
-absl::Duration LoadHost::Now() {
-  return absl::FromChrono(std::chrono::steady_clock::now().time_since_epoch());
-}
+      auth_scans_(runtime, 1, kMaxWaitingScans),
+      scans_(runtime, opts.scan_threads, kMaxWaitingScans) {}
 
 void LoadHost::Add(LoadStream* stream) {
   std::lock_guard lock(mutex_);
@@ -185,7 +174,7 @@ void LoadStream::CompareDigest(uint64_t epoch) {
 
 void LoadStream::Resume(uint64_t epoch) {
   const std::optional<absl::Duration> refused = host_->WithAdmission(
-      [](LoadAdmission& admission) { return admission.AdmitResume(LoadHost::Now()); });
+      [this](LoadAdmission& admission) { return admission.AdmitResume(host_->runtime->Now()); });
   if (refused.has_value()) return Refuse(*refused, "too many mirrors are resuming at once");
   host_->counters.resumed.Add();
   FillHead(v1::LoadHead::RESUME, static_cast<int64_t>(request_->revision()),
@@ -194,8 +183,10 @@ void LoadStream::Resume(uint64_t epoch) {
 }
 
 bool LoadStream::BeginWaiting() {
-  const std::optional<absl::Duration> refused = host_->WithAdmission(
-      [this](LoadAdmission& admission) { return admission.AdmitWaiting(class_, LoadHost::Now()); });
+  const std::optional<absl::Duration> refused =
+      host_->WithAdmission([this](LoadAdmission& admission) {
+        return admission.AdmitWaiting(class_, host_->runtime->Now());
+      });
   if (refused.has_value()) Refuse(*refused, "too many mirrors are waiting for a sync");
   return !refused.has_value();
 }
@@ -240,14 +231,14 @@ void LoadStream::OnSummary(const absl::StatusOr<PrefixSummary>& summary) {
 void LoadStream::AddAge() {
   const std::optional<raft::Claim> claim = host_->node->ClaimFor(summary_.index);
   std::optional<absl::Duration> age;
-  if (claim.has_value()) age = claim->AgeAt(base::RealClock::Get()->Sample());
+  if (claim.has_value()) age = claim->AgeAt(host_->runtime->Sample());
   AddFreshness(context_, age, host_->node->status().role == raft::Role::kLeader);
 }
 
 void LoadStream::BeginSnapshot() {
   const std::optional<absl::Duration> refused =
       host_->WithAdmission([this](LoadAdmission& admission) {
-        return admission.AdmitSnapshot(class_, summary_.bytes, LoadHost::Now());
+        return admission.AdmitSnapshot(class_, summary_.bytes, host_->runtime->Now());
       });
   if (refused.has_value()) return Refuse(*refused, "too many full syncs are in progress");
   host_->counters.snapshots.Add();
@@ -271,11 +262,11 @@ void LoadStream::ReadPart() {
   if (context_->IsCancelled()) return Finish(grpc::Status::CANCELLED);
   response_.Clear();
   if (absl::Status status = FillPart(); !status.ok()) {
-    if (host_->options.on_fatal && storage::DamageOf(status)) host_->options.on_fatal(status);
+    host_->StopIfDamaged(status);
     return Fail(status);
   }
   Pace(host_->WithAdmission([this](LoadAdmission& admission) {
-    return admission.Send(class_, part_bytes_, LoadHost::Now());
+    return admission.Send(class_, part_bytes_, host_->runtime->Now());
   }));
 }
 
@@ -322,14 +313,12 @@ void LoadStream::Pace(absl::Duration wait) {
   if (host_->stopping()) return Fail(ErrStopped());
   if (wait <= absl::ZeroDuration()) return Write();
   const absl::Duration step = std::min(wait, kPaceStep);
-  alarm_ = std::make_unique<grpc::Alarm>();
-  alarm_->Set(gpr_time_add(gpr_now(GPR_CLOCK_MONOTONIC),
-                           gpr_time_from_micros(absl::ToInt64Microseconds(step) + 1, GPR_TIMESPAN)),
-              [this, left = wait - step](bool) { Pace(left); });
+  host_->runtime->RunAfter(step, "hf-timer", [this, left = wait - step] { Pace(left); });
 }
 
 void LoadStream::Write() {
-  writing_since_ns_.store(absl::ToInt64Nanoseconds(LoadHost::Now()), std::memory_order_release);
+  writing_since_ns_.store(absl::ToInt64Nanoseconds(host_->runtime->Now()),
+                          std::memory_order_release);
   StartWrite(&response_);
 }
 

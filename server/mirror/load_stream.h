@@ -14,7 +14,6 @@
 #include <set>
 #include <string>
 
-#include <grpcpp/alarm.h>
 #include <grpcpp/support/status.h>
 
 #include "absl/status/status.h"
@@ -35,13 +34,9 @@ namespace holdfast::server {
 class LoadStream;
 
 // What all loads of a member share. Threads: all.
-class LoadHost {
+class LoadHost : public MemberContext {
  public:
-  LoadHost(const MirrorService::Options& options, const MemberIds& ids, raft::RaftNode* node,
-           KvStateMachine* machine, const Admission* admission);
-
-  // Monotonic, since any instant.
-  static absl::Duration Now();
+  LoadHost(const MemberContext& member, const MirrorService::Options& options);
 
   ScanPool* pool(LoadClass load_class) {
     return load_class == LoadClass::kAuth ? &auth_scans_ : &scans_;
@@ -59,10 +54,6 @@ class LoadHost {
   void Stop();
 
   const MirrorService::Options options;
-  const MemberIds ids;
-  raft::RaftNode* const node;
-  KvStateMachine* const machine;
-  const Admission* const admission;
   PrefixSummaries summaries;
   MirrorService::Counters counters;
 
@@ -130,7 +121,6 @@ class LoadStream : public WriteReactor<v1::LoadResponse> {
   uint64_t sent_records_ = 0;
   uint64_t part_bytes_ = 0;
   std::atomic<int64_t> writing_since_ns_ = 0;  // 0: no write is in flight
-  std::unique_ptr<grpc::Alarm> alarm_;
   v1::LoadResponse response_;
 };
 

@@ -20,14 +20,12 @@ constexpr size_t kWaitingListingsMax = 256;
 
 class MirrorServiceImpl : public MirrorService, public RpcService {
  public:
-  MirrorServiceImpl(const Options& options, const MemberIds& ids, raft::RaftNode* node,
-                    KvStateMachine* machine, const Admission* admission)
+  MirrorServiceImpl(const MemberContext& member, const Options& options)
       : RpcService("holdfast.v1.Mirror"),
-        host_(options, ids, node, machine, admission),
-        clients_(options.clients),
-        acceptances_(machine, admission),
-        ticker_(base::Runtime::System(), kStallCheck,
-                [this] { host_.CutStalled(LoadHost::Now()); }) {
+        host_(member, options),
+        clients_(member.runtime, options.clients),
+        acceptances_(member),
+        ticker_(member.runtime, kStallCheck, [this] { host_.CutStalled(host_.runtime->Now()); }) {
     Serve("Load", &MirrorServiceImpl::Load);
     Serve("Report", &MirrorServiceImpl::Report);
     Serve("Clients", &MirrorServiceImpl::Clients);
@@ -87,7 +85,7 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
   mutable LoadHost host_;  // its lock is in it
   ClientTable clients_;
   Acceptances acceptances_;
-  ScanPool listings_{1, kWaitingListingsMax};
+  ScanPool listings_{host_.runtime, 1, kWaitingListingsMax};
   base::Ticker ticker_;
 };
 
@@ -135,10 +133,8 @@ void MirrorServiceImpl::RegisterMetrics(MetricsRegistry* registry) {
 
 }  // namespace
 
-std::unique_ptr<MirrorService> MirrorService::Create(Options options, const MemberIds& ids,
-                                                     raft::RaftNode* node, KvStateMachine* machine,
-                                                     const Admission* admission) {
-  return std::make_unique<MirrorServiceImpl>(options, ids, node, machine, admission);
+std::unique_ptr<MirrorService> MirrorService::Create(const MemberContext& member, Options options) {
+  return std::make_unique<MirrorServiceImpl>(member, options);
 }
 
 }  // namespace holdfast::server

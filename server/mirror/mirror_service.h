@@ -58,8 +58,6 @@ class MirrorService : public Component {
     std::function<int64_t()> resume_from = nullptr;
     absl::Duration keep_summaries = absl::Seconds(2);
     uint64_t seed = 0;
-    // A read met rot: the process must stop. Null (tests only): the error is the answer.
-    std::function<void(const absl::Status&)> on_fatal = nullptr;
   };
   static constexpr size_t kPrefixBytesMax = size_t{8} << 10;
 
@@ -72,9 +70,7 @@ class MirrorService : public Component {
   };
 
   // What is pointed at outlives the service and its port.
-  static std::unique_ptr<MirrorService> Create(Options options, const MemberIds& ids,
-                                               raft::RaftNode* node, KvStateMachine* machine,
-                                               const Admission* admission);
+  static std::unique_ptr<MirrorService> Create(const MemberContext& member, Options options);
   // To be registered with the server that listens on the client address.
   virtual RpcService* service() = 0;
   virtual const Counters& counters() const = 0;

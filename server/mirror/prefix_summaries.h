@@ -54,7 +54,7 @@ class PrefixSummaries {
     std::function<absl::Status()> fence = nullptr;
     // The store could not be read. Null: the error is told.
     std::function<void(const absl::Status&)> on_damage = nullptr;
-    const base::Clock* clock = base::RealClock::Get();
+    const base::Clock* clock = nullptr;
   };
 
   // `machine` outlives this; pools are stopped before it is destroyed.

@@ -27,6 +27,7 @@ inline constexpr size_t kQuestionBytesMax = size_t{1} << 20;
 inline constexpr std::string_view kStreamPath = "/holdfast.raft.v1.Peer/Stream";
 inline constexpr std::string_view kEntriesPath = "/holdfast.raft.v1.Peer/Entries";
 inline constexpr std::string_view kSnapshotPath = "/holdfast.raft.v1.Peer/InstallSnapshot";
+inline constexpr std::string_view kCensusPath = "/holdfast.raft.v1.PeerRollouts/Census";
 
 // FailedPrecondition, in words for the logs of both ends, if the program of `member` (0: of one
 // that has not said who it is) is too old for the cluster's data (Auth G2).

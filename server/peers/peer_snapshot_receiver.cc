@@ -8,6 +8,7 @@
 
 #include "base/log.h"
 #include "base/log_limit.h"
+#include "base/steady.h"
 #include "base/strings.h"
 #include "server/peers/peer_calls.h"
 #include "server/peers/peer_snapshot_assembler.h"
@@ -20,7 +21,7 @@ using raft::v1::SnapshotChunk;
 using raft::v1::SnapshotMeta;
 
 // How often a handler that waits for the node looks whether its sender has given up.
-constexpr std::chrono::milliseconds kCancelPoll(50);
+constexpr absl::Duration kCancelPoll = absl::Milliseconds(50);
 constexpr double kMebibyte = 1 << 20;
 
 absl::Status Gone() { return absl::CancelledError("the sender gave up, or was replaced"); }
@@ -32,7 +33,7 @@ struct SnapshotReceiver::Installation {
   uint64_t from = 0;
   uint64_t snapshot_id = 0;
   std::mutex mutex;
-  std::condition_variable changed;
+  base::SteadyCondVar changed;
   std::optional<absl::Status> result;  // guarded by mutex
 };
 
@@ -70,7 +71,7 @@ void SnapshotReceiver::Leave(LinkCall* call) {
   std::lock_guard lock(mutex_);
   active_.erase(call);
   std::erase_if(by_sender_, [call](const auto& item) { return item.second == call; });
-  left_.notify_all();
+  left_.SignalAll();
 }
 
 bool SnapshotReceiver::Replace(NodeId from, LinkCall* call) {
@@ -79,7 +80,7 @@ bool SnapshotReceiver::Replace(NodeId from, LinkCall* call) {
   while (by_sender_.contains(from)) {
     if (call->over()) return false;
     by_sender_[from]->Cancel(Gone());
-    left_.wait_for(lock, kCancelPoll);
+    left_.WaitFor(&lock, kCancelPoll);
   }
   by_sender_[from] = call;
   return !stopping_;
@@ -89,7 +90,7 @@ void SnapshotReceiver::Stop() {
   std::unique_lock lock(mutex_);
   stopping_ = true;
   for (LinkCall* call : active_) call->Cancel(Gone());
-  left_.wait(lock, [this] { return active_.empty(); });
+  left_.Wait(&lock, [this] { return active_.empty(); });
 }
 
 absl::Status SnapshotReceiver::CheckSender(const SnapshotMeta& meta) const {
@@ -143,7 +144,7 @@ absl::StatusOr<std::string> SnapshotReceiver::ReceiveFiles(LinkCall* call,
                                                            const SnapshotMeta& meta) {
   auto assembler = partials_.Claim(meta);
   if (!assembler.ok()) return assembler.status();
-  const SteadyTime start = SteadyNow();
+  const SteadyTime start = SteadyNow(options_.runtime);
   const uint64_t had = (*assembler)->have_bytes();
   LOG_INFO(
       "receiving a snapshot at index {} from member {:x}: {} files, {:.1f} MiB, {:.1f} MiB already "
@@ -167,13 +168,13 @@ absl::StatusOr<std::string> SnapshotReceiver::ReceiveFiles(LinkCall* call,
     // What came before a break or a damaged chunk is good. After anything else nothing is: the
     // sender or our disk is not what it should be, and a full disk wants its room back.
     if (absl::IsCancelled(taken) || absl::IsAborted(taken) || absl::IsDataLoss(taken)) {
-      partials_.Park(*std::move(assembler), SteadyNow());
+      partials_.Park(*std::move(assembler), SteadyNow(options_.runtime));
     }
     return taken;
   }
   absl::StatusOr<std::string> dir = (*assembler)->Finish();
   if (dir.ok()) {
-    const std::chrono::duration<double> took = SteadyNow() - start;
+    const std::chrono::duration<double> took = SteadyNow(options_.runtime) - start;
     const uint64_t bytes = (*assembler)->have_bytes() - had;
     LOG_INFO("snapshot at index {} received: {} bytes in {:.3f} s, {} from an earlier attempt",
              meta.index(), bytes, took.count(), had);
@@ -206,7 +207,7 @@ std::shared_ptr<SnapshotReceiver::Installation> SnapshotReceiver::Install(const 
                                    [installation](absl::Status status) {
                                      std::lock_guard lock(installation->mutex);
                                      installation->result = std::move(status);
-                                     installation->changed.notify_all();
+                                     installation->changed.SignalAll();
                                    });
   return installation;
 }
@@ -218,7 +219,7 @@ absl::Status SnapshotReceiver::Await(LinkCall* call, Installation* installation)
     if (call->over()) {
       return absl::CancelledError("the sender stopped waiting for the installation");
     }
-    installation->changed.wait_for(lock, kCancelPoll);
+    installation->changed.WaitFor(&lock, kCancelPoll);
   }
   return *installation->result;
 }

@@ -10,7 +10,6 @@
 #pragma once
 
 #include <atomic>
-#include <condition_variable>
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -20,6 +19,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "base/steady.h"
 #include "holdfast/raft.pb.h"
 #include "server/peers/peer_snapshot_partials.h"
 #include "server/peers/peer_transport.h"
@@ -36,7 +36,7 @@ class SnapshotReceiver {
         partials_(storage::PosixFileSystem(), options.snapshot_dir, options.snapshot_retry_for) {}
 
   // Once, before all else: makes the directory ready.
-  absl::Status Open() { return partials_.Open(SteadyNow()); }
+  absl::Status Open() { return partials_.Open(SteadyNow(options_.runtime)); }
   void SetNode(raft::RaftNode* node) { node_.store(node); }
 
   // The method's handler: blocks until the snapshot is installed, or failed.
@@ -67,9 +67,8 @@ class SnapshotReceiver {
   SnapshotPartials partials_;
   std::atomic<raft::RaftNode*> node_{nullptr};
 
-  // std, not absl: waits on it must not depend on the wall clock.
   std::mutex mutex_;
-  std::condition_variable left_;
+  base::SteadyCondVar left_;
   bool stopping_ = false;                       // guarded by mutex_
   std::set<LinkCall*> active_;                  // guarded by mutex_
   std::map<NodeId, LinkCall*> by_sender_;       // guarded by mutex_; subset of active_

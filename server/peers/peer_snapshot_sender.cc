@@ -7,9 +7,9 @@
 #include <system_error>
 #include <utility>
 
+#include "base/check.h"
 #include "base/crc32c.h"
 #include "base/log.h"
-#include "base/rng.h"
 #include "base/strings.h"
 #include "server/peers/peer_snapshot_assembler.h"
 #include "storage/file.h"
@@ -79,7 +79,7 @@ absl::StatusOr<SnapshotMeta> MakeMeta(const PeerTransport::Options& options,
   meta.set_index(snapshot.mark.index.value);
   meta.set_index_term(snapshot.mark.term.value);
   meta.set_membership(snapshot.mark.membership);
-  meta.set_snapshot_id(std::max<uint64_t>(1, base::RandomSeed()));
+  meta.set_snapshot_id(options.runtime->RandomNonZero());
   meta.set_level(options.program_level);
   meta.set_data_level(options.data_level());  // read after the checkpoint was taken
   if (absl::Status status = ListFiles(snapshot.dir, &meta); !status.ok()) return status;
@@ -110,26 +110,21 @@ void SnapshotSender::Send(raft::Transport::SnapshotToSend snapshot, Done done) {
   absl::Status refused;
   {
     std::lock_guard lock(mutex_);
-    size_t running = 0;
-    for (const std::unique_ptr<Job>& job : jobs_) {
-      if (job->finished) continue;
-      ++running;
-      if (job->snapshot.to == snapshot.to) {
+    for (const Job& job : jobs_) {
+      if (job.snapshot.to == snapshot.to) {
         refused = absl::AlreadyExistsError("a snapshot is already being sent to this member");
       }
     }
-    if (running >= kMaxOutgoingSnapshots) {
+    if (jobs_.size() >= kMaxOutgoingSnapshots) {
       refused = absl::ResourceExhaustedError(
-          base::ToAbsl(fmt::format("{} snapshots are being sent already", running)));
+          base::ToAbsl(fmt::format("{} snapshots are being sent already", jobs_.size())));
     }
     if (stopping_) refused = absl::UnavailableError("this member is stopping");
     if (refused.ok()) {
-      auto job = std::make_unique<Job>();
+      Job* const job = &jobs_.emplace_back();
       job->snapshot = std::move(snapshot);
       job->done = std::move(done);
-      // Under the lock: Run cannot report `exited` before `thread` is set.
-      job->thread = std::thread([this, raw = job.get()] { Run(raw); });
-      jobs_.push_back(std::move(job));
+      CHECK(threads_.TryPost([this, job] { Run(job); }) == base::Pool::Verdict::kTaken);
       return;
     }
   }
@@ -139,24 +134,23 @@ void SnapshotSender::Send(raft::Transport::SnapshotToSend snapshot, Done done) {
 void SnapshotSender::Run(Job* job) {
   const NodeId to = job->snapshot.to;
   const Index index = job->snapshot.mark.index;
-  const SteadyTime start = SteadyNow();
+  const SteadyTime start = SteadyNow(options_.runtime);
   LOG_INFO("sending a snapshot at index {} to member {:x}", index.value, to.value);
   const absl::Status status = SendWithRetries(job);
   if (status.ok()) {
-    const std::chrono::duration<double> took = SteadyNow() - start;
+    const std::chrono::duration<double> took = SteadyNow(options_.runtime) - start;
     LOG_INFO("member {:x} has installed the snapshot at index {}: {:.1f} MiB sent in {:.1f} s",
              to.value, index.value, double(job->sent) / kMebibyte, took.count());
   } else {
     LOG_WARN("stopped sending the snapshot at index {} to member {:x}: {}", index.value, to.value,
              base::Message(status));
   }
+  Done done = std::move(job->done);
   {
-    std::lock_guard lock(mutex_);
-    job->finished = true;  // before `done`, which may ask for the next one
+    const std::lock_guard lock(mutex_);
+    jobs_.remove_if([job](const Job& one) { return &one == job; });
   }
-  std::move(job->done)(status);
-  std::lock_guard lock(mutex_);
-  job->exited = true;
+  std::move(done)(status);
 }
 
 absl::Status SnapshotSender::SendWithRetries(Job* job) {
@@ -164,7 +158,7 @@ absl::Status SnapshotSender::SendWithRetries(Job* job) {
   if (!meta.ok()) return meta.status();
   job->meta = *std::move(meta);
   job->bytes = SnapshotBytes(job->meta);
-  SteadyTime progress = SteadyNow();
+  SteadyTime progress = SteadyNow(options_.runtime);
   job->deadline = progress + Budget(options_, job->bytes);
   job->next_report = progress + kReportInterval;
   SteadyTime next_warning = progress;
@@ -173,7 +167,7 @@ absl::Status SnapshotSender::SendWithRetries(Job* job) {
     const uint64_t furthest = job->furthest;
     absl::Status status = Try(job);
     if (status.ok() || !WorthAnotherTry(status)) return status;
-    const SteadyTime now = SteadyNow();
+    const SteadyTime now = SteadyNow(options_.runtime);
     if (job->furthest > furthest) {
       progress = now;
       pause = kRetryMin;
@@ -199,7 +193,7 @@ absl::Status SnapshotSender::Try(Job* job) {
   for (const std::string& url : world_.urls(job->snapshot.to)) {
     const LinkCallRef call =
         messenger_->Call({url, job->snapshot.to}, {kSnapshotPath, kQuestionBytesMax},
-                         absl::FromChrono(job->deadline - SteadyNow()));
+                         absl::FromChrono(job->deadline - SteadyNow(options_.runtime)));
     status = TryOn(job, call);
     if (call->sent()) break;
   }
@@ -231,7 +225,8 @@ absl::Status SnapshotSender::Push(Job* job, LinkCall* call, uint64_t* installed)
   *first.mutable_meta() = job->meta;
   SnapshotAnswer answer;
   // The receiver may have to read what it has of an earlier life.
-  job->stall_at.store(SteadyNow() + stall + TimeFor(job->bytes, kVerifyBytesPerSecond));
+  job->stall_at.store(SteadyNow(options_.runtime) + stall +
+                      TimeFor(job->bytes, kVerifyBytesPerSecond));
   if (!call->Write(first.SerializeAsString()) || !ReadMessage(call, &answer))
     return absl::OkStatus();
   // Asked of this very call: the program that greeted on the stream may have been replaced since.
@@ -293,10 +288,10 @@ bool SnapshotSender::SendFile(Job* job, int number, uint64_t skip, uint64_t befo
     chunk.set_offset(offset);
     chunk.set_crc32c(base::Crc32c(*data));
     chunk.set_data(*std::move(data));
-    const SteadyTime moment = rate_.Reserve(chunk.data().size(), SteadyNow());
+    const SteadyTime moment = rate_.Reserve(chunk.data().size(), SteadyNow(options_.runtime));
     job->stall_at.store(SteadyTime::max());
     if (*error = WaitUntil(job, moment); !error->ok()) return false;
-    const SteadyTime now = SteadyNow();
+    const SteadyTime now = SteadyNow(options_.runtime);
     job->stall_at.store(now + ToSteady(options_.snapshot_stall_timeout));
     if (!call->WriteAndWait(chunk.SerializeAsString())) return false;
     const uint64_t at = before + offset + chunk.data().size();
@@ -317,15 +312,16 @@ void SnapshotSender::Report(Job* job, uint64_t at, SteadyTime now) const {
 
 absl::Status SnapshotSender::WaitUntil(Job* job, SteadyTime moment) {
   std::unique_lock lock(mutex_);
-  changed_.wait_until(lock, moment, [job] { return !job->over.ok(); });
+  changed_.WaitFor(&lock, absl::FromChrono(moment - SteadyNow(options_.runtime)),
+                   [job] { return !job->over.ok(); });
   return job->over;
 }
 
 void SnapshotSender::GiveUp(Job* job, absl::Status why) {
-  if (!job->over.ok() || job->finished) return;
+  if (!job->over.ok()) return;
   job->over = std::move(why);
   if (job->call != nullptr) job->call->Cancel(job->over);
-  changed_.notify_all();
+  changed_.SignalAll();
 }
 
 void SnapshotSender::Tend(SteadyTime now) {
@@ -333,47 +329,33 @@ void SnapshotSender::Tend(SteadyTime now) {
   std::vector<std::pair<NodeId, Term>> senseless;
   {
     std::lock_guard lock(mutex_);
-    for (const std::unique_ptr<Job>& job : jobs_) {
-      if (!job->finished) senseless.emplace_back(job->snapshot.to, job->snapshot.term);
-    }
+    for (const Job& job : jobs_) senseless.emplace_back(job.snapshot.to, job.snapshot.term);
   }
   std::erase_if(senseless, [this](const auto& item) {
     return world_.leads_in(item.second) && !world_.urls(item.first).empty();
   });
-  std::list<std::unique_ptr<Job>> exited;
-  {
-    std::lock_guard lock(mutex_);
-    for (auto it = jobs_.begin(); it != jobs_.end();) {
-      Job& job = **it;
-      if (std::count(senseless.begin(), senseless.end(),
-                     std::pair(job.snapshot.to, job.snapshot.term)) > 0) {
-        GiveUp(&job, absl::AbortedError("this member is no longer the leader in the snapshot's "
-                                        "term, or the receiver is no longer a member"));
-      }
-      if (job.call != nullptr && now > job.stall_at.load()) {
-        job.call->Cancel(absl::DeadlineExceededError(
-            fmt::format("the receiver accepted no data for {}",
-                        absl::FormatDuration(options_.snapshot_stall_timeout))));
-      }
-      auto next = std::next(it);
-      if (job.exited) exited.splice(exited.end(), jobs_, it);
-      it = next;
+  const std::lock_guard lock(mutex_);
+  for (Job& job : jobs_) {
+    if (std::count(senseless.begin(), senseless.end(),
+                   std::pair(job.snapshot.to, job.snapshot.term)) > 0) {
+      GiveUp(&job, absl::AbortedError("this member is no longer the leader in the snapshot's "
+                                      "term, or the receiver is no longer a member"));
+    }
+    if (job.call != nullptr && now > job.stall_at.load()) {
+      job.call->Cancel(absl::DeadlineExceededError(
+          fmt::format("the receiver accepted no data for {}",
+                      absl::FormatDuration(options_.snapshot_stall_timeout))));
     }
   }
-  for (const std::unique_ptr<Job>& job : exited) job->thread.join();
 }
 
 void SnapshotSender::Stop() {
-  std::list<std::unique_ptr<Job>> jobs;
   {
-    std::lock_guard lock(mutex_);
+    const std::lock_guard lock(mutex_);
     stopping_ = true;
-    for (const std::unique_ptr<Job>& job : jobs_) {
-      GiveUp(job.get(), absl::UnavailableError("this member is stopping"));
-    }
-    jobs.swap(jobs_);
+    for (Job& job : jobs_) GiveUp(&job, absl::UnavailableError("this member is stopping"));
   }
-  for (const std::unique_ptr<Job>& job : jobs) job->thread.join();
+  threads_.Stop();
 }
 
 }  // namespace holdfast::server

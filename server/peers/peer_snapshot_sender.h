@@ -11,18 +11,17 @@
 #pragma once
 
 #include <atomic>
-#include <condition_variable>
 #include <functional>
 #include <list>
 #include <memory>
 #include <mutex>
 #include <optional>
 #include <string>
-#include <thread>
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
+#include "base/pool.h"
 #include "holdfast/raft.pb.h"
 #include "server/peers/peer_calls.h"
 #include "server/peers/peer_snapshot_rate.h"
@@ -51,8 +50,7 @@ class SnapshotSender {
   // Any thread, does not block. Calls `done` exactly once: on a thread of ours, or at once with
   // ResourceExhausted, AlreadyExists (one is on its way to this peer) or Unavailable (stopping).
   void Send(raft::Transport::SnapshotToSend snapshot, Done done);
-  // To be called about once a second: gives up what does not move or has lost its sense, joins what
-  // has ended.
+  // To be called about once a second: gives up what does not move or has lost its sense.
   void Tend(SteadyTime now);
   // Cancels everything and waits; every `done` has been called when it returns.
   void Stop();
@@ -61,13 +59,10 @@ class SnapshotSender {
   struct Job {
     raft::Transport::SnapshotToSend snapshot;
     Done done;
-    std::thread thread;
     // When Tend cancels the call, unless it moves before.
     std::atomic<SteadyTime> stall_at{SteadyTime::max()};
-    LinkCallRef call;       // guarded by mutex_; of the last try
-    absl::Status over;      // guarded by mutex_; not OK: give up, and why
-    bool finished = false;  // guarded by mutex_; about to call `done`
-    bool exited = false;    // guarded by mutex_; the thread may be joined
+    LinkCallRef call;   // guarded by mutex_; of the last try
+    absl::Status over;  // guarded by mutex_; not OK: give up, and why
 
     // The thread's own.
     raft::v1::SnapshotMeta meta;
@@ -100,9 +95,12 @@ class SnapshotSender {
   const World world_;
   SnapshotRate rate_;
   mutable std::mutex mutex_;
-  std::condition_variable changed_;
-  bool stopping_ = false;                 // guarded by mutex_
-  std::list<std::unique_ptr<Job>> jobs_;  // guarded by mutex_
+  base::SteadyCondVar changed_;
+  bool stopping_ = false;  // guarded by mutex_
+  std::list<Job> jobs_;    // guarded by mutex_
+  // A job keeps its thread while it calls `done`, which may ask for the next one.
+  base::Pool threads_{options_.runtime, "hf-snapshot", kMaxOutgoingSnapshots,
+                      kMaxOutgoingSnapshots};
 };
 
 }  // namespace holdfast::server

@@ -98,7 +98,7 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   Owner* const owner_;
   const LinkCallRef call_;
   const bool dialed_;
-  const SteadyTime created_ = SteadyNow();
+  const SteadyTime created_ = SteadyNow(options_.runtime);
   NodeId peer_;                                // written once, before OnGreeted
   raft::v1::Neighbors::Member peer_identity_;  // likewise
   bool peer_routes_ = false;                   // likewise

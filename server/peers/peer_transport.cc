@@ -17,14 +17,12 @@
 
 #include <algorithm>
 #include <atomic>
-#include <condition_variable>
 #include <filesystem>
 #include <map>
 #include <mutex>
 #include <optional>
 #include <set>
 #include <system_error>
-#include <thread>
 #include <utility>
 #include <vector>
 
@@ -34,6 +32,7 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/strings.h"
+#include "base/timer.h"
 #include "server/peers/address_file.h"
 #include "server/peers/known_peers.h"
 #include "server/peers/meeting.h"
@@ -61,33 +60,12 @@ constexpr size_t kMaxStreams = 256;
 constexpr size_t kMaxStrangers = 64;
 constexpr size_t kMaxWarningsRemembered = 1024;
 
-// Wakes one thread. std, not absl: the wait must not depend on the wall clock.
-class Wakeup {
- public:
-  void Wake() {
-    std::lock_guard lock(mutex_);
-    woken_ = true;
-    changed_.notify_one();
-  }
-  void WaitUntil(SteadyTime deadline) {
-    std::unique_lock lock(mutex_);
-    changed_.wait_until(lock, deadline, [this] { return woken_; });
-    woken_ = false;
-  }
-
- private:
-  std::mutex mutex_;
-  std::condition_variable changed_;
-  bool woken_ = false;
-};
-
 // One line in kWarnInterval for each peer that cannot be reached, and one for each new reason to be
 // refused; a cluster that is set up wrongly redials for ever.
 class WarnLimiter {
  public:
   // `refusal`: empty if there was none.
-  bool Allow(NodeId peer, std::string_view refusal) {
-    const SteadyTime now = SteadyNow();
+  bool Allow(NodeId peer, std::string_view refusal, SteadyTime now) {
     absl::MutexLock lock(&mutex_);
     if (last_.size() >= kMaxWarningsRemembered) last_.clear();
     Last& last = last_[peer];
@@ -116,7 +94,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
         sender_(options, messenger,
                 {.urls = [this](NodeId to) { return UrlsOf(to); },
                  .leads_in = [this](Term term) { return LeadsIn(term); }}) {
-    housekeeper_ = std::thread([this] { HousekeepingLoop(); });
+    housekeeper_.Wake();
   }
   ~PeerTransportImpl() override { Stop(); }
 
@@ -190,7 +168,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   bool LeadsIn(Term term) const;
 
   void StopOnce();
-  void HousekeepingLoop();
+  absl::Duration RunHousekeeping();
   void Housekeep(SteadyTime now);
   void RememberPeers(const raft::Membership& membership, SteadyTime now);
   void LogRelays(SteadyTime now);
@@ -210,19 +188,18 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   std::atomic<bool> told_removed_{false};
 
   absl::Mutex mutex_;
+  base::SteadyCondVar stream_ended_;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   PeerMap peers_ ABSL_GUARDED_BY(mutex_);
   // Where the log ended when a removal was first seen here: committed up to there, the removal is.
   std::map<NodeId, Index> removal_seen_ ABSL_GUARDED_BY(mutex_);
   absl::flat_hash_map<PeerStream*, StreamRef> live_ ABSL_GUARDED_BY(mutex_);
 
-  std::optional<std::set<std::string>> remembered_;  // housekeeping thread; as in known_peers.h
-  AddressFile addresses_{options_.data_dir};         // housekeeping thread
-  std::optional<std::string> warned_site_;           // housekeeping thread
-  std::map<NodeId, SteadyTime> log_relay_at_;        // housekeeping thread
-  Wakeup wakeup_;
-  std::atomic<bool> housekeeping_{true};
-  std::thread housekeeper_;
+  std::optional<std::set<std::string>> remembered_;  // housekeeping; as in known_peers.h
+  AddressFile addresses_{options_.data_dir};         // housekeeping
+  std::optional<std::string> warned_site_;           // housekeeping
+  std::map<NodeId, SteadyTime> log_relay_at_;        // housekeeping
+  base::Timer housekeeper_{options_.runtime, [this] { return RunHousekeeping(); }};
 };
 
 void PeerTransportImpl::SetNode(raft::RaftNode* node) {
@@ -236,7 +213,7 @@ void PeerTransportImpl::SetNode(raft::RaftNode* node) {
   messenger_->Serve(Method(kSnapshotPath), [this](const LinkCallRef& call) {
     messenger_->RunOnThread(call, [this, call] { call->Finish(receiver_.Receive(call.get())); });
   });
-  wakeup_.Wake();
+  housekeeper_.Wake();
 }
 
 Topology PeerTransportImpl::topology() {
@@ -349,7 +326,7 @@ void PeerTransportImpl::SetMembership(const raft::Membership& membership) {
                   [&membership](const auto& seen) { return !membership.Removed(seen.first); });
   }
   disks_.Forget(membership.removed);
-  wakeup_.Wake();
+  housekeeper_.Wake();
 }
 
 void PeerTransportImpl::AddMember(NodeId id, const std::vector<std::string>& urls) {
@@ -366,13 +343,13 @@ void PeerTransportImpl::AddMember(NodeId id, const std::vector<std::string>& url
   }
   if (!peer.member) {
     peer.member = true;
-    peer.dial_at = SteadyNow() + (options_.self < id ? SteadyTime::duration::zero()
-                                                     : ToSteady(kReverseDialAfter));
+    peer.dial_at = SteadyNow(options_.runtime) + (options_.self < id ? SteadyTime::duration::zero()
+                                                                     : ToSteady(kReverseDialAfter));
   }
   if (peer.urls == usable) return;
   peer.urls = std::move(usable);
   peer.next_url = 0;
-  if (peer.stream == nullptr && options_.self < id) peer.dial_at = SteadyNow();
+  if (peer.stream == nullptr && options_.self < id) peer.dial_at = SteadyNow(options_.runtime);
   if (peer.stream != nullptr && peer.stream->dialed() &&
       std::count(peer.urls.begin(), peer.urls.end(), peer.stream->remote()) == 0) {
     peer.stream->Close(absl::AbortedError("the member's peer URL has changed"));
@@ -635,9 +612,10 @@ void PeerTransportImpl::OnStreamDone(PeerStream* stream, const absl::Status& why
     current = Detach(stream, removed || absl::IsFailedPrecondition(why));
   }
   if (current && stream->opened()) node_.load()->OnPeerLost(stream->peer());
-  wakeup_.Wake();
+  housekeeper_.Wake();
   absl::MutexLock lock(&mutex_);
   live_.erase(stream);
+  stream_ended_.SignalAll();
 }
 
 bool PeerTransportImpl::Detach(PeerStream* stream, bool refused) {
@@ -667,7 +645,7 @@ void PeerTransportImpl::ScheduleDial(NodeId id, const PeerStream& stream, bool r
     }
   }
   if (id < options_.self) wait = std::max(wait, kReverseDialAfter);
-  peer->dial_at = SteadyNow() + ToSteady(wait);
+  peer->dial_at = SteadyNow(options_.runtime) + ToSteady(wait);
 }
 
 void PeerTransportImpl::LogEnd(const PeerStream& stream, const absl::Status& why) {
@@ -678,7 +656,9 @@ void PeerTransportImpl::LogEnd(const PeerStream& stream, const absl::Status& why
   // An accepted stream that has not said who it is ends with its connection: no news.
   if (stream.peer() == NodeId() && why.code() == absl::StatusCode::kUnavailable) return;
   const bool unreachable = why.code() == absl::StatusCode::kUnavailable;
-  if (!warnings_.Allow(stream.peer(), unreachable ? "" : base::Message(why))) return;
+  if (!warnings_.Allow(stream.peer(), unreachable ? "" : base::Message(why),
+                       SteadyNow(options_.runtime)))
+    return;
   if (stream.dialed()) {
     LOG_WARN("no stream to member {:x} at {}: {}", stream.peer().value, stream.remote(),
              base::Message(why));
@@ -692,19 +672,13 @@ size_t PeerTransportImpl::CountStrangers() const {
                        [](const auto& item) { return !item.second.member; });
 }
 
-// --- housekeeping thread ---
+// --- housekeeping ---
 
-void PeerTransportImpl::HousekeepingLoop() {
-  while (housekeeping_.load()) {
-    const SteadyTime now = SteadyNow();
-    Housekeep(now);
-    SteadyTime next;
-    {
-      absl::MutexLock lock(&mutex_);
-      next = NextWake(now);
-    }
-    wakeup_.WaitUntil(next);
-  }
+absl::Duration PeerTransportImpl::RunHousekeeping() {
+  const SteadyTime now = SteadyNow(options_.runtime);
+  Housekeep(now);
+  absl::MutexLock lock(&mutex_);
+  return absl::FromChrono(NextWake(now) - SteadyNow(options_.runtime));
 }
 
 void PeerTransportImpl::Housekeep(SteadyTime now) {
@@ -808,13 +782,9 @@ void PeerTransportImpl::StopOnce() {
   sender_.Stop();
   {
     absl::MutexLock lock(&mutex_);
-    mutex_.Await(absl::Condition(
-        +[](PeerTransportImpl* self) ABSL_NO_THREAD_SAFETY_ANALYSIS { return self->live_.empty(); },
-        this));
+    while (!live_.empty()) stream_ended_.Wait(&mutex_);
   }
-  housekeeping_.store(false);
-  wakeup_.Wake();
-  housekeeper_.join();
+  housekeeper_.Stop();
 }
 
 absl::Status Validate(const PeerTransport::Options& options) {

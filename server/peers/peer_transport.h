@@ -18,6 +18,7 @@
 #include <string>
 
 #include "absl/status/statusor.h"
+#include "base/runtime.h"
 #include "holdfast/raft.pb.h"
 #include "protocol/store_id.h"
 #include "replication/raft_node.h"
@@ -31,6 +32,7 @@ class Messenger;
 class PeerTransport : public raft::Transport {
  public:
   struct Options {
+    base::Runtime* runtime = nullptr;
     NodeId self;
     uint64_t cluster_id = 0;
     uint64_t disk_id = 0;  // of this member's data directory; 0: unknown
@@ -46,7 +48,7 @@ class PeerTransport : public raft::Transport {
     std::function<void()> on_lost_history = [] {};
     // What this member knows, 0 if it does not; any thread, cheap. Null: never known.
     std::function<uint64_t(NodeId)> published_disk = nullptr;
-    // The highest level that this program knows (server/apply/level.h).
+    // The highest level that this program knows (server/apply/feature_table.h).
     uint32_t program_level = 0;
     // What a peer's program has to know: for users and roles, and for the store's files. Each rises
     // before any checkpoint can hold data of the new level. Any thread, cheap.

@@ -2,7 +2,6 @@
 
 #include <utility>
 
-#include "base/clock.h"
 #include "server/rights/auth_change.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
@@ -63,7 +62,7 @@ absl::Status Admission::CheckSpace(uint64_t request_bytes) const {
 std::optional<absl::Duration> Admission::Age() const {
   const std::optional<raft::Claim> claim = node_->claim();
   if (!claim.has_value()) return std::nullopt;
-  return claim->AgeAt(base::RealClock::Get()->Sample());
+  return claim->AgeAt(clock_->Sample());
 }
 
 // A claim holds for what is read after it: so who has a limit is looked up twice, and who has none

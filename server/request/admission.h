@@ -40,9 +40,9 @@ class Admission {
   };
 
   // All must outlive this. Null (tests): no alarm is ever in force; there is nobody to ask.
-  explicit Admission(const raft::RaftNode* node, const AlarmWatch* alarms = nullptr,
-                     RequestPipeline* pipeline = nullptr)
-      : node_(node), alarms_(alarms), pipeline_(pipeline) {}
+  Admission(const base::Clock* clock, const raft::RaftNode* node,
+            const AlarmWatch* alarms = nullptr, RequestPipeline* pipeline = nullptr)
+      : clock_(clock), node_(node), alarms_(alarms), pipeline_(pipeline) {}
 
   // Not OK: what the caller is told, and nothing else is done.
   absl::Status Admit(const CallContext& context, Call call) const;
@@ -103,6 +103,7 @@ class Admission {
   absl::Status RefuseForSpace() const;
   void DenyIfListed(Rights* rights) const;
 
+  const base::Clock* const clock_;
   const raft::RaftNode* const node_;
   const AlarmWatch* const alarms_;
   RequestPipeline* const pipeline_;

@@ -8,15 +8,10 @@
 #include "base/ids.h"
 #include "etcd/rpc.pb.h"
 #include "server/request/admission.h"
+#include "server/rpc/member_context.h"
 #include "wire/grpc/call_context.h"
 
 namespace holdfast::server {
-
-// Who answers.
-struct MemberIds {
-  uint64_t cluster_id = 0;
-  NodeId self = {};
-};
 
 // Cluster answers carry no revision, as etcd's.
 void FillClusterHeader(const MemberIds& ids, Term term, etcdserverpb::ResponseHeader* header);

@@ -7,7 +7,6 @@
 #include <cstdint>
 #include <optional>
 
-#include "absl/time/clock.h"
 #include "base/check.h"
 #include "base/user_text.h"
 
@@ -64,17 +63,17 @@ command::v1::Note NoteOf(const CallContext& context, std::string_view why) {
   return note;
 }
 
-std::string Dated(const command::v1::Note& note) {
+std::string Dated(const command::v1::Note& note, absl::Time now) {
   command::v1::Note time;
-  time.set_at_ms(absl::ToUnixMillis(absl::Now()));
+  time.set_at_ms(absl::ToUnixMillis(now));
   std::string encoded = time.SerializeAsString();
   CHECK(note.AppendToString(&encoded));
   return encoded;
 }
 
-std::string DatedLeaseEnd(command::v1::Note note) {
+std::string DatedLeaseEnd(command::v1::Note note, absl::Time now) {
   note.set_kind(command::v1::Note::LEASE_END);
-  return Dated(note);
+  return Dated(note, now);
 }
 
 }  // namespace holdfast::server

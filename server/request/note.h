@@ -10,6 +10,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "absl/time/time.h"
 #include "holdfast/command.pb.h"
 #include "wire/grpc/call_context.h"
 
@@ -27,8 +28,8 @@ absl::StatusOr<std::string> WhyOf(const CallContext& context);
 // Without a time. REQUIRES: CheckWhy(why).ok().
 command::v1::Note NoteOf(const CallContext& context, std::string_view why = {});
 
-// For Command.note: encoded, with the time of this member's wall clock.
-std::string Dated(const command::v1::Note& note);
-std::string DatedLeaseEnd(command::v1::Note note);
+// For Command.note: encoded, with `now`, which is by this member's wall clock.
+std::string Dated(const command::v1::Note& note, absl::Time now);
+std::string DatedLeaseEnd(command::v1::Note note, absl::Time now);
 
 }  // namespace holdfast::server

@@ -2,13 +2,10 @@
 
 #include <array>
 #include <atomic>
-#include <chrono>
-#include <condition_variable>
 #include <memory>
 #include <mutex>
 #include <optional>
 #include <string>
-#include <thread>
 #include <utility>
 
 #include "absl/base/thread_annotations.h"
@@ -17,6 +14,7 @@
 #include "base/burst.h"
 #include "base/check.h"
 #include "base/counter.h"
+#include "base/timer.h"
 #include "server/request/responders.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -64,8 +62,8 @@ class LeaderHistory {
 
 class RequestPipelineImpl : public RequestPipeline {
  public:
-  explicit RequestPipelineImpl(const Options& options)
-      : options_(options), responders_(options.responder_threads), sweeper_([this] { Sweep(); }) {}
+  RequestPipelineImpl(base::Runtime* runtime, const Options& options)
+      : runtime_(runtime), options_(options), responders_(runtime, options.responder_threads) {}
 
   ~RequestPipelineImpl() override { Stop(); }
 
@@ -166,15 +164,15 @@ class RequestPipelineImpl : public RequestPipeline {
   void OnRefused(uint64_t sequence, const absl::Status& status);
   absl::Status ResultOfRead(const absl::Status& index) const;
 
-  void Sweep();
+  absl::Duration Sweep();
   void SweepShards(const LeaderHistory& history, const base::ClockSample& now,
                    absl::Duration leaderless);
   void SweepGroups(const LeaderHistory& history, const base::ClockSample& now,
                    absl::Duration leaderless);
   Verdict Judge(const base::ClockSample& start, const base::ClockSample& now,
                 absl::Duration leaderless) const;
-  void WakeSweeper();
 
+  base::Runtime* const runtime_;
   const Options options_;
   std::atomic<raft::RaftNode*> node_ = nullptr;
   std::atomic<uint64_t> last_sequence_ = 0;
@@ -190,16 +188,11 @@ class RequestPipelineImpl : public RequestPipeline {
   Responders responders_;
   absl::Mutex telling_here_;  // held by the apply thread while it tells a result itself
 
-  // The standard library's, and not Abseil's: its timed wait goes by the steady clock, so that a
-  // step of the wall clock can not put the sweeper to sleep.
-  std::mutex sweep_mutex_;
-  std::condition_variable sweep_wake_;
-  bool sweep_needed_ = false;  // both guarded by sweep_mutex_
-  bool sweep_stop_ = false;
+  std::optional<LeaderHistory> history_;  // The sweeper's, while it is awake.
   // False while the sweeper sleeps because nothing waits.
   std::atomic<bool> sweeping_ = false;
   std::mutex stop_mutex_;
-  std::thread sweeper_;  // last: it uses everything above
+  base::Timer sweeper_{runtime_, [this] { return Sweep(); }};  // last: it uses everything above
 };
 
 void RequestPipelineImpl::ProposeOne(Command command, Waiter waiter) {
@@ -257,7 +250,7 @@ void RequestPipelineImpl::ProposeBatch(absl::Span<Command* const> commands, Batc
   if (commands.empty()) return;
   const auto group = std::make_shared<Group>();
   group->first = last_sequence_.fetch_add(commands.size()) + 1;
-  group->start = options_.clock->Sample();
+  group->start = runtime_->Sample();
   group->done = std::move(done);
   group->told.resize(commands.size());
   group->left = commands.size();
@@ -316,7 +309,7 @@ bool RequestPipelineImpl::Register(const std::shared_ptr<Group>& group) {
     TellAll(group, ErrStopped());
     return false;
   }
-  if (!sweeping_.load()) WakeSweeper();
+  if (!sweeping_.load()) sweeper_.Wake();
   return true;
 }
 
@@ -413,7 +406,7 @@ bool RequestPipelineImpl::Register(uint64_t sequence, Waiter waiter) {
     absl::MutexLock lock(&shard.mutex);
     closed = shard.closed;
     if (!closed) {
-      waiter.start = options_.clock->Sample();
+      waiter.start = runtime_->Sample();
       shard.waiting.emplace(sequence, std::move(waiter));
     }
   }
@@ -422,7 +415,7 @@ bool RequestPipelineImpl::Register(uint64_t sequence, Waiter waiter) {
     Post(sequence, std::move(waiter.done), {ErrStopped(), nullptr});
     return false;
   }
-  if (!sweeping_.load()) WakeSweeper();
+  if (!sweeping_.load()) sweeper_.Wake();
   return true;
 }
 
@@ -516,41 +509,25 @@ void RequestPipelineImpl::Complete(std::vector<Completion> completions) {
   responders_.PostAll(std::move(jobs));
 }
 
-void RequestPipelineImpl::WakeSweeper() {
-  const std::lock_guard<std::mutex> lock(sweep_mutex_);
-  sweep_needed_ = true;
-  sweep_wake_.notify_one();
-}
-
-void RequestPipelineImpl::Sweep() {
-  std::unique_lock<std::mutex> lock(sweep_mutex_);
-  for (;;) {
+// Once awake, it stays so for an interval at least: at one request at a time, a wake for each would
+// cost more than the request.
+absl::Duration RequestPipelineImpl::Sweep() {
+  if (history_.has_value() && waiting_.load() == 0) {
+    history_.reset();
     sweeping_ = false;
     // Looked at after the flag is down: who registers later sees the flag, and wakes us.
-    if (waiting_.load() == 0) {
-      sweep_wake_.wait(lock, [this] { return sweep_needed_ || sweep_stop_; });
-    }
-    sweeping_ = true;
-    sweep_needed_ = false;
-    LeaderHistory history;
-    bool first = true;
-    // Once awake, for an interval at least: at one request at a time a wake each would cost more
-    // than the request.
-    do {
-      if (sweep_stop_) return;
-      lock.unlock();
-      const raft::NodeStatus status = node()->status();
-      const base::ClockSample now = options_.clock->Sample();
-      history.Observe(status, now, first);
-      first = false;
-      const absl::Duration leaderless = status.leader ? absl::ZeroDuration() : status.leaderless;
-      SweepShards(history, now, leaderless);
-      SweepGroups(history, now, leaderless);
-      lock.lock();
-      sweep_wake_.wait_for(lock, absl::ToChronoNanoseconds(options_.sweep_interval),
-                           [this] { return sweep_stop_; });
-    } while (waiting_.load() != 0);
+    if (waiting_.load() == 0) return base::Timer::kUntilWoken;
   }
+  sweeping_ = true;
+  const raft::NodeStatus status = node()->status();
+  const base::ClockSample now = runtime_->Sample();
+  const bool first = !history_.has_value();
+  LeaderHistory& history = first ? history_.emplace() : *history_;
+  history.Observe(status, now, first);
+  const absl::Duration leaderless = status.leader ? absl::ZeroDuration() : status.leaderless;
+  SweepShards(history, now, leaderless);
+  SweepGroups(history, now, leaderless);
+  return options_.sweep_interval;
 }
 
 void RequestPipelineImpl::SweepShards(const LeaderHistory& history, const base::ClockSample& now,
@@ -604,12 +581,7 @@ Verdict RequestPipelineImpl::Judge(const base::ClockSample& start, const base::C
 void RequestPipelineImpl::Stop() {
   const std::lock_guard<std::mutex> stopping(stop_mutex_);
   if (stopped_.exchange(true)) return;
-  {
-    const std::lock_guard<std::mutex> lock(sweep_mutex_);
-    sweep_stop_ = true;
-    sweep_wake_.notify_one();
-  }
-  sweeper_.join();
+  sweeper_.Stop();
   for (Shard& shard : shards_) {
     absl::btree_map<uint64_t, Waiter> waiting;
     {
@@ -639,9 +611,10 @@ void RequestPipelineImpl::Stop() {
 
 }  // namespace
 
-std::unique_ptr<RequestPipeline> RequestPipeline::Create(const Options& options) {
+std::unique_ptr<RequestPipeline> RequestPipeline::Create(base::Runtime* runtime,
+                                                         const Options& options) {
   CHECK(options.origin != 0);
-  return std::make_unique<RequestPipelineImpl>(options);
+  return std::make_unique<RequestPipelineImpl>(runtime, options);
 }
 
 }  // namespace holdfast::server

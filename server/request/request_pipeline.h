@@ -24,7 +24,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "absl/types/span.h"
-#include "base/clock.h"
+#include "base/runtime.h"
 #include "holdfast/command.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/apply_result.h"
@@ -50,10 +50,9 @@ class RequestPipeline : public Proposer {
     int responder_threads = 1;
     // How often deadlines are looked at, while something waits.
     absl::Duration sweep_interval = absl::Milliseconds(50);
-    base::Clock* clock = base::RealClock::Get();
   };
   // REQUIRES: origin != 0, responder_threads > 0.
-  static std::unique_ptr<RequestPipeline> Create(const Options& options);
+  static std::unique_ptr<RequestPipeline> Create(base::Runtime* runtime, const Options& options);
 
   // The node is made after the state machine, which needs this pipeline: set once, before use.
   virtual void SetNode(raft::RaftNode* node) = 0;

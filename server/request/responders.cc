@@ -1,7 +1,5 @@
 #include "server/request/responders.h"
 
-#include <sys/prctl.h>
-
 #include <iterator>
 #include <utility>
 
@@ -9,11 +7,11 @@
 
 namespace holdfast::server {
 
-Responders::Responders(int threads) {
+Responders::Responders(base::Runtime* runtime, int threads) {
   CHECK(threads > 0);
   for (int i = 0; i < threads; ++i) {
     auto lane = std::make_unique<Lane>();
-    lane->thread = std::thread(Loop, lane.get());
+    lane->thread.Start(runtime, "hf-answer", [lane = lane.get()] { Loop(lane); });
     lanes_.push_back(std::move(lane));
   }
 }
@@ -50,7 +48,6 @@ void Responders::PostAll(std::vector<std::vector<Job>> jobs) {
 }
 
 void Responders::Loop(Lane* lane) {
-  prctl(PR_SET_NAME, "hf-answer");
   for (;;) {
     std::vector<Job> jobs;
     {
@@ -64,15 +61,12 @@ void Responders::Loop(Lane* lane) {
 }
 
 void Responders::Stop() {
-  absl::MutexLock lock(&stop_mutex_);
   for (const auto& lane : lanes_) {
     absl::MutexLock lane_lock(&lane->mutex);
     lane->stopped = true;
     lane->ready.Signal();
   }
-  for (const auto& lane : lanes_) {
-    if (lane->thread.joinable()) lane->thread.join();
-  }
+  for (const auto& lane : lanes_) lane->thread.Join();
 }
 
 }  // namespace holdfast::server

@@ -5,13 +5,12 @@
 #pragma once
 
 #include <memory>
-#include <thread>
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/functional/any_invocable.h"
 #include "absl/synchronization/mutex.h"
-#include "base/steady.h"
+#include "base/runtime.h"
 
 namespace holdfast::server {
 
@@ -20,7 +19,7 @@ class Responders {
  public:
   using Job = absl::AnyInvocable<void() &&>;
 
-  explicit Responders(int threads);
+  Responders(base::Runtime* runtime, int threads);
   ~Responders() { Stop(); }
 
   // Runs `job` exactly once: on the thread that `lane` selects, after all posted to that lane
@@ -39,12 +38,11 @@ class Responders {
     base::SteadyCondVar ready;
     std::vector<Job> jobs ABSL_GUARDED_BY(mutex);
     bool stopped ABSL_GUARDED_BY(mutex) = false;
-    std::thread thread;
+    base::Thread thread;
   };
   static void Loop(Lane* lane);
 
   std::vector<std::unique_ptr<Lane>> lanes_;
-  absl::Mutex stop_mutex_;  // joins once
 };
 
 }  // namespace holdfast::server

@@ -6,7 +6,6 @@
 
 #include "base/user_text.h"
 #include "server/metrics/metrics.h"
-#include "storage/damage.h"
 
 namespace holdfast::server {
 namespace {
@@ -71,11 +70,9 @@ absl::StatusOr<StagingState> ReadStagingState(const storage::MvccStore::View& vi
   return state;
 }
 
-RolloutBoard::RolloutBoard(const KvStateMachine* machine,
-                           std::function<void(const absl::Status&)> on_fatal)
-    : machine_(machine),
-      on_fatal_(std::move(on_fatal)),
-      ticker_(base::Runtime::System(), kFollowEvery, [this] { Current().IgnoreError(); }) {}
+RolloutBoard::RolloutBoard(const MemberContext& member)
+    : member_(member),
+      ticker_(member_.runtime, kFollowEvery, [this] { Current().IgnoreError(); }) {}
 
 RolloutBoard::State RolloutBoard::Recent() const {
   const std::lock_guard lock(mutex_);
@@ -83,16 +80,16 @@ RolloutBoard::State RolloutBoard::Recent() const {
 }
 
 absl::StatusOr<RolloutBoard::State> RolloutBoard::Current() {
-  if (machine_->level() < kStagingLevel) return Recent();
+  if (member_.machine->level() < kStagedRollouts.level) return Recent();
   const std::lock_guard reading(reading_);
   // The version first: what is read after it is at least as new.
-  const uint64_t version = machine_->staging_version();
+  const uint64_t version = member_.machine->staging_version();
   const State before = Recent();
   if (before->version == version) return before;
-  const std::shared_ptr<storage::MvccStore> store = machine_->store();
+  const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
   absl::StatusOr<StagingState> read = ReadStagingState(*store->NewView(), *before);
   if (!read.ok()) {
-    if (storage::DamageOf(read.status()).has_value() && on_fatal_) on_fatal_(read.status());
+    member_.StopIfDamaged(read.status());
     return read.status();
   }
   read->version = version;

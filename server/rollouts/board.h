@@ -1,7 +1,7 @@
 // This member's rules and rollouts, decoded and in memory, for those who must not wait for the
 // disk.
 //
-// Threads: all; one of its own, which follows the store.
+// Threads: all; a timer follows the store.
 #pragma once
 
 #include <cstdint>
@@ -20,6 +20,7 @@
 #include "server/apply/state_machine.h"
 #include "server/rollouts/rules.h"
 #include "server/rpc/component.h"
+#include "server/rpc/member_context.h"
 
 namespace holdfast::server {
 
@@ -61,8 +62,7 @@ class RolloutBoard : public Component {
   using State = std::shared_ptr<const StagingState>;
   static constexpr absl::Duration kFollowEvery = absl::Milliseconds(100);
 
-  // `machine` outlives this. `on_fatal` is told of damaged data.
-  RolloutBoard(const KvStateMachine* machine, std::function<void(const absl::Status&)> on_fatal);
+  explicit RolloutBoard(const MemberContext& member);
   ~RolloutBoard() override { RolloutBoard::Stop(); }
 
   void RegisterMetrics(MetricsRegistry* registry) override;
@@ -79,8 +79,7 @@ class RolloutBoard : public Component {
   int64_t NeededFrom() const;
 
  private:
-  const KvStateMachine* const machine_;
-  const std::function<void(const absl::Status&)> on_fatal_;
+  const MemberContext member_;
   std::mutex reading_;
   mutable std::mutex mutex_;
   State state_ = std::make_shared<StagingState>();  // under mutex_

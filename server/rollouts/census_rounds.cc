@@ -1,31 +1,23 @@
 #include "server/rollouts/census_rounds.h"
 
 #include <algorithm>
-#include <chrono>
-#include <thread>
 #include <utility>
 
-#include "base/steady.h"
 #include "server/peers/peer_calls.h"
 
 namespace holdfast::server {
 namespace {
 
-constexpr PeerQuestion<v1::CensusRequest, v1::Census> kAskCensus = {
-    "/holdfast.raft.v1.PeerRollouts/Census"};
-constexpr std::chrono::milliseconds kLookForResponsesEvery{2};
+constexpr PeerQuestion<v1::CensusRequest, v1::Census> kAskCensus = {kCensusPath};
 
 }  // namespace
 
-CensusRounds::CensusRounds(const MemberIds& ids, const raft::RaftNode* node, Messenger* messenger,
-                           const CheckIns* check_ins, FindRevocations find_revocations)
-    : ids_(ids),
-      node_(node),
-      messenger_(messenger),
-      check_ins_(check_ins),
-      find_revocations_(std::move(find_revocations)) {
-  kAskCensus.Serve(messenger, [this](const LinkCallRef& call, const v1::CensusRequest& question) {
-    if (question.cluster_id() != ids_.cluster_id) {
+CensusRounds::CensusRounds(const MemberContext& member, const CheckIns* check_ins,
+                           FindRevocations find_revocations)
+    : member_(member), check_ins_(check_ins), find_revocations_(std::move(find_revocations)) {
+  kAskCensus.Serve(member.peers->messenger(), [this](const LinkCallRef& call,
+                                                     const v1::CensusRequest& question) {
+    if (question.cluster_id() != member_.ids.cluster_id) {
       return call->Finish(absl::FailedPreconditionError("this is a member of another cluster"));
     }
     const absl::Status posted = answers_.Post([this, call, question] {
@@ -37,52 +29,45 @@ CensusRounds::CensusRounds(const MemberIds& ids, const raft::RaftNode* node, Mes
 
 v1::Census CensusRounds::Answer(const v1::CensusRequest& question) const {
   if (question.revocations_in().empty()) {
-    return check_ins_->TakeCensus(question.rollout(), base::SteadyNow());
+    return check_ins_->TakeCensus(question.rollout(), member_.runtime->Now());
   }
   v1::Census census;
   census.set_holds_revocations(find_revocations_(question.revocations_in()));
   return census;
 }
 
-void CensusRounds::Send(v1::CensusRequest question, Open* open) {
-  question.set_cluster_id(ids_.cluster_id);
-  const std::shared_ptr<const raft::Membership> membership = node_->status().membership;
-  for (const auto& [id, urls] : membership->peer_urls) {
-    if (id == ids_.self || !membership->Contains(id) || urls.empty() || open->contains(id))
-      continue;
-    // A member that any of its URLs reaches has a link already, and the question takes that.
-    (*open)[id] = kAskCensus.Ask(messenger_, {urls.front(), id}, question, kAskTimeout);
+CensusRounds::Censuses CensusRounds::Collect(const v1::CensusRequest& question,
+                                             Peers::Replies<v1::Census> replies) const {
+  Censuses censuses = {{member_.ids.self.value, Answer(question)}};
+  for (auto& [id, census] : replies) {
+    if (census.ok()) censuses[id.value] = *std::move(census);
   }
-}
-
-CensusRounds::Censuses CensusRounds::Collect(const v1::CensusRequest& question, Open* open) const {
-  Censuses censuses = {{ids_.self.value, Answer(question)}};
-  std::erase_if(*open, [&censuses](const auto& asked) {
-    const auto& [member, call] = asked;
-    if (!call->over()) return false;
-    absl::StatusOr<v1::Census> census = kAskCensus.Await(call);
-    if (census.ok()) censuses[member.value] = *std::move(census);
-    return true;
-  });
   return censuses;
 }
 
-CensusRounds::Censuses CensusRounds::Poll(v1::CensusRequest question, Open* open) {
-  Censuses censuses = Collect(question, open);
-  Send(std::move(question), open);
-  return censuses;
+CensusRounds::Censuses CensusRounds::Poll(const v1::CensusRequest& question,
+                                          const std::shared_ptr<Open>& open) {
+  std::unique_lock lock(open->mutex);
+  Peers::Replies<v1::Census> arrived = std::exchange(open->arrived, {});
+  lock.unlock();
+  for (const NodeId id : member_.peers->Others()) {
+    if (!open->asked.insert(id).second && !arrived.contains(id)) continue;
+    member_.peers->Ask(kAskCensus, id, question, kAskTimeout,
+                       [open, id](absl::StatusOr<v1::Census> census) {
+                         const std::lock_guard arriving(open->mutex);
+                         open->arrived[id] = std::move(census);
+                       });
+  }
+  return Collect(question, std::move(arrived));
 }
 
 CensusRounds::Censuses CensusRounds::Ask(const v1::CensusRequest& question,
                                          absl::Duration patience) {
-  const absl::Duration give_up = base::SteadyNow() + patience;
-  Open open;
-  Send(question, &open);
-  while (base::SteadyNow() < give_up &&
-         !std::ranges::all_of(open, [](const auto& asked) { return asked.second->over(); })) {
-    std::this_thread::sleep_for(kLookForResponsesEvery);
-  }
-  return Collect(question, &open);
+  using Replies = Peers::Replies<v1::Census>;
+  const auto ask = [&](auto answer) {
+    member_.peers->AskAll(kAskCensus, question, patience, answer);
+  };
+  return Collect(question, Errand().Await<absl::StatusOr<Replies>>(ask).value_or(Replies()));
 }
 
 }  // namespace holdfast::server

@@ -6,7 +6,6 @@
 
 #include "base/log.h"
 #include "base/log_limit.h"
-#include "base/steady.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "server/rollouts/timing.h"
@@ -32,12 +31,6 @@ std::string LostPermissionText(const v1::Rollout& rollout) {
 }
 
 }  // namespace
-
-RolloutDriver::RolloutDriver(const RolloutParts& parts) : parts_(parts) {
-  errand_.Start([this] {
-    for (absl::Duration pause = kRoundPause; errand_.Pause(pause);) pause = Round();
-  });
-}
 
 absl::Duration RolloutDriver::Round() {
   const absl::StatusOr<RolloutBoard::State> state = parts_.board->Current();
@@ -75,7 +68,7 @@ absl::Duration RolloutDriver::Round() {
 
 void RolloutDriver::NoteWaiting(const StagedPrefix& staged) {
   if (!staged.waiting.has_value()) return;
-  const absl::Duration now = base::SteadyNow();
+  const absl::Duration now = parts_.runtime->Now();
   Queued& queued = queued_[staged.rule.prefix()];
   if (std::exchange(queued.rollout, staged.waiting->id()) != staged.waiting->id())
     queued.since = now;
@@ -86,7 +79,7 @@ void RolloutDriver::NoteWaiting(const StagedPrefix& staged) {
 
 absl::Status RolloutDriver::StartWhenDue(const StagedPrefix& staged) {
   if (!staged.waiting.has_value()) return absl::OkStatus();
-  const absl::Duration now = base::SteadyNow();
+  const absl::Duration now = parts_.runtime->Now();
   const Queued& queued = queued_[staged.rule.prefix()];
   // Rollout S2: a job may still be writing.
   if (staged.waiting->plain() && now - queued.changed_at < kPlainWritesPause &&
@@ -103,22 +96,24 @@ absl::Status RolloutDriver::Drive(const StagedPrefix& staged) {
     return trying ? End(staged, v1::Rollout::HALTED, "the store was restored during the rollout")
                   : End(staged, v1::Rollout::COMMITTED, "");
   }
-  Followed& followed = followed_[staged.rule.prefix()];
-  if (followed.rollout != rollout.id()) followed = {.rollout = rollout.id()};
+  const std::string& prefix = staged.rule.prefix();
+  if (followed_[prefix].rollout != rollout.id()) followed_.erase(prefix);
+  Followed& followed = followed_[prefix];
+  followed.rollout = rollout.id();
   if (const std::string why = trying ? Obstacle(staged, &followed) : ""; !why.empty()) {
     return End(staged, v1::Rollout::HALTED, why);
   }
   v1::CensusRequest question;
   question.set_rollout(rollout.id());
-  const ControllerRound round = {.now = base::SteadyNow(),
-                                 .censuses = parts_.censuses->Poll(question, &followed.questions),
+  const ControllerRound round = {.now = parts_.runtime->Now(),
+                                 .censuses = parts_.censuses->Poll(question, followed.questions),
                                  .proposal_waits = staged.waiting.has_value()};
   return Carry(staged, Decide(rollout, round, &followed.memory));
 }
 
 std::string RolloutDriver::Obstacle(const StagedPrefix& staged, Followed* followed) const {
-  if (base::SteadyNow() < followed->check_keys_at) return "";
-  followed->check_keys_at = base::SteadyNow() + kCheckKeysEvery;
+  if (parts_.runtime->Now() < followed->check_keys_at) return "";
+  followed->check_keys_at = parts_.runtime->Now() + kCheckKeysEvery;
   const v1::Rollout& rollout = *staged.in_progress();
   const Rights rights = parts_.admission->RightsOf(ProposerOf(rollout), *parts_.machine);
   for (const auto& [key, value] : *staged.changes) {

@@ -1,16 +1,17 @@
 // Runs the controller (controller.h) for every rollout while this member leads: it gathers what the
 // mirrors have said, and writes what was decided.
 //
-// Threads: one of its own.
+// Threads: a timer.
 #pragma once
 
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <string>
 
+#include "base/timer.h"
 #include "replication/raft_node.h"
 #include "server/request/admission.h"
-#include "server/request/errand.h"
 #include "server/rollouts/board.h"
 #include "server/rollouts/census_rounds.h"
 #include "server/rollouts/check_ins.h"
@@ -20,10 +21,7 @@
 namespace holdfast::server {
 
 // What the driver and the service share. All of it outlives them.
-struct RolloutParts {
-  const raft::RaftNode* node = nullptr;
-  const KvStateMachine* machine = nullptr;
-  const Admission* admission = nullptr;
+struct RolloutParts : MemberContext {
   RolloutBoard* board = nullptr;
   CheckIns* check_ins = nullptr;
   CensusRounds* censuses = nullptr;
@@ -38,15 +36,15 @@ class RolloutDriver {
   // Between two looks at the keys of a change, which may be thousands.
   static constexpr absl::Duration kCheckKeysEvery = absl::Seconds(1);
 
-  explicit RolloutDriver(const RolloutParts& parts);
+  explicit RolloutDriver(const RolloutParts& parts) : parts_(parts) { timer_.Wake(); }
   // REQUIRES: the log has been stopped.
-  void Stop() { errand_.Stop(); }
+  void Stop() { timer_.Stop(); }
 
  private:
   struct Followed {
     int64_t rollout = 0;
     ControllerMemory memory = {};
-    CensusRounds::Open questions = {};
+    std::shared_ptr<CensusRounds::Open> questions = std::make_shared<CensusRounds::Open>();
     absl::Duration check_keys_at = -absl::InfiniteDuration();
   };
   struct Queued {
@@ -74,7 +72,7 @@ class RolloutDriver {
   Term term_;
   std::map<std::string, Followed> followed_;
   std::map<std::string, Queued> queued_;
-  Errand errand_;  // last: its thread uses everything above
+  base::Timer timer_{parts_.runtime, [this] { return Round(); }};
 };
 
 }  // namespace holdfast::server

@@ -4,9 +4,9 @@
 #include <utility>
 
 #include "absl/strings/ascii.h"
-#include "absl/time/clock.h"
 #include "base/log.h"
 #include "base/user_text.h"
+#include "server/features/features.h"
 #include "server/request/note.h"
 
 namespace holdfast::server {
@@ -33,21 +33,22 @@ absl::Status ErrOvertaken() {
       "holdfast: the rollout or its keys keep changing; nothing was written: try again");
 }
 
-absl::Status RolloutLog::CatchUp() {
-  return waits_.Await(
-      [this](Errand::Answer answer) { pipeline_->LinearizableRead(std::move(answer)); });
+absl::Status RolloutLog::Require(const Feature& feature) {
+  return waits_.Await([&](auto answer) { member_.features->Require(feature, answer); });
 }
+
+absl::Status RolloutLog::CatchUp() { return waits_.CatchUp(*member_.pipeline); }
 
 absl::StatusOr<etcdserverpb::ResponseHeader> RolloutLog::Propose(command::v1::Command command,
                                                                  const Caller& caller) {
   if (command.has_txn() && command.staging() != command::v1::ROLLOUT_END) {
-    absl::Status room = admission_->CheckSpace(caller, command.ByteSizeLong());
+    absl::Status room = member_.admission->CheckSpace(caller, command.ByteSizeLong());
     if (!room.ok()) return room;
   }
   Sign(caller, &command);
   const auto header = std::make_shared<etcdserverpb::ResponseHeader>();
-  absl::Status status = waits_.Await([&](Errand::Answer answer) {
-    pipeline_->Propose(
+  absl::Status status = waits_.Await([&](auto answer) {
+    member_.pipeline->Propose(
         std::move(command), [header, answer = std::move(answer)](const ApplyResult& result) {
           const auto* const txn = dynamic_cast<etcdserverpb::TxnResponse*>(result.response.get());
           if (txn != nullptr) *header = txn->header();
@@ -63,7 +64,7 @@ absl::StatusOr<int64_t> RolloutLog::Write(RolloutPlan plan, const Caller& caller
   command.mutable_txn()->Swap(&plan.txn);
   command.set_with_marks(true);
   command.set_staging(plan.staging);
-  command.set_note(Dated(plan.note));
+  command.set_note(Dated(plan.note, member_.runtime->WallTime()));
   const auto header = Propose(std::move(command), caller);
   if (!header.ok()) return header.status();
   LogRollout(plan.record);
@@ -71,10 +72,10 @@ absl::StatusOr<int64_t> RolloutLog::Write(RolloutPlan plan, const Caller& caller
 }
 
 absl::StatusOr<RolloutPlan> RolloutLog::MakePlan(const StagedPrefix& staged, Plan plan) const {
-  const std::shared_ptr<storage::MvccStore> store = machine_->store();
+  const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
   const std::unique_ptr<storage::MvccStore::View> view = store->NewView();
-  return plan(
-      RolloutPlanner(*view, staged, machine_->incarnation(), absl::ToUnixMillis(absl::Now())));
+  return plan(RolloutPlanner(*view, staged, member_.machine->incarnation(),
+                             absl::ToUnixMillis(member_.runtime->WallTime())));
 }
 
 absl::Status RolloutLog::StartWaiting(const StagedPrefix& staged) {

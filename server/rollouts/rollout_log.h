@@ -8,11 +8,13 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
+#include "server/apply/feature_table.h"
 #include "server/apply/state_machine.h"
 #include "server/request/admission.h"
 #include "server/request/errand.h"
 #include "server/request/request_pipeline.h"
 #include "server/rollouts/plans.h"
+#include "server/rpc/member_context.h"
 
 namespace holdfast::server {
 
@@ -24,15 +26,12 @@ class RolloutLog {
  public:
   static constexpr Caller kMember = {.kind = Caller::Kind::kMember};
 
-  // What is pointed at outlives this.
-  RolloutLog(const KvStateMachine* machine, RequestPipeline* pipeline, const Admission* admission)
-      : machine_(machine), pipeline_(pipeline), admission_(admission) {}
+  explicit RolloutLog(const MemberContext& member) : member_(member) {}
 
   // Ends all waits with ErrStopped, also later ones.
   void Stop() { waits_.Stop(); }
-  absl::Status Await(absl::FunctionRef<void(Errand::Answer answer)> ask) {
-    return waits_.Await(ask);
-  }
+  // As Features::Require.
+  absl::Status Require(const Feature& feature);
 
   // Returns once this member has everything that was acknowledged before.
   absl::Status CatchUp();
@@ -48,9 +47,7 @@ class RolloutLog {
   absl::Status StartWaiting(const StagedPrefix& staged);
 
  private:
-  const KvStateMachine* const machine_;
-  RequestPipeline* const pipeline_;
-  const Admission* const admission_;
+  const MemberContext member_;
   Errand waits_;
 };
 

@@ -1,6 +1,7 @@
 // Staged rollouts (docs/internals/rollouts.md): the service, and the leader's driver.
 #pragma once
 
+#include <string>
 #include <utility>
 #include <vector>
 
@@ -11,15 +12,13 @@ namespace holdfast::server {
 
 class Rollouts : public Component {
  public:
-  // What is pointed at outlives this.
-  Rollouts(RolloutsService::Options options, CensusRounds::FindRevocations find_revocations,
-           const MemberIds& ids, const raft::RaftNode* node, const KvStateMachine* machine,
-           RequestPipeline* pipeline, const Admission* admission, Messenger* messenger,
-           RolloutBoard* board)
-      : censuses_(ids, node, messenger, &check_ins_, std::move(find_revocations)),
-        log_(machine, pipeline, admission),
-        parts_{node, machine, admission, board, &check_ins_, &censuses_, &log_},
-        service_(std::move(options), ids, parts_),
+  // `site` is this member's, and `board` outlives this.
+  Rollouts(const MemberContext& member, std::string site,
+           CensusRounds::FindRevocations find_revocations, RolloutBoard* board)
+      : censuses_(member, &check_ins_, std::move(find_revocations)),
+        log_(member),
+        parts_{member, board, &check_ins_, &censuses_, &log_},
+        service_(parts_, std::move(site)),
         driver_(parts_) {}
   ~Rollouts() override { Rollouts::Stop(); }
 

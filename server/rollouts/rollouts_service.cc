@@ -7,17 +7,15 @@
 #include <utility>
 #include <vector>
 
-#include "absl/time/clock.h"
 #include "base/prefix_end.h"
-#include "base/steady.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "holdfast/auth.pb.h"
 #include "server/apply/apply_staging.h"
+#include "server/features/features.h"
 #include "server/request/note.h"
 #include "server/rollouts/past_rollouts.h"
 #include "server/rollouts/timing.h"
-#include "storage/damage.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/grpc_status.h"
@@ -141,9 +139,9 @@ RolloutsService::Reactor* RolloutsService::Queue(CallContext* context, const Req
       done = (this->*kWork)(*context, *request, response);
       if (!WasOvertaken(done)) break;
     }
-    if (storage::DamageOf(done).has_value() && options_.on_fatal) options_.on_fatal(done);
+    parts_.StopIfDamaged(done);
     const int64_t revision = response->header().revision();
-    FillClusterHeader(ids_, parts_.node->status().term, response->mutable_header());
+    FillClusterHeader(parts_.ids, parts_.node->status().term, response->mutable_header());
     response->mutable_header()->set_revision(revision);
     AddStore(context, parts_.machine->store_id());
     reactor->Finish(ToGrpc(done));
@@ -154,8 +152,8 @@ RolloutsService::Reactor* RolloutsService::Queue(CallContext* context, const Req
   return reactor;
 }
 
-RolloutsService::RolloutsService(Options options, const MemberIds& ids, const RolloutParts& parts)
-    : RpcService("holdfast.v1.Rollouts"), options_(std::move(options)), ids_(ids), parts_(parts) {
+RolloutsService::RolloutsService(const RolloutParts& parts, std::string site)
+    : RpcService("holdfast.v1.Rollouts"), parts_(parts), site_(std::move(site)) {
   using Self = RolloutsService;
   Serve("SetRule",
         &Self::Queue<&Self::SetRule, &Self::proposals_, v1::SetRuleRequest, v1::SetRuleResponse>);
@@ -190,9 +188,9 @@ RolloutsService::Reactor* RolloutsService::CheckIn(CallContext* context,
   const Rights rights = RightsOf(*context);
   status = parts_.check_ins->Take(
       *state, *request,
-      {.now = base::SteadyNow(),
+      {.now = parts_.runtime->Now(),
        .peer = context->peer(),
-       .site = options_.site,
+       .site = site_,
        .age = age,
        .incarnation = parts_.machine->incarnation(),
        .may_read = [&rights](std::string_view prefix) { return rights.ToReadPrefix(prefix); }},
@@ -257,20 +255,10 @@ absl::Status RolloutsService::CheckNoRevocations(const std::string& prefix) cons
 }
 
 absl::Status RolloutsService::RaiseLevel() const {
-  {
-    const std::shared_ptr<storage::MvccStore> store = parts_.machine->store();
-    absl::Status foreign = CheckNoForeignKeys(*store->NewView());
-    // After the look at the keys, which another member may have written at the new level.
-    if (parts_.machine->level() >= kStagingLevel) return absl::OkStatus();
-    if (!foreign.ok()) return foreign;
-  }
-  if (absl::Status known = parts_.log->Await(options_.check_level); !known.ok()) return known;
-  auth::v1::Change raise;
-  raise.set_kind(auth::v1::Change::RAISE_LEVEL);
-  raise.set_level(kStagingLevel);
-  command::v1::Command command;
-  command.set_auth(raise.SerializeAsString());
-  return parts_.log->Propose(std::move(command), RolloutLog::kMember).status();
+  absl::Status foreign = CheckNoForeignKeys(*parts_.machine->store()->NewView());
+  // After the look at the keys, which another member may have written at the new level.
+  if (!foreign.ok() && !parts_.features->IsEnabled(kStagedRollouts)) return foreign;
+  return parts_.log->Require(kStagedRollouts);
 }
 
 absl::Status RolloutsService::RemoveRule(CallContext& context, const v1::RemoveRuleRequest& request,
@@ -317,7 +305,7 @@ absl::Status RolloutsService::Propose(CallContext& context, const v1::ProposeReq
   command::v1::Command command;
   command.mutable_txn()->Swap(&*writes);
   command.set_staging(request.accept() ? command::v1::ACCEPTED_PROPOSAL : command::v1::PROPOSAL);
-  command.set_note(Dated(NoteOf(context, request.why())));
+  command.set_note(Dated(NoteOf(context, request.why()), parts_.runtime->WallTime()));
   auto header = parts_.log->Propose(command, context.caller());
   // Of two proposals at the same moment, the first may not have left the waiting place yet.
   if (absl::IsFailedPrecondition(header.status())) {
@@ -425,7 +413,7 @@ absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStat
     return absl::InvalidArgumentError(
         fmt::format("holdfast: past must be from 0 to {}, and id must not be negative", kPastMax));
   }
-  const absl::Duration began = base::SteadyNow();
+  const absl::Duration began = parts_.runtime->Now();
   const auto age = request.serializable() ? parts_.admission->Age() : absl::ZeroDuration();
   const auto state = request.serializable() ? parts_.board->Current() : NewestState();
   if (!state.ok()) return state.status();
@@ -451,7 +439,8 @@ absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStat
     *shown.mutable_rule() = staged.rule;
     *response->add_prefixes() = std::move(shown);
   }
-  AddFreshness(&context, age.has_value() ? std::optional(*age + base::SteadyNow() - began) : age,
+  AddFreshness(&context,
+               age.has_value() ? std::optional(*age + parts_.runtime->Now() - began) : age,
                parts_.node->status().role == raft::Role::kLeader);
   return absl::OkStatus();
 }
@@ -463,11 +452,11 @@ v1::RolloutProgress RolloutsService::ProgressNow(const v1::Rollout& rollout,
   v1::CensusRequest question;
   question.set_rollout(rollout.id());
   const ControllerRound round = {
-      .now = base::SteadyNow(),
+      .now = parts_.runtime->Now(),
       .censuses =
-          parts_.censuses->Ask(question, std::max(give_up - base::SteadyNow(), kPatienceMin))};
+          parts_.censuses->Ask(question, std::max(give_up - parts_.runtime->Now(), kPatienceMin))};
   v1::RolloutProgress progress = ProgressOf(rollout, round);
-  const int64_t elapsed_ms = absl::ToUnixMillis(absl::Now()) - rollout.changed_ms();
+  const int64_t elapsed_ms = absl::ToUnixMillis(parts_.runtime->WallTime()) - rollout.changed_ms();
   // Until then it is no news that mirrors have not checked in.
   if (elapsed_ms >= 0 && absl::Milliseconds(elapsed_ms) < kFirstCheckInsWithin) {
     progress.clear_waiting_for();

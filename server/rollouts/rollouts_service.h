@@ -1,7 +1,7 @@
 // holdfast.v1.Rollouts (api/holdfast/rollouts.proto, docs/internals/rollouts.md).
 //
-// Threads: the port's for check-ins. The other calls wait for the log, on three threads of their
-// own, so that neither proposals nor status requests can hold up a halt.
+// Threads: the port's for check-ins. The other calls wait for the log, in three pools,
+// so that neither proposals nor status requests can hold up a halt.
 #pragma once
 
 #include <cstddef>
@@ -21,12 +21,6 @@ namespace holdfast::server {
 
 class RolloutsService : public RpcService {
  public:
-  struct Options {
-    std::string site;
-    // Asks all members whether they know kStagingLevel.
-    std::function<void(Errand::Answer answer)> check_level;
-    std::function<void(const absl::Status&)> on_fatal = nullptr;  // A read has met damaged data.
-  };
   // Plans for one call.
   static constexpr int kAttemptsMax = 5;
   // Calls of one caller that wait for one thread.
@@ -35,7 +29,7 @@ class RolloutsService : public RpcService {
   // How long a call waits for the other members' censuses.
   static constexpr absl::Duration kCensusPatience = absl::Milliseconds(900);
 
-  RolloutsService(Options options, const MemberIds& ids, const RolloutParts& parts);
+  RolloutsService(const RolloutParts& parts, std::string site);
   // REQUIRES: the log has been stopped.
   void Stop();
 
@@ -78,12 +72,11 @@ class RolloutsService : public RpcService {
                      etcdserverpb::ResponseHeader* header) const;
   v1::RolloutProgress ProgressNow(const v1::Rollout& rollout, absl::Duration give_up) const;
 
-  const Options options_;
-  const MemberIds ids_;
   const RolloutParts parts_;
-  ScanPool proposals_{1, kWaitingMax};
-  ScanPool orders_{1, kWaitingMax};
-  ScanPool reads_{2, kWaitingMax};
+  const std::string site_;
+  ScanPool proposals_{parts_.runtime, 1, kWaitingMax};
+  ScanPool orders_{parts_.runtime, 1, kWaitingMax};
+  ScanPool reads_{parts_.runtime, 2, kWaitingMax};
 };
 
 }  // namespace holdfast::server

@@ -87,10 +87,10 @@ void DieOf(const absl::Status& error) {
   _exit(1);
 }
 
-std::function<void(const absl::Status&)> DieIn(std::string data_dir) {
-  return [data_dir = std::move(data_dir)](const absl::Status& error) {
+std::function<void(const absl::Status&)> DieIn(const base::Runtime* runtime, std::string data_dir) {
+  return [runtime, data_dir = std::move(data_dir)](const absl::Status& error) {
     if (const auto damage = storage::DamageOf(error)) {
-      const absl::Status written = WriteDamageMarker(data_dir, *damage);
+      const absl::Status written = WriteDamageMarker(data_dir, *damage, runtime->WallTime());
       if (!written.ok())
         LOG_ERROR("cannot record the damage in the data directory: {}", base::Message(written));
     }

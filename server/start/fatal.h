@@ -5,6 +5,7 @@
 #include <string>
 
 #include "absl/status/status.h"
+#include "base/runtime.h"
 
 namespace holdfast::server {
 
@@ -18,6 +19,6 @@ std::string FatalText(const absl::Status& error);
 
 // DieOf for the member in `data_dir`. If the error carries a storage::Damage, the marker
 // (server/start/repair.h) is left there first, so that no later start can overlook it.
-std::function<void(const absl::Status&)> DieIn(std::string data_dir);
+std::function<void(const absl::Status&)> DieIn(const base::Runtime* runtime, std::string data_dir);
 
 }  // namespace holdfast::server

@@ -12,6 +12,7 @@
 #include "server/peers/known_peers.h"
 #include "server/start/join.h"
 #include "server/start/repair.h"
+#include "wire/link/messenger.h"
 
 namespace holdfast::server {
 namespace {
@@ -139,7 +140,9 @@ absl::Status RepairSelf(Messenger* messenger, const Config& flags, const storage
     // So that no later start can overlook it, should the disk read once more. A plan has the same
     // effect, and with a plan the directory may already belong to the new, undamaged member.
     const absl::Status noted =
-        plan->has_value() ? absl::OkStatus() : WriteDamageMarker(config.data_dir, damage);
+        plan->has_value()
+            ? absl::OkStatus()
+            : WriteDamageMarker(config.data_dir, damage, messenger->runtime()->WallTime());
     if (!noted.ok()) {
       LOG_WARN("cannot record the damage in the data directory: {}", base::Message(noted));
     }

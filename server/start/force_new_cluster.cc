@@ -10,7 +10,6 @@
 #include <utility>
 #include <vector>
 
-#include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "base/log.h"
 #include "base/strings.h"
@@ -20,6 +19,7 @@
 #include "server/members/own_store.h"
 #include "server/members/succession.h"
 #include "server/start/join.h"
+#include "wire/link/messenger.h"
 
 namespace holdfast::server {
 namespace {
@@ -30,10 +30,9 @@ std::string DonePath(const std::string& data_dir) {
   return fmt::format("{}/{}", data_dir, kDoneFile);
 }
 
-absl::Status NoteDone(const std::string& data_dir) {
-  return DataDir::WriteFile(
-      data_dir, kDoneFile,
-      absl::FormatTime(absl::RFC3339_sec, absl::Now(), absl::UTCTimeZone()) + "\n");
+absl::Status NoteDone(const std::string& data_dir, absl::Time now) {
+  return DataDir::WriteFile(data_dir, kDoneFile,
+                            absl::FormatTime(absl::RFC3339_sec, now, absl::UTCTimeZone()) + "\n");
 }
 
 // The newest store that this member knows of, which the forced one has to follow.
@@ -81,7 +80,9 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
   if (!now.ok()) return now.status();
   if (!old->known() && now->All() == std::vector<NodeId>{self.self}) {
     LOG_WARN("--force-new-cluster has no effect on a new cluster of one member: remove the flag");
-    if (absl::Status status = NoteDone(config.data_dir); !status.ok()) return status;
+    if (absl::Status status = NoteDone(config.data_dir, messenger->runtime()->WallTime());
+        !status.ok())
+      return status;
     return true;  // Recover may have appended
   }
   std::vector<std::string> given_up = UrlsOfOthers(*now, self.self);
@@ -96,9 +97,10 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
         base::Message(alone)));
   }
 
-  std::ranges::copy(GivenUpUrls(machine, config.data_dir), std::back_inserter(given_up));
+  std::ranges::copy(GivenUpUrls(machine, config.data_dir, messenger->runtime()->WallTime()),
+                    std::back_inserter(given_up));
   const protocol::StoreId store =
-      NewStoreId(NewestKnown(*old, self, config.data_dir), self.cluster_id);
+      NewStoreId(messenger->runtime(), NewestKnown(*old, self, config.data_dir), self.cluster_id);
   std::vector<std::string> birth;
   for (const command::v1::Command& command : BirthCommands(store, old->incarnation, given_up)) {
     birth.push_back(command.SerializeAsString());
@@ -120,7 +122,7 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
       gone.empty() ? "none" : fmt::to_string(fmt::join(gone, ", ")));
   if (absl::Status status = log->Append({*std::move(batch)}); !status.ok()) return status;
   absl::Status noted = RemoveReplacedMarker(config.data_dir);
-  if (noted.ok()) noted = NoteDone(config.data_dir);
+  if (noted.ok()) noted = NoteDone(config.data_dir, messenger->runtime()->WallTime());
   if (!noted.ok()) return noted;
   return true;
 }

@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "server/apply/level.h"
+#include "server/apply/feature_table.h"
 
 namespace holdfast::server {
 namespace {

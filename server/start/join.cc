@@ -4,16 +4,13 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
-#include <chrono>
-#include <future>
 #include <optional>
 #include <set>
-#include <thread>
 #include <utility>
 
 #include "base/log.h"
 #include "base/strings.h"
-#include "server/apply/level.h"
+#include "server/apply/feature_table.h"
 #include "server/members/succession.h"
 #include "server/peers/peer_calls.h"
 #include "storage/damage.h"
@@ -64,25 +61,9 @@ std::vector<std::string> OtherUrls(const Config& config) {
   return urls;
 }
 
-struct Answer {
-  std::string url;
-  absl::StatusOr<ClusterView> view;
-};
-
-std::vector<Answer> AskAll(Messenger* messenger, const std::vector<std::string>& urls, NodeId about,
-                           absl::Duration timeout) {
-  std::vector<std::future<absl::StatusOr<ClusterView>>> asked;
-  for (const std::string& url : urls) {
-    asked.push_back(std::async(std::launch::async, AskPeer, messenger, url, about, timeout));
-  }
-  std::vector<Answer> answers;
-  for (size_t i = 0; i < urls.size(); ++i) answers.push_back({urls[i], asked[i].get()});
-  return answers;
-}
-
-std::string Tried(const std::vector<Answer>& answers) {
+std::string Tried(const std::vector<UrlAnswer>& answers) {
   std::vector<std::string> said;
-  for (const Answer& answer : answers) {
+  for (const UrlAnswer& answer : answers) {
     said.push_back(fmt::format("{} ({})", answer.url, base::Message(answer.view.status())));
   }
   return fmt::format("{}", fmt::join(said, ", "));
@@ -152,11 +133,11 @@ absl::StatusOr<ClusterView> Decode(const raft::v1::MembersReply& reply) {
 // may help.
 absl::StatusOr<Identity> TryJoin(Messenger* messenger, const Config& config,
                                  const std::vector<std::string>& urls, const JoinTimes& times) {
-  const std::vector<Answer> answers = AskAll(messenger, urls, NodeId(), times.ask);
+  const std::vector<UrlAnswer> answers = AskUrls(messenger, urls, NodeId(), times.ask);
   std::optional<absl::Status> refusal;
   // A view that is certainly not old decides; without one, any that knows us will do.
   for (const bool linearizable : {true, false}) {
-    for (const Answer& answer : answers) {
+    for (const UrlAnswer& answer : answers) {
       if (!answer.view.ok() || answer.view->linearizable != linearizable) continue;
       absl::StatusOr<Identity> identity = IdentityIn(*answer.view, config);
       if (identity.ok()) return identity;
@@ -180,15 +161,23 @@ absl::StatusOr<Identity> TryJoin(Messenger* messenger, const Config& config,
 
 }  // namespace
 
-absl::StatusOr<ClusterView> AskPeer(Messenger* messenger, const std::string& url, NodeId about,
-                                    absl::Duration timeout) {
+std::vector<UrlAnswer> AskUrls(Messenger* messenger, const std::vector<std::string>& urls,
+                               NodeId about, absl::Duration timeout) {
   raft::v1::MembersRequest request;
   request.set_about(about.value);
   request.set_level(kProgramLevel);
-  const auto reply = kAskMembers.Await(kAskMembers.Ask(messenger, {url}, request, timeout));
-  if (reply.ok()) return Decode(*reply);
-  if (IsBarred(reply.status())) return reply.status();
-  return absl::UnavailableError(base::Printable(base::Message(reply.status()), 200));
+  std::vector<LinkCallRef> calls;
+  for (const std::string& url : urls)
+    calls.push_back(kAskMembers.Ask(messenger, {url}, request, timeout));
+  std::vector<UrlAnswer> answers;
+  for (size_t i = 0; i < urls.size(); ++i) {
+    const auto reply = kAskMembers.Await(calls[i]);
+    answers.push_back({urls[i], reply.ok() ? Decode(*reply) : reply.status()});
+    if (reply.ok() || IsBarred(reply.status())) continue;
+    answers.back().view =
+        absl::UnavailableError(base::Printable(base::Message(reply.status()), 200));
+  }
+  return answers;
 }
 
 absl::StatusOr<Identity> IdentityIn(const ClusterView& view, const Config& config) {
@@ -275,22 +264,22 @@ absl::StatusOr<Identity> Join(Messenger* messenger, const Config& config, const 
         "other member: write it as `holdfastctl member add` printed it");
   }
   LOG_INFO("joining: contacting {}", fmt::join(urls, " "));
-  const SteadyTime give_up = SteadyNow() + ToSteady(times.give_up);
-  SteadyTime next_log = SteadyNow() + ToSteady(kLogInterval);
+  const absl::Duration give_up = messenger->runtime()->Now() + times.give_up;
+  absl::Duration next_log = messenger->runtime()->Now() + kLogInterval;
   while (true) {
     absl::StatusOr<Identity> identity = TryJoin(messenger, config, urls, times);
     if (!absl::IsUnavailable(identity.status())) return identity;
-    const SteadyTime now = SteadyNow();
-    if (now + ToSteady(times.retry) > give_up) {
+    const absl::Duration now = messenger->runtime()->Now();
+    if (now + times.retry > give_up) {
       return absl::FailedPreconditionError(
           base::ToAbsl(fmt::format("{} (gave up after {} s)", base::Message(identity.status()),
                                    absl::ToInt64Seconds(times.give_up))));
     }
     if (now >= next_log) {
       LOG_WARN("not yet joined, retrying: {}", base::Message(identity.status()));
-      next_log = now + ToSteady(kLogInterval);
+      next_log = now + kLogInterval;
     }
-    std::this_thread::sleep_for(ToSteady(times.retry));
+    messenger->runtime()->Sleep(times.retry);
   }
 }
 
@@ -298,7 +287,7 @@ absl::Status CheckNobodyResponds(Messenger* messenger, const std::vector<std::st
                                  const protocol::StoreId& store,
                                  absl::FunctionRef<bool(const ClusterView&)> counts,
                                  const JoinTimes& times) {
-  for (const auto& [url, view] : AskAll(messenger, urls, NodeId(), times.ask)) {
+  for (const auto& [url, view] : AskUrls(messenger, urls, NodeId(), times.ask)) {
     if (IsBarred(view.status())) {
       return Refuse(
           "a process at {} is running and cannot be queried ({}; fix this member's TLS settings, "
@@ -316,11 +305,11 @@ absl::Status CheckNobodyResponds(Messenger* messenger, const std::vector<std::st
 
 absl::Status CheckNeverStarted(Messenger* messenger, const Config& config, const Identity& identity,
                                const JoinTimes& times) {
-  const std::vector<Answer> answers =
-      AskAll(messenger, OtherUrls(config), identity.self, times.ask);
+  const std::vector<UrlAnswer> answers =
+      AskUrls(messenger, OtherUrls(config), identity.self, times.ask);
   // Not for one of several: a member with a wrong certificate would keep the sound ones from
   // starting.
-  const auto barred = [](const Answer& answer) { return IsBarred(answer.view.status()); };
+  const auto barred = [](const UrlAnswer& answer) { return IsBarred(answer.view.status()); };
   if (answers.size() > 1 && std::ranges::all_of(answers, barred)) {
     return Refuse(
         "the other members are running, but none can be asked whether this member has started "
@@ -329,7 +318,7 @@ absl::Status CheckNeverStarted(Messenger* messenger, const Config& config, const
   }
   // One that may be old can know that we were removed, and not yet who came in our place.
   for (const bool linearizable : {true, false}) {
-    for (const Answer& answer : answers) {
+    for (const UrlAnswer& answer : answers) {
       if (!answer.view.ok() || answer.view->linearizable != linearizable) continue;
       const absl::Status status = CheckNeverStartedIn(*answer.view, config, identity);
       if (!status.ok()) return status;

@@ -50,10 +50,14 @@ struct JoinTimes {
   absl::Duration give_up = absl::Seconds(30);      // of joining
 };
 
-// Asks the member at `url` about the cluster, and about `about` in particular (0: nobody).
-// Unavailable: no answer in time.
-absl::StatusOr<ClusterView> AskPeer(Messenger* messenger, const std::string& url, NodeId about,
-                                    absl::Duration timeout);
+struct UrlAnswer {
+  std::string url;
+  absl::StatusOr<ClusterView> view;  // Unavailable: no answer in time.
+};
+// Asks whoever is at each of the URLs about the cluster, and about `about` in particular (0:
+// nobody). A member that is starting has no membership yet by which it could ask (Peers::Ask).
+std::vector<UrlAnswer> AskUrls(Messenger* messenger, const std::vector<std::string>& urls,
+                               NodeId about, absl::Duration timeout);
 
 // REQUIRES: config is valid, its state is existing, and there is no data directory. Blocks until
 // the others have answered, at most times.give_up. FailedPrecondition: they do not know us, or not

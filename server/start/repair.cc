@@ -7,20 +7,17 @@
 #include <charconv>
 #include <filesystem>
 #include <fstream>
-#include <future>
 #include <iterator>
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <set>
 #include <string_view>
-#include <thread>
 #include <utility>
 
 #include "absl/strings/escaping.h"
-#include "absl/time/clock.h"
 #include "base/log.h"
 #include "base/strings.h"
-#include "server/apply/level.h"
+#include "server/apply/feature_table.h"
 #include "server/config/data_dir.h"
 #include "server/members/member_changer.h"
 #include "server/peers/peer_calls.h"
@@ -144,9 +141,9 @@ std::vector<std::pair<absl::Time, std::string>> Asides(const std::string& dir) {
   return found;
 }
 
-absl::Status CheckNotTooOften(const std::string& dir) {
+absl::Status CheckNotTooOften(const std::string& dir, absl::Time now) {
   size_t recent = 0;
-  for (const auto& [time, name] : Asides(dir)) recent += absl::Now() - time < kRepairWindow;
+  for (const auto& [time, name] : Asides(dir)) recent += now - time < kRepairWindow;
   if (recent < kRepairsPerWindowMax) return absl::OkStatus();
   return Refuse(
       "this member was repaired {} times within {}, which points to a faulty disk, faulty memory "
@@ -167,23 +164,6 @@ void RemoveOldAsides(const std::string& dir) {
 }
 
 // --- talking to the others ---
-
-struct Answer {
-  std::string url;
-  absl::StatusOr<ClusterView> view;
-};
-
-std::vector<Answer> AskAll(Messenger* messenger, const std::set<std::string>& urls, NodeId about,
-                           absl::Duration timeout) {
-  std::vector<std::pair<std::string, std::future<absl::StatusOr<ClusterView>>>> asked;
-  for (const std::string& url : urls) {
-    asked.emplace_back(url,
-                       std::async(std::launch::async, AskPeer, messenger, url, about, timeout));
-  }
-  std::vector<Answer> answers;
-  for (auto& [url, view] : asked) answers.push_back({url, view.get()});
-  return answers;
-}
 
 // OK: done, or certainly overtaken; the next view tells. Unavailable: not done, or nobody knows.
 absl::Status AskFor(Messenger* messenger, const std::string& url, uint64_t cluster_id,
@@ -243,6 +223,7 @@ class Repair {
   }
 
   Messenger* const messenger_;
+  base::Runtime* const runtime_ = messenger_->runtime();
   const Config& config_;
   const Identity& self_;
   const RepairTimes times_;
@@ -268,18 +249,20 @@ absl::Status Repair::Begin(const std::optional<storage::Damage>& damage) {
         "remove {}/{} and start again",
         damage.has_value() ? Describe(*damage) + "," : "its data is missing,", dir_, kMarkerFile);
   }
-  if (absl::Status status = CheckNotTooOften(dir_); !status.ok()) return status;
+  if (absl::Status status = CheckNotTooOften(dir_, runtime_->WallTime()); !status.ok())
+    return status;
   plan_.cluster_id = self_.cluster_id;
   plan_.old_id = self_.self;
-  plan_.new_id = MemberChanger::NewId();
+  plan_.new_id = NodeId(runtime_->RandomNonZero());
   return absl::OkStatus();
 }
 
 absl::Status Repair::AskOnce() {
-  const std::vector<Answer> answers = AskAll(messenger_, urls_, plan_.old_id, times_.ask);
+  const std::vector<UrlAnswer> answers =
+      AskUrls(messenger_, {urls_.begin(), urls_.end()}, plan_.old_id, times_.ask);
   std::vector<std::string> said;
   const ClusterView* newest = nullptr;
-  for (const Answer& answer : answers) {
+  for (const UrlAnswer& answer : answers) {
     if (!answer.view.ok()) {
       said.push_back(fmt::format("{} ({})", answer.url, base::Message(answer.view.status())));
     } else if (answer.view->cluster_id != plan_.cluster_id) {
@@ -313,11 +296,11 @@ absl::Status Repair::AskOnce() {
     plan_.joined_at = newest->joined_at;
     plan_.joined = newest->joined;
     plan_.aside = std::string(DataDir::kAsidePrefix) +
-                  absl::FormatTime(kTimeFormat, absl::Now(), absl::UTCTimeZone());
+                  absl::FormatTime(kTimeFormat, runtime_->WallTime(), absl::UTCTimeZone());
     return WritePlan(dir_, plan_);
   }
   absl::Status refused = absl::UnavailableError("no member responds");
-  for (const Answer& answer : answers) {
+  for (const UrlAnswer& answer : answers) {
     if (!answer.view.ok() || answer.view->cluster_id != plan_.cluster_id) continue;
     refused = AskFor(messenger_, answer.url, plan_.cluster_id, answer.view->teller, *step->change,
                      times_.change);
@@ -330,15 +313,15 @@ absl::Status Repair::AskOnce() {
 }
 
 absl::Status Repair::AskUntilAccepted() {
-  const SteadyTime give_up = SteadyNow() + ToSteady(times_.give_up);
-  SteadyTime next_log = SteadyNow();
+  const absl::Duration give_up = runtime_->Now() + times_.give_up;
+  absl::Duration next_log = runtime_->Now();
   for (bool first = true; !plan_.accepted; first = false) {
     const absl::Status status = AskOnce();
     if (plan_.accepted) break;
     if (!absl::IsUnavailable(status)) return status;
     if (config_.repair == RepairMode::kManual) return ToDoByHand();
-    const SteadyTime now = SteadyNow();
-    if (now + ToSteady(times_.retry) > give_up) {
+    const absl::Duration now = runtime_->Now();
+    if (now + times_.retry > give_up) {
       return absl::UnavailableError(base::ToAbsl(
           fmt::format("this member cannot be repaired now: {} (gave up after {}; the next start "
                       "resumes the repair). No files were moved. Start the other members first; if "
@@ -347,10 +330,10 @@ absl::Status Repair::AskUntilAccepted() {
     }
     if (!first && now >= next_log) {
       LOG_WARN("not yet repaired, retrying: {}", base::Message(status));
-      next_log = now + ToSteady(kLogInterval);
+      next_log = now + kLogInterval;
     }
     // A change that was made shows at once.
-    std::this_thread::sleep_for(first ? ToSteady(times_.retry / 10) : ToSteady(times_.retry));
+    runtime_->Sleep(first ? times_.retry / 10 : times_.retry);
   }
   LOG_INFO("the cluster has accepted member {:x} as the replacement for {:x}", plan_.new_id.value,
            plan_.old_id.value);
@@ -391,14 +374,14 @@ absl::Status Repair::MoveAside() {
 }
 
 absl::Status Repair::BeBorn() {
-  absl::StatusOr<std::unique_ptr<DataDir>> born =
-      DataDir::Open(dir_, {.cluster_id = plan_.cluster_id,
-                           .member_id = plan_.new_id,
-                           .name = config_.name,
-                           .bootstrap = plan_.membership,
-                           .level = plan_.level,
-                           .joined_at = plan_.joined_at,
-                           .joined = plan_.joined});
+  absl::StatusOr<std::unique_ptr<DataDir>> born = DataDir::Open(runtime_, dir_,
+                                                                {.cluster_id = plan_.cluster_id,
+                                                                 .member_id = plan_.new_id,
+                                                                 .name = config_.name,
+                                                                 .bootstrap = plan_.membership,
+                                                                 .level = plan_.level,
+                                                                 .joined_at = plan_.joined_at,
+                                                                 .joined = plan_.joined});
   if (!born.ok()) return born.status();
   std::error_code error;
   fs::remove(PathOf(dir_, DataDir::kRepairFile), error);
@@ -431,7 +414,8 @@ absl::StatusOr<Identity> AskFormerIdentity(Messenger* messenger,
                                            const std::set<std::string>& ours,
                                            absl::Duration timeout) {
   absl::Status status = absl::UnavailableError("no other member with a quorum responds");
-  for (const Answer& answer : AskAll(messenger, others, NodeId(), timeout)) {
+  for (const UrlAnswer& answer :
+       AskUrls(messenger, {others.begin(), others.end()}, NodeId(), timeout)) {
     if (!answer.view.ok() || !answer.view->linearizable) continue;
     for (const auto& [id, urls] : answer.view->membership.peer_urls) {
       const bool at_ours = std::set<std::string>(urls.begin(), urls.end()) == ours;
@@ -447,17 +431,17 @@ absl::StatusOr<Identity> AskFormerIdentity(Messenger* messenger,
 
 }  // namespace
 
-absl::Status WriteDamageMarker(const std::string& data_dir, const storage::Damage& damage) {
-  const Json json = {
-      {"format", kFormat},
-      {"time", absl::FormatTime(absl::RFC3339_sec, absl::Now(), absl::UTCTimeZone())},
-      {"part", std::string(PartName(damage.part))},
-      {"file", damage.file},
-      {"first_byte", damage.first_byte},
-      {"last_byte", damage.last_byte},
-      {"first_index", damage.first_index.value},
-      {"last_index", damage.last_index.value},
-      {"what", damage.what}};
+absl::Status WriteDamageMarker(const std::string& data_dir, const storage::Damage& damage,
+                               absl::Time now) {
+  const Json json = {{"format", kFormat},
+                     {"time", absl::FormatTime(absl::RFC3339_sec, now, absl::UTCTimeZone())},
+                     {"part", std::string(PartName(damage.part))},
+                     {"file", damage.file},
+                     {"first_byte", damage.first_byte},
+                     {"last_byte", damage.last_byte},
+                     {"first_index", damage.first_index.value},
+                     {"last_index", damage.last_index.value},
+                     {"what", damage.what}};
   // Texts come from anywhere: bytes that are no UTF-8 must not lose the marker.
   return DataDir::WriteFile(
       data_dir, kMarkerFile,
@@ -570,12 +554,12 @@ absl::StatusOr<Identity> FormerIdentity(Messenger* messenger, const Config& conf
         "--initial-cluster, and start it again");
   }
   // If this member led, the others are only just electing its successor.
-  const SteadyTime give_up = SteadyNow() + ToSteady(times.give_up);
+  const absl::Duration give_up = messenger->runtime()->Now() + times.give_up;
   for (;;) {
     absl::StatusOr<Identity> former = AskFormerIdentity(messenger, others, ours, times.ask);
     if (!absl::IsUnavailable(former.status())) return former;
-    if (SteadyNow() + ToSteady(times.retry) > give_up) return former;
-    std::this_thread::sleep_for(ToSteady(times.retry));
+    if (messenger->runtime()->Now() + times.retry > give_up) return former;
+    messenger->runtime()->Sleep(times.retry);
   }
 }
 

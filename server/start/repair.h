@@ -48,7 +48,8 @@ inline constexpr absl::Duration kRepairWindow = absl::Hours(1);
 // --- the marker ---
 
 // Best effort: the process may be dying of the same disk.
-absl::Status WriteDamageMarker(const std::string& data_dir, const storage::Damage& damage);
+absl::Status WriteDamageMarker(const std::string& data_dir, const storage::Damage& damage,
+                               absl::Time now);
 // What the marker says; a marker that cannot be read is damage of an unknown place.
 std::optional<storage::Damage> ReadDamageMarker(const std::string& data_dir);
 

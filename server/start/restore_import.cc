@@ -27,8 +27,8 @@
 #include "base/user_text.h"
 #include "server/apply/apply_command.h"
 #include "server/apply/db_directory.h"
+#include "server/apply/feature_table.h"
 #include "server/apply/lease_record.h"
-#include "server/apply/level.h"
 #include "server/apply/staging_records.h"
 #include "server/rights/auth_backup.h"
 #include "server/rights/auth_records.h"
@@ -135,7 +135,7 @@ class Importer {
   absl::Status Run();
   // After Run: the cluster version that the keys need, apart from users and roles.
   uint32_t level() const {
-    return has_rules_ ? kStagingLevel : has_attributes_ ? kAttributesLevel : 0;
+    return has_rules_ ? kStagedRollouts.level : has_attributes_ ? kKeyAttributes.level : 0;
   }
 
  private:
@@ -282,7 +282,7 @@ absl::Status Importer::WriteAuth() {
   if (plan_.without_users) auth_.DropUsers();
   absl::StatusOr<AuthTables> tables = std::move(auth_).Finish(plan_.root_password_hash);
   if (!tables.ok() || (tables->untouched() && !has_rules_)) return tables.status();
-  tables->state.set_level(has_rules_ ? kStagingLevel : kUpkeepLevel);
+  tables->state.set_level(has_rules_ ? kStagedRollouts.level : kTokenUpkeep.level);
   LOG_INFO("restoring {} user(s) and {} role(s); auth is {}", tables->users().size(),
            tables->roles().size(), tables->enabled() ? "on" : "off");
   return WriteAuthTables(*tables, [this](const std::string& key, const std::string& value) {
@@ -306,8 +306,8 @@ absl::Status ImportData(const RestorePlan& plan, const std::string& data_dir,
     return absl::FailedPreconditionError(fmt::format(
         "the backup has {}, which --store-format=2 does not allow: start the member '{}' without "
         "that flag, or restore an earlier backup",
-        importer.level() == kStagingLevel ? "rules for staged prefixes"
-                                          : "keys with an expiry or metadata",
+        importer.level() == kStagedRollouts.level ? "rules for staged prefixes"
+                                                  : "keys with an expiry or metadata",
         base::Legible(plan.name)));
   }
   const int64_t revision = plan.revision + plan.bump_revision;

@@ -36,7 +36,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "server/apply/level.h"
+#include "server/apply/feature_table.h"
 #include "server/config/config.h"
 #include "server/config/data_dir.h"
 #include "server/start/identity.h"

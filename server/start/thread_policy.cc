@@ -37,11 +37,12 @@ bool BatchJudge::Look(const ApplyCounts& counts) {
   return batch_;
 }
 
-ThreadPolicy::ThreadPolicy(std::function<ApplyCounts()> counts, std::function<void(bool)> gather)
+ThreadPolicy::ThreadPolicy(base::Runtime* runtime, std::function<ApplyCounts()> counts,
+                           std::function<void(bool)> gather)
     : counts_(std::move(counts)),
       gather_(std::move(gather)),
       usable_(sched_getscheduler(0) == SCHED_OTHER),
-      ticker_(base::Runtime::System(), kInterval, [this] { Look(); }) {}
+      ticker_(runtime, kInterval, [this] { Look(); }) {}
 
 void ThreadPolicy::LookAtCores(bool batch) {
   const uint64_t looks = std::exchange(batch_looks_, batch ? batch_looks_ + 1 : 0);

@@ -69,10 +69,11 @@ class ThreadPolicy {
   static constexpr absl::Duration kInterval = absl::Milliseconds(100);
   static constexpr uint64_t kLooksPerCoreTimes = 3;  // they cost a file for each thread
 
-  // Both are called on a thread of its own. Does nothing if this process was started with
+  // Both are called by a timer. Does nothing if this process was started with
   // another policy than SCHED_OTHER: somebody has chosen already.
-  explicit ThreadPolicy(
-      std::function<ApplyCounts()> counts, std::function<void(bool)> gather = [](bool) {});
+  ThreadPolicy(
+      base::Runtime* runtime, std::function<ApplyCounts()> counts,
+      std::function<void(bool)> gather = [](bool) {});
   // Sets SCHED_OTHER again, so that a stop is not slow.
   ~ThreadPolicy() { Stop(); }
   void Stop();

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 
-#include "absl/time/clock.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "server/config/data_dir.h"
@@ -40,11 +39,14 @@ TlsOptions PeerOptionsOf(const Config& config) {
 
 }  // namespace
 
-MemberTls::MemberTls(const Config& config)
-    : exposures_{ExposuresOf(config, false), ExposuresOf(config, true)}, browsers_(config) {}
+MemberTls::MemberTls(base::Runtime* runtime, const Config& config)
+    : runtime_(runtime),
+      exposures_{ExposuresOf(config, false), ExposuresOf(config, true)},
+      browsers_(config) {}
 
-absl::StatusOr<std::unique_ptr<MemberTls>> MemberTls::Open(const Config& config) {
-  std::unique_ptr<MemberTls> tls(new MemberTls(config));
+absl::StatusOr<std::unique_ptr<MemberTls>> MemberTls::Open(base::Runtime* runtime,
+                                                           const Config& config) {
+  std::unique_ptr<MemberTls> tls(new MemberTls(runtime, config));
   absl::Status status;
   if (config.ServesTls()) {
     status = tls->OpenSide(config, config.client_tls, config.auto_tls, &tls->clients_);
@@ -54,12 +56,11 @@ absl::StatusOr<std::unique_ptr<MemberTls>> MemberTls::Open(const Config& config)
   }
   if (!status.ok()) return status;
   if (!tls->open_.empty()) {
-    tls->Report(absl::OkStatus(), absl::Now());
+    tls->Report(absl::OkStatus(), runtime->WallTime());
     // The first tick comes at once, and the files have only just been read.
-    tls->ticker_.emplace(base::Runtime::System(), kReloadInterval,
-                         [self = tls.get(), first = true]() mutable {
-                           if (!std::exchange(first, false)) self->Refresh(absl::Now());
-                         });
+    tls->ticker_.emplace(runtime, kReloadInterval, [self = tls.get(), first = true]() mutable {
+      if (!std::exchange(first, false)) self->Refresh(self->runtime_->WallTime());
+    });
   }
   return tls;
 }
@@ -76,7 +77,7 @@ absl::Status MemberTls::OpenSide(const Config& config, TlsOptions options, bool 
     const absl::StatusOr<std::unique_ptr<DataDir>> held = DataDir::HoldIfOurs(config.data_dir);
     if (!held.ok()) return held.status();
     const AutoTls& own = side->auto_tls.emplace(config, options.between_members);
-    if (absl::Status status = own.Renew(absl::Now()); !status.ok()) return status;
+    if (absl::Status status = own.Renew(runtime_->WallTime()); !status.ok()) return status;
     options.cert_file = own.cert_file();
     options.key_file = own.key_file();
     options.trusts_anybody = options.between_members;
@@ -172,17 +173,18 @@ void MemberTls::RegisterMetrics(MetricsRegistry* registry, std::function<bool()>
       "1 if other machines can reach a port that lacks the protection named by the label.",
       MetricKind::kGauge, samples_of_exposures);
   if (open_.empty()) return;
-  registry->AddSamples("holdfast_tls_expiry_seconds",
-                       "Seconds until the first certificate in use from this file expires; "
-                       "negative once it has expired.",
-                       MetricKind::kGauge, [this] {
-                         std::vector<MetricSample> samples;
-                         for (const TlsContext::Validity& validity : validities()) {
-                           samples.push_back({{{"file", validity.file}},
-                                              absl::ToDoubleSeconds(validity.end - absl::Now())});
-                         }
-                         return samples;
-                       });
+  registry->AddSamples(
+      "holdfast_tls_expiry_seconds",
+      "Seconds until the first certificate in use from this file expires; "
+      "negative once it has expired.",
+      MetricKind::kGauge, [this] {
+        std::vector<MetricSample> samples;
+        for (const TlsContext::Validity& validity : validities()) {
+          samples.push_back({{{"file", validity.file}},
+                             absl::ToDoubleSeconds(validity.end - runtime_->WallTime())});
+        }
+        return samples;
+      });
   registry->AddGauge(
       "holdfast_tls_reload_failing",
       "1 while a TLS file cannot be loaded and its last valid content remains in use.",

@@ -37,7 +37,8 @@ class MemberTls {
   // For every member, with TLS or without: after its ports are checked and BEFORE its data
   // directory is opened, so that a bad file shows while the disk is untouched. Only --auto-tls and
   // --peer-auto-tls write: they take the directory's lock for a moment.
-  static absl::StatusOr<std::unique_ptr<MemberTls>> Open(const Config& config);
+  static absl::StatusOr<std::unique_ptr<MemberTls>> Open(base::Runtime* runtime,
+                                                         const Config& config);
 
   // nullptr unless Config::ServesTls().
   std::shared_ptr<TlsContext> context() const { return clients_.context; }
@@ -55,7 +56,7 @@ class MemberTls {
       const HttpRequest& request,
       std::vector<std::pair<std::string, std::string>>* answer_headers) const;
 
-  // What its thread does each kReloadInterval.
+  // What its timer does each kReloadInterval.
   void Refresh(absl::Time now);
 
  private:
@@ -64,12 +65,13 @@ class MemberTls {
     std::shared_ptr<TlsContext> context;
   };
 
-  explicit MemberTls(const Config& config);
+  MemberTls(base::Runtime* runtime, const Config& config);
   absl::Status OpenSide(const Config& config, TlsOptions options, bool auto_tls, Side* side);
   // Each file once, though both sides may use it.
   std::vector<TlsContext::Validity> validities() const;
   void Report(const absl::Status& reload, absl::Time now);
 
+  base::Runtime* const runtime_;
   const std::array<std::vector<Exposure>, 2> exposures_;  // with auth off, and on
   const BrowserRules browsers_;
   Side clients_;

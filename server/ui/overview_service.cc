@@ -8,10 +8,9 @@
 #include <system_error>
 #include <utility>
 
-#include "absl/time/clock.h"
 #include "base/strings.h"
 #include "server/config/version.h"
-#include "server/peers/peer_calls.h"
+#include "server/peers/peers.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/grpc_status.h"
 
@@ -39,26 +38,15 @@ std::string WhySilent(const absl::Status& status) {
   return base::Printable(base::Message(status), kWhyBytesMax);
 }
 
-OverviewService::OverviewService(Options options, const MemberIds& ids, const raft::RaftNode* node,
-                                 const KvStateMachine* machine, const Admission* admission,
-                                 Messenger* messenger)
-    : RpcService("holdfast.v1.Overview"),
-      options_(std::move(options)),
-      ids_(ids),
-      node_(node),
-      machine_(machine),
-      admission_(admission),
-      messenger_(messenger) {
+OverviewService::OverviewService(const MemberContext& member, Options options)
+    : RpcService("holdfast.v1.Overview"), options_(std::move(options)), member_(member) {
   Serve("Get", &OverviewService::Get);
-  kAskGlance.Serve(messenger, std::bind_front(&OverviewService::AnswerMember, this));
+  kAskGlance.Serve(member.peers->messenger(),
+                   std::bind_front(&OverviewService::AnswerMember, this));
 }
 
 void OverviewService::Stop() {
-  {
-    std::lock_guard lock(mutex_);
-    stopping_ = true;
-    for (const LinkCallRef& call : asking_) call->Cancel(ErrStopped());
-  }
+  waits_.Stop();
   with_clients_.Stop();
   without_clients_.Stop();
   answers_.Stop();
@@ -66,12 +54,14 @@ void OverviewService::Stop() {
 
 UnaryReactor* OverviewService::Get(CallContext* context, const v1::OverviewRequest* request,
                                    v1::OverviewResponse* response) {
-  if (absl::Status status = admission_->Admit(*context, Admission::Call::kLocal); !status.ok()) {
+  if (absl::Status status = member_.admission->Admit(*context, Admission::Call::kLocal);
+      !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
   // As Mirror.Clients: they name prefixes, and the reason of a refusal may quote a value.
   const bool denied =
-      request->with_clients() && !admission_->RightsOf(context->caller(), *machine_).AsRoot().ok();
+      request->with_clients() &&
+      !member_.admission->RightsOf(context->caller(), *member_.machine).AsRoot().ok();
   SharedRounds& rounds = request->with_clients() && !denied ? with_clients_ : without_clients_;
   UnaryReactor* const reactor = context->DefaultReactor();
   rounds.Join([denied, response, reactor](const SharedRounds::Result& overview) {
@@ -85,19 +75,23 @@ UnaryReactor* OverviewService::Get(CallContext* context, const v1::OverviewReque
 }
 
 SharedRounds::Result OverviewService::Round(bool with_clients) {
-  const raft::NodeStatus status = node_->status();
-  const Questions questions = AskOthers(*status.membership, with_clients);
-  // Before the wait, so that all speak of the same moment.
-  const raft::v1::GlanceReply own = Glance(with_clients);
+  const raft::NodeStatus status = member_.node->status();
+  raft::v1::GlanceRequest request;
+  request.set_with_clients(with_clients);
+  raft::v1::GlanceReply own;
+  auto replies =
+      waits_.Await<absl::StatusOr<Peers::Replies<raft::v1::GlanceReply>>>([&](auto answer) {
+        member_.peers->AskAll(kAskGlance, request, kAskTimeout, answer);
+        // Before the wait, so that all speak of the same moment.
+        own = Glance(with_clients);
+      });
+  if (!replies.ok()) return replies.status();
+  (*replies)[member_.ids.self] = std::move(own);
 
   v1::OverviewResponse overview;
   std::vector<raft::v1::ClientCensus> censuses;
-  for (const NodeId id : status.membership->All()) {
-    absl::StatusOr<raft::v1::GlanceReply> reply = absl::NotFoundError("it has no peer URL");
-    if (id == ids_.self) reply = own;
-    if (const auto it = questions.find(id); it != questions.end()) {
-      reply = kAskGlance.Await(it->second);
-    }
+  for (auto& [id, reply] : *replies) {
+    if (id == member_.ids.self && !status.membership->Contains(id)) continue;
     v1::MemberOverview& member = *overview.add_members() = Describe(id, *status.membership);
     if (reply.ok() && member.mutable_state()->ParseFromString(reply->state())) {
       censuses.push_back(std::move(*reply->mutable_clients()));
@@ -106,47 +100,21 @@ SharedRounds::Result OverviewService::Round(bool with_clients) {
     member.clear_state();
     member.set_silent_why(reply.ok() ? "cannot parse its response" : WhySilent(reply.status()));
   }
-  if (!Forget(questions)) return ErrStopped();
 
   std::stable_sort(overview.mutable_members()->begin(), overview.mutable_members()->end(),
                    [](const auto& a, const auto& b) { return a.name() < b.name(); });
   GroupClients(censuses, &overview);
   overview.set_critical_site(options_.topology().critical_site.value_or(""));
-  FillAlarms(machine_->alarms(), &overview);
-  FillClusterHeader(ids_, status.term, overview.mutable_header());
-  overview.mutable_header()->set_revision(machine_->applied_state().revision);
+  FillAlarms(member_.machine->alarms(), &overview);
+  FillClusterHeader(member_.ids, status.term, overview.mutable_header());
+  overview.mutable_header()->set_revision(member_.machine->applied_state().revision);
   return overview;
-}
-
-OverviewService::Questions OverviewService::AskOthers(const raft::Membership& membership,
-                                                      bool with_clients) {
-  raft::v1::GlanceRequest request;
-  request.set_cluster_id(ids_.cluster_id);
-  request.set_with_clients(with_clients);
-  Questions questions;
-  for (const auto& [id, urls] : membership.peer_urls) {
-    if (id == ids_.self || !membership.Contains(id) || urls.empty()) continue;
-    request.set_to(id.value);
-    // A member that any of its URLs reaches has a link already, and the question takes that.
-    const LinkCallRef call = kAskGlance.Ask(messenger_, {urls.front(), id}, request, kAskTimeout);
-    questions[id] = call;
-    std::lock_guard lock(mutex_);
-    asking_.insert(call);
-    if (stopping_) call->Cancel(ErrStopped());
-  }
-  return questions;
-}
-
-bool OverviewService::Forget(const Questions& questions) {
-  std::lock_guard lock(mutex_);
-  for (const auto& [id, call] : questions) asking_.erase(call);
-  return !stopping_;
 }
 
 v1::MemberOverview OverviewService::Describe(NodeId id, const raft::Membership& membership) const {
   v1::MemberOverview member;
   member.set_id(id.value);
-  if (const std::optional<MemberAttributes> published = machine_->member(id.value)) {
+  if (const std::optional<MemberAttributes> published = member_.machine->member(id.value)) {
     member.set_name(published->name);
     for (const std::string& url : published->client_urls) member.add_client_urls(url);
   }
@@ -159,10 +127,10 @@ v1::MemberOverview OverviewService::Describe(NodeId id, const raft::Membership& 
 
 void OverviewService::AnswerMember(const LinkCallRef& call,
                                    const raft::v1::GlanceRequest& request) {
-  if (request.cluster_id() != ids_.cluster_id || request.to() != ids_.self.value) {
+  if (request.cluster_id() != member_.ids.cluster_id || request.to() != member_.ids.self.value) {
     return call->Finish(absl::FailedPreconditionError(
-        fmt::format("its address now belongs to member {:x} of cluster {:x}", ids_.self.value,
-                    ids_.cluster_id)));
+        fmt::format("its address now belongs to member {:x} of cluster {:x}",
+                    member_.ids.self.value, member_.ids.cluster_id)));
   }
   const absl::Status posted = answers_.Post([this, call, with_clients = request.with_clients()] {
     if (!call->over()) kAskGlance.Answer(call, Glance(with_clients));
@@ -173,27 +141,27 @@ void OverviewService::AnswerMember(const LinkCallRef& call,
 raft::v1::GlanceReply OverviewService::Glance(bool with_clients) const {
   v1::MemberState state;
   // The age first: what is looked at after it is at least as new.
-  if (const std::optional<absl::Duration> age = admission_->Age()) {
+  if (const std::optional<absl::Duration> age = member_.admission->Age()) {
     state.set_age_ms(
         static_cast<uint64_t>(absl::ToInt64Milliseconds(absl::Ceil(*age, absl::Milliseconds(1)))));
   }
-  const raft::NodeStatus status = node_->status();
-  const storage::AppliedState applied = machine_->applied_state();
+  const raft::NodeStatus status = member_.node->status();
+  const storage::AppliedState applied = member_.machine->applied_state();
   state.set_version(std::string(kVersion));
   state.set_leader(status.leader.value);
   state.set_term(status.term.value);
   state.set_revision(applied.revision);
   state.set_compact_revision(std::max<int64_t>(applied.compact_revision, 0));
-  state.set_store_bytes(machine_->store()->disk_bytes());
+  state.set_store_bytes(member_.machine->store()->disk_bytes());
   std::error_code error;
   if (const auto disk = std::filesystem::space(options_.data_dir, error); !error) {
     state.set_disk_free_bytes(disk.available);
     state.set_disk_total_bytes(disk.capacity);
   }
-  state.set_clock_ms(absl::ToUnixMillis(absl::Now()));
-  state.set_fenced(admission_->fenced());
+  state.set_clock_ms(absl::ToUnixMillis(member_.runtime->WallTime()));
+  state.set_fenced(member_.admission->fenced());
   Topology topology = options_.topology();
-  state.set_site(topology.sites[ids_.self]);
+  state.set_site(topology.sites[member_.ids.self]);
   for (const auto& [id, time] : topology.round_trips) {
     v1::RoundTrip* const round_trip = state.add_round_trips();
     round_trip->set_member_id(id.value);

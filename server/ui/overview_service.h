@@ -2,15 +2,12 @@
 // clients. This member asks the others over the peer port, all at once. Neither the log nor a
 // leader has a part in it, so the one survivor of three answers too (Page U1).
 //
-// Threads: the port's; one for the rounds with clients and one for those without
-// (shared_rounds.h); one that answers the other members.
+// Threads: the port's; a timer each for the rounds with and without clients (shared_rounds.h); a
+// pool that answers the other members.
 #pragma once
 
 #include <cstddef>
 #include <functional>
-#include <map>
-#include <mutex>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -23,6 +20,7 @@
 #include "server/peers/sites.h"
 #include "server/request/admission.h"
 #include "server/request/answer.h"
+#include "server/request/errand.h"
 #include "server/request/scan_pool.h"
 #include "server/rpc/component.h"
 #include "server/ui/client_census.h"
@@ -37,8 +35,7 @@ std::string WhySilent(const absl::Status& status);
 
 class OverviewService : public Component, public RpcService {
  public:
-  // The messenger looks at deadlines every 100 ms: together, a second.
-  static constexpr absl::Duration kAskTimeout = absl::Milliseconds(900);
+  static constexpr absl::Duration kAskTimeout = absl::Seconds(1);
   static constexpr absl::Duration kRoundSpacing = absl::Milliseconds(100);
   // Each other member has two under way at most, and those it has given up.
   static constexpr size_t kWaitingQuestionsMax = 256;
@@ -48,44 +45,30 @@ class OverviewService : public Component, public RpcService {
     ClientSource clients;
     std::function<Topology()> topology = [] { return Topology(); };
   };
-  // What is pointed at outlives this.
-  OverviewService(Options options, const MemberIds& ids, const raft::RaftNode* node,
-                  const KvStateMachine* machine, const Admission* admission, Messenger* messenger);
+  OverviewService(const MemberContext& member, Options options);
   ~OverviewService() override { OverviewService::Stop(); }
 
   std::vector<RpcService*> client_services() override { return {this}; }
   void Stop() override;
 
  private:
-  using Questions = std::map<NodeId, LinkCallRef>;
-
   UnaryReactor* Get(CallContext* context, const v1::OverviewRequest* request,
                     v1::OverviewResponse* response);
   // These block.
   SharedRounds::Result Round(bool with_clients);
   raft::v1::GlanceReply Glance(bool with_clients) const;
 
-  Questions AskOthers(const raft::Membership& membership, bool with_clients);
-  // False: this stops, and has cut them short.
-  bool Forget(const Questions& questions);
   void AnswerMember(const LinkCallRef& call, const raft::v1::GlanceRequest& request);
   v1::MemberOverview Describe(NodeId id, const raft::Membership& membership) const;
 
   const Options options_;
-  const MemberIds ids_;
-  const raft::RaftNode* const node_;
-  const KvStateMachine* const machine_;
-  const Admission* const admission_;
-  Messenger* const messenger_;
+  const MemberContext member_;
 
-  std::mutex mutex_;
-  bool stopping_ = false;         // under mutex_
-  std::set<LinkCallRef> asking_;  // under mutex_; for Stop to cancel
-
-  // Last: their threads use everything above.
-  ScanPool answers_{1, kWaitingQuestionsMax};
-  SharedRounds without_clients_{kRoundSpacing, [this] { return Round(false); }};
-  SharedRounds with_clients_{kRoundSpacing, [this] { return Round(true); }};
+  Errand waits_;
+  // Last: their work uses everything above.
+  ScanPool answers_{member_.runtime, 1, kWaitingQuestionsMax};
+  SharedRounds without_clients_{member_.runtime, kRoundSpacing, [this] { return Round(false); }};
+  SharedRounds with_clients_{member_.runtime, kRoundSpacing, [this] { return Round(true); }};
 };
 
 }  // namespace holdfast::server

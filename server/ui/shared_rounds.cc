@@ -3,12 +3,8 @@
 #include <utility>
 
 #include "wire/etcd/etcd_errors.h"
-#include "wire/steady_time.h"
 
 namespace holdfast::server {
-
-SharedRounds::SharedRounds(absl::Duration spacing, std::function<Result()> round)
-    : spacing_(spacing), round_(std::move(round)) {}
 
 void SharedRounds::Join(Done done) {
   std::unique_lock lock(mutex_);
@@ -18,35 +14,32 @@ void SharedRounds::Join(Done done) {
     return done(refusal);
   }
   waiting_.push_back(std::move(done));
-  if (!thread_.joinable()) thread_ = std::thread([this] { Run(); });
-  changed_.notify_all();
+  timer_.Wake();
 }
 
 void SharedRounds::Stop() {
-  std::unique_lock lock(mutex_);
-  stopping_ = true;
-  changed_.notify_all();
-  std::thread thread = std::move(thread_);
-  lock.unlock();
-  if (thread.joinable()) thread.join();
+  {
+    const std::lock_guard lock(mutex_);
+    stopping_ = true;
+  }
+  timer_.Stop();
+  Tell(ErrStopped());
 }
 
-void SharedRounds::Run() {
+absl::Duration SharedRounds::Run() {
+  if (const std::lock_guard lock(mutex_); waiting_.empty()) return base::Timer::kUntilWoken;
+  const absl::Duration now = runtime_->Now();
+  if (now < next_round_) return next_round_ - now;
+  next_round_ = now + spacing_;
+  Tell(round_());
+  return base::Timer::kUntilWoken;
+}
+
+void SharedRounds::Tell(const Result& result) {
   std::unique_lock lock(mutex_);
-  while (true) {
-    changed_.wait(lock, [this] { return stopping_ || !waiting_.empty(); });
-    if (waiting_.empty()) return;
-    const bool stopping = stopping_;
-    const SteadyTime next = SteadyNow() + ToSteady(spacing_);
-    lock.unlock();
-    const Result result = stopping ? ErrStopped() : round_();
-    lock.lock();
-    const std::vector<Done> served = std::exchange(waiting_, {});
-    lock.unlock();
-    for (const Done& done : served) done(result);
-    lock.lock();
-    changed_.wait_until(lock, next, [this] { return stopping_; });
-  }
+  const std::vector<Done> served = std::exchange(waiting_, {});
+  lock.unlock();
+  for (const Done& done : served) done(result);
 }
 
 }  // namespace holdfast::server

@@ -1,8 +1,5 @@
-// The catch-up thread: who lags reads on from what was dispatched last, or from the history.
-#include <sys/prctl.h>
-
+// Catching up: who lags reads on from what was dispatched last, or from the history.
 #include <algorithm>
-#include <chrono>
 
 #include "base/check.h"
 #include "base/strings.h"
@@ -13,30 +10,15 @@ namespace holdfast::server::watch {
 namespace {
 
 // A wake-up is never missed; this is a second line.
-constexpr auto kLookAgain = std::chrono::milliseconds(100);
+constexpr absl::Duration kLookAgain = absl::Milliseconds(100);
 
 }  // namespace
 
 void WatchHubImpl::WakeCatchUp() {
-  std::lock_guard lock(catch_up_mutex_);
-  if (wake_catch_up_) return;
-  wake_catch_up_ = true;
-  catch_up_ready_.notify_one();
+  if (catch_up_.has_value()) catch_up_->Wake();
 }
 
-void WatchHubImpl::CatchUpLoop() {
-  prctl(PR_SET_NAME, "hf-catchup");
-  while (!stopping_) {
-    {
-      std::unique_lock lock(catch_up_mutex_);
-      catch_up_ready_.wait_for(lock, kLookAgain, [this] { return wake_catch_up_; });
-      wake_catch_up_ = false;
-    }
-    while (!stopping_ && StepCatchUp()) {
-    }
-  }
-  pass_.reset();
-}
+absl::Duration WatchHubImpl::CatchUp() { return StepCatchUp() ? absl::ZeroDuration() : kLookAgain; }
 
 bool WatchHubImpl::StepCatchUp() {
   // Reading takes long and needs no lock.
@@ -160,7 +142,7 @@ void WatchHubImpl::ReadRecent(Pass& pass) {
 }
 
 void WatchHubImpl::ReadHistory(Pass& pass) const {
-  const std::shared_ptr<storage::MvccStore> store = machine_->store();
+  const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
   const std::unique_ptr<storage::MvccStore::View> view = store->NewView();
   bool any_previous = false;
   for (const auto& item : pass.items) any_previous |= item->terms.prev_kv;
@@ -199,7 +181,7 @@ void WatchHubImpl::ReadHistory(Pass& pass) const {
     // Nothing is known of what was not read: the watches go on waiting, and this member stops.
     pass.through = pass.from - 1;
     pass.failed = true;
-    if (options_.on_fatal) options_.on_fatal(status);
+    member_.on_fatal(status);
     return;
   }
   if (!cut) pass.through = view->applied().revision;

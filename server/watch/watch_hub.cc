@@ -1,9 +1,6 @@
 #include "server/watch/watch_hub.h"
 
-#include <sys/prctl.h>
-
 #include <algorithm>
-#include <chrono>
 
 #include "base/check.h"
 #include "base/log.h"
@@ -20,7 +17,7 @@ namespace watch {
 namespace {
 
 // How late what time alone brings about may be.
-constexpr auto kTick = std::chrono::milliseconds(100);
+constexpr absl::Duration kTick = absl::Milliseconds(100);
 // Freshness F3 needs those of the claims that the node keeps (64), which are a heartbeat or more
 // apart. A batch more often than every few milliseconds is rare: this covers seconds.
 constexpr size_t kIndexesMax = 4096;
@@ -79,7 +76,7 @@ bool WatchHubImpl::DispatchHere(const storage::AppliedState& state) {
 bool WatchHubImpl::IsLight() {
   // Auth P6: changed rights have every audience reviewed first.
   if (collecting_.size() >= limits().light_deliveries || !progress_owed_.empty() || closed_ ||
-      reviewed_ != machine_->auth()->since) {
+      reviewed_ != member_.machine->auth()->since) {
     return false;
   }
   found_.clear();
@@ -116,7 +113,7 @@ void WatchHubImpl::AddPending(const storage::AppliedState& state, bool kept) {
       wake = !std::exchange(wake_dispatch_, true);
     }
   }
-  if (wake) pending_ready_.notify_one();
+  if (wake) pending_ready_.Signal();
   collecting_.clear();
   collecting_bytes_ = 0;
   collecting_overflow_ = false;
@@ -124,24 +121,19 @@ void WatchHubImpl::AddPending(const storage::AppliedState& state, bool kept) {
 
 // --- life ---
 
-void WatchHubImpl::Start(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                         const base::Clock* clock, bool threads) {
-  ids_ = ids;
-  node_ = node;
-  machine_ = machine;
-  clock_ = clock;
+void WatchHubImpl::Start(const MemberContext& member, bool threads) {
+  member_ = member;
   RefreshTerm();
   {
     absl::MutexLock lock(&mutex_);
-    const storage::AppliedState state = machine_->applied_state();
+    const storage::AppliedState state = member_.machine->applied_state();
     dispatched_ = state.revision;
     recent_from_ = recent_previous_from_ = dispatched_ + 1;
     NoteState(state);
   }
   if (!threads) return;
-  std::lock_guard lock(stop_mutex_);
-  dispatcher_ = std::thread([this] { DispatchLoop(); });
-  catcher_ = std::thread([this] { CatchUpLoop(); });
+  catch_up_.emplace(member.runtime, [this] { return CatchUp(); }).Wake();
+  dispatcher_.Start(member.runtime, "hf-watch", [this] { DispatchLoop(); });
 }
 
 void WatchHubImpl::Stop() {
@@ -158,10 +150,10 @@ void WatchHubImpl::Stop() {
   for (const auto& sink : sinks) sink->OnEnd(ErrStopped());
   stopping_ = true;
   WakeDispatch();
-  WakeCatchUp();
-  std::lock_guard lock(stop_mutex_);
-  if (dispatcher_.joinable()) dispatcher_.join();
-  if (catcher_.joinable()) catcher_.join();
+  dispatcher_.Join();
+  if (!catch_up_.has_value()) return;
+  catch_up_->Stop();
+  pass_.reset();
 }
 
 absl::StatusOr<std::shared_ptr<WatchStream>> WatchHubImpl::Open(std::shared_ptr<WatchSink> sink,
@@ -209,31 +201,30 @@ WatchStats WatchHubImpl::stats() const {
 
 void WatchHubImpl::WakeDispatch() {
   std::lock_guard lock(pending_mutex_);
-  wake_dispatch_ = true;
-  pending_ready_.notify_one();
+  if (!std::exchange(wake_dispatch_, true)) pending_ready_.Signal();
 }
 
 void WatchHubImpl::DispatchLoop() {
-  prctl(PR_SET_NAME, "hf-watch");
-  auto next_tick = std::chrono::steady_clock::now() + kTick;
+  absl::Duration next_tick = member_.runtime->Now() + kTick;
   while (!stopping_) {
     {
       std::unique_lock lock(pending_mutex_);
-      pending_ready_.wait_until(lock, next_tick, [this] { return wake_dispatch_; });
+      pending_ready_.WaitFor(&lock, next_tick - member_.runtime->Now(),
+                             [this] { return wake_dispatch_; });
       wake_dispatch_ = false;
     }
     bool more = true;
     while (more && !stopping_) {
       more = StepDispatch();
-      if (std::chrono::steady_clock::now() < next_tick) continue;
+      if (member_.runtime->Now() < next_tick) continue;
       Tick();
-      next_tick = std::chrono::steady_clock::now() + kTick;
+      next_tick = member_.runtime->Now() + kTick;
     }
   }
 }
 
 void WatchHubImpl::RefreshTerm() {
-  if (node_ != nullptr) term_ = node_->status().term.value;
+  if (member_.node != nullptr) term_ = member_.node->status().term.value;
 }
 
 bool WatchHubImpl::TakePending() {
@@ -444,8 +435,8 @@ void WatchHubImpl::Wake(const Sinks& sinks) {
 }
 
 ResponseHead WatchHubImpl::Head(int64_t watch_id, int64_t revision) const {
-  return {.cluster_id = ids_.cluster_id,
-          .member_id = ids_.self.value,
+  return {.cluster_id = member_.ids.cluster_id,
+          .member_id = member_.ids.self.value,
           .raft_term = term_.load(std::memory_order_relaxed),
           .revision = revision,
           .watch_id = watch_id};

@@ -39,7 +39,6 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "base/clock.h"
 #include "etcd/rpc.pb.h"
 #include "replication/raft_node.h"
 #include "server/apply/apply_listener.h"
@@ -138,8 +137,6 @@ class WatchHub : public ApplyListener {
     absl::Duration election_timeout = absl::Seconds(1);
     // Why no stream may go on on this member; OK: it may. Asked on the dispatch thread.
     std::function<absl::Status()> fence = nullptr;
-    // The history could not be read: damage, or a disk that fails.
-    std::function<void(const absl::Status&)> on_fatal = nullptr;
     uint64_t seed = 0;  // of the jitter
     // Knows the age of rights, and who is denied here. Null: the tables alone decide.
     const Admission* admission = nullptr;
@@ -156,8 +153,7 @@ class WatchHub : public ApplyListener {
   // Once, before the first Open: whose state is watched. Add the hub to the state machine's
   // listeners before that. With `threads`, runs the two; without, the Step functions below are
   // called by the test.
-  virtual void Start(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-                     const base::Clock* clock, bool threads = true) = 0;
+  virtual void Start(const MemberContext& member, bool threads = true) = 0;
 
   // ResourceExhausted: too many streams. Unavailable: stopped.
   // `needs_leader`: ended with "etcdserver: no leader" once this member has long known none.

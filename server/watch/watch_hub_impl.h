@@ -4,21 +4,20 @@
 #pragma once
 
 #include <atomic>
-#include <condition_variable>
 #include <deque>
 #include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
 #include <set>
-#include <thread>
 #include <utility>
 #include <vector>
 
-#include "base/clock.h"
 #include "base/rng.h"
+#include "base/timer.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
+#include "server/rpc/member_context.h"
 #include "server/watch/watch_state.h"
 
 namespace holdfast::server::watch {
@@ -36,8 +35,7 @@ class WatchHubImpl : public WatchHub {
   void OnReplaced(const storage::AppliedState& state) override;
 
   // --- WatchHub ---
-  void Start(const MemberIds& ids, raft::RaftNode* node, KvStateMachine* machine,
-             const base::Clock* clock, bool threads) override;
+  void Start(const MemberContext& member, bool threads) override;
   absl::StatusOr<std::shared_ptr<WatchStream>> Open(std::shared_ptr<WatchSink> sink,
                                                     bool needs_leader,
                                                     const Caller& caller) override;
@@ -100,7 +98,7 @@ class WatchHubImpl : public WatchHub {
   int64_t Delivered(const Watch& watch) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   // watch_catch_up.cc.
-  void CatchUpLoop();
+  absl::Duration CatchUp();
   bool PlanPass() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   static bool IsReady(const StreamState& stream);
   StreamState* NextReady() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -148,10 +146,7 @@ class WatchHubImpl : public WatchHub {
 
   const Options options_;
   // Set by Start.
-  MemberIds ids_;
-  raft::RaftNode* node_ = nullptr;
-  KvStateMachine* machine_ = nullptr;
-  const base::Clock* clock_ = nullptr;
+  MemberContext member_;
 
   // --- the apply thread's ---
   std::deque<EncodedEvent> collecting_;
@@ -168,19 +163,16 @@ class WatchHubImpl : public WatchHub {
   std::atomic<uint64_t> gaps_ = 0;
 
   std::mutex pending_mutex_;
-  std::condition_variable pending_ready_;
+  base::SteadyCondVar pending_ready_;
   PendingBatch pending_;  // pending_mutex_
   bool wake_dispatch_ = false;
   bool dispatching_ = false;  // pending_mutex_
-  std::mutex catch_up_mutex_;
-  std::condition_variable catch_up_ready_;
-  bool wake_catch_up_ = false;
   std::atomic<bool> stopping_ = false;
 
   // --- the dispatch thread's; unless `dispatching_`, of whoever holds pending_mutex_ ---
   PendingBatch current_;
 
-  // --- the catch-up thread's ---
+  // --- the catch-up timer's ---
   std::unique_ptr<Pass> pass_;
 
   mutable absl::Mutex mutex_;
@@ -214,8 +206,8 @@ class WatchHubImpl : public WatchHub {
   std::vector<WatchIndex::Entry*> found_ ABSL_GUARDED_BY(mutex_);
   std::vector<Watch*> touched_ ABSL_GUARDED_BY(mutex_);
 
-  std::mutex stop_mutex_;
-  std::thread dispatcher_, catcher_;  // stop_mutex_
+  base::Thread dispatcher_;
+  std::optional<base::Timer> catch_up_;  // Set by Start, unless the test takes the steps.
 };
 
 }  // namespace holdfast::server::watch

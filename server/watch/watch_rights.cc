@@ -13,8 +13,8 @@
 namespace holdfast::server::watch {
 
 Rights WatchHubImpl::RightsOf(const Caller& caller) const {
-  if (options_.admission == nullptr) return {machine_->auth(), caller};
-  return options_.admission->RightsOf(caller, *machine_);
+  if (options_.admission == nullptr) return {member_.machine->auth(), caller};
+  return options_.admission->RightsOf(caller, *member_.machine);
 }
 
 absl::Status WatchHubImpl::JoinAudience(StreamState& stream) {
@@ -44,7 +44,7 @@ bool WatchHubImpl::AdmitWatch(StreamState& stream, const WatchRange& range) {
 }
 
 void WatchHubImpl::ReviewIfChanged() {
-  const Index since = machine_->auth()->since;
+  const Index since = member_.machine->auth()->since;
   if (std::exchange(reviewed_, since) == since) return;
   for (auto& [caller, audience] : audiences_) Review(caller, audience);
 }

@@ -7,8 +7,6 @@
 #include <grpcpp/support/byte_buffer.h>
 #include <grpcpp/support/slice.h>
 
-#include <chrono>
-#include <condition_variable>
 #include <cstring>
 #include <mutex>
 #include <set>
@@ -18,6 +16,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "base/proto_buffer.h"
+#include "base/steady.h"
 #include "etcd/rpc.pb.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
@@ -73,7 +72,7 @@ class Open {
 
  private:
   std::mutex mutex_;
-  std::condition_variable changed_;
+  base::SteadyCondVar changed_;
   bool stopped_ = false;
   std::set<std::shared_ptr<Reactor>> reactors_;
 };
@@ -265,7 +264,7 @@ bool Open::Add(const std::shared_ptr<Reactor>& reactor) {
 void Open::Remove(const std::shared_ptr<Reactor>& reactor) {
   std::lock_guard lock(mutex_);
   reactors_.erase(reactor);
-  changed_.notify_all();
+  changed_.SignalAll();
 }
 
 std::vector<std::shared_ptr<Reactor>> Open::Stop() {
@@ -281,8 +280,7 @@ std::vector<std::shared_ptr<Reactor>> Open::left() {
 
 bool Open::AwaitNone(absl::Duration at_most) {
   std::unique_lock lock(mutex_);
-  return changed_.wait_for(lock, absl::ToChronoMilliseconds(at_most),
-                           [this] { return reactors_.empty(); });
+  return changed_.WaitFor(&lock, at_most, [this] { return reactors_.empty(); });
 }
 
 class WatchServiceImpl : public WatchService, public RpcService {

@@ -124,7 +124,7 @@ void StreamState::Close() { hub->Close(*this); }
 // --- requests ---
 
 int64_t WatchHubImpl::Newest() const {
-  return std::max(machine_->applied_state().revision, dispatched_);
+  return std::max(member_.machine->applied_state().revision, dispatched_);
 }
 
 absl::Status WatchHubImpl::CheckCreate(const StreamState& stream, const WatchRange& range,
@@ -231,7 +231,7 @@ void WatchHubImpl::Cancel(StreamState& stream, int64_t watch_id) {
 
 void WatchHubImpl::RequestProgress(StreamState& stream) {
   // What the client may have seen before it asked is covered by the answer.
-  const int64_t applied = machine_->applied_state().revision;
+  const int64_t applied = member_.machine->applied_state().revision;
   Sinks sinks;
   bool owed = false;
   {
@@ -279,9 +279,10 @@ bool WatchHubImpl::TryProgress(StreamState& stream) {
 // same queue under the lock under which those did.
 void WatchHubImpl::Mark(StreamState& stream, const etcdserverpb::WatchMark& mark) {
   const int64_t since = mark.since_revision();
-  const bool behind = since > 0 && machine_->applied_state().revision < since;
+  const bool behind = since > 0 && member_.machine->applied_state().revision < since;
   // This may read from the store, so it is done before the lock is taken.
-  const uint64_t since_epoch = since > 0 && !behind ? machine_->EpochOf(since).value_or(0) : 0;
+  const uint64_t since_epoch =
+      since > 0 && !behind ? member_.machine->EpochOf(since).value_or(0) : 0;
   Sinks sinks;
   {
     absl::MutexLock lock(&mutex_);
@@ -292,17 +293,17 @@ void WatchHubImpl::Mark(StreamState& stream, const etcdserverpb::WatchMark& mark
     etcdserverpb::WatchBookmark* bookmark = response.mutable_holdfast_bookmark();
     bookmark->set_nonce(mark.nonce());
     bookmark->set_delivered_revision(delivered);
-    bookmark->set_incarnation(machine_->incarnation());
-    bookmark->set_epoch(machine_->RecentEpochOf(delivered));
+    bookmark->set_incarnation(member_.machine->incarnation());
+    bookmark->set_epoch(member_.machine->RecentEpochOf(delivered));
     bookmark->set_behind(behind);
     bookmark->set_since_epoch(since_epoch);
     if (options_.rollouts) bookmark->set_rollouts(options_.rollouts(it->second->range.span()));
     // Freshness F3: a claim of an index that is delivered. Evaluated now; what comes after, the
     // client counts itself.
     std::optional<raft::Claim> claim;
-    if (const auto index = IndexFor(delivered)) claim = node_->ClaimFor(*index);
+    if (const auto index = IndexFor(delivered)) claim = member_.node->ClaimFor(*index);
     if (claim.has_value()) {
-      const absl::Duration age = claim->AgeAt(clock_->Sample());
+      const absl::Duration age = claim->AgeAt(member_.runtime->Sample());
       bookmark->set_age_us(
           static_cast<uint64_t>(absl::ToInt64Microseconds(absl::Ceil(age, absl::Microseconds(1)))));
     }
@@ -328,7 +329,7 @@ void WatchHubImpl::PlanProgress(StreamState& stream) {
       std::max(options_.progress_interval, WatchHub::kProgressIntervalMin));
   const auto jitter =
       static_cast<int64_t>(rng_.Below(static_cast<uint64_t>(interval / kJitterPart) + 1));
-  stream.next_progress_ns = clock_->Sample().boot_ns + interval + jitter;
+  stream.next_progress_ns = member_.runtime->Sample().boot_ns + interval + jitter;
   progress_plan_.insert({stream.next_progress_ns, &stream});
 }
 
@@ -347,7 +348,7 @@ void WatchHubImpl::NotifyProgress(StreamState& stream) {
 
 void WatchHubImpl::Tick() {
   RefreshTerm();
-  const raft::NodeStatus status = node_->status();
+  const raft::NodeStatus status = member_.node->status();
   const bool leaderless = status.leaderless >= kLeaderlessElections * options_.election_timeout;
   const absl::Status fence = options_.fence ? options_.fence() : absl::OkStatus();
   Sinks sinks;
@@ -356,7 +357,7 @@ void WatchHubImpl::Tick() {
     absl::MutexLock lock(&mutex_);
     ReviewOnTick();
     ends.swap(dismissed_);
-    const int64_t now = clock_->Sample().boot_ns;
+    const int64_t now = member_.runtime->Sample().boot_ns;
     while (!progress_plan_.empty() && progress_plan_.begin()->first <= now) {
       StreamState& stream = *progress_plan_.begin()->second;
       progress_plan_.erase(progress_plan_.begin());

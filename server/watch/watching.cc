@@ -4,11 +4,11 @@
 
 namespace holdfast::server {
 
-Watching::Watching(const WatchHub::Options& options, const MemberIds& ids, raft::RaftNode* node,
-                   KvStateMachine* machine, const Admission* admission)
-    : hub_(WatchHub::Create(options)), service_(WatchService::Create(hub_.get(), admission)) {
-  machine->AddListener(hub_.get());
-  hub_->Start(ids, node, machine, base::RealClock::Get());
+Watching::Watching(const MemberContext& member, const WatchHub::Options& options)
+    : hub_(WatchHub::Create(options)),
+      service_(WatchService::Create(hub_.get(), member.admission)) {
+  member.machine->AddListener(hub_.get());
+  hub_->Start(member);
 }
 
 void Watching::RegisterMetrics(MetricsRegistry* registry) {

@@ -16,9 +16,7 @@ namespace holdfast::server {
 
 class Watching : public Component {
  public:
-  // What is pointed at outlives this.
-  Watching(const WatchHub::Options& options, const MemberIds& ids, raft::RaftNode* node,
-           KvStateMachine* machine, const Admission* admission);
+  Watching(const MemberContext& member, const WatchHub::Options& options);
   ~Watching() override { Stop(); }
 
   std::vector<RpcService*> client_services() override { return {service_->service()}; }

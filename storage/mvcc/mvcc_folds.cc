@@ -1,7 +1,5 @@
 #include "storage/mvcc/mvcc_folds.h"
 
-#include <pthread.h>
-
 #include <utility>
 
 #include <rocksdb/write_batch.h>
@@ -138,7 +136,8 @@ Folds::Folds(Database& database, const AppliedState& applied, size_t layer_bytes
                       .history_end = database.history_end_at_open(),
                       .expiry = database.expiry_at_open()};
   progress_.folded = progress_.newest;
-  thread_ = std::thread([this] { Run(); });
+  // It waits for RocksDB, whose threads are always real ones.
+  thread_.Start(base::Runtime::System(), "hf-fold", [this] { Run(); });
 }
 
 Folds::~Folds() {
@@ -147,7 +146,7 @@ Folds::~Folds() {
     stopping_ = true;
     changed_.SignalAll();
   }
-  thread_.join();
+  thread_.Join();
   // Only time is lost: the log is replayed.
   if (const absl::Status status = FoldUpTo(progress().newest.number); !status.ok()) {
     LOG_WARN("closing the store: {}", base::Message(status));
@@ -204,7 +203,6 @@ absl::Status Folds::Commit(const Committed& commit, std::shared_ptr<const Layers
 }
 
 void Folds::Run() {
-  pthread_setname_np(pthread_self(), "hf-fold");
   for (;;) {
     CommitNumber due = 0;
     {

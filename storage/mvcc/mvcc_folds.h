@@ -9,13 +9,13 @@
 #include <cstdint>
 #include <deque>
 #include <memory>
-#include <thread>
 
 #include <rocksdb/db.h>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
+#include "base/runtime.h"
 #include "storage/history/history_codec.h"
 #include "storage/mvcc/mvcc_database.h"
 #include "storage/mvcc/mvcc_layer.h"
@@ -101,7 +101,7 @@ class Folds {
   mutable std::shared_ptr<const PinnedState> pinned_ ABSL_GUARDED_BY(mu_);
   bool stopping_ ABSL_GUARDED_BY(mu_) = false;
   bool failed_ ABSL_GUARDED_BY(mu_) = false;  // the database says why
-  std::thread thread_;
+  base::Thread thread_;
 };
 
 }  // namespace holdfast::storage::mvcc

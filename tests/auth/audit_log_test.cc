@@ -39,7 +39,7 @@ class AuditLogTest : public ::testing::Test {
 
   TempDir dir_;
   const std::string path_ = dir_ / "audit";
-  std::unique_ptr<AuditLog> log_ = AuditLog::Open(path_, "a").value();
+  std::unique_ptr<AuditLog> log_ = AuditLog::Open(base::Runtime::System(), path_, "a").value();
 };
 
 TEST_F(AuditLogTest, UsersTextStaysText) {

@@ -82,30 +82,27 @@ void LaggingNode::ReadIndex(absl::Duration timeout, ReadDone done) {
 }
 
 AuthMember::AuthMember()
-    : pipeline_(RequestPipeline::Create({.origin = 42})),
+    : pipeline_(RequestPipeline::Create(base::Runtime::System(), {.origin = 42})),
       machine_(OpenMachine(dir_ / "member", pipeline_.get())),
       node_(machine_.get()),
-      admission_(&node_, nullptr, pipeline_.get()) {
-  const MemberIds ids = {11, FakeNode::kSelf};
-  KvStateMachine* const machine = machine_.get();
-  RequestPipeline* const pipeline = pipeline_.get();
-  pipeline->SetNode(&node_);
-  auth_ = std::make_unique<Auth>(
-      Auth::Options{.data_dir = dir_.path(),
-                    .identities = {.token_ttl = absl::Minutes(1)},
-                    .bcrypt_cost = base::kBcryptCostMin,
-                    .password_min_length = 2},
-      AuthHost{ids, &node_, machine, pipeline, &admission_,
-               [this](uint32_t, Consent, auto done) { std::move(done)(all_know_level_); },
-               [this] { return awaits_rights_; }});
-  kv_ = KvService::Create({.stream_part_bytes = 1}, &node_, pipeline, machine, &admission_);
-  exchange_ = ExchangeService::Create({}, &node_, pipeline, machine, &admission_, kv_->reads());
-  sessions_ = std::make_unique<SessionService>(ids, &node_, machine, pipeline, &admission_,
-                                               SessionService::Options());
-  mirrors_ = MirrorService::Create({.part_bytes = 1}, ids, &node_, machine, &admission_);
+      admission_(base::Runtime::System(), &node_, nullptr, pipeline_.get()) {
+  pipeline_->SetNode(&node_);
+  member_ = {base::Runtime::System(), {11, FakeNode::kSelf}, &node_, machine_.get(),
+             pipeline_.get(),         &admission_,           &peers_};
+  AgreeToRaise(true);
+  member_.features = &*features_;
+  auth_ = std::make_unique<Auth>(AuthHost{member_, [this] { return awaits_rights_; }},
+                                 Auth::Options{.data_dir = dir_.path(),
+                                               .identities = {.token_ttl = absl::Minutes(1)},
+                                               .bcrypt_cost = base::kBcryptCostMin,
+                                               .password_min_length = 2});
+  kv_ = KvService::Create(member_, {.stream_part_bytes = 1});
+  exchange_ = ExchangeService::Create(member_, {}, kv_->reads());
+  sessions_ = std::make_unique<SessionService>(member_, SessionService::Options());
+  mirrors_ = MirrorService::Create(member_, {.part_bytes = 1});
   hub_ = WatchHub::Create({.limits = {.refused_streams = 2}, .admission = &admission_});
-  machine->AddListener(hub_.get());
-  hub_->Start(ids, &node_, machine, base::RealClock::Get(), /*threads=*/false);
+  machine_->AddListener(hub_.get());
+  hub_->Start(member_, /*threads=*/false);
   watches_ = WatchService::Create(hub_.get(), &admission_);
 
   std::vector<RpcService*> services = auth_->client_services();

@@ -16,6 +16,7 @@
 #include "server/kv/kv_service.h"
 #include "server/kv/session_service.h"
 #include "server/mirror/mirror_service.h"
+#include "server/peers/peers.h"
 #include "server/watch/watch_service.h"
 #include "tests/server/kv/kv_fake_node.h"
 #include "tests/server/kv/kv_test_util.h"
@@ -79,6 +80,8 @@ class AuthMember : public ::testing::Test {
   // Commands of root as one batch; one that begins with "kind:" is an auth.v1.Change.
   void Apply(const std::vector<std::string>& commands, KvStateMachine* to = nullptr);
   void ApplyWhenAsked(const std::vector<std::string>& commands);
+  // Whether this member lets the cluster version rise.
+  void AgreeToRaise(bool agrees) { features_.emplace(member_, agrees ? kProgramLevel : 0); }
   void LoseQuorum(absl::Duration age);
   // All that the hub's threads would do.
   void Dispatch();
@@ -88,7 +91,10 @@ class AuthMember : public ::testing::Test {
   std::unique_ptr<KvStateMachine> machine_;
   LaggingNode node_;
   Admission admission_;
-  absl::Status all_know_level_;
+  const std::unique_ptr<Messenger> messenger_ = Messenger::Start({}).value();
+  Peers peers_{{11, LaggingNode::kSelf}, &node_, messenger_.get()};
+  std::optional<Features> features_;
+  MemberContext member_;
   bool awaits_rights_ = false;
   std::unique_ptr<Auth> auth_;
   std::unique_ptr<KvService> kv_;

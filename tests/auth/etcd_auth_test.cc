@@ -219,8 +219,9 @@ TEST_F(EtcdAuth, NothingIsProposedBeforeAllKnowTheLevel) {
   const Index before = machine_->applied();
   Admin("AuthDisable");
   EXPECT_EQ(Ask({}, "Auth.UserDelete", "name: 'x'"), "9 etcdserver: user name not found");
-  all_know_level_ = absl::FailedPreconditionError("upgrade b");
-  EXPECT_EQ(Ask({}, "Auth.RoleAdd", "name: 'r'"), "9 upgrade b");
+  AgreeToRaise(false);
+  EXPECT_THAT(Ask({}, "Auth.RoleAdd", "name: 'r'"),
+              ::testing::StartsWith("9 holdfast: before the first use of"));
   EXPECT_EQ(machine_->applied(), before);
 }
 
@@ -242,7 +243,7 @@ TEST_F(EtcdAuth, TimeIsLoggedWhileAuthIsOn) {
   node_.set_claim(raft::Claim{base::RealClock::Get()->Sample(), absl::ZeroDuration(), before});
   std::promise<void> proposes;
   node_.catch_up = [&proposes] { proposes.set_value(); };
-  SessionClock clock(&node_, machine_.get(), pipeline_.get(), {.election_timeout = absl::Hours(1)});
+  SessionClock clock(member_, {.election_timeout = absl::Hours(1)});
   proposes.get_future().wait();
   clock.Stop();
   EXPECT_EQ(machine_->applied(), before + 1);

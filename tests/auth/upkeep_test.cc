@@ -65,13 +65,14 @@ TEST_F(AuthUpkeep, OnlyACommandRaisesLevelOne) {
   auth_->RunErrands();
   root_ = Login("root", "pw-root");
   EXPECT_EQ(Ask(root_, "Access.EndTokens", "user: 'nobody'"), "9 etcdserver: user name not found");
-  all_know_level_ = absl::FailedPreconditionError("upgrade b");
-  EXPECT_EQ(Ask(root_, "Access.RotateKey"), "9 upgrade b");
-  EXPECT_EQ(machine_->level(), kAuthLevel);
+  AgreeToRaise(false);
+  EXPECT_THAT(Ask(root_, "Access.RotateKey"),
+              ::testing::StartsWith("9 holdfast: before the first use of"));
+  EXPECT_EQ(machine_->level(), kUsers.level);
   EXPECT_EQ(key_number(), 1u);
-  all_know_level_ = absl::OkStatus();
+  AgreeToRaise(true);
   EXPECT_EQ(Ask(root_, "Access.RotateKey"), "OK");
-  EXPECT_EQ(machine_->level(), kRightsLevelMax);
+  EXPECT_EQ(machine_->level(), kUserMarks.level);
 }
 
 TEST_F(AuthUpkeep, EndedTokensTakeTheirStreamsAlongAndPasswordsStay) {

@@ -13,6 +13,13 @@
 namespace holdfast::base {
 namespace {
 
+using protocol::BackupPadding;
+using protocol::BackupRules;
+using protocol::kBackupAlignment;
+using protocol::kBackupFormat;
+using protocol::kBackupFormatWithBoth;
+using protocol::kNoPadding;
+
 std::string Written(const std::vector<std::string>& frames) {
   std::string out;
   FrameWriter writer([&out](std::string_view bytes) {

@@ -18,7 +18,7 @@ StoreId WithoutTime(const StoreId& store) { return {store.cluster_id, store.inca
 // Each step forces or restores any store that has existed, as after a revert of the disks.
 TEST(StoreOrder, TheLatestDecisionWins) {
   for (uint64_t seed = 1; seed <= 200; ++seed) {
-    Rng rng(seed);
+    base::Rng rng(seed);
     std::vector<StoreId> stores = {SuccessorOf({}, 7, 0, rng.Next())};
     for (uint64_t now_ms = 1; now_ms <= 40; ++now_ms) {
       const StoreId from = stores[rng.Below(stores.size())];

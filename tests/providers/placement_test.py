@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Leader placement, relays around a cut, and one round trip at a distant follower.
 
-placement_test.py BUILD_DIR [TEST...]     (built: holdfastd)
+placement_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 """
 
 import shutil
@@ -10,7 +10,7 @@ import unittest
 
 import placement_scenarios as scenarios
 from case import STEADY_ELECTION_TIMEOUT_MS, ProvidersTest, main
-from waiting import timed, wait_for
+from waiting import PATIENCE, timed, wait_for
 
 
 class Placement(ProvidersTest):
@@ -47,6 +47,32 @@ class Cut(ProvidersTest):
         self.network.heal()
         self.network.silence("C")
         cluster.wait_until_writable("B")
+
+    def test_questions_reach_a_member_that_is_cut_from_the_leader(self):
+        cluster = self.start(peer_tls=True, election_timeout_ms=STEADY_ELECTION_TIMEOUT_MS)
+        cluster.move_leader("A")
+        self.network.cut("A", "B")
+        cluster.wait_until_writable("B")
+
+        def start(site, *arguments):
+            return self.network.spawn(
+                site, [self.build / "bin/holdfastctl", "--endpoints", cluster.endpoint(site),
+                       *arguments], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+        def run(site, *arguments):
+            process = start(site, *arguments)
+            output = process.communicate(timeout=PATIENCE)[0]
+            self.assertEqual(process.returncode, 0, output)
+            return output
+
+        # The first rule and the first TTL each need an answer from every member.
+        run("A", "rule", "set", "/config/", "--staged", "--step-time", "1s")
+        run("B", "put", "--ttl", "600", "short-lived", "value")
+        # The only mirror talks to B alone, so the leader hears of it only through C.
+        start("B", "canary", "/config/", "--check", "true")
+        self.assertIn("committed", run("A", "put", "--staged", "/config/key", "value"))
+        overview = cluster.member("A").call("holdfast/overview")
+        self.assertEqual(["state" in member for member in overview["members"]], [True] * 3)
 
 
 class OneRoundTrip(ProvidersTest):

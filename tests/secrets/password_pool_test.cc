@@ -10,6 +10,7 @@
 #include <thread>
 
 #include "server/auth/guessing.h"
+#include "tests/base/fake_clock_runtime.h"
 
 namespace holdfast::server {
 namespace {
@@ -77,8 +78,8 @@ class Passwords : public testing::Test {
 
   const std::string hash_ = base::HashPassword(base::Secret("right"), 4).value();
   std::deque<std::string> answers_;
-  base::FakeClock clock_;
-  PasswordPool pool_{{.cost = 4, .clock = &clock_, .threads = false}};
+  base::FakeClockRuntime clock_;
+  PasswordPool pool_{&clock_, {.cost = 4, .threads = false}};
 };
 
 TEST_F(Passwords, AStormOfOneAccountIsOneHash) {
@@ -233,7 +234,7 @@ TEST_F(Passwords, HashesAreMadeOnAThreadThatGivesWay) {
   const int own = getpriority(PRIO_PROCESS, 0);
   std::promise<std::string> made;
   absl::Status refusal;
-  PasswordPool pool({.cost = 5});
+  PasswordPool pool(base::Runtime::System(), {.cost = 5});
   pool.Hash(base::Secret("new"), [&](absl::StatusOr<std::string> hash) {
     EXPECT_EQ(getpriority(PRIO_PROCESS, 0), std::min(own + 10, 19));
     made.set_value(hash.value());
@@ -248,7 +249,7 @@ TEST_F(Passwords, HashesAreMadeOnAThreadThatGivesWay) {
 
 TEST_F(Passwords, AnIdleThreadWakesForAHeldAnswer) {
   std::latch answered(Guessing::kHeldFromFailure);
-  PasswordPool pool({.cost = 4});
+  PasswordPool pool(base::Runtime::System(), {.cost = 4});
   for (int i = 0; i < Guessing::kHeldFromFailure; ++i) {
     pool.Check(Ann(std::to_string(i)), [&answered](absl::StatusOr<bool> matches) {
       EXPECT_FALSE(matches.value());
@@ -263,7 +264,7 @@ TEST_F(Passwords, StoppedAmidCallersItAnswersEachOnce) {
   std::atomic<bool> stopped = false;
   std::atomic_flag failed;
   std::latch under_way(1);
-  PasswordPool pool({.cost = 4});
+  PasswordPool pool(base::Runtime::System(), {.cost = 4});
   std::vector<std::jthread> callers(3);
   for (std::jthread& caller : callers) {
     caller = std::jthread([&] {

@@ -26,7 +26,7 @@ class TlsOfMember : public TlsFixture {
     const absl::StatusOr<CommandLine> line = ParseCommandLine(args, {});
     CHECK_MSG(line.ok(), line.status().ToString());
     tls_.reset();
-    auto tls = MemberTls::Open(line->config);
+    auto tls = MemberTls::Open(base::Runtime::System(), line->config);
     if (tls.ok()) tls_ = std::move(*tls);
     return tls.status();
   }
@@ -151,7 +151,8 @@ TEST_F(TlsOfMember, AutoTlsFoundsNoMemberAndWritesIntoNobodyElsesDirectory) {
   EXPECT_FALSE(std::filesystem::exists(data_));
   ASSERT_TRUE(Start({"--auto-tls"}).ok());
   EXPECT_FALSE(DataDir::IsInUse(data_));
-  const auto member = DataDir::Open(data_, {.cluster_id = 1, .member_id = NodeId{2}, .name = "a"});
+  const auto member = DataDir::Open(base::Runtime::System(), data_,
+                                    {.cluster_id = 1, .member_id = NodeId{2}, .name = "a"});
   ASSERT_TRUE(member.ok()) << member.status();
   EXPECT_TRUE((*member)->created());
   EXPECT_THAT(Start({"--auto-tls"}).ToString(), HasSubstr("in use by another process"));

@@ -1,6 +1,6 @@
 // The gate between programs that know a level and those that do not (Auth G1 to G3): who is asked
 // before it rises, what is written then, and what an old program gets afterwards.
-#include "server/apply/level.h"
+#include "server/apply/feature_table.h"
 
 #include <fmt/format.h>
 #include <gmock/gmock.h>
@@ -15,10 +15,11 @@
 #include <vector>
 
 #include "server/config/data_dir.h"
-#include "server/members/format_raiser.h"
-#include "server/members/level_check.h"
+#include "server/features/features.h"
+#include "server/features/format_raiser.h"
 #include "server/members/peer_member_service.h"
 #include "server/peers/peer_calls.h"
+#include "server/peers/peers.h"
 #include "server/start/repair.h"
 #include "tests/server/peers/peer_snapshot_test_util.h"
 #include "tests/server/peers/test_port.h"
@@ -55,7 +56,7 @@ struct Teller : raft::v1::PeerMembers::Service {
     return fails ? grpc::Status::CANCELLED : grpc::Status::OK;
   }
   std::atomic<uint64_t> id, cluster{kCluster};
-  std::atomic<uint32_t> level{kAuthLevel}, asked{0};
+  std::atomic<uint32_t> level{kUsers.raises_to}, asked{0};
   std::atomic<bool> holds{false}, fails{false}, keeps_format{false};
 };
 
@@ -74,9 +75,9 @@ class Asking : public testing::Test {
     status.membership = std::make_shared<raft::Membership>(membership_);
     node_.set_status(status);
   }
-  Outcome Ask(uint32_t level = kAuthLevel, Consent consent = Consent::kAll) {
+  Outcome Ask(const Feature& feature = kUsers) {
     Outcome outcome;
-    check_->Check(level, consent, outcome.Done());
+    check_->Require(feature, outcome.Done());
     return outcome;
   }
   Outcome AskAndHold() {
@@ -92,10 +93,11 @@ class Asking : public testing::Test {
   FakeNode node_;
   FakeMachine machine_;
   FakePipeline pipeline_{&machine_};
-  TestPort peers_;
-  std::optional<LevelCheck> check_{std::in_place, kIds,          &node_,
-                                   &machine_,     &pipeline_,    peers_.messenger(),
-                                   kProgramLevel, absl::Hours(1)};
+  TestPort port_;
+  Peers peers_{kIds, &node_, port_.messenger()};
+  MemberContext member_ = {
+      base::Runtime::System(), kIds, &node_, &machine_, &pipeline_, nullptr, &peers_};
+  std::optional<Features> check_{std::in_place, member_, kProgramLevel, absl::Hours(1)};
 };
 
 TEST_F(Asking, AYesIsNotRemembered) {
@@ -114,16 +116,15 @@ TEST_F(Asking, ASilentLearnerIsNamedBesideAnOldVoter) {
 
 TEST_F(Asking, AMajorityPassesOverWhoIsSilentAndNotOverWhoIsOld) {
   learner_.level = 0;
-  EXPECT_THAT(Ask(kAuthLevel, Consent::kMajority).Wait(), IsRefusal(": upgrade "));
+  EXPECT_THAT(Ask(kRootRecovery).Wait(), IsRefusal(": upgrade "));
   learner_.fails = true;
-  EXPECT_EQ(Ask(kAuthLevel, Consent::kMajority).Wait(), absl::OkStatus());
+  EXPECT_EQ(Ask(kRootRecovery).Wait(), absl::OkStatus());
   voter_.fails = true;
-  EXPECT_THAT(Ask(kAuthLevel, Consent::kMajority).Wait(), IsRefusal("start or remove bert"));
+  EXPECT_THAT(Ask(kRootRecovery).Wait(), IsRefusal("start or remove bert"));
 }
 
 TEST_F(Asking, AMemberThatHangsIsSilent) {
-  check_.emplace(kIds, &node_, &machine_, &pipeline_, peers_.messenger(), kProgramLevel,
-                 absl::Milliseconds(50));
+  check_.emplace(member_, kProgramLevel, absl::Milliseconds(50));
   voter_.holds = true;
   EXPECT_THAT(Ask().Wait(), IsRefusal("start or remove bert"));
 }
@@ -154,15 +155,43 @@ TEST_F(Asking, WhoIsAddedDuringTheRoundCounts) {
   EXPECT_THAT(outcome.Wait(), IsRefusal("start or remove late (d)"));
 }
 
-TEST_F(Asking, CallersShareARoundAndEachGetsItsOwnAnswer) {
+TEST_F(Asking, CallersShareARoundAndItsProposal) {
   std::vector<Outcome> outcomes = {AskAndHold()};
-  Outcome too_high = Ask(kProgramLevel + 1);
-  while (outcomes.size() < LevelCheck::kWaitingMax) outcomes.push_back(Ask());
+  while (outcomes.size() <= Features::kWaitingMax) outcomes.push_back(Ask());
   EXPECT_EQ(Ask().Wait(), ErrTooManyRequests());
   voter_.holds = false;
   for (Outcome& outcome : outcomes) ASSERT_EQ(outcome.Wait(), absl::OkStatus());
-  EXPECT_THAT(too_high.Wait(), IsRefusal("upgrade a, bert"));
   EXPECT_EQ(voter_.asked, 2u);
+  EXPECT_EQ(pipeline_.proposals(), 2u);
+}
+
+TEST_F(Asking, ARoundOfOneFeatureHoldsUpNoOther) {
+  Outcome users = AskAndHold();
+  Outcome rollouts = Ask(kStagedRollouts);
+  EXPECT_TRUE(Eventually([&] { return voter_.asked == 2; }));
+  voter_.holds = false;
+  EXPECT_EQ(users.Wait(), absl::OkStatus());
+  EXPECT_THAT(rollouts.Wait(), IsRefusal("upgrade bert"));
+}
+
+TEST_F(Asking, EachFeatureIsRefusedInItsOwnWordsAndThenRaisedByItsOwnCommand) {
+  learner_.level = kProgramLevel;
+  for (const Feature* feature : kFeatures) {
+    const size_t before = pipeline_.proposals();
+    voter_.level = feature->raises_to - 1;
+    EXPECT_THAT(Ask(*feature).Wait(), IsRefusal(fmt::format("{}: upgrade bert", feature->message)));
+    EXPECT_EQ(pipeline_.proposals(), before);
+    voter_.level = feature->raises_to;
+    EXPECT_EQ(Ask(*feature).Wait(), absl::OkStatus());
+    ASSERT_EQ(pipeline_.proposals(), before + (feature == &kRevisionRaise ? 0 : 1));
+    if (feature == &kRevisionRaise) continue;
+    const command::v1::Command command = pipeline_.WaitForProposals(before + 1).back();
+    EXPECT_EQ(command.has_use_segments(), feature == &kSegments);
+    EXPECT_EQ(command.has_use_attributes(), feature == &kKeyAttributes);
+    auth::v1::Change raise;
+    ASSERT_TRUE(raise.ParseFromString(command.auth()));
+    EXPECT_EQ(raise.level(), feature->store_format == 0 ? feature->raises_to : 0);
+  }
 }
 
 TEST_F(Asking, StopAnswersEverybody) {
@@ -176,16 +205,14 @@ TEST_F(Asking, StopAnswersEverybody) {
 
 // Store V2.
 TEST_F(Asking, ThisMembersOwnStoreFormatFlagHoldsEveryLevelOfLaterReleases) {
-  check_.emplace(kIds, &node_, &machine_, &pipeline_, peers_.messenger(),
-                 AgreedLevel(/*use_segments=*/false), absl::Hours(1));
+  check_.emplace(member_, AgreedLevel(/*use_segments=*/false), absl::Hours(1));
   voter_.level = kProgramLevel;
   learner_.level = kProgramLevel;
-  EXPECT_EQ(Ask(kRightsLevelMax).Wait(), absl::OkStatus());
-  for (uint32_t level = kSegmentsLevel; level <= kProgramLevel; ++level) {
-    for (const Consent consent : {Consent::kAll, Consent::kMajority}) {
-      EXPECT_THAT(Ask(level, consent).Wait(), IsRefusal(": restart a without --store-format=2"))
-          << level;
-    }
+  EXPECT_EQ(Ask(kUserMarks).Wait(), absl::OkStatus());
+  for (const Feature* feature : kFeatures) {
+    if (feature->level < kSegments.level) continue;
+    EXPECT_THAT(Ask(*feature).Wait(), IsRefusal(": restart a without --store-format=2"))
+        << feature->level;
   }
 }
 
@@ -193,15 +220,16 @@ TEST_F(Asking, AnotherMembersStoreFormatFlagHoldsUntilItIsRemoved) {
   learner_.level = kProgramLevel;
   voter_.level = AgreedLevel(/*use_segments=*/false);
   voter_.keeps_format = true;
-  for (uint32_t level = kSegmentsLevel; level <= kProgramLevel; ++level) {
-    EXPECT_THAT(Ask(level).Wait(), IsRefusal(": restart bert (b) without --store-format=2"))
-        << level;
+  for (const Feature* feature : kFeatures) {
+    if (feature->level < kSegments.level) continue;
+    EXPECT_THAT(Ask(*feature).Wait(), IsRefusal(": restart bert (b) without --store-format=2"))
+        << feature->level;
   }
   voter_.keeps_format = false;  // An older release may have the flag too, and does not report it.
-  EXPECT_THAT(Ask(kProgramLevel).Wait(),
+  EXPECT_THAT(Ask(kStagedRollouts).Wait(),
               IsRefusal(": upgrade bert (b) and remove --store-format=2"));
   voter_.level = kProgramLevel;
-  EXPECT_EQ(Ask(kProgramLevel).Wait(), absl::OkStatus());
+  EXPECT_EQ(Ask(kStagedRollouts).Wait(), absl::OkStatus());
 }
 
 // Store V1.
@@ -211,14 +239,15 @@ TEST_F(Asking, FormatThreeIsProposedOnlyOnceEveryMemberAgrees) {
   node_.set_status(status);
   const auto proposals_after_a_round = [this] {
     voter_.asked = 0;
-    FormatRaiser raiser(kIds, &node_, &machine_, &pipeline_, peers_.messenger());
+    member_.features = &*check_;
+    FormatRaiser raiser(member_);
     EXPECT_TRUE(Eventually([this] { return voter_.asked > 1; }));
     return pipeline_.proposals();
   };
-  voter_.level = kSegmentsLevel;
-  learner_.level = kSegmentsLevel - 1;
+  voter_.level = kSegments.level;
+  learner_.level = kSegments.level - 1;
   EXPECT_EQ(proposals_after_a_round(), 0u);
-  learner_.level = kSegmentsLevel;
+  learner_.level = kSegments.level;
   learner_.fails = true;
   EXPECT_EQ(proposals_after_a_round(), 0u);
   learner_.fails = false;
@@ -228,7 +257,9 @@ TEST_F(Asking, FormatThreeIsProposedOnlyOnceEveryMemberAgrees) {
 
 class Directory : public testing::Test {
  protected:
-  std::unique_ptr<DataDir> Open() const { return DataDir::Open(path_, owner_).value(); }
+  std::unique_ptr<DataDir> Open() const {
+    return DataDir::Open(base::Runtime::System(), path_, owner_).value();
+  }
   DataDir::Owner Owner() const { return DataDir::ReadOwner(path_).value().value(); }
   std::string Text() const {
     std::string text;
@@ -273,12 +304,13 @@ TEST_F(Directory, ADamagedLevelIsNotTakenForNone) {
   EXPECT_EQ(read(R"("level": 1, "joined_at": 0)"), absl::StatusCode::kOk);
   EXPECT_EQ(read(R"("level": 1)"), absl::StatusCode::kDataLoss);
   for (const std::string level : {"null", "0", "-1", "4294967296", "\"1\""}) {
-    EXPECT_EQ(read(R"("joined_at": 0, "level": )" + level), absl::StatusCode::kDataLoss) << level;
+    EXPECT_EQ(read(R"("joined_at": 0, "level": )" + level), absl::StatusCode::kDataLoss)
+        << level;
   }
 }
 
 TEST_F(Directory, OfALaterLevelIsRefused) {
-  ASSERT_EQ(Open()->RaiseLevel(kRightsLevelMax + 1), absl::OkStatus());
+  ASSERT_EQ(Open()->RaiseLevel(kUserMarks.level + 1), absl::OkStatus());
   EXPECT_THAT(IdentityOf(Config(), Owner()).status(), IsRefusal("start the release that wrote it"));
 }
 
@@ -302,15 +334,18 @@ TEST_F(Directory, NeedsNoLevelToKeepOldProgramsFromAStoreWithSegments) {
   FakeNode node;
   node.set_status(LedStatus());
   const TestPort port;
-  MemberChanger changer(kIds, &node, port.messenger(), {});
-  PeerMemberService service(kIds, &node, &machine, &changer, port.messenger(), dir.get());
+  Peers peers(kIds, &node, port.messenger());
+  const MemberContext member = {
+      base::Runtime::System(), kIds, &node, &machine, nullptr, nullptr, &peers};
+  MemberChanger changer(member, {});
+  PeerMemberService service(member, &changer, dir.get());
   const auto stub = raft::v1::PeerMembers::NewStub(port.OldChannel());
-  for (const uint32_t level : {kSegmentsLevel - 1, kSegmentsLevel}) {
+  for (const uint32_t level : {kSegments.level - 1, kSegments.level}) {
     grpc::ClientContext context;
     raft::v1::MembersRequest question;
     question.set_level(level);
     raft::v1::MembersReply reply;
-    EXPECT_EQ(stub->Members(&context, question, &reply).ok(), level == kSegmentsLevel);
+    EXPECT_EQ(stub->Members(&context, question, &reply).ok(), level == kSegments.level);
   }
 }
 
@@ -320,8 +355,11 @@ TEST_F(Directory, ItsLevelIsToldToNewProgramsAndKeepsOldOnesFromJoining) {
   node.set_status(LedStatus());
   FakeMachine machine;
   const TestPort port;
-  MemberChanger changer(kIds, &node, port.messenger(), {});
-  PeerMemberService service(kIds, &node, &machine, &changer, port.messenger(), dir.get());
+  Peers peers(kIds, &node, port.messenger());
+  const MemberContext member = {
+      base::Runtime::System(), kIds, &node, &machine, nullptr, nullptr, &peers};
+  MemberChanger changer(member, {});
+  PeerMemberService service(member, &changer, dir.get());
   const auto old = raft::v1::PeerMembers::NewStub(port.OldChannel());
   raft::v1::ChangeMembersRequest change;
   change.set_cluster_id(kCluster);
@@ -329,7 +367,9 @@ TEST_F(Directory, ItsLevelIsToldToNewProgramsAndKeepsOldOnesFromJoining) {
   for (const uint32_t level : {0, 1}) {
     ASSERT_EQ(dir->RaiseLevel(level), absl::OkStatus());
     const ClusterView view =
-        AskPeer(TestPort().messenger(), port.url(), NodeId(), test::kDeadline).value();
+        AskUrls(TestPort().messenger(), {port.url()}, NodeId(), test::kDeadline)
+            .front()
+            .view.value();
     EXPECT_EQ(view.level, level);
     EXPECT_EQ(view.joined_at, level == 0 ? Index() : LedStatus().commit);
     grpc::ClientContext asking, changing;

@@ -44,7 +44,7 @@ bool PeerLink::Call::Write(std::string message) {
 bool PeerLink::Call::WriteAndWait(std::string message) {
   Write(std::move(message));
   Lock lock(link_->mutex_);
-  link_->changed_.wait(lock, [this] { return Unsent() == 0; });
+  link_->changed_.Wait(&lock, [this] { return Unsent() == 0; });
   return !over_;
 }
 
@@ -113,7 +113,7 @@ void PeerLink::Call::DropInput() {
 
 std::optional<std::string> PeerLink::Call::Read() {
   Lock lock(link_->mutex_);
-  link_->changed_.wait(lock, [this] { return HasMessage() || reads_done_ || over_; });
+  link_->changed_.Wait(&lock, [this] { return HasMessage() || reads_done_ || over_; });
   if (!HasMessage()) return std::nullopt;
   std::string message = TakeMessage();
   link_->Flush();
@@ -180,7 +180,7 @@ void PeerLink::Call::End(const absl::Status& status) {
   if (std::exchange(over_, true)) return;
   status_ = status;
   std::erase(link_->calls_, shared_from_this());
-  link_->changed_.notify_all();
+  link_->changed_.SignalAll();
   MarkDue();
 }
 
@@ -209,7 +209,7 @@ void PeerLink::Call::CheckDeadline(SteadyTime now) {
 
 absl::Status PeerLink::Call::Wait() {
   Lock lock(link_->mutex_);
-  link_->changed_.wait(lock, [this] { return over_; });
+  link_->changed_.Wait(&lock, [this] { return over_; });
   return status_;
 }
 

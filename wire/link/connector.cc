@@ -7,9 +7,9 @@
 
 #include <cerrno>
 #include <cstring>
-#include <thread>
 
 #include "absl/strings/cord.h"
+#include "base/runtime.h"
 #include "base/strings.h"
 #include "wire/host_names.h"
 #include "wire/link/limits.h"
@@ -38,9 +38,9 @@ void Connector::Connect(const Url& url, Done done) {
   if (base::IsNumericHost(url.host)) return OnAddresses(url, LookUp(url));
   // A slow answer serves whichever attempt waits by then.
   if (!looking_up_.insert(url.ToString()).second) return;
-  std::thread([this, loop = loop_, url] {
+  base::Runtime::System()->Run("hf-lookup", [this, loop = loop_, url] {
     loop->Post([this, url, addresses = LookUp(url)] { OnAddresses(url, addresses); });
-  }).detach();
+  });
 }
 
 void Connector::OnAddresses(const Url& url, const Addresses& addresses) {

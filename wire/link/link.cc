@@ -169,7 +169,7 @@ void PeerLink::Feed(std::string_view bytes) {
     return Greet();
   }
   if (const absl::Status fed = dialect_->Feed(bytes); !fed.ok()) Fail(base::Message(fed));
-  changed_.notify_all();
+  changed_.SignalAll();
 }
 
 void PeerLink::OnOpen(uint32_t number, std::string_view path, absl::Duration timeout) {
@@ -244,7 +244,7 @@ void PeerLink::Flush() {
     more = batch_.size() >= unsent_limit_;
   }
   if (batch_.empty()) return;
-  changed_.notify_all();
+  changed_.SignalAll();
   const Socket::Moved count = socket_.Write(std::string_view(batch_).substr(batch_sent_));
   if (!count.has_value()) {
     std::array<char, 1> byte;

@@ -7,7 +7,6 @@
 // itself outwards; the link holds one batch.
 #pragma once
 
-#include <condition_variable>
 #include <cstdint>
 #include <deque>
 #include <functional>
@@ -20,6 +19,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/steady.h"
 #include "wire/event_loop.h"
 #include "wire/link/dialect.h"
 #include "wire/link/limits.h"
@@ -112,7 +112,7 @@ class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Di
   const std::string authority_;
 
   mutable std::mutex mutex_;
-  std::condition_variable changed_;  // for calls that block
+  base::SteadyCondVar changed_;  // for calls that block
   Socket socket_;
   std::string first_bytes_;           // until the dialect is known
   std::unique_ptr<Dialect> dialect_;  // from then on

@@ -86,29 +86,20 @@ LinkCallRef Messenger::Dial(std::string_view url, const LinkMethod& method) {
 void Messenger::RunOnThread(const LinkCallRef& call, std::function<void()> work) {
   const std::lock_guard lock(mutex_);
   if (stopping_) return call->Finish(absl::UnavailableError(kMessengerStops));
-  threads_.remove_if([](const std::future<void>& thread) {
-    return thread.wait_for(Clock::duration::zero()) == std::future_status::ready;
-  });
-  if (threads_.size() >= LinkLimits::kThreads) {
-    return call->Finish(
-        absl::ResourceExhaustedError("too many calls from other members are queued"));
-  }
-  // Lets go of the work at its end: the future lives until the next call.
-  threads_.push_back(std::async(
-      std::launch::async, [work = std::move(work)]() mutable { std::exchange(work, nullptr)(); }));
+  if (threads_.TryPost(std::move(work)) == base::Pool::Verdict::kTaken) return;
+  call->Finish(absl::ResourceExhaustedError("too many calls from other members are queued"));
 }
 
 void Messenger::Stop() {
-  std::list<std::future<void>> threads;  // joined at the end
   {
     const std::lock_guard lock(mutex_);
     if (loop_ == nullptr || std::exchange(stopping_, true)) return;
-    threads.swap(threads_);
   }
   // Each has the loop tend it once more.
   for (const Entry& entry : links()) entry.link->Close(kMessengerStops);
   loop_->Stop();
   connector_.reset();
+  threads_.Stop();
 }
 
 std::vector<Messenger::Entry> Messenger::links() const {

@@ -5,8 +5,6 @@
 #pragma once
 
 #include <functional>
-#include <future>
-#include <list>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -15,8 +13,10 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "base/pool.h"
 #include "wire/idle_connections.h"
 #include "wire/link/connector.h"
+#include "wire/link/limits.h"
 #include "wire/link/link.h"
 #include "wire/link/link_call.h"
 
@@ -29,10 +29,14 @@ class Messenger final : public IdleConnections {
     // One ping an interval, and one interval for its answer.
     absl::Duration keepalive = absl::Seconds(2);
     EventLoop::Factory start_loop = EventLoop::Start;
+    base::Runtime* runtime = base::Runtime::System();
   };
   // ResourceExhausted: no descriptors.
   static absl::StatusOr<std::unique_ptr<Messenger>> Start(const Options& options);
   ~Messenger() override { Stop(); }
+
+  // The member's, also for the steps of its start, which come before its context.
+  base::Runtime* runtime() const { return runtime_; }
 
   // For the links that begin afterwards. What the handler uses lives until Stop.
   void Serve(const LinkMethod& method, std::function<void(const LinkCallRef&)> handler);
@@ -70,13 +74,15 @@ class Messenger final : public IdleConnections {
     Clock::time_point since = Clock::now();
   };
 
-  explicit Messenger(const Options& options) : common_{ToSteady(options.keepalive)} {}
+  explicit Messenger(const Options& options)
+      : runtime_(options.runtime), common_{ToSteady(options.keepalive)} {}
   // REQUIRES: mutex_ is held.
   std::shared_ptr<PeerLink> NewLinkTo(std::string_view url);
   std::vector<Entry> links() const;
   std::optional<Entry> Idlest() const;
   void Sweep();
 
+  base::Runtime* const runtime_;
   PeerLink::Common common_;
   Socket keeps_sweeping_;  // a loop that watches nothing has no deadlines either
   std::shared_ptr<EventLoop> loop_;
@@ -85,7 +91,7 @@ class Messenger final : public IdleConnections {
   mutable std::mutex mutex_;  // before a link's
   bool stopping_ = false;
   std::vector<Entry> links_;  // the oldest first
-  std::list<std::future<void>> threads_;
+  base::Pool threads_{runtime_, "hf-peer-call", LinkLimits::kThreads, /*max_waiting=*/0};
 };
 
 }  // namespace holdfast::server

@@ -5,7 +5,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "server/apply/level.h"
+#include "server/apply/feature_table.h"
 #include "server/apply/marks.h"
 #include "server/changes/differences.h"
 #include "server/changes/history_list.h"
@@ -83,7 +83,7 @@ TEST_F(ChangePlans, RequestsThatMakeNoSenseAreRefused) {
 }
 
 TEST_F(ChangePlans, WhatWasChangedAfterItWasShownIsNamedWithItsAuthor) {
-  EnableAuth(kRightsLevelMax);
+  EnableAuth(kUserMarks.level);
   user = "root";
   Put("a/k", "good");
   Put("a/k", "bad");
@@ -283,7 +283,7 @@ TEST_F(ChangePlans, AWholeRollbackTakesThePlaceOfAnUnfinishedOne) {
 }
 
 TEST_F(ChangePlans, AUserOfOnePrefixChangesAndLearnsNothingElsewhere) {
-  EnableAuth(kRightsLevelMax);
+  EnableAuth(kUserMarks.level);
   user = "root";
   Run("txn { success { request_put { key: 'a/k' } } success { request_put { key: 'b/secret' } } }");
   Put("b/secret", "later");
@@ -305,7 +305,7 @@ TEST_F(ChangePlans, AUserOfOnePrefixChangesAndLearnsNothingElsewhere) {
 }
 
 TEST_F(ChangePlans, TheRightsAtItsPlaceInTheLogDecide) {
-  EnableAuth(kRightsLevelMax);
+  EnableAuth(kUserMarks.level);
   user = "a";
   Put("a/k", "1");
   const ChangePlan plan = Planned("undo: 2");
@@ -314,10 +314,10 @@ TEST_F(ChangePlans, TheRightsAtItsPlaceInTheLogDecide) {
 }
 
 TEST_F(ChangePlans, MarksNeedARightBelowTheLevelAndInAnyOtherWrite) {
-  EnableAuth(kMarksLevel - 1);
+  EnableAuth(kUserMarks.level - 1);
   user = "a";
   EXPECT_TRUE(absl::IsPermissionDenied(Accept("a/")));
-  RunAuth(fmt::format("kind: RAISE_LEVEL level: {}", kMarksLevel));
+  RunAuth(fmt::format("kind: RAISE_LEVEL level: {}", kUserMarks.level));
   EXPECT_TRUE(Accept("a/").ok());
   const auto own = Parse<command::v1::Command>("put { key: 'holdfast/accepted/b/' }");
   EXPECT_TRUE(absl::IsPermissionDenied(Apply(own).status));

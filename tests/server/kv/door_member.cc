@@ -23,9 +23,7 @@ std::string NameOf(DoorKind kind) { return kind == DoorKind::kUnary ? "Unary" : 
 DoorMember::DoorMember(DoorKind kind, ExchangeService::Options options)
     : TestMember(Limits()), kind_(kind) {
   options.max_txn_ops = kDoorMaxTxnOps;
-  options.clock = &clock_;
-  exchange_ = ExchangeService::Create(options, node_.get(), pipeline_.get(), machine_.get(),
-                                      admission_.get(), service_->reads());
+  exchange_ = ExchangeService::Create(member_, options, service_->reads());
   grpc::ServerBuilder builder;
   inner_services_.Register(&builder, {exchange_->service()});
   builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_);

@@ -28,7 +28,9 @@ class FakeNode : public raft::RaftNode {
     status_.leader = kSelf;
     status_.role = raft::Role::kLeader;
     status_.term = Term(3);
-    status_.membership = std::make_shared<raft::Membership>();
+    auto membership = std::make_shared<raft::Membership>();
+    membership->voters = {kSelf};
+    status_.membership = std::move(membership);
   }
 
   // --- what the test says ---

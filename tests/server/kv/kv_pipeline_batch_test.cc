@@ -16,6 +16,7 @@
 #include "kv_fake_node.h"
 #include "kv_test_util.h"
 #include "server/request/request_pipeline.h"
+#include "tests/base/fake_clock_runtime.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -74,9 +75,8 @@ class KvPipelineBatch : public ::testing::Test {
   void Start(RequestPipeline::Options options) {
     if (pipeline_ != nullptr) pipeline_->Stop();
     options.origin = 42;
-    options.clock = &clock_;
     options.sweep_interval = absl::Milliseconds(1);
-    pipeline_ = RequestPipeline::Create(options);
+    pipeline_ = RequestPipeline::Create(&clock_, options);
     pipeline_->SetNode(&node_);
     node_.set_proposals(Mode::kHold);
   }
@@ -91,7 +91,7 @@ class KvPipelineBatch : public ::testing::Test {
     pipeline_->Complete(std::move(completions));
   }
 
-  base::FakeClock clock_;
+  base::FakeClockRuntime clock_;
   FakeNode node_{nullptr};
   std::unique_ptr<RequestPipeline> pipeline_;
 };
@@ -217,7 +217,7 @@ TEST(KvPipelineBatchRaces, EverySlotIsToldExactlyOnce) {
   RequestPipeline::Options options;
   options.origin = 42;
   options.sweep_interval = absl::Milliseconds(1);
-  const auto pipeline = RequestPipeline::Create(options);
+  const auto pipeline = RequestPipeline::Create(base::Runtime::System(), options);
   pipeline->SetNode(&node);
   std::vector<std::vector<std::unique_ptr<Told>>> told(kThreads);
   std::vector<std::thread> threads;

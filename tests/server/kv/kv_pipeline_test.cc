@@ -17,6 +17,7 @@
 #include "base/rng.h"
 #include "kv_fake_node.h"
 #include "kv_test_util.h"
+#include "tests/base/fake_clock_runtime.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -68,9 +69,8 @@ class KvPipeline : public ::testing::Test {
 
   void Start(RequestPipeline::Options options) {
     options.origin = kOrigin;
-    options.clock = &clock_;
     options.sweep_interval = absl::Milliseconds(1);
-    pipeline_ = RequestPipeline::Create(options);
+    pipeline_ = RequestPipeline::Create(&clock_, options);
     pipeline_->SetNode(&node_);
     node_.set_proposals(Mode::kHold);
     node_.set_reads(Mode::kHold);
@@ -85,7 +85,7 @@ class KvPipeline : public ::testing::Test {
     pipeline_->Complete(std::move(completions));
   }
 
-  base::FakeClock clock_;
+  base::FakeClockRuntime clock_;
   FakeNode node_{nullptr};
   std::unique_ptr<RequestPipeline> pipeline_;
 };
@@ -114,7 +114,7 @@ TEST_F(KvPipeline, ProposesWithOriginAndItsOwnSequenceAndHandsOverTheResult) {
   RecordingNode node;
   RequestPipeline::Options options;
   options.origin = kOrigin;
-  const auto pipeline = RequestPipeline::Create(options);
+  const auto pipeline = RequestPipeline::Create(base::Runtime::System(), options);
   pipeline->SetNode(&node);
   Outcome first, second;
   pipeline->Propose(Parse<Command>("put { key: 'a' }"), first.Done());
@@ -143,7 +143,7 @@ TEST_F(KvPipeline, SequencesAreUniqueAcrossThreads) {
   RecordingNode node;
   RequestPipeline::Options options;
   options.origin = kOrigin;
-  const auto pipeline = RequestPipeline::Create(options);
+  const auto pipeline = RequestPipeline::Create(base::Runtime::System(), options);
   pipeline->SetNode(&node);
   std::vector<std::thread> threads;
   for (int t = 0; t < 4; ++t) {
@@ -415,16 +415,15 @@ TEST(KvPipelineRaces, EveryRequestIsAnsweredExactlyOnce) {
   constexpr int kRequests = 400;
   for (uint64_t seed = 1; seed <= 10; ++seed) {
     SCOPED_TRACE(fmt::format("seed {}", seed));
-    base::FakeClock clock;
+    base::FakeClockRuntime clock;
     FakeNode node(nullptr);
     node.set_proposals(Mode::kHold);
     node.set_reads(Mode::kHold);
     RequestPipeline::Options options;
     options.origin = kOrigin;
-    options.clock = &clock;
     options.responder_threads = 2;
     options.sweep_interval = absl::Microseconds(100);
-    const auto pipeline = RequestPipeline::Create(options);
+    const auto pipeline = RequestPipeline::Create(&clock, options);
     pipeline->SetNode(&node);
 
     std::vector<std::atomic<int>> answers(kThreads * kRequests);

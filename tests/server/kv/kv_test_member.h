@@ -12,6 +12,7 @@
 #include "server/apply/state_machine.h"
 #include "server/kv/kv_service.h"
 #include "server/request/request_pipeline.h"
+#include "tests/base/fake_clock_runtime.h"
 #include "wire/grpc/inner_services.h"
 
 namespace holdfast::server::testing {
@@ -23,7 +24,7 @@ struct TestMember {
   explicit TestMember(KvService::Options options) {
     RequestPipeline::Options pipeline_options;
     pipeline_options.origin = 42;
-    pipeline_ = RequestPipeline::Create(pipeline_options);
+    pipeline_ = RequestPipeline::Create(base::Runtime::System(), pipeline_options);
     KvStateMachine::Options machine_options;
     machine_options.dir = dir_ / "sm";
     machine_options.cluster_id = kCluster;
@@ -33,12 +34,12 @@ struct TestMember {
     machine_ = *std::move(machine);
     node_ = std::make_unique<FakeNode>(machine_.get());
     pipeline_->SetNode(node_.get());
-    options.cluster_id = kCluster;
-    options.member_id = kMember;
-    options.clock = &clock_;
-    admission_ = std::make_unique<Admission>(node_.get());
-    service_ =
-        KvService::Create(options, node_.get(), pipeline_.get(), machine_.get(), admission_.get());
+
+    admission_ = std::make_unique<Admission>(base::Runtime::System(), node_.get());
+    member_ = {&clock_,         {kCluster, NodeId(kMember)},
+               node_.get(),     machine_.get(),
+               pipeline_.get(), admission_.get()};
+    service_ = KvService::Create(member_, options);
     grpc::ServerBuilder builder;
     inner_services_.Register(&builder, {service_->service()});
     server_ = builder.BuildAndStart();
@@ -51,11 +52,12 @@ struct TestMember {
   }
 
   TempDir dir_;
-  base::FakeClock clock_;
+  base::FakeClockRuntime clock_;
   std::unique_ptr<RequestPipeline> pipeline_;
   std::unique_ptr<KvStateMachine> machine_;
   std::unique_ptr<FakeNode> node_;
   std::unique_ptr<Admission> admission_;
+  MemberContext member_;
   std::unique_ptr<KvService> service_;
   InnerServices inner_services_;
   std::unique_ptr<grpc::Server> server_;

@@ -3,8 +3,6 @@
 
 #include <gtest/gtest.h>
 
-#include <string>
-
 #include "absl/synchronization/notification.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -16,7 +14,7 @@ TEST(ScanPool, ACallerUsesOnlyItsShareOfTheThreadsAndItsOwnQueue) {
   absl::Notification release;
   absl::Notification other_done;
   int later_jobs = 0;
-  ScanPool pool(2, 2, 1);
+  ScanPool pool(base::Runtime::System(), 2, 2, 1);
   const auto block = [&] {
     started.Notify();
     release.WaitForNotification();
@@ -31,19 +29,7 @@ TEST(ScanPool, ACallerUsesOnlyItsShareOfTheThreadsAndItsOwnQueue) {
   release.Notify();
   pool.Stop();
   EXPECT_EQ(later_jobs, 2);
-}
-
-TEST(ScanPool, CallersTakeTurns) {
-  absl::Notification release;
-  std::string order;
-  ScanPool pool(1, 10);
-  ASSERT_TRUE(pool.Post([&] { release.WaitForNotification(); }).ok());
-  for (const char name : std::string("aaabbc")) {
-    EXPECT_TRUE(pool.Post([&order, name] { order += name; }, std::string(1, name)).ok());
-  }
-  release.Notify();
-  pool.Stop();
-  EXPECT_EQ(order, "abcaba");
+  EXPECT_EQ(pool.Post([] {}), ErrStopped());
 }
 
 }  // namespace

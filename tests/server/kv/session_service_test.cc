@@ -15,6 +15,7 @@
 #include "kv_test_util.h"
 #include "server/apply/session_table.h"
 #include "server/kv/session_clock.h"
+#include "tests/base/fake_clock_runtime.h"
 #include "wire/grpc/inner_services.h"
 
 namespace holdfast::server {
@@ -28,7 +29,7 @@ class SessionServiceTest : public ::testing::Test {
   static constexpr uint64_t kCluster = 11;
 
   SessionServiceTest() {
-    pipeline_ = RequestPipeline::Create({.origin = 42});
+    pipeline_ = RequestPipeline::Create(base::Runtime::System(), {.origin = 42});
     KvStateMachine::Options options;
     options.dir = dir_ / "sm";
     options.cluster_id = kCluster;
@@ -38,10 +39,12 @@ class SessionServiceTest : public ::testing::Test {
     machine_ = *std::move(machine);
     node_ = std::make_unique<FakeNode>(machine_.get());
     pipeline_->SetNode(node_.get());
-    admission_ = std::make_unique<Admission>(node_.get());
-    service_ = std::make_unique<SessionService>(
-        MemberIds{.cluster_id = kCluster, .self = FakeNode::kSelf}, node_.get(), machine_.get(),
-        pipeline_.get(), admission_.get(), SessionService::Options{.ttl = absl::Minutes(5)});
+    admission_ = std::make_unique<Admission>(base::Runtime::System(), node_.get());
+    member_ = {&clock_,         {kCluster, FakeNode::kSelf},
+               node_.get(),     machine_.get(),
+               pipeline_.get(), admission_.get()};
+    service_ =
+        std::make_unique<SessionService>(member_, SessionService::Options{.ttl = absl::Minutes(5)});
     grpc::ServerBuilder builder;
     inner_services_.Register(&builder, {service_.get()});
     server_ = builder.BuildAndStart();
@@ -73,11 +76,12 @@ class SessionServiceTest : public ::testing::Test {
   }
 
   testing::TempDir dir_;
-  base::FakeClock clock_;
+  base::FakeClockRuntime clock_;
   std::unique_ptr<RequestPipeline> pipeline_;
   std::unique_ptr<KvStateMachine> machine_;
   std::unique_ptr<FakeNode> node_;
   std::unique_ptr<Admission> admission_;
+  MemberContext member_;
   std::unique_ptr<SessionService> service_;
   InnerServices inner_services_;
   std::unique_ptr<grpc::Server> server_;
@@ -128,8 +132,7 @@ TEST_F(SessionServiceTest, ALeaderWithAQuorumSaysWhatTimePasses) {
   ASSERT_TRUE(Open(&opened).ok());
   const Index before = machine_->applied();
   // The first look proposes, at once, and carries no time.
-  SessionClock clock(node_.get(), machine_.get(), pipeline_.get(),
-                     {.look_every = absl::Hours(1), .clock = &clock_});
+  SessionClock clock(member_, {.look_every = absl::Hours(1)});
   const absl::Time end = absl::Now() + absl::Seconds(10);
   while (machine_->applied() == before && absl::Now() < end) std::this_thread::yield();
   clock.Stop();

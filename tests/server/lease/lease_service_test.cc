@@ -15,6 +15,7 @@
 #include "server/lease/lessor.h"
 #include "server/lease/peer_lease_service.h"
 #include "server/peers/peer_calls.h"
+#include "server/peers/peers.h"
 #include "tests/server/kv/kv_fake_node.h"
 #include "tests/server/kv/kv_test_util.h"
 #include "tests/server/peers/test_port.h"
@@ -35,7 +36,7 @@ class LeaseServiceTest : public ::testing::Test {
   LeaseServiceTest() {
     RequestPipeline::Options pipeline_options;
     pipeline_options.origin = 42;
-    pipeline_ = RequestPipeline::Create(pipeline_options);
+    pipeline_ = RequestPipeline::Create(base::Runtime::System(), pipeline_options);
     KvStateMachine::Options machine_options;
     machine_options.dir = dir_ / "sm";
     machine_options.cluster_id = 11;
@@ -43,17 +44,19 @@ class LeaseServiceTest : public ::testing::Test {
     auto machine = KvStateMachine::Open(machine_options);
     CHECK_OK(machine.status());
     machine_ = *std::move(machine);
-    machine_->AddListener(&lessor_);
     node_ = std::make_unique<FakeNode>(machine_.get());
     pipeline_->SetNode(node_.get());
     const MemberIds ids = {.cluster_id = 11, .self = FakeNode::kSelf};
-    lessor_.Start(node_.get(), pipeline_.get(), machine_.get());
-    router_ = std::make_unique<LeaseRouter>(ids, node_.get(), &lessor_, peers_.messenger(),
-                                            LeaseRouter::Options{});
-    admission_ = std::make_unique<Admission>(node_.get());
-    service_ = LeaseService::Create({}, ids, node_.get(), machine_.get(), pipeline_.get(),
-                                    router_.get(), admission_.get());
-    peer_service_ = std::make_unique<PeerLeaseService>(ids, &lessor_, peers_.messenger());
+    admission_ = std::make_unique<Admission>(base::Runtime::System(), node_.get());
+    others_ = std::make_unique<Peers>(ids, node_.get(), peers_.messenger());
+    const MemberContext member = {
+        base::Runtime::System(), ids,          node_.get(), machine_.get(), pipeline_.get(),
+        admission_.get(),        others_.get()};
+    lessor_ = std::make_unique<Lessor>(member, absl::Seconds(1));
+    machine_->AddListener(lessor_.get());
+    router_ = std::make_unique<LeaseRouter>(member, lessor_.get(), LeaseRouter::Options{});
+    service_ = LeaseService::Create(member, {}, router_.get());
+    peer_service_ = std::make_unique<PeerLeaseService>(member, lessor_.get());
     grpc::ServerBuilder builder;
     inner_services_.Register(&builder, {service_->service()});
     server_ = builder.BuildAndStart();
@@ -62,7 +65,7 @@ class LeaseServiceTest : public ::testing::Test {
   }
   ~LeaseServiceTest() override {
     service_->Stop();
-    lessor_.Stop();
+    lessor_->Stop();
     router_->Stop();
     pipeline_->Stop();
     server_->Shutdown();
@@ -97,7 +100,8 @@ class LeaseServiceTest : public ::testing::Test {
   }
 
   testing::TempDir dir_;
-  Lessor lessor_{Lessor::Options{}};
+  std::unique_ptr<Lessor> lessor_;
+  std::unique_ptr<Peers> others_;
   std::unique_ptr<RequestPipeline> pipeline_;
   std::unique_ptr<KvStateMachine> machine_;
   std::unique_ptr<FakeNode> node_;
@@ -168,8 +172,8 @@ TEST_F(LeaseServiceTest, TellsTimesKeysAndLeases) {
   ASSERT_TRUE(stub_->LeaseRevoke(&revoke_context, revoke, &revoked).ok());
   EXPECT_EQ(revoked.header().revision(), 4);
   EXPECT_EQ(TimeToLive(7, true).ttl(), -1);
-  EXPECT_EQ(lessor_.stats().granted, 2u);
-  EXPECT_EQ(lessor_.stats().revoked, 1u);
+  EXPECT_EQ(lessor_->stats().granted, 2u);
+  EXPECT_EQ(lessor_->stats().revoked, 1u);
 }
 
 TEST_F(LeaseServiceTest, ManyRenewalsOnOneStreamAreAnsweredInTheirOrder) {
@@ -254,7 +258,7 @@ TEST_F(LeaseServiceTest, ARenewalWaitsForItsRound) {
   node_->set_reads(FakeNode::Mode::kHold);
   ASSERT_TRUE(stream->Write(request));
   while (node_->held_reads() == 0) std::this_thread::yield();
-  EXPECT_EQ(lessor_.stats().renewed, 1u);
+  EXPECT_EQ(lessor_->stats().renewed, 1u);
   // The round is answered, but another one has been elected meanwhile.
   node_->set_leader(NodeId(2), Term(4));
   node_->AnswerRead(Index(1));
@@ -264,7 +268,7 @@ TEST_F(LeaseServiceTest, ARenewalWaitsForItsRound) {
   while (node_->held_reads() > 0) node_->AnswerRead(Index(1));
   ASSERT_TRUE(stream->Read(&response));
   EXPECT_EQ(response.ttl(), 60);
-  EXPECT_EQ(lessor_.stats().renewed, 2u);
+  EXPECT_EQ(lessor_->stats().renewed, 2u);
 }
 
 TEST_F(LeaseServiceTest, AnotherMemberIsToldWhatItsClientsAskFor) {

@@ -67,13 +67,16 @@ class CompactorTest : public ::testing::Test, protected testing::TestMember {
   uint64_t bytes() const { return machine_->store()->disk_bytes(); }
   void Start(const CompactionPolicy& policy, uint64_t history_bytes, int64_t quota_bytes = 0) {
     // No disk is known, so that of the test's machine does not count.
-    compactor_.emplace(
-        Compactor::Options{.policy = policy,
-                           .history_bytes = history_bytes,
-                           .data_dir = "",
-                           .space = {.quota_bytes = quota_bytes},
-                           .on_fatal = [this](const absl::Status&) { stopped_ = true; }},
-        node_.get(), machine_.get(), pipeline_.get(), &figures_);
+    compactor_.emplace(MemberContext{.runtime = base::Runtime::System(),
+                                     .node = node_.get(),
+                                     .machine = machine_.get(),
+                                     .pipeline = pipeline_.get(),
+                                     .on_fatal = [this](const absl::Status&) { stopped_ = true; }},
+                       Compactor::Options{.policy = policy,
+                                          .history_bytes = history_bytes,
+                                          .data_dir = "",
+                                          .space = {.quota_bytes = quota_bytes}},
+                       &figures_);
   }
   int64_t compacted() const { return machine_->applied_state().compact_revision; }
   // The horizon follows the first compaction that was due.

@@ -7,10 +7,10 @@
 #include <thread>
 
 #include "absl/synchronization/notification.h"
-#include "base/work_thread.h"
 #include "server/maintenance/divergence_checker.h"
 #include "server/maintenance/downgrade.h"
 #include "server/maintenance/space_guard.h"
+#include "server/peers/peers.h"
 #include "server/request/admission.h"
 #include "storage/damage.h"
 #include "tests/server/peers/test_port.h"
@@ -74,7 +74,7 @@ TEST(SpaceLimits, WhatIsLeftIsUpToTheNearerLimit) {
 
 TEST(SpaceLimits, RequestsShareWhatIsLeft) {
   FakeNode node;
-  Admission admission(&node);
+  Admission admission(base::Runtime::System(), &node);
   EXPECT_TRUE(admission.CheckSpace(kGib).ok()) << "no limit";
   admission.SetRoom(10 * Admission::kCopiesStored);
   EXPECT_TRUE(admission.CheckSpace(6).ok());
@@ -98,10 +98,10 @@ TEST(SpaceGuard, AFollowerAppliesItsQuotaOnlyOnceItHasCaughtUpAndDefragmented) {
   FakeMachine machine;
   FakePipeline pipeline(&machine);
   node.set_status(LedStatus());
-  Admission admission(&node);
+  Admission admission(base::Runtime::System(), &node);
   int defragmentations = 0;
-  SpaceGuard guard(kIds, &node, &machine, &pipeline, &admission, testing::TempDir(),
-                   {.quota_bytes = 4096, .reserve_bytes = -1},
+  SpaceGuard guard({base::Runtime::System(), kIds, &node, &machine, &pipeline, &admission},
+                   testing::TempDir(), {.quota_bytes = 4096, .reserve_bytes = -1},
                    [&defragmentations] { return ++defragmentations > 0; });
   guard.Stop();  // The test does the looking.
   guard.LookNow();
@@ -123,10 +123,10 @@ TEST(SpaceGuard, ARequestThatWouldPassTheQuotaIsRefusedAndRaisesTheAlarm) {
   FakeMachine machine;
   FakePipeline pipeline(&machine);
   node.set_status(LeadingStatus());
-  Admission admission(&node);
+  Admission admission(base::Runtime::System(), &node);
   // FakeStore says 4096.
-  SpaceGuard guard(kIds, &node, &machine, &pipeline, &admission, testing::TempDir(),
-                   {.quota_bytes = 5000, .reserve_bytes = -1});
+  SpaceGuard guard({base::Runtime::System(), kIds, &node, &machine, &pipeline, &admission},
+                   testing::TempDir(), {.quota_bytes = 5000, .reserve_bytes = -1});
   while (admission.CheckSpace(1000).ok()) std::this_thread::yield();
   EXPECT_EQ(pipeline.WaitForProposals(1)[0].alarm().member_id(), kSelf.value);
   guard.Stop();
@@ -137,12 +137,12 @@ TEST(SpaceGuard, RaisesTheAlarmOnceAndAgainWhenItIsClearedTooEarly) {
   FakeMachine machine;
   FakePipeline pipeline(&machine);
   node.set_status(LeadingStatus());
-  Admission admission(&node);
+  Admission admission(base::Runtime::System(), &node);
   pipeline.refusals_ = 1;  // the first try is lost
   EXPECT_TRUE(admission.CheckSpace().ok());
   // FakeStore says 4096.
-  SpaceGuard guard(kIds, &node, &machine, &pipeline, &admission, testing::TempDir(),
-                   {.quota_bytes = 4096, .reserve_bytes = -1});
+  SpaceGuard guard({base::Runtime::System(), kIds, &node, &machine, &pipeline, &admission},
+                   testing::TempDir(), {.quota_bytes = 4096, .reserve_bytes = -1});
   EXPECT_EQ(pipeline.WaitForProposals(2)[1].alarm().member_id(), kSelf.value);
   EXPECT_EQ(admission.CheckSpace(), ErrNoSpace());
   const AlarmSet::Alarm alarm = {kSelf.value, AlarmType::kNoSpace};
@@ -177,7 +177,7 @@ TEST(Admission, AlarmsOfOthersDoNotConcernThisMember) {
   FakeNode node;
   FakeMachine machine;
   AlarmWatch watch(&machine, kSelf);
-  Admission admission(&node, &watch);
+  Admission admission(base::Runtime::System(), &node, &watch);
   const auto alarms = [&](std::vector<AlarmSet::Alarm> raised) {
     AlarmSet set;
     for (const AlarmSet::Alarm& alarm : raised) set.Raise(alarm);
@@ -224,16 +224,19 @@ TEST(PeerCheckService, AnswersItsOwnClusterAlone) {
   node.set_status(LedStatus());
   CheckLog log;
   log.OnApplied({}, Checked(5, {.low = 7, .high = 8, .records = 9}), false);
-  Admission admission(&node);
+  Admission admission(base::Runtime::System(), &node);
   absl::Notification ended;
   absl::Status fatal;
-  const TestPort peers;
-  DivergenceChecker checker(kIds, &node, &machine, &pipeline, &log, &admission, peers.messenger(),
-                            {.data_dir = "dir", .on_fatal = [&](const absl::Status& status) {
-                               fatal = status;
-                               ended.Notify();
-                             }});
-  PeerCheckService service(kIds, &log, &checker, peers.messenger());
+  const TestPort port;
+  Peers peers(kIds, &node, port.messenger());
+  MemberContext member = {
+      base::Runtime::System(), kIds, &node, &machine, &pipeline, &admission, &peers};
+  member.on_fatal = [&](const absl::Status& status) {
+    fatal = status;
+    ended.Notify();
+  };
+  DivergenceChecker checker(member, &log, "dir");
+  PeerCheckService service(member, &log, &checker);
   raft::v1::DigestsRequest request;
   request.set_cluster_id(0xc);
   request.set_to(kSelf.value);
@@ -262,24 +265,6 @@ TEST(PeerCheckService, AnswersItsOwnClusterAlone) {
   EXPECT_TRUE(storage::DamageOf(fatal).has_value()) << "else the next start would not repair it";
   EXPECT_THAT(std::string(fatal.message()), HasSubstr("because"));
   checker.Stop();
-}
-
-TEST(WorkThread, RefusesWhatIsTooMuchAndEndsWhatItTook) {
-  base::WorkThread thread(1);
-  absl::Notification begun, go_on;
-  std::atomic<int> done = 0;
-  ASSERT_TRUE(thread.TryPost([&](std::atomic<bool>*) {
-    begun.Notify();
-    go_on.WaitForNotification();
-    ++done;
-  }));
-  begun.WaitForNotification();
-  EXPECT_TRUE(thread.TryPost([&](std::atomic<bool>*) { ++done; }));
-  EXPECT_FALSE(thread.TryPost([&](std::atomic<bool>*) { ++done; })) << "one runs and one waits";
-  go_on.Notify();
-  thread.Stop();
-  EXPECT_EQ(done, 2);
-  EXPECT_FALSE(thread.TryPost([&](std::atomic<bool>*) { ++done; }));
 }
 
 }  // namespace

@@ -52,7 +52,8 @@ class SnapshotStreamTest : public testing::Test, public RpcService {
  protected:
   SnapshotStreamTest()
       : RpcService("etcdserverpb.Maintenance"),
-        streams_({.version = "3.5.0",
+        streams_(base::Runtime::System(),
+                 {.version = "3.5.0",
                   .stall_max = absl::Milliseconds(300),
                   .on_damage = [this](const absl::Status&) { ++damages_; }}) {
     Serve("Snapshot", &SnapshotStreamTest::Snapshot);

@@ -13,6 +13,8 @@
 namespace holdfast::server {
 namespace {
 
+const base::FakeClock kStoppedClock;
+
 using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 using testing::Parse;
@@ -31,7 +33,7 @@ std::vector<std::string> Ids(ClientTable& table) {
 
 TEST(ClientTable, TellsWhoWasHeardAndHowLongAgoTheLastOneFirst) {
   base::FakeClock clock;
-  ClientTable table({.clock = &clock});
+  ClientTable table(&clock, {});
   ASSERT_TRUE(
       table.Take(Of("a", "name: 'edge' prefixes { prefix: '/c/' link: 'live' }"), "p:1").ok());
   clock.Advance(absl::Seconds(10));
@@ -49,7 +51,7 @@ TEST(ClientTable, TellsWhoWasHeardAndHowLongAgoTheLastOneFirst) {
 
 TEST(ClientTable, ForgetsWhoLeavesAndWhoIsNotHeard) {
   base::FakeClock clock;
-  ClientTable table({.clock = &clock});
+  ClientTable table(&clock, {});
   ASSERT_TRUE(table.Take(Of("a"), "").ok());
   ASSERT_TRUE(table.Take(Of("b"), "").ok());
   ASSERT_TRUE(table.Take(Of("b", "leaving: true"), "").ok());
@@ -61,10 +63,10 @@ TEST(ClientTable, ForgetsWhoLeavesAndWhoIsNotHeard) {
 }
 
 TEST(ClientTable, TheOldestGoWhenThereAreTooManyOrTheyAreTooLarge) {
-  ClientTable few({.clients = 3});
+  ClientTable few(&kStoppedClock, {.clients = 3});
   for (int i = 0; i < 5; ++i) ASSERT_TRUE(few.Take(Of(fmt::format("{}", i)), "").ok());
   EXPECT_THAT(Ids(few), ElementsAre("4", "3", "2"));
-  ClientTable small({.bytes = 1000});
+  ClientTable small(&kStoppedClock, {.bytes = 1000});
   for (int i = 0; i < 9; ++i) {
     ASSERT_TRUE(small.Take(Of(fmt::format("{}", i), "name: 'a name of some length'"), "").ok());
   }
@@ -75,7 +77,7 @@ TEST(ClientTable, TheOldestGoWhenThereAreTooManyOrTheyAreTooLarge) {
 }
 
 TEST(ClientTable, RefusesNonsenseAndCutsWhatIsTooLong) {
-  ClientTable table({});
+  ClientTable table(&kStoppedClock, {});
   EXPECT_THAT(std::string(table.Take(Of(""), "").message()), HasSubstr("1 to 64 printable"));
   EXPECT_FALSE(table.Take(Of("a b"), "").ok());
   EXPECT_FALSE(table.Take(Of(std::string(65, 'x')), "").ok());
@@ -96,7 +98,7 @@ TEST(ClientTable, RefusesNonsenseAndCutsWhatIsTooLong) {
 }
 
 TEST(ClientTable, CountsPrefixesByLinkAndEachRefusalOnce) {
-  ClientTable table({});
+  ClientTable table(&kStoppedClock, {});
   const std::string refused = "prefixes { prefix: '/c/' link: 'live' refused_revision: 7 }";
   ASSERT_TRUE(table.Take(Of("a", refused), "").ok());
   ASSERT_TRUE(table.Take(Of("a", refused), "").ok());

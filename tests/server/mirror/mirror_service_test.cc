@@ -69,8 +69,9 @@ class MirrorServiceTest : public ::testing::Test, protected testing::TestMember 
     if (incarnation != 0) {
       Apply(fmt::format("cluster_birth {{ incarnation: {} }}", incarnation));
     }
-    service_ = MirrorService::Create(options, {.cluster_id = kCluster, .self = NodeId(kMember)},
-                                     node_.get(), machine_.get(), admission_.get());
+    MemberContext member = member_;
+    member.runtime = base::Runtime::System();
+    service_ = MirrorService::Create(member, options);
     grpc::ServerBuilder builder;
     inner_services_.Register(&builder, {service_->service()});
     mirror_server_ = builder.BuildAndStart();

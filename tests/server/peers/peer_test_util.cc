@@ -188,6 +188,7 @@ TestMember::TestMember(uint64_t id, std::function<void(PeerTransport::Options*)>
                        Messenger::Options links)
     : links_(std::move(links)) {
   static std::atomic<int> next{0};
+  options_.runtime = base::Runtime::System();
   options_.self = NodeId(id);
   options_.cluster_id = kCluster;
   options_.snapshot_dir =

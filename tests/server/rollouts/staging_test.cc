@@ -8,7 +8,7 @@
 
 #include <fmt/format.h>
 
-#include "server/apply/level.h"
+#include "server/apply/feature_table.h"
 #include "server/apply/revision_notes.h"
 #include "server/rollouts/past_rollouts.h"
 #include "server/rollouts/plans.h"
@@ -29,7 +29,7 @@ class StagedStore : public ::testing::Test, protected ChangeWorld {
     Run(fmt::format("cluster_birth {{ incarnation: {} }}", kIncarnation));
     Put("a/k", "old");
     Put("a/gone", "old");
-    RunAuth(fmt::format("kind: RAISE_LEVEL level: {}", kStagingLevel));
+    RunAuth(fmt::format("kind: RAISE_LEVEL level: {}", kStagedRollouts.level));
     SetRule("");
   }
 
@@ -283,7 +283,7 @@ TEST_F(StagedStore, ARollbackIsNeverStaged) {
 }
 
 TEST_F(StagedStore, ProposingNeedsTheKeysAndPushingAPermissionOfItsOwn) {
-  EnableAuth(kMarksLevel);
+  EnableAuth(kUserMarks.level);
   user = "b";
   EXPECT_THAT(Propose(PutOf("a/k", "new")), HasSubstr("permission denied"));
   user = "a";

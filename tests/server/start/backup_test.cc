@@ -273,10 +273,11 @@ Restored Restore(const std::string& data_dir, const RestoreStep& step = {}) {
   const auto effective = ConfigFor(**plan, config);
   if (!effective.ok()) return {effective.status(), {}};
   restored.identity = *RestoredIdentity(*effective, **plan);
-  const auto dir = DataDir::Open(data_dir, {.cluster_id = restored.identity.cluster_id,
-                                            .member_id = restored.identity.self,
-                                            .name = "a",
-                                            .bootstrap = restored.identity.bootstrap.Encode()});
+  const auto dir = DataDir::Open(base::Runtime::System(), data_dir,
+                                 {.cluster_id = restored.identity.cluster_id,
+                                  .member_id = restored.identity.self,
+                                  .name = "a",
+                                  .bootstrap = restored.identity.bootstrap.Encode()});
   if (!dir.ok()) return {dir.status(), {}};
   restored.status = ImportRestore(**plan, data_dir, **dir, restored.identity, {}, step);
   return restored;

@@ -33,14 +33,14 @@ class DataDirTest : public testing::Test {
   static DataDir::Owner Owner() {
     return {.cluster_id = 0xc1, .member_id = NodeId(0xa1), .name = "a", .bootstrap = "\x02 bytes"};
   }
-  void Make() { ASSERT_TRUE(DataDir::Open(dir(), Owner()).ok()); }
+  void Make() { ASSERT_TRUE(DataDir::Open(base::Runtime::System(), dir(), Owner()).ok()); }
   void Write(const std::string& name, const std::string& text) {
     fs::create_directories(fs::path(dir() + "/" + name).parent_path());
     std::ofstream(dir() + "/" + name) << text;
   }
   void ExpectError(absl::StatusCode code, const std::string& part,
                    const DataDir::Owner& owner = Owner()) {
-    const absl::Status status = DataDir::Open(dir(), owner).status();
+    const absl::Status status = DataDir::Open(base::Runtime::System(), dir(), owner).status();
     EXPECT_EQ(status.code(), code) << status;
     EXPECT_THAT(std::string(base::Message(status)), HasSubstr(part));
   }
@@ -50,7 +50,7 @@ class DataDirTest : public testing::Test {
 
 TEST_F(DataDirTest, IsMadeOnceAndTakenUpAgain) {
   {
-    auto made = DataDir::Open(dir(), Owner());
+    auto made = DataDir::Open(base::Runtime::System(), dir(), Owner());
     ASSERT_TRUE(made.ok()) << made.status();
     EXPECT_TRUE((*made)->created());
     for (const std::string& part :
@@ -60,7 +60,7 @@ TEST_F(DataDirTest, IsMadeOnceAndTakenUpAgain) {
   }
   DataDir::Owner renamed = Owner();
   renamed.name = "another name";
-  auto again = DataDir::Open(dir() + "/", renamed);
+  auto again = DataDir::Open(base::Runtime::System(), dir() + "/", renamed);
   ASSERT_TRUE(again.ok()) << again.status();
   EXPECT_FALSE((*again)->created());
 }
@@ -69,13 +69,13 @@ TEST_F(DataDirTest, RelativePathsAndALostFoundAreFine) {
   fs::create_directories(dir() + "/lost+found");
   const fs::path before = fs::current_path();
   fs::current_path(root_);
-  EXPECT_TRUE(DataDir::Open("member", Owner()).ok());
-  EXPECT_TRUE(DataDir::Open("./fresh", Owner()).ok());
+  EXPECT_TRUE(DataDir::Open(base::Runtime::System(), "member", Owner()).ok());
+  EXPECT_TRUE(DataDir::Open(base::Runtime::System(), "./fresh", Owner()).ok());
   fs::current_path(before);
 }
 
 TEST_F(DataDirTest, SecondProcessIsRefusedWithThePidOfTheFirst) {
-  auto first = DataDir::Open(dir(), Owner());
+  auto first = DataDir::Open(base::Runtime::System(), dir(), Owner());
   ASSERT_TRUE(first.ok());
   ExpectError(absl::StatusCode::kFailedPrecondition,
               "in use by another process (pid " + std::to_string(getpid()) + ")");
@@ -84,13 +84,13 @@ TEST_F(DataDirTest, SecondProcessIsRefusedWithThePidOfTheFirst) {
 TEST_F(DataDirTest, LockEndsWithTheProcess) {
   const pid_t child = fork();
   if (child == 0) {
-    const bool ok = DataDir::Open(dir(), Owner()).ok();
+    const bool ok = DataDir::Open(base::Runtime::System(), dir(), Owner()).ok();
     _exit(ok ? 0 : 1);
   }
   int status = 0;
   ASSERT_EQ(waitpid(child, &status, 0), child);
   ASSERT_EQ(status, 0);
-  EXPECT_TRUE(DataDir::Open(dir(), Owner()).ok());
+  EXPECT_TRUE(DataDir::Open(base::Runtime::System(), dir(), Owner()).ok());
 }
 
 TEST_F(DataDirTest, OfAnotherClusterOrMemberIsRefused) {
@@ -117,7 +117,7 @@ TEST_F(DataDirTest, CreationCutShortAnywhereIsFinished) {
         Write(steps[i], "{\"for");  // torn
       }
     }
-    auto opened = DataDir::Open(dir(), Owner());
+    auto opened = DataDir::Open(base::Runtime::System(), dir(), Owner());
     ASSERT_TRUE(opened.ok()) << n << ": " << opened.status();
     EXPECT_TRUE((*opened)->created());
     EXPECT_FALSE(fs::exists(dir() + "/member.json.new"));
@@ -142,7 +142,8 @@ TEST_F(DataDirTest, AFileIsNoDirectory) {
 }
 
 TEST_F(DataDirTest, ParentMustExist) {
-  const absl::Status status = DataDir::Open(dir() + "/a/b", Owner()).status();
+  const absl::Status status =
+      DataDir::Open(base::Runtime::System(), dir() + "/a/b", Owner()).status();
   EXPECT_EQ(status.code(), absl::StatusCode::kNotFound);
   EXPECT_THAT(std::string(base::Message(status)), HasSubstr("directory above it does not exist"));
 }
@@ -155,7 +156,7 @@ TEST_F(DataDirTest, NotWritableIsSaid) {
   if (child == 0) {
     // Root may write everywhere.
     if (geteuid() == 0 && seteuid(kNobody) != 0) _exit(2);
-    const absl::Status status = DataDir::Open(dir(), Owner()).status();
+    const absl::Status status = DataDir::Open(base::Runtime::System(), dir(), Owner()).status();
     const bool said = base::Message(status).find("permission to write") != std::string_view::npos;
     _exit(absl::IsPermissionDenied(status) && said ? 0 : 1);
   }
@@ -209,7 +210,7 @@ TEST_F(DataDirTest, UnreadableOrNewerIdentityIsRefused) {
 
 TEST_F(DataDirTest, SaysWhoseItIsWithoutALock) {
   EXPECT_EQ(*DataDir::ReadOwner(dir()), std::nullopt);
-  auto open = DataDir::Open(dir(), Owner());
+  auto open = DataDir::Open(base::Runtime::System(), dir(), Owner());
   ASSERT_TRUE(open.ok()) << open.status();
   const auto owner = DataDir::ReadOwner(dir());
   ASSERT_TRUE(owner.ok()) << owner.status();
@@ -222,14 +223,14 @@ TEST_F(DataDirTest, SaysWhoseItIsWithoutALock) {
 TEST_F(DataDirTest, EveryDirectoryHasADiskIdOfItsOwnForGood) {
   uint64_t first = 0;
   for (int start = 0; start < 2; ++start) {
-    auto open = DataDir::Open(dir(), Owner());
+    auto open = DataDir::Open(base::Runtime::System(), dir(), Owner());
     ASSERT_TRUE(open.ok()) << open.status();
     EXPECT_NE((*open)->disk_id(), 0u);
     if (start == 0) first = (*open)->disk_id();
     EXPECT_EQ((*open)->disk_id(), first);
   }
   fs::remove_all(dir());
-  EXPECT_NE((*DataDir::Open(dir(), Owner()))->disk_id(), first);
+  EXPECT_NE((*DataDir::Open(base::Runtime::System(), dir(), Owner()))->disk_id(), first);
 }
 
 TEST_F(DataDirTest, ADirectoryOfTheFirstReleaseGetsItsDiskId) {
@@ -240,14 +241,14 @@ TEST_F(DataDirTest, ADirectoryOfTheFirstReleaseGetsItsDiskId) {
   EXPECT_EQ((*DataDir::ReadOwner(dir()))->bootstrap, "");
   uint64_t disk_id = 0;
   {
-    auto open = DataDir::Open(dir(), Owner());
+    auto open = DataDir::Open(base::Runtime::System(), dir(), Owner());
     ASSERT_TRUE(open.ok()) << open.status();
     disk_id = (*open)->disk_id();
     EXPECT_NE(disk_id, 0u);
     EXPECT_FALSE((*open)->created());
   }
   EXPECT_EQ((*DataDir::ReadOwner(dir()))->bootstrap, Owner().bootstrap);
-  EXPECT_EQ((*DataDir::Open(dir(), Owner()))->disk_id(), disk_id);
+  EXPECT_EQ((*DataDir::Open(base::Runtime::System(), dir(), Owner()))->disk_id(), disk_id);
 }
 
 }  // namespace

@@ -22,8 +22,10 @@
 #include "server/members/cluster_service.h"
 #include "server/members/own_store.h"
 #include "server/members/publisher.h"
+#include "server/peers/peers.h"
 #include "server/request/admission.h"
 #include "server/start/fatal.h"
+#include "tests/base/fake_clock_runtime.h"
 #include "tests/server/peers/test_port.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/inner_services.h"
@@ -40,14 +42,10 @@ const MemberIds kIds = {.cluster_id = 0xc, .self = kSelf};
 class ServicesTest : public testing::Test {
  protected:
   ServicesTest()
-      : changer_(kIds, &node_, peers_.messenger(), {}),
-        cluster_service_({kIds, &node_, &machine_, &admission_, &changer_}, &pipeline_),
-        auth_services_({.data_dir = testing::TempDir()},
-                       {kIds, &node_, &machine_, &pipeline_, &admission_}),
-        maintenance_service_(kIds, &node_, &machine_, &pipeline_, &admission_,
-                             {.on_fatal = [this](const absl::Status& status) { fatal_ = status; },
-                              .clock = &clock_,
-                              .quota_bytes = 7}) {
+      : changer_(member_, {}),
+        cluster_service_({member_, &changer_}),
+        auth_services_({member_}, {.data_dir = testing::TempDir()}),
+        maintenance_service_(member_, {.quota_bytes = 7}) {
     node_.set_status(LedStatus());
     grpc::ServerBuilder builder;
     inner_services_.Register(&builder, {&cluster_service_, auth_services_.client_services().front(),
@@ -70,13 +68,20 @@ class ServicesTest : public testing::Test {
     return it == trailers.end() ? "absent" : std::string(it->second.data(), it->second.size());
   }
 
-  base::FakeClock clock_;
+  base::FakeClockRuntime clock_;
   FakeNode node_;
   FakeMachine machine_;
   FakePipeline pipeline_{&machine_};
   absl::Status fatal_;
-  Admission admission_{&node_};
-  TestPort peers_;
+  Admission admission_{base::Runtime::System(), &node_};
+  TestPort port_;
+  Peers peers_{kIds, &node_, port_.messenger()};
+  Features features_{{&clock_, kIds, &node_, &machine_, &pipeline_, &admission_, &peers_},
+                     kProgramLevel};
+  const MemberContext member_ = {
+      &clock_,   kIds,       &node_,
+      &machine_, &pipeline_, &admission_,
+      &peers_,   &features_, [this](const absl::Status& status) { fatal_ = status; }};
   MemberChanger changer_;
   ClusterService cluster_service_;
   Auth auth_services_;
@@ -302,7 +307,7 @@ MemberAttributes Attributes() { return {.name = "a", .client_urls = {"http://a:2
 TEST_F(ServicesTest, PublisherRetriesUntilItsRecordIsApplied) {
   pipeline_.refusals_ = 1;
   machine_.set_incarnation(7);
-  Publisher publisher(kIds, &node_, &machine_, &pipeline_, Attributes(),
+  Publisher publisher({base::Runtime::System(), kIds, &node_, &machine_, &pipeline_}, Attributes(),
                       BirthCommands({.incarnation = 9}, 0, {}));
   const auto proposed = pipeline_.WaitForProposals(2);
   EXPECT_EQ(proposed[1].member_attributes().id(), kSelf.value);
@@ -314,7 +319,7 @@ TEST_F(ServicesTest, PublisherRetriesUntilItsRecordIsApplied) {
 TEST_F(ServicesTest, PublisherSaysNothingTwice) {
   machine_.set_incarnation(7);
   machine_.set_member(kSelf.value, Attributes());
-  Publisher publisher(kIds, &node_, &machine_, &pipeline_, Attributes(),
+  Publisher publisher({base::Runtime::System(), kIds, &node_, &machine_, &pipeline_}, Attributes(),
                       BirthCommands({.incarnation = 9}, 0, {}));
   publisher.Stop();
   EXPECT_EQ(pipeline_.proposals(), 0u);
@@ -323,7 +328,7 @@ TEST_F(ServicesTest, PublisherSaysNothingTwice) {
 TEST_F(ServicesTest, PublisherReplacesAnOldRecord) {
   machine_.set_incarnation(7);
   machine_.set_member(kSelf.value, {.name = "a", .client_urls = {"http://old:2379"}});
-  Publisher publisher(kIds, &node_, &machine_, &pipeline_, Attributes(),
+  Publisher publisher({base::Runtime::System(), kIds, &node_, &machine_, &pipeline_}, Attributes(),
                       BirthCommands({.incarnation = 9}, 0, {}));
   const auto proposed = pipeline_.WaitForProposals(1);
   EXPECT_THAT(proposed[0].member_attributes().client_urls(), ElementsAre("http://a:2379"));
@@ -334,14 +339,14 @@ TEST_F(ServicesTest, PublisherAddsTheDiskToARecordOfAnEarlierRelease) {
   machine_.set_member(kSelf.value, Attributes());
   MemberAttributes attributes = Attributes();
   attributes.disk_id = 0xd1;
-  Publisher publisher(kIds, &node_, &machine_, &pipeline_, attributes,
+  Publisher publisher({base::Runtime::System(), kIds, &node_, &machine_, &pipeline_}, attributes,
                       BirthCommands({.incarnation = 9}, 0, {}));
   EXPECT_EQ(pipeline_.WaitForProposals(1)[0].member_attributes().disk_id(), 0xd1u);
 }
 
 TEST_F(ServicesTest, OnlyTheLeaderGivesTheIncarnation) {
   {
-    Publisher follower(kIds, &node_, &machine_, &pipeline_, Attributes(),
+    Publisher follower({base::Runtime::System(), kIds, &node_, &machine_, &pipeline_}, Attributes(),
                        BirthCommands({.incarnation = 9}, 0, {}));
     pipeline_.WaitForProposals(1);
   }
@@ -349,7 +354,7 @@ TEST_F(ServicesTest, OnlyTheLeaderGivesTheIncarnation) {
   raft::NodeStatus leading = LedStatus();
   leading.role = raft::Role::kLeader;
   node_.set_status(leading);
-  Publisher leader(kIds, &node_, &machine_, &pipeline_, Attributes(),
+  Publisher leader({base::Runtime::System(), kIds, &node_, &machine_, &pipeline_}, Attributes(),
                    BirthCommands({.incarnation = 9}, 0, {}));
   const auto proposed = pipeline_.WaitForProposals(2);
   EXPECT_EQ(proposed[1].cluster_birth().incarnation(), 9u);
@@ -357,7 +362,7 @@ TEST_F(ServicesTest, OnlyTheLeaderGivesTheIncarnation) {
 
 TEST_F(ServicesTest, PublisherStopsWhileThereIsNoLeader) {
   node_.set_status(LeaderlessStatus());
-  Publisher publisher(kIds, &node_, &machine_, &pipeline_, Attributes(),
+  Publisher publisher({base::Runtime::System(), kIds, &node_, &machine_, &pipeline_}, Attributes(),
                       BirthCommands({.incarnation = 9}, 0, {}));
   publisher.Stop();
   EXPECT_EQ(pipeline_.proposals(), 0u);

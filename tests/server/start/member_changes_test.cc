@@ -19,6 +19,7 @@
 #include "server/members/member_rules.h"
 #include "server/members/member_service.h"
 #include "server/members/peer_member_service.h"
+#include "server/peers/peers.h"
 #include "server/request/admission.h"
 #include "tests/server/peers/test_port.h"
 #include "wire/grpc/inner_services.h"
@@ -60,13 +61,11 @@ raft::NodeStatus StatusOf(NodeId id, NodeId leader, const raft::Membership& memb
 struct Member {
   explicit Member(NodeId id, absl::Duration timeout = absl::Seconds(30))
       : self(id),
-        changer(Ids(), &node, port.messenger(),
-                {.timeout = timeout, .leaderless_max = absl::Seconds(2)}),
-        peers(Ids(), &node, &machine, &changer, port.messenger(), nullptr, kProgramLevel,
-              [this] { return machine.store_id(); }),
-        cluster(Answers(), &pipeline),
+        changer(context, {.timeout = timeout, .leaderless_max = absl::Seconds(2)}),
+        peers(context, &changer, nullptr, kProgramLevel, [this] { return machine.store_id(); }),
+        cluster(Answers()),
         members(Answers()),
-        maintenance(Ids(), &node, &machine, &pipeline, &admission, MaintenanceService::Options()) {
+        maintenance(context, MaintenanceService::Options()) {
     grpc::ServerBuilder builder;
     inner_services.Register(&builder, {&cluster, &members, &maintenance});
     server = builder.BuildAndStart();
@@ -81,15 +80,18 @@ struct Member {
     server->Shutdown();
   }
   MemberIds Ids() const { return {.cluster_id = 0xc1, .self = self}; }
-  MemberAnswers Answers() { return {Ids(), &node, &machine, &admission, &changer}; }
+  MemberAnswers Answers() { return {context, &changer}; }
   std::string url() const { return port.url(); }
 
   const NodeId self;
   FakeNode node;
   FakeMachine machine;
   FakePipeline pipeline{&machine};
-  Admission admission{&node};
+  Admission admission{base::Runtime::System(), &node};
   TestPort port;
+  Peers others{Ids(), &node, port.messenger()};
+  const MemberContext context = {
+      base::Runtime::System(), Ids(), &node, &machine, &pipeline, &admission, &others};
   MemberChanger changer;
   PeerMemberService peers;
   ClusterService cluster;
@@ -175,9 +177,9 @@ TEST_F(MemberChangesTest, ALearnerIsAddedAsOneThatStays) {
 }
 
 TEST_F(MemberChangesTest, NewIdsDiffer) {
-  std::set<uint64_t> ids;
-  for (int i = 0; i < 100; ++i) ids.insert(MemberChanger::NewId().value);
-  EXPECT_EQ(ids.size(), 100u);
+  ASSERT_TRUE(Add(leader_, {"http://e:2380"}, /*learner=*/true).ok());
+  ASSERT_TRUE(Add(leader_, {"http://f:2380"}, /*learner=*/true).ok());
+  EXPECT_NE(leader_.node.changes().at(0).id, leader_.node.changes().at(1).id);
 }
 
 TEST_F(MemberChangesTest, RefusalsAreEtcds) {

@@ -82,7 +82,7 @@ class LogStory : public testing::Test {
   }
 
   const protocol::StoreId first_ = {7, 0x1234'5678'9abc'def0};
-  const protocol::StoreId forced_ = NewStoreId(first_, 7);
+  const protocol::StoreId forced_ = NewStoreId(base::Runtime::System(), first_, 7);
   Term term_{1};
   std::vector<storage::EntryRef> entries_;
 };
@@ -115,7 +115,8 @@ TEST_F(LogStory, AJoinerNeverNamesAStoreThatItOnlyReplays) {
 TEST_F(LogStory, EveryMemberLearnsWhoWasGivenUp) {
   ForceAndGrow();
   const StartedDisk disk(entries_, entries_.size(), entries_.size());
-  EXPECT_THAT(GivenUpUrls(*disk.machine, "/nonexistent"), testing::ElementsAre("http://gone"));
+  EXPECT_THAT(GivenUpUrls(*disk.machine, "/nonexistent", base::Runtime::System()->WallTime()),
+              testing::ElementsAre("http://gone"));
 }
 
 bool EitherFindsAContradiction(const StartedDisk& one, const StartedDisk& other) {

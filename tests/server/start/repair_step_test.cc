@@ -206,7 +206,7 @@ TEST_F(RepairFiles, TheMarkerSurvivesTheTrip) {
   damage.first_index = Index(7);
   damage.last_index = Index(9);
   damage.what = std::string("bytes \xff\xfe that are no text");
-  ASSERT_TRUE(WriteDamageMarker(dir_, damage).ok());
+  ASSERT_TRUE(WriteDamageMarker(dir_, damage, absl::UnixEpoch()).ok());
   const auto back = ReadDamageMarker(dir_);
   ASSERT_TRUE(back.has_value());
   damage.what = back->what;
@@ -249,8 +249,9 @@ TEST_F(RepairFiles, AnAcceptedRepairGoesOnFromEveryPlace) {
     SCOPED_TRACE(moved);
     fs::remove_all(dir_);
     {
-      const auto old = DataDir::Open(
-          dir_, {.cluster_id = 7, .member_id = kOld, .name = "m3", .bootstrap = encoded});
+      const auto old =
+          DataDir::Open(base::Runtime::System(), dir_,
+                        {.cluster_id = 7, .member_id = kOld, .name = "m3", .bootstrap = encoded});
       ASSERT_TRUE(old.ok()) << old.status();
     }
     Write("log/00000000000000000001.log", "what is damaged");
@@ -287,7 +288,8 @@ TEST_F(RepairFiles, AnAcceptedRepairGoesOnFromEveryPlace) {
 // Born, and then the crash: only the plan is left over.
 TEST_F(RepairFiles, AMemberThatIsBornKeepsItsData) {
   {
-    const auto born = DataDir::Open(dir_, {.cluster_id = 7, .member_id = kSuccessor, .name = "m3"});
+    const auto born = DataDir::Open(base::Runtime::System(), dir_,
+                                    {.cluster_id = 7, .member_id = kSuccessor, .name = "m3"});
     ASSERT_TRUE(born.ok()) << born.status();
   }
   Write("log/new", "x");

@@ -98,7 +98,7 @@ TEST(ThreadPolicy, ItFollowsTheCountsAndEndsWithItsStop) {
   std::atomic<uint64_t> entries_a_call = 100;
   std::atomic<uint64_t> entries = 0;
   std::atomic<uint64_t> looks = 0;
-  ThreadPolicy policy([&] {
+  ThreadPolicy policy(base::Runtime::System(), [&] {
     const uint64_t look = ++looks;
     entries += 10 * entries_a_call;
     return ApplyCounts{.calls = 10 * look, .entries = entries};
@@ -127,6 +127,7 @@ TEST(ThreadPolicy, GatheringIsJudgedUnderLoadAndEndsWithIt) {
   std::vector<bool> told;
   absl::Notification quiet;
   ThreadPolicy policy(
+      base::Runtime::System(),
       [&] {
         if (++looks <= kBusyLooks) counts = {.calls = 10 * looks, .entries = 1000 * looks};
         if (looks == kBusyLooks + 2) quiet.Notify();
@@ -142,7 +143,7 @@ TEST(ThreadPolicy, GatheringIsJudgedUnderLoadAndEndsWithIt) {
 TEST(ThreadPolicy, WhoeverStartedUsWithAPolicyHasItsWay) {
   ASSERT_TRUE(ThreadPolicy::SetAll(true));
   std::atomic<uint64_t> looks = 0;
-  ThreadPolicy policy([&] {
+  ThreadPolicy policy(base::Runtime::System(), [&] {
     const uint64_t look = ++looks;
     return ApplyCounts{.calls = 10 * look, .entries = 1000 * look};
   });

@@ -37,7 +37,7 @@ class SharedRoundsTest : public ::testing::Test {
 };
 
 TEST_F(SharedRoundsTest, WhoComesDuringARoundGetsItsResultAndWhoComesAfterItANewOne) {
-  SharedRounds rounds(absl::ZeroDuration(), [this] { return Round(); });
+  SharedRounds rounds(base::Runtime::System(), absl::ZeroDuration(), [this] { return Round(); });
   std::vector<std::future<SharedRounds::Result>> callers;
   callers.push_back(Join(rounds));
   begun_.WaitForNotification();
@@ -50,7 +50,7 @@ TEST_F(SharedRoundsTest, WhoComesDuringARoundGetsItsResultAndWhoComesAfterItANew
 
 TEST_F(SharedRoundsTest, TheNextRoundWaitsForItsTimeAndAStopDoesNot) {
   may_end_.Notify();
-  SharedRounds rounds(absl::Hours(1), [this] { return Round(); });
+  SharedRounds rounds(base::Runtime::System(), absl::Hours(1), [this] { return Round(); });
   EXPECT_TRUE(Join(rounds).get().ok());
   std::future<SharedRounds::Result> early = Join(rounds);
   rounds.Stop();

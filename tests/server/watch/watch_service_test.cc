@@ -37,9 +37,8 @@ class WatchServiceTest : public ::testing::Test {
     machine_ = *std::move(machine);
     machine_->AddListener(hub_.get());
     node_ = std::make_unique<testing::FakeNode>(machine_.get());
-    admission_ = std::make_unique<Admission>(node_.get());
-    hub_->Start({.cluster_id = 11, .self = NodeId(22)}, node_.get(), machine_.get(),
-                base::RealClock::Get());
+    admission_ = std::make_unique<Admission>(base::Runtime::System(), node_.get());
+    hub_->Start({base::Runtime::System(), {11, NodeId(22)}, node_.get(), machine_.get()});
     service_ = WatchService::Create(hub_.get(), admission_.get());
     grpc::ServerBuilder builder;
     builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_);

@@ -69,8 +69,7 @@ WatchWorld::WatchWorld(WatchHub::Options options, bool light)
       node_(std::make_unique<ClaimingNode>(machine_.get(), &clock_)) {
   machine_->AddListener(&recorder_);
   machine_->AddListener(hub_.get());
-  hub_->Start({.cluster_id = kCluster, .self = NodeId(kMember)}, node_.get(), machine_.get(),
-              &clock_,
+  hub_->Start({&clock_, {kCluster, NodeId(kMember)}, node_.get(), machine_.get()},
               /*threads=*/false);
 }
 

@@ -16,6 +16,7 @@
 #include "holdfast/command.pb.h"
 #include "server/watch/watch_hub.h"
 #include "server/watch/watch_index.h"
+#include "tests/base/fake_clock_runtime.h"
 #include "tests/server/kv/kv_fake_node.h"
 #include "tests/server/kv/kv_test_util.h"
 
@@ -110,7 +111,7 @@ class WatchWorld {
   void Settle();
 
   WatchHub& hub() { return *hub_; }
-  base::FakeClock& clock() { return clock_; }
+  base::FakeClockRuntime& clock() { return clock_; }
   ClaimingNode& node() { return *node_; }
   const Recorder& recorder() const { return leader_ != nullptr ? leader_recorder_ : recorder_; }
   int64_t revision() const { return machine_->applied_state().revision; }
@@ -124,7 +125,7 @@ class WatchWorld {
   std::vector<raft::EntryRef> Entries(const std::vector<command::v1::Command>& commands);
 
   TempDir dir_;
-  base::FakeClock clock_;
+  base::FakeClockRuntime clock_;
   Recorder recorder_, leader_recorder_;
   std::unique_ptr<WatchHub> hub_;
   std::unique_ptr<KvStateMachine> leader_, machine_;

@@ -1,0 +1,146 @@
+#include "server/features/features.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "base/log.h"
+#include "base/user_text.h"
+#include "server/apply/state_machine.h"
+#include "server/peers/peers.h"
+#include "wire/etcd/etcd_errors.h"
+
+namespace holdfast::server {
+namespace {
+
+// With the id that `member remove` wants. One that never started has no name yet.
+std::string NameOf(NodeId id, const raft::Membership& membership, const KvStateMachine& machine) {
+  if (const std::optional<MemberAttributes> published = machine.member(id.value)) {
+    return fmt::format("{} ({:x})", base::Legible(published->name), id.value);
+  }
+  const auto urls = membership.peer_urls.find(id);
+  if (urls == membership.peer_urls.end()) return fmt::format("{:x}", id.value);
+  return fmt::format("{} ({:x})", fmt::join(urls->second, ","), id.value);
+}
+
+// It may be proposed twice, and by several members.
+command::v1::Command RaisingCommand(const Feature& feature) {
+  command::v1::Command command;
+  if (feature.store_format == kSegments.store_format) {
+    command.mutable_use_segments();
+  } else if (feature.store_format == kKeyAttributes.store_format) {
+    command.mutable_use_attributes();
+  } else {
+    auth::v1::Change raise;
+    raise.set_kind(auth::v1::Change::RAISE_LEVEL);
+    raise.set_level(feature.raises_to);
+    command.set_auth(raise.SerializeAsString());
+    command.set_by_member(true);
+  }
+  return command;
+}
+
+}  // namespace
+
+bool Features::IsEnabled(const Feature& feature) const {
+  if (feature.record == Feature::Record::kNowhere) return false;
+  const bool with_users = feature.record == Feature::Record::kWithUsers;
+  return (with_users ? member_.machine->level() : member_.machine->store_level()) >= feature.level;
+}
+
+void Features::Require(const Feature& feature, Done done) {
+  if (IsEnabled(feature)) return std::move(done)(absl::OkStatus());
+  std::unique_lock lock(mutex_);
+  std::vector<Done>& waiting = waiting_[&feature];
+  absl::Status status = waiting.size() < kWaitingMax ? absl::OkStatus() : ErrTooManyRequests();
+  if (waiting.empty()) {
+    status =
+        rounds_.Post([this, &feature] { RunRound(feature); }, fmt::to_string(fmt::ptr(&feature)));
+  }
+  if (status.ok()) return waiting.push_back(std::move(done));
+  lock.unlock();
+  std::move(done)(status);
+}
+
+void Features::Stop() {
+  waits_.Stop();
+  rounds_.Stop();
+}
+
+void Features::RunRound(const Feature& feature) {
+  std::unique_lock lock(mutex_);
+  std::vector<Done> round = std::exchange(waiting_[&feature], {});
+  lock.unlock();
+  const absl::Status status = Enable(feature);
+  for (Done& done : round) std::move(done)(status);
+}
+
+absl::Status Features::Enable(const Feature& feature) {
+  // The read brings the newest membership, and perhaps another member's command.
+  absl::Status status = waits_.CatchUp(*member_.pipeline);
+  if (!status.ok() || IsEnabled(feature)) return status;
+  status = CheckConsent(feature);
+  if (!status.ok() || feature.record == Feature::Record::kNowhere) return status;
+  return waits_.Propose(*member_.pipeline, RaisingCommand(feature));
+}
+
+absl::Status Features::CheckConsent(const Feature& feature) {
+  using Replies = Peers::Replies<raft::v1::MembersReply>;
+  raft::v1::MembersRequest request;
+  request.set_level(kProgramLevel);
+  auto said = waits_.Await<absl::StatusOr<Replies>>(
+      [&](auto answer) { member_.peers->AskAll(kAskMembers, request, ask_timeout_, answer); });
+  if (!said.ok()) return said.status();
+  raft::v1::MembersReply& own = (*said)[member_.ids.self].emplace();
+  own.set_level(agreed_level_);
+  own.set_keeps_format(agreed_level_ < kProgramLevel);
+
+  // Read anew, because a member that was added during the round has not answered.
+  const std::shared_ptr<const raft::Membership> membership = member_.node->status().membership;
+  std::vector<std::string> old;
+  std::vector<std::string> flagged;
+  std::vector<std::string> silent;
+  size_t voters_heard = 0;
+  for (const NodeId id : membership->All()) {
+    const absl::StatusOr<raft::v1::MembersReply>& reply = (*said)[id];
+    voters_heard += reply.ok() && membership->voters.contains(id) ? 1 : 0;
+    if (reply.ok() && reply->level() >= feature.raises_to) continue;
+    // Older releases do not report that they have --store-format=2.
+    auto& names = !reply.ok() ? silent : reply->keeps_format() ? flagged : old;
+    names.push_back(NameOf(id, *membership, *member_.machine));
+  }
+  std::vector<std::string> to_do;
+  if (!old.empty()) {
+    to_do.push_back(
+        fmt::format("upgrade {}{}", fmt::join(old, ", "),
+                    feature.level >= kSegments.level ? " and remove --store-format=2" : ""));
+  }
+  if (!flagged.empty()) {
+    to_do.push_back(fmt::format(
+        "restart {} without --store-format=2 once you no longer need to be able to downgrade",
+        fmt::join(flagged, ", ")));
+  }
+  const bool enough = feature.consent == Consent::kMajority && !membership->joint() &&
+                      2 * voters_heard > membership->voters.size();
+  if (!silent.empty() && !enough) {
+    to_do.push_back(
+        fmt::format("start or remove {}, which did not respond", fmt::join(silent, ", ")));
+  }
+  if (!to_do.empty()) {
+    return absl::FailedPreconditionError(
+        fmt::format("{}: {}", feature.message, fmt::join(to_do, "; ")));
+  }
+  if (!silent.empty()) {
+    LOG_WARN(
+        "raising the cluster version to level {} without a response from {}: do not start an older "
+        "holdfastd there",
+        feature.raises_to, fmt::join(silent, ", "));
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace holdfast::server

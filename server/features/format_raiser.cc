@@ -1,0 +1,25 @@
+#include "server/features/format_raiser.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/log.h"
+#include "base/strings.h"
+#include "server/features/features.h"
+#include "wire/etcd/etcd_errors.h"
+
+namespace holdfast::server {
+
+absl::Duration FormatRaiser::Try() {
+  if (member_.features->IsEnabled(kSegments)) return base::Timer::kUntilWoken;
+  if (member_.node->status().role != raft::Role::kLeader) return pause_ = kPauseMin;
+  const absl::Status status =
+      waits_.Await([this](auto answer) { member_.features->Require(kSegments, answer); });
+  if (!status.ok() && status != ErrStopped() && std::exchange(logged_, status) != status) {
+    const bool refused = absl::IsFailedPrecondition(status);
+    LOG_INFO("{}{}", refused ? "" : "the store keeps format 2 for now: ", base::Message(status));
+  }
+  return pause_ = std::min(2 * pause_, kPauseMax);
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,39 @@
+// Moves the cluster's stores to format 3 once every member agrees (Store V1). Only the leader asks.
+#pragma once
+
+#include "absl/status/status.h"
+#include "absl/time/time.h"
+#include "base/timer.h"
+#include "server/request/errand.h"
+#include "server/rpc/member_context.h"
+
+namespace holdfast::server {
+
+class FormatRaiser {
+ public:
+  // Between two looks at whether this member leads, and at first between two rounds of asking.
+  static constexpr absl::Duration kPauseMin = absl::Milliseconds(100);
+  static constexpr absl::Duration kPauseMax = absl::Seconds(5);
+
+  explicit FormatRaiser(const MemberContext& member) : member_(member) { timer_.Wake(); }
+  ~FormatRaiser() { Stop(); }
+  FormatRaiser(const FormatRaiser&) = delete;
+  FormatRaiser& operator=(const FormatRaiser&) = delete;
+
+  // Idempotent.
+  void Stop() {
+    waits_.Stop();
+    timer_.Stop();
+  }
+
+ private:
+  absl::Duration Try();
+
+  const MemberContext member_;
+  absl::Duration pause_ = kPauseMin;
+  absl::Status logged_;
+  Errand waits_;
+  base::Timer timer_{member_.runtime, [this] { return Try(); }};
+};
+
+}  // namespace holdfast::server

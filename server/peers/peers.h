@@ -1,0 +1,114 @@
+// Asks the other members a question (Peers N11).
+//
+// A question goes over the connection to the member if there is one. Otherwise it goes to all of
+// the member's URLs and through a relay at the same time, and the first reply counts. A member may
+// therefore get it twice, so it must be safe to repeat.
+//
+// Threads: all, and nothing blocks. A callback is called exactly once, on any thread and perhaps
+// before the call returns. It must not block, and may outlive the component that asked.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "absl/time/time.h"
+#include "replication/raft_node.h"
+#include "server/peers/peer_calls.h"
+#include "server/rpc/member_context.h"
+
+namespace holdfast::server {
+
+class Peers {
+ public:
+  template <class Reply>
+  using Replies = std::map<NodeId, absl::StatusOr<Reply>>;
+  // As PeerTransport::NextHop.
+  using NextHop = std::function<NodeId(NodeId)>;
+
+  // It also relays the questions of other members, until the messenger is stopped.
+  Peers(const MemberIds& ids, const raft::RaftNode* node, Messenger* messenger,
+        NextHop next_hop = std::identity());
+
+  Messenger* messenger() const { return messenger_; }
+  NodeId next_hop(NodeId to) const { return next_hop_(to); }
+  // Voters and learners, without this member.
+  std::vector<NodeId> Others() const;
+
+  // Calls `done` with an absl::StatusOr<Reply>, after `timeout` at the latest. Somebody else may
+  // have the member's address by now. So the request's `cluster_id` and `to` are set, if it has
+  // them, and the reply's `cluster_id` and `member_id` are checked.
+  template <class Request, class Reply, class Done>
+  void Ask(const PeerQuestion<Request, Reply>& question, NodeId to, Request request,
+           absl::Duration timeout, Done done) const {
+    if constexpr (requires { request.cluster_id(); }) request.set_cluster_id(ids_.cluster_id);
+    if constexpr (requires { request.to(); }) request.set_to(to.value);
+    const auto reply = std::make_shared<Reply>();
+    const auto accept = [reply, to, cluster_id = ids_.cluster_id](const std::string& bytes) {
+      if (!reply->ParseFromString(bytes)) return absl::InternalError("cannot parse the response");
+      return IsFrom(*reply, cluster_id, to)
+                 ? absl::OkStatus()
+                 : absl::FailedPreconditionError("its address now belongs to another member");
+    };
+    Send(question.path, to, request.SerializeAsString(), timeout, accept,
+         [reply, done](const absl::Status& status) {
+           done(status.ok() ? absl::StatusOr<Reply>(std::move(*reply)) : status);
+         });
+  }
+
+  // Asks each of Others(), and calls `done` with their Replies.
+  template <class Request, class Reply, class Done>
+  void AskAll(const PeerQuestion<Request, Reply>& question, const Request& request,
+              absl::Duration timeout, Done done) const {
+    const std::vector<NodeId> others = Others();
+    if (others.empty()) return done(Replies<Reply>());
+    struct Round {
+      std::mutex mutex;
+      Replies<Reply> replies;
+    };
+    const auto round = std::make_shared<Round>();
+    for (const NodeId to : others) {
+      Ask(question, to, request, timeout,
+          [round, to, all = others.size(), done](absl::StatusOr<Reply> reply) {
+            std::unique_lock lock(round->mutex);
+            round->replies.emplace(to, std::move(reply));
+            if (round->replies.size() < all) return;
+            lock.unlock();
+            done(std::move(round->replies));
+          });
+    }
+  }
+
+  // Sends `request` on to a member that this one is connected to, and ends `call` with its reply.
+  // `path` is a constant.
+  void PassOn(const LinkCallRef& call, std::string_view path, NodeId to, std::string request) const;
+
+ private:
+  struct Question;
+  using Accept = std::function<absl::Status(const std::string& reply)>;
+
+  template <class Reply>
+  static bool IsFrom(const Reply& reply, uint64_t cluster_id, NodeId member) {
+    if constexpr (requires { reply.member_id(); }) {
+      return reply.cluster_id() == cluster_id && reply.member_id() == member.value;
+    } else {
+      return true;
+    }
+  }
+  void Send(std::string_view path, NodeId to, const std::string& request, absl::Duration timeout,
+            Accept accept, std::function<void(const absl::Status&)> done) const;
+  void Relay(const LinkCallRef& call, const raft::v1::RelayRequest& request) const;
+
+  const MemberIds ids_;
+  const raft::RaftNode* const node_;
+  Messenger* const messenger_;
+  const NextHop next_hop_;
+};
+
+}  // namespace holdfast::server

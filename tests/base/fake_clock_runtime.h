@@ -1,0 +1,21 @@
+// Real threads and waits, with an age clock that moves only when the test says so.
+#pragma once
+
+#include "absl/time/time.h"
+#include "base/clock.h"
+#include "base/runtime.h"
+
+namespace holdfast::base {
+
+class FakeClockRuntime final : public SystemRuntime {
+ public:
+  ~FakeClockRuntime() override { Drain(); }
+
+  ClockSample Sample() const override { return clock_.Sample(); }
+  void Advance(absl::Duration duration) { clock_.Advance(duration); }
+
+ private:
+  FakeClock clock_;
+};
+
+}  // namespace holdfast::base

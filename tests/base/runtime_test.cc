@@ -1,0 +1,194 @@
+// Workers, alarms, timers and pools in virtual time. Each case runs under many orders of threads.
+#include "base/runtime.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <cstdint>
+#include <list>
+#include <mutex>
+#include <string>
+#include <vector>
+
+#include "base/pool.h"
+#include "base/timer.h"
+#include "tests/base/simulated_runtime.h"
+
+namespace holdfast::base {
+namespace {
+
+using absl::Milliseconds;
+using absl::Seconds;
+using ::testing::ElementsAre;
+
+// The parameter is the seed.
+class RuntimeTest : public ::testing::TestWithParam<uint64_t> {
+ protected:
+  int64_t elapsed_ms() const { return absl::ToInt64Milliseconds(runtime_.Now() - begin_); }
+  Runtime::Task Sleeper(absl::Duration duration) {
+    return [this, duration] {
+      runtime_.Sleep(duration);
+      times_.push_back(elapsed_ms());
+    };
+  }
+
+  std::vector<int64_t> times_;
+  SimulatedRuntime runtime_{GetParam()};
+  const absl::Duration begin_ = runtime_.Now();
+};
+
+TEST_P(RuntimeTest, ATaskThatBlocksHoldsUpNoOtherAndIdleWorkersEnd) {
+  for (int i = 0; i < 20; ++i) runtime_.Run("test", Sleeper(Seconds(1)));
+  runtime_.Sleep(Seconds(2));
+  EXPECT_EQ(times_, std::vector<int64_t>(20, 1000));
+  EXPECT_EQ(runtime_.threads(), 21U);
+  // A steady trickle of work keeps one worker, and not all of them in turn.
+  const Ticker ticker(&runtime_, Milliseconds(10), [] {});
+  runtime_.Sleep(Runtime::kWorkerIdleMax + Seconds(1));
+  EXPECT_EQ(runtime_.threads(), 2U) << "a worker, and the thread that keeps time";
+}
+
+TEST_P(RuntimeTest, WithoutThreadsTasksWaitAndNoneIsLost) {
+  runtime_.LimitThreads(3);  // One of them keeps time.
+  for (int i = 0; i < 5; ++i) runtime_.Run("test", Sleeper(Seconds(1)));
+  runtime_.Sleep(Seconds(4));
+  EXPECT_THAT(times_, ElementsAre(1000, 1000, 2000, 2000, 3000));
+}
+
+TEST_P(RuntimeTest, AlarmsRunOnTimeUnlessTheyAreCancelled) {
+  const auto after = [this](int64_t ms) {
+    return runtime_.RunAfter(Milliseconds(ms), "test", Sleeper(absl::ZeroDuration()));
+  };
+  const Runtime::Alarm late = after(300);
+  runtime_.Sleep(Milliseconds(1));
+  after(99);
+  EXPECT_TRUE(runtime_.Cancel(after(50)));
+  runtime_.Sleep(Seconds(1));
+  EXPECT_THAT(times_, ElementsAre(100, 300));
+  EXPECT_FALSE(runtime_.Cancel(late));
+}
+
+TEST_P(RuntimeTest, AWaitEndsAtItsSignalOrItsTimeout) {
+  std::mutex mutex;
+  SteadyCondVar changed;
+  bool done = false;
+  runtime_.RunAfter(Seconds(3), "test", [&] {
+    const std::lock_guard lock(mutex);
+    done = true;
+    changed.Signal();
+  });
+  std::unique_lock lock(mutex);
+  EXPECT_FALSE(changed.WaitFor(&lock, Seconds(2), [&] { return done; }));
+  EXPECT_EQ(elapsed_ms(), 2000);
+  EXPECT_TRUE(changed.WaitFor(&lock, Seconds(2), [&] { return done; }));
+  EXPECT_EQ(elapsed_ms(), 3000);
+}
+
+TEST_P(RuntimeTest, ATickerPausesAfterEachTickAndStopWaitsForTheLast) {
+  Ticker ticker(&runtime_, Milliseconds(100), [this] { Sleeper(Milliseconds(10))(); });
+  runtime_.Sleep(Milliseconds(225));
+  ticker.Stop();
+  EXPECT_EQ(elapsed_ms(), 230);
+  ticker.Wake();
+  runtime_.Sleep(Seconds(1));
+  EXPECT_THAT(times_, ElementsAre(10, 120, 230));
+}
+
+TEST_P(RuntimeTest, EveryWakeOfATimerIsFollowedByARunAndRunsNeverOverlap) {
+  const auto a_moment = [this] { return Milliseconds(runtime_.Random() % 4); };
+  int wakes = 0;
+  int seen = 0;
+  bool running = false;
+  Timer timer(&runtime_, [&] {
+    EXPECT_FALSE(std::exchange(running, true));
+    seen = wakes;
+    runtime_.Sleep(a_moment());
+    running = false;
+    return runtime_.Random() % 2 == 0 ? Timer::kUntilWoken : 5 * a_moment();
+  });
+  for (int round = 0; round < 50; ++round) {
+    for (int i = 0; i < 3; ++i) {
+      runtime_.Sleep(a_moment());
+      ++wakes;
+      timer.Wake();
+    }
+    runtime_.Sleep(Milliseconds(4));  // Longer than a run.
+    ASSERT_EQ(seen, wakes);
+  }
+}
+
+TEST_P(RuntimeTest, APoolKeepsItsLimitsAndUsesEveryThreadThatItMay) {
+  constexpr int kThreads = 3;
+  constexpr int kPerCaller = 2;
+  constexpr int kWaiting = 4;
+  struct Caller {
+    int taken = 0;
+    int running = 0;
+  };
+  std::vector<Caller> callers(3);
+  Pool pool(&runtime_, "test", kThreads, kWaiting, kPerCaller);
+  for (int step = 0; step < 200; ++step) {
+    const size_t number = runtime_.Random() % callers.size();
+    Caller& caller = callers[number];
+    const auto job = [&] {
+      EXPECT_LE(++caller.running, kPerCaller);
+      runtime_.Sleep(Milliseconds(1 + runtime_.Random() % 6));
+      --caller.running;
+      --caller.taken;
+    };
+    const bool has_room = caller.taken < kPerCaller + kWaiting;
+    ASSERT_EQ(pool.TryPost(job, std::to_string(number)),
+              has_room ? Pool::Verdict::kTaken : Pool::Verdict::kFull);
+    caller.taken += has_room ? 1 : 0;
+    runtime_.Sleep(absl::Microseconds(1001));  // No job ends at such a time.
+    int running = 0;
+    int may_run = 0;
+    for (const Caller& one : callers) {
+      running += one.running;
+      may_run += std::min(one.taken, kPerCaller);
+    }
+    ASSERT_EQ(running, std::min(may_run, kThreads));
+  }
+  pool.Stop();
+  for (const Caller& one : callers) EXPECT_EQ(one.taken, 0);
+  EXPECT_EQ(pool.TryPost([] {}), Pool::Verdict::kStopped);
+}
+
+TEST_P(RuntimeTest, TheCallersOfAPoolTakeTurns) {
+  std::string order;
+  Pool pool(&runtime_, "test", 1, 10);
+  for (const char name : std::string("aaabbc")) {
+    EXPECT_EQ(pool.TryPost([&order, name] { order += name; }, std::string(1, name)),
+              Pool::Verdict::kTaken);
+  }
+  pool.Stop();
+  EXPECT_EQ(order, "abcaba");
+}
+
+INSTANTIATE_TEST_SUITE_P(Seeds, RuntimeTest, ::testing::Range<uint64_t>(0, 20));
+
+std::string OrderOfThreads(uint64_t seed) {
+  std::string order;
+  SimulatedRuntime runtime(seed);
+  std::list<Thread> threads;
+  for (const char name : std::string("abcd")) {
+    threads.emplace_back().Start(&runtime, "test", [&runtime, &order, name] {
+      for (int i = 0; i < 5; ++i) {
+        runtime.Sleep(Seconds(1));
+        order += name;
+      }
+    });
+  }
+  threads.clear();
+  return order;
+}
+
+TEST(SimulatedRuntime, TheSeedAloneDecidesTheOrderOfThreads) {
+  EXPECT_EQ(OrderOfThreads(1).size(), 20U);
+  EXPECT_EQ(OrderOfThreads(1), OrderOfThreads(1));
+  EXPECT_NE(OrderOfThreads(1), OrderOfThreads(2));
+}
+
+}  // namespace
+}  // namespace holdfast::base

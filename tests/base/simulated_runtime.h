@@ -1,0 +1,116 @@
+// A runtime in virtual time. One thread runs at a time, threads switch only when one waits or ends,
+// the seed picks the next one, and time advances when all of them wait.
+//
+// The thread that constructs it becomes one of its threads, and has to destroy it. No thread may
+// hold a mutex while it waits, except the one that the wait releases.
+#pragma once
+
+#include <algorithm>
+#include <atomic>
+#include <condition_variable>
+#include <cstdint>
+#include <list>
+#include <mutex>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "absl/time/time.h"
+#include "base/check.h"
+#include "base/rng.h"
+#include "base/runtime.h"
+
+namespace holdfast::base {
+
+class SimulatedRuntime final : public Runtime {
+ public:
+  explicit SimulatedRuntime(uint64_t seed) : rng_(seed), running_(&fibers_.emplace_back()) {
+    SetForThisThread(this);
+  }
+  ~SimulatedRuntime() override {
+    Drain();
+    while (fibers_.size() > 1) Sleep(absl::Nanoseconds(1));
+    for (std::thread& thread : threads_) thread.join();
+    SetForThisThread(nullptr);
+  }
+
+  ClockSample Sample() const override {
+    const int64_t ns = absl::ToInt64Nanoseconds(now_);
+    return {ns, ns, ns};
+  }
+  absl::Duration Now() const override { return now_; }
+  absl::Time WallTime() const override { return absl::FromUnixSeconds(1'800'000'000) + now_; }
+  uint64_t Random() override { return rng_.Next(); }
+
+  // Without the one that constructed this.
+  size_t threads() const { return fibers_.size() - 1; }
+  // Beyond it the system refuses to start a thread.
+  void LimitThreads(size_t threads) { threads_max_ = threads; }
+
+ protected:
+  bool StartThread(Task body) override {
+    if (threads() >= threads_max_) return false;
+    const auto fiber = fibers_.emplace(fibers_.end());
+    threads_.emplace_back([this, fiber, body = std::move(body)]() mutable {
+      std::unique_lock lock(mutex_);
+      fiber->turn.wait(lock, [&] { return running_ == &*fiber; });
+      lock.unlock();
+      std::exchange(body, nullptr)();
+      lock.lock();
+      fibers_.erase(fiber);
+      Switch();
+    });
+    return true;
+  }
+
+  bool Block(std::atomic<int32_t>* word, int32_t expected, absl::Duration deadline) override {
+    if (word->load() != expected) return true;
+    std::unique_lock lock(mutex_);
+    Fiber* const self = running_;
+    self->word = word;
+    self->deadline = deadline;
+    Switch();
+    self->turn.wait(lock, [&] { return running_ == self; });
+    return std::exchange(self->word, nullptr) == nullptr;
+  }
+
+  void Unblock(std::atomic<int32_t>* word, int32_t sleepers) override {
+    for (Fiber& fiber : fibers_) {
+      if (fiber.word == word && sleepers-- > 0) fiber.word = nullptr;
+    }
+  }
+
+ private:
+  struct Fiber {
+    std::condition_variable turn;
+    std::atomic<int32_t>* word = nullptr;  // Null: it can run.
+    absl::Duration deadline;
+  };
+
+  // REQUIRES: mutex_ is held.
+  void Switch() {
+    const auto ready_at = [this](const Fiber& fiber) {
+      return fiber.word == nullptr ? now_ : std::max(now_, fiber.deadline);
+    };
+    now_ = ready_at(*std::ranges::min_element(fibers_, {}, ready_at));
+    const bool is_deadlock = now_ == absl::InfiniteDuration();
+    CHECK(!is_deadlock);
+    std::vector<Fiber*> ready;
+    for (Fiber& fiber : fibers_) {
+      if (ready_at(fiber) == now_) ready.push_back(&fiber);
+    }
+    running_ = ready[rng_.Below(ready.size())];
+    running_->turn.notify_one();
+  }
+
+  // Only the running thread uses these. The mutex hands them over to the next one.
+  std::mutex mutex_;
+  Rng rng_;
+  absl::Duration now_ = absl::Seconds(1);
+  size_t threads_max_ = SIZE_MAX;
+  std::list<Fiber> fibers_;
+  Fiber* running_;
+  std::vector<std::thread> threads_;
+};
+
+}  // namespace holdfast::base

@@ -1,0 +1,56 @@
+// The table of cluster versions in the manual says what the table of features says.
+#include "server/apply/feature_table.h"
+
+#include <fmt/format.h>
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <cstdint>
+#include <fstream>
+#include <regex>
+#include <set>
+#include <string>
+
+#include "tests/source_path.h"
+
+namespace holdfast::server {
+namespace {
+
+TEST(FeatureTable, TheUpgradePageHasEachLevelWithItsFormatAndRelease) {
+  const std::regex row(R"(\| .* \| ([1-9]\d*) \| (.*) \| ([\d.]+) \|)");
+  std::ifstream page(SourcePath("docs/run/upgrade.md"));
+  std::set<uint32_t> documented;
+  std::smatch cells;
+  for (std::string line; std::getline(page, line);) {
+    if (!std::regex_match(line, cells, row)) continue;
+    const uint32_t level = std::stoul(cells[1]);
+    documented.insert(level);
+    for (const Feature* feature : kFeatures) {
+      if (feature->level != level) continue;
+      EXPECT_EQ(cells[3].str(), feature->release) << line;
+      EXPECT_EQ(cells[2].str().find("Store format") != std::string::npos, feature->store_format > 0)
+          << line;
+      if (feature->store_format == 0) continue;
+      EXPECT_THAT(cells[2].str(),
+                  ::testing::HasSubstr(fmt::format("Store format {}", feature->store_format)));
+    }
+  }
+  std::set<uint32_t> levels;
+  for (const Feature* feature : kFeatures) levels.insert(feature->level);
+  EXPECT_EQ(documented, levels);
+}
+
+TEST(FeatureTable, ItsRowsAreConsistent) {
+  EXPECT_TRUE(std::ranges::is_sorted(kFeatures, {}, &Feature::level));
+  for (const Feature* feature : kFeatures) {
+    SCOPED_TRACE(feature->message);
+    EXPECT_GE(feature->raises_to, feature->level);
+    EXPECT_EQ(feature->store_format > 0, feature->record == Feature::Record::kStoreFormat);
+    EXPECT_EQ(KnowsStoredLevel(feature->raises_to), feature->record == Feature::Record::kWithUsers);
+  }
+  EXPECT_FALSE(KnowsStoredLevel(kProgramLevel + 1));
+}
+
+}  // namespace
+}  // namespace holdfast::server
