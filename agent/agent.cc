@@ -5,8 +5,7 @@
 
 #include <algorithm>
 #include <climits>
-#include <latch>
-#include <thread>
+#include <mutex>
 #include <utility>
 
 #include <fmt/format.h>
@@ -18,17 +17,15 @@
 namespace holdfast::agent {
 namespace {
 
-using std::chrono::milliseconds;
-
 // For members, copies on disk, checks and a successor, whatever callers take.
 constexpr int kOwnDescriptors = 192;
 // Early enough for the predecessor to hear why.
 constexpr absl::Duration kCatchUpTimeMax = absl::Seconds(20);
-constexpr milliseconds kLookAgainAfter{5};
+constexpr absl::Duration kLookAgainAfter = absl::Milliseconds(5);
 // For a connection that was accepted in the last moment: to say what it speaks, and to be read.
 constexpr absl::Duration kGreetingTimeMax = absl::Seconds(1);
-constexpr milliseconds kFirstRequestTime{100};
-constexpr milliseconds kCallsTimeMax{10'000};
+constexpr absl::Duration kFirstRequestTime = absl::Milliseconds(100);
+constexpr absl::Duration kCallsTimeMax = absl::Seconds(10);
 constexpr absl::Duration kTrimEvery = absl::Seconds(2);
 
 int DescriptorsForCallers() {
@@ -56,13 +53,15 @@ bool Shows(const Copy& copy, const v1::AgentEstate::Ring& old) {
 
 }  // namespace
 
-Agent::Agent(Config config, Directory directory, std::vector<server::ListenSockets> sockets)
-    : config_(std::move(config)),
+Agent::Agent(base::Runtime* runtime, Config config, Directory directory,
+             std::vector<server::ListenSockets> sockets)
+    : runtime_(runtime),
+      config_(std::move(config)),
       directory_(std::move(directory)),
       sockets_(std::move(sockets)),
       engine_(config_.client),
-      members_(&engine_.dispatcher(), !config_.client.tls.cert_file.empty()),
-      copies_(config_, &engine_, &timers_, [this] { return Callers(); }) {}
+      members_(runtime, &engine_.dispatcher(), !config_.client.tls.cert_file.empty()),
+      copies_(runtime, config_, &engine_, &timers_, [this] { return Callers(); }) {}
 
 absl::Status Agent::Serve(const Predecessor& predecessor) {
   const int fds_end = DescriptorsForCallers();
@@ -92,7 +91,7 @@ absl::Status Agent::Serve(const Predecessor& predecessor) {
 }
 
 absl::Status Agent::Succeed(const Predecessor& predecessor) {
-  const base::ClockSample asked = base::RealClock::Get()->Sample();
+  const base::ClockSample asked = runtime_->Sample();
   const absl::StatusOr<v1::AgentEstate> estate = predecessor.AskForEstate();
   if (!estate.ok()) {
     return absl::InternalError(
@@ -106,13 +105,13 @@ absl::Status Agent::Succeed(const Predecessor& predecessor) {
 }
 
 absl::Status Agent::AwaitCopies(const v1::AgentEstate& estate) {
-  const absl::Duration give_up = base::SteadyNow() + kCatchUpTimeMax;
+  const absl::Duration give_up = runtime_->Now() + kCatchUpTimeMax;
   for (const v1::AgentEstate::Ring& ring : estate.rings()) {
     const Copy* const copy = CopyOf(ring);
     while (copy != nullptr && !Shows(*copy, ring)) {
       const MirrorStatus status = copy->mirror().status();
-      if (status.refused_revision == 0 && base::SteadyNow() < give_up) {
-        std::this_thread::sleep_for(kLookAgainAfter);
+      if (status.refused_revision == 0 && runtime_->Now() < give_up) {
+        runtime_->Sleep(kLookAgainAfter);
         continue;
       }
       return absl::FailedPreconditionError(fmt::format(
@@ -123,12 +122,17 @@ absl::Status Agent::AwaitCopies(const v1::AgentEstate& estate) {
     }
   }
   // The predecessor has gone on meanwhile, unless the store is away.
-  const auto current = std::make_shared<std::latch>(std::ssize(copies_.all()));
+  std::mutex mutex;
+  base::SteadyCondVar answered;
+  size_t waiting = copies_.all().size();
   for (const auto& copy : copies_.all()) {
-    copy->catch_up().AwaitCurrent(CatchUp::kQuestionTimeMax,
-                                  [current](CatchUp::Verdict) { current->count_down(); });
+    copy->catch_up().AwaitCurrent(CatchUp::kQuestionTimeMax, [&](CatchUp::Verdict) {
+      const std::lock_guard lock(mutex);
+      if (--waiting == 0) answered.Signal();
+    });
   }
-  current->wait();
+  std::unique_lock lock(mutex);
+  answered.Wait(&lock, [&waiting] { return waiting == 0; });
   return absl::OkStatus();
 }
 
@@ -166,7 +170,7 @@ absl::StatusOr<pid_t> Agent::HandOver(Succession succession) {
   copies_.KeepFiles(false);  // Two agents must not write them at once.
   succession.descriptors = listening_;
   if (directory_.lock().valid()) succession.descriptors.push_back(directory_.lock().get());
-  absl::StatusOr<pid_t> successor = StartSuccessor(succession, [this] {
+  absl::StatusOr<pid_t> successor = StartSuccessor(runtime_, succession, [this] {
     v1::AgentEstate estate = Rings(/*for_disk=*/false);
     readers_.Bequeath(&estate);
     return estate;
@@ -180,19 +184,16 @@ void Agent::Stop() {
   // While the watches are still open, so that no client keeps a value that was on trial.
   if (engine_.mirrors() != nullptr) engine_.mirrors()->LeaveRollouts();
   for (const auto& listener : listeners_) listener->StopAccepting();
-  const absl::Duration give_up = base::SteadyNow() + kGreetingTimeMax;
+  const absl::Duration give_up = runtime_->Now() + kGreetingTimeMax;
   do {
-    std::this_thread::sleep_for(kLookAgainAfter);
-  } while (base::SteadyNow() < give_up && std::ranges::any_of(listeners_, &Listener::HasUndecided));
-  std::this_thread::sleep_for(kFirstRequestTime);
+    runtime_->Sleep(kLookAgainAfter);
+  } while (runtime_->Now() < give_up && std::ranges::any_of(listeners_, &Listener::HasUndecided));
+  runtime_->Sleep(kFirstRequestTime);
   for (const auto& listener : listeners_) listener->Drain();
   endless_.EndAll();
-  std::vector<std::thread> waits;
-  waits.reserve(listeners_.size());
-  for (const auto& listener : listeners_) {
-    waits.emplace_back(&Listener::AwaitCalls, listener.get(), kCallsTimeMax);
-  }
-  for (std::thread& wait : waits) wait.join();
+  for (const auto& listener : listeners_) listener->DrainHttp1();
+  const absl::Duration deadline = runtime_->Now() + kCallsTimeMax;
+  for (const auto& listener : listeners_) listener->AwaitCalls(deadline);
   copies_.KeepFiles(false);
   readers_.Close(/*for_successor=*/false);
   engine_.sessions().Close();

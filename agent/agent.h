@@ -11,10 +11,12 @@
 
 #include "absl/status/status.h"
 #include "agent/config/config.h"
+#include "agent/runtime_scheduler.h"
 #include "agent/serve/listener.h"
 #include "agent/serve/parts.h"
 #include "agent/start/directory.h"
 #include "agent/start/hand_over.h"
+#include "base/runtime.h"
 #include "wire/listen_socket.h"
 
 namespace holdfast::agent {
@@ -22,7 +24,8 @@ namespace holdfast::agent {
 class Agent {
  public:
   // Loads the copies. `sockets`: of each listener.
-  Agent(Config config, Directory directory, std::vector<server::ListenSockets> sockets);
+  Agent(base::Runtime* runtime, Config config, Directory directory,
+        std::vector<server::ListenSockets> sockets);
   ~Agent() = delete;
 
   // Takes up what the predecessor has, or else what the last stop has left; then accepts.
@@ -41,6 +44,7 @@ class Agent {
   Copy* CopyOf(const v1::AgentEstate::Ring& ring) const;
   uint32_t Callers() const;
 
+  base::Runtime* const runtime_;
   const Config config_;
   Directory directory_;
   std::vector<server::ListenSockets> sockets_;  // until they are accepted on
@@ -48,15 +52,16 @@ class Agent {
   std::vector<std::unique_ptr<Listener>> listeners_;
   std::atomic<bool> has_listeners_ = false;  // and they stay as they are
 
-  internal::ThreadScheduler timers_;
+  RuntimeScheduler timers_{runtime_, "hf-timers"};
   internal::Engine engine_;
   Members members_;
-  Readers readers_{&members_, directory_.lock().valid() ? config_.client.disk_dir : "",
+  Readers readers_{runtime_, &members_, directory_.lock().valid() ? config_.client.disk_dir : "",
                    [this] { return copies_.store_seen(); }};
   EndlessStreams endless_{&timers_};
   ReadCounts reads_;
   Copies copies_;
-  const Parts parts_{config_, engine_, timers_, copies_, members_, readers_, endless_, reads_};
+  const Parts parts_{*runtime_, config_,  engine_,  timers_, copies_,
+                     members_,  readers_, endless_, reads_};
 };
 
 }  // namespace holdfast::agent

@@ -2,7 +2,6 @@
 // (docs/use/agent.md).
 #include <unistd.h>
 
-#include <chrono>
 #include <csignal>
 #include <cstring>
 #include <iostream>
@@ -17,6 +16,7 @@
 
 #include "absl/strings/str_join.h"
 #include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
 #include "agent/agent.h"
 #include "agent/command_line.h"
 #include "agent/start/first_process.h"
@@ -25,6 +25,7 @@
 #include "base/command_line.h"
 #include "base/log.h"
 #include "base/log_queue.h"
+#include "base/runtime.h"
 #include "base/standard_output.h"
 #include "base/strings.h"
 #include "wire/grpc/grpc_log.h"
@@ -35,7 +36,7 @@ namespace {
 
 constexpr int kExitFailed = 1;
 constexpr int kExitUsage = 2;
-constexpr std::chrono::milliseconds kEchoTime{1000};
+constexpr absl::Duration kEchoTime = absl::Seconds(1);
 
 int Complain(const absl::Status& why, int exit_code) {
   std::cerr << "holdfast-agent: " << why.message() << "\n";
@@ -115,8 +116,8 @@ class Life {
   }
 
  private:
-  void DiscardSignalsFor(std::chrono::milliseconds time) const {
-    std::this_thread::sleep_for(time);
+  void DiscardSignalsFor(absl::Duration time) const {
+    runtime_->Sleep(time);
     const timespec no_wait = {};
     while (sigtimedwait(&signals_, nullptr, &no_wait) > 0) {
     }
@@ -140,7 +141,7 @@ class Life {
     auto sockets = OpenSockets(config.listeners, std::move(inheritance_.sockets),
                                predecessor_.exists(), inheritance_.managed);
     if (!sockets.ok()) return sockets.status();
-    agent_ = new Agent(std::move(config), *std::move(directory), *std::move(sockets));
+    agent_ = new Agent(runtime_, std::move(config), *std::move(directory), *std::move(sockets));
     return agent_->Serve(predecessor_);
   }
 
@@ -200,6 +201,7 @@ class Life {
     }
   }
 
+  base::Runtime* const runtime_ = base::Runtime::System();
   const CommandLine line_;
   // In this order: a successor gets the manager's variable, and none of this one's descriptors.
   Inheritance inheritance_ = Inheritance::Take();

@@ -60,7 +60,7 @@ add_library(holdfast_server STATIC
   maintenance/maintenance_service.cc maintenance/snapshot_export.cc maintenance/snapshot_stream.cc
   maintenance/space_guard.cc maintenance/state_hash.cc
   concurrency/caller_terms.cc concurrency/candidacy.cc concurrency/coordination.cc
-  concurrency/election_service.cc concurrency/inner_client.cc concurrency/inner_watch.cc
+  concurrency/election_service.cc concurrency/inner_client.cc
   concurrency/lock_service.cc concurrency/observation.cc concurrency/queue_wait.cc
   concurrency/retry_pause.cc concurrency/waiting_calls.cc
   auth/audit_file.cc auth/audit_log.cc auth/auth.cc auth/auth_desk.cc auth/auth_host.cc

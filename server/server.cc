@@ -5,16 +5,15 @@
 
 #include <algorithm>
 #include <chrono>
-#include <condition_variable>
 #include <functional>
 #include <mutex>
 #include <optional>
-#include <thread>
 #include <utility>
 #include <vector>
 
 #include "base/log.h"
 #include "base/rng.h"
+#include "base/runtime.h"
 #include "base/strings.h"
 #include "server/auth/auth.h"
 #include "server/auth/call_audit.h"
@@ -349,7 +348,7 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
           .clients = std::bind_front(&ClientTable::Visit, mirrors->client_table()),
           .topology = [this] { return replica_->topology(); }},
       ids, node, machine, admission, messenger_.get()));
-  add(std::make_unique<Coordination>(kStopGrace));
+  add(std::make_unique<Coordination>(base::Runtime::System(), kStopGrace));
 }
 
 absl::Status ServerImpl::OpenPeerPort() {
@@ -394,7 +393,8 @@ HealthSources ServerImpl::HealthOf() const {
 }
 
 absl::Status ServerImpl::OpenClientPort() {
-  ClientPort::Options options = {.flag = kClientFlag,
+  ClientPort::Options options = {.runtime = base::Runtime::System(),
+                                 .flag = kClientFlag,
                                  .urls = config_.listen_client_urls,
                                  .metrics_flag = kMetricsFlag,
                                  .metrics_urls = config_.listen_metrics_urls,
@@ -419,9 +419,7 @@ absl::Status ServerImpl::OpenClientPort() {
   absl::StatusOr<std::unique_ptr<ClientPort>> port = ClientPort::Open(options);
   if (!port.ok()) return port.status();
   client_port_ = *std::move(port);
-  grpc::ChannelArguments arguments;
-  arguments.SetMaxReceiveMessageSize(-1);
-  const std::shared_ptr<InnerChannel> self = client_port_->OpenInnerChannel(arguments);
+  const std::shared_ptr<LocalChannel>& self = client_port_->local_channel();
   for (const auto& component : components_) component->OnServing(client_port_->bound(), self);
   LOG_INFO("enabled capabilities for version {}", kEtcdClusterVersion);
   // With or without a leader: reads of local data are answered from here on, the rest waits for
@@ -440,23 +438,9 @@ absl::Status ServerImpl::OpenClientPort() {
 // Calls under way get kStopGrace to finish; then the pipeline answers those that wait for a leader
 // or a quorum, so that the port has none left.
 void ServerImpl::CloseClientPort() {
-  if (client_port_ == nullptr) return replica_->pipeline()->Stop();
-  std::mutex mutex;
-  std::condition_variable changed;
-  bool closed = false;
-  std::thread closer([&] {
-    // The port's own deadline, at which it cuts connections, comes well after ours.
-    client_port_->Shutdown(absl::ToChronoMilliseconds(2 * kStopGrace));
-    std::lock_guard lock(mutex);
-    closed = true;
-    changed.notify_one();
-  });
-  {
-    std::unique_lock lock(mutex);
-    changed.wait_for(lock, absl::ToChronoMilliseconds(kStopGrace), [&] { return closed; });
-  }
+  if (client_port_ != nullptr) client_port_->Drain(kStopGrace);
   replica_->pipeline()->Stop();
-  closer.join();
+  if (client_port_ != nullptr) client_port_->Shutdown(kStopGrace);
 }
 
 void ServerImpl::Stop() {

@@ -1,9 +1,10 @@
 # What a service is written against (Wire W1).
 add_library(holdfast_wire_service STATIC
-  grpc/field_count.cc grpc/grpc_log.cc grpc/grpc_status.cc grpc/inner_channel.cc
-  grpc/inner_services.cc grpc/reactor.cc grpc/relay.cc)
+  grpc/call_routes.cc grpc/field_count.cc grpc/grpc_log.cc grpc/grpc_status.cc grpc/local_call.cc
+  grpc/reactor.cc)
 target_link_libraries(holdfast_wire_service
-  PUBLIC holdfast_base gRPC::grpc++ protobuf::libprotobuf PRIVATE holdfast_grpc_log OpenSSL::Crypto)
+  PUBLIC holdfast_base gRPC::grpc++ protobuf::libprotobuf absl::flat_hash_map
+  PRIVATE holdfast_grpc_log)
 
 # Sockets, event loops, HTTP/1.1, HTTP/2 and gRPC on it: nothing of the store.
 add_library(holdfast_wire STATIC

@@ -1,27 +1,20 @@
 #include "wire/http2_server.h"
 
+#include <functional>
 #include <utility>
 
 #include "base/check.h"
 #include "base/log.h"
-#include "base/strings.h"
 #include "wire/grpc/framing.h"
-#include "wire/grpc/service.h"
 #include "wire/http2/connection.h"
 
 namespace holdfast::server {
 
 Http2Server::Http2Server(const Options& options)
-    : other_route_{options.other_methods, &unread_counts_},
+    : routes_(options.services, options.counts_of, options.other_methods),
       ledger_(options.limits.max_connection_bytes, options.limits.max_bytes) {
   CHECK(options.refusals != nullptr && options.loops > 0);
   http_.options = options.http;
-  for (const RpcService* service : options.services) {
-    for (const RpcMethod& method : service->methods()) {
-      CallCounts* const counts = options.counts_of ? options.counts_of(method.path) : nullptr;
-      routes_[method.path] = {&method, counts != nullptr ? counts : &unread_counts_};
-    }
-  }
 }
 
 absl::StatusOr<std::unique_ptr<Http2Server>> Http2Server::Start(const Options& options) {
@@ -64,9 +57,8 @@ std::shared_ptr<Http2Stream> Http2Server::NewStream(Http2Connection* connection,
       !IsGrpcContentType(head.Find("content-type").value_or(""))) {
     return NewHttpStream(&http_, connection, id, std::move(head));
   }
-  const auto it = routes_.find(base::ToAbsl(head.Find(":path").value_or("")));
-  return NewGrpcCall(it != routes_.end() ? it->second : other_route_, connection, id,
-                     std::move(head));
+  const CallRoute& route = routes_.Find(head.Find(":path").value_or(""));
+  return NewGrpcCall(route, connection, id, std::move(head));
 }
 
 }  // namespace holdfast::server

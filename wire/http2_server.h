@@ -10,15 +10,12 @@
 
 #include <atomic>
 #include <chrono>
-#include <functional>
 #include <memory>
-#include <string>
-#include <string_view>
 #include <vector>
 
-#include "absl/container/flat_hash_map.h"
 #include "absl/status/statusor.h"
 #include "wire/grpc/call.h"
+#include "wire/grpc/call_routes.h"
 #include "wire/http2/http_stream.h"
 #include "wire/http2/ledger.h"
 #include "wire/http2/limits.h"
@@ -38,8 +35,7 @@ class Http2Server {
     std::vector<RpcService*> services;
     // Takes the calls that no service names. Null: they are UNIMPLEMENTED.
     const RpcMethod* other_methods = nullptr;
-    // Where the calls of a path are counted; null, or a null result: nowhere.
-    std::function<CallCounts*(std::string_view path)> counts_of;
+    CallRoutes::CountsOf counts_of;
     // Its handlers, and the sizes of a body and of a stream's buffer.
     HttpServer::Options http;
     Http2Limits limits;
@@ -67,9 +63,7 @@ class Http2Server {
   explicit Http2Server(const Options& options);
   std::shared_ptr<Http2Stream> NewStream(Http2Connection* connection, int32_t id, Http2Head head);
 
-  absl::flat_hash_map<std::string, CallRoute> routes_;
-  CallCounts unread_counts_;
-  const CallRoute other_route_;
+  const CallRoutes routes_;
   Ledger ledger_;
   HttpHandling http_;
   std::vector<std::unique_ptr<Http2Worker>> workers_;

@@ -111,15 +111,7 @@ bool HttpServer::CloseIdlest() {
 
 size_t HttpServer::connections() const { return shared_->connection_count.load(); }
 
-void HttpServer::Stop(std::chrono::milliseconds grace) {
-  struct Wait {
-    std::mutex mutex;
-    std::condition_variable changed;
-    bool closed = false;
-  };
-  const auto deadline = EventLoop::Clock::now() + grace;
-  const auto poll =
-      std::min<std::chrono::milliseconds>(EventLoop::kSweepInterval / 10, std::max(grace, {}));
+void HttpServer::Drain() {
   shared_->loop->Post([shared = shared_] {
     shared->stopping = true;
     std::erase_if(shared->connections, [](const auto& entry) {
@@ -127,6 +119,17 @@ void HttpServer::Stop(std::chrono::milliseconds grace) {
     });
     shared->connection_count = shared->connections.size();
   });
+}
+
+void HttpServer::AwaitEnd(std::chrono::milliseconds at_most) {
+  struct Wait {
+    std::mutex mutex;
+    std::condition_variable changed;
+    bool closed = false;
+  };
+  const auto deadline = EventLoop::Clock::now() + at_most;
+  const auto poll =
+      std::min<std::chrono::milliseconds>(EventLoop::kSweepInterval / 10, std::max(at_most, {}));
   auto wait = std::make_shared<Wait>();
   while (EventLoop::Clock::now() < deadline) {
     const bool posted = shared_->loop->Post([shared = shared_, wait] {
@@ -138,6 +141,11 @@ void HttpServer::Stop(std::chrono::milliseconds grace) {
     if (!posted || wait->closed) break;
     wait->changed.wait_for(lock, poll, [&wait] { return wait->closed; });
   }
+}
+
+void HttpServer::Stop(std::chrono::milliseconds grace) {
+  Drain();
+  AwaitEnd(grace);
   shared_->loop->Post([shared = shared_] {
     shared->connections.clear();
     shared->connection_count = 0;

@@ -80,8 +80,11 @@ class HttpServer {
   // none does.
   bool CloseIdlest();
 
-  // No new requests; what is under way gets `grace` to be answered, streams are ended at once.
-  // Then everything is closed. Idempotent.
+  // Takes no new requests, and ends streams at once. A connection closes after its response.
+  void Drain();
+  // Returns when no connection is left, or after that time.
+  void AwaitEnd(std::chrono::milliseconds at_most);
+  // Drains, gives the requests in progress `grace`, and then closes everything. Idempotent.
   void Stop(std::chrono::milliseconds grace);
 
   size_t connections() const;  // any thread

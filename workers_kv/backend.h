@@ -6,18 +6,14 @@
 
 #include <functional>
 #include <memory>
-#include <string>
 #include <string_view>
-#include <utility>
-#include <vector>
 
 #include "absl/status/status.h"
-#include "absl/time/time.h"
-#include "wire/grpc/inner_channel.h"
+#include "wire/grpc/local_call.h"
 
 namespace holdfast::workers_kv {
 
-using CallMetadata = std::vector<std::pair<std::string, std::string>>;
+using server::CallMetadata;
 
 inline constexpr std::string_view kRangeMethod = "/etcdserverpb.KV/Range";
 // Called only for the cluster's time, in its trailers. Nothing else of it reaches a client.
@@ -26,8 +22,7 @@ inline constexpr std::string_view kTimeMethod = "/etcdserverpb.Maintenance/Statu
 struct BackendCall {
   std::string_view method;  // Always a constant.
   grpc::ByteBuffer request;
-  CallMetadata metadata;
-  absl::Duration timeout;
+  server::LocalTerms terms;
 };
 
 struct BackendReply {
@@ -42,7 +37,7 @@ struct BackendReply {
 // Never blocks, and calls `done` exactly once, on any thread.
 using Backend = std::function<void(BackendCall call, std::function<void(BackendReply)> done)>;
 
-// Calls fail with "server stopped" once the channel is closed.
-Backend ChannelBackend(std::shared_ptr<server::InnerChannel> channel);
+// Calls fail with "server stopped" once the channel is stopped.
+Backend ChannelBackend(std::shared_ptr<server::LocalChannel> channel);
 
 }  // namespace holdfast::workers_kv

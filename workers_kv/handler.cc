@@ -1,9 +1,9 @@
 #include "workers_kv/handler.h"
 
-#include <condition_variable>
 #include <mutex>
 #include <utility>
 
+#include "base/steady.h"
 #include "workers_kv/binding.h"
 #include "workers_kv/limits.h"
 #include "workers_kv/rest.h"
@@ -36,29 +36,27 @@ Task<server::HttpResponse> Serve(SharedState* shared, server::HttpRequest& reque
 }  // namespace
 
 struct Handler::State {
+  explicit State(Options options) : shared{options.runtime, std::move(options.backend)} {}
+
   Detached Run(server::HttpRequest request, Respond respond) {
     server::HttpResponse response = co_await Serve(&shared, request);
     AddProtectiveHeaders(&response);
     std::exchange(respond, nullptr)(std::move(response));
     const std::lock_guard lock(mutex);
-    if (--running == 0) idle.notify_all();
+    if (--running == 0) idle.SignalAll();
   }
 
   std::mutex mutex;
-  std::condition_variable idle;
+  base::SteadyCondVar idle;
   size_t running = 0;
   SharedState shared;
 };
 
-Handler::Handler(Options options) : state_(std::make_unique<State>()) {
-  state_->shared.backend = std::move(options.backend);
-  state_->shared.clock = options.clock;
-  state_->shared.wall_clock = std::move(options.wall_clock);
-}
+Handler::Handler(Options options) : state_(std::make_unique<State>(std::move(options))) {}
 
 Handler::~Handler() {
   std::unique_lock lock(state_->mutex);
-  state_->idle.wait(lock, [this] { return state_->running == 0; });
+  state_->idle.Wait(&lock, [this] { return state_->running == 0; });
 }
 
 bool Handler::Serves(const server::HttpRequest& request) { return DialectOf(request).has_value(); }

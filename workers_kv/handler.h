@@ -1,7 +1,7 @@
 // The Workers KV interface of a member or an agent (docs/internals/workers-kv.md).
 //
 // Threads: Handle is called on an HTTP loop and never blocks. A request continues on the threads
-// that complete its calls, and on one worker thread for large bodies.
+// that complete its calls, and on a pool of one thread for large bodies.
 // Limits: limits.h. A request that the client abandons runs to its end, within its timeouts.
 #pragma once
 
@@ -9,8 +9,7 @@
 #include <functional>
 #include <memory>
 
-#include "absl/time/clock.h"
-#include "base/clock.h"
+#include "base/runtime.h"
 #include "wire/http_message.h"
 #include "workers_kv/backend.h"
 
@@ -19,9 +18,8 @@ namespace holdfast::workers_kv {
 class Handler {
  public:
   struct Options {
+    base::Runtime* runtime = nullptr;  // Outlives the backend's last call.
     Backend backend;
-    const base::Clock* clock = base::RealClock::Get();  // Outlives the backend's last call.
-    std::function<absl::Time()> wall_clock = [] { return absl::Now(); };
   };
   using Respond = std::function<void(server::HttpResponse)>;
 

@@ -94,7 +94,7 @@ Task<absl::StatusOr<Namespace>> ReadNamespace(Store& store, const std::string& n
 Task<absl::StatusOr<Namespace>> FindNamespace(Store& store, const std::string& name) {
   AnswerCache<Namespace>& cache = store.shared().namespaces;
   const std::string cache_key = store.identity() + name;
-  const absl::Duration now = UptimeOf(*store.shared().clock);
+  const absl::Duration now = UptimeOf(*store.shared().runtime);
   auto hit = cache.Find(cache_key, now, kRefreshAfter);
   if (hit.has_value() && !hit->refresh) co_return std::move(hit->value);
 
@@ -109,7 +109,7 @@ Task<absl::StatusOr<Namespace>> FindNamespace(Store& store, const std::string& n
   const int status = HttpStatusOf(space.status());
   if (hit.has_value() && (status == 503 || status == 429)) space = std::move(hit->value);
   if (space.ok()) {
-    cache.Put(cache_key, *space, UptimeOf(*store.shared().clock));
+    cache.Put(cache_key, *space, UptimeOf(*store.shared().runtime));
   } else {
     cache.Erase(cache_key);
   }
@@ -162,7 +162,7 @@ Task<absl::StatusOr<Namespace>> CreateNamespace(Store& store, const std::string&
   space.id = RandomId();
   space.title = title;
   space.prefix = prefix.empty() ? Namespace::DefaultPrefix(space.id) : prefix;
-  space.created = absl::ToUnixSeconds(store.shared().wall_clock());
+  space.created = absl::ToUnixSeconds(store.shared().runtime->WallTime());
   TxnRequest txn;
   RequireExists(space.TitleKey(), false, &txn);
   AddPut(space.RecordKey(), space.Encode(), &txn);

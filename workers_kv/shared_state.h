@@ -14,7 +14,8 @@
 
 #include "absl/time/time.h"
 #include "base/clock.h"
-#include "base/work_thread.h"
+#include "base/pool.h"
+#include "base/runtime.h"
 #include "workers_kv/backend.h"
 #include "workers_kv/layout.h"
 
@@ -121,9 +122,11 @@ inline absl::Duration UptimeOf(const base::Clock& clock) {
 struct SharedState {
   static constexpr size_t kWaitingJobsMax = 4096;
 
-  Backend backend;
-  const base::Clock* clock = nullptr;
-  std::function<absl::Time()> wall_clock;
+  SharedState(base::Runtime* its_runtime, Backend its_backend)
+      : runtime(its_runtime), backend(std::move(its_backend)) {}
+
+  base::Runtime* const runtime;
+  const Backend backend;
   AnswerCache<std::string> tokens;    // By the digest of a user's name and password.
   AnswerCache<Namespace> namespaces;  // By the caller's identity and the name that it used.
   AnswerCache<int64_t> written;       // By a namespace's id: the revision of the last write to it.
@@ -131,7 +134,7 @@ struct SharedState {
   std::shared_ptr<ClusterTimeReading> time = std::make_shared<ClusterTimeReading>();
   std::atomic<size_t> in_flight_bytes = 0;
   // Parses and assembles large bodies, which would delay the other users of a network thread.
-  base::WorkThread worker{kWaitingJobsMax};
+  base::Pool worker{runtime, "hf-workers-kv", /*threads=*/1, kWaitingJobsMax};
 };
 
 }  // namespace holdfast::workers_kv

@@ -15,7 +15,7 @@
 #include "etcd/auth.pb.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
-#include "wire/grpc/relay.h"
+#include "wire/etcd/gateway_codec.h"
 #include "wire/http_server.h"
 #include "workers_kv/errors.h"
 #include "workers_kv/limits.h"
@@ -43,7 +43,7 @@ std::string DigestOf(std::string_view text) {
   return digest;
 }
 
-// gRPC aborts on other metadata.
+// Anything else is not valid gRPC metadata.
 bool IsPrintableAscii(std::string_view text) {
   return std::ranges::all_of(text, [](char c) { return c >= ' ' && c <= '~'; });
 }
@@ -117,12 +117,13 @@ absl::Status Store::ReadCredentials(const server::HttpRequest& request) {
           ? fmt::format("login {} {}{}", login_->user.size(), login_->user, login_->password)
           : fmt::format("token {} {}{}", token_->size(), *token_, request.certificate_name));
   if (!login_.has_value()) return absl::OkStatus();
-  if (auto hit = shared_->tokens.Find(identity_, UptimeOf(*shared_->clock))) token_ = hit->value;
+  if (auto hit = shared_->tokens.Find(identity_, UptimeOf(*shared_->runtime))) token_ = hit->value;
   return absl::OkStatus();
 }
 
 absl::Status Store::ActFor(const server::HttpRequest& request) {
-  relay_ = server::Relay{{}, request.peer, request.certificate_name}.Encode();
+  peer_ = request.peer;
+  certificate_name_ = request.certificate_name;
   why_ = request.Header("Holdfast-Why");
   if (!IsPrintableAscii(why_)) return BadRequest("Holdfast-Why must be printable ASCII");
   if (const std::string_view text = request.Header("Holdfast-Max-Age-Ms"); !text.empty()) {
@@ -137,9 +138,11 @@ BackendCall Store::MakeCall(std::string_view method, const google::protobuf::Mes
                             absl::Duration timeout) const {
   BackendCall call = {.method = method,
                       .request = base::SerializeToBuffer(request),
-                      .metadata = {{server::kRelayKey, relay_}},
-                      .timeout = timeout};
-  if (token_.has_value() && !token_->empty()) call.metadata.emplace_back("token", *token_);
+                      .terms = {.peer = peer_,
+                                .certificate_name = certificate_name_,
+                                .timeout = timeout,
+                                .max_response_bytes = server::kHttpResponseBytesMax}};
+  if (token_.has_value() && !token_->empty()) call.terms.metadata.emplace_back("token", *token_);
   return call;
 }
 
@@ -165,7 +168,7 @@ Task<absl::Status> Store::LogIn() {
     }
   }
   token_ = response.token();
-  shared_->tokens.Put(identity_, *token_, UptimeOf(*shared_->clock));
+  shared_->tokens.Put(identity_, *token_, UptimeOf(*shared_->runtime));
   co_return absl::OkStatus();
 }
 
@@ -182,7 +185,7 @@ Task<BackendReply> Store::Call(std::string_view method,
     reply.status = login_error_;
     if (!login_error_.ok() && (is_write || HttpStatusOf(login_error_) != 503)) co_return reply;
     BackendCall call = MakeCall(method, request, timeout);
-    call.metadata.insert(call.metadata.end(), extra.begin(), extra.end());
+    call.terms.metadata.insert(call.terms.metadata.end(), extra.begin(), extra.end());
     reply = co_await Send(std::move(call));
     if (reply.status.ok()) co_return reply;
     reply.status = login_error_.ok() ? FromStoreError(reply.status, is_write) : login_error_;
@@ -253,7 +256,7 @@ Task<absl::StatusOr<Records>> Store::Read(const std::vector<pb::RangeRequest>& r
                                           ReadLevel level, absl::Duration timeout) {
   const bool serializable = level.max_age.has_value();
   const int64_t written =
-      shared_->written.FindRecent(namespace_id_, UptimeOf(*shared_->clock), kRememberWritesFor)
+      shared_->written.FindRecent(namespace_id_, UptimeOf(*shared_->runtime), kRememberWritesFor)
           .value_or(0);
   absl::StatusOr<ReadResult> result =
       co_await ReadOnce(ranges, serializable, /*needs_leader=*/false, timeout);
@@ -293,14 +296,14 @@ Task<absl::StatusOr<pb::TxnResponse>> Store::Write(const pb::TxnRequest& txn) {
     co_return FromStoreError(UnreadableResponse(), /*is_write=*/true);
   }
   if (!namespace_id_.empty()) {
-    shared_->written.Raise(namespace_id_, response.header().revision(), UptimeOf(*shared_->clock),
+    shared_->written.Raise(namespace_id_, response.header().revision(), UptimeOf(*shared_->runtime),
                            kRememberWritesFor);
   }
   co_return response;
 }
 
 Task<int64_t> Store::Now(bool may_wait) {
-  const absl::Duration uptime = UptimeOf(*shared_->clock);
+  const absl::Duration uptime = UptimeOf(*shared_->runtime);
   const bool has_turn = shared_->time->TakeTurnToAsk(uptime);
   const bool waits = may_wait && !shared_->time->At(uptime).has_value() &&
                      (has_turn || !shared_->time->was_asked());
@@ -308,7 +311,7 @@ Task<int64_t> Store::Now(bool may_wait) {
     Completion<bool> asked;
     std::function<void(bool)> done;
     if (waits) done = asked.Callback();
-    auto record = [time = shared_->time, clock = shared_->clock,
+    auto record = [time = shared_->time, clock = shared_->runtime,
                    done = std::move(done)](const BackendReply& reply) {
       int64_t ms = 0;
       const bool told = absl::SimpleAtoi(base::ToAbsl(reply.Trailer(server::kTimeKey)), &ms);
@@ -318,8 +321,8 @@ Task<int64_t> Store::Now(bool may_wait) {
     shared_->backend(MakeCall(kTimeMethod, pb::StatusRequest(), kOptionalCallTimeout), record);
     if (waits) co_await asked;
   }
-  const std::optional<absl::Time> heard = shared_->time->At(UptimeOf(*shared_->clock));
-  co_return absl::ToUnixSeconds(heard.has_value() ? *heard : shared_->wall_clock());
+  const std::optional<absl::Time> heard = shared_->time->At(UptimeOf(*shared_->runtime));
+  co_return absl::ToUnixSeconds(heard.has_value() ? *heard : shared_->runtime->WallTime());
 }
 
 absl::Status Store::Reserve(size_t bytes) {

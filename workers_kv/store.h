@@ -97,7 +97,8 @@ class Store {
                                             absl::Duration timeout);
 
   SharedState* const shared_;
-  std::string relay_;
+  std::string peer_;
+  std::string certificate_name_;
   std::string identity_;
   std::optional<std::string> token_;  // Empty if the caller has none; nullopt until it logs in.
   std::optional<Login> login_;

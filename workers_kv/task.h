@@ -12,7 +12,7 @@
 #include <optional>
 #include <utility>
 
-#include "base/work_thread.h"
+#include "base/pool.h"
 
 namespace holdfast::workers_kv {
 
@@ -89,22 +89,22 @@ class Completion {
   std::atomic<bool> other_has_arrived_ = false;
 };
 
-// Moves the coroutine to a thread. The result is false if the thread has too much to do.
+// Moves the coroutine to a pool. The result is false if the pool has too much to do.
 class ContinueOn {
  public:
-  explicit ContinueOn(base::WorkThread* thread) : thread_(thread) {}
+  explicit ContinueOn(base::Pool* pool) : pool_(pool) {}
 
   bool await_ready() const { return false; }
   bool await_suspend(std::coroutine_handle<> waiting) {
     // Once the job is posted, this object may be gone.
-    if (thread_->TryPost([waiting](std::atomic<bool>*) { waiting.resume(); })) return true;
+    if (pool_->TryPost([waiting] { waiting.resume(); }) == base::Pool::Verdict::kTaken) return true;
     moved_ = false;
     return false;
   }
   bool await_resume() const { return moved_; }
 
  private:
-  base::WorkThread* const thread_;
+  base::Pool* const pool_;
   bool moved_ = true;
 };
 

@@ -72,8 +72,8 @@ Validator ValidatorOf(const Copy* copy) {
 
 }  // namespace
 
-Copy::Copy(const PrefixOptions& options, const PrefixTerms& terms, internal::Engine* engine,
-           internal::Scheduler* scheduler, WatchHub* hub)
+Copy::Copy(base::Runtime* runtime, const PrefixOptions& options, const PrefixTerms& terms,
+           internal::Engine* engine, internal::Scheduler* scheduler, WatchHub* hub)
     : options_(options),
       terms_(terms),
       span_(KeySpan::OfPrefix(options.prefix)),
@@ -87,7 +87,7 @@ Copy::Copy(const PrefixOptions& options, const PrefixTerms& terms, internal::Eng
                  .follow_time_max = CatchUp::kFollowTimeMax +
                                     (terms.validates() ? kCheckTimeMax : absl::ZeroDuration())}) {
   if (!terms.files.has_value()) return;
-  files_ = std::make_unique<FileKeeper>(options.prefix, *terms.files,
+  files_ = std::make_unique<FileKeeper>(runtime, options.prefix, *terms.files,
                                         [this](const std::string& why) { MarkBad(why); });
 }
 
@@ -228,8 +228,8 @@ void Copy::DropOldVersions() {
   if (dropping_) scheduler_.At(kept_.front().until, [this] { DropOldVersions(); });
 }
 
-Copies::Copies(const Config& config, internal::Engine* engine, internal::Scheduler* scheduler,
-               std::function<uint32_t()> callers) {
+Copies::Copies(base::Runtime* runtime, const Config& config, internal::Engine* engine,
+               internal::Scheduler* scheduler, std::function<uint32_t()> callers) {
   ClientOptions options = config.client;
   options.observer = std::make_shared<MirrorLog>();
   for (size_t i = 0; i < options.prefixes.size(); ++i) {
@@ -240,8 +240,8 @@ Copies::Copies(const Config& config, internal::Engine* engine, internal::Schedul
       continue;
     }
     if (terms.strict) policy.NoTrials();  // A proposed value is not linearizable.
-    copies_.push_back(
-        std::make_unique<Copy>(config.client.prefixes[i], terms, engine, scheduler, &hub_));
+    copies_.push_back(std::make_unique<Copy>(runtime, config.client.prefixes[i], terms, engine,
+                                             scheduler, &hub_));
     if (terms.validates()) policy.Validate(ValidatorOf(copies_.back().get()), kCheckBudget);
   }
   const auto tap_of = [this](std::string_view prefix) -> internal::MirrorTap* {

@@ -18,6 +18,7 @@
 #include "agent/files/file_keeper.h"
 #include "agent/key_span.h"
 #include "agent/store/readers.h"
+#include "base/runtime.h"
 #include "client/engine.h"
 
 namespace holdfast::agent {
@@ -28,8 +29,8 @@ inline constexpr absl::Duration kKeptFor = absl::Seconds(30);
 class Copy final : public internal::MirrorTap {
  public:
   // All outlive it.
-  Copy(const PrefixOptions& options, const PrefixTerms& terms, internal::Engine* engine,
-       internal::Scheduler* scheduler, WatchHub* hub);
+  Copy(base::Runtime* runtime, const PrefixOptions& options, const PrefixTerms& terms,
+       internal::Engine* engine, internal::Scheduler* scheduler, WatchHub* hub);
   // Once the engine's mirrors are open, and before anybody reads.
   void Attach(internal::MirrorImpl* mirror);
 
@@ -93,8 +94,8 @@ class Copies {
  public:
   // Loads what is on disk and begins to follow the store, for which it does not wait (Agent R7).
   // All outlive it.
-  Copies(const Config& config, internal::Engine* engine, internal::Scheduler* scheduler,
-         std::function<uint32_t()> callers);
+  Copies(base::Runtime* runtime, const Config& config, internal::Engine* engine,
+         internal::Scheduler* scheduler, std::function<uint32_t()> callers);
 
   // The one that has all of these keys; null: none has.
   Copy* Holding(const KeySpan& keys) const;

@@ -25,21 +25,22 @@ FileDirectory::Files FilesOf(const MirrorSnapshot& records) {
 
 }  // namespace
 
-FileKeeper::FileKeeper(const std::string& prefix, const FileTerms& terms,
+FileKeeper::FileKeeper(base::Runtime* runtime, const std::string& prefix, const FileTerms& terms,
                        std::function<void(const std::string& why)> trial_failed)
     : prefix_(prefix),
       terms_(terms),
       directory_(terms.directory, prefix, terms.mode),
-      trial_failed_(std::move(trial_failed)),
-      thread_([this] { Run(); }) {}
+      trial_failed_(std::move(trial_failed)) {
+  thread_.Start(runtime, "hf-files", [this] { Run(); });
+}
 
 FileKeeper::~FileKeeper() {
   {
     const std::lock_guard lock(mutex_);
     ending_ = true;
   }
-  changed_.notify_all();
-  thread_.join();
+  changed_.SignalAll();
+  thread_.Join();
 }
 
 absl::Status FileKeeper::Check(const MirrorSnapshot& records) const {
@@ -63,23 +64,23 @@ void FileKeeper::Offer(const MirrorSnapshot& records, bool trial) {
     wanted_ = {records, trial};
     if (!is_new_) return;
   }
-  changed_.notify_all();
+  changed_.SignalAll();
 }
 
 void FileKeeper::Resume() {
   const std::lock_guard lock(mutex_);
   paused_ = false;
   is_new_ = wanted_.has_value();  // Another agent may have written the files meanwhile.
-  changed_.notify_all();
+  changed_.SignalAll();
 }
 
 void FileKeeper::Pause() {
   std::unique_lock lock(mutex_);
   // At most two updates: the one in progress, and the one that is offered now.
-  changed_.wait(lock,
+  changed_.Wait(&lock,
                 [this, begun = updates_] { return paused_ || !is_new_ || updates_ != begun; });
   paused_ = true;
-  changed_.wait(lock, [this] { return !working_; });
+  changed_.Wait(&lock, [this] { return !working_; });
 }
 
 std::string FileKeeper::problem() const {
@@ -92,8 +93,8 @@ void FileKeeper::Run() {
   for (absl::Duration pause = kRetryPauseMin;;) {
     const auto has_news = [this] { return ending_ || (is_new_ && !paused_); };
     if (problem_.empty()) {
-      changed_.wait(lock, has_news);
-    } else if (!changed_.wait_for(lock, absl::ToChronoMilliseconds(pause), has_news)) {
+      changed_.Wait(&lock, has_news);
+    } else if (!changed_.WaitFor(&lock, pause, has_news)) {
       pause = std::min(2 * pause, kRetryPauseMax);
     }
     if (ending_) return;
@@ -102,7 +103,7 @@ void FileKeeper::Run() {
     is_new_ = false;
     working_ = true;
     ++updates_;
-    changed_.notify_all();
+    changed_.SignalAll();
     lock.unlock();
     const std::string previous = directory_.Version();
     const std::string problem(base::Message(Update(wanted)));
@@ -116,7 +117,7 @@ void FileKeeper::Run() {
     if (problem.empty()) pause = kRetryPauseMin;
     problem_ = problem;
     working_ = false;
-    changed_.notify_all();
+    changed_.SignalAll();
   }
 }
 

@@ -3,18 +3,18 @@
 // Threads: all; one of its own writes the files and runs the reload command.
 #pragma once
 
-#include <condition_variable>
 #include <cstdint>
 #include <functional>
 #include <mutex>
 #include <optional>
 #include <string>
-#include <thread>
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "agent/config/config.h"
 #include "agent/files/file_directory.h"
+#include "base/runtime.h"
+#include "base/steady.h"
 #include "holdfast/snapshot.h"
 
 namespace holdfast::agent {
@@ -28,7 +28,7 @@ class FileKeeper {
 
   // `terms` outlives this. `trial_failed` is told why a change on trial could not be put to use.
   // It writes nothing before Resume.
-  FileKeeper(const std::string& prefix, const FileTerms& terms,
+  FileKeeper(base::Runtime* runtime, const std::string& prefix, const FileTerms& terms,
              std::function<void(const std::string& why)> trial_failed);
   ~FileKeeper();
   FileKeeper(const FileKeeper&) = delete;
@@ -65,7 +65,7 @@ class FileKeeper {
   bool replace_failed_ = false;   // the same
 
   mutable std::mutex mutex_;
-  std::condition_variable changed_;
+  base::SteadyCondVar changed_;
   std::optional<Wanted> wanted_;  // under mutex_, as the rest
   bool is_new_ = false;
   bool working_ = false;
@@ -73,7 +73,7 @@ class FileKeeper {
   bool paused_ = true;
   bool ending_ = false;
   std::string problem_;
-  std::thread thread_;  // last: it uses everything above
+  base::Thread thread_;
 };
 
 }  // namespace holdfast::agent

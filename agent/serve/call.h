@@ -15,6 +15,7 @@
 #include "absl/status/status.h"
 #include "agent/config/config.h"
 #include "agent/store/envelope.h"
+#include "base/runtime.h"
 #include "wire/grpc/call_context.h"
 
 namespace holdfast::agent {
@@ -29,7 +30,9 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
   const ListenerConfig& listener() const { return listener_; }
   // Only for whoever will finish the call, and until then.
   server::CallContext& context() const { return context_; }
-  Envelope ToEnvelope() const { return Envelope::Of(path_, listener_.identity, context_); }
+  Envelope ToEnvelope(const base::Runtime& runtime) const {
+    return Envelope::Of(path_, listener_.identity, context_, runtime);
+  }
 
   // Null: the caller sends no more, or is gone.
   using OnRead = absl::AnyInvocable<void(const grpc::ByteBuffer*) &&>;

@@ -7,10 +7,7 @@
 #include <deque>
 #include <set>
 #include <string>
-#include <thread>
 #include <utility>
-
-#include <grpcpp/server_builder.h>
 
 #include "absl/strings/match.h"
 #include "agent/messages.h"
@@ -22,7 +19,7 @@
 #include "wire/etcd/gateway.h"
 #include "wire/etcd/gateway_codec.h"
 #include "wire/etcd/grpc_health.h"
-#include "wire/grpc/inner_services.h"
+#include "wire/grpc/local_call.h"
 #include "wire/grpc/service.h"
 #include "wire/http2_server.h"
 #include "workers_kv/handler.h"
@@ -97,6 +94,9 @@ class Listener::Door {
         open_(open),
         take_([this](const std::shared_ptr<Call>& call) { Take(call); }),
         any_method_("", &options.config, take_) {}
+  ~Door() {
+    if (local_ != nullptr) local_->Stop();
+  }
 
   absl::Status Start(server::Refusals* refusals) {
     if (serves_store()) StartGateway();
@@ -138,22 +138,18 @@ class Listener::Door {
   void StartGateway() {
     std::set<std::string_view> names;
     for (const server::GatewayRoute& route : server::GatewayRoutes()) names.insert(route.method);
-    grpc::ServerBuilder builder;
-    builder.SetMaxReceiveMessageSize(kRequestBytesMax);
     std::vector<server::RpcService*> services;
     for (const std::string_view name : names) {
       services.push_back(&gateway_methods_.emplace_back(name, &options_.config, take_));
     }
-    inner_services_.Register(&builder, services);
-    inner_server_ = builder.BuildAndStart();
-    const auto channel = std::make_shared<server::InnerChannel>(
-        inner_server_->InProcessChannel(server::Gateway::ChannelArguments()));
+    base::Runtime* const runtime = &options_.parts.runtime;
+    local_ = std::make_shared<server::LocalChannel>(runtime, services, kRequestBytesMax);
     workers_kv_ = std::make_unique<workers_kv::Handler>(workers_kv::Handler::Options{
-        .backend = WorkersKvBackend(options_.parts, options_.config, channel)});
+        .runtime = runtime, .backend = WorkersKvBackend(options_.parts, options_.config, local_)});
     gateway_ = std::make_unique<server::Gateway>(
         server::Gateway::Options{.max_request_bytes = kRequestBytesMax,
                                  .max_request_fields = kAgentRequestFieldsMax},
-        server::GatewayRoutes(), channel);
+        server::GatewayRoutes(), local_);
   }
 
   void Take(const std::shared_ptr<Call>& call) const {
@@ -178,7 +174,7 @@ class Listener::Door {
                                  std::bind_front(&server::HttpExchange::Send, exchange));
     }
     if (gateway_ != nullptr && server::Gateway::Serves(request.path)) {
-      return gateway_->Handle(std::move(request), exchange);
+      return gateway_->Handle(request, exchange);
     }
     std::optional<HttpResponse> page =
         PageOf(options_.parts, options_.config, request.path, options_.all_callers());
@@ -197,8 +193,7 @@ class Listener::Door {
   AnyMethod any_method_;
   server::GrpcHealth health_;
   std::deque<AnyMethod> gateway_methods_;
-  server::InnerServices inner_services_;
-  std::unique_ptr<grpc::Server> inner_server_;
+  std::shared_ptr<server::LocalChannel> local_;
   std::unique_ptr<server::Gateway> gateway_;
   std::unique_ptr<workers_kv::Handler> workers_kv_;
   std::unique_ptr<server::HttpServer> http1_;
@@ -286,10 +281,12 @@ void Listener::Drain() {
   door_->http2().Drain();
 }
 
-void Listener::AwaitCalls(std::chrono::milliseconds grace) {
-  std::thread http1([this, grace] { door_->http1().Stop(grace); });
-  door_->http2().AwaitEnd(grace);
-  http1.join();
+void Listener::DrainHttp1() { door_->http1().Drain(); }
+
+void Listener::AwaitCalls(absl::Duration deadline) {
+  const base::Runtime& runtime = options_.parts.runtime;
+  door_->http1().Stop(absl::ToChronoMilliseconds(deadline - runtime.Now()));
+  door_->http2().AwaitEnd(absl::ToChronoMilliseconds(deadline - runtime.Now()));
 }
 
 }  // namespace holdfast::agent

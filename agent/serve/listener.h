@@ -1,17 +1,17 @@
 // One address of the agent, on the same wire as a member's client port.
 //
-//   accept ──► allow_users ──► HTTP/2 ──► gRPC ──► Route ◄── gRPC's server, in-process ◄──┐
+//   accept ──► allow_users ──► HTTP/2 ──► gRPC ──► Route ◄── local calls ◄────────────────┐
 //                          │          └──┐                                                │
 //                          └──► HTTP/1.1 ┴──► /livez /readyz /metrics /version /dump /v3/...
 // Threads: its own. It lives as long as the process.
 #pragma once
 
-#include <chrono>
 #include <cstdint>
 #include <functional>
 #include <memory>
 
 #include "absl/status/statusor.h"
+#include "absl/time/time.h"
 #include "agent/serve/parts.h"
 #include "wire/client_acceptor.h"
 
@@ -42,8 +42,10 @@ class Listener {
   bool HasUndecided() const { return acceptor_ != nullptr && acceptor_->undecided() > 0; }
   // Tells clients to begin no more calls.
   void Drain();
-  // Blocks until the calls are over, for `grace` at most.
-  void AwaitCalls(std::chrono::milliseconds grace);
+  // The same for HTTP/1.1, whose streams it cuts.
+  void DrainHttp1();
+  // Blocks until the calls are over, or until `deadline` by Runtime::Now().
+  void AwaitCalls(absl::Duration deadline);
 
  private:
   class Door;

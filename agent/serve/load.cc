@@ -67,7 +67,7 @@ class Loading : public OnStrand<Loading> {
         request_.revision() != 0 && (other_store || ahead) && verdict != CatchUp::Verdict::kCurrent;
     if (all.ok() && !in_doubt) return Begin(*all, /*forked=*/ahead);
     if (!copy_.Shields() && verdict != CatchUp::Verdict::kNoQuorum) {
-      return PassOnStream(parts_, call_, call_->ToEnvelope(), {.request = bytes_});
+      return PassOnStream(parts_, call_, call_->ToEnvelope(parts_.runtime), {.request = bytes_});
     }
     call_->Refuse(absl::UnavailableError(
         fmt::format("holdfast: the agent cannot serve {}: {}", base::Legible(request_.prefix()),
@@ -155,7 +155,8 @@ void ServeLoad(const Parts& parts, const std::shared_ptr<Call>& call,
   v1::LoadRequest request;
   if (const absl::Status bad = DecodeRequest(bytes, &request); !bad.ok()) return call->Refuse(bad);
   Copy* const copy = parts.copies.Holding(KeySpan::OfPrefix(request.prefix()));
-  if (copy == nullptr) return PassOnStream(parts, call, call->ToEnvelope(), {.request = bytes});
+  if (copy == nullptr)
+    return PassOnStream(parts, call, call->ToEnvelope(parts.runtime), {.request = bytes});
   const auto load = std::make_shared<Loading>(parts, call, bytes, std::move(request), copy);
   load->Run([load] { load->Start(); });
 }

@@ -9,6 +9,7 @@
 #include "agent/serve/endless_streams.h"
 #include "agent/store/members.h"
 #include "agent/store/readers.h"
+#include "base/runtime.h"
 #include "client/engine.h"
 
 namespace holdfast::agent {
@@ -22,6 +23,7 @@ struct ReadCounts {
 
 // All live as long as the process.
 struct Parts {
+  base::Runtime& runtime;
   const Config& config;
   internal::Engine& engine;
   internal::Scheduler& timers;

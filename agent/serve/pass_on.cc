@@ -86,7 +86,7 @@ void PassOn(const Parts& parts, const std::shared_ptr<Call>& call, Envelope enve
 
 void PassOn(const Parts& parts, const std::shared_ptr<Call>& call,
             const grpc::ByteBuffer& request) {
-  PassOn(parts, call, call->ToEnvelope(), request,
+  PassOn(parts, call, call->ToEnvelope(parts.runtime), request,
          [call](const Reply& reply) { Relay(*call, reply); });
 }
 
@@ -109,7 +109,7 @@ void PointAt(const ListenerConfig& listener, etcdserverpb::MemberListResponse* l
 void ServeMemberList(const Parts& parts, const std::shared_ptr<Call>& call,
                      const grpc::ByteBuffer& request) {
   if (call->context().Metadata(kDirectKey) == "1") return PassOn(parts, call, request);
-  PassOn(parts, call, call->ToEnvelope(), request, [call](const Reply& reply) {
+  PassOn(parts, call, call->ToEnvelope(parts.runtime), request, [call](const Reply& reply) {
     if (!reply.status.ok()) return Relay(*call, reply);
     etcdserverpb::MemberListResponse list;
     if (!Decode(reply.body, &list)) return call->Refuse(Unreadable());

@@ -12,7 +12,6 @@
 #include "agent/messages.h"
 #include "agent/serve/marks.h"
 #include "agent/serve/pass_on.h"
-#include "base/steady.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/common/claim.h"
@@ -105,7 +104,7 @@ class Reading : public std::enable_shared_from_this<Reading> {
   grpc::ByteBuffer bytes_;
   std::variant<RangeRequest, TxnRequest> request_;
   const bool in_parts_;
-  const base::ClockSample arrival_ = base::RealClock::Get()->Sample();
+  const base::ClockSample arrival_ = parts_.runtime.Sample();
   ReadPlan plan_;
   KeySpan keys_;  // around all of the plan's
   Copy* copy_ = nullptr;
@@ -210,7 +209,7 @@ void Reading::WithoutStore(const absl::Status& if_strict) {
 }
 
 void Reading::AskMember(bool or_copy) {
-  Envelope envelope = call_->ToEnvelope();
+  Envelope envelope = call_->ToEnvelope(parts_.runtime);
   OnReply then = [self = shared_from_this(), or_copy](const Reply& reply) {
     if (reply.status.ok() || !or_copy || self->call_->gone()) return Relay(*self->call_, reply);
     const bool has_copy = !absl::IsDataLoss(self->Look().status());
@@ -225,7 +224,7 @@ void Reading::AskMember(bool or_copy) {
                         {.request = bytes_, .failed_early = std::move(then)});
   }
   if (or_copy && Look().ok())
-    envelope.deadline = base::SteadyNow() + std::min(Patience(), CatchUp::kQuestionTimeMax);
+    envelope.deadline = parts_.runtime.Now() + std::min(Patience(), CatchUp::kQuestionTimeMax);
   PassOn(parts_, call_, std::move(envelope), bytes_, std::move(then));
 }
 

@@ -176,7 +176,7 @@ void Route(const Parts& parts, const std::shared_ptr<Call>& call) {
       !std::ranges::all_of(path, absl::ascii_isgraph)) {
     return call->Refuse(absl::UnimplementedError("unknown method " + base::Printable(path)));
   }
-  PassOnStream(parts, call, call->ToEnvelope(),
+  PassOnStream(parts, call, call->ToEnvelope(parts.runtime),
                {.endless = std::ranges::count(kEndlessPaths, path) > 0});
 }
 

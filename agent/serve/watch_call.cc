@@ -10,7 +10,6 @@
 #include "agent/messages.h"
 #include "agent/serve/strand.h"
 #include "agent/store/member_call.h"
-#include "base/steady.h"
 #include "base/strings.h"
 #include "client/call/outcome.h"
 #include "wire/etcd/call_terms.h"
@@ -38,7 +37,7 @@ class WatchCall : public OnStrand<WatchCall> {
   WatchCall(const Parts& parts, std::shared_ptr<Call> call)
       : parts_(parts),
         call_(std::move(call)),
-        envelope_(call_->ToEnvelope()),
+        envelope_(call_->ToEnvelope(parts.runtime)),
         wants_leader_(server::WantsLeader(call_->context())) {}
 
   void Start();
@@ -64,10 +63,10 @@ class WatchCall : public OnStrand<WatchCall> {
   // The create that has no answer yet.
   struct Creating {
     WatchCreateRequest request;
+    absl::Duration since;
     Copy* copy = nullptr;  // null: its keys are of none
     bool at_member = false;
     uint64_t judged_incarnation = 0;
-    absl::Duration since = base::SteadyNow();
   };
 
   void Pump();
@@ -166,7 +165,8 @@ void WatchCall::OnRequest(const std::optional<grpc::ByteBuffer>& bytes) {
   }
   if (request.has_create_request()) {
     const WatchCreateRequest& create = request.create_request();
-    creating_ = {create, parts_.copies.Holding(KeySpan::Of(create.key(), create.range_end()))};
+    creating_ = {create, parts_.runtime.Now(),
+                 parts_.copies.Holding(KeySpan::Of(create.key(), create.range_end()))};
     Create();
   } else if (request.has_cancel_request()) {
     Cancel(request.cancel_request().watch_id());
@@ -444,7 +444,7 @@ void WatchCall::OnEnded(uint64_t number, const Reply& reply) {
     if (creating_->copy != nullptr) return CreateHere();  // Agent W3
     // Agent W6.
     const bool patient =
-        !wants_leader_ || base::SteadyNow() - creating_->since < CatchUp::kNoLeaderAfter;
+        !wants_leader_ || parts_.runtime.Now() - creating_->since < CatchUp::kNoLeaderAfter;
     if (away && patient) return CreateLater();
   }
   // A member that ends a stream of watches without an error has gone all the same.

@@ -6,7 +6,6 @@
 
 #include "agent/serve/reads.h"
 #include "agent/store/member_call.h"
-#include "base/steady.h"
 #include "wire/grpc/grpc_status.h"
 
 namespace holdfast::agent {
@@ -19,11 +18,11 @@ workers_kv::BackendReply ToBackendReply(Reply reply) {
 }  // namespace
 
 workers_kv::Backend WorkersKvBackend(const Parts& parts, const ListenerConfig& listener,
-                                     std::shared_ptr<server::InnerChannel> channel) {
+                                     std::shared_ptr<server::LocalChannel> channel) {
   return
       [&parts, open = !listener.by_token, inner = workers_kv::ChannelBackend(std::move(channel))](
           workers_kv::BackendCall call, std::function<void(workers_kv::BackendReply)> done) {
-        // A call through gRPC would take most of the time of a get.
+        // A local call would take most of the time of a get.
         if (open && call.method == workers_kv::kRangeMethod) {
           std::optional<Reply> reply = GetAtOnce(parts, call.request);
           if (reply.has_value()) return done(ToBackendReply(*std::move(reply)));
@@ -33,7 +32,7 @@ workers_kv::Backend WorkersKvBackend(const Parts& parts, const ListenerConfig& l
         MemberCall::Start(&parts.members,
                           {.path = std::string(call.method),
                            .identity = Identity::kAgent,
-                           .deadline = base::SteadyNow() + call.timeout},
+                           .deadline = parts.runtime.Now() + call.terms.timeout},
                           call.request, [done = std::move(done)](const Reply& reply) {
                             done(ToBackendReply(reply));
                           });

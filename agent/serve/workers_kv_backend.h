@@ -11,6 +11,6 @@ namespace holdfast::agent {
 
 // `channel` leads to the listener's own services. `parts` outlives the result.
 workers_kv::Backend WorkersKvBackend(const Parts& parts, const ListenerConfig& listener,
-                                     std::shared_ptr<server::InnerChannel> channel);
+                                     std::shared_ptr<server::LocalChannel> channel);
 
 }  // namespace holdfast::agent

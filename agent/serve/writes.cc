@@ -127,7 +127,7 @@ void Write(const Parts& parts, const std::shared_ptr<Call>& call, const grpc::By
     return WriteInSession<Response>(parts, *call, method, request.SerializeAsString(),
                                     std::move(then));
   }
-  PassOn(parts, call, call->ToEnvelope(), bytes, std::move(then));
+  PassOn(parts, call, call->ToEnvelope(parts.runtime), bytes, std::move(then));
 }
 
 }  // namespace

@@ -14,7 +14,6 @@
 
 #include "agent/start/estate.h"
 #include "agent/start/inheritance.h"
-#include "base/steady.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 
@@ -29,7 +28,7 @@ constexpr size_t kWordBytesMax = 4096;
 // The old one's end, with one deadline for all that is said.
 class Channel {
  public:
-  explicit Channel(base::OwnedFd fd) : fd_(std::move(fd)) {}
+  Channel(base::Runtime* runtime, base::OwnedFd fd) : runtime_(runtime), fd_(std::move(fd)) {}
 
   // Aborted: it has closed its end without a word.
   absl::Status Expect(std::string_view letter) const {
@@ -56,27 +55,28 @@ class Channel {
  private:
   absl::Status Await(int16_t events) const {
     pollfd wanted = {.fd = fd_.get(), .events = events, .revents = 0};
-    while (base::SteadyNow() < give_up_) {
-      const auto left = static_cast<int>(absl::ToInt64Milliseconds(give_up_ - base::SteadyNow()));
+    while (runtime_->Now() < give_up_) {
+      const auto left = static_cast<int>(absl::ToInt64Milliseconds(give_up_ - runtime_->Now()));
       if (poll(&wanted, 1, std::max(left, 1)) > 0) return absl::OkStatus();
     }
     return absl::DeadlineExceededError("the new agent was not ready within " +
                                        absl::FormatDuration(kSuccessorTimeMax));
   }
 
+  base::Runtime* const runtime_;
   const base::OwnedFd fd_;
-  const absl::Duration give_up_ = base::SteadyNow() + kSuccessorTimeMax;
+  const absl::Duration give_up_ = runtime_->Now() + kSuccessorTimeMax;
 };
 
 }  // namespace
 
-absl::StatusOr<pid_t> StartSuccessor(const Succession& succession,
+absl::StatusOr<pid_t> StartSuccessor(base::Runtime* runtime, const Succession& succession,
                                      absl::FunctionRef<v1::AgentEstate()> estate) {
   std::array<int, 2> ends{};
   if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends.data()) != 0) {
     return absl::InternalError(strerror(errno));
   }
-  const Channel channel{base::OwnedFd(ends[0])};
+  const Channel channel{runtime, base::OwnedFd(ends[0])};
   base::ChildTerms terms = {.command = succession.command,
                             .environment = succession.environment,
                             .descriptors = {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO, ends[1]}};

@@ -19,6 +19,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "base/child.h"
+#include "base/runtime.h"
 #include "holdfast/agent.pb.h"
 
 namespace holdfast::agent {
@@ -31,7 +32,7 @@ struct Succession {
   std::vector<int> descriptors;  // the listening sockets and the lock
 };
 // The pid of a successor that accepts. After an error there is none any more.
-absl::StatusOr<pid_t> StartSuccessor(const Succession& succession,
+absl::StatusOr<pid_t> StartSuccessor(base::Runtime* runtime, const Succession& succession,
                                      absl::FunctionRef<v1::AgentEstate()> estate);
 
 class Predecessor {

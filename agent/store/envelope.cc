@@ -4,16 +4,14 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
-#include "base/steady.h"
 #include "base/strings.h"
 #include "wire/etcd/call_terms.h"
-#include "wire/grpc/relay.h"
 
 namespace holdfast::agent {
 namespace {
 
-constexpr std::string_view kOfOneHop[] = {"content-length", "content-type",   "host", "te",
-                                          "user-agent",     server::kRelayKey};
+constexpr std::string_view kOfOneHop[] = {"content-length", "content-type", "host", "te",
+                                          "user-agent"};
 
 bool IsOfKey(char c) {
   return absl::ascii_islower(c) || absl::ascii_isdigit(c) || c == '-' || c == '_' || c == '.';
@@ -21,11 +19,12 @@ bool IsOfKey(char c) {
 
 }  // namespace
 
-Envelope Envelope::Of(std::string path, Identity identity, const server::CallContext& context) {
+Envelope Envelope::Of(std::string path, Identity identity, const server::CallContext& context,
+                      const base::Runtime& runtime) {
   Envelope envelope = {.path = std::move(path),
                        .identity = identity,
                        .token = std::string(TokenOf(context)),
-                       .deadline = base::SteadyNow() + context.TimeLeft()};
+                       .deadline = runtime.Now() + context.TimeLeft()};
   context.ForEachMetadata([&envelope](std::string_view key, std::string_view value) {
     if (key != "token" && key != "authorization" && MayPassOn(key, value)) {
       envelope.metadata.emplace_back(key, value);

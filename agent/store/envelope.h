@@ -12,6 +12,7 @@
 
 #include "absl/time/time.h"
 #include "agent/config/config.h"
+#include "base/runtime.h"
 #include "client/call/rpc.h"
 #include "wire/grpc/call_context.h"
 
@@ -24,11 +25,12 @@ struct Envelope {
   Identity identity = Identity::kCaller;
   std::string token = {};                              // the caller's; empty: it has none
   Metadata metadata = {};                              // without a token
-  absl::Duration deadline = absl::InfiniteDuration();  // by base::SteadyNow()
+  absl::Duration deadline = absl::InfiniteDuration();  // by Runtime::Now()
   // The agent asks for itself: callers who take all places must not keep rights from ending.
   bool own = false;
 
-  static Envelope Of(std::string path, Identity identity, const server::CallContext& context);
+  static Envelope Of(std::string path, Identity identity, const server::CallContext& context,
+                     const base::Runtime& runtime);
 };
 
 struct Reply {

@@ -7,7 +7,6 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include "base/steady.h"
 #include "base/strings.h"
 #include "client/call/grpc_time.h"
 #include "client/call/outcome.h"
@@ -100,7 +99,7 @@ void Members::TryNext(std::unique_ptr<Search> search) {
         fmt::format("no member can be reached: {}", fmt::join(names, ", "))));
   }
   search->tried[choice.endpoint] = true;
-  search->give_up = base::SteadyNow() + kConnectTimeMax;
+  search->give_up = runtime_->Now() + kConnectTimeMax;
   Await(std::move(search),
         {choice.endpoint, dispatcher_.connections().ForTry(choice.endpoint), {}});
 }
@@ -108,7 +107,7 @@ void Members::TryNext(std::unique_ptr<Search> search) {
 void Members::Await(std::unique_ptr<Search> search, Way way) {
   const grpc_connectivity_state state =
       way.channel ? way.channel->GetState(/*try_to_connect=*/true) : GRPC_CHANNEL_TRANSIENT_FAILURE;
-  const absl::Duration left = search->give_up - base::SteadyNow();
+  const absl::Duration left = search->give_up - runtime_->Now();
   internal::EndpointMonitor& monitor = dispatcher_.monitor();
   if ((state == GRPC_CHANNEL_IDLE || state == GRPC_CHANNEL_CONNECTING) &&
       left > absl::ZeroDuration() && !monitor.Avoid(way.endpoint)) {
@@ -135,7 +134,7 @@ void Members::Await(std::unique_ptr<Search> search, Way way) {
 void Members::Address(const Envelope& envelope, const Way& way,
                       grpc::ClientContext* context) const {
   // Beyond what gRPC is told of, the caller's own end cancels the call.
-  if (const absl::Duration left = envelope.deadline - base::SteadyNow();
+  if (const absl::Duration left = envelope.deadline - runtime_->Now();
       left < internal::kLongestWait) {
     context->set_deadline(internal::GrpcDeadlineIn(left));
   }

@@ -17,6 +17,7 @@
 #include "absl/status/statusor.h"
 #include "agent/store/envelope.h"
 #include "agent/store/silence_watch.h"
+#include "base/runtime.h"
 #include "client/call/dispatcher.h"
 
 namespace holdfast::agent {
@@ -33,8 +34,11 @@ Reply NotSent(absl::StatusCode code, std::string_view why);
 class Members {
  public:
   // `dispatcher` outlives it. `has_certificate`: the agent's connections could name a user.
-  Members(internal::Dispatcher* dispatcher, bool has_certificate)
-      : dispatcher_(*dispatcher), has_certificate_(has_certificate), silence_(dispatcher) {}
+  Members(base::Runtime* runtime, internal::Dispatcher* dispatcher, bool has_certificate)
+      : runtime_(runtime),
+        dispatcher_(*dispatcher),
+        has_certificate_(has_certificate),
+        silence_(runtime, dispatcher) {}
 
   // A place among the calls under way, until its last copy goes. Null: there is none.
   using Ticket = std::shared_ptr<const void>;
@@ -70,6 +74,7 @@ class Members {
   void TryNext(std::unique_ptr<Search> search);
   void Await(std::unique_ptr<Search> search, Way way);
 
+  base::Runtime* const runtime_;
   internal::Dispatcher& dispatcher_;
   const bool has_certificate_;
   SilenceWatch silence_;

@@ -8,7 +8,6 @@
 
 #include "agent/messages.h"
 #include "agent/store/member_call.h"
-#include "base/steady.h"
 #include "client/call/outcome.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
@@ -36,14 +35,14 @@ std::string DigestOf(std::string_view token) {
 // A JWT ends by the wall clock (Auth T6).
 bool CanExpire(std::string_view token) { return !token.empty() && !token.starts_with("hf1"); }
 
-base::ClockSample SampleNow() { return base::RealClock::Get()->Sample(); }
-
 }  // namespace
 
-Readers::Readers(Members* members, const std::string& dir, std::function<StoreSeen()> store_seen)
-    : members_(*members),
+Readers::Readers(base::Runtime* runtime, Members* members, const std::string& dir,
+                 std::function<StoreSeen()> store_seen)
+    : runtime_(runtime),
+      members_(*members),
       store_seen_(std::move(store_seen)),
-      file_(dir),
+      file_(runtime, dir),
       table_(std::bind_front(&RightsFile::Append, &file_)) {}
 
 void Readers::LoadFromDisk() { file_.Load(&table_); }
@@ -59,7 +58,7 @@ void Readers::Inherit(const v1::AgentEstate& estate, const base::ClockSample& as
       if (known == nullptr || !known->answers.contains(era) || !said.refusal.ok() ||
           (known->answers.at(era).refusal.ok() &&
            said.version() > known->answers.at(era).version())) {
-        table_.RestoreReader(reader.digest, era, said).used_at = base::SteadyNow();
+        table_.RestoreReader(reader.digest, era, said).used_at = runtime_->Now();
       }
     }
   }
@@ -72,7 +71,7 @@ void Readers::Inherit(const v1::AgentEstate& estate, const base::ClockSample& as
       said.claim = {asked, absl::Milliseconds(reader.age_ms()), Proof::kProven};
     }
     table_.RestoreReader(reader.token_digest(), of_copies, std::move(said)).used_at =
-        base::SteadyNow();
+        runtime_->Now();
   }
 }
 
@@ -100,7 +99,7 @@ void Readers::Close(bool for_successor) {
 bool Readers::IsCurrent(const Reader& reader, const Era& era, const Said& said) const {
   if (era_.incarnation == 0) return false;  // Nobody has answered this process yet.
   if (era != era_) return true;             // The store that could renew it is not there.
-  const absl::Duration now = base::SteadyNow();
+  const absl::Duration now = runtime_->Now();
   const Said* const state = table_.StateOf(era);
   if (state != nullptr && said.version() != 0 && said.version() < state->version()) return false;
   // An idle token may have expired, which changes no version.
@@ -109,7 +108,7 @@ bool Readers::IsCurrent(const Reader& reader, const Era& era, const Said& said) 
 
 Readers::Verdict Readers::VerdictOf(const Reader* reader, const std::vector<Wanted>& wanted) const {
   if (reader == nullptr) return {};
-  const base::ClockSample now = SampleNow();
+  const base::ClockSample now = runtime_->Sample();
   Verdict verdict = {absl::OkStatus()};
   for (const Wanted& one : wanted) {
     Era era = one.incarnation != 0 ? table_.EraOf(one.incarnation) : era_;
@@ -124,7 +123,7 @@ Readers::Verdict Readers::VerdictOf(const Reader* reader, const std::vector<Want
 
 void Readers::Judge(std::string_view token, std::vector<Wanted> wanted, Done done) {
   const std::string digest = DigestOf(token);
-  const absl::Duration now = base::SteadyNow();
+  const absl::Duration now = runtime_->Now();
   std::unique_lock lock(mutex_);
   Reader* const reader = table_.Use(digest);
   const Verdict verdict = VerdictOf(reader, wanted);
@@ -156,18 +155,19 @@ void Readers::Ask(std::optional<std::string> token) {
   Envelope envelope = {.path = kWhoAmIPath,
                        .identity = token.has_value() ? Identity::kCaller : Identity::kAgent,
                        .token = token.value_or(""),
-                       .deadline = base::SteadyNow() + kWhoAmITimeMax,
+                       .deadline = runtime_->Now() + kWhoAmITimeMax,
                        .own = true};
-  MemberCall::Start(&members_, std::move(envelope), Encode(request),
-                    [this, token = std::move(token), asked = SampleNow()](const Reply& reply) {
-                      token ? OnAnswer(*token, asked, reply) : OnOwnAnswer(asked, reply);
-                    });
+  MemberCall::Start(
+      &members_, std::move(envelope), Encode(request),
+      [this, token = std::move(token), asked = runtime_->Sample()](const Reply& reply) {
+        token ? OnAnswer(*token, asked, reply) : OnOwnAnswer(asked, reply);
+      });
 }
 
 std::optional<std::pair<Era, Said>> Readers::Read(const Reply& reply,
                                                   const base::ClockSample& asked,
                                                   const StoreSeen& seen) {
-  Said said = {.claim = {.at = asked}, .arrival = SampleNow()};
+  Said said = {.claim = {.at = asked}, .arrival = runtime_->Sample()};
   AgeIn(reply.trailers).FillClaim(&said.claim);
   const internal::AuthWord word = internal::AuthWordOf(reply.status);
   if (word == internal::AuthWord::kNoLogin || word == internal::AuthWord::kDenied) {
@@ -186,7 +186,7 @@ std::optional<std::pair<Era, Said>> Readers::Read(const Reply& reply,
   }
   silent_ = false;
   era_ = table_.NoteStore(incarnation, said);
-  if (said.version() != 0) version_told_at_ = base::SteadyNow();
+  if (said.version() != 0) version_told_at_ = runtime_->Now();
   return std::pair(era_, std::move(said));
 }
 
@@ -198,7 +198,7 @@ void Readers::OnOwnAnswer(const base::ClockSample& asked, const Reply& reply) {
     const auto answer = Read(reply, asked, seen);
     silent_ = !answer.has_value();
     if (silent_) return;
-    if (!answer->second.refusal.ok()) next_poll_ = base::SteadyNow() + kRightsStandFor;
+    if (!answer->second.refusal.ok()) next_poll_ = runtime_->Now() + kRightsStandFor;
     PlanRenewals();
   }
   Renew();
@@ -237,7 +237,7 @@ void Readers::OnAnswer(const std::string& token, const base::ClockSample& asked,
   }
   Reader* const reader = table_.Find(digest);
   if (reader != nullptr) {
-    reader->asked_at = base::SteadyNow();
+    reader->asked_at = runtime_->Now();
     if (!reader->token.has_value()) reader->used_at = reader->asked_at;
     reader->token = token;
   }
@@ -256,7 +256,7 @@ void Readers::OnAnswer(const std::string& token, const base::ClockSample& asked,
 // --- keeping idle tokens current ---
 
 void Readers::PlanRenewals() {
-  const absl::Duration now = base::SteadyNow();
+  const absl::Duration now = runtime_->Now();
   const Said* const state = table_.StateOf(era_);
   const bool told = state != nullptr && now - version_told_at_ < kRightsStandFor;
   const uint64_t version = told ? state->version() : 0;
@@ -299,7 +299,7 @@ void Readers::Renew() {
 
 void Readers::Tick() {
   timers_.After(kReadersTick, [this] { Tick(); });
-  const absl::Duration now = base::SteadyNow();
+  const absl::Duration now = runtime_->Now();
   const uint64_t updates = store_seen_().updates;
   std::unique_lock lock(mutex_);
   // A secret is often changed right after a revocation, so new data is a reason to ask at once.

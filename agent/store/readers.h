@@ -17,10 +17,11 @@
 #include "absl/functional/any_invocable.h"
 #include "absl/status/status.h"
 #include "agent/key_span.h"
+#include "agent/runtime_scheduler.h"
 #include "agent/store/members.h"
 #include "agent/store/rights_file.h"
 #include "agent/store/rights_table.h"
-#include "client/disk/scheduler.h"
+#include "base/runtime.h"
 #include "holdfast/agent.pb.h"
 
 namespace holdfast::agent {
@@ -46,7 +47,8 @@ struct StoreSeen {
 class Readers {
  public:
   // `members` outlives it. `dir` is the agent's directory, or empty.
-  Readers(Members* members, const std::string& dir, std::function<StoreSeen()> store_seen);
+  Readers(base::Runtime* runtime, Members* members, const std::string& dir,
+          std::function<StoreSeen()> store_seen);
 
   // One of these two is called first.
   void LoadFromDisk();
@@ -90,6 +92,7 @@ class Readers {
   void OnOwnAnswer(const base::ClockSample& asked, const Reply& reply);
   void OnAnswer(const std::string& token, const base::ClockSample& asked, const Reply& reply);
 
+  base::Runtime* const runtime_;
   Members& members_;
   const std::function<StoreSeen()> store_seen_;
   std::mutex mutex_;
@@ -108,7 +111,7 @@ class Readers {
   absl::Duration next_save_ = -absl::InfiniteDuration();
   absl::Duration version_told_at_ = -absl::InfiniteDuration();
   uint64_t version_planned_ = 0;
-  internal::ThreadScheduler timers_;  // Its own, because it waits for the disk.
+  RuntimeScheduler timers_{runtime_, "hf-readers"};  // Its own, because it waits for the disk.
 };
 
 }  // namespace holdfast::agent

@@ -4,7 +4,6 @@
 #include <vector>
 
 #include "base/log.h"
-#include "base/steady.h"
 #include "base/strings.h"
 #include "client/disk/stored_claim.h"
 
@@ -24,8 +23,8 @@ void ForEachAnswer(RightsTable& table, Visit visit) {
 
 }  // namespace
 
-RightsFile::RightsFile(const std::string& dir)
-    : kept_(!dir.empty()), log_(dir + "/agent.readers") {}
+RightsFile::RightsFile(base::Runtime* runtime, const std::string& dir)
+    : runtime_(runtime), kept_(!dir.empty()), log_(dir + "/agent.readers") {}
 
 v1::AgentEstate::Rights RightsFile::ToRecord(const Reader* reader, const Era& era,
                                              const Said* said) const {
@@ -59,7 +58,7 @@ void RightsFile::Take(const v1::AgentEstate::Rights& record, RightsTable* table)
   }
   if (record.token_digest().empty()) return table->RestoreStore(era, std::move(said));
   Reader& reader = table->RestoreReader(record.token_digest(), era, std::move(said));
-  reader.used_at = base::SteadyNow();
+  reader.used_at = runtime_->Now();
   if (record.has_token()) reader.token = record.token();
 }
 

@@ -10,6 +10,7 @@
 
 #include "agent/store/rights_table.h"
 #include "base/log_limit.h"
+#include "base/runtime.h"
 #include "client/disk/last_good.h"
 #include "client/disk/record_log.h"
 #include "holdfast/agent.pb.h"
@@ -19,7 +20,7 @@ namespace holdfast::agent {
 class RightsFile {
  public:
   // With an empty `dir` nothing is kept.
-  explicit RightsFile(const std::string& dir);
+  RightsFile(base::Runtime* runtime, const std::string& dir);
 
   void Load(RightsTable* table);
   // Nothing is written before the first Rewrite, or after Close.
@@ -42,6 +43,7 @@ class RightsFile {
   v1::AgentEstate::Rights ToRecord(const Reader* reader, const Era& era, const Said* said) const;
   void Conclude(const absl::Status& written);
 
+  base::Runtime* const runtime_;
   const internal::Surroundings machine_ = internal::Surroundings::OfThisMachine();
   const bool kept_;
   const internal::RecordLog log_;

@@ -57,7 +57,7 @@ struct Reader {
   std::string digest = {};                // of the token
   std::optional<std::string> token = {};  // Absent after a restart, until it is used again.
   std::map<Era, Said> answers = {};
-  absl::Duration used_at = {};  // By base::SteadyNow(), as the next is.
+  absl::Duration used_at = {};  // By Runtime::Now(), as the next is.
   absl::Duration asked_at = -absl::InfiniteDuration();
 };
 

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/steady.h"
-
 namespace holdfast::agent {
 
 SilenceWatch::Entry SilenceWatch::Add(size_t endpoint, Kind kind, std::function<void()> give_up) {
@@ -13,7 +11,7 @@ SilenceWatch::Entry SilenceWatch::Add(size_t endpoint, Kind kind, std::function<
   Calls& calls = kind == Kind::kWait ? members_[endpoint].waits : members_[endpoint].prompt;
   const auto added = calls.emplace_hint(
       calls.end(), ++last_id_,
-      Watched{kind, base::SteadyNow(), dispatcher_.stores().version(), std::move(give_up)});
+      Watched{kind, runtime_->Now(), dispatcher_.stores().version(), std::move(give_up)});
   if (!std::exchange(looking_, true)) {
     dispatcher_.loop().After(internal::EndpointAdvice::kReportEvery, [this] { Look(); });
   }
@@ -40,7 +38,7 @@ void SilenceWatch::LookAt(size_t endpoint, std::vector<std::function<void()>>* g
   internal::EndpointMonitor& monitor = dispatcher_.monitor();
   Member& member = members_[endpoint];
   if (!member.prompt.empty()) {
-    monitor.OnWaiting(endpoint, base::SteadyNow() - member.prompt.begin()->second.since);
+    monitor.OnWaiting(endpoint, runtime_->Now() - member.prompt.begin()->second.since);
   }
   for (auto& [id, call] : member.waits) {
     if (call.stores_version == dispatcher_.stores().version()) break;  // The later ones are newer.

@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "absl/time/time.h"
+#include "base/runtime.h"
 #include "client/call/dispatcher.h"
 
 namespace holdfast::agent {
@@ -31,8 +32,8 @@ class SilenceWatch {
   };
 
   // `dispatcher` outlives this, and its loop runs no more once this is gone.
-  explicit SilenceWatch(internal::Dispatcher* dispatcher)
-      : dispatcher_(*dispatcher), members_(dispatcher->endpoints().size()) {}
+  SilenceWatch(base::Runtime* runtime, internal::Dispatcher* dispatcher)
+      : runtime_(runtime), dispatcher_(*dispatcher), members_(dispatcher->endpoints().size()) {}
 
   // The call is watched while the result lives. `give_up` runs at most once, possibly just after.
   using Entry = std::shared_ptr<const void>;
@@ -55,6 +56,7 @@ class SilenceWatch {
   void Look();
   void LookAt(size_t endpoint, std::vector<std::function<void()>>* given_up);
 
+  base::Runtime* const runtime_;
   internal::Dispatcher& dispatcher_;
   std::mutex mutex_;
   std::vector<Member> members_;

@@ -24,7 +24,7 @@ Auth::Auth(const Options& options, AuthHost host)
   });
 }
 
-void Auth::OnServing(const std::vector<Url>&, const std::shared_ptr<InnerChannel>&) {
+void Auth::OnServing(const std::vector<Url>&, const std::shared_ptr<LocalChannel>&) {
   errands_ticker_.emplace(base::Runtime::System(), kLookInterval, [this] { RunErrands(); });
 }
 

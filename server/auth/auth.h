@@ -42,7 +42,7 @@ class Auth : public Component {
 
   std::vector<RpcService*> client_services() override { return {auth_.get(), access_.get()}; }
   void RegisterMetrics(MetricsRegistry* registry) override;
-  void OnServing(const std::vector<Url>& bound, const std::shared_ptr<InnerChannel>& self) override;
+  void OnServing(const std::vector<Url>& bound, const std::shared_ptr<LocalChannel>& self) override;
   void Stop() override;
 
  private:

@@ -1,12 +1,12 @@
 #include "server/concurrency/caller_terms.h"
 
 #include <algorithm>
+#include <string>
 #include <string_view>
+#include <vector>
 
 #include "absl/strings/ascii.h"
 #include "absl/time/time.h"
-#include "wire/grpc/deadline.h"
-#include "wire/grpc/relay.h"
 
 namespace holdfast::server {
 namespace {
@@ -17,43 +17,31 @@ constexpr std::string_view kPassedOn[] = {kHasLeader, "token", "authorization",
 
 }  // namespace
 
-CallerTerms CallerTerms::Of(const CallContext& context) {
-  CallerTerms terms;
-  terms.deadline = GrpcDeadline(context.TimeLeft());
-  terms.metadata.emplace_back(
-      kRelayKey, Relay{context.caller(), context.peer(), context.certificate_name()}.Encode());
+CallerTerms CallerTerms::Of(const CallContext& context, const base::Runtime& runtime) {
+  CallerTerms terms = {.local = {.caller = context.caller(),
+                                 .peer = context.peer(),
+                                 .certificate_name = std::string(context.certificate_name())},
+                       .deadline = runtime.Now() + context.TimeLeft()};
   for (const std::string_view key : kPassedOn) {
     const std::optional<std::string_view> value = context.Metadata(key);
-    // HTTP/2 carries more than gRPC's client takes, which ends the process over it.
+    // HTTP/2 also carries values that are not valid gRPC metadata.
     if (value.has_value() && std::all_of(value->begin(), value->end(), absl::ascii_isprint)) {
-      terms.metadata.emplace_back(key, *value);
+      terms.local.metadata.emplace_back(key, *value);
     }
   }
   return terms;
 }
 
 bool CallerTerms::wants_leader() const {
-  return std::any_of(metadata.begin(), metadata.end(), [](const auto& entry) {
+  return std::any_of(local.metadata.begin(), local.metadata.end(), [](const auto& entry) {
     return entry.first == kHasLeader && entry.second == "true";
   });
 }
 
 CallerTerms CallerTerms::Detached() const {
-  CallerTerms terms;
-  for (const auto& entry : metadata) {
-    if (entry.first != kHasLeader && entry.first != kRelayKey) terms.metadata.push_back(entry);
-  }
-  terms.metadata.emplace_back(kRelayKey, Relay{{Caller::Kind::kMember}, "", ""}.Encode());
+  CallerTerms terms = {.local = {.caller = {Caller::Kind::kMember}, .metadata = local.metadata}};
+  std::erase_if(terms.local.metadata, [](const auto& entry) { return entry.first == kHasLeader; });
   return terms;
-}
-
-std::shared_ptr<grpc::ClientContext> CallerTerms::NewContext(std::chrono::milliseconds max) const {
-  auto context = std::make_shared<grpc::ClientContext>();
-  for (const auto& [key, value] : metadata) context->AddMetadata(key, value);
-  gpr_timespec until = deadline;
-  if (max.count() > 0) until = gpr_time_min(until, GrpcDeadline(absl::FromChrono(max)));
-  context->set_deadline(until);
-  return context;
 }
 
 absl::Status WhyCancelled(const CallContext& context) {

@@ -92,18 +92,16 @@ void Candidacy::Grant() {
                      }));
 }
 
-void Candidacy::KeepAliveAfter(std::chrono::milliseconds pause) {
-  keep_alive_.Set(pause, [this, keep = shared_from_this()] {
-    keep->Post([this] {
-      if (answered_) return;
-      // A lease that is gone takes the key along, which the wait notices.
-      client().KeepAliveOnce(options_.terms, won_.lease,
-                             OnStrand<etcdserverpb::LeaseKeepAliveResponse>(
-                                 [this](const absl::Status& status, const auto&) {
-                                   if (answered_) return;
-                                   KeepAliveAfter(status.ok() ? kKeepAliveEvery : kKeepAliveRetry);
-                                 }));
-    });
+void Candidacy::KeepAliveAfter(absl::Duration pause) {
+  keep_alive_ = PostAfter(pause, [this] {
+    if (answered_) return;
+    // A lease that is gone takes the key along, which the wait notices.
+    client().KeepAliveOnce(options_.terms, won_.lease,
+                           OnStrand<etcdserverpb::LeaseKeepAliveResponse>(
+                               [this](const absl::Status& status, const auto&) {
+                                 if (answered_) return;
+                                 KeepAliveAfter(status.ok() ? kKeepAliveEvery : kKeepAliveRetry);
+                               }));
   });
 }
 
@@ -120,7 +118,7 @@ void Candidacy::Enter() {
   FillOldest(prefix_, request.add_failure()->mutable_request_range());
   // Not under the caller's deadline: only its answer tells what there is to tidy up.
   CallerTerms terms = options_.terms;
-  terms.deadline = CallerTerms().deadline;
+  terms.deadline = absl::InfiniteDuration();
   calling_ = true;
   client().Txn(terms, request,
                OnStrand<TxnResponse>([this](const absl::Status& status, const auto& answer) {
@@ -192,7 +190,7 @@ void Candidacy::Wait() {
 
 void Candidacy::Answer(const absl::Status& status) {
   answered_ = true;
-  keep_alive_.Cancel();
+  runtime().Cancel(keep_alive_);
   if (wait_.has_value()) wait_->Cancel();
   // What it refers to may go with the answer.
   const OnEnd on_end = std::exchange(on_end_, nullptr);
@@ -217,9 +215,8 @@ void Candidacy::TidyUp() {
 
 void Candidacy::OnTidied(const absl::Status& status) {
   if (status.ok() || stopped_ || !RetryPause::WorthRetrying(status, false)) return;
-  const auto pause = pause_.Next(RetryPause::Clock::now());
-  if (!pause.has_value()) return;
-  retry_.Set(*pause, [this, keep = shared_from_this()] { keep->Post([this] { TidyUp(); }); });
+  const auto pause = pause_.Next(runtime().Now());
+  if (pause.has_value()) PostAfter(*pause, [this] { TidyUp(); });
 }
 
 }  // namespace holdfast::server

@@ -29,8 +29,8 @@ class Candidacy : public WaitingCall {
  public:
   // etcd's session: what a candidate without a lease gets.
   static constexpr int64_t kSessionTtlSeconds = 60;
-  static constexpr std::chrono::milliseconds kKeepAliveEvery{20'000};
-  static constexpr std::chrono::milliseconds kKeepAliveRetry{2'000};
+  static constexpr absl::Duration kKeepAliveEvery = absl::Seconds(20);
+  static constexpr absl::Duration kKeepAliveRetry = absl::Seconds(2);
 
   struct Options {
     CallerTerms terms;
@@ -48,7 +48,7 @@ class Candidacy : public WaitingCall {
     etcdserverpb::ResponseHeader entered;  // of the transaction that put, or found, the key
     etcdserverpb::ResponseHeader header;   // of the read that saw it as the oldest
   };
-  // Exactly once, on any thread, perhaps inside Start. Calls into gRPC are allowed.
+  // Exactly once, on any thread, perhaps inside Start. It may finish a call.
   using OnEnd = std::function<void(const absl::Status&, const Won&)>;
 
   // Stop() is how the caller cancels: he is answered at once.
@@ -63,7 +63,7 @@ class Candidacy : public WaitingCall {
  private:
   void OnStop(const absl::Status& why) override;
   void Grant();
-  void KeepAliveAfter(std::chrono::milliseconds pause);
+  void KeepAliveAfter(absl::Duration pause);
   void Enter();
   void OnEntered(const absl::Status& status, const etcdserverpb::TxnResponse& answer);
   void Announce();
@@ -89,9 +89,8 @@ class Candidacy : public WaitingCall {
   bool answered_ = false;
   bool stopped_ = false;  // tidy up once, without another try
   std::optional<QueueWait> wait_;
-  Timer keep_alive_;
+  base::Runtime::Alarm keep_alive_;
   RetryPause pause_;
-  Timer retry_;
 };
 
 }  // namespace holdfast::server

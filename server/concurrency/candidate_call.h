@@ -31,7 +31,7 @@ class CandidateCall : public UnaryReactor {
 
   void OnCancel() override { candidacy_->Stop(WhyCancelled(*context_)); }
   void OnDone() override {
-    // gRPC knows whether the status went out before the call was broken off.
+    // The context knows whether the status went out before the call was broken off.
     if (won_ && context_->IsCancelled()) candidacy_->Abandon();
     delete this;
   }

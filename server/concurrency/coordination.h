@@ -4,6 +4,7 @@
 #include <memory>
 #include <vector>
 
+#include "base/runtime.h"
 #include "server/concurrency/election_service.h"
 #include "server/concurrency/lock_service.h"
 #include "server/concurrency/waiting_calls.h"
@@ -14,13 +15,14 @@ namespace holdfast::server {
 class Coordination : public Component {
  public:
   // How long calls may tidy up behind them.
-  explicit Coordination(absl::Duration grace) : grace_(grace) {}
+  Coordination(base::Runtime* runtime, absl::Duration grace)
+      : grace_(grace), calls_(std::make_shared<WaitingCalls>(runtime)) {}
   ~Coordination() override { Stop(); }
 
   std::vector<RpcService*> client_services() override { return {&election_, &lock_}; }
   // They are clients of this very member.
   void OnServing(const std::vector<Url>& /*bound*/,
-                 const std::shared_ptr<InnerChannel>& self) override {
+                 const std::shared_ptr<LocalChannel>& self) override {
     calls_->client().SetChannel(self);
   }
   // What waits tidies up by calling the other services: before theirs.
@@ -28,7 +30,7 @@ class Coordination : public Component {
 
  private:
   const absl::Duration grace_;
-  const std::shared_ptr<WaitingCalls> calls_ = std::make_shared<WaitingCalls>();
+  const std::shared_ptr<WaitingCalls> calls_;
   ElectionService election_{calls_};
   LockService lock_{calls_};
 };

@@ -37,7 +37,7 @@ class ObserveCall : public WriteReactor<v3electionpb::LeaderResponse> {
                             const std::string& name) {
     auto* call = new ObserveCall(context);
     call->observation_ = Observation::Start(
-        calls, CallerTerms::Of(*context), name,
+        calls, CallerTerms::Of(*context, calls->runtime()), name,
         [call](const v3electionpb::LeaderResponse* leader) { call->StartWrite(leader); },
         [call](const absl::Status& status) { call->Finish(ToGrpc(status)); });
     return call;
@@ -68,7 +68,7 @@ ElectionService::ElectionService(std::shared_ptr<WaitingCalls> calls)
 UnaryReactor* ElectionService::Campaign(CallContext* context,
                                         const v3electionpb::CampaignRequest* request,
                                         v3electionpb::CampaignResponse* response) {
-  Candidacy::Options options = {.terms = CallerTerms::Of(*context),
+  Candidacy::Options options = {.terms = CallerTerms::Of(*context, calls_->runtime()),
                                 .name = request->name(),
                                 .lease = request->lease(),
                                 .value = request->value(),
@@ -100,7 +100,7 @@ UnaryReactor* ElectionService::Proclaim(CallContext* context,
   put->set_ignore_lease(leader.lease() == 0);  // it keeps the one that it has
   auto* call = new PassedOnCall;
   call->CancelsWith(
-      calls_->client().Txn(CallerTerms::Of(*context), txn,
+      calls_->client().Txn(CallerTerms::Of(*context, calls_->runtime()), txn,
                            [call, response](const absl::Status& status, TxnResponse* answer) {
                              if (status.ok())
                                response->mutable_header()->Swap(answer->mutable_header());
@@ -120,7 +120,7 @@ UnaryReactor* ElectionService::Leader(CallContext* context,
   range.set_limit(1);
   auto* call = new PassedOnCall;
   call->CancelsWith(calls_->client().Range(
-      CallerTerms::Of(*context), range,
+      CallerTerms::Of(*context, calls_->runtime()), range,
       [call, response](const absl::Status& status, etcdserverpb::RangeResponse* answer) {
         if (!status.ok()) return call->Finish(ToGrpc(status));
         if (answer->kvs().empty()) return call->Finish(ToGrpc(ErrElectionNoLeader()));
@@ -145,7 +145,7 @@ UnaryReactor* ElectionService::Resign(CallContext* context,
   auto* call = new PassedOnCall;
   // Whoever does not lead any more has resigned.
   call->CancelsWith(
-      calls_->client().Txn(CallerTerms::Of(*context), txn,
+      calls_->client().Txn(CallerTerms::Of(*context, calls_->runtime()), txn,
                            [call, response](const absl::Status& status, TxnResponse* answer) {
                              if (status.ok())
                                response->mutable_header()->Swap(answer->mutable_header());

@@ -1,121 +1,59 @@
 #include "server/concurrency/inner_client.h"
 
-#include <grpcpp/channel.h>
-#include <grpcpp/generic/generic_stub.h>
-
+#include <algorithm>
 #include <utility>
 
 #include "base/check.h"
 #include "base/proto_buffer.h"
+#include "base/strings.h"
+#include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/grpc_status.h"
 
 namespace holdfast::server {
 namespace {
 
 absl::Status Unreadable() { return absl::InternalError("holdfast: cannot parse a response"); }
-
-// Lives from StartCall to OnDone, by itself.
-class KeepAliveCall : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer> {
- public:
-  using Done = InnerClient::Done<etcdserverpb::LeaseKeepAliveResponse>;
-
-  KeepAliveCall(std::shared_ptr<InnerChannel> channel, InnerChannel::Ticket ticket,
-                std::shared_ptr<grpc::ClientContext> context, int64_t lease, Done done)
-      : ticket_(std::move(ticket)),
-        channel_(std::move(channel)),
-        context_(std::move(context)),
-        done_(std::move(done)) {
-    etcdserverpb::LeaseKeepAliveRequest request;
-    request.set_id(lease);
-    request_ = base::SerializeToBuffer(request);
-  }
-  void Start() {
-    grpc::GenericStub(channel_->channel())
-        .PrepareBidiStreamingCall(context_.get(), "/etcdserverpb.Lease/LeaseKeepAlive", {}, this);
-    StartWriteLast(&request_, grpc::WriteOptions());
-    StartRead(&response_);
-    StartCall();
-  }
-
-  void OnReadDone(bool ok) override {
-    answered_ = answered_ || ok;
-    // The end of the stream is of no interest, but it has to be read before its status comes.
-    if (ok) context_->TryCancel();
-  }
-  void OnDone(const grpc::Status& status) override {
-    absl::Status result = answered_ ? absl::OkStatus() : FromGrpc(status);
-    if (!answered_ && result.ok()) result = absl::UnavailableError("the stream ended early");
-    etcdserverpb::LeaseKeepAliveResponse response;
-    if (answered_ && !base::ParseFromBuffer(response_, &response)) result = Unreadable();
-    done_(result, &response);
-    delete this;
-  }
-
- private:
-  const InnerChannel::Ticket ticket_;
-  const std::shared_ptr<InnerChannel> channel_;
-  const std::shared_ptr<grpc::ClientContext> context_;
-  const Done done_;
-  grpc::ByteBuffer request_;
-  grpc::ByteBuffer response_;
-  bool answered_ = false;
-};
+absl::Status NotReady() { return absl::UnavailableError("holdfast: the member is starting"); }
 
 }  // namespace
 
-void InnerClient::SetChannel(std::shared_ptr<InnerChannel> channel) {
+void InnerClient::SetChannel(std::shared_ptr<LocalChannel> channel) {
   absl::MutexLock lock(&mutex_);
   CHECK(channel_ == nullptr);
   channel_ = std::move(channel);
 }
 
-std::shared_ptr<InnerChannel> InnerClient::channel() const {
+std::shared_ptr<LocalChannel> InnerClient::channel() const {
   absl::MutexLock lock(&mutex_);
   return channel_;
-}
-
-absl::Status InnerClient::NotReady() {
-  return absl::UnavailableError("holdfast: the member is starting");
 }
 
 absl::Status InnerClient::Stopped() {
   return absl::FailedPreconditionError("holdfast: the member has stopped");
 }
 
+LocalTerms InnerClient::TermsFor(const CallerTerms& terms, absl::Duration at_most) const {
+  LocalTerms local = terms.local;
+  local.timeout = std::min(terms.deadline - runtime_->Now(), at_most);
+  return local;
+}
+
 template <class Response>
-InnerClient::Call InnerClient::Start(const char* path, const CallerTerms& terms,
+InnerClient::Call InnerClient::Start(std::string_view path, const CallerTerms& terms,
                                      const google::protobuf::MessageLite& request,
                                      Done<Response> done) {
-  struct Messages {
-    InnerChannel::Ticket ticket;
-    std::shared_ptr<InnerChannel> channel;
-    Call context;
-    grpc::ByteBuffer request;
-    grpc::ByteBuffer response_bytes;
+  const auto on_end = [done](const LocalReply& reply) {
     Response response;
+    const bool unreadable = reply.status.ok() && !base::ParseFromBuffer(reply.response, &response);
+    done(unreadable ? Unreadable() : FromGrpc(reply.status), &response);
   };
-  auto call = std::make_shared<Messages>();
-  call->channel = channel();
-  call->context = terms.NewContext(kCallMax);
-  if (call->channel == nullptr) {
-    done(NotReady(), &call->response);
-    return call->context;
+  const std::shared_ptr<LocalChannel> self = channel();
+  Call call;
+  if (self != nullptr) {
+    call = self->Call(path, TermsFor(terms, kCallMax), base::SerializeToBuffer(request), on_end);
   }
-  const InnerChannel::Entry entry = call->channel->Enter();
-  if (!entry) {
-    done(Stopped(), &call->response);
-    return call->context;
-  }
-  call->ticket = entry.ticket();
-  call->request = base::SerializeToBuffer(request);
-  const auto finish = [call, done](const grpc::Status& status) {
-    const bool unreadable =
-        status.ok() && !base::ParseFromBuffer(call->response_bytes, &call->response);
-    done(unreadable ? Unreadable() : FromGrpc(status), &call->response);
-  };
-  grpc::GenericStub(entry.channel())
-      .UnaryCall(call->context.get(), path, {}, &call->request, &call->response_bytes, finish);
-  return call->context;
+  if (call == nullptr) on_end({ToGrpc(self == nullptr ? NotReady() : Stopped())});
+  return call;
 }
 
 InnerClient::Call InnerClient::Range(const CallerTerms& terms,
@@ -143,24 +81,56 @@ InnerClient::Call InnerClient::Revoke(const CallerTerms& terms,
                                       Done<etcdserverpb::LeaseRevokeResponse> done) {
   return Start("/etcdserverpb.Lease/LeaseRevoke", terms, request, std::move(done));
 }
-
 InnerClient::Call InnerClient::KeepAliveOnce(const CallerTerms& terms, int64_t lease,
                                              Done<etcdserverpb::LeaseKeepAliveResponse> done) {
-  std::shared_ptr<InnerChannel> open = channel();
-  Call context = terms.NewContext(kCallMax);
-  if (open == nullptr) {
-    etcdserverpb::LeaseKeepAliveResponse none;
-    done(NotReady(), &none);
-    return context;
+  etcdserverpb::LeaseKeepAliveRequest request;
+  request.set_id(lease);
+  return Start("/etcdserverpb.Lease/LeaseKeepAlive", terms, request, std::move(done));
+}
+
+InnerClient::Call InnerClient::Watch(const CallerTerms& terms,
+                                     const std::vector<etcdserverpb::WatchCreateRequest>& watches,
+                                     std::function<void(etcdserverpb::WatchResponse)> on_response,
+                                     const std::function<void(const absl::Status&)>& on_end) {
+  const auto parse = [on_response = std::move(on_response)](LocalCall& stream,
+                                                            const grpc::ByteBuffer& bytes) {
+    etcdserverpb::WatchResponse response;
+    if (!base::ParseFromBuffer(bytes, &response)) return stream.Cancel(ToGrpc(Unreadable()));
+    on_response(std::move(response));
+  };
+  const auto end = [on_end](const LocalReply& reply) {
+    on_end(reply.status.ok() ? absl::UnavailableError("the watch stream ended")
+                             : FromGrpc(reply.status));
+  };
+  const std::shared_ptr<LocalChannel> self = channel();
+  Call call;
+  if (self != nullptr) {
+    call = self->Open("/etcdserverpb.Watch/Watch", TermsFor(terms, absl::InfiniteDuration()), parse,
+                      end);
   }
-  const InnerChannel::Entry entry = open->Enter();
-  if (!entry) {
-    etcdserverpb::LeaseKeepAliveResponse none;
-    done(Stopped(), &none);
-    return context;
+  if (call == nullptr) {
+    on_end(self == nullptr ? NotReady() : Stopped());
+    return nullptr;
   }
-  (new KeepAliveCall(open, entry.ticket(), context, lease, std::move(done)))->Start();
-  return context;
+  for (const etcdserverpb::WatchCreateRequest& watch : watches) {
+    etcdserverpb::WatchRequest request;
+    *request.mutable_create_request() = watch;
+    call->Send(base::SerializeToBuffer(request));
+  }
+  return call;
+}
+
+absl::Status CancelStatus(const etcdserverpb::WatchResponse& response) {
+  // Some reasons are written as a whole gRPC status.
+  static constexpr std::string_view kText = " desc = ";
+  std::string_view reason = response.cancel_reason();
+  const size_t at = reason.find(kText);
+  if (at != std::string_view::npos) reason.remove_prefix(at + kText.size());
+  for (const absl::Status& known : {ErrPermissionDenied(), ErrInvalidAuthToken(), ErrUserEmpty()}) {
+    if (reason == base::Message(known)) return known;
+  }
+  if (reason.empty()) reason = "the server cancelled the watch";
+  return absl::FailedPreconditionError(base::ToAbsl(reason));
 }
 
 }  // namespace holdfast::server

@@ -1,22 +1,23 @@
-// The server as its own client: etcd's public calls, made over a channel, never blocking.
+// The server as its own client: etcd's public calls, made as local calls, never blocking.
 //
-// Threads: all methods from any thread. `done` is called exactly once, on a gRPC thread or inside
-// the call itself, with the call's status and its answer (which is valid during the callback; empty
-// unless the status is OK).
+// Threads: all methods from any thread. `done` is called exactly once, on the channel's pool or
+// inside the call itself, with the call's status and its response. The response is valid during the
+// callback, and empty unless the status is OK.
 #pragma once
 
-#include <chrono>
 #include <functional>
 #include <memory>
-
-#include <grpcpp/client_context.h>
+#include <string_view>
+#include <vector>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "base/runtime.h"
 #include "etcd/rpc.pb.h"
 #include "server/concurrency/caller_terms.h"
-#include "wire/grpc/inner_channel.h"
+#include "wire/grpc/local_call.h"
 
 namespace holdfast::server {
 
@@ -24,18 +25,18 @@ class InnerClient {
  public:
   // Longer than the server takes for its slowest answer ("request timed out" after 5 s and two
   // election timeouts): ends only calls whose answer is lost.
-  static constexpr std::chrono::milliseconds kCallMax{30'000};
+  static constexpr absl::Duration kCallMax = absl::Seconds(30);
 
-  // TryCancel() on it cancels the call, at any time.
-  using Call = std::shared_ptr<grpc::ClientContext>;
+  // Null if the call was refused, which its callback has been told.
+  using Call = std::shared_ptr<LocalCall>;
   template <class Response>
   using Done = std::function<void(const absl::Status&, Response*)>;
 
-  // Until a channel is set, every call is answered Unavailable; once it is closed, Stopped(). Set
+  explicit InnerClient(base::Runtime* runtime) : runtime_(runtime) {}
+
+  // Until a channel is set, every call is answered Unavailable; once it is stopped, Stopped(). Set
   // once.
-  void SetChannel(std::shared_ptr<InnerChannel> channel);
-  std::shared_ptr<InnerChannel> channel() const;  // null before SetChannel
-  static absl::Status NotReady();
+  void SetChannel(std::shared_ptr<LocalChannel> channel);
   // Of a code that is not worth another try.
   static absl::Status Stopped();
 
@@ -52,14 +53,25 @@ class InnerClient {
   // One renewal, on a stream of its own. An answer with TTL 0: there is no such lease.
   Call KeepAliveOnce(const CallerTerms& terms, int64_t lease,
                      Done<etcdserverpb::LeaseKeepAliveResponse> done);
+  // A stream with these watches. Each response after the first is asked for with Next, so a slow
+  // reader holds up the Watch service. `on_end` comes once and last, and never with OK.
+  Call Watch(const CallerTerms& terms, const std::vector<etcdserverpb::WatchCreateRequest>& watches,
+             std::function<void(etcdserverpb::WatchResponse)> on_response,
+             const std::function<void(const absl::Status&)>& on_end);
 
  private:
+  std::shared_ptr<LocalChannel> channel() const;
+  LocalTerms TermsFor(const CallerTerms& terms, absl::Duration at_most) const;
   template <class Response>
-  Call Start(const char* path, const CallerTerms& terms,
+  Call Start(std::string_view path, const CallerTerms& terms,
              const google::protobuf::MessageLite& request, Done<Response> done);
 
+  base::Runtime* const runtime_;
   mutable absl::Mutex mutex_;
-  std::shared_ptr<InnerChannel> channel_ ABSL_GUARDED_BY(mutex_);
+  std::shared_ptr<LocalChannel> channel_ ABSL_GUARDED_BY(mutex_);
 };
+
+// Why the server cancelled a watch, for one that was not compacted away.
+absl::Status CancelStatus(const etcdserverpb::WatchResponse& response);
 
 }  // namespace holdfast::server

@@ -14,7 +14,7 @@ LockService::LockService(std::shared_ptr<WaitingCalls> calls)
 
 UnaryReactor* LockService::Lock(CallContext* context, const v3lockpb::LockRequest* request,
                                 v3lockpb::LockResponse* response) {
-  Candidacy::Options options = {.terms = CallerTerms::Of(*context),
+  Candidacy::Options options = {.terms = CallerTerms::Of(*context, calls_->runtime()),
                                 .name = request->name(),
                                 .lease = request->lease(),
                                 .value = {},
@@ -33,7 +33,7 @@ UnaryReactor* LockService::Unlock(CallContext* context, const v3lockpb::UnlockRe
   deletion.set_key(request->key());
   auto* call = new PassedOnCall;
   call->CancelsWith(calls_->client().DeleteRange(
-      CallerTerms::Of(*context), deletion,
+      CallerTerms::Of(*context, calls_->runtime()), deletion,
       [call, response](const absl::Status& status, etcdserverpb::DeleteRangeResponse* answer) {
         if (status.ok()) response->mutable_header()->Swap(answer->mutable_header());
         call->Finish(ToGrpc(status));

@@ -77,10 +77,10 @@ void Observation::Watch() {
     request.set_key(leader_key_);
   }
   const uint64_t number = ++watch_number_;
-  watching_since_ = RetryPause::Clock::now();
+  watching_since_ = runtime().Now();
   const std::shared_ptr<WaitingCall> keep = shared_from_this();
-  watch_ = InnerWatch::Start(
-      client(), terms_, {std::move(request)},
+  watch_ = client().Watch(
+      terms_, {std::move(request)},
       [this, keep, number](WatchResponse response) {
         keep->Post([this, number, response = std::move(response)] {
           if (!ended_ && number == watch_number_) OnWatch(response);
@@ -91,7 +91,7 @@ void Observation::Watch() {
           if (ended_ || number != watch_number_) return;
           watch_.reset();
           // See QueueWait.
-          if (RetryPause::Clock::now() - watching_since_ > RetryPause::kPauseMax) {
+          if (runtime().Now() - watching_since_ > RetryPause::kPauseMax) {
             pause_.Succeeded();
           }
           then_ = Then::kWatch;
@@ -178,24 +178,22 @@ void Observation::Told(bool ok) {
 
 void Observation::Retry(const absl::Status& status) {
   const auto pause = RetryPause::WorthRetrying(status, terms_.wants_leader())
-                         ? pause_.Next(RetryPause::Clock::now())
+                         ? pause_.Next(runtime().Now())
                          : std::nullopt;
   if (!pause.has_value()) return End(status);
   pausing_ = true;
-  retry_.Set(*pause, [this, keep = shared_from_this()] {
-    keep->Post([this] {
-      pausing_ = false;
-      Proceed();
-    });
+  retry_ = PostAfter(*pause, [this] {
+    pausing_ = false;
+    Proceed();
   });
 }
 
 void Observation::End(const absl::Status& status) {
   if (ended_) return;
   ended_ = true;
-  if (look_ != nullptr) look_->TryCancel();
+  if (look_ != nullptr) look_->Cancel();
   CloseWatch();
-  retry_.Cancel();
+  runtime().Cancel(retry_);
   if (telling_) {
     end_ = status;
   } else {

@@ -14,7 +14,9 @@ class PassedOnCall : public UnaryReactor {
   // Before the reactor is handed to the port. The inner call's end calls Finish.
   void CancelsWith(InnerClient::Call inner) { inner_ = std::move(inner); }
 
-  void OnCancel() override { inner_->TryCancel(); }
+  void OnCancel() override {
+    if (inner_ != nullptr) inner_->Cancel();
+  }
   void OnDone() override { delete this; }
 
  private:

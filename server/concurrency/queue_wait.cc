@@ -60,9 +60,9 @@ void QueueWait::Start() { Look(); }
 
 void QueueWait::Cancel() {
   ended_ = true;
-  if (look_ != nullptr) look_->TryCancel();
+  if (look_ != nullptr) look_->Cancel();
   CloseWatch();
-  timer_.Cancel();
+  owner_->runtime().Cancel(retry_);
 }
 
 void QueueWait::Look() {
@@ -86,11 +86,10 @@ void QueueWait::OnLook(const absl::Status& status, const TxnResponse& answer) {
 
 void QueueWait::Watch(const std::string& predecessor, int64_t from) {
   const uint64_t number = ++watch_number_;
-  watching_since_ = RetryPause::Clock::now();
+  watching_since_ = owner_->runtime().Now();
   const std::shared_ptr<WaitingCall> keep = owner_->shared_from_this();
-  watch_ = InnerWatch::Start(
-      owner_->client(), terms_,
-      {WatchDeletionOf(predecessor, from), WatchDeletionOf(place_.key, from)},
+  watch_ = owner_->client().Watch(
+      terms_, {WatchDeletionOf(predecessor, from), WatchDeletionOf(place_.key, from)},
       [this, keep, number](WatchResponse response) {
         keep->Post([this, number, response = std::move(response)] {
           if (!ended_ && number == watch_number_) OnWatch(response);
@@ -101,7 +100,7 @@ void QueueWait::Watch(const std::string& predecessor, int64_t from) {
           if (ended_ || number != watch_number_) return;
           watch_.reset();
           // Streams that break as soon as they stand are opened at a slow pace.
-          if (RetryPause::Clock::now() - watching_since_ > RetryPause::kPauseMax) {
+          if (owner_->runtime().Now() - watching_since_ > RetryPause::kPauseMax) {
             pause_.Succeeded();
           }
           Retry(status);
@@ -133,13 +132,11 @@ void QueueWait::CloseWatch() {
 
 void QueueWait::Retry(const absl::Status& status) {
   const auto pause = RetryPause::WorthRetrying(status, terms_.wants_leader())
-                         ? pause_.Next(RetryPause::Clock::now())
+                         ? pause_.Next(owner_->runtime().Now())
                          : std::nullopt;
   if (!pause.has_value()) return End(status);
-  timer_.Set(*pause, [this, keep = owner_->shared_from_this()] {
-    keep->Post([this] {
-      if (!ended_) Look();
-    });
+  retry_ = owner_->PostAfter(*pause, [this] {
+    if (!ended_) Look();
   });
 }
 

@@ -18,7 +18,7 @@
 #include "absl/status/status.h"
 #include "etcd/rpc.pb.h"
 #include "server/concurrency/caller_terms.h"
-#include "server/concurrency/inner_watch.h"
+#include "server/concurrency/inner_client.h"
 #include "server/concurrency/retry_pause.h"
 #include "server/concurrency/waiting_calls.h"
 
@@ -57,11 +57,11 @@ class QueueWait {
   const OnEnd on_end_;
   bool ended_ = false;
   InnerClient::Call look_;
-  std::shared_ptr<InnerWatch> watch_;
+  InnerClient::Call watch_;
   uint64_t watch_number_ = 0;  // callbacks of earlier ones are ignored
-  RetryPause::Clock::time_point watching_since_;
+  absl::Duration watching_since_;
   RetryPause pause_;
-  Timer timer_;
+  base::Runtime::Alarm retry_;
 };
 
 // The keys below `prefix`, which ends with '/'.

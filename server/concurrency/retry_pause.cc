@@ -1,9 +1,6 @@
 #include "server/concurrency/retry_pause.h"
 
-#include <grpc/support/time.h>
-
 #include <algorithm>
-#include <utility>
 
 #include "wire/etcd/etcd_errors.h"
 
@@ -24,7 +21,7 @@ bool RetryPause::WorthRetrying(const absl::Status& status, bool wants_leader) {
   }
 }
 
-std::optional<std::chrono::milliseconds> RetryPause::Next(Clock::time_point now) {
+std::optional<absl::Duration> RetryPause::Next(absl::Duration now) {
   if (!failing_since_.has_value()) failing_since_ = now;
   if (now - *failing_since_ > give_up_after_) return std::nullopt;
   pause_ = std::clamp(2 * pause_, kPauseMin, kPauseMax);
@@ -33,18 +30,7 @@ std::optional<std::chrono::milliseconds> RetryPause::Next(Clock::time_point now)
 
 void RetryPause::Succeeded() {
   failing_since_.reset();
-  pause_ = std::chrono::milliseconds::zero();
-}
-
-void Timer::Set(std::chrono::milliseconds after, std::function<void()> f) {
-  alarm_ = std::make_unique<grpc::Alarm>();
-  alarm_->Set(
-      gpr_time_add(gpr_now(GPR_CLOCK_MONOTONIC), gpr_time_from_millis(after.count(), GPR_TIMESPAN)),
-      [f = std::move(f)](bool expired) mutable {
-        // What f holds may hold this timer: the alarm must not keep it.
-        const std::function<void()> once = std::exchange(f, nullptr);
-        if (expired) once();
-      });
+  pause_ = absl::ZeroDuration();
 }
 
 }  // namespace holdfast::server

@@ -4,49 +4,34 @@
 // counted from the first failure after the last success, is given up.
 #pragma once
 
-#include <chrono>
-#include <functional>
-#include <memory>
 #include <optional>
 
-#include <grpcpp/alarm.h>
-
 #include "absl/status/status.h"
+#include "absl/time/time.h"
 
 namespace holdfast::server {
 
 class RetryPause {
  public:
-  using Clock = std::chrono::steady_clock;
-  static constexpr std::chrono::milliseconds kPauseMin{20};
-  static constexpr std::chrono::milliseconds kPauseMax{1'000};
+  static constexpr absl::Duration kPauseMin = absl::Milliseconds(20);
+  static constexpr absl::Duration kPauseMax = absl::Seconds(1);
 
-  explicit RetryPause(std::chrono::milliseconds give_up_after) : give_up_after_(give_up_after) {}
+  explicit RetryPause(absl::Duration give_up_after) : give_up_after_(give_up_after) {}
 
   // True if the same call may succeed later. `wants_leader`: then "no leader" is an answer.
   static bool WorthRetrying(const absl::Status& status, bool wants_leader);
 
   // How long to wait before the next try; nullopt: give up.
-  std::optional<std::chrono::milliseconds> Next(Clock::time_point now);
+  std::optional<absl::Duration> Next(absl::Duration now);
   // Something worked: the time to give up starts anew, at the next failure.
   void Progress() { failing_since_.reset(); }
   // It worked for so long that the next failure is another one: pauses start anew too.
   void Succeeded();
 
  private:
-  const std::chrono::milliseconds give_up_after_;
-  std::optional<Clock::time_point> failing_since_;
-  std::chrono::milliseconds pause_{0};
-};
-
-// Calls once, on a gRPC thread, unless it is cancelled, set anew or destroyed before.
-class Timer {
- public:
-  void Set(std::chrono::milliseconds after, std::function<void()> f);
-  void Cancel() { alarm_.reset(); }
-
- private:
-  std::unique_ptr<grpc::Alarm> alarm_;
+  const absl::Duration give_up_after_;
+  std::optional<absl::Duration> failing_since_;
+  absl::Duration pause_;
 };
 
 }  // namespace holdfast::server

@@ -15,12 +15,21 @@ void WaitingCall::Stop(const absl::Status& why) {
   Post([this, why] { OnStop(why); });
 }
 
+base::Runtime& WaitingCall::runtime() const { return calls_->runtime(); }
+
 InnerClient& WaitingCall::client() { return calls_->client(); }
 
 void WaitingCall::Post(base::Strand::Step step) {
   // A step may drop the last other reference.
   const std::shared_ptr<WaitingCall> self = shared_from_this();
   strand_.Post(std::move(step));
+}
+
+base::Runtime::Alarm WaitingCall::PostAfter(absl::Duration delay, base::Strand::Step step) {
+  return runtime().RunAfter(delay, "hf-waiting",
+                            [self = shared_from_this(), step = std::move(step)]() mutable {
+                              self->Post(std::move(step));
+                            });
 }
 
 absl::Status WaitingCalls::Admit(const std::shared_ptr<WaitingCall>& call) {

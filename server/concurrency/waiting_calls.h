@@ -1,7 +1,6 @@
 // The calls that wait (Campaign, Lock, Observe): how many there may be, and their common end.
 #pragma once
 
-#include <chrono>
 #include <cstddef>
 #include <memory>
 #include <utility>
@@ -11,6 +10,7 @@
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "base/runtime.h"
 #include "base/steady.h"
 #include "base/strand.h"
 #include "server/concurrency/inner_client.h"
@@ -32,6 +32,9 @@ class WaitingCall : public std::enable_shared_from_this<WaitingCall> {
 
   // For its own parts. The call must be kept alive by whoever posts; a step need not do so.
   void Post(base::Strand::Step step);
+  // The alarm keeps the call alive until it fires or is cancelled.
+  base::Runtime::Alarm PostAfter(absl::Duration delay, base::Strand::Step step);
+  base::Runtime& runtime() const;
   InnerClient& client();
   const WaitingCalls& calls() const { return *calls_; }
 
@@ -57,12 +60,14 @@ class WaitingCalls {
     // A waiting call takes a Watch stream and some 20 KB; together 200 MB.
     size_t calls_max = 10'000;
     // How long inner calls are tried again. Covers an election and the restart of a neighbour.
-    std::chrono::milliseconds give_up_after{15'000};
+    absl::Duration give_up_after = absl::Seconds(15);
   };
 
-  WaitingCalls() : WaitingCalls(Limits()) {}
-  explicit WaitingCalls(const Limits& limits) : limits_(limits) {}
+  explicit WaitingCalls(base::Runtime* runtime) : WaitingCalls(runtime, Limits()) {}
+  WaitingCalls(base::Runtime* runtime, const Limits& limits)
+      : runtime_(runtime), limits_(limits), client_(runtime) {}
 
+  base::Runtime& runtime() const { return *runtime_; }
   const Limits& limits() const { return limits_; }
 
   InnerClient& client() { return client_; }
@@ -74,13 +79,14 @@ class WaitingCalls {
   // All that wait are answered "etcdserver: server stopped"; none is admitted any more. Never
   // blocks.
   void StopAll();
-  // Waits until all have tidied up; false if some have not in time. Not on a gRPC thread.
+  // Waits until all have tidied up; false if some have not in time. Not from a callback.
   bool Drain(absl::Duration timeout);
 
  private:
   friend class WaitingCall;
   void Leave(WaitingCall* call);
 
+  base::Runtime* const runtime_;
   const Limits limits_;
   InnerClient client_;
   mutable absl::Mutex mutex_;

@@ -4,24 +4,16 @@
 #include <sched.h>
 
 #include <algorithm>
-#include <thread>
+#include <chrono>
 #include <utility>
 
 #include "base/check.h"
-#include "base/log.h"
-#include "base/steady.h"
 #include "server/config/version.h"
-#include "wire/grpc/deadline.h"
 
 namespace holdfast::server {
 namespace {
 
 constexpr size_t kMetricsConnectionsMax = 64;
-// Of the time that calls get at a stop: what HTTP's requests may take of it.
-constexpr int kHttpShare = 3;
-constexpr int kAllShares = 4;
-// After the shutdown of the server that they call they are over but for their callbacks.
-constexpr std::chrono::milliseconds kInnerCallsEndMax{10'000};
 
 // More loops find less to do at once, and the rest of the member needs cores too.
 constexpr size_t kCoresPerLoop = 2;
@@ -36,7 +28,7 @@ size_t LoopsForThisMachine() {
 // For HTTP/1.1, and for who is still silent: gRPC's clients keep at least half of the descriptors.
 size_t QuarterOf(int descriptors) { return static_cast<size_t>(descriptors) / 4; }
 
-InnerServices::CountsOf CountsOf(RpcMetrics* metrics) {
+CallRoutes::CountsOf CountsOf(RpcMetrics* metrics) {
   if (metrics == nullptr) return nullptr;
   return std::bind_front(&RpcMetrics::Find, metrics);
 }
@@ -46,14 +38,15 @@ HttpResponse Version() { return {.content_type = "application/json", .body = Ver
 }  // namespace
 
 ClientPort::ClientPort(const Options& options)
-    : metrics_(options.metrics),
+    : runtime_(options.runtime),
+      metrics_(options.metrics),
       files_(options.files),
       counts_(options.connection_counts != nullptr ? options.connection_counts : &unread_counts_),
       health_(options.health) {
   if (metrics_ != nullptr) health_.Register(metrics_);
 }
 
-ClientPort::~ClientPort() { Shutdown(std::chrono::milliseconds(0)); }
+ClientPort::~ClientPort() { Shutdown(absl::ZeroDuration()); }
 
 absl::StatusOr<std::unique_ptr<ClientPort>> ClientPort::Open(const Options& options) {
   std::unique_ptr<ClientPort> port(new ClientPort(options));
@@ -90,15 +83,6 @@ std::vector<RpcService*> ClientPort::AllServices(const Options& options) {
   return services;
 }
 
-void ClientPort::StartGrpc(const Options& options) {
-  grpc::ServerBuilder builder;
-  builder.SetMaxSendMessageSize(INT_MAX);
-  builder.SetMaxReceiveMessageSize(
-      static_cast<int>(options.max_request_bytes + kMessageOverheadBytes));
-  inner_services_.Register(&builder, AllServices(options), CountsOf(options.rpc_metrics));
-  server_ = builder.BuildAndStart();
-}
-
 absl::Status ClientPort::StartAll(const Options& options) {
   if (options.guard) {
     absl::Status guarded;
@@ -107,8 +91,6 @@ absl::Status ClientPort::StartAll(const Options& options) {
   }
   absl::StatusOr<std::vector<ClientAcceptor::Port>> ports = OpenSockets(options);
   if (!ports.ok()) return ports.status();
-  StartGrpc(options);
-  if (server_ == nullptr) return absl::InternalError("gRPC could not start its server");
   if (absl::Status status = StartHttp(options); !status.ok()) return status;
   if (metrics_ != nullptr) RegisterMetrics();
   return StartAccepting(options, *std::move(ports));
@@ -116,12 +98,14 @@ absl::Status ClientPort::StartAll(const Options& options) {
 
 absl::Status ClientPort::StartHttp(const Options& options) {
   const size_t max_body_bytes = options.max_request_bytes + kMessageOverheadBytes;
+  local_ = std::make_shared<LocalChannel>(runtime_, AllServices(options), max_body_bytes,
+                                          CountsOf(options.rpc_metrics));
   gateway_ =
       std::make_unique<Gateway>(Gateway::Options{.max_request_bytes = max_body_bytes,
                                                  .max_request_fields = options.max_request_fields},
-                                GatewayRoutes(), OpenInnerChannel(Gateway::ChannelArguments()));
+                                GatewayRoutes(), local_);
   workers_kv_ = std::make_unique<workers_kv::Handler>(workers_kv::Handler::Options{
-      .backend = workers_kv::ChannelBackend(OpenInnerChannel(Gateway::ChannelArguments()))});
+      .runtime = runtime_, .backend = workers_kv::ChannelBackend(local_)});
 
   const auto handler = [this](bool metrics_only) {
     return [this, metrics_only](HttpRequest request, std::shared_ptr<HttpExchange> exchange) {
@@ -228,7 +212,7 @@ void ClientPort::Handle(HttpRequest request, std::shared_ptr<HttpExchange> excha
         {.content_type = std::string(kMetricsContentType), .body = metrics_->Scrape()});
   }
   if (!metrics_only && Gateway::Serves(request.path)) {
-    return gateway_->Handle(std::move(request), std::move(exchange));
+    return gateway_->Handle(request, exchange);
   }
   if (!metrics_only && files_ != nullptr) {
     if (std::optional<HttpResponse> file = files_(request)) return exchange->Send(*std::move(file));
@@ -236,40 +220,33 @@ void ClientPort::Handle(HttpRequest request, std::shared_ptr<HttpExchange> excha
   exchange->Send(PlainError(404, "404 page not found"));
 }
 
-std::shared_ptr<InnerChannel> ClientPort::OpenInnerChannel(
-    const grpc::ChannelArguments& arguments) {
-  inner_channels_.push_back(std::make_shared<InnerChannel>(server_->InProcessChannel(arguments)));
-  return inner_channels_.back();
+std::vector<HttpServer*> ClientPort::Http1Servers() const {
+  std::vector<HttpServer*> servers = {http_.get(), metrics_http_.get()};
+  std::erase(servers, nullptr);
+  return servers;
 }
 
-void ClientPort::StopHttp(std::chrono::milliseconds grace) {
-  std::vector<std::thread> stopping;
-  for (HttpServer* http : {http_.get(), metrics_http_.get()}) {
-    if (http != nullptr) stopping.emplace_back([http, grace] { http->Stop(grace); });
+void ClientPort::Drain(absl::Duration at_most) {
+  const auto left = [this, deadline = runtime_->Now() + at_most] {
+    return absl::ToChronoMilliseconds(deadline - runtime_->Now());
+  };
+  if (!draining_.exchange(true)) {
+    if (acceptor_ != nullptr) acceptor_->Stop();
+    grpc_health_.Stop();
+    if (http2_ != nullptr) http2_->Drain();
+    for (HttpServer* http : Http1Servers()) http->Drain();
   }
-  for (std::thread& thread : stopping) thread.join();
+  for (HttpServer* http : Http1Servers()) http->AwaitEnd(left());
+  if (http2_ != nullptr) http2_->AwaitEnd(left());
 }
 
 // From the outside to the inside: whoever is stopped has no callers left.
-void ClientPort::Shutdown(std::chrono::milliseconds grace) {
-  const absl::Duration deadline = base::SteadyNow() + absl::FromChrono(grace);
-  if (acceptor_ != nullptr) acceptor_->Stop();
-  grpc_health_.Stop();
-  if (http2_ != nullptr) http2_->Drain();
-  // While gRPC still serves: HTTP's requests are calls there, and gRPC breaks off those of its own
-  // process as soon as it begins to stop.
-  StopHttp(grace * kHttpShare / kAllShares);
-  if (http2_ != nullptr &&
-      !http2_->AwaitEnd(absl::ToChronoMilliseconds(deadline - base::SteadyNow()))) {
-    http2_->Cut();
-  }
-  if (server_ == nullptr) return;
-  for (const auto& channel : inner_channels_) channel->Close();
-  server_->Shutdown(GrpcDeadline(deadline - base::SteadyNow()));
-  for (const auto& channel : inner_channels_) {
-    if (!channel->AwaitCalls(kInnerCallsEndMax))
-      LOG_WARN("some internal requests have not finished at shutdown");
-  }
+void ClientPort::Shutdown(absl::Duration grace) {
+  Drain(grace);
+  for (HttpServer* http : Http1Servers()) http->Stop(std::chrono::milliseconds(0));
+  if (http2_ != nullptr) http2_->Cut();
+  // A call on HTTP/2 may be waiting for a local one, so Http2Server::Stop comes last.
+  if (local_ != nullptr) local_->Stop();
   if (http2_ != nullptr) http2_->Stop();
 }
 

@@ -1,16 +1,13 @@
 // Where clients come in: gRPC and HTTP on one port, plain or under TLS, and the ports that serve
 // only HTTP or only metrics. docs/internals/wire.md has the rules.
 //
-//   accept ──► handshake ──► HTTP/2 ──► gRPC ──► services ◄── gRPC's server, in-process ◄──┐
-//                      │            └──┐                                                   │
+//   accept ──► handshake ──► HTTP/2 ──► gRPC ──► services ◄── local calls ◄──────────┐
+//                      │            └──┐                                             │
 //                      └──► HTTP/1.1 ──┴──► /health /livez /readyz /version /metrics /v3/ /ui/
 // Threads: all.
 #pragma once
 
-#include <grpcpp/server.h>
-#include <grpcpp/support/channel_arguments.h>
-
-#include <chrono>
+#include <atomic>
 #include <climits>
 #include <functional>
 #include <memory>
@@ -20,6 +17,8 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "absl/time/time.h"
+#include "base/runtime.h"
 #include "server/config/config.h"
 #include "server/http/health.h"
 #include "server/metrics/metrics.h"
@@ -27,8 +26,7 @@
 #include "wire/client_acceptor.h"
 #include "wire/etcd/gateway.h"
 #include "wire/etcd/grpc_health.h"
-#include "wire/grpc/inner_channel.h"
-#include "wire/grpc/inner_services.h"
+#include "wire/grpc/local_call.h"
 #include "wire/http2_server.h"
 #include "wire/http_server.h"
 #include "wire/url.h"
@@ -43,7 +41,8 @@ inline constexpr size_t kMessageOverheadBytes = 512 * 1024;
 class ClientPort {
  public:
   struct Options {
-    std::string_view flag;  // where `urls` come from, for errors
+    base::Runtime* runtime = nullptr;  // required
+    std::string_view flag;             // where `urls` come from, for errors
     std::vector<Url> urls;
     std::string_view metrics_flag;
     std::vector<Url> metrics_urls;  // may be empty
@@ -75,26 +74,28 @@ class ClientPort {
   const std::vector<Url>& bound() const { return bound_; }  // port 0 replaced
   const std::vector<Url>& metrics_bound() const { return metrics_bound_; }
   const std::vector<Url>& http_bound() const { return http_bound_; }
-  // A channel from this process to the services; closed by Shutdown. REQUIRES: before Shutdown.
-  std::shared_ptr<InnerChannel> OpenInnerChannel(const grpc::ChannelArguments& arguments);
+  // From this process to the services. Shutdown stops it.
+  const std::shared_ptr<LocalChannel>& local_channel() const { return local_; }
 
-  // No connection is accepted any more; requests and calls under way get until
-  // `grace` has passed, then they are cut. Blocks until all are gone. Idempotent.
-  void Shutdown(std::chrono::milliseconds grace);
+  // Accepts no more connections, and tells clients to begin no more calls. Returns when the calls
+  // in progress are over, or after `at_most`.
+  void Drain(absl::Duration at_most);
+  // Drains for `grace`, cuts what is left, and blocks until it is gone. Idempotent.
+  void Shutdown(absl::Duration grace);
 
  private:
   explicit ClientPort(const Options& options);
   absl::Status StartAll(const Options& options);
   absl::StatusOr<std::vector<ClientAcceptor::Port>> OpenSockets(const Options& options);
   std::vector<RpcService*> AllServices(const Options& options);
-  void StartGrpc(const Options& options);
   absl::Status StartHttp(const Options& options);
   absl::Status StartHttp2(const Options& options, const HttpServer::Options& http);
   absl::Status StartAccepting(const Options& options, std::vector<ClientAcceptor::Port> ports);
   void RegisterMetrics();
   void Handle(HttpRequest request, std::shared_ptr<HttpExchange> exchange, bool metrics_only);
-  void StopHttp(std::chrono::milliseconds grace);
+  std::vector<HttpServer*> Http1Servers() const;
 
+  base::Runtime* const runtime_;
   MetricsRegistry* const metrics_;
   const decltype(Options::files) files_;
   ConnectionCounts unread_counts_;
@@ -104,10 +105,8 @@ class ClientPort {
   std::vector<Url> bound_;
   std::vector<Url> metrics_bound_;
   std::vector<Url> http_bound_;
-  // It has no sockets, and serves only the calls from inside the process.
-  InnerServices inner_services_;
-  std::unique_ptr<grpc::Server> server_;
-  std::vector<std::shared_ptr<InnerChannel>> inner_channels_;
+  std::atomic<bool> draining_ = false;
+  std::shared_ptr<LocalChannel> local_;
   std::unique_ptr<Gateway> gateway_;
   std::unique_ptr<workers_kv::Handler> workers_kv_;
   // Metrics ports have a server of their own, so that clients cannot take its connections away.

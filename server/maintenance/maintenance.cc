@@ -51,7 +51,7 @@ void Maintenance::RegisterMetrics(MetricsRegistry* registry) {
 }
 
 void Maintenance::OnServing(const std::vector<Url>& /*bound*/,
-                            const std::shared_ptr<InnerChannel>& /*self*/) {
+                            const std::shared_ptr<LocalChannel>& /*self*/) {
   compactor_ = std::make_unique<Compactor>(compaction_, node_, machine_, pipeline_, &history_);
 }
 

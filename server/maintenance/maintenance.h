@@ -40,7 +40,7 @@ class Maintenance : public Component {
   std::vector<RpcService*> client_services() override { return {&service_}; }
   void RegisterMetrics(MetricsRegistry* registry) override;
   // The log is replayed: before that, the compactor's first sample would be of an old revision.
-  void OnServing(const std::vector<Url>& bound, const std::shared_ptr<InnerChannel>& self) override;
+  void OnServing(const std::vector<Url>& bound, const std::shared_ptr<LocalChannel>& self) override;
   void Stop() override;
 
   // As SpaceGuard::alarm_is_due.

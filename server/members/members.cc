@@ -28,7 +28,7 @@ Members::Members(Options options, const MemberIds& ids, raft::RaftNode* node,
       revisions_(ids, node, machine, pipeline, admission, &level_check_) {}
 
 void Members::OnServing(const std::vector<Url>& bound,
-                        const std::shared_ptr<InnerChannel>& /*self*/) {
+                        const std::shared_ptr<LocalChannel>& /*self*/) {
   std::vector<Url> advertised = options_.advertise_client_urls;
   for (Url& url : advertised) {
     if (url.port != 0) continue;

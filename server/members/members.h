@@ -46,7 +46,7 @@ class Members : public Component {
   std::vector<RpcService*> client_services() override {
     return {&cluster_, &members_, &revisions_};
   }
-  void OnServing(const std::vector<Url>& bound, const std::shared_ptr<InnerChannel>& self) override;
+  void OnServing(const std::vector<Url>& bound, const std::shared_ptr<LocalChannel>& self) override;
   void Stop() override;
 
   // Before the level is raised (Auth G1): see LevelCheck::Check.

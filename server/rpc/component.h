@@ -12,7 +12,7 @@
 #include <memory>
 #include <vector>
 
-#include "wire/grpc/inner_channel.h"
+#include "wire/grpc/local_call.h"
 #include "wire/grpc/service.h"
 #include "wire/url.h"
 
@@ -34,7 +34,7 @@ class Component {
 
   // Clients can connect, to `bound` (port 0 replaced). `self`: a channel to this very member.
   virtual void OnServing(const std::vector<Url>& /*bound*/,
-                         const std::shared_ptr<InnerChannel>& /*self*/) {}
+                         const std::shared_ptr<LocalChannel>& /*self*/) {}
   // Answers whoever waits here, refuses whoever comes, and ends its threads, so that no call keeps
   // a port from closing. Idempotent.
   virtual void Stop() {}

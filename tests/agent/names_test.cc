@@ -6,6 +6,7 @@
 #include "agent/copy/local_read.h"
 #include "agent/serve/pass_on.h"
 #include "agent/store/readers.h"
+#include "base/runtime.h"
 
 namespace holdfast::agent {
 namespace {
@@ -25,7 +26,7 @@ class Passing : public testing::Test {
                               .channel = nullptr,
                               .pass = {std::make_shared<const base::Secret>("agent's"), 1}};
     grpc::ClientContext context;
-    Members(&engine_.dispatcher(), has_certificate)
+    Members(base::Runtime::System(), &engine_.dispatcher(), has_certificate)
         .Address({.path = "/etcdserverpb.KV/Put", .identity = identity, .token = token}, way,
                  &context);
     return grpc::testing::ClientContextTestPeer(&context).GetSendInitialMetadata();
@@ -43,7 +44,7 @@ TEST_F(Passing, TheAgentsNameIsLentOnlyWhereTheFileSaysSo) {
 }
 
 TEST_F(Passing, CallsAndBytesAreBoundedAndComeBack) {
-  Members members(&engine_.dispatcher(), false);
+  Members members(base::Runtime::System(), &engine_.dispatcher(), false);
   std::vector<Members::Ticket> tickets = {members.Admit(kPassedBytesMax)};
   EXPECT_EQ(members.Admit(1), nullptr);
   while (tickets.back() != nullptr) tickets.push_back(members.Admit(0));
@@ -55,7 +56,7 @@ TEST_F(Passing, CallsAndBytesAreBoundedAndComeBack) {
 TEST(Metadata, OfOneHopOrOfNoLegalFormStaysHere) {
   EXPECT_TRUE(MayPassOn("hasleader", "true"));
   EXPECT_TRUE(MayPassOn("x-bin", "\xff\n"));
-  for (const char* key : {":path", "grpc-timeout", "te", "holdfast-relay-bin", "a!b", ""}) {
+  for (const char* key : {":path", "grpc-timeout", "te", "a!b", ""}) {
     EXPECT_FALSE(MayPassOn(key, "v")) << key;
   }
   EXPECT_FALSE(MayPassOn("x", "\xff"));

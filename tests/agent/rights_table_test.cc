@@ -7,6 +7,7 @@
 #include <filesystem>
 
 #include "agent/store/rights_file.h"
+#include "base/runtime.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::agent {
@@ -48,7 +49,7 @@ class RightsTableTest : public testing::Test {
 
   using enum absl::StatusCode;
   const std::string dir_ = NewDirectory();
-  RightsFile file_{dir_};
+  RightsFile file_{base::Runtime::System(), dir_};
   RightsTable table_{std::bind_front(&RightsFile::Append, &file_)};
 };
 
@@ -97,7 +98,7 @@ TEST_F(RightsTableTest, TheFileHasRefusalsAndForgetsWhatTheTableForgets) {
   for (size_t i = 0; i < kReadersMax; ++i) Hear(Answer(12, 0, 5, true), 1, std::to_string(i));
   Hear(Refusal(13), 1, "7");
   RightsTable restored([](auto...) {});
-  RightsFile(dir_).Load(&restored);
+  RightsFile(base::Runtime::System(), dir_).Load(&restored);
   EXPECT_EQ(restored.readers().size(), kReadersMax);
   EXPECT_EQ(restored.Find("ann"), nullptr);
   EXPECT_EQ(restored.Find("7")->answers.at({1}).refusal, server::ErrInvalidAuthToken());

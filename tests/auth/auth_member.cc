@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "base/proto_buffer.h"
-#include "wire/grpc/deadline.h"
+#include "tests/grpc_deadline.h"
 
 namespace holdfast::server::testing {
 namespace {
@@ -49,6 +49,9 @@ void TextCall::Write(const std::string& request) {
   CHECK_MSG(google::protobuf::TextFormat::ParseFromString(request, message.get()), request);
   const grpc::Slice bytes(message->SerializeAsString());
   stream_->Write(grpc::ByteBuffer(&bytes, 1), this);
+  Await();
+  if (method_->client_streaming()) return;
+  stream_->WritesDone(this);  // The server starts such a call only at the end of its request.
   Await();
 }
 
@@ -111,11 +114,13 @@ AuthMember::AuthMember()
   std::vector<RpcService*> services = auth_->client_services();
   services.insert(services.end(), {kv_->service(), exchange_->service(), sessions_.get(),
                                    mirrors_->service(), watches_->service()});
-  grpc::ServerBuilder builder;
   for (RpcService* service : services) CHECK_OK(auth_->door()->Guard(service));
-  inner_services_.Register(&builder, services);
-  server_ = builder.BuildAndStart();
-  channel_ = server_->InProcessChannel({});
+  server_ = std::make_unique<TestServer>(services);
+  // A small and fixed window keeps the member close behind a test that reads a stream.
+  grpc::ChannelArguments arguments;
+  arguments.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
+  arguments.SetInt(GRPC_ARG_HTTP2_STREAM_LOOKAHEAD_BYTES, 64 << 10);
+  channel_ = server_->Connect(arguments);
   Apply({"cluster_birth { incarnation: 1 }"});
 }
 

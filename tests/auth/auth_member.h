@@ -19,7 +19,7 @@
 #include "server/watch/watch_service.h"
 #include "tests/server/kv/kv_fake_node.h"
 #include "tests/server/kv/kv_test_util.h"
-#include "wire/grpc/inner_services.h"
+#include "tests/wire/test_server.h"
 
 namespace holdfast::server::testing {
 
@@ -97,8 +97,7 @@ class AuthMember : public ::testing::Test {
   std::unique_ptr<MirrorService> mirrors_;
   std::unique_ptr<WatchHub> hub_;
   std::unique_ptr<WatchService> watches_;
-  InnerServices inner_services_;
-  std::unique_ptr<grpc::Server> server_;
+  std::unique_ptr<TestServer> server_;
   std::shared_ptr<grpc::Channel> channel_;
   Metadata root_, ann_;
 };

@@ -2,9 +2,12 @@
 #include <fstream>
 #include <future>
 
+#include "absl/synchronization/notification.h"
+#include "base/proto_buffer.h"
+#include "base/runtime.h"
 #include "server/kv/session_clock.h"
 #include "tests/auth/auth_member.h"
-#include "wire/grpc/relay.h"
+#include "wire/grpc/local_call.h"
 
 namespace holdfast::server::testing {
 namespace {
@@ -206,13 +209,26 @@ TEST_F(EtcdAuth, AMethodWithoutARowKeepsThePortShut) {
   EXPECT_THAT(auth_->door()->Guard(&service).ToString(), HasSubstr("KV/Dump has no permission"));
 }
 
-TEST_F(EtcdAuth, OnlyThisProcessCallsInAnothersName) {
+TEST_F(EtcdAuth, ALocalCallIsMadeInItsCallersName) {
   TurnOn();
   const Caller root = {Caller::Kind::kUser, machine_->auth()->FindUser(kRoot)->id()};
-  std::string relay = Relay{root, "", ""}.Encode();
-  EXPECT_EQ(Ask({{kRelayKey, relay}}, "KV.Put", "key: 'z'"), "OK");
-  relay[31] ^= 1;
-  EXPECT_EQ(Ask({{kRelayKey, relay}}, "KV.Put", "key: 'z'"), kNoName);
+  const auto channel = std::make_shared<LocalChannel>(
+      base::Runtime::System(), std::vector<RpcService*>{kv_->service()}, SIZE_MAX);
+  const auto put_as = [&channel](const Caller& caller) {
+    absl::Notification done;
+    std::string error;
+    channel->Call("/etcdserverpb.KV/Put", {.caller = caller},
+                  base::SerializeToBuffer(Parse<etcdserverpb::PutRequest>("key: 'z'")),
+                  [&](const LocalReply& reply) {
+                    error = reply.status.error_message();
+                    done.Notify();
+                  });
+    done.WaitForNotification();
+    return error;
+  };
+  EXPECT_EQ(put_as(root), "");
+  EXPECT_EQ(put_as({}), "etcdserver: user name is empty");
+  channel->Stop();
 }
 
 TEST_F(EtcdAuth, NothingIsProposedBeforeAllKnowTheLevel) {

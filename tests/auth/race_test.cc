@@ -202,7 +202,8 @@ TEST_F(AuthRace, ANewPasswordEndsAWatchWithNoWordOfProgress) {
 }
 
 TEST_F(AuthRace, RevokeBetweenTheParts) {
-  for (int i = 0; i < 20; ++i) Apply({fmt::format("put {{ key: 'a{}' }}", i)});
+  const std::string value(256 << 10, 'v');  // A part is larger than the stream's window.
+  for (int i = 0; i < 20; ++i) Apply({fmt::format("put {{ key: 'a{}' value: '{}' }}", i, value)});
   for (const auto& [method, request] :
        {std::pair{"Mirror.Load", "prefix: 'a'"}, {"KV.RangeStream", "key: 'a' range_end: 'b'"}}) {
     const auto stream = Open(ann_, method, request);
@@ -210,7 +211,7 @@ TEST_F(AuthRace, RevokeBetweenTheParts) {
     ASSERT_TRUE(part.starts_with("OK")) << part;
     Apply({kRevoke});
     for (int i = 0; i < 3 && part.starts_with("OK"); ++i) part = stream->Read();
-    EXPECT_EQ(part, kDenied) << method;
+    EXPECT_EQ(part.substr(0, 100), kDenied) << method;
     Apply({kGrant});
   }
   EXPECT_EQ(Ask(ann_, "Mirror.Load", "prefix: ''"), kDenied);

@@ -47,7 +47,6 @@ const std::map<std::string, std::string> kDates = {
     {"client/testing/fake_data.cc", "the time at which a TTL ends"},
     {"server/expiry/expiry.cc", "how far this member's clock is from the cluster's"},
     {"server/expiry/cluster_clock.cc", "this member's vote on the time by which keys expire"},
-    {"workers_kv/handler.h", "hides expired keys until the cluster's time is known"},
     {"server/rollouts/rollout_log.cc", "the dates in a rollout's record"},
     {"server/rollouts/rollouts_service.cc", "shows people how long a commit is still watched"},
     {"server/request/note.cc", "the date of a revision"},

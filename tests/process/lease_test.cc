@@ -9,9 +9,9 @@
 #include <grpcpp/grpcpp.h>
 
 #include "etcd/rpc.grpc.pb.h"
+#include "tests/grpc_deadline.h"
 #include "tests/process/member_calls.h"
 #include "tests/process/process_util.h"
-#include "wire/grpc/deadline.h"
 #include "wire/steady_time.h"
 
 namespace holdfast {

@@ -9,8 +9,8 @@
 
 #include "bench/cluster/wall_clock.h"
 #include "etcd/rpc.grpc.pb.h"
+#include "tests/grpc_deadline.h"
 #include "tests/process/process_util.h"
-#include "wire/grpc/deadline.h"
 #include "wire/steady_time.h"
 
 namespace holdfast {

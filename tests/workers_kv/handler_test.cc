@@ -13,6 +13,7 @@
 
 #include "base/crc32c.h"
 #include "base/proto_buffer.h"
+#include "base/runtime.h"
 #include "etcd/auth.pb.h"
 #include "etcd/rpc.pb.h"
 #include "wire/etcd/etcd_errors.h"
@@ -61,6 +62,19 @@ std::string HeaderOf(const HttpResponse& response, const std::string& name) {
   return std::map(response.headers.begin(), response.headers.end())[name];
 }
 
+// This machine's wall clock is a year ahead, and its uptime moves only when told to.
+class YearAheadRuntime final : public base::SystemRuntime {
+ public:
+  base::ClockSample Sample() const override { return uptime_.Sample(); }
+  absl::Time WallTime() const override {
+    return absl::FromUnixSeconds(kClusterTime) + absl::Hours(8760);
+  }
+  void Advance(absl::Duration time) { uptime_.Advance(time); }
+
+ private:
+  base::FakeClock uptime_;
+};
+
 class KvHandler : public testing::Test {
  protected:
   void TearDown() override { EXPECT_TRUE(script_.empty()); }
@@ -105,12 +119,10 @@ class KvHandler : public testing::Test {
   std::deque<BackendReply> script_;
   std::vector<pb::TxnRequest> txns_;
   bool store_is_up_ = true;
-  base::FakeClock clock_;
-  // This machine's clock is a year ahead.
+  YearAheadRuntime runtime_;
   Handler handler_{
-      {.backend = [this](const BackendCall& call, const auto& done) { done(Answer(call)); },
-       .clock = &clock_,
-       .wall_clock = [] { return absl::FromUnixSeconds(kClusterTime) + absl::Hours(8760); }}};
+      {.runtime = &runtime_,
+       .backend = [this](const BackendCall& call, const auto& done) { done(Answer(call)); }}};
 };
 
 TEST_F(KvHandler, TheCacheStatusTellsTheSourceAndTheAge) {
@@ -143,7 +155,7 @@ TEST_F(KvHandler, AReadWaitsForAWriteThatTheMirrorLacks) {
   script_ = {Committed(), Found("old", 0, "stale"), Found("new", 0, "linearizable")};
   EXPECT_EQ(Ask("PUT", key_, "new").status, 200);
   EXPECT_EQ(Get().body, "new");
-  clock_.Advance(absl::Seconds(10));
+  runtime_.Advance(absl::Seconds(10));
   script_ = {Found("restored", 0, "stale")};
   EXPECT_EQ(Get().body, "restored");
 }
@@ -153,7 +165,7 @@ TEST_F(KvHandler, AKeyEndsByTheClustersTimeEvenInAnOutage) {
   EXPECT_EQ(Get().status, 200);
   store_is_up_ = false;
   for (const auto& [seconds, status] : {std::pair(99, 200), std::pair(1, 404)}) {
-    clock_.Advance(absl::Seconds(seconds));
+    runtime_.Advance(absl::Seconds(seconds));
     script_ = {Found("v", 5000, "stale", kClusterTime + 100)};
     EXPECT_EQ(Get().status, status);
   }

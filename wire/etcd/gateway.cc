@@ -1,12 +1,7 @@
 #include "wire/etcd/gateway.h"
 
-#include <grpcpp/channel.h>
-#include <grpcpp/generic/generic_stub.h>
-
 #include <fmt/format.h>
 
-#include <atomic>
-#include <optional>
 #include <utility>
 
 #include "base/check.h"
@@ -39,23 +34,27 @@ void LinkDescriptors() {
   static_cast<void>(v1::WhoAmIRequest::descriptor());
 }
 
-struct UnaryCall {
-  InnerChannel::Ticket ticket;
-  grpc::ClientContext context;
-  grpc::ByteBuffer request;
-  grpc::ByteBuffer response;
-};
+HttpResponse UnaryResponse(const google::protobuf::Descriptor* type, const LocalReply& reply) {
+  HttpResponse response;
+  if (reply.status.ok()) {
+    absl::StatusOr<std::string> json = GrpcToJson(type, reply.response);
+    if (!json.ok()) return ErrorResponse(ToGrpc(json.status()));
+    response = {.content_type = "application/json", .body = *std::move(json)};
+  } else {
+    response = ErrorResponse(reply.status);
+  }
+  // What Holdfast's services add to their responses, such as the age of the data.
+  for (const auto& [name, value] : reply.trailers) {
+    if (name.starts_with("holdfast-"))
+      response.headers.emplace_back("Grpc-Metadata-" + name, value);
+  }
+  return response;
+}
 
 }  // namespace
 
-grpc::ChannelArguments Gateway::ChannelArguments() {
-  grpc::ChannelArguments arguments;
-  arguments.SetMaxReceiveMessageSize(static_cast<int>(kMaxAnswerBytes));
-  return arguments;
-}
-
 Gateway::Gateway(const Options& options, const std::vector<GatewayRoute>& routes,
-                 std::shared_ptr<InnerChannel> channel)
+                 std::shared_ptr<LocalChannel> channel)
     : options_(options), channel_(std::move(channel)) {
   LinkDescriptors();
   for (const GatewayRoute& route : routes) {
@@ -79,7 +78,7 @@ bool Gateway::StreamsBody(const HttpRequest& request) const {
   return target != nullptr && request.method == "POST" && target->method->client_streaming();
 }
 
-void Gateway::Handle(HttpRequest request, std::shared_ptr<HttpExchange> exchange) {
+void Gateway::Handle(const HttpRequest& request, const std::shared_ptr<HttpExchange>& exchange) {
   const Target* target = Find(request.path);
   if (target == nullptr) return exchange->Send(PlainError(404, "Not Found"));
   if (request.method != "POST") {
@@ -87,50 +86,27 @@ void Gateway::Handle(HttpRequest request, std::shared_ptr<HttpExchange> exchange
     response.headers.emplace_back("Allow", "POST");
     return exchange->Send(std::move(response));
   }
-  if (!target->method->server_streaming()) {
-    return CallUnary(*target, std::move(request), std::move(exchange));
-  }
-  const InnerChannel::Entry entry = channel_->Enter();
-  if (!entry) return exchange->Send(ErrorResponse(ToGrpc(ErrStopped())));
+  if (!target->method->server_streaming()) return CallUnary(*target, request, exchange);
   StartGatewayStream({.method = target->method,
                       .rpc = target->rpc,
                       .outlives_body = target->outlives_body,
                       .max_request_bytes = options_.max_request_bytes},
-                     entry, std::move(request), std::move(exchange));
+                     channel_.get(), request, exchange);
 }
 
-void Gateway::CallUnary(const Target& target, HttpRequest request,
-                        std::shared_ptr<HttpExchange> exchange) {
+void Gateway::CallUnary(const Target& target, const HttpRequest& request,
+                        const std::shared_ptr<HttpExchange>& exchange) {
   absl::StatusOr<grpc::ByteBuffer> message =
       JsonToGrpc(target.method->input_type(), request.body, options_.max_request_fields);
   if (!message.ok()) return exchange->Send(ErrorResponse(ToGrpc(message.status())));
-  const InnerChannel::Entry entry = channel_->Enter();
-  if (!entry) return exchange->Send(ErrorResponse(ToGrpc(ErrStopped())));
-  auto call = std::make_shared<UnaryCall>();
-  call->ticket = entry.ticket();
-  call->request = *std::move(message);
-  SetMetadata(request, &call->context);
+  const std::shared_ptr<LocalCall> call =
+      channel_->Call(target.rpc, TermsOfRequest(request), *std::move(message),
+                     [exchange, type = target.method->output_type()](const LocalReply& reply) {
+                       exchange->Send(UnaryResponse(type, reply));
+                     });
+  if (call == nullptr) return exchange->Send(ErrorResponse(ToGrpc(ErrStopped())));
   // A client that leaves ends what waits for it: a lock must not be taken for nobody.
-  exchange->callbacks.on_closed = [weak = std::weak_ptr(call)] {
-    if (const std::shared_ptr<UnaryCall> present = weak.lock()) present->context.TryCancel();
-  };
-  // A stub of its own: it only holds the channel.
-  grpc::GenericStub(entry.channel())
-      .UnaryCall(&call->context, target.rpc, {}, &call->request, &call->response,
-                 [call, exchange = std::move(exchange),
-                  type = target.method->output_type()](const grpc::Status& status) {
-                   if (!status.ok()) {
-                     HttpResponse response = ErrorResponse(status);
-                     AddTrailers(call->context, &response);
-                     return exchange->Send(std::move(response));
-                   }
-                   absl::StatusOr<std::string> json = GrpcToJson(type, call->response);
-                   if (!json.ok()) return exchange->Send(ErrorResponse(ToGrpc(json.status())));
-                   HttpResponse response = {.content_type = "application/json",
-                                            .body = *std::move(json)};
-                   AddTrailers(call->context, &response);
-                   exchange->Send(std::move(response));
-                 });
+  exchange->callbacks.on_closed = [call] { call->Cancel(); };
 }
 
 }  // namespace holdfast::server

@@ -5,14 +5,12 @@
 // A streamed answer is one line {"result":{...}} for each message. Errors are
 // {"error":TEXT,"code":GRPC CODE,"message":TEXT} with grpc-gateway's HTTP status.
 //
-// Every call goes through a channel to this process's own gRPC server, so that what the services
-// check is checked once, there. Once that channel is closed requests are answered "server stopped".
-// Threads: Handle on the HTTP loop; the answer is encoded on gRPC's threads. Nothing blocks.
-// Limits: an answer has at most `max_answer_bytes` (ResourceExhausted beyond it); of a streamed
+// Every request becomes a local call, so that what the services check is checked once, there. Once
+// the channel is stopped, requests are answered "server stopped".
+// Threads: Handle on the HTTP loop; the response is encoded on the channel's pool. Nothing blocks.
+// Limits: a response has at most kHttpResponseBytesMax (ResourceExhausted beyond it); of a streamed
 // request, `max_request_bytes` may wait to be sent.
 #pragma once
-
-#include <grpcpp/support/channel_arguments.h>
 
 #include <memory>
 #include <string>
@@ -24,7 +22,7 @@
 #include "absl/status/statusor.h"
 #include "google/protobuf/descriptor.h"
 #include "wire/grpc/field_count.h"
-#include "wire/grpc/inner_channel.h"
+#include "wire/grpc/local_call.h"
 #include "wire/http_server.h"
 
 namespace holdfast::server {
@@ -44,18 +42,15 @@ class Gateway {
     size_t max_request_bytes = 2 * 1024 * 1024;
     size_t max_request_fields = kRequestFieldsMax;
   };
-  static constexpr size_t kMaxAnswerBytes = size_t{64} << 20;
-  // What the channel to the own server has to be made with.
-  static grpc::ChannelArguments ChannelArguments();
 
   // CHECKs that every route names a method that is linked in.
   Gateway(const Options& options, const std::vector<GatewayRoute>& routes,
-          std::shared_ptr<InnerChannel> channel);
+          std::shared_ptr<LocalChannel> channel);
 
   static bool Serves(std::string_view path) { return path.starts_with("/v3/"); }
   // True for calls that are answered before their request is complete.
   bool StreamsBody(const HttpRequest& request) const;
-  void Handle(HttpRequest request, std::shared_ptr<HttpExchange> exchange);
+  void Handle(const HttpRequest& request, const std::shared_ptr<HttpExchange>& exchange);
 
  private:
   struct Target {
@@ -64,11 +59,12 @@ class Gateway {
     bool outlives_body;
   };
   const Target* Find(std::string_view path) const;
-  void CallUnary(const Target& target, HttpRequest request, std::shared_ptr<HttpExchange> exchange);
+  void CallUnary(const Target& target, const HttpRequest& request,
+                 const std::shared_ptr<HttpExchange>& exchange);
 
   const Options options_;
   absl::flat_hash_map<std::string, Target> targets_;
-  const std::shared_ptr<InnerChannel> channel_;
+  const std::shared_ptr<LocalChannel> channel_;
 };
 
 }  // namespace holdfast::server

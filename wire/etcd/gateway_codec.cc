@@ -15,9 +15,7 @@
 #include "absl/time/time.h"
 #include "base/strings.h"
 #include "wire/etcd/gateway_json.h"
-#include "wire/grpc/deadline.h"
 #include "wire/grpc/framing.h"
-#include "wire/grpc/relay.h"
 
 namespace holdfast::server {
 namespace {
@@ -35,15 +33,15 @@ grpc_slice Borrow(std::string_view text) {
   return grpc_slice_from_static_buffer(text.data(), text.size());
 }
 
-// gRPC's C++ layer aborts on metadata that its core refuses.
+// Services get only what a gRPC client could have sent as text.
 bool Legal(std::string_view key, std::string_view value) {
   return grpc_header_key_is_legal(Borrow(key)) != 0 &&
          grpc_header_nonbin_value_is_legal(Borrow(value)) != 0 &&
          grpc_is_binary_header(Borrow(key)) == 0;
 }
 
-void Add(grpc::ClientContext* context, const std::string& key, std::string_view value) {
-  if (Legal(key, value)) context->AddMetadata(key, std::string(value));
+void Add(LocalTerms* terms, const std::string& key, std::string_view value) {
+  if (Legal(key, value)) terms->metadata.emplace_back(key, value);
 }
 
 std::string Quoted(const std::string& text) {
@@ -143,37 +141,29 @@ std::string StreamErrorLine(const grpc::Status& status) {
       ReasonPhrase(http));
 }
 
-void SetMetadata(const HttpRequest& request, grpc::ClientContext* context) {
-  context->AddMetadata(kRelayKey, Relay{{}, request.peer, request.certificate_name}.Encode());
+LocalTerms TermsOfRequest(const HttpRequest& request) {
+  LocalTerms terms = {.peer = request.peer,
+                      .certificate_name = request.certificate_name,
+                      .max_response_bytes = kHttpResponseBytesMax};
   for (const auto& [name, value] : request.headers) {
     const std::string lower = Lower(name);
     if (lower == "authorization") {
-      Add(context, "authorization", value);
+      Add(&terms, "authorization", value);
       const std::string_view token = value;
-      Add(context, "token", token.starts_with(kBearer) ? token.substr(kBearer.size()) : token);
+      Add(&terms, "token", token.starts_with(kBearer) ? token.substr(kBearer.size()) : token);
     } else if (lower.starts_with(kMetadataPrefix)) {
       const std::string key = lower.substr(kMetadataPrefix.size());
       // What gRPC sets itself must not stand twice.
       const bool reserved = key.starts_with("grpc-") || key == "te" || key == "content-type" ||
                             key == "user-agent" || key == "host";
-      if (!reserved) Add(context, key, value);
+      if (!reserved) Add(&terms, key, value);
     } else if (lower == "accept") {
-      Add(context, "grpcgateway-accept", value);
+      Add(&terms, "grpcgateway-accept", value);
     } else if (lower == "grpc-timeout") {
-      if (const auto timeout = ParseGrpcTimeout(value)) {
-        context->set_deadline(GrpcDeadline(absl::FromChrono(*timeout)));
-      }
+      if (const auto timeout = ParseGrpcTimeout(value)) terms.timeout = absl::FromChrono(*timeout);
     }
   }
-}
-
-void AddTrailers(const grpc::ClientContext& context, HttpResponse* response) {
-  for (const auto& [key, value] : context.GetServerTrailingMetadata()) {
-    const std::string_view name(key.data(), key.size());
-    if (!name.starts_with("holdfast-")) continue;
-    response->headers.emplace_back(fmt::format("Grpc-Metadata-{}", name),
-                                   std::string(value.data(), value.size()));
-  }
+  return terms;
 }
 
 absl::Status JsonSplitter::Add(std::string_view piece, std::vector<std::string>* objects) {

@@ -1,7 +1,6 @@
-// JSON and protobuf, HTTP and gRPC: what one is in terms of the other. Internal to the gateway.
+// JSON and protobuf, HTTP and gRPC: what one is in terms of the other.
 #pragma once
 
-#include <grpcpp/client_context.h>
 #include <grpcpp/support/byte_buffer.h>
 #include <grpcpp/support/status.h>
 
@@ -14,6 +13,7 @@
 #include "absl/status/statusor.h"
 #include "google/protobuf/descriptor.h"
 #include "wire/grpc/field_count.h"
+#include "wire/grpc/local_call.h"
 #include "wire/http_message.h"
 
 namespace holdfast::server {
@@ -33,11 +33,12 @@ HttpResponse ErrorResponse(const grpc::Status& status);
 // The line that ends a stream.
 std::string StreamErrorLine(const grpc::Status& status);
 
-// The caller's headers as metadata: Authorization becomes `authorization` and `token`,
-// Grpc-Metadata-X becomes x, Grpc-Timeout the deadline. What gRPC does not allow is left out.
-void SetMetadata(const HttpRequest& request, grpc::ClientContext* context);
-// What holdfast's services add to their answers (how old the data is), as HTTP headers.
-void AddTrailers(const grpc::ClientContext& context, HttpResponse* response);
+// The largest message that a service may return for an HTTP request.
+inline constexpr size_t kHttpResponseBytesMax = size_t{64} << 20;
+
+// The caller's address, certificate and headers: Authorization becomes `authorization` and `token`,
+// Grpc-Metadata-X becomes x, Grpc-Timeout the timeout. What gRPC does not allow is left out.
+LocalTerms TermsOfRequest(const HttpRequest& request);
 
 // Cuts a body into the JSON objects that follow each other in it.
 class JsonSplitter {

@@ -6,7 +6,7 @@
 #include <string>
 
 #include "google/protobuf/descriptor.h"
-#include "wire/grpc/inner_channel.h"
+#include "wire/grpc/local_call.h"
 #include "wire/http_server.h"
 
 namespace holdfast::server {
@@ -18,9 +18,8 @@ struct GatewayStreamOptions {
   size_t max_request_bytes = 0;
 };
 
-// REQUIRES: `entry` is entered. Ends with the call, or with the client, or with the server,
-// whichever comes first.
-void StartGatewayStream(const GatewayStreamOptions& options, const InnerChannel::Entry& entry,
-                        HttpRequest request, std::shared_ptr<HttpExchange> exchange);
+// Ends with the call, or with the client, or with the server, whichever comes first.
+void StartGatewayStream(const GatewayStreamOptions& options, LocalChannel* channel,
+                        const HttpRequest& request, const std::shared_ptr<HttpExchange>& exchange);
 
 }  // namespace holdfast::server

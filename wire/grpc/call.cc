@@ -14,6 +14,7 @@
 #include "wire/grpc/outgoing.h"
 #include "wire/grpc/service.h"
 #include "wire/http2/connection.h"
+#include "wire/steady_time.h"
 
 namespace holdfast::server {
 namespace {
@@ -495,7 +496,8 @@ Http2Stream::Time GrpcCall::Look(Time now) {
 
 void GrpcCall::OnClosed(bool answered) {
   connection_ = nullptr;
-  route_.counts->CountEnd(answered ? status_->error_code() : grpc::StatusCode::CANCELLED, begun_);
+  route_.counts->CountEnd(answered ? status_->error_code() : grpc::StatusCode::CANCELLED,
+                          absl::FromChrono(SteadyNow() - begun_));
   in_.reset();
   out_.Clear();
   StopSharing();

@@ -9,19 +9,12 @@
 #include <cstdint>
 #include <memory>
 
-#include "wire/grpc/call_counts.h"
+#include "wire/grpc/call_routes.h"
 #include "wire/http2/stream.h"
 
 namespace holdfast::server {
 
 class Http2Connection;
-struct RpcMethod;
-
-// Both outlive the call.
-struct CallRoute {
-  const RpcMethod* method = nullptr;  // null: there is no such method
-  CallCounts* counts = nullptr;
-};
 
 std::shared_ptr<Http2Stream> NewGrpcCall(const CallRoute& route, Http2Connection* connection,
                                          int32_t id, Http2Head head);

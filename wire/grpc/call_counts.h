@@ -2,10 +2,11 @@
 #pragma once
 
 #include <array>
+#include <cstddef>
 
+#include "absl/time/time.h"
 #include "base/counter.h"
 #include "base/duration_histogram.h"
-#include "wire/steady_time.h"
 
 namespace holdfast::server {
 
@@ -21,9 +22,9 @@ struct CallCounts {
     sent.Add();
     sent_bytes.Add(bytes);
   }
-  void CountEnd(int code, SteadyTime begun) {
+  void CountEnd(int code, absl::Duration took) {
     handled[code >= 0 && code < kCodes ? code : kUnknownCode].Add();
-    durations.Observe(absl::FromChrono(SteadyNow() - begun));
+    durations.Observe(took);
   }
 
   base::Counter started;

@@ -1,5 +1,5 @@
 // A service for clients. It names its methods once, and both the client port and calls from inside
-// the process (inner_services.h) can reach them (Wire W1):
+// the process (local_call.h) can reach them (Wire W1):
 //
 //   LockService() : RpcService("v3lockpb.Lock") { Serve("Lock", &LockService::Lock); }
 //   UnaryReactor* Lock(CallContext*, const LockRequest*, LockResponse*);

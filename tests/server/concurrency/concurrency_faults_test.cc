@@ -62,7 +62,7 @@ class ConcurrencyFaults : public ::testing::Test {
   }
 
   static constexpr size_t kWaitingMax = 300;
-  static constexpr std::chrono::milliseconds kGiveUpAfter{5'000};
+  static constexpr absl::Duration kGiveUpAfter = absl::Seconds(5);
   bench::LocalCluster* store_ = nullptr;
   std::unique_ptr<bench::TcpProxy> proxy_;
   std::shared_ptr<grpc::Channel> direct_;
@@ -249,7 +249,7 @@ TEST_F(ConcurrencyFaults, StopAnswersWhoWaitsAndTidiesUp) {
   EXPECT_EQ(late->status().error_message(), "etcdserver: server stopped");
 }
 
-TEST_F(ConcurrencyFaults, ShutdownOfGrpcWaitsForNoneOfThem) {
+TEST_F(ConcurrencyFaults, ShutdownOfThePortWaitsForNoneOfThem) {
   const auto holder = client_->Lock(name_, client_->Grant());
   ASSERT_TRUE(holder->Done());
   ASSERT_TRUE(holder->status().ok()) << holder->status().error_message();
@@ -311,8 +311,10 @@ TEST(ConcurrencyTerms, IdentityAndDeadlineArePassedOnAndRefusalsBack) {
   RefusingKv kv;
   grpc::ServerBuilder builder;
   builder.RegisterService(&kv);
+  int port = 0;
+  builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port);
   const std::unique_ptr<grpc::Server> server = builder.BuildAndStart();
-  testing::OurServices ours(server->InProcessChannel({}));
+  testing::OurServices ours(testing::Dial(fmt::format("127.0.0.1:{}", port)));
   Client client(ours.channel(), ours.channel());
 
   v3electionpb::LeaderRequest request;

@@ -18,6 +18,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/synchronization/notification.h"
 #include "base/check.h"
+#include "base/runtime.h"
 #include "bench/cluster/local_cluster.h"
 #include "etcd/election.grpc.pb.h"
 #include "etcd/lock.grpc.pb.h"
@@ -27,7 +28,8 @@
 #include "server/concurrency/waiting_calls.h"
 #include "tests/eventually.h"
 #include "tests/outside_programs.h"
-#include "wire/grpc/inner_services.h"
+#include "tests/wire/test_server.h"
+#include "wire/grpc/local_call.h"
 
 namespace holdfast::server::testing {
 
@@ -46,40 +48,41 @@ inline std::shared_ptr<grpc::Channel> Dial(const std::string& endpoint) {
   return grpc::CreateCustomChannel(endpoint, grpc::InsecureChannelCredentials(), arguments);
 }
 
+// The methods that Election and Lock use, each of which passes its calls on to `store`.
+std::vector<std::unique_ptr<RpcService>> ForwardersTo(const std::shared_ptr<grpc::Channel>& store);
+
 // Our services on a port of their own, over any server's public calls.
 class OurServices {
  public:
   explicit OurServices(const std::shared_ptr<grpc::Channel>& inner,
                        const WaitingCalls::Limits& limits = WaitingCalls::Limits())
-      : calls_(std::make_shared<WaitingCalls>(limits)), election_(calls_), lock_(calls_) {
-    if (inner != nullptr) calls_->client().SetChannel(std::make_shared<InnerChannel>(inner));
-    grpc::ServerBuilder builder;
-    int port = 0;
-    builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port);
-    inner_services_.Register(&builder, {&election_, &lock_});
-    server_ = builder.BuildAndStart();
-    CHECK(server_ != nullptr);
-    channel_ = Dial(fmt::format("127.0.0.1:{}", port));
+      : forwarders_(ForwardersTo(inner)),
+        calls_(std::make_shared<WaitingCalls>(base::Runtime::System(), limits)),
+        election_(calls_),
+        lock_(calls_) {
+    std::vector<RpcService*> services;
+    for (const auto& forwarder : forwarders_) services.push_back(forwarder.get());
+    local_ = std::make_shared<LocalChannel>(base::Runtime::System(), services, SIZE_MAX);
+    if (inner != nullptr) calls_->client().SetChannel(local_);
   }
   ~OurServices() {
-    if (server_ != nullptr) Shutdown();
+    Shutdown();
     EXPECT_TRUE(calls_->Drain(kPatience)) << calls_->size() << " calls are left";
+    local_->Stop();
   }
   const std::shared_ptr<grpc::Channel>& channel() const { return channel_; }
   WaitingCalls& calls() { return *calls_; }
-  // What is under way is broken off by gRPC.
-  void Shutdown() {
-    server_->Shutdown(std::chrono::system_clock::now());
-    server_.reset();
-  }
+  // Cuts the calls that are under way.
+  void Shutdown() { server_.Shutdown(); }
 
  private:
+  const std::vector<std::unique_ptr<RpcService>> forwarders_;
+  std::shared_ptr<LocalChannel> local_;
   const std::shared_ptr<WaitingCalls> calls_;
   ElectionService election_;
   LockService lock_;
-  InnerServices inner_services_;
-  std::unique_ptr<grpc::Server> server_;
-  std::shared_ptr<grpc::Channel> channel_;
+  TestServer server_{{&election_, &lock_}};
+  const std::shared_ptr<grpc::Channel> channel_ = server_.Connect();
 };
 
 // One call that may wait long. Destroyed: cancelled.

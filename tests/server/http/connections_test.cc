@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "base/runtime.h"
 #include "etcd/health.grpc.pb.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "http_test_client.h"
@@ -84,6 +85,7 @@ class ConnectionsTest : public testing::Test {
  protected:
   ConnectionsTest() {
     ClientPort::Options options;
+    options.runtime = base::Runtime::System();
     options.flag = "listen-client-urls";
     options.urls = {{.host = "127.0.0.1", .port = 0}, {.host = "localhost", .port = 0}};
     options.metrics_urls = {{.host = "127.0.0.1", .port = 0}};
@@ -215,7 +217,7 @@ TEST_F(ConnectionsTest, GrpcsHealthIsToldUntilThePortStops) {
   const auto reader = stub->Watch(&watch, {});
   ASSERT_TRUE(reader->Read(&health));
   EXPECT_EQ(health.status(), Response::SERVING);
-  const std::jthread stopper([this] { port_->Shutdown(std::chrono::seconds(20)); });
+  const std::jthread stopper([this] { port_->Shutdown(absl::Seconds(20)); });
   ASSERT_TRUE(reader->Read(&health));
   EXPECT_EQ(health.status(), Response::NOT_SERVING);
   EXPECT_TRUE(reader->Finish().ok());

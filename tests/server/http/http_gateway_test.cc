@@ -8,6 +8,7 @@
 #include <future>
 #include <string>
 
+#include "base/runtime.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "http_test_client.h"
 #include "server/http/client_port.h"
@@ -82,6 +83,7 @@ class ClientPortTest : public testing::Test {
  protected:
   ClientPortTest() {
     ClientPort::Options options;
+    options.runtime = base::Runtime::System();
     options.flag = "listen-client-urls";
     options.urls = {{.host = "127.0.0.1", .port = 0}};
     options.metrics_urls = {{.host = "127.0.0.1", .port = 0}};

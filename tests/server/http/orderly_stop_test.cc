@@ -2,23 +2,21 @@
 // told so.
 #include <fcntl.h>
 #include <gmock/gmock.h>
-#include <grpcpp/grpcpp.h>
 #include <gtest/gtest.h>
 #include <sys/socket.h>
 
-#include <atomic>
 #include <string>
 #include <thread>
 
-#include "etcd/rpc.grpc.pb.h"
+#include "base/runtime.h"
+#include "etcd/rpc.pb.h"
 #include "http_test_client.h"
 #include "server/concurrency/inner_client.h"
-#include "server/concurrency/inner_watch.h"
 #include "server/concurrency/retry_pause.h"
 #include "server/http/client_port.h"
 #include "tests/eventually.h"
 #include "wire/etcd/gateway.h"
-#include "wire/grpc/inner_services.h"
+#include "wire/grpc/local_call.h"
 
 namespace holdfast::server {
 namespace {
@@ -26,7 +24,7 @@ namespace {
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-constexpr std::chrono::seconds kPatience(20);
+constexpr absl::Duration kPatience = absl::Seconds(20);
 constexpr std::string_view kRange = R"({"key":"Zm9v"})";
 
 // Answers every key with itself.
@@ -42,25 +40,14 @@ class EchoKv : public RpcService {
   }
 };
 
-// A gRPC server that nobody reaches but through its in-process channel.
-class InnerChannelTest : public testing::Test {
+class StoppedChannelTest : public testing::Test {
  protected:
-  InnerChannelTest() {
-    grpc::ServerBuilder builder;
-    inner_services_.Register(&builder, {&kv_});
-    server_ = builder.BuildAndStart();
-    channel_ = std::make_shared<InnerChannel>(server_->InProcessChannel({}));
-  }
-  // Everything is gone that a call would run into.
-  void StopServer() {
-    channel_->Close();
-    server_->Shutdown();
-    EXPECT_TRUE(channel_->AwaitCalls(kPatience));
-  }
+  ~StoppedChannelTest() override { channel_->Stop(); }
   std::string Post(Gateway* gateway, std::string_view path, std::string_view body) {
     HttpServer::Options options;
-    options.handler = [gateway](HttpRequest request, std::shared_ptr<HttpExchange> exchange) {
-      gateway->Handle(std::move(request), std::move(exchange));
+    options.handler = [gateway](const HttpRequest& request,
+                                const std::shared_ptr<HttpExchange>& exchange) {
+      gateway->Handle(request, exchange);
     };
     auto http = HttpServer::Start(options);
     EXPECT_TRUE(http.ok());
@@ -74,15 +61,14 @@ class InnerChannelTest : public testing::Test {
   }
 
   EchoKv kv_;
-  InnerServices inner_services_;
-  std::unique_ptr<grpc::Server> server_;
-  std::shared_ptr<InnerChannel> channel_;
+  const std::shared_ptr<LocalChannel> channel_ = std::make_shared<LocalChannel>(
+      base::Runtime::System(), std::vector<RpcService*>{&kv_}, SIZE_MAX);
 };
 
-TEST_F(InnerChannelTest, RequestsThatComeAfterTheServerHasStoppedAreRefused) {
+TEST_F(StoppedChannelTest, RequestsThatComeAfterTheServerHasStoppedAreRefused) {
   Gateway gateway({}, GatewayRoutes(), channel_);
   EXPECT_THAT(Post(&gateway, "/v3/kv/range", kRange), HasSubstr(R"("key":"Zm9v")"));
-  StopServer();
+  channel_->Stop();
   for (const std::string_view path : {"/v3/kv/range", "/v3/watch", "/v3/maintenance/snapshot"}) {
     const std::string answer = Post(&gateway, path, kRange);
     EXPECT_THAT(answer, StartsWith("HTTP/1.1 503")) << path;
@@ -90,10 +76,10 @@ TEST_F(InnerChannelTest, RequestsThatComeAfterTheServerHasStoppedAreRefused) {
   }
 }
 
-TEST_F(InnerChannelTest, TheServersOwnCallsAfterItHasStoppedEndForGood) {
-  InnerClient client;
+TEST_F(StoppedChannelTest, TheServersOwnCallsAfterItHasStoppedEndForGood) {
+  InnerClient client(base::Runtime::System());
   client.SetChannel(channel_);
-  StopServer();
+  channel_->Stop();
   const CallerTerms terms;
   int ends = 0;
   const auto ended = [&ends](const absl::Status& status, auto*) {
@@ -103,41 +89,17 @@ TEST_F(InnerChannelTest, TheServersOwnCallsAfterItHasStoppedEndForGood) {
   };
   client.Range(terms, {}, ended);
   client.KeepAliveOnce(terms, 7, ended);
-  InnerWatch::Start(
-      client, terms, {}, [](const etcdserverpb::WatchResponse&) {},
+  client.Watch(
+      terms, {}, [](const etcdserverpb::WatchResponse&) {},
       [&ended](const absl::Status& status) { ended(status, &status); });
   EXPECT_EQ(ends, 3);
-}
-
-TEST_F(InnerChannelTest, ClosingWaitsForWhoeverBeginsACall) {
-  std::atomic<bool> closed = false;
-  std::thread closer;
-  {
-    const InnerChannel::Entry entry = channel_->Enter();
-    ASSERT_TRUE(entry);
-    closer = std::thread([&] {
-      channel_->Close();
-      closed = true;
-    });
-    // From the moment that nobody else gets in, Close waits.
-    EXPECT_TRUE(Eventually([&] { return !channel_->Enter(); }));
-    EXPECT_FALSE(closed);
-  }
-  closer.join();
-}
-
-TEST_F(InnerChannelTest, TheLastTicketEndsTheWaitForCalls) {
-  InnerChannel::Ticket ticket = channel_->Enter().ticket();
-  channel_->Close();
-  EXPECT_FALSE(channel_->AwaitCalls(std::chrono::milliseconds(0)));
-  ticket.reset();
-  EXPECT_TRUE(channel_->AwaitCalls(kPatience));
 }
 
 // A request is half there when the stop begins; the rest comes once nobody is let in any more.
 TEST(ClientPortStopTest, ARequestUnderWayIsAnsweredByServicesThatStillStand) {
   EchoKv kv;
   ClientPort::Options options;
+  options.runtime = base::Runtime::System();
   options.flag = "listen-client-urls";
   options.urls = {{.host = "127.0.0.1", .port = 0}};
   options.services = {&kv};

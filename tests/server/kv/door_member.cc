@@ -26,42 +26,35 @@ DoorMember::DoorMember(DoorKind kind, ExchangeService::Options options)
   options.clock = &clock_;
   exchange_ = ExchangeService::Create(options, node_.get(), pipeline_.get(), machine_.get(),
                                       admission_.get(), service_->reads());
-  grpc::ServerBuilder builder;
-  inner_services_.Register(&builder, {exchange_->service()});
-  builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_);
-  builder.SetMaxReceiveMessageSize(64 << 20);
-  exchange_server_ = builder.BuildAndStart();
-  CHECK(exchange_server_ != nullptr);
+  exchange_server_ = std::make_unique<TestServer>(std::vector<RpcService*>{exchange_->service()});
 }
 
 DoorMember::~DoorMember() {
   door_.reset();
-  Stop();
+  Stop(absl::ZeroDuration());
 }
 
 void DoorMember::Stop(absl::Duration grace) {
   exchange_->Stop();
   pipeline_->Stop();
-  exchange_server_->Shutdown(std::chrono::system_clock::now() + absl::ToChronoMilliseconds(grace));
+  exchange_server_->Shutdown(grace);
 }
 
 Door& DoorMember::door() {
   if (door_ == nullptr) {
-    door_ = kind_ == DoorKind::kUnary ? OpenUnaryDoor(server_->InProcessChannel({}))
-                                      : OpenExchangeDoor(Connect());
+    door_ =
+        kind_ == DoorKind::kUnary ? OpenUnaryDoor(server_->Connect()) : OpenExchangeDoor(Connect());
   }
   return *door_;
 }
 
 std::shared_ptr<grpc::Channel> DoorMember::Connect() const {
   grpc::ChannelArguments arguments;
-  arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   arguments.SetMaxReceiveMessageSize(-1);
   // What is on its way to a caller who does not read is little, and does not grow.
   arguments.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
   arguments.SetInt(GRPC_ARG_HTTP2_STREAM_LOOKAHEAD_BYTES, 64 << 10);
-  return grpc::CreateCustomChannel("127.0.0.1:" + std::to_string(port_),
-                                   grpc::InsecureChannelCredentials(), arguments);
+  return exchange_server_->Connect(arguments);
 }
 
 void DoorMember::Apply(const std::string& command) {

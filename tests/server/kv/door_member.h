@@ -8,7 +8,7 @@
 #include "door.h"
 #include "kv_test_member.h"
 #include "server/kv/exchange_service.h"
-#include "wire/grpc/inner_services.h"
+#include "tests/wire/test_server.h"
 
 namespace holdfast::server::testing {
 
@@ -26,7 +26,7 @@ class DoorMember : public TestMember {
 
   // Opened with the first use.
   Door& door();
-  // To the batch door, over TCP: only there is flow control. A new connection each.
+  // To the batch door, with small flow-control windows. A new connection each.
   std::shared_ptr<grpc::Channel> Connect() const;
   ExchangeService& exchange() { return *exchange_; }
   // A command as another member's proposal would come, in text.
@@ -37,9 +37,7 @@ class DoorMember : public TestMember {
  private:
   const DoorKind kind_;
   std::unique_ptr<ExchangeService> exchange_;
-  InnerServices inner_services_;
-  std::unique_ptr<grpc::Server> exchange_server_;
-  int port_ = 0;
+  std::unique_ptr<TestServer> exchange_server_;
   std::unique_ptr<Door> door_;
 };
 

@@ -302,7 +302,7 @@ TEST_F(SmallParts, EveryKindOfLargeAnswerIsTheUnaryOne) {
       "delete_range { key: 'none' }",
       "range { key: 'k' range_end: 'l' keys_only: true }",
   };
-  const auto unary = testing::OpenUnaryDoor(server_->InProcessChannel({}));
+  const auto unary = testing::OpenUnaryDoor(server_->Connect());
   for (const char* request : kRequests) {
     SCOPED_TRACE(request);
     const auto one = unary->Call(Parse<ExchangeRequest>(request));

@@ -1,4 +1,4 @@
-// The KV service over a real in-process gRPC channel: validation, pipeline, state machine and store
+// The KV service over a real gRPC connection: validation, pipeline, state machine and store
 // are the real ones, only Raft is a fake node.
 #include "server/kv/kv_service.h"
 

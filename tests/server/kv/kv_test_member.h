@@ -1,5 +1,5 @@
 // One member without Raft: the real KV service over the real pipeline, state machine and store, on
-// an in-process gRPC channel, with a FakeNode between.
+// a gRPC connection, with a FakeNode between.
 #pragma once
 
 #include <memory>
@@ -12,7 +12,7 @@
 #include "server/apply/state_machine.h"
 #include "server/kv/kv_service.h"
 #include "server/request/request_pipeline.h"
-#include "wire/grpc/inner_services.h"
+#include "tests/wire/test_server.h"
 
 namespace holdfast::server::testing {
 
@@ -39,10 +39,8 @@ struct TestMember {
     admission_ = std::make_unique<Admission>(node_.get());
     service_ =
         KvService::Create(options, node_.get(), pipeline_.get(), machine_.get(), admission_.get());
-    grpc::ServerBuilder builder;
-    inner_services_.Register(&builder, {service_->service()});
-    server_ = builder.BuildAndStart();
-    stub_ = etcdserverpb::KV::NewStub(server_->InProcessChannel({}));
+    server_ = std::make_unique<TestServer>(std::vector<RpcService*>{service_->service()});
+    stub_ = etcdserverpb::KV::NewStub(server_->Connect());
   }
   ~TestMember() {
     pipeline_->Stop();
@@ -57,8 +55,7 @@ struct TestMember {
   std::unique_ptr<FakeNode> node_;
   std::unique_ptr<Admission> admission_;
   std::unique_ptr<KvService> service_;
-  InnerServices inner_services_;
-  std::unique_ptr<grpc::Server> server_;
+  std::unique_ptr<TestServer> server_;
   std::unique_ptr<etcdserverpb::KV::Stub> stub_;
 };
 

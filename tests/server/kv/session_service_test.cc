@@ -1,4 +1,4 @@
-// The Sessions service over a real in-process channel, and the leader's keeping of logged time.
+// The Sessions service over a real connection, and the leader's keeping of logged time.
 #include "server/kv/session_service.h"
 
 #include <memory>
@@ -15,7 +15,7 @@
 #include "kv_test_util.h"
 #include "server/apply/session_table.h"
 #include "server/kv/session_clock.h"
-#include "wire/grpc/inner_services.h"
+#include "tests/wire/test_server.h"
 
 namespace holdfast::server {
 namespace {
@@ -42,10 +42,8 @@ class SessionServiceTest : public ::testing::Test {
     service_ = std::make_unique<SessionService>(
         MemberIds{.cluster_id = kCluster, .self = FakeNode::kSelf}, node_.get(), machine_.get(),
         pipeline_.get(), admission_.get(), SessionService::Options{.ttl = absl::Minutes(5)});
-    grpc::ServerBuilder builder;
-    inner_services_.Register(&builder, {service_.get()});
-    server_ = builder.BuildAndStart();
-    stub_ = v1::Sessions::NewStub(server_->InProcessChannel({}));
+    server_ = std::make_unique<TestServer>(std::vector<RpcService*>{service_.get()});
+    stub_ = v1::Sessions::NewStub(server_->Connect());
   }
   ~SessionServiceTest() override {
     pipeline_->Stop();
@@ -79,8 +77,7 @@ class SessionServiceTest : public ::testing::Test {
   std::unique_ptr<FakeNode> node_;
   std::unique_ptr<Admission> admission_;
   std::unique_ptr<SessionService> service_;
-  InnerServices inner_services_;
-  std::unique_ptr<grpc::Server> server_;
+  std::unique_ptr<TestServer> server_;
   std::unique_ptr<v1::Sessions::Stub> stub_;
 };
 

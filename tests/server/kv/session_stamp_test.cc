@@ -1,4 +1,4 @@
-// Stamps over a real in-process channel: what the metadata says, and what the answer carries.
+// Stamps over a real connection: what the metadata says, and what the answer carries.
 #include "server/kv/session_stamp.h"
 
 #include <string>

@@ -15,11 +15,11 @@
 #include "server/lease/lessor.h"
 #include "server/lease/peer_lease_service.h"
 #include "server/peers/peer_calls.h"
+#include "tests/grpc_deadline.h"
 #include "tests/server/kv/kv_fake_node.h"
 #include "tests/server/kv/kv_test_util.h"
 #include "tests/server/peers/test_port.h"
-#include "wire/grpc/deadline.h"
-#include "wire/grpc/inner_services.h"
+#include "tests/wire/test_server.h"
 
 namespace holdfast::server {
 namespace {
@@ -54,10 +54,8 @@ class LeaseServiceTest : public ::testing::Test {
     service_ = LeaseService::Create({}, ids, node_.get(), machine_.get(), pipeline_.get(),
                                     router_.get(), admission_.get());
     peer_service_ = std::make_unique<PeerLeaseService>(ids, &lessor_, peers_.messenger());
-    grpc::ServerBuilder builder;
-    inner_services_.Register(&builder, {service_->service()});
-    server_ = builder.BuildAndStart();
-    stub_ = etcdserverpb::Lease::NewStub(server_->InProcessChannel({}));
+    server_ = std::make_unique<TestServer>(std::vector<RpcService*>{service_->service()});
+    stub_ = etcdserverpb::Lease::NewStub(server_->Connect());
     peer_stub_ = raft::v1::PeerLeases::NewStub(peers_.OldChannel());
   }
   ~LeaseServiceTest() override {
@@ -106,8 +104,7 @@ class LeaseServiceTest : public ::testing::Test {
   std::unique_ptr<LeaseService> service_;
   std::unique_ptr<PeerLeaseService> peer_service_;
   TestPort peers_;
-  InnerServices inner_services_;
-  std::unique_ptr<grpc::Server> server_;
+  std::unique_ptr<TestServer> server_;
   std::unique_ptr<etcdserverpb::Lease::Stub> stub_;
   std::unique_ptr<raft::v1::PeerLeases::Stub> peer_stub_;
   etcdserverpb::LeaseGrantResponse granted_;

@@ -13,8 +13,8 @@
 
 #include "etcd/rpc.grpc.pb.h"
 #include "storage/damage.h"
+#include "tests/wire/test_server.h"
 #include "wire/etcd/etcd_errors.h"
-#include "wire/grpc/inner_services.h"
 #include "wire/grpc/service.h"
 
 namespace holdfast::server {
@@ -56,10 +56,8 @@ class SnapshotStreamTest : public testing::Test, public RpcService {
                   .stall_max = absl::Milliseconds(300),
                   .on_damage = [this](const absl::Status&) { ++damages_; }}) {
     Serve("Snapshot", &SnapshotStreamTest::Snapshot);
-    grpc::ServerBuilder builder;
-    inner_services_.Register(&builder, {this});
-    server_ = builder.BuildAndStart();
-    stub_ = etcdserverpb::Maintenance::NewStub(server_->InProcessChannel({}));
+    server_ = std::make_unique<TestServer>(std::vector<RpcService*>{this});
+    stub_ = etcdserverpb::Maintenance::NewStub(server_->Connect());
   }
   ~SnapshotStreamTest() override {
     streams_.Stop();
@@ -77,8 +75,7 @@ class SnapshotStreamTest : public testing::Test, public RpcService {
   std::atomic<int> alive_ = 0;
   std::atomic<int> damages_ = 0;
   SnapshotStreams streams_;
-  InnerServices inner_services_;
-  std::unique_ptr<grpc::Server> server_;
+  std::unique_ptr<TestServer> server_;
   std::unique_ptr<etcdserverpb::Maintenance::Stub> stub_;
 };
 

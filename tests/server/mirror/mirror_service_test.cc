@@ -1,4 +1,4 @@
-// The Mirror service over a real in-process gRPC channel and a real store; only Raft is a fake.
+// The Mirror service over a real gRPC connection and a real store; only Raft is a fake.
 #include "server/mirror/mirror_service.h"
 
 #include <algorithm>
@@ -19,8 +19,8 @@
 #include "protocol/record_digest.h"
 #include "tests/server/kv/kv_test_member.h"
 #include "tests/server/kv/kv_test_util.h"
+#include "tests/wire/test_server.h"
 #include "wire/etcd/call_terms.h"
-#include "wire/grpc/inner_services.h"
 
 namespace holdfast::server {
 namespace {
@@ -71,10 +71,8 @@ class MirrorServiceTest : public ::testing::Test, protected testing::TestMember 
     }
     service_ = MirrorService::Create(options, {.cluster_id = kCluster, .self = NodeId(kMember)},
                                      node_.get(), machine_.get(), admission_.get());
-    grpc::ServerBuilder builder;
-    inner_services_.Register(&builder, {service_->service()});
-    mirror_server_ = builder.BuildAndStart();
-    mirror_ = v1::Mirror::NewStub(mirror_server_->InProcessChannel({}));
+    mirror_server_ = std::make_unique<TestServer>(std::vector<RpcService*>{service_->service()});
+    mirror_ = v1::Mirror::NewStub(mirror_server_->Connect());
   }
   void Close() {
     if (service_ == nullptr) return;
@@ -126,8 +124,7 @@ class MirrorServiceTest : public ::testing::Test, protected testing::TestMember 
   }
 
   std::unique_ptr<MirrorService> service_;
-  InnerServices inner_services_;
-  std::unique_ptr<grpc::Server> mirror_server_;
+  std::unique_ptr<TestServer> mirror_server_;
   std::unique_ptr<v1::Mirror::Stub> mirror_;
 };
 

@@ -1,4 +1,4 @@
-// Cluster and Maintenance over in-process gRPC, with a node, a pipeline and a store that are told
+// Cluster and Maintenance over gRPC, with a node, a pipeline and a store that are told
 // what to say; and the publisher, which speaks for a member.
 #include <gmock/gmock.h>
 #include <grpcpp/grpcpp.h>
@@ -25,8 +25,8 @@
 #include "server/request/admission.h"
 #include "server/start/fatal.h"
 #include "tests/server/peers/test_port.h"
+#include "tests/wire/test_server.h"
 #include "wire/etcd/etcd_errors.h"
-#include "wire/grpc/inner_services.h"
 
 namespace holdfast::server {
 namespace {
@@ -49,11 +49,9 @@ class ServicesTest : public testing::Test {
                               .clock = &clock_,
                               .quota_bytes = 7}) {
     node_.set_status(LedStatus());
-    grpc::ServerBuilder builder;
-    inner_services_.Register(&builder, {&cluster_service_, auth_services_.client_services().front(),
-                                        &maintenance_service_});
-    server_ = builder.BuildAndStart();
-    const auto channel = server_->InProcessChannel(grpc::ChannelArguments());
+    server_ = std::make_unique<TestServer>(std::vector<RpcService*>{
+        &cluster_service_, auth_services_.client_services().front(), &maintenance_service_});
+    const auto channel = server_->Connect();
     cluster_ = etcdserverpb::Cluster::NewStub(channel);
     auth_ = etcdserverpb::Auth::NewStub(channel);
     maintenance_ = etcdserverpb::Maintenance::NewStub(channel);
@@ -81,8 +79,7 @@ class ServicesTest : public testing::Test {
   ClusterService cluster_service_;
   Auth auth_services_;
   MaintenanceService maintenance_service_;
-  InnerServices inner_services_;
-  std::unique_ptr<grpc::Server> server_;
+  std::unique_ptr<TestServer> server_;
   std::unique_ptr<etcdserverpb::Cluster::Stub> cluster_;
   std::unique_ptr<etcdserverpb::Auth::Stub> auth_;
   std::unique_ptr<etcdserverpb::Maintenance::Stub> maintenance_;

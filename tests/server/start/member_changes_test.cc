@@ -1,4 +1,4 @@
-// Changing the members over in-process gRPC: etcd's calls and ours, on a leader and on a follower,
+// Changing the members over gRPC: etcd's calls and ours, on a leader and on a follower,
 // with nodes that say what the test wants. The texts are etcd 3.4's, byte for byte.
 #include <gmock/gmock.h>
 #include <grpcpp/grpcpp.h>
@@ -21,7 +21,7 @@
 #include "server/members/peer_member_service.h"
 #include "server/request/admission.h"
 #include "tests/server/peers/test_port.h"
-#include "wire/grpc/inner_services.h"
+#include "tests/wire/test_server.h"
 
 namespace holdfast::server {
 namespace {
@@ -67,10 +67,9 @@ struct Member {
         cluster(Answers(), &pipeline),
         members(Answers()),
         maintenance(Ids(), &node, &machine, &pipeline, &admission, MaintenanceService::Options()) {
-    grpc::ServerBuilder builder;
-    inner_services.Register(&builder, {&cluster, &members, &maintenance});
-    server = builder.BuildAndStart();
-    const auto channel = server->InProcessChannel(grpc::ChannelArguments());
+    server =
+        std::make_unique<TestServer>(std::vector<RpcService*>{&cluster, &members, &maintenance});
+    const auto channel = server->Connect();
     cluster_stub = etcdserverpb::Cluster::NewStub(channel);
     members_stub = v1::Members::NewStub(channel);
     maintenance_stub = etcdserverpb::Maintenance::NewStub(channel);
@@ -95,8 +94,7 @@ struct Member {
   ClusterService cluster;
   MemberService members;
   MaintenanceService maintenance;
-  InnerServices inner_services;
-  std::unique_ptr<grpc::Server> server;
+  std::unique_ptr<TestServer> server;
   std::unique_ptr<etcdserverpb::Cluster::Stub> cluster_stub;
   std::unique_ptr<v1::Members::Stub> members_stub;
   std::unique_ptr<etcdserverpb::Maintenance::Stub> maintenance_stub;

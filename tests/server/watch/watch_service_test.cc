@@ -11,8 +11,8 @@
 #include "server/watch/watch_service.h"
 #include "tests/server/kv/kv_fake_node.h"
 #include "tests/server/kv/kv_test_util.h"
+#include "tests/wire/test_server.h"
 #include "wire/etcd/etcd_errors.h"
-#include "wire/grpc/inner_services.h"
 
 namespace holdfast::server {
 namespace {
@@ -41,19 +41,15 @@ class WatchServiceTest : public ::testing::Test {
     hub_->Start({.cluster_id = 11, .self = NodeId(22)}, node_.get(), machine_.get(),
                 base::RealClock::Get());
     service_ = WatchService::Create(hub_.get(), admission_.get());
-    grpc::ServerBuilder builder;
-    builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_);
-    inner_services_.Register(&builder, {service_->service()});
-    server_ = builder.BuildAndStart();
-    channel_ = grpc::CreateChannel("127.0.0.1:" + std::to_string(port_),
-                                   grpc::InsecureChannelCredentials());
+    server_ = std::make_unique<TestServer>(std::vector<RpcService*>{service_->service()});
+    channel_ = server_->Connect();
     stub_ = Watch::NewStub(channel_);
   }
   void Stop() {
     if (server_ == nullptr) return;
     service_->Stop();
     hub_->Stop();
-    server_->Shutdown();
+    server_->Shutdown(absl::Seconds(10));
     server_.reset();
   }
   void Put(const std::string& key, const std::string& value) {
@@ -85,9 +81,7 @@ class WatchServiceTest : public ::testing::Test {
   std::unique_ptr<testing::FakeNode> node_;
   std::unique_ptr<Admission> admission_;
   std::unique_ptr<WatchService> service_;
-  InnerServices inner_services_;
-  std::unique_ptr<grpc::Server> server_;
-  int port_ = 0;
+  std::unique_ptr<TestServer> server_;
   std::shared_ptr<grpc::Channel> channel_;
   std::unique_ptr<Watch::Stub> stub_;
 };

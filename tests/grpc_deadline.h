@@ -15,14 +15,4 @@ inline gpr_timespec GrpcDeadline(absl::Duration from_now) {
                       gpr_time_from_micros(absl::ToInt64Microseconds(from_now), GPR_TIMESPAN));
 }
 
-// Of a call's raw_deadline(): how long its caller still waits; infinite if it set none.
-inline absl::Duration TimeUntil(gpr_timespec deadline) {
-  if (gpr_time_cmp(deadline, gpr_inf_future(deadline.clock_type)) == 0) {
-    return absl::InfiniteDuration();
-  }
-  const gpr_timespec left = gpr_time_sub(gpr_convert_clock_type(deadline, GPR_CLOCK_MONOTONIC),
-                                         gpr_now(GPR_CLOCK_MONOTONIC));
-  return absl::Seconds(left.tv_sec) + absl::Nanoseconds(left.tv_nsec);
-}
-
 }  // namespace holdfast::server

@@ -1,0 +1,43 @@
+// The library's Scheduler interface on the runtime. It holds no thread while it is idle.
+// Threads: all. It lives as long as the process, because its timers cannot be cancelled.
+#pragma once
+
+#include <cstdint>
+#include <utility>
+
+#include "absl/time/time.h"
+#include "base/pool.h"
+#include "base/runtime.h"
+#include "client/disk/scheduler.h"
+
+namespace holdfast::agent {
+
+class RuntimeScheduler final : public internal::Scheduler {
+ public:
+  // `name` is as for Runtime::Run.
+  RuntimeScheduler(base::Runtime* runtime, const char* name)
+      : runtime_(runtime), name_(name), pool_(runtime, name, /*threads=*/1, SIZE_MAX) {}
+
+  absl::Duration Now() const override { return runtime_->Now(); }
+  bool Post(internal::Task task) override {
+    return pool_.TryPost([this, task = std::move(task)]() mutable {
+      running_ = this;
+      std::move(task)();
+      running_ = nullptr;
+    }) == base::Pool::Verdict::kTaken;
+  }
+  void At(absl::Duration when, internal::Task task) override {
+    runtime_->RunAfter(when - Now(), name_,
+                       [this, task = std::move(task)]() mutable { Post(std::move(task)); });
+  }
+  bool OnThread() const override { return running_ == this; }
+
+ private:
+  static inline thread_local const RuntimeScheduler* running_ = nullptr;
+
+  base::Runtime* const runtime_;
+  const char* const name_;
+  base::Pool pool_;
+};
+
+}  // namespace holdfast::agent

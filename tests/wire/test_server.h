@@ -1,0 +1,70 @@
+// Serves RpcServices on a loopback port, with the server that members and agents use.
+#pragma once
+
+#include <grpc/grpc.h>
+#include <grpcpp/create_channel.h>
+#include <grpcpp/security/credentials.h>
+#include <grpcpp/support/channel_arguments.h>
+
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/time/time.h"
+#include "base/check.h"
+#include "wire/client_acceptor.h"
+#include "wire/grpc/service.h"
+#include "wire/http2_server.h"
+#include "wire/listen_socket.h"
+#include "wire/refusals.h"
+#include "wire/url.h"
+
+namespace holdfast::server {
+
+class TestServer {
+ public:
+  // The services outlive it.
+  explicit TestServer(const std::vector<RpcService*>& services) {
+    Http2Server::Options options;
+    options.services = services;
+    options.limits.max_message_bytes = 64 << 20;
+    options.refusals = &refusals_;
+    auto http2 = Http2Server::Start(options);
+    CHECK_OK(http2.status());
+    http2_ = *std::move(http2);
+
+    auto sockets = ListenSockets::Open("a test", &url_);
+    CHECK_OK(sockets.status());
+    std::vector<ClientAcceptor::Port> ports;
+    ports.push_back({.sockets = *std::move(sockets)});
+    auto acceptor = ClientAcceptor::Start(
+        {.on_http2 = [this](Socket socket) { http2_->Take(std::move(socket)); }}, std::move(ports));
+    CHECK_OK(acceptor.status());
+    acceptor_ = *std::move(acceptor);
+  }
+
+  // Each channel has a connection of its own.
+  std::shared_ptr<grpc::Channel> Connect(grpc::ChannelArguments arguments = {}) const {
+    arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
+    return grpc::CreateCustomChannel("127.0.0.1:" + std::to_string(url_.port),
+                                     grpc::InsecureChannelCredentials(), arguments);
+  }
+
+  // Cuts the calls that are left after `grace`, and waits for the services to finish them.
+  // Idempotent.
+  void Shutdown(absl::Duration grace = absl::ZeroDuration()) {
+    acceptor_->Stop();
+    http2_->Drain();
+    http2_->AwaitEnd(absl::ToChronoMilliseconds(grace));
+    http2_->Stop();
+  }
+
+ private:
+  Url url_ = {.host = "127.0.0.1", .port = 0};
+  Refusals refusals_;
+  std::unique_ptr<Http2Server> http2_;
+  std::unique_ptr<ClientAcceptor> acceptor_;
+};
+
+}  // namespace holdfast::server
