@@ -12,7 +12,6 @@
 #include <vector>
 
 #include "absl/time/time.h"
-#include "base/check.h"
 #include "wire/client_acceptor.h"
 #include "wire/grpc/service.h"
 #include "wire/http2_server.h"
@@ -30,18 +29,12 @@ class TestServer {
     options.services = services;
     options.limits.max_message_bytes = 64 << 20;
     options.refusals = &refusals_;
-    auto http2 = Http2Server::Start(options);
-    CHECK_OK(http2.status());
-    http2_ = *std::move(http2);
+    http2_ = Http2Server::Start(options).value();
 
-    auto sockets = ListenSockets::Open("a test", &url_);
-    CHECK_OK(sockets.status());
     std::vector<ClientAcceptor::Port> ports;
-    ports.push_back({.sockets = *std::move(sockets)});
-    auto acceptor = ClientAcceptor::Start(
-        {.on_http2 = [this](Socket socket) { http2_->Take(std::move(socket)); }}, std::move(ports));
-    CHECK_OK(acceptor.status());
-    acceptor_ = *std::move(acceptor);
+    ports.push_back({.sockets = ListenSockets::Open("a test", &url_).value()});
+    const auto take = [this](Socket socket) { http2_->Take(std::move(socket)); };
+    acceptor_ = ClientAcceptor::Start({.on_http2 = take}, std::move(ports)).value();
   }
 
   // Each channel has a connection of its own.
