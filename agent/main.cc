@@ -2,13 +2,11 @@
 // (docs/use/agent.md).
 #include <unistd.h>
 
-#include <chrono>
 #include <csignal>
 #include <cstring>
 #include <iostream>
 #include <optional>
 #include <string>
-#include <thread>
 #include <utility>
 #include <vector>
 
@@ -17,6 +15,7 @@
 
 #include "absl/strings/str_join.h"
 #include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
 #include "agent/agent.h"
 #include "agent/command_line.h"
 #include "agent/start/first_process.h"
@@ -25,6 +24,7 @@
 #include "base/command_line.h"
 #include "base/log.h"
 #include "base/log_queue.h"
+#include "base/runtime.h"
 #include "base/standard_output.h"
 #include "base/strings.h"
 #include "wire/grpc/grpc_log.h"
@@ -35,7 +35,7 @@ namespace {
 
 constexpr int kExitFailed = 1;
 constexpr int kExitUsage = 2;
-constexpr std::chrono::milliseconds kEchoTime{1000};
+constexpr absl::Duration kEchoTime = absl::Seconds(1);
 
 int Complain(const absl::Status& why, int exit_code) {
   std::cerr << "holdfast-agent: " << why.message() << "\n";
@@ -95,28 +95,28 @@ class Life {
     manager_.Tell(fmt::format("READY=1\nMAINPID={}", getpid()), serving_);
     LOG_INFO("holdfast-agent {}, pid {}: ready to serve on {}", HOLDFAST_VERSION, getpid(),
              addresses);
-    if (has_first_process_) EndWithFirstProcess();
+    if (has_first_process_) EndWithFirstProcess(runtime_);
     predecessor_.SayReady();
     const pid_t successor = AwaitEnd();
     if (successor != 0 && stands_in_) {
-      return StandInFor(successor, succession_.command, [this] { Stop(); });
+      return StandInFor(runtime_, successor, succession_.command, [this] { Stop(); });
     }
     // Once more, and it ends where it stands: as safe as a kill.
-    std::thread([this] {
+    runtime_->Run("hf-signals", [this] {
       // A signal to the process group comes twice: the first process passes it on too.
       if (has_first_process_) DiscardSignalsFor(kEchoTime);
       while (!IsEnd(sigwaitinfo(&signals_, nullptr))) {
       }
       base::FlushLog();
       _exit(0);
-    }).detach();
+    });
     Stop();
     return 0;
   }
 
  private:
-  void DiscardSignalsFor(std::chrono::milliseconds time) const {
-    std::this_thread::sleep_for(time);
+  void DiscardSignalsFor(absl::Duration time) const {
+    runtime_->Sleep(time);
     const timespec no_wait = {};
     while (sigtimedwait(&signals_, nullptr, &no_wait) > 0) {
     }
@@ -140,7 +140,7 @@ class Life {
     auto sockets = OpenSockets(config.listeners, std::move(inheritance_.sockets),
                                predecessor_.exists(), inheritance_.managed);
     if (!sockets.ok()) return sockets.status();
-    agent_ = new Agent(std::move(config), *std::move(directory), *std::move(sockets));
+    agent_ = new Agent(runtime_, std::move(config), *std::move(directory), *std::move(sockets));
     return agent_->Serve(predecessor_);
   }
 
@@ -200,6 +200,7 @@ class Life {
     }
   }
 
+  base::Runtime* const runtime_ = base::Runtime::System();
   const CommandLine line_;
   // In this order: a successor gets the manager's variable, and none of this one's descriptors.
   Inheritance inheritance_ = Inheritance::Take();

@@ -12,7 +12,7 @@ Pool::Pool(Runtime* runtime, const char* name, int threads, size_t max_waiting,
     : runtime_(runtime),
       name_(name),
       threads_(threads),
-      jobs_per_caller_(max_waiting + std::min(threads, threads_per_caller)),
+      jobs_per_caller_(std::min(max_waiting, SIZE_MAX / 2) + std::min(threads, threads_per_caller)),
       threads_per_caller_(threads_per_caller) {
   CHECK(threads > 0 && threads_per_caller > 0);
 }

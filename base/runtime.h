@@ -64,8 +64,8 @@ class Runtime : public Clock {
   virtual bool Block(std::atomic<int32_t>* word, int32_t expected, absl::Duration deadline) = 0;
   virtual void Unblock(std::atomic<int32_t>* word, int32_t sleepers) = 0;
 
-  // Drops the alarms, and waits until all tasks have run and the workers have ended. The destructor
-  // of an implementation calls it first.
+  // Drops the alarms that are not due, and waits until all tasks have run and the workers have
+  // ended. The destructor of an implementation calls it first.
   void Drain();
   static void SetForThisThread(Runtime* runtime) { current_ = runtime; }
 

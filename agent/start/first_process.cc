@@ -11,7 +11,6 @@
 #include <csignal>
 #include <cstdint>
 #include <cstdlib>
-#include <thread>
 
 #include <fmt/format.h>
 
@@ -80,15 +79,16 @@ std::string BecomeFirstProcess() {
   return fmt::format("{}={}", kFirstProcessVariable, getpid());
 }
 
-int StandInFor(pid_t successor, const std::vector<std::string>& command,
+int StandInFor(base::Runtime* runtime, pid_t successor, const std::vector<std::string>& command,
                const std::function<void()>& stop) {
   std::atomic<bool> stopped = false;
-  std::thread stopping([&] {
+  base::Thread stopping;
+  stopping.Start(runtime, "hf-stop", [&] {
     stop();
     stopped = true;
   });
   while (!stopped) successor = PassSignalOn(successor, &kStandInStep, /*wake_for_children=*/false);
-  stopping.join();
+  stopping.Join();
   base::FlushLog();
   close_range(STDERR_FILENO + 1, ~0U, CLOSE_RANGE_CLOEXEC);
   const std::string variable = fmt::format("{}={}", kStandsInForVariable, successor);
@@ -114,15 +114,15 @@ std::optional<int> ResumeStandingIn() {
 
 pid_t FirstProcess() { return PidIn(kFirstProcessVariable); }
 
-void EndWithFirstProcess() {
+void EndWithFirstProcess(base::Runtime* runtime) {
   const int first = static_cast<int>(syscall(SYS_pidfd_open, FirstProcess(), 0));
   if (first < 0) return;
-  std::thread([first] {
+  runtime->Run("hf-first", [first] {
     pollfd ended = {.fd = first, .events = POLLIN, .revents = 0};
     while (poll(&ended, 1, -1) < 0 && errno == EINTR) {
     }
     kill(getpid(), SIGKILL);  // So that a new agent finds the directory free.
-  }).detach();
+  });
 }
 
 void TellFirstProcess(pid_t successor) {

@@ -9,6 +9,8 @@
 #include <string>
 #include <vector>
 
+#include "base/runtime.h"
+
 namespace holdfast::agent {
 
 // For successors: the id of the first process.
@@ -21,7 +23,7 @@ std::string BecomeFirstProcess();
 // Runs `stop` while it passes signals on to `successor`. Then it replaces the process, to free its
 // memory, and waits for the end of the last successor. Returns that one's exit code.
 // REQUIRES: the agent's signals and that of TellFirstProcess are blocked in all threads.
-int StandInFor(pid_t successor, const std::vector<std::string>& command,
+int StandInFor(base::Runtime* runtime, pid_t successor, const std::vector<std::string>& command,
                const std::function<void()>& stop);
 // For the start of main. Absent: this process is not the replaced one of StandInFor.
 std::optional<int> ResumeStandingIn();
@@ -29,7 +31,7 @@ std::optional<int> ResumeStandingIn();
 // In a successor. 0: no first process stands in for this one.
 pid_t FirstProcess();
 // This process is killed when the first one is.
-void EndWithFirstProcess();
+void EndWithFirstProcess(base::Runtime* runtime);
 // This process has handed over.
 void TellFirstProcess(pid_t successor);
 

@@ -24,7 +24,7 @@ Auth::Auth(AuthHost host, const Options& options)
   });
 }
 
-void Auth::OnServing(const std::vector<Url>&, const std::shared_ptr<InnerChannel>&) {
+void Auth::OnServing(const std::vector<Url>&, const std::shared_ptr<LocalChannel>&) {
   errands_ticker_.emplace(host_.runtime, kLookInterval, [this] { RunErrands(); });
 }
 

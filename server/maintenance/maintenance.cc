@@ -43,7 +43,7 @@ void Maintenance::RegisterMetrics(MetricsRegistry* registry) {
 }
 
 void Maintenance::OnServing(const std::vector<Url>& /*bound*/,
-                            const std::shared_ptr<InnerChannel>& /*self*/) {
+                            const std::shared_ptr<LocalChannel>& /*self*/) {
   compactor_ = std::make_unique<Compactor>(member_, compaction_, &history_);
 }
 

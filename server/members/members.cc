@@ -20,7 +20,7 @@ Members::Members(const MemberContext& member, Options options)
       revisions_(member) {}
 
 void Members::OnServing(const std::vector<Url>& bound,
-                        const std::shared_ptr<InnerChannel>& /*self*/) {
+                        const std::shared_ptr<LocalChannel>& /*self*/) {
   std::vector<Url> advertised = options_.advertise_client_urls;
   for (Url& url : advertised) {
     if (url.port != 0) continue;

@@ -43,7 +43,7 @@ class Members : public Component {
   std::vector<RpcService*> client_services() override {
     return {&cluster_, &members_, &revisions_};
   }
-  void OnServing(const std::vector<Url>& bound, const std::shared_ptr<InnerChannel>& self) override;
+  void OnServing(const std::vector<Url>& bound, const std::shared_ptr<LocalChannel>& self) override;
   void Stop() override;
 
  private:

@@ -17,7 +17,7 @@ namespace {
 
 constexpr const char* kStartsAThread = R"(std::(j?thread\b(?!::)|async\b)|pthread_create)";
 constexpr const char* kReadsAClock =
-    R"(SteadyNow\(\)|[cC]lock::now|absl::Now|GetCurrentTimeNanos|RealClock|clock_gettime|gpr_now)"
+    R"(SteadyNow\(\)|[cC]lock::now\(|absl::Now|GetCurrentTimeNanos|RealClock|clock_gettime|gpr_now)"
     R"(|gettimeofday|\btime\((nullptr|NULL|0)\))";
 constexpr const char* kWaits =
     R"(sleep_for|sleep_until|SleepFor|\b(u|nano)?sleep\(|condition_variable|absl::CondVar)"

@@ -40,7 +40,6 @@ const std::map<std::string, std::string> kDates = {
     {"client/disk/surroundings.cc", "estimates an age across a reboot (Freshness 7)"},
     {"client/disk/override_file.cc", "the age of a file, whose times are the wall clock's"},
     {"client/testing/fake_data.cc", "the time at which a TTL ends"},
-    {"workers_kv/handler.h", "hides expired keys until the cluster's time is known"},
     {"wire/tls/tls_context.h", "whether a new certificate is valid"},
     {"wire/http_message.cc", "the Date of an answer"},
 };

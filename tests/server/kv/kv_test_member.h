@@ -1,5 +1,5 @@
 // One member without Raft: the real KV service over the real pipeline, state machine and store, on
-// an in-process gRPC channel, with a FakeNode between.
+// a gRPC connection, with a FakeNode between.
 #pragma once
 
 #include <memory>
@@ -13,7 +13,7 @@
 #include "server/kv/kv_service.h"
 #include "server/request/request_pipeline.h"
 #include "tests/base/fake_clock_runtime.h"
-#include "wire/grpc/inner_services.h"
+#include "tests/wire/test_server.h"
 
 namespace holdfast::server::testing {
 
@@ -34,16 +34,13 @@ struct TestMember {
     machine_ = *std::move(machine);
     node_ = std::make_unique<FakeNode>(machine_.get());
     pipeline_->SetNode(node_.get());
-
     admission_ = std::make_unique<Admission>(base::Runtime::System(), node_.get());
     member_ = {&clock_,         {kCluster, NodeId(kMember)},
                node_.get(),     machine_.get(),
                pipeline_.get(), admission_.get()};
     service_ = KvService::Create(member_, options);
-    grpc::ServerBuilder builder;
-    inner_services_.Register(&builder, {service_->service()});
-    server_ = builder.BuildAndStart();
-    stub_ = etcdserverpb::KV::NewStub(server_->InProcessChannel({}));
+    server_ = std::make_unique<TestServer>(std::vector<RpcService*>{service_->service()});
+    stub_ = etcdserverpb::KV::NewStub(server_->Connect());
   }
   ~TestMember() {
     pipeline_->Stop();
@@ -59,8 +56,7 @@ struct TestMember {
   std::unique_ptr<Admission> admission_;
   MemberContext member_;
   std::unique_ptr<KvService> service_;
-  InnerServices inner_services_;
-  std::unique_ptr<grpc::Server> server_;
+  std::unique_ptr<TestServer> server_;
   std::unique_ptr<etcdserverpb::KV::Stub> stub_;
 };
 
