@@ -15,7 +15,7 @@ namespace {
 
 constexpr size_t kCertificateBytesMax = 128;
 
-std::string PercentDecoded(std::string_view text) {
+std::string DecodeWhy(std::string_view text) {
   std::string decoded;
   for (size_t i = 0; i < text.size(); ++i) {
     uint8_t byte = 0;
@@ -46,7 +46,7 @@ absl::Status CheckWhy(std::string_view why) {
 absl::StatusOr<std::string> WhyOf(const CallContext& context) {
   const std::optional<std::string_view> sent = context.Metadata(kWhyKey);
   if (!sent.has_value()) return std::string();
-  std::string why = PercentDecoded(*sent);
+  std::string why = DecodeWhy(*sent);
   if (absl::Status status = CheckWhy(why); !status.ok()) return status;
   return why;
 }

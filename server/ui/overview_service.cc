@@ -17,7 +17,7 @@
 namespace holdfast::server {
 namespace {
 
-constexpr size_t kWhyBytesMax = 200;
+constexpr size_t kSilentWhyBytesMax = 200;
 constexpr size_t kStateBytesMax = 8192;
 static_assert(kCensusBytesMax + kStateBytesMax <= kQuestionBytesMax);
 
@@ -35,7 +35,7 @@ std::string WhySilent(const absl::Status& status) {
   if (absl::IsUnimplemented(status))
     return "it runs an older release, which does not report its status";
   if (absl::IsDeadlineExceeded(status)) return "no answer within 1 s";
-  return base::Printable(base::Message(status), kWhyBytesMax);
+  return base::Printable(base::Message(status), kSilentWhyBytesMax);
 }
 
 OverviewService::OverviewService(const MemberContext& member, Options options)
