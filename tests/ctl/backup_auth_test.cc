@@ -7,7 +7,7 @@
 #include "holdfast/backup.pb.h"
 #include "protocol/backup_rules.h"
 
-namespace holdfast::base {
+namespace holdfast::protocol {
 namespace {
 
 bool IsSoundAuth(const std::string& items, uint32_t format = kBackupFormatWithAuth,
@@ -51,4 +51,4 @@ TEST(BackupAuth, TheFormatAndTheEndAgreeWithIt) {
 }
 
 }  // namespace
-}  // namespace holdfast::base
+}  // namespace holdfast::protocol
