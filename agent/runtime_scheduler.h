@@ -16,7 +16,7 @@ class RuntimeScheduler final : public internal::Scheduler {
  public:
   // `name` is as for Runtime::Run.
   RuntimeScheduler(base::Runtime* runtime, const char* name)
-      : runtime_(runtime), name_(name), pool_(runtime, name, /*threads=*/1, SIZE_MAX) {}
+      : runtime_(runtime), pool_(runtime, name, /*threads=*/1, SIZE_MAX) {}
 
   absl::Duration Now() const override { return runtime_->Now(); }
   bool Post(internal::Task task) override {
@@ -27,7 +27,7 @@ class RuntimeScheduler final : public internal::Scheduler {
     }) == base::Pool::Verdict::kTaken;
   }
   void At(absl::Duration when, internal::Task task) override {
-    runtime_->RunAfter(when - Now(), name_,
+    runtime_->RunAfter(when - Now(),
                        [this, task = std::move(task)]() mutable { Post(std::move(task)); });
   }
   bool OnThread() const override { return running_ == this; }
@@ -36,7 +36,6 @@ class RuntimeScheduler final : public internal::Scheduler {
   static inline thread_local const RuntimeScheduler* running_ = nullptr;
 
   base::Runtime* const runtime_;
-  const char* const name_;
   base::Pool pool_;
 };
 

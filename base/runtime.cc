@@ -1,16 +1,33 @@
 #include "base/runtime.h"
 
 #include <sys/prctl.h>
+#include <unistd.h>
 
+#include <algorithm>
+#include <memory>
 #include <system_error>
 #include <thread>
 
 #include "base/check.h"
 #include "base/futex.h"
 #include "base/log.h"
+#include "base/log_queue.h"
 #include "base/rng.h"
 
 namespace holdfast::base {
+namespace {
+
+constexpr const char* kRaiseTaskLimit =
+    "raise the limit on tasks (TasksMax, pids.max or ulimit -u)";
+
+[[noreturn]] void ExitForLackOfThreads() {
+  LOG_ERROR("stopping, because the system refuses the threads that are needed: {}",
+            kRaiseTaskLimit);
+  FlushLog();
+  _exit(1);
+}
+
+}  // namespace
 
 Runtime* Runtime::System() {
   static auto* const runtime = new SystemRuntime;
@@ -39,31 +56,40 @@ bool Runtime::Spawn(const char* name, Task body) {
 }
 
 void Runtime::Run(const char* name, Task task) {
-  std::unique_lock lock(mutex_);
-  if (!idle_.empty()) return Dispatch(lock, {name, std::move(task)});
-  // The thread that keeps time starts all workers. A worker would inherit the priority of this
-  // thread, and an event loop would have to wait for its start.
-  lock.unlock();
-  RunAfter(absl::ZeroDuration(), name, std::move(task));
+  Enqueue({name, std::move(task)}, absl::ZeroDuration());
 }
 
-void Runtime::Dispatch(std::unique_lock<std::mutex>& lock, Job job) {
+void Runtime::Enqueue(Job job, absl::Duration patience) {
+  const std::lock_guard lock(mutex_);
   jobs_.push_back(std::move(job));
   if (!idle_.empty()) {
     idle_.back()->Signal();
     idle_.pop_back();
     return;
   }
+  if (refusals_ > 0) return;  // The next try is planned already.
+  // The alarm thread starts all workers. A worker would inherit the priority of this thread, and an
+  // event loop would have to wait for its start.
+  if (patience == absl::ZeroDuration()) ++workers_wanted_;
+  start_worker_at_ = std::min(start_worker_at_, Now() + patience);
+  WakeAlarmThread(start_worker_at_);
+}
+
+void Runtime::StartWorker(std::unique_lock<std::mutex>& lock) {
+  workers_wanted_ = std::clamp<size_t>(workers_wanted_, 1, jobs_.size()) - 1;
+  start_worker_at_ = Now() + (workers_wanted_ > 0 ? absl::ZeroDuration() : kWorkerPatience);
   ++workers_;
   lock.unlock();
   const bool started = Spawn("hf-worker", [this] { Work(); });
   lock.lock();
-  if (!started) --workers_;
-  CHECK(started || workers_ > 0);
-  if (!started && !std::exchange(short_of_threads_, true)) {
-    LOG_WARN(
-        "cannot start another thread, so work waits for a free one: raise the limit on tasks "
-        "(TasksMax, pids.max or ulimit -u)");
+  if (started) return;
+  --workers_;
+  if (jobs_.empty()) return;
+  start_worker_at_ = Now() + kWorkerPatience;
+  // Tries are counted instead of time, which also passes while the process is paused.
+  if (++refusals_ > kStarvedMax / kWorkerPatience) ExitForLackOfThreads();
+  if (!std::exchange(warned_of_refusal_, true)) {
+    LOG_WARN("cannot start another thread, so work waits for a free one: {}", kRaiseTaskLimit);
   }
 }
 
@@ -71,35 +97,38 @@ void Runtime::Work() {
   SteadyCondVar woken;
   const char* name = nullptr;
   std::unique_lock lock(mutex_);
-  while (true) {
-    while (!jobs_.empty()) {
-      Job job = std::move(jobs_.front());
-      jobs_.pop_front();
-      lock.unlock();
-      if (std::exchange(name, job.name) != job.name) prctl(PR_SET_NAME, name);
-      std::exchange(job.task, nullptr)();
-      lock.lock();
+  for (bool stays = true; stays;) {
+    if (jobs_.empty()) {
+      if (draining_) break;
+      idle_.push_back(&woken);
+      const bool in_time = woken.WaitFor(&lock, kWorkerIdleMax);
+      const bool chosen = std::erase(idle_, &woken) == 0;
+      stays = in_time || chosen || !jobs_.empty() || workers_ == 1;
+      continue;
     }
-    if (draining_) break;
-    idle_.push_back(&woken);
-    const bool in_time = woken.WaitFor(&lock, kWorkerIdleMax);
-    const bool chosen = std::erase(idle_, &woken) == 0;
-    if (!in_time && !chosen && jobs_.empty() && workers_ > 1) break;
+    Job job = std::move(jobs_.front());
+    jobs_.pop_front();
+    refusals_ = 0;
+    if (jobs_.empty()) {
+      workers_wanted_ = 0;
+      start_worker_at_ = absl::InfiniteDuration();
+    }
+    lock.unlock();
+    if (std::exchange(name, job.name) != job.name) prctl(PR_SET_NAME, name);
+    std::exchange(job.task, nullptr)();
+    lock.lock();
+    stays = !job.ends_worker;
   }
   --workers_;
   thread_ended_.SignalAll();
 }
 
-Runtime::Alarm Runtime::RunAfter(absl::Duration delay, const char* name, Task task) {
+Runtime::Alarm Runtime::RunAfter(absl::Duration delay, Task task) {
   const absl::Duration at = Now() + delay;
   const std::lock_guard lock(mutex_);
   const Alarm alarm = {at, ++alarms_set_};
-  alarms_.emplace(alarm, Job{name, std::move(task)});
-  if (!std::exchange(keeps_time_, true)) CHECK(Spawn("hf-alarms", [this] { KeepTime(); }));
-  if (at < wakes_at_) {
-    wakes_at_ = at;
-    earlier_alarm_.Signal();
-  }
+  alarms_.emplace(alarm, std::move(task));
+  WakeAlarmThread(at);
   return alarm;
 }
 
@@ -110,15 +139,33 @@ bool Runtime::Cancel(const Alarm& alarm) {
   return !cancelled.empty();
 }
 
+void Runtime::WakeAlarmThread(absl::Duration at) {
+  if (!std::exchange(keeps_time_, true) && !Spawn("hf-alarms", [this] { KeepTime(); })) {
+    ExitForLackOfThreads();
+  }
+  if (at >= wakes_at_) return;
+  wakes_at_ = at;
+  earlier_alarm_.Signal();
+}
+
 void Runtime::KeepTime() {
   std::unique_lock lock(mutex_);
   while (true) {
-    wakes_at_ = alarms_.empty() ? absl::InfiniteDuration() : alarms_.begin()->first.first;
-    if (const absl::Duration left = wakes_at_ - Now(); left > absl::ZeroDuration()) {
-      if (draining_) break;
-      earlier_alarm_.WaitFor(&lock, left);
+    const absl::Duration now = Now();
+    const absl::Duration next =
+        alarms_.empty() ? absl::InfiniteDuration() : alarms_.begin()->first.first;
+    wakes_at_ = std::min(next, start_worker_at_);
+    if (start_worker_at_ <= now) {
+      StartWorker(lock);
+    } else if (next <= now) {
+      Task task = std::move(alarms_.extract(alarms_.begin()).mapped());
+      lock.unlock();
+      std::exchange(task, nullptr)();
+      lock.lock();
+    } else if (draining_ && start_worker_at_ == absl::InfiniteDuration()) {
+      break;
     } else {
-      Dispatch(lock, std::move(alarms_.extract(alarms_.begin()).mapped()));
+      earlier_alarm_.WaitFor(&lock, wakes_at_ - now);
     }
   }
   keeps_time_ = false;
@@ -157,13 +204,15 @@ void Thread::Start(Runtime* runtime, const char* name, Runtime::Task body) {
     const std::lock_guard lock(mutex_);
     CHECK(!std::exchange(running_, true));
   }
-  const bool system_has_a_thread = runtime->Spawn(name, [this, body = std::move(body)]() mutable {
-    std::exchange(body, nullptr)();
+  const auto run = [this, body = std::make_shared<Runtime::Task>(std::move(body))] {
+    std::exchange(*body, nullptr)();
     const std::lock_guard lock(mutex_);
     running_ = false;
     ended_.SignalAll();
-  });
-  CHECK(system_has_a_thread);
+  };
+  if (runtime->Spawn(name, run)) return;
+  // The worker ends afterwards, because the body may have changed its priority.
+  runtime->Enqueue({name, run, /*ends_worker=*/true}, absl::ZeroDuration());
 }
 
 void Thread::Join() {

@@ -32,6 +32,12 @@ class Runtime : public Clock {
 
   // A worker ends when it has had no task for so long, unless it is the last one.
   static constexpr absl::Duration kWorkerIdleMax = absl::Seconds(5);
+  // How long a timer that is due waits for a busy worker before another is started. Timers that are
+  // due together then share one. It is also the pause after the system has refused a thread.
+  static constexpr absl::Duration kWorkerPatience = absl::Milliseconds(20);
+  // If the system refuses threads and no worker takes a task for so long, the workers may be
+  // waiting for the tasks behind them. The process then exits, so that it can be restarted.
+  static constexpr absl::Duration kStarvedMax = absl::Seconds(30);
 
   // The real one, which is never destroyed. Its threads do not survive a fork().
   static Runtime* System();
@@ -52,8 +58,8 @@ class Runtime : public Clock {
   // caller's to limit, which Pool and Timer do. If the system refuses a thread, the task waits for
   // the next free worker.
   void Run(const char* name, Task task);
-  // Like Run, after `delay`.
-  Alarm RunAfter(absl::Duration delay, const char* name, Task task);
+  // Runs `task` after `delay`, on the one thread that runs all alarms. It must not block.
+  Alarm RunAfter(absl::Duration delay, Task task);
   // False if it is too late: the task has run, or is about to.
   bool Cancel(const Alarm& alarm);
 
@@ -72,31 +78,39 @@ class Runtime : public Clock {
  private:
   friend class SteadyCondVar;
   friend class Thread;
+  friend class Timer;
 
   struct Job {
     const char* name = nullptr;
     Task task;
+    bool ends_worker = false;
   };
 
   bool Spawn(const char* name, Task body);
-  // REQUIRES: `lock` holds mutex_. It is released while a thread is started.
-  void Dispatch(std::unique_lock<std::mutex>& lock, Job job);
+  // If no worker is idle, one is started after `patience`.
+  void Enqueue(Job job, absl::Duration patience);
   void Work();
   void KeepTime();
+  // REQUIRES, of both: mutex_ is held.
+  void WakeAlarmThread(absl::Duration at);
+  void StartWorker(std::unique_lock<std::mutex>& lock);
 
   // The runtime that started this thread, through which it waits. Null: it uses the kernel.
   static inline thread_local Runtime* current_ = nullptr;
 
   std::mutex mutex_;
-  std::deque<Job> jobs_;  // A worker has been woken or started for each.
+  std::deque<Job> jobs_;
   // The last to become idle is woken first, so that the others can end.
   std::vector<SteadyCondVar*> idle_;
   int workers_ = 0;
-  bool short_of_threads_ = false;
-  std::map<Alarm, Job> alarms_;
+  size_t workers_wanted_ = 0;  // At once, for as many jobs.
+  absl::Duration start_worker_at_ = absl::InfiniteDuration();
+  int refusals_ = 0;  // Of the system to start a worker, since a job last began.
+  bool warned_of_refusal_ = false;
+  std::map<Alarm, Task> alarms_;
   uint64_t alarms_set_ = 0;
   bool keeps_time_ = false;
-  absl::Duration wakes_at_ = absl::InfiniteDuration();  // Of the thread that keeps time.
+  absl::Duration wakes_at_ = absl::InfiniteDuration();  // Of the alarm thread.
   SteadyCondVar earlier_alarm_;
   bool draining_ = false;
   SteadyCondVar thread_ended_;
@@ -127,7 +141,7 @@ class Thread {
   Thread(const Thread&) = delete;
   Thread& operator=(const Thread&) = delete;
 
-  // REQUIRES: it is not running. Stops the process if the system has no thread left.
+  // REQUIRES: it is not running. If the system has no thread left, it takes a worker's.
   void Start(Runtime* runtime, const char* name, Runtime::Task body);
   // Returns when the body has returned and is destroyed. Idempotent, and not from the body.
   void Join();

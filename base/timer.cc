@@ -30,7 +30,11 @@ void Timer::Fire() {
     lock.lock();
   }
   busy_ = !stopped_ && delay != kUntilWoken;
-  if (busy_) alarm_ = runtime_->RunAfter(delay, kTimerThreadName, [this] { Fire(); });
+  if (busy_) {
+    alarm_ = runtime_->RunAfter(delay, [this] {
+      runtime_->Enqueue({kTimerThreadName, [this] { Fire(); }}, Runtime::kWorkerPatience);
+    });
+  }
   ended_.SignalAll();
 }
 

@@ -26,10 +26,9 @@ void WaitingCall::Post(base::Strand::Step step) {
 }
 
 base::Runtime::Alarm WaitingCall::PostAfter(absl::Duration delay, base::Strand::Step step) {
-  return runtime().RunAfter(delay, "hf-waiting",
-                            [self = shared_from_this(), step = std::move(step)]() mutable {
-                              self->Post(std::move(step));
-                            });
+  return runtime().RunAfter(delay, [self = shared_from_this(), step = std::move(step)]() mutable {
+    self->Post(std::move(step));
+  });
 }
 
 absl::Status WaitingCalls::Admit(const std::shared_ptr<WaitingCall>& call) {

@@ -313,7 +313,7 @@ void LoadStream::Pace(absl::Duration wait) {
   if (host_->stopping()) return Fail(ErrStopped());
   if (wait <= absl::ZeroDuration()) return Write();
   const absl::Duration step = std::min(wait, kPaceStep);
-  host_->runtime->RunAfter(step, "hf-timer", [this, left = wait - step] { Pace(left); });
+  host_->runtime->RunAfter(step, [this, left = wait - step] { Pace(left); });
 }
 
 void LoadStream::Write() {

@@ -103,8 +103,7 @@ void Peers::Send(std::string_view path, NodeId to, const std::string& request,
     const std::lock_guard lock(question->mutex);
     question->done = std::move(done);
     // The messenger's own deadlines are too coarse for a caller who waits.
-    question->timeout =
-        question->runtime->RunAfter(timeout, "hf-timer", [question] { question->OnTimeout(); });
+    question->timeout = question->runtime->RunAfter(timeout, [question] { question->OnTimeout(); });
   }
   for (size_t route = 0; route < question->calls.size(); ++route) {
     question->calls[route]->Listen(

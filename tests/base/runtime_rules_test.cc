@@ -2,10 +2,10 @@
 // (docs/internals/decisions/031-one-runtime.md). This reads their source files.
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <filesystem>
 #include <fstream>
 #include <map>
-#include <regex>
 #include <set>
 #include <string>
 #include <vector>
@@ -15,23 +15,32 @@
 namespace holdfast {
 namespace {
 
-constexpr const char* kStartsAThread = R"(std::(j?thread\b(?!::)|async\b)|pthread_create)";
-constexpr const char* kReadsAClock =
-    R"(SteadyNow\(\)|[cC]lock::now\(|absl::Now|GetCurrentTimeNanos|RealClock|clock_gettime|gpr_now)"
-    R"(|gettimeofday|\btime\((nullptr|NULL|0)\))";
-constexpr const char* kWaits =
-    R"(sleep_for|sleep_until|SleepFor|\b(u|nano)?sleep\(|condition_variable|absl::CondVar)"
-    R"(|absl::Notification|absl::Condition|BlockingCounter|std::(future|promise|latch|barrier))"
-    R"(|semaphore|grpc::Alarm)";
-constexpr const char* kDrawsRandomly = R"(base::Random|random_device|getrandom|BitGen|\brand\()";
-constexpr const char* kTakesTheRealRuntime = R"(Runtime::System\(|SystemRuntime)";
+// Each rule is a list of what code that breaks it contains.
+using Rule = std::vector<std::string>;
+const Rule kStartsAThread = {"std::thread(", "std::thread ", "std::thread>",
+                             "std::thread&", "std::thread{", "std::thread,",
+                             "std::jthread", "std::async",   "pthread_create"};
+const Rule kReadsAClock = {"SteadyNow()",  "lock::now(",    "absl::Now", "GetCurrentTimeNanos",
+                           "RealClock",    "clock_gettime", "gpr_now",   "gettimeofday",
+                           "time(nullptr)"};
+const Rule kWaits = {"sleep_for",          "sleep_until",   "SleepFor",           "sleep(",
+                     "condition_variable", "absl::CondVar", "absl::Notification", "absl::Condition",
+                     "BlockingCounter",    "std::future",   "std::promise",       "std::latch",
+                     "std::barrier",       "semaphore",     "grpc::Alarm"};
+const Rule kDrawsRandomly = {"base::Random", "random_device", "getrandom", "BitGen", " rand("};
+const Rule kTakesTheRealRuntime = {"Runtime::System(", "SystemRuntime"};
 
-// Fails for each line of code in `folders` that matches `rule`, unless its file is in `exempt`, and
+bool Breaks(const Rule& rule, const std::string& line) {
+  const std::string code = line.substr(0, line.find("//"));
+  return std::ranges::any_of(
+      rule, [&code](const std::string& text) { return code.find(text) != std::string::npos; });
+}
+
+// Fails for each line of code in `folders` that breaks `rule`, unless its file is in `exempt`, and
 // for each exemption that is not needed.
-void ExpectNone(const std::vector<std::string>& folders, const char* rule,
+void ExpectNone(const std::vector<std::string>& folders, const Rule& rule,
                 const std::map<std::string, std::string>& exempt = {}) {
   namespace fs = std::filesystem;
-  const std::regex forbidden(rule);
   std::set<std::string> needed;
   size_t files = 0;
   for (const std::string& folder : folders) {
@@ -42,7 +51,7 @@ void ExpectNone(const std::vector<std::string>& folders, const char* rule,
       std::ifstream in(file.path());
       std::string line;
       for (int number = 1; std::getline(in, line); ++number) {
-        if (!std::regex_search(line.substr(0, line.find("//")), forbidden)) continue;
+        if (!Breaks(rule, line)) continue;
         needed.insert(name);
         EXPECT_TRUE(exempt.contains(name)) << name << ":" << number << ": use the runtime\n"
                                            << line;
@@ -79,18 +88,15 @@ TEST(RuntimeRules, OnlyAProgramsMainFileChoosesTheRealRuntime) {
 }
 
 TEST(RuntimeRules, TheRulesThemselves) {
-  const auto breaks = [](const char* rule, const char* code) {
-    return std::regex_search(code, std::regex(rule));
-  };
-  EXPECT_TRUE(breaks(kStartsAThread, "std::thread thread_;"));
-  EXPECT_FALSE(breaks(kStartsAThread, "std::thread::hardware_concurrency()"));
-  EXPECT_TRUE(breaks(kReadsAClock, "std::chrono::steady_clock::now()"));
-  EXPECT_TRUE(breaks(kReadsAClock, "base::SteadyNow() + kTimeout"));
-  EXPECT_FALSE(breaks(kReadsAClock, "SteadyNow(options_.runtime)"));
-  EXPECT_TRUE(breaks(kWaits, "std::this_thread::sleep_for(kPoll)"));
-  EXPECT_FALSE(breaks(kWaits, "runtime_->Sleep(kPoll)"));
-  EXPECT_TRUE(breaks(kDrawsRandomly, "base::RandomSeed()"));
-  EXPECT_FALSE(breaks(kDrawsRandomly, "runtime->RandomNonZero()"));
+  EXPECT_TRUE(Breaks(kStartsAThread, "std::thread thread_;"));
+  EXPECT_FALSE(Breaks(kStartsAThread, "std::thread::hardware_concurrency()"));
+  EXPECT_TRUE(Breaks(kReadsAClock, "std::chrono::steady_clock::now()"));
+  EXPECT_TRUE(Breaks(kReadsAClock, "base::SteadyNow() + kTimeout"));
+  EXPECT_FALSE(Breaks(kReadsAClock, "SteadyNow(options_.runtime)"));
+  EXPECT_TRUE(Breaks(kWaits, "std::this_thread::sleep_for(kPoll)"));
+  EXPECT_FALSE(Breaks(kWaits, "runtime_->Sleep(kPoll)"));
+  EXPECT_TRUE(Breaks(kDrawsRandomly, "base::RandomSeed()"));
+  EXPECT_FALSE(Breaks(kDrawsRandomly, "runtime->RandomNonZero()"));
 }
 
 }  // namespace

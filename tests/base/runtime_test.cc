@@ -45,20 +45,50 @@ TEST_P(RuntimeTest, ATaskThatBlocksHoldsUpNoOtherAndIdleWorkersEnd) {
   EXPECT_EQ(runtime_.threads(), 21U);
   // A steady trickle of work keeps one worker, and not all of them in turn.
   const Ticker ticker(&runtime_, Milliseconds(10), [] {});
-  runtime_.Sleep(Runtime::kWorkerIdleMax + Seconds(1));
-  EXPECT_EQ(runtime_.threads(), 2U) << "a worker, and the thread that keeps time";
+  runtime_.Sleep(2 * Runtime::kWorkerIdleMax + Milliseconds(1));
+  EXPECT_EQ(runtime_.threads(), 2U) << "a worker, and the alarm thread";
 }
 
 TEST_P(RuntimeTest, WithoutThreadsTasksWaitAndNoneIsLost) {
-  runtime_.LimitThreads(3);  // One of them keeps time.
+  runtime_.LimitThreads(3);  // One of them is the alarm thread.
   for (int i = 0; i < 5; ++i) runtime_.Run("test", Sleeper(Seconds(1)));
   runtime_.Sleep(Seconds(4));
   EXPECT_THAT(times_, ElementsAre(1000, 1000, 2000, 2000, 3000));
 }
 
+TEST_P(RuntimeTest, AThreadThatTheSystemRefusesRunsOnAWorker) {
+  runtime_.LimitThreads(2);
+  runtime_.Run("test", Sleeper(Seconds(1)));
+  runtime_.Sleep(Milliseconds(1));
+  Thread thread;
+  thread.Start(&runtime_, "test", Sleeper(Seconds(1)));
+  runtime_.Run("test", Sleeper(Seconds(1)));
+  thread.Join();
+  runtime_.Sleep(Seconds(2));
+  EXPECT_THAT(times_, ElementsAre(1000, 2000, ::testing::Le(3020)));
+}
+
+TEST_P(RuntimeTest, WhatIsDueTogetherSharesItsThreads) {
+  int runs = 0;
+  std::list<Ticker> tickers;
+  for (int i = 0; i < 20; ++i) tickers.emplace_back(&runtime_, Seconds(20), [&runs] { ++runs; });
+  for (int i = 0; i < 1000; ++i) runtime_.RunAfter(Seconds(20), [&runs] { ++runs; });
+  runtime_.Sleep(Seconds(21));
+  EXPECT_EQ(runs, 1040);
+  EXPECT_EQ(runtime_.threads(), 2U);
+}
+
+TEST_P(RuntimeTest, ATimerWaitsOnlyBrieflyForAWorkerThatBlocks) {
+  const Ticker ticker(&runtime_, Seconds(10), [this] { times_.push_back(elapsed_ms()); });
+  runtime_.Sleep(Seconds(9));
+  runtime_.Run("test", Sleeper(Seconds(3)));
+  runtime_.Sleep(Seconds(4));
+  EXPECT_THAT(times_, ElementsAre(0, 10'020, 12'000));
+}
+
 TEST_P(RuntimeTest, AlarmsRunOnTimeUnlessTheyAreCancelled) {
   const auto after = [this](int64_t ms) {
-    return runtime_.RunAfter(Milliseconds(ms), "test", Sleeper(absl::ZeroDuration()));
+    return runtime_.RunAfter(Milliseconds(ms), [this] { times_.push_back(elapsed_ms()); });
   };
   const Runtime::Alarm late = after(300);
   runtime_.Sleep(Milliseconds(1));
@@ -73,7 +103,7 @@ TEST_P(RuntimeTest, AWaitEndsAtItsSignalOrItsTimeout) {
   std::mutex mutex;
   SteadyCondVar changed;
   bool done = false;
-  runtime_.RunAfter(Seconds(3), "test", [&] {
+  runtime_.RunAfter(Seconds(3), [&] {
     const std::lock_guard lock(mutex);
     done = true;
     changed.Signal();
@@ -167,6 +197,19 @@ TEST_P(RuntimeTest, TheCallersOfAPoolTakeTurns) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Seeds, RuntimeTest, ::testing::Range<uint64_t>(0, 20));
+
+TEST(RuntimeDeathTest, AProcessWhoseWorkersWaitForThreadsThatItCannotGetExits) {
+  const auto starve = [] {
+    SimulatedRuntime runtime(1);
+    runtime.LimitThreads(2);
+    runtime.Run("test", [&runtime] {
+      Pool inner(&runtime, "test", 1, 0);
+      if (inner.TryPost([] {}) == Pool::Verdict::kTaken) inner.Stop();
+    });
+    runtime.Sleep(Runtime::kStarvedMax + Seconds(1));
+  };
+  EXPECT_EXIT(starve(), ::testing::ExitedWithCode(1), "");
+}
 
 std::string OrderOfThreads(uint64_t seed) {
   std::string order;

@@ -17,7 +17,7 @@ BUILD, SOURCE = (Path(argument).resolve() for argument in sys.argv[1:3])
 REAL_TIME = re.compile(
     r"\b(sleep_for|SleepFor|usleep|Eventually|steady_clock::now|system_clock::now|absl::Now"
     r"|MonotonicNs|wait_for|wait_until|\w+WithTimeout|set_deadline|RealClock|BuildAndStart"
-    r"|Client::Open|hf_open|Server::Start|LocalCluster::Start|poll|popen)\(")
+    r"|TestServer>|Client::Open|hf_open|Server::Start|LocalCluster::Start|poll|popen)\(")
 # Comments, strings, and the line after a comment that explains why no result depends on the time.
 IGNORED = re.compile(r'// No deadline: .*\n.*|//.*|"(?:\\.|[^"\\\n])*"')
 
@@ -61,7 +61,7 @@ class Labels(unittest.TestCase):
     def test_real_time_is_found_in_a_source_and_in_its_helpers(self):
         self.assertIn("eventually_test.cc: Eventually",
                       uses_of_real_time(SOURCE / "tests/base/eventually_test.cc"))
-        self.assertIn("auth_member.cc: BuildAndStart",
+        self.assertIn("auth_member.cc: TestServer>",
                       uses_of_real_time(SOURCE / "tests/auth/upkeep_test.cc"))
 
 

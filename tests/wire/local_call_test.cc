@@ -68,7 +68,7 @@ class HeldRuntime final : public base::SystemRuntime {
   absl::Duration Now() const override { return absl::Nanoseconds(now_ns_.load()); }
   void Advance(absl::Duration time) {
     now_ns_ += absl::ToInt64Nanoseconds(time);
-    RunAfter(-absl::Hours(24), "test", [] {});  // An earlier alarm has the others looked at.
+    RunAfter(-absl::Hours(24), [] {});  // An earlier alarm has the others looked at.
   }
 
  protected:

@@ -179,7 +179,7 @@ void LocalChannel::Running::Begin() {
   const absl::Duration left = TimeLeft();
   if (left <= absl::ZeroDuration()) return Abort(LocalTimeout());
   if (left != absl::InfiniteDuration()) {
-    alarm_ = channel_->runtime_->RunAfter(left, kLocalThreadName, [weak = weak_from_this()] {
+    alarm_ = channel_->runtime_->RunAfter(left, [weak = weak_from_this()] {
       if (const auto self = weak.lock())
         self->Post([raw = self.get()] { raw->Abort(LocalTimeout()); });
     });

@@ -68,6 +68,10 @@ class FakeNode : public raft::RaftNode {
   // The term in which status() says that this member leads: at first the one of the tests'
   // snapshots.
   void LeadIn(uint64_t term) { leading_term_ = term; }
+  void KnowMembers(const raft::Membership& membership) {
+    absl::MutexLock lock(&mutex_);
+    membership_ = membership;
+  }
   // What status() says of the log: `removed` are no members any more, as of index `last`.
   void KnowRemoved(const std::vector<uint64_t>& removed, uint64_t last, uint64_t commit);
 

@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <functional>
 #include <future>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -44,6 +45,15 @@ class Asked {
   ~Asked() { member_.Stop(); }
 
   TestMember* operator->() { return &member_; }
+  void KnowUrls(const std::map<uint64_t, std::vector<std::string>>& urls) {
+    raft::Membership membership;
+    for (const auto& [id, list] : urls) {
+      membership.voters.insert(NodeId(id));
+      membership.peer_urls[NodeId(id)] = list;
+    }
+    member_.node().KnowMembers(membership);
+    member_.transport().SetMembership(membership);
+  }
   template <class Request, class Reply>
   absl::StatusOr<Reply> Ask(const PeerQuestion<Request, Reply>& question, uint64_t to) {
     const auto reply = std::make_shared<std::promise<absl::StatusOr<Reply>>>();
@@ -71,9 +81,9 @@ class Asked {
 class CutLink : public ::testing::Test {
  protected:
   void SetUp() override {
-    one_->KnowUrls({{1, {one_->url()}}, {2, {"no URL", two_->url()}}, {3, {"no URL"}}});
-    two_->KnowUrls({{1, {one_->url()}}, {2, {two_->url()}}, {3, {three_->url()}}});
-    three_->KnowUrls({{1, {}}, {2, {two_->url()}}, {3, {three_->url()}}});
+    one_.KnowUrls({{1, {one_->url()}}, {2, {"no URL", two_->url()}}, {3, {"no URL"}}});
+    two_.KnowUrls({{1, {one_->url()}}, {2, {two_->url()}}, {3, {three_->url()}}});
+    three_.KnowUrls({{1, {}}, {2, {two_->url()}}, {3, {three_->url()}}});
     ASSERT_TRUE(Eventually([this] {
       return one_->transport().NextHop(NodeId(3)) == NodeId(2) &&
              three_->transport().NextHop(NodeId(1)) == NodeId(2);
