@@ -103,7 +103,7 @@ void Runtime::Work() {
       idle_.push_back(&woken);
       const bool in_time = woken.WaitFor(&lock, kWorkerIdleMax);
       const bool chosen = std::erase(idle_, &woken) == 0;
-      stays = in_time || chosen || !jobs_.empty() || workers_ == 1;
+      stays = in_time || chosen || workers_ == 1;
       continue;
     }
     Job job = std::move(jobs_.front());
