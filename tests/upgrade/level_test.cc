@@ -304,8 +304,7 @@ TEST_F(Directory, ADamagedLevelIsNotTakenForNone) {
   EXPECT_EQ(read(R"("level": 1, "joined_at": 0)"), absl::StatusCode::kOk);
   EXPECT_EQ(read(R"("level": 1)"), absl::StatusCode::kDataLoss);
   for (const std::string level : {"null", "0", "-1", "4294967296", "\"1\""}) {
-    EXPECT_EQ(read(R"("joined_at": 0, "level": )" + level), absl::StatusCode::kDataLoss)
-        << level;
+    EXPECT_EQ(read(R"("joined_at": 0, "level": )" + level), absl::StatusCode::kDataLoss) << level;
   }
 }
 
