@@ -8,7 +8,7 @@
 // not read its answers costs no more. A stream ends with ErrNoLeader when a renewal finds none; one
 // that was opened with `hasleader: true`, also when it is idle (kLeaderlessTimeoutsMax).
 //
-// Threads: the port's, the pipeline's and the router's; one of its own for answers that read much
+// Threads: the port's, the pipeline's and the router's; a pool for answers that read much
 // of the store, so that none of the others ever does.
 #pragma once
 

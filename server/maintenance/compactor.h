@@ -96,7 +96,7 @@ struct HistoryFigures {
   std::atomic<int64_t> horizon = 0;
 };
 
-// Threads: one of its own, until Stop.
+// Threads: a timer, until Stop.
 class Compactor {
  public:
   struct Options {

@@ -5,7 +5,7 @@
 // Flow control is the call's own: the next piece is read when the one before has been taken. A
 // caller that takes nothing for kStallMax is cut off, because the view that is held for it keeps
 // compacted history on the disk.
-// Threads: each stream has one of its own while it lasts, at most kStreamsMax at a time.
+// Threads: each stream has a worker while it lasts, at most kStreamsMax at a time.
 #pragma once
 
 #include <functional>

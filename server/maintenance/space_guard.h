@@ -17,7 +17,7 @@
 // The quota does not apply while the member catches up, because its store then passes through sizes
 // of the past. If what remains of those exceeds the quota afterwards, it defragments first.
 //
-// Threads: one of its own, until Stop.
+// Threads: a timer, until Stop.
 #pragma once
 
 #include <cstdint>

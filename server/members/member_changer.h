@@ -8,7 +8,7 @@
 // What is certainly not done for a passing reason (no leader, another change under way) is tried
 // again until `timeout`.
 //
-// Threads: Change never blocks; each change waits on a thread of its own, at most kWaitingMax: they
+// Threads: Change never blocks; each change waits on a worker, at most kWaitingMax: they
 // are rare, and made by people. Lead blocks.
 #pragma once
 

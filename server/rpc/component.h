@@ -2,8 +2,7 @@
 // `Leases` ... The server knows them by this interface alone: a new one is a line in its list.
 //
 //   made      the node is there and does not run yet: what listens to the state machine says so
-//   now,
-//             and what answers other members tells the messenger
+//             now, and what answers other members tells the messenger
 //   served    both ports are open, first the peers' one
 //   stopped   in the reverse order of their making, while the ports still answer
 //   destroyed the ports are closed, and nothing is applied any more

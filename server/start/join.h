@@ -9,7 +9,7 @@
 // acknowledged. So the others are asked here too, once; whoever is not up yet does not matter, for
 // they compare the disk id (peer_transport.h) when they meet us.
 //
-// Threads: one, at start; asks each peer on a thread of its own.
+// Threads: one, at start. All peers are asked at once.
 #pragma once
 
 #include <cstdint>

@@ -1,7 +1,7 @@
 // A member's TLS, for clients and between members (docs/internals/tls.md): opens the files, keeps
 // them fresh, says what ends soon and what lies open, and screens what browsers send.
 //
-// Threads: all; beside an https:// URL one of its own, until it is destroyed.
+// Threads: all; beside an https:// URL also a timer, until it is destroyed.
 #pragma once
 
 #include <array>
