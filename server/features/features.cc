@@ -10,6 +10,7 @@
 
 #include "base/log.h"
 #include "base/user_text.h"
+#include "holdfast/auth.pb.h"
 #include "server/apply/state_machine.h"
 #include "server/peers/peers.h"
 #include "wire/etcd/etcd_errors.h"
