@@ -193,7 +193,7 @@ class DivergenceChecker::Impl {
     const auto alarm = Propose(
         Divergence::AlarmChange{{member_.ids.self.value, AlarmType::kCorrupt}, /*raise=*/true});
     constexpr absl::Duration kPoll = absl::Milliseconds(5);
-    const auto await = [this](const Proposal& proposal, absl::Duration at_most) {
+    const auto await = [&](const Proposal& proposal, absl::Duration at_most) {
       const absl::Duration deadline = Now() + at_most;
       while (!proposal.answered.load() && Now() < deadline && waits_.Pause(kPoll)) {
       }
