@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <map>
 #include <utility>
 
 #include "base/check.h"
@@ -43,8 +44,10 @@ HttpResponse UnaryResponse(const google::protobuf::Descriptor* type, const Local
   } else {
     response = ErrorResponse(reply.status);
   }
-  // What Holdfast's services add to their responses, such as the age of the data.
-  for (const auto& [name, value] : reply.trailers) {
+  // What Holdfast's services add to their responses, such as the age of the data, sorted by name.
+  const std::multimap<std::string, std::string> trailers(reply.trailers.begin(),
+                                                         reply.trailers.end());
+  for (const auto& [name, value] : trailers) {
     if (name.starts_with("holdfast-"))
       response.headers.emplace_back("Grpc-Metadata-" + name, value);
   }
