@@ -191,6 +191,11 @@ absl::Status SnapshotSender::SendWithRetries(Job* job) {
 absl::Status SnapshotSender::Try(Job* job) {
   absl::Status status = absl::NotFoundError("this member is not in the membership");
   for (const std::string& url : world_.urls(job->snapshot.to)) {
+    // Raft may hear of the member through a relay first. The snapshot would then open a second
+    // connection, which does not take turns with the heartbeats (Peers N3).
+    if (options_.snapshot_needs_stream && !world_.connected(job->snapshot.to)) {
+      return absl::UnavailableError("there is no direct connection to the member yet");
+    }
     const LinkCallRef call =
         messenger_->Call({url, job->snapshot.to}, {kSnapshotPath, kQuestionBytesMax},
                          absl::FromChrono(job->deadline - SteadyNow(options_.runtime)));

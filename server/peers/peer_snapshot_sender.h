@@ -39,6 +39,8 @@ class SnapshotSender {
     // None: it is no member.
     std::function<std::vector<std::string>(NodeId)> urls;
     std::function<bool(Term)> leads_in;
+    // Whether the Raft stream to it stands, and not only a relay.
+    std::function<bool(NodeId)> connected;
   };
 
   SnapshotSender(const PeerTransport::Options& options, Messenger* messenger, World world)

@@ -93,7 +93,8 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
         receiver_(options),
         sender_(options, messenger,
                 {.urls = [this](NodeId to) { return UrlsOf(to); },
-                 .leads_in = [this](Term term) { return LeadsIn(term); }}) {
+                 .leads_in = [this](Term term) { return LeadsIn(term); },
+                 .connected = [this](NodeId to) { return HasOwnStream(to); }}) {
     housekeeper_.Wake();
   }
   ~PeerTransportImpl() override { Stop(); }
@@ -166,6 +167,7 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   // What the snapshot sender asks, on its threads.
   std::vector<std::string> UrlsOf(NodeId to);
   bool LeadsIn(Term term) const;
+  bool HasOwnStream(NodeId to);
 
   void StopOnce();
   absl::Duration RunHousekeeping();
@@ -289,6 +291,12 @@ std::vector<std::string> PeerTransportImpl::UrlsOf(NodeId to) {
   absl::MutexLock lock(&mutex_);
   const auto it = peers_.find(to);
   return it == peers_.end() ? std::vector<std::string>() : it->second.urls;
+}
+
+bool PeerTransportImpl::HasOwnStream(NodeId to) {
+  absl::MutexLock lock(&mutex_);
+  const StreamRef stream = StreamFor(to);
+  return stream != nullptr && stream->peer() == to;
 }
 
 bool PeerTransportImpl::LeadsIn(Term term) const {

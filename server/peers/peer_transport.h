@@ -92,6 +92,8 @@ class PeerTransport : public raft::Transport {
     // For so long without progress is a snapshot tried again and its checkpoint kept (and with it
     // the log behind it), and what the receiver has of it.
     absl::Duration snapshot_retry_for = absl::Minutes(3);
+    // False only in tests, for a receiver that serves nothing but snapshots.
+    bool snapshot_needs_stream = true;
   };
   // The messenger is stopped after Stop(), and, once there is a node, before this is destroyed.
   // InvalidArgument, or what went wrong with snapshot_dir.

@@ -224,7 +224,10 @@ TEST(SnapshotSenderRetries, FromWhereTheReceiverIsWithTheSameCheckpoint) {
                        {2500, 1, {grpc::RESOURCE_EXHAUSTED, "disk full"}},
                        {3500, 0, grpc::Status::OK}});
   TestServer server(&receiver);
-  TestMember one(1, SmallChunks);
+  TestMember one(1, [](PeerTransport::Options* options) {
+    SmallChunks(options);
+    options->snapshot_needs_stream = false;
+  });
   one.KnowUrls({{2, {server.url()}}});
   const Checkpoint checkpoint(SomeFiles());
   EXPECT_TRUE(Send(one, 2, checkpoint.dir()).Wait().ok());
@@ -238,7 +241,7 @@ TEST(SnapshotSenderRetries, ARefusalIsFinalAndALieIsToo) {
   for (const bool lie : {false, true}) {
     Unreliable receiver({{lie ? uint64_t{1} << 40 : 0, 0, {grpc::FAILED_PRECONDITION, "no"}}});
     TestServer server(&receiver);
-    TestMember one(1);
+    TestMember one(1, [](auto* options) { options->snapshot_needs_stream = false; });
     one.KnowUrls({{2, {server.url()}}});
     const Checkpoint checkpoint(SomeFiles());
     const absl::Status status = Send(one, 2, checkpoint.dir()).Wait();

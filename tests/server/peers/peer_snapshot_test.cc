@@ -17,6 +17,8 @@ void NoRetries(PeerTransport::Options* options) {
   options->snapshot_retry_for = absl::ZeroDuration();
 }
 
+void WithoutStream(PeerTransport::Options* options) { options->snapshot_needs_stream = false; }
+
 class PeerSnapshot : public testing::Test {
  protected:
   void Introduce() {
@@ -221,12 +223,25 @@ class Deaf : public raft::v1::Peer::Service {
   absl::Notification called, release;
 };
 
+TEST(PeerSnapshotSender, OpensNoConnectionOfItsOwn) {
+  Deaf deaf;
+  deaf.release.Notify();
+  TestServer server(&deaf);
+  TestMember one(1, NoRetries);
+  one.KnowUrls({{2, {server.url()}}});
+  const Checkpoint checkpoint(Files{{"a", "data"}});
+  const absl::Status status = Send(one, 2, checkpoint.dir()).Wait();
+  EXPECT_TRUE(Says(status, "no direct connection")) << status;
+  EXPECT_FALSE(deaf.called.HasBeenNotified());
+}
+
 TEST(PeerSnapshotSender, AReceiverThatTakesNothingIsGivenUp) {
   Deaf deaf;
   TestServer server(&deaf);
   TestMember one(1, [](PeerTransport::Options* options) {
     options->snapshot_stall_timeout = absl::Milliseconds(200);
     NoRetries(options);
+    WithoutStream(options);
   });
   one.KnowUrls({{2, {server.url()}}});
   const Checkpoint checkpoint(Files{{"a", std::string(64 << 20, 'x')}});
@@ -239,7 +254,7 @@ TEST(PeerSnapshotSender, AReceiverThatTakesNothingIsGivenUp) {
 TEST(PeerSnapshotSender, StopDoesNotWaitForAReceiverThatTakesNothing) {
   Deaf deaf;
   TestServer server(&deaf);
-  TestMember one(1);
+  TestMember one(1, WithoutStream);
   one.KnowUrls({{2, {server.url()}}});
   const Checkpoint checkpoint(Files{{"a", std::string(64 << 20, 'x')}});
   Outcome outcome = Send(one, 2, checkpoint.dir());
