@@ -23,6 +23,7 @@ add_library(holdfast_ctl STATIC
   output.cc
   passwords.cc
   piped_secrets.cc
+  run.cc
   remote/remote.cc remote/first_to_connect.cc
   backup/snapshot_commands.cc
   backup/snapshot_restore.cc

@@ -1,0 +1,11 @@
+// Runs one command line of holdfastctl.
+#pragma once
+
+#include "client/ctl/commands.h"
+
+namespace holdfast::ctl {
+
+// Returns the exit code. `argv[0]` is the name of the program.
+int RunCommandLine(int argc, char** argv, Io io);
+
+}  // namespace holdfast::ctl
