@@ -3,6 +3,7 @@
 //   memtables by then, so the applied state in them never reaches the disk before the history that
 //   it counts. A listener could not make the flush fail.
 //   Table files are read as mvcc_table_file.h says (Store D1).
+// It also works around two bugs of RocksDB (docs/internals/decisions/019-rocksdb-bugs.md).
 #pragma once
 
 #include <memory>
