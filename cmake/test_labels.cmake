@@ -3,7 +3,7 @@
 # `./dev test` runs the deterministic tests, except those of these programs. They need the bench or
 # the man pages, or are mostly real-time tests, and would take too long to compile.
 set(holdfast_costly_programs bench_tests client_tests empty_values_test manual_text_test
-  server_peer_test server_start_tests)
+  server_peer_test server_start_tests holdfast-store-sim store_simulation_tool_test)
 # Of the real-time tests, it runs only these.
 set(holdfast_main_real_time_tests
   agent_reads_test auth_process_test ctl_files_test process_test tls_process_test)
@@ -26,7 +26,7 @@ function(holdfast_add_test name label timing program)
   add_test(NAME ${name} COMMAND ${program} ${ARGN})
   if(timing STREQUAL DETERMINISTIC)
     list(APPEND label deterministic)
-    if(NOT program IN_LIST holdfast_costly_programs)
+    if(NOT program IN_LIST holdfast_costly_programs AND NOT name IN_LIST holdfast_costly_programs)
       list(APPEND label main)
     endif()
   elseif(timing STREQUAL REAL_TIME)

@@ -82,8 +82,7 @@ bool Recovers(const CLI::App& app) { return app.get_subcommand("auth")->got_subc
 ExitCode RunChosen(const CLI::App& app, CommandLine& line, Io io) {
   if (Recovers(app)) return RecoverRoot(line.common, line.recover, io);
   if (app.got_subcommand("get")) return Get(line.common, line.get, io);
-  if (app.got_subcommand("put"))
-    return Put(line.common, line.key, line.value, io, line.attributes);
+  if (app.got_subcommand("put")) return Put(line.common, line.key, line.value, io, line.attributes);
   if (app.got_subcommand("del")) return Delete(line.common, line.key, line.prefix, io);
   if (app.got_subcommand("txn")) return RunTxn(line.common, io);
   if (app.got_subcommand("watch")) return Watch(line.common, line.watch, io);
@@ -93,8 +92,7 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line, Io io) {
   if (app.got_subcommand("diff")) return ShowDiff(line.common, line.changes, io);
   if (app.got_subcommand("accept")) return AcceptPrefix(line.common, line.changes, io);
   if (app.got_subcommand("rollback") || app.got_subcommand("undo")) {
-    return (line.changes.abandon ? AbandonRollback : TakeBack)(line.common, line.changes,
-                                                               io);
+    return (line.changes.abandon ? AbandonRollback : TakeBack)(line.common, line.changes, io);
   }
   if (app.got_subcommand("canary")) return RunCanary(line.common, line.rollouts, io);
   if (app.got_subcommand("clients")) return Clients(line.common, io);
@@ -107,10 +105,8 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line, Io io) {
   if (app.got_subcommand("cache")) return RunCache(*app.get_subcommand("cache"), line, io);
   if (app.got_subcommand("migrate")) return Migrate(line.common, line.migrate, io);
   if (app.got_subcommand("endpoint")) return Health(line.common, io);
-  if (app.got_subcommand("compact"))
-    return CompactHistory(line.common, line.maintenance, io);
-  if (app.got_subcommand("defrag"))
-    return DefragmentMembers(line.common, line.maintenance, io);
+  if (app.got_subcommand("compact")) return CompactHistory(line.common, line.maintenance, io);
+  if (app.got_subcommand("defrag")) return DefragmentMembers(line.common, line.maintenance, io);
   const CLI::App& group = *app.get_subcommands().front();
   if (group.get_name() == "alarm") {
     return (group.got_subcommand("list") ? ListAlarms : DisarmAlarms)(line.common, io);
@@ -120,12 +116,10 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line, Io io) {
   }
   if (group.get_name() == "member") return RunMember(group, line, io);
   if (group.get_name() == "certs") {
-    return RunCerts(group.get_subcommands().front()->get_name(), line.common, line.certs,
-                    io);
+    return RunCerts(group.get_subcommands().front()->get_name(), line.common, line.certs, io);
   }
   if (group.get_name() == "accounts") {
-    return RunAccounts(group.get_subcommands().front()->get_name(), line.common, line.accounts,
-                       io);
+    return RunAccounts(group.get_subcommands().front()->get_name(), line.common, line.accounts, io);
   }
   return RunAuthCommand(group.get_name() + " " + group.get_subcommands().front()->get_name(),
                         line.common, line.auth, io);

@@ -14,6 +14,8 @@ WALL_SECONDS_MAX = 300
 # The simulation of whole members, when it finds nothing: where it must, and where it may.
 REQUIRED_MINUTES_MAX = 1.5
 OPTIONAL_MINUTES_MAX = 0.25
+STORE_REQUIRED_MINUTES_MAX = 10
+STORE_OPTIONAL_MINUTES_MAX = 1
 RULE_CHARS_MAX = 110
 
 
@@ -41,7 +43,7 @@ def limit_process():
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
 
 
-def execute(command, scratch, env=None):
+def execute(command, scratch, env=None, wall_seconds=WALL_SECONDS_MAX):
     """Runs `command` in a group of its own, with its temporary files in `scratch`."""
     scratch.mkdir(parents=True, exist_ok=True)
     begin = time.monotonic()
@@ -57,7 +59,7 @@ def execute(command, scratch, env=None):
     )
     hung = False
     try:
-        output, _ = process.communicate(timeout=WALL_SECONDS_MAX)
+        output, _ = process.communicate(timeout=wall_seconds)
     except subprocess.TimeoutExpired:
         hung = True
         os.killpg(process.pid, signal.SIGKILL)
@@ -113,7 +115,7 @@ class CoreSimulation:
 
 
 class ClusterSimulation:
-    """Whole members, driver and disk included: ./dev sim."""
+    """Whole members, driver and disk included: ./dev sim raft."""
 
     program = "holdfast-sim"
 
@@ -134,4 +136,23 @@ class ClusterSimulation:
         return outcome
 
 
-SIMULATIONS = {"core": CoreSimulation(), "cluster": ClusterSimulation()}
+class StoreSimulation:
+    """The whole store, with its clients and its operator: ./dev sim."""
+
+    program = "holdfast-store-sim"
+
+    def run(self, binary, seeds, required, scratch):
+        minutes = STORE_REQUIRED_MINUTES_MAX if required else STORE_OPTIONAL_MINUTES_MAX
+        command = [binary, "--first", "1", "--count", str(seeds), "--minutes", str(minutes)]
+        command += ["--until-failure", "--no-shrink", "--replay-every", "0"]
+        done = execute(command, scratch, wall_seconds=60 * minutes + WALL_SECONDS_MAX)
+        outcome = Outcome("store", done.code != 0, done.hung, seconds=done.seconds)
+        if failed := re.search(r"^seed (\d+): (G\d+/\S+|crash):", done.output, re.M):
+            outcome.seed = failed[1]
+            outcome.where = crash_text(done.output) or failed[2]
+        elif ran := re.search(r"^(\d+) seeds, no violation", done.output, re.M):
+            outcome.seeds = int(ran[1])
+        return outcome
+
+
+SIMULATIONS = {"core": CoreSimulation(), "cluster": ClusterSimulation(), "store": StoreSimulation()}

@@ -23,7 +23,7 @@ def arguments():
     parser.add_argument("--list", action="store_true", help="name them, check that all apply")
     parser.add_argument("--seeds", type=int, default=2000, help="of each simulation (%(default)s)")
     parser.add_argument(
-        "--simulations", default="core,cluster", help="run only these (%(default)s)"
+        "--simulations", default="core,cluster,store", help="run only these (%(default)s)"
     )
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="at a time (%(default)s)")
     parser.add_argument("--keep", action="store_true", help="keep the mutated programs")

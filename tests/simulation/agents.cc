@@ -1,0 +1,97 @@
+// The agent, and its service manager.
+#include <fmt/ranges.h>
+
+#include <utility>
+
+#include "agent/agent.h"
+#include "agent/start/sockets.h"
+#include "base/check.h"
+#include "base/log.h"
+#include "base/strings.h"
+#include "tests/simulation/data_clients.h"
+#include "tests/simulation/steps.h"
+
+namespace holdfast::simulation {
+namespace {
+
+constexpr absl::Duration kAgentPoll = absl::Milliseconds(500);
+
+std::string AgentFile(const World& world) {
+  const std::string login =
+      fmt::format(R"("credentials": {{"user": "root", "password": "{}"}},)", kPassword);
+  const std::string by_token =
+      fmt::format(R"(, {{"address": "127.0.0.1:{}", "readers": "by-token"}})", kAgentTokenPort);
+  const char* const guards =
+      world.agent.guards_off ? R"(, "hold_if_deletes": 1, "hold_if_grows": 1e9)" : "";
+  return fmt::format(
+      R"({{"endpoints": ["{}"], "disk_dir": "{}/cache", "name": "agent", {}
+          "listen": [{{"address": "127.0.0.1:{}"}}{}],
+          "prefixes": [{{"prefix": "{}", "hold_if_deletes": 1, "hold_if_grows": 1e9}},
+                       {{"prefix": "{}"}}, {{"prefix": "/kv/"{}}}, {{"prefix": "{}"{}}}]}})",
+      fmt::join(world.cluster.Endpoints(), R"(", ")"), world.agent.host->name,
+      world.settings.auth ? login : "", kAgentPort, world.settings.auth ? by_token : "", kData,
+      kConfig, guards, kSessions, guards);
+}
+
+// What holdfast-agent's main() does, without signals and reloads.
+int RunAgent(World& world) {
+  absl::StatusOr<agent::Config> config = agent::ParseConfig(AgentFile(world), "agent.json");
+  if (!config.ok()) LOG_ERROR("{}", base::Message(config.status()));
+  CHECK(config.ok());
+  auto directory = agent::Directory::Claim(config->client.disk_dir, base::OwnedFd());
+  auto sockets =
+      agent::OpenSockets(config->listeners, {}, /*by_predecessor=*/false, /*managed=*/false);
+  CHECK(directory.ok() && sockets.ok());
+  auto* const running = new agent::Agent(base::Runtime::System(), *std::move(config),
+                                         *std::move(directory), *std::move(sockets));
+  CHECK(running->Serve(agent::Predecessor(base::OwnedFd())).ok());
+  while (!world.agent.asked_to_stop) Sleep(kAgentPoll);
+  running->Stop();
+  return 0;
+}
+
+}  // namespace
+
+void StartAgent(World& world, Dice dice) {
+  AgentMachine& machine = world.agent;
+  machine.host = world.AddClientHost("agent", dice);
+  machine.guards_off = dice.OneIn(2);
+  Tell("starts the agent, with its guards for Workers KV {}", machine.guards_off ? "off" : "on");
+  Spawn([&world, &machine] {
+    for (;; Sleep(kAgentPoll)) {
+      if (machine.process != nullptr && machine.process->alive()) continue;
+      machine.asked_to_stop = false;
+      machine.process = StartProcess(machine.host, "agent", [&world] { return RunAgent(world); });
+    }
+  });
+}
+
+// Its callers cannot tell this from a fault of the cluster.
+void RestartAgent(World& world, Dice dice) {
+  if (world.agent.process == nullptr) return;
+  const Periods::Scope fault(world.faults);
+  const bool kills = dice.OneIn(2);
+  Tell("{} the agent", kills ? "kills" : "restarts");
+  world.agent.asked_to_stop = true;
+  if (kills) Kill(world.agent.process);
+}
+
+void SettleAgent(World& world) {
+  if (world.agent.host == nullptr) return;
+  const Process* const caller = StartProcess(world.agent.host, "last-reader", [&world] {
+    const Endpoint endpoint = OpenEndpoints(world, world.RootUser()).back();
+    for (const char* range : {kData, kFreeConfig}) {
+      world.Await("G13/agent-stays-behind",
+                  fmt::format("a linearizable read of {} from the agent's mirror", range), [&] {
+                    return ReadAndRecord(world, endpoint, range,
+                                         RequestFor<etcdserverpb::RangeRequest>(range))
+                               .ok() &&
+                           world.seen.readings.back().linearizable;
+                  });
+    }
+    return 0;
+  });
+  while (caller->alive()) Sleep(kAgentPoll);
+}
+
+}  // namespace holdfast::simulation

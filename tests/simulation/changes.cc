@@ -1,0 +1,264 @@
+// The operator who changes the configuration, makes mistakes, and tries to undo them.
+#include <fmt/ranges.h>
+
+#include <filesystem>
+#include <fstream>
+
+#include "absl/strings/ascii.h"
+#include "tests/simulation/rollout_records.h"
+#include "tests/simulation/steps.h"
+#include "tests/simulation/values.h"
+#include "tests/simulation/world.h"
+
+namespace holdfast::simulation {
+namespace {
+
+constexpr uint64_t kAppKeys = 3;
+
+const State kRuleRefused("a member with --store-format=2 prevents a rule");
+const State kDeletionRolledBack("the deletion of all configuration is rolled back");
+const State kRolledBack("a rollback succeeds");
+
+std::string AppKey(uint64_t number) { return fmt::format("{}k{}", kAppConfig, number); }
+
+int64_t RolloutNamedBy(const CommandResult& result) {
+  const std::string text = absl::AsciiStrToLower(result.output + result.errors);
+  for (size_t at = 0; (at = text.find("rollout ", at)) != std::string::npos;) {
+    at += std::string_view("rollout ").size();
+    if (absl::ascii_isdigit(text[at])) return std::stoll(text.substr(at));
+  }
+  return 0;
+}
+
+Command& Issue(World& world, Command::Kind kind, const std::vector<std::string>& arguments,
+               Wishes wishes = {}) {
+  Command& command = world.seen.commands.emplace_back(
+      Command{.kind = kind,
+              .text = fmt::format("{}", fmt::join(arguments, " ")),
+              .wishes = std::move(wishes),
+              .waits = std::ranges::count(arguments, "--no-wait") == 0,
+              .began = Now()});
+  const CommandResult result = world.Run(arguments);
+  command.ended = Now();
+  command.exit_code = result.exit_code;
+  command.rollout = RolloutNamedBy(result);
+  return command;
+}
+
+Wishes WishesFor(const Values& values) {
+  Wishes wishes(values.begin(), values.end());
+  for (uint64_t number = 0; number < kAppKeys; ++number) wishes.try_emplace(AppKey(number));
+  return wishes;
+}
+
+enum class Manner { kWait, kNoWait, kPush };
+
+const Command& Write(World& world, std::vector<std::string> arguments, Manner manner,
+                     Wishes wishes) {
+  const bool proposes = world.is_staged && manner != Manner::kPush;
+  if (world.is_staged && !proposes) arguments.insert(arguments.end(), {"--push", "incident"});
+  if (proposes && arguments.front() != "apply") arguments.emplace_back("--staged");
+  if (proposes && manner == Manner::kNoWait) arguments.emplace_back("--no-wait");
+  return Issue(world, proposes ? Command::Kind::kProposal : Command::Kind::kWrite, arguments,
+               std::move(wishes));
+}
+
+// Applies the newest commit of the operator's repository.
+const Command& Apply(World& world, Manner manner) {
+  const Values& values = world.repository.back();
+  const std::string directory = "operator/" + world.NewValue("checkout");
+  std::filesystem::create_directory(directory);
+  for (const auto& [key, value] : values)
+    std::ofstream(directory + key.substr(key.rfind('/'))) << value;
+  Tell("has {} in {}", Summary(values), directory);
+  return Write(world, {"apply", kAppConfig, directory, "--prune", "--yes"}, manner,
+               WishesFor(values));
+}
+
+// The first key is never deleted, so the deletion guard has no reason to object.
+const Command& ChangeKey(World& world, const std::string& key,
+                         const std::optional<std::string>& value, Manner manner, Dice& dice) {
+  Values values = world.repository.back();
+  values.erase(key);
+  if (value.has_value()) values[key] = *value;
+  world.repository.push_back(values);
+  if (dice.OneIn(2)) return Apply(world, manner);
+  return Write(world,
+               value.has_value() ? std::vector<std::string>{"put", key, *value}
+                                 : std::vector<std::string>{"del", key},
+               manner, {{key, value}});
+}
+
+void RollBack(World& world, int64_t revision) {
+  const Values values = world.cluster.store().timeline.ValuesAt(kAppConfig, revision);
+  const std::vector<std::string> arguments = {"rollback", kAppConfig, "--to",
+                                              std::to_string(revision), "--yes"};
+  if (Issue(world, Command::Kind::kRollback, arguments, WishesFor(values)).exit_code == 0)
+    kRolledBack.Reach();
+}
+
+// The ways in which an operator takes back the change that `regretted` has made.
+void TakeBack(World& world, const Command& regretted, int64_t revision_before, Dice& dice) {
+  world.repository.push_back(world.repository[world.repository.size() - 2]);
+  switch (dice.Below(world.is_staged ? 6 : 3)) {
+    case 0:
+      Apply(world, Manner::kWait);
+      break;
+    case 1:
+      RollBack(world, revision_before);
+      break;
+    case 2:
+      for (const auto& [key, wish] : regretted.wishes) {
+        if (!wish.has_value() || !IsHarmful(*wish)) continue;
+        const std::string value = world.repository.back()[key] = world.NewValue("good");
+        Write(world, {"put", key, value}, Manner::kPush, {{key, value}});
+      }
+      break;
+    case 3:
+      Apply(world, Manner::kPush);
+      break;
+    default: {
+      if (regretted.rollout == 0) return;
+      std::vector<std::string> arguments = {"rollout", "halt", kAppConfig};
+      if (dice.OneIn(2)) arguments.push_back(fmt::format("--id={}", regretted.rollout));
+      Issue(world, Command::Kind::kHalt, arguments).meant_rollout = regretted.rollout;
+    }
+  }
+}
+
+bool IsRolloutInProgress(World& world) {
+  return std::ranges::any_of(RolloutsIn(world.cluster.store().timeline),
+                             [](const auto& entry) { return entry.second.ended_at == kNever; });
+}
+
+void AwaitEndOfRollouts(World& world) {
+  // One is in progress and one waits, and each may take most of the time that Await allows.
+  for (const Moment until = Now() + kRecoveryTime; Now() < until && IsRolloutInProgress(world);)
+    Sleep(absl::Seconds(1));
+  world.Await("G13/rollout-never-ends", "the end of all rollouts",
+              [&] { return !IsRolloutInProgress(world); });
+}
+
+}  // namespace
+
+void SetUpConfiguration(World& world) {
+  world.repository.push_back(
+      {{AppKey(0), world.NewValue("good")}, {AppKey(1), world.NewValue("good")}});
+  world.Require("the first configuration", [&] {
+    return world.Ask({"put", fmt::format("{}k0", kFreeConfig), "first"}).ok() &&
+           Apply(world, Manner::kWait).exit_code == 0;
+  });
+  if (!world.settings.staged) return;
+  const std::vector<std::string> rule = {"rule",
+                                         "set",
+                                         kAppConfig,
+                                         "--staged",
+                                         "--step-time=" + absl::FormatDuration(kStepTime),
+                                         "--watch-time=25s",
+                                         "--give-up-after=30s"};
+  if (!world.settings.keeps_format) {
+    world.Require("the rule", [&] { return world.Run(rule).ok(); });
+    world.is_staged = true;
+  } else if (world.Run(rule).ok()) {
+    Violate("G12/feature-is-used", "a rule was set");
+  } else {
+    kRuleRefused.Reach();
+  }
+}
+
+void ChangeWell(World& world, Dice dice) {
+  const Turn turn(world.configuring);
+  const uint64_t number = dice.Below(kAppKeys);
+  const bool deletes = number != 0 && dice.OneIn(5);
+  ChangeKey(world, AppKey(number), deletes ? std::nullopt : std::optional(world.NewValue("good")),
+            dice.Pick({Manner::kWait, Manner::kNoWait}), dice);
+}
+
+void ChangeBadly(World& world, Dice dice) {
+  const Turn turn(world.configuring);
+  const int64_t revision_before = world.cluster.store().timeline.last();
+  const std::string key = AppKey(dice.Below(kAppKeys));
+  const std::string value = world.NewValue(HarmfulLabel(world.settings.poison));
+  const Command& command = ChangeKey(
+      world, key, value, dice.Pick({Manner::kWait, Manner::kNoWait, Manner::kNoWait}), dice);
+  if (dice.OneIn(2)) {
+    Sleep(dice.OneIn(2) ? dice.Seconds(0, 3) : dice.Seconds(3, 20));
+    return TakeBack(world, command, revision_before, dice);
+  }
+  // A generator writes the same bytes again and again.
+  for (int repeats = dice.OneIn(3) ? 3 : 0; repeats > 0; --repeats) {
+    Sleep(dice.Seconds(5, 20));
+    Write(world, {"put", key, value}, Manner::kWait, {{key, value}});
+  }
+  world.repository.push_back(world.repository[world.repository.size() - 2]);
+}
+
+void ChangeMind(World& world, Dice dice) {
+  const Turn turn(world.configuring);
+  const int64_t revision_before = world.cluster.store().timeline.last();
+  const Command& command =
+      ChangeKey(world, AppKey(dice.Below(kAppKeys)), world.NewValue("good"), Manner::kNoWait, dice);
+  Sleep(dice.Seconds(0, 16));
+  if (dice.OneIn(3)) CompactHistory(world, dice.Fork());
+  TakeBack(world, command, revision_before, dice);
+}
+
+// The deletion guard has to keep this from the mirrors until the operator has rolled it back.
+void DeleteEverything(World& world, Dice dice) {
+  const Turn turn(world.configuring);
+  if (world.is_staged) {
+    const std::string value = world.NewValue("unstaged");
+    if (world.Run({"put", AppKey(0), value}).ok())
+      Violate("G9/plain-write-passes", "{} was written without a rollout", value);
+    return;
+  }
+  const Values before =
+      world.cluster.store().timeline.ValuesAt(kConfig, world.cluster.store().timeline.last());
+  const std::string revision = std::to_string(world.cluster.store().timeline.last());
+  world.Run({"del", "--prefix", kConfig});
+  Sleep(dice.Seconds(1, 15));
+  if (world.Run({"rollback", kConfig, "--to", revision, "--yes"}).ok())
+    return kDeletionRolledBack.Reach();
+  for (const auto& [key, value] : before) {
+    world.Require("the repair of " + key, [&, key = key, value = value] {
+      return world.Run({"put", key, value}).ok();
+    });
+  }
+}
+
+void ChangeUnstagedKey(World& world, Dice dice) {
+  const std::string key = fmt::format("{}k{}", kFreeConfig, dice.Below(2));
+  const std::string value = world.NewValue("free");
+  Issue(world, Command::Kind::kWrite, {"put", key, value}, {{key, value}});
+}
+
+// These two are a colleague's commands, which do not wait for the operator's turn.
+void HaltRollout(World& world, Dice dice) {
+  if (world.is_staged) Issue(world, Command::Kind::kHalt, {"rollout", "halt", kAppConfig});
+}
+
+void HurryRollout(World& world, Dice dice) {
+  if (!world.is_staged) return;
+  Issue(world, Command::Kind::kHurry,
+        {"rollout", dice.Pick({"next", "push"}), kAppConfig, "--why=hurry"});
+}
+
+// The operator removes the harmful values that are left, and approves the result.
+void SettleConfiguration(World& world) {
+  if (world.is_staged) AwaitEndOfRollouts(world);
+  const Timeline& timeline = world.cluster.store().timeline;
+  Values repairs = timeline.ValuesAt(kAppConfig, timeline.last());
+  for (const auto& [key, value] : timeline.ValuesAt(kCredentials, timeline.last()))
+    repairs[key] = value;
+  for (const auto& [key, value] : repairs) {
+    if (!IsHarmful(value)) continue;
+    const std::string good = world.NewValue("good");
+    world.Require("a repair", [&, key = key] {
+      return Write(world, {"put", key, good}, Manner::kPush, {{key, good}}).exit_code == 0;
+    });
+  }
+  if (world.cluster.stores().size() > 1)
+    world.Require("an approval", [&] { return world.Run({"accept", "/"}).ok(); });
+}
+
+}  // namespace holdfast::simulation

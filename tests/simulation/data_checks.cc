@@ -1,0 +1,292 @@
+// Compares every read, write and watch with the stores' timelines: G1, G3, G4, G5 and G8.
+//
+// A caller cannot always tell which store has answered. So an observation is wrong only if it fits
+// none of them. It stays unchecked if a timeline has a gap where it might fit.
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <set>
+#include <tuple>
+
+#include "tests/simulation/steps.h"
+#include "tests/simulation/world.h"
+
+namespace holdfast::simulation {
+namespace {
+
+// How far a store may have got beyond its timeline when its last member was killed.
+constexpr int64_t kUnseenRevisionsMax = 1000;
+
+const State kUnknownWriteApplied("a write with an unknown outcome has taken effect");
+const State kWriteLostByRecovery("a recovery loses an acknowledged write");
+
+bool MayHaveUnseen(const World& world, const Store& store, int64_t revision) {
+  const bool is_final = &store == &world.cluster.stores().back() && world.history_is_complete;
+  const int64_t last = store.timeline.last();
+  return revision > last ? !is_final && revision <= last + kUnseenRevisionsMax
+                         : store.timeline.InGap(revision);
+}
+
+// Remembers which stores each user has certainly used, and reports a return to an older one (G8).
+class StoreUses {
+ public:
+  // `ranks` are those of all stores that the observation fits.
+  void Add(const std::string& user, Moment began, Moment ended, const std::set<int>& ranks) {
+    if (!user.empty() && !ranks.empty())
+      uses_[user].push_back({began, ended, *ranks.begin(), *ranks.rbegin()});
+  }
+
+  void Check() const {
+    for (const auto& [user, uses] : uses_) {
+      std::map<int, Moment> first_seen;
+      for (const Use& use : uses) {
+        Moment& seen = first_seen.try_emplace(use.oldest, kNever).first->second;
+        seen = std::min(seen, use.ended);
+      }
+      for (const Use& use : uses) {
+        for (auto newer = first_seen.upper_bound(use.newest); newer != first_seen.end(); ++newer) {
+          if (use.began <= newer->second) continue;
+          Violate("G8/older-store-used-again",
+                  "{} used a newer store at {}, and an older one at {}", user,
+                  SecondsText(newer->second), SecondsText(use.began));
+        }
+      }
+    }
+  }
+
+ private:
+  struct Use {
+    Moment began;
+    Moment ended;
+    int oldest;
+    int newest;
+  };
+  std::map<std::string, std::vector<Use>> uses_;
+};
+
+std::string Describe(const Reading& reading) {
+  return fmt::format("a read of {} by {} at {} showed {} at revision {}", reading.range,
+                     reading.path, SecondsText(reading.ended), reading.values, reading.revision);
+}
+
+bool Shows(const Reading& reading, const Timeline& timeline, int64_t revision) {
+  Values expected = timeline.ValuesAt(reading.range, revision);
+  Values shown = reading.values;
+  for (const std::string& key : reading.marked) {
+    expected.erase(key);
+    shown.erase(key);
+  }
+  return expected == shown;
+}
+
+// The newest revision of this store whose state the reading may show, or 0.
+int64_t RevisionShown(const Reading& reading, const Timeline& timeline) {
+  if (reading.revision != 0) {
+    return timeline.Knows(reading.revision) && Shows(reading, timeline, reading.revision)
+               ? reading.revision
+               : 0;
+  }
+  const std::vector<Version>& versions = timeline.VersionsOf(reading.range);
+  for (auto version = versions.rbegin(); version != versions.rend(); ++version) {
+    if (Shows(reading, timeline, version->revision)) return version->revision;
+  }
+  return reading.values.empty() ? 1 : 0;
+}
+
+// A mirror's disk cache stays current when the store returns to the same values.
+int64_t LastReturn(const Reading& reading, const Timeline& timeline, int64_t revision) {
+  for (const Version* change = timeline.NextChange(reading.range, revision);
+       change != nullptr && change->seen_at <= reading.ended;
+       change = timeline.NextChange(reading.range, change->revision)) {
+    if (Shows(reading, timeline, change->revision)) revision = change->revision;
+  }
+  return revision;
+}
+
+// The first demand that the reading does not meet if it comes from this store.
+std::optional<Reading::Demand> UnmetDemand(const Reading& reading, const Store& store,
+                                           int64_t revision) {
+  std::vector<Reading::Demand> demands = reading.demands;
+  demands.insert(demands.begin(),
+                 {.violation = "G4/age-is-too-small", .time = reading.ended - reading.age});
+  if (reading.linearizable)
+    demands.insert(demands.begin(), {.violation = "G3/read-is-stale", .time = reading.began});
+  const Version* const missed = store.timeline.NextChange(reading.range, revision);
+  for (const Reading::Demand& demand : demands) {
+    if (demand.time > store.given_up_at) return demand;
+    if (missed != nullptr && (missed->seen_at < demand.time || missed->revision <= demand.revision))
+      return demand;
+  }
+  return std::nullopt;
+}
+
+void CheckReading(const World& world, const Reading& reading, StoreUses& uses) {
+  std::set<int> ranks;
+  std::optional<Reading::Demand> unmet;
+  bool fits = false;
+  for (const Store& store : world.cluster.stores()) {
+    const int64_t revision = RevisionShown(reading, store.timeline);
+    const bool unknown = reading.revision != 0
+                             ? MayHaveUnseen(world, store, reading.revision)
+                             : world.cluster.stores().size() > 1 || store.timeline.HasGaps();
+    if (revision == 0 && !unknown) continue;
+    ranks.insert(store.rank);
+    auto demand = revision == 0 ? std::nullopt : UnmetDemand(reading, store, revision);
+    if (demand.has_value() && reading.from_mirror && !reading.linearizable) {
+      demand = UnmetDemand(reading, store, LastReturn(reading, store.timeline, revision));
+    }
+    if (demand.has_value()) unmet = demand;
+    fits = fits || !demand.has_value();
+  }
+  uses.Add(reading.user, reading.began, reading.ended, ranks);
+  if (fits) return;
+  if (!unmet.has_value()) {
+    return Violate(reading.from_mirror ? "G5/state-never-existed" : "G3/state-never-existed", "{}",
+                   Describe(reading));
+  }
+  Violate(unmet->violation, "{}. It had to show the changes up to {}", Describe(reading),
+          unmet->revision != 0 ? fmt::format("revision {}", unmet->revision)
+                               : SecondsText(unmet->time));
+}
+
+std::string Describe(const Writing& writing) {
+  return fmt::format("the write of {} to {} from {} to {}", writing.value.value_or("nothing"),
+                     writing.key, SecondsText(writing.began), SecondsText(writing.ended));
+}
+
+bool IsAt(const Writing& writing, const Timeline& timeline, int64_t revision) {
+  const Version* const version = timeline.Find(writing.key, revision);
+  return version != nullptr && version->revision == revision && version->value == writing.value;
+}
+
+void CheckAcknowledged(const World& world, const Writing& writing, StoreUses& uses) {
+  std::set<int> ranks;
+  bool is_in_newest = false;
+  for (const Store& store : world.cluster.stores()) {
+    is_in_newest = IsAt(writing, store.timeline, writing.revision);
+    if (is_in_newest || MayHaveUnseen(world, store, writing.revision)) ranks.insert(store.rank);
+  }
+  uses.Add(writing.user, writing.began, writing.ended, ranks);
+  if (ranks.empty())
+    Violate("G1/write-is-lost", "{} is not at its revision {}", Describe(writing),
+            writing.revision);
+  if (!ranks.empty() && !is_in_newest && world.cluster.stores().size() > 1)
+    kWriteLostByRecovery.Reach();
+}
+
+// Checks the versions of one key against the writes that may have caused them.
+void CheckVersions(const Timeline& timeline, const std::string& key,
+                   const std::vector<const Writing*>& writings) {
+  std::map<std::string, const Writing*> unused;
+  int64_t deletions_left = 0;
+  for (const Writing* writing : writings) {
+    if (writing->value.has_value()) unused[*writing->value] = writing;
+    if (!writing->value.has_value() && writing->outcome != Writing::Outcome::kRefused)
+      ++deletions_left;
+  }
+  for (const Version& version : timeline.VersionsOf(key)) {
+    if (!version.value.has_value()) {
+      if (InRange(key, kData) && --deletions_left < 0) {
+        Violate("G1/write-is-repeated",
+                "{} was deleted more often than anybody asked, at revision {}", key,
+                version.revision);
+      }
+      continue;
+    }
+    const auto found = unused.extract(*version.value);
+    if (found.empty()) {
+      Violate("G1/write-is-repeated", "{} got {} again at revision {}, or nobody wrote it", key,
+              *version.value, version.revision);
+      continue;
+    }
+    const Writing& writing = *found.mapped();
+    if (writing.outcome == Writing::Outcome::kUnknown) kUnknownWriteApplied.Reach();
+    if (writing.outcome == Writing::Outcome::kRefused) {
+      Violate("G1/refused-write-is-applied", "{} failed, but is at revision {}", Describe(writing),
+              version.revision);
+    }
+    if (!writing.if_modified_at.has_value() || !timeline.Knows(version.revision - 1)) continue;
+    const Version* const before = timeline.Find(key, version.revision - 1);
+    if (*writing.if_modified_at !=
+        (before != nullptr && before->value.has_value() ? before->revision : 0)) {
+      Violate("G3/compare-is-wrong", "{} took effect, but its compare did not hold",
+              Describe(writing));
+    }
+  }
+}
+
+std::vector<Watching::Event> EventsOf(const Timeline& timeline, const Watching& watching) {
+  std::vector<Watching::Event> events;
+  for (const auto& [key, versions] : timeline.keys()) {
+    if (!InRange(key, watching.range)) continue;
+    for (const Version& version : versions) {
+      if (version.revision <= watching.after_revision ||
+          version.revision > watching.through_revision)
+        continue;
+      events.push_back(
+          {version.revision, key, version.value, timeline.ValueAt(key, version.revision - 1)});
+    }
+  }
+  std::ranges::stable_sort(events, {}, &Watching::Event::revision);
+  return events;
+}
+
+// etcd leaves out the previous value if a compaction has removed it.
+bool AreSameEvents(const std::vector<Watching::Event>& expected,
+                   std::vector<Watching::Event> seen) {
+  if (!std::ranges::is_sorted(seen, {}, &Watching::Event::revision)) return false;
+  std::ranges::sort(seen, {},
+                    [](const auto& event) { return std::tie(event.revision, event.key); });
+  return std::ranges::equal(expected, seen, [](Watching::Event wanted, const Watching::Event& got) {
+    if (!got.previous.has_value()) wanted.previous.reset();
+    return wanted == got;
+  });
+}
+
+}  // namespace
+
+void CheckReadings(const World& world) {
+  StoreUses uses;
+  for (const Reading& reading : world.seen.readings) CheckReading(world, reading, uses);
+  for (const Writing& writing : world.seen.writings) {
+    if (writing.outcome == Writing::Outcome::kDone && writing.revision != 0)
+      CheckAcknowledged(world, writing, uses);
+  }
+  uses.Check();
+}
+
+void CheckWritings(const World& world) {
+  std::map<std::string, std::vector<const Writing*>> by_key;
+  for (const Writing& writing : world.seen.writings) by_key[writing.key].push_back(&writing);
+  for (const Store& store : world.cluster.stores()) {
+    for (const auto& [key, writings] : by_key) CheckVersions(store.timeline, key, writings);
+  }
+}
+
+void CheckWatches(const World& world) {
+  for (const Watching& watching : world.seen.watches) {
+    if (watching.after_revision == 0) continue;
+    const auto fits = [&](const Store& store) {
+      const Timeline& timeline = store.timeline;
+      if (!timeline.HasEvents(watching.after_revision, watching.through_revision)) {
+        return MayHaveUnseen(world, store, watching.through_revision) || timeline.HasGaps();
+      }
+      return AreSameEvents(EventsOf(timeline, watching), watching.events);
+    };
+    if (std::ranges::none_of(world.cluster.stores(), fits)) {
+      Violate("G3/watch-events-are-wrong",
+              "a watch of {} at {} delivered {} events after revision {}, up to {}", watching.range,
+              watching.path, watching.events.size(), watching.after_revision,
+              watching.through_revision);
+    }
+    if (world.cluster.stores().size() > 1) continue;
+    const Version* const missed = world.cluster.stores().front().timeline.NextChange(
+        watching.range, watching.through_revision);
+    if (missed != nullptr && missed->seen_at < watching.current_at) {
+      Violate("G3/watch-is-silent", "a watch of {} at {} has not delivered revision {}",
+              watching.range, watching.path, missed->revision);
+    }
+  }
+}
+
+}  // namespace holdfast::simulation

@@ -1,0 +1,298 @@
+// Clients that write and read ordinary keys: with the library, and as plain etcd clients of
+// a member or of the agent.
+#include "tests/simulation/data_clients.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/check.h"
+#include "base/strings.h"
+#include "holdfast/client.h"
+#include "tests/simulation/historian.h"
+#include "tests/simulation/steps.h"
+
+namespace holdfast::simulation {
+namespace {
+
+constexpr uint64_t kDataKeys = 6;
+// More than the entries that a member keeps behind a cut of its log.
+constexpr int kBurstWrites = 5500;
+constexpr int kBurstWritesInFlight = 250;
+
+const State kUnknownOutcome("a write has an unknown outcome");
+const State kDeduplicated("a retried write is deduplicated");
+const State kCompareFails("a compare fails");
+const State kStaleRead("a read in an outage reports its age");
+
+std::string DataKey(Dice& dice) { return fmt::format("{}k{}", kData, dice.Below(kDataKeys)); }
+
+std::string DataValue(World& world, Dice& dice) {
+  return world.NewValue("data") + std::string(dice.OneIn(100) ? dice.Below(50'000) : 0, '.');
+}
+
+class LibraryUser {
+ public:
+  LibraryUser(World& world, Dice dice) : world_(world), dice_(dice) {}
+
+  void Run() {
+    ClientOptions options = world_.LibraryOptions();
+    options.batch_stream = !dice_.OneIn(3);
+    options.exactly_once = !dice_.OneIn(4);
+    options.endpoint_choice = dice_.Pick({EndpointChoice::kNearest, EndpointChoice::kRandom});
+    client_ = Client::Open(options).value();
+    const double pause =
+        world_.settings.theme == Theme::kBenchmark ? 1 : dice_.Pick({0.1, 0.5, 2.0});
+    while (!world_.settling) {
+      const std::string key = DataKey(dice_);
+      (this->*dice_.Pick({&LibraryUser::Put, &LibraryUser::Put, &LibraryUser::Swap,
+                          &LibraryUser::Delete, &LibraryUser::Get, &LibraryUser::Get}))(key);
+      Sleep(dice_.Seconds(0, pause));
+    }
+  }
+
+ private:
+  Writing& BeginWriting(const std::string& key, const std::optional<std::string>& value) {
+    return world_.seen.writings.emplace_back(
+        Writing{.user = name_,
+                .key = key,
+                .value = value ? std::optional(Brief(*value)) : std::nullopt,
+                .began = Now()});
+  }
+
+  template <class Result>
+  void EndWriting(Writing& writing, const absl::StatusOr<Result>& result) {
+    writing.ended = Now();
+    if (!result.ok()) {
+      const bool is_unknown =
+          MaybeCommitted(result.status()) || absl::IsAlreadyExists(result.status());
+      if (is_unknown) kUnknownOutcome.Reach();
+      if (!is_unknown) writing.outcome = Writing::Outcome::kRefused;
+      return;
+    }
+    if (result->deduplicated) kDeduplicated.Reach();
+    writing.outcome = Writing::Outcome::kDone;
+    writing.revision = static_cast<int64_t>(result->token.revision);
+    token_ = result->token;
+    token_store_ = world_.cluster.store().number;
+  }
+
+  Reading& AddReading(const std::string& range, Moment began, uint64_t revision,
+                      const std::vector<Entry>& entries) {
+    Reading& reading =
+        world_.seen.readings.emplace_back(Reading{.user = name_,
+                                                  .path = name_,
+                                                  .range = range,
+                                                  .began = began,
+                                                  .ended = Now(),
+                                                  .revision = static_cast<int64_t>(revision)});
+    for (const Entry& entry : entries) {
+      reading.values[entry.key] = Brief(entry.value);
+      modified_at_[entry.key] = static_cast<int64_t>(entry.mod_revision);
+    }
+    return reading;
+  }
+
+  WriteOptions Patience() { return {.deadline = absl::Seconds(dice_.Pick({1, 5, 20}))}; }
+
+  void Put(const std::string& key) {
+    const std::string value = DataValue(world_, dice_);
+    Writing& writing = BeginWriting(key, value);
+    absl::StatusOr<WriteResult> result = client_->Put(key, value, Patience());
+    if (MaybeCommitted(result.status()) && dice_.OneIn(2)) {
+      if (auto resolved = client_->Resolve(result.status()); resolved.ok())
+        result = std::move(resolved);
+    }
+    EndWriting(writing, result);
+  }
+
+  void Delete(const std::string& key) {
+    Writing& writing = BeginWriting(key, std::nullopt);
+    const absl::StatusOr<WriteResult> result = client_->Delete(key, Patience());
+    EndWriting(writing, result);
+    if (!result.ok() || result->deleted > 0) return;
+    writing.outcome = Writing::Outcome::kRefused;
+    AddReading(key, writing.began, result->token.revision, {}).linearizable = true;
+  }
+
+  void Swap(const std::string& key) {
+    const std::string value = DataValue(world_, dice_);
+    Writing& writing = BeginWriting(key, value);
+    const int64_t expected = modified_at_[key];
+    writing.if_modified_at = expected;
+    const absl::StatusOr<TxnResult> result =
+        client_->Commit(Txn()
+                            .If({Compare::ModRevision(key).Equal(expected)})
+                            .Then({Op::Put(key, value)})
+                            .Else({Op::Get(key)}),
+                        Patience());
+    EndWriting(writing, result);
+    if (!result.ok() || result->succeeded) return;
+    kCompareFails.Reach();
+    writing.outcome = Writing::Outcome::kRefused;
+    modified_at_[key] = 0;
+    AddReading(key, writing.began, result->token.revision, result->results.at(0).range.entries)
+        .linearizable = true;
+    if (modified_at_[key] == expected)
+      Violate("G3/compare-is-wrong", "{} was refused, but its compare held", Brief(value));
+  }
+
+  void Get(const std::string& key) {
+    ReadOptions options = dice_.Pick(
+        {ReadOptions::Linearizable(), ReadOptions::Linearizable().OrStale(absl::InfiniteDuration()),
+         ReadOptions::Bounded(dice_.Seconds(0.2, 10)), ReadOptions::AtLeast(token_)});
+    const std::string range = dice_.OneIn(3) ? kData : key;
+    const Moment began = Now();
+    const auto result =
+        client_->Range(range == key ? RangeQuery::Key(key) : RangeQuery::Prefix(range), options);
+    if (!result.ok()) return;
+    Reading& reading = AddReading(range, began, result->fresh.revision(), result->value.entries);
+    reading.linearizable =
+        options.level() == ReadOptions::Level::kLinearizable && !options.or_stale();
+    if (result->fresh.proof() == Proof::kProven) reading.age = result->fresh.MaxAge();
+    if (reading.age > kFreshWithin && reading.age != absl::InfiniteDuration()) kStaleRead.Reach();
+    if (options.level() == ReadOptions::Level::kBounded) {
+      reading.demands.push_back(
+          {.violation = "G4/bound-is-exceeded", .time = began - options.max_age()});
+    }
+    // Reverted disks reuse revisions within one incarnation, so a token cannot tell.
+    if (options.level() == ReadOptions::Level::kAtLeast &&
+        token_store_ == world_.cluster.store().number && !world_.recovering) {
+      reading.demands.push_back(
+          {.violation = "G3/token-is-ignored", .revision = static_cast<int64_t>(token_.revision)});
+    }
+  }
+
+  World& world_;
+  Dice dice_;
+  const std::string name_ = ThisProcess()->name;
+  std::unique_ptr<Client> client_;
+  Token token_;
+  int token_store_ = 0;
+  std::map<std::string, int64_t> modified_at_;
+};
+
+void PutPlainly(World& world, const Endpoint& endpoint, Dice& dice) {
+  etcdserverpb::PutRequest request;
+  request.set_key(DataKey(dice));
+  request.set_value(DataValue(world, dice));
+  PutAndRecord(world, endpoint, request);
+}
+
+void ReadPlainly(World& world, const Endpoint& endpoint, Dice& dice) {
+  const std::string range =
+      dice.Pick<std::string>({DataKey(dice), DataKey(dice), kData, kFreeConfig});
+  auto request = RequestFor<etcdserverpb::RangeRequest>(range);
+  request.set_serializable(dice.OneIn(2));
+  const int64_t newest = world.cluster.store().timeline.last();
+  if (dice.OneIn(6))
+    request.set_revision(std::max<int64_t>(1, newest - static_cast<int64_t>(dice.Below(50))));
+  ReadAndRecord(world, endpoint, range, request).IgnoreError();
+}
+
+}  // namespace
+
+std::vector<Endpoint> OpenEndpoints(World& world, const std::string& user, int agent_port) {
+  std::vector<Endpoint> endpoints;
+  for (const Member& member : world.cluster.machines()) {
+    endpoints.push_back(
+        {member.name(), std::make_shared<EtcdClient>(member.Address(), user), false});
+  }
+  if (ThisProcess()->host == world.agent.host) {
+    const auto client = std::make_shared<EtcdClient>(LoopbackFor(ThisProcess(), agent_port), user);
+    endpoints.insert(endpoints.end(), endpoints.size(), {"the agent", client, true});
+  }
+  return endpoints;
+}
+
+void StartBesideAgent(World& world, std::string_view stem, Dice dice,
+                      const std::function<void(Dice)>& body) {
+  // The agent starts within the same two seconds, if the run has one.
+  Sleep(absl::Seconds(3));
+  if (world.agent.host == nullptr) return world.StartClient(stem, dice, body);
+  const std::string name = world.NewValue(stem);
+  Tell("starts {} beside the agent", name);
+  StartProcess(world.agent.host, name, [body, dice] {
+    body(dice);
+    return 0;
+  });
+}
+
+const Writing& PutAndRecord(World& world, const Endpoint& endpoint,
+                            const etcdserverpb::PutRequest& request) {
+  Writing& writing =
+      world.seen.writings.emplace_back(Writing{.user = endpoint.User(),
+                                               .key = request.key(),
+                                               .value = Brief(request.value()),
+                                               .ttl = absl::Seconds(request.holdfast_ttl()),
+                                               .began = Now()});
+  const auto answer = endpoint.client->Put(request);
+  writing.ended = Now();
+  // What the table of errors in docs/run/recover.md calls certain.
+  const bool refused = answer.status.message() == "etcdserver: no leader" ||
+                       absl::IsResourceExhausted(answer.status) ||
+                       absl::IsFailedPrecondition(answer.status) ||
+                       absl::IsPermissionDenied(answer.status);
+  if (refused) writing.outcome = Writing::Outcome::kRefused;
+  if (!answer.ok()) return writing;
+  writing.outcome = Writing::Outcome::kDone;
+  writing.revision = answer->header().revision();
+  return writing;
+}
+
+absl::Status ReadAndRecord(World& world, const Endpoint& endpoint, const std::string& range,
+                           const etcdserverpb::RangeRequest& request) {
+  const Moment began = Now();
+  auto answer = endpoint.client->Range(request);
+  if (!answer.ok()) return answer.status;
+  const bool is_past = request.revision() != 0;
+  const std::string consistency = answer.trailers["holdfast-consistency"];
+  Reading& reading = world.seen.readings.emplace_back(
+      Reading{.user = "",
+              .path = endpoint.name,
+              .range = range,
+              .began = began,
+              .ended = Now(),
+              .revision = is_past ? request.revision() : answer->header().revision(),
+              .values = ValuesOf(answer.response),
+              .from_mirror = !consistency.empty()});
+  if (is_past) return absl::OkStatus();
+  reading.linearizable =
+      reading.from_mirror ? consistency == "linearizable" : !request.serializable();
+  if (!reading.from_mirror || reading.linearizable) reading.user = endpoint.User();
+  if (answer.trailers["holdfast-proof"] == "proven") {
+    // The age was measured at some time during the call.
+    reading.age =
+        absl::Milliseconds(std::stoll(answer.trailers["holdfast-age-ms"])) + (Now() - began);
+  }
+  return absl::OkStatus();
+}
+
+std::string Endpoint::User() const { return is_agent ? name : ""; }
+
+void StartLibraryClient(World& world, Dice dice) {
+  world.StartClient("library", dice, [&world](Dice own) { LibraryUser(world, own).Run(); });
+}
+
+void StartEtcdClient(World& world, Dice dice) {
+  StartBesideAgent(world, "etcd-client", dice, [&world](Dice own) {
+    const std::vector<Endpoint> endpoints = OpenEndpoints(world, world.RootUser());
+    while (!world.settling) {
+      (own.OneIn(3) ? PutPlainly : ReadPlainly)(world, own.Pick(endpoints), own);
+      Sleep(own.Seconds(0, 1));
+    }
+  });
+}
+
+void WriteBurst(World& world, Dice dice) {
+  Tell("writes {} times to one key", kBurstWrites);
+  const std::unique_ptr<Client> client = Client::Open(world.LibraryOptions()).value();
+  int in_flight = 0;
+  for (int sent = 0; sent < kBurstWrites || in_flight > 0; Sleep(absl::Milliseconds(20))) {
+    for (; sent < kBurstWrites && in_flight < kBurstWritesInFlight; ++sent, ++in_flight) {
+      client->Put("/burst", "x", {},
+                  [&in_flight](const absl::StatusOr<WriteResult>&) { --in_flight; });
+    }
+  }
+}
+
+}  // namespace holdfast::simulation

@@ -1,0 +1,38 @@
+// Calls of plain etcd clients that are recorded for the checkers.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "tests/simulation/world.h"
+
+namespace holdfast::simulation {
+
+struct Endpoint {
+  std::string name;
+  std::shared_ptr<EtcdClient> client;
+  bool is_agent = false;
+
+  // As in Reading::user.
+  std::string User() const;
+};
+
+// One for each member's machine. On the agent's machine, as many again lead to the agent.
+std::vector<Endpoint> OpenEndpoints(World& world, const std::string& user,
+                                    int agent_port = kAgentPort);
+// Like World::StartClient, but on the agent's machine if there is one.
+void StartBesideAgent(World& world, std::string_view stem, Dice dice,
+                      const std::function<void(Dice)>& body);
+
+const Writing& PutAndRecord(World& world, const Endpoint& endpoint,
+                            const etcdserverpb::PutRequest& request);
+// Watches for some seconds, from the revision after `after`, or from now if that is 0. Returns the
+// revision up to which it has all events, or 0 if the watch was cancelled.
+int64_t WatchOnce(World& world, const Endpoint& endpoint, const std::string& range, int64_t after,
+                  Dice& dice);
+absl::Status ReadAndRecord(World& world, const Endpoint& endpoint, const std::string& range,
+                           const etcdserverpb::RangeRequest& request);
+
+}  // namespace holdfast::simulation

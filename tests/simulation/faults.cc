@@ -1,0 +1,205 @@
+// What happens to members, their machines and the network. Each fault ends by itself.
+#include <utility>
+
+#include "tests/simulation/steps.h"
+#include "tests/simulation/world.h"
+
+namespace holdfast::simulation {
+namespace {
+
+const State kAllMembersDown("all members go down at once");
+const State kDiskFull("a member's disk is full");
+
+// One member, or now and then several.
+std::vector<Member*> PickVictims(World& world, Dice& dice) {
+  std::vector<Member*> members = world.cluster.Members();
+  const size_t count = dice.OneIn(4) ? 1 + dice.Below(members.size()) : 1;
+  while (members.size() > count) std::erase(members, dice.Pick(members));
+  return members;
+}
+
+absl::Duration FaultLength(Dice& dice) {
+  return dice.OneIn(3) ? dice.Seconds(5, 25) : dice.Seconds(0.1, 5);
+}
+
+void CutBothWays(const Host* a, const Host* b, bool cut) {
+  SetLinkCut(a, b, cut);
+  SetLinkCut(b, a, cut);
+}
+
+// The machines come back one by one.
+void CutPowerOf(World& world, std::vector<Member*> victims, absl::Duration interval, Dice& dice) {
+  const Periods::Scope fault(world.faults);
+  std::erase_if(victims, [](const Member* member) { return !member->host->up; });
+  // Some writes are then still waiting for their sync.
+  for (const Member* member : victims) member->host->disk_stalled_until = Now() + absl::Seconds(1);
+  Sleep(dice.OneIn(2) ? dice.Seconds(0, 1) : absl::ZeroDuration());
+  for (const Member* member : victims) {
+    Tell("cuts the power of {}", member->name());
+    CutPower(member->host);
+  }
+  while (!victims.empty()) {
+    Sleep(interval);
+    Member* const member = dice.Pick(victims);
+    std::erase(victims, member);
+    if (member->host->up) continue;
+    Tell("boots {}", member->name());
+    Boot(member->host);
+  }
+}
+
+}  // namespace
+
+void KillMember(World& world, Dice dice) {
+  const Periods::Scope fault(world.faults);
+  for (const Member* member : PickVictims(world, dice)) {
+    if (!member->running()) continue;
+    Tell("kills {}", member->name());
+    Kill(member->process);
+  }
+}
+
+void RestartMember(World& world, Dice dice) {
+  const Periods::Scope fault(world.faults);
+  Member* const member = dice.Pick(world.cluster.Members());
+  if (!member->running()) return;
+  Tell("restarts {}", member->name());
+  member->asked_to_stop = true;
+  // A start may wait for other members. The real program would exit at once then.
+  Process* const process = member->process;
+  Sleep(absl::Seconds(5));
+  if (process->alive() && member->stopping_since == kNever) Kill(process);
+}
+
+void PauseMember(World& world, Dice dice) {
+  const Periods::Scope fault(world.faults);
+  const Member* const member = dice.Pick(world.cluster.Members());
+  if (!member->running() || member->process->paused) return;
+  const absl::Duration length = FaultLength(dice);
+  Tell("pauses {} for {}", member->name(), SecondsText(length));
+  Process* const process = member->process;
+  Pause(process);
+  Sleep(length);
+  Resume(process);
+}
+
+void CutMemberPower(World& world, Dice dice) {
+  const absl::Duration interval = FaultLength(dice);
+  CutPowerOf(world, PickVictims(world, dice), interval, dice);
+}
+
+void CutAllPower(World& world, Dice dice) {
+  kAllMembersDown.Reach();
+  const absl::Duration interval = dice.Seconds(3, 20);
+  CutPowerOf(world, world.cluster.Members(), interval, dice);
+}
+
+void IsolateMember(World& world, Dice dice) {
+  const Turn turn(world.cutting);
+  const Periods::Scope fault(world.faults);
+  Member* const member = dice.Pick(world.cluster.Members());
+  const absl::Duration length = FaultLength(dice);
+  Tell("cuts {} off from the other members for {}", member->name(), SecondsText(length));
+  for (const Member& other : world.cluster.machines()) CutBothWays(member->host, other.host, true);
+  member->isolated_at = Now();
+  Sleep(length);
+  member->isolated_at = kNever;
+  HealLinks();
+}
+
+void CutOneLink(World& world, Dice dice) {
+  const Turn turn(world.cutting);
+  const Periods::Scope fault(world.faults);
+  std::vector<Member*> members = world.cluster.Members();
+  const Member* const from = dice.Pick(members);
+  std::erase(members, from);
+  if (members.empty()) return;
+  const Member* const to = dice.Pick(members);
+  const bool both_ways = !dice.OneIn(3);
+  const absl::Duration length = 2 * FaultLength(dice);
+  Tell("cuts the link from {} to {}{} for {}", from->name(), to->name(),
+       both_ways ? " and back" : "", SecondsText(length));
+  SetLinkCut(from->host, to->host, true);
+  SetLinkCut(to->host, from->host, both_ways);
+  Sleep(length);
+  HealLinks();
+}
+
+void CutOffClients(World& world, Dice dice) {
+  const Turn turn(world.cutting);
+  const Periods::Scope fault(world.faults);
+  const absl::Duration length = FaultLength(dice);
+  const bool only_responses = dice.OneIn(3);
+  for (const Member* member : PickVictims(world, dice)) {
+    Tell("cuts {} off from its clients for {}", member->name(), SecondsText(length));
+    for (const Host* client : world.client_hosts) {
+      SetLinkCut(member->host, client, true);
+      SetLinkCut(client, member->host, !only_responses);
+    }
+  }
+  Sleep(length);
+  HealLinks();
+}
+
+void LoseQuorumForLong(World& world, Dice dice) {
+  const Turn turn(world.cutting);
+  const Periods::Scope fault(world.faults);
+  const absl::Duration length = dice.Seconds(30, 90);
+  Tell("cuts all members off from each other for {}", SecondsText(length));
+  for (Member& member : world.cluster.machines()) {
+    for (const Member& other : world.cluster.machines()) CutBothWays(member.host, other.host, true);
+    member.isolated_at = Now();
+  }
+  Sleep(length);
+  for (Member& member : world.cluster.machines()) member.isolated_at = kNever;
+  HealLinks();
+}
+
+void DropConnections(World& world, Dice dice) {
+  const Periods::Scope fault(world.faults);
+  const Member* const member = dice.Pick(world.cluster.Members());
+  Tell("resets the connections of {}, several times", member->name());
+  for (int i = 0; i < 5; ++i) {
+    ResetConnections(member->host);
+    Sleep(dice.Seconds(0, 1));
+  }
+}
+
+void StallDisk(World& world, Dice dice) {
+  const Periods::Scope fault(world.faults);
+  const absl::Duration length = FaultLength(dice);
+  for (const Member* member : PickVictims(world, dice)) {
+    Tell("stalls the disk of {} for {}", member->name(), SecondsText(length));
+    member->host->disk_stalled_until = Now() + length;
+  }
+  Sleep(length);
+}
+
+void FillDisk(World& world, Dice dice) {
+  const Turn turn(world.filling);
+  const Periods::Scope fault(world.faults);
+  Member* const member = dice.Pick(world.cluster.Members());
+  const uint64_t left = dice.Pick<uint64_t>({0, uint64_t{100} << 20});
+  const absl::Duration length = FaultLength(dice);
+  Tell("leaves {} bytes free on the disk of {} for {}", left, member->name(), SecondsText(length));
+  if (left == 0) kDiskFull.Reach();
+  member->may_fail = member->may_fail || left == 0;
+  world.may_lack_space = true;
+  const uint64_t before = std::exchange(member->host->free_bytes, left);
+  Sleep(length);
+  member->host->free_bytes = before;
+  // The member may still have to get its alarm committed.
+  Sleep(absl::Seconds(2));
+  world.Run({"alarm", "disarm"});
+}
+
+// One wrong clock is no reason for anything to go wrong, so it does not count as a fault.
+void SetClockWrong(World& world, Dice dice) {
+  const Member* const member = dice.Pick(world.cluster.Members());
+  const absl::Duration error = dice.Pick({-24.0, -24.0, -1.0, 1.0, 24.0}) * absl::Hours(1);
+  Tell("sets the clock of {} off by {}", member->name(), absl::FormatDuration(error));
+  world.has_wrong_clock = true;
+  member->host->clock_error = error;
+}
+
+}  // namespace holdfast::simulation

@@ -1,0 +1,272 @@
+// Disks. The files are real ones, in memory. What is simulated is the time of a sync, the free
+// space, and what a power cut loses: of each file, the later ones of its unsynced writes.
+// Creating, renaming, truncating and removing a file are durable at once.
+#include <dirent.h>
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdarg>
+#include <cstdio>
+#include <cstring>
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "base/check.h"
+#include "tests/simulation/kernel/descriptor.h"
+
+namespace holdfast::simulation::kernel {
+namespace {
+
+constexpr uint64_t kDiskBytes = uint64_t{64} << 30;
+constexpr uint64_t kDiskBlockBytes = 4096;
+constexpr off_t kSectorBytes = 512;
+
+// The unsynced writes of one file, as what is needed to undo them.
+struct UnsyncedFile {
+  struct Write {
+    uint64_t number;
+    off_t offset;
+    off_t length;
+    off_t size_before;
+    std::string bytes_before;
+  };
+  ~UnsyncedFile() { Real(SYS_close, fd); }
+
+  const Host* host = nullptr;
+  int fd = -1;  // Its own, which outlives the writer and can read.
+  std::vector<Write> writes;
+};
+
+struct Disks {
+  // The process of each real descriptor that came from open().
+  std::vector<const Process*> owners = std::vector<const Process*>(kFirstSimulatedFd);
+  // Inode numbers differ between runs, so this is searched in the order of its entries instead.
+  std::vector<std::pair<ino_t, std::unique_ptr<UnsyncedFile>>> unsynced;
+  uint64_t writes = 0;
+};
+
+Disks& TheDisks() {
+  static auto* const disks = new Disks;
+  return *disks;
+}
+
+const Process* OwnerOf(int fd) {
+  return Simulating() && fd >= 0 && fd < kFirstSimulatedFd ? TheDisks().owners[fd] : nullptr;
+}
+
+void Disown(int fd) {
+  if (OwnerOf(fd) != nullptr) TheDisks().owners[fd] = nullptr;
+}
+
+struct stat StatusOf(int fd) {
+  struct stat status = {};
+  Real(SYS_fstat, fd, &status);
+  return status;
+}
+
+UnsyncedFile* FindUnsynced(ino_t inode) {
+  const auto found = std::ranges::find_if(
+      TheDisks().unsynced, [inode](const auto& entry) { return entry.first == inode; });
+  return found == TheDisks().unsynced.end() ? nullptr : found->second.get();
+}
+
+void RecordWrite(const Host* host, int fd, size_t size, off_t offset) {
+  const struct stat status = StatusOf(fd);
+  UnsyncedFile* file = FindUnsynced(status.st_ino);
+  if (file == nullptr) {
+    file = TheDisks()
+               .unsynced.emplace_back(status.st_ino, std::make_unique<UnsyncedFile>())
+               .second.get();
+    file->host = host;
+    file->fd = Real(SYS_open, fmt::format("/proc/self/fd/{}", fd).c_str(), O_RDWR);
+    CHECK(file->fd >= 0);
+  }
+  if (offset < 0) {
+    const bool appends = (Real(SYS_fcntl, fd, F_GETFL) & O_APPEND) != 0;
+    offset = appends ? status.st_size : Real(SYS_lseek, fd, 0, SEEK_CUR);
+  }
+  const auto length = static_cast<off_t>(size);
+  std::string before(std::clamp<off_t>(status.st_size - offset, 0, length), '\0');
+  if (!before.empty()) Real(SYS_pread64, file->fd, before.data(), before.size(), offset);
+  file->writes.push_back({++TheDisks().writes, offset, length, status.st_size, std::move(before)});
+}
+
+void MakeDurable(int fd, uint64_t last_write) {
+  UnsyncedFile* const file = FindUnsynced(StatusOf(fd).st_ino);
+  if (file == nullptr) return;
+  std::erase_if(file->writes, [&](const auto& write) { return write.number <= last_write; });
+}
+
+// Undoes the write from `kept` bytes on.
+void UndoWrite(const UnsyncedFile& file, const UnsyncedFile::Write& write, off_t kept) {
+  const auto before = static_cast<off_t>(write.bytes_before.size());
+  if (kept < before) {
+    Real(SYS_pwrite64, file.fd, write.bytes_before.data() + kept, before - kept,
+         write.offset + kept);
+  }
+  Real(SYS_ftruncate, file.fd, std::max(write.size_before, kept > 0 ? write.offset + kept : 0));
+}
+
+int SyncFile(int fd) {
+  const Host* const host = ThisProcess()->host;
+  const uint64_t last_write = TheDisks().writes;
+  const absl::Duration time = host->sync_time * (0.5 + static_cast<double>(Random() % 100) / 100);
+  Sleep(std::max(time, host->disk_stalled_until - Now()));
+  if (host->may_lose_power) MakeDurable(fd, last_write);
+  return 0;
+}
+
+int Extend(int fd, off_t end) {
+  if (StatusOf(fd).st_size >= end) return 0;
+  if (ThisProcess()->host->free_bytes == 0) return ENOSPC;
+  return Real(SYS_ftruncate, fd, end) == 0 ? 0 : errno;
+}
+
+// The kernel's random ids differ between runs.
+std::string SimulatedPath(const char* path) {
+  if (!Simulating() || !std::string_view(path).starts_with("/proc/sys/kernel/random/")) return path;
+  const bool is_boot_id = std::string_view(path).ends_with("boot_id");
+  return ThisProcess()->host->name + (is_boot_id ? "/boot_id" : "/missing");
+}
+
+int OpenFile(int directory, const char* path, int flags, mode_t mode) {
+  const int fd = Real(SYS_openat, directory, path, flags, mode);
+  if (fd < 0 || !Simulating()) return fd;
+  CHECK(fd < kFirstSimulatedFd);
+  TheDisks().owners[fd] = ThisProcess();
+  return fd;
+}
+
+}  // namespace
+
+long WriteToFile(int fd, const void* bytes, size_t size, off_t offset) {
+  const Host* const host = OwnerOf(fd) != nullptr ? OwnerOf(fd)->host : nullptr;
+  if (host != nullptr && host->free_bytes == 0 &&
+      (offset < 0 || offset + static_cast<off_t>(size) > StatusOf(fd).st_size)) {
+    return Fail(ENOSPC);
+  }
+  if (host != nullptr && host->may_lose_power) RecordWrite(host, fd, size, offset);
+  const long written =
+      offset < 0 ? Real(SYS_write, fd, bytes, size) : Real(SYS_pwrite64, fd, bytes, size, offset);
+  if (host != nullptr && !host->runs_member && written > 0) {
+    // The disk cache orders some files by the time of their last write.
+    timespec times[2] = {{0, UTIME_OMIT}, {}};
+    clock_gettime(CLOCK_REALTIME, &times[1]);
+    futimens(fd, times);
+  }
+  return written;
+}
+
+long CloseFile(int fd) {
+  if (OwnerOf(fd) != nullptr && OwnerOf(fd)->host->may_lose_power) {
+    std::erase_if(TheDisks().unsynced,
+                  [](const auto& entry) { return entry.second->writes.empty(); });
+  }
+  Disown(fd);
+  return Real(SYS_close, fd);
+}
+
+void CloseFilesOf(const Process* process) {
+  for (int fd = 0; fd < kFirstSimulatedFd; ++fd) {
+    if (TheDisks().owners[fd] == process) CloseFile(fd);
+  }
+}
+
+void LoseUnsyncedWrites(const Host* host) {
+  std::erase_if(TheDisks().unsynced, [host](const auto& entry) {
+    const UnsyncedFile& file = *entry.second;
+    if (file.host != host) return false;
+    const size_t first_lost = Random() % (file.writes.size() + 1);
+    for (size_t i = file.writes.size(); i-- > first_lost;) {
+      const UnsyncedFile::Write& write = file.writes[i];
+      const off_t torn_at = write.offset + static_cast<off_t>(Random() % (write.length + 1));
+      const off_t kept = std::max<off_t>(0, torn_at / kSectorBytes * kSectorBytes - write.offset);
+      UndoWrite(file, write, i == first_lost ? kept : 0);
+    }
+    return true;
+  });
+}
+
+extern "C" {
+
+int open(const char* path, int flags, ...) {
+  va_list list;
+  va_start(list, flags);
+  const mode_t mode = va_arg(list, mode_t);
+  va_end(list);
+  return OpenFile(AT_FDCWD, path, flags, mode);
+}
+
+int openat(int directory, const char* path, int flags, ...) {
+  va_list list;
+  va_start(list, flags);
+  const mode_t mode = va_arg(list, mode_t);
+  va_end(list);
+  return OpenFile(directory, path, flags, mode);
+}
+
+// The C library's version draws its names from the real clock.
+int mkostemp(char* pattern, int flags) {
+  constexpr size_t kRandomLetters = 6;
+  char* const letters = pattern + std::strlen(pattern) - kRandomLetters;
+  std::generate_n(letters, kRandomLetters, [] { return static_cast<char>('a' + Random() % 26); });
+  return OpenFile(AT_FDCWD, pattern, flags | O_RDWR | O_CREAT | O_EXCL, 0600);
+}
+
+FILE* fopen(const char* path, const char* mode) {
+  static auto* const original = Original<FILE*(const char*, const char*)>("fopen");
+  return original(SimulatedPath(path).c_str(), mode);
+}
+FILE* fopen64(const char* path, const char* mode) { return fopen(path, mode); }
+
+// These two close a descriptor without calling close().
+int fclose(FILE* file) {
+  static auto* const original = Original<int(FILE*)>("fclose");
+  Disown(fileno(file));
+  return original(file);
+}
+
+int closedir(DIR* directory) {
+  static auto* const original = Original<int(DIR*)>("closedir");
+  Disown(dirfd(directory));
+  return original(directory);
+}
+
+ssize_t pwrite(int fd, const void* bytes, size_t size, off_t offset) {
+  return WriteToFile(fd, bytes, size, offset);
+}
+
+int ftruncate(int fd, off_t size) noexcept {
+  if (OwnerOf(fd) != nullptr) MakeDurable(fd, TheDisks().writes);
+  return Real(SYS_ftruncate, fd, size);
+}
+
+int fsync(int fd) { return Simulating() ? SyncFile(fd) : Real(SYS_fsync, fd); }
+int fdatasync(int fd) { return fsync(fd); }
+int sync_file_range(int, off64_t, off64_t, unsigned) { return 0; }
+
+// Files stay sparse, because really reserving the log's segments would take most of a run's time.
+int posix_fallocate(int fd, off_t offset, off_t length) { return Extend(fd, offset + length); }
+
+int fallocate(int fd, int mode, off_t offset, off_t length) {
+  const int error = mode == 0 ? Extend(fd, offset + length) : 0;
+  return error == 0 ? 0 : Fail(error);
+}
+
+int statvfs(const char*, struct statvfs* disk) noexcept {
+  *disk = {};
+  disk->f_bsize = disk->f_frsize = kDiskBlockBytes;
+  disk->f_blocks = kDiskBytes / kDiskBlockBytes;
+  disk->f_bfree = disk->f_bavail = ThisProcess()->host->free_bytes / kDiskBlockBytes;
+  return 0;
+}
+
+}  // extern "C"
+
+}  // namespace holdfast::simulation::kernel

@@ -1,0 +1,129 @@
+// The allocator. Hash tables order their entries by address, so a run is repeatable only if its
+// addresses are, and the C library's allocator places its heap at random. Only one real thread runs
+// at a time, so there are no locks.
+#include <malloc.h>
+#include <sys/mman.h>
+
+#include <algorithm>
+#include <array>
+#include <bit>
+#include <cstdlib>
+#include <cstring>
+
+#include "tests/simulation/kernel/internal.h"
+
+namespace holdfast::simulation::kernel {
+namespace {
+
+constexpr uintptr_t kHeapBegin = uintptr_t{0x2000} << 32;
+constexpr size_t kStartupHeapBytes = size_t{1} << 30;
+// A run that needs more has lost control of its memory. Killed processes never free theirs.
+constexpr size_t kRunHeapBytes = size_t{8} << 30;
+constexpr size_t kSmallBlockMax = 512;
+constexpr size_t kSizeClasses = 160;
+
+struct alignas(16) BlockHeader {
+  uint64_t block_bytes;
+  uint32_t size_class;
+  uint32_t offset;  // Of the caller's bytes in the block.
+};
+
+struct Heap {
+  char* begin = nullptr;
+  char* unused = nullptr;
+  char* end = nullptr;
+  std::array<char*, kSizeClasses> free_blocks = {};
+};
+constinit Heap heap;
+
+void MapHeap(uintptr_t address, size_t bytes) {
+  const long mapped =
+      Real(SYS_mmap, address, bytes, PROT_READ | PROT_WRITE,
+           MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_FIXED_NOREPLACE, -1, 0);
+  if (mapped == -1) abort();
+  char* const begin = std::bit_cast<char*>(mapped);
+  heap = {.begin = begin, .unused = begin, .end = begin + bytes};
+}
+
+// Classes are 16 bytes apart at first, and then there are four for each power of two.
+BlockHeader ClassFor(size_t bytes) {
+  const auto round_up = [bytes](size_t step) { return (bytes + step - 1) / step; };
+  if (bytes <= kSmallBlockMax) return {round_up(16) * 16, static_cast<uint32_t>(round_up(16)), 0};
+  const size_t shift = std::bit_width(bytes - 1) - 3;
+  const size_t steps = round_up(size_t{1} << shift);
+  return {steps << shift, static_cast<uint32_t>(shift * 4 + steps), 0};
+}
+
+BlockHeader* HeaderOf(void* bytes) { return static_cast<BlockHeader*>(bytes) - 1; }
+
+void* Allocate(size_t bytes, size_t alignment = sizeof(BlockHeader), bool zeroed = false) {
+  if (heap.begin == nullptr) MapHeap(kHeapBegin, kStartupHeapBytes);
+  if (bytes > kRunHeapBytes) return nullptr;
+  alignment = std::max(alignment, sizeof(BlockHeader));
+  BlockHeader header = ClassFor(std::max<size_t>(bytes, 1) + alignment);
+  char*& free_block = heap.free_blocks[header.size_class];
+  char* block = free_block;
+  if (block != nullptr) {
+    std::memcpy(&free_block, block, sizeof(free_block));
+    if (zeroed) std::memset(block, 0, header.block_bytes);
+  } else {
+    if (header.block_bytes > static_cast<size_t>(heap.end - heap.unused)) return nullptr;
+    block = heap.unused;
+    heap.unused += header.block_bytes;
+  }
+  header.offset = alignment - (reinterpret_cast<uintptr_t>(block) & (alignment - 1));
+  *HeaderOf(block + header.offset) = header;
+  return block + header.offset;
+}
+
+void Release(void* bytes) {
+  if (bytes < heap.begin || bytes >= heap.end) return;
+  const BlockHeader header = *HeaderOf(bytes);
+  char* const block = static_cast<char*>(bytes) - header.offset;
+  std::memcpy(block, &heap.free_blocks[header.size_class], sizeof(block));
+  heap.free_blocks[header.size_class] = block;
+}
+
+size_t UsableBytes(void* bytes) {
+  return bytes == nullptr ? 0 : HeaderOf(bytes)->block_bytes - HeaderOf(bytes)->offset;
+}
+
+}  // namespace
+
+void BeginFreshHeap() {
+  MapHeap(kHeapBegin + kStartupHeapBytes, kRunHeapBytes);
+  Real(SYS_madvise, heap.begin, kRunHeapBytes, MADV_HUGEPAGE);
+}
+
+extern "C" {
+
+void* malloc(size_t bytes) noexcept { return Allocate(bytes); }
+void free(void* block) noexcept { Release(block); }
+size_t malloc_usable_size(void* block) noexcept { return UsableBytes(block); }
+int malloc_trim(size_t) noexcept { return 0; }
+void* memalign(size_t alignment, size_t bytes) noexcept { return Allocate(bytes, alignment); }
+void* aligned_alloc(size_t alignment, size_t bytes) noexcept { return Allocate(bytes, alignment); }
+
+void* calloc(size_t count, size_t each) noexcept {
+  size_t bytes = 0;
+  if (__builtin_mul_overflow(count, each, &bytes)) return nullptr;
+  return Allocate(bytes, sizeof(BlockHeader), /*zeroed=*/true);
+}
+
+int posix_memalign(void** block, size_t alignment, size_t bytes) noexcept {
+  *block = Allocate(bytes, alignment);
+  return *block == nullptr ? ENOMEM : 0;
+}
+
+void* realloc(void* block, size_t bytes) noexcept {
+  if (block != nullptr && bytes <= UsableBytes(block)) return block;
+  void* const larger = Allocate(bytes);
+  if (block == nullptr || larger == nullptr) return larger;
+  std::memcpy(larger, block, UsableBytes(block));
+  Release(block);
+  return larger;
+}
+
+}  // extern "C"
+
+}  // namespace holdfast::simulation::kernel

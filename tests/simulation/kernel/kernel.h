@@ -1,0 +1,101 @@
+// A simulated operating system, which runs many programs inside one real process, in virtual time
+// (docs/internals/decisions/032-whole-store-simulation.md).
+//
+// The files of this directory define functions of the C library, such as pthread_create, epoll_wait
+// and fdatasync, so the code under test and its libraries run unchanged. One thread runs at a time.
+// Threads switch only when one waits, and the seed picks the next one.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "absl/time/time.h"
+
+namespace holdfast::simulation {
+
+// The virtual time since the start of the run.
+using Moment = absl::Duration;
+inline constexpr Moment kNever = absl::InfiniteDuration();
+
+// A machine. Its files are in the directory `name`, and its address is 10.0.0.`number`.
+struct Host {
+  std::string name;
+  int number = 0;
+  bool up = true;
+  // A member's machine. Only here do the clocks that count from the boot restart with it, because
+  // the callbacks of all clients share gRPC's threads.
+  bool runs_member = false;
+  Moment booted_at;
+  absl::Duration clock_error;
+  // A thread that becomes ready is now and then delayed by up to this.
+  absl::Duration thread_delay;
+  // What a packet takes between this machine and the middle of the network.
+  absl::Duration distance;
+  absl::Duration sync_time;
+  Moment disk_stalled_until;
+  uint64_t free_bytes = uint64_t{50} << 30;
+  // Unsynced writes are recorded, so that a power cut can lose them.
+  bool may_lose_power = false;
+};
+
+struct Process {
+  int id = 0;
+  std::string name;
+  Host* host = nullptr;
+  bool paused = false;
+  std::optional<int> exit_code;
+
+  bool alive() const { return !exit_code.has_value(); }
+};
+
+// The exit code of a process that was killed, as a shell reports it.
+inline constexpr int kKilled = 137;
+
+// Turns this real process into the simulation, and runs `main` as its first program. The current
+// directory holds the files of all hosts. `main` has to end the run with ExitSimulation.
+[[noreturn]] void RunSimulation(uint64_t seed, const std::function<void()>& main);
+[[noreturn]] void ExitSimulation(int code);
+
+Host* AddHost(const std::string& name);
+// Kills the host's processes without a word to their peers, and loses some unsynced writes.
+void CutPower(Host* host);
+void Boot(Host* host);
+
+// The process ends when `main` returns, with all its threads. Processes are never freed.
+Process* StartProcess(Host* host, const std::string& name, std::function<int()> main);
+Process* ThisProcess();
+// Stops the threads for good where they wait, and closes the process's files and sockets. It does
+// not return to a thread of that process.
+void Kill(Process* process, int exit_code = kKilled);
+void Pause(Process* process);
+void Resume(Process* process);
+// Starts a detached thread in the calling process.
+void Spawn(std::function<void()> body);
+
+Moment Now();
+// What a correct wall clock shows at that moment.
+absl::Time TrueTime(Moment moment);
+void Sleep(absl::Duration duration);
+
+// While a link is cut, TCP keeps its packets and sends them again.
+void SetLinkCut(const Host* from, const Host* to, bool cut);
+void HealLinks();
+// Resets the established connections of the host, as a firewall that loses its state does.
+void ResetConnections(const Host* host);
+// The address with which `caller` reaches a port of `host`, or of its own loopback interface. It
+// names the caller too, because gRPC connects from threads that all processes share.
+std::string AddressFor(const Process* caller, const Host* host, int port);
+std::string LoopbackFor(const Process* caller, int port);
+
+// To standard error. The second is for a process that hangs, and ends its waiting threads.
+void PrintStack();
+void PrintStacksAndStop(const Process* process);
+
+// A hash of every thread switch, packet and added text. Two runs with the same digest were equal.
+uint64_t TraceDigest();
+void AddToTrace(std::string_view text);
+
+}  // namespace holdfast::simulation

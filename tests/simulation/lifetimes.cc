@@ -1,0 +1,126 @@
+// Keys with a lease or an expiry, and the checker that none of them is deleted early (G7) or stays
+// for ever (G13).
+#include <algorithm>
+
+#include "tests/simulation/data_clients.h"
+#include "tests/simulation/steps.h"
+
+namespace holdfast::simulation {
+namespace {
+
+constexpr char kLeased[] = "/leased/";
+constexpr char kExpiring[] = "/expiring/";
+// How much later than its time a healthy cluster may delete a key.
+constexpr absl::Duration kDeletionTime = absl::Seconds(4);
+// Members read each other's clocks over the network.
+constexpr absl::Duration kClockUncertainty = absl::Milliseconds(500);
+
+const State kLeaseExpires("a lease expires");
+const State kLeaseOutlivesFault("a lease is renewed through a fault");
+const State kKeyExpires("a key expires");
+const State kKeyExpiresWithWrongClock("a key expires while a member's clock is wrong");
+const State kExpiryRefused("a member with --store-format=2 prevents an expiry");
+
+void HoldLease(World& world, const std::vector<Endpoint>& endpoints, Dice& dice) {
+  const absl::Duration ttl = absl::Seconds(dice.Pick({3, 5, 10}));
+  const Moment began = Now();
+  const auto lease = dice.Pick(endpoints).client->GrantLease(absl::ToInt64Seconds(ttl));
+  if (!lease.ok()) return;
+  etcdserverpb::PutRequest put;
+  put.set_value(world.NewValue("held"));
+  put.set_key(kLeased + put.value());
+  put.set_lease(lease->id());
+  LeaseUse& use =
+      world.seen.leases.emplace_back(LeaseUse{.key = put.key(), .ttl = ttl, .renewed_at = began});
+  PutAndRecord(world, dice.Pick(endpoints), put);
+  for (const Moment until = Now() + dice.Seconds(0, 30); Now() < until;) {
+    Sleep(ttl * static_cast<double>(1 + dice.Below(8)) / 10);
+    const Moment sent = Now();
+    const auto renewal = dice.Pick(endpoints).client->KeepAlive(lease->id());
+    if (renewal.ok() && renewal->ttl() <= 0) break;
+    if (!renewal.ok()) continue;
+    use.renewed_at = sent;
+    if (world.faults.Overlap(began, sent)) kLeaseOutlivesFault.Reach();
+  }
+  use.last_try_at = Now();
+  if (!dice.OneIn(4)) return;
+  use.revoked_at = Now();
+  dice.Pick(endpoints).client->RevokeLease(lease->id());
+}
+
+// Each of these keys is written once, and no client deletes it.
+const Version* DeletionOf(const Timeline& timeline, const std::string& key) {
+  const std::vector<Version>& versions = timeline.VersionsOf(key);
+  return versions.empty() || versions.back().value.has_value() ? nullptr : &versions.back();
+}
+
+void CheckDeletion(const World& world, const std::string& key, const Version& deletion,
+                   Moment earliest, Moment latest) {
+  if (deletion.seen_at < earliest) {
+    Violate("G7/key-expires-early", "{} was deleted by {}, and had to live until {}", key,
+            SecondsText(deletion.seen_at), SecondsText(earliest));
+  }
+  if (deletion.seen_at > latest + kDeletionTime &&
+      world.IsHealthy(earliest - absl::Seconds(10), deletion.seen_at)) {
+    Violate("G13/key-expires-late", "{} was due at {}, and deleted at {}", key, SecondsText(latest),
+            SecondsText(deletion.seen_at));
+  }
+}
+
+}  // namespace
+
+void StartLeaseHolder(World& world, Dice dice) {
+  StartBesideAgent(world, "lease-holder", dice, [&world](Dice own) {
+    const std::vector<Endpoint> endpoints = OpenEndpoints(world, world.RootUser());
+    for (; !world.settling; Sleep(own.Seconds(0.1, 2))) HoldLease(world, endpoints, own);
+  });
+}
+
+void StartExpiringWriter(World& world, Dice dice) {
+  StartBesideAgent(world, "expiring-writer", dice, [&world](Dice own) {
+    const std::vector<Endpoint> endpoints = OpenEndpoints(world, world.RootUser());
+    for (; !world.settling; Sleep(own.Seconds(0.1, 4))) {
+      etcdserverpb::PutRequest put;
+      put.set_value(world.NewValue("brief"));
+      put.set_key(kExpiring + put.value());
+      put.set_holdfast_ttl(static_cast<int64_t>(1 + own.Below(20)));
+      const Writing::Outcome outcome = PutAndRecord(world, own.Pick(endpoints), put).outcome;
+      if (!world.settings.keeps_format) continue;
+      if (outcome == Writing::Outcome::kRefused) kExpiryRefused.Reach();
+      if (outcome == Writing::Outcome::kDone)
+        Violate("G12/feature-is-used", "{} was written with an expiry", put.key());
+    }
+  });
+}
+
+void SettleLifetimes(World& world) {
+  const Timeline& timeline = world.cluster.store().timeline;
+  world.Await("G13/key-never-expires", "the end of all leases and expiring keys", [&] {
+    return timeline.ValuesAt(kLeased, timeline.last()).empty() &&
+           timeline.ValuesAt(kExpiring, timeline.last()).empty();
+  });
+}
+
+void CheckLifetimes(const World& world) {
+  // A renewal at one store says nothing about another.
+  if (world.cluster.stores().size() > 1) return;
+  const Timeline& timeline = world.cluster.stores().front().timeline;
+  for (const LeaseUse& use : world.seen.leases) {
+    const Version* const deletion = DeletionOf(timeline, use.key);
+    if (deletion == nullptr || deletion->loaded) continue;
+    if (use.revoked_at == kNever) kLeaseExpires.Reach();
+    CheckDeletion(world, use.key, *deletion, std::min(use.revoked_at, use.renewed_at + use.ttl),
+                  use.last_try_at + use.ttl);
+  }
+  for (const Writing& writing : world.seen.writings) {
+    const Version* const deletion =
+        InRange(writing.key, kExpiring) ? DeletionOf(timeline, writing.key) : nullptr;
+    if (deletion == nullptr || deletion->loaded) continue;
+    (world.has_wrong_clock ? kKeyExpiresWithWrongClock : kKeyExpires).Reach();
+    const Moment written_at = timeline.VersionsOf(writing.key).front().seen_at;
+    CheckDeletion(world, writing.key, *deletion, writing.began + writing.ttl - kClockUncertainty,
+                  written_at + writing.ttl);
+  }
+}
+
+}  // namespace holdfast::simulation

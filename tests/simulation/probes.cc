@@ -1,0 +1,77 @@
+// What a monitoring system asks the members: their readiness (G15), their store format (G12), and
+// at the end whether they have the same data (G2).
+#include <set>
+
+#include "tests/simulation/data_clients.h"
+#include "tests/simulation/steps.h"
+
+namespace holdfast::simulation {
+namespace {
+
+// A packet that was sent before a cut may still arrive, and a paused member may read it much later.
+constexpr absl::Duration kCutTakesHold = absl::Milliseconds(500);
+
+const State kIsolatedNotReady("a member that is cut off is not ready");
+
+void ProbeReadiness(World& world, const Member* member) {
+  const Moment began = Now();
+  const int status = CallHttp(member->Address(), "GET /readyz").status;
+  const bool was_alone = member->isolated_at + kCutTakesHold < began &&
+                         world.cluster.Members().size() > 1 &&
+                         !world.recoveries.Overlap(began, Now());
+  if (was_alone && status != 200) kIsolatedNotReady.Reach();
+  if (was_alone && status == 200) {
+    Violate("G15/ready-without-quorum", "{} was ready at {}, while it was cut off", member->name(),
+            SecondsText(began));
+  }
+  if (status != 200 && world.IsHealthy(began, Now())) {
+    Violate("G13/member-is-not-ready", "/readyz of {} returned {} at {}", member->name(), status,
+            SecondsText(began));
+  }
+}
+
+void CheckFormat(const Member* member) {
+  const HttpAnswer metrics = CallHttp(member->Address(), "GET /metrics");
+  if (metrics.status == 200 &&
+      metrics.body.find("\nholdfast_store_format 2\n") == std::string::npos) {
+    Violate("G12/format-has-risen", "the store of {} no longer has format 2", member->name());
+  }
+}
+
+}  // namespace
+
+void StartHealthProbe(World& world, Dice dice) {
+  world.StartClient("probe", dice, [&world](Dice own) {
+    for (; !world.settling; Sleep(own.Seconds(0.2, 3)))
+      ProbeReadiness(world, own.Pick(world.cluster.Members()));
+  });
+}
+
+void CompareMembers(World& world) {
+  // Calls that began before the end of the steps may take this long.
+  Sleep(absl::Seconds(6));
+  const std::vector<Endpoint> endpoints = OpenEndpoints(world, world.RootUser());
+  const Timeline& timeline = world.cluster.store().timeline;
+  std::set<uint32_t> hashes;
+  world.Require("a last read and a hash of each member", [&] {
+    const int64_t revision = timeline.last();
+    std::set<int64_t> compacted;
+    hashes.clear();
+    for (const Member* member : world.cluster.Members()) {
+      const Endpoint& endpoint = *std::ranges::find(endpoints, member->name(), &Endpoint::name);
+      if (!ReadAndRecord(world, endpoint, "", RequestFor<etcdserverpb::RangeRequest>("")).ok())
+        return false;
+      const auto hash = endpoint.client->Hash(0);
+      if (!hash.ok() || hash->header().revision() != revision) return false;
+      hashes.insert(hash->hash());
+      compacted.insert(hash->compact_revision());
+    }
+    return compacted.size() == 1;
+  });
+  if (hashes.size() > 1) Violate("G2/hashes-differ", "at revision {}", timeline.last());
+  Sleep(absl::Seconds(1));
+  world.history_is_complete = true;
+  if (world.settings.keeps_format) std::ranges::for_each(world.cluster.Members(), CheckFormat);
+}
+
+}  // namespace holdfast::simulation

@@ -1,0 +1,419 @@
+// The operator who looks after the members, with the procedures of docs/run/recover.md and
+// docs/run/backup.md. Other faults go on meanwhile, so every command may have to be repeated.
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <fstream>
+
+#include "absl/strings/str_split.h"
+#include "base/check.h"
+#include "base/file.h"
+#include "tests/simulation/historian.h"
+#include "tests/simulation/steps.h"
+#include "tests/simulation/world.h"
+
+namespace holdfast::simulation {
+namespace {
+
+namespace fs = std::filesystem;
+
+// A member stops repairing itself after three repairs within an hour.
+constexpr int kDamagesMax = 2;
+
+const State kMemberRebuilt("a member is rebuilt after losing its disk");
+const State kMemberRepaired("a member repairs its damaged log");
+const State kMachineReplaced("a machine is replaced");
+const State kStandbyPromoted("a standby is promoted");
+const State kForcedTwice("a store that has replaced another is replaced too");
+const State kOldMajorityBack("an old majority runs beside the newer store");
+const State kBackupRestored("a backup is restored");
+const State kLostHistoryBack("a member returns from a lost history");
+
+// Holds the operator's turn, and marks the time as that of a recovery.
+struct Recovery {
+  explicit Recovery(World& world) : turn(world.recovering), period(world.recoveries) {}
+  const Turn turn;
+  const Periods::Scope period;
+};
+
+struct ListedMember {
+  std::string id;
+  std::string peer_url;
+  std::string role;
+};
+
+// Empty unless a quorum has confirmed it.
+std::vector<ListedMember> ListMembers(World& world) {
+  const CommandResult result = world.Ask({"member", "list"});
+  std::vector<ListedMember> listed;
+  if (!result.ok() || !result.errors.empty()) return listed;
+  for (const auto line : absl::StrSplit(result.output, '\n', absl::SkipEmpty())) {
+    const std::vector<std::string> fields = absl::StrSplit(line, ", ");
+    listed.push_back({fields.at(0), fields.at(3), fields.back()});
+  }
+  return listed;
+}
+
+std::optional<ListedMember> FindListed(const std::vector<ListedMember>& listed,
+                                       const Member* member) {
+  const auto found = std::ranges::find(listed, member->PeerUrl(), &ListedMember::peer_url);
+  return found == listed.end() ? std::nullopt : std::optional(*found);
+}
+
+// Runs the command that `next` returns for the member list, until it returns none.
+void ChangeMembers(
+    World& world, const std::string& what,
+    const std::function<std::vector<std::string>(const std::vector<ListedMember>&)>& next) {
+  world.Require(what, [&] {
+    const std::vector<ListedMember> listed = ListMembers(world);
+    if (listed.empty()) return false;
+    const std::vector<std::string> command = next(listed);
+    return command.empty() || world.Run(command).ok();
+  });
+}
+
+bool IsReady(const Member* member) {
+  return CallHttp(member->Address(), "GET /readyz").status == 200;
+}
+
+void AwaitAllVoters(World& world) {
+  const std::vector<Member*> members = world.cluster.Members();
+  world.Require(fmt::format("{} ready voters", members.size()), [&] {
+    if (!std::ranges::all_of(members, IsReady)) return false;
+    const std::vector<ListedMember> listed = ListMembers(world);
+    return listed.size() == members.size() &&
+           std::ranges::all_of(listed, [](const ListedMember& one) { return one.role == "voter"; });
+  });
+  for (Member* member : members) {
+    member->initial_cluster = world.cluster.MemberList();
+    member->may_fail = member->may_fail && world.may_lack_space;
+  }
+}
+
+void StartEmpty(World& world, Member* member) {
+  Tell("starts {} with an empty data directory", member->name());
+  Cluster::Disable(member);
+  fs::remove_all(member->DataDir());
+  member->in_cluster = member->joins = true;
+  // It exits if it cannot reach the cluster yet, and its service manager starts it again.
+  member->may_fail = true;
+  member->store = &world.cluster.store();
+  member->initial_cluster = world.cluster.MemberList();
+  world.cluster.Enable(member);
+}
+
+void AddMember(World& world, Member* member, bool as_standby) {
+  Cluster::Disable(member);
+  ChangeMembers(world, "member add", [&](const auto& listed) -> std::vector<std::string> {
+    if (FindListed(listed, member).has_value()) return {};
+    std::vector<std::string> command = {"member", "add", member->name(),
+                                        "--peer-urls=" + member->PeerUrl()};
+    if (as_standby) command.emplace_back("--learner");
+    return command;
+  });
+  StartEmpty(world, member);
+  if (as_standby) {
+    ChangeMembers(world, "member promote", [&](const auto& listed) -> std::vector<std::string> {
+      const std::optional<ListedMember> own = FindListed(listed, member);
+      if (!own.has_value() || own->role == "voter") return {};
+      return {"member", "promote", own->id};
+    });
+    kStandbyPromoted.Reach();
+  }
+  AwaitAllVoters(world);
+}
+
+// Empty while the member does not answer linearizable reads.
+std::string IncarnationOf(const World& world, const Member* member) {
+  EtcdClient client(member->Address(), world.RootUser());
+  return client.Range(RequestFor<etcdserverpb::RangeRequest>("/started"))
+      .trailers["holdfast-incarnation"];
+}
+
+// Waits until the first member of a new store serves, and checks the store's identity (G1).
+void AwaitNewStore(World& world, const Member* member, const std::string& incarnation_before) {
+  std::string incarnation;
+  world.Require("the new store",
+                [&] { return !(incarnation = IncarnationOf(world, member)).empty(); });
+  if (incarnation == incarnation_before) {
+    Violate("G1/new-history-keeps-identity", "{} still has incarnation {}", member->name(),
+            incarnation);
+  }
+  if (world.cluster.store().rank >= 2) kForcedTwice.Reach();
+}
+
+// The lost machines come back with their data, perhaps at first unable to reach the newer store.
+void BringOldMembersBack(World& world, const std::vector<Member*>& old, Dice& dice) {
+  Store* const old_store = old.front()->store;
+  old_store->given_up_at = kNever;
+  {
+    const Turn turn(world.cutting);
+    const bool apart = dice.OneIn(2);
+    const absl::Duration length = dice.Seconds(5, 20);
+    for (Member* member : old) {
+      Tell("starts {} with its old data{}", member->name(),
+           apart ? ", cut off from the newer store" : "");
+      for (const Member* newer : world.cluster.Members()) {
+        SetLinkCut(member->host, newer->host, apart);
+        SetLinkCut(newer->host, member->host, apart);
+      }
+      world.cluster.Enable(member);
+    }
+    if (apart) {
+      kOldMajorityBack.Reach();
+      Member* const newer = world.cluster.Members().front();
+      const bool goes_down = dice.OneIn(2);
+      if (goes_down) Tell("stops {} for {}", newer->name(), SecondsText(length));
+      if (goes_down) Cluster::Disable(newer);
+      Sleep(length);
+      world.cluster.Enable(newer);
+      Tell("lets the two stores reach each other");
+    }
+    HealLinks();
+  }
+  world.Await("G8/older-store-goes-on", "the old members to stop", [&] {
+    // One that has stopped is no voter any more, so the last one may never hear of the newer store.
+    return std::ranges::count_if(old, &Member::enabled) < 2;
+  });
+  for (Member* member : old) Cluster::Disable(member);
+  old_store->given_up_at = Now();
+}
+
+// Steps 5 and 6 of "A majority is lost for good".
+void GrowAgain(World& world, const std::vector<Member*>& old, Dice& dice) {
+  if (dice.OneIn(2)) BringOldMembersBack(world, old, dice);
+  for (Member* member : old) AddMember(world, member, /*as_standby=*/false);
+}
+
+// Leaves only `survivor` in the cluster, and returns the others.
+std::vector<Member*> LoseAllBut(World& world, Member* survivor) {
+  std::vector<Member*> lost = world.cluster.Members();
+  std::erase(lost, survivor);
+  for (Member* member : lost) member->in_cluster = false;
+  return lost;
+}
+
+// The log's segments are mostly holes, which a plain copy would fill.
+void CopySparseFile(const fs::path& from, const fs::path& to) {
+  const base::OwnedFd source(open(from.c_str(), O_RDONLY));
+  const base::OwnedFd target(open(to.c_str(), O_WRONLY | O_CREAT, 0600));
+  for (off_t at = 0; (at = lseek(source.get(), at, SEEK_DATA)) >= 0;) {
+    std::string bytes(lseek(source.get(), at, SEEK_HOLE) - at, '\0');
+    CHECK(pread(source.get(), bytes.data(), bytes.size(), at) > 0);
+    CHECK(pwrite(target.get(), bytes.data(), bytes.size(), at) > 0);
+    at += static_cast<off_t>(bytes.size());
+  }
+  fs::resize_file(to, fs::file_size(from));
+}
+
+// Nothing in here waits, so the copy is of one instant.
+void CopyDirectory(const fs::path& from, const fs::path& to) {
+  fs::create_directory(to, from);
+  for (const fs::directory_entry& entry : fs::directory_iterator(from)) {
+    (entry.is_directory() ? CopyDirectory : CopySparseFile)(entry.path(),
+                                                            to / entry.path().filename());
+  }
+}
+
+// A restore has to show the state that the source had at some time during the backup (G15).
+void CheckRestoredData(World& world, const Timeline& source, Moment began, Moment ended) {
+  world.Require("a watch of the restored store",
+                [&] { return world.cluster.store().timeline.last() > 1; });
+  const Timeline& restored = world.cluster.store().timeline;
+  Values loaded;
+  for (const auto& [key, versions] : restored.keys()) {
+    const Version& first = versions.front();
+    if (!InRange(key, kData) || first.revision > source.last()) continue;
+    loaded[key] = first.value.value_or("");
+  }
+  if (world.compactions.Overlap(ended, Now()) || world.settings.compacts_by_time) return;
+  // The backup may come from a member that is behind.
+  const int64_t first =
+      world.IsHealthy(began, ended) ? source.RevisionAt(began - absl::Seconds(1)) : 1;
+  const int64_t last = source.RevisionAt(ended + absl::Seconds(1));
+  if (!source.HasEvents(first, last)) return;
+  for (int64_t revision = first; revision <= last; ++revision) {
+    if (source.ValuesAt(kData, revision) == loaded) return;
+  }
+  Violate("G15/backup-is-unsound", "the restored keys are those of no revision from {} to {}",
+          first, last);
+}
+
+}  // namespace
+
+void MoveLeader(World& world, Dice dice) {
+  const Recovery recovery(world);
+  const std::vector<ListedMember> listed = ListMembers(world);
+  if (!listed.empty()) world.Run({"move-leader", dice.Pick(listed).id});
+}
+
+void LoseDisk(World& world, Dice dice) {
+  const Recovery recovery(world);
+  StartEmpty(world, dice.Pick(world.cluster.Members()));
+  AwaitAllVoters(world);
+  kMemberRebuilt.Reach();
+}
+
+void DamageDisk(World& world, Dice dice) {
+  const Recovery recovery(world);
+  static int damages = 0;
+  if (++damages > kDamagesMax) return;
+  Member* const member = dice.Pick(world.cluster.Members());
+  Tell("kills {}, and damages the header of each file of its log", member->name());
+  Cluster::Disable(member);
+  for (const fs::directory_entry& segment : fs::directory_iterator(member->DataDir() + "/log")) {
+    std::fstream(segment.path(), std::ios::in | std::ios::out).seekp(16) << "damage";
+  }
+  member->may_fail = true;
+  world.cluster.Enable(member);
+  AwaitAllVoters(world);
+  kMemberRepaired.Reach();
+}
+
+void ReplaceMachine(World& world, Dice dice) {
+  const Recovery recovery(world);
+  Member* const lost = dice.Pick(world.cluster.Members());
+  Member* const spare = world.cluster.FindSpare();
+  Tell("loses {} for good", lost->name());
+  Cluster::Disable(lost);
+  Cluster::Disable(spare);
+  lost->in_cluster = false;
+  ChangeMembers(world, "member replace", [&](const auto& listed) -> std::vector<std::string> {
+    const std::optional<ListedMember> old = FindListed(listed, lost);
+    if (FindListed(listed, spare).has_value() || !old.has_value()) return {};
+    return {"member", "replace", old->id, "--peer-urls=" + spare->PeerUrl()};
+  });
+  StartEmpty(world, spare);
+  AwaitAllVoters(world);
+  kMachineReplaced.Reach();
+}
+
+void AddAndRemoveMember(World& world, Dice dice) {
+  const Recovery recovery(world);
+  AddMember(world, world.cluster.FindSpare(), /*as_standby=*/dice.OneIn(2));
+  Member* const leaving = dice.Pick(world.cluster.Members());
+  leaving->in_cluster = false;
+  ChangeMembers(world, "member remove", [&](const auto& listed) -> std::vector<std::string> {
+    const std::optional<ListedMember> own = FindListed(listed, leaving);
+    if (!own.has_value()) return {};
+    return {"member", "remove", own->id};
+  });
+  AwaitAllVoters(world);
+  Cluster::Disable(leaving);
+}
+
+void ForceNewCluster(World& world, Dice dice) {
+  const Recovery recovery(world);
+  Member* const survivor = dice.Pick(world.cluster.Members());
+  const std::string incarnation = IncarnationOf(world, survivor);
+  Tell("loses all members but {}, and forces a new cluster from it", survivor->name());
+  const std::vector<Member*> lost = LoseAllBut(world, survivor);
+  survivor->store = world.cluster.GiveUpStore(/*replaces=*/true);
+  world.guest_allowed_since = world.guest_revoked_since = kNever;
+  fs::remove(survivor->DataDir() + "/forced-new-cluster");
+  survivor->forces_new_cluster = true;
+  world.cluster.Enable(survivor);
+  AwaitNewStore(world, survivor, incarnation);
+  survivor->forces_new_cluster = false;
+  GrowAgain(world, lost, dice);
+}
+
+void RestoreBackup(World& world, Dice dice) {
+  const Recovery recovery(world);
+  const bool incremental = dice.OneIn(2);
+  const std::string backup = "operator/" + world.NewValue("backup");
+  const auto back_up = [&] {
+    return (incremental ? world.Run({"backup", backup}) : world.Run({"snapshot", "save", backup}))
+        .ok();
+  };
+  if (incremental && back_up()) Sleep(dice.Seconds(0, 10));
+  const Moment began = Now();
+  if (!back_up()) return;
+  const Moment ended = Now();
+  Sleep(dice.Seconds(1, 10));
+  const Timeline& source = world.cluster.store().timeline;
+  Member* const first = dice.Pick(world.cluster.Members());
+  const std::string incarnation = IncarnationOf(world, first);
+  const std::vector<Member*> lost =
+      dice.OneIn(2) ? LoseAllBut(world, first) : std::vector<Member*>();
+  Tell("stops all members");
+  Store* const store = world.cluster.GiveUpStore(/*replaces=*/true);
+  world.guest_allowed_since = world.guest_revoked_since = kNever;
+  const std::string token = world.NewValue("token");
+  for (Member* member : world.cluster.Members()) {
+    fs::remove_all(member->DataDir());
+    member->store = store;
+    member->joins = false;
+    member->initial_cluster = world.cluster.MemberList();
+    if (!world
+             .Run({"snapshot", "restore", backup, "--data-dir=" + member->DataDir(),
+                   "--name=" + member->name(), "--initial-advertise-peer-urls=" + member->PeerUrl(),
+                   "--initial-cluster-token=" + token,
+                   "--initial-cluster=" + member->initial_cluster, "--replace-source"})
+             .ok()) {
+      Violate("G15/backup-is-unsound", "{} cannot be restored", backup);
+    }
+  }
+  for (Member* member : world.cluster.Members()) world.cluster.Enable(member);
+  AwaitNewStore(world, first, incarnation);
+  CheckRestoredData(world, source, began, ended);
+  kBackupRestored.Reach();
+  lost.empty() ? AwaitAllVoters(world) : GrowAgain(world, lost, dice);
+}
+
+void RevertDisks(World& world, Dice dice) {
+  const Recovery recovery(world);
+  std::vector<Member*> reverted = world.cluster.Members();
+  Tell("takes snapshots of all disks");
+  for (const Member* member : reverted) CopyDirectory(member->DataDir(), member->name() + "/copy");
+  Sleep(dice.Seconds(2, 20));
+  Member* const missed = dice.OneIn(2) ? dice.Pick(reverted) : nullptr;
+  Tell("stops all members, and reverts their disks{}",
+       missed != nullptr ? " except that of " + missed->name() : "");
+  Store* const store = world.cluster.GiveUpStore(/*replaces=*/false);
+  world.guest_allowed_since = world.guest_revoked_since = kNever;
+  for (Member* member : reverted) {
+    if (member != missed) {
+      fs::remove_all(member->DataDir());
+      fs::rename(member->name() + "/copy", member->DataDir());
+      member->store = store;
+      world.cluster.Enable(member);
+    }
+    fs::remove_all(member->name() + "/copy");
+  }
+  if (missed != nullptr) {
+    // Until the others have written something, it can bring the reverted writes back.
+    world.Require("a write", [&] {
+      return world.Run({"put", "/reverted", world.NewValue("yes")}).ok();
+    });
+    Tell("starts {} with its newer data", missed->name());
+    missed->may_fail = true;
+    missed->is_recorded = false;
+    missed->store = store;
+    world.cluster.Enable(missed);
+    kLostHistoryBack.Reach();
+  }
+  AwaitAllVoters(world);
+  if (missed != nullptr) missed->is_recorded = true;
+}
+
+void SettleCluster(World& world) {
+  AwaitAllVoters(world);
+  const CommandResult alarms = world.Ask({"alarm", "list"});
+  if (alarms.output.find("NOSPACE") != std::string::npos && !world.may_lack_space) {
+    Violate("G13/alarm-without-cause", "{}", alarms.output);
+  }
+  world.Require("a write", [&] {
+    if (world.Ask({"put", "/settled", "yes"}).ok()) return true;
+    for (const auto& command :
+         {std::vector<std::string>{"compact", "--all"}, {"defrag"}, {"alarm", "disarm"}}) {
+      const Periods::Scope compaction(world.compactions);
+      world.Run(command);
+    }
+    return false;
+  });
+}
+
+}  // namespace holdfast::simulation

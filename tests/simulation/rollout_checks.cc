@@ -1,0 +1,281 @@
+// Judges what became of the operator's changes: G6, G9, G10, G11 and G15.
+//
+// These checks need one complete history, so they leave out runs with a recovery. A violation's
+// name includes its circumstances, so that an expected one does not hide a new one.
+#include <algorithm>
+#include <set>
+
+#include "tests/simulation/rollout_records.h"
+#include "tests/simulation/steps.h"
+#include "tests/simulation/values.h"
+#include "tests/simulation/world.h"
+
+namespace holdfast::simulation {
+namespace {
+
+using End = RolloutRecord::End;
+
+// The most processes that one bad value may harm before its commit (G9).
+constexpr size_t kHarmedOnTrialMax = 2;
+// For so long, an earlier event may still affect a rollout.
+constexpr absl::Duration kAftermath = absl::Seconds(90);
+// A watch shows a change within this time of its acknowledgement, if the cluster is healthy.
+constexpr absl::Duration kWatchLag = absl::Seconds(1);
+
+const State kHarmlessCommitted("a harmless rollout is committed");
+const State kHarmfulHalted("a harmful rollout is halted");
+const State kHarmfulReverted("a harmful rollout is reverted");
+const State kHaltedByOperator("the operator halts a rollout");
+
+class RolloutChecker {
+ public:
+  explicit RolloutChecker(const World& world) : world_(world) {}
+
+  void Check() const {
+    for (const auto& [id, rollout] : rollouts_) {
+      CheckRecord(rollout);
+      if (rollout.end == End::kNone || !world_.IsHealthy(rollout.proposed_at, rollout.ended_at))
+        continue;
+      CheckStepTime(rollout);
+      const std::string harmful = HarmfulValueOf(rollout);
+      harmful.empty() ? CheckHarmless(rollout) : CheckHarmful(rollout, harmful);
+    }
+    CheckRepeatedHarm();
+    for (const Command& command : world_.seen.commands) {
+      if (command.exit_code != 0) continue;
+      if (command.kind == Command::Kind::kHalt) CheckHalt(command);
+      if (command.wishes.empty() || !command.waits) continue;
+      CheckResult(command);
+      CheckLastWord(command);
+    }
+  }
+
+ private:
+  // Leaves out a value that the key had already.
+  std::string HarmfulValueOf(const RolloutRecord& rollout) const {
+    for (const auto& [key, value] : rollout.changes) {
+      if (value.has_value() && IsHarmful(*value) && value != timeline_.ValueAt(key, rollout.id))
+        return *value;
+    }
+    return "";
+  }
+
+  bool HasCommand(const RolloutRecord& rollout, const std::set<Command::Kind>& kinds) const {
+    return std::ranges::any_of(world_.seen.commands, [&](const Command& command) {
+      const bool is_unrelated =
+          !command.wishes.empty() && InRange(command.wishes.begin()->first, kFreeConfig);
+      return kinds.contains(command.kind) && !is_unrelated && command.began <= rollout.ended_at &&
+             command.ended >= rollout.proposed_at;
+    });
+  }
+
+  size_t CountIncidents(const RolloutRecord& rollout, Incident::Kind kind) const {
+    return std::ranges::count_if(world_.seen.incidents, [&](const Incident& incident) {
+      return incident.kind == kind && incident.at <= rollout.ended_at;
+    });
+  }
+
+  std::set<int> HarmedBy(const std::string& value, bool on_trial, Moment from, Moment to) const {
+    std::set<int> processes;
+    for (const Harm& harm : world_.seen.harms) {
+      if (harm.value == value && harm.on_trial == on_trial && harm.at >= from && harm.at <= to)
+        processes.insert(harm.process);
+    }
+    return processes;
+  }
+
+  // Another bad value may have left the applications crashed, hanging or rejecting.
+  bool FollowsHarm(const RolloutRecord& rollout, const std::string& own) const {
+    return std::ranges::any_of(world_.seen.harms, [&](const Harm& harm) {
+      return harm.at <= rollout.ended_at && (harm.value != own || harm.at < rollout.proposed_at);
+    });
+  }
+
+  void CheckRecord(const RolloutRecord& rollout) const {
+    if (rollout.committed_revision == 0) return;
+    for (const auto& [key, value] : rollout.changes) {
+      if (timeline_.ValueAt(key, rollout.committed_revision) == value) continue;
+      Violate("G15/committed-change-is-missing",
+              "rollout {} is committed, but {} is not as proposed", rollout.id, key);
+    }
+    const auto served = world_.seen.served_fail_closed.lower_bound(rollout.committed_revision);
+    if (served != world_.seen.served_fail_closed.end() && *served < rollout.reverted_revision &&
+        !HasCommand(rollout, {Command::Kind::kHalt})) {
+      Violate("G6/revert-undoes-revocation",
+              "a fail-closed mirror served rollout {}, and it was reverted: {}", rollout.id,
+              rollout.outcome);
+    }
+  }
+
+  void CheckStepTime(const RolloutRecord& rollout) const {
+    const auto trial = world_.seen.trials.find(rollout.id);
+    if (trial == world_.seen.trials.end() || rollout.committed_revision == 0 ||
+        HasCommand(rollout, {Command::Kind::kHurry}))
+      return;
+    if (timeline_.RevisionAt(trial->second + kStepTime - kWatchLag) >= rollout.committed_revision) {
+      Violate("G9/step-is-cut-short", "rollout {} was committed right after its trial began at {}",
+              rollout.id, SecondsText(trial->second));
+    }
+  }
+
+  void CheckHarmful(const RolloutRecord& rollout, const std::string& value) const {
+    if (rollout.end == End::kHalted) kHarmfulHalted.Reach();
+    if (rollout.end == End::kReverted) kHarmfulReverted.Reach();
+    if (HasCommand(rollout, {Command::Kind::kHurry}) || FollowsHarm(rollout, value)) return;
+    const size_t on_trial = HarmedBy(value, true, rollout.proposed_at, rollout.ended_at).size();
+    const size_t afterwards = HarmedBy(value, false, rollout.proposed_at, rollout.ended_at).size();
+    if (on_trial > kHarmedOnTrialMax)
+      Violate("G9/trial-harms-too-many", "{} harmed {} processes on trial", value, on_trial);
+    if (rollout.committed_revision == 0 || afterwards + on_trial == 0) return;
+    const std::string what =
+        fmt::format("rollout {} committed {}, which harmed {} processes on trial and {} afterwards",
+                    rollout.id, value, on_trial, afterwards);
+    if (world_.settings.poison == Poison::kHang)
+      return Violate("G9/hanging-service-passes", "{}", what);
+    const bool has_other_readers =
+        world_.agent.host != nullptr ||
+        std::ranges::any_of(world_.services, [](const Service& service) {
+          return service.kind == Service::Kind::kIdle || service.kind == Service::Kind::kJob;
+        });
+    Violate(has_other_readers ? "G9/other-reader-passes-change" : "G9/harmful-change-is-committed",
+            "{}", what);
+    const bool is_left_alone =
+        !HasCommand(rollout, {Command::Kind::kWrite, Command::Kind::kRollback}) &&
+        !world_.compactions.Overlap(rollout.proposed_at, rollout.ended_at) &&
+        !world_.settings.compacts_by_time;
+    if (rollout.end == End::kCommitted && afterwards > 0 && is_left_alone &&
+        !world_.overrides.Overlap(rollout.proposed_at, rollout.ended_at)) {
+      Violate("G9/harmful-change-stays", "{}, and was not reverted", what);
+    }
+  }
+
+  void CheckRepeatedHarm() const {
+    std::map<std::string, int> proposals;
+    for (const auto& [id, rollout] : rollouts_) {
+      const std::string value = HarmfulValueOf(rollout);
+      if (value.empty() || ++proposals[value] < 2) continue;
+      const size_t harmed = HarmedBy(value, true, -kNever, kNever).size();
+      if (harmed > kHarmedOnTrialMax) {
+        Violate("G9/failed-content-is-tried-again", "{} harmed {} processes in {} rollouts", value,
+                harmed, proposals[value]);
+      }
+    }
+  }
+
+  void CheckHarmless(const RolloutRecord& rollout) const {
+    if (rollout.end == End::kCommitted) kHarmlessCommitted.Reach();
+    if (rollout.end != End::kHalted && rollout.end != End::kReverted) return;
+    if (HasCommand(rollout,
+                   {Command::Kind::kWrite, Command::Kind::kHalt, Command::Kind::kRollback}))
+      return;
+    const bool has_application = std::ranges::any_of(world_.services, [&](const Service& service) {
+      return service.kind == Service::Kind::kApplication &&
+             service.started_at < rollout.proposed_at;
+    });
+    if (!has_application || world_.may_lack_space ||
+        world_.overrides.Overlap(rollout.proposed_at - kAftermath, rollout.ended_at))
+      return;
+    // The store may hold a bad value that this change does not repair.
+    const Values values = timeline_.ValuesAt(kAppConfig, timeline_.RevisionAt(rollout.ended_at));
+    if (std::ranges::any_of(values, [](const auto& entry) { return IsHarmful(entry.second); }))
+      return CheckRepair(rollout, values);
+    const size_t accidents = CountIncidents(rollout, Incident::Kind::kAccident);
+    if (accidents > 1) return;
+    const bool has_job =
+        std::ranges::count(world_.services, Service::Kind::kJob, &Service::kind) > 0;
+    const std::string_view violation =
+        FollowsHarm(rollout, "") ? "G10/earlier-harm-stops-change"
+        : has_job                ? "G10/failing-job-stops-change"
+        : accidents == 1         ? "G10/one-accident-stops-change"
+        : CountIncidents(rollout, Incident::Kind::kExitWithoutClose) > 0
+            ? "G10/exit-counts-as-crash"
+        : CountIncidents(rollout, Incident::Kind::kRestart) > 0 ? "G10/restarts-stop-change"
+                                                                : "G10/harmless-change-fails";
+    Violate(violation, "rollout {} was {}: {}", rollout.id,
+            rollout.end == End::kHalted ? "halted" : "reverted", rollout.outcome);
+  }
+
+  // A change that replaces every harmful value has to get through.
+  static void CheckRepair(const RolloutRecord& rollout, const Values& values) {
+    if (std::ranges::all_of(values, [&](const auto& entry) {
+          return !IsHarmful(entry.second) || rollout.changes.contains(entry.first);
+        })) {
+      Violate("G10/repair-cannot-roll-out", "rollout {} would have removed the harmful values: {}",
+              rollout.id, rollout.outcome);
+    }
+  }
+
+  void CheckHalt(const Command& halt) const {
+    kHaltedByOperator.Reach();
+    const auto meant = rollouts_.find(halt.meant_rollout);
+    if (meant == rollouts_.end() || meant->second.end != End::kCommitted) return;
+    const RolloutRecord& rollout = meant->second;
+    const int64_t revision = timeline_.RevisionAt(rollout.ended_at + kWatchLag);
+    const bool stays = std::ranges::any_of(rollout.changes, [&](const auto& change) {
+      const Version* const version = timeline_.Find(change.first, revision);
+      return version != nullptr && version->revision == rollout.committed_revision;
+    });
+    if (!stays) return;
+    const bool is_compacted = world_.settings.compacts_by_time ||
+                              world_.compactions.Overlap(rollout.proposed_at, halt.ended);
+    Violate(halt.rollout != rollout.id ? "G11/halt-stops-another-rollout"
+            : is_compacted             ? "G11/halt-after-compaction-succeeds"
+                                       : "G11/halted-change-stays",
+            "`{}` exited with 0 at {}, but rollout {} is committed", halt.text,
+            SecondsText(halt.ended), rollout.id);
+  }
+
+  // At some time during the command, the keys were as it wished.
+  void CheckResult(const Command& command) const {
+    const Moment until =
+        world_.IsHealthy(command.began, command.ended) ? command.ended + kWatchLag : kNever;
+    const int64_t last = timeline_.RevisionAt(until);
+    for (int64_t revision = timeline_.RevisionAt(command.began); revision <= last; ++revision) {
+      if (std::ranges::all_of(command.wishes, [&](const auto& wish) {
+            return timeline_.ValueAt(wish.first, revision) == wish.second;
+          }))
+        return;
+    }
+    const bool met_rollout =
+        command.text.starts_with("apply") && std::ranges::any_of(rollouts_, [&](const auto& entry) {
+          return entry.second.proposed_at < command.began && entry.second.ended_at > command.began;
+        });
+    Violate(met_rollout ? "G11/apply-commits-a-mixture" : "G11/state-is-not-as-asked",
+            "`{}` exited with 0 at {}", command.text, SecondsText(command.ended));
+  }
+
+  // Nothing that was proposed before the command changes its keys afterwards.
+  void CheckLastWord(const Command& command) const {
+    for (const auto& [id, rollout] : rollouts_) {
+      if (rollout.proposed_at >= command.began || rollout.committed_revision == 0) continue;
+      for (const auto& [key, wish] : command.wishes) {
+        const Version* const version = timeline_.Find(key, rollout.committed_revision);
+        if (version == nullptr || version->revision != rollout.committed_revision ||
+            version->value == wish)
+          continue;
+        if (version->seen_at < command.ended + kWatchLag ||
+            !world_.IsHealthy(command.began, version->seen_at))
+          continue;
+        const Version* const before = timeline_.Find(key, rollout.committed_revision - 1);
+        const bool wrote_key = before != nullptr && before->seen_at > command.began;
+        Violate(
+            wrote_key ? "G11/commit-overwrites-command" : "G11/command-without-effect-is-overruled",
+            "`{}` exited with 0 at {}, and the earlier rollout {} changed {} at {}", command.text,
+            SecondsText(command.ended), id, key, SecondsText(version->seen_at));
+      }
+    }
+  }
+
+  const World& world_;
+  const Timeline& timeline_ = world_.cluster.stores().front().timeline;
+  const std::map<int64_t, RolloutRecord> rollouts_ = RolloutsIn(timeline_);
+};
+
+}  // namespace
+
+void CheckRollouts(const World& world) {
+  if (world.cluster.stores().size() == 1 && !world.cluster.stores().front().timeline.HasGaps())
+    RolloutChecker(world).Check();
+}
+
+}  // namespace holdfast::simulation

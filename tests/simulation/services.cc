@@ -1,0 +1,363 @@
+// Programs with a mirror, what happens to them, and the checks that they can make as they read.
+//
+// An application uses /config/app/, and the run's kind of bad value harms it. An idle service and a
+// short job mirror the same prefix without using it. A gateway mirrors credentials, fail-closed.
+#include <unistd.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/strings.h"
+#include "holdfast/client.h"
+#include "tests/simulation/steps.h"
+#include "tests/simulation/values.h"
+#include "tests/simulation/world.h"
+
+namespace holdfast::simulation {
+namespace {
+
+constexpr absl::Duration kRequestInterval = absl::Milliseconds(250);
+// Reads that show nothing new are recorded only this often.
+constexpr absl::Duration kRecordInterval = absl::Seconds(2);
+// For how long after its last error a service keeps calling MarkBad.
+constexpr absl::Duration kErrorMemory = absl::Seconds(5);
+constexpr absl::Duration kHangNoticedAfter = absl::Seconds(60);
+constexpr absl::Duration kTrialAgeMax = absl::Seconds(75);
+constexpr absl::Duration kGatewayAgeMax = absl::Seconds(15);
+// The library waits this long for its farewell to leave, but not while another client is open.
+constexpr absl::Duration kFarewellTime = absl::Milliseconds(250);
+constexpr int kCrashed = 134;
+constexpr char kOverriddenKey[] = "/config/free/k0";
+
+const State kTrialServed("a mirror serves a trial");
+const State kOverrideServed("a mirror serves an override");
+const State kStartsFromDisk("a service starts from its disk cache");
+const State kUpdateRejected("a mirror holds back an update");
+const State kGoesBack("a mirror goes back after MarkBad");
+const State kGatewayFailsClosed("a fail-closed mirror refuses a read");
+
+class ServiceProcess {
+ public:
+  ServiceProcess(World& world, Service& service, Dice dice)
+      : world_(world), service_(service), dice_(dice) {}
+
+  int Run() {
+    absl::StatusOr<std::unique_ptr<Client>> opened = Client::Open(Options());
+    if (!opened.ok()) return 1;
+    client_ = *std::move(opened);
+    const Moment job_ends =
+        service_.kind == Service::Kind::kJob ? Now() + dice_.Seconds(1, 6) : kNever;
+    for (; service_.order == Service::Order::kNone && Now() < job_ends; Sleep(kRequestInterval)) {
+      service_.kind == Service::Kind::kGateway ? CheckCredential() : ReadConfiguration();
+    }
+    if (service_.order == Service::Order::kExitWithoutClose) _exit(0);
+    if (Now() >= job_ends && dice_.OneIn(2)) {
+      Tell("fails for its own reasons");
+      world_.seen.incidents.push_back({Incident::Kind::kFailedJob, name_, Now()});
+      _exit(1);
+    }
+    client_.reset();
+    Sleep(kFarewellTime);
+    return 0;
+  }
+
+ private:
+  ClientOptions Options() {
+    ClientOptions options = world_.LibraryOptions();
+    options.name = name_.substr(0, name_.find_first_of("0123456789"));
+    if (service_.kind == Service::Kind::kGateway) {
+      const Policy closed = Policy::FailClosedAfter(kGatewayAgeMax, Proof::kEstimated);
+      options.prefixes.push_back({kCredentials, Policy(closed).Validate(std::bind_front(
+                                                    &ServiceProcess::Validate, this))});
+      // It has come too late for `rule set` to refuse the prefix.
+      if (world_.is_staged) options.prefixes.push_back({kAppConfig, closed});
+      return options;
+    }
+    Policy policy = Policy::FailStatic().Probation(world_.settings.probation);
+    if (service_.kind == Service::Kind::kApplication)
+      policy.Validate(std::bind_front(&ServiceProcess::Validate, this));
+    if (!service_.takes_trials) policy.NoTrials();
+    options.prefixes.push_back({kConfig, policy});
+    return options;
+  }
+
+  absl::Status Validate(const MirrorSnapshot&, const MirrorSnapshot& after) {
+    for (const Entry& entry : after.Entries()) {
+      if (!entry.value.starts_with("invalid")) continue;
+      const bool is_committed =
+          std::ranges::any_of(world_.cluster.store().timeline.VersionsOf(entry.key),
+                              [&](const Version& version) { return version.value == entry.value; });
+      NoteHarm(entry.value, /*on_trial=*/!is_committed);
+      return absl::InvalidArgumentError(entry.value);
+    }
+    return absl::OkStatus();
+  }
+
+  void NoteHarm(const std::string& value, bool on_trial) {
+    if (service_.kind != Service::Kind::kApplication || !harmed_by_.insert(value).second) return;
+    Tell("is harmed by {}{}", value, on_trial ? ", on trial" : "");
+    world_.seen.harms.push_back({value, ThisProcess()->id, on_trial, Now()});
+  }
+
+  Reading ReadingOf(const std::string& range, const std::string& mirror,
+                    const Freshness& fresh) const {
+    if (fresh.source() == Source::kDisk) kStartsFromDisk.Reach();
+    if (fresh.superseded()) kUpdateRejected.Reach();
+    return {.user = fmt::format("the mirror of {} in process {} of {}", mirror, ThisProcess()->id,
+                                name_),
+            .path = name_,
+            .range = range,
+            .began = Now(),
+            .ended = Now(),
+            .revision = static_cast<int64_t>(fresh.revision()),
+            .from_mirror = true,
+            .age = fresh.proof() == Proof::kProven ? fresh.MaxAge() : absl::InfiniteDuration()};
+  }
+
+  void ReadConfiguration() {
+    const Mirror& mirror = *client_->mirror(kConfig);
+    const Result<MirrorSnapshot> read = mirror.Snapshot();
+    if (!read.ok()) return;
+    Reading reading = ReadingOf(kConfig, kConfig, read->fresh);
+    for (const Entry& entry : read->value.Entries()) reading.values[entry.key] = Brief(entry.value);
+    if (read->fresh.trial()) MarkTrial(mirror, reading);
+    const auto overridden = reading.values.find(kOverriddenKey);
+    if (overridden != reading.values.end() && overridden->second.starts_with("override") &&
+        mirror.status().overridden) {
+      kOverrideServed.Reach();
+      reading.marked.insert(kOverriddenKey);
+    }
+    const bool is_new = previous_ == nullptr || previous_->values != reading.values;
+    if (is_new && service_.kind == Service::Kind::kApplication)
+      Tell("serves {}", Summary(reading.values));
+    if (is_new || Now() - previous_->ended >= kRecordInterval) {
+      if (previous_ != nullptr) CheckDirection(reading);
+      service_.last_reading = previous_ = &world_.seen.readings.emplace_back(reading);
+    }
+    if (service_.kind == Service::Kind::kApplication) UseConfiguration(reading);
+  }
+
+  // A trial may show only what somebody has proposed.
+  void MarkTrial(const Mirror& mirror, Reading& reading) const {
+    kTrialServed.Reach();
+    world_.seen.trials.emplace(mirror.status().trial, Now());
+    if (reading.age > kTrialAgeMax && reading.age != absl::InfiniteDuration()) {
+      Violate("G9/trial-outlives-the-quorum", "{} served a trial at {}, on data that was {} old",
+              name_, SecondsText(Now()), SecondsText(reading.age));
+    }
+    for (const Command& command : world_.seen.commands) {
+      for (const auto& [key, wish] : command.wishes) {
+        const auto shown = reading.values.find(key);
+        if (wish == (shown == reading.values.end() ? std::nullopt : std::optional(shown->second)))
+          reading.marked.insert(key);
+      }
+    }
+  }
+
+  // G5. Within one process and one store, only MarkBad is a reason to go back.
+  void CheckDirection(const Reading& reading) const {
+    if (reading.values.empty() && !previous_->values.empty() &&
+        world_.cluster.stores().size() == 1) {
+      Violate("G9/guard-lets-deletion-pass", "{} served no keys at {}", name_, SecondsText(Now()));
+    }
+    if (reading.revision >= previous_->revision || world_.cluster.stores().size() > 1) return;
+    if (marked_bad_.empty()) {
+      return Violate("G5/mirror-goes-back", "{} went from revision {} to {} at {}", name_,
+                     previous_->revision, reading.revision, SecondsText(Now()));
+    }
+    kGoesBack.Reach();
+    for (const auto& [key, value] : reading.values) {
+      if (!marked_bad_.contains(value) ||
+          (previous_->values.contains(key) && previous_->values.at(key) == value))
+        continue;
+      Violate("G5/mirror-returns-to-bad-data", "{} went back to {} at {}, which it had marked bad",
+              name_, value, SecondsText(Now()));
+    }
+  }
+
+  void UseConfiguration(const Reading& reading) {
+    for (const auto& [key, value] : reading.values) {
+      if (!IsHarmful(value)) continue;
+      NoteHarm(value, reading.marked.contains(key));
+      service_.was_harmed = true;
+      switch (world_.settings.poison) {
+        case Poison::kCrash:
+          _exit(kCrashed);
+        case Poison::kHang:
+          Sleep(kHangNoticedAfter);
+          _exit(kKilled);
+        case Poison::kErrors:
+          marked_bad_.insert(value);
+          errors_until_ = Now() + kErrorMemory;
+          break;
+        case Poison::kInvalid:
+          Violate("G5/rejected-data-is-served", "{} served {} at {}", name_, value,
+                  SecondsText(Now()));
+      }
+    }
+    if (Now() < errors_until_) client_->mirror(kConfig)->MarkBad("many requests fail");
+  }
+
+  void CheckCredential() {
+    if (const Mirror* const staged = client_->mirror(kAppConfig)) {
+      const auto read = staged->Snapshot();
+      if (read.ok())
+        world_.seen.served_fail_closed.insert(static_cast<int64_t>(read->fresh.revision()));
+    }
+    const std::string key = fmt::format("{}k{}", kCredentials, dice_.Below(kCredentialKeys));
+    const Result<std::optional<Entry>> read = client_->mirror(kCredentials)->Get(key);
+    if (!read.ok()) return kGatewayFailsClosed.Reach();
+    Reading& reading = world_.seen.readings.emplace_back(ReadingOf(key, kCredentials, read->fresh));
+    if (read->value.has_value()) reading.values[key] = read->value->value;
+    service_.last_reading = &reading;
+    reading.demands.push_back({.violation = "G6/fail-closed-mirror-is-too-old",
+                               .time = Now() - kGatewayAgeMax - kFreshWithin});
+    if (world_.cluster.stores().size() > 1) return;
+    reading.demands.push_back(
+        {.violation = "G6/revocation-is-undone", .revision = service_.revision_served});
+    service_.revision_served = std::max(service_.revision_served, reading.revision);
+    if (world_.IsHealthy(Now() - kRevocationTime, Now()) && Now() - began_ > kRevocationTime) {
+      reading.demands.push_back(
+          {.violation = "G6/revocation-is-delayed", .time = Now() - kRevocationTime});
+    }
+  }
+
+  World& world_;
+  Service& service_;
+  Dice dice_;
+  const std::string name_ = service_.host->name;
+  const Moment began_ = Now();
+  const Reading* previous_ = nullptr;
+  std::set<std::string> harmed_by_;
+  std::set<std::string> marked_bad_;
+  Moment errors_until_;
+  std::unique_ptr<Client> client_;
+};
+
+void StartService(World& world, Service::Kind kind, std::string_view stem, Dice dice) {
+  Service& service = world.services.emplace_back();
+  service.kind = kind;
+  service.host = world.AddClientHost(stem, dice);
+  service.host->may_lose_power = true;
+  service.started_at = Now();
+  service.takes_trials = kind != Service::Kind::kJob || dice.OneIn(2);
+  Tell("starts {}{}", service.host->name, service.takes_trials ? "" : ", without trials");
+  Spawn([&world, &service, dice]() mutable {
+    // A service manager waits longer after each quick failure.
+    for (absl::Duration pause = absl::Seconds(1);
+         service.kind != Service::Kind::kJob || !world.settling;) {
+      while (!service.host->up) Sleep(absl::Seconds(1));
+      const Moment began = Now();
+      service.order = Service::Order::kNone;
+      service.process =
+          StartProcess(service.host, service.host->name, [&world, &service, own = dice.Fork()] {
+            return ServiceProcess(world, service, own).Run();
+          });
+      while (service.process->alive()) Sleep(absl::Milliseconds(500));
+      pause = Now() - began < absl::Seconds(10) ? std::min(2 * pause, absl::Seconds(8))
+                                                : absl::Seconds(1);
+      Sleep(pause);
+    }
+  });
+}
+
+// Null if the chosen service is not running.
+Service* BeginIncident(World& world, Dice& dice, Incident::Kind kind, std::string_view what) {
+  if (world.services.empty()) return nullptr;
+  Service& service = world.services[dice.Below(world.services.size())];
+  if (service.process == nullptr || !service.process->alive()) return nullptr;
+  Tell("{} {}", what, service.host->name);
+  world.seen.incidents.push_back({kind, service.host->name, Now()});
+  return &service;
+}
+
+// What it means if this service does not get the store's harmless data. Empty: it has crashed
+// twice, and a long quarantine is right.
+std::string_view ViolationIfBehind(const World& world, const Service& service) {
+  const auto count = [&](Incident::Kind kind) {
+    return std::ranges::count_if(world.seen.incidents, [&](const Incident& incident) {
+      return incident.kind == kind && incident.service == service.host->name;
+    });
+  };
+  if (service.kind == Service::Kind::kGateway) return "G13/mirror-stays-behind";
+  if (count(Incident::Kind::kAccident) > 1) return "";
+  if (count(Incident::Kind::kAccident) == 1) return "G10/one-accident-quarantines-for-long";
+  if (count(Incident::Kind::kExitWithoutClose) > 0) return "G10/exit-counts-as-crash";
+  return service.was_harmed ? "G10/harm-quarantines-harmless-data" : "G13/mirror-stays-behind";
+}
+
+}  // namespace
+
+void StartApplication(World& world, Dice dice) {
+  StartService(world, Service::Kind::kApplication, "app", dice);
+}
+void StartIdleService(World& world, Dice dice) {
+  StartService(world, Service::Kind::kIdle, "idle", dice);
+}
+void StartFailingJob(World& world, Dice dice) {
+  StartService(world, Service::Kind::kJob, "job", dice);
+}
+void StartGateway(World& world, Dice dice) {
+  StartService(world, Service::Kind::kGateway, "gateway", dice);
+}
+
+void RestartService(World& world, Dice dice) {
+  if (Service* const service = BeginIncident(world, dice, Incident::Kind::kRestart, "restarts")) {
+    service->order = Service::Order::kStop;
+  }
+}
+
+void KillService(World& world, Dice dice) {
+  if (const Service* const service = BeginIncident(world, dice, Incident::Kind::kAccident, "kills"))
+    Kill(service->process);
+}
+
+void RebootService(World& world, Dice dice) {
+  Service* const service =
+      BeginIncident(world, dice, Incident::Kind::kAccident, "cuts the power of");
+  if (service == nullptr) return;
+  CutPower(service->host);
+  // The manual admits that a power cut loses the newest changes of a fail-closed mirror.
+  service->revision_served = 0;
+  Sleep(dice.Seconds(1, 10));
+  Boot(service->host);
+}
+
+void ExitWithoutClose(World& world, Dice dice) {
+  if (Service* const service =
+          BeginIncident(world, dice, Incident::Kind::kExitWithoutClose, "calls exit(0) in")) {
+    service->order = Service::Order::kExitWithoutClose;
+  }
+}
+
+void OverrideValue(World& world, Dice dice) {
+  if (world.services.empty()) return;
+  const Service& service = world.services[dice.Below(world.services.size())];
+  if (service.kind == Service::Kind::kGateway) return;
+  const Periods::Scope period(world.overrides);
+  const std::string directory = service.host->name + "/cache";
+  world.Run({"cache", "override", directory, "--prefix", kConfig, "--note=incident", "--put",
+             fmt::format("{}={}", kOverriddenKey, world.NewValue("override"))});
+  Sleep(dice.Seconds(3, 30));
+  world.Run({"cache", "override", directory, "--prefix", kConfig, "--clear"});
+}
+
+void SettleServices(World& world) {
+  const Timeline& timeline = world.cluster.store().timeline;
+  const Moment began = Now();
+  for (const Service& service : world.services) {
+    const std::string_view violation = ViolationIfBehind(world, service);
+    if (service.kind == Service::Kind::kJob || violation.empty()) continue;
+    const auto is_current = [&] {
+      const Reading* const last = service.last_reading;
+      return last != nullptr && Now() - last->ended <= kFreshWithin && last->age <= kFreshWithin &&
+             last->values == timeline.ValuesAt(last->range, timeline.last());
+    };
+    while (!is_current() && Now() < began + kRecoveryTime) Sleep(absl::Seconds(1));
+    if (!is_current())
+      Violate(violation, "{} does not serve the store's data as fresh at {}", service.host->name,
+              SecondsText(Now()));
+  }
+}
+
+}  // namespace holdfast::simulation

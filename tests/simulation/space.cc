@@ -1,0 +1,86 @@
+// Compaction, and the checker of the members' disk use (G14).
+#include <filesystem>
+
+#include "tests/simulation/data_clients.h"
+#include "tests/simulation/steps.h"
+
+namespace holdfast::simulation {
+namespace {
+
+constexpr size_t kLargeValueBytes = size_t{400} << 10;
+constexpr int kRewrites = 30;
+constexpr int kRewritesPerCompaction = 4;
+// For the live keys, RocksDB's own files, and the segment that is being written.
+constexpr uint64_t kOverheadBytes = uint64_t{5} << 20;
+
+const State kQuotaReached("the quota refuses a write");
+const State kSpaceFreed("a compaction frees the space of a rewritten value");
+
+bool Compact(World& world, const std::string& revision) {
+  const Periods::Scope compaction(world.compactions);
+  return world.Run({"compact", revision}).ok();
+}
+
+uint64_t StoreBytes(const Member* member) {
+  uint64_t bytes = 0;
+  for (const auto& entry :
+       std::filesystem::recursive_directory_iterator(member->DataDir() + "/db")) {
+    if (entry.is_regular_file()) bytes += entry.file_size();
+  }
+  return bytes;
+}
+
+}  // namespace
+
+void CompactHistory(World& world, Dice dice) {
+  const int64_t newest = world.cluster.store().timeline.last();
+  Compact(world, dice.OneIn(2) ? "--all"
+                               : std::to_string(std::max<int64_t>(
+                                     1, newest - static_cast<int64_t>(dice.Below(30)))));
+}
+
+void RewriteLargeValue(World& world, Dice dice) {
+  const bool compacts = dice.OneIn(2);
+  Tell("writes {} KiB to one key, {} times", kLargeValueBytes >> 10, kRewrites);
+  world.rewrote_large_value = true;
+  world.may_lack_space = world.may_lack_space || (!compacts && world.settings.small_quota);
+  const std::vector<Endpoint> endpoints = OpenEndpoints(world, world.RootUser());
+  etcdserverpb::PutRequest put;
+  put.set_key("/large");
+  std::string& value = *put.mutable_value();
+  for (int i = 1; i <= kRewrites; ++i) {
+    // Random bytes, so that nothing compresses them.
+    for (value = world.NewValue("large") + "."; value.size() < kLargeValueBytes;) {
+      const uint64_t word = dice.Next();
+      value.append(reinterpret_cast<const char*>(&word), sizeof(word));
+    }
+    const Member* const member = dice.Pick(world.cluster.Members());
+    if (absl::IsResourceExhausted(std::ranges::find(endpoints, member->name(), &Endpoint::name)
+                                      ->client->Put(put)
+                                      .status)) {
+      kQuotaReached.Reach();
+    }
+    Sleep(dice.Seconds(0, 0.5));
+    if (!compacts || i % kRewritesPerCompaction != 0) continue;
+    // A member that is down or behind frees its space late, and may rightly reach the quota.
+    if (!Compact(world, "--all") || world.faults.Overlap(Now() - kHealingTime, Now()))
+      world.may_lack_space = true;
+    Sleep(absl::Seconds(3));
+  }
+  world.compacted_large_value = compacts;
+}
+
+void SettleSpace(World& world) {
+  if (!world.rewrote_large_value) return;
+  const bool is_compacted = world.compacted_large_value || world.settings.compacts_by_time;
+  const bool freed =
+      world.Await(is_compacted ? "G14/space-is-not-freed" : "G14/history-outgrows-its-limit",
+                  "the stores to shrink to their live data and history limit", [&] {
+                    return std::ranges::all_of(world.cluster.Members(), [](const Member* member) {
+                      return StoreBytes(member) <= kHistoryLimitBytes + kOverheadBytes;
+                    });
+                  });
+  if (freed) kSpaceFreed.Reach();
+}
+
+}  // namespace holdfast::simulation

@@ -1,0 +1,106 @@
+// Plain etcd clients that watch, at a member or at the agent (G3).
+#include <algorithm>
+#include <utility>
+
+#include "tests/simulation/data_clients.h"
+#include "tests/simulation/steps.h"
+
+namespace holdfast::simulation {
+namespace {
+
+// How long a watch in a healthy cluster may take to deliver an event.
+constexpr absl::Duration kDeliveryTime = absl::Seconds(3);
+
+const State kWatchCompacted("a watch is refused as compacted");
+const State kAgentWatchDelivers("the agent delivers a watch event");
+
+// Returns false if the watch was cancelled.
+bool TakeResponse(const etcdserverpb::WatchResponse& response, Watching& watching) {
+  if (response.canceled()) return false;
+  if (response.created() && watching.after_revision == 0) {
+    watching.after_revision = watching.through_revision = response.header().revision();
+  }
+  if (!response.created() && response.events().empty()) {
+    watching.through_revision = std::max(watching.through_revision, response.header().revision());
+  }
+  if (!response.events().empty() &&
+      response.events(0).kv().mod_revision() <= watching.through_revision) {
+    Violate("G3/watch-events-are-wrong",
+            "a watch at {} got an event of revision {} after it was told that it had all up to {}",
+            watching.path, response.events(0).kv().mod_revision(), watching.through_revision);
+  }
+  for (const mvccpb::Event& event : response.events()) {
+    Watching::Event& seen = watching.events.emplace_back();
+    seen.revision = event.kv().mod_revision();
+    seen.key = event.kv().key();
+    if (event.type() == mvccpb::Event::PUT) seen.value = Brief(event.kv().value());
+    if (event.has_prev_kv()) seen.previous = Brief(event.prev_kv().value());
+    watching.through_revision = std::max(watching.through_revision, seen.revision);
+  }
+  return true;
+}
+
+// A watch that was up to date in a healthy cluster has no reason to end (G3).
+void CheckCancellation(const World& world, const Endpoint& endpoint, const Watching& watching,
+                       Moment began) {
+  if (!world.IsHealthy(began, Now()) || Now() - began < kDeliveryTime) return;
+  Violate(endpoint.is_agent && world.is_staged ? "G3/trial-ends-unrelated-watch"
+                                               : "G3/watch-ends-without-cause",
+          "the watch of {} at {} was cancelled at {}", watching.range, watching.path,
+          SecondsText(Now()));
+}
+
+}  // namespace
+
+int64_t WatchOnce(World& world, const Endpoint& endpoint, const std::string& range, int64_t after,
+                  Dice& dice) {
+  auto request = RequestFor<etcdserverpb::WatchCreateRequest>(range);
+  request.set_start_revision(after == 0 ? 0 : after + 1);
+  request.set_prev_kv(true);
+  const Moment began = Now();
+  const auto watch = endpoint.client->Watch(request, dice.Seconds(5, 40));
+  Watching& watching = world.seen.watches.emplace_back(Watching{
+      .path = endpoint.name, .range = range, .after_revision = after, .through_revision = after});
+  etcdserverpb::WatchResponse response;
+  bool created = false;
+  while (watch->Read(&response)) {
+    if (!TakeResponse(response, watching)) {
+      if (response.compact_revision() != 0) kWatchCompacted.Reach();
+      endpoint.client->ForgetToken();
+      if (created) CheckCancellation(world, endpoint, watching, began);
+      return 0;
+    }
+    created = true;
+    if (endpoint.is_agent && !response.events().empty()) kAgentWatchDelivers.Reach();
+    if (dice.OneIn(range == kBulk ? 2 : 8)) watch->RequestProgress();
+  }
+  const bool may_be_held =
+      endpoint.is_agent && (range != kData || world.cluster.stores().size() > 1);
+  if (!absl::IsDeadlineExceeded(watch->Finish())) {
+    endpoint.client->ForgetToken();
+    if (created) CheckCancellation(world, endpoint, watching, began);
+  } else if (created && world.IsHealthy(began, Now()) && !may_be_held) {
+    watching.current_at = Now() - kDeliveryTime;
+  }
+  return watching.through_revision;
+}
+
+void StartWatcher(World& world, Dice dice) {
+  StartBesideAgent(world, "watcher", dice, [&world](Dice own) {
+    const std::vector<Endpoint> endpoints = OpenEndpoints(world, world.RootUser());
+    const std::string range = world.services.empty()
+                                  ? own.Pick<std::string>({kData, fmt::format("{}k0", kData)})
+                                  : own.Pick<std::string>({kData, kFreeConfig, kFreeConfig});
+    int64_t after = 0;
+    for (int store = 0; !world.settling; Sleep(own.Seconds(0.1, 5))) {
+      // The manual has etcd clients restarted after a recovery, because their revisions are void.
+      if (std::exchange(store, world.cluster.store().number) != store || world.recovering)
+        after = 0;
+      if (after > 1 && own.OneIn(4))
+        after -= static_cast<int64_t>(own.Below(std::min<int64_t>(after - 1, 200)));
+      after = WatchOnce(world, own.Pick(endpoints), range, after, own);
+    }
+  });
+}
+
+}  // namespace holdfast::simulation

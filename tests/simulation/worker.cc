@@ -1,0 +1,134 @@
+// A Worker that keeps login sessions in Workers KV, through the agent and through members. A logout
+// has to arrive (G6), and an expired session must not be served as fresh (G7).
+#include <utility>
+
+#include "absl/strings/escaping.h"
+#include "holdfast/freshness.h"
+#include "tests/simulation/data_clients.h"
+#include "tests/simulation/steps.h"
+
+namespace holdfast::simulation {
+namespace {
+
+constexpr uint64_t kSessionKeys = 4;
+// Above the size from which the growth guard applies.
+constexpr size_t kLargeSessionBytes = 6000;
+// Expiry times are whole seconds, by clocks that were read over the network.
+constexpr absl::Duration kExpirySlack = absl::Seconds(2);
+
+const State kSessionFromMirror("the agent serves a Workers KV key from its mirror");
+const State kSessionStale("Workers KV serves a stale key in an outage");
+const State kExpiredSessionHidden("Workers KV hides a key that has expired");
+
+class Worker {
+ public:
+  Worker(World& world, Dice dice) : world_(world), dice_(dice) {}
+
+  void Run() {
+    const std::string record = fmt::format(R"({{"title": "sessions", "prefix": "{}"}})", kSessions);
+    // 400 means that an earlier try has created it.
+    for (int status = 0; status != 200 && status != 400; Sleep(absl::Seconds(1))) {
+      status = CallHttp(MemberAddress(), "POST /client/v4/accounts/any/storage/kv/namespaces",
+                        login_ + "Content-Type: application/json\r\n", record)
+                   .status;
+    }
+    const Moment writes_large_at = dice_.OneIn(3) ? Now() + dice_.Seconds(5, 40) : kNever;
+    for (; !world_.settling; Sleep(dice_.Seconds(0.1, 1))) {
+      const std::string key = fmt::format("s{}", dice_.Below(kSessionKeys));
+      if (Now() > writes_large_at && !std::exchange(wrote_large_, true)) {
+        Write("profile", world_.NewValue("profile") + std::string(kLargeSessionBytes, '.'));
+      } else if (!dice_.OneIn(8)) {
+        Read(key);
+      } else if (key != "s0") {
+        Write(key, dice_.OneIn(2) ? std::optional(world_.NewValue("session")) : std::nullopt);
+      } else {
+        WriteExpiring(key);
+      }
+    }
+  }
+
+ private:
+  std::string MemberAddress() { return dice_.Pick(world_.cluster.Members())->Address(); }
+  std::string AgentAddress() const { return LoopbackFor(ThisProcess(), kAgentPort); }
+
+  // With the etcd API, because Workers KV allows no TTL below a minute.
+  void WriteExpiring(const std::string& key) {
+    etcdserverpb::PutRequest put;
+    put.set_key(kSessions + key);
+    put.set_value(world_.NewValue("session"));
+    put.set_holdfast_ttl(static_cast<int64_t>(2 + dice_.Below(10)));
+    if (PutAndRecord(world_, dice_.Pick(endpoints_), put).outcome == Writing::Outcome::kDone) {
+      expires_at_ = Now() + absl::Seconds(put.holdfast_ttl());
+    }
+  }
+
+  void Write(const std::string& key, const std::optional<std::string>& value) {
+    Writing& writing = world_.seen.writings.emplace_back(
+        Writing{.user = "",
+                .key = kSessions + key,
+                .value = value ? std::optional(Brief(*value)) : std::nullopt,
+                .began = Now()});
+    const int status = CallHttp(dice_.OneIn(2) ? AgentAddress() : MemberAddress(),
+                                fmt::format("{} /kv/sessions/{}", value ? "PUT" : "DELETE", key),
+                                login_, value.value_or(""))
+                           .status;
+    writing.ended = Now();
+    Tell("{} {}: {}", value ? fmt::format("puts {} bytes into", value->size()) : "deletes", key,
+         status);
+    if (status == 503) writing.outcome = Writing::Outcome::kRefused;
+    if (status == 200) writing.outcome = Writing::Outcome::kDone;
+  }
+
+  void Read(const std::string& key) {
+    const bool through_agent = !dice_.OneIn(3);
+    const Moment began = Now();
+    HttpAnswer answer = CallHttp(through_agent ? AgentAddress() : MemberAddress(),
+                                 "GET /kv/sessions/" + key, login_);
+    const std::string& cache_status = answer.headers["cf-cache-status"];
+    const bool is_fresh = cache_status == "HIT" || cache_status == "MISS";
+    if (key == "s0" && began > expires_at_ && answer.status == 404) kExpiredSessionHidden.Reach();
+    if (answer.status != 200) return;
+    if (is_fresh && answer.headers.contains("cf-expiration") &&
+        absl::FromUnixSeconds(std::stoll(answer.headers["cf-expiration"])) + kExpirySlack <
+            TrueTime(began)) {
+      Violate(world_.has_wrong_clock ? "G7/wrong-clock-revives-key" : "G7/expired-key-is-fresh",
+              "{} was served as {} at {}, after it had expired", answer.body, cache_status,
+              SecondsText(began));
+    }
+    if (cache_status == "HIT") kSessionFromMirror.Reach();
+    if (cache_status == "STALE") kSessionStale.Reach();
+    Reading& reading = world_.seen.readings.emplace_back(
+        Reading{.user = "",
+                .path = through_agent ? "Workers KV at the agent" : "Workers KV at a member",
+                .range = kSessions + key,
+                .began = began,
+                .ended = Now(),
+                .values = {{kSessions + key, Brief(answer.body)}},
+                .from_mirror = through_agent});
+    if (is_fresh) reading.age = kFreshWithin + (Now() - began);
+    if (world_.IsHealthy(began - kRevocationTime, Now()) && world_.cluster.stores().size() == 1) {
+      const bool is_guarded = through_agent && !world_.agent.guards_off && wrote_large_;
+      reading.demands.push_back(
+          {.violation = is_guarded ? "G6/guard-delays-logout" : "G6/logout-is-delayed",
+           .time = began - kRevocationTime});
+    }
+  }
+
+  World& world_;
+  Dice dice_;
+  const std::string login_ =
+      world_.settings.auth ? fmt::format("Authorization: Basic {}\r\n",
+                                         absl::Base64Escape(fmt::format("root:{}", kPassword)))
+                           : "";
+  const std::vector<Endpoint> endpoints_ = OpenEndpoints(world_, world_.RootUser());
+  Moment expires_at_ = kNever;
+  bool wrote_large_ = false;
+};
+
+}  // namespace
+
+void StartWorker(World& world, Dice dice) {
+  StartBesideAgent(world, "worker", dice, [&world](Dice own) { Worker(world, own).Run(); });
+}
+
+}  // namespace holdfast::simulation

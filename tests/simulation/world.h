@@ -1,0 +1,160 @@
+// Everything that the steps of a run share. Only one simulated thread runs at a time, so none of it
+// needs a lock.
+#pragma once
+
+#include <deque>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "holdfast/options.h"
+#include "tests/simulation/callers.h"
+#include "tests/simulation/cluster.h"
+#include "tests/simulation/observations.h"
+#include "tests/simulation/plan.h"
+#include "tests/simulation/report.h"
+
+namespace holdfast::simulation {
+
+// The keys of the workload. Applications mirror kConfig, of which only kAppConfig may be staged.
+inline constexpr char kData[] = "/data/";
+inline constexpr char kBulk[] = "/bulk/";
+inline constexpr char kConfig[] = "/config/";
+inline constexpr char kAppConfig[] = "/config/app/";
+inline constexpr char kFreeConfig[] = "/config/free/";
+inline constexpr char kCredentials[] = "/auth/";
+inline constexpr char kSessions[] = "/sessions/";
+inline constexpr uint64_t kCredentialKeys = 3;
+
+// A cluster counts as healthy from this long after a fault has ended.
+inline constexpr absl::Duration kHealingTime = absl::Seconds(20);
+// In a healthy cluster, a revocation has to arrive within this time (G6).
+inline constexpr absl::Duration kRevocationTime = absl::Seconds(10);
+// Without faults, each step of a recovery has to succeed within this time (G13).
+inline constexpr absl::Duration kRecoveryTime = absl::Seconds(100);
+
+// The periods in which something was wrong.
+class Periods {
+ public:
+  // The period lasts as long as this object.
+  class Scope {
+   public:
+    explicit Scope(Periods& periods) : end_(&periods.all_.emplace_back(Now(), kNever).second) {}
+    ~Scope() { *end_ = Now(); }
+    Scope(const Scope&) = delete;
+    Scope& operator=(const Scope&) = delete;
+
+   private:
+    Moment* const end_;
+  };
+
+  bool Overlap(Moment from, Moment to) const;
+
+ private:
+  std::deque<std::pair<Moment, Moment>> all_;
+};
+
+// Lets one thread at a time do a kind of work, as a single operator would.
+class Turn {
+ public:
+  explicit Turn(bool& taken);
+  ~Turn() { taken_ = false; }
+  Turn(const Turn&) = delete;
+  Turn& operator=(const Turn&) = delete;
+
+ private:
+  bool& taken_;
+};
+
+// A program with a mirror, and its service manager.
+struct Service {
+  enum class Kind { kApplication, kIdle, kJob, kGateway };
+  enum class Order { kNone, kStop, kExitWithoutClose };
+
+  Kind kind = Kind::kApplication;
+  Host* host = nullptr;
+  Moment started_at;
+  Process* process = nullptr;
+  Order order = Order::kNone;
+  bool takes_trials = true;
+  bool was_harmed = false;
+  // What its mirror has served last, in this process or an earlier one.
+  const Reading* last_reading = nullptr;
+  // Of a gateway: the newest revision that any of its processes has served.
+  int64_t revision_served = 0;
+};
+
+struct AgentMachine {
+  Host* host = nullptr;
+  Process* process = nullptr;
+  bool asked_to_stop = false;
+  // Its guards for Workers KV are as the manual recommends, or else the defaults.
+  bool guards_off = false;
+};
+
+struct World {
+  World(const Settings& run_settings, Dice dice);
+
+  const Settings settings;
+  Cluster cluster;
+  Observations seen;
+
+  Periods faults;
+  Periods recoveries;
+  Periods compactions;
+  Periods overrides;
+  bool has_wrong_clock = false;
+  bool may_lack_space = false;
+  bool rewrote_large_value = false;
+  bool compacted_large_value = false;
+  // The steps are over. Clients stop writing.
+  bool settling = false;
+  // The newest timeline has every revision of its store.
+  bool history_is_complete = false;
+
+  bool recovering = false;   // A Turn of the operator who looks after the members.
+  bool configuring = false;  // The same for /config/.
+  bool granting = false;     // The same for users and roles.
+  bool cutting = false;      // The same for faults of links.
+  bool filling = false;      // The same for full disks.
+
+  std::deque<Service> services;
+  AgentMachine agent;
+  std::vector<Host*> client_hosts;
+  // The operator's repository of kAppConfig, with its earlier commits.
+  std::vector<Values> repository;
+  bool is_staged = false;
+  // The operator's last word about the user `guest`. kNever: it is not certain that way.
+  Moment guest_allowed_since = kNever;
+  Moment guest_revoked_since = kNever;
+  bool guest_may_not_write = false;  // The revocation includes that.
+  int values_made = 0;
+
+  // No fault or recovery has affected this period, or the time just before it.
+  bool IsHealthy(Moment from, Moment to) const;
+  // A value that no other write has, such as "good-17".
+  std::string NewValue(std::string_view label);
+  std::string RootUser() const { return settings.auth ? "root" : ""; }
+  Host* AddClientHost(std::string_view stem, Dice& dice);
+  // Starts a process on a new machine, and calls `body` in it.
+  void StartClient(std::string_view stem, Dice dice, const std::function<void(Dice)>& body);
+  // For the calling process.
+  ClientOptions LibraryOptions() const;
+
+  // Runs holdfastctl against the present members. `Run` also adds it to the story.
+  CommandResult Ask(std::vector<std::string> arguments);
+  CommandResult Run(const std::vector<std::string>& arguments);
+  // Polls until `holds`. If that takes kRecoveryTime without a fault, it reports `violation` and
+  // returns false.
+  bool Await(std::string_view violation, const std::string& what,
+             const std::function<bool()>& holds);
+  // Like Await, but the run cannot go on without it, and ends with the checks.
+  void Require(const std::string& what, const std::function<bool()>& holds);
+};
+
+// Runs the plan in the calling real process, and exits.
+[[noreturn]] void RunPlan(uint64_t seed, const Plan& plan);
+
+}  // namespace holdfast::simulation
