@@ -29,6 +29,7 @@ std::string LostPermissionText(const v1::Rollout& rollout) {
   if (rollout.proposer_id() == 0) return "auth was turned on after it was proposed";
   return fmt::format("its proposer, {}, may no longer write its keys", rollout.proposer());
 }
+constexpr std::string_view kOutOfSpace = "the store is out of space";
 
 }  // namespace
 
@@ -86,7 +87,10 @@ absl::Status RolloutDriver::StartWhenDue(const StagedPrefix& staged) {
       now - queued.since < kPlainWritesWaitMax) {
     return absl::OkStatus();
   }
-  return parts_.log->StartWaiting(staged);
+  absl::Status status = parts_.log->StartWaiting(staged);
+  // Its proposer may be waiting for it, and the store may stay full for long.
+  if (status != ErrNoSpace()) return status;
+  return Write(staged, [](const RolloutPlanner& plan) { return plan.DropWaiting(kOutOfSpace); });
 }
 
 absl::Status RolloutDriver::Drive(const StagedPrefix& staged) {
@@ -151,7 +155,7 @@ absl::Status RolloutDriver::Carry(const StagedPrefix& staged, const RolloutDecis
   }
   // A trial must not last for as long as the store is full.
   if (status != ErrNoSpace()) return status;
-  return End(staged, v1::Rollout::HALTED, "the store is out of space");
+  return End(staged, v1::Rollout::HALTED, kOutOfSpace);
 }
 
 absl::Status RolloutDriver::Commit(const StagedPrefix& staged) {

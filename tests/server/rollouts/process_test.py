@@ -312,6 +312,18 @@ class BadDays(Staged):
         self.assertEqual(self.stored(), "old")
         self.assertIn("space", self.ctl("put", "--staged", "/config/a", "1", code=REFUSED))
 
+    def test_a_full_store_halts_the_waiting_proposal(self):
+        self.stage("--steps=1", "--step-time=1h")
+        self.propose("new")
+        self.await_state("trying")
+        self.propose("newer")
+        waiting, running = (rollout["id"] for rollout in self.status()["rollouts"])
+        self.member.call("maintenance/alarm", action="ACTIVATE", alarm="NOSPACE",
+                         memberID=self.member.id())
+        self.ctl("rollout", "halt", "/config/", f"--id={running}")
+        said = self.ctl("rollout", "status", f"--id={waiting}", "--wait", code=REFUSED)
+        self.assertIn("out of space", said)
+
     def test_a_member_that_keeps_the_way_back_open_refuses_the_first_rule(self):
         self.found_store(1, "--store-format=2")
         self.assertIn("--store-format=2", self.ctl("rule", "set", "/a/", "--staged", code=REFUSED))
