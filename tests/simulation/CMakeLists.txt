@@ -11,19 +11,16 @@ add_library(holdfast_simulated_kernel OBJECT
   kernel/processes.cc kernel/thread_calls.cc kernel/threads.cc kernel/time_calls.cc)
 target_link_libraries(holdfast_simulated_kernel PUBLIC holdfast_base holdfast_mvcc)
 
+# Optimized like the code that it runs, unlike other tests.
 add_library(holdfast_simulated_world STATIC
-  access.cc agents.cc bulk.cc watchers.cc callers.cc changes.cc cluster.cc data_checks.cc data_clients.cc faults.cc
-  historian.cc lifetimes.cc plan.cc probes.cc recovery.cc report.cc rollout_checks.cc
-  rollout_records.cc runner.cc services.cc space.cc timeline.cc worker.cc world.cc)
-holdfast_as_test(holdfast_simulated_world holdfast_agent holdfast_ctl holdfast_server)
-set_source_files_properties(
-  access.cc agents.cc bulk.cc watchers.cc callers.cc changes.cc cluster.cc data_checks.cc data_clients.cc faults.cc
-  historian.cc lifetimes.cc plan.cc probes.cc recovery.cc report.cc rollout_checks.cc
-  rollout_records.cc runner.cc services.cc space.cc timeline.cc worker.cc world.cc
-  PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+  access.cc agents.cc bulk.cc callers.cc changes.cc cluster.cc data_checks.cc data_clients.cc
+  faults.cc historian.cc lifetimes.cc plan.cc probes.cc recovery.cc report.cc rollout_checks.cc
+  rollout_records.cc runner.cc services.cc space.cc timeline.cc watchers.cc worker.cc world.cc)
+target_link_libraries(holdfast_simulated_world PUBLIC holdfast_agent holdfast_ctl holdfast_server)
 
 add_executable(holdfast-store-sim main.cc)
-holdfast_as_test(holdfast-store-sim holdfast_simulated_kernel holdfast_simulated_world holdfast_steady_absl)
+holdfast_as_test(holdfast-store-sim
+  holdfast_simulated_kernel holdfast_simulated_world holdfast_steady_absl)
 # Its own variables keep their addresses from run to run, and the libraries call its functions.
 target_link_options(holdfast-store-sim PRIVATE -no-pie -rdynamic
   -Wl,--wrap=_ZN8holdfast4base7Runtime6SystemEv)
@@ -31,4 +28,5 @@ target_link_options(holdfast-store-sim PRIVATE -no-pie -rdynamic
 holdfast_add_test(store_simulation_test simulation DETERMINISTIC
   holdfast-store-sim --first 1 --count 70 --replay-every 10)
 holdfast_long_tests(store_simulation_test)
-holdfast_python_test(store_simulation_tool_test simulation DETERMINISTIC tool_test.py ${CMAKE_BINARY_DIR})
+holdfast_python_test(store_simulation_tool_test simulation DETERMINISTIC
+  tool_test.py ${CMAKE_BINARY_DIR})

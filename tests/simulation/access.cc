@@ -1,4 +1,5 @@
 // Revocations (G6): of a user of the cluster, and of the credentials that gateways mirror.
+#include "client/ctl/exit_code.h"
 #include "tests/simulation/data_clients.h"
 #include "tests/simulation/steps.h"
 
@@ -9,6 +10,8 @@ using Arguments = std::vector<std::string>;
 
 // The one key that the guest may write, but not read.
 constexpr char kDropBox[] = "/drop-box";
+
+constexpr absl::Duration kLateEffectTime = absl::Seconds(40);
 
 const State kGuestDenied("a revoked user is denied");
 const State kGuestDeniedByAgent("the agent denies a revoked user");
@@ -26,12 +29,20 @@ const std::vector<Arguments>& GrantCommands() {
   return commands;
 }
 
+// A command that has timed out may still take effect, for example when a paused member continues.
+CommandResult ChangeAccess(World& world, const Arguments& command) {
+  CommandResult result = world.Run(command);
+  if (!result.ok() && result.exit_code != ctl::kRefused)
+    world.access_uncertain_until = Now() + kLateEffectTime;
+  return result;
+}
+
 void GrantGuest(World& world) {
   const int store = world.cluster.store().number;
   world.guest_revoked_since = kNever;
-  bool is_certain = true;
+  bool is_certain = Now() > world.access_uncertain_until;
   for (const Arguments& command : GrantCommands()) {
-    const CommandResult result = world.Run(command);
+    const CommandResult result = ChangeAccess(world, command);
     is_certain =
         is_certain && (result.ok() || result.errors.find("already exists") != std::string::npos);
   }
@@ -156,12 +167,14 @@ void RevokeGuest(World& world, Dice dice) {
                             {"user", "revoke-role", "guest", "reader"},
                             {"user", "passwd", "guest", "--new-user-password", "another"},
                             {"user", "delete", "guest"}});
-  if (world.Run(command).ok() && store == world.cluster.store().number && !world.recovering) {
+  const bool is_certain = Now() > world.access_uncertain_until;
+  if (ChangeAccess(world, command).ok() && is_certain && store == world.cluster.store().number &&
+      !world.recovering) {
     world.guest_revoked_since = Now();
     world.guest_may_not_write = command[1] != "revoke-permission";
     // A role with the name of a deleted one is another role, which nobody holds.
     for (size_t i = 0; i < 2 && command[0] == "role" && command[1] == "delete"; ++i)
-      world.Run(GrantCommands()[i]);
+      ChangeAccess(world, GrantCommands()[i]);
   }
   Sleep(dice.Seconds(2, 30));
   GrantGuest(world);

@@ -14,9 +14,12 @@ namespace holdfast::simulation {
 namespace {
 
 constexpr uint64_t kAppKeys = 3;
+// The manual says about two seconds. A service may be restarting.
+constexpr absl::Duration kApprovalTime = absl::Seconds(8);
 
 const State kRuleRefused("a member with --store-format=2 prevents a rule");
 const State kDeletionRolledBack("the deletion of all configuration is rolled back");
+const State kGrowthApproved("an approval lifts the growth guard");
 const State kRolledBack("a rollback succeeds");
 
 std::string AppKey(uint64_t number) { return fmt::format("{}k{}", kAppConfig, number); }
@@ -212,6 +215,7 @@ void DeleteEverything(World& world, Dice dice) {
       Violate("G9/plain-write-passes", "{} was written without a rollout", value);
     return;
   }
+  const Periods::Scope period(world.guarded);
   const Values before =
       world.cluster.store().timeline.ValuesAt(kConfig, world.cluster.store().timeline.last());
   const std::string revision = std::to_string(world.cluster.store().timeline.last());
@@ -224,6 +228,49 @@ void DeleteEverything(World& world, Dice dice) {
       return world.Run({"put", key, value}).ok();
     });
   }
+}
+
+// The growth guard has to hold this back until the operator approves it, and no longer. A plan has
+// this step once, because the guard allows a return to an earlier size.
+void GrowAndApprove(World& world, Dice dice) {
+  const Turn turn(world.configuring);
+  const Periods::Scope period(world.guarded);
+  const Moment began = Now();
+  const std::string value =
+      world.NewValue("large") + std::string(2 * Policy::kGrowthGuardFloor, '.');
+  const bool is_written = world.Run({"put", kLargeKey, value}).ok();
+  if (dice.OneIn(2)) world.Run({"accept", kFreeConfig});
+  // Mirrors that were away for a compaction have to load the whole prefix.
+  if (dice.OneIn(4)) {
+    RestartService(world, dice.Fork());
+    CompactHistory(world, dice.Fork());
+  }
+  Sleep(dice.Seconds(3, 15));
+  world.growth_approved_at = Now();
+  const bool is_approved = world.Run({"accept", dice.Pick({kConfig, "/config/large/", "/"})}).ok();
+  Sleep(kApprovalTime);
+  const bool is_undisturbed = world.IsHealthy(began, Now()) && world.cluster.stores().size() == 1 &&
+                              world.seen.harms.empty() && !world.overrides.Overlap(began, Now());
+  for (const Service& service : world.services) {
+    const bool has_failed =
+        std::ranges::any_of(world.seen.incidents, [&](const Incident& incident) {
+          return incident.service == service.host->name &&
+                 (incident.kind != Incident::Kind::kRestart ||
+                  incident.at > world.growth_approved_at);
+        });
+    if (!is_written || !is_approved || !is_undisturbed || has_failed ||
+        service.kind != Service::Kind::kApplication)
+      continue;
+    if (service.last_reading != nullptr && service.last_reading->values.contains(kLargeKey)) {
+      kGrowthApproved.Reach();
+    } else {
+      Violate("G11/approval-is-ignored", "{} does not serve {} at {}", service.host->name,
+              kLargeKey, SecondsText(Now()));
+    }
+  }
+  world.Require("the removal of the large value", [&] {
+    return world.Run({"del", kLargeKey}).ok();
+  });
 }
 
 void ChangeUnstagedKey(World& world, Dice dice) {

@@ -101,9 +101,10 @@ std::string Cluster::MemberList() {
 
 Store* Cluster::GiveUpStore(bool replaces) {
   for (Member& member : machines_) Disable(&member);
-  store().given_up_at = Now();
+  store().GiveUp();
   const int rank = store().rank + (replaces ? 1 : 0);
   stores_.emplace_back().rank = rank;
+  store().began_at = Now();
   store().number = static_cast<int>(stores_.size()) - 1;
   return &store();
 }

@@ -22,6 +22,11 @@ struct Store {
   Timeline timeline;
   // Since when none of its members has been running, because the operator has given it up.
   Moment given_up_at = kNever;
+  Moment began_at;
+  // Each time that its last member was stopped. The timeline may lack the last revisions then.
+  std::vector<Moment> stops;
+
+  void GiveUp() { stops.push_back(given_up_at = Now()); }
 };
 
 struct Member {

@@ -14,16 +14,33 @@
 namespace holdfast::simulation {
 namespace {
 
-// How far a store may have got beyond its timeline when its last member was killed.
-constexpr int64_t kUnseenRevisionsMax = 1000;
+// For how long before the stop of a store its calls may have got beyond its timeline. With faults,
+// the members that had the last revisions may have been down since much earlier.
+constexpr absl::Duration kUnseenTime = absl::Seconds(5);
+constexpr absl::Duration kUnseenTimeWithFaults = absl::Seconds(60);
+// How many of those revisions a mirror may keep serving.
+constexpr int64_t kUnseenRevisionsMax = 3;
+constexpr absl::Duration kWatchLag = absl::Seconds(1);
 
 const State kUnknownWriteApplied("a write with an unknown outcome has taken effect");
 const State kWriteLostByRecovery("a recovery loses an acknowledged write");
 
-bool MayHaveUnseen(const World& world, const Store& store, int64_t revision) {
-  const bool is_final = &store == &world.cluster.stores().back() && world.history_is_complete;
+// Whether a call in that period may have met a revision that the store's timeline lacks.
+bool MayHaveUnseen(const World& world, const Store& store, int64_t revision, Moment began,
+                   Moment ended) {
+  if (ended < store.began_at) return false;
+  if (revision <= store.timeline.last())
+    return began <= store.given_up_at && store.timeline.InGap(revision);
+  if (store.given_up_at == kNever && !world.history_is_complete) return true;
+  return std::ranges::any_of(store.stops, [&](Moment stop) {
+    const bool had_faults = world.faults.Overlap(stop - kUnseenTimeWithFaults, stop);
+    return began <= stop && ended >= stop - (had_faults ? kUnseenTimeWithFaults : kUnseenTime);
+  });
+}
+
+bool MirrorMayHaveUnseen(const Store& store, int64_t revision) {
   const int64_t last = store.timeline.last();
-  return revision > last ? !is_final && revision <= last + kUnseenRevisionsMax
+  return revision > last ? !store.stops.empty() && revision <= last + kUnseenRevisionsMax
                          : store.timeline.InGap(revision);
 }
 
@@ -80,7 +97,7 @@ bool Shows(const Reading& reading, const Timeline& timeline, int64_t revision) {
 }
 
 // The newest revision of this store whose state the reading may show, or 0.
-int64_t RevisionShown(const Reading& reading, const Timeline& timeline) {
+int64_t RevisionShown(const World& world, const Reading& reading, const Timeline& timeline) {
   if (reading.revision != 0) {
     return timeline.Knows(reading.revision) && Shows(reading, timeline, reading.revision)
                ? reading.revision
@@ -88,7 +105,9 @@ int64_t RevisionShown(const Reading& reading, const Timeline& timeline) {
   }
   const std::vector<Version>& versions = timeline.VersionsOf(reading.range);
   for (auto version = versions.rbegin(); version != versions.rend(); ++version) {
-    if (Shows(reading, timeline, version->revision)) return version->revision;
+    const bool is_later = version->seen_at > reading.ended + kWatchLag &&
+                          world.IsHealthy(reading.began, version->seen_at);
+    if (!is_later && Shows(reading, timeline, version->revision)) return version->revision;
   }
   return reading.values.empty() ? 1 : 0;
 }
@@ -103,7 +122,8 @@ int64_t LastReturn(const Reading& reading, const Timeline& timeline, int64_t rev
   return revision;
 }
 
-// The first demand that the reading does not meet if it comes from this store.
+// The first demand that the reading does not meet if it comes from this store. `revision` is 0
+// if the timeline lacks it.
 std::optional<Reading::Demand> UnmetDemand(const Reading& reading, const Store& store,
                                            int64_t revision) {
   std::vector<Reading::Demand> demands = reading.demands;
@@ -111,7 +131,8 @@ std::optional<Reading::Demand> UnmetDemand(const Reading& reading, const Store& 
                  {.violation = "G4/age-is-too-small", .time = reading.ended - reading.age});
   if (reading.linearizable)
     demands.insert(demands.begin(), {.violation = "G3/read-is-stale", .time = reading.began});
-  const Version* const missed = store.timeline.NextChange(reading.range, revision);
+  const Version* const missed =
+      revision == 0 ? nullptr : store.timeline.NextChange(reading.range, revision);
   for (const Reading::Demand& demand : demands) {
     if (demand.time > store.given_up_at) return demand;
     if (missed != nullptr && (missed->seen_at < demand.time || missed->revision <= demand.revision))
@@ -125,14 +146,17 @@ void CheckReading(const World& world, const Reading& reading, StoreUses& uses) {
   std::optional<Reading::Demand> unmet;
   bool fits = false;
   for (const Store& store : world.cluster.stores()) {
-    const int64_t revision = RevisionShown(reading, store.timeline);
-    const bool unknown = reading.revision != 0
-                             ? MayHaveUnseen(world, store, reading.revision)
-                             : world.cluster.stores().size() > 1 || store.timeline.HasGaps();
+    if (reading.ended < store.began_at) continue;
+    const int64_t revision = RevisionShown(world, reading, store.timeline);
+    const bool unknown =
+        reading.revision == 0
+            ? world.cluster.stores().size() > 1 || store.timeline.HasGaps()
+            : MayHaveUnseen(world, store, reading.revision, reading.began, reading.ended) ||
+                  (reading.from_mirror && MirrorMayHaveUnseen(store, reading.revision));
     if (revision == 0 && !unknown) continue;
     ranks.insert(store.rank);
-    auto demand = revision == 0 ? std::nullopt : UnmetDemand(reading, store, revision);
-    if (demand.has_value() && reading.from_mirror && !reading.linearizable) {
+    auto demand = UnmetDemand(reading, store, revision);
+    if (demand.has_value() && revision != 0 && reading.from_mirror && !reading.linearizable) {
       demand = UnmetDemand(reading, store, LastReturn(reading, store.timeline, revision));
     }
     if (demand.has_value()) unmet = demand;
@@ -144,7 +168,8 @@ void CheckReading(const World& world, const Reading& reading, StoreUses& uses) {
     return Violate(reading.from_mirror ? "G5/state-never-existed" : "G3/state-never-existed", "{}",
                    Describe(reading));
   }
-  Violate(unmet->violation, "{}. It had to show the changes up to {}", Describe(reading),
+  Violate(unmet->violation, "{}. It had to show the changes up to {}, which --trace lists",
+          Describe(reading),
           unmet->revision != 0 ? fmt::format("revision {}", unmet->revision)
                                : SecondsText(unmet->time));
 }
@@ -164,7 +189,8 @@ void CheckAcknowledged(const World& world, const Writing& writing, StoreUses& us
   bool is_in_newest = false;
   for (const Store& store : world.cluster.stores()) {
     is_in_newest = IsAt(writing, store.timeline, writing.revision);
-    if (is_in_newest || MayHaveUnseen(world, store, writing.revision)) ranks.insert(store.rank);
+    if (is_in_newest || MayHaveUnseen(world, store, writing.revision, writing.began, writing.ended))
+      ranks.insert(store.rank);
   }
   uses.Add(writing.user, writing.began, writing.ended, ranks);
   if (ranks.empty())
@@ -172,6 +198,18 @@ void CheckAcknowledged(const World& world, const Writing& writing, StoreUses& us
             writing.revision);
   if (!ranks.empty() && !is_in_newest && world.cluster.stores().size() > 1)
     kWriteLostByRecovery.Reach();
+}
+
+// Workers KV names no revision. The key must have been as written at some time during the call.
+void CheckEffect(const World& world, const Writing& writing) {
+  const Timeline& timeline = world.cluster.stores().front().timeline;
+  if (world.cluster.stores().size() > 1 || timeline.HasGaps()) return;
+  const int64_t last = timeline.RevisionAt(
+      world.IsHealthy(writing.began, writing.ended) ? writing.ended + kWatchLag : kNever);
+  for (int64_t revision = timeline.RevisionAt(writing.began); revision <= last; ++revision) {
+    if (timeline.ValueAt(writing.key, revision) == writing.value) return;
+  }
+  Violate("G1/write-is-lost", "{} has had no effect", Describe(writing));
 }
 
 // Checks the versions of one key against the writes that may have caused them.
@@ -249,8 +287,8 @@ void CheckReadings(const World& world) {
   StoreUses uses;
   for (const Reading& reading : world.seen.readings) CheckReading(world, reading, uses);
   for (const Writing& writing : world.seen.writings) {
-    if (writing.outcome == Writing::Outcome::kDone && writing.revision != 0)
-      CheckAcknowledged(world, writing, uses);
+    if (writing.outcome != Writing::Outcome::kDone) continue;
+    writing.revision == 0 ? CheckEffect(world, writing) : CheckAcknowledged(world, writing, uses);
   }
   uses.Check();
 }
@@ -269,7 +307,10 @@ void CheckWatches(const World& world) {
     const auto fits = [&](const Store& store) {
       const Timeline& timeline = store.timeline;
       if (!timeline.HasEvents(watching.after_revision, watching.through_revision)) {
-        return MayHaveUnseen(world, store, watching.through_revision) || timeline.HasGaps();
+        return MayHaveUnseen(world, store, watching.through_revision, watching.began,
+                             watching.ended) ||
+               (watching.is_of_agent && MirrorMayHaveUnseen(store, watching.through_revision)) ||
+               timeline.HasGapIn(watching.after_revision, watching.through_revision);
       }
       return AreSameEvents(EventsOf(timeline, watching), watching.events);
     };

@@ -17,6 +17,7 @@ inline constexpr auto kExpectedViolations = std::to_array<std::string_view>({
     "G9/failed-content-is-tried-again",
     "G9/hanging-service-passes",
     "G9/other-reader-passes-change",
+    "G9/other-reader-replaces-crashed-one",
     "G10/earlier-harm-stops-change",
     "G10/exit-counts-as-crash",
     "G10/failing-job-stops-change",

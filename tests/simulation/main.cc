@@ -5,6 +5,7 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <cmath>
 #include <cstdio>
 #include <deque>
 #include <set>
@@ -72,6 +73,7 @@ class Batch {
     fmt::print("seeds from {} on\n", first_);
     RunSeeds();
     PrintFigures();
+    ExitIfInterrupted();
     if (failure_.has_value()) {
       const std::string name = FirstFailure(*failure_);
       PrintRun(options_.no_shrink || name == kReplayDiffers ? *failure_ : Shrink(*failure_, name),
@@ -99,10 +101,13 @@ class Batch {
       if (runner.running() < options_.jobs && !replays_.empty()) {
         runner.Start({replays_.front(), {}, options_.benchmark});
         replays_.pop_front();
-      } else if (runner.running() < options_.jobs && started < count_ && absl::Now() < end) {
+      } else if (runner.running() < options_.jobs && started < count_ &&
+                 (started == 0 || absl::Now() < end)) {
         runner.Start({first_ + started++, {}, options_.benchmark});
       } else if (runner.running() > 0) {
-        Take(runner.Finish());
+        std::optional<RunResult> result = runner.Finish();
+        if (!result.has_value()) return;
+        Take(*std::move(result));
       } else {
         return;
       }
@@ -145,6 +150,10 @@ class Batch {
       fmt::print("{:6}  {:10}  {:11.1f}  {}{}\n", finding.runs, finding.first_seed,
                  finding.cpu_seconds, name, IsExpected(name) ? " (expected)" : "");
     }
+    for (const std::string_view name : kExpectedViolations) {
+      if (seeds_ < kLongBatchSeeds || findings_.contains(std::string(name))) continue;
+      fmt::print("{:6}  {:>10}  {:>11}  {} (expected, but perhaps fixed)\n", 0, "-", "-", name);
+    }
     fmt::print(
         "\n{} seeds, {} of them replayed; {:.0f} virtual seconds in {:.1f} CPU seconds, {:.0f} for "
         "each\n",
@@ -180,9 +189,7 @@ void DeclareOptions(CLI::App& app, Options& options) {
   app.add_option("--count", options.count, "The number of seeds; default: 100")
       ->excludes(seed)
       ->check(CLI::PositiveNumber);
-  app.add_option("--minutes", options.minutes, "Start no seed after this time")
-      ->excludes(seed)
-      ->check(CLI::PositiveNumber);
+  app.add_option("--minutes", options.minutes, "Start no seed after this time")->excludes(seed);
   app.add_option("--jobs", options.jobs, "The number of seeds that run at once; default: 1")
       ->check(CLI::Range(1, 1024));
   app.add_option("--replay-every", options.replay_every,
@@ -221,6 +228,10 @@ int Main(int argc, char** argv) {
     app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {
     return app.exit(error) == 0 ? 0 : kExitUsage;
+  }
+  if (options.minutes.has_value() && !(*options.minutes > 0 && std::isfinite(*options.minutes))) {
+    fmt::print(stderr, "--minutes needs a number above 0\n");
+    return kExitUsage;
   }
   if (!options.seed.has_value()) return Batch(options).Run();
   RunRequest request = {*options.seed, {}, options.benchmark};

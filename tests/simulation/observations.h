@@ -69,6 +69,9 @@ struct Watching {
 
   std::string path;
   std::string range;
+  bool is_of_agent = false;
+  Moment began;
+  Moment ended = kNever;
   int64_t after_revision = 0;
   int64_t through_revision = 0;  // Of its last event or progress notification.
   std::vector<Event> events = {};

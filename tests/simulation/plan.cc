@@ -149,6 +149,7 @@ class Planner {
     if (settings_.staged && dice_.OneIn(5)) Add(STEP(HurryRollout), Count(1, 3));
     if (dice_.OneIn(6)) Add(STEP(OverrideValue));
     if (dice_.OneIn(5)) Add(STEP(DeleteEverything));
+    if (dice_.OneIn(settings_.staged ? 8 : 2)) Add(STEP(GrowAndApprove));
     if (dice_.OneIn(2)) AddIncidents();
   }
 

@@ -174,11 +174,14 @@ void BringOldMembersBack(World& world, const std::vector<Member*>& old, Dice& di
     HealLinks();
   }
   world.Await("G8/older-store-goes-on", "the old members to stop", [&] {
-    // One that has stopped is no voter any more, so the last one may never hear of the newer store.
-    return std::ranges::count_if(old, &Member::enabled) < 2;
+    return std::ranges::none_of(old, &Member::running) &&
+           std::ranges::none_of(old, [](const Member* member) {
+             return member->enabled &&
+                    (member->process == nullptr || member->process->exit_code != 1);
+           });
   });
   for (Member* member : old) Cluster::Disable(member);
-  old_store->given_up_at = Now();
+  old_store->GiveUp();
 }
 
 // Steps 5 and 6 of "A majority is lost for good".
@@ -404,16 +407,9 @@ void SettleCluster(World& world) {
   const CommandResult alarms = world.Ask({"alarm", "list"});
   if (alarms.output.find("NOSPACE") != std::string::npos && !world.may_lack_space) {
     Violate("G13/alarm-without-cause", "{}", alarms.output);
+    world.may_lack_space = true;
   }
-  world.Require("a write", [&] {
-    if (world.Ask({"put", "/settled", "yes"}).ok()) return true;
-    for (const auto& command :
-         {std::vector<std::string>{"compact", "--all"}, {"defrag"}, {"alarm", "disarm"}}) {
-      const Periods::Scope compaction(world.compactions);
-      world.Run(command);
-    }
-    return false;
-  });
+  world.Require("a write", [&] { return world.Ask({"put", "/settled", "yes"}).ok(); });
 }
 
 }  // namespace holdfast::simulation

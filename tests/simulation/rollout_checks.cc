@@ -121,7 +121,10 @@ class RolloutChecker {
   void CheckHarmful(const RolloutRecord& rollout, const std::string& value) const {
     if (rollout.end == End::kHalted) kHarmfulHalted.Reach();
     if (rollout.end == End::kReverted) kHarmfulReverted.Reach();
-    if (HasCommand(rollout, {Command::Kind::kHurry}) || FollowsHarm(rollout, value)) return;
+    if (HasCommand(rollout, {Command::Kind::kHurry}) || FollowsHarm(rollout, value) ||
+        world_.guarded.Overlap(rollout.proposed_at, rollout.ended_at)) {
+      return;
+    }
     const size_t on_trial = HarmedBy(value, true, rollout.proposed_at, rollout.ended_at).size();
     const size_t afterwards = HarmedBy(value, false, rollout.proposed_at, rollout.ended_at).size();
     if (on_trial > kHarmedOnTrialMax)
@@ -137,7 +140,10 @@ class RolloutChecker {
         std::ranges::any_of(world_.services, [](const Service& service) {
           return service.kind == Service::Kind::kIdle || service.kind == Service::Kind::kJob;
         });
-    Violate(has_other_readers ? "G9/other-reader-passes-change" : "G9/harmful-change-is-committed",
+    const bool crashed_on_trial = on_trial > 0 && world_.settings.poison == Poison::kCrash;
+    Violate(has_other_readers && on_trial == 0      ? "G9/other-reader-passes-change"
+            : has_other_readers && crashed_on_trial ? "G9/other-reader-replaces-crashed-one"
+                                                    : "G9/harmful-change-is-committed",
             "{}", what);
     const bool is_left_alone =
         !HasCommand(rollout, {Command::Kind::kWrite, Command::Kind::kRollback}) &&
@@ -173,26 +179,33 @@ class RolloutChecker {
              service.started_at < rollout.proposed_at;
     });
     if (!has_application || world_.may_lack_space ||
+        world_.guarded.Overlap(rollout.proposed_at, rollout.ended_at) ||
         world_.overrides.Overlap(rollout.proposed_at - kAftermath, rollout.ended_at))
       return;
     // The store may hold a bad value that this change does not repair.
     const Values values = timeline_.ValuesAt(kAppConfig, timeline_.RevisionAt(rollout.ended_at));
     if (std::ranges::any_of(values, [](const auto& entry) { return IsHarmful(entry.second); }))
       return CheckRepair(rollout, values);
-    const size_t accidents = CountIncidents(rollout, Incident::Kind::kAccident);
-    if (accidents > 1) return;
-    const bool has_job =
-        std::ranges::count(world_.services, Service::Kind::kJob, &Service::kind) > 0;
-    const std::string_view violation =
-        FollowsHarm(rollout, "") ? "G10/earlier-harm-stops-change"
-        : has_job                ? "G10/failing-job-stops-change"
-        : accidents == 1         ? "G10/one-accident-stops-change"
-        : CountIncidents(rollout, Incident::Kind::kExitWithoutClose) > 0
-            ? "G10/exit-counts-as-crash"
-        : CountIncidents(rollout, Incident::Kind::kRestart) > 0 ? "G10/restarts-stop-change"
-                                                                : "G10/harmless-change-fails";
+    if (CountIncidents(rollout, Incident::Kind::kAccident) > 1) return;
+    const std::string_view violation = ViolationIfStopped(rollout);
     Violate(violation, "rollout {} was {}: {}", rollout.id,
             rollout.end == End::kHalted ? "halted" : "reverted", rollout.outcome);
+  }
+
+  // A crash leaves a quarantine behind, so it counts however long ago it was.
+  std::string_view ViolationIfStopped(const RolloutRecord& rollout) const {
+    if (FollowsHarm(rollout, "")) return "G10/earlier-harm-stops-change";
+    if (CountIncidents(rollout, Incident::Kind::kFailedJob) > 0)
+      return "G10/failing-job-stops-change";
+    if (CountIncidents(rollout, Incident::Kind::kAccident) > 0)
+      return "G10/one-accident-stops-change";
+    if (CountIncidents(rollout, Incident::Kind::kExitWithoutClose) > 0)
+      return "G10/exit-counts-as-crash";
+    const bool met_restart =
+        std::ranges::any_of(world_.seen.incidents, [&](const Incident& incident) {
+          return incident.at >= rollout.proposed_at && incident.at <= rollout.ended_at;
+        });
+    return met_restart ? "G10/restarts-stop-change" : "G10/harmless-change-fails";
   }
 
   // A change that replaces every harmful value has to get through.
@@ -244,11 +257,23 @@ class RolloutChecker {
             "`{}` exited with 0 at {}", command.text, SecondsText(command.ended));
   }
 
+  void CheckRevert(const Command& command, const RolloutRecord& rollout,
+                   const std::string& key) const {
+    const Version* const version = timeline_.Find(key, rollout.reverted_revision);
+    if (version == nullptr || version->revision != rollout.reverted_revision) return;
+    const Version* const before = timeline_.Find(key, rollout.reverted_revision - 1);
+    if (before != nullptr && before->revision > rollout.committed_revision) {
+      Violate("G11/revert-overwrites-command", "the revert of rollout {} changed {} after `{}`",
+              rollout.id, key, command.text);
+    }
+  }
+
   // Nothing that was proposed before the command changes its keys afterwards.
   void CheckLastWord(const Command& command) const {
     for (const auto& [id, rollout] : rollouts_) {
       if (rollout.proposed_at >= command.began || rollout.committed_revision == 0) continue;
       for (const auto& [key, wish] : command.wishes) {
+        CheckRevert(command, rollout, key);
         const Version* const version = timeline_.Find(key, rollout.committed_revision);
         if (version == nullptr || version->revision != rollout.committed_revision ||
             version->value == wish)

@@ -90,7 +90,8 @@ std::vector<std::string> RunRequest::Arguments() const {
 Runner::Runner() {
   struct sigaction action = {};
   action.sa_handler = [](int number) { ending_signal = number; };
-  for (const int number : {SIGINT, SIGTERM, SIGHUP, SIGPIPE}) sigaction(number, &action, nullptr);
+  for (const int number : {SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGPIPE})
+    sigaction(number, &action, nullptr);
 }
 
 void Runner::KillAll() {
@@ -127,15 +128,14 @@ void Runner::Start(const RunRequest& request) {
   running_[pid] = {request, directory};
 }
 
-RunResult Runner::Finish() {
+std::optional<RunResult> Runner::Finish() {
   int status = 0;
   rusage usage = {};
   const pid_t pid = ending_signal == 0 ? wait4(-1, &status, 0, &usage) : -1;
   if (ending_signal != 0) {
     if (pid > 0) std::filesystem::remove_all(running_.extract(pid).mapped().directory);
     KillAll();
-    std::signal(ending_signal, SIG_DFL);
-    std::raise(ending_signal);
+    return std::nullopt;
   }
   const auto run = running_.extract(pid);
   CHECK(!run.empty());
@@ -157,7 +157,16 @@ RunResult Runner::Finish() {
 RunResult RunOnce(const RunRequest& request) {
   Runner runner;
   runner.Start(request);
-  return runner.Finish();
+  std::optional<RunResult> result = runner.Finish();
+  ExitIfInterrupted();
+  return std::move(result).value_or(RunResult());
+}
+
+void ExitIfInterrupted() {
+  if (ending_signal == 0) return;
+  std::fflush(stdout);
+  std::signal(ending_signal, SIG_DFL);
+  std::raise(ending_signal);
 }
 
 // Tries without each half of the steps, then each quarter, and so on down to single steps.

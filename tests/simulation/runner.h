@@ -44,8 +44,9 @@ class Runner {
 
   void Start(const RunRequest& request);
   size_t running() const { return running_.size(); }
-  // Waits for any run. REQUIRES: one is running.
-  RunResult Finish();
+  // Waits for any run. After a signal that asks this program to end, it kills them all and returns
+  // nothing. REQUIRES: one is running.
+  std::optional<RunResult> Finish();
 
  private:
   struct Running {
@@ -58,6 +59,7 @@ class Runner {
   std::map<pid_t, Running> running_;
 };
 
+void ExitIfInterrupted();
 RunResult RunOnce(const RunRequest& request);
 // Removes steps for as long as the run still ends in that violation.
 RunResult Shrink(RunResult failed, const std::string& violation);

@@ -56,6 +56,8 @@ class ServiceProcess {
       world_.seen.incidents.push_back({Incident::Kind::kFailedJob, name_, Now()});
       _exit(1);
     }
+    if (Now() >= job_ends)
+      world_.seen.incidents.push_back({Incident::Kind::kRestart, name_, Now()});
     client_.reset();
     Sleep(kFarewellTime);
     return 0;
@@ -66,7 +68,7 @@ class ServiceProcess {
     ClientOptions options = world_.LibraryOptions();
     options.name = name_.substr(0, name_.find_first_of("0123456789"));
     if (service_.kind == Service::Kind::kGateway) {
-      const Policy closed = Policy::FailClosedAfter(kGatewayAgeMax, Proof::kEstimated);
+      const Policy closed = Policy::FailClosedAfter(kGatewayAgeMax, least_proof_);
       options.prefixes.push_back({kCredentials, Policy(closed).Validate(std::bind_front(
                                                     &ServiceProcess::Validate, this))});
       // It has come too late for `rule set` to refuse the prefix.
@@ -115,7 +117,8 @@ class ServiceProcess {
   }
 
   void ReadConfiguration() {
-    const Mirror& mirror = *client_->mirror(kConfig);
+    Mirror& mirror = *client_->mirror(kConfig);
+    if (service_.lifts_quarantine) mirror.MarkAccepted(mirror.status().refused_revision);
     const Result<MirrorSnapshot> read = mirror.Snapshot();
     if (!read.ok()) return;
     Reading reading = ReadingOf(kConfig, kConfig, read->fresh);
@@ -137,7 +140,7 @@ class ServiceProcess {
     if (service_.kind == Service::Kind::kApplication) UseConfiguration(reading);
   }
 
-  // A trial may show only what somebody has proposed.
+  // A trial may show only what its rollout proposes.
   void MarkTrial(const Mirror& mirror, Reading& reading) const {
     kTrialServed.Reach();
     world_.seen.trials.emplace(mirror.status().trial, Now());
@@ -145,11 +148,20 @@ class ServiceProcess {
       Violate("G9/trial-outlives-the-quorum", "{} served a trial at {}, on data that was {} old",
               name_, SecondsText(Now()), SecondsText(reading.age));
     }
+    const Timeline& timeline = world_.cluster.store().timeline;
+    const std::string set = fmt::format("holdfast/sets/{}/", mirror.status().trial);
     for (const Command& command : world_.seen.commands) {
       for (const auto& [key, wish] : command.wishes) {
         const auto shown = reading.values.find(key);
-        if (wish == (shown == reading.values.end() ? std::nullopt : std::optional(shown->second)))
-          reading.marked.insert(key);
+        if (wish != (shown == reading.values.end() ? std::nullopt : std::optional(shown->second)))
+          continue;
+        const std::vector<Version>& proposed = timeline.VersionsOf(set + key);
+        const bool is_of_trial =
+            !proposed.empty() && proposed.front().value == (wish.has_value() ? "+" + *wish : "-");
+        // The timeline may lack the proposal after a recovery or a compaction, or not have it yet.
+        const bool is_unknown =
+            world_.cluster.stores().size() > 1 || timeline.NextChange(set, 0) == nullptr;
+        if (is_of_trial || is_unknown) reading.marked.insert(key);
       }
     }
   }
@@ -159,6 +171,11 @@ class ServiceProcess {
     if (reading.values.empty() && !previous_->values.empty() &&
         world_.cluster.stores().size() == 1) {
       Violate("G9/guard-lets-deletion-pass", "{} served no keys at {}", name_, SecondsText(Now()));
+    }
+    if (reading.values.contains(kLargeKey) && !previous_->values.contains(kLargeKey) &&
+        world_.growth_approved_at == kNever && world_.cluster.stores().size() == 1) {
+      Violate("G9/guard-lets-growth-pass", "{} served {} at {}", name_, kLargeKey,
+              SecondsText(Now()));
     }
     if (reading.revision >= previous_->revision || world_.cluster.stores().size() > 1) return;
     if (marked_bad_.empty()) {
@@ -182,6 +199,7 @@ class ServiceProcess {
       service_.was_harmed = true;
       switch (world_.settings.poison) {
         case Poison::kCrash:
+          CheckCrashLoop(value);
           _exit(kCrashed);
         case Poison::kHang:
           Sleep(kHangNoticedAfter);
@@ -195,7 +213,21 @@ class ServiceProcess {
                   SecondsText(Now()));
       }
     }
+    const absl::Duration served_well =
+        harmed_by_.empty() ? Now() - began_ - kRecordInterval : absl::ZeroDuration();
+    service_.has_data = service_.has_data || served_well > absl::ZeroDuration();
+    service_.has_good_data = service_.has_good_data || served_well > world_.settings.probation;
     if (Now() < errors_until_) client_->mirror(kConfig)->MarkBad("many requests fail");
+  }
+
+  // The next process has to quarantine the value, unless there is no other data to serve. Before
+  // any data has passed its probation, that takes a second crash.
+  void CheckCrashLoop(const std::string& value) const {
+    if (++service_.crashes[value] <= (service_.has_good_data ? 1 : 2) || !service_.has_data ||
+        world_.cluster.stores().size() > 1)
+      return;
+    Violate("G9/service-crashes-again", "{} crashed on {} again at {}", name_, value,
+            SecondsText(Now()));
   }
 
   void CheckCredential() {
@@ -207,6 +239,10 @@ class ServiceProcess {
     const std::string key = fmt::format("{}k{}", kCredentials, dice_.Below(kCredentialKeys));
     const Result<std::optional<Entry>> read = client_->mirror(kCredentials)->Get(key);
     if (!read.ok()) return kGatewayFailsClosed.Reach();
+    if (read->fresh.proof() > least_proof_) {
+      Violate("G6/fail-closed-mirror-lacks-proof", "{} served {} at {}", name_, key,
+              SecondsText(Now()));
+    }
     Reading& reading = world_.seen.readings.emplace_back(ReadingOf(key, kCredentials, read->fresh));
     if (read->value.has_value()) reading.values[key] = read->value->value;
     service_.last_reading = &reading;
@@ -227,6 +263,7 @@ class ServiceProcess {
   Dice dice_;
   const std::string name_ = service_.host->name;
   const Moment began_ = Now();
+  const Proof least_proof_ = dice_.Pick({Proof::kProven, Proof::kEstimated});
   const Reading* previous_ = nullptr;
   std::set<std::string> harmed_by_;
   std::set<std::string> marked_bad_;
@@ -317,7 +354,8 @@ void RebootService(World& world, Dice dice) {
       BeginIncident(world, dice, Incident::Kind::kAccident, "cuts the power of");
   if (service == nullptr) return;
   CutPower(service->host);
-  // The manual admits that a power cut loses the newest changes of a fail-closed mirror.
+  // The manual admits that a power cut loses a mirror's newest changes and its probation record.
+  service->crashes.clear();
   service->revision_served = 0;
   Sleep(dice.Seconds(1, 10));
   Boot(service->host);
@@ -345,18 +383,23 @@ void OverrideValue(World& world, Dice dice) {
 void SettleServices(World& world) {
   const Timeline& timeline = world.cluster.store().timeline;
   const Moment began = Now();
-  for (const Service& service : world.services) {
-    const std::string_view violation = ViolationIfBehind(world, service);
-    if (service.kind == Service::Kind::kJob || violation.empty()) continue;
+  for (Service& service : world.services) {
+    if (service.kind == Service::Kind::kJob) continue;
     const auto is_current = [&] {
       const Reading* const last = service.last_reading;
       return last != nullptr && Now() - last->ended <= kFreshWithin && last->age <= kFreshWithin &&
              last->values == timeline.ValuesAt(last->range, timeline.last());
     };
-    while (!is_current() && Now() < began + kRecoveryTime) Sleep(absl::Seconds(1));
-    if (!is_current())
+    const std::string_view violation = ViolationIfBehind(world, service);
+    while (!violation.empty() && !is_current() && Now() < began + kRecoveryTime)
+      Sleep(absl::Seconds(1));
+    if (!violation.empty() && !is_current()) {
       Violate(violation, "{} does not serve the store's data as fresh at {}", service.host->name,
               SecondsText(Now()));
+    }
+    service.lifts_quarantine = true;
+    world.Await("G13/mirror-stays-behind",
+                service.host->name + " to serve the store's data after MarkAccepted", is_current);
   }
 }
 

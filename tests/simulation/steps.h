@@ -81,6 +81,7 @@ void OverrideValue(World& world, Dice dice);
 void ChangeWell(World& world, Dice dice);
 void ChangeBadly(World& world, Dice dice);
 void DeleteEverything(World& world, Dice dice);
+void GrowAndApprove(World& world, Dice dice);
 void ChangeUnstagedKey(World& world, Dice dice);
 void ChangeMind(World& world, Dice dice);
 void HaltRollout(World& world, Dice dice);

@@ -80,6 +80,11 @@ bool Timeline::InGap(int64_t revision) const {
   return next != revisions_.end() && !Knows(revision) && next->first - revision < kRestoreBumpMin;
 }
 
+bool Timeline::HasGapIn(int64_t from, int64_t to) const {
+  return InGap(to) || std::any_of(revisions_.upper_bound(from), revisions_.upper_bound(to),
+                                  [](const auto& entry) { return entry.second.events == 0; });
+}
+
 bool Timeline::HasEvents(int64_t from, int64_t to) const {
   for (int64_t revision = std::max<int64_t>(from, 1) + 1; revision <= to; ++revision) {
     const auto found = revisions_.find(revision);

@@ -49,6 +49,8 @@ class Timeline {
   bool Knows(int64_t revision) const { return revision == 1 || revisions_.contains(revision); }
   // Whether the store may have had this revision, which a full read has skipped.
   bool InGap(int64_t revision) const;
+  // The same for any revision after `from`, up to `to`.
+  bool HasGapIn(int64_t from, int64_t to) const;
   bool HasGaps() const { return static_cast<int64_t>(revisions_.size()) != last_ - 1; }
   // Whether it has the events of all revisions after `from`, up to `to`.
   bool HasEvents(int64_t from, int64_t to) const;

@@ -45,7 +45,8 @@ class Tool(unittest.TestCase):
 
     def test_wrong_arguments_are_refused(self):
         for arguments in ("--seed 1 --steps 999", "--seed 1 --steps 1,0", "--steps 1", "--jobs 0",
-                          "--seed 1 --count 2", "--count 0", "--seed x", "--seed 1 --shrink G0/no"):
+                          "--seed 1 --count 2", "--count 0", "--minutes nan", "--seed x",
+                          "--seed 1 --shrink G0/no"):
             with self.subTest(arguments):
                 done = simulate(*arguments.split())
                 self.assertEqual(done.returncode, 2)

@@ -9,6 +9,8 @@
 
 namespace holdfast::simulation {
 
+inline constexpr char kLargeKey[] = "/config/large/value";
+
 // Of the rule of the staged prefix.
 inline constexpr absl::Duration kStepTime = absl::Seconds(5);
 

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "tests/simulation/data_clients.h"
+#include "tests/simulation/rollout_records.h"
 #include "tests/simulation/steps.h"
 
 namespace holdfast::simulation {
@@ -44,8 +45,13 @@ bool TakeResponse(const etcdserverpb::WatchResponse& response, Watching& watchin
 void CheckCancellation(const World& world, const Endpoint& endpoint, const Watching& watching,
                        Moment began) {
   if (!world.IsHealthy(began, Now()) || Now() - began < kDeliveryTime) return;
-  Violate(endpoint.is_agent && world.is_staged ? "G3/trial-ends-unrelated-watch"
-                                               : "G3/watch-ends-without-cause",
+  if (endpoint.is_agent && world.guarded.Overlap(began - kDeliveryTime, Now())) return;
+  const bool met_trial = endpoint.is_agent && watching.range == kFreeConfig &&
+                         std::ranges::any_of(RolloutsIn(world.cluster.stores().back().timeline),
+                                             [began](const auto& entry) {
+                                               return entry.second.ended_at > began - kRecoveryTime;
+                                             });
+  Violate(met_trial ? "G3/trial-ends-unrelated-watch" : "G3/watch-ends-without-cause",
           "the watch of {} at {} was cancelled at {}", watching.range, watching.path,
           SecondsText(Now()));
 }
@@ -59,11 +65,16 @@ int64_t WatchOnce(World& world, const Endpoint& endpoint, const std::string& ran
   request.set_prev_kv(true);
   const Moment began = Now();
   const auto watch = endpoint.client->Watch(request, dice.Seconds(5, 40));
-  Watching& watching = world.seen.watches.emplace_back(Watching{
-      .path = endpoint.name, .range = range, .after_revision = after, .through_revision = after});
+  Watching& watching = world.seen.watches.emplace_back(Watching{.path = endpoint.name,
+                                                                .range = range,
+                                                                .is_of_agent = endpoint.is_agent,
+                                                                .began = began,
+                                                                .after_revision = after,
+                                                                .through_revision = after});
   etcdserverpb::WatchResponse response;
   bool created = false;
   while (watch->Read(&response)) {
+    watching.ended = Now();
     if (!TakeResponse(response, watching)) {
       if (response.compact_revision() != 0) kWatchCompacted.Reach();
       endpoint.client->ForgetToken();

@@ -79,6 +79,17 @@ class Worker {
     if (status == 200) writing.outcome = Writing::Outcome::kDone;
   }
 
+  // The deletion guard rejects the deletion of the last key.
+  bool WasEmptied() const {
+    const Timeline& timeline = world_.cluster.store().timeline;
+    for (const Version* change = timeline.NextChange(kSessions, 0); change != nullptr;
+         change = timeline.NextChange(kSessions, change->revision)) {
+      if (!change->value.has_value() && timeline.ValuesAt(kSessions, change->revision).empty())
+        return true;
+    }
+    return false;
+  }
+
   void Read(const std::string& key) {
     const bool through_agent = !dice_.OneIn(3);
     const Moment began = Now();
@@ -87,11 +98,15 @@ class Worker {
     const std::string& cache_status = answer.headers["cf-cache-status"];
     const bool is_fresh = cache_status == "HIT" || cache_status == "MISS";
     if (key == "s0" && began > expires_at_ && answer.status == 404) kExpiredSessionHidden.Reach();
-    if (answer.status != 200) return;
+    if (answer.status != 200 && (answer.status != 404 || key == "s0" || !is_fresh)) return;
     if (is_fresh && answer.headers.contains("cf-expiration") &&
         absl::FromUnixSeconds(std::stoll(answer.headers["cf-expiration"])) + kExpirySlack <
             TrueTime(began)) {
-      Violate(world_.has_wrong_clock ? "G7/wrong-clock-revives-key" : "G7/expired-key-is-fresh",
+      const bool has_slow_clock = std::ranges::any_of(
+          world_.cluster.machines(),
+          [](const Member& member) { return member.host->clock_error < absl::ZeroDuration(); });
+      Violate(has_slow_clock && !world_.IsHealthy(began, began) ? "G7/wrong-clock-revives-key"
+                                                                : "G7/expired-key-is-fresh",
               "{} was served as {} at {}, after it had expired", answer.body, cache_status,
               SecondsText(began));
     }
@@ -105,9 +120,12 @@ class Worker {
                 .ended = Now(),
                 .values = {{kSessions + key, Brief(answer.body)}},
                 .from_mirror = through_agent});
+    if (answer.status == 404) reading.values.clear();
     if (is_fresh) reading.age = kFreshWithin + (Now() - began);
-    if (world_.IsHealthy(began - kRevocationTime, Now()) && world_.cluster.stores().size() == 1) {
-      const bool is_guarded = through_agent && !world_.agent.guards_off && wrote_large_;
+    if (answer.status == 200 && world_.IsHealthy(began - kRevocationTime, Now()) &&
+        world_.cluster.stores().size() == 1) {
+      const bool is_guarded =
+          through_agent && !world_.agent.guards_off && (wrote_large_ || WasEmptied());
       reading.demands.push_back(
           {.violation = is_guarded ? "G6/guard-delays-logout" : "G6/logout-is-delayed",
            .time = began - kRevocationTime});

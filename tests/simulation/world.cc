@@ -166,7 +166,18 @@ bool World::Await(std::string_view violation, const std::string& what,
 }
 
 void World::Require(const std::string& what, const std::function<bool()>& holds) {
-  if (!Await("G13/recovery-stalls", what, holds)) CheckAndExit(*this);
+  const auto with_space = [&] {
+    if (holds()) return true;
+    if (may_lack_space && Ask({"alarm", "list"}).output.find("NOSPACE") != std::string::npos) {
+      // "Recover from NOSPACE" in docs/run/maintain.md.
+      const Periods::Scope compaction(compactions);
+      Run({"compact", "--all"});
+      Run({"defrag"});
+      Run({"alarm", "disarm"});
+    }
+    return false;
+  };
+  if (!Await("G13/recovery-stalls", what, with_space)) CheckAndExit(*this);
 }
 
 void RunPlan(uint64_t seed, const Plan& plan) {

@@ -4,7 +4,7 @@
 
 #include <deque>
 #include <functional>
-#include <memory>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -79,7 +79,11 @@ struct Service {
   Process* process = nullptr;
   Order order = Order::kNone;
   bool takes_trials = true;
+  bool lifts_quarantine = false;
   bool was_harmed = false;
+  bool has_data = false;               // On its disk, and without a harmful value.
+  bool has_good_data = false;          // The same, past its probation.
+  std::map<std::string, int> crashes;  // By the value that has caused them.
   // What its mirror has served last, in this process or an earlier one.
   const Reading* last_reading = nullptr;
   // Of a gateway: the newest revision that any of its processes has served.
@@ -105,6 +109,10 @@ struct World {
   Periods recoveries;
   Periods compactions;
   Periods overrides;
+  // The guards are holding back an update of /config/.
+  Periods guarded;
+  // When the operator began to approve the value that trips the growth guard.
+  Moment growth_approved_at = kNever;
   bool has_wrong_clock = false;
   bool may_lack_space = false;
   bool rewrote_large_value = false;
@@ -130,6 +138,7 @@ struct World {
   Moment guest_allowed_since = kNever;
   Moment guest_revoked_since = kNever;
   bool guest_may_not_write = false;  // The revocation includes that.
+  Moment access_uncertain_until;
   int values_made = 0;
 
   // No fault or recovery has affected this period, or the time just before it.

@@ -128,11 +128,12 @@ int Extend(int fd, off_t end) {
   return Real(SYS_ftruncate, fd, end) == 0 ? 0 : errno;
 }
 
-// The kernel's random ids differ between runs.
+// What the real kernel says in /proc differs between runs.
 std::string SimulatedPath(const char* path) {
-  if (!Simulating() || !std::string_view(path).starts_with("/proc/sys/kernel/random/")) return path;
-  const bool is_boot_id = std::string_view(path).ends_with("boot_id");
-  return ThisProcess()->host->name + (is_boot_id ? "/boot_id" : "/missing");
+  const std::string_view name = path;
+  if (!Simulating() || !name.starts_with("/proc/") || name.starts_with("/proc/self/cwd/"))
+    return path;
+  return ThisProcess()->host->name + (name.ends_with("/boot_id") ? "/boot_id" : "/missing");
 }
 
 int OpenFile(int directory, const char* path, int flags, mode_t mode) {
@@ -243,7 +244,15 @@ ssize_t pwrite(int fd, const void* bytes, size_t size, off_t offset) {
 }
 
 int ftruncate(int fd, off_t size) noexcept {
-  if (OwnerOf(fd) != nullptr) MakeDurable(fd, TheDisks().writes);
+  if (UnsyncedFile* const file =
+          OwnerOf(fd) != nullptr ? FindUnsynced(StatusOf(fd).st_ino) : nullptr) {
+    std::erase_if(file->writes, [size](const auto& write) { return write.offset >= size; });
+    for (UnsyncedFile::Write& write : file->writes) {
+      write.length = std::min(write.length, size - write.offset);
+      write.size_before = std::min(write.size_before, size);
+      write.bytes_before.resize(std::min<size_t>(write.bytes_before.size(), write.length));
+    }
+  }
   return Real(SYS_ftruncate, fd, size);
 }
 

@@ -2,6 +2,7 @@
 #include <arpa/inet.h>
 #include <fmt/format.h>
 #include <linux/sockios.h>
+#include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/epoll.h>
@@ -205,13 +206,18 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
   void DeliverDue() {
     while (!outbox_.empty()) {
       if (outbox_.front().arrives_at > Clock()) return SendAt(outbox_.front().arrives_at);
-      if (!remote_host_->up || TheNetwork().cut[LinkOf(owner_->host, remote_host_)]) {
+      // If only the way back is cut, one packet arrives, and the rest waits for its
+      // acknowledgement.
+      const bool awaits_ack = TheNetwork().cut[LinkOf(remote_host_, owner_->host)] &&
+                              (lost_ack_ || outbox_.front().kind == Packet::kConnect);
+      if (!remote_host_->up || TheNetwork().cut[LinkOf(owner_->host, remote_host_)] || awaits_ack) {
         // Nobody waits any more for a connection that was closed before it was made.
         if (state_ == State::kBroken && peer_ == nullptr) break;
         resend_after_ = std::clamp(2 * resend_after_, kResendMin, kResendMax);
         return SendAt(Clock() + resend_after_);
       }
       resend_after_ = 0;
+      lost_ack_ = TheNetwork().cut[LinkOf(remote_host_, owner_->host)];
       const Packet packet = std::move(outbox_.front());
       outbox_.pop_front();
       unacknowledged_ -= packet.bytes.size();
@@ -267,6 +273,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
   size_t unacknowledged_ = 0;
   bool sending_ = false;  // DeliverDue is scheduled.
   Nanos resend_after_ = 0;
+  bool lost_ack_ = false;
   bool done_ = false;  // This end sends no more.
   bool peer_done_ = false;
 };
@@ -308,6 +315,15 @@ int socket(int family, int type, int) noexcept {
   const bool is_stream = (type & ~(SOCK_NONBLOCK | SOCK_CLOEXEC)) == SOCK_STREAM;
   if (family != AF_INET || !is_stream) return Fail(EAFNOSUPPORT);
   return AddDescriptor(std::make_shared<TcpSocket>(ThisProcess()));
+}
+
+// A name would be looked up by the real resolver, and other flags open a real netlink socket.
+int getaddrinfo(const char* host, const char* service, const addrinfo* hints, addrinfo** result) {
+  static auto* const original = Original<decltype(getaddrinfo)>("getaddrinfo");
+  addrinfo numeric = hints != nullptr ? *hints : addrinfo{};
+  numeric.ai_flags = (numeric.ai_flags & AI_PASSIVE) | AI_NUMERICHOST | AI_NUMERICSERV;
+  numeric.ai_family = AF_INET;
+  return original(host, service, &numeric, result);
 }
 
 int bind(int fd, const sockaddr* address, socklen_t) noexcept {

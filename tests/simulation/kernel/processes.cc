@@ -1,11 +1,13 @@
 // Hosts and processes, and what a program can ask about them.
 #include <sched.h>
+#include <spawn.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/sysinfo.h>
 #include <unistd.h>
 
+#include <csignal>
 #include <cstdlib>
 #include <deque>
 #include <fstream>
@@ -70,6 +72,16 @@ void _exit(int code) {
 
 pid_t getpid() noexcept { return Simulating() ? ThisProcess()->id : Real(SYS_getpid); }
 
+// A simulated process id must never reach the real system, where it is somebody else's.
+int kill(pid_t id, int signal_number) noexcept {
+  return Simulating() ? Fail(EPERM) : Real(SYS_kill, id, signal_number);
+}
+int sigqueue(pid_t, int, const sigval) noexcept { return Fail(EPERM); }
+int posix_spawnp(pid_t*, const char*, const posix_spawn_file_actions_t*, const posix_spawnattr_t*,
+                 char* const*, char* const*) {
+  return EPERM;
+}
+
 // The length of the real directory's name would change the addresses on the heap.
 char* getcwd(char* path, size_t size) noexcept {
   static auto* const original = Original<char*(char*, size_t)>("getcwd");
@@ -120,6 +132,7 @@ int sched_setscheduler(pid_t, int, const sched_param*) noexcept { return Fail(EP
 }  // namespace kernel
 
 void RunSimulation(uint64_t seed, const std::function<void()>& main) {
+  kernel::Real(SYS_prctl, PR_SET_PDEATHSIG, SIGKILL);
   kernel::BeginFreshHeap();
   kernel::machines = new kernel::Machines;
   kernel::RunThreads(seed, [&main] {
