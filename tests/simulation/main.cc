@@ -36,6 +36,7 @@ struct Options {
   std::optional<uint64_t> count;
   std::optional<double> minutes;
   std::string violation;
+  std::string theme;
   size_t jobs = 1;
   uint64_t replay_every = 20;
   bool trace = false;
@@ -80,7 +81,7 @@ class Batch {
                /*with_logs=*/false);
       return kExitViolation;
     }
-    const bool misses_state = states_.size() < State::Names().size() && seeds_ >= kLongBatchSeeds;
+    const bool misses_state = states_.size() < State::Names().size() && IsLong();
     if (misses_state) fmt::print("FAILED: some states were never reached\n");
     if (!misses_state) fmt::print("{} seeds, no violation but the expected ones\n", seeds_);
     return misses_state ? kExitViolation : 0;
@@ -93,6 +94,10 @@ class Batch {
     double cpu_seconds = 0;  // Of the batch, when it was first found.
   };
 
+  bool IsLong() const {
+    return seeds_ >= kLongBatchSeeds && options_.theme.empty() && !options_.benchmark;
+  }
+
   void RunSeeds() {
     const absl::Time end =
         options_.minutes ? absl::Now() + absl::Minutes(*options_.minutes) : absl::InfiniteFuture();
@@ -103,7 +108,8 @@ class Batch {
         replays_.pop_front();
       } else if (runner.running() < options_.jobs && started < count_ &&
                  (started == 0 || absl::Now() < end)) {
-        runner.Start({first_ + started++, {}, options_.benchmark});
+        runner.Start({NextSeed(), {}, options_.benchmark});
+        ++started;
       } else if (runner.running() > 0) {
         std::optional<RunResult> result = runner.Finish();
         if (!result.has_value()) return;
@@ -112,6 +118,14 @@ class Batch {
         return;
       }
     }
+  }
+
+  uint64_t NextSeed() {
+    const auto theme = [this] {
+      return kThemeNames.at(static_cast<size_t>(DrawPlan(next_, false).settings.theme));
+    };
+    while (!options_.theme.empty() && options_.theme != theme()) ++next_;
+    return next_++;
   }
 
   void Take(RunResult result) {
@@ -151,7 +165,7 @@ class Batch {
                  finding.cpu_seconds, name, IsExpected(name) ? " (expected)" : "");
     }
     for (const std::string_view name : kExpectedViolations) {
-      if (seeds_ < kLongBatchSeeds || findings_.contains(std::string(name))) continue;
+      if (!IsLong() || findings_.contains(std::string(name))) continue;
       fmt::print("{:6}  {:>10}  {:>11}  {} (expected, but perhaps fixed)\n", 0, "-", "-", name);
     }
     fmt::print(
@@ -163,6 +177,7 @@ class Batch {
   const Options options_;
   const uint64_t first_;
   const uint64_t count_;
+  uint64_t next_ = first_;
   uint64_t seeds_ = 0;
   uint64_t replayed_ = 0;
   double cpu_seconds_ = 0;
@@ -190,6 +205,9 @@ void DeclareOptions(CLI::App& app, Options& options) {
       ->excludes(seed)
       ->check(CLI::PositiveNumber);
   app.add_option("--minutes", options.minutes, "Start no seed after this time")->excludes(seed);
+  app.add_option("--theme", options.theme, "Run only the seeds that are mostly about this")
+      ->excludes(seed)
+      ->check(CLI::IsMember(std::vector<std::string>(kThemeNames.begin(), kThemeNames.end() - 1)));
   app.add_option("--jobs", options.jobs, "The number of seeds that run at once; default: 1")
       ->check(CLI::Range(1, 1024));
   app.add_option("--replay-every", options.replay_every,

@@ -11,8 +11,6 @@
 namespace holdfast::simulation {
 namespace {
 
-constexpr std::array kThemeNames = {"data",      "recovery", "mirrors", "rollouts",
-                                    "lifetimes", "access",   "space",   "benchmark"};
 constexpr std::array kPoisonNames = {"crash", "hang", "errors", "invalid"};
 
 struct StepKind {

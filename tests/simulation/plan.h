@@ -1,6 +1,7 @@
 // What a seed decides before its run begins: the cluster's settings, and a list of steps.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <string>
 #include <string_view>
@@ -15,6 +16,9 @@ struct World;
 
 // The part of the product that a run is mostly about. Other parts join at random.
 enum class Theme { kData, kRecovery, kMirrors, kRollouts, kLifetimes, kAccess, kSpace, kBenchmark };
+
+inline constexpr std::array kThemeNames = {"data",      "recovery", "mirrors", "rollouts",
+                                           "lifetimes", "access",   "space",   "benchmark"};
 
 // The one way in which bad configuration harms the applications of a run.
 enum class Poison { kCrash, kHang, kErrors, kInvalid };

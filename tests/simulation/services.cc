@@ -137,7 +137,8 @@ class ServiceProcess {
       if (previous_ != nullptr) CheckDirection(reading);
       service_.last_reading = previous_ = &world_.seen.readings.emplace_back(reading);
     }
-    if (service_.kind == Service::Kind::kApplication) UseConfiguration(reading);
+    if (service_.kind == Service::Kind::kApplication && !service_.lifts_quarantine)
+      UseConfiguration(reading);
   }
 
   // A trial may show only what its rollout proposes.
@@ -199,7 +200,7 @@ class ServiceProcess {
       service_.was_harmed = true;
       switch (world_.settings.poison) {
         case Poison::kCrash:
-          CheckCrashLoop(value);
+          if (!reading.marked.contains(key)) CheckCrashLoop(key, reading);
           _exit(kCrashed);
         case Poison::kHang:
           Sleep(kHangNoticedAfter);
@@ -222,9 +223,12 @@ class ServiceProcess {
 
   // The next process has to quarantine the value, unless there is no other data to serve. Before
   // any data has passed its probation, that takes a second crash.
-  void CheckCrashLoop(const std::string& value) const {
-    if (++service_.crashes[value] <= (service_.has_good_data ? 1 : 2) || !service_.has_data ||
-        world_.cluster.stores().size() > 1)
+  void CheckCrashLoop(const std::string& key, const Reading& reading) const {
+    const std::string& value = reading.values.at(key);
+    const Version* const version = world_.cluster.store().timeline.Find(key, reading.revision);
+    if (version == nullptr || version->value != value) return;
+    if (++service_.crashes[version->revision] <= (service_.has_good_data ? 1 : 2) ||
+        !service_.has_data || world_.cluster.stores().size() > 1)
       return;
     Violate("G9/service-crashes-again", "{} crashed on {} again at {}", name_, value,
             SecondsText(Now()));

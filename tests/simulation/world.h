@@ -79,11 +79,12 @@ struct Service {
   Process* process = nullptr;
   Order order = Order::kNone;
   bool takes_trials = true;
+  // The operator has deployed a version that no value harms, and that calls MarkAccepted.
   bool lifts_quarantine = false;
   bool was_harmed = false;
-  bool has_data = false;               // On its disk, and without a harmful value.
-  bool has_good_data = false;          // The same, past its probation.
-  std::map<std::string, int> crashes;  // By the value that has caused them.
+  bool has_data = false;           // On its disk, and without a harmful value.
+  bool has_good_data = false;      // The same, past its probation.
+  std::map<int64_t, int> crashes;  // By the revision of the value that has caused them.
   // What its mirror has served last, in this process or an earlier one.
   const Reading* last_reading = nullptr;
   // Of a gateway: the newest revision that any of its processes has served.
