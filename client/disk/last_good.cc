@@ -420,12 +420,15 @@ absl::Status LastGoodImpl::Take(const View& view, const GenerationName& name,
 std::optional<Loaded> LastGoodImpl::LoadOnce(const View& view, const Rejected& rejected,
                                              std::vector<std::string>* passed_over, bool* gone) {
   Loaded loaded;
-  std::vector<GenerationName> blamed;
+  // By their number of crashes, so that a service that crashes on one of them tries the next.
+  std::multimap<int, GenerationName> blamed;
   const auto pass_over = [&](const GenerationName& name, std::string_view why) {
     passed_over->push_back(fmt::format("{}: {}", FileNameOf(name), why));
   };
   for (const bool last_resort : {false, true}) {
-    const std::vector<GenerationName> candidates = last_resort ? blamed : view.generations;
+    std::vector<GenerationName> candidates;
+    if (!last_resort) candidates = view.generations;
+    for (const auto& [crashes, name] : blamed) candidates.push_back(name);
     for (const GenerationName& name : candidates) {
       auto content = ReadOurs(name);
       if (!content.ok()) {
@@ -435,7 +438,7 @@ std::optional<Loaded> LastGoodImpl::LoadOnce(const View& view, const Rejected& r
       }
       const int crashes = CountCrashes(view.dead, *content, name.good);
       if (crashes > 0 && !last_resort) {
-        blamed.push_back(name);
+        blamed.emplace(crashes, name);
         pass_over(name, fmt::format("{} process(es) crashed while it was in probation", crashes));
         continue;
       }

@@ -90,8 +90,10 @@ std::optional<Trial> Probation::NextTrial(const Version& served) {
     const size_t his = file == nullptr ? 0 : file->put.size() + file->deleted.size();
     const bool all = VersionStore::Diff(
         *good_, served.records, kSuspectKeysMax + his,
-        [&](std::string_view key, const EntryView*, const EntryView* after) {
+        [&](std::string_view key, const EntryView* before, const EntryView* after) {
           if (file != nullptr && file->Names(key)) return;
+          // To blame a value that was only written again would quarantine the good file too.
+          if (before != nullptr && after != nullptr && before->value == after->value) return;
           trial.changes.push_back(
               {std::string(key), after == nullptr ? protocol::RecordDigest()
                                                   : protocol::DigestOfContent(key, after->value)});

@@ -956,6 +956,17 @@ TEST_F(TrialTest, EachCrashOnTheOnlyCopyIsCounted) {
   EXPECT_LE(FilesWith(dir_.path(), ".trial").size(), 17U) << "they are bounded";
 }
 
+TEST_F(TrialTest, AfterACrashOnTheLastResortTheNextIsTried) {
+  Crash([&](LastGood& it) {
+    Write(it, {{"/config/a", "harmless"}}, InfoAt(20), true).IgnoreError();
+    Write(it, {{"/config/a", "harmless"}, {"/config/b", "bad"}}, InfoAt(30), true).IgnoreError();
+    it.NoteTrial({Put("/config/a", "harmless"), Put("/config/b", "bad")}, {}).IgnoreError();
+  });
+  EXPECT_EQ(Load()->info.revision, 30U);
+  Crash([](LastGood&) {});
+  EXPECT_EQ(Load()->info.revision, 20U);
+}
+
 TEST_F(TrialTest, AGenerationThatHoldsASuspectIsPassedOverWhoeverWroteIt) {
   WriteTwo();
   auto writer = Open();

@@ -62,6 +62,14 @@ TEST_F(TrialTest, ATrialNamesWhatDiffersFromTheGoodSetButForTheOperatorsKeys) {
   EXPECT_EQ(Serve(third, {}), std::nullopt);
 }
 
+TEST_F(TrialTest, AValueThatIsWrittenAgainIsNoSuspect) {
+  probation_.Pass(Put("same", "1"));
+  Put("same", "2");
+  store_.Put({.key = "same", .value = "1", .mod_revision = 7});
+  const Suspect k{"k", protocol::DigestOfContent("k", "bad")};
+  EXPECT_EQ(Serve(Put("k", "bad"), {}), (Trial{.changes = {k}}));
+}
+
 TEST_F(TrialTest, ACopyOnTrialStaysOnTrialInOtherVersions) {
   const Version copy = Put("k", "1");
   probation_.Begin(Loaded(), copy, {});
