@@ -196,7 +196,7 @@ void FillDisk(World& world, Dice dice) {
 // One wrong clock is no reason for anything to go wrong, so it does not count as a fault.
 void SetClockWrong(World& world, Dice dice) {
   const Member* const member = dice.Pick(world.cluster.Members());
-  const absl::Duration error = dice.Pick({-24.0, -24.0, -1.0, 1.0, 24.0}) * absl::Hours(1);
+  const absl::Duration error = dice.Pick({-24.0, -24.0, -1.0, -1.0, 1.0, 24.0}) * absl::Hours(1);
   Tell("sets the clock of {} off by {}", member->name(), absl::FormatDuration(error));
   world.has_wrong_clock = true;
   member->host->clock_error = error;

@@ -160,16 +160,16 @@ class Planner {
   void AddLifetimes() {
     Start(STEP(StartLeaseHolder), Count(0, 2));
     Start(STEP(StartExpiringWriter), Count(0, 1));
-    if (dice_.OneIn(2)) AddWorker();
+    if (!dice_.OneIn(3)) AddWorker();
     // The manual promises nothing for a wrong clock in a cluster of one, or during a recovery.
     if (settings_.members >= 3 && !settings_.has_spare_host && dice_.OneIn(2)) {
       AddAt(dice_.Seconds(0, 30), STEP(SetClockWrong));
-      if (dice_.OneIn(2)) AddBlackout();
+      if (!dice_.OneIn(3)) AddBlackout();
     }
   }
 
   void AddWorker() {
-    Start(STEP(StartWorker));
+    if (std::ranges::count(steps_, &StartWorker, &Step::action) == 0) Start(STEP(StartWorker));
     needs_agent_ = true;
   }
 

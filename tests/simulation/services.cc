@@ -26,6 +26,7 @@ constexpr absl::Duration kTrialAgeMax = absl::Seconds(75);
 constexpr absl::Duration kGatewayAgeMax = absl::Seconds(15);
 // The library waits this long for its farewell to leave, but not while another client is open.
 constexpr absl::Duration kFarewellTime = absl::Milliseconds(250);
+constexpr int kCacheFiles = 3;
 constexpr int kCrashed = 134;
 constexpr char kOverriddenKey[] = "/config/free/k0";
 
@@ -222,12 +223,12 @@ class ServiceProcess {
   }
 
   // The next process has to quarantine the value, unless there is no other data to serve. Before
-  // any data has passed its probation, that takes a second crash.
+  // any data has passed its probation, it may try each of its cache files.
   void CheckCrashLoop(const std::string& key, const Reading& reading) const {
     const std::string& value = reading.values.at(key);
     const Version* const version = world_.cluster.store().timeline.Find(key, reading.revision);
     if (version == nullptr || version->value != value) return;
-    if (++service_.crashes[version->revision] <= (service_.has_good_data ? 1 : 2) ||
+    if (++service_.crashes[version->revision] <= (service_.has_good_data ? 1 : kCacheFiles + 1) ||
         !service_.has_data || world_.cluster.stores().size() > 1)
       return;
     Violate("G9/service-crashes-again", "{} crashed on {} again at {}", name_, value,

@@ -37,7 +37,7 @@ class Worker {
       const std::string key = fmt::format("s{}", dice_.Below(kSessionKeys));
       if (Now() > writes_large_at && !std::exchange(wrote_large_, true)) {
         Write("profile", world_.NewValue("profile") + std::string(kLargeSessionBytes, '.'));
-      } else if (!dice_.OneIn(8)) {
+      } else if (!dice_.OneIn(key == "s0" ? 4 : 8)) {
         Read(key);
       } else if (key != "s0") {
         Write(key, dice_.OneIn(2) ? std::optional(world_.NewValue("session")) : std::nullopt);

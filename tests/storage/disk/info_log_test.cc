@@ -1,7 +1,10 @@
 // RocksDB's info log on a full disk (docs/internals/decisions/019-rocksdb-bugs.md).
 #include <gtest/gtest.h>
+#include <sys/resource.h>
 
+#include <csignal>
 #include <filesystem>
+#include <fstream>
 #include <memory>
 #include <string>
 
@@ -13,15 +16,25 @@ namespace {
 TEST(InfoLog, GoesOnAfterAWriteHasFailed) {
   std::string directory = testing::TempDir() + "info-log-XXXXXX";
   ASSERT_NE(mkdtemp(directory.data()), nullptr);
-  std::filesystem::create_symlink("/dev/full", directory + "/LOG");
   const std::unique_ptr<rocksdb::Env> env = NewStoreEnv(/*segments=*/nullptr);
   std::shared_ptr<rocksdb::Logger> logger;
   ASSERT_TRUE(env->NewLogger(directory + "/LOG", &logger).ok());
-  for (int line = 0; line < 3; ++line) {
-    rocksdb::Warn(logger, "line %d", line);
+  const auto log = [&logger](const char* text) {
+    rocksdb::Warn(logger, "%s", text);
     logger->Flush();
-  }
-  EXPECT_GT(logger->GetLogFileSize(), 0U);
+  };
+  rlimit limit = {};
+  ASSERT_EQ(getrlimit(RLIMIT_FSIZE, &limit), 0);
+  const rlimit no_bytes = {0, limit.rlim_max};
+  const auto handler = std::signal(SIGXFSZ, SIG_IGN);
+  ASSERT_EQ(setrlimit(RLIMIT_FSIZE, &no_bytes), 0);
+  log("lost");
+  ASSERT_EQ(setrlimit(RLIMIT_FSIZE, &limit), 0);
+  std::signal(SIGXFSZ, handler);
+  log("kept");
+  std::string line;
+  std::getline(std::ifstream(directory + "/LOG"), line);
+  EXPECT_TRUE(line.ends_with("kept")) << line;
   logger.reset();
   std::filesystem::remove_all(directory);
 }
