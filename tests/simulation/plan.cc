@@ -125,6 +125,8 @@ class Planner {
   }
 
   void AddRecoveries() {
+    // A member that joins then needs several round trips for the log.
+    if (dice_.OneIn(4)) Start(STEP(OverwhelmReaders));
     Start(STEP(StartLibraryClient));
     for (int count = Count(1, 4); count > 0; --count) {
       Add(dice_.Pick({STEP(MoveLeader), STEP(LoseDisk), STEP(DamageDisk), STEP(ReplaceMachine),

@@ -10,7 +10,7 @@
 #include "absl/strings/str_split.h"
 #include "base/check.h"
 #include "base/file.h"
-#include "tests/simulation/historian.h"
+#include "tests/simulation/data_clients.h"
 #include "tests/simulation/steps.h"
 #include "tests/simulation/world.h"
 
@@ -104,7 +104,7 @@ void StartEmpty(World& world, Member* member) {
   world.cluster.Enable(member);
 }
 
-void AddMember(World& world, Member* member, bool as_standby) {
+void AddMember(World& world, Member* member, bool as_standby, Dice& dice) {
   Cluster::Disable(member);
   ChangeMembers(world, "member add", [&](const auto& listed) -> std::vector<std::string> {
     if (FindListed(listed, member).has_value()) return {};
@@ -114,6 +114,13 @@ void AddMember(World& world, Member* member, bool as_standby) {
     return command;
   });
   StartEmpty(world, member);
+  if (dice.OneIn(2)) {
+    Tell("resets the connections of {} while it catches up", member->name());
+    for (int i = 0; i < 8; ++i) {
+      Sleep(dice.Seconds(0, world.settings.distant ? 1 : 0.1));
+      ResetConnections(member->host);
+    }
+  }
   if (as_standby) {
     ChangeMembers(world, "member promote", [&](const auto& listed) -> std::vector<std::string> {
       const std::optional<ListedMember> own = FindListed(listed, member);
@@ -187,7 +194,7 @@ void BringOldMembersBack(World& world, const std::vector<Member*>& old, Dice& di
 // Steps 5 and 6 of "A majority is lost for good".
 void GrowAgain(World& world, const std::vector<Member*>& old, Dice& dice) {
   if (dice.OneIn(2)) BringOldMembersBack(world, old, dice);
-  for (Member* member : old) AddMember(world, member, /*as_standby=*/false);
+  for (Member* member : old) AddMember(world, member, /*as_standby=*/false, dice);
 }
 
 // Leaves only `survivor` in the cluster, and returns the others.
@@ -295,7 +302,7 @@ void ReplaceMachine(World& world, Dice dice) {
 
 void AddAndRemoveMember(World& world, Dice dice) {
   const Recovery recovery(world);
-  AddMember(world, world.cluster.FindSpare(), /*as_standby=*/dice.OneIn(2));
+  AddMember(world, world.cluster.FindSpare(), /*as_standby=*/dice.OneIn(2), dice);
   Member* const leaving = dice.Pick(world.cluster.Members());
   leaving->in_cluster = false;
   ChangeMembers(world, "member remove", [&](const auto& listed) -> std::vector<std::string> {
@@ -397,6 +404,14 @@ void RevertDisks(World& world, Dice dice) {
     missed->store = store;
     world.cluster.Enable(missed);
     kLostHistoryBack.Reach();
+    const Endpoint endpoint = {missed->name(),
+                               std::make_shared<EtcdClient>(missed->Address(), world.RootUser())};
+    for (const Moment until = Now() + absl::Seconds(5); Now() < until;
+         Sleep(absl::Milliseconds(100))) {
+      ReadAndRecord(world, endpoint, "/reverted",
+                    RequestFor<etcdserverpb::RangeRequest>("/reverted"))
+          .IgnoreError();
+    }
   }
   AwaitAllVoters(world);
   if (missed != nullptr) missed->is_recorded = true;

@@ -20,7 +20,7 @@ TEST(InfoLog, GoesOnAfterAWriteHasFailed) {
   std::shared_ptr<rocksdb::Logger> logger;
   ASSERT_TRUE(env->NewLogger(directory + "/LOG", &logger).ok());
   const auto log = [&logger](const char* text) {
-    rocksdb::Warn(logger, "%s", text);
+    rocksdb::Error(logger, "%s", text);
     logger->Flush();
   };
   rlimit limit = {};
