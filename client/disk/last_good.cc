@@ -295,6 +295,7 @@ class LastGoodImpl : public LastGood {
   std::set<uint64_t> ChooseKept(const std::vector<GenerationName>& sound) const;
   void Prune();
   void ForgetIdleTrials(const std::vector<GenerationName>& generations) const;
+  void RemoveBlamedGenerations(const std::vector<DeadTrial>& dead);
   absl::Status WriteClaim(const GenerationInfo& info);
   void FlushClaim();
   void LeaveIfIdle();
@@ -778,8 +779,27 @@ absl::Status LastGoodImpl::MarkGood(uint64_t revision) {
   return status;
 }
 
+// Without its blame, such a file would be the fallback after the next crash.
+void LastGoodImpl::RemoveBlamedGenerations(const std::vector<DeadTrial>& dead) {
+  const auto files = ListCacheFiles(place_.dir, place_.stem);
+  if (!files.ok() || dead.empty()) return;
+  bool is_replaced = false;  // By a newer file that has passed its probation.
+  for (const GenerationName& name : files->generations) {
+    if (is_replaced && !name.good) {
+      const auto content = ReadOurs(name);
+      if (content.ok() && CountCrashes(dead, *content, name.good) > 0) {
+        unlink(place_.PathOf(name).c_str());
+        health_.erase(name.number);
+      }
+    }
+    is_replaced = is_replaced || name.good;
+  }
+}
+
 absl::Status LastGoodImpl::ForgetSuspects() {
-  for (const DeadTrial& dead : ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/true)) {
+  const std::vector<DeadTrial> trials = ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/true);
+  RemoveBlamedGenerations(trials);
+  for (const DeadTrial& dead : trials) {
     if (unlink(dead.path.c_str()) != 0 && errno != ENOENT) {
       return DiskError("remove", dead.path, errno);
     }

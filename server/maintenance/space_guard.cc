@@ -160,11 +160,13 @@ class SpaceGuard::Impl {
     return member_.admission->Age().value_or(absl::InfiniteDuration()) > kCurrentWithin;
   }
 
-  // A follower that has just caught up still stores what it has replayed and deleted again.
+  // A follower that has just caught up still stores what it has replayed and deleted again. That
+  // matters if it has replayed more than the room that is left.
   bool HoldsPastData(const std::optional<DiskSpace>& disk, uint64_t store_bytes) {
     const raft::NodeStatus status = member_.node->status();
     if (has_caught_up_ || !status.leader) return defragmenting_;
-    const bool only_quota = Shortage(limits_, std::nullopt, store_bytes).has_value() &&
+    const uint64_t replayed = store_bytes - std::min(store_bytes, bytes_at_start_);
+    const bool only_quota = Shortage(limits_, std::nullopt, store_bytes + replayed).has_value() &&
                             RoomLeft({.reserve_bytes = limits_.reserve_bytes}, disk, 0) >
                                 static_cast<int64_t>(store_bytes);
     const bool wanted = defragment_ != nullptr && only_quota && status.leader != member_.ids.self &&
@@ -226,6 +228,7 @@ class SpaceGuard::Impl {
   const std::string data_dir_;
   const SpaceLimits limits_;
   const Defragment defragment_;
+  const uint64_t bytes_at_start_ = member_.machine->store()->current_bytes();
   const std::shared_ptr<Proposal> proposal_ = std::make_shared<Proposal>();
   std::mutex looking_;          // Guards the next five.
   bool has_caught_up_ = false;  // once, since the start

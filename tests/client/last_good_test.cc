@@ -982,6 +982,18 @@ TEST_F(TrialTest, AGenerationThatHoldsASuspectIsPassedOverWhoeverWroteIt) {
   EXPECT_EQ(Load()->info.revision, 20U);
 }
 
+TEST_F(TrialTest, AFileThatCausedACrashIsRemovedWhenItsQuarantineEnds) {
+  Crash([&](LastGood& it) {
+    Write(it, {{"/config/a", "bad"}}, InfoAt(20), true).IgnoreError();
+    it.NoteTrial({Put("/config/a", "bad")}, {}).IgnoreError();
+  });
+  auto writer = Open();
+  ASSERT_TRUE(Write(*writer, {{"/config/a", "repaired"}}, InfoAt(30)).ok());
+  ASSERT_TRUE(writer->ForgetSuspects().ok());
+  Crash([&](LastGood& it) { it.NoteTrial({Put("/config/a", "repaired")}, {}).IgnoreError(); });
+  EXPECT_EQ(Load()->info.revision, 30U);
+}
+
 TEST_F(TrialTest, ACandidateMayBeRejected) {
   WriteTwo();
   std::vector<uint64_t> asked;

@@ -13,14 +13,15 @@ target_link_libraries(holdfast_simulated_kernel PUBLIC holdfast_base holdfast_mv
 
 # Optimized like the code that it runs, unlike other tests.
 add_library(holdfast_simulated_world STATIC
-  access.cc agents.cc bulk.cc callers.cc changes.cc cluster.cc data_checks.cc data_clients.cc
-  faults.cc historian.cc lifetimes.cc plan.cc probes.cc recovery.cc report.cc rollout_checks.cc
-  rollout_records.cc runner.cc services.cc space.cc timeline.cc watchers.cc worker.cc world.cc)
+  access.cc agents.cc bulk.cc busy_mirror.cc callers.cc changes.cc cluster.cc data_checks.cc
+  data_clients.cc faults.cc guard_model.cc guards.cc guest.cc historian.cc lifetimes.cc main.cc
+  plan.cc probes.cc recovery.cc report.cc rollout_checks.cc rollout_records.cc root_recovery.cc
+  runner.cc services.cc space.cc timeline.cc watchers.cc worker.cc world.cc write_sessions.cc)
 target_link_libraries(holdfast_simulated_world PUBLIC holdfast_agent holdfast_ctl holdfast_server)
 
-add_executable(holdfast-store-sim main.cc)
-holdfast_as_test(holdfast-store-sim
-  holdfast_simulated_kernel holdfast_simulated_world holdfast_steady_absl)
+# It has no source of its own, because gRPC would use that one's unoptimized std::string.
+add_executable(holdfast-store-sim $<TARGET_OBJECTS:holdfast_simulated_kernel>)
+holdfast_as_test(holdfast-store-sim holdfast_simulated_world holdfast_steady_absl)
 # Its own variables keep their addresses from run to run, and the libraries call its functions.
 target_link_options(holdfast-store-sim PRIVATE -no-pie -rdynamic
   -Wl,--wrap=_ZN8holdfast4base7Runtime6SystemEv)

@@ -17,6 +17,7 @@
 #include "client/ctl/run.h"
 #include "etcd/auth.grpc.pb.h"
 #include "etcd/rpc.grpc.pb.h"
+#include "holdfast/client.grpc.pb.h"
 
 namespace holdfast::simulation {
 namespace {
@@ -103,7 +104,7 @@ class EtcdClient::Impl {
       : channel(ChannelTo(address)), user_(std::move(user)) {}
 
   void Prepare(grpc::ClientContext* context, absl::Duration timeout) {
-    if (!user_.empty() && token.empty()) LogIn();
+    if (!user_.empty() && token.empty()) LogIn(kPassword);
     if (!token.empty()) context->AddMetadata("token", token);
     if (timeout != absl::InfiniteDuration())
       context->set_deadline(absl::ToChronoTime(absl::Now() + timeout));
@@ -138,20 +139,22 @@ class EtcdClient::Impl {
   pb::Lease::Stub leases{channel};
   pb::Watch::Stub watches{channel};
   pb::Maintenance::Stub maintenance{channel};
+  v1::Sessions::Stub sessions{channel};
   std::string token;
 
- private:
-  void LogIn() {
+  bool LogIn(const std::string& password) {
     pb::AuthenticateRequest request;
     request.set_name(user_);
-    request.set_password(kPassword);
+    request.set_password(password);
     pb::AuthenticateResponse response;
     grpc::ClientContext context;
     context.set_deadline(absl::ToChronoTime(absl::Now() + kCallTimeout));
-    if (pb::Auth::Stub(channel).Authenticate(&context, request, &response).ok())
-      token = response.token();
+    if (!pb::Auth::Stub(channel).Authenticate(&context, request, &response).ok()) return false;
+    token = response.token();
+    return true;
   }
 
+ private:
   const std::string user_;
 };
 
@@ -165,16 +168,34 @@ Answer<pb::RangeResponse> EtcdClient::Range(const pb::RangeRequest& request) {
   return impl_->Call(impl_->kv, &pb::KV::Stub::Range, request);
 }
 
-Answer<pb::PutResponse> EtcdClient::Put(const pb::PutRequest& request) {
-  return impl_->Call(impl_->kv, &pb::KV::Stub::Put, request);
+Answer<pb::PutResponse> EtcdClient::Put(const pb::PutRequest& request,
+                                        const std::string& request_id) {
+  return impl_->Call<pb::PutResponse>([&](grpc::ClientContext* context, pb::PutResponse* response) {
+    if (!request_id.empty()) context->AddMetadata("holdfast-session", request_id);
+    return impl_->kv.Put(context, request, response);
+  });
 }
+
+uint64_t EtcdClient::OpenSession() {
+  return impl_->Call(impl_->sessions, &v1::Sessions::Stub::Open, v1::SessionOpenRequest())
+      ->session();
+}
+
+void EtcdClient::CloseSession(uint64_t session) {
+  v1::SessionCloseRequest request;
+  request.set_session(session);
+  impl_->Call(impl_->sessions, &v1::Sessions::Stub::Close, request);
+}
+
+bool EtcdClient::LogIn(const std::string& password) { return impl_->LogIn(password); }
 
 Answer<pb::TxnResponse> EtcdClient::Txn(const pb::TxnRequest& request) {
   return impl_->Call(impl_->kv, &pb::KV::Stub::Txn, request);
 }
 
-Answer<pb::LeaseGrantResponse> EtcdClient::GrantLease(int64_t seconds) {
+Answer<pb::LeaseGrantResponse> EtcdClient::GrantLease(int64_t seconds, int64_t id) {
   pb::LeaseGrantRequest request;
+  request.set_id(id);
   request.set_ttl(seconds);
   return impl_->Call(impl_->leases, &pb::Lease::Stub::LeaseGrant, request);
 }

@@ -48,14 +48,20 @@ class EtcdClient {
   ~EtcdClient();
 
   Answer<etcdserverpb::RangeResponse> Range(const etcdserverpb::RangeRequest& request);
-  Answer<etcdserverpb::PutResponse> Put(const etcdserverpb::PutRequest& request);
+  // `request_id` is that of a write session.
+  Answer<etcdserverpb::PutResponse> Put(const etcdserverpb::PutRequest& request,
+                                        const std::string& request_id = "");
   Answer<etcdserverpb::TxnResponse> Txn(const etcdserverpb::TxnRequest& request);
-  Answer<etcdserverpb::LeaseGrantResponse> GrantLease(int64_t seconds);
+  Answer<etcdserverpb::LeaseGrantResponse> GrantLease(int64_t seconds, int64_t id = 0);
   Answer<etcdserverpb::LeaseKeepAliveResponse> KeepAlive(int64_t lease);
   Answer<etcdserverpb::LeaseRevokeResponse> RevokeLease(int64_t lease);
   Answer<etcdserverpb::HashKVResponse> Hash(int64_t revision);
   std::unique_ptr<WatchStream> Watch(const etcdserverpb::WatchCreateRequest& request,
                                      absl::Duration lifetime);
+  // Returns 0 if it fails.
+  uint64_t OpenSession();
+  void CloseSession(uint64_t session);
+  bool LogIn(const std::string& password);
   // The next call logs in again.
   void ForgetToken();
 

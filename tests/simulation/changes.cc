@@ -24,6 +24,10 @@ const State kRolledBack("a rollback succeeds");
 
 std::string AppKey(uint64_t number) { return fmt::format("{}k{}", kAppConfig, number); }
 
+std::string LargeValue(World& world) {
+  return world.NewValue("large") + std::string(2 * Policy::kGrowthGuardFloor, '.');
+}
+
 int64_t RolloutNamedBy(const CommandResult& result) {
   const std::string text = absl::AsciiStrToLower(result.output + result.errors);
   for (size_t at = 0; (at = text.find("rollout ", at)) != std::string::npos;) {
@@ -188,6 +192,11 @@ void ChangeBadly(World& world, Dice dice) {
     Sleep(dice.OneIn(2) ? dice.Seconds(0, 3) : dice.Seconds(3, 20));
     return TakeBack(world, command, revision_before, dice);
   }
+  // An approval does not lift a quarantine.
+  if (dice.OneIn(2)) {
+    Sleep(dice.Seconds(3, 10));
+    world.Run({"accept", kAppConfig});
+  }
   // A generator writes the same bytes again and again.
   for (int repeats = dice.OneIn(3) ? 3 : 0; repeats > 0; --repeats) {
     Sleep(dice.Seconds(5, 20));
@@ -211,8 +220,8 @@ void DeleteEverything(World& world, Dice dice) {
   const Turn turn(world.configuring);
   if (world.is_staged) {
     const std::string value = world.NewValue("unstaged");
-    if (world.Run({"put", AppKey(0), value}).ok())
-      Violate("G9/plain-write-passes", "{} was written without a rollout", value);
+    if (world.Run({"put", AppKey(0), value}).ok() || world.Run({"del", AppKey(0)}).ok())
+      Violate("G9/plain-write-passes", "{} was changed without a rollout", AppKey(0));
     return;
   }
   const Periods::Scope period(world.guarded);
@@ -236,9 +245,7 @@ void GrowAndApprove(World& world, Dice dice) {
   const Turn turn(world.configuring);
   const Periods::Scope period(world.guarded);
   const Moment began = Now();
-  const std::string value =
-      world.NewValue("large") + std::string(2 * Policy::kGrowthGuardFloor, '.');
-  const bool is_written = world.Run({"put", kLargeKey, value}).ok();
+  const bool is_written = world.Run({"put", kLargeKey, LargeValue(world)}).ok();
   if (dice.OneIn(2)) world.Run({"accept", kFreeConfig});
   // Mirrors that were away for a compaction have to load the whole prefix.
   if (dice.OneIn(4)) {
@@ -273,6 +280,30 @@ void GrowAndApprove(World& world, Dice dice) {
   });
 }
 
+// The guards apply to a trial too. A mirror that serves this one breaks G5, because no command has
+// it among its wishes.
+void ProposeGrowth(World& world, Dice dice) {
+  const Turn turn(world.configuring);
+  if (!world.is_staged) return;
+  const Periods::Scope period(world.guarded);
+  const std::string key = fmt::format("{}large", kAppConfig);
+  world.Run({"put", key, LargeValue(world), "--staged"});
+  AwaitEndOfRollouts(world);
+  world.Require("the removal of the large value", [&] {
+    return Write(world, {"del", key}, Manner::kPush, {{key, std::nullopt}}).exit_code == 0;
+  });
+}
+
+// A trial has to end by itself when its cluster has lost the quorum.
+void ChangeBeforeOutage(World& world, Dice dice) {
+  {
+    const Turn turn(world.configuring);
+    ChangeKey(world, AppKey(0), world.NewValue("good"), Manner::kNoWait, dice);
+  }
+  Sleep(dice.Seconds(1, 6));
+  LoseQuorumForLong(world, dice.Fork());
+}
+
 void ChangeUnstagedKey(World& world, Dice dice) {
   const std::string key = fmt::format("{}k{}", kFreeConfig, dice.Below(2));
   const std::string value = world.NewValue("free");
@@ -280,7 +311,7 @@ void ChangeUnstagedKey(World& world, Dice dice) {
 }
 
 // These two are a colleague's commands, which do not wait for the operator's turn.
-void HaltRollout(World& world, Dice dice) {
+void HaltRollout(World& world, Dice /*dice*/) {
   if (world.is_staged) Issue(world, Command::Kind::kHalt, {"rollout", "halt", kAppConfig});
 }
 

@@ -136,6 +136,7 @@ std::vector<std::string> Cluster::FlagsOf(const Member& member) const {
       member.joins ? "--initial-cluster-state=existing" : "--initial-cluster-state=new",
       fmt::format("--history-bytes={}", kHistoryLimitBytes),
       "--bcrypt-cost=4",
+      "--session-ttl=1m",
       "--cpu-scheduling=normal"};
   const auto add_if = [&flags](bool wanted, const std::string& flag) {
     if (wanted) flags.push_back(flag);

@@ -204,6 +204,10 @@ std::vector<Endpoint> OpenEndpoints(World& world, const std::string& user, int a
   return endpoints;
 }
 
+const Endpoint& PickMember(World& world, const std::vector<Endpoint>& endpoints, Dice& dice) {
+  return *std::ranges::find(endpoints, dice.Pick(world.cluster.Members())->name(), &Endpoint::name);
+}
+
 void StartBesideAgent(World& world, std::string_view stem, Dice dice,
                       const std::function<void(Dice)>& body) {
   // The agent starts within the same two seconds, if the run has one.
@@ -232,6 +236,9 @@ const Writing& PutAndRecord(World& world, const Endpoint& endpoint,
                        absl::IsResourceExhausted(answer.status) ||
                        absl::IsFailedPrecondition(answer.status) ||
                        absl::IsPermissionDenied(answer.status);
+  if (absl::IsUnauthenticated(answer.status) && !world.ends_tokens &&
+      world.cluster.stores().size() == 1)
+    Violate("G13/valid-token-is-refused", "by {} at {}", endpoint.name, SecondsText(Now()));
   if (refused) writing.outcome = Writing::Outcome::kRefused;
   if (!answer.ok()) return writing;
   writing.outcome = Writing::Outcome::kDone;
@@ -283,7 +290,7 @@ void StartEtcdClient(World& world, Dice dice) {
   });
 }
 
-void WriteBurst(World& world, Dice dice) {
+void WriteBurst(World& world, Dice /*dice*/) {
   Tell("writes {} times to one key", kBurstWrites);
   const std::unique_ptr<Client> client = Client::Open(world.LibraryOptions()).value();
   int in_flight = 0;

@@ -22,6 +22,8 @@ struct Endpoint {
 // One for each member's machine. On the agent's machine, as many again lead to the agent.
 std::vector<Endpoint> OpenEndpoints(World& world, const std::string& user,
                                     int agent_port = kAgentPort);
+// That of a present member.
+const Endpoint& PickMember(World& world, const std::vector<Endpoint>& endpoints, Dice& dice);
 // Like World::StartClient, but on the agent's machine if there is one.
 void StartBesideAgent(World& world, std::string_view stem, Dice dice,
                       const std::function<void(Dice)>& body);

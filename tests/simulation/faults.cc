@@ -7,6 +7,9 @@
 namespace holdfast::simulation {
 namespace {
 
+// A leader goes on counting the time of its leases for an election timeout.
+constexpr absl::Duration kQuorumLossNoticed = absl::Milliseconds(1500);
+
 const State kAllMembersDown("all members go down at once");
 const State kDiskFull("a member's disk is full");
 
@@ -79,6 +82,7 @@ void PauseMember(World& world, Dice dice) {
   Tell("pauses {} for {}", member->name(), SecondsText(length));
   Process* const process = member->process;
   Pause(process);
+  if (world.settings.members == 1) world.standstills.emplace_back(Now(), Now() + length);
   Sleep(length);
   Resume(process);
 }
@@ -94,17 +98,25 @@ void CutAllPower(World& world, Dice dice) {
   CutPowerOf(world, world.cluster.Members(), interval, dice);
 }
 
+void Isolate(World& world, const std::vector<Member*>& members, absl::Duration length) {
+  const Periods::Scope fault(world.faults);
+  for (Member* member : members) {
+    Tell("cuts {} off from the other members for {}", member->name(), SecondsText(length));
+    for (const Member& other : world.cluster.machines())
+      CutBothWays(member->host, other.host, true);
+    member->isolated_at = Now();
+  }
+  if (members.size() > 1)
+    world.standstills.emplace_back(Now() + kQuorumLossNoticed, Now() + length);
+  Sleep(length);
+  for (Member* member : members) member->isolated_at = kNever;
+  HealLinks();
+}
+
 void IsolateMember(World& world, Dice dice) {
   const Turn turn(world.cutting);
-  const Periods::Scope fault(world.faults);
   Member* const member = dice.Pick(world.cluster.Members());
-  const absl::Duration length = FaultLength(dice);
-  Tell("cuts {} off from the other members for {}", member->name(), SecondsText(length));
-  for (const Member& other : world.cluster.machines()) CutBothWays(member->host, other.host, true);
-  member->isolated_at = Now();
-  Sleep(length);
-  member->isolated_at = kNever;
-  HealLinks();
+  Isolate(world, {member}, FaultLength(dice));
 }
 
 void CutOneLink(World& world, Dice dice) {
@@ -143,16 +155,7 @@ void CutOffClients(World& world, Dice dice) {
 
 void LoseQuorumForLong(World& world, Dice dice) {
   const Turn turn(world.cutting);
-  const Periods::Scope fault(world.faults);
-  const absl::Duration length = dice.Seconds(30, 90);
-  Tell("cuts all members off from each other for {}", SecondsText(length));
-  for (Member& member : world.cluster.machines()) {
-    for (const Member& other : world.cluster.machines()) CutBothWays(member.host, other.host, true);
-    member.isolated_at = Now();
-  }
-  Sleep(length);
-  for (Member& member : world.cluster.machines()) member.isolated_at = kNever;
-  HealLinks();
+  Isolate(world, world.cluster.Members(), dice.Seconds(30, 100));
 }
 
 void DropConnections(World& world, Dice dice) {

@@ -34,12 +34,15 @@ void HoldLease(World& world, const std::vector<Endpoint>& endpoints, Dice& dice)
       world.seen.leases.emplace_back(LeaseUse{.key = put.key(), .ttl = ttl, .renewed_at = began});
   PutAndRecord(world, dice.Pick(endpoints), put);
   for (const Moment until = Now() + dice.Seconds(0, 30); Now() < until;) {
-    Sleep(ttl * static_cast<double>(1 + dice.Below(8)) / 10);
+    // Some renewals arrive just as the lease expires.
+    Sleep(dice.OneIn(3) ? ttl + dice.Seconds(-0.05, 0.2)
+                        : ttl * static_cast<double>(1 + dice.Below(8)) / 10);
     const Moment sent = Now();
     const auto renewal = dice.Pick(endpoints).client->KeepAlive(lease->id());
     if (renewal.ok() && renewal->ttl() <= 0) break;
     if (!renewal.ok()) continue;
     use.renewed_at = sent;
+    use.confirmed_at = Now();
     if (world.faults.Overlap(began, sent)) kLeaseOutlivesFault.Reach();
   }
   use.last_try_at = Now();
@@ -48,10 +51,27 @@ void HoldLease(World& world, const std::vector<Endpoint>& endpoints, Dice& dice)
   dice.Pick(endpoints).client->RevokeLease(lease->id());
 }
 
-// Each of these keys is written once, and no client deletes it.
-const Version* DeletionOf(const Timeline& timeline, const std::string& key) {
+// The deletion that follows directly on the key's version with this value, which is the element
+// before it. Null if there is none. No client deletes these keys.
+const Version* DeletionOf(const Timeline& timeline, const std::string& key,
+                          const std::optional<std::string>& value) {
   const std::vector<Version>& versions = timeline.VersionsOf(key);
-  return versions.empty() || versions.back().value.has_value() ? nullptr : &versions.back();
+  for (size_t i = 1; i < versions.size(); ++i) {
+    if (versions[i - 1].value == value && !versions[i].value.has_value() &&
+        timeline.HasEvents(versions[i - 1].revision, versions[i].revision))
+      return &versions[i];
+  }
+  return nullptr;
+}
+
+// A lease counts only the time in which it could have been renewed.
+Moment EndOfLease(const World& world, const LeaseUse& use) {
+  Moment end = use.renewed_at + use.ttl;
+  for (const auto& [from, to] : world.standstills) {
+    if (from > use.confirmed_at && from + kClockUncertainty < end)
+      end = std::max(end, to + (end - from) - kClockUncertainty);
+  }
+  return std::min(end, use.revoked_at);
 }
 
 void CheckDeletion(const World& world, const std::string& key, const Version& deletion,
@@ -82,7 +102,8 @@ void StartExpiringWriter(World& world, Dice dice) {
     for (; !world.settling; Sleep(own.Seconds(0.1, 4))) {
       etcdserverpb::PutRequest put;
       put.set_value(world.NewValue("brief"));
-      put.set_key(kExpiring + put.value());
+      // Some keys are written again before they expire.
+      put.set_key(kExpiring + (own.OneIn(2) ? put.value() : fmt::format("k{}", own.Below(2))));
       put.set_holdfast_ttl(static_cast<int64_t>(1 + own.Below(20)));
       const Writing::Outcome outcome = PutAndRecord(world, own.Pick(endpoints), put).outcome;
       if (!world.settings.keeps_format) continue;
@@ -106,18 +127,19 @@ void CheckLifetimes(const World& world) {
   if (world.cluster.stores().size() > 1) return;
   const Timeline& timeline = world.cluster.stores().front().timeline;
   for (const LeaseUse& use : world.seen.leases) {
-    const Version* const deletion = DeletionOf(timeline, use.key);
-    if (deletion == nullptr || deletion->loaded) continue;
+    const Version* const deletion =
+        DeletionOf(timeline, use.key, use.key.substr(std::string_view(kLeased).size()));
+    if (deletion == nullptr) continue;
     if (use.revoked_at == kNever) kLeaseExpires.Reach();
-    CheckDeletion(world, use.key, *deletion, std::min(use.revoked_at, use.renewed_at + use.ttl),
-                  use.last_try_at + use.ttl);
+    CheckDeletion(world, use.key, *deletion, EndOfLease(world, use), use.last_try_at + use.ttl);
   }
   for (const Writing& writing : world.seen.writings) {
-    const Version* const deletion =
-        InRange(writing.key, kExpiring) ? DeletionOf(timeline, writing.key) : nullptr;
-    if (deletion == nullptr || deletion->loaded) continue;
+    const Version* const deletion = InRange(writing.key, kExpiring)
+                                        ? DeletionOf(timeline, writing.key, writing.value)
+                                        : nullptr;
+    if (deletion == nullptr) continue;
     (world.has_wrong_clock ? kKeyExpiresWithWrongClock : kKeyExpires).Reach();
-    const Moment written_at = timeline.VersionsOf(writing.key).front().seen_at;
+    const Moment written_at = std::prev(deletion)->seen_at;
     CheckDeletion(world, writing.key, *deletion, writing.began + writing.ttl - kClockUncertainty,
                   written_at + writing.ttl);
   }

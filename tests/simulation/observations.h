@@ -84,6 +84,7 @@ struct LeaseUse {
   absl::Duration ttl;
   // When the last grant or renewal that succeeded was sent, and when the last one of all ended.
   Moment renewed_at;
+  Moment confirmed_at = Now();  // When its response arrived.
   Moment last_try_at = kNever;
   Moment revoked_at = kNever;
 };
@@ -132,6 +133,8 @@ struct Observations {
   std::deque<Command> commands;
   std::vector<Harm> harms;
   std::vector<Incident> incidents;
+  // The keys and values that were found in the disk caches of /config/.
+  std::set<std::pair<std::string, std::string>> cached;
   // When a service first served the trial of each rollout.
   std::map<uint64_t, Moment> trials;
   // The revisions of /config/app/ that a fail-closed mirror has served.

@@ -35,6 +35,7 @@ class Planner {
     if (Wants(Theme::kLifetimes, 8)) AddLifetimes();
     if (Wants(Theme::kAccess, 6)) AddAccess();
     if (settings_.theme == Theme::kSpace) AddSpace();
+    if (Wants(Theme::kGuards, settings_.theme == Theme::kRecovery ? 2 : 20)) Start(STEP(EditTable));
     if (dice_.OneIn(4)) Add(STEP(CompactHistory), Count(1, 3));
     if (dice_.OneIn(3)) Start(STEP(StartHealthProbe));
     if (needs_agent_ || dice_.OneIn(3)) {
@@ -74,17 +75,19 @@ class Planner {
 
   void DrawSettings() {
     Settings& s = settings_;
-    s.theme = dice_.Pick({Theme::kData, Theme::kData, Theme::kRecovery, Theme::kRecovery,
-                          Theme::kRecovery, Theme::kMirrors, Theme::kMirrors, Theme::kRollouts,
-                          Theme::kRollouts, Theme::kRollouts, Theme::kLifetimes, Theme::kLifetimes,
-                          Theme::kAccess, Theme::kSpace});
+    s.theme =
+        dice_.Pick({Theme::kData, Theme::kData, Theme::kRecovery, Theme::kRecovery,
+                    Theme::kRecovery, Theme::kMirrors, Theme::kMirrors, Theme::kRollouts,
+                    Theme::kRollouts, Theme::kRollouts, Theme::kLifetimes, Theme::kLifetimes,
+                    Theme::kAccess, Theme::kAccess, Theme::kSpace, Theme::kGuards, Theme::kGuards});
     const bool changes_members = s.theme == Theme::kRecovery || s.theme == Theme::kSpace;
     s.length = dice_.Seconds(40, 120);
     s.members = changes_members ? 3 : dice_.Pick({1, 3, 3, 3, 3, 3, 3, 5});
     s.has_spare_host = changes_members;
     s.distant = dice_.OneIn(3);
     s.delays_threads = dice_.OneIn(2);
-    s.auth = Wants(Theme::kAccess, 8);
+    s.auth = Wants(Theme::kAccess, s.theme == Theme::kRecovery ? 3 : 8);
+    s.limits_guest = s.auth && dice_.OneIn(3);
     s.keeps_format = !changes_members && dice_.OneIn(10);
     s.small_log = dice_.OneIn(2);
     s.small_quota = s.theme == Theme::kSpace && dice_.OneIn(2);
@@ -120,6 +123,8 @@ class Planner {
     Start(STEP(StartLibraryClient), Count(1, 2));
     Start(STEP(StartEtcdClient), Count(0, 2));
     Start(STEP(StartWatcher), Count(0, 2));
+    if (dice_.OneIn(2)) Start(STEP(StartSessionClient), Count(1, 2));
+    if (dice_.OneIn(2)) Start(STEP(StartBusyMirror));
     if (dice_.OneIn(12)) Add(STEP(WriteBurst));
     if (settings_.theme == Theme::kData && dice_.OneIn(2)) Add(STEP(OverwhelmReaders));
   }
@@ -143,13 +148,17 @@ class Planner {
     if (dice_.OneIn(2)) Start(STEP(StartWatcher));
     Add(STEP(ChangeWell), Count(1, 4));
     if (dice_.OneIn(2)) Add(STEP(ChangeBadly), Count(1, 2));
-    if (dice_.OneIn(2)) Add(STEP(ChangeUnstagedKey), Count(1, 5));
+    if (dice_.OneIn(2)) Add(STEP(ChangeUnstagedKey), Count(1, 12));
+    if (dice_.OneIn(3)) Add(STEP(ResetServiceConnections), Count(2, 10));
+    if (settings_.staged && dice_.OneIn(2)) Start(STEP(InspectCaches));
+    if (settings_.staged && dice_.OneIn(6)) Add(STEP(ChangeBeforeOutage));
     if (dice_.OneIn(2)) Add(STEP(ChangeMind), Count(1, 3));
     if (settings_.staged && dice_.OneIn(4)) Add(STEP(HaltRollout), Count(2, 5));
     if (settings_.staged && dice_.OneIn(5)) Add(STEP(HurryRollout), Count(1, 3));
     if (dice_.OneIn(6)) Add(STEP(OverrideValue));
     if (dice_.OneIn(5)) Add(STEP(DeleteEverything));
-    if (dice_.OneIn(settings_.staged ? 8 : 2)) Add(STEP(GrowAndApprove));
+    if (dice_.OneIn(4))
+      Add(settings_.staged && !dice_.OneIn(3) ? STEP(ProposeGrowth) : STEP(GrowAndApprove));
     if (dice_.OneIn(2)) AddIncidents();
   }
 
@@ -163,11 +172,17 @@ class Planner {
     Start(STEP(StartLeaseHolder), Count(0, 2));
     Start(STEP(StartExpiringWriter), Count(0, 1));
     if (!dice_.OneIn(3)) AddWorker();
+    if (AddWrongClock() && !dice_.OneIn(3)) AddBlackout();
+    if (settings_.members == 1 || dice_.OneIn(4)) Add(STEP(PauseMember), Count(1, 4));
+  }
+
+  bool AddWrongClock() {
     // The manual promises nothing for a wrong clock in a cluster of one, or during a recovery.
-    if (settings_.members >= 3 && !settings_.has_spare_host && dice_.OneIn(2)) {
-      AddAt(dice_.Seconds(0, 30), STEP(SetClockWrong));
-      if (!dice_.OneIn(3)) AddBlackout();
-    }
+    if (settings_.members < 3 || settings_.has_spare_host || dice_.OneIn(2) ||
+        std::ranges::count(steps_, &SetClockWrong, &Step::action) > 0)
+      return false;
+    AddAt(dice_.Seconds(0, 30), STEP(SetClockWrong));
+    return true;
   }
 
   void AddWorker() {
@@ -183,7 +198,14 @@ class Planner {
     if (!settings_.auth) return;
     Start(STEP(StartLibraryClient));
     Start(STEP(StartGuest), Count(1, 2));
-    Add(STEP(RevokeGuest), Count(1, 3));
+    if (dice_.OneIn(2)) Start(STEP(StartGuestMirror));
+    if (AddWrongClock()) Start(STEP(StartEtcdClient));
+    if (settings_.limits_guest) Add(STEP(LoseQuorumForLong));
+    for (int count = Count(1, 4); count > 0; --count) {
+      Add(dice_.Pick({STEP(RevokeGuest), STEP(RevokeGuest), STEP(RevokeGuest), STEP(EndTokens),
+                      STEP(ChangeAccessBehindMember), STEP(RevokeGuestInOutage),
+                      STEP(RecoverRootPassword)}));
+    }
   }
 
   void AddSpace() {
@@ -213,6 +235,7 @@ std::string Settings::ToString() const {
   for (const auto& [is_on, name] : {std::pair{distant, "distant hosts"},
                                     {delays_threads, "delayed threads"},
                                     {auth, "auth"},
+                                    {limits_guest, "an age limit for guest"},
                                     {keeps_format, "--store-format=2"},
                                     {small_log, "small log"},
                                     {small_quota, "small quota"},

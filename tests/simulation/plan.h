@@ -15,10 +15,20 @@ namespace holdfast::simulation {
 struct World;
 
 // The part of the product that a run is mostly about. Other parts join at random.
-enum class Theme { kData, kRecovery, kMirrors, kRollouts, kLifetimes, kAccess, kSpace, kBenchmark };
+enum class Theme {
+  kData,
+  kRecovery,
+  kMirrors,
+  kRollouts,
+  kLifetimes,
+  kAccess,
+  kSpace,
+  kGuards,
+  kBenchmark
+};
 
-inline constexpr std::array kThemeNames = {"data",      "recovery", "mirrors", "rollouts",
-                                           "lifetimes", "access",   "space",   "benchmark"};
+inline constexpr std::array kThemeNames = {"data",   "recovery", "mirrors", "rollouts", "lifetimes",
+                                           "access", "space",    "guards",  "benchmark"};
 
 // The one way in which bad configuration harms the applications of a run.
 enum class Poison { kCrash, kHang, kErrors, kInvalid };
@@ -32,6 +42,8 @@ struct Settings {
   bool delays_threads = false;
   bool cuts_power = false;
   bool auth = false;
+  // The permissions of the user `guest` have an age limit.
+  bool limits_guest = false;
   // The first member has --store-format=2.
   bool keeps_format = false;
   bool small_log = false;

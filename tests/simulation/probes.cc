@@ -1,7 +1,11 @@
 // What a monitoring system asks the members: their readiness (G15), their store format (G12), and
-// at the end whether they have the same data (G2).
+// at the end whether they have the same data (G2). It also reads the services' disk caches.
 #include <set>
 
+#include <nlohmann/json.hpp>
+
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_split.h"
 #include "tests/simulation/data_clients.h"
 #include "tests/simulation/steps.h"
 
@@ -45,6 +49,34 @@ void StartHealthProbe(World& world, Dice dice) {
     for (; !world.settling; Sleep(own.Seconds(0.2, 3)))
       ProbeReadiness(world, own.Pick(world.cluster.Members()));
   });
+}
+
+// A trial must never reach a disk cache, from which a service would serve it unmarked (G5).
+void InspectCaches(World& world, Dice dice) {
+  for (const Moment until = Now() + world.settings.length; Now() < until;
+       Sleep(dice.Seconds(0, 2))) {
+    if (world.services.empty()) continue;
+    const std::string& name = world.services[dice.Below(world.services.size())].host->name;
+    const CommandResult result =
+        RunHoldfastctl({"cache", "export", name + "/cache", "--prefix", kConfig});
+    for (const auto line : absl::StrSplit(result.output, '\n', absl::SkipEmpty())) {
+      const nlohmann::json record = nlohmann::json::parse(line);
+      std::string key;
+      std::string value;
+      absl::Base64Unescape(record.at("key").get<std::string>(), &key);
+      absl::Base64Unescape(record.at("value").get<std::string>(), &value);
+      world.seen.cached.emplace(key, Brief(value));
+    }
+  }
+}
+
+void CheckCaches(const World& world) {
+  const Timeline& timeline = world.cluster.stores().front().timeline;
+  if (world.cluster.stores().size() > 1 || timeline.HasGaps() || !world.history_is_complete) return;
+  for (const auto& [key, value] : world.seen.cached) {
+    if (std::ranges::count(timeline.VersionsOf(key), value, &Version::value) == 0)
+      Violate("G5/cache-holds-uncommitted-value", "{} in {}", value, key);
+  }
 }
 
 void CompareMembers(World& world) {

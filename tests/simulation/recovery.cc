@@ -321,7 +321,7 @@ void ForceNewCluster(World& world, Dice dice) {
   Tell("loses all members but {}, and forces a new cluster from it", survivor->name());
   const std::vector<Member*> lost = LoseAllBut(world, survivor);
   survivor->store = world.cluster.GiveUpStore(/*replaces=*/true);
-  world.guest_allowed_since = world.guest_revoked_since = kNever;
+  world.guest.allowed_since = world.guest.revoked_since = kNever;
   fs::remove(survivor->DataDir() + "/forced-new-cluster");
   survivor->forces_new_cluster = true;
   world.cluster.Enable(survivor);
@@ -338,7 +338,12 @@ void RestoreBackup(World& world, Dice dice) {
     return (incremental ? world.Run({"backup", backup}) : world.Run({"snapshot", "save", backup}))
         .ok();
   };
+  const bool has_user =
+      world.settings.auth && world.Run({"user", "add", "leaver", "--no-password"}).ok();
   if (incremental && back_up()) Sleep(dice.Seconds(0, 10));
+  const bool has_left = has_user && world.Run({"user", "delete", "leaver"}).ok() &&
+                        !world.faults.Overlap(Now() - kHealingTime, Now());
+  Sleep(absl::Seconds(1));
   const Moment began = Now();
   if (!back_up()) return;
   const Moment ended = Now();
@@ -350,7 +355,7 @@ void RestoreBackup(World& world, Dice dice) {
       dice.OneIn(2) ? LoseAllBut(world, first) : std::vector<Member*>();
   Tell("stops all members");
   Store* const store = world.cluster.GiveUpStore(/*replaces=*/true);
-  world.guest_allowed_since = world.guest_revoked_since = kNever;
+  world.guest.allowed_since = world.guest.revoked_since = kNever;
   const std::string token = world.NewValue("token");
   for (Member* member : world.cluster.Members()) {
     fs::remove_all(member->DataDir());
@@ -369,6 +374,9 @@ void RestoreBackup(World& world, Dice dice) {
   for (Member* member : world.cluster.Members()) world.cluster.Enable(member);
   AwaitNewStore(world, first, incarnation);
   CheckRestoredData(world, source, began, ended);
+  if (has_left && !world.faults.Overlap(began - absl::Seconds(1), ended) &&
+      world.Ask({"user", "get", "leaver"}).ok())
+    Violate("G15/backup-is-unsound", "it has a user that was deleted before it");
   kBackupRestored.Reach();
   lost.empty() ? AwaitAllVoters(world) : GrowAgain(world, lost, dice);
 }
@@ -383,7 +391,7 @@ void RevertDisks(World& world, Dice dice) {
   Tell("stops all members, and reverts their disks{}",
        missed != nullptr ? " except that of " + missed->name() : "");
   Store* const store = world.cluster.GiveUpStore(/*replaces=*/false);
-  world.guest_allowed_since = world.guest_revoked_since = kNever;
+  world.guest.allowed_since = world.guest.revoked_since = kNever;
   for (Member* member : reverted) {
     if (member != missed) {
       fs::remove_all(member->DataDir());

@@ -94,7 +94,9 @@ class RolloutChecker {
   void CheckRecord(const RolloutRecord& rollout) const {
     if (rollout.committed_revision == 0) return;
     for (const auto& [key, value] : rollout.changes) {
-      if (timeline_.ValueAt(key, rollout.committed_revision) == value) continue;
+      // A large value is shortened in another way as part of a proposal.
+      if (timeline_.ValueAt(key, rollout.committed_revision) == value || key.ends_with("large"))
+        continue;
       Violate("G15/committed-change-is-missing",
               "rollout {} is committed, but {} is not as proposed", rollout.id, key);
     }

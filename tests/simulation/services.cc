@@ -130,6 +130,13 @@ class ServiceProcess {
         mirror.status().overridden) {
       kOverrideServed.Reach();
       reading.marked.insert(kOverriddenKey);
+      if (reading.age != absl::InfiniteDuration())
+        Violate("G4/override-has-an-age", "in {} at {}", name_, SecondsText(Now()));
+    } else if (began_ > service_.overridden_since && previous_ == nullptr &&
+               world_.seen.harms.empty() && !world_.guarded.Overlap(-kNever, Now()) &&
+               world_.overrides.count() == 1) {
+      Violate("G11/override-is-ignored", "by the first read of {} at {}", name_,
+              SecondsText(Now()));
     }
     const bool is_new = previous_ == nullptr || previous_->values != reading.values;
     if (is_new && service_.kind == Service::Kind::kApplication)
@@ -373,15 +380,29 @@ void ExitWithoutClose(World& world, Dice dice) {
   }
 }
 
+// Its mirror moves to another member, which is no reason for anything to go wrong.
+void ResetServiceConnections(World& world, Dice dice) {
+  if (world.services.empty()) return;
+  const Host* const host = world.services[dice.Below(world.services.size())].host;
+  Tell("resets the connections of {}", host->name);
+  ResetConnections(host);
+}
+
 void OverrideValue(World& world, Dice dice) {
   if (world.services.empty()) return;
-  const Service& service = world.services[dice.Below(world.services.size())];
+  Service& service = world.services[dice.Below(world.services.size())];
   if (service.kind == Service::Kind::kGateway) return;
   const Periods::Scope period(world.overrides);
   const std::string directory = service.host->name + "/cache";
-  world.Run({"cache", "override", directory, "--prefix", kConfig, "--note=incident", "--put",
-             fmt::format("{}={}", kOverriddenKey, world.NewValue("override"))});
+  if (world
+          .Run({"cache", "override", directory, "--prefix", kConfig, "--note=incident", "--put",
+                fmt::format("{}={}", kOverriddenKey, world.NewValue("override"))})
+          .ok()) {
+    service.overridden_since = Now();
+  }
+  if (dice.OneIn(2)) RestartService(world, dice.Fork());
   Sleep(dice.Seconds(3, 30));
+  service.overridden_since = kNever;
   world.Run({"cache", "override", directory, "--prefix", kConfig, "--clear"});
 }
 

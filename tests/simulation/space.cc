@@ -54,10 +54,7 @@ void RewriteLargeValue(World& world, Dice dice) {
       const uint64_t word = dice.Next();
       value.append(reinterpret_cast<const char*>(&word), sizeof(word));
     }
-    const Member* const member = dice.Pick(world.cluster.Members());
-    if (absl::IsResourceExhausted(std::ranges::find(endpoints, member->name(), &Endpoint::name)
-                                      ->client->Put(put)
-                                      .status)) {
+    if (absl::IsResourceExhausted(PickMember(world, endpoints, dice).client->Put(put).status)) {
       kQuotaReached.Reach();
     }
     Sleep(dice.Seconds(0, 0.5));

@@ -37,6 +37,15 @@ void StartLibraryClient(World& world, Dice dice);
 void StartEtcdClient(World& world, Dice dice);
 void WriteBurst(World& world, Dice dice);
 
+// write_sessions.cc
+void StartSessionClient(World& world, Dice dice);
+
+// busy_mirror.cc
+void StartBusyMirror(World& world, Dice dice);
+
+// guards.cc
+void EditTable(World& world, Dice dice);
+
 // watchers.cc
 void StartWatcher(World& world, Dice dice);
 
@@ -53,9 +62,19 @@ void RewriteLargeValue(World& world, Dice dice);
 
 // probes.cc
 void StartHealthProbe(World& world, Dice dice);
+void InspectCaches(World& world, Dice dice);
+
+// guest.cc
+void StartGuest(World& world, Dice dice);
+void StartGuestMirror(World& world, Dice dice);
+
+// root_recovery.cc
+void RecoverRootPassword(World& world, Dice dice);
 
 // access.cc
-void StartGuest(World& world, Dice dice);
+void ChangeAccessBehindMember(World& world, Dice dice);
+void RevokeGuestInOutage(World& world, Dice dice);
+void EndTokens(World& world, Dice dice);
 void RevokeGuest(World& world, Dice dice);
 void ChangeCredential(World& world, Dice dice);
 
@@ -75,6 +94,7 @@ void RestartService(World& world, Dice dice);
 void KillService(World& world, Dice dice);
 void RebootService(World& world, Dice dice);
 void ExitWithoutClose(World& world, Dice dice);
+void ResetServiceConnections(World& world, Dice dice);
 void OverrideValue(World& world, Dice dice);
 
 // changes.cc
@@ -82,6 +102,8 @@ void ChangeWell(World& world, Dice dice);
 void ChangeBadly(World& world, Dice dice);
 void DeleteEverything(World& world, Dice dice);
 void GrowAndApprove(World& world, Dice dice);
+void ProposeGrowth(World& world, Dice dice);
+void ChangeBeforeOutage(World& world, Dice dice);
 void ChangeUnstagedKey(World& world, Dice dice);
 void ChangeMind(World& world, Dice dice);
 void HaltRollout(World& world, Dice dice);
@@ -107,5 +129,6 @@ void CheckWritings(const World& world);
 void CheckWatches(const World& world);
 void CheckLifetimes(const World& world);
 void CheckRollouts(const World& world);
+void CheckCaches(const World& world);
 
 }  // namespace holdfast::simulation

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "absl/strings/escaping.h"
+#include "absl/strings/str_replace.h"
 #include "holdfast/freshness.h"
 #include "tests/simulation/data_clients.h"
 #include "tests/simulation/steps.h"
@@ -10,7 +11,6 @@
 namespace holdfast::simulation {
 namespace {
 
-constexpr uint64_t kSessionKeys = 4;
 // Above the size from which the growth guard applies.
 constexpr size_t kLargeSessionBytes = 6000;
 // Expiry times are whole seconds, by clocks that were read over the network.
@@ -19,6 +19,10 @@ constexpr absl::Duration kExpirySlack = absl::Seconds(2);
 const State kSessionFromMirror("the agent serves a Workers KV key from its mirror");
 const State kSessionStale("Workers KV serves a stale key in an outage");
 const State kExpiredSessionHidden("Workers KV hides a key that has expired");
+
+std::string PathOf(const std::string& key) {
+  return "/kv/sessions/" + absl::StrReplaceAll(key, {{"%", "%25"}});
+}
 
 class Worker {
  public:
@@ -34,7 +38,7 @@ class Worker {
     }
     const Moment writes_large_at = dice_.OneIn(3) ? Now() + dice_.Seconds(5, 40) : kNever;
     for (; !world_.settling; Sleep(dice_.Seconds(0.1, 1))) {
-      const std::string key = fmt::format("s{}", dice_.Below(kSessionKeys));
+      const std::string key = dice_.Pick({"s0", "s1", "s2", "s%2F3"});
       if (Now() > writes_large_at && !std::exchange(wrote_large_, true)) {
         Write("profile", world_.NewValue("profile") + std::string(kLargeSessionBytes, '.'));
       } else if (!dice_.OneIn(key == "s0" ? 4 : 8)) {
@@ -68,10 +72,10 @@ class Worker {
                 .key = kSessions + key,
                 .value = value ? std::optional(Brief(*value)) : std::nullopt,
                 .began = Now()});
-    const int status = CallHttp(dice_.OneIn(2) ? AgentAddress() : MemberAddress(),
-                                fmt::format("{} /kv/sessions/{}", value ? "PUT" : "DELETE", key),
-                                login_, value.value_or(""))
-                           .status;
+    const int status =
+        CallHttp(dice_.OneIn(2) ? AgentAddress() : MemberAddress(),
+                 (value ? "PUT " : "DELETE ") + PathOf(key), login_, value.value_or(""))
+            .status;
     writing.ended = Now();
     Tell("{} {}: {}", value ? fmt::format("puts {} bytes into", value->size()) : "deletes", key,
          status);
@@ -93,8 +97,8 @@ class Worker {
   void Read(const std::string& key) {
     const bool through_agent = !dice_.OneIn(3);
     const Moment began = Now();
-    HttpAnswer answer = CallHttp(through_agent ? AgentAddress() : MemberAddress(),
-                                 "GET /kv/sessions/" + key, login_);
+    HttpAnswer answer =
+        CallHttp(through_agent ? AgentAddress() : MemberAddress(), "GET " + PathOf(key), login_);
     const std::string& cache_status = answer.headers["cf-cache-status"];
     const bool is_fresh = cache_status == "HIT" || cache_status == "MISS";
     if (key == "s0" && began > expires_at_ && answer.status == 404) kExpiredSessionHidden.Reach();

@@ -27,6 +27,10 @@ inline constexpr char kFreeConfig[] = "/config/free/";
 inline constexpr char kCredentials[] = "/auth/";
 inline constexpr char kSessions[] = "/sessions/";
 inline constexpr uint64_t kCredentialKeys = 3;
+// The one key that the guest may write, but not read.
+inline constexpr char kDropBox[] = "/drop-box";
+// The guest's mirror deletes its data when it has been denied access for this long.
+inline constexpr absl::Duration kForgetTime = absl::Seconds(10);
 
 // A cluster counts as healthy from this long after a fault has ended.
 inline constexpr absl::Duration kHealingTime = absl::Seconds(20);
@@ -51,6 +55,7 @@ class Periods {
   };
 
   bool Overlap(Moment from, Moment to) const;
+  size_t count() const { return all_.size(); }
 
  private:
   std::deque<std::pair<Moment, Moment>> all_;
@@ -81,6 +86,7 @@ struct Service {
   bool takes_trials = true;
   // The operator has deployed a version that no value harms, and that calls MarkAccepted.
   bool lifts_quarantine = false;
+  Moment overridden_since = kNever;
   bool was_harmed = false;
   bool has_data = false;           // On its disk, and without a harmful value.
   bool has_good_data = false;      // The same, past its probation.
@@ -97,6 +103,24 @@ struct AgentMachine {
   bool asked_to_stop = false;
   // Its guards for Workers KV are as the manual recommends, or else the defaults.
   bool guards_off = false;
+};
+
+// What the operator has decided about the user `guest`.
+struct Guest {
+  // The last word. kNever: it is not certain that way.
+  Moment allowed_since = kNever;
+  Moment revoked_since = kNever;
+  bool may_not_write = false;  // The revocation includes that.
+  Moment uncertain_until;
+  Moment first_revoked_at = kNever;  // When the first attempt began.
+  // The newest `auth end-tokens` that has succeeded.
+  Moment tokens_ending_at = -kNever;
+  Moment tokens_ended_at = kNever;
+  absl::Duration age_limit = kNever;
+  // A lease of root that has a key, or 0.
+  int64_t foreign_lease = 0;
+  // When its mirror last deleted its data.
+  Moment forgot_at;
 };
 
 struct World {
@@ -135,11 +159,11 @@ struct World {
   // The operator's repository of kAppConfig, with its earlier commits.
   std::vector<Values> repository;
   bool is_staged = false;
-  // The operator's last word about the user `guest`. kNever: it is not certain that way.
-  Moment guest_allowed_since = kNever;
-  Moment guest_revoked_since = kNever;
-  bool guest_may_not_write = false;  // The revocation includes that.
-  Moment access_uncertain_until;
+  Guest guest;
+  // The operator has begun a command that makes root's tokens invalid.
+  bool ends_tokens = false;
+  // The periods in which no client could have renewed a lease.
+  std::vector<std::pair<Moment, Moment>> standstills;
   int values_made = 0;
 
   // No fault or recovery has affected this period, or the time just before it.
@@ -163,6 +187,10 @@ struct World {
   // Like Await, but the run cannot go on without it, and ends with the checks.
   void Require(const std::string& what, const std::function<bool()>& holds);
 };
+
+// Cuts each of these members off from all others, and returns when the links are healed.
+// REQUIRES: the Turn `cutting`.
+void Isolate(World& world, const std::vector<Member*>& members, absl::Duration length);
 
 // Runs the plan in the calling real process, and exits.
 [[noreturn]] void RunPlan(uint64_t seed, const Plan& plan);

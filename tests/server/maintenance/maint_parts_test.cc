@@ -118,6 +118,26 @@ TEST(SpaceGuard, AFollowerAppliesItsQuotaOnlyOnceItHasCaughtUpAndDefragmented) {
   EXPECT_EQ(defragmentations, 1);
 }
 
+TEST(SpaceGuard, AFollowerDefragmentsIfItsReplayHasUsedMostOfTheRoom) {
+  for (const auto& [bytes, expected] : {std::pair{7000, 0}, {9900, 1}}) {
+    FakeNode node;
+    FakeMachine machine;
+    FakePipeline pipeline(&machine);
+    node.set_status(LedStatus());
+    Admission admission(base::Runtime::System(), &node);
+    int defragmentations = 0;
+    SpaceGuard guard({base::Runtime::System(), kIds, &node, &machine, &pipeline, &admission},
+                     testing::TempDir(), {.quota_bytes = 10000, .reserve_bytes = -1},
+                     [&defragmentations] { return ++defragmentations > 0; });
+    guard.Stop();
+    static_cast<FakeStore&>(*machine.store()).disk_bytes_ = bytes;
+    node.claim_ = raft::Claim{.at = base::RealClock::Get()->Sample(), .index = Index()};
+    guard.LookNow();
+    EXPECT_EQ(defragmentations, expected);
+    EXPECT_TRUE(admission.CheckSpace(100).ok());
+  }
+}
+
 TEST(SpaceGuard, ARequestThatWouldPassTheQuotaIsRefusedAndRaisesTheAlarm) {
   FakeNode node;
   FakeMachine machine;

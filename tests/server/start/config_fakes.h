@@ -183,7 +183,8 @@ class FakeStore : public storage::MvccStore {
     return storage::AppliedState{};
   }
   absl::Status Defragment(std::atomic<bool>*) override { return Flush().status(); }
-  uint64_t disk_bytes() const override { return 4096; }
+  uint64_t disk_bytes() const override { return disk_bytes_; }
+  std::atomic<uint64_t> disk_bytes_ = 4096;
   uint64_t in_use_bytes() const override { return 1000; }
   uint64_t history_bytes(int64_t) const override { return 0; }
 

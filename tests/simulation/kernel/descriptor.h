@@ -24,9 +24,9 @@ class Descriptor {
 
   // The events of poll() and epoll, which have the same numbers.
   virtual uint32_t Ready() const { return 0; }
-  virtual long Read(std::span<char> into, bool peek) { return Fail(EINVAL); }
-  virtual long Write(std::span<const iovec> pieces) { return Fail(EINVAL); }
-  virtual long Control(unsigned long request, int* value) { return Fail(EINVAL); }
+  virtual long Read(std::span<char> /*into*/, bool /*peek*/) { return Fail(EINVAL); }
+  virtual long Write(std::span<const iovec> /*pieces*/) { return Fail(EINVAL); }
+  virtual long Control(unsigned long /*request*/, int* /*value*/) { return Fail(EINVAL); }
   virtual void Close() {}
 
   // Wakes the threads that wait for one of these events.

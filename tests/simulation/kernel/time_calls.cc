@@ -5,6 +5,8 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
+#include <csignal>
 #include <cstdlib>
 #include <cstring>
 #include <ctime>
@@ -77,6 +79,14 @@ int nanosleep(const timespec* duration, timespec* left) {
   if (!Simulating()) return Real(SYS_nanosleep, duration, left);
   SleepNanos(ToNanos(*duration));
   return 0;
+}
+
+// No signal ever comes.
+int sigtimedwait(const sigset_t* signals, siginfo_t* info, const timespec* duration) {
+  if (!Simulating()) return Real(SYS_rt_sigtimedwait, signals, info, duration, _NSIG / 8);
+  SleepNanos(ToNanos(*duration));
+  errno = EAGAIN;
+  return -1;
 }
 
 int usleep(useconds_t microseconds) {

@@ -1,0 +1,76 @@
+// A mirror of keys that change all the time, with a validator that takes its time. Each set that it
+// serves must be a state of the store (G5) with a true age (G4), and it has to keep up (G13).
+#include "holdfast/client.h"
+#include "tests/simulation/data_clients.h"
+#include "tests/simulation/steps.h"
+
+namespace holdfast::simulation {
+namespace {
+
+constexpr char kLiveKey[] = "/data/k0";
+
+const State kLiveKeyGone("the key of a live value is deleted");
+
+Reading& Record(World& world, const MirrorSnapshot& snapshot, uint64_t revision) {
+  Reading& reading =
+      world.seen.readings.emplace_back(Reading{.user = ThisProcess()->name,
+                                               .path = ThisProcess()->name,
+                                               .range = kData,
+                                               .began = Now(),
+                                               .ended = Now(),
+                                               .revision = static_cast<int64_t>(revision),
+                                               .from_mirror = true});
+  for (const Entry& entry : snapshot.Entries()) reading.values[entry.key] = Brief(entry.value);
+  return reading;
+}
+
+// Up to `seconds` for each call, which is within its time limit.
+Validator SlowValidator(double seconds, Dice dice) {
+  return [seconds, dice](const MirrorSnapshot&, const MirrorSnapshot&) mutable {
+    Sleep(dice.Seconds(0, seconds));
+    return absl::OkStatus();
+  };
+}
+
+void ReadBusily(World& world, Dice dice) {
+  ClientOptions options = world.LibraryOptions();
+  options.prefixes = {
+      {kData,
+       Policy::FailStatic()
+           .MemoryOnly()
+           .HoldIfDeletes(1)
+           .HoldIfGrows(1e9)
+           .StartupWait(kNever)
+           .Validate(SlowValidator(dice.Pick({0.001, 0.05, 0.9}), dice.Fork()), absl::Seconds(1))}};
+  const auto client = Client::Open(options);
+  if (!client.ok()) return;
+  Mirror& mirror = *(*client)->mirror(kData);
+  const auto check = [&] {
+    const Result<MirrorSnapshot> read = mirror.Snapshot();
+    if (!read.ok()) return;
+    Reading& reading = Record(world, read->value, read->fresh.revision());
+    if (read->fresh.proof() == Proof::kProven) reading.age = read->fresh.MaxAge();
+    if (reading.age > 2 * kFreshWithin && world.IsHealthy(Now() - kHealingTime, Now()) &&
+        Now() > kHealingTime) {
+      Violate("G13/mirror-falls-behind", "{} had data that was {} old at {}", reading.path,
+              SecondsText(reading.age), SecondsText(Now()));
+    }
+  };
+  absl::StatusOr<Live<int>> live = absl::NotFoundError("");
+  for (; !world.settling; Sleep(dice.Seconds(0, 0.4))) {
+    if (!live.ok()) live = (*client)->Open<int>(kLiveKey, [](std::string_view) { return 0; });
+    check();
+    if (!live.ok() || !absl::IsNotFound(live->Get().status())) continue;
+    kLiveKeyGone.Reach();
+    if (live->fresh().proof() == Proof::kProven)
+      Violate("G4/deleted-value-has-an-age", "{} at {}", kLiveKey, SecondsText(Now()));
+  }
+}
+
+}  // namespace
+
+void StartBusyMirror(World& world, Dice dice) {
+  world.StartClient("busy-mirror", dice, [&world](Dice own) { ReadBusily(world, own); });
+}
+
+}  // namespace holdfast::simulation

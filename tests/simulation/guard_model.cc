@@ -1,0 +1,105 @@
+#include "tests/simulation/guard_model.h"
+
+#include <algorithm>
+
+namespace holdfast::simulation {
+namespace {
+
+constexpr double kDeletedShareMax = 0.3;
+constexpr size_t kGuardedKeysMin = 10;
+constexpr double kGrowthMax = 2;
+constexpr double kGrowthFromUnprovenMax = 1.25;
+constexpr size_t kGuardedBytesMin = 4096;
+// A mirror remembers more sets than this, if they are unlike each other.
+constexpr size_t kSetsRemembered = 3;
+
+constexpr GuardVerdict kOpen = {.may_pass = true, .must_pass = false};
+
+bool KeepsKeys(const Values& before, const Values& after) {
+  const auto gone = std::ranges::count_if(
+      before, [&](const auto& entry) { return !after.contains(entry.first); });
+  return static_cast<double>(gone) <= kDeletedShareMax * static_cast<double>(before.size());
+}
+
+GuardVerdict Compare(const GuardModel& model, const Values& before, const Values& after) {
+  const auto bytes = [&](const Values& values) {
+    return static_cast<double>(model.BytesOf(values));
+  };
+  double limit = std::max({double{kGuardedBytesMin}, kGrowthMax * bytes(before),
+                           kGrowthMax * bytes(model.served.back().values)});
+  bool keeps_keys = KeepsKeys(before, after);
+  bool must_pass = keeps_keys && bytes(after) <= limit;
+  keeps_keys = keeps_keys || (before.size() < kGuardedKeysMin && !after.empty());
+  for (size_t i = 0; i < model.served.size(); ++i) {
+    const ServedSet& earlier = model.served[i];
+    limit = std::max(
+        limit, (earlier.is_proven ? kGrowthMax : kGrowthFromUnprovenMax) * bytes(earlier.values));
+    keeps_keys =
+        keeps_keys || (KeepsKeys(earlier.values, after) && KeepsKeys(after, earlier.values));
+    const bool is_recent = i + kSetsRemembered >= model.served.size();
+    must_pass = must_pass || (is_recent && !after.empty() && earlier.values == after &&
+                              std::ranges::all_of(model.served, &ServedSet::is_proven));
+  }
+  return {.may_pass = keeps_keys && bytes(after) <= limit, .must_pass = must_pass};
+}
+
+// Adds the changes that an approval covers. `since` is 0 if `values` is from another store.
+void AddApproved(const Timeline& timeline, const std::string& prefix, const Approval& approval,
+                 int64_t since, std::map<std::string, Version>& approved, const Values& values) {
+  Values keys = timeline.ValuesAt(prefix, approval.last);
+  keys.insert(values.begin(), values.end());
+  for (const auto& [key, version] : approved) keys.try_emplace(key);
+  for (const auto& [key, unused] : keys) {
+    if (!key.starts_with(approval.prefix)) continue;
+    const Version* const found = timeline.Find(key, approval.last);
+    const Version version = found != nullptr ? *found : Version();
+    const bool is_covered =
+        version.revision >= approval.first && (since == 0 || version.revision > since);
+    if (is_covered && version.revision >= approved[key].revision) approved[key] = version;
+  }
+}
+
+}  // namespace
+
+size_t GuardModel::BytesOf(const Values& values) const {
+  size_t bytes = 0;
+  for (const auto& [key, value] : values) bytes += key.size() + sizes.at(value);
+  return bytes;
+}
+
+GuardVerdict GuardModel::Judge(const Timeline& timeline, int64_t revision, int64_t loaded) const {
+  const ServedSet& before = served.back();
+  const Values after = timeline.ValuesAt(prefix, revision);
+  const bool is_of_this_store = timeline.Knows(before.revision) &&
+                                timeline.ValuesAt(prefix, before.revision) == before.values;
+  const int64_t since = is_of_this_store ? before.revision : 0;
+  const GuardVerdict unapproved = Compare(*this, before.values, after);
+  if (before.values.empty() || unapproved.must_pass) return {.may_pass = true, .must_pass = true};
+  GuardVerdict verdict = {.may_pass = unapproved.may_pass, .must_pass = true};
+  // An approval that arrives after a full sync covers all that the sync has brought. So each
+  // revision at which that may have been is tried.
+  for (int64_t synced = since; synced <= std::max(since, std::min(loaded, revision));) {
+    std::map<std::string, Version> approved;
+    for (Approval approval : approvals) {
+      if (approval.first != 0 && approval.last > since && approval.first <= loaded) return kOpen;
+      if (!approval.is_received) approval.last = std::max(approval.last, synced);
+      approval.last = std::min(approval.last, revision);
+      if (approval.last <= since) continue;
+      if (!timeline.Knows(approval.last)) return kOpen;
+      AddApproved(timeline, prefix, approval, since, approved, before.values);
+    }
+    Values base = before.values;
+    for (const auto& [key, version] : approved) {
+      base.erase(key);
+      if (version.value.has_value()) base[key] = *version.value;
+    }
+    const GuardVerdict one = Compare(*this, base, after);
+    verdict = {verdict.may_pass || one.may_pass, verdict.must_pass && one.must_pass};
+    const Version* const next = timeline.NextChange(prefix, synced);
+    if (next == nullptr) break;
+    synced = next->revision;
+  }
+  return verdict;
+}
+
+}  // namespace holdfast::simulation

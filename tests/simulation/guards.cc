@@ -1,0 +1,377 @@
+// An editor makes large and small changes to a table, approves some, and takes others back. The
+// table's mirror has to hold back what the guards' model holds back (G9), and nothing else (G11).
+#include <algorithm>
+#include <deque>
+#include <utility>
+
+#include "client/ctl/exit_code.h"
+#include "holdfast/client.h"
+#include "tests/simulation/data_clients.h"
+#include "tests/simulation/guard_model.h"
+#include "tests/simulation/steps.h"
+#include "tests/simulation/values.h"
+
+namespace holdfast::simulation {
+namespace {
+
+constexpr char kTable[] = "/table/";
+// The reader has a live value of this key, whose parser checks it in place of the validator.
+constexpr char kParsedKey[] = "/table/a/parsed";
+constexpr int kKeysPerHalf = 20;
+constexpr size_t kValueBytes = 300;
+constexpr size_t kTableBytesMax = size_t{100} << 10;
+constexpr absl::Duration kPoll = absl::Milliseconds(200);
+// The manual says about two seconds for an approval, and one for a validator's second try.
+constexpr absl::Duration kArrivalTime = absl::Seconds(4);
+constexpr absl::Duration kWatchLag = absl::Seconds(1);
+
+const State kGuardHolds("a guard holds back a change of the table");
+const State kApprovalArrives("an approval lets a change of the table pass");
+const State kValidatorOverruns("a validator exceeds its time limit");
+
+// What the editor and the reader share.
+struct Table {
+  GuardModel model = {.prefix = kTable};
+  // The sets that the mirror has served and the model has not judged yet, with their times. The
+  // first set of a process comes from its disk, and is not judged.
+  struct Change {
+    ServedSet set;
+    Moment at;
+    bool is_first = false;
+  };
+  std::deque<Change> changes;
+  Values serving;
+  Moment loaded_at;
+  Moment validating_until;
+  bool is_stopped = false;
+  bool is_running = false;
+};
+
+class TableReader {
+ public:
+  TableReader(World& world, Table& table, Dice dice) : world_(world), table_(table), dice_(dice) {}
+
+  void Run() {
+    for (;; Sleep(kPoll)) {
+      if (!table_.is_stopped) Serve();
+    }
+  }
+
+ private:
+  void Serve() {
+    ClientOptions options = world_.LibraryOptions();
+    options.prefixes = {{kTable, Policy::FailStatic()
+                                     .Probation(probation_)
+                                     .Validate(std::bind_front(&TableReader::Validate, this))}};
+    has_parser_ = false;
+    auto client = Client::Open(options);
+    if (!client.ok()) return;
+    const auto live = (*client)->Open<int>(kParsedKey, [](std::string_view value) {
+      return IsHarmful(value) ? absl::StatusOr<int>(absl::InvalidArgumentError("no number")) : 0;
+    });
+    has_parser_ = live.ok();
+    mirror_ = (*client)->mirror(kTable);
+    mirror_->OnChange(
+        [this, is_first = true](const MirrorSnapshot&, const MirrorSnapshot& after) mutable {
+          Record(after, std::exchange(is_first, false));
+        });
+    table_.is_running = true;
+    for (uint64_t loads = 0; !table_.is_stopped; Sleep(kPoll)) {
+      if (std::exchange(loads, mirror_->status().loads) != loads) table_.loaded_at = Now();
+    }
+    table_.is_running = false;
+    mirror_ = nullptr;
+  }
+
+  absl::Status Validate(const MirrorSnapshot&, const MirrorSnapshot& after) {
+    const bool is_valid = std::ranges::none_of(after.Entries(), [this](const Entry& entry) {
+      return IsHarmful(entry.value) && (entry.key != kParsedKey || !has_parser_);
+    });
+    if (mirror_ != nullptr && Now() > table_.validating_until + kArrivalTime && dice_.OneIn(10))
+      Overrun();
+    return is_valid ? absl::OkStatus() : absl::InvalidArgumentError("a value is invalid");
+  }
+
+  void Overrun() {
+    kValidatorOverruns.Reach();
+    table_.validating_until = Now() + absl::Seconds(1);
+    Sleep(absl::Seconds(1));
+    if (mirror_ != nullptr && mirror_->status().refused_revision == 0)
+      Violate("G15/overrun-is-not-reported", "a validator was hanging at {}", SecondsText(Now()));
+  }
+
+  void Record(const MirrorSnapshot& snapshot, bool is_first) {
+    table_.serving.clear();
+    for (const Entry& entry : snapshot.Entries()) {
+      table_.serving[entry.key] = Brief(entry.value);
+      if (IsHarmful(entry.value))
+        Violate("G5/rejected-data-is-served", "{} at {}", entry.key, SecondsText(Now()));
+    }
+    Tell("serves {} keys with {} bytes", snapshot.size(), snapshot.bytes());
+    table_.changes.push_back({.set = {.values = table_.serving,
+                                      .revision = static_cast<int64_t>(snapshot.revision()),
+                                      .is_proven = is_first || probation_ == absl::ZeroDuration()},
+                              .at = Now(),
+                              .is_first = is_first});
+  }
+
+  World& world_;
+  Table& table_;
+  Dice dice_;
+  const absl::Duration probation_ = absl::Hours(dice_.Pick({0, 0, 1}));
+  Mirror* mirror_ = nullptr;
+  bool has_parser_ = false;
+};
+
+class TableEditor {
+ public:
+  TableEditor(World& world, Table& table, Dice dice) : world_(world), table_(table), dice_(dice) {}
+
+  void Run() {
+    Values first = {{kParsedKey, NewValue("row", kValueBytes)}};
+    for (int i = 0; i < kKeysPerHalf + kKeysPerHalf / 2; ++i)
+      first[RandomKey("")] = NewValue("row", kValueBytes);
+    if (!Write(first)) return;
+    StartProcess(host_, host_->name, [&world = world_, &table = table_, own = dice_.Fork()] {
+      TableReader(world, table, own).Run();
+      return 0;
+    });
+    for (const Moment until = Now() + world_.settings.length; Now() < until;) {
+      AwaitMirror();
+      for (uint64_t count = 1 + dice_.Below(3); count > 0; --count) Act();
+    }
+    while (world_.recovering || !world_.IsHealthy(Now(), Now())) Sleep(kWatchLag);
+    AwaitMirror();
+    Accept(kTable);
+    AwaitMirror();
+  }
+
+ private:
+  const Timeline& timeline() const { return world_.cluster.store().timeline; }
+  Values Stored() const { return timeline().ValuesAt(kTable, timeline().last()); }
+
+  std::string RandomKey(const std::string& half) {
+    return fmt::format("{}{}/k{}", kTable, half.empty() ? dice_.Pick({"a", "b"}) : half,
+                       dice_.Below(kKeysPerHalf));
+  }
+
+  std::string NewValue(std::string_view label, size_t bytes) {
+    const std::string value = world_.NewValue(label) + std::string(bytes, '.');
+    table_.model.sizes[Brief(value)] = value.size();
+    full_values_[Brief(value)] = value;
+    return Brief(value);
+  }
+
+  // The approvals of a store count only there. One with an unknown outcome ends the checks.
+  void FollowStore() {
+    if (std::exchange(store_, world_.cluster.store().number) == store_) return;
+    table_.model.approvals.clear();
+    // Reverted disks keep the incarnation, and some of its approvals.
+    is_certain_ = world_.cluster.store().rank == store_;
+  }
+
+  // Whatever `change` does is in the timeline afterwards.
+  bool Change(const std::function<bool()>& change) {
+    const auto probe = RequestFor<etcdserverpb::RangeRequest>("/started");
+    if (!Connect().Range(probe).ok()) {
+      Sleep(kWatchLag);
+      return false;
+    }
+    FollowStore();
+    const bool is_known = change();
+    const int store = store_;
+    const auto read = Connect().Range(probe);
+    for (int i = 0; i < 100 && timeline().last() < read->header().revision(); ++i)
+      Sleep(kPoll / 10);
+    FollowStore();
+    const bool is_seen = is_known && read.ok() && timeline().last() >= read->header().revision();
+    is_certain_ = is_certain_ && (is_seen || store != store_);
+    return is_seen;
+  }
+
+  EtcdClient& Connect() { return *PickMember(world_, endpoints_, dice_).client; }
+
+  bool Write(const Values& values) {
+    etcdserverpb::TxnRequest transaction;
+    const Values stored = Stored();
+    for (const auto& [key, value] : stored) {
+      if (!values.contains(key))
+        transaction.add_success()->mutable_request_delete_range()->set_key(key);
+    }
+    for (const auto& [key, value] : values) {
+      if (stored.contains(key) && stored.at(key) == value) continue;
+      etcdserverpb::PutRequest& put = *transaction.add_success()->mutable_request_put();
+      put.set_key(key);
+      put.set_value(full_values_.at(value));
+    }
+    Tell("writes a table of {} keys with {} bytes", values.size(), table_.model.BytesOf(values));
+    return Change([&] { return Connect().Txn(transaction).ok(); });
+  }
+
+  void Edit() {
+    Values values = Stored();
+    const std::vector<ServedSet>& served = table_.model.served;
+    const std::string half = dice_.Pick({"a", "b", ""});
+    const size_t bytes = table_.model.BytesOf(values);
+    const uint64_t count = dice_.Pick({2, 12, 40});
+    switch (bytes > kTableBytesMax ? 0 : dice_.Below(8)) {
+      case 0:
+        if (!served.empty()) values = served[dice_.Below(served.size())].values;
+        break;
+      case 1:
+        values =
+            served.size() > 1 && dice_.OneIn(2) ? served[served.size() - 2].values : table_.serving;
+        break;
+      case 2:
+      case 3:
+        for (uint64_t i = 0; i < count; ++i) values.erase(RandomKey(half));
+        break;
+      case 4:
+        for (uint64_t i = 0; i < count; ++i) values[RandomKey(half)] = NewValue("row", kValueBytes);
+        break;
+      case 5:
+        std::erase_if(values, [](const auto& entry) { return IsHarmful(entry.second); });
+        values.try_emplace(kParsedKey, NewValue("row", kValueBytes));
+        if (dice_.OneIn(2))
+          values[dice_.OneIn(2) ? kParsedKey : RandomKey(half)] = NewValue("invalid", 0);
+        break;
+      default:
+        values[RandomKey(half)] = NewValue("row", bytes * dice_.Pick({8, 12, 25}) / 10);
+    }
+    if (!values.empty() && values != Stored()) Write(values);
+  }
+
+  void Accept(const std::string& prefix) {
+    Change([&] {
+      table_.model.approvals.push_back({.prefix = prefix, .last = timeline().last()});
+      return world_.Run({"accept", prefix}).ok();
+    });
+  }
+
+  // These commands approve their own writes.
+  void Revert() {
+    const int64_t before = timeline().last();
+    std::vector<int64_t> revisions;
+    for (const Version* change = timeline().NextChange(kTable, 0); change != nullptr;
+         change = timeline().NextChange(kTable, change->revision)) {
+      revisions.push_back(change->revision);
+    }
+    if (revisions.size() < 2) return;
+    Change([&] {
+      const CommandResult result =
+          dice_.OneIn(3) ? world_.Run({"rollback", kTable, "--to",
+                                       std::to_string(dice_.Pick(revisions)), "--yes"})
+                         : world_.Run({"undo", std::to_string(revisions.back()), kTable, "--yes"});
+      return result.exit_code != ctl::kMaybeCommitted;
+    });
+    if (const Version* const own = timeline().NextChange(kTable, before))
+      table_.model.approvals.push_back(
+          {.prefix = kTable, .first = own->revision, .last = own->revision});
+  }
+
+  // The reader is stopped or cut off during some changes. After a compaction it needs a full sync.
+  void KeepReaderAway() {
+    const bool stops = dice_.OneIn(2);
+    Tell("{} {}", stops ? "stops" : "cuts off", host_->name);
+    table_.is_stopped = stops;
+    for (Approval& approval : table_.model.approvals)
+      approval.is_received = approval.is_received && !stops;
+    const auto cut = [this](bool is_cut) {
+      for (const Member& member : world_.cluster.machines()) SetLinkCut(member.host, host_, is_cut);
+    };
+    cut(!stops);
+    Sleep(2 * kPoll);
+    for (uint64_t count = dice_.Below(3); count > 0; --count) Edit();
+    if (!dice_.OneIn(3)) {
+      const Periods::Scope compaction(world_.compactions);
+      world_.Run({"put", "/edited", "yes"});
+      world_.Run({"compact", "--all"});
+    }
+    if (!stops) ResetConnections(host_);
+    cut(false);
+    table_.is_stopped = false;
+    Sleep(kArrivalTime);
+  }
+
+  void Act() {
+    switch (dice_.Below(12)) {
+      case 0:
+        return KeepReaderAway();
+      case 1:
+        return Revert();
+      case 2:
+      case 3:
+      case 4:
+        return Accept(dice_.Pick({kTable, "/tab", "/table/a/", "/table/b/"}));
+      default:
+        return Edit();
+    }
+  }
+
+  GuardVerdict Judge(int64_t revision) const {
+    return table_.model.Judge(timeline(), revision,
+                              timeline().RevisionAt(table_.loaded_at + kWatchLag));
+  }
+
+  void JudgeChanges() {
+    for (; !table_.changes.empty(); table_.changes.pop_front()) {
+      const Table::Change& change = table_.changes.front();
+      const bool is_known = is_certain_ && !change.is_first &&
+                            change.at > world_.cluster.store().began_at + kWatchLag &&
+                            timeline().Knows(change.set.revision) &&
+                            timeline().ValuesAt(kTable, change.set.revision) == change.set.values;
+      if (is_known && !Judge(change.set.revision).may_pass) {
+        Violate("G9/guard-lets-change-pass", "{} served revision {} at {}", host_->name,
+                change.set.revision, SecondsText(change.at));
+      }
+      table_.model.served.push_back(change.set);
+    }
+  }
+
+  // Waits until the mirror serves the stored table, or has had the time for it.
+  void AwaitMirror() {
+    const Moment began = Now();
+    const bool was_behind = table_.serving != Stored();
+    do {
+      Sleep(kPoll);
+    } while (table_.serving != Stored() &&
+             Now() < std::max(began, table_.validating_until) + kArrivalTime);
+    FollowStore();
+    JudgeChanges();
+    const Values stored = Stored();
+    if (table_.serving == stored) {
+      if (was_behind && !table_.model.approvals.empty()) kApprovalArrives.Reach();
+      return;
+    }
+    if (!is_certain_ || !table_.is_running || !world_.IsHealthy(began, Now()) ||
+        std::ranges::any_of(stored, [](const auto& entry) { return IsHarmful(entry.second); }))
+      return;
+    kGuardHolds.Reach();
+    if (Judge(timeline().last()).must_pass) {
+      Violate("G11/guard-holds-without-cause", "{} does not serve revision {} at {}", host_->name,
+              timeline().last(), SecondsText(Now()));
+    }
+    for (Approval& approval : table_.model.approvals)
+      approval.is_received = approval.is_received ||
+                             approval.last >= timeline().RevisionAt(table_.loaded_at + kWatchLag);
+  }
+
+  World& world_;
+  Table& table_;
+  Dice dice_;
+  Host* const host_ = world_.AddClientHost("table-reader", dice_);
+  const std::vector<Endpoint> endpoints_ = OpenEndpoints(world_, world_.RootUser());
+  std::map<std::string, std::string> full_values_;
+  int store_ = 0;
+  bool is_certain_ = true;
+};
+
+}  // namespace
+
+void EditTable(World& world, Dice dice) {
+  // The reader goes on after the step, and a plan has this step once.
+  static Table table;
+  TableEditor(world, table, dice).Run();
+}
+
+}  // namespace holdfast::simulation

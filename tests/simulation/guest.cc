@@ -1,0 +1,179 @@
+// The user `guest`, who must be allowed and denied as the operator has decided (G6, G13).
+#include "holdfast/client.h"
+#include "tests/simulation/data_clients.h"
+#include "tests/simulation/steps.h"
+
+namespace holdfast::simulation {
+namespace {
+
+const State kGuestDenied("a revoked user is denied");
+const State kGuestDeniedByAgent("the agent denies a revoked user");
+const State kGuestWatchEnds("a revocation ends a watch");
+const State kGuestTooOld("a member refuses a user because its permissions are too old");
+const State kGuestForgets("a mirror that is denied access forgets its data");
+
+bool IsNeverRevoked(const World& world) {
+  return world.guest.allowed_since != kNever && world.guest.first_revoked_at == kNever;
+}
+
+void ReadAsGuest(World& world, const Endpoint& endpoint, Dice& dice) {
+  auto request = RequestFor<etcdserverpb::RangeRequest>(kData);
+  request.set_serializable(dice.OneIn(2));
+  const Moment began = Now();
+  const absl::Status status = ReadAndRecord(world, endpoint, kData, request);
+  // Only a linearizable read at a member knows of the newest change.
+  const bool is_exact = !request.serializable() && !endpoint.is_agent && !world.recovering;
+  const Moment settled =
+      world.IsHealthy(began - kRevocationTime, Now()) ? began - kRevocationTime : -kNever;
+  if (world.guest.revoked_since < (is_exact ? began : settled)) {
+    if (!status.ok()) return (endpoint.is_agent ? kGuestDeniedByAgent : kGuestDenied).Reach();
+    Violate("G6/revoked-user-reads", "guest read through {} at {}, and was revoked at {}",
+            endpoint.name, SecondsText(began), SecondsText(world.guest.revoked_since));
+  }
+  const bool is_too_old = std::ranges::any_of(world.cluster.Members(), [&](const Member* member) {
+    return member->name() == endpoint.name && world.cluster.Members().size() > 1 &&
+           !world.recoveries.Overlap(-kNever, Now()) &&
+           member->isolated_at + world.guest.age_limit + absl::Seconds(1) < began;
+  });
+  if (is_too_old) kGuestTooOld.Reach();
+  if (is_too_old && status.ok())
+    Violate("G6/old-permissions-are-used", "by {} at {}", endpoint.name, SecondsText(began));
+  if (absl::IsPermissionDenied(status) &&
+      (world.guest.allowed_since < settled || IsNeverRevoked(world))) {
+    Violate("G13/allowed-user-is-denied", "{} denied guest at {}", endpoint.name,
+            SecondsText(began));
+  }
+  // A user that was deleted and added again needs a new token.
+  if (!status.ok() && dice.OneIn(3)) endpoint.client->ForgetToken();
+}
+
+// One of the calls that the guest's role never allows.
+etcdserverpb::TxnRequest ForbiddenCall(const World& world, Dice& dice) {
+  etcdserverpb::TxnRequest call;
+  etcdserverpb::TxnRequest* const inner =
+      dice.OneIn(2) ? call.add_success()->mutable_request_txn() : &call;
+  const bool holds = dice.OneIn(2);
+  etcdserverpb::Compare& compare = *inner->add_compare();
+  compare.set_key(fmt::format("{}never-written", kData));
+  compare.set_version(holds ? 0 : 1);
+  etcdserverpb::RequestOp& operation = holds ? *inner->add_success() : *inner->add_failure();
+  switch (dice.Below(world.guest.foreign_lease == 0 ? 4 : 5)) {
+    case 0:
+      operation.mutable_request_range()->set_key("/started");
+      break;
+    case 1:
+      operation.mutable_request_range()->set_key(kData);
+      operation.mutable_request_range()->set_range_end(std::string(1, '\0'));
+      break;
+    case 2:
+      operation.mutable_request_put()->set_key("/forbidden");
+      break;
+    case 3:
+      operation.mutable_request_put()->set_key(kDropBox);
+      operation.mutable_request_put()->set_prev_kv(true);
+      break;
+    default:
+      operation.mutable_request_put()->set_key(kDropBox);
+      operation.mutable_request_put()->set_lease(world.guest.foreign_lease);
+  }
+  return call;
+}
+
+void WriteAsGuest(World& world, const Endpoint& endpoint, Dice& dice) {
+  const Moment began = Now();
+  if (dice.OneIn(2)) {
+    const etcdserverpb::TxnRequest call = ForbiddenCall(world, dice);
+    if (endpoint.client->Txn(call).ok())
+      Violate("G6/forbidden-call-succeeds", "{} through {}", call.ShortDebugString(),
+              endpoint.name);
+    return;
+  }
+  etcdserverpb::PutRequest put;
+  put.set_key(kDropBox);
+  if (endpoint.client->Put(put).ok() && world.guest.revoked_since < began &&
+      world.guest.may_not_write && !world.recovering) {
+    Violate("G6/revoked-user-writes", "guest wrote through {} at {}, and was revoked at {}",
+            endpoint.name, SecondsText(began), SecondsText(world.guest.revoked_since));
+  }
+}
+
+void WatchAsGuest(World& world, const Endpoint& endpoint) {
+  const auto watch = endpoint.client->Watch(RequestFor<etcdserverpb::WatchCreateRequest>(kData),
+                                            absl::Seconds(20));
+  Moment created_at = kNever;
+  for (etcdserverpb::WatchResponse response; watch->Read(&response);) {
+    if (response.canceled()) {
+      if (created_at != kNever && world.guest.allowed_since == kNever) kGuestWatchEnds.Reach();
+      if (response.cancel_reason().find("permission denied") != std::string::npos &&
+          IsNeverRevoked(world))
+        Violate("G13/allowed-user-is-denied", "{} ended a watch at {}", endpoint.name,
+                SecondsText(Now()));
+      endpoint.client->ForgetToken();
+      return;
+    }
+    created_at = std::min(created_at, Now());
+    if (response.events().empty() || world.cluster.stores().size() > 1) continue;
+    const Moment revoked_at =
+        std::min(world.guest.revoked_since,
+                 created_at < world.guest.tokens_ending_at ? world.guest.tokens_ended_at : kNever);
+    const Moment allowed_until =
+        revoked_at + (endpoint.is_agent ? kRevocationTime : absl::ZeroDuration());
+    const std::string value = Brief(response.events().rbegin()->kv().value());
+    const bool is_secret = std::ranges::any_of(world.seen.writings, [&](const Writing& writing) {
+      return writing.value == value && writing.began > allowed_until;
+    });
+    if (is_secret && (!endpoint.is_agent || world.IsHealthy(revoked_at, Now()))) {
+      Violate("G6/revoked-user-watches", "guest got {} through {}, and was revoked at {}", value,
+              endpoint.name, SecondsText(revoked_at));
+    }
+  }
+}
+
+// A wrong password must fail however often it is tried.
+void MistypePassword(const Endpoint& endpoint) {
+  for (int i = 0; i < 2; ++i) {
+    if (endpoint.client->LogIn("mistyped"))
+      Violate("G6/wrong-password-passes", "at {}", endpoint.name);
+  }
+}
+
+void MirrorAsGuest(World& world) {
+  ClientOptions options = world.LibraryOptions();
+  options.credentials = Credentials::Password("guest", kPassword);
+  options.prefixes = {
+      {kData, Policy::FailStatic().MemoryOnly().StartupWait(kNever).ForgetWhenDenied(kForgetTime)}};
+  const auto client = Client::Open(options);
+  if (!client.ok()) return;
+  for (bool was_forgotten = false; !world.settling; Sleep(absl::Milliseconds(250))) {
+    const bool is_forgotten = (*client)->mirror(kData)->status().forgotten;
+    if (std::exchange(was_forgotten, is_forgotten) || !is_forgotten) continue;
+    kGuestForgets.Reach();
+    world.guest.forgot_at = Now();
+    if (Now() < world.guest.first_revoked_at + kForgetTime)
+      Violate("G5/mirror-forgets-without-cause", "at {}", SecondsText(Now()));
+  }
+}
+
+}  // namespace
+
+void StartGuest(World& world, Dice dice) {
+  StartBesideAgent(world, "guest", dice, [&world](Dice own) {
+    const std::vector<Endpoint> endpoints = OpenEndpoints(world, "guest", kAgentTokenPort);
+    Spawn([&world, watcher = own.Fork()]() mutable {
+      const std::vector<Endpoint> others = OpenEndpoints(world, "guest", kAgentTokenPort);
+      for (; !world.settling; Sleep(watcher.Seconds(0.1, 3)))
+        WatchAsGuest(world, watcher.Pick(others));
+    });
+    for (; !world.settling; Sleep(own.Seconds(0.1, 1.5))) {
+      if (own.OneIn(30)) MistypePassword(own.Pick(endpoints));
+      own.Pick({ReadAsGuest, WriteAsGuest})(world, own.Pick(endpoints), own);
+    }
+    Sleep(kNever);
+  });
+}
+
+void StartGuestMirror(World& world, Dice dice) {
+  world.StartClient("guest-mirror", dice, [&world](Dice) { MirrorAsGuest(world); });
+}
+
+}  // namespace holdfast::simulation
