@@ -46,6 +46,12 @@ void GrantGuest(World& world) {
   if (is_certain && store == world.cluster.store().number) world.guest.allowed_since = Now();
 }
 
+// Gives up if the faults go on.
+void AwaitHealth(const World& world) {
+  for (const Moment until = Now() + kHealingTime; Now() < until && !world.IsHealthy(Now(), Now());)
+    Sleep(absl::Seconds(1));
+}
+
 void BeginRevocation(World& world) {
   world.guest.allowed_since = kNever;
   world.guest.first_revoked_at = std::min(world.guest.first_revoked_at, Now());
@@ -94,6 +100,7 @@ void SetUpAccess(World& world) {
 void ChangeAccessBehindMember(World& world, Dice dice) {
   const Turn turn(world.granting);
   const Turn cutting(world.cutting);
+  AwaitHealth(world);
   if (!world.IsHealthy(Now(), Now()) || world.guest.allowed_since == kNever) return;
   const Periods::Scope fault(world.faults);
   BeginRevocation(world);
@@ -114,6 +121,7 @@ void ChangeAccessBehindMember(World& world, Dice dice) {
 void RevokeGuestInOutage(World& world, Dice dice) {
   const Turn turn(world.granting);
   const Turn cutting(world.cutting);
+  AwaitHealth(world);
   if (!world.IsHealthy(Now(), Now()) || world.cluster.Members().size() == 1) return;
   const Periods::Scope fault(world.faults);
   const size_t disturbances = world.faults.count() + world.recoveries.count();

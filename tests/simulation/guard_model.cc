@@ -59,6 +59,40 @@ void AddApproved(const Timeline& timeline, const std::string& prefix, const Appr
   }
 }
 
+// Counts the approvals after revision `since`. One that arrives after a full sync covers all that
+// the sync has brought, up to `synced`.
+GuardVerdict JudgeWithApprovals(const GuardModel& model, const Timeline& timeline, int64_t since,
+                                int64_t synced, int64_t revision) {
+  Values base = model.served.back().values;
+  std::map<std::string, Version> approved;
+  for (Approval approval : model.approvals) {
+    if (approval.first > since && approval.first <= synced) return kOpen;
+    if (!approval.is_received && approval.last >= since)
+      approval.last = std::max(approval.last, synced);
+    approval.last = std::min(approval.last, revision);
+    if (approval.last <= since) continue;
+    if (!timeline.Knows(approval.last)) return kOpen;
+    AddApproved(timeline, model.prefix, approval, since, approved, base);
+  }
+  for (const auto& [key, version] : approved) {
+    base.erase(key);
+    if (version.value.has_value()) base[key] = *version.value;
+  }
+  return Compare(model, base, timeline.ValuesAt(model.prefix, revision));
+}
+
+// `from`, and each later change of the prefix up to `to`.
+std::vector<int64_t> RevisionsFrom(const Timeline& timeline, const std::string& prefix,
+                                   int64_t from, int64_t to) {
+  std::vector<int64_t> revisions = {from};
+  for (const Version* change = timeline.NextChange(prefix, from);
+       change != nullptr && change->revision <= to;
+       change = timeline.NextChange(prefix, change->revision)) {
+    revisions.push_back(change->revision);
+  }
+  return revisions;
+}
+
 }  // namespace
 
 size_t GuardModel::BytesOf(const Values& values) const {
@@ -69,35 +103,23 @@ size_t GuardModel::BytesOf(const Values& values) const {
 
 GuardVerdict GuardModel::Judge(const Timeline& timeline, int64_t revision, int64_t loaded) const {
   const ServedSet& before = served.back();
-  const Values after = timeline.ValuesAt(prefix, revision);
-  const bool is_of_this_store = timeline.Knows(before.revision) &&
-                                timeline.ValuesAt(prefix, before.revision) == before.values;
-  const int64_t since = is_of_this_store ? before.revision : 0;
-  const GuardVerdict unapproved = Compare(*this, before.values, after);
+  const GuardVerdict unapproved =
+      Compare(*this, before.values, timeline.ValuesAt(prefix, revision));
   if (before.values.empty() || unapproved.must_pass) return {.may_pass = true, .must_pass = true};
+  const auto shows_served = [&](int64_t at) {
+    return timeline.Knows(at) && timeline.ValuesAt(prefix, at) == before.values;
+  };
+  const int64_t first = shows_served(before.revision) ? before.revision : 0;
   GuardVerdict verdict = {.may_pass = unapproved.may_pass, .must_pass = true};
-  // An approval that arrives after a full sync covers all that the sync has brought. So each
-  // revision at which that may have been is tried.
-  for (int64_t synced = since; synced <= std::max(since, std::min(loaded, revision));) {
-    std::map<std::string, Version> approved;
-    for (Approval approval : approvals) {
-      if (approval.first != 0 && approval.last > since && approval.first <= loaded) return kOpen;
-      if (!approval.is_received) approval.last = std::max(approval.last, synced);
-      approval.last = std::min(approval.last, revision);
-      if (approval.last <= since) continue;
-      if (!timeline.Knows(approval.last)) return kOpen;
-      AddApproved(timeline, prefix, approval, since, approved, before.values);
+  // The mirror may have moved on unseen to a revision with the same values. Nor is it known at
+  // which revision it has had its full sync.
+  for (const int64_t since : RevisionsFrom(timeline, prefix, first, revision)) {
+    if (since != first && !shows_served(since)) continue;
+    for (const int64_t synced :
+         RevisionsFrom(timeline, prefix, since, std::min(loaded, revision))) {
+      const GuardVerdict one = JudgeWithApprovals(*this, timeline, since, synced, revision);
+      verdict = {verdict.may_pass || one.may_pass, verdict.must_pass && one.must_pass};
     }
-    Values base = before.values;
-    for (const auto& [key, version] : approved) {
-      base.erase(key);
-      if (version.value.has_value()) base[key] = *version.value;
-    }
-    const GuardVerdict one = Compare(*this, base, after);
-    verdict = {verdict.may_pass || one.may_pass, verdict.must_pass && one.must_pass};
-    const Version* const next = timeline.NextChange(prefix, synced);
-    if (next == nullptr) break;
-    synced = next->revision;
   }
   return verdict;
 }

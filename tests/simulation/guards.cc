@@ -44,7 +44,7 @@ struct Table {
   Moment loaded_at;
   Moment validating_until;
   bool is_stopped = false;
-  bool is_running = false;
+  Moment live_since = kNever;
 };
 
 class TableReader {
@@ -64,6 +64,7 @@ class TableReader {
                                      .Probation(probation_)
                                      .Validate(std::bind_front(&TableReader::Validate, this))}};
     has_parser_ = false;
+    ++starts_;
     auto client = Client::Open(options);
     if (!client.ok()) return;
     const auto live = (*client)->Open<int>(kParsedKey, [](std::string_view value) {
@@ -75,11 +76,12 @@ class TableReader {
         [this, is_first = true](const MirrorSnapshot&, const MirrorSnapshot& after) mutable {
           Record(after, std::exchange(is_first, false));
         });
-    table_.is_running = true;
     for (uint64_t loads = 0; !table_.is_stopped; Sleep(kPoll)) {
       if (std::exchange(loads, mirror_->status().loads) != loads) table_.loaded_at = Now();
+      table_.live_since =
+          mirror_->status().link == Link::kLive ? std::min(table_.live_since, Now()) : kNever;
     }
-    table_.is_running = false;
+    table_.live_since = kNever;
     mirror_ = nullptr;
   }
 
@@ -95,8 +97,9 @@ class TableReader {
   void Overrun() {
     kValidatorOverruns.Reach();
     table_.validating_until = Now() + absl::Seconds(1);
+    const int start = starts_;
     Sleep(absl::Seconds(1));
-    if (mirror_ != nullptr && mirror_->status().refused_revision == 0)
+    if (mirror_ != nullptr && start == starts_ && mirror_->status().refused_revision == 0)
       Violate("G15/overrun-is-not-reported", "a validator was hanging at {}", SecondsText(Now()));
   }
 
@@ -121,6 +124,7 @@ class TableReader {
   const absl::Duration probation_ = absl::Hours(dice_.Pick({0, 0, 1}));
   Mirror* mirror_ = nullptr;
   bool has_parser_ = false;
+  int starts_ = 0;
 };
 
 class TableEditor {
@@ -242,10 +246,8 @@ class TableEditor {
   }
 
   void Accept(const std::string& prefix) {
-    Change([&] {
+    if (Change([&] { return world_.Run({"accept", prefix}).ok(); }))
       table_.model.approvals.push_back({.prefix = prefix, .last = timeline().last()});
-      return world_.Run({"accept", prefix}).ok();
-    });
   }
 
   // These commands approve their own writes.
@@ -343,7 +345,7 @@ class TableEditor {
       if (was_behind && !table_.model.approvals.empty()) kApprovalArrives.Reach();
       return;
     }
-    if (!is_certain_ || !table_.is_running || !world_.IsHealthy(began, Now()) ||
+    if (!is_certain_ || table_.live_since > began || !world_.IsHealthy(began, Now()) ||
         std::ranges::any_of(stored, [](const auto& entry) { return IsHarmful(entry.second); }))
       return;
     kGuardHolds.Reach();

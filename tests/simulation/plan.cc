@@ -197,10 +197,10 @@ class Planner {
     if (dice_.OneIn(4)) AddWorker();
     if (!settings_.auth) return;
     Start(STEP(StartLibraryClient));
-    Start(STEP(StartGuest), Count(1, 2));
-    if (dice_.OneIn(2)) Start(STEP(StartGuestMirror));
+    Start(STEP(StartGuest));
+    Start(STEP(StartGuestMirror));
     if (AddWrongClock()) Start(STEP(StartEtcdClient));
-    if (settings_.limits_guest) Add(STEP(LoseQuorumForLong));
+    if (settings_.limits_guest) Add(STEP(IsolateMember), 3);
     for (int count = Count(1, 4); count > 0; --count) {
       Add(dice_.Pick({STEP(RevokeGuest), STEP(RevokeGuest), STEP(RevokeGuest), STEP(EndTokens),
                       STEP(ChangeAccessBehindMember), STEP(RevokeGuestInOutage),

@@ -124,6 +124,7 @@ class ServiceProcess {
     if (!read.ok()) return;
     Reading reading = ReadingOf(kConfig, kConfig, read->fresh);
     for (const Entry& entry : read->value.Entries()) reading.values[entry.key] = Brief(entry.value);
+    trial_since_ = read->fresh.trial() ? std::min(trial_since_, Now()) : kNever;
     if (read->fresh.trial()) MarkTrial(mirror, reading);
     const auto overridden = reading.values.find(kOverriddenKey);
     if (overridden != reading.values.end() && overridden->second.starts_with("override") &&
@@ -153,7 +154,8 @@ class ServiceProcess {
   void MarkTrial(const Mirror& mirror, Reading& reading) const {
     kTrialServed.Reach();
     world_.seen.trials.emplace(mirror.status().trial, Now());
-    if (reading.age > kTrialAgeMax && reading.age != absl::InfiniteDuration()) {
+    if (std::min(reading.age, Now() - trial_since_) > kTrialAgeMax &&
+        reading.age != absl::InfiniteDuration()) {
       Violate("G9/trial-outlives-the-quorum", "{} served a trial at {}, on data that was {} old",
               name_, SecondsText(Now()), SecondsText(reading.age));
     }
@@ -280,6 +282,7 @@ class ServiceProcess {
   std::set<std::string> harmed_by_;
   std::set<std::string> marked_bad_;
   Moment errors_until_;
+  Moment trial_since_ = kNever;
   std::unique_ptr<Client> client_;
 };
 
@@ -368,6 +371,7 @@ void RebootService(World& world, Dice dice) {
   CutPower(service->host);
   // The manual admits that a power cut loses a mirror's newest changes and its probation record.
   service->crashes.clear();
+  service->has_good_data = false;
   service->revision_served = 0;
   Sleep(dice.Seconds(1, 10));
   Boot(service->host);
